@@ -185,6 +185,16 @@ func (m *Machine) KeepBoot(keep func([]byte) []byte) {
 // writable view and an executable one at rx. It changes speed and nothing else.
 func (m *Machine) Translate(rw []byte, rx uintptr) { m.board.Translate(rw, rx) }
 
+// CanUseMMU reports whether UseMMU makes the machine faster.
+func (m *Machine) CanUseMMU() bool { return m.cfg.Arch == core.AMD64 && !m.cfg.AVX512 }
+
+// UseMMU has the host's MMU find the pages of a PC's programs. It comes after Translate, and changes speed and nothing else.
+func (m *Machine) UseMMU(mmu core.MMU) {
+	if b, ok := m.board.(*pc.Board); ok {
+		b.UseMMU(mmu)
+	}
+}
+
 // ComputeSize is how much memory for code Compute takes.
 const ComputeSize = pc.ComputeSize
 

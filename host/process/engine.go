@@ -11,6 +11,7 @@ import (
 	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/confine"
+	"tandem/host/mmu"
 	"tandem/host/perfmap"
 	"tandem/host/ram"
 	"tandem/machine"
@@ -40,6 +41,7 @@ type EngineConfig struct {
 // NewEngine reads the symbols. It comes before what needs much of the heap.
 func NewEngine(cfg EngineConfig) (e *Engine, err error) {
 	host.LargeHeap()
+	mmu.KeepSecret()
 	e = &Engine{cache: cfg.Cache, stats: cfg.Stats, shelf: cfg.Shelf, lacks: native.LacksAVX512}
 	if cfg.Perf {
 		return e, e.openPerf(cfg.Symbols)
@@ -73,20 +75,46 @@ func (e *Engine) Use(m *machine.Machine, memory *ram.RAM) error {
 	if err := e.checkAVX512(m); err != nil || e.cache == 0 {
 		return err
 	}
-	alloc := codemem.New
-	if e.perf != nil {
-		alloc = codemem.NewAnonymous
+	mapped := 0 // of the cache, for code that has the host's MMU
+	if m.CanUseMMU() && e.cache >= leastForMMU && mmu.Check() == nil {
+		mapped = e.cache / leastForMMU * (leastForMMU / 4)
 	}
-	code, err := alloc(e.cache)
+	code, err := e.newCode(e.cache - mapped)
 	if err != nil {
 		return err
 	}
-	go code.Enlarge()
 	m.Translate(code.RW, code.RX())
+	if mapped > 0 {
+		e.lendMMU(m, memory, mapped)
+	}
 	if e.perf != nil {
 		m.Observe(e.perf.Add)
 	}
 	return nil
+}
+
+// leastForMMU is the smallest code cache that is shared by two translators.
+const leastForMMU = 16 << 20
+
+func (e *Engine) newCode(size int) (*codemem.Memory, error) {
+	alloc := codemem.New
+	if e.perf != nil {
+		alloc = codemem.NewAnonymous
+	}
+	code, err := alloc(size)
+	if err == nil {
+		go code.Enlarge()
+	}
+	return code, err
+}
+
+// lendMMU gives a machine the host's, with so much memory for code. Where the host refuses, the machine is only slower.
+func (e *Engine) lendMMU(m *machine.Machine, memory *ram.RAM, size int) {
+	if code, err := e.newCode(size); err == nil {
+		if unit, err := mmu.New(memory, code); err == nil {
+			m.UseMMU(unit)
+		}
+	}
 }
 
 // keepBoot gives the host the memory of what a machine will boot.

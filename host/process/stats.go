@@ -44,6 +44,7 @@ var exitNames = [...]struct {
 	{core.Interpret, "at an instruction of the interpreter's"},
 	{core.Short, "too few steps left for a block"},
 	{core.Barred, "floating point not at hand"},
+	{core.Fault, "faults of the host's MMU"},
 	{core.Miss, "TLB misses"},
 }
 
@@ -57,6 +58,7 @@ func printStats(to io.Writer, s *core.Stats) {
 	}
 	row("steps", all)
 	share("  by translated code", t.Steps)
+	share("    with the host's MMU", t.Direct)
 	share("  by the interpreter", s.Interpreted)
 	share("  interrupts taken", s.Interrupts)
 	if s.CodeSize == 0 {
@@ -69,6 +71,7 @@ func printStats(to io.Writer, s *core.Stats) {
 	row("  in use", uint64(s.CodeUsed))
 	row("  times emptied", t.Resets)
 	row("jump cache places filled", t.Jumps)
+	row("mappings of the host's MMU changed", t.Mappings)
 	row("entries into translated code, so many exits", t.Entries)
 	for _, x := range exitNames {
 		row("  "+x.name, t.Exits[x.reason])

@@ -20,7 +20,10 @@ import (
 // RAM is the memory of one machine.
 type RAM struct {
 	b      []byte
-	mapped []byte // b, and what aligns it
+	spare  []byte // a huge page before it, see share.go
+	mapped []byte // both, and what aligns them
+	file   int    // or -1
+	parts  []part
 }
 
 // hugePage is the size of a huge page on most hosts. Elsewhere memory that begins
@@ -30,24 +33,28 @@ const hugePage = 2 << 20
 // New maps size bytes of zeros, a positive multiple of the host's page size.
 func New(size uint64) (*RAM, error) {
 	page := uint64(os.Getpagesize())
-	if size == 0 || size%page != 0 || size > math.MaxInt-hugePage {
+	if size == 0 || size%page != 0 || size > math.MaxInt-2*hugePage {
 		return nil, fmt.Errorf("guest memory of %d bytes: it must be a multiple of %d, and not 0", size, page)
 	}
 	// Mapping reserves nothing, so what can't ever work must be refused here.
 	if total, _ := host(); total > 0 && size > total {
 		return nil, short(size, unix.ENOMEM)
 	}
-	mapped, err := unix.Mmap(-1, 0, int(size+hugePage), unix.PROT_READ|unix.PROT_WRITE,
+	mapped, err := unix.Mmap(-1, 0, int(size+2*hugePage), unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
 	if err != nil {
 		return nil, short(size, err)
 	}
 	skip := -address(mapped) % hugePage
-	r := &RAM{mapped[skip:][:size:size], mapped}
-	// Advice: hosts without huge pages are as right, only slower.
-	unix.Madvise(r.b, unix.MADV_HUGEPAGE)
-	unix.Madvise(r.b, unix.MADV_DONTDUMP)
+	r := &RAM{b: mapped[skip+hugePage:][:size:size], spare: mapped[skip:][:hugePage], mapped: mapped, file: -1, parts: make([]part, size/hugePage+1)}
+	advise(r.b)
 	return r, nil
+}
+
+// advise may be in vain: hosts without huge pages are as right, only slower.
+func advise(b []byte) {
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
+	_ = unix.Madvise(b, unix.MADV_DONTDUMP)
 }
 
 // short says what to do when there is no memory.
@@ -83,11 +90,12 @@ func (r *RAM) Release(off, n uint64) error {
 	if off%page != 0 || n%page != 0 || off > size || n > size-off {
 		return fmt.Errorf("release %d bytes at %#x of %d: not pages of guest memory", n, off, size)
 	}
-	if n == 0 {
-		return nil
-	}
-	if err := unix.Madvise(r.b[off:off+n], unix.MADV_DONTNEED); err != nil {
-		return fmt.Errorf("release %d bytes of guest memory: %w", n, err)
+	for end := off + n; off < end; {
+		next := min(end, off-off%hugePage+hugePage)
+		if err := r.release(off, next); err != nil {
+			return fmt.Errorf("release %d bytes of guest memory: %w", n, err)
+		}
+		off = next
 	}
 	return nil
 }
@@ -96,6 +104,9 @@ func (r *RAM) Release(off, n uint64) error {
 func (r *RAM) Close() error {
 	if r.b == nil {
 		return nil
+	}
+	if r.file >= 0 {
+		unix.Close(r.file)
 	}
 	err := unix.Munmap(r.mapped)
 	r.b, r.mapped = nil, nil

@@ -79,6 +79,9 @@ type Translated struct {
 	Exits   [Reasons]uint64 // by Reason
 	Refills uint64          // misses of the TLB after which the same instruction went on
 	Steps   uint64          // executed by it
+
+	Direct   uint64 // of these, with the host's MMU
+	Mappings uint64 // that the host has changed for it
 }
 
 // Leave counts an exit.
@@ -94,6 +97,7 @@ const (
 	Short                   // too few steps are left for the block
 	Barred                  // floating point is not at hand: the interpreter must execute the block, or lend it
 	Miss                    // the TLB has no entry for what the instruction accesses
+	Fault                   // nor has the host's MMU
 )
 
 // Reasons is the number of Reasons, made a power of two so that to count one

@@ -16,6 +16,7 @@ type noPairs struct{ forgotten int }
 func (*noPairs) ForgetPairs()           {}
 func (n *noPairs) ForgetCode(*testCode) { n.forgotten++ }
 func (*noPairs) ForgetAllCode()         {}
+func (*noPairs) Ended()                 {}
 
 // Pages of code that share a set are all known, as many as it has room for; one more pushes out the oldest. Page 0 is like
 // any other, though an empty entry has its address.

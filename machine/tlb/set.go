@@ -63,6 +63,7 @@ func (s *Set[C]) Use(key Key) int {
 		free = s.more()
 	}
 	c := &s.slots[free]
+	c.pairs.Ended()
 	c.Clear()
 	c.key, c.live = key, true
 	return s.Enter(free)
@@ -127,6 +128,16 @@ func (s *Set[C]) FillStores(vpage, off uint64) {
 		return
 	}
 	s.watch.noteStores(p, vpage)
+}
+
+// MirrorStores reports whether the Mirror may have stores to a virtual page go to an offset in RAM.
+func (s *Set[C]) MirrorStores(vpage, off uint64) bool {
+	p := mem.PFN(off >> mem.PageShift)
+	if s.watch.ram.Note(p) != 0 {
+		return false
+	}
+	s.watch.noteStores(p, vpage)
+	return true
 }
 
 // FillCode enters what is decoded at a virtual page.

@@ -42,6 +42,14 @@ type Pairs[C Code] interface {
 	// ForgetCode is called when a page of code no longer lies where it did, and ForgetAllCode when none does.
 	ForgetCode(page C)
 	ForgetAllCode()
+	// Ended is called when the address space seems to be no more. Only speed may depend on that.
+	Ended()
+}
+
+// A Mirror has translations of a Context once more, and keeps them when others take their places there. It hears which may no longer hold.
+type Mirror interface {
+	Doubt(vpage uint64)
+	DoubtAll()
 }
 
 // A Context is the TLB of one address space seen with one privilege: arrays that are indexed
@@ -60,6 +68,8 @@ type Context[C Code] struct {
 
 	// Parts of the arrays that have entries: the others are as they were made, and mostly no memory of the host.
 	reads, writes, codes uint64
+
+	Mirror Mirror // of the lower half, or nil
 
 	pairs Pairs[C]
 	used  bool // ever: a new one must be cleared as a whole
@@ -251,13 +261,21 @@ func (c *Context[C]) clearLow() {
 }
 
 func (c *Context[C]) clearHalf(f *filled) {
+	c.doubtAll()
 	for _, vpage := range f.pages[:f.n] {
 		c.drop(vpage)
 	}
 	f.n = 0
 }
 
+func (c *Context[C]) doubtAll() {
+	if c.Mirror != nil {
+		c.Mirror.DoubtAll()
+	}
+}
+
 func (c *Context[C]) clearWrites() {
+	c.doubtAll()
 	c.pairs.ForgetPairs()
 	empty(c.Write[:], &c.writes, &c.WriteSecond)
 	for i := range c.Tables {
@@ -274,6 +292,9 @@ func (c *Context[C]) dropStores(vpages []uint64) {
 }
 
 func (c *Context[C]) dropStore(vpage uint64) {
+	if c.Mirror != nil {
+		c.Mirror.Doubt(vpage)
+	}
 	forget(&c.Write[WriteIndex(vpage)], &c.WriteSecond, vpage)
 	if e := &c.Tables[TableIndex(vpage)]; e.Tag == vpage {
 		e.Tag = NoTag

@@ -125,7 +125,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 			w.Flush()
 			return false
 		case t.level > 0:
-			if !w.dropTable(t, i) {
+			if !w.dropTable(t, page, i) {
 				t.gen = 0
 				return false
 			}
@@ -179,7 +179,7 @@ func (w *Watch[C]) dropMapped(t *walked, vpage uint64) {
 // dropTable forgets the half of the address space that an entry of a table that is no leaf is
 // in, and reports whether the page is to be watched still: a root as long as it may have
 // served the other half.
-func (w *Watch[C]) dropTable(t *walked, off uint64) (keep bool) {
+func (w *Watch[C]) dropTable(t *walked, page, off uint64) (keep bool) {
 	upper := int64(t.base) < 0
 	if t.top {
 		upper = off >= mem.PageSize/2
@@ -192,6 +192,9 @@ func (w *Watch[C]) dropTable(t *walked, off uint64) (keep bool) {
 			case upper:
 				s.flush(c)
 			default:
+				if t.top && w.isLast(page, off) {
+					c.pairs.Ended()
+				}
 				c.clearLow()
 				keep = keep || t.top
 			}
@@ -199,6 +202,16 @@ func (w *Watch[C]) dropTable(t *walked, off uint64) (keep bool) {
 		s.cpu.Resample()
 	}
 	return keep
+}
+
+// isLast reports whether the lower half of a root table has no valid entry but one.
+func (w *Watch[C]) isLast(page, off uint64) bool {
+	for i := uint64(0); i < mem.PageSize/2; i += 8 {
+		if i != off && w.ram.Ptr().Load64(page+i)&1 != 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // Flush forgets every translation of all processors, and so all marks on page table pages.

@@ -223,6 +223,9 @@ func (a *Asm) Rorx(s Size, dst, src Reg, n uint8) {
 	a.put(uint64(n), 1)
 }
 
+// Shrx is dst = src shifted right by the low bits of n, with the flags kept.
+func (a *Asm) Shrx(s Size, dst, src, n Reg) { a.vrr(opShrx, s, dst, n, src) }
+
 // Pext gathers in dst the bits of src that a mask in memory has, with the flags kept.
 func (a *Asm) Pext(s Size, dst, src Reg, mask Mem) { a.vrm(opPext, s, dst, src, mask) }
 

@@ -307,6 +307,8 @@ func (s *sweep) shifts() {
 	for _, z := range wide {
 		pairs(func(x, y Reg) {
 			n := counts[int(x+y)%len(counts)]
+			s.Shrx(z, x, y, R11)
+			s.is("shrx %s, %s, %s", name(z, x), name(z, y), name(z, R11))
 			s.Rorx(z, x, y, n)
 			s.is("rorx %s, %s, %d", name(z, x), name(z, y), n)
 		})

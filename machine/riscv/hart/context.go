@@ -54,9 +54,10 @@ func (c *context) ForgetPairs() {
 	c.paired = false
 }
 
-// ForgetCode and ForgetAllCode implement tlb.Pairs: nothing else leads there.
+// ForgetCode, ForgetAllCode and Ended implement tlb.Pairs: nothing else leads there.
 func (c *context) ForgetCode(*codePage) {}
 func (c *context) ForgetAllCode()       {}
+func (c *context) Ended()               {}
 
 // useContext finds the context of the present privilege and address space.
 func (h *Hart) useContext() {

@@ -8,6 +8,7 @@ import (
 	"tandem/machine/core"
 	"tandem/machine/mem"
 	"tandem/machine/tlb"
+	"tandem/machine/x86/direct"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 )
@@ -25,6 +26,7 @@ type codePage struct {
 	next *codePage // of the same page, for another mode
 
 	native   [variants]*jit.Page // translated
+	direct   *direct.Page        // translated for the host's MMU, or nil
 	edges    []straddler         // translated, the last instructions of the page
 	barred   []barred            // where no translation begins
 	edged    bool                // an instruction reaches into it, or from it into another
@@ -99,6 +101,9 @@ func (s *System) CodeWritten(p mem.PFN) {
 		cp.live = false
 		s.DropJumpsTo(cp)
 		s.dropLandings(cp)
+		if cp.direct != nil {
+			s.direct.Drop(cp.direct)
+		}
 		cp.native = [variants]*jit.Page{}
 	}
 	s.code.pages[p] = nil

@@ -5,6 +5,7 @@ package cpu
 import (
 	"tandem/machine/mem"
 	"tandem/machine/tlb"
+	"tandem/machine/x86/direct"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 )
@@ -15,6 +16,9 @@ type context struct {
 	frame jit.Frame // first, and the TLB behind it
 	tlb.Context[*codePage]
 	sys *System
+
+	space   *direct.Space // or nil
+	account account
 }
 
 // newContext makes the next one.

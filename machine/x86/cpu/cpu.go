@@ -27,6 +27,7 @@ import (
 	"tandem/machine/mem"
 	"tandem/machine/tlb"
 	"tandem/machine/x86/apic"
+	"tandem/machine/x86/direct"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 	"tandem/machine/x86/vector"
@@ -71,7 +72,8 @@ type System struct {
 	probe *core.Probe // of a debugger, or nil
 	host  *wide.Code  // executes AVX-512
 
-	jit      *jit.Cache // nil where the interpreter runs everything
+	jit      *jit.Cache    // nil where the interpreter runs everything
+	direct   *direct.Cache // nil without the host's MMU
 	warmth   warmth
 	renewal  renewal
 	landings landings
@@ -159,6 +161,7 @@ type CPU struct {
 	id       int
 	noted    uint64 // the page of the last store that translated code could not make: such stores are noticed
 	shared   jit.Shared
+	lent     direct.Processor
 	partners [jit.NumPartners]int // the contexts that shared names
 	forms    variant              // of their translations
 

@@ -208,12 +208,16 @@ type fexGuest struct {
 	written []uint64 // pages of RAM that a random program may change
 }
 
-func newFEX(t *testing.T) *fexGuest {
+const fexRAM = 8 << 20
+
+func newFEX(*testing.T) *fexGuest { return newFEXIn(make([]byte, fexRAM)) }
+
+func newFEXIn(ram []byte) *fexGuest {
 	g := &fexGuest{free: 2 * page}
 	local := apic.New(1, func() event.Ticks { return g.now() })
 	s := New(1, Config{Bus: &bus.Bus{}, Ports: &bus.Bus{}, Clock: steady{}, Local: local.Locals, Break: new(bool),
 		Wall: func() uint64 { return 0 }, Shutdown: func() {}})
-	s.SetRAM(mem.NewAt(mem.Layout{}, make([]byte, 8<<20), s))
+	s.SetRAM(mem.NewAt(mem.Layout{}, ram, s))
 	g.CPU = s.CPUs[0]
 	g.cover(fexScratch, 10*page)
 	g.cover(fexScratch+0x800_0000-page, 2*page)

@@ -47,6 +47,10 @@ func (s *System) Observe(o core.Observer) {
 		s.observer = o
 		o(modes[0], s.jit.Thunks())
 	}
+	if s.direct != nil {
+		s.direct.Observe = func(p core.Piece) { o("D", []core.Piece{p}) }
+		s.direct.Observe(s.direct.Thunks())
+	}
 }
 
 // modes are the letters of privileges, for an Observer.
@@ -60,6 +64,10 @@ func (s *System) Stats() *core.Stats {
 		out.Interpreted -= out.Translated.Steps
 		out.CodeUsed, out.CodeSize = s.jit.Used(), s.jit.Size()
 		out.Singles = core.Counts(s.singles[:], func(op int) string { return isa.Op(op).String() })
+	}
+	if s.direct != nil {
+		out.CodeUsed += s.direct.Used()
+		out.CodeSize += s.direct.Size()
 	}
 	return &out
 }
@@ -79,6 +87,8 @@ func (c *CPU) execute() {
 		if cold {
 			c.stroll(maxBlock)
 			cold = false
+		} else if c.goesDirect() {
+			c.runDirect()
 		} else if code := c.translated(); code != 0 {
 			cold = c.runTranslated(code)
 		}
@@ -199,6 +209,7 @@ running:
 		}
 		cache.Stats.Steps += before - c.left
 		cache.Stats.Leave(site.Reason)
+		c.ctx.account.steps += int64(before - c.left)
 		switch {
 		case site.Jump:
 			code, heat := c.native(f.Address)
@@ -233,15 +244,20 @@ running:
 	case core.AtOffset:
 	case core.Short:
 		c.goRound()
-		if c.left > 1 && c.Step() >= c.near { // a single step may be due to what comes before or after it
-			*c.sys.Break, c.resample = true, true
-		} else {
-			c.interpret(allBlocks)
-		}
+		c.finishSteps()
 	default:
 		c.single()
 	}
 	return cold
+}
+
+// finishSteps is for those that are too few for translated code: the run ends before them if it may.
+func (c *CPU) finishSteps() {
+	if c.left > 1 && c.Step() >= c.near { // a single step may be due to what comes before or after it
+		*c.sys.Break, c.resample = true, true
+	} else {
+		c.interpret(allBlocks)
+	}
 }
 
 // goRound is for the code that is at work when the time is up: a loop goes round faster then.

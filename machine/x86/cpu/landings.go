@@ -146,6 +146,9 @@ func (x *context) forgetReturns() {
 
 // ForgetCode implements tlb.Pairs.
 func (x *context) ForgetCode(page *codePage) {
+	if x.space != nil && page.direct != nil {
+		x.space.Unbind(page.direct)
+	}
 	x.forgetReturns()
 	for _, n := range page.landings {
 		x.frame.Landings[n] = jit.NoPage
@@ -154,6 +157,9 @@ func (x *context) ForgetCode(page *codePage) {
 
 // ForgetAllCode implements tlb.Pairs.
 func (x *context) ForgetAllCode() {
+	if x.space != nil {
+		x.space.UnbindAll()
+	}
 	x.forgetReturns()
 	for n := range x.sys.landings.all {
 		x.frame.Landings[n] = jit.NoPage

@@ -437,8 +437,9 @@ func (g *fexGuest) store(pa, v uint64) {
 }
 
 // newProgram makes a processor that is about to begin the random program of a seed.
-func newProgram(t *testing.T, seed uint64) *fexGuest {
-	g := newFEX(t)
+func newProgram(t *testing.T, seed uint64) *fexGuest { return newFEX(t).program(t, seed) }
+
+func (g *fexGuest) program(t *testing.T, seed uint64) *fexGuest {
 	kernel := seed%3 == 0
 	cs, ss, stack := uint64(userCode), uint64(userData), uint64(0)
 	if kernel { // whose stack pointer may be anything, so exceptions have a stack of their own

@@ -49,7 +49,7 @@ func (c *CPU) findPartners() {
 
 // findPartner finds a context by its key. It must have translations of the variant that is wanted.
 func (c *CPU) findPartner(partner int, key tlb.Key, v variant) {
-	if i, ok := c.tlbs.Adopt(key); ok && c.contexts[i].Jumps.Variant == int(v) {
+	if i, ok := c.tlbs.Adopt(key); ok && c.contexts[i].Jumps.Variant == int(v) && !c.contexts[i].account.mapped {
 		c.partners[partner] = i
 		c.shared.Partners[partner] = c.contexts[i].frame.Place()
 	}

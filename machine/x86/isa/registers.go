@@ -35,6 +35,9 @@ type usage struct {
 // instructions do with their own registers is left out.
 func (i *Inst) Uses() (reads, writes Registers) {
 	u := usages[i.Op]
+	if i.Op == IMUL && i.Args[1] == NoArg {
+		u = usages[MUL]
+	}
 	reads, writes = u.reads, u.writes
 	if u.operands == ([4]operand{}) {
 		u.operands = i.usual()
@@ -66,10 +69,7 @@ func (i *Inst) Uses() (reads, writes Registers) {
 			}
 		}
 	}
-	switch {
-	case i.Op == IMUL && i.Args[1] == NoArg:
-		reads, writes = reads|general(RAX), writes|general(RAX, RDX)
-	case i.Flags&VEX == 0 && (i.Op == PBLENDVB || i.Op == BLENDVPS || i.Op == BLENDVPD):
+	if i.Flags&VEX == 0 && (i.Op == PBLENDVB || i.Op == BLENDVPS || i.Op == BLENDVPD) {
 		reads |= vectors(0)
 	}
 	if i.Size < 4 {

@@ -148,11 +148,13 @@ func (t *translator) modRM(in *isa.Inst, b []byte, reg, rm byte, mem *amd64.Mem)
 	t.bytes(b[in.ModRM+operandLen(b[in.ModRM:]) : in.Len]...)
 }
 
-// memory writes ModRM, SIB and displacement for memory at t0, or t0 and a register.
+// memory writes ModRM, SIB and displacement for memory at a register, or at the sum of two.
 func (t *translator) memory(reg byte, m *amd64.Mem) {
 	w, n := uint64(0x40|reg&7<<3|byte(m.Base)&7), uint(8)
 	if m.Scale != 0 {
 		w, n = uint64(0x40|reg&7<<3|4)|uint64(byte(m.Index)&7<<3|byte(m.Base)&7)<<8, 16
+	} else if m.Base == amd64.R12 { // its number announces SIB
+		w, n = w|0x24<<8, 16
 	}
 	if int32(int8(m.Disp)) == m.Disp {
 		t.Put(w|uint64(byte(m.Disp))<<n, n/8+1)

@@ -22,6 +22,7 @@ type kind struct {
 	implied uses
 	fields  [3]struct{ reads, writes uint8 } // 1 for what is done with ModRM.reg, ModRM.rm and VEX.vvvv
 	general isa.Fields
+	form    Form
 
 	// How it is written, if that is quick: what stands before REX and behind that, in bits.
 	quick              bool
@@ -78,6 +79,7 @@ func (k *kind) learn(in *isa.Inst) {
 	for i := range k.fields {
 		k.fields[i].reads, k.fields[i].writes = uint8(reads>>(fieldsFrom+i)&1), uint8(writes>>(fieldsFrom+i)&1)
 	}
+	k.learnForm(in)
 	const implied = 1<<fieldsFrom - 1
 	k.implied.reads, k.implied.writes = uint16(reads)&implied, uint16(writes)&implied
 	for _, base := range [...]uint8{isa.RSP, isa.RBP} { // of PUSH, say

@@ -29,21 +29,27 @@ func count(in *isa.Inst) (n uint8, ok bool) {
 // rotates reports whether a shift leaves SF, ZF, AF and PF as they are.
 func rotates(op isa.Op) bool { return op <= isa.RCR }
 
-// shift copies a shift or rotation. By 0 it changes no flags, and by more than 1 it leaves OF
-// undefined.
+// shift copies a shift or rotation.
 func (t *translator) shift(in *isa.Inst) {
+	if e, known := shiftEffects(in); known {
+		t.copied(in, e)
+	} else {
+		t.shiftByCL(in, e)
+	}
+}
+
+// shiftEffects are those of one: by 0 it changes no flags, and by more than 1 it leaves OF undefined.
+func shiftEffects(in *isa.Inst) (e isa.Effects, known bool) {
 	n, known := count(in)
-	e := in.Op.Effects()
+	e = in.Op.Effects()
 	switch {
 	case !known:
-		t.shiftByCL(in, e)
-		return
 	case n == 0:
 		e = isa.Effects{}
 	case n > 1:
 		e.Writes, e.Undefined = e.Writes&^isa.OF, e.Undefined|isa.OF
 	}
-	t.copied(in, e)
+	return e, known
 }
 
 // shiftByCL keeps those flags that the number of bits defines, unless nobody will see them.

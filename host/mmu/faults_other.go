@@ -1,0 +1,13 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !amd64
+
+package mmu
+
+import "errors"
+
+const below2G = 0
+
+func checkProcessor() error { return errors.New("this is no x86-64 host") }
+
+func catch(_, _ uintptr) (release func(), err error) { return nil, checkProcessor() }

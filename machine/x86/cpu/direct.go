@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cpu
+
+import (
+	"tandem/machine/core"
+	"tandem/machine/mem"
+	"tandem/machine/x86/direct"
+	"tandem/machine/x86/isa"
+)
+
+// A program that has been at work for a while runs with the host's MMU (package direct), for as long as that pays.
+
+// DirectAfter is after how many steps a program does so. Tests set it to 0: then it always pays.
+var DirectAfter int64 = 4 << 20
+
+// maxCredit is what a program may lose that way before it goes back, in steps: some tens of milliseconds.
+const maxCredit = 128 << 20
+
+// account is what decides that for the program of a context.
+type account struct {
+	mapped bool  // it runs with the host's MMU
+	steps  int64 // that it has gained so; else those that it has run without
+	losses uint8 // how often it has gone back
+}
+
+// gained counts steps with the host's MMU, less their costs.
+func (a *account) gained(steps int64) {
+	if a.steps = min(a.steps+steps, maxCredit); a.steps < 0 {
+		a.lost()
+	}
+}
+
+// lost has the program wait, twice as long each time.
+func (a *account) lost() {
+	*a = account{steps: -DirectAfter << 7 << a.losses, losses: min(a.losses+1, 8)}
+}
+
+// UseMMU has programs run with the host's, from now on. It comes after Translate.
+func (s *System) UseMMU(mmu core.MMU) {
+	if s.jit == nil || s.AVX512 {
+		return
+	}
+	s.direct = direct.New(mmu, s.jit)
+	for _, c := range s.CPUs {
+		c.lent = direct.Processor{Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.shared, Lend: c.lendUnit, Uppers: c.uppers}
+	}
+}
+
+// mayGoDirect reports whether the processor is as package direct needs it.
+func (c *CPU) mayGoDirect() bool {
+	return c.cpl == 3 && c.sys.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 &&
+		c.variantOfPrograms() == ofPrograms|withVectors && c.breaks.data == 0 && c.sys.probe == nil
+}
+
+// goesDirect reports whether the program at hand runs with the host's MMU.
+func (c *CPU) goesDirect() bool {
+	x := c.ctx
+	if !c.mayGoDirect() || !x.account.mapped && x.account.steps < DirectAfter {
+		return false
+	}
+	if x.space == nil {
+		if x.space = c.sys.direct.Open(&program{c: c, x: x}); x.space == nil {
+			x.account.lost()
+			return false
+		}
+		x.Mirror = x.space
+	}
+	if !x.account.mapped {
+		x.account.mapped, x.account.steps = true, maxCredit
+		c.findPartners()
+	}
+	return true
+}
+
+// runDirect executes a step at least, or ends the turn.
+func (c *CPU) runDirect() {
+	if c.left < direct.Margin {
+		c.finishSteps()
+		return
+	}
+	// Interrupts and faults come anywhere: few such places are worth a translation of their own.
+	cp := c.ctx.code(c.rip)
+	if cp != nil && (cp.direct == nil || !cp.direct.Has(c.rip)) && !c.sys.warmth.isHot(cp.id|c.rip&mem.PageMask) {
+		c.stroll(maxBlock)
+		return
+	}
+	x, p := c.ctx, &c.lent
+	space := x.space
+	p.RIP, p.FS, p.Flags, p.MXCSR, p.Control, p.Left = c.rip, c.r[bases+isa.FS], c.lazy.get(), c.mxcsr, uint16(c.x87.Control()), c.left
+	interpret := space.Execute(p)
+	if x.account.mapped {
+		x.account.gained(int64(c.left-p.Left) - space.Cost)
+	}
+	c.rip, c.mxcsr, c.left, space.Cost = p.RIP, p.MXCSR, p.Left, 0
+	c.lazy.set(p.Flags)
+	if c.takeUnit(); interpret && c.left > 0 {
+		c.single()
+	}
+}
+
+// Ended implements tlb.Pairs.
+func (x *context) Ended() {
+	if x.space != nil {
+		x.space.Close()
+	}
+	x.account = account{}
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package direct
+
+import (
+	"encoding/binary"
+
+	"tandem/machine/core"
+	"tandem/machine/x86/jit"
+)
+
+// Cache has the translations of a machine, which all its Spaces share. It is filled from one end to the other, and then emptied as a whole.
+type Cache struct {
+	// Observe hears of code as it is made, unless it is nil.
+	Observe func(core.Piece)
+
+	mmu    core.MMU
+	other  *jit.Cache // has the Copier, and the statistics of both
+	rw     []byte
+	rx     uintptr
+	used   int32
+	thunks thunks
+	tr     translator
+
+	pages    []*Page // by number, from 1 on
+	sites    sites
+	seatings seatings
+	lookups  *lookups
+	targets  int // in them
+
+	spaces []*Space
+	pieces int    // that these have of the MMU
+	zones  int    // likewise
+	clock  uint64 // counts their runs
+}
+
+const (
+	maxPages    = 1 << 15
+	targetBits  = 17
+	numTargets  = 1 << targetBits
+	maxRunBytes = 64 << 10
+)
+
+// New returns a Cache beside that of the other translator.
+func New(mmu core.MMU, other *jit.Cache) *Cache {
+	c := &Cache{mmu: mmu, other: other, lookups: overlay[lookups](mmu.Low()), pages: make([]*Page, 1)}
+	c.rw, c.rx = mmu.Code()
+	c.tr.cache = c
+	c.begin().writeThunks()
+	c.finish(core.Piece{})
+	c.empty()
+	return c
+}
+
+// Used is how many bytes hold code, Size how many there are.
+func (c *Cache) Used() int { return int(c.used) }
+func (c *Cache) Size() int { return len(c.rw) }
+
+// Thunks is what all code shares.
+func (c *Cache) Thunks() core.Piece {
+	return core.Piece{At: c.rx, Size: int(c.thunks.end), Thunk: "enter, leave and find direct code"}
+}
+
+// full reports whether the next run, with its pages, might not fit.
+func (c *Cache) full() bool {
+	return int(c.used) > len(c.rw)-2*maxRunBytes || len(c.pages) > maxPages-4 || c.targets > numTargets*3/4 || c.seatings.full()
+}
+
+func (c *Cache) empty() {
+	for _, s := range c.spaces {
+		s.UnbindAll()
+	}
+	for _, p := range c.pages[1:] {
+		*p = Page{}
+	}
+	c.used, c.pages, c.targets = c.thunks.end, c.pages[:1], 0
+	clear(c.lookups.all[:])
+	for i := range c.lookups.first {
+		c.lookups.first[i] = c.address(c.thunks.search)
+	}
+	c.seatings.reset()
+	c.sites.reset()
+	c.sites.add(site{why: lookedFor, state: plain}) // of the thunks
+}
+
+// begin has the translator write where there is room, and finish keeps what it wrote.
+func (c *Cache) begin() *translator {
+	c.tr.Copier = c.other.Copier(c.rw[:c.used:len(c.rw)])
+	return &c.tr
+}
+
+func (c *Cache) finish(p core.Piece) {
+	p.At, p.Size = uintptr(c.address(c.used)), int(c.tr.here()-c.used)
+	if err := c.tr.Finish(); err != nil || p.Size > maxRunBytes {
+		panic("direct: code is not what it should be")
+	}
+	if c.used = c.tr.here(); c.Observe != nil {
+		c.Observe(p)
+	}
+}
+
+// address is where a place of the Cache is executed.
+func (c *Cache) address(place int32) uint64 { return uint64(c.rx) + uint64(place) }
+
+// pointTo directs the jump that ends at a place to another.
+func (c *Cache) pointTo(end, to int32) { binary.LittleEndian.PutUint32(c.rw[end-4:], uint32(to-end)) }
+
+// addTarget has jumps that look for an offset of a page find code.
+func (c *Cache) addTarget(p *Page, off, code int32) {
+	key := uint32(p.number)<<pageShift | uint32(off)
+	i := key * golden >> (32 - targetBits)
+	for c.lookups.all[i].key != 0 && c.lookups.all[i].key != key {
+		i = (i + 1) % numTargets
+	}
+	c.lookups.all[i].key, c.lookups.all[i].at = key, uint32(code)
+	c.targets++
+}
+
+// golden scatters the numbers that are multiplied by it.
+const golden = 0x61c8_8647

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package direct
+
+import (
+	"tandem/machine/core"
+	"tandem/machine/x86/isa"
+	"tandem/machine/x86/jit"
+)
+
+// translator makes one run after the other. A run goes on as the guest's code does where it takes no conditional jump, and behind calls: as
+// its compiler has laid it out.
+type translator struct {
+	jit.Copier
+	cache *Cache
+	space *Space
+	page  *Page
+
+	code      []byte // of the page
+	straddler [2 * isa.MaxLen]byte
+	insts     []inst
+	all       [jit.MaxCopied]inst // room for them
+	places    [pageSize]uint8     // in insts, by offset: see instAt
+	now       int                 // that of the instruction at hand
+	links     []site
+
+	state
+	temps
+}
+
+// inst is an instruction of a run.
+type inst struct {
+	isa.Inst
+	form *jit.Form
+	notes
+}
+
+// notes are what a run knows of one.
+type notes struct {
+	off           int32
+	reads, writes uint16 // general registers
+	effects       isa.Effects
+	byCL          bool // it shifts
+
+	labelled bool
+	loop     uint8 // behind the last instruction that jumps back here, or 0
+	awaited  bool  // by a jump before it, in this state:
+	state    state
+}
+
+func (in *inst) next() int32 { return in.off + int32(in.Len) }
+
+// target is where a direct jump or call leads.
+func (in *inst) target() int32 { return in.next() + int32(in.Imm) }
+
+func (in *inst) isBranch() bool { return in.Op >= isa.JO && in.Op <= isa.JG || in.Op == isa.JCXZ }
+
+func (in *inst) isJump() bool { return in.Op == isa.JMP && in.ModRM == 0 }
+
+// ends reports whether only the guest knows what follows an instruction.
+func (in *inst) ends() bool { return in.Op == isa.RET || in.Op == isa.JMP && in.ModRM != 0 }
+
+// translate makes the run at which a jump arrives, and returns where that is to lead.
+func (s *Space) translate(p *Page, code []byte, a arrival) int32 {
+	t := s.cache.begin()
+	t.space, t.page, t.code, t.links = s, p, code, t.links[:0]
+	end, next := t.collect(a)
+	t.findLabels()
+	loops := len(t.insts) > 0 && t.insts[0].loop != 0
+	entrance, l := t.ramp(a, a.since > Margin/2 || loops || a.until > a.off)
+	if inPage(a.off) {
+		p.add(l)
+	}
+	for t.now = 0; t.now < len(t.insts); t.now++ {
+		t.before(&t.insts[t.now])
+		t.instruction(&t.insts[t.now])
+	}
+	t.end(end, next)
+	t.writeLinks()
+	s.cache.finish(core.Piece{VA: s.where(p).va + uint64(a.off)})
+	s.cache.other.Stats.Regions++
+	s.cache.other.Stats.Insts += uint64(len(t.insts))
+	return entrance
+}
+
+// maxLoop is how many bytes are translated once more so that a loop is in one run.
+const maxLoop = 512
+
+// collect decodes the instructions of a run, and returns how it ends and at which offset.
+func (t *translator) collect(a arrival) (end why, off int32) {
+	t.insts, off = t.all[:0], a.off
+	if a.until-a.off > maxLoop {
+		a.until = 0
+	}
+	for n := range t.all {
+		if n > 0 && (!inPage(off) || t.instAt(off) != nil || t.page.has.has(off) && (off > a.until || off < a.off)) {
+			break
+		}
+		in, b := &t.all[n], t.bytesAt(off)
+		if !isa.DecodeTo(&in.Inst, b, isa.Bits64) {
+			return straddled, off
+		}
+		in.notes = notes{off: off}
+		in.form, in.reads, in.writes = t.Learn(&in.Inst, n, b)
+		var known bool
+		in.effects, known = jit.EffectsOf(&in.Inst)
+		if in.byCL = !known; !in.isCopied() {
+			return interpreted, off
+		}
+		t.insts, t.places[off&(pageSize-1)] = t.all[:n+1], uint8(n)
+		if in.ends() {
+			return lookedFor, 0
+		}
+		if off = in.next(); in.isJump() {
+			off = in.target()
+		}
+	}
+	return linked, off
+}
+
+// bytesAt are those of the instruction at an offset, and what follows.
+func (t *translator) bytesAt(off int32) []byte {
+	if off < 0 {
+		return t.straddler[:]
+	}
+	return t.code[off:]
+}
+
+// instAt returns the run's instruction at an offset of the page, or nil.
+func (t *translator) instAt(off int32) *inst {
+	if n := int(t.places[off&(pageSize-1)]); n < len(t.insts) && t.insts[n].off == off && off >= 0 {
+		return &t.insts[n]
+	}
+	return nil
+}
+
+// findLabels marks the instructions that jumps and returns are known to lead to.
+func (t *translator) findLabels() {
+	for i := range t.insts {
+		in := &t.insts[i]
+		switch {
+		case in.Op == isa.CALL && inPage(in.next()):
+			t.page.wanted.add(in.next())
+		case (in.isBranch() || in.isJump()) && inPage(in.target()):
+			t.page.wanted.add(in.target())
+			if to := t.instAt(in.target()); to != nil && int(t.places[to.off]) <= i {
+				to.loop = uint8(i + 1)
+			}
+		}
+	}
+	for i := 1; i < len(t.insts); i++ {
+		t.insts[i].labelled = t.page.wanted.has(t.insts[i].off)
+	}
+}
+
+// before writes what comes before an instruction: its label, a check, another seating.
+func (t *translator) before(in *inst) {
+	switch {
+	case in.loop != 0:
+		if seating := t.seatingFor(t.insts[t.now:in.loop], 2); t.now > 0 || seating != t.seating {
+			t.label(in, state{seating: seating, since: anyTime})
+		}
+	case in.awaited:
+		in.state.since = max(in.state.since, t.since)
+		t.label(in, in.state)
+	case in.labelled:
+		t.label(in, state{seating: t.seating, owed: t.owed, since: t.since})
+	}
+	if t.since >= Margin {
+		t.check(in.off)
+	}
+	if i := t.now + 1; i < len(t.insts) && t.insts[i].isBranch() && !t.insts[i].labelled && in.Op != isa.CALL && !in.isBranch() {
+		t.aim(t.insts[i].target(), 2) // a comparison and its jump are one for the host, if nothing is between them
+	}
+}
+
+// label makes one before an instruction.
+func (t *translator) label(in *inst, s state) {
+	if s.since > Margin-Margin/8 {
+		s.owed, s.since = 0, anyTime
+	} else {
+		s.since |= 15 // jumps that come later may have had a longer way
+	}
+	t.adapt(s)
+	l := label{at: t.here(), state: s, off: int16(in.off)}
+	if t.since = s.since; s.since == anyTime {
+		l.at = t.check(in.off)
+	}
+	t.page.add(l)
+	t.forget()
+}
+
+// end writes what follows the last instruction.
+func (t *translator) end(end why, off int32) {
+	switch end {
+	case interpreted:
+		t.leave(interpreted, off)
+	case linked:
+		t.goTo(off)
+	case straddled:
+		t.settleStack()
+		t.jumpTo(opJump, 0)
+		t.link(straddled, off, 0)
+	}
+}
