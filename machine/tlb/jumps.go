@@ -91,15 +91,19 @@ func (j *Jumps) drop(va uint64) {
 // AddJump makes code the translation at an address, which lies in a page that the Context says
 // is decoded there. All jumps are of one variant.
 func (c *Context[C]) AddJump(va uint64, code uintptr, page C, variant int) {
-	j := &c.Jumps
-	if j.Variant != variant {
+	c.SetVariant(variant)
+	c.Jumps.add(va, code)
+	if p, vpage := page.page(), va&^mem.PageMask; !slices.Contains(p.jumped, vpage) {
+		p.jumped = append(p.jumped, vpage)
+	}
+}
+
+// SetVariant forgets the jumps of any other.
+func (c *Context[C]) SetVariant(variant int) {
+	if j := &c.Jumps; j.Variant != variant {
 		j.Clear()
 		c.pairs.ForgetAllCode()
 		j.Variant = variant
-	}
-	j.add(va, code)
-	if p, vpage := page.page(), va&^mem.PageMask; !slices.Contains(p.jumped, vpage) {
-		p.jumped = append(p.jumped, vpage)
 	}
 }
 

@@ -3,6 +3,8 @@
 package cpu
 
 import (
+	"bytes"
+
 	"tandem/machine/core"
 	"tandem/machine/mem"
 	"tandem/machine/x86/direct"
@@ -17,6 +19,9 @@ var DirectAfter int64 = 4 << 20
 // maxCredit is what a program may lose that way before it goes back, in steps: some tens of milliseconds.
 const maxCredit = 128 << 20
 
+// blockCost is what it loses where the interpreter has a block.
+const blockCost = 1000
+
 // account is what decides that for the program of a context.
 type account struct {
 	mapped bool  // it runs with the host's MMU
@@ -24,7 +29,14 @@ type account struct {
 	losses uint8 // how often it has gone back
 }
 
-// gained counts steps with the host's MMU, less their costs.
+// ran counts steps without the host's MMU.
+func (a *account) ran(steps uint64) {
+	if !a.mapped {
+		a.steps += int64(steps)
+	}
+}
+
+// gained counts steps with it, less their costs.
 func (a *account) gained(steps int64) {
 	if a.steps = min(a.steps+steps, maxCredit); a.steps < 0 {
 		a.lost()
@@ -43,21 +55,21 @@ func (s *System) UseMMU(mmu core.MMU) {
 	}
 	s.direct = direct.New(mmu, s.jit)
 	for _, c := range s.CPUs {
-		c.lent = direct.Processor{Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.shared, Lend: c.lendUnit, Uppers: c.uppers}
+		c.lent = direct.Processor{Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.shared, Aux: &c.msr.tscAux, Lend: c.lendUnit, Uppers: c.uppers}
 	}
 }
 
 // mayGoDirect reports whether the processor is as package direct needs it.
 func (c *CPU) mayGoDirect() bool {
-	return c.cpl == 3 && c.sys.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 &&
+	return c.cpl == 3 && c.sys.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 && c.cr4&cr4TSD == 0 &&
 		c.variantOfPrograms() == ofPrograms|withVectors && c.breaks.data == 0 && c.sys.probe == nil
 }
 
 // goesDirect reports whether the program at hand runs with the host's MMU.
 func (c *CPU) goesDirect() bool {
 	x := c.ctx
-	if !c.mayGoDirect() || !x.account.mapped && x.account.steps < DirectAfter {
-		return false
+	if x.account.mapped || x.account.steps < DirectAfter || !c.mayGoDirect() {
+		return x.account.mapped
 	}
 	if x.space == nil {
 		if x.space = c.sys.direct.Open(&program{c: c, x: x}); x.space == nil {
@@ -66,25 +78,34 @@ func (c *CPU) goesDirect() bool {
 		}
 		x.Mirror = x.space
 	}
-	if !x.account.mapped {
-		x.account.mapped, x.account.steps = true, maxCredit
-		c.findPartners()
-	}
+	x.account.mapped, x.account.steps = true, maxCredit
+	x.SetVariant(int(untranslated)) // so the kernel's code leaves where it comes back
 	return true
 }
 
 // runDirect executes a step at least, or ends the turn.
 func (c *CPU) runDirect() {
-	if c.left < direct.Margin {
+	switch {
+	case c.left < direct.Margin:
 		c.finishSteps()
-		return
-	}
-	// Interrupts and faults come anywhere: few such places are worth a translation of their own.
-	cp := c.ctx.code(c.rip)
-	if cp != nil && (cp.direct == nil || !cp.direct.Has(c.rip)) && !c.sys.warmth.isHot(cp.id|c.rip&mem.PageMask) {
+	case !c.mayGoDirect():
+		c.ctx.account.gained(-blockCost)
 		c.stroll(maxBlock)
-		return
+	case !c.isEntry():
+		c.stroll(maxBlock)
+	case c.runMapped() && c.left > 0 && !c.callsKernel():
+		c.single()
 	}
+}
+
+// isEntry reports whether translated code is to be entered at rip. Interrupts and faults come anywhere: few such places are worth their own.
+func (c *CPU) isEntry() bool {
+	cp := c.ctx.code(c.rip)
+	return cp == nil || cp.direct != nil && cp.direct.Has(c.rip) || c.sys.warmth.isHot(cp.id|c.rip&mem.PageMask)
+}
+
+// runMapped runs that code, and reports whether it has left the next instruction to others.
+func (c *CPU) runMapped() bool {
 	x, p := c.ctx, &c.lent
 	space := x.space
 	p.RIP, p.FS, p.Flags, p.MXCSR, p.Control, p.Left = c.rip, c.r[bases+isa.FS], c.lazy.get(), c.mxcsr, uint16(c.x87.Control()), c.left
@@ -94,9 +115,23 @@ func (c *CPU) runDirect() {
 	}
 	c.rip, c.mxcsr, c.left, space.Cost = p.RIP, p.MXCSR, p.Left, 0
 	c.lazy.set(p.Flags)
-	if c.takeUnit(); interpret && c.left > 0 {
-		c.single()
+	c.takeUnit()
+	return interpret
+}
+
+// callsKernel has package jit execute a SYSCALL at rip, and the kernel behind it. It reports whether that is what it did.
+func (c *CPU) callsKernel() bool {
+	cp, off := c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
+	if cp == nil || c.resample || !bytes.HasPrefix(c.sys.RAM.Page(cp.pfn)[off:], []byte{0x0f, 0x05}) {
+		return false
 	}
+	code := cp.translation(off, c.variant())
+	if code == 0 {
+		c.sys.heat(cp, c.rip, c.variant())
+		return false
+	}
+	c.runTranslated(code)
+	return true
 }
 
 // Ended implements tlb.Pairs.

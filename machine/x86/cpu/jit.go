@@ -209,8 +209,10 @@ running:
 		}
 		cache.Stats.Steps += before - c.left
 		cache.Stats.Leave(site.Reason)
-		c.ctx.account.steps += int64(before - c.left)
+		c.ctx.account.ran(before - c.left)
 		switch {
+		case site.Jump && c.ctx.account.mapped: // the kernel has gone back to such a program
+			break running
 		case site.Jump:
 			code, heat := c.native(f.Address)
 			if code == 0 || cache.Stats.Resets != resets {
@@ -382,6 +384,8 @@ const (
 	ofPrograms
 	trapping // these may take exceptions of floating point
 	variants = 1 << iota
+
+	untranslated = trapping // no kernel has that
 )
 
 func (c *CPU) variant() variant {

@@ -47,9 +47,9 @@ func (c *CPU) findPartners() {
 	c.findCalls()
 }
 
-// findPartner finds a context by its key. It must have translations of the variant that is wanted.
+// findPartner finds a context by its key. It must have translations of the variant that is wanted, or none.
 func (c *CPU) findPartner(partner int, key tlb.Key, v variant) {
-	if i, ok := c.tlbs.Adopt(key); ok && c.contexts[i].Jumps.Variant == int(v) && !c.contexts[i].account.mapped {
+	if i, ok := c.tlbs.Adopt(key); ok && (c.contexts[i].Jumps.Variant == int(v) || c.contexts[i].account.mapped) {
 		c.partners[partner] = i
 		c.shared.Partners[partner] = c.contexts[i].frame.Place()
 	}

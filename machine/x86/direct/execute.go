@@ -9,12 +9,13 @@ import (
 	"tandem/machine/x86/jit"
 )
 
-// Processor is what translated code reads and changes of one. It runs a 64-bit program that may use vectors, takes no exceptions of floating point,
+// Processor is what translated code reads and changes of one. It runs a 64-bit program that may use vectors and read the time, takes no exceptions of floating point,
 // and has the direction flag clear.
 type Processor struct {
 	Regs    *[16]uint64
 	Vectors *[16][4]uint64
-	Shared  *jit.Shared // for the x87 unit
+	Shared  *jit.Shared // for the x87 unit, and the time
+	Aux     *uint64     // what RDTSCP says beside that
 	Lend    func() bool // puts that there, if translated code may have it
 	Uppers  func() uint64
 
@@ -83,6 +84,7 @@ func (s *Space) run(p *Processor, l label) *site {
 	f.vectors, f.upper, f.shared = addressOf(p.Vectors), p.Uppers(), addressOf(p.Shared)
 	f.unlent, f.control = 1-p.Shared.Lent, uint64(p.Control)
 	given := min(p.Left, maxSteps) + stepsBias
+	f.end, f.aux = p.Shared.End-p.Left+given, *p.Aux
 	left := f.enter(uintptr(c.address(c.thunks.enter)), given+uint64(l.owed))
 
 	x := c.sites.find(int32(f.pc - c.address(0)))

@@ -28,6 +28,7 @@ type registers struct {
 	vectors, upper, shared uint64     // see Processor
 	flags                  uint64     // as jit.Pack has them
 	gs                     uint64     // the distance of the stack's zone
+	end, aux               uint64     // Shared.End for the register steps, and Processor.Aux
 	mxcsr, goMXCSR         uint32
 	defined                [2][256]uint16 // the flags that are, after a shift of 32 and of 64 bits by so many
 
@@ -74,6 +75,8 @@ const (
 	sharedAt  = int32(unsafe.Offsetof(frameOf{}.shared)) - frameAt
 	flagsAt   = int32(unsafe.Offsetof(frameOf{}.flags)) - frameAt
 	gsAt      = int32(unsafe.Offsetof(frameOf{}.gs)) - frameAt
+	endAt     = int32(unsafe.Offsetof(frameOf{}.end)) - frameAt
+	auxAt     = int32(unsafe.Offsetof(frameOf{}.aux)) - frameAt
 	mxcsrAt   = int32(unsafe.Offsetof(frameOf{}.mxcsr)) - frameAt
 	goMXCSRAt = int32(unsafe.Offsetof(frameOf{}.goMXCSR)) - frameAt
 	definedAt = int32(unsafe.Offsetof(frameOf{}.defined)) - frameAt

@@ -14,7 +14,7 @@ func (in *inst) isCopied() bool {
 		return false
 	}
 	switch in.Op {
-	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.STMXCSR, isa.CLD:
+	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
 		return true
 	case isa.XCHG, isa.XADD, isa.CMPXCHG:
 		return in.Reg < isa.AH && in.RM < isa.AH
@@ -83,6 +83,8 @@ func (t *translator) compute(in *inst) {
 	case isa.PCMPESTRI, isa.PCMPISTRI:
 		t.copy(in)
 		t.write(isa.RCX, t.clobber(t0))
+	case isa.RDTSC, isa.RDTSCP:
+		t.readTime(in)
 	case isa.FWAIT:
 		t.lend(in)
 	case isa.FNSTCW:
@@ -104,7 +106,14 @@ func (t *translator) compute(in *inst) {
 }
 
 // copy writes an instruction as it is, but for its operands.
-func (t *translator) copy(in *inst) { t.operation(in, t.reach(in)) }
+func (t *translator) copy(in *inst) {
+	m := t.reach(in)
+	if in.Flags&isa.Mem == 0 && t.seating == 0 && (in.reads|in.writes)&^ownSeats == 0 {
+		t.Code = append(t.Code, t.bytesAt(in.off)[:in.Len]...)
+	} else {
+		t.operation(in, m)
+	}
+}
 
 // reach makes a site of an instruction that may fault, and returns its memory operand if it has one.
 func (t *translator) reach(in *inst) (m operand) {
@@ -125,39 +134,41 @@ func (t *translator) reach(in *inst) (m operand) {
 
 // operation writes the instruction itself. Registers at home, and AH to BH, go through temps.
 func (t *translator) operation(in *inst, m operand) {
-	memory := in.Flags&isa.Mem != 0
-	guests := [3]uint8{in.Reg, in.RM, in.V}
-	hosts := [3]amd64.Reg{amd64.Reg(in.Reg), amd64.Reg(in.RM), amd64.Reg(in.V)}
-	fields := in.form.Fields
-	if rm := &fields[1]; !memory && t.staysHome(in) {
-		if m.Mem, memory = home(in.RM), true; rm.Writes {
-			defer t.outdate(in.RM)
-		}
-		rm.Reads, rm.Writes = false, false
-	}
-	for i, f := range fields {
-		if f.Reads {
+	guests, hosts := [3]uint8{in.Reg, in.RM, in.V}, [3]amd64.Reg{}
+	away := 0 // the fields with such, a bit each
+	for i, f := range &in.form.Fields {
+		if hosts[i] = amd64.Reg(guests[i]); f.Reads || f.Writes {
 			if hosts[i] = t.seat(guests[i]); hosts[i] == atHome || guests[i] >= isa.AH {
-				if memory && t.allBusy() {
-					m = t.sparing(m)
-				}
-				hosts[i] = t.readField(guests[i])
+				away |= 1 << i
 			}
 		}
 	}
-	for i, f := range fields {
-		if f.Writes && !f.Reads {
+	memory := in.Flags&isa.Mem != 0
+	if away&2 != 0 && t.staysHome(in) {
+		m.Mem, memory, away = home(in.RM), true, away&^2
+	}
+	for i := 0; away>>i != 0; i++ {
+		if away>>i&1 != 0 && in.form.Fields[i].Reads {
+			if memory && t.allBusy() {
+				m = t.sparing(m)
+			}
+			hosts[i] = t.readField(guests[i])
+		}
+	}
+	for i := 0; away>>i != 0; i++ {
+		if away>>i&1 != 0 && !in.form.Fields[i].Reads {
 			hosts[i] = t.result(guests[i])
 		}
 	}
-	if memory {
-		mem := t.prefixed(m)
-		t.Copy(&in.Inst, t.bytesAt(in.off), &hosts, &mem)
-	} else {
-		t.Copy(&in.Inst, t.bytesAt(in.off), &hosts, nil)
+	var mem *amd64.Mem
+	if t.prefixed(m); memory {
+		mem = &m.Mem
+	}
+	if t.Copy(&in.Inst, t.bytesAt(in.off), &hosts, mem); away == 0 {
+		return
 	}
 	for _, i := range [...]int{2, 0, 1} { // the last one counts where two are the same
-		if fields[i].Writes && isTemp(hosts[i]) {
+		if away>>i&1 != 0 && in.form.Fields[i].Writes {
 			t.writeField(guests[i], t.clobber(hosts[i]))
 		}
 	}
@@ -165,8 +176,7 @@ func (t *translator) operation(in *inst, m operand) {
 
 // staysHome reports whether an instruction can have a register at home as its memory operand.
 func (t *translator) staysHome(in *inst) bool {
-	f := in.form.Fields[1]
-	if !f.Reads && !f.Writes || in.RM >= isa.AH || t.seat(in.RM) != atHome || in.ModRM == 0 || f.Writes && in.Size != 8 ||
+	if in.RM >= isa.AH || in.ModRM == 0 || in.RM == in.Reg || in.form.Fields[1].Writes && in.Size != 8 ||
 		(t.holds[0].value|t.holds[1].value)>>in.RM&1 != 0 {
 		return false
 	}
@@ -256,6 +266,21 @@ func (t *translator) scan(in *inst) {
 	to := t.read(in.Reg)
 	if t.Cmov(amd64.NE, amd64.S64, to, t0); isTemp(to) {
 		t.write(in.Reg, t.clobber(to))
+	}
+}
+
+// readTime is RDTSC and RDTSCP.
+func (t *translator) readTime(in *inst) {
+	t.owe(0)
+	t.saveFlags()
+	t.Load(amd64.S64, t.clobber(t1), at(sharedAt))
+	t.Load(amd64.S64, amd64.RAX, at(endAt))
+	t.RR(amd64.SUB, amd64.S64, amd64.RAX, steps)
+	t.Time()
+	t.Store(amd64.S64, at(spillAt), amd64.RAX)
+	if t.restoreFlags(); in.Op == isa.RDTSCP {
+		t.Load(amd64.S32, t1, at(auxAt))
+		t.write(isa.RCX, t1)
 	}
 }
 

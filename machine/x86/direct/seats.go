@@ -25,6 +25,9 @@ var usual = seating{
 	isa.R12: amd64.R12, isa.R13: amd64.R13, isa.R14: amd64.R14, isa.R15: atHome,
 }
 
+// ownSeats are the registers that usually are in those of their name.
+const ownSeats = 1<<isa.RAX | 1<<isa.RDX | 1<<isa.RBX | 1<<isa.RBP | 1<<isa.RSI | 1<<isa.RDI | 1<<isa.R12 | 1<<isa.R13 | 1<<isa.R14
+
 // keepSeats are the registers that instructions imply. All others that usually have a seat have that one or none: so an instruction that
 // names a byte of one needs no other prefix.
 const keepSeats = 1<<isa.RAX | 1<<isa.RDX | 1<<isa.RSP

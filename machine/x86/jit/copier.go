@@ -46,16 +46,15 @@ func (k *kind) learnForm(in *isa.Inst) {
 }
 
 // Learn tells of the n-th instruction, whose bytes are b: its Form, or nil if it is the interpreter's, and the general registers that it uses.
+// AH to BH, and places that are nearly 2 GiB away, are the caller's affair.
 func (c Copier) Learn(in *isa.Inst, n int, b []byte) (f *Form, reads, writes uint16) {
 	k := c.t.kinds.of(in, n, b)
-	c.t.code = b
-	asked := in
-	if in.Reg >= isa.AH || in.RM >= isa.AH { // these are the caller's affair
+	if k.copied[1][1][0] != yes {
 		low := *in
-		low.Reg, low.RM, asked = in.Reg&15, in.RM&15, &low
-	}
-	if !c.t.copiesKind(k, asked) {
-		return nil, 0, 0
+		low.Reg, low.RM, c.t.code = in.Reg&15, in.RM&15, b
+		if !c.t.copiesKind(k, &low) {
+			return nil, 0, 0
+		}
 	}
 	u := k.usesOf(in)
 	return &k.form, u.reads, u.writes
@@ -74,6 +73,9 @@ func (c Copier) StoreVectors()        { c.t.asm.vectors(0x7f, 256) }
 // LoadUnit and StoreUnit move the x87 unit if it is lent. RBP points to what is Shared.
 func (c Copier) LoadUnit()  { c.t.moveUnit(0, frstor) }
 func (c Copier) StoreUnit() { c.t.moveUnit(0, fnsave) }
+
+// Time is RDTSC at the step in RAX. R10 points to what is Shared.
+func (c Copier) Time() { c.t.time(0) }
 
 // EffectsOf is what an instruction does to the host's arithmetic flags. That is not known of a shift by CL.
 func EffectsOf(in *isa.Inst) (e isa.Effects, known bool) {

@@ -335,7 +335,6 @@ func (t *translator) verw(in *isa.Inst) {
 	t.Store(amd64.S16, at(flagsAt), t2)
 }
 
-// rdtsc computes Line.At.
 func (t *translator) rdtsc(in *isa.Inst) {
 	cpu := &t.layout.CPU
 	t.begin()
@@ -347,19 +346,23 @@ func (t *translator) rdtsc(in *isa.Inst) {
 	t.Load(amd64.S64, amd64.RAX, amd64.At(t1, cpu.Shared+endAt))
 	t.RR(amd64.SUB, amd64.S64, amd64.RAX, steps)
 	t.RI(amd64.SUB, amd64.S64, amd64.RAX, int32(t.left(0)))
-	t.UnaryM(amd64.MUL, amd64.S64, amd64.At(t1, cpu.Shared+rateAt))
-	t.ShiftI(amd64.SHR, amd64.S64, amd64.RAX, event.RateShift)
-	t.ShiftI(amd64.SHL, amd64.S64, amd64.RDX, 64-event.RateShift)
-	t.RR(amd64.OR, amd64.S64, amd64.RAX, amd64.RDX)
-	t.RM(amd64.ADD, amd64.S64, amd64.RAX, amd64.At(t1, cpu.Shared+baseAt))
-	t.Load(amd64.S64, t2, amd64.At(t1, cpu.Shared+scaleAt))
-	t.Imul(amd64.S64, amd64.RAX, t2)
-	t.Mov(amd64.S64, amd64.RDX, amd64.RAX)
-	t.ShiftI(amd64.SHR, amd64.S64, amd64.RDX, 32)
-	t.Mov(amd64.S32, amd64.RAX, amd64.RAX)
+	t.time(cpu.Shared)
 	if in.Op == isa.RDTSCP {
 		t.Load(amd64.S32, amd64.RCX, amd64.At(t1, cpu.MSRs+8*tscAux))
 	}
+}
+
+// time computes Line.At of RAX, in EDX and EAX. What is Shared is at a place behind t1.
+func (t *translator) time(shared int32) {
+	t.UnaryM(amd64.MUL, amd64.S64, amd64.At(t1, shared+rateAt))
+	t.ShiftI(amd64.SHR, amd64.S64, amd64.RAX, event.RateShift)
+	t.ShiftI(amd64.SHL, amd64.S64, amd64.RDX, 64-event.RateShift)
+	t.RR(amd64.OR, amd64.S64, amd64.RAX, amd64.RDX)
+	t.RM(amd64.ADD, amd64.S64, amd64.RAX, amd64.At(t1, shared+baseAt))
+	t.ImulM(amd64.S64, amd64.RAX, amd64.At(t1, shared+scaleAt))
+	t.Mov(amd64.S64, amd64.RDX, amd64.RAX)
+	t.ShiftI(amd64.SHR, amd64.S64, amd64.RDX, 32)
+	t.Mov(amd64.S32, amd64.RAX, amd64.RAX)
 }
 
 // allOnes and fixedOnes are the control words that the x87 unit makes of all ones and of 0.
