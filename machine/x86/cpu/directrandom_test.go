@@ -131,6 +131,12 @@ func (m *weaver) piece() []byte {
 		if code, in, ok := oneOf(m, allEncodings...).Draw(m.Rand, m.IntN(2) == 0, func(in *isa.Inst) bool { return in.Op >= isa.ANDN && !hosttest.Gathers(in.Op) }); ok {
 			return m.aimed(&in, code)
 		}
+	case n > 35: // three registers: ANDN, BLSR and its kin, BZHI, PDEP, PEXT, MULX, BEXTR, shifts
+		op := oneOf(m, [][2]byte{{0, 0xf2}, {0, 0xf3}, {0, 0xf5}, {2, 0xf5}, {3, 0xf5}, {3, 0xf6}, {3, 0xf6}, {0, 0xf7}, {1, 0xf7}}...)
+		code := []byte{0xc4, ^r>>3<<7 | byte(m.IntN(4))<<5 | 2, byte(m.IntN(2))<<7 | ^other&15<<3 | op[0], op[1], oneOf[byte](m, 0x40, 0xc0) | r&7<<3 | byte(m.IntN(8)), 0x24, 0}
+		if in, ok := isa.Decode(code, isa.Bits64); ok && in.Op != isa.Illegal {
+			return m.aimed(&in, code)
+		}
 	case n < 17: // a shift by CL
 		return slices.Concat(oneOf(m, nil, []byte{0xb1, oneOf[byte](m, 0, 1, 2, 32, 33, 64)}), []byte{0x40 | byte(m.IntN(2))<<3 | r>>3, 0xd3, 0xc0 | byte(m.IntN(8))<<3 | r&7})
 	}

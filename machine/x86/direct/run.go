@@ -42,6 +42,7 @@ type notes struct {
 	effects       isa.Effects
 	byCL          bool // it shifts
 
+	straight uint8 // how many follow in a row, outside loops, without a label or a jump
 	labelled bool
 	loop     uint8 // behind the last instruction that jumps back here, or 0
 	awaited  bool  // by a jump before it, in this state:
@@ -148,10 +149,22 @@ func (t *translator) findLabels() {
 			}
 		}
 	}
-	for i := 1; i < len(t.insts); i++ {
-		t.insts[i].labelled = t.page.wanted.has(t.insts[i].off)
+	straight, loop := uint8(0), len(t.insts)
+	for i := len(t.insts) - 1; i > 0; i-- {
+		in := &t.insts[i]
+		in.labelled = t.page.wanted.has(in.off)
+		if in.isBranch() && t.instAt(in.target()) != nil {
+			loop = min(loop, int(t.places[in.target()]))
+		}
+		if straight++; in.labelled || in.isBranch() || i >= loop {
+			straight = 0
+		}
+		in.straight = straight
 	}
 }
+
+// stretch is how many instructions in a row may have a seating of their own.
+const stretch = 48
 
 // before writes what comes before an instruction: its label, a check, another seating.
 func (t *translator) before(in *inst) {
@@ -165,6 +178,9 @@ func (t *translator) before(in *inst) {
 		t.label(in, in.state)
 	case in.labelled:
 		t.label(in, state{seating: t.seating, owed: t.owed, since: t.since})
+	}
+	if in.straight >= stretch && in.straight%(stretch/2) == 0 {
+		t.reseat(t.seatingFor(t.insts[t.now:][:stretch], 9))
 	}
 	if t.since >= Margin {
 		t.check(in.off)

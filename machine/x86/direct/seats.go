@@ -83,7 +83,8 @@ func (t *translator) seatingFor(insts []inst, less int) uint16 {
 			return t.seating
 		}
 		for set := uint32(insts[i].reads) | uint32(insts[i].writes)<<16; set != 0; set &= set - 1 {
-			uses[bits.TrailingZeros32(set)&15]++
+			n := bits.TrailingZeros32(set)
+			uses[n&15] += 1 + n>>4 // what is written at home has to be waited for
 		}
 	}
 	x := t.cache.seatings.all[t.seating]

@@ -98,7 +98,7 @@ func (t *translator) result(guest uint8) amd64.Reg {
 		return r
 	}
 	if t.allBusy() {
-		t.release()
+		t.busy[1-t.last] = false // the last one may be for another result
 	}
 	return t.take(holding{})
 }
