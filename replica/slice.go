@@ -19,7 +19,7 @@ const (
 	sliceTime  = 50 * ft.Microsecond
 	quietTime  = ft.Millisecond
 	leastSteps = 1000
-	mostSteps  = 160_000
+	mostSteps  = 100_000
 )
 
 // took notes how long a slice took that was not cut short. Where no time passes, as in

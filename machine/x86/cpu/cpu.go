@@ -284,6 +284,9 @@ func (c *CPU) now() event.Ticks { return c.sys.Clock.At(c.Step()) }
 func (c *CPU) Run(s event.Step, least, n uint64) (used uint64, yield bool) {
 	c.near, c.end, c.left, c.done = s+event.Step(least), s+event.Step(n), n, 0
 	c.yield = false
+	if d := c.sys.direct; d != nil {
+		d.Rest()
+	}
 	for c.left > 0 && c.wait == Running && !*c.sys.Break && !c.yield {
 		c.resample = false
 		due := c.interrupt()

@@ -16,11 +16,12 @@ import (
 // DirectAfter is after how many steps a program does so. Tests set it to 0: then it always pays.
 var DirectAfter int64 = 4 << 20
 
-// maxCredit is what a program may lose that way before it goes back, in steps: some tens of milliseconds.
-const maxCredit = 128 << 20
-
-// blockCost is what it loses where the interpreter has a block.
-const blockCost = 1000
+// Costs, in steps.
+const (
+	firstCredit = 64 << 20 // what a program may lose that way before it goes back: some tens of milliseconds
+	blockCost   = 1000     // of one that the interpreter has meanwhile
+	missCost    = 1000     // of a TLB, without the host's MMU
+)
 
 // account is what decides that for the program of a context.
 type account struct {
@@ -38,14 +39,17 @@ func (a *account) ran(steps uint64) {
 
 // gained counts steps with it, less their costs.
 func (a *account) gained(steps int64) {
-	if a.steps = min(a.steps+steps, maxCredit); a.steps < 0 {
+	if a.steps = min(a.steps+steps, a.credit()); a.steps < 0 {
 		a.lost()
 	}
 }
 
+// credit grows with the wait before it: a large program has much to map before it gains.
+func (a *account) credit() int64 { return firstCredit << min(a.losses, 4) }
+
 // lost has the program wait, twice as long each time.
 func (a *account) lost() {
-	*a = account{steps: -DirectAfter << 7 << a.losses, losses: min(a.losses+1, 8)}
+	*a = account{steps: -DirectAfter << 8 << a.losses, losses: min(a.losses+1, 8)}
 }
 
 // UseMMU has programs run with the host's, from now on. It comes after Translate.
@@ -78,7 +82,7 @@ func (c *CPU) goesDirect() bool {
 		}
 		x.Mirror = x.space
 	}
-	x.account.mapped, x.account.steps = true, maxCredit
+	x.account.mapped, x.account.steps = true, x.account.credit()
 	x.SetVariant(int(untranslated)) // so the kernel's code leaves where it comes back
 	return true
 }
@@ -88,6 +92,8 @@ func (c *CPU) runDirect() {
 	switch {
 	case c.left < direct.Margin:
 		c.finishSteps()
+	case c.sys.direct.Busy():
+		c.interpret(allBlocks)
 	case !c.mayGoDirect():
 		c.ctx.account.gained(-blockCost)
 		c.stroll(maxBlock)

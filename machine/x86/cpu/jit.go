@@ -227,6 +227,9 @@ running:
 		case site.Reason != core.Miss:
 			break running
 		case patient.with(resume) && c.refill(f.Address, &site):
+			if c.ctx.account.losses > 0 {
+				c.ctx.account.ran(missCost)
+			}
 			cache.Stats.Refills++
 		default:
 			break running
@@ -428,5 +431,8 @@ func (s *System) dropTranslated() {
 	s.forgetLandings()
 	s.DropJumps()
 	s.jit.Reset()
+	if s.direct != nil {
+		s.direct.Renew()
+	}
 	s.renewal.begin(s.jit.Stats.Insts)
 }

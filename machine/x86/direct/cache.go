@@ -29,9 +29,13 @@ type Cache struct {
 	targets  int // in them
 
 	spaces []*Space
-	pieces int    // that these have of the MMU
-	zones  int    // likewise
-	clock  uint64 // counts their runs
+	closed []*Space
+	pieces int             // that these have of the MMU
+	zones  int             // likewise
+	clock  uint64          // counts Rests
+	busy   int64           // the costs since the last one
+	shared map[uint64]bool // the parts of RAM that have been mapped
+	stale  bool            // see Renew
 }
 
 const (
@@ -43,7 +47,7 @@ const (
 
 // New returns a Cache beside that of the other translator.
 func New(mmu core.MMU, other *jit.Cache) *Cache {
-	c := &Cache{mmu: mmu, other: other, lookups: overlay[lookups](mmu.Low()), pages: make([]*Page, 1)}
+	c := &Cache{mmu: mmu, other: other, lookups: overlay[lookups](mmu.Low()), pages: make([]*Page, 1), shared: map[uint64]bool{}}
 	c.rw, c.rx = mmu.Code()
 	c.tr.cache = c
 	c.begin().writeThunks()
@@ -61,6 +65,9 @@ func (c *Cache) Thunks() core.Piece {
 	return core.Piece{At: c.rx, Size: int(c.thunks.end), Thunk: "enter, leave and find direct code"}
 }
 
+// Renew has the Cache emptied before it is used again.
+func (c *Cache) Renew() { c.stale = true }
+
 // full reports whether the next run, with its pages, might not fit.
 func (c *Cache) full() bool {
 	return int(c.used) > len(c.rw)-2*maxRunBytes || len(c.pages) > maxPages-4 || c.targets > numTargets*3/4 || c.seatings.full()
@@ -73,7 +80,7 @@ func (c *Cache) empty() {
 	for _, p := range c.pages[1:] {
 		*p = Page{}
 	}
-	c.used, c.pages, c.targets = c.thunks.end, c.pages[:1], 0
+	c.used, c.pages, c.targets, c.stale = c.thunks.end, c.pages[:1], 0, false
 	clear(c.lookups.all[:])
 	for i := range c.lookups.first {
 		c.lookups.first[i] = c.address(c.thunks.search)

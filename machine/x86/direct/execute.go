@@ -32,20 +32,19 @@ const maxSteps = 1 << 20
 // Has reports whether there is code for an address of a page.
 func (p *Page) Has(va uint64) bool { return p.has.has(int32(va % pageSize)) }
 
-// Execute runs the program until fewer than Margin steps are left, or it reports that the interpreter must execute the next
+// Execute runs the program until fewer than Margin steps are left, the Cache is Busy, or it reports that the interpreter must execute the next
 // one. A Space for which the host has no room is closed then.
 func (s *Space) Execute(p *Processor) (interpret bool) {
 	c := s.cache
-	c.clock++
 	s.ran = c.clock
 	var from *site
-	for p.Left >= Margin && !interpret {
+	for p.Left >= Margin && !interpret && !c.Busy() {
 		l, ok := s.follow(from, p.RIP)
 		if ok && from != nil && from.why == unlent {
 			ok = p.Lend()
 		}
 		if interpret = !ok || !s.ready(p); interpret {
-			s.Cost += exitCost
+			s.charge(exitCost)
 			break
 		}
 		from = s.run(p, l)
@@ -67,8 +66,7 @@ func (s *Space) ready(p *Processor) bool {
 	local, hasLocal := s.zone(p.FS)
 	f.gs, f.stack = stack, -(p.Regs[isa.RSP] >> zoneShift)
 	f.fs, f.hostFS = p.FS, p.FS+local
-	s.update()
-	return hasStack && hasLocal && !s.refused
+	return s.update() && hasStack && hasLocal && !s.refused
 }
 
 // run enters code at a label, and returns the site at which it has left.
@@ -96,7 +94,7 @@ func (s *Space) run(p *Processor, l label) *site {
 	stats.Steps += done
 	stats.Direct += done
 	stats.Leave(reasons[x.why])
-	s.Cost += exitCost
+	s.charge(exitCost)
 	return x
 }
 

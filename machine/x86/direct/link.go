@@ -31,7 +31,7 @@ const (
 // follow returns where the program goes on at an address. The site at which it has left, if any, need not leave again.
 func (s *Space) follow(from *site, rip uint64) (l label, ok bool) {
 	c := s.cache
-	if c.full() {
+	if c.stale || c.full() {
 		c.empty()
 		c.other.Stats.Resets++
 		from = nil

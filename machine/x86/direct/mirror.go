@@ -64,13 +64,16 @@ func (s *Space) doubt(b *block, lo, hi int) {
 	b.lo, b.hi = min(b.lo, lo), max(b.hi, hi)
 }
 
-// update maps the page that was wanted and leaves no doubts. To look at page tables may raise new ones.
-func (s *Space) update() {
+// update maps the page that was wanted and reports whether it had the time to leave no doubts. To look at page tables may raise new ones.
+func (s *Space) update() bool {
 	if s.wanted.host != 0 {
 		s.show(s.wanted)
 		s.wanted = zone{}
 	}
 	for s.doubtsAll || len(s.doubted) > 0 {
+		if s.cache.Busy() {
+			return false
+		}
 		if s.doubtsAll {
 			s.doubtsAll = false
 			for _, b := range s.blocks {
@@ -83,6 +86,7 @@ func (s *Space) update() {
 		s.doubted = s.doubted[:last]
 		s.review(b)
 	}
+	return true
 }
 
 // show maps a page, with those around it that lie around it in RAM too.
@@ -106,6 +110,10 @@ func (s *Space) show(page zone) {
 	}
 	for hi < blockPages && lacks(hi, m+Mapping(hi-lo)*nextPage) {
 		hi++
+	}
+	if c, part := s.cache, m.offset()/blockSize; !c.shared[part] {
+		c.shared[part] = true
+		c.busy += shareCost
 	}
 	s.set(b, lo, hi, m)
 }
@@ -132,7 +140,7 @@ func (s *Space) review(b *block) {
 	lo, hi := b.lo, b.hi
 	b.hi = 0
 	s.program.Table(b.va)
-	s.Cost += 8 * int64(hi-lo)
+	s.charge(reviewCost * int64(hi-lo))
 	for lo < hi {
 		end, m := lo+1, s.left(b, lo)
 		if m != b.pages[lo] {
@@ -166,7 +174,7 @@ func (s *Space) set(b *block, lo, hi int, first Mapping) {
 	if !s.hasRoom() {
 		return
 	}
-	s.count(-b.breaks(lo, hi))
+	before := b.breaks(lo, hi)
 	same := true // pages of RAM
 	for i, m := lo, first; i < hi; i++ {
 		same = same && b.pages[i]|Stores == m|Stores
@@ -174,12 +182,13 @@ func (s *Space) set(b *block, lo, hi int, first Mapping) {
 			m += nextPage
 		}
 	}
-	s.count(b.breaks(lo, hi))
-	s.Cost += mapCost
+	s.count(b.breaks(lo, hi) - before)
+	s.charge(mapCost)
 	s.cache.other.Stats.Mappings++
 	mmu, host, n := s.cache.mmu, uintptr(b.host)+uintptr(lo)*pageSize, uintptr(hi-lo)*pageSize
 	switch {
 	case first == 0:
+		s.charge(unmapCost * int64(before))
 		s.refused = !mmu.Unmap(host, n)
 	case same:
 		s.refused = !mmu.Protect(host, n, first&Stores != 0)

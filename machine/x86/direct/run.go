@@ -79,6 +79,7 @@ func (s *Space) translate(p *Page, code []byte, a arrival) int32 {
 	t.end(end, next)
 	t.writeLinks()
 	s.cache.finish(core.Piece{VA: s.where(p).va + uint64(a.off)})
+	s.cache.busy += instCost * int64(len(t.insts))
 	s.cache.other.Stats.Regions++
 	s.cache.other.Stats.Insts += uint64(len(t.insts))
 	return entrance
@@ -170,7 +171,7 @@ const stretch = 48
 func (t *translator) before(in *inst) {
 	switch {
 	case in.loop != 0:
-		if seating := t.seatingFor(t.insts[t.now:in.loop], 2); t.now > 0 || seating != t.seating {
+		if seating := t.seatingFor(t.insts[t.now:in.loop], 5); t.now > 0 || seating != t.seating {
 			t.label(in, state{seating: seating, since: anyTime})
 		}
 	case in.awaited:

@@ -47,24 +47,15 @@ const (
 	numZones  = top >> zoneShift
 	fringe    = 2 << 30
 	zoneSize  = 1<<zoneShift + 2*fringe
-
-	maxZones  = 4096 // of a machine: a quarter of the host's addresses
-	maxSpaces = 128
 )
 
 // noZone is the distance of a zone that the host does not have. It makes an address that no host has, and leaves the zone's number in it.
 func noZone(n uint64) uint64 { return 1<<63 | n<<48 | 1<<40 }
 
-// What things cost: a step gains about half a nanosecond here.
-const (
-	exitCost  = 400
-	faultCost = 6_000
-	mapCost   = 10_000
-)
-
 // Open returns a new Space, or nil if the host has no room for it.
 func (c *Cache) Open(p Program) *Space {
-	if len(c.spaces) == maxSpaces && !c.closeIdle() {
+	if len(c.spaces)+len(c.closed) == maxSpaces {
+		c.makeRoom()
 		return nil
 	}
 	s := &Space{cache: c, program: p, ran: c.clock, mirror: mirror{byAddress: map[uint64]*block{}}}
@@ -94,46 +85,6 @@ func (f *frameOf) prepare(bottom uint64) {
 	f.goMXCSR, f.defined = 0x1f80, definedByCount
 }
 
-// Close gives the host all that the Space has.
-func (s *Space) Close() {
-	c := s.cache
-	for _, z := range s.zones {
-		c.mmu.Free(uintptr(z.host))
-	}
-	c.mmu.Free(s.reserved)
-	c.zones -= len(s.zones)
-	s.count(-s.pieces)
-	c.spaces = slices.DeleteFunc(c.spaces, func(other *Space) bool { return other == s })
-	s.frame = nil
-	s.program.Closed()
-}
-
-// closeIdle closes the Space that has rested longest, and reports whether one has for a while: those at work would only push each other out.
-func (c *Cache) closeIdle() bool {
-	const while = 20_000
-	s := slices.MinFunc(c.spaces, func(a, b *Space) int { return cmp.Compare(a.ran, b.ran) })
-	if c.clock-s.ran < while {
-		c.clock += while / 16 // time passes also while none runs
-		return false
-	}
-	s.Close()
-	return true
-}
-
-// count notes that the Space has more pieces, or fewer.
-func (s *Space) count(pieces int) {
-	s.pieces += pieces
-	s.cache.pieces += pieces
-}
-
-// hasRoom reports whether the Space may ask the host for more, at the expense of others if need be.
-func (s *Space) hasRoom() bool {
-	for c := s.cache; !s.refused && (c.pieces >= c.mmu.Pieces() || c.zones >= maxZones); {
-		s.refused = !c.closeIdle()
-	}
-	return !s.refused
-}
-
 // zone returns the distance of that of an address, a new one if need be.
 func (s *Space) zone(va uint64) (distance uint64, ok bool) {
 	if va >= top {
@@ -153,7 +104,7 @@ func (s *Space) zone(va uint64) (distance uint64, ok bool) {
 	s.zones = slices.Insert(s.zones, s.zonesUpTo(z.host), z)
 	s.cache.zones++
 	s.count(1)
-	s.Cost += mapCost
+	s.charge(mapCost)
 	s.frame.zones[n] = z.host - z.va
 	return z.host - z.va, true
 }
@@ -167,7 +118,7 @@ func (s *Space) zonesUpTo(host uint64) int {
 // missed finds out what an instruction has faulted for: a page, or a zone.
 func (s *Space) missed() {
 	f := s.frame
-	s.Cost += faultCost
+	s.charge(faultCost)
 	if n := s.zonesUpTo(f.address); n > 0 && f.address-s.zones[n-1].host < zoneSize {
 		z, host := s.zones[n-1], f.address&^(pageSize-1)
 		s.wanted = zone{host, z.va + host - z.host}

@@ -2,15 +2,19 @@
 
 package jit
 
-import "iter"
+import (
+	"iter"
+	"slices"
+)
 
 // Page holds the translations of one page of code: its heads in a hash table of their offsets, those of
 // neighbours beside each other.
 type Page struct {
-	cache *Cache
-	heads []head // a power of two of them, or none
-	taken int
-	near  [pageSize / 8 / 64]uint64 // a bit for each 8 bytes, set if a head that is not narrow is there
+	cache   *Cache
+	heads   []head // a power of two of them, or none
+	taken   int
+	targets []head                    // those that are, side by side: each new process asks for them
+	near    [pageSize / 8 / 64]uint64 // a bit for each 8 bytes, set if a head that is not narrow is there
 }
 
 // head is an offset in a page at which a trace begins, or at which one would if it were hot.
@@ -45,15 +49,17 @@ func (p *Page) Target(off uint16) uintptr {
 	if h == nil || h.at == 0 {
 		return 0
 	}
-	h.target = true
+	if !h.target {
+		h.target, p.targets = true, append(p.targets, *h)
+	}
 	return p.cache.base + uintptr(h.at)
 }
 
 // Targets are the offsets that Target was asked for, and what it said.
 func (p *Page) Targets() iter.Seq2[uint16, uintptr] {
 	return func(yield func(off uint16, code uintptr) bool) {
-		for i := range p.heads {
-			if h := &p.heads[i]; h.target && !yield(h.key-1, p.cache.base+uintptr(h.at)) {
+		for _, h := range p.targets {
+			if !yield(h.key-1, p.cache.base+uintptr(h.at)) {
 				return
 			}
 		}
@@ -105,7 +111,9 @@ func (p *Page) head(off uint16) *head {
 // enter makes the trace at a place of the Cache that of an offset, and tells all jumps to it.
 func (p *Page) enter(off uint16, at int32) {
 	c, h := p.cache, p.head(off)
-	h.at = at
+	if h.at = at; h.target {
+		p.targets[slices.IndexFunc(p.targets, func(t head) bool { return t.key == h.key })].at = at
+	}
 	for n := h.links; n != 0; n = c.links[n].next {
 		c.Stats.Chained++
 		c.tr.pointTo(int(c.links[n].place), int(at))
