@@ -50,13 +50,14 @@ func (t *translator) copy(in *isa.Inst, k *kind, o operands) {
 // copyAny does so with an instruction whose bytes are b. AH to BH have no register beside them that needs REX: see encodes.
 func (t *translator) copyAny(in *isa.Inst, b []byte, o operands) {
 	rex, i := byte(0), 0
-	var prefixes []byte
+	var size, repeat []byte // one prefix of each kind, the last: with all of them it might get too long
 prefix:
 	for ; ; i++ {
 		switch p := b[i]; {
-		case p == 0x66 || p == 0xf2 || p == 0xf3:
-			prefixes = append(prefixes, p)
-			rex = 0
+		case p == 0x66:
+			size, rex = b[i:i+1], 0
+		case p == 0xf2 || p == 0xf3:
+			repeat, rex = b[i:i+1], 0
 		case p == 0xf0 || p == 0x67 || p&0xe7 == 0x26 || p == 0x64 || p == 0x65:
 			rex = 0 // lock: nobody else runs; the address is in t0
 		case p&0xf0 == 0x40 && t.word == longWord:
@@ -88,7 +89,8 @@ prefix:
 	if o.mem != nil {
 		next = rex&8 | reg>>3<<2 | byte(o.mem.Index)>>3<<1 | byte(o.mem.Base)>>3
 	}
-	t.bytes(prefixes...)
+	t.bytes(size...)
+	t.bytes(repeat...)
 	if rex != 0 || next != 0 {
 		t.bytes(next | 0x40)
 	}
