@@ -73,6 +73,9 @@ func (p *paths) recording(of string) string { return filepath.Join(p.dir, of+".l
 // is only read, so that every run finds the same.
 func (p *paths) appendLine(names []string) string {
 	line := "console=ttyS0 " + image.NoCipherTests + " bench=" + strings.Join(names, ",")
+	if p.arch == image.AMD64 {
+		line += " " + image.PagesInRows
+	}
 	if p.disk != "" {
 		line += " root=/dev/vda ro init=" + inGuest + "/run.sh"
 	}

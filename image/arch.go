@@ -83,10 +83,13 @@ type traits struct {
 // NoCipherTests spares a boot a sixth of its time: the kernel's tests of its ciphers. With fips=1 it makes them all the same.
 const NoCipherTests = "cryptomgr.notests"
 
+// PagesInRows has a PC's kernel give programs 16 pages at a time, if it uses huge pages at all: the host then maps these as one. Linux knows that from 6.12 on.
+const PagesInRows = "thp_anon=64K,2M:inherit"
+
 var traitsOf = map[Arch]traits{
 	// OpenJDK refuses page tables of five levels.
 	RISCV64: {"linux-image-riscv64", devicesOn("virtio_mmio"), "0x100000", "root=/dev/vda rw console=ttyS0 no5lvl " + NoCipherTests, rawImage},
-	AMD64:   {"linux-image-cloud-amd64", devicesOn("virtio_pci"), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests, bzImage},
+	AMD64:   {"linux-image-cloud-amd64", devicesOn("virtio_pci"), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, bzImage},
 }
 
 // devicesOn are the modules that the machine's devices and the root file system
