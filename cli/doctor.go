@@ -24,6 +24,7 @@ import (
 	"tandem/host/codemem"
 	"tandem/host/confine"
 	"tandem/host/etcd"
+	"tandem/host/mmu"
 	"tandem/image"
 	"tandem/machine/jit/native"
 	"tandem/node"
@@ -62,6 +63,7 @@ var checks = []struct {
 	{"memory", (*doctor).memory},
 	{"translated code", (*doctor).code},
 	{"amd64 guests", (*doctor).copied},
+	{"host's MMU", (*doctor).mapped},
 	{"confinement", (*doctor).confinement},
 	{"open files", (*doctor).files},
 	{"clock", (*doctor).clock},
@@ -183,6 +185,21 @@ func (d *doctor) code(context.Context) (grade, found, remedy string) {
 	found = "the host lets us execute what we translate"
 	if b, err := os.ReadFile("/proc/sys/vm/memfd_noexec"); err == nil {
 		found += ", vm.memfd_noexec=" + strings.TrimSpace(string(b))
+	}
+	return gradeOK, found, ""
+}
+
+func (d *doctor) mapped(context.Context) (grade, found, remedy string) {
+	const enough = 1 << 18
+	if len(native.Lacks()) > 0 {
+		return gradeOK, "only hosts that run the code of amd64 guests as it is use theirs", ""
+	}
+	if err := mmu.Check(); err != nil {
+		return gradeWarning, "programs in amd64 guests take up to twice as long without it: " + err.Error(), "use Linux 5.9 or newer, and ulimit -v unlimited"
+	}
+	found = fmt.Sprintf("it finds the pages of programs in amd64 guests, in up to %d mappings", mmu.Mappings)
+	if mmu.Mappings < enough {
+		return gradeWarning, found + ": large or many programs need more", "sysctl vm.max_map_count=1048576"
 	}
 	return gradeOK, found, ""
 }

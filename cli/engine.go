@@ -35,6 +35,7 @@ func defaultEngine() string {
 type engineFlags struct {
 	engine  string
 	cache   string
+	hostMMU bool
 	stats   bool
 	perf    bool
 	symbols []string
@@ -56,6 +57,7 @@ func (v *engineFlags) shelf() *host.Shelf {
 func (v *engineFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&v.engine, "engine", defaultEngine(), "jit: translate hot code; or interpreter")
 	f.StringVar(&v.cache, "code-cache", fmt.Sprintf("%dM", min(256<<20, jit.MaxCache)>>20), "memory for translated code, in bytes or with K or M; it is emptied when full")
+	f.BoolVar(&v.hostMMU, "host-mmu", true, "let the host's MMU find the pages of a PC's busy programs; false is slower, and gives the same bits")
 	f.BoolVar(&v.stats, "stats", false, "at the end, print on stderr what the engine did")
 	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, by which perf names the guest's translated code")
 	f.StringArrayVar(&v.symbols, "symbols", nil, "with --perf: ELF, System.map or the guest's /proc/kallsyms to name functions by; may be repeated")
@@ -78,7 +80,7 @@ func (v *engineFlags) open() (*engine, error) {
 	case v.engine == engineJIT && !codemem.Supported():
 		return nil, errors.New("--engine jit: there is no translator for this host's CPU: use --engine interpreter")
 	}
-	cfg := process.EngineConfig{Stats: v.stats, Perf: v.perf, Symbols: v.symbols, Shelf: v.shelf()}
+	cfg := process.EngineConfig{MMU: v.hostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols, Shelf: v.shelf()}
 	if v.engine == engineJIT {
 		cfg.Cache = int(size)
 	}

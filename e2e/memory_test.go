@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// Beside the memory of its guest, which is a mapping of its own, a VM costs no more than
+// Beside the memory of its guest, which is in no core dump, a VM costs no more than
 // 150 MiB.
 func TestMemory(t *testing.T) {
-	const guestBytes, mostKiB = 1 << 30, 150 << 10
+	const mostKiB = 150 << 10
 	c := start(t, "run", guest(t), "--memory", "1G")
 	c.expect(ready)
 	var guest, beside int
 	for range 100 { // what a start leaves behind is given back once a guest has had time to boot
 		var err error
-		if guest, beside, err = pss(c.cmd.Process.Pid, guestBytes); err != nil {
+		if guest, beside, err = pss(c.cmd.Process.Pid); err != nil {
 			t.Fatal(err)
 		}
 		if beside <= mostKiB {
@@ -36,22 +36,20 @@ func TestMemory(t *testing.T) {
 	c.powerOff()
 }
 
-// pss is what a process has of the host's memory, in KiB: in the mapping of its guest's
-// memory, and beside it.
-func pss(pid int, guestBytes uint64) (guest, beside int, err error) {
+// pss is what a process has of the host's memory, in KiB: in the mappings of its guest's
+// memory, and beside them.
+func pss(pid int) (guest, beside int, err error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid))
-	var size uint64 // of the mapping that lines are about
+	size, shared := 0, false // of the mapping that lines are about
 	for line := range strings.Lines(string(b)) {
-		var from, to uint64
-		if n, _ := fmt.Sscanf(line, "%x-%x ", &from, &to); n == 2 {
-			size = to - from
-		}
-		var pss int
-		fmt.Sscanf(line, "Pss: %d kB", &pss)
-		if size >= guestBytes {
-			guest += pss
-		} else {
-			beside += pss
+		_, _ = fmt.Sscanf(line, "Pss: %d kB", &size)
+		switch {
+		case !strings.HasPrefix(line, "VmFlags:"): // the last of them
+			shared = shared || strings.Contains(line, "tandem-guest")
+		case shared || strings.Contains(line, " dd"):
+			guest, shared = guest+size, false
+		default:
+			beside += size
 		}
 	}
 	return guest, beside, err

@@ -215,7 +215,7 @@ func (s *storm) goroutines(ctx context.Context, host string) (n float64, ok bool
 func (r *record) process(pid int, host string) {
 	cmd, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	args := strings.Split(string(cmd), "\x00")
-	_, beside, err := pss(pid, soakMemory<<20)
+	_, beside, err := pss(pid)
 	if len(args) < 2 || err != nil {
 		return // it has ended
 	}

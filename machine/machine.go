@@ -190,7 +190,7 @@ func (m *Machine) CanUseMMU() bool { return m.cfg.Arch == core.AMD64 && !m.cfg.A
 
 // UseMMU has the host's MMU find the pages of a PC's programs. It comes after Translate, and changes speed and nothing else.
 func (m *Machine) UseMMU(mmu core.MMU) {
-	if b, ok := m.board.(*pc.Board); ok {
+	if b, ok := m.board.(*pc.Board); ok && m.CanUseMMU() {
 		b.UseMMU(mmu)
 	}
 }

@@ -93,6 +93,24 @@ var ofPCs = []mutant{
 	{"PC: an ACPI table does not add up", "machine/x86/acpi/acpi.go",
 		"	t.bytes[at+9] = checksum(t.bytes[at:])\n", "	t.bytes[at+9] = checksum(t.bytes[at+1:])\n", "./machine/x86/acpi", "TestTables", ""},
 
+	// Programs with the host's MMU.
+	{"PC: MMU: a stack pointer keeps its zone wherever it goes", "machine/x86/direct/instructions.go",
+		"\t\t\tt.checkStack(in.next())", "\t\t\tt.onStack |= 1 << isa.RSP", "./machine/x86/cpu", "TestDirectStaysInside", ""},
+	{"PC: MMU: a stack pointer walks for any number of steps", "machine/x86/direct/execute.go",
+		"min(p.Left, maxSteps)", "p.Left", "./machine/x86/cpu", "TestDirectWalks", ""},
+	{"PC: MMU: a page stays writable that somebody watches", "machine/tlb/tlb.go",
+		"\t\tc.Mirror.Doubt(vpage)\n", "", "./machine/x86/cpu", "TestDirectLargePage", ""},
+	{"PC: MMU: a page is mapped for stores before it is dirty", "machine/x86/cpu/program.go",
+		"pteStores = pteWrite | pteDirty", "pteStores = pteWrite", "./machine/x86/cpu", "TestDirectLockstep", ""},
+	{"PC: MMU: a return goes to a page that has gone", "machine/x86/direct/page.go",
+		"unbound, 0\n\t\ts.forgetCalls()\n", "unbound, 0\n", "./machine/x86/cpu", "TestDirectLockstep", ""},
+	{"PC: MMU: a jump finds its page where that lies for others", "machine/x86/direct/page.go",
+		"\t\ts.Unbind(from)\n\t}\n\ts.where", "\t\t_ = from\n\t}\n\ts.where", "./machine/x86/cpu", "TestDirectLockstep", ""},
+	{"PC: MMU: two results share a temp", "machine/x86/direct/temps.go",
+		"t.busy[1-t.last] = false", "t.release()", "./machine/x86/cpu", "TestDirectLockstep", ""},
+	{"PC: MMU: a program goes on though the host has refused", "machine/x86/direct/execute.go",
+		" && !s.refused\n", "\n", "./machine/x86/cpu", "TestDirectRefused", ""},
+
 	// Images, and hosts that can't run them.
 	{"PC: an image gets an i386 kernel", "image/arch.go",
 		"&entry64 == 0:", "&entry64 > entry64:", "./image", "TestArchitectureRefusals", ""},

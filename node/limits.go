@@ -33,7 +33,9 @@ const (
 	// replicaMemory is what a replica may use beside its guest's memory: code cache, log,
 	// a clone under way. It is far more than any was seen to use, for the kernel kills who
 	// has reached it.
-	replicaMemory = 400 << 20
+	replicaMemory = 512 << 20
+	// mappingsPart is the part of its guest's memory that it may use once more, for the mappings of host/mmu.
+	mappingsPart = 8
 	// replicaThreads are those of Go's runtime: some 20 in use.
 	replicaThreads = 512
 )
@@ -85,7 +87,7 @@ func (l limits) open(vm string, memory int64) (*os.File, error) {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
 		return nil, err
 	}
-	for name, value := range map[string]int64{"memory.max": memory + replicaMemory, "pids.max": replicaThreads} {
+	for name, value := range map[string]int64{"memory.max": memory + memory/mappingsPart + replicaMemory, "pids.max": replicaThreads} {
 		if err := os.WriteFile(filepath.Join(dir, name), strconv.AppendInt(nil, value, 10), 0o644); err != nil {
 			return nil, err
 		}

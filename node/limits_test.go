@@ -42,7 +42,7 @@ func TestLimits(t *testing.T) {
 	}
 	f.Close()
 	service := filepath.Join(mount, "system.slice", "tandem-node.service")
-	for path, want := range map[string]string{"cgroup.subtree_control": "+memory +pids", "vm-web/memory.max": "956301312", "vm-web/pids.max": "512"} {
+	for path, want := range map[string]string{"cgroup.subtree_control": "+memory +pids", "vm-web/memory.max": "1140850688", "vm-web/pids.max": "512"} {
 		if b, err := os.ReadFile(filepath.Join(service, path)); string(b) != want {
 			t.Errorf("%s: %q, want %q (%v)", path, b, want, err)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/host/netswitch"
+	"tandem/host/ram"
 )
 
 // service is what is known of the port at which a VM is to answer. The host of its primary
@@ -110,5 +111,5 @@ func memoryOf(pid int) *float64 {
 	if err1 != nil || err2 != nil {
 		return nil
 	}
-	return new(float64((resident - shared) * os.Getpagesize()))
+	return new(float64(int64((resident-shared)*os.Getpagesize()) + ram.SharedBy(pid)))
 }

@@ -146,6 +146,7 @@ type Snapshot struct {
 // Engine says how this copy's steps were executed, and what the translator did.
 type Engine struct {
 	Translated     uint64 `json:"translated_steps"`
+	Direct         uint64 `json:"host_mmu_steps,omitempty"` // of those
 	Interpreted    uint64 `json:"interpreted_steps"`
 	Interrupts     uint64 `json:"interrupts"`
 	Regions        uint64 `json:"regions,omitempty"`
@@ -298,7 +299,7 @@ func take(r *replica.Replica) Status {
 		s.Step, s.GuestSeconds = uint64(m.Step()), float64(m.Time())/1e7
 		n := m.Stats()
 		s.Engine = Engine{
-			Translated: n.Translated.Steps, Interpreted: n.Interpreted, Interrupts: n.Interrupts,
+			Translated: n.Translated.Steps, Direct: n.Translated.Direct, Interpreted: n.Interpreted, Interrupts: n.Interrupts,
 			Regions: n.Translated.Regions, CodeBytes: n.CodeUsed, CodeCacheBytes: n.CodeSize,
 			Resets: n.Translated.Resets, Entries: n.Translated.Entries, Refills: n.Translated.Refills,
 		}

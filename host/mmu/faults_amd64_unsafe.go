@@ -25,7 +25,7 @@ func checkProcessor() error {
 			return nil
 		}
 	}
-	return errors.New("the kernel does not allow WRGSBASE: Linux does from 5.9 on")
+	return errors.New("the kernel does not allow WRGSBASE")
 }
 
 // span is code whose faults are caught.

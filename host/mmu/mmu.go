@@ -31,11 +31,8 @@ const (
 	private  = unix.MAP_PRIVATE | unix.MAP_ANONYMOUS | unix.MAP_NORESERVE
 )
 
-// New returns that for a machine's memory and code, or says what this host lacks.
+// New returns that for a machine's memory and code, on a host that has passed Check.
 func New(memory *ram.RAM, code *codemem.Memory) (m *MMU, err error) {
-	if err := Check(); err != nil {
-		return nil, err
-	}
 	m = &MMU{memory: memory, code: code, reserved: map[uintptr]uintptr{}}
 	if m.low, err = unix.Mmap(-1, 0, core.LowSize+hugePage, protection(true), private|below2G); err != nil {
 		return nil, fmt.Errorf("memory below 2 GiB: %w", err)
@@ -52,13 +49,13 @@ func New(memory *ram.RAM, code *codemem.Memory) (m *MMU, err error) {
 func Check() error {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_AS, &limit) == nil && limit.Cur != unix.RLIM_INFINITY {
-		return fmt.Errorf("a process may have %d MiB of addresses: lift that limit (ulimit -v)", limit.Cur>>20)
+		return fmt.Errorf("a process may have only %d MiB of addresses", limit.Cur>>20)
 	}
 	return checkProcessor()
 }
 
-// mappings is how many a process may have. It is read before one is confined.
-var mappings = func() int {
+// Mappings is how many a process may have. It is read before one is confined.
+var Mappings = func() int {
 	b, _ := os.ReadFile("/proc/sys/vm/max_map_count")
 	if n, err := strconv.Atoi(strings.TrimSpace(string(b))); err == nil {
 		return n
@@ -80,7 +77,7 @@ func KeepSecret() {
 // guest has few.
 func (m *MMU) Pieces() int {
 	size := len(m.memory.Bytes())
-	return min(mappings*7/8-size/hugePage, size/4096)
+	return min(Mappings*7/8-size/hugePage, size/4096)
 }
 
 func (m *MMU) Code() (rw []byte, rx uintptr) { return m.code.RW, m.code.RX() }

@@ -20,7 +20,8 @@ import (
 
 // Engine executes the machines of this process.
 type Engine struct {
-	cache int // bytes for translated code, 0 for the interpreter
+	cache int  // bytes for translated code, 0 for the interpreter
+	mmu   bool // the host lends its own
 	stats bool
 	perf  *perfmap.Map // or nil
 	path  string       // of perf
@@ -32,6 +33,7 @@ type Engine struct {
 // EngineConfig chooses what executes a guest, and what is told of it.
 type EngineConfig struct {
 	Cache   int  // bytes for translated code, 0 for the interpreter
+	MMU     bool // the host's finds the pages of programs, where it can
 	Stats   bool // Close prints what it did
 	Perf    bool // translated code has names for Linux' perf
 	Symbols []string
@@ -41,8 +43,10 @@ type EngineConfig struct {
 // NewEngine reads the symbols. It comes before what needs much of the heap.
 func NewEngine(cfg EngineConfig) (e *Engine, err error) {
 	host.LargeHeap()
-	mmu.KeepSecret()
 	e = &Engine{cache: cfg.Cache, stats: cfg.Stats, shelf: cfg.Shelf, lacks: native.LacksAVX512}
+	if e.mmu = cfg.MMU && cfg.Cache >= leastForMMU && mmu.Check() == nil; e.mmu {
+		mmu.KeepSecret()
+	}
 	if cfg.Perf {
 		return e, e.openPerf(cfg.Symbols)
 	}
@@ -76,7 +80,7 @@ func (e *Engine) Use(m *machine.Machine, memory *ram.RAM) error {
 		return err
 	}
 	mapped := 0 // of the cache, for code that has the host's MMU
-	if m.CanUseMMU() && e.cache >= leastForMMU && mmu.Check() == nil {
+	if m.CanUseMMU() && e.mmu {
 		mapped = e.cache / leastForMMU * (leastForMMU / 4)
 	}
 	code, err := e.newCode(e.cache - mapped)

@@ -4,8 +4,8 @@
 // counts it, untouched pages cost nothing, and it returns to the host at Close.
 //
 // It is anonymous memory, which hosts give in huge pages on advice even where
-// shared memory has none (/sys/kernel/mm/transparent_hugepage). It is zero at
-// first. It is not part of core dumps: it holds the guest's secrets.
+// shared memory has none (/sys/kernel/mm/transparent_hugepage), until it is
+// mapped twice (share.go). It is zero at first. It is not part of core dumps: it holds the guest's secrets.
 package ram
 
 import (

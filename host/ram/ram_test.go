@@ -27,6 +27,34 @@ func with(t *testing.T, size uint64, f func(*RAM)) {
 	}
 }
 
+// What is shared keeps its bytes and has them in the file too, which gives back what is released.
+func TestShare(t *testing.T) {
+	page := uint64(os.Getpagesize())
+	with(t, 2*hugePage+page, func(r *RAM) {
+		b := r.Bytes()
+		for i := range b {
+			b[i] = byte(i % 251)
+		}
+		want := bytes.Clone(b)
+		file, err := r.Share(2*hugePage-page, 2*page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Release(hugePage-page, 2*page); err != nil {
+			t.Fatal(err)
+		}
+		if n := SharedBy(os.Getpid()); n < hugePage || n > 2*hugePage {
+			t.Errorf("the file takes %d bytes", n)
+		}
+		clear(want[hugePage-page:][:2*page])
+		b[2*hugePage], want[2*hugePage] = 0xff, 0xff
+		got := make([]byte, hugePage+page)
+		if _, err := unix.Pread(file, got, hugePage); err != nil || !bytes.Equal(got, want[hugePage:]) || !bytes.Equal(b, want) {
+			t.Errorf("the bytes differ: %v", err)
+		}
+	})
+}
+
 // Memory is zero, takes what is written, and released pages are zero again while
 // their neighbours stay.
 func TestRelease(t *testing.T) {

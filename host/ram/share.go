@@ -5,6 +5,9 @@ package ram
 import (
 	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -33,8 +36,22 @@ func (r *RAM) Share(off, n uint64) (file int, err error) {
 	return r.file, nil
 }
 
+const fileName = "tandem-guest"
+
+// SharedBy is how many bytes a process has in such files. The kernel's figures count them once for each mapping.
+func SharedBy(pid int) (n int64) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for _, file := range files {
+		var st unix.Stat_t
+		if name, _ := os.Readlink(file); strings.HasPrefix(name, "/memfd:"+fileName) && unix.Stat(file, &st) == nil {
+			n += st.Blocks * 512
+		}
+	}
+	return n
+}
+
 func (r *RAM) makeFile() error {
-	file, err := unix.MemfdCreate("tandem-guest", unix.MFD_CLOEXEC)
+	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC)
 	if err != nil {
 		return err
 	}

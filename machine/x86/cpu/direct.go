@@ -14,7 +14,7 @@ import (
 // A program that has been at work for a while runs with the host's MMU (package direct), for as long as that pays.
 
 // DirectAfter is after how many steps a program does so. Tests set it to 0: then it always pays.
-var DirectAfter int64 = 4 << 20
+var DirectAfter int64 = 2 << 20
 
 // Costs, in steps.
 const (
@@ -49,12 +49,12 @@ func (a *account) credit() int64 { return firstCredit << min(a.losses, 4) }
 
 // lost has the program wait, twice as long each time.
 func (a *account) lost() {
-	*a = account{steps: -DirectAfter << 8 << a.losses, losses: min(a.losses+1, 8)}
+	*a = account{steps: -DirectAfter << 9 << a.losses, losses: min(a.losses+1, 8)}
 }
 
-// UseMMU has programs run with the host's, from now on. It comes after Translate.
+// UseMMU has programs run with the host's, from now on. It comes after Translate, and is not for processors with AVX-512.
 func (s *System) UseMMU(mmu core.MMU) {
-	if s.jit == nil || s.AVX512 {
+	if s.jit == nil {
 		return
 	}
 	s.direct = direct.New(mmu, s.jit)

@@ -165,6 +165,13 @@ func (m *weaver) aimed(in *isa.Inst, code []byte) (all []byte) {
 		}
 		all = append(all, movAbs(in.Base, m.address()-uint64(in.Disp))...)
 	}
+	if m.IntN(10) == 0 { // as long as it may be
+		prefix := oneOf[byte](m, 0x26, 0x2e, 0x36, 0x3e)
+		if code[0] == 0x66 || code[0]|1 == 0xf3 {
+			prefix = code[0]
+		}
+		all = append(all, slices.Repeat([]byte{prefix}, isa.MaxLen-int(in.Len))...)
+	}
 	return append(all, code[:in.Len]...)
 }
 

@@ -65,21 +65,19 @@ func (t *translator) aim(off int32, more int16) {
 
 // goTo ends a run with a jump.
 func (t *translator) goTo(off int32) {
-	to := state{seating: t.seating, since: anyTime}
+	to := state{seating: t.seating, owed: t.owed, since: anyTime}
 	if _, l := t.find(off); l != nil {
 		to = l.state
-	} else {
-		to.owed = t.owed
 	}
-	t.checked(off, to.since, func() {
+	t.checked(off, to.since, to.seating, func() {
 		t.adapt(to)
 		t.jumpTo(opJump, 0)
 		t.link(linked, off, 0)
-	}, to.seating)
+	})
 }
 
 // checked writes the short end of a run, in a seating, with a check before it if the last one was more than so many steps ago.
-func (t *translator) checked(off int32, most uint8, end func(), seating uint16) {
+func (t *translator) checked(off int32, most uint8, seating uint16, end func()) {
 	if t.since <= most {
 		t.reseat(seating)
 		end()
@@ -154,7 +152,7 @@ func (t *translator) call(in *inst) {
 
 func (t *translator) ret(in *inst) {
 	t.define()
-	t.checked(in.off, returned-1, func() {
+	t.checked(in.off, returned-1, 0, func() {
 		t.owe(-1)
 		t.mark(access, in.off)
 		t.Load(amd64.S64, t1, t.prefixed(t.onTop(0)))
@@ -167,5 +165,5 @@ func (t *translator) ret(in *inst) {
 		t.moved = int8(-dropped)
 		t.mark(interpreted, in.off)
 		t.jumpTo(opCall, t.cache.thunks.unexpected)
-	}, 0)
+	})
 }

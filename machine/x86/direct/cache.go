@@ -42,7 +42,7 @@ const (
 	maxPages    = 1 << 15
 	targetBits  = 17
 	numTargets  = 1 << targetBits
-	maxRunBytes = 64 << 10
+	maxRunBytes = 512 * jit.MaxCopied // twice what the longest instructions take
 )
 
 // New returns a Cache beside that of the other translator.
@@ -70,7 +70,7 @@ func (c *Cache) Renew() { c.stale = true }
 
 // full reports whether the next run, with its pages, might not fit.
 func (c *Cache) full() bool {
-	return int(c.used) > len(c.rw)-2*maxRunBytes || len(c.pages) > maxPages-4 || c.targets > numTargets*3/4 || c.seatings.full()
+	return int(c.used) > len(c.rw)-maxRunBytes || len(c.pages) > maxPages-4 || c.targets > numTargets*3/4 || c.seatings.full()
 }
 
 func (c *Cache) empty() {
@@ -98,8 +98,8 @@ func (c *Cache) begin() *translator {
 
 func (c *Cache) finish(p core.Piece) {
 	p.At, p.Size = uintptr(c.address(c.used)), int(c.tr.here()-c.used)
-	if err := c.tr.Finish(); err != nil || p.Size > maxRunBytes {
-		panic("direct: code is not what it should be")
+	if err := c.tr.Finish(); err != nil {
+		panic(err)
 	}
 	if c.used = c.tr.here(); c.Observe != nil {
 		c.Observe(p)

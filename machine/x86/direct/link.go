@@ -128,7 +128,7 @@ func (s *Space) straddle(from *site, p *Page, code []byte, va uint64) (l label, 
 
 // lead directs a link to code.
 func (c *Cache) lead(link *site, code int32) {
-	c.pointTo(link.at-int32(link.jump), code)
+	c.pointTo(link.jump, code)
 	c.other.Stats.Chained++
 }
 
@@ -200,7 +200,7 @@ func (t *translator) ramp(a arrival, checks bool) (entrance int32, l label) {
 
 // link notes that the jump that was written last leads to an offset, which may lie outside the page.
 func (t *translator) link(w why, off, from int32) {
-	t.links = append(t.links, site{at: t.here(), off: off, state: t.state, from: int16(from), why: w})
+	t.links = append(t.links, site{jump: t.here(), off: off, state: t.state, from: int16(from), why: w})
 }
 
 // writeLinks leads the jumps of a run to their labels, or to sites. Those to other pages may be cut, and have both.
@@ -218,8 +218,8 @@ func (t *translator) writeLinks() {
 		}
 		t.state = k.state
 		link := t.leave(k.why, k.off)
-		link.jump, link.from = uint16(link.at-k.at), k.from
-		c.pointTo(k.at, link.at)
+		link.jump, link.from = k.jump, k.from
+		c.pointTo(k.jump, link.at)
 		if at := l.entrance(k.state, across); at != 0 {
 			c.join(link, p, k.off&^(pageSize-1))
 			c.lead(link, at)

@@ -132,8 +132,19 @@ func (t *translator) sparing(m operand) operand {
 	return m
 }
 
-// probed returns an operand whose first and last byte were accessed. It is for instructions that some hosts may begin before they
-// fault, or for which they ask less than the interpreter does.
+// faultsLoosely reports whether a host may store a part before it faults, or ask for less than the interpreter does.
+func (in *inst) faultsLoosely() bool {
+	switch op := in.Op; {
+	case op >= isa.ROL && op <= isa.SHRD: // by 0
+		return in.byCL || in.effects == isa.Effects{}
+	case in.form.Unit: // MMX, and numbers of 10 bytes
+		return op >= isa.MOVUPS || in.Width > 8 && in.Writes()
+	default:
+		return op >= isa.VMASKMOVPS && op <= isa.VPMASKMOVQ
+	}
+}
+
+// probed returns an operand whose first and last byte were accessed.
 func (t *translator) probed(in *inst, m operand) operand {
 	m = t.sparing(m)
 	for _, off := range [...]int32{0, int32(in.Width) - 1} {

@@ -106,7 +106,7 @@ func (c *Cache) join(link *site, to *Page, distance int32) {
 // cut takes back all links from other pages to one.
 func (c *Cache) cut(p *Page) {
 	for _, link := range p.links {
-		c.pointTo(link.at-int32(link.jump), link.at)
+		c.pointTo(link.jump, link.at)
 	}
 	for _, from := range p.from {
 		from.edges = slices.DeleteFunc(from.edges, func(e edge) bool { return e.to == p })

@@ -7,9 +7,9 @@ type site struct {
 	at  int32 // in the Cache; it reaches to the next site
 	off int32 // of the guest's instruction that comes next, from its page
 	state
+	jump int32 // of a link: where its jump ends
+	from int16 // and the offset of the guest's
 	page uint16
-	jump uint16 // of a link: how far before the site its jump ends
-	from int16  // and the offset of the guest's
 	why  why
 }
 
