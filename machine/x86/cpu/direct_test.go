@@ -118,7 +118,7 @@ var touchPages = []byte{0xb9, 0, 2, 0, 0, 0xff, 0x03, 0x48, 0x81, 0xc3, 0, 0x10,
 
 // A program goes on where the host refuses what it is asked, or has few mappings; and the host gets all back when the program ends.
 func TestDirectRefused(t *testing.T) {
-	for _, host := range []*spy{{refuses: 2}, {refuses: 3}, {refuses: 4}, {refuses: 50}, {pieces: 100}, {}} {
+	for _, host := range []*spy{{refuses: 2}, {refuses: 3}, {refuses: 4}, {refuses: 50}, {protectsNone: true}, {pieces: 100}, {}} {
 		p := newPair(t, 1<<20, func(m core.MMU) core.MMU { host.MMU = m; return host })
 		p.both(func(g *fexGuest) {
 			for i := range uint64(512) {
@@ -165,11 +165,12 @@ func TestDirectPays(t *testing.T) {
 // spy is an MMU that notes what it has given, and may refuse.
 type spy struct {
 	core.MMU
-	refuses  int // one of so many
-	pieces   int
-	asked    int
-	reserved []uintptr
-	frame    uintptr
+	refuses      int // one of so many
+	protectsNone bool
+	pieces       int
+	asked        int
+	reserved     []uintptr
+	frame        uintptr
 }
 
 func (s *spy) grants() bool {
@@ -205,7 +206,7 @@ func (s *spy) Map(at, n uintptr, off uint64, stores bool) bool {
 }
 
 func (s *spy) Protect(at, n uintptr, stores bool) bool {
-	return s.grants() && s.MMU.Protect(at, n, stores)
+	return !s.protectsNone && s.grants() && s.MMU.Protect(at, n, stores)
 }
 
 func (s *spy) Pieces() int { return cmp.Or(s.pieces, s.MMU.Pieces()) }

@@ -45,7 +45,7 @@ type registers struct {
 }
 
 // call is one that has not returned: the host's address to return to, and the guest's.
-type call struct{ code, va uint64 }
+type call struct{ code, _ uint64 }
 
 // whereabouts are those of a page of code in a Space.
 type whereabouts struct {
