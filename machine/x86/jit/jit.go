@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package jit translates x86-64 guests for x86-64 hosts: it copies their instructions.
+// Package jit translates x86-64 guests for x86-64 hosts: it copies their instructions. Busy programs go on to package direct.
 //
 // A trace is a run of instructions of one page of code that begins at one place and may
 // leave at many. In it the guest's registers are registers of the host, its vector registers
