@@ -7,10 +7,10 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// copy writes an instruction as it is, but for its operands.
+// copy writes an instruction as it is, but for its operands. Rare ones are always written anew: hosts need not agree on idle prefixes.
 func (t *translator) copy(in *inst) {
 	m := t.reach(in)
-	if in.Flags&isa.Mem == 0 && t.seating == 0 && (in.reads|in.writes)&^ownSeats == 0 {
+	if in.Pattern < isa.NumPatterns && in.Flags&isa.Mem == 0 && t.seating == 0 && (in.reads|in.writes)&^ownSeats == 0 {
 		t.Code = append(t.Code, t.bytesAt(in.off)[:in.Len]...)
 	} else {
 		t.operation(in, m)
