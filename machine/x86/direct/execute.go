@@ -16,13 +16,13 @@ type Processor struct {
 	Vectors *[16][4]uint64
 	Shared  *jit.Shared // for the x87 unit, and the time
 	Aux     *uint64     // what RDTSCP says beside that
-	Lend    func() bool // puts that there, if translated code may have it
+	Lend    func() bool // puts the unit there, if translated code may have it
 	Uppers  func() uint64
 
 	RIP, FS uint64
 	Flags   uint64 // the arithmetic ones
 	MXCSR   uint32
-	Control uint16 // of the x87 unit, while that is not lent
+	Control uint16 // of the x87 unit
 	Left    uint64 // steps
 }
 

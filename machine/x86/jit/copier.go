@@ -49,7 +49,7 @@ func (k *kind) learnForm(in *isa.Inst) {
 // AH to BH, and places that are nearly 2 GiB away, are the caller's affair.
 func (c Copier) Learn(in *isa.Inst, n int, b []byte) (f *Form, reads, writes uint16) {
 	k := c.t.kinds.of(in, n, b)
-	if k.copied[1][1][0] != yes {
+	if *c.t.answerFor(k) != yes {
 		low := *in
 		low.Reg, low.RM, c.t.code = in.Reg&15, in.RM&15, b
 		if !c.t.copiesKind(k, &low) {

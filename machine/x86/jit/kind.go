@@ -130,7 +130,7 @@ func (k *kind) flowOf(in *isa.Inst) flow {
 
 // copiesKind is copies, asked for once where that is enough.
 func (t *translator) copiesKind(k *kind, in *isa.Inst) bool {
-	a := &k.copied[index(t.user)][index(t.vectors)][index(t.trapping)]
+	a := t.answerFor(k)
 	if *a == yes && in.Reg < isa.AH && in.RM < isa.AH && in.Base != isa.RIP && !k.near {
 		return true
 	}
@@ -142,4 +142,9 @@ func (t *translator) copiesKind(k *kind, in *isa.Inst) bool {
 		}
 	}
 	return ok
+}
+
+// answerFor is what is known of that, for the code at hand.
+func (t *translator) answerFor(k *kind) *answer {
+	return &k.copied[index(t.user)][index(t.vectors)][index(t.trapping)]
 }
