@@ -195,7 +195,7 @@ func (d *doctor) mapped(context.Context) (grade, found, remedy string) {
 		return gradeOK, "only hosts that run the code of amd64 guests as it is use theirs", ""
 	}
 	if err := mmu.Check(); err != nil {
-		return gradeWarning, "programs in amd64 guests take up to twice as long without it: " + err.Error(), "use Linux 5.9 or newer, and ulimit -v unlimited"
+		return gradeWarning, "programs in amd64 guests are slower without it: " + err.Error(), "use Linux 5.9 or newer, and ulimit -v unlimited"
 	}
 	found = fmt.Sprintf("it finds the pages of programs in amd64 guests, in up to %d mappings", mmu.Mappings)
 	if mmu.Mappings < enough {
