@@ -18,7 +18,7 @@ import (
 func TestDirectLockstep(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+3**lockSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			p := newPair(t, [...]int{4 << 20, 160 << 10}[seed%2], nil) // the second is full all the time
+			p := newPair(t, [...]int{4 << 20, 224 << 10}[seed%2], nil) // the second is full all the time
 			HotAfter = 1 + uint8(seed/2%2)
 			m := weaver{maker: maker{Rand: rand.New(rand.NewPCG(uint64(seed), 11))}}
 			code := m.weave()

@@ -233,7 +233,7 @@ func TestNoBit(t *testing.T) {
 	}
 }
 
-// SHA is the host's where that has it, and the interpreter's own.
+// SHA is the host's where that has it, and composed elsewhere.
 func TestHashing(t *testing.T) {
 	onBothEngines(t, lockData, []byte{
 		0x0f, 0x10, 0x03, // movups xmm0, [rbx]

@@ -33,7 +33,7 @@ func value(r *rand.Rand) uint64 {
 	return r.Uint64() >> r.IntN(64)
 }
 
-// undefined are the flags that the instruction leaves undefined with this count.
+// undefined are the flags that the instruction leaves undefined with this count: all of them where its result is, too.
 func undefined(in *isa.Inst, s *hosttest.State) uint64 {
 	u := uint64(in.Op.Effects().Undefined)
 	switch in.Op {
@@ -122,6 +122,9 @@ func TestIntegerAgainstHost(t *testing.T) {
 		hosttest.Run(code, &s)
 		seen[in.Op]++
 		u := undefined(&in, &before)
+		if (in.Op == isa.SHLD || in.Op == isa.SHRD) && u == arithmetic && !hosttest.AMD() {
+			continue // the guest's result is AMD's, and never copied
+		}
 		want := s.Flags & (arithmetic | flagDF) &^ u
 		if ours.GPR == s.GPR && ours.Flags&(arithmetic|flagDF) == want && bytes.Equal(g.memory(), hosttest.Memory()) {
 			continue

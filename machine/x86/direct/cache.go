@@ -42,7 +42,7 @@ const (
 	maxPages    = 1 << 15
 	targetBits  = 17
 	numTargets  = 1 << targetBits
-	maxRunBytes = 512 * jit.MaxCopied // twice what the longest instructions take
+	maxRunBytes = 768 * jit.MaxCopied // more than the longest instructions take, which are composed
 )
 
 // New returns a Cache beside that of the other translator.

@@ -10,9 +10,12 @@ import (
 // copy writes an instruction as it is, but for its operands. Rare ones are always written anew: hosts need not agree on idle prefixes.
 func (t *translator) copy(in *inst) {
 	m := t.reach(in)
-	if in.Pattern < isa.NumPatterns && in.Flags&isa.Mem == 0 && t.seating == 0 && (in.reads|in.writes)&^ownSeats == 0 {
+	switch {
+	case t.Composes(&in.Inst):
+		t.Compose(&in.Inst, at(keptAt), func() amd64.Mem { return t.prefixed(m) })
+	case in.Pattern < isa.NumPatterns && in.Flags&isa.Mem == 0 && t.seating == 0 && (in.reads|in.writes)&^ownSeats == 0:
 		t.Code = append(t.Code, t.bytesAt(in.off)[:in.Len]...)
-	} else {
+	default:
 		t.operation(in, m)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"tandem/machine/core"
 	"tandem/machine/jit/native"
+	"tandem/machine/x86/jit"
 )
 
 // frameOf is what translated code finds around its register frame. Before and behind it each access faults.
@@ -31,6 +32,7 @@ type registers struct {
 	end, aux               uint64     // Shared.End for the register steps, and Processor.Aux
 	mxcsr, goMXCSR         uint32
 	defined                [2][256]uint16 // the flags that are, after a shift of 32 and of 64 bits by so many
+	kept                   jit.Kept
 
 	// Within reach of short displacements.
 	home       [16]uint64 // the guest's registers that have no seat
@@ -80,6 +82,7 @@ const (
 	mxcsrAt   = int32(unsafe.Offsetof(frameOf{}.mxcsr)) - frameAt
 	goMXCSRAt = int32(unsafe.Offsetof(frameOf{}.goMXCSR)) - frameAt
 	definedAt = int32(unsafe.Offsetof(frameOf{}.defined)) - frameAt
+	keptAt    = int32(unsafe.Offsetof(frameOf{}.kept)) - frameAt
 	homeAt    = int32(unsafe.Offsetof(frameOf{}.home)) - frameAt
 	fsAt      = int32(unsafe.Offsetof(frameOf{}.fs)) - frameAt
 	hostFSAt  = int32(unsafe.Offsetof(frameOf{}.hostFS)) - frameAt

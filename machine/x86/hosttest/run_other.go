@@ -9,7 +9,7 @@ import "tandem/machine/x86/isa"
 // Supported says whether this host can be the oracle.
 func Supported() bool { return false }
 
-// Has says whether this host has an instruction.
+// Has says whether this host has an instruction as guests have it.
 func Has(isa.Op) bool { return false }
 
 // Memory is what instructions find at MemoryAt.

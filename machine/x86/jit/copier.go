@@ -66,6 +66,14 @@ func (c Copier) Copy(in *isa.Inst, b []byte, fields *[3]amd64.Reg, mem *amd64.Me
 	c.t.copy(in, &c.t.kinds[in.Pattern], operands{fields[0], fields[1], fields[2], mem})
 }
 
+// Composes reports whether an instruction is for Compose, and not for Copy.
+func (c Copier) Composes(in *isa.Inst) bool { return c.t.recipeOf(in) != nil }
+
+// Compose writes it, with the place of a Kept. The operand is asked for if it is in memory, right before it is loaded.
+func (c Copier) Compose(in *isa.Inst, kept amd64.Mem, operand func() amd64.Mem) {
+	c.t.compose(c.t.recipeOf(in), in, kept, operand)
+}
+
 // LoadVectors loads so many bits of each vector register from where RBP points to, StoreVectors stores all.
 func (c Copier) LoadVectors(bits int) { c.t.asm.vectors(0x6f, bits) }
 func (c Copier) StoreVectors()        { c.t.asm.vectors(0x7f, 256) }

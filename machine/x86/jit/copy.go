@@ -151,17 +151,17 @@ func (t *translator) modRM(in *isa.Inst, b []byte, reg, rm byte, mem *amd64.Mem)
 }
 
 // memory writes ModRM, SIB and displacement for memory at a register, or at the sum of two.
-func (t *translator) memory(reg byte, m *amd64.Mem) {
+func (a *asm) memory(reg byte, m *amd64.Mem) {
 	w, n := uint64(0x40|reg&7<<3|byte(m.Base)&7), uint(8)
 	if m.Scale != 0 {
 		w, n = uint64(0x40|reg&7<<3|4)|uint64(byte(m.Index)&7<<3|byte(m.Base)&7)<<8, 16
-	} else if m.Base == amd64.R12 { // its number announces SIB
+	} else if m.Base&7 == amd64.RSP { // its number announces SIB
 		w, n = w|0x24<<8, 16
 	}
 	if int32(int8(m.Disp)) == m.Disp {
-		t.Put(w|uint64(byte(m.Disp))<<n, n/8+1)
+		a.Put(w|uint64(byte(m.Disp))<<n, n/8+1)
 	} else {
-		t.Put(w^0xc0|uint64(uint32(m.Disp))<<n, n/8+4)
+		a.Put(w^0xc0|uint64(uint32(m.Disp))<<n, n/8+4)
 	}
 }
 

@@ -38,7 +38,8 @@ type Frame struct {
 	// What is to be added to the addresses of each base's window, for loads and stores, while a trace runs.
 	found [2][numBases]uint64
 
-	spilled [3][4]uint64 // vector registers, while an instruction is tried or made of others
+	spilled [3][4]uint64 // vector registers, while an instruction is tried or estimated
+	temps   Kept         // see compose.go
 	was, is uint32       // MXCSR before and after it
 	open    uint32       // exceptions of floating point that the guest wants to take
 
@@ -76,6 +77,7 @@ const (
 	mxcsrAt    = int32(unsafe.Offsetof(Frame{}.mxcsr)) - stackAt
 	openAt     = int32(unsafe.Offsetof(Frame{}.open)) - stackAt
 	spilledAt  = int32(unsafe.Offsetof(Frame{}.spilled)) - stackAt
+	tempsAt    = int32(unsafe.Offsetof(Frame{}.temps)) - stackAt
 	globalsAt  = int32(unsafe.Offsetof(Frame{}.globals)) - stackAt
 	wasAt      = int32(unsafe.Offsetof(Frame{}.was)) - stackAt
 	isAt       = int32(unsafe.Offsetof(Frame{}.is)) - stackAt

@@ -89,8 +89,8 @@ func (t *translator) copies(in *isa.Inst) bool {
 		return false // its address is in the instruction, or it knows how much it accesses
 	}
 	if in.Op >= isa.MOVUPS {
-		if in.Op >= isa.SHA1NEXTE && in.Op <= isa.SHA256MSG2 && !t.layout.SHA {
-			return false
+		if t.wide != 0 && in.Flags&isa.VEX != 0 && t.recipeOf(in) != nil {
+			return false // its temps are longer than what is kept
 		}
 		return t.vectors && !notCopied[in.Op] && (!t.trapping || !raises[in.Op] || t.tries(in)) && (!onMMX(in) || t.copiesMMX(in)) && t.encodes(in)
 	}
@@ -239,6 +239,10 @@ func aligned(in *isa.Inst) bool {
 // before and stored after it.
 func (t *translator) operation(in *isa.Inst) {
 	k := &t.kinds[in.Pattern]
+	if r := t.recipeOf(in); r != nil {
+		t.compose(r, in, at(tempsAt), func() amd64.Mem { return t.mem })
+		return
+	}
 	o := operands{reg: amd64.Reg(in.Reg), rm: amd64.Reg(in.RM), v: amd64.Reg(in.V)}
 	if k.memory != 0 {
 		o.mem = &t.mem

@@ -46,7 +46,7 @@ type Layout struct {
 
 	CPU Processor
 
-	SHA bool // the host has its instructions
+	SHA bool // the host has its instructions: else see hash.go
 	X87 bool // instructions of the x87 unit may be copied
 
 	Wide int32 // the registers of AVX-512, from the others; 0 if the guest has none
