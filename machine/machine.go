@@ -274,10 +274,12 @@ func (m *Machine) end(code int) {
 func (m *Machine) Run(limit event.Step) event.Stop { return m.run(limit, limit) }
 
 // RunNear is Run for a limit that nothing depends on: it may stop a few steps before, where
-// translated code has come to, for to walk to an exact step costs microseconds.
+// translated code has come to, for to walk to an exact step costs microseconds. Only that
+// code goes on beyond 100,000 steps: others may take a hundred times as long.
 func (m *Machine) RunNear(limit event.Step) event.Stop {
 	const few = 128 // no block of translated code is longer
-	return m.run(max(m.step+1, limit-min(limit, few)), limit)
+	const many = 100_000
+	return m.run(min(max(m.step+1, limit-min(limit, few)), m.step+many), limit)
 }
 
 // run stops for its limit at a step from near on.

@@ -199,7 +199,7 @@ func NewBackup(cfg Config, w World) (*Replica, error) {
 }
 
 func newReplica(cfg Config, w World) *Replica {
-	r := &Replica{cfg: cfg, w: w, slice: slice{cfg.Slice}, announcer: announcer{next: ft.Never}, limit: ft.FullShare}
+	r := &Replica{cfg: cfg, w: w, slice: slice{steps: cfg.Slice}, announcer: announcer{next: ft.Never}, limit: ft.FullShare}
 	r.now = r.clock()
 	return r
 }

@@ -12,20 +12,31 @@ import (
 // stop of the world comes through. It grows while it is too short in time, to a bound
 // that keeps the first one of slow code near the millisecond. A look at the world costs
 // microseconds: slices follow each other for sliceTime between two, and for quietTime where
-// it is known that nothing has come.
-type slice struct{ steps event.Step }
+// it is known that nothing has come. To end a slice costs some too, so those of a guest
+// that only computes are stretched.
+type slice struct {
+	steps    event.Step
+	computed ft.Time // since one was cut short
+}
 
 const (
-	sliceTime  = 50 * ft.Microsecond
-	quietTime  = ft.Millisecond
-	leastSteps = 1000
-	mostSteps  = 100_000
+	sliceTime   = 50 * ft.Microsecond
+	quietTime   = ft.Millisecond
+	leastSteps  = 1000
+	mostSteps   = 100_000
+	mostStretch = 8
 )
 
-// took notes how long a slice took that was not cut short. Where no time passes, as in
+// stretched is the next one: an input waits an eighth of the time for which the guest has neither answered nor rested.
+func (s *slice) stretched() event.Step {
+	return s.steps * event.Step(min(max(s.computed/(8*sliceTime), 1), mostStretch))
+}
+
+// took notes how long so many steps took in a slice that was not cut short. Where no time passes, as in
 // a simulated world, slices stay as they are.
-func (s *slice) took(t ft.Time) {
-	switch {
+func (s *slice) took(steps event.Step, t ft.Time) {
+	s.computed += t
+	switch t = t * ft.Time(s.steps) / ft.Time(max(steps, 1)); {
 	case t > sliceTime:
 		s.steps = max(leastSteps, s.steps*event.Step(sliceTime)/event.Step(t))
 	case 0 < t && t < sliceTime/2:
@@ -40,13 +51,15 @@ func (r *Replica) execute(due ft.Time, run func(steps event.Step) (whole bool)) 
 	r.now = began
 	due = min(due, began+quietTime)
 	for end := began + sliceTime; r.now < end || r.now < due && r.quiet(); {
-		before := r.now
-		whole := run(r.slice.steps)
-		r.now = r.clock()
+		before, from := r.now, r.m.Step()
+		whole := run(r.slice.stretched())
+		if r.now = r.clock(); !whole {
+			r.slice.computed = 0
+		}
 		if !whole || r.now == before {
 			break
 		}
-		r.slice.took(r.now - before)
+		r.slice.took(r.m.Step()-from, r.now-before)
 	}
 	return r.now - began
 }

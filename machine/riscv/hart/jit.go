@@ -57,9 +57,11 @@ func (h *Hart) execute() {
 	}
 	h.prepare()
 	for h.left > 0 && !h.resample {
-		switch blocks := h.runNative(); blocks {
-		case 0:
-		case oneInst: // even if a walk for it has dropped translations
+		switch blocks := h.runNative(); {
+		case h.Step() >= h.near && h.left > 0:
+			*h.sys.Break, h.resample = true, true
+		case blocks == 0:
+		case blocks == oneInst: // even if a walk for it has dropped translations
 			h.native.behind = true
 			again := h.resample
 			h.resample = false
@@ -172,10 +174,6 @@ func (h *Hart) runNative() (blocks int) {
 	case core.Interpret:
 		return oneInst
 	case core.Short:
-		if h.Step() >= h.near {
-			*h.sys.Break, h.resample = true, true
-			return 0
-		}
 		return allBlocks
 	case core.Barred:
 		h.barred()

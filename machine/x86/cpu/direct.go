@@ -93,7 +93,7 @@ func (c *CPU) runDirect() {
 	case c.left < direct.Margin:
 		c.finishSteps()
 	case c.sys.direct.Busy():
-		c.interpret(allBlocks)
+		c.interpret(maxCold)
 	case !c.mayGoDirect():
 		c.ctx.account.gained(-blockCost)
 		c.stroll(maxBlock)

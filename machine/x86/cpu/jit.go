@@ -80,7 +80,7 @@ func (c *CPU) execute() {
 	}
 	budget, cold := c.left, false
 	c.share()
-	for c.left > 0 && !c.resample {
+	for c.left > 0 && !c.resample && !c.endsEarly() {
 		if c.sys.probe != nil && c.left < budget && c.sys.probe.WatchesCode(c.rip) {
 			return // Run looks at each instruction there
 		}
@@ -258,11 +258,18 @@ running:
 
 // finishSteps is for those that are too few for translated code: the run ends before them if it may.
 func (c *CPU) finishSteps() {
-	if c.left > 1 && c.Step() >= c.near { // a single step may be due to what comes before or after it
-		*c.sys.Break, c.resample = true, true
-	} else {
+	if !c.endsEarly() {
 		c.interpret(allBlocks)
 	}
+}
+
+// endsEarly ends the run if it may.
+func (c *CPU) endsEarly() bool {
+	if c.left <= 1 || c.Step() < c.near { // a single step may be due to what comes before or after it
+		return false
+	}
+	*c.sys.Break, c.resample = true, true
+	return true
 }
 
 // goRound is for the code that is at work when the time is up: a loop goes round faster then.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"tandem/machine/event"
+	"tandem/machine/x86/isa"
 )
 
 // Translated code that need not make all of its steps ends where it has come to. The state there
@@ -42,5 +43,16 @@ func TestNear(t *testing.T) {
 	}
 	if early == 0 {
 		t.Error("it never ended early")
+	}
+}
+
+// Steps that are the interpreter's may be slow: a run with such ends as soon as it may.
+func TestNearSlow(t *testing.T) {
+	_, g := bothEngines(t, []byte{0xfd, 0xb1, 9, 0x48, 0x89, 0xdf, 0xf3, 0xaa, 0xeb, 0xf6}, func(g *fexGuest) { // std; mov cl, 9; mov rdi, rbx; rep stosb; again
+		g.r[isa.RBX], g.r[isa.RCX] = lockData+99, 0
+		g.local.WriteMSR(0x6e0, 0) // no timer
+	})
+	if used, _ := g.CPU.Run(0, 1000, 100_000); used < 1000 || used > 1010 {
+		t.Errorf("%d steps", used)
 	}
 }

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"testing"
+
+	"tandem/ft"
+	"tandem/machine/event"
+)
+
+// Slices of a guest that computes grow to eight times sliceTime, but never beyond an eighth of the time for which it has done so. Where
+// one ends early, for slow code, the next is short.
+func TestStretch(t *testing.T) {
+	s := slice{steps: 40_000} // of a nanosecond each
+	var last ft.Time
+	for s.computed < 10*ft.Millisecond {
+		steps := s.stretched()
+		if last = ft.Time(steps) * ft.Microsecond / 1000; last > max(sliceTime, s.computed/8) {
+			t.Fatalf("a slice of %v after %v", last, s.computed)
+		}
+		s.took(steps, last)
+	}
+	if last < 4*sliceTime || last > 8*sliceTime {
+		t.Errorf("slices of %v in the end", last)
+	}
+	s.took(100_000, 5*ft.Millisecond) // 50 ns each
+	if steps := s.stretched(); steps > event.Step(8*sliceTime*1000/ft.Microsecond/50) {
+		t.Errorf("%d slow steps", steps)
+	}
+}
