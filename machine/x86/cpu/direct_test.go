@@ -89,6 +89,14 @@ func TestManyPrefixes(t *testing.T) {
 	newPair(t, 4<<20, nil).execute(code, lockData, 300)
 }
 
+// A prefix that is idle stays so with the host's operands: REP before XCHG with the stack pointer would make it PAUSE for Intel's processors.
+func TestIdlePrefixes(t *testing.T) {
+	for _, code := range [...][]byte{{0xf3, 0x94}, {0xf3, 0x48, 0x94}, {0x66, 0xf3, 0x94}, {0xf2, 0x87, 0x03, 0xf3, 0x89, 0x03}} { // xchg; with memory, and mov
+		onBothEngines(t, lockData, code)
+		newPair(t, 4<<20, nil).execute(code, lockData, 300)
+	}
+}
+
 // A large page is mapped at once, but for a part that somebody watches.
 func TestDirectLargePage(t *testing.T) {
 	const va, pa = 1 << 30, 4 << 20

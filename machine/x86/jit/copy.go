@@ -89,8 +89,9 @@ prefix:
 	if o.mem != nil {
 		next = rex&8 | reg>>3<<2 | byte(o.mem.Index)>>3<<1 | byte(o.mem.Base)>>3
 	}
-	t.bytes(size...)
-	t.bytes(repeat...)
+	if t.bytes(size...); b[i] == 0x0f { // it is idle before other opcodes, but not for all hosts: F3 41 90 is PAUSE for Intel's
+		t.bytes(repeat...)
+	}
 	if rex != 0 || next != 0 {
 		t.bytes(next | 0x40)
 	}

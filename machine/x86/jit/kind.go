@@ -102,7 +102,7 @@ func (k *kind) learnCode(in *isa.Inst, b []byte) {
 		k.code, k.codeLen = 0x0f|k.code<<8, 16
 	}
 	for _, p := range b[:in.ModRM-1] {
-		if p == 0x66 || p == 0xf2 || p == 0xf3 {
+		if p == 0x66 || p|1 == 0xf3 && k.codeLen == 16 { // see copyAny
 			k.prefix, k.prefixLen = p, 8
 		}
 	}
