@@ -48,10 +48,10 @@ func (t *temps) release() { t.busy = [2]bool{} }
 
 func (t *temps) allBusy() bool { return t.busy[0] && t.busy[1] }
 
-// take returns a temp that is to hold something else.
-func (t *temps) take(h holding) amd64.Reg {
+// take returns a temp that is to hold something else: that which is missed later.
+func (t *translator) take(h holding) amd64.Reg {
 	i := 1 - t.last
-	if t.busy[i] || !t.busy[t.last] && t.holds[t.last] == (holding{}) {
+	if t.busy[i] || !t.busy[t.last] && t.wanted(t.holds[t.last]) > t.wanted(t.holds[i]) {
 		i = t.last
 	}
 	if t.busy[i] {
@@ -61,8 +61,24 @@ func (t *temps) take(h holding) amd64.Reg {
 	return t.use(i)
 }
 
+// wanted is how many instructions on something is, if it is soon.
+func (t *translator) wanted(h holding) int {
+	const soon = 24
+	for n := range min(soon, len(t.insts)-t.now) {
+		in := &t.insts[t.now+n]
+		if h == (holding{}) || n > 0 && in.labelled {
+			break
+		}
+		if in.reads&h.value != 0 || in.Flags&isa.Mem != 0 && in.Index == isa.None && (h.distance>>in.Base&1 != 0 || h.page && in.Base == isa.RIP) {
+			return n
+		}
+		h.value, h.distance = h.value&^in.writes, h.distance&^in.writes
+	}
+	return soon
+}
+
 // holder returns the temp that holds something. If none does, it is the caller's to load.
-func (t *temps) holder(h holding) (r amd64.Reg, holds bool) {
+func (t *translator) holder(h holding) (r amd64.Reg, holds bool) {
 	for i := range t.holds {
 		if has := &t.holds[i]; has.value&h.value|has.distance&h.distance != 0 || has.page && h.page {
 			return t.use(i), true
