@@ -41,6 +41,12 @@ func SHA() bool {
 	return b>>29&1 != 0
 }
 
+// AMD reports whether the host's processor is of that make.
+func AMD() bool {
+	_, _, c, _ := cpuid(0, 0)
+	return c == 0x444d4163 // "cAMD"
+}
+
 // Lacks names the features that this host does not have for the code of x86-64 guests.
 func Lacks() []string {
 	list := lacking(needs[:])

@@ -14,6 +14,9 @@ func EnterCopied(uintptr, unsafe.Pointer, uint64) uint64 {
 // SHA reports whether the host has the instructions of that name.
 func SHA() bool { return false }
 
+// AMD reports whether the host's processor is of that make.
+func AMD() bool { return false }
+
 // LacksAVX512 names what this host does not have for guests with AVX-512.
 func LacksAVX512() []string { return Lacks() }
 

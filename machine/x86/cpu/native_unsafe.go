@@ -21,7 +21,7 @@ var layout = jit.Layout{
 	ReadSecond:  fromStack(unsafe.Offsetof(context{}.ReadSecond)), WriteSecond: fromStack(unsafe.Offsetof(context{}.WriteSecond)), SecondEntries: tlb.SecondEntries,
 	Tables: fromStack(unsafe.Offsetof(context{}.Tables)), TableEntries: tlb.TableEntries,
 	CPU: processor,
-	SHA: native.SHA(), X87: true,
+	SHA: native.SHA(), Loops: native.AMD(), X87: true,
 }
 
 // processor tells translated code where the parts of a processor are, from c.r on, which comes

@@ -41,6 +41,33 @@ func (t *translator) skip(op byte) (end int32) {
 
 func (t *translator) land(end int32) { t.Code[end-1] = byte(t.here() - end) }
 
+// ifZero writes what follows where a sum is 0, as it mostly is, and what follows elsewhere. Neither goes on behind itself.
+//
+// With LOOP the usual way takes no jump. But only AMD's processors are quick with it.
+func (t *translator) ifZero(m amd64.Mem, then, otherwise func()) {
+	op, first, second := byte(opJRCXZ), otherwise, then
+	if t.Loops() {
+		op, first, second = opLoop, then, otherwise
+		m.Disp++
+	}
+	t.Lea(amd64.S64, t0, m)
+	short := t.skip(op)
+	first()
+	t.land(short)
+	second()
+}
+
+// unlessZero jumps to a place just before where it isn't, and else goes on.
+func (t *translator) unlessZero(m amd64.Mem, place int32) {
+	if !t.Loops() {
+		t.ifZero(m, func() {}, func() { t.jumpShort(opShort, place) })
+		return
+	}
+	m.Disp++
+	t.Lea(amd64.S64, t0, m)
+	t.jumpShort(opLoop, place)
+}
+
 func sum(a, b amd64.Reg, disp int32) amd64.Mem {
 	return amd64.Mem{Base: a, Index: b, Scale: 1, Disp: disp}
 }

@@ -160,10 +160,10 @@ func (t *translator) ret(in *inst) {
 		t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, int32(t.moved)+dropped))
 		t.Load(amd64.S64, t0, amd64.At(amd64.RSP, 8))
 		t.Unary(amd64.NOT, amd64.S64, t0)
-		t.Lea(amd64.S64, t0, sum(t0, t1, 2))
-		t.bytes(opLoop, 3, 0xc2, 8, 0) // ret 8
 		t.moved = int8(-dropped)
-		t.mark(interpreted, in.off)
-		t.jumpTo(opCall, t.cache.thunks.unexpected)
+		t.ifZero(sum(t0, t1, 1), func() { t.bytes(0xc2, 8, 0) }, func() { // ret 8
+			t.mark(interpreted, in.off)
+			t.jumpTo(opCall, t.cache.thunks.unexpected)
+		})
 	})
 }

@@ -184,8 +184,7 @@ func (t *translator) ramp(a arrival, checks bool) (entrance int32, l label) {
 	switch a.by {
 	case looking:
 		t.Load(amd64.S64, t0, t.ofPage(minusAt))
-		t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: 1, Disp: 1 - a.off})
-		t.jumpShort(opLoop, search)
+		t.unlessZero(sum(t0, t1, -a.off), search)
 	case across:
 		l.guarded = t.here()
 		t.Load(amd64.S64, t0, t.ofPage(boundAt))

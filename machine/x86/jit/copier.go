@@ -74,6 +74,9 @@ func (c Copier) Compose(in *isa.Inst, kept amd64.Mem, operand func() amd64.Mem) 
 	c.t.compose(c.t.recipeOf(in), in, kept, operand)
 }
 
+// Loops reports whether the host is quick with LOOP.
+func (c Copier) Loops() bool { return c.t.layout.Loops }
+
 // LoadVectors loads so many bits of each vector register from where RBP points to, StoreVectors stores all.
 func (c Copier) LoadVectors(bits int) { c.t.asm.vectors(0x6f, bits) }
 func (c Copier) StoreVectors()        { c.t.asm.vectors(0x7f, 256) }

@@ -46,8 +46,9 @@ type Layout struct {
 
 	CPU Processor
 
-	SHA bool // the host has its instructions: else see hash.go
-	X87 bool // instructions of the x87 unit may be copied
+	SHA   bool // the host has its instructions: else see hash.go
+	Loops bool // it is quick with LOOP
+	X87   bool // instructions of the x87 unit may be copied
 
 	Wide int32 // the registers of AVX-512, from the others; 0 if the guest has none
 }
