@@ -186,11 +186,11 @@ func (m *Machine) KeepBoot(keep func([]byte) []byte) {
 func (m *Machine) Translate(rw []byte, rx uintptr) { m.board.Translate(rw, rx) }
 
 // CanUseMMU reports whether UseMMU makes the machine faster.
-func (m *Machine) CanUseMMU() bool { return m.cfg.Arch == core.AMD64 && !m.cfg.AVX512 }
+func (m *Machine) CanUseMMU() bool { return m.cfg.Arch == core.AMD64 }
 
 // UseMMU has the host's MMU find the pages of a PC's programs. It comes after Translate, and changes speed and nothing else.
 func (m *Machine) UseMMU(mmu core.MMU) {
-	if b, ok := m.board.(*pc.Board); ok && m.CanUseMMU() {
+	if b, ok := m.board.(*pc.Board); ok {
 		b.UseMMU(mmu)
 	}
 }

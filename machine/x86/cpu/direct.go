@@ -52,7 +52,7 @@ func (a *account) lost() {
 	*a = account{steps: -DirectAfter << 9 << a.losses, losses: min(a.losses+1, 8)}
 }
 
-// UseMMU has programs run with the host's, from now on. It comes after Translate, and is not for processors with AVX-512.
+// UseMMU has programs run with the host's, from now on. It comes after Translate.
 func (s *System) UseMMU(mmu core.MMU) {
 	if s.jit == nil {
 		return

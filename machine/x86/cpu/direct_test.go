@@ -228,6 +228,11 @@ type pair struct {
 
 // newPair gives b so much memory for code, and the MMU as change returns it, unless that is nil.
 func newPair(t *testing.T, size int, change func(core.MMU) core.MMU) *pair {
+	return newPairOf(t, size, change, func(*fexGuest) {})
+}
+
+// newPairOf has both prepared before anything is translated.
+func newPairOf(t *testing.T, size int, change func(core.MMU) core.MMU, prepare func(*fexGuest)) *pair {
 	room := roomForCode(t)
 	if err := mmu.Check(); err != nil {
 		t.Skip(err)
@@ -253,6 +258,7 @@ func newPair(t *testing.T, size int, change func(core.MMU) core.MMU) *pair {
 		memory.Close()
 	})
 	p := &pair{t: t, a: newProgram(t, 1), b: newFEXIn(memory.Bytes()[:fexRAM]).program(t, 1)}
+	p.both(prepare)
 	p.b.sys.Translate(room.RW, room.RX())
 	if change != nil {
 		p.b.sys.UseMMU(change(unit))

@@ -15,12 +15,24 @@ import (
 
 // Code that has the host's MMU and the interpreter leave the same state, page tables and order of written pages: random programs that
 // call, loop and jump through pages that lie in two places, with data on both sides of a zone's end, while all of these pages come and go.
-func TestDirectLockstep(t *testing.T) {
+func TestDirectLockstep(t *testing.T) { directLockstep(t, false) }
+
+// So they do with AVX-512.
+func TestDirectWideLockstep(t *testing.T) { directLockstep(t, true) }
+
+func directLockstep(t *testing.T, wide bool) {
+	has := layout.Loops
+	t.Cleanup(func() { layout.Loops = has })
 	for seed := *firstSeed; seed < *firstSeed+3**lockSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			p := newPair(t, [...]int{4 << 20, 224 << 10}[seed%2], nil) // the second is full all the time
+			layout.Loops = seed%3 == 0
+			p := newPairOf(t, [...]int{4 << 20, 224 << 10}[seed%2], nil, func(g *fexGuest) { // the second is full all the time
+				if wide {
+					g.computes(t, rand.New(rand.NewPCG(uint64(seed), 512)))
+				}
+			})
 			HotAfter = 1 + uint8(seed/2%2)
-			m := weaver{maker: maker{Rand: rand.New(rand.NewPCG(uint64(seed), 11))}}
+			m := weaver{maker: maker{Rand: rand.New(rand.NewPCG(uint64(seed), 11))}, wide: wide}
 			code := m.weave()
 			p.both(func(g *fexGuest) { m.install(g, code) })
 			for range 600 {
@@ -45,6 +57,7 @@ const wovenPages = 4
 // weaver writes them, of pieces at which jumps arrive.
 type weaver struct {
 	maker
+	wide    bool        // with AVX-512
 	pieces  []int       // their offsets
 	entries [][2]uint64 // of page tables: where they are, and what they were at first
 }
@@ -104,6 +117,8 @@ func (m *weaver) address() uint64 {
 func (m *weaver) piece() []byte {
 	r, other := m.register(), m.register()
 	switch n := m.IntN(40); {
+	case m.wide && n >= 24 && n < 36:
+		return m.widePiece()
 	case n < 2:
 		return m.instruction()
 	case n < 6: // accesses by a register, and by what comes of it
@@ -141,6 +156,17 @@ func (m *weaver) piece() []byte {
 		return slices.Concat(oneOf(m, nil, []byte{0xb1, oneOf[byte](m, 0, 1, 2, 32, 33, 64)}), []byte{0x40 | byte(m.IntN(2))<<3 | r>>3, 0xd3, 0xc0 | byte(m.IntN(8))<<3 | r&7})
 	}
 	return m.integer()
+}
+
+// widePiece is an instruction of AVX-512. Its operand may be on the stack, by any register, and its mask empty.
+func (m *weaver) widePiece() []byte {
+	code, in := m.drawWide()
+	before := oneOf(m, nil, nil, []byte{0xc4, 0xe1, 0xfc, 0x47, 0xc0 | isa.Encoded(in.Imm).Mask()<<3}, // kxorq k, k0, k0
+		[]byte{0xc4, 0xe1, 0xfb, 0x92, 0xc0 | byte(m.IntN(64))}) // kmovq k, r
+	if r := in.Base; in.Flags&isa.Mem != 0 && r < 16 && m.IntN(3) == 0 {
+		return slices.Concat(before, []byte{0x48 | r>>3, 0x89, 0xe0 | r&7}, code) // mov r, rsp
+	}
+	return append(before, m.aimed(&in, code)...)
 }
 
 // integer is an instruction that computes.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"tandem/host/codemem"
@@ -16,11 +17,26 @@ import (
 	"tandem/machine/x86/wide"
 )
 
+// A host whose AVX-512 is older than the guest's runs no such VM, but most of these tests.
+var (
+	lacksWide    = native.LacksAVX512()
+	sinceIceLake = []string{"AVX512_IFMA", "AVX512_VBMI", "AVX512_VBMI2", "GFNI", "VAES", "VPCLMULQDQ", "AVX512_VNNI", "AVX512_BITALG", "AVX512_VPOPCNTDQ"}
+
+	// Their opcodes, by map.
+	newerOpcodes = [4]string{2: "\x50\x51\x52\x53\x54\x55\x62\x63\x70\x71\x72\x73\x75\x7d\x83\x8d\x8f\xb4\xb5\xcf\xdc\xdd\xde\xdf", 3: "\x44\x70\x71\x72\x73\xce\xcf"}
+)
+
+// hostLacks reports whether this host may not have an instruction of AVX-512.
+func hostLacks(in *isa.Inst) bool {
+	e := isa.Encoded(in.Imm)
+	return len(lacksWide) > 0 && strings.IndexByte(newerOpcodes[e.Map()], e.Opcode()) >= 0
+}
+
 // computes gives a processor AVX-512, and random registers.
 func (g *fexGuest) computes(t *testing.T, r *rand.Rand) {
 	t.Helper()
-	if lacks := native.LacksAVX512(); len(lacks) > 0 {
-		t.Skipf("this host lacks %s", lacks)
+	if slices.ContainsFunc(lacksWide, func(name string) bool { return !slices.Contains(sinceIceLake, name) }) {
+		t.Skipf("this host lacks %s", lacksWide)
 	}
 	code, err := codemem.New(wide.Size)
 	if err != nil {
@@ -45,6 +61,21 @@ func (g *fexGuest) computes(t *testing.T, r *rand.Rand) {
 
 // wideInstruction draws one of AVX-512, with what points its memory operand to somewhere.
 func (m maker) wideInstruction() []byte {
+	b, in := m.drawWide()
+	code := m.aim(&in)
+	if in.Op == isa.WIDEGATHER || in.Op == isa.WIDESCATTER { // the index is a number of 10 bits
+		i, opcode, shift := in.Index, byte(0x72), byte(22)
+		w := byte(0)
+		if isa.Encoded(in.Imm).Opcode()&1 != 0 {
+			opcode, shift, w = 0x73, 54, 0x80
+		}
+		code = slices.Concat(code, []byte{0x62, 0x91 | ^i<<2&0x20 | ^i<<2&0x40, w | 5 | ^i&15<<3, 0x40 | ^i>>1&8, opcode, 0xd0 | i&7, shift})
+	}
+	return append(code, b...)
+}
+
+// drawWide draws the instruction itself.
+func (m maker) drawWide() ([]byte, isa.Inst) {
 	for {
 		b := []byte{0x62, byte(m.Uint32())&0xf0 | byte(1+m.IntN(3)), byte(m.Uint32()) | 4, byte(m.Uint32()), byte(m.Uint32()), byte(m.Uint32())}
 		switch m.IntN(12) {
@@ -73,19 +104,9 @@ func (m maker) wideInstruction() []byte {
 			b = append(b, byte(m.Uint32()))
 		}
 		var in isa.Inst
-		if !isa.DecodeWide(&in, b, isa.Bits64) || in.Op < isa.WIDE || in.Op >= isa.NumOps {
-			continue
+		if isa.DecodeWide(&in, b, isa.Bits64) && in.Op >= isa.WIDE && in.Op < isa.NumOps && !hostLacks(&in) {
+			return b[:in.Len], in
 		}
-		code := m.aim(&in)
-		if in.Op == isa.WIDEGATHER || in.Op == isa.WIDESCATTER { // the index is a number of 10 bits
-			i, opcode, shift := in.Index, byte(0x72), byte(22)
-			w := byte(0)
-			if isa.Encoded(in.Imm).Opcode()&1 != 0 {
-				opcode, shift, w = 0x73, 54, 0x80
-			}
-			code = slices.Concat(code, []byte{0x62, 0x91 | ^i<<2&0x20 | ^i<<2&0x40, w | 5 | ^i&15<<3, 0x40 | ^i>>1&8, opcode, 0xd0 | i&7, shift})
-		}
-		return append(code, b[:in.Len]...)
 	}
 }
 
@@ -149,6 +170,9 @@ func TestMaskedElements(t *testing.T) {
 		var in isa.Inst
 		if !isa.DecodeWide(&in, append(c.code, make([]byte, isa.MaxLen)...), isa.Bits64) || in.Op < isa.WIDE {
 			t.Fatalf("%s is %v", c.name, in.Op)
+		}
+		if hostLacks(&in) {
+			continue
 		}
 		g.sys.bind(&in, isa.Bits64)
 		g.r[isa.RBX], g.wide.masks[1], g.fault = c.rbx, c.mask, fault{}
@@ -237,6 +261,9 @@ func TestWideAcrossPages(t *testing.T) {
 
 // Nothing that a kernel does with AVX-512 harms the process, in code of any size.
 func TestWideHostile(t *testing.T) {
+	if len(lacksWide) > 0 {
+		t.Skipf("this host lacks %s", lacksWide)
+	}
 	g := newTrapping(t)
 	down := false
 	g.Shutdown = func() { down = true }

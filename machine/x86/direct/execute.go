@@ -13,10 +13,10 @@ import (
 // and has the direction flag clear.
 type Processor struct {
 	Regs    *[16]uint64
-	Vectors *[16][4]uint64
-	Shared  *jit.Shared // for the x87 unit, and the time
-	Aux     *uint64     // what RDTSCP says beside that
-	Lend    func() bool // puts the unit there, if translated code may have it
+	Vectors *[16][4]uint64 // and behind them those of AVX-512, as jit.Layout says
+	Shared  *jit.Shared    // for the x87 unit, and the time
+	Aux     *uint64        // what RDTSCP says beside that
+	Lend    func() bool    // puts the unit there, if translated code may have it
 	Uppers  func() uint64
 
 	RIP, FS uint64

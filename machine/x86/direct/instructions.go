@@ -30,7 +30,7 @@ func (in *inst) isCopied() bool {
 	if in.isBranch() || in.Op == isa.JMP || in.Op == isa.CALL {
 		return isWithin(int64(in.Imm), 1<<31-2*pageSize)
 	}
-	return !in.form.Special && (in.Seg != isa.FS || !in.hashesMemory())
+	return !in.form.Special && (in.Seg != isa.FS || !in.alignsLoosely())
 }
 
 // instruction translates one.
@@ -98,7 +98,7 @@ func (t *translator) compute(in *inst) {
 		}
 		if in.form.Unit {
 			t.lend(in)
-		} else if in.hashesMemory() {
+		} else if in.alignsLoosely() {
 			t.checkAligned(in)
 		}
 		t.copy(in)

@@ -3,6 +3,8 @@
 package direct
 
 import (
+	"math/bits"
+
 	"tandem/machine/jit/amd64"
 	"tandem/machine/x86/isa"
 )
@@ -140,7 +142,7 @@ func (in *inst) faultsLoosely() bool {
 	case in.form.Unit: // MMX, and numbers of 10 bytes
 		return op >= isa.MOVUPS || in.Width > 8 && in.Writes()
 	default:
-		return op >= isa.VMASKMOVPS && op <= isa.VPMASKMOVQ
+		return in.Flags&isa.Masked != 0 || op >= isa.VMASKMOVPS && op <= isa.VPMASKMOVQ
 	}
 }
 
@@ -180,21 +182,22 @@ func (t *translator) checkStack(off int32) {
 	t.onStack |= 1 << isa.RSP
 }
 
-// hashesMemory reports whether an instruction is one of SHA with a memory operand. That must be aligned, but not for AMD's processors.
-func (in *inst) hashesMemory() bool {
-	return in.Op >= isa.SHA1NEXTE && in.Op <= isa.SHA256MSG2 && in.Flags&isa.Mem != 0
+// alignsLoosely reports whether a memory operand must be aligned, but not for all hosts: that of SHA for AMD's processors, and one
+// that a mask leaves out for Intel's.
+func (in *inst) alignsLoosely() bool {
+	return in.Flags&isa.Mem != 0 && (in.Op >= isa.SHA1NEXTE && in.Op <= isa.SHA256MSG2 || in.Op == isa.WIDEMOVE && in.Flags&isa.Masked != 0)
 }
 
-// checkAligned leaves unless the memory operand is at a multiple of 16.
+// checkAligned leaves unless it is at a multiple of its size.
 func (t *translator) checkAligned(in *inst) {
 	t.lea(amd64.S32, t0, t.address(in))
 	t.release()
-	t.lowNibble()
+	t.lowBits(uint8(bits.TrailingZeros8(in.Width)))
 	t.leaveUnlessZero(interpreted, in.off)
 }
 
-// lowNibble makes t0, which has 32 bits, 0 if its lowest four are, and only then.
-func (t *translator) lowNibble() {
-	t.Rorx(amd64.S64, t.clobber(t0), t0, 60)
+// lowBits makes t0, which has 32 bits, 0 if its lowest n are, fewer than 8, and only then.
+func (t *translator) lowBits(n uint8) {
+	t.Rorx(amd64.S64, t.clobber(t0), t0, 56+n)
 	t.MovZX(amd64.S8, t0, t0)
 }

@@ -99,7 +99,7 @@ func (t *translator) collect(a arrival) (end why, off int32) {
 			break
 		}
 		in, b := &t.all[n], t.bytesAt(off)
-		if !isa.DecodeTo(&in.Inst, b, isa.Bits64) {
+		if !t.Decode(&in.Inst, b) {
 			return straddled, off
 		}
 		in.notes = notes{off: off}

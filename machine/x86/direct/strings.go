@@ -44,7 +44,7 @@ func (t *translator) checkApart(in *inst) {
 	t.Unary(amd64.NOT, amd64.S32, t0)
 	t.Lea(amd64.S32, t0, sum(t0, amd64.RDI, 0))
 	t.Rorx(amd64.S32, t0, t0, 8)
-	t.lowNibble()
+	t.lowBits(4)
 	t.bytes(opJRCXZ, 2, opShort, jumpLen)
 	t.leave(interpreted, in.off)
 }

@@ -52,7 +52,6 @@ func (t *translator) writeFaulted() {
 	t.LdMXCSR(at(goMXCSRAt))
 	t.Load(amd64.S64, amd64.RBP, at(vectorsAt))
 	t.StoreVectors()
-	t.bytes(0xc5, 0xf8, 0x77) // vzeroupper
 	t.Load(amd64.S64, amd64.RSP, at(nativeAt))
 	t.Ret()
 }
@@ -63,15 +62,8 @@ func (t *translator) writeEnter() {
 	t.Store(amd64.S64, at(nativeAt), amd64.RSP)
 	t.Load(amd64.S64, amd64.RAX, at(gsAt))
 	t.bytes(0xf3, 0x48, 0x0f, 0xae, 0xd8) // wrgsbase rax
-	whole, loaded := t.NewLabel(), t.NewLabel()
 	t.Load(amd64.S64, amd64.RBP, at(vectorsAt))
-	t.MI(amd64.CMP, amd64.S64, at(upperAt), 0)
-	t.Jcc(amd64.NE, whole)
-	t.LoadVectors(128)
-	t.Jmp(loaded)
-	t.Bind(whole)
-	t.LoadVectors(256)
-	t.Bind(loaded)
+	t.LoadVectors(at(upperAt))
 	t.LdMXCSR(at(mxcsrAt))
 	t.Load(amd64.S64, amd64.RBP, at(sharedAt))
 	t.LoadUnit()

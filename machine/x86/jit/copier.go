@@ -45,6 +45,9 @@ func (k *kind) learnForm(in *isa.Inst) {
 	}
 }
 
+// Decode decodes an instruction that the guest has, and reports whether b has all of it.
+func (c Copier) Decode(in *isa.Inst, b []byte) bool { return c.t.decode(in, b) }
+
 // Learn tells of the n-th instruction, whose bytes are b: its Form, or nil if it is the interpreter's, and the general registers that it uses.
 // AH to BH, and places that are nearly 2 GiB away, are the caller's affair.
 func (c Copier) Learn(in *isa.Inst, n int, b []byte) (f *Form, reads, writes uint16) {
@@ -77,9 +80,10 @@ func (c Copier) Compose(in *isa.Inst, kept amd64.Mem, operand func() amd64.Mem) 
 // Loops reports whether the host is quick with LOOP.
 func (c Copier) Loops() bool { return c.t.layout.Loops }
 
-// LoadVectors loads so many bits of each vector register from where RBP points to, StoreVectors stores all.
-func (c Copier) LoadVectors(bits int) { c.t.asm.vectors(0x6f, bits) }
-func (c Copier) StoreVectors()        { c.t.asm.vectors(0x7f, 256) }
+// LoadVectors loads the vector registers from where RBP points to: their upper halves only if what is in memory there is not 0.
+// StoreVectors stores them, and clears these for Go.
+func (c Copier) LoadVectors(upper amd64.Mem) { c.t.loadVectors(upper) }
+func (c Copier) StoreVectors()               { c.t.storeVectors() }
 
 // LoadUnit and StoreUnit move the x87 unit if it is lent. RBP points to what is Shared.
 func (c Copier) LoadUnit()  { c.t.moveUnit(0, frstor) }

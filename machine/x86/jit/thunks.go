@@ -64,16 +64,7 @@ func (a *asm) writeEnter(shared int32) {
 	a.Store(amd64.S64, amd64.At(amd64.RBX, nativeAt), frame)
 	a.Mov(amd64.S64, frame, amd64.RBX)
 	a.Load(amd64.S64, t0, at(vectorsAt))
-	whole, loaded := a.NewLabel(), a.NewLabel()
-	a.MI(amd64.CMP, amd64.S64, at(upperAt), 0)
-	a.Jcc(amd64.NE, whole)
-	a.vectors(0x6f, 128)
-	a.Jmp(loaded)
-	a.Bind(whole)
-	a.vectors(0x6f, 256)
-	a.loadHigh()
-	a.Bind(loaded)
-	a.loadWide()
+	a.loadVectors(at(upperAt))
 	a.LdMXCSR(at(mxcsrAt))
 	a.Load(amd64.S64, t0, at(regsAt))
 	a.moveUnit(shared, frstor)
@@ -104,11 +95,29 @@ func (a *asm) writeLeave(shared int32) {
 	a.StMXCSR(at(mxcsrAt))
 	a.LdMXCSR(at(hostAt))
 	a.Load(amd64.S64, t0, at(vectorsAt))
+	a.storeVectors()
+	a.Load(amd64.S64, frame, at(nativeAt))
+	a.bytes(0xc3)
+}
+
+// loadVectors and storeVectors move all vector registers that the guest has, at RBP. Upper is in memory.
+func (a *asm) loadVectors(upper amd64.Mem) {
+	whole, loaded := a.NewLabel(), a.NewLabel()
+	a.MI(amd64.CMP, amd64.S64, upper, 0)
+	a.Jcc(amd64.NE, whole)
+	a.vectors(0x6f, 128)
+	a.Jmp(loaded)
+	a.Bind(whole)
+	a.vectors(0x6f, 256)
+	a.loadHigh()
+	a.Bind(loaded)
+	a.loadWide()
+}
+
+func (a *asm) storeVectors() {
 	a.vectors(0x7f, 256)
 	a.storeWide()
 	a.bytes(0xc5, 0xf8, 0x77) // vzeroupper
-	a.Load(amd64.S64, frame, at(nativeAt))
-	a.bytes(0xc3)
 }
 
 // vectors moves all vector registers from or to memory at RBP: vmovdqu, by its opcode. Where

@@ -104,10 +104,13 @@ func (t *translator) memoryEVEX(reg byte, m *amd64.Mem, unit int32) {
 	if !small {
 		mod, n = 0x80, m.Disp
 	}
-	if m.Scale == 0 {
-		t.bytes(mod | reg&7<<3 | byte(m.Base)&7)
-	} else {
+	switch {
+	case m.Scale != 0:
 		t.bytes(mod|reg&7<<3|4, byte(m.Index)&7<<3|byte(m.Base)&7)
+	case m.Base == amd64.R12: // its number announces SIB
+		t.bytes(mod|reg&7<<3|4, 0x24)
+	default:
+		t.bytes(mod | reg&7<<3 | byte(m.Base)&7)
 	}
 	t.bytes(byte(n))
 	if !small {
