@@ -81,6 +81,16 @@ func TestDirectHostsDiffer(t *testing.T) {
 	}
 }
 
+// A conversion whose store faults leaves MXCSR as it was.
+func TestDirectHalves(t *testing.T) {
+	halves := func(p *pair, code ...byte) {
+		p.both(func(g *fexGuest) { g.v[0][0] = 0x7f00_0000 }) // too large
+		p.execute(code, lockData+3*page, 300)
+	}
+	halves(newPair(t, 4<<20, nil), 0xc4, 0xe3, 0x7d, 0x1d, 0x03, 0) // vcvtps2ph [rbx], ymm0, 0
+	halves(newWidePair(t), 0x62, 0xf3, 0x7d, 0x48, 0x1d, 0x03, 0)   // the same of zmm0
+}
+
 // An instruction of 15 bytes is no longer than that with the host's operands, in either translator.
 func TestManyPrefixes(t *testing.T) {
 	long := func(code ...byte) []byte { return append(bytes.Repeat([]byte{0x66}, isa.MaxLen-len(code)), code...) }

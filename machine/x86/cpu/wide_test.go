@@ -59,6 +59,11 @@ func (g *fexGuest) computes(t *testing.T, r *rand.Rand) {
 	g.changeMode()
 }
 
+// newWidePair is newPair with AVX-512.
+func newWidePair(t *testing.T) *pair {
+	return newPairOf(t, 4<<20, nil, func(g *fexGuest) { g.computes(t, rand.New(rand.NewPCG(1, 2))) })
+}
+
 // wideInstruction draws one of AVX-512, with what points its memory operand to somewhere.
 func (m maker) wideInstruction() []byte {
 	b, in := m.drawWide()

@@ -134,13 +134,15 @@ func (t *translator) sparing(m operand) operand {
 	return m
 }
 
-// faultsLoosely reports whether a host may store a part before it faults, or ask for less than the interpreter does.
+// faultsLoosely reports whether a host may do a part before it faults, or ask for less than the interpreter does.
 func (in *inst) faultsLoosely() bool {
 	switch op := in.Op; {
 	case op >= isa.ROL && op <= isa.SHRD: // by 0
 		return in.byCL || in.effects == isa.Effects{}
 	case in.form.Unit: // MMX, and numbers of 10 bytes
 		return op >= isa.MOVUPS || in.Width > 8 && in.Writes()
+	case op == isa.VCVTPS2PH, op == isa.WIDE && isa.Encoded(in.Imm).Map() == 3 && isa.Encoded(in.Imm).Opcode() == 0x1d:
+		return true // Intel's processors set its flags in MXCSR before they store
 	default:
 		return in.Flags&isa.Masked != 0 || op >= isa.VMASKMOVPS && op <= isa.VPMASKMOVQ
 	}
