@@ -29,7 +29,7 @@ func TestComposed(t *testing.T) {
 	for _, mapped := range [...]bool{false, true} {
 		p := newPair(t, 4<<20, nil)
 		if !mapped {
-			DirectAfter = 1 << 62
+			DirectAfter = never
 		}
 		for n := range 60 * len(encodings) {
 			code, in, ok := encodings[n%len(encodings)].Draw(r, r.IntN(3) == 0, composed)
@@ -46,7 +46,8 @@ func TestComposed(t *testing.T) {
 			})
 			before := p.b.sys.singles[in.Op]
 			at := [...]uint64{lockData + 3*page, lockData + 8, lockData}[min(r.IntN(8), 2)]
-			if p.execute(append(slices.Clone(code), code...), at, 300); in.Flags&isa.Mem == 0 && p.b.sys.singles[in.Op] != before {
+			p.execute(slices.Concat([]byte{0xeb, 0}, code, code), at, 300) // jmp on: a page's first block is interpreted
+			if in.Flags&isa.Mem == 0 && p.b.sys.singles[in.Op] != before {
 				t.Fatalf("%v % x is interpreted", in.Op, code)
 			}
 		}

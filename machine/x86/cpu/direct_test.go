@@ -236,6 +236,9 @@ type pair struct {
 	step event.Step
 }
 
+// never in DirectAfter leaves b to the other translator.
+const never = 1 << 62
+
 // newPair gives b so much memory for code, and the MMU as change returns it, unless that is nil.
 func newPair(t *testing.T, size int, change func(core.MMU) core.MMU) *pair {
 	return newPairOf(t, size, change, func(*fexGuest) {})

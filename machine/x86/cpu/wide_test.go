@@ -146,6 +146,17 @@ func TestWideLockstep(t *testing.T) {
 	t.Log(executed[isa.WIDE:])
 }
 
+// A comparison with EVEX takes the exceptions that a program has asked for.
+func TestWideComparisonTraps(t *testing.T) {
+	p := newWidePair(t)
+	DirectAfter = never
+	p.both(func(g *fexGuest) { g.v[0][0], g.mxcsr = 0x7fc0_0000, 0x1f00 }) // no number; invalid operations are not masked
+	p.execute([]byte{0xeb, 0, 0x62, 0xf1, 0x7c, 0x08, 0x2f, 0xc0}, 0, 300) // jmp on; vcomiss xmm0, xmm0
+	if p.a.load(p.a.place(lockCounter)) != 1 {
+		t.Error("there was no exception")
+	}
+}
+
 // Elements that a mask leaves out are not accessed, by those instructions of which the manual says so: nothing faults there, and
 // what faults changes nothing.
 func TestMaskedElements(t *testing.T) {

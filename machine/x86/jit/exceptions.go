@@ -17,7 +17,7 @@ var raises = func() (r [isa.NumOps]bool) {
 	for _, ops := range [...][2]isa.Op{
 		{isa.CVTPI2PS, isa.COMISD}, {isa.SQRTPS, isa.SQRTSD}, {isa.ADDPS, isa.MAXSD}, {isa.HADDPD, isa.CMPSD}, {isa.ADDSUBPD, isa.ADDSUBPS},
 		{isa.CVTTPD2DQ, isa.CVTPD2DQ}, {isa.ROUNDPS, isa.ROUNDSD}, {isa.DPPS, isa.DPPD}, {isa.VCVTPH2PS, isa.VCVTPS2PH},
-		{isa.VFMADDSUB132PS, isa.VFNMSUB231SD}, {isa.WIDE, isa.WIDE},
+		{isa.VFMADDSUB132PS, isa.VFNMSUB231SD}, {isa.WIDE, isa.WIDE}, {isa.WIDETEST, isa.WIDETEST},
 	} {
 		for op := ops[0]; op <= ops[1]; op++ {
 			r[op] = true
