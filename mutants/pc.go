@@ -111,6 +111,16 @@ var ofPCs = []mutant{
 	{"PC: MMU: a program goes on though the host has refused", "machine/x86/direct/execute.go",
 		" && !s.refused\n", "\n", "./machine/x86/cpu", "TestDirectRefused", ""},
 
+	// Where hosts differ.
+	{"PC: a dot product has factors that its mask leaves out", "machine/x86/jit/compose.go",
+		"\tc.do(blend, b, zero, notFactors)\n", "", "./machine/x86/cpu", "TestComposed", ""},
+	{"PC: what is composed loses the registers of its temps", "machine/x86/jit/compose.go",
+		"c.keep(n, loadUnaligned)", "c.keep(r.temps, loadUnaligned)", "./machine/x86/cpu", "TestComposed", ""},
+	{"PC: a trace composes without its operand in memory", "machine/x86/jit/instructions.go",
+		"func() amd64.Mem { return t.mem }", "func() amd64.Mem { return at(tempsAt) }", "./machine/x86/cpu", "TestComposed", ""},
+	{"PC: slow steps go on to a stretched slice's end", "machine/x86/cpu/jit.go",
+		" && !c.endsEarly() {\n\t\tif c.sys.probe", " {\n\t\tif c.sys.probe", "./machine/x86/cpu", "TestNearSlow", ""},
+
 	// Images, and hosts that can't run them.
 	{"PC: an image gets an i386 kernel", "image/arch.go",
 		"&entry64 == 0:", "&entry64 > entry64:", "./image", "TestArchitectureRefusals", ""},
