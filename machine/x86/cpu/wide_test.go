@@ -17,7 +17,8 @@ import (
 	"tandem/machine/x86/wide"
 )
 
-// A host whose AVX-512 is older than the guest's runs no such VM, but most of these tests.
+// A host whose AVX-512 is older than the guest's runs no such VM, but most of these tests. With other seeds a program may
+// come upon a newer instruction there, which ends the test.
 var (
 	lacksWide    = native.LacksAVX512()
 	sinceIceLake = []string{"AVX512_IFMA", "AVX512_VBMI", "AVX512_VBMI2", "GFNI", "VAES", "VPCLMULQDQ", "AVX512_VNNI", "AVX512_BITALG", "AVX512_VPOPCNTDQ"}
