@@ -22,14 +22,22 @@ const maxTemps = 7
 // Kept is where a translator lets temps be kept.
 type Kept [maxTemps][4]uint64
 
+var recipes = [...]recipe{
+	isa.DPPS:        {(*composer).dotProduct, 3},
+	isa.DPPD:        {(*composer).dotProduct, 3},
+	isa.SHA1NEXTE:   {(*composer).sha1NextE, 2},
+	isa.SHA1MSG1:    {(*composer).sha1Message1, 1},
+	isa.SHA1MSG2:    {(*composer).sha1Message2, 2},
+	isa.SHA1RNDS4:   {(*composer).sha1Rounds, 4},
+	isa.SHA256RNDS2: {(*composer).sha256Rounds, 6},
+	isa.SHA256MSG1:  {(*composer).sha256Message1, 3},
+	isa.SHA256MSG2:  {(*composer).sha256Message2, 3},
+}
+
 // recipeOf returns that of an instruction, or nil if it is copied.
 func (t *translator) recipeOf(in *isa.Inst) *recipe {
-	switch {
-	case in.Op < isa.DPPS:
-	case in.Op <= isa.DPPD:
-		return &dotRecipe
-	case hashes(in.Op) && !t.layout.SHA:
-		return &hashRecipes[in.Op-isa.SHA1NEXTE]
+	if in.Op == isa.DPPS || in.Op == isa.DPPD || hashes(in.Op) && !t.layout.SHA {
+		return &recipes[in.Op]
 	}
 	return nil
 }
@@ -80,8 +88,6 @@ func (c *composer) keep(n int, op vectorOp) {
 		m.Disp += 32
 	}
 }
-
-var dotRecipe = recipe{(*composer).dotProduct, 3}
 
 // dotProduct adds in the guest's order. Which of several NaNs comes out is up to each processor (SDM vol. 2, DPPS).
 func (c *composer) dotProduct() {

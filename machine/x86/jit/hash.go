@@ -13,16 +13,6 @@ import (
 // hashes reports whether an instruction is one of them.
 func hashes(op isa.Op) bool { return op >= isa.SHA1NEXTE && op <= isa.SHA256MSG2 }
 
-var hashRecipes = [...]recipe{
-	isa.SHA1NEXTE - isa.SHA1NEXTE:   {(*composer).sha1NextE, 2},
-	isa.SHA1MSG1 - isa.SHA1NEXTE:    {(*composer).sha1Message1, 1},
-	isa.SHA1MSG2 - isa.SHA1NEXTE:    {(*composer).sha1Message2, 2},
-	isa.SHA1RNDS4 - isa.SHA1NEXTE:   {(*composer).sha1Rounds, 4},
-	isa.SHA256RNDS2 - isa.SHA1NEXTE: {(*composer).sha256Rounds, 6},
-	isa.SHA256MSG1 - isa.SHA1NEXTE:  {(*composer).sha256Message1, 3},
-	isa.SHA256MSG2 - isa.SHA1NEXTE:  {(*composer).sha256Message2, 3},
-}
-
 var (
 	addWords  = vectorOp{1, 1, 0xfe} // PADDD
 	shuffle   = vectorOp{1, 1, 0x70} // PSHUFD
