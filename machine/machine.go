@@ -41,9 +41,11 @@ import (
 )
 
 // Steps in a processor's turn. One that has the machine to itself need not stop for others, which costs
-// a tenth of its speed.
+// a tenth of its speed. A PC's pays more for each stop; who waits for another there says so by PAUSE.
 const (
 	sharedTurn = 20_000
+	pcTurn     = 200_000
+	pcRotation = 8 * pcTurn // of all processors, at most: so long one waits for its interrupts
 	loneTurn   = 2_000_000
 )
 
@@ -343,8 +345,11 @@ func (m *Machine) runTurn(next int, near, limit event.Step) {
 }
 
 func (m *Machine) wholeTurn() uint64 {
-	if m.cfg.Harts == 1 && !m.quirk.shortTurns {
+	switch {
+	case m.cfg.Harts == 1 && !m.quirk.shortTurns:
 		return loneTurn
+	case m.cfg.Arch == core.AMD64 && !m.quirk.shortPCTurns:
+		return min(pcTurn, pcRotation/uint64(m.cfg.Harts))
 	}
 	return sharedTurn
 }

@@ -15,7 +15,7 @@ import (
 // this program runs all from Oldest on. So a change of what the guest sees is a new
 // version, and a line in quirks for the older ones.
 const (
-	Version = 11 // of new machines
+	Version = 12 // of new machines
 	Oldest  = 6
 )
 
@@ -37,7 +37,9 @@ type quirk struct {
 	suspendUnseen bool
 	// shortTurns: a processor that is alone has turns as short as those of several.
 	shortTurns bool
-	pc         pc.Quirks
+	// shortPCTurns: the processors of a PC have turns as short as harts.
+	shortPCTurns bool
+	pc           pc.Quirks
 	// packedKernel: a PC's kernel unpacks itself.
 	packedKernel bool
 }
@@ -46,13 +48,14 @@ var quirks = [Version + 1]quirk{
 	6: {
 		virtio:      virtio.Quirks{OwnVendor: true, NeedsVersion1: true},
 		uart:        uart.Quirks{EmptyUntilRead: true},
-		diskSizeMax: true, diskVolatile: true, largestMMU: true, suspendUnseen: true, shortTurns: true,
+		diskSizeMax: true, diskVolatile: true, largestMMU: true, suspendUnseen: true, shortTurns: true, shortPCTurns: true,
 		pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true,
 	},
-	7:  {shortTurns: true, pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true},
-	8:  {shortTurns: true, pc: pc.Quirks{SHAUnsaid: true, CoarseTSC: true}, packedKernel: true},
-	9:  {pc: pc.Quirks{CoarseTSC: true}, packedKernel: true},
-	10: {pc: pc.Quirks{CoarseTSC: true}},
+	7:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true},
+	8:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{SHAUnsaid: true, CoarseTSC: true}, packedKernel: true},
+	9:  {shortPCTurns: true, pc: pc.Quirks{CoarseTSC: true}, packedKernel: true},
+	10: {shortPCTurns: true, pc: pc.Quirks{CoarseTSC: true}},
+	11: {shortPCTurns: true},
 }
 
 // checkVersion refuses a machine that this program can't be.

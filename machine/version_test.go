@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"tandem/machine"
+	"tandem/machine/core"
 	"tandem/machine/event"
 	"tandem/machine/machinetest"
 	"tandem/machine/state"
@@ -70,6 +71,25 @@ func TestLoneTurn(t *testing.T) {
 		}
 		if gone := p.word(m, "found", 0); gone != c.gone {
 			t.Errorf("%+v: %d", c, gone)
+		}
+	}
+}
+
+// The processors of a PC have longer turns than in older machines, unless they are many; harts don't.
+func TestPCTurn(t *testing.T) {
+	for _, c := range []struct {
+		arch    core.Arch
+		version uint32
+		cpus    int
+		turn    uint64
+	}{
+		{core.AMD64, 12, 1, 2_000_000}, {core.AMD64, 12, 2, 200_000}, {core.AMD64, 12, 64, 25_000}, {core.RISCV64, 12, 2, 20_000},
+		{core.AMD64, 11, 2, 20_000}, {core.AMD64, 10, 2, 20_000}, {core.AMD64, 9, 2, 20_000}, {core.AMD64, 8, 1, 20_000}, {core.AMD64, 7, 2, 20_000},
+	} {
+		cfg := machinetest.On(t, c.arch, 1)
+		cfg.Version, cfg.Harts = c.version, c.cpus
+		if turn := power(t, cfg).WholeTurn(); turn != c.turn {
+			t.Errorf("%+v: %d steps", c, turn)
 		}
 	}
 }
