@@ -285,7 +285,7 @@ func (c *CPU) Run(s event.Step, least, n uint64) (used uint64, yield bool) {
 	c.near, c.end, c.left, c.done = s+event.Step(least), s+event.Step(n), n, 0
 	c.yield = false
 	if d := c.sys.direct; d != nil {
-		d.Rest()
+		d.Rest(uint64(s))
 	}
 	for c.left > 0 && c.wait == Running && !*c.sys.Break && !c.yield {
 		c.resample = false

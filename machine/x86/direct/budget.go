@@ -36,9 +36,9 @@ func (s *Space) charge(cost int64) {
 // Busy reports whether Go and the host have worked so long since Rest that the interpreter had better go on.
 func (c *Cache) Busy() bool { return c.busy > maxBusy }
 
-// Rest is called between two runs of a processor.
-func (c *Cache) Rest() {
-	c.clock++
+// Rest is called between two runs of a processor, with the machine's step.
+func (c *Cache) Rest(step uint64) {
+	c.clock = step
 	c.tidy()
 	c.busy = 0
 }
@@ -77,7 +77,7 @@ func (c *Cache) tidy() bool {
 // makeRoom tidies, or closes the Space that has rested longest if that has for a while: those at work would only push each other out. It reports
 // whether it did either.
 func (c *Cache) makeRoom() bool {
-	const while = 20_000 // runs: a second or so
+	const while = 1 << 30 // steps: a second or so
 	if c.tidy() {
 		return true
 	}

@@ -32,8 +32,8 @@ type Cache struct {
 	closed []*Space
 	pieces int             // that these have of the MMU
 	zones  int             // likewise
-	clock  uint64          // counts Rests
-	busy   int64           // the costs since the last one
+	clock  uint64          // the step of the last Rest
+	busy   int64           // the costs since then
 	shared map[uint64]bool // the parts of RAM that have been mapped
 	stale  bool            // see Renew
 }
