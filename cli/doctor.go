@@ -210,7 +210,7 @@ func (d *doctor) copied(context.Context) (grade, found, remedy string) {
 			"run them on hosts with x86-64-v3; a cluster does so by itself"
 	}
 	if !native.SHA() {
-		return gradeWarning, "their code runs as it is, but for SHA, which this host lacks", "start guests that hash a lot with --machine-version 8: they use other instructions"
+		return gradeOK, "their code runs as it is, but for SHA, which this host lacks and computes by other instructions; none has AVX-512", ""
 	}
 	if lacks := native.LacksAVX512(); len(lacks) > 0 {
 		return gradeOK, "their code runs as it is; none has AVX-512, for this host lacks " + strings.Join(lacks, ", "), ""
