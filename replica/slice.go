@@ -24,7 +24,7 @@ const (
 	quietTime   = ft.Millisecond
 	leastSteps  = 1000
 	mostSteps   = 100_000
-	mostStretch = 8
+	mostStretch = 4
 )
 
 // stretched is the next one: an input waits an eighth of the time for which the guest has neither answered nor rested.

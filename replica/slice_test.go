@@ -9,7 +9,7 @@ import (
 	"tandem/machine/event"
 )
 
-// Slices of a guest that computes grow to eight times sliceTime, but never beyond an eighth of the time for which it has done so. Where
+// Slices of a guest that computes grow to four times sliceTime, but never beyond an eighth of the time for which it has done so. Where
 // one ends early, for slow code, the next is short.
 func TestStretch(t *testing.T) {
 	s := slice{steps: 40_000} // of a nanosecond each
@@ -21,11 +21,11 @@ func TestStretch(t *testing.T) {
 		}
 		s.took(steps, last)
 	}
-	if last < 4*sliceTime || last > 8*sliceTime {
+	if last < 2*sliceTime || last > 4*sliceTime {
 		t.Errorf("slices of %v in the end", last)
 	}
 	s.took(100_000, 5*ft.Millisecond) // 50 ns each
-	if steps := s.stretched(); steps > event.Step(8*sliceTime*1000/ft.Microsecond/50) {
+	if steps := s.stretched(); steps > event.Step(4*sliceTime*1000/ft.Microsecond/50) {
 		t.Errorf("%d slow steps", steps)
 	}
 }

@@ -224,7 +224,7 @@ running:
 			}
 			cache.Stats.Refills++
 		case site.Reason == core.Barred && c.lendUnit():
-		case site.Reason != core.Miss:
+		case site.Reason != core.Miss, c.Step() >= c.near: // a new page may take the host long
 			break running
 		case patient.with(resume) && c.refill(f.Address, &site):
 			if c.ctx.account.losses > 0 {

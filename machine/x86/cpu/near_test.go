@@ -46,13 +46,20 @@ func TestNear(t *testing.T) {
 	}
 }
 
-// Steps that are the interpreter's may be slow: a run with such ends as soon as it may.
+// Steps may be slow that are the interpreter's, or come to a new page: a run with such ends as soon as it may.
 func TestNearSlow(t *testing.T) {
-	_, g := bothEngines(t, []byte{0xfd, 0xb1, 9, 0x48, 0x89, 0xdf, 0xf3, 0xaa, 0xeb, 0xf6}, func(g *fexGuest) { // std; mov cl, 9; mov rdi, rbx; rep stosb; again
-		g.r[isa.RBX], g.r[isa.RCX] = lockData+99, 0
-		g.local.WriteMSR(0x6e0, 0) // no timer
-	})
-	if used, _ := g.CPU.Run(0, 1000, 100_000); used < 1000 || used > 1010 {
-		t.Errorf("%d steps", used)
+	const fresh = 1 << 30
+	for _, code := range [...][]byte{
+		{0xfd, 0xb1, 9, 0x48, 0x8d, 0x7b, 99, 0xf3, 0xaa, 0xeb, 0xf5}, // std; mov cl, 9; lea rdi, [rbx+99]; rep stosb; again
+		{0x8b, 0x03, 0x48, 0x81, 0xc3, 0, 0x10, 0, 0, 0xeb, 0xf5},     // mov eax, [rbx]; add rbx, 4096; again
+	} {
+		_, g := bothEngines(t, code, func(g *fexGuest) {
+			g.cover(fresh, 200*page)
+			g.r[isa.RBX], g.r[isa.RCX] = fresh, 0
+			g.local.WriteMSR(0x6e0, 0) // no timer
+		})
+		if used, _ := g.CPU.Run(0, 300, 100_000); used < 300 || used > 310 {
+			t.Errorf("% x: %d steps", code, used)
+		}
 	}
 }
