@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"tandem/machine/jit/native"
 	"tandem/machine/x86/hosttest"
 	"tandem/machine/x86/isa"
 )
@@ -122,7 +123,7 @@ func TestIntegerAgainstHost(t *testing.T) {
 		hosttest.Run(code, &s)
 		seen[in.Op]++
 		u := undefined(&in, &before)
-		if (in.Op == isa.SHLD || in.Op == isa.SHRD) && u == arithmetic && !hosttest.AMD() {
+		if (in.Op == isa.SHLD || in.Op == isa.SHRD) && u == arithmetic && !native.AMD() {
 			continue // the guest's result is AMD's, and never copied
 		}
 		want := s.Flags & (arithmetic | flagDF) &^ u

@@ -41,7 +41,7 @@ func (t *translator) skip(op byte) (end int32) {
 
 func (t *translator) land(end int32) { t.Code[end-1] = byte(t.here() - end) }
 
-// ifZero writes what follows where a sum is 0, as it mostly is, and what follows elsewhere. Neither goes on behind itself.
+// ifZero writes what follows where a sum is 0, as it mostly is, and what follows elsewhere. What is written first must end with a jump.
 //
 // With LOOP the usual way takes no jump. But only AMD's processors are quick with it.
 func (t *translator) ifZero(m amd64.Mem, then, otherwise func()) {

@@ -194,10 +194,3 @@ func (s *State) Diff(want *State) string {
 	say("x87 tag", 0, s.X87.Tag, want.X87.Tag)
 	return b.String()
 }
-
-// AMD reports whether the host's processor is of that make, whose x87 unit ours follows in each bit.
-func AMD() bool {
-	s := State{MXCSR: 0x1f80}
-	Run([]byte{0x0f, 0xa2}, &s)                 // cpuid
-	return uint32(s.GPR[isa.RCX]) == 0x444d4163 // "cAMD"
-}

@@ -97,11 +97,3 @@ TEXT ·leaveAddress(SB), NOSPLIT, $0-8
 	LEAQ ·leave(SB), AX
 	MOVQ AX, ret+0(FP)
 	RET
-
-// func features() uint32
-TEXT ·features(SB), NOSPLIT, $0-4
-	MOVL $7, AX
-	XORL CX, CX
-	CPUID
-	MOVL BX, ret+0(FP)
-	RET

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/cpu"
 	"golang.org/x/sys/unix"
 
+	"tandem/machine/jit/native"
 	"tandem/machine/x86/isa"
 )
 
@@ -57,17 +58,11 @@ func Supported() bool { return cpu.X86.HasAVX2 }
 // Has says whether this host has an instruction as guests have it. All with AVX2 have what x86-64-v3 asks for,
 // AES and PCLMULQDQ; Intel's got SHA later, and their dot products pick other NaNs.
 func Has(op isa.Op) bool {
-	const sha = 1 << 29
 	if op == isa.DPPS || op == isa.DPPD {
-		return isAMD()
+		return native.AMD()
 	}
-	return op < isa.SHA1NEXTE || op > isa.SHA256MSG2 || features()&sha != 0
+	return op < isa.SHA1NEXTE || op > isa.SHA256MSG2 || native.SHA()
 }
-
-var isAMD = sync.OnceValue(AMD)
-
-// features is EBX of CPUID's leaf 7.
-func features() uint32
 
 //go:noescape
 func enter(a *area)

@@ -7,7 +7,6 @@ import (
 
 	"tandem/host/codemem"
 	"tandem/machine/jit/native"
-	"tandem/machine/x86/hosttest"
 	"tandem/machine/x86/isa"
 )
 
@@ -23,7 +22,7 @@ func TestAgrees(t *testing.T) {
 	defer code.Close()
 	tr := &NewCache(code.RW, code.RX(), Layout{X87: true}).tr
 	tr.origin = 512 << 10
-	amd := hosttest.AMD()
+	amd := native.AMD()
 	for op := range isa.MOVUPS {
 		if systems[op].with == ofX87 && !tr.agrees(op) {
 			if t.Logf("%v is the interpreter's on this host", op); amd {

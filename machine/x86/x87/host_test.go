@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"tandem/machine/jit/native"
 	"tandem/machine/x86/hosttest"
 	"tandem/machine/x86/isa"
 )
@@ -148,7 +149,7 @@ func TestAgainstHost(t *testing.T) {
 	if !hosttest.Supported() {
 		t.Skip("the host has no x87 unit")
 	}
-	amd := hosttest.AMD()
+	amd := native.AMD()
 	for _, code := range encodings() {
 		in, _ := isa.Decode(code, isa.Bits64)
 		if in.Op == isa.Illegal || code[0] == 0xd9 && in.Op == isa.FSTP && in.Flags&isa.Mem == 0 {
