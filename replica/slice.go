@@ -27,9 +27,10 @@ const (
 	mostStretch = 4
 )
 
-// stretched is the next one: an input waits an eighth of the time for which the guest has neither answered nor rested.
-func (s *slice) stretched() event.Step {
-	return s.steps * event.Step(min(max(s.computed/(8*sliceTime), 1), mostStretch))
+// stretched is the next one, where nothing else is to be done for a while. An input waits an eighth of the time for which the guest
+// has neither answered nor rested.
+func (s *slice) stretched(while ft.Time) event.Step {
+	return s.steps * event.Step(min(max(min(s.computed/8, while)/sliceTime, 1), mostStretch))
 }
 
 // took notes how long so many steps took in a slice that was not cut short. Where no time passes, as in
@@ -52,7 +53,7 @@ func (r *Replica) execute(due ft.Time, run func(steps event.Step) (whole bool)) 
 	due = min(due, began+quietTime)
 	for end := began + sliceTime; r.now < end || r.now < due && r.quiet(); {
 		before, from := r.now, r.m.Step()
-		whole := run(r.slice.stretched())
+		whole := run(r.slice.stretched(due - r.now))
 		if r.now = r.clock(); !whole {
 			r.slice.computed = 0
 		}

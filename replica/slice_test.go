@@ -9,13 +9,13 @@ import (
 	"tandem/machine/event"
 )
 
-// Slices of a guest that computes grow to four times sliceTime, but never beyond an eighth of the time for which it has done so. Where
-// one ends early, for slow code, the next is short.
+// Slices of a guest that computes grow to four times sliceTime, but never beyond an eighth of the time for which it has done so. They
+// are short where something is due, and after slow code.
 func TestStretch(t *testing.T) {
 	s := slice{steps: 40_000} // of a nanosecond each
 	var last ft.Time
 	for s.computed < 10*ft.Millisecond {
-		steps := s.stretched()
+		steps := s.stretched(quietTime)
 		if last = ft.Time(steps) * ft.Microsecond / 1000; last > max(sliceTime, s.computed/8) {
 			t.Fatalf("a slice of %v after %v", last, s.computed)
 		}
@@ -24,8 +24,11 @@ func TestStretch(t *testing.T) {
 	if last < 2*sliceTime || last > 4*sliceTime {
 		t.Errorf("slices of %v in the end", last)
 	}
+	if steps := s.stretched(0); steps != s.steps {
+		t.Errorf("%d steps though something is due", steps)
+	}
 	s.took(100_000, 5*ft.Millisecond) // 50 ns each
-	if steps := s.stretched(); steps > event.Step(4*sliceTime*1000/ft.Microsecond/50) {
+	if steps := s.stretched(quietTime); steps > event.Step(4*sliceTime*1000/ft.Microsecond/50) {
 		t.Errorf("%d slow steps", steps)
 	}
 }
