@@ -67,7 +67,7 @@ func (r *Recorder) RecordHash(goLive bool) {
 // Run executes to limit at most, and marks what was emitted.
 func (r *Recorder) Run(limit event.Step) (event.Stop, error) { return r.ran(r.m.Run(limit)) }
 
-// RunNear is Run, but it may stop for its limit some steps before.
+// RunNear is Run, but it may stop for its limit before that, where it is slow to go on.
 func (r *Recorder) RunNear(limit event.Step) (event.Stop, error) { return r.ran(r.m.RunNear(limit)) }
 
 func (r *Recorder) ran(stop event.Stop) (event.Stop, error) {

@@ -94,8 +94,8 @@ type Machine interface {
 	// Run executes until a reason to stop, and never past step limit. Only steps
 	// and inputs emit outputs: Run(Step()) changes nothing.
 	Run(limit event.Step) event.Stop
-	// RunNear is Run for a limit that nothing depends on: it may stop for it some steps
-	// before, though not without any.
+	// RunNear is Run for a limit that nothing depends on: it may stop for it sooner,
+	// where it is slow to go on, though not without a step.
 	RunNear(limit event.Step) event.Stop
 	// Apply carries out an input at the current step. An input that it refuses
 	// changes nothing.

@@ -184,8 +184,8 @@ func (t *translator) checkStack(off int32) {
 	t.onStack |= 1 << isa.RSP
 }
 
-// alignsLoosely reports whether a memory operand must be aligned, but not for all hosts: that of SHA for AMD's processors, and one
-// that a mask leaves out for Intel's.
+// alignsLoosely reports whether a memory operand must be aligned, but perhaps not for the host: that of SHA, which AMD's processors
+// take anywhere, and one that a mask may leave out.
 func (in *inst) alignsLoosely() bool {
 	return in.Flags&isa.Mem != 0 && (in.Op >= isa.SHA1NEXTE && in.Op <= isa.SHA256MSG2 || in.Op == isa.WIDEMOVE && in.Flags&isa.Masked != 0)
 }
