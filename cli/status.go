@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"tandem/node"
+)
+
+// notProtected is the exit code of tandem ft status for a VM that isn't.
+const notProtected = 3
+
+func listCommand() *cobra.Command {
+	return asking("list", "List the VMs of the cluster", 0, 0, "no arguments",
+		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
+			list, lost := a.client().VMs(ctx)
+			if lost != nil {
+				var err error
+				if list, err = a.client().Here(ctx); err != nil || len(list) == 0 {
+					return lost
+				}
+				lost = fmt.Errorf("only copies on this host are shown: %w", lost)
+			}
+			err := a.print(c.OutOrStdout(), list, func(w io.Writer) {
+				fmt.Fprintln(w, "NAME\tSTATUS\tPRIMARY\tBACKUP\tCPUS\tMEMORY\tADDRESS\t")
+				for _, v := range list {
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), where(v.Backup), v.Spec.CPUs, size(v.Spec.Memory), orElse(v.Address, "-"))
+				}
+			})
+			return errors.Join(lost, err)
+		})
+}
+
+// vmOf asks for a VM. If the cluster can't say, a copy on this host is shown, and lost says why no more.
+func vmOf(ctx context.Context, c *node.Client, name string) (v node.VMInfo, lost, err error) {
+	if v, err = c.VM(ctx, name); err == nil || node.Missing(err) {
+		return v, nil, err
+	}
+	here, _ := c.Here(ctx)
+	for _, v := range here {
+		if v.Name == name {
+			v.Detail = strings.TrimPrefix(v.Detail+"; "+err.Error(), "; ")
+			return v, fmt.Errorf("only the copy on this host is shown: %w", err), nil
+		}
+	}
+	return v, nil, err
+}
+
+func where(c *node.CopyInfo) string {
+	if c == nil {
+		return "-"
+	}
+	return c.Node + " (" + c.State + ")"
+}
+
+func statusOf(v node.VMInfo) string {
+	if v.Template {
+		return "template"
+	}
+	return v.Status
+}
+
+func describeVM(w io.Writer, v node.VMInfo) {
+	fmt.Fprintf(w, "status\t%s\n", statusOf(v))
+	if v.Detail != "" {
+		fmt.Fprintf(w, "detail\t%s\n", v.Detail)
+	}
+	fmt.Fprintf(w, "epoch\t%d\nprimary\t%s\nbackup\t%s\n", v.Epoch, where(v.Primary), where(v.Backup))
+	if v.Next != nil {
+		fmt.Fprintf(w, "next\t%s\n", where(v.Next))
+	}
+}
+
+func infoCommand() *cobra.Command {
+	return asking("info NAME", "Show a VM", 1, 1, "the name of a VM",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			v, lost, err := vmOf(ctx, a.client(), list[0])
+			if err != nil {
+				return err
+			}
+			err = a.print(c.OutOrStdout(), v, func(w io.Writer) {
+				fmt.Fprintf(w, "name\t%s\nshould run\t%v\nFT\t%v\n", v.Name, v.Power, v.FT)
+				describeVM(w, v)
+				memory := size(v.Spec.Memory)
+				if v.Spec.Target > 0 && v.Spec.Target < v.Spec.Memory {
+					memory += ", of which the guest is asked to use " + size(v.Spec.Target)
+				}
+				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\nnetwork\t%s\naddress\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel, v.Spec.Network, orElse(v.Address, "-"))
+				if r := v.Running; r != nil {
+					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
+				}
+				for _, d := range v.Spec.Disks {
+					fmt.Fprintf(w, "disk\t%s\n", d)
+				}
+				for _, c := range []*node.CopyInfo{v.Primary, v.Backup, v.Next} {
+					if c != nil && c.Program != "" {
+						fmt.Fprintf(w, "version\t%s on %s, machine version %d\n", c.Program, c.Node, c.Machine)
+					}
+				}
+			})
+			return errors.Join(lost, err)
+		})
+}
+
+func eventsCommand() *cobra.Command {
+	return asking("events NAME", "Show what happened to a VM, and why", 1, 1, "the name of a VM",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			events, err := a.client().Events(ctx, list[0])
+			if err != nil {
+				return err
+			}
+			return a.print(c.OutOrStdout(), events, func(w io.Writer) {
+				for _, e := range events {
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", e.Time.Local().Format("2006-01-02 15:04:05.000"), e.Node, e.Kind, e.Text)
+				}
+			})
+		})
+}
+
+func ftStatus() *cobra.Command {
+	var wait time.Duration
+	c := asking("status NAME", "Show whether a VM is protected; exit status 3 if it is not", 1, 1, "the name of a VM",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			v, err := awaitProtection(ctx, a, list[0], wait)
+			if err != nil {
+				return err
+			}
+			if err := a.print(c.OutOrStdout(), v, func(w io.Writer) { describeVM(w, v) }); err != nil {
+				return err
+			}
+			if !v.Protected {
+				return exitError(notProtected)
+			}
+			return nil
+		})
+	c.Example = "  tandem ft status web || echo not protected\n  tandem ft status web --wait 5m"
+	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait until it is protected")
+	return c
+}
+
+// awaitProtection asks for a VM until it is protected, or the time is over.
+func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration) (node.VMInfo, error) {
+	for end := time.Now().Add(most); ; {
+		v, _, err := vmOf(ctx, a.client(), vm)
+		if err != nil || v.Protected || !time.Now().Before(end) {
+			return v, err
+		}
+		select {
+		case <-ctx.Done():
+			return v, nil
+		case <-after():
+		}
+	}
+}
