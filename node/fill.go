@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -18,7 +17,6 @@ import (
 	"tandem/host/filedisk"
 	"tandem/host/site"
 	"tandem/host/snapshot"
-	"tandem/image"
 	"tandem/machine/event"
 	"tandem/registry"
 )
@@ -154,11 +152,7 @@ func (n *Node) work(ctx context.Context) {
 // source opens what a disk is filled from.
 func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot int) (snapshot.Source, error) {
 	if f.Image != "" {
-		img, err := (image.Store{Dir: n.opt.Images}).Open(f.Image)
-		if err != nil {
-			return nil, err
-		}
-		return snapshot.OpenImage(img.Disk)
+		return n.imageSource(ctx, s, f)
 	}
 	if f.Snapshot != "" {
 		if !etcd.ValidName(f.Of) || !snapshot.IsName(f.Snapshot) {
@@ -275,24 +269,4 @@ func state(f *registry.Filling) string {
 		return "its disks are not whole, for they could not be filled from " + f.From + ": " + f.Over
 	}
 	return fmt.Sprintf("its disks are being filled from %s: %d %% of %d MiB", f.From, f.Done*100/max(f.Size, 1), f.Size>>20)
-}
-
-// imageDisk is how large the disk of an image is that a VM boots from, 0 if it has none.
-func (n *Node) imageDisk(s registry.Spec) (uint64, error) {
-	if s.Image == "" {
-		return 0, nil
-	}
-	images := image.Store{Dir: n.opt.Images}
-	img, err := images.OpenBoot(s.Image)
-	if err != nil || img.Manifest.DiskSize == 0 {
-		return 0, err
-	}
-	if img, err = images.Open(s.Image); err != nil {
-		return 0, fmt.Errorf("%w; or ask a host that has its disk", err)
-	}
-	st, err := os.Stat(img.Disk)
-	if err != nil {
-		return 0, err
-	}
-	return uint64(st.Size()), nil
 }

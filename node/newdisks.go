@@ -103,16 +103,3 @@ func removeDisk(ctx context.Context, disk string) error {
 	d.Close()
 	return nbd.Remove(ctx, disk, owner.User)
 }
-
-// imageFor is what the first disk of a VM gets from its image if that disk is new. It must
-// fit.
-func (n *Node) imageFor(s registry.Spec) (fill bool, err error) {
-	size, err := n.imageDisk(s)
-	if err != nil || size == 0 {
-		return false, err
-	}
-	if s.Sizes[0] < size {
-		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d: say --disk-size %dM or more", s.Sizes[0]>>20, s.Image, size>>20, (size+1<<20-1)>>20)
-	}
-	return true, nil
-}
