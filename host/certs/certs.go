@@ -127,7 +127,7 @@ func (ca *CA) sign(name string, key any, life time.Duration, hosts []string, add
 		t.NotAfter = ca.cert.NotAfter
 	}
 	t.DNSNames, t.IPAddresses = hosts, addrs
-	t.KeyUsage = x509.KeyUsageDigitalSignature
+	t.ExtraExtensions = []pkix.Extension{signingOnly}
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	der, err := x509.CreateCertificate(rand.Reader, t, ca.cert, key, ca.key)
 	if err != nil {
