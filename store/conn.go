@@ -289,6 +289,10 @@ func (c *conn) worker() {
 // complain says what went wrong; that a disk is full only now and then, since it is again with
 // each write.
 func (c *conn) complain(j job, err error) {
+	if errors.Is(err, filedisk.ErrMoved) {
+		c.export.reportMoved(c.store.log, err)
+		return
+	}
 	if errorCode(err) != wire.ENOSPC {
 		c.log.Error("operation failed", "command", j.Command, "offset", j.Offset, "length", j.Length, "error", err)
 		return

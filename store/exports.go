@@ -50,12 +50,12 @@ func sameFile(a, b string) bool {
 }
 
 // openMissing opens the exports whose disks are there by now, and says what is wrong with
-// the others. Only one goroutine calls it.
+// the others. The caller holds s.looking.
 func (s *store) openMissing() error {
 	var errs []error
 	var left []Export
 	for _, e := range s.missing {
-		x, err := s.openExport(e)
+		x, err := s.reopen(e)
 		if err != nil {
 			left, errs = append(left, e), append(errs, err)
 			continue
@@ -70,16 +70,14 @@ func (s *store) openMissing() error {
 	return errors.Join(errs...)
 }
 
-// lookForMissing tries until all exports are served, or ctx ends. A folder is followed until then.
+// lookForMissing keeps the exports in step with their files until ctx ends.
 func (s *store) lookForMissing(ctx context.Context) {
 	said := ""
 	for {
-		err := errors.Join(s.follow(), s.openMissing())
+		err := s.rescan()
 		text := ""
 		if err != nil {
 			text = err.Error()
-		} else if s.cfg.Folder == "" {
-			return
 		}
 		if text != said && err != nil {
 			s.log.Error("not all exports are served; the others are tried again", "every", s.look, "error", err)
@@ -102,7 +100,7 @@ func (s *store) openExport(e Export) (*export, error) {
 	if err != nil {
 		return nil, fmt.Errorf("export %s: %w", e.Name, err)
 	}
-	x := &export{name: e.Name, path: e.Path, disk: f, temp: cmp.Or(s.cfg.StateDir, beside), readOnly: e.ReadOnly, allowUnprotected: s.cfg.AllowUnprotected, conns: map[*conn]struct{}{}}
+	x := &export{name: e.Name, path: e.Path, raw: e.Raw, device: f.Device(), disk: f, temp: cmp.Or(s.cfg.StateDir, beside), readOnly: e.ReadOnly, allowUnprotected: s.cfg.AllowUnprotected, conns: map[*conn]struct{}{}}
 	if !e.ReadOnly {
 		err = x.openState(s.cfg.StateDir, beside, f.Device())
 	}
@@ -122,8 +120,8 @@ func usedByOlder(state string) bool {
 	return err == nil && epoch > 0 && errors.Is(noted, fs.ErrNotExist)
 }
 
-// find returns an export by its name, the only one also without.
-func (s *store) find(name string) (*export, error) {
+// lookUp returns an export by its name, the only one also without.
+func (s *store) lookUp(name string) (*export, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	only := name == "" && len(s.cfg.Exports) == 1 && s.cfg.Folder == ""

@@ -20,6 +20,8 @@ import (
 // export is a served disk, its fence and the VM that it is kept for.
 type export struct {
 	name, path       string
+	raw              bool // Export.Raw
+	device           bool
 	retired          bool // it is served no more
 	disk             disk
 	readOnly         bool
@@ -28,6 +30,7 @@ type export struct {
 
 	mu       sync.Mutex
 	toldFull time.Time        // last
+	toldGone time.Time        // when it was last logged that the file is not at its path
 	frozen   *filedisk.Frozen // by the command with the number:
 	number   uint64
 	conns    map[*conn]struct{} // admitted, or waiting to be, until drained
@@ -118,6 +121,9 @@ func (x *export) take(c *conn, n wire.Name) (before []*conn, err error) {
 
 // check finds the fence that a client has to pass, and says why it may not.
 func (x *export) check(u wire.User, n wire.Name) (*fence, error) {
+	if err := x.checkStale(u, n); err != nil {
+		return nil, err
+	}
 	if x.readOnly || n.Reader {
 		return &x.fence, nil
 	}

@@ -22,7 +22,7 @@ var folderKinds = map[string]bool{".raw": false, ".img": false, ".iso": true}
 // settled is how long nothing has written to a file that is taken for a whole disk.
 const settled = 3 * time.Second
 
-// follow looks at the folder. Only the goroutine of openMissing calls it.
+// follow looks at the folder. The caller holds s.looking.
 func (s *store) follow() error {
 	if s.cfg.Folder == "" {
 		return nil
@@ -83,6 +83,7 @@ func (s *store) letGo() {
 		gone := left(e.Name, e.Path)
 		if gone {
 			delete(s.followed, e.Name)
+			delete(s.earlier, e.Name)
 		}
 		return gone
 	})

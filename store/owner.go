@@ -31,6 +31,10 @@ type ownership struct {
 	ownerFile string
 	owner     wire.User // that the epochs are of, if known
 	last      wire.User // that had the export to itself, in the life of this process
+
+	// shutOut has the VMs that may not resume a lost connection, and why. A VM that starts
+	// again is taken off the list.
+	shutOut map[wire.User]string
 }
 
 // leaveTime is how long a VM that has just ended may take to be gone.
@@ -70,6 +74,9 @@ func (x *export) occupy(c *conn) error {
 	if c.user.Back && !c.user.Many && x.last.Known() && !x.last.Is(c.user) {
 		return refusal(fmt.Sprintf(wire.FencedPrefix+"the VM %.40s has had export %s meanwhile", x.last.VM, x.name))
 	}
+	if why, is := x.shutOut[vmOf(c.user)]; is && c.user.Back {
+		return refusal(wire.FencedPrefix + why)
+	}
 	for o := range x.conns {
 		if !o.ended && c.clashes(o) {
 			return &occupied{refusal(fmt.Sprintf(wire.FencedPrefix+"export %s is in use by %s: stop that first, or give this VM a disk of its own", x.name, o.name())), o}
@@ -83,7 +90,23 @@ func (x *export) occupy(c *conn) error {
 			c.barred.Store(true)
 		}
 	}
+	delete(x.shutOut, vmOf(c.user))
 	return x.own(c)
+}
+
+// vmOf returns what identifies a VM, without the flags of one connection.
+func vmOf(u wire.User) wire.User { return wire.User{Realm: u.Realm, VM: u.VM} }
+
+// shut keeps running VMs from connecting to the export again.
+func (x *export) shut(why string, users ...wire.User) {
+	if x.shutOut == nil {
+		x.shutOut = map[wire.User]string{}
+	}
+	for _, u := range users {
+		if u.Known() {
+			x.shutOut[vmOf(u)] = why
+		}
+	}
 }
 
 // plain reports a client that is no VM of ours, as far as we know.

@@ -61,7 +61,7 @@ const (
 	connectionWork   = 16               // operations in progress for one connection
 	handshakeTime    = 30 * time.Second // until an export is chosen
 	sendTime         = 60 * time.Second // until a client takes a reply
-	fullTime         = 60 * time.Second // until it is said again that a disk is full
+	fullTime         = 60 * time.Second // until it is said again that a disk is full, or its file gone
 )
 
 // Export is a disk under a name.
@@ -130,6 +130,9 @@ type store struct {
 	look    time.Duration // between two looks for disks
 	clients sync.WaitGroup
 
+	looking sync.Mutex         // held while exports are opened and retired; taken before mu
+	earlier map[string]*export // retired exports, by name, until their successors are open
+
 	mu      sync.Mutex
 	exports []*export
 	missing []Export // their disks can't be opened yet
@@ -139,7 +142,7 @@ type store struct {
 }
 
 func open(cfg Config) (*store, error) {
-	s := &store{look: lookTime, cfg: cfg, log: cfg.Log, conns: map[*conn]struct{}{}, followed: map[string]string{}}
+	s := &store{look: lookTime, cfg: cfg, log: cfg.Log, conns: map[*conn]struct{}{}, followed: map[string]string{}, earlier: map[string]*export{}}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -221,7 +224,11 @@ func (s *store) close() error {
 	defer s.mu.Unlock()
 	var errs []error
 	for _, x := range s.exports {
-		if err := errors.Join(x.disk.Sync(), x.disk.Close()); err != nil {
+		err := x.disk.Sync()
+		if errors.Is(err, filedisk.ErrMoved) {
+			err = nil // no write has been acknowledged since
+		}
+		if err := errors.Join(err, x.disk.Close()); err != nil {
 			errs = append(errs, fmt.Errorf("export %s: %w", x.name, err))
 		}
 	}
@@ -241,5 +248,7 @@ type disk interface {
 	Zero(off, n uint64, hole bool) error
 	Grow(size uint64) error
 	Sync() error
+	CheckPath() error
+	Resized() bool
 	Freeze(dir string) (*filedisk.Frozen, error)
 }

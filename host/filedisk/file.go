@@ -20,9 +20,11 @@ const SectorSize = 512
 
 // File is an open disk: a regular file or a block device, locked against other
 // processes. Its methods may be called by several goroutines at once and refuse
-// ranges that reach past the end.
+// ranges that reach past the end. Changes and flushes fail while the file is not
+// at its path (path.go).
 type File struct {
 	f        *os.File
+	id       identity
 	data     accessor // f, or its direct
 	size     atomic.Uint64
 	device   bool
@@ -102,6 +104,7 @@ func openFile(path string, o Options) (*File, error) {
 		return nil, err
 	}
 	d := &File{f: f, data: f, device: device, readOnly: o.ReadOnly, block: SectorSize}
+	d.id, _ = identify(int(f.Fd()), "", unix.AT_EMPTY_PATH) // without statx, atPath counts links
 	if !o.Raw {
 		err = d.checkFormat(head)
 	}
@@ -213,7 +216,7 @@ func (f *File) Grow(size uint64) error {
 		}
 	}
 	f.size.Store(max(size, f.Size()))
-	return nil
+	return f.checkKept()
 }
 
 // ReadOnly reports whether changes are refused.
@@ -246,8 +249,10 @@ func (f *File) WriteAt(b []byte, off uint64) error {
 		return err
 	}
 	return f.change(off, uint64(len(b)), func() error {
-		_, err := f.data.WriteAt(b, int64(off))
-		return err
+		if _, err := f.data.WriteAt(b, int64(off)); err != nil {
+			return err
+		}
+		return f.checkKept()
 	})
 }
 
@@ -264,7 +269,10 @@ func (f *File) Sync() error {
 	if f.syncErr == nil {
 		f.syncErr = err
 	}
-	return f.syncErr
+	if f.syncErr != nil {
+		return f.syncErr
+	}
+	return f.checkKept()
 }
 
 // zeroModes are the ways in which the kernel may clear a range, best first.
@@ -279,7 +287,10 @@ func (f *File) Zero(off, n uint64, hole bool) error {
 	if err := f.check(off, n, true); err != nil || n == 0 {
 		return err
 	}
-	return f.change(off, n, func() error { return f.zero(off, n, hole) })
+	if err := f.change(off, n, func() error { return f.zero(off, n, hole) }); err != nil {
+		return err
+	}
+	return f.checkKept()
 }
 
 func (f *File) zero(off, n uint64, hole bool) error {
