@@ -29,6 +29,7 @@ type conn struct {
 	r        *bufio.Reader
 	log      *slog.Logger
 	noZeroes bool
+	status   statusOptions
 
 	export  *export       // set by negotiate
 	reader  bool          // so is this: it may not write
@@ -169,7 +170,7 @@ func (c *conn) next() (j job, err error) {
 		}
 		code := c.check(req)
 		if code == 0 {
-			if req.Command != wire.CmdRead && req.Command != wire.CmdFlush {
+			if req.Command != wire.CmdRead && req.Command != wire.CmdFlush && req.Command != wire.CmdBlockStatus {
 				c.changed.Store(true)
 			}
 			return j, nil
@@ -225,6 +226,7 @@ var commandFlags = map[uint16]uint16{
 	wire.CmdWriteZeroes: wire.CmdFlagFUA | wire.CmdFlagNoHole,
 	wire.CmdResize:      0,
 	wire.CmdFreeze:      0,
+	wire.CmdBlockStatus: wire.CmdFlagReqOne,
 }
 
 // check returns the error of a request that can't be carried out, or 0.
@@ -238,6 +240,8 @@ func (c *conn) check(r wire.Request) uint32 {
 		return wire.EINVAL
 	case r.Command == wire.CmdFlush:
 		return 0
+	case r.Command == wire.CmdBlockStatus:
+		return c.checkStatus(r, outside)
 	case r.Command == wire.CmdFreeze && r.Offset == 0:
 		return wire.EINVAL
 	case r.Command == wire.CmdFreeze && !c.reader: // also of an export that nobody changes
@@ -312,6 +316,8 @@ func (c *conn) run(j job) (data []byte, err error) {
 	case wire.CmdRead:
 		data = make([]byte, j.Length)
 		return data, c.holds.ReadAt(data, j.Offset)
+	case wire.CmdBlockStatus:
+		return c.blockStatus(j.Request)
 	case wire.CmdWrite:
 		err = d.WriteAt(j.data, j.Offset)
 	case wire.CmdTrim:
@@ -363,7 +369,7 @@ func errorCode(err error) uint32 {
 
 // respond sends a reply. A client that doesn't take it is cut off.
 func (c *conn) respond(req wire.Request, code uint32, data []byte) {
-	head := wire.Reply{Error: code, Cookie: req.Cookie}.Append(make([]byte, 0, wire.ReplySize))
+	head := c.replyHeader(req, code, len(data))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sendDead {

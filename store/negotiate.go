@@ -90,6 +90,8 @@ func (c *conn) answer(o option) (entered bool, err error) {
 		return false, c.list(o)
 	case wire.OptInfo, wire.OptGo:
 		return c.infoOrGo(o)
+	case wire.OptStructuredReply, wire.OptListMetaContext, wire.OptSetMetaContext:
+		return false, c.negotiateStatus(o)
 	case wire.OptUser:
 		return false, c.introduced(o)
 	case wire.OptFree:

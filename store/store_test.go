@@ -262,7 +262,7 @@ func TestRefusedRequests(t *testing.T) {
 func TestOptions(t *testing.T) {
 	s := start(t, Config{Exports: []Export{{Name: "a", Path: newDisk(t)}, {Name: "b", Path: newDisk(t)}}}, nil)
 	c := dial(t, s.addr)
-	c.write(wire.AppendOption(nil, 8, nil)) // structured replies
+	c.write(wire.AppendOption(nil, 11, nil)) // extended headers
 	if kind, _ := c.optReply(); kind != wire.RepErrUnsup {
 		t.Errorf("unknown option: %#x", kind)
 	}

@@ -148,6 +148,25 @@ func (z *Frozen) readBlock(b []byte, off uint64) error {
 	return nil
 }
 
+// NextData is File.NextData for what the disk held. A block that was discarded since then is a
+// hole in the disk, but it was saved first, so data in either file counts.
+func (z *Frozen) NextData(off uint64) (start, end uint64, err error) {
+	z.mu.RLock()
+	defer z.mu.RUnlock()
+	z.read.Store(int64(time.Since(z.began)))
+	if z.err != nil {
+		return 0, 0, z.err
+	}
+	if start, end, err = z.disk.NextData(off); err != nil {
+		return 0, 0, err
+	}
+	start, end = min(start, z.size), min(end, z.size)
+	if savedStart, savedEnd := NextData(z.old, off, z.size); savedStart < start {
+		return savedStart, savedEnd, nil
+	}
+	return start, end, nil
+}
+
 // Close gives up the view, and its space.
 func (z *Frozen) Close() error {
 	z.disk.changing.Lock()

@@ -2,7 +2,7 @@
 
 // Package wire is what an NBD client and server say to each other: the numbers
 // of the protocol and its fixed structures, as far as tandem uses them (fixed
-// newstyle negotiation, simple replies). All integers are big-endian.
+// newstyle negotiation, simple replies; status.go adds block status). All integers are big-endian.
 //
 //	server  NBDMAGIC IHAVEOPT flags16
 //	client  flags32, then options:   IHAVEOPT option32 length32 data
