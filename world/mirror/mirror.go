@@ -302,7 +302,7 @@ func (d *Disk) wasRead(a event.DiskDone) bool {
 		}
 		p.read, p.Data = false, a.Data
 		if zero(a.Data) {
-			p.Op, p.Data = event.DiskWriteZeroes, nil
+			p.Op, p.Data = event.DiskDiscard, nil // reads as zeros too, and takes no space
 		}
 		d.new.Submit(p.DiskRequest)
 		d.release()
