@@ -26,6 +26,7 @@ type Keeper struct {
 	wake      func()
 	clean     chan struct{} // closed when the folder is
 	disks     sync.WaitGroup
+	meter     *meter
 
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -44,6 +45,7 @@ type Keeper struct {
 // at the end.
 func Keep(dir string, number uint64, address func(event.DeviceID) string, wake func()) *Keeper {
 	k := &Keeper{dir: dir, name: Name(number), address: address, wake: wake, clean: make(chan struct{})}
+	k.meter = newMeter(dir, k.name)
 	k.changed = sync.NewCond(&k.mu)
 	k.ctx, k.stop = context.WithCancel(context.Background())
 	if dir == "" {
@@ -66,6 +68,7 @@ func (k *Keeper) run() {
 		k.fail(err) // no disk is begun from here on
 	}
 	k.disks.Wait()
+	k.meter.remove()
 	if err == nil {
 		err = k.finish(machine)
 	}
@@ -181,7 +184,7 @@ func (k *Keeper) Disk(slot event.DeviceID, disk world.Disk, id uint64) {
 		<-k.clean
 		from, err := k.open(slot, disk, id)
 		if err == nil {
-			err = k.make(path, func(f *os.File) error { return copyDisk(f, from, from.Size()) })
+			err = k.make(path, func(f *os.File) error { return copyDisk(k.ctx, f, from, k.meter) })
 			from.Close()
 		}
 		if err != nil {
@@ -192,7 +195,7 @@ func (k *Keeper) Disk(slot event.DeviceID, disk world.Disk, id uint64) {
 
 // frozen is what a disk held once.
 type frozen interface {
-	source
+	ReadAt(b []byte, off uint64) error
 	Size() uint64
 	Close() error
 }

@@ -3,6 +3,7 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -18,6 +19,8 @@ var ErrOff = errors.New("it was taken while the VM was off, and has its disks al
 func KeepDisks(dir string, number uint64, slots []event.DeviceID, open func(event.DeviceID) (Source, error), last func() error) (err error) {
 	k := &Keeper{dir: dir, name: Name(number)}
 	machine := filepath.Join(dir, k.name+machineSuffix)
+	progress := newMeter(dir, k.name)
+	defer progress.remove()
 	defer func() {
 		if err != nil {
 			for _, path := range append(k.files, machine) {
@@ -32,7 +35,7 @@ func KeepDisks(dir string, number uint64, slots []event.DeviceID, open func(even
 		}
 		path := diskPath(filepath.Join(dir, k.name), slot)
 		k.files = append(k.files, path)
-		err = k.make(path, func(f *os.File) error { return copyDisk(f, from, from.Size()) })
+		err = k.make(path, func(f *os.File) error { return copyDisk(context.Background(), f, from, progress) })
 		from.Close()
 		if err != nil {
 			return err

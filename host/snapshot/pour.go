@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/host"
 	"tandem/host/filedisk"
 	"tandem/machine/event"
@@ -44,16 +42,10 @@ func (p plain) ReadAt(b []byte, off uint64) error {
 	return err
 }
 
-// next is where the file has data from off on; its holes are zeros.
-func (p plain) next(off uint64) uint64 {
-	at, err := p.f.Seek(int64(off), unix.SEEK_DATA)
-	switch {
-	case errors.Is(err, unix.ENXIO):
-		return p.size
-	case err != nil:
-		return off
-	}
-	return uint64(at)
+// NextData implements sparse.
+func (p plain) NextData(off uint64) (start, end uint64, err error) {
+	start, end = filedisk.NextData(p.f, off, p.size)
+	return start, end, nil
 }
 
 // OpenDisk opens what the disk in a slot held in the snapshot at a path.
@@ -109,30 +101,34 @@ func Pour(ctx context.Context, to world.Disk, woken <-chan struct{}, from Source
 	if to.Size() < size {
 		return fmt.Errorf("it has %d bytes and is to hold %d: make it larger", to.Size(), size)
 	}
+	data, err := dataOf(from)
+	if err != nil {
+		return err
+	}
 	p := &pourer{ctx: ctx, to: to, woken: woken}
-	holes, sparse := from.(plain)
-	for off := uint64(0); off < size; off += copyBlock {
-		if sparse && empty {
-			next := holes.next(off) / copyBlock * copyBlock
-			progress(min(next, size) - off)
-			if off = next; off >= size {
-				break
-			}
-		}
-		b := make([]byte, min(copyBlock, size-off))
+	// Holes take no time, so progress is the share of the data that is done, scaled to the disk's size.
+	var done, reported, next uint64
+	total := data.bytes()
+	for off, length := range data.blocks() {
+		b := make([]byte, length)
 		if err := from.ReadAt(b, off); err != nil {
 			return fmt.Errorf("read at %d: %w", off, err)
+		}
+		if err := p.discard(next, off, empty); err != nil {
+			return err
 		}
 		if err := p.put(b, off, empty); err != nil {
 			return err
 		}
-		progress(uint64(len(b)))
+		done, next = done+length, off+length
+		scaled := min(size, uint64(float64(size)*float64(done)/float64(total)))
+		progress(scaled - reported)
+		reported = scaled
 	}
-	if rest := to.Size() - size; rest > 0 && !empty {
-		if err := p.begin(event.DiskRequest{Op: event.DiskWriteZeroes, Offset: size, Length: rest}); err != nil {
-			return err
-		}
+	if err := p.discard(next, to.Size(), empty); err != nil {
+		return err
 	}
+	progress(size - reported)
 	if err := p.finish(); err != nil {
 		return err
 	}
@@ -140,6 +136,19 @@ func Pour(ctx context.Context, to world.Disk, woken <-chan struct{}, from Source
 		return err
 	}
 	return p.finish()
+}
+
+// discardPart bounds one discard, which a device without holes carries out by writing zeros.
+const discardPart = 128 << 20
+
+// discard makes the bytes from start to end read as zeros, unless the disk is empty anyway.
+func (p *pourer) discard(start, end uint64, empty bool) error {
+	for ; start < end && !empty; start += discardPart {
+		if err := p.begin(event.DiskRequest{Op: event.DiskDiscard, Offset: start, Length: min(discardPart, end-start)}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // put writes a block, or makes it read as zeros.

@@ -39,7 +39,7 @@ func dialRemote(ctx context.Context, dial func(wake func()) (*nbd.Disk, error)) 
 // storeTime is how long the store may take to answer.
 const storeTime = time.Minute
 
-// ReadAt implements source.
+// ReadAt implements Source.
 func (r *Remote) ReadAt(b []byte, off uint64) error {
 	r.id++
 	r.Submit(event.DiskRequest{ID: r.id, Op: event.DiskRead, Offset: off, Length: uint64(len(b))})

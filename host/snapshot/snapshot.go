@@ -11,6 +11,7 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -44,8 +45,8 @@ func Name(number uint64) string { return time.UnixMilli(int64(number)).UTC().For
 
 // IsName reports what could be the name of a snapshot.
 func IsName(s string) bool {
-	_, err := time.Parse(nameForm, s)
-	return err == nil
+	taken, err := time.Parse(nameForm, s)
+	return err == nil && taken.Format(nameForm) == s
 }
 
 // Snapshot is one that is whole.
@@ -84,6 +85,9 @@ func List(dir string) ([]Snapshot, error) {
 	return list, nil
 }
 
+// ErrMissing is wrapped by the error about a snapshot that is not in its directory.
+var ErrMissing = errors.New("there is no snapshot")
+
 // Delete removes the snapshot with a name.
 func Delete(dir, name string) error {
 	if !IsName(name) {
@@ -91,7 +95,7 @@ func Delete(dir, name string) error {
 	}
 	err := os.Remove(filepath.Join(dir, name+machineSuffix))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no snapshot %s in %s", name, dir)
+		err = fmt.Errorf("%w %s in %s", ErrMissing, name, dir) // an interrupted Delete may have left disks
 	}
 	disks, _ := filepath.Glob(filepath.Join(dir, name+diskSuffix+"*"))
 	for _, path := range disks {
@@ -112,12 +116,16 @@ func Open(path string) (io.ReadCloser, error) {
 		f.Close()
 		return nil, ErrOff
 	}
-	zip, err := zstd.NewReader(f, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+	zip, err := newDecoder(f)
 	if err != nil {
 		f.Close()
 		return nil, err
 	}
 	return &reader{zip, f}, nil
+}
+
+func newDecoder(r io.Reader) (*zstd.Decoder, error) {
+	return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 }
 
 type reader struct {
@@ -142,7 +150,7 @@ func CopyDisk(path string, slot event.DeviceID, to string) (err error) {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(copyDisk(f, from, from.Size()), f.Close())
+	err = errors.Join(copyDisk(context.Background(), f, from, &meter{}), f.Close())
 	if err != nil {
 		os.Remove(to)
 	}
@@ -151,32 +159,4 @@ func CopyDisk(path string, slot event.DeviceID, to string) (err error) {
 
 func diskPath(path string, slot event.DeviceID) string {
 	return path + diskSuffix + strconv.Itoa(int(slot))
-}
-
-// source is a disk, or what one held.
-type source interface {
-	ReadAt(b []byte, off uint64) error
-}
-
-const copyBlock = 1 << 20
-
-// copyDisk writes to a new file what a disk holds, but for the zeros.
-func copyDisk(to *os.File, from source, size uint64) error {
-	if err := to.Truncate(int64(size)); err != nil {
-		return err
-	}
-	b := make([]byte, copyBlock)
-	for off := uint64(0); off < size; off += copyBlock {
-		b = b[:min(copyBlock, size-off)]
-		if err := from.ReadAt(b, off); err != nil {
-			return err
-		}
-		if filedisk.IsZero(b) {
-			continue
-		}
-		if _, err := to.WriteAt(b, int64(off)); err != nil {
-			return err
-		}
-	}
-	return errors.Join(to.Sync(), filedisk.KeepRaw(to.Name()))
 }
