@@ -817,6 +817,7 @@ components:
       properties:
         cluster: {type: string, description: of the backup}
         start: {type: boolean, description: if the VM was to run}
+        force: {type: boolean, description: "disconnect the old cluster's VM from its disks, even if it is still running"}
         epoch: {type: integer, format: int64, description: "the VM's, of the backup's epochs"}
         vm: {type: object, description: one of the backup's vms}
         token: {type: object, description: one of its tokens}

@@ -56,28 +56,33 @@ type restored struct {
 
 func clusterRestore() *cobra.Command {
 	var from string
-	var start bool
+	var start, force bool
 	c := asking("restore NODE", "Let a host that was evacuated take copies again, or make the VMs of a backup again", 0, 1, "the name of a node, or --from FILE",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			switch {
 			case (from == "") == (len(list) == 0):
 				return usageError{errors.New("give the name of a node, or the backup of a cluster with --from")}
 			case from != "":
-				return restore(ctx, c.OutOrStdout(), a, from, start)
+				return restore(ctx, c.OutOrStdout(), a, from, start, force)
 			case start:
 				return usageError{errors.New("--start is for a backup: give it with --from")}
+			case force:
+				return usageError{errors.New("--force is for a backup: give it with --from")}
 			}
 			stay, no := "", false
 			return a.client().ChangeNode(ctx, list[0], node.NodeChange{Evacuation: &stay, Cordoned: &no})
 		})
 	c.Long = "With --from, after the hosts of a cluster are lost: on a new one, which reaches the old disks. Hosts join as ever.\n" +
-		"A VM that the cluster has already is left as it is, and one whose disk is in use by the old cluster is refused."
+		"A VM that the cluster has already is left as it is, and one whose disk is in use by the old cluster is refused.\n" +
+		"A store notices within 10 seconds that a host is lost. With --force it disconnects the old cluster's VMs at once:\n" +
+		"one that is still running loses its disks, as in a power cut."
+	c.Flags().BoolVar(&force, "force", false, "take the disks even from VMs of the old cluster that are still connected")
 	c.Flags().StringVar(&from, "from", "", "file that tandem cluster backup wrote")
 	c.Flags().BoolVar(&start, "start", false, "start the VMs that were to run")
 	return c
 }
 
-func restore(ctx context.Context, w io.Writer, a *asks, path string, start bool) error {
+func restore(ctx context.Context, w io.Writer, a *asks, path string, start, force bool) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, why(err))
@@ -107,7 +112,7 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start bool)
 			list = append(list, restored{Kind: "vm", Name: v.Name, Kept: true})
 			continue
 		}
-		q := node.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, VM: &v, Template: slices.Contains(b.Templates, v.Name)}
+		q := node.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name)}
 		if r, has := b.Schedules[v.Name]; has {
 			q.Schedule = &r
 		}

@@ -131,13 +131,16 @@ func parseExports(list string) (exports []store.Export, err error) {
 }
 
 func storeFreeCommand() *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use:   "free DISK",
 		Short: "Let another VM have a disk whose VM is gone for good",
 		Long: "A store keeps the disk of a protected VM for that VM, also while it is off: another one, or one of\n" +
 			"the same name in a cluster that was made anew, is refused. This gives the disk up, for the next VM that\n" +
 			"is started with it. Its data stay. It is refused while somebody uses the disk; a copy of the old VM that\n" +
-			"comes back later is shut out.",
+			"comes back later is shut out.\n\n" +
+			"The store drops the connection of a VM whose host has been silent for 10 seconds. With --force it\n" +
+			"disconnects everybody at once: a VM that is still running loses the disk, as in a power cut.",
 		Example: "  tandem store free nbd://10.0.0.5/web",
 		Args:    args(1, 1, "the nbd:// address of a disk"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -152,7 +155,13 @@ func storeFreeCommand() *cobra.Command {
 			}
 			owner := d.Owner()
 			d.Close()
-			if err := nbd.Free(ctx, args[0], owner.User); err != nil {
+			free := nbd.Free
+			if force {
+				free = nbd.Evict
+			}
+			if err := free(ctx, args[0], owner.User); nbd.InUse(err) {
+				return fmt.Errorf("%w; if its host is lost, try again in 10 seconds, or disconnect it with --force", err)
+			} else if err != nil {
 				return err
 			}
 			switch {
@@ -166,6 +175,8 @@ func storeFreeCommand() *cobra.Command {
 			return nil
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "disconnect whoever still uses the disk")
+	return c
 }
 
 func storeCertsCommand() *cobra.Command {

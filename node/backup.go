@@ -41,6 +41,7 @@ type Backup struct {
 type RestoreRequest struct {
 	Cluster string             `json:"cluster"` // Backup.Cluster
 	Start   bool               `json:"start,omitempty"`
+	Force   bool               `json:"force,omitempty"` // disconnect the old cluster's VM from its disks
 	Epoch   uint64             `json:"epoch,omitempty"` // of Backup.Epochs
 	VM      *registry.VM       `json:"vm,omitempty"`
 	Token   *registry.APIToken `json:"token,omitempty"`
@@ -99,7 +100,7 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 	}
 	epoch := min(q.Epoch, maxEpoch) + failovers
 	for _, d := range old.Spec.Disks {
-		newest, err := inherit(r.Context(), q.Cluster, old.Name, d)
+		newest, err := inherit(r.Context(), q.Cluster, old.Name, d, q.Force)
 		if err != nil {
 			return nil, err
 		}
@@ -134,7 +135,7 @@ const (
 
 // inherit frees a disk that a store keeps for the same VM of the cluster that was, and returns
 // the newest epoch that the disk has seen.
-func inherit(ctx context.Context, cluster, vm, disk string) (epoch uint64, err error) {
+func inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch uint64, err error) {
 	if disk = addressOf(disk); !nbd.IsURL(disk) {
 		return 0, nil
 	}
@@ -149,8 +150,14 @@ func inherit(ctx context.Context, cluster, vm, disk string) (epoch uint64, err e
 	if !owner.Known() || owner.Realm != cluster || owner.VM != vm {
 		return 0, nil // acquire judges
 	}
-	if err := nbd.Free(ctx, disk, owner.User); err != nil {
-		return 0, refuse("%w: does the VM still run in the cluster that the backup is of? Stop it there first", err)
+	free := nbd.Free
+	if force {
+		free = nbd.Evict
+	}
+	if err := free(ctx, disk, owner.User); nbd.InUse(err) {
+		return 0, refuse("%w: does the VM still run in the cluster that the backup is of? Stop it there first. If its host is lost, try again in 10 seconds, or give --force", err)
+	} else if err != nil {
+		return 0, refuse("%w", err)
 	}
 	return owner.Epoch, nil
 }

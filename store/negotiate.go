@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 
+	"tandem/host/deadpeer"
 	"tandem/host/nbd/wire"
 )
 
@@ -94,7 +95,7 @@ func (c *conn) answer(o option) (entered bool, err error) {
 		return false, c.negotiateStatus(o)
 	case wire.OptUser:
 		return false, c.introduced(o)
-	case wire.OptFree:
+	case wire.OptFree, wire.OptEvict:
 		return false, c.free(o)
 	case wire.OptExport:
 		return false, c.change(o)
@@ -154,14 +155,18 @@ func (c *conn) free(o option) error {
 		return c.reply(o, wire.RepErrInvalid, []byte("malformed request to free an export"))
 	}
 	x, err := c.store.find(f.Export)
-	if err == nil {
+	switch {
+	case err != nil:
+	case o.kind == wire.OptEvict:
+		err = x.evict(f.From)
+	default:
 		err = x.free(f.From)
 	}
 	if err != nil {
 		kind, text := explain(err)
 		return c.reply(o, kind, []byte(text))
 	}
-	c.log.Warn("export freed: the next VM gets it", "export", x.name, "was", f.From.VM)
+	c.log.Warn("export freed: the next VM gets it", "export", x.name, "was", f.From.VM, "forced", o.kind == wire.OptEvict)
 	return c.reply(o, wire.RepAck, nil)
 }
 
@@ -229,6 +234,9 @@ func (c *conn) choose(asked string, enter bool) (x *export, holds content, err e
 	if err := x.enter(c, n); err != nil {
 		c.log.Warn("client refused", "export", asked, "reason", err)
 		return nil, nil, err
+	}
+	if c.user.Known() || n.Epoch > 0 {
+		deadpeer.Limit(c.raw, c.store.silence)
 	}
 	c.export, c.reader, c.holds = x, n.Reader, holds
 	c.log = c.log.With("export", asked)

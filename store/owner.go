@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -196,15 +194,29 @@ func (x *export) free(from wire.User) error {
 func (x *export) tryFree(from wire.User) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	users := slices.Collect(maps.Keys(x.conns))
+	if err := x.checkFree(from); err != nil {
+		return err
+	}
+	for c := range x.conns {
+		return &occupied{refusal(fmt.Sprintf("export %s is in use by %s: stop that first", x.name, c.name())), c}
+	}
+	return x.disown()
+}
+
+// checkFree says why an export can't be freed, whoever uses it.
+func (x *export) checkFree(from wire.User) error {
 	switch {
 	case x.readOnly:
 		return refusal(fmt.Sprintf("export %s is read-only: any VM may use it", x.name))
 	case !x.owner.Is(from):
 		return refusal(fmt.Sprintf("export %s belongs to the VM %.40s by now: look again", x.name, x.owner.VM))
-	case len(users) > 0:
-		return &occupied{refusal(fmt.Sprintf("export %s is in use by %s: stop that first", x.name, users[0].name())), users[0]}
 	}
+	return nil
+}
+
+// disown forgets an export's VM and its epochs, with mu held.
+func (x *export) disown() error {
+	x.shut(x.freedText(), x.owner, x.last)
 	// In between the next VM is refused for its epoch, and the export can be freed again.
 	if err := x.setOwner(wire.User{}); err != nil {
 		return err

@@ -50,6 +50,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/host/deadpeer"
 	"tandem/host/filedisk"
 	"tandem/host/nbd/wire"
 )
@@ -128,6 +129,7 @@ type store struct {
 	log     *slog.Logger
 	boot    string        // tells reboots of this host apart, see description
 	look    time.Duration // between two looks for disks
+	silence time.Duration // after which a VM's host counts as lost
 	clients sync.WaitGroup
 
 	looking sync.Mutex         // held while exports are opened and retired; taken before mu
@@ -142,7 +144,7 @@ type store struct {
 }
 
 func open(cfg Config) (*store, error) {
-	s := &store{look: lookTime, cfg: cfg, log: cfg.Log, conns: map[*conn]struct{}{}, followed: map[string]string{}, earlier: map[string]*export{}}
+	s := &store{look: lookTime, silence: vmSilence, cfg: cfg, log: cfg.Log, conns: map[*conn]struct{}{}, followed: map[string]string{}, earlier: map[string]*export{}}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -187,9 +189,7 @@ func (s *store) accept(ctx context.Context, ln net.Listener) error {
 }
 
 func (s *store) admit(nc net.Conn) {
-	if t, ok := nc.(*net.TCPConn); ok { // a VM whose host is lost must not keep its disk from the next one for long
-		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3})
-	}
+	deadpeer.Limit(nc, clientSilence)
 	c := newConn(s, nc)
 	s.mu.Lock()
 	full := len(s.conns) >= maxConnections

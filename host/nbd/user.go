@@ -3,6 +3,7 @@
 package nbd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,15 +26,31 @@ func (d *Disk) Owner() Owner { return d.owner }
 // Free says that the VM to which a store keeps a disk, as it was seen, is gone for good: the
 // next one gets it, and its epochs begin anew. It is refused while anybody uses the disk.
 func Free(ctx context.Context, url string, from wire.User) error {
+	return free(ctx, url, from, wire.OptFree, "stop it, remove the export's .epoch file and start it again")
+}
+
+// Evict is Free that disconnects whoever uses the disk. A VM among them that still runs is fenced.
+func Evict(ctx context.Context, url string, from wire.User) error {
+	return free(ctx, url, from, wire.OptEvict, "restart it, which ends all connections, and try again without --force")
+}
+
+// InUse reports whether Free was refused because somebody has the disk open.
+func InUse(err error) bool {
+	no := (*refusedError)(nil)
+	return errors.As(err, &no) && no.kind == wire.RepErrPolicy && bytes.Contains(no.text, []byte(" is in use by "))
+}
+
+// free sends an option that frees a disk. remedy is for a store that does not know the option.
+func free(ctx context.Context, url string, from wire.User, option uint32, remedy string) error {
 	t, err := parseURL(url)
 	if err != nil {
 		return fmt.Errorf("disk %s: %w", url, err)
 	}
 	s, err := reach(ctx, t, func(s *session) error {
-		return s.tell(wire.OptFree, wire.Free{From: from, Export: t.export}.Append(nil))
+		return s.tell(option, wire.Free{From: from, Export: t.export}.Append(nil))
 	})
 	if no := (*refusedError)(nil); errors.As(err, &no) && no.kind == wire.RepErrUnsup {
-		err = errors.New("its store is older than this program, or none of tandem's: stop it, remove the export's .epoch file and start it again")
+		err = errors.New("its store is older than this program, or none of tandem's: " + remedy)
 	}
 	if err != nil {
 		return fmt.Errorf("disk %s: %w", url, err)

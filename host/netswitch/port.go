@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tandem/host/deadpeer"
 	"tandem/machine/event"
 	"tandem/vswitch"
 )
@@ -22,6 +23,10 @@ const (
 	closeTimeout   = time.Second
 	firstBackoff   = 10 * time.Millisecond
 	lastBackoff    = time.Second
+
+	// portSilence is how long either end of a port's connection waits for the other host.
+	// Then the switch closes the port, and the port connects again.
+	portSilence = 10 * time.Second
 )
 
 // tellEvery bounds the frames of which the switch does not know that they are logged.
@@ -106,6 +111,7 @@ func (p *Port) connect(ctx context.Context) (*connection, error) {
 		return nil, fmt.Errorf("switch %s can't be reached: %w: check the address and that `tandem switch` runs there", p.name, err)
 	}
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
+	deadpeer.Limit(conn, portSilence)
 	c := &connection{conn, newMessages(conn), newOutbox()}
 	c.out.direct, c.out.base = direct(conn), p.arrived
 	if err := p.greet(c); err != nil {

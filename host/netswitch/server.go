@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/host/deadpeer"
 	"tandem/machine/event"
 	"tandem/vswitch"
 )
@@ -175,6 +176,7 @@ func (s *Server) serve(conn net.Conn) {
 	}
 	s.cfg.Log.Info("switch: port open", "port", id, "vm", h.VM, "epoch", h.Epoch, "mac", h.MAC.String())
 	conn.SetDeadline(time.Time{})
+	deadpeer.Limit(conn, portSilence)
 	go p.out.write(conn)
 	err = s.read(in, id, p)
 	s.detach(id)

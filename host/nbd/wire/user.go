@@ -10,6 +10,8 @@ const (
 	OptUser = 0x7466
 	// OptFree says that the VM to which an export belongs will not use it again: Free.
 	OptFree = 0x7467
+	// OptEvict is OptFree that disconnects whoever still uses the export.
+	OptEvict = 0x7476
 	// InfoUser tells whose an export is, a User behind the newest epoch, 64 bits.
 	InfoUser = 0x7466
 )
