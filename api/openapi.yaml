@@ -289,6 +289,15 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/events:
+    get:
+      tags: [vms]
+      summary: Outages of hosts, witnesses, etcd, stores, switches, bridges and disks, the oldest first
+      description: The last 200 events. Each outage has one at its start and one at its end.
+      x-role: view
+      responses:
+        "200": {description: The events, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Event"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/events:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -604,6 +613,7 @@ components:
         trouble: {type: string, description: why the cluster can't be followed}
         etcd_voters: {type: integer, description: 0 for an external etcd}
         etcd_voters_heard: {type: integer}
+        health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "of the nodes, stores and switches"}
     InitRequest:
       type: object
       required: [name, address]
@@ -643,6 +653,7 @@ components:
         cordoned: {type: boolean, description: it takes no more copies}
         dead: {type: string, description: somebody vouches that it is off}
         state: {type: string, enum: [up, down, dead, witness]}
+        health: {type: string, enum: [up, degraded, down, unknown], description: also of a witness}
         cpus: {type: integer}
         memory: {type: integer, format: int64, description: bytes offered to VMs}
         memory_left: {type: integer, format: int64}
@@ -710,6 +721,26 @@ components:
         template: {type: boolean, description: others are cloned from it}
         filling: {$ref: "#/components/schemas/Filling"}
         schedule: {$ref: "#/components/schemas/Schedule"}
+        health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: what the VM depends on}
+        single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
+    Component:
+      type: object
+      description: Something that VMs depend on, and its state.
+      required: [kind, name, state]
+      properties:
+        kind: {type: string, enum: [host, witness, etcd, store, switch, bridge, disk]}
+        name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, or VM/SLOT of a disk; empty for etcd"}
+        machine: {type: string, description: "that runs a store or switch: a node's name, or else an address"}
+        state: {type: string, enum: [up, degraded, down, unknown]}
+        since: {type: string, format: date-time, description: "when it failed or recovered, if that is known"}
+        detail: {type: string, description: what is wrong}
+        cause: {type: string, description: kind and name of another component whose failure explains this one}
+    SinglePoint:
+      type: object
+      required: [machine, roles]
+      properties:
+        machine: {type: string, description: "a node's name, an address, or a shared device"}
+        roles: {type: array, items: {type: string}, description: what the machine has that the VM needs}
     Filling:
       type: object
       description: How the disks of a VM get what they shall hold, of an image, another VM or a snapshot. It can't be started meanwhile.
@@ -901,19 +932,21 @@ components:
       properties:
         time: {type: string, format: date-time}
         node: {type: string}
-        kind: {type: string, description: "asked, action, outcome, process, moved, trouble; of a copy: state, live, restarted, exit, operation, diverged"}
+        kind: {type: string, description: "asked, action, outcome, process, moved, trouble, outage, recovered; of a copy: state, live, restarted, exit, operation, diverged"}
         text: {type: string}
         epoch: {type: integer, format: int64}
+        subject: {type: string, description: "of an outage or a recovery: the kind and name of the component"}
     VMEvent:
       type: object
       required: [vm, time, node, kind, text]
       properties:
-        vm: {type: string}
+        vm: {type: string, description: empty for an event of the cluster}
         time: {type: string, format: date-time}
         node: {type: string}
         kind: {type: string}
         text: {type: string}
         epoch: {type: integer, format: int64}
+        subject: {type: string, description: "of an outage or a recovery: the kind and name of the component"}
     Gone:
       type: object
       required: [kind, name]
@@ -940,6 +973,7 @@ components:
         output_delay_seconds: {type: number, description: the mean, of outputs released meanwhile}
         outputs_per_second: {type: number}
         cpu_share: {type: number, description: part of a CPU that flow control leaves to the guest}
+        protected: {type: boolean, description: what ft status would say}
         guest_cpu: {type: number, description: "part of one CPU of the host that the guest used; all of its CPUs share that one"}
         guest_memory_bytes: {type: number, description: that the primary takes of its host's memory}
         guest_disk_read_bytes_per_second: {type: number}

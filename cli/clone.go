@@ -23,8 +23,12 @@ func cloneCommand() *cobra.Command {
 			if c.Flags().Changed("ft") {
 				q.FT = &ft
 			}
-			if err := a.client().Clone(ctx, list[0], q); err != nil || leave {
+			if err := a.client().Clone(ctx, list[0], q); err != nil {
 				return err
+			}
+			warnOfSinglePoints(ctx, c, a, q.Name)
+			if leave {
+				return nil
 			}
 			return awaitDisks(ctx, c, a, q.Name)
 		})

@@ -246,26 +246,6 @@ func wouldMove(ctx context.Context, w io.Writer, a *asks, host string) error {
 	})
 }
 
-func nodesCommand() *cobra.Command {
-	return asking("nodes", "List the hosts of the cluster", 0, 0, "no arguments",
-		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
-			list, err := a.client().Nodes(ctx)
-			if err != nil {
-				return err
-			}
-			return a.print(c.OutOrStdout(), list, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tSTATE\tADDRESS\tDOMAIN\tCPUS\tMEMORY\tLEFT\tPRIMARIES\tBACKUPS\tETCD\tVERSION\t")
-				for _, n := range list {
-					state := n.State
-					if n.Evacuation != "" {
-						state += ", evacuated"
-					}
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t\n", n.Name, state, n.Address, n.Domain, n.CPUs, size(n.Memory), size(n.Left), n.Primaries, n.Backups, orElse(n.Etcd, "-"), orElse(n.Program, "-"))
-				}
-			})
-		})
-}
-
 // size prints bytes for people.
 func size(n int64) string {
 	if n >= 10<<30 {

@@ -118,7 +118,11 @@ func attachCommand() *cobra.Command {
 			if c.Flags().Changed("drive") {
 				q.Slot = &slot
 			}
-			return a.client().Attach(ctx, list[0], q)
+			if err := a.client().Attach(ctx, list[0], q); err != nil {
+				return err
+			}
+			warnOfSinglePoints(ctx, c, a, list[0])
+			return nil
 		})
 	c.Long = "The guest sees a disk in place of one of no size, at the same instruction on both copies. A VM has the\n" +
 		"drives that it was made with: see --drives of tandem create. The VM may run or not."

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/node"
+	"tandem/registry"
 )
 
 // notProtected is the exit code of tandem ft status for a VM that isn't.
@@ -30,9 +31,9 @@ func listCommand() *cobra.Command {
 				lost = fmt.Errorf("only copies on this host are shown: %w", lost)
 			}
 			err := a.print(c.OutOrStdout(), list, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tSTATUS\tPRIMARY\tBACKUP\tCPUS\tMEMORY\tADDRESS\t")
+				fmt.Fprintln(w, "NAME\tSTATUS\tPRIMARY\tBACKUP\tCPUS\tMEMORY\tADDRESS\tHEALTH\t")
 				for _, v := range list {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), where(v.Backup), v.Spec.CPUs, size(v.Spec.Memory), orElse(v.Address, "-"))
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), where(v.Backup), v.Spec.CPUs, size(v.Spec.Memory), orElse(v.Address, "-"), healthSummary(v))
 				}
 			})
 			return errors.Join(lost, err)
@@ -77,6 +78,7 @@ func describeVM(w io.Writer, v node.VMInfo) {
 	if v.Next != nil {
 		fmt.Fprintf(w, "next\t%s\n", where(v.Next))
 	}
+	describeHealth(w, v)
 }
 
 func infoCommand() *cobra.Command {
@@ -111,9 +113,15 @@ func infoCommand() *cobra.Command {
 }
 
 func eventsCommand() *cobra.Command {
-	return asking("events NAME", "Show what happened to a VM, and why", 1, 1, "the name of a VM",
+	return asking("events [NAME]", "Show what happened to a VM, or without a name the outages in the cluster", 0, 1, "one VM at most",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			events, err := a.client().Events(ctx, list[0])
+			var events []registry.Event
+			var err error
+			if len(list) == 0 {
+				events, err = a.client().ClusterEvents(ctx)
+			} else {
+				events, err = a.client().Events(ctx, list[0])
+			}
 			if err != nil {
 				return err
 			}

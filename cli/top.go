@@ -91,8 +91,9 @@ func (v *view) take(kind string, data []byte) (err error) {
 		v.vms = slices.DeleteFunc(v.vms, func(m node.VMInfo) bool { return g.Kind == "vm" && m.Name == g.Name })
 	case "event":
 		var e node.VMEvent
-		err = json.Unmarshal(data, &e)
-		v.events = append(v.events, e)
+		if err = json.Unmarshal(data, &e); e.VM != "" { // outages of the cluster are shown at the top
+			v.events = append(v.events, e)
+		}
 		v.trim()
 	case "tick":
 		var t node.Tick
@@ -144,7 +145,7 @@ func need(m node.VMInfo) (int, string) {
 		return 2, good
 	case !m.Power:
 		return 4, faint
-	case !m.FT:
+	case !m.FT && strings.HasSuffix(m.Status, "disabled"):
 		return 3, plain
 	case strings.Contains(m.Status, "starting"):
 		return 1, warn
@@ -177,6 +178,11 @@ func (v *view) screen(now time.Time, width, height int) []row {
 			out = append(out, row{bad, trouble})
 		}
 	}
+	for _, c := range v.info.Health {
+		if c.Failed() {
+			out = append(out, row{bad, c.String()})
+		}
+	}
 	out = append(out, row{}, row{faint, fmt.Sprintf("%-16s %-28s %-10s %-10s %5s %9s %12s %9s %5s  %s", "VM", "STATUS", "PRIMARY", "BACKUP", "EPOCH", "LAG", "LOG", "DELAY", "CPU", "LAG, LAST MINUTE")})
 	vms := slices.Clone(v.vms)
 	slices.SortStableFunc(vms, func(a, b node.VMInfo) int {
@@ -191,7 +197,7 @@ func (v *view) screen(now time.Time, width, height int) []row {
 	out = append(out, row{}, row{faint, fmt.Sprintf("%-16s %-10s %9s %9s %9s %8s", "HOST", "STATE", "PRIMARIES", "BACKUPS", "LEFT", "ETCD")})
 	for _, n := range v.nodes {
 		look := plain
-		if n.State == "down" {
+		if n.State == "down" || n.Health == node.Down {
 			look = bad
 		}
 		out = append(out, row{look, fmt.Sprintf("%-16s %-10s %9d %9d %9s %8s %s", n.Name, n.State, n.Primaries, n.Backups, size(n.Left), orElse(n.Etcd, "-"), n.Evacuation)})

@@ -116,6 +116,7 @@ func createCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warnOfSinglePoints(ctx, c, a, q.Name)
 			if v, err := a.client().VM(ctx, q.Name); err == nil && v.Filling != nil {
 				if err := awaitDisks(ctx, c, a, q.Name); err != nil {
 					return err
@@ -190,5 +191,8 @@ func try(ctx context.Context, w io.Writer, a *asks, q node.CreateRequest) error 
 	if v.Primary == nil {
 		return fmt.Errorf("%s would not start now: %s", v.Name, orElse(v.Detail, v.Status))
 	}
-	return a.print(w, v, func(w io.Writer) { fmt.Fprintf(w, "%s would start on %s\n", v.Name, v.Primary.Node) })
+	return a.print(w, v, func(w io.Writer) {
+		fmt.Fprintf(w, "%s would start on %s\n", v.Name, v.Primary.Node)
+		printSinglePoints(w, v)
+	})
 }

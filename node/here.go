@@ -55,6 +55,7 @@ func (n *Node) infoHere(p *process) VMInfo {
 	} else {
 		i.Backup = c
 	}
+	n.addHealthHere(&i, p.status.DiskTrouble)
 	return i
 }
 

@@ -25,6 +25,8 @@ type NodeInfo struct {
 	Self      bool     `json:"self,omitempty"`
 	Etcd      string   `json:"etcd,omitempty"`             // its member: voter or spare
 	Versions  []uint32 `json:"machine_versions,omitempty"` // that it can run
+
+	Health string `json:"health,omitempty"` // up, degraded, down or unknown; also of a witness
 }
 
 // CopyInfo is one copy of a VM.
@@ -53,6 +55,9 @@ type VMInfo struct {
 	Template bool      `json:"template,omitempty"` // others are cloned from it
 	Filling  *Filling  `json:"filling,omitempty"`  // of its disks, under way or given up
 	Schedule *Schedule `json:"schedule,omitempty"` // of its snapshots
+
+	Health       []Component   `json:"health,omitempty"`        // what it depends on
+	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it
 }
 
 // Filling is how the disks of a VM get what they shall hold.
@@ -86,6 +91,8 @@ type Info struct {
 	Trouble string `json:"trouble,omitempty"`
 	Voters  int    `json:"etcd_voters"`
 	Heard   int    `json:"etcd_voters_heard"`
+
+	Health []Component `json:"health,omitempty"` // of the nodes, stores and switches
 }
 
 func (n *Node) getInfo(*http.Request) (any, error) { return n.daemonInfo(), nil }
@@ -97,6 +104,7 @@ func (n *Node) daemonInfo() Info {
 	if n.set != nil {
 		i.Name, i.Cluster = n.set.Name, n.set.Cluster
 		i.Voters, i.Heard = n.votes.count()
+		i.Health = n.components()
 		if err := cmp.Or(n.trouble, n.outside(), n.votes.trouble()); err != nil {
 			i.Trouble = err.Error()
 		}
@@ -119,6 +127,7 @@ func (n *Node) getNodes(r *http.Request) (any, error) {
 // nodeInfos describes the nodes by one look.
 func (n *Node) nodeInfos(s *registry.Snapshot, d cluster.Decision) []NodeInfo {
 	list := []NodeInfo{}
+	y := surveyOf(s, time.Now())
 	for _, h := range s.Nodes {
 		a, up := s.Alive[h.Name]
 		i := NodeInfo{Node: h, State: "down", CPUs: a.CPUs, Memory: a.Memory, Versions: a.Versions, Self: h.Name == n.set.Name}
@@ -135,7 +144,7 @@ func (n *Node) nodeInfos(s *registry.Snapshot, d cluster.Decision) []NodeInfo {
 				i.Left, i.Primaries, i.Backups = st.Memory, st.Primaries, st.Backups
 			}
 		}
-		i.Etcd = n.seatOf(h.Name)
+		i.Etcd, i.Health = n.seatOf(h.Name), y.node(h).State
 		list = append(list, i)
 	}
 	return list
@@ -207,6 +216,7 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 			}
 		}
 	}
+	surveyOf(s, time.Now()).addHealth(&i, n.factsOf(s, v.Name))
 	return i
 }
 

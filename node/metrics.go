@@ -15,7 +15,6 @@ import (
 	"tandem/cluster"
 	"tandem/host/certs"
 	"tandem/host/control"
-	"tandem/registry"
 )
 
 // metric is one number of a copy on this host (design §9).
@@ -91,6 +90,9 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
 		out <- d
 	}
+	for _, d := range healthDescs {
+		out <- d
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -106,6 +108,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	gauge(followedDesc, n.client != nil && n.snap != nil && n.trouble == nil)
+	n.collectHealth(out)
 	voters, heard := n.votes.count()
 	out <- prometheus.MustNewConstMetric(votersDesc, prometheus.GaugeValue, float64(voters))
 	out <- prometheus.MustNewConstMetric(heardDesc, prometheus.GaugeValue, float64(heard))
@@ -120,7 +123,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(p.status), p.VM)
 		}
 		if n.snap != nil && n.snap.Claims[p.VM].Owner == p.Token {
-			gauge(protectedDesc, p.status.State == "Protected" && n.votes.enough() && n.votes.outlive(hostsOf(n.snap, p.VM)...), p.VM)
+			gauge(protectedDesc, n.protectedHere(p), p.VM)
 		}
 	}
 	if n.snap != nil {
@@ -140,15 +143,6 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			gauge(hostDesc, up || h.Witness && n.votes.present[h.Name], h.Name)
 		}
 	}
-}
-
-// hostsOf are the hosts of a VM's copies.
-func hostsOf(s *registry.Snapshot, vm string) []string {
-	list := []string{s.Claims[vm].Node}
-	if b := s.States[vm].Backup; b != nil {
-		list = append(list, b.Host)
-	}
-	return list
 }
 
 // metricsHandler answers with all metrics, as Prometheus reads them.

@@ -23,7 +23,7 @@ func TestMetricNames(t *testing.T) {
 		exported[regexp.MustCompile(`fqName: "(\w+)"`).FindStringSubmatch(d.String())[1]] = true
 	}
 	for _, file := range []string{"../packaging/monitoring/tandem.rules.yml", "../packaging/monitoring/tandem.test.yml", "../packaging/monitoring/tandem.grafana.json",
-		"../docs/operations.md", "../docs/cluster.md"} {
+		"../docs/operations.md", "../docs/monitoring.md"} {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -36,7 +36,7 @@ func TestMetricNames(t *testing.T) {
 			}
 		}
 		for name := range exported {
-			if strings.HasSuffix(file, "cluster.md") && !named[name] {
+			if strings.HasSuffix(file, "monitoring.md") && !named[name] {
 				t.Errorf("%s lacks %s", file, name)
 			}
 		}

@@ -123,6 +123,7 @@ type Node struct {
 
 	limits  limits
 	account *account
+	health  health
 
 	// Of the loop.
 	seen       map[string]hostSeen
@@ -198,6 +199,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer endAPI()
 	n.wg.Go(func() { n.feed(ctx) })
 	n.wg.Go(func() { n.work(ctx) })
+	n.wg.Go(func() { n.watchHealth(ctx) })
 	metrics, err := n.serveMetrics(ctx)
 	if err != nil {
 		return err
@@ -467,7 +469,7 @@ func (n *Node) alive() registry.Alive {
 			free -= n.snap.States[vm].Memory + cluster.DefaultPolicy().Overhead
 		}
 	}
-	return registry.Alive{Boot: n.boot, CPUs: runtime.NumCPU(), Memory: n.opt.Memory, Free: max(0, free), Versions: n.opt.Versions, Guests: n.opt.Guests}
+	return registry.Alive{Boot: n.boot, CPUs: runtime.NumCPU(), Memory: n.opt.Memory, Free: max(0, free), Versions: n.opt.Versions, Guests: n.opt.Guests, Health: n.health.report()}
 }
 
 // event tells of something that happened to a VM.

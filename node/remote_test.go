@@ -118,7 +118,7 @@ func TestSchemas(t *testing.T) {
 		"VMEvent": VMEvent{}, "Gone": Gone{}, "Tick": Tick{}, "Sample": Sample{}, "Token": api.Token{}, "MadeToken": MadeToken{}, "Grant": api.Grant{},
 		"CreateRequest": CreateRequest{}, "InitRequest": InitRequest{}, "JoinRequest": JoinRequest{}, "MoveRequest": MoveRequest{},
 		"NodeChange": NodeChange{}, "TokenRequest": TokenRequest{}, "VMChange": VMChange{}, "Backup": Backup{}, "RestoreRequest": RestoreRequest{},
-		"Filling": Filling{}, "Schedule": Schedule{}, "CloneRequest": CloneRequest{}, "RestoreSnapshotRequest": RestoreSnapshotRequest{},
+		"Component": Component{}, "SinglePoint": SinglePoint{}, "Filling": Filling{}, "Schedule": Schedule{}, "CloneRequest": CloneRequest{}, "RestoreSnapshotRequest": RestoreSnapshotRequest{},
 		"ScheduleRequest": ScheduleRequest{}, "TemplateRequest": TemplateRequest{},
 	} {
 		schema := doc.Components.Schemas[name]

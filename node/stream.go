@@ -55,6 +55,10 @@ type Sample struct {
 	Outputs float64   `json:"outputs_per_second"`
 	Share   float64   `json:"cpu_share"`
 
+	// Protected is what ft status would say, which takes more than a backup in lockstep. Daemons of
+	// older versions leave it out.
+	Protected *bool `json:"protected,omitempty"`
+
 	// Of the guest; what a copy of an older version does not tell is left out.
 	CPU         *float64 `json:"guest_cpu,omitempty"`          // part of one CPU of the host, which all of the guest's share
 	Memory      *float64 `json:"guest_memory_bytes,omitempty"` // that its process takes of the host's
@@ -76,8 +80,9 @@ type series struct {
 	last control.Status
 	at   time.Time
 
-	memory  *float64 // that the copy takes
-	service service
+	memory    *float64 // that the copy takes
+	service   service
+	protected *bool
 }
 
 // add takes a sample, from the second status on.
@@ -90,7 +95,7 @@ func (s *series) add(node, vm string, st control.Status, now time.Time) {
 			x.Outputs, x.Delay = outputs/d, max(0, st.OutputDelay-s.last.OutputDelay)/outputs
 		}
 		x.addGuest(st, s.last, d)
-		x.Memory, x.Answers = s.memory, s.service.answers
+		x.Memory, x.Answers, x.Protected = s.memory, s.service.answers, s.protected
 		s.list = append(s.list, x)
 		s.list = s.list[max(0, len(s.list)-keptSamples):]
 	}
@@ -125,7 +130,7 @@ func (n *Node) sample(now time.Time) {
 		if now.Sub(s.at) < sampleEvery {
 			continue
 		}
-		s.memory = memoryOf(p.PID)
+		s.memory, s.protected = memoryOf(p.PID), new(n.protectedHere(p))
 		n.probe(&s.service, vm, p.status.GuestAddress, now)
 		s.add(n.set.Name, vm, p.status, now)
 	}
@@ -265,7 +270,7 @@ func (n *Node) feed(ctx context.Context) {
 
 // publish tells what has changed since the look before.
 func (n *Node) publish(s *registry.Snapshot, now time.Time) {
-	n.publishInfo()
+	defer n.publishInfo()
 	d, o, err := n.plan(s, now, nil)
 	if err != nil {
 		return
@@ -278,7 +283,9 @@ func (n *Node) publish(s *registry.Snapshot, now time.Time) {
 	for _, i := range n.nodeInfos(s, d) {
 		tell("node", i.Name, i)
 	}
-	for _, i := range n.vmInfos(s, d, o) {
+	vms := n.vmInfos(s, d, o)
+	n.seeHealth(s, vms, now)
+	for _, i := range vms {
 		tell("vm", i.Name, i)
 	}
 	for key := range n.told {

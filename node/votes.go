@@ -139,7 +139,11 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 			if list, err := c.Members(ctx); err == nil {
 				members = list
 			}
+			asked := time.Now()
 			heard := h.Ask(ctx, members)
+			if ctx.Err() == nil {
+				n.health.hear(members, h.Answered(), asked)
+			}
 			n.setVotes(ctx, count(members, heard, p.ask(ctx, c, h.Full())), members)
 			n.tidy(ctx, c, p, members)
 			n.preside(ctx, c, b, b.seats(members, heard, time.Now()))

@@ -47,4 +47,6 @@ type Alive struct {
 	Free     int64    `json:"free"`
 	Versions []uint32 `json:"versions"`         // of machines that it can run
 	Guests   []string `json:"guests,omitempty"` // architectures whose code it translates
+
+	Health *Report `json:"health,omitempty"` // older daemons report none
 }

@@ -76,6 +76,8 @@ type Event struct {
 	Kind  string    `json:"kind"` // action, state, live, process, asked, …
 	Text  string    `json:"text"`
 	Epoch uint64    `json:"epoch,omitempty"`
+
+	Subject string `json:"subject,omitempty"` // of an outage or a recovery, such as "store 10.0.0.9:10809"
 }
 
 // APIToken is what is kept of a token of the HTTP API: no secret.

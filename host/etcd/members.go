@@ -134,10 +134,11 @@ type Hearing struct {
 }
 
 type hearing struct {
-	client *Client // nil after a failure
-	last   time.Time
-	up     bool
-	full   bool // it has an alarm for want of space
+	client   *Client // nil after a failure
+	last     time.Time
+	up       bool
+	answered bool // the last question, with or without a leader
+	full     bool // it has an alarm for want of space
 }
 
 const (
@@ -186,6 +187,16 @@ func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
 	return up
 }
 
+// Answered returns which members answered the last Ask. Unlike Ask it counts a member that has no
+// leader, because that member's machine is up.
+func (h *Hearing) Answered() map[uint64]bool {
+	answered := map[uint64]bool{}
+	for id, m := range h.members {
+		answered[id] = m.answered
+	}
+	return answered
+}
+
 // ask asks one member. One that refuses is down at once, one that is silent or has no
 // leader after a while.
 func (h *hearing) ask(ctx context.Context, cfg Config, m Member) {
@@ -194,11 +205,11 @@ func (h *hearing) ask(ctx context.Context, cfg Config, m Member) {
 		h.client, _ = Dial(cfg)
 	}
 	if h.client == nil { // it has not said yet where clients reach it
-		h.up = false
+		h.up, h.answered = false, false
 		return
 	}
 	resp, err := pb.NewMaintenanceClient(h.client.c.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
-	h.full = err == nil && isFull(resp.Errors)
+	h.answered, h.full = err == nil, err == nil && isFull(resp.Errors)
 	switch {
 	case err == nil && resp.Leader != 0:
 		h.up, h.last = true, time.Now()

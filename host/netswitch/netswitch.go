@@ -78,6 +78,8 @@
 //	4   u16  protocol version, 1
 //	6   4    IPv4 address of the guest
 //	10  u16  its TCP port
+//
+// A reach for 0.0.0.0, port 0, is a ping: the switch answers with status 0 and hangs up.
 package netswitch
 
 import (

@@ -55,7 +55,7 @@ func askReach(c net.Conn, guest netip.AddrPort) error {
 	}
 	a, err := parseAnswer(b[1:])
 	if err == nil && a.status != statusDone {
-		err = errors.New(a.reason)
+		err = reachRefusal(a.reason)
 	}
 	return err
 }
@@ -77,6 +77,10 @@ func parseReach(b []byte) (guest netip.AddrPort, err error) {
 // serveReach answers who wants to talk to a guest.
 func (s *Server) serveReach(conn net.Conn, question []byte) {
 	guest, err := parseReach(question)
+	if guest == pingAddress {
+		conn.Write(appendAnswer(nil, answer{}))
+		return
+	}
 	if err == nil {
 		conn.SetDeadline(time.Now().Add(inwardTimeout + helloTimeout))
 		err = s.reach(conn, guest)

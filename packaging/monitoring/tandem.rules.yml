@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Alerts on what tandem node --metrics exports, for Prometheus: docs/operations.md.
+# Alerts on what tandem node --metrics exports, for Prometheus: docs/monitoring.md.
 # A VM's numbers come from each host with a copy of it; tandem_protected only from that of
 # its primary, so "and on (instance, vm) tandem_protected" chooses the primary's.
 groups:
@@ -17,8 +17,8 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.vm }} runs without a backup that could go on"
-          description: "The loss of one more host stops it. tandem ft status {{ $labels.vm }} says what is missing."
+          summary: "{{ $labels.vm }} is not protected"
+          description: "It would not survive the loss of a host, or has lost its disk or network. tandem ft status {{ $labels.vm }} says why."
       - alert: TandemFailover
         expr: sum by (vm) (increase(tandem_failovers_total[10m])) > 0
         labels: {severity: info}
@@ -59,6 +59,48 @@ groups:
         annotations:
           summary: "{{ $value }} of etcd's voters are not heard"
           description: "With a majority lost nothing fails over. tandem nodes shows who is missing."
+      - alert: TandemStoreDown
+        expr: max by (store) (tandem_store_up) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The store {{ $labels.store }} is down"
+          description: "VMs with a disk on it wait until it is back. tandem nodes shows which hosts cannot reach it."
+      - alert: TandemSwitchDown
+        expr: max by (switch) (tandem_switch_up) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The switch {{ $labels.switch }} is down"
+          description: "Its VMs have no network. tandem nodes shows which hosts cannot reach it."
+      - alert: TandemBridgeDown
+        expr: max by (vm, bridge, host) (tandem_bridge_up) == 0 and on (vm) max by (vm) (tandem_vm_wanted) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The bridge {{ $labels.bridge }} on {{ $labels.host }} is down"
+          description: "{{ $labels.vm }} has no network on that host. Run tandem doctor there."
+      - alert: TandemDiskDown
+        expr: max by (vm, slot) (tandem_disk_up) == 0 and on (vm) max by (vm) (tandem_vm_wanted) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.vm }} cannot use its disk {{ $labels.slot }}"
+          description: "tandem ft status {{ $labels.vm }} says why."
+      - alert: TandemWitnessDown
+        expr: max by (witness) (tandem_witness_up) == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The witness {{ $labels.witness }} is down"
+          description: "VMs keep running, but with two hosts none can fail over until it is back."
+      - alert: TandemSinglePointOfFailure
+        expr: max by (vm, machine) (tandem_single_point_of_failure) == 1 and on (vm) max by (vm) (tandem_protection_wanted) == 1
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.vm }} depends on one machine: {{ $labels.machine }}"
+          description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."
       - alert: TandemSilent
         expr: absent(tandem_cluster_followed)
         for: 5m

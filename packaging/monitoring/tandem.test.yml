@@ -37,8 +37,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: web}
             exp_annotations:
-              summary: web runs without a backup that could go on
-              description: The loss of one more host stops it. tandem ft status web says what is missing.
+              summary: web is not protected
+              description: It would not survive the loss of a host, or has lost its disk or network. tandem ft status web says why.
       - eval_time: 10m
         alertname: TandemHostDown
         exp_alerts:
@@ -111,3 +111,68 @@ tests:
             exp_annotations:
               summary: No tandem node is scraped
               description: Nobody watches the VMs. See that the daemons run with --metrics and that Prometheus reaches them.
+
+  - name: the machine with the witness, the store and the switch loses power; later a bridge is removed
+    interval: 30s
+    input_series:
+      - {series: 'tandem_vm_wanted{vm="web", instance="a"}', values: 1x130}
+      - {series: 'tandem_vm_wanted{vm="old", instance="a"}', values: 0x130}
+      - {series: 'tandem_protection_wanted{vm="web", instance="a"}', values: 1x130}
+      - {series: 'tandem_protection_wanted{vm="old", instance="a"}', values: 0x130}
+      - {series: 'tandem_witness_up{witness="w", instance="a"}', values: 1x4 0x10 1x115}
+      - {series: 'tandem_store_up{store="10.0.0.3:10809", instance="a"}', values: 1x4 0x10 1x115}
+      - {series: 'tandem_switch_up{switch="10.0.0.3:7077", instance="a"}', values: 1x4 0x10 1x115}
+      - {series: 'tandem_disk_up{vm="web", slot="0", instance="a"}', values: 1x4 0x10 1x115}
+      - {series: 'tandem_disk_up{vm="old", slot="0", instance="a"}', values: 1x4 0x10 1x115}
+      - {series: 'tandem_bridge_up{vm="web", bridge="br0", host="b", instance="a"}', values: 1x20 0x109}
+      - {series: 'tandem_single_point_of_failure{vm="web", machine="w", instance="a"}', values: 1x130}
+      - {series: 'tandem_single_point_of_failure{vm="old", machine="w", instance="a"}', values: 1x130}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TandemStoreDown
+        exp_alerts:
+          - exp_labels: {severity: critical, store: "10.0.0.3:10809"}
+            exp_annotations:
+              summary: "The store 10.0.0.3:10809 is down"
+              description: "VMs with a disk on it wait until it is back. tandem nodes shows which hosts cannot reach it."
+      - eval_time: 5m
+        alertname: TandemSwitchDown
+        exp_alerts:
+          - exp_labels: {severity: critical, switch: "10.0.0.3:7077"}
+            exp_annotations:
+              summary: "The switch 10.0.0.3:7077 is down"
+              description: "Its VMs have no network. tandem nodes shows which hosts cannot reach it."
+      - eval_time: 5m
+        alertname: TandemDiskDown
+        exp_alerts:
+          - exp_labels: {severity: critical, vm: "web", slot: "0"}
+            exp_annotations:
+              summary: "web cannot use its disk 0"
+              description: "tandem ft status web says why."
+      - eval_time: 5m
+        alertname: TandemWitnessDown
+        exp_alerts:
+          - exp_labels: {severity: warning, witness: "w"}
+            exp_annotations:
+              summary: "The witness w is down"
+              description: "VMs keep running, but with two hosts none can fail over until it is back."
+      - {eval_time: 9m, alertname: TandemStoreDown}
+      - {eval_time: 9m, alertname: TandemSwitchDown}
+      - {eval_time: 9m, alertname: TandemBridgeDown}
+      - {eval_time: 9m, alertname: TandemDiskDown}
+      - {eval_time: 9m, alertname: TandemWitnessDown}
+      - {eval_time: 9m, alertname: TandemSinglePointOfFailure}
+      - eval_time: 15m
+        alertname: TandemBridgeDown
+        exp_alerts:
+          - exp_labels: {severity: critical, vm: "web", bridge: "br0", host: "b"}
+            exp_annotations:
+              summary: "The bridge br0 on b is down"
+              description: "web has no network on that host. Run tandem doctor there."
+      - eval_time: 62m
+        alertname: TandemSinglePointOfFailure
+        exp_alerts:
+          - exp_labels: {severity: info, vm: "web", machine: "w"}
+            exp_annotations:
+              summary: "web depends on one machine: w"
+              description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."

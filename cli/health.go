@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"tandem/node"
+)
+
+// describeHealth prints one line for each thing that a VM depends on, and its single points of failure.
+func describeHealth(w io.Writer, v node.VMInfo) {
+	for _, c := range v.Health {
+		title := c.Title()
+		if c.Kind == node.KindDisk {
+			title = strings.TrimSuffix(title, " of "+v.Name)
+		}
+		fmt.Fprintf(w, "health\t%s: %s\n", title, componentState(c))
+	}
+	for _, p := range v.SinglePoints {
+		fmt.Fprintf(w, "depends on\tone machine: %s\n", p)
+	}
+}
+
+// componentState is a component's state, and if it has failed, since when and why.
+func componentState(c node.Component) string {
+	text := c.State
+	if c.Failed() && !c.Since.IsZero() {
+		text += " since " + c.Since.Local().Format(time.DateTime)
+	}
+	if c.Detail != "" {
+		text += " (" + c.Detail + ")"
+	}
+	return text
+}
+
+// healthSummary is the HEALTH column of tandem list: what has failed, or else the machines that
+// the VM cannot do without.
+func healthSummary(v node.VMInfo) string {
+	var failed, machines []string
+	known := false
+	for _, c := range v.Health {
+		known = known || c.State != node.Unknown
+		if c.Failed() && c.Cause == "" {
+			failed = append(failed, c.Subject()+" "+c.State)
+		}
+	}
+	for _, p := range v.SinglePoints {
+		machines = append(machines, p.Machine)
+	}
+	switch {
+	case len(failed) > 0:
+		return strings.Join(failed, ", ")
+	case len(machines) > 0:
+		return "depends on " + strings.Join(machines, ", ")
+	case known:
+		return "ok"
+	}
+	return "-"
+}
+
+// warnOfSinglePoints names the machines that a new or changed VM cannot do without. The command
+// has done its work by then, so a daemon that does not answer is no error.
+func warnOfSinglePoints(ctx context.Context, c *cobra.Command, a *asks, vm string) {
+	if v, err := a.client().VM(ctx, vm); err == nil {
+		printSinglePoints(c.ErrOrStderr(), v)
+	}
+}
+
+func printSinglePoints(w io.Writer, v node.VMInfo) {
+	for _, p := range v.SinglePoints {
+		fmt.Fprintf(w, "warning: %s depends on one machine: %s. Its service does not survive the loss of that machine.\n", v.Name, p)
+	}
+}
+
+func nodesCommand() *cobra.Command {
+	return asking("nodes", "List the hosts and witnesses of the cluster, and the stores and switches that VMs use", 0, 0, "no arguments",
+		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
+			list, err := a.client().Nodes(ctx)
+			info, _ := a.client().Info(ctx) // without it only the second table is missing
+			if err != nil {
+				if a.format == "text" { // what this host sees by itself shows why etcd is silent
+					_ = a.print(c.OutOrStdout(), nil, func(w io.Writer) { printComponents(w, info.Health, "") })
+				}
+				return err
+			}
+			var servers []node.Component
+			for _, c := range info.Health {
+				if c.Kind == node.KindStore || c.Kind == node.KindSwitch {
+					servers = append(servers, c)
+				}
+			}
+			return a.print(c.OutOrStdout(), list, func(w io.Writer) {
+				printNodes(w, list)
+				printComponents(w, servers, "\n")
+			})
+		})
+}
+
+func printNodes(w io.Writer, list []node.NodeInfo) {
+	fmt.Fprintln(w, "NAME\tSTATE\tADDRESS\tDOMAIN\tCPUS\tMEMORY\tLEFT\tPRIMARIES\tBACKUPS\tETCD\tVERSION\t")
+	for _, n := range list {
+		state := n.State
+		if n.Witness && n.Health != "" {
+			state += ", " + n.Health
+		}
+		if n.Evacuation != "" {
+			state += ", evacuated"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t\n", n.Name, state, n.Address, n.Domain, n.CPUs, size(n.Memory), size(n.Left), n.Primaries, n.Backups, orElse(n.Etcd, "-"), orElse(n.Program, "-"))
+	}
+}
+
+// printComponents prints a table after a separator, or nothing for an empty list.
+func printComponents(w io.Writer, list []node.Component, separator string) {
+	if len(list) > 0 {
+		fmt.Fprintln(w, separator+"KIND\tNAME\tMACHINE\tSTATE")
+	}
+	for _, c := range list {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Kind, orElse(c.Name, "-"), orElse(c.Machine, "-"), componentState(c))
+	}
+}

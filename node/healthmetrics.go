@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	witnessUpDesc   = prometheus.NewDesc("tandem_witness_up", "1 if all hosts reach the witness.", []string{"witness"}, nil)
+	storeUpDesc     = prometheus.NewDesc("tandem_store_up", "1 if all hosts reach the store.", []string{"store"}, nil)
+	switchUpDesc    = prometheus.NewDesc("tandem_switch_up", "1 if all hosts reach the switch.", []string{"switch"}, nil)
+	bridgeUpDesc    = prometheus.NewDesc("tandem_bridge_up", "1 if the VM's bridge exists and is up on the host of one of its copies.", []string{"vm", "bridge", "host"}, nil)
+	diskUpDesc      = prometheus.NewDesc("tandem_disk_up", "1 if the VM can use the disk.", []string{"vm", "slot"}, nil)
+	singlePointDesc = prometheus.NewDesc("tandem_single_point_of_failure", "1 for each machine whose loss would stop the VM.", []string{"vm", "machine"}, nil)
+
+	healthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc}
+)
+
+// collectHealth exports the health of components. One that no host has checked is left out.
+// n.mu is held.
+func (n *Node) collectHealth(out chan<- prometheus.Metric) {
+	view := n.health.view.Load()
+	if view == nil {
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		if m, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil {
+			out <- m
+		}
+	}
+	descs := map[string]*prometheus.Desc{KindWitness: witnessUpDesc, KindStore: storeUpDesc, KindSwitch: switchUpDesc}
+	for _, c := range n.components() {
+		if d := descs[c.Kind]; d != nil && c.State != Unknown {
+			gauge(d, *part(new(c.State == Up)), c.Name)
+		}
+	}
+	if n.trouble != nil {
+		return // the view is out of date
+	}
+	for _, i := range view.vms {
+		for _, c := range i.Health {
+			works := *part(new(c.State != Down))
+			switch {
+			case c.State == Unknown:
+			case c.Kind == KindDisk:
+				gauge(diskUpDesc, works, i.Name, strings.TrimPrefix(c.Name, i.Name+"/"))
+			case c.Kind == KindBridge:
+				bridge, host, _ := strings.Cut(c.Name, " on ")
+				gauge(bridgeUpDesc, works, i.Name, bridge, host)
+			}
+		}
+		for _, p := range i.SinglePoints {
+			gauge(singlePointDesc, 1, i.Name, p.Machine)
+		}
+	}
+}

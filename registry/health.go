@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import "time"
+
+// Report is what one host found when it checked the things that VMs depend on. It is part of the
+// host's Alive record, so it disappears with the host.
+type Report struct {
+	Checks []Check `json:"checks,omitempty"` // sorted by subject
+	Gap    Span    `json:"gap,omitzero"`     // the last period in which this host could not read etcd
+}
+
+// Check is the current result of checking one store, export, switch, bridge or etcd member.
+type Check struct {
+	Subject string    `json:"subject"`           // kind and name, such as "store 10.0.0.9:10809"
+	Trouble string    `json:"trouble,omitempty"` // why the check fails; empty if it passes
+	Since   time.Time `json:"since,omitzero"`    // when it began to fail or to pass again; zero if it never failed
+}
+
+// Span is a period of time. To is zero while the period lasts.
+type Span struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to,omitzero"`
+}
+
+// Overlaps reports whether the two periods have a moment in common.
+func (s Span) Overlaps(t Span) bool {
+	return (s.To.IsZero() || !s.To.Before(t.From)) && (t.To.IsZero() || !t.To.Before(s.From))
+}
+
+// OutageLog is the one record through which hosts agree on outages, so that each outage becomes
+// one pair of events, however many hosts notice it.
+type OutageLog struct {
+	Outages []Outage      `json:"outages,omitempty"` // all that last, and the most recent ones that have ended
+	Unsent  []QueuedEvent `json:"unsent,omitempty"`  // events that did not fit into the last transaction
+
+	Revision int64 `json:"-"` // of etcd, in which the record was written
+}
+
+// Outage is a period in which a host, witness, store, switch, bridge, disk or etcd did not work.
+type Outage struct {
+	Subject string `json:"subject"`
+	Span
+	VMs []string `json:"vms,omitempty"` // that it affects now
+}
+
+// QueuedEvent is an event of a VM, or of the cluster if VM is empty.
+type QueuedEvent struct {
+	VM string `json:"vm,omitempty"`
+	Event
+}
