@@ -506,6 +506,16 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/pin:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    post:
+      tags: [vms]
+      summary: Make a VM boot its image, kernel, initrd and firmware as they are now, from its next start on
+      x-role: admin
+      requestBody: {content: {application/json: {schema: {type: object, properties: {image: {type: string, description: another image to boot}}}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/template:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
@@ -808,7 +818,19 @@ components:
       type: object
       required: [cpus, memory]
       properties:
-        image: {type: string, description: a folder, the same on every host}
+        image: {type: string, description: "name of an image, or the path of its directory, on any one host"}
+        pins:
+          type: object
+          readOnly: true
+          description: SHA-256 of what the VM boots, in hex. Without pins each host boots what it has under the names.
+          properties:
+            image: {type: string, description: of the image's manifest}
+            kernel: {type: string}
+            initrd: {type: string}
+            firmware: {type: string}
+            seed: {type: string, description: of cloud-init's disk}
+            disk_host: {type: string, description: the host that had the image's disk}
+            disk_size: {type: integer, format: int64, description: bytes}
         arch: {type: string, enum: ["", amd64], description: of the guest; empty for riscv64. Hosts that don't translate it are passed over}
         avx512: {type: boolean, description: "a guest for amd64 has AVX-512; hosts without it are passed over"}
         kernel: {type: string}

@@ -22,6 +22,7 @@ import (
 type replicaFlags struct {
 	vm       vmFlags
 	image    string
+	seed     string
 	diskSize string
 	tls      string
 	arbiter  string
@@ -82,6 +83,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	f.vm.add(fs)
 	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT of a tandem store, nbds:// with TLS; ',reads=backup' has the backup read it itself, in place of the log; or block:DEVICE, a block device of both hosts with persistent reservations; or FILE,mode=replicated, a disk of each copy's own, 'flush=both' has flushes wait for both; may be repeated"
 	fs.StringVar(&f.image, "image", "", "image to boot; its disk is given by --disk")
+	fs.StringVar(&f.seed, "seed", "", seedUsage)
 	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, if the server may not be asked")
 	fs.StringVar(&f.tls, "tls", "", "folder with ca.pem, replica.pem and replica.key")
 	fs.StringVar(&f.arbiter, "arbiter", "", "folder on shared storage for the claims, or etcd:FILE, a file that tandem node keeps")
@@ -185,6 +187,9 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 		return c, err
 	}
 	vm, err := f.build()
+	if err == nil {
+		err = vm.addSeed(f.seed)
+	}
 	if err != nil {
 		return c, err
 	}

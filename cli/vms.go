@@ -108,6 +108,7 @@ func createCommand() *cobra.Command {
 				return try(ctx, c.OutOrStdout(), a, q)
 			}
 			q.Start, s.Service = q.Start || wait.port != 0, wait.port
+			began := time.Now()
 			err := a.client().Create(ctx, q)
 			if errors.Is(err, node.ErrOlder) && s.Service != 0 {
 				s.Service = 0 // we look for the service ourselves; the dashboard won't
@@ -117,6 +118,7 @@ func createCommand() *cobra.Command {
 				return err
 			}
 			warnOfSinglePoints(ctx, c, a, q.Name)
+			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
 			if v, err := a.client().VM(ctx, q.Name); err == nil && v.Filling != nil {
 				if err := awaitDisks(ctx, c, a, q.Name); err != nil {
 					return err
@@ -126,8 +128,8 @@ func createCommand() *cobra.Command {
 		})
 	f := c.Flags()
 	f.BoolVar(&dry, "dry-run", false, "make none, but say where it would start, or why it would not")
-	f.StringVar(&s.Image, "image", "", "name of an image, or the path of its folder; the same on every host")
-	f.StringVar(&s.Kernel, "kernel", "", "Linux Image to boot; the same path on every host")
+	f.StringVar(&s.Image, "image", "", "name of an image, or the path of its directory, on any one host")
+	f.StringVar(&s.Kernel, "kernel", "", "path of a Linux kernel to boot, on any one host")
 	f.StringVar(&s.Initrd, "initrd", "", "initial RAM disk")
 	f.StringVar(&s.Append, "append", "", "kernel command line")
 	f.StringVar(&s.Firmware, "firmware", "", "OpenSBI or U-Boot to start in M-mode")

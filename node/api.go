@@ -98,6 +98,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: api.Admin, Do: n.deleteSnapshot},
 		{Pattern: "POST /v1/vms/{name}/snapshots/{snapshot}/restore", Role: api.Admin, Do: n.postRestoreSnapshot},
 		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.postClone},
+		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: n.postPin},
 		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: n.putSchedule},
 		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: api.Admin, Do: n.deleteSchedule},
 		{Pattern: "PUT /v1/vms/{name}/template", Role: api.Admin, Do: n.putTemplate},

@@ -33,6 +33,10 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := check(q); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
+	warnings, err := n.prepareBoot(r.Context(), &q)
+	if err != nil {
+		return nil, err
+	}
 	if err := measure(r.Context(), &q.Spec); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
@@ -67,6 +71,7 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.asked(r, c, v.Name, 0, "created; FT %v, started %v", q.FT, q.Start)
+	n.warn(r.Context(), c, v.Name, warnings)
 	if boots {
 		fill.made = made.disks
 		if err = n.fillHere(r.Context(), v.Name, fill); err != nil {
@@ -181,7 +186,7 @@ func check(q CreateRequest) error {
 	}
 	for _, path := range paths {
 		if path != "" && !filepath.IsAbs(path) {
-			return fmt.Errorf("%s: give the whole path, the same on every host", path)
+			return fmt.Errorf("%s: give the whole path, beginning with a slash", path)
 		}
 	}
 	for i, d := range s.Disks {

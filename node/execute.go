@@ -365,7 +365,7 @@ func (n *Node) obey(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 		}
 	}
 	for _, v := range s.VMs {
-		if !ordered(s, v, n.set.Name) {
+		if !ordered(s, v, n.set.Name) || !n.needBootFiles(ctx, s, v.Spec).ready {
 			continue
 		}
 		if err := n.startBackup(ctx, c, s, v, *s.States[v.Name].Backup); err != nil {

@@ -37,7 +37,8 @@ type filling struct {
 	Drop     bool   `json:"drop,omitempty"`     // the snapshot, afterwards
 	Resume   bool   `json:"resume,omitempty"`   // the VM goes on from the snapshot
 
-	made []string // disks that were made for the VM, if there are more than these
+	made []string       // disks that were made for the VM, if there are more than these
+	pins *registry.Pins // of the VM: which image is meant, and where its disk is
 }
 
 // new are the disks that a VM was made with, and that go with it if they can't be filled.
@@ -97,6 +98,7 @@ func (n *Node) fillHere(ctx context.Context, vm string, f filling) error {
 	if !is {
 		return missing("VM", vm)
 	}
+	f.pins = v.Spec.Pins
 	if f.Of == vm {
 		if f.Slots, err = n.fits(v, f); err != nil {
 			return err

@@ -4,37 +4,207 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
+	"net/url"
 	"os"
+	"sort"
+	"strconv"
 
+	"tandem/api"
+	"tandem/host"
 	"tandem/host/snapshot"
 	"tandem/image"
 	"tandem/registry"
 )
 
-// imageSource opens the disk of the image that a VM's first disk is filled from.
-func (n *Node) imageSource(_ context.Context, _ *registry.Snapshot, f filling) (snapshot.Source, error) {
-	img, err := (image.Store{Dir: n.opt.Images}).Open(f.Image)
-	if err != nil {
-		return nil, err
+// imageSource opens the disk of the image that a VM's first disk is filled from, on whichever host
+// has it. Nothing is transferred before the first read.
+func (n *Node) imageSource(ctx context.Context, s *registry.Snapshot, f filling) (snapshot.Source, error) {
+	pins := f.pins
+	if pins == nil {
+		pins = &registry.Pins{}
 	}
-	return snapshot.OpenImage(img.Disk)
+	if pins.DiskHost == "" || pins.DiskHost == n.set.Name {
+		path, err := n.localImageDisk(f.Image, pins.Image)
+		if err != nil {
+			return nil, err
+		}
+		return snapshot.OpenImage(path)
+	}
+	peer, known := s.Node(pins.DiskHost)
+	if !known {
+		return nil, fmt.Errorf("the disk of the image %s is on %s, which has left the cluster", f.Image, pins.DiskHost)
+	}
+	query := url.Values{"image": {f.Image}, "manifest": {pins.Image}, "size": {fmt.Sprint(pins.DiskSize)}}
+	return &peerDisk{host: peer.Name, size: pins.DiskSize, get: func(route string, from uint64) (io.ReadCloser, error) {
+		return n.getFromPeer(ctx, peer, fmt.Sprintf("images/%s?%s&from=%d", route, query.Encode(), from))
+	}}, nil
 }
 
-// imageDisk is how large the disk of an image is that a VM boots from, 0 if it has none.
+// localImageDisk returns the path of the disk of an image on this host. Its manifest must have the
+// hash manifest, unless that is empty.
+func (n *Node) localImageDisk(name, manifest string) (string, error) {
+	img, err := n.images().Open(name)
+	if err != nil {
+		return "", err
+	}
+	if sum, err := image.ManifestSum(img.Dir); manifest != "" && (err != nil || sum != manifest) {
+		return "", fmt.Errorf("the image %s on %s is not the one that the VM was made with: create the VM again", name, n.set.Name)
+	}
+	return img.Disk, nil
+}
+
+// withImageDisk opens the image disk that another host asks for. No guest can write to it while use runs.
+func (n *Node) withImageDisk(r *http.Request, use func(f *os.File, size uint64)) error {
+	query := r.URL.Query()
+	path, err := n.localImageDisk(query.Get("image"), query.Get("manifest"))
+	if err != nil {
+		return refuse("%w", err)
+	}
+	locked, err := snapshot.OpenImage(path)
+	if err != nil {
+		return refuse("%w", err)
+	}
+	defer locked.Close()
+	if fmt.Sprint(locked.Size()) != query.Get("size") {
+		return refuse("the disk of the image %s has changed its size: create the VM again", query.Get("image"))
+	}
+	f, err := host.OpenPlain(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	use(f, locked.Size())
+	return nil
+}
+
+// getImageDisk sends the disk of an image as a sparse stream.
+func (n *Node) getImageDisk(w http.ResponseWriter, r *http.Request) {
+	from, err := strconv.ParseUint(r.URL.Query().Get("from"), 10, 63)
+	if err != nil {
+		api.Tell(w, refuse("from: %w", err))
+		return
+	}
+	err = n.withImageDisk(r, func(f *os.File, size uint64) {
+		// A receiver may hang up once it has the last data, so an error here need not be a failure.
+		if err := image.SendDisk(stallWriter{w}, f, from, size); err != nil {
+			n.opt.Log.Info("the disk of an image was not sent to its end", "path", f.Name(), "to", r.RemoteAddr, "err", err)
+		}
+	})
+	if err != nil {
+		api.Tell(w, err)
+	}
+}
+
+// maxRanges keeps the list of a disk's data ranges below maxAnswer.
+const maxRanges = 1 << 18
+
+func (n *Node) getImageRanges(r *http.Request) (any, error) {
+	ranges := [][2]uint64{}
+	err := n.withImageDisk(r, func(f *os.File, size uint64) { ranges = append(ranges, image.DataRanges(f, size, maxRanges)...) })
+	return ranges, err
+}
+
+// peerDisk is the disk of an image on another host. Reading it front to back takes one request.
+type peerDisk struct {
+	host string
+	size uint64
+	get  func(route string, from uint64) (io.ReadCloser, error)
+
+	ranges [][2]uint64 // that have data; nil until they are asked for
+	body   io.Closer
+	stream *image.DiskReceiver
+	at     uint64 // the stream can't go back before this offset
+}
+
+func (d *peerDisk) Size() uint64 { return d.size }
+
+// NextData returns the first range from off on that is not a hole. Without one, both are the size.
+func (d *peerDisk) NextData(off uint64) (start, end uint64, err error) {
+	if d.ranges == nil {
+		body, err := d.get("disk-ranges", 0)
+		if err == nil {
+			err = json.NewDecoder(io.LimitReader(body, maxAnswer)).Decode(&d.ranges)
+			body.Close()
+		}
+		if err != nil {
+			return 0, 0, fmt.Errorf("from %s: %w", d.host, err)
+		}
+	}
+	i := sort.Search(len(d.ranges), func(i int) bool { return d.ranges[i][1] > off })
+	if i == len(d.ranges) {
+		return d.size, d.size, nil
+	}
+	start, end = max(off, d.ranges[i][0]), d.ranges[i][1]
+	if start >= end || end > d.size {
+		return 0, 0, fmt.Errorf("%s reports data from %d to %d on a disk of %d bytes", d.host, start, end, d.size)
+	}
+	return start, end, nil
+}
+
+func (d *peerDisk) ReadAt(b []byte, off uint64) error {
+	err := d.seek(off)
+	if err == nil {
+		err = d.stream.ReadAt(b, off)
+	}
+	if err != nil {
+		d.Close()
+		return fmt.Errorf("from %s: %w", d.host, err)
+	}
+	d.at = off + uint64(len(b))
+	return nil
+}
+
+// seek makes sure that the stream is open and has not passed an offset.
+func (d *peerDisk) seek(off uint64) error {
+	if d.stream == nil || off < d.at {
+		d.Close()
+		body, err := d.get("disk", off)
+		if err != nil {
+			return err
+		}
+		d.body, d.stream = body, image.ReceiveDisk(body, d.size)
+	}
+	d.at = off
+	return nil
+}
+
+func (d *peerDisk) Close() error {
+	if d.stream == nil {
+		return nil
+	}
+	d.stream = nil
+	return d.body.Close()
+}
+
+// imageDisk returns the size of the disk of a VM's image in bytes, or 0 if there is none.
 func (n *Node) imageDisk(s registry.Spec) (uint64, error) {
 	if s.Image == "" {
 		return 0, nil
 	}
-	images := image.Store{Dir: n.opt.Images}
-	img, err := images.OpenBoot(s.Image)
+	pins := s.Pins
+	if pins == nil {
+		pins = &registry.Pins{}
+	}
+	if pins.DiskHost != "" {
+		return pins.DiskSize, nil
+	}
+	// No host that runs VMs has reported the disk. The image may have none, or this host is a witness.
+	img, err := n.images().OpenBoot(s.Image)
+	if err != nil && pins.Image != "" {
+		img, err = image.OpenBoot(n.bootCache().ImageDir(pins.Image))
+	}
 	if err != nil || img.Manifest.DiskSize == 0 {
 		return 0, err
 	}
-	if img, err = images.Open(s.Image); err != nil {
-		return 0, fmt.Errorf("%w; or ask a host that has its disk", err)
+	path, err := n.localImageDisk(s.Image, pins.Image)
+	if err != nil {
+		return 0, fmt.Errorf("no host that is up has the disk of the image %s: %w", s.Image, err)
 	}
-	st, err := os.Stat(img.Disk)
+	st, err := os.Stat(path)
 	if err != nil {
 		return 0, err
 	}

@@ -188,6 +188,7 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 			}
 		}
 	}
+	i.Detail = joined(i.Detail, lackingHosts(s, v.Name))
 	i.Template = s.Template(v)
 	if f := s.Filling(v); f != nil {
 		i.Filling = &Filling{f.From, f.Node, f.Size, f.Done, f.Over}

@@ -125,6 +125,8 @@ type Node struct {
 	account *account
 	health  health
 
+	bootFiles bootFiles
+
 	// Of the loop.
 	seen       map[string]hostSeen
 	beat       *etcd.Heartbeat
@@ -391,6 +393,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	n.report(ctx, c, s)
 	n.settle(ctx, c, s)
 	n.seeHosts(s, now)
+	n.tendBootFiles(ctx, s, now)
 	d, o, err := n.plan(s, now, n.doing)
 	if err != nil {
 		n.lost(err)
@@ -399,7 +402,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	n.follow(s)
 	n.publish(s, now)
 	for _, a := range d.Actions {
-		if a.By == n.set.Name {
+		if a.By == n.set.Name && !n.waitsForBootFiles(ctx, s, a) {
 			n.execute(ctx, c, s, a)
 		}
 	}
@@ -469,7 +472,8 @@ func (n *Node) alive() registry.Alive {
 			free -= n.snap.States[vm].Memory + cluster.DefaultPolicy().Overhead
 		}
 	}
-	return registry.Alive{Boot: n.boot, CPUs: runtime.NumCPU(), Memory: n.opt.Memory, Free: max(0, free), Versions: n.opt.Versions, Guests: n.opt.Guests, Health: n.health.report()}
+	return registry.Alive{Boot: n.boot, CPUs: runtime.NumCPU(), Memory: n.opt.Memory, Free: max(0, free), Versions: n.opt.Versions, Guests: n.opt.Guests, Health: n.health.report(),
+		Lacks: n.bootFiles.lacking()}
 }
 
 // event tells of something that happened to a VM.

@@ -72,6 +72,7 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 			o.VMs = append(o.VMs, in)
 		}
 	}
+	avoidLackingHosts(s, d.VMs, o.Hosts)
 	return d, o
 }
 

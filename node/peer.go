@@ -39,6 +39,7 @@ var commands = map[string]func(c *control.Client) error{
 // servePeers adds what other daemons ask.
 func (n *Node) servePeers(mux *http.ServeMux) {
 	known := n.known
+	n.serveImages(mux)
 	mux.HandleFunc("GET "+peerPath+"trust", known(api.Answer(n.getTrust)))
 	mux.HandleFunc("POST "+peerPath+"certificate", known(api.Answer(n.postCertificate)))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/{command}", known(api.Answer(func(r *http.Request) (any, error) {

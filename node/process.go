@@ -282,6 +282,7 @@ func (n *Node) consoleFile(vm string) string { return filepath.Join(n.opt.State,
 
 // arguments are those of `tandem replica`.
 func (p *process) arguments(n *Node, s registry.Spec) []string {
+	s = n.pinnedSpec(s)
 	if s.Image != "" && !strings.ContainsRune(s.Image, '/') {
 		s.Image = filepath.Join(n.opt.Images, s.Image)
 	}
@@ -291,7 +292,7 @@ func (p *process) arguments(n *Node, s registry.Spec) []string {
 		"--console", n.consoleFile(p.VM), "--snapshots", n.snapshotsOf(p.VM), "--confine", cmp.Or(n.opt.Confine, "auto"),
 		"--cpus", strconv.Itoa(s.CPUs), "--memory", strconv.FormatInt(s.Memory, 10)}
 	for _, f := range []struct{ name, value string }{
-		{"image", s.Image}, {"kernel", s.Kernel}, {"initrd", s.Initrd}, {"append", s.Append}, {"firmware", s.Firmware},
+		{"image", s.Image}, {"kernel", s.Kernel}, {"initrd", s.Initrd}, {"append", s.Append}, {"firmware", s.Firmware}, {"seed", n.seedPath(s)},
 		{"network", s.Network}, {"terminal", s.Terminal}, {"engine", s.Engine}, {"timeout", s.Timeout}, {"max-lag", s.MaxLag},
 	} {
 		if f.value != "" {

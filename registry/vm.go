@@ -39,6 +39,7 @@ type Spec struct {
 	Initrd   string   `json:"initrd,omitempty"`
 	Append   string   `json:"append,omitempty"`
 	Firmware string   `json:"firmware,omitempty"`
+	Pins     *Pins    `json:"pins,omitempty"` // set by the daemon
 	CPUs     int      `json:"cpus"`
 	Memory   int64    `json:"memory"`                  // bytes
 	Target   int64    `json:"memory_target,omitempty"` // of these, which the guest is asked to run in; 0: all

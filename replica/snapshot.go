@@ -107,7 +107,7 @@ func (r *Replica) beginTaking(number uint64) {
 func (r *Replica) freezeDisks(number uint64, which func(own bool) bool) {
 	r.freezing = freezing{number: number}
 	for i, d := range r.m.Config().Devices {
-		if disk := r.devices.Disks[i]; isDisk(d) && disk != nil && which(d.Disk.Own()) {
+		if disk := r.devices.Disks[i]; isDisk(d) && !d.ReadOnly && disk != nil && which(d.Disk.Own()) {
 			r.freezing.left++
 			disk.Submit(event.DiskRequest{Device: event.DeviceID(i), ID: forFreeze.number(number), Op: event.DiskFreeze, Length: disk.Size()})
 		}

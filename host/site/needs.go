@@ -27,6 +27,8 @@ func (s *Site) Needs() (n confine.Needs) {
 			n.Read = appendSome(n.Read, certificates)
 			n.Sockets = appendSome(n.Sockets, socket)
 			n.Host(host)
+		case slot.ReadOnly:
+			n.Read = append(n.Read, slot.Disk)
 		case slot.Mode.Own(): // and the mark beside it
 			n.Write = append(n.Write, filepath.Dir(slot.Disk))
 		}

@@ -45,6 +45,9 @@ func (s *Site) openShared(disk string, slot Slot, epoch event.Epoch) (world.Disk
 		}
 		return openFile(device, o, s.cfg.Wake)
 	}
+	if epoch > 0 && slot.ReadOnly {
+		return s.openConstant(disk, slot)
+	}
 	if epoch > 0 {
 		return nil, fmt.Errorf("disk %s: a file can't be the shared disk of a protected VM, not even on a shared file system: nothing would keep a lost copy from writing to it. "+
 			"Serve it with tandem store and give its nbd:// address, or give each copy a disk of its own with mode=replicated. "+

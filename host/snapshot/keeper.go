@@ -204,6 +204,9 @@ func (k *Keeper) open(slot event.DeviceID, disk world.Disk, id uint64) (frozen, 
 	if own, ok := disk.(*filedisk.Disk); ok {
 		return own.Frozen(id)
 	}
+	if path := k.address(slot); filepath.IsAbs(path) { // a read-only file that each host has
+		return openPlain(path, nil)
+	}
 	return dialRemote(k.ctx, func(wake func()) (*nbd.Disk, error) { return nbd.DialFrozen(k.ctx, k.address(slot), id, wake) })
 }
 
