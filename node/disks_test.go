@@ -129,13 +129,13 @@ func TestVacate(t *testing.T) {
 		t.Errorf("the disk of a VM of another cluster: %v", err)
 	}
 	// A backup of that cluster says that it is gone, and which VM had the disk.
-	if _, err := inherit(ctx, "elsewhere", "other", disk); err != nil {
+	if _, err := inherit(ctx, "elsewhere", "other", disk, false); err != nil {
 		t.Error(err)
 	}
 	if err := vacate(ctx, s, "new", disk); err == nil {
 		t.Error("another VM of the backup gets the disk")
 	}
-	epoch, err := inherit(ctx, "elsewhere", "new", disk)
+	epoch, err := inherit(ctx, "elsewhere", "new", disk, false)
 	if err := errors.Join(err, vacate(ctx, s, "new", disk)); err != nil || epoch != 3 {
 		t.Errorf("the VM itself: epoch %d, %v", epoch, err)
 	}
