@@ -935,7 +935,13 @@ components:
         bytes: {type: integer, format: int64, description: That it takes of its host's file system.}
         host: {type: string}
         path: {type: string, description: "There; tandem run --snapshot takes it."}
+        hosts: {type: array, items: {type: string}, description: "The hosts that answer and have a whole copy; `host` is one of them."}
         state: {type: string, enum: [whole, taking, failed]}
+        done_bytes: {type: integer, format: int64, description: "Progress of taking it, or else of the copy to `copying_to`. Holes are not counted."}
+        total_bytes: {type: integer, format: int64, description: Absent while it is unknown.}
+        copying_to: {type: string, description: The host that is making the second copy.}
+        copy_error: {type: string, description: Why only one host has it.}
+        temporary: {type: boolean, description: "It was taken for a clone, is not copied, and is deleted when the clone is made."}
         error: {type: string, description: Why it was given up}
     DetachRequest:
       type: object

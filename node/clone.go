@@ -179,7 +179,7 @@ func (n *Node) cloneRunning(ctx context.Context, c *etcd.Client, s *registry.Sna
 		return err
 	}
 	return n.later(ctx, func(ctx context.Context) {
-		at, err := n.takeSnapshot(ctx, old.Name, uint64(time.Now().UnixMilli()))
+		at, err := n.snapshotForClone(ctx, old.Name, v, now)
 		if err == nil {
 			f.Snapshot, f.Drop = at.Name, true
 			if _, s, err = n.look(ctx); err == nil {
@@ -199,7 +199,7 @@ func (n *Node) cloneRunning(ctx context.Context, c *etcd.Client, s *registry.Sna
 const keepTime = time.Minute
 
 // takeSnapshot takes the snapshot with a number of a running VM, and waits until it is whole.
-func (n *Node) takeSnapshot(ctx context.Context, vm string, number uint64) (SnapshotInfo, error) {
+func (n *Node) takeSnapshot(ctx context.Context, vm string, number uint64, progress func(snapshot.Progress)) (SnapshotInfo, error) {
 	if _, _, err := n.orderOf(ctx, vm, order{name: "snapshot", bytes: number}); err != nil {
 		return SnapshotInfo{}, err
 	}
@@ -216,6 +216,7 @@ func (n *Node) takeSnapshot(ctx context.Context, vm string, number uint64) (Snap
 				return s, fmt.Errorf("the snapshot was given up: %s", s.Error)
 			}
 			known = time.Now()
+			progress(s.Progress)
 		}
 		select {
 		case <-ctx.Done():

@@ -121,6 +121,8 @@ type Node struct {
 	mismatches map[string]int
 	series     map[string]*series // of copies here, by VM
 
+	snaps snapshotState
+
 	limits  limits
 	account *account
 	health  health
@@ -194,6 +196,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.adopt()
 	}
+	n.tendSnapshots(ctx)
 	endAPI, err := n.serveAPI(ctx)
 	if err != nil {
 		return err

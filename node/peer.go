@@ -49,6 +49,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+peerPath+"vms/{name}/disk-move", known(api.Answer(n.getDiskMoveHere)))
 	mux.HandleFunc("GET "+peerPath+"vms/{name}/snapshots", known(api.Answer(n.getSnapshotsHere)))
 	mux.HandleFunc("DELETE "+peerPath+"vms/{name}/snapshots/{snapshot}", known(api.Answer(n.deleteSnapshotHere)))
+	n.serveSnapshots(mux)
 	mux.HandleFunc("GET "+peerPath+"vms/{name}/console", known(func(w http.ResponseWriter, r *http.Request) {
 		n.join(w, r, func() (net.Conn, error) { return n.consoleHere(r.PathValue("name"), r.URL.RawQuery) })
 	}))

@@ -144,7 +144,7 @@ func (n *Node) keepSnapshot(ctx context.Context, v registry.VM, number uint64) {
 		}
 		time.Sleep(tick)
 	}
-	_, trouble := n.takeSnapshot(ctx, v.Name, number)
+	_, trouble := n.takeSnapshot(ctx, v.Name, number, func(snapshot.Progress) {})
 	err := n.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		r := s.Schedule(v)
 		if r == nil {

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -12,23 +13,30 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"tandem/api"
 	"tandem/host/etcd"
 	"tandem/host/snapshot"
+	"tandem/registry"
 )
 
-// Snapshots of a VM lie on the hosts whose copies took them: that of the backup, mostly.
-// They stay when the VM is deleted.
+// A snapshot is taken on the host of the VM's backup, mostly, and then copied to a second host
+// (snapshotcopy.go). Snapshots stay when the VM is deleted.
 
 // SnapshotInfo is a snapshot, or one that is being taken, or that was given up last.
 type SnapshotInfo struct {
 	snapshot.Snapshot
-	Host  string `json:"host"`
-	Path  string `json:"path"`            // there
-	State string `json:"state"`           // SnapshotWhole, SnapshotTaking or SnapshotFailed
-	Error string `json:"error,omitempty"` // why it was given up
+	Host  string   `json:"host"`            // one of Hosts: the one that was asked, if it has a copy
+	Path  string   `json:"path"`            // there
+	Hosts []string `json:"hosts,omitempty"` // that answer and have a whole copy
+	State string   `json:"state"`           // SnapshotWhole, SnapshotTaking or SnapshotFailed
+	Error string   `json:"error,omitempty"` // why it was given up
+
+	snapshot.Progress        // of taking it, or else of the copy to CopyingTo
+	CopyingTo         string `json:"copying_to,omitempty"`
+	CopyError         string `json:"copy_error,omitempty"` // why only one host has it
+	Temporary         bool   `json:"temporary,omitempty"`  // it is deleted once a clone is made of it
 }
 
 // States of a SnapshotInfo.
@@ -83,29 +91,85 @@ func (n *Node) allSnapshots(ctx context.Context, vm string) ([]SnapshotInfo, err
 
 // snapshotsOfAll also tells whether a host was silent, which may have more.
 func (n *Node) snapshotsOfAll(ctx context.Context, vm string) (list []SnapshotInfo, silent bool, err error) {
-	_, s, err := n.look(ctx)
+	if !etcd.ValidName(vm) {
+		return nil, false, missing("VM", vm)
+	}
+	marks, err := n.readMarks(ctx, vm)
 	if err != nil {
 		return nil, false, err
 	}
-	if list, err = n.snapshotsHere(vm); err != nil {
+	all, err := n.snapshotsHere(vm)
+	if err != nil {
 		return nil, false, err
 	}
-	for _, peer := range s.Nodes {
-		if peer.Name == n.set.Name || peer.Witness {
+	for _, a := range askEach[[]SnapshotInfo](ctx, n, marks.view, "vms/"+url.PathEscape(vm)+"/snapshots") {
+		all, silent = append(all, a.value...), silent || a.err != nil
+	}
+	list = []SnapshotInfo{}
+	for _, s := range mergeCopies(all) {
+		var deleted bool
+		if deleted, s.Temporary = marks.of(vm, s.Name); !deleted {
+			list = append(list, s)
+		}
+	}
+	return list, silent, nil
+}
+
+// mergeCopies makes one entry of all that hosts report about each snapshot, the oldest snapshot
+// first. The first whole copy gives the entry its Host.
+func mergeCopies(all []SnapshotInfo) (list []SnapshotInfo) {
+	slices.SortStableFunc(all, func(a, b SnapshotInfo) int { return strings.Compare(a.Name, b.Name) })
+	for _, s := range all {
+		if len(list) == 0 || list[len(list)-1].Name != s.Name {
+			list = append(list, s)
+		}
+		entry := &list[len(list)-1]
+		if s.State != SnapshotWhole {
 			continue
 		}
-		var more []SnapshotInfo
-		by := n.peerClient(peer, peerTime)
-		err := n.askPeer(ctx, by, peer, "GET", "vms/"+url.PathEscape(vm)+"/snapshots", nil, &more)
-		by.CloseIdleConnections()
-		if err != nil {
-			silent = true
-			n.opt.Log.Warn("a host does not say which snapshots it has", "host", peer.Name, "err", err)
+		if entry.State != SnapshotWhole {
+			*entry = s
 		}
-		list = append(list, more...)
+		entry.Hosts = append(entry.Hosts, s.Host)
+		slices.Sort(entry.Hosts)
+		if len(entry.Hosts) > 1 {
+			entry.Progress, entry.CopyingTo, entry.CopyError = snapshot.Progress{}, "", ""
+		}
 	}
-	slices.SortFunc(list, func(a, b SnapshotInfo) int { return strings.Compare(a.Name, b.Name) })
-	return list, silent, nil
+	return list
+}
+
+// snapshotPeers are the other hosts that can hold snapshots.
+func (n *Node) snapshotPeers(s *registry.Snapshot) []registry.Node {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(h registry.Node) bool { return h.Name == n.set.Name || h.Witness })
+}
+
+// peerAnswer is what one of several hosts has answered.
+type peerAnswer[T any] struct {
+	peer  registry.Node
+	value T
+	err   error
+}
+
+// askEach asks all snapshotPeers at once. Hosts that are known to be down get little time.
+func askEach[T any](ctx context.Context, n *Node, s *registry.Snapshot, path string) []peerAnswer[T] {
+	peers := n.snapshotPeers(s)
+	answers := make([]peerAnswer[T], len(peers))
+	var asking sync.WaitGroup
+	for i, peer := range peers {
+		timeout := peerTime
+		if _, up := s.Alive[peer.Name]; !up { // Its daemon may have only just started.
+			timeout = tick
+		}
+		asking.Go(func() {
+			by := n.peerClient(peer, timeout)
+			defer by.CloseIdleConnections()
+			answers[i].peer = peer
+			answers[i].err = n.askPeer(ctx, by, peer, "GET", path, nil, &answers[i].value)
+		})
+	}
+	asking.Wait()
+	return answers
 }
 
 func (n *Node) getSnapshotsHere(r *http.Request) (any, error) {
@@ -116,60 +180,54 @@ func (n *Node) snapshotsHere(vm string) ([]SnapshotInfo, error) {
 	if !etcd.ValidName(vm) {
 		return nil, missing("VM", vm)
 	}
+	now := n.snapshotUnderWay(vm) // before the files are listed, so that one that ends meanwhile is not missed
 	whole, err := snapshot.List(n.snapshotsOf(vm))
 	if err != nil {
 		return nil, err
 	}
 	list := []SnapshotInfo{}
 	for _, s := range whole {
-		list = append(list, SnapshotInfo{Snapshot: s, Host: n.set.Name, Path: filepath.Join(n.snapshotsOf(vm), s.Name), State: SnapshotWhole})
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	now := n.resting[vm]
-	if p := n.procs[vm]; p != nil && p.alive && p.status.Snapshot != nil && p.status.Snapshot.Name == "" {
-		now = &SnapshotInfo{Host: n.set.Name, State: SnapshotTaking, Error: p.status.Snapshot.Error}
-		now.Name, now.Taken = snapshot.Name(p.status.Snapshot.Number), time.UnixMilli(int64(p.status.Snapshot.Number)).UTC()
-		if now.Error != "" {
-			now.State = SnapshotFailed
-		}
+		info := SnapshotInfo{Snapshot: s, Host: n.set.Name, Path: filepath.Join(n.snapshotsOf(vm), s.Name), State: SnapshotWhole}
+		n.snaps.describe(snapshotID{vm, s.Name}, &info)
+		n.recordDefinition(n.newest(), snapshotID{vm, s.Name})
+		list = append(list, info)
 	}
 	if now != nil && !slices.ContainsFunc(list, func(s SnapshotInfo) bool { return s.Name == now.Name }) {
+		now.Progress = snapshot.ProgressOf(n.snapshotsOf(vm), now.Name)
 		list = append(list, *now)
 	}
 	return list, nil
 }
 
-// deleteSnapshot removes a snapshot from the host that has it.
-func (n *Node) deleteSnapshot(r *http.Request) (any, error) {
-	at, err := n.findSnapshot(r.Context(), r.PathValue("name"), r.PathValue("snapshot"))
-	if err != nil {
-		return nil, err
+// snapshotUnderWay returns the snapshot of a VM that this host is taking or gave up last, if any.
+func (n *Node) snapshotUnderWay(vm string) *SnapshotInfo {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var running, off *SnapshotInfo
+	if p := n.procs[vm]; p != nil && p.alive && p.status.Snapshot != nil && p.status.Snapshot.Name == "" {
+		running = &SnapshotInfo{Host: n.set.Name, State: SnapshotTaking, Error: p.status.Snapshot.Error}
+		running.Name, running.Taken = snapshot.Name(p.status.Snapshot.Number), time.UnixMilli(int64(p.status.Snapshot.Number)).UTC()
+		if running.Error != "" {
+			running.State = SnapshotFailed
+		}
 	}
-	return struct{}{}, n.dropSnapshot(r.Context(), r.PathValue("name"), at)
+	if now := n.resting[vm]; now != nil {
+		copied := *now
+		off = &copied
+	}
+	return cmp.Or(running, off)
 }
 
-func (n *Node) dropSnapshot(ctx context.Context, vm string, at SnapshotInfo) error {
-	if at.Host == n.set.Name {
-		return snapshot.Delete(n.snapshotsOf(vm), at.Name)
-	}
-	_, s, err := n.look(ctx)
-	if err != nil {
-		return err
-	}
-	peer, _ := s.Node(at.Host)
-	by := n.peerClient(peer, orderTime)
-	defer by.CloseIdleConnections()
-	return n.askPeer(ctx, by, peer, "DELETE", "vms/"+url.PathEscape(vm)+"/snapshots/"+url.PathEscape(at.Name), nil, nil)
+// snapshotPath is where a daemon serves a snapshot, below the prefix of its routes.
+func snapshotPath(vm, name string) string {
+	return "vms/" + url.PathEscape(vm) + "/snapshots/" + url.PathEscape(name)
 }
 
-func (n *Node) deleteSnapshotHere(r *http.Request) (any, error) {
-	vm := r.PathValue("name")
-	if !etcd.ValidName(vm) {
-		return nil, missing("VM", vm)
+// snapshotIn returns the names in a request's path, once they are known to be safe in file names.
+func snapshotIn(r *http.Request) (vm, name string, err error) {
+	vm, name = r.PathValue("name"), r.PathValue("snapshot")
+	if !etcd.ValidName(vm) || !snapshot.IsName(name) {
+		err = missing("snapshot "+name+" of", vm)
 	}
-	if err := snapshot.Delete(n.snapshotsOf(vm), r.PathValue("snapshot")); err != nil {
-		return nil, api.Fail(http.StatusConflict, err)
-	}
-	return struct{}{}, nil
+	return vm, name, err
 }

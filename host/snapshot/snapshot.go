@@ -85,6 +85,18 @@ func List(dir string) ([]Snapshot, error) {
 	return list, nil
 }
 
+// Names returns the names of the snapshots in a directory in order, and none if it can't be read.
+// It is much cheaper than List.
+func Names(dir string) (names []string) {
+	files, _ := os.ReadDir(dir)
+	for _, f := range files {
+		if name, ok := strings.CutSuffix(f.Name(), machineSuffix); ok && IsName(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // ErrMissing is wrapped by the error about a snapshot that is not in its directory.
 var ErrMissing = errors.New("there is no snapshot")
 

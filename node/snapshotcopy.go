@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"tandem/host/etcd"
+	"tandem/host/snapshot"
+	"tandem/registry"
+)
+
+// Every snapshot gets a copy on a second host. A host that finds itself the only one with a
+// snapshot asks the others in turn to fetch it, until one has done so.
+
+const (
+	scanEvery  = time.Second      // a host checks for new snapshots and for hosts that came or went
+	retryEvery = 15 * time.Second // it compares with the other hosts although nothing has changed
+
+	// rebootTime is how long the copies on a silent host still count. Without it each reboot in a
+	// larger cluster would cause third copies.
+	rebootTime = 5 * time.Minute
+)
+
+// inventory has the names of a host's whole snapshots, by VM.
+type inventory map[string][]string
+
+// copier makes the second copies of this host's snapshots.
+type copier struct {
+	*Node
+	theirs map[string]inventory // by host
+	heard  map[string]time.Time // when each host last sent its inventory
+	seen   string               // the snapshots and hosts of the last comparison
+	due    time.Time            // of the next comparison
+}
+
+// tendSnapshots starts the goroutines that copy and remove snapshots until ctx ends. It is called
+// before the daemon serves anybody.
+func (n *Node) tendSnapshots(ctx context.Context) {
+	n.clearStaging()
+	c := &copier{Node: n, theirs: map[string]inventory{}, heard: map[string]time.Time{}}
+	n.wg.Go(func() { n.repeat(ctx, sweepEvery, n.sweepSnapshots) })
+	n.wg.Go(func() { n.repeat(ctx, scanEvery, c.scan) })
+}
+
+// repeat does work on snapshots at intervals, while this host is in a cluster and is no witness.
+func (n *Node) repeat(ctx context.Context, interval time.Duration, work func(context.Context) error) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(interval):
+		}
+		n.mu.Lock()
+		ready := n.snap != nil && n.trouble == nil && n.set != nil && !n.set.Witness
+		n.mu.Unlock()
+		if !ready {
+			continue
+		}
+		if err := work(ctx); err != nil {
+			n.opt.Log.Debug("work on snapshots is postponed", "err", err)
+		}
+	}
+}
+
+func (n *Node) getInventory(*http.Request) (any, error) { return n.inventory() }
+
+func (n *Node) inventory() (inventory, error) {
+	dirs, err := os.ReadDir(filepath.Join(n.opt.State, snapshotsDir))
+	all := inventory{}
+	for _, dir := range dirs {
+		if vm := dir.Name(); etcd.ValidName(vm) {
+			if names := snapshot.Names(n.snapshotsOf(vm)); len(names) > 0 {
+				all[vm] = names
+			}
+		}
+	}
+	return all, err
+}
+
+// scan copies the snapshots that only this host has, the newest first.
+func (c *copier) scan(ctx context.Context) error {
+	ours, err := c.inventory()
+	if err != nil || len(ours) == 0 {
+		return err
+	}
+	now := fmt.Sprint(ours, c.peersUp(c.newest()))
+	if now == c.seen && time.Now().Before(c.due) {
+		return nil
+	}
+	marks, err := c.readMarks(ctx, "")
+	if err != nil {
+		return err
+	}
+	peers, reasons := c.askInventories(ctx, marks.view)
+	var alone []snapshotID
+	for vm, names := range ours {
+		for _, name := range names {
+			id := snapshotID{vm, name}
+			if deleted, temporary := marks.of(vm, name); !deleted && !temporary && !c.elsewhere(id) {
+				alone = append(alone, id)
+			}
+			c.recordDefinition(marks.view, id)
+		}
+	}
+	c.snaps.keepTroubles(alone)
+	slices.SortFunc(alone, func(a, b snapshotID) int { return strings.Compare(b.name, a.name) })
+	for _, id := range alone {
+		c.copyOut(ctx, marks, id, peers, reasons)
+	}
+	c.seen, c.due = now, time.Now().Add(retryEvery)
+	if len(peers) < len(c.peersUp(marks.view)) { // A daemon that has just started may not listen yet.
+		c.due = time.Now().Add(retryEvery / 5)
+	}
+	return nil
+}
+
+// peersUp returns the name and boot of each other host that is up.
+func (c *copier) peersUp(s *registry.Snapshot) (list []string) {
+	for _, peer := range c.snapshotPeers(s) {
+		if alive, up := s.Alive[peer.Name]; up {
+			list = append(list, peer.Name+" "+alive.Boot)
+		}
+	}
+	return list
+}
+
+// askInventories returns the hosts that can take copies, and why the others cannot.
+func (c *copier) askInventories(ctx context.Context, s *registry.Snapshot) (peers []registry.Node, reasons []string) {
+	answers := askEach[inventory](ctx, c.Node, s, "snapshots")
+	for _, a := range answers {
+		switch {
+		case a.err == nil:
+			c.theirs[a.peer.Name], c.heard[a.peer.Name] = a.value, time.Now()
+			peers = append(peers, a.peer)
+		case Missing(a.err):
+			reasons = append(reasons, a.peer.Name+" needs a newer tandem")
+		default:
+			reasons = append(reasons, a.peer.Name+" does not answer")
+		}
+	}
+	if len(answers) == 0 {
+		reasons = []string{"the cluster has no second host"}
+	}
+	for host := range c.theirs {
+		if h, member := s.Node(host); !member || h.Dead != "" || time.Since(c.heard[host]) > rebootTime {
+			delete(c.theirs, host)
+		}
+	}
+	return peers, reasons
+}
+
+func (c *copier) elsewhere(id snapshotID) bool {
+	for _, has := range c.theirs {
+		if _, found := slices.BinarySearch(has[id.vm], id.name); found {
+			return true
+		}
+	}
+	return false
+}
+
+// copyOut has one of the peers fetch a snapshot, or records why none did.
+func (c *copier) copyOut(ctx context.Context, marks snapshotMarks, id snapshotID, peers []registry.Node, reasons []string) {
+	reasons = slices.Clone(reasons)
+	for _, peer := range bestForCopy(marks.view, id.vm, c.set.Name, peers) {
+		by := c.peerClient(peer, 0) // the peer gives up if the transfer stalls
+		err := c.askPeer(ctx, by, peer, "POST", snapshotPath(id.vm, id.name)+"/fetch", nil, nil)
+		by.CloseIdleConnections()
+		if err == nil || Missing(err) || errors.Is(err, context.Canceled) { // copied, or deleted meanwhile
+			c.snaps.setTrouble(id, "")
+			return
+		}
+		reasons = append(reasons, fmt.Sprintf("%s: %v", peer.Name, err))
+	}
+	why := strings.Join(reasons, "; ")
+	if first := c.snaps.setTrouble(id, why); first && len(peers) > 0 { // A host that is down is reported elsewhere.
+		c.event(ctx, marks.client, id.vm, "trouble", 0, "the snapshot %s is only on %s, as it could not be copied: %s", id.name, c.set.Name, why)
+	}
+}
+
+// bestForCopy sorts hosts: those that take new work come first, then those in another failure
+// domain, then those that run the VM, which will need the snapshot for a restore.
+func bestForCopy(s *registry.Snapshot, vm, from string, peers []registry.Node) []registry.Node {
+	self, _ := s.Node(from)
+	cost := func(h registry.Node) (sum int) {
+		for _, bad := range []bool{h.Cordoned || h.Evacuation != "", h.Domain != "" && h.Domain == self.Domain, !s.Copies[vm][h.Name].Alive} {
+			sum *= 2
+			if bad {
+				sum++
+			}
+		}
+		return sum
+	}
+	return slices.SortedStableFunc(slices.Values(peers), func(a, b registry.Node) int { return cmp.Compare(cost(a), cost(b)) })
+}

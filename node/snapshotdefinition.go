@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+
+	"tandem/host/filedisk"
+	"tandem/host/snapshot"
+	"tandem/registry"
+)
+
+// definitionsDir has the definition of the VM for each snapshot, as VM/SNAPSHOT.json. An export
+// reads the files that a definition names, so it is not kept where replicas can write.
+const definitionsDir = "@definitions"
+
+// definition is what a VM was made of when a snapshot was taken. It travels with the snapshot, so
+// that the VM can be made again after it was deleted, or in another cluster.
+type definition struct {
+	FT   bool          `json:"ft"`
+	Spec registry.Spec `json:"spec"`
+}
+
+func (n *Node) definitionPath(vm, name string) string {
+	return filepath.Join(n.opt.State, snapshotsDir, definitionsDir, vm, name+".json")
+}
+
+// recordDefinition saves the VM's present definition for a snapshot that has none yet.
+func (n *Node) recordDefinition(s *registry.Snapshot, id snapshotID) {
+	if _, err := os.Stat(n.definitionPath(id.vm, id.name)); err == nil {
+		return
+	}
+	v, exists := s.VM(id.vm)
+	if !exists || snapshot.Name(uint64(v.Made.UnixMilli())) > id.name { // a later VM of the same name
+		return
+	}
+	b, err := json.Marshal(definition{v.FT, v.Spec})
+	if err == nil {
+		err = n.saveDefinition(id, b)
+	}
+	if err != nil {
+		n.opt.Log.Warn("the definition of a VM can't be saved with its snapshot", "vm", id.vm, "snapshot", id.name, "err", err)
+	}
+}
+
+func (n *Node) saveDefinition(id snapshotID, b []byte) error {
+	path := n.definitionPath(id.vm, id.name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return filedisk.Replace(path, b)
+}
