@@ -168,7 +168,7 @@ func (y survey) node(h registry.Node) Component {
 	default:
 		c.State, c.Since, c.Detail = Down, time.Time{}, "its daemon does not report"
 	}
-	if c.Failed() && y.now.Sub(h.Joined) < joinGrace {
+	if starting := c.Since.Sub(h.Joined) < checkTime; c.Failed() && starting && y.now.Sub(h.Joined) < joinGrace {
 		c.State, c.Since, c.Detail = Unknown, time.Time{}, ""
 	}
 	return c

@@ -29,7 +29,7 @@ func (p SinglePoint) String() string {
 // vmFacts are what a VM's health depends on, apart from its VMInfo and the checks.
 type vmFacts struct {
 	copies      map[string]registry.Copy // by host
-	voters      map[string]bool          // hosts that have a vote in the embedded etcd
+	voters      []string                 // hosts that have a vote in the embedded etcd
 	diskTrouble string                   // that its primary reports
 }
 
@@ -137,8 +137,9 @@ func (y survey) machines(i *VMInfo, f vmFacts) (list []Component) {
 	lacking := i.Power && !i.Protected && (i.FT || i.Status == cluster.NotRunning.String())
 	for _, h := range y.nodes {
 		c := y.node(h)
-		missed := lacking && c.State == Down && (f.copies[h.Name].Alive || i.FT && f.voters[h.Name])
-		if missed || slices.Contains(i.hosts(), h.Name) || h.Witness && i.FT && f.voters[h.Name] {
+		votes := i.FT && slices.Contains(f.voters, h.Name)
+		missed := lacking && c.State == Down && (f.copies[h.Name].Alive || votes)
+		if missed || slices.Contains(i.hosts(), h.Name) || h.Witness && votes {
 			list = append(list, c)
 		}
 	}
@@ -146,7 +147,7 @@ func (y survey) machines(i *VMInfo, f vmFacts) (list []Component) {
 }
 
 // singlePoints finds the machines that a VM cannot do without.
-func singlePoints(i *VMInfo, voters map[string]bool) (list []SinglePoint) {
+func singlePoints(i *VMInfo, voters []string) (list []SinglePoint) {
 	add := func(machine, role string) {
 		at := slices.IndexFunc(list, func(p SinglePoint) bool { return p.Machine == machine })
 		if at < 0 {
@@ -165,9 +166,7 @@ func singlePoints(i *VMInfo, voters map[string]bool) (list []SinglePoint) {
 		}
 	}
 	if i.FT && len(voters) == 1 {
-		for host := range voters {
-			add(host, "the only vote in etcd")
-		}
+		add(voters[0], "the only vote in etcd")
 	}
 	return list
 }

@@ -75,7 +75,7 @@ func (h *health) vm(name string) (VMInfo, bool) {
 func (n *Node) factsOf(s *registry.Snapshot, vm string) vmFacts {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f := vmFacts{copies: maps.Clone(s.Copies[vm]), voters: n.votes.up}
+	f := vmFacts{copies: maps.Clone(s.Copies[vm]), voters: slices.Sorted(maps.Keys(n.votes.up))}
 	if c := f.copies[s.Claims[vm].Node]; c.Alive {
 		f.diskTrouble = c.Trouble
 	}

@@ -22,6 +22,7 @@ type votes struct {
 	external bool
 	up       map[string]bool
 	present  map[string]bool // members that are heard, spares too
+	answers  map[string]bool // members that answer, even if they have no leader
 	refuses  error           // why etcd takes no writes, though it answers
 }
 
@@ -65,7 +66,7 @@ func (v votes) String() string {
 	}
 	var silent []string
 	for _, name := range slices.Sorted(maps.Keys(v.up)) {
-		if !v.up[name] {
+		if !v.up[name] && !v.answers[name] {
 			silent = append(silent, name)
 		}
 	}
@@ -74,6 +75,8 @@ func (v votes) String() string {
 		text += ", not " + strings.Join(silent, " and ")
 	}
 	switch {
+	case len(silent) > 1:
+		text += ": bring them back"
 	case len(silent) > 0:
 		text += ": bring that back, or replace it"
 	case len(v.up) < arbiterVoters:
@@ -144,7 +147,9 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 			if ctx.Err() == nil {
 				n.health.hear(members, h.Answered(), asked)
 			}
-			n.setVotes(ctx, count(members, heard, p.ask(ctx, c, h.Full())), members)
+			now := count(members, heard, p.ask(ctx, c, h.Full()))
+			now.answers = count(members, h.Answered(), nil).present
+			n.setVotes(ctx, now, members)
 			n.tidy(ctx, c, p, members)
 			n.preside(ctx, c, b, b.seats(members, heard, time.Now()))
 		}

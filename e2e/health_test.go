@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/node"
+	"tandem/registry"
+)
+
+// idleFirmware is a RISC-V program that waits for interrupts forever: wfi; j .-4.
+var idleFirmware = []byte{0x73, 0x00, 0x50, 0x10, 0x6f, 0xf0, 0xdf, 0xff}
+
+// healthLab is two hosts, a and b, and a third machine w with the witness, a store and a switch.
+type healthLab struct {
+	*lab
+	token string
+}
+
+const (
+	healthStore  = "10.99.0.13:10809"
+	healthSwitch = "10.99.0.13:7077"
+)
+
+func (l *healthLab) powerOn(host string) {
+	l.ip("-n", l.ns(labWorld), "link", "set", "v-"+host, "up")
+	if host != "w" {
+		l.node(host)
+		l.until("the daemon of "+host, time.Minute, func() bool { _, err := os.Stat(l.path(host, "run", node.Socket)); return err == nil })
+		return
+	}
+	l.start("w", "store", "--listen", healthStore, "--folder", l.path("w", "disks"), "--state", l.path("w"))
+	l.start("w", "switch", "--listen", healthSwitch, "--state", l.path("w"))
+	l.start("w", "witness", "--state", l.path("w", "state"), "--run", l.path("w", "run"), "--token", l.token, "--name", "w", "--address", "10.99.0.13")
+}
+
+// powerOff takes the link down first, so that no peer sees a connection close.
+func (l *healthLab) powerOff(host string) {
+	l.ip("-n", l.ns(labWorld), "link", "set", "v-"+host, "down")
+	l.crash(host)
+	os.RemoveAll(l.path(host, "run"))
+}
+
+// awaitOutput runs a command on a until it ends with an exit status and prints all the patterns.
+func (l *healthLab) awaitOutput(code int, command string, patterns ...string) {
+	l.t.Helper()
+	var out string
+	defer func() { l.t.Logf("tandem %s:\n%s", command, out) }()
+	l.until("tandem "+command+" prints "+strings.Join(patterns, " and "), time.Minute, func() bool {
+		stdout, stderr, got := l.try("a", strings.Fields(command)...)
+		out = stdout + stderr
+		return got == code && !slices.ContainsFunc(patterns, func(p string) bool { return !regexp.MustCompile(p).MatchString(out) })
+	})
+}
+
+// awaitOutages waits until the VM's outage events are exactly the wanted ones, in any order.
+func (l *healthLab) awaitOutages(want ...string) {
+	l.t.Helper()
+	slices.Sort(want)
+	var got []string
+	defer func() { l.t.Logf("outage events: %q", got) }()
+	l.until("the events "+strings.Join(want, ", "), time.Minute, func() bool {
+		var events []registry.Event
+		out, _, _ := l.try("a", "events", "db", "--format", "json")
+		json.Unmarshal([]byte(out), &events)
+		got = nil
+		for _, e := range events {
+			if e.Subject != "" {
+				got = append(got, e.Kind+" "+e.Subject)
+			}
+		}
+		slices.Sort(got)
+		return slices.Equal(got, want)
+	})
+}
+
+// A VM on a store and a switch names their machine. When that machine loses power the VM is not
+// protected, for that reason, and each outage is one pair of events. An outage during which etcd
+// had no quorum is recorded afterwards.
+func TestOutagesAreReported(t *testing.T) {
+	t.Parallel()
+	l := &healthLab{lab: newLab(t, "a", "b", "w")}
+	if err := os.Mkdir(l.path("w", "disks"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for path, content := range map[string][]byte{l.path("firmware"): idleFirmware, l.path("w", "disks", "db.raw"): make([]byte, 1<<20)} {
+		if err := os.WriteFile(path, content, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.powerOn("a")
+	l.powerOn("b")
+	l.token = strings.TrimSpace(l.ask("a", "cluster", "init", "--name", "a", "--address", "10.99.0.11"))
+	l.ask("b", "cluster", "join", l.token, "--name", "b", "--address", "10.99.0.12")
+	l.powerOn("w")
+	l.awaitOutput(0, "nodes", `w +witness, up .* voter`)
+
+	create := "create db --firmware " + l.path("firmware") + " --memory 64M --ft --start --host a --timeout 2s --disk nbd://" + healthStore + "/db --network switch:" + healthSwitch
+	single := "one machine: w, which has the store " + healthStore + " and the switch " + healthSwitch
+	l.awaitOutput(0, create+" --dry-run", single)
+	l.awaitOutput(0, create, single)
+	l.awaitOutput(0, "ft status db", `status +protected`, "disk 0: up", single)
+	l.awaitOutput(0, "list", `db +protected .* depends on w`)
+
+	l.powerOff("w")
+	l.awaitOutput(3, "ft status db", "not protected: store down", "store "+healthStore+" on w: down", "switch "+healthSwitch+" on w: down", "witness w: down")
+	l.awaitOutput(0, "nodes", `w +witness, down`, `store +`+healthStore+` +w +down`)
+	var want []string
+	for _, subject := range []string{"witness w", "store " + healthStore, "switch " + healthSwitch} {
+		want = append(want, "outage "+subject)
+	}
+	l.awaitOutages(want...)
+
+	l.powerOff("b")
+	l.awaitOutput(3, "ft status db", "not protected: store down", "etcd does not answer", "host b: down")
+	l.awaitOutput(1, "nodes", `host +b +- +down`, `etcd .* down`)
+	l.powerOn("b")
+	l.powerOn("w")
+	want = append(want, "outage host b", "outage etcd")
+	for _, start := range want {
+		want = append(want, strings.Replace(start, "outage", "recovered", 1))
+	}
+	l.awaitOutages(want...)
+	l.awaitOutput(0, "ft status db", `status +protected`)
+	l.awaitOutput(0, "events", "etcd is down", "witness w is up again")
+}
