@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/host/snapshot"
 	"tandem/node"
 )
 
@@ -60,7 +61,8 @@ func templateCommand() *cobra.Command {
 // awaitDisks waits until the disks of a VM are filled, and shows how far they are.
 func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, vm string) error {
 	client := a.client()
-	for said := uint64(0); ; {
+	lines := percentLines{w: c.ErrOrStderr()}
+	for {
 		v, err := client.VM(ctx, vm)
 		switch f := v.Filling; {
 		case node.Missing(err):
@@ -71,10 +73,7 @@ func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, vm string) error
 		case f.Over != "":
 			return fmt.Errorf("the disks of %s could not be filled from %s: %s", vm, f.From, f.Over)
 		default:
-			if tenth := f.Done * 10 / max(f.Size, 1); tenth != said {
-				said = tenth
-				fmt.Fprintf(c.ErrOrStderr(), "%3d %% of %d MiB\n", 10*tenth, f.Size>>20)
-			}
+			lines.report("copying "+f.From, snapshot.Progress{Done: f.Done, Total: f.Size})
 		}
 		select {
 		case <-ctx.Done():

@@ -18,7 +18,7 @@ func snapshotCommand() *cobra.Command {
 	c := &cobra.Command{Use: "snapshot", Short: "Snapshots of VMs"}
 	group(c)
 	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(),
-		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM", 2, 2, "the name of a VM and that of its snapshot",
+		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and that of its snapshot",
 			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 				return a.client().DeleteSnapshot(ctx, list[0], list[1])
 			}))
@@ -32,11 +32,12 @@ func takeSnapshotCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return awaitSnapshot(ctx, c.OutOrStdout(), a, list[0], s.Name)
+			return awaitSnapshot(ctx, c, a, list[0], s.Name)
 		})
-	c.Long = "The backup takes it, and the VM runs on; a VM without a backup has a short pause. The snapshot lies on the host\n" +
-		"that took it, and needs nothing else: `tandem run --snapshot PATH --disk NEWFILE` goes on from it there, or\n" +
-		"wherever its files are copied to. Of a VM that is off the host that you ask copies the disks."
+	c.Long = "The VM's backup takes the snapshot, and the VM runs on; a VM without a backup pauses briefly. If the VM is off, the\n" +
+		"host that you ask copies its disks. The snapshot is then copied to a second host in the background, and\n" +
+		"'tandem snapshot list' shows which hosts have it. It needs neither the VM nor its store: on such a host,\n" +
+		"'tandem run --snapshot PATH --disk NEWFILE' resumes it."
 	return c
 }
 
@@ -51,7 +52,7 @@ func restoreSnapshotCommand() *cobra.Command {
 			return awaitDisks(ctx, c, a, list[0])
 		})
 	c.Long = "What was written since is lost. The VM boots from its disks, as after a power cut at the moment of the snapshot,\n" +
-		"or with --resume goes on with the programs that were running, on the host that has the snapshot. One that runs is\n" +
+		"or with --resume goes on with the programs that were running, on a host that has the snapshot. One that runs is\n" +
 		"stopped first, if --yes says so, and protected again afterwards. To keep the VM as it is, see tandem clone --snapshot."
 	c.Example = "  tandem snapshot restore web 20261217-174512.123 --yes\n  tandem snapshot restore web 20261217-174512.123 --yes --resume"
 	c.Flags().BoolVar(&q.Stop, "yes", false, "pull the plug on a VM that runs, and start it again from the snapshot")
@@ -135,7 +136,8 @@ func describeSchedule(w io.Writer, v node.VMInfo) {
 const unseen = 300
 
 // awaitSnapshot waits until a snapshot is whole, and says where.
-func awaitSnapshot(ctx context.Context, w io.Writer, a *asks, vm, name string) error {
+func awaitSnapshot(ctx context.Context, c *cobra.Command, a *asks, vm, name string) error {
+	lines := percentLines{w: c.ErrOrStderr()}
 	for misses := 0; misses < unseen; {
 		list, err := a.client().Snapshots(ctx, vm)
 		known := false
@@ -144,11 +146,12 @@ func awaitSnapshot(ctx context.Context, w io.Writer, a *asks, vm, name string) e
 			case s.Name != name:
 				continue
 			case s.State == node.SnapshotWhole:
-				return a.print(w, s, func(w io.Writer) { fmt.Fprintf(w, "%s on %s: %s\n", s.Name, s.Host, s.Path) })
+				return a.print(c.OutOrStdout(), s, func(w io.Writer) { fmt.Fprintf(w, "%s on %s: %s\n", s.Name, s.Host, s.Path) })
 			case s.State == node.SnapshotFailed:
 				return fmt.Errorf("the snapshot was given up: %s", s.Error)
 			}
 			known = true
+			lines.report("copying the disks", s.Progress)
 		}
 		if err == nil && !known {
 			misses++
@@ -160,20 +163,4 @@ func awaitSnapshot(ctx context.Context, w io.Writer, a *asks, vm, name string) e
 		}
 	}
 	return fmt.Errorf("no host has the snapshot %s: the copy that was to take it is lost; tandem events %s tells more; ask again", name, vm)
-}
-
-func listSnapshotsCommand() *cobra.Command {
-	return asking("list NAME", "List the snapshots of a VM, and where they are", 1, 1, "the name of a VM",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			all, err := a.client().Snapshots(ctx, list[0])
-			if err != nil {
-				return err
-			}
-			return a.print(c.OutOrStdout(), all, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tHOST\tSTATE\tMIB\tPATH")
-				for _, s := range all {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", s.Name, s.Host, s.State, s.Bytes>>20, s.Path+s.Error)
-				}
-			})
-		})
 }

@@ -22,7 +22,7 @@ func (n *Node) snapshotForClone(ctx context.Context, of string, clone registry.V
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
-	filling.From = "a snapshot of " + of + " that is being taken"
+	filling.From = "the disks of " + of + ", first to a temporary snapshot"
 	var reported time.Time
 	return n.takeSnapshot(ctx, of, number, func(p snapshot.Progress) {
 		if p.Total > 0 && time.Since(reported) >= time.Second {

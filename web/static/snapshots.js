@@ -9,6 +9,22 @@ import { clone } from "./create.js";
 const hour = 3600;
 const soon = 2000, later = 60000; // ms until the list is asked for again
 
+const hosts = (s) => s.hosts || [s.host];
+const alone = (s) => s.state === "whole" && !s.temporary && hosts(s).length < 2;
+const changing = (s) => s.state === "taking" || s.temporary || s.copying_to || (alone(s) && !s.copy_error);
+
+// status says where a snapshot is, what is under way for it, or what is wrong with it.
+function status(s) {
+  const part = Math.min(0.99, (s.done_bytes || 0) / s.total_bytes);
+  const busy = (text) => h("span", { class: "muted" }, s.total_bytes ? [`${text}: ${Math.floor(part * 100)} % of ${bytes(s.total_bytes)} `, h("progress", { value: part, max: 1, "aria-label": "copied" })] : text + " …");
+  if (s.state === "taking") return busy(`being taken on ${s.host}`);
+  if (s.state !== "whole") return h("span", { class: "bad-text" }, `given up: ${s.error}`);
+  if (!alone(s)) return h("span", { class: "muted" }, `${bytes(s.bytes)} on ${hosts(s).join(" and ")}`, s.temporary && ", temporary for a clone");
+  const only = `${bytes(s.bytes)}, only on ${s.host}`;
+  if (s.copying_to) return busy(`${only}; being copied to ${s.copying_to}`);
+  return h("span", { class: s.copy_error ? "bad-text" : "muted" }, only, s.copy_error && `: ${s.copy_error}`);
+}
+
 export function snapshotsCard(name) {
   const root = h("ol", { class: "disks" }), bar = h("span", { class: "actions" }), by = h("div");
   const element = h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, "Snapshots"), bar), by, root);
@@ -23,7 +39,7 @@ export function snapshotsCard(name) {
       trouble = e.message;
     }
     if (over) return;
-    timer = setTimeout(look, list?.some((s) => s.state === "taking") ? soon : later);
+    timer = setTimeout(look, list?.some(changing) ? soon : list?.some(alone) ? 5 * soon : later);
     draw();
   }
 
@@ -32,7 +48,7 @@ export function snapshotsCard(name) {
   }
 
   async function remove(s) {
-    if (await confirm({ title: `Delete the snapshot ${s.name}?`, bad: true, yes: "Delete", text: [`It lies on ${s.host}, and is gone for good.`] })) {
+    if (await confirm({ title: `Delete the snapshot ${s.name}?`, bad: true, yes: "Delete", text: ["It is deleted from all hosts, for good."] })) {
       await run(`the snapshot ${s.name} is deleted`, "DELETE", vmPath(name, "/snapshots/" + encodeURIComponent(s.name)));
       look();
     }
@@ -60,15 +76,13 @@ export function snapshotsCard(name) {
     return h("p", { class: s.trouble ? "bad-text small" : "muted small" }, `Every ${every === 1 ? "hour" : +every.toFixed(1) + " hours"} by schedule, ${s.keep} are kept; the next at ${when(new Date(s.next))}.`, s.trouble && ` The last one failed: ${s.trouble}`);
   }
 
-  const words = (s) => ({ whole: `${bytes(s.bytes)} on ${s.host}`, taking: `being taken on ${s.host} …`, failed: `given up: ${s.error}` })[s.state] || s.state;
-
   function draw() {
     const v = state.vms.get(name);
     put(bar, v && button("snapshot", "Take one", "operate", () => take(v)), v && button("schedule", "Schedule …", "admin", () => plan(v)));
     put(by, schedule(v?.schedule));
     put(root, trouble ? h("li", { class: "muted" }, trouble) : !list ? h("li", { class: "muted" }, "…")
       : !list.length ? h("li", { class: "muted" }, "None yet. One holds the machine and its disks as they are at one moment; a VM that runs goes on meanwhile.")
-      : list.slice().reverse().map((s) => h("li", { class: "snapshot" }, h("span", { class: "place" }, when(new Date(s.taken))), h("span", { class: s.state === "failed" ? "bad-text" : "muted" }, words(s)),
+      : list.slice().reverse().map((s) => h("li", { class: "snapshot" }, h("span", { class: "place" }, when(new Date(s.taken))), status(s),
           h("span", { class: "actions" }, v && s.state === "whole" && [button("back-" + s.name, "Go back …", "admin", () => restore(v, s), { class: "hurts" }), button("clone-" + s.name, "Clone …", "admin", () => clone(v, s.name))],
             s.state === "whole" && button("delete-" + s.name, "Delete", "admin", () => remove(s), { class: "hurts" })))));
   }

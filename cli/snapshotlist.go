@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"tandem/node"
+)
+
+func listSnapshotsCommand() *cobra.Command {
+	return asking("list NAME", "List the snapshots of a VM, and the hosts that have them", 1, 1, "the name of a VM",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			all, err := a.client().Snapshots(ctx, list[0])
+			if err != nil {
+				return err
+			}
+			hosts, _ := a.client().Nodes(ctx) // the list is useful without this
+			for _, h := range hosts {
+				if !h.Witness && h.State != "up" {
+					fmt.Fprintf(c.ErrOrStderr(), "tandem: %s is %s, so its copies of snapshots are not listed\n", h.Name, h.State)
+				}
+			}
+			return a.print(c.OutOrStdout(), all, func(w io.Writer) { printSnapshots(w, all) })
+		})
+}
+
+func printSnapshots(w io.Writer, all []node.SnapshotInfo) {
+	fmt.Fprintln(w, "NAME\tHOSTS\tSTATE\tMIB\tPATH\tNOTE")
+	for _, s := range all {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", s.Name, cmp.Or(strings.Join(s.Hosts, ","), s.Host), s.State, s.Bytes>>20, cmp.Or(s.Path, "-"), snapshotNote(s))
+	}
+}
+
+// snapshotNote says what is under way for a snapshot, or what is wrong with it.
+func snapshotNote(s node.SnapshotInfo) string {
+	switch {
+	case s.State == node.SnapshotTaking && s.Total > 0:
+		return share(s.Progress)
+	case s.State != node.SnapshotWhole:
+		return s.Error
+	case s.Temporary:
+		return "temporary, for a clone"
+	case len(s.Hosts) > 1:
+		return ""
+	case s.CopyingTo != "":
+		return fmt.Sprintf("only on %s; being copied to %s: %s", s.Host, s.CopyingTo, share(s.Progress))
+	case s.CopyError != "":
+		return fmt.Sprintf("only on %s: %s", s.Host, s.CopyError)
+	}
+	return "only on " + s.Host
+}
