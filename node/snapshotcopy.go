@@ -48,7 +48,7 @@ type copier struct {
 func (n *Node) tendSnapshots(ctx context.Context) {
 	n.clearStaging()
 	c := &copier{Node: n, theirs: map[string]inventory{}, heard: map[string]time.Time{}}
-	n.wg.Go(func() { n.repeat(ctx, sweepEvery, n.sweepSnapshots) })
+	n.wg.Go(func() { n.repeat(ctx, readMarksEvery, n.sweepSnapshots) })
 	n.wg.Go(func() { n.repeat(ctx, scanEvery, c.scan) })
 }
 

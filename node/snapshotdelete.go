@@ -20,8 +20,8 @@ import (
 // A snapshot is deleted by marking it in etcd (registry.SnapshotMark). From then on no host lists
 // or copies it. Each host removes its files and signs the mark, and the last one removes the mark.
 
-// sweepEvery is how often a host reads the marks.
-const sweepEvery = 2 * time.Second
+// readMarksEvery is how often a host reads the marks.
+const readMarksEvery = 2 * time.Second
 
 func (n *Node) deleteSnapshot(r *http.Request) (any, error) {
 	at, err := n.findSnapshot(r.Context(), r.PathValue("name"), r.PathValue("snapshot"))

@@ -22,8 +22,8 @@ import (
 // on their file system. No VM can have this name, and replicas cannot write there.
 const incomingDir = "@incoming"
 
-// stallTime is how long a host waits for more of a stream.
-const stallTime = 2 * time.Minute
+// streamStallTime is how long a host waits for more of a stream.
+const streamStallTime = 2 * time.Minute
 
 // serveSnapshots adds what other daemons ask about copies of snapshots.
 func (n *Node) serveSnapshots(mux *http.ServeMux) {
@@ -202,17 +202,17 @@ func (n *Node) openPeerStream(ctx context.Context, peer registry.Node, path stri
 	return nil, api.Problem(resp)
 }
 
-// watched is a stream from another host that fails if the host sends nothing for stallTime.
+// watched is a stream from another host that fails if the host sends nothing for streamStallTime.
 type watched struct {
 	io.ReadCloser
 	host string
 }
 
 func (w watched) Read(b []byte) (int, error) {
-	timer := time.AfterFunc(stallTime, func() { w.Close() })
+	timer := time.AfterFunc(streamStallTime, func() { w.Close() })
 	n, err := w.ReadCloser.Read(b)
 	if !timer.Stop() {
-		return n, fmt.Errorf("%s has sent nothing for %v", w.host, stallTime)
+		return n, fmt.Errorf("%s has sent nothing for %v", w.host, streamStallTime)
 	}
 	return n, err
 }

@@ -19,13 +19,13 @@ type snapshotState struct {
 	installing sync.Mutex
 
 	mu       sync.Mutex
-	fetches  map[snapshotID]fetch
+	fetches  map[snapshotID]snapshotFetch
 	sending  map[snapshotID]sending
 	troubles map[snapshotID]string // why a snapshot has no second copy
 }
 
-// fetch is a snapshot that this host receives.
-type fetch struct {
+// snapshotFetch is a snapshot that this host receives.
+type snapshotFetch struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{}
 }
@@ -39,7 +39,7 @@ type sending struct {
 // beginFetch waits for an earlier fetch of the same snapshot, and registers a new one until end is called.
 func (s *snapshotState) beginFetch(ctx context.Context, id snapshotID) (_ context.Context, end func(), err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	ours := fetch{cancel, make(chan struct{})}
+	ours := snapshotFetch{cancel, make(chan struct{})}
 	for {
 		s.mu.Lock()
 		earlier, busy := s.fetches[id]
