@@ -151,13 +151,19 @@ func (l *lab) path(parts ...string) string {
 // start starts tandem on a host.
 func (l *lab) start(host string, args ...string) *exec.Cmd {
 	l.t.Helper()
+	return l.startWith(nil, host, args...)
+}
+
+// startWith is start with more environment variables.
+func (l *lab) startWith(env []string, host string, args ...string) *exec.Cmd {
+	l.t.Helper()
 	log, err := os.OpenFile(l.path(host+"-"+args[0]+".log"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	defer log.Close()
 	cmd := exec.Command("ip", append([]string{"netns", "exec", l.ns(host), binary(l.t)}, args...)...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), env...)
 	if err := cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}
