@@ -153,7 +153,7 @@ func (f *fake) note(r *http.Request) (any, error) {
 	b, _ := io.ReadAll(r.Body)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = append(f.asked, fmt.Sprintf("%s %s %s", r.Method, r.URL.Path, b))
+	f.asked = append(f.asked, fmt.Sprintf("%s %s %s", r.Method, r.URL.RequestURI(), b))
 	if strings.Contains(string(b), `"name":"web"`) {
 		return nil, api.Failf(http.StatusConflict, "there is a VM web already")
 	}
@@ -181,6 +181,7 @@ func (f *fake) routes() []api.Route {
 		{Pattern: "GET /v1/info", Role: api.View, Do: list(func() any {
 			return object{"name": "host1", "cluster": "c", "etcd_voters": 3, "etcd_voters_heard": 3}
 		})},
+		{Pattern: "GET /v1/events", Role: api.View, Do: list(func() any { return []object{} })},
 		{Pattern: "GET /v1/nodes", Role: api.View, Do: list(func() any { return f.nodes })},
 		{Pattern: "GET /v1/vms", Role: api.View, Do: list(func() any { return f.vms })},
 		{Pattern: "GET /v1/stream", Role: api.View, Serve: f.hub.Serve},

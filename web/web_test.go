@@ -92,7 +92,7 @@ func TestBrowser(t *testing.T) {
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T, *browser)
-	}{{"dashboard", dashboard}, {"admin", admin}, {"history", past}, {"screen", screen}} {
+	}{{"dashboard", dashboard}, {"admin", admin}, {"health", health}, {"replicated", replicated}, {"history", past}, {"screen", screen}} {
 		t.Run(part.name, func(t *testing.T) {
 			b.t = t
 			part.run(t, b)
@@ -241,6 +241,8 @@ func admin(t *testing.T, b *browser) {
 			b.eval(fmt.Sprintf("document.querySelector('#new-%s').value = %q", values[i], values[i+1]))
 		}
 	}
+	b.choose("#new-storage", "shared")
+	b.choose("#new-link", "switch")
 	fill("name", "web", "image", "debian", "disk", "/dev/sda")
 	b.click("#ask-yes")
 	b.until("document.querySelector('#new-disk').matches(':invalid')")
@@ -285,7 +287,7 @@ func admin(t *testing.T, b *browser) {
 	b.click("#ask-off")
 	b.click("#ask-yes")
 	b.until("/host3 is removed/.test(document.querySelector('#toasts').textContent)")
-	spec := `"image":"debian","cpus":1,"memory":1073741824,"disks":["nbd://10.0.0.9/shop"],"disk_sizes":[8589934592],"network":"switch:10.0.0.9:7077","service_port":5432}}`
+	spec := `"image":"debian","cpus":1,"memory":1073741824,"disks":["nbd://10.0.0.9/shop","empty","empty"],"disk_sizes":[8589934592],"network":"switch:10.0.0.9:7077","service_port":5432}}`
 	if want := []string{`POST /v1/vms {"name":"web","ft":true,"start":true,"spec":{` + spec, `POST /v1/vms {"name":"shop","ft":true,"start":true,"spec":{` + spec,
 		`POST /v1/vms/web/snapshots/1/restore {"stop":true,"start":true}`, `POST /v1/vms/web/clone {"name":"trial","start":true,"snapshot":"1"}`,
 		`PUT /v1/vms/web/schedule {"every_seconds":14400,"keep":7}`, `PATCH /v1/vms/web {"cpus":4,"memory":1073741824}`, `PATCH /v1/vms/web {"service_port":0}`,
@@ -323,6 +325,9 @@ func past(t *testing.T, b *browser) {
 func disks(b *browser) []string {
 	answer := func(button, field, wrong, right string) {
 		b.click(button)
+		if field == "#ask-disk" {
+			b.choose("#ask-storage", "shared")
+		}
 		for _, value := range []string{wrong, right} {
 			b.until("!!document.querySelector('" + field + "')")
 			b.eval(fmt.Sprintf("document.querySelector(%q).value = %q", field, value))

@@ -99,10 +99,15 @@ async function move(v) {
   if (q) run(`the ${q.role} of ${v.name} is to move to ${q.to}`, "POST", vmPath(v.name, "/move"), q);
 }
 
+export const isReplicated = (disk) => /^replicated(:|,|$)/.test(disk);
+
 async function remove(v) {
+  const replicated = v.spec.disks?.some(isReplicated);
   if (await confirm({ title: `Delete ${v.name}?`, bad: true, yes: "Delete the VM",
-    text: ["Its copies end at once, and the cluster forgets it, with its history. Its disks and its snapshots stay where they are."],
-    act: () => ask("DELETE", vmPath(v.name)) })) location.hash = "#/";
+    text: ["The VM stops at once, and the cluster forgets it and its history.",
+      replicated ? "Its snapshots and shared disks are kept. Its replicated disks stay on the hosts, unless you delete them too." : "Its disks and snapshots are kept."],
+    fields: replicated ? [h("label", { class: "check" }, h("input", { type: "checkbox", name: "disks", id: "ask-disks" }), "also delete its replicated disks, with all their data")] : [],
+    act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete" : "")) })) location.hash = "#/";
 }
 
 async function size(v) {
@@ -171,7 +176,7 @@ async function bury(n) {
 
 // nodeActions are the buttons of a host.
 export function nodeActions(n) {
-  const gone = n.state === "down" || n.state === "dead";
+  const gone = n.state === "down" || n.state === "dead" || (n.witness && n.health === "down");
   const list = [gone && button("remove-" + n.name, "Remove …", "admin", () => bury(n), { class: "hurts" })];
   if (!n.witness)
     list.push(n.evacuation || n.cordoned

@@ -4,6 +4,7 @@
 import { h } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
+import { choice, singlePointNote } from "./choice.js";
 
 const mib = 2 ** 20, gib = 2 ** 30;
 const name = () => field("Name", "name", { required: true, maxlength: 63, pattern: "[A-Za-z0-9_][A-Za-z0-9_.\\-]*", placeholder: "web" });
@@ -16,14 +17,22 @@ const number = (label, name, props) => h("label", {}, label, h("input", { type: 
 const check = (label, name, on) => h("label", { class: "check" }, h("input", { type: "checkbox", name, id: "new-" + name, checked: on }), label);
 
 async function create() {
-  const specs = [...state.vms.values()].map((v) => v.spec), usual = specs[specs.length - 1] || {};
+  const specs = [...state.vms.values()].map((v) => v.spec), networks = (pattern) => specs.map((s) => pattern.exec(s.network || "")?.[1]).filter(Boolean);
+  const bridges = networks(/,bridge=([^,]+)/), switches = networks(/^switch:(.+)/);
+  const size = (id, label, placeholder) => h("label", {}, label, h("input", { type: "number", name: "size", id, min: 0.01, step: "any", placeholder }));
   const q = await confirm({ title: "Create a VM", yes: "Create", text: [],
     fields: [
       name(),
-      field("Image, which every host has", "image", { required: true, placeholder: "debian" }, specs.map((s) => s.image).filter(Boolean)),
-      field("Disk, which every host reaches", "disk", { pattern: "(nbds?://|block:)[^,]+", placeholder: "nbd://10.0.0.9/web" }),
-      h("label", {}, "Its size in GiB, if it is to be made", h("input", { type: "number", name: "size", id: "new-size", min: 0.01, step: "any", placeholder: "as it is" })),
-      field("Network", "network", { placeholder: "switch:10.0.0.9:7077", value: usual.network }, specs.map((s) => s.network).filter(Boolean)),
+      field("Image", "image", { required: true, placeholder: "debian" }, specs.map((s) => s.image).filter(Boolean)),
+      choice("Disk", "new-storage", "storage", [
+        ["replicated", "replicated: a copy on each host", size("new-replicated-size", "Size in GiB", "as the image")],
+        ["shared", "shared: on a store or a device", field("Address", "disk", { required: true, pattern: "(nbds?://|block:)[^,]+", placeholder: "nbd://10.0.0.9/web" }),
+          size("new-size", "Size in GiB, to create it", "it exists"), singlePointNote("store")],
+        ["none", "none"]]),
+      choice("Network", "new-link", "link", [
+        ["bridge", "a bridge on each host", h("label", {}, "Bridge", h("input", { name: "bridge", id: "new-bridge", required: true, maxlength: 15, pattern: "[^,\\/:\\s]+", value: bridges.at(-1) || "br0" }))],
+        ["switch", "a tandem switch", field("Address", "switch", { required: true, placeholder: "10.0.0.9:7077", value: switches.at(-1) }, switches), singlePointNote("switch")],
+        ["none", "none"]]),
       number("CPUs", "cpus", { min: 1, max: 64, value: 1 }),
       number("Memory in MiB", "memory", { min: 16, value: 1024 }),
       h("label", {}, "TCP port of its service", h("input", { type: "number", name: "port", id: "new-port", min: 1, max: 65535, placeholder: "none" })),
@@ -33,11 +42,21 @@ async function create() {
   if (q) location.hash = "#/vm/" + encodeURIComponent(q.name.trim());
 }
 
+// tapName is a name of at most 15 characters that no other VM's tap has.
+function tapName(vm) {
+  const taken = new Set([...state.vms.values()].map((v) => /^tap:([^,]+)/.exec(v.spec.network || "")?.[1]));
+  for (let n = 0; ; n++) {
+    const tap = `vm-${vm.slice(0, 11 - String(n).length)}-${n}`;
+    if (!taken.has(tap)) return tap;
+  }
+}
+
 function specOf(q) {
   const s = { image: q.image.trim(), cpus: Number(q.cpus), memory: Math.round(q.memory * mib) };
-  if (q.disk) s.disks = [q.disk.trim()];
-  if (q.disk && q.size) s.disk_sizes = [Math.round(q.size * gib)];
-  if (q.network) s.network = q.network.trim();
+  s.disks = [...({ replicated: ["replicated"], shared: [q.disk?.trim()] }[q.storage] || []), "empty", "empty"]; // drives for later, as tandem create adds them
+  if (q.size) s.disk_sizes = [Math.round(q.size * gib)];
+  if (q.link === "bridge") s.network = `tap:${tapName(q.name.trim())},bridge=${q.bridge}`;
+  if (q.link === "switch") s.network = "switch:" + q.switch.trim();
   if (q.port) s.service_port = Number(q.port);
   return s;
 }

@@ -3,7 +3,8 @@
 
 import { h, put, bytes, toast } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
-import { confirm, run, button } from "./actions.js";
+import { confirm, run, button, isReplicated } from "./actions.js";
+import { choice, singlePointNote } from "./choice.js";
 
 const empty = "empty";
 const gib = 2 ** 30, mib = 2 ** 20;
@@ -13,8 +14,13 @@ const address = () => h("label", { class: "wide" }, "Address", h("input", { name
 const number = (label, props) => h("label", {}, label, h("input", { type: "number", name: "size", id: "ask-size", required: true, ...props }));
 
 async function attach(v, slot) {
-  const q = await confirm({ title: `Attach a disk to ${v.name}`, yes: "Attach", text: ["An export of a tandem store that every host reaches. The guest sees it at once, if it runs."], fields: [address()] });
-  if (q) run(`disk ${slot} of ${v.name} is ${q.disk}`, "POST", vmPath(v.name, "/attach"), { disk: q.disk, slot });
+  const q = await confirm({ title: `Attach a disk to ${v.name}`, yes: "Attach", text: ["A running guest sees the disk at once."],
+    fields: [choice("Disk", "ask-storage", "storage", [
+      ["replicated", "new and replicated on each host", number("Size in GiB", { min: 0.01, step: "any", value: 10 })],
+      ["shared", "an export of a store", address(), singlePointNote("store")]])] });
+  if (!q) return;
+  const request = q.storage === "replicated" ? { disk: "replicated", bytes: Math.round(q.size * gib), slot } : { disk: q.disk, slot };
+  run(`disk ${slot} of ${v.name} is attached`, "POST", vmPath(v.name, "/attach"), request);
 }
 
 async function detach(v, slot) {
@@ -32,9 +38,12 @@ async function resize(v, slot) {
 }
 
 async function move(v, slot, begun) {
-  const q = await confirm({ title: `Move disk ${slot} of ${v.name}`, bad: true, yes: "Overwrite and move",
-    text: ["The disk is copied to another export while the guest uses it. What is on that export now is lost.", "The old one keeps what was there at the end."], fields: [address()] });
-  if (q && (await run(`disk ${slot} of ${v.name} is being copied`, "POST", vmPath(v.name, "/disk-move"), { slot, disk: q.disk }))) begun();
+  const q = await confirm({ title: `Move disk ${slot} of ${v.name}`, bad: true, yes: "Move",
+    text: ["The disk is copied while the guest uses it."],
+    fields: [choice("Move to", "ask-storage", "storage", [
+      !isReplicated(v.spec.disks[slot]) && ["replicated", "a replicated disk on each host"],
+      ["shared", "an export of a store", address(), h("p", { class: "note bad small" }, "What is on that export now is overwritten."), singlePointNote("store")]].filter(Boolean))] });
+  if (q && (await run(`disk ${slot} of ${v.name} is being copied`, "POST", vmPath(v.name, "/disk-move"), { slot, disk: q.disk || "replicated" }))) begun();
 }
 
 async function memory(v) {

@@ -8,7 +8,30 @@ const change = /^(\S+) → (\S+?): ?([^]*)$/;
 const handedOver = /it hands over$/; // as a backup says it that is to be the primary (package ft)
 const owning = new Set(["Solo", "Syncing", "Protected", "Live"]);
 
-// read makes reigns {epoch, node, from, to}, guarded {from, to} and incidents out of events.
+// outagesOf pairs the events at the start and at the end of each outage: {from, to, open, subject, text}.
+function outagesOf(events, now) {
+  const list = [], open = new Map();
+  for (const e of events) {
+    const t = Date.parse(e.time);
+    if (e.kind === "outage" && !open.has(e.subject)) {
+      open.set(e.subject, { from: t, to: now, open: true, subject: e.subject, text: e.text });
+      list.push(open.get(e.subject));
+    } else if (e.kind === "recovered") {
+      if (open.has(e.subject)) Object.assign(open.get(e.subject), { to: t, open: false });
+      else list.push({ from: Date.parse(events[0].time), to: t, subject: e.subject, text: e.text }); // its start is no longer kept
+      open.delete(e.subject);
+    }
+  }
+  return list;
+}
+
+// without cuts the outages out of some spans.
+const without = (spans, outages) => outages.reduce((left, o) =>
+  left.flatMap((s) => [{ from: s.from, to: Math.min(s.to, o.from) }, { from: Math.max(s.from, o.to), to: s.to }]).filter((s) => s.from < s.to), spans);
+
+const outageIncident = (o) => ({ t: o.from, kind: "outage", outage: o, took: null, why: o.text });
+
+// read makes reigns {epoch, node, from, to}, guarded {from, to}, outages and incidents out of events.
 export function read(events, now) {
   const reigns = [], guarded = [], incidents = [];
   let lost = new Map(); // when a node's copy noticed a loss, and why
@@ -52,7 +75,8 @@ export function read(events, now) {
     } else if (e.kind === "exit") close(t);
   }
   close(now);
-  return { reigns, guarded, incidents };
+  const outages = outagesOf(events, now);
+  return { reigns, guarded: without(guarded, outages), outages, incidents: [...incidents, ...outages.map(outageIncident)].sort((a, b) => a.t - b.t) };
 }
 
 export const failovers = (events, since) => read(events, Date.now()).incidents.filter((i) => i.kind === "failover" && i.t >= since);
@@ -60,7 +84,7 @@ export const failovers = (events, since) => read(events, Date.now()).incidents.f
 const W = 960, lane = 34;
 
 // line draws who was the VM when, and marks failovers.
-function line({ reigns, guarded, incidents }, hosts, now) {
+function line({ reigns, guarded, outages, incidents }, hosts, now) {
   const begin = Math.min(reigns[0].from, now - 60000), x = (t) => ((t - begin) / (now - begin)) * (W - 8) + 4;
   const hue = (node) => "host" + (Math.max(0, hosts.indexOf(node)) % 6);
   const step = [60, 300, 900, 3600, 4 * 3600, 86400, 7 * 86400].map((s) => s * 1000).find((s) => (now - begin) / s <= 8) || (now - begin) / 6;
@@ -75,23 +99,32 @@ function line({ reigns, guarded, incidents }, hosts, now) {
       wide > 70 && svg("text", { class: "reign", x: x(r.from) + 8, y: 22 }, `${r.node} · ${r.epoch}`));
   });
   const safe = guarded.map((g) => svg("rect", { class: "guarded", x: x(g.from), y: lane + 4, width: Math.max(1.5, x(g.to) - x(g.from)), height: 10, rx: 2 }));
-  const marks = incidents.filter((i) => i.kind !== "start").map((i) => svg("g", { class: "incident " + i.kind.replace(" ", "-") },
+  const down = outages.filter((o) => o.to > begin).map((o) => svg("rect", { class: "outage", x: x(Math.max(begin, o.from)), y: lane + 4, width: Math.max(1.5, x(o.to) - x(Math.max(begin, o.from))), height: 10, rx: 2 },
+    svg("title", {}, `${o.text}, from ${when(new Date(o.from))}`)));
+  const marks = incidents.filter((i) => i.kind !== "start" && i.kind !== "outage").map((i) => svg("g", { class: "incident " + i.kind.replace(" ", "-") },
     svg("title", {}, `${i.kind}, ${when(new Date(i.t))}`),
     svg("line", { x1: x(i.t), x2: x(i.t), y1: 2, y2: 64 }), svg("path", { d: `M${x(i.t)} 62l5 9h-10z` })));
-  return svg("svg", { class: "timeline", viewBox: `0 0 ${W} 96`, role: "img", "aria-label": "Which copy was the VM, when it was protected, failovers and planned moves" },
-    ticks, svg("rect", { class: "bare", x: 4, y: lane + 4, width: W - 8, height: 10, rx: 2 }), safe, spans, marks);
+  return svg("svg", { class: "timeline", viewBox: `0 0 ${W} 96`, role: "img", "aria-label": "Which copy was the VM, when it was protected, outages, failovers and planned moves" },
+    ticks, svg("rect", { class: "bare", x: 4, y: lane + 4, width: W - 8, height: 10, rx: 2 }), safe, down, spans, marks);
 }
 
-const names = { failover: "Failover", tested: "Failover, as a test", moved: "Moved, as planned", "backup lost": "Backup lost", restarted: "Restarted from disk", diverged: "Diverged", start: "Went live" };
+const names = { outage: "Outage", failover: "Failover", tested: "Failover, as a test", moved: "Moved, as planned", "backup lost": "Backup lost", restarted: "Restarted from disk", diverged: "Diverged", start: "Went live" };
 
 function row(i, now) {
   const live = `the copy on ${i.node} went live in epoch ${i.epoch}`;
-  const what = { failover: live, tested: live, moved: `the primary is on ${i.node} now, in epoch ${i.epoch}`, "backup lost": `the primary on ${i.node} went on alone` }[i.kind] || i.node;
+  const what = { failover: live, tested: live, moved: `the primary is on ${i.node} now, in epoch ${i.epoch}`, "backup lost": `the primary on ${i.node} went on alone` }[i.kind] || i.outage?.subject || i.node;
   return h("li", { class: i.kind.replace(" ", "-") },
     h("time", { datetime: new Date(i.t).toISOString(), title: when(new Date(i.t)) }, when(new Date(i.t)), h("small", {}, ago(now - i.t))),
     h("div", {}, h("strong", {}, names[i.kind] || i.kind), ": ", what,
       i.took !== null && h("span", { class: "took" }, ` in ${seconds(i.took)}`),
+      i.outage && h("span", { class: "took" }, i.outage.open ? ", still ongoing" : `, for ${seconds((i.outage.to - i.t) / 1000)}`),
       h("p", {}, i.why, i.hint && h("em", {}, ` — asked for: ${i.hint}`))));
+}
+
+// outageList lists the most recent outages among the cluster's events.
+export function outageList(events) {
+  const now = Date.now();
+  return h("ol", { class: "incidents" }, outagesOf(events, now).slice(-10).reverse().map((o) => row(outageIncident(o), now)));
 }
 
 // show fills an element with a VM's history.
@@ -100,7 +133,7 @@ export function show(into, events, hosts) {
   const list = past.incidents.slice(-20).reverse();
   put(into,
     past.reigns.length ? h("div", { class: "scroll" }, line(past, hosts, now)) : null,
-    past.reigns.length ? h("p", { class: "legend" }, h("span", { class: "key reigns" }, "host and epoch of the primary"), h("span", { class: "key safe" }, "protected"), h("span", { class: "key marked" }, "failover, or a backup lost"), h("span", { class: "key planned" }, "planned")) : null,
+    past.reigns.length ? h("p", { class: "legend" }, h("span", { class: "key reigns" }, "host and epoch of the primary"), h("span", { class: "key safe" }, "protected"), h("span", { class: "key down" }, "outage"), h("span", { class: "key marked" }, "failover, or a backup lost"), h("span", { class: "key planned" }, "planned")) : null,
     list.length ? h("ol", { class: "incidents" }, list.map((i) => row(i, now))) : h("p", { class: "muted" }, "Nothing has happened to its copies, as far as events are kept."));
   const strip = into.querySelector(".scroll");
   if (strip) strip.scrollLeft = strip.scrollWidth; // what is newest

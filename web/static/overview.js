@@ -6,12 +6,15 @@ import { state, newest, loadSamples } from "./store.js";
 import { nodeActions } from "./actions.js";
 import { createButton } from "./create.js";
 import { spark } from "./plot.js";
-import { failovers } from "./history.js";
+import { failovers, outageList } from "./history.js";
+import { component, failed, resync, serverCards, singlePoints, statePill, trouble } from "./health.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
 export function look(v) {
   if (v.deleted) return ["off", "○", "being deleted"];
   if (v.template) return ["plain", "◌", "template"];
+  if (v.protected && state.link === "lost") return ["wait", "◐", "unknown: connection lost"];
+  if (v.protected && state.info.trouble) return ["bad", "▲", "not protected: no arbiter"]; // v is from before etcd was lost
   if (v.protected) return ["good", "●", v.status];
   if (!v.power && v.status.endsWith("not running")) return ["off", "○", v.status];
   if (/starting/.test(v.status)) return ["wait", "◐", v.status];
@@ -70,23 +73,33 @@ function figures(v) {
 function card(v) {
   return h("article", { class: "card vm", "data-vm": v.name },
     h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), h("span", { class: "pills" }, pill(v), service(v))),
-    v.detail && h("p", { class: "muted detail" }, v.detail), filling(v),
+    v.detail && h("p", { class: "muted detail" }, v.detail), filling(v), resync(v), singlePoints(v, true),
     h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup)),
     v.primary && h("dl", { class: "figures" }, figures(v)),
     foot(v));
 }
 
+// nodeState is up, degraded, down, dead or unknown. While etcd is unavailable the list of nodes is
+// out of date, and the daemon's own checks count.
+function nodeState(n) {
+  if (n.state === "dead") return n.state;
+  if (state.info.trouble) return component(n.witness ? "witness" : "host", n.name)?.state || "unknown";
+  return n.witness ? n.health || "unknown" : n.state;
+}
+
 function host(n) {
   const used = Math.max(0, n.memory - n.memory_left), part = n.memory ? used / n.memory : 0;
-  const kind = { up: "good", witness: "plain", down: "bad", dead: "off" }[n.state] || "bad";
-  const sign = { up: "●", witness: "◌", down: "▲", dead: "○" }[n.state] || "▲";
+  const word = nodeState(n), c = component(n.witness ? "witness" : "host", n.name);
   return h("article", { class: "card host" },
-    h("header", {}, h("h3", {}, n.name, n.self && h("small", {}, " this node")), h("span", { class: "pill " + kind }, h("span", { "aria-hidden": "true" }, sign), " ", n.state)),
+    h("header", {}, h("h3", {}, n.name, n.self && h("small", {}, " this node")), statePill(word, n.witness ? "witness " + word : word)),
+    c && failed(c) && h("p", { class: "bad-text small" }, trouble(c)),
     h("p", { class: "muted small" }, [n.address, n.domain && "domain " + n.domain, n.etcd && "etcd " + n.etcd, n.evacuation && "evacuated", n.cordoned && "cordoned", n.program && "tandem " + n.program].filter(Boolean).join(" · ")),
     !n.witness && [
       h("p", {}, `${n.primaries} primar${n.primaries === 1 ? "y" : "ies"}, ${n.backups} backup${n.backups === 1 ? "" : "s"} · ${n.cpus} CPUs`),
       h("meter", { min: 0, max: 1, value: part.toFixed(3), "aria-label": "memory used" }),
-      h("p", { class: "muted small" }, n.memory ? `${bytes(n.memory_left)} of ${bytes(n.memory)} left` : "memory not known"),
+      h("p", { class: "muted small" }, n.memory ? `${bytes(n.memory_left)} of ${bytes(n.memory)} memory left` : "memory not known"),
+      n.disk_size > 0 && [h("meter", { min: 0, max: 1, high: 0.9, optimum: 0, value: (1 - (n.disk_free || 0) / n.disk_size).toFixed(3), "aria-label": "disk space used" }),
+        h("p", { class: "muted small" }, `${bytes(n.disk_free || 0)} of ${bytes(n.disk_size)} free for disks`)],
     ],
     h("div", { class: "actions" }, nodeActions(n)));
 }
@@ -102,14 +115,15 @@ export function overview(root) {
   const asked = new Set();
   const sums = h("dl", { class: "sums" }), vms = h("div", { class: "grid" }), hosts = h("div", { class: "grid hosts" });
   const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: () => drawVMs() });
+  const servers = h("section"), outages = h("section", { class: "card outages" });
   const make = h("span", {}, createButton());
   put(root, h("h1", { class: "sr" }, "Cluster"), sums,
     h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, make), vms,
-    h("h2", {}, "Hosts"), hosts);
+    h("h2", {}, "Hosts"), hosts, servers, outages);
 
   function drawSums() {
     const nodes = [...state.nodes.values()].filter((n) => !n.witness), list = [...state.vms.values()];
-    const up = nodes.filter((n) => n.state === "up").length, wanted = list.filter((v) => v.power && v.ft), safe = wanted.filter((v) => v.protected).length;
+    const up = nodes.filter((n) => nodeState(n) === "up").length, wanted = list.filter((v) => v.power && v.ft), safe = wanted.filter((v) => look(v)[0] === "good").length;
     const past = [...state.events.values()].reduce((n, e) => n + failovers(e, Date.now() - 86400e3).length, 0);
     const { etcd_voters: voters, etcd_voters_heard: heard } = state.info;
     const count = (label, value, of, bad) => h("div", { class: bad ? "bad" : "" }, h("dt", {}, label), h("dd", {}, String(value), of !== null && h("small", {}, ` of ${of}`)));
@@ -123,6 +137,13 @@ export function overview(root) {
       : h("p", { class: "muted" }, state.vms.size ? "No VM fits the filter." : "No VMs yet."));
   }
   const drawHosts = () => put(hosts, [...state.nodes.values()].sort(byName).map(host));
+  function drawHealth() {
+    const cards = serverCards();
+    put(servers, h("h2", {}, "Stores and switches"), h("div", { class: "grid" }, cards));
+    put(outages, h("h2", {}, "Outages"), outageList(state.outages));
+    servers.hidden = !cards.length;
+    outages.hidden = !state.outages.length;
+  }
   function tick() {
     for (const e of vms.querySelectorAll("[data-vm]")) {
       const v = state.vms.get(e.dataset.vm);
@@ -132,7 +153,7 @@ export function overview(root) {
       if (answers) e.querySelector(".service")?.replaceWith(answers);
     }
   }
-  const draw = () => (drawSums(), drawVMs(), drawHosts());
+  const draw = () => (drawSums(), drawVMs(), drawHosts(), drawHealth());
   function loadPast() {
     const running = [...state.vms.values()].filter((v) => v.primary?.state === "running" && !asked.has(v.name));
     for (const v of running.slice(0, maxAsked - asked.size)) {
@@ -147,8 +168,10 @@ export function overview(root) {
     change(what) {
       if (what === "tick") return tick();
       if (what === "all") loadPast();
-      if (what === "node" || what === "all") drawHosts();
-      if (what === "vm" || what === "all") drawVMs();
+      if (what === "all" || what === "info" || what === "link") return draw();
+      if (what === "node") drawHosts();
+      if (what === "vm") drawVMs();
+      drawHealth();
       drawSums();
     },
     close() {},

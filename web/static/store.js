@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The API, and what is known of the cluster. The stream keeps it true.
 
-export const state = { me: null, info: {}, nodes: new Map(), vms: new Map(), events: new Map(), samples: new Map(), link: "connecting" };
+export const state = { me: null, info: {}, nodes: new Map(), vms: new Map(), events: new Map(), samples: new Map(), outages: [], link: "connecting" };
 
 const keptSamples = 300;
 const roles = ["view", "operate", "admin"];
@@ -75,6 +75,7 @@ function leave() {
   stream = null;
   if (!state.me) return;
   state.me = null;
+  state.outages = [];
   for (const m of [state.nodes, state.vms, state.events, state.samples]) m.clear();
   changed("me");
 }
@@ -120,6 +121,7 @@ async function reload(s) {
     const known = [...state.events.keys()].filter((name) => state.vms.has(name));
     state.events.clear();
     await Promise.all([...new Set([...known, ...state.vms.keys()].slice(0, 100))].map(loadEvents));
+    state.outages = await ask("GET", "/events");
     await Promise.all([...state.samples.keys()].map((name) => loadSamples(name)));
   } catch (e) {
     if (e.status === 503) state.info = { ...state.info, ...(await ask("GET", "/info").catch(() => ({}))) };
@@ -158,11 +160,12 @@ function take(kind, v) {
       (v.kind === "vm" ? state.vms : state.nodes).delete(v.name);
       return changed(v.kind, v.name);
     case "event": {
-      const list = state.events.get(v.vm) || [];
-      if (list.some((e) => e.time === v.time && e.kind === v.kind && e.node === v.node)) return;
+      const list = (v.vm ? state.events.get(v.vm) : state.outages) || []; // without a VM it is the cluster's
+      if (list.some((e) => e.time === v.time && e.kind === v.kind && e.node === v.node && e.subject === v.subject)) return;
       list.push(v);
-      list.sort((a, b) => (a.time < b.time ? -1 : 1));
-      state.events.set(v.vm, list.slice(-200));
+      list.sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+      if (v.vm) state.events.set(v.vm, list.slice(-200));
+      else state.outages = list.slice(-200);
       return changed("event", v.vm);
     }
     case "tick":

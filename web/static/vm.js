@@ -3,13 +3,14 @@
 
 import { h, put, seconds, rate, bytes, when } from "./dom.js";
 import { state, newest, may, loadEvents, loadSamples } from "./store.js";
-import { pill, service, filling } from "./overview.js";
+import { look, pill, service, filling } from "./overview.js";
 import { vmActions, sizeButton, serviceButton } from "./actions.js";
 import { clone } from "./create.js";
 import { figuresOf } from "./figures.js";
 import { snapshotsCard } from "./snapshots.js";
 import { show } from "./history.js";
 import { disksCard, memoryButton } from "./disks.js";
+import { component, healthList, resync, singlePoints } from "./health.js";
 import { openConsole } from "./console.js";
 
 function box(role, c, absent) {
@@ -22,7 +23,7 @@ function box(role, c, absent) {
 
 function channel(v) {
   const x = newest(v.name), on = v.backup && ["protected", "syncing", "cloning"].includes(v.backup.state);
-  return h("div", { class: "channel" + (on ? " on" : "") + (v.protected ? " good" : "") },
+  return h("div", { class: "channel" + (on ? " on" : "") + (look(v)[0] === "good" ? " good" : "") },
     h("span", { class: "wire", "aria-hidden": "true" }),
     on ? h("span", {}, x ? `lag ${seconds(x.execution_lag_seconds)} · log ${rate(x.log_bytes_per_second)}` : "logging channel") : h("span", { class: "muted" }, "no channel"));
 }
@@ -44,10 +45,20 @@ function hardware(v) {
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
 
+// unrecorded stands in for the outage events that the cluster cannot have: etcd is down now, or has
+// too few members to survive a host.
+function unrecorded(v) {
+  if (!v?.ft || !v.power) return [];
+  const etcd = component("etcd", ""), voters = state.info.etcd_voters;
+  if (etcd?.since) return [{ time: etcd.since, kind: "outage", subject: "etcd", text: "etcd is down: " + etcd.detail }];
+  if (voters > 0 && voters < 3) return [{ time: v.made, kind: "outage", subject: "etcd", text: "etcd has too few members to survive the loss of a host: add a witness" }];
+  return [];
+}
+
 export function vmPage(root, name) {
   const head = h("div", { class: "head" }), pair = h("section", { class: "duo", "aria-label": "Copies" }), actions = h("div", { class: "actions", role: "toolbar", "aria-label": "Actions" });
   const figures = figuresOf(name), snapshots = snapshotsCard(name), past = h("div"), list = h("ol", { class: "events" }), more = h("details", {}, h("summary", { id: "all-events" }, "All events"), list);
-  const place = h("div"), facts = h("div"), disks = disksCard(name), memory = h("span", { class: "actions" });
+  const place = h("div"), health = h("div"), facts = h("div"), disks = disksCard(name), memory = h("span", { class: "actions" });
   let open = null;
   const toggle = h("button", { type: "button", id: "do-console", onclick: () => join() }, "Open the console");
   function join() {
@@ -67,6 +78,7 @@ export function vmPage(root, name) {
     if (!toggle.isConnected) put(place, toggle);
   }
   put(root, head, pair, actions,
+    h("section", { class: "card" }, h("h2", {}, "Health"), health),
     figures.element,
     h("section", { class: "card" }, h("h2", {}, "Events"), past, more),
     h("section", { class: "card" }, h("h2", {}, "Console"), place),
@@ -77,10 +89,11 @@ export function vmPage(root, name) {
     const v = state.vms.get(name);
     if (!v) {
       put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("h1", {}, name), h("p", { class: "muted" }, "There is no VM of this name, or not any more."));
-      return put(pair), put(actions);
+      return put(pair), put(actions), put(health);
     }
     put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("div", { class: "bar" }, h("h1", {}, v.name), pill(v), service(v), h("span", { class: "muted" }, "epoch " + v.epoch)),
-      v.detail && h("p", { class: "muted" }, v.detail), filling(v), moving(v));
+      v.detail && h("p", { class: "muted" }, v.detail), filling(v), moving(v), resync(v), singlePoints(v));
+    put(health, healthList(v));
     put(pair, box("primary", v.primary, v.power ? "starting …" : "not running"), channel(v), box("backup", v.backup, v.ft ? "none yet" : "FT is disabled"), v.next && box("next", v.next));
     put(actions, vmActions(v, clone));
     disks.draw();
@@ -91,7 +104,7 @@ export function vmPage(root, name) {
   }
   function drawPast() {
     const events = state.events.get(name) || [];
-    show(past, events, [...state.nodes.keys()].sort());
+    show(past, [...events, ...unrecorded(state.vms.get(name))], [...state.nodes.keys()].sort());
     if (more.open) drawList(events);
   }
   const drawList = (events) => put(list, events.slice().reverse().map((e) => h("li", {}, h("time", { datetime: e.time }, when(new Date(e.time))), h("span", { class: "kind" }, e.kind), h("span", { class: "at" }, e.node), h("span", {}, e.text))));
@@ -111,11 +124,11 @@ export function vmPage(root, name) {
   return {
     title: name,
     change(what, which) {
-      if (what === "tick" || what === "info" || what === "link") return;
+      if (what === "tick") return;
       if (what === "event") return which === name && drawPast();
       if (what === "vm" && which !== name) return;
       draw();
-      if (what === "all") drawPast();
+      if (what === "all" || what === "info") drawPast();
     },
     close() {
       clearInterval(timer);
