@@ -476,6 +476,40 @@ paths:
       responses:
         "200": {description: The VM's record}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/snapshots/{snapshot}/export:
+    parameters:
+      - {$ref: "#/components/parameters/name"}
+      - {name: snapshot, in: path, required: true, schema: {type: string}}
+    get:
+      tags: [vms]
+      summary: Export a snapshot as one stream
+      description: |
+        The stream has the snapshot, the definition of its VM and the files that the VM boots. If the export fails after it
+        has begun, the connection is closed before the stream ends.
+      x-role: admin
+      parameters:
+        - {name: memory, in: query, description: "`no` leaves out the guest's memory.", schema: {type: string, enum: ["yes", "no"]}}
+      responses:
+        "200": {description: The stream, content: {application/octet-stream: {}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/snapshots/import:
+    post:
+      tags: [vms]
+      summary: Store an exported snapshot, and create its VM if that does not exist
+      description: |
+        Done when the snapshot is stored; the `filling` of a new VM tells how far its disks are. An existing VM is not changed,
+        and the answer is 409 if a parameter other than `name` is given for it. 507 if the snapshot does not fit.
+      x-role: admin
+      parameters:
+        - {name: name, in: query, description: "Of the VM; default: the name it had.", schema: {type: string}}
+        - {name: disk, in: query, description: "`replicated` (the default) or the address of a disk to be made, for each disk in order.", schema: {type: array, items: {type: string}}}
+        - {name: network, in: query, description: "Default: the one it had.", schema: {type: string}}
+        - {name: ft, in: query, description: "Default: as it had.", schema: {type: string, enum: ["yes", "no"]}}
+        - {name: start, in: query, schema: {type: string, enum: ["yes", "no"]}}
+      requestBody: {required: true, content: {application/octet-stream: {}}}
+      responses:
+        "200": {description: What came of it, content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/clone:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -943,6 +977,17 @@ components:
         copy_error: {type: string, description: Why only one host has it.}
         temporary: {type: boolean, description: "It was taken for a clone, is not copied, and is deleted when the clone is made."}
         error: {type: string, description: Why it was given up}
+    Imported:
+      type: object
+      required: [vm, snapshot, host]
+      properties:
+        vm: {type: string}
+        snapshot: {type: string}
+        host: {type: string, description: A host that has the snapshot.}
+        existed: {type: boolean, description: "The cluster had the snapshot already, and kept its own."}
+        created: {type: boolean, description: The VM was created.}
+        network: {type: string, description: Of the VM that was created.}
+        warnings: {type: array, items: {type: string}}
     DetachRequest:
       type: object
       required: [slot]

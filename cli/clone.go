@@ -58,26 +58,35 @@ func templateCommand() *cobra.Command {
 	return c
 }
 
-// awaitDisks waits until the disks of a VM are filled, and shows how far they are.
+// awaitDisks is awaitFilled for a command that has nothing else to print.
 func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, vm string) error {
+	v, err := awaitFilled(ctx, c, a, vm)
+	if err != nil {
+		return err
+	}
+	return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "the disks of %s are whole\n", vm) })
+}
+
+// awaitFilled waits until the disks of a VM are filled, and shows how far they are.
+func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (node.VMInfo, error) {
 	client := a.client()
 	lines := percentLines{w: c.ErrOrStderr()}
 	for {
 		v, err := client.VM(ctx, vm)
 		switch f := v.Filling; {
 		case node.Missing(err):
-			return cmp.Or(unmade(ctx, client, vm), err)
+			return v, cmp.Or(unmade(ctx, client, vm), err)
 		case err != nil: // for a moment
 		case f == nil:
-			return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "the disks of %s are whole\n", vm) })
+			return v, nil
 		case f.Over != "":
-			return fmt.Errorf("the disks of %s could not be filled from %s: %s", vm, f.From, f.Over)
+			return v, fmt.Errorf("the disks of %s could not be filled from %s: %s", vm, f.From, f.Over)
 		default:
 			lines.report("copying "+f.From, snapshot.Progress{Done: f.Done, Total: f.Size})
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("interrupted: the disks are filled all the same; tandem info " + vm + " tells how far they are")
+			return v, errors.New("interrupted: the disks are filled all the same; tandem info " + vm + " tells how far they are")
 		case <-after():
 		}
 	}

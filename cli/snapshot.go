@@ -17,7 +17,7 @@ import (
 func snapshotCommand() *cobra.Command {
 	c := &cobra.Command{Use: "snapshot", Short: "Snapshots of VMs"}
 	group(c)
-	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(),
+	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(), exportSnapshotCommand(), importSnapshotCommand(),
 		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and that of its snapshot",
 			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 				return a.client().DeleteSnapshot(ctx, list[0], list[1])

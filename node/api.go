@@ -97,6 +97,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/snapshots", Role: api.View, Do: n.getSnapshots},
 		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: api.Admin, Do: n.deleteSnapshot},
 		{Pattern: "POST /v1/vms/{name}/snapshots/{snapshot}/restore", Role: api.Admin, Do: n.postRestoreSnapshot},
+		{Pattern: "GET /v1/vms/{name}/snapshots/{snapshot}/export", Role: api.Admin, Serve: n.getExport},
+		{Pattern: "POST /v1/snapshots/import", Role: api.Admin, Serve: n.postImport},
 		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.postClone},
 		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: n.postPin},
 		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: n.putSchedule},

@@ -233,7 +233,7 @@ func (n *Node) tendBootFiles(ctx context.Context, s *registry.Snapshot, now time
 	b.lacks = lacks
 	if now.Sub(b.swept) >= sweepEvery {
 		b.swept = now
-		if err := b.sweep(n.bootCache(), s.VMs); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := b.sweep(n.bootCache(), n.withSnapshotVMs(s.VMs)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			n.opt.Log.Warn("unused boot files could not be removed", "err", err)
 		}
 	}

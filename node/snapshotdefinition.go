@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"tandem/host/filedisk"
 	"tandem/host/snapshot"
@@ -51,4 +52,20 @@ func (n *Node) saveDefinition(id snapshotID, b []byte) error {
 		return err
 	}
 	return filedisk.Replace(path, b)
+}
+
+// withSnapshotVMs adds the VMs that this host's snapshots were taken of, as they were then, so that
+// their boot files stay in the cache for an export.
+func (n *Node) withSnapshotVMs(vms []registry.VM) []registry.VM {
+	vms = slices.Clone(vms)
+	all, _ := n.inventory()
+	for vm, names := range all {
+		for _, name := range names {
+			var d definition
+			if b, err := os.ReadFile(n.definitionPath(vm, name)); err == nil && json.Unmarshal(b, &d) == nil {
+				vms = append(vms, registry.VM{Name: vm, Spec: d.Spec})
+			}
+		}
+	}
+	return vms
 }

@@ -30,6 +30,7 @@ func (n *Node) serveSnapshots(mux *http.ServeMux) {
 	const one = peerPath + "vms/{name}/snapshots/{snapshot}"
 	mux.HandleFunc("GET "+peerPath+"snapshots", n.known(api.Answer(n.getInventory)))
 	mux.HandleFunc("GET "+one+"/stream", n.known(n.getSnapshotStream))
+	mux.HandleFunc("GET "+one+"/export", n.known(n.getExportHere))
 	mux.HandleFunc("POST "+one+"/fetch", n.known(api.Answer(n.postFetch)))
 }
 

@@ -4,7 +4,6 @@ package snapshot
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -82,7 +81,7 @@ func (e *Export) addMachine(ctx context.Context, path string, memory Memory) err
 	case memory == PackedMemory:
 		return e.addSparse(packedFile, packed)
 	case memory == NoMemory || packed.Size() == 0:
-		e.AddBytes(machineFile, nil)
+		e.add(File{Name: machineFile}, func(*encoder) error { return nil })
 		return packed.Close()
 	}
 	// The machine is one record, because headers at fixed distances in data that shifts would
@@ -123,26 +122,11 @@ func (u untilDone) Read(b []byte) (int, error) {
 
 // AddFile adds a regular file under a name.
 func (e *Export) AddFile(name, path string) error {
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
-		return err
-	}
 	from, err := openPlain(path, nil)
 	if err != nil {
 		return err
 	}
 	return e.addSparse(name, from)
-}
-
-// AddBytes adds a file that is in memory.
-func (e *Export) AddBytes(name string, b []byte) {
-	e.add(File{name, uint64(len(b)), uint64(len(b))}, func(out *encoder) error {
-		if len(b) > 0 {
-			out.record(0, uint64(len(b)))
-		}
-		_, err := io.Copy(out, bytes.NewReader(b))
-		return err
-	})
 }
 
 func (e *Export) addSparse(name string, from Source) error {

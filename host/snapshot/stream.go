@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +30,7 @@ const (
 	streamVersion = 1
 
 	maxHeader      = 1 << 20
+	maxFiles       = 128
 	maxDisks       = 64
 	maxDiskSize    = 1 << 50
 	maxMachineSize = 1 << 42
@@ -41,12 +43,11 @@ const (
 	packedFile  = "machine.zst" // the same, compressed as it is stored; used between hosts
 	diskPrefix  = "disk"
 
-	// BootPrefix begins the name of each of BootFiles.
+	// BootPrefix and its SHA-256 in hex are the name of a file that the VM boots.
 	BootPrefix = "boot."
 )
 
-// BootFiles are the files of an image that a stream may carry: all but its disk.
-var BootFiles = []string{"image.json", "firmware", "kernel", "initrd", "seed.iso"}
+var bootName = regexp.MustCompile(`^boot\.[0-9a-f]{64}$`)
 
 // Header describes a stream.
 type Header struct {
@@ -101,6 +102,9 @@ func (h Header) check() error {
 	if h.Has(machineFile) == h.Has(packedFile) {
 		return errors.New("it must list exactly one file for the machine")
 	}
+	if len(h.Files) > maxFiles {
+		return fmt.Errorf("it lists %d files, and the limit is %d", len(h.Files), maxFiles)
+	}
 	seen := map[string]bool{}
 	for _, f := range h.Files {
 		if seen[f.Name] {
@@ -117,7 +121,6 @@ func (h Header) check() error {
 func (f File) check() error {
 	var limit uint64
 	_, isDisk := slotOf(f.Name)
-	boot, isBoot := strings.CutPrefix(f.Name, BootPrefix)
 	switch {
 	case isDisk && (f.Size == 0 || f.Size%512 != 0):
 		return fmt.Errorf("%s has %d bytes, which is not a whole number of sectors", f.Name, f.Size)
@@ -125,7 +128,7 @@ func (f File) check() error {
 		limit = maxDiskSize
 	case f.Name == machineFile, f.Name == packedFile:
 		limit = maxMachineSize
-	case isBoot && slices.Contains(BootFiles, boot):
+	case bootName.MatchString(f.Name):
 		limit = maxBootSize
 	default:
 		return fmt.Errorf("it lists the unknown file %.80q", f.Name)

@@ -138,7 +138,7 @@ func TestStreamHostile(t *testing.T) {
 		`unknown file "disk00"`:      forged(`{"name":"disk00","size":512},`),
 		"listed twice":               forged(disk + disk),
 		"number of sectors":          forged(`{"name":"disk0","size":7},`),
-		"the limit is 1073741824":    forged(`{"name":"boot.kernel","size":2000000000},`),
+		"the limit is 1073741824":    forged(`{"name":"boot.` + strings.Repeat("0", 64) + `","size":2000000000},`),
 		"4096 bytes at offset 65536": forged(disk, 65536, 4096),
 		"12288 bytes at offset 0":    forged(disk, 0, 12288),
 		"1 bytes at offset 4096":     forged(disk, 4096, 1),

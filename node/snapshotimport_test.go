@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"tandem/host/snapshot"
+	"tandem/registry"
+)
+
+// An exported snapshot of a deleted VM gives the VM back in another cluster that has neither its
+// image nor its store. A damaged stream leaves nothing there.
+func TestExportImport(t *testing.T) {
+	t.Parallel()
+	from, ctx := newDisksTest(t), t.Context()
+	image := from.image("content")
+	spec := registry.Spec{Image: image, CPUs: 2, Memory: 64 << 20, Disks: []string{from.at + "web", registry.EmptyDrive}, Sizes: []uint64{2 << 20}}
+	if err := from.Create(ctx, CreateRequest{Name: "web", Spec: spec}); err != nil {
+		t.Fatal(err)
+	}
+	from.holds("web", "content")
+	if _, err := from.TakeSnapshot(ctx, "web"); err != nil {
+		t.Fatal(err)
+	}
+	name := snapshotOn(t, from.Client, "web", "a").Name
+	if err := errors.Join(from.Delete(ctx, "web"), os.RemoveAll(image)); err != nil {
+		t.Fatal(err)
+	}
+	body, err := from.ExportSnapshot(ctx, "web", name, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer body.Close()
+	stream, err := io.ReadAll(body)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	to := newDisksTest(t)
+	q := ImportRequest{Disks: []string{to.at + "web"}}
+	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream[:len(stream)-1]), q)
+	to.refused(err, "ends too early")
+	_, err = to.ImportSnapshot(ctx, bytes.NewReader(bytes.Replace(stream, []byte("content"), []byte("changed"), 1)), q)
+	to.refused(err, "checksum of disk0")
+	if left, _ := filepath.Glob(filepath.Join(to.state, snapshotsDir, "*", "*")); len(left) > 0 {
+		t.Errorf("damaged streams left %q", left)
+	}
+	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), q); err != nil || !done.Created || done.Snapshot != name {
+		t.Fatalf("%+v, %v", done, err)
+	}
+	to.holds("web", "content")
+	v, err := to.VM(ctx, "web")
+	if err != nil || v.Spec.CPUs != 2 || v.Spec.Disks[1] != registry.EmptyDrive {
+		t.Fatalf("%+v, %v", v.Spec, err)
+	}
+	if _, err := os.Stat(filepath.Join(v.Spec.Image, "kernel")); err != nil || !strings.HasPrefix(v.Spec.Image, to.state) {
+		t.Errorf("it boots %s: %v", v.Spec.Image, err)
+	}
+
+	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream), q)
+	to.refused(err, "give --name")
+	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{}); err != nil || done.Created || !done.Existed {
+		t.Errorf("a second import: %+v, %v", done, err)
+	}
+	if err := to.DeleteSnapshot(ctx, "web", name); err != nil {
+		t.Fatal(err)
+	}
+	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{}); err != nil || done.Existed {
+		t.Errorf("an import of what was just deleted: %+v, %v", done, err)
+	}
+	snapshotOn(t, to.Client, "web", "a")
+}
+
+// A stream can't make a VM boot a file of the host, or use a disk that exists.
+func TestHostileDefinition(t *testing.T) {
+	n, sum := &Node{opt: Options{State: "/state"}}, strings.Repeat("a", 64)
+	imported := func(s registry.Spec) (*definition, error) {
+		b, err := json.Marshal(definition{Spec: s})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n.importedDefinition(snapshot.Header{Definition: b})
+	}
+	for _, s := range []registry.Spec{
+		{Kernel: "/secret"},
+		{Kernel: "/kernel", Initrd: "/secret", Pins: &registry.Pins{Kernel: sum}},
+		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: "../../secret"}},
+		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: sum}, Disks: make([]string, 1000)},
+	} {
+		if _, err := imported(s); !errors.Is(err, snapshot.ErrStream) {
+			t.Errorf("%.100v: %v", s, err)
+		}
+	}
+	d, err := imported(registry.Spec{Kernel: "/secret", Pins: &registry.Pins{Kernel: sum}, Disks: []string{"block:/dev/theirs", "nbd://store/theirs"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := importPlan{vm: registry.VM{Spec: d.Spec}}
+	if _, err := p.chooseDisks(nil, map[int]uint64{0: 512}); err != nil {
+		t.Fatal(err)
+	}
+	if b, _ := json.Marshal(p.vm); bytes.Contains(b, []byte("secret")) || bytes.Contains(b, []byte("theirs")) {
+		t.Errorf("the VM is %s", b)
+	}
+	if err := n.importBootFiles(*d.Spec.Pins, t.TempDir()); !errors.Is(err, snapshot.ErrStream) {
+		t.Errorf("a boot file that is not in the stream: %v", err)
+	}
+}

@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/host/etcd"
+	"tandem/host/snapshot"
+	"tandem/machine/core"
+	"tandem/registry"
+)
+
+// The definition in a stream is not trusted. The VM boots only files that came with the stream,
+// and gets only new disks: no path and no address of a disk is taken from the definition.
+
+// importedDefinition returns the definition in a stream without its paths, or nil if it has none.
+func (n *Node) importedDefinition(h snapshot.Header) (*definition, error) {
+	if len(h.Definition) == 0 {
+		return nil, nil
+	}
+	invalid := func(why any) error {
+		return fmt.Errorf("%w has an invalid definition of its VM: %v; export it again", snapshot.ErrStream, why)
+	}
+	var d definition
+	if err := json.Unmarshal(h.Definition, &d); err != nil {
+		return nil, invalid(err)
+	}
+	pins := d.Spec.Pins
+	if err := checkPins(pins); err != nil {
+		return nil, invalid(err)
+	}
+	if pins == nil || slices.ContainsFunc(bootItems(d.Spec, pins), func(b bootItem) bool { return *b.pin == "" }) {
+		return nil, invalid("it names a boot file without its hash")
+	}
+	if len(d.Spec.Disks) > core.Slots {
+		return nil, invalid(fmt.Sprintf("it has %d disks", len(d.Spec.Disks)))
+	}
+	pins.DiskHost, pins.DiskSize = "", 0
+	name := d.Spec.Image
+	if d.Spec = n.pinnedSpec(d.Spec); etcd.ValidName(name) { // An image's name is only a label beside its pin.
+		d.Spec.Image = name
+	}
+	return &d, nil
+}
+
+// importPlan is a VM that an import will create.
+type importPlan struct {
+	vm    registry.VM
+	slots []int // of the disks that are filled from the snapshot
+	start bool
+}
+
+// planImport decides which VM an import creates, or returns nil if it only stores the snapshot.
+// sizes are those of the snapshot's disks, by slot.
+func (n *Node) planImport(ctx context.Context, s *registry.Snapshot, q ImportRequest, done *Imported, d *definition, sizes map[int]uint64) (*importPlan, error) {
+	switch _, exists := s.VM(done.VM); {
+	case exists && q.forNewVM():
+		return nil, api.Failf(http.StatusConflict, "there is a VM %s already: give --name for a new VM, or leave out --disk, --network, --ft and --start to add the snapshot to this one", done.VM)
+	case exists:
+		return nil, nil
+	case d == nil && q.forNewVM():
+		return nil, refuse("the stream has no definition of its VM: create %s with disks of the same sizes, import without --disk, --network, --ft and --start, and restore the snapshot", done.VM)
+	case d == nil:
+		done.Warnings = append(done.Warnings, "the stream has no definition of its VM: create "+done.VM+" with disks of the same sizes before you restore the snapshot")
+		return nil, nil
+	}
+	p := &importPlan{start: q.Start, vm: registry.VM{Name: done.VM, Revision: 1, Asked: 1, FT: *cmp.Or(q.FT, &d.FT), Made: time.Now().UTC(), Spec: d.Spec}}
+	spec := &p.vm.Spec
+	spec.Network = cmp.Or(q.Network, spec.Network)
+	warnings, err := p.chooseDisks(q.Disks, sizes)
+	if err == nil {
+		err = check(CreateRequest{Name: done.VM, Spec: *spec})
+	}
+	if err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
+	bridges, err := judgeBridge(n.survey(ctx, s, bootRequest{Network: spec.Network}))
+	if err != nil {
+		return nil, fmt.Errorf("%w; or choose another network with --network", err)
+	}
+	done.Warnings = slices.Concat(warnings, bridges, fitPlacement(s, spec))
+	return p, nil
+}
+
+// chooseDisks gives the VM a new disk for each disk of the snapshot, and empty drives for its others.
+func (p *importPlan) chooseDisks(given []string, sizes map[int]uint64) (warnings []string, err error) {
+	spec := &p.vm.Spec
+	had := spec.Disks
+	spec.Disks, spec.Sizes = make([]string, len(had)), make([]uint64, len(had))
+	for i := range had {
+		switch {
+		case sizes[i] == 0 && had[i] != registry.EmptyDrive:
+			warnings = append(warnings, fmt.Sprintf("disk %d is not in the snapshot, so its drive is empty", i))
+			fallthrough
+		case sizes[i] == 0:
+			spec.Disks[i] = registry.EmptyDrive
+			continue
+		case len(p.slots) < len(given):
+			spec.Disks[i] = given[len(p.slots)]
+		default:
+			spec.Disks[i] = "replicated"
+		}
+		spec.Sizes[i], p.slots = sizes[i], append(p.slots, i)
+	}
+	if len(given) > len(p.slots) {
+		return nil, fmt.Errorf("--disk %s is one too many: the snapshot has %d", given[len(p.slots)], len(p.slots))
+	}
+	return warnings, nil
+}
+
+// fitPlacement drops the wishes for hosts that this cluster can't meet.
+func fitPlacement(s *registry.Snapshot, spec *registry.Spec) (warnings []string) {
+	if _, known := s.Node(spec.Host); !known {
+		spec.Host = ""
+	}
+	spec.Labels = slices.DeleteFunc(slices.Clone(spec.Labels), func(label string) bool {
+		unknown := !slices.ContainsFunc(s.Nodes, func(h registry.Node) bool { return slices.Contains(h.Labels, label) })
+		if unknown {
+			warnings = append(warnings, fmt.Sprintf("no host has the label %.80q, so the VM does not ask for it", label))
+		}
+		return unknown
+	})
+	return warnings
+}
+
+// createImported creates the VM of a plan, and begins to fill its disks from the stored snapshot.
+func (n *Node) createImported(r *http.Request, p importPlan, from Imported) error {
+	ctx, v := r.Context(), p.vm
+	c, s, err := n.look(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.Free(v.Name); err != nil {
+		return api.Fail(http.StatusConflict, err)
+	}
+	made, err := makeAll(ctx, v.Spec, p.slots)
+	if err != nil {
+		return err
+	}
+	v.Power = p.start && len(p.slots) == 0
+	if err := n.enroll(ctx, c, s, v); err != nil {
+		made.drop()
+		return err
+	}
+	n.asked(r, c, v.Name, 0, "created from the imported snapshot %s", from.Snapshot)
+	n.spread(ctx, s, v.Spec)
+	if len(p.slots) == 0 {
+		return nil
+	}
+	err = n.begin(ctx, s, from.Host, v.Name, filling{Slots: p.slots, Of: v.Name, Snapshot: from.Snapshot, Empty: true, Start: p.start})
+	if err != nil {
+		n.unmake(ctx, v, made.disks, err)
+	}
+	return err
+}
