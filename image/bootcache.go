@@ -21,8 +21,8 @@ import (
 //	SUM           a kernel, an initrd, firmware, a seed or a manifest
 //	SUM.image/    links to the manifest SUM and the files it lists: an image without a disk
 //
-// A file gets its name only when it is complete, verified and durable. The directory's group
-// may read it.
+// A file gets its name only when it is complete, verified and durable. The mode of the directory
+// decides who may read it.
 type BootCache struct {
 	Dir   string
 	Limit int64 // bytes of one file
@@ -73,7 +73,7 @@ func (c BootCache) Put(sum string, r io.Reader) error {
 	case hex.EncodeToString(h.Sum(nil)) != sum:
 		return ErrOtherContent
 	}
-	if err := errors.Join(f.Chmod(0o640), f.Sync()); err != nil {
+	if err := errors.Join(f.Chmod(0o644), f.Sync()); err != nil {
 		return err
 	}
 	if err := os.Rename(f.Name(), c.Path(sum)); err != nil {

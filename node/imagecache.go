@@ -206,7 +206,7 @@ func (n *Node) cacheFile(sum string, source func(put func(io.Reader) error) erro
 		return err
 	}
 	if a := n.account; a != nil { // replicas read the files; a seed may hold secrets, so others don't
-		if err := errors.Join(os.Chown(cache.Dir, 0, int(a.gid)), os.Chmod(cache.Dir, 0o750|fs.ModeSetgid)); err != nil {
+		if err := errors.Join(os.Chown(cache.Dir, 0, int(a.gid)), os.Chmod(cache.Dir, 0o750)); err != nil {
 			return err
 		}
 	}
