@@ -675,6 +675,7 @@ components:
       type: object
       required: [token, name, address]
       properties:
+        witness: {type: boolean, description: refuse unless the daemon is a witness}
         token: {type: string}
         name: {type: string}
         address: {type: string}

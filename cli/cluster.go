@@ -133,6 +133,9 @@ func clusterInit() *cobra.Command {
 			if urls != "" {
 				q.Etcd = strings.Split(urls, ",")
 			}
+			if err := a.startMemberService(ctx, c.ErrOrStderr(), false); err != nil {
+				return err
+			}
 			token, err := a.client().Init(ctx, q)
 			return tellToken(c.OutOrStdout(), a, token, err)
 		})
@@ -148,15 +151,19 @@ func clusterInit() *cobra.Command {
 func clusterJoin() *cobra.Command {
 	var q node.JoinRequest
 	c := asking("join TOKEN", "Make this host a member; - reads the token from standard input", 1, 1, "a token",
-		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) (err error) {
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if q.Address == "" {
 				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts reach")}
 			}
 			if q.Token, err = tokenOf(list[0]); err != nil {
 				return err
 			}
+			if err := a.startMemberService(ctx, c.ErrOrStderr(), q.Witness); err != nil {
+				return err
+			}
 			return a.client().Join(ctx, q)
 		})
+	c.Flags().BoolVar(&q.Witness, "witness", false, "join as a witness, which votes and runs no VMs")
 	addMember(c.Flags(), &q.Name, &q.Address, &q.Port, &q.Domain, &q.Labels)
 	return c
 }

@@ -49,6 +49,7 @@ type finding struct {
 type doctor struct {
 	state, run string
 	port       int
+	bridge     string
 	mirror     string
 	offline    bool
 	now        time.Time
@@ -68,6 +69,7 @@ var checks = []struct {
 	{"open files", (*doctor).files},
 	{"clock", (*doctor).clock},
 	{"tun device", (*doctor).tun},
+	{"bridge", (*doctor).bridges},
 	{"disk space", (*doctor).space},
 	{"folders", (*doctor).folders},
 	{"daemon", (*doctor).daemon},
@@ -107,6 +109,7 @@ func doctorCommand() *cobra.Command {
 	f.StringVar(&d.state, "state", stateFolder, "state folder of the daemon")
 	f.StringVar(&d.run, "run", runFolder, "run folder of the daemon")
 	f.IntVar(&d.port, "port", node.DefaultPort, "first of the daemon's three TCP ports")
+	f.StringVar(&d.bridge, "bridge", "", "bridge that VMs will use; default: those of the cluster's VMs, or else all")
 	f.StringVar(&d.mirror, "mirror", "", "Debian mirror; default $TANDEM_MIRROR, then the host's apt configuration")
 	f.BoolVar(&d.offline, "offline", false, "leave the mirror alone")
 	o.add(c)

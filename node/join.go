@@ -50,6 +50,7 @@ type JoinRequest struct {
 	Port    int      `json:"port,omitempty"`
 	Domain  string   `json:"domain,omitempty"`
 	Labels  []string `json:"labels,omitempty"`
+	Witness bool     `json:"witness,omitempty"` // refuse unless the daemon is a witness
 }
 
 // Token is what a host needs to join: where, whom to believe, and a secret. The
@@ -253,6 +254,9 @@ func (n *Node) Join(ctx context.Context, r JoinRequest) error {
 	t, err := ParseToken(r.Token)
 	if err != nil {
 		return err
+	}
+	if r.Witness && !n.opt.Witness {
+		return errors.New("this host runs tandem node, not tandem witness: run 'systemctl disable --now tandem-node' first, or leave out --witness")
 	}
 	s := &settings{Name: r.Name, Address: r.Address, Port: r.Port, Domain: r.Domain, Labels: r.Labels, Witness: n.opt.Witness, Joins: true}
 	if s.Port == 0 {

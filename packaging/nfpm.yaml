@@ -13,7 +13,7 @@ description: |
   tandem runs a virtual machine twice, on two hosts, in virtual lockstep. When a
   host dies the other copy carries on from the same instruction: TCP connections
   stay open, no acknowledged write is lost, and the guest knows nothing of it.
-  The guest is a 64-bit RISC-V computer; one static binary does it all.
+  Guests are x86-64 or 64-bit RISC-V Linux systems. It is one static binary.
 license: Apache-2.0
 recommends:
   - ca-certificates
