@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -52,6 +53,9 @@ func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm,
 	if err == nil {
 		out, err = v.rewire(path, m.Config())
 		out.loader = v.loaderOf(out.described())
+	}
+	if err == nil {
+		err = m.CatchUp(uint64(time.Now().UnixNano()))
 	}
 	if err != nil {
 		if memory != nil {

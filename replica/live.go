@@ -109,7 +109,7 @@ func (r *live) runSlice(due ft.Time) {
 	}
 	var stop event.Stop
 	var err error
-	r.m.HoldAtReset(r.w.Starts != nil)
+	r.m.HoldAtReset(true)
 	took := r.execute(due, func(steps event.Step) bool {
 		stop, err = r.rec.RunNear(r.m.Step() + steps)
 		return stop == event.StopLimit && err == nil

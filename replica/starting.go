@@ -71,6 +71,7 @@ func (r *primary) startAgain() {
 	case found.Text != "":
 		r.report(Event{Kind: Trouble, Text: found.Text})
 	}
+	r.catchUpWall()
 	r.idle = true
 	r.rouse(true)
 }
@@ -82,6 +83,9 @@ func keepsOn(err error) string {
 // readStart asks the world, once the disks are at rest; nil while there is no answer.
 func (r *primary) readStart() *Start {
 	s := &r.starting
+	if r.w.Starts == nil { // it stands for the date alone (wall.go)
+		return &Start{}
+	}
 	if r.now >= s.until {
 		return &Start{Text: keepsOn(fmt.Errorf("the disk has not answered for %d s", startTime/ft.Second))}
 	}

@@ -335,6 +335,9 @@ func (c *running) resume() (*machine.Machine, error) {
 		err = sameHardware(m.Config(), c.Machine)
 	}
 	if err == nil {
+		err = m.CatchUp(c.clock.Wall())
+	}
+	if err == nil {
 		err = c.world.Engine(m)
 	}
 	if err != nil {

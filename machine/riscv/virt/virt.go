@@ -193,6 +193,9 @@ func (b *Board) NextAlarm() (event.Ticks, bool) { return b.rtc.NextAlarm() }
 // Ring implements core.Board.
 func (b *Board) Ring(now event.Ticks) { b.rtc.Tick(now) }
 
+// Wall is what the real-time clock reads, as Unix time in nanoseconds.
+func (b *Board) Wall() uint64 { return b.rtc.Wall() }
+
 // State implements core.Board.
 func (b *Board) State(c *state.Coder) {
 	if !b.cfg.SuspendUnseen {
