@@ -926,7 +926,8 @@ components:
         power: {type: boolean}
         ft: {type: boolean}
         cpus: {type: integer, description: From the next start on.}
-        memory: {type: integer, format: int64, description: "Bytes, from the next start on; a running guest is asked to give back at once what is over"}
+        memory: {type: integer, format: int64, description: "Bytes, from the next start on"}
+        force: {type: boolean, description: "Accept a size that may starve the guest or leave it without a backup. Without it the answer is 409."}
         service_port: {type: integer, description: "TCP port at which the guest is to answer; 0 for none"}
     ResizeRequest:
       type: object
@@ -939,6 +940,7 @@ components:
       required: [bytes]
       properties:
         bytes: {type: integer, format: int64}
+        force: {type: boolean, description: "Accept a size that may starve the guest. Without it the answer is 409."}
     AttachRequest:
       type: object
       required: [disk]

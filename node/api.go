@@ -35,7 +35,8 @@ type VMChange struct {
 	Power  *bool  `json:"power,omitempty"`
 	FT     *bool  `json:"ft,omitempty"`
 	CPUs   *int   `json:"cpus,omitempty"`   // from the next start on
-	Memory *int64 `json:"memory,omitempty"` // bytes; the same, but a guest gives back at once what it can
+	Memory *int64 `json:"memory,omitempty"` // bytes, from the next start on
+	Force  bool   `json:"force,omitempty"`  // accept a size that may starve the guest or leave it without a backup
 
 	Service *uint16 `json:"service_port,omitempty"` // TCP port at which the guest is to answer; 0: none
 }

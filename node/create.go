@@ -45,6 +45,9 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 		return nil, err
 	}
 	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
+	if err := n.checkNewSize(s, v); err != nil {
+		return nil, err
+	}
 	if q.DryRun {
 		return n.tryVM(s, v)
 	}
@@ -256,7 +259,7 @@ func (n *Node) patchVM(r *http.Request) (any, error) {
 	}
 	resized := q.CPUs != nil || q.Memory != nil
 	if resized {
-		if err := setSize(&v, q); err != nil {
+		if err := n.setSize(r, s, &v, q); err != nil {
 			return nil, err
 		}
 	}

@@ -46,6 +46,7 @@ type DetachRequest struct {
 // MemoryRequest asks a guest to run in some of its memory, and to give back the rest.
 type MemoryRequest struct {
 	Bytes int64 `json:"bytes"`
+	Force bool  `json:"force,omitempty"` // even if the guest may starve
 }
 
 // order is what a VM's primary is told to do to it. Its arguments are read by whoever does it,
@@ -154,12 +155,15 @@ func (n *Node) postDetach(r *http.Request) (any, error) {
 }
 
 func (n *Node) postMemory(r *http.Request) (any, error) {
-	q, _, _, v, err := askedOf[MemoryRequest](n, r)
+	q, _, s, v, err := askedOf[MemoryRequest](n, r)
 	if err != nil {
 		return nil, err
 	}
 	if q.Bytes < min(event.LeastMemory, v.Spec.Memory) || q.Bytes > v.Spec.Memory {
 		return nil, refuse("memory of %d bytes: choose from %d to %d, which is all that %s has", q.Bytes, min(event.LeastMemory, v.Spec.Memory), v.Spec.Memory, v.Name)
+	}
+	if err := n.checkTarget(r.Context(), s, v, q); err != nil {
+		return nil, err
 	}
 	if v.Power {
 		if err := n.give(r, order{name: "memory", bytes: uint64(q.Bytes)}); err != nil {

@@ -10,10 +10,11 @@ import (
 )
 
 // A VM's size is that of its record when it starts, and stays until it has ended: the board of
-// a machine does not change. Only with less memory can a guest do at once (package balloon).
+// a machine does not change.
 
-// setSize changes the record. What of it holds at once is asked of the guest by askGuest.
-func setSize(v *registry.VM, q VMChange) error {
+// setSize changes the record, unless the size is refused (memory.go).
+func (n *Node) setSize(r *http.Request, s *registry.Snapshot, v *registry.VM, q VMChange) error {
+	was := v.Spec
 	if q.CPUs != nil {
 		v.Spec.CPUs = *q.CPUs
 	}
@@ -23,17 +24,17 @@ func setSize(v *registry.VM, q VMChange) error {
 	if err := check(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
-	return nil
+	return n.checkChangedSize(r.Context(), s, *v, was, q.Force)
 }
 
-// askGuest has a guest that runs do with the memory that its record has now, as far as that
-// goes. One without a balloon driver gets it at its next start, as all else.
+// askGuest ends an earlier request to give back memory, which setSize has dropped from the
+// record. The guest has all the memory that it was started with until it starts again.
 func (n *Node) askGuest(r *http.Request, s *registry.Snapshot, v registry.VM) {
 	running := s.States[v.Name].Memory
-	if !v.Power || running == 0 {
+	if was, _ := s.VM(v.Name); !v.Power || running == 0 || was.Spec.Target == 0 {
 		return
 	}
-	if err := n.give(r, order{name: "memory", bytes: uint64(min(v.Spec.Memory, running))}); err != nil {
+	if err := n.give(r, order{name: "memory", bytes: uint64(running)}); err != nil {
 		n.opt.Log.Info("the guest's memory changes when it starts again", "vm", v.Name, "err", err)
 	}
 }

@@ -40,6 +40,23 @@ export function confirm({ title, text, yes, bad, fields = [], act }) {
   });
 }
 
+// confirming makes the act of a dialog whose request the daemon may want confirmed. The dialog shows the
+// warning, and submitting the same values again confirms them.
+export function confirming(method, path, bodyOf) {
+  const mark = "; this must be confirmed";
+  let warned;
+  return async (values) => {
+    const body = bodyOf(values), text = JSON.stringify(body);
+    try {
+      await ask(method, path, text === warned ? { ...body, force: true } : body);
+    } catch (e) {
+      if (!e.message.endsWith(mark)) throw e;
+      warned = text;
+      throw new Error(e.message.slice(0, -mark.length) + ". Press the button again to go ahead.");
+    }
+  };
+}
+
 // run asks for something, says what came of it, and whether it was done.
 export async function run(what, ...request) {
   try {
@@ -113,10 +130,10 @@ async function remove(v) {
 async function size(v) {
   const mib = 2 ** 20;
   await confirm({ title: `CPUs and memory of ${v.name}`, yes: "Save",
-    text: ["They hold from its next start on: shut it down and start it; a reboot of the guest is none. A guest gives back at once what memory is over."],
+    text: ["They hold from its next start on: shut it down and start it; a reboot of the guest is none."],
     fields: [h("label", {}, "CPUs", h("input", { type: "number", name: "cpus", id: "ask-cpus", min: 1, max: 64, required: true, value: v.spec.cpus })),
       h("label", {}, "Memory in MiB", h("input", { type: "number", name: "memory", id: "ask-memory", min: 16, required: true, value: v.spec.memory / mib }))],
-    act: (q) => ask("PATCH", vmPath(v.name), { cpus: Number(q.cpus), memory: Math.round(q.memory * mib) }) });
+    act: confirming("PATCH", vmPath(v.name), (q) => ({ cpus: Number(q.cpus), memory: Math.round(q.memory * mib) })) });
 }
 
 export const sizeButton = (v) => button("do-size", "Size …", "operate", () => size(v));

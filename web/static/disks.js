@@ -3,7 +3,7 @@
 
 import { h, put, bytes, toast } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
-import { confirm, run, button, isReplicated } from "./actions.js";
+import { confirm, confirming, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 
 const empty = "empty";
@@ -50,8 +50,9 @@ async function memory(v) {
   const all = v.spec.memory / mib;
   const q = await confirm({ title: `Memory of ${v.name}`, yes: "Ask the guest",
     text: [`It was made with ${bytes(v.spec.memory)}. The guest gives back the rest as far as it can do without, and takes it again when more is granted.`],
-    fields: [number("To use, in MiB", { min: Math.min(64, all), max: all, value: (v.spec.memory_target || v.spec.memory) / mib })] });
-  if (q) run(`${v.name} is asked to run in ${q.size} MiB`, "POST", vmPath(v.name, "/memory"), { bytes: Math.round(q.size * mib) });
+    fields: [number("To use, in MiB", { min: Math.min(64, all), max: all, value: (v.spec.memory_target || v.spec.memory) / mib })],
+    act: confirming("POST", vmPath(v.name, "/memory"), (q) => ({ bytes: Math.round(q.size * mib) })) });
+  if (q) toast(`${v.name} is asked to run in ${q.size} MiB`);
 }
 
 export const memoryButton = (v) => button("do-memory", "Memory …", "operate", () => memory(v));
