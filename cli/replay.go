@@ -53,7 +53,7 @@ func replayCommand() *cobra.Command {
 			}
 			s, err := replayFile(a[0], e, out, event.Step(stride))
 			if err != nil {
-				err = fmt.Errorf("recording %s: %w", a[0], err)
+				err = fmt.Errorf("recording %s: %w", a[0], listRecent(c.ErrOrStderr(), err))
 			}
 			if err := errors.Join(err, e.close(c.ErrOrStderr())); err != nil {
 				return err
@@ -70,6 +70,22 @@ func replayCommand() *cobra.Command {
 	c.Flags().Uint32Var(&stride, "lockstep", 0, "compare the state with an interpreter's after every so many steps; 0 for not at all")
 	c.Flags().StringVar(&gdbAddress, "gdb", "", "serve gdb's remote protocol at [HOST]:PORT, of this host alone without HOST, or the path of a Unix socket; port 0 is a free one")
 	return c
+}
+
+// listRecent prints the entries before a divergence and returns the error without them, so that
+// the reason ends up on the last line. It returns other errors as they are.
+func listRecent(w io.Writer, err error) error {
+	var d *replay.Divergence
+	if !errors.As(err, &d) {
+		return err
+	}
+	if len(d.Recent) > 0 {
+		fmt.Fprintln(w, "entries before the difference:")
+	}
+	for _, e := range d.Recent {
+		fmt.Fprintln(w, "  "+replay.Text(e))
+	}
+	return fmt.Errorf("replay diverged at entry %d, step %d, in %s: the log has %s, this machine %s", d.Seq, d.Step, d.Place, d.Want, d.Got)
 }
 
 // replayed counts what a replay went through.
