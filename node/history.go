@@ -142,7 +142,7 @@ func pointOf(minute time.Time, list []Sample) history.Point {
 func (k *keeper) forget(s *registry.Snapshot) {
 	list, _ := os.ReadDir(k.dir)
 	for _, f := range list {
-		if _, is := s.VM(f.Name()); !is {
+		if v, is := s.VM(f.Name()); !is || predates(filepath.Join(k.dir, f.Name()), v) {
 			os.Remove(filepath.Join(k.dir, f.Name()))
 		}
 	}
@@ -189,7 +189,11 @@ func (n *Node) getHistory(r *http.Request) (any, error) {
 			return nil, refuse("points=%s: give a number from 1 to %d", text, mostPoints)
 		}
 	}
-	h, err := history.Look(filepath.Join(n.opt.State, historyDir, v.Name))
+	path := filepath.Join(n.opt.State, historyDir, v.Name)
+	if predates(path, v) {
+		return History{Step: 60, Points: []Past{}}, nil
+	}
+	h, err := history.Look(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return History{Step: 60, Points: []Past{}}, nil
 	}

@@ -43,7 +43,8 @@ type process struct {
 	PID     int       `json:"pid"`
 	Start   uint64    `json:"start"` // clock ticks from boot, tells reused numbers apart
 	Began   time.Time `json:"began"`
-	Round   int       `json:"round"` // of its certificates
+	Round   int       `json:"round"`         // of its certificates
+	Made    time.Time `json:"made,omitzero"` // when its VM was created
 
 	dir     string // the copy's own
 	notes   string // ours
@@ -205,7 +206,8 @@ func (n *Node) start(ctx context.Context, c *etcd.Client, vm registry.VM, p *pro
 	if err != nil {
 		return err
 	}
-	p.Round = secrets.Round
+	p.Round, p.Made = secrets.Round, vm.Made
+	n.retireConsole(vm)
 	if p.Address, err = n.freeAddress(); err != nil {
 		return err
 	}
@@ -370,7 +372,7 @@ func (n *Node) carryEvents(ctx context.Context, c *etcd.Client) {
 				break
 			}
 			var r control.Record
-			if json.Unmarshal(line, &r) == nil && told[r.Kind] {
+			if json.Unmarshal(line, &r) == nil && told[r.Kind] && !p.outlived(n.snap) {
 				text := r.Text
 				if r.Kind == "state" {
 					text = fmt.Sprintf("%s → %s: %s", r.From, r.To, r.Text)

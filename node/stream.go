@@ -225,7 +225,7 @@ func (n *Node) gather(ctx context.Context, s *registry.Snapshot, clients map[str
 	}
 	wg.Wait()
 	slices.SortFunc(list, func(a, b Sample) int { return cmp.Or(a.Time.Compare(b.Time), strings.Compare(a.VM, b.VM)) })
-	return append([]Sample{}, list...)
+	return append([]Sample{}, ownSamples(s, list)...)
 }
 
 // feed tells the stream's readers the newest samples, while there are any, and keeps the
@@ -246,8 +246,8 @@ func (n *Node) feed(ctx context.Context) {
 		s := n.snap
 		n.mu.Unlock()
 		if now := time.Now(); s != nil && past.due(now) {
+			past.forget(s) // first, or a new VM's minutes would go into the file of a deleted namesake
 			past.keep(n.gather(ctx, s, clients, "", now.Add(-keptSamples*sampleEvery)), now)
-			past.forget(s)
 		}
 		if s == nil || n.hub.Readers() == 0 {
 			closeAll(clients)

@@ -19,6 +19,11 @@ const KeptEvents = 200
 
 func eventsKey(vm string) string { return root + "events/" + vm + "/" }
 
+// dropEvents deletes the events under a name, which a new VM must not inherit from a deleted one.
+func dropEvents(vm string) clientv3.Op {
+	return clientv3.OpDelete(eventsKey(vm), clientv3.WithPrefix())
+}
+
 // AddEvent appends an event. The same one given again is not entered twice, so a
 // doubtful answer is asked again.
 func (c *Client) AddEvent(ctx context.Context, vm string, e registry.Event) error {

@@ -164,7 +164,7 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v registry.
 	if err := s.Free(v.Name); err != nil {
 		return err
 	}
-	return c.swap(ctx, s, root+"vms/"+v.Name, v, clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))
+	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropEvents(v.Name), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))
 }
 
 // SaveVM changes what is wanted.
