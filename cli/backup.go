@@ -15,6 +15,7 @@ import (
 
 	"tandem/host/filedisk"
 	"tandem/node"
+	"tandem/textfile"
 )
 
 func clusterBackup() *cobra.Command {
@@ -88,11 +89,13 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, why(err))
 	}
 	var b node.Backup
-	switch err := json.Unmarshal(text, &b); {
-	case err != nil || b.Version == 0:
-		return fmt.Errorf("--from %s: this is no backup of a cluster; tandem cluster backup writes one", path)
+	switch err := textfile.JSON(text, &b); {
 	case b.Version > node.BackupVersion:
 		return fmt.Errorf("--from %s: a newer tandem wrote it: use that one", path)
+	case err != nil:
+		return fmt.Errorf("--from %s: %w; as it is, this is no backup of a cluster: correct it, or give a file that tandem cluster backup wrote", path, err)
+	case b.Version == 0:
+		return fmt.Errorf("--from %s: this is no backup of a cluster; tandem cluster backup writes one", path)
 	}
 	client, list, failed := a.client(), []restored{}, 0
 	there, err := client.VMs(ctx)

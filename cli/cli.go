@@ -77,7 +77,7 @@ func newRoot() *cobra.Command {
 }
 
 // kinds are the types of flags as people call them.
-var kinds = map[string]string{"int": "number", "bool": "true or false", "duration": "duration like 300ms or 5s"}
+var kinds = map[string]string{"int": "number", "bool": "true or false", "duration": "duration like 300ms or 5s, or with m, h, d or w"}
 
 // group makes c a command that only has others: alone it prints its help.
 func group(c *cobra.Command) {

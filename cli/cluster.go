@@ -91,7 +91,7 @@ func tokenOf(s string) (string, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
-	return strings.TrimSpace(line), nil
+	return strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")), nil
 }
 
 func clusterCommand() *cobra.Command {

@@ -138,6 +138,7 @@ func finish(c *cobra.Command) {
 			c.ValidArgsFunction = oneImage
 		}
 	}
+	c.Flags().VisitAll(allowDays)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if _, has := c.GetFlagCompletionFunc(f.Name); has {
 			return

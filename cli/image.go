@@ -144,14 +144,11 @@ func readKeyFiles(keys []string) (lines []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if strings.Contains(string(b), "PRIVATE KEY") {
-			return nil, fmt.Errorf("ssh key %s is a private key: give the public one, %s.pub", k, k)
+		more, err := keysOfFile(k, b)
+		if err != nil {
+			return nil, err
 		}
-		for line := range strings.Lines(string(b)) {
-			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-				lines = append(lines, line)
-			}
-		}
+		lines = append(lines, more...)
 	}
 	return lines, nil
 }
@@ -247,7 +244,7 @@ func imageImportCommand() *cobra.Command {
 			if o.Seed.SSHKeys, err = readKeyFiles(keys); err != nil {
 				return err
 			}
-			if o.Seed.UserData, err = readFile("user data", userData, nil); err != nil {
+			if o.Seed.UserData, err = readUserData(userData, c.ErrOrStderr()); err != nil {
 				return err
 			}
 			o.Archive.Progress = image.NewProgress(os.Stderr)

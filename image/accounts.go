@@ -39,6 +39,12 @@ func (o *Options) validUsers() error {
 	return nil
 }
 
+// CheckSSHKey says why a line does not belong in an authorized_keys file.
+func CheckSSHKey(line string) error {
+	_, err := sshKey(line)
+	return err
+}
+
 // sshKey checks one line of an authorized_keys file (sshd(8)): a type, and base64
 // that begins with the same type. Options before it are kept.
 func sshKey(line string) (string, error) {

@@ -32,6 +32,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"tandem/textfile"
 )
 
 const (
@@ -363,7 +365,7 @@ func read(path, remedy string) ([]byte, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("%s can't be read by this user; run as its owner (%w)", path, err)
 	}
-	return b, err
+	return textfile.UTF8(b), err
 }
 
 // save writes a pair, the key first: a certificate without a key misleads.
