@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"tandem/host/nbd/wire"
@@ -51,6 +52,54 @@ func (d *Disk) Holes(ctx context.Context) (*Holes, error) {
 		return nil, fmt.Errorf("ask %s for block status: %w", d.target.address, err)
 	}
 	return &Holes{s: s, stop: context.AfterFunc(ctx, func() { s.raw.Close() })}, nil
+}
+
+// maxHoles bounds the memory of FindHoles. What lies beyond them counts as data.
+const maxHoles = 1 << 20
+
+// FindHoles implements mirror.HoleFinder. The search ends with the disk at the latest. After a
+// failure it returns the holes that it has found so far.
+func (d *Disk) FindHoles() (poll func() (holes [][2]uint64, ok bool)) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		select {
+		case <-d.ended:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	var found [][2]uint64
+	var ended atomic.Bool
+	go func() {
+		defer cancel()
+		found = d.listHoles(ctx)
+		ended.Store(true)
+	}()
+	return func() ([][2]uint64, bool) {
+		if !ended.Load() {
+			return nil, false
+		}
+		return found, true
+	}
+}
+
+func (d *Disk) listHoles(ctx context.Context) (list [][2]uint64) {
+	h, err := d.Holes(ctx)
+	if err != nil {
+		return nil
+	}
+	defer h.Close()
+	for off := uint64(0); off < h.s.size && len(list) < maxHoles; {
+		start, end, err := h.NextData(off)
+		if err != nil {
+			break
+		}
+		if start > off {
+			list = append(list, [2]uint64{off, start})
+		}
+		off = end
+	}
+	return list
 }
 
 // selectAllocation selects the one metadata context that replies will be about.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"tandem/machine/event"
 )
@@ -89,6 +90,14 @@ func TestFrozenHoles(t *testing.T) {
 	}
 	if got := dataOffsets(t, owner.Disk); !slices.Equal(got, want[1:]) {
 		t.Errorf("the disk has data at %d, want %d", got, want[1:])
+	}
+	poll := owner.FindHoles()
+	holes, ok := poll()
+	for ; !ok; holes, ok = poll() {
+		time.Sleep(time.Millisecond)
+	}
+	if len(holes) != 2 || holes[0] != [2]uint64{0, want[1]} || holes[1][1] != sparseSize {
+		t.Errorf("the disk has the holes %d", holes)
 	}
 	owner.mustDo(event.DiskWrite, 0, 512, fill('y', 512)) // asking for holes has fenced nobody
 }

@@ -57,6 +57,7 @@ type Disk struct {
 	reading int    // requests of ours that the old disk has not answered
 	flush   uint64 // the ID of the one that ends the copying, or 0
 	flushed bool
+	holes   holes
 
 	requests []request           // not done
 	behind   []event.DiskRequest // for the new disk, behind pieces being read
@@ -82,7 +83,9 @@ func New(old, new world.Disk, size uint64) (*Disk, error) {
 	if old.Size() < size || new.Size() < size {
 		return nil, fmt.Errorf("a disk of %d bytes can't move from one of %d to one of %d: it needs as many", size, old.Size(), new.Size())
 	}
-	return &Disk{old: old, new: new, size: size}, nil
+	d := &Disk{old: old, new: new, size: size}
+	d.findHoles()
+	return d, nil
 }
 
 // Open goes on with two disks of which both are complete.
@@ -157,6 +160,7 @@ func (d *Disk) Submit(q event.DiskRequest) {
 		r.new = d.next > 0
 	default:
 		r.new = q.Offset < d.next
+		d.noteWrite(q)
 	}
 	d.requests = append(d.requests, r)
 	if r.old {
@@ -266,6 +270,12 @@ func (d *Disk) copy() {
 		return
 	}
 	for len(d.pieces) < maxPieces && d.next < d.size {
+		if n := d.holeAhead(); n > 0 {
+			p := piece{DiskRequest: event.DiskRequest{ID: d.id(), Op: event.DiskDiscard, Offset: d.next, Length: n}}
+			d.next, d.pieces = d.next+n, append(d.pieces, p)
+			d.new.Submit(p.DiskRequest)
+			continue
+		}
 		n := min(pieceBytes, d.size-d.next)
 		p := piece{event.DiskRequest{ID: d.id(), Op: event.DiskRead, Offset: d.next, Length: n}, true}
 		d.next += n
@@ -291,6 +301,9 @@ func (d *Disk) wasRead(a event.DiskDone) bool {
 		return false
 	}
 	d.reading--
+	if a.ID == d.holes.barrier && a.Status == event.DiskOK && d.err == nil {
+		d.holes.poll = d.old.(HoleFinder).FindHoles()
+	}
 	for i := range d.pieces {
 		p := &d.pieces[i]
 		switch {
