@@ -93,7 +93,7 @@ func (c *copier) scan(ctx context.Context) error {
 	if err != nil || len(ours) == 0 {
 		return err
 	}
-	now := fmt.Sprint(ours, c.peersUp(c.newest()))
+	now := fmt.Sprint(ours, c.peerStates(c.newest()))
 	if now == c.seen && time.Now().Before(c.due) {
 		return nil
 	}
@@ -124,14 +124,12 @@ func (c *copier) scan(ctx context.Context) error {
 	return nil
 }
 
-// peersUp returns the name and boot of each other host that is up.
-func (c *copier) peersUp(s *registry.Snapshot) (list []string) {
+// peerStates returns a text that changes when another host starts, stops, leaves or is declared dead.
+func (c *copier) peerStates(s *registry.Snapshot) (text string) {
 	for _, peer := range c.snapshotPeers(s) {
-		if alive, up := s.Alive[peer.Name]; up {
-			list = append(list, peer.Name+" "+alive.Boot)
-		}
+		text += fmt.Sprintln(peer.Name, s.Alive[peer.Name].Boot, peer.Dead)
 	}
-	return list
+	return text
 }
 
 // askInventories returns the hosts that can take copies, and why the others cannot.

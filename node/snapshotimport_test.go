@@ -65,6 +65,8 @@ func TestExportImport(t *testing.T) {
 		t.Errorf("it boots %s: %v", v.Spec.Image, err)
 	}
 
+	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{Name: "other", Disks: q.Disks})
+	to.refused(err, "never overwrites")
 	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream), q)
 	to.refused(err, "give --name")
 	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{}); err != nil || done.Created || !done.Existed {

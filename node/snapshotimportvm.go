@@ -13,6 +13,7 @@ import (
 
 	"tandem/api"
 	"tandem/host/etcd"
+	"tandem/host/nbd"
 	"tandem/host/snapshot"
 	"tandem/machine/core"
 	"tandem/registry"
@@ -79,6 +80,9 @@ func (n *Node) planImport(ctx context.Context, s *registry.Snapshot, q ImportReq
 	if err == nil {
 		err = check(CreateRequest{Name: done.VM, Spec: *spec})
 	}
+	for _, disk := range q.Disks {
+		err = cmp.Or(err, checkNewDisk(ctx, disk))
+	}
 	if err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
@@ -114,6 +118,28 @@ func (p *importPlan) chooseDisks(given []string, sizes map[int]uint64) (warnings
 		return nil, fmt.Errorf("--disk %s is one too many: the snapshot has %d", given[len(p.slots)], len(p.slots))
 	}
 	return warnings, nil
+}
+
+// checkNewDisk refuses a disk that an import won't be able to make.
+func checkNewDisk(ctx context.Context, disk string) error {
+	address := addressOf(disk)
+	if address == "replicated" {
+		return nil
+	}
+	if !nbd.IsURL(address) {
+		return fmt.Errorf("--disk %s: give 'replicated', or the nbd:// address of a disk that its store is to make", disk)
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	defer cancel()
+	d, err := nbd.DialReader(ctx, address, func() {})
+	if err == nil {
+		d.Close()
+		return fmt.Errorf("the disk %s exists, and an import never overwrites one: name a new disk with --disk", address)
+	}
+	if nbd.Absent(err) {
+		return nil
+	}
+	return err
 }
 
 // fitPlacement drops the wishes for hosts that this cluster can't meet.
