@@ -145,6 +145,9 @@ func (n *Node) keepSnapshot(ctx context.Context, v registry.VM, number uint64) {
 		time.Sleep(tick)
 	}
 	_, trouble := n.takeSnapshot(ctx, v.Name, number, func(snapshot.Progress) {})
+	if trouble == nil { // Older snapshots are on two hosts, and are not given up for one that is not yet.
+		n.awaitCopy(ctx, v.Name, snapshot.Name(number))
+	}
 	err := n.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		r := s.Schedule(v)
 		if r == nil {

@@ -185,6 +185,19 @@ func (c *copier) copyOut(ctx context.Context, marks snapshotMarks, id snapshotID
 	}
 }
 
+// awaitCopy waits until a snapshot has a second copy, or none is being made.
+func (n *Node) awaitCopy(ctx context.Context, vm, name string) {
+	for copying := time.Now(); time.Since(copying) < retryEvery && ctx.Err() == nil; time.Sleep(tick) {
+		at, err := n.findSnapshot(ctx, vm, name)
+		if Missing(err) || len(at.Hosts) > 1 || at.CopyError != "" {
+			return
+		}
+		if at.CopyingTo != "" {
+			copying = time.Now()
+		}
+	}
+}
+
 // bestForCopy sorts hosts: those that take new work come first, then those in another failure
 // domain, then those that run the VM, which will need the snapshot for a restore.
 func bestForCopy(s *registry.Snapshot, vm, from string, peers []registry.Node) []registry.Node {

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,10 @@ func (n *Node) serveSnapshots(mux *http.ServeMux) {
 // fetchSnapshot makes sure that this host has a whole snapshot, and fetches it from another host
 // if it does not. It returns when the copy is verified and durable.
 func (n *Node) fetchSnapshot(ctx context.Context, vm, name string) error {
-	return n.fetchLeaving(ctx, snapshotID{vm, name}, snapshot.SmallReserve)
+	if err := n.fetchLeaving(ctx, snapshotID{vm, name}, snapshot.SmallReserve); err != nil {
+		return fmt.Errorf("copy the snapshot %s to %s: %w", name, n.set.Name, err)
+	}
+	return nil
 }
 
 // postFetch makes the second copy of another host's snapshot.
@@ -71,10 +75,7 @@ func (n *Node) fetchLeaving(ctx context.Context, id snapshotID, reserve snapshot
 			return nil
 		}
 	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return fmt.Errorf("copy the snapshot %s to %s: %w", id.name, n.set.Name, err)
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 func (n *Node) fetchFrom(ctx context.Context, peer registry.Node, id snapshotID, reserve snapshot.Reserve) error {
