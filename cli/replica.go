@@ -13,6 +13,7 @@ import (
 	"tandem/ft"
 	"tandem/host/control"
 	"tandem/host/process"
+	"tandem/host/site"
 	"tandem/image"
 	"tandem/machine/event"
 	"tandem/replica"
@@ -42,6 +43,7 @@ type replicaFlags struct {
 	resume   string // a snapshot
 	errors   string // of disks
 	keep     string // folder for snapshots
+	disks    string // directory of replicated disks
 	confine  confineFlag
 }
 
@@ -98,6 +100,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.StringVar(&f.owner, "owner", "", "token of this process for its claims, never used before; default: a random one")
 	fs.Uint64Var(&f.epoch, "epoch", 0, "epoch that a primary claims, or ends; default: the next one, whichever it is")
 	fs.StringVar(&f.keep, "snapshots", "", "folder of this VM's snapshots, taken by the backup if there is one; give it to both copies")
+	fs.StringVar(&f.disks, "disk-dir", "", "directory of the disks that are given as replicated:ID, which tandem node keeps")
 	f.confine.add(fs)
 	fs.StringVar(&f.result, "result", "", "file that says at the end how this copy ended")
 	return c, f
@@ -194,10 +197,10 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 		return c, err
 	}
 	if vm.loader != nil {
-		vm.loader.Keep = f.keep
+		vm.loader.Keep, vm.loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
 	c = process.Copy{VM: vm.described(), Engine: e.Engine, Replica: replica.DefaultConfig(), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial,
-		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
+		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
 	c.Replica.FT = c.Replica.FT.WithTimeout(ft.Time(f.timeout)).WithLag(ft.Time(f.maxLag))
 	return c, f.tune(&c.Replica)
 }

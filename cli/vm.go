@@ -26,6 +26,7 @@ import (
 	"tandem/machine/event"
 	"tandem/machine/loader"
 	"tandem/registry"
+	"tandem/world"
 )
 
 // vmFlags describe a virtual machine on the command line.
@@ -182,6 +183,8 @@ type disk struct {
 	direct bool // past the page cache
 	raw    bool // whatever its first bytes look like
 	many   bool // VMs may write to it
+
+	flushOne bool // a flush does not wait for the backup, which is the default unless a cluster manages the disk
 }
 
 // diskOptions are what --disk may say after the path.
@@ -190,7 +193,7 @@ var diskOptions = map[string]func(d *disk){
 	"reads=backup":    func(d *disk) { d.reads = true },
 	"mode=shared":     func(d *disk) { d.mode = event.SharedDisk },
 	"mode=replicated": func(d *disk) { d.mode = max(d.mode, event.ReplicatedDisk) },
-	"flush=one":       func(d *disk) {},
+	"flush=one":       func(d *disk) { d.flushOne = true },
 	"flush=both":      func(d *disk) { d.mode = event.ReplicatedFlush },
 	"io=" + ioCached:  func(d *disk) {},
 	"io=" + ioDirect:  func(d *disk) { d.direct = true },
@@ -238,6 +241,9 @@ func (o *vm) addDisk(s, serial string, size uint64) error {
 	if d.size > 0 {
 		size = d.size
 	}
+	if world.IsReplicated(url) {
+		return o.addReplicated(d, serial, size)
+	}
 	if d.mode.Own() && site.IsShared(url) {
 		return usageError{fmt.Errorf("--disk %s: a replicated disk is a file of each host, not one that they share", s)}
 	}
@@ -257,6 +263,19 @@ func (o *vm) addDisk(s, serial string, size uint64) error {
 		slot.Size = size
 	}
 	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: d.mode}, slot)
+	return nil
+}
+
+// addReplicated adds a replicated disk that a cluster manages.
+func (o *vm) addReplicated(d disk, serial string, size uint64) error {
+	if size == 0 {
+		return usageError{fmt.Errorf("--disk %s: such a disk belongs to a cluster: use tandem create --disk replicated", d.url)}
+	}
+	mode := event.ReplicatedFlush
+	if d.flushOne {
+		mode = event.ReplicatedDisk
+	}
+	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: mode}, site.Slot{Disk: d.url, Reads: d.reads, Size: size})
 	return nil
 }
 

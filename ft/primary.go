@@ -50,6 +50,7 @@ type Primary struct {
 	leaving  bool      // the roles are about to change: see HandOver
 	parting  bool      // the backup is being dismissed, for the reason why: see Detach
 	why      string
+	claims   bool      // even a dismissal ends with a claim: see ClaimToDismiss
 	dismiss  event.Seq // the entry Dismiss(owned+1), once it is recorded
 	urgent   event.Seq // this entry can't wait for company
 	blocked  bool      // the backup has no room for what waits
@@ -123,6 +124,10 @@ func (p *Primary) Detach(now Time, why string) error {
 	}
 	return nil
 }
+
+// ClaimToDismiss says whether this side claims the next epoch after a dismissal, before it goes on
+// alone. It must if the VM may boot from the backup's disks for as long as the epoch lasts.
+func (p *Primary) ClaimToDismiss(claims bool) { p.claims = claims }
 
 // HandOver changes the roles of a protected pair: the machine stops, the backup
 // executes the rest of the log and claims. If it dies before it has claimed, this
@@ -510,8 +515,7 @@ func (p *Primary) ack(now Time, a Ack) error {
 	p.lease = max(p.lease, a.Echo+p.cfg.Lease)
 	p.wanted = p.wanted && now >= p.lease
 	if p.dismiss != 0 && p.log.group.acked >= p.dismiss {
-		p.forget()
-		p.alone(now, "the backup is dismissed: "+p.why)
+		p.dismissed(now)
 		return nil
 	}
 	if p.state == Syncing && p.opened && p.log.group.acked >= p.activate {
@@ -609,6 +613,17 @@ func (p *Primary) lost(now Time, why string) {
 		return
 	}
 	p.alone(now, "backup lost before it was activated: "+why)
+}
+
+// dismissed goes on without a backup that has halted, as it was told to.
+func (p *Primary) dismissed(now Time) {
+	p.forget()
+	if p.claims {
+		p.change(Claiming, "the backup is dismissed: %s", p.why)
+		p.ask()
+		return
+	}
+	p.alone(now, "the backup is dismissed: "+p.why)
 }
 
 // forget drops what is known of the backup and kept for it.

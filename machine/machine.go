@@ -500,6 +500,17 @@ func (m *Machine) medium(in event.Medium) error {
 	return nil
 }
 
+// SetDiskMode converts the disk in a slot between shared and replicated. The guest does not see
+// that, but other outputs are external afterwards. No entry tells of it, so nobody may be following
+// this machine's log.
+func (m *Machine) SetDiskMode(slot event.DeviceID, mode event.DiskMode) {
+	if d, cfg := m.disk(slot); d != nil {
+		cfg.Disk = mode
+		m.describe(slot, cfg)
+		d.SetMode(mode)
+	}
+}
+
 // disk is the disk in a slot, nil if there is none, and its description.
 func (m *Machine) disk(slot event.DeviceID) (*blk.Device, Device) {
 	if d, ok := m.device(slot).(*blk.Device); ok && int(slot) < len(m.cfg.Devices) {

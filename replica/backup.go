@@ -29,6 +29,9 @@ type backup struct {
 	follower follower
 	resynced resynced // its own disks
 
+	marking   world.Pending[bool] // its disks as current
+	markAgain ft.Time
+
 	fence  pendingFence
 	redial ft.Time // where nobody has spoken: when to try again, or 0
 }
@@ -47,6 +50,8 @@ type pendingFence struct {
 // poll implements role.
 func (r *backup) poll() {
 	r.pollFollowed()
+	r.pollOffers()
+	r.pollMarking()
 	q := r.fence
 	if q.open == nil {
 		return
@@ -189,6 +194,7 @@ func (r *backup) keepOutputs() {
 		}
 		if q, ok := o.Body.(event.DiskRequest); ok {
 			r.follower.asked(q, o.ID)
+			r.watchFlush(q, o.ID)
 		}
 		if o.External() {
 			r.held = append(r.held, heldOutput{o, r.now})
@@ -216,12 +222,16 @@ func (r *backup) applied(e event.Entry) {
 	case event.DiskDone:
 		r.keepOutputs() // it may have been asked for in this very slice
 		r.follower.settled(in)
+		r.tracked[in.Device].completed(in)
+		r.tracked[in.Device].confirm(r.rep.LastOutput()) // ready has waited for this copy's own flush
 	}
 }
 
 // follow does what an operation asks of a backup.
 func (r *backup) follow(c event.Control) {
 	switch c.Op {
+	case event.Activate:
+		r.synchronized(event.Epoch(c.Arg - 1))
 	case event.Snapshot, event.Frozen:
 		r.heedSnapshot(c)
 	case event.Resize:
@@ -235,6 +245,7 @@ func (r *backup) follow(c event.Control) {
 // diverged reports that this copy is no longer the same machine.
 func (r *backup) diverged(err error) {
 	r.spoiled = true
+	r.unpair()
 	done := r.progress()
 	seq := done.Executed
 	if d := (*replay.Divergence)(nil); errors.As(err, &d) {

@@ -29,7 +29,8 @@ type clone struct {
 // disks of its own, then its memory.
 func (r *primary) attach() {
 	r.now = r.clock()
-	r.stats.ResyncBytes = 0
+	r.stats.ResyncBytes, r.stats.ResyncDone, r.stats.ResyncLeft = 0, 0, 0
+	r.ft.ClaimToDismiss(r.anyTracked())
 	r.resyncing.disks, r.gate.doubtful = r.newResyncs(), nil
 	var err error
 	if len(r.resyncing.disks) == 0 {

@@ -93,6 +93,7 @@ func (r *backup) tellLoaded() {
 			return
 		}
 	}
+	r.pair()
 	for _, q := range r.m.PendingDisk() {
 		r.follower.asked(q, 0)
 	}

@@ -24,12 +24,17 @@ import (
 // A drive is a virtio disk of no bytes, which the VM has had since it was made: the board
 // does not change. What lies in it is part of the machine's description, so a backup that
 // is made later knows of it too.
+//
+// A replicated disk changes which of the machine's outputs are external, and no entry says that.
+// So the backup is dismissed before one is put in or taken out, and the next backup is a clone of
+// the changed machine.
 
 // drive is a disk that is being opened, for a drive.
 type drive struct {
 	slot    event.DeviceID
 	source  string
 	opening world.Pending[world.Disk]
+	disk    world.Disk // once it is open, while the backup is being dismissed
 }
 
 // InsertDisk puts the disk at a URL into the empty drive in a slot. Operation tells what
@@ -46,7 +51,7 @@ func (r *Replica) InsertDisk(slot event.DeviceID, source string) error {
 	case p.inserting.opening != nil:
 		return refused("the disk that was asked for last still does not answer: try again when its store does")
 	}
-	p.inserting = drive{slot, source, p.w.Site.Insert(source, p.ft.Status().Epoch)}
+	p.inserting = drive{slot: slot, source: source, opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
 	p.op = Operation{Name: InsertOperation, Under: true, deadline: p.now + resizeTime, slot: slot}
 	return nil
 }
@@ -71,16 +76,43 @@ func (r *Replica) EjectDisk(slot event.DeviceID) error {
 		return refused("the backup reads the disk in slot %d itself: end the backup first", slot)
 	}
 	if p.uses(slot) {
-		return refused(InUse+" in slot %d at this moment: unmount it there first", slot)
+		return inUse(slot)
 	}
-	p.record(event.Medium{Device: slot})
-	p.act()
-	if disk := p.devices.Disks[slot]; disk != nil {
-		disk.Close()
-		p.devices.Disks[slot] = nil
+	if d.Disk.Own() {
+		p.op = Operation{Name: EjectOperation, Under: true, deadline: p.now + resizeTime, slot: slot}
+		return nil
 	}
-	p.noteMedium(event.Medium{Device: slot})
+	p.eject(slot)
 	return nil
+}
+
+func inUse(slot event.DeviceID) error {
+	return refused(InUse+" in slot %d at this moment: unmount it there first", slot)
+}
+
+func (r *primary) eject(slot event.DeviceID) {
+	r.record(event.Medium{Device: slot})
+	r.act()
+	if disk := r.devices.Disks[slot]; disk != nil {
+		disk.Close()
+		r.devices.Disks[slot] = nil
+	}
+	r.noteMedium(event.Medium{Device: slot})
+}
+
+// pollEjecting takes a replicated disk out once the backup is gone.
+func (r *primary) pollEjecting() {
+	switch slot := r.op.slot; {
+	case !r.op.Under || r.op.Name != EjectOperation || r.done != nil:
+	case r.uses(slot):
+		r.endOperation(inUse(slot))
+	case r.now >= r.op.deadline:
+		r.endOperation(errors.New("the backup could not be dismissed: see that the cluster has a quorum, then ask again"))
+	case r.alone("a replicated disk is detached, and a new backup is made without it"):
+		r.share(slot)
+		r.eject(slot)
+		r.endOperation(nil)
+	}
 }
 
 // InUse begins the refusal to take out a disk that may be idle in a moment.
@@ -106,7 +138,7 @@ func (r *Replica) drive(slot event.DeviceID) (p *primary, d machine.Device, err 
 	case err != nil:
 	case d.Kind != machine.DiskDevice:
 		err = refused("there is no drive in slot %d: the VM has those that it was made with (--disk empty)", slot)
-	case d.Disk.Own():
+	case d.Disk.Own() && p.tracked[slot].disk == nil:
 		err = refused("the disk in slot %d is one of two, on each host its own, and stays", slot)
 	case d.ReadOnly:
 		err = refused("the drive in slot %d is read-only", slot)
@@ -129,12 +161,18 @@ func (r *primary) pollInserting() {
 	if in.opening == nil {
 		return
 	}
-	disk, err, ok := in.opening.Poll()
+	disk, err, ok := in.disk, error(nil), true
+	if disk == nil {
+		disk, err, ok = in.opening.Poll()
+	}
 	if !ok {
 		return
 	}
-	r.inserting = drive{}
 	ours := r.inserts() && r.done == nil
+	if r.inserting.disk = disk; err == nil && ours && world.IsReplicated(in.source) && !r.alone("a replicated disk is attached, and a new backup gets a copy of it") {
+		return
+	}
+	r.inserting = drive{}
 	switch {
 	case err == nil && ours && r.ft.State() == ft.Syncing: // whose machine is described as it was
 		err = errors.New("a backup was attached meanwhile: ask again when it is ready")
@@ -155,8 +193,24 @@ func (r *primary) pollInserting() {
 	m := event.Medium{Device: in.slot, Capacity: disk.Size() &^ (sectorSize - 1), Source: in.source}
 	r.record(m)
 	r.act()
+	if world.IsReplicated(in.source) {
+		r.w.Site.Note(in.slot, in.source, "")
+		r.replicate(in.slot)
+	}
 	r.reportMedium(m)
 	r.endOperation(nil)
+}
+
+// replicate makes the disk in a slot a replicated one, while there is no backup.
+func (r *primary) replicate(slot event.DeviceID) {
+	r.m.SetDiskMode(slot, event.ReplicatedFlush)
+	r.track(slot, r.devices.Disks[slot])
+}
+
+// share undoes that.
+func (r *primary) share(slot event.DeviceID) {
+	r.m.SetDiskMode(slot, event.SharedDisk)
+	r.track(slot, nil)
 }
 
 const sectorSize = 512

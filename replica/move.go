@@ -28,6 +28,9 @@ import (
 // all that was acknowledged: both disks have it from before the first entry is in the log
 // until the second is safe there. Until Noting the move can be given up, and is if this
 // copy is lost.
+//
+// A move converts a disk if one of the two places is a replicated disk. The backup is then dismissed
+// before Noting, and no other is let in until the move has ended (see medium.go).
 
 // MovePhase is how far a move is.
 type MovePhase string
@@ -55,9 +58,15 @@ type Move struct {
 // moving is the work on a Move.
 type moving struct {
 	Move
-	opening world.Pending[world.Disk]
-	disk    *mirror.Disk
-	entry   event.Seq // of Noting and of Settling
+	opening  world.Pending[world.Disk]
+	disk     *mirror.Disk
+	entry    event.Seq // of Noting and of Settling
+	converts bool      // between shared and replicated
+}
+
+// needsSolo reports whether the move is at a stage that no backup could follow.
+func (m *moving) needsSolo() bool {
+	return m.converts && m.Phase != Opening && (m.Phase != Copying || m.disk.Copied())
 }
 
 // is reports whether the disk in a slot is moving.
@@ -90,7 +99,7 @@ func (r *Replica) MoveDisk(slot event.DeviceID, source string) error {
 		return nil
 	case p.moving.Phase != NotMoving:
 		return refused("the disk in slot %d is moving to %s: try again when that has ended", p.moving.Slot, p.moving.Source)
-	case d.Disk.Own():
+	case d.Disk.Own() && (p.tracked[slot].disk == nil || world.IsReplicated(source)):
 		return refused("the disk in slot %d is one of two, on each host its own: to move one, make a new backup elsewhere", slot)
 	case d.ReadOnly:
 		return refused("the disk in slot %d is read-only: copy it, and start the VM with the copy", slot)
@@ -106,7 +115,7 @@ func (r *Replica) MoveDisk(slot event.DeviceID, source string) error {
 		return refused("the VM has stopped at a disk error: let it go on first, with resume or report")
 	}
 	p.moving = moving{Move: Move{Phase: Opening, Slot: slot, Source: source, Size: d.Capacity},
-		opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
+		converts: d.Disk.Own() || world.IsReplicated(source), opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
 	return nil
 }
 
@@ -165,7 +174,11 @@ func (r *primary) pollMoving() {
 		switch {
 		case m.disk.Err() != nil:
 			m.Phase = Ending
+		case m.needsSolo() && !r.alone("a disk is converted, and a new backup gets it in its new form"):
 		case m.disk.Copied() && r.ft.State() != ft.Syncing && r.ft.State() != ft.Claiming:
+			if m.converts {
+				r.share(m.Slot)
+			}
 			r.recordMove(r.w.Site.Medium(m.Slot))
 			m.disk.Begin()
 			m.Phase = Noting
@@ -184,6 +197,9 @@ func (r *primary) pollMoving() {
 			err := m.disk.Err()
 			r.devices.Disks[m.Slot] = left
 			other.Close()
+			if err == nil && world.IsReplicated(m.Source) {
+				r.replicate(m.Slot)
+			}
 			r.endMove(err)
 		}
 	}

@@ -34,7 +34,8 @@ const (
 	SwitchOperation = "switch"
 	DetachOperation = "detach"
 	ResizeOperation = "resize"
-	InsertOperation = "attach" // as commands call it
+	InsertOperation = "attach"      // as commands call it
+	EjectOperation  = "disk-detach" // of a replicated disk
 )
 
 // Operation is a request that takes a while: the newest one.
@@ -290,7 +291,7 @@ func (r *primary) handOver() {
 func (r *primary) conclude(c ft.Changed) {
 	switch {
 	case !r.op.Under:
-	case (r.op.Name == ResizeOperation || r.op.Name == InsertOperation) && c.To != ft.Halted && c.To != ft.Off: // with or without a backup
+	case (r.op.Name == ResizeOperation || r.op.Name == InsertOperation || r.op.Name == EjectOperation) && c.To != ft.Halted && c.To != ft.Off: // with or without a backup
 	case r.op.Name == DetachOperation && (c.To == ft.Solo || c.To == ft.Off):
 		r.endOperation(nil)
 	case r.op.Name == SwitchOperation && c.To == ft.Halted && r.ft.Leaving():

@@ -20,7 +20,11 @@ type heldOutput struct {
 
 // emitted implements owner: requests go to the world at once, external outputs are held.
 func (r *primary) emitted(o event.Output, mark event.Seq) {
-	if q, ok := o.Body.(event.DiskRequest); ok && !o.External() && !r.behindHeld(q) {
+	q, disk := o.Body.(event.DiskRequest)
+	if disk && r.ft.Followed() {
+		r.watchFlush(q, o.ID)
+	}
+	if disk && !o.External() && !r.behindHeld(q) {
 		r.submit(q, o.ID)
 		return
 	}

@@ -60,6 +60,7 @@ func (r *primary) patience() ft.Time {
 // poll implements role.
 func (r *primary) poll() {
 	r.pollInserting()
+	r.pollEjecting()
 	r.pollMoving()
 }
 
@@ -90,11 +91,14 @@ func (r *primary) changed(c ft.Changed) {
 }
 
 func (r *primary) connected() {
-	if r.ft.State() == ft.Solo {
+	switch {
+	case r.ft.State() != ft.Solo:
+		r.ft.Connected(r.now)
+	case r.moving.needsSolo():
+		r.w.Channel.Hangup() // the backup dials again
+	default:
 		r.attach()
-		return
 	}
-	r.ft.Connected(r.now)
 }
 
 func (r *primary) disconnected() {

@@ -45,6 +45,8 @@ type Config struct {
 	// StopOnDiskError keeps an error of a disk from the guest: its machine stops until
 	// Resume or ReportDiskErrors.
 	StopOnDiskError bool
+	// SettleEvery is how long a tracked disk remembers a change that is durable on both hosts.
+	SettleEvery ft.Time
 	// Sink, if set, is given each entry of the log: a recording.
 	Sink func(event.Entry) error
 	// CloneRate bounds the bytes that a clone sends in a second; 0: what the network
@@ -57,7 +59,7 @@ type Config struct {
 
 // DefaultConfig returns the values of the product but for the identities in FT.
 func DefaultConfig() Config {
-	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: 100 * ft.Millisecond, HashSteps: 1_000_000, Console: event.UART, CloneShare: 500}
+	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: 100 * ft.Millisecond, HashSteps: 1_000_000, Console: event.UART, CloneShare: 500, SettleEvery: settleEvery}
 }
 
 // World is what a replica runs against. Channel is nil for a VM without a backup.
@@ -90,6 +92,7 @@ type Replica struct {
 	pace      pace
 	slice     slice
 	devices   world.Devices
+	tracked   [len(world.Devices{}.Disks)]tracked
 	held      []heldOutput // external outputs emitted and not known to have left, and what waits behind them
 	announcer announcer
 	button    button
@@ -175,6 +178,7 @@ func NewPrimary(cfg Config, w World, m *machine.Machine, owned event.Epoch, devi
 	cfg.FT.Machine = uint64(m.Config().Version)
 	r := newReplica(cfg, w)
 	r.m, r.devices = m, devices
+	r.findTracked()
 	side, err := ft.NewPrimary(r.now, cfg.FT, owned, 0, m.Step(), m.LastOutput())
 	if err != nil {
 		return nil, err
@@ -295,6 +299,7 @@ func (r *Replica) poll() {
 	r.role.poll()
 	r.pollNoting()
 	r.pollClaim()
+	r.settleTracked()
 }
 
 func (r *Replica) flush() {

@@ -56,7 +56,8 @@ type Stats struct {
 	ReadWaits   uint64 // writes that waited for a read of the backup
 	DiskRetries uint64 // requests of a backup that failed at first
 	ResyncBytes uint64 // of blocks sent to bring the newest backup's disks up to date
-	ResyncLeft  uint64 // bytes of a disk that are to be compared or sent
+	ResyncDone  uint64 // bytes of those disks that have been compared or sent
+	ResyncLeft  uint64 // and that are still to be
 
 	Waits    uint64             // times that the machine of a primary had to wait for the backup
 	WaitTime ft.Time            // in sum

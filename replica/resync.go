@@ -8,10 +8,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/bits"
 
 	"tandem/ft"
 	"tandem/machine/event"
+	"tandem/world/changes"
 )
 
 // A new backup of a VM whose disks are replicated (paper §4.1) gets what its disk
@@ -30,9 +30,11 @@ import (
 // is marked: a write whose completion is in the log from there on is done by the
 // backup itself, again if need be. All blocks leave before the clone's last part, so
 // before the backup executes anything.
+//
+// Of a tracked disk only some blocks are compared: see offer.go.
 
 const (
-	diskBlock = 64 << 10
+	diskBlock = changes.BlockSize
 	diskPiece = 16 // blocks that are read at a time
 
 	resyncReads  = 8                // pieces being read
@@ -49,49 +51,9 @@ const (
 	resyncBlock  = 2 // to the backup: slot, block, bytes; none if all are zero
 	resyncWanted = 3 // slot, first block, a byte for each: 1 if it differs
 	resyncStored = 4 // slot, block
+	resyncOffer  = 5 // to the backup: slot, size, number of pairings, pairings, address
+	resyncScope  = 6 // slot, 1 if the copies share a pairing, a bit for each region
 )
-
-// bitmap is a set of blocks.
-type bitmap struct {
-	words []uint64
-	n     int // members
-}
-
-func newBitmap(n uint64) bitmap { return bitmap{words: make([]uint64, (n+63)/64)} }
-
-func (m *bitmap) has(i uint64) bool { return m.words[i/64]>>(i%64)&1 != 0 }
-
-func (m *bitmap) set(i uint64) {
-	if !m.has(i) {
-		m.words[i/64] |= 1 << (i % 64)
-		m.n++
-	}
-}
-
-func (m *bitmap) clear(i uint64) {
-	if m.has(i) {
-		m.words[i/64] &^= 1 << (i % 64)
-		m.n--
-	}
-}
-
-// next returns the first block of the set at or after i, or of all the set.
-func (m *bitmap) next(i uint64) (uint64, bool) {
-	if m.n == 0 {
-		return 0, false
-	}
-	for n := range uint64(len(m.words)) + 1 {
-		w := (i/64 + n) % uint64(len(m.words))
-		word := m.words[w]
-		if n == 0 {
-			word &= ^uint64(0) << (i % 64)
-		}
-		if word != 0 {
-			return w*64 + uint64(bits.TrailingZeros64(word)), true
-		}
-	}
-	return 0, false
-}
 
 // resyncing is what a primary does for the disks of a backup that is being made.
 type resyncing struct {
@@ -101,21 +63,24 @@ type resyncing struct {
 
 // resync is the copying of one disk to a backup.
 type resync struct {
-	slot    event.DeviceID
-	size    uint64
-	blocks  uint64
-	next    uint64 // the first block that was not compared
-	marked  bitmap // blocks to be sent
-	cursor  uint64 // in marked
-	reads   []resyncRead
-	arrived []event.DiskDone
-	asked   int // pieces
-	onWay   int // blocks
-	frozen  bool
-	sent    uint64 // bytes
-	began   ft.Time
-	told    ft.Time
-	due     ft.Time // of the next piece
+	slot     event.DeviceID
+	size     uint64
+	blocks   uint64
+	agreeing *agreement     // until the scope is known
+	scope    changes.Bitmap // blocks to be compared
+	next     uint64         // in scope
+	marked   changes.Bitmap // blocks to be sent
+	read     uint64         // blocks, to be compared or sent
+	cursor   uint64         // in marked
+	reads    []resyncRead
+	arrived  []event.DiskDone
+	asked    int // pieces
+	onWay    int // blocks
+	frozen   bool
+	sent     uint64 // bytes
+	began    ft.Time
+	told     ft.Time
+	due      ft.Time // of the next piece
 }
 
 // resyncRead is a piece being read, to be compared or sent.
@@ -132,9 +97,15 @@ func (r *primary) newResyncs() (list []*resync) {
 			continue
 		}
 		n := (disk.Size() + diskBlock - 1) / diskBlock
-		c := &resync{slot: event.DeviceID(i), size: disk.Size(), blocks: n, marked: newBitmap(n), began: r.now, told: r.now}
-		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("the disk in slot %d, %d MiB, is compared with the backup's", i, c.size>>20)})
+		c := &resync{slot: event.DeviceID(i), size: disk.Size(), blocks: n, marked: changes.NewBitmap(disk.Size()), began: r.now, told: r.now}
 		list = append(list, c)
+		if t := &r.tracked[i]; t.disk != nil {
+			*t, c.agreeing = tracked{disk: t.disk}, &agreement{}
+			continue
+		}
+		c.scope = changes.NewBitmap(c.size)
+		c.scope.SetRange(0, c.size)
+		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("the disk in slot %d, %d MiB, is compared with the backup's", i, c.size>>20)})
 	}
 	return list
 }
@@ -145,19 +116,24 @@ func (c *resync) changed(q event.DiskRequest) {
 		return
 	}
 	last := (min(q.Offset+q.Length, c.size) - 1) / diskBlock
-	for b := q.Offset / diskBlock; b <= last && b < c.next; b++ {
-		c.marked.set(b)
+	for b := q.Offset / diskBlock; b <= last; b++ {
+		if !c.scope.Has(b) {
+			c.marked.Set(b)
+		}
 	}
 }
 
 // nearlyDone reports whether nothing is under way, and few blocks are left.
 func (c *resync) nearlyDone() bool {
-	return c.next == c.blocks && c.asked == 0 && c.marked.n <= resyncLeft
+	return c.compared() && c.marked.Count() <= resyncLeft
 }
+
+// compared reports whether the backup has answered for the whole scope.
+func (c *resync) compared() bool { return c.agreeing == nil && c.scope.Count() == 0 && c.asked == 0 }
 
 // gone reports whether the backup was sent all.
 func (c *resync) gone() bool {
-	return c.next == c.blocks && c.asked == 0 && len(c.reads) == 0 && c.marked.n == 0
+	return c.compared() && len(c.reads) == 0 && c.marked.Count() == 0
 }
 
 // are reports whether something is so of all disks.
@@ -206,6 +182,11 @@ func (r *primary) sendDisks() (due ft.Time) {
 	}
 	due = ft.Never
 	for _, c := range r.resyncing.disks {
+		if c.agreeing != nil {
+			if r.agree(c); c.agreeing != nil {
+				continue
+			}
+		}
 		r.readPieces(c)
 		if len(c.arrived) > 0 && r.now >= c.due {
 			done := c.arrived[0]
@@ -223,29 +204,35 @@ func (r *primary) sendDisks() (due ft.Time) {
 		}
 		r.noteResync(c)
 	}
+	r.stats.ResyncDone, r.stats.ResyncLeft = r.resyncing.progress()
 	return due
 }
 
 // readPieces begins what may be read.
 func (r *primary) readPieces(c *resync) {
 	for len(c.reads) < resyncReads && c.onWay+c.reading() < resyncOnWay {
-		switch b, ok := c.marked.next(c.cursor); {
-		case c.next < c.blocks && c.asked < resyncAsked:
-			n := min(diskPiece, c.blocks-c.next)
+		switch {
+		case c.scope.Count() > 0 && c.asked < resyncAsked:
+			first, n := takePiece(&c.scope, &c.next)
 			c.asked++
-			r.readPiece(c, c.next, n, true)
-			c.next += n
-		case ok:
-			n := uint64(0)
-			for ; n < diskPiece && b+n < c.blocks && c.marked.has(b+n); n++ {
-				c.marked.clear(b + n)
-			}
-			c.cursor = (b + n) % c.blocks
-			r.readPiece(c, b, n, false)
+			r.readPiece(c, first, n, true)
+		case c.marked.Count() > 0:
+			first, n := takePiece(&c.marked, &c.cursor)
+			r.readPiece(c, first, n, false)
 		default:
 			return
 		}
 	}
+}
+
+// takePiece removes the next run of blocks from a set that is not empty.
+func takePiece(set *changes.Bitmap, cursor *uint64) (first, n uint64) {
+	first, _ = set.Next(*cursor)
+	for ; n < diskPiece && set.Has(first+n); n++ {
+		set.Clear(first + n)
+	}
+	*cursor = first + n
+	return first, n
 }
 
 // reading is how many blocks are being read in order to be sent, at most.
@@ -260,6 +247,7 @@ func (c *resync) reading() (n int) {
 
 func (r *primary) readPiece(c *resync, first, n uint64, compare bool) {
 	r.resyncing.lastID++
+	c.read += n
 	id := forResync.number(r.resyncing.lastID)
 	c.reads = append(c.reads, resyncRead{id: id, first: first, compare: compare})
 	off := first * diskBlock
@@ -340,6 +328,8 @@ func (r *primary) resyncReply(b []byte) error {
 		}
 		n := uint64(len(rest))
 		switch {
+		case op == resyncScope && r.takeScope(c, block == 1, rest):
+			return nil
 		case op == resyncStored && n == 0 && c.onWay > 0:
 			c.onWay--
 			return nil
@@ -347,7 +337,7 @@ func (r *primary) resyncReply(b []byte) error {
 			c.asked--
 			for i, differs := range rest {
 				if differs != 0 {
-					c.marked.set(block + uint64(i))
+					c.marked.Set(block + uint64(i))
 				}
 			}
 			return nil
@@ -373,19 +363,28 @@ func (r *primary) giveUpBackup(why string) {
 	r.act()
 }
 
+// left is how many bytes are still to be compared or sent.
+func (c *resync) left() uint64 { return uint64(c.scope.Count()+c.marked.Count()) * diskBlock }
+
+// progress is how many bytes of all disks have been compared or sent, and how many are left.
+func (x *resyncing) progress() (done, left uint64) {
+	for _, c := range x.disks {
+		done, left = done+c.read*diskBlock, left+c.left()
+	}
+	return done, left
+}
+
 // noteResync reports progress.
 func (r *primary) noteResync(c *resync) {
-	left := c.marked.n
-	r.stats.ResyncLeft = uint64(left)*diskBlock + (c.blocks-c.next)*diskBlock
 	if c.frozen && c.gone() && c.told != ft.Never {
 		c.told = ft.Never
-		r.report(Event{Kind: ResyncEnded, Text: fmt.Sprintf("the disk in slot %d: %d MiB compared, %d KiB sent in %.2f s",
-			c.slot, c.size>>20, c.sent>>10, float64(r.now-c.began)/float64(ft.Second))})
+		r.report(Event{Kind: ResyncEnded, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d KiB sent in %.2f s",
+			c.slot, c.read*diskBlock>>20, c.sent>>10, float64(r.now-c.began)/float64(ft.Second))})
 		return
 	}
 	if c.told != ft.Never && r.now >= c.told+resyncReport {
 		c.told = r.now
-		r.report(Event{Kind: ResyncRound, Text: fmt.Sprintf("the disk in slot %d: %d of %d MiB compared, %d MiB sent, %d MiB left",
-			c.slot, c.next*diskBlock>>20, c.size>>20, c.sent>>20, r.stats.ResyncLeft>>20)})
+		r.report(Event{Kind: ResyncRound, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d MiB sent, %d MiB left",
+			c.slot, c.read*diskBlock>>20, c.sent>>20, c.left()>>20)})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"tandem/machine/event"
+	"tandem/world/changes"
 )
 
 // A completed request marks the blocks that it changed, of those that were compared
@@ -24,36 +25,19 @@ func TestResyncMarks(t *testing.T) {
 		{event.DiskRequest{Op: event.DiskFlush}, false, nil},
 		{event.DiskRequest{Op: event.DiskWrite, Length: 512}, true, nil},
 	} {
-		x := &resync{size: 5*diskBlock + 512, blocks: 6, next: 3, marked: newBitmap(6), frozen: c.frozen}
+		const size = 5*diskBlock + 512
+		x := &resync{size: size, blocks: 6, scope: changes.NewBitmap(size), marked: changes.NewBitmap(size), frozen: c.frozen}
+		x.scope.SetRange(3*diskBlock, size)
 		x.changed(c.q)
 		got := []uint64{}
 		for b := range x.blocks {
-			if x.marked.has(b) {
+			if x.marked.Has(b) {
 				got = append(got, b)
 			}
 		}
 		if len(got) != len(c.want) || len(got) > 0 && (got[0] != c.want[0] || got[len(got)-1] != c.want[len(c.want)-1]) {
 			t.Errorf("%+v marks %v, want %v", c.q, got, c.want)
 		}
-	}
-}
-
-// Marks are found from any place on, round and round.
-func TestBitmap(t *testing.T) {
-	m := newBitmap(3 * 64)
-	if _, ok := m.next(70); ok {
-		t.Error("an empty set has a member")
-	}
-	m.set(3)
-	m.set(190)
-	m.set(190)
-	for from, want := range map[uint64]uint64{0: 3, 3: 3, 4: 190, 190: 190, 191: 3} {
-		if got, ok := m.next(from); !ok || got != want {
-			t.Errorf("from %d: %d %v, want %d", from, got, ok, want)
-		}
-	}
-	if m.clear(3); m.n != 1 || m.has(3) || !m.has(190) {
-		t.Errorf("%+v", m)
 	}
 }
 

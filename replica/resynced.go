@@ -18,6 +18,7 @@ import (
 type resynced struct {
 	early   [][]byte // parts that came before the disks were open
 	under   []resyncedOp
+	offers  []*accepted
 	written bool // blocks, since the last flush
 	lastID  uint64
 }
@@ -43,6 +44,9 @@ func (r *backup) diskPart(b []byte) error {
 	op, slot, block, rest, err := parseResync(b)
 	if err != nil {
 		return err
+	}
+	if op == resyncOffer {
+		return r.accept(slot, block, rest)
 	}
 	d := r.devices.Disks[slot]
 	if d == nil {
@@ -135,7 +139,7 @@ func (r *backup) disksReady() bool {
 	}
 	x.written = false
 	for i, d := range r.m.Config().Devices {
-		if d.Disk.Own() {
+		if d.Disk.Own() && r.devices.Disks[i] != nil {
 			r.resyncOp(event.DiskRequest{Device: event.DeviceID(i), Op: event.DiskFlush, Mode: event.ReplicatedDisk}, nil)
 		}
 	}

@@ -54,7 +54,7 @@ func (r *primary) startAgain() {
 	if s.found == nil {
 		s.found = r.readStart()
 	}
-	if s.found == nil || s.found.Boot != nil && !r.alone() {
+	if s.found == nil || s.found.Boot != nil && !r.alone("the VM starts another kernel, and a new backup gets that") {
 		return
 	}
 	found := *s.found
@@ -105,10 +105,10 @@ func (r *primary) readStart() *Start {
 	return &found
 }
 
-// alone ends the backup, whose machine has another kernel, and reports that there is none.
-func (r *primary) alone() bool {
+// alone ends the backup, which could not follow what comes next, and reports that there is none.
+func (r *primary) alone(why string) bool {
 	if s := r.ft.State(); s == ft.Syncing || s == ft.Protected {
-		_ = r.ft.Detach(r.now, "the VM starts another kernel, and a new backup gets that") // an error: it is being dismissed
+		_ = r.ft.Detach(r.now, why) // an error: it is being dismissed
 		r.act()
 	}
 	return r.ft.State() == ft.Solo

@@ -145,7 +145,7 @@ func (r *primary) completed(done event.DiskDone) {
 
 // answered takes a request of the guest's that a disk has done.
 func (r *primary) answered(done event.DiskDone) {
-	if !r.keepsError(done) {
+	if !r.failsOver(done) && !r.keepsError(done) {
 		r.finish(done)
 	}
 }
@@ -175,6 +175,7 @@ func (r *primary) complete(done event.DiskDone) {
 	if len(r.resyncing.disks) > 0 || done.Status != event.DiskOK {
 		r.examine(done)
 	}
+	r.tracked[done.Device].completed(done)
 	r.gate.read(&done)
 	r.rouse(true)
 	r.record(done)
@@ -225,6 +226,11 @@ func (r *primary) confirmDisks() {
 			continue
 		}
 		i++
+	}
+	for i := range r.tracked {
+		if t := &r.tracked[i]; t.flush.done {
+			t.confirm(r.ft.Status().Backup.Disk)
+		}
 	}
 	if len(r.gate.readings) == 0 && len(r.gate.parked) == 0 {
 		return

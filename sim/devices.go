@@ -9,6 +9,7 @@ import (
 	"tandem/machine/event"
 	"tandem/vswitch"
 	"tandem/world"
+	"tandem/world/changes"
 	"tandem/world/overlap"
 )
 
@@ -30,6 +31,7 @@ type Storage struct {
 	Readers   bool
 	FailReads int
 	Mark      world.DiskMark // of a disk that is one host's own
+	Changes   *changes.Set   // of one that a cluster manages; nil for others
 	// Wrote, if set, sees each write and discard as it is submitted.
 	Wrote func(p *Process, epoch event.Epoch, q event.DiskRequest)
 
@@ -148,6 +150,9 @@ func (d *Disk) Submit(q event.DiskRequest) {
 		}
 		if !d.s.own {
 			d.site.owns("a write")
+		}
+		if d.s.Changes != nil && !d.fenced {
+			d.s.Changes.Add(q.ID, q.Offset, q.Length)
 		}
 		if d.s.Wrote != nil && !d.fenced {
 			d.s.Wrote(d.site.p, d.site.epoch, q)

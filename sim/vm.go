@@ -90,8 +90,9 @@ type Site struct {
 	Slow     world.Time // added to claims and fences
 	epoch    event.Epoch
 	// Own, if set, is the disk of this host, in place of the shared one.
-	Own  *Storage
-	disk *Disk // of Own, once it is open
+	Own     *Storage
+	disk    *Disk // of Own, once it is open
+	claimed bool  // Own was marked for a claim
 
 	media map[event.DeviceID]medium // names of Spares, put into drives
 }
@@ -106,6 +107,7 @@ func (v *VM) OwnDisk() *Storage {
 func (s *Site) ownDisk() *Disk {
 	if s.disk == nil {
 		s.disk = s.Own.open(s)
+		s.Own.reload()
 	}
 	return s.disk
 }
@@ -131,6 +133,7 @@ func (s *Site) mark(epoch event.Epoch) (gen uint64) {
 	if s.Own == nil {
 		return 0
 	}
+	s.claimed = true
 	s.Own.Mark = s.Own.Mark.Claimed(s.v.Name, world.DiskClaim{Epoch: epoch, Owner: s.p.Name})
 	return uint64(epoch)
 }
@@ -192,6 +195,8 @@ func (s *Site) Open(epoch event.Epoch) world.Pending[world.Devices] {
 func (s *Site) Follow() world.Pending[world.Devices] {
 	o := &outcome[world.Devices]{done: !s.v.Storage.Readers && s.Own == nil}
 	switch {
+	case s.managed(): // the primary offers it
+		o.done = true
 	case s.Own != nil:
 		s.v.w.After(s.Slow+s.v.w.chance.Between(100*Microsecond, 3*Millisecond), func() {
 			d, err := s.follow()
@@ -220,14 +225,17 @@ func (s *Site) OpenNow(epoch event.Epoch) (d world.Devices) {
 		s.v.w.Breach("%s opens epoch %d, which belongs to %q", s.p.Name, epoch, r.Owner)
 	}
 	s.epoch, s.v.current, s.v.opened = epoch, s, epoch
-	if s.Own != nil {
-		d.Disks[s.v.Storage.slot] = s.ownDisk()
-	} else {
-		d.Disks[s.v.Storage.slot] = s.v.Storage.open(s)
+	switch slot := s.v.Storage.slot; {
+	case s.managed():
+		d.Disks[slot] = trackedDisk{s.ownDisk()}
+	case s.Own != nil:
+		d.Disks[slot] = s.ownDisk()
+	default:
+		d.Disks[slot] = s.v.Storage.open(s)
 	}
 	for _, slot := range slices.Sorted(maps.Keys(s.media)) {
 		switch m := s.media[slot]; {
-		case m.source == "":
+		case m.source == "", m.source == ReplicatedDisk:
 		case m.mirror == "":
 			d.Disks[slot] = s.v.storage(m.source).open(s)
 		default:
@@ -252,7 +260,7 @@ const MainDisk = "main"
 
 // storage is a shared disk by its name.
 func (v *VM) storage(name string) *Storage {
-	if name == MainDisk {
+	if name == MainDisk || name == ReplicatedDisk {
 		return v.Storage
 	}
 	return v.Spares[name]
@@ -273,6 +281,9 @@ type medium struct{ source, mirror string }
 func (s *Site) Medium(slot event.DeviceID) string {
 	if m, noted := s.media[slot]; noted || slot != s.v.Storage.slot {
 		return m.source
+	}
+	if s.managed() {
+		return ReplicatedDisk
 	}
 	return MainDisk
 }

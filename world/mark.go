@@ -2,7 +2,11 @@
 
 package world
 
-import "tandem/machine/event"
+import (
+	"slices"
+
+	"tandem/machine/event"
+)
 
 // DiskMark is kept beside a replicated disk (paper §4.1), of which each host has its own,
 // and says what it was last. It is written before the claim that it tells of, and the
@@ -21,27 +25,31 @@ type DiskClaim struct {
 	Owner string
 }
 
-// keepClaims is how many claims a mark tells of: the one that is tried, and what the disk
-// was before.
-const keepClaims = 2
+// keepAttempts bounds the claims of one epoch that a mark lists.
+const keepAttempts = 8
 
-// Claimed returns the mark for before a claim is tried.
+// Claimed returns the mark for before a claim is tried. Claims of the epoch before stay, however
+// often this one is tried in vain: one of them may be the arbiter's newest record.
 func (m DiskMark) Claimed(vm string, c DiskClaim) DiskMark {
-	current := m.Current
-	if len(current) == 0 || current[0] != c {
-		current = append([]DiskClaim{c}, current...)
+	current, attempts := []DiskClaim{c}, 1
+	for _, old := range m.Current {
+		switch {
+		case old == c, old.Epoch+1 < c.Epoch, old.Epoch == c.Epoch && attempts == keepAttempts:
+			continue
+		case old.Epoch == c.Epoch:
+			attempts++
+		}
+		current = append(current, old)
 	}
-	return DiskMark{VM: vm, Current: current[:min(len(current), keepClaims)]}
+	return DiskMark{VM: vm, Current: current}
 }
+
+// Has reports whether the disk is that of an epoch with an owner.
+func (m DiskMark) Has(c DiskClaim) bool { return slices.Contains(m.Current, c) }
 
 // Is reports whether the disk is that of the arbiter's newest record.
 func (m DiskMark) Is(r Record) bool {
-	for _, c := range m.Current {
-		if uint64(c.Epoch) == r.DiskGeneration && c.Owner == r.Owner {
-			return true
-		}
-	}
-	return false
+	return m.Has(DiskClaim{event.Epoch(r.DiskGeneration), r.Owner})
 }
 
 // Boots reports whether a VM may boot from the disk.

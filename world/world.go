@@ -146,6 +146,12 @@ type Site interface {
 	Note(slot event.DeviceID, source, mirror string) Pending[bool]
 	// Medium names the shared disk in a slot, as Insert and Note want it.
 	Medium(slot event.DeviceID) string
+	// Replicate opens this host's copy of a replicated disk for a new backup, and creates it if it is
+	// missing. From then on this host's copies count as incomplete.
+	Replicate(slot event.DeviceID, source string, size uint64) Pending[TrackedDisk]
+	// Synchronized records that this host's copies have every write that was flushed in an epoch, and
+	// will get every further one until the next epoch is claimed. The VM may then boot from them.
+	Synchronized(epoch event.Epoch) Pending[bool]
 	// Claim asks the arbiter for an epoch (§2.3).
 	Claim(epoch event.Epoch) Pending[bool]
 	// Snapshot makes a place for a snapshot of the VM with a number.

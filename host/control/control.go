@@ -90,6 +90,7 @@ type Status struct {
 	// of that; writes that waited for a read of the backup; a backup's requests that
 	// failed at first.
 	ResyncBytes uint64 `json:"resync_sent_bytes"`
+	ResyncDone  uint64 `json:"resync_done_bytes"`
 	ResyncLeft  uint64 `json:"resync_left_bytes"`
 	ReadWaits   uint64 `json:"writes_behind_reads"`
 	DiskRetries uint64 `json:"disk_retries"`
@@ -259,7 +260,7 @@ func take(r *replica.Replica) Status {
 		OutputDelay: seconds(n.Delay), Outputs: n.Released,
 		ClonePause: seconds(n.ClonePause), CloneTime: seconds(n.CloneTime), CloneBytes: n.CloneBytes,
 		CloneRound: n.CloneRound, CloneLeft: n.CloneLeft, Clones: n.Clones,
-		ResyncBytes: n.ResyncBytes, ResyncLeft: n.ResyncLeft, ReadWaits: n.ReadWaits, DiskRetries: n.DiskRetries,
+		ResyncBytes: n.ResyncBytes, ResyncDone: n.ResyncDone, ResyncLeft: n.ResyncLeft, ReadWaits: n.ReadWaits, DiskRetries: n.DiskRetries,
 		Waits: n.Waits, WaitTime: seconds(n.WaitTime), Slowed: seconds(n.Slowed), CPULimit: float64(r.CPUShare()) / ft.FullShare,
 	}
 	s.Guest = &Guest{seconds(n.Ran), n.Traffic.DiskRead, n.Traffic.DiskWritten, n.Traffic.Received, n.Traffic.Sent}

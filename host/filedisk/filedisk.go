@@ -30,6 +30,7 @@ const workers = 8
 type Disk struct {
 	path    string
 	file    *File
+	intents *intents // of a Tracked disk, or nil
 	wake    func()
 	running sync.WaitGroup
 	ready   atomic.Int32 // len(done), so that an empty Poll takes no lock
@@ -84,6 +85,9 @@ func (d *Disk) Fault() string {
 // Submit starts a request, or lets it wait for an earlier one that it overlaps. A flush that
 // nothing needs is done at once. Data must not change until it is done.
 func (d *Disk) Submit(r event.DiskRequest) {
+	if d.intents != nil && r.Changes() {
+		d.intents.add(r)
+	}
 	d.mu.Lock()
 	needless := r.Op == event.DiskFlush && !d.changes.Flush()
 	if needless {
@@ -118,7 +122,11 @@ func (d *Disk) Close() error {
 	d.work.Broadcast()
 	d.mu.Unlock()
 	d.running.Wait()
-	return errors.Join(d.file.Sync(), d.file.Close())
+	err := d.file.Sync()
+	if d.intents != nil {
+		err = errors.Join(err, d.intents.close())
+	}
+	return errors.Join(err, d.file.Close())
 }
 
 func (d *Disk) worker() {
@@ -185,6 +193,12 @@ func (d *Disk) end(done event.DiskDone) {
 
 func (d *Disk) run(r task) (done event.DiskDone, err error) {
 	done = event.DiskDone{Device: r.Device, ID: r.ID}
+	if d.intents != nil && r.Changes() {
+		if err := d.intents.await(r.DiskRequest); err != nil {
+			done.Status = event.DiskIOError
+			return done, err
+		}
+	}
 	switch r.Op {
 	case event.DiskRead:
 		done.Data, err = d.read(r.DiskRequest)
@@ -194,7 +208,7 @@ func (d *Disk) run(r task) (done event.DiskDone, err error) {
 	case event.DiskDiscard:
 		err = d.file.Zero(r.Offset, r.Length, true)
 	case event.DiskWriteZeroes:
-		err = d.file.Zero(r.Offset, r.Length, false)
+		err = d.file.Zero(r.Offset, r.Length, d.intents != nil) // a replicated disk stays sparse
 	case event.DiskGrow:
 		err = d.file.Grow(r.Length)
 	case event.DiskFreeze:

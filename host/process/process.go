@@ -67,6 +67,7 @@ type Copy struct {
 	// Files; empty for none.
 	Console, Events, Control, Result string
 	Snapshots                        string // a folder
+	Disks                            site.DiskDir
 	Resume                           string // snapshot whose machine a primary goes on with, in place of a boot; empty for none
 
 	// Confine takes from the process what it will not need again.
@@ -200,7 +201,7 @@ func (d *Copy) open() (c *running, err error) {
 			return nil, fmt.Errorf("--snapshots: %w", err)
 		}
 	}
-	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Wake: c.waker.Wake})
+	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Disks: c.Disks, Wake: c.waker.Wake})
 	console, err := c.openConsole()
 	if err != nil {
 		return nil, err

@@ -33,6 +33,8 @@ type Loader struct {
 	// Keep is a folder of this VM's where the last start that could be read is kept; none if it
 	// is empty.
 	Keep string
+	// Disks is where the VM's replicated disks are, if a cluster manages them.
+	Disks site.DiskDir
 }
 
 // Start is what a disk starts.
@@ -68,7 +70,7 @@ func (l *Loader) choose(cfg *machine.Config, slot site.Slot, address string) (na
 func (l *Loader) read(slot site.Slot, address string) (*Start, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), readTime)
 	defer cancel()
-	d, err := openStart(ctx, slot, address)
+	d, err := openStart(ctx, slot, l.Disks.Resolve(address))
 	if err != nil {
 		return nil, err
 	}

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"strings"
 
+	hostfiles "tandem/host"
 	"tandem/host/filedisk"
 	"tandem/machine/event"
 	"tandem/world"
@@ -25,10 +25,11 @@ import (
 const (
 	markSuffix = ".tandem"
 	markForm   = "tandem disk 1\n"
+	maxMark    = 64 << 10 // bytes
 )
 
 func loadMark(path string) (m world.DiskMark, err error) {
-	b, err := os.ReadFile(path)
+	b, err := hostfiles.ReadPlain(path, maxMark)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
 	}

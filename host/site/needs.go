@@ -10,14 +10,15 @@ import (
 	"tandem/host/filedisk"
 	"tandem/host/nbd"
 	"tandem/host/netswitch"
+	"tandem/world"
 )
 
 // Needs are what the site's methods may open at any later time. Disks that are open
 // already, and taps, are not among it.
 func (s *Site) Needs() (n confine.Needs) {
-	n.Write = appendSome(n.Write, s.cfg.Snapshots)
+	n.Write = appendSome(appendSome(n.Write, s.cfg.Snapshots), string(s.cfg.Disks))
 	for _, slot := range s.cfg.Slots {
-		n.Names = n.Names || slot.Drive
+		n.Names = n.Names || slot.Drive || world.IsReplicated(slot.Disk) // which may move to a store
 		if device, ok := Device(slot.Disk); ok {
 			n.Devices, n.Ioctls = append(n.Devices, device), filedisk.ReserveIoctls()
 		}

@@ -28,6 +28,9 @@ func IsShared(disk string) bool {
 
 // openShared opens a disk for an epoch, and returns when older ones are fenced.
 func (s *Site) openShared(disk string, slot Slot, epoch event.Epoch) (world.Disk, error) {
+	if world.IsReplicated(disk) {
+		return s.openReplicated(disk, slot.Size)
+	}
 	o := slot.options()
 	if nbd.IsURL(disk) {
 		user := s.user

@@ -38,7 +38,7 @@ type Slot struct {
 	Network  string
 	Reads    bool // a backup reads the disk itself (paper §4.2)
 	Mode     event.DiskMode
-	Size     uint64 // of a replicated disk, to be made if there is none; 0: it must be there
+	Size     uint64 // of a replicated disk: a file is made if there is none, one of a cluster grows to it
 	MAC      [6]byte
 	Forwards []netswitch.Forward // of a user network
 }
@@ -55,7 +55,9 @@ type Config struct {
 	Slots   []Slot
 	// Snapshots is the folder of the VM's snapshots; none are taken here if it is empty.
 	Snapshots string
-	Wake      func()
+	// Disks is where this host keeps the replicated disks that a cluster manages; empty for nowhere.
+	Disks DiskDir
+	Wake  func()
 }
 
 // Site implements world.Site.
@@ -67,12 +69,16 @@ type Site struct {
 	mu  sync.Mutex
 	own [8]*filedisk.Disk // replicated disks, open for the life of the process
 
+	marking    sync.Mutex                  // held while the mark in Disks is changed
+	claimed    bool                        // an epoch has been claimed, or is being claimed
+	replicated map[string]filedisk.Tracked // by address; guarded by mu
+
 	media map[event.DeviceID]medium // what operators have put into drives since, and taken out
 }
 
 // New returns a Site.
 func New(cfg Config) *Site {
-	return &Site{cfg: cfg, user: wire.User{Realm: realm(cfg.Arbiter), VM: cfg.VM}, media: map[event.DeviceID]medium{}}
+	return &Site{cfg: cfg, user: wire.User{Realm: realm(cfg.Arbiter), VM: cfg.VM}, media: map[event.DeviceID]medium{}, replicated: map[string]filedisk.Tracked{}}
 }
 
 // realm tells VMs of one name apart: the copies of one have the same arbiter, and a VM without
@@ -107,8 +113,9 @@ func (s *Site) Prepare() (err error) {
 	return nil
 }
 
-// Release undoes Prepare.
+// Release undoes Prepare, and closes the replicated disks of a backup.
 func (s *Site) Release() {
+	s.closeReplicated()
 	for i, t := range s.taps {
 		if t != nil {
 			t.Close()
@@ -137,7 +144,10 @@ func (s *Site) ClaimNow(epoch event.Epoch) (won bool, cur world.Record, err erro
 			gen = uint64(epoch)
 		}
 	}
-	if err := s.markClaim(epoch); err != nil {
+	if s.hasReplicated() {
+		gen = uint64(epoch)
+	}
+	if err := errors.Join(s.markClaim(epoch), s.claimReplicated(epoch)); err != nil {
 		return false, cur, err
 	}
 	return s.cfg.Arbiter.Claim(epoch, s.cfg.Owner, gen)
@@ -157,7 +167,7 @@ func (s *Site) CheckDisks(rec world.Record) error {
 			return err
 		}
 	}
-	return nil
+	return s.checkReplicated(rec)
 }
 
 // ownDisk opens a replicated disk, once.
@@ -265,7 +275,7 @@ func (s *Site) OpenNow(epoch event.Epoch) (d world.Devices, err error) {
 		return d, nil
 	}
 	for i, slot := range s.cfg.Slots {
-		if slot.Mode.Own() {
+		if slot.Mode.Own() || world.IsReplicated(s.Medium(event.DeviceID(i))) {
 			d.Disks[i] = nil // stays open
 		}
 	}
@@ -333,7 +343,11 @@ func (s *Site) Insert(source string, epoch event.Epoch) world.Pending[world.Disk
 		if _, ok := Device(source); ok { // out of reach once this process, or its backup's, is confined
 			return nil, fmt.Errorf("disk %s: a block device is given when the VM is started; put in, or move to, an nbd:// address", source)
 		}
-		return s.openShared(source, Slot{}, epoch)
+		d, err := s.openShared(source, Slot{}, epoch)
+		if err == nil && world.IsReplicated(source) {
+			err = s.claimReplicated(epoch)
+		}
+		return d, err
 	})
 }
 
@@ -344,7 +358,7 @@ func (s *Site) Note(slot event.DeviceID, source, mirror string) world.Pending[bo
 	s.media[slot] = medium{source, mirror}
 	return begin(s.cfg.Wake, func() (bool, error) {
 		for _, disk := range []string{source, mirror} {
-			if disk == "" {
+			if disk == "" || world.IsReplicated(disk) { // only a primary without a backup is given one
 				continue
 			}
 			if !IsShared(disk) {

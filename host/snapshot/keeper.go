@@ -201,7 +201,9 @@ type frozen interface {
 }
 
 func (k *Keeper) open(slot event.DeviceID, disk world.Disk, id uint64) (frozen, error) {
-	if own, ok := disk.(*filedisk.Disk); ok {
+	if own, ok := disk.(interface {
+		Frozen(id uint64) (*filedisk.Frozen, error)
+	}); ok {
 		return own.Frozen(id)
 	}
 	if path := k.address(slot); filepath.IsAbs(path) { // a read-only file that each host has

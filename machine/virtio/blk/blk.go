@@ -165,6 +165,14 @@ func (d *Device) Resize(capacity uint64) {
 	d.ConfigChanged()
 }
 
+// SetMode changes the mode of the disk and of its requests in flight. The driver does not see it.
+func (d *Device) SetMode(mode event.DiskMode) {
+	d.cfg.Mode = mode
+	for i := range d.inFlight {
+		d.inFlight[i].Mode = mode
+	}
+}
+
 // match finds the request that a completion answers, and checks that it can.
 func (d *Device) match(in event.DiskDone) (int, error) {
 	if in.Device != d.slot {

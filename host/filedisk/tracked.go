@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package filedisk
+
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/world"
+	"tandem/world/changes"
+)
+
+// Tracked is a Disk that keeps a write-intent bitmap beside its file. It implements
+// world.TrackedDisk.
+type Tracked struct{ *Disk }
+
+// OpenTracked opens one copy of a replicated disk.
+func OpenTracked(path string, wake func()) (Tracked, error) {
+	d, err := Open(path, Options{Raw: true}, wake)
+	if err != nil {
+		return Tracked{}, err
+	}
+	// A process that was killed may have left writes in the page cache that its bitmap does not list.
+	if err = d.file.Sync(); err == nil {
+		d.intents, err = openIntents(path+IntentsSuffix, d.file)
+	}
+	if err != nil {
+		return Tracked{}, errors.Join(fmt.Errorf("disk %s: %w", path, err), d.Close())
+	}
+	return Tracked{d}, nil
+}
+
+// Closed reports whether Close was called.
+func (t Tracked) Closed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.closed
+}
+
+// Grow makes the disk at least so many bytes large, before it is used.
+func (t Tracked) Grow(size uint64) error { return t.file.Grow(size) }
+
+// Pairings implements world.TrackedDisk.
+func (t Tracked) Pairings() (list []uint64) {
+	t.intents.with(func(s *changes.Set) { list = s.Pairings() })
+	return list
+}
+
+// Pair implements world.TrackedDisk.
+func (t Tracked) Pair(pairing uint64) { t.change(func(s *changes.Set) { s.Pair(pairing) }) }
+
+// Unpair implements world.TrackedDisk.
+func (t Tracked) Unpair() { t.change((*changes.Set).Unpair) }
+
+// Settle implements world.TrackedDisk.
+func (t Tracked) Settle(floor uint64) { t.change(func(s *changes.Set) { s.Settle(floor) }) }
+
+// change changes the set and saves it in the background. Until then the file describes an earlier
+// state that is still true, so a failure only makes the next resynchronization longer.
+func (t Tracked) change(do func(*changes.Set)) {
+	t.intents.with(do)
+	t.running.Go(func() { _ = t.intents.save(0) })
+}
+
+// Survey implements world.TrackedDisk.
+func (t Tracked) Survey(paired bool) world.Pending[changes.Bitmap] {
+	found := make(survey, 1)
+	t.running.Go(func() {
+		var blocks changes.Bitmap
+		if paired {
+			t.intents.with(func(s *changes.Set) { blocks = s.Blocks(t.Size()) })
+		} else {
+			blocks = t.allocated()
+		}
+		found <- blocks
+		t.wake()
+	})
+	return found
+}
+
+// allocated finds the blocks that are not holes. Where the file system can't tell, all are taken.
+func (t Tracked) allocated() changes.Bitmap {
+	size := t.Size()
+	blocks := changes.NewBitmap(size)
+	for at := uint64(0); at < size; {
+		data, err := t.file.f.Seek(int64(at), unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) {
+			break
+		}
+		var hole int64
+		if err == nil {
+			hole, err = t.file.f.Seek(data, unix.SEEK_HOLE)
+		}
+		if err != nil {
+			blocks.SetRange(at, size-at)
+			break
+		}
+		blocks.SetRange(uint64(data), uint64(hole-data))
+		at = uint64(max(hole, data+1))
+	}
+	return blocks
+}
+
+// survey is a world.Pending that a goroutine fills.
+type survey chan changes.Bitmap
+
+// Poll implements world.Pending.
+func (s survey) Poll() (blocks changes.Bitmap, err error, ok bool) {
+	select {
+	case blocks = <-s:
+		return blocks, nil, true
+	default:
+		return blocks, nil, false
+	}
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"errors"
+	"slices"
+
+	"tandem/machine/event"
+	"tandem/world"
+	"tandem/world/changes"
+)
+
+// ReplicatedDisk is the address of a Site's own disk if a cluster manages it.
+const ReplicatedDisk = world.ReplicatedPrefix + "sim"
+
+// ManagedDisk returns one host's copy of a replicated disk that a cluster manages.
+func (v *VM) ManagedDisk() *Storage {
+	s := v.OwnDisk()
+	s.Changes = &changes.Set{}
+	return s
+}
+
+func (s *Site) managed() bool { return s.Own != nil && s.Own.Changes != nil }
+
+// reload leaves of the changes what a new process would find in the write-intent bitmap.
+func (s *Storage) reload() {
+	if s.Changes != nil {
+		s.Changes = changes.Load(s.Changes.Pairings(), s.Changes.Regions(uint64(len(s.Bytes))))
+	}
+}
+
+// Stable returns what the disk is sure to hold after a power loss, and the sectors of which that is
+// not known.
+func (s *Storage) Stable() (bytes []byte, unflushed []bool) { return s.stable, s.unsafe }
+
+// trackedDisk implements world.TrackedDisk.
+type trackedDisk struct{ *Disk }
+
+func (d trackedDisk) Pairings() []uint64  { return d.s.Changes.Pairings() }
+func (d trackedDisk) Pair(pairing uint64) { d.s.Changes.Pair(pairing) }
+func (d trackedDisk) Unpair()             { d.s.Changes.Unpair() }
+
+func (d trackedDisk) Settle(floor uint64) {
+	d.s.w.Mark("a disk forgets changes")
+	d.s.Changes.Settle(floor)
+}
+
+func (d trackedDisk) Survey(paired bool) world.Pending[changes.Bitmap] {
+	o := &outcome[changes.Bitmap]{}
+	d.site.soon(&o.done, func() {
+		if paired {
+			d.s.w.Mark("only changes are compared")
+			o.v = d.s.Changes.Blocks(d.Size())
+			return
+		}
+		o.v = changes.NewBitmap(d.Size())
+		for b := uint64(0); b*changes.BlockSize < d.Size(); b++ {
+			block := d.s.Bytes[b*changes.BlockSize : min((b+1)*changes.BlockSize, d.Size())]
+			if slices.ContainsFunc(block, func(x byte) bool { return x != 0 }) {
+				o.v.Set(b)
+			}
+		}
+	})
+	return o
+}
+
+// soon does something a little later, unless the process is gone by then.
+func (s *Site) soon(done *bool, do func()) {
+	s.p.touch()
+	s.v.w.After(s.Slow+s.v.w.chance.Between(100*Microsecond, 3*Millisecond), func() {
+		if !s.p.Gone() {
+			do()
+			*done = true
+			s.p.Wake()
+		}
+	})
+}
+
+// Replicate implements world.Site.
+func (s *Site) Replicate(event.DeviceID, string, uint64) world.Pending[world.TrackedDisk] {
+	o := &outcome[world.TrackedDisk]{}
+	s.soon(&o.done, func() {
+		if !s.managed() {
+			o.err = errors.New("this host keeps no replicated disks")
+			return
+		}
+		d, err := s.follow()
+		o.v, o.err = trackedDisk{d}, err
+	})
+	return o
+}
+
+// Synchronized implements world.Site.
+func (s *Site) Synchronized(epoch event.Epoch) world.Pending[bool] {
+	o := &outcome[bool]{}
+	s.soon(&o.done, func() {
+		rec, err := s.v.Arbiter.Read()
+		switch {
+		case err != nil || s.Cut:
+			o.err = errUnreachable
+		case rec.Epoch == epoch && !s.claimed:
+			s.Own.Mark, o.v = s.Own.Mark.Claimed(s.v.Name, world.DiskClaim{Epoch: epoch, Owner: rec.Owner}), true
+		}
+	})
+	return o
+}
