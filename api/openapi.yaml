@@ -284,8 +284,9 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
-      summary: End a VM and forget it; its disks stay
+      summary: End a VM and forget it; its disks stay unless disks=delete is given
       x-role: admin
+      parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
@@ -561,6 +562,34 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/start-stale:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    post:
+      tags: [vms]
+      summary: Start a VM from a stale copy of its replicated disks
+      description: Without accept_loss nothing is done, and the error (409) says what would be lost.
+      x-role: admin
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/StaleStartRequest"}}}}
+      responses:
+        "200": {description: It is being started., content: {application/json: {schema: {$ref: "#/components/schemas/StaleStart"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/disks:
+    get:
+      tags: [vms]
+      summary: List each host's copies of replicated disks, including those that no VM uses
+      x-role: view
+      responses:
+        "200": {description: The copies., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ReplicatedFile"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/disks/{disk}:
+    parameters: [{name: disk, in: path, required: true, schema: {type: string}, description: "replicated:ID"}]
+    delete:
+      tags: [vms]
+      summary: Delete all copies of a replicated disk that is in no drive
+      x-role: admin
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/reset:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -708,6 +737,8 @@ components:
         etcd: {type: string, enum: [voter, spare]}
         program: {type: string, description: version of its daemon}
         machine_versions: {type: array, items: {type: integer}, description: versions of machines that it can run}
+        disk_size: {type: integer, format: int64, description: bytes of the file system for replicated disks}
+        disk_free: {type: integer, format: int64}
         certificate:
           type: object
           description: what it shows to other hosts; digests are SHA-256
@@ -768,6 +799,52 @@ components:
         schedule: {$ref: "#/components/schemas/Schedule"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: what the VM depends on}
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
+        disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: "of its replicated disks, by host"}
+        detached: {type: array, items: {$ref: "#/components/schemas/DetachedDisk"}}
+    DiskCopy:
+      type: object
+      description: The state of one host's copies of a VM's replicated disks.
+      required: [host, state]
+      properties:
+        host: {type: string}
+        state: {type: string, enum: [current, following, synchronizing, stale, incomplete]}
+        host_down: {type: boolean}
+        done: {type: integer, format: int64, description: "bytes, while synchronizing"}
+        total: {type: integer, format: int64}
+        written: {type: string, format: date-time, description: the last write to a copy that is not in use}
+        trouble: {type: string}
+    DetachedDisk:
+      type: object
+      description: A replicated disk that was taken out of the VM and may be attached again.
+      required: [disk, size, hosts]
+      properties:
+        disk: {type: string}
+        size: {type: integer, format: int64}
+        hosts: {type: array, items: {type: string}, description: whose copies were current at that time}
+    ReplicatedFile:
+      type: object
+      description: One host's copy of one replicated disk.
+      required: [disk, vm, host, path, size, used, state]
+      properties:
+        disk: {type: string, description: "replicated:ID"}
+        vm: {type: string, description: "that has it, or had it"}
+        slot: {type: integer, description: if it is attached}
+        host: {type: string}
+        path: {type: string}
+        size: {type: integer, format: int64, description: bytes}
+        used: {type: integer, format: int64, description: bytes that the sparse file takes}
+        state: {type: string, enum: [current, following, synchronizing, stale, incomplete, detached, unused, deleting]}
+    StaleStartRequest:
+      type: object
+      required: [host]
+      properties:
+        host: {type: string}
+        accept_loss: {type: boolean}
+    StaleStart:
+      type: object
+      required: [loss]
+      properties:
+        loss: {type: string, description: "what is lost, for people"}
     Component:
       type: object
       description: Something that VMs depend on, and its state.
@@ -866,6 +943,7 @@ components:
             seed: {type: string, description: of cloud-init's disk}
             disk_host: {type: string, description: the host that had the image's disk}
             disk_size: {type: integer, format: int64, description: bytes}
+            disk_used: {type: integer, format: int64, description: bytes that are not holes}
         arch: {type: string, enum: ["", amd64], description: of the guest; empty for riscv64. Hosts that don't translate it are passed over}
         avx512: {type: boolean, description: "a guest for amd64 has AVX-512; hosts without it are passed over"}
         kernel: {type: string}
@@ -875,7 +953,7 @@ components:
         cpus: {type: integer}
         memory: {type: integer, format: int64, description: bytes}
         memory_target: {type: integer, format: int64, description: bytes of these that the guest is asked to run in; 0 for all}
-        disks: {type: array, items: {type: string}, description: "nbd:// or nbds:// addresses, or empty for a drive"}
+        disks: {type: array, items: {type: string}, description: "replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or empty for a drive"}
         disk_sizes: {type: array, items: {type: integer, format: int64}}
         network: {type: string}
         service_port: {type: integer, description: "TCP port at which the guest is to answer; samples say whether it does"}
@@ -899,6 +977,7 @@ components:
         tokens: {type: array, items: {type: object}, description: "of the API, with the hashes of their secrets"}
         schedules: {type: object, additionalProperties: {$ref: "#/components/schemas/Schedule"}, description: by VM}
         templates: {type: array, items: {type: string}, description: VMs that are some}
+        disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
     RestoreRequest:
       type: object
       required: [cluster]
@@ -911,6 +990,7 @@ components:
         token: {type: object, description: one of its tokens}
         schedule: {$ref: "#/components/schemas/Schedule"}
         template: {type: boolean, description: the VM is one}
+        disk_copies: {type: integer, description: "the VM's, of the backup's disk_copies"}
     CreateRequest:
       type: object
       required: [name, spec]
@@ -945,14 +1025,15 @@ components:
       type: object
       required: [disk]
       properties:
-        disk: {type: string, description: "nbd://HOST:PORT/EXPORT"}
+        disk: {type: string, description: "replicated for a new disk, replicated:ID of a detached one, or nbd://HOST:PORT/EXPORT"}
+        bytes: {type: integer, format: int64, description: size of a new replicated disk}
         slot: {type: integer, description: Number of an empty drive; the first one if it is left out.}
     DiskMoveRequest:
       type: object
       required: [slot, disk]
       properties:
         slot: {type: integer, description: The first disk is 0}
-        disk: {type: string, description: "nbd://HOST:PORT/EXPORT"}
+        disk: {type: string, description: "nbd://HOST:PORT/EXPORT, or replicated"}
     DiskMove:
       type: object
       required: [slot, to, copied_bytes, size_bytes]

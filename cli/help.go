@@ -50,11 +50,12 @@ var examples = map[string]string{
 	"tandem cluster remove":   "  tandem cluster remove a",
 	"tandem cluster confirm":  "  tandem cluster confirm",
 
-	"tandem create":     "  tandem create web --image /srv/images/web --disk nbd://10.0.0.9:10809/web --network switch:10.0.0.9:7077 --ft --start",
+	"tandem create": "  tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0\n" +
+		"  tandem create db --image db --disk replicated,size=20G --disk replicated,size=500G --ft --network tap:db0,bridge=br0\n" +
+		"  tandem create web --image web --disk nbd://10.0.0.9:10809/web --network switch:10.0.0.9:7077 --ft --start",
 	"tandem set":        "  tandem set web --memory 2G --cpus 4\n  tandem set web --memory 2G && tandem shutdown web && tandem start web\n  tandem set web --service-port 5432",
-	"tandem start":      "  tandem start web\n  tandem start web --wait-port 6379",
+	"tandem start":      "  tandem start web\n  tandem start web --wait-port 6379\n  tandem start web --from-stale b",
 	"tandem stop":       "  tandem stop web",
-	"tandem delete":     "  tandem delete web",
 	"tandem top":        "  tandem top\n  tandem top --once\n  tandem top web --since 168h",
 	"tandem list":       "  tandem list\n  tandem list --format json",
 	"tandem info":       "  tandem info web",
@@ -69,9 +70,9 @@ var examples = map[string]string{
 	"tandem reset":             "  tandem reset web",
 	"tandem disk":              "  tandem disk resize web 0 20G",
 	"tandem memory":            "  tandem memory web 256M",
-	"tandem disk attach":       "  tandem disk attach web nbd://10.0.0.5/data",
+	"tandem disk attach":       "  tandem disk attach web replicated,size=50G\n  tandem disk attach web nbd://10.0.0.5/data",
 	"tandem disk detach":       "  tandem disk detach web 1",
-	"tandem disk move":         "  tandem disk move web 0 nbd://10.0.0.6/web\n  tandem disk move web --cancel",
+	"tandem disk move":         "  tandem disk move web 0 replicated\n  tandem disk move web 0 nbd://10.0.0.6/web\n  tandem disk move web --cancel",
 	"tandem disk resize":       "  tandem disk resize web 0 20G",
 	"tandem snapshot":          "  tandem snapshot create web",
 	"tandem snapshot create":   "  tandem snapshot create web",

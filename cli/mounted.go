@@ -9,7 +9,9 @@ import (
 	"io"
 	"strings"
 
+	"tandem/host"
 	"tandem/host/nbd"
+	"tandem/host/site"
 	"tandem/host/snapshot"
 	"tandem/image/ext4"
 	"tandem/image/part"
@@ -17,16 +19,18 @@ import (
 )
 
 // needed says why a guest that runs can't do without a disk; empty if nothing speaks for that.
-func needed(ctx context.Context, v node.VMInfo, slot int) string {
+func needed(ctx context.Context, client *node.Client, v node.VMInfo, slot int) string {
 	if !v.Power || slot < 0 || slot >= len(v.Spec.Disks) {
 		return ""
 	}
 	disk, _, _ := strings.Cut(v.Spec.Disks[slot], ",")
 	switch root := fmt.Sprintf("root=/dev/vd%c", 'a'+slot); {
-	case !nbd.IsURL(disk):
+	case !nbd.IsURL(disk) && !site.IsReplicated(disk):
 		return ""
 	case v.Spec.Image != "" && slot == 0, strings.Contains(v.Spec.Append, root):
 		return "is what its guest runs from"
+	case site.IsReplicated(disk):
+		return neededReplicated(ctx, client, disk, slot)
 	}
 	ctx, cancel := context.WithTimeout(ctx, storePatience)
 	defer cancel()
@@ -39,6 +43,27 @@ func needed(ctx context.Context, v node.VMInfo, slot int) string {
 		return "is mounted in its guest"
 	}
 	return ""
+}
+
+// neededReplicated looks at this host's copy of a replicated disk.
+func neededReplicated(ctx context.Context, client *node.Client, disk string, slot int) string {
+	here, _ := client.Info(ctx)
+	files, _ := client.Disks(ctx)
+	for _, f := range files {
+		if f.Disk != disk || f.Host != here.Name || f.State != node.DiskCurrent && f.State != node.DiskFollowing {
+			continue
+		}
+		file, err := host.OpenPlain(f.Path)
+		if err != nil {
+			break
+		}
+		defer file.Close()
+		if mounted(file, int64(f.Size), slot == 0) {
+			return "is mounted in its guest"
+		}
+		return ""
+	}
+	return "may be mounted in its guest, which only a host with a current copy can tell"
 }
 
 // mounted reports whether a file system of a disk is in use. Of ext4 the disk itself tells;

@@ -58,16 +58,16 @@ func TestMounted(t *testing.T) {
 // The disk that a guest runs from is known without a look, while it runs.
 func TestNeeded(t *testing.T) {
 	v := node.VMInfo{VM: registry.VM{Name: "web", Power: true, Spec: registry.Spec{Image: "debian", Disks: []string{"nbd://127.0.0.1:1/a", "nbd://127.0.0.1:1/b", registry.EmptyDrive}}}}
-	if needed(t.Context(), v, 0) == "" {
+	if needed(t.Context(), nil, v, 0) == "" {
 		t.Error("an image's disk is let go")
 	}
 	for slot := 1; slot < 4; slot++ {
-		if why := needed(t.Context(), v, slot); why != "" {
+		if why := needed(t.Context(), nil, v, slot); why != "" {
 			t.Errorf("disk %d %s", slot, why)
 		}
 	}
 	v.Power = false
-	if why := needed(t.Context(), v, 0); why != "" {
+	if why := needed(t.Context(), nil, v, 0); why != "" {
 		t.Errorf("of a VM that is off: %s", why)
 	}
 }

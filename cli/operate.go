@@ -16,8 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/cluster"
+	"tandem/host/site"
 	"tandem/host/term"
 	"tandem/node"
+	"tandem/registry"
 )
 
 // The commands about a VM that runs.
@@ -90,27 +92,41 @@ func resizeCommand() *cobra.Command {
 			}
 			return a.client().Resize(ctx, list[0], node.ResizeRequest{Slot: slot, Bytes: size})
 		})
-	c.Long = "The export grows in its store, then the guest is told, at the same instruction on both copies. Its\n" +
+	c.Long = "The disk grows in its store or on both hosts, then the guest is told, at the same instruction on both copies. Its\n" +
 		"file systems grow by its own tools, for instance resize2fs /dev/vda. The VM may run or not. A disk can't become smaller."
 	return c
 }
 
 func attachCommand() *cobra.Command {
 	slot := -1
-	c := asking("attach NAME DISK", "Put a disk into an empty drive of a VM", 2, 2, "the name of a VM and an nbd:// address",
+	c := asking("attach NAME DISK", "Put a disk into an empty drive of a VM", 2, 2, "the name of a VM, and replicated,size=SIZE or an nbd:// address",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			q := node.AttachRequest{Disk: list[1]}
+			spec := registry.Spec{Disks: list[1:]}
+			if err := takeSizes(&spec, ""); err != nil {
+				return err
+			}
+			q := node.AttachRequest{Disk: spec.Disks[0]}
+			if len(spec.Sizes) > 0 {
+				q.Bytes = spec.Sizes[0]
+			}
+			before, _ := a.client().VM(ctx, list[0])
 			if c.Flags().Changed("drive") {
 				q.Slot = &slot
 			}
 			if err := a.client().Attach(ctx, list[0], q); err != nil {
 				return err
 			}
+			if strings.HasPrefix(q.Disk, node.Replicated) {
+				tellNewBackup(c.ErrOrStderr(), before)
+				return nil
+			}
 			warnOfSinglePoints(ctx, c, a, list[0])
 			return nil
 		})
 	c.Long = "The guest sees a disk in place of one of no size, at the same instruction on both copies. A VM has the\n" +
-		"drives that it was made with: see --drives of tandem create. The VM may run or not."
+		"drives that it was made with: see --drives of tandem create. The VM may run or not.\n\n" +
+		"DISK is replicated,size=SIZE for a new replicated disk, replicated:ID for one that was detached, or an nbd://\n" +
+		"address. For a replicated disk the VM gets a new backup, and is not protected for the seconds that this takes."
 	c.Flags().IntVar(&slot, "drive", -1, "number of the drive; the first empty one if it is left out")
 	return c
 }
@@ -124,12 +140,20 @@ func detachCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			client := a.client()
-			if v, err := client.VM(ctx, list[0]); err == nil && !yes {
-				if why := needed(ctx, v, slot); why != "" {
+			v, err := client.VM(ctx, list[0])
+			if err == nil && !yes {
+				if why := needed(ctx, client, v, slot); why != "" {
 					return usageError{fmt.Errorf("disk %d of %s %s: its programs would lose their files, and what is not written yet is lost. Unmount it there or stop the VM first, or say --yes", slot, v.Name, why)}
 				}
 			}
-			return client.Detach(ctx, list[0], node.DetachRequest{Slot: slot})
+			if err := client.Detach(ctx, list[0], node.DetachRequest{Slot: slot}); err != nil {
+				return err
+			}
+			if disk := diskOf(v, slot); site.IsReplicated(disk) {
+				tellKept(c.ErrOrStderr(), disk)
+				tellNewBackup(c.ErrOrStderr(), v)
+			}
+			return nil
 		})
 	c.Long = "Unmount it in the guest first: one that the guest runs from, has mounted or is using at that moment is not\n" +
 		"taken out. Its data stay where they are, and its drive stays, empty."
@@ -139,7 +163,7 @@ func detachCommand() *cobra.Command {
 
 func moveDiskCommand() *cobra.Command {
 	var leave, cancel bool
-	c := asking("move NAME SLOT DISK", "Move a disk of a running VM to another place", 1, 3, "the name of a VM, the number of its disk and an nbd:// address",
+	c := asking("move NAME SLOT DISK", "Move a disk of a running VM to another store, or convert it to or from a replicated disk", 1, 3, "the name of a VM, the number of its disk, and an nbd:// address or replicated",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			client := a.client()
 			switch {
@@ -152,14 +176,27 @@ func moveDiskCommand() *cobra.Command {
 			if err != nil {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
+			before, _ := client.VM(ctx, list[0])
 			if err := client.MoveDisk(ctx, list[0], node.DiskMoveRequest{Slot: slot, Disk: list[2]}); err != nil || leave {
 				return err
 			}
-			return awaitDiskMove(ctx, c.ErrOrStderr(), client, list[0], slot, list[2])
+			if err := awaitDiskMove(ctx, c.ErrOrStderr(), client, list[0], slot, list[2]); err != nil {
+				return err
+			}
+			if old := diskOf(before, slot); site.IsReplicated(old) || list[2] == node.Replicated {
+				tellKept(c.ErrOrStderr(), old)
+				tellNewBackup(c.ErrOrStderr(), before)
+			}
+			if list[2] != node.Replicated {
+				warnOfSinglePoints(ctx, c, a, list[0])
+			}
+			return nil
 		})
 	c.Long = "The disk is copied while the guest uses it, protected or not; then both disks are written to until the VM's\n" +
 		"record has the new one, which is the only one from there on. What was on the new one is lost. A primary that is\n" +
-		"lost while the disk is copied leaves it where it was: ask again. The old disk keeps what was there at the end."
+		"lost while the disk is copied leaves it where it was: ask again. The old disk keeps what was there at the end.\n\n" +
+		"If the old or the new disk is a replicated one, the VM gets a new backup once the disk is copied. It is not\n" +
+		"protected until that backup has the VM's memory, and its own copy of a new replicated disk."
 	c.Flags().BoolVar(&leave, "no-wait", false, "only begin it; tandem events NAME tells what came of it")
 	c.Flags().BoolVar(&cancel, "cancel", false, "give up a move that is still copying")
 	return c
@@ -170,8 +207,11 @@ func moveDiskCommand() *cobra.Command {
 func awaitDiskMove(ctx context.Context, w io.Writer, c *node.Client, vm string, slot int, to string) error {
 	for said := -1; ; {
 		v, err := c.VM(ctx, vm)
-		moved := err == nil && slot < len(v.Spec.Disks) && strings.HasPrefix(v.Spec.Disks[slot]+",", to+",")
 		m, err2 := c.DiskMove(ctx, vm)
+		if to == node.Replicated && err2 == nil && m.Slot == slot && site.IsReplicated(m.To) {
+			to = m.To // the address that it was given
+		}
+		moved := err == nil && strings.HasPrefix(diskOf(v, slot)+",", to+",")
 		known := err2 == nil && m.Slot == slot && m.To == to
 		switch {
 		case err != nil || err2 != nil && !node.Missing(err2): // for a moment

@@ -36,14 +36,11 @@ func vmCommands() []*cobra.Command {
 			"unprotected while it is copied. Move to a host that is known to be good.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Disks of a VM"}
 	group(disk)
-	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand())
+	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), listDisksCommand(), deleteDiskCommand())
 	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, snapshotCommand(),
 		startCommand(),
 		change("stop", "Pull the plug on a VM", node.VMChange{Power: &no}),
-		asking("delete NAME", "End a VM and forget it; its disks stay where they are", 1, 1, "the name of a VM",
-			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-				return a.client().Delete(ctx, list[0])
-			}),
+		deleteCommand(),
 		moveCommand("migrate", "Move a running VM to another host", "The backup takes over if it is on that host; else it is moved there first, and a VM without FT is copied.\n"+
 			"Connections stay open. A VM with FT is protected again by a new backup afterwards.", "primary"),
 		atOnce("reset", "Press a VM's reset button"),
@@ -126,6 +123,9 @@ func createCommand() *cobra.Command {
 			}
 			return wait.await(ctx, c.OutOrStdout(), a, q.Name)
 		})
+	c.Long = "With two servers and a witness, give the VM a replicated disk and a tap on a bridge that both servers have: it then\n" +
+		"depends on no single machine. The first replicated disk is filled from the image and is as large as the image's\n" +
+		"disk, unless a size is given. Further ones start empty and need a size. With --ft the VM has a backup on a second host."
 	f := c.Flags()
 	f.BoolVar(&dry, "dry-run", false, "make none, but say where it would start, or why it would not")
 	f.StringVar(&s.Image, "image", "", "name of an image, or the path of its directory, on any one host")
@@ -133,12 +133,12 @@ func createCommand() *cobra.Command {
 	f.StringVar(&s.Initrd, "initrd", "", "initial RAM disk")
 	f.StringVar(&s.Append, "append", "", "kernel command line")
 	f.StringVar(&s.Firmware, "firmware", "", "OpenSBI or U-Boot to start in M-mode")
-	f.IntVar(&s.CPUs, "cpus", 1, "number of harts")
+	f.IntVar(&s.CPUs, "cpus", 1, "number of vCPUs")
 	f.BoolVar(&s.AVX512, "avx512", false, avx512Usage)
 	f.StringVarP(&memory, "memory", "m", "512M", "guest memory, in bytes or with K, M or G")
-	f.StringArrayVar(&s.Disks, "disk", nil, "nbd://HOST:PORT/EXPORT of a tandem store that every host reaches, nbds:// with TLS, or block:DEVICE, a block device of every host with persistent reservations; ',size=20G' after one is its --disk-size; may be repeated")
+	f.StringArrayVar(&s.Disks, "disk", nil, "replicated, for a copy on each host of the VM (',flush=one' does not wait for the backup's); nbd://HOST:PORT/EXPORT of a tandem store, nbds:// with TLS; or block:DEVICE, a shared device with persistent reservations. ',size=20G' after a disk is its --disk-size. May be repeated")
 	f.Uint8Var(&drives, "drives", 2, "empty drives, into which disk attach puts disks while the VM runs")
-	f.StringVar(&diskSize, "disk-size", "", "size of the disks: those that are missing are made by their stores, and the first one gets what the image's disk has")
+	f.StringVar(&diskSize, "disk-size", "", "size of the disks that are created, replicated or in a store; the first one is filled from the image")
 	f.StringVar(&s.Network, "network", "none", "switch:ADDRESS[?tls-certificates=FOLDER], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none")
 	f.StringVar(&s.Terminal, "terminal", "", "the guest's console that is kept: uart (ttyS0) or virtio (hvc0)")
 	f.StringVar(&s.Engine, "engine", "", "interpreter or jit")

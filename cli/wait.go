@@ -77,8 +77,9 @@ func (p *portWait) reach(ctx context.Context, a *asks, v node.VMInfo) error {
 
 func startCommand() *cobra.Command {
 	var wait portWait
+	var stale staleStart
 	c := asking("start NAME", "Start a VM", 1, 1, "the name of a VM", func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-		yes, client := true, a.client()
+		client := a.client()
 		if wait.port != 0 {
 			v, err := client.VM(ctx, list[0])
 			if err == nil {
@@ -88,11 +89,14 @@ func startCommand() *cobra.Command {
 				return err
 			}
 		}
-		if err := client.ChangeVM(ctx, list[0], node.VMChange{Power: &yes}); err != nil {
+		if err := stale.start(ctx, c.ErrOrStderr(), client, list[0]); err != nil {
 			return err
 		}
 		return wait.await(ctx, c.OutOrStdout(), a, list[0])
 	})
+	c.Long = "A VM with replicated disks starts only on a host whose copy of them is current. If that host is lost for good,\n" +
+		"--from-stale starts it from an older copy: it first says what would be lost, and does nothing without --yes."
 	wait.add(c.Flags())
+	stale.add(c)
 	return c
 }

@@ -54,6 +54,8 @@
 //     backup's host: a pair outlives the loss of etcd.
 //  5. An evacuation never costs a protected VM its protection for want of a
 //     host, unless it is forced.
+//  6. A VM is never started from a stale copy of its replicated disks, and a new copy
+//     of them is never put where there is no space for it.
 //
 // # Only as far as needed
 //
@@ -85,6 +87,7 @@ type Version uint32
 // Bounds of what Plan accepts, so that sums can't overflow.
 const (
 	MaxBytes = 1 << 44 // memory of a host or VM
+	MaxSpace = 1 << 60 // disk space of a host or VM
 	MaxCPUs  = 1 << 16
 	MaxItems = 1 << 16 // hosts, and VMs
 )
@@ -92,6 +95,7 @@ const (
 // Policy is what holds for the whole cluster.
 type Policy struct {
 	Overhead      int64 // bytes that a copy needs beside the guest's memory
+	SpareSpace    int64 // bytes of disk space that a new copy of replicated disks must leave free
 	CPUFactor     int   // CPUs of copies per CPU of a host
 	ClonesPerHost int   // clones that a host takes part in at once, as source or target
 	Backoff       Tick  // wait after a failure; doubles with each one that follows
@@ -102,7 +106,7 @@ type Policy struct {
 
 // DefaultPolicy is a policy for ticks of a second.
 func DefaultPolicy() Policy {
-	return Policy{Overhead: 128 << 20, CPUFactor: 4, ClonesPerHost: 2, Backoff: 5, MaxBackoff: 300, RestartAfter: 30, Settle: 60}
+	return Policy{Overhead: 128 << 20, SpareSpace: 64 << 20, CPUFactor: 4, ClonesPerHost: 2, Backoff: 5, MaxBackoff: 300, RestartAfter: 30, Settle: 60}
 }
 
 // Desired is what operators asked for.
@@ -130,6 +134,7 @@ type VM struct {
 	Name     string
 	Revision Revision // of this record
 	Size     Size
+	Space    int64    // bytes that one copy of its replicated disks takes
 	Power    bool     // it should run
 	Asked    Revision // the one in which Power was last asked for: a guest that powered off after it stays off
 	Deleted  bool     // it should end, and its record and disks with it
@@ -184,6 +189,7 @@ type Host struct {
 	CPUs       int
 	Memory     int64     // bytes offered to copies
 	Free       int64     // bytes that a new copy can have, by its own report
+	Space      int64     // bytes that are free for replicated disks
 	Versions   []Version // that it can run
 	State      HostState
 	Since      Tick // of State
@@ -227,10 +233,15 @@ type Instance struct {
 	Doing    Kind // under way at the owner without showing in a copy: SwapRoles, StopBackup, PowerOff, Delete; cleared when its node restarts
 	Progress int  // of the copy being made, per mille
 
-	Arbiter    bool     // a claim can be made
-	Endangered bool     // but none once the host of either copy is lost
-	Fence      bool     // all its disks and networks can shut out an older epoch
-	Disks      []string // hosts that have its current disk; none: any host reaches it
+	Arbiter    bool // a claim can be made
+	Endangered bool // but none once the host of either copy is lost
+	Fence      bool // all its disks and networks can shut out an older epoch
+
+	// A VM with replicated disks starts only on the hosts in Disks, whose copies are current, even
+	// if there are none. Stored is the bytes that each host's copies take, current or not.
+	Replicated bool
+	Disks      []string
+	Stored     map[string]int64
 
 	// Failures of actions since one succeeded, and a backup lost soon after its
 	// start, so that a VM that can't be protected isn't cloned for ever.
@@ -296,6 +307,8 @@ func (h *Host) valid() error {
 		return fmt.Errorf("it is %s and proven dead; only a host that is down can be", h.State)
 	case h.Evacuation > Force:
 		return fmt.Errorf("evacuation %d is unknown", h.Evacuation)
+	case h.Space < 0 || h.Space > MaxSpace:
+		return fmt.Errorf("%d bytes of disk space: use 0 to %d", h.Space, int64(MaxSpace))
 	case h.Free < 0 || h.Free > MaxBytes:
 		return fmt.Errorf("%d bytes free: use 0 to %d", h.Free, int64(MaxBytes))
 	}
@@ -308,6 +321,8 @@ func (v *VM) valid() error {
 		return fmt.Errorf("it has no name")
 	case v.Move > BackupRole:
 		return fmt.Errorf("a move of role %d is unknown", v.Move)
+	case v.Space < 0 || v.Space > MaxSpace:
+		return fmt.Errorf("%d bytes of disks: use 0 to %d", v.Space, int64(MaxSpace))
 	case v.Spread > Require:
 		return fmt.Errorf("spread %d is unknown", v.Spread)
 	}

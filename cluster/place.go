@@ -12,6 +12,7 @@ type site struct {
 	domain  int
 	memory  int64 // bytes left to place
 	cpus    int64 // CPUs left to place
+	space   int64 // bytes left for replicated disks
 	over    int64 // bytes that its copies, less those on their way out, need beyond its memory
 	clones  int
 	settled bool
@@ -40,6 +41,18 @@ type ask struct {
 	only    int     // the one host that will do, or none
 	repair  Cause   // DomainShared, GroupShared, HostOverfull: worth a move only if it ends that
 }
+
+// copiesDisks reports whether the copy gets replicated disks written for it. A VM that starts where
+// its disks are needs no more space.
+func (a *ask) copiesDisks() bool {
+	if a.v.in.Replicated {
+		return a.beside != none
+	}
+	return a.v.want.Space > 0 // they are still to be made
+}
+
+// space is how many bytes those disks take on a host, beyond a stale copy that is there.
+func (a *ask) space(s *site) int64 { return max(a.v.want.Space-a.v.in.Stored[s.Name], 0) }
 
 // Preferences, weightiest first; the host with the greatest sum is taken, and
 // among equals the one with the most memory left. More memory means fewer
@@ -142,6 +155,8 @@ func (p *planner) check(a *ask, i int) Constraint {
 		return NoMemory
 	case s.cpus < int64(a.size.CPUs):
 		return NoCPU
+	case a.copiesDisks() && s.space < a.space(s)+p.policy.SpareSpace:
+		return NoSpace
 	case a.repair != 0 && !s.settled:
 		return NotSettled
 	case a.from != none && s.clones >= p.policy.ClonesPerHost:
@@ -193,6 +208,9 @@ func (s *site) runs(version Version) bool {
 // take books a planned copy.
 func (p *planner) take(a *ask, i int) {
 	p.reserve(i, a.size)
+	if a.copiesDisks() {
+		p.sites[i].space -= a.space(&p.sites[i])
+	}
 	p.sink(i)
 	p.busy(i, a.from)
 	for _, g := range a.v.groups {

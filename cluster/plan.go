@@ -144,6 +144,7 @@ func (p *planner) addHosts(hosts []Host) error {
 			s.domain = n
 		}
 		s.memory, s.cpus, s.over = s.Memory, int64(s.CPUs)*int64(p.policy.CPUFactor), -s.Memory
+		s.space = s.Space
 		s.settled = p.now-s.Since >= p.policy.Settle
 		s.barred = s.bar()
 		if s.State == Down && !s.Dead {
@@ -266,7 +267,7 @@ func (p *planner) resolve() {
 		if i, ok := p.index[v.in.FailedOn]; ok && v.in.Failures > 0 {
 			v.blamed = i
 		}
-		if len(v.in.Disks) > 0 {
+		if v.in.Replicated || len(v.in.Disks) > 0 {
 			v.disks = empty()
 			for _, name := range v.in.Disks {
 				if h, ok := p.index[name]; ok {

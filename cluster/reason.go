@@ -82,6 +82,7 @@ const (
 	SameGroup
 	NoMemory
 	NoCPU
+	NoSpace
 	NotSettled
 	Cloned
 	constraints
@@ -101,6 +102,7 @@ var constraintNames = [constraints]string{
 	SameGroup:      "with a primary of its anti-affinity group",
 	NoMemory:       "with too little memory",
 	NoCPU:          "with too few CPUs",
+	NoSpace:        "with too little disk space",
 	NotSettled:     "up for too short a time",
 	Cloned:         "with as many clones as they may make",
 }

@@ -26,6 +26,7 @@ import (
 //	STATE/guard 0770                              its group's
 //	STATE/console 0711 · STATE/console/VM.log     its own
 //	STATE/snapshots 0711 · STATE/snapshots/VM     its own
+//	STATE/disks 0711 · STATE/disks/VM             its own
 //
 // All else in these folders is root's. So the daemon must not trust what it finds in the
 // account's: it follows no link there and waits for no pipe (host.OpenPlain).
@@ -82,7 +83,7 @@ func (a *account) folders(state, run string) error {
 		mode  fs.FileMode
 		group int
 	}{
-		{run, 0o711, 0}, {filepath.Join(run, "vms"), 0o711, 0}, {state, 0o711, 0}, {filepath.Join(state, "console"), 0o711, 0}, {filepath.Join(state, snapshotsDir), 0o711, 0},
+		{run, 0o711, 0}, {filepath.Join(run, "vms"), 0o711, 0}, {state, 0o711, 0}, {filepath.Join(state, "console"), 0o711, 0}, {filepath.Join(state, snapshotsDir), 0o711, 0}, {filepath.Join(state, disksDir), 0o711, 0},
 		{filepath.Join(state, arbiterDir), 0o750, int(a.gid)}, {filepath.Join(state, guardDir), 0o770, int(a.gid)},
 	} {
 		if err := errors.Join(os.Chown(f.path, 0, f.group), os.Chmod(f.path, f.mode)); err != nil {
@@ -127,6 +128,14 @@ func (a *account) give(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Lchown(path, int(a.uid), int(a.gid)))
 	})
+}
+
+// giveOne makes one file or directory the account's. It follows no link.
+func (a *account) giveOne(path string) error {
+	if a == nil {
+		return nil
+	}
+	return os.Lchown(path, int(a.uid), int(a.gid))
 }
 
 // giveFile makes a file, unless it is there, that the account may write.

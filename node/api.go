@@ -108,6 +108,9 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/reset", Role: api.Operate, Do: n.postCommand("reset")},
 		{Pattern: "POST /v1/vms/{name}/test-failover", Role: api.Operate, Do: n.postCommand("test-failover")},
 		{Pattern: "POST /v1/vms/{name}/shutdown", Role: api.Operate, Do: n.postCommand("shutdown")},
+		{Pattern: "POST /v1/vms/{name}/start-stale", Role: api.Admin, Do: n.postStaleStart},
+		{Pattern: "GET /v1/disks", Role: api.View, Do: n.getDisks},
+		{Pattern: "DELETE /v1/disks/{disk}", Role: api.Admin, Do: n.deleteDisk},
 		{Pattern: "GET /v1/metrics", Role: api.View, Serve: n.metricsHandler().ServeHTTP},
 		{Pattern: "GET /v1/stream", Role: api.View, Serve: n.hub.Serve},
 	}

@@ -33,8 +33,9 @@ type Backup struct {
 	VMs     []registry.VM       `json:"vms"`
 	Tokens  []registry.APIToken `json:"tokens"` // of the API; what they hold is a hash
 
-	Schedules map[string]Schedule `json:"schedules,omitempty"` // of snapshots, by VM
-	Templates []string            `json:"templates,omitempty"` // VMs that are some
+	Schedules map[string]Schedule `json:"schedules,omitempty"`   // of snapshots, by VM
+	Templates []string            `json:"templates,omitempty"`   // VMs that are some
+	Copies    map[string]int      `json:"disk_copies,omitempty"` // by VM: how many hosts had its replicated disks
 }
 
 // RestoreRequest makes one thing of a Backup again.
@@ -46,8 +47,9 @@ type RestoreRequest struct {
 	VM      *registry.VM       `json:"vm,omitempty"`
 	Token   *registry.APIToken `json:"token,omitempty"`
 
-	Schedule *Schedule `json:"schedule,omitempty"` // of the VM
-	Template bool      `json:"template,omitempty"` // it is one
+	Schedule *Schedule `json:"schedule,omitempty"`    // of the VM
+	Template bool      `json:"template,omitempty"`    // it is one
+	Copies   int       `json:"disk_copies,omitempty"` // of Backup.Copies
 }
 
 func (n *Node) getBackup(r *http.Request) (any, error) {
@@ -55,7 +57,7 @@ func (n *Node) getBackup(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := Backup{Version: BackupVersion, Made: time.Now().UTC(), Cluster: s.Identity.ID, Epochs: map[string]uint64{}, VMs: []registry.VM{}, Tokens: []registry.APIToken{}, Schedules: map[string]Schedule{}}
+	b := Backup{Version: BackupVersion, Made: time.Now().UTC(), Cluster: s.Identity.ID, Epochs: map[string]uint64{}, VMs: []registry.VM{}, Tokens: []registry.APIToken{}, Schedules: map[string]Schedule{}, Copies: map[string]int{}}
 	for _, v := range s.VMs {
 		if f := s.Filling(v); v.Deleted || f != nil && len(f.New) > 0 { // it is still being made
 			continue
@@ -63,6 +65,9 @@ func (n *Node) getBackup(r *http.Request) (any, error) {
 		b.VMs, b.Epochs[v.Name] = append(b.VMs, v), s.Claims[v.Name].Epoch
 		if r := s.Schedule(v); r != nil {
 			b.Schedules[v.Name] = scheduleOf(*r)
+		}
+		if copies := diskCopies(s, v); len(copies) > 0 {
+			b.Copies[v.Name] = len(copies)
 		}
 		if s.Template(v) {
 			b.Templates = append(b.Templates, v.Name)
@@ -106,15 +111,38 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 		}
 		epoch = max(epoch, min(newest, maxEpoch))
 	}
+	for _, st := range s.Storage {
+		for _, cl := range st.VMs[old.Name].Claims {
+			epoch = max(epoch, min(cl.Epoch, maxEpoch))
+		}
+	}
 	if err := c.BeginAfter(r.Context(), s, old.Name, epoch, newToken()); err != nil {
 		return nil, err
 	}
-	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec}
+	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached}
+	start, replicated := v.Power, len(replicatedDisks(v.Spec)) > 0
+	v.Power = start && !replicated // until it is known which copy of its disks counts
 	if err := n.enroll(r.Context(), c, s, v); err != nil {
 		return nil, err
 	}
-	n.asked(r, c, v.Name, 0, "restored from a backup; FT %v, started %v", v.FT, v.Power)
-	return v, noteAgain(r.Context(), c, s, v, q)
+	n.asked(r, c, v.Name, 0, "restored from a backup; FT %v, started %v", v.FT, start)
+	if err := noteAgain(r.Context(), c, s, v, q); err != nil || !replicated {
+		return v, err
+	}
+	return n.restoreReplicated(r.Context(), s, v, q.Copies, start)
+}
+
+// restoreReplicated gives a restored VM the newest copy of its replicated disks that the hosts have.
+func (n *Node) restoreReplicated(ctx context.Context, s *registry.Snapshot, v registry.VM, had int, start bool) (registry.VM, error) {
+	host := newestCopy(s, v, had)
+	if host == "" {
+		return v, refuse("its definition is restored, but it stays off: not all hosts that had its replicated disks are here, so it is not known which copy is the newest. "+
+			"Join them, run 'tandem delete %s' and restore again; or choose a copy from 'tandem disk list' with 'tandem start %s --from-stale HOST'; or restore a snapshot", v.Name, v.Name)
+	}
+	if err := n.diskJobAt(ctx, s, host, v.Name, diskJob{Adopt: true}); err != nil {
+		return v, err
+	}
+	return n.change(ctx, v.Name, func(v *registry.VM) { v.Power, v.Asked = start, v.Revision })
 }
 
 // noteAgain restores what was noted beside a VM. Its snapshots were on the old hosts.

@@ -15,6 +15,7 @@ import (
 	"tandem/api"
 	"tandem/host/etcd"
 	"tandem/host/nbd"
+	"tandem/host/site"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )
@@ -52,12 +53,17 @@ func (n *Node) postClone(r *http.Request) (any, error) {
 		return nil, api.Fail(http.StatusConflict, err)
 	}
 	host, f := n.set.Name, filling{Slots: slots, Of: old.Name, Snapshot: q.Snapshot, Empty: true, Start: q.Start}
-	if q.Snapshot != "" {
-		at, err := n.findSnapshot(r.Context(), old.Name, q.Snapshot)
-		if err != nil {
-			return nil, err
-		}
+	runs := there(instanceOf(s, old).Primary)
+	switch {
+	case q.Snapshot != "":
+		var at SnapshotInfo
+		at, err = n.findSnapshot(r.Context(), old.Name, q.Snapshot)
 		host = at.Host
+	case !runs:
+		host, err = n.diskHost(s, old)
+	}
+	if err != nil {
+		return nil, err
 	}
 	made, err := makeAll(r.Context(), v.Spec, slots)
 	if err != nil {
@@ -68,13 +74,13 @@ func (n *Node) postClone(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.asked(r, c, v.Name, 0, "cloned from %s", old.Name)
-	if q.Snapshot == "" && there(instanceOf(s, old).Primary) {
+	if q.Snapshot == "" && runs {
 		err = n.cloneRunning(r.Context(), c, s, v, old, f)
 	} else {
 		err = n.begin(r.Context(), s, host, v.Name, f)
 	}
 	if err != nil {
-		n.unmake(r.Context(), v, made.disks, err)
+		n.unmake(r.Context(), v, f.new(v), err)
 	}
 	return v, err
 }
@@ -82,6 +88,7 @@ func (n *Node) postClone(r *http.Request) (any, error) {
 // cloneDisks gives a clone disks of its own, and returns the slots of those that are to be filled:
 // all but drives, and what nobody writes to, or several VMs do on purpose.
 func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest) (slots []int, err error) {
+	sizes := s.Sizes
 	s.Disks, s.Sizes = slices.Clone(s.Disks), make([]uint64, len(s.Disks))
 	given := q.Disks
 	for i, disk := range s.Disks {
@@ -89,24 +96,35 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest
 			continue
 		}
 		address, options, _ := strings.Cut(disk, ",")
-		if nbd.IsURL(address) {
-			if s.Sizes[i], err = sizeAt(ctx, address); err != nil {
-				return nil, err
-			}
-		} else if s.Sizes[i], err = sizeOf(strings.TrimPrefix(address, "block:")); err != nil {
+		switch {
+		case site.IsReplicated(address):
+			s.Sizes[i] = sizes[i]
+		case nbd.IsURL(address):
+			s.Sizes[i], err = sizeAt(ctx, address)
+		default:
+			s.Sizes[i], err = sizeOf(strings.TrimPrefix(address, "block:"))
+		}
+		if err != nil {
 			return nil, err
 		}
 		if sharesDisk(disk) || readOnlyDisk(ctx, address) {
 			continue
 		}
 		switch {
+		case len(given) > 0 && given[0] == Replicated:
+			address, options, given = site.NewReplicated(), "", given[1:]
 		case len(given) > 0:
+			if site.IsReplicated(address) {
+				options = ""
+			}
 			address, given = given[0], given[1:]
 			if err := checkPlace(address); err != nil {
 				return nil, err
 			}
+		case site.IsReplicated(address):
+			address = site.NewReplicated()
 		case !nbd.IsURL(address):
-			return nil, fmt.Errorf("disk %d, %s, is a device: say with --disk which nbd:// disk the clone gets", i, address)
+			return nil, fmt.Errorf("disk %d, %s, is a device: say with --disk whether the clone gets a replicated disk or which nbd:// disk", i, address)
 		default:
 			address = besideDisk(address, of, q.Name, len(slots))
 		}
@@ -116,6 +134,7 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest
 	if len(given) > 0 {
 		return nil, fmt.Errorf("disk %s is one too many: %s has %d that are cloned", given[0], of, len(slots))
 	}
+	needReplicated(s)
 	return slots, nil
 }
 
@@ -146,6 +165,9 @@ func makeAll(ctx context.Context, s registry.Spec, slots []int) (made newDisks, 
 	defer cancel()
 	for _, i := range slots {
 		disk := addressOf(s.Disks[i])
+		if site.IsReplicated(disk) { // the host that fills it makes it
+			continue
+		}
 		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
 			made.drop()
 			return newDisks{}, refuse("%w; --disk names another place for it", err)

@@ -40,6 +40,10 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := measure(r.Context(), &q.Spec); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
+	replicated, err := n.nameReplicated(&q.Spec)
+	if err != nil {
+		return nil, err
+	}
 	c, s, err := n.lookVacant(r.Context(), q)
 	if err != nil {
 		return nil, err
@@ -48,24 +52,30 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := n.checkNewSize(s, v); err != nil {
 		return nil, err
 	}
+	if len(replicated) > 0 && replicated[0] == 0 {
+		if _, err := n.imageFor(v.Spec); err != nil {
+			return nil, api.Fail(http.StatusBadRequest, err)
+		}
+	}
 	if q.DryRun {
 		return n.tryVM(s, v)
 	}
 	if err := s.Free(v.Name); err != nil {
 		return nil, err
 	}
+	host := n.set.Name
+	if len(replicated) > 0 {
+		if host, err = n.placeNew(s, v); err != nil {
+			return nil, err
+		}
+	}
 	made, err := makeDisks(r.Context(), &v.Spec)
 	if err != nil {
 		return nil, err
 	}
-	fill := filling{Image: v.Spec.Image, Slots: []int{0}, Empty: true, Start: v.Power}
-	boots := false // from a new disk, which gets what the image's has
-	if slices.Contains(made.slots, 0) {
-		if boots, err = n.imageFor(v.Spec); err != nil {
-			err = api.Fail(http.StatusBadRequest, err)
-		}
-	}
-	v.Power = v.Power && !boots
+	fill, err := n.firstFilling(v, slices.Concat(made.slots, replicated))
+	fills := len(fill.Slots) > 0 || len(replicated) > 0
+	v.Power = v.Power && !fills
 	if err == nil {
 		err = n.enroll(r.Context(), c, s, v)
 	}
@@ -75,13 +85,31 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	}
 	n.asked(r, c, v.Name, 0, "created; FT %v, started %v", q.FT, q.Start)
 	n.warn(r.Context(), c, v.Name, warnings)
-	if boots {
-		fill.made = made.disks
-		if err = n.fillHere(r.Context(), v.Name, fill); err != nil {
-			n.unmake(r.Context(), v, made.disks, err)
+	if fills {
+		if err = n.begin(r.Context(), s, host, v.Name, fill); err != nil {
+			n.unmake(r.Context(), v, fill.Made, err)
 		}
 	}
 	return v, err
+}
+
+// firstFilling is what the disks get that were made for a new VM: the first one has the image's data.
+func (n *Node) firstFilling(v registry.VM, made []int) (filling, error) {
+	f := filling{Empty: true, Start: v.Power}
+	for _, slot := range made {
+		f.Made = append(f.Made, addressOf(v.Spec.Disks[slot]))
+	}
+	if !slices.Contains(made, 0) {
+		return f, nil
+	}
+	boots, err := n.imageFor(v.Spec)
+	if err != nil {
+		return f, api.Fail(http.StatusBadRequest, err)
+	}
+	if boots {
+		f.Image, f.Slots = v.Spec.Image, []int{0}
+	}
+	return f, nil
 }
 
 // enroll makes a VM, which gets its disks and certificates.
@@ -122,16 +150,16 @@ func (n *Node) lookVacant(ctx context.Context, q CreateRequest) (*etcd.Client, *
 }
 
 // tryVM says what would come of a new VM's start now.
-func (n *Node) tryVM(s *registry.Snapshot, v registry.VM) (any, error) {
+func (n *Node) tryVM(s *registry.Snapshot, v registry.VM) (VMInfo, error) {
 	if err := s.Free(v.Name); err != nil {
-		return nil, err
+		return VMInfo{}, err
 	}
 	v.Power = true
 	trial := *s
 	trial.VMs = append(slices.Clone(s.VMs), v)
-	d, o, err := n.plan(&trial, time.Now(), nil)
+	d, o, err := n.planNew(&trial, v)
 	if err != nil {
-		return nil, err
+		return VMInfo{}, err
 	}
 	i := n.info(&trial, v, d, o)
 	for _, a := range d.Actions {
@@ -149,7 +177,7 @@ func measure(ctx context.Context, s *registry.Spec) error {
 	defer cancel()
 	s.Sizes = slices.Concat(s.Sizes, make([]uint64, max(0, len(s.Disks)-len(s.Sizes))))
 	for i, url := range s.Disks {
-		if url == registry.EmptyDrive || s.Sizes[i] > 0 {
+		if url == registry.EmptyDrive || isReplicated(url) || s.Sizes[i] > 0 {
 			continue
 		}
 		var err error
@@ -196,7 +224,7 @@ func check(q CreateRequest) error {
 		if err := checkDisk(d); err != nil {
 			return err
 		}
-		if d != registry.EmptyDrive && slices.ContainsFunc(s.Disks[:i], func(e string) bool { return placeOf(e) == placeOf(d) }) {
+		if d != registry.EmptyDrive && !isNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e string) bool { return placeOf(e) == placeOf(d) }) {
 			return fmt.Errorf("disk %s is given twice: a VM has it once", d)
 		}
 	}
@@ -236,6 +264,11 @@ func (n *Node) patchVM(r *http.Request) (any, error) {
 	v.Revision++
 	v.Told = time.Now().Unix()
 	if q.Power != nil {
+		if *q.Power && !there(instanceOf(s, v).Primary) && s.Filling(v) == nil {
+			if _, err := n.diskHost(s, v); err != nil {
+				return nil, err
+			}
+		}
 		if *q.Power && !v.Power {
 			if err := unfit(s, v); err != nil {
 				return nil, err
@@ -284,11 +317,24 @@ func (n *Node) deleteVM(r *http.Request) (any, error) {
 		n.unmake(r.Context(), v, f.New, errors.New(f.Over))
 		return struct{}{}, nil
 	}
-	if _, begun := s.States[v.Name]; !begun {
-		return struct{}{}, c.ForgetVM(r.Context(), s, v.Name) // it never ran
+	var doomed []string
+	switch choice := r.URL.Query().Get("disks"); choice {
+	case "delete":
+		doomed = allReplicated(v)
+	case "", "keep":
+	default:
+		return nil, refuse("disks=%s: choose keep or delete", choice)
 	}
-	v.Revision++
-	v.Deleted, v.Power = true, false
-	n.asked(r, c, v.Name, 0, "delete")
-	return struct{}{}, c.SaveVM(r.Context(), s, v)
+	if _, begun := s.States[v.Name]; begun {
+		v.Revision++
+		v.Deleted, v.Power = true, false
+		n.asked(r, c, v.Name, 0, "delete")
+		err = c.SaveVM(r.Context(), s, v)
+	} else {
+		err = c.ForgetVM(r.Context(), s, v.Name) // it never ran
+	}
+	if err != nil {
+		return nil, err
+	}
+	return struct{}{}, discard(r.Context(), c, s, doomed...)
 }

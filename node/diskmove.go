@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"tandem/host/control"
+	"tandem/host/site"
 	"tandem/registry"
 	"tandem/replica"
 )
@@ -22,7 +23,7 @@ import (
 // DiskMoveRequest moves a disk of a VM.
 type DiskMoveRequest struct {
 	Slot int    `json:"slot"`
-	Disk string `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost
+	Disk string `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost, or replicated
 }
 
 func (n *Node) postDiskMove(r *http.Request) (any, error) {
@@ -30,7 +31,7 @@ func (n *Node) postDiskMove(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkPlace(q.Disk); err != nil {
+	if err := checkPlace(q.Disk); err != nil && q.Disk != Replicated {
 		return nil, err
 	}
 	switch old, err := diskIn(v, q.Slot); {
@@ -39,7 +40,12 @@ func (n *Node) postDiskMove(r *http.Request) (any, error) {
 	case old == registry.EmptyDrive:
 		return nil, refuse("drive %d of %s is empty", q.Slot, v.Name)
 	case !v.Power:
-		return nil, refuse("%s is off: copy the disk with a tool of your own, and make the VM anew with the copy; or start it", v.Name)
+		return nil, refuse("%s is off: start it first, or make a copy of it elsewhere with tandem clone --disk", v.Name)
+	case q.Disk == Replicated:
+		if q.Disk, err = n.newMoveTarget(r.Context(), v, q.Slot); err != nil {
+			return nil, err
+		}
+		return struct{}{}, n.give(r, order{name: "move", slot: q.Slot, disk: q.Disk})
 	}
 	for i, d := range v.Spec.Disks {
 		if placeOf(d) == placeOf(q.Disk) {
@@ -125,7 +131,11 @@ func (n *Node) settleDisks(ctx context.Context) {
 
 func (n *Node) settleDisk(ctx context.Context, vm string, c *control.Client, m *control.DiskMove) error {
 	_, err := n.rewrite(ctx, vm, func(s *registry.Spec) {
-		if m.Slot < len(s.Disks) {
+		switch {
+		case m.Slot >= len(s.Disks):
+		case site.IsReplicated(m.To) || site.IsReplicated(s.Disks[m.Slot]): // the old options are those of another kind of disk
+			putDisk(s, m.Slot, m.To, m.Size)
+		default:
 			s.Disks[m.Slot] = m.To + strings.TrimPrefix(s.Disks[m.Slot], addressOf(s.Disks[m.Slot]))
 		}
 	})

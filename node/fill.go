@@ -37,14 +37,14 @@ type filling struct {
 	Drop     bool   `json:"drop,omitempty"`     // the snapshot, afterwards
 	Resume   bool   `json:"resume,omitempty"`   // the VM goes on from the snapshot
 
-	made []string       // disks that were made for the VM, if there are more than these
+	Made []string       `json:"made,omitempty"` // disks that were made for the VM, if there are more than these
 	pins *registry.Pins // of the VM: which image is meant, and where its disk is
 }
 
 // new are the disks that a VM was made with, and that go with it if they can't be filled.
 func (f filling) new(v registry.VM) (disks []string) {
-	if !f.Empty || f.made != nil {
-		return f.made
+	if !f.Empty || f.Made != nil {
+		return f.Made
 	}
 	for _, slot := range f.Slots {
 		disks = append(disks, addressOf(v.Spec.Disks[slot]))
@@ -56,6 +56,8 @@ func (f filling) String() string {
 	switch {
 	case f.Image != "":
 		return "the image " + f.Image
+	case f.Of == "":
+		return "an empty disk"
 	case f.Snapshot != "" && !f.Drop:
 		return "the snapshot " + f.Snapshot + " of " + f.Of
 	}
@@ -103,6 +105,9 @@ func (n *Node) fillHere(ctx context.Context, vm string, f filling) error {
 		if f.Slots, err = n.fits(v, f); err != nil {
 			return err
 		}
+	}
+	if _, err := n.canFillHere(s, v, f); err != nil {
+		return err
 	}
 	now := registry.Filling{Made: v.Made, From: f.String(), Node: n.set.Name, Boot: n.boot, Start: f.Start}
 	for _, slot := range f.Slots {
@@ -170,6 +175,12 @@ func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot
 	if err != nil {
 		return nil, err
 	}
+	if site.IsReplicated(disk) {
+		if !n.diskFiles(v.Name).Current(s.Claims[v.Name], replicatedDisks(v.Spec)) {
+			return nil, fmt.Errorf("the copy on %s is not current", n.set.Name)
+		}
+		return snapshot.OpenImage(n.diskDir(v.Name).Resolve(addressOf(disk)))
+	}
 	if device, is := site.Device(addressOf(disk)); is {
 		return filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})
 	}
@@ -184,6 +195,7 @@ func (n *Node) fill(ctx context.Context, v registry.VM, f filling, now registry.
 			n.opt.Log.Warn("a snapshot that was made for a clone could not be deleted", "err", err)
 		}
 	}
+	n.awaitReport(ctx, v.Name)
 	n.filled(ctx, v, now, err)
 }
 

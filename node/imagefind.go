@@ -78,8 +78,9 @@ type found struct {
 	Arch     string `json:"arch,omitempty"`
 	Seed     string `json:"seed,omitempty"`
 	DiskSize uint64 `json:"disk_size,omitempty"` // 0: the image's disk is not on this host
-	Problem  string `json:"problem,omitempty"`   // why there is no Sum
-	Absent   bool   `json:"absent,omitempty"`    // the problem is that nothing has the name
+	DiskUsed uint64 `json:"disk_used,omitempty"`
+	Problem  string `json:"problem,omitempty"` // why there is no Sum
+	Absent   bool   `json:"absent,omitempty"`  // the problem is that nothing has the name
 }
 
 // finding is one host's answer.
@@ -175,7 +176,7 @@ func (n *Node) findImage(name string, keep bool) (f found, err error) {
 		return f, err
 	}
 	if st, err := os.Stat(image.DiskPath(dir)); err == nil && st.Mode().IsRegular() && img.Manifest.DiskSize > 0 {
-		f.DiskSize = uint64(st.Size())
+		f.DiskSize, f.DiskUsed = uint64(st.Size()), usedBytes(st)
 	}
 	if keep {
 		_, err = n.cacheBootFiles(registry.Spec{Image: name, Pins: &registry.Pins{Image: f.Sum}}, nil)

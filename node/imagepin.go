@@ -104,7 +104,7 @@ func pin(s *registry.Spec, findings []finding, self string) error {
 			arch, pins.Seed = f.Arch, f.Seed
 			for _, h := range findings {
 				if has := h.Items[kindImage]; pins.DiskHost == "" && has.Sum == f.Sum && has.DiskSize > 0 {
-					pins.DiskHost, pins.DiskSize = h.host, has.DiskSize
+					pins.DiskHost, pins.DiskSize, pins.DiskUsed = h.host, has.DiskSize, has.DiskUsed
 				}
 			}
 		case kindKernel:

@@ -25,6 +25,8 @@ type NodeInfo struct {
 	Self      bool     `json:"self,omitempty"`
 	Etcd      string   `json:"etcd,omitempty"`             // its member: voter or spare
 	Versions  []uint32 `json:"machine_versions,omitempty"` // that it can run
+	DiskSize  uint64   `json:"disk_size,omitempty"`        // bytes of the file system for replicated disks
+	DiskFree  uint64   `json:"disk_free,omitempty"`
 
 	Health string `json:"health,omitempty"` // up, degraded, down or unknown; also of a witness
 }
@@ -55,6 +57,8 @@ type VMInfo struct {
 	Template bool      `json:"template,omitempty"` // others are cloned from it
 	Filling  *Filling  `json:"filling,omitempty"`  // of its disks, under way or given up
 	Schedule *Schedule `json:"schedule,omitempty"` // of its snapshots
+
+	DiskCopies []DiskCopy `json:"disk_copies,omitempty"` // of its replicated disks, by host
 
 	Health       []Component   `json:"health,omitempty"`        // what it depends on
 	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it
@@ -145,6 +149,7 @@ func (n *Node) nodeInfos(s *registry.Snapshot, d cluster.Decision) []NodeInfo {
 			}
 		}
 		i.Etcd, i.Health = n.seatOf(h.Name), y.node(h).State
+		i.DiskSize, i.DiskFree = s.Storage[h.Name].Size, s.Storage[h.Name].Free
 		list = append(list, i)
 	}
 	return list
@@ -217,6 +222,7 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 			}
 		}
 	}
+	addDiskCopies(&i, s)
 	surveyOf(s, time.Now()).addHealth(&i, n.factsOf(s, v.Name))
 	return i
 }

@@ -120,6 +120,7 @@ func ended(m registry.Move, on bool, in cluster.Instance, st cluster.Status, up 
 		m.Over = "the copy there failed; the events say why"
 	case st.Hold == cluster.NoHost:
 		m.Over = "it does not fit there: " + st.Fit.String()
+	case in.Backup.Host == m.To && (in.Backup.State == cluster.Syncing || in.Backup.State == cluster.Protected) && in.Replicated: // large disks may take hours
 	case now.Sub(time.Unix(m.Since, 0)) > moveTime:
 		m.Over = fmt.Sprintf("not done within %v", moveTime)
 	}

@@ -10,6 +10,7 @@ import (
 	"tandem/host/etcd"
 	"tandem/host/nbd"
 	"tandem/host/nbd/wire"
+	"tandem/host/site"
 	"tandem/registry"
 )
 
@@ -72,7 +73,9 @@ func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why er
 		if !told {
 			told = true
 			for _, disk := range disks {
-				if err := removeDisk(ctx, disk); err != nil {
+				if site.IsReplicated(disk) {
+					_ = discard(ctx, c, s, disk) // otherwise tandem disk list shows it as unused
+				} else if err := removeDisk(ctx, disk); err != nil {
 					text += fmt.Sprintf("; %v: 'tandem store delete %s' removes it", err, disk)
 				}
 			}

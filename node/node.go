@@ -136,6 +136,8 @@ type Node struct {
 	loaded     time.Time
 	changed    bool
 	remembered time.Time
+	storage    registry.Storage // of this host, as it was last scanned
+	measured   time.Time
 	doing      map[string]doing
 	answers    chan answered
 	jobs       chan func(context.Context) // for work
@@ -155,7 +157,7 @@ type doing struct {
 
 // New returns a Node and makes its folders.
 func New(opt Options) (*Node, error) {
-	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, snapshotsDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
+	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, snapshotsDir), filepath.Join(opt.State, disksDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
 		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, notesDir)} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("make the node's folders: %w; run as root, or choose others with --state and --run", err)
@@ -194,6 +196,7 @@ func (n *Node) Run(ctx context.Context) error {
 		if n.limits, err = findLimits("/proc/self/cgroup", cgroupMount); err != nil {
 			n.opt.Log.Info("the memory of replicas has no limit", "err", err)
 		}
+		n.removeUnfinished()
 		n.adopt()
 	}
 	n.tendSnapshots(ctx)
@@ -363,6 +366,7 @@ func (n *Node) kick() {
 func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	now := time.Now()
 	moved := n.poll()
+	moved = n.scanStorage(now) || moved
 	n.sample(now)
 	n.settleDisks(ctx)
 	if !n.set.Witness && now.Sub(n.beaten) >= beatEvery {
@@ -393,6 +397,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	}
 	n.hear(ctx, c)
 	n.revive(ctx, c, s)
+	n.reportStorage(ctx, c, s)
 	n.report(ctx, c, s)
 	n.settle(ctx, c, s)
 	n.seeHosts(s, now)
@@ -410,6 +415,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 		}
 	}
 	n.obey(ctx, c, s)
+	n.pruneDisks(ctx, c, s)
 	n.endMoves(ctx, c, s, d, o)
 	n.keepSnapshots(ctx, c, s, now)
 	n.carryEvents(ctx, c)

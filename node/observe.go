@@ -54,7 +54,11 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 	d.Policy, o.Now = cluster.DefaultPolicy(), ticks(now)
 	for _, h := range s.Nodes {
 		if !h.Witness {
-			o.Hosts = append(o.Hosts, hostOf(h, s.Alive, n.seen[h.Name]))
+			host := hostOf(h, s.Alive, n.seen[h.Name])
+			if st, keeps := s.Storage[h.Name]; keeps {
+				host.Space, host.Labels = bounded(st.Free), append(slices.Clone(host.Labels), replicatedLabel)
+			}
+			o.Hosts = append(o.Hosts, host)
 		}
 	}
 	for _, v := range s.VMs {
@@ -62,13 +66,14 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 		if _, host := s.Resume(v); host != "" {
 			vm.Host = host
 		}
-		d.VMs = append(d.VMs, vm)
 		in := instanceOf(s, v)
+		observeDisks(s, v, &vm, &in)
+		d.VMs = append(d.VMs, vm)
 		in.Arbiter, in.Endangered = n.votes.enough(), n.votes.endangered(in)
 		if x, is := under[v.Name]; is && x.until.After(now) && in.Primary.State != cluster.Dead && in.Primary.State != cluster.PoweredOff {
 			in.Doing = x.kind
 		}
-		if in.Epoch > 0 || in.Primary.State != cluster.NoCopy || in.Failures > 0 {
+		if in.Epoch > 0 || in.Primary.State != cluster.NoCopy || in.Failures > 0 || in.Replicated {
 			o.VMs = append(o.VMs, in)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,8 +33,9 @@ type ResizeRequest struct {
 
 // AttachRequest puts a disk into an empty drive of a VM.
 type AttachRequest struct {
-	Disk string `json:"disk"`           // nbd://HOST:PORT/EXPORT
-	Slot *int   `json:"slot,omitempty"` // default: the first empty drive
+	Disk  string `json:"disk"`            // nbd://HOST:PORT/EXPORT, replicated for a new disk, or replicated:ID of a detached one
+	Bytes uint64 `json:"bytes,omitempty"` // of a new replicated disk
+	Slot  *int   `json:"slot,omitempty"`  // default: the first empty drive
 }
 
 // DetachRequest takes a disk out of a VM; its data stay where they are.
@@ -81,6 +81,10 @@ func (n *Node) postResize(r *http.Request) (any, error) {
 	disk, err := diskIn(v, q.Slot)
 	switch off := !on(s, v) && !there(instanceOf(s, v).Primary); {
 	case err != nil:
+	case site.IsReplicated(disk) && q.Bytes < v.Spec.Sizes[q.Slot]:
+		err = refuse("disk %d of %s has %d MiB, and a disk can't become smaller: the guest's data may lie beyond %d MiB", q.Slot, v.Name, v.Spec.Sizes[q.Slot]>>20, q.Bytes>>20)
+	case site.IsReplicated(disk) && (off || checkReplicatedSize(q.Bytes) != nil): // each copy grows when it is opened
+		err = checkReplicatedSize(q.Bytes)
 	case off && nbd.IsURL(disk):
 		if err = nbd.Grow(r.Context(), addressOf(disk), q.Bytes); err != nil {
 			err = refuse("%w", err)
@@ -103,8 +107,12 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkPlace(q.Disk); err != nil {
+	replicated := isReplicated(q.Disk) && q.Disk == addressOf(q.Disk)
+	if err := checkPlace(q.Disk); err != nil && !replicated {
 		return nil, err
+	}
+	if q.Bytes != 0 && q.Disk != Replicated {
+		return nil, refuse("disk %s has its size already: leave the size out", q.Disk)
 	}
 	slot := slices.Index(v.Spec.Disks, registry.EmptyDrive)
 	if q.Slot != nil {
@@ -119,6 +127,8 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 		return nil, refuse("disk %d of %s is %s: take that out first, or choose an empty drive", slot, v.Name, old)
 	case slices.ContainsFunc(v.Spec.Disks, func(d string) bool { return placeOf(d) == placeOf(q.Disk) }):
 		return nil, refuse("%s has the disk %s already", v.Name, q.Disk)
+	case replicated:
+		return n.attachReplicated(r, s, v, slot, q)
 	}
 	if err := acquire(r.Context(), s, v.Name, q.Disk); err != nil {
 		return nil, err
@@ -136,7 +146,7 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 }
 
 func (n *Node) postDetach(r *http.Request) (any, error) {
-	q, _, _, v, err := askedOf[DetachRequest](n, r)
+	q, _, s, v, err := askedOf[DetachRequest](n, r)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +161,12 @@ func (n *Node) postDetach(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	return n.rewrite(r.Context(), v.Name, func(s *registry.Spec) { putDisk(s, q.Slot, registry.EmptyDrive, 0) })
+	return n.edit(r.Context(), v.Name, func(now *registry.VM) {
+		if site.IsReplicated(v.Spec.Disks[q.Slot]) {
+			now.Detached = append(slices.Clone(now.Detached), detached(s, v, q.Slot))
+		}
+		putDisk(&now.Spec, q.Slot, registry.EmptyDrive, 0)
+	})
 }
 
 func (n *Node) postMemory(r *http.Request) (any, error) {
@@ -196,32 +211,24 @@ func putDisk(s *registry.Spec, slot int, disk string, size uint64) {
 	if slot < len(s.Sizes) {
 		s.Sizes[slot] = size
 	}
+	needReplicated(s)
 }
 
 // checkPlace validates the address of a disk alone.
 func checkPlace(disk string) error {
 	if !nbd.IsURL(disk) || strings.ContainsRune(disk, ',') {
-		return refuse("disk %s: give the nbd:// address of an export of a tandem store, without options", disk)
+		return refuse("disk %s: give replicated, or the nbd:// address of an export of a tandem store, without options", disk)
 	}
 	return nil
 }
 
-// checkDisk validates a disk of a VM's record.
-func checkDisk(disk string) error {
-	device, is := site.Device(disk)
-	switch {
-	case disk == registry.EmptyDrive, strings.HasPrefix(disk, "nbd://"), strings.HasPrefix(disk, "nbds://"):
-		return nil
-	case is && !filepath.IsAbs(device):
-		return fmt.Errorf("disk %s: give the device's whole path, the same on every host, as block:/dev/disk/by-id/…", disk)
-	case !is:
-		return fmt.Errorf("disk %s: a VM of a cluster needs a disk that every host reaches: serve it with tandem store and give its nbd:// address; or give block:DEVICE, a device with persistent reservations; or %s for a drive that a disk can be put into later", disk, registry.EmptyDrive)
-	}
-	return nil
-}
-
-// rewrite changes the record of a VM that may be changed by others, too.
+// rewrite changes the hardware in the record of a VM.
 func (n *Node) rewrite(ctx context.Context, vm string, change func(*registry.Spec)) (any, error) {
+	return n.edit(ctx, vm, func(v *registry.VM) { change(&v.Spec) })
+}
+
+// edit changes the record of a VM that may be changed by others, too.
+func (n *Node) edit(ctx context.Context, vm string, change func(*registry.VM)) (any, error) {
 	c, err := n.connected()
 	for err == nil {
 		var s *registry.Snapshot
@@ -234,7 +241,7 @@ func (n *Node) rewrite(ctx context.Context, vm string, change func(*registry.Spe
 		}
 		v.Revision++
 		v.Spec.Disks, v.Spec.Sizes = slices.Clone(v.Spec.Disks), slices.Clone(v.Spec.Sizes)
-		change(&v.Spec)
+		change(&v)
 		if err = c.SaveVM(ctx, s, v); err == nil {
 			return v, nil
 		}

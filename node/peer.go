@@ -54,6 +54,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		n.join(w, r, func() (net.Conn, error) { return n.consoleHere(r.PathValue("name"), r.URL.RawQuery) })
 	}))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/fill", known(api.Answer(n.postFillHere)))
+	mux.HandleFunc("POST "+peerPath+"vms/{name}/disk-job", known(api.Answer(n.postDiskJobHere)))
 	mux.HandleFunc("GET "+peerPath+"samples", known(api.Answer(n.getSamplesHere)))
 }
 

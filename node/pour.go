@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"tandem/api"
 	"tandem/cluster"
 	"tandem/host/control"
 	"tandem/host/etcd"
@@ -22,21 +23,21 @@ import (
 const restTime = time.Minute
 
 // take waits until no copy of a VM runs, and takes its next epoch, so that none of an older one can
-// go on.
-func (n *Node) take(ctx context.Context, v registry.VM, token string) (s *registry.Snapshot, err error) {
+// go on. keeps says whether this host's copies of its replicated disks are current in that epoch.
+func (n *Node) take(ctx context.Context, v registry.VM, token string, keeps func(*registry.Snapshot) (bool, error)) (s *registry.Snapshot, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, restTime, fmt.Errorf("it was not to be had within %v", restTime))
 	defer cancel()
 	var last error
 	for ctx.Err() == nil {
-		if s, last = n.tryTake(ctx, v, token); last == nil {
-			return s, nil
+		if s, last = n.tryTake(ctx, v, token, keeps); last == nil || errors.As(last, new(api.Failure)) {
+			return s, last
 		}
 		time.Sleep(tick)
 	}
 	return nil, fmt.Errorf("%w: %w", context.Cause(ctx), last)
 }
 
-func (n *Node) tryTake(ctx context.Context, v registry.VM, token string) (*registry.Snapshot, error) {
+func (n *Node) tryTake(ctx context.Context, v registry.VM, token string, keeps func(*registry.Snapshot) (bool, error)) (*registry.Snapshot, error) {
 	c, s, err := n.look(ctx)
 	if err != nil {
 		return nil, err
@@ -48,12 +49,20 @@ func (n *Node) tryTake(ctx context.Context, v registry.VM, token string) (*regis
 	if cl.Owner == token { // the answer was lost
 		return s, nil
 	}
+	next := registry.Claim{Epoch: cl.Epoch + 1, Owner: token}
+	current, err := keeps(s)
+	if err == nil && current {
+		err = n.markCurrent(v.Name, diskClaim(next))
+	}
+	if err != nil {
+		return nil, err
+	}
 	// The VM counts as off from the moment on in which we have the epoch.
 	off := registry.Copy{Token: token, Role: rolePrimary, Epoch: cl.Epoch + 1, End: control.EndOff, Why: "its disks were filled"}
 	if err := c.SaveCopy(ctx, v.Name, n.set.Name, off); err != nil {
 		return nil, err
 	}
-	s.Claims[v.Name] = registry.Claim{Epoch: off.Epoch, Owner: token}
+	s.Claims[v.Name] = next
 	return s, c.TakeEpoch(ctx, v.Name, off.Epoch, token)
 }
 
@@ -64,7 +73,14 @@ func hasEnded(s *registry.Snapshot, v registry.VM, host, token string) bool {
 	if in.Backup.Host == host && is.Token == token && is.Epoch == s.Claims[v.Name].Epoch+1 {
 		in.Backup = cluster.Copy{}
 	}
-	return !there(in.Primary) && !there(in.Backup) && !there(in.Next)
+	return !mayRun(s, in.Primary) && !mayRun(s, in.Backup) && !mayRun(s, in.Next)
+}
+
+// mayRun reports a copy that has not ended, unless an operator vouches that its host is off.
+func mayRun(s *registry.Snapshot, c cluster.Copy) bool {
+	h, _ := s.Node(c.Host)
+	_, up := s.Alive[c.Host]
+	return there(c) && (up || h.Dead == "")
 }
 
 // there reports a copy that has not ended, as far as is known.
@@ -84,22 +100,18 @@ func (a arbiterOf) ID() string { return a.id }
 // pour takes the next epoch of a VM, opens its disks in it and writes to them.
 func (n *Node) pour(ctx context.Context, v registry.VM, f filling, now *registry.Filling) error {
 	token := newToken()
-	s, err := n.take(ctx, v, token)
+	s, err := n.take(ctx, v, token, func(s *registry.Snapshot) (bool, error) { return n.canFillHere(s, v, f) })
 	if err != nil {
 		return err
 	}
 	began, epoch := s.Claims[f.Of].Epoch, s.Claims[v.Name].Epoch
 	now.Epoch = epoch
-	woken := make(chan struct{}, 1)
-	wake := func() {
-		select {
-		case woken <- struct{}{}:
-		default:
-		}
-	}
+	woken, wake := wakeChannel()
 	slots := make([]site.Slot, len(v.Spec.Disks))
 	for _, slot := range f.Slots {
-		slots[slot].Disk = addressOf(v.Spec.Disks[slot])
+		if !site.IsReplicated(v.Spec.Disks[slot]) {
+			slots[slot].Disk = addressOf(v.Spec.Disks[slot])
+		}
 	}
 	devices, err := site.New(site.Config{VM: v.Name, Owner: token, Arbiter: arbiterOf{id: s.Identity.ID}, Slots: slots, Wake: wake}).OpenNow(event.Epoch(epoch))
 	if err != nil {
@@ -109,32 +121,42 @@ func (n *Node) pour(ctx context.Context, v registry.VM, f filling, now *registry
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	said := time.Now()
+	progress := func(b uint64) {
+		now.Done += b
+		if time.Since(said) > loadEvery {
+			said = time.Now()
+			cancelIf(cancel, n.tell(ctx, v, *now))
+		}
+	}
 	for _, slot := range f.Slots {
 		from, err := n.source(ctx, s, f, slot)
 		if err != nil {
 			return fmt.Errorf("disk %d: %w", slot, err)
 		}
-		err = snapshot.Pour(ctx, devices.Disks[slot], woken, from, f.Empty, func(b uint64) {
-			now.Done += b
-			if time.Since(said) > loadEvery {
-				said = time.Now()
-				cancelIf(cancel, n.tell(ctx, v, *now))
-			}
-		})
+		if disk := v.Spec.Disks[slot]; site.IsReplicated(disk) {
+			err = n.writeReplicated(v.Name, addressOf(disk), v.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
+				return snapshot.Pour(ctx, to, woken, from, true, progress)
+			})
+		} else {
+			err = snapshot.Pour(ctx, devices.Disks[slot], woken, from, f.Empty, progress)
+		}
 		from.Close()
 		if err != nil {
 			return fmt.Errorf("disk %d: %w", slot, err)
 		}
 	}
 	if f.Of != "" && f.Snapshot == "" {
-		return n.retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
+		err = n.retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
 			if s.Claims[f.Of].Epoch != began {
 				return refuse("%s was started while its disks were copied: ask again", f.Of)
 			}
 			return nil
 		})
 	}
-	return nil
+	if err != nil {
+		return err
+	}
+	return n.finishReplicated(v, f, s.Claims[v.Name])
 }
 
 func cancelIf(cancel context.CancelCauseFunc, err error) {

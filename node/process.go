@@ -59,6 +59,9 @@ type process struct {
 	written registry.Copy // what etcd has
 	failed  bool          // its failure was counted
 
+	resynced, resyncLeft uint64 // bytes, as they were at progressAt
+	progressAt           time.Time
+
 	settling bool // the move of a disk is being ended
 }
 
@@ -183,12 +186,28 @@ func (n *Node) inspect(p *process, moved *bool) {
 		}
 		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch
 		p.status = st
+		*moved = p.noteResync() || *moved
 	}
+}
+
+// noteResync takes the progress of a resynchronization, at most once a second: each change is a
+// write to etcd. It reports whether there was a change.
+func (p *process) noteResync() bool {
+	done, left := p.status.ResyncDone, p.status.ResyncLeft
+	if p.status.State != "Syncing" {
+		done, left = 0, 0
+	}
+	if done == p.resynced && left == p.resyncLeft || time.Since(p.progressAt) < beatEvery {
+		return false
+	}
+	p.resynced, p.resyncLeft, p.progressAt = done, left, time.Now()
+	return true
 }
 
 // copyRecord is a process as etcd is told of it.
 func (p *process) copyRecord() registry.Copy {
 	c := registry.Copy{Token: p.Token, Role: p.Role, Epoch: p.Epoch, State: p.status.State, Address: p.Address, PID: p.PID, Alive: p.alive, Program: p.status.Program, Machine: p.status.Machine, Trouble: fmt.Sprintf("%.300s", p.status.DiskTrouble)}
+	c.Resynced, c.ResyncLeft = p.resynced, p.resyncLeft
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
 	}
@@ -264,7 +283,7 @@ func (p *process) run(n *Node, spec registry.Spec, more []string) error {
 	}
 	defer group.Close()
 	cmd.SysProcAttr = n.account.attributes(group, spec)
-	if err := errors.Join(n.account.give(p.dir), n.account.giveFile(n.consoleFile(p.VM)), n.shelve(p.VM)); err != nil {
+	if err := errors.Join(n.account.give(p.dir), n.account.giveFile(n.consoleFile(p.VM)), n.shelve(p.VM), n.makeDiskDir(p.VM)); err != nil {
 		return fmt.Errorf("start the %s: %w", p.Role, err)
 	}
 	if err := cmd.Start(); err != nil {
@@ -291,7 +310,7 @@ func (p *process) arguments(n *Node, s registry.Spec) []string {
 	args := []string{"replica", p.Role, "--name", p.VM, "--listen", p.Address, "--owner", p.Token,
 		"--arbiter", "etcd:" + filepath.Join(n.opt.State, etcdFile), "--tls", p.file("tls"),
 		"--control", p.file("control.sock"), "--events", p.file("events.jsonl"), "--result", p.file("result.json"),
-		"--console", n.consoleFile(p.VM), "--snapshots", n.snapshotsOf(p.VM), "--confine", cmp.Or(n.opt.Confine, "auto"),
+		"--console", n.consoleFile(p.VM), "--snapshots", n.snapshotsOf(p.VM), "--disk-dir", string(n.diskDir(p.VM)), "--confine", cmp.Or(n.opt.Confine, "auto"),
 		"--cpus", strconv.Itoa(s.CPUs), "--memory", strconv.FormatInt(s.Memory, 10)}
 	for _, f := range []struct{ name, value string }{
 		{"image", s.Image}, {"kernel", s.Kernel}, {"initrd", s.Initrd}, {"append", s.Append}, {"firmware", s.Firmware}, {"seed", n.seedPath(s)},
@@ -350,7 +369,7 @@ func (p *process) kill() error {
 const kindDiverged = "diverged"
 
 // told are the kinds of a replica's events that are worth keeping.
-var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "operation": true, kindDiverged: true}
+var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "operation": true, "resync-began": true, "resync-ended": true, kindDiverged: true}
 
 // maxEvents are the bytes of a replica's events that are read at a time.
 const maxEvents = 1 << 20

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path/filepath"
+	"slices"
 
 	"tandem/api"
 	"tandem/host/snapshot"
@@ -54,6 +55,11 @@ func (n *Node) postRestoreSnapshot(r *http.Request) (any, error) {
 		}
 		if disk != registry.EmptyDrive && !readOnlyDisk(r.Context(), addressOf(disk)) {
 			f.Slots = append(f.Slots, i)
+		}
+	}
+	for _, host := range currentHosts(s, v) { // there a disk that the snapshot lacks is current too
+		if slices.Contains(at.Hosts, host) {
+			at.Host = host
 		}
 	}
 	if err := n.begin(r.Context(), s, at.Host, v.Name, f); err != nil {

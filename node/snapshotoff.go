@@ -12,12 +12,18 @@ import (
 	"tandem/registry"
 )
 
-// A VM that is off has no copy that could take its snapshot: the host that is asked copies its disks.
+// A VM that is off has no copy that could take its snapshot: a host that can read its disks copies them.
 
 // snapshotOff begins one.
 func (n *Node) snapshotOff(ctx context.Context, s *registry.Snapshot, v registry.VM, number uint64) error {
 	if f := s.Filling(v); f != nil {
 		return refuse("%s: %s", v.Name, state(f))
+	}
+	switch host, err := n.diskHost(s, v); {
+	case err != nil:
+		return err
+	case host != n.set.Name:
+		return n.diskJobAt(ctx, s, host, v.Name, diskJob{Snapshot: number})
 	}
 	if !n.keeping.begin(v.Name) {
 		return refuse("a snapshot of %s is being taken: wait for that one", v.Name)

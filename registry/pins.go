@@ -16,4 +16,5 @@ type Pins struct {
 	// where it was found, to fill the VM's first disk.
 	DiskHost string `json:"disk_host,omitempty"`
 	DiskSize uint64 `json:"disk_size,omitempty"` // bytes
+	DiskUsed uint64 `json:"disk_used,omitempty"` // bytes that are not holes
 }

@@ -8,6 +8,7 @@
 //	Node, Alive             a host, and that it is heard (node.go)
 //	VM, Spec, Secrets       what is wanted (vm.go)
 //	Filling, Schedule, …    what is noted of a VM beside that (beside.go)
+//	Storage, Discard        which replicated disks a host has, and which are to go (storage.go)
 //	Claim, State, Copy      who has it, what was done, what is seen of its processes (vm.go)
 //	Event, APIToken, Trust  what happened; who may ask; who is believed
 package registry
@@ -38,7 +39,9 @@ type Snapshot struct {
 	Tokens   map[string]APIToken
 	Trust    Trust
 	Beside
-	Mods map[string]int64 // by key: the revision in which each record was written, so that none is changed unseen
+	Storage  map[string]Storage // by node
+	Discards map[string]Discard // by the address of a disk
+	Mods     map[string]int64   // by key: the revision in which each record was written, so that none is changed unseen
 }
 
 // Node returns a member by name.

@@ -16,6 +16,8 @@ type VM struct {
 	Made     time.Time `json:"made"`
 	Move     *Move     `json:"move,omitempty"` // the newest that was asked for
 	Spec     Spec      `json:"spec"`
+
+	Detached []DetachedDisk `json:"detached,omitempty"`
 }
 
 // Move is an operator's wish to have a copy elsewhere, and what came of it.
@@ -119,4 +121,8 @@ type Copy struct {
 	Program  string `json:"program,omitempty"`         // its version
 	Machine  uint32 `json:"machine_version,omitempty"` // that it runs
 	Trouble  string `json:"trouble,omitempty"`         // of a disk, now
+
+	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.
+	Resynced   uint64 `json:"resynced,omitempty"`
+	ResyncLeft uint64 `json:"resync_left,omitempty"`
 }

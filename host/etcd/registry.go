@@ -18,7 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const prefixes = 11
+const prefixes = 13
 
 // Load reads everything.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -26,7 +26,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 	defer cancel()
 	var gets []clientv3.Op
 	for _, p := range [prefixes]string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/",
-		"fillings/", "schedules/", "templates/"} {
+		"fillings/", "schedules/", "templates/", "storage/", "discards/"} {
 		gets = append(gets, clientv3.OpGet(root+p, clientv3.WithPrefix()))
 	}
 	resp, err := c.transact(ctx, nil, gets, nil)
@@ -35,6 +35,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 	}
 	s := &registry.Snapshot{Revision: resp.Header.Revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
 		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]registry.APIToken{}, Mods: map[string]int64{},
+		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{}}}
 	json.Unmarshal(resp.Responses[0].GetResponseRange().Kvs[0].Value, &s.Identity)
 	for i := range prefixes {
@@ -70,6 +71,10 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 		return decodeInto(s.Schedules, name, kv.Value)
 	case kind == "templates":
 		return decodeInto(s.Templates, name, kv.Value)
+	case kind == "storage":
+		return decodeInto(s.Storage, name, kv.Value)
+	case kind == "discards":
+		return decodeInto(s.Discards, name, kv.Value)
 	case kind == "trust":
 		return json.Unmarshal(kv.Value, &s.Trust)
 	case kind == "copies" && len(parts) == 3:

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import (
+	"slices"
+	"time"
+)
+
+// Storage is what one host reports about the replicated disks that it holds. Only that host writes
+// it, and it stays while the host is down.
+type Storage struct {
+	Dir  string               `json:"dir"`
+	Size uint64               `json:"size"` // bytes of the file system
+	Free uint64               `json:"free"`
+	VMs  map[string]DiskFiles `json:"vms,omitempty"` // by name, including VMs that were deleted
+}
+
+// DiskFiles are one host's copies of the replicated disks of one VM.
+type DiskFiles struct {
+	Disks      map[string]DiskFile `json:"disks"`                // by address
+	Claims     []Claim             `json:"claims,omitempty"`     // the copies are current while one of these is the VM's claim
+	Incomplete bool                `json:"incomplete,omitempty"` // they were being overwritten by a resynchronization
+	Written    time.Time           `json:"written,omitzero"`     // last, if no process uses them
+}
+
+// DiskFile is one host's copy of one replicated disk.
+type DiskFile struct {
+	Size uint64 `json:"size"` // bytes
+	Used uint64 `json:"used"` // bytes that it takes in the file system
+}
+
+// HasAll reports whether there is a copy of each of some disks.
+func (f DiskFiles) HasAll(disks []string) bool {
+	return !slices.ContainsFunc(disks, func(d string) bool { _, has := f.Disks[d]; return !has })
+}
+
+// Used is the number of bytes that the copies of some disks take.
+func (f DiskFiles) Used(disks []string) (sum uint64) {
+	for _, d := range disks {
+		sum += f.Disks[d].Used
+	}
+	return sum
+}
+
+// Current reports whether a VM with a claim and with some replicated disks may boot from these copies.
+func (f DiskFiles) Current(cl Claim, disks []string) bool {
+	return f.HasAll(disks) && slices.ContainsFunc(f.Claims, func(c Claim) bool { return c.Epoch == cl.Epoch && c.Owner == cl.Owner })
+}
+
+// DetachedDisk is a replicated disk that was taken out of its VM and may be attached again.
+type DetachedDisk struct {
+	Disk  string   `json:"disk"`
+	Size  uint64   `json:"size"`
+	Hosts []string `json:"hosts"` // whose copies were current at that time
+}
+
+// Discard asks all hosts to delete their copies of a replicated disk. It is kept under the disk's
+// address until no host has one, so it also reaches hosts that are down now.
+type Discard struct {
+	Asked time.Time `json:"asked"`
+}
