@@ -183,11 +183,17 @@ reproducible: ## build the packages twice, in two folders and with no cache in c
 
 # Machines with a systemd of their own, whatever this one has. As root, on Linux with cgroup v2.
 .PHONY: packages-test
-packages-test: TOOLS = mmdebstrap systemd-container iproute2
+packages-test: TOOLS = mmdebstrap systemd-container iproute2 dnsmasq-base libarchive-tools
 packages-test: ARCHES = $(shell $(GO) env GOARCH)
-packages-test: tools packages bin/debian.tar ## the tutorial, word for word, on three empty Debian machines; then restarts, upgrades, lost hosts
+packages-test: tools packages bin/debian.tar bin/debian-network.tar ## the tutorial, word for word, on three empty Debian machines; then restarts, upgrades, lost hosts
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN=$(CURDIR)/bin/debian.tar \
-		$(GO) test -tags e2e -timeout 2h -v -run 'TestPackages|TestInstalled' ./e2e/
+		TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar \
+		$(GO) test -tags e2e -timeout 2h -v -run 'TestPackages|TestBridgeRecipes|TestInstalled' ./e2e/
+
+# With all the programs for which docs/network.md has a recipe.
+bin/debian-network.tar: | tools
+	mmdebstrap --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,ifupdown,bridge-utils,netplan.io,network-manager \
+		trixie $@.part.tar $(TANDEM_MIRROR) && mv $@.part.tar $@
 
 bin/debian.tar: | tools
 	mmdebstrap --variant=minbase --include=systemd-sysv,dbus,ca-certificates trixie $@.part.tar $(TANDEM_MIRROR) && mv $@.part.tar $@

@@ -33,10 +33,10 @@ type machines struct {
 // mirrorAddress is where the world's namespace shows the mirror of this host.
 const mirrorAddress = "10.0.0.254:80"
 
-// newMachines boots a host for each name, at 10.0.0.1 and so on.
-func newMachines(t *testing.T, hosts ...string) *machines {
+// newMachines boots a host from the archive system for each name, at 10.0.0.1 and so on.
+func newMachines(t *testing.T, system string, hosts ...string) *machines {
 	t.Helper()
-	m := &machines{newLab(t, hosts...), os.Getenv("TANDEM_DEBIAN"), map[string]chan struct{}{}}
+	m := &machines{newLab(t, hosts...), system, map[string]chan struct{}{}}
 	t.Cleanup(func() { // before the lab's namespaces go
 		for h, off := range m.off {
 			m.crash(h)
@@ -47,7 +47,6 @@ func newMachines(t *testing.T, hosts ...string) *machines {
 		}
 	})
 	m.ip("-n", m.ns(labWorld), "addr", "add", "10.0.0.254/24", "dev", "br0")
-	m.serveMirror()
 	for i, h := range hosts {
 		m.ip("-n", m.ns(h), "addr", "flush", "dev", "eth0")
 		m.ip("-n", m.ns(h), "addr", "add", fmt.Sprintf("10.0.0.%d/24", i+1), "dev", "eth0")
@@ -77,13 +76,27 @@ func (m *machines) serveMirror() {
 	m.t.Cleanup(func() { s.Close() })
 }
 
+// guestAddress is the only address that the lab's DHCP server gives out.
+const guestAddress = "10.0.0.100"
+
+// serveDHCP runs the DHCP server of the hosts' LAN. It ends with the world's namespace.
+func (m *machines) serveDHCP() {
+	m.t.Helper()
+	cmd := exec.Command("ip", "netns", "exec", m.ns(labWorld), "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--port=0", "--no-ping",
+		"--interface=br0", "--dhcp-range="+guestAddress+","+guestAddress, "--dhcp-leasefile="+m.path("leases"), "--log-facility="+m.path("dhcp.log"))
+	if err := cmd.Start(); err != nil {
+		m.t.Fatal(err)
+	}
+	go cmd.Wait()
+}
+
 // install unpacks a host's system.
 func (m *machines) install(host string) {
 	m.t.Helper()
 	root := m.path(host, "root")
-	script := `mkdir $1; tar -C $1 -xf $2; rm -rf $1/etc/apt/sources.list.d/*
+	script := `mkdir $1; tar -C $1 -xf $2; rm -rf $1/etc/apt/sources.list.d/*; echo $3 >$1/etc/hostname
 		echo "deb http://` + mirrorAddress + ` trixie main" >$1/etc/apt/sources.list`
-	if out, err := exec.Command("sh", "-ec", script, "sh", root, m.system).CombinedOutput(); err != nil {
+	if out, err := exec.Command("sh", "-ec", script, "sh", root, m.system, host).CombinedOutput(); err != nil {
 		m.t.Fatalf("unpack %s: %v: %s", m.system, err, out)
 	}
 }
@@ -110,8 +123,11 @@ func (m *machines) boot(host string) {
 	if off := m.off[host]; off != nil {
 		<-off
 	}
+	// The /sys of systemd-nspawn would show the network devices of this machine, not the host's.
 	cmd := m.control(host, `mkdir $group; echo 0 >$group/cgroup.procs
+		sys=`+m.path(host, "sys")+`; mkdir -p $sys; nsenter --net=/run/netns/`+m.ns(host)+` mount -t sysfs sysfs $sys
 		exec systemd-nspawn --boot --quiet --register=no --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=pipe \
+			--bind-ro=$sys/class/net:/sys/class/net --bind-ro=$sys/devices/virtual/net:/sys/devices/virtual/net \
 			--directory=`+m.path(host, "root")+" --machine="+m.ns(host)+" --hostname="+host+
 		" --network-namespace-path=/run/netns/"+m.ns(host)+" --capability=CAP_NET_ADMIN"+
 		" --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self'")

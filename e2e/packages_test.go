@@ -31,7 +31,9 @@ func TestPackages(t *testing.T) {
 	if len(debs) != 1 {
 		t.Fatalf("%s has %d packages for this machine, want one", folder, len(debs))
 	}
-	m := newMachines(t, "a", "b", "c")
+	m := newMachines(t, os.Getenv("TANDEM_DEBIAN"), "a", "b", "c")
+	m.serveMirror()
+	m.serveDHCP()
 	for _, h := range []string{"a", "b", "c"} {
 		m.give(h, debs[0])
 	}
@@ -42,6 +44,11 @@ func TestPackages(t *testing.T) {
 		t.Logf("%s: the client waited %v", what, client.gap().Round(time.Millisecond))
 	}
 	then("the tutorial is done")
+	for _, h := range []string{"a", "b"} {
+		if out := m.must(h, "tandem doctor --offline"); !bridgeIsFine.MatchString(out) {
+			t.Errorf("doctor finds fault with the bridge on %s", h)
+		}
+	}
 
 	before := m.copies()
 	if len(before) != 2 {
@@ -67,6 +74,10 @@ func TestPackages(t *testing.T) {
 	m.boot(host)
 	then("all processes of the primary's host died")
 
+	m.crash("c")
+	m.boot("c")
+	then("all processes of the witness died")
+
 	host = m.primary()
 	m.must(host, "systemctl poweroff")
 	m.until("the end of "+host, 2*time.Minute, func() bool { return m.init(host) == 0 })
@@ -86,43 +97,24 @@ func TestPackages(t *testing.T) {
 	t.Logf("%d acknowledged writes, none lost, one connection", writes)
 }
 
-// step is a command of a document: "a# tandem nodes" is one for host a, "each# …" one for
-// all hosts.
-type step struct{ host, line string }
-
-func tutorial(t *testing.T) (list []step) {
-	t.Helper()
-	b, err := os.ReadFile("../docs/tutorial.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	b = bytes.ReplaceAll(b, []byte("\\\n"), nil)
-	for _, m := range regexp.MustCompile(`(?m)^    (a|b|c|each)# (.*)$`).FindAllSubmatch(b, -1) {
-		list = append(list, step{string(m[1]), string(m[2])})
-	}
-	return list
-}
-
-// follow does what a document says, and returns a client of the protected database.
+// follow runs the tutorial's commands, and returns a client of the protected database.
 func (m *machines) follow(steps []step) (client *writer) {
 	m.t.Helper()
 	began, token := time.Now(), ""
 	for _, s := range steps {
-		if strings.HasPrefix(s.line, "tandem ft status") && client == nil { // readers look until it is so
-			m.protected()
-			database := m.databaseAt("10.0.0.3:6379")
+		out := m.must(s.host, strings.NewReplacer("TOKEN", token, "_amd64", "_"+runtime.GOARCH).Replace(s.line))
+		switch {
+		case strings.HasPrefix(s.line, "tandem cluster init"):
+			token = regexp.MustCompile(`tandem1\.\S+`).FindString(out)
+		case strings.HasPrefix(s.line, "tandem ft status"):
+			database := m.databaseAt(guestAddress + ":6379")
 			m.t.Logf("the VM is protected and its database answers %.0f s after the tutorial's first command", time.Since(began).Seconds())
 			client = startRestful(database, func(int) time.Duration { return 5 * time.Millisecond })
-		}
-		hosts := []string{s.host}
-		if s.host == "each" {
-			hosts = []string{"a", "b", "c"}
-		}
-		for _, h := range hosts {
-			out := m.must(h, strings.NewReplacer("TOKEN", token, "_amd64", "_"+runtime.GOARCH).Replace(s.line))
-			if strings.HasPrefix(s.line, "tandem cluster init") {
-				token = strings.TrimSpace(out)
-			}
+		case s.line == "tandem list" && !strings.Contains(out, guestAddress):
+			m.until("the guest's address in tandem list", time.Minute, func() bool {
+				out, _ := m.on(s.host, s.line)
+				return strings.Contains(out, guestAddress)
+			})
 		}
 	}
 	if client == nil {
@@ -136,7 +128,7 @@ func (m *machines) protected() {
 	m.t.Helper()
 	m.until("protected", 10*time.Minute, func() bool {
 		for _, h := range []string{"a", "b"} {
-			if _, err := m.on(h, "tandem ft status web"); err != nil {
+			if _, err := m.on(h, "tandem ft status db"); err != nil {
 				return false
 			}
 		}
@@ -147,7 +139,7 @@ func (m *machines) protected() {
 // primary is the host that the VM runs on.
 func (m *machines) primary() string {
 	m.t.Helper()
-	out, _ := m.on("a", "tandem ft status web")
+	out, _ := m.on("a", "tandem ft status db")
 	found := regexp.MustCompile(`(?m)^primary +(\S+) `).FindStringSubmatch(out)
 	if found == nil {
 		m.fatalf("no primary in\n%s", out)
