@@ -863,6 +863,7 @@ components:
       properties:
         machine: {type: string, description: "a node's name, an address, or a shared device"}
         roles: {type: array, items: {type: string}, description: what the machine has that the VM needs}
+        temporary: {type: boolean, description: "the cluster removes it by itself, by making a second copy of the disks"}
     Filling:
       type: object
       description: How the disks of a VM get what they shall hold, of an image, another VM or a snapshot. It can't be started meanwhile.

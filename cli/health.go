@@ -23,9 +23,37 @@ func describeHealth(w io.Writer, v node.VMInfo) {
 		}
 		fmt.Fprintf(w, "health\t%s: %s\n", title, componentState(c))
 	}
+	for _, c := range v.DiskCopies {
+		fmt.Fprintf(w, "disk copy\t%s: %s\n", c.Host, copyState(c))
+	}
 	for _, p := range v.SinglePoints {
 		fmt.Fprintf(w, "depends on\tone machine: %s\n", p)
 	}
+}
+
+// copyState describes one host's copy of a VM's replicated disks.
+func copyState(c node.DiskCopy) string {
+	parts := []string{c.State}
+	if c.State == node.DiskSynchronizing && c.Total > 0 {
+		parts[0] += fmt.Sprintf(" %s %d %% (%s of %s)", progressBar(c), percentDone(c), size(int64(c.Done)), size(int64(c.Total)))
+	}
+	if c.State == node.DiskStale && !c.Written.IsZero() {
+		parts = append(parts, "last written "+c.Written.Local().Format(time.DateTime))
+	}
+	if c.HostDown {
+		parts = append(parts, "its host is down")
+	}
+	if c.Trouble != "" {
+		parts = append(parts, c.Trouble)
+	}
+	return strings.Join(parts, ", ")
+}
+
+func percentDone(c node.DiskCopy) int { return int(min(c.Done, c.Total) * 100 / max(c.Total, 1)) }
+
+func progressBar(c node.DiskCopy) string {
+	const width = 20
+	return fmt.Sprintf("[%-*s]", width, strings.Repeat("#", percentDone(c)*width/100))
 }
 
 // componentState is a component's state, and if it has failed, since when and why.
@@ -40,25 +68,31 @@ func componentState(c node.Component) string {
 	return text
 }
 
-// healthSummary is the HEALTH column of tandem list: what has failed, or else the machines that
-// the VM cannot do without.
+// healthSummary is the HEALTH column of tandem list: what has failed, and the machines that the
+// VM cannot do without.
 func healthSummary(v node.VMInfo) string {
 	var failed, machines []string
 	known := false
+	for _, c := range v.DiskCopies {
+		if c.State == node.DiskSynchronizing {
+			failed = append(failed, fmt.Sprintf("resynchronizing %s %d %%", c.Host, percentDone(c)))
+		}
+	}
 	for _, c := range v.Health {
 		known = known || c.State != node.Unknown
-		if c.Failed() && c.Cause == "" {
+		if oneCopy := c.Kind == node.KindDisk && c.State == node.Degraded && len(v.DiskCopies) > 0; c.Failed() && c.Cause == "" && !oneCopy {
 			failed = append(failed, c.Subject()+" "+c.State)
 		}
 	}
 	for _, p := range v.SinglePoints {
 		machines = append(machines, p.Machine)
 	}
+	if len(machines) > 0 {
+		failed = append(failed, "depends on "+strings.Join(machines, " and "))
+	}
 	switch {
 	case len(failed) > 0:
 		return strings.Join(failed, ", ")
-	case len(machines) > 0:
-		return "depends on " + strings.Join(machines, ", ")
 	case known:
 		return "ok"
 	}
@@ -75,6 +109,9 @@ func warnOfSinglePoints(ctx context.Context, c *cobra.Command, a *asks, vm strin
 
 func printSinglePoints(w io.Writer, v node.VMInfo) {
 	for _, p := range v.SinglePoints {
+		if p.Temporary {
+			continue
+		}
 		fmt.Fprintf(w, "warning: %s depends on one machine: %s. Its service does not survive the loss of that machine.\n", v.Name, p)
 	}
 }
@@ -104,7 +141,7 @@ func nodesCommand() *cobra.Command {
 }
 
 func printNodes(w io.Writer, list []node.NodeInfo) {
-	fmt.Fprintln(w, "NAME\tSTATE\tADDRESS\tDOMAIN\tCPUS\tMEMORY\tLEFT\tPRIMARIES\tBACKUPS\tETCD\tVERSION\t")
+	fmt.Fprintln(w, "NAME\tSTATE\tADDRESS\tDOMAIN\tCPUS\tMEMORY\tLEFT\tPRIMARIES\tBACKUPS\tETCD\tVERSION\tDISK FREE\t")
 	for _, n := range list {
 		state := n.State
 		if n.Witness && n.Health != "" {
@@ -113,7 +150,11 @@ func printNodes(w io.Writer, list []node.NodeInfo) {
 		if n.Evacuation != "" {
 			state += ", evacuated"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t\n", n.Name, state, n.Address, n.Domain, n.CPUs, size(n.Memory), size(n.Left), n.Primaries, n.Backups, orElse(n.Etcd, "-"), orElse(n.Program, "-"))
+		free := "-"
+		if n.DiskSize > 0 {
+			free = size(int64(n.DiskFree)) + " of " + size(int64(n.DiskSize))
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t\n", n.Name, state, n.Address, n.Domain, n.CPUs, size(n.Memory), size(n.Left), n.Primaries, n.Backups, orElse(n.Etcd, "-"), orElse(n.Program, "-"), free)
 	}
 }
 

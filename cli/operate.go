@@ -118,7 +118,6 @@ func attachCommand() *cobra.Command {
 			}
 			if strings.HasPrefix(q.Disk, node.Replicated) {
 				tellNewBackup(c.ErrOrStderr(), before)
-				return nil
 			}
 			warnOfSinglePoints(ctx, c, a, list[0])
 			return nil

@@ -259,3 +259,36 @@ func TestHistoryCountsOutages(t *testing.T) {
 		t.Errorf("protected for %v of the time, want 0.5", got)
 	}
 }
+
+// A replicated disk is as healthy as its copies, and a single current copy is a single point of failure.
+func TestHealthOfReplicatedDisks(t *testing.T) {
+	current, lost := DiskCopy{Host: "a", State: DiskCurrent}, DiskCopy{Host: "a", State: DiskCurrent, HostDown: true}
+	onB := func(state, trouble string) DiskCopy { return DiskCopy{Host: "b", State: state, Trouble: trouble} }
+	for name, c := range map[string]struct {
+		ft     bool
+		copies []DiskCopy
+		want   string // the disk's state, and the single point of failure
+	}{
+		"two copies":     {true, []DiskCopy{current, onB(DiskCurrent, "")}, "up"},
+		"flush=one":      {true, []DiskCopy{current, onB(DiskFollowing, "")}, "up"},
+		"resync":         {true, []DiskCopy{current, onB(DiskSynchronizing, "")}, "degraded, a for now"},
+		"failing copy":   {true, []DiskCopy{current, onB(DiskCurrent, "no space")}, "degraded, a for now"},
+		"without FT":     {false, []DiskCopy{current}, "up, a"},
+		"current lost":   {true, []DiskCopy{lost, onB(DiskStale, "")}, "down"},
+		"new":            {true, nil, "unknown"},
+		"new without FT": {false, nil, "unknown, b"},
+	} {
+		i := VMInfo{VM: registry.VM{Power: true, FT: c.ft, Spec: registry.Spec{Disks: []string{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
+		y := survey{nodes: []registry.Node{{Name: "a"}, {Name: "b"}}}
+		y.addHealth(&i, vmFacts{startsOn: "b"})
+		got := i.Health[0].State
+		for _, p := range i.SinglePoints {
+			if got += ", " + p.Machine; p.Temporary {
+				got += " for now"
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -31,8 +31,9 @@ type healthView struct {
 	revision   int64
 	nodes      []registry.Node
 	vms        []VMInfo
-	facts      map[string]vmFacts // by VM
-	components []Component        // nodes, stores and switches
+	facts      map[string]vmFacts   // by VM
+	components []Component          // nodes, stores and switches
+	space      map[string]diskSpace // by live host
 	targets    map[string]target
 	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
 }

@@ -16,7 +16,13 @@ var (
 	diskUpDesc      = prometheus.NewDesc("tandem_disk_up", "1 if the VM can use the disk.", []string{"vm", "slot"}, nil)
 	singlePointDesc = prometheus.NewDesc("tandem_single_point_of_failure", "1 for each machine whose loss would stop the VM.", []string{"vm", "machine"}, nil)
 
-	healthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc}
+	copyUsableDesc = prometheus.NewDesc("tandem_disk_copy_usable", "1 if the VM could go on with this host's copy of its replicated disks.", []string{"vm", "host"}, nil)
+	resyncLeftDesc = prometheus.NewDesc("tandem_disk_resync_remaining_bytes", "Bytes that this host's copy of the VM's replicated disks still has to receive.", []string{"vm", "host"}, nil)
+	diskFreeDesc   = prometheus.NewDesc("tandem_host_disk_free_bytes", "Free space in the host's file system for replicated disks.", []string{"host"}, nil)
+	diskSizeDesc   = prometheus.NewDesc("tandem_host_disk_size_bytes", "Size of the host's file system for replicated disks.", []string{"host"}, nil)
+
+	healthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc,
+		copyUsableDesc, resyncLeftDesc, diskFreeDesc, diskSizeDesc}
 )
 
 // collectHealth exports the health of components. One that no host has checked is left out.
@@ -40,7 +46,17 @@ func (n *Node) collectHealth(out chan<- prometheus.Metric) {
 	if n.trouble != nil {
 		return // the view is out of date
 	}
+	for host, space := range view.space {
+		gauge(diskFreeDesc, float64(space.free), host)
+		gauge(diskSizeDesc, float64(space.size), host)
+	}
 	for _, i := range view.vms {
+		for _, c := range i.DiskCopies {
+			gauge(copyUsableDesc, *part(new(c.Usable())), i.Name, c.Host)
+			if c.State == DiskSynchronizing {
+				gauge(resyncLeftDesc, float64(c.Total-min(c.Done, c.Total)), i.Name, c.Host)
+			}
+		}
 		for _, c := range i.Health {
 			works := *part(new(c.State != Down))
 			switch {

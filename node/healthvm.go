@@ -19,6 +19,9 @@ import (
 type SinglePoint struct {
 	Machine string   `json:"machine"` // a node's name, an address, or a shared device
 	Roles   []string `json:"roles"`   // what it is to the VM, such as "the store 10.0.0.9:10809"
+
+	// Temporary says that the cluster removes it by itself, by making a second copy of the disks.
+	Temporary bool `json:"temporary,omitempty"`
 }
 
 // String is a phrase such as "w, which has the store 10.0.0.9:10809 and the switch 10.0.0.9:7077".
@@ -31,13 +34,14 @@ type vmFacts struct {
 	copies      map[string]registry.Copy // by host
 	voters      []string                 // hosts that have a vote in the embedded etcd
 	diskTrouble string                   // that its primary reports
+	startsOn    string                   // the host on which it is about to start
 }
 
 // addHealth lists what a VM depends on, and corrects its status: a pair in lockstep is not
 // protected if its disk or network is gone.
 func (y survey) addHealth(i *VMInfo, f vmFacts) {
 	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.network(i), y.machines(i, f))
-	i.SinglePoints = singlePoints(i, f.voters)
+	i.SinglePoints = y.singlePoints(i, f)
 	if !i.Power {
 		return
 	}
@@ -100,6 +104,8 @@ func (y survey) storage(i *VMInfo, trouble string) []Component {
 			if store.State == Down {
 				c.State, c.Since, c.Detail, c.Cause = Down, store.Since, "its store is down", store.Subject()
 			}
+		} else if site.IsReplicated(disk) && len(i.DiskCopies) > 0 {
+			c = replicatedDisk(c, i)
 		} else if i.Primary != nil && i.Primary.State == cluster.Running.String() {
 			c.State = Up // the primary has opened it, and reports its errors
 		}
@@ -138,7 +144,7 @@ func (y survey) machines(i *VMInfo, f vmFacts) (list []Component) {
 	for _, h := range y.nodes {
 		c := y.node(h)
 		votes := i.FT && slices.Contains(f.voters, h.Name)
-		missed := lacking && c.State == Down && (f.copies[h.Name].Alive || votes)
+		missed := lacking && c.State == Down && (f.copies[h.Name].Alive || votes || slices.ContainsFunc(i.DiskCopies, func(c DiskCopy) bool { return c.Host == h.Name }))
 		if missed || slices.Contains(i.hosts(), h.Name) || h.Witness && votes {
 			list = append(list, c)
 		}
@@ -147,13 +153,16 @@ func (y survey) machines(i *VMInfo, f vmFacts) (list []Component) {
 }
 
 // singlePoints finds the machines that a VM cannot do without.
-func singlePoints(i *VMInfo, voters []string) (list []SinglePoint) {
+func (y survey) singlePoints(i *VMInfo, f vmFacts) (list []SinglePoint) {
+	if p, ok := y.onlyCopy(i, f.startsOn); ok {
+		list = append(list, p)
+	}
 	add := func(machine, role string) {
 		at := slices.IndexFunc(list, func(p SinglePoint) bool { return p.Machine == machine })
 		if at < 0 {
 			at, list = len(list), append(list, SinglePoint{Machine: machine})
 		}
-		list[at].Roles = append(list[at].Roles, role)
+		list[at].Roles, list[at].Temporary = append(list[at].Roles, role), false
 	}
 	for _, c := range i.Health {
 		if c.Kind == KindStore || c.Kind == KindSwitch {
@@ -165,8 +174,8 @@ func singlePoints(i *VMInfo, voters []string) (list []SinglePoint) {
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}
-	if i.FT && len(voters) == 1 {
-		add(voters[0], "the only vote in etcd")
+	if i.FT && len(f.voters) == 1 {
+		add(f.voters[0], "the only vote in etcd")
 	}
 	return list
 }

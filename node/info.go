@@ -223,7 +223,11 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 		}
 	}
 	addDiskCopies(&i, s)
-	surveyOf(s, time.Now()).addHealth(&i, n.factsOf(s, v.Name))
+	facts := n.factsOf(s, v.Name)
+	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
+		facts.startsOn = d.Actions[at].To
+	}
+	surveyOf(s, time.Now()).addHealth(&i, facts)
 	return i
 }
 

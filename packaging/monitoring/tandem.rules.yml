@@ -101,6 +101,20 @@ groups:
         annotations:
           summary: "{{ $labels.vm }} depends on one machine: {{ $labels.machine }}"
           description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."
+      - alert: TandemSingleDiskCopy
+        expr: sum by (vm) (max by (vm, host) (tandem_disk_copy_usable)) < 2 and on (vm) max by (vm) (tandem_protection_wanted) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vm }} has no second copy of its disks"
+          description: "Its data would not survive the loss of one more disk. tandem ft status {{ $labels.vm }} shows each copy."
+      - alert: TandemDiskSpaceLow
+        expr: max by (host) (tandem_host_disk_free_bytes / tandem_host_disk_size_bytes) < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The host {{ $labels.host }} is running out of disk space"
+          description: "Replicated disks are sparse and grow as guests write. tandem disk list shows what takes the space."
       - alert: TandemSilent
         expr: absent(tandem_cluster_followed)
         for: 5m

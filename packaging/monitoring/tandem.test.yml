@@ -176,3 +176,32 @@ tests:
             exp_annotations:
               summary: "web depends on one machine: w"
               description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."
+
+  - name: the copy of db on b is stale, and a fills up; both hosts export the same
+    interval: 1m
+    input_series:
+      - {series: 'tandem_protection_wanted{vm="db", instance="a"}', values: 1x30}
+      - {series: 'tandem_protection_wanted{vm="batch", instance="a"}', values: 0x30}
+      - {series: 'tandem_disk_copy_usable{vm="batch", host="a", instance="a"}', values: 1x30}
+      - {series: 'tandem_disk_copy_usable{vm="db", host="a", instance="a"}', values: 1x30}
+      - {series: 'tandem_disk_copy_usable{vm="db", host="a", instance="b"}', values: 1x30}
+      - {series: 'tandem_disk_copy_usable{vm="db", host="b", instance="a"}', values: 0x15 1x14}
+      - {series: 'tandem_host_disk_free_bytes{host="a", instance="a"}', values: 5x15 50x14}
+      - {series: 'tandem_host_disk_size_bytes{host="a", instance="a"}', values: 100x30}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: TandemSingleDiskCopy
+        exp_alerts:
+          - exp_labels: {severity: warning, vm: "db"}
+            exp_annotations:
+              summary: "db has no second copy of its disks"
+              description: "Its data would not survive the loss of one more disk. tandem ft status db shows each copy."
+      - eval_time: 12m
+        alertname: TandemDiskSpaceLow
+        exp_alerts:
+          - exp_labels: {severity: warning, host: "a"}
+            exp_annotations:
+              summary: "The host a is running out of disk space"
+              description: "Replicated disks are sparse and grow as guests write. tandem disk list shows what takes the space."
+      - {eval_time: 20m, alertname: TandemSingleDiskCopy}
+      - {eval_time: 20m, alertname: TandemDiskSpaceLow}

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"tandem/node"
+)
+
+// ft status and list show the progress of a resynchronization and name the host with the only
+// current copy. create does not warn of that host, because a second copy is on its way.
+func TestResyncIsShown(t *testing.T) {
+	v := node.VMInfo{
+		Health:       []node.Component{{Kind: node.KindDisk, Name: "db/0", State: node.Degraded}},
+		DiskCopies:   []node.DiskCopy{{Host: "a", State: node.DiskCurrent}, {Host: "b", State: node.DiskSynchronizing, Done: 25 << 20, Total: 100 << 20}},
+		SinglePoints: []node.SinglePoint{{Machine: "a", Roles: []string{"the only current copy"}, Temporary: true}},
+	}
+	v.Name = "db"
+	var status, warnings strings.Builder
+	describeHealth(&status, v)
+	want := "health\tdisk 0: degraded\ndisk copy\ta: current\ndisk copy\tb: synchronizing [#####               ] 25 % (25M of 100M)\n" +
+		"depends on\tone machine: a, which has the only current copy\n"
+	if status.String() != want {
+		t.Errorf("got\n%swant\n%s", &status, want)
+	}
+	if got, want := healthSummary(v), "resynchronizing b 25 %, depends on a"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if printSinglePoints(&warnings, v); warnings.Len() > 0 {
+		t.Errorf("unexpected warning: %s", &warnings)
+	}
+}
