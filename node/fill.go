@@ -191,7 +191,7 @@ func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot
 func (n *Node) fill(ctx context.Context, v registry.VM, f filling, now registry.Filling) {
 	err := n.pour(ctx, v, f, &now)
 	if f.Drop {
-		if err := snapshot.Delete(n.snapshotsOf(f.Of), f.Snapshot); err != nil {
+		if err := n.dropSnapshot(ctx, f.Of, SnapshotInfo{Snapshot: snapshot.Snapshot{Name: f.Snapshot}}); err != nil {
 			n.opt.Log.Warn("a snapshot that was made for a clone could not be deleted", "err", err)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"net/http"
 	"path/filepath"
-	"slices"
 
 	"tandem/api"
 	"tandem/host/snapshot"
@@ -57,12 +56,7 @@ func (n *Node) postRestoreSnapshot(r *http.Request) (any, error) {
 			f.Slots = append(f.Slots, i)
 		}
 	}
-	for _, host := range currentHosts(s, v) { // there a disk that the snapshot lacks is current too
-		if slices.Contains(at.Hosts, host) {
-			at.Host = host
-		}
-	}
-	if err := n.begin(r.Context(), s, at.Host, v.Name, f); err != nil {
+	if err := n.begin(r.Context(), s, n.restoreHost(r.Context(), s, v, at), v.Name, f); err != nil {
 		return nil, err
 	}
 	n.asked(r, c, v.Name, s.Claims[v.Name].Epoch, "restore the snapshot %s", name)

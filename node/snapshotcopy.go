@@ -170,9 +170,7 @@ func (c *copier) elsewhere(id snapshotID) bool {
 func (c *copier) copyOut(ctx context.Context, marks snapshotMarks, id snapshotID, peers []registry.Node, reasons []string) {
 	reasons = slices.Clone(reasons)
 	for _, peer := range bestForCopy(marks.view, id.vm, c.set.Name, peers) {
-		by := c.peerClient(peer, 0) // the peer gives up if the transfer stalls
-		err := c.askPeer(ctx, by, peer, "POST", snapshotPath(id.vm, id.name)+"/fetch", nil, nil)
-		by.CloseIdleConnections()
+		err := c.askToFetch(ctx, peer, id)
 		if err == nil || Missing(err) || errors.Is(err, context.Canceled) { // copied, or deleted meanwhile
 			c.snaps.setTrouble(id, "")
 			return

@@ -44,6 +44,33 @@ func (n *Node) fetchSnapshot(ctx context.Context, vm, name string) error {
 	return nil
 }
 
+// restoreHost chooses the host that restores a snapshot. For a VM with replicated disks that is one
+// with current copies, because disks that the snapshot lacks must be current too. It fetches the
+// snapshot first if necessary.
+func (n *Node) restoreHost(ctx context.Context, s *registry.Snapshot, v registry.VM, at SnapshotInfo) string {
+	current := currentHosts(s, v)
+	if i := slices.IndexFunc(current, func(host string) bool { return slices.Contains(at.Hosts, host) }); i >= 0 {
+		return current[i]
+	}
+	if slices.Contains(current, n.set.Name) && n.fetchSnapshot(ctx, v.Name, at.Name) == nil {
+		return n.set.Name
+	}
+	for _, peer := range n.peersUp(s) {
+		if slices.Contains(current, peer.Name) && n.askToFetch(ctx, peer, snapshotID{v.Name, at.Name}) == nil {
+			return peer.Name
+		}
+	}
+	return at.Host
+}
+
+// askToFetch has another host fetch a snapshot, and waits for that however long it takes. The
+// other host gives up if the transfer stalls.
+func (n *Node) askToFetch(ctx context.Context, peer registry.Node, id snapshotID) error {
+	by := n.peerClient(peer, 0)
+	defer by.CloseIdleConnections()
+	return n.askPeer(ctx, by, peer, "POST", snapshotPath(id.vm, id.name)+"/fetch", nil, nil)
+}
+
 // postFetch makes the second copy of another host's snapshot.
 func (n *Node) postFetch(r *http.Request) (any, error) {
 	vm, name, err := snapshotIn(r)

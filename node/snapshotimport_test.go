@@ -79,6 +79,15 @@ func TestExportImport(t *testing.T) {
 		t.Errorf("an import of what was just deleted: %+v, %v", done, err)
 	}
 	snapshotOn(t, to.Client, "web", "a")
+
+	if _, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{Name: "other"}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the replicated disk is filled", func() bool { v, err = to.VM(ctx, "other"); return err == nil && v.Filling == nil })
+	disk := (&Node{opt: Options{State: to.state}}).diskDir("other").Resolve(v.Spec.Disks[0])
+	if b, err := os.ReadFile(disk); err != nil || !bytes.Equal(b, whole("content", 2<<20)) {
+		t.Errorf("by default a disk is replicated, but %s has %.20q, %v", disk, b, err)
+	}
 }
 
 // A stream can't make a VM boot a file of the host, or use a disk that exists.

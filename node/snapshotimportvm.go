@@ -91,6 +91,12 @@ func (n *Node) planImport(ctx context.Context, s *registry.Snapshot, q ImportReq
 		return nil, fmt.Errorf("%w; or choose another network with --network", err)
 	}
 	done.Warnings = slices.Concat(warnings, bridges, fitPlacement(s, spec))
+	if _, err := n.nameReplicated(spec); err != nil {
+		return nil, err
+	}
+	if err := n.checkNewSize(s, p.vm); err != nil { // The data matters most, and tandem set can change the size.
+		done.Warnings = append(done.Warnings, err.Error())
+	}
 	return p, nil
 }
 
@@ -110,7 +116,7 @@ func (p *importPlan) chooseDisks(given []string, sizes map[int]uint64) (warnings
 		case len(p.slots) < len(given):
 			spec.Disks[i] = given[len(p.slots)]
 		default:
-			spec.Disks[i] = "replicated"
+			spec.Disks[i] = Replicated
 		}
 		spec.Sizes[i], p.slots = sizes[i], append(p.slots, i)
 	}
@@ -122,10 +128,10 @@ func (p *importPlan) chooseDisks(given []string, sizes map[int]uint64) (warnings
 
 // checkNewDisk refuses a disk that an import won't be able to make.
 func checkNewDisk(ctx context.Context, disk string) error {
-	address := addressOf(disk)
-	if address == "replicated" {
+	if isNewReplicated(disk) {
 		return nil
 	}
+	address := addressOf(disk)
 	if !nbd.IsURL(address) {
 		return fmt.Errorf("--disk %s: give 'replicated', or the nbd:// address of a disk that its store is to make", disk)
 	}
@@ -148,6 +154,9 @@ func fitPlacement(s *registry.Snapshot, spec *registry.Spec) (warnings []string)
 		spec.Host = ""
 	}
 	spec.Labels = slices.DeleteFunc(slices.Clone(spec.Labels), func(label string) bool {
+		if label == replicatedLabel { // It follows from the new disks.
+			return true
+		}
 		unknown := !slices.ContainsFunc(s.Nodes, func(h registry.Node) bool { return slices.Contains(h.Labels, label) })
 		if unknown {
 			warnings = append(warnings, fmt.Sprintf("no host has the label %.80q, so the VM does not ask for it", label))
@@ -181,9 +190,9 @@ func (n *Node) createImported(r *http.Request, p importPlan, from Imported) erro
 	if len(p.slots) == 0 {
 		return nil
 	}
-	err = n.begin(ctx, s, from.Host, v.Name, filling{Slots: p.slots, Of: v.Name, Snapshot: from.Snapshot, Empty: true, Start: p.start})
-	if err != nil {
-		n.unmake(ctx, v, made.disks, err)
+	f := filling{Slots: p.slots, Of: v.Name, Snapshot: from.Snapshot, Empty: true, Start: p.start}
+	if err = n.begin(ctx, s, from.Host, v.Name, f); err != nil {
+		n.unmake(ctx, v, f.new(v), err)
 	}
 	return err
 }
