@@ -3,7 +3,7 @@
 package main
 
 // ofPCs are bugs of x86-64 guests: of their processors, boards, images and places.
-var ofPCs = []mutant{
+var ofPCs = append([]mutant{
 	// The interpreter and the manual.
 	{"PC: a step that faults half way through REP begins it anew", "machine/x86/cpu/strings.go",
 		"		c.putSized(isa.RCX, in.Addr, count)\n", "		if count == 0 {\n			c.putSized(isa.RCX, in.Addr, count)\n		}\n", "./machine/x86/cpu", "TestRepeatFaults|TestRepeatIsCut", ""},
@@ -126,4 +126,4 @@ var ofPCs = []mutant{
 		"&entry64 == 0:", "&entry64 > entry64:", "./image", "TestArchitectureRefusals", ""},
 	{"PC: a VM is placed on a host that does not translate its code", "node/observe.go",
 		"slices.Clone(out.Labels), guestLabel(arch))", "slices.Clone(out.Labels))", "./node", "TestGuestsOfAHost", ""},
-}
+}, ofDirect...)
