@@ -346,7 +346,7 @@ func cwd(c *CPU, in *inst) next {
 // setcc and cmovcc take their condition from the Op.
 func setcc(c *CPU, in *inst) next {
 	v := uint8(0)
-	if c.lazy.condition(uint8(in.Op - isa.SETO)) {
+	if c.lazy.condition(in.Op.Condition()) {
 		v = 1
 	}
 	return result(c, in, v)
@@ -358,7 +358,7 @@ func cmovcc[T word](c *CPU, in *inst) next {
 	if !ok {
 		return faulted
 	}
-	if !c.lazy.condition(uint8(in.Op - isa.CMOVO)) {
+	if !c.lazy.condition(in.Op.Condition()) {
 		v = get[T](c, in.Reg)
 	}
 	put(c, in.Reg, v)

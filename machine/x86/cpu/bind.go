@@ -58,7 +58,7 @@ func set(do uint16, h handler) { run[do], run[do+long] = h, longAddress }
 
 // bind finds the handler of a decoded instruction and rewrites its operands for it.
 func bind(in *inst, mode isa.Mode) {
-	if in.Op >= isa.MOVUPS {
+	if in.Op.Is(isa.SIMD) {
 		in.Do = vectorForm(in)
 	} else {
 		in.Do = uint16(in.Op)*perOp + uint16(arrange(in))*4 + [...]uint16{1: 0, 2: 1, 4: 2, 8: 3, 16: 0, 32: 0, 10: 0, 6: 0}[in.Size]
@@ -107,7 +107,7 @@ func arrange(in *inst) form {
 		if mem {
 			return regMem
 		}
-		if in.Op >= isa.ADD && in.Op <= isa.CMP || in.Op == isa.MOV { // has both directions
+		if in.Op.Is(isa.ALU) || in.Op == isa.MOV { // has both directions
 			in.Reg, in.RM = in.RM, in.Reg
 		}
 	case isa.Ob, isa.Ov:

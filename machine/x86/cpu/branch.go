@@ -29,7 +29,7 @@ func (c *CPU) branchIf(in *inst, taken bool) next {
 	return c.branch(in)
 }
 
-func jcc(c *CPU, in *inst) next { return c.branchIf(in, c.lazy.condition(uint8(in.Op-isa.JO))) }
+func jcc(c *CPU, in *inst) next { return c.branchIf(in, c.lazy.condition(in.Op.Condition())) }
 
 // The frequent conditions.
 

@@ -19,7 +19,7 @@ func TestComposed(t *testing.T) {
 	layout.SHA = false
 	t.Cleanup(func() { layout.SHA = has })
 	composed := func(in *isa.Inst) bool {
-		return in.Op == isa.DPPS || in.Op == isa.DPPD || in.Op >= isa.SHA1NEXTE && in.Op <= isa.SHA256MSG2
+		return in.Op == isa.DPPS || in.Op == isa.DPPD || in.Op.Is(isa.SHA)
 	}
 	r := rand.New(rand.NewPCG(1, 13))
 	encodings := slices.DeleteFunc(hosttest.Encodings(), func(e hosttest.Encoding) bool {

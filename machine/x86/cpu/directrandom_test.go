@@ -9,7 +9,6 @@ import (
 	"slices"
 	"testing"
 
-	"tandem/machine/x86/hosttest"
 	"tandem/machine/x86/isa"
 )
 
@@ -143,7 +142,7 @@ func (m *weaver) piece() []byte {
 			slices.Concat(movAbs(isa.RSI, m.address()), movAbs(isa.RDI, m.address()), movImm(isa.RCX, oneOf(m, m.Uint32N(99), 4095+m.Uint32N(3))),
 				[]byte{0xf3, 0x48, oneOf[byte](m, 0xa4, 0xa5, 0xaa, 0xab)}))
 	case n < 14:
-		if code, in, ok := oneOf(m, allEncodings...).Draw(m.Rand, m.IntN(2) == 0, func(in *isa.Inst) bool { return in.Op >= isa.ANDN && !hosttest.Gathers(in.Op) }); ok {
+		if code, in, ok := oneOf(m, allEncodings...).Draw(m.Rand, m.IntN(2) == 0, func(in *isa.Inst) bool { return !in.Op.Is(isa.Gather) }); ok {
 			return m.aimed(&in, code)
 		}
 	case n > 35: // three registers: ANDN, BLSR and its kin, BZHI, PDEP, PEXT, MULX, BEXTR, shifts
@@ -174,13 +173,22 @@ func (m *weaver) integer() []byte {
 	for {
 		code := randomCode(m.Rand)
 		in, ok := isa.Decode(code, isa.Bits64)
-		if e := in.Op.Effects(); !ok || in.Op < isa.ADD || in.Op > isa.LEA && e.Undefined == 0 && (in.Op < isa.SETO || in.Op > isa.CMOVG) {
+		if !ok || !computes(in.Op) {
 			continue
 		}
 		if _, writes := in.Uses(); writes>>isa.RSP&1 == 0 && (in.Flags&isa.Mem == 0 || m.IntN(3) == 0) {
 			return m.aimed(&in, code)
 		}
 	}
+}
+
+// computes reports whether an operation is an integer one that leaves the stack and the direction flag alone.
+func computes(op isa.Op) bool {
+	switch op {
+	case isa.MOVBE, isa.XCHG, isa.XADD, isa.CMPXCHG, isa.CMPXCHG8B, isa.CMPXCHG16B, isa.LEA:
+		return true
+	}
+	return op.Is(isa.Computation|isa.AnyShift|isa.Move|isa.SETcc|isa.CMOVcc) || op.Effects().Undefined != 0
 }
 
 // aimed is an instruction behind those that point its memory operand to data.

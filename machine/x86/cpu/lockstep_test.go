@@ -615,7 +615,7 @@ func (m maker) instruction() []byte {
 		for {
 			code := randomCode(m.Rand)
 			in, ok := isa.Decode(code, isa.Bits64)
-			if !ok || in.Op == isa.Illegal || in.Op >= isa.JO && in.Op <= isa.JG || in.Op >= isa.JMP && in.Op <= isa.LOOPNE || m.kernel && tooMuch(in.Op) {
+			if !ok || in.Op == isa.Illegal || in.Op.Is(isa.Jcc) || in.Op.Is(isa.Transfer) || m.kernel && tooMuch(in.Op) {
 				continue
 			}
 			return slices.Concat(m.aim(&in), code[:in.Len])
@@ -623,7 +623,7 @@ func (m maker) instruction() []byte {
 	case n < 14:
 		for {
 			e := allEncodings[m.IntN(len(allEncodings))]
-			if code, in, ok := e.Draw(m.Rand, m.IntN(2) == 0, func(in *isa.Inst) bool { return in.Op >= isa.MOVUPS }); ok {
+			if code, in, ok := e.Draw(m.Rand, m.IntN(2) == 0, func(in *isa.Inst) bool { return in.Op.Is(isa.SIMD) }); ok {
 				return slices.Concat(m.aim(&in), code)
 			}
 		}
@@ -670,7 +670,7 @@ func (m maker) aim(in *isa.Inst) (code []byte) {
 	if in.Flags&isa.Mem == 0 || m.IntN(12) == 0 {
 		return nil
 	}
-	if in.Index < 16 && !hosttest.Gathers(in.Op) {
+	if in.Index < 16 && !in.Op.Is(isa.Gather) {
 		code = movImm(in.Index, m.Uint32N(8))
 	}
 	if in.Base < 16 {

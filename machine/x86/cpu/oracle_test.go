@@ -20,7 +20,7 @@ func tried(op isa.Op) bool {
 	case isa.PUSHF, isa.PUSHSEG, isa.POPSEG, isa.MOVSEG, isa.POPF, isa.ENTER, isa.XLAT, isa.PAUSE:
 		return false
 	}
-	return op >= isa.ADD && op <= isa.SCAS || op >= isa.SETO && op <= isa.CMOVG
+	return op.Is(isa.Integer)
 }
 
 // interesting values show what random ones rarely do.
@@ -100,10 +100,10 @@ func TestIntegerAgainstHost(t *testing.T) {
 		}
 		s.GPR[isa.RSP], s.GPR[isa.RDI], s.GPR[isa.RSI] = hosttest.MemoryAt+0x800, hosttest.MemoryAt+0x1000, hosttest.MemoryAt+0x400
 		s.GPR[isa.RBP] = hosttest.MemoryAt + 0x600
-		if in.Op >= isa.MOVS && in.Op <= isa.SCAS {
+		if in.Op.Is(isa.StringOp) {
 			s.GPR[isa.RCX] &= 63
 		}
-		if in.Op >= isa.BT && in.Op <= isa.BTC && in.Flags&isa.Mem != 0 {
+		if in.Op.Is(isa.BitTest) && in.Flags&isa.Mem != 0 {
 			s.GPR[in.Reg] &= 0xfff
 			if in.Reg == isa.RDI || in.Reg == isa.RSP {
 				continue
@@ -142,7 +142,7 @@ func TestIntegerAgainstHost(t *testing.T) {
 			}
 		}
 	}
-	for op := isa.ADD; op < isa.JO; op++ {
+	for _, op := range isa.Integer.Ops() {
 		if tried(op) && seen[op] == 0 && !only32[op] {
 			t.Errorf("%v was never tried", op)
 		}

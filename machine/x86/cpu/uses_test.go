@@ -20,7 +20,7 @@ func TestUses(t *testing.T) {
 	for range 60_000 {
 		code := randomCode(r)
 		in, ok := isa.Decode(code, isa.Bits64)
-		if !ok || in.Op == isa.Illegal || in.Op == isa.TooLong || in.Op >= isa.FADD && in.Op <= isa.FWAIT || in.Op > isa.CMOVG && in.Op < isa.FADD ||
+		if !ok || in.Op == isa.Illegal || in.Op == isa.TooLong || in.Op.Is(isa.X87|isa.Transfer|isa.System) ||
 			in.Flags&isa.Mem != 0 && (in.Base != isa.RDI || in.Index != isa.None) {
 			continue
 		}

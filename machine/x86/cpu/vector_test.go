@@ -19,7 +19,7 @@ func isVector(in *isa.Inst) bool {
 	case isa.RCPPS, isa.RCPSS, isa.RSQRTPS, isa.RSQRTSS:
 		return false
 	}
-	return in.Op >= isa.MOVUPS && hosttest.Has(in.Op)
+	return in.Op.Is(isa.SIMD) && hosttest.Has(in.Op)
 }
 
 // Every vector instruction leaves the registers and the memory that the host leaves.
@@ -38,7 +38,7 @@ func TestVectors(t *testing.T) {
 			}
 			seen[in.Op] = true
 			s := hosttest.Draw(r)
-			if hosttest.Gathers(in.Op) {
+			if in.Op.Is(isa.Gather) {
 				indices(r, &s, &in)
 			}
 			s.GPR[isa.RDI] = hosttest.Operand
@@ -58,7 +58,10 @@ func TestVectors(t *testing.T) {
 			}
 		}
 	}
-	for op := isa.MOVUPS; op < isa.WIDE; op++ {
+	for _, op := range isa.SIMD.Ops() {
+		if op.Is(isa.AVX512) {
+			continue
+		}
 		if !seen[op] && isVector(&isa.Inst{Op: op}) {
 			t.Errorf("%v was never compared", op)
 		}

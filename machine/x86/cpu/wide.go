@@ -71,7 +71,7 @@ const _ = long - 1 - narrow
 // bind is the function of that name, for these processors.
 func (s *System) bind(in *inst, mode isa.Mode) {
 	bind(in, mode)
-	if s.AVX512 && in.Flags&isa.VEX != 0 && in.Op >= isa.MOVUPS && in.Op < isa.WIDE {
+	if s.AVX512 && in.Flags&isa.VEX != 0 && in.Op.Is(isa.SIMD) && !in.Op.Is(isa.AVX512) {
 		in.Do = narrow + in.Do&long
 	}
 }

@@ -110,7 +110,7 @@ func (m maker) drawWide() ([]byte, isa.Inst) {
 			b = append(b, byte(m.Uint32()))
 		}
 		var in isa.Inst
-		if isa.DecodeWide(&in, b, isa.Bits64) && in.Op >= isa.WIDE && in.Op < isa.NumOps && !hostLacks(&in) {
+		if isa.DecodeWide(&in, b, isa.Bits64) && in.Op.Is(isa.AVX512) && !hostLacks(&in) {
 			return b[:in.Len], in
 		}
 	}
@@ -139,7 +139,7 @@ func TestWideLockstep(t *testing.T) {
 		a, b := programs[0], programs[1]
 		b.sys.Translate(code.RW, code.RX())
 		lockstep(t, seed, a, b)
-		for op := isa.WIDE; op < isa.NumOps; op++ {
+		for _, op := range isa.AVX512.Ops() {
 			executed[op] += int(b.sys.singles[op])
 		}
 		t.Log(b.sys.Stats().Translated.Steps, "steps were translated")
@@ -185,7 +185,7 @@ func TestMaskedElements(t *testing.T) {
 		g := newGuest(t)
 		(&fexGuest{CPU: g.CPU}).computes(t, rand.New(rand.NewPCG(1, 2)))
 		var in isa.Inst
-		if !isa.DecodeWide(&in, append(c.code, make([]byte, isa.MaxLen)...), isa.Bits64) || in.Op < isa.WIDE {
+		if !isa.DecodeWide(&in, append(c.code, make([]byte, isa.MaxLen)...), isa.Bits64) || !in.Op.Is(isa.AVX512) {
 			t.Fatalf("%s is %v", c.name, in.Op)
 		}
 		if hostLacks(&in) {

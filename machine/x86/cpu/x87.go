@@ -98,10 +98,10 @@ func wait(c *CPU, _ *inst) next {
 }
 
 func init() {
-	for op := isa.FADD; op < isa.FWAIT; op++ {
+	for _, op := range isa.X87.Ops() {
 		every(op, floating)
 	}
-	for op := isa.FCMOVB; op <= isa.FCMOVNU; op++ {
+	for _, op := range isa.FCMOVcc.Ops() {
 		every(op, floatingFlags)
 	}
 	for _, op := range [...]isa.Op{isa.FCOMI, isa.FCOMIP, isa.FUCOMI, isa.FUCOMIP} {

@@ -29,7 +29,7 @@ func (t *translator) branch(in *inst) {
 		t.bytes(opJRCXZ, 2, opShort, jumpLen)
 		t.jumpTo(opJump, 0)
 	} else {
-		t.Put(0x800f|uint64(in.Op-isa.JO)<<8, 6)
+		t.Put(0x800f|uint64(in.Op.Condition())<<8, 6)
 	}
 	t.step()
 	t.link(linked, in.target(), in.off)

@@ -84,7 +84,7 @@ func (t *translator) staysHome(in *inst) bool {
 		(t.holds[0].value|t.holds[1].value)>>in.RM&1 != 0 {
 		return false
 	}
-	return in.Op <= isa.TEST || in.Op >= isa.INC && in.Op <= isa.MOVSXD || in.Op >= isa.CMOVO && in.Op <= isa.CMOVG
+	return in.Op.Is(isa.Computation | isa.Division | isa.Move | isa.CMOVcc)
 }
 
 // readField is read, and writeField write, of a register that may be one of AH to BH: that is rotated to the low byte of a temp.

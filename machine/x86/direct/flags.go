@@ -111,5 +111,5 @@ func (t *translator) unseen() bool {
 // isQuiet reports whether an instruction is sure to have no site.
 func (in *inst) isQuiet() bool {
 	return in.writes>>isa.RSP&1 == 0 && (in.Op == isa.LEA || in.Flags&isa.Mem == 0 &&
-		(in.Op <= isa.IMUL && (!in.byCL || in.Size >= 4 && in.Op <= isa.SAR) || in.Op >= isa.MOV && in.Op <= isa.MOVSXD))
+		(in.Op.Is(isa.Computation|isa.AnyShift|isa.Move) && (!in.byCL || in.Size >= 4 && !in.Op.Is(isa.DoubleShift))))
 }

@@ -132,13 +132,13 @@ func (t *translator) loadAddress(in *inst) {
 
 // shift is one by CL, which is t0's.
 func (t *translator) shift(in *inst) {
-	if in.Size < 4 && in.Op >= isa.SHL { // by more than there is: the interpreter knows the flags
+	if in.Size < 4 && !in.Op.Is(isa.Rotate) { // by more than there is: the interpreter knows the flags
 		t.readTo(t0, isa.RCX)
 		t.MovZX(amd64.S8, t0, t0)
 		t.leaveUnlessBelow(2+in.Size, in.off)
 	}
 	m := t.reach(in)
-	if in.Op >= isa.SHLD && t.seat(in.Reg) == atHome && (in.Flags&isa.Mem != 0 || t.seat(in.RM) == atHome) {
+	if in.Op.Is(isa.DoubleShift) && t.seat(in.Reg) == atHome && (in.Flags&isa.Mem != 0 || t.seat(in.RM) == atHome) {
 		t.leave(interpreted, in.off) // it would take three temps
 		return
 	}

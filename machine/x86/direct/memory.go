@@ -137,14 +137,14 @@ func (t *translator) sparing(m operand) operand {
 // faultsLoosely reports whether a host may do a part before it faults, or ask for less than the interpreter does.
 func (in *inst) faultsLoosely() bool {
 	switch op := in.Op; {
-	case op >= isa.ROL && op <= isa.SHRD: // by 0
+	case op.Is(isa.AnyShift): // by 0
 		return in.byCL || in.effects == isa.Effects{}
 	case in.form.Unit: // MMX, and numbers of 10 bytes
-		return op >= isa.MOVUPS || in.Width > 8 && in.Writes()
+		return op.Is(isa.SIMD) || in.Width > 8 && in.Writes()
 	case op == isa.VCVTPS2PH, op == isa.WIDE && isa.Encoded(in.Imm).Map() == 3 && isa.Encoded(in.Imm).Opcode() == 0x1d:
 		return true // Intel's processors set its flags in MXCSR before they store
 	default:
-		return in.Flags&isa.Masked != 0 || op >= isa.VMASKMOVPS && op <= isa.VPMASKMOVQ
+		return in.Flags&isa.Masked != 0 || op.Is(isa.MaskedMove)
 	}
 }
 
@@ -187,7 +187,7 @@ func (t *translator) checkStack(off int32) {
 // alignsLoosely reports whether a memory operand must be aligned, but perhaps not for the host: that of SHA, which AMD's processors
 // take anywhere, and one that a mask may leave out.
 func (in *inst) alignsLoosely() bool {
-	return in.Flags&isa.Mem != 0 && (in.Op >= isa.SHA1NEXTE && in.Op <= isa.SHA256MSG2 || in.Op == isa.WIDEMOVE && in.Flags&isa.Masked != 0)
+	return in.Flags&isa.Mem != 0 && (in.Op.Is(isa.SHA) || in.Op == isa.WIDEMOVE && in.Flags&isa.Masked != 0)
 }
 
 // checkAligned leaves unless it is at a multiple of its size.

@@ -54,7 +54,7 @@ func (in *inst) next() int32 { return in.off + int32(in.Len) }
 // target is where a direct jump or call leads.
 func (in *inst) target() int32 { return in.next() + int32(in.Imm) }
 
-func (in *inst) isBranch() bool { return in.Op >= isa.JO && in.Op <= isa.JG || in.Op == isa.JCXZ }
+func (in *inst) isBranch() bool { return in.Op.Is(isa.Jcc) || in.Op == isa.JCXZ }
 
 func (in *inst) isJump() bool { return in.Op == isa.JMP && in.ModRM == 0 }
 

@@ -78,14 +78,11 @@ const (
 // placed says that the memory operand is at Operand: only a gather may have an index, a vector
 // register that the test must set. Its three registers must differ.
 func placed(in *isa.Inst) bool {
-	if !Gathers(in.Op) {
+	if !in.Op.Is(isa.Gather) {
 		return in.Index == isa.None
 	}
 	return in.Index != isa.None && in.Reg != in.V && in.Reg != in.Index && in.V != in.Index
 }
-
-// Gathers reports whether op is one of AVX2's gathers.
-func Gathers(op isa.Op) bool { return op >= isa.VPGATHERDD && op <= isa.VGATHERQPD }
 
 // Draw returns an instruction of this encoding with random operands, in registers or in memory,
 // that a test wants; ok is false if there is none. One in memory lies at Operand.

@@ -61,7 +61,7 @@ func Has(op isa.Op) bool {
 	if op == isa.DPPS || op == isa.DPPD {
 		return native.AMD()
 	}
-	return op < isa.SHA1NEXTE || op > isa.SHA256MSG2 || native.SHA()
+	return !op.Is(isa.SHA) || native.SHA()
 }
 
 //go:noescape

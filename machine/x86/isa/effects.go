@@ -83,7 +83,7 @@ func (i *Inst) Writes() bool { return facts[i.Args[0]].memory() && !onlyReads[i.
 
 // onlyReads are the instructions without vectors that leave their first operand as it is: of the x87 unit's, all that don't store.
 var onlyReads = func() (t [NumOps]bool) {
-	for op := FADD; op <= FWAIT; op++ {
+	for _, op := range X87.Ops() {
 		t[op] = true
 	}
 	for _, op := range [...]Op{FST, FSTP, FIST, FISTP, FISTTP, FBSTP, FNSTENV, FNSAVE, FNSTCW, FNSTSW} {

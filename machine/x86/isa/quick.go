@@ -211,7 +211,7 @@ func (w *row) quick(opcode byte, pp column, plain *row) bool {
 	switch {
 	case w.op == Illegal && !w.has(group), w.has(VEXOnly | I64 | VSIB), w.op == XCHG && !w.has(needModRM), w.has(group) && w.op == 7:
 		return false
-	case opcode == 0xc3, w.op >= MOVS && w.op <= OUTS:
+	case opcode == 0xc3, w.op.Is(StringOp):
 		return true
 	case pp >= pF3 && *w == *plain:
 		return false // the prefix means nothing, and is rare

@@ -62,7 +62,7 @@ func (i *Inst) Uses() (reads, writes Registers) {
 			reads |= general(i.Base)
 		}
 		if i.Index < 16 {
-			if i.Op >= VPGATHERDD && i.Op <= VGATHERQPD {
+			if i.Op.Is(Gather) {
 				reads |= vectors(i.Index)
 			} else {
 				reads |= general(i.Index)
@@ -75,7 +75,7 @@ func (i *Inst) Uses() (reads, writes Registers) {
 	if i.Size < 4 {
 		reads |= writes
 	}
-	if i.Op >= MOVS && i.Op <= OUTS && i.Flags&(Rep|Repne) != 0 {
+	if i.Op.Is(StringOp) && i.Flags&(Rep|Repne) != 0 {
 		reads, writes = reads|general(RCX), writes|general(RCX)
 	}
 	return reads, writes
@@ -84,7 +84,7 @@ func (i *Inst) Uses() (reads, writes Registers) {
 // usual is the way of most instructions: the first operand is changed, by the others. A VEX
 // instruction does not read its destination.
 func (i *Inst) usual() [4]operand {
-	if i.Op >= MOVUPS && (i.Flags&VEX != 0 && (i.Op < VFMADDSUB132PS) || facts[i.Args[0]].method == modrmReg) {
+	if i.Op.Is(SIMD) && (i.Flags&VEX != 0 && !i.Op.Is(FMA|AVX512) || facts[i.Args[0]].method == modrmReg) {
 		return [4]operand{out, in, in, in}
 	}
 	return [4]operand{inout, in, in, in}

@@ -41,7 +41,7 @@ func wideAgainstObjdump(t *testing.T, arch string, mode Mode) {
 			b = append(b, byte(r.Uint32()))
 		}
 		var in Inst
-		if DecodeWide(&in, b, mode) && in.Op >= WIDE {
+		if DecodeWide(&in, b, mode) && in.Op.Is(AVX512) {
 			codes, insts = append(codes, b), append(insts, in)
 		}
 	}

@@ -23,7 +23,7 @@ func TestAgrees(t *testing.T) {
 	tr := &NewCache(code.RW, code.RX(), Layout{X87: true}).tr
 	tr.origin = 512 << 10
 	amd := native.AMD()
-	for op := range isa.MOVUPS {
+	for _, op := range isa.X87.Ops() {
 		if systems[op].with == ofX87 && !tr.agrees(op) {
 			if t.Logf("%v is the interpreter's on this host", op); amd {
 				t.Fail()

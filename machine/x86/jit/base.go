@@ -107,7 +107,7 @@ func registerAccess(in *isa.Inst, base uint8, store bool) (disp, size int32, ok 
 func isPlain(in *isa.Inst) bool {
 	return in.Flags&isa.Mem != 0 && in.Base <= isa.RIP && in.Base != isa.None && in.Addr == 8 && in.Seg != isa.FS && in.Seg != isa.GS &&
 		isNear(int64(in.Disp)) && in.Op != isa.LEA && in.Op != isa.NOP && in.Op != isa.PREFETCH && in.Op != isa.CLFLUSH &&
-		(in.Op < isa.VPGATHERDD || in.Op > isa.VGATHERQPD) // the index is a vector
+		!in.Op.Is(isa.Gather) // the index is a vector
 }
 
 // registerMoves reports whether an instruction leaves a register, but for a constant that it adds.

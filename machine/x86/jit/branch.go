@@ -11,7 +11,7 @@ import (
 // branch is a conditional jump. The way that the trace doesn't take is out of line.
 func (t *translator) branch(in *isa.Inst) {
 	t.restoreFor(in.Op.Effects().Reads)
-	cond, other := amd64.Cond(in.Op-isa.JO), (*translator).jumps
+	cond, other := amd64.Cond(in.Op.Condition()), (*translator).jumps
 	if t.taken[t.now] {
 		cond, other = cond.Not(), (*translator).goesOn
 	}

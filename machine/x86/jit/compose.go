@@ -36,7 +36,7 @@ var recipes = [...]recipe{
 
 // recipeOf returns that of an instruction, or nil if it is copied.
 func (t *translator) recipeOf(in *isa.Inst) *recipe {
-	if in.Op == isa.DPPS || in.Op == isa.DPPD || hashes(in.Op) && !t.layout.SHA {
+	if in.Op == isa.DPPS || in.Op == isa.DPPD || in.Op.Is(isa.SHA) && !t.layout.SHA {
 		return &recipes[in.Op]
 	}
 	return nil

@@ -98,7 +98,7 @@ func EffectsOf(in *isa.Inst) (e isa.Effects, known bool) {
 	switch {
 	case hostClears(in.Op):
 		e = isa.Effects{Writes: isa.Arithmetic}
-	case in.Op >= isa.ROL && in.Op <= isa.SHRD:
+	case in.Op.Is(isa.AnyShift):
 		e, known = shiftEffects(in)
 	}
 	return e, known

@@ -10,18 +10,15 @@ import (
 // Hosts differ in the estimates of 1/x and 1/√x. The guest's are the exact values, rounded to 12 bits: see package vector.
 
 func init() {
-	for op := isa.RSQRTPS; op <= isa.RCPSS; op++ {
+	for _, op := range isa.Estimate.Ops() {
 		systems[op] = system{write: (*translator).estimate, who: floats, with: estimated}
 	}
 }
 
-// estimates reports whether an instruction does.
-func estimates(op isa.Op) bool { return op >= isa.RSQRTPS && op <= isa.RCPSS }
-
 // estimate computes one element after the other, or leaves where one is very large or small, no number, or negative under a root.
 func (t *translator) estimate(in *isa.Inst) {
 	const result, operand, was, temp = spilledAt, spilledAt + 32, spilledAt + 64, 0
-	root, alone := in.Op <= isa.RSQRTSS, in.Op == isa.RSQRTSS || in.Op == isa.RCPSS
+	root, alone := in.Op == isa.RSQRTPS || in.Op == isa.RSQRTSS, in.Op == isa.RSQRTSS || in.Op == isa.RCPSS
 	length, vex := int32(16), in.Flags&isa.VEX != 0
 	switch {
 	case alone:

@@ -12,20 +12,6 @@ import (
 // Theirs have translations of their own, where each instruction that may raise one is tried: if it has raised what the guest
 // wants to hear of, its result is taken back, and the interpreter executes it. Kernels have only such.
 
-// raises are the vector instructions that may raise an exception.
-var raises = func() (r [isa.NumOps]bool) {
-	for _, ops := range [...][2]isa.Op{
-		{isa.CVTPI2PS, isa.COMISD}, {isa.SQRTPS, isa.SQRTSD}, {isa.ADDPS, isa.MAXSD}, {isa.HADDPD, isa.CMPSD}, {isa.ADDSUBPD, isa.ADDSUBPS},
-		{isa.CVTTPD2DQ, isa.CVTPD2DQ}, {isa.ROUNDPS, isa.ROUNDSD}, {isa.DPPS, isa.DPPD}, {isa.VCVTPH2PS, isa.VCVTPS2PH},
-		{isa.VFMADDSUB132PS, isa.VFNMSUB231SD}, {isa.WIDE, isa.WIDE}, {isa.WIDETEST, isa.WIDETEST},
-	} {
-		for op := ops[0]; op <= ops[1]; op++ {
-			r[op] = true
-		}
-	}
-	return r
-}()
-
 // tries reports whether an instruction that may raise an exception can be tried: its result must be in one register, of which the
 // Frame has room for a copy.
 func (t *translator) tries(in *isa.Inst) bool {

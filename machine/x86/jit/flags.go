@@ -31,7 +31,7 @@ const (
 // flowOf says it of an instruction.
 func flowOf(in *isa.Inst) (f flow) {
 	e := in.Op.Effects()
-	if in.Op >= isa.ROL && in.Op <= isa.SHRD {
+	if in.Op.Is(isa.AnyShift) {
 		n, known := count(in)
 		switch {
 		case !known:
@@ -50,7 +50,7 @@ func flowOf(in *isa.Inst) (f flow) {
 	case changed != 0:
 		f |= writesFlags
 	}
-	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || in.Op < isa.MOVUPS && !stays[in.Op] || onMMX(in) || estimates(in.Op) {
+	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !stays[in.Op] || onMMX(in) || in.Op.Is(isa.Estimate) {
 		f |= mayLeave
 	}
 	return f

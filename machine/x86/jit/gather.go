@@ -14,7 +14,7 @@ var gathered = [isa.NumOps][2]uint8{
 }
 
 func init() {
-	for op := isa.VPGATHERDD; op <= isa.VGATHERQPD; op++ {
+	for _, op := range isa.Gather.Ops() {
 		systems[op] = system{write: (*translator).gather, who: floats, with: ofVectors}
 	}
 }

@@ -4,14 +4,10 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
-	"tandem/machine/x86/isa"
 )
 
 // The instructions of SHA, for hosts without them: Intel's before Ice Lake. A guest has them on every host, and its libraries
 // prefer them. Letters are those of FIPS 180-4; words are listed from the lowest one up.
-
-// hashes reports whether an instruction is one of them.
-func hashes(op isa.Op) bool { return op >= isa.SHA1NEXTE && op <= isa.SHA256MSG2 }
 
 var (
 	addWords  = vectorOp{1, 1, 0xfe} // PADDD

@@ -28,17 +28,17 @@ var writers = func() (w [isa.NumOps]writer) {
 	} {
 		w[op] = (*translator).plain
 	}
-	for op := isa.SETO; op <= isa.CMOVG; op++ {
+	for _, op := range (isa.SETcc | isa.CMOVcc).Ops() {
 		w[op] = (*translator).plain
 	}
-	for op := isa.ROL; op <= isa.SHRD; op++ {
+	for _, op := range isa.AnyShift.Ops() {
 		w[op] = (*translator).shift
 	}
 	w[isa.LEA], w[isa.MOVZX] = (*translator).lea, (*translator).zeroExtend
 	for op := range w {
 		stays[op] = w[op] != nil
 	}
-	for op := isa.JO; op <= isa.JG; op++ {
+	for _, op := range isa.Jcc.Ops() {
 		w[op] = (*translator).branch
 	}
 	w[isa.JCXZ] = (*translator).branchCX
@@ -71,7 +71,7 @@ func distant(in *isa.Inst) bool {
 	switch {
 	case in.Flags&isa.Mem != 0 && in.Base == isa.RIP:
 		by = int64(in.Disp)
-	case in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || isBranch(in)):
+	case in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc)):
 		by = int64(in.Imm)
 	}
 	return int64(next(in))+by > math.MaxInt32
@@ -88,11 +88,11 @@ func (t *translator) copies(in *isa.Inst) bool {
 	if in.Flags&isa.Mem != 0 && (in.ModRM == 0 && (t.word == longWord || !isDirect(in)) || in.Width == 0 && in.Op != isa.LEA && in.Op != isa.NOP && in.Op != isa.PREFETCH) {
 		return false // its address is in the instruction, or it knows how much it accesses
 	}
-	if in.Op >= isa.MOVUPS {
+	if in.Op.Is(isa.SIMD) {
 		if t.wide != 0 && in.Flags&isa.VEX != 0 && t.recipeOf(in) != nil {
 			return false // its temps are longer than what is kept
 		}
-		return t.vectors && !notCopied[in.Op] && (!t.trapping || !raises[in.Op] || t.tries(in)) && (!onMMX(in) || t.copiesMMX(in)) && t.encodes(in)
+		return t.vectors && !notCopied[in.Op] && (!t.trapping || !in.Op.Is(isa.SIMDFloat) || t.tries(in)) && (!onMMX(in) || t.copiesMMX(in)) && t.encodes(in)
 	}
 	if writers[in.Op] == nil {
 		return false
@@ -122,7 +122,7 @@ func (t *translator) copies(in *isa.Inst) bool {
 			return false
 		}
 	case isa.RCL, isa.RCR, isa.SHL, isa.SHR, isa.SAR:
-		if n, ok := count(in); in.Size < 4 && (ok && n >= 8*in.Size || !ok && in.Op <= isa.RCR) {
+		if n, ok := count(in); in.Size < 4 && (ok && n >= 8*in.Size || !ok && in.Op.Is(isa.Rotate)) {
 			return false // flags of their own
 		}
 	}
@@ -157,10 +157,10 @@ func writerOf(in *isa.Inst) writer {
 	if onMMX(in) {
 		return (*translator).floating
 	}
-	if raises[in.Op] {
+	if in.Op.Is(isa.SIMDFloat) {
 		return (*translator).arithmetic
 	}
-	if in.Op >= isa.MOVUPS {
+	if in.Op.Is(isa.SIMD) {
 		return (*translator).plain
 	}
 	return writers[in.Op]
@@ -185,7 +185,7 @@ func (t *translator) copied(in *isa.Inst, e isa.Effects) {
 	}
 	kept := changed == isa.Arithmetic && t.plan(in)
 	t.operation(in)
-	if in.Op >= isa.MOVUPS && in.Writes() {
+	if in.Op.Is(isa.SIMD) && in.Writes() {
 		for i := first; i < len(t.asides); i++ {
 			t.asides[i].done = int32(t.here())
 		}
@@ -221,7 +221,7 @@ func (t *translator) reach(in *isa.Inst, a access) {
 
 // masked reports whether an instruction may leave out elements of its memory operand.
 func masked(in *isa.Inst) bool {
-	return in.Flags&isa.Masked != 0 || in.Op >= isa.VMASKMOVPS && in.Op <= isa.VPMASKMOVQ
+	return in.Flags&isa.Masked != 0 || in.Op.Is(isa.MaskedMove)
 }
 
 // aligned reports whether a memory operand must be (SDM vol. 1, 14.9).
@@ -232,7 +232,7 @@ func aligned(in *isa.Inst) bool {
 	case isa.MOVUPS, isa.MOVUPD, isa.MOVDQU, isa.LDDQU, isa.PCMPESTRI, isa.PCMPESTRM, isa.PCMPISTRI, isa.PCMPISTRM:
 		return false
 	}
-	return in.Op >= isa.MOVUPS && in.Flags&isa.VEX == 0 && in.Width == 16
+	return in.Op.Is(isa.SIMD) && in.Flags&isa.VEX == 0 && in.Width == 16
 }
 
 // operation writes the instruction itself, with those registers that are in the Frame loaded

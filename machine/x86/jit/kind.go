@@ -66,8 +66,8 @@ func (ks *kinds) of(in *isa.Inst, place int, b []byte) *kind {
 func (k *kind) learn(in *isa.Inst) {
 	*k = kind{
 		write: writerOf(in), effects: in.Op.Effects(), flow: flowOf(in),
-		known: true, ends: in.Op != isa.JMP && leaves(in), counts: in.Op >= isa.ROL && in.Op <= isa.SHRD,
-		near:   in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || isBranch(in)),
+		known: true, ends: in.Op != isa.JMP && leaves(in), counts: in.Op.Is(isa.AnyShift),
+		near:   in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc)),
 		stores: in.Writes(), aligned: aligned(in), general: in.General(),
 	}
 	if in.Flags&isa.Mem != 0 {

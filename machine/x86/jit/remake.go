@@ -101,7 +101,7 @@ func remakes(in *isa.Inst) (done, kept isa.Registers, ok bool) {
 	if !b.number {
 		kept = 1 << b.guest
 	}
-	if in.Op >= isa.ROL && in.Op <= isa.SHRD || in.Op == isa.ADD && kept == done {
+	if in.Op.Is(isa.AnyShift) || in.Op == isa.ADD && kept == done {
 		done = never
 	}
 	if done |= kept; kept == 1<<a.guest && !a.memory {

@@ -26,9 +26,6 @@ func count(in *isa.Inst) (n uint8, ok bool) {
 	return uint8(in.Imm) & mask, true
 }
 
-// rotates reports whether a shift leaves SF, ZF, AF and PF as they are.
-func rotates(op isa.Op) bool { return op <= isa.RCR }
-
 // shift copies a shift or rotation.
 func (t *translator) shift(in *isa.Inst) {
 	if e, known := shiftEffects(in); known {
@@ -58,7 +55,7 @@ func (t *translator) shiftByCL(in *isa.Inst, e isa.Effects) {
 		t.copied(in, isa.Effects{Writes: isa.Arithmetic})
 		return
 	}
-	if in.Size < 4 && !rotates(in.Op) { // by more than there is: the interpreter knows the flags
+	if in.Size < 4 && !in.Op.Is(isa.Rotate) { // by more than there is: the interpreter knows the flags
 		t.begin()
 		t.Mov(amd64.S32, t1, amd64.RCX)
 		t.RI(amd64.AND, amd64.S32, t1, 31)
@@ -78,7 +75,7 @@ func (t *translator) shiftByCL(in *isa.Inst, e isa.Effects) {
 	if in.Size == 8 {
 		mask = 63
 	}
-	if rotates(in.Op) {
+	if in.Op.Is(isa.Rotate) {
 		masks += 128
 	}
 	t.RI(amd64.AND, amd64.S32, t2, mask)

@@ -452,11 +452,11 @@ func (t *translator) bit(in *isa.Inst) {
 	t.page(int32(in.Size), access{size: in.Size, store: in.Op != isa.BT})
 	t.restore()
 	t.Load(size, t2, amd64.At(t0, 0))
-	t.Bit(bitOps[in.Op-isa.BT], size, t2, t.read(in.Reg, t1))
+	t.Bit(bitOps[in.Op], size, t2, t.read(in.Reg, t1))
 	if in.Op != isa.BT {
 		t.Store(size, amd64.At(t0, 0), t2)
 	}
 	t.flags = flags{host: true, undefined: in.Op.Effects().Undefined, by: int16(t.now)}
 }
 
-var bitOps = [...]amd64.Bit{amd64.BT, amd64.BTS, amd64.BTR, amd64.BTC}
+var bitOps = [...]amd64.Bit{isa.BT: amd64.BT, isa.BTS: amd64.BTS, isa.BTR: amd64.BTR, isa.BTC: amd64.BTC}

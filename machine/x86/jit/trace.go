@@ -67,7 +67,7 @@ type translator struct {
 	rw            []byte           // the cache
 	rx            uintptr          // its executable view
 	origin        int              // where Code is in it
-	tried, agreed [isa.MOVUPS]bool // see agrees
+	tried, agreed [isa.NumOps]bool // see agrees
 }
 
 // uses are the general registers that an instruction reads and writes, and those that may be the base of what it accesses.
@@ -173,12 +173,12 @@ func (t *translator) collect(off uint16) {
 		}
 		t.insts = t.all[:n+1]
 		t.uses[n], t.flow[n], t.taken[n] = k.usesOf(in), k.flowOf(in), false
-		if t.trapping && raises[in.Op] {
+		if t.trapping && in.Op.Is(isa.SIMDFloat) {
 			t.flow[n] |= mayLeave
 		}
 		if k.near {
 			to, near := target(in)
-			t.taken[n] = near && (in.Op == isa.JMP || isBranch(in) && (*t.ways.at(t.va + uint64(off)) || t.looping && to == t.insts[0].Off))
+			t.taken[n] = near && (in.Op == isa.JMP || in.Op.Is(isa.Jcc) && (*t.ways.at(t.va + uint64(off)) || t.looping && to == t.insts[0].Off))
 		}
 		if k.ends || in.Op == isa.JMP && leaves(in) {
 			return
@@ -206,9 +206,6 @@ func (t *translator) following(i int) uint16 {
 	}
 	return next(&t.insts[i])
 }
-
-// isBranch reports whether an instruction is a conditional jump, of those that depend on flags.
-func isBranch(in *isa.Inst) bool { return in.Op >= isa.JO && in.Op <= isa.JG }
 
 // target is where a direct jump or call goes if that is in its page.
 func target(in *isa.Inst) (off uint16, ok bool) {

@@ -36,7 +36,7 @@ func TestAll(t *testing.T) {
 			b[2], b[3] = b[2]|0x78, b[3]|8
 		}
 		var in isa.Inst
-		if isa.DecodeWide(&in, b[:], isa.Bits64); in.Op < isa.WIDE || in.Op == isa.WIDEGATHER || in.Op == isa.WIDESCATTER {
+		if isa.DecodeWide(&in, b[:], isa.Bits64); !in.Op.Is(isa.AVX512) || in.Op == isa.WIDEGATHER || in.Op == isa.WIDESCATTER {
 			continue
 		}
 		x := Operands{MXCSR: 0x1f80}
