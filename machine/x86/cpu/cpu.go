@@ -28,6 +28,7 @@ import (
 	"tandem/machine/tlb"
 	"tandem/machine/x86/apic"
 	"tandem/machine/x86/direct"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 	"tandem/machine/x86/vector"
@@ -74,6 +75,7 @@ type System struct {
 
 	jit      *jit.Cache    // nil where the interpreter runs everything
 	direct   *direct.Cache // nil without the host's MMU
+	hostCPU  emit.Host
 	warmth   warmth
 	renewal  renewal
 	landings landings

@@ -57,9 +57,9 @@ func (s *System) UseMMU(mmu core.MMU) {
 	if s.jit == nil {
 		return
 	}
-	s.direct = direct.New(mmu, s.jit)
+	s.direct = direct.New(mmu, s.hostCPU, &s.jit.Stats)
 	for _, c := range s.CPUs {
-		c.lent = direct.Processor{Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.shared, Aux: &c.msr.tscAux, Lend: c.lendUnit, Uppers: c.uppers}
+		c.lent = direct.Processor{Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.shared.Shared, Aux: &c.msr.tscAux, Lend: c.lendUnit, Uppers: c.uppers}
 	}
 }
 

@@ -20,11 +20,11 @@ func TestDirectLockstep(t *testing.T) { directLockstep(t, false) }
 func TestDirectWideLockstep(t *testing.T) { directLockstep(t, true) }
 
 func directLockstep(t *testing.T, wide bool) {
-	has := layout.Loops
-	t.Cleanup(func() { layout.Loops = has })
+	has := layout.FastLoop
+	t.Cleanup(func() { layout.FastLoop = has })
 	for seed := *firstSeed; seed < *firstSeed+3**lockSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			layout.Loops = seed%3 == 0
+			layout.FastLoop = seed%3 == 0
 			p := newPairOf(t, [...]int{4 << 20, 224 << 10}[seed%2], nil, func(g *fexGuest) { // the second is full all the time
 				if wide {
 					g.computes(t, rand.New(rand.NewPCG(uint64(seed), 512)))

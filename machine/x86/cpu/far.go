@@ -2,9 +2,7 @@
 
 package cpu
 
-import (
-	"tandem/machine/x86/isa"
-)
+import "tandem/machine/x86/isa"
 
 // codeSegment checks that sel is code that a far jump or call may go to (SDM vol. 3, 5.8.1).
 func (c *CPU) codeSegment(sel uint16) (d descriptor, ok bool) {

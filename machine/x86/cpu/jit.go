@@ -9,6 +9,7 @@ import (
 	"tandem/machine/jit/native"
 	"tandem/machine/mem"
 	"tandem/machine/tlb"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 	"tandem/machine/x86/vector"
@@ -28,8 +29,9 @@ func (s *System) Translate(rw []byte, rx uintptr) {
 	if s.AVX512 {
 		rest := (len(rw) - wide.Size) &^ 63
 		s.Compute(rw[rest:], rx+uintptr(rest))
-		rw, l.Wide = rw[:rest:rest], wideLayout
+		rw, l.AVX512At = rw[:rest:rest], wideLayout
 	}
+	s.hostCPU = l.Host
 	s.jit, s.warmth = jit.NewCache(rw, rx, l), make(warmth, warmPlaces)
 	s.renewal.enough = worthInsts
 	s.forgetLandings()
@@ -187,7 +189,7 @@ func (c *CPU) vectorsOn() bool {
 // the interpreter do what it left for. It reports whether the code behind that is known to be cold.
 func (c *CPU) runTranslated(code uintptr) (cold bool) {
 	f, cache := &c.ctx.frame, c.sys.jit
-	f.Flags, f.Page = jit.Pack(c.lazy.get()), c.rip&^mem.PageMask
+	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
 	f.SetMXCSR(c.mxcsr)
 	f.Target = uint64(code)
@@ -239,7 +241,7 @@ running:
 		f.Target = uint64(resume)
 	}
 	c.takeUnit()
-	c.lazy.set(jit.Unpack(f.Flags))
+	c.lazy.set(emit.Unpack(f.Flags))
 	c.mxcsr, c.rip = f.MXCSR(), f.Page+uint64(site.Off)
 	if site.Narrow {
 		c.goNarrow(displacement)

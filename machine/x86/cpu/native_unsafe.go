@@ -7,6 +7,7 @@ import (
 
 	"tandem/machine/jit/native"
 	"tandem/machine/tlb"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 	"tandem/machine/x86/x87"
@@ -20,8 +21,8 @@ var layout = jit.Layout{
 	JumpEntries: tlb.JumpEntries,
 	ReadSecond:  fromStack(unsafe.Offsetof(context{}.ReadSecond)), WriteSecond: fromStack(unsafe.Offsetof(context{}.WriteSecond)), SecondEntries: tlb.SecondEntries,
 	Tables: fromStack(unsafe.Offsetof(context{}.Tables)), TableEntries: tlb.TableEntries,
-	CPU: processor,
-	SHA: native.SHA(), Loops: native.AMD(), X87: true,
+	CPU:  processor,
+	Host: emit.Host{SHA: native.SHA(), FastLoop: native.AMD(), X87: true},
 }
 
 // processor tells translated code where the parts of a processor are, from c.r on, which comes
@@ -65,7 +66,7 @@ func runCode(c *CPU, code uintptr) (left uint64) {
 		c.findPartners()
 	}
 	control := uint64(c.x87.Control())
-	if c.shared.Now = 0; c.shared.Lent == 0 {
+	if c.shared.Now = 0; c.shared.X87Loaded == 0 {
 		c.shared.Control, c.shared.Exceptions = control, uint64(c.x87.Status()&exceptions)
 	}
 	left = native.EnterCopied(code, c.ctx.frame.Stack(), c.left)

@@ -2,9 +2,7 @@
 
 package cpu
 
-import (
-	"tandem/machine/x86/isa"
-)
+import "tandem/machine/x86/isa"
 
 // port reads or writes an I/O port. Where there is no device all bits are ones.
 func (c *CPU) port(number uint16, size uint8) uint64 {

@@ -2,9 +2,7 @@
 
 package cpu
 
-import (
-	"tandem/machine/x86/isa"
-)
+import "tandem/machine/x86/isa"
 
 // Loading the tables' own segments: LLDT and LTR.
 func lldt(c *CPU, in *inst) next {

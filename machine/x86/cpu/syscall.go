@@ -2,9 +2,7 @@
 
 package cpu
 
-import (
-	"tandem/machine/x86/isa"
-)
+import "tandem/machine/x86/isa"
 
 func syscall(c *CPU, in *inst) next {
 	if c.efer&eferSCE == 0 || !c.protected() {

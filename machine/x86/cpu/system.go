@@ -5,8 +5,8 @@ package cpu
 import (
 	"tandem/machine/event"
 	"tandem/machine/x86/apic"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
-	"tandem/machine/x86/jit"
 )
 
 // Control registers (SDM vol. 3, 2.5).
@@ -272,11 +272,11 @@ func clac(c *CPU, in *inst) next {
 }
 
 // tscLine is the time-stamp counter, 1 GHz of guest time, as a formula of the steps behind one.
-func (c *CPU) tscLine() (from event.Step, l jit.Line) {
+func (c *CPU) tscLine() (from event.Step, l emit.Counter) {
 	from, base, rate := c.sys.Clock.Line()
-	l = jit.Line{Base: uint64(base), Rate: rate, Scale: apic.TSCPerTick}
+	l = emit.Counter{Base: uint64(base), Rate: rate, Scale: apic.TSCPerTick}
 	if !c.sys.Quirks.CoarseTSC {
-		l = jit.Line{Base: l.Base * l.Scale, Rate: l.Rate * l.Scale, Scale: 1}
+		l = emit.Counter{Base: l.Base * l.Scale, Rate: l.Rate * l.Scale, Scale: 1}
 	}
 	return from, l
 }

@@ -73,16 +73,16 @@ func (c *CPU) lendUnit() bool {
 	if !c.x87.Quiet() {
 		return false
 	}
-	c.x87.Put(&c.shared.Unit)
-	c.shared.Lent = 1
+	c.x87.Put(&c.shared.X87)
+	c.shared.X87Loaded = 1
 	return true
 }
 
 // takeUnit takes it back.
 func (c *CPU) takeUnit() {
-	if c.shared.Lent != 0 {
-		c.x87.Get(&c.shared.Unit)
-		c.shared.Lent = 0
+	if c.shared.X87Loaded != 0 {
+		c.x87.Get(&c.shared.X87)
+		c.shared.X87Loaded = 0
 	}
 }
 

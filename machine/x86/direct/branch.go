@@ -26,10 +26,11 @@ func (t *translator) branch(in *inst) {
 	t.aim(in.target(), 1)
 	if in.Op == isa.JCXZ {
 		t.readTo(t0, isa.RCX)
-		t.bytes(opJRCXZ, 2, opShort, jumpLen)
-		t.jumpTo(opJump, 0)
+		t.Jump8(amd64.JRCXZ, amd64.Rel8Len)
+		t.Jump8(amd64.JMP8, amd64.Rel32Len)
+		t.jumpTo(amd64.JMP32, 0)
 	} else {
-		t.Put(0x800f|uint64(in.Op.Condition())<<8, 6)
+		t.Jcc32(amd64.Cond(in.Op.Condition()), 0)
 	}
 	t.step()
 	t.link(linked, in.target(), in.off)
@@ -71,7 +72,7 @@ func (t *translator) goTo(off int32) {
 	}
 	t.checked(off, to.since, to.seating, func() {
 		t.adapt(to)
-		t.jumpTo(opJump, 0)
+		t.jumpTo(amd64.JMP32, 0)
 		t.link(linked, off, 0)
 	})
 }
@@ -85,7 +86,7 @@ func (t *translator) checked(off int32, most uint8, seating uint16, end func()) 
 	}
 	t.adapt(state{seating: seating})
 	t.Shrx(amd64.S64, t0, steps, frame)
-	short, before := t.skip(opJRCXZ), t.state
+	short, before := t.skip(amd64.JRCXZ), t.state
 	t.since = 0
 	end()
 	t.land(short)
@@ -102,7 +103,7 @@ func (t *translator) jump(in *inst) {
 	t.adapt(state{owed: -1})
 	t.mark(access, in.off)
 	t.loadTarget(in)
-	t.lookUp(jumpDigit)
+	t.JmpNoBase(t.firstIndex())
 }
 
 // loadTarget puts into t1 where an instruction leads. It faults if that is no address of a program.
@@ -114,12 +115,6 @@ func (t *translator) loadTarget(in *inst) {
 	}
 	t.distance(t0, t1)
 }
-
-// Of the opcode FF.
-const callDigit, jumpDigit = 2, 4
-
-// lookUp calls, or jumps to, what the lookups have first for t1.
-func (t *translator) lookUp(digit amd64.Reg) { t.baseless(0xff, amd64.S32, digit, t.firstIndex()) }
 
 // firstIndex returns where that is. It takes t0.
 func (t *translator) firstIndex() amd64.Mem {
@@ -137,13 +132,13 @@ func (t *translator) call(in *inst) {
 	}
 	t.Load(amd64.S64, t0, t.ofPage(vaAt))
 	t.Lea(amd64.S64, t0, amd64.At(t0, in.next()))
-	t.bytes(0x51) // push t0: if that has room, so has the call
+	t.Push(t0) // if that has room, so has the call
 	t.Store(amd64.S64, t.prefixed(t.onTop(-8)), t0)
 	t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, -8))
 	if t.state = plain; in.ModRM != 0 {
-		t.lookUp(callDigit)
+		t.CallNoBase(t.firstIndex())
 	} else {
-		t.jumpTo(opCall, 0)
+		t.jumpTo(amd64.CALL32, 0)
 		t.link(linked, in.target(), 0)
 	}
 	t.since = returned
@@ -161,9 +156,9 @@ func (t *translator) ret(in *inst) {
 		t.Load(amd64.S64, t0, amd64.At(amd64.RSP, 8))
 		t.Unary(amd64.NOT, amd64.S64, t0)
 		t.moved = int8(-dropped)
-		t.ifZero(sum(t0, t1, 1), func() { t.bytes(0xc2, 8, 0) }, func() { // ret 8
+		t.ifZero(sum(t0, t1, 1), func() { t.RetImm(8) }, func() {
 			t.mark(interpreted, in.off)
-			t.jumpTo(opCall, t.cache.thunks.unexpected)
+			t.jumpTo(amd64.CALL32, t.cache.thunks.unexpected)
 		})
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 
 	"tandem/machine/core"
-	"tandem/machine/x86/jit"
+	"tandem/machine/x86/emit"
 )
 
 // Cache has the translations of a machine, which all its Spaces share. It is filled from one end to the other, and then emptied as a whole.
@@ -15,7 +15,7 @@ type Cache struct {
 	Observe func(core.Piece)
 
 	mmu    core.MMU
-	other  *jit.Cache // has the Copier, and the statistics of both
+	stats  *core.Translated // shared with package jit
 	rw     []byte
 	rx     uintptr
 	used   int32
@@ -42,14 +42,14 @@ const (
 	maxPages    = 1 << 15
 	targetBits  = 17
 	numTargets  = 1 << targetBits
-	maxRunBytes = 768 * jit.MaxCopied // more than the longest instructions take, which are composed
+	maxRunBytes = 768 * maxInsts // more than the longest instructions take, which are composed
 )
 
-// New returns a Cache beside that of the other translator.
-func New(mmu core.MMU, other *jit.Cache) *Cache {
-	c := &Cache{mmu: mmu, other: other, lookups: overlay[lookups](mmu.Low()), pages: make([]*Page, 1), shared: map[uint64]bool{}}
+// New returns an empty Cache that counts what it does in stats.
+func New(mmu core.MMU, host emit.Host, stats *core.Translated) *Cache {
+	c := &Cache{mmu: mmu, stats: stats, lookups: overlay[lookups](mmu.Low()), pages: make([]*Page, 1), shared: map[uint64]bool{}}
 	c.rw, c.rx = mmu.Code()
-	c.tr.cache = c
+	c.tr.cache, c.tr.Host, c.tr.RW, c.tr.RX = c, host, c.rw, c.rx
 	c.begin().writeThunks()
 	c.finish(core.Piece{})
 	c.empty()
@@ -64,6 +64,9 @@ func (c *Cache) Size() int { return len(c.rw) }
 func (c *Cache) Thunks() core.Piece {
 	return core.Piece{At: c.rx, Size: int(c.thunks.end), Thunk: "enter, leave and find direct code"}
 }
+
+// List has f receive a listing of every run that is translated from now on.
+func (c *Cache) List(f func(*emit.Listing)) { c.tr.OnListing = f }
 
 // Renew has the Cache emptied before it is used again.
 func (c *Cache) Renew() { c.stale = true }
@@ -92,7 +95,8 @@ func (c *Cache) empty() {
 
 // begin has the translator write where there is room, and finish keeps what it wrote.
 func (c *Cache) begin() *translator {
-	c.tr.Copier = c.other.Copier(c.rw[:c.used:len(c.rw)])
+	c.tr.Reset()
+	c.tr.Code = c.rw[:c.used:len(c.rw)]
 	return &c.tr
 }
 
@@ -101,6 +105,7 @@ func (c *Cache) finish(p core.Piece) {
 	if err := c.tr.Finish(); err != nil {
 		panic(err)
 	}
+	c.tr.FinishListing()
 	if c.used = c.tr.here(); c.Observe != nil {
 		c.Observe(p)
 	}

@@ -4,6 +4,7 @@ package direct
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -11,10 +12,10 @@ import (
 func (t *translator) copy(in *inst) {
 	m := t.reach(in)
 	switch {
-	case t.Composes(&in.Inst):
-		t.Compose(&in.Inst, at(keptAt), func() amd64.Mem { return t.prefixed(m) })
+	case t.Synthesizes(&in.Inst):
+		t.Synthesize(&in.Inst, at(keptAt), func() amd64.Mem { return t.prefixed(m) })
 	case in.Pattern < isa.NumPatterns && in.Flags&isa.Mem == 0 && t.seating == 0 && (in.reads|in.writes)&^ownSeats == 0:
-		t.Code = append(t.Code, t.bytesAt(in.off)[:in.Len]...)
+		t.Bytes(t.bytesAt(in.off)[:in.Len]...)
 	default:
 		t.operation(in, m)
 	}
@@ -68,7 +69,7 @@ func (t *translator) operation(in *inst, m operand) {
 	if t.prefixed(m); memory {
 		mem = &m.Mem
 	}
-	if t.Copy(&in.Inst, t.bytesAt(in.off), &hosts, mem); away == 0 {
+	if t.Copy(&in.Inst, &in.form.Form, t.bytesAt(in.off), emit.Operands{Reg: hosts[0], RM: hosts[1], V: hosts[2], Mem: mem}); away == 0 {
 		return
 	}
 	for _, i := range [...]int{2, 0, 1} { // the last one counts where two are the same

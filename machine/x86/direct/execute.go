@@ -5,8 +5,8 @@ package direct
 import (
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
-	"tandem/machine/x86/jit"
 )
 
 // Processor is what translated code reads and changes of one. It runs a 64-bit program that may use vectors and read the time, takes no exceptions of floating point,
@@ -14,7 +14,7 @@ import (
 type Processor struct {
 	Regs    *[16]uint64
 	Vectors *[16][4]uint64 // and behind them those of AVX-512, as jit.Layout says
-	Shared  *jit.Shared    // for the x87 unit, and the time
+	Shared  *emit.Shared   // for the x87 unit, and the time
 	Aux     *uint64        // what RDTSCP says beside that
 	Lend    func() bool    // puts the unit there, if translated code may have it
 	Uppers  func() uint64
@@ -78,9 +78,9 @@ func (s *Space) run(p *Processor, l label) *site {
 			f.host[seat] = p.Regs[guest]
 		}
 	}
-	f.target, f.flags, f.mxcsr = c.address(l.at), jit.Pack(p.Flags), p.MXCSR
+	f.target, f.flags, f.mxcsr = c.address(l.at), emit.Pack(p.Flags), p.MXCSR
 	f.vectors, f.upper, f.shared = addressOf(p.Vectors), p.Uppers(), addressOf(p.Shared)
-	f.unlent, f.control = 1-p.Shared.Lent, uint64(p.Control)
+	f.unlent, f.control = 1-p.Shared.X87Loaded, uint64(p.Control)
 	given := min(p.Left, maxSteps) + stepsBias
 	f.end, f.aux = p.Shared.End-p.Left+given, *p.Aux
 	left := f.enter(uintptr(c.address(c.thunks.enter)), given+uint64(l.owed))
@@ -89,7 +89,7 @@ func (s *Space) run(p *Processor, l label) *site {
 	s.restore(p, x)
 	done := given - left + uint64(x.owed)
 	p.Left -= done
-	stats := &c.other.Stats
+	stats := c.stats
 	stats.Entries++
 	stats.Steps += done
 	stats.Direct += done
@@ -114,7 +114,7 @@ func (s *Space) restore(p *Processor, x *site) {
 		}
 	}
 	p.Regs[isa.RSP] += uint64(x.moved)
-	p.Flags, p.MXCSR, p.Control = jit.Unpack(f.flags&x.undefined.mask(uint8(f.count))), f.mxcsr, uint16(f.control)
+	p.Flags, p.MXCSR, p.Control = emit.Unpack(f.flags&x.undefined.mask(uint8(f.count))), f.mxcsr, uint16(f.control)
 	p.RIP = f.pages[x.page].va + uint64(x.off)
 	switch x.why {
 	case lookedFor:

@@ -4,8 +4,8 @@ package direct
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
-	"tandem/machine/x86/jit"
 )
 
 // undefined are flags that are 0 for the guest, and may be anything on the host. Mostly they are overwritten before anybody looks.
@@ -22,15 +22,15 @@ const (
 var definedByCount = func() (d [2][256]uint16) {
 	for wide := range d {
 		for n := range d[wide] {
-			d[wide][n] = uint16(jit.Pack(^[...]uint64{0, isa.AF, isa.AF | isa.OF}[min(n%(32<<wide), 2)]))
+			d[wide][n] = uint16(emit.Pack(^[...]uint64{0, isa.AF, isa.AF | isa.OF}[min(n%(32<<wide), 2)]))
 		}
 	}
 	return d
 }()
 
-// mask has the flags that are defined, as jit.Pack has them.
+// mask has the flags that are defined, as emit.Pack has them.
 func (u undefined) mask(count uint8) uint64 {
-	m := jit.Pack(^uint64(u))
+	m := emit.Pack(^uint64(u))
 	if u&byCount != 0 {
 		m |= uint64(definedByCount[u/byCount64][count])
 	}
@@ -44,8 +44,8 @@ func (t *translator) define() {
 		return
 	}
 	t.Mov(amd64.S64, t.clobber(t1), amd64.RAX)
-	t.packFlags()
-	if mask := int32(jit.Pack(^uint64(u))); u&byCount == 0 {
+	t.FlagsToAX()
+	if mask := int32(emit.Pack(^uint64(u))); u&byCount == 0 {
 		t.RI(amd64.AND, amd64.S32, amd64.RAX, mask)
 	} else {
 		t.LoadZX(amd64.S8, t.clobber(t0), at(countAt))
@@ -53,14 +53,10 @@ func (t *translator) define() {
 		t.RI(amd64.OR, amd64.S32, t0, mask)
 		t.RR(amd64.AND, amd64.S32, amd64.RAX, t0)
 	}
-	t.unpackFlags()
+	t.FlagsFromAX()
 	t.Mov(amd64.S64, amd64.RAX, t1)
 	t.undefined = 0
 }
-
-// packFlags puts the flags into AX, as jit.Pack has them, and unpackFlags takes them from there.
-func (t *translator) packFlags()   { t.bytes(0x9f, 0x0f, 0x90, 0xc0) } // lahf; seto al
-func (t *translator) unpackFlags() { t.bytes(0x04, 0x7f, 0x9e) }       // add al, 127; sahf
 
 // flagsBefore defines what the instruction at hand reads, or would leave in a state that can't be told.
 func (t *translator) flagsBefore(in *inst) {

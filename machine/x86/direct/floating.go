@@ -35,5 +35,5 @@ func (t *translator) loadControl(in *inst) {
 	t.leaveUnlessBelow(4, in.off)
 	t.Load(amd64.S32, t0, at(spillAt))
 	t.Store(amd64.S32, at(controlAt), t0)
-	t.bytes(0x41, 0xd9, 0x6b, byte(controlAt)) // fldcw [frame+controlAt]
+	t.FPU(amd64.FLDCW, at(controlAt))
 }

@@ -7,7 +7,7 @@ import (
 
 	"tandem/machine/core"
 	"tandem/machine/jit/native"
-	"tandem/machine/x86/jit"
+	"tandem/machine/x86/emit"
 )
 
 // frameOf is what translated code finds around its register frame. Before and behind it each access faults.
@@ -27,12 +27,12 @@ type registers struct {
 	target                 uint64     // where the thunk enter goes on
 	native                 uint64     // Go's stack pointer
 	vectors, upper, shared uint64     // see Processor
-	flags                  uint64     // as jit.Pack has them
+	flags                  uint64     // as emit.Pack has them
 	gs                     uint64     // the distance of the stack's zone
 	end, aux               uint64     // Shared.End for the register steps, and Processor.Aux
 	mxcsr, goMXCSR         uint32
 	defined                [2][256]uint16 // the flags that are, after a shift of 32 and of 64 bits by so many
-	kept                   jit.Kept
+	kept                   emit.Scratch
 
 	// Within reach of short displacements.
 	home       [16]uint64 // the guest's registers that have no seat

@@ -4,18 +4,24 @@ package direct
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
 // isCopied reports whether an instruction is translated.
-func (in *inst) isCopied() bool {
+func (t *translator) isCopied(in *inst) bool {
 	memory := in.Flags&isa.Mem != 0
-	if in.form == nil || memory && (in.Seg == isa.GS || in.Base == isa.RIP && !isWithin(in.Disp, 1<<31-2*pageSize)) {
+	if memory && (in.Seg == isa.GS || in.Base == isa.RIP && !isWithin(in.Disp, 1<<31-2*pageSize)) {
 		return false
 	}
 	switch in.Op {
 	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
 		return true
+	}
+	if !t.supports(in) {
+		return false
+	}
+	switch in.Op {
 	case isa.XCHG, isa.XADD, isa.CMPXCHG:
 		return in.Reg < isa.AH && in.RM < isa.AH
 	case isa.MOVSXD:
@@ -30,7 +36,17 @@ func (in *inst) isCopied() bool {
 	if in.isBranch() || in.Op == isa.JMP || in.Op == isa.CALL {
 		return isWithin(int64(in.Imm), 1<<31-2*pageSize)
 	}
-	return !in.form.Special && (in.Seg != isa.FS || !in.alignsLoosely())
+	return in.Seg != isa.FS || !in.alignsLoosely()
+}
+
+// supports is Emitter.Supports, with the answer cached in the form where it holds for all its instructions.
+func (t *translator) supports(in *inst) bool {
+	if in.form.supported {
+		return true
+	}
+	ok := t.Supports(&in.Inst, t.bytesAt(in.off))
+	in.form.supported = ok && !emit.DependsOnOperands(&in.Inst)
+	return ok
 }
 
 // instruction translates one.
@@ -96,7 +112,7 @@ func (t *translator) compute(in *inst) {
 			t.shift(in)
 			return
 		}
-		if in.form.Unit {
+		if in.form.UsesX87 {
 			t.lend(in)
 		} else if in.alignsLoosely() {
 			t.checkAligned(in)
@@ -164,7 +180,7 @@ func (t *translator) scan(in *inst) {
 		t.readTo(t0, in.RM)
 	}
 	t.release()
-	t.Copy(&in.Inst, t.bytesAt(in.off), &[3]amd64.Reg{t.use(0), t0}, nil)
+	t.Copy(&in.Inst, &in.form.Form, t.bytesAt(in.off), emit.Operands{Reg: t.use(0), RM: t0})
 	to := t.read(in.Reg)
 	if t.Cmov(amd64.NE, amd64.S64, to, t0); isTemp(to) {
 		t.write(in.Reg, t.clobber(to))
@@ -178,7 +194,7 @@ func (t *translator) readTime(in *inst) {
 	t.Load(amd64.S64, t.clobber(t1), at(sharedAt))
 	t.Load(amd64.S64, amd64.RAX, at(endAt))
 	t.RR(amd64.SUB, amd64.S64, amd64.RAX, steps)
-	t.Time()
+	t.ReadTSC(amd64.At(t1, 0))
 	t.Store(amd64.S64, at(spillAt), amd64.RAX)
 	if t.restoreFlags(); in.Op == isa.RDTSCP {
 		t.Load(amd64.S32, t1, at(auxAt))

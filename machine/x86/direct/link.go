@@ -33,7 +33,7 @@ func (s *Space) follow(from *site, rip uint64) (l label, ok bool) {
 	c := s.cache
 	if c.stale || c.full() {
 		c.empty()
-		c.other.Stats.Resets++
+		c.stats.Resets++
 		from = nil
 	}
 	va := rip &^ (pageSize - 1)
@@ -45,7 +45,7 @@ func (s *Space) follow(from *site, rip uint64) (l label, ok bool) {
 	switch {
 	case from == nil:
 	case from.why == unlent:
-		return label{at: from.at + jumpLen, state: from.state}, s.isBound(c.pages[from.page], rip-uint64(from.off))
+		return label{at: from.at + amd64.Rel32Len, state: from.state}, s.isBound(c.pages[from.page], rip-uint64(from.off))
 	case from.why == stopped:
 		if !s.arrived(c.pages[from.page], rip-uint64(from.off), from.off < 0) {
 			return l, false
@@ -90,7 +90,7 @@ func (s *Space) lookFor(p *Page, code []byte, a arrival) {
 		a.by = looking
 		s.cache.addTarget(p, a.off, s.entrance(p, code, a))
 		p.label(a.off).target = true
-		s.cache.other.Stats.Jumps++
+		s.cache.stats.Jumps++
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *Space) straddle(from *site, p *Page, code []byte, va uint64) (l label, 
 // lead directs a link to code.
 func (c *Cache) lead(link *site, code int32) {
 	c.pointTo(link.jump, code)
-	c.other.Stats.Chained++
+	c.stats.Chained++
 }
 
 // entrance returns the code that a jump is to lead to, new code if need be.
@@ -143,12 +143,13 @@ func (s *Space) entrance(p *Page, code []byte, a arrival) int32 {
 	}
 	t := s.cache.begin()
 	t.page = p
+	t.BeginListing("direct entry stub", s.where(p).va+uint64(a.off))
 	entrance, passed := t.ramp(a, a.since > l.since)
 	if l.guarded == 0 && l.fits(passed.state) {
 		l.guarded = passed.guarded
 	}
 	t.adapt(l.state)
-	t.jumpTo(opJump, l.at)
+	t.jumpTo(amd64.JMP32, l.at)
 	s.cache.finish(core.Piece{VA: s.where(p).va + uint64(a.off), Beside: true})
 	return entrance
 }
@@ -173,7 +174,7 @@ func (t *translator) ramp(a arrival, checks bool) (entrance int32, l label) {
 	}
 	search := t.here()
 	if a.by == looking {
-		t.jumpTo(opJump, t.cache.thunks.search)
+		t.jumpTo(amd64.JMP32, t.cache.thunks.search)
 	}
 	out := t.here()
 	if t.state = l.state; checks || a.by == across {
@@ -188,7 +189,7 @@ func (t *translator) ramp(a arrival, checks bool) (entrance int32, l label) {
 	case across:
 		l.guarded = t.here()
 		t.Load(amd64.S64, t0, t.ofPage(boundAt))
-		t.jumpShort(opJRCXZ, out)
+		t.jumpShort(amd64.JRCXZ, out)
 	}
 	if l.at = t.here(); checks {
 		t.checkFor(out)

@@ -6,6 +6,7 @@ import (
 	"math/bits"
 
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -36,7 +37,7 @@ type operand struct {
 // prefixed writes the prefix of an operand, for the instruction that is written next.
 func (t *translator) prefixed(m operand) amd64.Mem {
 	if m.gs {
-		t.Put(0x65, 1)
+		t.GS()
 	}
 	return m.Mem
 }
@@ -139,12 +140,12 @@ func (in *inst) faultsLoosely() bool {
 	switch op := in.Op; {
 	case op.Is(isa.AnyShift): // by 0
 		return in.byCL || in.effects == isa.Effects{}
-	case in.form.Unit: // MMX, and numbers of 10 bytes
+	case in.form.UsesX87: // MMX, and numbers of 10 bytes
 		return op.Is(isa.SIMD) || in.Width > 8 && in.Writes()
 	case op == isa.VCVTPS2PH, op == isa.WIDE && isa.Encoded(in.Imm).Map() == 3 && isa.Encoded(in.Imm).Opcode() == 0x1d:
 		return true // Intel's processors set its flags in MXCSR before they store
 	default:
-		return in.Flags&isa.Masked != 0 || op.Is(isa.MaskedMove)
+		return emit.IsMasked(&in.Inst)
 	}
 }
 

@@ -184,7 +184,7 @@ func (s *Space) set(b *block, lo, hi int, first Mapping) {
 	}
 	s.count(b.breaks(lo, hi) - before)
 	s.charge(mapCost)
-	s.cache.other.Stats.Mappings++
+	s.cache.stats.Mappings++
 	mmu, host, n := s.cache.mmu, uintptr(b.host)+uintptr(lo)*pageSize, uintptr(hi-lo)*pageSize
 	switch {
 	case first == 0:

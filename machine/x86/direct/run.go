@@ -4,14 +4,15 @@ package direct
 
 import (
 	"tandem/machine/core"
+	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
-	"tandem/machine/x86/jit"
 )
 
 // translator makes one run after the other. A run goes on as the guest's code does where it takes no conditional jump, and behind calls: as
 // its compiler has laid it out.
 type translator struct {
-	jit.Copier
+	emit.Emitter
 	cache *Cache
 	space *Space
 	page  *Page
@@ -19,19 +20,29 @@ type translator struct {
 	code      []byte // of the page
 	straddler [2 * isa.MaxLen]byte
 	insts     []inst
-	all       [jit.MaxCopied]inst // room for them
-	places    [pageSize]uint8     // in insts, by offset: see instAt
-	now       int                 // that of the instruction at hand
+	all       [maxInsts]inst  // room for them
+	places    [pageSize]uint8 // in insts, by offset: see instAt
+	now       int             // that of the instruction at hand
 	links     []site
+	forms     [isa.NumPatterns + maxInsts]form // see emit.FormIndex
 
 	state
 	temps
 }
 
+// maxInsts is the most instructions that a run has.
+const maxInsts = 255
+
+// form is what the translator knows about all instructions of one pattern.
+type form struct {
+	emit.Form
+	supported bool // Emitter.Supports accepts all of them
+}
+
 // inst is an instruction of a run.
 type inst struct {
 	isa.Inst
-	form *jit.Form
+	form *form
 	notes
 }
 
@@ -67,21 +78,26 @@ func (s *Space) translate(p *Page, code []byte, a arrival) int32 {
 	t.space, t.page, t.code, t.links = s, p, code, t.links[:0]
 	end, next := t.collect(a)
 	t.findLabels()
+	va := s.where(p).va
+	t.BeginListing("direct run", va+uint64(a.off))
 	loops := len(t.insts) > 0 && t.insts[0].loop != 0
 	entrance, l := t.ramp(a, a.since > Margin/2 || loops || a.until > a.off)
 	if inPage(a.off) {
 		p.add(l)
 	}
 	for t.now = 0; t.now < len(t.insts); t.now++ {
-		t.before(&t.insts[t.now])
-		t.instruction(&t.insts[t.now])
+		in := &t.insts[t.now]
+		t.ListGuest(va+uint64(in.off), t.bytesAt(in.off)[:in.Len])
+		t.before(in)
+		t.instruction(in)
 	}
+	t.ListNote("end, and exits")
 	t.end(end, next)
 	t.writeLinks()
-	s.cache.finish(core.Piece{VA: s.where(p).va + uint64(a.off)})
+	s.cache.finish(core.Piece{VA: va + uint64(a.off)})
 	s.cache.busy += instCost * int64(len(t.insts))
-	s.cache.other.Stats.Regions++
-	s.cache.other.Stats.Insts += uint64(len(t.insts))
+	s.cache.stats.Regions++
+	s.cache.stats.Insts += uint64(len(t.insts))
 	return entrance
 }
 
@@ -103,10 +119,15 @@ func (t *translator) collect(a arrival) (end why, off int32) {
 			return straddled, off
 		}
 		in.notes = notes{off: off}
-		in.form, in.reads, in.writes = t.Learn(&in.Inst, n, b)
+		borrowed := emit.FormIndex(&in.Inst, n)
+		if in.form = &t.forms[in.Pattern]; borrowed || !in.form.Known {
+			in.form.Learn(&in.Inst, b)
+			in.form.supported = false
+		}
+		in.reads, in.writes = in.form.Uses(&in.Inst)
 		var known bool
-		in.effects, known = jit.EffectsOf(&in.Inst)
-		if in.byCL = !known; !in.isCopied() {
+		in.effects, known = emit.Effects(&in.Inst)
+		if in.byCL = !known; !t.isCopied(in) {
 			return interpreted, off
 		}
 		t.insts, t.places[off&(pageSize-1)] = t.all[:n+1], uint8(n)
@@ -216,7 +237,7 @@ func (t *translator) end(end why, off int32) {
 		t.goTo(off)
 	case straddled:
 		t.settleStack()
-		t.jumpTo(opJump, 0)
+		t.jumpTo(amd64.JMP32, 0)
 		t.link(straddled, off, 0)
 	}
 }

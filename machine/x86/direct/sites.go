@@ -2,6 +2,8 @@
 
 package direct
 
+import "tandem/machine/jit/amd64"
+
 // A site is a place where Go may take over: an instruction that may fault, or a call of the thunk leave.
 type site struct {
 	at  int32 // in the Cache; it reaches to the next site
@@ -73,12 +75,12 @@ func (t *translator) mark(w why, off int32) *site {
 // leave writes a site that calls the thunk.
 func (t *translator) leave(w why, off int32) *site {
 	s := t.mark(w, off)
-	t.jumpTo(opCall, t.cache.thunks.leave)
+	t.jumpTo(amd64.CALL32, t.cache.thunks.leave)
 	return s
 }
 
 // leaveUnlessZero does so unless t0 is 0.
 func (t *translator) leaveUnlessZero(w why, off int32) {
-	t.bytes(opJRCXZ, jumpLen)
+	t.Jump8(amd64.JRCXZ, amd64.Rel32Len)
 	t.leave(w, off)
 }

@@ -57,15 +57,15 @@ func (t *translator) settleStack() {
 // check leaves, before the instruction at an offset, if fewer than Margin steps are left. It returns where jumps may enter it.
 func (t *translator) check(off int32) int32 {
 	t.owe(0)
-	t.bytes(opShort, jumpLen) // JRCXZ does not reach far
+	t.Jump8(amd64.JMP8, amd64.Rel32Len) // JRCXZ does not reach far
 	out := t.leave(stopped, off).at
 	t.checkFor(out)
-	return out + jumpLen
+	return out + amd64.Rel32Len
 }
 
 // checkFor is check where nothing is owed, and the site is written.
 func (t *translator) checkFor(out int32) {
 	t.Shrx(amd64.S64, t.clobber(t0), steps, frame)
-	t.jumpShort(opJRCXZ, out)
+	t.jumpShort(amd64.JRCXZ, out)
 	t.since = 0
 }

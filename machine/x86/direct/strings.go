@@ -7,9 +7,6 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// repeats are the prefixes, by the size of an element.
-var repeats = [...][]byte{1: {0xf3}, 2: {0x66, 0xf3}, 4: {0xf3}, 8: {0xf3, 0x48}}
-
 // repeat copies REP MOVS and REP STOS that are one step. If one faults, the interpreter does the rest of that step.
 func (t *translator) repeat(in *inst) {
 	if t.reseat(0); in.Op == isa.MOVS {
@@ -28,8 +25,11 @@ func (t *translator) repeat(in *inst) {
 	}
 	t.readTo(t0, isa.RCX)
 	t.mark(repeated, in.off)
-	t.bytes(repeats[in.Width]...)
-	t.bytes(t.bytesAt(in.off)[in.Len-1])
+	if in.Op == isa.MOVS {
+		t.RepMovs(sizes[in.Width])
+	} else {
+		t.RepStos(sizes[in.Width])
+	}
 	t.write(isa.RCX, t0)
 	for i, r := range pointers {
 		t.Load(amd64.S64, t0, at(spillAt+8*int32(i)))
@@ -45,6 +45,7 @@ func (t *translator) checkApart(in *inst) {
 	t.Lea(amd64.S32, t0, sum(t0, amd64.RDI, 0))
 	t.Rorx(amd64.S32, t0, t0, 8)
 	t.lowBits(4)
-	t.bytes(opJRCXZ, 2, opShort, jumpLen)
+	t.Jump8(amd64.JRCXZ, amd64.Rel8Len)
+	t.Jump8(amd64.JMP8, amd64.Rel32Len)
 	t.leave(interpreted, in.off)
 }

@@ -20,11 +20,11 @@ func (t *translator) writeThunks() {
 	k := &t.cache.thunks
 	t.writeFaulted()
 	k.leave = t.here()
-	t.bytes(0x41, 0x8f, 0x03) // pop [frame]
+	t.PopM(at(0))
 	t.saveFlags()
-	t.MI(amd64.SUB, amd64.S64, at(0), jumpLen)
+	t.MI(amd64.SUB, amd64.S64, at(0), amd64.Rel32Len)
 	t.restoreFlags()
-	t.jumpTo(opJump, faulted)
+	t.jumpTo(amd64.JMP32, faulted)
 	k.enter = t.here()
 	t.writeEnter()
 	k.search = t.here()
@@ -33,7 +33,7 @@ func (t *translator) writeThunks() {
 	t.writeUnexpected()
 	k.bottom = t.here()
 	t.Lea(amd64.S64, amd64.RSP, at(bottomAt))
-	t.lookUp(jumpDigit)
+	t.JmpNoBase(t.firstIndex())
 	k.end = t.here()
 }
 
@@ -44,14 +44,14 @@ func (t *translator) writeFaulted() {
 	for r := range amd64.Reg(16) {
 		t.Store(amd64.S64, hostRegister(r), r)
 	}
-	t.packFlags()
+	t.FlagsToAX()
 	t.Store(amd64.S64, at(flagsAt), amd64.RAX)
 	t.Load(amd64.S64, amd64.RBP, at(sharedAt))
-	t.StoreUnit()
+	t.StoreX87(amd64.At(amd64.RBP, 0))
 	t.StMXCSR(at(mxcsrAt))
 	t.LdMXCSR(at(goMXCSRAt))
 	t.Load(amd64.S64, amd64.RBP, at(vectorsAt))
-	t.StoreVectors()
+	t.StoreVectors(amd64.RBP)
 	t.Load(amd64.S64, amd64.RSP, at(nativeAt))
 	t.Ret()
 }
@@ -61,14 +61,14 @@ func (t *translator) writeEnter() {
 	t.Mov(amd64.S64, frame, amd64.RBX)
 	t.Store(amd64.S64, at(nativeAt), amd64.RSP)
 	t.Load(amd64.S64, amd64.RAX, at(gsAt))
-	t.bytes(0xf3, 0x48, 0x0f, 0xae, 0xd8) // wrgsbase rax
+	t.WrGSBase(amd64.RAX)
 	t.Load(amd64.S64, amd64.RBP, at(vectorsAt))
-	t.LoadVectors(at(upperAt))
+	t.LoadVectors(amd64.RBP, at(upperAt))
 	t.LdMXCSR(at(mxcsrAt))
 	t.Load(amd64.S64, amd64.RBP, at(sharedAt))
-	t.LoadUnit()
+	t.LoadX87(amd64.At(amd64.RBP, 0))
 	t.Load(amd64.S64, amd64.RAX, at(flagsAt))
-	t.unpackFlags()
+	t.FlagsFromAX()
 	for r := range amd64.Reg(16) {
 		if r != frame && r != steps {
 			t.Load(amd64.S64, r, hostRegister(r))
@@ -80,13 +80,13 @@ func (t *translator) writeEnter() {
 // saveFlags frees them and RAX for a thunk, until restoreFlags.
 func (t *translator) saveFlags() {
 	t.Store(amd64.S64, at(spillAt), amd64.RAX)
-	t.packFlags()
+	t.FlagsToAX()
 	t.Store(amd64.S64, at(spillAt+8), amd64.RAX)
 }
 
 func (t *translator) restoreFlags() {
 	t.Load(amd64.S64, amd64.RAX, at(spillAt+8))
-	t.unpackFlags()
+	t.FlagsFromAX()
 	t.Load(amd64.S64, amd64.RAX, at(spillAt))
 }
 
@@ -100,7 +100,7 @@ func (t *translator) writeSearch() {
 	t.RR(amd64.XOR, amd64.S32, t0, key)
 	t.RI(amd64.AND, amd64.S32, t0, numNumbers-1)
 	t.LoadZX(amd64.S16, key, amd64.Mem{Base: frame, Index: t0, Scale: 2, Disp: numbersAt})
-	t.bytes(0x6b, 0xc8, byte(pageApart)) // imul t0, key, pageApart
+	t.ImulI(amd64.S32, t0, key, int8(pageApart))
 	t.Load(amd64.S64, t0, sum(frame, t0, pagesAt+minusAt))
 	t.RR(amd64.ADD, amd64.S64, t0, t1)
 	t.RI(amd64.CMP, amd64.S64, t0, pageSize)
@@ -121,16 +121,16 @@ func (t *translator) writeSearch() {
 	t.Jcc(amd64.NE, next)
 	t.Bind(missing)
 	t.restoreFlags()
-	t.jumpTo(opCall, t.cache.thunks.leave)
+	t.jumpTo(amd64.CALL32, t.cache.thunks.leave)
 
 	t.Bind(found)
 	t.Load(amd64.S32, t0, amd64.At(t0, all+4))
 	t.MovImm(amd64.RAX, t.cache.address(0))
 	t.RR(amd64.ADD, amd64.S64, amd64.RAX, t0)
 	first := t.firstIndex()
-	t.baseless(0x89, amd64.S64, amd64.RAX, first) // mov
+	t.StoreNoBase(amd64.S64, first, amd64.RAX)
 	t.restoreFlags()
-	t.baseless(0xff, amd64.S32, jumpDigit, first)
+	t.JmpNoBase(first)
 }
 
 // writeUnexpected is called by the site of the return. Calls may have ended without one, or have been the interpreter's.
@@ -145,14 +145,14 @@ func (t *translator) writeUnexpected() {
 		t.RM(amd64.CMP, amd64.S64, t1, amd64.At(t0, 8))
 		t.Jcc(amd64.E, found)
 	}
-	t.bytes(0x59) // pop t0
+	t.Pop(t0)
 	t.restoreFlags()
-	t.lookUp(jumpDigit)
+	t.JmpNoBase(t.firstIndex())
 	t.Bind(found)
 	t.Mov(amd64.S64, amd64.RSP, t0)
 	t.restoreFlags()
-	t.bytes(0xc2, 8, 0) // ret 8
+	t.RetImm(8)
 	t.Bind(nowhere)
 	t.restoreFlags()
-	t.jumpTo(opJump, t.cache.thunks.leave)
+	t.jumpTo(amd64.JMP32, t.cache.thunks.leave)
 }

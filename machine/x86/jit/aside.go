@@ -4,6 +4,7 @@ package jit
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"tandem/machine/jit/amd64"
 )
@@ -32,12 +33,9 @@ type aside struct {
 	flags       flags
 }
 
-// here is the place in the cache where code is being written.
-func (t *translator) here() int { return t.origin + len(t.Code) }
-
 // asideIf jumps to code out of line on a condition.
 func (t *translator) asideIf(c amd64.Cond, write func(*translator, *aside)) *aside {
-	t.Put(0x800f|uint64(c)<<8, 6)
+	t.Jcc32(c, 0)
 	return t.toAside(write)
 }
 
@@ -45,7 +43,7 @@ func (t *translator) asideIf(c amd64.Cond, write func(*translator, *aside)) *asi
 func (t *translator) toAside(write func(*translator, *aside)) *aside {
 	t.asides = append(t.asides, aside{})
 	x := &t.asides[len(t.asides)-1]
-	x.write, x.from = write, int32(t.here()-4)
+	x.write, x.from = write, int32(t.Here()-4)
 	x.now, x.resume, x.flags = int32(t.now), int32(t.resume), t.flags
 	return x
 }
@@ -73,15 +71,18 @@ func (t *translator) writeAsides(cold bool) {
 		}
 		t.asides[i].write = nil
 		t.now, t.resume, t.flags = int(x.now), int(x.resume), x.flags
-		t.pointTo(int(x.from), t.here())
+		t.pointTo(int(x.from), t.Here())
+		if t.Listing() {
+			t.ListNote(fmt.Sprintf("out of line for %x", t.va+uint64(t.insts[t.now].Off)))
+		}
 		x.write(t, x)
 	}
 }
 
 // pointTo directs the jump whose displacement is at a place of the cache to another.
 func (t *translator) pointTo(place, to int) {
-	binary.LittleEndian.PutUint32(t.rw[place:], uint32(to-place-4))
+	binary.LittleEndian.PutUint32(t.RW[place:], uint32(to-place-4))
 }
 
 // goBack goes on in the trace.
-func (t *translator) goBack(x *aside) { t.jumpTo(0xe9, int(x.back)) }
+func (t *translator) goBack(x *aside) { t.JumpTo(amd64.JMP32, int(x.back)) }

@@ -4,6 +4,7 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -85,7 +86,7 @@ func (t *translator) moves(i int, base uint8) (by int32, same bool) {
 	one, same := t.registerMoves(i, s.base)
 	other, also := t.registerMoves(i, s.index)
 	both := int64(one) + int64(other)<<s.scale
-	return int32(both), same && also && isNear(both)
+	return int32(both), same && also && emit.IsNear(both)
 }
 
 // registerAccess is where an instruction loads or stores, seen from a register.
@@ -106,7 +107,7 @@ func registerAccess(in *isa.Inst, base uint8, store bool) (disp, size int32, ok 
 // isPlain reports whether the address of a memory operand is a base and a displacement.
 func isPlain(in *isa.Inst) bool {
 	return in.Flags&isa.Mem != 0 && in.Base <= isa.RIP && in.Base != isa.None && in.Addr == 8 && in.Seg != isa.FS && in.Seg != isa.GS &&
-		isNear(int64(in.Disp)) && in.Op != isa.LEA && in.Op != isa.NOP && in.Op != isa.PREFETCH && in.Op != isa.CLFLUSH &&
+		emit.IsNear(int64(in.Disp)) && in.Op != isa.LEA && in.Op != isa.NOP && in.Op != isa.PREFETCH && in.Op != isa.CLFLUSH &&
 		!in.Op.Is(isa.Gather) // the index is a vector
 }
 
@@ -123,15 +124,15 @@ func (t *translator) registerMoves(i int, reg uint8) (by int32, same bool) {
 	case op == isa.POP:
 		return int32(in.Size), reg == isa.RSP && in.RM != isa.RSP
 	case int32(in.Size) != t.word:
-	case op == isa.ADD && imm && isNear(int64(in.Imm)):
+	case op == isa.ADD && imm && emit.IsNear(int64(in.Imm)):
 		return int32(in.Imm), true
-	case op == isa.SUB && imm && isNear(int64(in.Imm)):
+	case op == isa.SUB && imm && emit.IsNear(int64(in.Imm)):
 		return -int32(in.Imm), true
 	case op == isa.INC:
 		return 1, true
 	case op == isa.DEC:
 		return -1, true
-	case op == isa.LEA && in.Base == reg && in.Index == isa.None && in.Addr == 8 && isNear(int64(in.Disp)):
+	case op == isa.LEA && in.Base == reg && in.Index == isa.None && in.Addr == 8 && emit.IsNear(int64(in.Disp)):
 		return in.Disp, true
 	}
 	return 0, false

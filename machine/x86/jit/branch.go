@@ -24,10 +24,11 @@ func (t *translator) goesOn(*aside) { t.goTo(next(&t.insts[t.now])) }
 // branchCX jumps if RCX, or ECX, is 0. It has no long form, and neither reads nor changes flags.
 func (t *translator) branchCX(in *isa.Inst) {
 	if in.Addr == 4 {
-		t.bytes(0x67)
+		t.Addr32()
 	}
-	t.bytes(0xe3, 2, 0xeb, 5) // jrcxz to the jump out of line; jmp past it
-	t.bytes(0xe9, 0, 0, 0, 0)
+	t.Jump8(amd64.JRCXZ, amd64.Rel8Len) // to the jump that leads out of line
+	t.Jump8(amd64.JMP8, amd64.Rel32Len) // past that jump
+	t.Jump32(amd64.JMP32, 0)
 	t.toAside((*translator).jumps)
 }
 
@@ -74,7 +75,7 @@ func (t *translator) look(missed Site) {
 	t.firstJump()
 	t.RM(amd64.CMP, amd64.S64, t0, t.jumpEntry(0))
 	x := t.asideIf(amd64.NE, (*translator).elsewhere)
-	x.site, x.back = missed, int32(t.here())
+	x.site, x.back = missed, int32(t.Here())
 }
 
 // firstJump puts into t1 where the jump cache has the address in t0 first.
@@ -88,7 +89,7 @@ func (t *translator) firstJump() {
 func (t *translator) elsewhere(x *aside) {
 	t.save()
 	t.callThunk(t.thunks.elsewhere)
-	t.bytes(skip, resumingLen)
+	t.Jump8(amd64.JMP8, resumingLen)
 	t.write(x.site, 0)
 	t.goBack(x)
 }
@@ -103,7 +104,7 @@ func (t *translator) writeElsewhere(leave int) {
 		t.RM(amd64.CMP, amd64.S64, t0, t.jumpEntry(pushed))
 		t.Jcc(amd64.E, found)
 	}
-	t.bytes(0xe9, 0, 0, 0, 0)
+	t.Jump32(amd64.JMP32, 0)
 	t.pointTo(len(t.Code)-4, leave)
 	t.Bind(found)
 	t.Ret()
@@ -146,7 +147,7 @@ func (t *translator) jump(in *isa.Inst) {
 }
 
 // again is where the trace goes on once the jump cache has a target: nothing is held there.
-func (t *translator) again() { t.resume, t.held = t.here(), held{} }
+func (t *translator) again() { t.resume, t.held = t.Here(), held{} }
 
 // call looks for its target first: it must not push if that is no address.
 func (t *translator) call(in *isa.Inst) {

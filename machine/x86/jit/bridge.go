@@ -23,7 +23,7 @@ const (
 // knows the way there the site leaves.
 func (t *translator) bridge(to int32, s Site) (number int) {
 	s.Jump, s.Bridge = true, true
-	t.resume = t.here()
+	t.resume = t.Here()
 	t.landing(to)
 	t.RM(amd64.CMP, amd64.S64, t1, at(landingsAt))
 	t.bridges = append(t.bridges, 0)
@@ -49,8 +49,8 @@ func (t *translator) unknown(x *aside) {
 func (t *translator) cross(number int) {
 	t.Store(amd64.S64, at(pageAt), t1)
 	t.giveBack()
-	t.bytes(0xe9, 0, 0, 0, 0)
-	t.bridges[number] = t.here() - 4
+	t.Jump32(amd64.JMP32, 0)
+	t.bridges[number] = t.Here() - 4
 }
 
 // Bridge leads a bridge, whose guard and displacement Left has told, to code in the page of a number.

@@ -5,6 +5,7 @@ package jit
 import (
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -67,13 +68,16 @@ const farthest = maxTraceBytes - len(amd64.Words{})
 // NewCache returns a Cache in memory with a writable and an executable view of the same bytes.
 func NewCache(rw []byte, rx uintptr, l Layout) *Cache {
 	c := &Cache{rw: rw, base: rx}
-	c.tr.layout, c.tr.wide, c.tr.rw, c.tr.rx, c.tr.ways = l, l.Wide, rw, rx, &c.Ways
+	c.tr.layout, c.tr.Host, c.tr.RW, c.tr.RX, c.tr.ways = l, l.Host, rw, rx, &c.Ways
 	c.tr.rehearse()
 	c.writeThunks()
 	c.first = c.used
 	c.empty()
 	return c
 }
+
+// List has f receive a listing of every trace that is translated from now on.
+func (c *Cache) List(f func(*emit.Listing)) { c.tr.OnListing = f }
 
 // Full reports whether the next trace might not fit: then the owner drops all Pages and calls
 // Reset.
@@ -130,20 +134,21 @@ func (c *Cache) fits(p *Page, off uint16, code Code) bool {
 	if !t.complete() {
 		return false
 	}
-	end := t.here()
+	end := t.Here()
+	t.EndRow()
 	t.writeAt(c.cold.used)
 	t.writeAsides(true)
 	if !t.complete() {
 		return false
 	}
 	c.last = [2]int{c.used, c.cold.used}
-	c.used, c.cold.used = end, t.here()
+	c.used, c.cold.used = end, t.Here()
 	return true
 }
 
 // writeAt begins code at a place of the cache. If there is too little room, Code ends up elsewhere.
 func (t *translator) writeAt(place int) {
-	t.origin, t.Code = place, t.rw[place:place:place+maxTraceBytes]
+	t.Origin, t.Code = place, t.RW[place:place:place+maxTraceBytes]
 }
 
 // complete reports whether code has become what it should, and is where it should.
@@ -188,6 +193,7 @@ func (c *Cache) place(p *Page) {
 	for _, l := range t.links {
 		p.link(l.target, int32(l.place))
 	}
+	t.FinishListing()
 }
 
 // Last is the latest trace, whose page is at an address, for profilers.

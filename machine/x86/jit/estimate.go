@@ -4,6 +4,7 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -28,7 +29,7 @@ func (t *translator) estimate(in *isa.Inst) {
 	}
 	t.begin()
 	if in.Flags&isa.Mem != 0 {
-		t.reach(in, access{size: in.Width, aligned: aligned(in)})
+		t.reach(in, access{size: in.Width, aligned: emit.NeedsAlignment(in)})
 		for i := int32(0); i < length; i += 4 {
 			m := t.mem
 			m.Disp += i
@@ -36,7 +37,7 @@ func (t *translator) estimate(in *isa.Inst) {
 			t.Store(amd64.S32, at(operand+i), t1)
 		}
 	} else {
-		t.moveVector(0x11, in.RM, operand)
+		t.StoreY(at(operand), amd64.Xmm(in.RM))
 	}
 	for i := int32(0); i < length; i += 4 {
 		t.isUsual(at(operand+i), root)
@@ -45,8 +46,8 @@ func (t *translator) estimate(in *isa.Inst) {
 	if vex && alone {
 		rest = in.V
 	}
-	t.moveVector(0x11, rest, result)
-	t.moveVector(0x11, temp, was)
+	t.StoreY(at(result), amd64.Xmm(rest))
+	t.StoreY(at(was), amd64.Xmm(temp))
 	t.StMXCSR(at(wasAt))
 	t.LdMXCSR(at(hostAt))
 	for i := int32(0); i < length; i += 4 {
@@ -60,8 +61,8 @@ func (t *translator) estimate(in *isa.Inst) {
 		t.StoreImm(amd64.S64, at(result+i), 0)
 	}
 	t.LdMXCSR(at(wasAt))
-	t.moveVector(0x10, temp, was)
-	t.moveVector(0x10, in.Reg, result)
+	t.LoadY(amd64.Xmm(temp), at(was))
+	t.LoadY(amd64.Xmm(in.Reg), at(result))
 }
 
 // isUsual leaves if a number is one that estimate does not compute.

@@ -5,6 +5,7 @@ package jit
 import (
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -15,7 +16,7 @@ import (
 // tries reports whether an instruction that may raise an exception can be tried: its result must be in one register, of which the
 // Frame has room for a copy.
 func (t *translator) tries(in *isa.Inst) bool {
-	return t.wide == 0 && !onMMX(in) && !in.Writes() && in.Op != isa.VCVTPS2PH && in.Op != isa.WIDE
+	return t.AVX512At == 0 && !emit.UsesMMX(in) && !in.Writes() && in.Op != isa.VCVTPS2PH && in.Op != isa.WIDE
 }
 
 // arithmetic copies an instruction that may raise an exception.
@@ -36,10 +37,10 @@ func (t *translator) attempt(in *isa.Inst) {
 		t.reach(in, access{size: in.Width, aligned: k.aligned})
 	}
 	t.clobber()
-	if k.general.Reg {
+	if k.General.Reg {
 		t.Store(amd64.S64, at(spilledAt), t.read(in.Reg, t1))
 	} else {
-		t.moveVector(0x11, in.Reg, spilledAt)
+		t.StoreY(at(spilledAt), amd64.Xmm(in.Reg))
 	}
 	t.StMXCSR(at(wasAt))
 	t.operation(in)
@@ -52,19 +53,14 @@ func (t *translator) attempt(in *isa.Inst) {
 // takeBack is out of line: an exception is to be taken.
 func (t *translator) takeBack(*aside) {
 	in := &t.insts[t.now]
-	if t.kinds[in.Pattern].general.Reg {
+	if t.kinds[in.Pattern].General.Reg {
 		t.Load(amd64.S64, t1, at(spilledAt))
 		t.set(in.Reg, amd64.S64, t1)
 	} else {
-		t.moveVector(0x10, in.Reg, spilledAt)
+		t.LoadY(amd64.Xmm(in.Reg), at(spilledAt))
 	}
 	t.LdMXCSR(at(wasAt))
 	t.leaveNow(t.before(Site{Reason: core.Interpret}))
-}
-
-// moveVector is VMOVUPS of all 32 bytes, to or from a place in the Frame.
-func (a *asm) moveVector(opcode byte, r uint8, at int32) {
-	a.bytes(0xc5, 0xfc^r>>3<<7, opcode, 0x84|r&7<<3, 0x24, byte(at), byte(at>>8), byte(at>>16), byte(at>>24))
 }
 
 // areMasked leaves if an exception may be taken: then the host's MXCSR is not the guest's.

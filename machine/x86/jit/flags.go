@@ -4,6 +4,7 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -32,7 +33,7 @@ const (
 func flowOf(in *isa.Inst) (f flow) {
 	e := in.Op.Effects()
 	if in.Op.Is(isa.AnyShift) {
-		n, known := count(in)
+		n, known := emit.ShiftCount(in)
 		switch {
 		case !known:
 			e.Reads = isa.Arithmetic
@@ -50,15 +51,10 @@ func flowOf(in *isa.Inst) (f flow) {
 	case changed != 0:
 		f |= writesFlags
 	}
-	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !stays[in.Op] || onMMX(in) || in.Op.Is(isa.Estimate) {
+	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !stays[in.Op] || emit.UsesMMX(in) || in.Op.Is(isa.Estimate) {
 		f |= mayLeave
 	}
 	return f
-}
-
-// hostClears are instructions that leave AF undefined, and all hosts clear it.
-func hostClears(op isa.Op) bool {
-	return op == isa.AND || op == isa.OR || op == isa.XOR || op == isa.TEST
 }
 
 // save puts the flags into the Frame where they are not there yet. It takes t1.
@@ -69,19 +65,19 @@ func (t *translator) save() {
 	if !t.flags.host {
 		t.remake(&t.insts[t.flags.by], t.flags.kept)
 	}
-	t.bytes(0x49, 0x89, 0xc2, 0x9f, 0x0f, 0x90, 0xc0) // mov t1, rax; lahf; seto al
+	t.Mov(amd64.S64, t1, amd64.RAX)
+	t.FlagsToAX()
 	if u := t.flags.undefined; u != 0 {
 		t.RI(amd64.AND, amd64.S32, amd64.RAX, int32(savedMask(^u)))
 		t.flags.host = false
 	}
-	t.bytes(0x66, 0x89, 0x44, 0x24, byte(flagsAt&0xff), 0x4c, 0x89, 0xd0) // mov [rsp+flagsAt], ax; mov rax, t1
+	t.Store(amd64.S16, at(flagsAt), amd64.RAX)
+	t.Mov(amd64.S64, amd64.RAX, t1)
 	t.flags.saved = true
 }
 
 // savedMask is a set of flags as Frame.Flags has them.
-func savedMask(f uint16) uint16 {
-	return f&0xff<<8 | f>>11&1
-}
+func savedMask(f uint16) uint16 { return uint16(emit.Pack(uint64(f))) }
 
 // restore makes the host's flags the guest's again, all of them as they must be. It takes t1 and t2.
 func (t *translator) restore() { t.restoreFor(isa.Arithmetic) }
@@ -100,8 +96,7 @@ func (t *translator) restoreFor(reads uint16) {
 	}
 	t.Mov(amd64.S64, t1, amd64.RAX)
 	t.LoadZX(amd64.S16, amd64.RAX, at(flagsAt))
-	t.RI(amd64.ADD, amd64.S8, amd64.RAX, 0x7f) // overflows if bit 0 is set
-	t.bytes(0x9e)                              // sahf
+	t.FlagsFromAX()
 	t.Mov(amd64.S64, amd64.RAX, t1)
 	t.flags = flags{host: true, saved: true}
 }
@@ -128,7 +123,3 @@ func (t *translator) lost() bool {
 	}
 	return !ok || t.needed(t.now, done) == saved
 }
-
-// Pack and Unpack turn the flags of RFLAGS into those of a Frame and back.
-func Pack(f uint64) uint64   { return f&0xff<<8 | f>>11&1 }
-func Unpack(f uint64) uint64 { return f>>8&isa.Arithmetic&0xff | f&1<<11 }

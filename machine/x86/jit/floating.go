@@ -5,6 +5,7 @@ package jit
 import (
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/x87"
 )
@@ -14,28 +15,14 @@ import (
 // between the host's unit and Shared.Unit. All exceptions are masked then: nobody waits for one.
 
 func init() {
-	for _, op := range [...]isa.Op{
-		isa.FADD, isa.FMUL, isa.FSUB, isa.FSUBR, isa.FDIV, isa.FDIVR, isa.FADDP, isa.FMULP, isa.FSUBP, isa.FSUBRP, isa.FDIVP, isa.FDIVRP,
-		isa.FIADD, isa.FIMUL, isa.FISUB, isa.FISUBR, isa.FIDIV, isa.FIDIVR, isa.FSQRT, isa.FRNDINT, isa.FSCALE, isa.FXTRACT, isa.FPREM, isa.FPREM1,
-		isa.FCOM, isa.FCOMP, isa.FCOMPP, isa.FICOM, isa.FICOMP, isa.FUCOM, isa.FUCOMP, isa.FUCOMPP, isa.FCOMI, isa.FCOMIP, isa.FUCOMI, isa.FUCOMIP,
-		isa.FTST, isa.FXAM, isa.FLD, isa.FILD, isa.FST, isa.FSTP, isa.FIST, isa.FISTP, isa.FISTTP, isa.FXCH, isa.FCHS, isa.FABS,
-		isa.FCMOVB, isa.FCMOVNB, isa.FCMOVE, isa.FCMOVNE, isa.FCMOVBE, isa.FCMOVNBE, isa.FCMOVU, isa.FCMOVNU,
-		isa.FLD1, isa.FLDZ, isa.FLDPI, isa.FLDL2T, isa.FLDL2E, isa.FLDLG2, isa.FLDLN2,
-		isa.FFREE, isa.FFREEP, isa.FINCSTP, isa.FDECSTP, isa.FNSTSW, isa.FNCLEX, isa.FNOP,
-	} {
-		systems[op] = system{write: (*translator).floating, who: floats, with: ofX87}
+	for _, op := range isa.X87.Ops() {
+		if emit.IsCopiedX87(op) {
+			systems[op] = system{write: (*translator).floating, who: floats, with: ofX87}
+		}
 	}
 	systems[isa.FNSTENV] = system{write: (*translator).storeEnvironment, who: floats, with: ofEnvironment}
 	systems[isa.FLDENV] = system{write: (*translator).loadEnvironment, who: floats, with: ofEnvironment}
 	systems[isa.FWAIT] = system{write: (*translator).wait, who: floats}
-}
-
-// onMMX reports whether an instruction works on MMX registers, which are the unit's.
-func onMMX(in *isa.Inst) bool { return in.Op == isa.EMMS || in.MMX() }
-
-// copiesMMX reports whether one is copied. Whether a conversion from memory concerns the unit depends on the processor.
-func (t *translator) copiesMMX(in *isa.Inst) bool {
-	return t.layout.X87 && (in.Flags&isa.Mem == 0 || in.Op != isa.CVTPI2PS && in.Op != isa.CVTPI2PD)
 }
 
 // wait is FWAIT: nothing waits while the unit is lent.
@@ -56,7 +43,7 @@ func (t *translator) storeEnvironment(in *isa.Inst) {
 	t.lend()
 	t.Lea(amd64.S64, t0, t.operand(in, access{size: environment, store: true}))
 	t.held = held{}
-	t.onUnit(0xd9, 6, t0, 0)
+	t.FPUDisp32(amd64.FNSTENV, t0, 0)
 	for _, unused := range [...]int32{2, 6, 10, 26} {
 		t.StoreImm(amd64.S16, amd64.At(t0, unused), -1)
 	}
@@ -72,8 +59,8 @@ func (t *translator) loadEnvironment(in *isa.Inst) {
 	t.Lea(amd64.S64, t0, t.operand(in, access{size: environment}))
 	t.held = held{}
 	t.setControl(amd64.At(t0, 0))
-	t.onUnit(0xd9, 4, t0, 0)
-	t.onUnit(0xd9, 5, t1, t.layout.CPU.Shared+controlAt) // fldcw
+	t.FPUDisp32(amd64.FLDENV, t0, 0)
+	t.FPUDisp32(amd64.FLDCW, t1, t.layout.CPU.Shared+emit.ControlAt)
 }
 
 // environment is how long the control word, the status and what goes with them are in memory.
@@ -85,30 +72,7 @@ func (t *translator) lend() {
 		return
 	}
 	t.begin()
-	t.MI(amd64.CMP, amd64.S64, t.processor(t1, t.layout.CPU.Shared+lentAt), 0)
+	t.MI(amd64.CMP, amd64.S64, t.processor(t1, t.layout.CPU.Shared+emit.X87LoadedAt), 0)
 	t.leaveIf(amd64.E, Site{Reason: core.Barred})
 	t.lent = true
-}
-
-// Instructions that load and store the unit, by ModRM.reg behind 0xdd.
-const (
-	frstor = 4
-	fnsave = 6
-)
-
-// moveUnit does so if translated code has it. t0 is the processor.
-func (a *asm) moveUnit(shared int32, digit byte) {
-	other := a.NewLabel()
-	a.MI(amd64.CMP, amd64.S64, amd64.At(t0, shared+lentAt), 0)
-	a.Jcc(amd64.E, other)
-	a.onUnit(0xdd, digit, t0, shared+unitAt)
-	a.Bind(other)
-}
-
-// onUnit writes an instruction of the x87 unit with memory at a place behind t0 or t1.
-func (a *asm) onUnit(opcode, digit byte, base amd64.Reg, at int32) {
-	if base >= amd64.R8 {
-		a.bytes(0x41)
-	}
-	a.bytes(opcode, 0x80|digit<<3|byte(base)&7, byte(at), byte(at>>8), byte(at>>16), byte(at>>24))
 }

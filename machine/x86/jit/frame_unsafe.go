@@ -2,7 +2,11 @@
 
 package jit
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"tandem/machine/x86/emit"
+)
 
 // Frame is what translated code finds below its stack pointer. The arrays of the TLB follow in the same object, where
 // Layout says. It holds no pointer that the garbage collector knows: whoever enters translated code keeps alive what the
@@ -39,7 +43,7 @@ type Frame struct {
 	found [2][numBases]uint64
 
 	spilled [3][4]uint64 // vector registers, while an instruction is tried or estimated
-	temps   Kept         // see compose.go
+	temps   emit.Scratch // see emit.Synthesize
 	was, is uint32       // MXCSR before and after it
 	open    uint32       // exceptions of floating point that the guest wants to take
 

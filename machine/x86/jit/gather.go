@@ -33,9 +33,9 @@ func (t *translator) gather(in *isa.Inst) {
 	}
 	const result, indices, chosen = spilledAt, spilledAt + 32, spilledAt + 64
 	t.begin()
-	t.moveVector(0x11, in.Reg, result)
-	t.moveVector(0x11, in.Index, indices)
-	t.moveVector(0x11, in.V, chosen)
+	t.StoreY(at(result), amd64.Xmm(in.Reg))
+	t.StoreY(at(indices), amd64.Xmm(in.Index))
+	t.StoreY(at(chosen), amd64.Xmm(in.V))
 	elements := int32(length / max(index, size))
 	for i := range elements {
 		skip := t.NewLabel()
@@ -55,6 +55,6 @@ func (t *translator) gather(in *isa.Inst) {
 	for i := elements * int32(size); i < 32; i += 8 {
 		t.StoreImm(amd64.S64, at(result+i), 0)
 	}
-	t.moveVector(0x10, in.Reg, result)
-	t.bytes(0xc4, 0xe1^in.V>>3*0xa0, ^in.V&15<<3|1, 0xef, 0xc0|in.V&7*9) // vpxor mask, mask, mask
+	t.LoadY(amd64.Xmm(in.Reg), at(result))
+	t.PackedXX(amd64.PXOR, amd64.VEX128, amd64.Xmm(in.V), amd64.Xmm(in.V)) // the mask ends as 0
 }

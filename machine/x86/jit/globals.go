@@ -4,6 +4,7 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -23,7 +24,7 @@ const maxGlobals = 4
 func (t *translator) global(in *isa.Inst, a access) (m amd64.Mem, ok bool) {
 	disp := int64(in.Disp) + int64(next(in))
 	from, off := int32(disp&^(pageSize-1)), int32(disp&(pageSize-1))
-	if !isPlain(in) || !isNear(disp) || off+int32(a.size) > pageSize || a.aligned && off&(int32(a.size)-1) != 0 {
+	if !isPlain(in) || !emit.IsNear(disp) || off+int32(a.size) > pageSize || a.aligned && off&(int32(a.size)-1) != 0 {
 		return m, false
 	}
 	for i, g := range t.globals[:t.numGlobals] {
@@ -47,7 +48,7 @@ func (t *translator) global(in *isa.Inst, a access) (m amd64.Mem, ok bool) {
 	missed := t.coldIf(amd64.NE, (*translator).missedGlobal)
 	missed.access, missed.size, missed.base = a, 1, t0
 	t.RM(amd64.ADD, amd64.S64, t0, t1entry(t.array(a.store)+8))
-	missed.back = int32(t.here())
+	missed.back = int32(t.Here())
 	if t.numGlobals < maxGlobals && t.usesGlobal(from) {
 		t.Store(amd64.S64, globalAt(t.numGlobals), t0)
 		t.globals[t.numGlobals] = global{from, a.store}

@@ -8,6 +8,7 @@ import (
 
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -19,17 +20,10 @@ var stays [isa.NumOps]bool
 
 // writers are the integer instructions that are translated; the others are the interpreter's.
 var writers = func() (w [isa.NumOps]writer) {
-	for _, op := range [...]isa.Op{
-		isa.ADD, isa.OR, isa.ADC, isa.SBB, isa.AND, isa.SUB, isa.XOR, isa.CMP, isa.TEST, isa.INC, isa.DEC, isa.NOT, isa.NEG,
-		isa.MUL, isa.IMUL, isa.MOV, isa.MOVZX, isa.MOVSX, isa.MOVSXD, isa.MOVBE, isa.XCHG, isa.XADD, isa.CMPXCHG,
-		isa.CBW, isa.CWD, isa.BSWAP, isa.BT, isa.BTS, isa.BTR, isa.BTC, isa.TZCNT, isa.LZCNT, isa.POPCNT, isa.CRC32,
-		isa.ADCX, isa.ADOX, isa.MULX, isa.ANDN, isa.BEXTR, isa.BLSR, isa.BLSMSK, isa.BLSI, isa.BZHI, isa.PDEP, isa.PEXT,
-		isa.RORX, isa.SARX, isa.SHLX, isa.SHRX, isa.CLC, isa.STC, isa.CMC, isa.MOVNTI,
-	} {
-		w[op] = (*translator).plain
-	}
-	for _, op := range (isa.SETcc | isa.CMOVcc).Ops() {
-		w[op] = (*translator).plain
+	for op := range isa.NumOps {
+		if emit.IsCopiedInteger(op) {
+			w[op] = (*translator).plain
+		}
 	}
 	for _, op := range isa.AnyShift.Ops() {
 		w[op] = (*translator).shift
@@ -55,15 +49,6 @@ var writers = func() (w [isa.NumOps]writer) {
 	return w
 }()
 
-// notCopied are the vector instructions that are the interpreter's: hosts differ in them, or they
-// touch memory in their own way.
-var notCopied = func() (n [isa.NumOps]bool) {
-	for _, op := range [...]isa.Op{isa.MASKMOVQ, isa.MASKMOVDQU} {
-		n[op] = true
-	}
-	return n
-}()
-
 // distant reports whether an instruction names a place nearly 2 GiB on, which from the beginning of the page is more than
 // that.
 func distant(in *isa.Inst) bool {
@@ -85,46 +70,19 @@ func (t *translator) copies(in *isa.Inst) bool {
 	if s := systemOf(in); s != nil {
 		return s.fits(t, in)
 	}
-	if in.Flags&isa.Mem != 0 && (in.ModRM == 0 && (t.word == longWord || !isDirect(in)) || in.Width == 0 && in.Op != isa.LEA && in.Op != isa.NOP && in.Op != isa.PREFETCH) {
-		return false // its address is in the instruction, or it knows how much it accesses
-	}
-	if in.Op.Is(isa.SIMD) {
-		if t.wide != 0 && in.Flags&isa.VEX != 0 && t.recipeOf(in) != nil {
-			return false // its temps are longer than what is kept
-		}
-		return t.vectors && !notCopied[in.Op] && (!t.trapping || !in.Op.Is(isa.SIMDFloat) || t.tries(in)) && (!onMMX(in) || t.copiesMMX(in)) && t.encodes(in)
-	}
-	if writers[in.Op] == nil {
+	if !t.Supports(in, t.code[in.Off:]) {
 		return false
 	}
-	memory := in.Flags&isa.Mem != 0
 	switch in.Op {
 	case isa.NOP, isa.PREFETCH, isa.CLFLUSH:
 		return true
-	case isa.STOS, isa.MOVS:
-		return in.Flags&(isa.Rep|isa.Repne) != 0 && in.Flags&isa.SegOver == 0 && int32(in.Addr) == t.word
-	case isa.BT, isa.BTS, isa.BTR, isa.BTC: // a bit number in a register may lie in other memory
-		if memory && in.Args[1] != isa.Ib {
-			return false
-		}
-	case isa.LEA:
-		return in.Size >= 4
 	case isa.MOVZX:
 		return in.Size >= 4 || t.encodes(in)
-	case isa.PUSH, isa.POP, isa.CALL, isa.RET, isa.JMP, isa.LEAVE:
-		return int32(in.Size) == t.word
 	case isa.DIV:
-		return memory || in.RM < isa.AH
-	case isa.IDIV, isa.BSF, isa.BSR:
-		return in.Size >= 4
-	case isa.SHLD, isa.SHRD:
-		if in.Size < 4 {
-			return false
-		}
-	case isa.RCL, isa.RCR, isa.SHL, isa.SHR, isa.SAR:
-		if n, ok := count(in); in.Size < 4 && (ok && n >= 8*in.Size || !ok && in.Op.Is(isa.Rotate)) {
-			return false // flags of their own
-		}
+		return in.Flags&isa.Mem != 0 || in.RM < isa.AH
+	}
+	if in.Op.Is(isa.SIMD) && (!t.vectors || t.trapping && in.Op.Is(isa.SIMDFloat) && !t.tries(in)) {
+		return false
 	}
 	return t.encodes(in)
 }
@@ -154,7 +112,7 @@ func writerOf(in *isa.Inst) writer {
 	if s := systemOf(in); s != nil {
 		return s.write
 	}
-	if onMMX(in) {
+	if emit.UsesMMX(in) {
 		return (*translator).floating
 	}
 	if in.Op.Is(isa.SIMDFloat) {
@@ -173,7 +131,7 @@ func (t *translator) copied(in *isa.Inst, e isa.Effects) {
 	first := len(t.asides)
 	if in.Flags&isa.Mem != 0 {
 		k := &t.kinds[in.Pattern]
-		t.reach(in, access{size: in.Width, store: k.stores, aligned: k.aligned, masked: masked(in)})
+		t.reach(in, access{size: in.Width, store: k.stores, aligned: k.aligned, masked: emit.IsMasked(in)})
 	}
 	changed := (e.Writes | e.Undefined) & isa.Arithmetic
 	if changed != 0 && changed != isa.Arithmetic {
@@ -187,12 +145,12 @@ func (t *translator) copied(in *isa.Inst, e isa.Effects) {
 	t.operation(in)
 	if in.Op.Is(isa.SIMD) && in.Writes() {
 		for i := first; i < len(t.asides); i++ {
-			t.asides[i].done = int32(t.here())
+			t.asides[i].done = int32(t.Here())
 		}
 	}
 	if changed != 0 {
 		t.flags = flags{host: true, undefined: t.flags.undefined&^changed | e.Undefined, by: int16(t.now), kept: kept}
-		if hostClears(in.Op) {
+		if emit.HostClearsAF(in.Op) {
 			t.flags.undefined = 0
 		}
 	}
@@ -204,8 +162,8 @@ func (t *translator) zeroExtend(in *isa.Inst) {
 		t.plain(in)
 		return
 	}
-	t.bytes(0xc4, 0x63, 0xfb, 0xf0, 0xd0|(in.RM-isa.AH), 8) // rorx t1, register, 8
-	t.bytes(0x45, 0x0f, 0xb6, 0xd2)                         // movzx t1, its lowest byte
+	t.Rorx(amd64.S64, t1, amd64.Reg(in.RM-isa.AH), 8)
+	t.MovZX(amd64.S8, t1, t1)
 	t.set(in.Reg, amd64.S64, t1)
 }
 
@@ -219,45 +177,29 @@ func (t *translator) reach(in *isa.Inst, a access) {
 	}
 }
 
-// masked reports whether an instruction may leave out elements of its memory operand.
-func masked(in *isa.Inst) bool {
-	return in.Flags&isa.Masked != 0 || in.Op.Is(isa.MaskedMove)
-}
-
-// aligned reports whether a memory operand must be (SDM vol. 1, 14.9).
-func aligned(in *isa.Inst) bool {
-	switch in.Op {
-	case isa.MOVAPS, isa.MOVAPD, isa.MOVDQA, isa.MOVNTPS, isa.MOVNTPD, isa.MOVNTDQ, isa.MOVNTDQA, isa.CMPXCHG16B, isa.WIDEMOVE:
-		return true
-	case isa.MOVUPS, isa.MOVUPD, isa.MOVDQU, isa.LDDQU, isa.PCMPESTRI, isa.PCMPESTRM, isa.PCMPISTRI, isa.PCMPISTRM:
-		return false
-	}
-	return in.Op.Is(isa.SIMD) && in.Flags&isa.VEX == 0 && in.Width == 16
-}
-
 // operation writes the instruction itself, with those registers that are in the Frame loaded
 // before and stored after it.
 func (t *translator) operation(in *isa.Inst) {
 	k := &t.kinds[in.Pattern]
-	if r := t.recipeOf(in); r != nil {
-		t.compose(r, in, at(tempsAt), func() amd64.Mem { return t.mem })
+	if t.Synthesizes(in) {
+		t.Synthesize(in, at(tempsAt), func() amd64.Mem { return t.mem })
 		return
 	}
-	o := operands{reg: amd64.Reg(in.Reg), rm: amd64.Reg(in.RM), v: amd64.Reg(in.V)}
+	o := emit.Operands{Reg: amd64.Reg(in.Reg), RM: amd64.Reg(in.RM), V: amd64.Reg(in.V)}
 	if k.memory != 0 {
-		o.mem = &t.mem
+		o.Mem = &t.mem
 	}
-	if k.general.Reg && in.Reg < isa.AH {
-		o.reg = homes[in.Reg]
+	if k.General.Reg && in.Reg < isa.AH {
+		o.Reg = homes[in.Reg]
 	}
-	if k.general.RM && in.RM < isa.AH {
-		o.rm = homes[in.RM]
+	if k.General.RM && in.RM < isa.AH {
+		o.RM = homes[in.RM]
 	}
-	if k.general.V {
-		o.v = homes[in.V]
+	if k.General.V {
+		o.V = homes[in.V]
 	}
-	if (o.reg|o.rm|o.v)&inFrame == 0 {
-		t.copy(in, k, o)
+	if (o.Reg|o.RM|o.V)&inFrame == 0 {
+		t.Copy(in, &k.Form, t.code[in.Off:], o)
 		return
 	}
 	free := []amd64.Reg{t1, t2, t0} // memory has t0, and leaves two registers at most
@@ -267,7 +209,7 @@ func (t *translator) operation(in *isa.Inst) {
 	for _, r := range [...]struct {
 		guest uint8
 		host  *amd64.Reg
-	}{{in.RM, &o.rm}, {in.Reg, &o.reg}, {in.V, &o.v}} {
+	}{{in.RM, &o.RM}, {in.Reg, &o.Reg}, {in.V, &o.V}} {
 		if *r.host&inFrame == 0 {
 			continue
 		}
@@ -282,7 +224,7 @@ func (t *translator) operation(in *isa.Inst) {
 		}
 		*r.host = temps[r.guest&15]
 	}
-	t.copy(in, k, o)
+	t.Copy(in, &k.Form, t.code[in.Off:], o)
 	for rest := used & u.writes; rest != 0; rest &= rest - 1 {
 		guest := bits.TrailingZeros16(rest)
 		t.Store(amd64.S64, home(homes[guest]), temps[guest])

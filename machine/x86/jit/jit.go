@@ -28,6 +28,7 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -46,11 +47,7 @@ type Layout struct {
 
 	CPU Processor
 
-	SHA   bool // the host has its instructions: else see hash.go
-	Loops bool // it is quick with LOOP
-	X87   bool // instructions of the x87 unit may be copied
-
-	Wide int32 // the registers of AVX-512, from the others; 0 if the guest has none
+	emit.Host
 }
 
 // The host's registers that are not the guest's.

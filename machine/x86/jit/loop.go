@@ -72,7 +72,7 @@ func (t *translator) steady(head int) bool {
 	t.held = held{}
 	limited := t.limit()
 	flags, windows := t.flags, t.windows // as each round finds them
-	begin := t.here()
+	begin := t.Here()
 	t.RI(amd64.SUB, amd64.S64, steps, int32(t.round))
 	short := amd64.S
 	if limited {
@@ -92,7 +92,7 @@ func (t *translator) steady(head int) bool {
 	if t.windows != windows {
 		return false
 	}
-	t.jumpTo(0xe9, begin)
+	t.JumpTo(amd64.JMP32, begin)
 	return true
 }
 

@@ -45,7 +45,7 @@ func (t *translator) operand(in *isa.Inst, a access) amd64.Mem {
 	if !quietly {
 		t.clobber()
 	}
-	t.resume = t.here()
+	t.resume = t.Here()
 	t.held = held{}
 	t.linear(in)
 	if quietly {
@@ -110,7 +110,7 @@ func (t *translator) isAligned(a access) {
 func (t *translator) page(size int32, a access) {
 	missed := t.search(size, a)
 	t.RM(amd64.ADD, amd64.S64, t0, t1entry(t.array(a.store)+8))
-	missed.back = int32(t.here())
+	missed.back = int32(t.Here())
 }
 
 // pageFor is page for a window, which keeps what is to be added if there is a place.
@@ -148,7 +148,7 @@ func (t *translator) pageAround(r amd64.Reg, lo, size int32, found int32, a acce
 func (t *translator) take(missed *aside, difference amd64.Mem) {
 	if missed.base != t0 {
 		t.Load(amd64.S64, t0, difference)
-		missed.back = int32(t.here())
+		missed.back = int32(t.Here())
 		if missed.found != 0 {
 			t.Store(amd64.S64, at(missed.found), t0)
 		}
@@ -159,7 +159,7 @@ func (t *translator) take(missed *aside, difference amd64.Mem) {
 		t.Store(amd64.S64, at(missed.found), t1)
 	}
 	t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: 1})
-	missed.back = int32(t.here())
+	missed.back = int32(t.Here())
 }
 
 // nearby is how far from a register an access may be that is looked for at the register's place in the TLB: mostly
@@ -167,12 +167,12 @@ func (t *translator) take(missed *aside, difference amd64.Mem) {
 const nearby = 128
 
 // add puts the sum of a register and a number into another, without flags.
-func (a *asm) add(to, r amd64.Reg, n int32) {
+func (t *translator) add(to, r amd64.Reg, n int32) {
 	switch {
 	case n != 0:
-		a.Lea(amd64.S64, to, amd64.At(r, n))
+		t.Lea(amd64.S64, to, amd64.At(r, n))
 	case to != r:
-		a.Mov(amd64.S64, to, r)
+		t.Mov(amd64.S64, to, r)
 	}
 }
 
@@ -338,17 +338,17 @@ func (t *translator) notFound(x *aside) {
 			s.Reason = core.AtOffset
 		}
 		t.Lea(amd64.S64, steps, amd64.At(steps, int32(s.Left)))
-		t.bytes(0xe9, 0, 0, 0, 0)
-		jump = t.here() - 4
+		t.Jump32(amd64.JMP32, 0)
+		jump = t.Here() - 4
 	}
 	t.callThunk(t.thunks.leave)
 	t.write(s, jump)
 }
 
 // place puts into t1 where the TLB has the address in a register first, with so many bytes pushed.
-func (a *asm) place(r amd64.Reg, store bool, pushed int32) {
-	a.Rorx(amd64.S64, t1, r, pageShift-4) // what comes round is cut off
-	a.RM(amd64.AND, amd64.S32, t1, at(placesAt+4*int32(index(store))+pushed))
+func (t *translator) place(r amd64.Reg, store bool, pushed int32) {
+	t.Rorx(amd64.S64, t1, r, pageShift-4) // what comes round is cut off
+	t.RM(amd64.AND, amd64.S32, t1, at(placesAt+4*int32(index(store))+pushed))
 }
 
 // SetPages fills in what says where the pages of addresses are, in a TLB with so many entries.
@@ -360,11 +360,11 @@ func (f *Frame) SetPages(reads, writes uint32) {
 }
 
 // secondPlaceOf is where it has it second.
-func (a *asm) secondPlaceOf(entries int32) {
-	a.Rorx(amd64.S64, t1, t0, 7)
-	a.RR(amd64.XOR, amd64.S64, t1, t0)
-	a.ShiftI(amd64.SHR, amd64.S64, t1, pageShift-4)
-	a.RI(amd64.AND, amd64.S32, t1, (entries-1)<<4)
+func (t *translator) secondPlaceOf(entries int32) {
+	t.Rorx(amd64.S64, t1, t0, 7)
+	t.RR(amd64.XOR, amd64.S64, t1, t0)
+	t.ShiftI(amd64.SHR, amd64.S64, t1, pageShift-4)
+	t.RI(amd64.AND, amd64.S32, t1, (entries-1)<<4)
 }
 
 // array is where the entries for loads or stores are, t1entry the one at t1.

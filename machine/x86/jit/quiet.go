@@ -32,7 +32,8 @@ func (t *translator) pageQuietly(r amd64.Reg, lo, size, found int32, a access) {
 	t.Unary(amd64.NOT, amd64.S64, amd64.RCX)
 	t.Lea(amd64.S64, amd64.RCX, amd64.Mem{Base: amd64.RCX, Index: t0, Scale: 1, Disp: size}) // how far the last byte is behind the page's first
 	t.Pext(amd64.S64, amd64.RCX, amd64.RCX, at(maskAt))
-	t.bytes(0xe3, 5, 0xe9, 0, 0, 0, 0) // jrcxz past the jump
+	t.Jump8(amd64.JRCXZ, amd64.Rel32Len) // past the jump
+	t.Jump32(amd64.JMP32, 0)
 	missed := t.toCold((*translator).missedQuietly)
 	missed.access, missed.size, missed.found, missed.base, missed.lo = a, size, found, r, lo
 	t.Mov(amd64.S64, amd64.RCX, t2)
@@ -51,7 +52,7 @@ func (t *translator) missedQuietly(x *aside) {
 	t.goBack(x)
 	t.Bind(gone)
 	t.JmpShort(asked)
-	x.back, t.resume, t.flags = int32(t.resume), t.here(), before
+	x.back, t.resume, t.flags = int32(t.resume), t.Here(), before
 	t.restore()
 	t.goBack(x)
 	t.Bind(asked)

@@ -4,6 +4,7 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -81,7 +82,7 @@ func remakes(in *isa.Inst) (done, kept isa.Registers, ok bool) {
 			return 0, 0, false
 		}
 	case isa.SHL, isa.SHR, isa.SAR:
-		if n, known := count(in); !known || n == 0 || a.memory || in.Size < 4 {
+		if n, known := emit.ShiftCount(in); !known || n == 0 || a.memory || in.Size < 4 {
 			return 0, 0, false
 		}
 	default:
@@ -189,7 +190,7 @@ func (t *translator) remake(in *isa.Inst, kept bool) {
 			t.Test(size, dst, dst)
 		}
 	default:
-		n, _ := count(in)
+		n, _ := emit.ShiftCount(in)
 		t.ShiftI([...]amd64.Shift{isa.SHL: amd64.SHL, isa.SHR: amd64.SHR, isa.SAR: amd64.SAR}[in.Op], size, dst, n)
 	}
 }

@@ -31,8 +31,8 @@ func (t *translator) expect(off uint16) {
 	}
 	t.expected()
 	t.Store(amd64.S64, returnAt(0), t1)
-	t.bytes(0x4c, 0x8d, 0x15, 0, 0, 0, 0) // lea t1, its trace
-	t.links = append(t.links, link{off, t.here() - 4})
+	t.LeaRIP(t1, 0) // linked to the trace at the return address
+	t.links = append(t.links, link{off, t.Here() - 4})
 	t.toCold((*translator).leaves).site = Site{Reason: core.AtOffset, Off: off}
 	t.Store(amd64.S64, returnAt(8), t1)
 }

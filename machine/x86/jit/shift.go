@@ -4,49 +4,17 @@ package jit
 
 import (
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
-// count is the number of bits of a shift, if the instruction says it.
-func count(in *isa.Inst) (n uint8, ok bool) {
-	arg := in.Args[1]
-	if in.Op == isa.SHLD || in.Op == isa.SHRD {
-		arg = in.Args[2]
-	}
-	mask := uint8(31)
-	if in.Size == 8 {
-		mask = 63
-	}
-	switch arg {
-	case isa.CL:
-		return 0, false
-	case isa.One:
-		return 1, true
-	}
-	return uint8(in.Imm) & mask, true
-}
-
 // shift copies a shift or rotation.
 func (t *translator) shift(in *isa.Inst) {
-	if e, known := shiftEffects(in); known {
+	if e, known := emit.Effects(in); known {
 		t.copied(in, e)
 	} else {
 		t.shiftByCL(in, e)
 	}
-}
-
-// shiftEffects are those of one: by 0 it changes no flags, and by more than 1 it leaves OF undefined.
-func shiftEffects(in *isa.Inst) (e isa.Effects, known bool) {
-	n, known := count(in)
-	e = in.Op.Effects()
-	switch {
-	case !known:
-	case n == 0:
-		e = isa.Effects{}
-	case n > 1:
-		e.Writes, e.Undefined = e.Writes&^isa.OF, e.Undefined|isa.OF
-	}
-	return e, known
 }
 
 // shiftByCL keeps those flags that the number of bits defines, unless nobody will see them.
@@ -70,7 +38,7 @@ func (t *translator) shiftByCL(in *isa.Inst, e isa.Effects) {
 	t.operation(in)
 	t.Load(amd64.S64, t2, at(spillAt))
 	t.Mov(amd64.S64, t1, amd64.RAX)
-	t.bytes(0x9f, 0x0f, 0x90, 0xc0) // lahf; seto al
+	t.FlagsToAX()
 	mask, masks := int32(31), masksAt
 	if in.Size == 8 {
 		mask = 63

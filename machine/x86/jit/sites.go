@@ -4,8 +4,10 @@ package jit
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"tandem/machine/core"
+	"tandem/machine/jit/amd64"
 )
 
 // Translated code leaves by a call, and does not come back: behind it stands what Go must know of the place. So there is no list
@@ -18,8 +20,6 @@ const (
 	siteLen     = 6
 	resumingLen = siteLen + 4
 	bridgeLen   = resumingLen + 4
-
-	skip = 0xeb // jmp past it, where a thunk may come back; it is no reason
 )
 
 // Flags of a site, in the order of write.
@@ -31,8 +31,17 @@ const (
 	bridging
 )
 
+// reasonNames are for listings.
+var reasonNames = [core.Reasons]string{
+	core.AtOffset: "no translation yet", core.Interpret: "interpret", core.Miss: "TLB miss", core.Short: "too few steps left", core.Barred: "load the x87 state",
+}
+
 // write puts a site behind the call that leaves there.
 func (t *translator) write(s Site, displacement int) {
+	if t.Listing() {
+		t.ListData(fmt.Sprintf("exit record: %s, guest %#x", reasonNames[s.Reason], t.va+uint64(s.Off)))
+		defer t.ListNote("")
+	}
 	flags := uint64(0)
 	for i, is := range [...]bool{s.Store, s.Aligned, s.Narrow, s.Jump, s.Bridge} {
 		if is {
@@ -51,8 +60,8 @@ func (t *translator) write(s Site, displacement int) {
 // displacement is that of the jump for Bridge or LeadToNarrow.
 func (c *Cache) Left(at uint64) (s Site, resume, displacement uintptr) {
 	b := c.rw[uintptr(at)-c.base:]
-	if b[0] == skip {
-		b = b[2:]
+	if b[0] == byte(amd64.JMP8) { // a stub that may return jumps over the record; no Reason has that value
+		b = b[amd64.Rel8Len:]
 	}
 	b = b[:bridgeLen]
 	f := b[1]

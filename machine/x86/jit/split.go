@@ -86,7 +86,7 @@ func (t *translator) storeAcross(x *aside) {
 	t.operation(in)
 	t.MovImmKeep(t1, 1)
 	t.callThunk(thunk)
-	t.jumpTo(0xe9, int(x.done))
+	t.JumpTo(amd64.JMP32, int(x.done))
 	t.Bind(missed)
 }
 

@@ -25,7 +25,7 @@ func (t *translator) strings(in *isa.Inst) {
 	t.leaveIf(amd64.A, interpret)
 	again, done := t.NewLabel(), t.NewLabel()
 	t.Bind(again)
-	t.resume = t.here()
+	t.resume = t.Here()
 	t.Test(amd64.S64, amd64.RCX, amd64.RCX)
 	t.Jcc(amd64.E, done)
 
@@ -60,7 +60,7 @@ func (t *translator) strings(in *isa.Inst) {
 	if moves {
 		t.RM(amd64.ADD, amd64.S64, amd64.RSI, at(spillAt))
 	}
-	t.bytes(t.code[in.Off:][:in.Len]...)
+	t.Bytes(t.code[in.Off:][:in.Len]...)
 	t.RR(amd64.SUB, amd64.S64, amd64.RDI, t1)
 	if moves {
 		t.RM(amd64.SUB, amd64.S64, amd64.RSI, at(spillAt))

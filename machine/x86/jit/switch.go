@@ -5,6 +5,7 @@ package jit
 import (
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -83,7 +84,7 @@ func (t *translator) sysret(*isa.Inst) {
 	t.save()
 	t.begin()
 	t.partner(partnersAt + 8*Program)
-	t.MI(amd64.CMP, amd64.S64, amd64.At(t1, cpu.Shared+pendingAt), 0)
+	t.MI(amd64.CMP, amd64.S64, amd64.At(t1, cpu.Shared+emit.PendingAt), 0)
 	t.toInterpreter(amd64.NE)
 	t.Load(amd64.S64, t0, home(homes[isa.R11]))
 	t.TestI(amd64.S32, t0, flagTF)
@@ -174,7 +175,7 @@ func (t *translator) quietly(rare int32) {
 	cpu := &t.layout.CPU
 	t.TestMI(amd64.S32, amd64.At(t1, cpu.Flags), flagNT|flagRF)
 	t.toInterpreter(amd64.NE)
-	t.MI(amd64.CMP, amd64.S64, amd64.At(t1, cpu.Shared+pendingAt), 0)
+	t.MI(amd64.CMP, amd64.S64, amd64.At(t1, cpu.Shared+emit.PendingAt), 0)
 	t.toInterpreter(amd64.NE)
 	t.Load(amd64.S64, t0, at(spillAt))
 	t.Load(amd64.S64, t2, amd64.At(t0, rflags))
@@ -286,19 +287,19 @@ func (t *translator) arrive() {
 
 // writeChange writes the thunk that goes on with the Frame in t2, which is told to Go. It takes t0
 // and t1.
-func (a *asm) writeChange(shared int32) {
-	a.bytes(0x41, 0x58|byte(t1)&7) // pop t1: the return address
+func (t *translator) writeChange(shared int32) {
+	t.Pop(t1) // the return address
 	for off := int32(homeAt); off <= gsAt; off += 8 {
-		a.Load(amd64.S64, t0, at(off))
-		a.Store(amd64.S64, amd64.At(t2, off), t0)
+		t.Load(amd64.S64, t0, at(off))
+		t.Store(amd64.S64, amd64.At(t2, off), t0)
 	}
-	a.Load(amd64.S32, t0, at(openAt))
-	a.Store(amd64.S32, amd64.At(t2, openAt), t0)
-	a.Load(amd64.S64, t0, at(nativeAt))
-	a.Store(amd64.S64, amd64.At(t2, nativeAt), t0)
-	a.StoreImm(amd64.S8, amd64.At(t2, ranAt), 1)
-	a.Load(amd64.S64, t0, at(regsAt))
-	a.Store(amd64.S64, amd64.At(t0, shared+nowAt), t2)
-	a.Mov(amd64.S64, frame, t2)
-	a.bytes(0x41, 0xff, 0xe0|byte(t1)&7) // jmp t1
+	t.Load(amd64.S32, t0, at(openAt))
+	t.Store(amd64.S32, amd64.At(t2, openAt), t0)
+	t.Load(amd64.S64, t0, at(nativeAt))
+	t.Store(amd64.S64, amd64.At(t2, nativeAt), t0)
+	t.StoreImm(amd64.S8, amd64.At(t2, ranAt), 1)
+	t.Load(amd64.S64, t0, at(regsAt))
+	t.Store(amd64.S64, amd64.At(t0, shared+nowAt), t2)
+	t.Mov(amd64.S64, frame, t2)
+	t.JmpR(t1)
 }

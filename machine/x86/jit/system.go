@@ -4,8 +4,8 @@ package jit
 
 import (
 	"tandem/machine/core"
-	"tandem/machine/event"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/x87"
 )
@@ -126,13 +126,13 @@ func (s *system) fits(t *translator, in *isa.Inst) bool {
 	case s.with == bitString:
 		return in.Size >= 4 && in.Addr == 8
 	case s.with == estimated:
-		return t.wide == 0 // whose registers are longer than what the Frame keeps
+		return t.AVX512At == 0 // whose registers are longer than what the Frame keeps
 	case s.with == ofVectors:
 		return canGather(in)
 	case s.with == ofEnvironment:
-		return t.layout.X87 && x87.Size(in) == environment
+		return t.X87 && x87.Size(in) == environment
 	case s.with == ofX87:
-		return t.layout.X87 && isDocumented(in, t.code[in.Off+uint16(in.ModRM)-1]) && t.agrees(in.Op)
+		return t.Supports(in, t.code[in.Off:])
 	}
 	return true
 }
@@ -168,7 +168,7 @@ func (t *translator) sti(*isa.Inst) {
 		t.leaveNow(t.before(Site{Reason: core.Interpret}))
 		return
 	}
-	t.MI(amd64.CMP, amd64.S64, t.processor(t1, t.layout.CPU.Shared+pendingAt), 0)
+	t.MI(amd64.CMP, amd64.S64, t.processor(t1, t.layout.CPU.Shared+emit.PendingAt), 0)
 	t.toInterpreter(amd64.NE)
 	t.MI(amd64.OR, amd64.S32, amd64.At(t1, t.layout.CPU.Flags), flagIF)
 }
@@ -213,7 +213,7 @@ func (t *translator) popf(*isa.Inst) {
 	t.TestI(amd64.S32, t2, rare)
 	t.toInterpreter(amd64.NE)
 	if !t.user {
-		t.MI(amd64.CMP, amd64.S64, amd64.At(t0, t.layout.CPU.Shared+pendingAt), 0)
+		t.MI(amd64.CMP, amd64.S64, amd64.At(t0, t.layout.CPU.Shared+emit.PendingAt), 0)
 		t.toInterpreter(amd64.NE)
 	}
 	t.RI(amd64.AND, amd64.S32, t2, may)
@@ -343,26 +343,13 @@ func (t *translator) rdtsc(in *isa.Inst) {
 		t.TestMI(amd64.S32, amd64.At(t1, cpu.CR[4]), cr4TSD)
 		t.toInterpreter(amd64.NE)
 	}
-	t.Load(amd64.S64, amd64.RAX, amd64.At(t1, cpu.Shared+endAt))
+	t.Load(amd64.S64, amd64.RAX, amd64.At(t1, cpu.Shared+emit.EndAt))
 	t.RR(amd64.SUB, amd64.S64, amd64.RAX, steps)
 	t.RI(amd64.SUB, amd64.S64, amd64.RAX, int32(t.left(0)))
-	t.time(cpu.Shared)
+	t.ReadTSC(amd64.At(t1, cpu.Shared))
 	if in.Op == isa.RDTSCP {
 		t.Load(amd64.S32, amd64.RCX, amd64.At(t1, cpu.MSRs+8*tscAux))
 	}
-}
-
-// time computes Line.At of RAX, in EDX and EAX. What is Shared is at a place behind t1.
-func (t *translator) time(shared int32) {
-	t.UnaryM(amd64.MUL, amd64.S64, amd64.At(t1, shared+rateAt))
-	t.ShiftI(amd64.SHR, amd64.S64, amd64.RAX, event.RateShift)
-	t.ShiftI(amd64.SHL, amd64.S64, amd64.RDX, 64-event.RateShift)
-	t.RR(amd64.OR, amd64.S64, amd64.RAX, amd64.RDX)
-	t.RM(amd64.ADD, amd64.S64, amd64.RAX, amd64.At(t1, shared+baseAt))
-	t.ImulM(amd64.S64, amd64.RAX, amd64.At(t1, shared+scaleAt))
-	t.Mov(amd64.S64, amd64.RDX, amd64.RAX)
-	t.ShiftI(amd64.SHR, amd64.S64, amd64.RDX, 32)
-	t.Mov(amd64.S32, amd64.RAX, amd64.RAX)
 }
 
 // allOnes and fixedOnes are the control words that the x87 unit makes of all ones and of 0.
@@ -380,12 +367,12 @@ func (t *translator) loadControl(in *isa.Inst) {
 	cpu := &t.layout.CPU
 	t.begin()
 	from := t.operand(in, access{size: 2})
-	t.Load(amd64.S64, t2, t.processor(t1, cpu.Shared+controlAt))
+	t.Load(amd64.S64, t2, t.processor(t1, cpu.Shared+emit.ControlAt))
 	t.Unary(amd64.NOT, amd64.S32, t2)
-	t.RM(amd64.AND, amd64.S64, t2, amd64.At(t1, cpu.Shared+exceptionsAt))
+	t.RM(amd64.AND, amd64.S64, t2, amd64.At(t1, cpu.Shared+emit.ExceptionsAt))
 	t.toInterpreter(amd64.NE)
 	t.setControl(from)
-	t.onUnit(0xd9, 5, t1, cpu.Shared+controlAt) // fldcw
+	t.FPUDisp32(amd64.FLDCW, t1, cpu.Shared+emit.ControlAt)
 }
 
 // setControl makes the word at a place that of the guest's x87 unit, or leaves if it lets exceptions be taken. t1 is the processor
@@ -398,12 +385,12 @@ func (t *translator) setControl(from amd64.Mem) {
 	t.TestI(amd64.S32, t2, masksAll)
 	t.toInterpreter(amd64.NE)
 	t.Unary(amd64.NOT, amd64.S32, t2)
-	t.Store(amd64.S64, t.processor(t1, t.layout.CPU.Shared+controlAt), t2)
+	t.Store(amd64.S64, t.processor(t1, t.layout.CPU.Shared+emit.ControlAt), t2)
 }
 
 func (t *translator) storeControl(in *isa.Inst) {
 	to := t.operand(in, access{size: 2, store: true})
-	t.Load(amd64.S64, t1, t.processor(t1, t.layout.CPU.Shared+controlAt))
+	t.Load(amd64.S64, t1, t.processor(t1, t.layout.CPU.Shared+emit.ControlAt))
 	t.Store(amd64.S16, to, t1)
 }
 

@@ -5,6 +5,7 @@ package jit
 import (
 	"tandem/machine/core"
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -17,7 +18,7 @@ const (
 
 // translator makes one trace after the other.
 type translator struct {
-	asm
+	emit.Emitter
 	layout   Layout
 	thunks   thunks
 	vectors  bool  // may be used now
@@ -63,11 +64,6 @@ type translator struct {
 	aside   aside // the one that is being written
 	beside  bool  // it is one of them
 	resume  int   // where the access at hand begins
-
-	rw            []byte           // the cache
-	rx            uintptr          // its executable view
-	origin        int              // where Code is in it
-	tried, agreed [isa.NumOps]bool // see agrees
 }
 
 // uses are the general registers that an instruction reads and writes, and those that may be the base of what it accesses.
@@ -84,7 +80,7 @@ func (t *translator) trace(off uint16, code Code) bool {
 	t.Reset()
 	t.beside = false
 	t.code, t.va, t.vectors, t.user, t.trapping = code.Bytes, code.VA, code.Vectors, code.User, !code.User || code.Traps
-	t.word = longWord
+	t.word, t.Compat = longWord, code.Compat
 	if code.Compat {
 		t.word = shortWord
 	}
@@ -105,7 +101,8 @@ func (t *translator) trace(off uint16, code Code) bool {
 		}
 		t.repeat()
 	}
-	head := t.here()
+	t.BeginListing("jit trace", t.va+uint64(off&^narrow))
+	head := t.Here()
 	t.RI(amd64.SUB, amd64.S64, steps, int32(t.round))
 	if t.looping {
 		t.coldIf(amd64.S, (*translator).startsAnew).back = int32(t.short)
@@ -133,11 +130,13 @@ func (t *translator) trace(off uint16, code Code) bool {
 // writeRound translates the instructions up to the end of a round.
 func (t *translator) writeRound() {
 	for end := t.end(); t.now < end; t.now++ {
-		t.resume = t.here()
+		t.resume = t.Here()
 		in := &t.insts[t.now]
+		t.ListGuest(t.va+uint64(in.Off), t.code[in.Off:][:in.Len])
 		t.kinds[in.Pattern].write(t, in)
 		t.passed()
 	}
+	t.ListNote("end")
 }
 
 // next is the offset behind an instruction: pageSize if the page ends there.
@@ -161,7 +160,7 @@ func (t *translator) collect(off uint16) {
 			return
 		}
 		in := &t.all[n]
-		whole := t.decode(in, t.code[off:])
+		whole := t.Decode(in, t.code[off:])
 		in.Off = off
 		k := t.kinds.of(in, n, t.code[off:])
 		if !whole || !t.copiesKind(k, in) {
@@ -246,7 +245,7 @@ func (t *translator) goTo(off uint16) {
 		t.cross(t.bridge(int32(off), after))
 		return
 	case t.straddles(off):
-		t.resume = t.here()
+		t.resume = t.Here()
 		t.fromPage(int32(off))
 		t.look(after)
 		t.jumpThere()
@@ -258,8 +257,8 @@ func (t *translator) goTo(off uint16) {
 
 // link jumps to the trace of an offset in the page, or leaves until there is one.
 func (t *translator) link(off uint16, s Site) {
-	t.Put(0xe9, 5)
-	t.links = append(t.links, link{off, t.here() - 4})
+	t.Jump32(amd64.JMP32, 0)
+	t.links = append(t.links, link{off, t.Here() - 4})
 	if t.beside {
 		t.leaveNow(s) // right behind the jump, which leads here for now
 	} else {
@@ -274,7 +273,7 @@ func (t *translator) straddles(off uint16) bool {
 		return false
 	}
 	var in isa.Inst
-	return !t.decode(&in, t.code[off:pageSize])
+	return !t.Decode(&in, t.code[off:pageSize])
 }
 
 // leaveNow calls the thunk that leaves.
@@ -284,12 +283,7 @@ func (t *translator) leaveNow(s Site) {
 	t.write(s, 0)
 }
 
-func (t *translator) callThunk(thunk int) { t.jumpTo(0xe8, thunk) }
-
-// jumpTo writes a call, or a jump, to a place of the cache.
-func (t *translator) jumpTo(opcode uint64, place int) {
-	t.Put(opcode|uint64(uint32(place-t.here()-5))<<8, 5)
-}
+func (t *translator) callThunk(thunk int) { t.JumpTo(amd64.CALL32, thunk) }
 
 // leaveIf leaves on a condition, before the instruction at hand.
 func (t *translator) leaveIf(c amd64.Cond, s Site) { t.leaveTo(c, t.before(s)) }

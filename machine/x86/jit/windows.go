@@ -6,6 +6,7 @@ import (
 	"math/bits"
 
 	"tandem/machine/jit/amd64"
+	"tandem/machine/x86/emit"
 )
 
 // A window is what a trace knows of the memory around a base, mostly a register: the bytes from lo to hi,
@@ -21,11 +22,6 @@ type window struct {
 // maxWindow bounds the bytes of a window. One that would cross into the next page is left to a
 // trace without windows. A Site has its size in a byte.
 const maxWindow = 255
-
-// far bounds displacements, so that sums of them fit.
-const far = 1 << 28
-
-func isNear(disp int64) bool { return -far < disp && disp < far }
 
 func (w *window) has(disp int32, a access) bool {
 	return w.lo <= disp && disp+int32(a.size) <= w.hi && (!a.aligned || w.align >= int32(a.size) && (disp-w.phase)&(int32(a.size)-1) == 0)
@@ -54,7 +50,7 @@ func (t *translator) based(base uint8, disp int32, a access) amd64.Mem {
 	if !quietly {
 		t.clobber()
 	}
-	t.resume = t.here()
+	t.resume = t.Here()
 	w, kept := window{lo: lo, hi: hi}, found(base, a.store).Disp
 	if a.aligned {
 		w.align, w.phase = int32(a.size), disp&(int32(a.size)-1)
@@ -134,7 +130,7 @@ func (t *translator) span(base uint8, disp int32, a access) (lo, hi int32, alone
 			}
 		}
 		by, same := t.moves(i, base)
-		if moved += by; !same || !isNear(int64(moved)) {
+		if moved += by; !same || !emit.IsNear(int64(moved)) {
 			break
 		}
 	}
@@ -162,7 +158,7 @@ func (t *translator) passed() {
 		}
 		for i := range t.windows {
 			w := &t.windows[i][base]
-			if w.lo, w.hi, w.phase = w.lo-by, w.hi-by, w.phase-by; !same || !isNear(int64(w.lo)) || t.word == shortWord && (w.lo < -pageSize/2 || w.hi > pageSize/2) {
+			if w.lo, w.hi, w.phase = w.lo-by, w.hi-by, w.phase-by; !same || !emit.IsNear(int64(w.lo)) || t.word == shortWord && (w.lo < -pageSize/2 || w.hi > pageSize/2) {
 				*w = window{}
 			}
 		}
