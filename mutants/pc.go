@@ -37,21 +37,21 @@ var ofPCs = append([]mutant{
 		"	t.restore()\n	t.goBack(x)\n	t.Bind(asked)\n", "	t.goBack(x)\n	t.Bind(asked)\n", "./machine/x86/cpu", "TestCarries|TestRounds", ""},
 	{"PC: a loop goes on behind the page that it has looked for", "machine/x86/jit/loop.go",
 		"steps, at(limitAt))", "steps, at(splitAt))", "./machine/x86/cpu", "TestRounds", ""},
-	{"PC: translated code keeps the x87 unit", "machine/x86/cpu/x87.go",
-		"		c.x87.Get(&c.shared.X87)\n", "", "./machine/x86/cpu", "TestLockstep$", ""},
+	{"PC: translated code keeps the x87 unit", "machine/x86/cpu/engine_shared.go",
+		"		c.x87.Get(&c.handover.shared.X87)\n", "", "./machine/x86/cpu", "TestLockstep$", ""},
 	{"PC: POP to memory beside the stack pointer stores where that was before", "machine/x86/jit/stack.go",
 		"			place.Disp += word\n", "", "./machine/x86/cpu", "TestPopToMemory", ""},
-	{"PC: a program for 32 bits reaches beyond 4 GiB", "machine/x86/cpu/jit.go",
+	{"PC: a program for 32 bits reaches beyond 4 GiB", "machine/x86/cpu/engine_jit.go",
 		" || c.mode != isa.Bits64 && va>>32 != 0", "", "./machine/x86/cpu", "TestCompat", ""},
 	{"PC: the last page of a program for 32 bits is found from the first", "machine/x86/cpu/paging.go",
 		"vpage == 0 || vpage == lastPage", "vpage == 0", "./machine/x86/cpu", "TestCompat", ""},
 	{"PC: a result stays although its exception is taken", "machine/x86/jit/exceptions.go",
 		"		t.LoadY(amd64.Xmm(in.Reg), at(spilledAt))\n", "", "./machine/x86/cpu", "TestUnmaskedExceptions", ""},
-	{"PC: an exception for an exact tiny result is overlooked", "machine/x86/cpu/jit.go",
+	{"PC: an exception for an exact tiny result is overlooked", "machine/x86/cpu/engine_jit.go",
 		"(c.mxcsr|vector.UE)", "(c.mxcsr|vector.PE)", "./machine/x86/cpu", "TestUnmaskedExceptions", ""},
 	{"PC: any x87 unit of a host will do", "machine/x86/emit/x87.go",
 		"got != u || x.mem != want", "x.mem != want", "./machine/x86/emit", "TestX87Probe", ""},
-	{"PC: the code of a guest that has settled is thrown away again and again", "machine/x86/cpu/renewal.go",
+	{"PC: the code of a guest that has settled is thrown away again and again", "machine/x86/cpu/engine_flush.go",
 		"		r.enough = insts + (insts - r.emptied) + worthInsts\n", "		r.enough = insts\n", "./machine/x86/cpu", "TestRenewal", ""},
 
 	// AVX-512.
@@ -75,7 +75,7 @@ var ofPCs = append([]mutant{
 		"		cp.live = false\n", "		cp.live = true\n", "./machine/x86/cpu", "TestSelfModifying|TestLockstep$", ""},
 
 	{"PC: a return goes on in code that was written over", "machine/x86/cpu/code.go",
-		"	s.forgetReturns()\n", "", "./machine/x86/cpu", "TestReturns", ""},
+		"	s.engine.forgetReturns()\n", "", "./machine/x86/cpu", "TestReturns", ""},
 
 	// The board.
 	{"PC: the end of an interrupt lets no lower one through", "machine/x86/apic/local.go",
@@ -100,7 +100,7 @@ var ofPCs = append([]mutant{
 		"min(p.Left, maxSteps)", "p.Left", "./machine/x86/cpu", "TestDirectWalks", ""},
 	{"PC: MMU: a page stays writable that somebody watches", "machine/tlb/tlb.go",
 		"\t\tc.Mirror.Doubt(vpage)\n", "", "./machine/x86/cpu", "TestDirectLargePage", ""},
-	{"PC: MMU: a page is mapped for stores before it is dirty", "machine/x86/cpu/program.go",
+	{"PC: MMU: a page is mapped for stores before it is dirty", "machine/x86/cpu/engine_pages.go",
 		"pteStores = pteWrite | pteDirty", "pteStores = pteWrite", "./machine/x86/cpu", "TestDirectLockstep", ""},
 	{"PC: MMU: a return goes to a page that has gone", "machine/x86/direct/page.go",
 		"unbound, 0\n\t\ts.forgetCalls()\n", "unbound, 0\n", "./machine/x86/cpu", "TestDirectLockstep", ""},
@@ -118,8 +118,8 @@ var ofPCs = append([]mutant{
 		"c.keep(n, amd64.MOVUPS)", "c.keep(r.temps, amd64.MOVUPS)", "./machine/x86/cpu", "TestComposed", ""},
 	{"PC: a trace composes without its operand in memory", "machine/x86/jit/instructions.go",
 		"func() amd64.Mem { return t.mem }", "func() amd64.Mem { return at(tempsAt) }", "./machine/x86/cpu", "TestComposed", ""},
-	{"PC: slow steps go on to a stretched slice's end", "machine/x86/cpu/jit.go",
-		" && !c.endsEarly() {\n\t\tif c.sys.probe", " {\n\t\tif c.sys.probe", "./machine/x86/cpu", "TestNearSlow", ""},
+	{"PC: slow steps go on to a stretched slice's end", "machine/x86/cpu/engine.go",
+		" && !e.endsEarly(c) {\n\t\tif c.sys.probe", " {\n\t\tif c.sys.probe", "./machine/x86/cpu", "TestNearSlow", ""},
 
 	// Images, and hosts that can't run them.
 	{"PC: an image gets an i386 kernel", "image/arch.go",

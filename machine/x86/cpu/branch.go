@@ -20,9 +20,7 @@ func (c *CPU) branch(in *inst) next { return c.jump(in, c.after(in)+in.Imm) }
 
 // branchIf is a conditional jump. Translated code will go the same way.
 func (c *CPU) branchIf(in *inst, taken bool) next {
-	if j := c.sys.jit; j != nil {
-		j.Ways.Note(c.r[codeStart]+uint64(in.Off), taken)
-	}
+	c.sys.engine.noteBranch(c.r[codeStart]+uint64(in.Off), taken)
 	if !taken {
 		return goOn
 	}

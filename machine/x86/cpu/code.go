@@ -100,14 +100,10 @@ func (s *System) CodeWritten(p mem.PFN) {
 	for ; cp != nil; cp = cp.next {
 		cp.live = false
 		s.DropJumpsTo(cp)
-		s.dropLandings(cp)
-		if cp.direct != nil {
-			s.direct.Drop(cp.direct)
-		}
-		cp.native = [variants]*jit.Page{}
+		s.engine.dropPage(cp)
 	}
 	s.code.pages[p] = nil
-	s.forgetReturns()
+	s.engine.forgetReturns()
 	for _, c := range s.CPUs {
 		c.resample = true
 	}

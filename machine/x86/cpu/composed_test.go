@@ -44,10 +44,10 @@ func TestComposed(t *testing.T) {
 				g.v, g.mxcsr = s.YMM, s.MXCSR
 				g.bytes(lockData, operand)
 			})
-			before := p.b.sys.singles[in.Op]
+			before := p.b.sys.engine.singles[in.Op]
 			at := [...]uint64{lockData + 3*page, lockData + 8, lockData}[min(r.IntN(8), 2)]
 			p.execute(slices.Concat([]byte{0xeb, 0}, code, code), at, 300) // jmp on: a page's first block is interpreted
-			if in.Flags&isa.Mem == 0 && p.b.sys.singles[in.Op] != before {
+			if in.Flags&isa.Mem == 0 && p.b.sys.engine.singles[in.Op] != before {
 				t.Fatalf("%v % x is interpreted", in.Op, code)
 			}
 		}

@@ -25,7 +25,7 @@ type context struct {
 func (c *CPU) newContext() *tlb.Context[*codePage] {
 	x := &context{sys: c.sys}
 	x.Init(x, jumpPlace, jit.JumpWays)
-	if c.sys.jit != nil {
+	if c.sys.engine.jit != nil {
 		x.prepare(c)
 	}
 	c.contexts = append(c.contexts, x)

@@ -27,10 +27,7 @@ import (
 	"tandem/machine/mem"
 	"tandem/machine/tlb"
 	"tandem/machine/x86/apic"
-	"tandem/machine/x86/direct"
-	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
-	"tandem/machine/x86/jit"
 	"tandem/machine/x86/vector"
 	"tandem/machine/x86/wide"
 )
@@ -73,19 +70,13 @@ type System struct {
 	probe *core.Probe // of a debugger, or nil
 	host  *wide.Code  // executes AVX-512
 
-	jit      *jit.Cache    // nil where the interpreter runs everything
-	direct   *direct.Cache // nil without the host's MMU
-	hostCPU  emit.Host
-	warmth   warmth
-	renewal  renewal
-	landings landings
-	observer core.Observer
-	singles  [isa.NumOps]uint64 // left to the interpreter one at a time
+	engine engine
 }
 
 // New makes n processors. cfg.RAM may be nil until SetRAM.
 func New(n int, cfg Config) *System {
 	s := &System{Config: cfg}
+	s.engine.sys = s
 	for i := range n {
 		s.CPUs = append(s.CPUs, newCPU(s, i))
 	}
@@ -161,11 +152,7 @@ type CPU struct {
 	contexts []*context         // those that were needed so far
 	tlbs     tlb.Set[*codePage] // of contexts
 	id       int
-	noted    uint64 // the page of the last store that translated code could not make: such stores are noticed
-	shared   jit.Shared
-	lent     direct.Processor
-	partners [jit.NumPartners]int // the contexts that shared names
-	forms    variant              // of their translations
+	handover handover
 
 	// Of the Run under way.
 	end      event.Step // the step at which left reaches 0
@@ -286,9 +273,7 @@ func (c *CPU) now() event.Ticks { return c.sys.Clock.At(c.Step()) }
 func (c *CPU) Run(s event.Step, least, n uint64) (used uint64, yield bool) {
 	c.near, c.end, c.left, c.done = s+event.Step(least), s+event.Step(n), n, 0
 	c.yield = false
-	if d := c.sys.direct; d != nil {
-		d.Rest(uint64(s))
-	}
+	c.sys.engine.beginRun(s)
 	for c.left > 0 && c.wait == Running && !*c.sys.Break && !c.yield {
 		c.resample = false
 		due := c.interrupt()
@@ -322,7 +307,7 @@ func (c *CPU) runUntilTimer() {
 	beyond := c.left - budget
 	c.end, c.left = c.end-event.Step(beyond), budget
 	c.trapped = false
-	c.execute()
+	c.sys.engine.execute(c)
 	c.end, c.left = c.end+event.Step(beyond), c.left+beyond
 	c.stepDone(single)
 }

@@ -59,7 +59,7 @@ func (s *System) block(key uint64) *block {
 // growDecoded begins anew, with a larger table if it may be.
 func (s *System) growDecoded() {
 	d, most := &s.decoded, maxBlocks
-	if s.jit != nil {
+	if s.engine.jit != nil {
 		most = maxBlocksByJIT
 	}
 	if n := len(d.blocks); n < most {

@@ -151,7 +151,7 @@ func TestDirectRefused(t *testing.T) {
 		p.b.store(page, 0)
 		p.b.store(page+8*(fexSystem>>39), 0)
 		for range 2000 {
-			p.b.sys.direct.Rest(uint64(p.step))
+			p.b.sys.engine.direct.Rest(uint64(p.step))
 		}
 		if host.asked < 100 || len(host.reserved) != 0 {
 			t.Errorf("%+v", host)

@@ -140,7 +140,7 @@ func TestWideLockstep(t *testing.T) {
 		b.sys.Translate(code.RW, code.RX())
 		lockstep(t, seed, a, b)
 		for _, op := range isa.AVX512.Ops() {
-			executed[op] += int(b.sys.singles[op])
+			executed[op] += int(b.sys.engine.singles[op])
 		}
 		t.Log(b.sys.Stats().Translated.Steps, "steps were translated")
 	}

@@ -68,24 +68,6 @@ func storeStatus(c *CPU, in *inst) next {
 	return n
 }
 
-// lendUnit gives translated code the unit, unless exceptions may interrupt.
-func (c *CPU) lendUnit() bool {
-	if !c.x87.Quiet() {
-		return false
-	}
-	c.x87.Put(&c.shared.X87)
-	c.shared.X87Loaded = 1
-	return true
-}
-
-// takeUnit takes it back.
-func (c *CPU) takeUnit() {
-	if c.shared.X87Loaded != 0 {
-		c.x87.Get(&c.shared.X87)
-		c.shared.X87Loaded = 0
-	}
-}
-
 // wait is FWAIT. It heeds TS only if MP says so, and not EM (SDM vol. 3, table 2-2).
 func wait(c *CPU, _ *inst) next {
 	switch {

@@ -6,138 +6,52 @@ import (
 	"slices"
 
 	"tandem/machine/core"
-	"tandem/machine/jit/native"
 	"tandem/machine/mem"
 	"tandem/machine/tlb"
 	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 	"tandem/machine/x86/vector"
-	"tandem/machine/x86/wide"
 )
-
-// HotAfter says at which run a block is translated. Tests set it to 1.
-var HotAfter uint8 = 2
-
-// Translate makes the processors run translated code that lives in memory with a writable
-// view rw and an executable one at rx. Only an x86-64 host has any.
-func (s *System) Translate(rw []byte, rx uintptr) {
-	if len(native.Lacks()) > 0 {
-		return
-	}
-	l := layout
-	if s.AVX512 {
-		rest := (len(rw) - wide.Size) &^ 63
-		s.Compute(rw[rest:], rx+uintptr(rest))
-		rw, l.AVX512At = rw[:rest:rest], wideLayout
-	}
-	s.hostCPU = l.Host
-	s.jit, s.warmth = jit.NewCache(rw, rx, l), make(warmth, warmPlaces)
-	s.renewal.enough = worthInsts
-	s.forgetLandings()
-	for _, c := range s.CPUs {
-		for _, x := range c.contexts {
-			x.prepare(c)
-		}
-	}
-}
-
-// Observe makes o hear of all code that is translated from now on, and of what all of it
-// shares at once.
-func (s *System) Observe(o core.Observer) {
-	if s.jit != nil {
-		s.observer = o
-		o(modes[0], s.jit.Thunks())
-	}
-	if s.direct != nil {
-		s.direct.Observe = func(p core.Piece) { o("D", []core.Piece{p}) }
-		s.direct.Observe(s.direct.Thunks())
-	}
-}
-
-// modes are the letters of privileges, for an Observer.
-var modes = [2]string{"S", "U"}
-
-// Stats says what was executed so far, and how.
-func (s *System) Stats() *core.Stats {
-	out := s.stats
-	if s.jit != nil {
-		out.Translated = s.jit.Stats
-		out.Interpreted -= out.Translated.Steps
-		out.CodeUsed, out.CodeSize = s.jit.Used(), s.jit.Size()
-		out.Singles = core.Counts(s.singles[:], func(op int) string { return isa.Op(op).String() })
-	}
-	if s.direct != nil {
-		out.CodeUsed += s.direct.Used()
-		out.CodeSize += s.direct.Size()
-	}
-	return &out
-}
-
-// execute runs up to c.left steps, translated where a block is hot.
-func (c *CPU) execute() {
-	if c.sys.jit == nil {
-		c.interpret(allBlocks)
-		return
-	}
-	budget, cold := c.left, false
-	c.share()
-	for c.left > 0 && !c.resample && !c.endsEarly() {
-		if c.sys.probe != nil && c.left < budget && c.sys.probe.WatchesCode(c.rip) {
-			return // Run looks at each instruction there
-		}
-		if cold {
-			c.stroll(maxBlock)
-			cold = false
-		} else if c.goesDirect() {
-			c.runDirect()
-		} else if code := c.translated(); code != 0 {
-			cold = c.runTranslated(code)
-		}
-	}
-}
-
-// maxCold is how many blocks the interpreter runs where nothing is translated.
-const maxCold = 16
 
 // translated finds the translation at rip. Where there is none, it has the interpreter go
 // on, and returns 0.
-func (c *CPU) translated() uintptr {
+func (e *engine) translated(c *CPU) uintptr {
 	if c.mode != isa.Bits64 && !c.isCompat() || c.trapsAtOnce() {
 		c.interpret(maxCold)
 		return 0
 	}
-	code, heat := c.native(c.rip)
+	code, heat := e.native(c, c.rip)
 	switch heat {
 	case warming:
 		c.stroll(maxBlock)
 	case untranslatable:
-		c.single()
+		e.single(c)
 	}
 	return code
 }
 
 // native finds the translation at an address, made now if that has become hot, and enters it into
 // the jump cache.
-func (c *CPU) native(va uint64) (code uintptr, heat heat) {
+func (e *engine) native(c *CPU, va uint64) (code uintptr, heat heat) {
 	v := c.variant()
 	if code := c.ctx.Jumps.Find(va, int(v)); code != 0 {
 		return code, translatedNow
 	}
 	cp, off := c.ctx.code(va), uint16(va&mem.PageMask)
-	if cp == nil || c.sys.warmth.warms(cp.id|uint64(off)) {
+	if cp == nil || e.warmth.warms(cp.id|uint64(off)) {
 		return 0, warming
 	}
 	if code = cp.translation(off, v); code == 0 {
-		if heat = c.sys.heat(cp, va, v); heat == untranslatable {
-			code = c.acrossPages(va, cp, v)
+		if heat = e.heat(cp, va, v); heat == untranslatable {
+			code = e.acrossPages(c, va, cp, v)
 		} else if heat == translatedNow {
 			code = cp.translation(off, v)
 		}
 		if code == 0 {
 			return 0, heat
 		}
-		c.report(va)
+		e.report(c, va)
 	}
 	c.ctx.AddJump(va, code, cp, int(v))
 	return code, translatedNow
@@ -153,7 +67,7 @@ type straddler struct {
 
 // acrossPages finds or makes the translation of an instruction that begins in cp and ends in the
 // next page.
-func (c *CPU) acrossPages(va uint64, cp *codePage, v variant) uintptr {
+func (e *engine) acrossPages(c *CPU, va uint64, cp *codePage, v variant) uintptr {
 	off := uint16(va & mem.PageMask)
 	if off <= mem.PageSize-isa.MaxLen {
 		return 0
@@ -162,14 +76,14 @@ func (c *CPU) acrossPages(va uint64, cp *codePage, v variant) uintptr {
 	if behind == nil {
 		return 0
 	}
-	i := slices.IndexFunc(cp.edges, func(e straddler) bool { return e.off == off && e.variant == v })
+	i := slices.IndexFunc(cp.edges, func(s straddler) bool { return s.off == off && s.variant == v })
 	if i < 0 {
 		i = len(cp.edges)
 		cp.edges = append(cp.edges, straddler{off: off, variant: v})
 	}
-	if e := &cp.edges[i]; e.behind != behind {
-		e.behind, cp.edged, behind.edged = behind, true, true
-		e.code = c.sys.jit.TranslateEdge(c.sys.nativePage(cp, v), off, c.sys.codeOf(cp, va, v), c.sys.RAM.Page(behind.pfn))
+	if edge := &cp.edges[i]; edge.behind != behind {
+		edge.behind, cp.edged, behind.edged = behind, true, true
+		edge.code = e.jit.TranslateEdge(e.nativePage(cp, v), off, e.codeOf(cp, va, v), c.sys.RAM.Page(behind.pfn))
 	}
 	if code := cp.edges[i].code; code != 0 {
 		c.ctx.AddJump(va, code, behind, int(v)) // it goes with either page
@@ -187,8 +101,8 @@ func (c *CPU) vectorsOn() bool {
 
 // runTranslated runs translated code until it leaves for another reason than a miss, and has
 // the interpreter do what it left for. It reports whether the code behind that is known to be cold.
-func (c *CPU) runTranslated(code uintptr) (cold bool) {
-	f, cache := &c.ctx.frame, c.sys.jit
+func (e *engine) runTranslated(c *CPU, code uintptr) (cold bool) {
+	f, cache := &c.ctx.frame, e.jit
 	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
 	f.SetMXCSR(c.mxcsr)
@@ -201,7 +115,7 @@ running:
 		before := c.left
 		cache.Stats.Entries++
 		f.Upper, f.Ran = c.uppers(), true
-		c.left = runCode(c, cache.Enter())
+		c.left = e.runCode(c, cache.Enter())
 		f = &c.ctx.frame // translated code may have changed it
 		site, resume, displacement = cache.Left(f.Site)
 		resets := cache.Stats.Resets
@@ -216,19 +130,19 @@ running:
 		case site.Jump && c.ctx.account.mapped: // the kernel has gone back to such a program
 			break running
 		case site.Jump:
-			code, heat := c.native(f.Address)
+			code, heat := e.native(c, f.Address)
 			if code == 0 || cache.Stats.Resets != resets {
 				cold = heat == warming
 				break running
 			}
-			if site.Bridge && !c.bridge(f.Address, code, resume, displacement) {
+			if site.Bridge && !e.bridge(c, f.Address, code, resume, displacement) {
 				break running
 			}
 			cache.Stats.Refills++
-		case site.Reason == core.Barred && c.lendUnit():
+		case site.Reason == core.Barred && e.lendUnit(c):
 		case site.Reason != core.Miss, c.Step() >= c.near: // a new page may take the host long
 			break running
-		case patient.with(resume) && c.refill(f.Address, &site):
+		case patient.with(resume) && e.refill(c, f.Address, &site):
 			if c.ctx.account.losses > 0 {
 				c.ctx.account.ran(missCost)
 			}
@@ -240,45 +154,29 @@ running:
 		c.left -= left
 		f.Target = uint64(resume)
 	}
-	c.takeUnit()
+	e.takeUnit(c)
 	c.lazy.set(emit.Unpack(f.Flags))
 	c.mxcsr, c.rip = f.MXCSR(), f.Page+uint64(site.Off)
 	if site.Narrow {
-		c.goNarrow(displacement)
+		e.goNarrow(c, displacement)
 		return false
 	}
 	switch site.Reason {
 	case core.AtOffset:
 	case core.Short:
-		c.goRound()
-		c.finishSteps()
+		e.goRound(c)
+		e.finishSteps(c)
 	default:
-		c.single()
+		e.single(c)
 	}
 	return cold
 }
 
-// finishSteps is for those that are too few for translated code: the run ends before them if it may.
-func (c *CPU) finishSteps() {
-	if !c.endsEarly() {
-		c.interpret(allBlocks)
-	}
-}
-
-// endsEarly ends the run if it may.
-func (c *CPU) endsEarly() bool {
-	if c.left <= 1 || c.Step() < c.near { // a single step may be due to what comes before or after it
-		return false
-	}
-	*c.sys.Break, c.resample = true, true
-	return true
-}
-
 // goRound is for the code that is at work when the time is up: a loop goes round faster then.
-func (c *CPU) goRound() {
+func (e *engine) goRound(c *CPU) {
 	cp, v := c.ctx.code(c.rip), c.variant()
-	if cp != nil && cp.native[v] != nil && c.sys.jit.GoRound(cp.native[v], uint16(c.rip&mem.PageMask), c.sys.codeOf(cp, c.rip, v)) {
-		c.report(c.rip)
+	if cp != nil && cp.native[v] != nil && e.jit.GoRound(cp.native[v], uint16(c.rip&mem.PageMask), e.codeOf(cp, c.rip, v)) {
+		e.report(c, c.rip)
 	}
 }
 
@@ -299,23 +197,23 @@ func (p *patience) with(resume uintptr) bool {
 }
 
 // report tells the observer of the latest trace, which begins at an address.
-func (c *CPU) report(va uint64) {
-	if o := c.sys.observer; o != nil {
-		o(modes[c.cpl&1], c.sys.jit.Last(va))
+func (e *engine) report(c *CPU, va uint64) {
+	if o := e.observer; o != nil {
+		o(modes[c.cpl&1], e.jit.Last(va))
 	}
 }
 
 // goNarrow has a trace without windows go on at rip, if those there lie in two pages time and again. The jump that is to lead there
 // has its displacement at a place.
-func (c *CPU) goNarrow(displacement uintptr) {
+func (e *engine) goNarrow(c *CPU, displacement uintptr) {
 	const narrow = 1 << 63 // in a key: it has a count of its own
 	cp, off := c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
 	if cp != nil {
 		v := c.variant()
-		if p := c.sys.nativePage(cp, v); !c.sys.jit.LeadToNarrow(displacement, p, off) && c.sys.warmth.isHot(cp.id|uint64(off)|narrow) {
-			c.sys.jit.TranslateNarrow(p, off, c.sys.codeOf(cp, c.rip, v))
-			if c.sys.jit.LeadToNarrow(displacement, p, off) {
-				c.report(c.rip)
+		if p := e.nativePage(cp, v); !e.jit.LeadToNarrow(displacement, p, off) && e.warmth.isHot(cp.id|uint64(off)|narrow) {
+			e.jit.TranslateNarrow(p, off, e.codeOf(cp, c.rip, v))
+			if e.jit.LeadToNarrow(displacement, p, off) {
+				e.report(c, c.rip)
 			}
 		}
 	}
@@ -337,13 +235,13 @@ func (c *CPU) uppers() (u uint64) {
 
 // refill brings the page of an address into the TLB, and reports whether translated code
 // finds it there.
-func (c *CPU) refill(va uint64, s *jit.Site) bool {
+func (e *engine) refill(c *CPU, va uint64, s *jit.Site) bool {
 	if va&mem.PageMask+uint64(s.Size) > mem.PageSize || c.mode != isa.Bits64 && va>>32 != 0 || s.Aligned && va&(uint64(s.Size)-1) != 0 {
 		return false
 	}
 	acc, vpage := load, va&^mem.PageMask
 	if s.Store {
-		if acc = store; vpage == c.noted || c.ctx.HasTable(va) {
+		if acc = store; vpage == c.handover.noted || c.ctx.HasTable(va) {
 			return false // no need to look for it twice each time
 		}
 	}
@@ -353,7 +251,7 @@ func (c *CPU) refill(va uint64, s *jit.Site) bool {
 	}
 	if s.Store {
 		if c.ctx.Write[tlb.WriteIndex(vpage)].Tag != vpage && !c.ctx.HasTable(va) {
-			c.noted = vpage
+			c.handover.noted = vpage
 			return false
 		}
 		return true
@@ -361,28 +259,19 @@ func (c *CPU) refill(va uint64, s *jit.Site) bool {
 	return c.ctx.Read[tlb.ReadIndex(vpage)].Tag == vpage
 }
 
-// single has the interpreter execute one instruction, even if a look-up for it has dropped translations.
-func (c *CPU) single() {
-	again := c.resample
-	c.resample = false
-	c.stroll(1)
-	c.sys.singles[c.scratch[0].Op]++
-	c.resample = c.resample || again
-}
-
 // nativePage is where the translations of a page are.
-func (s *System) nativePage(cp *codePage, v variant) *jit.Page {
+func (e *engine) nativePage(cp *codePage, v variant) *jit.Page {
 	p := &cp.native[v]
 	if *p == nil {
-		*p = s.jit.NewPage()
+		*p = e.jit.NewPage()
 	}
 	return *p
 }
 
 // codeOf is a page of code for the translator, by an address in it.
-func (s *System) codeOf(cp *codePage, va uint64, v variant) jit.Code {
+func (e *engine) codeOf(cp *codePage, va uint64, v variant) jit.Code {
 	return jit.Code{
-		Bytes: s.RAM.Page(cp.pfn), VA: va &^ mem.PageMask,
+		Bytes: e.sys.RAM.Page(cp.pfn), VA: va &^ mem.PageMask,
 		Vectors: v&withVectors != 0, User: v&ofPrograms != 0, Traps: v&trapping != 0, Compat: cp.mode == isa.Bits32,
 	}
 }
@@ -431,17 +320,17 @@ func (cp *codePage) translation(off uint16, v variant) uintptr {
 }
 
 // dropTranslated empties the cache of translated code.
-func (s *System) dropTranslated() {
-	for _, p := range s.code.live {
-		for cp := s.code.pages[p]; cp != nil; cp = cp.next {
+func (e *engine) dropTranslated() {
+	for _, p := range e.sys.code.live {
+		for cp := e.sys.code.pages[p]; cp != nil; cp = cp.next {
 			cp.native, cp.edges, cp.landings = [variants]*jit.Page{}, nil, nil
 		}
 	}
-	s.forgetLandings()
-	s.DropJumps()
-	s.jit.Reset()
-	if s.direct != nil {
-		s.direct.Renew()
+	e.forgetLandings()
+	e.sys.DropJumps()
+	e.jit.Reset()
+	if e.direct != nil {
+		e.direct.Renew()
 	}
-	s.renewal.begin(s.jit.Stats.Insts)
+	e.renewal.begin(e.jit.Stats.Insts)
 }

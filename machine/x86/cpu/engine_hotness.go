@@ -8,51 +8,6 @@ import (
 	"tandem/machine/mem"
 )
 
-// Where there is a translator, the interpreter runs a block once, and seldom again. So it
-// decodes each instruction as it comes, and keeps none of them.
-
-// stroll executes so many instructions from rip on, or up to the end of their block.
-func (c *CPU) stroll(most uint64) {
-	va := c.PC()
-	page, ok := c.fetchPage(va)
-	if !ok {
-		c.trap()
-		return
-	}
-	off := va & mem.PageMask
-	c.r[codeStart] = c.rip - off
-	if page == nil {
-		c.runBlock(c.scratch[:])
-		return
-	}
-	in, code := &c.scratch[0], c.sys.RAM.Page(page.pfn)
-	for most = min(most, c.left); most > 0 && off < mem.PageSize; most-- {
-		if !c.sys.decodeTo(in, code[off:], page.mode) {
-			c.straddle(off)
-			return
-		}
-		in.Off = uint16(off)
-		c.sys.bind(in, page.mode)
-		if n := run[in.Do](c, in); n != goOn || c.resample {
-			c.ends(in, n)
-			return
-		}
-		c.left--
-		off += uint64(in.Len)
-	}
-	c.rip = c.r[codeStart] + off
-}
-
-// straddle executes the instruction at an offset of the page at hand that goes on in the next one.
-func (c *CPU) straddle(off uint64) {
-	c.rip = c.r[codeStart] + off
-	if !c.fetchOne(c.PC()) {
-		c.trap()
-		return
-	}
-	c.runBlock(c.scratch[:])
-}
-
 // warmth counts how often blocks have run that are not translated. Two that share a place share the count
 // too: if each began anew, a loop of both would never be hot.
 type warmth []uint16
@@ -128,20 +83,23 @@ const (
 )
 
 // heat counts an execution of the block at an address, which is in a page of code, and translates it once it is hot.
-func (s *System) heat(cp *codePage, va uint64, v variant) heat {
+func (e *engine) heat(cp *codePage, va uint64, v variant) heat {
 	off := uint16(va & mem.PageMask)
-	if !s.warmth.isHot(cp.id | uint64(off)) {
+	if !e.warmth.isHot(cp.id | uint64(off)) {
 		return warming
 	}
 	if cp.bars(off, v) {
 		return untranslatable
 	}
-	if s.jit.Full() || s.settled() {
-		s.dropTranslated()
+	if e.jit.Full() || e.settled() {
+		e.dropTranslated()
 	}
-	if s.jit.Translate(s.nativePage(cp, v), off, s.codeOf(cp, va, v)) {
+	if e.jit.Translate(e.nativePage(cp, v), off, e.codeOf(cp, va, v)) {
 		return translatedNow
 	}
 	cp.bar(off, v)
 	return untranslatable
 }
+
+// HotAfter says at which run a block is translated. Tests set it to 1.
+var HotAfter uint8 = 2

@@ -40,6 +40,6 @@ func (r *renewal) due(steps, insts uint64) bool {
 func (r *renewal) begin(insts uint64) { r.emptied, r.enough = insts, 0 }
 
 // settled reports whether the code cache should be emptied. A profiler would take new code for old.
-func (s *System) settled() bool {
-	return s.observer == nil && s.renewal.due(s.jit.Stats.Steps, s.jit.Stats.Insts)
+func (e *engine) settled() bool {
+	return e.observer == nil && e.renewal.due(e.jit.Stats.Steps, e.jit.Stats.Insts)
 }

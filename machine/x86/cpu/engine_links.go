@@ -24,29 +24,29 @@ type landings struct {
 }
 
 // landing returns the number of one, a new one if need be.
-func (s *System) landing(page, behind *codePage) uint16 {
+func (e *engine) landing(page, behind *codePage) uint16 {
 	for _, n := range page.landings {
-		if l := &s.landings.all[n]; l.page == page && l.behind == behind {
+		if l := &e.landings.all[n]; l.page == page && l.behind == behind {
 			return n
 		}
 	}
-	n := s.freeLanding(page, behind)
-	s.landings.all[n] = landing{page: page, behind: behind}
+	n := e.freeLanding(page, behind)
+	e.landings.all[n] = landing{page: page, behind: behind}
 	page.landings = append(page.landings, n)
 	if behind != nil {
 		behind.landings = append(behind.landings, n)
 	}
-	s.forgetLanding(n)
+	e.forgetLanding(n)
 	return n
 }
 
 // freeLanding returns the number of none. If all are taken, the code of some page must go.
-func (s *System) freeLanding(page, behind *codePage) (n uint16) {
-	a := &s.landings
+func (e *engine) freeLanding(page, behind *codePage) (n uint16) {
+	a := &e.landings
 	for len(a.free) == 0 && len(a.all) == jit.NumLandings {
 		a.hand = a.hand%(jit.NumLandings-1) + 1
 		if old := a.all[a.hand].page; old != page && old != behind {
-			s.CodeWritten(old.pfn)
+			e.sys.CodeWritten(old.pfn)
 		}
 	}
 	if last := len(a.free) - 1; last >= 0 {
@@ -58,8 +58,8 @@ func (s *System) freeLanding(page, behind *codePage) (n uint16) {
 }
 
 // forgetLanding has no context know where a landing is.
-func (s *System) forgetLanding(n uint16) {
-	for _, c := range s.CPUs {
+func (e *engine) forgetLanding(n uint16) {
+	for _, c := range e.sys.CPUs {
 		for _, x := range c.contexts {
 			x.frame.Landings[n] = jit.NoPage
 		}
@@ -67,37 +67,37 @@ func (s *System) forgetLanding(n uint16) {
 }
 
 // dropLandings is for a page of code that is no more.
-func (s *System) dropLandings(cp *codePage) {
+func (e *engine) dropLandings(cp *codePage) {
 	for _, n := range cp.landings {
-		l := &s.landings.all[n]
+		l := &e.landings.all[n]
 		for _, b := range l.bridges {
-			s.jit.Cut(b)
+			e.jit.Cut(b)
 		}
-		s.forgetLanding(n)
+		e.forgetLanding(n)
 		for _, other := range [...]*codePage{l.page, l.behind} {
 			if other != nil && other != cp {
 				other.landings = slices.DeleteFunc(other.landings, func(m uint16) bool { return m == n })
 			}
 		}
 		*l = landing{}
-		s.landings.free = append(s.landings.free, n)
+		e.landings.free = append(e.landings.free, n)
 	}
 	cp.landings = nil
 }
 
 // forgetLandings is for an empty cache of translated code.
-func (s *System) forgetLandings() {
-	s.forgetReturns()
-	for n := range s.landings.all {
-		s.forgetLanding(uint16(n))
+func (e *engine) forgetLandings() {
+	e.forgetReturns()
+	for n := range e.landings.all {
+		e.forgetLanding(uint16(n))
 	}
-	s.landings = landings{all: make([]landing, 1)}
-	s.forgetLanding(0)
+	e.landings = landings{all: make([]landing, 1)}
+	e.forgetLanding(0)
 }
 
 // forgetReturns is for code that is no more.
-func (s *System) forgetReturns() {
-	for _, c := range s.CPUs {
+func (e *engine) forgetReturns() {
+	for _, c := range e.sys.CPUs {
 		for _, x := range c.contexts {
 			x.forgetReturns()
 		}
@@ -105,7 +105,7 @@ func (s *System) forgetReturns() {
 }
 
 // bridge leads a bridge to the code at an address, and reports whether the context knows the way now.
-func (c *CPU) bridge(va uint64, code, guard, displacement uintptr) bool {
+func (e *engine) bridge(c *CPU, va uint64, code, guard, displacement uintptr) bool {
 	page, behind := c.ctx.code(va), (*codePage)(nil)
 	if page == nil {
 		return false
@@ -115,17 +115,17 @@ func (c *CPU) bridge(va uint64, code, guard, displacement uintptr) bool {
 			return false
 		}
 	}
-	n := c.sys.landing(page, behind)
+	n := e.landing(page, behind)
 	c.ctx.frame.Landings[n] = va &^ mem.PageMask
-	l := &c.sys.landings.all[n]
-	l.bridges = append(l.bridges, c.sys.jit.Bridge(guard, displacement, code, n))
+	l := &e.landings.all[n]
+	l.bridges = append(l.bridges, e.jit.Bridge(guard, displacement, code, n))
 	return true
 }
 
 // findLandings tells a context that a page of code has come in.
 func (x *context) findLandings(vpage uint64, cp *codePage) {
 	for _, n := range cp.landings {
-		l, at := &x.sys.landings.all[n], vpage
+		l, at := &x.sys.engine.landings.all[n], vpage
 		if l.page != cp {
 			at -= mem.PageSize
 		}
@@ -139,7 +139,7 @@ func (x *context) findLandings(vpage uint64, cp *codePage) {
 func (x *context) ForgetPairs() { x.frame.Dropped++ }
 
 func (x *context) forgetReturns() {
-	if j := x.sys.jit; j != nil {
+	if j := x.sys.engine.jit; j != nil {
 		x.frame.ForgetReturns(j.Nowhere())
 	}
 }
@@ -161,7 +161,7 @@ func (x *context) ForgetAllCode() {
 		x.space.UnbindAll()
 	}
 	x.forgetReturns()
-	for n := range x.sys.landings.all {
+	for n := range x.sys.engine.landings.all {
 		x.frame.Landings[n] = jit.NoPage
 	}
 }

@@ -40,7 +40,7 @@ var processor = jit.Processor{
 	GDT: int32(unsafe.Offsetof(CPU{}.gdt)),
 
 	Selectors: int32(unsafe.Offsetof(CPU{}.seg)), SelectorsApart: int32(unsafe.Sizeof(segment{})),
-	Shared: int32(unsafe.Offsetof(CPU{}.shared)),
+	Shared: int32(unsafe.Offsetof(CPU{}.handover) + unsafe.Offsetof(handover{}.shared)),
 }
 
 // wideLayout is where the registers of AVX-512 are, from c.v. Sound: as above.
@@ -61,20 +61,20 @@ func (x *context) prepare(c *CPU) {
 
 // runCode runs translated code in the present context. Sound: it writes to the registers of c,
 // the frame, and guest RAM at addresses of TLB entries; it stores no pointer.
-func runCode(c *CPU, code uintptr) (left uint64) {
-	if c.variantOfPrograms() != c.forms { // the kernel has taken vector instructions away or given them back, or another program's MXCSR
-		c.findPartners()
+func (e *engine) runCode(c *CPU, code uintptr) (left uint64) {
+	if c.variantOfPrograms() != c.handover.forms { // the kernel has taken vector instructions away or given them back, or another program's MXCSR
+		e.findPartners(c)
 	}
 	control := uint64(c.x87.Control())
-	if c.shared.Now = 0; c.shared.X87Loaded == 0 {
-		c.shared.Control, c.shared.Exceptions = control, uint64(c.x87.Status()&exceptions)
+	if c.handover.shared.Now = 0; c.handover.shared.X87Loaded == 0 {
+		c.handover.shared.Control, c.handover.shared.Exceptions = control, uint64(c.x87.Status()&exceptions)
 	}
 	left = native.EnterCopied(code, c.ctx.frame.Stack(), c.left)
-	if c.shared.Control != control {
-		c.x87.SetControl(x87.Control(c.shared.Control))
+	if c.handover.shared.Control != control {
+		c.x87.SetControl(x87.Control(c.handover.shared.Control))
 	}
-	if c.shared.Now != 0 {
-		c.changed()
+	if c.handover.shared.Now != 0 {
+		e.changed(c)
 	}
 	return left
 }

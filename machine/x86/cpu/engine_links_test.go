@@ -61,13 +61,13 @@ func TestNoLandingLeft(t *testing.T) {
 	for i := range pages {
 		pages[i] = s.codePage(mem.PFN(i), isa.Bits64)
 	}
-	if s.landing(pages[0], nil) == s.landing(pages[0], pages[1]) {
+	if s.engine.landing(pages[0], nil) == s.engine.landing(pages[0], pages[1]) {
 		t.Error("a page is one landing with what is behind it, and without")
 	}
-	for len(s.landings.all) < jit.NumLandings {
-		s.landings.all = append(s.landings.all, landing{page: pages[0]})
+	for len(s.engine.landings.all) < jit.NumLandings {
+		s.engine.landings.all = append(s.engine.landings.all, landing{page: pages[0]})
 	}
-	if n := s.landing(pages[1], pages[2]); n == 0 || n > 2 || pages[0].live {
+	if n := s.engine.landing(pages[1], pages[2]); n == 0 || n > 2 || pages[0].live {
 		t.Errorf("the new landing is %d; the old page's code is there: %v", n, pages[0].live)
 	}
 }

@@ -5,7 +5,6 @@ package cpu
 import (
 	"bytes"
 
-	"tandem/machine/core"
 	"tandem/machine/mem"
 	"tandem/machine/x86/direct"
 	"tandem/machine/x86/isa"
@@ -52,31 +51,20 @@ func (a *account) lost() {
 	*a = account{steps: -DirectAfter << 9 << a.losses, losses: min(a.losses+1, 8)}
 }
 
-// UseMMU has programs run with the host's, from now on. It comes after Translate.
-func (s *System) UseMMU(mmu core.MMU) {
-	if s.jit == nil {
-		return
-	}
-	s.direct = direct.New(mmu, s.hostCPU, &s.jit.Stats)
-	for _, c := range s.CPUs {
-		c.lent = direct.Processor{Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.shared.Shared, Aux: &c.msr.tscAux, Lend: c.lendUnit, Uppers: c.uppers}
-	}
-}
-
 // mayGoDirect reports whether the processor is as package direct needs it.
-func (c *CPU) mayGoDirect() bool {
-	return c.cpl == 3 && c.sys.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 && c.cr4&cr4TSD == 0 &&
+func (e *engine) mayGoDirect(c *CPU) bool {
+	return c.cpl == 3 && e.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 && c.cr4&cr4TSD == 0 &&
 		c.variantOfPrograms() == ofPrograms|withVectors && c.breaks.data == 0 && c.sys.probe == nil
 }
 
 // goesDirect reports whether the program at hand runs with the host's MMU.
-func (c *CPU) goesDirect() bool {
+func (e *engine) goesDirect(c *CPU) bool {
 	x := c.ctx
-	if x.account.mapped || x.account.steps < DirectAfter || !c.mayGoDirect() {
+	if x.account.mapped || x.account.steps < DirectAfter || !e.mayGoDirect(c) {
 		return x.account.mapped
 	}
 	if x.space == nil {
-		if x.space = c.sys.direct.Open(&program{c: c, x: x}); x.space == nil {
+		if x.space = e.direct.Open(&program{c: c, x: x}); x.space == nil {
 			x.account.lost()
 			return false
 		}
@@ -88,31 +76,31 @@ func (c *CPU) goesDirect() bool {
 }
 
 // runDirect executes a step at least, or ends the turn.
-func (c *CPU) runDirect() {
+func (e *engine) runDirect(c *CPU) {
 	switch {
 	case c.left < direct.Margin:
-		c.finishSteps()
-	case c.sys.direct.Busy():
+		e.finishSteps(c)
+	case e.direct.Busy():
 		c.interpret(maxCold)
-	case !c.mayGoDirect():
+	case !e.mayGoDirect(c):
 		c.ctx.account.gained(-blockCost)
 		c.stroll(maxBlock)
-	case !c.isEntry():
+	case !e.isEntry(c):
 		c.stroll(maxBlock)
-	case c.runMapped() && c.left > 0 && !c.callsKernel():
-		c.single()
+	case e.runMapped(c) && c.left > 0 && !e.callsKernel(c):
+		e.single(c)
 	}
 }
 
 // isEntry reports whether translated code is to be entered at rip. Interrupts and faults come anywhere: few such places are worth their own.
-func (c *CPU) isEntry() bool {
+func (e *engine) isEntry(c *CPU) bool {
 	cp := c.ctx.code(c.rip)
-	return cp == nil || cp.direct != nil && cp.direct.Has(c.rip) || c.sys.warmth.isHot(cp.id|c.rip&mem.PageMask)
+	return cp == nil || cp.direct != nil && cp.direct.Has(c.rip) || e.warmth.isHot(cp.id|c.rip&mem.PageMask)
 }
 
 // runMapped runs that code, and reports whether it has left the next instruction to others.
-func (c *CPU) runMapped() bool {
-	x, p := c.ctx, &c.lent
+func (e *engine) runMapped(c *CPU) bool {
+	x, p := c.ctx, &c.handover.lent
 	space := x.space
 	p.RIP, p.FS, p.Flags, p.MXCSR, p.Control, p.Left = c.rip, c.r[bases+isa.FS], c.lazy.get(), c.mxcsr, uint16(c.x87.Control()), c.left
 	interpret := space.Execute(p)
@@ -121,22 +109,22 @@ func (c *CPU) runMapped() bool {
 	}
 	c.rip, c.mxcsr, c.left, space.Cost = p.RIP, p.MXCSR, p.Left, 0
 	c.lazy.set(p.Flags)
-	c.takeUnit()
+	e.takeUnit(c)
 	return interpret
 }
 
 // callsKernel has package jit execute a SYSCALL at rip, and the kernel behind it. It reports whether that is what it did.
-func (c *CPU) callsKernel() bool {
+func (e *engine) callsKernel(c *CPU) bool {
 	cp, off := c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
 	if cp == nil || c.resample || !bytes.HasPrefix(c.sys.RAM.Page(cp.pfn)[off:], []byte{0x0f, 0x05}) {
 		return false
 	}
 	code := cp.translation(off, c.variant())
 	if code == 0 {
-		c.sys.heat(cp, c.rip, c.variant())
+		e.heat(cp, c.rip, c.variant())
 		return false
 	}
-	c.runTranslated(code)
+	e.runTranslated(c, code)
 	return true
 }
 

@@ -10,15 +10,15 @@ import (
 
 // share tells translated code what stays as it is until interrupts are sampled again: whether
 // one waits, the time, and the contexts that it may change to. Whatever changes those sets resample.
-func (c *CPU) share() {
-	s := &c.shared
+func (e *engine) share(c *CPU) {
+	s := &c.handover.shared
 	s.Pending = 0
 	if _, ok := c.local.Pending(c.now()); ok || c.nmiMasked { // IRET ends that
 		s.Pending = 1
 	}
 	from, tsc := c.tscLine()
 	s.End, s.TSC = uint64(c.end-from), tsc
-	c.findPartners()
+	e.findPartners(c)
 }
 
 // exceptions are those of the x87 unit that may wait.
@@ -26,10 +26,10 @@ const exceptions = x87.PE<<1 - 1
 
 // findPartners finds the contexts of the present address space. There are none while instructions
 // are looked at one by one.
-func (c *CPU) findPartners() {
-	s := &c.shared
-	c.forms = c.variantOfPrograms()
-	inKernel := c.forms & withVectors
+func (e *engine) findPartners(c *CPU) {
+	s := &c.handover.shared
+	c.handover.forms = c.variantOfPrograms()
+	inKernel := c.handover.forms & withVectors
 	s.Partners, s.Entry = [jit.NumPartners]uint64{}, 0
 	key := c.tlbs.Key()
 	r := rights(key.Rights)
@@ -41,23 +41,23 @@ func (c *CPU) findPartners() {
 	if c.cr4&cr4SMAP != 0 {
 		closed |= smap
 	}
-	c.findPartner(jit.Program, tlb.Key{Root: key.Root, Rights: uint16(r | asUser)}, c.forms)
-	c.findPartner(jit.Kernel, tlb.Key{Root: key.Root, Rights: uint16(closed), Kernel: topLevel}, inKernel)
-	c.findPartner(jit.OpenAC, tlb.Key{Root: key.Root, Rights: uint16(r), Kernel: topLevel}, inKernel)
-	c.findCalls()
+	e.findPartner(c, jit.Program, tlb.Key{Root: key.Root, Rights: uint16(r | asUser)}, c.handover.forms)
+	e.findPartner(c, jit.Kernel, tlb.Key{Root: key.Root, Rights: uint16(closed), Kernel: topLevel}, inKernel)
+	e.findPartner(c, jit.OpenAC, tlb.Key{Root: key.Root, Rights: uint16(r), Kernel: topLevel}, inKernel)
+	e.findCalls(c)
 }
 
 // findPartner finds a context by its key. It must have translations of the variant that is wanted, or none.
-func (c *CPU) findPartner(partner int, key tlb.Key, v variant) {
+func (e *engine) findPartner(c *CPU, partner int, key tlb.Key, v variant) {
 	if i, ok := c.tlbs.Adopt(key); ok && (c.contexts[i].Jumps.Variant == int(v) || c.contexts[i].account.mapped) {
-		c.partners[partner] = i
-		c.shared.Partners[partner] = c.contexts[i].frame.Place()
+		c.handover.partners[partner] = i
+		c.handover.shared.Partners[partner] = c.contexts[i].frame.Place()
 	}
 }
 
 // findCalls prepares SYSCALL, for kernels that let it clear AC, and SYSRET.
-func (c *CPU) findCalls() {
-	s := &c.shared
+func (e *engine) findCalls(c *CPU) {
+	s := &c.handover.shared
 	if c.efer&eferSCE == 0 {
 		s.Partners[jit.Program] = 0
 		return
@@ -73,10 +73,28 @@ func (c *CPU) findCalls() {
 }
 
 // changed follows translated code into the context that it has changed to.
-func (c *CPU) changed() {
-	for partner, place := range c.shared.Partners {
-		if place == c.shared.Now {
-			c.ctx = c.contexts[c.tlbs.Enter(c.partners[partner])]
+func (e *engine) changed(c *CPU) {
+	for partner, place := range c.handover.shared.Partners {
+		if place == c.handover.shared.Now {
+			c.ctx = c.contexts[c.tlbs.Enter(c.handover.partners[partner])]
 		}
+	}
+}
+
+// lendUnit gives translated code the unit, unless exceptions may interrupt.
+func (e *engine) lendUnit(c *CPU) bool {
+	if !c.x87.Quiet() {
+		return false
+	}
+	c.x87.Put(&c.handover.shared.X87)
+	c.handover.shared.X87Loaded = 1
+	return true
+}
+
+// takeUnit takes it back.
+func (e *engine) takeUnit(c *CPU) {
+	if c.handover.shared.X87Loaded != 0 {
+		c.x87.Get(&c.handover.shared.X87)
+		c.handover.shared.X87Loaded = 0
 	}
 }

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cpu
+
+import "tandem/machine/mem"
+
+// Where there is a translator, the interpreter seldom runs a block twice. So it decodes each instruction as
+// it comes to it, and caches nothing.
+
+// stroll executes so many instructions from rip on, or up to the end of their block.
+func (c *CPU) stroll(most uint64) {
+	va := c.PC()
+	page, ok := c.fetchPage(va)
+	if !ok {
+		c.trap()
+		return
+	}
+	off := va & mem.PageMask
+	c.r[codeStart] = c.rip - off
+	if page == nil {
+		c.runBlock(c.scratch[:])
+		return
+	}
+	in, code := &c.scratch[0], c.sys.RAM.Page(page.pfn)
+	for most = min(most, c.left); most > 0 && off < mem.PageSize; most-- {
+		if !c.sys.decodeTo(in, code[off:], page.mode) {
+			c.straddle(off)
+			return
+		}
+		in.Off = uint16(off)
+		c.sys.bind(in, page.mode)
+		if n := run[in.Do](c, in); n != goOn || c.resample {
+			c.ends(in, n)
+			return
+		}
+		c.left--
+		off += uint64(in.Len)
+	}
+	c.rip = c.r[codeStart] + off
+}
+
+// straddle executes the instruction at an offset of the page at hand that goes on in the next one.
+func (c *CPU) straddle(off uint64) {
+	c.rip = c.r[codeStart] + off
+	if !c.fetchOne(c.PC()) {
+		c.trap()
+		return
+	}
+	c.runBlock(c.scratch[:])
+}
