@@ -33,7 +33,7 @@ func TestLockstepCompat(t *testing.T) {
 		a, b := newProgram(t, uint64(3*seed+1)), newProgram(t, uint64(3*seed+1)) // no kernels
 		inCompat(a)
 		inCompat(b)
-		b.sys.Translate(code.RW, code.RX())
+		b.translate(code.RW, code.RX())
 		lockstep(t, seed, a, b)
 		translated += b.sys.Stats().Translated.Steps
 	}

@@ -273,12 +273,13 @@ func newPairOf(t *testing.T, size int, change func(core.MMU) core.MMU, prepare f
 	})
 	p := &pair{t: t, a: newProgram(t, 1), b: newFEXIn(memory.Bytes()[:fexRAM]).program(t, 1)}
 	p.both(prepare)
-	p.b.sys.Translate(room.RW, room.RX())
+	p.b.translate(room.RW, room.RX())
 	if change != nil {
 		p.b.sys.UseMMU(change(unit))
 	} else {
 		p.b.sys.UseMMU(unit)
 	}
+	p.b.sys.List(p.b.keepListing)
 	p.both(func(g *fexGuest) {
 		g.local.WriteMSR(0x6e0, 0) // no timer
 		g.mxcsr = 0x1f80
@@ -310,7 +311,7 @@ func (p *pair) execute(code []byte, rbx, steps uint64) {
 func (p *pair) run(n uint64) {
 	p.t.Helper()
 	from := p.a.rip
-	usedA, _ := p.a.Run(p.step, n)
+	usedA, _ := p.a.runWithTrail(p.step, n)
 	usedB, _ := p.b.Run(p.step, n)
 	if d := differ(p.a, p.b); usedA != usedB || d != "" || writtenPages(p.a) != writtenPages(p.b) {
 		p.t.Fatalf("after step %d, %d steps from %#x: the state differs, or the list of written pages\n%s", p.step, n, from, d)

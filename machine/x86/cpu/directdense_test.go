@@ -52,8 +52,11 @@ func TestDirectLongRun(t *testing.T) {
 func TestDirectReassigned(t *testing.T) {
 	read := []byte{0x4c, 0x01, 0xc0}                       // add rax, r8
 	changeR8 := bytes.Repeat([]byte{0x49, 0xff, 0xc0}, 90) // inc r8
-	useRCX := bytes.Repeat([]byte{0x48, 0xff, 0xc1}, 90)   // inc rcx
-	newPair(t, 4<<20, nil).execute(slices.Concat(read, changeR8, useRCX, read), 0, 600)
+	var useOthers []byte                                   // all registers that can be reassigned, so that R8 must make room
+	for _, r := range [...]byte{isa.RCX, isa.RBX, isa.RBP, isa.RSI, isa.RDI, isa.R12, isa.R13, isa.R14} {
+		useOthers = append(useOthers, withRegisters(8, []byte{0xff}, 0, r)...) // inc
+	}
+	newPair(t, 4<<20, nil).execute(slices.Concat(read, changeR8, bytes.Repeat(useOthers, 12), read), 0, 600)
 }
 
 // A register that gets an address in another zone loses the offset of its old zone. A stale offset

@@ -18,6 +18,7 @@ import (
 	"tandem/machine/event"
 	"tandem/machine/mem"
 	"tandem/machine/x86/apic"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -206,6 +207,9 @@ type fexGuest struct {
 	free uint64 // the next page of RAM that nobody has
 
 	written []uint64 // pages of RAM that a random program may change
+
+	listings []*emit.Listing // of all its translations
+	trail    []uint64        // the addresses of the last runWithTrail
 }
 
 const fexRAM = 8 << 20

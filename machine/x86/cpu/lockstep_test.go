@@ -71,7 +71,7 @@ func TestLockstep(t *testing.T) {
 			room = 256 << 10 // is full all the time
 		}
 		HotAfter = 1 + uint8(seed/2%2)*4 // so the interpreter has some of it
-		b.sys.Translate(code.RW[:room:room], code.RX())
+		b.translate(code.RW[:room:room], code.RX())
 		lockstep(t, seed, a, b)
 		translated += b.sys.Stats().Translated.Steps
 	}
@@ -164,7 +164,7 @@ func TestTableStores(t *testing.T) {
 	room := roomForCode(t)
 	const missing = lockData + 3*page
 	a, b := newProgram(t, 3), newProgram(t, 3) // kernels
-	b.sys.Translate(room.RW, room.RX())
+	b.translate(room.RW, room.RX())
 	for _, g := range [...]*fexGuest{a, b} {
 		g.bytes(lockCode, []byte{
 			0x48, 0x89, 0x3b, // mov [rbx], rdi
@@ -349,7 +349,7 @@ func onBothEngines(t *testing.T, rbx uint64, code []byte) {
 func stepsOnBoth(t *testing.T, rbx uint64, code []byte, steps uint64) {
 	t.Helper()
 	a, b := bothEngines(t, code, func(g *fexGuest) { g.r[isa.RBX] = rbx })
-	a.Run(0, steps)
+	a.runWithTrail(0, steps)
 	b.Run(0, steps)
 	if d := differ(a, b); d != "" {
 		t.Errorf("rbx %#x:\n%s", rbx, d)
@@ -361,7 +361,7 @@ func bothEngines(t *testing.T, code []byte, set func(*fexGuest)) (a, b *fexGuest
 	t.Helper()
 	room := roomForCode(t)
 	a, b = newProgram(t, 1), newProgram(t, 1)
-	b.sys.Translate(room.RW, room.RX())
+	b.translate(room.RW, room.RX())
 	for _, g := range [...]*fexGuest{a, b} {
 		g.bytes(lockCode, slices.Concat([]byte{0xeb, 0}, code, []byte{0xcc})) // jmp on; code; int3
 		g.bytes(g.r[isa.RSP]+16, []byte{2, 0})                                // RFLAGS for the IRETQ
@@ -376,7 +376,7 @@ func lockstep(t *testing.T, seed int, a, b *fexGuest) {
 	for range 2000 {
 		n := uint64(1 + r.IntN(1<<r.IntN(11)))
 		from := a.rip
-		usedA, _ := a.Run(at, n)
+		usedA, _ := a.runWithTrail(at, n)
 		usedB, _ := b.Run(at, n)
 		if d := differ(a, b); usedA != usedB || d != "" {
 			t.Fatalf("seed %d, after step %d, %d steps from %#x: % x\n%s", seed, at, n, from, a.peek(from, 32), d)
@@ -387,7 +387,8 @@ func lockstep(t *testing.T, seed int, a, b *fexGuest) {
 	}
 }
 
-// differ tells what of the state does.
+// differ describes how the states of two guests differ, followed by the translations that b has run. It
+// returns "" if they are equal.
 func differ(a, b *fexGuest) (d string) {
 	if hashed(a) == hashed(b) {
 		return ""
@@ -407,7 +408,8 @@ func differ(a, b *fexGuest) (d string) {
 			}
 		}
 	}
-	return d + differWide(a, b) + fmt.Sprintf("rip %x, translated %x; flags %x, %x; mxcsr %x, %x; cr2 %x, %x\n", a.rip, b.rip, a.rflags(), b.rflags(), a.mxcsr, b.mxcsr, a.cr2, b.cr2)
+	return d + differWide(a, b) + fmt.Sprintf("rip %x, translated %x; flags %x, %x; mxcsr %x, %x; cr2 %x, %x\n", a.rip, b.rip, a.rflags(), b.rflags(), a.mxcsr, b.mxcsr, a.cr2, b.cr2) +
+		b.listingsFor(append(a.trail, a.rip, b.rip))
 }
 
 // hashed is the state of the processor and of the pages that programs write.

@@ -16,7 +16,7 @@ func TestLockstepSystem(t *testing.T) {
 	code := roomForCode(t)
 	for seed := *firstSeed; seed < *firstSeed+*lockSeeds; seed++ {
 		a, b := newSystemProgram(t, uint64(seed)), newSystemProgram(t, uint64(seed))
-		b.sys.Translate(code.RW, code.RX())
+		b.translate(code.RW, code.RX())
 		lockstep(t, seed, a, b)
 	}
 }

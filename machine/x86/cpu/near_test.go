@@ -17,7 +17,7 @@ func TestNear(t *testing.T) {
 	early := 0
 	for seed := range 3 {
 		a, b := newProgram(t, uint64(seed)), newProgram(t, uint64(seed))
-		b.sys.Translate(code.RW, code.RX())
+		b.translate(code.RW, code.RX())
 		r := rand.New(rand.NewPCG(uint64(seed), 8))
 		at := event.Step(0)
 		for range 2000 {

@@ -137,7 +137,7 @@ func TestWideLockstep(t *testing.T) {
 			}
 		}
 		a, b := programs[0], programs[1]
-		b.sys.Translate(code.RW, code.RX())
+		b.translate(code.RW, code.RX())
 		lockstep(t, seed, a, b)
 		for _, op := range isa.AVX512.Ops() {
 			executed[op] += int(b.sys.engine.singles[op])
@@ -261,7 +261,7 @@ func TestWideAcrossPages(t *testing.T) {
 	for _, g := range [...]*fexGuest{a, b} {
 		g.computes(t, rand.New(rand.NewPCG(5, 6)))
 	}
-	b.sys.Translate(room.RW, room.RX())
+	b.translate(room.RW, room.RX())
 	for _, g := range [...]*fexGuest{a, b} {
 		g.bytes(lockCode, append(append([]byte{0xeb, 0}, code...), 0xcc)) // jmp on; code; int3
 		g.r[isa.RBX] = lockData + page
