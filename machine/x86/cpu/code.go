@@ -21,30 +21,30 @@ type inst = isa.Inst
 type codePage struct {
 	pfn  mem.PFN
 	mode isa.Mode
-	live bool      // false once the page was stored to
-	id   uint64    // no other codePage's, above the bits of an offset
-	next *codePage // of the same page, for another mode
+	live bool      // false once the page has been written to
+	id   uint64    // unique, with the bits of a page offset clear
+	next *codePage // the same page of RAM, for another mode
 
-	native   [variants]*jit.Page // translated
-	direct   *direct.Page        // translated for the host's MMU, or nil
-	edges    []straddler         // translated, the last instructions of the page
-	barred   []barred            // where no translation begins
-	edged    bool                // an instruction reaches into it, or from it into another
-	landings []uint16            // that it is part of, by number
+	traces      [variants]*jit.Page // the translations of package jit
+	direct      *direct.Page        // the translations of package direct, or nil
+	straddlers  []straddler         // the translations of instructions that extend into the next page
+	refused     []refusal           // the offsets at which no trace can start
+	straddled   bool                // an instruction crosses the start or the end of the page
+	targetPages []uint16            // the numbers of the target pages that include this page
 	tlb.Page
 }
 
 // Targets implements tlb.Code.
 func (cp *codePage) Targets(variant int) iter.Seq2[int, uintptr] {
 	return func(yield func(int, uintptr) bool) {
-		if p := cp.native[variant]; p != nil {
+		if p := cp.traces[variant]; p != nil {
 			for off, code := range p.Targets() {
 				if !yield(int(off), code) {
 					return
 				}
 			}
 		}
-		for i := 1; cp.edged && i < isa.MaxLen; i++ {
+		for i := 1; cp.straddled && i < isa.MaxLen; i++ {
 			if !yield(-i, 0) || !yield(mem.PageSize-i, 0) {
 				return
 			}
@@ -54,14 +54,14 @@ func (cp *codePage) Targets(variant int) iter.Seq2[int, uintptr] {
 
 const maxCodePages = 64 << 10
 
-// codeCache holds them, by page of RAM.
+// codeCache holds the codePages, by page of RAM.
 type codeCache struct {
 	pages []*codePage
-	live  []mem.PFN // pages that are not nil, some of them no longer
-	made  uint64    // codePages ever
+	live  []mem.PFN // the indexes of pages that are, or once were, not nil
+	made  uint64    // the number of codePages ever made
 }
 
-// codePage returns that of page p, a new one if there is none.
+// codePage returns the codePage for a page of RAM and a mode, and creates it if necessary.
 func (s *System) codePage(p mem.PFN, mode isa.Mode) *codePage {
 	for cp := s.code.pages[p]; cp != nil; cp = cp.next {
 		if cp.mode == mode {
@@ -155,7 +155,7 @@ func (c *CPU) fetchOne(va uint64) bool {
 	return true
 }
 
-// codeBytes reads code within a page. Outside RAM there is none: all bits are ones.
+// codeBytes reads code within one page. Outside RAM it reads all ones.
 func (c *CPU) codeBytes(va uint64, b []byte) bool {
 	pa, ok := c.translate(va, fetch)
 	if !ok {

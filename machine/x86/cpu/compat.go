@@ -9,11 +9,13 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// lastPage is that of the addresses of programs for 32 bits. Translated code adds displacements in 64 bits, and what it knows of a register that
-// has come round would be wrong there, and in the first page. So neither is in a TLB.
+// lastPage is the last page of a 32-bit address space. Translated code adds displacements in 64 bits, so its
+// windows would be wrong for a register that wraps around between this page and the first. Therefore neither
+// page enters a TLB.
 const lastPage = 1<<32 - mem.PageSize
 
-// isCompat reports whether the processor is in a program for 32 bits as 64-bit systems have them, which can be translated.
+// isCompat reports whether the vCPU runs a 32-bit program with flat segments under a 64-bit kernel, which can
+// be translated.
 func (c *CPU) isCompat() bool {
 	const needs, is = attrUsable | attrWrite | attrBig, attrUsable | attrWrite | attrBig | attrExec | attrDown
 	if c.mode != isa.Bits32 || c.cpl != 3 || c.efer&eferLMA == 0 || c.rip >= lastPage {

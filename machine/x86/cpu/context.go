@@ -10,10 +10,10 @@ import (
 	"tandem/machine/x86/jit"
 )
 
-// context is the TLB of one address space seen with one privilege, with what translated code
+// context is the TLB of one address space seen with one set of rights, and the data that translated code
 // keeps beside it.
 type context struct {
-	frame jit.Frame // first, and the TLB behind it
+	frame jit.Frame // must be first, and directly followed by the TLB
 	tlb.Context[*codePage]
 	sys *System
 
@@ -21,7 +21,7 @@ type context struct {
 	account account
 }
 
-// newContext makes the next one.
+// newContext adds a context to the vCPU.
 func (c *CPU) newContext() *tlb.Context[*codePage] {
 	x := &context{sys: c.sys}
 	x.Init(x, jumpPlace, jit.JumpWays)
@@ -32,7 +32,7 @@ func (c *CPU) newContext() *tlb.Context[*codePage] {
 	return &x.Context
 }
 
-// code is the page of code at an address if the context has it.
+// code returns the page of code at an address if the context's TLB has it, or nil.
 func (x *context) code(va uint64) *codePage {
 	if cp := x.Code(va); cp != nil && cp.live {
 		return cp
@@ -40,7 +40,7 @@ func (x *context) code(va uint64) *codePage {
 	return nil
 }
 
-// rights is what decides about an access, beside the page tables.
+// rights is the processor state, apart from the page tables, that decides whether an access is allowed.
 type rights uint16
 
 const (
@@ -57,8 +57,8 @@ const (
 	bits32 // CS.D
 )
 
-// changeMode finds the context that fits registers and privilege; whatever changes one of
-// those calls it.
+// changeMode selects the context that fits the control registers and the privilege level. It must be called
+// whenever one of those changes.
 func (c *CPU) changeMode() {
 	c.resample = true
 	r := c.rights()
@@ -105,7 +105,7 @@ func (c *CPU) rights() (r rights) {
 
 func jumpPlace(va uint64) int { return jit.JumpIndex(va, tlb.JumpEntries) }
 
-// HostWritten implements mem.Watcher; no page of a PC has that note.
+// HostWritten implements mem.Watcher. No page of an x86 guest asks for this notification.
 func (s *System) HostWritten(uint64, uint64) {}
 
 var _ mem.Watcher = (*System)(nil)

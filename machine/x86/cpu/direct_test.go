@@ -151,7 +151,7 @@ func TestDirectRefused(t *testing.T) {
 		p.b.store(page, 0)
 		p.b.store(page+8*(fexSystem>>39), 0)
 		for range 2000 {
-			p.b.sys.engine.direct.Rest(uint64(p.step))
+			p.b.sys.engine.direct.BeginRun(uint64(p.step))
 		}
 		if host.asked < 100 || len(host.reserved) != 0 {
 			t.Errorf("%+v", host)
@@ -173,10 +173,10 @@ func TestDirectPays(t *testing.T) {
 	}
 	x := p.b.ctx
 	p.execute([]byte{0x88, 0x03, 0xeb, 0xfc}, lockCode+3*page-1, 300) // stores to its own code
-	for i := 0; i < 1000 && x.account.mapped; i++ {
+	for i := 0; i < 1000 && x.account.direct; i++ {
 		p.run(300)
 	}
-	if x.account.mapped {
+	if x.account.direct {
 		t.Error("it keeps it")
 	}
 }
@@ -197,7 +197,7 @@ func (s *spy) grants() bool {
 	return s.refuses == 0 || s.asked%s.refuses != 0
 }
 
-// distance is that of the first zone, which has a fringe of 2 GiB.
+// distance is the offset of the first zone, which has a guard region of 2 GiB.
 func (s *spy) distance() uint64 { return uint64(s.reserved[1]) + 2<<30 }
 
 func (s *spy) Reserve(n uintptr) (at uintptr) {

@@ -26,9 +26,9 @@ type engine struct {
 	direct *direct.Cache // nil without the host's MMU
 	host   emit.Host
 
-	warmth   warmth
-	renewal  renewal
-	landings landings
+	hotness hotness
+	flush   flushPolicy
+	targets targetPages
 
 	observer core.Observer
 	singles  [isa.NumOps]uint64 // how often translated code left each operation to the interpreter
@@ -37,11 +37,11 @@ type engine struct {
 // handover is what the engine keeps for one vCPU. It is part of the CPU, because translated code finds it at
 // a fixed offset from the registers.
 type handover struct {
-	noted    uint64 // the last page that the TLB refused for stores, because stores to it are tracked
-	shared   jit.Shared
-	lent     direct.Processor
-	partners [jit.NumPartners]int // the contexts whose frames are in shared.Partners
-	forms    variant              // the variant of user code for which the partners were found
+	trackedPage uint64 // the last page that the TLB refused for stores, because stores to it are tracked
+	shared      jit.Shared
+	direct      direct.Processor
+	siblings    [jit.NumSiblings]int // the contexts whose frames are in shared.Siblings
+	variant     variant              // the variant of user code for which the siblings were found
 }
 
 // Translate makes the processors run translated code, which lives in memory with a writable view rw and an
@@ -60,9 +60,9 @@ func (s *System) Translate(rw []byte, rx uintptr) {
 }
 
 func (e *engine) startJIT(rw []byte, rx uintptr, l jit.Layout) {
-	e.jit, e.host, e.warmth = jit.NewCache(rw, rx, l), l.Host, make(warmth, warmPlaces)
-	e.renewal.enough = worthInsts
-	e.forgetLandings()
+	e.jit, e.host, e.hotness = jit.NewCache(rw, rx, l), l.Host, make(hotness, hotnessSlots)
+	e.flush.threshold = minFlushInsts
+	e.forgetTargets()
 	for _, c := range e.sys.CPUs {
 		for _, x := range c.contexts {
 			x.prepare(c)
@@ -79,14 +79,14 @@ func (e *engine) startDirect(mmu core.MMU) {
 	}
 	e.direct = direct.New(mmu, e.host, &e.jit.Stats)
 	for _, c := range e.sys.CPUs {
-		c.handover.lent = direct.Processor{
+		c.handover.direct = direct.Processor{
 			Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.handover.shared.Shared, Aux: &c.msr.tscAux,
-			Lend: func() bool { return e.lendUnit(c) }, Uppers: c.uppers,
+			LoadX87: func() bool { return e.loadX87(c) }, Uppers: c.uppers,
 		}
 	}
 }
 
-// Observe reports to o the stubs that all translations share, and every translation made from now on.
+// Observe reports to o the thunks that all translations share, and every translation made from now on.
 func (s *System) Observe(o core.Observer) {
 	e := &s.engine
 	if e.jit != nil {
@@ -131,73 +131,76 @@ func (s *System) Stats() *core.Stats {
 // beginRun is called before a vCPU runs, with the machine's step.
 func (e *engine) beginRun(step event.Step) {
 	if e.direct != nil {
-		e.direct.Rest(uint64(step))
+		e.direct.BeginRun(uint64(step))
 	}
 }
 
 // noteBranch records which way the interpreter took a conditional jump. A trace will go the same way.
 func (e *engine) noteBranch(va uint64, taken bool) {
 	if e.jit != nil {
-		e.jit.Ways.Note(va, taken)
+		e.jit.Branches.Record(va, taken)
 	}
 }
 
 // dropPage drops the translations of a page that was overwritten, and all jumps to them.
 func (e *engine) dropPage(cp *codePage) {
-	e.dropLandings(cp)
+	e.dropTargets(cp)
 	if cp.direct != nil {
 		e.direct.Drop(cp.direct)
 	}
-	cp.native = [variants]*jit.Page{}
+	cp.traces = [variants]*jit.Page{}
 }
 
 // maxCold is how many blocks the interpreter runs at a time where translated code cannot run.
 const maxCold = 16
 
-// execute runs up to c.left steps, translated where a block is hot.
+// execute runs up to c.left steps, each with the fastest tier that may run it.
 func (e *engine) execute(c *CPU) {
 	if e.jit == nil {
 		c.interpret(allBlocks)
 		return
 	}
 	budget, cold := c.left, false
-	e.share(c)
+	e.updateShared(c)
 	for c.left > 0 && !c.resample && !e.endsEarly(c) {
 		if c.sys.probe != nil && c.left < budget && c.sys.probe.WatchesCode(c.rip) {
-			return // Run looks at each instruction there
+			return // a debugger watches this page, so Run checks each instruction
 		}
 		if cold {
-			c.stroll(maxBlock)
+			c.interpretUncached(maxBlock)
 			cold = false
-		} else if e.goesDirect(c) {
+		} else if e.usesDirect(c) {
 			e.runDirect(c)
-		} else if code := e.translated(c); code != 0 {
-			cold = e.runTranslated(c, code)
+		} else if code := e.traceOrInterpret(c); code != 0 {
+			cold = e.runTraces(c, code)
 		}
 	}
 }
 
-// finishSteps is for those that are too few for translated code: the run ends before them if it may.
+// finishSteps handles the last steps of a run, which are too few for translated code. It ends the run before
+// them if that is allowed, and otherwise interprets them.
 func (e *engine) finishSteps(c *CPU) {
 	if !e.endsEarly(c) {
 		c.interpret(allBlocks)
 	}
 }
 
-// endsEarly ends the run if it may.
+// endsEarly ends the run if it has done the least number of steps that its caller asked for, and reports
+// whether it did.
 func (e *engine) endsEarly(c *CPU) bool {
-	if c.left <= 1 || c.Step() < c.near { // a single step may be due to what comes before or after it
+	if c.left <= 1 || c.Step() < c.near { // a budget of one step may come from single-stepping or an interrupt shadow
 		return false
 	}
 	*c.sys.Break, c.resample = true, true
 	return true
 }
 
-// single has the interpreter execute one instruction, even if a look-up for it has dropped translations.
-func (e *engine) single(c *CPU) {
+// interpretOne makes the interpreter execute one instruction, even if a lookup for it has dropped
+// translations.
+func (e *engine) interpretOne(c *CPU) {
 	again := c.resample
 	c.resample = false
-	c.stroll(1)
+	c.interpretUncached(1)
 	e.singles[c.scratch[0].Op]++
 	c.resample = c.resample || again
 }

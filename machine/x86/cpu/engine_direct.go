@@ -10,121 +10,127 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// A program that has been at work for a while runs with the host's MMU (package direct), for as long as that pays.
+// A program that has been busy for a while runs as direct code, with the host's MMU. If page faults cost more
+// than the mapping saves, the program returns to the software TLB for a while.
 
-// DirectAfter is after how many steps a program does so. Tests set it to 0: then it always pays.
+// DirectAfter is the number of steps after which a program runs as direct code. Tests set it to 0, which also
+// removes the wait after a fallback.
 var DirectAfter int64 = 2 << 20
 
 // Costs, in steps.
 const (
-	firstCredit = 64 << 20 // what a program may lose that way before it goes back: some tens of milliseconds
-	blockCost   = 1000     // of one that the interpreter has meanwhile
-	missCost    = 1000     // of a TLB, without the host's MMU
+	firstCredit = 64 << 20 // the net loss after which a program falls back: some tens of milliseconds
+	blockCost   = 1000     // for each block that is interpreted because direct code may not run
+	missCost    = 1000     // for each miss of the software TLB, which direct code would avoid
 )
 
-// account is what decides that for the program of a context.
+// account decides whether the program of a context runs as direct code.
 type account struct {
-	mapped bool  // it runs with the host's MMU
-	steps  int64 // that it has gained so; else those that it has run without
-	losses uint8 // how often it has gone back
+	direct    bool  // the program runs as direct code
+	steps     int64 // if direct, the credit that it has left; otherwise its progress toward DirectAfter
+	fallbacks uint8 // how often it has fallen back to the software TLB
 }
 
-// ran counts steps without the host's MMU.
-func (a *account) ran(steps uint64) {
-	if !a.mapped {
+// addSteps counts steps that ran with the software TLB.
+func (a *account) addSteps(steps uint64) {
+	if !a.direct {
 		a.steps += int64(steps)
 	}
 }
 
-// gained counts steps with it, less their costs.
-func (a *account) gained(steps int64) {
+// addGain counts steps that ran as direct code, less their costs. The program falls back when its credit is
+// used up.
+func (a *account) addGain(steps int64) {
 	if a.steps = min(a.steps+steps, a.credit()); a.steps < 0 {
-		a.lost()
+		a.fallBack()
 	}
 }
 
-// credit grows with the wait before it: a large program has much to map before it gains.
-func (a *account) credit() int64 { return firstCredit << min(a.losses, 4) }
+// credit returns the most credit that a program can have. It grows with each fallback, because a large
+// program has much to map before it gains.
+func (a *account) credit() int64 { return firstCredit << min(a.fallbacks, 4) }
 
-// lost has the program wait, twice as long each time.
-func (a *account) lost() {
-	*a = account{steps: -DirectAfter << 9 << a.losses, losses: min(a.losses+1, 8)}
+// fallBack returns the program to the software TLB. The wait until its next try doubles each time.
+func (a *account) fallBack() {
+	*a = account{steps: -DirectAfter << 9 << a.fallbacks, fallbacks: min(a.fallbacks+1, 8)}
 }
 
-// mayGoDirect reports whether the processor is as package direct needs it.
-func (e *engine) mayGoDirect(c *CPU) bool {
+// directAllowed reports whether the vCPU is in the state that direct.Processor requires.
+func (e *engine) directAllowed(c *CPU) bool {
 	return c.cpl == 3 && e.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 && c.cr4&cr4TSD == 0 &&
-		c.variantOfPrograms() == ofPrograms|withVectors && c.breaks.data == 0 && c.sys.probe == nil
+		c.userVariant() == userMode|withVectors && c.breaks.data == 0 && c.sys.probe == nil
 }
 
-// goesDirect reports whether the program at hand runs with the host's MMU.
-func (e *engine) goesDirect(c *CPU) bool {
+// usesDirect reports whether the current program runs as direct code, and promotes it if it is due.
+func (e *engine) usesDirect(c *CPU) bool {
 	x := c.ctx
-	if x.account.mapped || x.account.steps < DirectAfter || !e.mayGoDirect(c) {
-		return x.account.mapped
+	if x.account.direct || x.account.steps < DirectAfter || !e.directAllowed(c) {
+		return x.account.direct
 	}
 	if x.space == nil {
-		if x.space = e.direct.Open(&program{c: c, x: x}); x.space == nil {
-			x.account.lost()
+		if x.space = e.direct.Open(&pageTables{c: c, x: x}); x.space == nil {
+			x.account.fallBack()
 			return false
 		}
 		x.Mirror = x.space
 	}
-	x.account.mapped, x.account.steps = true, x.account.credit()
-	x.SetVariant(int(untranslated)) // so the kernel's code leaves where it comes back
+	x.account.direct, x.account.steps = true, x.account.credit()
+	x.SetVariant(int(untranslated)) // empties the jump cache, so that a kernel's trace exits when it returns to this program
 	return true
 }
 
-// runDirect executes a step at least, or ends the turn.
+// runDirect executes at least one step of a program that runs as direct code, or ends the run.
 func (e *engine) runDirect(c *CPU) {
 	switch {
 	case c.left < direct.Margin:
 		e.finishSteps(c)
 	case e.direct.Busy():
 		c.interpret(maxCold)
-	case !e.mayGoDirect(c):
-		c.ctx.account.gained(-blockCost)
-		c.stroll(maxBlock)
-	case !e.isEntry(c):
-		c.stroll(maxBlock)
-	case e.runMapped(c) && c.left > 0 && !e.callsKernel(c):
-		e.single(c)
+	case !e.directAllowed(c):
+		c.ctx.account.addGain(-blockCost)
+		c.interpretUncached(maxBlock)
+	case !e.isDirectEntry(c):
+		c.interpretUncached(maxBlock)
+	case e.enterDirect(c) && c.left > 0 && !e.runSyscall(c):
+		e.interpretOne(c)
 	}
 }
 
-// isEntry reports whether translated code is to be entered at rip. Interrupts and faults come anywhere: few such places are worth their own.
-func (e *engine) isEntry(c *CPU) bool {
+// isDirectEntry reports whether direct code should be entered at rip. Interrupts and faults return to
+// arbitrary instructions, and few of those are worth a translation of their own.
+func (e *engine) isDirectEntry(c *CPU) bool {
 	cp := c.ctx.code(c.rip)
-	return cp == nil || cp.direct != nil && cp.direct.Has(c.rip) || e.warmth.isHot(cp.id|c.rip&mem.PageMask)
+	return cp == nil || cp.direct != nil && cp.direct.Has(c.rip) || e.hotness.isHot(cp.id|c.rip&mem.PageMask)
 }
 
-// runMapped runs that code, and reports whether it has left the next instruction to others.
-func (e *engine) runMapped(c *CPU) bool {
-	x, p := c.ctx, &c.handover.lent
+// enterDirect runs direct code, and reports whether another tier must execute the next instruction.
+func (e *engine) enterDirect(c *CPU) bool {
+	x, p := c.ctx, &c.handover.direct
 	space := x.space
 	p.RIP, p.FS, p.Flags, p.MXCSR, p.Control, p.Left = c.rip, c.r[bases+isa.FS], c.lazy.get(), c.mxcsr, uint16(c.x87.Control()), c.left
 	interpret := space.Execute(p)
-	if x.account.mapped {
-		x.account.gained(int64(c.left-p.Left) - space.Cost)
+	if x.account.direct {
+		x.account.addGain(int64(c.left-p.Left) - space.Cost)
 	}
 	c.rip, c.mxcsr, c.left, space.Cost = p.RIP, p.MXCSR, p.Left, 0
 	c.lazy.set(p.Flags)
-	e.takeUnit(c)
+	e.unloadX87(c)
 	return interpret
 }
 
-// callsKernel has package jit execute a SYSCALL at rip, and the kernel behind it. It reports whether that is what it did.
-func (e *engine) callsKernel(c *CPU) bool {
+// runSyscall makes package jit execute a SYSCALL at rip and the kernel code after it. It returns false if
+// there is no SYSCALL, or no trace for it yet.
+func (e *engine) runSyscall(c *CPU) bool {
 	cp, off := c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
 	if cp == nil || c.resample || !bytes.HasPrefix(c.sys.RAM.Page(cp.pfn)[off:], []byte{0x0f, 0x05}) {
 		return false
 	}
 	code := cp.translation(off, c.variant())
 	if code == 0 {
-		e.heat(cp, c.rip, c.variant())
+		e.translateIfHot(cp, c.rip, c.variant())
 		return false
 	}
-	e.runTranslated(c, code)
+	e.runTraces(c, code)
 	return true
 }
 

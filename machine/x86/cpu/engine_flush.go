@@ -2,26 +2,28 @@
 
 package cpu
 
-// A trace is made when its code has run twice. It goes where the guest went then, and lies among all that ran at that time and
-// seldom since. So once a guest does the same again and again, the cache is emptied: what is still at work is translated anew,
-// as it goes now, and comes to lie together.
+// A trace is translated when its code has run twice. It follows the branches as they went then, and lies
+// among everything else that ran at that time, much of which never runs again. So once a guest has settled
+// into a steady workload, the cache is flushed. The code that is still hot is translated again, with the current
+// branch directions and close together.
 
-// renewal says when. Its numbers are those of core.Translated.
-type renewal struct {
-	steps, insts uint64 // when it last looked
-	emptied      uint64 // the instructions that were translated until then
-	enough       uint64 // from so many on it pays again, 0 until that is known
+// flushPolicy decides when to flush. Its counts are those of core.Translated.
+type flushPolicy struct {
+	steps, insts uint64 // the steps and translated instructions at the last check
+	atLastFlush  uint64 // the translated instructions at the last flush
+	threshold    uint64 // the count of translated instructions from which a flush pays again, or 0 if not known yet
 }
 
 const (
-	renewalSteps = 1 << 30 // between two looks, a second or so
-	calmInsts    = 1 << 15 // translated between them by a guest that does nothing new
-	worthInsts   = 1 << 17 // at least, that a renewal gets rid of
+	flushCheckSteps = 1 << 30 // the steps between two checks: about a second
+	calmInsts       = 1 << 15 // a guest is settled if fewer instructions were translated between two checks
+	minFlushInsts   = 1 << 17 // the fewest stale instructions that make a flush worthwhile
 )
 
-// due is asked before something is translated, with the steps and the instructions of all translations so far.
-func (r *renewal) due(steps, insts uint64) bool {
-	if steps-r.steps < renewalSteps {
+// due reports whether to flush now. It is called before each translation, with the total steps and translated
+// instructions so far.
+func (r *flushPolicy) due(steps, insts uint64) bool {
+	if steps-r.steps < flushCheckSteps {
 		return false
 	}
 	calm := insts-r.insts < calmInsts
@@ -29,17 +31,18 @@ func (r *renewal) due(steps, insts uint64) bool {
 	switch {
 	case !calm:
 		return false
-	case r.enough == 0: // what is at work has been translated by now: as much again may come before the next time
-		r.enough = insts + (insts - r.emptied) + worthInsts
+	case r.threshold == 0: // the hot code is translated again by now; allow as much again before the next flush
+		r.threshold = insts + (insts - r.atLastFlush) + minFlushInsts
 		return false
 	}
-	return insts >= r.enough
+	return insts >= r.threshold
 }
 
-// begin is called when the cache is emptied.
-func (r *renewal) begin(insts uint64) { r.emptied, r.enough = insts, 0 }
+// begin is called when the cache is flushed.
+func (r *flushPolicy) begin(insts uint64) { r.atLastFlush, r.threshold = insts, 0 }
 
-// settled reports whether the code cache should be emptied. A profiler would take new code for old.
-func (e *engine) settled() bool {
-	return e.observer == nil && e.renewal.due(e.jit.Stats.Steps, e.jit.Stats.Insts)
+// shouldFlush reports whether to flush a cache that is not full. It never does under a profiler, which would
+// mistake new code for the old code at the same address.
+func (e *engine) shouldFlush() bool {
+	return e.observer == nil && e.flush.due(e.jit.Stats.Steps, e.jit.Stats.Insts)
 }

@@ -5,12 +5,12 @@ package cpu
 import "testing"
 
 // A code cache is emptied when a guest has settled, and not again before it has done as much that is new.
-func TestRenewal(t *testing.T) {
+func TestFlushPolicy(t *testing.T) {
 	const booted, working, trickle = 400_000, 240_000, 20_000
-	r := renewal{enough: worthInsts}
+	r := flushPolicy{threshold: minFlushInsts}
 	steps, insts, times := uint64(0), uint64(0), 0
 	second := func(translated uint64) {
-		steps, insts = steps+renewalSteps, insts+translated
+		steps, insts = steps+flushCheckSteps, insts+translated
 		if r.due(steps, insts) {
 			times++
 			r.begin(insts)
@@ -29,7 +29,7 @@ func TestRenewal(t *testing.T) {
 	for ; times == 1 && seconds < 100; seconds++ {
 		second(trickle)
 	}
-	if least := (working + worthInsts) / trickle; seconds < least || seconds == 100 {
+	if least := (working + minFlushInsts) / trickle; seconds < least || seconds == 100 {
 		t.Errorf("emptied again after %d seconds, not after %d or a little more", seconds, least)
 	}
 	for range 100 {

@@ -8,98 +8,98 @@ import (
 	"tandem/machine/mem"
 )
 
-// warmth counts how often blocks have run that are not translated. Two that share a place share the count
-// too: if each began anew, a loop of both would never be hot.
-type warmth []uint16
+// hotness counts how often untranslated blocks have run. Two blocks that share a slot also share the count:
+// if each reset it, a loop of the two would never become hot.
+type hotness []uint16
 
 const (
-	warmPlaces = 1 << 17
-	warmBits   = 6 // of the count; those above tell the block
-	maxWarmth  = 1<<warmBits - 1
+	hotnessSlots = 1 << 17
+	countBits    = 6 // the low bits of a slot are the count, the others a tag of the block
+	maxHotness   = 1<<countBits - 1
 )
 
-// place is that of the block that a key stands for, and what tells it from others there.
-func (w warmth) place(key uint64) (p *uint16, tag uint16) {
+// slot returns the slot and the tag for a block's key.
+func (w hotness) slot(key uint64) (p *uint16, tag uint16) {
 	const golden = 0x9e37_79b9_7f4a_7c15
 	h := key * golden
-	return &w[h>>32%warmPlaces], uint16(h>>48) &^ maxWarmth
+	return &w[h>>32%hotnessSlots], uint16(h>>48) &^ maxHotness
 }
 
-// warms counts an execution of a block that has run before, and reports whether that is all there is to
-// do: it is not hot yet.
-func (w warmth) warms(key uint64) bool {
-	p, tag := w.place(key)
-	if n := *p - tag; n == 0 || n >= min(uint16(HotAfter), maxWarmth)-1 {
+// staysCold counts a run of a block that has run before, and reports true if the block is still not hot. It
+// returns false without counting for any other block.
+func (w hotness) staysCold(key uint64) bool {
+	p, tag := w.slot(key)
+	if n := *p - tag; n == 0 || n >= min(uint16(HotAfter), maxHotness)-1 {
 		return false
 	}
 	*p++
 	return true
 }
 
-// isHot counts one of any block, and reports whether there were enough.
-func (w warmth) isHot(key uint64) bool {
-	p, tag := w.place(key)
-	n := *p&maxWarmth + 1
-	hot := n >= min(uint16(HotAfter), maxWarmth)
+// isHot counts a run of any block, and reports whether the block has become hot.
+func (w hotness) isHot(key uint64) bool {
+	p, tag := w.slot(key)
+	n := *p&maxHotness + 1
+	hot := n >= min(uint16(HotAfter), maxHotness)
 	if hot {
-		n = 0 // or what comes here next would be
+		n = 0 // otherwise the next block in this slot would be hot at once
 	}
 	*p = tag | n
 	return hot
 }
 
-// barred is the offset of an instruction at which no translation begins, in some variants.
-type barred struct {
+// refusal is an offset at which no trace can start, in a set of variants.
+type refusal struct {
 	off      uint16
 	variants uint8
 }
 
-// bars reports whether none begins at an offset.
-func (cp *codePage) bars(off uint16, v variant) bool {
-	for i := range cp.barred {
-		if b := &cp.barred[i]; b.off == off {
+// isRefused reports whether the translator has refused to start a trace at an offset.
+func (cp *codePage) isRefused(off uint16, v variant) bool {
+	for i := range cp.refused {
+		if b := &cp.refused[i]; b.off == off {
 			return b.variants>>v&1 != 0
 		}
 	}
 	return false
 }
 
-func (cp *codePage) bar(off uint16, v variant) {
-	i := slices.IndexFunc(cp.barred, func(b barred) bool { return b.off == off })
+func (cp *codePage) refuse(off uint16, v variant) {
+	i := slices.IndexFunc(cp.refused, func(b refusal) bool { return b.off == off })
 	if i < 0 {
-		i = len(cp.barred)
-		cp.barred = append(cp.barred, barred{off: off})
+		i = len(cp.refused)
+		cp.refused = append(cp.refused, refusal{off: off})
 	}
-	cp.barred[i].variants |= 1 << v
+	cp.refused[i].variants |= 1 << v
 }
 
-// heat is what is known of a block.
-type heat uint8
+// blockStatus says whether a block has a trace, or why not.
+type blockStatus uint8
 
 const (
-	warming        heat = iota // not executed often enough
-	untranslatable             // its first instruction is the interpreter's
+	stillCold      blockStatus = iota // it has not run often enough
+	untranslatable                    // its first instruction is left to the interpreter
 	translatedNow
 )
 
-// heat counts an execution of the block at an address, which is in a page of code, and translates it once it is hot.
-func (e *engine) heat(cp *codePage, va uint64, v variant) heat {
+// translateIfHot counts a run of the block at va in the page cp, and translates the block once it is hot.
+func (e *engine) translateIfHot(cp *codePage, va uint64, v variant) blockStatus {
 	off := uint16(va & mem.PageMask)
-	if !e.warmth.isHot(cp.id | uint64(off)) {
-		return warming
+	if !e.hotness.isHot(cp.id | uint64(off)) {
+		return stillCold
 	}
-	if cp.bars(off, v) {
+	if cp.isRefused(off, v) {
 		return untranslatable
 	}
-	if e.jit.Full() || e.settled() {
-		e.dropTranslated()
+	if e.jit.Full() || e.shouldFlush() {
+		e.flushCode()
 	}
-	if e.jit.Translate(e.nativePage(cp, v), off, e.codeOf(cp, va, v)) {
+	if e.jit.Translate(e.tracesOf(cp, v), off, e.codeOf(cp, va, v)) {
 		return translatedNow
 	}
-	cp.bar(off, v)
+	cp.refuse(off, v)
 	return untranslatable
 }
 
-// HotAfter says at which run a block is translated. Tests set it to 1.
+// HotAfter says on which run a block is translated. Tests set it to 1.
 var HotAfter uint8 = 2

@@ -5,18 +5,18 @@ package cpu
 import "testing"
 
 // Whatever runs often becomes hot, also if blocks that share a place take turns.
-func TestWarmth(t *testing.T) {
-	w := make(warmth, warmPlaces)
+func TestHotness(t *testing.T) {
+	w := make(hotness, hotnessSlots)
 	first := uint64(1)
-	place, tag := w.place(first)
+	place, tag := w.slot(first)
 	second := first + 1
-	for p, other := w.place(second); p != place || other == tag; p, other = w.place(second) {
+	for p, other := w.slot(second); p != place || other == tag; p, other = w.slot(second) {
 		second++
 	}
 	hot := map[uint64]int{}
 	for range 100 {
 		for _, key := range [...]uint64{first, second} {
-			if !w.warms(key) && w.isHot(key) {
+			if !w.staysCold(key) && w.isHot(key) {
 				hot[key]++
 			}
 		}

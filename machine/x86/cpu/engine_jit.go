@@ -14,42 +14,42 @@ import (
 	"tandem/machine/x86/vector"
 )
 
-// translated finds the translation at rip. Where there is none, it has the interpreter go
-// on, and returns 0.
-func (e *engine) translated(c *CPU) uintptr {
-	if c.mode != isa.Bits64 && !c.isCompat() || c.trapsAtOnce() {
+// traceOrInterpret returns the address of the trace at rip. If there is none, it runs the interpreter for a
+// while and returns 0.
+func (e *engine) traceOrInterpret(c *CPU) uintptr {
+	if c.mode != isa.Bits64 && !c.isCompat() || c.mayMissFPException() {
 		c.interpret(maxCold)
 		return 0
 	}
-	code, heat := e.native(c, c.rip)
-	switch heat {
-	case warming:
-		c.stroll(maxBlock)
+	code, status := e.findTrace(c, c.rip)
+	switch status {
+	case stillCold:
+		c.interpretUncached(maxBlock)
 	case untranslatable:
-		e.single(c)
+		e.interpretOne(c)
 	}
 	return code
 }
 
-// native finds the translation at an address, made now if that has become hot, and enters it into
-// the jump cache.
-func (e *engine) native(c *CPU, va uint64) (code uintptr, heat heat) {
+// findTrace returns the trace for an address and enters it into the jump cache. It translates the code if
+// that has just become hot.
+func (e *engine) findTrace(c *CPU, va uint64) (code uintptr, status blockStatus) {
 	v := c.variant()
 	if code := c.ctx.Jumps.Find(va, int(v)); code != 0 {
 		return code, translatedNow
 	}
 	cp, off := c.ctx.code(va), uint16(va&mem.PageMask)
-	if cp == nil || e.warmth.warms(cp.id|uint64(off)) {
-		return 0, warming
+	if cp == nil || e.hotness.staysCold(cp.id|uint64(off)) {
+		return 0, stillCold
 	}
 	if code = cp.translation(off, v); code == 0 {
-		if heat = e.heat(cp, va, v); heat == untranslatable {
-			code = e.acrossPages(c, va, cp, v)
-		} else if heat == translatedNow {
+		if status = e.translateIfHot(cp, va, v); status == untranslatable {
+			code = e.findStraddler(c, va, cp, v)
+		} else if status == translatedNow {
 			code = cp.translation(off, v)
 		}
 		if code == 0 {
-			return 0, heat
+			return 0, status
 		}
 		e.report(c, va)
 	}
@@ -57,170 +57,172 @@ func (e *engine) native(c *CPU, va uint64) (code uintptr, heat heat) {
 	return code, translatedNow
 }
 
-// straddler is a translated instruction that reaches into another page.
+// straddler is the translation of an instruction that extends into the next page.
 type straddler struct {
 	off     uint16
 	variant variant
-	behind  *codePage
+	next    *codePage
 	code    uintptr
 }
 
-// acrossPages finds or makes the translation of an instruction that begins in cp and ends in the
-// next page.
-func (e *engine) acrossPages(c *CPU, va uint64, cp *codePage, v variant) uintptr {
+// findStraddler finds or makes the translation of an instruction that starts in cp and ends in the next page.
+func (e *engine) findStraddler(c *CPU, va uint64, cp *codePage, v variant) uintptr {
 	off := uint16(va & mem.PageMask)
 	if off <= mem.PageSize-isa.MaxLen {
 		return 0
 	}
-	behind := c.ctx.code(va&^mem.PageMask + mem.PageSize)
-	if behind == nil {
+	second := c.ctx.code(va&^mem.PageMask + mem.PageSize)
+	if second == nil {
 		return 0
 	}
-	i := slices.IndexFunc(cp.edges, func(s straddler) bool { return s.off == off && s.variant == v })
+	i := slices.IndexFunc(cp.straddlers, func(s straddler) bool { return s.off == off && s.variant == v })
 	if i < 0 {
-		i = len(cp.edges)
-		cp.edges = append(cp.edges, straddler{off: off, variant: v})
+		i = len(cp.straddlers)
+		cp.straddlers = append(cp.straddlers, straddler{off: off, variant: v})
 	}
-	if edge := &cp.edges[i]; edge.behind != behind {
-		edge.behind, cp.edged, behind.edged = behind, true, true
-		edge.code = e.jit.TranslateEdge(e.nativePage(cp, v), off, e.codeOf(cp, va, v), c.sys.RAM.Page(behind.pfn))
+	if edge := &cp.straddlers[i]; edge.next != second {
+		edge.next, cp.straddled, second.straddled = second, true, true
+		edge.code = e.jit.TranslateStraddler(e.tracesOf(cp, v), off, e.codeOf(cp, va, v), c.sys.RAM.Page(second.pfn))
 	}
-	if code := cp.edges[i].code; code != 0 {
-		c.ctx.AddJump(va, code, behind, int(v)) // it goes with either page
+	if code := cp.straddlers[i].code; code != 0 {
+		c.ctx.AddJump(va, code, second, int(v)) // the entry is dropped with either page
 		return code
 	}
 	return 0
 }
 
-// vectorsOn reports whether all vector instructions may be used: copied, they ask nobody. So a system that leaves AVX-512 off
-// where processors have it has none copied.
+// vectorsOn reports whether the guest has enabled all vector instructions. Copied instructions do not check
+// that themselves, so none is copied for a guest that has AVX-512 but leaves it disabled.
 func (c *CPU) vectorsOn() bool {
 	const both = cr4OSFXSR | cr4OSXSAVE
 	return c.cr0&(cr0EM|cr0TS) == 0 && c.cr4&both == both && c.xcr0&c.sys.xcr0Known()&^1 == c.sys.xcr0Known()&^1
 }
 
-// runTranslated runs translated code until it leaves for another reason than a miss, and has
-// the interpreter do what it left for. It reports whether the code behind that is known to be cold.
-func (e *engine) runTranslated(c *CPU, code uintptr) (cold bool) {
+// runTraces runs traces, and handles their TLB and jump cache misses, until one exits for another reason. It
+// has the interpreter execute the instruction that caused the exit. It reports whether the following code is
+// known to be cold.
+func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
 	f, cache := &c.ctx.frame, e.jit
 	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
 	f.SetMXCSR(c.mxcsr)
 	f.Target = uint64(code)
-	var site jit.Site
+	var exit jit.Exit
 	var resume, displacement uintptr
-	patient := patience{}
+	retries := retryLimit{}
 running:
 	for {
 		before := c.left
 		cache.Stats.Entries++
-		f.Upper, f.Ran = c.uppers(), true
+		f.Upper, f.HasReturns = c.uppers(), true
 		c.left = e.runCode(c, cache.Enter())
-		f = &c.ctx.frame // translated code may have changed it
-		site, resume, displacement = cache.Left(f.Site)
+		f = &c.ctx.frame // translated code may have switched contexts
+		exit, resume, displacement = cache.ReadExit(f.ExitRecord)
 		resets := cache.Stats.Resets
-		left := uint64(site.Left)
-		if !site.Narrow {
+		left := uint64(exit.Unexecuted)
+		if !exit.Window {
 			c.left += left
 		}
 		cache.Stats.Steps += before - c.left
-		cache.Stats.Leave(site.Reason)
-		c.ctx.account.ran(before - c.left)
+		cache.Stats.Leave(exit.Reason)
+		c.ctx.account.addSteps(before - c.left)
 		switch {
-		case site.Jump && c.ctx.account.mapped: // the kernel has gone back to such a program
+		case exit.Jump && c.ctx.account.direct: // the kernel has returned to a program that runs as direct code
 			break running
-		case site.Jump:
-			code, heat := e.native(c, f.Address)
+		case exit.Jump:
+			code, status := e.findTrace(c, f.Address)
 			if code == 0 || cache.Stats.Resets != resets {
-				cold = heat == warming
+				cold = status == stillCold
 				break running
 			}
-			if site.Bridge && !e.bridge(c, f.Address, code, resume, displacement) {
+			if exit.CrossLink && !e.crossLink(c, f.Address, code, resume, displacement) {
 				break running
 			}
 			cache.Stats.Refills++
-		case site.Reason == core.Barred && e.lendUnit(c):
-		case site.Reason != core.Miss, c.Step() >= c.near: // a new page may take the host long
+		case exit.Reason == core.Barred && e.loadX87(c):
+		case exit.Reason != core.Miss, c.Step() >= c.near: // the host may take long to provide a new page
 			break running
-		case patient.with(resume) && e.refill(c, f.Address, &site):
-			if c.ctx.account.losses > 0 {
-				c.ctx.account.ran(missCost)
+		case retries.allows(resume) && e.refill(c, f.Address, &exit):
+			if c.ctx.account.fallbacks > 0 {
+				c.ctx.account.addSteps(missCost)
 			}
 			cache.Stats.Refills++
 		default:
 			break running
 		}
-		cache.Stats.Steps += left // they are executed now, or given back by the next site
+		cache.Stats.Steps += left // the trace resumes with these steps counted again
 		c.left -= left
 		f.Target = uint64(resume)
 	}
-	e.takeUnit(c)
+	e.unloadX87(c)
 	c.lazy.set(emit.Unpack(f.Flags))
-	c.mxcsr, c.rip = f.MXCSR(), f.Page+uint64(site.Off)
-	if site.Narrow {
-		e.goNarrow(c, displacement)
+	c.mxcsr, c.rip = f.MXCSR(), f.Page+uint64(exit.Off)
+	if exit.Window {
+		e.continueWindowless(c, displacement)
 		return false
 	}
-	switch site.Reason {
+	switch exit.Reason {
 	case core.AtOffset:
 	case core.Short:
-		e.goRound(c)
+		e.optimizeLoop(c)
 		e.finishSteps(c)
 	default:
-		e.single(c)
+		e.interpretOne(c)
 	}
 	return cold
 }
 
-// goRound is for the code that is at work when the time is up: a loop goes round faster then.
-func (e *engine) goRound(c *CPU) {
+// optimizeLoop is called for the trace in which the step budget ran out. If that trace is a loop, it is
+// translated again as one.
+func (e *engine) optimizeLoop(c *CPU) {
 	cp, v := c.ctx.code(c.rip), c.variant()
-	if cp != nil && cp.native[v] != nil && e.jit.GoRound(cp.native[v], uint16(c.rip&mem.PageMask), e.codeOf(cp, c.rip, v)) {
+	if cp != nil && cp.traces[v] != nil && e.jit.OptimizeLoop(cp.traces[v], uint16(c.rip&mem.PageMask), e.codeOf(cp, c.rip, v)) {
 		e.report(c, c.rip)
 	}
 }
 
-// patience is with an access whose page was found, and that misses again: one that needs two pages at once may never
-// have both, and the guest must not get stuck there.
-type patience struct {
+// retryLimit counts how often one access misses again after its page was loaded into the TLB. An access that
+// needs two pages may never have both at once, and the guest must not get stuck there.
+type retryLimit struct {
 	resume uintptr
 	times  int
 }
 
-// with reports whether an access may be tried again.
-func (p *patience) with(resume uintptr) bool {
+// allows reports whether the access that resumes at an address may be tried again.
+func (p *retryLimit) allows(resume uintptr) bool {
 	if p.resume != resume {
-		*p = patience{resume: resume}
+		*p = retryLimit{resume: resume}
 	}
 	p.times++
 	return p.times <= 16
 }
 
-// report tells the observer of the latest trace, which begins at an address.
+// report tells the observer about the latest trace, which starts at va.
 func (e *engine) report(c *CPU, va uint64) {
 	if o := e.observer; o != nil {
 		o(modes[c.cpl&1], e.jit.Last(va))
 	}
 }
 
-// goNarrow has a trace without windows go on at rip, if those there lie in two pages time and again. The jump that is to lead there
-// has its displacement at a place.
-func (e *engine) goNarrow(c *CPU, displacement uintptr) {
-	const narrow = 1 << 63 // in a key: it has a count of its own
+// continueWindowless handles an exit for a window that missed. If that happens repeatedly, it translates a
+// windowless trace at rip and patches the jump with the given displacement to go there. Meanwhile the
+// interpreter runs the block.
+func (e *engine) continueWindowless(c *CPU, displacement uintptr) {
+	const windowless = 1 << 63 // gives these exits a hotness counter of their own
 	cp, off := c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
 	if cp != nil {
 		v := c.variant()
-		if p := e.nativePage(cp, v); !e.jit.LeadToNarrow(displacement, p, off) && e.warmth.isHot(cp.id|uint64(off)|narrow) {
-			e.jit.TranslateNarrow(p, off, e.codeOf(cp, c.rip, v))
-			if e.jit.LeadToNarrow(displacement, p, off) {
+		if p := e.tracesOf(cp, v); !e.jit.LinkWindowless(displacement, p, off) && e.hotness.isHot(cp.id|uint64(off)|windowless) {
+			e.jit.TranslateWindowless(p, off, e.codeOf(cp, c.rip, v))
+			if e.jit.LinkWindowless(displacement, p, off) {
 				e.report(c, c.rip)
 			}
 		}
 	}
-	c.stroll(maxBlock)
+	c.interpretUncached(maxBlock)
 }
 
-// uppers is 0 if the upper halves of all vector registers are.
+// uppers returns 0 if and only if the upper halves of all vector registers are 0.
 func (c *CPU) uppers() (u uint64) {
 	for i := range c.v {
 		u |= c.v[i][2] | c.v[i][3]
@@ -233,16 +235,15 @@ func (c *CPU) uppers() (u uint64) {
 	return u
 }
 
-// refill brings the page of an address into the TLB, and reports whether translated code
-// finds it there.
-func (e *engine) refill(c *CPU, va uint64, s *jit.Site) bool {
+// refill loads the page of an address into the TLB, and reports whether translated code will find it there.
+func (e *engine) refill(c *CPU, va uint64, s *jit.Exit) bool {
 	if va&mem.PageMask+uint64(s.Size) > mem.PageSize || c.mode != isa.Bits64 && va>>32 != 0 || s.Aligned && va&(uint64(s.Size)-1) != 0 {
 		return false
 	}
 	acc, vpage := load, va&^mem.PageMask
 	if s.Store {
-		if acc = store; vpage == c.handover.noted || c.ctx.HasTable(va) {
-			return false // no need to look for it twice each time
+		if acc = store; vpage == c.handover.trackedPage || c.ctx.HasTable(va) {
+			return false // the interpreter will look this page up anyway
 		}
 	}
 	dropped := c.ctx.frame.Dropped
@@ -251,7 +252,7 @@ func (e *engine) refill(c *CPU, va uint64, s *jit.Site) bool {
 	}
 	if s.Store {
 		if c.ctx.Write[tlb.WriteIndex(vpage)].Tag != vpage && !c.ctx.HasTable(va) {
-			c.handover.noted = vpage
+			c.handover.trackedPage = vpage
 			return false
 		}
 		return true
@@ -259,45 +260,45 @@ func (e *engine) refill(c *CPU, va uint64, s *jit.Site) bool {
 	return c.ctx.Read[tlb.ReadIndex(vpage)].Tag == vpage
 }
 
-// nativePage is where the translations of a page are.
-func (e *engine) nativePage(cp *codePage, v variant) *jit.Page {
-	p := &cp.native[v]
+// tracesOf returns the traces of a page for a variant.
+func (e *engine) tracesOf(cp *codePage, v variant) *jit.Page {
+	p := &cp.traces[v]
 	if *p == nil {
 		*p = e.jit.NewPage()
 	}
 	return *p
 }
 
-// codeOf is a page of code for the translator, by an address in it.
+// codeOf describes the page of code that contains va for the translator.
 func (e *engine) codeOf(cp *codePage, va uint64, v variant) jit.Code {
 	return jit.Code{
 		Bytes: e.sys.RAM.Page(cp.pfn), VA: va &^ mem.PageMask,
-		Vectors: v&withVectors != 0, User: v&ofPrograms != 0, Traps: v&trapping != 0, Compat: cp.mode == isa.Bits32,
+		Vectors: v&withVectors != 0, User: v&userMode != 0, Unmasked: v&trapping != 0, Compat: cp.mode == isa.Bits32,
 	}
 }
 
-// variant is which translations of a page serve the processor as it is. Kernels and programs have
-// their own: instructions mean other things to them.
+// variant selects the translations of a page that fit the vCPU's current state. Kernel and user code have
+// separate ones, because some instructions behave differently in each.
 type variant uint8
 
 const (
 	withVectors variant = 1 << iota
-	ofPrograms
-	trapping // these may take exceptions of floating point
+	userMode
+	trapping // user code with unmasked floating-point exceptions
 	variants = 1 << iota
 
-	untranslated = trapping // no kernel has that
+	untranslated = trapping // has no translations, because trapping is set only with userMode
 )
 
 func (c *CPU) variant() variant {
 	if c.cpl == 0 {
-		return c.variantOfPrograms() & withVectors
+		return c.userVariant() & withVectors
 	}
-	return c.variantOfPrograms()
+	return c.userVariant()
 }
 
-func (c *CPU) variantOfPrograms() (v variant) {
-	v = ofPrograms
+func (c *CPU) userVariant() (v variant) {
+	v = userMode
 	if c.vectorsOn() {
 		v |= withVectors
 	}
@@ -307,30 +308,31 @@ func (c *CPU) variantOfPrograms() (v variant) {
 	return v
 }
 
-// trapsAtOnce reports whether translated code would not notice an exception of floating point: one whose flag is set already, or a tiny
-// result that is exact, which has none while it is masked.
-func (c *CPU) trapsAtOnce() bool { return jit.Unmasked(c.mxcsr)&(c.mxcsr|vector.UE) != 0 }
+// mayMissFPException reports whether translated code could miss an unmasked floating-point exception. That is
+// so if the exception's flag is already set, and for underflow, which an exact tiny result does not signal
+// while it is masked.
+func (c *CPU) mayMissFPException() bool { return jit.Unmasked(c.mxcsr)&(c.mxcsr|vector.UE) != 0 }
 
-// translation is the address of the code at an offset, or 0.
+// translation returns the address of the trace at an offset, or 0.
 func (cp *codePage) translation(off uint16, v variant) uintptr {
-	if p := cp.native[v]; p != nil {
+	if p := cp.traces[v]; p != nil {
 		return p.Target(off)
 	}
 	return 0
 }
 
-// dropTranslated empties the cache of translated code.
-func (e *engine) dropTranslated() {
+// flushCode drops all translated code of both translators.
+func (e *engine) flushCode() {
 	for _, p := range e.sys.code.live {
 		for cp := e.sys.code.pages[p]; cp != nil; cp = cp.next {
-			cp.native, cp.edges, cp.landings = [variants]*jit.Page{}, nil, nil
+			cp.traces, cp.straddlers, cp.targetPages = [variants]*jit.Page{}, nil, nil
 		}
 	}
-	e.forgetLandings()
+	e.forgetTargets()
 	e.sys.DropJumps()
 	e.jit.Reset()
 	if e.direct != nil {
-		e.direct.Renew()
+		e.direct.Flush()
 	}
-	e.renewal.begin(e.jit.Stats.Insts)
+	e.flush.begin(e.jit.Stats.Insts)
 }

@@ -9,43 +9,44 @@ import (
 	"tandem/machine/x86/jit"
 )
 
-// landing is a page of code that bridges of translated code lead to. To one of its last instructions, which reaches into
-// the page behind, leads another landing, which is both.
-type landing struct {
-	page, behind *codePage
-	bridges      []uint32 // as the Cache knows them
+// targetPage is a page of code that cross-page links go to. An instruction that straddles two pages has a
+// targetPage of its own, which stands for both.
+type targetPage struct {
+	page, next *codePage
+	links      []uint32 // the places that jit.Cache.CrossLink returned
 }
 
-// landings are those of a machine, by the numbers that translated code and the contexts have for them. 0 is none.
-type landings struct {
-	all  []landing
+// targetPages has a machine's target pages, by the numbers that translated code and the contexts use. The
+// number 0 is unused.
+type targetPages struct {
+	all  []targetPage
 	free []uint16
-	hand int // goes round in all, for one to give up
+	hand int // the clock hand that chooses a page to evict
 }
 
-// landing returns the number of one, a new one if need be.
-func (e *engine) landing(page, behind *codePage) uint16 {
-	for _, n := range page.landings {
-		if l := &e.landings.all[n]; l.page == page && l.behind == behind {
+// targetNumber returns the number of a target page, and assigns one if necessary.
+func (e *engine) targetNumber(page, second *codePage) uint16 {
+	for _, n := range page.targetPages {
+		if l := &e.targets.all[n]; l.page == page && l.next == second {
 			return n
 		}
 	}
-	n := e.freeLanding(page, behind)
-	e.landings.all[n] = landing{page: page, behind: behind}
-	page.landings = append(page.landings, n)
-	if behind != nil {
-		behind.landings = append(behind.landings, n)
+	n := e.freeTargetNumber(page, second)
+	e.targets.all[n] = targetPage{page: page, next: second}
+	page.targetPages = append(page.targetPages, n)
+	if second != nil {
+		second.targetPages = append(second.targetPages, n)
 	}
-	e.forgetLanding(n)
+	e.forgetTarget(n)
 	return n
 }
 
-// freeLanding returns the number of none. If all are taken, the code of some page must go.
-func (e *engine) freeLanding(page, behind *codePage) (n uint16) {
-	a := &e.landings
-	for len(a.free) == 0 && len(a.all) == jit.NumLandings {
-		a.hand = a.hand%(jit.NumLandings-1) + 1
-		if old := a.all[a.hand].page; old != page && old != behind {
+// freeTargetNumber returns an unused number. If all are taken, it drops the code of some other page.
+func (e *engine) freeTargetNumber(page, second *codePage) (n uint16) {
+	a := &e.targets
+	for len(a.free) == 0 && len(a.all) == jit.NumTargetPages {
+		a.hand = a.hand%(jit.NumTargetPages-1) + 1
+		if old := a.all[a.hand].page; old != page && old != second {
 			e.sys.CodeWritten(old.pfn)
 		}
 	}
@@ -53,49 +54,49 @@ func (e *engine) freeLanding(page, behind *codePage) (n uint16) {
 		n, a.free = a.free[last], a.free[:last]
 		return n
 	}
-	a.all = append(a.all, landing{})
+	a.all = append(a.all, targetPage{})
 	return uint16(len(a.all) - 1)
 }
 
-// forgetLanding has no context know where a landing is.
-func (e *engine) forgetLanding(n uint16) {
+// forgetTarget makes all contexts forget the address of a target page.
+func (e *engine) forgetTarget(n uint16) {
 	for _, c := range e.sys.CPUs {
 		for _, x := range c.contexts {
-			x.frame.Landings[n] = jit.NoPage
+			x.frame.TargetPages[n] = jit.NoPage
 		}
 	}
 }
 
-// dropLandings is for a page of code that is no more.
-func (e *engine) dropLandings(cp *codePage) {
-	for _, n := range cp.landings {
-		l := &e.landings.all[n]
-		for _, b := range l.bridges {
-			e.jit.Cut(b)
+// dropTargets cuts all cross-page links to a page of code that is being dropped.
+func (e *engine) dropTargets(cp *codePage) {
+	for _, n := range cp.targetPages {
+		l := &e.targets.all[n]
+		for _, b := range l.links {
+			e.jit.CutCrossLink(b)
 		}
-		e.forgetLanding(n)
-		for _, other := range [...]*codePage{l.page, l.behind} {
+		e.forgetTarget(n)
+		for _, other := range [...]*codePage{l.page, l.next} {
 			if other != nil && other != cp {
-				other.landings = slices.DeleteFunc(other.landings, func(m uint16) bool { return m == n })
+				other.targetPages = slices.DeleteFunc(other.targetPages, func(m uint16) bool { return m == n })
 			}
 		}
-		*l = landing{}
-		e.landings.free = append(e.landings.free, n)
+		*l = targetPage{}
+		e.targets.free = append(e.targets.free, n)
 	}
-	cp.landings = nil
+	cp.targetPages = nil
 }
 
-// forgetLandings is for an empty cache of translated code.
-func (e *engine) forgetLandings() {
+// forgetTargets resets the target pages when the code cache is empty.
+func (e *engine) forgetTargets() {
 	e.forgetReturns()
-	for n := range e.landings.all {
-		e.forgetLanding(uint16(n))
+	for n := range e.targets.all {
+		e.forgetTarget(uint16(n))
 	}
-	e.landings = landings{all: make([]landing, 1)}
-	e.forgetLanding(0)
+	e.targets = targetPages{all: make([]targetPage, 1)}
+	e.forgetTarget(0)
 }
 
-// forgetReturns is for code that is no more.
+// forgetReturns drops the return predictions of all contexts, because code was dropped.
 func (e *engine) forgetReturns() {
 	for _, c := range e.sys.CPUs {
 		for _, x := range c.contexts {
@@ -104,33 +105,34 @@ func (e *engine) forgetReturns() {
 	}
 }
 
-// bridge leads a bridge to the code at an address, and reports whether the context knows the way now.
-func (e *engine) bridge(c *CPU, va uint64, code, guard, displacement uintptr) bool {
-	page, behind := c.ctx.code(va), (*codePage)(nil)
+// crossLink patches a cross-page link to go to the code for va, and reports whether its guard now passes in
+// this context.
+func (e *engine) crossLink(c *CPU, va uint64, code, guard, displacement uintptr) bool {
+	page, second := c.ctx.code(va), (*codePage)(nil)
 	if page == nil {
 		return false
 	}
 	if code != page.translation(uint16(va&mem.PageMask), c.variant()) {
-		if behind = c.ctx.code(va + mem.PageSize); behind == nil {
+		if second = c.ctx.code(va + mem.PageSize); second == nil {
 			return false
 		}
 	}
-	n := e.landing(page, behind)
-	c.ctx.frame.Landings[n] = va &^ mem.PageMask
-	l := &e.landings.all[n]
-	l.bridges = append(l.bridges, e.jit.Bridge(guard, displacement, code, n))
+	n := e.targetNumber(page, second)
+	c.ctx.frame.TargetPages[n] = va &^ mem.PageMask
+	l := &e.targets.all[n]
+	l.links = append(l.links, e.jit.CrossLink(guard, displacement, code, n))
 	return true
 }
 
-// findLandings tells a context that a page of code has come in.
-func (x *context) findLandings(vpage uint64, cp *codePage) {
-	for _, n := range cp.landings {
-		l, at := &x.sys.engine.landings.all[n], vpage
+// findTargets enters the address of a page of code that a context has just mapped into its target pages.
+func (x *context) findTargets(vpage uint64, cp *codePage) {
+	for _, n := range cp.targetPages {
+		l, at := &x.sys.engine.targets.all[n], vpage
 		if l.page != cp {
 			at -= mem.PageSize
 		}
-		if x.code(at) == l.page && (l.behind == nil || x.code(at+mem.PageSize) == l.behind) {
-			x.frame.Landings[n] = at
+		if x.code(at) == l.page && (l.next == nil || x.code(at+mem.PageSize) == l.next) {
+			x.frame.TargetPages[n] = at
 		}
 	}
 }
@@ -140,7 +142,7 @@ func (x *context) ForgetPairs() { x.frame.Dropped++ }
 
 func (x *context) forgetReturns() {
 	if j := x.sys.engine.jit; j != nil {
-		x.frame.ForgetReturns(j.Nowhere())
+		x.frame.ForgetReturns(j.NoCode())
 	}
 }
 
@@ -150,8 +152,8 @@ func (x *context) ForgetCode(page *codePage) {
 		x.space.Unbind(page.direct)
 	}
 	x.forgetReturns()
-	for _, n := range page.landings {
-		x.frame.Landings[n] = jit.NoPage
+	for _, n := range page.targetPages {
+		x.frame.TargetPages[n] = jit.NoPage
 	}
 }
 
@@ -161,7 +163,7 @@ func (x *context) ForgetAllCode() {
 		x.space.UnbindAll()
 	}
 	x.forgetReturns()
-	for n := range x.sys.engine.landings.all {
-		x.frame.Landings[n] = jit.NoPage
+	for n := range x.sys.engine.targets.all {
+		x.frame.TargetPages[n] = jit.NoPage
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // A jump to another page leads to what lies there now: where that was written to, where the page has been exchanged,
 // and where its own page is seen at another address too.
-func TestBridges(t *testing.T) {
+func TestCrossLinks(t *testing.T) {
 	room := roomForCode(t)
 	g := newProgram(t, 1)
 	g.sys.Translate(room.RW, room.RX())
@@ -52,8 +52,8 @@ func TestBridges(t *testing.T) {
 	}
 }
 
-// Where all landings are taken some page of code goes, with its own.
-func TestNoLandingLeft(t *testing.T) {
+// When all numbers of target pages are taken, the code of some page is dropped to free its number.
+func TestNoTargetNumberLeft(t *testing.T) {
 	room := roomForCode(t)
 	s := newGuest(t).System
 	s.Translate(room.RW, room.RX())
@@ -61,13 +61,13 @@ func TestNoLandingLeft(t *testing.T) {
 	for i := range pages {
 		pages[i] = s.codePage(mem.PFN(i), isa.Bits64)
 	}
-	if s.engine.landing(pages[0], nil) == s.engine.landing(pages[0], pages[1]) {
-		t.Error("a page is one landing with what is behind it, and without")
+	if s.engine.targetNumber(pages[0], nil) == s.engine.targetNumber(pages[0], pages[1]) {
+		t.Error("a page has the same number alone and together with the next page")
 	}
-	for len(s.engine.landings.all) < jit.NumLandings {
-		s.engine.landings.all = append(s.engine.landings.all, landing{page: pages[0]})
+	for len(s.engine.targets.all) < jit.NumTargetPages {
+		s.engine.targets.all = append(s.engine.targets.all, targetPage{page: pages[0]})
 	}
-	if n := s.engine.landing(pages[1], pages[2]); n == 0 || n > 2 || pages[0].live {
-		t.Errorf("the new landing is %d; the old page's code is there: %v", n, pages[0].live)
+	if n := s.engine.targetNumber(pages[1], pages[2]); n == 0 || n > 2 || pages[0].live {
+		t.Errorf("the new number is %d; the old page's code is there: %v", n, pages[0].live)
 	}
 }

@@ -7,18 +7,19 @@ import (
 	"tandem/machine/x86/direct"
 )
 
-// program implements direct.Program for a context, while that is the present one.
-type program struct {
+// pageTables implements direct.Program for a context. It is used only while that is the vCPU's current
+// context.
+type pageTables struct {
 	c *CPU
 	x *context
 
-	// What Table has found.
-	allows uint64 // the bits that all entries on the way have; 0 if nothing is there
-	large  bool   // a large page, and no table
+	// The results of the last call of Table.
+	allows uint64 // the bits that all entries of the walk have, or 0 if nothing is mapped
+	large  bool   // the walk ended at a large page instead of a table
 	at     uint64 // the table's offset in RAM, or the physical address of the 2 MiB
 }
 
-func (p *program) Code(va uint64) (*direct.Page, []byte) {
+func (p *pageTables) Code(va uint64) (*direct.Page, []byte) {
 	cp := p.x.code(va)
 	if cp == nil {
 		p.c.translate(va, fetch)
@@ -32,7 +33,7 @@ func (p *program) Code(va uint64) (*direct.Page, []byte) {
 	return cp.direct, p.c.sys.RAM.Page(cp.pfn)
 }
 
-// Entries must have these bits, so that an access neither faults nor marks them.
+// The bits that page table entries must have so that a load or a store neither faults nor changes them.
 const (
 	pteLoads  = ptePresent | pteUser | pteAccessed
 	pteStores = pteWrite | pteDirty
@@ -40,7 +41,7 @@ const (
 
 const tableSpan = 512 * mem.PageSize
 
-func (p *program) Table(va uint64) {
+func (p *pageTables) Table(va uint64) {
 	key := p.c.tlbs.Key()
 	w := walker{c: p.c, va: va &^ (tableSpan - 1), rights: rights(key.Rights), quiet: true}
 	pa, ok := w.walk(key.Root, topLevel)
@@ -61,7 +62,7 @@ func (p *program) Table(va uint64) {
 	p.c.tlbs.Walked(&w.path, w.va)
 }
 
-func (p *program) Data(va uint64) direct.Mapping {
+func (p *pageTables) Data(va uint64) direct.Mapping {
 	c, allows, pa := p.c, p.allows, p.at+va%tableSpan
 	if allows != 0 && !p.large {
 		pte := c.ram.Load64(p.at + va%tableSpan>>mem.PageShift*8)
@@ -80,7 +81,7 @@ func (p *program) Data(va uint64) direct.Mapping {
 	return direct.MappingOf(off)
 }
 
-func (p *program) Closed() {
+func (p *pageTables) Closed() {
 	p.x.space, p.x.Mirror = nil, nil
-	p.x.account.lost()
+	p.x.account.fallBack()
 }

@@ -8,29 +8,29 @@ import (
 	"tandem/machine/x86/x87"
 )
 
-// share tells translated code what stays as it is until interrupts are sampled again: whether
-// one waits, the time, and the contexts that it may change to. Whatever changes those sets resample.
-func (e *engine) share(c *CPU) {
+// updateShared gives translated code the facts that stay the same until interrupts are next sampled: whether
+// one is pending, the time, and the sibling contexts. Whatever changes those facts sets resample.
+func (e *engine) updateShared(c *CPU) {
 	s := &c.handover.shared
 	s.Pending = 0
-	if _, ok := c.local.Pending(c.now()); ok || c.nmiMasked { // IRET ends that
+	if _, ok := c.local.Pending(c.now()); ok || c.nmiMasked { // IRET unmasks NMIs, so the interpreter must execute it
 		s.Pending = 1
 	}
 	from, tsc := c.tscLine()
 	s.End, s.TSC = uint64(c.end-from), tsc
-	e.findPartners(c)
+	e.findSiblings(c)
 }
 
-// exceptions are those of the x87 unit that may wait.
+// exceptions has the exception bits of the x87 status word.
 const exceptions = x87.PE<<1 - 1
 
-// findPartners finds the contexts of the present address space. There are none while instructions
-// are looked at one by one.
-func (e *engine) findPartners(c *CPU) {
+// findSiblings finds the contexts of the current address space. There are none while the guest single-steps
+// or has code breakpoints.
+func (e *engine) findSiblings(c *CPU) {
 	s := &c.handover.shared
-	c.handover.forms = c.variantOfPrograms()
-	inKernel := c.handover.forms & withVectors
-	s.Partners, s.Entry = [jit.NumPartners]uint64{}, 0
+	c.handover.variant = c.userVariant()
+	inKernel := c.handover.variant & withVectors
+	s.Siblings, s.SyscallFrame = [jit.NumSiblings]uint64{}, 0
 	key := c.tlbs.Key()
 	r := rights(key.Rights)
 	if r&(longMode|bits64|bits32) != longMode|bits64 || c.flags&flagTF != 0 || c.breaks.code != 0 {
@@ -41,48 +41,49 @@ func (e *engine) findPartners(c *CPU) {
 	if c.cr4&cr4SMAP != 0 {
 		closed |= smap
 	}
-	e.findPartner(c, jit.Program, tlb.Key{Root: key.Root, Rights: uint16(r | asUser)}, c.handover.forms)
-	e.findPartner(c, jit.Kernel, tlb.Key{Root: key.Root, Rights: uint16(closed), Kernel: topLevel}, inKernel)
-	e.findPartner(c, jit.OpenAC, tlb.Key{Root: key.Root, Rights: uint16(r), Kernel: topLevel}, inKernel)
-	e.findCalls(c)
+	e.findSibling(c, jit.User, tlb.Key{Root: key.Root, Rights: uint16(r | asUser)}, c.handover.variant)
+	e.findSibling(c, jit.Kernel, tlb.Key{Root: key.Root, Rights: uint16(closed), Kernel: topLevel}, inKernel)
+	e.findSibling(c, jit.KernelAC, tlb.Key{Root: key.Root, Rights: uint16(r), Kernel: topLevel}, inKernel)
+	e.prepareSyscalls(c)
 }
 
-// findPartner finds a context by its key. It must have translations of the variant that is wanted, or none.
-func (e *engine) findPartner(c *CPU, partner int, key tlb.Key, v variant) {
-	if i, ok := c.tlbs.Adopt(key); ok && (c.contexts[i].Jumps.Variant == int(v) || c.contexts[i].account.mapped) {
-		c.handover.partners[partner] = i
-		c.handover.shared.Partners[partner] = c.contexts[i].frame.Place()
+// findSibling finds a context by its key. The context must have traces of the wanted variant, or run as
+// direct code.
+func (e *engine) findSibling(c *CPU, sibling int, key tlb.Key, v variant) {
+	if i, ok := c.tlbs.Adopt(key); ok && (c.contexts[i].Jumps.Variant == int(v) || c.contexts[i].account.direct) {
+		c.handover.siblings[sibling] = i
+		c.handover.shared.Siblings[sibling] = c.contexts[i].frame.StackAddress()
 	}
 }
 
-// findCalls prepares SYSCALL, for kernels that let it clear AC, and SYSRET.
-func (e *engine) findCalls(c *CPU) {
+// prepareSyscalls prepares SYSRET, and SYSCALL if the kernel has it clear RFLAGS.AC.
+func (e *engine) prepareSyscalls(c *CPU) {
 	s := &c.handover.shared
 	if c.efer&eferSCE == 0 {
-		s.Partners[jit.Program] = 0
+		s.Siblings[jit.User] = 0
 		return
 	}
 	if c.msr.fmask&flagAC != 0 {
-		s.Entry = s.Partners[jit.Kernel]
+		s.SyscallFrame = s.Siblings[jit.Kernel]
 	}
-	s.KernelSegments = words(flatSegments(uint16(c.msr.star>>32), 0, attrLong))
+	s.KernelSegments = segmentWords(flatSegments(uint16(c.msr.star>>32), 0, attrLong))
 	sel := uint16(c.msr.star >> 48)
 	cs, ss := flatSegments(sel+16, 3, attrLong)
 	ss.sel = (sel + 8) | 3
-	s.ProgramSegments = words(cs, ss)
+	s.UserSegments = segmentWords(cs, ss)
 }
 
-// changed follows translated code into the context that it has changed to.
-func (e *engine) changed(c *CPU) {
-	for partner, place := range c.handover.shared.Partners {
-		if place == c.handover.shared.Now {
-			c.ctx = c.contexts[c.tlbs.Enter(c.handover.partners[partner])]
+// followContextSwitch makes the context that translated code has switched to the current one.
+func (e *engine) followContextSwitch(c *CPU) {
+	for sibling, place := range c.handover.shared.Siblings {
+		if place == c.handover.shared.Current {
+			c.ctx = c.contexts[c.tlbs.Enter(c.handover.siblings[sibling])]
 		}
 	}
 }
 
-// lendUnit gives translated code the unit, unless exceptions may interrupt.
-func (e *engine) lendUnit(c *CPU) bool {
+// loadX87 hands the x87 state to translated code, unless an x87 exception is unmasked or pending.
+func (e *engine) loadX87(c *CPU) bool {
 	if !c.x87.Quiet() {
 		return false
 	}
@@ -91,8 +92,8 @@ func (e *engine) lendUnit(c *CPU) bool {
 	return true
 }
 
-// takeUnit takes it back.
-func (e *engine) takeUnit(c *CPU) {
+// unloadX87 takes the x87 state back from translated code.
+func (e *engine) unloadX87(c *CPU) {
 	if c.handover.shared.X87Loaded != 0 {
 		c.x87.Get(&c.handover.shared.X87)
 		c.handover.shared.X87Loaded = 0

@@ -25,8 +25,7 @@ var layout = jit.Layout{
 	Host: emit.Host{SHA: native.SHA(), FastLoop: native.AMD(), X87: true},
 }
 
-// processor tells translated code where the parts of a processor are, from c.r on, which comes
-// first. Sound: as above.
+// processor has the offsets of a CPU's fields from c.r, which is the first. Sound: as above.
 var processor = jit.Processor{
 	Flags:  int32(unsafe.Offsetof(CPU{}.flags)),
 	FSBase: 8 * (bases + isa.FS),
@@ -39,48 +38,49 @@ var processor = jit.Processor{
 		int32(unsafe.Offsetof(CPU{}.cr4))},
 	GDT: int32(unsafe.Offsetof(CPU{}.gdt)),
 
-	Selectors: int32(unsafe.Offsetof(CPU{}.seg)), SelectorsApart: int32(unsafe.Sizeof(segment{})),
+	Selectors: int32(unsafe.Offsetof(CPU{}.seg)), SelectorStride: int32(unsafe.Sizeof(segment{})),
 	Shared: int32(unsafe.Offsetof(CPU{}.handover) + unsafe.Offsetof(handover{}.shared)),
 }
 
-// wideLayout is where the registers of AVX-512 are, from c.v. Sound: as above.
+// wideLayout is the offset of the AVX-512 registers from c.v. Sound: as above.
 const wideLayout = int32(unsafe.Offsetof(CPU{}.wide) - unsafe.Offsetof(CPU{}.v))
 
 func fromStack(off uintptr) int32 { return int32(off-unsafe.Offsetof(context{}.frame)) - jit.StackAt }
 
-// prepare gives a context what translated code finds there. Sound: the addresses are of c,
-// which alone has the context, and Go doesn't move what is on its heap.
+// prepare fills in a context's frame for translated code. Sound: the addresses point into c, which owns the
+// context, and Go does not move heap objects.
 func (x *context) prepare(c *CPU) {
 	x.frame.Regs, x.frame.Vectors = uint64(uintptr(unsafe.Pointer(&c.r))), uint64(uintptr(unsafe.Pointer(&c.v)))
-	x.frame.Host = 0x1f80
-	x.frame.SetMasks()
-	x.frame.SetPages(tlb.ReadEntries, tlb.WriteEntries)
-	x.frame.Ran = true
+	x.frame.GoMXCSR = 0x1f80
+	x.frame.SetShiftMasks()
+	x.frame.SetTLBSize(tlb.ReadEntries, tlb.WriteEntries)
+	x.frame.HasReturns = true
 	x.forgetReturns()
 }
 
-// runCode runs translated code in the present context. Sound: it writes to the registers of c,
-// the frame, and guest RAM at addresses of TLB entries; it stores no pointer.
+// runCode runs traces in the current context. Sound: they write only to the registers of c, to the frame, and
+// to guest RAM through TLB entries, and they store no Go pointer.
 func (e *engine) runCode(c *CPU, code uintptr) (left uint64) {
-	if c.variantOfPrograms() != c.handover.forms { // the kernel has taken vector instructions away or given them back, or another program's MXCSR
-		e.findPartners(c)
+	if c.userVariant() != c.handover.variant { // the kernel has disabled or enabled vector instructions, or loaded another program's MXCSR
+		e.findSiblings(c)
 	}
 	control := uint64(c.x87.Control())
-	if c.handover.shared.Now = 0; c.handover.shared.X87Loaded == 0 {
+	if c.handover.shared.Current = 0; c.handover.shared.X87Loaded == 0 {
 		c.handover.shared.Control, c.handover.shared.Exceptions = control, uint64(c.x87.Status()&exceptions)
 	}
 	left = native.EnterCopied(code, c.ctx.frame.Stack(), c.left)
 	if c.handover.shared.Control != control {
 		c.x87.SetControl(x87.Control(c.handover.shared.Control))
 	}
-	if c.handover.shared.Now != 0 {
-		e.changed(c)
+	if c.handover.shared.Current != 0 {
+		e.followContextSwitch(c)
 	}
 	return left
 }
 
-// words are two segment registers as translated code copies them. Sound: sizes are equal.
-func words(cs, ss segment) [3]uint64 {
+// segmentWords returns two segment registers as the words that translated code copies. Sound: the sizes are
+// equal.
+func segmentWords(cs, ss segment) [3]uint64 {
 	both := [2]segment{cs, ss}
 	return *(*[3]uint64)(unsafe.Pointer(&both))
 }

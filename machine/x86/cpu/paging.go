@@ -257,7 +257,7 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	if acc == fetch {
 		if cp := c.sys.codePage(mem.PFN(off>>mem.PageShift), c.mode); c.ctx.Code(vpage) != cp {
 			c.tlbs.FillCode(vpage, cp)
-			c.ctx.findLandings(vpage, cp)
+			c.ctx.findTargets(vpage, cp)
 		}
 		return
 	}

@@ -7,8 +7,8 @@ import "tandem/machine/mem"
 // Where there is a translator, the interpreter seldom runs a block twice. So it decodes each instruction as
 // it comes to it, and caches nothing.
 
-// stroll executes so many instructions from rip on, or up to the end of their block.
-func (c *CPU) stroll(most uint64) {
+// interpretUncached executes up to most instructions from rip on, and stops at the end of their block.
+func (c *CPU) interpretUncached(most uint64) {
 	va := c.PC()
 	page, ok := c.fetchPage(va)
 	if !ok {
@@ -39,7 +39,7 @@ func (c *CPU) stroll(most uint64) {
 	c.rip = c.r[codeStart] + off
 }
 
-// straddle executes the instruction at an offset of the page at hand that goes on in the next one.
+// straddle executes the instruction that starts at an offset of the current page and ends in the next.
 func (c *CPU) straddle(off uint64) {
 	c.rip = c.r[codeStart] + off
 	if !c.fetchOne(c.PC()) {

@@ -7,23 +7,24 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// A call is one of the host too, so that this knows where it returns. Beside the host's address it pushes the guest's, which the
-// return compares with what the guest's stack has.
+// A guest call becomes a host call, so that the host's return predictor works. Beside the host's return
+// address, the call pushes the guest's on the host's stack. The return compares that with the address on the
+// guest's stack.
 //
-// Other jumps whose target only the guest knows go to whatever the lookups have first for it. That code asks whether it is meant, or has
-// the thunk search go on.
+// An indirect jump goes to whatever code the jump tables have first for its target. That code checks whether
+// it is the right code, and if not jumps to the search thunk.
 
 const (
-	maxCalls = 4096 // then all are forgotten
-	deepest  = 8    // of them, that a return looks at
+	maxCalls          = 4096 // on the host's stack; when it overflows, all are forgotten
+	returnSearchDepth = 8    // how many of those calls a mispredicted return looks through
 
-	returned = 47 // state.since behind a call
+	stepsAfterReturn = 47 // state.sinceCheck after a call
 )
 
-// branch is a conditional jump.
+// branch translates a conditional jump.
 func (t *translator) branch(in *inst) {
-	t.settleStack()
-	t.aim(in.target(), 1)
+	t.applyRSPDelta()
+	t.countStepsFor(in.target(), 1)
 	if in.Op == isa.JCXZ {
 		t.readTo(t0, isa.RCX)
 		t.Jump8(amd64.JRCXZ, amd64.Rel8Len)
@@ -34,131 +35,134 @@ func (t *translator) branch(in *inst) {
 	}
 	t.step()
 	t.link(linked, in.target(), in.off)
-	if to := t.ahead(in.target()); to != nil {
-		if !to.awaited {
-			to.awaited, to.state = true, state{seating: t.seating, owed: t.owed}
+	if to := t.laterInst(in.target()); to != nil {
+		if !to.jumpedTo {
+			to.jumpedTo, to.state = true, state{assignment: t.assignment, uncounted: t.uncounted}
 		}
-		to.state.since = max(to.state.since, t.since)
+		to.state.sinceCheck = max(to.state.sinceCheck, t.sinceCheck)
 	}
 }
 
-// ahead returns the instruction at an offset if it is yet to be written.
-func (t *translator) ahead(off int32) *inst {
-	if to := t.instAt(off); to != nil && int(t.places[off]) > t.now {
+// laterInst returns the run's instruction at an offset if it has not been written yet, or nil.
+func (t *translator) laterInst(off int32) *inst {
+	if to := t.instAt(off); to != nil && int(t.indexAt[off]) > t.current {
 		return to
 	}
 	return nil
 }
 
-// aim counts steps so that a jump, after so many more, owes what its label does.
-func (t *translator) aim(off int32, more int16) {
-	switch to := t.ahead(off); {
+// countStepsFor adjusts the step counter so that, after more steps, a jump to an offset has as many uncounted
+// steps as the label there expects.
+func (t *translator) countStepsFor(off int32, more int16) {
+	switch to := t.laterInst(off); {
 	case to == nil:
 		if _, l := t.find(off); l != nil {
-			t.owe(l.owed - more)
+			t.countSteps(l.uncounted - more)
 		}
 	case to.loop != 0:
-		t.owe(-more)
-	case to.awaited:
-		t.owe(to.state.owed - more)
+		t.countSteps(-more)
+	case to.jumpedTo:
+		t.countSteps(to.state.uncounted - more)
 	}
 }
 
-// goTo ends a run with a jump.
+// goTo ends a run with a jump to an offset.
 func (t *translator) goTo(off int32) {
-	to := state{seating: t.seating, owed: t.owed, since: anyTime}
+	to := state{assignment: t.assignment, uncounted: t.uncounted, sinceCheck: unknownSteps}
 	if _, l := t.find(off); l != nil {
 		to = l.state
 	}
-	t.checked(off, to.since, to.seating, func() {
-		t.adapt(to)
+	t.endWithCheck(off, to.sinceCheck, to.assignment, func() {
+		t.convertTo(to)
 		t.jumpTo(amd64.JMP32, 0)
 		t.link(linked, off, 0)
 	})
 }
 
-// checked writes the short end of a run, in a seating, with a check before it if the last one was more than so many steps ago.
-func (t *translator) checked(off int32, most uint8, seating uint16, end func()) {
-	if t.since <= most {
-		t.reseat(seating)
+// endWithCheck switches to a register assignment and calls end, which must write less than 128 bytes. If the
+// last check of the step budget was more than most steps ago, it writes another check first.
+func (t *translator) endWithCheck(off int32, most uint8, assigned uint16, end func()) {
+	if t.sinceCheck <= most {
+		t.reassign(assigned)
 		end()
 		return
 	}
-	t.adapt(state{seating: seating})
+	t.convertTo(state{assignment: assigned})
 	t.Shrx(amd64.S64, t0, steps, frame)
 	short, before := t.skip(amd64.JRCXZ), t.state
-	t.since = 0
+	t.sinceCheck = 0
 	end()
-	t.land(short)
+	t.endSkip(short)
 	t.state = before
-	t.leave(stopped, off)
+	t.exit(stopped, off)
 }
 
-// jump looks for its code. A run follows direct ones.
+// jump translates JMP. A direct jump needs no code, because the run continues at its target.
 func (t *translator) jump(in *inst) {
 	if in.isJump() {
 		t.step()
 		return
 	}
-	t.adapt(state{owed: -1})
-	t.mark(access, in.off)
+	t.convertTo(state{uncounted: -1})
+	t.addSite(access, in.off)
 	t.loadTarget(in)
 	t.JmpNoBase(t.firstIndex())
 }
 
-// loadTarget puts into t1 where an instruction leads. It faults if that is no address of a program.
+// loadTarget puts the target of an indirect jump or call into t1. The code faults if the target is not a user
+// address.
 func (t *translator) loadTarget(in *inst) {
 	if in.Flags&isa.Mem != 0 {
 		t.Load(amd64.S64, t1, t.prefixed(t.operand(in)))
 	} else {
 		t.readTo(t1, in.RM)
 	}
-	t.distance(t0, t1)
+	t.loadZoneOffset(t0, t1)
 }
 
-// firstIndex returns where that is. It takes t0.
+// firstIndex returns the address of the entry of jumpTables.first for the target in t1. It clobbers t0.
 func (t *translator) firstIndex() amd64.Mem {
 	t.Rorx(amd64.S32, t0, t1, 4)
 	t.Lea(amd64.S32, t0, sum(t0, t1, 0))
 	t.MovZX(amd64.S16, t0, t0)
-	return amd64.Mem{Index: t0, Scale: 8, Disp: int32(addressOf(&t.cache.lookups.first))}
+	return amd64.Mem{Index: t0, Scale: 8, Disp: int32(addressOf(&t.cache.jumps.first))}
 }
 
 func (t *translator) call(in *inst) {
-	t.adapt(state{owed: -1})
-	t.mark(access, in.off)
+	t.convertTo(state{uncounted: -1})
+	t.addSite(access, in.off)
 	if in.ModRM != 0 {
 		t.loadTarget(in)
 	}
-	t.Load(amd64.S64, t0, t.ofPage(vaAt))
+	t.Load(amd64.S64, t0, t.bindingField(vaAt))
 	t.Lea(amd64.S64, t0, amd64.At(t0, in.next()))
-	t.Push(t0) // if that has room, so has the call
-	t.Store(amd64.S64, t.prefixed(t.onTop(-8)), t0)
+	t.Push(t0) // if this push does not overflow the host's stack, neither does the call
+	t.Store(amd64.S64, t.prefixed(t.stackOperand(-8)), t0)
 	t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, -8))
-	if t.state = plain; in.ModRM != 0 {
+	if t.state = callState; in.ModRM != 0 {
 		t.CallNoBase(t.firstIndex())
 	} else {
 		t.jumpTo(amd64.CALL32, 0)
 		t.link(linked, in.target(), 0)
 	}
-	t.since = returned
-	t.forget()
+	t.sinceCheck = stepsAfterReturn
+	t.forgetTemps()
 }
 
 func (t *translator) ret(in *inst) {
-	t.define()
-	t.checked(in.off, returned-1, 0, func() {
-		t.owe(-1)
-		t.mark(access, in.off)
-		t.Load(amd64.S64, t1, t.prefixed(t.onTop(0)))
+	t.clearUndefined()
+	t.endWithCheck(in.off, stepsAfterReturn-1, 0, func() {
+		t.countSteps(-1)
+		t.addSite(access, in.off)
+		t.Load(amd64.S64, t1, t.prefixed(t.stackOperand(0)))
 		dropped := 8 + int32(in.Imm)
-		t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, int32(t.moved)+dropped))
+		t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, int32(t.rspDelta)+dropped))
 		t.Load(amd64.S64, t0, amd64.At(amd64.RSP, 8))
 		t.Unary(amd64.NOT, amd64.S64, t0)
-		t.moved = int8(-dropped)
+		t.rspDelta = int8(-dropped)
 		t.ifZero(sum(t0, t1, 1), func() { t.RetImm(8) }, func() {
-			t.mark(interpreted, in.off)
-			t.jumpTo(amd64.CALL32, t.cache.thunks.unexpected)
+			t.addSite(interpreted, in.off)
+			t.jumpTo(amd64.CALL32, t.cache.thunks.mispredicted)
 		})
 	})
 }

@@ -7,43 +7,46 @@ import (
 	"slices"
 )
 
-// The host has only so many mappings and addresses, and the machine must look at the world every few milliseconds, whatever its guest does.
+// Two budgets limit what a guest can cost. The host has a limited number of mappings and addresses, and the
+// machine must poll for I/O every few milliseconds, whatever its guest does.
 
 const (
-	maxZones  = 4096 // of a machine: a quarter of the host's addresses
+	maxZones  = 4096 // per machine: a quarter of the host's address space
 	maxSpaces = 128
 )
 
-// What things cost, in steps: one gains about half a nanosecond here.
+// Costs, in steps. A step that runs here instead of in package jit saves about half a nanosecond.
 const (
-	reviewCost = 8 // of a page
-	instCost   = 500
-	exitCost   = 500
-	faultCost  = 6_000
-	mapCost    = 10_000
-	unmapCost  = 3_000     // of each piece
-	shareCost  = 1_000_000 // of the first mapping in 2 MiB of RAM
+	revalidateCost = 8 // per page
+	instCost       = 500
+	exitCost       = 500
+	faultCost      = 6_000
+	mapCost        = 10_000
+	unmapCost      = 3_000     // per host mapping
+	firstTouchCost = 1_000_000 // for the first mapping in each 2 MiB of RAM
 
 	maxBusy = 6_000_000
 )
 
-// charge notes what a program has cost.
+// charge adds a cost to the program's account and to that of the current run of the vCPU.
 func (s *Space) charge(cost int64) {
 	s.Cost += cost
 	s.cache.busy += cost
 }
 
-// Busy reports whether Go and the host have worked so long since Rest that the interpreter had better go on.
+// Busy reports whether Go and the host kernel have worked so long since BeginRun that the interpreter should
+// execute the rest of the run.
 func (c *Cache) Busy() bool { return c.busy > maxBusy }
 
-// Rest is called between two runs of a processor, with the machine's step.
-func (c *Cache) Rest(step uint64) {
+// BeginRun is called before each run of a vCPU, with the machine's step.
+func (c *Cache) BeginRun(step uint64) {
 	c.clock = step
-	c.tidy()
+	c.releaseSome()
 	c.busy = 0
 }
 
-// Close ends a Space. The host gets back bit by bit what it has: all at once might take a second.
+// Close ends a Space. Its mappings go back to the host a few at a time, because releasing all at once might
+// take a second.
 func (s *Space) Close() {
 	c := s.cache
 	c.spaces = slices.DeleteFunc(c.spaces, func(other *Space) bool { return other == s })
@@ -51,15 +54,15 @@ func (s *Space) Close() {
 	s.program.Closed()
 }
 
-// tidy gives back a bit, and reports whether there was any.
-func (c *Cache) tidy() bool {
+// releaseSome releases one block, zone or frame of a closed Space, and reports whether there was any.
+func (c *Cache) releaseSome() bool {
 	if len(c.closed) == 0 {
 		return false
 	}
 	switch s := c.closed[0]; {
 	case len(s.blocks) > 0:
 		if b := s.blocks[0]; c.mmu.Unmap(uintptr(b.host), blockSize) {
-			s.count(-b.breaks(0, blockPages))
+			s.countMappings(-b.boundaries(0, blockPages))
 		}
 		s.blocks = s.blocks[1:]
 	case len(s.zones) > 0:
@@ -68,36 +71,37 @@ func (c *Cache) tidy() bool {
 		c.zones--
 	default:
 		c.mmu.Free(s.reserved)
-		s.count(-s.pieces)
+		s.countMappings(-s.mappings)
 		c.closed = slices.Delete(c.closed, 0, 1)
 	}
 	return true
 }
 
-// makeRoom tidies, or closes the Space that has rested longest if that has for a while: those at work would only push each other out. It reports
-// whether it did either.
+// makeRoom releases something of a closed Space, or closes the Space that has been idle longest, and reports
+// whether it did either. It closes no Space that ran recently, because busy programs would only evict each
+// other.
 func (c *Cache) makeRoom() bool {
-	const while = 1 << 30 // steps: a second or so
-	if c.tidy() {
+	const while = 1 << 30 // steps: about a second
+	if c.releaseSome() {
 		return true
 	}
-	s := slices.MinFunc(c.spaces, func(a, b *Space) int { return cmp.Compare(a.ran, b.ran) })
-	if c.clock-s.ran < while {
+	s := slices.MinFunc(c.spaces, func(a, b *Space) int { return cmp.Compare(a.lastRun, b.lastRun) })
+	if c.clock-s.lastRun < while {
 		return false
 	}
 	s.Close()
 	return true
 }
 
-// count notes that the Space has more pieces, or fewer.
-func (s *Space) count(pieces int) {
-	s.pieces += pieces
-	s.cache.pieces += pieces
+// countMappings records that the number of the Space's host mappings has changed.
+func (s *Space) countMappings(delta int) {
+	s.mappings += delta
+	s.cache.mappings += delta
 }
 
-// hasRoom reports whether the Space may ask the host for more, at the expense of others if need be.
+// hasRoom reports whether the Space may ask the host for more mappings. It evicts other Spaces if necessary.
 func (s *Space) hasRoom() bool {
-	for c := s.cache; !s.refused && (c.pieces >= c.mmu.Pieces() || c.zones >= maxZones); {
+	for c := s.cache; !s.refused && (c.mappings >= c.mmu.Pieces() || c.zones >= maxZones); {
 		s.refused = !c.makeRoom()
 	}
 	return !s.refused

@@ -9,9 +9,10 @@ import (
 	"tandem/machine/x86/emit"
 )
 
-// Cache has the translations of a machine, which all its Spaces share. It is filled from one end to the other, and then emptied as a whole.
+// Cache holds a machine's translations, which all its Spaces share. It is filled from start to end, and then
+// flushed as a whole.
 type Cache struct {
-	// Observe hears of code as it is made, unless it is nil.
+	// Observe is called for each new piece of code, unless it is nil.
 	Observe func(core.Piece)
 
 	mmu    core.MMU
@@ -22,32 +23,32 @@ type Cache struct {
 	thunks thunks
 	tr     translator
 
-	pages    []*Page // by number, from 1 on
-	sites    sites
-	seatings seatings
-	lookups  *lookups
-	targets  int // in them
+	pages       []*Page // by number, starting at 1
+	sites       sites
+	assignments assignments
+	jumps       *jumpTables
+	targets     int // the number of entries in jumps.all
 
-	spaces []*Space
-	closed []*Space
-	pieces int             // that these have of the MMU
-	zones  int             // likewise
-	clock  uint64          // the step of the last Rest
-	busy   int64           // the costs since then
-	shared map[uint64]bool // the parts of RAM that have been mapped
-	stale  bool            // see Renew
+	spaces   []*Space
+	closed   []*Space
+	mappings int             // the host mappings that all Spaces use
+	zones    int             // the zones that all Spaces use
+	clock    uint64          // the step of the last BeginRun
+	busy     int64           // the costs since the last BeginRun
+	touched  map[uint64]bool // the 2 MiB parts of RAM that have ever been mapped
+	stale    bool            // Flush was called
 }
 
 const (
 	maxPages    = 1 << 15
 	targetBits  = 17
 	numTargets  = 1 << targetBits
-	maxRunBytes = 768 * maxInsts // more than the longest instructions take, which are composed
+	maxRunBytes = 768 * maxInsts // more than a run of the longest instructions takes, the synthesized ones
 )
 
 // New returns an empty Cache that counts what it does in stats.
 func New(mmu core.MMU, host emit.Host, stats *core.Translated) *Cache {
-	c := &Cache{mmu: mmu, stats: stats, lookups: overlay[lookups](mmu.Low()), pages: make([]*Page, 1), shared: map[uint64]bool{}}
+	c := &Cache{mmu: mmu, stats: stats, jumps: overlay[jumpTables](mmu.Low()), pages: make([]*Page, 1), touched: map[uint64]bool{}}
 	c.rw, c.rx = mmu.Code()
 	c.tr.cache, c.tr.Host, c.tr.RW, c.tr.RX = c, host, c.rw, c.rx
 	c.begin().writeThunks()
@@ -56,24 +57,24 @@ func New(mmu core.MMU, host emit.Host, stats *core.Translated) *Cache {
 	return c
 }
 
-// Used is how many bytes hold code, Size how many there are.
+// Used returns how many bytes hold code, and Size how many bytes the cache has.
 func (c *Cache) Used() int { return int(c.used) }
 func (c *Cache) Size() int { return len(c.rw) }
 
-// Thunks is what all code shares.
+// Thunks describes the routines that all translations share.
 func (c *Cache) Thunks() core.Piece {
 	return core.Piece{At: c.rx, Size: int(c.thunks.end), Thunk: "enter, leave and find direct code"}
 }
 
-// List has f receive a listing of every run that is translated from now on.
+// List passes to f a listing of every run that is translated from now on.
 func (c *Cache) List(f func(*emit.Listing)) { c.tr.OnListing = f }
 
-// Renew has the Cache emptied before it is used again.
-func (c *Cache) Renew() { c.stale = true }
+// Flush makes the Cache drop all translations before it is used again.
+func (c *Cache) Flush() { c.stale = true }
 
-// full reports whether the next run, with its pages, might not fit.
+// full reports whether the next run, or the pages and jump targets that it adds, might not fit.
 func (c *Cache) full() bool {
-	return int(c.used) > len(c.rw)-maxRunBytes || len(c.pages) > maxPages-4 || c.targets > numTargets*3/4 || c.seatings.full()
+	return int(c.used) > len(c.rw)-maxRunBytes || len(c.pages) > maxPages-4 || c.targets > numTargets*3/4 || c.assignments.full()
 }
 
 func (c *Cache) empty() {
@@ -84,16 +85,16 @@ func (c *Cache) empty() {
 		*p = Page{}
 	}
 	c.used, c.pages, c.targets, c.stale = c.thunks.end, c.pages[:1], 0, false
-	clear(c.lookups.all[:])
-	for i := range c.lookups.first {
-		c.lookups.first[i] = c.address(c.thunks.search)
+	clear(c.jumps.all[:])
+	for i := range c.jumps.first {
+		c.jumps.first[i] = c.address(c.thunks.search)
 	}
-	c.seatings.reset()
+	c.assignments.reset()
 	c.sites.reset()
-	c.sites.add(site{why: lookedFor, state: plain}) // of the thunks
+	c.sites.add(site{kind: indirect, state: callState}) // covers the thunks
 }
 
-// begin has the translator write where there is room, and finish keeps what it wrote.
+// begin returns the translator, ready to write at the end of the used part. finish keeps what it wrote.
 func (c *Cache) begin() *translator {
 	c.tr.Reset()
 	c.tr.Code = c.rw[:c.used:len(c.rw)]
@@ -111,22 +112,22 @@ func (c *Cache) finish(p core.Piece) {
 	}
 }
 
-// address is where a place of the Cache is executed.
+// address returns the executable address of a place in the Cache.
 func (c *Cache) address(place int32) uint64 { return uint64(c.rx) + uint64(place) }
 
-// pointTo directs the jump that ends at a place to another.
-func (c *Cache) pointTo(end, to int32) { binary.LittleEndian.PutUint32(c.rw[end-4:], uint32(to-end)) }
+// patchJump redirects the jump that ends at the place end.
+func (c *Cache) patchJump(end, to int32) { binary.LittleEndian.PutUint32(c.rw[end-4:], uint32(to-end)) }
 
-// addTarget has jumps that look for an offset of a page find code.
+// addTarget enters the code for an offset of a page into the table that the search thunk reads.
 func (c *Cache) addTarget(p *Page, off, code int32) {
 	key := uint32(p.number)<<pageShift | uint32(off)
 	i := key * golden >> (32 - targetBits)
-	for c.lookups.all[i].key != 0 && c.lookups.all[i].key != key {
+	for c.jumps.all[i].key != 0 && c.jumps.all[i].key != key {
 		i = (i + 1) % numTargets
 	}
-	c.lookups.all[i].key, c.lookups.all[i].at = key, uint32(code)
+	c.jumps.all[i].key, c.jumps.all[i].at = key, uint32(code)
 	c.targets++
 }
 
-// golden scatters the numbers that are multiplied by it.
+// golden is the multiplier of Fibonacci hashing.
 const golden = 0x61c8_8647

@@ -9,49 +9,51 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Processor is what translated code reads and changes of one. It runs a 64-bit program that may use vectors and read the time, takes no exceptions of floating point,
+// Processor is the part of a vCPU's state that translated code reads and changes. The vCPU must be running a
+// 64-bit user program that may use vector instructions and RDTSC, has all floating-point exceptions masked,
 // and has the direction flag clear.
 type Processor struct {
 	Regs    *[16]uint64
-	Vectors *[16][4]uint64 // and behind them those of AVX-512, as jit.Layout says
-	Shared  *emit.Shared   // for the x87 unit, and the time
-	Aux     *uint64        // what RDTSCP says beside that
-	Lend    func() bool    // puts the unit there, if translated code may have it
+	Vectors *[16][4]uint64 // followed by the AVX-512 registers at emit.Host.AVX512At
+	Shared  *emit.Shared   // the x87 state and the time
+	Aux     *uint64        // the value that RDTSCP returns in ECX
+	LoadX87 func() bool    // puts the x87 state into Shared, and reports whether translated code may use it
 	Uppers  func() uint64
 
 	RIP, FS uint64
-	Flags   uint64 // the arithmetic ones
+	Flags   uint64 // the arithmetic flags
 	MXCSR   uint32
-	Control uint16 // of the x87 unit
-	Left    uint64 // steps
+	Control uint16 // the x87 control word
+	Left    uint64 // the steps left
 }
 
-// maxSteps bounds those between two visits of Go: see maxStride.
+// maxSteps is the most steps that run without an exit to Go. See maxStride for the reason.
 const maxSteps = 1 << 20
 
-// Has reports whether there is code for an address of a page.
+// Has reports whether the page has a translation that can be entered at an address.
 func (p *Page) Has(va uint64) bool { return p.has.has(int32(va % pageSize)) }
 
-// Execute runs the program until fewer than Margin steps are left, the Cache is Busy, or it reports that the interpreter must execute the next
-// one. A Space for which the host has no room is closed then.
+// Execute runs the program until fewer than Margin steps are left, the Cache is Busy, or the interpreter must
+// execute the next instruction. It reports whether the last is the case. If the host has no room for the
+// Space, Execute closes it.
 func (s *Space) Execute(p *Processor) (interpret bool) {
 	c := s.cache
-	s.ran = c.clock
+	s.lastRun = c.clock
 	var from *site
 	for p.Left >= Margin && !interpret && !c.Busy() {
 		l, ok := s.follow(from, p.RIP)
-		if ok && from != nil && from.why == unlent {
-			ok = p.Lend()
+		if ok && from != nil && from.kind == needsX87 {
+			ok = p.LoadX87()
 		}
-		if interpret = !ok || !s.ready(p); interpret {
+		if interpret = !ok || !s.prepare(p); interpret {
 			s.charge(exitCost)
 			break
 		}
 		from = s.run(p, l)
-		if from.why <= repeated {
-			s.missed()
+		if from.kind <= repeated {
+			s.handleFault()
 		}
-		interpret = from.why <= interpreted
+		interpret = from.kind <= interpreted
 	}
 	if s.refused {
 		s.Close()
@@ -59,8 +61,8 @@ func (s *Space) Execute(p *Processor) (interpret bool) {
 	return interpret
 }
 
-// ready sees to the memory that code will use, and reports whether it may run.
-func (s *Space) ready(p *Processor) bool {
+// prepare brings the zones and mappings up to date, and reports whether translated code may run.
+func (s *Space) prepare(p *Processor) bool {
 	f := s.frame
 	stack, hasStack := s.zone(p.Regs[isa.RSP])
 	local, hasLocal := s.zone(p.FS)
@@ -69,64 +71,64 @@ func (s *Space) ready(p *Processor) bool {
 	return s.update() && hasStack && hasLocal && !s.refused
 }
 
-// run enters code at a label, and returns the site at which it has left.
+// run enters the code at a label, and returns the site at which it exited.
 func (s *Space) run(p *Processor, l label) *site {
 	c, f := s.cache, s.frame
-	f.home = *p.Regs
-	for guest, seat := range &c.seatings.all[l.seating] {
-		if seat != atHome {
-			f.host[seat] = p.Regs[guest]
+	f.spilled = *p.Regs
+	for guest, reg := range &c.assignments.all[l.assignment] {
+		if reg != spilled {
+			f.host[reg] = p.Regs[guest]
 		}
 	}
 	f.target, f.flags, f.mxcsr = c.address(l.at), emit.Pack(p.Flags), p.MXCSR
 	f.vectors, f.upper, f.shared = addressOf(p.Vectors), p.Uppers(), addressOf(p.Shared)
-	f.unlent, f.control = 1-p.Shared.X87Loaded, uint64(p.Control)
+	f.x87InGo, f.control = 1-p.Shared.X87Loaded, uint64(p.Control)
 	given := min(p.Left, maxSteps) + stepsBias
 	f.end, f.aux = p.Shared.End-p.Left+given, *p.Aux
-	left := f.enter(uintptr(c.address(c.thunks.enter)), given+uint64(l.owed))
+	left := f.enter(uintptr(c.address(c.thunks.enter)), given+uint64(l.uncounted))
 
 	x := c.sites.find(int32(f.pc - c.address(0)))
 	s.restore(p, x)
-	done := given - left + uint64(x.owed)
+	done := given - left + uint64(x.uncounted)
 	p.Left -= done
 	stats := c.stats
 	stats.Entries++
 	stats.Steps += done
 	stats.Direct += done
-	stats.Leave(reasons[x.why])
+	stats.Leave(reasons[x.kind])
 	s.charge(exitCost)
 	return x
 }
 
-// reasons are what statistics call the sites.
+// reasons maps the kinds of sites to the exit reasons of the statistics.
 var reasons = [...]core.Reason{
-	access: core.Fault, repeated: core.Fault, interpreted: core.Interpret, unlent: core.Barred,
-	stopped: core.Short, linked: core.AtOffset, straddled: core.AtOffset, lookedFor: core.AtPC,
+	access: core.Fault, repeated: core.Fault, interpreted: core.Interpret, needsX87: core.Barred,
+	stopped: core.Short, linked: core.AtOffset, straddled: core.AtOffset, indirect: core.AtPC,
 }
 
-// restore makes the guest's state of that at a site.
+// restore reconstructs the guest's state from the host's registers at a site.
 func (s *Space) restore(p *Processor, x *site) {
 	f := s.frame
-	*p.Regs = f.home
-	for guest, seat := range &s.cache.seatings.all[x.seating] {
-		if seat != atHome {
-			p.Regs[guest] = f.host[seat]
+	*p.Regs = f.spilled
+	for guest, reg := range &s.cache.assignments.all[x.assignment] {
+		if reg != spilled {
+			p.Regs[guest] = f.host[reg]
 		}
 	}
-	p.Regs[isa.RSP] += uint64(x.moved)
+	p.Regs[isa.RSP] += uint64(x.rspDelta)
 	p.Flags, p.MXCSR, p.Control = emit.Unpack(f.flags&x.undefined.mask(uint8(f.count))), f.mxcsr, uint16(f.control)
 	p.RIP = f.pages[x.page].va + uint64(x.off)
-	switch x.why {
-	case lookedFor:
+	switch x.kind {
+	case indirect:
 		p.RIP = f.host[t1]
 	case repeated:
 		p.Regs[isa.RCX] = f.host[t0]
-		p.Regs[isa.RSI] -= f.spill[0]
-		p.Regs[isa.RDI] -= f.spill[1]
-		f.host[t0], f.host[t1] = f.spill[0], f.spill[1] // where missed looks for zones
+		p.Regs[isa.RSI] -= f.scratch[0]
+		p.Regs[isa.RDI] -= f.scratch[1]
+		f.host[t0], f.host[t1] = f.scratch[0], f.scratch[1] // handleFault looks for missing zones in the temps
 	}
 	calls := &f.host[amd64.RSP]
-	if *calls += *calls & 8; *calls == addressOf(&f.calls) { // half a call is none
+	if *calls += *calls & 8; *calls == addressOf(&f.calls) { // drop a call that had pushed only its first word
 		s.forgetCalls()
 	}
 }

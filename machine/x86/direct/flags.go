@@ -8,17 +8,19 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// undefined are flags that are 0 for the guest, and may be anything on the host. Mostly they are overwritten before anybody looks.
+// undefined is a set of flags that are 0 for the guest but may have any value on the host. Mostly they are
+// overwritten before anything reads them, so they are cleared only on demand.
 type undefined uint16
 
-// After a shift by CL, of 32 or 64 bits, it depends on the frame's count which of them are.
+// After a 32-bit or 64-bit shift by CL, which flags are undefined depends on the count saved in the frame.
 const (
 	byCount32 undefined = 1 << (12 + iota)
 	byCount64
 	byCount = byCount32 | byCount64
 )
 
-// definedByCount is for the frame. A shift by 0 leaves all flags as they are, and only one by 1 defines OF.
+// definedByCount is copied into each frame. A shift by 0 leaves all flags unchanged, and only a shift by 1
+// defines OF.
 var definedByCount = func() (d [2][256]uint16) {
 	for wide := range d {
 		for n := range d[wide] {
@@ -28,7 +30,7 @@ var definedByCount = func() (d [2][256]uint16) {
 	return d
 }()
 
-// mask has the flags that are defined, as emit.Pack has them.
+// mask returns the flags that are defined, in the form of emit.Pack.
 func (u undefined) mask(count uint8) uint64 {
 	m := emit.Pack(^uint64(u))
 	if u&byCount != 0 {
@@ -37,8 +39,8 @@ func (u undefined) mask(count uint8) uint64 {
 	return m
 }
 
-// define clears the flags that are undefined.
-func (t *translator) define() {
+// clearUndefined writes code that clears the undefined flags.
+func (t *translator) clearUndefined() {
 	u := t.undefined
 	if u == 0 {
 		return
@@ -58,16 +60,17 @@ func (t *translator) define() {
 	t.undefined = 0
 }
 
-// flagsBefore defines what the instruction at hand reads, or would leave in a state that can't be told.
+// flagsBefore clears the undefined flags if the instruction reads one of them, or would mix them with new
+// ones in a way that the type undefined cannot describe.
 func (t *translator) flagsBefore(in *inst) {
 	e := in.effects
 	mixes := in.byCL || t.undefined&byCount != 0 && e.Undefined != 0 && !in.overwrites()
-	if uint16(t.undefined)&e.Reads != 0 || mixes && !t.unseen() {
-		t.define()
+	if uint16(t.undefined)&e.Reads != 0 || mixes && !t.flagsDead() {
+		t.clearUndefined()
 	}
 }
 
-// flagsAfter notes what it leaves undefined.
+// flagsAfter records which flags are undefined after an instruction.
 func (t *translator) flagsAfter(in *inst) {
 	e := in.effects
 	switch {
@@ -82,19 +85,20 @@ func (t *translator) flagsAfter(in *inst) {
 	}
 }
 
-// overwrites reports whether an instruction leaves no flag as it was.
+// overwrites reports whether an instruction replaces all arithmetic flags.
 func (in *inst) overwrites() bool {
 	return !in.byCL && (in.effects.Writes|in.effects.Undefined)&isa.Arithmetic == isa.Arithmetic
 }
 
-// unseen reports whether the flags behind the instruction at hand are overwritten before there is a site, or anybody reads them.
-func (t *translator) unseen() bool {
-	if t.insts[t.now].writes>>isa.RSP&1 != 0 {
+// flagsDead reports whether the flags after the current instruction are overwritten before an instruction
+// reads them and before any site.
+func (t *translator) flagsDead() bool {
+	if t.insts[t.current].writes>>isa.RSP&1 != 0 {
 		return false
 	}
-	for i := t.now + 1; i < len(t.insts) && int(t.since)+i-t.now < Margin; i++ {
+	for i := t.current + 1; i < len(t.insts) && int(t.sinceCheck)+i-t.current < Margin; i++ {
 		in := &t.insts[i]
-		if in.labelled || in.effects.Reads != 0 || !in.isQuiet() {
+		if in.labelled || in.effects.Reads != 0 || !in.neverExits() {
 			return false
 		}
 		if in.overwrites() {
@@ -104,8 +108,8 @@ func (t *translator) unseen() bool {
 	return false
 }
 
-// isQuiet reports whether an instruction is sure to have no site.
-func (in *inst) isQuiet() bool {
+// neverExits reports whether an instruction is certain to have no site.
+func (in *inst) neverExits() bool {
 	return in.writes>>isa.RSP&1 == 0 && (in.Op == isa.LEA || in.Flags&isa.Mem == 0 &&
 		(in.Op.Is(isa.Computation|isa.AnyShift|isa.Move) && (!in.byCL || in.Size >= 4 && !in.Op.Is(isa.DoubleShift))))
 }

@@ -8,7 +8,7 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// isCopied reports whether an instruction is translated.
+// isCopied reports whether this translator translates an instruction.
 func (t *translator) isCopied(in *inst) bool {
 	memory := in.Flags&isa.Mem != 0
 	if memory && (in.Seg == isa.GS || in.Base == isa.RIP && !isWithin(in.Disp, 1<<31-2*pageSize)) {
@@ -25,7 +25,7 @@ func (t *translator) isCopied(in *inst) bool {
 	case isa.XCHG, isa.XADD, isa.CMPXCHG:
 		return in.Reg < isa.AH && in.RM < isa.AH
 	case isa.MOVSXD:
-		return in.Size >= 4 // hosts differ in how much they load
+		return in.Size >= 4 // with a 16-bit destination, hosts differ in how much they load
 	case isa.POP:
 		return !memory && in.RM != isa.RSP
 	case isa.RET:
@@ -36,7 +36,7 @@ func (t *translator) isCopied(in *inst) bool {
 	if in.isBranch() || in.Op == isa.JMP || in.Op == isa.CALL {
 		return isWithin(int64(in.Imm), 1<<31-2*pageSize)
 	}
-	return in.Seg != isa.FS || !in.alignsLoosely()
+	return in.Seg != isa.FS || !in.needsAlignmentCheck()
 }
 
 // supports is Emitter.Supports, with the answer cached in the form where it holds for all its instructions.
@@ -49,7 +49,7 @@ func (t *translator) supports(in *inst) bool {
 	return ok
 }
 
-// instruction translates one.
+// instruction translates one instruction.
 func (t *translator) instruction(in *inst) {
 	if t.release(); t.undefined != 0 {
 		t.flagsBefore(in)
@@ -69,12 +69,12 @@ func (t *translator) instruction(in *inst) {
 		t.pop(in)
 	default:
 		if (in.reads|in.writes)>>isa.RSP&1 != 0 {
-			t.settleStack()
+			t.applyRSPDelta()
 		}
 		t.compute(in)
 		t.flagsAfter(in)
 		if t.step(); in.writes != 0 {
-			t.passed(in.writes, in.nearby())
+			t.noteWritten(in.writes, in.nearby())
 		}
 		if t.onStack>>isa.RSP&1 == 0 {
 			t.checkStack(in.next())
@@ -82,7 +82,7 @@ func (t *translator) instruction(in *inst) {
 	}
 }
 
-// compute translates an instruction behind which the next one follows.
+// compute translates an instruction that does not jump, push or pop.
 func (t *translator) compute(in *inst) {
 	switch in.Op {
 	case isa.NOP, isa.CLFLUSH, isa.LFENCE, isa.MFENCE, isa.SFENCE, isa.CLD:
@@ -102,7 +102,7 @@ func (t *translator) compute(in *inst) {
 	case isa.RDTSC, isa.RDTSCP:
 		t.readTime(in)
 	case isa.FWAIT:
-		t.lend(in)
+		t.needX87(in)
 	case isa.FNSTCW:
 		t.storeControl(in)
 	case isa.FLDCW:
@@ -113,15 +113,15 @@ func (t *translator) compute(in *inst) {
 			return
 		}
 		if in.form.UsesX87 {
-			t.lend(in)
-		} else if in.alignsLoosely() {
+			t.needX87(in)
+		} else if in.needsAlignmentCheck() {
 			t.checkAligned(in)
 		}
 		t.copy(in)
 	}
 }
 
-// move has less to do than others for a register at home.
+// move translates MOV. A 64-bit move from or to a spilled register is a single load or store.
 func (t *translator) move(in *inst) {
 	if in.Flags&isa.Mem != 0 || in.Size != 8 || in.Args[0] != isa.Gv && in.Args[1] != isa.Gv {
 		t.copy(in)
@@ -131,8 +131,8 @@ func (t *translator) move(in *inst) {
 	if in.Args[0] == isa.Gv {
 		to, from = from, to
 	}
-	if t.seat(from) == atHome && t.seat(to) != atHome {
-		t.Load(amd64.S64, t.seat(to), home(from))
+	if t.hostRegister(from) == spilled && t.hostRegister(to) != spilled {
+		t.Load(amd64.S64, t.hostRegister(to), spillSlot(from))
 	} else {
 		t.write(to, t.read(from))
 	}
@@ -146,35 +146,36 @@ func (t *translator) loadAddress(in *inst) {
 	t.write(in.Reg, to)
 }
 
-// shift is one by CL, which is t0's.
+// shift translates a shift or rotation by CL. The count goes into t0, which is the host's RCX.
 func (t *translator) shift(in *inst) {
-	if in.Size < 4 && !in.Op.Is(isa.Rotate) { // by more than there is: the interpreter knows the flags
+	if in.Size < 4 && !in.Op.Is(isa.Rotate) { // the count may exceed the width, and then only the interpreter knows the flags
 		t.readTo(t0, isa.RCX)
 		t.MovZX(amd64.S8, t0, t0)
-		t.leaveUnlessBelow(2+in.Size, in.off)
+		t.exitUnlessBelow(2+in.Size, in.off)
 	}
-	m := t.reach(in)
-	if in.Op.Is(isa.DoubleShift) && t.seat(in.Reg) == atHome && (in.Flags&isa.Mem != 0 || t.seat(in.RM) == atHome) {
-		t.leave(interpreted, in.off) // it would take three temps
+	m := t.resolveMemory(in)
+	if in.Op.Is(isa.DoubleShift) && t.hostRegister(in.Reg) == spilled && (in.Flags&isa.Mem != 0 || t.hostRegister(in.RM) == spilled) {
+		t.exit(interpreted, in.off) // it would need three temps
 		return
 	}
 	t.readTo(t.use(0), isa.RCX)
-	t.operation(in, m)
-	if !t.unseen() {
+	t.writeOperation(in, m)
+	if !t.flagsDead() {
 		t.Store(amd64.S32, at(countAt), t0)
 	}
 }
 
-// leaveUnlessBelow leaves an instruction to the interpreter if t0 has more than so many bits.
-func (t *translator) leaveUnlessBelow(bits uint8, off int32) {
+// exitUnlessBelow leaves the instruction at an offset to the interpreter unless t0 is below 1<<bits.
+func (t *translator) exitUnlessBelow(bits uint8, off int32) {
 	t.MovImmKeep(t.clobber(t1), uint64(bits))
 	t.Shrx(amd64.S64, t0, t0, t1)
-	t.leaveUnlessZero(interpreted, off)
+	t.exitUnlessZero(interpreted, off)
 }
 
-// scan leaves its destination as it is if there is no bit: hosts differ in that.
+// scan translates BSF and BSR. If the source is 0 the destination must stay unchanged, which not all hosts
+// guarantee.
 func (t *translator) scan(in *inst) {
-	if m := t.reach(in); in.Flags&isa.Mem != 0 {
+	if m := t.resolveMemory(in); in.Flags&isa.Mem != 0 {
 		t.Load(sizes[in.Size], t.clobber(t0), t.prefixed(m))
 	} else {
 		t.readTo(t0, in.RM)
@@ -187,15 +188,15 @@ func (t *translator) scan(in *inst) {
 	}
 }
 
-// readTime is RDTSC and RDTSCP.
+// readTime translates RDTSC and RDTSCP.
 func (t *translator) readTime(in *inst) {
-	t.owe(0)
+	t.countSteps(0)
 	t.saveFlags()
 	t.Load(amd64.S64, t.clobber(t1), at(sharedAt))
 	t.Load(amd64.S64, amd64.RAX, at(endAt))
 	t.RR(amd64.SUB, amd64.S64, amd64.RAX, steps)
 	t.ReadTSC(amd64.At(t1, 0))
-	t.Store(amd64.S64, at(spillAt), amd64.RAX)
+	t.Store(amd64.S64, at(scratchAt), amd64.RAX)
 	if t.restoreFlags(); in.Op == isa.RDTSCP {
 		t.Load(amd64.S32, t1, at(auxAt))
 		t.write(isa.RCX, t1)

@@ -10,31 +10,34 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// No access of the guest leaves its Space. Each adds the distance of a zone to an address that is less than a fringe away from that:
+// No guest access can leave its Space. Each access adds the offset of a zone to an address that is less than
+// guardSize outside that zone, because:
 //
-//   - The upper half of the address, or of its base, has chosen the distance. For what is no address of a program that load faults.
+//   - The zone is chosen by the upper half of the address, or of its base register. If that is not a user
+//     address, loading the zone's offset faults.
 //   - A displacement is at most maxDisp.
-//   - A base keeps its distance only while it moves by at most maxStride in a step. The stack pointer does so for maxSteps, others
-//     to the next label.
+//   - A base register keeps its zone's offset only while it moves by at most maxStride in a step. The stack
+//     pointer keeps it for up to maxSteps steps, other registers until the next label.
 const (
 	maxDisp   = 1 << 29
 	maxStride = 1 << 10
 
-	_ = uint(fringe - maxDisp - maxStride*maxSteps - pageSize)
+	_ = uint(guardSize - maxDisp - maxStride*maxSteps - pageSize)
 )
 
-// maxField is the largest displacement that is taken for a field of what its base points to. A larger one may be the address, and its base an index.
+// maxField is the largest displacement that is treated as a field of the object that its base register points
+// to. With a larger one, the displacement may be the address and the base register an index.
 const maxField = 1 << 20
 
 func isWithin[T int32 | int64](n, most T) bool { return -most <= n && n <= most }
 
-// operand is the host's for memory.
+// operand is a memory operand of the host.
 type operand struct {
 	amd64.Mem
-	gs bool // it has that prefix
+	gs bool // it needs the GS prefix
 }
 
-// prefixed writes the prefix of an operand, for the instruction that is written next.
+// prefixed writes the operand's prefix, if it has one, for the instruction that is written next.
 func (t *translator) prefixed(m operand) amd64.Mem {
 	if m.gs {
 		t.GS()
@@ -42,18 +45,18 @@ func (t *translator) prefixed(m operand) amd64.Mem {
 	return m.Mem
 }
 
-// onTop is memory at the stack pointer.
-func (t *translator) onTop(disp int32) operand {
-	return operand{amd64.At(guestRSP, int32(t.moved)+disp), true}
+// stackOperand returns the host operand for [rsp+disp].
+func (t *translator) stackOperand(disp int32) operand {
+	return operand{amd64.At(guestRSP, int32(t.rspDelta)+disp), true}
 }
 
-// operand returns that of an instruction. It may take both temps.
+// operand returns the host operand for an instruction's memory operand. It may take both temps.
 func (t *translator) operand(in *inst) operand {
 	var r amd64.Reg
 	disp := in.Disp
 	switch {
 	case in.Index != isa.None || in.Addr != 8 || !isWithin(disp, maxDisp-2*pageSize) || in.Seg == isa.FS && in.Base != isa.None:
-		return t.anywhere(in)
+		return t.generalOperand(in)
 	case in.Seg == isa.FS:
 		r = t.take(holding{})
 		t.Load(amd64.S64, r, at(hostFSAt))
@@ -63,31 +66,31 @@ func (t *translator) operand(in *inst) operand {
 	case in.Base == isa.RIP:
 		var holds bool
 		if r, holds = t.holder(holding{page: true}); !holds {
-			t.Load(amd64.S64, r, t.ofPage(boundAt))
+			t.Load(amd64.S64, r, t.bindingField(hostPageAt))
 		}
 		disp += in.next()
 	case t.onStack>>in.Base&1 != 0:
 		return operand{amd64.At(t.read(in.Base), disp), true}
 	case !isWithin(disp, maxField):
-		return t.anywhere(in)
+		return t.generalOperand(in)
 	default:
-		return t.based(in.Base, disp)
+		return t.baseOperand(in.Base, disp)
 	}
 	return operand{Mem: amd64.At(r, disp)}
 }
 
-// based is memory near a register.
-func (t *translator) based(base uint8, disp int32) operand {
+// baseOperand returns the host operand for [base+disp].
+func (t *translator) baseOperand(base uint8, disp int32) operand {
 	r := t.read(base)
-	distance, holds := t.holder(holding{distance: 1 << base})
+	offset, holds := t.holder(holding{zoneOffset: 1 << base})
 	if !holds {
-		t.distance(distance, r)
+		t.loadZoneOffset(offset, r)
 	}
-	return operand{Mem: sum(distance, r, disp)}
+	return operand{Mem: sum(offset, r, disp)}
 }
 
-// anywhere is operand by the whole address.
-func (t *translator) anywhere(in *inst) operand {
+// generalOperand returns the host operand for any address. It computes the whole address first.
+func (t *translator) generalOperand(in *inst) operand {
 	m := t.address(in)
 	t.release()
 	r, other := t.take(holding{}), t.take(holding{})
@@ -96,21 +99,21 @@ func (t *translator) anywhere(in *inst) operand {
 		t.Load(amd64.S64, other, at(fsAt))
 		t.Lea(amd64.S64, r, sum(r, other, 0))
 	}
-	t.distance(other, r)
+	t.loadZoneOffset(other, r)
 	return operand{Mem: sum(other, r, 0)}
 }
 
-// noBase in a Mem is for lea.
+// noBase as the base of a Mem means that there is none. Only the method lea accepts it.
 const noBase = amd64.RSP
 
-// address returns the guest's, without a segment.
+// address returns an instruction's guest address, without its segment, in terms of host registers.
 func (t *translator) address(in *inst) amd64.Mem {
 	m := amd64.Mem{Base: noBase, Disp: in.Disp}
 	switch in.Base {
 	case isa.None:
 	case isa.RIP:
 		m.Base, m.Disp = t.take(holding{}), in.Disp+in.next()
-		t.Load(amd64.S64, m.Base, t.ofPage(vaAt))
+		t.Load(amd64.S64, m.Base, t.bindingField(vaAt))
 	default:
 		m.Base = t.read(in.Base)
 	}
@@ -120,14 +123,14 @@ func (t *translator) address(in *inst) amd64.Mem {
 	return m
 }
 
-// distance loads that of the zone of an address.
-func (t *translator) distance(to, address amd64.Reg) {
+// loadZoneOffset loads the offset of the zone that contains an address.
+func (t *translator) loadZoneOffset(to, address amd64.Reg) {
 	t.Shrx(amd64.S64, to, address, frame)
 	t.Load(amd64.S64, to, amd64.Mem{Base: frame, Index: to, Scale: 8, Disp: zonesAt})
 }
 
-// sparing returns an operand that leaves t0 free.
-func (t *translator) sparing(m operand) operand {
+// freeT0 returns an equivalent operand that does not use t0.
+func (t *translator) freeT0(m operand) operand {
 	if t.busy[0] {
 		t.Lea(amd64.S64, t.clobber(t1), m.Mem)
 		m.Mem, t.busy = amd64.At(t1, 0), [2]bool{false, true}
@@ -135,23 +138,25 @@ func (t *translator) sparing(m operand) operand {
 	return m
 }
 
-// faultsLoosely reports whether a host may do a part before it faults, or ask for less than the interpreter does.
-func (in *inst) faultsLoosely() bool {
+// needsProbe reports whether a host may execute part of an instruction before it faults, or may check fewer
+// bytes or rights than the interpreter does.
+func (in *inst) needsProbe() bool {
 	switch op := in.Op; {
-	case op.Is(isa.AnyShift): // by 0
+	case op.Is(isa.AnyShift): // a shift by 0 may not write
 		return in.byCL || in.effects == isa.Effects{}
-	case in.form.UsesX87: // MMX, and numbers of 10 bytes
+	case in.form.UsesX87: // MMX, and 80-bit stores
 		return op.Is(isa.SIMD) || in.Width > 8 && in.Writes()
 	case op == isa.VCVTPS2PH, op == isa.WIDE && isa.Encoded(in.Imm).Map() == 3 && isa.Encoded(in.Imm).Opcode() == 0x1d:
-		return true // Intel's processors set its flags in MXCSR before they store
+		return true // Intel's processors set the flags in MXCSR before the store
 	default:
 		return emit.IsMasked(&in.Inst)
 	}
 }
 
-// probed returns an operand whose first and last byte were accessed.
+// probed touches the first and last byte of an operand, so that any fault comes before the instruction. It
+// returns the operand to use.
 func (t *translator) probed(in *inst, m operand) operand {
-	m = t.sparing(m)
+	m = t.freeT0(m)
 	for _, off := range [...]int32{0, int32(in.Width) - 1} {
 		end := m
 		end.Disp += off
@@ -162,7 +167,7 @@ func (t *translator) probed(in *inst, m operand) operand {
 	return m
 }
 
-// nearby is the register, as a set, near which an instruction leaves the one that it writes.
+// nearby returns, as a set, the register near whose value an instruction leaves its destination register.
 func (in *inst) nearby() uint16 {
 	memory := in.Flags&isa.Mem != 0
 	switch op := in.Op; {
@@ -175,31 +180,32 @@ func (in *inst) nearby() uint16 {
 	return 0
 }
 
-// checkStack leaves, before the instruction at an offset, if the stack pointer has gone to another zone.
+// checkStack exits before the instruction at an offset if the stack pointer has moved to another zone.
 func (t *translator) checkStack(off int32) {
-	t.settleStack()
+	t.applyRSPDelta()
 	t.Shrx(amd64.S64, t.clobber(t0), guestRSP, frame)
 	t.Load(amd64.S64, t.clobber(t1), at(stackAt))
 	t.Lea(amd64.S64, t0, sum(t0, t1, 0))
-	t.leaveUnlessZero(stopped, off)
+	t.exitUnlessZero(stopped, off)
 	t.onStack |= 1 << isa.RSP
 }
 
-// alignsLoosely reports whether a memory operand must be aligned, but perhaps not for the host: that of SHA, which AMD's processors
-// take anywhere, and one that a mask may leave out.
-func (in *inst) alignsLoosely() bool {
+// needsAlignmentCheck reports whether the guest requires an aligned operand where the host may not: for SHA,
+// which AMD's processors accept at any address, and for an operand that a mask may skip.
+func (in *inst) needsAlignmentCheck() bool {
 	return in.Flags&isa.Mem != 0 && (in.Op.Is(isa.SHA) || in.Op == isa.WIDEMOVE && in.Flags&isa.Masked != 0)
 }
 
-// checkAligned leaves unless it is at a multiple of its size.
+// checkAligned exits unless the memory operand's address is a multiple of its size.
 func (t *translator) checkAligned(in *inst) {
 	t.lea(amd64.S32, t0, t.address(in))
 	t.release()
 	t.lowBits(uint8(bits.TrailingZeros8(in.Width)))
-	t.leaveUnlessZero(interpreted, in.off)
+	t.exitUnlessZero(interpreted, in.off)
 }
 
-// lowBits makes t0, which has 32 bits, 0 if its lowest n are, fewer than 8, and only then.
+// lowBits makes t0 zero if and only if its lowest n bits are zero. t0 must have 32 bits, and n must be below
+// 8.
 func (t *translator) lowBits(n uint8) {
 	t.Rorx(amd64.S64, t.clobber(t0), t0, 56+n)
 	t.MovZX(amd64.S8, t0, t0)

@@ -4,30 +4,32 @@ package direct
 
 import "slices"
 
-// Page holds the translations of a page of code. They serve all Spaces, wherever these have the page.
+// Page holds the translations of a page of code. They serve all Spaces, at whatever address each has the
+// page.
 //
-// Code runs only where its page is bound: the frame has its address then. A jump to another page goes straight there, and the code
-// asks whether it is bound, not where. For this holds in each Space: if a page is bound, all that it has edges to are expected at
-// their distances, and none is bound elsewhere than where it is expected.
+// Code runs only while its page is bound, that is, while the Space's frame has the page's address. A jump to
+// another page goes straight to the code, which checks that its page is bound but not where. That is enough
+// because of an invariant of each Space: if a page is bound, every page that it has an edge to is expected at
+// the edge's distance, and no page is bound anywhere but where it is expected.
 type Page struct {
-	number uint16 // 0 until there is code
+	number uint16 // 0 until the page is first bound
 	labels []label
-	taken  int     // of them
-	has    offsets // of labels
-	wanted offsets // that jumps lead to
+	count  int     // the labels in use
+	has    offsets // the offsets that have labels
+	wanted offsets // the offsets that jumps are known to go to
 
 	edges []edge
-	from  []*Page // those with edges to this one
-	links []*site // their jumps
+	from  []*Page // the pages that have edges to this one
+	links []*site // the jumps from those pages
 }
 
-// edge leads to a page that lies at a distance.
+// edge says that jumps go to another page, which lies at a distance in bytes.
 type edge struct {
 	to       *Page
 	distance int32
 }
 
-// offsets is a set of those in a page.
+// offsets is a set of offsets in a page.
 type offsets [pageSize / 64]uint64
 
 func (o *offsets) add(off int32)      { o[off>>6] |= 1 << (off & 63) }
@@ -35,25 +37,25 @@ func (o *offsets) has(off int32) bool { return inPage(off) && o[off>>6]>>(off&63
 
 func inPage(off int32) bool { return uint32(off) < pageSize }
 
-// A label is where jumps may enter code.
+// A label is a place where jumps may enter translated code.
 type label struct {
-	at      int32 // in the Cache
-	guarded int32 // where those from other pages do, or 0
-	state         // that they must be in
+	at      int32 // the place in the Cache
+	guarded int32 // where jumps from other pages enter, or 0
+	state         // the state that a jump must be in
 	off     int16
-	target  bool // it is in the lookups
+	target  bool // the label is in the jump tables
 }
 
-// label returns that at an offset, or nil. It is valid until the next one is added.
+// label returns the label at an offset, or nil. The pointer is valid until the next label is added.
 func (p *Page) label(off int32) *label {
 	if !p.has.has(off) {
 		return nil
 	}
-	return p.place(int16(off))
+	return p.slot(int16(off))
 }
 
-// place is that of an offset among the labels, or the free one for it.
-func (p *Page) place(off int16) *label {
+// slot returns the slot of the hash table that has the label at an offset, or the free slot for it.
+func (p *Page) slot(off int16) *label {
 	for i := int(off ^ off>>4); ; i++ {
 		if l := &p.labels[i&(len(p.labels)-1)]; l.off == off || l.at == 0 {
 			return l
@@ -62,34 +64,34 @@ func (p *Page) place(off int16) *label {
 }
 
 func (p *Page) add(l label) {
-	if p.taken++; 4*p.taken > 3*len(p.labels) {
+	if p.count++; 4*p.count > 3*len(p.labels) {
 		old := p.labels
 		p.labels = make([]label, max(32, 2*len(old)))
 		for _, l := range old {
 			if l.at != 0 {
-				*p.place(l.off) = l
+				*p.slot(l.off) = l
 			}
 		}
 	}
 	p.has.add(int32(l.off))
-	*p.place(l.off) = l
+	*p.slot(l.off) = l
 }
 
-// number gives a page its own.
+// number gives a page the next free number.
 func (c *Cache) number(p *Page) {
 	p.number = uint16(len(c.pages))
 	c.pages = append(c.pages, p)
 	for _, s := range c.spaces {
-		s.frame.pages[p.number] = whereabouts{minus: unbound}
+		s.frame.pages[p.number] = binding{negatedVA: unbound}
 	}
 }
 
-// join notes that a link leads to a page other than its own.
-func (c *Cache) join(link *site, to *Page, distance int32) {
+// addEdge records that a link goes to another page.
+func (c *Cache) addEdge(link *site, to *Page, distance int32) {
 	from, e := c.pages[link.page], edge{to, distance}
 	i := slices.IndexFunc(from.edges, func(e edge) bool { return e.to == to })
 	if i >= 0 && from.edges[i] != e {
-		c.cut(to)
+		c.cutLinksTo(to)
 		i = -1
 	}
 	if to.links = append(to.links, link); i >= 0 {
@@ -97,16 +99,16 @@ func (c *Cache) join(link *site, to *Page, distance int32) {
 	}
 	from.edges, to.from = append(from.edges, e), append(to.from, from)
 	for _, s := range c.spaces {
-		if s.where(from).va+uint64(distance) != s.where(to).va {
+		if s.binding(from).va+uint64(distance) != s.binding(to).va {
 			s.Unbind(from)
 		}
 	}
 }
 
-// cut takes back all links from other pages to one.
-func (c *Cache) cut(p *Page) {
+// cutLinksTo makes all jumps from other pages to p exit again.
+func (c *Cache) cutLinksTo(p *Page) {
 	for _, link := range p.links {
-		c.pointTo(link.jump, link.at)
+		c.patchJump(link.jump, link.at)
 	}
 	for _, from := range p.from {
 		from.edges = slices.DeleteFunc(from.edges, func(e edge) bool { return e.to == p })
@@ -114,28 +116,28 @@ func (c *Cache) cut(p *Page) {
 	p.links, p.from = nil, nil
 }
 
-// Drop is for a page that is stored to. It must not be used again.
+// Drop discards the translations of a page that was overwritten. The Page must not be used again.
 func (c *Cache) Drop(p *Page) {
-	c.cut(p)
+	c.cutLinksTo(p)
 	for _, s := range c.spaces {
 		s.Unbind(p)
 	}
 	p.labels = nil
 }
 
-// unbound in whereabouts.minus makes 0 of no address that a jump looks for.
+// unbound is binding.negatedVA of an unbound page. No user address added to it gives an offset in a page.
 const unbound = 1 << 63
 
 const numNumbers = 1 << 14
 
-// numberIndex is where a frame has the number of the page at an address, unless another has taken its place.
+// numberIndex returns the slot of frameMemory.numbers for an address. Several pages may share a slot.
 func numberIndex(va uint64) uint64 { return (va>>pageShift ^ va>>26) % numNumbers }
 
-func (s *Space) where(p *Page) *whereabouts { return &s.frame.pages[p.number] }
+func (s *Space) binding(p *Page) *binding { return &s.frame.pages[p.number] }
 
-func (s *Space) isBound(p *Page, va uint64) bool { return s.where(p).minus == -va }
+func (s *Space) isBound(p *Page, va uint64) bool { return s.binding(p).negatedVA == -va }
 
-// boundAt returns the page that is bound at an address, if that is known.
+// boundAt returns the page that is bound at an address, or nil if none is known.
 func (s *Space) boundAt(va uint64) *Page {
 	if n := int(s.frame.numbers[numberIndex(va)]); n != 0 && n < len(s.cache.pages) && s.isBound(s.cache.pages[n], va) {
 		return s.cache.pages[n]
@@ -143,7 +145,8 @@ func (s *Space) boundAt(va uint64) *Page {
 	return nil
 }
 
-// bind says that the program may execute a page at an address, and reports whether translated code can.
+// bind records that the program may execute a page at an address, and reports whether translated code can run
+// there.
 func (s *Space) bind(p *Page, va uint64) bool {
 	if p.number == 0 {
 		s.cache.number(p)
@@ -152,33 +155,33 @@ func (s *Space) bind(p *Page, va uint64) bool {
 		return true
 	}
 	distance, ok := s.zone(va)
-	if !ok || va >= top-2*pageSize { // a call there may push what is no address
+	if !ok || va >= top-2*pageSize { // a call in the last pages may push a non-canonical address
 		return false
 	}
 	s.expect(p, va)
 	for _, e := range p.edges {
 		s.expect(e.to, va+uint64(e.distance))
 	}
-	*s.where(p) = whereabouts{va, -va, va + distance}
+	*s.binding(p) = binding{va, -va, va + distance}
 	return true
 }
 
-// expect unbinds all that would have a page elsewhere than at an address.
+// expect records where a page is expected, and unbinds all pages that expected it elsewhere.
 func (s *Space) expect(p *Page, va uint64) {
-	if s.where(p).va == va {
+	if s.binding(p).va == va {
 		return
 	}
 	s.Unbind(p)
 	for _, from := range p.from {
 		s.Unbind(from)
 	}
-	s.where(p).va = va
+	s.binding(p).va = va
 }
 
-// Unbind is for a page that may no longer lie where it did, UnbindAll for all.
+// Unbind is called when a page may no longer lie at its address, and UnbindAll when that holds for all pages.
 func (s *Space) Unbind(p *Page) {
-	if w := s.where(p); w.host != 0 {
-		w.minus, w.host = unbound, 0
+	if w := s.binding(p); w.host != 0 {
+		w.negatedVA, w.host = unbound, 0
 		s.forgetCalls()
 	}
 }
@@ -186,7 +189,7 @@ func (s *Space) Unbind(p *Page) {
 func (s *Space) UnbindAll() {
 	for n := range s.cache.pages {
 		w := &s.frame.pages[n]
-		w.minus, w.host = unbound, 0
+		w.negatedVA, w.host = unbound, 0
 	}
 	s.forgetCalls()
 }

@@ -9,20 +9,20 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// translator makes one run after the other. A run goes on as the guest's code does where it takes no conditional jump, and behind calls: as
-// its compiler has laid it out.
+// translator translates one run at a time. A run follows the guest's code as its compiler laid it out: it
+// continues after a conditional jump and after a call, and follows direct jumps within the page.
 type translator struct {
 	emit.Emitter
 	cache *Cache
 	space *Space
 	page  *Page
 
-	code      []byte // of the page
+	code      []byte // the bytes of the page
 	straddler [2 * isa.MaxLen]byte
 	insts     []inst
-	all       [maxInsts]inst  // room for them
-	places    [pageSize]uint8 // in insts, by offset: see instAt
-	now       int             // that of the instruction at hand
+	all       [maxInsts]inst  // the backing array of insts
+	indexAt   [pageSize]uint8 // indexes into insts, by offset: see instAt
+	current   int             // the index of the instruction that is being translated
 	links     []site
 	forms     [isa.NumPatterns + maxInsts]form // see emit.FormIndex
 
@@ -46,47 +46,47 @@ type inst struct {
 	notes
 }
 
-// notes are what a run knows of one.
+// notes is what the translator has found out about an instruction of the run.
 type notes struct {
 	off           int32
 	reads, writes uint16 // general registers
 	effects       isa.Effects
-	byCL          bool // it shifts
+	byCL          bool // it is a shift or rotation by CL
 
-	straight uint8 // how many follow in a row, outside loops, without a label or a jump
+	straight uint8 // how many instructions follow outside loops without a label or a jump
 	labelled bool
-	loop     uint8 // behind the last instruction that jumps back here, or 0
-	awaited  bool  // by a jump before it, in this state:
+	loop     uint8 // 1 + the index of the last instruction that jumps back here, or 0
+	jumpedTo bool  // an earlier instruction of the run jumps here, in this state:
 	state    state
 }
 
 func (in *inst) next() int32 { return in.off + int32(in.Len) }
 
-// target is where a direct jump or call leads.
+// target returns the offset that a direct jump or call goes to.
 func (in *inst) target() int32 { return in.next() + int32(in.Imm) }
 
 func (in *inst) isBranch() bool { return in.Op.Is(isa.Jcc) || in.Op == isa.JCXZ }
 
 func (in *inst) isJump() bool { return in.Op == isa.JMP && in.ModRM == 0 }
 
-// ends reports whether only the guest knows what follows an instruction.
+// ends reports whether an instruction is a return or an indirect jump, which ends the run.
 func (in *inst) ends() bool { return in.Op == isa.RET || in.Op == isa.JMP && in.ModRM != 0 }
 
-// translate makes the run at which a jump arrives, and returns where that is to lead.
+// translate translates the run at which a jump arrives, and returns the place that the jump is to go to.
 func (s *Space) translate(p *Page, code []byte, a arrival) int32 {
 	t := s.cache.begin()
 	t.space, t.page, t.code, t.links = s, p, code, t.links[:0]
 	end, next := t.collect(a)
 	t.findLabels()
-	va := s.where(p).va
+	va := s.binding(p).va
 	t.BeginListing("direct run", va+uint64(a.off))
 	loops := len(t.insts) > 0 && t.insts[0].loop != 0
-	entrance, l := t.ramp(a, a.since > Margin/2 || loops || a.until > a.off)
+	entrance, l := t.entryStub(a, a.sinceCheck > Margin/2 || loops || a.until > a.off)
 	if inPage(a.off) {
 		p.add(l)
 	}
-	for t.now = 0; t.now < len(t.insts); t.now++ {
-		in := &t.insts[t.now]
+	for t.current = 0; t.current < len(t.insts); t.current++ {
+		in := &t.insts[t.current]
 		t.ListGuest(va+uint64(in.off), t.bytesAt(in.off)[:in.Len])
 		t.before(in)
 		t.instruction(in)
@@ -101,11 +101,11 @@ func (s *Space) translate(p *Page, code []byte, a arrival) int32 {
 	return entrance
 }
 
-// maxLoop is how many bytes are translated once more so that a loop is in one run.
+// maxLoop is how many bytes of guest code may be translated a second time to get a loop into one run.
 const maxLoop = 512
 
-// collect decodes the instructions of a run, and returns how it ends and at which offset.
-func (t *translator) collect(a arrival) (end why, off int32) {
+// collect decodes the instructions of a run, and returns how and at which offset the run ends.
+func (t *translator) collect(a arrival) (end siteKind, off int32) {
 	t.insts, off = t.all[:0], a.off
 	if a.until-a.off > maxLoop {
 		a.until = 0
@@ -130,9 +130,9 @@ func (t *translator) collect(a arrival) (end why, off int32) {
 		if in.byCL = !known; !t.isCopied(in) {
 			return interpreted, off
 		}
-		t.insts, t.places[off&(pageSize-1)] = t.all[:n+1], uint8(n)
+		t.insts, t.indexAt[off&(pageSize-1)] = t.all[:n+1], uint8(n)
 		if in.ends() {
-			return lookedFor, 0
+			return indirect, 0
 		}
 		if off = in.next(); in.isJump() {
 			off = in.target()
@@ -141,7 +141,8 @@ func (t *translator) collect(a arrival) (end why, off int32) {
 	return linked, off
 }
 
-// bytesAt are those of the instruction at an offset, and what follows.
+// bytesAt returns the code from an offset on. A negative offset is the instruction that straddles the start
+// of the page.
 func (t *translator) bytesAt(off int32) []byte {
 	if off < 0 {
 		return t.straddler[:]
@@ -151,13 +152,13 @@ func (t *translator) bytesAt(off int32) []byte {
 
 // instAt returns the run's instruction at an offset of the page, or nil.
 func (t *translator) instAt(off int32) *inst {
-	if n := int(t.places[off&(pageSize-1)]); n < len(t.insts) && t.insts[n].off == off && off >= 0 {
+	if n := int(t.indexAt[off&(pageSize-1)]); n < len(t.insts) && t.insts[n].off == off && off >= 0 {
 		return &t.insts[n]
 	}
 	return nil
 }
 
-// findLabels marks the instructions that jumps and returns are known to lead to.
+// findLabels marks the instructions that jumps and returns are known to go to, and finds the loops.
 func (t *translator) findLabels() {
 	for i := range t.insts {
 		in := &t.insts[i]
@@ -166,7 +167,7 @@ func (t *translator) findLabels() {
 			t.page.wanted.add(in.next())
 		case (in.isBranch() || in.isJump()) && inPage(in.target()):
 			t.page.wanted.add(in.target())
-			if to := t.instAt(in.target()); to != nil && int(t.places[to.off]) <= i {
+			if to := t.instAt(in.target()); to != nil && int(t.indexAt[to.off]) <= i {
 				to.loop = uint8(i + 1)
 			}
 		}
@@ -176,7 +177,7 @@ func (t *translator) findLabels() {
 		in := &t.insts[i]
 		in.labelled = t.page.wanted.has(in.off)
 		if in.isBranch() && t.instAt(in.target()) != nil {
-			loop = min(loop, int(t.places[in.target()]))
+			loop = min(loop, int(t.indexAt[in.target()]))
 		}
 		if straight++; in.labelled || in.isBranch() || i >= loop {
 			straight = 0
@@ -185,58 +186,58 @@ func (t *translator) findLabels() {
 	}
 }
 
-// stretch is how many instructions in a row may have a seating of their own.
-const stretch = 48
+// reassignSpan is the number of straight-line instructions that may get a register assignment of their own.
+const reassignSpan = 48
 
-// before writes what comes before an instruction: its label, a check, another seating.
+// before writes what precedes an instruction: a label, a new register assignment, a check of the step budget.
 func (t *translator) before(in *inst) {
 	switch {
 	case in.loop != 0:
-		if seating := t.seatingFor(t.insts[t.now:in.loop], 5); t.now > 0 || seating != t.seating {
-			t.label(in, state{seating: seating, since: anyTime})
+		if assigned := t.chooseAssignment(t.insts[t.current:in.loop], 5); t.current > 0 || assigned != t.assignment {
+			t.label(in, state{assignment: assigned, sinceCheck: unknownSteps})
 		}
-	case in.awaited:
-		in.state.since = max(in.state.since, t.since)
+	case in.jumpedTo:
+		in.state.sinceCheck = max(in.state.sinceCheck, t.sinceCheck)
 		t.label(in, in.state)
 	case in.labelled:
-		t.label(in, state{seating: t.seating, owed: t.owed, since: t.since})
+		t.label(in, state{assignment: t.assignment, uncounted: t.uncounted, sinceCheck: t.sinceCheck})
 	}
-	if in.straight >= stretch && in.straight%(stretch/2) == 0 {
-		t.reseat(t.seatingFor(t.insts[t.now:][:stretch], 9))
+	if in.straight >= reassignSpan && in.straight%(reassignSpan/2) == 0 {
+		t.reassign(t.chooseAssignment(t.insts[t.current:][:reassignSpan], 9))
 	}
-	if t.since >= Margin {
-		t.check(in.off)
+	if t.sinceCheck >= Margin {
+		t.checkSteps(in.off)
 	}
-	if i := t.now + 1; i < len(t.insts) && t.insts[i].isBranch() && !t.insts[i].labelled && in.Op != isa.CALL && !in.isBranch() {
-		t.aim(t.insts[i].target(), 2) // a comparison and its jump are one for the host, if nothing is between them
+	if i := t.current + 1; i < len(t.insts) && t.insts[i].isBranch() && !t.insts[i].labelled && in.Op != isa.CALL && !in.isBranch() {
+		t.countStepsFor(t.insts[i].target(), 2) // count steps before a comparison, so that the host can fuse it with its jump
 	}
 }
 
-// label makes one before an instruction.
+// label puts a label with a state before an instruction.
 func (t *translator) label(in *inst, s state) {
-	if s.since > Margin-Margin/8 {
-		s.owed, s.since = 0, anyTime
+	if s.sinceCheck > Margin-Margin/8 {
+		s.uncounted, s.sinceCheck = 0, unknownSteps
 	} else {
-		s.since |= 15 // jumps that come later may have had a longer way
+		s.sinceCheck |= 15 // round up: jumps that are linked later may have run more steps since their check
 	}
-	t.adapt(s)
+	t.convertTo(s)
 	l := label{at: t.here(), state: s, off: int16(in.off)}
-	if t.since = s.since; s.since == anyTime {
-		l.at = t.check(in.off)
+	if t.sinceCheck = s.sinceCheck; s.sinceCheck == unknownSteps {
+		l.at = t.checkSteps(in.off)
 	}
 	t.page.add(l)
-	t.forget()
+	t.forgetTemps()
 }
 
-// end writes what follows the last instruction.
-func (t *translator) end(end why, off int32) {
+// end writes what follows the last instruction of the run.
+func (t *translator) end(end siteKind, off int32) {
 	switch end {
 	case interpreted:
-		t.leave(interpreted, off)
+		t.exit(interpreted, off)
 	case linked:
 		t.goTo(off)
 	case straddled:
-		t.settleStack()
+		t.applyRSPDelta()
 		t.jumpTo(amd64.JMP32, 0)
 		t.link(straddled, off, 0)
 	}

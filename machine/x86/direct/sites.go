@@ -4,41 +4,41 @@ package direct
 
 import "tandem/machine/jit/amd64"
 
-// A site is a place where Go may take over: an instruction that may fault, or a call of the thunk leave.
+// A site is a place where Go may take over: an instruction that may fault, or a call of the exit thunk.
 type site struct {
-	at  int32 // in the Cache; it reaches to the next site
-	off int32 // of the guest's instruction that comes next, from its page
+	at  int32 // the place in the Cache; the site extends to the next one
+	off int32 // the offset in its page of the guest instruction that comes next
 	state
-	jump int32 // of a link: where its jump ends
-	from int16 // and the offset of the guest's
+	jump int32 // for a link: the place where the host's jump ends
+	from int16 // for a link: the offset of the guest's jump
 	page uint16
-	why  why
+	kind siteKind
 }
 
-// why says what a site is.
-type why uint8
+// siteKind says why code exits at a site.
+type siteKind uint8
 
 const (
-	access      why = iota // to memory, or a division
-	repeated               // REP MOVS or STOS, with the host's addresses in its registers
-	interpreted            // an instruction that is not copied
-	unlent                 // one of the x87 unit
-	stopped                // few steps are left, the page is not bound, or the stack is in another zone
-	linked                 // a jump that Go has yet to lead to its label
-	straddled              // the same, to an instruction that ends in the next page
-	lookedFor              // a jump has found no code for the address in t1
+	access      siteKind = iota // a memory access or a division faulted
+	repeated                    // REP MOVS or STOS faulted, with host addresses in RSI and RDI
+	interpreted                 // the interpreter must execute the instruction
+	needsX87                    // the instruction needs the x87 state
+	stopped                     // too few steps are left, the page is not bound, or the stack is in another zone
+	linked                      // a jump that is not linked yet
+	straddled                   // the same, to an instruction that ends in the next page
+	indirect                    // an indirect jump found no code for the address in t1
 )
 
-// sites are those of a Cache, in the order of their places.
+// sites holds all sites of a Cache, ordered by place.
 type sites struct {
 	chunks []*[sitesChunk]site
 	n      int32
-	before []int32 // how many lie before each multiple of sitesApart
+	before []int32 // the number of sites before each multiple of bytesPerBucket
 }
 
 const (
-	sitesChunk = 4096
-	sitesApart = 128
+	sitesChunk     = 4096
+	bytesPerBucket = 128
 )
 
 func (s *sites) reset() { s.n, s.before = 0, s.before[:0] }
@@ -49,7 +49,7 @@ func (s *sites) add(x site) *site {
 	if int(s.n) == len(s.chunks)*sitesChunk {
 		s.chunks = append(s.chunks, new([sitesChunk]site))
 	}
-	for len(s.before)*sitesApart <= int(x.at) {
+	for len(s.before)*bytesPerBucket <= int(x.at) {
 		s.before = append(s.before, s.n)
 	}
 	p := s.get(s.n)
@@ -58,29 +58,29 @@ func (s *sites) add(x site) *site {
 	return p
 }
 
-// find returns the site that a place belongs to.
+// find returns the site that contains a place.
 func (s *sites) find(place int32) *site {
-	i := s.before[min(int(place/sitesApart), len(s.before)-1)]
+	i := s.before[min(int(place/bytesPerBucket), len(s.before)-1)]
 	for i < s.n && s.get(i).at <= place {
 		i++
 	}
 	return s.get(i - 1)
 }
 
-// mark makes a site of what comes next.
-func (t *translator) mark(w why, off int32) *site {
-	return t.cache.sites.add(site{at: t.here(), off: off, state: t.state, page: t.page.number, why: w})
+// addSite starts a site at the code that is written next.
+func (t *translator) addSite(w siteKind, off int32) *site {
+	return t.cache.sites.add(site{at: t.here(), off: off, state: t.state, page: t.page.number, kind: w})
 }
 
-// leave writes a site that calls the thunk.
-func (t *translator) leave(w why, off int32) *site {
-	s := t.mark(w, off)
-	t.jumpTo(amd64.CALL32, t.cache.thunks.leave)
+// exit writes a site that calls the exit thunk.
+func (t *translator) exit(w siteKind, off int32) *site {
+	s := t.addSite(w, off)
+	t.jumpTo(amd64.CALL32, t.cache.thunks.exit)
 	return s
 }
 
-// leaveUnlessZero does so unless t0 is 0.
-func (t *translator) leaveUnlessZero(w why, off int32) {
+// exitUnlessZero writes an exit that is taken unless t0 is 0.
+func (t *translator) exitUnlessZero(w siteKind, off int32) {
 	t.Jump8(amd64.JRCXZ, amd64.Rel32Len)
-	t.leave(w, off)
+	t.exit(w, off)
 }

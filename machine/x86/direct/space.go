@@ -9,47 +9,50 @@ import (
 	"tandem/machine/jit/amd64"
 )
 
-// Space is the host's likeness of a program's address space.
+// Space is a program's address space as the host has mapped it.
 type Space struct {
-	// Cost adds up what Go and the host have done for it, in steps that had better be run by package jit. It is the owner's to clear.
+	// Cost is the work that Go and the host kernel have done for the Space, in steps: see budget.go. The
+	// owner of the Space reads and resets it.
 	Cost int64
 
 	cache    *Cache
 	program  Program
-	reserved uintptr // for the frame
-	frame    *frameOf
-	zones    []zone // in the order of the host's addresses
-	mirror
-	pieces  int
-	refused bool   // the host has not done what was asked of it
-	ran     uint64 // last, by the Cache's clock
+	reserved uintptr // the address range reserved for the frame
+	frame    *frameMemory
+	zones    []zone // ordered by host address
+	shadow
+	mappings int
+	refused  bool   // the host has refused a request
+	lastRun  uint64 // the Cache's clock when the program last ran
 }
 
-// Program is whose address space it is.
+// Program gives a Space access to the code and the page tables of its program.
 type Program interface {
-	// Code returns the page of code at an address with its bytes, or nil if the interpreter must fetch from there. That is what the
-	// processor does next.
+	// Code returns the page of code at an address with its bytes, or nil if the interpreter must fetch from
+	// there. It may set accessed bits, because the vCPU is about to fetch from that address.
 	Code(va uint64) (*Page, []byte)
-	// Table has Data answer for the 2 MiB around an address. Neither changes anything. From then on the Space is told when to doubt an answer.
+	// Table prepares Data to answer for the 2 MiB that contain an address. Neither method changes guest
+	// state. From then on the Space's Doubt is called whenever an answer may have changed.
 	Table(va uint64)
 	Data(va uint64) Mapping
-	// Closed hears that the Space is no more.
+	// Closed is called when the Space is closed.
 	Closed()
 }
 
-// zone is where the host has 4 GiB of a program's addresses, and a fringe on either side: an access may begin in one zone, and be displaced
-// into the next.
+// zone is a host address range for 4 GiB of a program's addresses. It has a guard region on each side,
+// because a displacement may take an access from its base register's zone into the next one.
 type zone struct{ host, va uint64 }
 
 const (
-	top       = 1 << 47 // of the addresses of programs
+	top       = 1 << 47 // the end of the user addresses
 	zoneShift = 32
 	numZones  = top >> zoneShift
-	fringe    = 2 << 30
-	zoneSize  = 1<<zoneShift + 2*fringe
+	guardSize = 2 << 30
+	zoneSize  = 1<<zoneShift + 2*guardSize
 )
 
-// noZone is the distance of a zone that the host does not have. It makes an address that no host has, and leaves the zone's number in it.
+// noZone is the offset of a zone that has no host addresses yet. Adding it gives a non-canonical address,
+// which faults, and handleFault can read the zone's number from it.
 func noZone(n uint64) uint64 { return 1<<63 | n<<48 | 1<<40 }
 
 // Open returns a new Space, or nil if the host has no room for it.
@@ -58,7 +61,7 @@ func (c *Cache) Open(p Program) *Space {
 		c.makeRoom()
 		return nil
 	}
-	s := &Space{cache: c, program: p, ran: c.clock, mirror: mirror{byAddress: map[uint64]*block{}}}
+	s := &Space{cache: c, program: p, lastRun: c.clock, shadow: shadow{byAddress: map[uint64]*block{}}}
 	if s.reserved = c.mmu.Reserve(pageSize + frameSize + 8<<(64-zoneShift)); s.reserved == 0 {
 		return nil
 	}
@@ -67,26 +70,26 @@ func (c *Cache) Open(p Program) *Space {
 		c.mmu.Free(s.reserved)
 		return nil
 	}
-	s.frame = overlay[frameOf](b)
+	s.frame = overlay[frameMemory](b)
 	s.frame.prepare(c.address(c.thunks.bottom))
 	s.UnbindAll()
-	s.count(3)
+	s.countMappings(3)
 	c.spaces = append(c.spaces, s)
 	return s
 }
 
-func (f *frameOf) prepare(bottom uint64) {
+func (f *frameMemory) prepare(bottom uint64) {
 	for n := range f.zones {
 		f.zones[n] = noZone(uint64(n))
 	}
-	for i := range deepest {
+	for i := range returnSearchDepth {
 		f.calls[maxCalls-1-i].code = bottom
 	}
 	f.goMXCSR, f.defined = 0x1f80, definedByCount
 }
 
-// zone returns the distance of that of an address, a new one if need be.
-func (s *Space) zone(va uint64) (distance uint64, ok bool) {
+// zone returns the offset of the zone that contains an address, and creates the zone if necessary.
+func (s *Space) zone(va uint64) (offset uint64, ok bool) {
 	if va >= top {
 		return 0, false
 	}
@@ -97,31 +100,31 @@ func (s *Space) zone(va uint64) (distance uint64, ok bool) {
 	if !s.hasRoom() {
 		return 0, false
 	}
-	z := zone{uint64(s.cache.mmu.Reserve(zoneSize)), n<<zoneShift - fringe}
+	z := zone{uint64(s.cache.mmu.Reserve(zoneSize)), n<<zoneShift - guardSize}
 	if s.refused = z.host == 0; s.refused {
 		return 0, false
 	}
 	s.zones = slices.Insert(s.zones, s.zonesUpTo(z.host), z)
 	s.cache.zones++
-	s.count(1)
+	s.countMappings(1)
 	s.charge(mapCost)
 	s.frame.zones[n] = z.host - z.va
 	return z.host - z.va, true
 }
 
-// zonesUpTo counts those that begin at an address of the host, or before.
+// zonesUpTo counts the zones that start at or before a host address.
 func (s *Space) zonesUpTo(host uint64) int {
 	n, _ := slices.BinarySearchFunc(s.zones, host+1, func(z zone, host uint64) int { return cmp.Compare(z.host, host) })
 	return n
 }
 
-// missed finds out what an instruction has faulted for: a page, or a zone.
-func (s *Space) missed() {
+// handleFault finds out whether an instruction faulted for a missing page or a missing zone.
+func (s *Space) handleFault() {
 	f := s.frame
 	s.charge(faultCost)
 	if n := s.zonesUpTo(f.address); n > 0 && f.address-s.zones[n-1].host < zoneSize {
 		z, host := s.zones[n-1], f.address&^(pageSize-1)
-		s.wanted = zone{host, z.va + host - z.host}
+		s.faulted = zone{host, z.va + host - z.host}
 		return
 	}
 	for _, r := range [...]amd64.Reg{t0, t1} {
@@ -131,7 +134,7 @@ func (s *Space) missed() {
 	}
 }
 
-// forgetCalls has returns look for their code.
+// forgetCalls empties the host's call stack, so that returns look up their code.
 func (s *Space) forgetCalls() {
-	s.frame.host[amd64.RSP] = addressOf(&s.frame.calls[maxCalls-deepest])
+	s.frame.host[amd64.RSP] = addressOf(&s.frame.calls[maxCalls-returnSearchDepth])
 }

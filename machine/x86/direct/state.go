@@ -4,68 +4,69 @@ package direct
 
 import "tandem/machine/jit/amd64"
 
-// state is how the host's registers differ from the guest's at a place in the code.
+// state says how the host's registers differ from the guest's state at a place in the code.
 type state struct {
-	undefined undefined // of the flags; none are at a label
-	seating   uint16
-	owed      int16 // steps that are executed and not counted
-	since     uint8 // steps since the last check, at most
-	moved     int8  // what is yet to be added to the stack pointer; nothing at a jump
+	undefined  undefined // the undefined flags; there are none at a label
+	assignment uint16
+	uncounted  int16 // steps that were executed but not yet subtracted from the register steps
+	sinceCheck uint8 // the most steps that can have run since the last check of the step budget
+	rspDelta   int8  // what must still be added to the stack pointer; 0 at a jump
 }
 
-// anyTime in state.since is for code that begins with a check, and for jumps that need such code.
-const anyTime = 255
+// unknownSteps as state.sinceCheck marks code that starts with a check, and jumps that need such code.
+const unknownSteps = 255
 
-// plain is the state of calls, and of jumps that look for their code.
-var plain = state{since: anyTime}
+// callState is the state at calls and at indirect jumps.
+var callState = state{sinceCheck: unknownSteps}
 
-// fits reports whether code for another state serves this one.
-func (s state) fits(other state) bool {
-	s.since = max(s.since, other.since)
+// compatible reports whether a jump in this state may enter code that was written for the other state.
+func (s state) compatible(other state) bool {
+	s.sinceCheck = max(s.sinceCheck, other.sinceCheck)
 	return s == other
 }
 
-// step counts an instruction.
+// step counts one instruction.
 func (s *state) step() {
-	s.owed++
-	s.since++
+	s.uncounted++
+	s.sinceCheck++
 }
 
-// adapt comes to the state of a label, but for the check that this may take.
-func (t *translator) adapt(to state) {
-	t.settleStack()
-	t.define()
-	t.reseat(to.seating)
-	t.owe(to.owed)
+// convertTo writes the code that reaches the state of a label, except for a check of the step budget.
+func (t *translator) convertTo(to state) {
+	t.applyRSPDelta()
+	t.clearUndefined()
+	t.reassign(to.assignment)
+	t.countSteps(to.uncounted)
 }
 
-// owe counts all steps but so many.
-func (t *translator) owe(n int16) {
-	if t.owed != n {
-		t.Lea(amd64.S64, steps, amd64.At(steps, int32(n-t.owed)))
-		t.owed = n
+// countSteps updates the register steps so that n steps remain uncounted.
+func (t *translator) countSteps(n int16) {
+	if t.uncounted != n {
+		t.Lea(amd64.S64, steps, amd64.At(steps, int32(n-t.uncounted)))
+		t.uncounted = n
 	}
 }
 
-func (t *translator) settleStack() {
-	if t.moved != 0 {
-		t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, int32(t.moved)))
-		t.moved = 0
+func (t *translator) applyRSPDelta() {
+	if t.rspDelta != 0 {
+		t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, int32(t.rspDelta)))
+		t.rspDelta = 0
 	}
 }
 
-// check leaves, before the instruction at an offset, if fewer than Margin steps are left. It returns where jumps may enter it.
-func (t *translator) check(off int32) int32 {
-	t.owe(0)
-	t.Jump8(amd64.JMP8, amd64.Rel32Len) // JRCXZ does not reach far
-	out := t.leave(stopped, off).at
-	t.checkFor(out)
+// checkSteps exits before the instruction at an offset if fewer than Margin steps are left. It returns the
+// place where jumps may enter the check.
+func (t *translator) checkSteps(off int32) int32 {
+	t.countSteps(0)
+	t.Jump8(amd64.JMP8, amd64.Rel32Len) // the exit is inline, because JRCXZ has only a short form
+	out := t.exit(stopped, off).at
+	t.checkStepsWith(out)
 	return out + amd64.Rel32Len
 }
 
-// checkFor is check where nothing is owed, and the site is written.
-func (t *translator) checkFor(out int32) {
+// checkStepsWith is checkSteps for a state without uncounted steps, whose exit is already written at out.
+func (t *translator) checkStepsWith(out int32) {
 	t.Shrx(amd64.S64, t.clobber(t0), steps, frame)
 	t.jumpShort(amd64.JRCXZ, out)
-	t.since = 0
+	t.sinceCheck = 0
 }

@@ -7,24 +7,25 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// repeat copies REP MOVS and REP STOS that are one step. If one faults, the interpreter does the rest of that step.
+// repeat translates REP MOVS and REP STOS with a count that fits in one step. If the host's instruction
+// faults, the interpreter finishes that step.
 func (t *translator) repeat(in *inst) {
-	if t.reseat(0); in.Op == isa.MOVS {
-		t.checkApart(in)
+	if t.reassign(0); in.Op == isa.MOVS {
+		t.exitIfOverlapping(in)
 	}
 	t.readTo(t0, isa.RCX)
-	t.leaveUnlessBelow(12, in.off)
-	t.mark(access, in.off)
-	if t.distance(t1, amd64.RDI); in.Op == isa.MOVS {
-		t.distance(t0, amd64.RSI)
+	t.exitUnlessBelow(12, in.off)
+	t.addSite(access, in.off)
+	if t.loadZoneOffset(t1, amd64.RDI); in.Op == isa.MOVS {
+		t.loadZoneOffset(t0, amd64.RSI)
 	}
 	pointers := [...]amd64.Reg{amd64.RSI, amd64.RDI}
 	for i, r := range pointers {
-		t.Store(amd64.S64, at(spillAt+8*int32(i)), tempRegs[i])
+		t.Store(amd64.S64, at(scratchAt+8*int32(i)), tempRegs[i])
 		t.Lea(amd64.S64, r, sum(r, tempRegs[i], 0))
 	}
 	t.readTo(t0, isa.RCX)
-	t.mark(repeated, in.off)
+	t.addSite(repeated, in.off)
 	if in.Op == isa.MOVS {
 		t.RepMovs(sizes[in.Width])
 	} else {
@@ -32,14 +33,15 @@ func (t *translator) repeat(in *inst) {
 	}
 	t.write(isa.RCX, t0)
 	for i, r := range pointers {
-		t.Load(amd64.S64, t0, at(spillAt+8*int32(i)))
+		t.Load(amd64.S64, t0, at(scratchAt+8*int32(i)))
 		t.Unary(amd64.NOT, amd64.S64, t0)
 		t.Lea(amd64.S64, r, sum(r, t0, 1))
 	}
 }
 
-// checkApart leaves if RDI is just behind RSI, were both in one page: they may be, by two addresses, and the host would not know.
-func (t *translator) checkApart(in *inst) {
+// exitIfOverlapping exits if the page offset of RDI is just above that of RSI. Two different addresses may be
+// the same page of RAM, and the host would then not notice that the ranges overlap.
+func (t *translator) exitIfOverlapping(in *inst) {
 	t.Mov(amd64.S32, t0, amd64.RSI)
 	t.Unary(amd64.NOT, amd64.S32, t0)
 	t.Lea(amd64.S32, t0, sum(t0, amd64.RDI, 0))
@@ -47,5 +49,5 @@ func (t *translator) checkApart(in *inst) {
 	t.lowBits(4)
 	t.Jump8(amd64.JRCXZ, amd64.Rel8Len)
 	t.Jump8(amd64.JMP8, amd64.Rel32Len)
-	t.leave(interpreted, in.off)
+	t.exit(interpreted, in.off)
 }

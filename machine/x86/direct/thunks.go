@@ -4,22 +4,22 @@ package direct
 
 import "tandem/machine/jit/amd64"
 
-// thunks are the places of what all runs share.
+// thunks holds the places of the routines that all runs share.
 type thunks struct {
-	enter, leave int32
-	search       int32 // for the code of t1, which the lookups don't have first
-	unexpected   int32 // a return to t1, which the last call has not pushed
-	bottom       int32 // a return to 0 where there is no call
+	enter, exit  int32
+	search       int32 // finds the code for the address in t1 when jumpTables.first is wrong
+	mispredicted int32 // handles a return to t1 that the last call did not push
+	bottom       int32 // handles a return to address 0 when the host's call stack is empty
 	end          int32
 }
 
-// faulted is where the host leads faults to.
+// faulted is the place where the signal handler of package mmu resumes after a fault.
 const faulted = 0
 
 func (t *translator) writeThunks() {
 	k := &t.cache.thunks
 	t.writeFaulted()
-	k.leave = t.here()
+	k.exit = t.here()
 	t.PopM(at(0))
 	t.saveFlags()
 	t.MI(amd64.SUB, amd64.S64, at(0), amd64.Rel32Len)
@@ -29,20 +29,20 @@ func (t *translator) writeThunks() {
 	t.writeEnter()
 	k.search = t.here()
 	t.writeSearch()
-	k.unexpected = t.here()
-	t.writeUnexpected()
+	k.mispredicted = t.here()
+	t.writeMispredicted()
 	k.bottom = t.here()
 	t.Lea(amd64.S64, amd64.RSP, at(bottomAt))
 	t.JmpNoBase(t.firstIndex())
 	k.end = t.here()
 }
 
-func hostRegister(r amd64.Reg) amd64.Mem { return at(hostAt + 8*int32(r)) }
+func savedRegister(r amd64.Reg) amd64.Mem { return at(hostAt + 8*int32(r)) }
 
-// writeFaulted stores all registers, and returns to Go.
+// writeFaulted writes the thunk that saves all registers and returns to Go.
 func (t *translator) writeFaulted() {
 	for r := range amd64.Reg(16) {
-		t.Store(amd64.S64, hostRegister(r), r)
+		t.Store(amd64.S64, savedRegister(r), r)
 	}
 	t.FlagsToAX()
 	t.Store(amd64.S64, at(flagsAt), amd64.RAX)
@@ -52,14 +52,15 @@ func (t *translator) writeFaulted() {
 	t.LdMXCSR(at(goMXCSRAt))
 	t.Load(amd64.S64, amd64.RBP, at(vectorsAt))
 	t.StoreVectors(amd64.RBP)
-	t.Load(amd64.S64, amd64.RSP, at(nativeAt))
+	t.Load(amd64.S64, amd64.RSP, at(goRSPAt))
 	t.Ret()
 }
 
-// writeEnter loads them, and jumps to the target. It is called with the frame in RBX. Go has no use for GS.
+// writeEnter writes the thunk that loads all registers and jumps to the target. Go calls it with the frame in
+// RBX. It may change the base of GS, which Go does not use.
 func (t *translator) writeEnter() {
 	t.Mov(amd64.S64, frame, amd64.RBX)
-	t.Store(amd64.S64, at(nativeAt), amd64.RSP)
+	t.Store(amd64.S64, at(goRSPAt), amd64.RSP)
 	t.Load(amd64.S64, amd64.RAX, at(gsAt))
 	t.WrGSBase(amd64.RAX)
 	t.Load(amd64.S64, amd64.RBP, at(vectorsAt))
@@ -71,26 +72,27 @@ func (t *translator) writeEnter() {
 	t.FlagsFromAX()
 	for r := range amd64.Reg(16) {
 		if r != frame && r != steps {
-			t.Load(amd64.S64, r, hostRegister(r))
+			t.Load(amd64.S64, r, savedRegister(r))
 		}
 	}
 	t.JmpM(at(targetAt))
 }
 
-// saveFlags frees them and RAX for a thunk, until restoreFlags.
+// saveFlags frees the flags and RAX for scratch use until restoreFlags.
 func (t *translator) saveFlags() {
-	t.Store(amd64.S64, at(spillAt), amd64.RAX)
+	t.Store(amd64.S64, at(scratchAt), amd64.RAX)
 	t.FlagsToAX()
-	t.Store(amd64.S64, at(spillAt+8), amd64.RAX)
+	t.Store(amd64.S64, at(scratchAt+8), amd64.RAX)
 }
 
 func (t *translator) restoreFlags() {
-	t.Load(amd64.S64, amd64.RAX, at(spillAt+8))
+	t.Load(amd64.S64, amd64.RAX, at(scratchAt+8))
 	t.FlagsFromAX()
-	t.Load(amd64.S64, amd64.RAX, at(spillAt))
+	t.Load(amd64.S64, amd64.RAX, at(scratchAt))
 }
 
-// writeSearch finds the page as boundAt does, and the code where addTarget has put it. The lookups have that first from now on.
+// writeSearch writes the thunk that finds the page as boundAt does, and then the code where addTarget has put
+// it. It enters the code into jumpTables.first for the next time.
 func (t *translator) writeSearch() {
 	const key = amd64.RAX
 	next, found, missing := t.NewLabel(), t.NewLabel(), t.NewLabel()
@@ -100,15 +102,15 @@ func (t *translator) writeSearch() {
 	t.RR(amd64.XOR, amd64.S32, t0, key)
 	t.RI(amd64.AND, amd64.S32, t0, numNumbers-1)
 	t.LoadZX(amd64.S16, key, amd64.Mem{Base: frame, Index: t0, Scale: 2, Disp: numbersAt})
-	t.ImulI(amd64.S32, t0, key, int8(pageApart))
-	t.Load(amd64.S64, t0, sum(frame, t0, pagesAt+minusAt))
+	t.ImulI(amd64.S32, t0, key, int8(bindingSize))
+	t.Load(amd64.S64, t0, sum(frame, t0, pagesAt+negatedVAAt))
 	t.RR(amd64.ADD, amd64.S64, t0, t1)
 	t.RI(amd64.CMP, amd64.S64, t0, pageSize)
 	t.Jcc(amd64.AE, missing)
 	t.ShiftI(amd64.SHL, amd64.S32, key, pageShift)
 	t.RR(amd64.OR, amd64.S32, key, t0)
 
-	all := int32(addressOf(&t.cache.lookups.all))
+	all := int32(addressOf(&t.cache.jumps.all))
 	t.MovImm(t0, golden)
 	t.Imul(amd64.S32, t0, key)
 	t.ShiftI(amd64.SHR, amd64.S32, t0, 32-targetBits-3)
@@ -121,7 +123,7 @@ func (t *translator) writeSearch() {
 	t.Jcc(amd64.NE, next)
 	t.Bind(missing)
 	t.restoreFlags()
-	t.jumpTo(amd64.CALL32, t.cache.thunks.leave)
+	t.jumpTo(amd64.CALL32, t.cache.thunks.exit)
 
 	t.Bind(found)
 	t.Load(amd64.S32, t0, amd64.At(t0, all+4))
@@ -133,14 +135,15 @@ func (t *translator) writeSearch() {
 	t.JmpNoBase(first)
 }
 
-// writeUnexpected is called by the site of the return. Calls may have ended without one, or have been the interpreter's.
-func (t *translator) writeUnexpected() {
+// writeMispredicted writes the thunk that a return calls when its address is not that of the last call. The
+// guest may have left functions without returning, or the interpreter may have executed the call.
+func (t *translator) writeMispredicted() {
 	found, nowhere := t.NewLabel(), t.NewLabel()
 	t.saveFlags()
 	t.MovImm(t0, top)
 	t.RR(amd64.CMP, amd64.S64, t1, t0)
 	t.Jcc(amd64.AE, nowhere)
-	for depth := int32(1); depth < deepest; depth++ {
+	for depth := int32(1); depth < returnSearchDepth; depth++ {
 		t.Lea(amd64.S64, t0, amd64.At(amd64.RSP, 8+16*depth))
 		t.RM(amd64.CMP, amd64.S64, t1, amd64.At(t0, 8))
 		t.Jcc(amd64.E, found)
@@ -154,5 +157,5 @@ func (t *translator) writeUnexpected() {
 	t.RetImm(8)
 	t.Bind(nowhere)
 	t.restoreFlags()
-	t.jumpTo(amd64.JMP32, t.cache.thunks.leave)
+	t.jumpTo(amd64.JMP32, t.cache.thunks.exit)
 }

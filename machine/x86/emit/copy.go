@@ -48,10 +48,10 @@ func (e *Emitter) Copy(in *isa.Inst, f *Form, code []byte, o Operands) {
 	}
 }
 
-// copyAny does so with an instruction whose bytes are b. AH to BH have no register beside them that needs REX: see encodes.
+// copyAny is the general path of Copy, for the instruction whose bytes are b.
 func (e *Emitter) copyAny(in *isa.Inst, b []byte, o Operands) {
 	rex, i := byte(0), 0
-	var size, repeat []byte // one prefix of each kind, the last: with all of them it might get too long
+	var size, repeat []byte // only the last prefix of each kind: with all of them the instruction might get too long
 prefix:
 	for ; ; i++ {
 		switch p := b[i]; {
@@ -60,7 +60,7 @@ prefix:
 		case p == 0xf2 || p == 0xf3:
 			repeat, rex = b[i:i+1], 0
 		case p == 0xf0 || p == 0x67 || p&0xe7 == 0x26 || p == 0x64 || p == 0x65:
-			rex = 0 // lock: nobody else runs; the address is in t0
+			rex = 0 // dropped: no other vCPU runs meanwhile, and the caller has computed the address
 		case p&0xf0 == 0x40 && !e.Compat:
 			rex = p
 		default:
@@ -90,7 +90,7 @@ prefix:
 	if o.Mem != nil {
 		next = rex&8 | reg>>3<<2 | byte(o.Mem.Index)>>3<<1 | byte(o.Mem.Base)>>3
 	}
-	if e.Bytes(size...); b[i] == 0x0f { // it is idle before other opcodes, but not for all hosts: F3 41 90 is PAUSE for Intel's
+	if e.Bytes(size...); b[i] == 0x0f { // REP should be ignored before other opcodes, but Intel's processors take F3 41 90 for PAUSE
 		e.Bytes(repeat...)
 	}
 	if rex != 0 || next != 0 {
@@ -106,7 +106,7 @@ prefix:
 	e.modRM(in, b, reg, rm, o.Mem)
 }
 
-// copyOpcode writes an opcode that has a register in its last three bits, and what follows.
+// copyOpcode writes an opcode that may have a register in its low three bits, and the bytes after it.
 func (e *Emitter) copyOpcode(in *isa.Inst, b []byte, rm byte) {
 	n := 1
 	if b[0] == 0x0f {
@@ -121,7 +121,7 @@ func (e *Emitter) copyOpcode(in *isa.Inst, b []byte, rm byte) {
 	e.Bytes(b[n:]...)
 }
 
-// copyVEX writes an instruction whose VEX prefix is at i, with the long one.
+// copyVEX writes an instruction whose VEX prefix is at b[i]. It always uses the three-byte prefix.
 func (e *Emitter) copyVEX(in *isa.Inst, b []byte, i int, o Operands) {
 	table, last, w := byte(1), b[i+1], byte(0)
 	opcode := i + 2
@@ -130,14 +130,14 @@ func (e *Emitter) copyVEX(in *isa.Inst, b []byte, i int, o Operands) {
 		opcode++
 	}
 	if e.Compat && hasGeneralSize(in) {
-		w = 0 // it means nothing there
+		w = 0 // 32-bit code ignores VEX.W here
 	}
 	reg, rm, index := byte(o.Reg), byte(o.RM), byte(0)
 	if o.Mem != nil {
 		rm, index = byte(o.Mem.Base), byte(o.Mem.Index)
 	}
 	e.Bytes(0xc4, (^reg>>3&1)<<7|(^index>>3&1)<<6|(^rm>>3&1)<<5|table, w|^byte(o.V)&15<<3|last&7, b[opcode])
-	if in.ModRM != 0 { // but for VZEROUPPER
+	if in.ModRM != 0 { // VZEROUPPER has none
 		e.modRM(in, b, reg, rm, o.Mem)
 	}
 }

@@ -17,7 +17,7 @@ func (e *Emitter) copyEVEX(in *isa.Inst, o Operands) {
 	if x.Places(false)[0] == isa.Nothing {
 		reg = x.Digit()
 	}
-	index := rm >> 4 & 1 // X is the highest bit of a vector register
+	index := rm >> 4 & 1 // EVEX.X is the highest bit of a vector register's number
 	if o.Mem != nil {
 		rm, index = byte(o.Mem.Base), byte(o.Mem.Index)>>3&1
 	}
@@ -33,7 +33,7 @@ func (e *Emitter) copyEVEX(in *isa.Inst, o Operands) {
 	}
 }
 
-// memoryEVEX is memory where a short displacement counts units.
+// memoryEVEX writes a memory operand for EVEX, where an 8-bit displacement is scaled by unit.
 func (e *Emitter) memoryEVEX(reg byte, m *amd64.Mem, unit int32) {
 	mod, n := byte(0x40), m.Disp/unit
 	small := n*unit == m.Disp && int32(int8(n)) == n

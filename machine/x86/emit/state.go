@@ -7,7 +7,7 @@ import (
 	"tandem/machine/jit/amd64"
 )
 
-// The entry and exit stubs of both translators move the guest's vector and x87 state with these methods.
+// The entry and exit thunks of both translators move the guest's vector and x87 state with these methods.
 
 // The AVX-512 registers lie in this order from Host.AVX512At on: the upper halves of ZMM0 to ZMM15, then
 // ZMM16 to ZMM31, then the mask registers.

@@ -7,31 +7,32 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// A vector instruction that the host lacks, or has in its own way, is composed of others. These touch neither flags nor general
-// registers. The vector registers that they need are kept in memory meanwhile.
+// A vector instruction that the host lacks, or computes in its own way, is synthesized from other
+// instructions. Those touch neither the flags nor the general registers. The vector registers that they use
+// as temps are saved in memory meanwhile.
 
-// A recipe composes one, with so many temps.
+// A recipe synthesizes one operation, using a number of temps.
 type recipe struct {
-	write func(c *composer)
+	write func(c *synthesizer)
 	temps int
 }
 
-// maxTemps is the most that one has, with that for an operand in memory.
+// maxTemps is the most temps that a recipe uses, including one for a memory operand.
 const maxTemps = 7
 
-// Scratch is where a translator lets temps be kept.
+// Scratch is the memory that a translator provides for saving the temps.
 type Scratch [maxTemps][4]uint64
 
 var recipes = [...]recipe{
-	isa.DPPS:        {(*composer).dotProduct, 3},
-	isa.DPPD:        {(*composer).dotProduct, 3},
-	isa.SHA1NEXTE:   {(*composer).sha1NextE, 2},
-	isa.SHA1MSG1:    {(*composer).sha1Message1, 1},
-	isa.SHA1MSG2:    {(*composer).sha1Message2, 2},
-	isa.SHA1RNDS4:   {(*composer).sha1Rounds, 4},
-	isa.SHA256RNDS2: {(*composer).sha256Rounds, 6},
-	isa.SHA256MSG1:  {(*composer).sha256Message1, 3},
-	isa.SHA256MSG2:  {(*composer).sha256Message2, 3},
+	isa.DPPS:        {(*synthesizer).dotProduct, 3},
+	isa.DPPD:        {(*synthesizer).dotProduct, 3},
+	isa.SHA1NEXTE:   {(*synthesizer).sha1NextE, 2},
+	isa.SHA1MSG1:    {(*synthesizer).sha1Message1, 1},
+	isa.SHA1MSG2:    {(*synthesizer).sha1Message2, 2},
+	isa.SHA1RNDS4:   {(*synthesizer).sha1Rounds, 4},
+	isa.SHA256RNDS2: {(*synthesizer).sha256Rounds, 6},
+	isa.SHA256MSG1:  {(*synthesizer).sha256Message1, 3},
+	isa.SHA256MSG2:  {(*synthesizer).sha256Message2, 3},
 }
 
 // Synthesizes reports whether an instruction must be written with Synthesize instead of Copy.
@@ -39,56 +40,59 @@ func (e *Emitter) Synthesizes(in *isa.Inst) bool {
 	return in.Op == isa.DPPS || in.Op == isa.DPPD || in.Op.Is(isa.SHA) && !e.SHA
 }
 
-// composer writes instructions that have VEX, and its length, if the guest's has: no others leave the upper halves as that would, and
-// some processors are slow where both kinds meet.
-type composer struct {
+// synthesizer writes instructions with VEX, and the same vector length, exactly if the guest's instruction
+// has VEX. Otherwise the upper halves would end up different, and some processors are slow when both
+// encodings are mixed.
+type synthesizer struct {
 	*amd64.Asm
-	in   *isa.Inst
-	d, s xmm // the result, which is an operand too unless there is VEX, and the other operand
-	t    [maxTemps]xmm
-	kept amd64.Mem
+	in       *isa.Inst
+	dst, src xmm // dst is also the first source unless the instruction has VEX
+	temp     [maxTemps]xmm
+	scratch  amd64.Mem
 }
 
 // xmm is a vector register.
 type xmm = amd64.Xmm
 
-// compose writes an instruction by its recipe. The operand is asked for if it is in memory, right before it is loaded: all is as it
-// was if that faults.
+// Synthesize writes an instruction by its recipe, with a Scratch at the given address. If the instruction has
+// a memory operand, Synthesize calls operand directly before it loads it. No register has changed yet if that
+// load faults.
 func (e *Emitter) Synthesize(in *isa.Inst, scratch amd64.Mem, operand func() amd64.Mem) {
-	r, c := &recipes[in.Op], composer{Asm: &e.Asm, in: in, d: xmm(in.Reg), s: xmm(in.RM), kept: scratch}
+	r, c := &recipes[in.Op], synthesizer{Asm: &e.Asm, in: in, dst: xmm(in.Reg), src: xmm(in.RM), scratch: scratch}
 	n, memory := r.temps, in.Flags&isa.Mem != 0
 	if memory {
 		n++
 	}
 	for i, x := 0, xmm(1); i < n; x++ { // SHA256RNDS2 reads XMM0
 		if x != xmm(in.Reg) && x != xmm(in.RM) && x != xmm(in.V) {
-			c.t[i] = x
+			c.temp[i] = x
 			i++
 		}
 	}
-	c.keep(n, amd64.MOVUPSStore)
+	c.moveTemps(n, amd64.MOVUPSStore)
 	if load := amd64.MOVUPS; memory {
-		if c.s = c.t[n-1]; NeedsAlignment(in) {
+		if c.src = c.temp[n-1]; NeedsAlignment(in) {
 			load = amd64.MOVAPS
 		}
-		c.access(load, c.s, operand(), in.Flags&isa.Long != 0)
+		c.access(load, c.src, operand(), in.Flags&isa.Long != 0)
 	}
 	r.write(&c)
-	c.keep(n, amd64.MOVUPS)
+	c.moveTemps(n, amd64.MOVUPS)
 }
 
-// keep moves so many temps.
-func (c *composer) keep(n int, op amd64.Packed) {
-	m := c.kept
-	for _, x := range c.t[:n] {
+// moveTemps saves or restores the first n temps.
+func (c *synthesizer) moveTemps(n int, op amd64.Packed) {
+	m := c.scratch
+	for _, x := range c.temp[:n] {
 		c.access(op, x, m, true)
 		m.Disp += 32
 	}
 }
 
-// dotProduct adds in the guest's order. Which of several NaNs comes out is up to each processor (SDM vol. 2, DPPS).
-func (c *composer) dotProduct() {
-	a, b, zero, first := c.t[0], c.t[1], c.t[2], c.d
+// dotProduct adds in the same order as the interpreter. The host's own instruction will not do, because each
+// processor chooses which of several NaNs it returns (SDM vol. 2, DPPS).
+func (c *synthesizer) dotProduct() {
+	a, b, zero, first := c.temp[0], c.temp[1], c.temp[2], c.dst
 	if c.in.Flags&isa.VEX != 0 {
 		first = xmm(c.in.V)
 	}
@@ -100,27 +104,27 @@ func (c *composer) dotProduct() {
 	c.do(amd64.PackedXOR, zero, zero)
 	c.do(amd64.MOVAPS, a, first)
 	c.do(blend, a, zero, notFactors)
-	c.do(amd64.MOVAPS, b, c.s)
+	c.do(amd64.MOVAPS, b, c.src)
 	c.do(blend, b, zero, notFactors)
 	c.do(multiply, a, b)
 	for range sums {
 		c.do(addPairs, a, a)
 	}
 	c.do(blend, a, zero, notResults)
-	c.do(amd64.MOVAPS, c.d, a)
+	c.do(amd64.MOVAPS, c.dst, a)
 }
 
 // do writes op to, from. With VEX it has the vector length of the guest's instruction.
-func (c *composer) do(op amd64.Packed, to, from xmm, imm ...byte) {
+func (c *synthesizer) do(op amd64.Packed, to, from xmm, imm ...byte) {
 	c.PackedXX(op, c.encoding(c.in.Flags&isa.Long != 0), to, from, imm...)
 }
 
 // access loads or stores a register: all 256 bits if long is set and the guest's instruction has VEX.
-func (c *composer) access(op amd64.Packed, x xmm, m amd64.Mem, long bool) {
+func (c *synthesizer) access(op amd64.Packed, x xmm, m amd64.Mem, long bool) {
 	c.PackedXM(op, c.encoding(long), x, m)
 }
 
-func (c *composer) encoding(long bool) amd64.Encoding {
+func (c *synthesizer) encoding(long bool) amd64.Encoding {
 	switch {
 	case c.in.Flags&isa.VEX == 0:
 		return amd64.Legacy

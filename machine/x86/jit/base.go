@@ -8,88 +8,89 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Windows lie around bases: registers of the guest, by their numbers, and what follows.
+// Every window belongs to a base. The bases 0 to 15 are the guest's registers, and these follow them:
 const (
-	firstSum = 16 // a register and a multiple of another one, by its place in translator.sums
-	numBases = 20
-	fromCode = numBases // is none: see globals.go
+	firstIndexed = 16 // the first base of the form register + index × scale: see translator.indexed
+	numBases     = 20
+	codeBase     = numBases // marks RIP-relative data, which has no windows: see globals.go
 )
 
-type sum struct{ base, index, scale uint8 }
+type indexedBase struct{ base, index, scale uint8 }
 
-// around finds the base and the displacement of a memory operand, if it has some. Other bases than registers are for loops: elsewhere
-// few accesses share one, and to look for those takes as long as they save.
-func (t *translator) around(in *isa.Inst) (base uint8, disp int32, ok bool) {
-	if !isPlain(in) || in.Index != isa.None && !t.looping {
+// baseAndDisp splits a memory operand into a base and a displacement, if it has that form. Indexed bases are
+// used only in loops. Elsewhere few accesses share one, and finding them costs as much as it saves.
+func (t *translator) baseAndDisp(in *isa.Inst) (base uint8, disp int32, ok bool) {
+	if !isBasePlusDisp(in) || in.Index != isa.None && !t.looping {
 		return 0, 0, false
 	}
 	if in.Index == isa.None {
 		return in.Base, in.Disp, true
 	}
-	s := sum{in.Base, in.Index, in.Scale}
-	for i := range t.sums[:t.numSums] {
-		if t.sums[i] == s {
-			return firstSum + uint8(i), in.Disp, true
+	s := indexedBase{in.Base, in.Index, in.Scale}
+	for i := range t.indexed[:t.numIndexed] {
+		if t.indexed[i] == s {
+			return firstIndexed + uint8(i), in.Disp, true
 		}
 	}
-	if t.numSums == len(t.sums) {
+	if t.numIndexed == len(t.indexed) {
 		return 0, 0, false
 	}
-	t.sums[t.numSums] = s
-	t.numSums++
-	return firstSum + uint8(t.numSums) - 1, in.Disp, true
+	t.indexed[t.numIndexed] = s
+	t.numIndexed++
+	return firstIndexed + uint8(t.numIndexed) - 1, in.Disp, true
 }
 
-// parts are the registers that a base is made of.
-func (t *translator) parts(base uint8) uint32 {
-	if base < firstSum {
+// baseRegisters returns the set of registers that a base is computed from.
+func (t *translator) baseRegisters(base uint8) uint32 {
+	if base < firstIndexed {
 		return 1 << base
 	}
-	s := &t.sums[base-firstSum]
+	s := &t.indexed[base-firstIndexed]
 	return 1<<s.base | 1<<s.index
 }
 
-// hostOf returns the host's register that holds a base, if one does.
-func hostOf(base uint8) (r amd64.Reg, ok bool) {
-	if base >= firstSum {
+// hostRegister returns the host register that holds a base, if there is one.
+func hostRegister(base uint8) (r amd64.Reg, ok bool) {
+	if base >= firstIndexed {
 		return 0, false
 	}
-	r = homes[base]
-	return r, r&inFrame == 0
+	r = registerMap[base]
+	return r, r&spilledBit == 0
 }
 
-// value puts a base and a displacement into a register. It changes no flags, and may take another register.
-func (t *translator) value(to, temp amd64.Reg, base uint8, disp int32) {
-	if base < firstSum {
-		t.add(to, t.read(base, to), disp)
+// loadBase puts base + disp into a register. It preserves the flags and may clobber temp.
+func (t *translator) loadBase(to, temp amd64.Reg, base uint8, disp int32) {
+	if base < firstIndexed {
+		t.add(to, t.readRegister(base, to), disp)
 		return
 	}
-	s := &t.sums[base-firstSum]
-	t.Lea(amd64.S64, to, amd64.Mem{Base: t.read(s.base, to), Index: t.read(s.index, temp), Scale: 1 << s.scale, Disp: disp})
+	s := &t.indexed[base-firstIndexed]
+	t.Lea(amd64.S64, to, amd64.Mem{Base: t.readRegister(s.base, to), Index: t.readRegister(s.index, temp), Scale: 1 << s.scale, Disp: disp})
 }
 
-// accessBy is where the instruction at a place loads or stores, seen from a base.
-func (t *translator) accessBy(i int, base uint8, store bool) (disp, size int32, ok bool) {
+// accessFrom returns the bytes that the i-th instruction loads or stores, relative to a base.
+func (t *translator) accessFrom(i int, base uint8, store bool) (disp, size int32, ok bool) {
 	in := &t.insts[i]
-	if base < firstSum {
+	if base < firstIndexed {
 		return registerAccess(in, base, store)
 	}
-	return in.Disp, int32(in.Width), isPlain(in) && in.Writes() == store && t.sums[base-firstSum] == sum{in.Base, in.Index, in.Scale}
+	return in.Disp, int32(in.Width), isBasePlusDisp(in) && in.Writes() == store && t.indexed[base-firstIndexed] == indexedBase{in.Base, in.Index, in.Scale}
 }
 
-// moves reports whether an instruction leaves a base, but for a constant that it adds.
-func (t *translator) moves(i int, base uint8) (by int32, same bool) {
-	if base < firstSum {
-		return t.registerMoves(i, base)
+// baseDelta reports whether the i-th instruction changes a base by at most a constant, and returns that
+// constant.
+func (t *translator) baseDelta(i int, base uint8) (by int32, same bool) {
+	if base < firstIndexed {
+		return t.registerDelta(i, base)
 	}
-	s := &t.sums[base-firstSum]
-	one, same := t.registerMoves(i, s.base)
-	other, also := t.registerMoves(i, s.index)
+	s := &t.indexed[base-firstIndexed]
+	one, same := t.registerDelta(i, s.base)
+	other, also := t.registerDelta(i, s.index)
 	both := int64(one) + int64(other)<<s.scale
 	return int32(both), same && also && emit.IsNear(both)
 }
 
-// registerAccess is where an instruction loads or stores, seen from a register.
+// registerAccess returns the bytes that an instruction loads or stores, relative to a register.
 func registerAccess(in *isa.Inst, base uint8, store bool) (disp, size int32, ok bool) {
 	switch {
 	case in.Op == isa.PUSH || in.Op == isa.CALL:
@@ -101,18 +102,19 @@ func registerAccess(in *isa.Inst, base uint8, store bool) (disp, size int32, ok 
 	case in.Op == isa.LEAVE:
 		return 0, int32(in.Size), base == isa.RBP && !store
 	}
-	return in.Disp, int32(in.Width), in.Base == base && in.Index == isa.None && isPlain(in) && in.Writes() == store
+	return in.Disp, int32(in.Width), in.Base == base && in.Index == isa.None && isBasePlusDisp(in) && in.Writes() == store
 }
 
-// isPlain reports whether the address of a memory operand is a base and a displacement.
-func isPlain(in *isa.Inst) bool {
+// isBasePlusDisp reports whether an instruction accesses memory at a 64-bit address that has a base, a small
+// displacement and no FS or GS prefix.
+func isBasePlusDisp(in *isa.Inst) bool {
 	return in.Flags&isa.Mem != 0 && in.Base <= isa.RIP && in.Base != isa.None && in.Addr == 8 && in.Seg != isa.FS && in.Seg != isa.GS &&
 		emit.IsNear(int64(in.Disp)) && in.Op != isa.LEA && in.Op != isa.NOP && in.Op != isa.PREFETCH && in.Op != isa.CLFLUSH &&
 		!in.Op.Is(isa.Gather) // the index is a vector
 }
 
-// registerMoves reports whether an instruction leaves a register, but for a constant that it adds.
-func (t *translator) registerMoves(i int, reg uint8) (by int32, same bool) {
+// registerDelta is baseDelta for a single register.
+func (t *translator) registerDelta(i int, reg uint8) (by int32, same bool) {
 	if t.uses[i].writes>>reg&1 == 0 {
 		return 0, true
 	}

@@ -8,104 +8,105 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// branch is a conditional jump. The way that the trace doesn't take is out of line.
+// branch translates a conditional jump. The direction that the trace does not follow is a stub.
 func (t *translator) branch(in *isa.Inst) {
-	t.restoreFor(in.Op.Effects().Reads)
-	cond, other := amd64.Cond(in.Op.Condition()), (*translator).jumps
-	if t.taken[t.now] {
-		cond, other = cond.Not(), (*translator).goesOn
+	t.restoreFlagsFor(in.Op.Effects().Reads)
+	cond, other := amd64.Cond(in.Op.Condition()), (*translator).branchTaken
+	if t.taken[t.current] {
+		cond, other = cond.Not(), (*translator).branchNotTaken
 	}
-	t.asideIf(cond, other)
+	t.stubIf(cond, other)
 }
 
-// goesOn is out of line: a conditional jump that is not taken.
-func (t *translator) goesOn(*aside) { t.goTo(next(&t.insts[t.now])) }
+// branchNotTaken is the stub of a conditional jump that the trace follows as taken.
+func (t *translator) branchNotTaken(*stub) { t.goTo(next(&t.insts[t.current])) }
 
-// branchCX jumps if RCX, or ECX, is 0. It has no long form, and neither reads nor changes flags.
+// branchCX translates JRCXZ and JECXZ, which have only a short form and do not touch the flags.
 func (t *translator) branchCX(in *isa.Inst) {
 	if in.Addr == 4 {
 		t.Addr32()
 	}
-	t.Jump8(amd64.JRCXZ, amd64.Rel8Len) // to the jump that leads out of line
+	t.Jump8(amd64.JRCXZ, amd64.Rel8Len) // to the jump to the stub
 	t.Jump8(amd64.JMP8, amd64.Rel32Len) // past that jump
 	t.Jump32(amd64.JMP32, 0)
-	t.toAside((*translator).jumps)
+	t.addStub((*translator).branchTaken)
 }
 
-// jumps is out of line: a conditional jump that is taken.
-func (t *translator) jumps(*aside) {
-	in := &t.insts[t.now]
+// branchTaken is the stub of a conditional jump that the trace follows as not taken.
+func (t *translator) branchTaken(*stub) {
+	in := &t.insts[t.current]
 	if to, near := target(in); near {
 		t.goTo(to)
 		return
 	}
-	t.save()
-	t.cross(t.bridge(relative(in), t.interpreted()))
+	t.saveFlags()
+	t.endCrossLink(t.beginCrossLink(targetOffset(in), t.interpretExit()))
 }
 
-// relative is where a direct jump goes, seen from the beginning of the page.
-func relative(in *isa.Inst) int32 { return int32(next(in)) + int32(in.Imm) }
+// targetOffset returns the target of a direct jump relative to the start of the page.
+func targetOffset(in *isa.Inst) int32 { return int32(next(in)) + int32(in.Imm) }
 
-// fromPage puts the address at an offset of the page, or beside it, into t0.
-func (t *translator) fromPage(off int32) {
-	t.held = held{}
+// loadCodeAddress puts into t0 the guest address at an offset from the start of the page.
+func (t *translator) loadCodeAddress(off int32) {
+	t.inT0 = t0Content{}
 	t.Load(amd64.S64, t0, at(pageAt))
 	t.Lea(sizes[t.word], t0, amd64.At(t0, off))
 }
 
-// absolute puts the address that an indirect jump names into t0.
-func (t *translator) absolute(in *isa.Inst) {
+// loadJumpTarget puts the target of an indirect jump or call into t0.
+func (t *translator) loadJumpTarget(in *isa.Inst) {
 	if in.Flags&isa.Mem == 0 {
-		t.Mov(amd64.S64, t0, t.read(in.RM, t0))
+		t.Mov(amd64.S64, t0, t.readRegister(in.RM, t0))
 		return
 	}
 	t.Load(sizes[t.word], t0, t.operand(in, access{size: uint8(t.word)}))
-	t.held = held{}
+	t.inT0 = t0Content{}
 }
 
-// lookup finds the code of the address in t0: its entry of the jump cache is at t1 then. It leaves
-// before anything has changed if there is none.
-func (t *translator) lookup() { t.look(t.interpreted()) }
+// lookup finds the jump cache's entry for the address in t0, and leaves its index in t1. If there is none,
+// the code exits before the instruction has changed anything.
+func (t *translator) lookup() { t.lookupOrExit(t.interpretExit()) }
 
-// interpreted is the site of a jump that the interpreter has where it leads to no translation.
-func (t *translator) interpreted() Site { return t.before(Site{Reason: core.Interpret}) }
+// interpretExit returns the exit that hands the current instruction to the interpreter.
+func (t *translator) interpretExit() Exit { return t.exitBefore(Exit{Reason: core.Interpret}) }
 
-func (t *translator) look(missed Site) {
+func (t *translator) lookupOrExit(missed Exit) {
 	missed.Jump = true
-	t.firstJump()
+	t.hashJump()
 	t.RM(amd64.CMP, amd64.S64, t0, t.jumpEntry(0))
-	x := t.asideIf(amd64.NE, (*translator).elsewhere)
-	x.site, x.back = missed, int32(t.Here())
+	x := t.stubIf(amd64.NE, (*translator).probeOtherWays)
+	x.exit, x.back = missed, int32(t.Here())
 }
 
-// firstJump puts into t1 where the jump cache has the address in t0 first.
-func (t *translator) firstJump() {
-	t.Rorx(amd64.S64, t1, t0, pageShift) // what comes round is cut off
+// hashJump puts into t1 the jump cache's first slot for the address in t0.
+func (t *translator) hashJump() {
+	t.Rorx(amd64.S64, t1, t0, pageShift) // the bits that wrap around are masked off
 	t.RR(amd64.XOR, amd64.S32, t1, t0)
 	t.RI(amd64.AND, amd64.S32, t1, (t.layout.JumpEntries-1)<<3)
 }
 
-// elsewhere is out of line: an address that is not at its first place in the jump cache.
-func (t *translator) elsewhere(x *aside) {
-	t.save()
-	t.callThunk(t.thunks.elsewhere)
+// probeOtherWays is the stub for an address that is not in its first slot of the jump cache.
+func (t *translator) probeOtherWays(x *stub) {
+	t.saveFlags()
+	t.callThunk(t.thunks.probeWays)
 	t.Jump8(amd64.JMP8, resumingLen)
-	t.write(x.site, 0)
-	t.goBack(x)
+	t.writeExitRecord(x.exit, 0)
+	t.returnToTrace(x)
 }
 
-// writeElsewhere writes the thunk that looks at the other places of an address in the jump cache, or leaves.
-func (t *translator) writeElsewhere(leave int) {
+// writeProbeWays writes the thunk that tries the other slots of an address in the jump cache, and exits if
+// none matches.
+func (t *translator) writeProbeWays(exit int) {
 	const pushed = 8 // the return address
 	found := t.NewLabel()
-	t.thunks.elsewhere = len(t.Code)
+	t.thunks.probeWays = len(t.Code)
 	for way := int32(1); way < JumpWays; way++ {
 		t.RI(amd64.XOR, amd64.S32, t1, 8*(way^(way-1)))
 		t.RM(amd64.CMP, amd64.S64, t0, t.jumpEntry(pushed))
 		t.Jcc(amd64.E, found)
 	}
 	t.Jump32(amd64.JMP32, 0)
-	t.pointTo(len(t.Code)-4, leave)
+	t.patchJump(len(t.Code)-4, exit)
 	t.Bind(found)
 	t.Ret()
 }
@@ -114,108 +115,111 @@ func (t *translator) jumpEntry(off int32) amd64.Mem {
 	return amd64.Mem{Base: frame, Index: t1, Scale: 2, Disp: t.layout.Jumps + off}
 }
 
-// jumpThere goes to what lookup has found, after the instruction at hand.
-func (t *translator) jumpThere() {
+// jumpToFound completes the current instruction by jumping to the code that lookup has found.
+func (t *translator) jumpToFound() {
 	t.RI(amd64.AND, amd64.S64, t0, -pageSize)
 	t.Store(amd64.S64, at(pageAt), t0)
-	t.giveBack()
+	t.refundSteps()
 	t.JmpM(t.jumpEntry(8))
 }
 
-// giveBack adds the steps that the trace does not execute behind the instruction at hand.
-func (t *translator) giveBack() {
-	if n := t.left(1); n > 0 {
+// refundSteps adds back the steps that the trace counted for the instructions after the current one.
+func (t *translator) refundSteps() {
+	if n := t.stepsAfter(1); n > 0 {
 		t.Lea(amd64.S64, steps, amd64.At(steps, int32(n)))
 	}
 }
 
-// jump is a direct or an indirect one. A trace follows those within the page.
+// jump translates JMP. A direct jump within the page needs no code, because the trace continues at its
+// target.
 func (t *translator) jump(in *isa.Inst) {
 	if _, near := target(in); near {
 		return
 	}
-	t.save()
-	t.clobber()
+	t.saveFlags()
+	t.clobberFlags()
 	if in.ModRM == 0 {
-		t.cross(t.bridge(relative(in), t.interpreted()))
+		t.endCrossLink(t.beginCrossLink(targetOffset(in), t.interpretExit()))
 		return
 	}
-	t.again()
-	t.absolute(in)
+	t.setResumePoint()
+	t.loadJumpTarget(in)
 	t.lookup()
-	t.jumpThere()
+	t.jumpToFound()
 }
 
-// again is where the trace goes on once the jump cache has a target: nothing is held there.
-func (t *translator) again() { t.resume, t.held = t.Here(), held{} }
+// setResumePoint marks where the trace resumes after Go has handled a miss. Nothing is known about t0 there.
+func (t *translator) setResumePoint() { t.resume, t.inT0 = t.Here(), t0Content{} }
 
-// call looks for its target first: it must not push if that is no address.
+// call translates CALL. It looks up the target first, because nothing may be pushed if the target is not a
+// valid address.
 func (t *translator) call(in *isa.Inst) {
-	t.save()
-	t.clobber()
-	t.again()
+	t.saveFlags()
+	t.clobberFlags()
+	t.setResumePoint()
 	to, near := target(in)
-	bridge := -1
+	crossLink := -1
 	switch {
 	case near:
 	case in.ModRM == 0:
-		bridge = t.bridge(relative(in), t.interpreted())
+		crossLink = t.beginCrossLink(targetOffset(in), t.interpretExit())
 	default:
-		t.absolute(in)
+		t.loadJumpTarget(in)
 		t.lookup()
 		t.Load(amd64.S64, t1, t.jumpEntry(8))
-		t.Store(amd64.S64, at(spillAt), t1)
+		t.Store(amd64.S64, at(scratchAt), t1)
 		t.RI(amd64.AND, amd64.S64, t0, -pageSize)
-		t.Store(amd64.S64, at(spillAt+8), t0)
+		t.Store(amd64.S64, at(scratchAt+8), t0)
 	}
-	m := t.based(isa.RSP, -t.word, access{size: uint8(t.word), store: true})
+	m := t.windowOperand(isa.RSP, -t.word, access{size: uint8(t.word), store: true})
 	t.Load(amd64.S64, t1, at(pageAt))
 	t.Lea(sizes[t.word], t1, amd64.At(t1, int32(next(in))))
 	t.Store(sizes[t.word], m, t1)
 	t.Lea(sizes[t.word], guestRSP, amd64.At(guestRSP, -t.word))
-	t.expect(next(in))
+	t.predictReturn(next(in))
 	switch {
 	case near:
 		t.goTo(to)
 		return
-	case bridge >= 0:
-		t.landing(relative(in))
-		t.cross(bridge)
+	case crossLink >= 0:
+		t.loadTargetPage(targetOffset(in))
+		t.endCrossLink(crossLink)
 		return
 	}
-	t.Load(amd64.S64, t0, at(spillAt+8))
+	t.Load(amd64.S64, t0, at(scratchAt+8))
 	t.Store(amd64.S64, at(pageAt), t0)
-	t.giveBack()
-	t.JmpM(at(spillAt))
+	t.refundSteps()
+	t.JmpM(at(scratchAt))
 }
 
-// ret returns to where the call has said.
+// ret translates RET. It jumps to the code that the call has predicted, if the return address matches.
 func (t *translator) ret(in *isa.Inst) {
-	t.save()
-	t.clobber()
+	t.saveFlags()
+	t.clobberFlags()
 	t.popReturn()
-	t.expected()
+	t.returnSlot()
 	t.RM(amd64.CMP, amd64.S64, t0, returnAt(0))
-	t.coldIf(amd64.NE, (*translator).returnElsewhere)
+	t.coldStubIf(amd64.NE, (*translator).mispredictedReturn)
 	t.dropReturn(in)
 	t.RI(amd64.AND, amd64.S64, t0, -pageSize)
 	t.Store(amd64.S64, at(pageAt), t0)
 	t.JmpM(returnAt(8))
 }
 
-// returnElsewhere is out of line: no call expects that.
-func (t *translator) returnElsewhere(*aside) {
+// mispredictedReturn is the stub for a return address that no call has predicted.
+func (t *translator) mispredictedReturn(*stub) {
 	t.windows = [2][numBases]window{}
 	t.popReturn()
 	t.lookup()
-	t.dropReturn(&t.insts[t.now])
-	t.jumpThere()
+	t.dropReturn(&t.insts[t.current])
+	t.jumpToFound()
 }
 
-// popReturn puts the address on top of the stack into t0, and dropReturn drops it, with arguments where the instruction says so.
+// popReturn loads the return address into t0. dropReturn removes it from the stack, with the arguments that
+// RET's immediate counts.
 func (t *translator) popReturn() {
-	t.again()
-	t.Load(sizes[t.word], t0, t.based(isa.RSP, 0, access{size: uint8(t.word)}))
+	t.setResumePoint()
+	t.Load(sizes[t.word], t0, t.windowOperand(isa.RSP, 0, access{size: uint8(t.word)}))
 }
 
 func (t *translator) dropReturn(in *isa.Inst) {

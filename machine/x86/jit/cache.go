@@ -9,135 +9,136 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Cache is the memory that translations live in. It is filled from one end to the other, with traces and now and then a room for
-// their cold asides, and then emptied as a whole.
+// Cache is the memory that holds translations. It is filled from start to end, with traces and now and then
+// an area for their cold stubs, and then flushed as a whole.
 type Cache struct {
-	// Stats says how it is used.
+	// Stats counts translations, entries and exits.
 	Stats core.Translated
-	// Ways is told by the interpreter.
-	Ways Ways
+	// Branches is filled in by the interpreter.
+	Branches BranchHistory
 
 	rw    []byte
-	base  uintptr // of the executable view
+	base  uintptr // the address of the executable view
 	used  int     // where the next trace goes
-	cold  room    // where its cold asides go
-	links []jump
-	first int    // where traces begin
-	last  [2]int // where the latest does, and its cold asides
+	cold  area    // where the next trace's cold stubs go
+	links []linkSite
+	first int    // where the traces start, after the thunks
+	last  [2]int // where the latest trace starts, and where its cold stubs start
 	tr    translator
 }
 
-// Site says why translated code left, and at which instruction.
-type Site struct {
-	Reason  core.Reason
-	Off     uint16 // of the instruction that comes next, in its page
-	Left    uint8  // steps of the trace that were counted and not executed
-	Size    uint8  // of the access that missed, in bytes, or of its window
-	Store   bool
-	Aligned bool // it must be
-	Narrow  bool // of a window: Left was given back, and the instruction may go on in a trace without, see LeadToNarrow
-	Jump    bool // it goes on at Frame.Address, and here once the jump cache has that
-	Bridge  bool // or once the context knows the way, see Cache.Bridge
+// Exit says why translated code returned to Go, and at which instruction.
+type Exit struct {
+	Reason     core.Reason
+	Off        uint16 // the offset in its page of the instruction that comes next
+	Unexecuted uint8  // steps that the trace counted but did not execute
+	Size       uint8  // the size in bytes of the access or window that missed
+	Store      bool
+	Aligned    bool // the access must be aligned
+	Window     bool // a window missed, and Unexecuted is refunded already: see LinkWindowless
+	Jump       bool // a jump to Frame.Address missed; it can resume once the jump cache has that address
+	CrossLink  bool // the jump is a cross-page link that Go must set up: see Cache.CrossLink
 }
 
-// Code is a page of code, and what its translation depends on beside that.
+// Code is a page of guest code, with the state of the vCPU that its translation depends on.
 type Code struct {
-	Bytes   []byte
-	VA      uint64 // where a context has it
-	Vectors bool   // the guest may use vector instructions now
-	User    bool   // it is a program
-	Traps   bool   // and may take exceptions of floating point
-	Compat  bool   // and for 32 bits
+	Bytes    []byte
+	VA       uint64 // the page's address in the current context
+	Vectors  bool   // the guest may use vector instructions
+	User     bool   // the code runs in user mode
+	Unmasked bool   // some floating-point exceptions are unmasked
+	Compat   bool   // the code is a 32-bit program
 }
 
-// room is a part of a Cache: how far it is filled, and where it ends.
-type room struct{ used, end int }
+// area is a part of a Cache: how far it is filled, and where it ends.
+type area struct{ used, end int }
 
-// fits reports whether the cold asides of any trace do.
-func (r room) fits() bool { return r.end-r.used >= maxTraceBytes }
+// fits reports whether the area has room for the cold stubs of any trace.
+func (r area) fits() bool { return r.end-r.used >= maxTraceBytes }
 
-// coldRoom is how large one for these is: half a huge page of the host's, so that who makes those finds traces in each.
-func (c *Cache) coldRoom() int { return min(1<<20, len(c.rw)/2) }
+// coldAreaSize is the size of an area for cold stubs. It is half a huge page, so that every huge page of the
+// cache also holds traces.
+func (c *Cache) coldAreaSize() int { return min(1<<20, len(c.rw)/2) }
 
-// maxTraceBytes bounds the code of a trace, and as much may be cold.
+// maxTraceBytes limits the code of a trace, and separately that of its cold stubs.
 const maxTraceBytes = 64 << 10
 
-// farthest is how long it may get: the encoder needs some room beyond, and would take its code elsewhere.
-const farthest = maxTraceBytes - len(amd64.Words{})
+// maxCodeBytes is the usable part of that. The assembler needs spare bytes after the code, and would
+// otherwise move the code to a new buffer.
+const maxCodeBytes = maxTraceBytes - len(amd64.Words{})
 
 // NewCache returns a Cache in memory with a writable and an executable view of the same bytes.
 func NewCache(rw []byte, rx uintptr, l Layout) *Cache {
 	c := &Cache{rw: rw, base: rx}
-	c.tr.layout, c.tr.Host, c.tr.RW, c.tr.RX, c.tr.ways = l, l.Host, rw, rx, &c.Ways
-	c.tr.rehearse()
+	c.tr.layout, c.tr.Host, c.tr.RW, c.tr.RX, c.tr.branches = l, l.Host, rw, rx, &c.Branches
+	c.tr.prepareProbes()
 	c.writeThunks()
 	c.first = c.used
 	c.empty()
 	return c
 }
 
-// List has f receive a listing of every trace that is translated from now on.
+// List passes to f a listing of every trace that is translated from now on.
 func (c *Cache) List(f func(*emit.Listing)) { c.tr.OnListing = f }
 
-// Full reports whether the next trace might not fit: then the owner drops all Pages and calls
-// Reset.
+// Full reports whether the next trace might not fit. The owner then drops all Pages and calls Reset.
 func (c *Cache) Full() bool {
 	need := maxTraceBytes
 	if !c.cold.fits() {
-		need += c.coldRoom()
+		need += c.coldAreaSize()
 	}
 	return c.used > len(c.rw)-need
 }
 
-// Reset empties the cache. No Page of it may be used again.
+// Reset flushes the cache. None of its Pages may be used again.
 func (c *Cache) Reset() {
 	c.empty()
 	c.Stats.Resets++
 }
 
 func (c *Cache) empty() {
-	c.used, c.cold = c.first, room{}
-	c.links = append(c.links[:0], jump{})
+	c.used, c.cold = c.first, area{}
+	c.links = append(c.links[:0], linkSite{})
 }
 
-// Used is how many bytes of the cache hold code, Size how many it has.
+// Used returns how many bytes hold code, and Size how many bytes the cache has.
 func (c *Cache) Used() int { return c.used - (c.cold.end - c.cold.used) }
 func (c *Cache) Size() int { return len(c.rw) }
 
-// Enter is the address to run; the Frame's Target says where it goes.
+// Enter returns the address of the entry thunk, which jumps to Frame.Target.
 func (c *Cache) Enter() uintptr { return c.base + uintptr(c.tr.thunks.enter) }
 
-// Translate makes the trace that begins at an offset of a page of code, and reports whether
-// there is one: not where the first instruction is the interpreter's.
+// Translate translates the trace that starts at an offset of a page. It returns false if the first
+// instruction is left to the interpreter.
 func (c *Cache) Translate(p *Page, off uint16, code Code) bool {
-	if !c.fits(p, off, code) {
+	if !c.write(p, off, code) {
 		return false
 	}
-	p.enter(off, int32(c.last[0]))
-	c.place(p)
+	p.setTrace(off, int32(c.last[0]))
+	c.commit(p)
 	return true
 }
 
-// fits translates to where the cache has room.
-func (c *Cache) fits(p *Page, off uint16, code Code) bool {
+// write translates a trace and its stubs into the free part of the cache, and reports whether it succeeded.
+func (c *Cache) write(p *Page, off uint16, code Code) bool {
 	t := &c.tr
 	if !c.cold.fits() {
-		c.cold = room{c.used, c.used + c.coldRoom()}
+		c.cold = area{c.used, c.used + c.coldAreaSize()}
 		c.used = c.cold.end
 	}
-	t.others = p
+	t.page = p
 	t.writeAt(c.used)
 	if !t.trace(off, code) || !t.complete() {
 		return false
 	}
-	t.writeAsides(false)
+	t.writeStubs(false)
 	if !t.complete() {
 		return false
 	}
 	end := t.Here()
 	t.EndRow()
 	t.writeAt(c.cold.used)
-	t.writeAsides(true)
+	t.writeStubs(true)
 	if !t.complete() {
 		return false
 	}
@@ -146,57 +147,58 @@ func (c *Cache) fits(p *Page, off uint16, code Code) bool {
 	return true
 }
 
-// writeAt begins code at a place of the cache. If there is too little room, Code ends up elsewhere.
+// writeAt makes the assembler write at an offset of the cache. Code that outgrows maxTraceBytes moves to
+// another buffer, which complete detects.
 func (t *translator) writeAt(place int) {
 	t.Origin, t.Code = place, t.RW[place:place:place+maxTraceBytes]
 }
 
-// complete reports whether code has become what it should, and is where it should.
-func (t *translator) complete() bool { return t.Finish() == nil && len(t.Code) <= farthest }
+// complete reports whether the code was assembled without error and is still in the cache.
+func (t *translator) complete() bool { return t.Finish() == nil && len(t.Code) <= maxCodeBytes }
 
-// TranslateNarrow makes a trace without windows.
-func (c *Cache) TranslateNarrow(p *Page, off uint16, code Code) {
-	if !c.Full() && p.Entry(off|narrow) == 0 {
-		c.Translate(p, off|narrow, code)
+// TranslateWindowless translates a trace whose first access is looked up by itself, without a window.
+func (c *Cache) TranslateWindowless(p *Page, off uint16, code Code) {
+	if !c.Full() && p.Entry(off|windowless) == 0 {
+		c.Translate(p, off|windowless, code)
 	}
 }
 
-// LeadToNarrow leads a jump, whose displacement Left has told, to the trace without windows at an offset of its page, and reports
-// whether there is one.
-func (c *Cache) LeadToNarrow(displacement uintptr, p *Page, off uint16) bool {
-	code := p.Entry(off | narrow)
+// LinkWindowless patches a jump, whose displacement ReadExit has returned, to go to the windowless trace at
+// an offset of the page. It reports whether that trace exists.
+func (c *Cache) LinkWindowless(displacement uintptr, p *Page, off uint16) bool {
+	code := p.Entry(off | windowless)
 	if code != 0 {
-		c.tr.pointTo(int(displacement-c.base), int(code-c.base))
+		c.tr.patchJump(int(displacement-c.base), int(code-c.base))
 	}
 	return code != 0
 }
 
-// TranslateEdge translates one instruction that reaches into the page behind and returns its
-// address, or 0. No other translation leads there: it is as good as both pages are.
-func (c *Cache) TranslateEdge(p *Page, off uint16, code Code, behind []byte) uintptr {
-	edge := &c.tr.edge
+// TranslateStraddler translates one instruction that extends into the next page, and returns the address of
+// its code or 0. No trace links to that code, because it is valid only while both pages are.
+func (c *Cache) TranslateStraddler(p *Page, off uint16, code Code, nextPage []byte) uintptr {
+	edge := &c.tr.straddler
 	copy(edge[pageSize-isa.MaxLen:], code.Bytes[pageSize-isa.MaxLen:])
-	copy(edge[pageSize:], behind)
+	copy(edge[pageSize:], nextPage)
 	code.Bytes = edge[:]
-	if c.Full() || !c.fits(p, off|narrow, code) {
+	if c.Full() || !c.write(p, off|windowless, code) {
 		return 0
 	}
-	c.place(p)
+	c.commit(p)
 	return c.base + uintptr(c.last[0])
 }
 
-// place completes the trace at hand, which is in the cache.
-func (c *Cache) place(p *Page) {
+// commit counts the trace that was just written, and links its jumps.
+func (c *Cache) commit(p *Page) {
 	t := &c.tr
 	c.Stats.Regions++
-	c.Stats.Insts += uint64(t.round)
+	c.Stats.Insts += uint64(t.iteration)
 	for _, l := range t.links {
 		p.link(l.target, int32(l.place))
 	}
 	t.FinishListing()
 }
 
-// Last is the latest trace, whose page is at an address, for profilers.
+// Last describes the latest trace, which starts at the guest address va, for profilers.
 func (c *Cache) Last(va uint64) []core.Piece {
 	return []core.Piece{
 		{At: c.base + uintptr(c.last[0]), Size: c.used - c.last[0], VA: va},
@@ -204,14 +206,14 @@ func (c *Cache) Last(va uint64) []core.Piece {
 	}
 }
 
-// Thunks are what all traces share.
+// Thunks describes the routines that all traces share.
 func (c *Cache) Thunks() []core.Piece {
 	t := &c.tr.thunks
 	var out []core.Piece
 	for i, p := range [...]struct {
 		name string
 		at   int
-	}{{"enter", t.enter}, {"leave", t.leave}, {"look into the TLB", t.other[0]}, {"look into the TLB", t.other[1]}, {"load from two pages", t.split[0]}, {"store to a page table", t.table}, {"find a jump", t.elsewhere}, {"change the context", t.change}, {"", c.first}} {
+	}{{"enter", t.enter}, {"leave", t.exit}, {"look into the TLB", t.slowLookup[0]}, {"look into the TLB", t.slowLookup[1]}, {"load from two pages", t.splitLoad[0]}, {"store to a page table", t.tableStore}, {"find a jump", t.probeWays}, {"change the context", t.switchContext}, {"", c.first}} {
 		if i > 0 {
 			out[i-1].Size = p.at - int(out[i-1].At-c.base)
 		}

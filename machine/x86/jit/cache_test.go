@@ -17,13 +17,14 @@ func TestFull(t *testing.T) {
 	code[0], code[1] = 0xeb, 0xfe // jmp to itself
 	for left := range 64 {
 		c := NewCache(rw, 0, Layout{})
-		if c.used = len(rw) - maxTraceBytes - c.coldRoom() - left; !c.Full() && !c.Translate(c.NewPage(), 0, Code{Bytes: code, Vectors: true, User: true}) {
+		if c.used = len(rw) - maxTraceBytes - c.coldAreaSize() - left; !c.Full() && !c.Translate(c.NewPage(), 0, Code{Bytes: code, Vectors: true, User: true}) {
 			t.Errorf("no trace with %d bytes left", left)
 		}
 	}
 }
 
-// What names a place nearly 2 GiB on is the interpreter's: added up from the page in 32 bits it is 4 GiB before that.
+// An instruction that refers to an address almost 2 GiB ahead is left to the interpreter, because its offset
+// from the page would overflow 32 bits.
 func TestDistant(t *testing.T) {
 	for _, jump := range [][]byte{{0xe9}, {0xe8}, {0x0f, 0x84}, {0x8b, 0x05}, {0x0f, 0x10, 0x05}} { // jmp, call, je, mov, movups
 		for _, high := range [...]byte{0x7e, 0x7f} {
@@ -37,8 +38,8 @@ func TestDistant(t *testing.T) {
 	}
 }
 
-// Traces and their cold asides lie in rooms of their own, and no piece of code in another's place, until the Cache is full.
-func TestRooms(t *testing.T) {
+// Traces and their cold stubs lie in separate areas, and no two pieces of code overlap, until the Cache is full.
+func TestColdAreas(t *testing.T) {
 	c := NewCache(make([]byte, 4<<20), 0, Layout{})
 	code := make([]byte, pageSize)
 	for i := range pageSize / 8 {
@@ -72,6 +73,6 @@ func TestRooms(t *testing.T) {
 		last = next
 	}
 	if after >= 2*len(rooms) {
-		t.Errorf("traces and cold asides take turns %d times", after)
+		t.Errorf("traces and cold stubs alternate %d times", after)
 	}
 }

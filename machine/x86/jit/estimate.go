@@ -8,17 +8,19 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Hosts differ in the estimates of 1/x and 1/√x. The guest's are the exact values, rounded to 12 bits: see package vector.
+// Hosts differ in their estimates of 1/x and 1/√x. The guest gets the exact values, rounded to 12 bits: see
+// package vector.
 
 func init() {
 	for _, op := range isa.Estimate.Ops() {
-		systems[op] = system{write: (*translator).estimate, who: floats, with: estimated}
+		specials[op] = special{write: (*translator).estimate, needs: vectorsOn, subset: estimated}
 	}
 }
 
-// estimate computes one element after the other, or leaves where one is very large or small, no number, or negative under a root.
+// estimate computes the elements one by one. It exits to the interpreter if an element is very large, very
+// small, a NaN, or negative under a root.
 func (t *translator) estimate(in *isa.Inst) {
-	const result, operand, was, temp = spilledAt, spilledAt + 32, spilledAt + 64, 0
+	const result, operand, was, temp = savedVectorsAt, savedVectorsAt + 32, savedVectorsAt + 64, 0
 	root, alone := in.Op == isa.RSQRTPS || in.Op == isa.RSQRTSS, in.Op == isa.RSQRTSS || in.Op == isa.RCPSS
 	length, vex := int32(16), in.Flags&isa.VEX != 0
 	switch {
@@ -27,9 +29,9 @@ func (t *translator) estimate(in *isa.Inst) {
 	case in.Flags&isa.Long != 0:
 		length = 32
 	}
-	t.begin()
+	t.beginRestartable()
 	if in.Flags&isa.Mem != 0 {
-		t.reach(in, access{size: in.Width, aligned: emit.NeedsAlignment(in)})
+		t.resolveMemory(in, access{size: in.Width, aligned: emit.NeedsAlignment(in)})
 		for i := int32(0); i < length; i += 4 {
 			m := t.mem
 			m.Disp += i
@@ -40,18 +42,18 @@ func (t *translator) estimate(in *isa.Inst) {
 		t.StoreY(at(operand), amd64.Xmm(in.RM))
 	}
 	for i := int32(0); i < length; i += 4 {
-		t.isUsual(at(operand+i), root)
+		t.exitUnlessNormal(at(operand+i), root)
 	}
-	rest := in.Reg // has what the result does not
+	rest := in.Reg // supplies the elements that are not computed
 	if vex && alone {
 		rest = in.V
 	}
 	t.StoreY(at(result), amd64.Xmm(rest))
 	t.StoreY(at(was), amd64.Xmm(temp))
-	t.StMXCSR(at(wasAt))
-	t.LdMXCSR(at(hostAt))
+	t.StMXCSR(at(mxcsrBeforeAt))
+	t.LdMXCSR(at(goMXCSRAt))
 	for i := int32(0); i < length; i += 4 {
-		t.invert(temp, at(operand+i), root)
+		t.reciprocal(temp, at(operand+i), root)
 		t.MovRX(amd64.S32, t1, temp)
 		t.RI(amd64.ADD, amd64.S32, t1, 1<<11)
 		t.RI(amd64.AND, amd64.S32, t1, -1<<12)
@@ -60,13 +62,13 @@ func (t *translator) estimate(in *isa.Inst) {
 	for i := max(length, 16); vex && i < 32; i += 8 {
 		t.StoreImm(amd64.S64, at(result+i), 0)
 	}
-	t.LdMXCSR(at(wasAt))
+	t.LdMXCSR(at(mxcsrBeforeAt))
 	t.LoadY(amd64.Xmm(temp), at(was))
 	t.LoadY(amd64.Xmm(in.Reg), at(result))
 }
 
-// isUsual leaves if a number is one that estimate does not compute.
-func (t *translator) isUsual(x amd64.Mem, root bool) {
+// exitUnlessNormal exits to the interpreter if x is a number that estimate does not handle.
+func (t *translator) exitUnlessNormal(x amd64.Mem, root bool) {
 	t.Load(amd64.S32, t1, x)
 	t.ShiftI(amd64.SHR, amd64.S32, t1, 23)
 	if !root {
@@ -74,11 +76,11 @@ func (t *translator) isUsual(x amd64.Mem, root bool) {
 	}
 	t.RI(amd64.SUB, amd64.S32, t1, 2)
 	t.RI(amd64.CMP, amd64.S32, t1, 250)
-	t.toInterpreter(amd64.A)
+	t.interpretIf(amd64.A)
 }
 
-// invert computes 1/x or 1/√x.
-func (t *translator) invert(to amd64.Xmm, x amd64.Mem, root bool) {
+// reciprocal computes 1/x, or 1/√x if root is set.
+func (t *translator) reciprocal(to amd64.Xmm, x amd64.Mem, root bool) {
 	if !root {
 		t.MovImm(t1, 0x3f80_0000) // 1
 		t.MovXR(amd64.S32, to, t1)
@@ -88,9 +90,9 @@ func (t *translator) invert(to amd64.Xmm, x amd64.Mem, root bool) {
 	t.LoadX(amd64.S32, to, x)
 	t.XX(amd64.CVTSS2SD, to, to)
 	t.XX(amd64.SQRTSD, to, to)
-	t.StoreX(amd64.S64, at(spillAt), to)
+	t.StoreX(amd64.S64, at(scratchAt), to)
 	t.MovImm(t1, 0x3ff0_0000_0000_0000) // 1
 	t.MovXR(amd64.S64, to, t1)
-	t.XXM(amd64.DIVSD, to, to, at(spillAt))
+	t.XXM(amd64.DIVSD, to, to, at(scratchAt))
 	t.XX(amd64.CVTSD2SS, to, to)
 }

@@ -9,75 +9,77 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// The host's exceptions of floating point are masked: only the guest may take one. Few programs want any, as those of Lisp and Pascal do.
-// Theirs have translations of their own, where each instruction that may raise one is tried: if it has raised what the guest
-// wants to hear of, its result is taken back, and the interpreter executes it. Kernels have only such.
+// Floating-point exceptions are always masked on the host. A few guest programs unmask some, as the runtimes
+// of Lisp and Pascal do. They get translations of their own, in which each instruction that may raise an
+// exception runs speculatively. If it raised an unmasked one, its result is rolled back and the interpreter
+// executes it. Kernel code is always translated this way.
 
-// tries reports whether an instruction that may raise an exception can be tried: its result must be in one register, of which the
-// Frame has room for a copy.
-func (t *translator) tries(in *isa.Inst) bool {
+// canRollBack reports whether an instruction can run speculatively. Its result must be in one register that
+// the Frame has room to save.
+func (t *translator) canRollBack(in *isa.Inst) bool {
 	return t.AVX512At == 0 && !emit.UsesMMX(in) && !in.Writes() && in.Op != isa.VCVTPS2PH && in.Op != isa.WIDE
 }
 
-// arithmetic copies an instruction that may raise an exception.
-func (t *translator) arithmetic(in *isa.Inst) {
+// floatArithmetic translates an instruction that may raise a floating-point exception.
+func (t *translator) floatArithmetic(in *isa.Inst) {
 	if t.trapping {
-		t.attempt(in)
+		t.speculate(in)
 		if t.kinds[in.Pattern].effects.Writes == 0 {
 			return
 		}
 	}
-	t.plain(in) // once more, for the flags, where it has been tried
+	t.copyPlain(in) // after speculate, this runs a comparison again for its flags
 }
 
-// attempt executes an instruction, and leaves as if it hadn't if an exception is to be taken.
-func (t *translator) attempt(in *isa.Inst) {
+// speculate executes an instruction, and exits as if it had not if it raised an unmasked exception.
+func (t *translator) speculate(in *isa.Inst) {
 	k := &t.kinds[in.Pattern]
 	if k.memory != 0 {
-		t.reach(in, access{size: in.Width, aligned: k.aligned})
+		t.resolveMemory(in, access{size: in.Width, aligned: k.aligned})
 	}
-	t.clobber()
+	t.clobberFlags()
 	if k.General.Reg {
-		t.Store(amd64.S64, at(spilledAt), t.read(in.Reg, t1))
+		t.Store(amd64.S64, at(savedVectorsAt), t.readRegister(in.Reg, t1))
 	} else {
-		t.StoreY(at(spilledAt), amd64.Xmm(in.Reg))
+		t.StoreY(at(savedVectorsAt), amd64.Xmm(in.Reg))
 	}
-	t.StMXCSR(at(wasAt))
-	t.operation(in)
-	t.StMXCSR(at(isAt))
-	t.Load(amd64.S32, t1, at(isAt))
-	t.RM(amd64.AND, amd64.S32, t1, at(openAt))
-	t.coldIf(amd64.NE, (*translator).takeBack)
+	t.StMXCSR(at(mxcsrBeforeAt))
+	t.writeOperation(in)
+	t.StMXCSR(at(mxcsrAfterAt))
+	t.Load(amd64.S32, t1, at(mxcsrAfterAt))
+	t.RM(amd64.AND, amd64.S32, t1, at(unmaskedAt))
+	t.coldStubIf(amd64.NE, (*translator).rollBack)
 }
 
-// takeBack is out of line: an exception is to be taken.
-func (t *translator) takeBack(*aside) {
-	in := &t.insts[t.now]
+// rollBack is the stub of speculate. It restores the destination and MXCSR.
+func (t *translator) rollBack(*stub) {
+	in := &t.insts[t.current]
 	if t.kinds[in.Pattern].General.Reg {
-		t.Load(amd64.S64, t1, at(spilledAt))
-		t.set(in.Reg, amd64.S64, t1)
+		t.Load(amd64.S64, t1, at(savedVectorsAt))
+		t.setRegister(in.Reg, amd64.S64, t1)
 	} else {
-		t.LoadY(amd64.Xmm(in.Reg), at(spilledAt))
+		t.LoadY(amd64.Xmm(in.Reg), at(savedVectorsAt))
 	}
-	t.LdMXCSR(at(wasAt))
-	t.leaveNow(t.before(Site{Reason: core.Interpret}))
+	t.LdMXCSR(at(mxcsrBeforeAt))
+	t.exitNow(t.exitBefore(Exit{Reason: core.Interpret}))
 }
 
-// areMasked leaves if an exception may be taken: then the host's MXCSR is not the guest's.
-func (t *translator) areMasked() {
+// exitIfUnmasked exits to the interpreter if the guest has unmasked an exception, because the host's MXCSR
+// then differs from the guest's.
+func (t *translator) exitIfUnmasked() {
 	if t.trapping {
-		t.MI(amd64.CMP, amd64.S32, at(openAt), 0)
-		t.toInterpreter(amd64.NE)
+		t.MI(amd64.CMP, amd64.S32, at(unmaskedAt), 0)
+		t.interpretIf(amd64.NE)
 	}
 }
 
-// SetMXCSR prepares translated code for the guest's, MXCSR is what it has become.
+// SetMXCSR gives translated code the guest's MXCSR, and MXCSR returns the guest's value afterwards.
 func (f *Frame) SetMXCSR(guest uint32) {
-	f.open = Unmasked(guest)
-	f.mxcsr = guest | f.open<<7
+	f.unmasked = Unmasked(guest)
+	f.mxcsr = guest | f.unmasked<<7
 }
 
-func (f *Frame) MXCSR() uint32 { return f.mxcsr &^ (f.open << 7) }
+func (f *Frame) MXCSR() uint32 { return f.mxcsr &^ (f.unmasked << 7) }
 
-// Unmasked are the exceptions that a MXCSR lets be taken.
+// Unmasked returns the exceptions that a value of MXCSR leaves unmasked.
 func Unmasked(mxcsr uint32) uint32 { return ^mxcsr >> 7 & 0x3f }

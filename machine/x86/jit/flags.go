@@ -8,29 +8,28 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// flags says where the guest's arithmetic flags are. They are in the Frame where a trace
-// begins and ends; between, the host's are the guest's until a page check needs those. Few are saved
-// then: where somebody wants them after all, the instruction that made them is executed once more, see
-// remake.
+// flags says where the guest's arithmetic flags are. At the start and end of a trace they are in the Frame.
+// Between, they are the host's flags until a TLB lookup clobbers those. They are seldom saved then: if they
+// are needed after all, the instruction that produced them is executed again (see rematerialize).
 type flags struct {
-	host      bool   // the host's are the guest's
-	saved     bool   // those in the Frame are
-	undefined uint16 // of the host's, those that must be 0 and may not be
-	by        int16  // the instruction that made them, where they are not saved
-	kept      bool   // an operand of that is in the Frame
+	host      bool   // the host's flags are the guest's
+	saved     bool   // Frame.Flags has the guest's flags
+	undefined uint16 // host flags that must read as 0 but may be set
+	producer  int16  // the index of the instruction that produced the flags, if they are not saved
+	kept      bool   // Frame.kept has an operand of the producer
 }
 
-// flow is what an instruction does to the arithmetic flags, as a whole.
-type flow uint8
+// flagUse summarizes what an instruction does to the arithmetic flags.
+type flagUse uint8
 
 const (
-	readsFlags  flow = 1 << iota // or leaves some of them as they were
-	writesFlags                  // all of them
-	mayLeave                     // the trace, before it
+	readsFlags  flagUse = 1 << iota // or it leaves only some of them unchanged
+	writesFlags                     // it replaces all of them
+	mayExit                         // the trace may exit before the instruction
 )
 
-// flowOf says it of an instruction.
-func flowOf(in *isa.Inst) (f flow) {
+// flagUseOf returns the flagUse of an instruction.
+func flagUseOf(in *isa.Inst) (f flagUse) {
 	e := in.Op.Effects()
 	if in.Op.Is(isa.AnyShift) {
 		n, known := emit.ShiftCount(in)
@@ -38,7 +37,7 @@ func flowOf(in *isa.Inst) (f flow) {
 		case !known:
 			e.Reads = isa.Arithmetic
 			if in.Size < 4 {
-				f = mayLeave
+				f = mayExit
 			}
 		case n == 0:
 			e = isa.Effects{}
@@ -51,24 +50,24 @@ func flowOf(in *isa.Inst) (f flow) {
 	case changed != 0:
 		f |= writesFlags
 	}
-	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !stays[in.Op] || emit.UsesMMX(in) || in.Op.Is(isa.Estimate) {
-		f |= mayLeave
+	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !neverExits[in.Op] || emit.UsesMMX(in) || in.Op.Is(isa.Estimate) {
+		f |= mayExit
 	}
 	return f
 }
 
-// save puts the flags into the Frame where they are not there yet. It takes t1.
-func (t *translator) save() {
+// saveFlags stores the guest's flags in the Frame unless they are there already. It clobbers t1.
+func (t *translator) saveFlags() {
 	if t.flags.saved {
 		return
 	}
 	if !t.flags.host {
-		t.remake(&t.insts[t.flags.by], t.flags.kept)
+		t.rematerialize(&t.insts[t.flags.producer], t.flags.kept)
 	}
 	t.Mov(amd64.S64, t1, amd64.RAX)
 	t.FlagsToAX()
 	if u := t.flags.undefined; u != 0 {
-		t.RI(amd64.AND, amd64.S32, amd64.RAX, int32(savedMask(^u)))
+		t.RI(amd64.AND, amd64.S32, amd64.RAX, int32(packedMask(^u)))
 		t.flags.host = false
 	}
 	t.Store(amd64.S16, at(flagsAt), amd64.RAX)
@@ -76,19 +75,20 @@ func (t *translator) save() {
 	t.flags.saved = true
 }
 
-// savedMask is a set of flags as Frame.Flags has them.
-func savedMask(f uint16) uint16 { return uint16(emit.Pack(uint64(f))) }
+// packedMask converts a set of flags to the form of Frame.Flags.
+func packedMask(f uint16) uint16 { return uint16(emit.Pack(uint64(f))) }
 
-// restore makes the host's flags the guest's again, all of them as they must be. It takes t1 and t2.
-func (t *translator) restore() { t.restoreFor(isa.Arithmetic) }
+// restoreFlags makes the host's flags the guest's again, with the undefined ones cleared. It clobbers t1 and
+// t2.
+func (t *translator) restoreFlags() { t.restoreFlagsFor(isa.Arithmetic) }
 
-// restoreFor is restore for who reads some only.
-func (t *translator) restoreFor(reads uint16) {
+// restoreFlagsFor is restoreFlags for an instruction that reads only some flags.
+func (t *translator) restoreFlagsFor(reads uint16) {
 	if t.flags.undefined&reads != 0 {
-		t.save()
+		t.saveFlags()
 	}
 	if !t.flags.host && !t.flags.saved {
-		t.remake(&t.insts[t.flags.by], t.flags.kept)
+		t.rematerialize(&t.insts[t.flags.producer], t.flags.kept)
 		t.flags.host = true
 	}
 	if t.flags.host {
@@ -101,25 +101,26 @@ func (t *translator) restoreFor(reads uint16) {
 	t.flags = flags{host: true, saved: true}
 }
 
-// clobber is called before the host's flags change for another reason than the guest's.
-func (t *translator) clobber() {
-	if t.lost() {
-		t.save()
+// clobberFlags must be called before added code changes the host's flags.
+func (t *translator) clobberFlags() {
+	if t.flagsAtRisk() {
+		t.saveFlags()
 	}
 	t.flags.host = false
 }
 
-// lost reports whether the guest's flags are only the host's, and could not be made again where somebody wants them.
-func (t *translator) lost() bool {
+// flagsAtRisk reports whether the guest's flags exist only in the host's, and could not be rematerialized
+// where they are needed.
+func (t *translator) flagsAtRisk() bool {
 	if !t.flags.host || t.flags.saved {
 		return false
 	}
-	done, kept, ok := remakes(&t.insts[t.flags.by])
+	done, kept, ok := rematerializable(&t.insts[t.flags.producer])
 	if t.flags.kept {
 		done = kept
 	}
-	for i := int(t.flags.by) + 1; i < t.now; i++ {
+	for i := int(t.flags.producer) + 1; i < t.current; i++ {
 		ok = ok && isa.Registers(t.uses[i].writes)&done == 0
 	}
-	return !ok || t.needed(t.now, done) == saved
+	return !ok || t.flagNeed(t.current, done) == saved
 }

@@ -8,106 +8,109 @@ import (
 	"tandem/machine/x86/emit"
 )
 
-// Frame is what translated code finds below its stack pointer. The arrays of the TLB follow in the same object, where
-// Layout says. It holds no pointer that the garbage collector knows: whoever enters translated code keeps alive what the
-// addresses stand for.
+// Frame is the data that translated code addresses below its stack pointer. The TLB's arrays follow in the
+// same object, at the offsets in Layout. The Frame holds addresses that the garbage collector does not see,
+// so whoever enters translated code must keep their objects alive.
 type Frame struct {
-	// Landings are the addresses of the pages that bridges lead to, by their numbers, or NoPage.
-	Landings [NumLandings]uint64
+	// TargetPages has the address of each target page of cross-page links, by number, or NoPage.
+	TargetPages [NumTargetPages]uint64
 
-	Ran     bool                  // whether any of returns may be in use
-	returns [numReturns][2]uint64 // see expect
+	HasReturns bool                  // returns may have entries
+	returns    [numReturns][2]uint64 // see predictReturn
 
-	// Dropped counts pages that are no longer what a trace may have found out: one that has left
-	// for a look-up must not go on then.
+	// Dropped counts invalidations of TLB entries. A trace that exited for a lookup must not resume if the
+	// count has changed, because its windows may be stale.
 	Dropped uint64
 
-	// Masks are the flags that a shift and a rotation by a number of bits define.
-	Masks [2][64]uint16
+	// ShiftMasks has the flags that a shift and a rotation define, by count.
+	ShiftMasks [2][64]uint16
 
-	// entries are the bits of an address that say at which places of the TLB its page is, for loads and stores: see quiet.go.
-	entries [2]uint64
+	// indexBits has the bits of an address that select its TLB slot, for loads and for stores: see
+	// carrychain.go.
+	indexBits [2]uint64
 
-	split [1 + 2*maxSplit/8]uint64 // an address, and the bytes around there
+	split [1 + 2*maxSplit/8]uint64 // an address, and a copy of the bytes around a page boundary
 
-	Target  uint64 // where Enter goes on
-	Address uint64 // the guest's, that missed
-	mxcsr   uint32 // the guest's, with all exceptions masked
-	Host    uint32 // Go's
-	Regs    uint64 // address of the guest's general registers
-	Vectors uint64 // and of its vector registers
-	native  uint64 // the host's stack pointer
-	Upper   uint64 // not 0 if an upper half of a vector register is not 0
+	Target  uint64 // where the entry thunk jumps to
+	Address uint64 // the guest address that missed
+	mxcsr   uint32 // the guest's MXCSR, with all exceptions masked
+	GoMXCSR uint32 // the MXCSR that Go expects
+	Regs    uint64 // the address of the guest's general registers
+	Vectors uint64 // the address of the guest's vector registers
+	goRSP   uint64 // Go's stack pointer
+	Upper   uint64 // not 0 if any upper half of a vector register is not 0
 
-	// What is to be added to the addresses of each base's window, for loads and stores, while a trace runs.
-	found [2][numBases]uint64
+	// The offset from guest to host addresses for each base's window, for loads and for stores, while a trace
+	// runs.
+	windows [2][numBases]uint64
 
-	spilled [3][4]uint64 // vector registers, while an instruction is tried or estimated
-	temps   emit.Scratch // see emit.Synthesize
-	was, is uint32       // MXCSR before and after it
-	open    uint32       // exceptions of floating point that the guest wants to take
+	savedVectors            [3][4]uint64 // vector registers, during speculate, estimate and gather
+	vectorTemps             emit.Scratch // see emit.Synthesize
+	mxcsrBefore, mxcsrAfter uint32       // around a speculated instruction
+	unmasked                uint32       // the floating-point exceptions that the guest has unmasked
 
-	globals [maxGlobals]uint64 // the host's addresses of pages, see globals.go
+	globals [maxGlobals]uint64 // the host addresses of pages: see globals.go
 
-	limit uint64 // the steps that must be left, see loop.go
+	limit uint64 // the fewest steps left with which a loop may iterate: see loop.go
 
-	Site uint64 // behind the call that left
+	ExitRecord uint64 // the address of the last exit's record
 
-	// Within reach of short displacements.
-	page   uint64    // the bits of an address that say in which page it is
-	places [2]uint32 // those that say at which place of the TLB that is, for loads and stores, where place has them
-	spill  [3]uint64 // operands while a further address is looked up
-	kept   uint64    // an operand, for remake
-	Home   [5]uint64 // the guest's registers that have none of the host: see homes
-	Flags  uint64    // arithmetic flags: OF is bit 0, those of LAHF are bits 8 to 15
-	Page   uint64    // the guest's address of the page of code that is executed
-	FS, GS uint64    // bases
+	// The following fields are within reach of 8-bit displacements.
+	pageMask  uint64    // the bits of an address that select its page
+	slotMasks [2]uint32 // the masks of firstSlot, for loads and for stores
+	scratch   [3]uint64 // operands, while a second address is looked up
+	kept      uint64    // an operand for rematerialize
+	Spilled   [5]uint64 // the guest registers that have no host register: see registerMap
+	Flags     uint64    // the arithmetic flags, in the form of emit.Pack
+	Page      uint64    // the guest address of the page of code that is running
+	FS, GS    uint64    // the segment bases
 
-	_ uint64 // calls of thunks push here
+	_ uint64 // a call of a thunk pushes its return address here
 }
 
-// Places of the Frame's fields, from its stack pointer. Sound: the compiler computes them.
+// The offsets of the Frame's fields from the stack pointer. Sound: the compiler computes them.
 const (
-	stackAt    = int32(unsafe.Sizeof(Frame{}))
-	homeAt     = int32(unsafe.Offsetof(Frame{}.Home)) - stackAt
-	flagsAt    = int32(unsafe.Offsetof(Frame{}.Flags)) - stackAt
-	pageAt     = int32(unsafe.Offsetof(Frame{}.Page)) - stackAt
-	fsAt       = int32(unsafe.Offsetof(Frame{}.FS)) - stackAt
-	gsAt       = int32(unsafe.Offsetof(Frame{}.GS)) - stackAt
-	spillAt    = int32(unsafe.Offsetof(Frame{}.spill)) - stackAt
-	targetAt   = int32(unsafe.Offsetof(Frame{}.Target)) - stackAt
-	addressAt  = int32(unsafe.Offsetof(Frame{}.Address)) - stackAt
-	siteAt     = int32(unsafe.Offsetof(Frame{}.Site)) - stackAt
-	mxcsrAt    = int32(unsafe.Offsetof(Frame{}.mxcsr)) - stackAt
-	openAt     = int32(unsafe.Offsetof(Frame{}.open)) - stackAt
-	spilledAt  = int32(unsafe.Offsetof(Frame{}.spilled)) - stackAt
-	tempsAt    = int32(unsafe.Offsetof(Frame{}.temps)) - stackAt
-	globalsAt  = int32(unsafe.Offsetof(Frame{}.globals)) - stackAt
-	wasAt      = int32(unsafe.Offsetof(Frame{}.was)) - stackAt
-	isAt       = int32(unsafe.Offsetof(Frame{}.is)) - stackAt
-	hostAt     = int32(unsafe.Offsetof(Frame{}.Host)) - stackAt
-	regsAt     = int32(unsafe.Offsetof(Frame{}.Regs)) - stackAt
-	vectorsAt  = int32(unsafe.Offsetof(Frame{}.Vectors)) - stackAt
-	nativeAt   = int32(unsafe.Offsetof(Frame{}.native)) - stackAt
-	upperAt    = int32(unsafe.Offsetof(Frame{}.Upper)) - stackAt
-	limitAt    = int32(unsafe.Offsetof(Frame{}.limit)) - stackAt
-	keptAt     = int32(unsafe.Offsetof(Frame{}.kept)) - stackAt
-	splitAt    = int32(unsafe.Offsetof(Frame{}.split)) - stackAt
-	foundAt    = int32(unsafe.Offsetof(Frame{}.found)) - stackAt
-	ranAt      = int32(unsafe.Offsetof(Frame{}.Ran)) - stackAt
-	returnsAt  = int32(unsafe.Offsetof(Frame{}.returns)) - stackAt
-	landingsAt = int32(unsafe.Offsetof(Frame{}.Landings)) - stackAt
-	entriesAt  = int32(unsafe.Offsetof(Frame{}.entries)) - stackAt
-	maskAt     = int32(unsafe.Offsetof(Frame{}.page)) - stackAt
-	placesAt   = int32(unsafe.Offsetof(Frame{}.places)) - stackAt
-	masksAt    = int32(unsafe.Offsetof(Frame{}.Masks)) - stackAt
+	stackAt        = int32(unsafe.Sizeof(Frame{}))
+	spilledAt      = int32(unsafe.Offsetof(Frame{}.Spilled)) - stackAt
+	flagsAt        = int32(unsafe.Offsetof(Frame{}.Flags)) - stackAt
+	pageAt         = int32(unsafe.Offsetof(Frame{}.Page)) - stackAt
+	fsAt           = int32(unsafe.Offsetof(Frame{}.FS)) - stackAt
+	gsAt           = int32(unsafe.Offsetof(Frame{}.GS)) - stackAt
+	scratchAt      = int32(unsafe.Offsetof(Frame{}.scratch)) - stackAt
+	targetAt       = int32(unsafe.Offsetof(Frame{}.Target)) - stackAt
+	addressAt      = int32(unsafe.Offsetof(Frame{}.Address)) - stackAt
+	exitRecordAt   = int32(unsafe.Offsetof(Frame{}.ExitRecord)) - stackAt
+	mxcsrAt        = int32(unsafe.Offsetof(Frame{}.mxcsr)) - stackAt
+	unmaskedAt     = int32(unsafe.Offsetof(Frame{}.unmasked)) - stackAt
+	savedVectorsAt = int32(unsafe.Offsetof(Frame{}.savedVectors)) - stackAt
+	vectorTempsAt  = int32(unsafe.Offsetof(Frame{}.vectorTemps)) - stackAt
+	globalsAt      = int32(unsafe.Offsetof(Frame{}.globals)) - stackAt
+	mxcsrBeforeAt  = int32(unsafe.Offsetof(Frame{}.mxcsrBefore)) - stackAt
+	mxcsrAfterAt   = int32(unsafe.Offsetof(Frame{}.mxcsrAfter)) - stackAt
+	goMXCSRAt      = int32(unsafe.Offsetof(Frame{}.GoMXCSR)) - stackAt
+	regsAt         = int32(unsafe.Offsetof(Frame{}.Regs)) - stackAt
+	vectorsAt      = int32(unsafe.Offsetof(Frame{}.Vectors)) - stackAt
+	goRSPAt        = int32(unsafe.Offsetof(Frame{}.goRSP)) - stackAt
+	upperAt        = int32(unsafe.Offsetof(Frame{}.Upper)) - stackAt
+	limitAt        = int32(unsafe.Offsetof(Frame{}.limit)) - stackAt
+	keptAt         = int32(unsafe.Offsetof(Frame{}.kept)) - stackAt
+	splitAt        = int32(unsafe.Offsetof(Frame{}.split)) - stackAt
+	windowsAt      = int32(unsafe.Offsetof(Frame{}.windows)) - stackAt
+	hasReturnsAt   = int32(unsafe.Offsetof(Frame{}.HasReturns)) - stackAt
+	returnsAt      = int32(unsafe.Offsetof(Frame{}.returns)) - stackAt
+	targetPagesAt  = int32(unsafe.Offsetof(Frame{}.TargetPages)) - stackAt
+	indexBitsAt    = int32(unsafe.Offsetof(Frame{}.indexBits)) - stackAt
+	pageMaskAt     = int32(unsafe.Offsetof(Frame{}.pageMask)) - stackAt
+	slotMasksAt    = int32(unsafe.Offsetof(Frame{}.slotMasks)) - stackAt
+	shiftMasksAt   = int32(unsafe.Offsetof(Frame{}.ShiftMasks)) - stackAt
 )
 
-// Each look-up names these two, and would be longer if they were farther away.
-const _ = uint32(maskAt+128) + uint32(placesAt+128)
+// Every TLB lookup uses these two fields, so they must be within reach of 8-bit displacements.
+const _ = uint32(pageMaskAt+128) + uint32(slotMasksAt+128)
 
-// StackAt is where the stack pointer points to, in a Frame.
+// StackAt is the offset in a Frame that the stack pointer points to.
 const StackAt = stackAt
 
-// Stack is what the stack pointer is there. Sound: it is the end of the Frame, behind which its object goes on.
+// Stack returns the stack pointer for translated code. Sound: it is the end of the Frame, and the enclosing
+// object continues after it.
 func (f *Frame) Stack() unsafe.Pointer { return unsafe.Add(unsafe.Pointer(f), stackAt) }

@@ -7,32 +7,33 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// gathered are the sizes of an index and of an element, for instructions that load from addresses that a vector has.
-var gathered = [isa.NumOps][2]uint8{
+// gatherSizes has the size of an index and of an element for each gather instruction.
+var gatherSizes = [isa.NumOps][2]uint8{
 	isa.VPGATHERDD: {4, 4}, isa.VPGATHERDQ: {4, 8}, isa.VPGATHERQD: {8, 4}, isa.VPGATHERQQ: {8, 8},
 	isa.VGATHERDPS: {4, 4}, isa.VGATHERDPD: {4, 8}, isa.VGATHERQPS: {8, 4}, isa.VGATHERQPD: {8, 8},
 }
 
 func init() {
 	for _, op := range isa.Gather.Ops() {
-		systems[op] = system{write: (*translator).gather, who: floats, with: ofVectors}
+		specials[op] = special{write: (*translator).gather, needs: vectorsOn, subset: ofVectors}
 	}
 }
 
-// canGather reports whether one is addressed as usual, with registers that processors accept.
+// canGather reports whether a gather has a usual address and a valid combination of registers.
 func canGather(in *isa.Inst) bool {
 	return in.Reg != in.V && in.Reg != in.Index && in.V != in.Index && in.Base < isa.RIP && in.Addr == 8 && in.Seg != isa.FS && in.Seg != isa.GS
 }
 
-// gather loads one element after the other into a copy of the vector. If a page is missing nothing has happened yet.
+// gather loads the elements one by one into a copy of the destination, so a TLB miss leaves the guest's state
+// unchanged.
 func (t *translator) gather(in *isa.Inst) {
-	index, size := gathered[in.Op][0], gathered[in.Op][1]
+	index, size := gatherSizes[in.Op][0], gatherSizes[in.Op][1]
 	length := uint8(16)
 	if in.Flags&isa.Long != 0 {
 		length = 32
 	}
-	const result, indices, chosen = spilledAt, spilledAt + 32, spilledAt + 64
-	t.begin()
+	const result, indices, chosen = savedVectorsAt, savedVectorsAt + 32, savedVectorsAt + 64
+	t.beginRestartable()
 	t.StoreY(at(result), amd64.Xmm(in.Reg))
 	t.StoreY(at(indices), amd64.Xmm(in.Index))
 	t.StoreY(at(chosen), amd64.Xmm(in.V))
@@ -46,8 +47,8 @@ func (t *translator) gather(in *isa.Inst) {
 		} else {
 			t.LoadSX(amd64.S32, amd64.S64, t1, from)
 		}
-		t.Lea(amd64.S64, t0, amd64.Mem{Base: t.read(in.Base, t0), Index: t1, Scale: 1 << in.Scale, Disp: in.Disp})
-		t.page(int32(size), access{size: size})
+		t.Lea(amd64.S64, t0, amd64.Mem{Base: t.readRegister(in.Base, t0), Index: t1, Scale: 1 << in.Scale, Disp: in.Disp})
+		t.lookupPage(int32(size), access{size: size})
 		t.Load(sizes[size], t1, amd64.At(t0, 0))
 		t.Store(sizes[size], at(result+i*int32(size)), t1)
 		t.Bind(skip)
@@ -56,5 +57,5 @@ func (t *translator) gather(in *isa.Inst) {
 		t.StoreImm(amd64.S64, at(result+i), 0)
 	}
 	t.LoadY(amd64.Xmm(in.Reg), at(result))
-	t.PackedXX(amd64.PXOR, amd64.VEX128, amd64.Xmm(in.V), amd64.Xmm(in.V)) // the mask ends as 0
+	t.PackedXX(amd64.PXOR, amd64.VEX128, amd64.Xmm(in.V), amd64.Xmm(in.V)) // a gather clears its mask
 }

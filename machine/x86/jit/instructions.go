@@ -15,14 +15,14 @@ import (
 // writer translates one instruction.
 type writer func(t *translator, in *isa.Inst)
 
-// stays are integer instructions by which a trace is not left, but for their memory operands.
-var stays [isa.NumOps]bool
+// neverExits marks the integer operations that cannot exit the trace, except through their memory operand.
+var neverExits [isa.NumOps]bool
 
-// writers are the integer instructions that are translated; the others are the interpreter's.
+// writers has the function that translates each integer operation, except for those in specials.
 var writers = func() (w [isa.NumOps]writer) {
 	for op := range isa.NumOps {
 		if emit.IsCopiedInteger(op) {
-			w[op] = (*translator).plain
+			w[op] = (*translator).copyPlain
 		}
 	}
 	for _, op := range isa.AnyShift.Ops() {
@@ -30,7 +30,7 @@ var writers = func() (w [isa.NumOps]writer) {
 	}
 	w[isa.LEA], w[isa.MOVZX] = (*translator).lea, (*translator).zeroExtend
 	for op := range w {
-		stays[op] = w[op] != nil
+		neverExits[op] = w[op] != nil
 	}
 	for _, op := range isa.Jcc.Ops() {
 		w[op] = (*translator).branch
@@ -43,15 +43,15 @@ var writers = func() (w [isa.NumOps]writer) {
 	w[isa.STOS], w[isa.MOVS] = (*translator).strings, (*translator).strings
 	w[isa.BSF], w[isa.BSR] = (*translator).bitScan, (*translator).bitScan
 	w[isa.DIV], w[isa.IDIV] = (*translator).divide, (*translator).divide
-	w[isa.LEAVE] = (*translator).leave
+	w[isa.LEAVE] = (*translator).leaveFrame
 	w[isa.PUSH], w[isa.POP] = (*translator).push, (*translator).pop
 	w[isa.JMP], w[isa.CALL], w[isa.RET] = (*translator).jump, (*translator).call, (*translator).ret
 	return w
 }()
 
-// distant reports whether an instruction names a place nearly 2 GiB on, which from the beginning of the page is more than
-// that.
-func distant(in *isa.Inst) bool {
+// outOfReach reports whether an instruction refers to an address almost 2 GiB ahead, whose offset from the
+// start of the page does not fit in 32 bits.
+func outOfReach(in *isa.Inst) bool {
 	by := int64(0)
 	switch {
 	case in.Flags&isa.Mem != 0 && in.Base == isa.RIP:
@@ -62,13 +62,13 @@ func distant(in *isa.Inst) bool {
 	return int64(next(in))+by > math.MaxInt32
 }
 
-// copies reports whether an instruction is translated.
-func (t *translator) copies(in *isa.Inst) bool {
-	if distant(in) || t.word == shortWord && !t.copiesCompat(in) {
+// canTranslate reports whether this translator translates an instruction.
+func (t *translator) canTranslate(in *isa.Inst) bool {
+	if outOfReach(in) || t.word == shortWord && !t.supportsCompat(in) {
 		return false
 	}
-	if s := systemOf(in); s != nil {
-		return s.fits(t, in)
+	if s := specialOf(in); s != nil {
+		return s.canTranslate(t, in)
 	}
 	if !t.Supports(in, t.code[in.Off:]) {
 		return false
@@ -77,18 +77,19 @@ func (t *translator) copies(in *isa.Inst) bool {
 	case isa.NOP, isa.PREFETCH, isa.CLFLUSH:
 		return true
 	case isa.MOVZX:
-		return in.Size >= 4 || t.encodes(in)
+		return in.Size >= 4 || t.canEncode(in)
 	case isa.DIV:
 		return in.Flags&isa.Mem != 0 || in.RM < isa.AH
 	}
-	if in.Op.Is(isa.SIMD) && (!t.vectors || t.trapping && in.Op.Is(isa.SIMDFloat) && !t.tries(in)) {
+	if in.Op.Is(isa.SIMD) && (!t.vectors || t.trapping && in.Op.Is(isa.SIMDFloat) && !t.canRollBack(in)) {
 		return false
 	}
-	return t.encodes(in)
+	return t.canEncode(in)
 }
 
-// encodes reports whether copy can write an instruction: AH to BH exist only without REX.
-func (t *translator) encodes(in *isa.Inst) bool {
+// canEncode reports whether an instruction can be encoded with the host's registers. AH to BH exist only
+// without a REX prefix.
+func (t *translator) canEncode(in *isa.Inst) bool {
 	f := in.General()
 	high, rex := false, false
 	for _, r := range [...]struct {
@@ -101,88 +102,89 @@ func (t *translator) encodes(in *isa.Inst) bool {
 		if r.n >= isa.AH {
 			high = true
 		} else {
-			rex = rex || homes[r.n] >= amd64.R8
+			rex = rex || registerMap[r.n] >= amd64.R8
 		}
 	}
 	return !high || !rex && in.Flags&isa.REX == 0
 }
 
-// writerOf is what translates an instruction, if anything does.
+// writerOf returns the function that translates an instruction, or nil.
 func writerOf(in *isa.Inst) writer {
-	if s := systemOf(in); s != nil {
+	if s := specialOf(in); s != nil {
 		return s.write
 	}
 	if emit.UsesMMX(in) {
-		return (*translator).floating
+		return (*translator).x87
 	}
 	if in.Op.Is(isa.SIMDFloat) {
-		return (*translator).arithmetic
+		return (*translator).floatArithmetic
 	}
 	if in.Op.Is(isa.SIMD) {
-		return (*translator).plain
+		return (*translator).copyPlain
 	}
 	return writers[in.Op]
 }
 
-// plain copies an instruction with its operands and says what became of the flags.
-func (t *translator) plain(in *isa.Inst) { t.copied(in, t.kinds[in.Pattern].effects) }
+// copyPlain copies an instruction with the host's operands, and records its effect on the flags.
+func (t *translator) copyPlain(in *isa.Inst) { t.copyWithEffects(in, t.kinds[in.Pattern].effects) }
 
-func (t *translator) copied(in *isa.Inst, e isa.Effects) {
-	first := len(t.asides)
+func (t *translator) copyWithEffects(in *isa.Inst, e isa.Effects) {
+	first := len(t.stubs)
 	if in.Flags&isa.Mem != 0 {
 		k := &t.kinds[in.Pattern]
-		t.reach(in, access{size: in.Width, store: k.stores, aligned: k.aligned, masked: emit.IsMasked(in)})
+		t.resolveMemory(in, access{size: in.Width, store: k.stores, aligned: k.aligned, masked: emit.IsMasked(in)})
 	}
 	changed := (e.Writes | e.Undefined) & isa.Arithmetic
 	if changed != 0 && changed != isa.Arithmetic {
-		if !t.unseen(t.now + 1) {
-			t.restore()
+		if !t.flagsDead(t.current + 1) {
+			t.restoreFlags()
 		}
 	} else if reads := e.Reads & isa.Arithmetic; reads != 0 {
-		t.restoreFor(reads)
+		t.restoreFlagsFor(reads)
 	}
-	kept := changed == isa.Arithmetic && t.plan(in)
-	t.operation(in)
+	kept := changed == isa.Arithmetic && t.keepOperand(in)
+	t.writeOperation(in)
 	if in.Op.Is(isa.SIMD) && in.Writes() {
-		for i := first; i < len(t.asides); i++ {
-			t.asides[i].done = int32(t.Here())
+		for i := first; i < len(t.stubs); i++ {
+			t.stubs[i].done = int32(t.Here())
 		}
 	}
 	if changed != 0 {
-		t.flags = flags{host: true, undefined: t.flags.undefined&^changed | e.Undefined, by: int16(t.now), kept: kept}
+		t.flags = flags{host: true, undefined: t.flags.undefined&^changed | e.Undefined, producer: int16(t.current), kept: kept}
 		if emit.HostClearsAF(in.Op) {
 			t.flags.undefined = 0
 		}
 	}
 }
 
-// zeroExtend is MOVZX. AH to BH beside a register that needs REX, as AES by tables has them, take a detour.
+// zeroExtend translates MOVZX. Table-based AES moves AH to BH into registers that need REX on the host, which
+// takes a detour through t1.
 func (t *translator) zeroExtend(in *isa.Inst) {
-	if t.encodes(in) {
-		t.plain(in)
+	if t.canEncode(in) {
+		t.copyPlain(in)
 		return
 	}
 	t.Rorx(amd64.S64, t1, amd64.Reg(in.RM-isa.AH), 8)
 	t.MovZX(amd64.S8, t1, t1)
-	t.set(in.Reg, amd64.S64, t1)
+	t.setRegister(in.Reg, amd64.S64, t1)
 }
 
-// reach finds the memory operand for operation. One beside AH to BH can have no register that
-// needs REX.
-func (t *translator) reach(in *isa.Inst, a access) {
+// resolveMemory looks up the memory operand for writeOperation. In an instruction with AH to BH, the operand
+// must use no register that needs REX.
+func (t *translator) resolveMemory(in *isa.Inst, a access) {
 	t.mem = t.operand(in, a)
 	if t.mem.Index >= amd64.R8 && in.Reg >= isa.AH && in.General().Reg {
 		t.Lea(amd64.S64, t0, t.mem)
-		t.mem, t.held = amd64.At(t0, 0), held{}
+		t.mem, t.inT0 = amd64.At(t0, 0), t0Content{}
 	}
 }
 
-// operation writes the instruction itself, with those registers that are in the Frame loaded
-// before and stored after it.
-func (t *translator) operation(in *isa.Inst) {
+// writeOperation writes the instruction itself. It loads spilled registers into temps before it, and stores
+// them after it.
+func (t *translator) writeOperation(in *isa.Inst) {
 	k := &t.kinds[in.Pattern]
 	if t.Synthesizes(in) {
-		t.Synthesize(in, at(tempsAt), func() amd64.Mem { return t.mem })
+		t.Synthesize(in, at(vectorTempsAt), func() amd64.Mem { return t.mem })
 		return
 	}
 	o := emit.Operands{Reg: amd64.Reg(in.Reg), RM: amd64.Reg(in.RM), V: amd64.Reg(in.V)}
@@ -190,36 +192,36 @@ func (t *translator) operation(in *isa.Inst) {
 		o.Mem = &t.mem
 	}
 	if k.General.Reg && in.Reg < isa.AH {
-		o.Reg = homes[in.Reg]
+		o.Reg = registerMap[in.Reg]
 	}
 	if k.General.RM && in.RM < isa.AH {
-		o.RM = homes[in.RM]
+		o.RM = registerMap[in.RM]
 	}
 	if k.General.V {
-		o.V = homes[in.V]
+		o.V = registerMap[in.V]
 	}
-	if (o.Reg|o.RM|o.V)&inFrame == 0 {
+	if (o.Reg|o.RM|o.V)&spilledBit == 0 {
 		t.Copy(in, &k.Form, t.code[in.Off:], o)
 		return
 	}
-	free := []amd64.Reg{t1, t2, t0} // memory has t0, and leaves two registers at most
-	var temps [16]amd64.Reg         // of the guest's registers, 0 for none
+	free := []amd64.Reg{t1, t2, t0} // a memory operand uses t0, but then at most two fields are registers
+	var temps [16]amd64.Reg         // the temp of each guest register, or 0
 	var used uint16
-	u := t.uses[t.now]
+	u := t.uses[t.current]
 	for _, r := range [...]struct {
 		guest uint8
 		host  *amd64.Reg
 	}{{in.RM, &o.RM}, {in.Reg, &o.Reg}, {in.V, &o.V}} {
-		if *r.host&inFrame == 0 {
+		if *r.host&spilledBit == 0 {
 			continue
 		}
 		if temps[r.guest&15] == 0 {
 			if free[0] == t0 {
-				t.held = held{}
+				t.inT0 = t0Content{}
 			}
 			temps[r.guest&15], free = free[0], free[1:]
 			if used |= 1 << r.guest; u.reads>>r.guest&1 != 0 {
-				t.Load(amd64.S64, temps[r.guest&15], home(*r.host))
+				t.Load(amd64.S64, temps[r.guest&15], spillSlot(*r.host))
 			}
 		}
 		*r.host = temps[r.guest&15]
@@ -227,115 +229,116 @@ func (t *translator) operation(in *isa.Inst) {
 	t.Copy(in, &k.Form, t.code[in.Off:], o)
 	for rest := used & u.writes; rest != 0; rest &= rest - 1 {
 		guest := bits.TrailingZeros16(rest)
-		t.Store(amd64.S64, home(homes[guest]), temps[guest])
+		t.Store(amd64.S64, spillSlot(registerMap[guest]), temps[guest])
 	}
 }
 
-// lea computes an address, which has no segment here.
+// lea translates LEA, which ignores segments.
 func (t *translator) lea(in *isa.Inst) {
 	size := amd64.S64
 	if in.Size == 4 {
 		size = amd64.S32
 	}
 	if in.Base >= 16 || in.Addr == 4 {
-		t.address(in)
-		t.set(in.Reg, size, t0)
+		t.effectiveAddress(in)
+		t.setRegister(in.Reg, size, t0)
 		return
 	}
-	m := amd64.Mem{Base: t.read(in.Base, t1), Disp: in.Disp}
+	m := amd64.Mem{Base: t.readRegister(in.Base, t1), Disp: in.Disp}
 	if in.Index != isa.None {
-		m.Index, m.Scale = t.read(in.Index, t2), 1<<in.Scale
+		m.Index, m.Scale = t.readRegister(in.Index, t2), 1<<in.Scale
 	}
-	to := homes[in.Reg]
-	if to&inFrame == 0 {
+	to := registerMap[in.Reg]
+	if to&spilledBit == 0 {
 		t.Lea(size, to, m)
 		return
 	}
 	t.Lea(size, t1, m)
-	t.Store(amd64.S64, home(to), t1)
+	t.Store(amd64.S64, spillSlot(to), t1)
 }
 
-// set gives a register of the guest a value.
-func (t *translator) set(guest uint8, size amd64.Size, from amd64.Reg) {
-	r := homes[guest]
-	if r&inFrame == 0 {
+// setRegister sets a guest register to the value of a host register.
+func (t *translator) setRegister(guest uint8, size amd64.Size, from amd64.Reg) {
+	r := registerMap[guest]
+	if r&spilledBit == 0 {
 		t.Mov(size, r, from)
 		return
 	}
 	if size == amd64.S32 {
 		t.Mov(size, from, from)
 	}
-	t.Store(amd64.S64, home(r), from)
+	t.Store(amd64.S64, spillSlot(r), from)
 }
 
-// prefetch names what is at the first place in the TLB that the page would have. If that is another one's it brings the wrong
-// bytes near, which nobody notices.
+// prefetch uses the entry in the page's first TLB slot without checking its tag. If that entry belongs to
+// another page, the wrong bytes are prefetched, which is harmless.
 func (t *translator) prefetch(in *isa.Inst) {
 	if in.Seg == isa.FS || in.Seg == isa.GS {
 		return
 	}
-	t.clobber()
-	t.address(in)
-	t.place(t0, false, 0)
-	t.Load(amd64.S64, t1, t1entry(t.array(false)+8))
+	t.clobberFlags()
+	t.effectiveAddress(in)
+	t.firstSlot(t0, false, 0)
+	t.Load(amd64.S64, t1, t1entry(t.tlbArray(false)+8))
 	t.mem = amd64.Mem{Base: t0, Index: t1, Scale: 1}
-	t.operation(in)
+	t.writeOperation(in)
 }
 
-// bitScan leaves its destination as it is if there is no bit: hosts differ in that.
+// bitScan translates BSF and BSR. If the source is 0 the destination must stay unchanged, which not all hosts
+// guarantee.
 func (t *translator) bitScan(in *isa.Inst) {
 	size := amd64.S64
 	if in.Size == 4 {
 		size = amd64.S32
 	}
 	if in.Flags&isa.Mem != 0 {
-		t.reach(in, access{size: in.Width})
-		t.clobber()
+		t.resolveMemory(in, access{size: in.Width})
+		t.clobberFlags()
 		t.MI(amd64.CMP, size, t.mem, 0)
 	} else {
-		t.clobber()
-		r := t.read(in.RM, t1)
+		t.clobberFlags()
+		r := t.readRegister(in.RM, t1)
 		t.Test(size, r, r)
 	}
 	none := t.NewLabel()
 	t.JccShort(amd64.E, none)
-	t.operation(in)
+	t.writeOperation(in)
 	t.Bind(none)
-	t.flags = flags{host: true, undefined: isa.Arithmetic &^ isa.ZF, by: int16(t.now)}
+	t.flags = flags{host: true, undefined: isa.Arithmetic &^ isa.ZF, producer: int16(t.current)}
 }
 
-// divide leaves to the interpreter what may fault: a quotient that is too large. So it does
-// with some that are not, where the upper half of the dividend is no mere sign.
+// divide translates DIV and IDIV. It exits to the interpreter if the quotient might overflow. For IDIV that
+// is whenever the upper half of the dividend is more than a sign extension.
 func (t *translator) divide(in *isa.Inst) {
 	size := sizes[in.Size]
 	if in.Flags&isa.Mem != 0 {
 		t.Load(size, t2, t.operand(in, access{size: in.Width}))
-		t.clobber()
+		t.clobberFlags()
 	} else {
-		t.clobber()
-		t.Mov(size, t2, t.read(in.RM, t2))
+		t.clobberFlags()
+		t.Mov(size, t2, t.readRegister(in.RM, t2))
 	}
-	interpret := Site{Reason: core.Interpret}
+	interpret := Exit{Reason: core.Interpret}
 	if in.Op == isa.DIV {
 		upper := amd64.RDX
-		if size == amd64.S8 { // it is AH
+		if size == amd64.S8 { // the upper half is AH
 			upper = t1
 			t.Mov(amd64.S64, t1, amd64.RAX)
 			t.ShiftI(amd64.SHR, amd64.S32, t1, 8)
 		}
 		t.RR(amd64.CMP, size, upper, t2)
-		t.leaveIf(amd64.AE, interpret)
+		t.exitIf(amd64.AE, interpret)
 		t.Unary(amd64.DIV, size, t2)
 	} else {
 		t.Mov(size, t1, amd64.RAX)
 		t.ShiftI(amd64.SAR, size, t1, 8*in.Size-1)
 		t.RR(amd64.CMP, size, t1, amd64.RDX)
-		t.leaveIf(amd64.NE, interpret)
+		t.exitIf(amd64.NE, interpret)
 		t.Lea(size, t1, amd64.At(t2, 1))
-		t.RI(amd64.CMP, size, t1, 1) // 0 and -1 divide nothing
-		t.leaveIf(amd64.BE, interpret)
+		t.RI(amd64.CMP, size, t1, 1) // the divisors 0 and -1 may fault
+		t.exitIf(amd64.BE, interpret)
 		t.Unary(amd64.IDIV, size, t2)
 	}
-	t.StoreImm(amd64.S16, at(flagsAt), 0) // all undefined
+	t.StoreImm(amd64.S16, at(flagsAt), 0) // all flags are undefined, so 0
 	t.flags = flags{saved: true}
 }

@@ -7,25 +7,26 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// kind is what the translator knows of an instruction without its registers and numbers. It finds that out once for each
-// isa.Pattern, and has it in one place: whoever translates finds little in the processor's caches.
+// kind holds what the translator knows about an instruction apart from its registers and immediates. It is
+// worked out once for each isa.Pattern and kept in one struct, because translation runs with cold processor
+// caches.
 type kind struct {
 	emit.Form
-	write   writer
-	effects isa.Effects
-	flow    flow
-	near    bool // it may lead to another place of its page
-	ends    bool // its trace, always
-	counts  bool // what it does to flags depends on a number
-	stores  bool
-	aligned bool            // its memory operand must be
-	copied  [2][2][2]answer // by user, vectors and trapping
+	write     writer
+	effects   isa.Effects
+	flagUse   flagUse
+	direct    bool // it is a direct jump or call, which may stay in its page
+	ends      bool // it always ends its trace
+	shifts    bool // its effect on the flags depends on a count
+	stores    bool
+	aligned   bool            // its memory operand must be aligned
+	supported [2][2][2]answer // indexed by user, vectors and trapping
 
 	memory uint16 // 1 if it has a memory operand
 	bases  uint16 // the registers by which it accesses the stack
 }
 
-// answer is one that may depend on registers and numbers.
+// answer caches the result of canTranslate for a kind.
 type answer uint8
 
 const (
@@ -34,10 +35,10 @@ const (
 	depends
 )
 
-// kinds are those of patterns, and behind them those of the instructions of a trace that have none.
-type kinds [isa.NumPatterns + maxRound]kind
+// kinds has an entry for each pattern, followed by those that instructions without a pattern borrow.
+type kinds [isa.NumPatterns + maxIteration]kind
 
-// of returns what is known of the instruction at a place of its trace, whose bytes are b.
+// of returns the kind of the instruction with an index in its trace, whose bytes are b.
 func (ks *kinds) of(in *isa.Inst, place int, b []byte) *kind {
 	borrowed := emit.FormIndex(in, place)
 	k := &ks[in.Pattern]
@@ -49,9 +50,9 @@ func (ks *kinds) of(in *isa.Inst, place int, b []byte) *kind {
 
 func (k *kind) learn(in *isa.Inst, b []byte) {
 	*k = kind{
-		write: writerOf(in), effects: in.Op.Effects(), flow: flowOf(in),
-		ends: in.Op != isa.JMP && leaves(in), counts: in.Op.Is(isa.AnyShift),
-		near:   in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc)),
+		write: writerOf(in), effects: in.Op.Effects(), flagUse: flagUseOf(in),
+		ends: in.Op != isa.JMP && endsTrace(in), shifts: in.Op.Is(isa.AnyShift),
+		direct: in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc)),
 		stores: in.Writes(), aligned: emit.NeedsAlignment(in),
 	}
 	if in.Flags&isa.Mem != 0 {
@@ -59,7 +60,7 @@ func (k *kind) learn(in *isa.Inst, b []byte) {
 	}
 	k.Learn(in, b)
 	probe := emit.Marked(in)
-	for _, base := range [...]uint8{isa.RSP, isa.RBP} { // of PUSH, say
+	for _, base := range [...]uint8{isa.RSP, isa.RBP} { // as in PUSH or LEAVE
 		_, _, loads := registerAccess(&probe, base, false)
 		_, _, stores := registerAccess(&probe, base, true)
 		if loads || stores {
@@ -68,36 +69,36 @@ func (k *kind) learn(in *isa.Inst, b []byte) {
 	}
 }
 
-// usesOf are the general registers that an instruction reads and writes.
+// usesOf returns the general registers that an instruction reads and writes.
 func (k *kind) usesOf(in *isa.Inst) uses {
 	reads, writes := k.Uses(in)
 	return uses{reads, writes, k.bases | k.memory<<(in.Base&31)} // isa.None and isa.RIP are shifted out
 }
 
-func (k *kind) flowOf(in *isa.Inst) flow {
-	if k.counts {
-		return flowOf(in)
+func (k *kind) flagUseOf(in *isa.Inst) flagUse {
+	if k.shifts {
+		return flagUseOf(in)
 	}
-	return k.flow
+	return k.flagUse
 }
 
-// copiesKind is copies, asked for once where that is enough.
-func (t *translator) copiesKind(k *kind, in *isa.Inst) bool {
+// canTranslateKind is canTranslate with the answer cached, where it holds for all instructions of the kind.
+func (t *translator) canTranslateKind(k *kind, in *isa.Inst) bool {
 	a := t.answerFor(k)
-	if *a == yes && in.Reg < isa.AH && in.RM < isa.AH && in.Base != isa.RIP && !k.near {
+	if *a == yes && in.Reg < isa.AH && in.RM < isa.AH && in.Base != isa.RIP && !k.direct {
 		return true
 	}
-	ok := t.copies(in)
+	ok := t.canTranslate(in)
 	if ok && *a == unknown {
 		*a = yes
-		if systemOf(in) != nil || emit.DependsOnOperands(in) {
+		if specialOf(in) != nil || emit.DependsOnOperands(in) {
 			*a = depends
 		}
 	}
 	return ok
 }
 
-// answerFor is what is known of that, for the code at hand.
+// answerFor returns the cached answer for the mode of the current trace.
 func (t *translator) answerFor(k *kind) *answer {
-	return &k.copied[index(t.user)][index(t.vectors)][index(t.trapping)]
+	return &k.supported[index(t.user)][index(t.vectors)][index(t.trapping)]
 }

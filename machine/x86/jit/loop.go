@@ -8,87 +8,93 @@ import (
 	"tandem/machine/jit/amd64"
 )
 
-// A trace that ends where it begins is written for two rounds. The first is as any trace. The second begins with the windows that
-// the first has left, and goes back to itself:
+// A trace that ends where it starts can be optimized as a loop, by peeling its first iteration. The first
+// iteration is like any trace. The second starts with the windows that the first has left, and jumps back to
+// itself:
 //
-//	head     steps left -= length of a round; too few: go on in the trace that was there before
-//	         the first round
-//	         limit = the steps left when a window comes to its page's end
-//	steady   steps left -= length of a round; below limit: give them back, and go to head
-//	         the second round, where nothing is looked for that moves by the same in each
+//	head     subtract an iteration's steps; if too few are left, go to the unoptimized trace
+//	         the first iteration
+//	         limit = the steps left when the first window will reach the end of its page
+//	steady   subtract an iteration's steps; if below limit, add them back and go to head
+//	         the second iteration, without lookups for bases that move by a constant
 //
-// The flags of the last comparison stay in the operands that it had.
+// The flags of the last comparison are not saved, because they can be rematerialized from its operands.
 //
-// Most loops end after a few rounds, and their traces would only be longer. So a trace is written so when it is found at work: where the
-// time is up.
+// Most loops end after a few iterations, and would only get longer code. So a trace is optimized only when a
+// step budget runs out in it, which samples the hot loops.
 
-// GoRound writes the trace at an offset of a page anew if that is a loop. It is asked once for each, and reports whether it did.
-func (c *Cache) GoRound(p *Page, off uint16, code Code) bool {
+// OptimizeLoop translates the trace at an offset of a page again if it is a loop, and reports whether it did.
+// It tries only once for each trace.
+func (c *Cache) OptimizeLoop(p *Page, off uint16, code Code) bool {
 	h := p.find(off)
 	if h == nil || h.at == 0 || h.tried || c.Full() {
 		return false
 	}
-	h.tried, c.tr.looping, c.tr.short = true, true, int(h.at)
+	h.tried, c.tr.looping, c.tr.fallback = true, true, int(h.at)
 	defer func() { c.tr.looping = false }()
 	return c.Translate(p, off, code)
 }
 
-// maxStride is how far a base may move in a round: a window that has to be found in each is none.
+// maxStride is how far a base may move in one iteration. With more, its window would be looked up again too
+// often.
 const maxStride = 256
 
-// rounds are written twice; the third is for who looks ahead.
-const rounds = 3
+// unrolled is how many iterations the translator holds. It writes two; the third is for the analyses that
+// look ahead.
+const unrolled = 3
 
-// loops reports whether the trace at hand ends where it begins, and has nothing but what can be repeated.
-func (t *translator) loops(off uint16) bool {
+// isLoop reports whether the current trace ends where it starts and has only instructions that can be
+// repeated.
+func (t *translator) isLoop(off uint16) bool {
 	last := len(t.insts) - 1
-	if t.barred || leaves(&t.insts[last]) || t.following(last) != off {
+	if t.thenInterpret || endsTrace(&t.insts[last]) || t.following(last) != off {
 		return false
 	}
 	for i := range t.insts {
-		if s := systemOf(&t.insts[i]); s != nil && !s.computes() {
+		if s := specialOf(&t.insts[i]); s != nil && !s.onlyComputes() {
 			return false
 		}
 	}
 	return true
 }
 
-// repeat has the instructions of a round followed by those of others.
-func (t *translator) repeat() {
-	n := t.round
-	for i := n; i < rounds*n; i += n {
+// unroll appends copies of the first iteration's instructions.
+func (t *translator) unroll() {
+	n := t.iteration
+	for i := n; i < unrolled*n; i += n {
 		copy(t.all[i:], t.all[:n])
 		copy(t.uses[i:], t.uses[:n])
-		copy(t.flow[i:], t.flow[:n])
+		copy(t.flagUse[i:], t.flagUse[:n])
 		copy(t.taken[i:], t.taken[:n])
-		t.flow[i] |= mayLeave // where time is up
+		t.flagUse[i] |= mayExit // the step budget is checked here
 	}
-	t.insts = t.all[:rounds*n]
+	t.insts = t.all[:unrolled*n]
 }
 
-// steady writes the second round behind the first, which begins at a place of the cache. It reports whether that leads to itself.
-func (t *translator) steady(head int) bool {
-	t.clobber()
-	t.held = held{}
-	limited := t.limit()
-	flags, windows := t.flags, t.windows // as each round finds them
+// writeSteadyState writes the second iteration after the first, which starts at head. It reports whether the
+// second ends in the state in which it started, and so can jump back to itself.
+func (t *translator) writeSteadyState(head int) bool {
+	t.clobberFlags()
+	t.inT0 = t0Content{}
+	limited := t.writeLimit()
+	flags, windows := t.flags, t.windows // as each iteration finds them
 	begin := t.Here()
-	t.RI(amd64.SUB, amd64.S64, steps, int32(t.round))
+	t.RI(amd64.SUB, amd64.S64, steps, int32(t.iteration))
 	short := amd64.S
 	if limited {
 		t.RM(amd64.CMP, amd64.S64, steps, at(limitAt))
 		short = amd64.L
 	}
-	t.coldIf(short, (*translator).startsAnew).back = int32(head)
-	t.writeRound()
-	t.clobber()
+	t.coldStubIf(short, (*translator).restartLoop).back = int32(head)
+	t.writeIteration()
+	t.clobberFlags()
 	if flags.saved {
-		t.save()
+		t.saveFlags()
 	}
-	if flags.by += int16(t.round); flags.saved != t.flags.saved || !flags.saved && flags != t.flags {
+	if flags.producer += int16(t.iteration); flags.saved != t.flags.saved || !flags.saved && flags != t.flags {
 		return false
 	}
-	t.carryWindows()
+	t.advanceWindows()
 	if t.windows != windows {
 		return false
 	}
@@ -96,17 +102,17 @@ func (t *translator) steady(head int) bool {
 	return true
 }
 
-// startsAnew is out of line: a window comes to its page's end, or too few steps are left.
-func (t *translator) startsAnew(x *aside) {
-	t.save()
-	t.Lea(amd64.S64, steps, amd64.At(steps, int32(t.round)))
-	t.goBack(x)
+// restartLoop is the stub for when a window reaches the end of its page, or too few steps are left.
+func (t *translator) restartLoop(x *stub) {
+	t.saveFlags()
+	t.Lea(amd64.S64, steps, amd64.At(steps, int32(t.iteration)))
+	t.returnToTrace(x)
 }
 
-// stride is how far a base moves in a round. It is not steady if it does otherwise.
+// stride returns how far a base moves in one iteration. steady is false if that is not a small constant.
 func (t *translator) stride(base uint8) (by int32, steady bool) {
-	for i := range t.round {
-		d, same := t.moves(i, base)
+	for i := range t.iteration {
+		d, same := t.baseDelta(i, base)
 		if by += d; !same || by < -maxStride || by > maxStride {
 			return 0, false
 		}
@@ -114,10 +120,10 @@ func (t *translator) stride(base uint8) (by int32, steady bool) {
 	return by, true
 }
 
-// carryWindows makes the windows that a round leaves those that the next one will find, if these lie as far on as their base. It
-// returns how far that is.
-func (t *translator) carryWindows() (strides [numBases]int32) {
-	for open := t.open; open != 0; open &= open - 1 {
+// advanceWindows turns the windows at the end of an iteration into those that the next iteration needs, by
+// moving each with its base. It returns each base's stride.
+func (t *translator) advanceWindows() (strides [numBases]int32) {
+	for open := t.openBases; open != 0; open &= open - 1 {
 		base := uint8(bits.TrailingZeros32(open))
 		by, steady := t.stride(base)
 		strides[base] = by
@@ -135,24 +141,24 @@ func (t *translator) carryWindows() (strides [numBases]int32) {
 	return strides
 }
 
-// limit puts into the Frame how many steps may be left at least when a round begins: with fewer a window would leave the page that
-// it was found in. It reports whether any can. It takes t0, t1 and t2.
-func (t *translator) limit() bool {
+// writeLimit computes Frame.limit, the fewest steps left with which an iteration may start before a window
+// leaves its page. It reports whether any window moves. It clobbers t0, t1 and t2.
+func (t *translator) writeLimit() bool {
 	limited := false
-	strides := t.carryWindows()
+	strides := t.advanceWindows()
 	for i := range t.windows {
 		for base := range uint8(numBases) {
 			w, by := &t.windows[i][base], strides[base]
 			if w.lo == w.hi || by == 0 {
 				continue
 			}
-			t.value(t1, t0, base, w.lo-by)
+			t.loadBase(t1, t0, base, w.lo-by)
 			t.RI(amd64.AND, amd64.S32, t1, pageSize-1)
-			if by > 0 { // the bytes behind it count, not those before
+			if by > 0 { // count the bytes after the window, not those before it
 				t.RI(amd64.XOR, amd64.S32, t1, pageSize-1)
 				t.RI(amd64.SUB, amd64.S32, t1, w.hi-w.lo-1)
 			}
-			t.MovImmKeep(t0, uint64(t.round)<<16/uint64(max(by, -by))) // steps for each byte
+			t.MovImmKeep(t0, uint64(t.iteration)<<16/uint64(max(by, -by))) // steps per byte, in 16.16 fixed point
 			t.Imul(amd64.S64, t1, t0)
 			t.ShiftI(amd64.SHR, amd64.S64, t1, 16)
 			if !limited {

@@ -8,21 +8,21 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// access is what an instruction does in memory.
+// access describes a memory access of an instruction.
 type access struct {
-	size    uint8
-	store   bool
-	aligned bool // or it faults
-	early   bool // a load from where the trace will store
-	masked  bool // it may not touch all of the bytes: the interpreter knows which
+	size          uint8
+	store         bool
+	aligned       bool // it faults unless it is aligned
+	forLaterStore bool // a load whose page is looked up for stores, because the trace stores there later
+	masked        bool // it may skip some bytes, and only the interpreter knows which
 }
 
-// miss is the site of an access that the TLB does not have.
-func (a access) miss() Site {
+// miss returns the exit for an access that misses the TLB.
+func (a access) miss() Exit {
 	if a.masked {
-		return Site{Reason: core.Interpret}
+		return Exit{Reason: core.Interpret}
 	}
-	return Site{Reason: core.Miss, Size: a.size, Store: a.store, Aligned: a.aligned}
+	return Exit{Reason: core.Miss, Size: a.size, Store: a.store, Aligned: a.aligned}
 }
 
 func index(store bool) int {
@@ -32,36 +32,36 @@ func index(store bool) int {
 	return 0
 }
 
-// operand returns the host's memory operand for that of an instruction, or leaves.
+// operand looks up an instruction's memory operand, and returns the host's. The code exits on a TLB miss.
 func (t *translator) operand(in *isa.Inst, a access) amd64.Mem {
 	if in.Base == isa.RIP {
 		if m, ok := t.global(in, a); ok {
 			return m
 		}
-	} else if base, disp, ok := t.around(in); ok {
-		return t.based(base, disp, a)
+	} else if base, disp, ok := t.baseAndDisp(in); ok {
+		return t.windowOperand(base, disp, a)
 	}
-	quietly := in.Seg != isa.FS && in.Seg != isa.GS && t.carries(a)
-	if !quietly {
-		t.clobber()
+	keepFlags := in.Seg != isa.FS && in.Seg != isa.GS && t.inCarryChain(a)
+	if !keepFlags {
+		t.clobberFlags()
 	}
 	t.resume = t.Here()
-	t.held = held{}
-	t.linear(in)
-	if quietly {
-		t.pageQuietly(t0, 0, int32(a.size), 0, a)
+	t.inT0 = t0Content{}
+	t.linearAddress(in)
+	if keepFlags {
+		t.lookupKeepingFlags(t0, 0, int32(a.size), 0, a)
 		return amd64.At(t0, 0)
 	}
 	if a.aligned {
-		t.isAligned(a)
+		t.exitUnlessAligned(a)
 	}
-	t.page(int32(a.size), a)
+	t.lookupPage(int32(a.size), a)
 	return amd64.At(t0, 0)
 }
 
-// linear puts the address of the memory operand into t0. It takes t1.
-func (t *translator) linear(in *isa.Inst) {
-	t.address(in)
+// linearAddress puts the address of the memory operand into t0, including its segment's base. It clobbers t1.
+func (t *translator) linearAddress(in *isa.Inst) {
+	t.effectiveAddress(in)
 	switch in.Seg {
 	case isa.FS:
 		t.RM(amd64.ADD, amd64.S64, t0, at(fsAt))
@@ -73,10 +73,10 @@ func (t *translator) linear(in *isa.Inst) {
 	}
 }
 
-// address puts the effective address of the memory operand into t0, without the base of a
-// segment. It changes no flags. It takes t1.
-func (t *translator) address(in *isa.Inst) {
-	t.held = held{}
+// effectiveAddress puts the address of the memory operand into t0, without its segment's base. It preserves
+// the flags and clobbers t1.
+func (t *translator) effectiveAddress(in *isa.Inst) {
+	t.inT0 = t0Content{}
 	m := amd64.Mem{Disp: in.Disp}
 	switch in.Base {
 	case isa.RIP:
@@ -86,10 +86,10 @@ func (t *translator) address(in *isa.Inst) {
 		t.MovImmKeep(t0, uint64(int64(in.Disp)))
 		m.Base, m.Disp = t0, 0
 	default:
-		m.Base = t.read(in.Base, t0)
+		m.Base = t.readRegister(in.Base, t0)
 	}
 	if in.Index != isa.None {
-		m.Index, m.Scale = t.read(in.Index, t1), 1<<in.Scale
+		m.Index, m.Scale = t.readRegister(in.Index, t1), 1<<in.Scale
 	}
 	if m.Base != t0 || m.Disp != 0 || m.Scale != 0 {
 		t.Lea(amd64.S64, t0, m)
@@ -99,35 +99,36 @@ func (t *translator) address(in *isa.Inst) {
 	}
 }
 
-// isAligned leaves if the address in t0 is not.
-func (t *translator) isAligned(a access) {
+// exitUnlessAligned exits if the address in t0 is misaligned.
+func (t *translator) exitUnlessAligned(a access) {
 	t.TestI(amd64.S32, t0, int32(a.size)-1)
-	t.leaveIf(amd64.NE, a.miss())
+	t.exitIf(amd64.NE, a.miss())
 }
 
-// page turns the guest's address in t0 into the host's, or leaves: that of so many bytes, which
-// must be in one page. The host's flags are lost. It takes t1 and t2.
-func (t *translator) page(size int32, a access) {
-	missed := t.search(size, a)
-	t.RM(amd64.ADD, amd64.S64, t0, t1entry(t.array(a.store)+8))
+// lookupPage turns the guest address in t0 into the host address. The code exits on a miss, or if the size
+// bytes cross a page boundary. It clobbers t1, t2 and the host's flags.
+func (t *translator) lookupPage(size int32, a access) {
+	missed := t.probe(size, a)
+	t.RM(amd64.ADD, amd64.S64, t0, t1entry(t.tlbArray(a.store)+8))
 	missed.back = int32(t.Here())
 }
 
-// pageFor is page for a window, which keeps what is to be added if there is a place.
-func (t *translator) pageFor(found int32, size int32, a access) {
+// lookupWindow is lookupPage for a window. Unless found is 0, it saves the offset from guest to host
+// addresses in that slot of the Frame.
+func (t *translator) lookupWindow(found int32, size int32, a access) {
 	if found == 0 {
-		t.page(size, a)
+		t.lookupPage(size, a)
 		return
 	}
-	missed := t.search(size, a)
-	missed.found = found
-	t.take(missed, t1entry(t.array(a.store)+8))
+	missed := t.probe(size, a)
+	missed.slot = found
+	t.useEntry(missed, t1entry(t.tlbArray(a.store)+8))
 }
 
-// pageAround puts into t0 what is to be added to the address in a register for the host's: of so many bytes that begin at an
-// offset from there, and must be in one page, or it leaves. It keeps that for a window, if there is a place.
-func (t *translator) pageAround(r amd64.Reg, lo, size int32, found int32, a access) {
-	from, farthest := r, amd64.At(r, lo+size-1) // if that is in the register's page, so is all that lies between
+// lookupFromRegister looks up the size bytes at r+lo, which must be in one page, and puts the offset from
+// guest to host addresses into t0. Unless found is 0, it also saves the offset in that slot of the Frame.
+func (t *translator) lookupFromRegister(r amd64.Reg, lo, size int32, found int32, a access) {
+	from, farthest := r, amd64.At(r, lo+size-1) // if that byte is in the register's page, so are all bytes between
 	switch {
 	case !a.aligned && lo >= 0 && lo <= nearby:
 	case !a.aligned && lo+size <= 0 && lo >= -nearby:
@@ -137,36 +138,37 @@ func (t *translator) pageAround(r amd64.Reg, lo, size int32, found int32, a acce
 		t.Lea(amd64.S64, t0, amd64.At(r, lo))
 	}
 	if a.aligned {
-		t.isAligned(a)
+		t.exitUnlessAligned(a)
 	}
-	missed := t.searchFrom(from, farthest, a)
-	missed.size, missed.found, missed.base, missed.lo = size, found, r, lo
-	t.take(missed, t1entry(t.array(a.store)+8))
+	missed := t.probeFrom(from, farthest, a)
+	missed.size, missed.slot, missed.base, missed.lo = size, found, r, lo
+	t.useEntry(missed, t1entry(t.tlbArray(a.store)+8))
 }
 
-// take puts into t0 what a look-up has found, or the host's address if the guest's is there. It changes no flags.
-func (t *translator) take(missed *aside, difference amd64.Mem) {
+// useEntry loads the offset that a lookup has found into t0, or adds it if t0 has the guest address. It
+// preserves the flags.
+func (t *translator) useEntry(missed *stub, difference amd64.Mem) {
 	if missed.base != t0 {
 		t.Load(amd64.S64, t0, difference)
 		missed.back = int32(t.Here())
-		if missed.found != 0 {
-			t.Store(amd64.S64, at(missed.found), t0)
+		if missed.slot != 0 {
+			t.Store(amd64.S64, at(missed.slot), t0)
 		}
 		return
 	}
 	t.Load(amd64.S64, t1, difference)
-	if missed.found != 0 {
-		t.Store(amd64.S64, at(missed.found), t1)
+	if missed.slot != 0 {
+		t.Store(amd64.S64, at(missed.slot), t1)
 	}
 	t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: 1})
 	missed.back = int32(t.Here())
 }
 
-// nearby is how far from a register an access may be that is looked for at the register's place in the TLB: mostly
-// they are in the same page.
+// nearby is how far from its base register an access may be and still be looked up in the TLB slot of the
+// register's own page. Mostly both are in the same page.
 const nearby = 128
 
-// add puts the sum of a register and a number into another, without flags.
+// add puts r + n into a register without changing the flags.
 func (t *translator) add(to, r amd64.Reg, n int32) {
 	switch {
 	case n != 0:
@@ -176,37 +178,40 @@ func (t *translator) add(to, r amd64.Reg, n int32) {
 	}
 }
 
-// narrow marks the offset of a trace that has no windows around the registers by which its first instruction accesses memory, as
-// long as they are what they were.
-const narrow = 1 << 15
+// windowless marks the offset of a trace that uses no windows for the base registers of its first
+// instruction, until those registers get new values.
+const windowless = 1 << 15
 
-// found is where a trace keeps what is to be added to a base for its window.
-func found(base uint8, store bool) amd64.Mem {
-	return at(foundAt + 8*int32(base) + 8*numBases*int32(index(store)))
+// windowSlot returns the slot of the Frame that holds the offset from guest to host addresses for a base's
+// window.
+func windowSlot(base uint8, store bool) amd64.Mem {
+	return at(windowsAt + 8*int32(base) + 8*numBases*int32(index(store)))
 }
 
-// writeOther writes a thunk that looks at both places of a page: a trace may have looked at that of the page beside. It is
-// called with the address in t0 and that of its last byte in t2, and returns with what is to be added in t1. It is
-// not equal if there is none. What else is tried then is the end of the thunk.
-func (t *translator) writeOther(store bool, otherwise func()) {
+// writeSlowLookup writes a thunk that tries both TLB slots of a page; the trace may have probed the
+// neighbouring page's slot. The thunk is called with the address in t0 and that of the last byte in t2. On a
+// hit it returns with ZF set and the offset to the host address in t1. On a miss it continues with the code
+// that otherwise writes, with ZF clear.
+func (t *translator) writeSlowLookup(store bool, otherwise func()) {
 	const pushed = 8 // the return address
 	second, missed := t.NewLabel(), t.NewLabel()
-	t.place(t0, store, pushed)
+	t.firstSlot(t0, store, pushed)
 	t.RI(amd64.AND, amd64.S64, t2, -pageSize)
-	t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.array(store)+pushed))
+	t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.tlbArray(store)+pushed))
 	t.Jcc(amd64.NE, second)
-	t.Load(amd64.S64, t1, t1entry(t.array(store)+8+pushed))
+	t.Load(amd64.S64, t1, t1entry(t.tlbArray(store)+8+pushed))
 	t.Ret()
 	t.Bind(second)
-	t.secondPlace(store, pushed, missed)
+	t.probeSecondSlot(store, pushed, missed)
 	t.Ret()
 	t.Bind(missed)
 	otherwise()
 }
 
-// table is the end of a thunk for a store of 8 bytes to a page table: it is as any other if it makes a valid entry where there
-// was none, and so nothing that was made from that. The page is in t2.
-func (t *translator) table() {
+// writeTableStore writes the end of the thunk for 8-byte stores, for a page that holds a page table. Such a
+// store may proceed if the entry is not present, because no TLB entry can depend on it. The page's address is
+// in t2.
+func (t *translator) writeTableStore() {
 	const pushed = 8 // the return address
 	missed := t.NewLabel()
 	t.Mov(amd64.S64, t1, t0)
@@ -222,9 +227,9 @@ func (t *translator) table() {
 	t.Ret()
 }
 
-// secondPlace loads into t1 what is to be added to the address in t0 if its page, which must be that
-// in t2, has its second place in the TLB.
-func (t *translator) secondPlace(store bool, pushed int32, missed amd64.Label) {
+// probeSecondSlot loads into t1 the offset to the host address for the address in t0, if that is in the page
+// in t2 and the page is in its second TLB slot. Otherwise it jumps to missed.
+func (t *translator) probeSecondSlot(store bool, pushed int32, missed amd64.Label) {
 	array := t.layout.ReadSecond + pushed
 	if store {
 		array = t.layout.WriteSecond + pushed
@@ -233,85 +238,87 @@ func (t *translator) secondPlace(store bool, pushed int32, missed amd64.Label) {
 	t.RR(amd64.XOR, amd64.S64, t1, t2)
 	t.RI(amd64.CMP, amd64.S64, t1, pageSize)
 	t.Jcc(amd64.AE, missed)
-	t.secondPlaceOf(t.layout.SecondEntries)
+	t.secondSlot(t.layout.SecondEntries)
 	t.RM(amd64.CMP, amd64.S64, t2, t1entry(array))
 	t.Jcc(amd64.NE, missed)
 	t.Load(amd64.S64, t1, t1entry(array+8))
 }
 
-// search finds the entry of the TLB for so many bytes at the address in t0: t1 is its place then,
-// and t2 the page. The place is that of the first byte, and the tag is compared with the page of the
-// last: where they differ it misses.
-func (t *translator) search(size int32, a access) *aside {
-	x := t.searchFrom(t0, amd64.At(t0, size-1), a)
+// probe checks the TLB for the size bytes at the address in t0, and leaves the slot in t1 and the page in t2.
+// It takes the slot from the first byte and compares the tag with the page of the last byte, so an access
+// that crosses pages misses.
+func (t *translator) probe(size int32, a access) *stub {
+	x := t.probeFrom(t0, amd64.At(t0, size-1), a)
 	x.size, x.base = size, t0
 	return x
 }
 
-// compare has the processor compare two addresses with an entry of the TLB. They are equal if both are in its page.
-func (t *translator) compare(one amd64.Reg, other amd64.Mem, store bool) (disp int) {
-	t.place(one, store, 0)
+// writeProbe compares the TLB tag in the slot of the address one with the page of the address other. They are
+// equal only if both addresses are in that entry's page.
+func (t *translator) writeProbe(one amd64.Reg, other amd64.Mem, store bool) (disp int) {
+	t.firstSlot(one, store, 0)
 	t.add(t2, other.Base, other.Disp)
 	disp = len(t.Code) - 1
-	t.RM(amd64.AND, amd64.S64, t2, at(maskAt))
-	t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.array(store)))
+	t.RM(amd64.AND, amd64.S64, t2, at(pageMaskAt))
+	t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.tlbArray(store)))
 	return disp
 }
 
-// search is what compare writes for addresses that are near each other.
-type search struct {
+// probeTemplate is the code of writeProbe for two addresses that are an 8-bit displacement apart.
+type probeTemplate struct {
 	code amd64.Words
 	size int
-	disp int // where the distance is, in one byte
+	disp int // the index of the displacement's byte
 }
 
-// rehearse writes all searches once, to repeat them faster than they are put together.
-func (t *translator) rehearse() {
+// prepareProbes assembles all templates once, because copying one is faster than assembling it.
+func (t *translator) prepareProbes() {
 	for _, store := range [...]bool{false, true} {
 		for r := range amd64.Reg(16) {
 			t.Reset()
-			s := &t.searches[index(store)][r]
-			s.disp = t.compare(r, amd64.At(r, 1), store)
+			s := &t.probes[index(store)][r]
+			s.disp = t.writeProbe(r, amd64.At(r, 1), store)
 			s.size = copy(s.code[:], t.Code)
 		}
 	}
 	t.Reset()
 }
 
-// searchFrom finds it by two addresses: if they are in one page, all bytes are.
-func (t *translator) searchFrom(one amd64.Reg, other amd64.Mem, a access) *aside {
-	if s := &t.searches[index(a.store)][one]; other.Base == one && other.Disp != 0 && int32(int8(other.Disp)) == other.Disp {
+// probeFrom probes the TLB with two addresses that enclose the access, and returns the stub for a miss.
+func (t *translator) probeFrom(one amd64.Reg, other amd64.Mem, a access) *stub {
+	if s := &t.probes[index(a.store)][one]; other.Base == one && other.Disp != 0 && int32(int8(other.Disp)) == other.Disp {
 		t.Repeat(&s.code, s.size)[s.disp] = byte(other.Disp)
 	} else {
-		t.compare(one, other, a.store)
+		t.writeProbe(one, other, a.store)
 	}
-	x := t.coldIf(amd64.NE, (*translator).missed)
+	x := t.coldStubIf(amd64.NE, (*translator).probeMissed)
 	x.access = a
 	return x
 }
 
-// missed is out of line: an access that is not at its first place in the TLB.
-func (t *translator) missed(x *aside) {
-	gone := t.lookAgain(x)
-	t.goBack(x)
+// probeMissed is the stub for an access whose page is not in its first TLB slot.
+func (t *translator) probeMissed(x *stub) {
+	gone := t.callSlowLookup(x)
+	t.returnToTrace(x)
 	t.Bind(gone)
-	t.storeAcross(x)
-	t.notFound(x)
+	t.splitStore(x)
+	t.exitOnMiss(x)
 }
 
-// lookAgain looks at the other places of a page. What follows is for one that is there, what is behind the label for others.
-func (t *translator) lookAgain(x *aside) (gone amd64.Label) {
+// callSlowLookup calls the thunk that tries the other ways to find a page. The code falls through on a hit,
+// and jumps to the returned label on a miss.
+func (t *translator) callSlowLookup(x *stub) (gone amd64.Label) {
 	if x.base != t0 {
 		t.add(t0, x.base, x.lo)
 	}
 	t.Lea(amd64.S64, t2, amd64.At(t0, x.size-1))
-	thunk := t.thunks.other[index(x.access.store)]
+	thunk := t.thunks.slowLookup[index(x.access.store)]
 	switch {
-	case x.found != 0:
+	case x.slot != 0:
 	case x.access.store && x.size == 8:
-		thunk = t.thunks.table
-	case !x.access.store && splits(x.size):
-		thunk = t.thunks.split[splitter(x.size)]
+		thunk = t.thunks.tableStore
+	case !x.access.store && canSplit(x.size):
+		thunk = t.thunks.splitLoad[splitThunk(x.size)]
 	}
 	t.callThunk(thunk)
 	gone = t.NewLabel()
@@ -320,55 +327,58 @@ func (t *translator) lookAgain(x *aside) (gone amd64.Label) {
 		t.Mov(amd64.S64, t0, t1)
 		return gone
 	}
-	if x.found != 0 {
-		t.Store(amd64.S64, at(x.found), t1)
+	if x.slot != 0 {
+		t.Store(amd64.S64, at(x.slot), t1)
 	}
 	t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: 1})
 	return gone
 }
 
-// notFound leaves where no page was found. One that was to serve other accesses too may lie in two pages, or not be there to store
-// to: then the instruction at hand goes on in a trace without windows, once there is one.
-func (t *translator) notFound(x *aside) {
-	s, jump := t.before(x.access.miss()), 0
-	t.save()
-	if x.access.early || x.found != 0 {
-		s.Narrow, s.Size, s.Aligned = true, uint8(x.size), false // that it is aligned is known
-		if x.access.early {
+// exitOnMiss exits because no page was found. A window may miss although the access alone would not: it may
+// cross a page boundary, or ask for write permission. Such an exit can be linked to a windowless trace for
+// the current instruction.
+func (t *translator) exitOnMiss(x *stub) {
+	s, jump := t.exitBefore(x.access.miss()), 0
+	t.saveFlags()
+	if x.access.forLaterStore || x.slot != 0 {
+		s.Window, s.Size, s.Aligned = true, uint8(x.size), false // the alignment has been checked
+		if x.access.forLaterStore {
 			s.Reason = core.AtOffset
 		}
-		t.Lea(amd64.S64, steps, amd64.At(steps, int32(s.Left)))
+		t.Lea(amd64.S64, steps, amd64.At(steps, int32(s.Unexecuted)))
 		t.Jump32(amd64.JMP32, 0)
 		jump = t.Here() - 4
 	}
-	t.callThunk(t.thunks.leave)
-	t.write(s, jump)
+	t.callThunk(t.thunks.exit)
+	t.writeExitRecord(s, jump)
 }
 
-// place puts into t1 where the TLB has the address in a register first, with so many bytes pushed.
-func (t *translator) place(r amd64.Reg, store bool, pushed int32) {
-	t.Rorx(amd64.S64, t1, r, pageShift-4) // what comes round is cut off
-	t.RM(amd64.AND, amd64.S32, t1, at(placesAt+4*int32(index(store))+pushed))
+// firstSlot puts into t1 the first TLB slot of the address in r. pushed is how many bytes a thunk's call has
+// pushed.
+func (t *translator) firstSlot(r amd64.Reg, store bool, pushed int32) {
+	t.Rorx(amd64.S64, t1, r, pageShift-4) // the bits that wrap around are masked off
+	t.RM(amd64.AND, amd64.S32, t1, at(slotMasksAt+4*int32(index(store))+pushed))
 }
 
-// SetPages fills in what says where the pages of addresses are, in a TLB with so many entries.
-func (f *Frame) SetPages(reads, writes uint32) {
-	f.page = ^uint64(pageSize - 1)
+// SetTLBSize fills in the masks for a TLB with the given numbers of entries for loads and for stores.
+func (f *Frame) SetTLBSize(reads, writes uint32) {
+	f.pageMask = ^uint64(pageSize - 1)
 	for i, n := range [...]uint32{reads, writes} {
-		f.entries[i], f.places[i] = uint64(n-1)<<pageShift, (n-1)<<4
+		f.indexBits[i], f.slotMasks[i] = uint64(n-1)<<pageShift, (n-1)<<4
 	}
 }
 
-// secondPlaceOf is where it has it second.
-func (t *translator) secondPlaceOf(entries int32) {
+// secondSlot puts into t1 the second TLB slot of the address in t0.
+func (t *translator) secondSlot(entries int32) {
 	t.Rorx(amd64.S64, t1, t0, 7)
 	t.RR(amd64.XOR, amd64.S64, t1, t0)
 	t.ShiftI(amd64.SHR, amd64.S64, t1, pageShift-4)
 	t.RI(amd64.AND, amd64.S32, t1, (entries-1)<<4)
 }
 
-// array is where the entries for loads or stores are, t1entry the one at t1.
-func (t *translator) array(store bool) int32 {
+// tlbArray returns the offset of the TLB entries for loads or for stores. t1entry addresses the entry at the
+// slot in t1.
+func (t *translator) tlbArray(store bool) int32 {
 	if store {
 		return t.layout.Write
 	}
@@ -382,11 +392,11 @@ const (
 	pageSize  = 1 << pageShift
 )
 
-// read returns the host's register that holds one of the guest, loaded into temp if need be.
-func (t *translator) read(guest uint8, temp amd64.Reg) amd64.Reg {
-	r := homes[guest]
-	if r&inFrame != 0 {
-		t.Load(amd64.S64, temp, home(r))
+// readRegister returns a host register with the value of a guest register. It loads a spilled one into temp.
+func (t *translator) readRegister(guest uint8, temp amd64.Reg) amd64.Reg {
+	r := registerMap[guest]
+	if r&spilledBit != 0 {
+		t.Load(amd64.S64, temp, spillSlot(r))
 		return temp
 	}
 	return r

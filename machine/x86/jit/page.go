@@ -7,28 +7,28 @@ import (
 	"slices"
 )
 
-// Page holds the translations of one page of code: its heads in a hash table of their offsets, those of
-// neighbours beside each other.
+// Page holds the translations of one page of code, in a hash table by offset in which neighbouring offsets
+// have neighbouring slots.
 type Page struct {
 	cache   *Cache
-	heads   []head // a power of two of them, or none
-	taken   int
-	targets []head                    // those that are, side by side: each new process asks for them
-	near    [pageSize / 8 / 64]uint64 // a bit for each 8 bytes, set if a head that is not narrow is there
+	entries []entry // the length is 0 or a power of two
+	count   int
+	targets []entry                   // a dense copy of the entries that are targets, which each new process reads
+	near    [pageSize / 8 / 64]uint64 // a bit for each 8 bytes, set if an entry that is not windowless is there
 }
 
-// head is an offset in a page at which a trace begins, or at which one would if it were hot.
-type head struct {
-	at     int32  // of the trace in the Cache, 0 for none
-	links  int32  // the first of the jumps to it, in Cache.links
-	key    uint16 // the offset plus 1, 0 if the place is free
-	target bool   // of jumps that look for it
-	tried  bool   // see GoRound
+// entry is an offset in a page at which a trace starts, or would start if it were hot.
+type entry struct {
+	at     int32  // the trace's offset in the Cache, or 0
+	links  int32  // the first of the jumps to it, as an index into Cache.links
+	key    uint16 // the offset plus 1, or 0 if the slot is free
+	target bool   // indirect jumps go to it
+	tried  bool   // OptimizeLoop has tried it
 }
 
-// jump is one from a trace to another, or to where that will be.
-type jump struct {
-	place int32 // of the displacement
+// linkSite is a jump from one trace to another, which may not exist yet.
+type linkSite struct {
+	place int32 // the offset of its displacement in the Cache
 	next  int32
 }
 
@@ -43,7 +43,7 @@ func (p *Page) Entry(off uint16) uintptr {
 	return 0
 }
 
-// Target is Entry for a jump that looks for it: from now on it is among the Targets.
+// Target is Entry for an indirect jump. From now on Targets includes the offset.
 func (p *Page) Target(off uint16) uintptr {
 	h := p.find(off)
 	if h == nil || h.at == 0 {
@@ -55,7 +55,7 @@ func (p *Page) Target(off uint16) uintptr {
 	return p.cache.base + uintptr(h.at)
 }
 
-// Targets are the offsets that Target was asked for, and what it said.
+// Targets returns the offsets that Target has found, with the addresses of their code.
 func (p *Page) Targets() iter.Seq2[uint16, uintptr] {
 	return func(yield func(off uint16, code uintptr) bool) {
 		for _, h := range p.targets {
@@ -66,73 +66,73 @@ func (p *Page) Targets() iter.Seq2[uint16, uintptr] {
 	}
 }
 
-// find returns the head at an offset, or nil.
-func (p *Page) find(off uint16) *head {
-	if len(p.heads) == 0 {
+// find returns the entry for an offset, or nil.
+func (p *Page) find(off uint16) *entry {
+	if len(p.entries) == 0 {
 		return nil
 	}
-	if h := p.place(off); h.key != 0 {
+	if h := p.slot(off); h.key != 0 {
 		return h
 	}
 	return nil
 }
 
-// place is that of an offset, or the free one for it. There is one.
-func (p *Page) place(off uint16) *head {
+// slot returns the slot that has the entry for an offset, or the free slot for it. The table is never full.
+func (p *Page) slot(off uint16) *entry {
 	for i := int(off ^ off>>12); ; i++ {
-		if h := &p.heads[i&(len(p.heads)-1)]; h.key == off+1 || h.key == 0 {
+		if h := &p.entries[i&(len(p.entries)-1)]; h.key == off+1 || h.key == 0 {
 			return h
 		}
 	}
 }
 
-// head returns that at an offset, a new one if there is none.
-func (p *Page) head(off uint16) *head {
+// entryFor returns the entry for an offset, and creates it if necessary.
+func (p *Page) entryFor(off uint16) *entry {
 	if h := p.find(off); h != nil {
 		return h
 	}
-	if p.taken++; 2*p.taken > len(p.heads) {
-		old := p.heads
-		p.heads = make([]head, max(4, 2*len(old)))
+	if p.count++; 2*p.count > len(p.entries) {
+		old := p.entries
+		p.entries = make([]entry, max(4, 2*len(old)))
 		for _, h := range old {
 			if h.key != 0 {
-				*p.place(h.key - 1) = h
+				*p.slot(h.key - 1) = h
 			}
 		}
 	}
 	if off < pageSize {
 		p.near[off>>9] |= 1 << (off >> 3 & 63)
 	}
-	h := p.place(off)
+	h := p.slot(off)
 	h.key = off + 1
 	return h
 }
 
-// enter makes the trace at a place of the Cache that of an offset, and tells all jumps to it.
-func (p *Page) enter(off uint16, at int32) {
-	c, h := p.cache, p.head(off)
+// setTrace records the trace for an offset, and patches all jumps to that offset.
+func (p *Page) setTrace(off uint16, at int32) {
+	c, h := p.cache, p.entryFor(off)
 	if h.at = at; h.target {
-		p.targets[slices.IndexFunc(p.targets, func(t head) bool { return t.key == h.key })].at = at
+		p.targets[slices.IndexFunc(p.targets, func(t entry) bool { return t.key == h.key })].at = at
 	}
 	for n := h.links; n != 0; n = c.links[n].next {
 		c.Stats.Chained++
-		c.tr.pointTo(int(c.links[n].place), int(at))
+		c.tr.patchJump(int(c.links[n].place), int(at))
 	}
 }
 
-// link points the jump whose displacement is at place to the trace of an offset, now or once
-// there is one.
+// link patches the jump whose displacement is at place to go to the trace for an offset, now or once that
+// trace exists.
 func (p *Page) link(off uint16, place int32) {
-	c, h := p.cache, p.head(off)
+	c, h := p.cache, p.entryFor(off)
 	if h.at != 0 {
 		c.Stats.Chained++
-		c.tr.pointTo(int(place), int(h.at))
+		c.tr.patchJump(int(place), int(h.at))
 	}
-	c.links = append(c.links, jump{place, h.links})
+	c.links = append(c.links, linkSite{place, h.links})
 	h.links = int32(len(c.links) - 1)
 }
 
-// wanted reports whether there is a trace at an offset, or a jump that waits for one.
+// wanted reports whether an offset has a trace, or a jump that waits for one.
 func (p *Page) wanted(off uint16) bool {
 	if off < pageSize && p.near[off>>9]>>(off>>3&63)&1 == 0 {
 		return false

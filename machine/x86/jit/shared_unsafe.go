@@ -8,28 +8,27 @@ import (
 	"tandem/machine/x86/emit"
 )
 
-// Shared is what Go tells translated code, in whatever context that is, or is told by it.
+// Shared is the state of a vCPU that Go and traces exchange, in all contexts.
 type Shared struct {
 	emit.Shared
 
-	// Partners are the Frames of contexts, as Frame.Place tells them, or 0: see switch.go. Entry is that
-	// of Kernel if SYSCALL may go there. Now is the Frame that translated code changed to, or 0.
-	Partners   [NumPartners]uint64
-	Entry, Now uint64
-	// What SYSCALL and SYSRET load into CS and SS, as the processor keeps it.
-	KernelSegments, ProgramSegments [3]uint64
+	// Siblings has the Frame.StackAddress of each sibling context, or 0: see switch.go. SyscallFrame is that
+	// of Kernel if SYSCALL may switch to it. Current is the Frame that translated code has switched to, or 0.
+	Siblings              [NumSiblings]uint64
+	SyscallFrame, Current uint64
+	// What SYSCALL and SYSRET load into CS and SS, in the layout of the vCPU's segment registers.
+	KernelSegments, UserSegments [3]uint64
 }
 
-// Places of its fields. Sound: the compiler computes them.
+// The offsets of Shared's fields. Sound: the compiler computes them.
 const (
-	partnersAt = int32(unsafe.Offsetof(Shared{}.Partners))
-	entryAt    = int32(unsafe.Offsetof(Shared{}.Entry))
-	nowAt      = int32(unsafe.Offsetof(Shared{}.Now))
+	siblingsAt     = int32(unsafe.Offsetof(Shared{}.Siblings))
+	syscallFrameAt = int32(unsafe.Offsetof(Shared{}.SyscallFrame))
+	currentAt      = int32(unsafe.Offsetof(Shared{}.Current))
 
-	kernelSegmentsAt  = int32(unsafe.Offsetof(Shared{}.KernelSegments))
-	programSegmentsAt = int32(unsafe.Offsetof(Shared{}.ProgramSegments))
+	kernelSegmentsAt = int32(unsafe.Offsetof(Shared{}.KernelSegments))
+	userSegmentsAt   = int32(unsafe.Offsetof(Shared{}.UserSegments))
 )
 
-// Place is the Frame's address as translated code has it. Sound: it is kept as a number, while the
-// processor keeps the context alive.
-func (f *Frame) Place() uint64 { return uint64(uintptr(f.Stack())) }
+// StackAddress returns Stack as a number for translated code. Sound: the vCPU keeps the context alive.
+func (f *Frame) StackAddress() uint64 { return uint64(uintptr(f.Stack())) }

@@ -8,38 +8,39 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// shift copies a shift or rotation.
+// shift translates a shift or rotation.
 func (t *translator) shift(in *isa.Inst) {
 	if e, known := emit.Effects(in); known {
-		t.copied(in, e)
+		t.copyWithEffects(in, e)
 	} else {
 		t.shiftByCL(in, e)
 	}
 }
 
-// shiftByCL keeps those flags that the number of bits defines, unless nobody will see them.
+// shiftByCL translates a shift whose count is in CL. Unless the flags are dead, it clears those that are
+// undefined for that count.
 func (t *translator) shiftByCL(in *isa.Inst, e isa.Effects) {
-	if e.Reads == 0 && t.unseen(t.now+1) {
-		t.copied(in, isa.Effects{Writes: isa.Arithmetic})
+	if e.Reads == 0 && t.flagsDead(t.current+1) {
+		t.copyWithEffects(in, isa.Effects{Writes: isa.Arithmetic})
 		return
 	}
-	if in.Size < 4 && !in.Op.Is(isa.Rotate) { // by more than there is: the interpreter knows the flags
-		t.begin()
+	if in.Size < 4 && !in.Op.Is(isa.Rotate) { // the count may exceed the width, and then only the interpreter knows the flags
+		t.beginRestartable()
 		t.Mov(amd64.S32, t1, amd64.RCX)
 		t.RI(amd64.AND, amd64.S32, t1, 31)
 		t.RI(amd64.CMP, amd64.S32, t1, 8*int32(in.Size))
-		t.toInterpreter(amd64.AE)
+		t.interpretIf(amd64.AE)
 	}
 	if in.Flags&isa.Mem != 0 {
-		t.reach(in, access{size: in.Width, store: true})
+		t.resolveMemory(in, access{size: in.Width, store: true})
 	}
-	t.restore()
-	t.Store(amd64.S64, at(spillAt), amd64.RCX)
-	t.operation(in)
-	t.Load(amd64.S64, t2, at(spillAt))
+	t.restoreFlags()
+	t.Store(amd64.S64, at(scratchAt), amd64.RCX)
+	t.writeOperation(in)
+	t.Load(amd64.S64, t2, at(scratchAt))
 	t.Mov(amd64.S64, t1, amd64.RAX)
 	t.FlagsToAX()
-	mask, masks := int32(31), masksAt
+	mask, masks := int32(31), shiftMasksAt
 	if in.Size == 8 {
 		mask = 63
 	}
@@ -53,9 +54,9 @@ func (t *translator) shiftByCL(in *isa.Inst, e isa.Effects) {
 	t.flags = flags{saved: true}
 }
 
-// SetMasks fills in Masks.
-func (f *Frame) SetMasks() {
-	for n := range f.Masks[0] {
+// SetShiftMasks fills in ShiftMasks.
+func (f *Frame) SetShiftMasks() {
+	for n := range f.ShiftMasks[0] {
 		shifts, rotations := uint16(isa.Arithmetic), uint16(isa.Arithmetic)
 		if n > 0 {
 			shifts &^= isa.AF
@@ -63,6 +64,6 @@ func (f *Frame) SetMasks() {
 		if n > 1 {
 			shifts, rotations = shifts&^isa.OF, rotations&^isa.OF
 		}
-		f.Masks[0][n], f.Masks[1][n] = savedMask(shifts), savedMask(rotations)
+		f.ShiftMasks[0][n], f.ShiftMasks[1][n] = packedMask(shifts), packedMask(rotations)
 	}
 }

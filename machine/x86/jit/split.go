@@ -4,17 +4,17 @@ package jit
 
 import "tandem/machine/jit/amd64"
 
-// A load of bytes that are in two pages finds them side by side in the Frame: the last ones of the first page, and the first
-// ones of the second.
+// A load that crosses a page boundary reads from a copy in the Frame, which has the last bytes of the first
+// page followed by the first bytes of the second.
 
-// maxSplit is the longest of these loads.
+// maxSplit is the size of the largest such load.
 const maxSplit = 64
 
-// splits reports whether so many bytes may be one of them.
-func splits(size int32) bool { return size > 1 && size <= 32 || size == maxSplit }
+// canSplit reports whether a load of this size can use the copy.
+func canSplit(size int32) bool { return size > 1 && size <= 32 || size == maxSplit }
 
-// splitter is the number of the thunk for so many bytes: by 8, 16, 32 and 64.
-func splitter(size int32) int {
+// splitThunk returns the index of the thunk for a size: up to 8, 16, 32 or 64 bytes.
+func splitThunk(size int32) int {
 	switch {
 	case size <= 8:
 		return 0
@@ -26,13 +26,14 @@ func splitter(size int32) int {
 	return 3
 }
 
-// split is the end of a thunk: it is for up to so many bytes at the guest's address in t0. What is to be added to that for the
-// copy is in t1 then. It is not equal if the bytes are in one page, or the TLB lacks one of them.
-func (t *translator) split(size int32) {
+// writeSplitLoad writes the end of the thunk for loads of up to size bytes at the guest address in t0. It
+// returns with ZF set and the offset from that address to the copy in t1. ZF is clear if the bytes do not
+// cross a page boundary, or if the TLB lacks one of the pages.
+func (t *translator) writeSplitLoad(size int32) {
 	const pushed = 8 // the return address
 	missed, copied := t.NewLabel(), at(splitAt+8+pushed)
-	page := func() { // puts the host's address of that in t0 into t2
-		t.place(t0, false, pushed)
+	page := func() { // puts the host address of t0's page into t2
+		t.firstSlot(t0, false, pushed)
 		t.Mov(amd64.S64, t2, t0)
 		t.RI(amd64.AND, amd64.S64, t2, -pageSize)
 		t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.layout.Read+pushed))
@@ -69,36 +70,38 @@ func (t *translator) split(size int32) {
 	t.Ret()
 }
 
-// A vector that is stored to two pages goes to the Frame first, between the bytes around it, and with these to both.
+// A vector store that crosses a page boundary goes to a copy of the bytes around the boundary, and the copy
+// is then written back to both pages.
 
-// storeAcross is out of line: the instruction at hand stores to two pages. It goes on behind it, or falls through if the TLB
-// lacks one of them.
-func (t *translator) storeAcross(x *aside) {
-	in := &t.insts[t.now]
-	if x.done == 0 || x.found != 0 || x.size != int32(in.Width) || x.size == 1 {
+// splitStore is the part of a miss stub for a vector store that crosses pages. It continues after the
+// instruction, or falls through if the TLB lacks one of the pages.
+func (t *translator) splitStore(x *stub) {
+	in := &t.insts[t.current]
+	if x.done == 0 || x.slot != 0 || x.size != int32(in.Width) || x.size == 1 {
 		return
 	}
-	thunk, missed := t.thunks.across[splitter(x.size)], t.NewLabel()
+	thunk, missed := t.thunks.splitStore[splitThunk(x.size)], t.NewLabel()
 	t.MovImmKeep(t1, 0)
 	t.callThunk(thunk)
 	t.Jcc(amd64.NE, missed)
 	t.mem = amd64.At(t0, 0)
-	t.operation(in)
+	t.writeOperation(in)
 	t.MovImmKeep(t1, 1)
 	t.callThunk(thunk)
 	t.JumpTo(amd64.JMP32, int(x.done))
 	t.Bind(missed)
 }
 
-// writeAcross writes the thunk for stores of up to so many bytes. First it is called with the guest's address in t0 and 0 in t1,
-// and returns with that of the copy in t0; not equal, with t0 as it was, if the bytes are in one page or the TLB lacks one. Then it is
-// called with 1 in t1, and puts the copy back.
-func (t *translator) writeAcross(size int32) {
+// writeSplitStore writes the thunk for stores of up to size bytes, which is called twice. The first call has
+// the guest address in t0 and 0 in t1, and returns the address of the copy in t0. It returns with ZF clear
+// and t0 unchanged if the bytes do not cross a page boundary, or if the TLB lacks a page. The second call has
+// 1 in t1, and writes the copy back.
+func (t *translator) writeSplitStore(size int32) {
 	const pushed = 8 // the return address
 	address, copied := at(splitAt+pushed), int32(splitAt+8+pushed)
 	missed, back := t.NewLabel(), t.NewLabel()
-	page := func() { // puts the host's address of the page of that in t0 into t2
-		t.place(t0, true, pushed)
+	page := func() { // compares t0's page, in t2, with its TLB entry
+		t.firstSlot(t0, true, pushed)
 		t.Mov(amd64.S64, t2, t0)
 		t.RI(amd64.AND, amd64.S64, t2, -pageSize)
 		t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.layout.Write+pushed))

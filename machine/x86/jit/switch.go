@@ -9,183 +9,185 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Instructions that change what memory may be accessed change the context: other TLBs, and another
-// Frame. Each of them ends its trace, and translated code goes on with the Frame of a partner, the
-// same address space seen with other rights, if Go has named it in Shared.Partners.
+// An instruction that changes the access rights switches to another context, which has its own TLB and Frame.
+// Such an instruction ends its trace. Translated code continues with the Frame of a sibling context, the same
+// address space seen with other rights, if Go has entered that in Shared.Siblings.
 
-// Partners are the contexts of an address space.
+// The sibling contexts of an address space.
 const (
-	Program = iota // what programs see
-	Kernel         // what a kernel sees while RFLAGS.AC is clear
-	OpenAC         // and while it is set, which lets it into a program's memory (SMAP)
-	NumPartners
+	User     = iota // user mode
+	Kernel          // kernel mode while RFLAGS.AC is clear
+	KernelAC        // kernel mode while RFLAGS.AC is set, which allows access to user memory under SMAP
+	NumSiblings
 )
 
-// switches reports whether an instruction changes the context.
-func switches(op isa.Op) bool {
+// switchesContext reports whether an operation switches to a sibling context.
+func switchesContext(op isa.Op) bool {
 	return op == isa.SYSCALL || op == isa.SYSRET || op == isa.IRET || op == isa.CLAC || op == isa.STAC
 }
 
-// knownFlags are those of RFLAGS that there are, but for the arithmetic ones; bit 1 is always set.
+// knownFlags are the bits of RFLAGS that exist, except for the arithmetic flags. Bit 1 is always set.
 const (
 	knownFlags = flagTF | flagIF | flagDF | flagIOPL | flagNT | flagRF | flagAC | flagID
 	fixedFlag  = 2
 )
 
-// partner puts the Frame of a context into t2, and leaves where there is none. t1 is the processor.
-func (t *translator) partner(at int32) {
-	t.Load(amd64.S64, t2, t.processor(t1, t.layout.CPU.Shared+at))
+// loadSibling puts a sibling's Frame into t2, or exits to the interpreter if there is none. It leaves the
+// vCPU's address in t1.
+func (t *translator) loadSibling(at int32) {
+	t.Load(amd64.S64, t2, t.cpuField(t1, t.layout.CPU.Shared+at))
 	t.Test(amd64.S64, t2, t2)
-	t.toInterpreter(amd64.E)
+	t.interpretIf(amd64.E)
 }
 
-// access is CLAC and STAC.
+// accessControl translates CLAC and STAC.
 func (t *translator) accessControl(in *isa.Inst) {
-	t.save()
-	t.begin()
+	t.saveFlags()
+	t.beginRestartable()
 	if in.Op == isa.STAC {
-		t.partner(partnersAt + 8*OpenAC)
+		t.loadSibling(siblingsAt + 8*KernelAC)
 		t.MI(amd64.OR, amd64.S32, amd64.At(t1, t.layout.CPU.Flags), flagAC)
 	} else {
-		t.partner(partnersAt + 8*Kernel)
+		t.loadSibling(siblingsAt + 8*Kernel)
 		t.MI(amd64.AND, amd64.S32, amd64.At(t1, t.layout.CPU.Flags), ^flagAC)
 	}
-	t.callThunk(t.thunks.change)
+	t.callThunk(t.thunks.switchContext)
 	t.goTo(next(in))
 }
 
-// syscall enters the kernel. Go names a partner for it only if it is as 64-bit kernels have it.
+// syscall translates SYSCALL. Go provides the sibling for it only if the MSRs are set as 64-bit kernels set
+// them.
 func (t *translator) syscall(in *isa.Inst) {
 	cpu := &t.layout.CPU
-	t.save()
-	t.begin()
-	t.partner(entryAt)
+	t.saveFlags()
+	t.beginRestartable()
+	t.loadSibling(syscallFrameAt)
 	t.LoadZX(amd64.S8, t0, at(flagsAt)) // OF
 	t.ShiftI(amd64.SHL, amd64.S32, t0, 11)
 	t.LoadZX(amd64.S8, amd64.RCX, at(flagsAt+1))
 	t.RR(amd64.OR, amd64.S32, t0, amd64.RCX)
 	t.RM(amd64.OR, amd64.S64, t0, amd64.At(t1, cpu.Flags))
-	t.Store(amd64.S64, home(homes[isa.R11]), t0)
+	t.Store(amd64.S64, spillSlot(registerMap[isa.R11]), t0)
 	t.Load(amd64.S64, amd64.RCX, amd64.At(t1, cpu.MSRs+8*fmask))
 	t.Unary(amd64.NOT, amd64.S64, amd64.RCX)
 	t.RR(amd64.AND, amd64.S64, t0, amd64.RCX)
 	t.setFlags(amd64.RCX)
-	t.fromPage(int32(next(in)))
+	t.loadCodeAddress(int32(next(in)))
 	t.Mov(amd64.S64, amd64.RCX, t0)
-	t.segments(kernelSegmentsAt, 0)
-	t.callThunk(t.thunks.change)
-	t.Load(amd64.S64, t0, t.processor(t0, cpu.MSRs+8*lstar))
-	t.arrive()
+	t.loadFlatSegments(kernelSegmentsAt, 0)
+	t.callThunk(t.thunks.switchContext)
+	t.Load(amd64.S64, t0, t.cpuField(t0, cpu.MSRs+8*lstar))
+	t.continueInNewContext()
 }
 
-// sysret goes back to the program.
+// sysret translates SYSRET.
 func (t *translator) sysret(*isa.Inst) {
 	cpu := &t.layout.CPU
-	t.save()
-	t.begin()
-	t.partner(partnersAt + 8*Program)
+	t.saveFlags()
+	t.beginRestartable()
+	t.loadSibling(siblingsAt + 8*User)
 	t.MI(amd64.CMP, amd64.S64, amd64.At(t1, cpu.Shared+emit.PendingAt), 0)
-	t.toInterpreter(amd64.NE)
-	t.Load(amd64.S64, t0, home(homes[isa.R11]))
+	t.interpretIf(amd64.NE)
+	t.Load(amd64.S64, t0, spillSlot(registerMap[isa.R11]))
 	t.TestI(amd64.S32, t0, flagTF)
-	t.toInterpreter(amd64.NE)
+	t.interpretIf(amd64.NE)
 	t.setFlags(t2)
-	t.segments(programSegmentsAt, 3)
-	t.Load(amd64.S64, t2, amd64.At(t1, cpu.Shared+partnersAt+8*Program))
-	t.callThunk(t.thunks.change)
+	t.loadFlatSegments(userSegmentsAt, 3)
+	t.Load(amd64.S64, t2, amd64.At(t1, cpu.Shared+siblingsAt+8*User))
+	t.callThunk(t.thunks.switchContext)
 	t.Mov(amd64.S64, t0, amd64.RCX)
-	t.arrive()
+	t.continueInNewContext()
 }
 
-// What the GDT of 64-bit kernels says of their programs' code and data, and what the processor keeps of
-// that (SDM vol. 3, 3.4.5).
+// The descriptors that 64-bit kernels have in their GDT, and the bits of a descriptor that the vCPU keeps
+// (SDM vol. 3, 3.4.5).
 const (
-	kernelCode  = 0x00af_9b00_0000_ffff
-	programCode = 0x00af_fb00_0000_ffff
-	programData = 0x00cf_f300_0000_ffff
-	attributes  = 0x00f0_ff00
-	present     = 1 << 15
+	kernelCode = 0x00af_9b00_0000_ffff
+	userCode   = 0x00af_fb00_0000_ffff
+	userData   = 0x00cf_f300_0000_ffff
+	attributes = 0x00f0_ff00
+	present    = 1 << 15
 )
 
-// What IRET finds on the stack.
+// The offsets in the stack frame of IRET, and its size.
 const rip, cs, rflags, rsp, ss, iretFrame = 0, 8, 16, 24, 32, 40
 
-// iret goes back to a program. The interpreter has what is not as usual.
+// iret translates IRET to user mode. It leaves all unusual cases to the interpreter.
 func (t *translator) iret(*isa.Inst) {
 	cpu := &t.layout.CPU
-	t.save()
-	t.begin()
+	t.saveFlags()
+	t.beginRestartable()
 	t.Mov(amd64.S64, t0, guestRSP)
-	t.page(iretFrame, access{size: iretFrame})
-	t.Store(amd64.S64, at(spillAt), t0)
+	t.lookupPage(iretFrame, access{size: iretFrame})
+	t.Store(amd64.S64, at(scratchAt), t0)
 	t.TestMI(amd64.S32, amd64.At(t0, cs), 3)
-	t.asideIf(amd64.E, (*translator).iretWithin)
-	t.isSegment(cs, programCode, 3)
-	t.isSegment(ss, programData, 3)
-	t.Load(amd64.S32, t0, t.processor(t1, cpu.Selectors+4))
-	for _, n := range [...]int32{isa.DS, isa.FS, isa.GS} { // those of a kernel would have to go
-		t.RM(amd64.OR, amd64.S32, t0, amd64.At(t1, cpu.Selectors+4+n*cpu.SelectorsApart))
+	t.stubIf(amd64.E, (*translator).iretToKernel)
+	t.exitUnlessSegment(cs, userCode, 3)
+	t.exitUnlessSegment(ss, userData, 3)
+	t.Load(amd64.S32, t0, t.cpuField(t1, cpu.Selectors+4))
+	for _, n := range [...]int32{isa.DS, isa.FS, isa.GS} { // kernel segments would have to be cleared
+		t.RM(amd64.OR, amd64.S32, t0, amd64.At(t1, cpu.Selectors+4+n*cpu.SelectorStride))
 	}
 	t.TestI(amd64.S32, t0, present)
-	t.toInterpreter(amd64.NE)
-	t.quietly(flagTF | flagNT)
-	t.partner(partnersAt + 8*Program)
-	t.Load(amd64.S64, t0, at(spillAt))
+	t.interpretIf(amd64.NE)
+	t.exitUnlessSimpleIRET(flagTF | flagNT)
+	t.loadSibling(siblingsAt + 8*User)
+	t.Load(amd64.S64, t0, at(scratchAt))
 	t.Load(amd64.S64, t2, amd64.At(t0, rip))
 	t.ShiftI(amd64.SHR, amd64.S64, t2, 47)
-	t.toInterpreter(amd64.NE)
+	t.interpretIf(amd64.NE)
 
-	t.loadSegment(isa.CS, cs, programCode)
-	t.loadSegment(isa.SS, ss, programData)
-	t.privilege(3)
-	t.unstack()
-	t.Load(amd64.S64, t2, t.processor(t1, cpu.Shared+partnersAt+8*Program))
-	t.callThunk(t.thunks.change)
+	t.loadSegment(isa.CS, cs, userCode)
+	t.loadSegment(isa.SS, ss, userData)
+	t.setPrivilege(3)
+	t.popIRETFrame()
+	t.Load(amd64.S64, t2, t.cpuField(t1, cpu.Shared+siblingsAt+8*User))
+	t.callThunk(t.thunks.switchContext)
 	t.Load(amd64.S64, t0, at(pageAt))
-	t.arrive()
+	t.continueInNewContext()
 }
 
-// iretWithin is out of line: IRET to where it comes from, by which a kernel that has changed its code has
-// the processor fetch it anew, tens of thousands of times while it boots. Its SS is null and stays so.
-func (t *translator) iretWithin(*aside) {
+// iretToKernel is the stub for IRET from kernel to kernel. Linux uses that to serialize after patching its
+// code, tens of thousands of times while it boots. SS must be null and stay null.
+func (t *translator) iretToKernel(*stub) {
 	cpu := &t.layout.CPU
-	t.isSegment(cs, kernelCode, 0)
-	stack := cpu.Selectors + isa.SS*cpu.SelectorsApart
-	t.Load(amd64.S64, t0, at(spillAt))
-	t.Load(amd64.S32, t2, t.processor(t1, stack+8))
+	t.exitUnlessSegment(cs, kernelCode, 0)
+	stack := cpu.Selectors + isa.SS*cpu.SelectorStride
+	t.Load(amd64.S64, t0, at(scratchAt))
+	t.Load(amd64.S32, t2, t.cpuField(t1, stack+8))
 	t.RM(amd64.OR, amd64.S64, t2, amd64.At(t1, stack))
 	t.RM(amd64.OR, amd64.S64, t2, amd64.At(t0, ss))
-	t.toInterpreter(amd64.NE)
-	t.quietly(flagTF | flagNT | flagAC)
-	t.Load(amd64.S64, t0, at(spillAt))
+	t.interpretIf(amd64.NE)
+	t.exitUnlessSimpleIRET(flagTF | flagNT | flagAC)
+	t.Load(amd64.S64, t0, at(scratchAt))
 	t.Load(amd64.S64, t2, amd64.At(t0, rip))
 	t.ShiftI(amd64.SAR, amd64.S64, t2, 47)
 	t.RI(amd64.CMP, amd64.S64, t2, -1)
-	t.toInterpreter(amd64.NE)
+	t.interpretIf(amd64.NE)
 
 	t.loadSegment(isa.CS, cs, kernelCode)
-	t.privilege(0)
-	t.unstack()
-	t.arrive()
+	t.setPrivilege(0)
+	t.popIRETFrame()
+	t.continueInNewContext()
 }
 
-// quietly leaves unless IRET may be done without looking for interrupts or a task, and loads none of some
-// flags. t1 is the processor; it takes t0 and t2.
-func (t *translator) quietly(rare int32) {
+// exitUnlessSimpleIRET exits to the interpreter if an interrupt is pending, if NT or RF is set, or if the new
+// flags have a bit of rare. t1 must hold the vCPU's address. It clobbers t0 and t2.
+func (t *translator) exitUnlessSimpleIRET(rare int32) {
 	cpu := &t.layout.CPU
 	t.TestMI(amd64.S32, amd64.At(t1, cpu.Flags), flagNT|flagRF)
-	t.toInterpreter(amd64.NE)
+	t.interpretIf(amd64.NE)
 	t.MI(amd64.CMP, amd64.S64, amd64.At(t1, cpu.Shared+emit.PendingAt), 0)
-	t.toInterpreter(amd64.NE)
-	t.Load(amd64.S64, t0, at(spillAt))
+	t.interpretIf(amd64.NE)
+	t.Load(amd64.S64, t0, at(scratchAt))
 	t.Load(amd64.S64, t2, amd64.At(t0, rflags))
 	t.TestI(amd64.S32, t2, rare)
-	t.toInterpreter(amd64.NE)
+	t.interpretIf(amd64.NE)
 }
 
-// unstack loads RFLAGS, RSP and RIP, which is in t0 and Page then, from the words at t0. t1 is the processor;
-// it takes that and t2.
-func (t *translator) unstack() {
+// popIRETFrame loads RFLAGS, RSP and RIP from the IRET frame at t0, and leaves RIP in t0 and Frame.Page. t1
+// must hold the vCPU's address. It clobbers t1 and t2.
+func (t *translator) popIRETFrame() {
 	t.Load(amd64.S64, t2, amd64.At(t0, rflags))
 	t.RI(amd64.AND, amd64.S32, t2, knownFlags&^flagRF)
 	t.RI(amd64.OR, amd64.S32, t2, fixedFlag)
@@ -197,46 +199,47 @@ func (t *translator) unstack() {
 	t.Store(amd64.S64, at(pageAt), t0)
 }
 
-// isSegment leaves unless the selector at an offset of the words that spill points to is of a privilege and
-// names what is usual in the GDT.
-func (t *translator) isSegment(off int32, usual uint64, privilege int32) {
-	t.Load(amd64.S64, t0, at(spillAt))
+// exitUnlessSegment exits to the interpreter unless the selector at an offset of the IRET frame has a
+// privilege level and selects the usual descriptor in the GDT. The frame's host address is in Frame.scratch.
+func (t *translator) exitUnlessSegment(off int32, usual uint64, privilege int32) {
+	t.Load(amd64.S64, t0, at(scratchAt))
 	t.LoadZX(amd64.S16, t0, amd64.At(t0, off))
 	t.Mov(amd64.S32, t1, t0)
 	t.RI(amd64.AND, amd64.S32, t1, 7)
-	t.RI(amd64.CMP, amd64.S32, t1, privilege) // and in the GDT
-	t.toInterpreter(amd64.NE)
+	t.RI(amd64.CMP, amd64.S32, t1, privilege) // the LDT bit must be clear too
+	t.interpretIf(amd64.NE)
 	t.RI(amd64.SUB, amd64.S32, t0, privilege)
 	t.descriptor()
 	t.Load(amd64.S64, t0, amd64.At(t0, 0))
 	t.MovImm(t1, usual)
 	t.RR(amd64.CMP, amd64.S64, t0, t1)
-	t.toInterpreter(amd64.NE)
+	t.interpretIf(amd64.NE)
 }
 
-// descriptor finds the one at the offset t0 of the GDT: the host's address is in t0 then.
+// descriptor turns the GDT offset in t0 into the host address of that descriptor.
 func (t *translator) descriptor() {
-	gdt := t.processor(t1, t.layout.CPU.GDT)
-	t.TestMI(amd64.S32, amd64.At(t1, t.layout.CPU.Flags), flagAC) // SMAP is not in force for us, and is for descriptors
-	t.toInterpreter(amd64.NE)
+	gdt := t.cpuField(t1, t.layout.CPU.GDT)
+	t.TestMI(amd64.S32, amd64.At(t1, t.layout.CPU.Flags), flagAC) // with AC set this TLB ignores SMAP, which applies to descriptors
+	t.interpretIf(amd64.NE)
 	t.LoadZX(amd64.S16, t2, amd64.At(t1, t.layout.CPU.GDT+8))
 	t.RI(amd64.SUB, amd64.S32, t2, 7)
 	t.RR(amd64.CMP, amd64.S32, t0, t2)
-	t.toInterpreter(amd64.G)
+	t.interpretIf(amd64.G)
 	t.RM(amd64.ADD, amd64.S64, t0, gdt)
-	t.page(8, access{size: 8})
+	t.lookupPage(8, access{size: 8})
 }
 
-// loadSegment loads CS or SS with a selector of the words at t0. t1 is the processor; it takes t2.
+// loadSegment loads CS or SS with a selector from the IRET frame at t0. t1 must hold the vCPU's address. It
+// clobbers t2.
 func (t *translator) loadSegment(n, off int32, usual uint64) {
-	to := t.layout.CPU.Selectors + n*t.layout.CPU.SelectorsApart
+	to := t.layout.CPU.Selectors + n*t.layout.CPU.SelectorStride
 	t.LoadZX(amd64.S16, t2, amd64.At(t0, off))
 	t.Store(amd64.S16, amd64.At(t1, to), t2)
 	t.StoreImm(amd64.S32, amd64.At(t1, to+4), int32(usual>>32&attributes))
 	t.StoreImm(amd64.S32, amd64.At(t1, to+8), -1) // the limit
 }
 
-// setFlags makes t0 RFLAGS. t1 is the processor; it takes t0 and a further register.
+// setFlags sets RFLAGS to t0. t1 must hold the vCPU's address. It clobbers t0 and temp.
 func (t *translator) setFlags(temp amd64.Reg) {
 	t.Mov(amd64.S64, temp, t0)
 	t.RI(amd64.AND, amd64.S32, temp, knownFlags)
@@ -245,7 +248,7 @@ func (t *translator) setFlags(temp amd64.Reg) {
 	t.packFlags(t0, temp)
 }
 
-// packFlags puts the arithmetic flags of RFLAGS, in r, into the Frame.
+// packFlags stores the arithmetic flags of the RFLAGS value in r to the Frame. It clobbers r and temp.
 func (t *translator) packFlags(r, temp amd64.Reg) {
 	t.Mov(amd64.S32, temp, r)
 	t.ShiftI(amd64.SHR, amd64.S32, temp, 11)
@@ -257,49 +260,51 @@ func (t *translator) packFlags(r, temp amd64.Reg) {
 	t.flags = flags{saved: true}
 }
 
-// segments loads CS and SS with what Go has prepared. t1 is the processor; it takes t0.
-func (t *translator) segments(prepared int32, privilege int32) {
+// loadFlatSegments loads CS and SS with the values that Go has prepared. t1 must hold the vCPU's address. It
+// clobbers t0.
+func (t *translator) loadFlatSegments(prepared int32, privilege int32) {
 	cpu := &t.layout.CPU
 	for i := int32(0); i < 24; i += 8 {
 		t.Load(amd64.S64, t0, amd64.At(t1, cpu.Shared+prepared+i))
-		t.Store(amd64.S64, amd64.At(t1, cpu.Selectors+isa.CS*cpu.SelectorsApart+i), t0)
+		t.Store(amd64.S64, amd64.At(t1, cpu.Selectors+isa.CS*cpu.SelectorStride+i), t0)
 	}
-	t.privilege(privilege)
+	t.setPrivilege(privilege)
 }
 
-// privilege is for 64-bit code: CS and SS have no bases. t1 is the processor.
-func (t *translator) privilege(level int32) {
+// setPrivilege sets the CPL, and the bases of CS and SS to 0 as in all 64-bit code. t1 must hold the vCPU's
+// address.
+func (t *translator) setPrivilege(level int32) {
 	cpu := &t.layout.CPU
 	t.StoreImm(amd64.S64, amd64.At(t1, cpu.CSBase), 0)
 	t.StoreImm(amd64.S64, amd64.At(t1, cpu.SSBase), 0)
 	t.StoreImm(amd64.S8, amd64.At(t1, cpu.CPL), level)
 }
 
-// arrive goes on at the address in t0, after the instruction at hand: in the new context. Until that
-// knows the address, Page is all of it.
-func (t *translator) arrive() {
+// continueInNewContext completes the current instruction by jumping to the address in t0 in the new context.
+// Until the jump cache has that address, Frame.Page holds all of it instead of only its page.
+func (t *translator) continueInNewContext() {
 	t.Store(amd64.S64, at(pageAt), t0)
-	t.again()
+	t.setResumePoint()
 	t.Load(amd64.S64, t0, at(pageAt))
-	t.look(Site{Reason: core.AtOffset, Left: uint8(t.left(1))})
-	t.jumpThere()
+	t.lookupOrExit(Exit{Reason: core.AtOffset, Unexecuted: uint8(t.stepsAfter(1))})
+	t.jumpToFound()
 }
 
-// writeChange writes the thunk that goes on with the Frame in t2, which is told to Go. It takes t0
-// and t1.
-func (t *translator) writeChange(shared int32) {
+// writeSwitchContext writes the thunk that switches to the Frame in t2, and records that for Go. It clobbers
+// t0 and t1.
+func (t *translator) writeSwitchContext(shared int32) {
 	t.Pop(t1) // the return address
-	for off := int32(homeAt); off <= gsAt; off += 8 {
+	for off := int32(spilledAt); off <= gsAt; off += 8 {
 		t.Load(amd64.S64, t0, at(off))
 		t.Store(amd64.S64, amd64.At(t2, off), t0)
 	}
-	t.Load(amd64.S32, t0, at(openAt))
-	t.Store(amd64.S32, amd64.At(t2, openAt), t0)
-	t.Load(amd64.S64, t0, at(nativeAt))
-	t.Store(amd64.S64, amd64.At(t2, nativeAt), t0)
-	t.StoreImm(amd64.S8, amd64.At(t2, ranAt), 1)
+	t.Load(amd64.S32, t0, at(unmaskedAt))
+	t.Store(amd64.S32, amd64.At(t2, unmaskedAt), t0)
+	t.Load(amd64.S64, t0, at(goRSPAt))
+	t.Store(amd64.S64, amd64.At(t2, goRSPAt), t0)
+	t.StoreImm(amd64.S8, amd64.At(t2, hasReturnsAt), 1)
 	t.Load(amd64.S64, t0, at(regsAt))
-	t.Store(amd64.S64, amd64.At(t0, shared+nowAt), t2)
+	t.Store(amd64.S64, amd64.At(t0, shared+currentAt), t2)
 	t.Mov(amd64.S64, frame, t2)
 	t.JmpR(t1)
 }

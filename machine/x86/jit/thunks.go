@@ -7,62 +7,62 @@ import (
 	"tandem/machine/jit/amd64"
 )
 
-// thunks are the places of what all traces share.
+// thunks holds the offsets of the routines that all traces share.
 type thunks struct {
-	enter, leave int
-	elsewhere    int    // where the jump cache has an address, but for its first place
-	other        [2]int // a page that is at its second place
-	split        [4]int // or bytes in two pages
-	table        int    // or an entry of a page table
-	across       [4]int // stores to two pages, see storeAcross
-	change       int    // to another context
-	nowhere      int    // see Nowhere
+	enter, exit   int
+	probeWays     int    // tries the other ways of the jump cache
+	slowLookup    [2]int // tries both TLB slots, for loads and for stores
+	splitLoad     [4]int // also handles a load that crosses pages
+	tableStore    int    // also handles a store to a page table
+	splitStore    [4]int // handles a store that crosses pages
+	switchContext int    // switches to a sibling context
+	noCode        int    // see NoCode
 }
 
-// writeThunks writes them.
+// writeThunks writes all thunks at the start of the cache.
 func (c *Cache) writeThunks() {
 	t := &c.tr
 	t.Origin, t.Code = 0, c.rw[:0:maxTraceBytes]
 	t.writeEnter(t.layout.CPU.Shared)
-	t.thunks.leave = len(t.Code)
-	t.writeLeave(t.layout.CPU.Shared)
-	for i := range t.thunks.other {
-		t.thunks.other[i] = len(t.Code)
-		t.writeOther(i == 1, t.Ret)
+	t.thunks.exit = len(t.Code)
+	t.writeExit(t.layout.CPU.Shared)
+	for i := range t.thunks.slowLookup {
+		t.thunks.slowLookup[i] = len(t.Code)
+		t.writeSlowLookup(i == 1, t.Ret)
 	}
-	for i := range t.thunks.split {
-		t.thunks.split[i] = len(t.Code)
-		t.writeOther(false, func() { t.split(8 << i) })
+	for i := range t.thunks.splitLoad {
+		t.thunks.splitLoad[i] = len(t.Code)
+		t.writeSlowLookup(false, func() { t.writeSplitLoad(8 << i) })
 	}
-	t.thunks.table = len(t.Code)
-	t.writeOther(true, t.table)
-	for i := range t.thunks.across {
-		t.thunks.across[i] = len(t.Code)
-		t.writeAcross(8 << i)
+	t.thunks.tableStore = len(t.Code)
+	t.writeSlowLookup(true, t.writeTableStore)
+	for i := range t.thunks.splitStore {
+		t.thunks.splitStore[i] = len(t.Code)
+		t.writeSplitStore(8 << i)
 	}
-	t.writeElsewhere(t.thunks.leave)
-	t.thunks.change = len(t.Code)
-	t.writeChange(t.layout.CPU.Shared)
-	t.thunks.nowhere = len(t.Code)
-	t.callThunk(t.thunks.leave)
-	t.write(Site{Reason: core.AtOffset}, 0)
+	t.writeProbeWays(t.thunks.exit)
+	t.thunks.switchContext = len(t.Code)
+	t.writeSwitchContext(t.layout.CPU.Shared)
+	t.thunks.noCode = len(t.Code)
+	t.callThunk(t.thunks.exit)
+	t.writeExitRecord(Exit{Reason: core.AtOffset}, 0)
 	c.used = len(t.Code)
 }
 
-// writeEnter loads the guest's registers and jumps to Target. It is called with the Frame in
-// RBX and the steps left in R15.
+// writeEnter writes the thunk that loads the guest's registers and jumps to Frame.Target. Go calls it with
+// the Frame in RBX and the steps left in R15.
 func (t *translator) writeEnter(shared int32) {
-	t.Store(amd64.S64, amd64.At(amd64.RBX, nativeAt), frame)
+	t.Store(amd64.S64, amd64.At(amd64.RBX, goRSPAt), frame)
 	t.Mov(amd64.S64, frame, amd64.RBX)
 	t.Load(amd64.S64, t0, at(vectorsAt))
 	t.LoadVectors(t0, at(upperAt))
 	t.LdMXCSR(at(mxcsrAt))
 	t.Load(amd64.S64, t0, at(regsAt))
 	t.LoadX87(amd64.At(t0, shared))
-	for guest, host := range homes {
-		if host&inFrame != 0 {
+	for guest, host := range registerMap {
+		if host&spilledBit != 0 {
 			t.Load(amd64.S64, t1, amd64.At(t0, int32(8*guest)))
-			t.Store(amd64.S64, home(host), t1)
+			t.Store(amd64.S64, spillSlot(host), t1)
 		} else {
 			t.Load(amd64.S64, host, amd64.At(t0, int32(8*guest)))
 		}
@@ -70,26 +70,27 @@ func (t *translator) writeEnter(shared int32) {
 	t.JmpM(at(targetAt))
 }
 
-// writeLeave stores them and returns to Go. It is called: the return address tells the site.
-func (t *translator) writeLeave(shared int32) {
-	t.PopM(at(siteAt))
+// writeExit writes the thunk that stores the guest's registers and returns to Go. Traces call it, so its
+// return address is that of the exit record.
+func (t *translator) writeExit(shared int32) {
+	t.PopM(at(exitRecordAt))
 	t.Store(amd64.S64, at(addressAt), t0)
 	t.Load(amd64.S64, t0, at(regsAt))
-	for guest, host := range homes {
-		if host&inFrame != 0 {
-			t.Load(amd64.S64, t1, home(host))
+	for guest, host := range registerMap {
+		if host&spilledBit != 0 {
+			t.Load(amd64.S64, t1, spillSlot(host))
 			host = t1
 		}
 		t.Store(amd64.S64, amd64.At(t0, int32(8*guest)), host)
 	}
 	t.StoreX87(amd64.At(t0, shared))
 	t.StMXCSR(at(mxcsrAt))
-	t.LdMXCSR(at(hostAt))
+	t.LdMXCSR(at(goMXCSRAt))
 	t.Load(amd64.S64, t0, at(vectorsAt))
 	t.StoreVectors(t0)
-	t.Load(amd64.S64, frame, at(nativeAt))
+	t.Load(amd64.S64, frame, at(goRSPAt))
 	t.Ret()
 }
 
-// home is where a register of the guest is that has none of the host.
-func home(r amd64.Reg) amd64.Mem { return at(homeAt + int32(r&^inFrame)*8) }
+// spillSlot returns the slot in the Frame for an entry of registerMap that has spilledBit.
+func spillSlot(r amd64.Reg) amd64.Mem { return at(spilledAt + int32(r&^spilledBit)*8) }

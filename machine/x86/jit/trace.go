@@ -9,117 +9,118 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Bounds of a trace, and of a loop's round, in instructions. With fewer steps left than a trace has the interpreter goes on. A Site
-// has what is left of a round in a byte.
+// The most instructions in a trace, and in one iteration of a loop. When fewer steps are left than a trace
+// has, the interpreter executes them. An exit record has one byte for the rest of an iteration.
 const (
-	maxTrace = 48
-	maxRound = 255
+	maxTrace     = 48
+	maxIteration = 255
 )
 
-// translator makes one trace after the other.
+// translator translates one trace at a time.
 type translator struct {
 	emit.Emitter
 	layout   Layout
 	thunks   thunks
-	vectors  bool  // may be used now
-	user     bool  // it is a program's
-	trapping bool  // see exceptions.go
-	word     int32 // bytes of an address, see compat.go
+	vectors  bool  // the guest may use vector instructions
+	user     bool  // the code runs in user mode
+	trapping bool  // floating-point exceptions may be unmasked: see exceptions.go
+	word     int32 // the size of an address in bytes: see compat.go
 
-	others  *Page                       // the traces of the page
-	code    []byte                      // the page
-	va      uint64                      // its address
-	edge    [pageSize + isa.MaxLen]byte // its end and the beginning of the next one
-	insts   []isa.Inst
-	all     [rounds * maxRound]isa.Inst // room for them
-	round   int                         // how many of them are a round of a loop; all, where there is none
-	now     int                         // the instruction at hand, in insts
-	barred  bool                        // what follows them is the interpreter's
-	looping bool                        // it must go back to where it begins: see loop.go
-	short   int                         // the trace that it takes the place of, for when few steps are left
-	lent    bool                        // the x87 unit is the trace's
+	page          *Page                       // the page's other traces
+	code          []byte                      // the page's bytes
+	va            uint64                      // the page's address
+	straddler     [pageSize + isa.MaxLen]byte // the end of the page and the start of the next one
+	insts         []isa.Inst
+	all           [unrolled * maxIteration]isa.Inst // the backing array of insts
+	iteration     int                               // the number of instructions in one iteration of a loop, or in the whole trace
+	current       int                               // the index of the instruction that is being translated
+	thenInterpret bool                              // the interpreter must execute the instruction after the trace
+	looping       bool                              // the trace is being optimized as a loop: see loop.go
+	fallback      int                               // the unoptimized trace, for when few steps are left
+	hasX87        bool                              // the x87 state is known to be loaded
 
 	kinds      kinds
-	uses       [rounds * maxRound]uses // of each instruction
-	flow       [rounds * maxRound]flow
-	taken      [rounds * maxRound]bool // the trace goes on where the instruction jumps to
-	ways       *Ways
-	narrow     uint32 // parts of bases without windows, see the constant
+	uses       [unrolled * maxIteration]uses // for each instruction
+	flagUse    [unrolled * maxIteration]flagUse
+	taken      [unrolled * maxIteration]bool // the trace continues at the instruction's jump target
+	branches   *BranchHistory
+	windowless uint32 // the base registers that get no windows: see the constant windowless
 	windows    [2][numBases]window
-	open       uint32 // the bases that may have some
-	moved      uint32 // the registers by which these change
-	sums       [numBases - firstSum]sum
-	numSums    int
-	held       held
+	openBases  uint32 // the bases that may have windows
+	baseParts  uint32 // the registers that those bases are computed from
+	indexed    [numBases - firstIndexed]indexedBase
+	numIndexed int
+	inT0       t0Content
 	globals    [maxGlobals]global
 	numGlobals int
-	searches   [2][16]search // for loads and stores, by register
-	mem        amd64.Mem     // the operand of the instruction at hand
+	probes     [2][16]probeTemplate // for loads and stores, by register
+	mem        amd64.Mem            // the current instruction's host memory operand
 
-	flags  flags
-	links  []link
-	asides []aside
-	// bridges are the places of their displacements.
-	bridges []int
-	aside   aside // the one that is being written
-	beside  bool  // it is one of them
-	resume  int   // where the access at hand begins
+	flags flags
+	links []link
+	stubs []stub
+	// crossLinks has the offset of each cross-page link's displacement.
+	crossLinks  []int
+	currentStub stub // the stub that is being written
+	inStub      bool // stubs are being written
+	resume      int  // where the current access restarts after a miss
 }
 
-// uses are the general registers that an instruction reads and writes, and those that may be the base of what it accesses.
+// uses has the general registers that an instruction reads, that it writes, and that may be the base of its
+// memory access.
 type uses struct{ reads, writes, bases uint16 }
 
 // link is a jump to another trace of the page.
 type link struct {
 	target uint16
-	place  int // of the displacement
+	place  int // the offset of its displacement in the cache
 }
 
-// trace translates what begins at an offset, which may be marked as narrow.
+// trace translates the trace that starts at an offset, which may have the mark windowless.
 func (t *translator) trace(off uint16, code Code) bool {
 	t.Reset()
-	t.beside = false
-	t.code, t.va, t.vectors, t.user, t.trapping = code.Bytes, code.VA, code.Vectors, code.User, !code.User || code.Traps
+	t.inStub = false
+	t.code, t.va, t.vectors, t.user, t.trapping = code.Bytes, code.VA, code.Vectors, code.User, !code.User || code.Unmasked
 	t.word, t.Compat = longWord, code.Compat
 	if code.Compat {
 		t.word = shortWord
 	}
-	t.insts, t.links, t.asides = t.insts[:0], t.links[:0], t.asides[:0]
-	t.bridges, t.lent = t.bridges[:0], false
-	t.now, t.flags, t.narrow, t.windows, t.open, t.moved, t.numSums, t.numGlobals, t.held = 0, flags{saved: true}, 0, [2][numBases]window{}, 0, 0, 0, 0, held{}
+	t.insts, t.links, t.stubs = t.insts[:0], t.links[:0], t.stubs[:0]
+	t.crossLinks, t.hasX87 = t.crossLinks[:0], false
+	t.current, t.flags, t.windowless, t.windows, t.openBases, t.baseParts, t.numIndexed, t.numGlobals, t.inT0 = 0, flags{saved: true}, 0, [2][numBases]window{}, 0, 0, 0, 0, t0Content{}
 	t.collect(off)
 	if len(t.insts) == 0 {
 		return false
 	}
-	t.round = len(t.insts)
-	if off&narrow != 0 {
-		t.narrow = uint32(t.uses[0].bases)
+	t.iteration = len(t.insts)
+	if off&windowless != 0 {
+		t.windowless = uint32(t.uses[0].bases)
 	}
 	if t.looping {
-		if !t.loops(off) {
+		if !t.isLoop(off) {
 			return false
 		}
-		t.repeat()
+		t.unroll()
 	}
-	t.BeginListing("jit trace", t.va+uint64(off&^narrow))
+	t.BeginListing("jit trace", t.va+uint64(off&^windowless))
 	head := t.Here()
-	t.RI(amd64.SUB, amd64.S64, steps, int32(t.round))
+	t.RI(amd64.SUB, amd64.S64, steps, int32(t.iteration))
 	if t.looping {
-		t.coldIf(amd64.S, (*translator).startsAnew).back = int32(t.short)
+		t.coldStubIf(amd64.S, (*translator).restartLoop).back = int32(t.fallback)
 	} else {
-		t.leaveIf(amd64.S, Site{Reason: core.Short})
+		t.exitIf(amd64.S, Exit{Reason: core.Short})
 	}
-	t.writeRound()
-	if t.looping && t.steady(head) {
+	t.writeIteration()
+	if t.looping && t.writeSteadyState(head) {
 		return true
 	}
-	t.now--
-	if last := &t.insts[t.now]; !leaves(last) {
-		to := t.following(t.now)
-		if t.barred {
-			t.save()
-			t.giveBack()
-			t.leaveNow(Site{Reason: core.Interpret, Off: to})
+	t.current--
+	if last := &t.insts[t.current]; !endsTrace(last) {
+		to := t.following(t.current)
+		if t.thenInterpret {
+			t.saveFlags()
+			t.refundSteps()
+			t.exitNow(Exit{Reason: core.Interpret, Off: to})
 		} else {
 			t.goTo(to)
 		}
@@ -127,59 +128,60 @@ func (t *translator) trace(off uint16, code Code) bool {
 	return true
 }
 
-// writeRound translates the instructions up to the end of a round.
-func (t *translator) writeRound() {
-	for end := t.end(); t.now < end; t.now++ {
+// writeIteration translates the instructions up to the end of the trace, or of a loop's iteration.
+func (t *translator) writeIteration() {
+	for end := t.iterationEnd(); t.current < end; t.current++ {
 		t.resume = t.Here()
-		in := &t.insts[t.now]
+		in := &t.insts[t.current]
 		t.ListGuest(t.va+uint64(in.Off), t.code[in.Off:][:in.Len])
 		t.kinds[in.Pattern].write(t, in)
-		t.passed()
+		t.updateWindows()
 	}
 	t.ListNote("end")
 }
 
-// next is the offset behind an instruction: pageSize if the page ends there.
+// next returns the offset after an instruction, which is pageSize at the end of the page.
 func next(in *isa.Inst) uint16 { return in.Off + uint16(in.Len) }
 
-// collect decodes the instructions of a trace: over jumps within the page, as the guest last took them, to a place that it
-// has come by before, to another trace or where a jump waits for one, or to what is not copied.
+// collect decodes the instructions of a trace. It follows jumps within the page in the direction that the
+// guest took last. It stops at an instruction that the trace already has, at one where another trace starts
+// or is wanted, and at one that is not translated.
 func (t *translator) collect(off uint16) {
-	mark := off & narrow
-	off &^= narrow
-	t.barred = false
+	mark := off & windowless
+	off &^= windowless
+	t.thenInterpret = false
 	most, bound, back := maxTrace, false, false
 	if t.looping {
-		most = maxRound
+		most = maxIteration
 	}
 	for n := 0; n < most && off < pageSize && (n == 0 || len(t.code) == pageSize); n++ {
-		if back && (t.cameBy(off) || mark != 0 && t.others.wanted(off)) {
+		if back && (t.contains(off) || mark != 0 && t.page.wanted(off)) {
 			return
 		}
-		if n > 0 && !bound && !t.looping && t.others.wanted(off|mark) {
+		if n > 0 && !bound && !t.looping && t.page.wanted(off|mark) {
 			return
 		}
 		in := &t.all[n]
 		whole := t.Decode(in, t.code[off:])
 		in.Off = off
 		k := t.kinds.of(in, n, t.code[off:])
-		if !whole || !t.copiesKind(k, in) {
-			t.barred = whole
+		if !whole || !t.canTranslateKind(k, in) {
+			t.thenInterpret = whole
 			return
 		}
 		if bound = in.Op == isa.STI; bound && n == most-1 {
 			return
 		}
 		t.insts = t.all[:n+1]
-		t.uses[n], t.flow[n], t.taken[n] = k.usesOf(in), k.flowOf(in), false
+		t.uses[n], t.flagUse[n], t.taken[n] = k.usesOf(in), k.flagUseOf(in), false
 		if t.trapping && in.Op.Is(isa.SIMDFloat) {
-			t.flow[n] |= mayLeave
+			t.flagUse[n] |= mayExit
 		}
-		if k.near {
+		if k.direct {
 			to, near := target(in)
-			t.taken[n] = near && (in.Op == isa.JMP || in.Op.Is(isa.Jcc) && (*t.ways.at(t.va + uint64(off)) || t.looping && to == t.insts[0].Off))
+			t.taken[n] = near && (in.Op == isa.JMP || in.Op.Is(isa.Jcc) && (*t.branches.at(t.va + uint64(off)) || t.looping && to == t.insts[0].Off))
 		}
-		if k.ends || in.Op == isa.JMP && leaves(in) {
+		if k.ends || in.Op == isa.JMP && endsTrace(in) {
 			return
 		}
 		next := t.following(n)
@@ -187,8 +189,8 @@ func (t *translator) collect(off uint16) {
 	}
 }
 
-// cameBy reports whether the trace has the instruction at an offset already.
-func (t *translator) cameBy(off uint16) bool {
+// contains reports whether the trace already has the instruction at an offset.
+func (t *translator) contains(off uint16) bool {
 	for i := range t.insts {
 		if t.insts[i].Off == off {
 			return true
@@ -197,7 +199,7 @@ func (t *translator) cameBy(off uint16) bool {
 	return false
 }
 
-// following is where a trace goes on behind an instruction that does not leave it.
+// following returns the offset at which the trace continues after its i-th instruction.
 func (t *translator) following(i int) uint16 {
 	if t.taken[i] {
 		to, _ := target(&t.insts[i])
@@ -206,7 +208,7 @@ func (t *translator) following(i int) uint16 {
 	return next(&t.insts[i])
 }
 
-// target is where a direct jump or call goes if that is in its page.
+// target returns the offset that a direct jump or call goes to, and whether that is in the same page.
 func target(in *isa.Inst) (off uint16, ok bool) {
 	if in.ModRM != 0 {
 		return 0, false
@@ -215,59 +217,59 @@ func target(in *isa.Inst) (off uint16, ok bool) {
 	return uint16(to), uint64(to) < pageSize
 }
 
-// leaves reports whether nothing follows an instruction in its trace.
-func leaves(in *isa.Inst) bool {
+// endsTrace reports whether an instruction is always the last of its trace.
+func endsTrace(in *isa.Inst) bool {
 	if in.Op == isa.JMP {
 		_, ok := target(in)
 		return !ok
 	}
-	return in.Op == isa.CALL || in.Op == isa.RET || switches(in.Op)
+	return in.Op == isa.CALL || in.Op == isa.RET || switchesContext(in.Op)
 }
 
-// left is how many steps of the trace, or of a round, remain when the instruction at hand, and more behind it,
-// are done.
-func (t *translator) left(more int) int { return t.end() - t.now - more }
+// stepsAfter returns how many steps of the trace or iteration remain once more instructions are done,
+// counting from the current one.
+func (t *translator) stepsAfter(more int) int { return t.iterationEnd() - t.current - more }
 
-// end is where the round at hand ends.
-func (t *translator) end() int {
-	if t.now < t.round {
-		return t.round
+// iterationEnd returns the index after the last instruction of the current iteration.
+func (t *translator) iterationEnd() int {
+	if t.current < t.iteration {
+		return t.iteration
 	}
-	return 2 * t.round
+	return 2 * t.iteration
 }
 
-// goTo goes on at an offset of the page, in another trace, after the instruction at hand.
+// goTo completes the current instruction by continuing in the trace for an offset from the page.
 func (t *translator) goTo(off uint16) {
-	t.save()
-	after := Site{Reason: core.AtOffset, Off: off, Left: uint8(t.left(1))}
+	t.saveFlags()
+	after := Exit{Reason: core.AtOffset, Off: off, Unexecuted: uint8(t.stepsAfter(1))}
 	switch {
 	case off >= pageSize:
-		t.cross(t.bridge(int32(off), after))
+		t.endCrossLink(t.beginCrossLink(int32(off), after))
 		return
 	case t.straddles(off):
 		t.resume = t.Here()
-		t.fromPage(int32(off))
-		t.look(after)
-		t.jumpThere()
+		t.loadCodeAddress(int32(off))
+		t.lookupOrExit(after)
+		t.jumpToFound()
 		return
 	}
-	t.giveBack()
-	t.link(off, Site{Reason: core.AtOffset, Off: off})
+	t.refundSteps()
+	t.link(off, Exit{Reason: core.AtOffset, Off: off})
 }
 
-// link jumps to the trace of an offset in the page, or leaves until there is one.
-func (t *translator) link(off uint16, s Site) {
+// link jumps to the trace for an offset in the page. Until that trace exists, the jump goes to an exit.
+func (t *translator) link(off uint16, s Exit) {
 	t.Jump32(amd64.JMP32, 0)
 	t.links = append(t.links, link{off, t.Here() - 4})
-	if t.beside {
-		t.leaveNow(s) // right behind the jump, which leads here for now
+	if t.inStub {
+		t.exitNow(s) // directly after the jump, which goes here until it is patched
 	} else {
-		t.toAside((*translator).leaves).site = s
+		t.addStub((*translator).exitStub).exit = s
 	}
 }
 
-// straddles reports whether an instruction reaches into the next page. Its translation depends on
-// both, and so is found by its address only.
+// straddles reports whether the instruction at an offset extends into the next page. Its translation depends
+// on both pages, so it is reached only through the jump cache.
 func (t *translator) straddles(off uint16) bool {
 	if off <= pageSize-isa.MaxLen {
 		return false
@@ -276,28 +278,28 @@ func (t *translator) straddles(off uint16) bool {
 	return !t.Decode(&in, t.code[off:pageSize])
 }
 
-// leaveNow calls the thunk that leaves.
-func (t *translator) leaveNow(s Site) {
-	t.save()
-	t.callThunk(t.thunks.leave)
-	t.write(s, 0)
+// exitNow saves the flags and calls the exit thunk.
+func (t *translator) exitNow(s Exit) {
+	t.saveFlags()
+	t.callThunk(t.thunks.exit)
+	t.writeExitRecord(s, 0)
 }
 
 func (t *translator) callThunk(thunk int) { t.JumpTo(amd64.CALL32, thunk) }
 
-// leaveIf leaves on a condition, before the instruction at hand.
-func (t *translator) leaveIf(c amd64.Cond, s Site) { t.leaveTo(c, t.before(s)) }
+// exitIf exits on a condition, before the current instruction.
+func (t *translator) exitIf(c amd64.Cond, s Exit) { t.exitToIf(c, t.exitBefore(s)) }
 
-// leaveTo leaves on a condition for a place that is complete.
-func (t *translator) leaveTo(c amd64.Cond, s Site) {
-	t.coldIf(c, (*translator).leaves).site = s
+// exitToIf is exitIf for an Exit whose offset and steps are filled in.
+func (t *translator) exitToIf(c amd64.Cond, s Exit) {
+	t.coldStubIf(c, (*translator).exitStub).exit = s
 }
 
-// leaves is out of line.
-func (t *translator) leaves(x *aside) { t.leaveNow(x.site) }
+// exitStub is the stub that only exits.
+func (t *translator) exitStub(x *stub) { t.exitNow(x.exit) }
 
-// before completes a site that leaves before the instruction at hand.
-func (t *translator) before(s Site) Site {
-	s.Off, s.Left = t.insts[t.now].Off, uint8(t.left(0))
+// exitBefore fills in the offset and the steps of an exit before the current instruction.
+func (t *translator) exitBefore(s Exit) Exit {
+	s.Off, s.Unexecuted = t.insts[t.current].Off, uint8(t.stepsAfter(0))
 	return s
 }

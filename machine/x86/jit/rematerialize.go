@@ -8,24 +8,25 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// need says what becomes of flags behind the instruction that made them.
+// need says what must be done to preserve the flags after the instruction that produced them.
 type need uint8
 
 const (
-	inHost need = iota // nothing takes the host's flags before they are overwritten
-	remade             // they can be made again wherever somebody wants them
-	saved              // they can't, since an operand changes before
+	inHost         need = iota // nothing clobbers the host's flags before the guest overwrites them
+	rematerialized             // the flags can be recomputed wherever they are needed
+	saved                      // they must be saved, because an operand changes first
 )
 
-// needed looks at the instructions from one on, for flags that were made from operands.
-func (t *translator) needed(from int, operands isa.Registers) need {
+// flagNeed scans the instructions from an index on, for flags that were computed from the registers in
+// operands.
+func (t *translator) flagNeed(from int, operands isa.Registers) need {
 	n, lost := inHost, operands == never
 	for i := from; i < len(t.insts); i++ {
-		f := t.flow[i]
-		if f&mayLeave != 0 || leaves(&t.insts[i]) {
-			n = remade
+		f := t.flagUse[i]
+		if f&mayExit != 0 || endsTrace(&t.insts[i]) {
+			n = rematerialized
 		}
-		if lost && (n == remade || f&readsFlags != 0) {
+		if lost && (n == rematerialized || f&readsFlags != 0) {
 			return saved
 		}
 		if f&writesFlags != 0 {
@@ -36,25 +37,25 @@ func (t *translator) needed(from int, operands isa.Registers) need {
 	if lost {
 		return saved
 	}
-	return remade
+	return rematerialized
 }
 
-// never is for flags that can't be made again.
+// never as a set of operands means that the flags cannot be rematerialized.
 const never = ^isa.Registers(0)
 
-// unseen reports whether flags are overwritten before anybody can read them, from an instruction on.
-func (t *translator) unseen(from int) bool {
+// flagsDead reports whether the instructions from an index on overwrite the flags before any read or exit.
+func (t *translator) flagsDead(from int) bool {
 	for i := from; i < len(t.insts); i++ {
-		if f := t.flow[i]; f&(readsFlags|mayLeave) != 0 || leaves(&t.insts[i]) || f&writesFlags != 0 {
+		if f := t.flagUse[i]; f&(readsFlags|mayExit) != 0 || endsTrace(&t.insts[i]) || f&writesFlags != 0 {
 			return f == writesFlags
 		}
 	}
 	return false
 }
 
-// operand is one of an instruction whose flags can be made again.
+// operand is an operand of an instruction whose flags can be rematerialized.
 type operand struct {
-	guest          uint8 // register
+	guest          uint8 // the register
 	number, memory bool
 }
 
@@ -71,9 +72,10 @@ func operandOf(in *isa.Inst, a isa.Arg) operand {
 	return operand{number: true}
 }
 
-// remakes reports whether the flags of an instruction can be made again: from which registers when it
-// is done, and from which if the value was kept that its first operand had, or its second in memory.
-func remakes(in *isa.Inst) (done, kept isa.Registers, ok bool) {
+// rematerializable reports whether an instruction's flags can be recomputed later. done is the set of
+// registers that must stay unchanged for that. kept is the same set if keepOperand saves the old value of the
+// first operand, or the value of a second operand in memory.
+func rematerializable(in *isa.Inst) (done, kept isa.Registers, ok bool) {
 	a, b := operandOf(in, in.Args[0]), operandOf(in, in.Args[1])
 	switch in.Op {
 	case isa.CMP, isa.TEST:
@@ -111,18 +113,18 @@ func remakes(in *isa.Inst) (done, kept isa.Registers, ok bool) {
 	return done, kept, true
 }
 
-// plan decides how the flags of an instruction at hand will be there for those behind it, and keeps
-// an operand if that is needed. It takes t1.
-func (t *translator) plan(in *isa.Inst) (kept bool) {
-	done, with, ok := remakes(in)
-	if !ok || t.needed(t.now+1, done) != saved || t.needed(t.now+1, with) == saved {
+// keepOperand saves an operand of the current instruction in the Frame if that avoids saving its flags later,
+// and reports whether it did. It clobbers t1.
+func (t *translator) keepOperand(in *isa.Inst) (kept bool) {
+	done, with, ok := rematerializable(in)
+	if !ok || t.flagNeed(t.current+1, done) != saved || t.flagNeed(t.current+1, with) == saved {
 		return false
 	}
 	r := t1
 	if in.Flags&isa.Mem != 0 {
 		t.load(in, t1)
 	} else {
-		r = t.read(operandOf(in, in.Args[0]).guest, t1)
+		r = t.readRegister(operandOf(in, in.Args[0]).guest, t1)
 	}
 	t.Store(amd64.S64, at(keptAt), r)
 	return true
@@ -137,24 +139,24 @@ func (t *translator) load(in *isa.Inst, to amd64.Reg) {
 	}
 }
 
-// remake makes the host's flags once more those that an instruction made. It takes t1 and t2.
-func (t *translator) remake(in *isa.Inst, kept bool) {
+// rematerialize recomputes in the host's flags the flags that an instruction produced. It clobbers t1 and t2.
+func (t *translator) rematerialize(in *isa.Inst, kept bool) {
 	size, imm := sizes[in.Size], int32(in.Imm)
 	a, b := operandOf(in, in.Args[0]), operandOf(in, in.Args[1])
 	var dst, src amd64.Reg
 	switch {
 	case kept && b.memory:
 		t.Load(amd64.S64, t1, at(keptAt))
-		dst, src = t.read(a.guest, t2), t1
+		dst, src = t.readRegister(a.guest, t2), t1
 	case kept:
 		t.Load(amd64.S64, t2, at(keptAt))
 		dst = t2
 	default:
-		dst = t.read(a.guest, t2)
+		dst = t.readRegister(a.guest, t2)
 	}
 	if !b.number && !b.memory {
 		if src = dst; a.memory || b.guest != a.guest {
-			src = t.read(b.guest, t1)
+			src = t.readRegister(b.guest, t1)
 		}
 	}
 	do := func(op amd64.ALU) {
@@ -174,7 +176,7 @@ func (t *translator) remake(in *isa.Inst, kept bool) {
 	case isa.CMP:
 		do(amd64.CMP)
 	case isa.SUB:
-		if !kept && (b.number || src != dst) { // else it is 0 now, which has the same flags
+		if !kept && (b.number || src != dst) { // after sub r, r the register is 0, and subtracting again gives the same flags
 			do(amd64.ADD)
 		}
 		do(amd64.SUB)

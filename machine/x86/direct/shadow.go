@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package direct
+
+// shadow records what a Space has mapped, like a shadow page table. Mapping a page takes a hundred times as
+// long as reading its page table entry. So where a TLB would drop an entry, the shadow only marks it as
+// suspect. Before the program runs again, the suspect pages are compared with the page tables, and those that
+// have changed are unmapped.
+type shadow struct {
+	blocks     []*block
+	byAddress  map[uint64]*block // by guest address
+	suspect    []*block
+	allSuspect bool
+	faulted    zone // the page of the program's last fault, or the zero value
+}
+
+// block is 2 MiB of a zone.
+type block struct {
+	zone
+	other  *block // the block with the same guest addresses in the guard region of another zone
+	lo, hi int    // the range of suspect pages
+	pages  [blockPages]Mapping
+}
+
+const (
+	blockPages = 512
+	blockSize  = blockPages * pageSize
+)
+
+// Mapping is a page of RAM that a program may read without any side effect, or 0 for no page.
+type Mapping uint32
+
+const (
+	loads Mapping = 1 << iota
+	Stores
+	nextPage
+)
+
+// MappingOf returns the read-only Mapping of the page at an offset in RAM. Add Stores to make it writable.
+func MappingOf(off uint64) Mapping { return Mapping(off>>pageShift)*nextPage | loads }
+
+func (m Mapping) offset() uint64 { return uint64(m/nextPage) << pageShift }
+
+// continuedBy reports whether one host mapping covers two consecutive pages.
+func (m Mapping) continuedBy(next Mapping) bool { return m|next == 0 || m+nextPage == next }
+
+// Doubt says that the result of Program.Data may have changed for a page. DoubtAll says so for all pages.
+func (s *Space) Doubt(va uint64) {
+	if s.allSuspect {
+		return
+	}
+	i := int(va % blockSize / pageSize)
+	for b := s.byAddress[va&^(blockSize-1)]; b != nil; b = b.other {
+		if b.pages[i] != 0 {
+			s.markSuspect(b, i, i+1)
+		}
+	}
+}
+
+func (s *Space) DoubtAll() { s.allSuspect = true }
+
+func (s *Space) markSuspect(b *block, lo, hi int) {
+	if b.hi == 0 {
+		s.suspect, b.lo = append(s.suspect, b), lo
+	}
+	b.lo, b.hi = min(b.lo, lo), max(b.hi, hi)
+}
+
+// update maps the page of the last fault and revalidates the suspect pages. It reports whether it finished
+// before the Cache became Busy. Reading page tables may make further pages suspect.
+func (s *Space) update() bool {
+	if s.faulted.host != 0 {
+		s.mapPage(s.faulted)
+		s.faulted = zone{}
+	}
+	for s.allSuspect || len(s.suspect) > 0 {
+		if s.cache.Busy() {
+			return false
+		}
+		if s.allSuspect {
+			s.allSuspect = false
+			for _, b := range s.blocks {
+				s.markSuspect(b, 0, blockPages)
+			}
+			continue
+		}
+		last := len(s.suspect) - 1
+		b := s.suspect[last]
+		s.suspect = s.suspect[:last]
+		s.revalidate(b)
+	}
+	return true
+}
+
+// mapPage maps a page, together with the neighbouring pages that are also its neighbours in RAM.
+func (s *Space) mapPage(page zone) {
+	if page.va >= top {
+		return
+	}
+	s.program.Table(page.va)
+	m := s.program.Data(page.va)
+	if m == 0 || !s.hasRoom() {
+		return
+	}
+	b, lo := s.block(page), int(page.va%blockSize/pageSize)
+	lacks := func(i int, m Mapping) bool { return b.pages[i] != m && s.program.Data(b.va+uint64(i)*pageSize) == m }
+	if b.pages[lo] == m {
+		return
+	}
+	hi := lo + 1
+	for lo > 0 && lacks(lo-1, m-nextPage) {
+		lo, m = lo-1, m-nextPage
+	}
+	for hi < blockPages && lacks(hi, m+Mapping(hi-lo)*nextPage) {
+		hi++
+	}
+	if c, part := s.cache, m.offset()/blockSize; !c.touched[part] {
+		c.touched[part] = true
+		c.busy += firstTouchCost
+	}
+	s.set(b, lo, hi, m)
+}
+
+// block returns the block that contains a page, and creates it if necessary.
+func (s *Space) block(page zone) *block {
+	z := zone{page.host &^ (blockSize - 1), page.va &^ (blockSize - 1)}
+	for b := s.byAddress[z.va]; b != nil; b = b.other {
+		if b.zone == z {
+			return b
+		}
+	}
+	b := &block{zone: z, other: s.byAddress[z.va]}
+	s.blocks, s.byAddress[z.va] = append(s.blocks, b), b
+	s.countMappings(blockMappings)
+	return b
+}
+
+// blockMappings is how many host mappings a block is charged: two for its ends, and the rest for the memory
+// of its page table.
+const blockMappings = 16
+
+// revalidate removes from a block's suspect pages the rights that the program no longer has.
+func (s *Space) revalidate(b *block) {
+	lo, hi := b.lo, b.hi
+	b.hi = 0
+	s.program.Table(b.va)
+	s.charge(revalidateCost * int64(hi-lo))
+	for lo < hi {
+		end, m := lo+1, s.stillValid(b, lo)
+		if m != b.pages[lo] {
+			for last := m; end < hi; end++ {
+				next := s.stillValid(b, end)
+				if !last.continuedBy(next) {
+					break
+				}
+				last = next
+			}
+			s.set(b, lo, end, m)
+		}
+		lo = end
+	}
+}
+
+// stillValid returns the part of a page's mapping that the page tables still allow.
+func (s *Space) stillValid(b *block, i int) Mapping {
+	was := b.pages[i]
+	if was == 0 {
+		return 0
+	}
+	if is := s.program.Data(b.va + uint64(i)*pageSize); is|Stores == was|Stores {
+		return is & was
+	}
+	return 0
+}
+
+// set maps, protects or unmaps the pages from lo to hi as one host mapping.
+func (s *Space) set(b *block, lo, hi int, first Mapping) {
+	if !s.hasRoom() {
+		return
+	}
+	before := b.boundaries(lo, hi)
+	same := true // the pages of RAM are the same, and only the rights change
+	for i, m := lo, first; i < hi; i++ {
+		same = same && b.pages[i]|Stores == m|Stores
+		if b.pages[i] = m; m != 0 {
+			m += nextPage
+		}
+	}
+	s.countMappings(b.boundaries(lo, hi) - before)
+	s.charge(mapCost)
+	s.cache.stats.Mappings++
+	mmu, host, n := s.cache.mmu, uintptr(b.host)+uintptr(lo)*pageSize, uintptr(hi-lo)*pageSize
+	switch {
+	case first == 0:
+		s.charge(unmapCost * int64(before))
+		s.refused = !mmu.Unmap(host, n)
+	case same:
+		s.refused = !mmu.Protect(host, n, first&Stores != 0)
+	default:
+		s.refused = !mmu.Map(host, n, first.offset(), first&Stores != 0)
+	}
+}
+
+// boundaries counts the host mappings that start at one of the pages from lo to hi, or directly after them.
+func (b *block) boundaries(lo, hi int) (n int) {
+	for i := max(lo, 1); i <= min(hi, blockPages-1); i++ {
+		if !b.pages[i-1].continuedBy(b.pages[i]) {
+			n++
+		}
+	}
+	return n
+}
