@@ -8,7 +8,7 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// The integer instructions that are rarer: operands in registers and memory by one way.
+// The less frequent integer instructions. One handler serves both register and memory operands.
 
 func not[T word](c *CPU, in *inst) next {
 	v, ok := target[T](c, in)
@@ -50,11 +50,11 @@ func xadd[T word](c *CPU, in *inst) next {
 		return n
 	}
 	put(c, in.Reg, a)
-	put(c, in.RM, a+b) // last: it wins where both are one
+	put(c, in.RM, a+b) // written last, so it wins if both operands are the same register
 	return goOn
 }
 
-// cmpxchg writes its destination in any case. A 32-bit register that stays is not cleared above.
+// cmpxchg always writes its destination. A 32-bit register that keeps its value also keeps its upper half.
 func cmpxchg[T word](c *CPU, in *inst) next {
 	old, ok := target[T](c, in)
 	if !ok {
@@ -118,7 +118,7 @@ func (c *CPU) setZF(on bool) {
 	c.lazy.set(f)
 }
 
-// extend is MOVZX and MOVSX from a T; the destination is as wide as Size says.
+// extend executes MOVZX and MOVSX from a T; the destination is as wide as Size says.
 func extend[T word](c *CPU, in *inst) next {
 	v, ok := source[T](c, in)
 	if !ok {
@@ -132,7 +132,7 @@ func extend[T word](c *CPU, in *inst) next {
 	return goOn
 }
 
-// putSized is put where the size is known late.
+// putSized is put for a size that is known only at run time.
 func (c *CPU) putSized(n, size uint8, v uint64) {
 	switch size {
 	case 1:
@@ -179,7 +179,7 @@ func movbe[T word](c *CPU, in *inst) next {
 	return goOn
 }
 
-// mul is MUL and IMUL with one operand: rDX:rAX, or AX, is the product.
+// mul executes MUL and IMUL with one operand: rDX:rAX, or AX, is the product.
 func mul[T word](c *CPU, in *inst) next {
 	b, ok := source[T](c, in)
 	if !ok {
@@ -220,7 +220,7 @@ func mulSigned(a, b uint64) (high, low uint64) {
 	return high - uint64(int64(a)>>63)&b - uint64(int64(b)>>63)&a, low
 }
 
-// multiplied sets the flags of a product: the others are undefined.
+// multiplied sets CF and OF after a multiplication. The other flags are undefined.
 func (c *CPU) multiplied(over bool) {
 	if over {
 		c.lazy.set(flagCF | flagOF)
@@ -254,7 +254,7 @@ func imulAny[T word](c *CPU, in *inst) next {
 	return imul[T](c, in)
 }
 
-// div is DIV and IDIV. All flags are undefined after them.
+// div executes DIV and IDIV. All flags are undefined after them.
 func div[T word](c *CPU, in *inst) next {
 	b, ok := source[T](c, in)
 	if !ok {
@@ -265,7 +265,7 @@ func div[T word](c *CPU, in *inst) next {
 	if s == 8 {
 		high, low = uint64(uint8(c.r[isa.RAX]>>8)), uint64(uint8(c.r[isa.RAX]))
 	}
-	if s < 64 { // one number of 64 bits
+	if s < 64 { // the dividend fits in 64 bits
 		low |= high << s
 		high = 0
 		if in.Op == isa.IDIV {
@@ -365,7 +365,7 @@ func cmovcc[T word](c *CPU, in *inst) next {
 	return goOn
 }
 
-// flagOps are the instructions that are about flags alone.
+// flagOp executes the instructions that work only on flags.
 func flagOp(c *CPU, in *inst) next {
 	f := c.lazy.get()
 	switch in.Op {

@@ -8,8 +8,8 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// form is where an integer instruction has its operands. The destination comes first; whatever
-// the encoding, a register that is one is RM, and its source Reg (but for regMem).
+// form says where an integer instruction has its operands, destination first. Whatever the encoding, a
+// destination register is RM and a source register is Reg, except in regMem.
 type form uint16
 
 const (
@@ -21,8 +21,8 @@ const (
 	numForms
 )
 
-// Places in run: for each Op its forms, each in four sizes. In the upper half are handlers
-// whose operand's address must be computed the long way first.
+// The layout of the table run: each Op has a handler for each form and each of four sizes. The upper half has
+// the handlers for operands whose address longAddress must compute first.
 const (
 	perOp = uint16(numForms) * 4
 	long  = 1 << 14
@@ -46,7 +46,7 @@ func sized(op isa.Op, f form, h ...handler) {
 	}
 }
 
-// run are the handlers by the Do that bind gives.
+// run has the handlers, indexed by the Do that bind sets.
 var run = func() (r [maxDo]handler) {
 	for i := range r {
 		r[i] = illegal
@@ -91,7 +91,7 @@ func bind(in *inst, mode isa.Mode) {
 	}
 }
 
-// arrange finds the form.
+// arrange returns the form of an instruction, and swaps its operands to fit.
 func arrange(in *inst) form {
 	mem := in.Flags&isa.Mem != 0
 	if in.Args[0] == isa.Iz || in.Args[0] == isa.Ibs {
@@ -107,7 +107,7 @@ func arrange(in *inst) form {
 		if mem {
 			return regMem
 		}
-		if in.Op.Is(isa.ALU) || in.Op == isa.MOV { // has both directions
+		if in.Op.Is(isa.ALU) || in.Op == isa.MOV { // these have encodings for both directions
 			in.Reg, in.RM = in.RM, in.Reg
 		}
 	case isa.Ob, isa.Ov:
@@ -125,8 +125,8 @@ func (c *CPU) ea(in *inst) uint64 {
 	return c.r[in.Base] + c.r[in.Index]<<(in.Scale&3) + uint64(int64(in.Disp)) + c.r[in.Seg]
 }
 
-// longAddress computes the address of the memory operand where it is not simply a sum: with
-// 32- and 16-bit addresses, segments that have a base or a limit, and those in the instruction.
+// longAddress computes the address of a memory operand that is not a simple sum: a 16-bit or 32-bit address,
+// a segment with a base or a limit, or an absolute address in the instruction.
 func longAddress(c *CPU, in *inst) next {
 	var off uint64
 	if in.ModRM == 0 {

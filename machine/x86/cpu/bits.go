@@ -8,8 +8,8 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// shift is ROL, ROR, RCL, RCR, SHL, SHR and SAR. Of the flags, OF is defined for a count of 1
-// alone, and AF never is after a shift; rotations leave the others.
+// shift executes ROL, ROR, RCL, RCR, SHL, SHR and SAR. OF is defined only for a count of 1. AF is undefined
+// after a shift, and rotations leave all flags but CF and OF unchanged.
 func shift[T word](c *CPU, in *inst) next {
 	a, ok := target[T](c, in)
 	if !ok {
@@ -107,8 +107,8 @@ func rotated[T word](l *lazy, op isa.Op, a T, count uint64) (r T) {
 	return r
 }
 
-// double is SHLD and SHRD. With 16 bits and a count beyond them the result is undefined: the
-// source follows once more.
+// double executes SHLD and SHRD. A 16-bit shift by more than 16 has an undefined result; here the source is
+// shifted in a second time.
 func double[T word](c *CPU, in *inst) next {
 	a, ok := target[T](c, in)
 	if !ok {
@@ -150,7 +150,7 @@ func double[T word](c *CPU, in *inst) next {
 	return result(c, in, r)
 }
 
-// bitTest is BT, BTS, BTR and BTC. With a register as the number, memory is a string of bits.
+// bitTest executes BT, BTS, BTR and BTC. With a register as the number, memory is a string of bits.
 func bitTest[T word](c *CPU, in *inst) next {
 	n := 8 * size[T]()
 	number := in.Imm
@@ -192,7 +192,7 @@ func bitTest[T word](c *CPU, in *inst) next {
 	return goOn
 }
 
-// scan is BSF, BSR, TZCNT, LZCNT and POPCNT.
+// scan executes BSF, BSR, TZCNT, LZCNT and POPCNT.
 func scan[T word](c *CPU, in *inst) next {
 	v, ok := source[T](c, in)
 	if !ok {
@@ -204,7 +204,7 @@ func scan[T word](c *CPU, in *inst) next {
 	case isa.BSF, isa.BSR:
 		if v == 0 {
 			c.lazy.set(flagZF)
-			return goOn // the destination stays, all of it
+			return goOn // the whole destination register is unchanged
 		}
 		if r = uint64(bits.TrailingZeros64(uint64(v))); in.Op == isa.BSR {
 			r = uint64(bits.Len64(uint64(v)) - 1)
@@ -314,11 +314,11 @@ func mulx[T word](c *CPU, in *inst) next {
 		high = low >> 32
 	}
 	put(c, in.V, T(low))
-	put(c, in.Reg, T(high)) // last: it wins where both are one
+	put(c, in.Reg, T(high)) // written last, so it wins if both destinations are the same register
 	return goOn
 }
 
-// adx is ADCX and ADOX: an addition whose only carry is one flag.
+// adx executes ADCX and ADOX: an addition whose only carry is one flag.
 func adx[T word](c *CPU, in *inst) next {
 	b, ok := source[T](c, in)
 	if !ok {

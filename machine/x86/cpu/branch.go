@@ -18,7 +18,7 @@ func (c *CPU) jump(in *inst, rip uint64) next {
 // branch goes to the target that the instruction has as a displacement.
 func (c *CPU) branch(in *inst) next { return c.jump(in, c.after(in)+in.Imm) }
 
-// branchIf is a conditional jump. Translated code will go the same way.
+// branchIf executes a conditional jump, and records its direction for the translator.
 func (c *CPU) branchIf(in *inst, taken bool) next {
 	c.sys.engine.noteBranch(c.r[codeStart]+uint64(in.Off), taken)
 	if !taken {
@@ -87,7 +87,7 @@ func ret(c *CPU, in *inst) next {
 	return c.jump(in, rip)
 }
 
-// loop is LOOP, LOOPE, LOOPNE and JCXZ; the counter is as wide as addresses.
+// loop executes LOOP, LOOPE, LOOPNE and JCXZ; the counter is as wide as addresses.
 func loop(c *CPU, in *inst) next {
 	mask := ^uint64(0) >> (64 - 8*in.Addr)
 	if in.Op == isa.JCXZ {

@@ -1,19 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cpu executes x86-64 instructions: the state of a processor, an interpreter that
-// decodes once (or as it goes: cold.go), paging, segments, exceptions and the system instructions.
+// Package cpu executes x86-64 instructions. It has the architectural state of a vCPU, the interpreter,
+// paging, segments, exceptions and the system instructions. The type engine decides when packages jit and
+// direct run the code instead: see docs/x86-engines.md.
 //
-// A step is an instruction retired, or an exception or interrupt taken. A string instruction
-// with REP is one step, but for two cases: if it faults, its registers say how far it came
-// and the exception is the step; and a step does at most maxRepeat of its iterations, so
-// that a run of steps stays short. Then RIP stays, and the next step goes on.
+// A step is an instruction retired, or an exception or interrupt taken. A string instruction with REP is one
+// step, with two exceptions. If it faults, its registers say how far it got, and the exception is the step.
+// And one step does at most maxRepeat iterations, so that a run of steps stays short; RIP then stays, and the
+// next step continues the instruction.
 //
-// What the manual leaves undefined is defined here, so that it is the same on every host:
-// undefined flags become 0, BSF and BSR of 0 leave their destination as it is.
+// What the manual leaves undefined is defined here, so that it is the same on every host: undefined flags
+// become 0, and BSF and BSR of 0 leave their destination unchanged.
 //
-// Nothing that is cached here can be seen by the guest: neither translations nor decoded
-// instructions outlive a store to what they were made from (see package mem). So INVLPG and
-// a new CR3 have nothing to drop, and PCIDs are only numbers.
+// The guest cannot observe any cache in this package: TLB entries, translations and decoded instructions
+// never outlive a store to the memory that they were made from (see package mem). So INVLPG and a new CR3
+// have nothing to drop, and PCIDs are only numbers.
 //
 // Source: Intel SDM volumes 2 and 3, AMD APM volumes 2 and 3.
 package cpu
@@ -41,20 +42,20 @@ type Config struct {
 	Local []*apic.Local
 	// Wall is the time of day at guest time 0, in nanoseconds since 1970.
 	Wall func() uint64
-	// Shutdown hears of a triple fault: the board must be reset.
+	// Shutdown is called on a triple fault. The board must then be reset.
 	Shutdown func()
-	// Break ends the current turn after the instruction at hand: a device has emitted an
-	// output, or the machine was reset.
+	// Break ends the current turn after the current instruction: a device has emitted an output, or the
+	// machine was reset.
 	Break  *bool
 	Quirks Quirks
-	AVX512 bool // they have that, and the host too
+	AVX512 bool // the vCPUs have AVX-512, which the host must have too
 }
 
-// Quirks are what the processors of older machines do in their own way; each is named for that.
+// Quirks are the ways in which the vCPUs of older machine versions differ.
 type Quirks struct {
 	SHAUnsaid     bool // CPUID leaves SHA out
-	CoarseTSC     bool // the TSC goes on by 100 at a time
-	TSAFillUnsaid bool // CPUID leaves TSA_FILL_NO out, and Linux runs VERW at each way out of the kernel
+	CoarseTSC     bool // the TSC advances by 100 at a time
+	TSAFillUnsaid bool // CPUID omits TSA_FILL_NO, so Linux runs VERW on each exit from the kernel
 }
 
 // System is the processors of one machine with the caches they share.
@@ -66,7 +67,7 @@ type System struct {
 	code    codeCache
 	decoded decoded
 
-	stats core.Stats  // but for what is translated
+	stats core.Stats  // without the counts of the translators
 	probe *core.Probe // of a debugger, or nil
 	host  *wide.Code  // executes AVX-512
 
@@ -104,13 +105,13 @@ const (
 	Stopped      // after INIT, until a startup message
 )
 
-// Places in r behind the general registers, for addresses: see bind.
+// The elements of CPU.r after the general registers, which addresses use: see bind.
 const (
 	zero      = isa.None // always 0
 	codeStart = isa.RIP  // RIP of the first byte of the page that is being executed
 	zeroStack = 22       // always 0: the base of SS in 64-bit mode
-	linear    = 23       // an address that was computed the long way
-	bases     = 24       // of the segments, by number
+	linear    = 23       // an address that longAddress has computed
+	bases     = 24       // the segment bases, by segment number
 )
 
 // CPU is one processor.
@@ -138,35 +139,35 @@ type CPU struct {
 
 	wait      Wait
 	shadow    bool // the next instruction is executed before an interrupt is taken
-	nmi       bool // one is pending
+	nmi       bool // an NMI is pending
 	nmiMasked bool // until IRET
 	debugTrap bool // #DB is due before the next instruction
 	cpl       uint8
 	mode      isa.Mode
 
 	ram      mem.Ptr
-	origin   uint64 // its address
+	origin   uint64 // the host address of ram
 	sys      *System
 	local    *apic.Local
 	ctx      *context
-	contexts []*context         // those that were needed so far
-	tlbs     tlb.Set[*codePage] // of contexts
+	contexts []*context         // all contexts that were needed so far
+	tlbs     tlb.Set[*codePage] // the TLBs of those contexts
 	id       int
 	handover handover
 
-	// Of the Run under way.
+	// The state of the current Run.
 	end      event.Step // the step at which left reaches 0
-	near     event.Step // from here on it may end where it is slow to go on
-	left     uint64     // at the beginning of the block
+	near     event.Step // from this step on, the run may end early if continuing would be slow
+	left     uint64     // the steps left at the start of the block
 	done     uint64     // instructions of the block that are done
 	resample bool       // the block must end: interrupts, context or translations may have changed
 	yield    bool       // the turn ends: HLT, PAUSE
 	fault    fault
-	trapped  bool            // no single step ends with it: an exception or interrupt, MOV SS
-	scratch  [1]inst         // of a page that is not RAM, or straddling two
-	copied   inst            // of longAddress
-	operands vector.Operands // of the vector instruction at hand
-	on       wide.Operands   // the same of AVX-512
+	trapped  bool            // the instruction raises no single-step trap: an exception, an interrupt or MOV SS
+	scratch  [1]inst         // an instruction that is not cached
+	copied   inst            // longAddress's copy of the current instruction
+	operands vector.Operands // of the current vector instruction
+	on       wide.Operands   // of the current AVX-512 instruction
 	area     [xsaveWide - masksAt]byte
 }
 
@@ -194,8 +195,8 @@ func (c *CPU) Reset() {
 	c.Init()
 }
 
-// Init is the INIT message: all but floating point and most MSRs is as after a reset (SDM
-// vol. 3, table 11-1).
+// Init handles the INIT message. It resets everything except the floating-point state and most MSRs (SDM vol.
+// 3, table 11-1).
 func (c *CPU) Init() {
 	c.r = [256]uint64{}
 	c.r[isa.RDX] = signature
@@ -243,7 +244,7 @@ func (c *CPU) Start64(rip, rsi, cr3 uint64) {
 // NMI is a non-maskable interrupt.
 func (c *CPU) NMI() { c.nmi, c.resample = true, true }
 
-// Resample ends the block at hand, so that interrupts are sampled again.
+// Resample ends the current block, so that interrupts are sampled again.
 func (c *CPU) Resample() { c.resample = true }
 
 // PC returns the linear address of the next instruction.
@@ -263,10 +264,10 @@ func (c *CPU) Describe() string {
 	return fmt.Sprintf("cpu %d cs:rip %#x:%#x rsp %#x", c.id, c.seg[isa.CS].sel, c.rip, c.r[isa.RSP])
 }
 
-// Step is the step at hand: of the instruction that is being executed.
+// Step returns the step of the instruction that is being executed.
 func (c *CPU) Step() event.Step { return c.end - event.Step(c.left-c.done) }
 
-// now is guest time at the step at hand.
+// now returns the guest time at the current step.
 func (c *CPU) now() event.Ticks { return c.sys.Clock.At(c.Step()) }
 
 // Run implements core.CPU.
@@ -283,7 +284,7 @@ func (c *CPU) Run(s event.Step, least, n uint64) (used uint64, yield bool) {
 		if due || c.breakpoint() {
 			c.left--
 			c.sys.stats.Interrupts++
-			c.sys.stats.Interpreted-- // which counts the others
+			c.sys.stats.Interpreted-- // cancels this step's share of the sum below
 			continue
 		}
 		c.runUntilTimer()
@@ -293,8 +294,9 @@ func (c *CPU) Run(s event.Step, least, n uint64) (used uint64, yield bool) {
 	return used, c.yield
 }
 
-// runUntilTimer executes up to the next step at which the timer may interrupt, so that
-// interrupts are sampled there; and one instruction only where something follows it.
+// runUntilTimer executes up to the next step at which the timer may interrupt, so that interrupts are sampled
+// there. It executes only one instruction while the guest single-steps, has code breakpoints, or is in an
+// interrupt shadow.
 func (c *CPU) runUntilTimer() {
 	here, budget := c.Step(), c.left
 	single := c.flags&flagTF != 0
@@ -312,7 +314,8 @@ func (c *CPU) runUntilTimer() {
 	c.stepDone(single)
 }
 
-// interrupt takes what is due before the next instruction.
+// interrupt takes the exception or interrupt that is due before the next instruction, and reports whether
+// there was one.
 func (c *CPU) interrupt() bool {
 	switch {
 	case c.debugTrap:

@@ -9,8 +9,8 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// signature is family 19h, model 11h, stepping 1: AMD's fourth generation. Linux takes few
-// mitigations there, and none of what it does for a newer family's own faults.
+// signature is family 19h, model 11h, stepping 1: AMD's fourth generation. For that model Linux applies few
+// mitigations, and none of its workarounds for newer families.
 const signature = 0x00a1_0f11
 
 const (
@@ -18,8 +18,7 @@ const (
 	sha       = 29 // in EBX of leaf 7
 )
 
-// leaf is what CPUID answers. What depends on the processor or its registers is filled in by
-// cpuid.
+// leaf is one answer of CPUID. The handler cpuid fills in what depends on the vCPU or its registers.
 type leaf struct{ eax, sub, a, b, c, d uint32 }
 
 func flagBits(n ...uint) (v uint32) {
@@ -35,9 +34,8 @@ var common = flagBits(0, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 23, 24)
 
 // leaves are AMD's (APM vol. 3, appendix E) and KVM's (Linux Documentation/virt/kvm/x86/cpuid.rst).
 //
-// They deny the faults of speculation: what a guest does against them would cost it steps and
-// reach no real processor, and its clock, which counts steps, doesn't show what one has left in
-// a cache.
+// They report that the processor has no speculation vulnerabilities. A guest's mitigations would cost steps
+// and never reach a real processor, and its clock, which counts steps, cannot measure the state of a cache.
 var leaves = []leaf{
 	{0, 0, 0xd, 0x6874_7541, 0x444d_4163, 0x6974_6e65}, // AuthenticAMD
 	// SSE3 PCLMULQDQ SSSE3 FMA CX16 PCID SSE4.1 SSE4.2 x2APIC MOVBE POPCNT TSC-deadline AES XSAVE

@@ -26,12 +26,11 @@ const (
 	onAccess // loads and stores
 )
 
-// breakpoints is what follows from DR7. Without any, none of this costs anything. One on an
-// instruction makes a run of steps one instruction long; the page of one on data gets no
-// entry in the TLB, so that every access to it comes to watch.
+// breakpoints is derived from DR7. Without breakpoints it costs nothing. A code breakpoint limits each run to
+// one instruction. The page of a data breakpoint gets no TLB entry, so that every access to it reaches watch.
 type breakpoints struct {
-	code, data uint8 // which are on instructions, and on data or ports
-	hits       uint8 // by the instruction at hand, or by a MOV SS before it
+	code, data uint8 // the sets of breakpoints on instructions, and on data or ports
+	hits       uint8 // those hit by the current instruction, or by a MOV SS before it
 }
 
 // findBreakpoints must follow every change of DR7.
@@ -91,7 +90,8 @@ func (c *CPU) watchPort(number uint16, size uint8) {
 	}
 }
 
-// breakpoint takes the exception of a breakpoint on the next instruction. RF lets one pass.
+// breakpoint raises #DB for a breakpoint on the next instruction, unless RF is set, and reports whether it
+// did.
 func (c *CPU) breakpoint() bool {
 	if c.breaks.code == 0 {
 		return false
@@ -114,7 +114,7 @@ func (c *CPU) breakpoint() bool {
 	return true
 }
 
-// debugDue has #DB taken before the next instruction.
+// debugDue makes #DB pending before the next instruction.
 func (c *CPU) debugDue(why uint64) {
 	if !c.debugTrap {
 		c.dr[6] &^= dr6Hits
@@ -123,7 +123,7 @@ func (c *CPU) debugDue(why uint64) {
 	c.dr[6] |= why
 }
 
-// stepDone looks for what ends with the instruction that was executed.
+// stepDone makes #DB pending if the last instruction was single-stepped or hit a data breakpoint.
 func (c *CPU) stepDone(single bool) {
 	if c.trapped {
 		return

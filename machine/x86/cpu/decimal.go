@@ -8,9 +8,9 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// Decimal arithmetic on AL and AX, which 64-bit mode has no more, and XLAT (SDM vol. 2).
+// XLAT, and the decimal arithmetic on AL and AX that does not exist in 64-bit mode (SDM vol. 2).
 
-// ofAL are the flags that follow from AL; others are added to them, and what is undefined is 0.
+// ofAL returns the flags that follow from AL, plus others. The undefined flags are 0.
 func ofAL(al uint8, others uint64) uint64 {
 	f := others | uint64(al)&flagSF
 	if al == 0 {
@@ -22,7 +22,7 @@ func ofAL(al uint8, others uint64) uint64 {
 	return f
 }
 
-// adjust is DAA and DAS: a digit that is too large, or has had a carry, is corrected by 6.
+// adjust executes DAA and DAS: a digit that is too large, or has had a carry, is corrected by 6.
 func adjust(c *CPU, in *inst) next {
 	al, f := get[uint8](c, isa.RAX), c.lazy.get()
 	old, sign := al, uint8(1)
@@ -46,7 +46,7 @@ func adjust(c *CPU, in *inst) next {
 	return goOn
 }
 
-// unpacked is AAA and AAS: the digit is in AL, the next one in AH.
+// unpacked executes AAA and AAS: the digit is in AL, the next one in AH.
 func unpacked(c *CPU, in *inst) next {
 	ax, f := get[uint16](c, isa.RAX), uint64(0)
 	if ax&15 > 9 || c.lazy.get()&flagAF != 0 {

@@ -8,23 +8,23 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// decoded is what the interpreter has decoded, of all pages. Now and then it forgets all at
-// once, and never a part: a page that was stored to is another codePage from then on.
+// decoded caches the instructions that the interpreter has decoded, for all pages. It is only ever flushed as
+// a whole. Stale blocks are harmless, because a page that was written to gets a new codePage.
 type decoded struct {
-	blocks []block // a hash table, half of it taken at most
-	shift  uint8   // of a hash
+	blocks []block // a hash table that is at most half full
+	shift  uint8   // reduces a hash to an index
 	taken  int
-	insts  []inst // of the blocks, one after the other
+	insts  []inst // the instructions of all blocks, in sequence
 }
 
 // block is a run of consecutive insts, or an address that may become the beginning of one.
 type block struct {
-	key   uint64 // the codePage's id and the offset, 0 if the place is free
-	first uint32 // in insts, plus 1
+	key   uint64 // the codePage's id and the offset, or 0 if the slot is free
+	first uint32 // the index in insts, plus 1
 }
 
-// Bounds of the table's size. With a translator the interpreter runs only what is cold, and can
-// do with less. There are twice as many insts at most.
+// The limits of the table's size. With a translator the interpreter runs only cold code, and needs less.
+// There are at most twice as many insts as blocks.
 const (
 	minBlocks      = 1 << 12
 	maxBlocks      = 1 << 19
@@ -32,7 +32,7 @@ const (
 	maxBlock       = 64 // instructions
 )
 
-// find returns the block of a key, or the free place for it.
+// find returns the block for a key, or the free slot for it.
 func (d *decoded) find(key uint64) *block {
 	const golden = 0x9e37_79b9_7f4a_7c15
 	for i := key * golden >> d.shift; ; i++ {
@@ -42,7 +42,7 @@ func (d *decoded) find(key uint64) *block {
 	}
 }
 
-// block returns that of a key, a new one if there is none. It is good until the next call.
+// block returns the block for a key, and creates it if necessary. The pointer is valid until the next call.
 func (s *System) block(key uint64) *block {
 	d := &s.decoded
 	if 2*d.taken >= len(d.blocks) || len(d.insts) >= 2*len(d.blocks) {
@@ -56,7 +56,7 @@ func (s *System) block(key uint64) *block {
 	return b
 }
 
-// growDecoded begins anew, with a larger table if it may be.
+// growDecoded flushes the cache, and doubles its table unless that has reached its limit.
 func (s *System) growDecoded() {
 	d, most := &s.decoded, maxBlocks
 	if s.engine.jit != nil {
@@ -69,16 +69,16 @@ func (s *System) growDecoded() {
 	s.ForgetDecoded()
 }
 
-// ForgetDecoded drops what is decoded. What is translated stays. An interpreter may go on with
-// the block that it is in.
+// ForgetDecoded drops the decoded instructions but keeps the translations. The interpreter may finish its
+// current block.
 func (s *System) ForgetDecoded() {
 	d := &s.decoded
 	clear(d.blocks)
 	d.taken, d.insts = 0, d.insts[:0]
 }
 
-// decode decodes the instructions from an offset of the page on, as far as a block goes.
-// There are none where the first straddles two pages.
+// decode decodes the block that starts at an offset of a page. The result is empty if the first instruction
+// straddles two pages.
 func (s *System) decode(cp *codePage, off uint64) []inst {
 	b, d, code := s.block(cp.id|off), &s.decoded, s.RAM.Page(cp.pfn)
 	first := len(d.insts)

@@ -7,13 +7,13 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// next is what an instruction says of the one after it.
+// next says how execution continues after an instruction.
 type next uint8
 
 const (
-	goOn    next = iota // the next of the block, unless resample is set
-	jumped              // it is done, and has set rip
-	faulted             // it changed nothing that it must not: take c.fault
+	goOn    next = iota // with the block's next instruction, unless resample is set
+	jumped              // at rip, which the instruction has set
+	faulted             // by taking c.fault; the instruction has changed only what a fault may leave changed
 	again               // a string instruction has more to do: the step is over, rip stays
 )
 
@@ -23,11 +23,11 @@ type handler func(c *CPU, in *inst) next
 // noPage is no page's address.
 const noPage = uint64(1)
 
-// allBlocks is no bound on the blocks that interpret runs.
+// allBlocks lets interpret run any number of blocks.
 const allBlocks = -1
 
-// interpret runs so many blocks until left is 0 or resample is set. In a block, left counts the
-// steps to go before its first instruction and done those behind it.
+// interpret runs up to count blocks, until left is 0 or resample is set. Within a block, left is the number
+// of steps left before its first instruction, and done counts the instructions since.
 func (c *CPU) interpret(count int) {
 	var page *codePage // decoded from the page at cur
 	cur := noPage
@@ -45,7 +45,7 @@ func (c *CPU) interpret(count int) {
 			if cur = va - off; page == nil {
 				cur = noPage
 				if c.left < budget && c.sys.probe.WatchesCode(va) {
-					return // Run looks at each instruction there
+					return // a debugger watches this page, so Run checks each instruction
 				}
 			}
 		}
@@ -82,7 +82,7 @@ func (c *CPU) runBlock(block []inst) {
 	c.done = 0
 }
 
-// ends leaves a block behind an instruction, of which done came before it.
+// ends leaves a block after an instruction, which c.done instructions of the block have preceded.
 func (c *CPU) ends(in *inst, n next) {
 	c.left -= c.done
 	c.done = 0
@@ -103,7 +103,7 @@ func (c *CPU) ends(in *inst, n next) {
 	c.left--
 }
 
-// after is the RIP behind an instruction.
+// after returns the RIP that follows an instruction.
 func (c *CPU) after(in *inst) uint64 {
 	rip := c.r[codeStart] + uint64(in.Off) + uint64(in.Len)
 	if c.mode != isa.Bits64 {

@@ -97,8 +97,8 @@ func retf(c *CPU, in *inst) next {
 	return c.returnFar(in, uint16(sel), rip, 2, in.Imm)
 }
 
-// returnFar is the end of RETF and IRET in protected mode: to the same privilege or an outer
-// one, whose stack follows after so many words and release bytes (SDM vol. 2, RET).
+// returnFar completes RETF and IRET in protected mode. On a return to an outer privilege level, the new stack
+// pointer is found after words stack slots and release bytes (SDM vol. 2, RET).
 func (c *CPU) returnFar(in *inst, sel uint16, rip uint64, words, release uint64) next {
 	d, ok := c.describe(sel, vectorGP)
 	if !ok {
@@ -150,7 +150,7 @@ func (c *CPU) returnFar(in *inst, sel uint16, rip uint64, words, release uint64)
 	return c.jump(in, rip)
 }
 
-// loadStack loads SS for a return; 64-bit code does without, but in ring 3.
+// loadStack loads SS for a return. 64-bit code may have a null SS, except in ring 3.
 func (c *CPU) loadStack(ss uint16, cpl uint8) bool {
 	if ss&^3 == 0 && c.mode == isa.Bits64 && cpl < 3 && uint8(ss&3) == cpl {
 		c.seg[isa.SS], c.r[bases+isa.SS] = segment{sel: ss, attr: uint32(cpl) << 13}, 0

@@ -30,8 +30,8 @@ const (
 	knownFlags = arithmetic | flagTF | flagIF | flagDF | flagIOPL | flagNT | flagRF | flagAC | flagID
 )
 
-// lazy holds the arithmetic flags as the last instruction left them, and computes each when
-// it is asked for: most never are.
+// lazy holds the arithmetic flags in the form in which the last instruction produced them. Each flag is
+// computed only when it is read, which most never are.
 //
 //	ZF  result == 0
 //	SF  bit 63 of result ^ aux
@@ -59,8 +59,8 @@ func (l *lazy) get() uint64 {
 	return f
 }
 
-// set gives the six flags any values. There is one representation for each, so that saved
-// states are equal where the flags are.
+// set gives the six flags any values. Each combination has one representation, so that equal flags give equal
+// saved states.
 func (l *lazy) set(f uint64) {
 	l.result = ^f >> 6 & 1                                 // 0 if ZF
 	l.carry = f&1<<63 | (f^f>>11)&1<<62                    // CF, CF != OF

@@ -9,10 +9,10 @@ import (
 	"tandem/machine/x86/vector"
 )
 
-// The vector instructions that C libraries and compilers use all day, by a shorter way than
-// compute: whole moves, what works on each 64 bits, sign masks, and floats that are alone.
+// Fast paths for the vector instructions that C libraries and compilers use most: moves of whole vectors,
+// operations on 64-bit elements, sign masks, and scalar floating point.
 
-// off reports that an instruction of this shape would fault; mayUseVectors says how.
+// off reports whether an instruction of this shape would fault. mayUseVectors says with which exception.
 func (s vectorShape) off(c *CPU) bool {
 	const avx = xcr0SSE | xcr0AVX
 	if s == legacyShape {
@@ -118,7 +118,7 @@ func moves(op isa.Op, s vectorShape) (reg, load, store handler) {
 	return reg, load, store
 }
 
-// each are the handlers of an operation on each 64 bits.
+// each returns the handlers for an operation on each 64-bit element.
 func each(op isa.Op, s vectorShape, f func(a, b uint64) uint64) (reg, load handler) {
 	wrong, n := s.misaligned(op), s.quads()
 	apply := func(c *CPU, in *inst, b *[4]uint64) next {
@@ -227,7 +227,7 @@ func storeLow[T uint32 | uint64](s vectorShape) handler {
 	}
 }
 
-// signs is PMOVMSKB.
+// signs executes PMOVMSKB.
 func signs(s vectorShape) handler {
 	return func(c *CPU, in *inst) next {
 		if s.off(c) {

@@ -8,12 +8,12 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// word is an integer operand. What depends on its size alone is a constant in each instance.
+// word is an integer operand. In each instantiation, whatever depends only on its size is a constant.
 type word interface {
 	uint8 | uint16 | uint32 | uint64
 }
 
-// size is a word's in bytes.
+// size returns the size of a word in bytes.
 func size[T word]() uint64 {
 	m := uint64(^T(0))
 	return 1 + m>>8&1 + m>>16&1<<1 + m>>32&1<<2
@@ -85,7 +85,7 @@ func write[T word](c *CPU, va uint64, v T) next {
 	return goOn
 }
 
-// readToWrite loads what is about to be changed: if that can't be stored, it faults already.
+// readToWrite loads an operand that is about to be changed. It faults already if the store would.
 func readToWrite[T word](c *CPU, va uint64) (v T, ok bool) {
 	if e := &c.ctx.Write[tlb.WriteIndex(va)]; e.Tag != (va+size[T]()-1)&^mem.PageMask && !c.writable(va, size[T](), store) {
 		return 0, false
@@ -134,7 +134,7 @@ func subtracted[T word](l *lazy, a, b, r T) {
 	l.result, l.carry, l.aux = extended(r), uint64(^a&b|(^a|b)&r)<<(64-8*size[T]()), uint64(a^b^r)&flagAF
 }
 
-// The frequent ones, by form.
+// The frequent instructions have a handler for each form.
 
 func movRR[T word](c *CPU, in *inst) next { put(c, in.RM, get[T](c, in.Reg)); return goOn }
 func movRI[T word](c *CPU, in *inst) next { put(c, in.RM, T(in.Imm)); return goOn }
@@ -342,7 +342,7 @@ func incM[T word](c *CPU, in *inst) next {
 	return write(c, va, increment(&c.lazy, in.Op, a))
 }
 
-// increment is INC and DEC: as ADD and SUB, but the carry stays.
+// increment executes INC and DEC: as ADD and SUB, but the carry stays.
 func increment[T word](l *lazy, op isa.Op, a T) (r T) {
 	carry := l.carry >> 63
 	if op == isa.INC {

@@ -15,7 +15,7 @@ type msrs struct {
 	star, lstar, cstar, fmask            uint64
 	kernelGS, tscAux, pat                uint64
 	sysenterCS, sysenterESP, sysenterEIP uint64
-	clock, wall                          uint64 // KVM's: where the guest wants its time pages
+	clock, wall                          uint64 // for KVM's clock: the addresses of the guest's time pages
 	hwcr                                 uint64
 }
 
@@ -102,9 +102,9 @@ func (c *CPU) readMSR(n uint32) (v uint64, ok bool) {
 		return c.r[bases+isa.FS], true
 	case msrGSBase:
 		return c.r[bases+isa.GS], true
-	case msrDECfg: // LFENCE waits
+	case msrDECfg: // LFENCE is serializing
 		return 2, true
-	case msrNBCfg: // configuration space by ports reaches all of it
+	case msrNBCfg: // the I/O ports reach the extended PCI configuration space
 		return 1 << 46, true
 	case msrPatch, msrSYSCFG, msrIntPending, msrMCGCap, msrMCGStatus:
 		return 0, true
@@ -133,7 +133,7 @@ func (c *CPU) writeMSR(n uint32, v uint64) (ok bool) {
 		return true
 	}
 	switch n {
-	case msrTSC, msrPatch, msrMCGStatus, msrSYSCFG, msrIntPending, msrNBCfg, msrDECfg: // time is not the guest's to set
+	case msrTSC, msrPatch, msrMCGStatus, msrSYSCFG, msrIntPending, msrNBCfg, msrDECfg: // writes are ignored: the guest cannot set the time
 		return true
 	case msrEFER:
 		if v&^(eferKnown|eferLMA) != 0 || (v^c.efer)&eferLME != 0 && c.cr0&cr0PG != 0 {

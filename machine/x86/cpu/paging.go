@@ -55,8 +55,8 @@ func (a access) writes() bool { return a == store || a == systemStore }
 // canonical reports whether bits 63 to 47 are equal.
 func canonical(va uint64) bool { return int64(va)<<16>>16 == int64(va) }
 
-// translate returns the physical address of a linear one and fills the TLB of the present
-// context, or records a fault.
+// translate returns the physical address for a linear address and fills the current context's TLB, or records
+// a fault.
 func (c *CPU) translate(va uint64, acc access) (pa uint64, ok bool) {
 	key := c.tlbs.Key()
 	r := rights(key.Rights)
@@ -101,7 +101,7 @@ func (c *CPU) translate(va uint64, acc access) (pa uint64, ok bool) {
 	return pa, true
 }
 
-// walker is one translation.
+// walker is one page table walk.
 type walker struct {
 	c      *CPU
 	va     uint64
@@ -110,11 +110,11 @@ type walker struct {
 	code   uint32 // of the page fault
 
 	path  tlb.Path
-	n     int       // entries that have an accessed bit
-	entry [4]uint64 // where in RAM
+	n     int       // the number of entries that have an accessed bit
+	entry [4]uint64 // their offsets in RAM
 	value [4]uint64
-	quiet bool // for a debugger: nothing is marked
-	store bool // the access could be a store as well
+	quiet bool // set no accessed or dirty bits, as for a debugger
+	store bool // a store would be allowed too
 }
 
 // walk goes down tables of 512 entries from the one at table (SDM vol. 3, 5.5.4).
@@ -145,8 +145,8 @@ func (w *walker) walk(table uint64, level int) (pa uint64, ok bool) {
 	}
 }
 
-// walkPAE is for three levels; the four entries of the first have no rights and no accessed bit (SDM vol. 3, 5.4).
-// They are read each time, where processors keep them from MOV to CR3 on.
+// walkPAE walks three levels. The four entries of the top level have no rights and no accessed bit (SDM vol.
+// 3, 5.4). They are read on each walk, whereas real processors cache them when CR3 is loaded.
 func (w *walker) walkPAE(root uint64) (pa uint64, ok bool) {
 	w.path.Legacy = true
 	w.va &= 0xffff_ffff
@@ -248,11 +248,11 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 		return
 	}
 	if acc == store {
-		// First: a store to a table that is walked here may drop all marks.
+		// This comes first, because a store to one of the tables just walked may drop all marks.
 		c.sys.RAM.Touch(off|pa&mem.PageMask, 1)
 	}
-	// An access is looked for at the place of its first byte, by the page of its last: so a page
-	// that has its predecessor's place, at multiples of 512 GiB, is never entered.
+	// An access is looked up in the slot of its first byte, with the tag of its last byte's page. So a page
+	// that shares its slot with the preceding page, which happens at multiples of 512 GiB, is never entered.
 	c.tlbs.Walked(&w.path, vpage)
 	if acc == fetch {
 		if cp := c.sys.codePage(mem.PFN(off>>mem.PageShift), c.mode); c.ctx.Code(vpage) != cp {
@@ -273,7 +273,8 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	}
 }
 
-// readSlow loads up to 8 bytes at a linear address the slow way: any alignment, any place.
+// readSlow loads up to 8 bytes from a linear address without the TLB's fast path, at any alignment and from
+// RAM or a device.
 func (c *CPU) readSlow(va, size uint64, acc access) (v uint64, ok bool) {
 	if va&mem.PageMask > mem.PageSize-size {
 		for i := range size {

@@ -38,7 +38,7 @@ func (c *CPU) mayUsePorts(number uint16, size uint8) bool {
 	return true
 }
 
-// inOut is IN and OUT.
+// inOut executes IN and OUT.
 func inOut(c *CPU, in *inst) next {
 	number := uint16(c.r[isa.RDX])
 	if in.Args[0] == isa.Ib || in.Args[1] == isa.Ib {
@@ -57,7 +57,7 @@ func inOut(c *CPU, in *inst) next {
 	return goOn
 }
 
-// insOuts is INS and OUTS, one iteration a step.
+// insOuts executes INS and OUTS, one iteration a step.
 func insOuts(c *CPU, in *inst) next {
 	repeat := in.Flags&(isa.Rep|isa.Repne) != 0
 	mask := ^uint64(0) >> (64 - 8*in.Addr)

@@ -121,7 +121,7 @@ func (c *CPU) halts() bool {
 	return true
 }
 
-// tell tells a debugger of an access to memory, which ends the run behind the instruction.
+// tell reports a memory access to the debugger. If it hits a watchpoint, the run ends after the instruction.
 func (c *CPU) tell(pa, size uint64, acc access) {
 	p := c.sys.probe
 	if p == nil {

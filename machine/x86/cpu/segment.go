@@ -11,7 +11,7 @@ type segment struct {
 	limit uint32 // in bytes
 }
 
-// Two more follow the six segment registers.
+// LDTR and TR follow the six segment registers.
 const (
 	ldtr = 6
 	tr   = 7
@@ -23,7 +23,7 @@ const (
 	attrWrite      = 1 << 9  // of data; code is readable
 	attrDown       = 1 << 10 // data expand down; code is conforming
 	attrExec       = 1 << 11
-	attrData       = 1 << 12 // code or data, no system segment
+	attrData       = 1 << 12 // a code or data segment, not a system segment
 	attrDPL        = 3 << 13
 	attrPresent    = 1 << 15
 	attrLong       = 1 << 21
@@ -175,7 +175,7 @@ func (c *CPU) linear(seg uint8, off, n uint64, write bool) (va uint64, ok bool) 
 	}
 	last := off + max(n, 1) - 1
 	inside := last <= uint64(s.limit)
-	if s.attr&(attrExec|attrDown) == attrDown { // valid is what is beyond the limit
+	if s.attr&(attrExec|attrDown) == attrDown { // the valid offsets are those above the limit
 		inside = off > uint64(s.limit) && last <= 0xffff
 		if s.attr&attrBig != 0 {
 			inside = off > uint64(s.limit) && last <= 0xffff_ffff
@@ -188,7 +188,7 @@ func (c *CPU) linear(seg uint8, off, n uint64, write bool) (va uint64, ok bool) 
 	return (c.r[bases+seg] + off) & 0xffff_ffff, true
 }
 
-// flat are the segments that SYSCALL, SYSRET, SYSENTER and SYSEXIT load.
+// flat loads the flat segments of SYSCALL, SYSRET, SYSENTER and SYSEXIT.
 func (c *CPU) flat(sel uint16, cpl uint8, code uint32) {
 	c.seg[isa.CS], c.seg[isa.SS] = flatSegments(sel, cpl, code)
 	c.r[bases+isa.CS], c.r[bases+isa.SS] = 0, 0
@@ -196,7 +196,7 @@ func (c *CPU) flat(sel uint16, cpl uint8, code uint32) {
 	c.changeMode()
 }
 
-// flatSegments are CS and SS of those.
+// flatSegments returns the CS and SS that flat loads.
 func flatSegments(sel uint16, cpl uint8, code uint32) (cs, ss segment) {
 	const data = attrPresent | attrData | attrWrite | attrAccessed | attrGranular
 	dpl := uint32(cpl) << 13
@@ -227,7 +227,7 @@ func movseg(c *CPU, in *inst) next {
 // segmentLoaded holds interrupts back for one instruction after a new SS.
 func (c *CPU) segmentLoaded(n uint8) next {
 	if n == isa.SS {
-		c.shadow, c.resample, c.trapped = true, true, true // a single step goes on, too
+		c.shadow, c.resample, c.trapped = true, true, true // a single-step trap is held back too
 	}
 	return goOn
 }
@@ -246,7 +246,7 @@ func popseg(c *CPU, in *inst) next {
 	return c.segmentLoaded(n)
 }
 
-// lds is LES, LSS, LDS, LFS and LGS: a far pointer.
+// lds executes LES, LSS, LDS, LFS and LGS: a far pointer.
 func lds(c *CPU, in *inst) next {
 	va := c.ea(in)
 	off, ok := c.readSized(va, in.Size)

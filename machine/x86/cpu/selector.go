@@ -4,7 +4,7 @@ package cpu
 
 import "tandem/machine/x86/isa"
 
-// Loading the tables' own segments: LLDT and LTR.
+// lldt executes LLDT. It and LTR load the segments of the system's own tables.
 func lldt(c *CPU, in *inst) next {
 	sel, ok := source[uint16](c, in)
 	switch {
@@ -65,7 +65,7 @@ func sldt(c *CPU, in *inst) next {
 	return goOn
 }
 
-// lar is LAR, LSL, VERR and VERW: what a selector would be good for, in ZF.
+// lar executes LAR, LSL, VERR and VERW, which report in ZF whether a selector is usable.
 func lar(c *CPU, in *inst) next {
 	if !c.protected() {
 		return c.fault0(vectorUD)

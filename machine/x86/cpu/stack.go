@@ -219,8 +219,8 @@ func popf(c *CPU, in *inst) next {
 	return goOn
 }
 
-// loadFlags is POPF and IRET by code of privilege cpl: IOPL changes with 0 only, IF where it is
-// not above IOPL. RF is never kept, for it matters to instruction breakpoints alone.
+// loadFlags sets RFLAGS for POPF and IRET at the privilege level cpl. IOPL changes only at level 0, and IF
+// only if cpl is at most IOPL. RF is never kept, because it matters only to instruction breakpoints.
 func (c *CPU) loadFlags(v uint64, size, cpl uint8) {
 	may := uint64(arithmetic | flagTF | flagDF | flagNT | flagAC | flagID)
 	if cpl == 0 {

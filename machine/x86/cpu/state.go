@@ -7,7 +7,8 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// State visits all that a guest could ever notice. What is kept lazily has one form.
+// State saves, loads or hashes everything that a guest could observe. Lazily computed values have one
+// canonical form.
 func (c *CPU) State(s *state.Coder) {
 	for i := range 16 {
 		state.U64(s, &c.r[i])
@@ -59,8 +60,8 @@ func (c *CPU) State(s *state.Coder) {
 	}
 }
 
-// loaded brings what a state implies in line with it. A forged one may hold anything, but not
-// what the code relies on.
+// loaded recomputes what is derived from a loaded state. A forged state may hold any values, except those
+// that would break this package's invariants.
 func (c *CPU) loaded(s *state.Coder, flags uint64) {
 	if c.wait > Stopped || c.cpl > 3 || c.cr3>>52 != 0 {
 		s.Fail("processor %d waits for %d in ring %d with page tables at %#x", c.id, c.wait, c.cpl, c.cr3)

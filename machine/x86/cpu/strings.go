@@ -11,8 +11,8 @@ import (
 // maxRepeat bounds the iterations of one step.
 const maxRepeat = 4096
 
-// str executes a string instruction. Registers follow each iteration, so that a fault finds
-// them as they were before the one that it ended.
+// str executes a string instruction. It updates the registers after each iteration, so that a fault finds
+// them as they were before the iteration that faulted.
 func str[T word](c *CPU, in *inst) next {
 	repeat := in.Flags&(isa.Rep|isa.Repne) != 0
 	if !repeat {
@@ -109,8 +109,8 @@ func (c *CPU) step(in *inst, reg uint8, n uint64) {
 	c.putSized(reg, in.Addr, c.r[reg]+n)
 }
 
-// bulk does up to most iterations of MOVS or STOS at once, within one page of RAM each, and returns
-// how many. They are what as many single ones would do.
+// bulk does up to most iterations of MOVS or STOS at once, within one page of RAM for each operand, and
+// returns their number. The result is the same as that of single iterations.
 func bulk[T word](c *CPU, in *inst, most uint64) uint64 {
 	if !c.inBulk(in) {
 		return 0
@@ -156,7 +156,7 @@ func bulk[T word](c *CPU, in *inst, most uint64) uint64 {
 	return n
 }
 
-// inPage is how many elements from one at an address on lie in its page.
+// inPage returns how many elements, starting with the one at an address, lie in that address's page.
 func inPage[T word](va uint64, down bool) uint64 {
 	off := va & mem.PageMask
 	switch {
@@ -168,8 +168,8 @@ func inPage[T word](va uint64, down bool) uint64 {
 	return off/size[T]() + 1
 }
 
-// foretell says of the n elements that follow the first what the rest of its page will hear one
-// by one otherwise: a kernel clears a page that was a page table until now.
+// foretell announces the stores of the next n elements at once, which the watcher of their page would
+// otherwise be told one by one. That matters when a kernel clears a page that was a page table.
 func (c *CPU) foretell(in *inst, n, size uint64) {
 	to, from := c.r[isa.RDI], c.r[isa.RSI]
 	if !c.inBulk(in) || c.flags&flagDF != 0 || to&mem.PageMask < size || c.ctx.Write[tlb.WriteIndex(to)].Tag == to&^mem.PageMask {
@@ -178,7 +178,7 @@ func (c *CPU) foretell(in *inst, n, size uint64) {
 	n = min(n, (mem.PageSize-to&mem.PageMask)/size)
 	if in.Op == isa.MOVS {
 		if from&mem.PageMask < size {
-			return // nobody knows if there is a next page to read
+			return // the next source page might fault
 		}
 		n = min(n, (mem.PageSize-from&mem.PageMask)/size)
 	}
@@ -194,7 +194,7 @@ func (c *CPU) inBulk(in *inst) bool {
 	return c.mode == isa.Bits64 && in.Addr == 8 && (in.Op == isa.MOVS || in.Op == isa.STOS)
 }
 
-// page is RAM from an offset to the end of its page.
+// page returns the RAM from an offset to the end of its page.
 func (c *CPU) page(off uint64) []byte {
 	return c.sys.RAM.Page(mem.PFN(off >> mem.PageShift))[off&mem.PageMask:]
 }

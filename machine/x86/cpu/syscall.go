@@ -29,8 +29,8 @@ func syscall(c *CPU, in *inst) next {
 	return jumped
 }
 
-// stepEnds is for SYSCALL and SYSRET, after which a single step ends if they leave TF set,
-// and not if they found it so.
+// stepEnds handles single-stepping for SYSCALL and SYSRET. They trap if they leave TF set, not if they found
+// it set.
 func (c *CPU) stepEnds() {
 	c.trapped = true
 	if c.flags&flagTF != 0 {
@@ -97,7 +97,7 @@ func swapgs(c *CPU, _ *inst) next {
 	return goOn
 }
 
-// fsbase is RDFSBASE, RDGSBASE, WRFSBASE and WRGSBASE.
+// fsbase executes RDFSBASE, RDGSBASE, WRFSBASE and WRGSBASE.
 func fsbase(c *CPU, in *inst) next {
 	if c.cr4&cr4FSGSBASE == 0 {
 		return c.fault0(vectorUD)

@@ -104,7 +104,7 @@ func (c *CPU) writeCR(n uint8, v uint64) next {
 		c.cr2 = v
 	case 3:
 		if c.cr4&cr4PCIDE != 0 {
-			v &^= 1 << 63 // keeps translations, of which there are none to see
+			v &^= 1 << 63 // this bit keeps TLB entries, which the guest cannot observe here anyway
 		}
 		if c.longMode() && v&^(addressMask) != 0 {
 			return c.fault0(vectorGP)
@@ -184,7 +184,7 @@ func (c *CPU) hidden() bool { return c.cr4&cr4UMIP != 0 && c.cpl != 0 }
 
 func clts(c *CPU, _ *inst) next { c.cr0 &^= cr0TS; return goOn }
 
-// lgdt is LGDT and LIDT, sgdt what stores them.
+// lgdt executes LGDT and LIDT, sgdt what stores them.
 func lgdt(c *CPU, in *inst) next {
 	va := c.ea(in)
 	limit, ok := read[uint16](c, va)
@@ -240,7 +240,7 @@ func hlt(c *CPU, _ *inst) next {
 
 func pause(c *CPU, _ *inst) next { c.yield, c.resample = true, true; return goOn }
 
-// cli is CLI and STI, which IOPL allows.
+// cli executes CLI and STI, which IOPL allows.
 func cli(c *CPU, in *inst) next {
 	if uint64(c.cpl) > c.flags&flagIOPL>>12 && c.protected() {
 		return c.fault0(vectorGP)
@@ -256,7 +256,7 @@ func cli(c *CPU, in *inst) next {
 	return goOn
 }
 
-// clac is CLAC and STAC.
+// clac executes CLAC and STAC.
 func clac(c *CPU, in *inst) next {
 	if c.cpl != 0 {
 		return c.fault0(vectorUD)
@@ -271,7 +271,8 @@ func clac(c *CPU, in *inst) next {
 	return goOn
 }
 
-// tscLine is the time-stamp counter, 1 GHz of guest time, as a formula of the steps behind one.
+// tscLine returns the time-stamp counter, which counts guest time at 1 GHz, as a function of the steps since
+// from.
 func (c *CPU) tscLine() (from event.Step, l emit.Counter) {
 	from, base, rate := c.sys.Clock.Line()
 	l = emit.Counter{Base: uint64(base), Rate: rate, Scale: apic.TSCPerTick}
@@ -317,8 +318,7 @@ func invpcid(c *CPU, in *inst) next {
 	return goOn
 }
 
-// vmcall is KVM's way to ask the hypervisor: there is nothing to ask for (Linux
-// Documentation/virt/kvm/x86/hypercalls.rst).
+// vmcall executes a KVM hypercall. None is supported (Linux Documentation/virt/kvm/x86/hypercalls.rst).
 func vmcall(c *CPU, _ *inst) next {
 	answer := int64(-1000) // KVM_ENOSYS
 	if c.cpl != 0 {

@@ -34,14 +34,14 @@ const contributory = 1<<vectorDE | 1<<vectorTS | 1<<vectorNP | 1<<vectorSS | 1<<
 // fault is an exception or interrupt that is to be taken.
 type fault struct {
 	vector   uint8
-	external bool // not by the program: an interrupt
-	software bool // INT n: checks the gate's privilege, returns behind the instruction
-	trap     bool // returns behind the instruction: RF stays clear
+	external bool // an interrupt, not caused by the program
+	software bool // INT n: checks the gate's privilege, and returns after the instruction
+	trap     bool // returns after the instruction, so RF stays clear
 	code     uint32
-	address  uint64 // that a page fault is about, or that is not canonical
+	address  uint64 // the address of a page fault, or one that is not canonical
 }
 
-// fail records an exception, and is false for its caller to return.
+// fail records an exception. It returns false, for its caller to pass on.
 func (c *CPU) fail(vector uint8, code uint32) bool {
 	c.fault = fault{vector: vector, code: code}
 	return false
@@ -51,7 +51,7 @@ func (c *CPU) fault0(vector uint8) next { c.fail(vector, 0); return faulted }
 
 func (c *CPU) faultCode(vector uint8, code uint32) next { c.fail(vector, code); return faulted }
 
-// raise takes an exception or interrupt at rip. What goes wrong meanwhile is another one, a
+// raise delivers an exception or interrupt at rip. A fault during delivery becomes another exception, then a
 // double fault, and then a shutdown.
 func (c *CPU) raise(f fault) {
 	c.trapped, c.breaks.hits = true, 0
@@ -196,7 +196,7 @@ func (c *CPU) enter(f fault, sel uint16, rip uint64, ist, size uint8, ext uint32
 	return true
 }
 
-// place is what enter changes before it knows that it will succeed.
+// place is the state that enter changes before it knows whether it will succeed.
 type place struct {
 	cs, ss         segment
 	csBase, ssBase uint64
@@ -283,7 +283,7 @@ func iret(c *CPU, in *inst) next {
 		n = c.farJump(in, uint16(sel), rip)
 	} else {
 		if c.flags&flagNT != 0 || flags&flagVM != 0 && !c.longMode() {
-			return c.fault0(vectorGP) // task switches and virtual 8086 mode are not there
+			return c.fault0(vectorGP) // task switches and virtual 8086 mode are not supported
 		}
 		n = c.returnFar(in, uint16(sel), rip, 3, 0)
 	}
@@ -297,7 +297,7 @@ func iret(c *CPU, in *inst) next {
 	return n
 }
 
-// software interrupts are traps: the instruction is done when they are taken.
+// intN executes a software interrupt. That is a trap: the instruction is complete when it is taken.
 func intN(c *CPU, in *inst) next {
 	f := fault{software: true}
 	switch in.Op {
@@ -311,7 +311,7 @@ func intN(c *CPU, in *inst) next {
 		}
 	case isa.INT1:
 		f = fault{vector: vectorDB, trap: true}
-		c.breaks.hits = 0 // one exception tells both
+		c.breaks.hits = 0 // one exception reports both causes
 	}
 	here := c.r[codeStart] + uint64(in.Off)
 	c.rip = c.after(in)

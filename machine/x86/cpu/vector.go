@@ -9,9 +9,10 @@ import (
 	"tandem/machine/x86/vector"
 )
 
-// Vector instructions: package vector computes, this file brings operands and takes results.
+// Vector instructions. Package vector computes the results; this file fetches the operands and stores the
+// results.
 
-// vectorShape is how a vector instruction is encoded. Its handlers may be different ones.
+// vectorShape is the encoding of a vector instruction. Each shape may have its own handlers.
 type vectorShape uint16
 
 const (
@@ -29,7 +30,7 @@ const (
 	stores
 )
 
-// vectorForm is the place in run of a vector instruction's handler.
+// vectorForm returns the index in run of a vector instruction's handler.
 func vectorForm(in *inst) uint16 {
 	do := uint16(in.Op)*perOp + uint16(shapeOf(in))
 	switch {
@@ -69,7 +70,7 @@ func (c *CPU) mayUseVectors(in *inst) next {
 	return goOn
 }
 
-// mayUseMMX does so for MMX registers, which are the x87 unit's.
+// mayUseMMX is mayUseVectors for the MMX registers, which belong to the x87 FPU.
 func (c *CPU) mayUseMMX() next {
 	switch {
 	case c.cr0&cr0EM != 0:
@@ -82,9 +83,8 @@ func (c *CPU) mayUseMMX() next {
 	return goOn
 }
 
-// alignment is what a memory operand's address must be a multiple of. Legacy instructions
-// want 16 for 16 bytes, but for some; of those with VEX only some want anything (SDM vol. 1,
-// 14.9).
+// alignment returns the required alignment of a memory operand. Most legacy instructions need 16 for a
+// 16-byte operand; with VEX only a few need any (SDM vol. 1, 14.9).
 func alignment(in *inst) uint64 {
 	switch in.Op {
 	case isa.MOVAPS, isa.MOVAPD, isa.MOVDQA, isa.MOVNTPS, isa.MOVNTPD, isa.MOVNTDQ, isa.MOVNTDQA:
@@ -115,7 +115,7 @@ func (c *CPU) loadVector(va uint64, width uint8, v *vector.Reg) (ok bool) {
 	return true
 }
 
-// storeVector stores one, whole or not at all.
+// storeVector stores a memory operand, either completely or not at all.
 func (c *CPU) storeVector(va uint64, width uint8, v *vector.Reg) next {
 	if width <= 8 {
 		return done(c.writeSized(va, width, v[0]))
@@ -200,7 +200,7 @@ func (c *CPU) simdException() next {
 
 // Masked moves touch only the elements whose mask has its highest bit set.
 
-// maskedMove is VMASKMOVPS and its kin: the mask is H.
+// maskedMove returns the handler of VMASKMOVPS and its variants. The mask is the operand H.
 func maskedMove(size uint64) handler {
 	return func(c *CPU, in *inst) next {
 		if n := c.mayUseVectors(in); n != goOn {
@@ -241,7 +241,7 @@ func (c *CPU) storeMasked(va, size, n uint64, mask, v *vector.Reg) next {
 	return goOn
 }
 
-// maskmov is MASKMOVDQU and MASKMOVQ, which store bytes where DS:rDI points.
+// maskmov executes MASKMOVDQU and MASKMOVQ, which store bytes where DS:rDI points.
 func maskmov(c *CPU, in *inst) next {
 	n, v, mask := uint64(16), vector.Reg(c.v[in.Reg&15]), vector.Reg(c.v[in.RM&15])
 	may := c.mayUseVectors(in)
@@ -265,8 +265,8 @@ func maskmov(c *CPU, in *inst) next {
 	return goOn
 }
 
-// gather loads elements from addresses that a vector register has, in order. Each that is
-// loaded is taken out of the mask, so that after a fault the rest is loaded.
+// gather returns a handler that loads elements in order, from addresses in a vector register. Each loaded
+// element is cleared in the mask, so that after a fault the instruction continues with the rest.
 func gather(index, size uint64) handler {
 	return func(c *CPU, in *inst) next {
 		if n := c.mayUseVectors(in); n != goOn {

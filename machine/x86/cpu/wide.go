@@ -11,8 +11,8 @@ import (
 	"tandem/machine/x86/wide"
 )
 
-// AVX-512: the host computes (package wide), this file brings operands and takes results. What touches memory only where a
-// mask says so does that element by element here.
+// AVX-512. The host computes the results (package wide); this file fetches the operands and stores the
+// results. A masked memory operand is accessed element by element.
 
 // wideRegisters are what AVX-512 adds to YMM0 to YMM15.
 type wideRegisters struct {
@@ -51,7 +51,7 @@ func (c *CPU) setZMM(i uint8, v *[8]uint64) {
 // ComputeSize is how much memory Compute takes.
 const ComputeSize = wide.Size
 
-// Compute gives the processors of a machine with AVX-512 the memory in which the host executes that for them.
+// Compute gives a machine with AVX-512 the code memory in which the host executes those instructions.
 func (s *System) Compute(rw []byte, rx uintptr) { s.host = wide.New(rw, rx) }
 
 // decodeTo decodes an instruction that these processors have.
@@ -62,13 +62,13 @@ func (s *System) decodeTo(in *inst, b []byte, mode isa.Mode) bool {
 	return isa.DecodeTo(in, b, mode)
 }
 
-// narrow is the place in run, behind those of all Ops, of instructions with VEX on processors with AVX-512: they clear what is
-// above YMM.
+// narrow is the index in run, after those of all Ops, of the handler for VEX instructions on a vCPU with
+// AVX-512. They must also clear the bits above YMM.
 const narrow = uint16(isa.NumOps) * perOp
 
 const _ = long - 1 - narrow
 
-// bind is the function of that name, for these processors.
+// bind is the function bind, adjusted for whether the vCPUs have AVX-512.
 func (s *System) bind(in *inst, mode isa.Mode) {
 	bind(in, mode)
 	if s.AVX512 && in.Flags&isa.VEX != 0 && in.Op.Is(isa.SIMD) && !in.Op.Is(isa.AVX512) {
@@ -102,7 +102,7 @@ func (c *CPU) mayUseWide(in *inst) next {
 	return c.mayUseVectors(in)
 }
 
-// wideMemory is the memory operand of such an instruction.
+// wideMemory is the memory operand of an AVX-512 instruction.
 type wideMemory struct {
 	va, width uint64
 	size      uint64 // of an element
@@ -110,7 +110,7 @@ type wideMemory struct {
 	store     bool
 }
 
-// wideAccess finds the memory operand and loads it. For one that is stored to it finds out whether that is possible.
+// wideAccess finds the memory operand and loads it. For a destination it checks that the store is possible.
 func (c *CPU) wideAccess(in *inst, e isa.Encoded) (m wideMemory, n next) {
 	m = wideMemory{va: c.ea(in), width: uint64(in.Width), store: in.Writes()}
 	if in.Op == isa.WIDEMOVE && m.va&(m.width-1) != 0 {
@@ -144,7 +144,7 @@ func (c *CPU) wideAccess(in *inst, e isa.Encoded) (m wideMemory, n next) {
 	return m, goOn
 }
 
-// choose finds the elements of the memory operand that a mask leaves.
+// choose finds the elements of the memory operand that a mask selects.
 func (m *wideMemory) choose(in *inst, e isa.Encoded, mask uint64) {
 	if in.Op == isa.WIDEEXPAND || in.Op == isa.WIDECOMPRESS {
 		m.size = e.ElementSize()
@@ -174,7 +174,7 @@ func (c *CPU) put(m *wideMemory) next {
 	return goOn
 }
 
-// wideOne executes any such instruction that has one memory operand at most.
+// wideOne executes any AVX-512 instruction that has at most one memory operand.
 func wideOne(c *CPU, in *inst) next {
 	if n := c.mayUseWide(in); n != goOn {
 		return n
@@ -273,7 +273,7 @@ func indexed(c *CPU, in *inst) next {
 	return goOn
 }
 
-// element is the i-th of so many bytes.
+// element returns the i-th element of a size in bytes.
 func element(v *[8]uint64, i, size uint64) uint64 {
 	at := i * size
 	return v[at/8&7] >> (at % 8 * 8) << (64 - 8*size) >> (64 - 8*size)
@@ -286,7 +286,7 @@ func setElement(v *[8]uint64, i, size, to uint64) {
 	*q = *q&^ones | to<<shift&ones
 }
 
-// estimate is VRCP14PS and its kin.
+// estimate executes VRCP14PS and its variants.
 func estimate(c *CPU, in *inst) next {
 	if n := c.mayUseWide(in); n != goOn {
 		return n

@@ -8,10 +8,10 @@ import (
 	"tandem/machine/x86/x87"
 )
 
-// x87State is the x87 unit with what its instructions read and write outside of it.
+// x87State is the x87 FPU, with the operands that its instructions have outside it.
 type x87State struct {
 	x87.Unit
-	outside x87.Outside // nothing of it lasts
+	outside x87.Outside // valid only during one instruction
 }
 
 func (f *x87State) reset()               { f.Unit = x87.New() }
@@ -19,8 +19,8 @@ func (f *x87State) state(s *state.Coder) { f.State(s) }
 func (f *x87State) putLegacy(b []byte)   { f.PutLegacy(b) }
 func (f *x87State) getLegacy(b []byte)   { f.GetLegacy(b) }
 
-// floating executes an x87 instruction. An exception that was not masked waits for the next
-// instruction that waits; without CR0.NE too, for there is no line to report it by.
+// floating executes an x87 instruction. An unmasked exception stays pending until the next waiting
+// instruction. That is so even without CR0.NE, because the board has no FERR line.
 func floating(c *CPU, in *inst) next {
 	if n := c.mayUseFPU(); n != goOn {
 		return n
@@ -50,7 +50,7 @@ func floating(c *CPU, in *inst) next {
 	return goOn
 }
 
-// floatingFlags is for those that read or write RFLAGS.
+// floatingFlags is floating for the instructions that read or write RFLAGS.
 func floatingFlags(c *CPU, in *inst) next {
 	c.x87.outside.RFLAGS = c.lazy.get()
 	n := floating(c, in)

@@ -101,7 +101,7 @@ func fxsave(c *CPU, in *inst) next {
 	return goOn
 }
 
-// mayUseFPU checks what x87, FXSAVE and XSAVE need: no lazy switch is due.
+// mayUseFPU checks that CR0 allows x87 instructions, FXSAVE and XSAVE: no lazy FPU switch may be due.
 func (c *CPU) mayUseFPU() next {
 	if c.cr0&(cr0TS|cr0EM) != 0 {
 		return c.fault0(vectorNM)
@@ -109,8 +109,8 @@ func (c *CPU) mayUseFPU() next {
 	return goOn
 }
 
-// xsave writes all parts that are asked for, in use or not: which are in use differs between
-// hosts (SDM vol. 1, 13.7).
+// xsave writes all requested components, in use or not, because hosts differ in which they consider in use
+// (SDM vol. 1, 13.7).
 func xsave(c *CPU, in *inst) next {
 	switch {
 	case c.cr4&cr4OSXSAVE == 0:
@@ -150,7 +150,7 @@ func xsave(c *CPU, in *inst) next {
 	return done(c.writeBytes(va, b[:n]))
 }
 
-// xrstor loads the parts that the header has, and gives the others their first values.
+// xrstor loads the components that the header lists, and gives the others their initial values.
 func (c *CPU) xrstor(va uint64, b []byte, parts uint64) next {
 	if !c.readBytes(va, b[:legacySize+headerSize]) {
 		return faulted

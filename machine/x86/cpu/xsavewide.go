@@ -21,7 +21,8 @@ const (
 	xsaveWide = upperAt + 1024
 )
 
-// fitsWide reports whether XCR0 has all parts of AVX-512, with those below, or none.
+// fitsWide reports whether XCR0 enables either none of the AVX-512 components, or all of them together with
+// SSE and AVX.
 func fitsWide(xcr0 uint64) bool {
 	return xcr0&xcr0Wide == 0 || xcr0&(xcr0Wide|xcr0AVX) == xcr0Wide|xcr0AVX
 }
@@ -54,13 +55,13 @@ func (l *leaf) tellWideArea() {
 	}
 }
 
-// widePart is one of them.
+// widePart is one AVX-512 component of the XSAVE area.
 type widePart struct {
 	bit, at uint64
 	quads   []uint64
 }
 
-// wideParts are those that the mode has.
+// wideParts returns the components as the current mode has them.
 func (c *CPU) wideParts() (p [3]widePart) {
 	w, n := &c.wide, c.vectors()
 	p[0] = widePart{xcr0Masks, masksAt, w.masks[:]}
