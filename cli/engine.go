@@ -40,6 +40,8 @@ type engineFlags struct {
 	perf    bool
 	symbols []string
 
+	listCode string
+
 	files *host.Shelf // what its machines boot; see shelf
 }
 
@@ -60,6 +62,7 @@ func (v *engineFlags) add(f *pflag.FlagSet) {
 	f.BoolVar(&v.hostMMU, "host-mmu", true, "let the host's MMU find the pages of a PC's busy programs; false is slower, and gives the same bits")
 	f.BoolVar(&v.stats, "stats", false, "at the end, print on stderr what the engine did")
 	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, by which perf names the guest's translated code")
+	f.StringVar(&v.listCode, "list-code", "", "print on stderr the host code generated for the x86-64 guest instruction at this hexadecimal `address`")
 	f.StringArrayVar(&v.symbols, "symbols", nil, "with --perf: ELF, System.map or the guest's /proc/kallsyms to name functions by; may be repeated")
 }
 
@@ -81,6 +84,9 @@ func (v *engineFlags) open() (*engine, error) {
 		return nil, errors.New("--engine jit: there is no translator for this host's CPU: use --engine interpreter")
 	}
 	cfg := process.EngineConfig{MMU: v.hostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols, Shelf: v.shelf()}
+	if cfg.ListAt, err = v.listAddress(); err != nil {
+		return nil, err
+	}
 	if v.engine == engineJIT {
 		cfg.Cache = int(size)
 	}

@@ -28,6 +28,8 @@ type Engine struct {
 	shelf *host.Shelf  // for what machines boot, or nil
 	used  *machine.Machine
 	lacks func() []string // of AVX-512, the host
+
+	listAt *uint64 // see EngineConfig
 }
 
 // EngineConfig chooses what executes a guest, and what is told of it.
@@ -38,12 +40,13 @@ type EngineConfig struct {
 	Perf    bool // translated code has names for Linux' perf
 	Symbols []string
 	Shelf   *host.Shelf // for what machines boot, or nil
+	ListAt  *uint64     // the guest address whose translations are printed, or nil
 }
 
 // NewEngine reads the symbols. It comes before what needs much of the heap.
 func NewEngine(cfg EngineConfig) (e *Engine, err error) {
 	host.LargeHeap()
-	e = &Engine{cache: cfg.Cache, stats: cfg.Stats, shelf: cfg.Shelf, lacks: native.LacksAVX512}
+	e = &Engine{cache: cfg.Cache, stats: cfg.Stats, shelf: cfg.Shelf, lacks: native.LacksAVX512, listAt: cfg.ListAt}
 	if e.mmu = cfg.MMU && cfg.Cache >= leastForMMU && mmu.Check() == nil; e.mmu {
 		mmu.KeepSecret()
 	}
@@ -94,7 +97,7 @@ func (e *Engine) Use(m *machine.Machine, memory *ram.RAM) error {
 	if e.perf != nil {
 		m.Observe(e.perf.Add)
 	}
-	return nil
+	return e.listCode(m)
 }
 
 // leastForMMU is the smallest code cache that is shared by two translators.

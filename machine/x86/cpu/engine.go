@@ -112,6 +112,15 @@ func (s *System) List(f func(*emit.Listing)) {
 	}
 }
 
+// ListCode is List for the translations that contain a guest address, as text.
+func (s *System) ListCode(va uint64, show func(listing string)) {
+	s.List(func(l *emit.Listing) {
+		if l.Covers(va) {
+			show(l.String())
+		}
+	})
+}
+
 // Stats says what was executed so far, and by which tier.
 func (s *System) Stats() *core.Stats {
 	out, e := s.stats, &s.engine
