@@ -220,7 +220,7 @@ func newFEXIn(ram []byte) *fexGuest {
 	g := &fexGuest{free: 2 * page}
 	local := apic.New(1, func() event.Ticks { return g.now() })
 	s := New(1, Config{Bus: &bus.Bus{}, Ports: &bus.Bus{}, Clock: steady{}, Local: local.Locals, Break: new(bool),
-		Wall: func() uint64 { return 0 }, Shutdown: func() {}})
+		Wall: func() uint64 { return 0 }, Shutdown: func() { g.Resample() }}) // as the machine does
 	s.SetRAM(mem.NewAt(mem.Layout{}, ram, s))
 	g.CPU = s.CPUs[0]
 	g.cover(fexScratch, 10*page)

@@ -379,7 +379,7 @@ func lockstep(t *testing.T, seed int, a, b *fexGuest) {
 		usedA, _ := a.runWithTrail(at, n)
 		usedB, _ := b.Run(at, n)
 		if d := differ(a, b); usedA != usedB || d != "" {
-			t.Fatalf("seed %d, after step %d, %d steps from %#x: % x\n%s", seed, at, n, from, a.peek(from, 32), d)
+			t.Fatalf("seed %d, after step %d, %d steps from %#x: the interpreter ran %d, the translator %d\n%s", seed, at, n, from, usedA, usedB, d)
 		}
 		if at += event.Step(usedA); usedA == 0 {
 			return // a shutdown
@@ -705,13 +705,4 @@ func (m maker) branch() []byte {
 		return []byte{0x70 | byte(m.IntN(16)), -near}
 	}
 	return []byte{0x70 | byte(m.IntN(16)), byte(m.IntN(40))}
-}
-
-// peek reads code, where it is mapped.
-func (g *fexGuest) peek(va uint64, n int) []byte {
-	b := make([]byte, n)
-	if pte := g.load(g.leaf(va)); pte&ptePresent != 0 {
-		g.sys.RAM.Read(pte&^(page-1)+va&(page-1), b)
-	}
-	return b
 }

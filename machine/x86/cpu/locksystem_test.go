@@ -18,6 +18,9 @@ func TestLockstepSystem(t *testing.T) {
 		a, b := newSystemProgram(t, uint64(seed)), newSystemProgram(t, uint64(seed))
 		b.translate(code.RW, code.RX())
 		lockstep(t, seed, a, b)
+		if s := b.sys.Stats(); s.Interpreted+s.Translated.Steps < 10 {
+			t.Errorf("seed %d: the guest shut down before its program began", seed)
+		}
 	}
 }
 
@@ -36,7 +39,7 @@ func newSystemProgram(t *testing.T, seed uint64) *fexGuest {
 	}
 	if m.IntN(2) == 0 {
 		g.cr4 |= cr4SMAP
-		for _, va := range [...]uint64{lockTSS, lockTSS + page, lockHandlers, lockHandlers + page, lockTables} {
+		for _, va := range [...]uint64{lockTSS, lockTSS + page, lockHandlers, lockHandlers + page, lockTables, fexGDT, fexIDT, fexLDT} {
 			g.store(g.leaf(va), g.load(g.leaf(va))&^pteUser)
 		}
 	}
