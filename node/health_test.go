@@ -70,8 +70,11 @@ func (h healthCase) view() *healthView {
 	if h.status != "" {
 		i.Protected, i.Status = false, h.status
 	}
+	if strings.HasSuffix(h.status, "needs backup") {
+		i.Backup = nil
+	}
 	y := surveyOf(s, noon)
-	y.addHealth(&i, vmFacts{voters: []string{"a", "b", "w"}, diskTrouble: h.trouble})
+	y.addHealth(&i, vmFacts{copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, diskTrouble: h.trouble})
 	v.vms = []VMInfo{i}
 	v.components = y.cluster(v.vms)
 	return v
@@ -86,20 +89,22 @@ func TestStatusNamesTheCause(t *testing.T) {
 		healthCase
 		status, detail string
 	}{
-		"healthy":             {healthCase{}, "protected", ""},
-		"old daemons":         {healthCase{old: "abc"}, "protected", ""},
-		"store":               {healthCase{failing: failing{testStore: "abc"}}, "not protected: store down", testStore + " on w is down: broken"},
-		"store, old daemons":  {healthCase{failing: failing{testStore: "c"}, old: "ab"}, "not protected: store down", testStore + " on w is down: broken"},
-		"store from backup":   {healthCase{failing: failing{testStore: "b"}}, "not protected: store down", testStore + " on w is down: b cannot reach it (broken)"},
-		"store from the rest": {healthCase{failing: failing{testStore: "c"}}, "protected", ""},
-		"switch":              {healthCase{failing: failing{testSwitch: "abc"}}, "not protected: switch down", testSwitch + " on w is down: broken"},
-		"export":              {healthCase{failing: failing{testExport: "abc"}}, "not protected: disk down", "disk 0 of db is down: broken"},
-		"I/O error":           {healthCase{trouble: "the disk in slot 0 failed to write"}, "not protected: disk down", "the disk in slot 0 failed to write"},
-		"backup's bridge":     {healthCase{failing: failing{"bridge br0": "b"}, network: "tap:db0,bridge=br0,mtu=1400"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
-		"another bridge":      {healthCase{failing: failing{"bridge br0": "c"}, network: "tap:db0,bridge=br0"}, "protected", ""},
-		"witness":             {healthCase{failing: failing{"member w": "abc"}, status: noArbiter}, noArbiter, "witness w is down: broken"},
-		"host":                {healthCase{lost: "b", status: noArbiter}, noArbiter, "host b is down: its daemon does not report"},
-		"unrelated host":      {healthCase{lost: "c"}, "protected", ""},
+		"healthy":                 {healthCase{}, "protected", ""},
+		"old daemons":             {healthCase{old: "abc"}, "protected", ""},
+		"store":                   {healthCase{failing: failing{testStore: "abc"}}, "not protected: store down", testStore + " on w is down: broken"},
+		"store, old daemons":      {healthCase{failing: failing{testStore: "c"}, old: "ab"}, "not protected: store down", testStore + " on w is down: broken"},
+		"store from backup":       {healthCase{failing: failing{testStore: "b"}}, "not protected: store down", testStore + " on w is down: b cannot reach it (broken)"},
+		"store from the rest":     {healthCase{failing: failing{testStore: "c"}}, "protected", ""},
+		"switch":                  {healthCase{failing: failing{testSwitch: "abc"}}, "not protected: switch down", testSwitch + " on w is down: broken"},
+		"export":                  {healthCase{failing: failing{testExport: "abc"}}, "not protected: disk down", "disk 0 of db is down: broken"},
+		"I/O error":               {healthCase{trouble: "the disk in slot 0 failed to write"}, "not protected: disk down", "the disk in slot 0 failed to write"},
+		"backup's bridge":         {healthCase{failing: failing{"bridge br0": "b"}, network: "tap:db0,bridge=br0,mtu=1400"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
+		"another bridge":          {healthCase{failing: failing{"bridge br0": "c"}, network: "tap:db0,bridge=br0"}, "protected", ""},
+		"witness":                 {healthCase{failing: failing{"member w": "abc"}, status: noArbiter}, noArbiter, "witness w is down: broken"},
+		"host":                    {healthCase{lost: "b", status: noArbiter}, noArbiter, "host b is down: its daemon does not report"},
+		"clone to a lost host":    {healthCase{lost: "b", status: "not protected: starting"}, "not protected: needs backup", "host b is down: its daemon does not report"},
+		"bridge without a backup": {healthCase{failing: failing{"bridge br0": "bc"}, network: "tap:db0,bridge=br0", status: "not protected: needs backup"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
+		"unrelated host":          {healthCase{lost: "c"}, "protected", ""},
 	} {
 		i := c.view().vms[0]
 		if i.Status != c.status || i.Detail != c.detail || i.Protected != (c.status == "protected") {

@@ -59,7 +59,7 @@ func (y survey) onlyCopy(i *VMInfo, startsOn string) (p SinglePoint, ok bool) {
 		p.Machine = usable[0]
 	case i.Filling != nil:
 		p.Machine = i.Filling.Node
-	case len(i.DiskCopies) == 0 && !p.Temporary: // it is about to be created
+	case len(i.DiskCopies) == 0 && len(i.hosts()) == 0 && !p.Temporary: // it is about to be created
 		p.Machine = cmp.Or(startsOn, "its host")
 	}
 	return p, p.Machine != ""

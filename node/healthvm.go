@@ -5,6 +5,7 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,10 +41,15 @@ type vmFacts struct {
 // addHealth lists what a VM depends on, and corrects its status: a pair in lockstep is not
 // protected if its disk or network is gone.
 func (y survey) addHealth(i *VMInfo, f vmFacts) {
-	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.network(i), y.machines(i, f))
+	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.network(i, f), y.machines(i, f))
 	i.SinglePoints = y.singlePoints(i, f)
 	if !i.Power {
 		return
+	}
+	if i.Status == cluster.IsStarting.String() && i.Backup != nil && i.Next == nil && i.hostIsDown(i.Backup.Node) {
+		// The backup was ordered before the host's lease expired, and will never start.
+		i.Status = cluster.NeedsBackup.String()
+		i.Detail = strings.TrimPrefix(strings.TrimPrefix(i.Detail, cluster.InProgress.String()), "; ")
 	}
 	var reasons []string
 	for _, c := range i.Health {
@@ -58,6 +64,10 @@ func (y survey) addHealth(i *VMInfo, f vmFacts) {
 	if at := slices.IndexFunc(i.Health, Component.stopsVM); at >= 0 && i.Status != cluster.NotRunning.String() {
 		i.Protected, i.Status = false, "not protected: "+i.Health[at].Kind+" down"
 	}
+}
+
+func (i *VMInfo) hostIsDown(name string) bool {
+	return slices.ContainsFunc(i.Health, func(c Component) bool { return c.Kind == KindHost && c.Name == name && c.State == Down })
 }
 
 // stopsVM reports whether a VM that has this component, or its backup after a failover, is left
@@ -117,13 +127,19 @@ func (y survey) storage(i *VMInfo, trouble string) []Component {
 	return append(disks, stores...)
 }
 
-// network lists a VM's switch, or the bridge on the host of each copy.
-func (y survey) network(i *VMInfo) (list []Component) {
+// network lists a VM's switch, or the bridge on the host of each copy. While the VM lacks a backup
+// the hosts of its former copies count too, because a broken bridge keeps a backup from starting.
+func (y survey) network(i *VMInfo, f vmFacts) (list []Component) {
 	if address, ok := switchOf(i.Spec.Network); ok {
 		list = append(list, y.serverFor(i, KindSwitch, address))
 	}
 	if bridge, ok := bridgeOf(i.Spec.Network); ok {
-		for _, host := range slices.Sorted(slices.Values(i.hosts())) {
+		hosts := i.hosts()
+		if i.Power && i.FT && len(hosts) < 2 {
+			hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
+		}
+		slices.Sort(hosts)
+		for _, host := range slices.Compact(hosts) {
 			c := Component{Kind: KindBridge, Name: bridge + " on " + host, State: Unknown}
 			if k, checked := y.checks[subject(KindBridge, bridge)][host]; checked {
 				c.State, c.Since, c.Detail = Up, k.Since, k.Trouble
@@ -174,7 +190,7 @@ func (y survey) singlePoints(i *VMInfo, f vmFacts) (list []SinglePoint) {
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}
-	if i.FT && len(f.voters) == 1 {
+	if i.FT && len(f.voters) == 1 && len(y.nodes) < arbiterVoters { // a third node gets its vote in a moment
 		add(f.voters[0], "the only vote in etcd")
 	}
 	return list

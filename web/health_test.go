@@ -109,6 +109,7 @@ func replicated(t *testing.T, b *browser) {
 	b.shows(".health", "on host1.*current.*on host2.*synchronizing.*on host3.*stale.*its host is down; last written")
 	b.shot("resync")
 	b.click("#attach-1")
+	b.eval("document.querySelector('#ask-size').value = 0.1") // which is no whole number of sectors
 	submit()
 	b.shows("#toasts", "disk 1 of db is attached")
 	b.click("#move-2")
@@ -125,7 +126,7 @@ func replicated(t *testing.T, b *browser) {
 		b.until("location.hash == '#/' && !document.querySelector('#do-delete')")
 	}
 	want := []string{`POST /v1/vms {"name":"shop","ft":true,"start":true,"spec":{"image":"debian","cpus":1,"memory":1073741824,"disks":["replicated","empty","empty"],"network":"tap:vm-shop-1,bridge=lan"}}`,
-		`POST /v1/vms/db/attach {"disk":"replicated","bytes":10737418240,"slot":1}`, `POST /v1/vms/db/disk-move {"slot":2,"disk":"replicated"}`,
+		`POST /v1/vms/db/attach {"disk":"replicated","bytes":108003328,"slot":1}`, `POST /v1/vms/db/disk-move {"slot":2,"disk":"replicated"}`,
 		`DELETE /v1/vms/db `, `DELETE /v1/vms/db?disks=delete `}
 	if !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())

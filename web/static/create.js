@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // A new VM, with what the others have as suggestions.
 
-import { h } from "./dom.js";
+import { h, diskBytes } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 
-const mib = 2 ** 20, gib = 2 ** 30;
+const mib = 2 ** 20;
 const name = () => field("Name", "name", { required: true, maxlength: 63, pattern: "[A-Za-z0-9_][A-Za-z0-9_.\\-]*", placeholder: "web" });
 
 // field is a labelled input; several VMs have one of its suggestions, perhaps.
@@ -54,7 +54,7 @@ function tapName(vm) {
 function specOf(q) {
   const s = { image: q.image.trim(), cpus: Number(q.cpus), memory: Math.round(q.memory * mib) };
   s.disks = [...({ replicated: ["replicated"], shared: [q.disk?.trim()] }[q.storage] || []), "empty", "empty"]; // drives for later, as tandem create adds them
-  if (q.size) s.disk_sizes = [Math.round(q.size * gib)];
+  if (q.size) s.disk_sizes = [diskBytes(q.size)];
   if (q.link === "bridge") s.network = `tap:${tapName(q.name.trim())},bridge=${q.bridge}`;
   if (q.link === "switch") s.network = "switch:" + q.switch.trim();
   if (q.port) s.service_port = Number(q.port);

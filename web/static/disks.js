@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What is in a VM's drives, and how much of its memory it uses: both change while it runs.
 
-import { h, put, bytes, toast } from "./dom.js";
+import { h, put, bytes, diskBytes, toast } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
 import { confirm, confirming, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
@@ -19,7 +19,7 @@ async function attach(v, slot) {
       ["replicated", "new and replicated on each host", number("Size in GiB", { min: 0.01, step: "any", value: 10 })],
       ["shared", "an export of a store", address(), singlePointNote("store")]])] });
   if (!q) return;
-  const request = q.storage === "replicated" ? { disk: "replicated", bytes: Math.round(q.size * gib), slot } : { disk: q.disk, slot };
+  const request = q.storage === "replicated" ? { disk: "replicated", bytes: diskBytes(q.size), slot } : { disk: q.disk, slot };
   run(`disk ${slot} of ${v.name} is attached`, "POST", vmPath(v.name, "/attach"), request);
 }
 
@@ -34,7 +34,7 @@ async function resize(v, slot) {
   const q = await confirm({ title: `Resize disk ${slot} of ${v.name}`, yes: "Resize",
     text: [now ? `It has ${bytes(now * gib)}, and can't become smaller.` : "It can't become smaller.", "File systems grow by the guest's own tools afterwards, resize2fs for instance."],
     fields: [number("New size in GiB", { min: now || 1, step: "any", value: now ? Math.ceil(now * 2) : undefined })] });
-  if (q) run(`disk ${slot} of ${v.name} has ${q.size} GiB`, "POST", vmPath(v.name, "/resize"), { slot, bytes: Math.round(q.size * gib) });
+  if (q) run(`disk ${slot} of ${v.name} has ${q.size} GiB`, "POST", vmPath(v.name, "/resize"), { slot, bytes: diskBytes(q.size) });
 }
 
 async function move(v, slot, begun) {

@@ -62,6 +62,9 @@ export function bytes(n) {
   return n.toFixed(1) + " TiB";
 }
 
+// diskBytes converts a size in GiB to whole MiB, because a disk consists of whole sectors.
+export const diskBytes = (gib) => Math.ceil(gib * 1024) * 2 ** 20;
+
 const two = (n) => String(n).padStart(2, "0");
 export const clock = (t) => two(t.getHours()) + ":" + two(t.getMinutes()) + ":" + two(t.getSeconds());
 export const day = (t) => t.getFullYear() + "-" + two(t.getMonth() + 1) + "-" + two(t.getDate());

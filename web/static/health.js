@@ -54,8 +54,8 @@ export function healthList(v) {
   return h("ol", { class: "health" }, all.length ? all : h("li", { class: "muted" }, "Nothing to check."));
 }
 
-// serverCards shows the stores and switches that VMs use.
-export const serverCards = () => (state.info.health || []).filter((c) => c.kind === "store" || c.kind === "switch").map((c) => {
+// componentCards shows the cluster's components of some kinds, and the VMs that use each.
+export const componentCards = (...kinds) => (state.info.health || []).filter((c) => kinds.includes(c.kind)).map((c) => {
   const users = [...state.vms.values()].filter((v) => v.health?.some((d) => d.kind === c.kind && d.name === c.name)).map((v) => v.name);
   return h("article", { class: "card server" }, h("header", {}, h("h3", {}, title(c)), statePill(c.state)),
     h("p", { class: "muted small" }, [machine(c), users.length && "used by " + users.join(", ")].filter(Boolean).join(" · ")),

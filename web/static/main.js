@@ -21,7 +21,7 @@ function drawTop() {
     h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keys" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
   const { trouble, etcd_voters: voters, etcd_voters_heard: heard } = info;
-  const text = !me ? "" : trouble ? "The cluster can't be followed; VMs run on. " + trouble
+  const text = !me ? "" : trouble ? "The cluster cannot be managed at the moment: " + trouble
     : info.name === "" ? "This host is in no cluster yet: run tandem cluster init, or tandem cluster join with a token."
     : voters && heard * 2 <= voters ? `Only ${heard} of ${voters} members of etcd are heard: nothing can be claimed or planned.` : "";
   put($("banner"), text && h("p", {}, text));

@@ -7,7 +7,7 @@ import { nodeActions } from "./actions.js";
 import { createButton } from "./create.js";
 import { spark } from "./plot.js";
 import { failovers, outageList } from "./history.js";
-import { component, failed, resync, serverCards, singlePoints, statePill, trouble } from "./health.js";
+import { component, componentCards, failed, resync, singlePoints, statePill, trouble } from "./health.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
 export function look(v) {
@@ -127,18 +127,18 @@ export function overview(root) {
     const past = [...state.events.values()].reduce((n, e) => n + failovers(e, Date.now() - 86400e3).length, 0);
     const { etcd_voters: voters, etcd_voters_heard: heard } = state.info;
     const count = (label, value, of, bad) => h("div", { class: bad ? "bad" : "" }, h("dt", {}, label), h("dd", {}, String(value), of !== null && h("small", {}, ` of ${of}`)));
-    put(sums, count("hosts up", up, nodes.length, up < nodes.length), count("VMs protected", safe, wanted.length, safe < wanted.length),
-      voters > 0 && count("etcd votes heard", heard, voters, heard < voters), count("unplanned failovers in 24 h", past, null, false));
+    put(sums, nodes.length > 0 && count("hosts up", up, nodes.length, up < nodes.length), count("VMs protected", safe, wanted.length, safe < wanted.length),
+      !state.info.trouble && [voters > 0 && count("etcd votes heard", heard, voters, heard < voters), count("unplanned failovers in 24 h", past, null, false)]);
   }
   function drawVMs() {
     const want = filter.value.trim().toLowerCase();
     const list = [...state.vms.values()].filter((v) => [v.name, v.status, v.primary?.node, v.backup?.node].join(" ").toLowerCase().includes(want)).sort(byNeed);
     put(vms, list.length ? list.map(card)
-      : h("p", { class: "muted" }, state.vms.size ? "No VM fits the filter." : "No VMs yet."));
+      : h("p", { class: "muted" }, state.vms.size ? "No VM fits the filter." : state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet."));
   }
-  const drawHosts = () => put(hosts, [...state.nodes.values()].sort(byName).map(host));
+  const drawHosts = () => put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
   function drawHealth() {
-    const cards = serverCards();
+    const cards = componentCards("store", "switch");
     put(servers, h("h2", {}, "Stores and switches"), h("div", { class: "grid" }, cards));
     put(outages, h("h2", {}, "Outages"), outageList(state.outages));
     servers.hidden = !cards.length;

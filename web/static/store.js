@@ -124,13 +124,19 @@ async function reload(s) {
     state.outages = await ask("GET", "/events");
     await Promise.all([...state.samples.keys()].map((name) => loadSamples(name)));
   } catch (e) {
-    if (e.status === 503) state.info = { ...state.info, ...(await ask("GET", "/info").catch(() => ({}))) };
+    if (e.status === 503) await loadWithoutEtcd().catch(() => {});
     if (s === stream && e.status !== 401) setTimeout(() => s === stream && reload(s), 3000);
   }
   const late = waiting;
   waiting = null;
   late.forEach(([kind, v]) => take(kind, v));
   changed("all");
+}
+
+// loadWithoutEtcd asks for what the daemon knows by itself: its own checks, and the copies on its host.
+async function loadWithoutEtcd() {
+  state.info = await ask("GET", "/info");
+  for (const v of await ask("GET", "/here/vms")) state.vms.set(v.name, v);
 }
 
 // loadEvents asks for what happened to a VM.
