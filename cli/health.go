@@ -35,7 +35,7 @@ func describeHealth(w io.Writer, v node.VMInfo) {
 func copyState(c node.DiskCopy) string {
 	parts := []string{c.State}
 	if c.State == node.DiskSynchronizing && c.Total > 0 {
-		parts[0] += fmt.Sprintf(" %s %d %% (%s of %s)", progressBar(c), percentDone(c), size(int64(c.Done)), size(int64(c.Total)))
+		parts[0] += fmt.Sprintf(" %s %d %%", progressBar(c), percentDone(c))
 	}
 	if c.State == node.DiskStale && !c.Written.IsZero() {
 		parts = append(parts, "last written "+c.Written.Local().Format(time.DateTime))

@@ -20,7 +20,7 @@ func TestResyncIsShown(t *testing.T) {
 	v.Name = "db"
 	var status, warnings strings.Builder
 	describeHealth(&status, v)
-	want := "health\tdisk 0: degraded\ndisk copy\ta: current\ndisk copy\tb: synchronizing [#####               ] 25 % (25M of 100M)\n" +
+	want := "health\tdisk 0: degraded\ndisk copy\ta: current\ndisk copy\tb: synchronizing [#####               ] 25 %\n" +
 		"depends on\tone machine: a, which has the only current copy\n"
 	if status.String() != want {
 		t.Errorf("got\n%swant\n%s", &status, want)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The health of what VMs depend on: hosts, witnesses, stores, switches, bridges and disks.
 
-import { h, bytes, when } from "./dom.js";
+import { h, when } from "./dom.js";
 import { state } from "./store.js";
 
 const looks = { up: ["good", "●"], current: ["good", "●"], following: ["good", "●"], degraded: ["wait", "◐"], synchronizing: ["wait", "◐"], unknown: ["plain", "◌"], dead: ["off", "○"] };
@@ -31,7 +31,7 @@ export function singlePoints(v, brief) {
 
 function progress(c) {
   const part = c.total ? Math.min(1, (c.done || 0) / c.total) : 0;
-  return h("div", { class: "moving resync" }, h("span", { class: "small" }, `resynchronizing ${c.host}: ${Math.floor(part * 100)} %` + (c.total ? ` of ${bytes(c.total)}` : "")),
+  return h("div", { class: "moving resync" }, h("span", { class: "small" }, `resynchronizing ${c.host}: ${Math.floor(part * 100)} %`),
     h("progress", { value: part, max: 1, "aria-label": "resynchronized" }));
 }
 
