@@ -261,7 +261,10 @@ func (d *doctor) tun(context.Context) (grade, found, remedy string) {
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	switch {
 	case err == nil:
-		f.Close()
+		defer f.Close()
+		if st, err := f.Stat(); err == nil && st.Mode().Perm()&0o006 != 0o006 {
+			return gradeWarning, device + " does not open for every user, and a cluster's VMs don't run as root", "chmod 666 " + device + ", as udev does; only networks of kind tap need it"
+		}
 		return gradeOK, device + " opens", ""
 	case errors.Is(err, os.ErrNotExist):
 		return gradeWarning, device + " is missing", "modprobe tun; only networks of kind tap need it"

@@ -142,6 +142,10 @@ func (m *machines) boot(host string) {
 		out, _ := m.on(host, "systemctl is-system-running --wait")
 		return strings.Contains(out, "running") || strings.Contains(out, "degraded")
 	})
+	// A container runs no udev, which would do this. A device that is mounted from this machine is left alone.
+	if out, err := m.on(host, "mountpoint -q /dev/net/tun || chmod 666 /dev/net/tun"); err != nil {
+		m.fatalf("%v: %s", err, out)
+	}
 }
 
 // init is the first process of a host, 0 if it is off.
