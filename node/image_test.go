@@ -207,6 +207,17 @@ func TestRoomForSeed(t *testing.T) {
 	}
 }
 
+// A VM gets no seed while a host's daemon is too old to attach it, and the operator is told.
+func TestSeedAndOlderHosts(t *testing.T) {
+	pins := registry.Pins{Seed: sumOf("seed")}
+	if warnings := allowForOlderHosts("vm", &pins, olderHosts([]finding{{host: "a"}, {host: "b", err: errors.New("it is down")}})); warnings != nil || pins.Seed == "" {
+		t.Errorf("without older hosts: %q, seed %q", warnings, pins.Seed)
+	}
+	if warnings := allowForOlderHosts("vm", &pins, olderHosts([]finding{{host: "b", err: missing("route", "")}})); len(warnings) != 2 || pins.Seed != "" {
+		t.Errorf("with an older host: %q, seed %q", warnings, pins.Seed)
+	}
+}
+
 // Files are removed when no VM has needed them at two sweeps in a row.
 func TestSweepBootFiles(t *testing.T) {
 	cache := image.BootCache{Dir: t.TempDir(), Limit: 1000}

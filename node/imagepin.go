@@ -38,18 +38,19 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	if warnings, err = judgeBridge(findings); err != nil {
 		return nil, err
 	}
-	older := hostsWhere(findings, func(f finding) bool { return Missing(f.err) })
+	older := olderHosts(findings)
 	switch err := pin(&q.Spec, findings, n.set.Name); {
 	case errors.As(err, new(notFoundError)) && (len(older) > 0 || !q.Start && !q.DryRun):
 		return append(warnings, fmt.Sprintf("%v; until 'tandem image pin %s', each host boots what it has under that name", err, q.Name)), nil
 	case err != nil:
 		return nil, refuse("%w", err)
 	}
+	warnings = append(warnings, allowForOlderHosts(q.Name, q.Spec.Pins, older)...)
 	if err := makeRoomForSeed(&q.Spec); err != nil {
 		return nil, err
 	}
-	for _, h := range older {
-		warnings = append(warnings, h+" runs an older tandem, which fetches no boot files and attaches no cloud-init seed: upgrade it")
+	if q.Spec.Pins.DiskSize > 0 && !slices.ContainsFunc(q.Spec.Disks, func(d string) bool { return d != registry.EmptyDrive }) {
+		warnings = append(warnings, q.Name+" has no disk, so the image's disk is not used: create it with --disk replicated to get a copy")
 	}
 	if !q.DryRun {
 		n.spread(ctx, s, q.Spec)
@@ -73,6 +74,23 @@ func hostsWhere(findings []finding, match func(finding) bool) (hosts []string) {
 	return hosts
 }
 
+// olderHosts lists the hosts whose daemons do not know about pins.
+func olderHosts(findings []finding) []string {
+	return hostsWhere(findings, func(f finding) bool { return Missing(f.err) })
+}
+
+// allowForOlderHosts leaves out the seed if there are such hosts: a backup there could not serve the device.
+func allowForOlderHosts(vm string, pins *registry.Pins, older []string) (warnings []string) {
+	for _, h := range older {
+		warnings = append(warnings, h+" runs an older tandem, and needs its own copy of what "+vm+" boots until it is upgraded")
+	}
+	if len(older) > 0 && pins.Seed != "" {
+		pins.Seed = ""
+		warnings = append(warnings, fmt.Sprintf("%s gets no cloud-init seed for now: upgrade %s, then stop it and run 'tandem image pin %s'", vm, strings.Join(older, " and "), vm))
+	}
+	return warnings
+}
+
 // judgeBridge refuses a bridge that no host can use, and warns of each host that can't.
 func judgeBridge(findings []finding) (warnings []string, err error) {
 	for _, f := range findings {
@@ -81,7 +99,7 @@ func judgeBridge(findings []finding) (warnings []string, err error) {
 		}
 	}
 	if len(warnings) > 0 && len(warnings) == len(findings) {
-		return nil, refuse("no host can put this VM on its bridge; on %s: %s", findings[0].host, findings[0].Bridge)
+		return nil, refuse("no host can put this VM on its bridge (docs/network.md shows how to make one); on %s: %s", findings[0].host, findings[0].Bridge)
 	}
 	return warnings, nil
 }
