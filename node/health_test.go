@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -120,7 +121,7 @@ func TestSinglePoints(t *testing.T) {
 	}
 	i := VMInfo{VM: registry.VM{FT: true, Spec: registry.Spec{Disks: []string{"block:/dev/sdz", "nbd://[::1]/x"}}}}
 	survey{}.addHealth(&i, vmFacts{voters: []string{"a"}})
-	want := "[::1, which has the store [::1]:10809 the storage behind /dev/sdz, which has disk 0 a, which has the only vote in etcd]"
+	want := "[::1, which has the store [::1]:10809 the storage behind /dev/sdz, which has disk 0 a, which has a vote that etcd needs for its quorum]"
 	if got := fmt.Sprint(i.SinglePoints); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -250,8 +251,9 @@ func TestChecks(t *testing.T) {
 	}
 	eventually(t, "only what is missing fails", func() bool { return slices.Equal(failing(), []string{"bridge tandem-none", "export " + at + "/gone"}) })
 	stop()
-	<-ended
-	<-ended
+	if err := errors.Join(<-ended, <-ended); err != nil {
+		t.Fatal(err)
+	}
 	if got, want := failing(), []string{"bridge tandem-none", "store " + at, "switch " + ports.Addr().String()}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

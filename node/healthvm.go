@@ -190,8 +190,10 @@ func (y survey) singlePoints(i *VMInfo, f vmFacts) (list []SinglePoint) {
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}
-	if i.FT && len(f.voters) == 1 && len(y.nodes) < arbiterVoters { // a third node gets its vote in a moment
-		add(f.voters[0], "the only vote in etcd")
+	if i.FT && len(y.nodes) < arbiterVoters { // a third node gets its vote in a moment
+		for _, voter := range f.voters {
+			add(voter, "a vote that etcd needs for its quorum")
+		}
 	}
 	return list
 }

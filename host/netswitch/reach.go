@@ -78,7 +78,7 @@ func parseReach(b []byte) (guest netip.AddrPort, err error) {
 func (s *Server) serveReach(conn net.Conn, question []byte) {
 	guest, err := parseReach(question)
 	if guest == pingAddress {
-		conn.Write(appendAnswer(nil, answer{}))
+		_, _ = conn.Write(appendAnswer(nil, answer{})) // if it is lost, the ping fails
 		return
 	}
 	if err == nil {
