@@ -491,7 +491,7 @@ paths:
       parameters:
         - {name: memory, in: query, description: "`no` leaves out the guest's memory.", schema: {type: string, enum: ["yes", "no"]}}
       responses:
-        "200": {description: The stream, content: {application/octet-stream: {}}}
+        "200": {description: The stream, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/snapshots/import:
     post:
@@ -507,7 +507,7 @@ paths:
         - {name: network, in: query, description: "Default: the one it had.", schema: {type: string}}
         - {name: ft, in: query, description: "Default: as it had.", schema: {type: string, enum: ["yes", "no"]}}
         - {name: start, in: query, schema: {type: string, enum: ["yes", "no"]}}
-      requestBody: {required: true, content: {application/octet-stream: {}}}
+      requestBody: {required: true, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses:
         "200": {description: What came of it, content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
         default: {$ref: "#/components/responses/Problem"}

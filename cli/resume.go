@@ -26,6 +26,9 @@ import (
 // fixed are the flags whose matter a snapshot has decided.
 var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "kernel", "initrd", "append", "firmware", "elf", "record", "signature"}
 
+// keepClockFlag names the flag that leaves a resumed guest at the date of its snapshot.
+const keepClockFlag = "keep-clock"
+
 // resume restores the machine of a snapshot, with new disks that hold what its disks held:
 // the snapshot itself stays as it is.
 func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm, m *machine.Machine, memory *ram.RAM, err error) {
@@ -54,7 +57,7 @@ func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm,
 		out, err = v.rewire(path, m.Config())
 		out.loader = v.loaderOf(out.described())
 	}
-	if err == nil {
+	if keep, _ := flags.GetBool(keepClockFlag); err == nil && !keep {
 		err = m.CatchUp(uint64(time.Now().UnixNano()))
 	}
 	if err != nil {

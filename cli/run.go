@@ -38,6 +38,9 @@ func runCommand() *cobra.Command {
 			if signature != "" && v.elf == "" {
 				return usageError{errors.New("--signature is of a test program: give it with --elf")}
 			}
+			if from == "" && c.Flags().Changed(keepClockFlag) {
+				return usageError{errors.New("--keep-clock is for a snapshot: give one with --snapshot")}
+			}
 			if err := confine.check(); err != nil {
 				return err
 			}
@@ -63,6 +66,7 @@ func runCommand() *cobra.Command {
 	v.add(c.Flags())
 	confine.add(c.Flags())
 	c.Flags().StringVar(&record, "record", "", "write the log of this run to a file, for tandem replay")
+	c.Flags().Bool(keepClockFlag, false, "with --snapshot: let the guest's clock go on from the time of the snapshot, so that none of its timers expire")
 	c.Flags().StringVar(&from, "snapshot", "", "go on from a snapshot, FOLDER/NAME, in place of a boot; each --disk names a new file that one of its disks is copied to")
 	c.Flags().StringVar(&signature, "signature", "", "with --elf: write begin_signature to end_signature to a file, in hex words")
 	return c
