@@ -39,7 +39,12 @@ func joinImageHost(d *disks, name string) imageHost {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- n.Run(ctx) }()
-	t.Cleanup(func() { cancel(); <-done })
+	t.Cleanup(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
 	h := imageHost{NewClient(n.opt.Run), n}
 	eventually(t, name+" answers", func() bool { _, err := h.Info(ctx); return err == nil })
 	token, err := d.Token(ctx)
