@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster failovers chaos-postgres chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
+.PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-power bench-replicated failovers chaos-postgres chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
 
 # What the program says of its source. A source without git says nothing.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null)
@@ -113,6 +113,12 @@ model: tools ## check the model of the protocol, ft/golive.pml
 
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestChaosCluster ./e2e/
+
+chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestPowerLoss ./e2e/
+
+bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and the return of a host; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 TANDEM_MEASURE=1 $(GO) test -tags e2e -timeout 2h -v -run TestMeasureReplicated ./e2e/
 
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestFailovers ./e2e/

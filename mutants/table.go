@@ -119,9 +119,9 @@ var mutants = append([]mutant{
 
 	// Disks, the switch and the arbiter.
 	{"a replicated disk whose claim another copy won is the newest", "world/mark.go",
-		"c.Owner == r.Owner", "c.Owner != \"\"", "./host/site", "TestStaleDisk", ""},
+		"return m.Has(DiskClaim{event.Epoch(r.DiskGeneration), r.Owner})", "return slices.ContainsFunc(m.Current, func(c DiskClaim) bool { return uint64(c.Epoch) == r.DiskGeneration })", "./host/site", "TestStaleDisk", ""},
 	{"a replicated disk does not know what it was before a claim that failed", "world/mark.go",
-		"const keepClaims = 2", "const keepClaims = 1", "./host/site", "TestStaleDisk", ""},
+		"old.Epoch+1 < c.Epoch,", "old.Epoch < c.Epoch,", "./host/site", "TestStaleDisk", ""},
 	{"a backup's half copied disk may be booted", "world/mark.go",
 		"!m.Copy || m.Is(r)", "!m.Copy || m.Copy || m.Is(r)", "./sim/vopr", "TestSeeds", "-seeds 300"},
 	{"a write and a read of one place run at once (§3.4)", "world/overlap/overlap.go",
@@ -167,4 +167,4 @@ var mutants = append([]mutant{
 		"	if r.at < first || r.at > h.next || r.at == 0 {", "	if r.at = max(r.at, first); r.at > h.next {", "./api", "TestStream|TestSlowReader", ""},
 	{"API: who may operate may vouch that a host is dead", "node/api.go",
 		"		if err := api.Need(r, api.Admin); err != nil {", "		if err := api.Need(r, api.Operate); err != nil {", "./node", "TestRemote", ""},
-}, ofPCs...)
+}, append(ofPCs, ofDisks...)...)

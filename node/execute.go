@@ -250,13 +250,20 @@ func (n *Node) hear(ctx context.Context, c *etcd.Client) {
 			if r.err != nil || r.action.Kind == cluster.MigrateBackup { // whose order was taken back: that shows already
 				delete(n.doing, r.action.VM)
 			}
-			if r.err != nil {
+			if r.err != nil && !n.handedOver(r.action) {
 				n.complain(ctx, c, r.action.VM, fmt.Sprintf("%s: %v", r.action, r.err))
 			}
 		default:
 			return
 		}
 	}
+}
+
+// handedOver reports a change of roles that has happened although the old primary could not answer:
+// without a store to fence it, it may still be asking the arbiter when it is ended.
+func (n *Node) handedOver(a cluster.Action) bool {
+	cl := n.snap.Claims[a.VM]
+	return a.Kind == cluster.SwapRoles && cl.Node == a.To && event.Epoch(cl.Epoch) > a.Epoch
 }
 
 func newToken() string { return rand.Text() }
@@ -314,7 +321,7 @@ func (n *Node) clear(s *registry.Snapshot, vm string) error {
 	if err := p.kill(); err != nil {
 		return err
 	}
-	return errors.New("an older copy of it is being ended on this host")
+	return fmt.Errorf("an older copy of it is being ended on this host: %w", etcd.ErrChanged)
 }
 
 // left reports a process that a newer epoch has left behind: it can never go on.
@@ -368,7 +375,7 @@ func (n *Node) obey(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 		if !ordered(s, v, n.set.Name) || !n.needBootFiles(ctx, s, v.Spec).ready {
 			continue
 		}
-		if err := n.startBackup(ctx, c, s, v, *s.States[v.Name].Backup); err != nil {
+		if err := n.startBackup(ctx, c, s, v, *s.States[v.Name].Backup); err != nil && !errors.Is(err, etcd.ErrChanged) {
 			n.complain(ctx, c, v.Name, "the backup on "+n.set.Name+": "+err.Error())
 		}
 	}

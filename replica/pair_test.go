@@ -44,25 +44,26 @@ type copyOf struct {
 // pair is a protected VM in a simulated world: the guest of machinetest, its
 // primary and its backup.
 type pair struct {
-	t      testing.TB
-	w      *sim.World
-	vm     *sim.VM
-	link   *sim.Link
-	a, b   *copyOf
-	copies []*copyOf
-	names  int
-	log    []event.Entry // of a, from its start
-	policy ft.Policy
-	others string // arbiter of the backup
-	rate   int    // of clones
-	sinks  map[*copyOf]func(event.Entry)
-	reads  bool    // by the backup
-	ring   uint64  // sectors on which the guest writes, if they are few
-	stop   bool    // on a disk's error
-	own    bool    // each copy has a disk of its own
-	maxLag ft.Time // of a backup, if it is not the default
-	starts func(machine.Config) world.Pending[replica.Start]
-	from   *pair // whose last snapshot it goes on from
+	t       testing.TB
+	w       *sim.World
+	vm      *sim.VM
+	link    *sim.Link
+	a, b    *copyOf
+	copies  []*copyOf
+	names   int
+	log     []event.Entry // of a, from its start
+	policy  ft.Policy
+	others  string // arbiter of the backup
+	rate    int    // of clones
+	sinks   map[*copyOf]func(event.Entry)
+	reads   bool    // by the backup
+	ring    uint64  // sectors on which the guest writes, if they are few
+	stop    bool    // on a disk's error
+	own     bool    // each copy has a disk of its own
+	managed bool    // which a cluster manages
+	maxLag  ft.Time // of a backup, if it is not the default
+	starts  func(machine.Config) world.Pending[replica.Start]
+	from    *pair // whose last snapshot it goes on from
 }
 
 // eachSeed runs a scenario in many worlds.
@@ -127,6 +128,9 @@ func (p *pair) process(name string) *copyOf {
 	if p.own {
 		c.site.Own = p.vm.OwnDisk()
 	}
+	if p.managed {
+		c.site.Own = p.vm.ManagedDisk()
+	}
 	c.p.Turn = func() (world.Time, bool) {
 		at, ended := c.Turn()
 		p.watch(c)
@@ -186,7 +190,7 @@ func (p *pair) config(c *copyOf) replica.Config {
 	}
 	cfg.FT.VM, cfg.FT.Machine = ft.VM{1}, machine.Version
 	cfg.CloneRate = p.rate
-	cfg.StopOnDiskError = p.stop
+	cfg.StopOnDiskError, cfg.SettleEvery = p.stop, 10*ms
 	if p.reads {
 		cfg.Reads = cfg.Reads.With(machinetest.DiskSlot)
 	}

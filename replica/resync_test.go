@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"tandem/machine/event"
+	"tandem/world"
 	"tandem/world/changes"
 )
 
@@ -51,6 +52,20 @@ func FuzzParseResync(f *testing.F) {
 		}
 		if again := append(resyncHead(op, slot, block)[1:], rest...); string(again) != string(b) {
 			t.Errorf("%x is read as %d %d %d %x", b, op, slot, block, rest)
+		}
+	})
+}
+
+// An offer is read as it was written, and one that is cut short or names another kind of disk is
+// an error.
+func FuzzOffer(f *testing.F) {
+	f.Add(uint64(1<<30), offer{pairings: []uint64{7, 9}, source: "replicated:0123456789ab"}.encode()[11:])
+	f.Add(uint64(512), offer{pairings: []uint64{7}, source: "/etc/passwd"}.encode()[11:])
+	f.Add(uint64(512), []byte{3, 1})
+	f.Fuzz(func(t *testing.T, size uint64, b []byte) {
+		o, err := decodeOffer(1, size, b)
+		if err == nil && (string(o.encode()[11:]) != string(b) || o.size > changes.MaxDisk || !world.IsReplicated(o.source)) {
+			t.Errorf("%x is read as %+v", b, o)
 		}
 	})
 }

@@ -30,9 +30,8 @@ func (s *Storage) reload() {
 	}
 }
 
-// Stable returns what the disk is sure to hold after a power loss, and the sectors of which that is
-// not known.
-func (s *Storage) Stable() (bytes []byte, unflushed []bool) { return s.stable, s.unsafe }
+// Stable returns what the disk held at its last flush.
+func (s *Storage) Stable() []byte { return s.stable }
 
 // trackedDisk implements world.TrackedDisk.
 type trackedDisk struct{ *Disk }

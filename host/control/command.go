@@ -164,7 +164,11 @@ type failure struct {
 func (s *Server) carryOut(r *replica.Replica, queue []*command) {
 	for _, c := range queue {
 		before := r.Operation().Under
-		switch err := c.do(r); {
+		err := c.do(r)
+		s.mu.Lock()
+		s.status = take(r) // whoever asks for it after the answer sees what was begun
+		s.mu.Unlock()
+		switch {
 		case err == nil && r.Operation().Under && !before:
 			s.under = c
 		default:

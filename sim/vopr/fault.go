@@ -22,6 +22,7 @@ type plan struct {
 	timeout, hashEvery        world.Time
 	cloneRate                 int
 	disk                      event.DiskMode
+	managed                   bool // by the cluster: the disks are tracked, and a backup's may be booted
 	faults                    []fault
 
 	long     bool
@@ -67,6 +68,8 @@ func drawLong(c *sim.Chance) plan {
 func (p *plan) pick(c *sim.Chance) {
 	if c.OneIn(3) {
 		p.disk = event.ReplicatedDisk + event.DiskMode(c.IntN(2))
+	} else if c.OneIn(3) {
+		p.disk, p.managed = event.ReplicatedFlush, true
 	}
 	for _, f := range faults {
 		if f.blow && !p.storms {
@@ -96,6 +99,9 @@ func (p plan) String() string {
 		kind = fmt.Sprintf("faults every %d ms", p.every/ms)
 	}
 	disks := []string{"shared disks", "replicated disks", "replicated disks that are flushed together"}[p.disk]
+	if p.managed {
+		disks += " and managed by the cluster"
+	}
 	return fmt.Sprintf("%d hosts, %d VMs, %d clients of %d keys each, %s; %d rounds, timeout %d ms, %s: %s",
 		p.hosts, p.vms, p.clients, p.keys, disks, p.rounds, p.timeout/ms, kind, strings.Join(names, ", "))
 }
@@ -157,9 +163,9 @@ var faults = []fault{
 	}},
 	{"clock jumps", false, false, func(c *cluster) {
 		c.victim(func(k *copyOf) {
-			d := c.upTo(c.plan.jump)
-			c.jumped += d
-			k.p.Jump(d, int64(c.upTo(sim.Second))-int64(sim.Second/2))
+			d, wall := c.upTo(c.plan.jump), c.upTo(sim.Second)-sim.Second/2
+			c.jumped += d + max(wall, -wall) // a reset brings the guest's clock up to the host's date
+			k.p.Jump(d, int64(wall))
 		})
 	}},
 	{"slow host", false, false, func(c *cluster) {
@@ -226,6 +232,7 @@ var faults = []fault{
 			c.powerOn(h)
 		}
 	}},
+	{"power cut", true, false, (*cluster).powerCut},
 	{"hasty restart", true, false, func(c *cluster) {
 		v := c.anyVM()
 		if h := c.place(nil); h != nil {

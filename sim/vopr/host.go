@@ -62,7 +62,12 @@ func (c *cluster) newVM(id int) *vm {
 	v.check = newChecker(c, v)
 	v.Storage.Wrote = v.check.wrote
 	for range c.hosts {
-		if c.plan.disk.Own() {
+		switch {
+		case c.plan.managed: // an empty disk is current until the first claim
+			disk := v.ManagedDisk()
+			disk.Mark.Current = []world.DiskClaim{{}}
+			v.own = append(v.own, disk)
+		case c.plan.disk.Own():
 			v.own = append(v.own, v.OwnDisk())
 		}
 	}
@@ -127,7 +132,7 @@ func (c *cluster) config(k *copyOf) replica.Config {
 	}
 	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Arbiter = ft.VM{1, byte(k.v.id)}, machine.Version, "sim"
 	cfg.Slice, cfg.CloneRate = 2000, c.plan.cloneRate
-	cfg.HashEvery, cfg.HashSteps = c.plan.hashEvery, 0
+	cfg.HashEvery, cfg.HashSteps, cfg.SettleEvery = c.plan.hashEvery, 0, c.plan.hashEvery
 	cfg.Report = func(e replica.Event) { c.report(k, e) }
 	return cfg
 }
@@ -195,7 +200,14 @@ func (c *cluster) backup(of *copyOf, h *host) {
 // care is the cluster service of a VM: it looks now and then.
 func (c *cluster) care(v *vm) {
 	c.bury(v)
+	if c.plan.managed {
+		c.checkDisks(v)
+	}
 	switch on := v.primary(); {
+	case len(v.copies) == 0 && c.plan.managed:
+		if h := c.bootHost(v); h != nil {
+			c.boot(v, h)
+		}
 	case len(v.copies) == 0:
 		if h := c.place(nil); h != nil && (c.calm || c.one(3)) {
 			c.boot(v, h)
@@ -293,6 +305,9 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 		c.res.Failovers++
 		c.say("%s is live in epoch %d after entry %d", k.p.Name, e.Epoch, e.Seq)
 	case replica.Trouble:
+		if contains(e.Text, "moves to the backup's host") {
+			c.res.Marks.Add("a failing disk moves its VM")
+		}
 		if contains(e.Text, "the primary has a backup, or waits") {
 			c.res.Marks.Add("a primary is occupied")
 		}

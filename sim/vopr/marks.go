@@ -62,6 +62,9 @@ var Sometimes = []string{
 	// what the world sees
 	"an answer leaves twice", "an answer leaves a new epoch first", "a client's bytes are sent again",
 	"a write is issued again", "a VM boots from its disk", "a stale disk is not booted",
+	// disks that the cluster manages
+	"a disk forgets changes", "only changes are compared", "a failing disk moves its VM",
+	"a VM boots from its backup's disk", "a VM waits for the host of its current disk",
 }
 
 // state notes what a change of state means.

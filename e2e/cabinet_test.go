@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/host/control"
+	"tandem/node"
+)
+
+// cabinet is a lab with two servers, a and b, and a witness, w. Each has a bridge and a file
+// system of its own, so that it can lose power together with all that it has not flushed.
+type cabinet struct {
+	*lab
+	network string // of its VMs
+}
+
+const (
+	cabinetGuest   = "10.99.0.50"
+	cabinetNetwork = "tap:db0,bridge=br0"
+)
+
+var cabinetMachines = []string{"a", "b", "w"}
+
+// newCabinet makes the machines, and a cluster of them.
+func newCabinet(t *testing.T, network string) cabinet {
+	t.Helper()
+	c := cabinet{newLab(t, cabinetMachines...), network}
+	if tun, err := os.Stat("/dev/net/tun"); network != "none" && err == nil && tun.Mode()&0o006 == 0 {
+		c.nodeFlags = []string{"--user", ""} // without udev only root can make a tap
+	}
+	// Processes in network namespaces have copies of the mounts, which must follow ours.
+	c.run("mount", "--bind", "--make-shared", c.dir, c.dir)
+	t.Cleanup(func() {
+		for _, m := range cabinetMachines {
+			c.crash(m)
+		}
+		c.must(unix.Unmount(c.dir, unix.MNT_DETACH))
+	})
+	for _, m := range cabinetMachines {
+		for _, step := range []string{"addr flush dev eth0", "link add br0 type bridge", "link set eth0 master br0",
+			"addr add " + c.address(m) + "/24 dev br0", "link set br0 address 02:00:00:00:00:" + c.address(m)[8:], "link set br0 up"} {
+			c.ip(append([]string{"-n", c.ns(m)}, strings.Fields(step)...)...)
+		}
+		c.run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", c.path(m+".ext4"), "16G")
+		c.must(os.Mkdir(c.path(m, "state"), 0o711))
+		c.powerOn(m)
+	}
+	c.found()
+	return c
+}
+
+// found makes a cluster of the three machines.
+func (c cabinet) found() {
+	c.t.Helper()
+	token := strings.TrimSpace(c.ask("a", "cluster", "init", "--name", "a", "--address", c.address("a")))
+	for _, m := range cabinetMachines[1:] {
+		c.ask(m, "cluster", "join", token, "--name", m, "--address", c.address(m))
+	}
+}
+
+func (c cabinet) address(machine string) string {
+	return fmt.Sprint("10.99.0.", 11+slices.Index(cabinetMachines, machine))
+}
+
+func (c cabinet) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c cabinet) run(command ...string) {
+	c.t.Helper()
+	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		c.t.Fatalf("%s: %v: %s", strings.Join(command, " "), err, out)
+	}
+}
+
+func (c cabinet) powerOn(machine string) {
+	c.t.Helper()
+	c.run("mount", "-o", "loop,noinit_itable", c.path(machine+".ext4"), c.path(machine, "state"))
+	c.ip("-n", c.ns(labWorld), "link", "set", "v-"+machine, "up")
+	if machine == "w" {
+		c.start(machine, "witness", "--state", c.path(machine, "state"), "--run", c.path(machine, "run"))
+	} else {
+		c.node(machine)
+	}
+	c.until("the daemon of "+machine, time.Minute, func() bool { _, err := os.Stat(c.path(machine, "run", node.Socket)); return err == nil })
+}
+
+// The ioctl that stops an ext4 file system at once, and its flag for writing nothing more.
+const (
+	ext4Shutdown   = 0x8004587d
+	ext4NoLogFlush = 2
+)
+
+// powerOff cuts the power of machines. Their links go first, so that no connection is closed in
+// order, and their file systems drop what was not flushed.
+func (c cabinet) powerOff(machines ...string) {
+	c.t.Helper()
+	for _, m := range machines {
+		c.ip("-n", c.ns(labWorld), "link", "set", "v-"+m, "down")
+	}
+	for _, m := range machines {
+		dir, err := os.Open(c.path(m, "state"))
+		c.must(err)
+		c.must(unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, ext4NoLogFlush))
+		c.must(dir.Close())
+	}
+	for _, m := range machines {
+		c.crash(m)
+		c.until("the file system of "+m+" is unmounted", time.Minute, func() bool { return unix.Unmount(c.path(m, "state"), 0) == nil })
+		c.must(os.RemoveAll(c.path(m, "run")))
+		c.run("ip", "netns", "exec", c.ns(m), "ss", "-K", "-t", "-a") // nothing of a connection outlives the kernel
+	}
+}
+
+// create makes a VM with the first disk replicated. The timeout is for a busy test machine.
+func (c cabinet) create(vm, img string, more ...string) {
+	c.t.Helper()
+	timeout := "1s"
+	if os.Getenv("TANDEM_CHAOS") != "" {
+		timeout = "300ms" // the default: these runs have the machine to themselves
+	}
+	c.ask("a", append([]string{"create", vm, "--image", img, "--memory", "256M", "--timeout", timeout, "--ft", "--start", "--network", c.network}, more...)...)
+}
+
+// protected waits until a VM is protected and both servers have reported current disks.
+func (c cabinet) protected(vm string) (v node.VMInfo) {
+	c.t.Helper()
+	c.until(vm+" is protected", 3*time.Minute, func() bool {
+		v = c.vm("w", vm)
+		return v.Protected && !slices.ContainsFunc(v.DiskCopies, func(d node.DiskCopy) bool { return d.State != node.DiskCurrent })
+	})
+	return v
+}
+
+// login waits until a guest has booted again and has a shell, and gives it the cabinet's address.
+func (c cabinet) login(host, vm string) *console {
+	c.t.Helper()
+	c.until(vm+" runs", 3*time.Minute, func() bool {
+		v := c.vm(host, vm)
+		return v.Primary != nil && v.Primary.State == "running" && c.isRunning(v.Primary.Node, vm)
+	})
+	con := c.console(host, vm)
+	con.expect(ready)
+	if c.network != "none" {
+		con.ask("ip addr add "+cabinetGuest+"/24 dev eth0; echo address=$?", "address=0")
+	}
+	return con
+}
+
+// isRunning reports whether a host has a copy of a VM that answers. For some seconds after a power
+// cut the records still show the copies of before.
+func (c cabinet) isRunning(host, vm string) bool {
+	status, err := control.NewClient(c.path(host, "run", "vms", vm, "control.sock")).Status()
+	return err == nil && status.Role == "primary"
+}
+
+func (c cabinet) disks(host string) (files []node.ReplicatedFile) {
+	c.t.Helper()
+	c.must(json.Unmarshal([]byte(c.ask(host, "disk", "list", "--format", "json")), &files))
+	return files
+}
+
+// sameDisks shuts a VM down and checks that both servers' files are equal, byte for byte.
+func (c cabinet) sameDisks(vm string) {
+	c.t.Helper()
+	c.protected(vm)
+	c.ask("a", "shutdown", vm, "--timeout", "5m")
+	c.until("both copies have ended", time.Minute, func() bool { v := c.vm("a", vm); return v.Backup == nil || v.Backup.State == "powered off" })
+	compared := 0
+	for _, f := range c.disks("a") {
+		if f.VM == vm && f.Host == "a" && f.Slot != nil {
+			c.run("cmp", f.Path, c.path("b", "state", "disks", vm, filepath.Base(f.Path)))
+			compared++
+		}
+	}
+	if compared == 0 {
+		c.fatalf("%s has no replicated disk on a", vm)
+	}
+}
+
+// refused checks that a command fails and says all of some things.
+func (c cabinet) refused(host, command string, says ...string) {
+	c.t.Helper()
+	_, diag, code := c.try(host, strings.Fields(command)...)
+	for _, text := range says {
+		if code == 0 || !strings.Contains(diag, text) {
+			c.fatalf("tandem %s: exit %d, want a refusal with %q: %s", command, code, text, diag)
+		}
+	}
+}
+
+func otherServer(host string) string { return elsewhere(host, cabinetMachines[:2]) }

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package filedisk
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"tandem/machine/event"
+	"tandem/world/changes"
+)
+
+// trackedFile is a tracked disk of 64 MiB that a test works on.
+type trackedFile struct {
+	Tracked
+	t     *testing.T
+	path  string
+	woken chan struct{}
+}
+
+func newTrackedFile(t *testing.T) *trackedFile {
+	f := &trackedFile{t: t, path: filepath.Join(t.TempDir(), "disk.raw"), woken: make(chan struct{}, 100)}
+	f.must(os.WriteFile(f.path, nil, 0o600))
+	f.must(os.Truncate(f.path, 64<<20))
+	f.open()
+	t.Cleanup(func() { f.Close() })
+	return f
+}
+
+func (f *trackedFile) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *trackedFile) open() {
+	var err error
+	f.Tracked, err = OpenTracked(f.path, func() { f.woken <- struct{}{} })
+	f.must(err)
+}
+
+// crash closes the disk, and leaves its bitmap as it was before.
+func (f *trackedFile) crash() {
+	f.must(f.intents.save(0))
+	open, err := os.ReadFile(f.path + IntentsSuffix)
+	f.must(errors.Join(err, f.Close(), os.WriteFile(f.path+IntentsSuffix, open, 0o600)))
+}
+
+func (f *trackedFile) write(id, offset uint64) {
+	f.Submit(event.DiskRequest{ID: id, Op: event.DiskWrite, Offset: offset, Length: 512, Data: slices.Repeat([]byte{1}, 512)})
+	for {
+		if done, ok := f.Poll(); ok {
+			if done.Status != event.DiskOK {
+				f.t.Fatal(f.Fault())
+			}
+			return
+		}
+		<-f.woken
+	}
+}
+
+func (f *trackedFile) survey(paired bool) changes.Bitmap {
+	for found := f.Survey(paired); ; <-f.woken {
+		if blocks, _, ok := found.Poll(); ok {
+			return blocks
+		}
+	}
+}
+
+// A region is in the bitmap's file by the time that a write to it is done, and leaves it when the
+// write is settled. A copy without a common pairing is surveyed for its data.
+func TestIntents(t *testing.T) {
+	f := newTrackedFile(t)
+	f.Pair(7)
+	f.write(1, 3<<20)
+	f.write(2, 40<<20)
+	stored, err := os.ReadFile(f.path + IntentsSuffix)
+	f.must(err)
+	if bits := stored[intentsOffset:]; bits[0] != 1<<3 || bits[5] != 1 {
+		t.Errorf("the file has %x", bits)
+	}
+	f.Settle(2)
+	f.crash()
+	f.open()
+	changed, data := f.survey(true), f.survey(false)
+	if !slices.Equal(f.Pairings(), []uint64{7}) || changed.Count() != changes.RegionBlocks || !changed.Has(40*changes.RegionBlocks) {
+		t.Errorf("after a crash: pairings %v, %d blocks changed", f.Pairings(), changed.Count())
+	}
+	if !data.Has(3*changes.RegionBlocks) || !data.Has(40*changes.RegionBlocks) || data.Has(20*changes.RegionBlocks) {
+		t.Errorf("%d blocks have data", data.Count())
+	}
+}
+
+// The bitmap counts only for the very file that it was kept for, and only if it is whole.
+func TestIntentsDistrusted(t *testing.T) {
+	for name, c := range map[string]struct {
+		meddle func(path string) error
+		paired bool
+	}{
+		"untouched":      {func(string) error { return nil }, true},
+		"modified":       {func(path string) error { return os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour)) }, false},
+		"bitmap is gone": {func(path string) error { return os.Remove(path + IntentsSuffix) }, false},
+		"bitmap is cut":  {func(path string) error { return os.Truncate(path+IntentsSuffix, intentsOffset+1) }, false},
+		"header is damaged": {func(path string) error {
+			b, _ := os.ReadFile(path + IntentsSuffix)
+			b[50] ^= 1
+			return os.WriteFile(path+IntentsSuffix, b, 0o600)
+		}, false},
+		"restored from a copy": {func(path string) error {
+			old, _ := os.Stat(path)
+			if err := Replace(path, make([]byte, old.Size())); err != nil {
+				return err
+			}
+			return os.Chtimes(path, time.Time{}, old.ModTime())
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newTrackedFile(t)
+			f.Pair(7)
+			f.write(1, 0)
+			f.must(f.Close())
+			f.must(c.meddle(f.path))
+			if f.open(); (len(f.Pairings()) > 0) != c.paired {
+				t.Errorf("pairings %v", f.Pairings())
+			}
+		})
+	}
+}
