@@ -205,8 +205,8 @@ func moveDiskCommand() *cobra.Command {
 // went live meanwhile knows of no move, unless the disk had been copied.
 func awaitDiskMove(ctx context.Context, w io.Writer, c *node.Client, vm string, slot int, to string) error {
 	for said := -1; ; {
+		m, err2 := c.DiskMove(ctx, vm) // first, so that a move that has ended shows in the VM
 		v, err := c.VM(ctx, vm)
-		m, err2 := c.DiskMove(ctx, vm)
 		if to == node.Replicated && err2 == nil && m.Slot == slot && site.IsReplicated(m.To) {
 			to = m.To // the address that it was given
 		}

@@ -124,8 +124,19 @@ func (c cabinet) powerOff(machines ...string) {
 	for _, m := range machines {
 		c.crash(m)
 		c.until("the file system of "+m+" is unmounted", time.Minute, func() bool { return unix.Unmount(c.path(m, "state"), 0) == nil })
+		c.releaseImage(c.path(m + ".ext4"))
 		c.must(os.RemoveAll(c.path(m, "run")))
 		c.run("ip", "netns", "exec", c.ns(m), "ss", "-K", "-t", "-a") // nothing of a connection outlives the kernel
+	}
+}
+
+// releaseImage makes sure that the next mount of an image reads it anew. A process with a private
+// copy of our mounts keeps the stopped file system alive, and mount would find it by its file.
+func (c cabinet) releaseImage(image string) {
+	c.t.Helper()
+	if loops, err := exec.Command("losetup", "--associated", image).Output(); err != nil || len(loops) > 0 {
+		c.run("cp", "--sparse=always", image, image+".new")
+		c.must(os.Rename(image+".new", image))
 	}
 }
 

@@ -44,6 +44,8 @@ type process struct {
 	Start   uint64    `json:"start"` // clock ticks from boot, tells reused numbers apart
 	Began   time.Time `json:"began"`
 	Round   int       `json:"round"`         // of its certificates
+	// DiskDir says that it was given a directory for replicated disks, which older daemons did not do.
+	DiskDir bool `json:"disk_dir,omitempty"`
 	Made    time.Time `json:"made,omitzero"` // when its VM was created
 
 	dir     string // the copy's own
@@ -225,7 +227,7 @@ func (n *Node) start(ctx context.Context, c *etcd.Client, vm registry.VM, p *pro
 	if err != nil {
 		return err
 	}
-	p.Round, p.Made = secrets.Round, vm.Made
+	p.Round, p.Made, p.DiskDir = secrets.Round, vm.Made, true
 	n.retireConsole(vm)
 	if p.Address, err = n.freeAddress(); err != nil {
 		return err

@@ -56,6 +56,9 @@ func (n *Node) diskJobHere(ctx context.Context, vm string, job diskJob) error {
 	if !is {
 		return missing("VM", vm)
 	}
+	if p, err := n.primaryHere(vm); err == nil && !p.DiskDir {
+		return refuse("the primary of %s was started by an older tandem, which has no replicated disks: move it with tandem migrate, then ask again", vm)
+	}
 	if job.Create != "" {
 		if !site.IsReplicated(job.Create) || len(holdersOf(s, job.Create)) > 0 {
 			return refuse("%q is not the address for a new disk", job.Create)
