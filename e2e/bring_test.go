@@ -7,7 +7,6 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -37,11 +36,9 @@ func TestBring(t *testing.T) {
 	l := newLab(t, "a", "b", "c")
 	run(t, "qemu-img", "convert", "-O", "qcow2", img+"/disk.raw", l.path("db.qcow2"))
 	t.Setenv("TANDEM_IMAGES", l.path("images"))
-	disks := l.path("disks")
-	if err := errors.Join(os.Mkdir(disks, 0o700), os.Symlink(binary(t), l.path("tandem"))); err != nil {
+	if err := os.Symlink(binary(t), l.path("tandem")); err != nil {
 		t.Fatal(err)
 	}
-	l.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--folder", disks)
 	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077")
 	for _, h := range []string{"a", "b", "c"} {
 		l.node(h)
@@ -51,7 +48,7 @@ func TestBring(t *testing.T) {
 	l.ask("b", "cluster", "join", token, "--name", "b", "--address", "10.99.0.12")
 	l.ask("c", "cluster", "join", token, "--name", "c", "--address", "10.99.0.13")
 
-	here := strings.NewReplacer("10.0.0.3", "10.99.0.1", "2G", "512M", "20G", "1G", "--ft ", "--ft --timeout 1s ")
+	here := strings.NewReplacer("tap:db0,bridge=br0", "switch:10.99.0.1:7077", "2G", "512M", "--ft ", "--ft --timeout 1s ")
 	for _, s := range commandsOf(t, "../docs/bring.md") {
 		if !strings.HasPrefix(s.line, "tandem ") { // systemd's
 			continue
