@@ -343,6 +343,7 @@ func disks(b *browser) []string {
 	answer("#attach-1", "#ask-disk", "/dev/sda", "nbd://10.0.0.9/data")
 	answer("#resize-0", "#ask-size", "2", "8")
 	answer("#do-memory", "#ask-size", "4096", "512")
+	starve(b)
 	answer("#move-0", "#ask-disk", "", "nbd://10.0.0.8:10809/web")
 	b.until("/10.0.0.8.*43 %/.test(document.querySelector('.disks').textContent) && !document.querySelector('#move-0')")
 	for _, scheme := range []string{"light", "dark"} {
@@ -360,7 +361,7 @@ func disks(b *browser) []string {
 	b.click("#ask-yes")
 	b.until("/disk 0 of web is detached/.test(document.querySelector('#toasts').textContent)")
 	return []string{`POST /v1/vms/web/attach {"disk":"nbd://10.0.0.9/data","slot":1}`, `POST /v1/vms/web/resize {"slot":0,"bytes":8589934592}`,
-		`POST /v1/vms/web/memory {"bytes":536870912}`, `POST /v1/vms/web/disk-move {"slot":0,"disk":"nbd://10.0.0.8:10809/web"}`,
+		`POST /v1/vms/web/memory {"bytes":536870912}`, `POST /v1/vms/web/memory {"bytes":67108864,"force":true}`, `POST /v1/vms/web/disk-move {"slot":0,"disk":"nbd://10.0.0.8:10809/web"}`,
 		`DELETE /v1/vms/web/disk-move `, `POST /v1/vms/web/detach {"slot":0}`}
 }
 

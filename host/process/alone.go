@@ -69,7 +69,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		cfg.Sink, rec.tell = rec.append, console.Tell
 	}
 	cfg.Report = func(e replica.Event) {
-		if a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
+		if e.Kind == replica.DiskFailed || a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
 			console.Tell("tandem: " + e.Text)
 		}
 		if e.Kind == replica.Restarted && rec != nil {
