@@ -106,7 +106,7 @@ type Policy struct {
 
 // DefaultPolicy is a policy for ticks of a second.
 func DefaultPolicy() Policy {
-	return Policy{Overhead: 128 << 20, SpareSpace: 64 << 20, CPUFactor: 4, ClonesPerHost: 2, Backoff: 5, MaxBackoff: 300, RestartAfter: 30, Settle: 60}
+	return Policy{Overhead: 128 << 20, SpareSpace: 256 << 20, CPUFactor: 4, ClonesPerHost: 2, Backoff: 5, MaxBackoff: 300, RestartAfter: 30, Settle: 60}
 }
 
 // Desired is what operators asked for.

@@ -678,9 +678,11 @@ func (l *lab) last(host, vm, what string, is func(control.Record) bool) time.Tim
 // ask1 asks until the daemon agrees: it may still wait for a lease to lapse.
 func (l *lab) ask1(host string, args ...string) {
 	l.t.Helper()
+	last := ""
 	l.until("tandem "+strings.Join(args, " "), time.Minute, func() bool {
 		_, diag, code := l.try(host, args...)
-		if code != 0 {
+		if code != 0 && diag != last {
+			last = diag
 			l.t.Logf("tandem %s: exit %d: %s", strings.Join(args, " "), code, diag)
 		}
 		return code == 0

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/host/filedisk"
 	"tandem/node"
 )
 
@@ -71,7 +72,7 @@ func TestReplicatedLive(t *testing.T) {
 	c.must(err)
 	var fsys unix.Statfs_t
 	c.must(unix.Statfs(ballast.Name(), &fsys))
-	c.must(unix.Fallocate(int(ballast.Fd()), 0, 0, int64(fsys.Bavail)*fsys.Bsize-8<<20))
+	c.must(unix.Fallocate(int(ballast.Fd()), 0, 0, int64(fsys.Bavail)*fsys.Bsize-filedisk.KeepFree-8<<20))
 	c.must(ballast.Close())
 	con.typeLine("dd if=/dev/urandom of=/dev/vdb bs=1M seek=1 count=32 conv=fsync 2>/dev/null; echo $? >/tmp/status")
 	con.expect("looking for the VM")

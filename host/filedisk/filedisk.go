@@ -194,7 +194,7 @@ func (d *Disk) end(done event.DiskDone) {
 func (d *Disk) run(r task) (done event.DiskDone, err error) {
 	done = event.DiskDone{Device: r.Device, ID: r.ID}
 	if d.intents != nil && r.Changes() {
-		if err := d.intents.await(r.DiskRequest); err != nil {
+		if err := d.admit(r.DiskRequest); err != nil {
 			done.Status = event.DiskIOError
 			return done, err
 		}
