@@ -43,9 +43,9 @@ type process struct {
 	PID     int       `json:"pid"`
 	Start   uint64    `json:"start"` // clock ticks from boot, tells reused numbers apart
 	Began   time.Time `json:"began"`
-	Round   int       `json:"round"`         // of its certificates
+	Round   int       `json:"round"` // of its certificates
 	// DiskDir says that it was given a directory for replicated disks, which older daemons did not do.
-	DiskDir bool `json:"disk_dir,omitempty"`
+	DiskDir bool      `json:"disk_dir,omitempty"`
 	Made    time.Time `json:"made,omitzero"` // when its VM was created
 
 	dir     string // the copy's own

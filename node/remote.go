@@ -51,7 +51,9 @@ func (n *Node) serveRemote(ctx context.Context, h http.Handler) (io.Closer, erro
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			return n.remoteTLS()
 		}}}
-	n.wg.Go(func() { _ = srv.ServeTLS(netutil.LimitListener(deadpeer.Listener(ln, 2*time.Minute), maxClients), "", "") })
+	n.wg.Go(func() {
+		_ = srv.ServeTLS(netutil.LimitListener(deadpeer.Listener(ln, 2*time.Minute), maxClients), "", "")
+	})
 	n.opt.Log.Info("the API and the dashboard are served", "url", "https://"+ln.Addr().String()+"/")
 	return srv, nil
 }
