@@ -45,6 +45,7 @@ type Backup struct {
 	echo   Time // newest stamp received
 	acked  Progress
 	owed   bool // entries came that are not acknowledged yet
+	waited bool // the primary waits for a flush that is done here: see Flushed
 	nextAt Time // an acknowledgement that nobody has asked for may go out
 }
 
@@ -264,6 +265,7 @@ func (b *Backup) control(seq event.Seq, c event.Control) error {
 }
 
 func (b *Backup) ack(now Time) {
+	b.waited = b.waited && b.done.Disk == b.acked.Disk
 	b.acked, b.owed, b.nextAt = b.done, false, now+b.cfg.AckEvery
 	b.send(Ack{Received: b.received, Progress: b.done, Echo: b.echo})
 }
@@ -299,11 +301,17 @@ func (b *Backup) Executed(now Time, done Progress, exited bool) error {
 	return nil
 }
 
+// Flushed reports that a flush for which the primary waits is done here. The next progress of the
+// disks is acknowledged at once.
+func (b *Backup) Flushed() { b.waited = true }
+
 // reportAt is when an acknowledgement that nobody has asked for may leave. A guest's
 // flush or write may wait for what the disk has done here, so that goes sooner. Others wait
 // a little for the machine: one that tells of all that came saves the next.
 func (b *Backup) reportAt() Time {
 	switch {
+	case b.done.Disk != b.acked.Disk && b.waited:
+		return b.nextAt - b.cfg.AckEvery
 	case b.done.Disk != b.acked.Disk:
 		return b.nextAt - b.cfg.AckEvery + min(b.cfg.FlushAfter, b.cfg.AckEvery)
 	case !b.owed && b.done == b.acked:

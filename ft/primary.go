@@ -53,6 +53,7 @@ type Primary struct {
 	claims   bool      // even a dismissal ends with a claim: see ClaimToDismiss
 	dismiss  event.Seq // the entry Dismiss(owned+1), once it is recorded
 	urgent   event.Seq // this entry can't wait for company
+	hurry    Time      // until then no entry waits for others: see Hurry
 	blocked  bool      // the backup has no room for what waits
 	wanted   bool      // MayEmit lacked a younger echo
 
@@ -201,6 +202,9 @@ func (p *Primary) Append(now Time, entries ...event.Entry) error {
 				p.urgent = e.Seq
 			}
 		}
+		if now < p.hurry {
+			p.urgent = e.Seq
+		}
 		if p.paired() && p.begun {
 			p.log.push(p.flow.clock(now), e, now+wait)
 		}
@@ -339,6 +343,10 @@ func (p *Primary) pump(now Time) {
 		p.transmit(now, entries)
 	}
 }
+
+// Hurry sends every entry at once until a time. It is for a guest that will soon wait for the backup
+// to execute what it has executed itself.
+func (p *Primary) Hurry(until Time) { p.hurry = until }
 
 // Rests reports that the machine has nothing to do before a time, unless something comes in:
 // entries that would leave before that wait for company in vain.

@@ -181,6 +181,9 @@ func (r *backup) followed(done event.DiskDone) {
 		r.follower.strays.take(done)
 	case done.Status == event.DiskOK:
 		o.done, o.outcome = true, done
+		if o.Op == event.DiskFlush && o.Mode == event.ReplicatedFlush {
+			r.ft.Flushed()
+		}
 	default:
 		if o.begun, o.retry = false, r.now+diskRetry; o.failed == 0 {
 			o.failed = r.now

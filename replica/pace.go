@@ -10,8 +10,9 @@ import (
 
 // Intervals of a busy guest's clock.
 const (
-	clockEvery = 2 * ft.Millisecond // design §1
-	clockLimit = 8 * ft.Millisecond // a guest waits if nobody told it the time for so long
+	clockEvery = 2 * ft.Millisecond   // design §1
+	clockLimit = 8 * ft.Millisecond   // a guest waits if nobody told it the time for so long
+	clockClose = 400 * ft.Microsecond // instead of clockEvery while the backup must follow closely
 	nsPerTick  = 1_000_000_000 / event.TicksPerSecond
 
 	startRate = 1 << event.RateShift / 10 // 100 million steps a second
@@ -27,6 +28,7 @@ type pace struct {
 	origin ft.Time // host time of guest tick 0
 	rate   uint64
 	last   ft.Time // of the last Clock entry
+	hurry  ft.Time // until then the interval is clockClose
 
 	// Where the measurement of the rate began: the machine has run ever since.
 	from struct {
@@ -65,7 +67,12 @@ func (p *pace) hostTime(t event.Ticks) ft.Time {
 }
 
 // next is when a busy machine is told the time.
-func (p *pace) next() ft.Time { return p.last + clockEvery }
+func (p *pace) next() ft.Time {
+	if p.last < p.hurry {
+		return p.last + clockClose
+	}
+	return p.last + clockEvery
+}
 
 // waited is the Clock for a machine that waited: time has passed without steps.
 func (p *pace) waited(m *machine.Machine, now ft.Time) event.Clock {

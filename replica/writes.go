@@ -5,6 +5,7 @@ package replica
 import (
 	"slices"
 
+	"tandem/ft"
 	"tandem/machine/event"
 	"tandem/world/overlap"
 )
@@ -157,11 +158,25 @@ func (r *primary) finish(done event.DiskDone) {
 			if f.done, f.result = true, done; !r.flushed(*f) {
 				return
 			}
-			r.gate.flushes = slices.Delete(r.gate.flushes, i, i+1)
+			r.endFlush(i)
 			break
 		}
 	}
 	r.complete(done)
+}
+
+// hurryAfterFlush is how long the backup is kept close behind after a flush of both disks.
+const hurryAfterFlush = 30 * ft.Millisecond
+
+// endFlush forgets a flush that both copies have done. A database will soon ask for the next one,
+// which waits until the backup has executed that far. So the log is sent in small pieces for a while,
+// and the backup executes a transaction beside the primary instead of after it.
+func (r *primary) endFlush(i int) {
+	r.gate.flushes = slices.Delete(r.gate.flushes, i, i+1)
+	if r.ft.Followed() {
+		r.pace.hurry = r.now + hurryAfterFlush
+		r.ft.Hurry(r.pace.hurry)
+	}
 }
 
 // flushed reports whether a completed flush may be recorded: the backup has done it
@@ -221,7 +236,7 @@ func (g *gate) doubts(q event.DiskRequest) bool {
 func (r *primary) confirmDisks() {
 	for i := 0; i < len(r.gate.flushes); {
 		if f := r.gate.flushes[i]; f.done && r.flushed(f) {
-			r.gate.flushes = slices.Delete(r.gate.flushes, i, i+1)
+			r.endFlush(i)
 			r.complete(f.result)
 			continue
 		}
