@@ -30,7 +30,7 @@ demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing
 picture: build ## docs/demo.svg: the demo's output, as it came
 	$(BIN) demo $(DEMO) | $(GO) run ./demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/demo.svg
 
-test: tools vet unit e2e ## all tests
+test: tools vet lint unit e2e ## all tests
 
 check: vet lint ## what "make vet" does, and golangci-lint on what is new
 

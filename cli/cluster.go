@@ -98,7 +98,7 @@ func clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Make a cluster of hosts, and look after it"}
 	group(c)
 	c.AddCommand(clusterInit(), clusterJoin(), tokenCommand(), certificatesCommand(), clusterEvacuate(),
-		clusterBackup(), clusterRestore(),
+		clusterBackup(), clusterRestore(), clusterEvents(),
 		asking("dead NODE", "Vouch that a silent host is off, so that its VMs are started elsewhere", 1, 1, "the name of a node",
 			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 				yes := true

@@ -113,24 +113,33 @@ func infoCommand() *cobra.Command {
 }
 
 func eventsCommand() *cobra.Command {
-	return asking("events [NAME]", "Show what happened to a VM, or without a name the outages in the cluster", 0, 1, "one VM at most",
+	return asking("events NAME", "Show what happened to a VM", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			var events []registry.Event
-			var err error
-			if len(list) == 0 {
-				events, err = a.client().ClusterEvents(ctx)
-			} else {
-				events, err = a.client().Events(ctx, list[0])
-			}
+			events, err := a.client().Events(ctx, list[0])
 			if err != nil {
 				return err
 			}
-			return a.print(c.OutOrStdout(), events, func(w io.Writer) {
-				for _, e := range events {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", e.Time.Local().Format("2006-01-02 15:04:05.000"), e.Node, e.Kind, e.Text)
-				}
-			})
+			return printEvents(c.OutOrStdout(), a, events)
 		})
+}
+
+func clusterEvents() *cobra.Command {
+	return asking("events", "Show the outages of hosts, stores, switches and bridges", 0, 0, "no arguments",
+		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
+			events, err := a.client().ClusterEvents(ctx)
+			if err != nil {
+				return err
+			}
+			return printEvents(c.OutOrStdout(), a, events)
+		})
+}
+
+func printEvents(w io.Writer, a *asks, events []registry.Event) error {
+	return a.print(w, events, func(w io.Writer) {
+		for _, e := range events {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", e.Time.Local().Format("2006-01-02 15:04:05.000"), e.Node, e.Kind, e.Text)
+		}
+	})
 }
 
 func ftStatus() *cobra.Command {

@@ -199,9 +199,6 @@ func (n *Node) cacheFile(sum string, source func(put func(io.Reader) error) erro
 	n.bootFiles.mu.Lock()
 	delete(n.bootFiles.unused, sum)
 	n.bootFiles.mu.Unlock()
-	if cache.Has(sum) {
-		return nil
-	}
 	if err := os.MkdirAll(cache.Dir, 0o700); err != nil {
 		return err
 	}
@@ -209,6 +206,9 @@ func (n *Node) cacheFile(sum string, source func(put func(io.Reader) error) erro
 		if err := errors.Join(os.Chown(cache.Dir, 0, int(a.gid)), os.Chmod(cache.Dir, 0o750)); err != nil {
 			return err
 		}
+	}
+	if cache.Has(sum) {
+		return nil
 	}
 	return source(func(r io.Reader) error { return host.Why(cache.Put(sum, r)) })
 }
