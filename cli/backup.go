@@ -19,7 +19,7 @@ import (
 )
 
 func clusterBackup() *cobra.Command {
-	c := asking("backup FILE", "Write what the cluster knows of its VMs into a file", 1, 1, "a file, or - for standard output",
+	c := asking("backup FILE", "Save the definitions of the cluster's VMs to a file", 1, 1, "a file, or - for standard output",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			b, err := a.client().Backup(ctx)
 			if err != nil {
@@ -41,9 +41,9 @@ func clusterBackup() *cobra.Command {
 				fmt.Fprintf(w, "VMs: %d, tokens of the API: %d, in %s\n", len(b.VMs), len(b.Tokens), list[0])
 			})
 		})
-	c.Long = "What VMs are made of and where they may run, whether they have FT, when their snapshots are taken, and the API's\n" +
-		"tokens, by their hashes. Disks are not in it, nor snapshots or any key. 'tandem cluster restore --from FILE' makes\n" +
-		"the VMs again in another cluster, with the disks that they had."
+	c.Long = "The file contains each VM's definition, placement rules, FT setting and snapshot schedule, and the\n" +
+		"hashes of the API tokens. It contains no disks, snapshots or keys. 'tandem cluster restore --from\n" +
+		"FILE' recreates the VMs in another cluster, with the disks that they had."
 	return c
 }
 
@@ -58,7 +58,7 @@ type restored struct {
 func clusterRestore() *cobra.Command {
 	var from string
 	var start, force bool
-	c := asking("restore NODE", "Let a host that was evacuated take copies again, or make the VMs of a backup again", 0, 1, "the name of a node, or --from FILE",
+	c := asking("restore NODE", "Return an evacuated host to service, or recreate VMs from a cluster backup", 0, 1, "the name of a node, or --from FILE",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			switch {
 			case (from == "") == (len(list) == 0):
@@ -73,13 +73,15 @@ func clusterRestore() *cobra.Command {
 			stay, no := "", false
 			return a.client().ChangeNode(ctx, list[0], node.NodeChange{Evacuation: &stay, Cordoned: &no})
 		})
-	c.Long = "With --from, after the hosts of a cluster are lost: on a new one, which reaches the old disks. Hosts join as ever.\n" +
-		"A VM that the cluster has already is left as it is, and one whose disk is in use by the old cluster is refused.\n" +
-		"A store notices within 10 seconds that a host is lost. With --force it disconnects the old cluster's VMs at once:\n" +
-		"one that is still running loses its disks, as in a power cut."
+	c.Long = "With NODE, lets a host that was evacuated run copies of VMs again.\n\n" +
+		"With --from, recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
+		"reach the old disks; hosts join that cluster in the usual way. A VM that already exists is left\n" +
+		"unchanged, and a VM whose disk is still in use by the old cluster is refused.\n\n" +
+		"A store notices within 10 seconds that a host is lost. With --force the store disconnects the old\n" +
+		"cluster's VMs immediately: a VM that is still running loses its disks, as in a power cut."
 	c.Flags().BoolVar(&force, "force", false, "take the disks even from VMs of the old cluster that are still connected")
-	c.Flags().StringVar(&from, "from", "", "file that tandem cluster backup wrote")
-	c.Flags().BoolVar(&start, "start", false, "start the VMs that were to run")
+	c.Flags().StringVar(&from, "from", "", "file written by tandem cluster backup")
+	c.Flags().BoolVar(&start, "start", false, "start the VMs that were set to run")
 	return c
 }
 

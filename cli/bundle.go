@@ -49,13 +49,15 @@ func bundleCommand() *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use:   "support-bundle",
-		Short: "Pack what an engineer needs to see of this host into one archive",
-		Long: "Writes a .tar.gz with version, doctor's findings, facts of the host, what the daemon answers (hosts,\n" +
-			"VMs, events, samples, metrics), configuration, and the events and diagnostics of the copies of VMs on\n" +
-			"this host. It works without a daemon too; what could not be had is told, and named in index.json.\n\n" +
-			"No keys, certificates, tokens, passwords, user data, consoles, memory or disks are in it: what looks\n" +
-			"like a secret is replaced by a number that is equal for equal secrets of one bundle. Names, addresses\n" +
-			"and paths are in it, so look into it before it leaves your hands.",
+		Short: "Collect this host's diagnostics into one archive for troubleshooting",
+		Long: "Writes a .tar.gz file with the version, the findings of tandem doctor, facts about the host, the\n" +
+			"daemon's data (hosts, VMs, events, samples and metrics), the configuration, and the events and\n" +
+			"diagnostics of the VM copies on this host. It also works without a daemon. Anything that could not\n" +
+			"be collected is reported, and listed in index.json.\n\n" +
+			"The archive contains no keys, certificates, tokens, passwords, user data, console output, memory or\n" +
+			"disks. Text that looks like a secret is replaced by a number; within one archive, equal secrets get\n" +
+			"the same number. The archive does contain names, addresses and paths, so review it before you share\n" +
+			"it.",
 		Example: "  tandem support-bundle\n  tandem support-bundle -o /tmp/web-trouble.tar.gz\n  ssh root@b tandem support-bundle -o - > b.tar.gz",
 		Args:    args(0, 0, "no arguments"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -67,12 +69,12 @@ func bundleCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVarP(&file, "output", "o", "", "file to make, - for standard output; default: tandem-support-HOST-TIME.tar.gz here")
-	f.StringVar(&g.doctor.state, "state", stateFolder, "state folder of the daemon")
-	f.StringVar(&g.doctor.run, "run", defaultRun(), "run folder of the daemon; default from TANDEM_RUN")
+	f.StringVarP(&file, "output", "o", "", "file to write, or - for standard output; default: tandem-support-HOST-TIME.tar.gz in the current directory")
+	f.StringVar(&g.doctor.state, "state", stateFolder, "state directory of the daemon")
+	f.StringVar(&g.doctor.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
 	f.IntVar(&g.doctor.port, "port", node.DefaultPort, "first of the daemon's three TCP ports")
-	f.StringVar(&g.etc, "etc", "/etc/tandem", "folder of configuration")
-	f.BoolVar(&g.services, "journal", true, "the end of what tandem's services wrote to the system's journal")
+	f.StringVar(&g.etc, "etc", "/etc/tandem", "configuration directory")
+	f.BoolVar(&g.services, "journal", true, "include the latest entries of tandem's services in the system journal")
 	o.add(c)
 	return c
 }

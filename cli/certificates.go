@@ -17,7 +17,7 @@ import (
 
 // certificatesCommand is about what hosts know each other by.
 func certificatesCommand() *cobra.Command {
-	c := asking("certificates", "List the certificates of the cluster's CA and its hosts, which renew theirs by themselves", 0, 0, "no arguments",
+	c := asking("certificates", "List the certificates of the cluster's CA and hosts; hosts renew theirs automatically", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			list, err := a.client().Certificates(ctx)
 			if err != nil {
@@ -30,22 +30,23 @@ func certificatesCommand() *cobra.Command {
 				}
 			})
 		})
-	rotate := asking("rotate", "Give the cluster a new CA, and every host and VM new certificates, while all runs on", 0, 0, "no arguments",
+	rotate := asking("rotate", "Replace the cluster's CA and all host and VM certificates, without downtime", 0, 0, "no arguments",
 		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 			if err := a.client().Rotate(ctx); err != nil {
 				return err
 			}
 			return settled(ctx, a.client())
 		})
-	revoke := asking("revoke NODE", "Take out a host whose key was stolen, though it may be heard, and give the others a new CA", 1, 1, "the name of a node",
+	revoke := asking("revoke NODE", "Remove a host whose key was stolen, even if it is still online, and replace the CA", 1, 1, "the name of a node",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			if err := a.client().Revoke(ctx, list[0]); err != nil {
 				return err
 			}
 			return settled(ctx, a.client())
 		})
-	revoke.Long = "Other daemons refuse the host at once, etcd when the command ends. Copies of VMs must have left it: evacuate it\n" +
-		"first, or cut it off and run tandem cluster dead. To have it back, remove its state folder and let it join anew."
+	revoke.Long = "The other daemons refuse the host immediately, and etcd refuses it when the command ends. The host\n" +
+		"must not run any copies of VMs: evacuate it first, or disconnect it and run tandem cluster dead. To\n" +
+		"add the host back, remove its state directory and join it again."
 	c.AddCommand(rotate, revoke)
 	return c
 }

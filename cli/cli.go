@@ -58,9 +58,10 @@ func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "tandem",
 		Short: "Fault-tolerant virtual machines by deterministic replay",
-		Long: "tandem runs a virtual machine twice, on two hosts, in virtual lockstep. When a host dies\n" +
-			"the other copy carries on from the same instruction: TCP connections stay open, no\n" +
-			"acknowledged write is lost, and the guest knows nothing of it.",
+		Long: "tandem runs a virtual machine on two hosts at once, as a primary and a backup in virtual lockstep.\n" +
+			"If the primary's host fails, the backup continues from the same instruction. Unlike high\n" +
+			"availability that restarts the VM, this failover keeps TCP connections open, loses no acknowledged\n" +
+			"write, and is invisible to the guest.",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}

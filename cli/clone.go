@@ -18,7 +18,7 @@ import (
 func cloneCommand() *cobra.Command {
 	var q node.CloneRequest
 	var ft, leave bool
-	c := asking("clone NAME NEW", "Make a VM like another one, with disks of its own", 2, 2, "the name of a VM and one for its clone",
+	c := asking("clone NAME NEW", "Create a new VM from an existing one, with its own disks", 2, 2, "the name of a VM and one for its clone",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Name = list[1]
 			if c.Flags().Changed("ft") {
@@ -33,28 +33,30 @@ func cloneCommand() *cobra.Command {
 			}
 			return awaitDisks(ctx, c, a, q.Name)
 		})
-	c.Long = "A VM that runs goes on: its clone boots from its disks as they are at one moment, as after a power cut. The new\n" +
-		"disks are made in the same stores, under the new name, which need --folder for that.\n\n" +
-		"The clone has a MAC address of its own, so DHCP gives it another address. What lies on the disk is the same: host\n" +
-		"name, SSH host keys, /etc/machine-id and fixed addresses. Change them before both are in one network."
+	c.Long = "Creates the VM NEW with copies of the disks of NAME. A running VM keeps running: its clone boots\n" +
+		"from the disks as they were at one instant, as after a power cut. Disks in a store are copied within\n" +
+		"the same store, under the new name; the store must run with --dir (--folder) for that.\n\n" +
+		"The clone has its own MAC address, so DHCP gives it a different IP address. Everything on the disks\n" +
+		"is the same, including the host name, SSH host keys, /etc/machine-id and static addresses. Change\n" +
+		"these before both VMs are on the same network."
 	c.Example = "  tandem clone web shop --start\n  tandem clone web test --snapshot 20261217-174512.123 --ft=false\n  tandem clone web shop --disk nbd://10.0.0.6/shop"
 	f := c.Flags()
-	f.StringArrayVar(&q.Disks, "disk", nil, "nbd:// address of a disk to be made, for each that is copied, in their order; may be repeated")
-	f.StringVar(&q.Snapshot, "snapshot", "", "name of a snapshot of the VM that the disks are copied from")
-	f.BoolVar(&q.Start, "start", false, "start it once its disks are whole")
-	f.BoolVar(&ft, "ft", false, "keep a backup of it; default: as for the VM")
-	f.BoolVar(&leave, "no-wait", false, "only begin it; tandem info NEW tells how far it is")
+	f.StringArrayVar(&q.Disks, "disk", nil, "nbd:// address of a disk to create; give one for each copied disk, in order")
+	f.StringVar(&q.Snapshot, "snapshot", "", "copy the disks from this snapshot of the VM")
+	f.BoolVar(&q.Start, "start", false, "start the clone when its disks have been copied")
+	f.BoolVar(&ft, "ft", false, "protect the clone with a backup; default: the same as the original VM")
+	f.BoolVar(&leave, "no-wait", false, "return without waiting; tandem info NEW shows the progress")
 	return c
 }
 
 func templateCommand() *cobra.Command {
 	var undo bool
-	c := asking("template NAME", "Make a template of a VM that is off: it stays so, and others are cloned from it", 1, 1, "the name of a VM",
+	c := asking("template NAME", "Turn a stopped VM into a template, which stays off and is used for cloning", 1, 1, "the name of a VM",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			return a.client().SetTemplate(ctx, list[0], !undo)
 		})
 	c.Example = "  tandem shutdown debian && tandem template debian\n  tandem clone debian web --start\n  tandem template debian --undo"
-	c.Flags().BoolVar(&undo, "undo", false, "make it a VM again, that can be started")
+	c.Flags().BoolVar(&undo, "undo", false, "turn the template back into a VM that can be started")
 	return c
 }
 

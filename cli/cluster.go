@@ -28,7 +28,7 @@ type asks struct {
 }
 
 func (a *asks) add(c *cobra.Command) {
-	c.Flags().StringVar(&a.run, "run", defaultRun(), "run folder of the daemon; default from TANDEM_RUN")
+	c.Flags().StringVar(&a.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
 	a.output.add(c)
 }
 
@@ -95,20 +95,20 @@ func tokenOf(s string) (string, error) {
 }
 
 func clusterCommand() *cobra.Command {
-	c := &cobra.Command{Use: "cluster", Short: "Make a cluster of hosts, and look after it"}
+	c := &cobra.Command{Use: "cluster", Short: "Create and manage a cluster of hosts"}
 	group(c)
 	c.AddCommand(clusterInit(), clusterJoin(), tokenCommand(), certificatesCommand(), clusterEvacuate(),
 		clusterBackup(), clusterRestore(), clusterEvents(),
-		asking("dead NODE", "Vouch that a silent host is off, so that its VMs are started elsewhere", 1, 1, "the name of a node",
+		asking("dead NODE", "Confirm that an unreachable host is off, so that its VMs restart elsewhere", 1, 1, "the name of a node",
 			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 				yes := true
 				return a.client().ChangeNode(ctx, list[0], node.NodeChange{Dead: &yes})
 			}),
-		asking("remove NODE", "Take a host out of the cluster for good", 1, 1, "the name of a node",
+		asking("remove NODE", "Remove a host from the cluster permanently", 1, 1, "the name of a node",
 			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 				return a.client().RemoveNode(ctx, list[0])
 			}),
-		asking("confirm", "Accept an etcd that was wiped, or restored from a backup", 0, 0, "no arguments",
+		asking("confirm", "Accept an etcd database that was wiped or restored from a backup", 0, 0, "no arguments",
 			func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 				return a.client().Confirm(ctx)
 			}))
@@ -125,7 +125,7 @@ func tellToken(w io.Writer, a *asks, token string, err error) error {
 func clusterInit() *cobra.Command {
 	var q node.InitRequest
 	var urls string
-	c := asking("init", "Make this host the first of a cluster, and print a join token", 0, 0, "no arguments",
+	c := asking("init", "Create a cluster with this host as its first member, and print a join token", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			if q.Address == "" {
 				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts reach")}
@@ -141,16 +141,16 @@ func clusterInit() *cobra.Command {
 		})
 	f := c.Flags()
 	addMember(f, &q.Name, &q.Address, &q.Port, &q.Domain, &q.Labels)
-	f.StringVar(&urls, "etcd", "", "https:// addresses of an external etcd, separated by commas; default: an embedded one")
+	f.StringVar(&urls, "etcd", "", "comma-separated https:// addresses of an external etcd; default: use the embedded etcd")
 	f.StringVar(&q.EtcdCA, "etcd-ca", "", "CA certificate of the external etcd")
-	f.StringVar(&q.EtcdCert, "etcd-cert", "", "certificate for the external etcd, if it asks for one")
-	f.StringVar(&q.EtcdKey, "etcd-key", "", "key of --etcd-cert")
+	f.StringVar(&q.EtcdCert, "etcd-cert", "", "client certificate for the external etcd, if it requires one")
+	f.StringVar(&q.EtcdKey, "etcd-key", "", "private key for --etcd-cert")
 	return c
 }
 
 func clusterJoin() *cobra.Command {
 	var q node.JoinRequest
-	c := asking("join TOKEN", "Make this host a member; - reads the token from standard input", 1, 1, "a token",
+	c := asking("join TOKEN", "Join this host to a cluster; - reads the token from standard input", 1, 1, "a token",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if q.Address == "" {
 				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts reach")}
@@ -163,14 +163,14 @@ func clusterJoin() *cobra.Command {
 			}
 			return a.client().Join(ctx, q)
 		})
-	c.Flags().BoolVar(&q.Witness, "witness", false, "join as a witness, which votes and runs no VMs")
+	c.Flags().BoolVar(&q.Witness, "witness", false, "join as a witness, which counts toward the quorum but runs no VMs")
 	addMember(c.Flags(), &q.Name, &q.Address, &q.Port, &q.Domain, &q.Labels)
 	return c
 }
 
 func clusterEvacuate() *cobra.Command {
 	var force, dry bool
-	c := asking("evacuate NODE", "Move all copies off a host, without losing protection", 1, 1, "the name of a node",
+	c := asking("evacuate NODE", "Move all primaries and backups off a host, without losing protection", 1, 1, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if dry {
 				return wouldMove(ctx, c.OutOrStdout(), a, list[0])
@@ -184,7 +184,7 @@ func clusterEvacuate() *cobra.Command {
 			}
 			return tellEvacuation(ctx, c.OutOrStdout(), a, list[0], force)
 		})
-	c.Flags().BoolVar(&force, "force", false, "even if VMs lose their protection by it")
+	c.Flags().BoolVar(&force, "force", false, "proceed even if VMs lose their protection")
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list the copies that would move")
 	return c
 }

@@ -21,7 +21,7 @@ const (
 )
 
 func (c *confineFlag) add(f *pflag.FlagSet) {
-	f.StringVar((*string)(c), "confine", confineAuto, "take from this process what it will not need again, see docs/SECURITY.md: auto: as far as the kernel can; on: or don't run; off")
+	f.StringVar((*string)(c), "confine", confineAuto, "sandbox this process (see docs/SECURITY.md): auto (as far as the kernel allows), on (refuse to run otherwise) or off")
 }
 
 // check validates the flag, and that the kernel can do what is asked for, before

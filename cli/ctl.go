@@ -99,26 +99,26 @@ func ctlCommand() *cobra.Command {
 	}
 	c := &cobra.Command{
 		Use:   "ctl SOCKET COMMAND [ARGUMENT]",
-		Short: "Ask one copy of a VM for something, by its control socket",
-		Long: "status prints the copy's status. Of the primary's copy:\n" +
-			"  stop           pull the plug: both copies end\n" +
+		Short: "Send a command to one copy of a VM through its control socket",
+		Long: "The status command prints the status of either copy. The primary also accepts:\n" +
+			"  stop           power off immediately: both copies exit\n" +
 			"  shutdown       press the power button: the guest is asked to shut down\n" +
 			"  reset          press the reset button\n" +
-			"  cpu-share N    bound what the VM uses of one CPU, in thousandths, on whichever host it is\n" +
-			"  memory SIZE    ask the guest to run in so much of its memory, and to give back the rest\n" +
-			"  disk-resize N:SIZE  make disk N larger; the first one is 0\n" +
-			"  disk-attach N:URL  put a disk into the empty drive N\n" +
-			"  disk-detach N  take the disk out of drive N; the guest must have unmounted it\n" +
-			"  disk-move N:URL  copy disk N to another place while the VM uses it; status tells how far it is\n" +
-			"  disk-settle N  leave its old place behind, once the VM will be started with the new one\n" +
-			"  disk-stay      give up a move that is still copying\n" +
-			"  snapshot       keep the VM as it is, in the folder that --snapshots names; the backup does so if there\n" +
-			"                 is one, and its status tells how it goes\n" +
-			"  switch         the backup becomes the primary, this copy ends\n" +
-			"  detach         the backup ends, this copy goes on alone\n" +
-			"  resume         of a VM that stopped as a disk failed: try that again, and go on\n" +
-			"  report         of such a VM: tell the guest of the error, and go on\n" +
-			"  test-failover  kill this copy as by kill -9, so that the backup goes on (with --yes)",
+			"  cpu-share N    limit the VM to N thousandths of one CPU, on whichever host it runs\n" +
+			"  memory SIZE    ask the guest to use only SIZE of its memory, and to return the rest\n" +
+			"  disk-resize N:SIZE  grow disk N; the first disk is 0\n" +
+			"  disk-attach N:URL  attach a disk to the empty drive N\n" +
+			"  disk-detach N  detach the disk from drive N; the guest must have unmounted it\n" +
+			"  disk-move N:URL  copy disk N to URL while the VM uses it; status shows the progress\n" +
+			"  disk-settle N  stop using the old disk, once future starts of the VM will use the new one\n" +
+			"  disk-stay      cancel a move that is still copying\n" +
+			"  snapshot       take a snapshot in the --snapshots directory; if there is a backup, it takes\n" +
+			"                 the snapshot, and its status shows the progress\n" +
+			"  switch         make the backup the primary; this copy exits\n" +
+			"  detach         stop the backup; this copy continues alone\n" +
+			"  resume         if a disk error paused the VM: retry the request and continue\n" +
+			"  report         if a disk error paused the VM: pass the error to the guest and continue\n" +
+			"  test-failover  kill this copy as kill -9 would, so that the backup takes over (needs --yes)",
 		Args: args(2, 3, "SOCKET COMMAND [ARGUMENT]"),
 		RunE: func(c *cobra.Command, a []string) error {
 			client := control.NewClient(a[0])
@@ -145,6 +145,6 @@ func ctlCommand() *cobra.Command {
 			return usageError{fmt.Errorf("there is no command %s: choose one of %s", a[1], strings.Join(names, ", "))}
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "with test-failover: the process is meant to be killed")
+	c.Flags().BoolVar(&yes, "yes", false, "with test-failover: confirm that the process may be killed")
 	return c
 }

@@ -23,10 +23,10 @@ func demoCommand() *cobra.Command {
 	var format, kill, engine, reads, disks string
 	c := &cobra.Command{
 		Use:   "demo",
-		Short: "The whole story on this machine: a pair, a database, a kill, nothing lost",
-		Long: "Boots a stock Debian guest with Redis as a fault-tolerant pair, drives it over one TCP\n" +
-			"connection, kills the primary with SIGKILL, goes on and checks every acknowledged write.\n" +
-			"Ends with 1 if anything was lost.",
+		Short: "Demonstrate a failover on this machine, with a database that loses nothing",
+		Long: "Boots a standard Debian guest with Redis as a fault-tolerant pair, and sends it requests over one\n" +
+			"TCP connection. The demo then kills the primary with SIGKILL, continues on the same connection, and\n" +
+			"checks every acknowledged write. The exit status is 1 if anything was lost.",
 		Args: args(0, 0, "no arguments"),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if format != "text" && format != "json" {
@@ -56,17 +56,17 @@ func demoCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.Mirror, "mirror", "", "Debian mirror; default $TANDEM_MIRROR, then the host's apt configuration")
+	f.StringVar(&o.Mirror, "mirror", "", "Debian mirror; default: $TANDEM_MIRROR, or else the host's apt configuration")
 	archFlag(f, &o.Arch)
-	f.DurationVar(&o.Before, "before", 5*time.Second, "load before the kill")
-	f.DurationVar(&o.After, "after", 5*time.Second, "load after the kill")
+	f.DurationVar(&o.Before, "before", 5*time.Second, "how long to send requests before the kill")
+	f.DurationVar(&o.After, "after", 5*time.Second, "how long to send requests after the kill")
 	f.StringVar(&o.Memory, "memory", "512M", "guest memory")
-	f.StringVar(&kill, "kill", string(demo.KillPrimary), "who is killed: primary, backup, both (then the VM starts again from its disk), stopped (a primary that sleeps and wakes), or switch (nobody: the roles change three times)")
-	f.BoolVar(&o.Again, "again", false, "then give the survivor a new backup under load, and kill the primary once more")
-	f.StringVar(&engine, "engine", defaultEngine(), "jit, interpreter, or mixed: a primary that translates and a backup that interprets")
-	f.StringVar(&disks, "disks", "shared", "shared: one disk that a store serves; replicated: one for each copy")
-	f.StringVar(&reads, "reads", "log", "where the backup takes what is read from disk: from the log, or from the disk itself (backup)")
-	f.StringVar(&format, "format", "text", "text, or json for one object as the last line")
+	f.StringVar(&kill, "kill", string(demo.KillPrimary), "what to kill: primary, backup, both (the VM then restarts from its disk), stopped (the primary is paused and later resumed) or switch (nothing; the roles change three times)")
+	f.BoolVar(&o.Again, "again", false, "afterwards, give the survivor a new backup under load and kill the primary again")
+	f.StringVar(&engine, "engine", defaultEngine(), "execution engine: jit, interpreter or mixed (the primary uses the JIT and the backup the interpreter)")
+	f.StringVar(&disks, "disks", "shared", "disk type: shared (one disk on a store) or replicated (one disk for each copy)")
+	f.StringVar(&reads, "reads", "log", "where the backup gets the data of disk reads: log (from the primary) or backup (it reads the disk itself)")
+	f.StringVar(&format, "format", "text", "output format: text, or json to print one object as the last line")
 	return c
 }
 

@@ -83,9 +83,9 @@ func doctorCommand() *cobra.Command {
 	var o output
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check this host, and say how to mend what is found",
-		Long: "Looks at what tandem needs of a host. A warning is what some uses can do without; with a failure\n" +
-			"the exit code is 1.",
+		Short: "Check this host and explain how to fix any problems",
+		Long: "Checks that this host has what tandem needs. A warning means that something is missing which only\n" +
+			"some uses need. If a check fails, the exit status is 1.",
 		Example: "  tandem doctor\n  tandem doctor --offline --format json",
 		Args:    args(0, 0, "no arguments"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -106,12 +106,12 @@ func doctorCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&d.state, "state", stateFolder, "state folder of the daemon")
-	f.StringVar(&d.run, "run", runFolder, "run folder of the daemon")
+	f.StringVar(&d.state, "state", stateFolder, "state directory of the daemon")
+	f.StringVar(&d.run, "run", runFolder, "runtime directory of the daemon")
 	f.IntVar(&d.port, "port", node.DefaultPort, "first of the daemon's three TCP ports")
-	f.StringVar(&d.bridge, "bridge", "", "bridge that VMs will use; default: those of the cluster's VMs, or else all")
-	f.StringVar(&d.mirror, "mirror", "", "Debian mirror; default $TANDEM_MIRROR, then the host's apt configuration")
-	f.BoolVar(&d.offline, "offline", false, "leave the mirror alone")
+	f.StringVar(&d.bridge, "bridge", "", "bridge that VMs will use; default: the bridges of the cluster's VMs, or else all bridges")
+	f.StringVar(&d.mirror, "mirror", "", "Debian mirror; default: $TANDEM_MIRROR, or else the host's apt configuration")
+	f.BoolVar(&d.offline, "offline", false, "do not contact the Debian mirror")
 	o.add(c)
 	return c
 }

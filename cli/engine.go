@@ -57,13 +57,13 @@ func (v *engineFlags) shelf() *host.Shelf {
 }
 
 func (v *engineFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&v.engine, "engine", defaultEngine(), "jit: translate hot code; or interpreter")
-	f.StringVar(&v.cache, "code-cache", fmt.Sprintf("%dM", min(256<<20, jit.MaxCache)>>20), "memory for translated code, in bytes or with K or M; it is emptied when full")
-	f.BoolVar(&v.hostMMU, "host-mmu", true, "let the host's MMU find the pages of a PC's busy programs; false is slower, and gives the same bits")
-	f.BoolVar(&v.stats, "stats", false, "at the end, print on stderr what the engine did")
-	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, by which perf names the guest's translated code")
+	f.StringVar(&v.engine, "engine", defaultEngine(), "execution engine: jit (compiles frequently executed guest code) or interpreter")
+	f.StringVar(&v.cache, "code-cache", fmt.Sprintf("%dM", min(256<<20, jit.MaxCache)>>20), "memory for translated code, in bytes or with K or M; the cache is flushed when it is full")
+	f.BoolVar(&v.hostMMU, "host-mmu", true, "use the host's MMU for the busy programs of an x86-64 guest; false is slower and gives identical results")
+	f.BoolVar(&v.stats, "stats", false, "print the engine's statistics to standard error on exit")
+	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, so that perf can name the guest's translated code")
 	f.StringVar(&v.listCode, "list-code", "", "print on stderr the host code generated for the x86-64 guest instruction at this hexadecimal `address`")
-	f.StringArrayVar(&v.symbols, "symbols", nil, "with --perf: ELF, System.map or the guest's /proc/kallsyms to name functions by; may be repeated")
+	f.StringArrayVar(&v.symbols, "symbols", nil, "with --perf: ELF file, System.map or copy of the guest's /proc/kallsyms with function names; may be repeated")
 }
 
 // open checks the flags and reads the symbols.

@@ -104,7 +104,7 @@ var groups = []struct {
 	title    string
 	commands []string
 }{
-	{"To begin with:", []string{"demo", "doctor", "image", "run", "replay"}},
+	{"Getting started:", []string{"demo", "doctor", "image", "run", "replay"}},
 	{"VMs of a cluster:", []string{"create", "set", "clone", "template", "start", "stop", "shutdown", "reset", "delete", "disk", "memory", "snapshot", "list", "top", "info", "console", "ssh", "events", "migrate", "ft"}},
 	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "support-bundle"}},
 	{"Shared storage and network:", []string{"store", "switch"}},
@@ -228,8 +228,8 @@ func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
 		Short: "Write the manual pages of all commands",
-		Long: "Writes a page of section 1 for each command into a folder, which is made if missing. The same\n" +
-			"program writes the same bytes.",
+		Long: "Writes a section 1 manual page for each command into DIR, which is created if necessary. The same\n" +
+			"tandem binary always writes identical files.",
 		Example: "  tandem man /usr/local/share/man/man1 && man tandem-run",
 		Args:    args(1, 1, "a folder for the pages"),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {

@@ -19,11 +19,11 @@ import (
 func imageCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "image",
-		Short: "Make and keep guest images",
-		Long: "An image is a folder with a kernel, a disk and a manifest. One with a name lives in the image\n" +
-			"store: $TANDEM_IMAGES, or /var/lib/tandem/images for root, or tandem/images in the user's data\n" +
-			"folder. Wherever an IMAGE is asked for, a name without a slash is looked up there, and anything\n" +
-			"with a slash is the path of a folder.",
+		Short: "Build, import and manage guest images",
+		Long: "An image is a directory with a kernel, a disk and a manifest. Named images are kept in the image\n" +
+			"store: $TANDEM_IMAGES if it is set, otherwise /var/lib/tandem/images for root and tandem/images in\n" +
+			"the user's data directory for other users. Wherever a command takes an IMAGE, a name without a slash\n" +
+			"is looked up in the image store, and anything with a slash is the path of a directory.",
 		Example: "  tandem image build web --packages redis-server\n  tandem image list\n  tandem image delete web",
 	}
 	group(c)
@@ -108,12 +108,12 @@ func made(c *cobra.Command, o *output, arg string, img *image.Image, err error) 
 // archFlags choose the guest's processor and kernel.
 func archFlags(c *cobra.Command, o *image.Options) {
 	archFlag(c.Flags(), &o.Arch)
-	c.Flags().StringVar(&o.Kernel, "kernel", "", "package of the kernel; default linux-image-cloud-amd64 or linux-image-riscv64")
+	c.Flags().StringVar(&o.Kernel, "kernel", "", "kernel package; default: linux-image-cloud-amd64 or linux-image-riscv64")
 	_ = c.RegisterFlagCompletionFunc("arch", cobra.FixedCompletions([]string{string(image.RISCV64), string(image.AMD64)}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func archFlag(f *pflag.FlagSet, a *image.Arch) {
-	f.StringVar((*string)(a), "arch", "", "the guest's processor: amd64 or riscv64; default the faster one on this host")
+	f.StringVar((*string)(a), "arch", "", "guest CPU architecture, amd64 or riscv64; default: whichever runs faster on this host")
 }
 
 // checkArch finds wrong names before anything is done.
@@ -126,11 +126,11 @@ func checkArch(a image.Arch) error {
 
 // archiveFlags say where Debian's packages come from.
 func archiveFlags(f *pflag.FlagSet, o *image.Options) {
-	f.StringVar(&o.Mirror, "mirror", "", "Debian mirror; default $TANDEM_MIRROR, then the host's apt configuration")
-	f.StringVar(&o.Keyring, "keyring", "", "file of public keys; default Debian's, built in")
-	f.StringVar(&o.CacheDir, "cache", "", "folder for downloads; default tandem in the user's cache folder")
-	f.BoolVar(&o.Offline, "offline", false, "use only what is cached")
-	f.StringVar(&o.Suite, "suite", "trixie", "Debian suite of the packages")
+	f.StringVar(&o.Mirror, "mirror", "", "Debian mirror; default: $TANDEM_MIRROR, or else the host's apt configuration")
+	f.StringVar(&o.Keyring, "keyring", "", "file with the archive's public keys; default: Debian's keys, which are built in")
+	f.StringVar(&o.CacheDir, "cache", "", "directory for downloads; default: tandem in the user's cache directory")
+	f.BoolVar(&o.Offline, "offline", false, "use only cached downloads")
+	f.StringVar(&o.Suite, "suite", "trixie", "Debian suite to take the packages from")
 }
 
 // readKeyFiles reads public ssh keys: files of them, or keys as they are.
@@ -161,12 +161,12 @@ func imageBuildCommand() *cobra.Command {
 	unpackOnly := false
 	c := &cobra.Command{
 		Use:   "build IMAGE",
-		Short: "Build a Debian image from the archive",
-		Long: "Fetches the release, its kernel and packages from a Debian mirror, verifies signature and\n" +
-			"hashes, and writes kernel, initrd and disk. Needs no root. Downloads are cached and resumed.\n" +
-			"Packages whose scripts must run are configured in a VM of tandem's own, once for all images of the\n" +
-			"same packages.\n" +
-			"With --ssh-key an ssh server is started that lets root and the users in by these keys.",
+		Short: "Build a Debian image from packages",
+		Long: "Downloads the release index, the kernel and the packages from a Debian mirror, verifies the\n" +
+			"signature and hashes, and writes a kernel, an initrd and a disk. It does not need root. Downloads\n" +
+			"are cached, and interrupted downloads are resumed. Packages whose installation scripts must run are\n" +
+			"configured in a temporary VM, once for all images with the same packages.\n\n" +
+			"With --ssh-key, the guest starts an SSH server that accepts these keys for root and for each --user.",
 		Example: "  tandem image build web --packages redis-server,curl --size 2G\n" +
 			"  tandem image build ./web --user ada --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build next --suite forky --hostname next\n" +
@@ -191,13 +191,13 @@ func imageBuildCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.Packages, "packages", nil, "packages to install, with what they depend on")
+	f.StringSliceVar(&o.Packages, "packages", nil, "packages to install, together with their dependencies")
 	f.StringVar(&size, "size", "1G", "size of the disk")
-	f.StringVar(&o.Hostname, "hostname", "tandem", "name of the guest")
-	f.StringSliceVar(&o.Users, "user", nil, "user to make beside root; may be repeated")
-	f.StringArrayVar(&keys, "ssh-key", nil, "file of public keys, or a key, for root and the users; may be repeated")
-	f.BoolVar(&o.Essential, "essential", false, "install all essential packages, so that dpkg in the guest can install others")
-	f.BoolVar(&unpackOnly, "unpack-only", false, "leave the packages as they are unpacked: don't run their scripts")
+	f.StringVar(&o.Hostname, "hostname", "tandem", "host name of the guest")
+	f.StringSliceVar(&o.Users, "user", nil, "user to create in addition to root; may be repeated")
+	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for root and the users; may be repeated")
+	f.BoolVar(&o.Essential, "essential", false, "install all essential packages, so that dpkg in the guest can install more")
+	f.BoolVar(&unpackOnly, "unpack-only", false, "only unpack the packages, without running their installation scripts")
 	archFlags(c, &o)
 	archiveFlags(f, &o)
 	replaceFlags(f, &o)
@@ -212,15 +212,18 @@ func imageImportCommand() *cobra.Command {
 	var keys []string
 	c := &cobra.Command{
 		Use:   "import FILE IMAGE",
-		Short: "Make an image of the disk of a machine that you have, or of a cloud image",
-		Long: "Copies the disk. Of an amd64 machine its own boot loader's choice starts, whenever the VM is switched on\n" +
-			"or reset, and the message says what it lacks here; --mend adds that. qemu-img, if it is installed, reads\n" +
-			"VMDK, OVA, VHDX and VDI.\n\n" +
-			"Of a riscv64 disk the newest kernel in its ext4 file systems starts, with its initrd and command line;\n" +
-			"or, with --boot uefi, OpenSBI and U-Boot from Debian's archive, which start what a board would: an EFI\n" +
-			"program or extlinux.conf. --hostname, --ssh-key and --user-data make a second disk on which cloud-init\n" +
-			"in the guest finds them (NoCloud).",
-		Example: "  tandem image import server.vmdk server --mend\n" +
+		Short: "Create an image from an existing machine's disk or from a cloud image",
+		Long: "Copies the disk in FILE into a new image. VMDK, OVA, VHDX and VDI files need qemu-img to be\n" +
+			"installed.\n\n" +
+			"An amd64 guest boots the kernel that its own boot loader would choose, each time the VM is powered\n" +
+			"on or reset. The command reports what the guest lacks to run under tandem, and --fix (or --mend)\n" +
+			"adds that.\n\n" +
+			"A riscv64 guest boots the newest kernel in the disk's ext4 file systems, with its initrd and command\n" +
+			"line. With --boot uefi it boots OpenSBI and U-Boot from Debian's archive instead, which start an EFI\n" +
+			"program or follow extlinux.conf, as on a real board.\n\n" +
+			"--hostname, --ssh-key and --user-data create a second disk from which cloud-init in the guest reads\n" +
+			"these settings (NoCloud).",
+		Example: "  tandem image import server.vmdk server --fix\n" +
 			"  tandem image import debian-13-generic-riscv64.qcow2 debian --ssh-key ~/.ssh/id_ed25519.pub --size 10G\n" +
 			"  tandem image import alpine.qcow2 ./alpine --boot uefi\n" +
 			"  tandem image import disk.raw web --user-data web.yaml --hostname web --append 'loglevel=4'",
@@ -253,13 +256,13 @@ func imageImportCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "kernel: the one found in the disk; uefi: OpenSBI and U-Boot; auto: the first that can be")
-	f.StringVar(&size, "size", "", "let the disk grow to this size; default as it is")
-	f.StringVar(&o.Append, "append", "", "more words for the kernel's command line")
-	f.BoolVar(&o.Mend, "mend", false, "add what an amd64 machine lacks here to its start: drivers for its disk, the name of its network device; the disk stays as it is")
-	f.StringVar(&o.Seed.Hostname, "hostname", "", "name of the guest, for cloud-init")
-	f.StringArrayVar(&keys, "ssh-key", nil, "file of public keys, or a key, for cloud-init's default user; may be repeated")
-	f.StringVar(&userData, "user-data", "", "file for cloud-init: #cloud-config or a script")
+	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (OpenSBI and U-Boot) or auto (the first of these that is possible)")
+	f.StringVar(&size, "size", "", "grow the disk to this size; default: keep its size")
+	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
+	f.BoolVar(&o.Mend, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the name of its network device) without changing the disk; alias: --fix")
+	f.StringVar(&o.Seed.Hostname, "hostname", "", "host name of the guest, for cloud-init")
+	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for cloud-init's default user; may be repeated")
+	f.StringVar(&userData, "user-data", "", "user data file for cloud-init: #cloud-config or a script")
 	archiveFlags(f, &o.Archive)
 	replaceFlags(f, &o.Archive)
 	out.add(c)
@@ -273,12 +276,13 @@ func imagePullCommand() *cobra.Command {
 	var size string
 	c := &cobra.Command{
 		Use:   "pull REFERENCE IMAGE [-- ARGUMENT...]",
-		Short: "Make an image of a container image",
-		Long: "Unpacks the layers of a container image for linux and --arch onto a disk, with a kernel of Debian's\n" +
-			"and a small init that starts the image's program on the console and ends the VM with the\n" +
-			"program's exit code. REFERENCE is docker://NAME[:TAG|@DIGEST] in a registry, or\n" +
-			"oci:FOLDER[:TAG], an OCI layout. What follows -- is given to the program instead of the image's\n" +
-			"own arguments. Passwords for registries are those of docker or podman.",
+		Short: "Create an image from a container image",
+		Long: "Unpacks the layers of a container image for linux and --arch onto a disk, and adds a Debian kernel\n" +
+			"and a small init. The init runs the image's program on the console, and ends the VM with that\n" +
+			"program's exit status.\n\n" +
+			"REFERENCE is docker://NAME[:TAG|@DIGEST] for a registry, or oci:DIRECTORY[:TAG] for an OCI layout.\n" +
+			"Arguments after -- replace the image's own arguments to the program. Registry passwords are taken\n" +
+			"from the configuration of docker or podman.",
 		Example: "  tandem image pull docker://alpine:3.22 alpine -- /bin/sh\n" +
 			"  tandem image pull docker://localhost:5000/web:1 web --env LOG=debug\n" +
 			"  tandem image pull oci:./layout:latest ./web --size 4G",
@@ -305,10 +309,10 @@ func imagePullCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&size, "size", "", "size of the disk; default four times the layers' size, at least 1G")
-	f.StringVar(&o.Hostname, "hostname", "tandem", "name of the guest")
-	f.StringArrayVar(&o.Env, "env", nil, "NAME=VALUE for the program; may be repeated")
-	f.BoolVar(&o.Insecure, "insecure", false, "speak HTTP with the registry; one on this host is spoken to so anyway")
+	f.StringVar(&size, "size", "", "size of the disk; default: four times the size of the layers, and at least 1G")
+	f.StringVar(&o.Hostname, "hostname", "tandem", "host name of the guest")
+	f.StringArrayVar(&o.Env, "env", nil, "environment variable for the program, as NAME=VALUE; may be repeated")
+	f.BoolVar(&o.Insecure, "insecure", false, "connect to the registry with plain HTTP, as is always done for a registry on this host")
 	archFlags(c, &o.Archive)
 	archiveFlags(f, &o.Archive)
 	replaceFlags(f, &o.Archive)
@@ -320,7 +324,7 @@ func imageListCommand() *cobra.Command {
 	var o output
 	c := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"},
-		Short:   "List the images that have a name",
+		Short:   "List the named images in the image store",
 		Example: "  tandem image list\n  tandem image list --format json",
 		Args:    args(0, 0, "no arguments"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -367,9 +371,9 @@ func imageDeleteCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete IMAGE...", Aliases: []string{"rm"},
 		Short: "Delete images",
-		Long: "Deletes images with all that guests wrote to their disks. An image whose disk is in use by a VM\n" +
-			"or a store of this host is refused, and one from which a VM of the cluster boots needs --force.\n" +
-			"What was downloaded for it stays until tandem image prune.",
+		Long: "Deletes images, including everything that guests wrote to their disks. An image is not deleted while\n" +
+			"a VM or a store on this host uses its disk. If a VM of the cluster boots from the image, --force is\n" +
+			"required. Downloads for the image stay in the cache until you run tandem image prune.",
 		Example: "  tandem image delete web\n  tandem image delete ./web old",
 		Args:    args(1, 1000, "the names or folders of images"), ValidArgsFunction: imageNames,
 		RunE: func(c *cobra.Command, a []string) error {
@@ -392,7 +396,7 @@ func imageDeleteCommand() *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "delete it though a VM of the cluster boots from it")
+	c.Flags().BoolVar(&force, "force", false, "delete the image even if a VM of the cluster boots from it")
 	return c
 }
 
@@ -402,10 +406,10 @@ func imagePruneCommand() *cobra.Command {
 	var o output
 	c := &cobra.Command{
 		Use:   "prune",
-		Short: "Remove downloads that no image needs, and leftovers",
-		Long: "Removes from the cache the packages that belong to no image with a name, indices of older\n" +
-			"releases and downloads that broke off, and what interrupted commands left in the image store.\n" +
-			"Images themselves stay. What is missing later is fetched again.",
+		Short: "Remove unused downloads and leftover temporary files",
+		Long: "Removes from the cache the packages that no named image uses, the indexes of older releases, and\n" +
+			"incomplete downloads. It also removes files that interrupted commands left in the image store. The\n" +
+			"images themselves are kept. Anything that is needed later is downloaded again.",
 		Example: "  tandem image prune --dry-run\n  tandem image prune\n  tandem image prune --all",
 		Args:    args(0, 0, "no arguments"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -429,9 +433,9 @@ func imagePruneCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&all, "all", false, "empty the cache, with the images that tandem demo and the benchmark made for themselves")
-	f.BoolVar(&dry, "dry-run", false, "remove nothing, only say what would be removed")
-	f.StringVar(&cache, "cache", "", "folder for downloads; default tandem in the user's cache folder")
+	f.BoolVar(&all, "all", false, "empty the whole cache, including the images that tandem demo and the benchmark built")
+	f.BoolVar(&dry, "dry-run", false, "only show what would be removed")
+	f.StringVar(&cache, "cache", "", "directory for downloads; default: tandem in the user's cache directory")
 	o.add(c)
 	return c
 }

@@ -17,7 +17,7 @@ import (
 
 func imagePinCommand() *cobra.Command {
 	var q node.PinRequest
-	c := asking("pin VM", "Make a VM of the cluster boot its image or kernel as it is now", 1, 1, "the name of a VM",
+	c := asking("pin VM", "Make a VM of the cluster boot the current version of its image or kernel", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if strings.ContainsRune(q.Image, '/') {
 				if q.Image, err = filepath.Abs(q.Image); err != nil {

@@ -22,7 +22,7 @@ import (
 // replaceFlags are those of the commands that make an image, which keep what guests wrote.
 func replaceFlags(f *pflag.FlagSet, o *image.Options) {
 	o.Hold = holdDisk
-	f.BoolVar(&o.Replace, "replace", false, "replace an image of this name though a guest has written to its disk, and lose that")
+	f.BoolVar(&o.Replace, "replace", false, "replace an existing image of this name even if a guest has written to its disk; that data is lost")
 }
 
 // holdDisk keeps a disk from VMs and stores of this host, or says that one has it.

@@ -13,7 +13,7 @@ import (
 // machineVersion is the value of --machine-version; 0 is the newest.
 type machineVersion uint32
 
-const versionUsage = "version of the machine that the guest sees, for a VM whose copies may run on an older tandem; 0 is the newest"
+const versionUsage = "version of the virtual hardware, for a VM whose copies may run on an older tandem; 0 means the newest"
 
 func (v machineVersion) check() error {
 	if v != 0 && !machine.Runs(uint32(v)) {
@@ -27,7 +27,7 @@ type mmuMode string
 
 const (
 	oldMMU      = "sv57" // of version 6, which help prints behind mmuUsage
-	avx512Usage = "the processors of a PC have AVX-512: faster cryptography and mathematics, on hosts that have it"
+	avx512Usage = "give an x86-64 guest AVX-512, for faster cryptography and mathematics on hosts that support it"
 	mmuUsage    = "largest address translation mode: sv39, sv48 or sv57; not given, it is sv48, for OpenJDK refuses sv57, and with --machine-version 6 it has the old"
 )
 

@@ -34,9 +34,10 @@ func nodeCommand() *cobra.Command {
 	var bounds confineFlag
 	c := &cobra.Command{
 		Use:   "node",
-		Short: "Run this host's daemon: it runs VMs and restores their redundancy",
-		Long: "Runs VMs, each copy as a process of its own, which the daemon may be restarted under. A host that is\n" +
-			"in no cluster yet waits for tandem cluster init or tandem cluster join.",
+		Short: "Run this host's daemon, which runs VMs and keeps them protected",
+		Long: "Runs the VMs on this host, and gives a VM a new backup after a failure. Each copy of a VM is a\n" +
+			"separate process, so you can restart the daemon while VMs keep running. On a host that is not in a\n" +
+			"cluster yet, the daemon waits for tandem cluster init or tandem cluster join.",
 		Args: args(0, 0, "no arguments"),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if opt.Memory, err = offered(memory); err != nil {
@@ -50,17 +51,17 @@ func nodeCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&opt.State, "state", stateFolder, "folder for what outlives a boot: certificates, etcd, consoles")
-	f.StringVar(&opt.Run, "run", runFolder, "folder for what does not: sockets and processes")
-	f.StringVar(&opt.Metrics, "metrics", "", "HOST:PORT for Prometheus; default: none")
-	f.StringVar(&opt.API, "api", "", "HOST:PORT for the HTTP API and the dashboard, with TLS; default: the socket only")
-	f.StringVar(&opt.APICert, "api-cert", "", "PEM file of a certificate for --api that browsers know; default: the host's own, of the cluster's CA")
-	f.StringVar(&opt.APIKey, "api-key", "", "PEM file of the key of --api-cert")
-	f.DurationVar(&opt.CertificateLife, "certificate-life", node.DefaultCertificateLife, "how long certificates of hosts are good that this host makes")
-	f.StringVar(&memory, "memory", "", "memory offered to VMs; default: all but 1G")
-	f.StringVar(&opt.User, "user", node.DefaultUser, "user that replicas run as, if the daemon is root's and the user exists; empty for root")
+	f.StringVar(&opt.State, "state", stateFolder, "directory for data that survives a reboot: certificates, etcd and console output")
+	f.StringVar(&opt.Run, "run", runFolder, "directory for runtime data: sockets and process records")
+	f.StringVar(&opt.Metrics, "metrics", "", "HOST:PORT on which to serve Prometheus metrics; default: none")
+	f.StringVar(&opt.API, "api", "", "HOST:PORT on which to serve the HTTP API and the dashboard with TLS; default: the Unix socket only")
+	f.StringVar(&opt.APICert, "api-cert", "", "PEM file with a certificate for --api that browsers trust; default: the host's certificate from the cluster's CA")
+	f.StringVar(&opt.APIKey, "api-key", "", "PEM file with the private key for --api-cert")
+	f.DurationVar(&opt.CertificateLife, "certificate-life", node.DefaultCertificateLife, "validity period of the host certificates that this host issues")
+	f.StringVar(&memory, "memory", "", "memory available to VMs; default: all but 1G")
+	f.StringVar(&opt.User, "user", node.DefaultUser, "user that VM processes run as, if the daemon runs as root and the user exists; empty for root")
 	bounds.add(f)
-	f.Lookup("confine").Usage = "confine replicas, see docs/SECURITY.md: auto: as far as the kernel can; on: or don't run; off"
+	f.Lookup("confine").Usage = "sandbox VM processes (see docs/SECURITY.md): auto (as far as the kernel allows), on (refuse to run otherwise) or off"
 	return c
 }
 
@@ -70,9 +71,10 @@ func witnessCommand() *cobra.Command {
 	var join node.JoinRequest
 	c := &cobra.Command{
 		Use:   "witness",
-		Short: "Run an etcd member only: the third vote of a cluster of two hosts",
-		Long: "Joins a cluster with a token, once, and from then on takes part in its etcd. It runs no VMs and\n" +
-			"does little: any small machine will do that fails independently of the other two.",
+		Short: "Run a witness, the third vote for the quorum of a two-host cluster",
+		Long: "A witness is an etcd member that runs no VMs. Its vote lets a cluster of two hosts keep its quorum\n" +
+			"when one host fails, without the risk of split brain. It needs a join token only for its first\n" +
+			"start. Any small machine will do, as long as it fails independently of the two hosts.",
 		Example: "  tandem witness --token tandem1.… --name w1 --address 10.0.0.9",
 		Args:    args(0, 0, "no arguments"),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -99,9 +101,9 @@ func witnessCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&opt.State, "state", stateFolder, "folder for certificates and etcd")
-	f.StringVar(&opt.Run, "run", runFolder, "folder for the socket")
-	f.StringVar(&opt.Metrics, "metrics", "", "HOST:PORT for Prometheus; default: none")
+	f.StringVar(&opt.State, "state", stateFolder, "directory for certificates and etcd data")
+	f.StringVar(&opt.Run, "run", runFolder, "directory for the Unix socket")
+	f.StringVar(&opt.Metrics, "metrics", "", "HOST:PORT on which to serve Prometheus metrics; default: none")
 	f.StringVar(&token, "token", "", "join token, for the first start; - reads it from standard input")
 	addMember(f, &join.Name, &join.Address, &join.Port, &join.Domain, &join.Labels)
 	return c
@@ -174,8 +176,8 @@ func offered(flag string) (int64, error) {
 func addMember(f *pflag.FlagSet, name, address *string, port *int, domain *string, labels *[]string) {
 	host, _ := os.Hostname()
 	f.StringVar(name, "name", host, "this host's name in the cluster")
-	f.StringVar(address, "address", "", "IP address of this host that the other hosts reach")
-	f.IntVar(port, "port", node.DefaultPort, "first of three TCP ports: etcd's for clients, for peers, and for joining")
-	f.StringVar(domain, "domain", "", "failure domain: hosts of one rack, say, share a name")
-	f.StringArrayVar(labels, "label", nil, "label that VMs may ask for; may be repeated")
+	f.StringVar(address, "address", "", "IP address at which the other hosts reach this host")
+	f.IntVar(port, "port", node.DefaultPort, "first of three TCP ports: for etcd clients, for etcd peers and for joining")
+	f.StringVar(domain, "domain", "", "failure domain; give the same name to hosts that can fail together, such as those in one rack")
+	f.StringArrayVar(labels, "label", nil, "label that VMs can require of their hosts; may be repeated")
 }

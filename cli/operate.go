@@ -48,10 +48,10 @@ func shutdownCommand() *cobra.Command {
 			}
 			return awaitPowerOff(ctx, c.OutOrStdout(), a, client, before, timeout)
 		})
-	c.Long = "Presses the VM's power button. What comes of it is the guest's affair: systemd, and the init of images\n" +
-		"that tandem makes, end all programs and power off. The VM then stays off until it is started again.\n" +
-		"A guest that does not heed the button runs on, and the exit status is 1."
-	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long the guest may take")
+	c.Long = "Presses the VM's power button. The guest decides how to react: systemd, and the init in images that\n" +
+		"tandem builds, stop all programs and power off. The VM then stays off until you start it again. If\n" +
+		"the guest ignores the button, it keeps running and the exit status is 1."
+	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long to wait for the guest to power off")
 	return c
 }
 
@@ -80,7 +80,7 @@ func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *node.Client, be
 }
 
 func resizeCommand() *cobra.Command {
-	c := asking("resize NAME SLOT SIZE", "Make a disk of a VM larger", 3, 3, "the name of a VM, the number of its disk and a size",
+	c := asking("resize NAME SLOT SIZE", "Grow a VM's disk", 3, 3, "the name of a VM, the number of its disk and a size",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			slot, err := strconv.Atoi(list[1])
 			if err != nil {
@@ -92,14 +92,16 @@ func resizeCommand() *cobra.Command {
 			}
 			return a.client().Resize(ctx, list[0], node.ResizeRequest{Slot: slot, Bytes: size})
 		})
-	c.Long = "The disk grows in its store or on both hosts, then the guest is told, at the same instruction on both copies. Its\n" +
-		"file systems grow by its own tools, for instance resize2fs /dev/vda. The VM may run or not. A disk can't become smaller."
+	c.Long = "Grows the disk in its store or on both hosts, and then notifies the guest, at the same instruction\n" +
+		"on both copies. SLOT is the number of the disk, starting at 0. Grow the file systems with the\n" +
+		"guest's own tools, for example resize2fs /dev/vda. The VM may be running or off. A disk cannot\n" +
+		"shrink."
 	return c
 }
 
 func attachCommand() *cobra.Command {
 	slot := -1
-	c := asking("attach NAME DISK", "Put a disk into an empty drive of a VM", 2, 2, "the name of a VM, and replicated,size=SIZE or an nbd:// address",
+	c := asking("attach NAME DISK", "Attach a disk to an empty drive of a VM", 2, 2, "the name of a VM, and replicated,size=SIZE or an nbd:// address",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			spec := registry.Spec{Disks: list[1:]}
 			if err := takeSizes(&spec, ""); err != nil {
@@ -122,17 +124,19 @@ func attachCommand() *cobra.Command {
 			warnOfSinglePoints(ctx, c, a, list[0])
 			return nil
 		})
-	c.Long = "The guest sees a disk in place of one of no size, at the same instruction on both copies. A VM has the\n" +
-		"drives that it was made with: see --drives of tandem create. The VM may run or not.\n\n" +
-		"DISK is replicated,size=SIZE for a new replicated disk, replicated:ID for one that was detached, or an nbd://\n" +
-		"address. For a replicated disk the VM gets a new backup, and is not protected for the seconds that this takes."
-	c.Flags().IntVar(&slot, "drive", -1, "number of the drive; the first empty one if it is left out")
+	c.Long = "The guest sees an empty drive (a disk of size zero) become the new disk, at the same instruction on\n" +
+		"both copies. The number of drives is fixed when the VM is created: see tandem create --drives. The\n" +
+		"VM may be running or off.\n\n" +
+		"DISK is replicated,size=SIZE for a new replicated disk, replicated:ID for one that was detached, or\n" +
+		"an nbd:// address. Attaching a replicated disk gives the VM a new backup, and the VM is unprotected\n" +
+		"for the seconds that this takes."
+	c.Flags().IntVar(&slot, "drive", -1, "number of the drive; without this flag, the first empty drive")
 	return c
 }
 
 func detachCommand() *cobra.Command {
 	var yes bool
-	c := asking("detach NAME SLOT", "Take a disk out of a VM", 2, 2, "the name of a VM and the number of its disk",
+	c := asking("detach NAME SLOT", "Detach a disk from a VM", 2, 2, "the name of a VM and the number of its disk",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			slot, err := strconv.Atoi(list[1])
 			if err != nil {
@@ -154,9 +158,9 @@ func detachCommand() *cobra.Command {
 			}
 			return nil
 		})
-	c.Long = "Unmount it in the guest first: one that the guest runs from, has mounted or is using at that moment is not\n" +
-		"taken out. Its data stay where they are, and its drive stays, empty."
-	c.Flags().BoolVar(&yes, "yes", false, "the disk is meant to be taken from its guest, mounted or not")
+	c.Long = "Unmount the disk in the guest first. A disk that the guest runs from, has mounted or is currently\n" +
+		"using is not detached. The data on the disk is kept, and its drive remains in the VM, empty."
+	c.Flags().BoolVar(&yes, "yes", false, "detach the disk even if the guest has it mounted")
 	return c
 }
 
@@ -191,13 +195,15 @@ func moveDiskCommand() *cobra.Command {
 			}
 			return nil
 		})
-	c.Long = "The disk is copied while the guest uses it, protected or not; then both disks are written to until the VM's\n" +
-		"record has the new one, which is the only one from there on. What was on the new one is lost. A primary that is\n" +
-		"lost while the disk is copied leaves it where it was: ask again. The old disk keeps what was there at the end.\n\n" +
-		"If the old or the new disk is a replicated one, the VM gets a new backup once the disk is copied. It is not\n" +
-		"protected until that backup has the VM's memory, and its own copy of a new replicated disk."
-	c.Flags().BoolVar(&leave, "no-wait", false, "only begin it; tandem events NAME tells what came of it")
-	c.Flags().BoolVar(&cancel, "cancel", false, "give up a move that is still copying")
+	c.Long = "Copies the disk while the guest uses it, whether or not the VM is protected. Writes then go to both\n" +
+		"disks until the VM's definition names the new disk, and only to the new disk after that. The\n" +
+		"previous contents of the new disk are lost. The old disk keeps the data that it had when the move\n" +
+		"ended. If the primary fails during the copy, the disk stays where it was: run the command again.\n\n" +
+		"If the old or the new disk is replicated, the VM gets a new backup after the copy. The VM is\n" +
+		"unprotected until that backup has received the VM's memory and, if the new disk is replicated, its\n" +
+		"own copy of the disk."
+	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem events NAME shows the result")
+	c.Flags().BoolVar(&cancel, "cancel", false, "cancel a move that is still copying")
 	return c
 }
 
@@ -251,8 +257,8 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 		return awaitMove(ctx, c.OutOrStdout(), a, client, list[0], q)
 	})
 	c.Long = long
-	c.Flags().StringVar(&to, "to", "", "host that the "+role+" shall be on")
-	c.Flags().BoolVar(&leave, "no-wait", false, "only ask for it; tandem events NAME tells what came of it")
+	c.Flags().StringVar(&to, "to", "", "host to move the "+role+" to")
+	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem events NAME shows the result")
 	return c
 }
 
@@ -282,7 +288,7 @@ const failoverTime = 2 * time.Minute
 
 func testFailover() *cobra.Command {
 	var yes, leave bool
-	c := asking("test-failover NAME", "Kill a VM's primary on purpose, and see its backup go on", 1, 1, "the name of a VM",
+	c := asking("test-failover NAME", "Test a failover by killing a VM's primary, so that its backup takes over", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if !yes {
 				return usageError{errors.New("test-failover kills the primary's process as kill -9 does: say --yes")}
@@ -297,8 +303,8 @@ func testFailover() *cobra.Command {
 			}
 			return awaitFailover(ctx, c.OutOrStdout(), a, client, before)
 		})
-	c.Flags().BoolVar(&yes, "yes", false, "the primary is meant to be killed")
-	c.Flags().BoolVar(&leave, "no-wait", false, "don't wait until the VM is protected again")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm that the primary may be killed")
+	c.Flags().BoolVar(&leave, "no-wait", false, "do not wait until the VM is protected again")
 	return c
 }
 
@@ -330,7 +336,7 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *node.Client, be
 const consoleTime = time.Minute
 
 func consoleCommand() *cobra.Command {
-	c := asking("console NAME", "Join a VM's console; Ctrl-A x leaves", 1, 1, "the name of a VM",
+	c := asking("console NAME", "Connect to a VM's console; press Ctrl-A x to leave", 1, 1, "the name of a VM",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			conn, err := a.client().Console(ctx, list[0], true)
 			if err != nil {
@@ -350,8 +356,9 @@ func consoleCommand() *cobra.Command {
 			s := &session{vm: list[0], client: a.client(), term: t, woken: woken}
 			return errors.Join(s.run(ctx, conn), t.Close())
 		})
-	c.Long = "Shows what the VM printed last, and what it prints from then on; what is typed is the guest's. When\n" +
-		"another copy becomes the VM the console is joined again there. Ctrl-A x leaves, Ctrl-A h helps."
+	c.Long = "Shows the VM's recent console output, follows new output, and sends what you type to the guest.\n" +
+		"After a failover or live migration, the console reconnects to the new primary. Press Ctrl-A x to\n" +
+		"leave, or Ctrl-A h for help."
 	return c
 }
 

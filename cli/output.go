@@ -15,7 +15,7 @@ import (
 // output is the flag --format of a command that prints what it found.
 type output struct{ format string }
 
-const formatUsage = "text for people; json or yaml for programs"
+const formatUsage = "output format: text, json or yaml"
 
 func (o *output) add(c *cobra.Command) {
 	c.Flags().StringVar(&o.format, "format", "text", formatUsage)

@@ -25,12 +25,12 @@ func replayCommand() *cobra.Command {
 	var flags engineFlags
 	c := &cobra.Command{
 		Use:   "replay FILE",
-		Short: "Run a recording again and compare every hash",
-		Long: "Runs the machine of a recording from its log alone, without disk, network or clock, and\n" +
-			"compares its state with every hash entry. Ends with 1 at the first difference.\n\n" +
-			"With --lockstep the interpreter executes the same beside it, as an oracle for the translator.\n\n" +
-			"With --gdb a debugger goes through the recording instead, forwards and backwards, see\n" +
-			"docs/debugging.md. Whoever reaches the address sees all of the guest's memory.",
+		Short: "Replay a recording and verify its state hashes",
+		Long: "Runs the recorded machine from its log alone, without a disk, network or clock, and compares its\n" +
+			"state with every hash in the log. At the first difference it exits with status 1.\n\n" +
+			"With --lockstep, the interpreter runs the same recording alongside, as a reference to check the JIT.\n\n" +
+			"With --gdb, a debugger steps through the recording instead, forward and backward; see\n" +
+			"docs/debugging.md. Anyone who can connect to the address can read all of the guest's memory.",
 		Example: "  tandem run ./web --record boot.log && tandem replay boot.log\n" +
 			"  tandem replay boot.log --gdb :1234\n" +
 			"  gdb-multiarch vmlinux -ex 'target remote :1234'",
@@ -66,9 +66,9 @@ func replayCommand() *cobra.Command {
 		},
 	}
 	flags.add(c.Flags())
-	c.Flags().BoolVar(&console, "console", false, "print what the guest prints")
-	c.Flags().Uint32Var(&stride, "lockstep", 0, "compare the state with an interpreter's after every so many steps; 0 for not at all")
-	c.Flags().StringVar(&gdbAddress, "gdb", "", "serve gdb's remote protocol at [HOST]:PORT, of this host alone without HOST, or the path of a Unix socket; port 0 is a free one")
+	c.Flags().BoolVar(&console, "console", false, "print the guest's console output")
+	c.Flags().Uint32Var(&stride, "lockstep", 0, "compare the state with the interpreter's every this many steps; 0 turns the comparison off")
+	c.Flags().StringVar(&gdbAddress, "gdb", "", "serve the gdb remote protocol on [HOST]:PORT or a Unix socket path; without HOST only this host can connect; port 0 picks a free port")
 	return c
 }
 

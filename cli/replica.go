@@ -55,12 +55,12 @@ func replicaCommand() *cobra.Command {
 	}
 	group(c)
 	primary, f := replicaRole("primary", []string{"tls", "arbiter", "listen"}, runPrimary)
-	primary.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT of this copy, where a backup may dial at any time")
-	primary.Flags().BoolVar(&f.force, "force", false, "boot from replicated disks that are stale, or not this VM's: what the newest disk has more is lost")
-	primary.Flags().StringVar(&f.resume, "resume", "", "snapshot, FOLDER/NAME, whose machine goes on in place of a boot; the disks must hold what they held then")
+	primary.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a backup at any time")
+	primary.Flags().BoolVar(&f.force, "force", false, "boot from replicated disks that are stale or belong to another VM; writes that only the newest disk has are lost")
+	primary.Flags().StringVar(&f.resume, "resume", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; the disks must have the same contents as in the snapshot")
 	backup, f := replicaRole("backup", []string{"tls", "arbiter", "dial"}, runBackup)
 	backup.Flags().StringVar(&f.dial, "dial", "", "HOST:PORT of the primary")
-	backup.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT of this copy, where the next backup may dial once this one has gone live")
+	backup.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a new backup after it has become the primary")
 	c.AddCommand(primary, backup, ctlCommand())
 	return c
 }
@@ -83,26 +83,26 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	}
 	fs := c.Flags()
 	f.vm.add(fs)
-	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT of a tandem store, nbds:// with TLS; ',reads=backup' has the backup read it itself, in place of the log; or block:DEVICE, a block device of both hosts with persistent reservations; or FILE,mode=replicated, a disk of each copy's own, 'flush=both' has flushes wait for both; may be repeated"
-	fs.StringVar(&f.image, "image", "", "image to boot; its disk is given by --disk")
+	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT on a tandem store, or nbds:// for TLS (with ',reads=backup' the backup reads the disk itself instead of the log); block:DEVICE, a shared block device with persistent reservations; or FILE,mode=replicated, a separate disk for each copy (with ',flush=both' a flush waits for both); may be repeated"
+	fs.StringVar(&f.image, "image", "", "image to boot; give its disk with --disk")
 	fs.StringVar(&f.seed, "seed", "", seedUsage)
-	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, if the server may not be asked")
-	fs.StringVar(&f.tls, "tls", "", "folder with ca.pem, replica.pem and replica.key")
-	fs.StringVar(&f.arbiter, "arbiter", "", "folder on shared storage for the claims, or etcd:FILE, a file that tandem node keeps")
-	fs.DurationVar(&f.timeout, "timeout", 300*time.Millisecond, "detection timeout")
+	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, for when the server cannot be asked for it")
+	fs.StringVar(&f.tls, "tls", "", "directory with ca.pem, replica.pem and replica.key")
+	fs.StringVar(&f.arbiter, "arbiter", "", "arbiter that prevents split brain: a directory on shared storage, or etcd:FILE with a file that tandem node maintains")
+	fs.DurationVar(&f.timeout, "timeout", 300*time.Millisecond, "how long the other copy may be silent before it is considered failed")
 	fs.DurationVar(&f.maxLag, "max-lag", defaultLag, maxLagUsage)
-	fs.StringVar(&f.diverged, "on-divergence", "restart", "if this copy differs from the log of a primary that is lost: restart the VM from its disk, or continue")
-	fs.StringVar(&f.errors, "disk-error", "report", "if a disk fails or is full: report it to the guest, or stop the VM until 'ctl resume'")
-	fs.StringVar(&f.rate, "clone-rate", "", "bytes a second, with K, M or G, that a clone of this copy for a new backup may send; default: what the network takes")
-	fs.StringVar(&f.console, "console", "", "file that the console is appended to")
-	fs.StringVar(&f.events, "events", "", "file that events are appended to, one JSON object a line")
+	fs.StringVar(&f.diverged, "on-divergence", "restart", "what to do if this copy has diverged from the log and the primary is lost: restart (boot the VM from its disk) or continue")
+	fs.StringVar(&f.errors, "disk-error", "report", "what to do if a disk fails or is full: report (pass the error to the guest) or stop (pause the VM until 'ctl resume')")
+	fs.StringVar(&f.rate, "clone-rate", "", "bandwidth limit for copying the VM to a new backup, in bytes per second or with K, M or G; default: no limit")
+	fs.StringVar(&f.console, "console", "", "file to append the console output to")
+	fs.StringVar(&f.events, "events", "", "file to append events to, one JSON object per line")
 	fs.StringVar(&f.control, "control", "", "path of the control socket")
-	fs.StringVar(&f.owner, "owner", "", "token of this process for its claims, never used before; default: a random one")
-	fs.Uint64Var(&f.epoch, "epoch", 0, "epoch that a primary claims, or ends; default: the next one, whichever it is")
-	fs.StringVar(&f.keep, "snapshots", "", "folder of this VM's snapshots, taken by the backup if there is one; give it to both copies")
+	fs.StringVar(&f.owner, "owner", "", "unique token, never used before, that identifies this process in its claims; default: a random token")
+	fs.Uint64Var(&f.epoch, "epoch", 0, "epoch that a primary must claim, or else exit; default: whichever epoch is next")
+	fs.StringVar(&f.keep, "snapshots", "", "directory for this VM's snapshots, which the backup takes if there is one; give it to both copies")
 	fs.StringVar(&f.disks, "disk-dir", "", "directory of the disks that are given as replicated:ID, which tandem node keeps")
 	f.confine.add(fs)
-	fs.StringVar(&f.result, "result", "", "file that says at the end how this copy ended")
+	fs.StringVar(&f.result, "result", "", "file in which this copy records how it ended")
 	return c, f
 }
 
@@ -128,7 +128,7 @@ func (f *replicaFlags) end(err error) error {
 // --max-lag is an option of replicas and of VMs.
 const (
 	defaultLag  = 100 * time.Millisecond
-	maxLagUsage = "how far the backup may be behind, 20ms to 5s: a failover takes as long, and a busy VM is faster with more"
+	maxLagUsage = "how far the backup may fall behind, from 20ms to 5s; a larger value speeds up a busy VM, but a failover can take that long"
 )
 
 // tune takes what flags say about how the copy runs.

@@ -62,7 +62,7 @@ func deleteDiskCommand() *cobra.Command {
 
 func deleteCommand() *cobra.Command {
 	var withDisks bool
-	c := asking("delete NAME", "Stop a VM and forget it; its disks stay unless --delete-disks is given", 1, 1, "the name of a VM",
+	c := asking("delete NAME", "Stop and delete a VM; its disks are kept unless --delete-disks is given", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			client, remove := a.client(), a.client().Delete
 			if withDisks {

@@ -25,10 +25,10 @@ func runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run [IMAGE]",
 		Short: "Run one VM in the terminal",
-		Long: "Runs a VM with its console on this terminal. Ctrl-A x leaves. The exit code is 0 when the\n" +
-			"guest powers off, else what it gave the test device.\n\n" +
-			"Its MAC address follows from --name, or without one from the image's folder: it stays the same,\n" +
-			"and a copy of the folder is another VM.",
+		Long: "Runs a VM with its console on this terminal. Press Ctrl-A x to quit. The exit status is 0 when the\n" +
+			"guest powers off; otherwise it is the value that the guest wrote to the test device.\n\n" +
+			"The VM's MAC address is derived from --name or, without a name, from the image's directory. It stays\n" +
+			"the same between runs, and a copy of the directory counts as a different VM.",
 		Example: "  tandem run ./web --forward 127.0.0.1:6379:6379\n" +
 			"  tandem run --kernel Image --initrd initrd --append console=ttyS0 --disk root.raw\n" +
 			"  tandem run --firmware fw_dynamic.bin --kernel u-boot.bin\n" +
@@ -65,10 +65,10 @@ func runCommand() *cobra.Command {
 	}
 	v.add(c.Flags())
 	confine.add(c.Flags())
-	c.Flags().StringVar(&record, "record", "", "write the log of this run to a file, for tandem replay")
-	c.Flags().Bool(keepClockFlag, false, "with --snapshot: let the guest's clock go on from the time of the snapshot, so that none of its timers expire")
-	c.Flags().StringVar(&from, "snapshot", "", "go on from a snapshot, FOLDER/NAME, in place of a boot; each --disk names a new file that one of its disks is copied to")
-	c.Flags().StringVar(&signature, "signature", "", "with --elf: write begin_signature to end_signature to a file, in hex words")
+	c.Flags().StringVar(&record, "record", "", "record this run to a file, for tandem replay")
+	c.Flags().Bool(keepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
+	c.Flags().StringVar(&from, "snapshot", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; each --disk names a new file to copy one of its disks to")
+	c.Flags().StringVar(&signature, "signature", "", "with --elf: write the memory from begin_signature to end_signature to this file, as hexadecimal words")
 	return c
 }
 

@@ -124,9 +124,10 @@ func switchCommand() *cobra.Command {
 	var forwards, leases []string
 	c := &cobra.Command{
 		Use:   "switch",
-		Short: "Run a learning switch with DHCP, DNS, NAT and port forwards",
-		Long: "Stands for the physical network: replicas plug into it, it outlives them, and a TCP\n" +
-			"connection through one of its forwards lives on through a failover.",
+		Short: "Run a virtual Ethernet switch with DHCP, DNS, NAT and port forwarding",
+		Long: "Runs a learning switch that takes the place of a physical network. Both copies of a VM connect to\n" +
+			"it. The switch keeps running when a copy fails, so a TCP connection through a forwarded port\n" +
+			"survives a failover.",
 		Example: "  tandem switch --listen /run/tandem/switch.sock --lease web=10.77.0.2 --forward 127.0.0.1:6379:10.77.0.2:6379",
 		Args:    args(0, 0, "no arguments"),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -152,12 +153,12 @@ func switchCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&addr, "listen", "127.0.0.1:7077", "HOST:PORT or path of a Unix socket")
+	f.StringVar(&addr, "listen", "127.0.0.1:7077", "HOST:PORT or Unix socket path to listen on")
 	f.StringVar(&secure, "tls", "", serverFolder)
-	f.StringVar(&state, "state", "", "folder that keeps the guests' addresses for the next start; default: $STATE_DIRECTORY, the folder of a Unix socket, or one of the user's")
-	f.StringVar(&subnet, "subnet", "10.77.0.0/24", "the guests' network")
+	f.StringVar(&state, "state", "", "directory that keeps the guests' addresses across restarts; default: $STATE_DIRECTORY, the Unix socket's directory, or a per-user directory")
+	f.StringVar(&subnet, "subnet", "10.77.0.0/24", "IP subnet of the guests")
 	f.StringArrayVar(&leases, "lease", nil, "VM=ADDRESS, a fixed address for a VM's first network device; may be repeated")
-	f.StringArrayVar(&forwards, "forward", nil, "HOST:PORT:ADDRESS:PORT, a TCP port of the host for one of a guest; may be repeated")
+	f.StringArrayVar(&forwards, "forward", nil, "forward a TCP port of the host to a guest, as HOST:PORT:ADDRESS:PORT; may be repeated")
 	return c
 }
 

@@ -18,7 +18,7 @@ func setCommand() *cobra.Command {
 	var memory string
 	var service uint16
 	var yes bool
-	c := asking("set NAME", "Give a VM other CPUs or memory, or tell where its service answers", 1, 1, "the name of a VM",
+	c := asking("set NAME", "Change a VM's CPUs, memory or monitored service port", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			var q node.VMChange
 			if c.Flags().Changed("cpus") {
@@ -58,20 +58,21 @@ func setCommand() *cobra.Command {
 				fmt.Fprintln(w)
 			})
 		})
-	c.Long = "They hold from the next start on, which is a start by tandem start: a guest that reboots keeps what it has.\n" +
-		"To take memory from a running guest, use tandem memory; --memory ends such a request.\n\n" +
-		"Sizes that the kernel does not fit into, or that no host has, are refused. Much less memory than the guest\n" +
-		"uses now, or a size that leaves no host for the backup, needs --yes."
-	c.Flags().BoolVar(&yes, "yes", false, "go ahead even if the guest may starve, or lose its backup")
-	c.Flags().Uint16Var(&service, "service-port", 0, "TCP port at which the guest is to answer: the dashboard says whether it does; 0 for none")
-	c.Flags().IntVar(&cpus, "cpus", 1, "number of harts")
+	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
+		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
+		"request.\n\n" +
+		"A size is refused if the kernel does not fit into it or no host has that much. --yes is required for\n" +
+		"much less memory than the guest uses now, and for a size that leaves no host for the backup."
+	c.Flags().BoolVar(&yes, "yes", false, "proceed even if the guest may run out of memory or lose its backup")
+	c.Flags().Uint16Var(&service, "service-port", 0, "TCP port of the guest's service; the dashboard shows whether it answers; 0 for none")
+	c.Flags().IntVar(&cpus, "cpus", 1, "number of vCPUs")
 	c.Flags().StringVarP(&memory, "memory", "m", "", "guest memory, in bytes or with K, M or G")
 	return c
 }
 
 func memoryCommand() *cobra.Command {
 	var yes bool
-	c := asking("memory NAME SIZE", "Ask a guest to run in some of its memory, and to give back the rest", 2, 2, "the name of a VM and a size",
+	c := asking("memory NAME SIZE", "Ask a running guest to use only part of its memory (ballooning)", 2, 2, "the name of a VM and a size",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			n, err := sizeOf("SIZE", list[1])
 			if err != nil {
@@ -81,11 +82,13 @@ func memoryCommand() *cobra.Command {
 				return a.client().SetMemory(ctx, list[0], node.MemoryRequest{Bytes: int64(n), Force: force})
 			})
 		})
-	c.Long = "The guest's balloon driver gives memory back as far as the guest can do without it, and takes it again when\n" +
-		"more is granted, up to what the VM was made with. What it has given back the hosts of both copies have, and a\n" +
-		"new backup is cloned without it. Placement counts the VM's whole memory all the same.\n\n" +
-		"This takes effect at once. Less than half of what the guest uses, or less than 128M, needs --yes."
-	c.Flags().BoolVar(&yes, "yes", false, "go ahead even if the guest may starve")
+	c.Long = "The guest's balloon driver returns as much memory as the guest can spare, down to SIZE. It takes\n" +
+		"memory back when you grant more, up to the VM's configured size. Returned memory is freed on the\n" +
+		"hosts of both copies, and is not copied to a new backup. Placement still counts the VM's full memory\n" +
+		"size.\n\n" +
+		"The change takes effect immediately. --yes is required for less than half of what the guest uses, or\n" +
+		"less than 128M."
+	c.Flags().BoolVar(&yes, "yes", false, "proceed even if the guest may run out of memory")
 	return c
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 func snapshotCommand() *cobra.Command {
-	c := &cobra.Command{Use: "snapshot", Short: "Snapshots of VMs"}
+	c := &cobra.Command{Use: "snapshot", Short: "Create, restore and manage snapshots of VMs"}
 	group(c)
 	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(), exportSnapshotCommand(), importSnapshotCommand(),
 		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and that of its snapshot",
@@ -26,7 +26,7 @@ func snapshotCommand() *cobra.Command {
 }
 
 func takeSnapshotCommand() *cobra.Command {
-	c := asking("create NAME", "Keep a VM as it is: its machine and its disks", 1, 1, "the name of a VM",
+	c := asking("create NAME", "Take a snapshot of a VM's memory and disks", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			s, err := a.client().TakeSnapshot(ctx, list[0])
 			if err != nil {
@@ -34,31 +34,34 @@ func takeSnapshotCommand() *cobra.Command {
 			}
 			return awaitSnapshot(ctx, c, a, list[0], s.Name)
 		})
-	c.Long = "The VM's backup takes the snapshot, and the VM runs on; a VM without a backup pauses briefly. If the VM is off, the\n" +
-		"host that you ask copies its disks. The snapshot is then copied to a second host in the background, and\n" +
-		"'tandem snapshot list' shows which hosts have it. It needs neither the VM nor its store: on such a host,\n" +
-		"'tandem run --snapshot PATH --disk NEWFILE' resumes it."
+	c.Long = "The VM's backup takes the snapshot while the VM keeps running; a VM without a backup pauses briefly.\n" +
+		"If the VM is off, the host on which you run the command copies its disks. The snapshot is then\n" +
+		"copied to a second host in the background, and 'tandem snapshot list' shows which hosts have it. A\n" +
+		"snapshot needs neither the VM nor its store: on a host that has it, 'tandem run --snapshot PATH\n" +
+		"--disk NEWFILE' resumes it."
 	return c
 }
 
 func restoreSnapshotCommand() *cobra.Command {
 	var q node.RestoreSnapshotRequest
 	var leave bool
-	c := asking("restore NAME SNAPSHOT", "Have a VM's disks hold again what they held in a snapshot", 2, 2, "the name of a VM and that of its snapshot",
+	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and that of its snapshot",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if err := a.client().RestoreSnapshot(ctx, list[0], list[1], q); err != nil || leave {
 				return err
 			}
 			return awaitDisks(ctx, c, a, list[0])
 		})
-	c.Long = "What was written since is lost. The VM boots from its disks, as after a power cut at the moment of the snapshot,\n" +
-		"or with --resume goes on with the programs that were running, on a host that has the snapshot. One that runs is\n" +
-		"stopped first, if --yes says so, and protected again afterwards. To keep the VM as it is, see tandem clone --snapshot."
+	c.Long = "Everything written since the snapshot is lost. The VM boots from the restored disks, as after a\n" +
+		"power cut at the moment of the snapshot. With --resume it instead continues the programs that were\n" +
+		"running, on a host that has the snapshot.\n\n" +
+		"A running VM requires --yes: it is stopped first, and is protected again afterwards. To leave the VM\n" +
+		"unchanged, use tandem clone --snapshot instead."
 	c.Example = "  tandem snapshot restore web 20261217-174512.123 --yes\n  tandem snapshot restore web 20261217-174512.123 --yes --resume"
-	c.Flags().BoolVar(&q.Stop, "yes", false, "pull the plug on a VM that runs, and start it again from the snapshot")
-	c.Flags().BoolVar(&q.Start, "start", false, "start it afterwards, though it was off")
-	c.Flags().BoolVar(&q.Resume, "resume", false, "go on with the memory that the VM had, in place of a boot")
-	c.Flags().BoolVar(&leave, "no-wait", false, "only begin it; tandem info NAME tells how far it is")
+	c.Flags().BoolVar(&q.Stop, "yes", false, "power off a running VM and start it again from the snapshot")
+	c.Flags().BoolVar(&q.Start, "start", false, "start the VM afterwards, even if it was off")
+	c.Flags().BoolVar(&q.Resume, "resume", false, "resume from the snapshot's memory instead of booting")
+	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem info NAME shows the progress")
 	return c
 }
 
@@ -67,7 +70,7 @@ func scheduleCommand() *cobra.Command {
 	var keep int
 	var at string
 	var off bool
-	c := asking("schedule NAME", "Take snapshots of a VM again and again, and delete old ones", 1, 1, "the name of a VM",
+	c := asking("schedule NAME", "Take snapshots of a VM at regular intervals, and delete old ones", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			client, set := a.client(), c.Flags().Changed
 			switch {
@@ -96,13 +99,14 @@ func scheduleCommand() *cobra.Command {
 			}
 			return a.print(c.OutOrStdout(), v.Schedule, func(w io.Writer) { describeSchedule(w, v) })
 		})
-	c.Long = "Without flags it shows the schedule. One that is due while the VM is off is taken once it runs. Snapshots that\n" +
-		"were made by hand are never deleted, nor are any as the schedule ends."
+	c.Long = "Without flags, shows the schedule. A snapshot that is due while the VM is off is taken when the VM\n" +
+		"next runs. The schedule never deletes snapshots that were taken by hand, and turning it off deletes\n" +
+		"no snapshots."
 	c.Example = "  tandem snapshot schedule web --every 24h --at 02:00 --keep 7\n  tandem snapshot schedule web\n  tandem snapshot schedule web --off"
-	c.Flags().DurationVar(&every, "every", 0, "time between two, for instance 1h or 24h")
-	c.Flags().IntVar(&keep, "keep", 7, "how many of them are kept")
-	c.Flags().StringVar(&at, "at", "", "HH:MM of the first one, by this host's clock; default: now")
-	c.Flags().BoolVar(&off, "off", false, "take no more")
+	c.Flags().DurationVar(&every, "every", 0, "interval between snapshots, for example 1h or 24h")
+	c.Flags().IntVar(&keep, "keep", 7, "number of scheduled snapshots to keep")
+	c.Flags().StringVar(&at, "at", "", "time of the first snapshot, as HH:MM by this host's clock; default: now")
+	c.Flags().BoolVar(&off, "off", false, "turn the schedule off")
 	return c
 }
 

@@ -56,9 +56,9 @@ func importSnapshotCommand() *cobra.Command {
 		"  tandem snapshot import web.snapshot --verify"
 	f := c.Flags()
 	f.StringVar(&q.Name, "name", "", "name of the VM; default: the name it had")
-	f.StringArrayVar(&q.Disks, "disk", nil, "'replicated' (the default) or the nbd:// address of a disk to be made, for each disk in order; may be repeated")
+	f.StringArrayVar(&q.Disks, "disk", nil, "'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
 	f.StringVar(&q.Network, "network", "", "network of the new VM, as for tandem create; default: the one it had")
-	f.BoolVar(&ft, "ft", false, "keep a backup of the new VM; default: as it had")
+	f.BoolVar(&ft, "ft", false, "protect the new VM with a backup; default: the setting it had")
 	f.BoolVar(&q.Start, "start", false, "start the new VM once its disks are filled")
 	f.BoolVar(&verifyOnly, "verify", false, "only check that the stream is complete and undamaged; needs no cluster")
 	return c

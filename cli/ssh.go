@@ -42,22 +42,22 @@ type shell struct {
 func sshCommand() *cobra.Command {
 	s := shell{}
 	var c *cobra.Command
-	c = asking("ssh [USER@]VM [COMMAND]", "Log in to a guest by ssh, or run a command there", 1, 1<<16, "the name of a VM",
+	c = asking("ssh [USER@]VM [COMMAND]", "Log in to a guest with SSH, or run a command in it", 1, 1<<16, "the name of a VM",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			s.ask = a
 			return s.run(ctx, list[0], list[1:])
 		})
-	c.Long = "VM is one of the cluster, or an image that tandem run runs on this host. No port forward is needed: the\n" +
-		"connection goes through the VM's switch, and outlives a failover. It ends in the host's ssh, which finds keys\n" +
-		"and options as ever; flags of this command come before the VM. The guest must have an ssh server that knows\n" +
-		"your key: tandem image build --ssh-key."
+	c.Long = "VM is a VM of the cluster, or an image that tandem run is running on this host. No port forwarding\n" +
+		"is needed: the connection goes through the VM's switch and survives a failover. The command runs the\n" +
+		"host's ssh client, which finds its keys and options as usual. Put this command's flags before VM.\n\n" +
+		"The guest needs an SSH server that accepts your key: see tandem image build --ssh-key."
 	f := c.Flags()
 	f.SetInterspersed(false) // what follows the VM is the guest's
-	f.StringVarP(&s.user, "user", "l", "root", "user of the guest")
-	f.StringVarP(&s.identity, "identity", "i", "", "file of the private key; default: ssh's own choice")
-	f.Uint16VarP(&s.port, "port", "p", sshPort, "port of the guest's ssh server")
-	f.StringVar(&s.address, "address", "", "IPv4 address of the guest; default: the one that it was seen to use")
-	f.BoolVar(&s.stdio, "stdio", false, "only connect standard input and output to the port, for ProxyCommand of ssh")
+	f.StringVarP(&s.user, "user", "l", "root", "user to log in as")
+	f.StringVarP(&s.identity, "identity", "i", "", "private key file; default: chosen by ssh")
+	f.Uint16VarP(&s.port, "port", "p", sshPort, "port of the guest's SSH server")
+	f.StringVar(&s.address, "address", "", "IPv4 address of the guest; default: the address that it was seen using")
+	f.BoolVar(&s.stdio, "stdio", false, "only connect standard input and output to the port, for use as ssh's ProxyCommand")
 	f.BoolVar(&s.dry, "dry-run", false, "print the ssh command that would be run")
 	return c
 }

@@ -82,7 +82,7 @@ func describeVM(w io.Writer, v node.VMInfo) {
 }
 
 func infoCommand() *cobra.Command {
-	return asking("info NAME", "Show a VM", 1, 1, "the name of a VM",
+	return asking("info NAME", "Show a VM's settings and status", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			v, lost, err := vmOf(ctx, a.client(), list[0])
 			if err != nil {
@@ -159,7 +159,7 @@ func ftStatus() *cobra.Command {
 			return nil
 		})
 	c.Example = "  tandem ft status web || echo not protected\n  tandem ft status web --wait 5m"
-	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait until it is protected")
+	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this long for the VM to become protected")
 	return c
 }
 

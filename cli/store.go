@@ -27,16 +27,19 @@ func storeCommand() *cobra.Command {
 	f := &storeFlags{}
 	c := &cobra.Command{
 		Use:   "store [FILE...] [--export NAME=PATH[,readonly]]",
-		Short: "Serve disks by NBD, fenced by epoch: the shared storage of a pair",
-		Long: "Serves files and block devices by standard NBD. A protected VM opens NAME@EPOCH; a newer\n" +
-			"epoch ends and drains all older connections before its first write is taken. Any NBD\n" +
-			"client may open NAME. A FILE is exported by its name without folder and extension.\n\n" +
-			"One VM has a disk at a time, and a protected one keeps it for good: see tandem store free.\n" +
-			"A disk that can't be opened is tried again, and keeps no other from being served.\n\n" +
-			"A write is answered when every host can read it here. A flush is answered when fdatasync\n" +
-			"has made all before it durable; with --flush always that is so of each write.",
+		Short: "Serve disks over NBD with fencing, as shared storage for VMs",
+		Long: "Serves files and block devices over standard NBD. Each FILE is exported under its name without the\n" +
+			"directory and extension. Any NBD client may open NAME. A protected VM opens NAME@EPOCH, where the\n" +
+			"epoch increases with each failover. The store fences the old primary: it drains and closes all\n" +
+			"connections of older epochs before it accepts the first write of a newer one.\n\n" +
+			"Only one VM can use a disk at a time, and a protected VM keeps its disk reserved until you run\n" +
+			"tandem store free. If a disk cannot be opened, the store retries it and serves the other disks\n" +
+			"meanwhile.\n\n" +
+			"A write is acknowledged when every host can read it from the store. A flush is acknowledged when\n" +
+			"fdatasync has made all earlier writes durable. With --flush always, each write is durable before it\n" +
+			"is acknowledged.",
 		Example: "  tandem store --listen 127.0.0.1:10809 --export web=/var/lib/tandem/web.raw\n" +
-			"  tandem store --listen 10.0.0.5:10809 --folder /srv/disks\n" +
+			"  tandem store --listen 10.0.0.5:10809 --dir /srv/disks\n" +
 			"  tandem store certs /etc/tandem/store --host 10.0.0.5\n" +
 			"  tandem store --listen 10.0.0.5:10809 --tls /etc/tandem/store --state /var/lib/tandem web.raw --export db=/dev/vg0/db,cd=/srv/debian.iso,readonly",
 		Args: cobra.ArbitraryArgs,
@@ -54,20 +57,20 @@ func storeCommand() *cobra.Command {
 		},
 	}
 	fs := c.Flags()
-	fs.StringVar(&f.listen, "listen", "127.0.0.1:10809", "HOST:PORT or path of a Unix socket")
-	fs.StringArrayVar(&f.exports, "export", nil, "NAME=PATH of a file or block device, more after commas; ',readonly' after one, or ',format=raw' to serve a file byte by byte that is of another format; may be repeated")
-	fs.StringVar(&f.folder, "folder", "", "folder whose disks are served too, NAME.raw, .img and .iso, as they come and go: links count")
-	fs.StringVar(&f.state, "state", "", "folder for the newest epochs; default beside each file; a block device needs one")
+	fs.StringVar(&f.listen, "listen", "127.0.0.1:10809", "HOST:PORT or Unix socket path to listen on")
+	fs.StringArrayVar(&f.exports, "export", nil, "file or block device to serve, as NAME=PATH; separate several with commas; append ',readonly', or ',format=raw' to serve the raw bytes of a file in another format; may be repeated")
+	fs.StringVar(&f.folder, "folder", "", "also serve the NAME.raw, .img and .iso files and links in this directory, as they are added and removed; alias: --dir")
+	fs.StringVar(&f.state, "state", "", "directory that records each disk's newest epoch; default: next to each file; required for a block device")
 	fs.StringVar(&f.tls, "tls", "", serverFolder)
-	fs.StringVar(&f.flush, "flush", flushAsked, "when data is made durable by fdatasync: asked (as a client flushes) or always (at each write)")
-	fs.StringVar(&f.io, "io", ioCached, "cached (by this host's page cache) or direct (past it)")
-	fs.BoolVar(&f.unprotected, "allow-unprotected", false, "admit connections without an epoch even after a protected one")
+	fs.StringVar(&f.flush, "flush", flushAsked, "when to make data durable with fdatasync: asked (when a client flushes) or always (on every write)")
+	fs.StringVar(&f.io, "io", ioCached, "I/O mode: cached (use this host's page cache) or direct (bypass it)")
+	fs.BoolVar(&f.unprotected, "allow-unprotected", false, "accept connections without an epoch even after a protected VM has used the disk")
 	c.AddCommand(storeListCommand(), storeCreateCommand(), storeResizeCommand(), storeDeleteCommand(), storeFreeCommand(), storeCertsCommand())
 	return c
 }
 
 // serverFolder describes --tls of a store or a switch.
-const serverFolder = "folder with ca-cert.pem, server-cert.pem and server-key.pem: clients must use TLS and have a certificate of this CA"
+const serverFolder = "directory with ca-cert.pem, server-cert.pem and server-key.pem; clients must then use TLS with a certificate from this CA"
 
 // The policies of --flush.
 const (
@@ -134,13 +137,13 @@ func storeFreeCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "free DISK",
-		Short: "Let another VM have a disk whose VM is gone for good",
-		Long: "A store keeps the disk of a protected VM for that VM, also while it is off: another one, or one of\n" +
-			"the same name in a cluster that was made anew, is refused. This gives the disk up, for the next VM that\n" +
-			"is started with it. Its data stay. It is refused while somebody uses the disk; a copy of the old VM that\n" +
-			"comes back later is shut out.\n\n" +
+		Short: "Release the disk of a VM that no longer exists, so that another VM can use it",
+		Long: "A store reserves a protected VM's disk for that VM, even while the VM is off. It refuses any other\n" +
+			"VM, including one of the same name in a recreated cluster. This command releases the disk for the\n" +
+			"next VM that starts with it, and keeps its data. The command is refused while the disk is in use. A\n" +
+			"copy of the old VM that returns later is fenced off.\n\n" +
 			"The store drops the connection of a VM whose host has been silent for 10 seconds. With --force it\n" +
-			"disconnects everybody at once: a VM that is still running loses the disk, as in a power cut.",
+			"disconnects all clients immediately: a VM that is still running loses the disk, as in a power cut.",
 		Example: "  tandem store free nbd://10.0.0.5/web",
 		Args:    args(1, 1, "the nbd:// address of a disk"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -175,7 +178,7 @@ func storeFreeCommand() *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "disconnect whoever still uses the disk")
+	c.Flags().BoolVar(&force, "force", false, "disconnect any client that still uses the disk")
 	return c
 }
 
@@ -183,11 +186,11 @@ func storeCertsCommand() *cobra.Command {
 	var hosts []string
 	c := &cobra.Command{
 		Use:   "certs FOLDER --host NAME",
-		Short: "Make certificates for a store and its clients",
-		Long: "Makes a CA and two certificates under the names that QEMU, libnbd and nbdkit look for. The\n" +
-			"store needs ca-cert.pem, server-cert.pem and server-key.pem; a client needs ca-cert.pem,\n" +
-			"client-cert.pem and client-key.pem, and names their folder in its address:\n" +
-			"nbds://HOST/EXPORT?tls-certificates=FOLDER. Keep ca-key.pem where it is safe.",
+		Short: "Create TLS certificates for a store and its clients",
+		Long: "Creates a CA and two certificates, with the file names that QEMU, libnbd and nbdkit expect. The\n" +
+			"store needs ca-cert.pem, server-cert.pem and server-key.pem. A client needs ca-cert.pem,\n" +
+			"client-cert.pem and client-key.pem, and names their directory in the disk's address:\n" +
+			"nbds://HOST/EXPORT?tls-certificates=DIRECTORY. Keep ca-key.pem in a safe place.",
 		Example: "  tandem store certs /etc/tandem/store --host 10.0.0.5 --host store.example",
 		Args:    args(1, 1, "a folder"),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -64,8 +64,8 @@ func told(ctx context.Context, c *cobra.Command, o *output, disk, what string) e
 }
 
 func storeCreateCommand() *cobra.Command {
-	return aboutDisk("create DISK SIZE", "Make an empty disk in a store that serves",
-		"Makes NAME.raw in the store's --folder and serves it at once. It takes space as it is written to.\n"+
+	return aboutDisk("create DISK SIZE", "Create an empty disk in a running store",
+		"Creates NAME.raw in the store's --dir (--folder) and serves it immediately.\nThe file takes up space only as it is written.\n"+
 			"tandem create NAME --disk DISK --disk-size SIZE does the same for a new VM.",
 		"  tandem store create nbd://10.0.0.5/data 20G\n  tandem disk attach web nbd://10.0.0.5/data", 2, 2, "the nbd:// address of a disk to be, and its size",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
@@ -81,8 +81,8 @@ func storeCreateCommand() *cobra.Command {
 }
 
 func storeResizeCommand() *cobra.Command {
-	return aboutDisk("resize DISK SIZE", "Make a disk of a store larger",
-		"For a disk that no VM runs with. A guest that uses it is told by tandem disk resize, which makes it larger, too.",
+	return aboutDisk("resize DISK SIZE", "Grow a disk in a store",
+		"Use this for a disk that no running VM uses. Otherwise use tandem disk resize, which grows the disk\nand also notifies the guest.",
 		"  tandem store resize nbd://10.0.0.5/data 40G", 2, 2, "the nbd:// address of a disk, and a size",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			n, err := sizeOf("SIZE", list[1])
@@ -98,9 +98,9 @@ func storeResizeCommand() *cobra.Command {
 
 func storeDeleteCommand() *cobra.Command {
 	var yes bool
-	c := aboutDisk("delete DISK", "Delete a disk of a store, with all that is on it",
-		"For disks of the store's --folder that nobody uses. One that belongs to a protected VM, also while that is off,\n"+
-			"is deleted with --yes only.",
+	c := aboutDisk("delete DISK", "Delete a disk and all its data from a store",
+		"Deletes an unused disk from the store's --dir (--folder). If the disk belongs to a protected VM,\n"+
+			"even one that is off, --yes is required.",
 		"  tandem store delete nbd://10.0.0.5/data", 1, 1, "the nbd:// address of a disk",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			d, owner, err := look(ctx, list[0])
@@ -115,12 +115,12 @@ func storeDeleteCommand() *cobra.Command {
 			}
 			return o.print(c.OutOrStdout(), d, func(w io.Writer) { fmt.Fprintf(w, "%s is deleted\n", list[0]) })
 		})
-	c.Flags().BoolVar(&yes, "yes", false, "the disk is meant to be deleted, though it belongs to a VM")
+	c.Flags().BoolVar(&yes, "yes", false, "delete the disk even if it belongs to a VM")
 	return c
 }
 
 func storeListCommand() *cobra.Command {
-	return aboutDisk("list STORE", "List the disks of a store, and whose they are", "",
+	return aboutDisk("list STORE", "List a store's disks and the VMs that they belong to", "",
 		"  tandem store list nbd://10.0.0.5\n  tandem store list 'nbds://10.0.0.5?tls-certificates=/etc/tandem/store'", 1, 1, "the nbd:// address of a store",
 		func(ctx context.Context, c *cobra.Command, o *output, args []string) error {
 			names, err := nbd.List(ctx, args[0])

@@ -19,7 +19,7 @@ import (
 // HTTP API.
 func tokenCommand() *cobra.Command {
 	withdraw := false
-	c := asking("token", "Print a token that lets hosts join for a day; the commands below are about tokens of the HTTP API", 0, 0, "no arguments",
+	c := asking("token", "Print a join token that is valid for one day; the subcommands manage API tokens", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			if withdraw {
 				return a.client().WithdrawTokens(ctx)
@@ -27,7 +27,7 @@ func tokenCommand() *cobra.Command {
 			token, err := a.client().Token(ctx)
 			return tellToken(c.OutOrStdout(), a, token, err)
 		})
-	c.Flags().BoolVar(&withdraw, "withdraw", false, "print none, and let nobody join with those that were printed before")
+	c.Flags().BoolVar(&withdraw, "withdraw", false, "invalidate all join tokens printed so far, instead of printing one")
 	c.AddCommand(tokenCreate(),
 		asking("list", "List the tokens of the HTTP API", 0, 0, "no arguments",
 			func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
@@ -67,7 +67,7 @@ func tokenCreate() *cobra.Command {
 	var role string
 	var q node.TokenRequest
 	var expires time.Duration
-	c := asking("create --role ROLE", "Make a token of the HTTP API and the dashboard", 0, 0, "no arguments",
+	c := asking("create --role ROLE", "Create a token for the HTTP API and the dashboard", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) (err error) {
 			if role == "" {
 				return usageError{errors.New("--role is missing: choose view, operate or admin")}
@@ -85,12 +85,14 @@ func tokenCreate() *cobra.Command {
 			}
 			return a.print(c.OutOrStdout(), t, func(w io.Writer) { fmt.Fprintln(w, t.Text) })
 		})
-	c.Long = "view looks; operate starts, stops, moves and evacuates as well, and joins consoles, where many\n" +
-		"guests have a root's shell, unless --no-console is given; admin makes and deletes VMs, hosts and tokens. The token is printed once, and kept nowhere: the cluster has a hash of it."
+	c.Long = "The view role has read-only access. The operate role can also start, stop and migrate VMs, evacuate\n" +
+		"hosts and, unless --no-console is given, open consoles, where many guests offer a root shell. The\n" +
+		"admin role can also create and delete VMs, hosts and tokens.\n\n" +
+		"The token is printed only once. The cluster stores only its hash."
 	f := c.Flags()
 	f.StringVar(&role, "role", "", "view, operate or admin")
-	f.StringVar(&q.Name, "name", "", "whose it is, for people; default: the role")
-	f.BoolVar(&q.NoConsole, "no-console", false, "an operator who may work with VMs, and not look into them")
-	f.DurationVar(&expires, "expires", 0, "life of the token, 24h say; default: until it is revoked")
+	f.StringVar(&q.Name, "name", "", "label that says who the token is for; default: the role")
+	f.BoolVar(&q.NoConsole, "no-console", false, "let an operator manage VMs but not open their consoles")
+	f.DurationVar(&expires, "expires", 0, "lifetime of the token, for example 24h; default: valid until revoked")
 	return c
 }

@@ -289,7 +289,7 @@ func bars(list []node.Sample) string {
 func topCommand() *cobra.Command {
 	var once bool
 	var p past
-	c := asking("top [VM]", "Watch the cluster, or see how a VM did in the last hours and weeks", 0, 1, "one VM at most",
+	c := asking("top [VM]", "Monitor the cluster, or show a VM's history over hours or weeks", 0, 1, "one VM at most",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if len(list) == 1 {
 				return p.print(ctx, c.OutOrStdout(), a, list[0])
@@ -308,13 +308,14 @@ func topCommand() *cobra.Command {
 			}
 			return watch(ctx, a.client(), v, out)
 		})
-	c.Long = "Follows the cluster as the daemon of this host tells it, those VMs first that need somebody. q leaves.\n" +
-		"Without a terminal, or with --once, what is known now is printed.\n\n" +
-		"With a VM it prints how that did: means and peaks of what the guest used, of the execution lag, and the parts of the\n" +
-		"time in which it was protected and its service answered. The guest's CPUs share one CPU of the host, which is 100%."
-	c.Flags().BoolVar(&once, "once", false, "print once, and end")
-	c.Flags().DurationVar(&p.ago, "since", 24*time.Hour, "of a VM: how long ago to begin, up to 31 days (744h)")
-	c.Flags().IntVar(&p.points, "points", 24, "of a VM: lines at most")
+	c.Long = "Shows a live view of the cluster as this host's daemon reports it, with the VMs that need attention\n" +
+		"first. Press q to quit. Without a terminal, or with --once, it prints the current state and exits.\n\n" +
+		"With VM, it prints that VM's history: the average and peak of the guest's resource use and of the\n" +
+		"backup's execution lag, and the share of time in which the VM was protected and its service\n" +
+		"answered. The guest's vCPUs share one host CPU, which counts as 100%."
+	c.Flags().BoolVar(&once, "once", false, "print once and exit")
+	c.Flags().DurationVar(&p.ago, "since", 24*time.Hour, "with VM: how far back to start, up to 31 days (744h)")
+	c.Flags().IntVar(&p.points, "points", 24, "with VM: maximum number of lines")
 	return c
 }
 

@@ -53,23 +53,23 @@ type vmFlags struct {
 }
 
 func (v *vmFlags) add(f *pflag.FlagSet) {
-	f.IntVar(&v.cpus, "cpus", 1, "number of processors")
+	f.IntVar(&v.cpus, "cpus", 1, "number of vCPUs")
 	f.StringVarP(&v.memory, "memory", "m", "512M", "guest memory, in bytes or with K, M or G")
-	f.StringVar(&v.target, "memory-target", "", "how much of that the guest is asked to run in; it gives back the rest as far as it can")
+	f.StringVar(&v.target, "memory-target", "", "ask the guest to use only this much of its memory, and to return as much of the rest as it can")
 	f.Var(&v.mmu, "mmu", mmuUsage)
 	f.Uint32Var((*uint32)(&v.version), "machine-version", 0, versionUsage)
 	f.BoolVar(&v.avx512, "avx512", false, avx512Usage)
-	f.StringVar(&v.kernel, "kernel", "", "Linux kernel to boot: the Image of one for riscv64, the vmlinuz of one for amd64")
+	f.StringVar(&v.kernel, "kernel", "", "Linux kernel to boot: an Image file for riscv64, or a vmlinuz file for amd64")
 	f.StringVar(&v.initrd, "initrd", "", "initial RAM disk")
 	f.StringVar(&v.append, "append", "", "kernel command line")
-	f.StringVar(&v.firmware, "firmware", "", "OpenSBI or U-Boot to start in M-mode")
-	f.StringVar(&v.elf, "elf", "", "bare-metal ELF program to run in M-mode")
-	f.StringArrayVar(&v.disks, "disk", nil, "FILE or nbd://HOST:PORT/EXPORT, nbds:// with TLS, or empty for a drive that a disk can be put into later; may be repeated")
-	f.StringVar(&v.network, "network", "user", "user, switch:ADDRESS[?tls-certificates=FOLDER], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none")
-	f.StringArrayVar(&v.forwards, "forward", nil, "HOST:PORT:GUESTPORT, a TCP port of the host for the guest's; may be repeated")
-	f.StringVar(&v.terminal, "terminal", terminalUART, "the guest's console that is ours: uart (ttyS0) or virtio (hvc0)")
+	f.StringVar(&v.firmware, "firmware", "", "RISC-V firmware (OpenSBI or U-Boot) to start in M-mode")
+	f.StringVar(&v.elf, "elf", "", "bare-metal RISC-V ELF program to run in M-mode")
+	f.StringArrayVar(&v.disks, "disk", nil, "FILE, nbd://HOST:PORT/EXPORT (nbds:// for TLS), or empty for a drive to attach a disk to later; may be repeated")
+	f.StringVar(&v.network, "network", "user", "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none")
+	f.StringArrayVar(&v.forwards, "forward", nil, "forward a TCP port of the host to the guest, as HOST:PORT:GUESTPORT; may be repeated")
+	f.StringVar(&v.terminal, "terminal", terminalUART, "guest console to connect to: uart (ttyS0) or virtio (hvc0)")
 	v.engine.add(f)
-	f.StringVar(&v.name, "name", "vm", "name of the VM; its MAC address follows from it")
+	f.StringVar(&v.name, "name", "vm", "name of the VM, from which its MAC address is derived")
 }
 
 // vm is what the flags come to.

@@ -26,24 +26,24 @@ func vmCommands() []*cobra.Command {
 			return a.client().ChangeVM(ctx, list[0], q)
 		})
 	}
-	ft := &cobra.Command{Use: "ft", Short: "Fault tolerance of a VM"}
+	ft := &cobra.Command{Use: "ft", Short: "Manage a VM's fault tolerance (FT)"}
 	group(ft)
 	ft.AddCommand(
-		change("enable", "Keep a backup of a VM that could go on at any moment", node.VMChange{FT: &yes}),
-		change("disable", "End a VM's backup, and make no other", node.VMChange{FT: &no}),
+		change("enable", "Protect a VM with a backup that can take over at any moment", node.VMChange{FT: &yes}),
+		change("disable", "Stop a VM's backup and run the VM unprotected", node.VMChange{FT: &no}),
 		ftStatus(), testFailover(),
-		moveCommand("migrate-backup", "Move a VM's backup to another host", "A pair has one backup at a time: the old one ends before the new one is cloned, so the VM is\n"+
-			"unprotected while it is copied. Move to a host that is known to be good.", "backup"))
-	disk := &cobra.Command{Use: "disk", Short: "Disks of a VM"}
+		moveCommand("migrate-backup", "Move a VM's backup to another host", "A VM has one backup at a time. The old backup stops before the new one is created, so the VM is\n"+
+			"unprotected while it is copied. Choose a host that you know is healthy.", "backup"))
+	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), listDisksCommand(), deleteDiskCommand())
 	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, snapshotCommand(),
 		startCommand(),
-		change("stop", "Pull the plug on a VM", node.VMChange{Power: &no}),
+		change("stop", "Power off a VM immediately, without shutting down the guest", node.VMChange{Power: &no}),
 		deleteCommand(),
-		moveCommand("migrate", "Move a running VM to another host", "The backup takes over if it is on that host; else it is moved there first, and a VM without FT is copied.\n"+
-			"Connections stay open. A VM with FT is protected again by a new backup afterwards.", "primary"),
-		atOnce("reset", "Press a VM's reset button"),
+		moveCommand("migrate", "Move a running VM to another host (live migration)", "If the VM's backup is on the target host, it takes over; otherwise it is moved there first.\nA VM without FT is copied to the target host.\n"+
+			"Network connections stay open. Afterwards, a VM with FT gets a new backup.", "primary"),
+		atOnce("reset", "Reset a VM immediately, like pressing its reset button"),
 		shutdownCommand(), memoryCommand(),
 		consoleCommand(), sshCommand(), listCommand(), infoCommand(), eventsCommand(), ft}
 }
@@ -56,7 +56,7 @@ func createCommand() *cobra.Command {
 	var drives uint8
 	var dry bool
 	var wait portWait
-	c := asking("create NAME", "Make a VM in the cluster", 1, 1, "a name",
+	c := asking("create NAME", "Create a VM in the cluster", 1, 1, "a name",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Name = list[0]
 			if memory != "" {
@@ -123,34 +123,38 @@ func createCommand() *cobra.Command {
 			}
 			return wait.await(ctx, c.OutOrStdout(), a, q.Name)
 		})
-	c.Long = "With two servers and a witness, give the VM a replicated disk and a tap on a bridge that both servers have: it then\n" +
-		"depends on no single machine. The first replicated disk is filled from the image and is as large as the image's\n" +
-		"disk, unless a size is given. Further ones start empty and need a size. With --ft the VM has a backup on a second host."
+	c.Long = "Creates a VM in the cluster from an image or a kernel. The VM stays off until you run tandem start,\n" +
+		"unless you give --start. With --ft it is fault tolerant: a backup runs on a second host and takes\n" +
+		"over if the primary's host fails.\n\n" +
+		"With two servers and a witness, give the VM a replicated disk and a tap device on a bridge that both\n" +
+		"servers have. The VM then has no single point of failure. The first replicated disk is filled from\n" +
+		"the image, and is as large as the image's disk unless you give a size. Additional disks start empty\n" +
+		"and need a size."
 	f := c.Flags()
-	f.BoolVar(&dry, "dry-run", false, "make none, but say where it would start, or why it would not")
-	f.StringVar(&s.Image, "image", "", "name of an image, or the path of its directory, on any one host")
-	f.StringVar(&s.Kernel, "kernel", "", "path of a Linux kernel to boot, on any one host")
+	f.BoolVar(&dry, "dry-run", false, "create nothing; only show where the VM would start, or why it could not")
+	f.StringVar(&s.Image, "image", "", "name of an image, or the path of its directory; only one host needs to have it")
+	f.StringVar(&s.Kernel, "kernel", "", "path of a Linux kernel to boot; only one host needs to have it")
 	f.StringVar(&s.Initrd, "initrd", "", "initial RAM disk")
 	f.StringVar(&s.Append, "append", "", "kernel command line")
-	f.StringVar(&s.Firmware, "firmware", "", "OpenSBI or U-Boot to start in M-mode")
+	f.StringVar(&s.Firmware, "firmware", "", "RISC-V firmware (OpenSBI or U-Boot) to start in M-mode")
 	f.IntVar(&s.CPUs, "cpus", 1, "number of vCPUs")
 	f.BoolVar(&s.AVX512, "avx512", false, avx512Usage)
 	f.StringVarP(&memory, "memory", "m", "512M", "guest memory, in bytes or with K, M or G")
-	f.StringArrayVar(&s.Disks, "disk", nil, "replicated, for a copy on each host of the VM (',flush=one' does not wait for the backup's); nbd://HOST:PORT/EXPORT of a tandem store, nbds:// with TLS; or block:DEVICE, a shared device with persistent reservations. ',size=20G' after a disk is its --disk-size. May be repeated")
-	f.Uint8Var(&drives, "drives", 2, "empty drives, into which disk attach puts disks while the VM runs")
+	f.StringArrayVar(&s.Disks, "disk", nil, "replicated, for a copy on each of the VM's hosts (with ',flush=one' a flush does not wait for the backup's copy); nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; append ',size=20G' to set this disk's --disk-size; may be repeated")
+	f.Uint8Var(&drives, "drives", 2, "number of empty drives, for adding disks with tandem disk attach while the VM runs")
 	f.StringVar(&diskSize, "disk-size", "", "size of the disks that are created, replicated or in a store; the first one is filled from the image")
-	f.StringVar(&s.Network, "network", "none", "switch:ADDRESS[?tls-certificates=FOLDER], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none")
-	f.StringVar(&s.Terminal, "terminal", "", "the guest's console that is kept: uart (ttyS0) or virtio (hvc0)")
-	f.StringVar(&s.Engine, "engine", "", "interpreter or jit")
-	f.DurationVar(&timeout, "timeout", 300*time.Millisecond, "detection timeout")
+	f.StringVar(&s.Network, "network", "none", "network connection: switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none")
+	f.StringVar(&s.Terminal, "terminal", "", "guest console to connect to and log: uart (ttyS0) or virtio (hvc0)")
+	f.StringVar(&s.Engine, "engine", "", "execution engine: interpreter or jit")
+	f.DurationVar(&timeout, "timeout", 300*time.Millisecond, "how long the other copy may be silent before it is considered failed")
 	f.DurationVar(&maxLag, "max-lag", defaultLag, maxLagUsage)
-	f.BoolVar(&q.FT, "ft", false, "keep a backup that could go on at any moment")
-	f.BoolVar(&q.Start, "start", false, "start it at once")
+	f.BoolVar(&q.FT, "ft", false, "enable fault tolerance: run a backup that can take over at any moment")
+	f.BoolVar(&q.Start, "start", false, "start the VM immediately")
 	wait.add(f)
-	f.StringVar(&s.Host, "host", "", "preferred host for its start")
-	f.StringArrayVar(&s.Labels, "label", nil, "label that its hosts must have; may be repeated")
-	f.StringArrayVar(&s.Groups, "group", nil, "anti-affinity group: no two primaries of one on a host; may be repeated")
-	f.StringVar(&s.Spread, "spread", "prefer", "failure domains of the copies: prefer, or require different ones")
+	f.StringVar(&s.Host, "host", "", "preferred host to start the VM on")
+	f.StringArrayVar(&s.Labels, "label", nil, "label that the VM's hosts must have; may be repeated")
+	f.StringArrayVar(&s.Groups, "group", nil, "anti-affinity group: primaries in the same group never share a host; may be repeated")
+	f.StringVar(&s.Spread, "spread", "prefer", "whether the two copies run in different failure domains: prefer or require")
 	return c
 }
 

@@ -22,8 +22,8 @@ type portWait struct {
 }
 
 func (p *portWait) add(f *pflag.FlagSet) {
-	f.Uint16Var(&p.port, "wait-port", 0, "wait until the guest answers at this TCP port")
-	f.DurationVar(&p.most, "wait-time", 5*time.Minute, "how long --wait-port waits at most")
+	f.Uint16Var(&p.port, "wait-port", 0, "wait until the guest answers on this TCP port")
+	f.DurationVar(&p.most, "wait-time", 5*time.Minute, "maximum time to wait for --wait-port")
 }
 
 // check refuses a VM that no port can be reached of.
@@ -94,8 +94,9 @@ func startCommand() *cobra.Command {
 		}
 		return wait.await(ctx, c.OutOrStdout(), a, list[0])
 	})
-	c.Long = "A VM with replicated disks starts only on a host whose copy of them is current. If that host is lost for good,\n" +
-		"--from-stale starts it from an older copy: it first says what would be lost, and does nothing without --yes."
+	c.Long = "A VM with replicated disks starts only on a host whose copy of them is current. If that host is\n" +
+		"permanently lost, --from-stale starts the VM from an older copy. The command first reports what\n" +
+		"would be lost, and does nothing without --yes."
 	wait.add(c.Flags())
 	stale.add(c)
 	return c
