@@ -60,6 +60,7 @@ func storeCommand() *cobra.Command {
 	fs.StringVar(&f.listen, "listen", "127.0.0.1:10809", "HOST:PORT or Unix socket path to listen on")
 	fs.StringArrayVar(&f.exports, "export", nil, "file or block device to serve, as NAME=PATH; separate several with commas; append ',readonly', or ',format=raw' to serve the raw bytes of a file in another format; may be repeated")
 	fs.StringVar(&f.folder, "folder", "", "also serve the NAME.raw, .img and .iso files and links in this directory, as they are added and removed; alias: --dir")
+	aliasFlag(fs, "dir", "folder")
 	fs.StringVar(&f.state, "state", "", "directory that records each disk's newest epoch; default: next to each file; required for a block device")
 	fs.StringVar(&f.tls, "tls", "", serverFolder)
 	fs.StringVar(&f.flush, "flush", flushAsked, "when to make data durable with fdatasync: asked (when a client flushes) or always (on every write)")
