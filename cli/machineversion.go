@@ -26,9 +26,9 @@ func (v machineVersion) check() error {
 type mmuMode string
 
 const (
-	oldMMU      = "sv57" // of version 6, which help prints behind mmuUsage
+	defaultMMU  = "sv48" // of the newest machine version; only help shows it
 	avx512Usage = "give an x86-64 guest AVX-512, for faster cryptography and mathematics on hosts that support it"
-	mmuUsage    = "largest address translation mode: sv39, sv48 or sv57; not given, it is sv48, for OpenJDK refuses sv57, and with --machine-version 6 it has the old"
+	mmuUsage    = "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57; OpenJDK refuses sv57, which --machine-version 6 implies"
 )
 
 var _ pflag.Value = (*mmuMode)(nil)
@@ -40,7 +40,7 @@ func (m *mmuMode) Set(s string) error {
 }
 
 // String implements pflag.Value.
-func (m *mmuMode) String() string { return orElse(string(*m), oldMMU) }
+func (m *mmuMode) String() string { return orElse(string(*m), defaultMMU) }
 
 // Type implements pflag.Value.
 func (m *mmuMode) Type() string { return "string" }
