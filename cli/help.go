@@ -49,6 +49,7 @@ var examples = map[string]string{
 	"tandem cluster dead":     "  tandem cluster dead a",
 	"tandem cluster remove":   "  tandem cluster remove a",
 	"tandem cluster confirm":  "  tandem cluster confirm",
+	"tandem cluster events":   "  tandem cluster events",
 
 	"tandem create": "  tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0\n" +
 		"  tandem create db --image db --disk replicated,size=20G --disk replicated,size=500G --ft --network tap:db0,bridge=br0\n" +
