@@ -13,7 +13,7 @@ var ofDisks = []mutant{
 	{"disks: the loser of a claim has a current copy", "registry/storage.go",
 		"c.Epoch == cl.Epoch && c.Owner == cl.Owner", "c.Epoch == cl.Epoch", "./node", "TestCurrentHosts", ""},
 	{"disks: a backup is dismissed without a claim", "replica/clone.go",
-		"r.ft.ClaimToDismiss(r.anyTracked())", "r.ft.ClaimToDismiss(false)", "./sim/vopr", "TestSeeds", "-seeds 300"},
+		"r.ft.ClaimToDismiss(r.anyTracked())", "r.ft.ClaimToDismiss(false)", "./replica", "TestCurrentBackup", "-seeds 20"},
 	{"disks: a backup is current before it has caught up", "replica/follow.go",
 		"	r.pair()\n", "	r.pair()\n	r.synchronized(r.ft.Status().Epoch)\n", "./replica", "TestCurrentBackup", "-seeds 20"},
 	{"disks: a backup is current although flushes don't wait for it", "replica/tracked.go",
