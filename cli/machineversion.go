@@ -26,9 +26,9 @@ func (v machineVersion) check() error {
 type mmuMode string
 
 const (
-	defaultMMU  = "sv48" // of the newest machine version; only help shows it
+	oldMMU      = "sv57" // of version 6, which help prints behind mmuUsage
 	avx512Usage = "give an x86-64 guest AVX-512, for faster cryptography and mathematics on hosts that support it"
-	mmuUsage    = "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57; OpenJDK refuses sv57, which --machine-version 6 implies"
+	mmuUsage    = "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57; a new machine gets sv48, because OpenJDK refuses sv57, and only --machine-version 6 keeps the old"
 )
 
 var _ pflag.Value = (*mmuMode)(nil)
@@ -40,7 +40,7 @@ func (m *mmuMode) Set(s string) error {
 }
 
 // String implements pflag.Value.
-func (m *mmuMode) String() string { return orElse(string(*m), defaultMMU) }
+func (m *mmuMode) String() string { return orElse(string(*m), oldMMU) }
 
 // Type implements pflag.Value.
 func (m *mmuMode) Type() string { return "string" }

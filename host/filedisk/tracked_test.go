@@ -77,7 +77,8 @@ func (f *trackedFile) survey(paired bool) changes.Bitmap {
 // write is settled. A copy without a common pairing is surveyed for its data.
 func TestIntents(t *testing.T) {
 	f := newTrackedFile(t)
-	f.Pair(7)
+	f.intents.with(func(s *changes.Set) { s.Pair(7) }) // Pair would save in the background, and so perhaps the writes too
+	f.must(f.intents.save(0))
 	f.write(1, 3<<20)
 	f.write(2, 40<<20)
 	stored, err := os.ReadFile(f.path + IntentsSuffix)
