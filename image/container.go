@@ -5,7 +5,6 @@ package image
 import (
 	"archive/tar"
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/sha256"
 	_ "embed"
@@ -25,6 +24,7 @@ import (
 
 	"tandem/image/deb"
 	"tandem/image/ext4"
+	"tandem/unpack"
 )
 
 //go:embed files/container-init
@@ -106,15 +106,12 @@ func (r *rootfs) layer(ctx context.Context, l v1.Layer, t Task) error {
 	defer packed.Close()
 	h := sha256.New()
 	in := bufio.NewReaderSize(io.TeeReader(packed, io.MultiWriter(h, taskWriter{t})), 64<<10)
-	head, _ := in.Peek(4)
-	kind := ""
-	switch {
-	case bytes.HasPrefix(head, []byte{0x1f, 0x8b}):
-		kind = ".gz"
-	case bytes.HasPrefix(head, []byte{0x28, 0xb5, 0x2f, 0xfd}):
-		kind = ".zst"
+	head, _ := in.Peek(unpack.MagicSize)
+	format := unpack.Detect(head)
+	if format != unpack.Gzip && format != unpack.Zstd {
+		format = unpack.None // a plain tar begins with a file name, which can look like any magic
 	}
-	plain, err := deb.Decompress(kind, in)
+	plain, err := format.Open(in)
 	if err != nil {
 		return err
 	}

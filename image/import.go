@@ -18,6 +18,7 @@ import (
 	"tandem/image/deb"
 	"tandem/image/part"
 	"tandem/image/qcow2"
+	"tandem/unpack"
 )
 
 // Boot says how an imported disk starts.
@@ -88,18 +89,6 @@ func Import(ctx context.Context, o ImportOptions) (*Image, error) {
 	})
 }
 
-// packedDisks are what people have before they unpack it.
-var packedDisks = []struct{ magic, kind, command string }{
-	{"\x1f\x8b", "packed with gzip", "gunzip"},
-	{"\xfd7zXZ\x00", "packed with xz", "unxz"},
-	{"(\xb5/\xfd", "packed with zstd", "unzstd"},
-	{"BZh", "packed with bzip2", "bunzip2"},
-	{"PK\x03\x04", "a zip archive", "unzip"},
-	{"\x04\x22\x4d\x18", "packed with lz4", "unlz4"},
-	{"7z\xbc\xaf\x27\x1c", "a 7z archive", "7z x"},
-	{"Rar!", "a RAR archive", "unrar x"},
-}
-
 // openDisk tells qcow2 from raw.
 func openDisk(f *os.File) (disk, error) {
 	st, err := f.Stat()
@@ -119,10 +108,12 @@ func openDisk(f *os.File) (disk, error) {
 		return nil, why(err)
 	}
 	head = head[:n]
-	for _, p := range packedDisks {
-		if bytes.HasPrefix(head, []byte(p.magic)) {
-			return nil, fmt.Errorf("it is %s: unpack it first, with %s", p.kind, p.command)
-		}
+	switch format := unpack.Detect(head); format {
+	case unpack.Gzip, unpack.XZ, unpack.Zstd, unpack.Bzip2, unpack.LZ4:
+		return nil, fmt.Errorf("it is packed with %s: unpack it first, with %s", format, format.Command())
+	case unpack.Zip, unpack.SevenZip, unpack.RAR:
+		return nil, fmt.Errorf("it is a %s archive: unpack it first, with %s", format, format.Command())
+	default: // no disk is distributed in the other formats
 	}
 	for _, o := range otherDisks {
 		if len(head) > o.at && bytes.HasPrefix(head[o.at:], []byte(o.magic)) {

@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 
-	"tandem/image/boot"
 	"tandem/image/deb"
 	"tandem/image/ext4"
 	"tandem/image/part"
+	"tandem/unpack"
 )
 
 // found is what starts an imported disk.
@@ -186,7 +186,7 @@ func load(v volume, dir string, k kernel, arch Arch) (*found, error) {
 		return nil, err
 	}
 	f := &found{version: k.version}
-	kernel, initrd, args, packed := boot.Unified(b)
+	kernel, initrd, args, packed := unpack.Unified(b)
 	if packed {
 		b, f.initrd, f.append = kernel, initrd, args
 	}

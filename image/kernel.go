@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"cmp"
 	"debug/elf"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -16,10 +15,11 @@ import (
 	"strings"
 
 	"tandem/image/deb"
+	"tandem/unpack"
 )
 
 const (
-	maxKernel  = 256 << 20
+	maxKernel  = unpack.MaxKernel
 	maxModule  = 64 << 20
 	maxModules = 1 << 30 // all of them, as the package has them
 )
@@ -204,57 +204,23 @@ func (m module) dependencies() (needs, before []string) {
 	return needs, before
 }
 
-// Offsets and magics of a kernel's header (Documentation/arch/riscv/boot-image-header.rst)
-// and of the EFI zboot wrapper (drivers/firmware/efi/libstub/zboot-header.S).
+// The magic of a kernel's header (Documentation/arch/riscv/boot-image-header.rst).
 const (
 	imageMagicAt = 56
 	imageMagic   = "RSC\x05"
-	zbootMagic   = "zimg" // at 4; then u32 offset at 8, u32 size, name of the compression at 24
 )
 
 // rawImage returns the Image that a boot loader would have unpacked.
 func rawImage(b []byte) ([]byte, error) {
-	for range 3 { // gzip inside zboot is the deepest there is
-		switch {
-		case isImage(b):
-			return b, nil
-		case bytes.HasPrefix(b, []byte{0x1f, 0x8b}):
-			var err error
-			if b, err = unpackKernel(".gz", b); err != nil {
-				return nil, err
-			}
-		case len(b) > 64 && string(b[4:8]) == zbootMagic:
-			at, n := binary.LittleEndian.Uint32(b[8:]), binary.LittleEndian.Uint32(b[12:])
-			if uint64(at)+uint64(n) > uint64(len(b)) {
-				return nil, errors.New("EFI zboot payload lies outside the file")
-			}
-			kind, _, _ := strings.Cut(string(b[24:56]), "\x00")
-			suffix := map[string]string{"gzip": ".gz", "zstd": ".zst", "zstd22": ".zst", "xzkern": ".xz", "xz": ".xz"}[kind]
-			if suffix == "" {
-				return nil, fmt.Errorf("EFI zboot compression %q is not supported", kind)
-			}
-			var err error
-			if b, err = unpackKernel(suffix, b[at:at+n]); err != nil {
-				return nil, err
-			}
-		default:
-			return nil, errors.New("not a RISC-V Linux Image, gzip or EFI zboot")
-		}
+	b, err := unpack.Kernel(b, unpack.Gzip)
+	if err == nil && !isImage(b) {
+		return nil, errors.New("not a RISC-V Linux Image, gzip or EFI zboot")
 	}
-	return nil, errors.New("packed too many times")
+	return b, err
 }
 
 func isImage(b []byte) bool {
 	return len(b) >= 64 && string(b[imageMagicAt:imageMagicAt+4]) == imageMagic
-}
-
-func unpackKernel(suffix string, b []byte) ([]byte, error) {
-	r, err := deb.Decompress(suffix, bytes.NewReader(b))
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	return readAll(r, maxKernel)
 }
 
 func readAll(r io.Reader, limit int64) ([]byte, error) {

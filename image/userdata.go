@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"tandem/textfile"
+	"tandem/unpack"
 )
 
 // cloud-init ignores user data that it can't read, and says so only in a log inside a guest that
@@ -23,7 +24,7 @@ import (
 // CleanUserData returns user data as cloud-init needs it, and notes on what it has changed or
 // finds doubtful. Data that is already clean comes back byte for byte.
 func CleanUserData(file []byte) (data []byte, notes []string, err error) {
-	if len(file) == 0 || bytes.HasPrefix(file, []byte("\x1f\x8b")) { // gzip
+	if len(file) == 0 || unpack.Detect(file) == unpack.Gzip {
 		return file, nil, nil
 	}
 	if len(file) > 4*maxUserData { // in any encoding

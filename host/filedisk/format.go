@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"tandem/unpack"
 )
 
 // A disk is raw: its bytes are the guest's. The file of another format would be served as
@@ -42,16 +44,6 @@ var formats = []struct {
 	{0, "QED\x00", "QED"},
 	{0, "WithoutFreeSpace", "Parallels"},
 	{0, "WithouFreSpacExt", "Parallels"},
-}
-
-// packed are files that a disk comes in. A guest may well keep one at the beginning of its
-// disk, so they are looked at only where a file can't be a disk anyway.
-var packed = []struct{ magic, unpack string }{
-	{"\x1f\x8b", "gunzip"},
-	{"\xfd7zXZ\x00", "unxz"},
-	{"\x28\xb5\x2f\xfd", "unzstd"},
-	{"BZh", "bunzip2"},
-	{"PK\x03\x04", "unzip"},
 }
 
 // formatOf names the format of a file by its first sector; empty for a raw disk.
@@ -104,14 +96,15 @@ func readHead(path string) ([]byte, error) {
 	return b[:n], err
 }
 
-// checkPacked says what a file is that doesn't have the size of a disk.
+// checkPacked says what a file is that doesn't have the size of a disk. A guest may well keep a
+// compressed file at the beginning of its disk, so other files are not checked.
 func checkPacked(head []byte) error {
-	for _, p := range packed {
-		if bytes.HasPrefix(head, []byte(p.magic)) {
-			return fmt.Errorf("it is a compressed file: unpack it first, with %s", p.unpack)
-		}
+	switch format := unpack.Detect(head); format {
+	case unpack.Gzip, unpack.XZ, unpack.Zstd, unpack.Bzip2, unpack.Zip:
+		return fmt.Errorf("it is a compressed file: unpack it first, with %s", format.Command())
+	default:
+		return nil
 	}
-	return nil
 }
 
 // rawAttribute has the hashes of the last two first sectors that a guest wrote and that

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"tandem/image/deb"
+	"tandem/unpack"
 )
 
 // config is an entry of the Boot Loader Specification: a file of keys and values, or a program with a kernel in it.
@@ -221,7 +222,7 @@ func runProgram(_ *disk, f file) (*Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, _, _, ok := Unified(b); !ok {
+	if _, _, _, ok := unpack.Unified(b); !ok {
 		return nil, errNoEntry
 	}
 	return load(fmt.Sprint("the program of ", f.on), f, nil, "")

@@ -20,6 +20,8 @@ import (
 	"io"
 	"path"
 	"slices"
+
+	"tandem/unpack"
 )
 
 // Entry is what starts.
@@ -40,7 +42,7 @@ var errNoEntry = errors.New("it has no entry")
 // Limits of files, in bytes.
 const (
 	maxConfig = 4 << 20
-	maxKernel = 256 << 20
+	maxKernel = unpack.MaxKernel
 	maxInitrd = 512 << 20
 )
 
@@ -124,7 +126,7 @@ func load(title string, kernel file, initrds []file, args string) (*Entry, error
 	if e.Kernel, err = kernel.on.ReadFile(kernel.path, maxKernel); err != nil {
 		return nil, fmt.Errorf("entry %q: its kernel: %w", title, err)
 	}
-	if packed, initrd, own, ok := Unified(e.Kernel); ok {
+	if packed, initrd, own, ok := unpack.Unified(e.Kernel); ok {
 		e.Kernel, e.Initrd = packed, initrd
 		if args == "" {
 			e.Args = own

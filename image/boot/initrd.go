@@ -5,16 +5,13 @@ package boot
 import (
 	"bufio"
 	"bytes"
-	"compress/bzip2"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
-	"github.com/pierrec/lz4/v4"
-	"github.com/ulikunitz/xz/lzma"
-
-	"tandem/image/deb"
+	"tandem/unpack"
 )
 
 // Limits of an initrd that is looked into.
@@ -24,27 +21,8 @@ const (
 	maxName     = 4096
 )
 
-// packings are those that Linux unpacks an initrd of (lib/decompress.c), by how a file begins.
-var packings = []struct {
-	magic, name string
-	open        func(r io.Reader) (io.Reader, error) // nil for what is only named
-}{
-	{"\x1f\x8b", "gzip", packedAs(".gz")},
-	{"BZh", "bzip2", func(r io.Reader) (io.Reader, error) { return bzip2.NewReader(r), nil }},
-	{"\x5d\x00\x00", "lzma", func(r io.Reader) (io.Reader, error) { return lzma.ReaderConfig{DictCap: maxWindow}.NewReader(r) }},
-	{"\xfd7zXZ\x00", "xz", packedAs(".xz")},
-	{"\x89LZO", "lzo", nil},
-	{"\x02\x21\x4c\x18", "lz4", func(r io.Reader) (io.Reader, error) { return lz4.NewReader(r), nil }},
-	{"(\xb5/\xfd", "zstd", packedAs(".zst")},
-}
-
-// maxWindow bounds what an unpacker keeps, in bytes.
-const maxWindow = 128 << 20
-
-// packedAs opens what Debian's packages are packed with, too.
-func packedAs(suffix string) func(io.Reader) (io.Reader, error) {
-	return func(r io.Reader) (io.Reader, error) { return deb.Decompress(suffix, r) }
-}
+// initrdFormats are the formats in which Linux accepts an initrd (lib/decompress.c).
+var initrdFormats = []unpack.Format{unpack.Gzip, unpack.Bzip2, unpack.LZMA, unpack.XZ, unpack.LZO, unpack.LZ4Legacy, unpack.Zstd}
 
 // InitrdFiles lists the files of an initrd: archives one behind the other, each packed or not
 // (Linux, Documentation/driver-api/early-userspace/buffer-format.rst).
@@ -56,20 +34,18 @@ func InitrdFiles(initrd []byte) (names map[string]bool, err error) {
 		if err := skipZeros(in); err != nil {
 			return names, nil // the end
 		}
-		head, _ := in.Peek(6)
+		head, _ := in.Peek(unpack.MagicSize)
 		if bytes.HasPrefix(head, []byte("0707")) {
 			if err := listArchive(in, names); err != nil {
 				return nil, err
 			}
 			continue
 		}
-		r, err := unpack(in, head)
+		r, err := decompress(in, head)
 		if err != nil {
 			return nil, err
 		}
-		if c, ok := r.(io.Closer); ok {
-			defer c.Close()
-		}
+		defer func() { _ = r.Close() }()
 		// What follows a packed archive is lost in the reader's buffer: nothing does in what distributions make.
 		return names, listPacked(bufio.NewReader(io.LimitReader(r, maxUnpacked)), names)
 	}
@@ -90,21 +66,16 @@ func listPacked(r *bufio.Reader, names map[string]bool) error {
 	}
 }
 
-func unpack(in io.Reader, head []byte) (io.Reader, error) {
-	for _, p := range packings {
-		switch {
-		case !bytes.HasPrefix(head, []byte(p.magic)):
-		case p.open == nil:
-			return nil, fmt.Errorf("it is packed with %s, which is not read", p.name)
-		default:
-			r, err := p.open(in)
-			if err != nil {
-				return nil, fmt.Errorf("unpack %s: %w", p.name, err)
-			}
-			return r, nil
-		}
+func decompress(in io.Reader, head []byte) (io.ReadCloser, error) {
+	format := unpack.Detect(head)
+	if !slices.Contains(initrdFormats, format) {
+		return nil, errors.New("it is packed in a way that Linux doesn't know")
 	}
-	return nil, errors.New("it is packed in a way that Linux doesn't know")
+	r, err := format.Open(in)
+	if err != nil {
+		return nil, fmt.Errorf("unpack %s: %w", format, err)
+	}
+	return r, nil
 }
 
 func skipZeros(r *bufio.Reader) error {

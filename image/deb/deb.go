@@ -11,16 +11,14 @@ package deb
 
 import (
 	"archive/tar"
-	"bufio"
 	"bytes"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
 
-	"github.com/klauspost/compress/zstd"
+	"tandem/unpack"
 )
 
 // Limits of one package.
@@ -28,7 +26,6 @@ const (
 	MaxControl = 32 << 20 // bytes of its control archive
 	MaxData    = 4 << 30  // bytes of its data archive, unpacked
 	maxEntries = 1 << 20
-	maxWindow  = 128 << 20 // bytes a stream may ask its decoder to keep: those of a kernel do
 )
 
 // ErrFormat is wrapped by every error that means "this is not a sane package".
@@ -65,23 +62,12 @@ func member(r io.ReaderAt, size int64, prefix string) (string, *io.SectionReader
 // Decompress returns the content of a stream by the ending of its name: .xz,
 // .zst, .gz, or none for tar itself.
 func Decompress(name string, r io.Reader) (io.ReadCloser, error) {
-	r = bufio.NewReaderSize(r, 256<<10)
-	switch {
-	case strings.HasSuffix(name, ".xz"):
-		d, err := newUnxz(r)
-		return io.NopCloser(d), err
-	case strings.HasSuffix(name, ".zst"):
-		d, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
-		if err != nil {
-			return nil, err
-		}
-		return d.IOReadCloser(), nil
-	case strings.HasSuffix(name, ".gz"):
-		return gzip.NewReader(r)
-	case strings.HasSuffix(name, ".bz2"), strings.HasSuffix(name, ".lzma"):
-		return nil, malformed("%s: this old compression is not supported", name)
+	switch format := unpack.ByName(name); format {
+	case unpack.None, unpack.Gzip, unpack.XZ, unpack.Zstd:
+		return format.Open(r)
+	default:
+		return nil, malformed("%s: %s compression is not supported", name, format)
 	}
-	return io.NopCloser(r), nil
 }
 
 // Data opens the data archive of a package as a tar stream of at most MaxData
@@ -121,6 +107,9 @@ func (l *limited) Read(p []byte) (int, error) {
 	n, err := l.r.Read(p)
 	if l.left -= int64(n); l.left < 0 {
 		return 0, malformed("%s unpacks to more than its limit", l.what)
+	}
+	if errors.Is(err, unpack.ErrFormat) {
+		err = fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 	return n, err
 }

@@ -21,12 +21,10 @@ import (
 	"tandem/machine"
 	"tandem/machine/core"
 	"tandem/machine/mem"
+	"tandem/unpack"
 )
 
-var (
-	errCompressed = errors.New("this file is compressed with gzip: unpack it first (gunzip)")
-	errAMD64      = errors.New("this is a Linux kernel for amd64, which starts without firmware, and no Image for riscv64")
-)
+var errAMD64 = errors.New("this is a Linux kernel for amd64, which starts without firmware, and no Image for riscv64")
 
 const (
 	mib          = 1 << 20
@@ -57,8 +55,8 @@ func Firmware(ram uint64, firmware, kernel, initrd []byte) (machine.Boot, error)
 		return b, errors.New("this is a Linux Image, not firmware: give it with --kernel")
 	case isSetup(firmware):
 		return b, errors.New("this is a Linux kernel for amd64, not firmware: give it with --kernel alone")
-	case isGzip(firmware):
-		return b, errCompressed
+	case unpack.Detect(firmware) == unpack.Gzip:
+		return b, errCompressed(firmware)
 	}
 	if isELF(firmware) {
 		prog, err := program(firmware, elf.EM_RISCV)
@@ -72,6 +70,9 @@ func Firmware(ram uint64, firmware, kernel, initrd []byte) (machine.Boot, error)
 	}
 	if len(kernel) > 0 {
 		var err error
+		if kernel, initrd, err = unwrap(kernel, initrd); err != nil {
+			return b, NextError{err}
+		}
 		if end, err = addNext(&b, kernel); err != nil {
 			return b, NextError{err}
 		}
@@ -95,8 +96,6 @@ func addNext(b *machine.Boot, kernel []byte) (end uint64, err error) {
 	}
 	load, size := uint64(mem.Base+kernelOffset), uint64(len(kernel))
 	switch {
-	case isGzip(kernel):
-		return 0, errCompressed
 	case isSetup(kernel):
 		return 0, errAMD64
 	case isImage(kernel):
@@ -178,10 +177,10 @@ func image(b []byte) (load, size uint64, err error) {
 		return 0, 0, errors.New("this is a program for i386, and there are no such guests: give a kernel for amd64 or riscv64")
 	case isELF(b):
 		return 0, 0, errors.New("this is an ELF file, not a Linux Image: give arch/riscv/boot/Image, or use --elf for a bare-metal program")
-	case isGzip(b):
-		return 0, 0, errCompressed
 	case isSetup(b):
 		return 0, 0, errAMD64
+	case !isImage(b) && unpack.Detect(b) != unpack.None:
+		return 0, 0, errCompressed(b)
 	case !isImage(b):
 		return 0, 0, errors.New("this is not a Linux Image for riscv64, nor a vmlinuz for amd64: give one of them")
 	}
@@ -218,8 +217,7 @@ func codeSize(b []byte) uint64 {
 	return end
 }
 
-func isELF(b []byte) bool  { return bytes.HasPrefix(b, []byte(elf.ELFMAG)) }
-func isGzip(b []byte) bool { return bytes.HasPrefix(b, []byte{0x1f, 0x8b}) }
+func isELF(b []byte) bool { return bytes.HasPrefix(b, []byte(elf.ELFMAG)) }
 func isImage(b []byte) bool {
 	return len(b) >= imageHeader && string(b[imageMagic2:imageMagic2+4]) == "RSC\x05"
 }

@@ -116,7 +116,7 @@ func TestRefused(t *testing.T) {
 		{"empty firmware", nil, image, false, "empty"},
 		{"a kernel as firmware", image, nil, false, "--kernel"},
 		{"compressed firmware", zip, nil, false, "gunzip"},
-		{"compressed kernel", code, zip, true, "gunzip"},
+		{"compressed kernel", code, zip, true, "can't be decompressed"},
 		{"cut kernel", code, linux(4096, 2*mib, 2048), true, "damaged"},
 		{"cut ELF", program64(t, elf.ET_EXEC, mem.Base, code)[:122], nil, false, "cut short"},
 		{"cut ELF kernel", code, program64(t, elf.ET_EXEC, mem.Base, code)[:122], true, "cut short"},

@@ -11,6 +11,7 @@ import (
 	"tandem/machine/core"
 	"tandem/machine/mem"
 	"tandem/machine/x86/pc"
+	"tandem/unpack"
 )
 
 // The setup header of a bzImage (Linux, Documentation/arch/x86/boot.rst).
@@ -32,8 +33,11 @@ const (
 	initrdTop     = 2 << 30 // initrd_addr_max of all kernels
 )
 
-// Linux boots a kernel on the board that it is for.
+// Linux boots a kernel on the board that it is for. The kernel may be compressed (see unwrap).
 func Linux(ram uint64, kernel, initrd []byte) (arch core.Arch, b core.Boot, err error) {
+	if kernel, initrd, err = unwrap(kernel, initrd); err != nil {
+		return core.RISCV64, b, err
+	}
 	if isSetup(kernel) || isELF(kernel) && len(kernel) > elfMachine && elf.Machine(kernel[elfMachine]) == elf.EM_X86_64 {
 		b, err = PC(ram, kernel, initrd)
 		return core.AMD64, b, err
@@ -87,8 +91,8 @@ func checkSetup(b []byte) error {
 	switch {
 	case isImage(b):
 		return errors.New("this is a Linux Image for riscv64: give the vmlinuz of an amd64 kernel, or run it as a RISC-V guest")
-	case isGzip(b):
-		return errCompressed
+	case !isSetup(b) && unpack.Detect(b) != unpack.None:
+		return errCompressed(b)
 	case !isSetup(b):
 		return errors.New("this is not a Linux kernel for amd64 (no HdrS at byte 514): give the vmlinuz of an amd64 kernel")
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/pierrec/lz4/v4"
 
 	"tandem/machine/core"
+	"tandem/unpack"
 )
 
 // A PC's kernel is packed, behind a program that unpacks it, moves it and starts it. That took a sixth of a boot,
@@ -86,17 +87,19 @@ const sizeLen = 4
 // unpacker fills b, which is as large as what is in the payload.
 type unpacker func(b, payload []byte) error
 
-// unpackerOf knows a format by its first bytes.
+// unpackerOf returns the unpacker of a payload, or nil. The board has its own unpackers because
+// they write straight into guest memory, and because a guest can see which payloads they accept.
 func unpackerOf(payload []byte) unpacker {
-	switch {
-	case bytes.HasPrefix(payload, []byte("\x28\xb5\x2f\xfd")):
+	switch unpack.Detect(payload) {
+	case unpack.Zstd:
 		return unzstd
-	case bytes.HasPrefix(payload, []byte("\x1f\x8b")):
+	case unpack.Gzip:
 		return gunzip
-	case bytes.HasPrefix(payload, []byte("\x02\x21\x4c\x18")):
+	case unpack.LZ4Legacy:
 		return unlz4
+	default:
+		return nil
 	}
-	return nil
 }
 
 // unzstd needs no memory for the window, which is b.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package boot
+package unpack
 
 import (
 	"bytes"
@@ -23,7 +23,7 @@ func Unified(b []byte) (kernel, initrd []byte, args string, ok bool) {
 		if s == nil {
 			return nil
 		}
-		data, err := io.ReadAll(io.LimitReader(s.Open(), maxKernel))
+		data, err := io.ReadAll(io.LimitReader(s.Open(), MaxKernel))
 		if err != nil {
 			return nil
 		}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package deb
+package unpack
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ func packXZ(t testing.TB, text []byte, c xz.WriterConfig) []byte {
 }
 
 func decompress(name string, b []byte) ([]byte, error) {
-	r, err := Decompress(name, bytes.NewReader(b))
+	r, err := ByName(name).Open(bytes.NewReader(b))
 	if err != nil {
 		return nil, err
 	}
