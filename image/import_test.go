@@ -342,7 +342,6 @@ func TestImportFirmware(t *testing.T) {
 func FuzzInspect(f *testing.F) {
 	f.Add([]byte(gptTable))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		entryArgs(string(b), "vmlinuz")
 		commandLine(strings.Fields(string(b)), volume{p: part.Partition{}}, len(b)%2 == 0)
 		bootable(sized{bytes.NewReader(b)})
 	})

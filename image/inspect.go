@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
+	"tandem/image/boot"
 	"tandem/image/deb"
 	"tandem/image/ext4"
 	"tandem/image/part"
@@ -63,7 +63,7 @@ func inspect(d disk, arch Arch) (*found, error) {
 				}
 				args := strings.Fields(f.append)
 				if len(args) == 0 {
-					args = bootArgs(v.fs, k.name)
+					args = boot.KernelArgs(v.fs, k.name)
 				}
 				f.append = commandLine(args, root(volumes, others), f.initrd != nil)
 				return f, nil
@@ -217,105 +217,6 @@ func load(v volume, dir string, k kernel, arch Arch) (*found, error) {
 		}
 	}
 	return f, nil
-}
-
-// bootFilesOf are where boot loaders keep their entries; a folder holds one in each file.
-var bootFilesOf = []string{
-	"/boot/loader/entries", "/loader/entries", "/boot/extlinux/extlinux.conf", "/extlinux/extlinux.conf",
-	"/boot/grub/grub.cfg", "/grub/grub.cfg", "/boot/grub2/grub.cfg", "/grub2/grub.cfg", "/extlinux.conf",
-}
-
-const (
-	maxBootFile = 1 << 20
-	maxBootArgs = 16 << 10
-)
-
-// bootArgs is the command line that a boot loader would give a kernel, or nothing.
-func bootArgs(fs *ext4.Reader, kernel string) []string {
-	for _, name := range bootFilesOf {
-		files := []string{name}
-		if list, err := fs.ReadDir(name); err == nil {
-			files = nil
-			for _, e := range list[:min(len(list), 100)] {
-				files = append(files, path.Join(name, e.Name))
-			}
-		}
-		for _, f := range files {
-			b, err := fs.ReadFile(f, maxBootFile)
-			if err != nil {
-				continue
-			}
-			if args := entryArgs(string(b), kernel); len(args) > 0 {
-				return expand(args, variables(fs, string(b)))
-			}
-		}
-	}
-	return nil
-}
-
-// environments are where GRUB keeps variables from one start to the next.
-var environments = []string{"/boot/grub/grubenv", "/boot/grub2/grubenv", "/grub/grubenv", "/grub2/grubenv"}
-
-// variables are those that GRUB would know: the environment's, and what a file sets.
-func variables(fs *ext4.Reader, text string) map[string]string {
-	for _, name := range []string{"/boot/grub/grub.cfg", "/boot/grub2/grub.cfg", "/grub/grub.cfg", "/grub2/grub.cfg"} {
-		b, _ := fs.ReadFile(name, maxBootFile) // an entry of its own may use what is set there
-		text = string(b) + "\n" + text
-	}
-	vars := map[string]string{}
-	set := func(line string) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && vars[name] == "" {
-			vars[name] = strings.Trim(value, "\"'")
-		}
-	}
-	for _, name := range environments {
-		b, _ := fs.ReadFile(name, maxBootFile)
-		for line := range strings.Lines(string(b)) {
-			set(line)
-		}
-	}
-	for line := range strings.Lines(text) {
-		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "set "); ok {
-			set(rest)
-		}
-	}
-	return vars
-}
-
-// expand puts values in the place of $name and ${name}, each perhaps of several words.
-func expand(args []string, vars map[string]string) []string {
-	text := strings.Join(args, " ")
-	for range 4 { // a value may name others
-		if !strings.Contains(text, "$") || len(text) > maxBootArgs {
-			break
-		}
-		text = os.Expand(text, func(name string) string { return vars[name] })
-	}
-	return strings.Fields(text)
-}
-
-// entryArgs reads a boot loader's file for the entry of a kernel: GRUB has the
-// arguments on the kernel's line, extlinux (append) and the Boot Loader
-// Specification (options) on one of their own.
-func entryArgs(text, kernel string) []string {
-	current := ""
-	for line := range strings.Lines(text) {
-		words := strings.Fields(line)
-		if len(words) < 2 {
-			continue
-		}
-		switch strings.ToLower(words[0]) {
-		case "linux", "linuxefi", "kernel":
-			if current = path.Base(words[1]); current == kernel && len(words) > 2 {
-				return words[2:]
-			}
-		case "append", "options":
-			if current == kernel {
-				return words[1:]
-			}
-		}
-	}
-	return nil
 }
 
 // commandLine makes the boot loader's words ours: no variables of its own, a root

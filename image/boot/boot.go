@@ -103,6 +103,9 @@ func (d *disk) existing(names ...string) (list []file) {
 	return list
 }
 
+// grubConfigs are the usual paths of grub.cfg, in the order in which they are tried.
+var grubConfigs = []string{"/boot/grub/grub.cfg", "/boot/grub2/grub.cfg", "/grub/grub.cfg", "/grub2/grub.cfg"}
+
 // grubs are GRUB's configurations: on an EFI partition small ones, which lead to the others.
 func grubs(d *disk) (list []file) {
 	for _, v := range d.volumes {
@@ -116,7 +119,7 @@ func grubs(d *disk) (list []file) {
 			}
 		}
 	}
-	return slices.Concat(list, d.existing("/boot/grub/grub.cfg", "/boot/grub2/grub.cfg", "/grub/grub.cfg", "/grub2/grub.cfg"))
+	return slices.Concat(list, d.existing(grubConfigs...))
 }
 
 // load reads the files of an entry. Several initrds are one behind the other, from a multiple of 4 bytes each.
