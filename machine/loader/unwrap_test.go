@@ -76,3 +76,25 @@ func TestCompressedKernels(t *testing.T) {
 		t.Errorf("bzip2: %v", err)
 	}
 }
+
+// A unified kernel image supplies its kernel, and its initrd unless the caller has one.
+func TestUnifiedKernel(t *testing.T) {
+	le := binary.LittleEndian
+	file := make([]byte, 512)
+	copy(file, "MZ")
+	file[0x3c] = 0x40
+	copy(file[0x40:], "PE\x00\x00\x64\x86\x02") // x86-64, two sections
+	for i, s := range [][2]string{{".linux", string(compress(t, "gzip", []byte("kernel")))}, {".initrd", "own"}} {
+		header := file[0x58+40*i:]
+		copy(header, s[0])
+		le.PutUint32(header[8:], uint32(len(s[1])))
+		le.PutUint32(header[16:], uint32(len(s[1])))
+		le.PutUint32(header[20:], uint32(len(file)))
+		file = append(file, s[1]...)
+	}
+	for given, want := range map[string]string{"": "own", "given": "given"} {
+		if kernel, initrd, err := unwrap(file, []byte(given)); err != nil || string(kernel) != "kernel" || string(initrd) != want {
+			t.Errorf("with initrd %q: kernel %q, initrd %q, %v", given, kernel, initrd, err)
+		}
+	}
+}
