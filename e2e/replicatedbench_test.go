@@ -34,7 +34,9 @@ func measured(t *testing.T, recipe stage.Recipe) (dir string) {
 	return copyImage(t, g.Image.Dir)
 }
 
-func median[T float64 | time.Duration](list []T) T { return slices.Sorted(slices.Values(list))[len(list)/2] }
+func median[T float64 | time.Duration](list []T) T {
+	return slices.Sorted(slices.Values(list))[len(list)/2]
+}
 
 // pgbench runs in two protected guests in turn: one on a replicated disk, and one on a store.
 func TestMeasureReplicatedPostgres(t *testing.T) {
