@@ -71,10 +71,10 @@ func TestPowerLoss(t *testing.T) {
 		v := c.protected("db")
 		between = max(between, w.gap())
 		time.Sleep(rand.N(3 * time.Second))
-		machine := cabinetMachines[round%3]
+		machine := []string{"a", "w", "a", "b", "w", "b"}[round%6] // each server as the primary, and as the backup
 		role := map[string]string{v.Primary.Node: "primary", v.Backup.Node: "backup", "w": "witness"}[machine]
 		cut(machine, role)
-		if machine != "w" && round%2 == 0 {
+		if round%3 == 0 {
 			c.until("a resynchronization", 3*time.Minute, func() bool {
 				v = c.vm("w", "db")
 				return v.Protected || v.Backup != nil && v.Backup.State == "syncing"

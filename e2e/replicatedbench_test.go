@@ -70,7 +70,7 @@ func TestMeasureReplicatedPostgres(t *testing.T) {
 	}
 }
 
-// A server misses 100 MB of writes to a disk of 100 GB that holds 4 GB of data, and comes back.
+// A server misses 100 MB of writes to a disk of 100 GB that holds 2 GB of data, and comes back.
 func TestMeasureReplicatedReturn(t *testing.T) {
 	img := measured(t, fioGuest)
 	c := newCabinet(t, "none")
@@ -80,7 +80,7 @@ func TestMeasureReplicatedReturn(t *testing.T) {
 		jobs++
 		con.ask(fmt.Sprintf("fio --name=w --filename=/dev/vdb --direct=1 --end_fsync=1 --randseed=%d %s >/dev/null; echo job%d=$?", jobs, options, jobs), fmt.Sprintf("job%d=0", jobs))
 	}
-	fio("--rw=write --bs=1M --size=4G")
+	fio("--rw=write --bs=1M --size=2G")
 	for _, pattern := range []struct{ name, options string }{
 		{"in one piece", "--rw=write --bs=1M --offset=1G --size=100M"},
 		{"as random writes of 4 KiB", "--rw=randwrite --bs=4k --io_size=100M --norandommap"},

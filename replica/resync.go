@@ -35,7 +35,7 @@ import (
 
 const (
 	diskBlock = changes.BlockSize
-	diskPiece = 16 // blocks that are read at a time
+	diskPiece = changes.RegionBlocks // blocks that are read at a time
 
 	resyncReads  = 8                // pieces being read
 	resyncAsked  = 32               // pieces being compared by the backup
@@ -214,8 +214,13 @@ func (r *primary) readPieces(c *resync) {
 		switch {
 		case c.scope.Count() > 0 && c.asked < resyncAsked:
 			first, n := takePiece(&c.scope, &c.next)
-			c.asked++
-			r.readPiece(c, first, n, true)
+			// A tracked disk lists whole regions where it is unsure. A shorter run was written for
+			// certain, so comparing it would only read it twice.
+			compare := r.tracked[c.slot].disk == nil || n == min(diskPiece, c.blocks)
+			if compare {
+				c.asked++
+			}
+			r.readPiece(c, first, n, compare)
 		case c.marked.Count() > 0:
 			first, n := takePiece(&c.marked, &c.cursor)
 			r.readPiece(c, first, n, false)

@@ -193,13 +193,13 @@ func (t *intents) save(modified int64) error {
 		both[i] |= old
 	}
 	if err == nil {
-		err = t.writeBits(both, true)
+		err = t.writeBits(both)
 	}
 	if err == nil && (h != t.header || t.unsure) {
 		err = t.writeHeader(h)
 	}
 	if err == nil {
-		err = t.writeBits(bits, false)
+		err = t.writeBits(bits)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -211,8 +211,9 @@ func (t *intents) save(modified int64) error {
 	return nil
 }
 
-// writeBits writes the pages of the bitmap that have changed.
-func (t *intents) writeBits(bits []byte, sync bool) error {
+// writeBits makes the pages of the bitmap that have changed durable. Cleared bits need that too:
+// a power loss would bring them back, and with them a long resynchronization.
+func (t *intents) writeBits(bits []byte) error {
 	written := false
 	for at := 0; at < len(bits); at += intentsPage {
 		end := min(at+intentsPage, len(bits))
@@ -225,7 +226,7 @@ func (t *intents) writeBits(bits []byte, sync bool) error {
 		written = true
 	}
 	t.stored = bits
-	if written && sync {
+	if written {
 		return t.sync()
 	}
 	return nil
