@@ -71,7 +71,7 @@ func (l *healthLab) awaitOutages(want ...string) {
 	l.until("the events "+strings.Join(want, ", "), time.Minute, func() bool {
 		var events []registry.Event
 		out, _, _ := l.try("a", "events", "db", "--format", "json")
-		json.Unmarshal([]byte(out), &events)
+		_ = json.Unmarshal([]byte(out), &events) // without an answer there are none yet
 		got = nil
 		for _, e := range events {
 			if e.Subject != "" {

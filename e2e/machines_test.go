@@ -87,7 +87,7 @@ func (m *machines) serveDHCP() {
 	if err := cmd.Start(); err != nil {
 		m.t.Fatal(err)
 	}
-	go cmd.Wait()
+	go func() { _ = cmd.Wait() }()
 }
 
 // install unpacks a host's system.
