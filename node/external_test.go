@@ -215,7 +215,7 @@ func TestExternal(t *testing.T) {
 		v, err := a.VM(ctx, "vm")
 		return err == nil && v.Status == cluster.NotRunning.String() && v.FT
 	})
-	if list, err := a.Events(ctx, "vm"); err != nil || len(list) != 1 || list[0].Node != "b" {
+	if list, err := a.Events(ctx, "vm"); err != nil || len(list) != 2 || list[0].Node != "b" || !strings.Contains(list[1].Text, "has the kernel /Image") {
 		t.Errorf("events %v, %v", list, err)
 	}
 	cpus, memory := 2, int64(1<<29)
@@ -283,6 +283,7 @@ func TestMetrics(t *testing.T) {
 	addr := (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: ports(t, 1)}).String()
 	n := &Node{opt: Options{Metrics: addr}, votes: votes{up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, procs: map[string]*process{"web": {VM: "web", Token: "P", alive: true}},
 		snap: &registry.Snapshot{Claims: map[string]registry.Claim{"web": {Owner: "P", Node: "e"}}, Nodes: []registry.Node{{Name: "a"}}, Alive: map[string]registry.Alive{"a": {}}}}
+	n.health.view.Store(&healthView{vms: []VMInfo{{VM: registry.VM{Name: "web"}, Protected: true}}})
 	n.mismatches = map[string]int{"web": 2}
 	n.procs["web"].status.State = "Protected"
 	n.procs["web"].status.LagSeconds = 0.5

@@ -328,7 +328,7 @@ func TestLonely(t *testing.T) {
 	if err := c.Join(ctx, JoinRequest{Token: "x", Name: "a", Address: "10.0.0.1"}); err == nil || !strings.Contains(err.Error(), "token") {
 		t.Error(err)
 	}
-	if left, _ := os.ReadDir(filepath.Join(dir, "s")); len(left) != 5 { // folders of replicas, the lock
+	if left, _ := os.ReadDir(filepath.Join(dir, "s")); len(left) != 6 { // folders of replicas, the lock
 		t.Errorf("refused requests left %v", left)
 	}
 	stop()
