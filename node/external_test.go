@@ -283,6 +283,7 @@ func TestMetrics(t *testing.T) {
 	addr := (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: ports(t, 1)}).String()
 	n := &Node{opt: Options{Metrics: addr}, votes: votes{up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, procs: map[string]*process{"web": {VM: "web", Token: "P", alive: true}},
 		snap: &registry.Snapshot{Claims: map[string]registry.Claim{"web": {Owner: "P", Node: "e"}}, Nodes: []registry.Node{{Name: "a"}}, Alive: map[string]registry.Alive{"a": {}}}}
+	n.set = &settings{Name: "a"}
 	n.health.view.Store(&healthView{vms: []VMInfo{{VM: registry.VM{Name: "web"}, Protected: true}}})
 	n.mismatches = map[string]int{"web": 2}
 	n.procs["web"].status.State = "Protected"
