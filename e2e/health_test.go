@@ -131,5 +131,5 @@ func TestOutagesAreReported(t *testing.T) {
 	}
 	l.awaitOutages(want...)
 	l.awaitOutput(0, "ft status db", `status +protected`)
-	l.awaitOutput(0, "events", "etcd is down", "witness w is up again")
+	l.awaitOutput(0, "cluster events", "etcd is down", "witness w is up again")
 }
