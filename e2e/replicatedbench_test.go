@@ -81,25 +81,20 @@ func TestMeasureReplicatedReturn(t *testing.T) {
 		con.ask(fmt.Sprintf("fio --name=w --filename=/dev/vdb --direct=1 --end_fsync=1 --randseed=%d %s >/dev/null; echo job%d=$?", jobs, options, jobs), fmt.Sprintf("job%d=0", jobs))
 	}
 	fio("--rw=write --bs=1M --size=2G")
-	for _, pattern := range []struct{ name, options string }{
-		{"in one piece", "--rw=write --bs=1M --offset=1G --size=100M"},
-		{"as random writes of 4 KiB", "--rw=randwrite --bs=4k --io_size=100M --norandommap"},
-	} {
-		var times []time.Duration
-		for range 3 {
-			backup := c.protected("db").Backup.Node
-			fio("--rw=write --bs=4k --size=4k")
-			time.Sleep(12 * time.Second) // in which both copies forget the earlier changes
-			c.powerOff(backup)
-			fio(pattern.options)
-			time.Sleep(6 * time.Second) // the cluster has noticed that the server is down
-			began := time.Now()
-			c.powerOn(backup)
-			c.protected("db")
-			times = append(times, time.Since(began).Round(100*time.Millisecond))
-		}
-		events := c.ask("a", "events", "db")
-		compared, _, _ := strings.Cut(events[strings.LastIndex(events, "disk 1 is resynchronized"):], "\n")
-		t.Logf("100 MB %s: protected %v after the server was switched on, of %v; %s", pattern.name, median(times), times, compared)
+	var times []time.Duration
+	for range 3 {
+		backup := c.protected("db").Backup.Node
+		fio("--rw=write --bs=4k --size=4k")
+		time.Sleep(12 * time.Second) // in which both copies forget the earlier changes
+		c.powerOff(backup)
+		fio("--rw=write --bs=1M --offset=1G --size=100M")
+		time.Sleep(6 * time.Second) // the cluster has noticed that the server is down
+		began := time.Now()
+		c.powerOn(backup)
+		c.protected("db")
+		times = append(times, time.Since(began).Round(100*time.Millisecond))
 	}
+	events := c.ask("a", "events", "db")
+	compared, _, _ := strings.Cut(events[strings.LastIndex(events, "disk 1 is resynchronized"):], "\n")
+	t.Logf("protected %v after the server was switched on, of %v; %s", median(times), times, compared)
 }
