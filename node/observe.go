@@ -200,7 +200,7 @@ func backupOf(cl registry.Claim, st registry.State, copies map[string]registry.C
 	switch ours := c.Token == b.Token; {
 	case ours && !c.Alive && c.End == control.EndOff:
 		out.State = cluster.PoweredOff
-	case !ours && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
+	case !ours && !c.Alive && c.Epoch <= b.Epoch && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
 		out.State = cluster.PoweredOff // the VM was stopped before its host had started it
 	case ours && !c.Alive:
 		out.State = cluster.Dead
