@@ -110,20 +110,22 @@ func bySpecification(list []*config) {
 
 // load reads the files of an entry; its values may name GRUB's variables.
 func (c *config) load(vars map[string]string) (*Entry, error) {
-	words := func(key string) []string {
-		text := strings.Join(c.values[key], " ")
-		for range 4 { // a value may name others
-			if strings.Contains(text, "$") && len(text) <= maxValue {
-				text = expandText(text, vars)
-			}
-		}
-		return strings.Fields(text)
-	}
+	words := func(key string) []string { return expandWords(strings.Join(c.values[key], " "), vars) }
 	var initrds []file
 	for _, name := range words("initrd") {
 		initrds = append(initrds, file{c.on, path.Join("/", name)})
 	}
 	return load(cmp.Or(c.first("title"), c.id), file{c.on, path.Join("/", c.first("linux"))}, initrds, strings.Join(words("options"), " "))
+}
+
+// expandWords replaces the variables in text, including those in their values, and splits it into words.
+func expandWords(text string, vars map[string]string) []string {
+	for range 4 {
+		if strings.Contains(text, "$") && len(text) <= maxValue {
+			text = expandText(text, vars)
+		}
+	}
+	return strings.Fields(text)
 }
 
 // expandText puts values in the place of $name and ${name}.

@@ -178,7 +178,7 @@ func FuzzGRUB(f *testing.F) {
 	}
 	f.Add("x=' a b ' ; for i in c$x\"$x\"$x; do linux /k ${i} \\\n \\$ $? $1 ${; done")
 	f.Fuzz(func(_ *testing.T, text string) {
-		entryArgs(text, "vmlinuz")
+		(&volume{fileSystem: files{"/grub/grub.cfg": text, "/extlinux.conf": text, "/loader/entries/a.conf": text}}).kernelArgs("k")
 		_, _ = machine(files{}, files{"/grub/grub.cfg": text, "/k": "k"}, files{}).entry() // an error is as good
 	})
 }

@@ -73,13 +73,23 @@ func loadEnv(g *grub, args []string) error {
 	}
 	b, err := f.on.ReadFile(f.path, maxConfig)
 	g.status = err == nil
-	for line := range strings.Lines(string(b)) {
-		key, value, ok := strings.Cut(strings.TrimRight(line, "\n"), "=")
-		if ok && !strings.HasPrefix(key, "#") && !slices.Contains(once, key) && (only == nil || slices.Contains(only, key)) {
-			g.vars[key] = strings.ReplaceAll(value, `\\`, `\`)
+	for key, value := range environmentOf(b) {
+		if !slices.Contains(once, key) && (only == nil || slices.Contains(only, key)) {
+			g.vars[key] = value
 		}
 	}
 	return nil
+}
+
+// environmentOf parses a grubenv file.
+func environmentOf(text []byte) map[string]string {
+	vars := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		if key, value, ok := strings.Cut(strings.TrimRight(line, "\n"), "="); ok && !strings.HasPrefix(key, "#") {
+			vars[key] = strings.ReplaceAll(value, `\\`, `\`)
+		}
+	}
+	return vars
 }
 
 // searchFor is search by a way of its own: what, variable, hints.

@@ -23,7 +23,7 @@ func runExtlinux(_ *disk, f file) (*Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := readLabels(string(b))
+	l := defaultLabel(string(b))
 	if l == nil {
 		return nil, errNoEntry
 	}
@@ -48,11 +48,9 @@ func runExtlinux(_ *disk, f file) (*Entry, error) {
 	return load(l.name, at(l.kernel), initrds, strings.Join(args, " "))
 }
 
-// readLabels returns the label that counts.
-func readLabels(text string) *label {
-	standard := ""
+// parseLabels returns all labels of a file, and the name of the default.
+func parseLabels(text string) (list []*label, standard string) {
 	common := ""
-	var list []*label
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		value = strings.TrimSpace(value)
@@ -81,6 +79,12 @@ func readLabels(text string) *label {
 			}
 		}
 	}
+	return list, standard
+}
+
+// defaultLabel returns the label that boots, or nil if no label has a kernel.
+func defaultLabel(text string) *label {
+	list, standard := parseLabels(text)
 	var first *label
 	for _, l := range list {
 		if l.kernel == "" {

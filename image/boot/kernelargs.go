@@ -3,112 +3,148 @@
 package boot
 
 import (
-	"os"
+	"cmp"
 	"path"
 	"strings"
 
 	"tandem/image/ext4"
 )
 
-// entryFiles are where boot loaders keep their entries. A directory holds one entry in each file.
-var entryFiles = []string{
-	"/boot/loader/entries", "/loader/entries", "/boot/extlinux/extlinux.conf", "/extlinux/extlinux.conf",
-	"/boot/grub/grub.cfg", "/grub/grub.cfg", "/boot/grub2/grub.cfg", "/grub2/grub.cfg", "/extlinux.conf",
-}
-
-const (
-	maxBootFile = 1 << 20
-	maxBootArgs = 16 << 10
-)
-
 // KernelArgs returns the arguments that a boot loader's configuration gives to the kernel with
 // the given file name, or nil. It is for callers that choose the kernel themselves.
 //
-// Unlike Read, it scans lines and runs no script. It therefore also finds entries that are not
-// the default, and entries in files that Read rejects.
+// It uses the parsers of Read, but asks another question. Read follows the boot loader to its
+// default entry, while KernelArgs takes the first entry for the kernel, even one that the boot
+// loader would never reach.
 func KernelArgs(fs *ext4.Reader, kernel string) []string {
-	for _, name := range entryFiles {
-		files := []string{name}
-		if list, err := fs.ReadDir(name); err == nil {
-			files = nil
-			for _, e := range list[:min(len(list), 100)] {
-				files = append(files, path.Join(name, e.Name))
-			}
-		}
-		for _, f := range files {
-			b, err := fs.ReadFile(f, maxBootFile)
-			if err != nil {
-				continue
-			}
-			if args := entryArgs(string(b), kernel); len(args) > 0 {
-				return expandArgs(args, variables(fs, string(b)))
+	return (&volume{fileSystem: extFS{fs}}).kernelArgs(kernel)
+}
+
+// argSources are the files that KernelArgs searches, in order. A directory holds one entry in each file.
+var argSources = []struct {
+	paths []string
+	args  func(text []byte, kernel string) string
+}{
+	{[]string{"/boot/loader/entries", "/loader/entries"}, entryArgs},
+	{[]string{"/boot/extlinux/extlinux.conf", "/extlinux/extlinux.conf"}, labelArgs},
+	{grubConfigs, scriptArgs},
+	{[]string{"/extlinux.conf"}, labelArgs},
+}
+
+// maxArgFiles limits the files that KernelArgs reads in one directory.
+const maxArgFiles = 100
+
+func (v *volume) kernelArgs(kernel string) []string {
+	for _, source := range argSources {
+		for _, name := range v.filesAt(source.paths) {
+			text, _ := v.ReadFile(name, maxConfig) // an unreadable file has no entries
+			if args := source.args(text, kernel); args != "" {
+				return expandWords(args, v.variables())
 			}
 		}
 	}
 	return nil
 }
 
-// environments are the files in which GRUB keeps variables between boots.
-var environments = []string{"/boot/grub/grubenv", "/boot/grub2/grubenv", "/grub/grubenv", "/grub2/grubenv"}
+// filesAt returns the paths, with each directory replaced by its files.
+func (v *volume) filesAt(paths []string) (files []string) {
+	for _, p := range paths {
+		names, err := v.ReadDir(p)
+		if err != nil {
+			files = append(files, p)
+		}
+		for _, name := range names[:min(len(names), maxArgFiles)] {
+			files = append(files, path.Join(p, name))
+		}
+	}
+	return files
+}
 
-// variables returns the variables set in GRUB's environment, in its configuration and in text.
-func variables(fs *ext4.Reader, text string) map[string]string {
-	for _, name := range grubConfigs {
-		b, _ := fs.ReadFile(name, maxBootFile) // an entry of its own may use what is set there
-		text = string(b) + "\n" + text
+// entryArgs returns a kernel's arguments from an entry of the Boot Loader Specification.
+func entryArgs(text []byte, kernel string) string {
+	c := config{values: keys(text)}
+	if path.Base(c.first("linux")) != kernel {
+		return ""
 	}
+	return strings.Join(c.values["options"], " ")
+}
+
+// labelArgs returns a kernel's arguments from extlinux.conf. It also accepts tabs as separators,
+// arguments on the kernel's line, and a kernel that is named before the first LABEL.
+func labelArgs(text []byte, kernel string) string {
+	labels, _ := parseLabels("LABEL\n" + strings.ReplaceAll(string(text), "\t", " "))
+	for _, l := range labels {
+		name, inline, _ := strings.Cut(l.kernel, " ")
+		if args := cmp.Or(inline, l.append); path.Base(name) == kernel && args != "" {
+			return args
+		}
+	}
+	return ""
+}
+
+// scriptArgs returns a kernel's arguments from a GRUB script, with their variables not yet expanded.
+func scriptArgs(text []byte, kernel string) string {
+	for _, words := range statements(string(text)) {
+		if len(words) > 2 && words[0].is("linux", "linux16", "linuxefi") && path.Base(words[1].text()) == kernel {
+			var args []string
+			for _, w := range words[2:] {
+				arg := w.text()
+				if strings.ContainsAny(arg, separators) {
+					arg = `"` + arg + `"` // as GRUB passes it to the kernel
+				}
+				args = append(args, arg)
+			}
+			return strings.Join(args, " ")
+		}
+	}
+	return ""
+}
+
+// variables returns the first value that GRUB's environment or configuration gives to each variable.
+func (v *volume) variables() map[string]string {
 	vars := map[string]string{}
-	set := func(line string) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && vars[name] == "" {
-			vars[name] = strings.Trim(value, "\"'")
+	for _, name := range grubConfigs {
+		text, _ := v.ReadFile(path.Join(path.Dir(name), "grubenv"), maxConfig) // there need not be one
+		for key, value := range environmentOf(text) {
+			vars[key] = cmp.Or(vars[key], value)
 		}
 	}
-	for _, name := range environments {
-		b, _ := fs.ReadFile(name, maxBootFile)
-		for line := range strings.Lines(string(b)) {
-			set(line)
-		}
-	}
-	for line := range strings.Lines(text) {
-		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "set "); ok {
-			set(rest)
+	for _, name := range grubConfigs {
+		text, _ := v.ReadFile(name, maxConfig) // there need not be one
+		for _, words := range statements(string(text)) {
+			if len(words) > 1 && words[0].is("set") {
+				key, value, _ := strings.Cut(words[1].text(), "=")
+				vars[key] = cmp.Or(vars[key], value)
+			}
 		}
 	}
 	return vars
 }
 
-// expandArgs replaces $name and ${name} with their values, which may have several words.
-func expandArgs(args []string, vars map[string]string) []string {
-	text := strings.Join(args, " ")
-	for range 4 { // a value may name others
-		if !strings.Contains(text, "$") || len(text) > maxBootArgs {
-			break
+// statements splits a GRUB script into its commands, ignoring how they are nested. It therefore
+// also accepts a script with a syntax error.
+func statements(script string) (list [][]word) {
+	words, start := append(scan(script), nil), 0
+	for i, w := range words {
+		if w == nil || w.is("{", "}") {
+			if i > start {
+				list = append(list, words[start:i])
+			}
+			start = i + 1
 		}
-		text = os.Expand(text, func(name string) string { return vars[name] })
 	}
-	return strings.Fields(text)
+	return list
 }
 
-// entryArgs reads a boot loader's file for the entry of a kernel: GRUB has the
-// arguments on the kernel's line, extlinux (append) and the Boot Loader
-// Specification (options) on one of their own.
-func entryArgs(text, kernel string) []string {
-	current := ""
-	for line := range strings.Lines(text) {
-		words := strings.Fields(line)
-		if len(words) < 2 {
-			continue
-		}
-		switch strings.ToLower(words[0]) {
-		case "linux", "linuxefi", "kernel":
-			if current = path.Base(words[1]); current == kernel && len(words) > 2 {
-				return words[2:]
-			}
-		case "append", "options":
-			if current == kernel {
-				return words[1:]
-			}
+// text returns a word without its quotes, and with each variable written as ${name}.
+func (w word) text() string {
+	var b strings.Builder
+	for _, p := range w {
+		if p.variable {
+			b.WriteString("${" + p.text + "}")
+		} else {
+			b.WriteString(p.text)
 		}
 	}
-	return nil
+	return b.String()
 }
