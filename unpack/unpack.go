@@ -4,19 +4,20 @@
 // layers, initrds, kernel modules and kernels.
 //
 // All input is hostile. A decoder keeps at most 128 MiB of history, whatever the file asks
-// for. [Kernel] also limits its output; the caller of [Format.Open] limits how much it reads.
+// for. [Kernel] and [Format.Fill] also limit their output; the caller of [Format.Open] limits
+// how much it reads.
 package unpack
 
 import (
 	"bufio"
 	"bytes"
 	"compress/bzip2"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 
+	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 	"github.com/ulikunitz/xz/lzma"

@@ -3,17 +3,11 @@
 package pc
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"io"
 	"slices"
 	"strings"
-
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
-	"github.com/pierrec/lz4/v4"
 
 	"tandem/machine/core"
 	"tandem/unpack"
@@ -23,7 +17,7 @@ import (
 // so the board does it before the first step:
 //
 //	the kernel's file    program │ payload
-//	                                  ▼ unpackers
+//	                                  ▼ package unpack
 //	vmlinux (vmlinux.go)         header │ segments ─► memory │ where the kernel has addresses of its own
 //
 // A kernel whose format it doesn't know unpacks itself, as in older machines. A guest may bring its own kernel, so
@@ -84,50 +78,17 @@ func holds(s core.Segment, addr uint64) bool {
 // sizeLen is the length of the size at the end of a payload.
 const sizeLen = 4
 
-// unpacker fills b, which is as large as what is in the payload.
-type unpacker func(b, payload []byte) error
-
-// unpackerOf returns the unpacker of a payload, or nil. The board has its own unpackers because
-// they write straight into guest memory, and because a guest can see which payloads they accept.
-func unpackerOf(payload []byte) unpacker {
-	switch unpack.Detect(payload) {
-	case unpack.Zstd:
-		return unzstd
+// stream returns the format and the compressed data of the payload. The format is None if the kernel
+// must unpack itself. A guest can see which formats the board unpacks, so a new one needs a new machine version.
+func (k *packed) stream() (unpack.Format, []byte) {
+	switch format := unpack.Detect(k.payload); format {
 	case unpack.Gzip:
-		return gunzip
-	case unpack.LZ4Legacy:
-		return unlz4
+		return format, k.payload // the size is gzip's own last field
+	case unpack.Zstd, unpack.LZ4Legacy:
+		return format, k.payload[:len(k.payload)-sizeLen]
 	default:
-		return nil
+		return unpack.None, nil
 	}
-}
-
-// unzstd needs no memory for the window, which is b.
-func unzstd(b, payload []byte) error {
-	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(kernelSpace), zstd.WithDecoderMaxWindow(kernelSpace/2),
-		zstd.IgnoreChecksum(true), zstd.WithDecodeAllCapLimit(true))
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	out, err := d.DecodeAll(payload[:len(payload)-sizeLen], b[:0:len(b)])
-	if err == nil && len(out) != len(b) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
-}
-
-func gunzip(b, payload []byte) error {
-	d, err := gzip.NewReader(bytes.NewReader(payload))
-	if err == nil {
-		_, err = io.ReadFull(d, b)
-	}
-	return err
-}
-
-func unlz4(b, payload []byte) error {
-	_, err := io.ReadFull(lz4.NewReader(bytes.NewReader(payload[:len(payload)-sizeLen])), b)
-	return err
 }
 
 // started is a kernel that lies in memory.
@@ -161,9 +122,9 @@ func (b *Board) unpack() (s started, err error) {
 	if err != nil {
 		return s, err
 	}
-	fill := unpackerOf(k.payload)
+	format, data := k.stream()
 	p, err := b.choosePlace(&k)
-	if fill == nil || err != nil {
+	if format == unpack.None || err != nil {
 		return s, errPacked
 	}
 	// The first segment lies 2 MiB behind the beginning of the file, and so gets to its place at once.
@@ -174,7 +135,7 @@ func (b *Board) unpack() (s started, err error) {
 		}
 	}()
 	file := room[:k.size]
-	if err := fill(file, k.payload); err != nil {
+	if err := format.Fill(file, data); err != nil {
 		return s, err
 	}
 	v, err := readVmlinux(file, &k)
