@@ -85,7 +85,7 @@ func (v *vmFlags) exclusive(image bool) error {
 }
 
 // boot reads the files and chooses what the machine starts from.
-func (v *vmFlags) boot(out *vm) error {
+func (v *vmFlags) boot(out *vm, img *image.Image) error {
 	var kernel, initrd, firmware, elf []byte
 	for _, f := range []struct {
 		to         *[]byte
@@ -99,6 +99,7 @@ func (v *vmFlags) boot(out *vm) error {
 			return err
 		}
 	}
+	initrd = v.useUnified(out, img, kernel, initrd)
 	var err error
 	name := v.kernel
 	switch ram := out.config.RAM; {

@@ -138,7 +138,7 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 			disks = append(disks, img.Seed)
 		}
 	}
-	if err := v.boot(&out); err != nil {
+	if err := v.boot(&out, img); err != nil {
 		return out, err
 	}
 	if err := v.checkArch(out.config.Arch, img); err != nil {

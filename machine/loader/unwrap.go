@@ -26,6 +26,17 @@ func unwrap(file, initrd []byte) (kernel, ramdisk []byte, err error) {
 	return kernel, initrd, nil
 }
 
+// BuiltIn returns the command line and the initrd of a unified kernel image, and nothing for other files.
+func BuiltIn(file []byte) (args string, initrd []byte) {
+	if isImage(file) || isSetup(file) {
+		return "", nil
+	}
+	if _, initrd, args, ok := unpack.Unified(file); ok {
+		return args, initrd
+	}
+	return "", nil
+}
+
 // errCompressed tells the user how to unpack a file that the loader does not unpack.
 func errCompressed(file []byte) error {
 	format := unpack.Detect(file)
