@@ -83,6 +83,7 @@ type Machine struct {
 	ram     *mem.RAM
 	uart    *uart.UART
 	slots   [core.Slots]bus.Device
+	cards   []*net.Device // the network cards among the slots
 	button  *input.Device
 	balloon *balloon.Device
 	outputs []event.Output
@@ -159,7 +160,13 @@ func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
 			Capacity: d.Capacity, ReadOnly: d.ReadOnly, Serial: d.Serial, Mode: d.Disk,
 		})
 	case NetDevice:
-		return net.New(slot, m.ram, line, m.emit, net.Config{Quirks: older, MAC: d.MAC, MTU: d.MTU})
+		cfg := net.Config{Quirks: older, MAC: d.MAC, MTU: d.MTU}
+		if !m.quirk.immediateTx {
+			cfg.Now = m.Step
+		}
+		card := net.New(slot, m.ram, line, m.emit, cfg)
+		m.cards = append(m.cards, card)
+		return card
 	case RNGDevice:
 		return rng.New(slot, m.ram, line, m.emit, rng.Config{Quirks: older})
 	case ConsoleDevice:
@@ -322,6 +329,7 @@ func (m *Machine) runTurn(next int, near, limit event.Step) {
 	if due, ok := m.board.NextAlarm(); ok {
 		limit = max(m.step+1, min(limit, (*clock)(m).StepOf(m.step, due)))
 	}
+	limit = max(m.step+1, min(limit, m.deferredDue()))
 	cpu := m.cpus[m.current]
 	cpu.Wake()
 	m.stop, m.fresh = false, false
@@ -342,6 +350,7 @@ func (m *Machine) runTurn(next int, near, limit event.Step) {
 		m.powerOn()
 	}
 	m.ringAlarm()
+	m.raiseDeferred()
 }
 
 func (m *Machine) wholeTurn() uint64 {

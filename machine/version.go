@@ -15,7 +15,7 @@ import (
 // this program runs all from Oldest on. So a change of what the guest sees is a new
 // version, and a line in quirks for the older ones.
 const (
-	Version = 12 // of new machines
+	Version = 13 // of new machines
 	Oldest  = 6
 )
 
@@ -42,6 +42,8 @@ type quirk struct {
 	pc           pc.Quirks
 	// packedKernel: a PC's kernel unpacks itself.
 	packedKernel bool
+	// immediateTx: a network card does not defer its interrupts for transmitted frames.
+	immediateTx bool
 }
 
 var quirks = [Version + 1]quirk{
@@ -49,13 +51,14 @@ var quirks = [Version + 1]quirk{
 		virtio:      virtio.Quirks{OwnVendor: true, NeedsVersion1: true},
 		uart:        uart.Quirks{EmptyUntilRead: true},
 		diskSizeMax: true, diskVolatile: true, largestMMU: true, suspendUnseen: true, shortTurns: true, shortPCTurns: true,
-		pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true,
+		pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true,
 	},
-	7:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true},
-	8:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{SHAUnsaid: true, CoarseTSC: true}, packedKernel: true},
-	9:  {shortPCTurns: true, pc: pc.Quirks{CoarseTSC: true}, packedKernel: true},
-	10: {shortPCTurns: true, pc: pc.Quirks{CoarseTSC: true}},
-	11: {shortPCTurns: true},
+	7:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true},
+	8:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true},
+	9:  {shortPCTurns: true, pc: pc.Quirks{CoarseTSC: true}, packedKernel: true, immediateTx: true},
+	10: {shortPCTurns: true, pc: pc.Quirks{CoarseTSC: true}, immediateTx: true},
+	11: {shortPCTurns: true, immediateTx: true},
+	12: {immediateTx: true},
 }
 
 // checkVersion refuses a machine that this program can't be.

@@ -261,26 +261,49 @@ func (q *Queue) Push(c Chain, written uint32) {
 // Flush shows the driver what was pushed, all at once, and interrupts it if it
 // asked for that (§2.7.7). Each call that pushes ends with one.
 func (q *Queue) Flush() {
-	if !q.live() || q.used == q.told {
-		return
-	}
-	want, ok := q.wantsInterrupt()
-	if !ok || !q.store16(q.device+2, q.used) {
-		q.t.Fail()
-		return
-	}
-	q.told = q.used
-	if want {
-		q.t.interrupt(InterruptUsed, q.vector)
+	if _, want := q.publish(); want {
+		q.Interrupt()
 	}
 }
 
-// wantsInterrupt reports whether used_event lies within what was pushed since
-// the last Flush, modulo 2^16 (§2.7.10), or without that feature what the flag says.
-func (q *Queue) wantsInterrupt() (want, ok bool) {
+// Publish is Flush without the interrupt. It returns how many chains it has shown to the driver.
+func (q *Queue) Publish() uint16 {
+	n, _ := q.publish()
+	return n
+}
+
+func (q *Queue) publish() (n uint16, want bool) {
+	if !q.live() || q.used == q.told {
+		return 0, false
+	}
+	n = q.used - q.told
+	want, ok := q.wantsInterrupt(q.used, n)
+	if !ok || !q.store16(q.device+2, q.used) {
+		q.t.Fail()
+		return 0, false
+	}
+	q.told = q.used
+	return n, want
+}
+
+// Awaited reports whether the driver asks for an interrupt for any of the last n published chains.
+func (q *Queue) Awaited(n uint16) bool {
+	if !q.live() || n == 0 {
+		return false
+	}
+	want, ok := q.wantsInterrupt(q.told, n)
+	return want && ok
+}
+
+// Interrupt tells the driver that the queue has used chains.
+func (q *Queue) Interrupt() { q.t.interrupt(InterruptUsed, q.vector) }
+
+// wantsInterrupt reports whether used_event lies within the n chains before a used
+// index, modulo 2^16 (§2.7.10), or without that feature what the flag says.
+func (q *Queue) wantsInterrupt(used, n uint16) (want, ok bool) {
 	if q.t.Has(RingEventIdx) {
 		event, ok := q.load16(q.driver + 4 + 2*uint64(q.num))
-		return q.used-event-1 < q.used-q.told, ok
+		return used-event-1 < n, ok
 	}
 	flags, ok := q.load16(q.driver)
 	return flags&availNoInterrupt == 0, ok

@@ -62,6 +62,8 @@ type Config struct {
 
 	MAC [6]byte
 	MTU uint16 // 0: the driver's choice
+	// Now returns the machine's step. Without it, interrupts for transmitted frames are not deferred.
+	Now func() event.Step
 }
 
 // Stats counts the frames that went nowhere.
@@ -88,6 +90,7 @@ type Device struct {
 	backlog      []event.Frame // received, in order
 	backlogBytes int           // derived
 	stats        Stats
+	deferred     deferred
 }
 
 // New returns the device for a slot of the board; its link is up.
@@ -172,7 +175,7 @@ func (b backend) Config() []byte {
 func (b backend) StoreConfig(uint64, []byte) {}
 
 // Reset forgets the frames meant for the old driver.
-func (b backend) Reset() { b.backlog, b.backlogBytes = nil, 0 }
+func (b backend) Reset() { b.backlog, b.backlogBytes, b.deferred = nil, 0, deferred{} }
 
 // header is the length of struct virtio_net_hdr: a driver that knows neither VERSION_1 nor
 // MRG_RXBUF has no num_buffers in it (§5.1.6.1).
@@ -186,27 +189,35 @@ func (b backend) header() uint64 {
 // Kick transmits, or goes on with the frames that waited for buffers.
 func (b backend) Kick(queue int) {
 	q := b.Queue(queue)
-	if queue == tx {
-		q.Drain(b.transmit)
-	} else {
+	if queue == rx {
 		b.deliver()
+		q.Flush()
+		return
 	}
-	q.Flush()
+	bytes := 0
+	q.Drain(func(c virtio.Chain) bool {
+		sent, ok := b.transmit(c)
+		bytes += sent
+		return ok
+	})
+	b.completeTransmitted(bytes)
 }
 
-func (b backend) transmit(c virtio.Chain) bool {
+// transmit sends the frame in a chain and returns its length, or 0 if it was dropped.
+func (b backend) transmit(c virtio.Chain) (sent int, ok bool) {
 	n := c.Readable.Len()
 	if n < b.header() {
 		b.Fail()
-		return false
+		return 0, false
 	}
 	if f, ok := b.gather(c, n); ok {
 		b.emit(event.FrameOut{Device: b.slot, Frame: f})
+		sent = len(f.Data)
 	} else {
 		b.stats.TxDropped++
 	}
 	b.Queue(tx).Push(c, 0)
-	return true
+	return sent, true
 }
 
 // gather copies a frame out of the guest and checks it.
@@ -337,6 +348,9 @@ func (b backend) State(c *state.Coder) {
 	state.U64(c, &b.stats.RxDropped)
 	state.U64(c, &b.stats.TxDropped)
 	state.List(c, &b.backlog, maxBacklog, func(f *event.Frame) { frameState(c, f) })
+	if b.cfg.Now != nil {
+		b.deferred.state(c)
+	}
 	if !c.Loading() {
 		return
 	}
