@@ -44,6 +44,7 @@ var exitNames = [...]struct {
 	{core.Interpret, "at an instruction of the interpreter's"},
 	{core.Short, "too few steps left for a block"},
 	{core.Barred, "floating point not at hand"},
+	{core.Changed, "the guest changed its code"},
 	{core.Fault, "faults of the host's MMU"},
 	{core.Miss, "TLB misses"},
 }

@@ -98,6 +98,7 @@ const (
 	Barred                  // floating point is not at hand: the interpreter must execute the block, or lend it
 	Miss                    // the TLB has no entry for what the instruction accesses
 	Fault                   // nor has the host's MMU
+	Changed                 // the guest's code differs from what was translated
 )
 
 // Reasons is the number of Reasons, made a power of two so that to count one

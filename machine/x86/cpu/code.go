@@ -31,6 +31,7 @@ type codePage struct {
 	refused     []refusal           // the offsets at which no trace can start
 	straddled   bool                // an instruction crosses the start or the end of the page
 	targetPages []uint16            // the numbers of the target pages that include this page
+	pageLife
 	tlb.Page
 }
 
@@ -73,8 +74,11 @@ func (s *System) codePage(p mem.PFN, mode isa.Mode) *codePage {
 	}
 	s.code.made++
 	cp := &codePage{pfn: p, mode: mode, live: true, id: s.code.made << mem.PageShift, next: s.code.pages[p]}
+	cp.pageLife = s.engine.newLife(p)
 	if cp.next == nil {
 		s.code.live = append(s.code.live, p)
+	}
+	if cp.next == nil && cp.checked == 0 {
 		s.RAM.AddNote(p, mem.Code)
 		s.DropStores(p)
 	}
@@ -85,7 +89,7 @@ func (s *System) codePage(p mem.PFN, mode isa.Mode) *codePage {
 // dropCode empties the cache.
 func (s *System) dropCode() {
 	for _, p := range s.code.live {
-		s.CodeWritten(p)
+		s.dropCodePage(p)
 	}
 	s.code.live = s.code.live[:0]
 	s.ForgetDecoded()
@@ -93,6 +97,14 @@ func (s *System) dropCode() {
 
 // CodeWritten implements mem.Watcher.
 func (s *System) CodeWritten(p mem.PFN) {
+	if cp := s.code.pages[p]; cp != nil {
+		s.engine.noteWritten(cp)
+		s.dropCodePage(p)
+	}
+}
+
+// dropCodePage drops all that was decoded or translated from a page of RAM.
+func (s *System) dropCodePage(p mem.PFN) {
 	cp := s.code.pages[p]
 	if cp == nil {
 		return

@@ -29,6 +29,7 @@ type engine struct {
 	hotness hotness
 	flush   flushPolicy
 	targets targetPages
+	checked checkedPages
 
 	observer core.Observer
 	singles  [isa.NumOps]uint64 // how often translated code left each operation to the interpreter
@@ -139,6 +140,7 @@ func (s *System) Stats() *core.Stats {
 
 // beginRun is called before a vCPU runs, with the machine's step.
 func (e *engine) beginRun(step event.Step) {
+	e.expireChecked(step)
 	if e.direct != nil {
 		e.direct.BeginRun(uint64(step))
 	}

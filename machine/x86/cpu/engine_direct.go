@@ -115,6 +115,10 @@ func (e *engine) enterDirect(c *CPU) bool {
 	c.rip, c.mxcsr, c.left, space.Cost = p.RIP, p.MXCSR, p.Left, 0
 	c.lazy.set(p.Flags)
 	e.unloadX87(c)
+	if p.Changed {
+		e.runChanged(c)
+		return false
+	}
 	return interpret
 }
 

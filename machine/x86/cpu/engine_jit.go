@@ -72,7 +72,7 @@ func (e *engine) findStraddler(c *CPU, va uint64, cp *codePage, v variant) uintp
 		return 0
 	}
 	second := c.ctx.code(va&^mem.PageMask + mem.PageSize)
-	if second == nil {
+	if second == nil || cp.checked|second.checked != 0 {
 		return 0
 	}
 	i := slices.IndexFunc(cp.straddlers, func(s straddler) bool { return s.off == off && s.variant == v })
@@ -163,6 +163,8 @@ running:
 	}
 	switch exit.Reason {
 	case core.AtOffset:
+	case core.Changed:
+		e.runChanged(c)
 	case core.Short:
 		e.optimizeLoop(c)
 		e.finishSteps(c)
@@ -272,7 +274,7 @@ func (e *engine) tracesOf(cp *codePage, v variant) *jit.Page {
 // codeOf describes the page of code that contains va for the translator.
 func (e *engine) codeOf(cp *codePage, va uint64, v variant) jit.Code {
 	return jit.Code{
-		Bytes: e.sys.RAM.Page(cp.pfn), VA: va &^ mem.PageMask,
+		Bytes: e.sys.RAM.Page(cp.pfn), VA: va &^ mem.PageMask, Checked: cp.checked,
 		Vectors: v&withVectors != 0, User: v&userMode != 0, Unmasked: v&trapping != 0, Compat: cp.mode == isa.Bits32,
 	}
 }

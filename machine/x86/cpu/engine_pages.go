@@ -28,7 +28,7 @@ func (p *pageTables) Code(va uint64) (*direct.Page, []byte) {
 		}
 	}
 	if cp.direct == nil {
-		cp.direct = new(direct.Page)
+		cp.direct = direct.NewPage(cp.checked)
 	}
 	return cp.direct, p.c.sys.RAM.Page(cp.pfn)
 }

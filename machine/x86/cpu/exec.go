@@ -51,6 +51,9 @@ func (c *CPU) interpret(count int) {
 		}
 		if page == nil {
 			block = c.scratch[:]
+		} else if page.checked != 0 { // its bytes change unnoticed
+			c.interpretUncached(maxBlock)
+			continue
 		} else if b := c.sys.decoded.find(page.id | off); b.first != 0 {
 			block = c.sys.decoded.insts[b.first-1:]
 		} else if block = c.sys.decode(page, off); len(block) == 0 {

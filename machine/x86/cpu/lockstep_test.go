@@ -50,9 +50,9 @@ func roomForCode(t *testing.T) *codemem.Memory {
 		t.Fatal(err)
 	}
 	before := HotAfter
-	HotAfter = 1
+	HotAfter, shortLife = 1, 0
 	t.Cleanup(func() {
-		HotAfter = before
+		HotAfter, shortLife = before, usualShortLife
 		code.Close()
 	})
 	return code

@@ -82,7 +82,7 @@ func (c *Cache) empty() {
 		s.UnbindAll()
 	}
 	for _, p := range c.pages[1:] {
-		*p = Page{}
+		*p = Page{checked: p.checked}
 	}
 	c.used, c.pages, c.targets, c.stale = c.thunks.end, c.pages[:1], 0, false
 	clear(c.jumps.all[:])

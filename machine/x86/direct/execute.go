@@ -25,6 +25,8 @@ type Processor struct {
 	MXCSR   uint32
 	Control uint16 // the x87 control word
 	Left    uint64 // the steps left
+
+	Changed bool // Execute has returned because the code at RIP differs from its translation
 }
 
 // maxSteps is the most steps that run without an exit to Go. See maxStride for the reason.
@@ -39,6 +41,7 @@ func (p *Page) Has(va uint64) bool { return p.has.has(int32(va % pageSize)) }
 func (s *Space) Execute(p *Processor) (interpret bool) {
 	c := s.cache
 	s.lastRun = c.clock
+	p.Changed = false
 	var from *site
 	for p.Left >= Margin && !interpret && !c.Busy() {
 		l, ok := s.follow(from, p.RIP)
@@ -53,7 +56,7 @@ func (s *Space) Execute(p *Processor) (interpret bool) {
 		if from.kind <= repeated {
 			s.handleFault()
 		}
-		interpret = from.kind <= interpreted
+		interpret, p.Changed = from.kind <= interpreted, from.kind == changed
 	}
 	if s.refused {
 		s.Close()
@@ -102,7 +105,7 @@ func (s *Space) run(p *Processor, l label) *site {
 
 // reasons maps the kinds of sites to the exit reasons of the statistics.
 var reasons = [...]core.Reason{
-	access: core.Fault, repeated: core.Fault, interpreted: core.Interpret, needsX87: core.Barred,
+	access: core.Fault, repeated: core.Fault, changed: core.Changed, interpreted: core.Interpret, needsX87: core.Barred,
 	stopped: core.Short, linked: core.AtOffset, straddled: core.AtOffset, indirect: core.AtPC,
 }
 

@@ -93,7 +93,7 @@ func (in *inst) overwrites() bool {
 // flagsDead reports whether the flags after the current instruction are overwritten before an instruction
 // reads them and before any site.
 func (t *translator) flagsDead() bool {
-	if t.insts[t.current].writes>>isa.RSP&1 != 0 {
+	if t.insts[t.current].writes>>isa.RSP&1 != 0 || t.page.checked != 0 {
 		return false
 	}
 	for i := t.current + 1; i < len(t.insts) && int(t.sinceCheck)+i-t.current < Margin; i++ {

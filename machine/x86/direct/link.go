@@ -119,7 +119,7 @@ func (s *Space) link(from *site, p *Page, code []byte) {
 func (s *Space) straddle(from *site, p *Page, code []byte, va uint64) (l label, ok bool) {
 	c := s.cache
 	second, rest := s.fetch(va + pageSize)
-	if second == nil || second == p || p.number != from.page {
+	if second == nil || second == p || p.number != from.page || p.checked|second.checked != 0 {
 		return l, false
 	}
 	c.addEdge(from, second, pageSize)

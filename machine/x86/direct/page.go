@@ -12,16 +12,21 @@ import "slices"
 // because of an invariant of each Space: if a page is bound, every page that it has an edge to is expected at
 // the edge's distance, and no page is bound anywhere but where it is expected.
 type Page struct {
-	number uint16 // 0 until the page is first bound
-	labels []label
-	count  int     // the labels in use
-	has    offsets // the offsets that have labels
-	wanted offsets // the offsets that jumps are known to go to
+	number  uint16 // 0 until the page is first bound
+	checked uint64 // see NewPage
+	labels  []label
+	count   int     // the labels in use
+	has     offsets // the offsets that have labels
+	wanted  offsets // the offsets that jumps are known to go to
 
 	edges []edge
 	from  []*Page // the pages that have edges to this one
 	links []*site // the jumps from those pages
 }
+
+// NewPage returns a Page without translations. checked is the host address of the page's bytes if they may change
+// without a call of Drop, and otherwise 0: see checked.go.
+func NewPage(checked uint64) *Page { return &Page{checked: checked} }
 
 // edge says that jumps go to another page, which lies at a distance in bytes.
 type edge struct {

@@ -89,6 +89,9 @@ func (s *Space) translate(p *Page, code []byte, a arrival) int32 {
 		in := &t.insts[t.current]
 		t.ListGuest(va+uint64(in.off), t.bytesAt(in.off)[:in.Len])
 		t.before(in)
+		if p.checked != 0 {
+			t.checkStretch(in)
+		}
 		t.instruction(in)
 	}
 	t.ListNote("end, and exits")

@@ -21,6 +21,7 @@ type siteKind uint8
 const (
 	access      siteKind = iota // a memory access or a division faulted
 	repeated                    // REP MOVS or STOS faulted, with host addresses in RSI and RDI
+	changed                     // the guest's code differs from what was translated
 	interpreted                 // the interpreter must execute the instruction
 	needsX87                    // the instruction needs the x87 state
 	stopped                     // too few steps are left, the page is not bound, or the stack is in another zone

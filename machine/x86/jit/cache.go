@@ -44,6 +44,7 @@ type Exit struct {
 type Code struct {
 	Bytes    []byte
 	VA       uint64 // the page's address in the current context
+	Checked  uint64 // the host address of Bytes if they may change unnoticed, otherwise 0: see checked.go
 	Vectors  bool   // the guest may use vector instructions
 	User     bool   // the code runs in user mode
 	Unmasked bool   // some floating-point exceptions are unmasked

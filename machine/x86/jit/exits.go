@@ -36,6 +36,7 @@ const (
 // reasonNames are for listings.
 var reasonNames = [core.Reasons]string{
 	core.AtOffset: "no translation yet", core.Interpret: "interpret", core.Miss: "TLB miss", core.Short: "too few steps left", core.Barred: "load the x87 state",
+	core.Changed: "the code has changed",
 }
 
 // writeExitRecord writes the record after a call that exits.

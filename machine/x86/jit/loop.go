@@ -27,7 +27,7 @@ import (
 // It tries only once for each trace.
 func (c *Cache) OptimizeLoop(p *Page, off uint16, code Code) bool {
 	h := p.find(off)
-	if h == nil || h.at == 0 || h.tried || c.Full() {
+	if h == nil || h.at == 0 || h.tried || c.Full() || code.Checked != 0 {
 		return false
 	}
 	h.tried, c.tr.looping, c.tr.fallback = true, true, int(h.at)

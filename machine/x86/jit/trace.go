@@ -29,6 +29,7 @@ type translator struct {
 	page          *Page                       // the page's other traces
 	code          []byte                      // the page's bytes
 	va            uint64                      // the page's address
+	checked       uint64                      // see Code.Checked
 	straddler     [pageSize + isa.MaxLen]byte // the end of the page and the start of the next one
 	insts         []isa.Inst
 	all           [unrolled * maxIteration]isa.Inst // the backing array of insts
@@ -93,6 +94,9 @@ func (t *translator) trace(off uint16, code Code) bool {
 		return false
 	}
 	t.iteration = len(t.insts)
+	if t.checked = code.Checked; t.checked != 0 {
+		t.markStretches()
+	}
 	if off&windowless != 0 {
 		t.windowless = uint32(t.uses[0].bases)
 	}
@@ -131,9 +135,12 @@ func (t *translator) trace(off uint16, code Code) bool {
 // writeIteration translates the instructions up to the end of the trace, or of a loop's iteration.
 func (t *translator) writeIteration() {
 	for end := t.iterationEnd(); t.current < end; t.current++ {
-		t.resume = t.Here()
 		in := &t.insts[t.current]
 		t.ListGuest(t.va+uint64(in.Off), t.code[in.Off:][:in.Len])
+		if t.checked != 0 {
+			t.checkStretch()
+		}
+		t.resume = t.Here()
 		t.kinds[in.Pattern].write(t, in)
 		t.updateWindows()
 	}
