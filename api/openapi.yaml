@@ -3,17 +3,18 @@ info:
   title: tandem
   version: "1"
   description: |
-    A tandem cluster, as any of its nodes tells it and takes orders for it. On the Unix socket
-    /run/tandem/node.sock everybody who may open it may do everything. Over TLS (`tandem node --api`)
-    a request needs the role of its operation, x-role: `view`, `operate` or `admin`, each of which includes those
-    before it; `public` needs none. A role is proved by a bearer token, by the cookie that POST /v1/session sets,
-    or by a certificate of the cluster's CA, which is an admin's.
+    The HTTP API of a tandem cluster. Every node serves it for the whole cluster. Anyone who can open the Unix socket
+    /run/tandem/node.sock has full access. Over TLS (`tandem node --api`), a request needs the role that the
+    operation's x-role names: `view`, `operate` or `admin`. Each role includes those before it, and `public` operations
+    need none. Authenticate with a bearer token, with the cookie that POST /v1/session sets, or with a client
+    certificate from the cluster's CA, which grants `admin`.
 
-    Errors are {"error": text}, for people; 401 and 403 name the missing role beside it. 400: what was asked for
-    can't be, 404: there is none, 409: not now, 503: ask again. Unknown fields of a request are refused.
+    An error is {"error": text}, with a human-readable text; 401 and 403 also name the missing role. 400 means that the
+    request is invalid, 404 that the object does not exist, 409 that the request conflicts with the current state, and
+    503 that you should retry. A request with unknown fields is refused.
 servers:
   - url: https://NODE:7380
-    description: as given with --api
+    description: the address given with --api
 security:
   - token: []
   - cookie: []
@@ -22,8 +23,8 @@ tags:
   - {name: vms, description: Virtual machines and their copies}
   - {name: nodes, description: Hosts}
   - {name: cluster, description: The cluster as a whole}
-  - {name: stream, description: What happens, as it happens}
-  - {name: access, description: Who may do what}
+  - {name: stream, description: Live updates}
+  - {name: access, description: "Sessions, tokens and roles"}
 paths:
   /v1/openapi.yaml:
     get:
@@ -36,10 +37,10 @@ paths:
   /v1/session:
     get:
       tags: [access]
-      summary: Who asks, and what they may do
+      summary: Show the caller's identity and role
       x-role: view
       responses:
-        "200": {description: Who asks, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
+        "200": {description: The caller, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [access]
@@ -51,12 +52,12 @@ paths:
         required: true
         content: {application/json: {schema: {type: object, required: [token], properties: {token: {type: string}}}}}
       responses:
-        "200": {description: Who has logged in, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
+        "200": {description: The caller who has logged in, content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}}
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [access]
       summary: Log a browser out
-      description: The token itself is as good as before; DELETE /v1/tokens/{id} revokes it.
+      description: The token stays valid; DELETE /v1/tokens/{id} revokes it.
       x-role: public
       security: []
       responses:
@@ -64,7 +65,7 @@ paths:
   /v1/info:
     get:
       tags: [cluster]
-      summary: The daemon that is asked
+      summary: Show the daemon that answers this request
       x-role: view
       responses:
         "200": {description: The daemon, content: {application/json: {schema: {$ref: "#/components/schemas/Info"}}}}
@@ -80,14 +81,14 @@ paths:
   /v1/stream:
     get:
       tags: [stream]
-      summary: What happens, as it happens
+      summary: Stream changes and events as they happen
       description: |
-        Server-Sent Events. `info`, `node` and `vm` carry how something is now (Info, Node, VM), `gone` names what is
-        no more, `event` is what happened to a VM, and `tick`, every second, carries the newest samples.
-        All but ticks have an id; a reader that comes again with Last-Event-ID gets what it has missed. `reset` says
-        that this can't be, and that GET /v1/info, /v1/nodes and /v1/vms tell how things are: it is the first thing
-        that a new reader gets. A reader that is too slow gets a reset too, and one that takes nothing for ten
-        seconds is cut off.
+        Server-Sent Events. `info`, `node` and `vm` carry an object's current state (Info, Node, VM), `gone` names a
+        deleted object, `event` carries a VM's event, and `tick` carries the newest samples every second.
+        All messages except ticks have an id, and a reader that reconnects with Last-Event-ID gets those that it missed.
+        If they are no longer available, the reader gets `reset` and must reload GET /v1/info, /v1/nodes and /v1/vms.
+        New readers and readers that fall behind also get `reset`. A reader that reads nothing for ten seconds is
+        disconnected.
       x-role: view
       parameters:
         - {name: Last-Event-ID, in: header, schema: {type: string}}
@@ -108,7 +109,7 @@ paths:
   /v1/cluster/init:
     post:
       tags: [cluster]
-      summary: Make this host the first of a cluster
+      summary: Create a cluster with this host as its first member
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/InitRequest"}}}}
       responses:
@@ -117,7 +118,7 @@ paths:
   /v1/cluster/join:
     post:
       tags: [cluster]
-      summary: Make this host one more of a cluster
+      summary: Join this host to a cluster
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/JoinRequest"}}}}
       responses:
@@ -126,14 +127,14 @@ paths:
   /v1/cluster/token:
     post:
       tags: [cluster]
-      summary: A token that lets hosts join, for a day
+      summary: Create a join token that is valid for one day
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/JoinToken"}
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [cluster]
-      summary: Withdraw all tokens that let hosts join
+      summary: Revoke all join tokens
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -149,7 +150,7 @@ paths:
   /v1/cluster/backup:
     get:
       tags: [cluster]
-      summary: What the cluster knows of its VMs, to be kept as a file
+      summary: Export the definitions of the cluster's VMs and API tokens
       x-role: admin
       responses:
         "200": {description: The backup, content: {application/json: {schema: {$ref: "#/components/schemas/Backup"}}}}
@@ -157,8 +158,8 @@ paths:
   /v1/cluster/restore:
     post:
       tags: [cluster]
-      summary: Make a VM, or a token of the API, of a backup again
-      description: A disk that a store keeps for the VM of the old cluster is freed, unless somebody uses it.
+      summary: Recreate one VM or one API token from a cluster backup
+      description: If a store reserves a disk for the old cluster's VM, the disk is freed, unless it is still in use.
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/RestoreRequest"}}}}
       responses:
@@ -176,7 +177,7 @@ paths:
     post:
       tags: [cluster]
       summary: Give the cluster a new CA, and hosts and VMs new certificates
-      description: It is done when no certificate is `rotating` any more.
+      description: The rotation is complete when no certificate is `rotating` any more.
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -184,15 +185,15 @@ paths:
   /v1/tokens:
     get:
       tags: [access]
-      summary: Tokens of this API, without their secrets
+      summary: List the API tokens, without their secrets
       x-role: admin
       responses:
         "200": {description: The tokens, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Token"}}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [access]
-      summary: Make a token of this API
-      description: Its text is in the answer and nowhere else; a hash is kept.
+      summary: Create an API token
+      description: The token appears only in this response. The cluster stores only its hash.
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/TokenRequest"}}}}
       responses:
@@ -210,7 +211,7 @@ paths:
   /v1/nodes:
     get:
       tags: [nodes]
-      summary: All hosts
+      summary: List the hosts
       x-role: view
       responses:
         "200": {description: The hosts, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Node"}}}}}
@@ -219,8 +220,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     patch:
       tags: [nodes]
-      summary: Change what is wanted of a host
-      description: Evacuate it or let it take copies again; to vouch that it is dead needs the role admin.
+      summary: Evacuate, cordon or restore a host, or declare it dead
+      description: Declaring a host dead needs the role admin.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NodeChange"}}}}
       responses:
@@ -228,29 +229,29 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [nodes]
-      summary: Take a silent host out of the cluster for good
-      description: The others get a new CA.
+      summary: Permanently remove a host that is offline
+      description: The remaining hosts get a new CA.
       x-role: admin
       parameters:
-        - {name: revoke, in: query, schema: {type: string, enum: ["yes"]}, description: its key was stolen; it may be heard}
+        - {name: revoke, in: query, schema: {type: string, enum: ["yes"]}, description: Remove the host even if it is online because its key was stolen}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms:
     get:
       tags: [vms]
-      summary: All VMs
+      summary: List the VMs
       x-role: view
       responses:
         "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/VM"}}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
-      summary: Make a VM
+      summary: Create a VM
       description: |
-        Its spec names files of the hosts, which daemons read as root; so this is for admins. A disk that another VM has is
-        refused, unless both name it with the option `,writers=many`. So it is when a disk is put into a drive or moved, and
-        when a VM is started.
+        This needs the role admin, because the spec names files on the hosts, which the daemons read as root. A disk that
+        belongs to another VM is refused, unless both VMs name it with the option `,writers=many`. The same check applies
+        when a disk is attached or moved, and when a VM is started.
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/CreateRequest"}}}}
       responses:
@@ -259,8 +260,8 @@ paths:
   /v1/here/vms:
     get:
       tags: [vms]
-      summary: VMs of which the host that is asked has a copy
-      description: By what its daemon sees. This is answered without etcd, too; a VM's spec may be empty then.
+      summary: List the VMs that have a copy on this host
+      description: The daemon answers from its own observations, even without etcd. A VM's spec may then be empty.
       x-role: view
       responses:
         "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/VM"}}}}}
@@ -269,7 +270,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
-      summary: One VM
+      summary: Show one VM
       x-role: view
       responses:
         "200": {description: The VM, content: {application/json: {schema: {$ref: "#/components/schemas/VM"}}}}
@@ -284,7 +285,7 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
-      summary: End a VM and forget it; its disks stay unless disks=delete is given
+      summary: Stop and delete a VM; its disks are kept unless disks=delete is given
       x-role: admin
       parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}]
       responses:
@@ -303,8 +304,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
-      summary: What happened to a VM, the oldest first
-      description: The last 200, also of a VM that was deleted.
+      summary: List a VM's events, the oldest first
+      description: The last 200 events. They remain available after the VM is deleted.
       x-role: view
       responses:
         "200": {description: The events, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Event"}}}}}
@@ -312,10 +313,10 @@ paths:
   /v1/vms/{name}/samples:
     parameters:
       - $ref: "#/components/parameters/name"
-      - {name: since, in: query, description: only newer ones, schema: {type: string, format: date-time}}
+      - {name: since, in: query, description: Return only newer samples, schema: {type: string, format: date-time}}
     get:
       tags: [vms]
-      summary: How a VM did in the last five minutes
+      summary: Get a VM's measurements of the last five minutes
       x-role: view
       responses:
         "200": {description: The samples, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Sample"}}}}}
@@ -324,13 +325,13 @@ paths:
     parameters:
       - $ref: "#/components/parameters/name"
       - {name: since, in: query, description: "default: a day ago", schema: {type: string, format: date-time}}
-      - {name: points, in: query, description: how many at most, schema: {type: integer, minimum: 1, maximum: 1500, default: 300}}
+      - {name: points, in: query, description: The maximum number of points, schema: {type: integer, minimum: 1, maximum: 1500, default: 300}}
     get:
       tags: [vms]
-      summary: How a VM did in the last hours, days and weeks
+      summary: Get a VM's measurements over hours, days or weeks
       description: |
-        Every host keeps this of all VMs, a day by minutes and 31 days by hours, and forgets it with the VM. A minute is
-        there when it is over.
+        Every host keeps the history of all VMs: one day at a resolution of a minute, and 31 days at a resolution of an
+        hour. Measurements are added at the end of each minute. The history is deleted with the VM.
       x-role: view
       responses:
         "200": {description: The history, content: {application/json: {schema: {$ref: "#/components/schemas/History"}}}}
@@ -338,14 +339,14 @@ paths:
   /v1/vms/{name}/console:
     parameters:
       - $ref: "#/components/parameters/name"
-      - {name: recent, in: query, description: "no: without what was printed last", schema: {type: string, enum: ["no"]}}
+      - {name: recent, in: query, description: "`no` leaves out the recent output", schema: {type: string, enum: ["no"]}}
     get:
       tags: [vms]
-      summary: Join a VM's console
+      summary: Connect to a VM's console
       description: |
-        An upgrade, to `websocket` (messages of either kind are bytes, both ways) or to `tandem-console` (bytes both
-        ways). It ends when the primary does; ask again, and another copy answers. Many guests have a root's shell there;
-        a token with `no_console` is refused.
+        Upgrade the connection to `websocket` (text and binary messages both carry raw bytes) or to `tandem-console` (a raw
+        byte stream). The connection closes when the primary ends; reconnect to reach the new primary. Many guests offer
+        a root shell on the console, so a token with `no_console` is refused.
       x-role: operate
       responses:
         "101": {description: The console}
@@ -354,8 +355,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Move a copy to another host
-      description: Done when the VM's `move` says `done`, given up when it says `over`.
+      summary: Move a copy to another host (live migration)
+      description: The move has succeeded when the VM's `move` has `done`, and has failed when it has `over`.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MoveRequest"}}}}
       responses:
@@ -365,8 +366,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Make a disk of a running VM larger
-      description: Done when the guest was told. A disk can't become smaller.
+      summary: Grow a disk of a VM
+      description: Returns when the guest has been notified. A disk cannot shrink.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ResizeRequest"}}}}
       responses:
@@ -376,8 +377,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Ask a guest to run in some of its memory, and to give back the rest
-      description: The guest does so as far as it can; a VM that is off is asked when it starts.
+      summary: Ask a guest to use only part of its memory (ballooning)
+      description: The guest returns as much memory as it can spare. A VM that is off gets the request when it starts.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MemoryRequest"}}}}
       responses:
@@ -387,8 +388,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Put a disk into an empty drive of a VM, running or not
-      description: Done when the guest was told. The VM's backup has it when it goes live.
+      summary: Attach a disk to an empty drive of a VM, running or not
+      description: Returns when the guest has been notified. The disk stays attached after a failover.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/AttachRequest"}}}}
       responses:
@@ -398,8 +399,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Take a disk out of a VM, running or not
-      description: Its data stay where they are. The guest must have unmounted it.
+      summary: Detach a disk from a VM, running or not
+      description: The data on the disk is kept. The guest must have unmounted the disk.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DetachRequest"}}}}
       responses:
@@ -409,18 +410,18 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
-      summary: How the newest move of a disk goes
-      description: Of the present primary. 404 if it has begun none, nor taken one over.
+      summary: Show the progress of the latest disk move
+      description: The current primary answers. The status is 404 if it has neither started a move nor taken one over.
       x-role: view
       responses:
         "200": {description: The move, content: {application/json: {schema: {$ref: "#/components/schemas/DiskMove"}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
-      summary: Move a disk of a running VM to another place
+      summary: Move a disk of a running VM to other storage
       description: |
-        Done when it has begun. The disk is copied while the guest uses it, then the VM's record has the new place.
-        What was there before is lost.
+        Returns when the move has started. The disk is copied while the guest uses it, and then the VM's definition names
+        the new disk. The previous contents of the new disk are lost.
       x-role: operate
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DiskMoveRequest"}}}}
       responses:
@@ -428,7 +429,7 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
-      summary: Give up the move of a disk that is still copied
+      summary: Cancel a disk move that is still copying
       x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -437,8 +438,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [vms]
-      summary: The snapshots of a VM
-      description: Of all hosts that answer, the oldest first; also one that is being taken, or was given up last.
+      summary: List the snapshots of a VM
+      description: Lists the snapshots on all reachable hosts, the oldest first. It includes a snapshot that is being taken, or the latest one if that failed.
       x-role: view
       responses:
         "200": {description: The snapshots, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Snapshot"}}}}}
@@ -446,10 +447,10 @@ paths:
     post:
       tags: [vms]
       summary: Take a snapshot of a running VM
-      description: Done when it has begun; the list tells when it is whole.
+      description: Returns when the snapshot has started. It is complete when the list shows the state `whole`.
       x-role: operate
       responses:
-        "200": {description: Its name, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
+        "200": {description: The name of the snapshot, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots/{snapshot}:
     parameters:
@@ -468,14 +469,14 @@ paths:
       - {name: snapshot, in: path, required: true, schema: {type: string}}
     post:
       tags: [vms]
-      summary: Have a VM's disks hold what they held in a snapshot
+      summary: Roll a VM back to a snapshot
       description: |
-        Done when it has begun; the VM's `filling` tells how far it is, and is absent when it is done. What was written
-        since is lost. 409 if the VM runs and `stop` does not say that it may be stopped; then it is started afterwards.
+        Returns when the restore has started. The VM's `filling` shows the progress, and is absent afterwards. Everything
+        written since the snapshot is lost. A running VM needs `stop`, or the status is 409; it is started again afterwards.
       x-role: admin
       requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/RestoreSnapshotRequest"}}}}
       responses:
-        "200": {description: The VM's record}
+        "200": {description: The VM's definition}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots/{snapshot}/export:
     parameters:
@@ -498,36 +499,36 @@ paths:
       tags: [vms]
       summary: Store an exported snapshot, and create its VM if that does not exist
       description: |
-        Done when the snapshot is stored; the `filling` of a new VM tells how far its disks are. An existing VM is not changed,
+        Returns when the snapshot is stored. A new VM's `filling` shows the progress of its disks. An existing VM is not changed,
         and the answer is 409 if a parameter other than `name` is given for it. 507 if the snapshot does not fit.
       x-role: admin
       parameters:
-        - {name: name, in: query, description: "Of the VM; default: the name it had.", schema: {type: string}}
+        - {name: name, in: query, description: The name of the VM. The default is its original name., schema: {type: string}}
         - {name: disk, in: query, description: "`replicated` (the default) or the address of a disk to be made, for each disk in order.", schema: {type: array, items: {type: string}}}
-        - {name: network, in: query, description: "Default: the one it had.", schema: {type: string}}
-        - {name: ft, in: query, description: "Default: as it had.", schema: {type: string, enum: ["yes", "no"]}}
+        - {name: network, in: query, description: The default is the VM's original network., schema: {type: string}}
+        - {name: ft, in: query, description: The default is the VM's original setting., schema: {type: string, enum: ["yes", "no"]}}
         - {name: start, in: query, schema: {type: string, enum: ["yes", "no"]}}
       requestBody: {required: true, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses:
-        "200": {description: What came of it, content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
+        "200": {description: The result of the import, content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/clone:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Make a VM like this one, with disks of its own
-      description: Done when it has begun; the `filling` of the new VM tells how far its disks are, and is absent when they are whole.
+      summary: Create a new VM from this one, with its own disks
+      description: Returns when copying has started. The new VM's `filling` shows the progress, and is absent once the disks are complete.
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/CloneRequest"}}}}
       responses:
-        "200": {description: The new VM's record}
+        "200": {description: The new VM's definition}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/schedule:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
-      summary: Take snapshots of a VM again and again, and delete old ones
-      description: The VM's `schedule` has it.
+      summary: Take snapshots of a VM at regular intervals, and delete old ones
+      description: The VM's `schedule` field shows the schedule.
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ScheduleRequest"}}}}
       responses:
@@ -535,8 +536,8 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [vms]
-      summary: Take no more snapshots by schedule
-      description: Those that there are stay.
+      summary: Remove a VM's snapshot schedule
+      description: Existing snapshots are kept.
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -545,7 +546,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Make a VM boot its image, kernel, initrd and firmware as they are now, from its next start on
+      summary: Make a VM boot the current version of its image, kernel, initrd and firmware from its next start
       x-role: admin
       requestBody: {content: {application/json: {schema: {type: object, properties: {image: {type: string, description: another image to boot}}}}}}
       responses:
@@ -555,8 +556,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
       tags: [vms]
-      summary: Make a template of a VM that is off, or a VM of a template
-      description: A template is not started; others are cloned from it.
+      summary: Turn a stopped VM into a template, or a template back into a VM
+      description: A template cannot be started. It serves as the source of clones.
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/TemplateRequest"}}}}
       responses:
@@ -571,7 +572,7 @@ paths:
       x-role: admin
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/StaleStartRequest"}}}}
       responses:
-        "200": {description: It is being started., content: {application/json: {schema: {$ref: "#/components/schemas/StaleStart"}}}}
+        "200": {description: The VM is starting., content: {application/json: {schema: {$ref: "#/components/schemas/StaleStart"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/disks:
     get:
@@ -603,7 +604,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
       tags: [vms]
-      summary: Kill the primary of a protected VM, so that its backup goes on
+      summary: Kill the primary of a protected VM, so that its backup takes over
       x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -613,7 +614,7 @@ paths:
     post:
       tags: [vms]
       summary: Press the power button, which asks the guest to shut down
-      description: Done when it was pressed. The guest has powered off when the VM's `status` says that it does not run. Refused if the guest has no driver for it.
+      description: Returns when the button has been pressed. The guest has powered off when the VM's `status` ends in `not running`. The request is refused if the guest has no driver for the button.
       x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -630,13 +631,13 @@ components:
     JoinToken:
       description: A token that lets hosts join
       content: {application/json: {schema: {type: object, required: [token], properties: {token: {type: string}}}}}
-    Problem: {description: What is wrong, content: {application/json: {schema: {$ref: "#/components/schemas/Problem"}}}}
+    Problem: {description: An error, content: {application/json: {schema: {$ref: "#/components/schemas/Problem"}}}}
   schemas:
     Problem:
       type: object
       required: [error]
       properties:
-        error: {type: string, description: for people}
+        error: {type: string, description: a human-readable message}
         role: {$ref: "#/components/schemas/Role"}
     Role: {type: string, enum: [view, operate, admin]}
     Grant:
@@ -644,28 +645,28 @@ components:
       required: [role, by]
       properties:
         role: {$ref: "#/components/schemas/Role"}
-        name: {type: string, description: of the token or the host}
+        name: {type: string, description: the name of the token or the host}
         by: {type: string, enum: [socket, certificate, token]}
         expires: {type: string, format: date-time}
-        no_console: {type: boolean, description: it may not join consoles}
+        no_console: {type: boolean, description: the token may not open consoles}
     Token:
       type: object
       required: [id, name, role, made]
       properties:
         id: {type: string}
-        name: {type: string, description: for people}
+        name: {type: string, description: a human-readable name}
         role: {$ref: "#/components/schemas/Role"}
         made: {type: string, format: date-time}
         expires: {type: string, format: date-time}
-        no_console: {type: boolean, description: it may not join consoles}
+        no_console: {type: boolean, description: the token may not open consoles}
     TokenRequest:
       type: object
       required: [role]
       properties:
-        name: {type: string, description: "for people; default: the role"}
+        name: {type: string, description: a human-readable name; the default is the name of the role}
         role: {$ref: "#/components/schemas/Role"}
         expires_in_seconds: {type: integer, format: int64}
-        no_console: {type: boolean, description: "an operator may not join consoles, where many guests have a root's shell"}
+        no_console: {type: boolean, description: "forbids an operator to open consoles, where many guests offer a root shell"}
     MadeToken:
       type: object
       required: [id, name, role, made, token]
@@ -676,23 +677,23 @@ components:
         made: {type: string, format: date-time}
         expires: {type: string, format: date-time}
         no_console: {type: boolean}
-        token: {type: string, description: the token itself, told this once}
+        token: {type: string, description: "the token itself, which is shown only once"}
     Info:
       type: object
       required: [name, cluster, etcd_voters, etcd_voters_heard]
       properties:
-        name: {type: string, description: "of the host; empty: it is in no cluster yet"}
+        name: {type: string, description: the host's name; empty if the host is not in a cluster yet}
         cluster: {type: string}
-        trouble: {type: string, description: why the cluster can't be followed}
+        trouble: {type: string, description: why the daemon cannot read the cluster's state}
         etcd_voters: {type: integer, description: 0 for an external etcd}
         etcd_voters_heard: {type: integer}
-        health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "of the nodes, stores and switches"}
+        health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "the health of the nodes, stores and switches"}
     InitRequest:
       type: object
       required: [name, address]
       properties:
         name: {type: string}
-        address: {type: string, description: IP address that the other hosts reach}
+        address: {type: string, description: IP address that the other hosts can reach}
         port: {type: integer, default: 7370}
         domain: {type: string, description: failure domain}
         labels: {type: array, items: {type: string}}
@@ -717,50 +718,50 @@ components:
       properties:
         name: {type: string}
         address: {type: string}
-        join: {type: string, description: HOST:PORT where hosts join}
+        join: {type: string, description: "HOST:PORT at which this node accepts joining hosts"}
         domain: {type: string, description: failure domain}
         labels: {type: array, items: {type: string}}
-        witness: {type: boolean, description: it runs no VMs}
-        member: {type: integer, description: of the embedded etcd}
+        witness: {type: boolean, description: the node votes in etcd and runs no VMs}
+        member: {type: integer, description: the node's member ID in the embedded etcd}
         joined: {type: string, format: date-time}
         evacuation: {type: string, enum: ["", evacuate, force]}
-        cordoned: {type: boolean, description: it takes no more copies}
-        dead: {type: string, description: somebody vouches that it is off}
+        cordoned: {type: boolean, description: the host gets no new copies}
+        dead: {type: string, description: set when an operator has confirmed that the host is off}
         state: {type: string, enum: [up, down, dead, witness]}
-        health: {type: string, enum: [up, degraded, down, unknown], description: also of a witness}
+        health: {type: string, enum: [up, degraded, down, unknown], description: reported for witnesses too}
         cpus: {type: integer}
         memory: {type: integer, format: int64, description: bytes offered to VMs}
         memory_left: {type: integer, format: int64}
         primaries: {type: integer}
         backups: {type: integer}
-        self: {type: boolean, description: it is the one that is asked}
+        self: {type: boolean, description: this node answered the request}
         etcd: {type: string, enum: [voter, spare]}
         program: {type: string, description: version of its daemon}
-        machine_versions: {type: array, items: {type: integer}, description: versions of machines that it can run}
+        machine_versions: {type: array, items: {type: integer}, description: machine versions that the host can run}
         disk_size: {type: integer, format: int64, description: bytes of the file system for replicated disks}
         disk_free: {type: integer, format: int64}
         certificate:
           type: object
-          description: what it shows to other hosts; digests are SHA-256
+          description: the certificate that the host presents to other hosts; digests are SHA-256
           properties:
             key: {type: string, description: digest of its public key}
             issuer: {type: string, description: digest of its CA's certificate}
-            trusts: {type: string, description: digest of the CAs that etcd goes by there}
+            trusts: {type: string, description: digest of the CAs that the host's etcd trusts}
             until: {type: integer, description: Unix time}
     Certificate:
       type: object
       required: [until, state]
       properties:
-        name: {type: string, description: of a host; missing for the CA}
+        name: {type: string, description: the host's name; absent for the CA}
         until: {type: string, format: date-time}
-        state: {type: string, description: for people}
-        rotating: {type: boolean, description: a new CA takes the place of the one before}
+        state: {type: string, description: a human-readable description}
+        rotating: {type: boolean, description: a new CA is replacing the previous one}
     NodeChange:
       type: object
       properties:
         evacuation: {type: string, enum: ["", evacuate, force]}
         cordoned: {type: boolean}
-        dead: {type: boolean, description: you vouch that a silent host is off}
+        dead: {type: boolean, description: confirms that an unreachable host is off}
     Copy:
       type: object
       required: [node, state]
@@ -768,38 +769,38 @@ components:
         node: {type: string}
         state: {type: string, enum: [starting, running, cloning, syncing, protected, lost, dead, powered off]}
         address: {type: string}
-        program: {type: string, description: "its version; an upgrade leaves copies that run as they are"}
-        machine_version: {type: integer, description: "of what the guest sees, which both copies have alike"}
+        program: {type: string, description: the copy's tandem version; an upgrade does not change running copies}
+        machine_version: {type: integer, description: "version of the virtual hardware, which is the same for both copies"}
     VM:
       type: object
       required: [name, revision, power, asked, ft, made, spec, protected, status, epoch]
       properties:
         name: {type: string}
         revision: {type: integer, format: int64}
-        power: {type: boolean, description: it should run}
+        power: {type: boolean, description: the VM should run}
         asked: {type: integer, format: int64}
-        told: {type: integer, format: int64, description: Unix time of the last order to start or protect it}
-        deleted: {type: boolean, description: it is being deleted}
-        ft: {type: boolean, description: a backup is wanted}
+        told: {type: integer, format: int64, description: Unix time of the last request to start or protect the VM}
+        deleted: {type: boolean, description: the VM is being deleted}
+        ft: {type: boolean, description: the VM should have a backup}
         made: {type: string, format: date-time}
         move: {$ref: "#/components/schemas/Move"}
         spec: {$ref: "#/components/schemas/Spec"}
         protected: {type: boolean}
-        status: {type: string, description: "protected, or not protected: why"}
+        status: {type: string, description: "`protected`, or `not protected: ` and the reason"}
         detail: {type: string}
         epoch: {type: integer, format: int64}
         primary: {$ref: "#/components/schemas/Copy"}
         backup: {$ref: "#/components/schemas/Copy"}
         next: {$ref: "#/components/schemas/Copy"}
         failures: {type: integer}
-        guest_address: {type: string, format: ipv4, description: "as the guest was seen to use it; absent until it has sent something"}
+        guest_address: {type: string, format: ipv4, description: the address that the guest was seen to use; absent until the guest has sent a packet}
         running: {$ref: "#/components/schemas/Size"}
-        template: {type: boolean, description: others are cloned from it}
+        template: {type: boolean, description: the VM stays off and serves as the source of clones}
         filling: {$ref: "#/components/schemas/Filling"}
         schedule: {$ref: "#/components/schemas/Schedule"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: what the VM depends on}
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
-        disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: "of its replicated disks, by host"}
+        disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: each host's copies of the VM's replicated disks}
         detached: {type: array, items: {$ref: "#/components/schemas/DetachedDisk"}}
     DiskCopy:
       type: object
@@ -820,14 +821,14 @@ components:
       properties:
         disk: {type: string}
         size: {type: integer, format: int64}
-        hosts: {type: array, items: {type: string}, description: whose copies were current at that time}
+        hosts: {type: array, items: {type: string}, description: the hosts whose copies were current when the disk was detached}
     ReplicatedFile:
       type: object
       description: One host's copy of one replicated disk.
       required: [disk, vm, host, path, size, used, state]
       properties:
         disk: {type: string, description: "replicated:ID"}
-        vm: {type: string, description: "that has it, or had it"}
+        vm: {type: string, description: the VM that has or had the disk}
         slot: {type: integer, description: if it is attached}
         host: {type: string}
         path: {type: string}
@@ -844,7 +845,7 @@ components:
       type: object
       required: [loss]
       properties:
-        loss: {type: string, description: "what is lost, for people"}
+        loss: {type: string, description: a human-readable description of what is lost}
     Component:
       type: object
       description: Something that VMs depend on, and its state.
@@ -852,7 +853,7 @@ components:
       properties:
         kind: {type: string, enum: [host, witness, etcd, store, switch, bridge, disk]}
         name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, or VM/SLOT of a disk; empty for etcd"}
-        machine: {type: string, description: "that runs a store or switch: a node's name, or else an address"}
+        machine: {type: string, description: "the machine that runs a store or switch: a node's name, or else an address"}
         state: {type: string, enum: [up, degraded, down, unknown]}
         since: {type: string, format: date-time, description: "when it failed or recovered, if that is known"}
         detail: {type: string, description: what is wrong}
@@ -862,28 +863,28 @@ components:
       required: [machine, roles]
       properties:
         machine: {type: string, description: "a node's name, an address, or a shared device"}
-        roles: {type: array, items: {type: string}, description: what the machine has that the VM needs}
-        temporary: {type: boolean, description: "the cluster removes it by itself, by making a second copy of the disks"}
+        roles: {type: array, items: {type: string}, description: the things on that machine that the VM needs}
+        temporary: {type: boolean, description: "the cluster will remove this dependency automatically, by making a second copy of the disks"}
     Filling:
       type: object
-      description: How the disks of a VM get what they shall hold, of an image, another VM or a snapshot. It can't be started meanwhile.
+      description: Progress of filling a VM's disks from an image, another VM or a snapshot. The VM cannot start until the disks are complete.
       required: [from, node, size, done]
       properties:
         from: {type: string}
-        node: {type: string, description: that does it}
+        node: {type: string, description: the node that fills the disks}
         size: {type: integer, format: int64, description: bytes}
         done: {type: integer, format: int64}
-        over: {type: string, description: "why it was given up: the disks are not whole"}
+        over: {type: string, description: why filling failed; the disks are then incomplete}
     Schedule:
       type: object
-      description: Snapshots of a VM that are taken by themselves.
+      description: A schedule of automatic snapshots.
       required: [every_seconds, keep, next]
       properties:
         every_seconds: {type: integer, format: int64}
-        keep: {type: integer, description: the newest so many of them}
+        keep: {type: integer, description: how many of the newest scheduled snapshots are kept}
         next: {type: string, format: date-time}
-        taken: {type: array, items: {type: string}, description: "names of those that it has, the oldest first"}
-        trouble: {type: string, description: of the last one}
+        taken: {type: array, items: {type: string}, description: "names of the existing scheduled snapshots, the oldest first"}
+        trouble: {type: string, description: why the last scheduled snapshot failed}
     ScheduleRequest:
       type: object
       required: [every_seconds, keep]
@@ -900,20 +901,20 @@ components:
       type: object
       required: [name]
       properties:
-        name: {type: string, description: of the new VM}
-        disks: {type: array, items: {type: string}, description: "nbd:// addresses of its disks, to be made; default: in the stores of the VM's"}
-        snapshot: {type: string, description: "of the VM, whose disks it gets; default: as they are now"}
-        start: {type: boolean, description: when its disks are whole}
-        ft: {type: boolean, description: "default: as the VM"}
+        name: {type: string, description: the name of the new VM}
+        disks: {type: array, items: {type: string}, description: "nbd:// addresses of the disks to create; by default they are created in the same stores as the original's"}
+        snapshot: {type: string, description: the snapshot whose disks the clone gets; by default it gets the disks as they are now}
+        start: {type: boolean, description: start the clone when its disks are complete}
+        ft: {type: boolean, description: the default is the original VM's setting}
     RestoreSnapshotRequest:
       type: object
       properties:
-        stop: {type: boolean, description: pull the plug if it runs}
-        start: {type: boolean, description: "afterwards, though it was off"}
-        resume: {type: boolean, description: "start it with the snapshot's memory, so that it goes on with the programs that were running, in place of a boot"}
+        stop: {type: boolean, description: power the VM off immediately if it is running}
+        start: {type: boolean, description: "start the VM afterwards, even if it was off"}
+        resume: {type: boolean, description: "start the VM with the snapshot's memory, so that it resumes its programs instead of booting"}
     Size:
       type: object
-      description: Of a VM that runs and was changed since, which holds from its next start on.
+      description: The size that a running VM still has, if its spec was changed after it started.
       required: [cpus, memory]
       properties:
         cpus: {type: integer}
@@ -926,7 +927,7 @@ components:
         to: {type: string}
         since: {type: integer, format: int64, description: Unix time}
         done: {type: boolean}
-        over: {type: string, description: why it was given up}
+        over: {type: string, description: why the move was abandoned}
     Spec:
       type: object
       required: [cpus, memory]
@@ -935,34 +936,34 @@ components:
         pins:
           type: object
           readOnly: true
-          description: SHA-256 of what the VM boots, in hex. Without pins each host boots what it has under the names.
+          description: SHA-256 of the files that the VM boots, in hex. Without pins each host boots its own files of these names.
           properties:
-            image: {type: string, description: of the image's manifest}
+            image: {type: string, description: hash of the image's manifest}
             kernel: {type: string}
             initrd: {type: string}
             firmware: {type: string}
-            seed: {type: string, description: of cloud-init's disk}
+            seed: {type: string, description: hash of the cloud-init seed disk}
             disk_host: {type: string, description: the host that had the image's disk}
             disk_size: {type: integer, format: int64, description: bytes}
             disk_used: {type: integer, format: int64, description: bytes that are not holes}
-        arch: {type: string, enum: ["", amd64], description: of the guest; empty for riscv64. Hosts that don't translate it are passed over}
-        avx512: {type: boolean, description: "a guest for amd64 has AVX-512; hosts without it are passed over"}
+        arch: {type: string, enum: ["", amd64], description: the guest's architecture; empty for riscv64. Hosts that cannot translate it are not chosen}
+        avx512: {type: boolean, description: gives an x86-64 guest AVX-512; hosts without AVX-512 are not chosen}
         kernel: {type: string}
         initrd: {type: string}
         append: {type: string}
         firmware: {type: string}
         cpus: {type: integer}
         memory: {type: integer, format: int64, description: bytes}
-        memory_target: {type: integer, format: int64, description: bytes of these that the guest is asked to run in; 0 for all}
-        disks: {type: array, items: {type: string}, description: "replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or empty for a drive"}
+        memory_target: {type: integer, format: int64, description: bytes of memory that the guest is asked to use (ballooning); 0 for all}
+        disks: {type: array, items: {type: string}, description: "replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive"}
         disk_sizes: {type: array, items: {type: integer, format: int64}}
         network: {type: string}
-        service_port: {type: integer, description: "TCP port at which the guest is to answer; samples say whether it does"}
+        service_port: {type: integer, description: TCP port of the guest to monitor; samples report whether it accepts connections}
         terminal: {type: string, enum: [uart, virtio]}
         engine: {type: string, enum: [interpreter, jit]}
         timeout: {type: string, description: detection timeout}
         max_lag: {type: string, description: "greatest execution lag, 20ms to 5s"}
-        host: {type: string, description: preferred for its start}
+        host: {type: string, description: the host on which the VM should preferably start}
         labels: {type: array, items: {type: string}}
         groups: {type: array, items: {type: string}, description: anti-affinity}
         spread: {type: string, enum: [prefer, require]}
@@ -972,26 +973,26 @@ components:
       properties:
         version: {type: integer}
         made: {type: string, format: date-time}
-        cluster: {type: string, description: which it was}
+        cluster: {type: string, description: the cluster that the backup was taken from}
         epochs: {type: object, additionalProperties: {type: integer, format: int64}, description: by VM}
-        vms: {type: array, items: {type: object}, description: what is wanted of each VM}
-        tokens: {type: array, items: {type: object}, description: "of the API, with the hashes of their secrets"}
+        vms: {type: array, items: {type: object}, description: the definition of each VM}
+        tokens: {type: array, items: {type: object}, description: "the API tokens, with the hashes of their secrets"}
         schedules: {type: object, additionalProperties: {$ref: "#/components/schemas/Schedule"}, description: by VM}
-        templates: {type: array, items: {type: string}, description: VMs that are some}
+        templates: {type: array, items: {type: string}, description: the names of the VMs that are templates}
         disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
     RestoreRequest:
       type: object
       required: [cluster]
       properties:
-        cluster: {type: string, description: of the backup}
-        start: {type: boolean, description: if the VM was to run}
+        cluster: {type: string, description: the backup's `cluster` field}
+        start: {type: boolean, description: start the VM if it was meant to be running}
         force: {type: boolean, description: "disconnect the old cluster's VM from its disks, even if it is still running"}
-        epoch: {type: integer, format: int64, description: "the VM's, of the backup's epochs"}
-        vm: {type: object, description: one of the backup's vms}
-        token: {type: object, description: one of its tokens}
+        epoch: {type: integer, format: int64, description: the VM's entry in the backup's `epochs`}
+        vm: {type: object, description: one entry of the backup's `vms`}
+        token: {type: object, description: one entry of the backup's `tokens`}
         schedule: {$ref: "#/components/schemas/Schedule"}
-        template: {type: boolean, description: the VM is one}
-        disk_copies: {type: integer, description: "the VM's, of the backup's disk_copies"}
+        template: {type: boolean, description: the VM is a template}
+        disk_copies: {type: integer, description: the VM's entry in the backup's `disk_copies`}
     CreateRequest:
       type: object
       required: [name, spec]
@@ -999,17 +1000,17 @@ components:
         name: {type: string}
         ft: {type: boolean}
         start: {type: boolean}
-        dry_run: {type: boolean, description: "make none; the answer is a VM, whose primary is where it would start now"}
+        dry_run: {type: boolean, description: create nothing; the response is a VM whose primary shows where it would start now}
         spec: {$ref: "#/components/schemas/Spec"}
     VMChange:
       type: object
       properties:
         power: {type: boolean}
         ft: {type: boolean}
-        cpus: {type: integer, description: From the next start on.}
-        memory: {type: integer, format: int64, description: "Bytes, from the next start on"}
+        cpus: {type: integer, description: Takes effect at the next start.}
+        memory: {type: integer, format: int64, description: In bytes. Takes effect at the next start.}
         force: {type: boolean, description: "Accept a size that may starve the guest or leave it without a backup. Without it the answer is 409."}
-        service_port: {type: integer, description: "TCP port at which the guest is to answer; 0 for none"}
+        service_port: {type: integer, description: TCP port of the guest to monitor; 0 for none}
     ResizeRequest:
       type: object
       required: [slot, bytes]
@@ -1039,29 +1040,29 @@ components:
       type: object
       required: [slot, to, copied_bytes, size_bytes]
       properties:
-        phase: {type: string, description: "opening, copying, noting, both, settling or ending; none: it has ended"}
+        phase: {type: string, description: "opening, copying, noting, both, settling or ending; absent when the move has ended"}
         slot: {type: integer}
         to: {type: string}
         copied_bytes: {type: integer, format: int64}
         size_bytes: {type: integer, format: int64}
-        error: {type: string, description: Why the disk stays where it is}
+        error: {type: string, description: Why the move failed. The disk then stays where it was.}
     Snapshot:
       type: object
       required: [name, taken, bytes, host, path, state]
       properties:
         name: {type: string}
         taken: {type: string, format: date-time}
-        bytes: {type: integer, format: int64, description: That it takes of its host's file system.}
+        bytes: {type: integer, format: int64, description: The space that the snapshot takes in its host's file system.}
         host: {type: string}
-        path: {type: string, description: "There; tandem run --snapshot takes it."}
-        hosts: {type: array, items: {type: string}, description: "The hosts that answer and have a whole copy; `host` is one of them."}
+        path: {type: string, description: "The path on `host`, for tandem run --snapshot."}
+        hosts: {type: array, items: {type: string}, description: The reachable hosts that have a complete copy; `host` is one of them.}
         state: {type: string, enum: [whole, taking, failed]}
         done_bytes: {type: integer, format: int64, description: "Progress of taking it, or else of the copy to `copying_to`. Holes are not counted."}
         total_bytes: {type: integer, format: int64, description: Absent while it is unknown.}
         copying_to: {type: string, description: The host that is making the second copy.}
         copy_error: {type: string, description: Why only one host has it.}
         temporary: {type: boolean, description: "It was taken for a clone, is not copied, and is deleted when the clone is made."}
-        error: {type: string, description: Why it was given up}
+        error: {type: string, description: Why the snapshot failed.}
     Imported:
       type: object
       required: [vm, snapshot, host]
@@ -1071,7 +1072,7 @@ components:
         host: {type: string, description: A host that has the snapshot.}
         existed: {type: boolean, description: "The cluster had the snapshot already, and kept its own."}
         created: {type: boolean, description: The VM was created.}
-        network: {type: string, description: Of the VM that was created.}
+        network: {type: string, description: The network of the VM that was created.}
         warnings: {type: array, items: {type: string}}
     DetachRequest:
       type: object
@@ -1093,7 +1094,7 @@ components:
         kind: {type: string, description: "asked, action, outcome, process, moved, trouble, outage, recovered; of a copy: state, live, restarted, exit, operation, diverged"}
         text: {type: string}
         epoch: {type: integer, format: int64}
-        subject: {type: string, description: "of an outage or a recovery: the kind and name of the component"}
+        subject: {type: string, description: "for an outage or a recovery: the kind and name of the component"}
     VMEvent:
       type: object
       required: [vm, time, node, kind, text]
@@ -1104,7 +1105,7 @@ components:
         kind: {type: string}
         text: {type: string}
         epoch: {type: integer, format: int64}
-        subject: {type: string, description: "of an outage or a recovery: the kind and name of the component"}
+        subject: {type: string, description: "for an outage or a recovery: the kind and name of the component"}
     Gone:
       type: object
       required: [kind, name]
@@ -1118,41 +1119,42 @@ components:
         samples: {type: array, items: {$ref: "#/components/schemas/Sample"}}
     Sample:
       type: object
-      description: How a VM's primary did for about a second.
+      description: Measurements of a VM's primary over about one second.
       required: [time, vm, node, epoch, state, execution_lag_seconds, log_bytes_per_second, output_delay_seconds, outputs_per_second, cpu_share]
       properties:
         time: {type: string, format: date-time}
         vm: {type: string}
         node: {type: string}
         epoch: {type: integer, format: int64}
-        state: {type: string, description: of the primary}
+        state: {type: string, description: the primary's state}
         execution_lag_seconds: {type: number}
         log_bytes_per_second: {type: number}
-        output_delay_seconds: {type: number, description: the mean, of outputs released meanwhile}
+        output_delay_seconds: {type: number, description: the mean delay of the outputs that were released during this sample}
         outputs_per_second: {type: number}
-        cpu_share: {type: number, description: part of a CPU that flow control leaves to the guest}
-        protected: {type: boolean, description: what ft status would say}
-        guest_cpu: {type: number, description: "part of one CPU of the host that the guest used; all of its CPUs share that one"}
-        guest_memory_bytes: {type: number, description: that the primary takes of its host's memory}
+        cpu_share: {type: number, description: share of one CPU that flow control allows the guest}
+        protected: {type: boolean, description: whether tandem ft status would report the VM as protected}
+        guest_cpu: {type: number, description: share of one host CPU that the guest used; all its vCPUs share that CPU}
+        guest_memory_bytes: {type: number, description: host memory that the primary uses}
         guest_disk_read_bytes_per_second: {type: number}
         guest_disk_written_bytes_per_second: {type: number}
         guest_network_received_bytes_per_second: {type: number}
         guest_network_sent_bytes_per_second: {type: number}
-        service_answers: {type: boolean, description: "somebody does at the VM's service_port; missing: it has none, or was not asked yet"}
+        service_answers: {type: boolean, description: whether the VM's service_port accepts connections; absent if no port is set or it has not been checked yet}
     History:
       type: object
       required: [step_seconds, points]
       properties:
-        step_seconds: {type: number, description: from point to point; where one is missing nobody ran}
+        step_seconds: {type: number, description: the time between points; a point is missing if the VM was not running}
         points: {type: array, items: {$ref: "#/components/schemas/Past"}}
     Past:
       type: object
       description: |
-        How a VM did for a while: means and peaks of a Sample's figures, by their names. `service_answers` and `protected`
-        are parts of the time; `slowed` is the part of its CPU that flow control took from the guest, 1 - `cpu_share`. What is not known is left out.
+        The means and peaks of a Sample's fields over one period, by field name. `service_answers` and `protected` are
+        shares of the time. `slowed` is the share of CPU that flow control took from the guest, 1 - `cpu_share`.
+        Unknown values are left out.
       required: [time, seconds, mean, most]
       properties:
-        time: {type: string, format: date-time, description: when it began}
-        seconds: {type: number, description: of which the figures tell}
+        time: {type: string, format: date-time, description: the start of the period}
+        seconds: {type: number, description: how many seconds of the period were measured}
         mean: {type: object, additionalProperties: {type: number}}
         most: {type: object, additionalProperties: {type: number}}
