@@ -10,55 +10,55 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.vm }} does not run"
-          description: "No host has a primary of it. tandem ft status {{ $labels.vm }} says why; if both its hosts were lost and one is known to be off, tandem cluster dead HOST lets it start elsewhere."
+          summary: "{{ $labels.vm }} is not running"
+          description: "No host runs the VM's primary. tandem ft status {{ $labels.vm }} says why; if both its hosts were lost and one is known to be off, tandem cluster dead HOST lets the VM start elsewhere."
       - alert: TandemNotProtected
         expr: max by (vm) (tandem_protected) == 0 and on (vm) max by (vm) (tandem_protection_wanted) == 1
         for: 3m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.vm }} is not protected"
-          description: "It would not survive the loss of a host, or has lost its disk or network. tandem ft status {{ $labels.vm }} says why."
+          description: "The VM would not survive the loss of a host, or has lost its disk or network. tandem ft status {{ $labels.vm }} says why."
       - alert: TandemFailover
         expr: sum by (vm) (increase(tandem_failovers_total[10m])) > 0
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.vm }} has failed over"
-          description: "It runs on; find out what its former host died of. tandem events {{ $labels.vm }} tells the story."
+          description: "The VM is still running. Find out why its previous primary failed; tandem events {{ $labels.vm }} shows what happened."
       - alert: TandemDiverged
         expr: sum by (vm) (increase(tandem_state_hash_mismatches_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The two copies of {{ $labels.vm }} differed"
-          description: "The backup was discarded, and a new one is made. It is a bug of tandem or memory that fails: keep a tandem support-bundle of both hosts."
+          summary: "The two copies of {{ $labels.vm }} diverged"
+          description: "The backup was discarded and is being replaced. The cause is a bug in tandem or faulty memory. Run tandem support-bundle on both hosts and keep the files."
       - alert: TandemGuestSlowed
         expr: avg_over_time(tandem_cpu_share[10m]) < 0.7 and on (instance, vm) tandem_protected
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.vm }} is slowed to {{ $value | humanizePercentage }} of a CPU"
-          description: "Its backup's host executes more slowly than the primary's. Move the backup: tandem ft migrate-backup {{ $labels.vm }} --to HOST."
+          description: "The backup's host executes the VM more slowly than the primary's. Move the backup: tandem ft migrate-backup {{ $labels.vm }} --to HOST."
       - alert: TandemHostDown
         expr: max by (host) (tandem_host_up) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The host {{ $labels.host }} is not heard"
-          description: "Its VMs went on elsewhere where they could. Bring it back, or take it out: tandem cluster remove {{ $labels.host }}."
+          summary: "The host {{ $labels.host }} is down"
+          description: "Its VMs have failed over to other hosts where possible. Bring the host back, or remove it: tandem cluster remove {{ $labels.host }}."
       - alert: TandemClusterNotFollowed
         expr: tandem_cluster_followed == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't follow the cluster"
-          description: "etcd does not answer it, or is not trusted: copies there that must claim wait. tandem nodes on that host says why."
+          summary: "{{ $labels.instance }} cannot read the cluster's state"
+          description: "The host cannot reach etcd, or does not trust its data, so no VM can fail over to this host. tandem nodes on that host says why."
       - alert: TandemVoteMissing
         expr: max(tandem_etcd_voters - tandem_etcd_voters_heard) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} of etcd's voters are not heard"
-          description: "With a majority lost nothing fails over. tandem nodes shows who is missing."
+          summary: "{{ $value }} of etcd's voting members are unreachable"
+          description: "If etcd loses its quorum, no VM can fail over. tandem nodes shows which members are missing."
       - alert: TandemStoreDown
         expr: max by (store) (tandem_store_up) == 0
         for: 30s
@@ -121,4 +121,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No tandem node is scraped"
-          description: "Nobody watches the VMs. See that the daemons run with --metrics and that Prometheus reaches them."
+          description: "The VMs are not being monitored. Check that the daemons run with --metrics and that Prometheus can reach them."

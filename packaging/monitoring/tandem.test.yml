@@ -30,7 +30,7 @@ tests:
           - exp_labels: {severity: info, vm: web}
             exp_annotations:
               summary: web has failed over
-              description: It runs on; find out what its former host died of. tandem events web tells the story.
+              description: The VM is still running. Find out why its previous primary failed; tandem events web shows what happened.
       - {eval_time: 7m, alertname: TandemNotProtected}
       - eval_time: 10m
         alertname: TandemNotProtected
@@ -38,21 +38,21 @@ tests:
           - exp_labels: {severity: warning, vm: web}
             exp_annotations:
               summary: web is not protected
-              description: It would not survive the loss of a host, or has lost its disk or network. tandem ft status web says why.
+              description: The VM would not survive the loss of a host, or has lost its disk or network. tandem ft status web says why.
       - eval_time: 10m
         alertname: TandemHostDown
         exp_alerts:
           - exp_labels: {severity: warning, host: a}
             exp_annotations:
-              summary: The host a is not heard
-              description: "Its VMs went on elsewhere where they could. Bring it back, or take it out: tandem cluster remove a."
+              summary: The host a is down
+              description: "Its VMs have failed over to other hosts where possible. Bring the host back, or remove it: tandem cluster remove a."
       - eval_time: 10m
         alertname: TandemVoteMissing
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: 1 of etcd's voters are not heard
-              description: With a majority lost nothing fails over. tandem nodes shows who is missing.
+              summary: 1 of etcd's voting members are unreachable
+              description: If etcd loses its quorum, no VM can fail over. tandem nodes shows which members are missing.
       - {eval_time: 15m, alertname: TandemVMDown}
       - {eval_time: 15m, alertname: TandemClusterNotFollowed}
       - {eval_time: 15m, alertname: TandemSilent}
@@ -71,15 +71,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
-              summary: web does not run
-              description: No host has a primary of it. tandem ft status web says why; if both its hosts were lost and one is known to be off, tandem cluster dead HOST lets it start elsewhere.
+              summary: web is not running
+              description: No host runs the VM's primary. tandem ft status web says why; if both its hosts were lost and one is known to be off, tandem cluster dead HOST lets the VM start elsewhere.
       - eval_time: 5m
         alertname: TandemClusterNotFollowed
         exp_alerts:
           - exp_labels: {severity: warning, instance: c}
             exp_annotations:
-              summary: c can't follow the cluster
-              description: "etcd does not answer it, or is not trusted: copies there that must claim wait. tandem nodes on that host says why."
+              summary: c cannot read the cluster's state
+              description: "The host cannot reach etcd, or does not trust its data, so no VM can fail over to this host. tandem nodes on that host says why."
 
   - name: a backup that is slow, and one that differs
     interval: 30s
@@ -95,22 +95,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
-              summary: The two copies of web differed
-              description: "The backup was discarded, and a new one is made. It is a bug of tandem or memory that fails: keep a tandem support-bundle of both hosts."
+              summary: The two copies of web diverged
+              description: "The backup was discarded and is being replaced. The cause is a bug in tandem or faulty memory. Run tandem support-bundle on both hosts and keep the files."
       - eval_time: 25m
         alertname: TandemGuestSlowed
         exp_alerts:
           - exp_labels: {severity: warning, vm: web, instance: a}
             exp_annotations:
               summary: web is slowed to 50% of a CPU
-              description: "Its backup's host executes more slowly than the primary's. Move the backup: tandem ft migrate-backup web --to HOST."
+              description: "The backup's host executes the VM more slowly than the primary's. Move the backup: tandem ft migrate-backup web --to HOST."
       - eval_time: 25m
         alertname: TandemSilent
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: No tandem node is scraped
-              description: Nobody watches the VMs. See that the daemons run with --metrics and that Prometheus reaches them.
+              description: The VMs are not being monitored. Check that the daemons run with --metrics and that Prometheus can reach them.
 
   - name: the machine with the witness, the store and the switch loses power; later a bridge is removed
     interval: 30s
