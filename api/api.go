@@ -78,7 +78,7 @@ func New(routes []Route, pages http.Handler, find func(id string) (Token, bool),
 		s.mux.HandleFunc(r.Pattern, s.handler(r))
 	}
 	s.mux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		Tell(w, Failf(http.StatusNotFound, "there is no %s %s: /v1/openapi.yaml lists what there is", r.Method, r.URL.Path))
+		Tell(w, Failf(http.StatusNotFound, "there is no %s %s: /v1/openapi.yaml lists the routes", r.Method, r.URL.Path))
 	})
 	s.mux.Handle("/", pages)
 	return s
@@ -133,7 +133,7 @@ func Read[T any](r *http.Request) (v T, err error) {
 	d := json.NewDecoder(io.LimitReader(r.Body, MaxRequest))
 	d.DisallowUnknownFields()
 	if err = d.Decode(&v); err != nil && !errors.Is(err, io.EOF) {
-		return v, Failf(http.StatusBadRequest, "the request is no JSON of the kind wanted: %w", err)
+		return v, Failf(http.StatusBadRequest, "the request body is not the JSON that this route expects: %w", err)
 	}
 	return v, nil
 }

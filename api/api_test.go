@@ -171,7 +171,7 @@ func TestSession(t *testing.T) {
 		t.Errorf("a change: %d", resp.StatusCode)
 	}
 	for _, foreign := range [][]string{{"Origin", "https://evil.example"}, {"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Origin", "null"}} {
-		if resp, e := f.ask(t, "POST", "/v1/change", "", append(foreign, has...)...); resp.StatusCode != 403 || !strings.Contains(e.Error, "another site") {
+		if resp, e := f.ask(t, "POST", "/v1/change", "", append(foreign, has...)...); resp.StatusCode != 403 || !strings.Contains(e.Error, "other sites") {
 			t.Errorf("%v: %d %+v", foreign, resp.StatusCode, e)
 		}
 	}

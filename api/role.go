@@ -114,7 +114,7 @@ func Who(r *http.Request) Grant {
 // Need refuses what the one who asks may not do.
 func Need(r *http.Request, role Role) error {
 	g := Who(r)
-	remedy := fmt.Sprintf("tandem cluster token create --role %s makes a token", role)
+	remedy := fmt.Sprintf("tandem cluster token create --role %s creates such a token", role)
 	switch {
 	case g.Role >= role:
 		return nil
@@ -127,7 +127,7 @@ func Need(r *http.Request, role Role) error {
 // NeedConsole refuses who may not join consoles: on many of them a root is logged in.
 func NeedConsole(r *http.Request) error {
 	if g := Who(r); g.NoConsole && g.Role < Admin {
-		return Failure{http.StatusForbidden, fmt.Errorf("%s may not join consoles, where many guests have a root's shell: log in with a token that was made without --no-console", g), Admin}
+		return Failure{http.StatusForbidden, fmt.Errorf("%s may not open consoles, because many guests offer a root shell there: log in with a token that was created without --no-console", g), Admin}
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func plainHost(host string) error {
 		host = name
 	}
 	if net.ParseIP(strings.Trim(host, "[]")) == nil && strings.Contains(host, ".") {
-		return Failf(http.StatusForbidden, "the socket is not served as %q: ask for localhost or an address", host)
+		return Failf(http.StatusForbidden, "the socket does not accept the host name %q: use localhost or an IP address", host)
 	}
 	return nil
 }
@@ -170,14 +170,14 @@ func (s *Server) Remote() http.Handler {
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, g Grant) {
 	if err := s.guard.Check(r); err != nil {
-		Tell(w, Failf(http.StatusForbidden, "a page of another site may not ask for this (%w)", err))
+		Tell(w, Failf(http.StatusForbidden, "requests from pages of other sites are refused (%w)", err))
 		return
 	}
 	s.mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grantKey{}, g)))
 }
 
 // errToken is told of tokens that are of no use any more, and of wrong ones.
-var errToken = errors.New("this token is not known: it was revoked, has expired or is not copied whole; log in with another one")
+var errToken = errors.New("this token is not known: it was revoked, has expired or was copied incompletely; log in with another token")
 
 // identify finds out who asks. Nobody is no error, but a proof that is wrong is, except
 // on the way to log in anew.

@@ -152,7 +152,7 @@ func (h *Hub) take(r *reader) (text []byte, more <-chan struct{}) {
 func (h *Hub) Serve(w http.ResponseWriter, r *http.Request) {
 	if !h.enter() {
 		w.Header().Set("Retry-After", "10")
-		Tell(w, Failf(http.StatusServiceUnavailable, "%d read the stream already: close some, or ask another host", maxReaders))
+		Tell(w, Failf(http.StatusServiceUnavailable, "the stream already has %d readers, which is the limit: close some, or connect to another host", maxReaders))
 		return
 	}
 	defer h.leave()

@@ -38,7 +38,7 @@ func clusterBackup() *cobra.Command {
 				return fmt.Errorf("backup %s: %w; name a file that can be written", list[0], why(err))
 			}
 			return a.print(c.OutOrStdout(), map[string]int{"vms": len(b.VMs), "tokens": len(b.Tokens)}, func(w io.Writer) {
-				fmt.Fprintf(w, "VMs: %d, tokens of the API: %d, in %s\n", len(b.VMs), len(b.Tokens), list[0])
+				fmt.Fprintf(w, "VMs: %d, API tokens: %d, saved in %s\n", len(b.VMs), len(b.Tokens), list[0])
 			})
 		})
 	c.Long = "The file contains each VM's definition, placement rules, FT setting and snapshot schedule, and the\n" +
@@ -62,13 +62,13 @@ func clusterRestore() *cobra.Command {
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			switch {
 			case (from == "") == (len(list) == 0):
-				return usageError{errors.New("give the name of a node, or the backup of a cluster with --from")}
+				return usageError{errors.New("give the name of a node, or a cluster backup with --from")}
 			case from != "":
 				return restore(ctx, c.OutOrStdout(), a, from, start, force)
 			case start:
-				return usageError{errors.New("--start is for a backup: give it with --from")}
+				return usageError{errors.New("--start applies only to a cluster backup: give it with --from")}
 			case force:
-				return usageError{errors.New("--force is for a backup: give it with --from")}
+				return usageError{errors.New("--force applies only to a cluster backup: give it with --from")}
 			}
 			stay, no := "", false
 			return a.client().ChangeNode(ctx, list[0], node.NodeChange{Evacuation: &stay, Cordoned: &no})
@@ -93,11 +93,11 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 	var b node.Backup
 	switch err := textfile.JSON(text, &b); {
 	case b.Version > node.BackupVersion:
-		return fmt.Errorf("--from %s: a newer tandem wrote it: use that one", path)
+		return fmt.Errorf("--from %s: a newer tandem wrote this file: restore it with that version", path)
 	case err != nil:
-		return fmt.Errorf("--from %s: %w; as it is, this is no backup of a cluster: correct it, or give a file that tandem cluster backup wrote", path, err)
+		return fmt.Errorf("--from %s: %w; this is not a valid cluster backup: correct it, or give a file that tandem cluster backup wrote", path, err)
 	case b.Version == 0:
-		return fmt.Errorf("--from %s: this is no backup of a cluster; tandem cluster backup writes one", path)
+		return fmt.Errorf("--from %s: this is not a cluster backup; tandem cluster backup writes one", path)
 	}
 	client, list, failed := a.client(), []restored{}, 0
 	there, err := client.VMs(ctx)
@@ -130,13 +130,13 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 		for _, r := range list {
 			outcome := "restored"
 			if r.Kept {
-				outcome = "is there already, and stays as it is"
+				outcome = "already exists, and was not changed"
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\n", r.Kind, r.Name, orElse(r.Error, outcome))
 		}
 	})
 	if err == nil && failed > 0 {
-		err = fmt.Errorf("%d of %d could not be restored: mend what is said of them, then restore the same file again", failed, len(list))
+		err = fmt.Errorf("%d of %d could not be restored: fix the errors above, then restore the same file again", failed, len(list))
 	}
 	return err
 }

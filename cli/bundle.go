@@ -93,13 +93,13 @@ func (g *bundler) run(c *cobra.Command, file string, o output) error {
 	tell, out := c.OutOrStdout(), os.Stdout
 	if file == "-" {
 		if tell = c.ErrOrStderr(); term.IsTerminal(int(out.Fd())) {
-			return usageError{errors.New("-o -: an archive is not for a terminal: send it to a file or a pipe")}
+			return usageError{errors.New("-o -: the archive is binary and standard output is a terminal: redirect it to a file or a pipe")}
 		}
 	} else {
 		file = orElse(file, folder+".tar.gz")
 		var err error
 		if out, err = os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
-			return fmt.Errorf("-o %s: %w; name a new file in a folder that can be written", file, why(err))
+			return fmt.Errorf("-o %s: %w; name a new file in a writable directory", file, why(err))
 		}
 	}
 	told, err := g.gather(c.Context(), out, folder)
@@ -112,14 +112,14 @@ func (g *bundler) run(c *cobra.Command, file string, o output) error {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted: no bundle was made")
 	case err != nil:
-		return fmt.Errorf("-o %s: %w; name a file on a disk with room", file, why(err))
+		return fmt.Errorf("-o %s: %w; name a file on a disk with enough free space", file, why(err))
 	}
 	told.File = file
 	return o.print(tell, told, func(w io.Writer) {
 		for _, m := range told.Missing {
-			fmt.Fprintf(w, "not had: %s: %s\n", m.Name, m.Why)
+			fmt.Fprintf(w, "not included: %s: %s\n", m.Name, m.Why)
 		}
-		fmt.Fprintf(w, "%s: %d files, %s; look into it before you send it: it names hosts, addresses and VMs\n", told.File, told.Files, image.Bytes(told.Bytes))
+		fmt.Fprintf(w, "%s: %d files, %s; review it before you send it, because it names hosts, addresses and VMs\n", told.File, told.Files, image.Bytes(told.Bytes))
 	})
 }
 

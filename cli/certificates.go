@@ -68,5 +68,5 @@ func settled(ctx context.Context, c *node.Client) error {
 		case <-after():
 		}
 	}
-	return errors.New("an old CA is still trusted: tandem cluster certificates says by whom")
+	return errors.New("an old CA is still trusted: tandem cluster certificates shows by which hosts")
 }

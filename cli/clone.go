@@ -66,7 +66,7 @@ func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, vm string) error
 	if err != nil {
 		return err
 	}
-	return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "the disks of %s are whole\n", vm) })
+	return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "the disks of %s are ready\n", vm) })
 }
 
 // awaitFilled waits until the disks of a VM are filled, and shows how far they are.
@@ -88,7 +88,7 @@ func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (nod
 		}
 		select {
 		case <-ctx.Done():
-			return v, errors.New("interrupted: the disks are filled all the same; tandem info " + vm + " tells how far they are")
+			return v, errors.New("interrupted: the disks are still being filled; tandem info " + vm + " shows the progress")
 		case <-after():
 		}
 	}

@@ -70,11 +70,11 @@ func (a *asks) explain(ctx context.Context, err error) error {
 			continue
 		}
 		if known := l.names(ctx, a.client()); len(known) == 0 {
-			return fmt.Errorf("%w, nor any other", err)
+			return fmt.Errorf("%w, and there are no others", err)
 		} else if near := image.Nearest(name, known); near != "" {
 			return fmt.Errorf("%w: did you mean %s?", err, near)
 		}
-		return fmt.Errorf("%w: %s shows what there is", err, l.list)
+		return fmt.Errorf("%w: %s shows the names", err, l.list)
 	}
 	return err
 }
@@ -128,7 +128,7 @@ func clusterInit() *cobra.Command {
 	c := asking("init", "Create a cluster with this host as its first member, and print a join token", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			if q.Address == "" {
-				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts reach")}
+				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts can reach")}
 			}
 			if urls != "" {
 				q.Etcd = strings.Split(urls, ",")
@@ -153,7 +153,7 @@ func clusterJoin() *cobra.Command {
 	c := asking("join TOKEN", "Join this host to a cluster; - reads the token from standard input", 1, 1, "a token",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if q.Address == "" {
-				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts reach")}
+				return usageError{errors.New("--address is missing: give an IP address of this host that the other hosts can reach")}
 			}
 			if q.Token, err = tokenOf(list[0]); err != nil {
 				return err
@@ -215,17 +215,17 @@ func copiesOn(ctx context.Context, client *node.Client, host string) ([]copied, 
 func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forced bool) error {
 	list, err := copiesOn(ctx, a.client(), host)
 	if err != nil {
-		return fmt.Errorf("%s is being evacuated, but how that goes is not known: %w", host, err)
+		return fmt.Errorf("%s is being evacuated, but the progress could not be read: %w", host, err)
 	}
 	return a.print(w, list, func(w io.Writer) {
 		for _, c := range list {
-			fmt.Fprintf(w, "%s of %s\t%s\n", c.Role, c.VM, orElse(c.Detail, "waits for its turn"))
+			fmt.Fprintf(w, "%s of %s\t%s\n", c.Role, c.VM, orElse(c.Detail, "waiting for its turn"))
 		}
 		switch {
 		case len(list) == 0:
-			fmt.Fprintf(w, "there is nothing on %s to move, and nothing will come\n", host)
+			fmt.Fprintf(w, "there is nothing on %s to move, and it will get no new copies\n", host)
 		case !forced:
-			fmt.Fprintf(w, "A copy for which no host fits stays until one does; --force moves it even if its VM loses its protection.\n")
+			fmt.Fprintf(w, "A copy stays until another host is suitable for it; --force moves it even if its VM loses its protection.\n")
 		}
 	})
 }

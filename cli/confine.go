@@ -50,9 +50,9 @@ func (c confineFlag) enter(n confine.Needs) error {
 	case c == confineOn:
 		return fmt.Errorf("--confine on: %w", err)
 	case errors.As(err, &kept):
-		diagnostics().Warn("this process is not confined as a whole", "err", err)
+		diagnostics().Warn("this process is only partly sandboxed", "err", err)
 	default:
-		diagnostics().Info("this process is not confined as a whole", "err", err)
+		diagnostics().Info("this process is only partly sandboxed", "err", err)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ var controls = []struct {
 func diskArgument(command, arg string) (slot int, disk string, err error) {
 	number, disk, _ := strings.Cut(arg, ":")
 	if slot, err = strconv.Atoi(number); err != nil || disk == "" {
-		return 0, "", usageError{fmt.Errorf("%s %s: give the disk's number and its place, for instance 1:nbd://10.0.0.5/data", command, arg)}
+		return 0, "", usageError{fmt.Errorf("%s %s: give the disk's number and its address, for instance 1:nbd://10.0.0.5/data", command, arg)}
 	}
 	return slot, disk, nil
 }
@@ -137,7 +137,7 @@ func ctlCommand() *cobra.Command {
 				case (k.argument != "") != (len(a) == 3):
 					return usageError{fmt.Errorf("%s takes %s", k.name, orElse(k.argument, "no argument"))}
 				case k.name == "test-failover" && !yes:
-					return usageError{fmt.Errorf("test-failover kills this copy of the VM: say --yes")}
+					return usageError{fmt.Errorf("test-failover kills this copy of the VM: add --yes to confirm")}
 				default:
 					return k.do(client, a[len(a)-1])
 				}

@@ -139,7 +139,7 @@ func (d *doctor) cores(context.Context) (grade, found, remedy string) {
 	n := runtime.NumCPU()
 	found = fmt.Sprintf("%d, %s", n, runtime.GOARCH)
 	if n < 2 {
-		return gradeWarning, found, "give the host two: a VM's copy keeps one busy, and the rest of the host needs some of it"
+		return gradeWarning, found, "give the host at least two CPUs: each copy of a VM keeps one busy, and the host needs CPU time too"
 	}
 	return gradeOK, found, ""
 }
@@ -169,23 +169,23 @@ func (d *doctor) memory(context.Context) (grade, found, remedy string) {
 	found = image.Bytes(free) + " available"
 	switch {
 	case free < least:
-		return gradeFailure, found, "free some: a guest with Debian needs 128M, and each copy has its own"
+		return gradeFailure, found, "free some memory: a Debian guest needs 128M for each copy"
 	case free < little:
-		return gradeWarning, found, "free some, or give guests less (--memory): the demo's pair takes 1G"
+		return gradeWarning, found, "free some memory, or give guests less (--memory): the demo's two copies take 1G"
 	}
 	return gradeOK, found, ""
 }
 
 func (d *doctor) code(context.Context) (grade, found, remedy string) {
 	if !codemem.Supported() {
-		return gradeWarning, "there is no translator for " + runtime.GOARCH + ": guests are interpreted, some ten times slower", "use an amd64 or arm64 host for speed"
+		return gradeWarning, "there is no JIT for " + runtime.GOARCH + ": guests are interpreted, which is about ten times slower", "use an amd64 or arm64 host for speed"
 	}
 	m, err := codemem.New(1 << 20)
 	if err != nil {
-		return gradeFailure, "no memory may be executed: " + err.Error(), "sysctl vm.memfd_noexec=0; in a systemd unit remove MemoryDenyWriteExecute; in a container allow memfd_create"
+		return gradeFailure, "executable memory is not allowed: " + err.Error(), "sysctl vm.memfd_noexec=0; in a systemd unit remove MemoryDenyWriteExecute; in a container allow memfd_create"
 	}
 	m.Close()
-	found = "the host lets us execute what we translate"
+	found = "the host allows the JIT to execute the code that it generates"
 	if b, err := os.ReadFile("/proc/sys/vm/memfd_noexec"); err == nil {
 		found += ", vm.memfd_noexec=" + strings.TrimSpace(string(b))
 	}
@@ -195,12 +195,12 @@ func (d *doctor) code(context.Context) (grade, found, remedy string) {
 func (d *doctor) mapped(context.Context) (grade, found, remedy string) {
 	const enough = 1 << 18
 	if len(native.Lacks()) > 0 {
-		return gradeOK, "only hosts that run the code of amd64 guests as it is use theirs", ""
+		return gradeOK, "not used, because this host interprets x86-64 guests", ""
 	}
 	if err := mmu.Check(); err != nil {
-		return gradeWarning, "programs in amd64 guests are slower without it: " + err.Error(), "use Linux 5.9 or newer, and ulimit -v unlimited"
+		return gradeWarning, "unavailable, so programs in x86-64 guests run more slowly: " + err.Error(), "use Linux 5.9 or newer, and ulimit -v unlimited"
 	}
-	found = fmt.Sprintf("it finds the pages of programs in amd64 guests, in up to %d mappings", mmu.Mappings)
+	found = fmt.Sprintf("speeds up programs in x86-64 guests, with up to %d memory mappings", mmu.Mappings)
 	if mmu.Mappings < enough {
 		return gradeWarning, found + ": large or many programs need more", "sysctl vm.max_map_count=1048576"
 	}
@@ -209,23 +209,23 @@ func (d *doctor) mapped(context.Context) (grade, found, remedy string) {
 
 func (d *doctor) copied(context.Context) (grade, found, remedy string) {
 	if lacks := native.Lacks(); len(lacks) > 0 {
-		return gradeWarning, "they are interpreted, some ten times slower: this host lacks " + strings.Join(lacks, ", "),
-			"run them on hosts with x86-64-v3; a cluster does so by itself"
+		return gradeWarning, "interpreted, which is about ten times slower, because this host lacks " + strings.Join(lacks, ", "),
+			"run x86-64 guests on hosts with x86-64-v3; a cluster chooses such hosts automatically"
 	}
 	if !native.SHA() {
-		return gradeOK, "their code runs as it is, but for SHA, which this host lacks and computes by other instructions; none has AVX-512", ""
+		return gradeOK, "guest code runs natively, except for SHA instructions, which this host lacks and tandem emulates; guests cannot have AVX-512", ""
 	}
 	if lacks := native.LacksAVX512(); len(lacks) > 0 {
-		return gradeOK, "their code runs as it is; none has AVX-512, for this host lacks " + strings.Join(lacks, ", "), ""
+		return gradeOK, "guest code runs natively; guests cannot have AVX-512, because this host lacks " + strings.Join(lacks, ", "), ""
 	}
-	return gradeOK, "their code runs as it is, with AVX-512 for those that have it", ""
+	return gradeOK, "guest code runs natively, including AVX-512 for guests that have it", ""
 }
 
 func (d *doctor) confinement(context.Context) (grade, found, remedy string) {
 	if err := confine.Missing(); err != nil {
-		return gradeWarning, "replicas can't be confined as a whole: " + strings.ReplaceAll(err.Error(), "\n", "; "), "as said; see docs/SECURITY.md for what defends without"
+		return gradeWarning, "replicas can be only partly sandboxed: " + strings.ReplaceAll(err.Error(), "\n", "; "), "enable the missing kernel features; docs/SECURITY.md describes the protection that remains without them"
 	}
-	return gradeOK, "the kernel can take from replicas what they don't need", ""
+	return gradeOK, "the kernel supports the full sandbox for replicas", ""
 }
 
 func (d *doctor) files(context.Context) (grade, found, remedy string) {
@@ -235,7 +235,7 @@ func (d *doctor) files(context.Context) (grade, found, remedy string) {
 	}
 	found = fmt.Sprintf("at most %d at once", l.Max)
 	if l.Max < 4096 {
-		return gradeWarning, found, "raise it (ulimit -n, LimitNOFILE): a switch needs one for each connection"
+		return gradeWarning, found, "raise the limit (ulimit -n, LimitNOFILE): a switch needs one file descriptor for each connection"
 	}
 	return gradeOK, found, ""
 }
@@ -251,7 +251,7 @@ func (d *doctor) clock(context.Context) (grade, found, remedy string) {
 	case d.now.Year() < 2025:
 		return gradeFailure, found, "set the clock: certificates are not valid yet at that date"
 	case t.Status&unsynchronised != 0:
-		return gradeWarning, found + ", not synchronised", "run chrony or systemd-timesyncd: join tokens and certificates are good for a time only"
+		return gradeWarning, found + ", not synchronised", "run chrony or systemd-timesyncd: join tokens and certificates depend on the correct time"
 	}
 	return gradeOK, found + ", synchronised", ""
 }
@@ -263,13 +263,13 @@ func (d *doctor) tun(context.Context) (grade, found, remedy string) {
 	case err == nil:
 		defer f.Close()
 		if st, err := f.Stat(); err == nil && st.Mode().Perm()&0o006 != 0o006 {
-			return gradeWarning, device + " does not open for every user, and a cluster's VMs don't run as root", "chmod 666 " + device + ", as udev does; only networks of kind tap need it"
+			return gradeWarning, device + " cannot be opened by all users, and a cluster's VMs don't run as root", "chmod 666 " + device + ", as udev does; only tap networks need it"
 		}
-		return gradeOK, device + " opens", ""
+		return gradeOK, device + " can be opened", ""
 	case errors.Is(err, os.ErrNotExist):
-		return gradeWarning, device + " is missing", "modprobe tun; only networks of kind tap need it"
+		return gradeWarning, device + " is missing", "modprobe tun; only tap networks need it"
 	}
-	return gradeWarning, why(err).Error() + ": " + device, "run as root, or let this user open it; only networks of kind tap need it"
+	return gradeWarning, why(err).Error() + ": " + device, "run as root, or let this user open the device; only tap networks need it"
 }
 
 func (d *doctor) space(context.Context) (grade, found, remedy string) {
@@ -302,13 +302,13 @@ func (d *doctor) folders(context.Context) (grade, found, remedy string) {
 		st, err := os.Stat(dir)
 		switch {
 		case errors.Is(err, os.ErrNotExist):
-			return gradeOK, dir + " is not there: no daemon has run here", ""
+			return gradeOK, dir + " does not exist: no daemon has run here", ""
 		case err != nil:
 			return gradeWarning, err.Error(), "run tandem doctor as root to see more"
 		case !st.IsDir():
-			return gradeFailure, dir + " is not a folder", "remove it: the daemon makes a folder of that name"
+			return gradeFailure, dir + " is not a directory", "remove it: the daemon creates a directory of that name"
 		case st.Mode().Perm()&0o022 != 0:
-			return gradeFailure, fmt.Sprintf("%s may be written by others (%v)", dir, st.Mode().Perm()), "chmod go-w " + dir
+			return gradeFailure, fmt.Sprintf("%s is writable by other users (%v)", dir, st.Mode().Perm()), "chmod go-w " + dir
 		}
 	}
 	return gradeOK, d.state + ", " + d.run, ""
@@ -334,13 +334,13 @@ func (d *doctor) daemon(ctx context.Context) (grade, found, remedy string) {
 	case err != nil:
 		return gradeFailure, err.Error(), "start tandem node (systemctl start tandem-node), and see its diagnostics (journalctl -u tandem-node)"
 	case !running:
-		return gradeOK, "none runs here; only clusters need one", ""
+		return gradeOK, "not running; only clusters need the daemon", ""
 	case i.Name == "":
-		return gradeWarning, "it runs and is in no cluster", "tandem cluster init --address ADDRESS on the first host, tandem cluster join TOKEN on others"
+		return gradeWarning, "running, but not in a cluster", "tandem cluster init --address ADDRESS on the first host, tandem cluster join TOKEN on others"
 	case strings.HasPrefix(i.Trouble, etcd.ErrSilent.Error()):
-		return gradeFailure, i.Trouble, "see that the other hosts of the cluster are up and reached"
+		return gradeFailure, i.Trouble, "check that the other hosts of the cluster are up and reachable"
 	case i.Trouble != "":
-		return gradeFailure, i.Trouble, "do as it says; tandem events and journalctl -u tandem-node may tell more"
+		return gradeFailure, i.Trouble, "follow the advice in that message; tandem events and journalctl -u tandem-node may show more"
 	}
 	return gradeOK, fmt.Sprintf("%s of cluster %s, etcd reached", i.Name, i.Cluster), ""
 }
@@ -348,7 +348,7 @@ func (d *doctor) daemon(ctx context.Context) (grade, found, remedy string) {
 func (d *doctor) ports(ctx context.Context) (grade, found, remedy string) {
 	found = fmt.Sprintf("%d to %d", d.port, d.port+2)
 	if _, running, err := d.info(ctx); running || err != nil {
-		return gradeOK, found + " are the daemon's", ""
+		return gradeOK, found + " are in use by the daemon", ""
 	}
 	for p := d.port; p < d.port+3; p++ {
 		ln, err := net.Listen("tcp", ":"+strconv.Itoa(p))
@@ -372,14 +372,14 @@ func cause(err error) error {
 func (d *doctor) certificates(context.Context) (grade, found, remedy string) {
 	files, _ := filepath.Glob(filepath.Join(d.state, "pki", "*"))
 	if len(files) == 0 {
-		return gradeOK, "none: this host is in no cluster, or its folder is for root only", ""
+		return gradeOK, "none: this host is not in a cluster, or only root can read its state directory", ""
 	}
 	first := time.Time{}
 	for _, f := range files {
 		switch filepath.Ext(f) {
 		case ".key":
 			if st, err := os.Stat(f); err == nil && st.Mode().Perm()&0o077 != 0 {
-				return gradeFailure, fmt.Sprintf("%s may be read by others (%v)", f, st.Mode().Perm()), "chmod 600 " + f
+				return gradeFailure, fmt.Sprintf("%s is readable by other users (%v)", f, st.Mode().Perm()), "chmod 600 " + f
 			}
 		case ".pem":
 			until, soon, err := validUntil(f)
@@ -389,9 +389,9 @@ func (d *doctor) certificates(context.Context) (grade, found, remedy string) {
 			}
 			switch {
 			case err != nil:
-				return gradeFailure, fmt.Sprintf("%s: %v", f, err), "restore it from another host of the cluster or a backup, or remove this host and join anew"
+				return gradeFailure, fmt.Sprintf("%s: %v", f, err), "restore the file from another host of the cluster or a backup, or remove this host and join again"
 			case d.now.After(until):
-				return gradeFailure, fmt.Sprintf("%s expired on %s", f, until.Format(time.DateOnly)), "see that the clock is right; else remove this host from the cluster and join anew"
+				return gradeFailure, fmt.Sprintf("%s expired on %s", f, until.Format(time.DateOnly)), "check the clock; if it is right, remove this host from the cluster and join again"
 			case until.Sub(d.now) < soon:
 				return gradeWarning, fmt.Sprintf("%s expires on %s", f, until.Format(time.DateOnly)), remedy
 			case first.IsZero() || until.Before(first):
@@ -399,7 +399,7 @@ func (d *doctor) certificates(context.Context) (grade, found, remedy string) {
 			}
 		}
 	}
-	return gradeOK, "good until " + first.Format(time.DateOnly), ""
+	return gradeOK, "valid until " + first.Format(time.DateOnly), ""
 }
 
 // validUntil says when a certificate expires, and how long before that somebody should know:
@@ -411,7 +411,7 @@ func validUntil(file string) (until time.Time, soon time.Duration, err error) {
 	}
 	block, _ := pem.Decode(b)
 	if block == nil || block.Type != "CERTIFICATE" {
-		return until, 0, errors.New("it holds no certificate")
+		return until, 0, errors.New("the file contains no certificate")
 	}
 	c, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -422,13 +422,13 @@ func validUntil(file string) (until time.Time, soon time.Duration, err error) {
 
 func (d *doctor) archive(ctx context.Context) (grade, found, remedy string) {
 	if d.offline {
-		return gradeOK, "not asked (--offline)", ""
+		return gradeOK, "not checked (--offline)", ""
 	}
 	ctx, stop := context.WithTimeout(ctx, doctorPatience)
 	defer stop()
 	uri, err := image.Reach(ctx, d.mirror, "trixie")
 	if err != nil {
-		return gradeWarning, err.Error(), "only tandem demo and tandem image need it: what they have cached serves without"
+		return gradeWarning, err.Error(), "only tandem demo and tandem image need the mirror, and they work without it if their downloads are cached"
 	}
 	return gradeOK, uri, ""
 }

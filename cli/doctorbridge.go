@@ -37,12 +37,12 @@ func (d *doctor) bridges(ctx context.Context) (grade, found, remedy string) {
 		}
 	}
 	if len(wanted) == 0 {
-		return gradeWarning, "this host has none; a witness and VMs on a tandem switch need none", "make one to put VMs on your network: " + bridgeRecipes
+		return gradeWarning, "this host has none; a witness and VMs on a tandem switch need none", "create one to put VMs on your network: " + bridgeRecipes
 	}
 	grade = gradeOK
 	var told, remedies []string
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
-		f := finding{Grade: gradeFailure, Found: "there is no bridge " + name, Remedy: "make it: " + bridgeRecipes}
+		f := finding{Grade: gradeFailure, Found: "there is no bridge " + name, Remedy: "create it: " + bridgeRecipes}
 		if i := slices.IndexFunc(have, func(b tap.Bridge) bool { return b.Name == name }); i >= 0 {
 			f = judgeBridge(have[i], wanted[name], func() string { return forwardRules(ctx) })
 		}

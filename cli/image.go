@@ -171,7 +171,7 @@ func imageBuildCommand() *cobra.Command {
 			"  tandem image build ./web --user ada --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build next --suite forky --hostname next\n" +
 			"  tandem image build risc --arch riscv64",
-		Args: args(1, 1, "a name or folder for the image"), ValidArgsFunction: oneImage,
+		Args: args(1, 1, "a name or directory for the image"), ValidArgsFunction: oneImage,
 		RunE: func(c *cobra.Command, a []string) (err error) {
 			if err := cmp.Or(out.check(), imageSize(size, &o.Size), checkArch(o.Arch)); err != nil {
 				return err
@@ -227,7 +227,7 @@ func imageImportCommand() *cobra.Command {
 			"  tandem image import debian-13-generic-riscv64.qcow2 debian --ssh-key ~/.ssh/id_ed25519.pub --size 10G\n" +
 			"  tandem image import alpine.qcow2 ./alpine --boot uefi\n" +
 			"  tandem image import disk.raw web --user-data web.yaml --hostname web --append 'loglevel=4'",
-		Args: args(2, 2, "a file and a name or folder for the image"),
+		Args: args(2, 2, "a file and a name or directory for the image"),
 		ValidArgsFunction: func(c *cobra.Command, a []string, word string) ([]string, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveDefault
 		},
@@ -291,7 +291,7 @@ func imagePullCommand() *cobra.Command {
 			if n := c.ArgsLenAtDash(); n >= 0 {
 				o.Command, a = a[n:], a[:n]
 			}
-			return args(2, 2, "a reference and a name or folder for the image")(c, a)
+			return args(2, 2, "a reference and a name or directory for the image")(c, a)
 		},
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return []string{"docker://", "oci:"}, cobra.ShellCompDirectiveNoSpace
@@ -376,7 +376,7 @@ func imageDeleteCommand() *cobra.Command {
 			"a VM or a store on this host uses its disk. If a VM of the cluster boots from the image, --force is\n" +
 			"required. Downloads for the image stay in the cache until you run tandem image prune.",
 		Example: "  tandem image delete web\n  tandem image delete ./web old",
-		Args:    args(1, 1000, "the names or folders of images"), ValidArgsFunction: imageNames,
+		Args:    args(1, 1000, "the names or directories of images"), ValidArgsFunction: imageNames,
 		RunE: func(c *cobra.Command, a []string) error {
 			s, err := image.DefaultStore()
 			if err != nil {
@@ -429,7 +429,7 @@ func imagePruneCommand() *cobra.Command {
 						fmt.Fprintln(w, f)
 					}
 				}
-				fmt.Fprintf(w, "%s %d files and folders, %s\n", verb, len(p.Files), image.Bytes(p.Bytes))
+				fmt.Fprintf(w, "%s %d files and directories, %s\n", verb, len(p.Files), image.Bytes(p.Bytes))
 			})
 		},
 	}

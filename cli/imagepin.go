@@ -34,7 +34,7 @@ func imagePinCommand() *cobra.Command {
 				return err
 			}
 			return a.print(c.OutOrStdout(), v, func(w io.Writer) {
-				fmt.Fprintf(w, "%s boots these files from its next start on; its disks are unchanged\n", v.Name)
+				fmt.Fprintf(w, "%s boots these files from its next start; its disks are unchanged\n", v.Name)
 			})
 		})
 	c.Long = "A VM boots the kernel and initrd that it was created with, even if its image is rebuilt or deleted.\n" +

@@ -63,7 +63,7 @@ func neededBy(ctx context.Context, arg string) error {
 	}
 	list, err := daemon.VMs(ctx)
 	if err != nil {
-		return fmt.Errorf("image %s: the cluster can't say whether a VM needs it (%w): try again, or give --force", arg, err)
+		return fmt.Errorf("image %s: could not ask the cluster whether a VM needs it (%w): try again, or give --force", arg, err)
 	}
 	for _, v := range list {
 		if boots(v.Spec, dir) {

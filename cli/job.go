@@ -86,7 +86,7 @@ func (w *jobWorld) run(ctx context.Context) (int, error) {
 			}
 		}
 		if w.m.Step() > jobSteps {
-			return 0, errors.New("the guest does not come to an end")
+			return 0, errors.New("the guest did not finish within its limit of instructions")
 		}
 		stop = w.m.Run(w.m.Step() + jobSlice)
 		for _, o := range w.m.Outputs() {
@@ -104,7 +104,7 @@ func (w *jobWorld) tell(idle bool) error {
 	if idle {
 		due, ok := w.m.NextTimer()
 		if !ok {
-			return errors.New("the guest waits for ever")
+			return errors.New("the guest is idle and will never finish")
 		}
 		base = max(base, due)
 	}

@@ -41,7 +41,7 @@ func TestJob(t *testing.T) {
 	}{
 		{"power off", end(0x5555), 0, ""},
 		{"fail", end(7<<16 | 0x3333), 7, ""},
-		{"wait", kernelOf(0x10401073, 0x10500073, 0xffdff06f), 0, "waits for ever"}, // csrw sie, zero; wfi; j -4
+		{"wait", kernelOf(0x10401073, 0x10500073, 0xffdff06f), 0, "will never finish"}, // csrw sie, zero; wfi; j -4
 		{"spin", kernelOf(0x6f), 0, "canceled"},
 		{"no kernel", []byte("x"), 0, "x"},
 	} {

@@ -28,7 +28,7 @@ func needed(ctx context.Context, client *node.Client, v node.VMInfo, slot int) s
 	case !nbd.IsURL(disk) && !site.IsReplicated(disk):
 		return ""
 	case v.Spec.Image != "" && slot == 0, strings.Contains(v.Spec.Append, root):
-		return "is what its guest runs from"
+		return "is the guest's root disk"
 	case site.IsReplicated(disk):
 		return neededReplicated(ctx, client, disk, slot)
 	}
@@ -40,7 +40,7 @@ func needed(ctx context.Context, client *node.Client, v node.VMInfo, slot int) s
 	}
 	defer d.Close()
 	if mounted(bytesOf{d}, int64(d.Size()), slot == 0) {
-		return "is mounted in its guest"
+		return "is mounted in the guest"
 	}
 	return ""
 }
@@ -59,11 +59,11 @@ func neededReplicated(ctx context.Context, client *node.Client, disk string, slo
 		}
 		defer file.Close()
 		if mounted(file, int64(f.Size), slot == 0) {
-			return "is mounted in its guest"
+			return "is mounted in the guest"
 		}
 		return ""
 	}
-	return "may be mounted in its guest, which only a host with a current copy can tell"
+	return "may be mounted in the guest (only a host with a current copy can check)"
 }
 
 // mounted reports whether a file system of a disk is in use. Of ext4 the disk itself tells;

@@ -142,7 +142,7 @@ func runNode(ctx context.Context, opt node.Options) (err error) {
 	opt.Images, opt.Versions, opt.Program, opt.Log = images.Dir, machineVersions(), readBuild().String(), diagnostics()
 	opt.Guests = translatedGuests()
 	if err := host.Prioritize(); err != nil {
-		opt.Log.Info("no higher priority for this daemon: busy VMs and other work of the host may delay its etcd", "err", err)
+		opt.Log.Info("could not raise this daemon's priority: busy VMs and other processes may delay its etcd", "err", err)
 	}
 	n, err := node.New(opt)
 	if err != nil {
@@ -159,7 +159,7 @@ func offered(flag string) (int64, error) {
 	}
 	b, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
-		return 0, fmt.Errorf("how much memory is there? %w: say it with --memory", err)
+		return 0, fmt.Errorf("could not read the host's memory size: %w: give it with --memory", err)
 	}
 	for in := bufio.NewScanner(strings.NewReader(string(b))); in.Scan(); {
 		if f := strings.Fields(in.Text()); len(f) > 1 && f[0] == "MemTotal:" {
@@ -169,7 +169,7 @@ func offered(flag string) (int64, error) {
 			}
 		}
 	}
-	return 0, errors.New("this host has too little memory to keep 1G for itself: say with --memory what VMs may have")
+	return 0, errors.New("this host has too little memory to reserve 1G for itself: set the memory for VMs with --memory")
 }
 
 // addMember adds the flags by which a host describes itself.

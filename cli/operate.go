@@ -36,7 +36,7 @@ func shutdownCommand() *cobra.Command {
 	c := asking("shutdown NAME", "Ask a guest to shut down, and wait until it has powered off", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if timeout <= 0 {
-				return usageError{fmt.Errorf("--timeout %v: say how long the guest may take", timeout)}
+				return usageError{fmt.Errorf("--timeout %v: give a positive duration", timeout)}
 			}
 			client := a.client()
 			before, err := client.VM(ctx, list[0])
@@ -70,9 +70,9 @@ func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *node.Client, be
 		select {
 		case <-ctx.Done():
 			if context.Cause(ctx) != context.DeadlineExceeded {
-				return fmt.Errorf("interrupted: the button was pressed; tandem info %s tells whether the guest powers off", before.Name)
+				return fmt.Errorf("interrupted: the power button was pressed; tandem info %s shows whether the guest powers off", before.Name)
 			}
-			return fmt.Errorf("%s has not powered off within %v: its guest is still at it, or does not heed its power button; tandem stop %s pulls the plug",
+			return fmt.Errorf("%s has not powered off within %v: the guest is still shutting down, or ignores the power button; tandem stop %s powers it off immediately",
 				before.Name, timeout, before.Name)
 		case <-after():
 		}
@@ -146,7 +146,7 @@ func detachCommand() *cobra.Command {
 			v, err := client.VM(ctx, list[0])
 			if err == nil && !yes {
 				if why := needed(ctx, client, v, slot); why != "" {
-					return usageError{fmt.Errorf("disk %d of %s %s: its programs would lose their files, and what is not written yet is lost. Unmount it there or stop the VM first, or say --yes", slot, v.Name, why)}
+					return usageError{fmt.Errorf("disk %d of %s %s: programs would lose their files, and unwritten data would be lost. Unmount the disk in the guest or stop the VM first, or add --yes", slot, v.Name, why)}
 				}
 			}
 			if err := client.Detach(ctx, list[0], node.DetachRequest{Slot: slot}); err != nil {
@@ -225,7 +225,7 @@ func awaitDiskMove(ctx context.Context, w io.Writer, c *node.Client, vm string, 
 			return nil
 		case moved:
 		case !known:
-			return fmt.Errorf("disk %d of %s stays where it is: the primary was lost while it was copied; ask again", slot, vm)
+			return fmt.Errorf("disk %d of %s stays where it is: the primary was lost during the copy; try again", slot, vm)
 		case m.Phase == "":
 			return fmt.Errorf("disk %d of %s stays where it is: %s", slot, vm, m.Error)
 		case m.Size > 0:
@@ -236,7 +236,7 @@ func awaitDiskMove(ctx context.Context, w io.Writer, c *node.Client, vm string, 
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("interrupted: the move goes on; tandem events tells what comes of it, and --cancel gives it up")
+			return errors.New("interrupted: the move continues; tandem events shows the result, and --cancel cancels it")
 		case <-after():
 		}
 	}
@@ -269,7 +269,7 @@ func awaitMove(ctx context.Context, w io.Writer, a *asks, c *node.Client, vm str
 		v, err := c.VM(ctx, vm)
 		switch {
 		case err == nil && v.Move != nil && (v.Move.Role != q.Role || v.Move.To != q.To):
-			return fmt.Errorf("this move was given up for a newer one: the %s of %s goes to %s", v.Move.Role, vm, v.Move.To)
+			return fmt.Errorf("this move was replaced by a newer one: the %s of %s is moving to %s", v.Move.Role, vm, v.Move.To)
 		case err == nil && v.Move != nil && v.Move.Over != "":
 			return fmt.Errorf("%s stays where it is: %s", vm, v.Move.Over)
 		case err == nil && v.Move != nil && v.Move.Done:
@@ -277,7 +277,7 @@ func awaitMove(ctx context.Context, w io.Writer, a *asks, c *node.Client, vm str
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("interrupted: the move goes on; tandem events tells what comes of it")
+			return errors.New("interrupted: the move continues; tandem events shows the result")
 		case <-after():
 		}
 	}
@@ -291,7 +291,7 @@ func testFailover() *cobra.Command {
 	c := asking("test-failover NAME", "Test a failover by killing a VM's primary, so that its backup takes over", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if !yes {
-				return usageError{errors.New("test-failover kills the primary's process as kill -9 does: say --yes")}
+				return usageError{errors.New("test-failover kills the primary's process as kill -9 does: add --yes to confirm")}
 			}
 			client := a.client()
 			before, err := client.VM(ctx, list[0])
@@ -325,7 +325,7 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *node.Client, be
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s is %s (%s) after %v, in epoch %d; it was %d before: tandem events %s tells why", v.Name, v.Status, v.Detail,
+			return fmt.Errorf("%s is %s (%s) after %v, in epoch %d (%d before the test): tandem events %s shows why", v.Name, v.Status, v.Detail,
 				time.Since(began).Round(time.Second), v.Epoch, before.Epoch, v.Name)
 		case <-after():
 		}
@@ -377,7 +377,7 @@ func (s *session) run(ctx context.Context, conn net.Conn) error {
 		if left := s.serve(ctx, conn); left {
 			return nil
 		}
-		s.print([]byte("\r\n[the primary is gone; looking for the VM]\r\n"))
+		s.print([]byte("\r\n[the primary is gone; reconnecting to the VM]\r\n"))
 		var err error
 		if conn, err = s.again(ctx); conn == nil {
 			return err
@@ -432,7 +432,7 @@ func (s *session) again(ctx context.Context) (net.Conn, error) {
 			return conn, nil
 		}
 		if time.Now().After(end) {
-			return nil, fmt.Errorf("the console of %s is lost: %w", s.vm, err)
+			return nil, fmt.Errorf("the connection to the console of %s was lost: %w", s.vm, err)
 		}
 		select {
 		case <-s.term.Quit():

@@ -52,7 +52,7 @@ func byteRate(v float64) string {
 // print tells how a VM did.
 func (p past) print(ctx context.Context, w io.Writer, a *asks, vm string) error {
 	if p.ago < time.Minute {
-		return usageError{errors.New("--since: give a minute at least, as 24h or 90m")}
+		return usageError{errors.New("--since: give at least one minute, for instance 24h or 90m")}
 	}
 	h, err := a.client().History(ctx, vm, time.Now().Add(-p.ago), p.points)
 	if err != nil {
@@ -60,7 +60,7 @@ func (p past) print(ctx context.Context, w io.Writer, a *asks, vm string) error 
 	}
 	return a.print(w, h, func(w io.Writer) {
 		if len(h.Points) == 0 {
-			fmt.Fprintf(w, "nothing is known of that time yet: a minute is there when it is over\n")
+			fmt.Fprintf(w, "no history for this period yet: measurements are added at the end of each minute\n")
 			return
 		}
 		fmt.Fprint(w, "SINCE")

@@ -140,7 +140,7 @@ func openRecording(path string) (*os.File, int64, error) {
 	}
 	st, err := f.Stat()
 	if err == nil && st.IsDir() {
-		err = errors.New("this is a folder; make a recording with tandem run --record")
+		err = errors.New("this is a directory; make a recording with tandem run --record")
 	}
 	if err != nil {
 		f.Close()

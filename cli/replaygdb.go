@@ -98,7 +98,7 @@ func serveDebuggers(ctx context.Context, ln net.Listener, trip *travel.Trip) err
 		hangUp()
 		c.close()
 		if err != nil && ctx.Err() == nil {
-			diagnostics().Info("a debugger was hung up on", "err", err)
+			diagnostics().Info("closed the connection to a debugger", "err", err)
 		}
 		if killed {
 			ln.Close()

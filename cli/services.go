@@ -40,7 +40,7 @@ func nbdSize(url string) (uint64, error) {
 	}
 	switch {
 	case ctx.Err() != nil:
-		return 0, fmt.Errorf("disk %s: no NBD server answered there for %v; see that tandem store runs and is reached", url, storePatience)
+		return 0, fmt.Errorf("disk %s: no NBD server answered there for %v; check that tandem store is running and reachable", url, storePatience)
 	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT):
 		return 0, fmt.Errorf("%w; start tandem store, or correct the address", err)
 	case err != nil:
@@ -171,7 +171,7 @@ func leaseFile(state, addr string) (string, error) {
 	name := "switch-" + strings.NewReplacer("/", "-", ":", "-").Replace(addr) + ".leases"
 	if state != "" {
 		if err := os.MkdirAll(state, 0o700); err != nil {
-			return "", fmt.Errorf("--state %s: %w; name a folder that can be written", state, why(err))
+			return "", fmt.Errorf("--state %s: %w; name a writable directory", state, why(err))
 		}
 		return filepath.Join(state, name), nil
 	}
@@ -204,25 +204,25 @@ func stateOf(program string) string {
 
 func switchConfig(subnet string, leases, forwards []string) (cfg netswitch.Config, err error) {
 	if cfg.Subnet, err = netip.ParsePrefix(subnet); err != nil {
-		return cfg, fmt.Errorf("--subnet %s: want an address and length like 10.77.0.0/24", subnet)
+		return cfg, fmt.Errorf("--subnet %s: give an address and prefix length, like 10.77.0.0/24", subnet)
 	}
 	for _, l := range leases {
 		name, ip, _ := strings.Cut(l, "=")
 		addr, err := netip.ParseAddr(ip)
 		if err != nil {
-			return cfg, fmt.Errorf("--lease %s: want VM=ADDRESS, for instance web=10.77.0.2", l)
+			return cfg, fmt.Errorf("--lease %s: give VM=ADDRESS, for instance web=10.77.0.2", l)
 		}
 		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: site.MAC(name, networkIndex), IP: addr})
 	}
 	for _, f := range forwards {
 		parts := strings.Split(f, ":")
 		if len(parts) < 4 {
-			return cfg, fmt.Errorf("--forward %s: want HOST:PORT:ADDRESS:PORT", f)
+			return cfg, fmt.Errorf("--forward %s: give HOST:PORT:ADDRESS:PORT", f)
 		}
 		n := len(parts)
 		guest, err := netip.ParseAddrPort(parts[n-2] + ":" + parts[n-1])
 		if err != nil {
-			return cfg, fmt.Errorf("--forward %s: %s:%s is no address and port", f, parts[n-2], parts[n-1])
+			return cfg, fmt.Errorf("--forward %s: %s:%s is not a valid address and port", f, parts[n-2], parts[n-1])
 		}
 		cfg.Forwards = append(cfg.Forwards, netswitch.Forward{Host: strings.Join(parts[:n-2], ":"), Guest: guest})
 	}

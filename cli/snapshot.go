@@ -18,7 +18,7 @@ func snapshotCommand() *cobra.Command {
 	c := &cobra.Command{Use: "snapshot", Short: "Create, restore and manage snapshots of VMs"}
 	group(c)
 	c.AddCommand(takeSnapshotCommand(), listSnapshotsCommand(), restoreSnapshotCommand(), scheduleCommand(), exportSnapshotCommand(), importSnapshotCommand(),
-		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and that of its snapshot",
+		asking("delete NAME SNAPSHOT", "Delete a snapshot of a VM from all hosts", 2, 2, "the name of a VM and of its snapshot",
 			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 				return a.client().DeleteSnapshot(ctx, list[0], list[1])
 			}))
@@ -45,7 +45,7 @@ func takeSnapshotCommand() *cobra.Command {
 func restoreSnapshotCommand() *cobra.Command {
 	var q node.RestoreSnapshotRequest
 	var leave bool
-	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and that of its snapshot",
+	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and of its snapshot",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if err := a.client().RestoreSnapshot(ctx, list[0], list[1], q); err != nil || leave {
 				return err
@@ -75,7 +75,7 @@ func scheduleCommand() *cobra.Command {
 			client, set := a.client(), c.Flags().Changed
 			switch {
 			case off && (set("every") || set("keep") || set("at")):
-				return usageError{errors.New("--off ends the schedule: leave the others out")}
+				return usageError{errors.New("--off removes the schedule: leave out the other flags")}
 			case off:
 				return client.Unschedule(ctx, list[0])
 			case set("every"):
@@ -152,7 +152,7 @@ func awaitSnapshot(ctx context.Context, c *cobra.Command, a *asks, vm, name stri
 			case s.State == node.SnapshotWhole:
 				return a.print(c.OutOrStdout(), s, func(w io.Writer) { fmt.Fprintf(w, "%s on %s: %s\n", s.Name, s.Host, s.Path) })
 			case s.State == node.SnapshotFailed:
-				return fmt.Errorf("the snapshot was given up: %s", s.Error)
+				return fmt.Errorf("the snapshot failed: %s", s.Error)
 			}
 			known = true
 			lines.report("copying the disks", s.Progress)
@@ -162,9 +162,9 @@ func awaitSnapshot(ctx context.Context, c *cobra.Command, a *asks, vm, name stri
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("interrupted: the snapshot is taken all the same; tandem snapshot list tells of it")
+			return errors.New("interrupted: the snapshot is still being taken; tandem snapshot list shows the progress")
 		case <-after():
 		}
 	}
-	return fmt.Errorf("no host has the snapshot %s: the copy that was to take it is lost; tandem events %s tells more; ask again", name, vm)
+	return fmt.Errorf("no host has the snapshot %s, because the copy that was taking it was lost: see tandem events %s, and try again", name, vm)
 }

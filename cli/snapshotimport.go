@@ -134,7 +134,7 @@ func describeImport(w io.Writer, done node.Imported, started bool) {
 	}
 	switch network := orElse(done.Network, "none"); {
 	case !done.Created:
-		fmt.Fprintf(w, "to go back to it: tandem snapshot restore %s %s\n", done.VM, done.Snapshot)
+		fmt.Fprintf(w, "to restore it: tandem snapshot restore %s %s\n", done.VM, done.Snapshot)
 	case started:
 		fmt.Fprintf(w, "created %s from it, with the network %q; it is starting\n", done.VM, network)
 	default:

@@ -69,14 +69,14 @@ func (s *shell) run(ctx context.Context, vm string, command []string) error {
 	if len(command) > 0 && command[0] == "--" {
 		command = command[1:]
 	} else if len(command) > 0 && strings.HasPrefix(command[0], "-") {
-		return usageError{fmt.Errorf("%s: flags come before the VM, and a command that begins so after --", command[0])}
+		return usageError{fmt.Errorf("%s: put flags before the VM, and put -- before a command that starts with a dash", command[0])}
 	}
 	g, err := s.find(ctx, vm)
 	if err != nil {
 		return err
 	}
 	if g.hosts != "" && (s.port != sshPort || s.address != "") {
-		return usageError{fmt.Errorf("%s is an image that runs here: --port and --address are for VMs of a cluster", vm)}
+		return usageError{fmt.Errorf("%s is an image that runs on this host: --port and --address apply only to VMs of a cluster", vm)}
 	}
 	if s.stdio {
 		conn, err := g.dial(ctx)
@@ -91,7 +91,7 @@ func (s *shell) run(ctx context.Context, vm string, command []string) error {
 	}
 	path, err := exec.LookPath("ssh")
 	if err != nil {
-		return errors.New("there is no ssh here: install the package openssh-client, or use tandem console")
+		return errors.New("ssh is not installed: install the package openssh-client, or use tandem console")
 	}
 	if err := g.greet(ctx); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (s *shell) find(ctx context.Context, name string) (*guest, error) {
 	case node.Missing(err):
 		return nil, err
 	}
-	return nil, fmt.Errorf("%w; and no cluster can be asked: %w", none, err)
+	return nil, fmt.Errorf("%w; and the cluster could not be asked: %w", none, err)
 }
 
 // socketName is the Unix socket in an image's folder that leads to the ssh server of its
@@ -177,9 +177,9 @@ func (s *shell) local(name string) (*guest, error) {
 		c, err := d.DialContext(ctx, "unix", filepath.Join(img.Dir, socketName))
 		switch {
 		case errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED):
-			return nil, fmt.Errorf("%s does not run here: start it with tandem run %s, with --network user", name, name)
+			return nil, fmt.Errorf("%s is not running on this host: start it with tandem run %s --network user", name, name)
 		case err != nil:
-			return nil, fmt.Errorf("%s: %w: do it as the user who runs it", name, why(err))
+			return nil, fmt.Errorf("%s: %w: run this command as the user who started the VM", name, why(err))
 		}
 		return c, nil
 	}}, nil
@@ -188,16 +188,16 @@ func (s *shell) local(name string) (*guest, error) {
 // remote is a VM of the cluster: its record has the network, its copies saw the address.
 func (s *shell) remote(v node.VMInfo) (*guest, error) {
 	if v.Primary == nil {
-		return nil, fmt.Errorf("%s does not run (%s): tandem start %s", v.Name, v.Status, v.Name)
+		return nil, fmt.Errorf("%s is not running (%s): run tandem start %s", v.Name, v.Status, v.Name)
 	}
 	g := &guest{name: v.Name, alias: fmt.Sprintf("%s-%x.tandem", v.Name, v.Made.Unix())} // its disk has the keys
 	address, isSwitch := strings.CutPrefix(v.Spec.Network, "switch:")
 	if !isSwitch && !strings.HasPrefix(v.Spec.Network, "tap:") {
-		return nil, fmt.Errorf("%s has no network: use tandem console %s, or make it anew with --network", v.Name, v.Name)
+		return nil, fmt.Errorf("%s has no network: use tandem console %s, or create the VM again with --network", v.Name, v.Name)
 	}
 	text := orElse(s.address, v.Address)
 	if text == "" {
-		return nil, fmt.Errorf("%s has not been seen to use an IPv4 address: if it has booted, look at its network with tandem console %s, or give --address", v.Name, v.Name)
+		return nil, fmt.Errorf("no IPv4 address of %s is known yet: if the guest has booted, check its network with tandem console %s, or give --address", v.Name, v.Name)
 	}
 	ip, err := netip.ParseAddr(text)
 	if err != nil || !ip.Is4() {
@@ -223,7 +223,7 @@ func (g *guest) greet(ctx context.Context) error {
 	defer c.Close()
 	c.SetReadDeadline(time.Now().Add(bannerTime))
 	if b := make([]byte, 4); !readsAs(c, b, "SSH-") {
-		return fmt.Errorf("no ssh server answers in %s: it may still boot, or its image has none: tandem image build --ssh-key puts one in, and tandem console needs none", g.name)
+		return fmt.Errorf("no ssh server answers in %s: the guest may still be booting, or its image has no server. Add one with tandem image build --ssh-key, or use tandem console", g.name)
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func (f *storeFlags) config(files []string) (store.Config, error) {
 		cfg.Exports = append(cfg.Exports, more...)
 	}
 	if len(cfg.Exports) == 0 && f.folder == "" {
-		return cfg, usageError{errors.New("nothing to serve: name a FILE, or give --export NAME=FILE or --folder DIR")}
+		return cfg, usageError{errors.New("nothing to serve: name a FILE, or give --export NAME=FILE or --dir DIR")}
 	}
 	if f.tls != "" {
 		var err error
@@ -126,7 +126,7 @@ func parseExports(list string) (exports []store.Export, err error) {
 		case part == "format=raw" && len(exports) > 0:
 			exports[len(exports)-1].Raw = true
 		case !ok || name == "" || path == "":
-			return nil, fmt.Errorf("--export %s: want NAME=FILE, or NAME=FILE,readonly or NAME=FILE,format=raw; a path with a comma in it can be given as FILE", list)
+			return nil, fmt.Errorf("--export %s: give NAME=FILE, NAME=FILE,readonly or NAME=FILE,format=raw; a path with a comma in it can be given as FILE", list)
 		default:
 			exports = append(exports, store.Export{Name: name, Path: path})
 		}
@@ -170,9 +170,9 @@ func storeFreeCommand() *cobra.Command {
 			}
 			switch {
 			case owner.Known():
-				fmt.Fprintf(c.OutOrStdout(), "%s belonged to the VM %s, epoch %d; the next VM gets it\n", args[0], owner.VM, owner.Epoch)
+				fmt.Fprintf(c.OutOrStdout(), "%s belonged to the VM %s, epoch %d; another VM can now use it\n", args[0], owner.VM, owner.Epoch)
 			case owner.Epoch > 0:
-				fmt.Fprintf(c.OutOrStdout(), "%s was in epoch %d; the next VM gets it\n", args[0], owner.Epoch)
+				fmt.Fprintf(c.OutOrStdout(), "%s was in epoch %d; another VM can now use it\n", args[0], owner.Epoch)
 			default:
 				fmt.Fprintf(c.OutOrStdout(), "%s belonged to no VM\n", args[0])
 			}
@@ -193,10 +193,10 @@ func storeCertsCommand() *cobra.Command {
 			"client-cert.pem and client-key.pem, and names their directory in the disk's address:\n" +
 			"nbds://HOST/EXPORT?tls-certificates=DIRECTORY. Keep ca-key.pem in a safe place.",
 		Example: "  tandem store certs /etc/tandem/store --host 10.0.0.5 --host store.example",
-		Args:    args(1, 1, "a folder"),
+		Args:    args(1, 1, "a directory"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(hosts) == 0 {
-				return usageError{errors.New("--host is missing: the name or address by which clients reach the store")}
+				return usageError{errors.New("--host is missing: give the name or address by which clients reach the store")}
 			}
 			ca, err := certs.NewCA("tandem store")
 			if err != nil {

@@ -67,7 +67,7 @@ func storeCreateCommand() *cobra.Command {
 	return aboutDisk("create DISK SIZE", "Create an empty disk in a running store",
 		"Creates NAME.raw in the store's --dir (--folder) and serves it immediately.\nThe file takes up space only as it is written.\n"+
 			"tandem create NAME --disk DISK --disk-size SIZE does the same for a new VM.",
-		"  tandem store create nbd://10.0.0.5/data 20G\n  tandem disk attach web nbd://10.0.0.5/data", 2, 2, "the nbd:// address of a disk to be, and its size",
+		"  tandem store create nbd://10.0.0.5/data 20G\n  tandem disk attach web nbd://10.0.0.5/data", 2, 2, "the nbd:// address of the new disk, and its size",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			n, err := sizeOf("SIZE", list[1])
 			if err != nil {
@@ -108,7 +108,7 @@ func storeDeleteCommand() *cobra.Command {
 				return err
 			}
 			if owner.Known() && !yes {
-				return usageError{fmt.Errorf("disk %s belongs to the VM %s, which could not start without it: say --yes if it is meant to go", list[0], owner.VM)}
+				return usageError{fmt.Errorf("disk %s belongs to the VM %s, which cannot start without it: add --yes to delete it anyway", list[0], owner.VM)}
 			}
 			if err := nbd.Remove(ctx, list[0], owner.User); err != nil {
 				return err

@@ -326,7 +326,7 @@ func watch(ctx context.Context, c *node.Client, v *view, out *os.File) error {
 	if in := int(os.Stdin.Fd()); term.IsTerminal(in) {
 		old, err := term.MakeRaw(in)
 		if err != nil {
-			return fmt.Errorf("put the terminal into raw mode: %w; --once does without", err)
+			return fmt.Errorf("put the terminal into raw mode: %w; --once works without raw mode", err)
 		}
 		defer term.Restore(in, old)
 		go untilQuit(cancel)

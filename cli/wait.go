@@ -29,7 +29,7 @@ func (p *portWait) add(f *pflag.FlagSet) {
 // check refuses a VM that no port can be reached of.
 func (p *portWait) check(network string) error {
 	if p.port != 0 && (network == "" || network == "none") {
-		return usageError{errors.New("--wait-port is for a VM with a network: give --network")}
+		return usageError{errors.New("--wait-port needs a VM with a network: give --network")}
 	}
 	return nil
 }
@@ -55,9 +55,9 @@ func (p *portWait) await(ctx context.Context, w io.Writer, a *asks, vm string) e
 		select {
 		case <-ctx.Done():
 			if context.Cause(ctx) != context.DeadlineExceeded {
-				return fmt.Errorf("interrupted: %s starts all the same", vm)
+				return fmt.Errorf("interrupted: %s is still starting", vm)
 			}
-			return fmt.Errorf("%s has not answered at port %d within %v (%w); tandem console %s shows how far it is", vm, p.port, p.most, err, vm)
+			return fmt.Errorf("%s has not answered at port %d within %v (%w); tandem console %s shows how far the guest has booted", vm, p.port, p.most, err, vm)
 		case <-after():
 		}
 	}

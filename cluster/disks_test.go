@@ -26,8 +26,8 @@ func TestReplicatedDisks(t *testing.T) {
 		want  string
 	}{
 		{"where the disk is current", off("b-2"), "", 0, "start primary db epoch 3 revision 7 by b-2"},
-		{"that host is down", off("a-1"), "a-1", 99 * gib, "1 down, 1 without its current disk"},
-		{"no disk is current", off(), "", 99 * gib, "2 without its current disk"},
+		{"that host is down", off("a-1"), "a-1", 99 * gib, "1 down, 1 without a current copy of the VM's disks"},
+		{"no disk is current", off(), "", 99 * gib, "2 without a current copy of the VM's disks"},
 		{"a backup needs space", alone(0), "", 10 * gib, "1 with too little disk space"},
 		{"and has it", alone(0), "", 11 * gib, "clone backup db"},
 		{"a stale copy has most of it", alone(9 * gib), "", 2 * gib, "clone backup db"},

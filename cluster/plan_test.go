@@ -95,50 +95,50 @@ func TestPlan(t *testing.T) {
 		{"one rack, prefer", hosts("a", "a"), running("db", "a-1", ""), nil,
 			"clone backup db epoch 3 revision 7 by a-1 from a-1 to a-2: copy lost"},
 		{"one rack, require", hosts("a", "a"), running("db", "a-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
-			"not protected: needs backup; no host fits: 1 with a copy of it already, 1 in the failure domain of the other copy"},
+			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 in the failure domain of the other copy"},
 		{"no racks at all", hosts("", ""), running("db", "-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
 			"clone backup db epoch 3 revision 7 by -1 from -1 to -2: copy lost"},
 		{"shared domain is repaired", hosts("a", "a", "b"), running("db", "a-1", "a-2"), nil,
 			"migrate backup db epoch 3 revision 7 by a-1 from a-2 to b-3: failure domain shared"},
 		{"but not to a host just up", hosts("a", "a", "b"), running("db", "a-1", "a-2"), func(s *scene) { s.host("b-3").Since = 90 },
-			"protected; no host fits: 2 with a copy of it already, 1 up for too short a time; both copies are in one failure domain"},
+			"protected; no host is suitable: 2 with a copy of the VM already, 1 up for too short a time; both copies are in one failure domain"},
 		{"waits for a clone slot in another domain", hosts("a", "a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Policy.ClonesPerHost = 1
 			y := running("y", "a-2", "b-3")
 			y.Backup.State = Cloning
 			s.Observed.VMs = append(s.Observed.VMs, y)
 			s.Desired.VMs = append(s.Desired.VMs, wanted("y"))
-		}, "not protected: needs backup; waiting for other clones to finish: 1 with a copy of it already, 2 with as many clones as they may make"},
+		}, "not protected: needs backup; waiting until other VMs have been copied: 1 with a copy of the VM already, 2 busy copying other VMs"},
 		{"ft disabled", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Desired.VMs[0].FT = false }, "not protected: disabled"},
 		{"ft disabled with a backup", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Desired.VMs[0].FT = false },
 			"stop backup db epoch 3 revision 7 by a-1 from b-2: asked for"},
 		{"no arbiter", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Observed.VMs[0].Arbiter = false },
-			"not protected: no arbiter; it has no arbiter: give one, then it can be cloned"},
+			"not protected: no arbiter; the VM has no arbiter, so it cannot get a backup"},
 		{"an arbiter that a host takes with it", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Observed.VMs[0].Endangered = true },
 			"not protected: no arbiter"},
 		{"no backup either", hosts("a"), running("db", "a-1", ""), func(s *scene) { s.Observed.VMs[0].Endangered = true },
-			"not protected: needs backup; no host fits: 1 with a copy of it already"},
+			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already"},
 		{"cloning", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Observed.VMs[0].Backup.State = Cloning },
 			"not protected: starting; in progress"},
 		{"starting", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Observed.VMs[0].Primary.State = Starting },
 			"not protected: starting; in progress"},
 		{"machine version", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").Versions = []Version{2} },
-			"not protected: needs backup; no host fits: 1 with a copy of it already, 1 without its machine version"},
+			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 without the VM's machine version"},
 		{"label", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			s.Desired.VMs[0].Labels = []string{"disk=ssd", "zone=1"}
 			s.host("a-1").Labels = []string{"zone=1", "disk=ssd"}
 			s.host("b-2").Labels = []string{"disk=ssd"}
-		}, "not protected: needs backup; no host fits: 1 with a copy of it already, 2 without a required label"},
+		}, "not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 2 without a required label"},
 		{"memory counts the overhead", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").Free = 4 * gib },
-			"not protected: needs backup; no host fits: 1 with a copy of it already, 1 with too little memory"},
+			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 with too little memory"},
 		{"CPUs", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").CPUs = 0 },
-			"not protected: needs backup; no host fits: 1 with a copy of it already, 1 with too few CPUs"},
+			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 with too few CPUs"},
 		{"cordoned, suspect, down", hosts("a", "b", "c", "d"), running("db", "a-1", ""), func(s *scene) {
 			s.host("b-2").Cordoned, s.host("c-3").State, s.host("d-4").State = true, Suspect, Down
-		}, "not protected: needs backup; no host fits: 1 down, 1 suspect, 1 cordoned, 1 with a copy of it already"},
+		}, "not protected: needs backup; no host is suitable: 1 down, 1 suspect, 1 cordoned, 1 with a copy of the VM already"},
 		{"backing off", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Failures, s.Observed.VMs[0].FailedAt = 3, 90
-		}, "not protected: needs backup; failed, will be tried again"},
+		}, "not protected: needs backup; failed, and will be retried"},
 		{"another host after a failure", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Failures, s.Observed.VMs[0].FailedAt, s.Observed.VMs[0].FailedOn = 1, 90, "b-2"
 		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy lost"},
@@ -152,16 +152,16 @@ func TestPlan(t *testing.T) {
 			s.host("b-2").State = Down
 		}, "protected"},
 		{"the backup decides", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").State = Down },
-			"not protected: needs backup; a copy was lost, the other one is claiming"},
+			"not protected: needs backup; a copy was lost, and the other copy is claiming the VM"},
 		{"the primary's host is suspect", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) { s.host("a-1").State = Suspect },
-			"not protected: needs backup; its host is silent for the moment (host a-1)"},
+			"not protected: needs backup; the host is not responding at the moment (host a-1)"},
 		{"both lost, nothing known", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State, s.Observed.VMs[0].Fence = Down, Down, false
-		}, "not protected: not running; a silent copy may still run: confirm that its host is dead, or give the VM an arbiter and a fence (host a-1)"},
+		}, "not protected: not running; a copy on an unreachable host may still be running: if that host is off, confirm it with tandem cluster dead; or give the VM an arbiter and fencing (host a-1)"},
 		{"both lost, one proven", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State, s.Observed.VMs[0].Fence = Down, Down, false
 			s.host("a-1").Dead = true
-		}, "not protected: not running; a silent copy may still run: confirm that its host is dead, or give the VM an arbiter and a fence (host b-2)"},
+		}, "not protected: not running; a copy on an unreachable host may still be running: if that host is off, confirm it with tandem cluster dead; or give the VM an arbiter and fencing (host b-2)"},
 		{"both lost, both proven", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State, s.Observed.VMs[0].Fence = Down, Down, false
 			s.host("a-1").Dead, s.Observed.VMs[0].Backup.State = true, Dead
@@ -171,10 +171,10 @@ func TestPlan(t *testing.T) {
 		}, "cold restart db epoch 3 revision 7 by c-3 from a-1 to c-3 (claim and fence): copy lost"},
 		{"both lost, just now", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State, s.host("b-2").Since = Down, Down, 90
-		}, "not protected: not running; its host is silent, waiting for it before a restart (host a-1)"},
+		}, "not protected: not running; waiting for the unreachable host before restarting the VM (host a-1)"},
 		{"both lost, and most others", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State = Down, Down
-		}, "not protected: not running; most hosts are silent: confirm which are dead (host a-1)"},
+		}, "not protected: not running; most hosts are unreachable: confirm which ones are off with tandem cluster dead (host a-1)"},
 		{"lost while doing something", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Primary.State, s.Observed.VMs[0].Doing, s.host("b-2").Free = Dead, StopBackup, 63*gib
 		}, "cold restart db epoch 3 revision 7 by a-1 from a-1 to a-1 (proven dead): copy lost"},
@@ -185,13 +185,13 @@ func TestPlan(t *testing.T) {
 			s.host("a-1").State, s.Observed.VMs[0].Next = Down, Copy{"b-2", Starting}
 		}, "not protected: starting; in progress"},
 		{"host forgotten", hosts("a", "b"), running("db", "zz", ""), func(s *scene) { s.Observed.VMs[0].Fence = false },
-			"not protected: not running; a silent copy may still run: confirm that its host is dead, or give the VM an arbiter and a fence (host zz)"},
+			"not protected: not running; a copy on an unreachable host may still be running: if that host is off, confirm it with tandem cluster dead; or give the VM an arbiter and fencing (host zz)"},
 		{"evacuate a backup", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("b-2").Evacuation = Evacuate },
 			"migrate backup db epoch 3 revision 7 by a-1 from b-2 to c-3: host is evacuated"},
 		{"evacuate a primary", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Evacuate },
 			"swap roles db epoch 3 revision 7 by a-1 from a-1 to b-2: host is evacuated"},
 		{"evacuate without a place", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Evacuate },
-			"protected; no host fits: 1 being evacuated, 1 with a copy of it already"},
+			"protected; no host is suitable: 1 being evacuated, 1 with a copy of the VM already"},
 		{"evacuate without a place, forced", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Force },
 			"swap roles db epoch 3 revision 7 by a-1 from a-1 to b-2: host is evacuated"},
 		{"and a backup, forced", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("b-2").Evacuation = Force },
@@ -232,7 +232,7 @@ func TestPlan(t *testing.T) {
 		{"asked to move to a full host", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			move(BackupRole, "c-3")(s)
 			s.host("c-3").Free = gib
-		}, "protected; no host fits: 1 with too little memory"},
+		}, "protected; no host is suitable: 1 with too little memory"},
 		{"asked to move the backup", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), move(BackupRole, "d-4"),
 			"migrate backup db epoch 3 revision 7 by a-1 from b-2 to d-4: asked for"},
 		{"the backup is there", hosts("a", "b"), running("db", "a-1", "b-2"), move(BackupRole, "b-2"), "protected"},
@@ -240,14 +240,14 @@ func TestPlan(t *testing.T) {
 		{"both on one host", hosts("a", "b"), running("db", "a-1", "a-1"), nil,
 			"stop backup db epoch 3 revision 7 by a-1 from a-1: host shared"},
 		{"guest powered off", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Observed.VMs[0].Primary.State = PoweredOff },
-			"not protected: not running; the guest powered off: start it again"},
+			"not protected: not running; the guest powered off: run tandem start to start it again"},
 		{"guest powered off, its backup dead", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.Observed.VMs[0].Primary.State, s.Observed.VMs[0].Backup.State = PoweredOff, Dead
-		}, "not protected: not running; the guest powered off: start it again"},
+		}, "not protected: not running; the guest powered off: run tandem start to start it again"},
 		{"guest powered off, its backup silent", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.Observed.VMs[0].Primary.State, s.Observed.VMs[0].Backup.State, s.host("b-2").State = PoweredOff, Lost, Down
 			s.Observed.VMs[0].Fence = false
-		}, "not protected: not running; a silent copy may still run: confirm that its host is dead, or give the VM an arbiter and a fence (host b-2)"},
+		}, "not protected: not running; a copy on an unreachable host may still be running: if that host is off, confirm it with tandem cluster dead; or give the VM an arbiter and fencing (host b-2)"},
 		{"started again", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Primary.State, s.Observed.VMs[0].Revision = PoweredOff, 4
 		}, "start primary db epoch 3 revision 7 by a-1 to a-1: asked for"},
@@ -261,12 +261,12 @@ func TestPlan(t *testing.T) {
 			"delete db epoch 3 revision 7 by b-2 (proven dead): asked for"},
 		{"delete what may still run", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Desired.VMs[0].Deleted, s.Observed.VMs[0].Fence, s.host("a-1").State = true, false, Down
-		}, "not protected: not running; a silent copy may still run: confirm that its host is dead, or give the VM an arbiter and a fence (host a-1)"},
+		}, "not protected: not running; a copy on an unreachable host may still be running: if that host is off, confirm it with tandem cluster dead; or give the VM an arbiter and fencing (host a-1)"},
 		{"nobody asked for it", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Desired.VMs = nil },
-			"not protected: disabled; it runs, and there is no record that it should: create the record again, or stop it on its host"},
+			"not protected: disabled; the VM is running, but the cluster has no definition of it: create the VM again, or stop it on its host"},
 		{"a new owner not yet seen", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Observed.VMs[0].Owner = "b-2" },
-			"protected; a copy was lost, the other one is claiming (host b-2)"},
-		{"no hosts", nil, Instance{VM: "db"}, nil, "not protected: not running; no host fits: there are no hosts"},
+			"protected; a copy was lost, and the other copy is claiming the VM (host b-2)"},
+		{"no hosts", nil, Instance{VM: "db"}, nil, "not protected: not running; no host is suitable: there are no hosts"},
 	} {
 		s := newScene(c.hosts, c.vm)
 		if c.change != nil {

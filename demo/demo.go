@@ -138,7 +138,7 @@ func (s *story) path(name string) string { return filepath.Join(s.dir, name) }
 func (s *story) makeImage(ctx context.Context) error {
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return fmt.Errorf("no cache folder: %w: set HOME or XDG_CACHE_HOME", err)
+		return fmt.Errorf("no cache directory: %w: set HOME or XDG_CACHE_HOME", err)
 	}
 	arch, name := cmp.Or(s.Arch, image.DefaultArch()), "demo"
 	if arch != image.RISCV64 {
@@ -149,7 +149,7 @@ func (s *story) makeImage(ctx context.Context) error {
 		s.say("guest       %s (cached)", s.image)
 		return nil
 	}
-	s.say("guest       building it from the Debian archive")
+	s.say("guest       building the image from the Debian archive")
 	s.image, err = image.Build(ctx, image.Options{Dir: dir, Arch: arch, Packages: []string{"redis-server"}, Mirror: s.Mirror, Progress: s.Progress})
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (s *story) startServices(ctx context.Context) error {
 	if s.Replicated {
 		storage = "a disk for each copy"
 	}
-	s.say("world       %s, switch (%s is the guest's port 6379), arbiter", storage, s.addr)
+	s.say("setup       %s, switch (%s is the guest's port 6379), arbiter", storage, s.addr)
 	s.peers = map[string]string{"primary": ports[1], "backup": ports[2], "backup2": ports[3]}
 	return s.startReplicas()
 }
@@ -272,7 +272,7 @@ func (s *story) startPair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.say("pair        protected: the backup follows the log and could go on at any entry")
+	s.say("pair        protected: the backup replays the log and can take over at any moment")
 	return nil
 }
 
@@ -319,7 +319,7 @@ func (s *story) load(ctx context.Context) error {
 		}
 	}
 	s.sum.LongestGap, s.sum.MedianAnswer = c.longestGap().Seconds(), c.median().Seconds()
-	s.say("load        goes on: %d writes acknowledged, longest gap between two answers %.0f ms", c.acknowledged(), s.sum.LongestGap*1e3)
+	s.say("load        continues: %d writes acknowledged, longest gap between two answers %.0f ms", c.acknowledged(), s.sum.LongestGap*1e3)
 	lost, err := c.verify(ctx)
 	if err != nil {
 		return err
@@ -351,7 +351,7 @@ func (s *story) failover(ctx context.Context, c *client) error {
 func (s *story) changeRoles(ctx context.Context, c *client) error {
 	for n := 1; ; n++ {
 		old, before := s.proc(s.now), len(c.gaps)
-		s.say("SWITCH      %s makes way for %s", s.now, s.next)
+		s.say("SWITCH      %s hands over to %s", s.now, s.next)
 		s.killed = time.Now()
 		asked := make(chan error, 1)
 		go func(name string) { asked <- s.control(name).Switch() }(s.now)
@@ -363,7 +363,7 @@ func (s *story) changeRoles(ctx context.Context, c *client) error {
 		}
 		s.now, s.next = s.next, s.now
 		s.tellSurvivor(s.now)
-		s.say("load        longest gap between two answers meanwhile %.0f ms", c.longestSince(before).Seconds()*1e3)
+		s.say("load        longest gap between two answers during the handover %.0f ms", c.longestSince(before).Seconds()*1e3)
 		if err := child.Until(ctx, startTimeout, "the old primary halts", old.Ended); err != nil {
 			return err
 		}
@@ -439,14 +439,14 @@ func (s *story) again(ctx context.Context, c *client) error {
 		if err := s.startReplica(s.next, s.Engines[1], "backup", "--dial", s.peers[s.now]); err != nil {
 			return err
 		}
-		s.say("pair        a new backup is process %d; it dials %s, which goes on under load", s.proc(s.next).PID(), s.now)
+		s.say("pair        a new backup is process %d; it connects to %s, which keeps running under load", s.proc(s.next).PID(), s.now)
 		if err := s.protectUnderLoad(ctx, c); err != nil {
 			return err
 		}
 		s.sum.Reprotection = time.Since(began).Seconds()
 		st, _ := s.control(s.now).Status()
 		s.sum.ClonePause = st.ClonePause
-		s.say("pair        protected again after %.2f s, in epoch %d; %d MiB sent, the guest stood still for %.1f ms",
+		s.say("pair        protected again after %.2f s, in epoch %d; %d MiB sent, the guest paused for %.1f ms",
 			s.sum.Reprotection, st.Epoch, st.CloneBytes>>20, st.ClonePause*1e3)
 	}
 	if err := c.write(ctx, s.After); err != nil {
@@ -503,7 +503,7 @@ func (s *story) tellSurvivor(survivor string) {
 			text = fmt.Sprintf("%s → %s: %s", e.From, e.To, e.Text)
 		}
 		if e.Kind == "live" {
-			text = fmt.Sprintf("this copy is the VM now, in epoch %d from step %d", e.Epoch, e.Step)
+			text = fmt.Sprintf("this copy is now the primary, in epoch %d from step %d", e.Epoch, e.Step)
 			if s.sum.FailoverToLive == 0 {
 				s.sum.FailoverToLive = d.Seconds()
 			}

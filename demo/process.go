@@ -55,7 +55,7 @@ func (s *story) until(ctx context.Context, limit time.Duration, what string, ok 
 		return ok()
 	})
 	if ended != "" {
-		return fmt.Errorf("the %s has ended", ended)
+		return fmt.Errorf("the %s has exited", ended)
 	}
 	return err
 }

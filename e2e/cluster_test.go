@@ -530,13 +530,13 @@ func (l *lab) operate(c *redis, free string) {
 	} else {
 		l.t.Logf("%d writes while copies moved, none lost, one connection", acked)
 	}
-	console.expect("looking for the VM")
+	console.expect("reconnecting to the VM")
 	console.ask("echo console=$((40+2))", "console=42")
 	l.ask(free, "reset", "web")
 	console.expect(ready)
 	console.in.Close()
 	console.cmd.Process.Signal(syscall.SIGTERM)
-	if out := l.ask(free, "events", "web"); !strings.Contains(out, "as was asked") || !strings.Contains(out, "the reset button was pressed") {
+	if out := l.ask(free, "events", "web"); !strings.Contains(out, "as requested") || !strings.Contains(out, "the reset button was pressed") {
 		l.t.Errorf("the events don't tell of it:\n%s", out)
 	}
 }
@@ -558,7 +558,7 @@ func TestSpare(t *testing.T) {
 	v := l.vm("n2", "web")
 	victim, asked := v.Primary.Node, v.Backup.Node
 	l.until("etcd's leader is on a host without a copy", time.Minute, func() bool {
-		return strings.Contains(l.log(victim+"-node")+l.log(asked+"-node"), "leadership was passed on")
+		return strings.Contains(l.log(victim+"-node")+l.log(asked+"-node"), "transferred etcd's leadership")
 	})
 	w.gap()
 	l.crash(victim)

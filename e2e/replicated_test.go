@@ -38,7 +38,7 @@ func TestReplicatedLive(t *testing.T) {
 		c.protected("db")
 		c.ask1("w", strings.Fields(command)...)
 		c.ask("w", "migrate", "db", "--to", c.protected("db").Backup.Node)
-		con.expect("looking for the VM")
+		con.expect("reconnecting to the VM")
 		c.protected("db")
 	}
 	reads := func(n int, offset, text string) {
@@ -54,7 +54,7 @@ func TestReplicatedLive(t *testing.T) {
 	step("disk resize db 1 64M")
 	reads(1, "1", "one")
 	writes("10000", "two")
-	c.refused("a", "disk detach db 0", "runs from")
+	c.refused("a", "disk detach db 0", "root disk")
 	step("disk detach db 1 --yes")
 	step("disk attach db " + c.vm("a", "db").Detached[0].Disk)
 	reads(2, "10000", "two")
@@ -75,7 +75,7 @@ func TestReplicatedLive(t *testing.T) {
 	c.must(unix.Fallocate(int(ballast.Fd()), 0, 0, int64(fsys.Bavail)*fsys.Bsize-filedisk.KeepFree-8<<20))
 	c.must(ballast.Close())
 	con.typeLine("dd if=/dev/urandom of=/dev/vdb bs=1M seek=1 count=32 conv=fsync 2>/dev/null; echo $? >/tmp/status")
-	con.expect("looking for the VM")
+	con.expect("reconnecting to the VM")
 	c.until("the status says why there is no backup", 2*time.Minute, func() bool {
 		v := c.vm("w", "db")
 		return v.Primary != nil && v.Primary.Node != full && strings.Contains(v.Detail, "too little disk space")

@@ -29,7 +29,7 @@ func TestShutdown(t *testing.T) {
 	if s, err := c.ask("SET before shutdown"); err != nil || s != "+OK" {
 		l.fatalf("SET: %q, %v", s, err)
 	}
-	if _, diag, code := l.try("n3", "disk", "resize", "web", "0", "512M"); code != 1 || !strings.Contains(diag, "can't become smaller") {
+	if _, diag, code := l.try("n3", "disk", "resize", "web", "0", "512M"); code != 1 || !strings.Contains(diag, "cannot shrink") {
 		t.Errorf("a smaller disk: exit %d: %s", code, diag)
 	}
 	const larger = "sectors=4194304" // of 512 bytes
@@ -73,7 +73,7 @@ func TestShutdown(t *testing.T) {
 		t.Errorf("an impatient shutdown: exit %d: %s", code, diag)
 	}
 	l.until("off", time.Minute, func() bool { return strings.Contains(l.vm("n1", "web").Detail, "the guest powered off") })
-	if _, diag, code := l.try("n1", "shutdown", "web"); code != 1 || !strings.Contains(diag, "does not run") {
+	if _, diag, code := l.try("n1", "shutdown", "web"); code != 1 || !strings.Contains(diag, "is not running") {
 		t.Errorf("shutdown of a VM that is off: exit %d: %s", code, diag)
 	}
 }

@@ -123,7 +123,7 @@ func greet(f *os.File, write bool) error {
 	case err != nil && !errors.Is(err, io.EOF):
 		return err
 	case string(b) != string(magic):
-		return fmt.Errorf("%s is no history of this version: move it away, and a new one begins", f.Name())
+		return fmt.Errorf("%s is not a history file that this version can read: move it away to start a new history", f.Name())
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ const DefaultUser = "tandem"
 func findAccount(name string, must bool) (*account, error) {
 	if os.Geteuid() != 0 {
 		if must && name != "" {
-			return nil, fmt.Errorf("--user %s: only root may start processes as another user: run the daemon as root, or leave --user out", name)
+			return nil, fmt.Errorf("--user %s: only root may start processes as another user: run the daemon as root, or omit --user", name)
 		}
 		return nil, nil
 	}
@@ -55,12 +55,12 @@ func findAccount(name string, must bool) (*account, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--user %s: %w: make it with `useradd --system %s`", name, err, name)
+		return nil, fmt.Errorf("--user %s: %w: create the user with `useradd --system %s`", name, err, name)
 	}
 	a := &account{name: name}
 	ids, err := u.GroupIds()
 	if err != nil {
-		return nil, fmt.Errorf("--user %s: its groups: %w", name, err)
+		return nil, fmt.Errorf("--user %s: look up the user's groups: %w", name, err)
 	}
 	for _, id := range append([]string{u.Uid, u.Gid}, ids...) {
 		n, err := strconv.ParseUint(id, 10, 32)
@@ -87,7 +87,7 @@ func (a *account) folders(state, run string) error {
 		{filepath.Join(state, arbiterDir), 0o750, int(a.gid)}, {filepath.Join(state, guardDir), 0o770, int(a.gid)},
 	} {
 		if err := errors.Join(os.Chown(f.path, 0, f.group), os.Chmod(f.path, f.mode)); err != nil {
-			return fmt.Errorf("let %s reach its folders: %w", a.name, err)
+			return fmt.Errorf("give %s access to the daemon's directories: %w", a.name, err)
 		}
 	}
 	return errors.Join(a.passes(state), a.passes(run))
@@ -112,7 +112,7 @@ func (a *account) passes(dir string) error {
 			mode >>= 3
 		}
 		if mode&1 == 0 {
-			return fmt.Errorf("replicas run as %s, who can't pass through %s: `chmod o+x %s`, or run the daemon with --user ''", a.name, dir, dir)
+			return fmt.Errorf("replicas run as the user %s, which cannot enter %s: run `chmod o+x %s`, or run the daemon with --user ''", a.name, dir, dir)
 		}
 		if dir == filepath.Dir(dir) {
 			return nil

@@ -37,13 +37,13 @@ func (n *Node) alone(ctx context.Context) (release func(), err error) {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			release()
-			return nil, fmt.Errorf("make sure that this is the only daemon: %w", err)
+			return nil, fmt.Errorf("check that no other daemon is running: %w", err)
 		}
 		locks = append(locks, f)
 		err = await(ctx, syscall.EWOULDBLOCK, func() error { return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) })
 		if err != nil {
 			release()
-			return nil, fmt.Errorf("a daemon that uses %s runs already: stop it first, or choose other folders with --state and --run (%w)", dir, err)
+			return nil, fmt.Errorf("another daemon is already using %s: stop it first, or choose other directories with --state and --run (%w)", dir, err)
 		}
 	}
 	return release, nil

@@ -242,7 +242,7 @@ func (n *Node) patchNode(r *http.Request) (any, error) {
 	}
 	if q.Evacuation != nil {
 		if !slices.Contains([]string{"", evacuate, forceEvacuate}, *q.Evacuation) {
-			return nil, refuse("evacuation %q: choose evacuate, force or nothing", *q.Evacuation)
+			return nil, refuse("evacuation %q: choose evacuate, force or an empty string", *q.Evacuation)
 		}
 		h.Evacuation = *q.Evacuation
 	}
@@ -255,10 +255,10 @@ func (n *Node) patchNode(r *http.Request) (any, error) {
 		}
 		h.Dead = ""
 		if _, up := s.Alive[name]; *q.Dead && up {
-			return nil, refuse("%s is heard: it is not dead", name)
+			return nil, refuse("%s is still responding, so it cannot be declared dead", name)
 		}
 		if *q.Dead {
-			h.Dead = "vouched for at " + time.Now().UTC().Format(time.RFC3339)
+			h.Dead = "confirmed at " + time.Now().UTC().Format(time.RFC3339)
 		}
 	}
 	return h, c.SaveNode(r.Context(), s, h)

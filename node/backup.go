@@ -91,7 +91,7 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 	case q.Token != nil:
 		return struct{}{}, restoreToken(r.Context(), c, *q.Token)
 	case q.VM == nil:
-		return nil, refuse("nothing to restore: give a vm or a token of a backup")
+		return nil, refuse("nothing to restore: give a vm or a token from a cluster backup")
 	}
 	old := *q.VM
 	if err := check(CreateRequest{Name: old.Name, Spec: old.Spec}); err != nil {
@@ -136,8 +136,9 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 func (n *Node) restoreReplicated(ctx context.Context, s *registry.Snapshot, v registry.VM, had int, start bool) (registry.VM, error) {
 	host := newestCopy(s, v, had)
 	if host == "" {
-		return v, refuse("its definition is restored, but it stays off: not all hosts that had its replicated disks are here, so it is not known which copy is the newest. "+
-			"Join them, run 'tandem delete %s' and restore again; or choose a copy from 'tandem disk list' with 'tandem start %s --from-stale HOST'; or restore a snapshot", v.Name, v.Name)
+		return v, refuse("the definition is restored, but the VM stays off: some hosts that had its replicated disks are missing, so the "+
+			"newest copy is unknown. Join those hosts, run 'tandem delete %s' and restore again; or choose a copy from "+
+			"'tandem disk list' with 'tandem start %s --from-stale HOST'; or restore a snapshot", v.Name, v.Name)
 	}
 	if err := n.diskJobAt(ctx, s, host, v.Name, diskJob{Adopt: true}); err != nil {
 		return v, err
@@ -171,7 +172,7 @@ func inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch u
 	defer cancel()
 	d, err := nbd.DialReader(ctx, disk, func() {})
 	if err != nil {
-		return 0, refuse("%w; a VM is restored when its disks can be reached", err)
+		return 0, refuse("%w; a VM can be restored only while its disks are reachable", err)
 	}
 	owner := d.Owner()
 	d.Close()
@@ -183,7 +184,7 @@ func inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch u
 		free = nbd.Evict
 	}
 	if err := free(ctx, disk, owner.User); nbd.InUse(err) {
-		return 0, refuse("%w: does the VM still run in the cluster that the backup is of? Stop it there first. If its host is lost, try again in 10 seconds, or give --force", err)
+		return 0, refuse("%w: if the VM still runs in the old cluster, stop it there first. If its host is lost, try again in 10 seconds, or give --force", err)
 	} else if err != nil {
 		return 0, refuse("%w", err)
 	}
@@ -192,7 +193,7 @@ func inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch u
 
 func restoreToken(ctx context.Context, c *etcd.Client, t registry.APIToken) error {
 	if _, ok := tokenOf(t); !ok || t.ID == "" || !etcd.ValidName(t.ID) {
-		return refuse("the token %q is damaged, or of no role that there is", t.Name)
+		return refuse("the token %q is damaged or has an unknown role", t.Name)
 	}
 	if !t.Expires.IsZero() && time.Now().After(t.Expires) {
 		return refuse("the token %s has expired", t.Name)

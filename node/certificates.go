@@ -43,7 +43,7 @@ func (n *Node) certificateInfos(s *registry.Snapshot) ([]CertificateInfo, error)
 	}
 	ca := CertificateInfo{Until: cas[0].NotAfter.UTC(), State: "good"}
 	if ca.Under = len(cas) > 1; ca.Under {
-		ca.State = "new; the one before is trusted until all hosts have new certificates"
+		ca.State = "new; the previous CA is trusted until all hosts have new certificates"
 	}
 	list := []CertificateInfo{ca}
 	issuer, _ := certs.Fingerprint(s.Trust.CA)
@@ -52,13 +52,13 @@ func (n *Node) certificateInfos(s *registry.Snapshot) ([]CertificateInfo, error)
 		i := CertificateInfo{Name: h.Name, Until: time.Unix(h.Certificate.Until, 0).UTC(), State: "good"}
 		switch {
 		case !slices.Contains(heard, h.Name):
-			i.State = "silent: it gets what it has missed when it is back"
+			i.State = "unreachable; the host is updated when it returns"
 		case h.Certificate.Issuer == "":
-			i.State, i.Under = "not known: the daemon has just joined, or is of an earlier version", true
+			i.State, i.Under = "unknown; the daemon has just joined, or runs an older version", true
 		case h.Certificate.Issuer != issuer:
-			i.State, i.Under = "of the CA before", true
+			i.State, i.Under = "issued by the previous CA", true
 		case h.Certificate.Trusts != digest(s.Trust.CA):
-			i.State, i.Under = "good; etcd there starts anew, to forget the CA before", true
+			i.State, i.Under = "good; the host's etcd is restarting to drop the previous CA", true
 		}
 		list = append(list, i)
 	}
@@ -86,16 +86,16 @@ func (n *Node) deleteNode(r *http.Request) (any, error) {
 	revoke := r.URL.Query().Get("revoke") == "yes"
 	switch {
 	case up && !revoke:
-		return nil, refuse("%s is heard: evacuate it and stop its daemon first", name)
+		return nil, refuse("%s is still online: evacuate it and stop its daemon first", name)
 	case name == n.set.Name:
-		return nil, refuse("%s is this host, which would make the new CA: ask another one", name)
+		return nil, refuse("%s is this host, which cannot remove itself: run the command on another host", name)
 	}
 	if vm := runsOn(s, name); vm != "" {
 		switch h, _ := s.Node(name); {
 		case up:
 			return nil, refuse("a copy of %s runs on %s: run tandem cluster evacuate %s --force and wait until it is empty, or switch that host off and run tandem cluster dead %s", vm, name, name, name)
 		case h.Dead == "":
-			return nil, refuse("a copy of %s may still run on %s: switch that host off, run tandem cluster dead %s, and ask again", vm, name, name)
+			return nil, refuse("a copy of %s may still run on %s: switch that host off, run tandem cluster dead %s, and try again", vm, name, name)
 		}
 		if err := n.bury(r.Context(), c, s, name); err != nil {
 			return nil, err
@@ -119,7 +119,7 @@ func (n *Node) deleteNode(r *http.Request) (any, error) {
 	}
 	if err == nil && i >= 0 {
 		if err = n.dismiss(r.Context(), members[i].ID); err != nil {
-			err = fmt.Errorf("%s is out, but for its member of etcd: ask again: %w", name, err)
+			err = fmt.Errorf("%s was removed from the cluster, but is still a member of etcd: run the command again: %w", name, err)
 		}
 	}
 	return struct{}{}, err
@@ -146,7 +146,7 @@ func (n *Node) bury(ctx context.Context, c *etcd.Client, s *registry.Snapshot, h
 		if !is.Alive {
 			continue
 		}
-		is.Alive, is.End, is.Why = false, control.EndKilled, "its host is dead, and was removed"
+		is.Alive, is.End, is.Why = false, control.EndKilled, "the host was declared dead and removed"
 		if err := c.SaveCopy(ctx, v.Name, host, is); err != nil {
 			return err
 		}

@@ -35,10 +35,11 @@ func checkDisk(disk string) error {
 		}
 		return checkOptions(disk, storeOptions)
 	case !isDevice:
-		return fmt.Errorf("disk %s: a VM of a cluster can't use a file of one host: give %s, for a copy on each of its hosts; or the nbd:// address of a tandem store; "+
-			"or block:DEVICE, a shared device with persistent reservations; or %s, for a drive that a disk can be put into later", disk, Replicated, registry.EmptyDrive)
+		return fmt.Errorf("disk %s: a VM in a cluster cannot use a local file: give %s, for a copy on each of its hosts; or "+
+			"the nbd:// address of a tandem store; or block:DEVICE, a shared device with persistent "+
+			"reservations; or %s, for a drive to which you can attach a disk later", disk, Replicated, registry.EmptyDrive)
 	case !filepath.IsAbs(device):
-		return fmt.Errorf("disk %s: give the device's whole path, the same on every host, as block:/dev/disk/by-id/…", disk)
+		return fmt.Errorf("disk %s: give the device's absolute path, which must be the same on every host, such as block:/dev/disk/by-id/…", disk)
 	}
 	return checkOptions(disk, deviceOptions)
 }
@@ -50,7 +51,7 @@ func checkOptions(disk string, allowed []string) error {
 		case (option == "mode=replicated" || option == "flush=both") && !isReplicated(disk):
 			return fmt.Errorf("disk %s: %s does not apply to a shared disk: leave it out, or write --disk %s for a copy on each host", disk, option, Replicated)
 		default:
-			return fmt.Errorf("disk %s: %q is not an option of such a disk: choose from size=SIZE, %s", disk, option, strings.Join(allowed, ", "))
+			return fmt.Errorf("disk %s: %q is not an option for this kind of disk: choose from size=SIZE, %s", disk, option, strings.Join(allowed, ", "))
 		}
 	}
 	return nil

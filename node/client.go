@@ -75,7 +75,7 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader) (*
 }
 
 // ErrOlder says that a daemon has not learnt yet what it is asked for.
-var ErrOlder = errors.New("the tandem node of this host is older than this program, and doesn't know")
+var ErrOlder = errors.New("the tandem node daemon on this host is older than this program, and doesn't know")
 
 var unknownField = regexp.MustCompile(`json: unknown field ("[^"]*")$`)
 
@@ -90,16 +90,16 @@ func older(method string, err error) error {
 	if what == "" {
 		return err
 	}
-	return fmt.Errorf("%w %s: restart it with the new one, which leaves its VMs running", ErrOlder, what)
+	return fmt.Errorf("%w %s: restart the daemon with the new version; its VMs keep running", ErrOlder, what)
 }
 
 // unreached says why the daemon can't be asked.
 func (c *Client) unreached(err error) error {
 	switch {
 	case errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("no daemon answers at %s: start tandem node, or give its --run folder", c.path)
+		return fmt.Errorf("no daemon answers at %s: start tandem node, or give its directory with --run", c.path)
 	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("%s may not be opened: run as the daemon's user (%w)", c.path, syscall.EACCES)
+		return fmt.Errorf("no permission to open %s: run the command as the daemon's user (%w)", c.path, syscall.EACCES)
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func (n *Node) postClone(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if f := s.Filling(old); f != nil && q.Snapshot == "" {
-		return nil, refuse("the disks of %s are not whole: wait, or see tandem info %s", old.Name, old.Name)
+		return nil, refuse("the disks of %s are not completely written: wait, or see tandem info %s", old.Name, old.Name)
 	}
 	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, FT: old.FT, Made: time.Now().UTC(), Spec: old.Spec}
 	if q.FT != nil {
@@ -124,7 +124,7 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest
 		case site.IsReplicated(address):
 			address = site.NewReplicated()
 		case !nbd.IsURL(address):
-			return nil, fmt.Errorf("disk %d, %s, is a device: say with --disk whether the clone gets a replicated disk or which nbd:// disk", i, address)
+			return nil, fmt.Errorf("disk %d, %s, is a block device: use --disk to give the clone a replicated disk or an nbd:// disk instead", i, address)
 		default:
 			address = besideDisk(address, of, q.Name, len(slots))
 		}
@@ -132,7 +132,7 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest
 		s.Disks[i] = strings.TrimSuffix(address+","+options, ",")
 	}
 	if len(given) > 0 {
-		return nil, fmt.Errorf("disk %s is one too many: %s has %d that are cloned", given[0], of, len(slots))
+		return nil, fmt.Errorf("disk %s is one too many: the number of disks to clone from %s is %d", given[0], of, len(slots))
 	}
 	needReplicated(s)
 	return slots, nil
@@ -170,7 +170,7 @@ func makeAll(ctx context.Context, s registry.Spec, slots []int) (made newDisks, 
 		}
 		if err := nbd.Make(ctx, disk, s.Sizes[i]); err != nil {
 			made.drop()
-			return newDisks{}, refuse("%w; --disk names another place for it", err)
+			return newDisks{}, refuse("%w; choose another location with --disk", err)
 		}
 		made.slots, made.disks = append(made.slots, i), append(made.disks, disk)
 	}
@@ -235,7 +235,7 @@ func (n *Node) takeSnapshot(ctx context.Context, vm string, number uint64, progr
 			case s.State == SnapshotWhole:
 				return s, nil
 			case s.State == SnapshotFailed:
-				return s, fmt.Errorf("the snapshot was given up: %s", s.Error)
+				return s, fmt.Errorf("the snapshot failed: %s", s.Error)
 			}
 			known = time.Now()
 			progress(s.Progress)
@@ -246,5 +246,5 @@ func (n *Node) takeSnapshot(ctx context.Context, vm string, number uint64, progr
 		case <-time.After(tick):
 		}
 	}
-	return SnapshotInfo{}, errors.New("the copy that was to take a snapshot is lost: ask again")
+	return SnapshotInfo{}, errors.New("the copy that was taking the snapshot was lost: try again")
 }

@@ -307,7 +307,7 @@ func TestSchedule(t *testing.T) {
 	make()
 	d.refused(d.Schedule(ctx, "web", ScheduleRequest{Every: 1, Keep: 1}), "choose 1m0s")
 	d.refused(d.Schedule(ctx, "web", ScheduleRequest{Every: 3600}), "choose 1 to")
-	d.refused(d.Unschedule(ctx, "web"), "there is no schedule")
+	d.refused(d.Unschedule(ctx, "web"), "there is no snapshot schedule")
 	if err := d.Schedule(ctx, "web", ScheduleRequest{Every: 3600, Keep: 3}); err != nil {
 		t.Fatal(err)
 	}

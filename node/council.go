@@ -165,18 +165,18 @@ func (n *Node) preside(ctx context.Context, c *etcd.Client, b *bench, seats []se
 	}
 	if left := stranger(seats, snap); left.ID != 0 {
 		err := c.RemoveMember(ctx, left.ID)
-		n.opt.Log.Info("a member of etcd that belongs to no host is removed", "member", left.Name, "address", left.Peer, "err", err)
+		n.opt.Log.Info("removing an etcd member that belongs to no host", "member", left.Name, "address", left.Peer, "err", err)
 		return
 	}
 	switch promote, remove := council(seats); {
 	case promote.ID != 0:
 		if c.TryPromote(ctx, promote.ID) == nil {
-			n.opt.Log.Info("a spare member of etcd has got a vote", "member", promote.Name)
+			n.opt.Log.Info("promoted a spare etcd member to a voter", "member", promote.Name)
 		}
 		return
 	case remove.ID != 0:
 		err := c.RemoveMember(ctx, remove.ID)
-		n.opt.Log.Info("a voter of etcd that is silent makes way; when its host is back it joins anew", "member", remove.Name, "err", err)
+		n.opt.Log.Info("removing an unreachable etcd voter; its host will rejoin when it returns", "member", remove.Name, "err", err)
 		return
 	}
 	next, now := heir(n.set.Name, seats, weights(snap)), time.Now()
@@ -188,9 +188,9 @@ func (n *Node) preside(ctx context.Context, c *etcd.Client, b *bench, seats []se
 	case now.Sub(b.better) >= heirTime:
 		b.better = time.Time{}
 		if err := server.HandOver(ctx, next.ID); err != nil {
-			n.opt.Log.Warn("etcd's leadership could not be passed on", "to", next.Name, "err", err)
+			n.opt.Log.Warn("could not transfer etcd's leadership", "to", next.Name, "err", err)
 			return
 		}
-		n.opt.Log.Info("etcd's leadership was passed on to a host that fewer copies are on", "to", next.Name)
+		n.opt.Log.Info("transferred etcd's leadership to a host that runs fewer copies", "to", next.Name)
 	}
 }

@@ -40,7 +40,7 @@ func (n *Node) postDiskMove(r *http.Request) (any, error) {
 	case old == registry.EmptyDrive:
 		return nil, refuse("drive %d of %s is empty", q.Slot, v.Name)
 	case !v.Power:
-		return nil, refuse("%s is off: start it first, or make a copy of it elsewhere with tandem clone --disk", v.Name)
+		return nil, refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
 	case q.Disk == Replicated:
 		if q.Disk, err = n.newMoveTarget(r.Context(), v, q.Slot); err != nil {
 			return nil, err
@@ -96,7 +96,7 @@ func (n *Node) diskMoveHere(vm string) (*control.DiskMove, error) {
 		return nil, err
 	}
 	if s.DiskMove == nil {
-		return nil, missing("move of a disk of", vm)
+		return nil, missing("disk move for", vm)
 	}
 	return s.DiskMove, nil
 }
@@ -120,7 +120,7 @@ func (n *Node) settleDisks(ctx context.Context) {
 		n.wg.Go(func() {
 			err := n.settleDisk(ctx, vm, p.client, m)
 			if err != nil {
-				n.opt.Log.Warn("a disk has been copied, and is kept in both places", "vm", vm, "disk", m.To, "err", err)
+				n.opt.Log.Warn("a disk has been copied, but both the old and the new disk are still in use", "vm", vm, "disk", m.To, "err", err)
 			}
 			n.mu.Lock()
 			p.settling = false

@@ -97,7 +97,7 @@ func usedBy(ctx context.Context, s *registry.Snapshot, vm, disk string, counts f
 }
 
 // errLeaving is of a disk whose VM is being deleted.
-var errLeaving = errors.New("which is being deleted: ask again in a moment")
+var errLeaving = errors.New("which is being deleted: try again in a moment")
 
 // vacant refuses disks that another VM of the records has.
 func vacant(ctx context.Context, s *registry.Snapshot, vm string, disks ...string) error {
@@ -108,8 +108,8 @@ func vacant(ctx context.Context, s *registry.Snapshot, vm string, disks ...strin
 		case by.Deleted:
 			return refuse("disk %s is in use by the VM %s, %w", d, by.Name, errLeaving)
 		default:
-			return refuse("disk %s belongs to the VM %s: two VMs that write to it would ruin it. Give this one a disk of its own, or take it from %s first, with tandem disk detach. "+
-				"VMs that have a cluster file system on it are both made with --disk %s%s", addressOf(d), by.Name, by.Name, addressOf(d), manyWriters)
+			return refuse("disk %s belongs to the VM %s, and two VMs that write to one disk would corrupt it. Use another disk, or detach it from "+
+				"%s first with tandem disk detach. To share a cluster file system, create both VMs with --disk %s%s", addressOf(d), by.Name, by.Name, addressOf(d), manyWriters)
 		}
 	}
 	return nil
@@ -152,12 +152,12 @@ func vacate(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
 	case owner.Realm == s.Identity.ID && owner.VM == vm, !owner.Known() && owner.Epoch <= s.Claims[vm].Epoch+1:
 		return nil
 	case !owner.Known():
-		return refuse("disk %s was used by a protected VM, in epoch %d: if that VM is gone for good, say so with 'tandem store free %s', and ask again", disk, owner.Epoch, disk)
+		return refuse("disk %s was used by a protected VM, in epoch %d: if that VM no longer exists, run 'tandem store free %s' and try again", disk, owner.Epoch, disk)
 	case owner.Realm != s.Identity.ID:
-		return refuse("disk %s belongs to the VM %s, which is not of this cluster: if it is gone for good, say so with 'tandem store free %s', and ask again", disk, owner.VM, disk)
+		return refuse("disk %s belongs to the VM %s, which is not in this cluster: if that VM no longer exists, run 'tandem store free %s' and try again", disk, owner.VM, disk)
 	}
 	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e string) bool { return placeOf(e).disk == placeOf(disk).disk }) {
-		return refuse("disk %s belongs to the VM %s, which has it by another address", disk, owner.VM)
+		return refuse("disk %s belongs to the VM %s, which uses it under another address", disk, owner.VM)
 	}
 	if err := nbd.Free(ctx, disk, owner.User); err != nil {
 		return refuse("%w", err)
@@ -179,7 +179,7 @@ func startable(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	for _, d := range v.Spec.Disks {
 		by, used := usedBy(ctx, s, v.Name, d, func(o registry.VM) bool { return o.Power })
 		if used && !readOnlyDisk(ctx, addressOf(d)) {
-			return refuse("disk %s of %s is in use by the VM %s: stop that one first, or give each a disk of its own", addressOf(d), v.Name, by.Name)
+			return refuse("disk %s of %s is in use by the VM %s: stop that VM first, or give each VM its own disk", addressOf(d), v.Name, by.Name)
 		}
 	}
 	return nil
@@ -192,7 +192,7 @@ func sizeAt(ctx context.Context, disk string) (uint64, error) {
 		d, err = nbd.Dial(ctx, disk, 0, func() {})
 	}
 	if err != nil {
-		return 0, refuse("%w; see that tandem store serves it and is reached", err)
+		return 0, refuse("%w; check that tandem store is reachable and serves this disk", err)
 	}
 	defer d.Close()
 	return d.Size(), nil

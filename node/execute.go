@@ -73,7 +73,7 @@ func (n *Node) revive(ctx context.Context, c *etcd.Client, s *registry.Snapshot)
 	if me, ok := s.Node(n.set.Name); ok && me.Dead != "" {
 		me.Dead = ""
 		if err := c.SaveNode(ctx, s, me); err == nil {
-			n.opt.Log.Info("this host was taken for dead, and is back")
+			n.opt.Log.Info("this host was declared dead, and has returned")
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (n *Node) conclude(s *registry.Snapshot, v registry.VM, st registry.State, 
 		return judge(st, cl, p.status.State, time.Since(p.since), s.Copies[v.Name][st.Backup.Host], time.Now())
 	case st.Failures > 0 && !v.FT && time.Since(p.Began) > brief:
 		st.Failures = 0
-		return st, "it has run for a while: earlier failures are forgiven"
+		return st, "the VM has been running for a while, so its failure count is reset"
 	}
 	return st, ""
 }
@@ -151,12 +151,12 @@ func judge(st registry.State, cl registry.Claim, primary string, while time.Dura
 	case b.Over != "", ours && !c.Alive && c.End == control.EndOff: // with its VM: nobody has failed
 		return st, ""
 	case cl.Epoch > b.Epoch:
-		b.Over = "the primary lost it and goes on alone"
+		b.Over = "the primary lost contact with it and continues alone"
 	case ours && !c.Alive:
-		b.Over = "its process has ended: " + c.End + " " + c.Why
+		b.Over = "its process has exited: " + c.End + " " + c.Why
 	case primary == "Protected" && ours && c.State == "Replaying" && !b.Ready:
 		b.Ready, st.Failures = true, 0
-		return st, fmt.Sprintf("protected: the backup on %s could go on, %d s after it was ordered", b.Host, int(age.Seconds()))
+		return st, fmt.Sprintf("protected: the backup on %s is ready to take over, %d s after it was requested", b.Host, int(age.Seconds()))
 	case primary == "Solo" && min(age, while) > reachTime && !b.Ready:
 		b.Over = fmt.Sprintf("it did not reach the primary within %v", reachTime)
 	default:
@@ -286,7 +286,7 @@ func (n *Node) startPrimary(ctx context.Context, c *etcd.Client, s *registry.Sna
 	case snap != "" && at == n.set.Name:
 		more = append(more, "--resume", filepath.Join(n.snapshotsOf(v.Name), snap))
 	case snap != "":
-		n.event(ctx, c, v.Name, "trouble", st.Epoch, "it boots from its disks: it starts on %s, and the machine of the snapshot %s is on %s", n.set.Name, snap, at)
+		n.event(ctx, c, v.Name, "trouble", st.Epoch, "the VM boots from its disks instead of resuming, because it starts on %s and the memory of the snapshot %s is on %s", n.set.Name, snap, at)
 	}
 	err := n.start(ctx, c, v, p, more...)
 	if s.Fillings[v.Name].Whole { // it counts for one start, and no more in the next epoch
@@ -316,12 +316,12 @@ func (n *Node) clear(s *registry.Snapshot, vm string) error {
 		return nil
 	}
 	if !left(p, s.Claims[vm]) {
-		return errors.New("a copy of it runs on this host")
+		return errors.New("a copy of the VM is already running on this host")
 	}
 	if err := p.kill(); err != nil {
 		return err
 	}
-	return fmt.Errorf("an older copy of it is being ended on this host: %w", etcd.ErrChanged)
+	return fmt.Errorf("an older copy of the VM is still being stopped on this host: %w", etcd.ErrChanged)
 }
 
 // left reports a process that a newer epoch has left behind: it can never go on.
@@ -395,13 +395,13 @@ func (n *Node) startBackup(ctx context.Context, c *etcd.Client, s *registry.Snap
 	if a := n.alive(); s.States[v.Name].Memory+cluster.DefaultPolicy().Overhead > a.Free {
 		// Two owners chose this host at the same moment.
 		refused := p.copyRecord()
-		refused.End, refused.Why = control.EndFailed, fmt.Sprintf("%s has %d MiB left", n.set.Name, a.Free>>20)
+		refused.End, refused.Why = control.EndFailed, fmt.Sprintf("%s has only %d MiB of memory left", n.set.Name, a.Free>>20)
 		return c.SaveCopy(ctx, v.Name, n.set.Name, refused)
 	}
 	if err := n.start(ctx, c, asItRuns(v, s.States[v.Name]), p, "--dial", b.Dial); err != nil {
 		return err
 	}
-	n.event(ctx, c, v.Name, "process", p.Epoch, "the backup starts on %s and dials %s", n.set.Name, b.Dial)
+	n.event(ctx, c, v.Name, "process", p.Epoch, "the backup starts on %s and connects to %s", n.set.Name, b.Dial)
 	return nil
 }
 
@@ -414,7 +414,7 @@ func (n *Node) endStale(s *registry.Snapshot, p *process) {
 		p.stale = now
 	case now.Sub(p.stale) > lastWords:
 		if err := p.kill(); err != nil {
-			n.opt.Log.Warn("a replica could not be ended", "vm", p.VM, "pid", p.PID, "err", err)
+			n.opt.Log.Warn("could not stop a replica", "vm", p.VM, "pid", p.PID, "err", err)
 		}
 	}
 }

@@ -137,7 +137,7 @@ func TestExternal(t *testing.T) {
 	tok, _ := ParseToken(token)
 	tok.Secret = "guessed"
 	join := JoinRequest{Token: tok.String(), Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}
-	if err := b.Join(ctx, join); err == nil || !strings.Contains(err.Error(), "not known") {
+	if err := b.Join(ctx, join); err == nil || !strings.Contains(err.Error(), "token is unknown") {
 		t.Errorf("a guessed secret: %v", err)
 	}
 	join.Token, join.Name = token, "a"

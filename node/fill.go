@@ -71,13 +71,13 @@ func (n *Node) begin(ctx context.Context, s *registry.Snapshot, host, vm string,
 	}
 	peer, known := s.Node(host)
 	if !known {
-		return api.Failf(http.StatusServiceUnavailable, "nothing is known of the host %s", host)
+		return api.Failf(http.StatusServiceUnavailable, "the host %s is unknown to the cluster", host)
 	}
 	by := n.peerClient(peer, orderTime)
 	defer by.CloseIdleConnections()
 	err := n.askPeer(ctx, by, peer, "POST", "vms/"+url.PathEscape(vm)+"/fill", f, nil)
 	if Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && unknownField.MatchString(err.Error()) {
-		return refuse("%s has an older tandem, which can't do that: upgrade it first", host)
+		return refuse("%s runs an older tandem, which does not support this operation: upgrade it first", host)
 	}
 	return err
 }
@@ -192,7 +192,7 @@ func (n *Node) fill(ctx context.Context, v registry.VM, f filling, now registry.
 	err := n.pour(ctx, v, f, &now)
 	if f.Drop {
 		if err := n.dropSnapshot(ctx, f.Of, SnapshotInfo{Snapshot: snapshot.Snapshot{Name: f.Snapshot}}); err != nil {
-			n.opt.Log.Warn("a snapshot that was made for a clone could not be deleted", "err", err)
+			n.opt.Log.Warn("could not delete the temporary snapshot of a clone", "err", err)
 		}
 	}
 	n.awaitReport(ctx, v.Name)
@@ -208,7 +208,7 @@ func (n *Node) filled(ctx context.Context, v registry.VM, now registry.Filling, 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), orderTime)
 	defer cancel()
 	var left *registry.Filling
-	text := "its disks hold what " + now.From + " had"
+	text := "the disks were filled from " + now.From
 	switch {
 	case outcome != nil:
 		now.Over = outcome.Error()
@@ -231,7 +231,7 @@ func (n *Node) filled(ctx context.Context, v registry.VM, now registry.Filling, 
 		_, err = n.change(ctx, v.Name, func(v *registry.VM) { v.Power, v.Asked = true, v.Revision })
 	}
 	if err != nil && !errors.Is(err, errForgotten) {
-		n.opt.Log.Error("what came of the disks of a VM can't be written down", "vm", v.Name, "outcome", text, "err", err)
+		n.opt.Log.Error("could not record the result of filling a VM's disks", "vm", v.Name, "outcome", text, "err", err)
 	}
 }
 
@@ -267,11 +267,11 @@ func (n *Node) change(ctx context.Context, vm string, do func(*registry.VM)) (v 
 func unfit(s *registry.Snapshot, v registry.VM) error {
 	switch f := s.Filling(v); {
 	case s.Template(v):
-		return refuse("%s is a template: make a VM of it with 'tandem clone %s NAME', or make it a VM again with 'tandem template %s --undo'", v.Name, v.Name, v.Name)
+		return refuse("%s is a template: create a VM from it with 'tandem clone %s NAME', or turn it back into a VM with 'tandem template %s --undo'", v.Name, v.Name, v.Name)
 	case f == nil:
 		return nil
 	case f.Over != "":
-		return refuse("%s can't be started: %s. Restore a snapshot, or delete it and make it anew", v.Name, state(f))
+		return refuse("%s can't be started: %s. Restore a snapshot, or delete the VM and create it again", v.Name, state(f))
 	default:
 		return refuse("%s can't be started yet: %s", v.Name, state(f))
 	}
@@ -280,7 +280,7 @@ func unfit(s *registry.Snapshot, v registry.VM) error {
 // state tells how far it is.
 func state(f *registry.Filling) string {
 	if f.Over != "" {
-		return "its disks are not whole, for they could not be filled from " + f.From + ": " + f.Over
+		return "its disks are incomplete, because they could not be filled from " + f.From + ": " + f.Over
 	}
 	return fmt.Sprintf("its disks are being filled from %s: %d %% of %d MiB", f.From, f.Done*100/max(f.Size, 1), f.Size>>20)
 }

@@ -166,7 +166,7 @@ func (y survey) node(h registry.Node) Component {
 	case c.Failed():
 		c.State, c.Detail = Down, noAnswer
 	default:
-		c.State, c.Since, c.Detail = Down, time.Time{}, "its daemon does not report"
+		c.State, c.Since, c.Detail = Down, time.Time{}, "its daemon has stopped reporting"
 	}
 	if starting := c.Since.Sub(h.Joined) < checkTime; c.Failed() && starting && y.now.Sub(h.Joined) < joinGrace {
 		c.State, c.Since, c.Detail = Unknown, time.Time{}, ""

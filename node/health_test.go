@@ -102,8 +102,8 @@ func TestStatusNamesTheCause(t *testing.T) {
 		"backup's bridge":         {healthCase{failing: failing{"bridge br0": "b"}, network: "tap:db0,bridge=br0,mtu=1400"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
 		"another bridge":          {healthCase{failing: failing{"bridge br0": "c"}, network: "tap:db0,bridge=br0"}, "protected", ""},
 		"witness":                 {healthCase{failing: failing{"member w": "abc"}, status: noArbiter}, noArbiter, "witness w is down: broken"},
-		"host":                    {healthCase{lost: "b", status: noArbiter}, noArbiter, "host b is down: its daemon does not report"},
-		"clone to a lost host":    {healthCase{lost: "b", status: "not protected: starting"}, "not protected: needs backup", "host b is down: its daemon does not report"},
+		"host":                    {healthCase{lost: "b", status: noArbiter}, noArbiter, "host b is down: its daemon has stopped reporting"},
+		"clone to a lost host":    {healthCase{lost: "b", status: "not protected: starting"}, "not protected: needs backup", "host b is down: its daemon has stopped reporting"},
 		"bridge without a backup": {healthCase{failing: failing{"bridge br0": "bc"}, network: "tap:db0,bridge=br0", status: "not protected: needs backup"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
 		"unrelated host":          {healthCase{lost: "c"}, "protected", ""},
 	} {

@@ -109,7 +109,7 @@ func checkBridge(name string) error {
 	case err != nil:
 		return errors.New("there is no such interface")
 	case link.Flags&net.FlagUp == 0:
-		return errors.New("the interface is switched off")
+		return errors.New("the interface is down")
 	}
 	return nil
 }

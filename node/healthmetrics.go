@@ -16,7 +16,7 @@ var (
 	diskUpDesc      = prometheus.NewDesc("tandem_disk_up", "1 if the VM can use the disk.", []string{"vm", "slot"}, nil)
 	singlePointDesc = prometheus.NewDesc("tandem_single_point_of_failure", "1 for each machine whose loss would stop the VM.", []string{"vm", "machine"}, nil)
 
-	copyUsableDesc = prometheus.NewDesc("tandem_disk_copy_usable", "1 if the VM could go on with this host's copy of its replicated disks.", []string{"vm", "host"}, nil)
+	copyUsableDesc = prometheus.NewDesc("tandem_disk_copy_usable", "1 if the VM could run from this host's copy of its replicated disks.", []string{"vm", "host"}, nil)
 	resyncLeftDesc = prometheus.NewDesc("tandem_disk_resync_remaining_bytes", "Bytes that are still to be compared or sent to resynchronize this host's copy of the VM's replicated disks.", []string{"vm", "host"}, nil)
 	diskFreeDesc   = prometheus.NewDesc("tandem_host_disk_free_bytes", "Free space in the host's file system for replicated disks.", []string{"host"}, nil)
 	diskSizeDesc   = prometheus.NewDesc("tandem_host_disk_size_bytes", "Size of the host's file system for replicated disks.", []string{"host"}, nil)

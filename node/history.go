@@ -93,7 +93,7 @@ func (k *keeper) keep(list []Sample, now time.Time) {
 	for vm, list := range vms {
 		if err := k.write(vm, list); err != nil && !k.said {
 			k.said = true
-			k.log.Warn("the history of a VM can't be kept", "vm", vm, "err", err)
+			k.log.Warn("could not save the history of a VM", "vm", vm, "err", err)
 		}
 	}
 }

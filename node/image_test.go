@@ -154,7 +154,7 @@ func TestKernelIsKept(t *testing.T) {
 	}
 	lacks := func() bool {
 		v, _ := d.VM(ctx, "vm")
-		return strings.Contains(v.Detail, "a can't run it: it lacks the kernel "+path)
+		return strings.Contains(v.Detail, "a can't run it: the host lacks the kernel "+path)
 	}
 	write("first")
 	if err := d.Create(ctx, CreateRequest{Name: "vm", Spec: registry.Spec{Kernel: path, CPUs: 1, Memory: 64 << 20}}); err != nil {

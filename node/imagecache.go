@@ -222,7 +222,7 @@ func (n *Node) tendBootFiles(ctx context.Context, s *registry.Snapshot, now time
 			bridges[v.Spec.Network] = bridgeProblem(v.Spec.Network)
 		}
 		if err := n.needBootFiles(ctx, s, v.Spec).err; err != nil {
-			lacks[v.Name] = fmt.Sprintf("it lacks %.300v; put the same files on any host, or choose others with 'tandem image pin %s'", err, v.Name)
+			lacks[v.Name] = fmt.Sprintf("the host lacks %.300v; put the same files on any host, or choose others with 'tandem image pin %s'", err, v.Name)
 		} else if problem := bridges[v.Spec.Network]; problem != "" {
 			lacks[v.Name] = problem
 		}

@@ -52,7 +52,7 @@ func (n *Node) localImageDisk(name, manifest string) (string, error) {
 		return "", err
 	}
 	if sum, err := image.ManifestSum(img.Dir); manifest != "" && (err != nil || sum != manifest) {
-		return "", fmt.Errorf("the image %s on %s is not the one that the VM was made with: create the VM again", name, n.set.Name)
+		return "", fmt.Errorf("the image %s on %s differs from the one that the VM was created with: create the VM again", name, n.set.Name)
 	}
 	return img.Disk, nil
 }
@@ -91,7 +91,7 @@ func (n *Node) getImageDisk(w http.ResponseWriter, r *http.Request) {
 	err = n.withImageDisk(r, func(f *os.File, size uint64) {
 		// A receiver may hang up once it has the last data, so an error here need not be a failure.
 		if err := image.SendDisk(stallWriter{w}, f, from, size); err != nil {
-			n.opt.Log.Info("the disk of an image was not sent to its end", "path", f.Name(), "to", r.RemoteAddr, "err", err)
+			n.opt.Log.Info("the disk of an image was not sent completely", "path", f.Name(), "to", r.RemoteAddr, "err", err)
 		}
 	})
 	if err != nil {
@@ -219,7 +219,7 @@ func (n *Node) imageFor(s registry.Spec) (fill bool, err error) {
 		return false, err
 	}
 	if s.Sizes[0] < size {
-		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d: say --disk-size %dM or more", s.Sizes[0]>>20, s.Image, size>>20, (size+1<<20-1)>>20)
+		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d MiB: give --disk-size %dM or more", s.Sizes[0]>>20, s.Image, size>>20, (size+1<<20-1)>>20)
 	}
 	return true, nil
 }

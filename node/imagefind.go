@@ -106,7 +106,7 @@ func (n *Node) survey(ctx context.Context, s *registry.Snapshot, q bootRequest) 
 			case h.Name == n.set.Name:
 				list[i] = n.findHere(q)
 			case !up && time.Since(h.Joined) > surveyTime: // a host that has just joined may not have a heartbeat yet
-				list[i].err = errors.New("it is down")
+				list[i].err = errors.New("the host is down")
 			default:
 				by := n.peerClient(h, surveyTime)
 				defer by.CloseIdleConnections()
@@ -222,7 +222,7 @@ func (a *account) open(path string) (*os.File, error) {
 		err = a.passes(filepath.Dir(target))
 	}
 	if err == nil && !a.mayRead(st) {
-		err = fmt.Errorf("replicas run as %s, who may not read %s: make it readable for that user", a.name, path)
+		err = fmt.Errorf("replicas run as the user %s, which cannot read %s: make the file readable for that user", a.name, path)
 	}
 	if err != nil {
 		f.Close()

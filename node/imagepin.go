@@ -41,7 +41,7 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	older := olderHosts(findings)
 	switch err := pin(&q.Spec, findings, n.set.Name); {
 	case errors.As(err, new(notFoundError)) && (len(older) > 0 || !q.Start && !q.DryRun):
-		return append(warnings, fmt.Sprintf("%v; until 'tandem image pin %s', each host boots what it has under that name", err, q.Name)), nil
+		return append(warnings, fmt.Sprintf("%v; until you run 'tandem image pin %s', each host boots its own files of that name", err, q.Name)), nil
 	case err != nil:
 		return nil, refuse("%w", err)
 	}
@@ -99,7 +99,7 @@ func judgeBridge(findings []finding) (warnings []string, err error) {
 		}
 	}
 	if len(warnings) > 0 && len(warnings) == len(findings) {
-		return nil, refuse("no host can put this VM on its bridge (docs/network.md shows how to make one); on %s: %s", findings[0].host, findings[0].Bridge)
+		return nil, refuse("no host can connect this VM to its bridge (docs/network.md shows how to create one); on %s: %s", findings[0].host, findings[0].Bridge)
 	}
 	return warnings, nil
 }

@@ -59,7 +59,7 @@ func (n *Node) postPin(r *http.Request) (any, error) {
 	if err := c.SaveVM(r.Context(), s, v); err != nil {
 		return nil, err
 	}
-	n.asked(r, c, v.Name, 0, "pin the boot files, from its next start on")
+	n.asked(r, c, v.Name, 0, "pin the boot files, effective at the next start")
 	n.warn(r.Context(), c, v.Name, warnings)
 	return v, nil
 }

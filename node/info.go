@@ -186,10 +186,10 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 				i.Detail += " at " + timeOf(st.Until).Format(time.TimeOnly)
 			}
 			if st.Hold == cluster.BackingOff {
-				i.Detail += "; tandem events " + v.Name + " tells why"
+				i.Detail += "; tandem events " + v.Name + " shows why"
 			}
 			if v.Spec.AVX512 && st.Fit[cluster.NoLabel] > 0 {
-				i.Detail = joined(i.Detail, "the VM has AVX-512, and so must its hosts: tandem doctor says of one whether it does")
+				i.Detail = joined(i.Detail, "the VM has AVX-512, so its hosts need it too: tandem doctor shows whether a host has it")
 			}
 		}
 	}

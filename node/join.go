@@ -82,7 +82,7 @@ func ParseToken(s string) (t Token, err error) {
 		err = json.Unmarshal(b, &t)
 	}
 	if !ok || err != nil || len(t.Join) == 0 || len(t.Fingerprint) != 2*sha256.Size || t.Secret == "" {
-		return t, errors.New("this is no join token: copy all of what tandem cluster token printed")
+		return t, errors.New("this is not a join token: copy the whole token that tandem cluster token printed")
 	}
 	return t, nil
 }
@@ -92,7 +92,7 @@ func hash(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-var errMember = errors.New("this host is in a cluster already")
+var errMember = errors.New("this host is already in a cluster")
 
 // Init founds a cluster, and returns a token for the others.
 func (n *Node) Init(ctx context.Context, r InitRequest) (token string, err error) {
@@ -105,7 +105,7 @@ func (n *Node) Init(ctx context.Context, r InitRequest) (token string, err error
 		return "", err
 	}
 	if n.opt.Witness {
-		return "", errors.New("a witness can't be the first of a cluster: run tandem node and tandem cluster init on a host for VMs")
+		return "", errors.New("a witness cannot create a cluster: run tandem node and tandem cluster init on a host that will run VMs")
 	}
 	s.NoSync = os.Getenv("TANDEM_TEST_NOSYNC") != ""
 	if s.Embedded {
@@ -270,7 +270,7 @@ func (n *Node) Join(ctx context.Context, r JoinRequest) error {
 			if err != nil && s.Members != "" {
 				n.leave()
 				if err := n.withdrawMember(s); err != nil {
-					n.opt.Log.Warn("what is left of the failed join goes in some minutes", "err", err)
+					n.opt.Log.Warn("could not undo the failed join; the cluster will clean up in a few minutes", "err", err)
 				}
 			}
 			s.Joining = false
@@ -290,9 +290,9 @@ func (n *Node) Join(ctx context.Context, r JoinRequest) error {
 		s.NoMember = a.Embedded && a.Members == ""
 		switch {
 		case s.Witness && !s.Embedded:
-			return errors.New("this cluster's etcd is an external one: it needs no witness")
+			return errors.New("this cluster uses an external etcd, so it needs no witness")
 		case s.Witness && s.NoMember:
-			return errors.New("this cluster's etcd has as many members as it may: it needs no witness")
+			return errors.New("this cluster's etcd already has the maximum number of members, so it needs no witness")
 		}
 		if err := n.free(ctx, s); err != nil {
 			return err
@@ -362,14 +362,14 @@ func ask(ctx context.Context, t Token, r admissionRequest) (a admission, err err
 			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 			continue
 		case a.Error != "":
-			return a, fmt.Errorf("%s refuses: %s", addr, a.Error)
+			return a, fmt.Errorf("%s refused the join: %s", addr, a.Error)
 		}
 		if fp, err := certs.Fingerprint(a.CA); err != nil || fp != t.Fingerprint {
-			return a, fmt.Errorf("%s sent another CA than the token names", addr)
+			return a, fmt.Errorf("the CA that %s sent does not match the token", addr)
 		}
 		return a, nil
 	}
-	return a, fmt.Errorf("no node of the token could be asked: %w", errors.Join(errs...))
+	return a, fmt.Errorf("could not join through any node that the token names: %w", errors.Join(errs...))
 }
 
 // verify checks that a server's chain ends in the CA of a fingerprint.
@@ -384,7 +384,7 @@ func verify(s tls.ConnectionState, fingerprint string) error {
 		_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: pool})
 		return err
 	}
-	return errors.New("this is not the cluster of the token: its CA has another fingerprint")
+	return errors.New("the token is for another cluster: the CA's fingerprint does not match")
 }
 
 // joinTLS shows our newest certificate and its CA, for verify. Whose certificate is asked for
@@ -459,7 +459,7 @@ func (n *Node) admission(ctx context.Context, q admissionRequest) (a admission, 
 	case err != nil:
 		return a, err
 	case !known:
-		return a, errors.New("the token is not known, or its day is over: run tandem cluster token again")
+		return a, errors.New("the token is unknown or has expired (it is valid for one day): run tandem cluster token for a new one")
 	}
 	ip := net.ParseIP(q.Address)
 	if !etcd.ValidName(q.Name) || ip == nil || !strings.HasPrefix(q.Peer, "https://"+net.JoinHostPort(q.Address, "")) {
@@ -499,7 +499,7 @@ func (n *Node) admission(ctx context.Context, q admissionRequest) (a admission, 
 	}
 	for _, m := range list {
 		if _, is := s.Node(m.Name); is && m.Peer == q.Peer {
-			return a, fmt.Errorf("%s is the address of node %s: give the one of this host, or run tandem cluster remove %s first if this host is in its place", q.Address, m.Name, m.Name)
+			return a, fmt.Errorf("%s is the address of node %s: give this host's own address, or run tandem cluster remove %s first if this host replaces that node", q.Address, m.Name, m.Name)
 		}
 	}
 	a.Members, err = c.AddMember(ctx, q.Name, q.Peer)
@@ -521,7 +521,7 @@ func (n *Node) outside() error {
 	case n.hindered != nil:
 		return n.hindered
 	case n.set != nil:
-		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: ask again in a moment; if it stays so, see that most of these hosts are up", strings.Join(n.set.URLs, ", "))
+		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: try again in a moment; if this persists, check that a majority of these hosts are up", strings.Join(n.set.URLs, ", "))
 	}
-	return errors.New("this host is in no cluster: run tandem cluster init, or tandem cluster join with a token")
+	return errors.New("this host is not in a cluster: run tandem cluster init, or tandem cluster join with a token")
 }

@@ -45,7 +45,7 @@ var controllers = []string{"memory", "pids"}
 
 // findLimits looks for groups that are ours to make; own is /proc/self/cgroup.
 func findLimits(own, mount string) (limits, error) {
-	const remedy = "run the daemon by packaging/tandem-node.service, with systemd 254 or later and cgroup v2"
+	const remedy = "run the daemon from packaging/tandem-node.service, with systemd 254 or later and cgroup v2"
 	b, err := os.ReadFile(own)
 	if err != nil {
 		return limits{}, err
@@ -57,7 +57,7 @@ func findLimits(own, mount string) (limits, error) {
 		}
 	}
 	if filepath.Base(path) != daemonGroup {
-		return limits{}, fmt.Errorf("the daemon's control group %q is not one called %s in a group of its own: %s", path, daemonGroup, remedy)
+		return limits{}, fmt.Errorf("the daemon's control group %q is not a subgroup named %s of a delegated group: %s", path, daemonGroup, remedy)
 	}
 	l := limits{filepath.Join(mount, filepath.Dir(path))}
 	has, err := os.ReadFile(filepath.Join(l.dir, "cgroup.controllers"))
@@ -81,7 +81,7 @@ func (l limits) open(vm string, memory int64) (*os.File, error) {
 		return nil, nil
 	}
 	if !etcd.ValidName(vm) {
-		return nil, fmt.Errorf("%q is not a name of a VM", vm)
+		return nil, fmt.Errorf("%q is not a valid VM name", vm)
 	}
 	dir := filepath.Join(l.dir, vmGroup+vm)
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {

@@ -56,8 +56,8 @@ func TestLimits(t *testing.T) {
 // and says what is missing.
 func TestNoLimits(t *testing.T) {
 	for _, c := range []struct{ own, controllers, want string }{
-		{"0::/system.slice/tandem-node.service\n", "memory pids", "not one called daemon"},
-		{"4:memory:/x/daemon\n", "memory pids", "not one called daemon"},
+		{"0::/system.slice/tandem-node.service\n", "memory pids", "not a subgroup named daemon"},
+		{"4:memory:/x/daemon\n", "memory pids", "not a subgroup named daemon"},
 		{"0::/system.slice/tandem-node.service/daemon\n", "hugetlb", "no controller memory"},
 		{"0::/elsewhere/daemon\n", "memory pids", "cgroup.controllers"},
 	} {

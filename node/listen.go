@@ -33,7 +33,7 @@ func (s *settings) ports() []string {
 }
 
 // errLacks is that this host has not got an address.
-var errLacks = errors.New("is no address of this host")
+var errLacks = errors.New("is not an address of this host")
 
 // free waits until the ports can be opened.
 func (s *settings) free(ctx context.Context) error {
@@ -68,7 +68,7 @@ func addresses() (list []string) {
 		}
 	}
 	if len(list) == 0 {
-		list = append(loop, "no other")
+		list = append(loop, "no other address")
 	}
 	return list
 }
@@ -79,7 +79,7 @@ func (n *Node) free(ctx context.Context, s *settings) error {
 	case errors.Is(err, errLacks):
 		return fmt.Errorf("%w: give one of these with --address", err)
 	case err != nil:
-		return fmt.Errorf("%w: free this port, or choose others with --port", err)
+		return fmt.Errorf("%w: free this port, or choose other ports with --port", err)
 	}
 	return nil
 }
@@ -94,9 +94,10 @@ func (n *Node) awaitAddress(ctx context.Context, s *settings) error {
 		case err == nil:
 			return nil
 		case !errors.Is(err, errLacks):
-			return fmt.Errorf("%w: free this port, by which the cluster knows this host", err)
+			return fmt.Errorf("%w: free this port, because the other hosts connect to it", err)
 		}
-		err = fmt.Errorf("%w; the cluster knows it by that one, so it is waited for: give it back, or, if it is gone for good, run tandem cluster remove %s on another host, remove %s here and join anew",
+		err = fmt.Errorf("%w; the cluster knows this host by that address, so the daemon is waiting for it: restore the address or, if it has "+
+			"changed permanently, run tandem cluster remove %s on another host, remove %s here and join again",
 			err, s.Name, n.opt.State)
 		n.hinder(err)
 		if err.Error() != said {

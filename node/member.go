@@ -26,7 +26,7 @@ func (n *Node) comeBack(ctx context.Context, set *settings) error {
 		return err
 	}
 	if err := n.finishJoin(ctx); err != nil {
-		n.opt.Log.Warn("this host's join is not finished: restart the daemon, or remove the host and join anew", "err", err)
+		n.opt.Log.Warn("this host has not finished joining: restart the daemon, or remove the host and join again", "err", err)
 		return nil
 	}
 	set.Joining = false
@@ -87,9 +87,9 @@ func (n *Node) enlist(ctx context.Context, set *settings) (anew bool, err error)
 			return false, fmt.Errorf("%w: to join again, remove %s and run tandem cluster join", etcd.ErrOut, n.opt.State)
 		}
 	}
-	n.opt.Log.Warn("this host's member was taken out of etcd while it was silent: it joins anew")
+	n.opt.Log.Warn("this host was removed from etcd while it was unreachable, and is rejoining")
 	if set.Members, err = c.AddMember(ctx, set.Name, set.peerURL()); err != nil {
-		return false, fmt.Errorf("join etcd anew: %w", err)
+		return false, fmt.Errorf("rejoin etcd: %w", err)
 	}
 	set.Joins, set.URLs = true, othersOf(set) // ours can't be asked before it has a vote
 	if err := os.RemoveAll(dir); err != nil {

@@ -41,19 +41,19 @@ var metrics = []metric{
 		func(s control.Status) float64 { return s.LagSeconds }),
 	newMetric("tandem_log_sent_bytes_total", "Bytes of the replication log sent to the backup.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(s.LogSentBytes) }),
-	newMetric("tandem_output_delay_seconds", "Sum of the time that released outputs were held.", prometheus.CounterValue,
+	newMetric("tandem_output_delay_seconds", "Total time for which released outputs were held.", prometheus.CounterValue,
 		func(s control.Status) float64 { return s.OutputDelay }),
-	newMetric("tandem_outputs_released_total", "Outputs released.", prometheus.CounterValue,
+	newMetric("tandem_outputs_released_total", "Packets and disk writes that the primary has released.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(s.Outputs) }),
 	newMetric("tandem_failovers_total", "Times that this copy went live.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(s.Failovers) }),
-	newMetric("tandem_cpu_share", "Part of a CPU that flow control leaves to the guest.", prometheus.GaugeValue,
+	newMetric("tandem_cpu_share", "Share of one CPU that flow control allows the guest, so that the backup keeps up.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return s.CPUShare }),
-	newMetric("tandem_slowed_seconds_total", "Time that flow control let the guest rest, so that its backup keeps up.", prometheus.CounterValue,
+	newMetric("tandem_slowed_seconds_total", "Time for which flow control paused the guest, so that the backup keeps up.", prometheus.CounterValue,
 		func(s control.Status) float64 { return s.Slowed }),
 	newMetric("tandem_waits_total", "Times that the guest waited for the backup.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(s.Waits) }),
-	newMetric("tandem_guest_cpu_seconds_total", "Time that the guest was executed, on one CPU of the host.", prometheus.CounterValue,
+	newMetric("tandem_guest_cpu_seconds_total", "Host CPU time spent executing the guest.", prometheus.CounterValue,
 		func(s control.Status) float64 { return guest(s).Busy }),
 	newMetric("tandem_guest_disk_read_bytes_total", "Bytes that the guest read from its disks.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(guest(s).DiskRead) }),
@@ -63,20 +63,20 @@ var metrics = []metric{
 		func(s control.Status) float64 { return float64(guest(s).Received) }),
 	newMetric("tandem_guest_network_sent_bytes_total", "Bytes of frames that the guest sent.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(guest(s).Sent) }),
-	newMetric("tandem_clone_pause_seconds", "How long the guest stood still for the last clone.", prometheus.GaugeValue,
+	newMetric("tandem_clone_pause_seconds", "How long the guest was paused when it was last copied to a new backup.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return s.ClonePause }),
 }
 
 var (
-	protectedDesc = prometheus.NewDesc("tandem_protected", "1 if the VM is protected; told by the node of its primary.", []string{"vm"}, nil)
+	protectedDesc = prometheus.NewDesc("tandem_protected", "1 if the VM is protected. Only the host of its primary reports this metric.", []string{"vm"}, nil)
 	wantedDesc    = prometheus.NewDesc("tandem_vm_wanted", "1 if the VM should run: it was started, and has not powered itself off.", []string{"vm"}, nil)
-	ftDesc        = prometheus.NewDesc("tandem_protection_wanted", "1 if the VM should run, and with a backup.", []string{"vm"}, nil)
-	hostDesc      = prometheus.NewDesc("tandem_host_up", "1 if the host is heard.", []string{"host"}, nil)
-	mismatchDesc  = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that were found to differ from the log, since the daemon started.", []string{"vm"}, nil)
-	followedDesc  = prometheus.NewDesc("tandem_cluster_followed", "1 if etcd answers and is trusted.", nil, nil)
-	votersDesc    = prometheus.NewDesc("tandem_etcd_voters", "Members of etcd that have a vote.", nil, nil)
+	ftDesc        = prometheus.NewDesc("tandem_protection_wanted", "1 if the VM should run and have a backup.", []string{"vm"}, nil)
+	hostDesc      = prometheus.NewDesc("tandem_host_up", "1 if the host's daemon is sending heartbeats.", []string{"host"}, nil)
+	mismatchDesc  = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that diverged from the log since the daemon started.", []string{"vm"}, nil)
+	followedDesc  = prometheus.NewDesc("tandem_cluster_followed", "1 if this host can reach etcd and trusts its data.", nil, nil)
+	votersDesc    = prometheus.NewDesc("tandem_etcd_voters", "Voting members of etcd.", nil, nil)
 	expiryDesc    = prometheus.NewDesc("tandem_certificate_expiry_seconds", "When a certificate expires, in Unix time: this host's, or the cluster's CA.", []string{"of"}, nil)
-	heardDesc     = prometheus.NewDesc("tandem_etcd_voters_heard", "Those of them that this host hears.", nil, nil)
+	heardDesc     = prometheus.NewDesc("tandem_etcd_voters_heard", "Voting members of etcd that this host can reach.", nil, nil)
 )
 
 // collector reads a Node's newest look when it is scraped.

@@ -52,15 +52,15 @@ func (n *Node) movable(s *registry.Snapshot, v registry.VM, q MoveRequest) error
 	case roles[q.Role] == cluster.NoRole:
 		return refuse("role %q: choose primary or backup", q.Role)
 	case v.Deleted || !v.Power || in.Primary.State != cluster.Running:
-		return refuse("%s does not run: start it, then move it", v.Name)
+		return refuse("%s is not running: start it, then move it", v.Name)
 	case !known:
 		return missing("node", q.To)
 	case to.Witness:
 		return refuse("%s is a witness: it runs no VMs", q.To)
 	case !up:
-		return refuse("%s is not heard: bring it back, or choose another host", q.To)
+		return refuse("%s is unreachable: bring it back, or choose another host", q.To)
 	case to.Evacuation != "" || to.Cordoned:
-		return refuse("%s takes no copies: run tandem cluster restore %s, or choose another host", q.To, q.To)
+		return refuse("%s is evacuated or cordoned: run tandem cluster restore %s, or choose another host", q.To, q.To)
 	case q.Role == roleBackup && !v.FT:
 		return refuse("%s has no backup: run tandem ft enable %s", v.Name, v.Name)
 	case in.Primary.Host == q.To && q.Role == roleBackup:
@@ -94,9 +94,9 @@ func (n *Node) endMoves(ctx context.Context, c *etcd.Client, s *registry.Snapsho
 		if c.SaveVM(ctx, s, v) != nil {
 			continue // changed meanwhile: the next look decides
 		}
-		text := fmt.Sprintf("the %s is on %s, as was asked", m.Role, m.To)
+		text := fmt.Sprintf("the %s is now on %s, as requested", m.Role, m.To)
 		if m.Over != "" {
-			text = fmt.Sprintf("the move of the %s to %s is given up: %s", m.Role, m.To, m.Over)
+			text = fmt.Sprintf("the move of the %s to %s was abandoned: %s", m.Role, m.To, m.Over)
 		}
 		n.event(ctx, c, v.Name, "moved", s.Claims[v.Name].Epoch, "%s", text)
 	}
@@ -111,18 +111,18 @@ func ended(m registry.Move, on bool, in cluster.Instance, st cluster.Status, up 
 		!primary && in.Backup.Host == m.To && in.Backup.State == cluster.Protected:
 		m.Done = true
 	case !on, in.Primary.State == cluster.PoweredOff:
-		m.Over = "the VM does not run any more"
+		m.Over = "the VM is no longer running"
 	case !primary && in.Primary.Host == m.To:
-		m.Over = "its primary went there"
+		m.Over = "the primary moved to that host"
 	case !up:
-		m.Over = "that host is not heard: bring it back, or choose another"
+		m.Over = "that host is unreachable: bring it back, or choose another"
 	case in.FailedOn == m.To && in.Failures > 0 && int64(in.FailedAt) >= m.Since:
-		m.Over = "the copy there failed; the events say why"
+		m.Over = "the copy on that host failed; tandem events shows why"
 	case st.Hold == cluster.NoHost:
-		m.Over = "it does not fit there: " + st.Fit.String()
+		m.Over = "that host is not suitable: " + st.Fit.String()
 	case in.Backup.Host == m.To && (in.Backup.State == cluster.Syncing || in.Backup.State == cluster.Protected) && in.Replicated: // large disks may take hours
 	case now.Sub(time.Unix(m.Since, 0)) > moveTime:
-		m.Over = fmt.Sprintf("not done within %v", moveTime)
+		m.Over = fmt.Sprintf("it did not finish within %v", moveTime)
 	}
 	return m
 }

@@ -45,14 +45,14 @@ func TestEnded(t *testing.T) {
 		{"there", rolePrimary, "a", pair, cluster.Status{}, false, 990, "done"},
 		{"backup there", roleBackup, "b", pair, cluster.Status{}, false, 990, "done"},
 		{"backup on its way", roleBackup, "c", alone, cluster.Status{}, false, 990, ""},
-		{"met the primary", roleBackup, "a", pair, cluster.Status{}, false, 990, "primary went there"},
-		{"host down", rolePrimary, "c", pair, cluster.Status{}, true, 990, "not heard"},
+		{"met the primary", roleBackup, "a", pair, cluster.Status{}, false, 990, "primary moved to that host"},
+		{"host down", rolePrimary, "c", pair, cluster.Status{}, true, 990, "unreachable"},
 		{"no room", rolePrimary, "c", pair, full, false, 990, "too little memory"},
 		{"failed there", roleBackup, "c", failed, cluster.Status{}, false, 990, "failed"},
 		{"failed there before", roleBackup, "c", failed, cluster.Status{}, false, 999, ""},
-		{"off", rolePrimary, "c", off, cluster.Status{}, false, 990, "does not run"},
+		{"off", rolePrimary, "c", off, cluster.Status{}, false, 990, "no longer running"},
 		{"roles change", rolePrimary, "c", between, cluster.Status{}, false, 990, ""},
-		{"too long", rolePrimary, "c", pair, cluster.Status{}, false, 1000 - int64(moveTime/time.Second) - 1, "not done within"},
+		{"too long", rolePrimary, "c", pair, cluster.Status{}, false, 1000 - int64(moveTime/time.Second) - 1, "did not finish within"},
 	} {
 		m := ended(registry.Move{Role: c.role, To: c.to, Since: c.since}, true, c.in, c.st, !c.down, now)
 		got := m.Over
@@ -158,7 +158,7 @@ func TestPeers(t *testing.T) {
 	if err := ask(other, "vms/web/test-failover"); err == nil || !strings.Contains(err.Error(), "no backup") {
 		t.Errorf("a refusal: %v", err)
 	}
-	if err := ask(other, "vms/db/reset"); err == nil || !strings.Contains(err.Error(), "ask again") {
+	if err := ask(other, "vms/db/reset"); err == nil || !strings.Contains(err.Error(), "try again") {
 		t.Errorf("a VM that is not here: %v", err)
 	}
 	if err := ask(other, "vms/web/kill"); err == nil || !strings.Contains(err.Error(), "no command") {
@@ -167,7 +167,7 @@ func TestPeers(t *testing.T) {
 	if err := ask(stranger, "vms/web/reset"); err == nil {
 		t.Error("a host of another cluster is obeyed")
 	}
-	if err := ask(removed, "vms/web/reset"); err == nil || !strings.Contains(err.Error(), "hosts of the cluster only") {
+	if err := ask(removed, "vms/web/reset"); err == nil || !strings.Contains(err.Error(), "only hosts of the cluster") {
 		t.Errorf("a host without a record, which has a good certificate: %v", err)
 	}
 	conn, err := other.dialPeer(ctx, peer)

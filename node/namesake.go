@@ -23,7 +23,7 @@ func predates(path string, v registry.VM) bool {
 func (n *Node) retireConsole(v registry.VM) {
 	if path := n.consoleFile(v.Name); predates(path, v) {
 		if err := os.Rename(path, path+".old"); err != nil {
-			n.opt.Log.Warn("the console log begins with that of a deleted VM", "vm", v.Name, "err", err)
+			n.opt.Log.Warn("the console log still contains the output of a deleted VM with the same name", "vm", v.Name, "err", err)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func makeDisks(ctx context.Context, s *registry.Spec) (made newDisks, err error)
 			d.Close()
 			if has < s.Sizes[i] {
 				made.drop()
-				return newDisks{}, refuse("disk %s is there and has %d MiB, not %d: leave its size out, or make it larger first, with tandem store resize", disk, has>>20, s.Sizes[i]>>20)
+				return newDisks{}, refuse("disk %s already exists and has %d MiB, not %d: omit the size, or grow the disk first with tandem store resize", disk, has>>20, s.Sizes[i]>>20)
 			}
 			continue
 		case !nbd.Absent(err):
@@ -64,7 +64,7 @@ func (m newDisks) drop() {
 func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), orderTime)
 	defer cancel()
-	text := fmt.Sprintf("it was not made, for its disks could not be filled: %v", why)
+	text := fmt.Sprintf("the VM was not created, because its disks could not be filled: %v", why)
 	told := false
 	err := n.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		if is, there := s.VM(v.Name); !there || !is.Made.Equal(v.Made) {
@@ -84,7 +84,7 @@ func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why er
 		return c.ForgetVM(ctx, s, v.Name)
 	})
 	if err != nil && !errors.Is(err, errForgotten) {
-		n.opt.Log.Error("a VM whose disks could not be filled can't be forgotten", "vm", v.Name, "why", why, "err", err)
+		n.opt.Log.Error("could not remove a VM whose disks could not be filled", "vm", v.Name, "why", why, "err", err)
 	}
 }
 

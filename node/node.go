@@ -160,7 +160,7 @@ func New(opt Options) (*Node, error) {
 	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, snapshotsDir), filepath.Join(opt.State, disksDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
 		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, notesDir)} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, fmt.Errorf("make the node's folders: %w; run as root, or choose others with --state and --run", err)
+			return nil, fmt.Errorf("create the node's directories: %w; run as root, or choose other directories with --state and --run", err)
 		}
 	}
 	opt.CertificateLife = cmp.Or(opt.CertificateLife, DefaultCertificateLife)
@@ -191,7 +191,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 		if n.account == nil && os.Geteuid() == 0 {
-			n.opt.Log.Info("replicas run as root, as far as they are not confined: make a user for them, with useradd --system " + DefaultUser)
+			n.opt.Log.Info("replicas run as root, restricted only by the sandbox: create a user for them with useradd --system " + DefaultUser)
 		}
 		if n.limits, err = findLimits("/proc/self/cgroup", cgroupMount); err != nil {
 			n.opt.Log.Info("the memory of replicas has no limit", "err", err)
@@ -225,7 +225,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if set != nil { // a member waits for the others, and the daemon answers meanwhile
 		n.wg.Go(func() { entered <- n.comeBack(ctx, set) })
 	} else {
-		n.opt.Log.Info("this host is in no cluster yet: run tandem cluster init or tandem cluster join")
+		n.opt.Log.Info("this host is not in a cluster yet: run tandem cluster init or tandem cluster join")
 	}
 	return n.loop(ctx, entered)
 }
@@ -251,7 +251,7 @@ func (n *Node) loop(ctx context.Context, entered chan error) error {
 		select {
 		case <-n.anew:
 			if client != nil && !becoming {
-				n.opt.Log.Info("this host enters the cluster anew, by the new CA alone")
+				n.opt.Log.Info("reconnecting to the cluster, trusting only the new CA")
 				n.leave()
 				n.wg.Go(func() { entered <- n.comeBack(ctx, n.set) })
 				continue
@@ -261,7 +261,7 @@ func (n *Node) loop(ctx context.Context, entered chan error) error {
 		if server != nil {
 			switch err := server.Failed(); {
 			case errors.Is(err, etcd.ErrOut):
-				n.opt.Log.Warn("the member of etcd has stopped: it is started anew")
+				n.opt.Log.Warn("the embedded etcd has stopped, and is being restarted")
 				n.leave()
 				n.wg.Go(func() { entered <- n.comeBack(ctx, n.set) })
 				continue
@@ -438,7 +438,7 @@ func (n *Node) lost(err error) {
 	defer n.mu.Unlock()
 	err = n.votes.explain(err)
 	if n.trouble == nil || errors.Is(err, etcd.ErrForgot) != errors.Is(n.trouble, etcd.ErrForgot) {
-		n.opt.Log.Warn("the cluster can't be followed: VMs run on, and protected ones stay so, but nothing is started, moved or protected anew", "err", err)
+		n.opt.Log.Warn("cannot read the cluster's state: VMs keep running and keep their backups, but no VM is started, moved or given a new backup", "err", err)
 	}
 	n.trouble = err
 }
@@ -451,7 +451,7 @@ func (n *Node) remember(c *etcd.Client, now time.Time) {
 	n.remembered = now
 	if s := n.snap; s != nil {
 		if err := c.Remember(s.Revision); err != nil {
-			n.opt.Log.Warn("the newest revision of etcd can't be written down", "err", err)
+			n.opt.Log.Warn("could not save etcd's latest revision", "err", err)
 		}
 	}
 	n.mu.Lock()
@@ -466,7 +466,7 @@ func (n *Node) remember(c *etcd.Client, now time.Time) {
 		c.SetEndpoints(cfg.Endpoints)
 		err := errors.Join(n.set.save(n.opt.State), n.share(n.set))
 		if err != nil {
-			n.opt.Log.Warn("the addresses of etcd can't be written down", "err", err)
+			n.opt.Log.Warn("could not save etcd's addresses", "err", err)
 		}
 	}
 }
@@ -490,7 +490,7 @@ func (n *Node) event(ctx context.Context, c *etcd.Client, vm, kind string, epoch
 	e := registry.Event{Time: time.Now().UTC(), Node: n.set.Name, Kind: kind, Epoch: epoch, Text: fmt.Sprintf(format, args...)}
 	n.opt.Log.Info(e.Text, "vm", vm, "kind", kind, "epoch", epoch)
 	if err := c.AddEvent(ctx, vm, e); err != nil {
-		n.opt.Log.Warn("an event could not be kept", "vm", vm, "err", err)
+		n.opt.Log.Warn("could not record an event", "vm", vm, "err", err)
 	}
 }
 

@@ -185,14 +185,14 @@ func TestJudge(t *testing.T) {
 		{"on its way", time.Second, false, 3, "Syncing", time.Hour, alive, false, "", 1},
 		{"ready", time.Second, false, 3, "Protected", time.Hour, ready, true, "", 0},
 		{"another one's readiness", time.Second, false, 3, "Protected", time.Hour, registry.Copy{Token: "old", Alive: true}, false, "", 1},
-		{"ended", time.Second, false, 3, "Solo", time.Hour, registry.Copy{Token: "B", End: "failed"}, false, "ended", 2},
+		{"ended", time.Second, false, 3, "Solo", time.Hour, registry.Copy{Token: "B", End: "failed"}, false, "exited", 2},
 		{"ended with its VM", time.Second, true, 3, "Protected", time.Hour, registry.Copy{Token: "B", End: "off"}, true, "", 1},
 		{"never came", time.Minute, false, 3, "Solo", time.Hour, registry.Copy{}, false, "did not reach", 2},
 		{"the primary had to wait itself", time.Minute, false, 3, "Solo", time.Second, alive, false, "", 1},
 		{"the one before has come after all", time.Minute, false, 3, "Protected", time.Second, alive, false, "", 1},
 		{"slow clone", time.Hour, false, 3, "Syncing", time.Hour, alive, false, "", 1},
-		{"lost soon", 10 * time.Second, true, 4, "Solo", time.Hour, alive, true, "goes on alone", 2},
-		{"lost after long", time.Hour, true, 4, "Solo", time.Hour, alive, true, "goes on alone", 1},
+		{"lost soon", 10 * time.Second, true, 4, "Solo", time.Hour, alive, true, "continues alone", 2},
+		{"lost after long", time.Hour, true, 4, "Solo", time.Hour, alive, true, "continues alone", 1},
 	} {
 		st := registry.State{Failures: 1, Backup: &registry.Backup{Host: "b", Token: "B", Owner: "P", Epoch: 3, Since: now.Add(-c.age).Unix(), Ready: c.ready}}
 		got, text := judge(st, registry.Claim{Epoch: c.epoch, Owner: "P"}, c.primary, c.while, c.copy, now)
@@ -344,21 +344,21 @@ func TestCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*CreateRequest){
-		"no name":        func(q *CreateRequest) { q.Name = "../x" },
-		"CPUs":           func(q *CreateRequest) { q.Spec.CPUs = 0 },
-		"memory":         func(q *CreateRequest) { q.Spec.Memory = 5 },
-		"boot":           func(q *CreateRequest) { q.Spec.Kernel = "" },
-		"whole path":     func(q *CreateRequest) { q.Spec.Kernel = "Image" },
-		"tandem store":   func(q *CreateRequest) { q.Spec.Disks = []string{"/disk.raw"} },
-		"device's whole": func(q *CreateRequest) { q.Spec.Disks = []string{"block:sda"} },
-		"switch:ADDRESS": func(q *CreateRequest) { q.Spec.Network = "user" },
-		"choose":         func(q *CreateRequest) { q.Spec.Network = "swich:h:1" },
-		"twice":          func(q *CreateRequest) { q.Spec.Disks = []string{"nbd://h/x", "nbd://H:10809/x"} },
-		"timeout":        func(q *CreateRequest) { q.Spec.Timeout = "soon" },
-		"max_lag":        func(q *CreateRequest) { q.Spec.MaxLag = "short" },
-		"20ms to 5s":     func(q *CreateRequest) { q.Spec.MaxLag = "1ms" },
-		"only guests":    func(q *CreateRequest) { q.Spec.Arch, q.Spec.AVX512 = "riscv64", true },
-		"spread":         func(q *CreateRequest) { q.Spec.Spread = "wide" },
+		"no name":           func(q *CreateRequest) { q.Name = "../x" },
+		"CPUs":              func(q *CreateRequest) { q.Spec.CPUs = 0 },
+		"memory":            func(q *CreateRequest) { q.Spec.Memory = 5 },
+		"boot":              func(q *CreateRequest) { q.Spec.Kernel = "" },
+		"whole path":        func(q *CreateRequest) { q.Spec.Kernel = "Image" },
+		"tandem store":      func(q *CreateRequest) { q.Spec.Disks = []string{"/disk.raw"} },
+		"device's absolute": func(q *CreateRequest) { q.Spec.Disks = []string{"block:sda"} },
+		"switch:ADDRESS":    func(q *CreateRequest) { q.Spec.Network = "user" },
+		"choose":            func(q *CreateRequest) { q.Spec.Network = "swich:h:1" },
+		"twice":             func(q *CreateRequest) { q.Spec.Disks = []string{"nbd://h/x", "nbd://H:10809/x"} },
+		"timeout":           func(q *CreateRequest) { q.Spec.Timeout = "soon" },
+		"max_lag":           func(q *CreateRequest) { q.Spec.MaxLag = "short" },
+		"20ms to 5s":        func(q *CreateRequest) { q.Spec.MaxLag = "1ms" },
+		"only guests":       func(q *CreateRequest) { q.Spec.Arch, q.Spec.AVX512 = "riscv64", true },
+		"spread":            func(q *CreateRequest) { q.Spec.Spread = "wide" },
 	} {
 		q := good
 		change(&q)
@@ -496,7 +496,7 @@ func TestVotes(t *testing.T) {
 		{"one", votes{up: map[string]bool{"a": true}}, []string{"a"}, false, false, "add a host or a witness"},
 		{"two", votes{up: map[string]bool{"a": true, "b": true}}, []string{"a", "b"}, false, false, "2 of 2"},
 		{"three", three(true), []string{"a", "b"}, true, true, "3 of 3"},
-		{"the third is silent", three(false), []string{"a", "b"}, true, false, "not c: bring that back"},
+		{"the third is silent", three(false), []string{"a", "b"}, true, false, "not c: bring that host back"},
 		{"the backup's host is silent", three(false), []string{"a", "c"}, true, false, "2 of 3"},
 		{"copies on hosts without a vote", three(false), []string{"x", "y"}, true, true, "2 of 3"},
 		{"one of four is silent", votes{up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, []string{"a", "b"}, true, false, "3 of 4"},

@@ -82,7 +82,7 @@ func (n *Node) postResize(r *http.Request) (any, error) {
 	switch off := !on(s, v) && !there(instanceOf(s, v).Primary); {
 	case err != nil:
 	case site.IsReplicated(disk) && q.Bytes < v.Spec.Sizes[q.Slot]:
-		err = refuse("disk %d of %s has %d MiB, and a disk can't become smaller: the guest's data may lie beyond %d MiB", q.Slot, v.Name, v.Spec.Sizes[q.Slot]>>20, q.Bytes>>20)
+		err = refuse("disk %d of %s has %d MiB and cannot shrink, because the guest may have data beyond %d MiB", q.Slot, v.Name, v.Spec.Sizes[q.Slot]>>20, q.Bytes>>20)
 	case site.IsReplicated(disk) && (off || checkReplicatedSize(q.Bytes) != nil): // each copy grows when it is opened
 		err = checkReplicatedSize(q.Bytes)
 	case off && nbd.IsURL(disk):
@@ -112,7 +112,7 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if q.Bytes != 0 && q.Disk != Replicated {
-		return nil, refuse("disk %s has its size already: leave the size out", q.Disk)
+		return nil, refuse("disk %s already has a size: omit the size", q.Disk)
 	}
 	slot := slices.Index(v.Spec.Disks, registry.EmptyDrive)
 	if q.Slot != nil {
@@ -120,11 +120,11 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 	}
 	switch old, err := diskIn(v, slot); {
 	case q.Slot == nil && slot < 0:
-		return nil, refuse("%s has no empty drive: take a disk out, or make the VM anew with more drives", v.Name)
+		return nil, refuse("%s has no empty drive: detach a disk, or create the VM again with more --drives", v.Name)
 	case err != nil:
 		return nil, err
 	case old != registry.EmptyDrive:
-		return nil, refuse("disk %d of %s is %s: take that out first, or choose an empty drive", slot, v.Name, old)
+		return nil, refuse("disk %d of %s is %s: detach that disk first, or choose an empty drive", slot, v.Name, old)
 	case slices.ContainsFunc(v.Spec.Disks, func(d string) bool { return placeOf(d) == placeOf(q.Disk) }):
 		return nil, refuse("%s has the disk %s already", v.Name, q.Disk)
 	case replicated:
@@ -175,7 +175,7 @@ func (n *Node) postMemory(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if q.Bytes < min(event.LeastMemory, v.Spec.Memory) || q.Bytes > v.Spec.Memory {
-		return nil, refuse("memory of %d bytes: choose from %d to %d, which is all that %s has", q.Bytes, min(event.LeastMemory, v.Spec.Memory), v.Spec.Memory, v.Name)
+		return nil, refuse("memory of %d bytes: choose from %d to %d, the full memory size of %s", q.Bytes, min(event.LeastMemory, v.Spec.Memory), v.Spec.Memory, v.Name)
 	}
 	if err := n.checkTarget(r.Context(), s, v, q); err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func sizeOf(device string) (uint64, error) {
 
 func diskIn(v registry.VM, slot int) (string, error) {
 	if slot < 0 || slot >= len(v.Spec.Disks) {
-		return "", refuse("%s has no disk %d: it has %d, the first is 0", v.Name, slot, len(v.Spec.Disks))
+		return "", refuse("%s has no disk %d: it has %d, numbered from 0", v.Name, slot, len(v.Spec.Disks))
 	}
 	return v.Spec.Disks[slot], nil
 }
@@ -249,7 +249,7 @@ func (n *Node) edit(ctx context.Context, vm string, change func(*registry.VM)) (
 			err = nil
 		}
 	}
-	return nil, fmt.Errorf("it is done, but the VM's record could not be changed, by which it starts the next time: %w", err)
+	return nil, fmt.Errorf("the running VM was changed, but the change could not be saved for its next start: %w", err)
 }
 
 // give has the VM's primary do it, and tells who wanted it.

@@ -97,13 +97,13 @@ func (n *Node) find(ctx context.Context, vm string) (p place, s *registry.Snapsh
 		time.Sleep(tick)
 	}
 	if in.Primary.State != cluster.Running {
-		return p, s, c, refuse("%s does not run: start it first, or wait until it does; tandem info %s says why", vm, vm)
+		return p, s, c, refuse("%s is not running: start it, or wait until it has started; tandem info %s shows its state", vm, vm)
 	}
 	p.here = in.Primary.Host == n.set.Name
 	var known bool
 	p.peer, known = s.Node(in.Primary.Host)
 	if !known || p.peer.Join == "" {
-		return p, s, c, api.Fail(http.StatusServiceUnavailable, fmt.Errorf("%s runs on %s, of which nothing is known", vm, in.Primary.Host))
+		return p, s, c, api.Fail(http.StatusServiceUnavailable, fmt.Errorf("%s runs on %s, which is unknown to the cluster", vm, in.Primary.Host))
 	}
 	return p, s, c, nil
 }
@@ -153,7 +153,7 @@ func (n *Node) testable(ctx context.Context, s *registry.Snapshot, vm string) er
 			return nil
 		}
 		if i.Status != cluster.IsStarting.String() || time.Now().After(end) || ctx.Err() != nil {
-			return refuse("%s is %s: its primary is not killed before it is protected", vm, joined(i.Status, i.Detail))
+			return refuse("%s is %s: a failover can be tested only while the VM is protected", vm, joined(i.Status, i.Detail))
 		}
 		if _, s, err = n.look(ctx); err != nil {
 			return err
@@ -167,7 +167,7 @@ func (n *Node) primaryHere(vm string) (*process, error) {
 	defer n.mu.Unlock()
 	p := n.procs[vm]
 	if p == nil || !p.alive || p.status.Role != rolePrimary {
-		return nil, api.Fail(http.StatusServiceUnavailable, fmt.Errorf("the primary of %s has left this host a moment ago: ask again", vm))
+		return nil, api.Fail(http.StatusServiceUnavailable, fmt.Errorf("the primary of %s has just left this host: try again", vm))
 	}
 	return p, nil
 }
@@ -228,7 +228,7 @@ func (n *Node) getConsole(w http.ResponseWriter, r *http.Request) {
 // there. A browser's is a WebSocket.
 func (n *Node) join(w http.ResponseWriter, r *http.Request, open func() (net.Conn, error)) {
 	if !api.IsSocket(r) && r.Header.Get("Upgrade") != control.ConsoleProtocol {
-		api.Tell(w, api.Failf(http.StatusUpgradeRequired, "a console is joined by an upgrade to websocket or %s", control.ConsoleProtocol))
+		api.Tell(w, api.Failf(http.StatusUpgradeRequired, "the console requires a connection upgrade to websocket or %s", control.ConsoleProtocol))
 		return
 	}
 	ctx, cancel := api.While(r)
@@ -350,7 +350,7 @@ func askAny[T any](ctx context.Context, n *Node, peers []string, method, path st
 			answers <- a
 		}()
 	}
-	errs := []error{errors.New("no other host helps")}
+	errs := []error{errors.New("no other host could handle the request")}
 	for range peers {
 		a := <-answers
 		if a.err == nil && fits(a.v) {

@@ -25,7 +25,7 @@ const restTime = time.Minute
 // take waits until no copy of a VM runs, and takes its next epoch, so that none of an older one can
 // go on. keeps says whether this host's copies of its replicated disks are current in that epoch.
 func (n *Node) take(ctx context.Context, v registry.VM, token string, keeps func(*registry.Snapshot) (bool, error)) (s *registry.Snapshot, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, restTime, fmt.Errorf("it was not to be had within %v", restTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, restTime, fmt.Errorf("could not get exclusive use of the VM's disks within %v", restTime))
 	defer cancel()
 	var last error
 	for ctx.Err() == nil {
@@ -44,7 +44,7 @@ func (n *Node) tryTake(ctx context.Context, v registry.VM, token string, keeps f
 	}
 	cl := s.Claims[v.Name]
 	if cl.Owner != token && !hasEnded(s, v, n.set.Name, token) {
-		return nil, fmt.Errorf("%s has not ended", v.Name)
+		return nil, fmt.Errorf("%s has not stopped yet", v.Name)
 	}
 	if cl.Owner == token { // the answer was lost
 		return s, nil
@@ -148,7 +148,7 @@ func (n *Node) pour(ctx context.Context, v registry.VM, f filling, now *registry
 	if f.Of != "" && f.Snapshot == "" {
 		err = n.retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
 			if s.Claims[f.Of].Epoch != began {
-				return refuse("%s was started while its disks were copied: ask again", f.Of)
+				return refuse("%s was started while its disks were being copied: try again", f.Of)
 			}
 			return nil
 		})
@@ -165,7 +165,7 @@ func cancelIf(cancel context.CancelCauseFunc, err error) {
 	}
 }
 
-var errForgotten = errors.New("the VM was deleted, or its disks are filled by somebody else")
+var errForgotten = errors.New("the VM was deleted, or another operation is filling its disks")
 
 // tell says how far it is. Only what makes it senseless is an error.
 func (n *Node) tell(ctx context.Context, v registry.VM, now registry.Filling) error {

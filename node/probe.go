@@ -50,5 +50,5 @@ func (n *Node) tidy(ctx context.Context, c *etcd.Client, p *prober, members []et
 	}
 	p.tidied = time.Now()
 	err := c.MakeRoom(ctx, members)
-	n.opt.Log.Warn("etcd was out of space: old revisions are forgotten, and their space given back", "err", err)
+	n.opt.Log.Warn("etcd ran out of space, so old revisions were compacted to free some", "err", err)
 }

@@ -35,7 +35,7 @@ func (n *Node) serveRemote(ctx context.Context, h http.Handler) (io.Closer, erro
 		return io.NopCloser(nil), nil
 	}
 	if (n.opt.APICert == "") != (n.opt.APIKey == "") {
-		return nil, errors.New("--api-cert and --api-key belong together: give both, or none")
+		return nil, errors.New("--api-cert and --api-key belong together: give both or neither")
 	}
 	if n.opt.APICert != "" {
 		if _, err := tls.LoadX509KeyPair(n.opt.APICert, n.opt.APIKey); err != nil {
@@ -54,7 +54,7 @@ func (n *Node) serveRemote(ctx context.Context, h http.Handler) (io.Closer, erro
 	n.wg.Go(func() {
 		_ = srv.ServeTLS(netutil.LimitListener(deadpeer.Listener(ln, 2*time.Minute), maxClients), "", "")
 	})
-	n.opt.Log.Info("the API and the dashboard are served", "url", "https://"+ln.Addr().String()+"/")
+	n.opt.Log.Info("serving the API and the dashboard", "url", "https://"+ln.Addr().String()+"/")
 	return srv, nil
 }
 
@@ -79,7 +79,7 @@ func (n *Node) remoteTLS() (*tls.Config, error) {
 
 // noteChange writes who asked for a change from afar.
 func (n *Node) noteChange(who api.Grant, r *http.Request) {
-	n.opt.Log.Info("asked for from afar", "by", who.String(), "role", who.Role.String(), "method", r.Method, "path", r.URL.Path, "from", r.RemoteAddr)
+	n.opt.Log.Info("remote API request", "by", who.String(), "role", who.Role.String(), "method", r.Method, "path", r.URL.Path, "from", r.RemoteAddr)
 }
 
 // asked tells of a change that somebody wanted of a VM.
@@ -154,20 +154,20 @@ func (n *Node) postAPIToken(r *http.Request) (any, error) {
 	name, life := cmp.Or(q.Name, q.Role.String()), time.Duration(q.Seconds)*time.Second
 	switch {
 	case q.Role == api.Public:
-		return nil, refuse("what may the token do? Give a role: view, operate or admin")
+		return nil, refuse("the token needs a role: choose view, operate or admin")
 	case q.NoConsole && q.Role != api.Operate:
-		return nil, refuse("no_console is for operators: who may only view has no consoles, and an admin may do everything")
+		return nil, refuse("no_console applies only to the role operate: view cannot open consoles, and admin always can")
 	case !etcd.ValidName(name):
-		return nil, refuse("%q is no name of a token: use at most 63 letters, digits, '-', '_' and '.'", name)
+		return nil, refuse("%q is not a valid token name: use at most 63 letters, digits, '-', '_' and '.'", name)
 	case q.Seconds < 0 || q.Seconds > int64(maxTokenLife/time.Second):
-		return nil, refuse("a life of %d seconds: give 1 to ten years, or nothing for a token that does not expire", q.Seconds)
+		return nil, refuse("a lifetime of %d seconds: give 1 second to ten years, or omit it for a token that does not expire", q.Seconds)
 	}
 	c, s, err := n.look(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	if len(s.Tokens) >= maxTokens {
-		return nil, refuse("there are %d tokens: revoke some first", len(s.Tokens))
+		return nil, refuse("there are already %d tokens, which is the limit: revoke some first", len(s.Tokens))
 	}
 	text, t := api.NewToken(name, q.Role, time.Now(), life)
 	t.NoConsole = q.NoConsole

@@ -102,7 +102,7 @@ func TestCheckDisk(t *testing.T) {
 		"replicated": "", "replicated,flush=one": "", testDisk: "", "nbd://h/x,reads=backup,writers=many": "", "block:/dev/sdb,io=direct": "",
 		"nbd://h/x,mode=replicated": "--disk replicated", "block:/dev/sdb,flush=both": "--disk replicated", "nbd://h/x,io=direct": "not an option",
 		"block:/dev/sdb,writers=many": "not an option", "replicated,reads=everything": "not an option", "nbd:///x": "host is missing",
-		"nbd://h/x@3": "epoch", "replicated:../../x": "can't use a file", "/srv/x.raw,mode=replicated": "give replicated",
+		"nbd://h/x@3": "epoch", "replicated:../../x": "cannot use a local file", "/srv/x.raw,mode=replicated": "give replicated",
 	} {
 		if err := checkDisk(disk); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v, want %q", disk, err, says)

@@ -40,7 +40,7 @@ func (n *Node) attachReplicated(r *http.Request, s *registry.Snapshot, v registr
 			return nil, err
 		}
 	case !detached:
-		return nil, refuse("%s is not a disk that was detached from %s: tandem disk list shows those, and replicated,size=50G makes a new one", q.Disk, v.Name)
+		return nil, refuse("%s is not a disk that was detached from %s: tandem disk list shows detached disks, and replicated,size=50G creates a new one", q.Disk, v.Name)
 	case s.Filling(v) != nil:
 		return nil, unfit(s, v)
 	}
@@ -79,7 +79,7 @@ func (n *Node) attachHost(ctx context.Context, s *registry.Snapshot, v registry.
 	default:
 		hosts = []string{n.set.Name}
 		if n.set.Witness {
-			return "", refuse("this is a witness, which keeps no disks: ask a host that runs VMs")
+			return "", refuse("this is a witness, which stores no disks: run the command on a host that runs VMs")
 		}
 	}
 	for _, h := range hosts {

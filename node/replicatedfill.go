@@ -61,7 +61,7 @@ func (n *Node) writeReplicated(vm, address string, size uint64, fill func(world.
 	}
 	defer os.Remove(f.Name())
 	if err := errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("make a file of %d MiB on %s: %w", size>>20, n.set.Name, err)
+		return fmt.Errorf("create a file of %d MiB on %s: %w", size>>20, n.set.Name, err)
 	}
 	if fill != nil {
 		if err := n.fillFile(f.Name(), fill); err != nil {
@@ -81,7 +81,7 @@ func (n *Node) fillFile(path string, fill func(world.Disk, <-chan struct{}) erro
 		return err
 	}
 	if err = fill(d, woken); err != nil && d.Fault() != "" {
-		err = fmt.Errorf("writing it on %s failed: %s", n.set.Name, d.Fault())
+		err = fmt.Errorf("writing the disk on %s failed: %s", n.set.Name, d.Fault())
 	}
 	return errors.Join(err, d.Close())
 }

@@ -32,7 +32,7 @@ func (n *Node) diskJobAt(ctx context.Context, s *registry.Snapshot, host, vm str
 	}
 	peer, _ := s.Node(host)
 	if _, can := s.Storage[host]; !can {
-		return refuse("%s has an older tandem, which can't keep replicated disks: upgrade it first", host)
+		return refuse("%s runs an older tandem, which does not support replicated disks: upgrade it first", host)
 	}
 	by := n.peerClient(peer, orderTime)
 	defer by.CloseIdleConnections()
@@ -57,7 +57,7 @@ func (n *Node) diskJobHere(ctx context.Context, vm string, job diskJob) error {
 		return missing("VM", vm)
 	}
 	if p, err := n.primaryHere(vm); err == nil && !p.DiskDir {
-		return refuse("the primary of %s was started by an older tandem, which has no replicated disks: move it with tandem migrate, then ask again", vm)
+		return refuse("the primary of %s was started by an older tandem, which does not support replicated disks: move it with tandem migrate, then try again", vm)
 	}
 	if job.Create != "" {
 		if !site.IsReplicated(job.Create) || len(holdersOf(s, job.Create)) > 0 {
@@ -142,7 +142,7 @@ func staleStartable(s *registry.Snapshot, v registry.VM, host string) error {
 	case !up:
 		return refuse("%s is down: choose a host that is up; tandem ft status %s lists the copies", host, v.Name)
 	case len(current) > 0:
-		return refuse("the copy on %s is current, so nothing need be lost: leave out --from-stale", current[0])
+		return refuse("the copy on %s is current, so the VM can start without losing data: leave out --from-stale", current[0])
 	case !s.Storage[host].VMs[v.Name].HasAll(disks):
 		return refuse("%s has no copy of some disks of %s: choose another host, or detach those disks; tandem disk list shows them", host, v.Name)
 	case !hasEnded(s, v, host, ""):
@@ -150,7 +150,7 @@ func staleStartable(s *registry.Snapshot, v registry.VM, host string) error {
 		if !mayRun(s, in.Primary) {
 			silent = in.Backup.Host
 		}
-		return refuse("%s may still be running on %s, and two copies would answer at one address. %s. If you accept that, make sure that %s is off, run 'tandem cluster dead %s', and ask again",
+		return refuse("%s may still be running on %s, and two copies would answer at one address. %s. If you accept that, make sure that %s is off, run 'tandem cluster dead %s', and try again",
 			v.Name, silent, lossOf(s, v, host), silent, silent)
 	}
 	return unfit(s, v)

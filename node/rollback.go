@@ -45,12 +45,12 @@ func (n *Node) postRestoreSnapshot(r *http.Request) (any, error) {
 	}
 	runs := on(s, v)
 	if runs && !q.Stop {
-		return nil, api.Failf(http.StatusConflict, "%s runs, and what it has written since the snapshot would be lost: stop it first, or say that it shall be stopped, with --yes", v.Name)
+		return nil, api.Failf(http.StatusConflict, "%s is running, and everything that it has written since the snapshot would be lost: stop it first, or add --yes to have it stopped", v.Name)
 	}
 	f := filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume}
 	for i, disk := range v.Spec.Disks {
 		if sharesDisk(disk) {
-			return nil, refuse("disk %d of %s is shared with other VMs, which would lose what they have on it: detach it first", i, v.Name)
+			return nil, refuse("disk %d of %s is shared with other VMs, which would lose their data on it: detach it first", i, v.Name)
 		}
 		if disk != registry.EmptyDrive && !readOnlyDisk(r.Context(), addressOf(disk)) {
 			f.Slots = append(f.Slots, i)
@@ -67,7 +67,7 @@ func (n *Node) postRestoreSnapshot(r *http.Request) (any, error) {
 func resumable(path string) error {
 	m, err := snapshot.Open(path)
 	if err != nil {
-		return refuse("the snapshot %s can't be gone on from: %w", filepath.Base(path), err)
+		return refuse("the snapshot %s cannot be resumed: %w", filepath.Base(path), err)
 	}
 	return m.Close()
 }
@@ -88,9 +88,9 @@ func (n *Node) fits(v registry.VM, f filling) (slots []int, err error) {
 		had.Close()
 		switch {
 		case disk == registry.EmptyDrive:
-			return nil, refuse("in the snapshot there was a disk of %d MiB in drive %d of %s, which is empty: put one in first, with tandem disk attach", size>>20, i, v.Name)
+			return nil, refuse("the snapshot has a disk of %d MiB in drive %d of %s, but that drive is now empty: attach a disk first with tandem disk attach", size>>20, i, v.Name)
 		case i < len(v.Spec.Sizes) && v.Spec.Sizes[i] < size:
-			return nil, refuse("disk %d of %s had %d MiB in the snapshot, and has %d: make it larger first", i, v.Name, size>>20, v.Spec.Sizes[i]>>20)
+			return nil, refuse("disk %d of %s had %d MiB in the snapshot, but now has %d MiB: grow the disk first", i, v.Name, size>>20, v.Spec.Sizes[i]>>20)
 		}
 		for _, slot := range f.Slots {
 			if slot == i {

@@ -71,12 +71,12 @@ func (n *Node) deleteSchedule(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if s.Schedule(v) == nil {
-		return nil, missing("schedule for snapshots of", v.Name)
+		return nil, missing("snapshot schedule for", v.Name)
 	}
 	if err := c.SaveSchedule(r.Context(), s, v.Name, nil); err != nil {
 		return nil, err
 	}
-	n.asked(r, c, v.Name, 0, "no more snapshots by schedule")
+	n.asked(r, c, v.Name, 0, "no more scheduled snapshots")
 	return struct{}{}, nil
 }
 
@@ -164,7 +164,7 @@ func (n *Node) keepSnapshot(ctx context.Context, v registry.VM, number uint64) {
 		return c.SaveSchedule(ctx, s, v.Name, r)
 	})
 	if c, lost := n.connected(); trouble != nil && err == nil && lost == nil {
-		n.event(ctx, c, v.Name, "trouble", 0, "the snapshot %s, by schedule: %v", snapshot.Name(number), trouble)
+		n.event(ctx, c, v.Name, "trouble", 0, "the scheduled snapshot %s: %v", snapshot.Name(number), trouble)
 	}
 }
 

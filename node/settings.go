@@ -75,7 +75,7 @@ func loadSettings(state string) (*settings, error) {
 		err = json.Unmarshal(b, s)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s can't be read (%w): restore it, or remove the folder and join anew", path, err)
+		return nil, fmt.Errorf("%s can't be read (%w): restore the file, or remove its directory and join the cluster again", path, err)
 	}
 	return s, nil
 }
@@ -189,10 +189,10 @@ func (s *settings) record() registry.Node {
 // check validates what an operator gave.
 func (s *settings) check() error {
 	if !etcd.ValidName(s.Name) {
-		return fmt.Errorf("%q is no name of a node: use at most 63 letters, digits, '-', '_' and '.'", s.Name)
+		return fmt.Errorf("%q is not a valid node name: use at most 63 letters, digits, '-', '_' and '.'", s.Name)
 	}
 	if ip := net.ParseIP(s.Address); ip == nil || ip.IsUnspecified() {
-		return fmt.Errorf("address %q: give an IP address of this host that the other hosts reach", s.Address)
+		return fmt.Errorf("address %q: give an IP address of this host that the other hosts can reach", s.Address)
 	}
 	if s.Port < 1 || s.Port > 65533 {
 		return fmt.Errorf("port %d: choose 1 to 65533", s.Port)

@@ -116,7 +116,7 @@ func (n *Node) fetchFrom(ctx context.Context, peer registry.Node, id snapshotID,
 		return err
 	}
 	if in.Header.VM != id.vm || in.Header.Snapshot != id.name {
-		return fmt.Errorf("%s sent another snapshot", peer.Name)
+		return fmt.Errorf("%s sent the wrong snapshot", peer.Name)
 	}
 	staging, err := n.stage()
 	if err != nil {
@@ -146,7 +146,7 @@ func (n *Node) stage() (string, error) {
 // clearStaging removes what an earlier daemon was receiving when it ended.
 func (n *Node) clearStaging() {
 	if err := os.RemoveAll(filepath.Join(n.opt.State, snapshotsDir, incomingDir)); err != nil {
-		n.opt.Log.Warn("parts of snapshots can't be removed", "err", err)
+		n.opt.Log.Warn("could not remove incomplete snapshots", "err", err)
 	}
 }
 

@@ -53,7 +53,7 @@ func importRequestOf(v url.Values) (q ImportRequest, err error) {
 	for key := range v {
 		switch value := v.Get(key); {
 		case !slices.Contains([]string{"name", "disk", "network", "ft", "start"}, key):
-			return q, refuse("an import has no parameter %.40q: /v1/openapi.yaml lists those it has", key)
+			return q, refuse("an import has no parameter %.40q: /v1/openapi.yaml lists the valid ones", key)
 		case (key == "ft" || key == "start") && value != "yes" && value != "no":
 			return q, refuse("%s=%.20q: choose yes or no", key, value)
 		}

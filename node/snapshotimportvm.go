@@ -133,7 +133,7 @@ func checkNewDisk(ctx context.Context, disk string) error {
 	}
 	address := addressOf(disk)
 	if !nbd.IsURL(address) {
-		return fmt.Errorf("--disk %s: give 'replicated', or the nbd:// address of a disk that its store is to make", disk)
+		return fmt.Errorf("--disk %s: give 'replicated', or the nbd:// address of a new disk in a store", disk)
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
@@ -159,7 +159,7 @@ func fitPlacement(s *registry.Snapshot, spec *registry.Spec) (warnings []string)
 		}
 		unknown := !slices.ContainsFunc(s.Nodes, func(h registry.Node) bool { return slices.Contains(h.Labels, label) })
 		if unknown {
-			warnings = append(warnings, fmt.Sprintf("no host has the label %.80q, so the VM does not ask for it", label))
+			warnings = append(warnings, fmt.Sprintf("no host has the label %.80q, so the VM does not require it", label))
 		}
 		return unknown
 	})

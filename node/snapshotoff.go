@@ -26,7 +26,7 @@ func (n *Node) snapshotOff(ctx context.Context, s *registry.Snapshot, v registry
 		return n.diskJobAt(ctx, s, host, v.Name, diskJob{Snapshot: number})
 	}
 	if !n.keeping.begin(v.Name) {
-		return refuse("a snapshot of %s is being taken: wait for that one", v.Name)
+		return refuse("a snapshot of %s is already being taken: wait until it is complete", v.Name)
 	}
 	if err := n.shelve(v.Name); err != nil {
 		n.keeping.end(v.Name)
@@ -70,7 +70,7 @@ func (n *Node) keepDisks(ctx context.Context, s *registry.Snapshot, v registry.V
 	return snapshot.KeepDisks(n.snapshotsOf(v.Name), number, slots, open, func() error {
 		return n.retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
 			if s.Claims[v.Name].Epoch != began {
-				return refuse("%s was started while its disks were copied: ask again", v.Name)
+				return refuse("%s was started while its disks were being copied: try again", v.Name)
 			}
 			return nil
 		})

@@ -22,7 +22,7 @@ func (n *Node) putTemplate(r *http.Request) (any, error) {
 	var t *registry.Template
 	if q.Template {
 		if on(s, v) || there(instanceOf(s, v).Primary) {
-			return nil, refuse("%s runs: shut it down first, with tandem shutdown %s; a template stays off", v.Name, v.Name)
+			return nil, refuse("%s is running, and a template must be off: shut it down first with tandem shutdown %s", v.Name, v.Name)
 		}
 		if f := s.Filling(v); f != nil {
 			return nil, unfit(s, v)

@@ -68,7 +68,7 @@ func (n *Node) authority(t registry.Trust) (*certs.CA, error) {
 			}
 		}
 	}
-	return nil, errors.New("this host has not got the CA's key: ask another one, or again in a moment; if the host that made it is lost, run tandem cluster certificates rotate")
+	return nil, errors.New("this host does not have the CA's key: use another host, or try again in a moment; if the host that created the CA is lost, run tandem cluster certificates rotate")
 }
 
 // issue makes a certificate for a host, and adds what else that needs.
@@ -114,7 +114,7 @@ func (n *Node) certify(ctx context.Context, set *settings, t registry.Trust, pee
 		err = n.share(set)
 	}
 	if err != nil {
-		return fmt.Errorf("this host gets no new certificate: %w", err)
+		return fmt.Errorf("could not renew this host's certificate: %w", err)
 	}
 	n.opt.Log.Info("this host has a new certificate")
 	return nil
@@ -160,7 +160,7 @@ func (n *Node) newest() *registry.Snapshot {
 // admitted is the host that a connection comes from. Its key says so, whatever its
 // certificate is.
 func (n *Node) admitted(s *tls.ConnectionState) (registry.Node, error) {
-	refused := api.Failf(http.StatusForbidden, "this is for hosts of the cluster only")
+	refused := api.Failf(http.StatusForbidden, "only hosts of the cluster may make this request")
 	if s == nil || len(s.PeerCertificates) == 0 {
 		return registry.Node{}, refused
 	}

@@ -62,7 +62,7 @@ func (v votes) String() string {
 		return v.refusal()
 	}
 	if v.external {
-		return "etcd is an external one"
+		return "the cluster uses an external etcd"
 	}
 	var silent []string
 	for _, name := range slices.Sorted(maps.Keys(v.up)) {
@@ -70,7 +70,7 @@ func (v votes) String() string {
 			silent = append(silent, name)
 		}
 	}
-	text := fmt.Sprintf("%d of %d etcd members with a vote are heard", len(v.up)-len(silent), len(v.up))
+	text := fmt.Sprintf("%d of %d voting etcd members are reachable", len(v.up)-len(silent), len(v.up))
 	if len(silent) > 0 {
 		text += ", not " + strings.Join(silent, " and ")
 	}
@@ -78,7 +78,7 @@ func (v votes) String() string {
 	case len(silent) > 1:
 		text += ": bring them back"
 	case len(silent) > 0:
-		text += ": bring that back, or replace it"
+		text += ": bring that host back, or replace it"
 	case len(v.up) < arbiterVoters:
 		text += ": add a host or a witness"
 	}
@@ -90,11 +90,11 @@ func (v votes) refusal() string {
 	text := v.refuses.Error() + ", so no copy could claim its VM"
 	switch {
 	case !errors.Is(v.refuses, etcd.ErrFull):
-		return text + ": let this cluster's hosts write there"
+		return text + ": give this cluster's hosts write permission in etcd"
 	case v.external:
 		return text + ": compact and defragment it, or raise its quota, then run etcdctl alarm disarm"
 	}
-	return text + ": room is made by itself within a minute; if not, its leader's daemon says what is in the way"
+	return text + ": space is freed automatically within a minute; if not, see the diagnostics of the daemon on etcd's leader"
 }
 
 func (v votes) trouble() error {
@@ -110,9 +110,9 @@ func (v votes) explain(err error) error {
 	case !errors.Is(err, etcd.ErrSilent):
 		return err
 	case v.external:
-		return fmt.Errorf("%w: see that it runs and that this host reaches it; VMs run on meanwhile", etcd.ErrSilent)
+		return fmt.Errorf("%w: check that etcd is running and that this host can reach it; VMs keep running meanwhile", etcd.ErrSilent)
 	}
-	return fmt.Errorf("%w: %s; VMs run on meanwhile", etcd.ErrSilent, v)
+	return fmt.Errorf("%w: %s; VMs keep running meanwhile", etcd.ErrSilent, v)
 }
 
 // endangered reports a VM that could not go on if the host of one of its copies were

@@ -57,7 +57,7 @@ func (s *Snapshot) Filling(v VM) *Filling {
 	node, member := s.Node(f.Node)
 	a, heard := s.Alive[f.Node]
 	if f.Over == "" && (!member || node.Dead != "" || heard && a.Boot != f.Boot) {
-		f.Over = "the daemon of " + f.Node + " has ended meanwhile"
+		f.Over = "the daemon on " + f.Node + " stopped before it had finished"
 	}
 	return &f
 }

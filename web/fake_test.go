@@ -81,7 +81,7 @@ func (f *fake) state() {
 	f.vms = []object{
 		vm("web", true, true, true, "protected", "", 3, copyOf("host2", "running"), copyOf("host3", "protected")),
 		vm("db", true, true, false, "not protected: starting", "", 1, copyOf("host1", "running"), copyOf("host2", "cloning")),
-		vm("mail", true, true, false, "not protected: needs backup", "no host fits: 2 with too little memory, 1 being evacuated", 5, copyOf("host3", "running"), nil),
+		vm("mail", true, true, false, "not protected: needs backup", "no host is suitable: 2 with too little memory, 1 being evacuated", 5, copyOf("host3", "running"), nil),
 		vm("batch", true, false, false, "not protected: disabled", "", 1, copyOf("host1", "running"), nil),
 		vm("<b>old</b>", false, true, false, "not protected: not running", "", 2, nil, nil),
 	}

@@ -72,7 +72,7 @@ func Handler() http.Handler {
 			return
 		case r.Method != http.MethodGet && r.Method != http.MethodHead:
 			head.Set("Allow", "GET, HEAD")
-			http.Error(w, "this is a page", http.StatusMethodNotAllowed)
+			http.Error(w, "pages accept only GET and HEAD", http.StatusMethodNotAllowed)
 			return
 		}
 		head.Set("Cache-Control", "no-cache") // asked for by its tag each time: a new daemon may have a new one

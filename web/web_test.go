@@ -148,7 +148,7 @@ func dashboard(t *testing.T, b *browser) {
 			continue
 		}
 		b.click(fmt.Sprintf("#range-%d", i))
-		b.until(fmt.Sprintf("document.querySelectorAll('.plot.cpu .line').length == %d && /protected for 99.90 %%, .* answered for 100 %%/.test(document.querySelector('.figures-of').textContent)", parts))
+		b.until(fmt.Sprintf("document.querySelectorAll('.plot.cpu .line').length == %d && /protected for 99.90 %% of its running time, .* answered for 100 %%/.test(document.querySelector('.figures-of').textContent)", parts))
 		b.shot(fmt.Sprintf("range-%d", i))
 	}
 	b.click("#range-0")
@@ -181,10 +181,10 @@ func dashboard(t *testing.T, b *browser) {
 	b.click("#do-move")
 	b.eval("document.querySelector('#ask-to').value = 'host3'")
 	b.click("#ask-yes")
-	b.until("/on its way|is to move to host3/.test(document.querySelector('#toasts').textContent)")
+	b.until("/is moving to host3/.test(document.querySelector('#toasts').textContent)")
 	b.click("#do-shutdown")
 	b.click("#ask-yes")
-	b.until("/power button of web is pressed/.test(document.querySelector('#toasts').textContent)")
+	b.until("/web was asked to shut down/.test(document.querySelector('#toasts').textContent)")
 	want := append(disks(b), `PATCH /v1/nodes/host1 {"evacuation":"evacuate"}`)
 	b.key("g")
 	b.click("#evacuate-host1")
@@ -255,7 +255,7 @@ func admin(t *testing.T, b *browser) {
 	b.until("location.hash == '#/vm/shop'")
 	b.eval("location.hash = '#/vm/web'")
 	b.click("[id=back-1]") // which pulls the plug, and says so
-	b.until("/since is lost/.test(document.querySelector('dialog').textContent)")
+	b.until("/since the snapshot is lost/.test(document.querySelector('dialog').textContent)")
 	b.click("#ask-yes")
 	b.until("!document.querySelector('dialog')")
 	b.click("[id=clone-1]")
@@ -277,7 +277,7 @@ func admin(t *testing.T, b *browser) {
 	b.until("!document.querySelector('dialog')")
 	b.click("[id=delete-1]")
 	b.click("#ask-yes")
-	b.until("/snapshot 1 is deleted/.test(document.querySelector('#toasts').textContent)")
+	b.until("/snapshot 1 was deleted/.test(document.querySelector('#toasts').textContent)")
 	b.click("#do-delete")
 	b.click("#ask-yes")
 	b.until("location.hash == '#/'")
@@ -286,7 +286,7 @@ func admin(t *testing.T, b *browser) {
 	b.until("document.querySelector('#ask-off').matches(':invalid')")
 	b.click("#ask-off")
 	b.click("#ask-yes")
-	b.until("/host3 is removed/.test(document.querySelector('#toasts').textContent)")
+	b.until("/host3 was removed/.test(document.querySelector('#toasts').textContent)")
 	spec := `"image":"debian","cpus":1,"memory":1073741824,"disks":["nbd://10.0.0.9/shop","empty","empty"],"disk_sizes":[8589934592],"network":"switch:10.0.0.9:7077","service_port":5432}}`
 	if want := []string{`POST /v1/vms {"name":"web","ft":true,"start":true,"spec":{` + spec, `POST /v1/vms {"name":"shop","ft":true,"start":true,"spec":{` + spec,
 		`POST /v1/vms/web/snapshots/1/restore {"stop":true,"start":true}`, `POST /v1/vms/web/clone {"name":"trial","start":true,"snapshot":"1"}`,

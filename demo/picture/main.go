@@ -49,7 +49,7 @@ var marks = []struct {
 }{
 	{regexp.MustCompile(`^\s*[0-9.]+s\b|^\s*\+\s*[0-9.]+ ms`), "muted"},
 	{regexp.MustCompile(`KILL -9|the primary, process \d+`), "bad"},
-	{regexp.MustCompile(`\b0 lost, 0 reconnects|protected:|this copy is the VM now`), "good"},
+	{regexp.MustCompile(`\b0 lost, 0 reconnects|protected:|this copy is now the primary`), "good"},
 }
 
 func main() {

@@ -60,15 +60,15 @@ works() {
 for n in 1 2 3; do host $n; done
 node 1 /dev/sda
 node 2 /dev/sdb
-logged 'in no cluster yet' 1
-logged 'in no cluster yet' 2
+logged 'not in a cluster yet' 1
+logged 'not in a cluster yet' 2
 at "two daemons"
 token=$(on 1 cluster init --name h1 --address 10.9.0.1) || fail "no cluster: $token"
 at "a cluster"
 on 2 cluster join "$token" --name h2 --address 10.9.0.2 || fail "h2 can't join"
 at "two members"
 ip netns exec h3 "$here/tandem" witness --state h3/state --run h3/run --token "$token" --name w --address 10.9.0.3 >h3.log 2>&1 &
-logged '3 of 3 etcd members' 1
+logged '3 of 3 voting etcd members' 1
 at "three members"
 on 1 create web --firmware "$here/calm-guest" --memory 2M --disk block:/dev/san --ft --start --host h1 --timeout 5s || fail "no VM"
 at "a VM"

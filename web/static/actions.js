@@ -52,7 +52,7 @@ export function confirming(method, path, bodyOf) {
     } catch (e) {
       if (!e.message.endsWith(mark)) throw e;
       warned = text;
-      throw new Error(e.message.slice(0, -mark.length) + ". Press the button again to go ahead.");
+      throw new Error(e.message.slice(0, -mark.length) + ". Press the button again to confirm.");
     }
   };
 }
@@ -78,42 +78,42 @@ export function button(id, label, role, act, props = {}) {
 const change = (v, q, what) => run(what, "PATCH", vmPath(v.name), q);
 
 async function stop(v) {
-  if (await confirm({ title: `Stop ${v.name}?`, bad: true, yes: "Pull the plug",
-    text: ["Both copies end at once, as when the plug is pulled: the guest is not asked, and what it has not written is lost.", "Shut down asks it first."] }))
+  if (await confirm({ title: `Stop ${v.name}?`, bad: true, yes: "Stop the VM",
+    text: ["The VM is powered off immediately, as in a power cut. Data that the guest has not written to disk is lost.", "To let the guest stop cleanly, use Shut down instead."] }))
     change(v, { power: false }, `${v.name} is being stopped`);
 }
 
 async function shutdown(v) {
-  if (await confirm({ title: `Shut down ${v.name}?`, yes: "Press the power button", text: ["The guest ends its programs and powers off, and both copies end with it. One that does not answer runs on: Stop pulls its plug."] }))
-    run(`the power button of ${v.name} is pressed`, "POST", vmPath(v.name, "/shutdown"));
+  if (await confirm({ title: `Shut down ${v.name}?`, yes: "Shut down", text: ["This presses the VM's power button, which asks the guest to stop its programs and power off. If the guest ignores the button, use Stop."] }))
+    run(`${v.name} was asked to shut down`, "POST", vmPath(v.name, "/shutdown"));
 }
 
 async function reset(v) {
-  if (await confirm({ title: `Reset ${v.name}?`, bad: true, yes: "Press reset", text: ["The guest boots anew at once, and what it has not written is lost."] }))
-    run(`${v.name} is reset`, "POST", vmPath(v.name, "/reset"));
+  if (await confirm({ title: `Reset ${v.name}?`, bad: true, yes: "Reset the VM", text: ["The guest reboots immediately. Data that it has not written to disk is lost."] }))
+    run(`${v.name} was reset`, "POST", vmPath(v.name, "/reset"));
 }
 
 async function unprotect(v) {
-  if (await confirm({ title: `Disable FT of ${v.name}?`, bad: true, yes: "Disable FT", text: ["Its backup ends, and no other is made: the loss of the primary's host is then the loss of the VM, until it is started from its disk."] }))
-    change(v, { ft: false }, `FT of ${v.name} is disabled`);
+  if (await confirm({ title: `Disable fault tolerance for ${v.name}?`, bad: true, yes: "Disable FT", text: ["The backup is stopped and not replaced. If the primary's host then fails, the VM goes down and has to boot again from its disks."] }))
+    change(v, { ft: false }, `FT is disabled for ${v.name}`);
 }
 
 async function fail(v) {
   if (await confirm({ title: `Test the failover of ${v.name}?`, bad: true, yes: "Kill the primary",
-    text: [`The primary on ${v.primary?.node} is killed, as by kill -9, and the backup on ${v.backup?.node} goes on.`, "Connections stay open. The VM is not protected until a new backup is made, which takes some seconds."] }))
-    run(`the primary of ${v.name} is killed`, "POST", vmPath(v.name, "/test-failover"));
+    text: [`The primary on ${v.primary?.node} is killed, as by kill -9, and the backup on ${v.backup?.node} takes over.`, "Connections stay open. The VM is unprotected until it has a new backup, which takes a few seconds."] }))
+    run(`the primary of ${v.name} was killed`, "POST", vmPath(v.name, "/test-failover"));
 }
 
 async function move(v) {
   const fit = [...state.nodes.values()].filter((n) => n.state === "up" && !n.evacuation && !n.cordoned && !n.witness && n.name !== v.primary?.node);
-  if (!fit.length) return toast("there is no other host that takes copies", true);
+  if (!fit.length) return toast("no other host is available to run this VM", true);
   const q = await confirm({ title: `Migrate ${v.name}`, yes: "Migrate",
-    text: ["Connections stay open. To a host without a copy the backup is moved first; the VM is not protected while that is made."],
+    text: ["This is a live migration: connections stay open. Unless the target host already has the backup, the VM is copied there first, and is unprotected during the copy."],
     fields: [
-      h("label", {}, "Copy", h("select", { name: "role", id: "ask-role" }, h("option", { value: "primary" }, "primary"), v.ft && h("option", { value: "backup" }, "backup"))),
+      h("label", {}, "Copy to move", h("select", { name: "role", id: "ask-role" }, h("option", { value: "primary" }, "primary"), v.ft && h("option", { value: "backup" }, "backup"))),
       h("label", {}, "To host", h("select", { name: "to", id: "ask-to" }, fit.map((n) => h("option", { value: n.name }, n.name + (n.name === v.backup?.node ? " (has the backup)" : ""))))),
     ] });
-  if (q) run(`the ${q.role} of ${v.name} is to move to ${q.to}`, "POST", vmPath(v.name, "/move"), q);
+  if (q) run(`the ${q.role} of ${v.name} is moving to ${q.to}`, "POST", vmPath(v.name, "/move"), q);
 }
 
 export const isReplicated = (disk) => /^replicated(:|,|$)/.test(disk);
@@ -121,7 +121,7 @@ export const isReplicated = (disk) => /^replicated(:|,|$)/.test(disk);
 async function remove(v) {
   const replicated = v.spec.disks?.some(isReplicated);
   if (await confirm({ title: `Delete ${v.name}?`, bad: true, yes: "Delete the VM",
-    text: ["The VM stops at once, and the cluster forgets it and its history.",
+    text: ["The VM is stopped immediately, and its definition and history are deleted.",
       replicated ? "Its snapshots and shared disks are kept. Its replicated disks stay on the hosts, unless you delete them too." : "Its disks and snapshots are kept."],
     fields: replicated ? [h("label", { class: "check" }, h("input", { type: "checkbox", name: "disks", id: "ask-disks" }), "also delete its replicated disks, with all their data")] : [],
     act: (q) => ask("DELETE", vmPath(v.name, q.disks ? "?disks=delete" : "")) })) location.hash = "#/";
@@ -130,29 +130,29 @@ async function remove(v) {
 async function size(v) {
   const mib = 2 ** 20;
   await confirm({ title: `CPUs and memory of ${v.name}`, yes: "Save",
-    text: ["They hold from its next start on: shut it down and start it; a reboot of the guest is none."],
+    text: ["Changes take effect when you shut the VM down and start it again. Rebooting the guest is not enough."],
     fields: [h("label", {}, "CPUs", h("input", { type: "number", name: "cpus", id: "ask-cpus", min: 1, max: 64, required: true, value: v.spec.cpus })),
       h("label", {}, "Memory in MiB", h("input", { type: "number", name: "memory", id: "ask-memory", min: 16, required: true, value: v.spec.memory / mib }))],
     act: confirming("PATCH", vmPath(v.name), (q) => ({ cpus: Number(q.cpus), memory: Math.round(q.memory * mib) })) });
 }
 
-export const sizeButton = (v) => button("do-size", "Size …", "operate", () => size(v));
+export const sizeButton = (v) => button("do-size", "CPUs and memory …", "operate", () => size(v));
 
 async function service(v) {
-  await confirm({ title: `Service of ${v.name}`, yes: "Save",
-    text: ["The hosts look every few seconds whether somebody takes connections at this TCP port of the guest, and show it here."],
+  await confirm({ title: `Service check for ${v.name}`, yes: "Save",
+    text: ["Every few seconds tandem checks whether the guest accepts connections on this TCP port, and shows the result here. Leave the field empty to turn the check off."],
     fields: [h("label", {}, "Port", h("input", { type: "number", name: "port", id: "ask-port", min: 1, max: 65535, placeholder: "none", value: v.spec.service_port || undefined }))],
     act: (q) => ask("PATCH", vmPath(v.name), { service_port: Number(q.port) }) });
 }
 
-export const serviceButton = (v) => v.spec.network && v.spec.network !== "none" && button("do-service", "Service …", "operate", () => service(v));
+export const serviceButton = (v) => v.spec.network && v.spec.network !== "none" && button("do-service", "Service check …", "operate", () => service(v));
 
 // vmActions are the buttons of a VM.
 export function vmActions(v, clone) {
   const running = v.primary?.state === "running", copies = button("do-clone", "Clone …", "admin", () => clone(v), v.template ? { class: "main" } : {});
   const off = !v.power && !v.primary;
-  const mark = button("do-template", v.template ? "Make it a VM again" : "Make a template", "admin", () =>
-    run(v.template ? `${v.name} can be started again` : `${v.name} is a template: others are cloned from it`, "PUT", vmPath(v.name, "/template"), { template: !v.template }));
+  const mark = button("do-template", v.template ? "Convert to VM" : "Convert to template", "admin", () =>
+    run(v.template ? `${v.name} can be started again` : `${v.name} is now a template that you can clone`, "PUT", vmPath(v.name, "/template"), { template: !v.template }));
   if (v.template) return [copies, mark, button("do-delete", "Delete …", "admin", () => remove(v), { class: "hurts" })];
   const list = [
     v.power && v.primary?.state !== "powered off"
@@ -161,7 +161,7 @@ export function vmActions(v, clone) {
     running && v.power && button("do-shutdown", "Shut down", "operate", () => shutdown(v), { class: "hurts" }),
     running && button("do-reset", "Reset", "operate", () => reset(v), { class: "hurts" }),
     v.ft ? button("do-ft", "Disable FT", "operate", () => unprotect(v), { class: "hurts" })
-         : button("do-ft", "Enable FT", "operate", () => change(v, { ft: true }, `FT of ${v.name} is enabled`)),
+         : button("do-ft", "Enable FT", "operate", () => change(v, { ft: true }, `FT is enabled for ${v.name}`)),
     running && button("do-move", "Migrate …", "operate", () => move(v)),
     v.protected && button("do-fail", "Test failover", "operate", () => fail(v), { class: "hurts" }),
     v.spec.disks?.length > 0 && copies, off && mark,
@@ -172,8 +172,8 @@ export function vmActions(v, clone) {
 
 async function evacuate(n) {
   const q = await confirm({ title: `Evacuate ${n.name}?`, yes: "Evacuate",
-    text: [`Its ${n.primaries} primaries and ${n.backups} backups move to other hosts, and it takes no more copies until it is restored.`],
-    fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "even if VMs lose their protection by it")] });
+    text: [`Its ${n.primaries} primaries and ${n.backups} backups move to other hosts, and the host gets no new copies until you restore it.`],
+    fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "even if VMs lose their protection as a result")] });
   if (q) run(`${n.name} is being evacuated`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: q.force ? "force" : "evacuate" });
 }
 
@@ -182,13 +182,13 @@ async function evacuate(n) {
 async function bury(n) {
   const path = "/nodes/" + encodeURIComponent(n.name);
   const q = await confirm({ title: `Remove ${n.name} from the cluster?`, bad: true, yes: "Remove the host",
-    text: ["It can't come back but by joining anew. The other hosts get new certificates.", "If it should still run, its VMs would run twice: switch it off first."],
-    fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "off", id: "ask-off", required: true }), `${n.name} is switched off, and stays so`)],
+    text: ["To come back, the host will have to join the cluster again. The other hosts get new certificates.", "Switch the host off first. If it is still running, its VMs could run twice (split brain)."],
+    fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "off", id: "ask-off", required: true }), `${n.name} is switched off and will stay off`)],
     act: async () => {
       if (!n.dead) await ask("PATCH", path, { dead: true });
       await ask("DELETE", path);
     } });
-  if (q) toast(`${n.name} is removed`);
+  if (q) toast(`${n.name} was removed`);
 }
 
 // nodeActions are the buttons of a host.
@@ -197,7 +197,7 @@ export function nodeActions(n) {
   const list = [gone && button("remove-" + n.name, "Remove …", "admin", () => bury(n), { class: "hurts" })];
   if (!n.witness)
     list.push(n.evacuation || n.cordoned
-      ? button("restore-" + n.name, "Restore", "operate", () => run(`${n.name} takes copies again`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: "", cordoned: false }))
+      ? button("restore-" + n.name, "Restore", "operate", () => run(`${n.name} can run VMs again`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: "", cordoned: false }))
       : button("evacuate-" + n.name, "Evacuate …", "operate", () => evacuate(n)));
   return list.filter(Boolean);
 }

@@ -10,11 +10,11 @@ const piece = 4096; // of what is pasted
 
 export function openConsole(name, closed) {
   const page = h("div", { class: "page" });
-  const typed = h("textarea", { class: "typed", id: "typed", rows: 1, autocapitalize: "off", autocomplete: "off", autocorrect: "off", spellcheck: "false", "aria-label": `Console of ${name}: what is typed goes to the guest. Shift and Escape leave it.` });
+  const typed = h("textarea", { class: "typed", id: "typed", rows: 1, autocapitalize: "off", autocomplete: "off", autocorrect: "off", spellcheck: "false", "aria-label": `Console of ${name}: keystrokes go to the guest. Press Shift+Escape to leave.` });
   const box = h("div", { class: "terminal", onclick: () => getSelection().isCollapsed && typed.focus({ preventScroll: true }) }, page, typed);
   const word = h("span", { class: "muted" });
   const element = h("div", { class: "console" }, box,
-    h("p", { class: "bar" }, word, h("span", { class: "muted hint" }, "Shift+Esc leaves the keyboard · Ctrl+Shift+C copies"),
+    h("p", { class: "bar" }, word, h("span", { class: "muted hint" }, "Shift+Esc releases the keyboard · Ctrl+Shift+C copies"),
       h("button", { type: "button", id: "console-close", onclick: () => stop() }, "Close")));
   const text = new TextEncoder();
   function send(s) {
@@ -31,18 +31,18 @@ export function openConsole(name, closed) {
 
   function join() {
     if (over) return;
-    say(before ? "looking for the VM …" : "joining …");
+    say(before ? "reconnecting …" : "connecting …");
     const s = (socket = new WebSocket((location.protocol === "https:" ? "wss://" : "ws://") + location.host + "/v1" + vmPath(name, "/console") + (before ? "?recent=no" : "")));
     s.binaryType = "arraybuffer";
     s.onopen = () => {
       before = true;
-      say("joined");
+      say("connected");
     };
     s.onmessage = (e) => screen.write(new Uint8Array(e.data));
     s.onclose = () => {
       if (over) return;
       const runs = state.vms.get(name)?.primary?.state === "running";
-      say(runs ? "the primary is gone, or can't be reached; looking for the VM …" : "the VM does not run");
+      say(runs ? "the primary is gone or unreachable; reconnecting …" : "the VM is not running");
       setTimeout(join, runs ? again : later);
     };
   }

@@ -25,9 +25,9 @@ async function create() {
       name(),
       field("Image", "image", { required: true, placeholder: "debian" }, specs.map((s) => s.image).filter(Boolean)),
       choice("Disk", "new-storage", "storage", [
-        ["replicated", "replicated: a copy on each host", size("new-replicated-size", "Size in GiB", "as the image")],
+        ["replicated", "replicated: a copy on each host", size("new-replicated-size", "Size in GiB", "same as the image")],
         ["shared", "shared: on a store or a device", field("Address", "disk", { required: true, pattern: "(nbds?://|block:)[^,]+", placeholder: "nbd://10.0.0.9/web" }),
-          size("new-size", "Size in GiB, to create it", "it exists"), singlePointNote("store")],
+          size("new-size", "Size in GiB, for a new disk", "use the existing disk"), singlePointNote("store")],
         ["none", "none"]]),
       choice("Network", "new-link", "link", [
         ["bridge", "a bridge on each host", h("label", {}, "Bridge", h("input", { name: "bridge", id: "new-bridge", required: true, maxlength: 15, pattern: "[^,\\/:\\s]+", value: bridges.at(-1) || "br0" }))],
@@ -35,8 +35,8 @@ async function create() {
         ["none", "none"]]),
       number("CPUs", "cpus", { min: 1, max: 64, value: 1 }),
       number("Memory in MiB", "memory", { min: 16, value: 1024 }),
-      h("label", {}, "TCP port of its service", h("input", { type: "number", name: "port", id: "new-port", min: 1, max: 65535, placeholder: "none" })),
-      check("keep a backup on another host (FT)", "ft", true), check("start it now", "start", true),
+      h("label", {}, "TCP port to monitor", h("input", { type: "number", name: "port", id: "new-port", min: 1, max: 65535, placeholder: "none" })),
+      check("keep a backup on another host (FT)", "ft", true), check("start the VM now", "start", true),
     ],
     act: (q) => ask("POST", "/vms", { name: q.name.trim(), ft: !!q.ft, start: !!q.start, spec: specOf(q) }) });
   if (q) location.hash = "#/vm/" + encodeURIComponent(q.name.trim());
@@ -64,8 +64,8 @@ function specOf(q) {
 // clone makes a VM whose disks hold what those of another do now, or did in a snapshot.
 export async function clone(v, snapshot) {
   const q = await confirm({ title: `Clone ${v.name}`, yes: "Clone",
-    text: [snapshot ? "The new VM starts with the disks of that snapshot." : "The new VM gets copies of the disks as they are now; this one runs on.", "It has a network address of its own, and the same host name until its guest gets another."],
-    fields: [name(), check("start it when its disks are whole", "start", true)],
+    text: [snapshot ? "The new VM starts with the disks of that snapshot." : "The new VM gets copies of the disks as they are now. The original VM is not interrupted.", "The new VM has its own MAC address, but keeps the same host name until you change it in the guest."],
+    fields: [name(), check("start the new VM when its disks are copied", "start", true)],
     act: (q) => ask("POST", vmPath(v.name, "/clone"), { name: q.name.trim(), start: !!q.start, ...(snapshot && { snapshot }) }) });
   if (q) location.hash = "#/vm/" + encodeURIComponent(q.name.trim());
 }

@@ -17,7 +17,7 @@ async function attach(v, slot) {
   const q = await confirm({ title: `Attach a disk to ${v.name}`, yes: "Attach", text: ["A running guest sees the disk at once."],
     fields: [choice("Disk", "ask-storage", "storage", [
       ["replicated", "new and replicated on each host", number("Size in GiB", { min: 0.01, step: "any", value: 10 })],
-      ["shared", "an export of a store", address(), singlePointNote("store")]])] });
+      ["shared", "a shared disk on a store", address(), singlePointNote("store")]])] });
   if (!q) return;
   const request = q.storage === "replicated" ? { disk: "replicated", bytes: diskBytes(q.size), slot } : { disk: q.disk, slot };
   run(`disk ${slot} of ${v.name} is attached`, "POST", vmPath(v.name, "/attach"), request);
@@ -25,14 +25,14 @@ async function attach(v, slot) {
 
 async function detach(v, slot) {
   if (await confirm({ title: `Detach disk ${slot} of ${v.name}?`, bad: true, yes: "Detach",
-    text: [place(v.spec.disks[slot]), "Unmount it in the guest first: what the guest has not written is lost to its file systems. The data stay where they are, and the drive stays, empty."] }))
+    text: [place(v.spec.disks[slot]), "Unmount the disk in the guest first, or unwritten data will be lost. The data on the disk is kept, and its drive remains in the VM, empty."] }))
     run(`disk ${slot} of ${v.name} is detached`, "POST", vmPath(v.name, "/detach"), { slot });
 }
 
 async function resize(v, slot) {
   const now = (v.spec.disk_sizes?.[slot] || 0) / gib;
   const q = await confirm({ title: `Resize disk ${slot} of ${v.name}`, yes: "Resize",
-    text: [now ? `It has ${bytes(now * gib)}, and can't become smaller.` : "It can't become smaller.", "File systems grow by the guest's own tools afterwards, resize2fs for instance."],
+    text: [now ? `The disk has ${bytes(now * gib)} now, and cannot shrink.` : "A disk cannot shrink.", "Afterwards, grow the file systems in the guest, for example with resize2fs."],
     fields: [number("New size in GiB", { min: now || 1, step: "any", value: now ? Math.ceil(now * 2) : undefined })] });
   if (q) run(`disk ${slot} of ${v.name} has ${q.size} GiB`, "POST", vmPath(v.name, "/resize"), { slot, bytes: diskBytes(q.size) });
 }
@@ -42,20 +42,20 @@ async function move(v, slot, begun) {
     text: ["The disk is copied while the guest uses it."],
     fields: [choice("Move to", "ask-storage", "storage", [
       !isReplicated(v.spec.disks[slot]) && ["replicated", "a replicated disk on each host"],
-      ["shared", "an export of a store", address(), h("p", { class: "note bad small" }, "What is on that export now is overwritten."), singlePointNote("store")]].filter(Boolean))] });
+      ["shared", "a shared disk on a store", address(), h("p", { class: "note bad small" }, "All data on the target disk will be overwritten."), singlePointNote("store")]].filter(Boolean))] });
   if (q && (await run(`disk ${slot} of ${v.name} is being copied`, "POST", vmPath(v.name, "/disk-move"), { slot, disk: q.disk || "replicated" }))) begun();
 }
 
 async function memory(v) {
   const all = v.spec.memory / mib;
-  const q = await confirm({ title: `Memory of ${v.name}`, yes: "Ask the guest",
-    text: [`It was made with ${bytes(v.spec.memory)}. The guest gives back the rest as far as it can do without, and takes it again when more is granted.`],
-    fields: [number("To use, in MiB", { min: Math.min(64, all), max: all, value: (v.spec.memory_target || v.spec.memory) / mib })],
+  const q = await confirm({ title: `Reclaim memory from ${v.name}`, yes: "Set the target",
+    text: [`The VM has ${bytes(v.spec.memory)}. The guest's balloon driver returns as much as it can spare, down to the target, and takes memory back when you raise the target.`],
+    fields: [number("Target in MiB", { min: Math.min(64, all), max: all, value: (v.spec.memory_target || v.spec.memory) / mib })],
     act: confirming("POST", vmPath(v.name, "/memory"), (q) => ({ bytes: Math.round(q.size * mib) })) });
-  if (q) toast(`${v.name} is asked to run in ${q.size} MiB`);
+  if (q) toast(`${v.name} was asked to use only ${q.size} MiB`);
 }
 
-export const memoryButton = (v) => button("do-memory", "Memory …", "operate", () => memory(v));
+export const memoryButton = (v) => button("do-memory", "Reclaim memory …", "operate", () => memory(v));
 
 // disksCard shows the drives. A move under way is followed from when it is known of.
 export function disksCard(name) {
@@ -95,7 +95,7 @@ export function disksCard(name) {
 
   function draw() {
     const v = state.vms.get(name), list = v?.spec.disks || [];
-    put(root, list.length ? list.map((d, i) => row(v, d, i)) : h("li", { class: "muted" }, "It has no drives."));
+    put(root, list.length ? list.map((d, i) => row(v, d, i)) : h("li", { class: "muted" }, "This VM has no drives."));
   }
   // Somebody may have begun one before this page was opened.
   const look = (events) => !going && events.slice(-20).some((e) => e.kind === "asked" && /\bmove disk \d/.test(e.text)) && follow();

@@ -104,21 +104,21 @@ function line({ reigns, guarded, outages, incidents }, hosts, now) {
   const marks = incidents.filter((i) => i.kind !== "start" && i.kind !== "outage").map((i) => svg("g", { class: "incident " + i.kind.replace(" ", "-") },
     svg("title", {}, `${i.kind}, ${when(new Date(i.t))}`),
     svg("line", { x1: x(i.t), x2: x(i.t), y1: 2, y2: 64 }), svg("path", { d: `M${x(i.t)} 62l5 9h-10z` })));
-  return svg("svg", { class: "timeline", viewBox: `0 0 ${W} 96`, role: "img", "aria-label": "Which copy was the VM, when it was protected, outages, failovers and planned moves" },
+  return svg("svg", { class: "timeline", viewBox: `0 0 ${W} 96`, role: "img", "aria-label": "Timeline of the primary's hosts, protection, outages, failovers and planned moves" },
     ticks, svg("rect", { class: "bare", x: 4, y: lane + 4, width: W - 8, height: 10, rx: 2 }), safe, down, spans, marks);
 }
 
-const names = { outage: "Outage", failover: "Failover", tested: "Failover, as a test", moved: "Moved, as planned", "backup lost": "Backup lost", restarted: "Restarted from disk", diverged: "Diverged", start: "Went live" };
+const names = { outage: "Outage", failover: "Failover", tested: "Test failover", moved: "Planned move", "backup lost": "Backup lost", restarted: "Restarted from disk", diverged: "Diverged", start: "Went live" };
 
 function row(i, now) {
   const live = `the copy on ${i.node} went live in epoch ${i.epoch}`;
-  const what = { failover: live, tested: live, moved: `the primary is on ${i.node} now, in epoch ${i.epoch}`, "backup lost": `the primary on ${i.node} went on alone` }[i.kind] || i.outage?.subject || i.node;
+  const what = { failover: live, tested: live, moved: `the primary is on ${i.node} now, in epoch ${i.epoch}`, "backup lost": `the primary on ${i.node} continued without a backup` }[i.kind] || i.outage?.subject || i.node;
   return h("li", { class: i.kind.replace(" ", "-") },
     h("time", { datetime: new Date(i.t).toISOString(), title: when(new Date(i.t)) }, when(new Date(i.t)), h("small", {}, ago(now - i.t))),
     h("div", {}, h("strong", {}, names[i.kind] || i.kind), ": ", what,
       i.took !== null && h("span", { class: "took" }, ` in ${seconds(i.took)}`),
       i.outage && h("span", { class: "took" }, i.outage.open ? ", still ongoing" : `, for ${seconds((i.outage.to - i.t) / 1000)}`),
-      h("p", {}, i.why, i.hint && h("em", {}, ` — asked for: ${i.hint}`))));
+      h("p", {}, i.why, i.hint && h("em", {}, ` — requested: ${i.hint}`))));
 }
 
 // outageList lists the most recent outages among the cluster's events.
@@ -134,7 +134,7 @@ export function show(into, events, hosts) {
   put(into,
     past.reigns.length ? h("div", { class: "scroll" }, line(past, hosts, now)) : null,
     past.reigns.length ? h("p", { class: "legend" }, h("span", { class: "key reigns" }, "host and epoch of the primary"), h("span", { class: "key safe" }, "protected"), h("span", { class: "key down" }, "outage"), h("span", { class: "key marked" }, "failover, or a backup lost"), h("span", { class: "key planned" }, "planned")) : null,
-    list.length ? h("ol", { class: "incidents" }, list.map((i) => row(i, now))) : h("p", { class: "muted" }, "Nothing has happened to its copies, as far as events are kept."));
+    list.length ? h("ol", { class: "incidents" }, list.map((i) => row(i, now))) : h("p", { class: "muted" }, "No failovers, moves or outages in the recorded events."));
   const strip = into.querySelector(".scroll");
   if (strip) strip.scrollLeft = strip.scrollWidth; // what is newest
 }

@@ -18,12 +18,12 @@ function drawTop() {
     h("span", { class: "space" }),
     me && h("span", { class: "link " + link, role: "status" }, { live: "live", lost: "connection lost", connecting: "connecting" }[link]),
     me && h("span", { class: "who", title: me.expires ? "until " + new Date(me.expires).toLocaleString() : "" }, me.by === "socket" ? "local" : `${me.name} (${me.role})`),
-    h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keys" }, "?"),
+    h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keyboard shortcuts" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
   const { trouble, etcd_voters: voters, etcd_voters_heard: heard } = info;
   const text = !me ? "" : trouble ? "The cluster cannot be managed at the moment: " + trouble
-    : info.name === "" ? "This host is in no cluster yet: run tandem cluster init, or tandem cluster join with a token."
-    : voters && heard * 2 <= voters ? `Only ${heard} of ${voters} members of etcd are heard: nothing can be claimed or planned.` : "";
+    : info.name === "" ? "This host is not in a cluster yet: run tandem cluster init, or tandem cluster join with a token."
+    : voters && heard * 2 <= voters ? `Only ${heard} of ${voters} etcd members are reachable. Without a quorum, no VM can start or fail over.` : "";
   put($("banner"), text && h("p", {}, text));
 }
 
@@ -45,7 +45,7 @@ function drawLogin() {
       input.select();
     }
   } }, h("h1", {}, "Log in"), h("input", { type: "text", name: "username", autocomplete: "username", value: "tandem", hidden: true, tabindex: -1 }), h("label", { for: "token" }, "Token"), input, trouble, h("button", { type: "submit", class: "main", id: "login" }, "Log in"),
-    h("p", { class: "muted small" }, "On any host of the cluster, ", h("code", {}, "tandem cluster token create --role operate"), " makes one: ", h("code", {}, "view"), " looks, ", h("code", {}, "operate"), " works with VMs, and joins their consoles unless it was made with ", h("code", {}, "--no-console"), ", ", h("code", {}, "admin"), " does everything."));
+    h("p", { class: "muted small" }, "To create a token, run ", h("code", {}, "tandem cluster token create --role operate"), " on any host of the cluster. The role ", h("code", {}, "view"), " is read-only, ", h("code", {}, "operate"), " controls VMs and opens their consoles (unless you add ", h("code", {}, "--no-console"), "), and ", h("code", {}, "admin"), " may do everything."));
   put($("main"), form);
   input.focus();
   drawTop();
@@ -68,8 +68,8 @@ function route() {
 }
 
 function help() {
-  const rows = [["/", "filter VMs"], ["j, k", "next VM, VM before"], ["Enter", "open the one in focus"], ["g", "to the cluster"], ["c", "open the console of a VM"], ["Shift+Esc", "leave a console"], ["?", "this"]];
-  confirm({ title: "Keys", yes: "Good", text: [], fields: [h("dl", { class: "keys" }, rows.map(([k, what]) => h("div", {}, h("dt", {}, h("kbd", {}, k)), h("dd", {}, what)))), h("input", { type: "hidden" })] });
+  const rows = [["/", "filter VMs"], ["j, k", "next VM, previous VM"], ["Enter", "open the selected VM"], ["g", "go to the cluster overview"], ["c", "open the console of a VM"], ["Shift+Esc", "leave a console"], ["?", "show this help"]];
+  confirm({ title: "Keyboard shortcuts", yes: "Close", text: [], fields: [h("dl", { class: "keys" }, rows.map(([k, what]) => h("div", {}, h("dt", {}, h("kbd", {}, k)), h("dd", {}, what)))), h("input", { type: "hidden" })] });
 }
 
 function step(by) {

@@ -31,16 +31,16 @@ export function pill(v) {
 export function filling(v) {
   const f = v.filling;
   if (!f) return null;
-  if (f.over) return h("p", { class: "note bad" }, `Its disks are not whole: ${f.over}`);
+  if (f.over) return h("p", { class: "note bad" }, `The disks are incomplete: ${f.over}`);
   const part = f.size ? f.done / f.size : 0;
-  return h("div", { class: "moving" }, h("span", { class: "small" }, `disks are written, from ${f.from}: ${Math.floor(part * 100)} %`), h("progress", { value: part, max: 1, "aria-label": "written" }));
+  return h("div", { class: "moving" }, h("span", { class: "small" }, `filling the disks from ${f.from}: ${Math.floor(part * 100)} %`), h("progress", { value: part, max: 1, "aria-label": "written" }));
 }
 
 // service says whether somebody answers at the port that the VM is to serve; null, if it has none.
 export function service(v) {
   const port = v.spec.service_port, yes = newest(v.name)?.service_answers;
   if (!port || !v.power) return null;
-  const [kind, sign, word] = yes === undefined ? ["wait", "◐", "is not known to answer yet"] : yes ? ["good", "●", "answers"] : ["bad", "▲", "does not answer"];
+  const [kind, sign, word] = yes === undefined ? ["wait", "◐", "has not been checked yet"] : yes ? ["good", "●", "answers"] : ["bad", "▲", "does not answer"];
   return h("span", { class: "pill service " + kind }, h("span", { "aria-hidden": "true" }, sign), ` port ${port} ${word}`);
 }
 
@@ -97,7 +97,7 @@ function host(n) {
     !n.witness && [
       h("p", {}, `${n.primaries} primar${n.primaries === 1 ? "y" : "ies"}, ${n.backups} backup${n.backups === 1 ? "" : "s"} · ${n.cpus} CPUs`),
       h("meter", { min: 0, max: 1, value: part.toFixed(3), "aria-label": "memory used" }),
-      h("p", { class: "muted small" }, n.memory ? `${bytes(n.memory_left)} of ${bytes(n.memory)} memory left` : "memory not known"),
+      h("p", { class: "muted small" }, n.memory ? `${bytes(n.memory_left)} of ${bytes(n.memory)} memory left` : "memory unknown"),
       n.disk_size > 0 && [h("meter", { min: 0, max: 1, high: 0.9, optimum: 0, value: (1 - (n.disk_free || 0) / n.disk_size).toFixed(3), "aria-label": "disk space used" }),
         h("p", { class: "muted small" }, `${bytes(n.disk_free || 0)} of ${bytes(n.disk_size)} free for disks`)],
     ],
@@ -128,13 +128,13 @@ export function overview(root) {
     const { etcd_voters: voters, etcd_voters_heard: heard } = state.info;
     const count = (label, value, of, bad) => h("div", { class: bad ? "bad" : "" }, h("dt", {}, label), h("dd", {}, String(value), of !== null && h("small", {}, ` of ${of}`)));
     put(sums, nodes.length > 0 && count("hosts up", up, nodes.length, up < nodes.length), count("VMs protected", safe, wanted.length, safe < wanted.length),
-      !state.info.trouble && [voters > 0 && count("etcd votes heard", heard, voters, heard < voters), count("unplanned failovers in 24 h", past, null, false)]);
+      !state.info.trouble && [voters > 0 && count("etcd voters reachable", heard, voters, heard < voters), count("unplanned failovers in 24 h", past, null, false)]);
   }
   function drawVMs() {
     const want = filter.value.trim().toLowerCase();
     const list = [...state.vms.values()].filter((v) => [v.name, v.status, v.primary?.node, v.backup?.node].join(" ").toLowerCase().includes(want)).sort(byNeed);
     put(vms, list.length ? list.map(card)
-      : h("p", { class: "muted" }, state.vms.size ? "No VM fits the filter." : state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet."));
+      : h("p", { class: "muted" }, state.vms.size ? "No VM matches the filter." : state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet."));
   }
   const drawHosts = () => put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
   function drawHealth() {

@@ -18,7 +18,7 @@ function status(s) {
   const part = Math.min(0.99, (s.done_bytes || 0) / s.total_bytes);
   const busy = (text) => h("span", { class: "muted" }, s.total_bytes ? [`${text}: ${Math.floor(part * 100)} % of ${bytes(s.total_bytes)} `, h("progress", { value: part, max: 1, "aria-label": "copied" })] : text + " …");
   if (s.state === "taking") return busy(`being taken on ${s.host}`);
-  if (s.state !== "whole") return h("span", { class: "bad-text" }, `given up: ${s.error}`);
+  if (s.state !== "whole") return h("span", { class: "bad-text" }, `failed: ${s.error}`);
   if (!alone(s)) return h("span", { class: "muted" }, `${bytes(s.bytes)} on ${hosts(s).join(" and ")}`, s.temporary && ", temporary for a clone");
   const only = `${bytes(s.bytes)}, only on ${s.host}`;
   if (s.copying_to) return busy(`${only}; being copied to ${s.copying_to}`);
@@ -48,24 +48,24 @@ export function snapshotsCard(name) {
   }
 
   async function remove(s) {
-    if (await confirm({ title: `Delete the snapshot ${s.name}?`, bad: true, yes: "Delete", text: ["It is deleted from all hosts, for good."] })) {
-      await run(`the snapshot ${s.name} is deleted`, "DELETE", vmPath(name, "/snapshots/" + encodeURIComponent(s.name)));
+    if (await confirm({ title: `Delete the snapshot ${s.name}?`, bad: true, yes: "Delete", text: ["The snapshot is permanently deleted from all hosts."] })) {
+      await run(`the snapshot ${s.name} was deleted`, "DELETE", vmPath(name, "/snapshots/" + encodeURIComponent(s.name)));
       look();
     }
   }
 
   async function restore(v, s) {
     const running = v.power;
-    if (await confirm({ title: `Go back to ${when(new Date(s.taken))}?`, bad: true, yes: running ? "Pull the plug and go back" : "Go back",
-      text: [`The disks of ${name} get what they held then. All that was written since is lost: take a snapshot first, if you may want it.`, running && "Both copies end at once, and the VM starts anew from its disks."].filter(Boolean),
-      fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "resume", id: "ask-resume" }), "and go on with the programs that were running then, without a boot")],
+    if (await confirm({ title: `Restore the snapshot of ${when(new Date(s.taken))}?`, bad: true, yes: running ? "Stop the VM and restore" : "Restore",
+      text: [`The disks of ${name} are rolled back. Everything written since the snapshot is lost, so take another snapshot first if you may need that data.`, running && "The VM is stopped immediately, and then started again from the restored disks."].filter(Boolean),
+      fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "resume", id: "ask-resume" }), "resume the programs that were running, instead of booting")],
       act: (q) => ask("POST", vmPath(name, `/snapshots/${encodeURIComponent(s.name)}/restore`), { ...(running && { stop: true, start: true }), ...(q.resume && { resume: true }) }) })) look();
   }
 
   async function plan(v) {
     const now = v.schedule, path = vmPath(name, "/schedule");
-    await confirm({ title: `Snapshots of ${name} by schedule`, yes: "Save", text: ["Those beyond the number are deleted, the oldest first; others stay. An empty field ends the schedule."],
-      fields: [h("label", {}, "Every … hours", h("input", { type: "number", name: "every", id: "ask-every", min: 0.1, step: "any", value: now ? now.every_seconds / hour : 24 })),
+    await confirm({ title: `Snapshot schedule for ${name}`, yes: "Save", text: ["The oldest scheduled snapshots are deleted when there are too many. Snapshots taken by hand are never deleted. Clear the interval to turn the schedule off."],
+      fields: [h("label", {}, "Interval in hours", h("input", { type: "number", name: "every", id: "ask-every", min: 0.1, step: "any", value: now ? now.every_seconds / hour : 24 })),
         h("label", {}, "How many to keep", h("input", { type: "number", name: "keep", id: "ask-keep", min: 1, max: 1000, required: true, value: now ? now.keep : 7 }))],
       act: (q) => (q.every ? ask("PUT", path, { every_seconds: Math.round(q.every * hour), keep: Number(q.keep) }) : ask("DELETE", path)) });
   }
@@ -73,17 +73,17 @@ export function snapshotsCard(name) {
   function schedule(s) {
     if (!s) return null;
     const every = s.every_seconds / hour;
-    return h("p", { class: s.trouble ? "bad-text small" : "muted small" }, `Every ${every === 1 ? "hour" : +every.toFixed(1) + " hours"} by schedule, ${s.keep} are kept; the next at ${when(new Date(s.next))}.`, s.trouble && ` The last one failed: ${s.trouble}`);
+    return h("p", { class: s.trouble ? "bad-text small" : "muted small" }, `A snapshot is taken every ${every === 1 ? "hour" : +every.toFixed(1) + " hours"}, and ${s.keep} are kept. The next is due at ${when(new Date(s.next))}.`, s.trouble && ` The last one failed: ${s.trouble}`);
   }
 
   function draw() {
     const v = state.vms.get(name);
-    put(bar, v && button("snapshot", "Take one", "operate", () => take(v)), v && button("schedule", "Schedule …", "admin", () => plan(v)));
+    put(bar, v && button("snapshot", "Take a snapshot", "operate", () => take(v)), v && button("schedule", "Schedule …", "admin", () => plan(v)));
     put(by, schedule(v?.schedule));
     put(root, trouble ? h("li", { class: "muted" }, trouble) : !list ? h("li", { class: "muted" }, "…")
-      : !list.length ? h("li", { class: "muted" }, "None yet. One holds the machine and its disks as they are at one moment; a VM that runs goes on meanwhile.")
+      : !list.length ? h("li", { class: "muted" }, "No snapshots yet. A snapshot saves the VM's memory and disks at one instant, without stopping the VM.")
       : list.slice().reverse().map((s) => h("li", { class: "snapshot" }, h("span", { class: "place" }, when(new Date(s.taken))), status(s),
-          h("span", { class: "actions" }, v && s.state === "whole" && [button("back-" + s.name, "Go back …", "admin", () => restore(v, s), { class: "hurts" }), button("clone-" + s.name, "Clone …", "admin", () => clone(v, s.name))],
+          h("span", { class: "actions" }, v && s.state === "whole" && [button("back-" + s.name, "Restore …", "admin", () => restore(v, s), { class: "hurts" }), button("clone-" + s.name, "Clone …", "admin", () => clone(v, s.name))],
             s.state === "whole" && button("delete-" + s.name, "Delete", "admin", () => remove(s), { class: "hurts" })))));
   }
   draw();

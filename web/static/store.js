@@ -42,7 +42,7 @@ export async function ask(method, path, body) {
   } catch {} // an empty answer
   if (answer.ok) return value;
   if (answer.status === 401 && path !== "/session") leave();
-  throw new Problem(answer.status, value.error || "the node answers " + answer.status);
+  throw new Problem(answer.status, value.error || "the node answered with HTTP status " + answer.status);
 }
 
 export const vmPath = (name, rest = "") => "/vms/" + encodeURIComponent(name) + rest;

@@ -32,16 +32,16 @@ function moving(v) {
   if (!v.move) return null;
   const { role, to, done, over, since } = v.move;
   if (done || (over && Date.now() / 1000 - since > 3600)) return null;
-  return h("p", { class: over ? "note bad" : "note" }, over ? `The ${role} was not moved to ${to}: ${over}` : `The ${role} is on its way to ${to} …`);
+  return h("p", { class: over ? "note bad" : "note" }, over ? `The ${role} was not moved to ${to}: ${over}` : `The ${role} is moving to ${to} …`);
 }
 
 // next is a size of a VM, and the one that it has until it starts again.
-const next = (v, what, text) => text(v.spec[what]) + (v.running && v.running[what] !== v.spec[what] ? ` from its next start on, ${text(v.running[what])} until then` : "");
+const next = (v, what, text) => text(v.spec[what]) + (v.running && v.running[what] !== v.spec[what] ? ` from the next start (now ${text(v.running[what])})` : "");
 
 function hardware(v) {
   const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Network", s.network || "none"], ["Service", s.service_port && "TCP port " + s.service_port],
     ["Engine", s.engine], ["Detection timeout", s.timeout],
-    ["Made", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
+    ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
 
@@ -72,7 +72,7 @@ export function vmPage(root, name) {
   }
   function refuse() {
     if (open) return;
-    const v = state.vms.get(name), off = !may("operate") ? "needs the role operate" : state.me.no_console ? "this token may not join consoles" : v?.primary?.state !== "running" ? "the VM does not run" : "";
+    const v = state.vms.get(name), off = !may("operate") ? "needs the role operate" : state.me.no_console ? "this token may not open consoles" : v?.primary?.state !== "running" ? "the VM is not running" : "";
     toggle.disabled = !!off;
     toggle.title = off;
     if (!toggle.isConnected) put(place, toggle);
@@ -88,7 +88,7 @@ export function vmPage(root, name) {
   function draw() {
     const v = state.vms.get(name);
     if (!v) {
-      put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("h1", {}, name), h("p", { class: "muted" }, "There is no VM of this name, or not any more."));
+      put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("h1", {}, name), h("p", { class: "muted" }, "There is no VM with this name. It may have been deleted."));
       return put(pair), put(actions), put(health);
     }
     put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("div", { class: "bar" }, h("h1", {}, v.name), pill(v), service(v), h("span", { class: "muted" }, "epoch " + v.epoch)),
