@@ -9,6 +9,7 @@
 //
 // That is the set "benchmarks". The set "programs" does the same with the scripts of real/:
 // what people run, from a Debian disk, and natively those that this host has.
+// The set "servers" works differently, and is in the package of that name.
 //
 // A run is one boot that goes through all programs. Its times are read from the
 // host's clock when the two lines of a program come out of the emulator, since a
@@ -33,6 +34,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"tandem/bench/servers"
 	"tandem/image"
 )
 
@@ -75,6 +77,9 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
+	if chosenSet(args) == servers.Set {
+		return servers.Run(ctx, args, out, cpuModel())
+	}
 	o, err := parse(args)
 	if err != nil {
 		return err
@@ -103,11 +108,21 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return failed
 }
 
+// chosenSet returns the value of --set, before it is known which other flags there are.
+func chosenSet(args []string) string {
+	f := pflag.NewFlagSet("bench", pflag.ContinueOnError)
+	f.ParseErrorsAllowlist.UnknownFlags = true
+	f.BoolP("help", "h", false, "")
+	name := f.String("set", "", "")
+	_ = f.Parse(args) // the set's own parser reports errors
+	return *name
+}
+
 func parse(args []string) (options, error) {
 	var o options
 	f := pflag.NewFlagSet("bench", pflag.ContinueOnError)
 	f.SortFlags = false
-	chosen := f.String("set", sets[0].name, "what to run: "+strings.Join(setNames(), " or "))
+	chosen := f.String("set", sets[0].name, "what to run: "+strings.Join(setNames(), ", ")+" or "+servers.Set+", which has its own --help")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs; the table shows medians")
 	f.StringSliceVar(&o.only, "only", nil, "rows to measure; default all of the set")
 	f.StringSliceVar(&o.engines, "engines", []string{"native", "tandem", "qemu"}, "engines to measure, of "+strings.Join(engineNames(), ","))
@@ -128,7 +143,7 @@ func parse(args []string) (options, error) {
 	i := slices.Index(setNames(), *chosen)
 	switch {
 	case i < 0:
-		return o, fmt.Errorf("--set %s: choose from %s", *chosen, strings.Join(setNames(), ","))
+		return o, fmt.Errorf("--set %s: choose from %s,%s", *chosen, strings.Join(setNames(), ","), servers.Set)
 	case f.NArg() > 0:
 		return o, fmt.Errorf("%q is no flag: rows are chosen with --only", f.Arg(0))
 	case o.rounds < 1:

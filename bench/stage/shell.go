@@ -23,6 +23,11 @@ func (s *Stage) Shell(ctx context.Context, vm string) (*Shell, error) {
 	return dialShell(ctx, s.Addr(vm, sshPort), s.Guest.key)
 }
 
+// Shell connects to a guest that the caller booted, when its ssh server answers on host.
+func (g *Guest) Shell(ctx context.Context, host string) (*Shell, error) {
+	return dialShell(ctx, fmt.Sprint(host, ":", sshPort), g.key)
+}
+
 const bootTime = 3 * time.Minute
 
 func dialShell(ctx context.Context, addr string, key ssh.Signer) (sh *Shell, err error) {

@@ -16,6 +16,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -30,7 +31,7 @@ import (
 	"tandem/host/control"
 )
 
-// Options describe a stage. All but Reads, Timeout and MaxLag are required.
+// Options describe a stage. All but Reads, Timeout, MaxLag and Bridge are required.
 type Options struct {
 	Tandem  string // the binary
 	Guest   *Guest
@@ -40,6 +41,13 @@ type Options struct {
 	Reads   map[string]string // log or backup, for --disk, by VM
 	Timeout time.Duration     // of detection; tandem's own if 0
 	MaxLag  time.Duration     // of a backup; tandem's own if 0
+	Bridge  *Bridge           // that the guests are on, instead of the switch
+}
+
+// Bridge is a Linux bridge on which each copy gets a tap.
+type Bridge struct {
+	Name      string
+	Addresses map[string]netip.Prefix // of the guests, by VM
 }
 
 // Stage is what runs. It is not for concurrent use.
@@ -126,7 +134,12 @@ func (s *Stage) makeVM(ctx context.Context, vm string) error {
 func (s *Stage) path(name string) string { return filepath.Join(s.Dir, name) }
 
 // Addr is where a guest's port is on the host.
-func (s *Stage) Addr(vm string, port int) string { return s.addrs[fmt.Sprint(vm, ":", port)] }
+func (s *Stage) Addr(vm string, port int) string {
+	if s.Bridge != nil {
+		return fmt.Sprint(s.Bridge.Addresses[vm].Addr(), ":", port)
+	}
+	return s.addrs[fmt.Sprint(vm, ":", port)]
+}
 
 // Primary boots a VM.
 func (s *Stage) Primary(vm string) (*Copy, error) { return s.copy(vm, "primary") }
@@ -145,8 +158,13 @@ func (s *Stage) copy(vm, role string, more ...string) (*Copy, error) {
 	if reads := s.Reads[vm]; reads != "" {
 		disk += ",reads=" + reads
 	}
+	network := "switch:" + s.path("switch.sock")
+	if s.Bridge != nil {
+		network = "tap:" + name + ",bridge=" + s.Bridge.Name
+		more = append(more, "--append", "tandem.ip="+s.Bridge.Addresses[vm].String())
+	}
 	args := append([]string{"replica", role, "--name", vm, "--listen", ports[0], "--image", s.Guest.Image.Dir, "--memory", s.Memory,
-		"--disk", disk, "--disk-size", fmt.Sprint(s.Guest.Image.Manifest.DiskSize), "--network", "switch:" + s.path("switch.sock"),
+		"--disk", disk, "--disk-size", fmt.Sprint(s.Guest.Image.Manifest.DiskSize), "--network", network,
 		"--tls", s.path(vm + ".tls"), "--arbiter", s.path(vm + ".arbiter"), "--console", s.path(name + ".console"),
 		"--events", s.path(name + ".events"), "--control", s.path(name + ".sock"), "--snapshots", s.Snapshots(vm)}, more...)
 	if s.Timeout != 0 {

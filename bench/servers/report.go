@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package servers
+
+import (
+	"context"
+	"math"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+)
+
+// sample is one measurement of one load on one engine.
+type sample struct {
+	Rate       float64 `json:"requests_per_second"`
+	Median     float64 `json:"median_latency_us"`
+	P99        float64 `json:"p99_latency_us"`
+	ThreadCPU  float64 `json:"thread_cpu_us_per_request,omitempty"` // 0 if unknown
+	TotalCPU   float64 `json:"total_cpu_us_per_request"`
+	Interrupts float64 `json:"device_interrupts_per_request"`
+	Lag        float64 `json:"backup_lag_ms"`
+	HeldBack   float64 `json:"held_back_percent"`
+}
+
+// newSample relates an engine's usage during elapsed to a load generator's result.
+func newSample(r result, elapsed time.Duration, before, after usage, interrupts uint64) sample {
+	share := func(d time.Duration) float64 { return d.Seconds() / elapsed.Seconds() }
+	// Load generators leave the first connections out of their rate. Dividing the share of a
+	// CPU by that rate leaves them out of the CPU time too.
+	perRequest := func(cpu time.Duration) float64 { return 1e6 * share(cpu) / r.rate }
+	thread, total := after.thread-before.thread, after.total-before.total
+	if thread < total/10 { // an older tandem runs the guest on any of its threads
+		thread = 0
+	}
+	return sample{
+		Rate:       r.rate,
+		Median:     float64(r.median) / float64(time.Microsecond),
+		P99:        float64(r.p99) / float64(time.Microsecond),
+		ThreadCPU:  perRequest(thread),
+		TotalCPU:   perRequest(total),
+		Interrupts: float64(interrupts) / float64(r.requests),
+		Lag:        float64(after.lag) / float64(time.Millisecond),
+		HeldBack:   100 * share(after.heldBack-before.heldBack),
+	}
+}
+
+// report is the result of a run. Its JSON form has every sample.
+type report struct {
+	CPU     string             `json:"cpu"`
+	CPUs    int                `json:"cpus"`
+	QEMU    string             `json:"qemu,omitempty"` // its version
+	Rounds  int                `json:"rounds"`
+	Seconds int                `json:"seconds"`
+	Engines []string           `json:"engines"`
+	Rows    []*row             `json:"rows"`
+	Mean    map[string]float64 `json:"geometric_mean_of_native"` // of the rates, by engine
+}
+
+type row struct {
+	Name    string              `json:"name"`
+	Samples map[string][]sample `json:"samples"` // by engine, one for each round
+}
+
+func newReport(ctx context.Context, o *options, cpuModel string) *report {
+	r := &report{CPU: cpuModel, CPUs: runtime.NumCPU(), Rounds: o.rounds, Seconds: o.seconds}
+	for _, c := range o.columns() {
+		r.Engines = append(r.Engines, c.name)
+	}
+	if slices.Contains(r.Engines, qemu) {
+		out, _ := exec.CommandContext(ctx, o.qemu, "--version").Output() // the caption can do without
+		r.QEMU, _, _ = strings.Cut(string(out), "\n")
+	}
+	return r
+}
+
+// add adds a sample. All samples of a load come before those of the next.
+func (r *report) add(load, engine string, s sample) {
+	if len(r.Rows) == 0 || r.Rows[len(r.Rows)-1].Name != load {
+		r.Rows = append(r.Rows, &row{load, map[string][]sample{}})
+	}
+	last := r.Rows[len(r.Rows)-1]
+	last.Samples[engine] = append(last.Samples[engine], s)
+}
+
+// median returns the median of a figure over an engine's rounds, or NaN if there are none.
+func (r *row) median(engine string, figure func(sample) float64) float64 {
+	var values []float64
+	for _, s := range r.Samples[engine] {
+		values = append(values, figure(s))
+	}
+	n := len(values)
+	if n == 0 {
+		return math.NaN()
+	}
+	slices.Sort(values)
+	return (values[(n-1)/2] + values[n/2]) / 2
+}
+
+// ratio is a column that divides one engine's medians by another's.
+type ratio struct{ over, under string }
+
+func (r *row) ratio(q ratio, figure func(sample) float64) float64 {
+	return r.median(q.over, figure) / r.median(q.under, figure)
+}
+
+// geometricMean is NaN if a row lacks the ratio, because a mean of fewer rows could not be compared.
+func (r *report) geometricMean(q ratio, figure func(sample) float64) float64 {
+	var sum float64
+	for _, row := range r.Rows {
+		sum += math.Log(row.ratio(q, figure))
+	}
+	return math.Exp(sum / float64(len(r.Rows)))
+}
