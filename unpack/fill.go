@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"io"
 
+	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 )
 
@@ -19,10 +20,16 @@ const maxFill = 1 << 30
 // The x86 board unpacks kernels with Fill, and leaves a kernel to unpack itself if Fill fails.
 // A guest can see that, so the gzip, zstd and legacy lz4 streams that Fill accepts must not change.
 func (f Format) Fill(b, data []byte) error {
-	if f == Zstd {
+	var r io.ReadCloser
+	var err error
+	switch f {
+	case Zstd:
 		return fillZstd(b, data)
+	case Gzip: // unlike the decoder of Open, this one refuses reserved flags in the header
+		r, err = gzip.NewReader(bytes.NewReader(data))
+	default:
+		r, err = f.Open(bytes.NewReader(data))
 	}
-	r, err := f.Open(bytes.NewReader(data))
 	if err != nil {
 		return err
 	}

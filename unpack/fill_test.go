@@ -51,5 +51,9 @@ func TestFill(t *testing.T) {
 			data[len(data)-c.checksum]++
 			check("a wrong checksum", len(text), data, true)
 		}
+		if c.format == Gzip {
+			data[3] |= 0x40
+			check("a reserved flag", len(text), data, false)
+		}
 	}
 }
