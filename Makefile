@@ -145,7 +145,7 @@ slow-backup: build ## slow a backup by a control group: the lag, the CPU share a
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_SECONDS=15 $(GO) test -tags e2e -timeout 20m -v -run TestBusyPair/slow ./e2e/
 
 bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86
-bench: tools build ## time the benchmark programs here, in tandem and in QEMU; flags in BENCH
+bench: tools build ## time programs here, in tandem and in QEMU; flags in BENCH, such as "--set servers" (as root)
 	$(GO) run ./bench --tandem $(CURDIR)/$(BIN) $(BENCH)
 
 bench-ft: build ## what a backup costs, beside the table of the paper; flags in FT

@@ -108,11 +108,7 @@ func (l *lab) measure(ctx context.Context, r *report) {
 }
 
 func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
-	l.inTurn(ctx, load.name+", warm-up", func(c *column) error {
-		c.rate = 0
-		_, err := l.generate(c, load, seconds(load.warmUp*l.warmUp))
-		return err
-	})
+	l.inTurn(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
 	for round := range l.rounds {
 		step := fmt.Sprintf("%s, round %d/%d", load.name, round+1, l.rounds)
 		l.inTurn(ctx, step, func(c *column) error {
@@ -197,6 +193,17 @@ func (c *column) stopServer() error {
 	case <-ctx.Done():
 		return fmt.Errorf("the server did not stop within %v", stepTimeout)
 	}
+}
+
+// warm runs a load without measuring it. A cold server may need a longer try to answer at all.
+func (l *lab) warm(c *column, load load) (err error) {
+	c.rate = 0
+	for _, factor := range []int{1, 4, 16} {
+		if _, err = l.generate(c, load, seconds(factor*load.warmUp*l.warmUp)); !errors.Is(err, errNoRequests) {
+			break
+		}
+	}
+	return err
 }
 
 func (l *lab) generate(c *column, load load, length time.Duration) (result, error) {

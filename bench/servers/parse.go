@@ -20,7 +20,7 @@ type output struct {
 
 func (o *output) fail(format string, args ...any) {
 	if o.err == nil {
-		o.err = fmt.Errorf("%s: %s", o.program, fmt.Sprintf(format, args...))
+		o.err = fmt.Errorf("%s: %w", o.program, fmt.Errorf(format, args...))
 	}
 }
 
@@ -59,7 +59,7 @@ func (o *output) refuse(pattern string) {
 
 func (o *output) finish(r result) (result, error) {
 	if r.requests == 0 || r.rate == 0 {
-		o.fail("%v", errNoRequests)
+		o.fail("%w", errNoRequests)
 	}
 	if o.err != nil {
 		return result{}, o.err
@@ -67,7 +67,7 @@ func (o *output) finish(r result) (result, error) {
 	return r, nil
 }
 
-var errNoRequests = errors.New("too few requests were completed: raise --seconds and --warm-up")
+var errNoRequests = errors.New("too few requests were completed: raise --seconds")
 
 // parseRedisBenchmark reads --csv, whose columns are the test, the rate, and the mean,
 // least, median, 95th-percentile, 99th-percentile and greatest latency in milliseconds.
@@ -98,10 +98,11 @@ func parseWrk(text string) (result, error) {
 func parsePgbench(text, log string) (result, error) {
 	o := output{program: "pgbench", text: text}
 	o.refuse(`error:|number of failed transactions: [1-9]`)
-	r := result{
-		requests: int(o.number("the number of transactions", `^number of transactions actually processed: (\d+)`)),
-		rate:     o.number("the rate", `^tps = ([\d.]+)`),
+	r := result{requests: int(o.number("the number of transactions", `^number of transactions actually processed: (\d+)`))}
+	if r.requests == 0 { // and so there is no rate
+		return o.finish(r)
 	}
+	r.rate = o.number("the rate", `^tps = ([\d.]+)`)
 	// The logged latency leaves out the time to connect. With --connect, a transaction is
 	// therefore timed from the end of the same client's previous one.
 	reconnects := strings.Contains(text, "including reconnection times")

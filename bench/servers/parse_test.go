@@ -69,6 +69,7 @@ func TestFailedRequests(t *testing.T) {
 		{"wrk", "7386 requests", "0 requests", "too few requests"},
 		{"pgbench", "failed transactions: 0", "failed transactions: 10", "failed transactions: 10"},
 		{"pgbench", "transaction type", "pgbench: error: client 1 aborted\ntransaction type", "client 1 aborted"},
+		{"pgbench", "processed: 6/6", "processed: 0", "too few requests"},
 		{"sysbench", "ignored errors:                      0", "ignored errors:                      2", "ignored errors: 2"},
 		{"sysbench", "reconnects:                          0", "reconnects:                          1", "reconnects: 1"},
 		{"sysbench", "      31.375 |*************                            1\n", "", "9 of 10"},
