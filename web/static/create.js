@@ -25,9 +25,9 @@ async function create() {
       name(),
       field("Image", "image", { required: true, placeholder: "debian" }, specs.map((s) => s.image).filter(Boolean)),
       choice("Disk", "new-storage", "storage", [
-        ["replicated", "replicated: a copy on each host", size("new-replicated-size", "Size in GiB", "same as the image")],
+        ["replicated", "replicated: a copy on each host", size("new-replicated-size", "Size in GiB", "image's size")],
         ["shared", "shared: on a store or a device", field("Address", "disk", { required: true, pattern: "(nbds?://|block:)[^,]+", placeholder: "nbd://10.0.0.9/web" }),
-          size("new-size", "Size in GiB, for a new disk", "use the existing disk"), singlePointNote("store")],
+          size("new-size", "Size in GiB, for a new disk", "existing disk"), singlePointNote("store")],
         ["none", "none"]]),
       choice("Network", "new-link", "link", [
         ["bridge", "a bridge on each host", h("label", {}, "Bridge", h("input", { name: "bridge", id: "new-bridge", required: true, maxlength: 15, pattern: "[^,\\/:\\s]+", value: bridges.at(-1) || "br0" }))],

@@ -45,7 +45,7 @@ function drawLogin() {
       input.select();
     }
   } }, h("h1", {}, "Log in"), h("input", { type: "text", name: "username", autocomplete: "username", value: "tandem", hidden: true, tabindex: -1 }), h("label", { for: "token" }, "Token"), input, trouble, h("button", { type: "submit", class: "main", id: "login" }, "Log in"),
-    h("p", { class: "muted small" }, "To create a token, run ", h("code", {}, "tandem cluster token create --role operate"), " on any host of the cluster. The role ", h("code", {}, "view"), " is read-only, ", h("code", {}, "operate"), " controls VMs and opens their consoles (unless you add ", h("code", {}, "--no-console"), "), and ", h("code", {}, "admin"), " may do everything."));
+    h("p", { class: "muted small" }, "To create a token, run this command on any host of the cluster: ", h("code", {}, "tandem cluster token create --role operate"), ". The role ", h("code", {}, "view"), " is read-only, ", h("code", {}, "operate"), " controls VMs and opens their consoles (unless you add ", h("code", {}, "--no-console"), "), and ", h("code", {}, "admin"), " may do everything."));
   put($("main"), form);
   input.focus();
   drawTop();
