@@ -963,6 +963,12 @@ components:
         engine: {type: string, enum: [interpreter, jit]}
         timeout: {type: string, description: detection timeout}
         max_lag: {type: string, description: "greatest execution lag, 20ms to 5s"}
+        mmu: {type: string, enum: [sv39, sv48, sv57], description: Largest address translation mode of a RISC-V guest.}
+        code_cache: {type: integer, format: int64, description: Bytes of memory for translated code.}
+        host_mmu: {type: boolean, description: Whether an x86-64 guest may use the host's MMU. The default is true.}
+        on_divergence: {type: string, enum: [restart, continue], description: What a diverged backup does if the primary is lost.}
+        disk_error: {type: string, enum: [report, stop], description: What happens if a disk fails or is full.}
+        clone_rate: {type: integer, format: int64, description: Limit in bytes per second for copying the VM to a new backup.}
         host: {type: string, description: the host on which the VM should preferably start}
         labels: {type: array, items: {type: string}}
         groups: {type: array, items: {type: string}, description: anti-affinity}
@@ -1011,6 +1017,11 @@ components:
         memory: {type: integer, format: int64, description: In bytes. Takes effect at the next start.}
         force: {type: boolean, description: "Accept a size that may starve the guest or leave it without a backup. Without it the answer is 409."}
         service_port: {type: integer, description: TCP port of the guest to monitor; 0 for none}
+        settings:
+          type: object
+          description: >-
+            New values for the other fields of Spec that `tandem set` can change; null restores a default. They apply to copies
+            that start afterwards. mmu, memory_target, timeout and max_lag can be changed only while the VM is off.
     ResizeRequest:
       type: object
       required: [slot, bytes]

@@ -41,9 +41,9 @@ func readFile(role, path string, shelf *host.Shelf) ([]byte, error) {
 	case err != nil:
 		return bad(err)
 	case st.IsDir():
-		return bad(errors.New("this is a folder"))
+		return bad(errors.New("it is a directory"))
 	case st.Size() > core.MaxBootBytes:
-		return bad(fmt.Errorf("it has %d MiB, at most %d can be loaded", st.Size()>>20, core.MaxBootBytes>>20))
+		return bad(fmt.Errorf("it has %d MiB, and the limit is %d MiB", st.Size()>>20, core.MaxBootBytes>>20))
 	}
 	if st.Mode().IsRegular() {
 		if kept := shelf.Read(f, core.MaxBootBytes); kept != nil {
@@ -58,7 +58,7 @@ func readFile(role, path string, shelf *host.Shelf) ([]byte, error) {
 	case err != nil:
 		return bad(err)
 	case len(b) == 0:
-		return nil, fmt.Errorf("%s %s: the file is empty: fetch it again", role, path)
+		return nil, fmt.Errorf("%s %s: the file is empty; download or build it again", role, path)
 	case len(b) > core.MaxBootBytes:
 		return bad(fmt.Errorf("it has more than %d MiB", core.MaxBootBytes>>20))
 	}
@@ -67,18 +67,18 @@ func readFile(role, path string, shelf *host.Shelf) ([]byte, error) {
 
 // exclusive refuses flags that contradict each other.
 func (v *vmFlags) exclusive(image bool) error {
-	if v.kernel == "" && v.firmware == "" && v.elf == "" && !image {
+	if v.spec.Kernel == "" && v.spec.Firmware == "" && v.elf == "" && !image {
 		return usageError{errors.New("nothing to boot: give an IMAGE, --kernel, --firmware or --elf")}
 	}
 	for _, f := range []struct {
 		name string
 		set  bool
 	}{
-		{"the IMAGE", image}, {"--firmware", v.firmware != ""}, {"--kernel", v.kernel != ""},
-		{"--initrd", v.initrd != ""}, {"--append", v.append != ""},
+		{"the IMAGE", image}, {"--firmware", v.spec.Firmware != ""}, {"--kernel", v.spec.Kernel != ""},
+		{"--initrd", v.spec.Initrd != ""}, {"--append", v.spec.Append != ""},
 	} {
 		if v.elf != "" && f.set {
-			return usageError{fmt.Errorf("--elf runs a program alone: leave out %s", f.name)}
+			return usageError{fmt.Errorf("--elf runs a bare-metal program and boots nothing else: leave out %s", f.name)}
 		}
 	}
 	return nil
@@ -91,26 +91,26 @@ func (v *vmFlags) boot(out *vm, img *image.Image) error {
 		to         *[]byte
 		role, path string
 	}{
-		{&kernel, "kernel", v.kernel}, {&initrd, "initrd", v.initrd},
-		{&firmware, "firmware", v.firmware}, {&elf, "program", v.elf},
+		{&kernel, "kernel", v.spec.Kernel}, {&initrd, "initrd", v.spec.Initrd},
+		{&firmware, "firmware", v.spec.Firmware}, {&elf, "program", v.elf},
 	} {
 		var err error
-		if *f.to, err = readFile(f.role, f.path, v.engine.shelf()); err != nil {
+		if *f.to, err = readFile(f.role, f.path, v.shelf()); err != nil {
 			return err
 		}
 	}
 	initrd = v.useUnified(out, img, kernel, initrd)
 	var err error
-	name := v.kernel
+	name := v.spec.Kernel
 	switch ram := out.config.RAM; {
 	case v.elf != "":
 		name = v.elf
 		out.program, err = loader.ELF(ram, elf)
 		out.config.Boot = out.program.Boot
-	case v.firmware != "":
+	case v.spec.Firmware != "":
 		out.config.Boot, err = loader.Firmware(ram, firmware, kernel, initrd)
 		if next := (loader.NextError{}); !errors.As(err, &next) {
-			name = v.firmware
+			name = v.spec.Firmware
 		}
 	default:
 		out.config.Arch, out.config.Boot, err = loader.Linux(ram, kernel, initrd)
@@ -125,9 +125,9 @@ func (v *vmFlags) boot(out *vm, img *image.Image) error {
 func (v *vmFlags) checkArch(arch core.Arch, img *image.Image) error {
 	switch {
 	case img != nil && string(img.Manifest.Arch()) != arch.String():
-		return usageError{fmt.Errorf("the image is for %s, the kernel %s for %v: leave out --kernel and --firmware, or take an image for %v", img.Manifest.Arch(), v.kernel, arch, arch)}
-	case arch == core.AMD64 && v.mmu != "":
-		return usageError{fmt.Errorf("--mmu %s: a guest for amd64 has no such choice: leave it out", string(v.mmu))}
+		return usageError{fmt.Errorf("the image is for %s, but the kernel %s is for %v: leave out --kernel and --firmware, or use an image for %v", img.Manifest.Arch(), v.spec.Kernel, arch, arch)}
+	case arch == core.AMD64 && v.spec.MMU != "":
+		return usageError{fmt.Errorf("--mmu %s is only for RISC-V guests, and this guest is for amd64: leave out the flag", v.spec.MMU)}
 	}
 	return nil
 }
@@ -155,10 +155,10 @@ func guestArch(s *registry.Spec) string {
 // loader is how a machine finds out what it starts whose image came with a boot loader of its own;
 // nil for others, and where a kernel was given.
 func (v *vmFlags) loader(img *image.Image) *process.Loader {
-	if img.Manifest.Loader == "" || v.kernel != "" || v.initrd != "" || v.firmware != "" {
+	if img.Manifest.Loader == "" || v.spec.Kernel != "" || v.spec.Initrd != "" || v.spec.Firmware != "" {
 		return nil
 	}
-	words := strings.TrimSpace(img.Manifest.Words + " " + v.append)
+	words := strings.TrimSpace(img.Manifest.Words + " " + v.spec.Append)
 	return &process.Loader{Read: func(disk io.ReaderAt, size int64) (*process.Start, error) {
 		e, err := img.Manifest.Starts(disk, size)
 		if err != nil {

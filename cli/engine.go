@@ -4,7 +4,6 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/spf13/pflag"
@@ -14,28 +13,23 @@ import (
 	"tandem/host/process"
 	"tandem/host/ram"
 	"tandem/machine"
-	"tandem/machine/riscv/jit"
+	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // The engines; both give the same bits.
 const (
-	engineInterpreter = "interpreter"
-	engineJIT         = "jit"
+	engineInterpreter = vmspec.EngineInterpreter
+	engineJIT         = vmspec.EngineJIT
 )
 
 // defaultEngine is the fastest that this host has.
-func defaultEngine() string {
-	if codemem.Supported() {
-		return engineJIT
-	}
-	return engineInterpreter
-}
+func defaultEngine() string { return vmspec.DefaultEngine() }
 
 // engineFlags choose what executes a guest, and what is told of it.
 type engineFlags struct {
-	engine  string
-	cache   string
-	hostMMU bool
+	spec    registry.Spec   // the VM's settings
+	in      vmspec.Commands // the command, which decides which of the settings it has
 	stats   bool
 	perf    bool
 	symbols []string
@@ -50,48 +44,52 @@ func (v *engineFlags) shelf() *host.Shelf {
 	if v.files == nil {
 		var err error
 		if v.files, err = host.NewShelf(); err != nil {
-			diagnostics().Info("what the guest boots stays in memory", "err", err)
+			diagnostics().Info("cannot use a temporary file for the boot files, so they stay in memory", "err", err)
 		}
 	}
 	return v.files
 }
 
-func (v *engineFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&v.engine, "engine", defaultEngine(), "execution engine: jit (compiles frequently executed guest code) or interpreter")
-	f.StringVar(&v.cache, "code-cache", fmt.Sprintf("%dM", min(256<<20, jit.MaxCache)>>20), "memory for translated code, in bytes or with K or M; the cache is flushed when it is full")
-	f.BoolVar(&v.hostMMU, "host-mmu", true, "use the host's MMU for the busy programs of an x86-64 guest; false is slower and gives identical results")
+func (v *engineFlags) add(f *pflag.FlagSet) { v.addFor(f, vmspec.Replay) }
+
+func (v *engineFlags) addFor(f *pflag.FlagSet, in vmspec.Commands) {
+	v.in = in
+	vmspec.AddFlags(f, &v.spec, in)
 	f.BoolVar(&v.stats, "stats", false, "print the engine's statistics to standard error on exit")
 	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, so that perf can name the guest's translated code")
 	f.StringVar(&v.listCode, "list-code", "", "print on stderr the host code generated for the x86-64 guest instruction at this hexadecimal `address`")
 	f.StringArrayVar(&v.symbols, "symbols", nil, "with --perf: ELF file, System.map or copy of the guest's /proc/kallsyms with function names; may be repeated")
 }
 
-// open checks the flags and reads the symbols.
+// open checks all settings, and creates the engine.
 func (v *engineFlags) open() (*engine, error) {
-	size, err := parseSize(v.cache)
-	switch {
-	case err != nil:
-		return nil, usageError{fmt.Errorf("--code-cache %s: want a number of bytes, for instance 32M", v.cache)}
-	case size < jit.MinCache || size > jit.MaxCache:
-		return nil, usageError{fmt.Errorf("--code-cache %s: choose %d KiB to %d MiB", v.cache, jit.MinCache>>10, jit.MaxCache>>20)}
-	case v.engine != engineInterpreter && v.engine != engineJIT:
-		return nil, usageError{fmt.Errorf("--engine %s: choose interpreter or jit", v.engine)}
-	case v.perf && v.engine != engineJIT:
-		return nil, usageError{errors.New("--perf names translated code: give it with --engine jit")}
-	case len(v.symbols) > 0 && !v.perf:
-		return nil, usageError{errors.New("--symbols are names for --perf: give both")}
-	case v.engine == engineJIT && !codemem.Supported():
-		return nil, errors.New("--engine jit: there is no translator for this host's CPU: use --engine interpreter")
-	}
-	cfg := process.EngineConfig{MMU: v.hostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols, Shelf: v.shelf()}
-	if cfg.ListAt, err = v.listAddress(); err != nil {
+	cfg, err := v.config()
+	if err != nil {
 		return nil, err
 	}
-	if v.engine == engineJIT {
-		cfg.Cache = int(size)
-	}
+	cfg.Shelf = v.shelf()
 	e, err := process.NewEngine(cfg)
 	return &engine{e}, err
+}
+
+func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
+	jit := v.spec.Engine == engineJIT
+	switch err := vmspec.Check(v.spec, v.in); {
+	case err != nil:
+		return cfg, usageError{err}
+	case v.perf && !jit:
+		return cfg, usageError{errors.New("--perf needs translated code: use it with --engine jit")}
+	case len(v.symbols) > 0 && !v.perf:
+		return cfg, usageError{errors.New("--symbols has no effect without --perf: give both flags")}
+	case jit && !codemem.Supported():
+		return cfg, errors.New("--engine jit: there is no JIT for this host's CPU; use --engine interpreter")
+	}
+	cfg = process.EngineConfig{MMU: v.spec.HostMMU == nil || *v.spec.HostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols}
+	if jit {
+		cfg.Cache = int(v.spec.CodeCache)
+	}
+	cfg.ListAt, err = v.listAddress()
+	return cfg, err
 }
 
 // engine executes the machines of this process.

@@ -18,6 +18,7 @@ import (
 
 	"tandem/image"
 	"tandem/node"
+	"tandem/vmspec"
 )
 
 // examples are those of commands that bring none along. Every command that people
@@ -54,7 +55,7 @@ var examples = map[string]string{
 	"tandem create": "  tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0\n" +
 		"  tandem create db --image db --disk replicated,size=20G --disk replicated,size=500G --ft --network tap:db0,bridge=br0\n" +
 		"  tandem create web --image web --disk nbd://10.0.0.9:10809/web --network switch:10.0.0.9:7077 --ft --start",
-	"tandem set":        "  tandem set web --memory 2G --cpus 4\n  tandem set web --memory 2G && tandem shutdown web && tandem start web\n  tandem set web --service-port 5432",
+	"tandem set":        "  tandem set web --memory 2G --cpus 4\n  tandem set web --memory 2G && tandem shutdown web && tandem start web\n  tandem set web --service-port 5432\n  tandem set web --host-mmu=false",
 	"tandem start":      "  tandem start web\n  tandem start web --wait-port 6379\n  tandem start web --from-stale b",
 	"tandem stop":       "  tandem stop web",
 	"tandem top":        "  tandem top\n  tandem top --once\n  tandem top web --since 168h",
@@ -86,18 +87,12 @@ var examples = map[string]string{
 
 // choices are the values that a flag may have, whichever command has it.
 var choices = map[string][]string{
-	"engine":        {engineJIT, engineInterpreter},
-	"mmu":           {"sv39", "sv48", "sv57"},
-	"terminal":      {terminalUART, terminalVirtio},
-	"kill":          {"primary", "backup", "both", "stopped", "switch"},
-	"on-divergence": {"restart", "continue"},
-	"role":          {"view", "operate", "admin"},
-	"spread":        {"prefer", "require"},
-	"format":        {"text", "json"}, // of the demo
-	"network":       {"user", "none", "switch:", "tap:"},
-	"reads":         {"log", "backup"},
-	"disks":         {"shared", "replicated"},
-	"disk-error":    {"report", "stop"},
+	"kill":    {"primary", "backup", "both", "stopped", "switch"},
+	"role":    {"view", "operate", "admin"},
+	"format":  {"text", "json"}, // of the demo
+	"network": {"user", "none", "switch:", "tap:"},
+	"reads":   {"log", "backup"},
+	"disks":   {"shared", "replicated"},
 }
 
 // groups are the commands as the help of tandem itself shows them.
@@ -145,7 +140,11 @@ func finish(c *cobra.Command) {
 		if _, has := c.GetFlagCompletionFunc(f.Name); has {
 			return
 		}
-		if list, ok := choices[f.Name]; ok {
+		list := choices[f.Name]
+		if i := slices.IndexFunc(vmspec.Settings, func(s vmspec.Setting) bool { return s.Flag == f.Name }); list == nil && i >= 0 {
+			list = vmspec.Settings[i].Choices
+		}
+		if list != nil {
 			c.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(list, cobra.ShellCompDirectiveNoFileComp))
 		}
 		if f.Name == "to" || f.Name == "host" {
@@ -205,6 +204,8 @@ func flagError(c *cobra.Command, err error) error {
 	var bad *pflag.InvalidValueError
 	var none *pflag.NotExistError
 	switch {
+	case errors.As(err, &bad) && errors.Is(err, vmspec.ErrSize):
+		return usageError{fmt.Errorf("--%s %s: %w", bad.GetFlag().Name, bad.GetValue(), vmspec.ErrSize)}
 	case errors.As(err, &bad):
 		kind := kinds[bad.GetFlag().Value.Type()]
 		if kind == "" {

@@ -16,7 +16,7 @@ import (
 
 // shared reports a network on which others see the VM's MAC address.
 func (v *vmFlags) shared() bool {
-	return v.network != "user" && v.network != "none" && site.CheckNetwork(v.network) == nil
+	return v.spec.Network != "user" && v.spec.Network != "none" && site.CheckNetwork(v.spec.Network) == nil
 }
 
 // chooseMAC gives a VM of tandem run its MAC address. It follows from --name, as for any VM.
@@ -48,7 +48,7 @@ func (v *vmFlags) chooseMAC(img *image.Image, named bool) {
 				noteOwn(own)
 			}
 			if first || i > 0 {
-				fmt.Fprintf(os.Stderr, "tandem: another VM without a --name runs on this host: the MAC address of this one is %v; with a --name it would follow from that\n", net.HardwareAddr(v.mac[:]))
+				fmt.Fprintf(os.Stderr, "tandem: another VM without a --name runs on this host, so this VM gets the MAC address %v; give it a --name for an address that never changes\n", net.HardwareAddr(v.mac[:]))
 			}
 			return
 		}
@@ -58,7 +58,7 @@ func (v *vmFlags) chooseMAC(img *image.Image, named bool) {
 // holdMAC tells of another VM with an address that is given.
 func (v *vmFlags) holdMAC(mac [6]byte) {
 	if v.shared() && !site.HoldMAC(mac) {
-		fmt.Fprintf(os.Stderr, "tandem: another VM of this host has the MAC address %v too: give one another --name, or keep them on networks apart\n", net.HardwareAddr(mac[:]))
+		fmt.Fprintf(os.Stderr, "tandem: another VM on this host also has the MAC address %v: give one of them a different --name, or keep them on separate networks\n", net.HardwareAddr(mac[:]))
 	}
 }
 
@@ -81,10 +81,10 @@ func (v *vmFlags) place(img *image.Image) string {
 	switch {
 	case img != nil:
 		path = img.Dir
-	case len(v.disks) > 0:
-		path = v.disks[0]
+	case len(v.spec.Disks) > 0:
+		path = v.spec.Disks[0]
 	default:
-		path = cmp.Or(v.kernel, v.firmware)
+		path = cmp.Or(v.spec.Kernel, v.spec.Firmware)
 	}
 	if whole, err := filepath.Abs(path); err == nil {
 		path = whole

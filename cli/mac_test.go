@@ -10,13 +10,14 @@ import (
 
 	"tandem/host/site"
 	"tandem/image"
+	"tandem/registry"
 )
 
 // A VM without a --name has the same MAC address whenever it starts, and another than the
 // copy of its image, or than a second that runs beside it on a network that both see.
 func TestMACOfUnnamed(t *testing.T) {
 	mac := func(img *image.Image, network string) [6]byte {
-		v := vmFlags{name: "vm", network: network}
+		v := vmFlags{name: "vm", engineFlags: engineFlags{spec: registry.Spec{Network: network}}}
 		v.chooseMAC(img, false)
 		return v.mac
 	}
@@ -32,7 +33,7 @@ func TestMACOfUnnamed(t *testing.T) {
 	if other := mac(shop, "tap:t2"); other == first {
 		t.Errorf("the copy has %x too", first)
 	}
-	named := vmFlags{name: fmt.Sprint("web", os.Getpid()), network: "switch:./s"}
+	named := vmFlags{name: fmt.Sprint("web", os.Getpid()), engineFlags: engineFlags{spec: registry.Spec{Network: "switch:./s"}}}
 	if named.chooseMAC(mail, true); named.mac != site.MAC(named.name, 0) {
 		t.Errorf("with a name it has %x", named.mac)
 	}
@@ -43,14 +44,14 @@ func TestMACOfUnnamed(t *testing.T) {
 func TestMACOfOldImage(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	img := &image.Image{Dir: t.TempDir()}
-	old := vmFlags{name: fmt.Sprint("vm", os.Getpid()), network: "user"}
+	old := vmFlags{name: fmt.Sprint("vm", os.Getpid()), engineFlags: engineFlags{spec: registry.Spec{Network: "user"}}}
 	common := site.MAC(old.name, 0)
 	if old.chooseMAC(img, false); old.mac != common {
 		t.Errorf("it has %x", old.mac)
 	}
 	site.HoldMAC(common)
 	beside := old
-	beside.network = "tap:t0"
+	beside.spec.Network = "tap:t0"
 	beside.chooseMAC(img, false)
 	if beside.mac == common {
 		t.Error("it has the address of one that runs")

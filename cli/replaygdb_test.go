@@ -19,6 +19,7 @@ import (
 	"tandem/host/process"
 	"tandem/machine/core"
 	"tandem/machine/machinetest"
+	"tandem/registry"
 	"tandem/replay/replaytest"
 )
 
@@ -34,7 +35,7 @@ func debugged(t *testing.T) (addr string, done <-chan error) {
 	if err := os.WriteFile(path, replaytest.Record(t, cfg, 60_000, description), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	e, err := (&engineFlags{engine: defaultEngine(), cache: "1M"}).open()
+	e, err := (&engineFlags{spec: registry.Spec{Engine: defaultEngine(), CodeCache: 1 << 20}}).open()
 	if err != nil {
 		t.Fatal(err)
 	}

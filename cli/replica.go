@@ -4,11 +4,15 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"tandem/ft"
 	"tandem/host/control"
@@ -16,23 +20,21 @@ import (
 	"tandem/host/site"
 	"tandem/image"
 	"tandem/machine/event"
+	"tandem/registry"
 	"tandem/replica"
+	"tandem/vmspec"
 )
 
 // replicaFlags describe one copy of a protected VM.
 type replicaFlags struct {
 	vm       vmFlags
-	image    string
+	specFile string
 	seed     string
 	diskSize string
 	tls      string
 	arbiter  string
 	listen   string // own address
 	dial     string // of the primary
-	timeout  time.Duration
-	maxLag   time.Duration
-	diverged string
-	rate     string // of clones
 	console  string
 	events   string
 	control  string
@@ -41,7 +43,6 @@ type replicaFlags struct {
 	result   string
 	force    bool
 	resume   string // a snapshot
-	errors   string // of disks
 	keep     string // folder for snapshots
 	disks    string // directory of replicated disks
 	confine  confineFlag
@@ -75,25 +76,23 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 					return usageError{fmt.Errorf("--%s is missing; see %s --help", name, c.CommandPath())}
 				}
 			}
-			if err := errors.Join(f.tune(&replica.Config{}), f.confine.check()); err != nil {
+			if err := f.readSpec(c.Flags()); err != nil {
+				return f.end(err)
+			}
+			if err := f.confine.check(); err != nil {
 				return err // before anything is opened
 			}
 			return f.end(run(c.Context(), f))
 		},
 	}
 	fs := c.Flags()
-	f.vm.add(fs)
+	f.vm.add(fs, vmspec.Replica)
 	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT on a tandem store, or nbds:// for TLS (with ',reads=backup' the backup reads the disk itself instead of the log); block:DEVICE, a shared block device with persistent reservations; or FILE,mode=replicated, a separate disk for each copy (with ',flush=both' a flush waits for both); may be repeated"
-	fs.StringVar(&f.image, "image", "", "image to boot; give its disk with --disk")
+	fs.StringVar(&f.specFile, "spec", "", "JSON file with all of the VM's settings, like the spec in the API, instead of flags such as --cpus")
 	fs.StringVar(&f.seed, "seed", "", seedUsage)
 	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, for when the server cannot be asked for it")
 	fs.StringVar(&f.tls, "tls", "", "directory with ca.pem, replica.pem and replica.key")
 	fs.StringVar(&f.arbiter, "arbiter", "", "arbiter that prevents split brain: a directory on shared storage, or etcd:FILE with a file that tandem node maintains")
-	fs.DurationVar(&f.timeout, "timeout", 300*time.Millisecond, "how long the other copy may be silent before it is considered failed")
-	fs.DurationVar(&f.maxLag, "max-lag", defaultLag, maxLagUsage)
-	fs.StringVar(&f.diverged, "on-divergence", "restart", "what to do if this copy has diverged from the log and the primary is lost: restart (boot the VM from its disk) or continue")
-	fs.StringVar(&f.errors, "disk-error", "report", "what to do if a disk fails or is full: report (pass the error to the guest) or stop (pause the VM until 'ctl resume')")
-	fs.StringVar(&f.rate, "clone-rate", "", "bandwidth limit for copying the VM to a new backup, in bytes per second or with K, M or G; default: no limit")
 	fs.StringVar(&f.console, "console", "", "file to append the console output to")
 	fs.StringVar(&f.events, "events", "", "file to append events to, one JSON object per line")
 	fs.StringVar(&f.control, "control", "", "path of the control socket")
@@ -116,7 +115,7 @@ func (f *replicaFlags) end(err error) error {
 	switch {
 	case err == nil:
 	case errors.As(err, &guest):
-		r.Why = "the guest left " + err.Error()
+		r.Why = "the guest ended with " + err.Error()
 	case errors.Is(err, replica.ErrHalted):
 		r = control.Result{End: control.EndHalted, Why: err.Error()}
 	default:
@@ -125,39 +124,47 @@ func (f *replicaFlags) end(err error) error {
 	return errors.Join(err, r.Save(f.result))
 }
 
-// --max-lag is an option of replicas and of VMs.
-const (
-	defaultLag  = 100 * time.Millisecond
-	maxLagUsage = "how far the backup may fall behind, from 20ms to 5s; a larger value speeds up a busy VM, but a failover can take that long"
-)
+// maxSpecBytes limits the file of --spec.
+const maxSpecBytes = 8 << 20
 
-// tune takes what flags say about how the copy runs.
-func (f *replicaFlags) tune(cfg *replica.Config) error {
-	if err := replica.CheckLag(ft.Time(f.maxLag)); err != nil {
-		return usageError{err}
+// readSpec takes the VM's settings from the file of --spec, if there is one.
+func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
+	if f.specFile == "" {
+		return nil
 	}
-	switch f.diverged {
-	case "restart":
-		cfg.FT.OnDivergence = ft.RestartOnDivergence
-	case "continue":
-		cfg.FT.OnDivergence = ft.ContinueOnDivergence
-	default:
-		return usageError{fmt.Errorf("--on-divergence %s: choose restart or continue", f.diverged)}
+	if len(vmspec.Given(flags, &f.vm.spec)) > 0 {
+		return usageError{errors.New("--spec replaces the flags for a VM's settings, such as --cpus: give either the file or the flags")}
 	}
-	switch f.errors {
-	case "report", "stop":
-		cfg.StopOnDiskError = f.errors == "stop"
-	default:
-		return usageError{fmt.Errorf("--disk-error %s: choose report or stop", f.errors)}
+	var s registry.Spec
+	file, err := os.Open(f.specFile)
+	if err == nil {
+		defer file.Close()
+		d := json.NewDecoder(io.LimitReader(file, maxSpecBytes))
+		d.DisallowUnknownFields()
+		err = d.Decode(&s)
 	}
-	if f.rate != "" {
-		n, err := sizeOf("clone-rate", f.rate)
-		if err != nil {
-			return err
-		}
-		cfg.CloneRate = int(min(n, 1<<40))
+	if err != nil {
+		return fmt.Errorf("--spec %s: %w; give a JSON file with a VM's spec, as in tandem info --format json", f.specFile, why(err))
 	}
+	f.vm.spec = vmspec.WithDefaults(s)
 	return nil
+}
+
+// replicaConfig turns checked settings into the configuration of a replica.
+func replicaConfig(s registry.Spec) replica.Config {
+	cfg := replica.DefaultConfig()
+	timeout, _ := time.ParseDuration(s.Timeout)
+	lag, _ := time.ParseDuration(s.MaxLag)
+	cfg.FT = cfg.FT.WithTimeout(ft.Time(timeout)).WithLag(ft.Time(lag))
+	cfg.FT.OnDivergence = ft.RestartOnDivergence
+	if s.OnDivergence == "continue" {
+		cfg.FT.OnDivergence = ft.ContinueOnDivergence
+	}
+	cfg.StopOnDiskError = s.DiskError == "stop"
+	if s.CloneRate > 0 {
+		cfg.CloneRate = int(min(s.CloneRate, 1<<40))
+	}
+	return cfg
 }
 
 func runPrimary(ctx context.Context, f *replicaFlags) error {
@@ -185,7 +192,7 @@ func exited(code int, err error) error {
 
 // describe reads the files that the flags name.
 func (f *replicaFlags) describe() (c process.Copy, err error) {
-	e, err := f.vm.engine.open()
+	e, err := f.vm.open()
 	if err != nil {
 		return c, err
 	}
@@ -199,10 +206,9 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	if vm.loader != nil {
 		vm.loader.Keep, vm.loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
-	c = process.Copy{VM: vm.described(), Engine: e.Engine, Replica: replica.DefaultConfig(), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial,
+	c = process.Copy{VM: vm.described(), Engine: e.Engine, Replica: replicaConfig(f.vm.spec), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial,
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
-	c.Replica.FT = c.Replica.FT.WithTimeout(ft.Time(f.timeout)).WithLag(ft.Time(f.maxLag))
-	return c, f.tune(&c.Replica)
+	return c, nil
 }
 
 // build lays out the machine. The disk of an image is not used: a protected VM's
@@ -215,14 +221,14 @@ func (f *replicaFlags) build() (vm, error) {
 		}
 		f.vm.capacity = n
 	}
-	if f.image == "" {
+	if f.vm.spec.Image == "" {
 		return f.vm.build(nil)
 	}
-	s, err := image.StoreOf(f.image)
+	s, err := image.StoreOf(f.vm.spec.Image)
 	if err != nil {
 		return vm{}, err
 	}
-	img, err := s.OpenBoot(f.image)
+	img, err := s.OpenBoot(f.vm.spec.Image)
 	if err != nil {
 		return vm{}, err
 	}

@@ -21,6 +21,7 @@ import (
 	"tandem/machine"
 	"tandem/machine/core"
 	"tandem/machine/event"
+	"tandem/vmspec"
 )
 
 // fixed are the flags whose matter a snapshot has decided.
@@ -34,15 +35,15 @@ const keepClockFlag = "keep-clock"
 func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm, m *machine.Machine, memory *ram.RAM, err error) {
 	for _, name := range fixed {
 		if flags.Changed(name) {
-			return out, nil, nil, usageError{fmt.Errorf("--%s: a snapshot goes on as the machine that it is; leave it out", name)}
+			return out, nil, nil, usageError{fmt.Errorf("--%s cannot be used with --snapshot, which resumes the saved machine unchanged: leave out the flag", name)}
 		}
 	}
 	if image {
-		return out, nil, nil, usageError{errors.New("--snapshot goes on with what was running: leave out the IMAGE")}
+		return out, nil, nil, usageError{errors.New("--snapshot resumes a saved machine and boots no image: leave out the IMAGE")}
 	}
 	in, err := snapshot.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return out, nil, nil, fmt.Errorf("--snapshot %s: there is none; give the path of its folder and its name, as 'tandem snapshot list NAME' has it", path)
+		return out, nil, nil, fmt.Errorf("--snapshot %s: no such snapshot; give DIRECTORY/NAME, as 'tandem snapshot list VM' prints it", path)
 	} else if err != nil {
 		return out, nil, nil, fmt.Errorf("--snapshot %s: %w", path, why(err))
 	}
@@ -72,7 +73,7 @@ func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm,
 // rewire finds other ends for the devices of a machine that goes on here.
 func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 	out.name, out.config, out.console = v.name, cfg, event.UART
-	disks := v.disks
+	disks := v.spec.Disks
 	var made []string
 	defer func() {
 		for _, file := range made {
@@ -88,11 +89,11 @@ func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 			slot.Drive = true
 		case d.Kind == machine.DiskDevice:
 			if len(disks) == 0 {
-				return out, usageError{fmt.Errorf("it has a disk of %d MiB in slot %d: give --disk FILE for each, a new file that the disk is copied to", d.Capacity>>20, i)}
+				return out, usageError{fmt.Errorf("the snapshot has a disk of %d MiB in slot %d: give one --disk FILE for each disk, naming a new file to copy it to", d.Capacity>>20, i)}
 			}
 			slot.Disk, slot.ReadOnly = disks[0], d.ReadOnly
 			if err := snapshot.CopyDisk(path, event.DeviceID(i), disks[0]); errors.Is(err, fs.ErrExist) {
-				return out, usageError{fmt.Errorf("--disk %s exists: name a new file, that the snapshot's disk is copied to", disks[0])}
+				return out, usageError{fmt.Errorf("--disk %s exists: name a new file to copy the snapshot's disk to", disks[0])}
 			} else if err != nil {
 				return out, err
 			}
@@ -107,13 +108,13 @@ func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 				slot.MAC = d.MAC
 				v.holdMAC(d.MAC)
 			}
-		case d.Kind == machine.ConsoleDevice && v.terminal == terminalVirtio:
+		case d.Kind == machine.ConsoleDevice && v.spec.Terminal == vmspec.TerminalVirtio:
 			out.console = event.DeviceID(i)
 		}
 		out.slots = append(out.slots, slot)
 	}
 	if len(disks) > 0 {
-		return out, usageError{fmt.Errorf("--disk %s: the snapshot has %d disks", disks[0], len(made))}
+		return out, usageError{fmt.Errorf("--disk %s: the snapshot has only %d disks; give one --disk for each", disks[0], len(made))}
 	}
 	return out, nil
 }

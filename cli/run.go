@@ -16,6 +16,7 @@ import (
 	"tandem/host/ram"
 	"tandem/image"
 	"tandem/machine"
+	"tandem/vmspec"
 )
 
 func runCommand() *cobra.Command {
@@ -36,15 +37,15 @@ func runCommand() *cobra.Command {
 		Args: args(0, 1, "at most one image"),
 		RunE: func(c *cobra.Command, a []string) error {
 			if signature != "" && v.elf == "" {
-				return usageError{errors.New("--signature is of a test program: give it with --elf")}
+				return usageError{errors.New("--signature works only with a test program: give one with --elf")}
 			}
 			if from == "" && c.Flags().Changed(keepClockFlag) {
-				return usageError{errors.New("--keep-clock is for a snapshot: give one with --snapshot")}
+				return usageError{errors.New("--keep-clock works only with a snapshot: give one with --snapshot")}
 			}
 			if err := confine.check(); err != nil {
 				return err
 			}
-			e, err := v.engine.open()
+			e, err := v.open()
 			if err != nil {
 				return err
 			}
@@ -63,7 +64,7 @@ func runCommand() *cobra.Command {
 			return errors.Join(run(c.Context(), vm, m, memory, e, confine, record, signature), e.close(c.ErrOrStderr()))
 		},
 	}
-	v.add(c.Flags())
+	v.add(c.Flags(), vmspec.Run)
 	confine.add(c.Flags())
 	c.Flags().StringVar(&record, "record", "", "record this run to a file, for tandem replay")
 	c.Flags().Bool(keepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
@@ -100,7 +101,7 @@ func (v *vmFlags) start(images []string, named bool) (vm vm, m *machine.Machine,
 func run(ctx context.Context, vm vm, m *machine.Machine, memory *ram.RAM, e *engine, bounds confineFlag, record, signature string) error {
 	for _, s := range vm.slots {
 		if s.Reads || s.Mode.Own() {
-			return usageError{fmt.Errorf("--disk %s: reads=backup, mode=replicated and flush=both are for a pair: leave them out", s.Disk)}
+			return usageError{fmt.Errorf("--disk %s: reads=backup, mode=replicated and flush=both work only for a pair of a primary and a backup: leave them out", s.Disk)}
 		}
 	}
 	alone := process.Alone{VM: vm.described(), Engine: e.Engine, Record: record, Confine: bounds.enter,
@@ -153,7 +154,7 @@ func writeSignature(m *machine.Machine, vm vm, path string) error {
 	}
 	b := make([]byte, (p.SignatureEnd-p.SignatureBegin+3)&^3)
 	if !m.Memory(p.SignatureBegin, b) {
-		return errors.New("the signature lies outside the machine's memory")
+		return errors.New("the signature is outside the guest's memory: give more --memory, or check the program's linker script")
 	}
 	var out bytes.Buffer
 	for ; len(b) > 0; b = b[4:] {

@@ -11,33 +11,21 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/node"
+	"tandem/registry"
+	"tandem/vmspec"
 )
 
 func setCommand() *cobra.Command {
-	var cpus int
-	var memory string
-	var service uint16
+	var s registry.Spec
 	var yes bool
-	c := asking("set NAME", "Change a VM's CPUs, memory or monitored service port", 1, 1, "the name of a VM",
+	c := asking("set NAME", "Change a VM's CPUs, memory or other settings", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			var q node.VMChange
-			if c.Flags().Changed("cpus") {
-				q.CPUs = &cpus
+			q := node.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
+			if len(q.Settings) == 0 {
+				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}
 			}
-			if c.Flags().Changed("memory") {
-				n, err := sizeOf("memory", memory)
-				if err != nil {
-					return err
-				}
-				bytes := int64(n)
-				q.Memory = &bytes
-			}
-			if c.Flags().Changed("service-port") {
-				q.Service = &service
-			}
-			if q == (node.VMChange{}) {
-				return usageError{errors.New("nothing to change: give --cpus, --memory or --service-port")}
-			}
+			// These three have fields of their own, which older daemons understand too.
+			q.CPUs, q.Memory, q.Service = take(q.Settings, "cpus", &s.CPUs), take(q.Settings, "memory", &s.Memory), take(q.Settings, "service_port", &s.Service)
 			client := a.client()
 			err := confirmed(yes, func(force bool) error {
 				q.Force = force
@@ -53,21 +41,44 @@ func setCommand() *cobra.Command {
 			return a.print(c.OutOrStdout(), v, func(w io.Writer) {
 				fmt.Fprintf(w, "%s has %s and %s", v.Name, cpusOf(v.Spec.CPUs), size(v.Spec.Memory))
 				if r := v.Running; r != nil {
-					fmt.Fprintf(w, " from its next start on; until then %s and %s: tandem shutdown %s, then tandem start %s", cpusOf(r.CPUs), size(r.Memory), v.Name, v.Name)
+					fmt.Fprintf(w, " from its next start on, and %s and %s until then; to apply the change, run tandem shutdown %s and tandem start %s", cpusOf(r.CPUs), size(r.Memory), v.Name, v.Name)
 				}
 				fmt.Fprintln(w)
+				printSettings(w, v.Spec)
+				if v.Power && len(q.Settings) > 0 {
+					fmt.Fprintln(w, "Copies that are running keep their settings. New copies get these, after tandem migrate or the next start.")
+				}
 			})
 		})
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
+		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
+		"tandem migrate. Both copies must agree on --mmu, --memory-target, --timeout and --max-lag, so these\n" +
+		"can be changed only while the VM is off.\n\n" +
 		"A size is refused if the kernel does not fit into it or no host has that much. --yes is required for\n" +
 		"much less memory than the guest uses now, and for a size that leaves no host for the backup."
 	c.Flags().BoolVar(&yes, "yes", false, "proceed even if the guest may run out of memory or lose its backup")
-	c.Flags().Uint16Var(&service, "service-port", 0, "TCP port of the guest's service; the dashboard shows whether it answers; 0 for none")
-	c.Flags().IntVar(&cpus, "cpus", 1, "number of vCPUs")
-	c.Flags().StringVarP(&memory, "memory", "m", "", "guest memory, in bytes or with K, M or G")
+	vmspec.AddFlags(c.Flags(), &s, vmspec.Set)
+	c.Flags().Lookup("cpus").DefValue = "1" // as released
 	return c
+}
+
+// take removes a setting from changes. It returns value if the setting was there, and otherwise nil.
+func take[T any](changes vmspec.Changes, name string, value *T) *T {
+	if changes[name] == nil {
+		return nil
+	}
+	delete(changes, name)
+	return value
+}
+
+// printSettings prints the settings that differ from their defaults, except for the VM's size.
+func printSettings(w io.Writer, s registry.Spec) {
+	s.CPUs, s.Memory, s.Target = 0, 0, 0
+	for _, setting := range vmspec.Describe(s) {
+		fmt.Fprintf(w, "%s\t%s\n", setting[0], setting[1])
+	}
 }
 
 func memoryCommand() *cobra.Command {
@@ -102,6 +113,6 @@ func confirmed(yes bool, request func(force bool) error) error {
 	case yes:
 		return request(true)
 	default:
-		return usageError{fmt.Errorf("%s: choose another size, or say --yes", why)}
+		return usageError{fmt.Errorf("%s: choose another size, or confirm with --yes", why)}
 	}
 }

@@ -99,6 +99,7 @@ func infoCommand() *cobra.Command {
 				if r := v.Running; r != nil {
 					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
 				}
+				printSettings(w, v.Spec)
 				for _, d := range v.Spec.Disks {
 					fmt.Fprintf(w, "disk\t%s\n", d)
 				}

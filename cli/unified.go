@@ -21,7 +21,7 @@ func (v *vmFlags) useUnified(out *vm, img *image.Image, kernel, initrd []byte) [
 		entry := boot.Entry{Args: args}
 		out.config.Append = strings.TrimSpace(entry.CommandLine() + " " + out.config.Append)
 	}
-	if len(builtIn) > 0 && img != nil && v.initrd == img.Initrd {
+	if len(builtIn) > 0 && img != nil && v.spec.Initrd == img.Initrd {
 		return builtIn
 	}
 	return initrd

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"tandem/image"
+	"tandem/registry"
 )
 
 // unifiedKernel returns a unified kernel image with a minimal RISC-V kernel.
@@ -46,21 +47,22 @@ func TestUnifiedKernel(t *testing.T) {
 	const builtIn = "root=/dev/vda2 ro console=ttyS0"
 	for _, c := range []struct {
 		what                 string
-		flags                vmFlags
+		flags                registry.Spec
 		img                  *image.Image
 		args                 string // from the image and --append
 		wantArgs, wantInitrd string
 	}{
-		{"alone", vmFlags{kernel: full}, nil, "", builtIn, "built in"},
-		{"with flags", vmFlags{kernel: full, initrd: file("given")}, nil, "rw", builtIn + " rw", "given"},
-		{"with firmware", vmFlags{kernel: full, firmware: file("firmware")}, nil, "", builtIn, "built in"},
-		{"with an image", vmFlags{kernel: full, initrd: img.Initrd}, img, "root=/dev/vda", builtIn + " root=/dev/vda", "built in"},
-		{"with an image and --initrd", vmFlags{kernel: full, initrd: file("given")}, img, "", builtIn, "given"},
-		{"with only a kernel in it", vmFlags{kernel: bare, initrd: img.Initrd}, img, "rw", "rw", "of the image"},
+		{"alone", registry.Spec{Kernel: full}, nil, "", builtIn, "built in"},
+		{"with flags", registry.Spec{Kernel: full, Initrd: file("given")}, nil, "rw", builtIn + " rw", "given"},
+		{"with firmware", registry.Spec{Kernel: full, Firmware: file("firmware")}, nil, "", builtIn, "built in"},
+		{"with an image", registry.Spec{Kernel: full, Initrd: img.Initrd}, img, "root=/dev/vda", builtIn + " root=/dev/vda", "built in"},
+		{"with an image and --initrd", registry.Spec{Kernel: full, Initrd: file("given")}, img, "", builtIn, "given"},
+		{"with only a kernel in it", registry.Spec{Kernel: bare, Initrd: img.Initrd}, img, "rw", "rw", "of the image"},
 	} {
 		var out vm
 		out.config.RAM, out.config.Append = 64<<20, c.args
-		if err := c.flags.boot(&out, c.img); err != nil {
+		v := vmFlags{engineFlags: engineFlags{spec: c.flags}}
+		if err := v.boot(&out, c.img); err != nil {
 			t.Fatalf("%s: %v", c.what, err)
 		}
 		segments := out.config.Boot.Segments

@@ -5,6 +5,8 @@ package cli
 import (
 	"io"
 	"testing"
+
+	"tandem/registry"
 )
 
 // A PC that commit 786ef25 recorded, of machine version 7, goes on in every bit. The guest is
@@ -13,7 +15,7 @@ import (
 //	tandem run --kernel GUEST --cpus 2 --memory 2M --disk FILE --record version7.log
 func TestVersion7(t *testing.T) {
 	for _, name := range []string{engineInterpreter, defaultEngine()} {
-		flags := engineFlags{engine: name, cache: "16M"}
+		flags := engineFlags{spec: registry.Spec{Engine: name, CodeCache: 16 << 20}}
 		e, err := flags.open()
 		if err != nil {
 			t.Fatal(err)

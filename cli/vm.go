@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -26,49 +27,27 @@ import (
 	"tandem/machine/event"
 	"tandem/machine/loader"
 	"tandem/registry"
+	"tandem/vmspec"
 	"tandem/world"
 )
 
 // vmFlags describe a virtual machine on the command line.
 type vmFlags struct {
-	cpus     int
-	memory   string
-	target   string // of memory
-	mmu      mmuMode
+	engineFlags
 	version  machineVersion
-	avx512   bool
-	kernel   string
-	initrd   string
-	append   string
-	firmware string
 	elf      string
-	disks    []string
-	network  string
 	forwards []string
 	name     string
-	engine   engineFlags
-	terminal string
 	capacity uint64  // of disks that may not be asked, or 0
 	mac      [6]byte // of the network device, if it does not follow from the name
 }
 
-func (v *vmFlags) add(f *pflag.FlagSet) {
-	f.IntVar(&v.cpus, "cpus", 1, "number of vCPUs")
-	f.StringVarP(&v.memory, "memory", "m", "512M", "guest memory, in bytes or with K, M or G")
-	f.StringVar(&v.target, "memory-target", "", "ask the guest to use only this much of its memory, and to return as much of the rest as it can")
-	f.Var(&v.mmu, "mmu", mmuUsage)
+// add defines the flags of a command that runs a VM: its settings, and flags that make no sense in a cluster.
+func (v *vmFlags) add(f *pflag.FlagSet, in vmspec.Commands) {
+	v.addFor(f, in)
 	f.Uint32Var((*uint32)(&v.version), "machine-version", 0, versionUsage)
-	f.BoolVar(&v.avx512, "avx512", false, avx512Usage)
-	f.StringVar(&v.kernel, "kernel", "", "Linux kernel to boot: an Image file for riscv64, or a vmlinuz file for amd64")
-	f.StringVar(&v.initrd, "initrd", "", "initial RAM disk")
-	f.StringVar(&v.append, "append", "", "kernel command line")
-	f.StringVar(&v.firmware, "firmware", "", "RISC-V firmware (OpenSBI or U-Boot) to start in M-mode")
 	f.StringVar(&v.elf, "elf", "", "bare-metal RISC-V ELF program to run in M-mode")
-	f.StringArrayVar(&v.disks, "disk", nil, "FILE, nbd://HOST:PORT/EXPORT (nbds:// for TLS), or empty for a drive to attach a disk to later; may be repeated")
-	f.StringVar(&v.network, "network", "user", "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none")
 	f.StringArrayVar(&v.forwards, "forward", nil, "forward a TCP port of the host to the guest, as HOST:PORT:GUESTPORT; may be repeated")
-	f.StringVar(&v.terminal, "terminal", terminalUART, "guest console to connect to: uart (ttyS0) or virtio (hvc0)")
-	v.engine.add(f)
 	f.StringVar(&v.name, "name", "vm", "name of the VM, from which its MAC address is derived")
 }
 
@@ -82,29 +61,14 @@ type vm struct {
 	loader  *process.Loader // if the disk says what starts
 }
 
-// build reads the files and lays out the machine.
+// build reads the files and lays out the machine. The settings must have been checked.
 func (v *vmFlags) build(img *image.Image) (vm, error) {
 	var out vm
-	ram, err := sizeOf("memory", v.memory)
-	if err != nil {
-		return out, err
-	}
-	out.config.RAM = ram
-	if err := out.config.CheckRAM(); err != nil {
-		return out, usageError{fmt.Errorf("--memory %s: %w", v.memory, err)}
-	}
-	if v.cpus < 1 || v.cpus > machine.MaxHarts {
-		return out, usageError{fmt.Errorf("--cpus %d: choose 1 to %d", v.cpus, machine.MaxHarts)}
-	}
 	if n := len(v.name); n < 1 || n > 255 {
-		return out, usageError{fmt.Errorf("--name of %d bytes: give 1 to 255", n)}
+		return out, usageError{fmt.Errorf("--name has %d bytes: give a name of 1 to 255 bytes", n)}
 	}
 	out.name = v.name
 	if err := v.exclusive(img != nil); err != nil {
-		return out, err
-	}
-	levels, err := v.mmu.levels()
-	if err != nil {
 		return out, err
 	}
 	if err := v.version.check(); err != nil {
@@ -112,25 +76,19 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 	}
 	seed := make([]byte, 64)
 	rand.Read(seed)
-	out.config = machine.Config{Version: uint32(v.version), AVX512: v.avx512, Harts: v.cpus, RAM: ram, Levels: levels, Wall: uint64(time.Now().UnixNano()), Seed: seed, Append: v.append}
-	if v.target != "" {
-		target, err := sizeOf("memory-target", v.target)
-		if err != nil {
-			return out, err
-		}
-		if target > ram {
-			return out, usageError{fmt.Errorf("--memory-target %s: the machine has --memory %s", v.target, v.memory)}
-		}
-		out.config.Balloon = ram - target
+	out.config = machine.Config{Version: uint32(v.version), AVX512: v.spec.AVX512, Harts: v.spec.CPUs, RAM: uint64(v.spec.Memory),
+		Levels: pageTableLevels[v.spec.MMU], Wall: uint64(time.Now().UnixNano()), Seed: seed, Append: v.spec.Append}
+	if v.spec.Target > 0 {
+		out.config.Balloon = uint64(v.spec.Memory - v.spec.Target)
 	}
-	disks := v.disks
+	disks := v.spec.Disks
 	if img != nil {
 		out.loader = v.loader(img)
-		if v.firmware == "" && v.kernel == "" {
-			v.firmware = img.Firmware
+		if v.spec.Firmware == "" && v.spec.Kernel == "" {
+			v.spec.Firmware = img.Firmware
 		}
-		v.kernel, v.initrd = orElse(v.kernel, img.Kernel), orElse(v.initrd, img.Initrd)
-		out.config.Append = strings.TrimSpace(img.Append + " " + v.append)
+		v.spec.Kernel, v.spec.Initrd = orElse(v.spec.Kernel, img.Kernel), orElse(v.spec.Initrd, img.Initrd)
+		out.config.Append = strings.TrimSpace(img.Append + " " + v.spec.Append)
 		if img.Disk != "" {
 			disks = append([]string{img.Disk}, disks...)
 		}
@@ -144,14 +102,18 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 	if err := v.checkArch(out.config.Arch, img); err != nil {
 		return out, err
 	}
-	if v.avx512 && out.config.Arch != core.AMD64 {
-		return out, usageError{fmt.Errorf("--avx512: a guest for %v has none: leave it out", out.config.Arch)}
+	if v.spec.AVX512 && out.config.Arch != core.AMD64 {
+		return out, usageError{fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %v: leave out the flag", out.config.Arch)}
 	}
 	if n := len(disks); n > maxDisks {
-		return out, usageError{fmt.Errorf("%d disks: a machine takes at most %d, so leave some out", n, maxDisks)}
+		return out, usageError{fmt.Errorf("%d disks are too many: give at most %d", n, maxDisks)}
 	}
 	for i, d := range disks {
-		if err := out.addDisk(d, fmt.Sprintf("tandem-%d", i), v.capacity); err != nil {
+		size := v.capacity
+		if i < len(v.spec.Sizes) { // a cluster's record has them, and its VMs do not use the disk of an image
+			size = cmp.Or(v.spec.Sizes[i], size)
+		}
+		if err := out.addDisk(d, fmt.Sprintf("tandem-%d", i), size); err != nil {
 			return out, err
 		}
 	}
@@ -161,7 +123,8 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 		}
 		out.add(machine.Device{Kind: machine.RNGDevice}, site.Slot{})
 	}
-	return out, v.addConsole(&out)
+	v.addConsole(&out)
+	return out, nil
 }
 
 // described is what a process must know of it.
@@ -245,13 +208,13 @@ func (o *vm) addDisk(s, serial string, size uint64) error {
 		return o.addReplicated(d, serial, size)
 	}
 	if d.mode.Own() && site.IsShared(url) {
-		return usageError{fmt.Errorf("--disk %s: a replicated disk is a file of each host, not one that they share", s)}
+		return usageError{fmt.Errorf("--disk %s: a replicated disk must be a local file of each host: give a file, or leave out mode=replicated and flush=both", s)}
 	}
 	if d.direct && nbd.IsURL(url) {
-		return usageError{fmt.Errorf("--disk %s: how an export is read and written is its server's affair: start that with tandem store --io direct", s)}
+		return usageError{fmt.Errorf("--disk %s: io=direct does not apply to an NBD export: start its server with tandem store --io direct instead", s)}
 	}
 	if d.many && !nbd.IsURL(url) {
-		return usageError{fmt.Errorf("--disk %s: writers=many is for an export of tandem store, which keeps the VMs apart", s)}
+		return usageError{fmt.Errorf("--disk %s: writers=many works only with an export of tandem store: give an nbd:// address, or leave out the option", s)}
 	}
 	if size == 0 {
 		if size, err = diskSize(url, d.raw); err != nil {
@@ -269,7 +232,7 @@ func (o *vm) addDisk(s, serial string, size uint64) error {
 // addReplicated adds a replicated disk that a cluster manages.
 func (o *vm) addReplicated(d disk, serial string, size uint64) error {
 	if size == 0 {
-		return usageError{fmt.Errorf("--disk %s: such a disk belongs to a cluster: use tandem create --disk replicated", d.url)}
+		return usageError{fmt.Errorf("--disk %s: only a cluster can manage this kind of disk: use tandem create --disk replicated", d.url)}
 	}
 	mode := event.ReplicatedFlush
 	if d.flushOne {
@@ -279,24 +242,13 @@ func (o *vm) addReplicated(d disk, serial string, size uint64) error {
 	return nil
 }
 
-// The guest's consoles.
-const (
-	terminalUART   = "uart"
-	terminalVirtio = "virtio"
-)
-
 // addConsole chooses the console that the terminal belongs to.
-func (v *vmFlags) addConsole(o *vm) error {
-	switch v.terminal {
-	case terminalUART:
-		o.console = event.UART
-	case terminalVirtio:
+func (v *vmFlags) addConsole(o *vm) {
+	o.console = event.UART
+	if v.spec.Terminal == vmspec.TerminalVirtio {
 		o.console = event.DeviceID(len(o.slots))
 		o.add(machine.Device{Kind: machine.ConsoleDevice}, site.Slot{})
-	default:
-		return usageError{fmt.Errorf("--terminal %s: choose uart or virtio", v.terminal)}
 	}
-	return nil
 }
 
 // etherMTU is what a network card carries unless it is told otherwise, in bytes.
@@ -309,20 +261,17 @@ const networkIndex = 0
 const maxDisks = core.Slots - 2
 
 func (v *vmFlags) addNetwork(o *vm) error {
-	if err := site.CheckNetwork(v.network); err != nil {
-		return usageError{fmt.Errorf("--network %w", err)}
+	if len(v.forwards) > 0 && v.spec.Network != "user" {
+		return usageError{errors.New("--forward works only with --network user: use tandem switch --forward for a switch; a tap device needs no forwarding")}
 	}
-	if len(v.forwards) > 0 && v.network != "user" {
-		return usageError{errors.New("--forward is for --network user; a switch has forwards of its own, and a tap needs none")}
-	}
-	if v.network == "none" {
+	if v.spec.Network == "none" {
 		return nil
 	}
 	mac := v.mac
 	if mac == ([6]byte{}) {
 		mac = site.MAC(v.name, networkIndex)
 	}
-	slot := site.Slot{Network: v.network, MAC: mac}
+	slot := site.Slot{Network: v.spec.Network, MAC: mac}
 	for _, f := range v.forwards {
 		fw, err := parseForward(f, site.GuestAddress())
 		if err != nil {
@@ -336,7 +285,7 @@ func (v *vmFlags) addNetwork(o *vm) error {
 
 // mtu is what the guest's driver must be told, 0 for its own choice.
 func (v *vmFlags) mtu() int {
-	device, isTap := strings.CutPrefix(v.network, "tap:")
+	device, isTap := strings.CutPrefix(v.spec.Network, "tap:")
 	if !isTap {
 		return 0
 	}
@@ -366,7 +315,7 @@ func diskSize(url string, raw bool) (uint64, error) {
 
 // parseForward reads HOST:PORT:GUESTPORT.
 func parseForward(s string, guest netip.Addr) (netswitch.Forward, error) {
-	bad := fmt.Errorf("forward %q: want HOST:PORT:GUESTPORT, for instance 127.0.0.1:8080:80", s)
+	bad := fmt.Errorf("forward %q: give HOST:PORT:GUESTPORT, such as 127.0.0.1:8080:80", s)
 	i := strings.LastIndexByte(s, ':')
 	if i < 0 {
 		return netswitch.Forward{}, bad
@@ -386,23 +335,7 @@ func parseForward(s string, guest netip.Addr) (netswitch.Forward, error) {
 }
 
 // parseSize reads bytes with an optional K, M, G or T, powers of 1024.
-func parseSize(s string) (uint64, error) {
-	shift := 0
-	num := strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(s), "B"), "I")
-	if n := len(num); n > 0 {
-		if i := strings.IndexByte("KMGT", num[n-1]); i >= 0 {
-			shift, num = 10*(i+1), num[:n-1]
-		}
-	}
-	v, err := strconv.ParseUint(num, 10, 63-40)
-	if shift == 0 {
-		v, err = strconv.ParseUint(num, 10, 63)
-	}
-	if err != nil {
-		return 0, errors.New("want a number of bytes, for instance 512M or 1G")
-	}
-	return v << shift, nil
-}
+func parseSize(s string) (uint64, error) { return vmspec.ParseSize(s) }
 
 // sizeOf reads what a flag gives as a size.
 func sizeOf(flag, text string) (uint64, error) {

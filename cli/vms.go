@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"tandem/image"
 	"tandem/node"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // vmCommands are those about the VMs of a cluster.
@@ -51,21 +53,13 @@ func vmCommands() []*cobra.Command {
 func createCommand() *cobra.Command {
 	q := node.CreateRequest{}
 	s := &q.Spec
-	var memory, diskSize string
-	var timeout, maxLag time.Duration
+	var diskSize string
 	var drives uint8
 	var dry bool
 	var wait portWait
 	c := asking("create NAME", "Create a VM in the cluster", 1, 1, "a name",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Name = list[0]
-			if memory != "" {
-				n, err := sizeOf("memory", memory)
-				if err != nil {
-					return err
-				}
-				s.Memory = int64(n)
-			}
 			if err := takeSizes(s, diskSize); err != nil {
 				return err
 			}
@@ -83,20 +77,14 @@ func createCommand() *cobra.Command {
 				s.Arch = string(image.AMD64)
 			}
 			free := max(0, maxDisks-len(s.Disks))
-			if s.Terminal == terminalVirtio {
+			if s.Terminal == vmspec.TerminalVirtio {
 				free = max(0, free-1)
 			}
 			if c.Flags().Changed("drives") && int(drives) > free {
-				return usageError{fmt.Errorf("--drives %d: beside %d disks there is room for %d", drives, len(s.Disks), free)}
+				return usageError{fmt.Errorf("--drives %d is too many for a VM with %d disks: give at most %d", drives, len(s.Disks), free)}
 			}
 			for range min(int(drives), free) {
 				s.Disks = append(s.Disks, registry.EmptyDrive)
-			}
-			if c.Flags().Changed("timeout") {
-				s.Timeout = timeout.String()
-			}
-			if c.Flags().Changed("max-lag") {
-				s.MaxLag = maxLag.String()
 			}
 			if err := wait.check(s.Network); err != nil {
 				return err
@@ -104,10 +92,10 @@ func createCommand() *cobra.Command {
 			if dry {
 				return try(ctx, c.OutOrStdout(), a, q)
 			}
-			q.Start, s.Service = q.Start || wait.port != 0, wait.port
+			q.Start, s.Service = q.Start || wait.port != 0, cmp.Or(s.Service, wait.port)
 			began := time.Now()
 			err := a.client().Create(ctx, q)
-			if errors.Is(err, node.ErrOlder) && s.Service != 0 {
+			if errors.Is(err, node.ErrOlder) && s.Service != 0 && !c.Flags().Changed("service-port") {
 				s.Service = 0 // we look for the service ourselves; the dashboard won't
 				err = a.client().Create(ctx, q)
 			}
@@ -132,29 +120,13 @@ func createCommand() *cobra.Command {
 		"and need a size."
 	f := c.Flags()
 	f.BoolVar(&dry, "dry-run", false, "create nothing; only show where the VM would start, or why it could not")
-	f.StringVar(&s.Image, "image", "", "name of an image, or the path of its directory; only one host needs to have it")
-	f.StringVar(&s.Kernel, "kernel", "", "path of a Linux kernel to boot; only one host needs to have it")
-	f.StringVar(&s.Initrd, "initrd", "", "initial RAM disk")
-	f.StringVar(&s.Append, "append", "", "kernel command line")
-	f.StringVar(&s.Firmware, "firmware", "", "RISC-V firmware (OpenSBI or U-Boot) to start in M-mode")
-	f.IntVar(&s.CPUs, "cpus", 1, "number of vCPUs")
-	f.BoolVar(&s.AVX512, "avx512", false, avx512Usage)
-	f.StringVarP(&memory, "memory", "m", "512M", "guest memory, in bytes or with K, M or G")
-	f.StringArrayVar(&s.Disks, "disk", nil, "replicated, for a copy on each of the VM's hosts (with ',flush=one' a flush does not wait for the backup's copy); nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; append ',size=20G' to set this disk's --disk-size; may be repeated")
+	vmspec.AddFlags(f, s, vmspec.Create)
+	f.Lookup("engine").DefValue, f.Lookup("terminal").DefValue = "", "" // as released; their help names the defaults
 	f.Uint8Var(&drives, "drives", 2, "number of empty drives, for adding disks with tandem disk attach while the VM runs")
 	f.StringVar(&diskSize, "disk-size", "", "size of the disks that are created, replicated or in a store; the first one is filled from the image")
-	f.StringVar(&s.Network, "network", "none", "network connection: switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none")
-	f.StringVar(&s.Terminal, "terminal", "", "guest console to connect to and log: uart (ttyS0) or virtio (hvc0)")
-	f.StringVar(&s.Engine, "engine", "", "execution engine: interpreter or jit")
-	f.DurationVar(&timeout, "timeout", 300*time.Millisecond, "how long the other copy may be silent before it is considered failed")
-	f.DurationVar(&maxLag, "max-lag", defaultLag, maxLagUsage)
 	f.BoolVar(&q.FT, "ft", false, "enable fault tolerance: run a backup that can take over at any moment")
 	f.BoolVar(&q.Start, "start", false, "start the VM immediately")
 	wait.add(f)
-	f.StringVar(&s.Host, "host", "", "preferred host to start the VM on")
-	f.StringArrayVar(&s.Labels, "label", nil, "label that the VM's hosts must have; may be repeated")
-	f.StringArrayVar(&s.Groups, "group", nil, "anti-affinity group: primaries in the same group never share a host; may be repeated")
-	f.StringVar(&s.Spread, "spread", "prefer", "whether the two copies run in different failure domains: prefer or require")
 	return c
 }
 

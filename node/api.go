@@ -14,6 +14,7 @@ import (
 	"tandem/api"
 	"tandem/host/etcd"
 	"tandem/registry"
+	"tandem/vmspec"
 	"tandem/web"
 )
 
@@ -39,6 +40,8 @@ type VMChange struct {
 	Force  bool   `json:"force,omitempty"`  // accept a size that may starve the guest or leave it without a backup
 
 	Service *uint16 `json:"service_port,omitempty"` // TCP port at which the guest is to answer; 0: none
+
+	Settings vmspec.Changes `json:"settings,omitempty"` // the other settings that tandem set can change
 }
 
 // NodeChange changes what is wanted of a node; nil leaves a thing.

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,13 +15,11 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
-	"tandem/ft"
 	"tandem/host/etcd"
 	"tandem/host/site"
 	"tandem/image"
-	"tandem/machine"
 	"tandem/registry"
-	"tandem/replica"
+	"tandem/vmspec"
 )
 
 // What the API's routes do that create, change and delete a VM.
@@ -30,7 +29,7 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := check(q); err != nil {
+	if err := checkNew(q); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
 	warnings, err := n.prepareBoot(r.Context(), &q)
@@ -183,33 +182,48 @@ func measure(ctx context.Context, s *registry.Spec) error {
 		var err error
 		if device, is := site.Device(addressOf(url)); is {
 			if s.Sizes[i], err = sizeOf(device); err != nil {
-				return fmt.Errorf("disk %s: %w; every host must have the device by this name", url, err)
+				return fmt.Errorf("disk %s: %w; every host must have the device under this path", url, err)
 			}
 			continue
 		}
 		if s.Sizes[i], err = sizeAt(ctx, addressOf(url)); err != nil {
-			return fmt.Errorf("%w; or say how large the disks shall be, with --disk-size: then those that are missing are made", err)
+			return fmt.Errorf("%w; or give --disk-size to create the disks that are missing", err)
 		}
 	}
 	return nil
 }
 
-// check validates what an operator gave. What only a host can know, its node finds.
+// checkNew validates a VM that an operator creates or changes. Each host finds out the rest when it
+// starts a copy.
+func checkNew(q CreateRequest) error {
+	if err := vmspec.Check(vmspec.WithDefaults(q.Spec), vmspec.Create); err != nil {
+		return err
+	}
+	if q.Spec.MMU != "" && q.Spec.Arch == string(image.AMD64) {
+		return fmt.Errorf("--mmu %s is only for RISC-V guests, and this guest is for amd64: leave out the flag", q.Spec.MMU)
+	}
+	return checkClustered(q)
+}
+
+// check validates a VM that was stored, such as in a backup. Older daemons stored any value in a few
+// settings. Such a VM is accepted, and its replica names the bad value when it starts.
 func check(q CreateRequest) error {
+	q.Spec.Engine, q.Spec.Terminal, q.Spec.Timeout, q.Spec.Target = "", "", "", 0
+	return checkNew(q)
+}
+
+// checkClustered applies the rules that hold only for the VMs of a cluster.
+func checkClustered(q CreateRequest) error {
 	s := q.Spec
 	switch {
 	case !etcd.ValidName(q.Name):
-		return fmt.Errorf("%q is no name of a VM: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
-	case s.CPUs < 1 || s.CPUs > machine.MaxHarts:
-		return fmt.Errorf("%d CPUs: give 1 to %d", s.CPUs, machine.MaxHarts)
-	case (&machine.Config{RAM: uint64(s.Memory)}).CheckRAM() != nil:
-		return fmt.Errorf("memory of %d bytes: give a multiple of 4K, from %dM to %dG", s.Memory, machine.MinRAM>>20, machine.MaxRAM>>30)
+		return fmt.Errorf("%q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
 	case s.Image == "" && s.Kernel == "" && s.Firmware == "":
 		return errors.New("nothing to boot: give an image, a kernel or firmware")
 	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):
-		return fmt.Errorf("avx512 with arch %s: only guests for amd64 have it: leave one of them out", s.Arch)
+		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case s.Network == "user":
-		return errors.New("network user ends with its process: a VM of a cluster needs switch:ADDRESS, tap:NAME or none")
+		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
 	}
 	paths := []string{s.Kernel, s.Initrd, s.Firmware}
 	if strings.ContainsRune(s.Image, '/') { // not a name
@@ -217,7 +231,7 @@ func check(q CreateRequest) error {
 	}
 	for _, path := range paths {
 		if path != "" && !filepath.IsAbs(path) {
-			return fmt.Errorf("%s: give the whole path, beginning with a slash", path)
+			return fmt.Errorf("%s is a relative path: give an absolute path", path)
 		}
 	}
 	for i, d := range s.Disks {
@@ -225,30 +239,8 @@ func check(q CreateRequest) error {
 			return err
 		}
 		if d != registry.EmptyDrive && !isNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e string) bool { return placeOf(e) == placeOf(d) }) {
-			return fmt.Errorf("disk %s is given twice: a VM has it once", d)
+			return fmt.Errorf("disk %s is given twice: give each disk once", d)
 		}
-	}
-	if s.Network != "" {
-		if err := site.CheckNetwork(s.Network); err != nil {
-			return fmt.Errorf("network %w", err)
-		}
-	}
-	if s.Timeout != "" {
-		if _, err := time.ParseDuration(s.Timeout); err != nil {
-			return fmt.Errorf("timeout %s: give a duration like 300ms", s.Timeout)
-		}
-	}
-	if s.MaxLag != "" {
-		d, err := time.ParseDuration(s.MaxLag)
-		if err != nil {
-			return fmt.Errorf("max_lag %s: give a duration like 100ms", s.MaxLag)
-		}
-		if err := replica.CheckLag(ft.Time(d)); err != nil {
-			return err
-		}
-	}
-	if s.Spread != "" && s.Spread != "prefer" && s.Spread != spreadRequire {
-		return fmt.Errorf("spread %q: choose prefer or require", s.Spread)
 	}
 	return nil
 }
@@ -259,7 +251,7 @@ func (n *Node) patchVM(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if v.Deleted {
-		return nil, refuse("%s is being deleted", v.Name)
+		return nil, refuse("%s is being deleted, and can no longer be changed", v.Name)
 	}
 	v.Revision++
 	v.Told = time.Now().Unix()
@@ -291,8 +283,8 @@ func (n *Node) patchVM(r *http.Request) (any, error) {
 		v.Spec.Service = *q.Service
 	}
 	resized := q.CPUs != nil || q.Memory != nil
-	if resized {
-		if err := n.setSize(r, s, &v, q); err != nil {
+	if resized || len(q.Settings) > 0 {
+		if err := n.changeSpec(r, s, &v, q); err != nil {
 			return nil, err
 		}
 	}
@@ -301,6 +293,10 @@ func (n *Node) patchVM(r *http.Request) (any, error) {
 	}
 	if resized {
 		n.asked(r, c, v.Name, 0, "%d CPUs and %d MiB, from its next start on", v.Spec.CPUs, v.Spec.Memory>>20)
+	}
+	if len(q.Settings) > 0 {
+		changes, _ := json.Marshal(q.Settings) // it was decoded from JSON
+		n.asked(r, c, v.Name, 0, "change the settings %s", changes)
 	}
 	if q.Memory != nil {
 		n.askGuest(r, s, v)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"tandem/api"
+	"tandem/vmspec"
 )
 
 // FuzzToken shows that a text is refused, or a token that stays itself when it is
@@ -29,24 +30,21 @@ func FuzzToken(f *testing.F) {
 }
 
 // FuzzCreate shows that a body is refused, or describes a VM whose name can be that of a
-// folder and whose flags are one argument each of the right kind.
+// folder and whose settings a replica accepts.
 func FuzzCreate(f *testing.F) {
 	f.Add(`{"name": "web", "ft": true, "start": true, "spec": {"cpus": 2, "memory": 1073741824, "image": "/srv/web", "disks": ["nbd://10.0.0.9/web"], "network": "switch:10.0.0.9:7077"}}`)
 	f.Add(`{"name": "..", "spec": {"cpus": -1}}`)
 	n := &Node{opt: Options{Run: "/run/tandem", State: "/var/lib/tandem"}}
 	f.Fuzz(func(t *testing.T, body string) {
 		q, err := api.Read[CreateRequest](httptest.NewRequest(http.MethodPost, "/v1/vms", strings.NewReader(body)))
-		if err != nil || check(q) != nil {
+		if err != nil || checkNew(q) != nil {
 			return
 		}
 		if dir := n.folder(q.Name); filepath.Dir(dir) != "/run/tandem/vms" || filepath.Base(dir) != q.Name {
 			t.Errorf("%q has the folder %s", q.Name, dir)
 		}
-		p := &process{VM: q.Name, Role: rolePrimary, dir: n.folder(q.Name)}
-		for i, arg := range p.arguments(n, q.Spec)[2:] {
-			if i%2 == 0 && !strings.HasPrefix(arg, "--") {
-				t.Errorf("argument %d is %q in place of a flag", i, arg)
-			}
+		if err := vmspec.Check(vmspec.WithDefaults(n.localSpec(q.Spec)), vmspec.Replica); err != nil {
+			t.Errorf("a replica would refuse it: %v", err)
 		}
 	})
 }

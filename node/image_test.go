@@ -81,13 +81,12 @@ func (h imageHost) boots(ctx context.Context, vm, version string) bool {
 	if err != nil {
 		return false
 	}
-	args := (&process{}).arguments(h.node, v.Spec)
-	img, err := image.OpenBoot(args[slices.Index(args, "--image")+1])
+	img, err := image.OpenBoot(h.node.localSpec(v.Spec).Image)
 	if err != nil {
 		return false
 	}
 	kernel, _ := os.ReadFile(img.Kernel)
-	seed, _ := os.ReadFile(args[slices.Index(args, "--seed")+1])
+	seed, _ := os.ReadFile(h.node.seedPath(v.Spec))
 	return string(kernel) == "kernel "+version && string(seed) == "seed "+version
 }
 

@@ -340,29 +340,32 @@ func TestLonely(t *testing.T) {
 // What an operator gives for a VM is refused with the remedy if it can't work.
 func TestCheck(t *testing.T) {
 	good := CreateRequest{Name: "vm", Spec: registry.Spec{CPUs: 1, Memory: 1 << 29, Kernel: "/boot/Image", Disks: []string{"nbd://h:1/x", "block:/dev/disk/by-id/x"}, Network: "none"}}
-	if err := check(good); err != nil {
+	if err := checkNew(good); err != nil {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*CreateRequest){
-		"no name":           func(q *CreateRequest) { q.Name = "../x" },
+		"valid VM name":     func(q *CreateRequest) { q.Name = "../x" },
 		"CPUs":              func(q *CreateRequest) { q.Spec.CPUs = 0 },
 		"memory":            func(q *CreateRequest) { q.Spec.Memory = 5 },
 		"boot":              func(q *CreateRequest) { q.Spec.Kernel = "" },
-		"whole path":        func(q *CreateRequest) { q.Spec.Kernel = "Image" },
+		"absolute path":     func(q *CreateRequest) { q.Spec.Kernel = "Image" },
 		"tandem store":      func(q *CreateRequest) { q.Spec.Disks = []string{"/disk.raw"} },
 		"device's absolute": func(q *CreateRequest) { q.Spec.Disks = []string{"block:sda"} },
 		"switch:ADDRESS":    func(q *CreateRequest) { q.Spec.Network = "user" },
 		"choose":            func(q *CreateRequest) { q.Spec.Network = "swich:h:1" },
 		"twice":             func(q *CreateRequest) { q.Spec.Disks = []string{"nbd://h/x", "nbd://H:10809/x"} },
 		"timeout":           func(q *CreateRequest) { q.Spec.Timeout = "soon" },
-		"max_lag":           func(q *CreateRequest) { q.Spec.MaxLag = "short" },
+		"max-lag":           func(q *CreateRequest) { q.Spec.MaxLag = "short" },
 		"20ms to 5s":        func(q *CreateRequest) { q.Spec.MaxLag = "1ms" },
-		"only guests":       func(q *CreateRequest) { q.Spec.Arch, q.Spec.AVX512 = "riscv64", true },
+		"only for amd64":    func(q *CreateRequest) { q.Spec.Arch, q.Spec.AVX512 = "riscv64", true },
+		"--engine quick":    func(q *CreateRequest) { q.Spec.Engine = "quick" },
+		"less than 10s":     func(q *CreateRequest) { q.Spec.Timeout = "1m" },
+		"RISC-V":            func(q *CreateRequest) { q.Spec.Arch, q.Spec.MMU = "amd64", "sv39" },
 		"spread":            func(q *CreateRequest) { q.Spec.Spread = "wide" },
 	} {
 		q := good
 		change(&q)
-		if err := check(q); err == nil || !strings.Contains(err.Error(), want) {
+		if err := checkNew(q); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}

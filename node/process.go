@@ -5,7 +5,6 @@ package node
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -93,7 +91,7 @@ func (n *Node) adopt() {
 		p.dir = n.folder(filepath.Base(p.notes))
 		b, err := os.ReadFile(path)
 		if err != nil || json.Unmarshal(b, p) != nil {
-			n.opt.Log.Warn("a replica's folder can't be read: end its process by hand if there is one", "path", path, "err", err)
+			n.opt.Log.Warn("cannot read the record of a replica; if its process still runs, end it by hand", "path", path, "err", err)
 			continue
 		}
 		p.client = control.NewClient(p.file("control.sock"))
@@ -277,11 +275,14 @@ func (p *process) run(n *Node, spec registry.Spec, more []string) error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(n.opt.Executable, append(p.arguments(n, spec), more...)...)
+	cmd, err := n.replicaCommand(p, spec, more)
+	if err != nil {
+		return fmt.Errorf("start the %s: %w", p.Role, err)
+	}
 	cmd.Stdout, cmd.Stderr = log, log
 	group, err := n.limits.open(p.VM, spec.Memory)
 	if err != nil {
-		n.opt.Log.Warn("this copy's memory has no limit", "vm", p.VM, "err", err)
+		n.opt.Log.Warn("cannot limit the replica's memory, so it runs without a limit", "vm", p.VM, "err", err)
 	}
 	defer group.Close()
 	cmd.SysProcAttr = n.account.attributes(group, spec)
@@ -303,40 +304,6 @@ func (p *process) run(n *Node, spec registry.Spec, more []string) error {
 
 func (n *Node) consoleFile(vm string) string { return filepath.Join(n.opt.State, "console", vm+".log") }
 
-// arguments are those of `tandem replica`.
-func (p *process) arguments(n *Node, s registry.Spec) []string {
-	s = n.pinnedSpec(s)
-	if s.Image != "" && !strings.ContainsRune(s.Image, '/') {
-		s.Image = filepath.Join(n.opt.Images, s.Image)
-	}
-	args := []string{"replica", p.Role, "--name", p.VM, "--listen", p.Address, "--owner", p.Token,
-		"--arbiter", "etcd:" + filepath.Join(n.opt.State, etcdFile), "--tls", p.file("tls"),
-		"--control", p.file("control.sock"), "--events", p.file("events.jsonl"), "--result", p.file("result.json"),
-		"--console", n.consoleFile(p.VM), "--snapshots", n.snapshotsOf(p.VM), "--disk-dir", string(n.diskDir(p.VM)), "--confine", cmp.Or(n.opt.Confine, "auto"),
-		"--cpus", strconv.Itoa(s.CPUs), "--memory", strconv.FormatInt(s.Memory, 10)}
-	for _, f := range []struct{ name, value string }{
-		{"image", s.Image}, {"kernel", s.Kernel}, {"initrd", s.Initrd}, {"append", s.Append}, {"firmware", s.Firmware}, {"seed", n.seedPath(s)},
-		{"network", s.Network}, {"terminal", s.Terminal}, {"engine", s.Engine}, {"timeout", s.Timeout}, {"max-lag", s.MaxLag},
-	} {
-		if f.value != "" {
-			args = append(args, "--"+f.name, f.value)
-		}
-	}
-	if s.AVX512 {
-		args = append(args, "--avx512")
-	}
-	if s.Target > 0 {
-		args = append(args, "--memory-target", strconv.FormatInt(s.Target, 10))
-	}
-	for i, d := range s.Disks {
-		if i < len(s.Sizes) {
-			d += fmt.Sprintf(",size=%d", s.Sizes[i])
-		}
-		args = append(args, "--disk", d)
-	}
-	return args
-}
-
 // freeAddress finds a port of this host for a copy's channel and heartbeats.
 func (n *Node) freeAddress() (string, error) {
 	const ports = lastReplicaPort - firstReplicaPort + 1
@@ -356,7 +323,7 @@ func (n *Node) freeAddress() (string, error) {
 			return addr, nil
 		}
 	}
-	return "", fmt.Errorf("no port of %s from %d to %d is free", n.set.Address, firstReplicaPort, lastReplicaPort)
+	return "", fmt.Errorf("no port on %s from %d to %d is free for a replica: stop the programs that use these ports", n.set.Address, firstReplicaPort, lastReplicaPort)
 }
 
 // kill ends a process at once.

@@ -6,14 +6,15 @@ import (
 	"net/http"
 
 	"tandem/api"
+	"tandem/cluster"
 	"tandem/registry"
 )
 
 // A VM's size is that of its record when it starts, and stays until it has ended: the board of
 // a machine does not change.
 
-// setSize changes the record, unless the size is refused (memory.go).
-func (n *Node) setSize(r *http.Request, s *registry.Snapshot, v *registry.VM, q VMChange) error {
+// changeSpec changes the record, unless a setting or the size is refused (memory.go).
+func (n *Node) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.VM, q VMChange) error {
 	was := v.Spec
 	if q.CPUs != nil {
 		v.Spec.CPUs = *q.CPUs
@@ -21,13 +22,19 @@ func (n *Node) setSize(r *http.Request, s *registry.Snapshot, v *registry.VM, q 
 	if q.Memory != nil {
 		v.Spec.Memory, v.Spec.Target = *q.Memory, 0
 	}
-	if err := check(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
+	stored, _ := s.VM(v.Name)
+	primary := instanceOf(s, stored).Primary
+	off := !there(primary) && (!stored.Power || primary.State == cluster.PoweredOff)
+	if err := q.Settings.Apply(&v.Spec, off); err != nil {
+		return api.Fail(http.StatusBadRequest, err)
+	}
+	if err := checkNew(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
 	return n.checkChangedSize(r.Context(), s, *v, was, q.Force)
 }
 
-// askGuest ends an earlier request to give back memory, which setSize has dropped from the
+// askGuest ends an earlier request to give back memory, which changeSpec has dropped from the
 // record. The guest has all the memory that it was started with until it starts again.
 func (n *Node) askGuest(r *http.Request, s *registry.Snapshot, v registry.VM) {
 	running := s.States[v.Name].Memory
@@ -35,7 +42,7 @@ func (n *Node) askGuest(r *http.Request, s *registry.Snapshot, v registry.VM) {
 		return
 	}
 	if err := n.give(r, order{name: "memory", bytes: uint64(running)}); err != nil {
-		n.opt.Log.Info("the guest's memory changes when it starts again", "vm", v.Name, "err", err)
+		n.opt.Log.Info("cannot return memory to the running guest; it gets its new size at the next start", "vm", v.Name, "err", err)
 	}
 }
 

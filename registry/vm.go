@@ -32,7 +32,8 @@ type Move struct {
 // Ended reports that there is nothing left to do.
 func (m Move) Ended() bool { return m.Done || m.Over != "" }
 
-// Spec is a VM's hardware and where it may run. Paths are the same on every node.
+// Spec is a VM's hardware and where it may run. Paths are the same on every node. Package vmspec
+// has the flags, defaults and limits of its fields.
 type Spec struct {
 	Image    string   `json:"image,omitempty"`
 	Arch     string   `json:"arch,omitempty"` // amd64, or empty for riscv64
@@ -57,6 +58,13 @@ type Spec struct {
 	Labels   []string `json:"labels,omitempty"`
 	Groups   []string `json:"groups,omitempty"` // anti-affinity
 	Spread   string   `json:"spread,omitempty"` // prefer or require
+
+	MMU          string `json:"mmu,omitempty"`
+	CodeCache    int64  `json:"code_cache,omitempty"` // bytes
+	HostMMU      *bool  `json:"host_mmu,omitempty"`   // nil means true
+	OnDivergence string `json:"on_divergence,omitempty"`
+	DiskError    string `json:"disk_error,omitempty"`
+	CloneRate    int64  `json:"clone_rate,omitempty"` // bytes per second
 }
 
 // EmptyDrive stands among Spec.Disks for a drive that a disk can be put into while the VM

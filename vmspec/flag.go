@@ -1,0 +1,189 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vmspec
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"tandem/registry"
+)
+
+// Unit says how a value is written on the command line, if the type of its field does not.
+type Unit uint8
+
+// The units.
+const (
+	Bytes    Unit = iota + 1 // an int64, written with an optional K, M, G or T
+	Duration                 // a string in the format of time.ParseDuration
+)
+
+// AddFlags gives a command the flags of its settings, which store their values in s.
+func AddFlags(flags *pflag.FlagSet, s *registry.Spec, in Commands) {
+	for _, t := range Settings {
+		if t.In&in == 0 {
+			continue
+		}
+		v, help, def := value{t, s}, t.Help, t.Default
+		cluster := in == Create || in == Set
+		if cluster {
+			help, def = cmp.Or(t.ClusterHelp, help), cmp.Or(t.ClusterDefault, def)
+		}
+		if in == Set { // a setting that is not given keeps its value
+			def = ""
+		}
+		if t.Recorded || !cluster {
+			v.preset(def)
+		}
+		f := flags.VarPF(v, t.Flag, t.Short, help)
+		f.DefValue = def
+		if v.Type() == "bool" {
+			f.NoOptDefVal = "true"
+		}
+	}
+}
+
+// Given returns the settings whose flags were on the command line, with their values in s.
+func Given(flags *pflag.FlagSet, s *registry.Spec) Changes {
+	given := Changes{}
+	for _, t := range Settings {
+		if flags.Changed(t.Flag) {
+			f, _ := t.field(s)
+			given[t.JSON], _ = json.Marshal(f.Interface()) // numbers, strings and booleans always have an encoding
+		}
+	}
+	return given
+}
+
+// Describe returns the flag and the value of each setting that set can change and that differs from
+// its default.
+func Describe(s registry.Spec) (list [][2]string) {
+	for _, t := range Settings {
+		if text := (value{t, &s}).String(); t.In&Set != 0 && text != t.Default {
+			if f, _ := t.field(&s); !f.IsZero() {
+				list = append(list, [2]string{t.Flag, text})
+			}
+		}
+	}
+	return list
+}
+
+// value is a setting of one Spec, as a pflag.Value.
+type value struct {
+	Setting
+	spec *registry.Spec
+}
+
+func (v value) pointer() any {
+	f, _ := v.field(v.spec)
+	return f.Addr().Interface()
+}
+
+// preset stores a default from the table, if there is one.
+func (v value) preset(text string) {
+	if text != "" && v.Set(text) != nil {
+		panic("bad default for --" + v.Flag)
+	}
+}
+
+// Set implements pflag.Value.
+func (v value) Set(text string) (err error) {
+	var n uint64
+	switch p := v.pointer().(type) {
+	case *string:
+		*p = text
+		if v.Unit == Duration {
+			var d time.Duration
+			d, err = time.ParseDuration(text)
+			*p = d.String()
+		}
+	case *[]string:
+		*p = append(*p, text)
+	case *bool:
+		*p, err = strconv.ParseBool(text)
+	case **bool: // its default is true, so false must be told from empty
+		*p = new(bool)
+		**p, err = strconv.ParseBool(text)
+	case *int:
+		var i int64
+		i, err = strconv.ParseInt(text, 0, 0)
+		*p = int(i)
+	case *uint16:
+		n, err = strconv.ParseUint(text, 0, 16)
+		*p = uint16(n)
+	case *int64:
+		if text != "" { // scripts pass an empty size for none
+			n, err = ParseSize(text)
+		}
+		*p = int64(n)
+	}
+	return err
+}
+
+// String implements pflag.Value. It is empty for a setting that has neither a value nor a default.
+func (v value) String() string {
+	f, _ := v.field(v.spec)
+	if f.IsZero() && v.Default == "" {
+		return ""
+	}
+	switch p := v.pointer().(type) {
+	case *int64:
+		return FormatSize(*p)
+	case **bool:
+		return strconv.FormatBool(*p == nil || **p)
+	}
+	return fmt.Sprint(f)
+}
+
+// Type implements pflag.Value.
+func (v value) Type() string {
+	f, _ := v.field(v.spec)
+	switch name := f.Type().String(); {
+	case v.Unit == Duration:
+		return "duration"
+	case v.Unit == Bytes:
+		return "string"
+	case name == "[]string":
+		return "stringArray"
+	default:
+		return strings.TrimPrefix(name, "*")
+	}
+}
+
+// ErrSize is the error of ParseSize.
+var ErrSize = errors.New("give a number of bytes, such as 512M or 1G")
+
+// ParseSize reads a number of bytes with an optional K, M, G or T, which are powers of 1024.
+func ParseSize(text string) (uint64, error) {
+	shift := 0
+	num := strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(text), "B"), "I")
+	if n := len(num); n > 0 {
+		if i := strings.IndexByte("KMGT", num[n-1]); i >= 0 {
+			shift, num = 10*(i+1), num[:n-1]
+		}
+	}
+	v, err := strconv.ParseUint(num, 10, 63-shift)
+	if err != nil {
+		return 0, ErrSize
+	}
+	return v << shift, nil
+}
+
+// FormatSize writes a number of bytes exactly, in the largest unit of ParseSize that divides it.
+func FormatSize(n int64) string {
+	unit := ""
+	for _, u := range "KMGT" {
+		if n == 0 || n%1024 != 0 {
+			break
+		}
+		n, unit = n/1024, string(u)
+	}
+	return strconv.FormatInt(n, 10) + unit
+}

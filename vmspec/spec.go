@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vmspec
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"tandem/registry"
+)
+
+// WithDefaults returns s with the default in every optional setting that is empty.
+func WithDefaults(s registry.Spec) registry.Spec {
+	for _, t := range Settings {
+		if f, optional := t.field(&s); optional && f.IsZero() {
+			value{t, &s}.preset(t.Default)
+		}
+	}
+	return s
+}
+
+// Check validates the settings that a command has. Their defaults must have been filled in.
+func Check(s registry.Spec, in Commands) error {
+	for _, t := range Settings {
+		text := value{t, &s}.String()
+		if t.In&in == 0 || text == "" && t.Default == "" {
+			continue
+		}
+		if last := len(t.Choices) - 1; last > 0 && !slices.Contains(t.Choices, text) {
+			return fmt.Errorf("--%s %s: choose %s or %s", t.Flag, text, strings.Join(t.Choices[:last], ", "), t.Choices[last])
+		}
+		if t.Check == nil {
+			continue
+		}
+		if err := t.Check(&s); err != nil {
+			// The errors of other packages may begin with the value.
+			return fmt.Errorf("--%s %s: %s", t.Flag, text, strings.TrimPrefix(err.Error(), text+": "))
+		}
+	}
+	return nil
+}
+
+// Changes are new values of settings, by the names of their JSON fields. Null restores the default.
+type Changes map[string]json.RawMessage
+
+// Apply changes s, which belongs to a VM that is off or not. The caller must check the result.
+func (c Changes) Apply(s *registry.Spec, off bool) error {
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		i := slices.IndexFunc(Settings, func(t Setting) bool { return t.JSON == name && t.In&Set != 0 })
+		if i < 0 {
+			return fmt.Errorf("%.64q is not a setting that can be changed: see tandem set --help", name)
+		}
+		t := Settings[i]
+		f, _ := t.field(s)
+		next := reflect.New(f.Type()) // s may share its pointers with other copies of the record
+		if json.Unmarshal(c[name], next.Interface()) != nil {
+			return fmt.Errorf("the value of %s has the wrong type: see the schema Spec in /v1/openapi.yaml", name)
+		}
+		if t.OnlyOff && !off && !f.Equal(next.Elem()) {
+			return fmt.Errorf("--%s can be changed only while the VM is off: run tandem shutdown first", t.Flag)
+		}
+		f.Set(next.Elem())
+	}
+	return nil
+}
+
+// field returns the setting's field of s, and whether JSON omits the field when it is empty.
+func (t Setting) field(s *registry.Spec) (f reflect.Value, optional bool) {
+	v := reflect.ValueOf(s).Elem()
+	for i := range v.NumField() {
+		if name, options, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ","); name == t.JSON {
+			return v.Field(i), options == "omitempty"
+		}
+	}
+	panic("registry.Spec has no JSON field " + t.JSON)
+}

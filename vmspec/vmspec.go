@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package vmspec defines each setting of a VM once: its flag, JSON field, default, help and validation.
+//
+// The values are the fields of a registry.Spec. Commands take their flags from Settings, and the daemon
+// validates a Spec with Check and passes it to a replica as one JSON file. docs/extending.md says how to
+// add a setting.
+package vmspec
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"tandem/ft"
+	"tandem/host/codemem"
+	"tandem/host/site"
+	"tandem/machine"
+	"tandem/machine/riscv/jit"
+	"tandem/registry"
+	"tandem/replica"
+)
+
+// Commands is a set of the commands that take settings.
+type Commands uint8
+
+// The commands that take settings.
+const (
+	Run     Commands = 1 << iota // tandem run
+	Replay                       // tandem replay
+	Replica                      // tandem replica primary and backup
+	Create                       // tandem create
+	Set                          // tandem set
+
+	anyVM  = Run | Replica | Create // the settings of every VM
+	pair   = Replica | Create | Set // the settings of fault tolerance
+	engine = anyVM | Replay | Set   // the settings that the guest cannot observe
+)
+
+// Values of the settings engine and terminal.
+const (
+	EngineInterpreter = "interpreter"
+	EngineJIT         = "jit"
+
+	TerminalUART   = "uart"
+	TerminalVirtio = "virtio"
+)
+
+// Setting describes one field of registry.Spec.
+type Setting struct {
+	Flag  string
+	Short string   // the flag's one-letter form, if it has one
+	JSON  string   // the field's name in JSON
+	In    Commands // the commands that have the flag
+	Unit  Unit
+
+	// Default is written as on the command line. A cluster's record of a VM holds it only if Recorded
+	// is set. Otherwise the field stays empty, so that older daemons accept the record, and each host
+	// uses its own default.
+	Default  string
+	Recorded bool
+	Help     string
+
+	ClusterDefault string // replaces Default for create
+	ClusterHelp    string // replaces Help for create and set
+
+	// OnlyOff says that the setting can be changed only while the VM is off, because a new backup must
+	// have the same value as the running primary.
+	OnlyOff bool
+
+	Choices []string
+	Check   func(*registry.Spec) error // its error gives the remedy; the flag and the value are added
+}
+
+// Settings are all settings of a VM.
+var Settings = []Setting{
+	// What the VM boots.
+	{Flag: "image", JSON: "image", In: Replica | Create, Help: "image to boot; give its disk with --disk",
+		ClusterHelp: "name of an image, or the path of its directory; only one host needs to have it"},
+	{Flag: "kernel", JSON: "kernel", In: anyVM, Help: "Linux kernel to boot: an Image file for riscv64, or a vmlinuz file for amd64",
+		ClusterHelp: "path of a Linux kernel to boot; only one host needs to have it"},
+	{Flag: "initrd", JSON: "initrd", In: anyVM, Help: "initial RAM disk"},
+	{Flag: "append", JSON: "append", In: anyVM, Help: "kernel command line"},
+	{Flag: "firmware", JSON: "firmware", In: anyVM, Help: "RISC-V firmware (OpenSBI or U-Boot) to start in M-mode"},
+
+	// Its virtual hardware.
+	{Flag: "cpus", JSON: "cpus", In: anyVM | Set, Default: "1", Recorded: true, Check: checkCPUs, Help: "number of vCPUs"},
+	{Flag: "memory", Short: "m", JSON: "memory", In: anyVM | Set, Unit: Bytes, Default: "512M", Recorded: true, Check: checkMemory,
+		Help: "guest memory, in bytes or with K, M or G"},
+	{Flag: "memory-target", JSON: "memory_target", In: anyVM | Set, Unit: Bytes, OnlyOff: true, Check: checkTarget,
+		Help: "ask the guest to use only this much of its memory, and to return as much of the rest as it can"},
+	// The machine version chooses the default. Released programs print (default "sv57"), and scripts may look for that.
+	{Flag: "mmu", JSON: "mmu", In: anyVM | Set, OnlyOff: true, Choices: []string{"sv39", "sv48", "sv57"},
+		Help: "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48, " +
+			`unless you ask for the old --machine-version 6 (default "sv57")`,
+		ClusterHelp: "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48"},
+	{Flag: "avx512", JSON: "avx512", In: anyVM,
+		Help: "give an x86-64 guest AVX-512, for faster cryptography and mathematics on hosts that support it"},
+	{Flag: "disk", JSON: "disks", In: anyVM,
+		Help: "FILE, nbd://HOST:PORT/EXPORT (nbds:// for TLS), or empty for a drive to attach a disk to later; may be repeated",
+		ClusterHelp: "replicated, for a copy on each of the VM's hosts (with ',flush=one' a flush does not wait for the backup's copy); " +
+			"nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; " +
+			"append ',size=20G' to set this disk's --disk-size; may be repeated"},
+	{Flag: "network", JSON: "network", In: anyVM, Default: "user", ClusterDefault: "none", Recorded: true, Check: checkNetwork,
+		Help:        "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none",
+		ClusterHelp: "network connection: switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none"},
+	{Flag: "terminal", JSON: "terminal", In: anyVM, Default: TerminalUART, Choices: []string{TerminalUART, TerminalVirtio},
+		Help:        "guest console to connect to: uart (ttyS0) or virtio (hvc0)",
+		ClusterHelp: "guest console to connect to and log: uart (ttyS0, the default) or virtio (hvc0)"},
+
+	// The engine that executes it.
+	{Flag: "engine", JSON: "engine", In: engine, Default: DefaultEngine(), Choices: []string{EngineJIT, EngineInterpreter},
+		Help:        "execution engine: jit (compiles frequently executed guest code) or interpreter",
+		ClusterHelp: "execution engine: jit (the default on hosts that have one) or interpreter"},
+	{Flag: "code-cache", JSON: "code_cache", In: engine, Unit: Bytes, Default: FormatSize(min(256<<20, jit.MaxCache)), Check: checkCodeCache,
+		Help: "memory for translated code, in bytes or with K or M; the cache is flushed when it is full"},
+	{Flag: "host-mmu", JSON: "host_mmu", In: engine, Default: "true",
+		Help: "use the host's MMU for the busy programs of an x86-64 guest; false is slower and gives identical results"},
+
+	// Fault tolerance.
+	{Flag: "timeout", JSON: "timeout", In: pair, Unit: Duration, Default: "300ms", OnlyOff: true, Check: checkTimeout,
+		Help: "how long the other copy may be silent before it is considered failed"},
+	{Flag: "max-lag", JSON: "max_lag", In: pair, Unit: Duration, Default: "100ms", OnlyOff: true, Check: checkMaxLag,
+		Help: "how far the backup may fall behind, from 20ms to 5s; a larger value speeds up a busy VM, but a failover can take that long"},
+	{Flag: "on-divergence", JSON: "on_divergence", In: pair, Default: "restart", Choices: []string{"restart", "continue"},
+		Help: "what a backup does if it has diverged from the log and the primary is lost: restart (boot the VM from its disk) or continue"},
+	{Flag: "disk-error", JSON: "disk_error", In: pair, Default: "report", Choices: []string{"report", "stop"},
+		Help: "what to do if a disk fails or is full: report (pass the error to the guest) or stop (pause the VM until 'tandem replica ctl SOCKET resume')"},
+	{Flag: "clone-rate", JSON: "clone_rate", In: pair, Unit: Bytes,
+		Help: "bandwidth limit for copying the VM to a new backup, in bytes per second or with K, M or G; default: no limit"},
+
+	// Placement and monitoring, which only daemons read.
+	{Flag: "host", JSON: "host", In: Create, Help: "preferred host to start the VM on"},
+	{Flag: "label", JSON: "labels", In: Create, Help: "label that the VM's hosts must have; may be repeated"},
+	{Flag: "group", JSON: "groups", In: Create, Help: "anti-affinity group: primaries in the same group never share a host; may be repeated"},
+	{Flag: "spread", JSON: "spread", In: Create, Default: "prefer", Recorded: true, Choices: []string{"prefer", "require"},
+		Help: "whether the two copies run in different failure domains: prefer or require"},
+	{Flag: "service-port", JSON: "service_port", In: Create | Set,
+		Help: "TCP port of the guest's service; the dashboard shows whether it answers; 0 for none"},
+}
+
+// DefaultEngine is the fastest engine that this host has.
+func DefaultEngine() string {
+	if codemem.Supported() {
+		return EngineJIT
+	}
+	return EngineInterpreter
+}
+
+func checkCPUs(s *registry.Spec) error {
+	if s.CPUs < 1 || s.CPUs > machine.MaxHarts {
+		return fmt.Errorf("choose 1 to %d vCPUs", machine.MaxHarts)
+	}
+	return nil
+}
+
+func checkMemory(s *registry.Spec) error {
+	if (&machine.Config{RAM: uint64(s.Memory)}).CheckRAM() != nil {
+		return fmt.Errorf("choose a multiple of 4K from %d MiB to %d TiB", machine.MinRAM>>20, machine.MaxRAM>>40)
+	}
+	return nil
+}
+
+func checkTarget(s *registry.Spec) error {
+	if s.Target < 0 || s.Target > s.Memory {
+		return fmt.Errorf("choose at most the VM's --memory, %s", FormatSize(s.Memory))
+	}
+	return nil
+}
+
+func checkNetwork(s *registry.Spec) error { return site.CheckNetwork(s.Network) }
+
+func checkCodeCache(s *registry.Spec) error {
+	if s.CodeCache < jit.MinCache || s.CodeCache > jit.MaxCache {
+		return fmt.Errorf("choose %d KiB to %d MiB", jit.MinCache>>10, jit.MaxCache>>20)
+	}
+	return nil
+}
+
+var errDuration = errors.New("give a duration such as 300ms")
+
+// checkTimeout applies the limits that ft.Config.Validate derives from the other intervals.
+func checkTimeout(s *registry.Spec) error {
+	d, err := time.ParseDuration(s.Timeout)
+	if err != nil {
+		return errDuration
+	}
+	c := replica.DefaultConfig().FT
+	if least, limit := time.Duration(4*c.ProbeEvery), time.Duration(c.Stall); d < least || d >= limit {
+		return fmt.Errorf("choose at least %v and less than %v", least, limit)
+	}
+	return nil
+}
+
+func checkMaxLag(s *registry.Spec) error {
+	d, err := time.ParseDuration(s.MaxLag)
+	if err != nil {
+		return errDuration
+	}
+	if replica.CheckLag(ft.Time(d)) != nil {
+		return errors.New("choose 20ms to 5s")
+	}
+	return nil
+}
