@@ -5,8 +5,12 @@ package main
 
 import (
 	"os"
+	"runtime"
 
 	"tandem/cli"
 )
+
+// A guest runs on the main thread, where operators can find it to measure or pin it.
+func init() { runtime.LockOSThread() }
 
 func main() { os.Exit(cli.Main(os.Args[1:])) }
