@@ -54,6 +54,7 @@ type Primary struct {
 	dismiss  event.Seq // the entry Dismiss(owned+1), once it is recorded
 	urgent   event.Seq // this entry can't wait for company
 	hurry    Time      // until then no entry waits for others: see Hurry
+	linger   Time      // how long the entries of a held output may wait for others: see Linger
 	blocked  bool      // the backup has no room for what waits
 	wanted   bool      // MayEmit lacked a younger echo
 
@@ -253,6 +254,9 @@ func (p *Primary) Hold(now Time, o Output) error {
 		return err
 	}
 	p.out.push(o)
+	if p.linger > 0 && p.log.waiting() > 0 {
+		p.log.by = min(p.log.by, now+p.linger)
+	}
 	p.pump(now)
 	p.release(now)
 	return nil
@@ -330,7 +334,7 @@ func (p *Primary) pump(now Time) {
 		return
 	}
 	bytes := p.log.waiting()
-	held := len(p.out.queue) > 0 && p.out.mark > p.log.group.sent
+	held := p.linger == 0 && len(p.out.queue) > 0 && p.out.mark > p.log.group.sent
 	if p.blocked = false; bytes == 0 || !held && p.urgent <= p.log.sent && bytes < p.cfg.Batch && now < p.log.by {
 		return
 	}
@@ -347,6 +351,15 @@ func (p *Primary) pump(now Time) {
 // Hurry sends every entry at once until a time. It is for a guest that will soon wait for the backup
 // to execute what it has executed itself.
 func (p *Primary) Hurry(until Time) { p.hurry = until }
+
+// Linger lets the entries of a held output wait for up to d, so that the outputs of a busy guest share
+// one message and one acknowledgement. With 0, the default, they are sent at once.
+func (p *Primary) Linger(now, d Time) {
+	before := p.linger
+	if p.linger = d; d < before {
+		p.pump(now)
+	}
+}
 
 // Rests reports that the machine has nothing to do before a time, unless something comes in:
 // entries that would leave before that wait for company in vain.

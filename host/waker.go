@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/host/confine"
+	"tandem/host/offload"
 	"tandem/host/ring"
 	"tandem/world"
 )
@@ -22,6 +23,10 @@ type Waker struct {
 	event int           // an eventfd(2), by which others wake it
 	fds   []unix.PollFd // the loop's; that is the first
 	ring  *ring.Ring    // nil where the kernel has none
+
+	inputs  []*Input
+	polled  []unix.PollFd // of the last wait: fds, and then the inputs
+	offload *offload.Thread
 
 	thrifty bool // see Thrifty
 }
@@ -38,7 +43,7 @@ func NewWaker() (*Waker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make an eventfd: %w", err)
 	}
-	w := &Waker{event: fd, fds: []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}}
+	w := &Waker{event: fd, fds: []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, offload: offload.New()}
 	w.ring, _ = ring.New()
 	return w, nil
 }
@@ -50,6 +55,9 @@ func (w *Waker) Needs() (n confine.Needs) {
 	}
 	return n
 }
+
+// Offload is the thread that makes system calls for the loop while its guest is under load.
+func (w *Waker) Offload() *offload.Thread { return w.offload }
 
 // Wake never blocks. Wakes that come while one is pending are one.
 func (w *Waker) Wake() {
@@ -92,13 +100,13 @@ func (w *Waker) heed() {
 	}
 }
 
-// Quiet reports that there was no Wake since the turn began; and if hurried, that no descriptor
-// that is watched may have something, as far as the kernel tells.
+// Quiet reports that there was no Wake since the turn began, and that no Input has got something;
+// and if hurried, that no descriptor that is watched may have something, as far as the kernel tells.
 func (w *Waker) Quiet(hurried bool) bool {
 	switch {
 	case w.state.Load() == woken:
 		return false
-	case !hurried || len(w.fds) == 1:
+	case len(w.inputs) == 0 && (!hurried || len(w.fds) == 1):
 		return true
 	case w.ring == nil:
 		return false
@@ -116,11 +124,29 @@ func (w *Waker) Wait(d world.Time) {
 			span := unix.NsecToTimespec(int64(d))
 			t = &span
 		}
-		n, _ := unix.Ppoll(w.fds, t, nil)
-		if n > 0 && w.fds[0].Revents != 0 {
-			var count [8]byte
-			_, _ = unix.Read(w.event, count[:])
-		}
+		w.poll(t)
 	}
 	w.state.Store(awake)
+}
+
+// poll sleeps in the kernel.
+func (w *Waker) poll(timeout *unix.Timespec) {
+	w.polled = append(w.polled[:0], w.fds...)
+	for _, in := range w.inputs {
+		p := unix.PollFd{Fd: int32(in.fd), Events: unix.POLLIN}
+		if in.ready {
+			p.Fd = -1 // ignored
+		}
+		w.polled = append(w.polled, p)
+	}
+	if n, _ := unix.Ppoll(w.polled, timeout, nil); n <= 0 {
+		return
+	}
+	if w.polled[0].Revents != 0 {
+		var count [8]byte
+		_, _ = unix.Read(w.event, count[:])
+	}
+	for i, in := range w.inputs {
+		in.ready = in.ready || w.polled[len(w.fds)+i].Revents != 0
+	}
 }

@@ -18,6 +18,7 @@ type live struct {
 	rec     *replay.Recorder
 	idle    bool // the machine waits for an input or its timer
 	entropy []event.EntropyRequest
+	backlog backlog
 
 	starting starting // after a reset
 
@@ -66,6 +67,7 @@ func (r *live) record(in event.Input) {
 		return
 	}
 	r.stats.Traffic.in(in)
+	r.backlog.received(r.now, in)
 	r.collect()
 }
 
@@ -174,6 +176,7 @@ func (r *live) collect() {
 	for _, o := range r.rec.Outputs() {
 		r.stats.Outputs++
 		r.stats.Traffic.out(o.Body)
+		r.backlog.emitted(o.Body)
 		if q, ok := o.Body.(event.EntropyRequest); ok {
 			r.entropy = append(r.entropy, q)
 			continue

@@ -17,6 +17,7 @@ type primary struct {
 
 	typed      []byte     // read from the terminal, and not yet given to the guest
 	moreFrames bool       // a network may hold more than one turn took
+	unpolled   bool       // the devices were left alone in this turn, because the guest had a backlog
 	received   []received // frames not known to be in the backup's log, in order
 	blocked    uint8      // slots whose networks may hold frames, which the drivers had no room for
 	sinkErr    error
@@ -123,6 +124,7 @@ const maxConsoleBytes = 4096
 
 // turn runs the protocol, takes inputs and runs the machine.
 func (r *primary) turn() (next ft.Time) {
+	r.followBacklog()
 	r.ft.Tick(r.now)
 	r.act()
 	if r.done != nil {
@@ -155,19 +157,21 @@ func (r *primary) turn() (next ft.Time) {
 		return min(due, r.resumeAt, r.ft.Deadline())
 	}
 	r.takeInputs()
+	r.followBacklog()
 	r.act()
 	r.flush() // what was asked of the guest, so that the backup is awake when it answers
 	switch {
 	case r.quiescing(), r.starting.under: // completions and acknowledgements wake it
 		return min(due, r.now+ft.Millisecond)
 	case r.done == nil && !r.idle && r.ft.Status().Wait == "":
-		until := min(due, r.ft.Deadline(), r.announcer.next)
+		until := min(due, r.ft.Deadline(), r.announcer.next, r.backlog.due())
 		if r.moreFrames || r.blocked != 0 || len(r.typed) > 0 {
 			until = r.now // the machine may make room
 		}
 		r.runSlice(until)
+		r.followBacklog()
 	}
-	return min(due, r.nextTurn())
+	return min(due, r.nextTurn(), r.backlog.due())
 }
 
 // wait is why the machine waits for the backup, and since when that was counted.
@@ -197,7 +201,7 @@ func (r *primary) countWait() {
 // nextTurn is when there is something to do again if nothing arrives. Before a rest the log
 // goes out.
 func (r *primary) nextTurn() ft.Time {
-	if !r.idle || r.starting.under || r.typable() > 0 || r.moreFrames || r.unblocked() {
+	if !r.idle || r.starting.under || r.typable() > 0 || r.moreFrames || r.unpolled || r.unblocked() {
 		return max(r.now, r.resumeAt)
 	}
 	next := ft.Never
@@ -252,6 +256,17 @@ func (r *primary) takeInputs() {
 		}
 	}
 	r.finished = nil
+	if r.unpolled = r.backlog.busy() && !r.moreFrames; !r.unpolled {
+		r.pollDevices()
+	}
+	r.takeTyped()
+	r.answerEntropy()
+	r.pressAgain()
+	r.tellTime()
+}
+
+// pollDevices records the completions of disks and the frames of networks.
+func (r *primary) pollDevices() {
 	for slot, d := range r.devices.Disks {
 		for d != nil && r.done == nil {
 			done, ok := d.Poll()
@@ -269,10 +284,6 @@ func (r *primary) takeInputs() {
 			r.takeFrames(event.DeviceID(slot), n)
 		}
 	}
-	r.takeTyped()
-	r.answerEntropy()
-	r.pressAgain()
-	r.tellTime()
 }
 
 // takeTyped hands on what was typed as far as the guest has room: what it doesn't

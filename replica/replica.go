@@ -72,6 +72,9 @@ type World struct {
 	// Quiet, if set, reports that nothing has come from this world since the turn began: on the
 	// channel only if hurried.
 	Quiet func(hurried bool) bool
+	// Loaded, if set, is told whether requests keep queueing up in the guest. If they do, the world
+	// should keep its own work away from the guest's thread, even if that delays it a little.
+	Loaded func(bool)
 	// RAM supplies zeroed guest memory, for a backup.
 	RAM func(size uint64) ([]byte, error)
 	// Engine, if set, chooses what executes a backup's machine.

@@ -46,6 +46,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/host/offload"
 	"tandem/world"
 )
 
@@ -55,6 +56,7 @@ type Config struct {
 	Peers       *x509.CertPool  // the VM's CA
 	Log         *slog.Logger    // diagnostics; nil for none
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
+	Offload     *offload.Thread // encrypts and sends while it is active; nil for none
 }
 
 const (
@@ -95,12 +97,13 @@ type Link struct {
 
 	// What Recv has shown to the caller. Packets are meant for that connection,
 	// though there may be a newer one already.
-	current *conn
-	key     [32]byte
-	beat    *beat
-	every   time.Duration // Recv looks at the connection
-	told    bool          // the connection has news
-	times                 // from born
+	current  *conn
+	withdraw func() // removes its task from the offload thread
+	key      [32]byte
+	beat     *beat
+	every    time.Duration // Recv looks at the connection
+	told     bool          // the connection has news
+	times                  // from born
 
 	mu         sync.Mutex
 	news       []news
@@ -223,7 +226,11 @@ func (l *Link) Send(b []byte) {
 
 // Flush lets go what was queued. It doesn't wait.
 func (l *Link) Flush() {
-	if l.current != nil {
+	switch {
+	case l.current == nil:
+	case l.cfg.Offload.Active():
+		l.current.out.handOver()
+	default:
 		l.current.out.flush()
 	}
 }
@@ -343,10 +350,13 @@ func (l *Link) show(c *conn) {
 	l.current, l.key, l.beat, l.told = c, c.key, c.beat, true
 	l.heard = time.Since(l.born)
 	l.loop.Watch(c.socket.fd)
+	l.withdraw = l.cfg.Offload.Add(c.out.sendHandedOver)
 }
 
 // drop takes the connection from the caller. Now a heartbeat is news.
 func (l *Link) drop() {
+	l.withdraw()
+	l.current.out.sendHandedOver()
 	l.loop.Unwatch(l.current.socket.fd)
 	l.loop.Watch(l.beat.fd)
 	l.current = nil

@@ -36,6 +36,7 @@ type sender struct {
 	waiting atomic.Int64  // bytes from send to encryption, with heads
 	kick    chan struct{} // the writer has something to do
 	failed  atomic.Bool   // nothing leaves any more
+	handed  atomic.Bool   // the queue has something for the offload thread
 	gaveUp  func()        // called once it has
 
 	turn sync.Mutex // of who encrypts and writes; flush doesn't wait for it
@@ -83,6 +84,26 @@ func (s *sender) flush() {
 		return
 	}
 	s.enqueue()
+	s.sendNow()
+}
+
+// handOver is a flush that leaves the work to sendHandedOver, which the offload thread calls.
+func (s *sender) handOver() {
+	if len(s.pending) > 0 {
+		s.enqueue()
+		s.handed.Store(true)
+	}
+}
+
+func (s *sender) sendHandedOver() (worked bool) {
+	if worked = s.handed.Swap(false); worked {
+		s.sendNow()
+	}
+	return worked
+}
+
+// sendNow encrypts and writes what is queued, or has the writer do it if it may take long.
+func (s *sender) sendNow() {
 	if s.backlog() > direct || !s.turn.TryLock() {
 		s.rouse()
 		return

@@ -47,7 +47,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	if err != nil {
 		return err
 	}
-	s := site.New(site.Config{VM: a.Name, Slots: a.Slots, Wake: waker.Wake})
+	s := site.New(site.Config{VM: a.Name, Slots: a.Slots, Wake: waker.Wake, Loop: waker})
 	devices, err := s.OpenNow(0)
 	if err != nil {
 		return err
@@ -76,13 +76,14 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 			_ = rec.check(errOtherKernel)
 		}
 	}
-	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Entropy: host.Entropy{}, Site: s, Terminal: console,
+	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate, Entropy: host.Entropy{}, Site: s, Terminal: console,
 		Starts: a.restarts(s, a.Engine, waker.Wake)}, m, 1, devices)
 	if err != nil {
 		return err
 	}
 	needs := s.Needs()
 	needs.Also(a.Engine.Needs())
+	needs.Also(waker.Needs())
 	needs.Write = append(needs.Write, a.Writes...)
 	if i, ok := a.bootSlot(); ok {
 		needs.Read = append(needs.Read, a.Slots[i].Disk)

@@ -195,13 +195,13 @@ func (d *Copy) open() (c *running, err error) {
 	if c.tls.Certificate, c.tls.Peers, err = certs.Load(c.TLS, certs.Replica); err != nil {
 		return nil, err
 	}
-	c.tls.Log = c.Log
+	c.tls.Log, c.tls.Offload = c.Log, c.waker.Offload()
 	if c.Snapshots != "" {
 		if err := os.MkdirAll(c.Snapshots, 0o700); err != nil {
 			return nil, fmt.Errorf("--snapshots: %w", err)
 		}
 	}
-	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Disks: c.Disks, Wake: c.waker.Wake})
+	c.site = site.New(site.Config{VM: c.Name, Owner: c.Owner, Arbiter: c.arbiter, Slots: c.Slots, Snapshots: c.Snapshots, Disks: c.Disks, Wake: c.waker.Wake, Loop: c.waker})
 	console, err := c.openConsole()
 	if err != nil {
 		return nil, err
@@ -222,7 +222,7 @@ func (d *Copy) open() (c *running, err error) {
 		}
 	}
 	hub := term.NewHub(console, c.waker.Wake)
-	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Entropy: host.Entropy{}, Site: c.site, Terminal: hub, RAM: c.newRAM,
+	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate, Entropy: host.Entropy{}, Site: c.site, Terminal: hub, RAM: c.newRAM,
 		Engine: func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
 		Starts: c.restarts(c.site, c.Engine, c.waker.Wake)}
 	if c.Control != "" {

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 
+	"tandem/host"
 	"tandem/host/filedisk"
 	"tandem/host/nbd/wire"
 	"tandem/host/netswitch"
@@ -58,6 +59,8 @@ type Config struct {
 	// Disks is where this host keeps the replicated disks that a cluster manages; empty for nowhere.
 	Disks DiskDir
 	Wake  func()
+	// Loop is where the replica waits for the frames of its taps; nil if it has none.
+	Loop *host.Waker
 }
 
 // Site implements world.Site.
@@ -427,7 +430,7 @@ func (s *Site) startTap(i int, cfg string) (world.Network, error) {
 			return nil, err
 		}
 	}
-	if err := t.Start(s.cfg.Wake); err != nil {
+	if err := t.Start(s.cfg.Loop); err != nil {
 		t.Close()
 		return nil, err
 	}

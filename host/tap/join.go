@@ -157,7 +157,7 @@ func (t *Tap) awaitForwarding() {
 }
 
 // watch keeps up what the operator does to the device.
-func (t *Tap) watch() error {
+func (t *Tap) watch(wake func()) error {
 	updates := make(chan netlink.LinkUpdate, 16)
 	stop := make(chan struct{})
 	err := netlink.LinkSubscribe(updates, stop)
@@ -185,19 +185,19 @@ func (t *Tap) watch() error {
 				if !ok {
 					return
 				}
-				t.changed(u)
+				t.changed(u, wake)
 			}
 		}
 	}()
 	return nil
 }
 
-func (t *Tap) changed(u netlink.LinkUpdate) {
+func (t *Tap) changed(u netlink.LinkUpdate, wake func()) {
 	if int(u.Index) != t.index || u.Family == unix.AF_BRIDGE { // a port's news, not the device's
 		return
 	}
 	up := u.Header.Type != unix.RTM_DELLINK && u.Flags&unix.IFF_UP != 0
 	if t.up.Swap(up) != up {
-		t.wake()
+		wake()
 	}
 }

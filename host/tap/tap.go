@@ -20,17 +20,17 @@
 package tap
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
+	"tandem/host"
+	"tandem/host/offload"
 	"tandem/machine/event"
 	"tandem/vswitch"
 )
@@ -83,8 +83,7 @@ func validName(s string) bool {
 const (
 	clonePath = "/dev/net/tun"
 
-	headerLen  = 10 // struct virtio_net_hdr without num_buffers
-	maxPending = 1024
+	headerLen = 10 // struct virtio_net_hdr without num_buffers
 
 	// What may be left to be done to frames that the kernel gives us. Those with
 	// ECN it cuts itself, as our device never offers them.
@@ -99,58 +98,54 @@ const (
 type Tap struct {
 	cfg   Config
 	index int
-	file  *os.File
-	raw   syscall.RawConn
-	wake  func()
+	fd    int // Go's poller doesn't know it, and so wakes no thread for a frame
 
-	up      atomic.Bool // the operator has not set it down
-	ready   atomic.Bool // there may be something to read
-	rearm   chan struct{}
-	done    chan struct{} // the waiter has ended; nil until Start
+	loop     *host.Waker // nil until Start
+	input    *host.Input // nil while the loop doesn't read the device itself
+	withdraw func()      // removes the task from the offload thread
+
+	up      atomic.Bool   // the operator has not set it down
+	gone    atomic.Bool   // it was deleted
 	watched chan struct{} // closed at the end, for the watcher
+	dropped atomic.Uint64
 
-	buf     []byte
-	pending []event.Frame // sent since the last Flush
-	dropped uint64
+	incoming, outgoing *offload.Queue[event.Frame]
+
+	mu    sync.Mutex // held by the thread that reads or writes the device
+	buf   []byte
+	arena event.Arena
 }
 
 // Open makes the device or takes one that was made for us, and joins it to its
 // bridge. It stays silent until Start.
 func Open(cfg Config) (*Tap, error) {
-	file, err := attach(cfg)
+	fd, err := attach(cfg)
 	if err != nil {
 		return nil, err
 	}
-	t := &Tap{cfg: cfg, file: file, rearm: make(chan struct{}, 1), watched: make(chan struct{}),
-		buf: make([]byte, headerLen+vswitch.MaxFrame)}
-	t.raw, err = file.SyscallConn()
-	if err == nil {
-		err = t.setCarrier(false)
-	}
-	if err == nil {
+	t := &Tap{cfg: cfg, fd: fd, watched: make(chan struct{}), buf: make([]byte, headerLen+vswitch.MaxFrame),
+		incoming: offload.NewQueue[event.Frame](maxIncoming), outgoing: offload.NewQueue[event.Frame](maxOutgoing)}
+	if err = t.setCarrier(false); err == nil {
 		err = t.join()
 	}
 	if err != nil {
-		file.Close()
-		return nil, err
+		return nil, errors.Join(err, unix.Close(fd))
 	}
 	return t, nil
 }
 
 // attach opens the device; if there is none of that name the kernel makes one,
-// which lives as long as the file is open.
-func attach(cfg Config) (*os.File, error) {
+// which lives as long as the descriptor is open.
+func attach(cfg Config) (int, error) {
 	fd, err := unix.Open(clonePath, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil, explain(cfg, "open "+clonePath, err)
+		return -1, explain(cfg, "open "+clonePath, err)
 	}
 	if err := configure(fd, cfg); err != nil {
 		unix.Close(fd)
-		return nil, err
+		return -1, err
 	}
-	// Not blocking, so served by Go's poller; which can't wait for a file that is
-	// not attached yet.
-	return os.NewFile(uintptr(fd), "tap:"+cfg.Name), nil
+	return fd, nil
 }
 
 func configure(fd int, cfg Config) error {
@@ -200,19 +195,17 @@ func enslave(cfg Config) string {
 	return fmt.Sprintf(" and `ip link set %s master %s up`", cfg.Name, cfg.Bridge)
 }
 
-// Start plugs the device in. wake is called from another goroutine as frames
-// arrive or the link changes; it must not block.
-func (t *Tap) Start(wake func()) error {
-	t.wake = wake
-	if err := t.watch(); err != nil {
+// Start plugs the device in. The loop is woken as frames arrive or the link changes.
+func (t *Tap) Start(loop *host.Waker) error {
+	if err := t.watch(loop.Wake); err != nil {
 		return err
 	}
 	if err := t.setCarrier(true); err != nil {
 		return err
 	}
 	t.awaitForwarding()
-	t.done = make(chan struct{})
-	go t.wait()
+	t.loop = loop
+	t.withdraw = loop.Offload().Add(t.exchange)
 	return nil
 }
 
@@ -223,125 +216,11 @@ func (t *Tap) setCarrier(on bool) error {
 	if on {
 		value = 1
 	}
-	var err error
-	if e := t.raw.Control(func(fd uintptr) { err = unix.IoctlSetPointerInt(int(fd), unix.TUNSETCARRIER, value) }); e != nil {
-		err = e
-	}
+	err := unix.IoctlSetPointerInt(t.fd, unix.TUNSETCARRIER, value)
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTTY) {
 		return fmt.Errorf("tap:%s: carrier: %w", t.cfg.Name, err)
 	}
 	return nil
-}
-
-// wait sleeps until there is something to read and tells the loop, which reads
-// until there is nothing left: so a frame costs no switch of threads of its own.
-func (t *Tap) wait() {
-	defer close(t.done)
-	for {
-		if t.raw.Read(readable) != nil {
-			return
-		}
-		t.ready.Store(true)
-		t.wake()
-		if _, ok := <-t.rearm; !ok {
-			return
-		}
-	}
-}
-
-// readable asks the kernel, for an edge that Go's poller saw is forgotten as the
-// next wait begins.
-func readable(fd uintptr) bool {
-	p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-	n, err := unix.Poll(p, 0)
-	return n > 0 || err != nil && err != unix.EINTR
-}
-
-// Recv implements world.Network. Without a frame it costs an atomic load.
-func (t *Tap) Recv() (f event.Frame, ok bool) {
-	for t.ready.Load() {
-		n, err := t.read()
-		switch {
-		case err == nil:
-			if f, ok = parse(t.buf[:n]); ok {
-				return f, true
-			}
-			t.dropped++
-		case err == unix.EINTR:
-		case err == unix.EAGAIN:
-			t.ready.Store(false)
-			t.rearm <- struct{}{}
-		default: // the device was deleted: the watcher sees that too
-			t.ready.Store(false)
-			t.up.Store(false)
-		}
-	}
-	return f, false
-}
-
-func (t *Tap) read() (n int, err error) {
-	if e := t.raw.Control(func(fd uintptr) { n, err = unix.Read(int(fd), t.buf) }); e != nil {
-		return 0, e
-	}
-	return n, err
-}
-
-// parse copies a frame out of the buffer.
-func parse(b []byte) (f event.Frame, ok bool) {
-	if len(b) < headerLen {
-		return f, false
-	}
-	le := binary.LittleEndian
-	f.Offload = event.Offload{
-		Flags: b[0], GSOType: b[1], HdrLen: le.Uint16(b[2:]),
-		GSOSize: le.Uint16(b[4:]), CsumStart: le.Uint16(b[6:]), CsumOffset: le.Uint16(b[8:]),
-	}
-	if !vswitch.Check(event.Frame{Offload: f.Offload, Data: b[headerLen:]}) {
-		return f, false
-	}
-	f.Data = append([]byte(nil), b[headerLen:]...)
-	return f, true
-}
-
-// Send implements world.Network.
-func (t *Tap) Send(f event.Frame) {
-	if len(t.pending) == maxPending {
-		t.dropped++
-		return
-	}
-	t.pending = append(t.pending, f)
-}
-
-// Flush implements world.Network. The kernel takes frames at once or not at all.
-func (t *Tap) Flush() {
-	if len(t.pending) == 0 {
-		return
-	}
-	for _, f := range t.pending {
-		if t.done == nil || !vswitch.Check(f) || t.write(f) != nil {
-			t.dropped++
-		}
-	}
-	clear(t.pending)
-	t.pending = t.pending[:0]
-}
-
-func (t *Tap) write(f event.Frame) (err error) {
-	var head [headerLen]byte
-	o, le := f.Offload, binary.LittleEndian
-	head[0], head[1] = o.Flags, o.GSOType
-	le.PutUint16(head[2:], o.HdrLen)
-	le.PutUint16(head[4:], o.GSOSize)
-	le.PutUint16(head[6:], o.CsumStart)
-	le.PutUint16(head[8:], o.CsumOffset)
-	e := t.raw.Control(func(fd uintptr) {
-		for {
-			if _, err = unix.Writev(int(fd), [][]byte{head[:], f.Data}); err != unix.EINTR {
-				return
-			}
-		}
-	})
-	return errors.Join(err, e)
 }
 
 // Mark and Logged implement world.Network: a bridge keeps nothing for anybody.
@@ -356,16 +235,17 @@ func (t *Tap) Fenced() bool { return false }
 func (t *Tap) Up() bool { return t.up.Load() }
 
 // Dropped counts frames that the kernel did not take, or gave malformed.
-func (t *Tap) Dropped() uint64 { return t.dropped }
+func (t *Tap) Dropped() uint64 { return t.dropped.Load() }
 
 // Close unplugs the device; the kernel removes it if it made it for us.
 func (t *Tap) Close() error {
-	t.Flush()
-	close(t.watched)
-	err := t.file.Close()
-	if t.done != nil {
-		close(t.rearm)
-		<-t.done
+	if t.loop != nil {
+		t.withdraw()
+		t.transmit()
 	}
-	return err
+	if t.input != nil {
+		t.input.Close()
+	}
+	close(t.watched)
+	return unix.Close(t.fd)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"tandem/host"
 	"tandem/machine/event"
 	"tandem/vswitch"
 	"tandem/world"
@@ -91,10 +92,10 @@ func bridge(t *testing.T, name string, mtu int) netlink.Link {
 	return l
 }
 
-// plugged is a tap with a channel that its wakes go to.
+// plugged is a tap with the loop that waits for it.
 type plugged struct {
 	*Tap
-	woken chan struct{}
+	waker *host.Waker
 }
 
 func open(t *testing.T, spec string, mac vswitch.MAC) *plugged {
@@ -104,7 +105,9 @@ func open(t *testing.T, spec string, mac vswitch.MAC) *plugged {
 	cfg.MAC = mac
 	tap, err := Open(cfg)
 	must(t, err)
-	p := &plugged{Tap: tap, woken: make(chan struct{}, 1)}
+	p := &plugged{Tap: tap}
+	p.waker, err = host.NewWaker()
+	must(t, err)
 	t.Cleanup(p.close)
 	return p
 }
@@ -118,30 +121,31 @@ func (p *plugged) close() {
 
 func (p *plugged) start(t *testing.T) *plugged {
 	t.Helper()
-	must(t, p.Start(func() {
-		select {
-		case p.woken <- struct{}{}:
-		default:
-		}
-	}))
+	must(t, p.Start(p.waker))
 	return p
 }
 
 // recv waits for the first frame that is wanted; others belong to the host's IPv6.
 func (p *plugged) recv(t *testing.T, want func(event.Frame) bool) event.Frame {
 	t.Helper()
-	for end := time.After(5 * time.Second); ; {
+	for end := time.Now().Add(patience); ; {
 		for f, ok := p.Recv(); ok; f, ok = p.Recv() {
 			if want(f) {
 				return f
 			}
 		}
-		select {
-		case <-p.woken:
-		case <-end:
+		if !p.wait(end) {
 			t.Fatal("the frame did not arrive")
 		}
 	}
+}
+
+const patience = 20 * time.Second
+
+// wait sleeps as a loop does, and reports whether it was woken before the end.
+func (p *plugged) wait(end time.Time) bool {
+	p.waker.Wait(world.Time(max(time.Until(end), 0)))
+	return time.Now().Before(end)
 }
 
 const testType = 0x88b5 // IEEE 802, local experimental
@@ -339,11 +343,8 @@ func TestLink(t *testing.T) {
 		must(t, err)
 		until := func(up bool) {
 			t.Helper()
-			for end := time.After(5 * time.Second); p.Up() != up; {
-				select {
-				case <-p.woken:
-					p.Recv()
-				case <-end:
+			for end := time.Now().Add(patience); p.Up() != up; p.Recv() {
+				if !p.wait(end) {
 					t.Fatalf("the link is not %v", up)
 				}
 			}

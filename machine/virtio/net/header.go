@@ -32,10 +32,9 @@ func decode(h []byte) event.Offload {
 	}
 }
 
-// encode writes struct virtio_net_hdr for a frame that lies in some buffers.
-func encode(o event.Offload, buffers uint16) []byte {
+// encode writes struct virtio_net_hdr into h, for a frame that lies in some buffers.
+func encode(h []byte, o event.Offload, buffers uint16) []byte {
 	le := binary.LittleEndian
-	h := make([]byte, headerSize)
 	h[0], h[1] = o.Flags, o.GSOType
 	le.PutUint16(h[2:], o.HdrLen)
 	le.PutUint16(h[4:], o.GSOSize)

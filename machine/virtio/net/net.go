@@ -91,6 +91,10 @@ type Device struct {
 	backlogBytes int           // derived
 	stats        Stats
 	deferred     deferred
+
+	arena  event.Arena    // of transmitted frames
+	chains []virtio.Chain // of the frame being received; only the memory is reused
+	head   [headerSize]byte
 }
 
 // New returns the device for a slot of the board; its link is up.
@@ -226,7 +230,7 @@ func (b backend) gather(c virtio.Chain, n uint64) (f event.Frame, ok bool) {
 	if n < h+minFrame || n > h+maxFrame {
 		return f, false
 	}
-	p := make([]byte, n)
+	p := b.arena.Take(int(n))
 	if !b.Queue(tx).Gather(c, 0, p) {
 		return f, false
 	}
@@ -307,7 +311,7 @@ func (b backend) claim(n uint64) ([]virtio.Chain, bool) {
 	if b.Has(FeatureMrgRxBuf) {
 		limit = q.Size()
 	}
-	var chains []virtio.Chain
+	chains := b.chains[:0]
 	room := uint64(0)
 	for len(chains) < min(avail, limit) {
 		c, ok := q.Pop()
@@ -316,7 +320,8 @@ func (b backend) claim(n uint64) ([]virtio.Chain, bool) {
 		}
 		room += c.Writable.Len()
 		if room >= n {
-			return append(chains, c), true
+			b.chains = append(chains, c)
+			return b.chains, true
 		}
 		chains = append(chains, c.Keep())
 	}
@@ -333,7 +338,7 @@ func (b backend) fill(chains []virtio.Chain, f event.Frame) {
 		return
 	}
 	data := f.Data
-	q.Scatter(chains[0], 0, encode(f.Offload, uint16(len(chains)))[:off])
+	q.Scatter(chains[0], 0, encode(b.head[:], f.Offload, uint16(len(chains)))[:off])
 	for _, c := range chains {
 		n := min(c.Writable.Len()-off, uint64(len(data)))
 		q.Scatter(c, off, data[:n])

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"testing"
+
+	"tandem/ft"
+	"tandem/machine/event"
+)
+
+// segment is a TCP segment over IPv4 with the ACK flag and some bytes of data.
+func segment(data int) event.Frame {
+	b := make([]byte, 54+data)
+	b[12], b[14], b[17], b[23], b[46], b[47] = 8, 0x45, byte(40+data), 6, 5<<4, 0x10
+	return event.Frame{Data: b}
+}
+
+func requests(n int) (in event.Frames) {
+	for range n {
+		in.Frames = append(in.Frames, segment(10))
+	}
+	return in
+}
+
+var answer = event.FrameOut{Frame: segment(10)}
+
+// One client with one request at a time never waits and is no load, even if the guest is never
+// idle, both sides send bare acknowledgements, and each request writes to the disk.
+func TestLoneRequestFindsNoBacklog(t *testing.T) {
+	var b backlog
+	for now := ft.Time(0); now < ft.Second; now += 50 * ft.Microsecond {
+		for _, step := range []struct {
+			in  event.Input
+			out event.OutputBody
+		}{
+			{event.Frames{Frames: []event.Frame{segment(0), segment(10)}}, event.DiskRequest{}},
+			{event.DiskDone{}, answer},
+			{event.Frames{Frames: []event.Frame{segment(0)}}, event.FrameOut{Frame: segment(0)}},
+		} {
+			b.received(now, step.in)
+			if b.update(now, false); b.busy() || b.loaded || b.linger() != 0 {
+				t.Fatalf("at %d ns: %+v", now, b)
+			}
+			b.emitted(step.out)
+		}
+	}
+}
+
+// Inputs wait until the guest has nearly answered those before them, is idle, or has had its time.
+func TestBacklogEnds(t *testing.T) {
+	for name, end := range map[string]func(*backlog){
+		"answered": func(b *backlog) { b.emitted(answer) },
+		"idle":     func(b *backlog) { b.update(1, true) },
+		"overdue":  func(b *backlog) { b.update(maxInputWait, false) },
+	} {
+		var b backlog
+		b.received(0, requests(20))
+		for range 18 {
+			b.emitted(answer)
+		}
+		if b.update(1, false); !b.busy() || b.due() != maxInputWait || b.linger() == 0 {
+			t.Fatalf("two requests are no backlog: %+v", b)
+		}
+		if end(&b); b.busy() || b.linger() != 0 {
+			t.Errorf("%s: inputs still wait: %+v", name, b)
+		}
+	}
+}
+
+// A guest is loaded while its requests keep queueing, and not for long afterwards.
+func TestLoad(t *testing.T) {
+	var b backlog
+	now := ft.Time(0)
+	for ; now < 3*loadPeriod; now += ft.Millisecond {
+		b.update(now, true)
+		b.received(now, requests(5))
+	}
+	if !b.loaded {
+		t.Fatalf("not loaded: %+v", b)
+	}
+	for end := now + 2*loadPeriod; b.loaded; b.update(now, true) {
+		if now = b.due(); now > end {
+			t.Fatalf("still loaded at %d ns: %+v", now, b)
+		}
+	}
+}
