@@ -21,4 +21,24 @@ var ofCliffs = []mutant{
 		"page.checked != 0 {", "false {", "./machine/x86/cpu", "TestChecked", ""},
 	{"PC: checked: a page stays checked for ever", "machine/x86/cpu/engine.go",
 		"e.expireChecked(step)", "e.checked.now = step", "./machine/x86/cpu", "TestCheckedPageSettles", ""},
+
+	// Unmasked floating-point exceptions.
+	{"PC: unmasked: a trace stores the host's MXCSR", "machine/x86/jit/exceptions.go",
+		"t.LoadZX(amd64.S16, t1, at(differenceAt))", "t.MovImm(t1, 0)", "./machine/x86/cpu", "TestUnmaskedSSE", ""},
+	{"PC: unmasked: a trace runs an x87 instruction while an exception is pending", "machine/x86/jit/x87.go",
+		"int32(x87.ES)", "int32(x87.ES)&0", "./machine/x86/cpu", "TestUnmaskedX87", ""},
+	{"PC: unmasked: a trace skips a store without checking the page before", "machine/x86/jit/x87.go",
+		"t.trapping && emit.MaySkipStore(in)", "false", "./machine/x86/cpu", "TestUnmaskedX87", ""},
+	{"PC: unmasked: a run skips a store without checking its page", "machine/x86/direct/copy.go",
+		"t.cache.trapping && emit.MaySkipStore(&in.Inst)", "false", "./machine/x86/cpu", "TestUnmaskedX87", ""},
+	{"PC: unmasked: floating-point arithmetic is no site", "machine/x86/direct/exceptions.go",
+		"\t}\n\tt.addSite(access, in.off)\n}", "\t}\n}", "./machine/x86/cpu", "TestUnmaskedX87|TestUnmaskedSSE", ""},
+	{"PC: unmasked: a dot product traps while its temps are in use", "machine/x86/direct/exceptions.go",
+		" || t.Synthesizes(&in.Inst)", "", "./machine/x86/cpu", "TestUnmaskedSSE", "-seeds 30"},
+
+	// Estimates.
+	{"PC: estimates: the guest's MXCSR gets the inexact flag", "machine/x86/emit/estimate.go",
+		"inexact|inexactMasked|rounding, inexact|inexactMasked", "inexactMasked|rounding, inexactMasked", "./machine/x86/cpu", "TestEstimates$", ""},
+	{"PC: estimates: the temps lose their upper halves", "machine/x86/emit/synthesize.go",
+		"c.do(amd64.PSHUFD, next, all, swapHalves)", "c.do(amd64.PSHUFD, all, next, swapHalves)", "./machine/x86/cpu", "TestEstimates$", ""},
 }

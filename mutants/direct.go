@@ -79,7 +79,7 @@ var ofDirect = []mutant{
 	{"PC: direct: REP MOVS runs while its registers are spilled", "machine/x86/direct/strings.go",
 		"if t.reassign(0); in.Op", "if in.Op", "./machine/x86/cpu", "TestDirectDense", ""},
 	{"PC: direct: FLDCW unmasks exceptions on the host", "machine/x86/direct/x87.go",
-		"\tt.exitUnlessBelow(4, in.off)\n", "", "./machine/x86/cpu", "TestDirectLockstep", ""},
+		"\tt.exitUnlessBelow(4, in.off)\n", "", "./machine/x86/cpu", "TestDirectLockstep|TestUnmaskedX87", ""},
 	{"PC: direct: a jump leads into a page that was overwritten", "machine/x86/direct/page.go",
 		"\tc.cutLinksTo(p)\n\tfor _, s := range c.spaces {\n\t\ts.Unbind(p)\n\t}\n", "\tc.cutLinksTo(p)\n", "./machine/x86/cpu", "TestDirectLockstep", ""},
 }

@@ -55,7 +55,11 @@ const (
 	FNSTENV FPU = 6<<8 | 0xd9
 	FRSTOR  FPU = 4<<8 | 0xdd
 	FNSAVE  FPU = 6<<8 | 0xdd
+	FNSTSW  FPU = 7<<8 | 0xdd
 )
+
+// Fwait raises the x87 exception that is pending, if there is one.
+func (a *Asm) Fwait() { a.put(0x9b, 1) }
 
 // FPU is op m.
 func (a *Asm) FPU(op FPU, m Mem) { a.rm(enc(op&0xff), S32, Reg(op>>8), m) }

@@ -8,22 +8,35 @@ package amd64
 type Packed enc
 
 const (
-	MOVUPS      = Packed(m0F | 0x10)
-	MOVUPSStore = Packed(m0F | 0x11)
-	MOVAPS      = Packed(m0F | 0x28)
-	MOVD        = Packed(p66 | m0F | 0x6e)
-	PackedAND   = Packed(m0F | 0x54) // ANDPS
-	PackedXOR   = Packed(m0F | 0x57) // XORPS
-	MULPS       = Packed(m0F | 0x59)
-	MULPD       = Packed(p66 | m0F | 0x59)
-	HADDPS      = Packed(pF2 | m0F | 0x7c)
-	HADDPD      = Packed(p66 | m0F | 0x7c)
-	BLENDPS     = Packed(p66 | m0F3A | 0x0c)
-	BLENDPD     = Packed(p66 | m0F3A | 0x0d)
-	PADDD       = Packed(p66 | m0F | 0xfe)
-	PXOR        = Packed(p66 | m0F | 0xef)
-	PSHUFD      = Packed(p66 | m0F | 0x70)
-	PALIGNR     = Packed(p66 | m0F3A | 0x0f)
+	MOVUPS       = Packed(m0F | 0x10)
+	MOVUPSStore  = Packed(m0F | 0x11)
+	MOVAPS       = Packed(m0F | 0x28)
+	MOVD         = Packed(p66 | m0F | 0x6e)
+	PackedAND    = Packed(m0F | 0x54) // ANDPS
+	PackedXOR    = Packed(m0F | 0x57) // XORPS
+	MULPS        = Packed(m0F | 0x59)
+	MULPD        = Packed(p66 | m0F | 0x59)
+	HADDPS       = Packed(pF2 | m0F | 0x7c)
+	HADDPD       = Packed(p66 | m0F | 0x7c)
+	BLENDPS      = Packed(p66 | m0F3A | 0x0c)
+	BLENDPD      = Packed(p66 | m0F3A | 0x0d)
+	PADDD        = Packed(p66 | m0F | 0xfe)
+	PXOR         = Packed(p66 | m0F | 0xef)
+	PSHUFD       = Packed(p66 | m0F | 0x70)
+	PALIGNR      = Packed(p66 | m0F3A | 0x0f)
+	PAND         = Packed(p66 | m0F | 0xdb)
+	POR          = Packed(p66 | m0F | 0xeb)
+	PCMPGTD      = Packed(p66 | m0F | 0x66)
+	PMINSD       = Packed(p66 | m0F38 | 0x39)
+	PMAXSD       = Packed(p66 | m0F38 | 0x3d)
+	MOVLHPS      = Packed(m0F | 0x16)
+	DIVPS        = Packed(m0F | 0x5e)
+	DIVPD        = Packed(p66 | m0F | 0x5e)
+	SQRTPD       = Packed(p66 | m0F | 0x51)
+	CVTPS2PD     = Packed(m0F | 0x5a)
+	CVTPD2PS     = Packed(p66 | m0F | 0x5a)
+	VINSERTF128  = Packed(p66 | m0F3A | 0x18)
+	VEXTRACTF128 = Packed(p66 | m0F3A | 0x19) // its operands are in the order source, destination
 )
 
 // PackedShift shifts by an immediate: the opcode in its low byte, the opcode extension above.
@@ -53,10 +66,11 @@ const (
 )
 
 // PackedXX is op dst, src, followed by the immediate if the operation has one. With VEX, dst is the first
-// source too, except in MOVAPS.
+// source too, except in operations that have only one.
 func (a *Asm) PackedXX(op Packed, how Encoding, dst, src Xmm, imm ...byte) {
 	first := Reg(dst)
-	if op == MOVAPS {
+	switch op {
+	case MOVAPS, PSHUFD, SQRTPD, CVTPS2PD, CVTPD2PS, VEXTRACTF128:
 		first = 0
 	}
 	a.modRR(packed(enc(op), how, rexRR(S32, Reg(dst), Reg(src)), first), Reg(dst), Reg(src))

@@ -82,20 +82,21 @@ func (g *fexGuest) check(va, size uint64) {
 // Stores to a page with running code stay in translated code, if they leave the code as it is.
 func TestStoresBesideCode(t *testing.T) {
 	trampoline := slices.Concat(movImm(isa.R11, codeAt+0x100), []byte{0x41, 0xff, 0xe3}) // jmp r11
-	for what, code := range map[string][]byte{
+	loops := map[string][]byte{
 		"data next to code": forever(absolute(0xff, 0x04, 0x25)(codeAt + 12)), // inc dword [behind the loop]
 		"the same bytes":    forever(absolute(0xc6, 0x04, 0x25)(codeAt), []byte{0xc6}),
 		"a trampoline":      forever([]byte{0x50, 0xff, 0xd3, 0x58}), // push rax; call rbx; pop rax
-	} {
-		inBothTranslators(t, func(t *testing.T, p *pair) {
+	}
+	inBothTranslators(t, func(t *testing.T, p *pair) {
+		for what, code := range loops {
 			p.both(func(g *fexGuest) {
 				g.bytes(lockStack+64, trampoline)
 				g.bytes(codeAt+0x100, []byte{0xff, 0xc0, 0xc3}) // inc eax; ret
 			})
 			p.execute(code, lockStack+64, 0)
 			p.staysTranslated(what)
-		})
-	}
+		}
+	})
 }
 
 // Code that changes an instruction in every iteration sees each change, and is seldom translated again.

@@ -8,6 +8,7 @@ import (
 	"tandem/machine/mem"
 	"tandem/machine/x86/direct"
 	"tandem/machine/x86/isa"
+	"tandem/machine/x86/jit"
 )
 
 // A program that has been busy for a while runs as direct code, with the host's MMU. If page faults cost more
@@ -58,13 +59,22 @@ func (a *account) fallBack() {
 // directAllowed reports whether the vCPU is in the state that direct.Processor requires.
 func (e *engine) directAllowed(c *CPU) bool {
 	return c.cpl == 3 && e.direct != nil && c.mode == isa.Bits64 && c.flags&flagDF == 0 && c.cr4&cr4TSD == 0 &&
-		c.userVariant() == userMode|withVectors && c.breaks.data == 0 && c.sys.probe == nil
+		c.vectorsOn() && c.breaks.data == 0 && c.sys.probe == nil && (!c.sys.AVX512 || jit.Unmasked(c.mxcsr) == 0)
+}
+
+// directAfter returns the number of steps after which the current program runs as direct code. Traces are slow
+// with unmasked floating-point exceptions, and direct code is not.
+func (c *CPU) directAfter() int64 {
+	if c.handover.variant&trapping != 0 {
+		return DirectAfter / 16
+	}
+	return DirectAfter
 }
 
 // usesDirect reports whether the current program runs as direct code, and promotes it if it is due.
 func (e *engine) usesDirect(c *CPU) bool {
 	x := c.ctx
-	if x.account.direct || x.account.steps < DirectAfter || !e.directAllowed(c) {
+	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) {
 		return x.account.direct
 	}
 	if x.space == nil {

@@ -11,13 +11,12 @@ import (
 	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
-	"tandem/machine/x86/vector"
 )
 
 // traceOrInterpret returns the address of the trace at rip. If there is none, it runs the interpreter for a
 // while and returns 0.
 func (e *engine) traceOrInterpret(c *CPU) uintptr {
-	if c.mode != isa.Bits64 && !c.isCompat() || c.mayMissFPException() {
+	if c.mode != isa.Bits64 && !c.isCompat() {
 		c.interpret(maxCold)
 		return 0
 	}
@@ -304,16 +303,11 @@ func (c *CPU) userVariant() (v variant) {
 	if c.vectorsOn() {
 		v |= withVectors
 	}
-	if jit.Unmasked(c.mxcsr) != 0 {
+	if jit.Unmasked(c.mxcsr) != 0 || !c.x87.Quiet() {
 		v |= trapping
 	}
 	return v
 }
-
-// mayMissFPException reports whether translated code could miss an unmasked floating-point exception. That is
-// so if the exception's flag is already set, and for underflow, which an exact tiny result does not signal
-// while it is masked.
-func (c *CPU) mayMissFPException() bool { return jit.Unmasked(c.mxcsr)&(c.mxcsr|vector.UE) != 0 }
 
 // translation returns the address of the trace at an offset, or 0.
 func (cp *codePage) translation(off uint16, v variant) uintptr {

@@ -5,7 +5,6 @@ package cpu
 import (
 	"tandem/machine/tlb"
 	"tandem/machine/x86/jit"
-	"tandem/machine/x86/x87"
 )
 
 // updateShared gives translated code the facts that stay the same until interrupts are next sampled: whether
@@ -20,9 +19,6 @@ func (e *engine) updateShared(c *CPU) {
 	s.End, s.TSC = uint64(c.end-from), tsc
 	e.findSiblings(c)
 }
-
-// exceptions has the exception bits of the x87 status word.
-const exceptions = x87.PE<<1 - 1
 
 // findSiblings finds the contexts of the current address space. There are none while the guest single-steps
 // or has code breakpoints.
@@ -82,9 +78,9 @@ func (e *engine) followContextSwitch(c *CPU) {
 	}
 }
 
-// loadX87 hands the x87 state to translated code, unless an x87 exception is unmasked or pending.
+// loadX87 hands the x87 state to translated code, unless an x87 exception is pending.
 func (e *engine) loadX87(c *CPU) bool {
-	if !c.x87.Quiet() {
+	if c.x87.Pending() {
 		return false
 	}
 	c.x87.Put(&c.handover.shared.X87)

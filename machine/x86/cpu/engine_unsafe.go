@@ -53,6 +53,7 @@ func (x *context) prepare(c *CPU) {
 	x.frame.Regs, x.frame.Vectors = uint64(uintptr(unsafe.Pointer(&c.r))), uint64(uintptr(unsafe.Pointer(&c.v)))
 	x.frame.GoMXCSR = 0x1f80
 	x.frame.SetShiftMasks()
+	x.frame.InitScratch()
 	x.frame.SetTLBSize(tlb.ReadEntries, tlb.WriteEntries)
 	x.frame.HasReturns = true
 	x.forgetReturns()
@@ -66,7 +67,7 @@ func (e *engine) runCode(c *CPU, code uintptr) (left uint64) {
 	}
 	control := uint64(c.x87.Control())
 	if c.handover.shared.Current = 0; c.handover.shared.X87Loaded == 0 {
-		c.handover.shared.Control, c.handover.shared.Exceptions = control, uint64(c.x87.Status()&exceptions)
+		c.handover.shared.Control = control
 	}
 	left = native.EnterCopied(code, c.ctx.frame.Stack(), c.left)
 	if c.handover.shared.Control != control {

@@ -37,6 +37,7 @@ type Cache struct {
 	busy     int64           // the costs since the last BeginRun
 	touched  map[uint64]bool // the 2 MiB parts of RAM that have ever been mapped
 	stale    bool            // Flush was called
+	trapping bool            // the translations allow unmasked floating-point exceptions: see exceptions.go
 }
 
 const (
@@ -51,6 +52,8 @@ func New(mmu core.MMU, host emit.Host, stats *core.Translated) *Cache {
 	c := &Cache{mmu: mmu, stats: stats, jumps: overlay[jumpTables](mmu.Low()), pages: make([]*Page, 1), touched: map[uint64]bool{}}
 	c.rw, c.rx = mmu.Code()
 	c.tr.cache, c.tr.Host, c.tr.RW, c.tr.RX = c, host, c.rw, c.rx
+	mxcsr := at(mxcsrAt)
+	c.tr.KnownMXCSR = &mxcsr
 	c.begin().writeThunks()
 	c.finish(core.Piece{})
 	c.empty()

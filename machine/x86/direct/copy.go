@@ -33,6 +33,9 @@ func (t *translator) resolveMemory(in *inst) (m operand) {
 	}
 	t.addSite(access, in.off)
 	m = t.operand(in)
+	if t.cache.trapping && emit.MaySkipStore(&in.Inst) {
+		return t.checkSkippableStore(in, m)
+	}
 	if in.needsProbe() {
 		return t.probed(in, m)
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // Processor is the part of a vCPU's state that translated code reads and changes. The vCPU must be running a
-// 64-bit user program that may use vector instructions and RDTSC, has all floating-point exceptions masked,
-// and has the direction flag clear.
+// 64-bit user program that may use vector instructions and RDTSC, and has the direction flag clear. With AVX-512
+// it must have all SSE exceptions masked.
 type Processor struct {
 	Regs    *[16]uint64
 	Vectors *[16][4]uint64 // followed by the AVX-512 registers at emit.Host.AVX512At
@@ -41,6 +41,7 @@ func (p *Page) Has(va uint64) bool { return p.has.has(int32(va % pageSize)) }
 func (s *Space) Execute(p *Processor) (interpret bool) {
 	c := s.cache
 	s.lastRun = c.clock
+	c.allowUnmasked(p)
 	p.Changed = false
 	var from *site
 	for p.Left >= Margin && !interpret && !c.Busy() {

@@ -34,6 +34,7 @@ type registers struct {
 	mxcsr, goMXCSR         uint32
 	defined                [2][256]uint16 // a copy of definedByCount
 	vectorTemps            emit.Scratch
+	gather                 [3][4]uint64 // copies of the vector registers of a gather
 
 	// The following fields are within reach of 8-bit displacements.
 	spilled    [16]uint64 // the guest registers that have no host register
@@ -85,6 +86,7 @@ const (
 	goMXCSRAt     = int32(unsafe.Offsetof(frameMemory{}.goMXCSR)) - frameAt
 	definedAt     = int32(unsafe.Offsetof(frameMemory{}.defined)) - frameAt
 	vectorTempsAt = int32(unsafe.Offsetof(frameMemory{}.vectorTemps)) - frameAt
+	gatherAt      = int32(unsafe.Offsetof(frameMemory{}.gather)) - frameAt
 	spilledAt     = int32(unsafe.Offsetof(frameMemory{}.spilled)) - frameAt
 	fsAt          = int32(unsafe.Offsetof(frameMemory{}.fs)) - frameAt
 	hostFSAt      = int32(unsafe.Offsetof(frameMemory{}.hostFS)) - frameAt

@@ -15,8 +15,11 @@ func (t *translator) isCopied(in *inst) bool {
 		return false
 	}
 	switch in.Op {
-	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
+	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.LDMXCSR, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
 		return true
+	}
+	if in.Op.Is(isa.Gather) {
+		return emit.CanGather(&in.Inst)
 	}
 	if !t.supports(in) {
 		return false
@@ -102,7 +105,9 @@ func (t *translator) compute(in *inst) {
 	case isa.RDTSC, isa.RDTSCP:
 		t.readTime(in)
 	case isa.FWAIT:
-		t.needX87(in)
+		t.wait(in)
+	case isa.LDMXCSR:
+		t.loadMXCSR(in)
 	case isa.FNSTCW:
 		t.storeControl(in)
 	case isa.FLDCW:
@@ -112,11 +117,16 @@ func (t *translator) compute(in *inst) {
 			t.shift(in)
 			return
 		}
+		if in.Op.Is(isa.Gather) {
+			t.gather(in)
+			return
+		}
 		if in.form.UsesX87 {
 			t.needX87(in)
 		} else if in.needsAlignmentCheck() {
 			t.checkAligned(in)
 		}
+		t.prepareTrap(in)
 		t.copy(in)
 	}
 }

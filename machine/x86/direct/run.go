@@ -113,7 +113,7 @@ func (t *translator) collect(a arrival) (end siteKind, off int32) {
 	if a.until-a.off > maxLoop {
 		a.until = 0
 	}
-	for n := range t.all {
+	for n, room := 0, maxInsts; n < room; n++ {
 		if n > 0 && (!inPage(off) || t.instAt(off) != nil || t.page.has.has(off) && (off > a.until || off < a.off)) {
 			break
 		}
@@ -134,6 +134,9 @@ func (t *translator) collect(a arrival) (end siteKind, off int32) {
 			return interpreted, off
 		}
 		t.insts, t.indexAt[off&(pageSize-1)] = t.all[:n+1], uint8(n)
+		if in.Op.Is(isa.Estimate) {
+			room-- // its code may be as long as that of two others: see maxRunBytes
+		}
 		if in.ends() {
 			return indirect, 0
 		}

@@ -19,7 +19,7 @@ type site struct {
 type siteKind uint8
 
 const (
-	access      siteKind = iota // a memory access or a division faulted
+	access      siteKind = iota // a memory access, a division or floating-point arithmetic faulted
 	repeated                    // REP MOVS or STOS faulted, with host addresses in RSI and RDI
 	changed                     // the guest's code differs from what was translated
 	interpreted                 // the interpreter must execute the instruction
@@ -78,6 +78,13 @@ func (t *translator) exit(w siteKind, off int32) *site {
 	s := t.addSite(w, off)
 	t.jumpTo(amd64.CALL32, t.cache.thunks.exit)
 	return s
+}
+
+// exitIfZero writes an exit that is taken if t0 is 0.
+func (t *translator) exitIfZero(w siteKind, off int32) {
+	t.Jump8(amd64.JRCXZ, amd64.Rel8Len)
+	t.Jump8(amd64.JMP8, amd64.Rel32Len)
+	t.exit(w, off)
 }
 
 // exitUnlessZero writes an exit that is taken unless t0 is 0.

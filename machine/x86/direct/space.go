@@ -86,6 +86,7 @@ func (f *frameMemory) prepare(bottom uint64) {
 		f.calls[maxCalls-1-i].code = bottom
 	}
 	f.goMXCSR, f.defined = 0x1f80, definedByCount
+	f.vectorTemps.Init()
 }
 
 // zone returns the offset of the zone that contains an address, and creates the zone if necessary.

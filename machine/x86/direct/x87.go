@@ -25,17 +25,18 @@ func (t *translator) storeControl(in *inst) {
 	t.Store(amd64.S16, t.prefixed(m), t0)
 }
 
-// loadControl translates FLDCW. It exits to the interpreter if the new word differs from the default in more
-// than precision and rounding.
+// loadControl translates FLDCW. It exits to the interpreter if the new word differs from the current one in
+// more than precision and rounding.
 func (t *translator) loadControl(in *inst) {
-	const others = 0x7f // the other bits of such a word: all exceptions are masked
 	t.needX87(in)
 	t.LoadZX(amd64.S16, t0, t.prefixed(t.resolveMemory(in)))
 	t.Store(amd64.S32, at(scratchAt), t.clobber(t0))
-	t.Lea(amd64.S32, t0, amd64.At(t0, -others))
+	t.LoadZX(amd64.S8, t.clobber(t1), at(controlAt))
+	t.Unary(amd64.NOT, amd64.S32, t1)
+	t.Lea(amd64.S32, t0, sum(t0, t1, 1))
 	t.Rorx(amd64.S32, t0, t0, 8)
 	t.exitUnlessBelow(4, in.off)
+	t.FPU(amd64.FLDCW, at(scratchAt)) // traps if an exception is pending, within the site of that exit
 	t.Load(amd64.S32, t0, at(scratchAt))
 	t.Store(amd64.S32, at(controlAt), t0)
-	t.FPU(amd64.FLDCW, at(controlAt))
 }

@@ -5,7 +5,7 @@
 // Guest and host have the same instruction set, so most of a translation is the guest's own
 // instructions with other operands. This package knows which instructions the host executes exactly as
 // the interpreter does (supported.go, x87.go), and re-encodes them (copy.go, evex.go, compat.go). The few
-// that the host lacks or computes differently are synthesized from others (synthesize.go, sha.go). It also
+// that the host lacks or computes differently are synthesized from others (synthesize.go, estimate.go, sha.go). It also
 // defines how translated code and Go hand over flags, vector registers, the x87 FPU and the time
 // (flags.go, state.go), and it can record a listing of what was generated (listing.go).
 //
@@ -42,6 +42,13 @@ type Emitter struct {
 
 	// Compat is set while the guest's code is a 32-bit program (compatibility mode).
 	Compat bool
+
+	// UnmaskedX87 is set while the translation must expect unmasked x87 exceptions: see MustMask.
+	UnmaskedX87 bool
+
+	// KnownMXCSR is the address of a copy of MXCSR that translated code may update, or nil if the translator
+	// keeps none. The copy may lack exception flags that were set since.
+	KnownMXCSR *amd64.Mem
 
 	// OnListing receives a listing of each translation, unless it is nil.
 	OnListing func(*Listing)

@@ -19,8 +19,8 @@ type Shared struct {
 	End uint64
 	TSC Counter
 
-	// The x87 control word, and the exception bits of the x87 status word.
-	Control, Exceptions uint64
+	// The x87 control word.
+	Control uint64
 
 	// X87Loaded is 1 while translated code owns the guest's x87 state. The state is in the host's FPU
 	// while that code runs, and in X87 between an exit and the next entry.
@@ -38,11 +38,10 @@ func (c *Counter) At(steps event.Step) uint64 {
 
 // The offsets of Shared's fields. Sound: the compiler computes them.
 const (
-	PendingAt    = int32(unsafe.Offsetof(Shared{}.Pending))
-	EndAt        = int32(unsafe.Offsetof(Shared{}.End))
-	ControlAt    = int32(unsafe.Offsetof(Shared{}.Control))
-	ExceptionsAt = int32(unsafe.Offsetof(Shared{}.Exceptions))
-	X87LoadedAt  = int32(unsafe.Offsetof(Shared{}.X87Loaded))
+	PendingAt   = int32(unsafe.Offsetof(Shared{}.Pending))
+	EndAt       = int32(unsafe.Offsetof(Shared{}.End))
+	ControlAt   = int32(unsafe.Offsetof(Shared{}.Control))
+	X87LoadedAt = int32(unsafe.Offsetof(Shared{}.X87Loaded))
 
 	baseAt  = int32(unsafe.Offsetof(Shared{}.TSC) + unsafe.Offsetof(Counter{}.Base))
 	rateAt  = int32(unsafe.Offsetof(Shared{}.TSC) + unsafe.Offsetof(Counter{}.Rate))

@@ -77,7 +77,7 @@ func (e *Emitter) supportsVector(in *isa.Inst) bool {
 	if e.AVX512At != 0 && in.Flags&isa.VEX != 0 && e.Synthesizes(in) {
 		return false // Scratch has no room for the upper halves of the ZMM registers that it would use
 	}
-	return !in.Op.Is(isa.Gather|isa.Estimate) && (e.X87 || !UsesMMX(in))
+	return !in.Op.Is(isa.Gather) && (e.X87 || !UsesMMX(in))
 }
 
 func (e *Emitter) supportsInteger(in *isa.Inst) bool {

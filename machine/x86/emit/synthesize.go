@@ -20,12 +20,13 @@ type recipe struct {
 // maxTemps is the most temps that a recipe uses, including one for a memory operand.
 const maxTemps = 7
 
-// Scratch is the memory that a translator provides for saving the temps.
-type Scratch [maxTemps][4]uint64
-
 var recipes = [...]recipe{
 	isa.DPPS:        {(*synthesizer).dotProduct, 3},
 	isa.DPPD:        {(*synthesizer).dotProduct, 3},
+	isa.RCPPS:       {(*synthesizer).estimate, 4},
+	isa.RCPSS:       {(*synthesizer).estimate, 4},
+	isa.RSQRTPS:     {(*synthesizer).estimate, 4},
+	isa.RSQRTSS:     {(*synthesizer).estimate, 4},
 	isa.SHA1NEXTE:   {(*synthesizer).sha1NextE, 2},
 	isa.SHA1MSG1:    {(*synthesizer).sha1Message1, 1},
 	isa.SHA1MSG2:    {(*synthesizer).sha1Message2, 2},
@@ -37,16 +38,17 @@ var recipes = [...]recipe{
 
 // Synthesizes reports whether an instruction must be written with Synthesize instead of Copy.
 func (e *Emitter) Synthesizes(in *isa.Inst) bool {
-	return in.Op == isa.DPPS || in.Op == isa.DPPD || in.Op.Is(isa.SHA) && !e.SHA
+	return in.Op == isa.DPPS || in.Op == isa.DPPD || in.Op.Is(isa.Estimate) || in.Op.Is(isa.SHA) && !e.SHA
 }
 
 // synthesizer writes instructions with VEX, and the same vector length, exactly if the guest's instruction
 // has VEX. Otherwise the upper halves would end up different, and some processors are slow when both
 // encodings are mixed.
 type synthesizer struct {
-	*amd64.Asm
+	*Emitter
 	in       *isa.Inst
-	dst, src xmm // dst is also the first source unless the instruction has VEX
+	long     bool // the vectors have 256 bits
+	dst, src xmm  // dst is also the first source unless the instruction has VEX
 	temp     [maxTemps]xmm
 	scratch  amd64.Mem
 }
@@ -58,7 +60,8 @@ type xmm = amd64.Xmm
 // a memory operand, Synthesize calls operand directly before it loads it. No register has changed yet if that
 // load faults.
 func (e *Emitter) Synthesize(in *isa.Inst, scratch amd64.Mem, operand func() amd64.Mem) {
-	r, c := &recipes[in.Op], synthesizer{Asm: &e.Asm, in: in, dst: xmm(in.Reg), src: xmm(in.RM), scratch: scratch}
+	r, c := &recipes[in.Op], synthesizer{Emitter: e, in: in, dst: xmm(in.Reg), src: xmm(in.RM), scratch: scratch}
+	c.long = in.Flags&isa.Long != 0 && !isScalarEstimate(in.Op)
 	n, memory := r.temps, in.Flags&isa.Mem != 0
 	if memory {
 		n++
@@ -69,22 +72,63 @@ func (e *Emitter) Synthesize(in *isa.Inst, scratch amd64.Mem, operand func() amd
 			i++
 		}
 	}
-	c.moveTemps(n, amd64.MOVUPSStore)
+	c.moveTemps(n, amd64.MOVUPSStore, true)
 	if load := amd64.MOVUPS; memory {
 		if c.src = c.temp[n-1]; NeedsAlignment(in) {
 			load = amd64.MOVAPS
+		} else if isScalarEstimate(in.Op) {
+			load = amd64.MOVD
 		}
-		c.access(load, c.src, operand(), in.Flags&isa.Long != 0)
+		c.access(load, c.src, operand(), c.long)
 	}
 	r.write(&c)
-	c.moveTemps(n, amd64.MOVUPS)
+	c.restoreTemps(n)
+}
+
+// restoreTemps restores the first n temps. After a 128-bit instruction with VEX it loads their upper halves only
+// if one is not 0: a processor that believes them in use runs the guest's SSE instructions slowly.
+func (c *synthesizer) restoreTemps(n int) {
+	if c.in.Flags&isa.VEX == 0 || c.long {
+		c.moveTemps(n, amd64.MOVUPS, true)
+		return
+	}
+	const swapHalves = 0x4e // an immediate of PSHUFD
+	all, next := c.temp[0], c.temp[1]
+	c.do(amd64.PXOR, all, all)
+	for i := range slot(n) {
+		c.access(amd64.MOVUPS, next, field(i.in(c.scratch), 16), false)
+		c.do(amd64.POR, all, next)
+	}
+	c.do(amd64.PSHUFD, next, all, swapHalves)
+	c.do(amd64.POR, all, next)
+	c.access(amd64.MOVUPSStore, all, uppers.in(c.scratch), false)
+	c.moveTemps(n, amd64.MOVUPS, false)
+	c.borrowingRCX(func() {
+		c.Load(amd64.S64, amd64.RCX, uppers.in(c.scratch))
+		c.unlessRCXZero(func() { c.moveTemps(n, amd64.MOVUPS, true) })
+	})
+}
+
+// borrowingRCX writes code that may clobber RCX, which JRCXZ tests without the flags.
+func (c *synthesizer) borrowingRCX(write func()) {
+	c.Store(amd64.S64, savedRCX.in(c.scratch), amd64.RCX)
+	write()
+	c.Load(amd64.S64, amd64.RCX, savedRCX.in(c.scratch))
+}
+
+// firstSource returns the register of the instruction's first source operand.
+func (c *synthesizer) firstSource() xmm {
+	if c.in.Flags&isa.VEX != 0 {
+		return xmm(c.in.V)
+	}
+	return c.dst
 }
 
 // moveTemps saves or restores the first n temps.
-func (c *synthesizer) moveTemps(n int, op amd64.Packed) {
+func (c *synthesizer) moveTemps(n int, op amd64.Packed, long bool) {
 	m := c.scratch
 	for _, x := range c.temp[:n] {
-		c.access(op, x, m, true)
+		c.access(op, x, m, long)
 		m.Disp += 32
 	}
 }
@@ -92,10 +136,7 @@ func (c *synthesizer) moveTemps(n int, op amd64.Packed) {
 // dotProduct adds in the same order as the interpreter. The host's own instruction will not do, because each
 // processor chooses which of several NaNs it returns (SDM vol. 2, DPPS).
 func (c *synthesizer) dotProduct() {
-	a, b, zero, first := c.temp[0], c.temp[1], c.temp[2], c.dst
-	if c.in.Flags&isa.VEX != 0 {
-		first = xmm(c.in.V)
-	}
+	a, b, zero, first := c.temp[0], c.temp[1], c.temp[2], c.firstSource()
 	blend, multiply, addPairs, sums := amd64.BLENDPS, amd64.MULPS, amd64.HADDPS, 2
 	if c.in.Op == isa.DPPD {
 		blend, multiply, addPairs, sums = amd64.BLENDPD, amd64.MULPD, amd64.HADDPD, 1
@@ -116,7 +157,7 @@ func (c *synthesizer) dotProduct() {
 
 // do writes op to, from. With VEX it has the vector length of the guest's instruction.
 func (c *synthesizer) do(op amd64.Packed, to, from xmm, imm ...byte) {
-	c.PackedXX(op, c.encoding(c.in.Flags&isa.Long != 0), to, from, imm...)
+	c.PackedXX(op, c.encoding(c.long), to, from, imm...)
 }
 
 // access loads or stores a register: all 256 bits if long is set and the guest's instruction has VEX.

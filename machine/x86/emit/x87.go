@@ -31,38 +31,57 @@ var copiedX87 = func() (t [isa.NumOps]bool) {
 // IsCopiedX87 reports whether an x87 operation is copied on hosts that pass its probe.
 func IsCopiedX87(op isa.Op) bool { return copiedX87[op] }
 
-// verdict is the result of the probe of one operation.
-type verdict uint8
+// MaySkipStore reports whether an x87 instruction skips its store if it raises an unmasked exception. The
+// interpreter checks the address all the same: that of the first byte, and at the start of a page also that
+// of the byte before.
+func MaySkipStore(in *isa.Inst) bool {
+	return IsCopiedX87(in.Op) && in.Op != isa.FNSTSW && in.Flags&isa.Mem != 0 && in.Writes()
+}
 
-const (
-	notProbed verdict = iota
-	matches
-	differs
-)
+// AllX87Masked has the bits of the x87 control word that mask all exceptions.
+const AllX87Masked = 0x3f
+
+// MustMask returns the x87 exceptions that must be masked for a copy of an operation that Supports has accepted
+// under UnmaskedX87. With one of them unmasked, the host leaves other bits than the interpreter.
+func (e *Emitter) MustMask(op isa.Op) uint32 { return uint32(e.probed[op].mustMask) }
+
+// verdict is the result of the probe of one operation.
+type verdict struct {
+	runs     int // for each encoding; 0 if the operation was not probed yet
+	matches  bool
+	mustMask uint8
+}
 
 // probeState is the memory that a probed instruction works on.
 type probeState struct {
-	fpu x87.Image
-	_   [operandAt - len(x87.Image{})]byte
-	mem [16]byte
+	fpu   x87.Image
+	_     [operandAt - len(x87.Image{})]byte
+	mem   [16]byte
+	flags uint16 // in the form of Pack
 }
 
 const (
-	operandAt = 128 // the offset of probeState.mem
-	probeRuns = 40  // for each encoding
+	operandAt    = 128 // the offset of probeState.mem
+	flagsAt      = operandAt + 16
+	probeRuns    = 40  // for each encoding, with all exceptions masked
+	unmaskedRuns = 160 // and with some unmasked
 )
 
 // matchesInterpreter reports whether the host computes an operation as the interpreter does.
 func (e *Emitter) matchesInterpreter(op isa.Op) bool {
-	if e.probed[op] == notProbed {
-		e.probed[op] = e.probe(op)
+	runs := probeRuns
+	if e.UnmaskedX87 {
+		runs += unmaskedRuns
 	}
-	return e.probed[op] == matches
+	if e.probed[op].runs < runs {
+		e.probed[op] = e.probe(op, runs)
+	}
+	return e.probed[op].matches
 }
 
 // probe tries every encoding of an operation, with registers and with the operand [rbx+operandAt].
-func (e *Emitter) probe(op isa.Op) verdict {
-	r := new(splitMix)
+func (e *Emitter) probe(op isa.Op, runs int) verdict {
+	r, v := new(splitMix), verdict{runs: runs}
 	for opcode := byte(0xd8); opcode <= 0xdf; opcode++ {
 		for modrm := 0x83; modrm < 0x100; modrm++ {
 			if modrm < 0xc0 && modrm&7 != isa.RBX {
@@ -70,12 +89,13 @@ func (e *Emitter) probe(op isa.Op) verdict {
 			}
 			code := binary.LittleEndian.AppendUint32([]byte{opcode, byte(modrm)}, operandAt)
 			in, ok := isa.Decode(append(code, make([]byte, isa.MaxLen)...), isa.Bits64)
-			if ok && in.Op == op && isDocumented(&in, opcode) && !e.probeEncoding(r, &in, code[:in.Len]) {
-				return differs
+			if ok && in.Op == op && isDocumented(&in, opcode) && !e.probeEncoding(r, &in, code[:in.Len], &v) {
+				return v
 			}
 		}
 	}
-	return matches
+	v.matches = true
+	return v
 }
 
 // isDocumented is false for the undocumented aliases of FSTP, which behave differently.
@@ -83,19 +103,23 @@ func isDocumented(in *isa.Inst, opcode byte) bool {
 	return in.Op != isa.FSTP || in.Flags&isa.Mem != 0 || opcode == 0xdd
 }
 
-// probeEncoding runs one instruction on the host and in the interpreter, and reports whether they agree.
-// Its host code goes where the next translation will be written.
-func (e *Emitter) probeEncoding(r *splitMix, in *isa.Inst, code []byte) bool {
+// probeEncoding runs one instruction on the host and in the interpreter, and reports whether they agree
+// while all exceptions are masked. It adds to v the unmasked exceptions with which they do not. Its host code
+// goes where the next translation will be written.
+func (e *Emitter) probeEncoding(r *splitMix, in *isa.Inst, code []byte, v *verdict) bool {
 	a := amd64.Asm{Code: make([]byte, 0, 32)}
 	a.RR(amd64.XOR, amd64.S32, amd64.RAX, amd64.RAX)
 	a.FPU(amd64.FRSTOR, amd64.At(amd64.RBX, 0))
 	a.Bytes(code...)
 	a.FPU(amd64.FNSAVE, amd64.At(amd64.RBX, 0))
+	a.Lahf()
+	a.Set(amd64.O, amd64.RAX)
+	a.Store(amd64.S16, amd64.At(amd64.RBX, flagsAt), amd64.RAX)
 	a.Ret()
 	copy(e.RW[e.Here():], a.Code)
-	for range probeRuns {
+	for n := range v.runs {
 		var x probeState
-		u := x87.Draw(r, true)
+		u := x87.Draw(r, n < probeRuns)
 		u.Put(&x.fpu)
 		x87.DrawOperand(r, x.mem[:])
 		outside := x87.Outside{RFLAGS: isa.ZF | isa.PF} // as XOR leaves them
@@ -105,8 +129,12 @@ func (e *Emitter) probeEncoding(r *splitMix, in *isa.Inst, code []byte) bool {
 		u.Run(in, &outside)
 		copy(want[:], outside.Mem[:outside.Writes])
 		var got x87.Unit
-		if got.Get(&x.fpu); got != u || x.mem != want {
-			return false
+		if got.Get(&x.fpu); got != u || x.mem != want || Unpack(uint64(x.flags)) != outside.RFLAGS {
+			raised := uint8(u.Status()|got.Status()) &^ uint8(u.Control()) & AllX87Masked
+			if raised == 0 {
+				return false
+			}
+			v.mustMask |= raised
 		}
 	}
 	return true

@@ -21,10 +21,10 @@ func TestX87Probe(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer code.Close()
-	e := Emitter{RW: code.RW, RX: code.RX()}
+	e := Emitter{RW: code.RW, RX: code.RX(), UnmaskedX87: true}
 	for _, op := range isa.X87.Ops() {
-		if IsCopiedX87(op) && !e.matchesInterpreter(op) {
-			if t.Logf("%v is left to the interpreter on this host", op); native.AMD() {
+		if IsCopiedX87(op) && (!e.matchesInterpreter(op) || e.MustMask(op) != 0) {
+			if t.Logf("%v is left to the interpreter on this host, always or unless %#x is masked", op, e.MustMask(op)); native.AMD() {
 				t.Fail()
 			}
 		}

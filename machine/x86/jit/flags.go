@@ -50,7 +50,7 @@ func flagUseOf(in *isa.Inst) (f flagUse) {
 	case changed != 0:
 		f |= writesFlags
 	}
-	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !neverExits[in.Op] || emit.UsesMMX(in) || in.Op.Is(isa.Estimate) {
+	if in.Flags&isa.Mem != 0 && in.Op != isa.LEA || !in.Op.Is(isa.SIMD) && !neverExits[in.Op] || emit.UsesMMX(in) {
 		f |= mayExit
 	}
 	return f

@@ -44,10 +44,10 @@ type Frame struct {
 	// runs.
 	windows [2][numBases]uint64
 
-	savedVectors            [3][4]uint64 // vector registers, during speculate, estimate and gather
+	savedVectors            [3][4]uint64 // vector registers, during speculate and gather
 	vectorTemps             emit.Scratch // see emit.Synthesize
 	mxcsrBefore, mxcsrAfter uint32       // around a speculated instruction
-	unmasked                uint32       // the floating-point exceptions that the guest has unmasked
+	unmasked                uint32       // 0 unless the guest has unmasked an SSE exception: see exceptions.go
 
 	globals [maxGlobals]uint64 // the host addresses of pages: see globals.go
 

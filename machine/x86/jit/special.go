@@ -73,7 +73,6 @@ const (
 	ofX87                // those that the host's FPU computes as the interpreter does
 	fromControl          // those that read CR0 to CR4
 	ofVectors            // see gather.go
-	estimated            // see estimate.go
 	ofEnvironment        // those that load or store the 28-byte x87 environment
 )
 
@@ -109,7 +108,7 @@ func specialOf(in *isa.Inst) *special {
 // onlyComputes reports whether a special instruction changes no system state, and so may be part of an
 // optimized loop.
 func (s *special) onlyComputes() bool {
-	return s.subset == ofX87 || s.subset == ofVectors || s.subset == estimated
+	return s.subset == ofX87 || s.subset == ofVectors
 }
 
 // canTranslate reports whether this form of a special instruction is translated in the current mode.
@@ -126,10 +125,8 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 		return in.Args[1] == isa.Cn && in.Reg <= 4 && in.Reg != 1
 	case s.subset == bitString:
 		return in.Size >= 4 && in.Addr == 8
-	case s.subset == estimated:
-		return t.AVX512At == 0 // the Frame has no room to save ZMM registers
 	case s.subset == ofVectors:
-		return canGather(in)
+		return emit.CanGather(in)
 	case s.subset == ofEnvironment:
 		return t.X87 && x87.Size(in) == environmentSize
 	case s.subset == ofX87:
@@ -364,16 +361,17 @@ var allOnes, fixedOnes = func() (a, f int32) {
 	return a, int32(u.Control())
 }()
 
-// loadControl translates FLDCW. It exits to the interpreter if an exception is pending or would be unmasked.
-// The host's FPU gets the word too, because it may hold the guest's state.
+// loadControl translates FLDCW. Except in code that expects it, it exits to the interpreter if an exception is
+// or would be unmasked. The host's FPU gets the word too, because it may hold the guest's state.
 func (t *translator) loadControl(in *isa.Inst) {
+	if t.user && t.trapping {
+		t.loadAnyControl(in)
+		return
+	}
 	cpu := &t.layout.CPU
 	t.beginRestartable()
 	from := t.operand(in, access{size: 2})
-	t.Load(amd64.S64, t2, t.cpuField(t1, cpu.Shared+emit.ControlAt))
-	t.Unary(amd64.NOT, amd64.S32, t2)
-	t.RM(amd64.AND, amd64.S64, t2, amd64.At(t1, cpu.Shared+emit.ExceptionsAt))
-	t.interpretIf(amd64.NE)
+	t.exitUnlessControlMasks(allX87Masked)
 	t.setControl(from)
 	t.FPUDisp32(amd64.FLDCW, t1, cpu.Shared+emit.ControlAt)
 }
@@ -401,6 +399,10 @@ func (t *translator) storeControl(in *isa.Inst) {
 // because translated code runs with all exceptions masked.
 func (t *translator) loadMXCSR(in *isa.Inst) {
 	const masked, known = 0x1f80, 0xffff
+	if t.user && t.trapping {
+		t.loadAnyMXCSR(in)
+		return
+	}
 	t.beginRestartable()
 	t.exitIfUnmasked()
 	from := t.operand(in, access{size: 4})
@@ -409,12 +411,6 @@ func (t *translator) loadMXCSR(in *isa.Inst) {
 	t.RI(amd64.CMP, amd64.S32, t1, masked)
 	t.interpretIf(amd64.NE)
 	t.LdMXCSR(from)
-}
-
-func (t *translator) storeMXCSR(in *isa.Inst) {
-	t.beginRestartable()
-	t.exitIfUnmasked()
-	t.copyPlain(in)
 }
 
 // cmpxchg16b supplies the operand size, which the decoder leaves 0 for this instruction.

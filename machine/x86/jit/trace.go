@@ -82,7 +82,7 @@ func (t *translator) trace(off uint16, code Code) bool {
 	t.Reset()
 	t.inStub = false
 	t.code, t.va, t.vectors, t.user, t.trapping = code.Bytes, code.VA, code.Vectors, code.User, !code.User || code.Unmasked
-	t.word, t.Compat = longWord, code.Compat
+	t.word, t.Compat, t.UnmaskedX87 = longWord, code.Compat, t.trapping
 	if code.Compat {
 		t.word = shortWord
 	}
