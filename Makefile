@@ -148,6 +148,10 @@ bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-
 bench: tools build ## time programs here, in tandem and in QEMU; flags in BENCH, such as "--set servers" (as root)
 	$(GO) run ./bench --tandem $(CURDIR)/$(BIN) $(BENCH)
 
+.PHONY: bench-classes
+bench-classes: ## each class of x86 instructions in both translators, against the host
+	$(GO) test -run '^$$' -bench Classes -benchtime 50ms ./machine/x86/cpu
+
 bench-ft: build ## what a backup costs, beside the table of the paper; flags in FT
 	$(GO) run ./bench/ft --tandem $(CURDIR)/$(BIN) $(FT)
 

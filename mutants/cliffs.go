@@ -36,6 +36,9 @@ var ofCliffs = []mutant{
 	{"PC: unmasked: a dot product traps while its temps are in use", "machine/x86/direct/exceptions.go",
 		" || t.Synthesizes(&in.Inst)", "", "./machine/x86/cpu", "TestUnmaskedSSE", "-seeds 30"},
 
+	{"PC: direct: MOVS without REP loads into RAX", "machine/x86/direct/strings.go",
+		"\t\tvalue = t.clobber(t1)\n", "", "./machine/x86/cpu", "TestDirectRareInstructions", ""},
+
 	// Estimates.
 	{"PC: estimates: the guest's MXCSR gets the inexact flag", "machine/x86/emit/estimate.go",
 		"inexact|inexactMasked|rounding, inexact|inexactMasked", "inexactMasked|rounding, inexactMasked", "./machine/x86/cpu", "TestEstimates$", ""},

@@ -115,7 +115,7 @@ var ofPCs = append([]mutant{
 	{"PC: a dot product has factors that its mask leaves out", "machine/x86/emit/synthesize.go",
 		"\tc.do(blend, b, zero, notFactors)\n", "", "./machine/x86/cpu", "TestComposed", ""},
 	{"PC: what is composed loses the registers of its temps", "machine/x86/emit/synthesize.go",
-		"c.moveTemps(n, amd64.MOVUPS)", "c.moveTemps(r.temps, amd64.MOVUPS)", "./machine/x86/cpu", "TestComposed", ""},
+		"c.restoreTemps(n)", "c.restoreTemps(r.temps)", "./machine/x86/cpu", "TestComposed", ""},
 	{"PC: a trace composes without its operand in memory", "machine/x86/jit/instructions.go",
 		"func() amd64.Mem { return t.mem }", "func() amd64.Mem { return at(vectorTempsAt) }", "./machine/x86/cpu", "TestComposed", ""},
 	{"PC: slow steps go on to a stretched slice's end", "machine/x86/cpu/engine.go",

@@ -232,7 +232,7 @@ func (s *spy) Pieces() int { return cmp.Or(s.pieces, s.MMU.Pieces()) }
 
 // pair is two guests in a program, of which a is interpreted, and b has the host's MMU from its first step on.
 type pair struct {
-	t    *testing.T
+	t    testing.TB
 	a, b *fexGuest
 	step event.Step
 }
@@ -241,12 +241,12 @@ type pair struct {
 const never = 1 << 62
 
 // newPair gives b so much memory for code, and the MMU as change returns it, unless that is nil.
-func newPair(t *testing.T, size int, change func(core.MMU) core.MMU) *pair {
+func newPair(t testing.TB, size int, change func(core.MMU) core.MMU) *pair {
 	return newPairOf(t, size, change, func(*fexGuest) {})
 }
 
 // newPairOf has both prepared before anything is translated.
-func newPairOf(t *testing.T, size int, change func(core.MMU) core.MMU, prepare func(*fexGuest)) *pair {
+func newPairOf(t testing.TB, size int, change func(core.MMU) core.MMU, prepare func(*fexGuest)) *pair {
 	room := roomForCode(t)
 	if err := mmu.Check(); err != nil {
 		t.Skip(err)

@@ -214,7 +214,7 @@ type fexGuest struct {
 
 const fexRAM = 8 << 20
 
-func newFEX(*testing.T) *fexGuest { return newFEXIn(make([]byte, fexRAM)) }
+func newFEX(testing.TB) *fexGuest { return newFEXIn(make([]byte, fexRAM)) }
 
 func newFEXIn(ram []byte) *fexGuest {
 	g := &fexGuest{free: 2 * page}

@@ -40,7 +40,7 @@ var (
 )
 
 // roomForCode is memory for a test in which everything is translated at once.
-func roomForCode(t *testing.T) *codemem.Memory {
+func roomForCode(t testing.TB) *codemem.Memory {
 	t.Helper()
 	if !codemem.Supported() || !hosttest.Supported() {
 		t.Skip("nothing is translated on this host")
@@ -439,9 +439,9 @@ func (g *fexGuest) store(pa, v uint64) {
 }
 
 // newProgram makes a processor that is about to begin the random program of a seed.
-func newProgram(t *testing.T, seed uint64) *fexGuest { return newFEX(t).program(t, seed) }
+func newProgram(t testing.TB, seed uint64) *fexGuest { return newFEX(t).program(t, seed) }
 
-func (g *fexGuest) program(t *testing.T, seed uint64) *fexGuest {
+func (g *fexGuest) program(t testing.TB, seed uint64) *fexGuest {
 	kernel := seed%3 == 0
 	cs, ss, stack := uint64(userCode), uint64(userData), uint64(0)
 	if kernel { // whose stack pointer may be anything, so exceptions have a stack of their own
@@ -506,7 +506,7 @@ func (g *fexGuest) program(t *testing.T, seed uint64) *fexGuest {
 }
 
 // interrupts has the timer fire now and then: see timer.
-func (g *fexGuest) interrupts(t *testing.T) {
+func (g *fexGuest) interrupts(t testing.TB) {
 	for _, w := range [...]struct {
 		msr uint32
 		v   uint64

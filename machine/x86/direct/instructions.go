@@ -18,6 +18,9 @@ func (t *translator) isCopied(in *inst) bool {
 	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.LDMXCSR, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
 		return true
 	}
+	if in.Op == isa.IDIV || in.isSingleString() {
+		return true
+	}
 	if in.Op.Is(isa.Gather) {
 		return emit.CanGather(&in.Inst)
 	}
@@ -95,8 +98,12 @@ func (t *translator) compute(in *inst) {
 		t.move(in)
 	case isa.LEAVE:
 		t.leaveFrame(in)
-	case isa.MOVS, isa.STOS:
-		t.repeat(in)
+	case isa.MOVS, isa.STOS, isa.LODS:
+		if in.isSingleString() {
+			t.singleString(in)
+		} else {
+			t.repeat(in)
+		}
 	case isa.BSF, isa.BSR:
 		t.scan(in)
 	case isa.PCMPESTRI, isa.PCMPISTRI:

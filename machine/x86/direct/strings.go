@@ -39,6 +39,33 @@ func (t *translator) repeat(in *inst) {
 	}
 }
 
+// isSingleString reports whether an instruction is MOVS, STOS or LODS with usual addresses and without REP.
+func (in *inst) isSingleString() bool {
+	return (in.Op == isa.MOVS || in.Op == isa.STOS || in.Op == isa.LODS) && in.Flags&(isa.Rep|isa.Repne|isa.SegOver) == 0 && in.Addr == 8
+}
+
+// singleString translates such an instruction. The pointers move only after both accesses.
+func (t *translator) singleString(in *inst) {
+	value, size := amd64.RAX, sizes[in.Width]
+	if in.Op == isa.MOVS {
+		value = t.clobber(t1)
+	}
+	t.reassign(0)
+	t.addSite(access, in.off)
+	if in.Op != isa.STOS {
+		t.loadZoneOffset(t.clobber(t0), amd64.RSI)
+		t.Load(size, value, sum(t0, amd64.RSI, 0))
+	}
+	if in.Op != isa.LODS {
+		t.loadZoneOffset(t.clobber(t0), amd64.RDI)
+		t.Store(size, sum(t0, amd64.RDI, 0), value)
+		t.Lea(amd64.S64, amd64.RDI, amd64.At(amd64.RDI, int32(in.Width)))
+	}
+	if in.Op != isa.STOS {
+		t.Lea(amd64.S64, amd64.RSI, amd64.At(amd64.RSI, int32(in.Width)))
+	}
+}
+
 // exitIfOverlapping exits if the page offset of RDI is just above that of RSI. Two different addresses may be
 // the same page of RAM, and the host would then not notice that the ranges overlap.
 func (t *translator) exitIfOverlapping(in *inst) {

@@ -17,7 +17,7 @@ var integers = func() (t [isa.NumOps]support) {
 	for _, op := range append((isa.Computation | isa.Move | isa.BitTest | isa.SETcc | isa.CMOVcc).Ops(),
 		isa.MOVBE, isa.XCHG, isa.XADD, isa.CMPXCHG, isa.CBW, isa.CWD, isa.BSWAP, isa.TZCNT, isa.LZCNT, isa.POPCNT, isa.CRC32,
 		isa.ADCX, isa.ADOX, isa.MULX, isa.ANDN, isa.BEXTR, isa.BLSR, isa.BLSMSK, isa.BLSI, isa.BZHI, isa.PDEP, isa.PEXT,
-		isa.RORX, isa.SARX, isa.SHLX, isa.SHRX, isa.CLC, isa.STC, isa.CMC, isa.MOVNTI,
+		isa.RORX, isa.SARX, isa.SHLX, isa.SHRX, isa.CLC, isa.STC, isa.CMC, isa.MOVNTI, isa.LAHF, isa.SAHF,
 	) {
 		t[op] = copied
 	}
