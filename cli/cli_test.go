@@ -135,7 +135,7 @@ func TestErrors(t *testing.T) {
 		{failure, []string{elf, "ELF"}, []string{"run", "--elf", elf}},
 		{failure, []string{elf, "ELF"}, []string{"run", "--firmware", elf}},
 		{failure, []string{none, "truncate -s"}, []string{"run", "--kernel", kernel, "--disk", none}},
-		{failure, []string{"in use", "disk of its own"}, []string{"run", "--kernel", kernel, "--disk", disk, "--disk", disk}},
+		{failure, []string{"in use", "its own disk"}, []string{"run", "--kernel", kernel, "--disk", disk, "--disk", disk}},
 		{failure, []string{nobody, "tandem store"}, []string{"run", "--kernel", kernel, "--disk", "nbd://" + nobody + "/x"}},
 		{failure, []string{unix, "tandem store"}, []string{"run", "--kernel", kernel, "--disk", "nbd+unix:///x?socket=" + unix}},
 		{failure, []string{nobody, "tandem switch"}, []string{"run", "--kernel", kernel, "--network", "switch:" + nobody}},
@@ -169,7 +169,7 @@ func TestErrors(t *testing.T) {
 		{usage, []string{"directory for the image"}, []string{"image", "build"}},
 		{usage, []string{"--size x"}, []string{"image", "build", none, "--size", "x"}},
 		{failure, []string{"1 bytes", "32"}, []string{"image", "build", none, "--size", "1"}},
-		{failure, []string{disk, "can be made"}, []string{"image", "build", disk}},
+		{failure, []string{disk, "can be created"}, []string{"image", "build", disk}},
 		{failure, []string{dir, "new directory"}, []string{"image", "build", dir}},
 
 		{usage, []string{"--tls is missing"}, []string{"replica", "primary"}},
@@ -221,7 +221,7 @@ func TestBadSymbols(t *testing.T) {
 		"none":   {"", "no such file"},
 		"text":   {"hello\n", "line 1"},
 		"secret": {"0000000000000000 T _start\n0000000000000000 T main\n", "System.map"},
-		"data":   {"ffffffff80000000 D jiffies\n", "names no functions"},
+		"data":   {"ffffffff80000000 D jiffies\n", "no function symbols"},
 		"elf":    {"\x7fELF\x02\x01\x01", "EOF"},
 	} {
 		path := filepath.Join(dir, name)

@@ -72,7 +72,7 @@ func TestBring(t *testing.T) {
 	c.typeLine("reboot")
 	l.until("the other start", bootTime, func() bool {
 		out, _, _ := l.try("a", "events", "db")
-		return strings.Contains(out, "the VM was reset and starts Linux")
+		return strings.Contains(out, "the VM was reset and boots Linux")
 	})
 	l.until("protected again", bootTime, func() bool { return l.vm("a", "db").Protected })
 	c.expect(ready)

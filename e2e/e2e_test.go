@@ -391,7 +391,7 @@ func TestBadInput(t *testing.T) {
 		want string
 	}{
 		{"no kernel file", []string{"run", "--kernel", dir + "/none"}, "none: no such file"},
-		{"truncated kernel", []string{"run", "--kernel", write("cut", kernel[:len(kernel)/2])}, "cut short"},
+		{"truncated kernel", []string{"run", "--kernel", write("cut", kernel[:len(kernel)/2])}, "truncated"},
 		{"text as kernel", []string{"run", "--kernel", write("text", []byte("hello"))}, "not a Linux Image"},
 		{"ELF of this host", []string{"run", "--elf", binary(t)}, "EM_X86_64"},
 		{"no disk", []string{"run", img, "--disk", dir + "/nodisk"}, "nodisk"},

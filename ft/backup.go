@@ -76,7 +76,7 @@ func (b *Backup) Disconnected(now Time) {
 		return
 	}
 	if !b.active {
-		b.lost("the channel broke")
+		b.lost("the replication channel broke")
 		return
 	}
 	b.disconnected(now)
@@ -108,7 +108,7 @@ func (b *Backup) Receive(now Time, m Message) {
 	case Bye:
 		b.farewell(m)
 	default:
-		err = fmt.Errorf("the primary sent a %T", m)
+		err = fmt.Errorf("the primary sent an unexpected %T", m)
 	}
 	if err != nil {
 		b.Fail(now, err.Error())
@@ -134,7 +134,7 @@ func (b *Backup) greet(h Hello) error {
 
 func (b *Backup) begin(m Begin) error {
 	if !b.agreed || b.begun {
-		return errors.New("the primary began its log out of turn")
+		return errors.New("the primary began its log at an unexpected time")
 	}
 	b.begun, b.start, b.step = true, m.Seq, m.Step
 	b.received, b.complete = m.Seq, m.Seq
@@ -169,7 +169,7 @@ func (b *Backup) Loaded(now Time, seq event.Seq, step event.Step, reads Slots) e
 // for it.
 func (b *Backup) entries(now Time, m Entries) error {
 	if !b.agreed || m.Stamp < b.echo || !b.begun {
-		return errors.New("the primary's entries came out of turn")
+		return errors.New("the primary sent entries at an unexpected time")
 	}
 	b.echo = m.Stamp
 	before := len(b.partial)
@@ -209,7 +209,7 @@ func (b *Backup) take(e event.Entry) error {
 	case e.Seq != b.received+1 || e.Step < b.step || e.Input == nil:
 		return fmt.Errorf("entry %d at step %d came after entry %d at step %d", e.Seq, e.Step, b.received, b.step)
 	case b.bytes > 0 && b.bytes+size > b.cfg.LogBuffer:
-		return fmt.Errorf("the primary sent more than fits: %d bytes wait already", b.bytes)
+		return fmt.Errorf("the primary sent more than the log buffer holds: %d bytes are already waiting", b.bytes)
 	}
 	b.received, b.step = e.Seq, e.Step
 	b.sizes = append(b.sizes, size)
@@ -255,10 +255,10 @@ func (b *Backup) control(seq event.Seq, c event.Control) error {
 			return fmt.Errorf("entry %d opens epoch %d for a backup that waits for epoch %d", seq, c.Arg, b.owned+1)
 		}
 		b.active = true
-		b.change(Replaying, "this copy may claim epoch %d", c.Arg)
+		b.change(Replaying, "this copy may now claim epoch %d if the primary fails", c.Arg)
 	case event.Switch, event.Dismiss:
 		if !b.active || c.Arg != uint64(b.owned+1) {
-			return fmt.Errorf("entry %d hands over or takes back epoch %d, this copy could claim %d", seq, c.Arg, b.owned+1)
+			return fmt.Errorf("entry %d hands over or takes back epoch %d, but this copy can only claim epoch %d", seq, c.Arg, b.owned+1)
 		}
 	}
 	return nil
@@ -276,7 +276,7 @@ func (b *Backup) Executed(now Time, done Progress, exited bool) error {
 		return nil
 	}
 	if !b.loaded || done.Executed < b.done.Executed || done.Executed > b.complete || done.Disk < b.done.Disk {
-		err := fmt.Errorf("entry %d executed, disk operations up to output %d done: %d and %d were before, and entry %d is the last that can be",
+		err := fmt.Errorf("invalid progress: entry %d is executed and disk operations are done up to output %d, but these were already %d and %d, and the last complete entry is %d",
 			done.Executed, done.Disk, b.done.Executed, b.done.Disk, b.complete)
 		b.Fail(now, err.Error())
 		return err
@@ -352,7 +352,7 @@ func (b *Backup) Diverged(now Time, done Progress, last event.OutputID, seq even
 		}
 		b.bye(bye)
 		b.claimAt = now + 2*b.cfg.Timeout
-		b.change(Draining, "diverged from the primary, which goes on if it is alive: %s", what)
+		b.change(Draining, "diverged from the primary, which continues if it is alive: %s", what)
 	}
 }
 
@@ -379,7 +379,7 @@ func (b *Backup) Tick(now Time) {
 	case (b.state == Claiming || b.state == Fencing) && now >= b.retryAt:
 		b.ask()
 	case b.state == Draining && b.diverged && now >= b.claimAt:
-		b.claim("the primary has had its time")
+		b.claim("the primary has had time to claim first")
 	}
 	if !b.paired() {
 		return
@@ -434,7 +434,7 @@ func (b *Backup) farewell(m Bye) {
 	case Dismissed, Refused:
 		b.halt(fmt.Sprintf("%s by the primary: %s", m.Why, m.Text))
 	default:
-		b.lost(fmt.Sprintf("it left: %s: %s", m.Why, m.Text))
+		b.lost(fmt.Sprintf("it disconnected: %s: %s", m.Why, m.Text))
 	}
 }
 
@@ -442,7 +442,7 @@ func (b *Backup) farewell(m Bye) {
 // executed, the rest never happened.
 func (b *Backup) lost(why string) {
 	if !b.active {
-		b.halt("primary lost before this copy could go on: " + why)
+		b.halt("primary lost before this copy was able to take over: " + why)
 		return
 	}
 	b.hangup()
@@ -457,7 +457,7 @@ func (b *Backup) lost(why string) {
 
 func (b *Backup) drained() {
 	if b.done.Executed == b.complete {
-		b.claim("the log is executed")
+		b.claim("the rest of the log has been executed")
 	}
 }
 
@@ -474,10 +474,10 @@ func (b *Backup) Claimed(now Time, epoch event.Epoch, o Outcome) {
 	switch o {
 	case Won:
 		b.owned, b.retryAfter = epoch, 0
-		b.change(Fencing, "the claim is won")
+		b.change(Fencing, "this copy won the claim")
 		b.ask()
 	case Lost:
-		b.halt("the claim is lost: another copy goes on")
+		b.halt("this copy lost the claim: another copy continues as the VM")
 	default:
 		b.putOff(now)
 	}

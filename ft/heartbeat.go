@@ -77,7 +77,7 @@ func AppendHeartbeat(dst []byte, h Heartbeat, key *Key) []byte {
 }
 
 // ErrHeartbeat is wrapped by the errors of packets that are no authentic heartbeats.
-var ErrHeartbeat = errors.New("no heartbeat")
+var ErrHeartbeat = errors.New("not a valid heartbeat")
 
 // DecodeHeartbeat returns the heartbeat in a packet, if it is authentic. None is without
 // a key.
@@ -87,7 +87,7 @@ func DecodeHeartbeat(b []byte, key *Key) (Heartbeat, error) {
 	}
 	body, mac := b[:HeartbeatSize-heartbeatMAC], b[HeartbeatSize-heartbeatMAC:]
 	if key == nil || !hmac.Equal(mac, key.mac(body)) {
-		return Heartbeat{}, fmt.Errorf("%w: not authentic", ErrHeartbeat)
+		return Heartbeat{}, fmt.Errorf("%w: authentication failed", ErrHeartbeat)
 	}
 	if body[0] != ProtocolVersion || body[1]&^(flagBackup|flagProbe) != 0 {
 		return Heartbeat{}, fmt.Errorf("%w: version %d, flags %#x", ErrHeartbeat, body[0], body[1])

@@ -141,7 +141,7 @@ type RefusedError struct {
 }
 
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("%s differs: here %v, there %v; %s", e.What, e.Ours, e.Theirs, e.Remedy)
+	return fmt.Sprintf("%s differs: this copy has %v, the peer has %v; %s", e.What, e.Ours, e.Theirs, e.Remedy)
 }
 
 // check holds the peer's Hello against our own.
@@ -155,8 +155,8 @@ func (h Hello) check(peer Hello) error {
 		{"protocol version", h.Version, peer.Version, upgrade},
 		{"machine version", h.Machine, peer.Machine, upgrade},
 		{"VM", fmt.Sprintf("%x", h.VM), fmt.Sprintf("%x", peer.VM), "connect the backup to its own primary"},
-		{"arbiter", h.Arbiter, peer.Arbiter, "give both copies the same folder on shared storage as --arbiter, and see that its file system is mounted on both hosts"},
-		{"epoch", h.Epoch, peer.Epoch, "start a new backup for the present epoch"},
+		{"arbiter", h.Arbiter, peer.Arbiter, "give both copies the same directory on shared storage as --arbiter, and check that its file system is mounted on both hosts"},
+		{"epoch", h.Epoch, peer.Epoch, "start a new backup for the current epoch"},
 		{"detection timeout", h.Timeout, peer.Timeout, "give both hosts the same timeout"},
 		{"peer's role", 3 - h.Role, peer.Role, "connect a primary to a backup"},
 	} {

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrState is wrapped by the errors of calls that the present state forbids.
-var ErrState = errors.New("not now")
+var ErrState = errors.New("not possible in this state")
 
 // Primary is the copy whose outputs reach the world. It numbers nothing: entries
 // come with the Seq and outputs with the ID that the recorder gave them. It sees
@@ -158,7 +158,7 @@ func (p *Primary) Fenced(now Time, why string) {
 }
 
 // switched is why a primary halts that has handed over.
-const switched = "the roles are changed: its backup is the primary now"
+const switched = "handed over: the former backup is now the primary"
 
 // Fail ends this copy because something that it depends on has failed. A backup
 // that can go on does.
@@ -229,7 +229,7 @@ func (p *Primary) control(now Time, seq event.Seq, c event.Control) {
 		p.activate = seq
 	case event.Switch:
 		if !p.leaving || c.Arg != uint64(p.owned+1) {
-			p.lost(now, "a change of roles was recorded late")
+			p.lost(now, "a handover was recorded late")
 		}
 	case event.Dismiss:
 		if !p.parting || c.Arg != uint64(p.owned+1) {
@@ -429,7 +429,7 @@ func (p *Primary) Disconnected(now Time) {
 		return
 	}
 	if !p.opened {
-		p.lost(now, "the channel broke")
+		p.lost(now, "the replication channel broke")
 		return
 	}
 	p.disconnected(now)
@@ -451,7 +451,7 @@ func (p *Primary) Receive(now Time, m Message) {
 	}
 	if h, ok := m.(Hello); ok && p.met && !p.agreed && h.Session == 0 {
 		// A new backup, before it is known whether the old one is lost.
-		p.bye(Bye{Why: Occupied, Text: "the primary has a backup, or waits for one to come back"})
+		p.bye(Bye{Why: Occupied, Text: "the primary already has a backup, or is waiting for it to reconnect"})
 		return
 	}
 	p.Heard(now)
@@ -461,16 +461,16 @@ func (p *Primary) Receive(now Time, m Message) {
 		err = p.greet(now, m)
 	case Ready:
 		if p.ready || !p.agreed || !p.begun {
-			err = errors.New("it is ready, but nobody waits for it")
+			err = errors.New("it reported unexpectedly that it is ready")
 		}
 		p.ready, p.reads = true, m.Reads
 		p.steer(now)
 	case Ack:
 		err = p.ack(now, m)
 	case Bye:
-		err = fmt.Errorf("it left: %s: %s", m.Why, m.Text)
+		err = fmt.Errorf("it disconnected: %s: %s", m.Why, m.Text)
 	default:
-		err = fmt.Errorf("it sent a %T", m)
+		err = fmt.Errorf("it sent an unexpected %T", m)
 	}
 	if err != nil {
 		p.lost(now, err.Error())
@@ -517,7 +517,7 @@ func (p *Primary) lag() Time { return p.log.lag(p.cfg.ClockAfter + p.cfg.AckEver
 
 func (p *Primary) ack(now Time, a Ack) error {
 	if !p.agreed || a.Echo > p.stamp {
-		return fmt.Errorf("it acknowledges what was not sent: stamp %d", a.Echo)
+		return fmt.Errorf("it acknowledged a timestamp that was never sent: %d", a.Echo)
 	}
 	moved, err := p.log.ack(a.Received, a.Executed)
 	if err != nil {
@@ -540,7 +540,7 @@ func (p *Primary) ack(now Time, a Ack) error {
 		return nil
 	}
 	if p.state == Syncing && p.opened && p.log.group.acked >= p.activate {
-		p.change(Protected, "the backup can go on from entry %d", p.activate)
+		p.change(Protected, "the backup can take over from entry %d", p.activate)
 	}
 	p.release(now)
 	p.steer(now)
@@ -611,9 +611,9 @@ func (p *Primary) judge(now Time) {
 	switch {
 	case why != "":
 	case p.progress.silence >= p.cfg.Stall:
-		why = "alive, but it executes nothing"
+		why = "it is alive, but has stopped executing the log"
 	case !p.met && p.life.silence >= p.cfg.Stall:
-		why = "connected, but it never said hello"
+		why = "it connected, but never completed the handshake"
 	}
 	if why != "" {
 		p.lost(now, why)
@@ -661,9 +661,9 @@ func (p *Primary) Claimed(now Time, epoch event.Epoch, o Outcome) {
 	switch o {
 	case Won:
 		p.owned = epoch
-		p.alone(now, "the claim is won")
+		p.alone(now, "this copy won the claim")
 	case Lost:
-		why := "the claim is lost: another copy goes on"
+		why := "this copy lost the claim: another copy continues as the VM"
 		if p.leaving {
 			why = switched
 		}

@@ -131,7 +131,7 @@ func (s *side) hello(seq event.Seq, step event.Step) Hello {
 // agree holds the peer's Hello against ours.
 func (s *side) agree(peer Hello) error {
 	if s.agreed {
-		return fmt.Errorf("the %s said hello twice", peer.Role)
+		return fmt.Errorf("the %s sent its handshake twice", peer.Role)
 	}
 	if err := s.hello(0, 0).check(peer); err != nil {
 		return err
@@ -177,9 +177,9 @@ func (s *side) verdict(timeout Time) string {
 	case d.silence >= timeout && d.breathless >= timeout:
 		return fmt.Sprintf("silent for %d ms", d.silence/Millisecond)
 	case d.silence >= s.hung(timeout):
-		return fmt.Sprintf("hung: its host answers, it has been silent for %d ms", d.silence/Millisecond)
+		return fmt.Sprintf("hung: its host answers, but the process has been silent for %d ms", d.silence/Millisecond)
 	case d.down >= timeout:
-		return fmt.Sprintf("alive, but without a channel for %d ms", d.down/Millisecond)
+		return fmt.Sprintf("it is alive, but the replication channel has been down for %d ms", d.down/Millisecond)
 	}
 	return ""
 }

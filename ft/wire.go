@@ -181,7 +181,7 @@ func (r *reader) fail(text string, args ...any) {
 
 func (r *reader) take(n int) []byte {
 	if len(r.b) < n {
-		r.fail("it ends early")
+		r.fail("it is truncated")
 		return nil
 	}
 	head := r.b[:n]
@@ -193,7 +193,7 @@ func (r *reader) take(n int) []byte {
 func (r *reader) text(most uint64) string {
 	n := r.uvarint()
 	if n > most {
-		r.fail("a text of %d bytes", n)
+		r.fail("a string of %d bytes is too long", n)
 		return ""
 	}
 	return string(r.take(int(n)))
@@ -209,7 +209,7 @@ func (r *reader) byte() byte {
 func (r *reader) uvarint() uint64 {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 {
-		r.fail("a number is cut off or above 64 bits")
+		r.fail("a number is truncated or exceeds 64 bits")
 		return 0
 	}
 	r.b = r.b[n:]

@@ -23,10 +23,10 @@ var userName = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
 func (o *Options) validUsers() error {
 	for i, u := range o.Users {
 		if !userName.MatchString(u) {
-			return fmt.Errorf("user %q: use lower case letters, digits and hyphens, at most 32", u)
+			return fmt.Errorf("user %q: use at most 32 lower-case letters, digits and hyphens", u)
 		}
 		if u == "root" || slices.Contains(o.Users[:i], u) {
-			return fmt.Errorf("user %s is there already: leave it out", u)
+			return fmt.Errorf("user %s already exists in the image: omit it", u)
 		}
 	}
 	for i, k := range o.SSHKeys {
@@ -62,9 +62,9 @@ func sshKey(line string) (string, error) {
 	}
 	short := line[:min(len(line), 40)]
 	if strings.Contains(line, "PRIVATE KEY") {
-		return "", fmt.Errorf("this is a private key: give the public one, of the same name with .pub")
+		return "", fmt.Errorf("this is a private key: give the public key, whose file name ends in .pub")
 	}
-	return "", fmt.Errorf("ssh key %q is no line of an authorized_keys file: want for instance ssh-ed25519 AAAA... name", short)
+	return "", fmt.Errorf("ssh key %q is not in authorized_keys format: expected, for example, ssh-ed25519 AAAA... name", short)
 }
 
 // users adds those that were asked for to the account files, and puts the keys where the

@@ -59,7 +59,7 @@ func ParseArch(name string) (Arch, error) {
 	if a, ok := otherNames[strings.ToLower(name)]; ok {
 		hint = fmt.Sprintf("; Debian calls it %s", a)
 	}
-	return "", fmt.Errorf("no guest has the architecture %q: choose riscv64 or amd64%s", name, hint)
+	return "", fmt.Errorf("the architecture %q is not supported: choose riscv64 or amd64%s", name, hint)
 }
 
 // otherNames are what others call them.
@@ -125,11 +125,11 @@ func bzImage(b []byte) ([]byte, error) {
 	const entry64 = 1
 	switch {
 	case len(b) < 0x264 || string(b[0x202:0x206]) != "HdrS":
-		return nil, errors.New("not a Linux kernel for PCs (bzImage)")
+		return nil, errors.New("not an x86 Linux kernel (bzImage)")
 	case binary.LittleEndian.Uint16(b[0x206:]) < 0x20c:
-		return nil, errors.New("the kernel is too old to tell where it starts: take one since Linux 3.8")
+		return nil, errors.New("the kernel is too old to have a 64-bit entry point: use Linux 3.8 or later")
 	case binary.LittleEndian.Uint16(b[0x236:])&entry64 == 0:
-		return nil, errors.New("it is an i386 kernel: take one for amd64")
+		return nil, errors.New("it is an i386 kernel: use one for amd64")
 	}
 	return b, nil
 }

@@ -73,7 +73,7 @@ func TestArchitectures(t *testing.T) {
 	if i, err := build("", ""); err != nil || i.Manifest.Arch() != DefaultArch() {
 		t.Errorf("no processor is named: %v, %v", i, err)
 	}
-	if _, err := build(AMD64, "linux-image-riscv64"); err == nil || !strings.Contains(err.Error(), "not in the archive for amd64: check its name, for instance linux-image-cloud-amd64") {
+	if _, err := build(AMD64, "linux-image-riscv64"); err == nil || !strings.Contains(err.Error(), "not in the archive for amd64: check its name, for example linux-image-cloud-amd64") {
 		t.Errorf("a kernel for others: %v", err)
 	}
 }
@@ -85,11 +85,11 @@ func TestArchitectureRefusals(t *testing.T) {
 		kernel []byte
 		want   string
 	}{
-		{AMD64, fakePC(0x20b, 1), "too old to tell where it starts"},
+		{AMD64, fakePC(0x20b, 1), "too old to have a 64-bit entry point"},
 		{AMD64, fakePC(0x20f, 0), "an i386 kernel"},
-		{AMD64, fakeImage(), "not a Linux kernel for PCs"},
-		{"x86_64", nil, `no guest has the architecture "x86_64": choose riscv64 or amd64; Debian calls it amd64`},
-		{"i386", nil, `no guest has the architecture "i386": choose riscv64 or amd64`},
+		{AMD64, fakeImage(), "not an x86 Linux kernel"},
+		{"x86_64", nil, `the architecture "x86_64" is not supported: choose riscv64 or amd64; Debian calls it amd64`},
+		{"i386", nil, `the architecture "i386" is not supported: choose riscv64 or amd64`},
 	} {
 		a := newArchive(t, forPC(c.kernel))
 		_, err := Build(context.Background(), Options{Dir: filepath.Join(t.TempDir(), "image"), Arch: c.arch, Mirror: a.mirror, Keyring: a.keyring, CacheDir: a.cache, Size: 64 << 20})

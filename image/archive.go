@@ -139,7 +139,7 @@ func (a *archive) readRelease(ctx context.Context, suite string) (signed []byte,
 func (a *archive) readWhole(ctx context.Context, suite string, why error) (signed []byte, text string, err error) {
 	newest := a.release
 	note := func() {
-		a.progress.Note(fmt.Sprintf("the mirror is between two releases: its index is not that of %s; using the release of %s", newest.Get("Date"), a.release.Get("Date")))
+		a.progress.Note(fmt.Sprintf("the mirror is being updated: its index does not match the release of %s; using the release of %s", newest.Get("Date"), a.release.Get("Date")))
 	}
 	if b, err := readLimited(a.kept(suite), maxRelease); err == nil {
 		a.release, err = verifyRelease(b, a.keys, suite, time.Now())
@@ -172,10 +172,10 @@ func (a *archive) readWhole(ctx context.Context, suite string, why error) (signe
 func verifyRelease(b []byte, keys openpgp.EntityList, suite string, now time.Time) (deb.Stanza, error) {
 	block, rest := clearsign.Decode(b)
 	if block == nil || len(bytes.TrimSpace(rest)) > 0 {
-		return "", errors.New("not one signed message: is this a Debian mirror? Name another with --mirror")
+		return "", errors.New("the file is not a single signed message: is this a Debian mirror? Name another with --mirror")
 	}
 	if _, err := block.VerifySignature(keys, nil); err != nil {
-		return "", fmt.Errorf("the signature is not good (%v): name another mirror with --mirror, or the keys of this archive with --keyring", err)
+		return "", fmt.Errorf("the signature is not valid (%v): name another mirror with --mirror, or give this archive's keys with --keyring", err)
 	}
 	// block.Plaintext is what the signature covers.
 	s := deb.Stanza(strings.Trim(string(block.Plaintext), "\n"))
@@ -278,7 +278,7 @@ func unpackIndex(file string, plain digest) error {
 	return writeTo(file, func(w io.Writer) error {
 		n, err := io.Copy(w, io.LimitReader(r, plain.size+1))
 		if err == nil && n != plain.size {
-			err = fmt.Errorf("unpacks to %d bytes, the release says %d", n, plain.size)
+			err = fmt.Errorf("unpacks to %d bytes, but the release file says %d", n, plain.size)
 		}
 		return err
 	})

@@ -53,7 +53,7 @@ func (c BootCache) Has(sum string) bool {
 }
 
 // ErrOtherContent says that a file does not have the hash that was asked for.
-var ErrOtherContent = errors.New("its content differs")
+var ErrOtherContent = errors.New("its content does not match its hash")
 
 // Put stores what r holds, if it has the hash sum.
 func (c BootCache) Put(sum string, r io.Reader) error {

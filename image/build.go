@@ -169,7 +169,7 @@ func (s source) read(t Task, fn func(io.Reader) error) error {
 		_, err = io.Copy(io.Discard, r)
 	}
 	if err != nil && !errors.Is(err, ext4.ErrNoSpace) {
-		return fmt.Errorf("%w (if this stays, delete %s)", err, s.unpacked)
+		return fmt.Errorf("%w (if this persists, delete %s)", err, s.unpacked)
 	}
 	return err
 }

@@ -242,13 +242,13 @@ func (c *scriptLog) hear(text string) error {
 // outcome judges a run. A package that fails is told; it stays as it was unpacked.
 func (c *scriptLog) outcome(err error) error {
 	if err == nil && !c.done {
-		err = errors.New("the guest has ended too early")
+		err = errors.New("the guest stopped before it had finished")
 	}
 	if err != nil {
-		return fmt.Errorf("%w, after %q: --unpack-only leaves the packages as they are", err, strings.Join(c.last, " / "))
+		return fmt.Errorf("%w, after %q: use --unpack-only to skip configuring the packages", err, strings.Join(c.last, " / "))
 	}
 	if len(c.failed) > 0 {
-		c.opt.Progress.Note("not configured: " + strings.Join(c.failed, ", ") + "; dpkg --configure -a in the guest says why")
+		c.opt.Progress.Note("not configured: " + strings.Join(c.failed, ", ") + "; run dpkg --configure -a in the guest to see why")
 	}
 	return nil
 }

@@ -109,9 +109,9 @@ func TestConfigureFails(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"Setting up x\n":                          "ended too early",
+		"Setting up x\n":                          "stopped before it had finished",
 		"Kernel panic - not syncing: no init\n":   "no init",
-		"tandem: configured 2\n":                  "ended too early",
+		"tandem: configured 2\n":                  "stopped before it had finished",
 		"dpkg: warning\ntandem: configured 127\n": "dpkg: warning",
 	} {
 		if err := build("certificates", says(text, nil)); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "--unpack-only") {

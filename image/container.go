@@ -101,7 +101,7 @@ func (r *rootfs) layer(ctx context.Context, l v1.Layer, t Task) error {
 	}
 	packed, err := l.Compressed()
 	if err != nil {
-		return fmt.Errorf("%w: try again, or see the registry or folder", err)
+		return fmt.Errorf("%w: try again, or check the registry or directory", err)
 	}
 	defer packed.Close()
 	h := sha256.New()
@@ -124,7 +124,7 @@ func (r *rootfs) layer(ctx context.Context, l v1.Layer, t Task) error {
 		return err
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); want.Algorithm != "sha256" || got != want.Hex {
-		return fmt.Errorf("it has changed: expected %s, found sha256:%s: fetch or copy it again", want, got)
+		return fmt.Errorf("its checksum is wrong: expected %s, found sha256:%s: fetch or copy it again", want, got)
 	}
 	return nil
 }
@@ -147,10 +147,10 @@ func (r *rootfs) changeset(ctx context.Context, in io.Reader) error {
 		}
 		name, ok := inside(h.Name)
 		if !ok || h.Uid < 0 || h.Gid < 0 {
-			return fmt.Errorf("it has a file %q of user %d", h.Name, h.Uid)
+			return fmt.Errorf("its file %q has an invalid name or owner (user %d)", h.Name, h.Uid)
 		}
 		if room -= len(name); room < 0 {
-			return fmt.Errorf("its names have more than %s", Bytes(maxLayerNames))
+			return fmt.Errorf("its file names add up to more than %s", Bytes(maxLayerNames))
 		}
 		dir, base := path.Split(name)
 		switch {
@@ -262,7 +262,7 @@ func (r *rootfs) container(o *PullOptions, config *v1.ConfigFile, busybox []byte
 	r.file(ours+"/busybox", 0o755, string(busybox))
 	stop, ok := signalNumber(config.Config.StopSignal)
 	if !ok {
-		o.Archive.Progress.Note(fmt.Sprintf("its stop signal %q is none: SIGTERM is sent", config.Config.StopSignal))
+		o.Archive.Progress.Note(fmt.Sprintf("its stop signal %q is unknown: SIGTERM is sent instead", config.Config.StopSignal))
 	}
 	r.file(ours+"/init", 0o755, strings.ReplaceAll(withShared(containerInitOf(o.Archive.Arch)), "@STOP@", strconv.Itoa(stop)))
 	r.file(ours+"/udhcpc", 0o755, strings.ReplaceAll(string(udhcpcScript), "/bin/busybox", ours+"/busybox"))
@@ -279,7 +279,7 @@ func (r *rootfs) runScript(o *PullOptions, config *v1.ConfigFile) (string, error
 		argv = slices.Concat(c.Entrypoint, o.Command)
 	}
 	if len(argv) == 0 {
-		return "", errors.New("it names no program to run: give one after --, for instance -- /bin/sh")
+		return "", errors.New("it names no program to run: give one after --, for example -- /bin/sh")
 	}
 	u, err := r.user(c.User)
 	if err != nil {
@@ -333,7 +333,7 @@ func (r *rootfs) find(program, search, dir string) (string, error) {
 			program = path.Join(dir, program)
 		}
 		if !r.leads(program) {
-			return "", fmt.Errorf("its program %s is not in it", program)
+			return "", fmt.Errorf("its program %s is not in the image", program)
 		}
 		return program, nil
 	}

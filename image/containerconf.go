@@ -78,7 +78,7 @@ func (r *rootfs) lost(config *v1.ConfigFile) (list []string) {
 	}
 	r.capable = slices.DeleteFunc(r.capable, func(name string) bool { return !r.exists(name) })
 	if n := len(r.capable); n > 0 {
-		list = append(list, fmt.Sprintf("the capabilities of %d files, for instance %s: only root can use what they allow", n, r.capable[0]))
+		list = append(list, fmt.Sprintf("the file capabilities of %d files, such as %s: only root gets those privileges", n, r.capable[0]))
 	}
 	return list
 }

@@ -26,7 +26,7 @@ var otherDisks = []struct {
 	magic, kind, format string
 }{
 	{0, "KDMV", "a VMDK disk", "vmdk"}, {0, "COWD", "a VMDK disk", "vmdk"},
-	{0, "# Disk DescriptorFile", "the description of a VMDK disk, whose data are in other files", "vmdk"},
+	{0, "# Disk DescriptorFile", "a VMDK descriptor, whose data is in other files", "vmdk"},
 	{0, "vhdxfile", "a VHDX disk", "vhdx"}, {0, "conectix", "a VHD disk", "vpc"}, {64, "\x7f\x10\xda\xbe", "a VDI disk", "vdi"}, {0, "QED\x00", "a QED disk", ""},
 	{0, "WithoutFreeSpace", "a Parallels disk", "parallels"}, {0, "WithouFreSpacExt", "a Parallels disk", "parallels"},
 }
@@ -41,7 +41,7 @@ func (e *formatError) Error() string {
 }
 
 // errOVA is a whole machine in a tar archive.
-var errOVA = errors.New("it is a tar archive without a VMDK disk, which an OVA has: unpack it first, with tar -xf, and import the disk in it")
+var errOVA = errors.New("it is a tar archive, but not an OVA with a VMDK disk: unpack it with tar -xf, and import the disk in it")
 
 // plain opens a disk of any format that is known. What we don't read ourselves qemu-img makes
 // into a raw disk, in a folder that done removes.
@@ -96,7 +96,7 @@ func (o *ImportOptions) convert(ctx context.Context, f *os.File, from *formatErr
 	if err := plainNeighbours(from.file, 0); err != nil {
 		return nil, err
 	}
-	o.Archive.Progress.Note("qemu-img reads it: it is " + from.kind)
+	o.Archive.Progress.Note("converting with qemu-img: it is " + from.kind)
 	raw := filepath.Join(tmp, "disk")
 	source, err := filepath.Abs(from.file) // no name is an option or a URL then
 	if err != nil {
@@ -108,7 +108,7 @@ func (o *ImportOptions) convert(ctx context.Context, f *os.File, from *formatErr
 			return nil, ctx.Err()
 		}
 		lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-		return nil, fmt.Errorf("it is %s that qemu-img can't read (%s): see that it is whole, and fetch or export it again", from.kind, lines[len(lines)-1])
+		return nil, fmt.Errorf("it is %s that qemu-img can't read (%s): check that it is complete, or fetch or export it again", from.kind, lines[len(lines)-1])
 	}
 	return os.Open(raw)
 }
@@ -179,7 +179,7 @@ func plainNeighbours(file string, depth int) error {
 	for _, name := range names {
 		dir, base := filepath.Split(name)
 		if dir != "" && filepath.Clean(dir) != filepath.Clean(filepath.Dir(file)) || strings.Contains(base, ":") || depth > maxNeighbours {
-			return fmt.Errorf("it needs %s, which is not beside it: if you trust it, make a plain copy: qemu-img convert -O raw FILE DISK", name)
+			return fmt.Errorf("it needs %s, which is not in the same directory: if you trust the disk, make a plain copy: qemu-img convert -O raw FILE DISK", name)
 		}
 		if next := filepath.Join(filepath.Dir(file), base); next != filepath.Clean(file) {
 			if err := plainNeighbours(next, depth+1); err != nil {

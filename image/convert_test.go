@@ -51,7 +51,7 @@ func TestConvert(t *testing.T) {
 		{vmdk, ""}, {ova, ""}, {from("flat.vmdk", "-O", "vmdk", "-o", "subformat=monolithicFlat"), ""},
 		{from("a.vhdx", "-O", "vhdx"), ""}, {from("a.vdi", "-O", "vdi"), ""},
 		{make("near.qcow2", "create", "-q", "-f", "qcow2", "-b", "base.raw", "-F", "raw"), ""},
-		{make("far.qcow2", "create", "-q", "-f", "qcow2", "-b", far, "-F", "raw"), "which is not beside it"},
+		{make("far.qcow2", "create", "-q", "-f", "qcow2", "-b", far, "-F", "raw"), "which is not in the same directory"},
 	} {
 		i, err := Import(context.Background(), ImportOptions{Dir: filepath.Join(dir, "images", "i"), File: c.file})
 		if c.refusal != "" || err != nil {

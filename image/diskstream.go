@@ -105,7 +105,7 @@ func (d *DiskReceiver) advance(off uint64) (uint64, error) {
 // ReadAt fills b from the offset off on. Offsets must not go backwards.
 func (d *DiskReceiver) ReadAt(b []byte, off uint64) error {
 	if off > d.size || uint64(len(b)) > d.size-off {
-		return fmt.Errorf("bytes %d to %d of a disk of %d", off, off+uint64(len(b)), d.size)
+		return fmt.Errorf("bytes %d to %d are out of range for a disk of %d bytes", off, off+uint64(len(b)), d.size)
 	}
 	for len(b) > 0 {
 		next, err := d.advance(off)
@@ -127,7 +127,7 @@ func (d *DiskReceiver) ReadAt(b []byte, off uint64) error {
 func (d *DiskReceiver) receive() error {
 	var head [extentHeader]byte
 	if _, err := io.ReadFull(d.r, head[:]); err != nil {
-		return fmt.Errorf("the transfer broke off: %w", err)
+		return fmt.Errorf("the transfer was interrupted: %w", err)
 	}
 	off, n := binary.BigEndian.Uint64(head[:]), uint64(binary.BigEndian.Uint32(head[8:]))
 	if n > maxExtent || off < d.at+uint64(len(d.data)) || off > d.size || n > d.size-off {
@@ -136,7 +136,7 @@ func (d *DiskReceiver) receive() error {
 	d.at, d.data = d.at+uint64(len(d.data)), nil // buf is about to be overwritten
 	b := d.buf[:n+sha256.Size]
 	if _, err := io.ReadFull(d.r, b); err != nil {
-		return fmt.Errorf("the transfer broke off: %w", err)
+		return fmt.Errorf("the transfer was interrupted: %w", err)
 	}
 	d.sum.Write(head[:])
 	d.sum.Write(b[:n])

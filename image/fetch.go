@@ -40,7 +40,7 @@ const tries = 4
 // errNetwork marks failures of the way to the mirror, not of what it said.
 var errNetwork = errors.New("the mirror did not answer")
 
-var errUncached = errors.New("is not in the cache and --offline forbids to fetch it")
+var errUncached = errors.New("is not in the cache, and --offline forbids fetching it")
 
 // ChangedError says that a file is not what the signed index says it is.
 type ChangedError struct {
@@ -124,7 +124,7 @@ func (f *fetcher) fetch(ctx context.Context, name, path, file string, d digest, 
 			i, had = 0, has
 		}
 	}
-	return fmt.Errorf("%s: %w: check the network or name another mirror with --mirror; what was fetched is kept", name, err)
+	return fmt.Errorf("%s: %w: check the network or name another mirror with --mirror; files that were already fetched are kept", name, err)
 }
 
 // partSize is how much there is of a file that is not whole yet.

@@ -30,7 +30,7 @@ type Lack struct {
 
 func (l Lack) String() string {
 	if l.Mend {
-		return fmt.Sprintf("%s: import it with --mend, or %s", l.What, l.Do)
+		return fmt.Sprintf("%s: import it with --fix, or %s", l.What, l.Do)
 	}
 	return fmt.Sprintf("%s: %s", l.What, l.Do)
 }
@@ -52,7 +52,7 @@ func fit(e *boot.Entry, mend bool) []Lack {
 	}
 	names, err := boot.InitrdFiles(e.Initrd)
 	if err != nil { // it may have everything
-		return []Lack{{What: fmt.Sprintf("its initrd can't be looked into (%v)", err), Do: "if it finds no disk here, " + addDrivers(firstDrivers)}}
+		return []Lack{{What: fmt.Sprintf("its initrd can't be inspected (%v)", err), Do: "if the guest does not find its disk, " + addDrivers(firstDrivers)}}
 	}
 	f := &fitting{Entry: e, version: bzImageVersion(e.Kernel), initrd: names}
 	f.drivers()
@@ -83,14 +83,14 @@ func (f *fitting) drivers() {
 		mends = f.addModule(name) && mends
 	}
 	f.lacks = append(f.lacks, Lack{
-		What: "its initrd has no driver for its disk here (" + strings.Join(missing, ", ") + ")", Mend: mends,
+		What: "its initrd has no driver for tandem's virtio disk (" + strings.Join(missing, ", ") + ")", Mend: mends,
 		Do: addDrivers(missing),
 	})
 }
 
 func addDrivers(names []string) string {
 	list := strings.Join(names, " ")
-	return fmt.Sprintf("add %s to its initrd where the machine runs now: in /etc/initramfs-tools/modules and update-initramfs -u, or dracut --force --add-drivers '%s'", list, list)
+	return fmt.Sprintf("add %s to its initrd before exporting the machine: list them in /etc/initramfs-tools/modules and run update-initramfs -u, or run dracut --force --add-drivers '%s'", list, list)
 }
 
 // has reports whether the kernel or its initrd has a driver.
@@ -181,7 +181,7 @@ func (f *fitting) console() {
 		return
 	}
 	if !regexp.MustCompile(`(?m)^[^#\n]*\bttyS0\b`).Match(table) {
-		f.lacks = append(f.lacks, Lack{What: "it has no login on the serial port, its console here",
+		f.lacks = append(f.lacks, Lack{What: "it has no login on the serial port, which is its console under tandem",
 			Do: "add the line ttyS0::respawn:/sbin/getty -L 115200 ttyS0 vt100 to /etc/inittab"})
 	}
 }
@@ -204,7 +204,7 @@ func (f *fitting) network() {
 	if mends {
 		f.files = append(f.files, cpio.File{Name: linkFile, Mode: cpio.Regular | 0o644, Data: fmt.Appendf(nil, "[Match]\nDriver=virtio_net\n\n[Link]\nName=%s\n", name)})
 	}
-	f.lacks = append(f.lacks, Lack{What: fmt.Sprintf("its network is configured for %s, which has another name here (%s)", name, here[0]), Mend: mends,
+	f.lacks = append(f.lacks, Lack{What: fmt.Sprintf("its network is configured for %s, which has another name under tandem (%s)", name, here[0]), Mend: mends,
 		Do: "change the name in its network configuration"})
 }
 

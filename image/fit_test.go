@@ -65,7 +65,7 @@ func TestFit(t *testing.T) {
 		{"a machine that has all", all, map[string]string{"/etc/network/interfaces": "iface lo inet loopback\niface en* inet dhcp\n"}, "", nil, ""},
 		{"names by a pattern", all, map[string]string{"/etc/systemd/network/a.network": "[Match]\nName=en*\n"}, "", nil, ""},
 		{"found by its address", all, map[string]string{"/etc/netplan/a.yaml": "network: {ethernets: {ens3: {match: {macaddress: 'a'}}}}"}, "", nil, ""},
-		{"no driver", initrdOf(t, "bin/kmod"), nil, "no driver for its disk here (virtio_blk)",
+		{"no driver", initrdOf(t, "bin/kmod"), nil, "no driver for tandem's virtio disk (virtio_blk)",
 			[]string{"tandem/01-virtio.ko", "tandem/02-virtio_blk.ko", "tandem/init", "tandem/insmod"}, ""},
 		{"no driver and nothing to load it", initrdOf(t, "x"), nil, "update-initramfs", nil, "update-initramfs"},
 		{"another network device", all, map[string]string{"/etc/netplan/a.yaml": "network: {ethernets: {ens192: {dhcp4: true}}}"},

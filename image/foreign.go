@@ -19,7 +19,7 @@ type foreignError struct {
 }
 
 func (e *foreignError) Error() string {
-	return fmt.Sprintf("it is of %s (%s), and tandem's guests are riscv64 and amd64: import a variant of the image for one of these, or install that and copy the data", e.machine, e.why)
+	return fmt.Sprintf("it is for %s (%s), and tandem runs only riscv64 and amd64 guests: import a variant of the image for one of these, or install a new guest and copy the data", e.machine, e.why)
 }
 
 // asForeign is the error of that kind in another, or nil.
@@ -33,19 +33,19 @@ func asForeign(err error) error {
 
 const (
 	riscv = "a riscv64 machine"
-	amd64 = "an amd64 PC"
+	amd64 = "an amd64 machine"
 	arm64 = "an arm64 machine"
 )
 
 // machines are those of ELF's e_machine.
-var machines = map[uint16]string{3: "an i386 PC", 62: amd64, 40: "a 32-bit ARM machine", 183: arm64, 21: "a POWER machine", 22: "an IBM mainframe", 243: riscv, 258: "a LoongArch machine"}
+var machines = map[uint16]string{3: "an i386 machine", 62: amd64, 40: "a 32-bit ARM machine", 183: arm64, 21: "a POWER machine", 22: "an IBM mainframe", 243: riscv, 258: "a LoongArch machine"}
 
 // programs are files that every system has, under one of these names.
 var programs = []string{"/sbin/init", "/bin/sh", "/bin/busybox", "/usr/lib/systemd/systemd", "/bin/cat"}
 
 // loaders are what firmware starts, as a FAT folder names it (UEFI 2.10, 3.5.1.1).
 var loaders = []struct{ name, machine string }{
-	{"BOOTRI~1EFI", riscv}, {"BOOTX64 EFI", amd64}, {"BOOTIA32EFI", "an i386 PC"}, {"BOOTAA64EFI", arm64}, {"BOOTLO~1EFI", "a LoongArch machine"},
+	{"BOOTRI~1EFI", riscv}, {"BOOTX64 EFI", amd64}, {"BOOTIA32EFI", "an i386 machine"}, {"BOOTAA64EFI", arm64}, {"BOOTLO~1EFI", "a LoongArch machine"},
 }
 
 const (
@@ -87,7 +87,7 @@ func foreign(d disk) error {
 	}
 	for _, p := range parts {
 		if p.Type == biosBoot {
-			return &foreignError{amd64, fmt.Sprintf("partition %d is for its BIOS", p.Number)}
+			return &foreignError{amd64, fmt.Sprintf("partition %d is a BIOS boot partition", p.Number)}
 		}
 	}
 	return nil

@@ -194,9 +194,9 @@ func (o *Options) valid() error {
 	case o.Dir == "":
 		return errors.New("no directory given for the image")
 	case !suiteName.MatchString(o.Suite):
-		return fmt.Errorf("suite %q is not a name", o.Suite)
+		return fmt.Errorf("suite %q is not a valid name", o.Suite)
 	case !hostName.MatchString(o.Hostname):
-		return fmt.Errorf("host name %q: use letters, digits and hyphens, at most 64", o.Hostname)
+		return fmt.Errorf("host name %q: use at most 64 letters, digits and hyphens", o.Hostname)
 	case o.Size < ext4.MinSize || o.Size > ext4.MaxSize:
 		return fmt.Errorf("disk size %s: choose one from %s to %s", Bytes(o.Size), Bytes(ext4.MinSize), Bytes(ext4.MaxSize))
 	}
@@ -283,7 +283,7 @@ func usableDir(dir string) error {
 
 // badDir is an error at the image's folder, which err names.
 func badDir(err error) error {
-	return fmt.Errorf("image folder: %w: name one that can be made and written", err)
+	return fmt.Errorf("image directory: %w: choose one that can be created and written", err)
 }
 
 // builder is one build between its steps.
@@ -415,7 +415,7 @@ func (b *builder) writeDisk(ctx context.Context, name string) (busybox []byte, e
 // full says of a disk that was too small what to do.
 func full(err error, size int64) error {
 	if errors.Is(err, ext4.ErrNoSpace) {
-		return fmt.Errorf("%s are too little for what the image has: give its disk more with --size", Bytes(size))
+		return fmt.Errorf("%s is too small for the image's files: give a larger --size", Bytes(size))
 	}
 	return err
 }
@@ -548,7 +548,7 @@ func Open(dir string) (*Image, error) {
 	}
 	i.Disk = filepath.Join(dir, diskName)
 	if st, err := os.Stat(i.Disk); err != nil || !st.Mode().IsRegular() {
-		return nil, fmt.Errorf("image %s has no disk (%v): make it again", dir, err)
+		return nil, fmt.Errorf("image %s has no disk (%v): create the image again", dir, err)
 	}
 	return i, nil
 }
@@ -568,15 +568,15 @@ func OpenBoot(dir string) (*Image, error) {
 			continue
 		}
 		if raw, err := hex.DecodeString(want); err != nil || len(raw) != 32 {
-			return nil, fmt.Errorf("image %s: %s gives no SHA256 of its %s: make it again", dir, manifestName, name)
+			return nil, fmt.Errorf("image %s: %s gives no SHA256 of its %s: create the image again", dir, manifestName, name)
 		}
 		*path = filepath.Join(dir, name)
 		if err := check("the "+name+" of image "+dir, *path, digest{sha256: want}); err != nil {
 			var changed *ChangedError
 			if errors.As(err, &changed) {
-				changed.Remedy = "make the image again"
+				changed.Remedy = "create the image again"
 			} else {
-				err = fmt.Errorf("image %s: its %s: %w: run it as the user who made it, or make it again", dir, name, why(err))
+				err = fmt.Errorf("image %s: its %s: %w: run tandem as the user who created the image, or create it again", dir, name, why(err))
 			}
 			return nil, err
 		}

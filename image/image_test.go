@@ -427,13 +427,13 @@ func TestBuildTwice(t *testing.T) {
 func TestRelease(t *testing.T) {
 	a := newArchive(t, standard())
 	a.publish(standard(), "1.0", newKey(t))
-	a.wantError("signature is not good", "--keyring")
+	a.wantError("signature is not valid", "--keyring")
 	a.publish(standard(), "1.0", a.key)
 	good := a.files["dists/trixie/InRelease"]
 	for what, bad := range map[string][]byte{
-		"signature is not good":  bytes.Replace(good, []byte("13.9"), []byte("13.8"), 1),
-		"not one signed message": append(bytes.Clone(good), "Extra: 1\n"...),
-		"not one signed":         []byte("<html>"),
+		"signature is not valid":  bytes.Replace(good, []byte("13.9"), []byte("13.8"), 1),
+		"not a single signed message": append(bytes.Clone(good), "Extra: 1\n"...),
+		"not a single signed":         []byte("<html>"),
 	} {
 		a.files["dists/trixie/InRelease"] = bad
 		a.wantError(what, "--mirror")
@@ -669,7 +669,7 @@ func TestDir(t *testing.T) {
 	if err := os.WriteFile(i.Kernel, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(i.Dir); err == nil || !strings.Contains(err.Error(), "make the image again") {
+	if _, err := Open(i.Dir); err == nil || !strings.Contains(err.Error(), "create the image again") {
 		t.Errorf("changed kernel: %v", err)
 	}
 	if _, err := Open(t.TempDir()); err == nil || !strings.Contains(err.Error(), "is not an image") {

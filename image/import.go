@@ -73,7 +73,7 @@ func Import(ctx context.Context, o ImportOptions) (*Image, error) {
 	}
 	defer done()
 	if o.Size != 0 && (o.Size < d.Size() || o.Size%512 != 0) || o.Size > qcow2.MaxSize {
-		return nil, fmt.Errorf("disk size %s: the disk has %s; choose more, in whole sectors of 512 bytes", Bytes(o.Size), Bytes(d.Size()))
+		return nil, fmt.Errorf("disk size %s: the disk already has %s; choose a larger size that is a multiple of 512 bytes", Bytes(o.Size), Bytes(d.Size()))
 	}
 	m := &Manifest{Kind: KindImport, Source: filepath.Base(o.File), DiskSize: max(o.Size, d.Size())}
 	return o.Archive.replace(m, func(tmp string) error {
@@ -96,7 +96,7 @@ func openDisk(f *os.File) (disk, error) {
 		return nil, err
 	}
 	if st.IsDir() {
-		return nil, errors.New("this is a folder: give a raw disk or qcow2 file")
+		return nil, errors.New("this is a directory: give a raw disk or qcow2 file")
 	}
 	size, err := f.Seek(0, io.SeekEnd) // also of block devices
 	if err != nil {
@@ -110,7 +110,7 @@ func openDisk(f *os.File) (disk, error) {
 	head = head[:n]
 	switch format := unpack.Detect(head); format {
 	case unpack.Gzip, unpack.XZ, unpack.Zstd, unpack.Bzip2, unpack.LZ4:
-		return nil, fmt.Errorf("it is packed with %s: unpack it first, with %s", format, format.Command())
+		return nil, fmt.Errorf("it is compressed with %s: unpack it first, with %s", format, format.Command())
 	case unpack.Zip, unpack.SevenZip, unpack.RAR:
 		return nil, fmt.Errorf("it is a %s archive: unpack it first, with %s", format, format.Command())
 	default: // no disk is distributed in the other formats
@@ -128,7 +128,7 @@ func openDisk(f *os.File) (disk, error) {
 	case bytes.HasPrefix(head, []byte(qcow2.Magic)):
 		return qcow2.Open(f, size)
 	case size == 0 || size%512 != 0 || size > qcow2.MaxSize:
-		return nil, fmt.Errorf("it has %d bytes, which is no disk (whole sectors of 512, at most %s): give a raw disk or qcow2 file", size, Bytes(qcow2.MaxSize))
+		return nil, fmt.Errorf("its size of %d bytes is not valid for a disk (a multiple of 512, at most %s): give a raw disk or qcow2 file", size, Bytes(qcow2.MaxSize))
 	}
 	return io.NewSectionReader(f, 0, size), nil
 }
@@ -168,7 +168,7 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p Progress) 
 				continue
 			}
 			if _, err := f.WriteAt(piece, at+int64(i)); err != nil {
-				return fmt.Errorf("%w: free some space, or name another folder", err)
+				return fmt.Errorf("%w: free some space, or choose another directory", err)
 			}
 		}
 		t.Add(int64(len(part)))
@@ -197,7 +197,7 @@ func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, m *M
 		m.Source += ", by U-Boot"
 		return o.firmware(ctx, tmp)
 	case how != BootAuto && how != BootKernel:
-		return fmt.Errorf("no way to boot is called %q: choose %s, %s or %s", how, BootAuto, BootKernel, BootUEFI)
+		return fmt.Errorf("unknown boot method %q: choose %s, %s or %s", how, BootAuto, BootKernel, BootUEFI)
 	case err != nil:
 		return err
 	}
@@ -238,7 +238,7 @@ func orNewest(disk io.ReaderAt, size int64, e *boot.Entry, err error) (*boot.Ent
 	}
 	f, none := inspect(io.NewSectionReader(disk, 0, size), AMD64)
 	if errors.Is(none, errNoKernel) {
-		return nil, fmt.Errorf("%w, and no kernel was found in /boot: run it with one of your own (tandem run --kernel)", err)
+		return nil, fmt.Errorf("%w, and no kernel was found in /boot: run it with your own kernel (tandem run --kernel)", err)
 	}
 	if none != nil {
 		return nil, none
@@ -263,9 +263,9 @@ func ofPC(d disk, foreign error, how Boot) (*boot.Entry, error) {
 	case !errors.As(foreign, &other) || other.machine != amd64:
 		return nil, nil
 	case how == BootUEFI:
-		return nil, fmt.Errorf("it is of %s (%s), and --boot uefi brings RISC-V firmware: leave it out, and what the disk's own boot loader chooses is started", other.machine, other.why)
+		return nil, fmt.Errorf("it is for %s (%s), and --boot uefi is only for RISC-V: omit it, and tandem boots what the disk's own boot loader would choose", other.machine, other.why)
 	}
-	return nil, fmt.Errorf("it is of %s (%s), and what it starts was not found: %w", other.machine, other.why, err)
+	return nil, fmt.Errorf("it is for %s (%s), but nothing bootable was found on it: %w", other.machine, other.why, err)
 }
 
 // fromLoader takes over what a boot loader chose.
@@ -275,7 +275,7 @@ func (o *ImportOptions) fromLoader(tmp string, e *boot.Entry, m *Manifest) error
 	}
 	o.Archive.Arch = AMD64
 	for _, l := range fit(e, o.Mend) {
-		o.Archive.Progress.Note("it may not run here as it is: " + l.String())
+		o.Archive.Progress.Note("the guest may not run under tandem as it is: " + l.String())
 	}
 	m.Mended = o.Mend
 	m.Loader, m.KernelVersion = e.From, bzImageVersion(e.Kernel)

@@ -76,11 +76,11 @@ func inspect(d disk, arch Arch) (*found, error) {
 	}
 	switch {
 	case len(problems) > 0 && arch == AMD64:
-		return nil, fmt.Errorf("no kernel in it can be started (%w): run it with one of your own (tandem run --kernel)", problems[0])
+		return nil, fmt.Errorf("none of its kernels can be booted (%w): run it with your own kernel (tandem run --kernel)", problems[0])
 	case len(problems) > 0:
-		return nil, fmt.Errorf("no kernel in it can be started (%w): import the riscv64 variant of the image, or boot it by --boot uefi", problems[0])
+		return nil, fmt.Errorf("none of its kernels can be booted (%w): import the riscv64 variant of the image, or use --boot uefi", problems[0])
 	}
-	return nil, fmt.Errorf("%w in it (%s): boot it by --boot uefi, or run it with a kernel of your own (tandem run --kernel)", errNoKernel, seen)
+	return nil, fmt.Errorf("%w in it (%s): use --boot uefi, or run it with your own kernel (tandem run --kernel)", errNoKernel, seen)
 }
 
 var errNoKernel = errors.New("no kernel was found")
@@ -130,7 +130,7 @@ func formatOf(r io.ReaderAt) (name string, system bool) {
 			return f.name, f.system
 		}
 	}
-	return "no ext4", false
+	return "not ext4", false
 }
 
 // root is the volume with the system, or the largest hope.

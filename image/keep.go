@@ -22,7 +22,7 @@ type WrittenError struct {
 }
 
 func (e *WrittenError) Error() string {
-	return fmt.Sprintf("image %s: its disk was written to, the last time on %s: choose another name, or --replace, which loses all that is on it",
+	return fmt.Sprintf("image %s: its disk was modified, most recently on %s: choose another name, or use --replace, which discards everything on the disk",
 		e.Dir, e.Last.Local().Format("2006-01-02 15:04"))
 }
 

@@ -42,7 +42,7 @@ func (b *builder) kernelPackage() (*deb.Package, error) {
 	x, meta := b.archive.index, cmp.Or(b.opt.Kernel, b.traits().kernel)
 	p := x.Package(meta)
 	if p == nil && b.opt.Kernel != "" {
-		return nil, fmt.Errorf("kernel package %s is not in the archive for %s: check its name, for instance %s", meta, b.opt.Arch, b.traits().kernel)
+		return nil, fmt.Errorf("kernel package %s is not in the archive for %s: check its name, for example %s", meta, b.opt.Arch, b.traits().kernel)
 	}
 	if p == nil {
 		return nil, fmt.Errorf("package %s is not in the archive: name another mirror with --mirror", meta)

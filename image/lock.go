@@ -30,7 +30,7 @@ func lock(ctx context.Context, dir string, progress Progress) (unlock func() err
 			return f.Close, nil
 		}
 		if !said {
-			progress.Note("another build uses the cache; waiting for it")
+			progress.Note("another build is using the cache; waiting for it")
 		}
 		select {
 		case <-ctx.Done():

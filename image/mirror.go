@@ -35,7 +35,7 @@ func mirror(given, env, root string) (string, error) {
 		}
 		u := webURI(m.uri)
 		if u == "" {
-			return "", fmt.Errorf("%s %q is not a http or https URL", m.from, m.uri)
+			return "", fmt.Errorf("%s %q is not an http or https URL", m.from, m.uri)
 		}
 		return u, nil
 	}

@@ -58,7 +58,7 @@ func Pull(ctx context.Context, o PullOptions) (*Image, error) {
 		return nil, err
 	}
 	if i := slices.IndexFunc(o.Env, func(e string) bool { return strings.IndexByte(e, '=') < 1 }); i >= 0 {
-		return nil, fmt.Errorf("environment %q: want NAME=VALUE", o.Env[i])
+		return nil, fmt.Errorf("environment %q: expected NAME=VALUE", o.Env[i])
 	}
 	source, err := o.open(ctx)
 	if err != nil {
@@ -66,7 +66,7 @@ func Pull(ctx context.Context, o PullOptions) (*Image, error) {
 	}
 	a, unlock, err := o.Archive.openArchive(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("the kernel for it: %w", err)
+		return nil, fmt.Errorf("the guest's kernel: %w", err)
 	}
 	defer unlock()
 	b := &builder{opt: &o.Archive, archive: a}
@@ -119,7 +119,7 @@ func openReference(ctx context.Context, arch Arch, ref string, insecure bool) (v
 	}
 	r, err := name.ParseReference(strings.TrimPrefix(ref, "docker://"), options...)
 	if err != nil {
-		return nil, fmt.Errorf("%w: want docker://NAME[:TAG] or oci:FOLDER[:TAG]", err)
+		return nil, fmt.Errorf("%w: expected docker://NAME[:TAG] or oci:DIR[:TAG]", err)
 	}
 	transport := remote.DefaultTransport
 	if !insecure {
@@ -141,11 +141,11 @@ func registryError(arch Arch, r name.Reference, err error) error {
 	case strings.Contains(err.Error(), "no child with platform"):
 		return noVariant(arch)
 	case errors.As(err, &refused) && refused.StatusCode == http.StatusNotFound:
-		return fmt.Errorf("registry %s has no %s: see its name and tag", registry, strings.TrimPrefix(r.Name(), registry+"/"))
+		return fmt.Errorf("registry %s has no %s: check the name and the tag", registry, strings.TrimPrefix(r.Name(), registry+"/"))
 	case errors.As(err, &refused) && (refused.StatusCode == http.StatusUnauthorized || refused.StatusCode == http.StatusForbidden):
-		return fmt.Errorf("registry %s lets nobody in without a password, or there is no such image: log in with docker or podman, whose passwords tandem uses", registry)
+		return fmt.Errorf("registry %s requires a login, or the image does not exist: log in with docker or podman, whose credentials tandem uses", registry)
 	}
-	return fmt.Errorf("%w: see that registry %s can be reached, with --insecure if it speaks HTTP only", err, registry)
+	return fmt.Errorf("%w: check that registry %s can be reached, and add --insecure if it supports only HTTP", err, registry)
 }
 
 // noVariant says that an image is for other processors only, as far as that is known.
@@ -164,7 +164,7 @@ func checkArch(arch Arch, img v1.Image) error {
 		return err
 	}
 	if m.Config.Size > maxConfig {
-		return fmt.Errorf("its configuration has %s, at most %s are read", Bytes(m.Config.Size), Bytes(maxConfig))
+		return fmt.Errorf("its configuration is %s, and the limit is %s", Bytes(m.Config.Size), Bytes(maxConfig))
 	}
 	raw, err := img.RawConfigFile()
 	if err := unchanged("configuration", raw, err, m.Config.Digest); err != nil {
@@ -194,7 +194,7 @@ func openLayout(arch Arch, ref string) (v1.Image, error) {
 	}
 	index, err := layout.ImageIndexFromPath(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s is no OCI layout (%w): give a folder with index.json, for instance of skopeo copy or podman push oci:", dir, why(err))
+		return nil, fmt.Errorf("%s is not an OCI layout (%w): give a directory with index.json, such as one written by skopeo copy or podman push oci:", dir, why(err))
 	}
 	img, err := choose(arch, index, tag, 4)
 	if err != nil {
@@ -209,7 +209,7 @@ func unchanged(what string, raw []byte, err error, want v1.Hash) error {
 		return fmt.Errorf("its %s: %w", what, err)
 	}
 	if got := sha256.Sum256(raw); want.Algorithm != "sha256" || hex.EncodeToString(got[:]) != want.Hex {
-		return fmt.Errorf("its %s has changed: expected %s, found sha256:%x: fetch or copy it again", what, want, got)
+		return fmt.Errorf("the checksum of its %s is wrong: expected %s, found sha256:%x: fetch or copy it again", what, want, got)
 	}
 	return nil
 }

@@ -176,9 +176,9 @@ func TestPullRegistry(t *testing.T) {
 		host + "/team/web:2": "has no team/web:2",
 		host + "/team/x86:1": "linux/amd64: pull it with --arch amd64, or choose an image for linux/riscv64",
 		"docker://" + strings.TrimPrefix(server2.URL, "http://") + "/x": "can be reached",
-		"docker://UPPER/x": "want docker://NAME[:TAG] or oci:FOLDER[:TAG]",
-		"oci:/none":        "no OCI layout",
-		"oci:/none:tag":    "/none is no OCI layout",
+		"docker://UPPER/x": "expected docker://NAME[:TAG] or oci:DIR[:TAG]",
+		"oci:/none":        "not an OCI layout",
+		"oci:/none:tag":    "/none is not an OCI layout",
 	} {
 		if _, err := a.pull(PullOptions{Reference: ref, Archive: riscv64}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", ref, err, want)
@@ -202,7 +202,7 @@ func TestPullRefusals(t *testing.T) {
 		if err := os.WriteFile(blob, bad, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := a.pull(PullOptions{Reference: "oci:" + changed}); err == nil || !strings.Contains(err.Error(), "has changed: expected sha256:") {
+		if _, err := a.pull(PullOptions{Reference: "oci:" + changed}); err == nil || !strings.Contains(err.Error(), "is wrong: expected sha256:") {
 			t.Errorf("changed %.20q: %v", good, err)
 		}
 		if err := os.WriteFile(blob, good, 0o644); err != nil {
@@ -218,14 +218,14 @@ func TestPullRefusals(t *testing.T) {
 		o    PullOptions
 		want string
 	}{
-		{"climbs", PullOptions{Reference: one(run, file("../x", ""))}, `a file "../x"`},
+		{"climbs", PullOptions{Reference: one(run, file("../x", ""))}, `its file "../x"`},
 		{"link climbs", PullOptions{Reference: one(run, tar.Header{Name: "l", Typeflag: tar.TypeLink, Linkname: "../../etc/shadow"})}, `a link to "../../etc/shadow"`},
 		{"link to nothing", PullOptions{Reference: one(run, tar.Header{Name: "l", Typeflag: tar.TypeLink, Linkname: "none"})}, "no such file"},
 		{"full", PullOptions{Reference: one(run, file("big", strings.Repeat("x", 33<<20))), Size: 32 << 20}, "--size"},
-		{"big configuration", PullOptions{Reference: one(v1.Config{Cmd: []string{strings.Repeat("x", maxConfig)}})}, "configuration has"},
+		{"big configuration", PullOptions{Reference: one(v1.Config{Cmd: []string{strings.Repeat("x", maxConfig)}})}, "configuration is"},
 		{"no program", PullOptions{Reference: one(v1.Config{})}, "give one after --"},
 		{"program missing", PullOptions{Reference: one(v1.Config{Cmd: []string{"none"}})}, "none is not in its PATH"},
-		{"path missing", PullOptions{Reference: one(run), Command: nil, Env: []string{"PATH"}}, "want NAME=VALUE"},
+		{"path missing", PullOptions{Reference: one(run), Command: nil, Env: []string{"PATH"}}, "expected NAME=VALUE"},
 		{"user missing", PullOptions{Reference: one(v1.Config{Cmd: []string{"/bin/sh"}, User: "bob"})}, "user bob"},
 		{"group missing", PullOptions{Reference: one(v1.Config{Cmd: []string{"/bin/sh"}, User: "5:crew"})}, "group crew"},
 		{"two tags", PullOptions{Reference: "oci:" + writeLayout(t, map[string]v1.Image{"a": container(t, RISCV64, run), "b": container(t, RISCV64, shell)})}, "add a tag, one of"},
@@ -283,7 +283,7 @@ func TestContainerConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"not carried over: its health check, check\n", "not carried over: the capabilities of 1 files, for instance /bin/ping"} {
+	for _, want := range []string{"not carried over: its health check, check\n", "not carried over: the file capabilities of 1 files, such as /bin/ping"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is missing from %q", want, said)
 		}

@@ -40,7 +40,7 @@ func Prune(ctx context.Context, s Store, cache string, all, dryRun bool, p Progr
 		used, _ := folderUse(file)
 		if !dryRun {
 			if err := os.RemoveAll(file); err != nil {
-				return out, fmt.Errorf("%s: %w: do it as the user who made it", file, why(err))
+				return out, fmt.Errorf("%s: %w: run the command as the file's owner", file, why(err))
 			}
 		}
 		out.Files, out.Bytes = append(out.Files, file), out.Bytes+used

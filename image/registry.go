@@ -10,7 +10,7 @@ import (
 )
 
 // errPlain is why a registry of another host is not asked by HTTP.
-var errPlain = errors.New("HTTP would show passwords to others on the way")
+var errPlain = errors.New("plain HTTP would expose passwords on the network")
 
 // guarded lets HTTP go to registries of this host only. The library tries it by itself
 // with all private addresses, and sends passwords there.

@@ -38,7 +38,7 @@ func (s *Seed) disk() ([]byte, error) {
 		return nil, nil
 	}
 	if s.Hostname != "" && !hostName.MatchString(s.Hostname) {
-		return nil, fmt.Errorf("host name %q: use letters, digits and hyphens, at most 64", s.Hostname)
+		return nil, fmt.Errorf("host name %q: use at most 64 letters, digits and hyphens", s.Hostname)
 	}
 	meta := map[string]any{}
 	if s.Hostname != "" {
@@ -62,7 +62,7 @@ func (s *Seed) disk() ([]byte, error) {
 	case len(user) > maxUserData:
 		return nil, fmt.Errorf("user data of %s: give at most %s", Bytes(int64(len(user))), Bytes(maxUserData))
 	case !startsWith(user, userDataForms):
-		return nil, errors.New("user data begins with nothing that cloud-init knows: its first line must be for instance #cloud-config or #!/bin/sh")
+		return nil, errors.New("cloud-init does not recognize this user data: its first line must be, for example, #cloud-config or #!/bin/sh")
 	}
 	// cloud-init acts once for each instance: other data is another instance.
 	h := sha256.New()

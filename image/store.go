@@ -36,7 +36,7 @@ func DefaultStore() (Store, error) {
 	if !filepath.IsAbs(data) { // the specification: relative ones are ignored
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return Store{}, fmt.Errorf("no folder for images: %w; set %s", err, StoreVar)
+			return Store{}, fmt.Errorf("no directory for images: %w; set %s", err, StoreVar)
 		}
 		data = filepath.Join(home, ".local", "share")
 	}
@@ -61,7 +61,7 @@ func (s Store) Folder(arg string) (string, error) {
 		return arg, nil
 	}
 	if !imageName.MatchString(arg) {
-		return "", fmt.Errorf("image name %q: use letters, digits, dots and hyphens, at most 63, or give a path with a slash", arg)
+		return "", fmt.Errorf("image name %q: use at most 63 letters, digits, dots and hyphens, or give a path with a slash", arg)
 	}
 	return filepath.Join(s.Dir, arg), nil
 }
@@ -96,7 +96,7 @@ func (s Store) has(name string) error {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(name, manifestName)); err == nil {
-		return fmt.Errorf("no image is called %s, but there is a folder: write ./%s", name, name)
+		return fmt.Errorf("no image is called %s, but there is a directory with that name: write ./%s", name, name)
 	}
 	names := s.Names()
 	if len(names) == 0 {
@@ -135,7 +135,7 @@ type Entry struct {
 // List looks at all images, without reading their disks.
 func (s Store) List() ([]Entry, error) {
 	if _, err := os.ReadDir(s.Dir); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("image store: %w: set %s to a folder that can be read", err, StoreVar)
+		return nil, fmt.Errorf("image store: %w: set %s to a readable directory", err, StoreVar)
 	}
 	list := []Entry{}
 	for _, name := range s.Names() {
@@ -198,7 +198,7 @@ func (s Store) Delete(arg string, hold Hold) (int64, error) {
 	// A folder on its way out has no image's name, also if we are interrupted.
 	gone := filepath.Join(filepath.Dir(dir), leftover+"delete-"+filepath.Base(dir))
 	if err := os.Rename(dir, gone); err != nil {
-		return 0, fmt.Errorf("image %s: %w: do it as the user who made the image", arg, why(err))
+		return 0, fmt.Errorf("image %s: %w: run the command as the user who created the image", arg, why(err))
 	}
 	return used, os.RemoveAll(gone)
 }
@@ -270,10 +270,10 @@ func readManifest(dir string) (m Manifest, err error) {
 		return m, err
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
-		return m, fmt.Errorf("image %s: %s: %w: make it again", dir, manifestName, err)
+		return m, fmt.Errorf("image %s: %s: %w: create the image again", dir, manifestName, err)
 	}
 	if m.Format != manifestFormat {
-		return m, fmt.Errorf("image %s has format %d, this program reads %d: make it again", dir, m.Format, manifestFormat)
+		return m, fmt.Errorf("image %s has format %d, and this tandem reads format %d: create the image again", dir, m.Format, manifestFormat)
 	}
 	m.Kind = cmp.Or(m.Kind, KindDebian)
 	return m, nil

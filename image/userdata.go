@@ -39,7 +39,7 @@ func CleanUserData(file []byte) (data []byte, notes []string, err error) {
 		notes = append(notes, "line endings converted from CRLF to LF")
 	} else if at := bytes.Index(text, []byte("\r\n")); at >= 0 && bytes.HasPrefix(text, []byte("#!")) && utf8.Valid(text) {
 		line, _ := textfile.Position(text, at)
-		notes = append(notes, fmt.Sprintf("line %d ends with CRLF, and a shell takes the CR for part of the command", line))
+		notes = append(notes, fmt.Sprintf("line %d ends with CRLF, and a shell treats the CR as part of the command", line))
 	}
 	data = bytes.TrimLeft(text, " \t\n")
 	if len(data) < len(text) {
@@ -48,9 +48,9 @@ func CleanUserData(file []byte) (data []byte, notes []string, err error) {
 	first, _, _ := bytes.Cut(data, []byte("\n"))
 	switch {
 	case len(data) == 0:
-		return nil, nil, errors.New("it is blank: its first line must be for instance #cloud-config or #!/bin/sh")
+		return nil, nil, errors.New("it is blank: its first line must be, for example, #cloud-config or #!/bin/sh")
 	case !startsWith(data, userDataForms):
-		return nil, nil, fmt.Errorf("it begins with %.40q, which cloud-init does not know: its first line must be for instance #cloud-config or #!/bin/sh", first)
+		return nil, nil, fmt.Errorf("it begins with %.40q, which cloud-init does not recognize: its first line must be, for example, #cloud-config or #!/bin/sh", first)
 	case string(bytes.TrimSpace(first)) == "#cloud-config":
 		if err := checkCloudConfig(text); err != nil {
 			return nil, nil, err
@@ -78,7 +78,7 @@ func checkCloudConfig(text []byte) error {
 		r, n := utf8.DecodeRune(text[at:])
 		if r == utf8.RuneError && n == 1 {
 			line, _ := textfile.Position(text, at)
-			return fmt.Errorf("line %d is not UTF-8: save the file in that encoding", line)
+			return fmt.Errorf("line %d is not UTF-8: save the file as UTF-8", line)
 		}
 		at += n
 	}
@@ -91,7 +91,7 @@ func checkCloudConfig(text []byte) error {
 		return fmt.Errorf("%s: correct the YAML, or cloud-init ignores all of it", strings.TrimPrefix(err.Error(), "yaml: "))
 	}
 	if len(doc.Content) > 0 && doc.Content[0].Kind != yaml.MappingNode && doc.Content[0].Tag != "!!null" {
-		return fmt.Errorf("line %d: #cloud-config must be followed by keys and values, for instance \"packages: [nginx]\"", doc.Content[0].Line)
+		return fmt.Errorf("line %d: #cloud-config must be followed by keys and values, for example \"packages: [nginx]\"", doc.Content[0].Line)
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ const (
 const MaxSaved = 16 << 10
 
 // ErrPart is wrapped by the errors of parts that no Source makes.
-var ErrPart = errors.New("invalid part of a clone")
+var ErrPart = errors.New("invalid live migration data")
 
 // Source makes the parts of a machine.
 type Source struct {
@@ -304,7 +304,7 @@ func (t *Target) Part(part []byte) (*machine.Machine, error) {
 func (t *Target) part(part []byte) (*machine.Machine, error) {
 	switch {
 	case t.ended:
-		return nil, fmt.Errorf("%w: the clone has ended", ErrPart)
+		return nil, fmt.Errorf("%w: the transfer has already ended", ErrPart)
 	case len(part) == 0:
 		return nil, fmt.Errorf("%w: it is empty", ErrPart)
 	}
@@ -325,7 +325,7 @@ func (t *Target) part(part []byte) (*machine.Machine, error) {
 	case kind == partState && t.m != nil:
 		return t.takeState(body)
 	}
-	return nil, fmt.Errorf("%w: kind %d out of turn", ErrPart, part[0])
+	return nil, fmt.Errorf("%w: unexpected part of kind %d", ErrPart, part[0])
 }
 
 func (t *Target) takeConfig(body []byte) error {
@@ -357,7 +357,7 @@ func (t *Target) takeConfig(body []byte) error {
 
 func (t *Target) takeBoot(body []byte) error {
 	if len(body) < 4 || binary.LittleEndian.Uint32(body) >= core.MaxSegments {
-		return fmt.Errorf("%w: a piece of no boot segment", ErrPart)
+		return fmt.Errorf("%w: data outside any boot segment", ErrPart)
 	}
 	i := int(binary.LittleEndian.Uint32(body))
 	for len(t.boot) <= i {
@@ -392,7 +392,7 @@ func (t *Target) takePages(body []byte) error {
 		}
 	}
 	if len(body) > 0 {
-		return fmt.Errorf("%w: a page is cut short", ErrPart)
+		return fmt.Errorf("%w: a page is truncated", ErrPart)
 	}
 	return nil
 }
@@ -406,7 +406,7 @@ func (t *Target) takeState(body []byte) (*machine.Machine, error) {
 		return nil, err
 	}
 	if r.Len() > 0 {
-		return nil, fmt.Errorf("%w: %d bytes behind the state", ErrPart, r.Len())
+		return nil, fmt.Errorf("%w: %d extra bytes after the state", ErrPart, r.Len())
 	}
 	return t.m, nil
 }

@@ -110,7 +110,7 @@ func TestDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.holds("web", "image")
-	d.refused(d.Resize(ctx, "web", ResizeRequest{Bytes: 1 << 20}), "smaller")
+	d.refused(d.Resize(ctx, "web", ResizeRequest{Bytes: 1 << 20}), "cannot shrink")
 	if err := d.Resize(ctx, "web", ResizeRequest{Bytes: 3 << 20}); err != nil {
 		t.Errorf("a disk of a VM that is off: %v", err)
 	}

@@ -104,7 +104,7 @@ func TestEncodingBytes(t *testing.T) {
 func TestReadRefuses(t *testing.T) {
 	for _, tt := range []struct{ hex, want string }{
 		{"", "0 are left"},
-		{"86", "cut short"},
+		{"86", "truncated"},
 		{"86800002", "shortest form"},
 		{"8664ffffffffffffffffffff01", "64 bits"},
 		{"86ffffffffffffffffff0100", "overflows"},

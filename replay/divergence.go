@@ -33,7 +33,7 @@ const (
 
 func (d *Divergence) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "replay diverged at entry %d, step %d, in %s: the log has %s, this machine %s; discard this copy and make a new one",
+	fmt.Fprintf(&b, "replay diverged at entry %d, step %d, in %s: the log has %s, this machine %s; discard this copy and create a new one",
 		d.Seq, d.Step, d.Place, d.Want, d.Got)
 	if len(d.Recent) > 0 {
 		b.WriteString("; entries before:")

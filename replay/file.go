@@ -37,7 +37,7 @@ func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 // the error of the io.Reader.
 var (
 	ErrNotRecording = errors.New("not a tandem recording")
-	ErrVersion      = errors.New("recording of another version")
+	ErrVersion      = errors.New("recording has another format version")
 	ErrDamaged      = errors.New("recording is damaged")
 	ErrTruncated    = errors.New("recording is truncated")
 )
@@ -235,7 +235,7 @@ func (r *Reader) readPrefix() error {
 		return err
 	}
 	if binary.LittleEndian.Uint32(b[12:]) != checksum(b[:12]) {
-		return fmt.Errorf("%w: the checksum of its prefix differs", ErrDamaged)
+		return fmt.Errorf("%w: the checksum of its prefix is wrong", ErrDamaged)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != Version {
 		return fmt.Errorf("%w: the file has log version %d, this tandem reads version %d; replay it with the tandem "+
@@ -278,7 +278,7 @@ func (r *Reader) checkDone(body []byte) error {
 	if len(body) != 16 ||
 		binary.LittleEndian.Uint64(body) != uint64(r.last.Seq) ||
 		binary.LittleEndian.Uint64(body[8:]) != uint64(r.last.Step) {
-		return fmt.Errorf("%w: its end does not fit its last entry", ErrDamaged)
+		return fmt.Errorf("%w: its end record does not match its last entry", ErrDamaged)
 	}
 	r.record = r.offset
 	b, err := r.read(1)
@@ -299,7 +299,7 @@ func (r *Reader) readRecord() (tag string, body []byte, err error) {
 		return "", nil, err
 	}
 	if binary.LittleEndian.Uint32(head[12:]) != checksum(head[:12]) {
-		return "", nil, fmt.Errorf("%w: the checksum of a record's head differs", ErrDamaged)
+		return "", nil, fmt.Errorf("%w: the checksum of a record's header is wrong", ErrDamaged)
 	}
 	size := binary.LittleEndian.Uint32(head[4:])
 	if size > maxBatch {
@@ -309,7 +309,7 @@ func (r *Reader) readRecord() (tag string, body []byte, err error) {
 		return "", nil, err
 	}
 	if binary.LittleEndian.Uint32(head[8:]) != checksum(body) {
-		return "", nil, fmt.Errorf("%w: the checksum of a record differs", ErrDamaged)
+		return "", nil, fmt.Errorf("%w: the checksum of a record is wrong", ErrDamaged)
 	}
 	return string(head[:4]), body, nil
 }
@@ -324,7 +324,7 @@ func (r *Reader) read(n int) ([]byte, error) {
 		got, err := io.ReadFull(r.r, out[have:])
 		r.offset += int64(got)
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
-			return out[:have+got], fmt.Errorf("%w: its writer did not end it, or the copy is not whole", ErrTruncated)
+			return out[:have+got], fmt.Errorf("%w: the recording was interrupted, or the file was copied incompletely", ErrTruncated)
 		}
 		if err != nil {
 			return out[:have+got], fmt.Errorf("read recording: %w", err)

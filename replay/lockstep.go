@@ -43,7 +43,7 @@ func (l *Lockstep) Run(limit event.Step) (stop event.Stop) {
 		}
 		stop = l.Machine.Run(to)
 		if other := l.Oracle.Run(to); other != stop || l.Oracle.Step() != l.Step() {
-			l.differ(from, fmt.Sprintf("it stopped at step %d for %v, its oracle at step %d for %v", l.Step(), stop, l.Oracle.Step(), other))
+			l.differ(from, fmt.Sprintf("it stopped at step %d for %v, the reference engine at step %d for %v", l.Step(), stop, l.Oracle.Step(), other))
 		} else if l.Machine.HashState() != l.Oracle.HashState() {
 			l.differ(from, "registers or devices differ")
 		}
@@ -60,7 +60,7 @@ func (l *Lockstep) RunNear(limit event.Step) event.Stop { return l.Run(limit) }
 
 func (l *Lockstep) differ(from event.Step, what string) {
 	if l.err == nil {
-		l.err = fmt.Errorf("the engines differ behind step %d: %s: %s; its oracle: %s", from, what, l.Machine.Describe(), l.Oracle.Describe())
+		l.err = fmt.Errorf("the engines differ after step %d: %s: %s; the reference engine: %s", from, what, l.Machine.Describe(), l.Oracle.Describe())
 	}
 }
 

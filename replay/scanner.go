@@ -64,7 +64,7 @@ func (s *scanner) uvarint() uint64 {
 	v, n := binary.Uvarint(s.b)
 	switch {
 	case n == 0:
-		s.fail("a number is cut short")
+		s.fail("a number is truncated")
 	case n < 0:
 		s.fail("a number exceeds 64 bits")
 	case n > 1 && s.b[n-1] == 0:

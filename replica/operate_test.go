@@ -205,7 +205,7 @@ func TestDetachFaults(t *testing.T) {
 		heard := p.b.p.Gone()
 		p.spoil()
 		p.w.Run(2 * sim.Second)
-		if p.a.p.Gone() && p.b.state() == ft.Halted && !p.b.saw(replica.StateChanged, "the claim is lost") {
+		if p.a.p.Gone() && p.b.state() == ft.Halted && !p.b.saw(replica.StateChanged, "lost the claim") {
 			return // dismissed, and then the VM's only copy died
 		}
 		if heard && p.b.state() != ft.Halted {

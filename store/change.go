@@ -23,7 +23,7 @@ import (
 func (c *conn) change(o option) error {
 	w, ok := wire.ParseChange(o.data)
 	if !ok {
-		return c.reply(o, wire.RepErrInvalid, []byte("malformed change of an export"))
+		return c.reply(o, wire.RepErrInvalid, []byte("malformed request to change an export"))
 	}
 	done, err := "", error(nil)
 	switch w.Kind {
@@ -49,7 +49,7 @@ func (c *conn) change(o option) error {
 // checkSize refuses what is no size of a disk.
 func checkSize(size uint64) error {
 	if size == 0 || size > math.MaxInt64 || size%filedisk.SectorSize != 0 {
-		return refusal(fmt.Sprintf("%d bytes are no size of a disk: give a multiple of %d", size, filedisk.SectorSize))
+		return refusal(fmt.Sprintf("%d bytes is not a valid disk size: give a multiple of %d", size, filedisk.SectorSize))
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func checkSize(size uint64) error {
 // makeExport makes an empty disk, which takes space as it is written to.
 func (s *store) makeExport(name string, size uint64) (err error) {
 	if s.cfg.Folder == "" {
-		return refusal("this store has no folder to make disks in: start it with --folder")
+		return refusal("this store has no directory to create disks in: start it with --dir")
 	}
 	if err := checkSize(size); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (s *store) makeExport(name string, size uint64) (err error) {
 	}()
 	f, err := os.OpenFile(e.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return refusal(fmt.Sprintf("%s exists: it is served in a moment, if it is a disk", e.Path))
+		return refusal(fmt.Sprintf("%s already exists: if it is a disk, the store will serve it in a moment", e.Path))
 	}
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (s *store) reserve(e Export) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.followed[e.Name] != "" {
-		return fmt.Errorf("there is an export %s already", e.Name)
+		return fmt.Errorf("export %s already exists", e.Name)
 	}
 	if err := check(append(s.known(), e)); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (s *store) growExport(name string, size uint64) error {
 	case x.readOnly:
 		return refusal(fmt.Sprintf("export %s is read-only", name))
 	case size < now:
-		return refusal(fmt.Sprintf("export %s has %d bytes, and can't become smaller", name, now))
+		return refusal(fmt.Sprintf("export %s has %d bytes, and cannot shrink", name, now))
 	}
 	if err := checkSize(size); err != nil {
 		return err
@@ -136,7 +136,7 @@ func (s *store) removeExport(name string, from wire.User) error {
 	s.mu.Unlock()
 	switch {
 	case !ours:
-		return refusal(fmt.Sprintf("export %s is named on the store's command line, and not of its folder: take it out there", name))
+		return refusal(fmt.Sprintf("export %s is given on the store's command line, not found in its directory: remove it from the command line", name))
 	case x.readOnly:
 		return refusal(fmt.Sprintf("export %s is read-only: remove its file, %s", name, x.path))
 	}
@@ -163,7 +163,7 @@ func (x *export) vacate(from wire.User) error {
 	owner := x.owner
 	x.mu.Unlock()
 	if !owner.Is(from) {
-		return refusal(fmt.Sprintf("export %s belongs to the VM %.40s by now: look again", x.name, owner.VM))
+		return refusal(fmt.Sprintf("export %s now belongs to the VM %.40s: check its owner and try again", x.name, owner.VM))
 	}
 	for range 2 {
 		if x.retire() {

@@ -86,9 +86,9 @@ func (c *conn) serve() {
 		defer c.export.leave(c)
 	}
 	if err == nil {
-		c.log.Info("client entered")
+		c.log.Info("client connected")
 		err = c.transmit()
-		c.log.Info("client left", "reason", err)
+		c.log.Info("client disconnected", "reason", err)
 	} else if !errors.Is(err, errBye) && !errors.Is(err, io.EOF) {
 		c.log.Warn("handshake failed", "reason", err)
 	}
@@ -306,7 +306,7 @@ func (c *conn) complain(j job, err error) {
 	defer x.mu.Unlock()
 	if now := time.Now(); now.Sub(x.toldFull) > fullTime {
 		x.toldFull = now
-		c.log.Error("no space is left where the export's disk lies, and its VM gets errors: make room there", "error", err)
+		c.log.Error("the export's file system is full, and its VM gets I/O errors: free some space there", "error", err)
 	}
 }
 

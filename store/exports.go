@@ -29,14 +29,14 @@ var exportName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
 func check(exports []Export) error {
 	for i, e := range exports {
 		if !exportName.MatchString(e.Name) {
-			return fmt.Errorf("%q is not a name of an export: use letters, digits, '-', '_' and '.'", e.Name)
+			return fmt.Errorf("%q is not a valid export name: use letters, digits, '-', '_' and '.'", e.Name)
 		}
 		for _, other := range exports[:i] {
 			switch {
 			case other.Name == e.Name:
 				return fmt.Errorf("two exports have the name %s: rename one", e.Name)
 			case !(other.ReadOnly && e.ReadOnly) && sameFile(other.Path, e.Path):
-				return fmt.Errorf("exports %s and %s are one disk, %s: leave one out", other.Name, e.Name, e.Path)
+				return fmt.Errorf("exports %s and %s are the same disk, %s: remove one", other.Name, e.Name, e.Path)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (s *store) lookForMissing(ctx context.Context) {
 			text = err.Error()
 		}
 		if text != said && err != nil {
-			s.log.Error("not all exports are served; the others are tried again", "every", s.look, "error", err)
+			s.log.Error("some exports can't be opened; the store keeps trying", "every", s.look, "error", err)
 		}
 		said = text
 		select {

@@ -137,7 +137,7 @@ func (x *export) check(u wire.User, n wire.Name) (*fence, error) {
 	case n.Epoch < f.newest.epoch:
 		return nil, x.fenced(f, n.Epoch)
 	case n.Epoch == f.newest.epoch && n.Try > 0 && n.Try < f.newest.try:
-		return nil, refusal(fmt.Sprintf("superseded: try %d of epoch %d was here before try %d", f.newest.try, n.Epoch, n.Try))
+		return nil, refusal(fmt.Sprintf("superseded: connection attempt %d of epoch %d arrived before attempt %d", f.newest.try, n.Epoch, n.Try))
 	}
 	return f, nil
 }
@@ -152,7 +152,7 @@ func (x *export) fenced(f *fence, epoch uint64) error {
 	}
 	text := fmt.Sprintf(wire.FencedPrefix+"epoch %d of export %s has ended; epoch %d has it now", epoch, x.name, f.newest.epoch)
 	if f == &x.fence && !x.owner.Known() { // older copies didn't say whose it is
-		text += ". If that was of another VM, gone for good: tandem store free nbd://…/" + x.name
+		text += ". If that epoch was another VM's, which is gone for good, run: tandem store free nbd://…/" + x.name
 	}
 	return refusal(text)
 }
@@ -162,7 +162,7 @@ func (x *export) fenced(f *fence, epoch uint64) error {
 func (x *export) advance(f *fence, t turn) error {
 	if t.epoch > f.newest.epoch {
 		if err := saveEpoch(f.state, t.epoch); err != nil {
-			return fmt.Errorf("keeping epoch %d in %s: %w", t.epoch, f.state, err)
+			return fmt.Errorf("save epoch %d in %s: %w", t.epoch, f.state, err)
 		}
 	}
 	f.newest = t
@@ -193,7 +193,7 @@ func (x *export) view(number uint64) (*filedisk.Frozen, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.frozen == nil || x.number != number {
-		return nil, refusal(fmt.Sprintf("export %s is not frozen under the number %d, or no longer", x.name, number))
+		return nil, refusal(fmt.Sprintf("export %s has no frozen state with the number %d, or it was released", x.name, number))
 	}
 	return x.frozen, nil
 }
@@ -208,7 +208,7 @@ func (x *export) leave(c *conn) {
 // openState finds the newest epoch of an export that is being opened.
 func (x *export) openState(dir, beside string, device bool) error {
 	if dir == "" && device {
-		return errors.New("a block device needs a folder for its epoch: give a state directory on a disk that survives a reboot")
+		return errors.New("a block device needs a directory for its epoch file: give a state directory on a disk that survives a reboot")
 	}
 	if dir == "" {
 		dir = beside
@@ -220,7 +220,7 @@ func (x *export) openState(dir, beside string, device bool) error {
 	}
 	// Writing it now shows that it can be written when it matters.
 	if err := saveEpoch(x.state, epoch); err != nil {
-		return fmt.Errorf("keeping its epoch in %s: %w; make the folder writable or choose another state directory", x.state, err)
+		return fmt.Errorf("save its epoch in %s: %w; make the directory writable or choose another state directory", x.state, err)
 	}
 	x.newest.epoch = epoch
 	return x.openOwner(dir)
@@ -236,7 +236,7 @@ func loadEpoch(path string) (uint64, error) {
 	}
 	epoch, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%s is damaged (%.40q): make sure that no VM runs on this disk, then write the epoch of its newest claim into it", path, b)
+		return 0, fmt.Errorf("%s is damaged (%.40q): make sure that no VM runs on this disk, then write the epoch of the VM's newest claim into the file", path, b)
 	}
 	return epoch, nil
 }

@@ -29,7 +29,7 @@ func (s *store) follow() error {
 	}
 	list, err := os.ReadDir(s.cfg.Folder)
 	if err != nil {
-		return fmt.Errorf("the folder of disks: %w", err)
+		return fmt.Errorf("the disk directory: %w", err)
 	}
 	var errs []error
 	for _, f := range list {
@@ -92,7 +92,7 @@ func (s *store) letGo() {
 			return false
 		}
 		delete(s.followed, x.name)
-		s.log.Info("export removed, as its file is", "export", x.name)
+		s.log.Info("export removed, because its file was removed", "export", x.name)
 		return true
 	})
 }

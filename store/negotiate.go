@@ -18,7 +18,7 @@ import (
 const maxOptions = 64 // of one client, before it chooses an export
 
 var (
-	errBye  = errors.New("the client left")
+	errBye  = errors.New("the client disconnected")
 	errText = errors.New("not an NBD client")
 
 	errPlain = errors.New("the client doesn't use TLS, which is required")
@@ -82,7 +82,7 @@ func (c *conn) answer(o option) (entered bool, err error) {
 	case o.kind == wire.OptExportName: // has no place for an error
 		return false, errPlain
 	default:
-		return false, c.reply(o, wire.RepErrTLS, []byte("start TLS first: this store serves nobody without"))
+		return false, c.reply(o, wire.RepErrTLS, []byte("start TLS first: this store requires it"))
 	}
 	switch o.kind {
 	case wire.OptExportName:
@@ -110,7 +110,7 @@ func (c *conn) startTLS(o option) error {
 	case c.store.cfg.TLS == nil:
 		return c.reply(o, wire.RepErrPolicy, []byte("this store has no certificate; use it without TLS"))
 	case len(o.data) > 0 || c.nc != c.raw:
-		return c.reply(o, wire.RepErrInvalid, []byte("TLS is started once, and takes no data"))
+		return c.reply(o, wire.RepErrInvalid, []byte("TLS can be started only once, and the option takes no data"))
 	case c.r.Buffered() > 0:
 		return errText
 	}
@@ -166,7 +166,7 @@ func (c *conn) free(o option) error {
 		kind, text := explain(err)
 		return c.reply(o, kind, []byte(text))
 	}
-	c.log.Warn("export freed: the next VM gets it", "export", x.name, "was", f.From.VM, "forced", o.kind == wire.OptEvict)
+	c.log.Warn("export freed: the next VM that opens it becomes its owner", "export", x.name, "was", f.From.VM, "forced", o.kind == wire.OptEvict)
 	return c.reply(o, wire.RepAck, nil)
 }
 
@@ -251,7 +251,7 @@ func explain(err error) (kind uint32, text string) {
 	case errors.Is(err, errNoExport), errors.Is(err, errMissing):
 		return wire.RepErrUnknown, err.Error()
 	}
-	return wire.RepErrPlatform, "the store can't keep the epoch; its log says why"
+	return wire.RepErrPlatform, "the store can't save the epoch; its log says why"
 }
 
 func exportInfo(x content, readOnly bool) []byte {

@@ -70,14 +70,14 @@ func (x *export) kept() error {
 // occupy lets a connection in beside the others, or says who is in its way.
 func (x *export) occupy(c *conn) error {
 	if c.user.Back && !c.user.Many && x.last.Known() && !x.last.Is(c.user) {
-		return refusal(fmt.Sprintf(wire.FencedPrefix+"the VM %.40s has had export %s meanwhile", x.last.VM, x.name))
+		return refusal(fmt.Sprintf(wire.FencedPrefix+"the VM %.40s has used export %s in the meantime", x.last.VM, x.name))
 	}
 	if why, is := x.shutOut[vmOf(c.user)]; is && c.user.Back {
 		return refusal(wire.FencedPrefix + why)
 	}
 	for o := range x.conns {
 		if !o.ended && c.clashes(o) {
-			return &occupied{refusal(fmt.Sprintf(wire.FencedPrefix+"export %s is in use by %s: stop that first, or give this VM a disk of its own", x.name, o.name())), o}
+			return &occupied{refusal(fmt.Sprintf(wire.FencedPrefix+"export %s is in use by %s: stop that first, or give this VM its own disk", x.name, o.name())), o}
 		}
 	}
 	for o := range x.conns {
@@ -158,7 +158,7 @@ func (x *export) setOwner(u wire.User) error {
 		keep = func() error { return os.RemoveAll(x.ownerFile) }
 	}
 	if err := keep(); err != nil {
-		return fmt.Errorf("keeping its VM in %s: %w", x.ownerFile, err)
+		return fmt.Errorf("save the export's owner in %s: %w", x.ownerFile, err)
 	}
 	x.owner = u
 	return nil
@@ -176,7 +176,7 @@ func (x *export) openOwner(dir string) error {
 	}
 	u, _, ok := wire.ParseUser(b)
 	if !ok {
-		return fmt.Errorf("%s is damaged: remove it, and see that only the VM whose disk this is uses it next", x.ownerFile)
+		return fmt.Errorf("%s is damaged: remove it, and make sure that the disk's own VM is the next to use the export", x.ownerFile)
 	}
 	x.owner = u
 	return nil
@@ -209,7 +209,7 @@ func (x *export) checkFree(from wire.User) error {
 	case x.readOnly:
 		return refusal(fmt.Sprintf("export %s is read-only: any VM may use it", x.name))
 	case !x.owner.Is(from):
-		return refusal(fmt.Sprintf("export %s belongs to the VM %.40s by now: look again", x.name, x.owner.VM))
+		return refusal(fmt.Sprintf("export %s now belongs to the VM %.40s: check its owner and try again", x.name, x.owner.VM))
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (x *export) disown() error {
 		return err
 	}
 	if err := saveEpoch(x.state, 0); err != nil {
-		return fmt.Errorf("keeping epoch 0 in %s: %w", x.state, err)
+		return fmt.Errorf("save epoch 0 in %s: %w", x.state, err)
 	}
 	x.newest, x.last = turn{}, wire.User{}
 	return nil

@@ -131,7 +131,7 @@ func (x *export) checkStale(u wire.User, n wire.Name) error {
 			return nil
 		}
 	}
-	return &occupied{refusal(fmt.Sprintf("the file of export %s was deleted or replaced while %s uses it: stop that first", x.name, by.name())), by}
+	return &occupied{refusal(fmt.Sprintf("the file of export %s was deleted or replaced while %s is using it: stop that first", x.name, by.name())), by}
 }
 
 // reportMoved logs that the file of an export in use is gone, once a minute at most.

@@ -338,7 +338,7 @@ func TestConfig(t *testing.T) {
 		{Config{Exports: []Export{{Name: "a@b", Path: disk}}}, "use letters"},
 		{Config{Exports: []Export{{Name: "../a", Path: disk}}}, "use letters"},
 		{Config{Exports: []Export{{Name: "a", Path: disk}, {Name: "a", Path: newDisk(t)}}}, "rename"},
-		{Config{Exports: []Export{{Name: "a", Path: disk}, {Name: "b", Path: disk}}}, "are one disk"},
+		{Config{Exports: []Export{{Name: "a", Path: disk}, {Name: "b", Path: disk}}}, "are the same disk"},
 		{Config{Exports: []Export{{Name: "a", Path: disk + ".absent"}}}, "truncate"},
 		{Config{Exports: []Export{{Name: "a", Path: disk}}, StateDir: "/absent"}, "state directory"},
 		{Config{Exports: []Export{{Name: "disk", Path: damaged}}}, "damaged"},

@@ -128,6 +128,6 @@ func (f Format) Open(r io.Reader) (io.ReadCloser, error) {
 	case LZ4, LZ4Legacy:
 		return io.NopCloser(lz4.NewReader(r)), nil
 	default:
-		return nil, fmt.Errorf("files packed with %s are not supported", f)
+		return nil, fmt.Errorf("files compressed with %s are not supported", f)
 	}
 }

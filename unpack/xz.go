@@ -123,7 +123,7 @@ func (u *unxz) Read(p []byte) (n int, err error) {
 func (u *unxz) full(b []byte) error {
 	_, err := io.ReadFull(&u.in, b)
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return malformed("xz: cut off")
+		return malformed("xz: the stream is truncated")
 	}
 	return err
 }
@@ -148,10 +148,10 @@ func (u *unxz) stream(begun []byte) error {
 	}
 	u.check = b[7]
 	if !bytes.Equal(b, append([]byte(xzMagic), summed(u.flags())...)) {
-		return malformed("xz: a wrong header")
+		return malformed("xz: invalid header")
 	}
 	if xzChecks[u.check] == nil {
-		return malformed("xz: check %d is not known", u.check)
+		return malformed("xz: checksum type %d is not supported", u.check)
 	}
 	u.records, u.blocks = nil, 0
 	return nil
@@ -209,7 +209,7 @@ func (u *unxz) next() error {
 func parseBlockHeader(b []byte) (h blockHeader, err error) {
 	body, flags := b[2:len(b)-4], b[1]
 	if !bytes.Equal(summed(bytes.Clone(b[:len(b)-4])), b) || flags&reserved != 0 {
-		return h, malformed("xz: a wrong block header")
+		return h, malformed("xz: invalid block header")
 	}
 	number := func(given byte) int64 {
 		if flags&given == 0 {
@@ -217,7 +217,7 @@ func parseBlockHeader(b []byte) (h blockHeader, err error) {
 		}
 		v, n := binary.Uvarint(body)
 		if n <= 0 || int64(v) < 0 {
-			err = malformed("xz: a wrong size in a block header")
+			err = malformed("xz: invalid size in a block header")
 			return -1
 		}
 		body = body[n:]
@@ -228,15 +228,15 @@ func parseBlockHeader(b []byte) (h blockHeader, err error) {
 	case err != nil:
 		return h, err
 	case len(body) < 3 || flags&filterCount == 0 && body[0] == filterLZMA2 && body[1] != 1:
-		return h, malformed("xz: a wrong filter")
+		return h, malformed("xz: invalid filter")
 	case flags&filterCount != 0 || body[0] != filterLZMA2:
 		return h, malformed("xz: filter %#x is not supported, only LZMA2 alone", body[0])
 	case len(bytes.Trim(body[3:], "\x00")) > 0:
-		return h, malformed("xz: a wrong block header")
+		return h, malformed("xz: invalid block header")
 	}
 	size, err := lzma.DecodeDictCap(body[2])
 	if err != nil || size > maxWindow {
-		return h, malformed("xz: it asks for a dictionary of %d bytes, at most %d are given", size, maxWindow)
+		return h, malformed("xz: it needs a dictionary of %d bytes, and the limit is %d", size, maxWindow)
 	}
 	h.dictionary = int(size)
 	return h, nil
@@ -247,7 +247,7 @@ func (u *unxz) endBlock() error {
 	u.block = nil
 	packed, h := u.in.n, u.header
 	if h.packed >= 0 && uint64(h.packed) != packed || h.plain >= 0 && uint64(h.plain) != u.plain {
-		return malformed("xz: a block has %d bytes for %d, its header says otherwise", packed, u.plain)
+		return malformed("xz: a block has %d bytes for %d, which does not match its header", packed, u.plain)
 	}
 	sum := u.sum.Sum(nil)
 	u.records = binary.AppendUvarint(u.records, h.bytes+packed+uint64(len(sum)))

@@ -147,7 +147,7 @@ func (s *Switch) Open(now Time, a Attachment) (id PortID, closed []PortID, err e
 // admit says why an attachment can't be opened, if it can't.
 func (s *Switch) admit(a Attachment) error {
 	if a.MAC.group() {
-		return fmt.Errorf("MAC %v is a group address: the first byte must be even", a.MAC)
+		return fmt.Errorf("MAC %v is a multicast address: the first byte must be even", a.MAC)
 	}
 	if a.Role == Uplink {
 		return nil
@@ -159,7 +159,7 @@ func (s *Switch) admit(a Attachment) error {
 		return fmt.Errorf("the VM id is %d bytes long: give 1 to %d", len(a.VM), MaxVMID)
 	}
 	if a.Epoch == 0 {
-		return errors.New("epoch 0 is not an epoch: they count from 1")
+		return errors.New("epoch 0 is not valid: epochs count from 1")
 	}
 	if v := s.vms[a.VM]; v != nil && a.Epoch < v.epoch {
 		return fmt.Errorf("VM %q epoch %d: %w (epoch %d)", a.VM, a.Epoch, ErrStale, v.epoch)

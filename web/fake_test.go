@@ -106,12 +106,12 @@ func (f *fake) state() {
 		event(49*min, "host1", "state", 1, "Solo → Syncing: a backup is there"),
 		event(48*min, "host1", "state", 1, "Syncing → Protected: the backup follows"),
 		event(30*min, "host2", "state", 1, "Replaying → Draining: primary lost: its process is gone"),
-		event(30*min-2*ms, "host2", "state", 1, "Draining → Claiming: the log is executed"),
-		event(30*min-6*ms, "host2", "state", 2, "Claiming → Fencing: the claim is won"),
+		event(30*min-2*ms, "host2", "state", 1, "Draining → Claiming: the rest of the log has been executed"),
+		event(30*min-6*ms, "host2", "state", 2, "Claiming → Fencing: this copy won the claim"),
 		event(30*min-18*ms, "host2", "live", 2, "the copy on host2 is the VM now, from step 1973984697"),
 		event(29*min, "host2", "state", 2, "Syncing → Protected: the backup follows"),
 		event(14*min, "host2", "state", 2, "Protected → Claiming: backup lost: silent for 300ms"),
-		event(14*min-20*ms, "host2", "state", 3, "Claiming → Solo: the claim is won"),
+		event(14*min-20*ms, "host2", "state", 3, "Claiming → Solo: this copy won the claim"),
 		event(13*min, "host2", "state", 3, "Syncing → Protected: the backup follows"),
 	}}
 }

@@ -82,7 +82,7 @@ func NewCA(name string) (*CA, error) {
 }
 
 // ErrLast is of a CA that no other can follow, since none may come between it and hosts.
-var ErrLast = errors.New("the cluster's CA is of an earlier version, and can't be replaced while hosts run: make the cluster anew")
+var ErrLast = errors.New("the cluster's CA was created by an earlier release and can't be replaced while hosts run: create the cluster again")
 
 // Vouch makes a certificate of another CA's that this one has signed. Who has it beside his
 // own is known to those who have heard of this CA only.
@@ -94,7 +94,7 @@ func (ca *CA) Vouch(next *CA) ([]byte, error) {
 	t.AuthorityKeyId = nil
 	der, err := x509.CreateCertificate(rand.Reader, &t, ca.cert, next.key.Public(), ca.key)
 	if err != nil {
-		return nil, fmt.Errorf("vouch for the CA %s: %w", next.cert.Subject, err)
+		return nil, fmt.Errorf("cross-sign the CA %s: %w", next.cert.Subject, err)
 	}
 	return encode(certBlock, der), nil
 }
@@ -143,14 +143,14 @@ func (ca *CA) sign(name string, key any, life time.Duration, hosts []string, add
 func (ca *CA) Sign(request []byte, life time.Duration, name string, addrs ...net.IP) ([]byte, error) {
 	block, _ := pem.Decode(request)
 	if block == nil || block.Type != requestBlock {
-		return nil, errors.New("this is no request for a certificate")
+		return nil, errors.New("this is not a certificate request")
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err == nil {
 		err = csr.CheckSignature()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the request for a certificate is damaged: %w", err)
+		return nil, fmt.Errorf("the certificate request is damaged: %w", err)
 	}
 	return ca.sign(name, csr.PublicKey, life, []string{name}, addrs)
 }
@@ -167,7 +167,7 @@ func Request(name string) (request, keyPEM []byte, err error) {
 func RequestFor(name string, keyPEM []byte) ([]byte, error) {
 	block, _ := pem.Decode(keyPEM)
 	if block == nil || block.Type != keyBlock {
-		return nil, errors.New("this is no key")
+		return nil, errors.New("this is not a private key")
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -182,7 +182,7 @@ func RequestFor(name string, keyPEM []byte) ([]byte, error) {
 func Fingerprint(certPEM []byte) (string, error) {
 	block, _ := pem.Decode(certPEM)
 	if block == nil || block.Type != certBlock {
-		return "", errors.New("this is no certificate")
+		return "", errors.New("this is not a certificate")
 	}
 	return digest(block.Bytes), nil
 }
@@ -263,11 +263,11 @@ func (ca *CA) Whole() []byte { return append(ca.KeyPEM[:len(ca.KeyPEM):len(ca.Ke
 func ParseCA(b []byte) (*CA, error) {
 	pair, err := tls.X509KeyPair(b, b)
 	if err != nil {
-		return nil, fmt.Errorf("this is no CA with its key: %w", err)
+		return nil, fmt.Errorf("this is not a CA certificate with its key: %w", err)
 	}
 	key, ok := pair.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok || !pair.Leaf.IsCA {
-		return nil, errors.New("this is no CA of ours")
+		return nil, errors.New("this is not a tandem CA")
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	return &CA{CertPEM: encode(certBlock, pair.Certificate[0]), KeyPEM: encode(keyBlock, der), cert: pair.Leaf, key: key}, err
@@ -281,7 +281,7 @@ func LoadCA(dir string) (*CA, error) {
 	}
 	key, ok := p.tls.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok || !p.leaf.IsCA {
-		return nil, fmt.Errorf("%s is no CA of ours; name the folder that the VM's CA was saved to", ours(dir, caName).cert)
+		return nil, fmt.Errorf("%s is not a tandem CA; give the directory that the VM's CA was saved to", ours(dir, caName).cert)
 	}
 	return &CA{CertPEM: p.cert, KeyPEM: p.key, cert: p.leaf, key: key}, nil
 }
@@ -363,7 +363,7 @@ func read(path, remedy string) ([]byte, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%s is missing; %s", path, remedy)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("%s can't be read by this user; run as its owner (%w)", path, err)
+		return nil, fmt.Errorf("%s can't be read by this user; run tandem as the file's owner (%w)", path, err)
 	}
 	return textfile.UTF8(b), err
 }
@@ -371,7 +371,7 @@ func read(path, remedy string) ([]byte, error) {
 // save writes a pair, the key first: a certificate without a key misleads.
 func save(at files, cert, key []byte) error {
 	if err := os.MkdirAll(filepath.Dir(at.cert), 0o700); err != nil {
-		return fmt.Errorf("make the folder for certificates: %w", err)
+		return fmt.Errorf("create the certificate directory: %w", err)
 	}
 	for _, f := range []struct {
 		path string
@@ -391,7 +391,7 @@ func save(at files, cert, key []byte) error {
 func create(path string, mode fs.FileMode, data []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s is there already; it is kept: remove it first if it is to be replaced", path)
+		return fmt.Errorf("%s already exists and was not overwritten: remove it first to replace it", path)
 	}
 	if err != nil {
 		return err

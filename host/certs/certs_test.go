@@ -68,7 +68,7 @@ func TestLeafIsNoCA(t *testing.T) {
 	dir := t.TempDir()
 	os.WriteFile(filepath.Join(dir, "ca.pem"), cert, 0o600)
 	os.WriteFile(filepath.Join(dir, "ca.key"), key, 0o600)
-	if _, err := LoadCA(dir); err == nil || !strings.Contains(err.Error(), "no CA") {
+	if _, err := LoadCA(dir); err == nil || !strings.Contains(err.Error(), "not a tandem CA") {
 		t.Error(err)
 	}
 }
@@ -135,7 +135,7 @@ func TestSaveKeeps(t *testing.T) {
 	dir, ca := folder(t)
 	before, _ := os.ReadFile(filepath.Join(dir, "ca.key"))
 	other, _ := NewCA("other")
-	if err := other.Save(dir); err == nil || !strings.Contains(err.Error(), "is there already") {
+	if err := other.Save(dir); err == nil || !strings.Contains(err.Error(), "already exists") {
 		t.Error(err)
 	}
 	if after, _ := os.ReadFile(filepath.Join(dir, "ca.key")); string(after) != string(before) {

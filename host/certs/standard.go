@@ -68,7 +68,7 @@ func ServerTLS(dir string) (*tls.Config, error) {
 // certificate must be for host.
 func ClientTLS(dir, host string) (*tls.Config, error) {
 	if dir == "" {
-		return nil, errors.New("?tls-certificates=FOLDER is missing, with ca-cert.pem, client-cert.pem and client-key.pem; 'tandem store certs' makes one")
+		return nil, errors.New("the address lacks ?tls-certificates=DIR, a directory with ca-cert.pem, client-cert.pem and client-key.pem; 'tandem store certs' creates one")
 	}
 	cert, pool, err := loadStandard(dir, Client)
 	if err != nil {

@@ -61,7 +61,7 @@ func OnCPU(n int, start func() error) error {
 		return err
 	}
 	if err := unix.SchedSetaffinity(0, &one); err != nil {
-		return fmt.Errorf("keep to one processor: %w", err)
+		return fmt.Errorf("pin to one CPU: %w", err)
 	}
 	defer unix.SchedSetaffinity(0, &all)
 	return start()
@@ -75,12 +75,12 @@ func (p *Process) Move(n int) error {
 	}
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.PID()))
 	if err != nil {
-		return fmt.Errorf("move a program to another processor: %w", err)
+		return fmt.Errorf("move a process to another CPU: %w", err)
 	}
 	for _, t := range threads {
 		id, _ := strconv.Atoi(t.Name())
 		if err := unix.SchedSetaffinity(id, &one); err != nil && !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("move a program to another processor: %w", err)
+			return fmt.Errorf("move a process to another CPU: %w", err)
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func (p *Process) Move(n int) error {
 // processor returns all that this thread may use, and one of them.
 func processor(n int) (all, one unix.CPUSet, err error) {
 	if err := unix.SchedGetaffinity(0, &all); err != nil {
-		return all, one, fmt.Errorf("ask which processors there are: %w", err)
+		return all, one, fmt.Errorf("list the available CPUs: %w", err)
 	}
 	for n, cpu := n%all.Count(), 0; one.Count() == 0; cpu++ {
 		if !all.IsSet(cpu) {
@@ -150,7 +150,7 @@ func Until(ctx context.Context, limit time.Duration, what string, ok func() bool
 		case <-time.After(20 * time.Millisecond):
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("%s: not within %v", what, limit)
+			return fmt.Errorf("%s: timed out after %v", what, limit)
 		}
 	}
 	return nil
@@ -169,7 +169,7 @@ func FreePorts(n int) (first int, err error) {
 			return first, nil
 		}
 	}
-	return 0, fmt.Errorf("no %d free ports: %w", n, err)
+	return 0, fmt.Errorf("find %d free ports: %w", n, err)
 }
 
 func free(first, n int) (err error) {

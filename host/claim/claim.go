@@ -56,7 +56,7 @@ type Folder struct {
 }
 
 // errUnseen is for a file system whose listing lags behind its links.
-var errUnseen = errors.New("the folder doesn't list it; mount it with synchronous metadata")
+var errUnseen = errors.New("the new record is missing from the directory's listing; mount the file system with synchronous metadata")
 
 var (
 	vmName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
@@ -66,7 +66,7 @@ var (
 // Open names the record of vm in the folder dir, which must exist.
 func Open(dir, vm string) (*Folder, error) {
 	if !vmName.MatchString(vm) {
-		return nil, fmt.Errorf("claim: %q is not a name of a VM: use letters, digits, '-', '_' and '.'", vm)
+		return nil, fmt.Errorf("claim: %q is not a valid VM name: use letters, digits, '-', '_' and '.'", vm)
 	}
 	f := &Folder{dir: dir, vm: vm}
 	id, err := f.readID()
@@ -74,7 +74,7 @@ func Open(dir, vm string) (*Folder, error) {
 		id, err = f.makeID()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("claim: folder %s: %w; it must exist, be shared by both hosts and be writable", dir, err)
+		return nil, fmt.Errorf("claim: directory %s: %w; it must exist, be shared by both hosts and be writable", dir, err)
 	}
 	f.id = id
 	return f, nil
@@ -112,7 +112,7 @@ func (f *Folder) claim(want world.Record) (won bool, cur world.Record, err error
 		return false, cur, err
 	}
 	if cur.Epoch+1 < want.Epoch {
-		return false, cur, fmt.Errorf("the newest record is of epoch %d: epoch %d was never claimed here", cur.Epoch, want.Epoch-1)
+		return false, cur, fmt.Errorf("the newest record is for epoch %d: epoch %d was never claimed here", cur.Epoch, want.Epoch-1)
 	}
 	var linked error
 	if cur.Epoch < want.Epoch {
@@ -152,7 +152,7 @@ func (f *Folder) link(r world.Record) error {
 func (f *Folder) newest() (world.Record, error) {
 	for range 100 {
 		if id, err := f.readID(); err != nil || id != f.id {
-			return world.Record{}, fmt.Errorf("the folder is not the one that was opened (identity %q, now %q, %v): is its file system mounted?", f.id, id, err)
+			return world.Record{}, fmt.Errorf("the directory has changed since it was opened (its identity was %q and is now %q, %v): is its file system mounted?", f.id, id, err)
 		}
 		epochs, err := f.epochs()
 		if err != nil || len(epochs) == 0 {
@@ -171,7 +171,7 @@ func (f *Folder) newest() (world.Record, error) {
 		}
 		return decode(b, last)
 	}
-	return world.Record{}, errors.New("records vanish while they are read: remove no file of this folder by hand")
+	return world.Record{}, errors.New("records disappear while they are read: do not remove files from this directory by hand")
 }
 
 // epochs lists the epochs that have a file, in no order.
@@ -229,7 +229,7 @@ func (f *Folder) parseName(name string) (event.Epoch, bool) {
 }
 
 func (f *Folder) fail(what string, err error) error {
-	return fmt.Errorf("claim: %s of VM %s in folder %s: %w", what, f.vm, f.dir, err)
+	return fmt.Errorf("claim: %s of VM %s in directory %s: %w", what, f.vm, f.dir, err)
 }
 
 const form = "tandem claim 1\nepoch %d\nowner %s\ndisk %d\n"
@@ -241,7 +241,7 @@ func encode(r world.Record) []byte {
 func decode(b []byte, epoch event.Epoch) (r world.Record, err error) {
 	_, err = fmt.Sscanf(string(b), form, &r.Epoch, &r.Owner, &r.DiskGeneration)
 	if err != nil || r.Epoch != epoch || !token.MatchString(r.Owner) || string(encode(r)) != string(b) {
-		return world.Record{}, fmt.Errorf("the record of epoch %d is damaged (%.60q): stop both copies of the VM, then restore the folder from a backup or remove this record", epoch, b)
+		return world.Record{}, fmt.Errorf("the record of epoch %d is damaged (%.60q): stop both copies of the VM, then restore the directory from a backup or remove this record", epoch, b)
 	}
 	return r, nil
 }

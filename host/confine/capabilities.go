@@ -53,7 +53,7 @@ func dropCapabilities(n Needs) error {
 type KeptError struct{ err error }
 
 func (e *KeptError) Error() string {
-	return e.err.Error() + " without CAP_DAC_OVERRIDE, which is kept for it: make it this user's own"
+	return e.err.Error() + " without CAP_DAC_OVERRIDE, so the process keeps that capability: make this user the file's owner"
 }
 
 func (e *KeptError) Unwrap() error { return e.err }

@@ -118,7 +118,7 @@ func Missing() error {
 func Process(n Needs) error {
 	for _, path := range n.Write { // what is made later would be out of reach
 		if err := unix.Access(path, unix.F_OK); err != nil {
-			return fmt.Errorf("confine: %w", &fs.PathError{Op: "look for the folder", Path: path, Err: err})
+			return fmt.Errorf("confine: %w", &fs.PathError{Op: "check the directory", Path: path, Err: err})
 		}
 	}
 	var errs []error

@@ -92,7 +92,7 @@ func seccompInstall(filter []unix.SockFilter) error {
 	case errno != 0:
 		return errno
 	case thread != 0:
-		return fmt.Errorf("thread %d has another filter", thread)
+		return fmt.Errorf("thread %d has a different seccomp filter", thread)
 	}
 	return nil
 }

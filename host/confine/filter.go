@@ -97,10 +97,10 @@ func checkSeccomp() error {
 		return err
 	}
 	if auditArch == 0 {
-		return fmt.Errorf("there is no table of system calls for this CPU yet")
+		return fmt.Errorf("system call filtering is not supported on this CPU architecture")
 	}
 	if err := seccompHas(unix.SECCOMP_RET_ERRNO); err != nil {
-		return fmt.Errorf("this kernel filters no system calls (%w): boot one with CONFIG_SECCOMP_FILTER", err)
+		return fmt.Errorf("this kernel can't filter system calls (%w): boot one with CONFIG_SECCOMP_FILTER", err)
 	}
 	return nil
 }

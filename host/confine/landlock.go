@@ -44,8 +44,8 @@ func handled(abi int) uint64 {
 	return h
 }
 
-var errNoLandlock = errors.New("this kernel has none, so files are guarded by their owners and modes alone: " +
-	"boot a kernel of 5.13 or later with landlock in its lsm= list")
+var errNoLandlock = errors.New("this kernel does not support it, so files are protected only by their owners and modes: " +
+	"boot Linux 5.13 or later with landlock in its lsm= list")
 
 func checkLandlock() error {
 	if landlockVersion() < 1 {
@@ -59,7 +59,7 @@ func restrictFiles(n Needs) error {
 	rights := handled(landlockVersion())
 	rules, err := landlockRules(rights)
 	if err != nil {
-		return fmt.Errorf("make the rules: %w", err)
+		return fmt.Errorf("create the rules: %w", err)
 	}
 	defer unix.Close(rules)
 	for _, path := range n.reads() {
@@ -95,7 +95,7 @@ func grant(rules int, path string, rights uint64) error {
 		rights &= ofFiles
 	}
 	if err := landlockAdd(rules, fd, rights); err != nil {
-		return &fs.PathError{Op: "make a rule for", Path: path, Err: err}
+		return &fs.PathError{Op: "create a rule for", Path: path, Err: err}
 	}
 	return nil
 }

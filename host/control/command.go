@@ -42,7 +42,7 @@ var orders = map[string]func(q url.Values) (order, error){
 	"report":   plain((*replica.Replica).ReportDiskErrors),
 	"test-failover": func(q url.Values) (order, error) {
 		if q.Get("confirm") != "yes" {
-			return nil, errors.New("test-failover kills this process: confirm=yes says that this is meant")
+			return nil, errors.New("test-failover kills this process: add confirm=yes to confirm")
 		}
 		return (*replica.Replica).TestFailover, nil
 	},
@@ -90,7 +90,7 @@ func plain(o order) func(url.Values) (order, error) {
 func number(q url.Values, name string, bits int) (uint64, error) {
 	n, err := strconv.ParseUint(q.Get(name), 10, bits)
 	if err != nil {
-		return 0, fmt.Errorf("this needs %s=N, from 0 to %d", name, uint64(1)<<bits-1)
+		return 0, fmt.Errorf("this command needs %s=N, from 0 to %d", name, uint64(1)<<bits-1)
 	}
 	return n, nil
 }

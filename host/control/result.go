@@ -40,7 +40,7 @@ func LoadResult(path string) Result {
 	var r Result
 	b, err := host.ReadPlain(path, maxResult)
 	if err != nil || json.Unmarshal(b, &r) != nil {
-		return Result{End: EndKilled, Why: "the process was killed, or its host was"}
+		return Result{End: EndKilled, Why: "the process was killed, or its host went down"}
 	}
 	return r
 }

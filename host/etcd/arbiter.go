@@ -60,7 +60,7 @@ type Arbiter struct {
 // OpenArbiter names the record of vm in the etcd that the file at path describes.
 func OpenArbiter(path, vm string) (*Arbiter, error) {
 	if !vmName.MatchString(vm) {
-		return nil, fmt.Errorf("etcd: %q is not a name of a VM: use at most 63 letters, digits, '-', '_' and '.'", vm)
+		return nil, fmt.Errorf("etcd: %q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", vm)
 	}
 	cfg, err := LoadConfig(path)
 	if err != nil {
@@ -228,9 +228,9 @@ func (a *Arbiter) connect() error {
 	}
 	switch {
 	case cfg.Cluster != a.id:
-		return fmt.Errorf("etcd: %s is of cluster %s now, this VM belongs to %s", a.path, cfg.Cluster, a.id)
+		return fmt.Errorf("etcd: %s now belongs to cluster %s, but this VM belongs to %s", a.path, cfg.Cluster, a.id)
 	case len(cfg.Endpoints) == 0:
-		return fmt.Errorf("etcd: %s names no member: restart tandem node, which writes it again", a.path)
+		return fmt.Errorf("etcd: %s lists no etcd member: restart tandem node, which writes the file again", a.path)
 	}
 	trusted, err := os.ReadFile(cfg.CA)
 	if err != nil && cfg.CA != "" {
@@ -312,7 +312,7 @@ func (c *Client) tryClaim(ctx context.Context, vm string, want registry.Claim, k
 		}
 	}
 	if cur.Epoch+1 < want.Epoch {
-		return false, cur, fmt.Errorf("etcd: the newest record is of epoch %d: epoch %d was never claimed here", cur.Epoch, want.Epoch-1)
+		return false, cur, fmt.Errorf("etcd: the newest record is for epoch %d: epoch %d was never claimed here", cur.Epoch, want.Epoch-1)
 	}
 	if cur.Epoch < want.Epoch {
 		key := claimKey(vm)

@@ -101,7 +101,7 @@ type Client struct {
 }
 
 // ErrForgot is wrapped by errors of an etcd that was wiped or restored.
-var ErrForgot = errors.New("etcd has lost what it knew")
+var ErrForgot = errors.New("etcd has lost data or was rolled back")
 
 // Dial connects to etcd; it does not wait for an answer.
 func Dial(cfg Config) (*Client, error) {
@@ -154,7 +154,7 @@ func loadTLS(cfg Config) (*tls.Config, error) {
 	}
 	for _, e := range cfg.Endpoints {
 		if len(e) < 8 || e[:8] != "https://" {
-			return nil, fmt.Errorf("etcd at %s: only https:// is spoken, since who can write there can take any VM", e)
+			return nil, fmt.Errorf("etcd at %s: only https:// is supported, because anyone who can write to etcd can take over any VM", e)
 		}
 	}
 	return conf, nil
@@ -168,14 +168,14 @@ func (c *Client) Found(ctx context.Context) error {
 	id := registry.Identity{ID: c.cfg.Cluster, Generation: 1, Made: time.Now().UTC()}
 	resp, err := c.c.Txn(ctx).If(absent(identityKey)).Then(clientv3.OpPut(identityKey, encode(id))).Else(clientv3.OpGet(identityKey)).Commit()
 	if err != nil {
-		return fmt.Errorf("etcd: make the cluster's record: %w", err)
+		return fmt.Errorf("etcd: create the cluster's record: %w", err)
 	}
 	if !resp.Succeeded {
 		var is registry.Identity
 		if kvs := resp.Responses[0].GetResponseRange().GetKvs(); len(kvs) == 1 && json.Unmarshal(kvs[0].Value, &is) == nil && is.ID == id.ID {
 			return nil
 		}
-		return errors.New("etcd: it holds another tandem cluster: join that one, or remove what lies under " + root)
+		return errors.New("etcd: it holds another tandem cluster: join that cluster, or remove the keys under " + root)
 	}
 	return c.guard.set(1, resp.Header.Revision)
 }
@@ -194,7 +194,7 @@ func (c *Client) Confirm(ctx context.Context) error {
 	guard := absent(identityKey)
 	if len(got.Kvs) == 1 {
 		if err := json.Unmarshal(got.Kvs[0].Value, &id); err != nil || id.ID != c.cfg.Cluster {
-			return fmt.Errorf("etcd: it holds another cluster (%.60q): see where its addresses lead", got.Kvs[0].Value)
+			return fmt.Errorf("etcd: it holds another cluster (%.60q): check that the etcd addresses are right", got.Kvs[0].Value)
 		}
 		guard = clientv3.Compare(clientv3.ModRevision(identityKey), "=", got.Kvs[0].ModRevision)
 	}

@@ -42,9 +42,9 @@ func (g *guard) read() (r guardRecord, err error) {
 	}
 	switch {
 	case err != nil:
-		return r, fmt.Errorf("etcd: %s, which says what etcd must not fall behind, can't be read (%w): remove it, then tandem cluster confirm", g.path, err)
+		return r, fmt.Errorf("etcd: can't read %s, which records etcd's last known revision (%w): remove the file, then run tandem cluster confirm", g.path, err)
 	case r.Cluster != g.cluster:
-		return r, fmt.Errorf("etcd: %s is of cluster %s, this is cluster %s: remove it if this node has moved", g.path, r.Cluster, g.cluster)
+		return r, fmt.Errorf("etcd: %s belongs to cluster %s, but this is cluster %s: remove the file if this node has changed clusters", g.path, r.Cluster, g.cluster)
 	}
 	return r, nil
 }
@@ -61,7 +61,7 @@ func (g *guard) check(floor guardRecord, is registry.Identity, revision int64) e
 	case is.Generation > floor.Generation:
 		return g.set(is.Generation, revision) // confirmed by an operator, on another node; or our first look
 	case is.Generation < floor.Generation || revision < floor.Revision:
-		return fmt.Errorf("%w: it is at generation %d, revision %d, and was at %d, %d before; %s",
+		return fmt.Errorf("%w: it is at generation %d, revision %d, but was already at generation %d, revision %d; %s",
 			ErrForgot, is.Generation, revision, floor.Generation, floor.Revision, remedy)
 	}
 	return nil

@@ -53,7 +53,7 @@ func (c *Client) AddMember(ctx context.Context, name, peer string) (members stri
 				return "", err
 			}
 		case m.Name == name:
-			return "", fmt.Errorf("etcd has a member named %s: choose another name, or remove that one with tandem cluster remove %s", name, name)
+			return "", fmt.Errorf("etcd already has a member named %s: choose another name, or remove that member with tandem cluster remove %s", name, name)
 		}
 	}
 	if err := c.addLearner(ctx, peer); err != nil {
@@ -102,7 +102,7 @@ func (c *Client) addLearner(ctx context.Context, peer string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("etcd: add %s: %w; see that all members run, and that no other host is joining at this moment", peer, err)
+			return fmt.Errorf("etcd: add %s: %w; check that all members are running, and that no other host is joining right now", peer, err)
 		case <-time.After(300 * time.Millisecond):
 		}
 	}

@@ -121,7 +121,7 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 var ErrRoster = errors.New("the members of etcd have changed")
 
 // ErrOut is that the others go on without this host.
-var ErrOut = errors.New("this host was taken out of the cluster")
+var ErrOut = errors.New("this host was removed from the cluster")
 
 func logger(path string) *zap.Logger {
 	c := zap.NewProductionConfig()
@@ -157,7 +157,7 @@ func (s *Server) Failed() error {
 func (s *Server) why(err error) error {
 	select {
 	case <-s.e.Server.StoppingNotify():
-		return fmt.Errorf("%w, it seems: etcd at %s ended by itself, and says why in %s", ErrOut, s.cfg.Client, s.cfg.Log)
+		return fmt.Errorf("%w, it seems: etcd at %s stopped by itself; the reason is in %s", ErrOut, s.cfg.Client, s.cfg.Log)
 	default:
 		return fmt.Errorf("etcd at %s: %w", s.cfg.Client, err)
 	}

@@ -19,7 +19,7 @@ import (
 // and then write something small as a claim does.
 
 // ErrFull is that etcd has raised its alarm for want of space.
-var ErrFull = errors.New("etcd is out of space: it answers, and takes no writes")
+var ErrFull = errors.New("etcd is out of space: it answers reads, but refuses writes")
 
 // probeKey is what hosts write to see that they can.
 const probeKey = root + "probe"
@@ -84,7 +84,7 @@ func (c *Client) defragment(ctx context.Context, m Member) error {
 	}
 	is, err := c.c.Status(ctx, at)
 	if err == nil && float64(is.DbSize) > enoughRoom*float64(is.DbSizeQuota) {
-		err = fmt.Errorf("%d MiB of the %d that it may have are in use: look for what is not tandem's", is.DbSize>>20, is.DbSizeQuota>>20)
+		err = fmt.Errorf("%d MiB of etcd's quota of %d MiB are in use: look for keys that are not tandem's", is.DbSize>>20, is.DbSizeQuota>>20)
 	}
 	return err
 }

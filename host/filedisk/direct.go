@@ -33,7 +33,7 @@ const (
 	safeAlign  = 4096 // of kernels that don't tell: as much as any device asks for
 )
 
-var errNotDirect = errors.New("its file system has no direct I/O: leave out io=direct, or move the disk")
+var errNotDirect = errors.New("its file system does not support direct I/O: omit io=direct, or move the disk")
 
 // newDirect asks the kernel how f must be used.
 func newDirect(f *os.File, edges *sync.RWMutex) (*direct, error) {
@@ -51,7 +51,7 @@ func newDirect(f *os.File, edges *sync.RWMutex) (*direct, error) {
 	case st.Dio_offset_align == 0 || st.Dio_mem_align == 0:
 		return nil, errNotDirect
 	case bounceSize%st.Dio_offset_align != 0 || bounceSize%st.Dio_mem_align != 0:
-		return nil, fmt.Errorf("its direct I/O goes in blocks of %d bytes at multiples of %d, which are no powers of two up to %d: leave out io=direct",
+		return nil, fmt.Errorf("its direct I/O needs blocks of %d bytes aligned to %d, and tandem supports only powers of two up to %d: omit io=direct",
 			st.Dio_offset_align, st.Dio_mem_align, bounceSize)
 	}
 	d.block, d.memory = uint64(st.Dio_offset_align), uint64(st.Dio_mem_align)

@@ -81,10 +81,10 @@ func openFile(path string, o Options) (*File, error) {
 	}
 	device := st.Mode()&(os.ModeDevice|os.ModeCharDevice) == os.ModeDevice
 	if !device && o.Shared {
-		return nil, errors.New("it is no block device; a file that two hosts reach must be served by tandem store, since nothing else would keep a lost copy from writing to it")
+		return nil, errors.New("it is not a block device; a file that two hosts share must be served by tandem store, because nothing else can fence an old primary from it")
 	}
 	if !device && !st.Mode().IsRegular() {
-		return nil, errors.New("it is a folder, a pipe or the like; a disk is a regular file or a block device")
+		return nil, errors.New("it is a directory, a pipe or another special file; a disk must be a regular file or a block device")
 	}
 	var head []byte
 	if !device {
@@ -161,7 +161,7 @@ func (f *File) lock() error {
 	err := unix.Flock(int(f.f.Fd()), how|unix.LOCK_NB)
 	switch {
 	case errors.Is(err, unix.EWOULDBLOCK):
-		return errors.New("it is in use by another VM or store; stop that one first, or give each VM a disk of its own")
+		return errors.New("it is in use by another VM or store; stop that one first, or give each VM its own disk")
 	case err != nil:
 		return fmt.Errorf("lock: %w", err)
 	}
@@ -201,12 +201,12 @@ func (f *File) Grow(size uint64) error {
 	case err != nil:
 		return err
 	case size > math.MaxInt64 || size%f.block != 0:
-		return fmt.Errorf("%d bytes are no size of a disk: %w", size, unix.EINVAL)
+		return fmt.Errorf("%d bytes is not a valid disk size: %w", size, unix.EINVAL)
 	case uint64(end) >= size: // somebody has done it
 	case f.readOnly:
 		return fmt.Errorf("the disk is read-only: %w", unix.EPERM)
 	case f.device:
-		return fmt.Errorf("the device has %d bytes: make it larger first: %w", end, unix.ENOTSUP)
+		return fmt.Errorf("the device has only %d bytes: enlarge it first: %w", end, unix.ENOTSUP)
 	default:
 		if err := retry(func() error { return unix.Ftruncate(int(f.f.Fd()), int64(size)) }); err != nil {
 			return err
@@ -235,7 +235,7 @@ func (f *File) ReadAt(b []byte, off uint64) error {
 	}
 	_, err := f.data.ReadAt(b, int64(off))
 	if err == io.EOF {
-		return fmt.Errorf("the file was cut shorter while in use: %w", io.ErrUnexpectedEOF)
+		return fmt.Errorf("the file was truncated while in use: %w", io.ErrUnexpectedEOF)
 	}
 	return err
 }
@@ -336,7 +336,7 @@ func (f *File) check(off, n uint64, change bool) error {
 		return fmt.Errorf("the disk is read-only: %w", unix.EPERM)
 	}
 	if size := f.Size(); off > size || n > size-off || off > math.MaxInt64 {
-		return fmt.Errorf("bytes %d to %d of a disk of %d: %w", off, off+n, size, unix.EINVAL)
+		return fmt.Errorf("bytes %d to %d are out of range for a disk of %d bytes: %w", off, off+n, size, unix.EINVAL)
 	}
 	return nil
 }

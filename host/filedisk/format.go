@@ -69,8 +69,8 @@ func (f *File) checkFormat(head []byte) error {
 	if name == "OVA" {
 		return fmt.Errorf("it is an OVA archive: unpack it with 'tar xf %s', and convert the disk in it: qemu-img convert -O raw DISK.vmdk DISK.raw", path)
 	}
-	return fmt.Errorf("it is a %s file, and disks are raw: the guest would take the format's tables for its data, and write over them. "+
-		"Convert it: qemu-img convert -O raw %s %s (or have it served byte by byte, with format=raw)", name, path, converted(path))
+	return fmt.Errorf("it is a %s file, but disks must be raw: the guest would see the format's metadata as data and overwrite it. "+
+		"Convert it: qemu-img convert -O raw %s %s (or serve its bytes as they are, with format=raw)", name, path, converted(path))
 }
 
 // converted is a name for the raw disk that is made of a file.

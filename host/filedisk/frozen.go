@@ -46,7 +46,7 @@ var errThawed = errors.New("the disk is no longer frozen")
 func (f *File) Freeze(dir string) (*Frozen, error) {
 	old, err := os.CreateTemp(dir, ".frozen-*")
 	if err != nil {
-		return nil, fmt.Errorf("keep what the disk holds: %w", err)
+		return nil, fmt.Errorf("preserve the disk's content for a snapshot: %w", err)
 	}
 	os.Remove(old.Name())
 	f.changing.Lock() // no change is half done at this moment
@@ -75,11 +75,11 @@ func (z *Frozen) keep(off, n uint64) {
 	for block := off / keptBlock; block*keptBlock < min(off+n, z.size); block++ {
 		z.mu.Lock()
 		if time.Since(z.began)-time.Duration(z.read.Load()) > z.patience {
-			z.fail(fmt.Errorf("%w: nobody has read it for %v", errThawed, z.patience))
+			z.fail(fmt.Errorf("%w: the snapshot has not been read for %v", errThawed, z.patience))
 		}
 		if z.err == nil && !z.has(block) {
 			if err := z.save(block); err != nil {
-				z.fail(fmt.Errorf("keep what the disk held: %w", err))
+				z.fail(fmt.Errorf("preserve overwritten blocks for a snapshot: %w", err))
 			}
 		}
 		z.mu.Unlock()
@@ -119,7 +119,7 @@ func (z *Frozen) Size() uint64 { return z.size }
 // ReadAt fills b with what the disk held from byte off on.
 func (z *Frozen) ReadAt(b []byte, off uint64) error {
 	if off > z.size || uint64(len(b)) > z.size-off {
-		return fmt.Errorf("bytes %d to %d of a disk that had %d", off, off+uint64(len(b)), z.size)
+		return fmt.Errorf("bytes %d to %d are out of range for a snapshot of %d bytes", off, off+uint64(len(b)), z.size)
 	}
 	for len(b) > 0 {
 		n := min(uint64(len(b)), keptBlock-off%keptBlock)

@@ -205,7 +205,7 @@ func (t *intents) save(modified int64) error {
 	defer t.mu.Unlock()
 	if t.unsure = err != nil; t.unsure {
 		t.stored = both
-		return fmt.Errorf("note a write in %s: %w", t.file.Name(), err)
+		return fmt.Errorf("record a write in the write-intent bitmap %s: %w", t.file.Name(), err)
 	}
 	t.durable = slices.Clone(bits)
 	return nil

@@ -47,8 +47,8 @@ func NewKey(vm string, epoch event.Epoch) Key {
 var ErrFenced = errors.New("the device is reserved by a newer epoch of the VM, or by something else: " +
 	"'sg_persist -r DEVICE' shows the key, and docs/storage.md says how to free the device")
 
-var errNoReservations = errors.New("the device has no persistent reservations, by which a lost copy would be kept from writing to it: " +
-	"use a whole disk that has, or serve this one with tandem store")
+var errNoReservations = errors.New("the device does not support persistent reservations, which tandem needs to fence an old primary: " +
+	"use a whole disk that supports them, or serve this one with tandem store")
 
 // older calls try with the keys of all epochs before k's, the last first, until it succeeds.
 func (k Key) older(try func(old Key) (bool, error)) (ok bool, err error) {
@@ -160,5 +160,5 @@ func prStatus(status uintptr) (ok bool, err error) {
 	case conflict:
 		return false, nil
 	}
-	return false, fmt.Errorf("status %#x of the device: %w", status, unix.EIO)
+	return false, fmt.Errorf("the device returned status %#x: %w", status, unix.EIO)
 }

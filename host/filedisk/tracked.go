@@ -40,7 +40,7 @@ const KeepFree = 128 << 20
 // admit returns when a change of a Tracked disk may be made.
 func (d *Disk) admit(r event.DiskRequest) error {
 	if r.Op == event.DiskWrite && d.file.wouldTake(KeepFree, r.Offset, uint64(len(r.Data))) {
-		return fmt.Errorf("write %s: %w (the last %d MiB are kept for the cluster)", d.path, unix.ENOSPC, KeepFree>>20)
+		return fmt.Errorf("write %s: %w (the last %d MiB are reserved for the cluster's own files)", d.path, unix.ENOSPC, KeepFree>>20)
 	}
 	return d.intents.await(r)
 }

@@ -47,7 +47,7 @@ var once sync.Once
 func Make() (err error) {
 	once.Do(func() {
 		if err = makeHeir(); err != nil {
-			err = fmt.Errorf("a peer will learn of this process's end only when its memory is freed: make an heir: %w", err)
+			err = fmt.Errorf("if this process dies, its peer will notice only after its memory is freed: start the helper process: %w", err)
 		}
 	})
 	return err

@@ -41,7 +41,7 @@ func change(ctx context.Context, url string, c wire.Change) error {
 	c.Export = t.export
 	s, err := reach(ctx, t, func(s *session) error { return s.tell(wire.OptExport, c.Append(nil)) })
 	if no := (*refusedError)(nil); errors.As(err, &no) && no.kind == wire.RepErrUnsup {
-		err = errors.New("its store is older than this program, or none of tandem's: make, grow or remove the disk where it lies")
+		err = errors.New("the server is an older tandem store or another NBD server: create, resize or remove the disk on the server itself")
 	}
 	if err != nil {
 		return fmt.Errorf("disk %s: %w", url, err)
@@ -84,5 +84,5 @@ func (s *session) list() (names []string, err error) {
 		}
 		names = append(names, string(data[4:4+binary.BigEndian.Uint32(data)]))
 	}
-	return nil, errors.New("the server lists exports without end")
+	return nil, errors.New("the server's list of exports is too long")
 }

@@ -32,8 +32,8 @@ func TestChangeExports(t *testing.T) {
 	if _, err := DialReader(ctx, at, func() {}); !Absent(err) {
 		t.Errorf("nothing is there: %v", err)
 	}
-	refused(Make(ctx, at, 1000), "no size of a disk")
-	refused(Make(ctx, server+"/..%2Fweb", 1<<20), "not a name")
+	refused(Make(ctx, at, 1000), "not a valid disk size")
+	refused(Make(ctx, server+"/..%2Fweb", 1<<20), "not a valid export name")
 	if err := Make(ctx, at, 1<<20); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestChangeExports(t *testing.T) {
 	if err := Grow(ctx, at, 3<<20); err != nil {
 		t.Error(err)
 	}
-	refused(Grow(ctx, at, 2<<20), "smaller")
+	refused(Grow(ctx, at, 2<<20), "shrink")
 	refused(Remove(ctx, at, db), "belongs to the VM web")
 	refused(Remove(ctx, at, web), "in use by the VM web")
 	d.Close()
@@ -70,7 +70,7 @@ func TestChangeExports(t *testing.T) {
 // A store without a folder makes and removes nothing.
 func TestNoFolder(t *testing.T) {
 	url := usedStore(t)
-	if err := Make(t.Context(), url+"2", 1<<20); err == nil || !strings.Contains(err.Error(), "--folder") {
+	if err := Make(t.Context(), url+"2", 1<<20); err == nil || !strings.Contains(err.Error(), "--dir") {
 		t.Error(err)
 	}
 }

@@ -36,7 +36,7 @@ type Holes struct {
 // server has no block status, as older stores do not.
 func (d *Disk) Holes(ctx context.Context) (*Holes, error) {
 	if d.target.old {
-		return nil, errors.New("the server has no block status")
+		return nil, errors.New("the server does not support block status queries")
 	}
 	name := wire.Name{Export: d.target.export, Reader: d.reader || d.epoch > 0, Frozen: d.frozen}
 	s, err := reach(ctx, d.target, func(s *session) error {
@@ -121,7 +121,7 @@ func (s *session) selectAllocation(export string) error {
 			return refused(kind, data)
 		}
 	}
-	return errors.New("the server answers without end")
+	return errors.New("the server sent too many replies")
 }
 
 // NextData returns the first range at or after off that may hold data. Everything between off

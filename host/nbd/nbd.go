@@ -336,7 +336,7 @@ func (d *Disk) reconnect(ctx context.Context) *session {
 			s.raw.Close()
 		}
 		d.mu.Lock()
-		d.err = fmt.Errorf("connecting to %s again: %w", d.target.address, err)
+		d.err = fmt.Errorf("reconnecting to %s: %w", d.target.address, err)
 		d.mu.Unlock()
 		if errors.Is(err, ErrFenced) {
 			d.fenced.Store(true)
@@ -465,7 +465,7 @@ func (d *Disk) receiveAll(s *session) error {
 		o := d.sent[rep.Cookie]
 		d.mu.Unlock()
 		if o == nil {
-			return errors.New("the server answered what it was not asked")
+			return errors.New("the server sent a reply to an unknown request")
 		}
 		if o.req.Op == event.DiskRead && rep.Error == 0 {
 			if err := o.receive(s.r); err != nil {

@@ -612,7 +612,7 @@ func TestFreeze(t *testing.T) {
 	if d := reader.do(event.DiskFreeze, 0, 1, nil); d.Status != event.DiskIOError {
 		t.Errorf("a reader freezes: status %d", d.Status)
 	}
-	if _, err := DialFrozen(context.Background(), url, id+1, func() {}); err == nil || !strings.Contains(err.Error(), "not frozen") {
+	if _, err := DialFrozen(context.Background(), url, id+1, func() {}); err == nil || !strings.Contains(err.Error(), "no frozen state") {
 		t.Errorf("another number: %v", err)
 	}
 	nbdkit := dial(t, startTool(t, "nbdkit", "", "nbdkit", "-f", "-U", "SOCKET", "memory", "8M"), 0)

@@ -29,7 +29,7 @@ func (s *session) enterOld(n wire.Name) error {
 		b = b[:cap(b)]
 	}
 	if _, err := io.ReadFull(s.r, b); err != nil {
-		return fmt.Errorf("it hangs up: it may have no export %q, or keep it from this host: %w", n.Export, err)
+		return fmt.Errorf("the server closed the connection: it may have no export %q, or deny this host access to it: %w", n.Export, err)
 	}
 	s.size, s.flags = binary.BigEndian.Uint64(b), binary.BigEndian.Uint16(b[8:])|wire.FlagHasFlags
 	return s.check()

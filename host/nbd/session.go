@@ -104,7 +104,7 @@ func parseURL(s string) (t target, err error) {
 		err = fmt.Errorf("scheme %q is not nbd, nbds, nbd+unix or nbds+unix", u.Scheme)
 	}
 	if len(t.export) > wire.MaxName-64 || strings.ContainsRune(t.export, '@') {
-		err = errors.New("the export's name is too long or has an @ in it; the epoch is added by tandem")
+		err = errors.New("the export's name is too long or contains an @; tandem adds the epoch itself")
 	}
 	if err == nil && scheme.tls {
 		t.tls, err = certs.ClientTLS(parameters(u).Get("tls-certificates"), orElse(parameters(u).Get("tls-hostname"), host))
@@ -233,7 +233,7 @@ func negotiate(nc net.Conn, secure *tls.Config) (*session, error) {
 	}
 	be := binary.BigEndian
 	if be.Uint64(hello[:]) != wire.Magic || be.Uint64(hello[8:]) != wire.OptMagic {
-		return nil, errors.New("it is not an NBD server of the newstyle")
+		return nil, errors.New("it is not an NBD server with newstyle negotiation")
 	}
 	flags := be.Uint16(hello[16:]) & (wire.FlagFixedNewstyle | wire.FlagNoZeroes)
 	s.old, s.short = flags&wire.FlagFixedNewstyle == 0, flags&wire.FlagNoZeroes != 0
@@ -241,7 +241,7 @@ func negotiate(nc net.Conn, secure *tls.Config) (*session, error) {
 		return nil, err
 	}
 	if secure != nil && s.old {
-		return nil, errors.New("this server is too old for TLS: use nbd:// on a network of its own, or another server")
+		return nil, errors.New("this server is too old for TLS: use nbd:// on a private network, or use another server")
 	}
 	if secure != nil {
 		if err := s.startTLS(secure); err != nil {
@@ -288,7 +288,7 @@ func (s *session) startTLS(cfg *tls.Config) error {
 	case kind != wire.RepAck:
 		return fmt.Errorf("no TLS: %w; give the server certificates, or use nbd:// without TLS", &refusedError{kind, data})
 	case s.r.Buffered() > 0:
-		return errors.New("negotiation: the server goes on without TLS")
+		return errors.New("negotiation: the server continued without TLS")
 	}
 	t := tls.Client(s.nc, cfg)
 	if err := t.Handshake(); err != nil {
@@ -319,7 +319,7 @@ func (s *session) ask(option uint32, name string) error {
 			return refused(kind, data)
 		}
 	}
-	return errors.New("the server answers without end")
+	return errors.New("the server sent too many replies")
 }
 
 // ErrUnfenced says that a server can't shut out an older epoch.
@@ -358,7 +358,7 @@ func (s *session) learn(data []byte) error {
 		s.size, s.flags = be.Uint64(data), be.Uint16(data[8:])
 	case kind == wire.InfoBlockSize && len(data) == 12:
 		if least := be.Uint32(data); least > 512 {
-			return fmt.Errorf("its smallest block is %d bytes: a guest needs sectors of 512; serve it with 'tandem store'", least)
+			return fmt.Errorf("its minimum block size is %d bytes, but a guest needs 512-byte sectors; serve it with 'tandem store'", least)
 		}
 		s.maximum = min(uint64(be.Uint32(data[8:])), wire.MaxPayload) &^ 511
 	case kind == wire.InfoDescription:
@@ -377,16 +377,16 @@ func (s *session) check() error {
 	case !s.has(wire.FlagHasFlags):
 		return errors.New("negotiation: the server didn't describe the export")
 	case s.size == 0 || s.size%512 != 0 || s.size > 1<<62:
-		return fmt.Errorf("its size of %d bytes is not a whole number of sectors of 512", s.size)
+		return fmt.Errorf("its size of %d bytes is not a multiple of 512", s.size)
 	case s.maximum == 0:
-		return errors.New("the server takes no request of a whole sector")
+		return errors.New("the server's maximum request size is less than one sector")
 	}
 	return nil
 }
 
 // ErrFenced is wrapped by the error of a connection that was refused because a
 // newer epoch or another VM has the disk. Trying again is of no use.
-var ErrFenced = errors.New("the store keeps this VM out")
+var ErrFenced = errors.New("the store has fenced this VM off the disk")
 
 func refused(kind uint32, data []byte) error {
 	text := string(data[:min(len(data), 300)])
@@ -394,7 +394,7 @@ func refused(kind uint32, data []byte) error {
 		return fmt.Errorf("%w: the server says %q", ErrFenced, text)
 	}
 	if kind == wire.RepErrTLS {
-		return fmt.Errorf("%w: give its address as nbds://… with ?tls-certificates=FOLDER", &refusedError{kind, data})
+		return fmt.Errorf("%w: give its address as nbds://… with ?tls-certificates=DIR", &refusedError{kind, data})
 	}
 	return &refusedError{kind, data}
 }

@@ -26,12 +26,12 @@ func (d *Disk) Owner() Owner { return d.owner }
 // Free says that the VM to which a store keeps a disk, as it was seen, is gone for good: the
 // next one gets it, and its epochs begin anew. It is refused while anybody uses the disk.
 func Free(ctx context.Context, url string, from wire.User) error {
-	return free(ctx, url, from, wire.OptFree, "stop it, remove the export's .epoch file and start it again")
+	return free(ctx, url, from, wire.OptFree, "stop the server, remove the export's .epoch file and start the server again")
 }
 
 // Evict is Free that disconnects whoever uses the disk. A VM among them that still runs is fenced.
 func Evict(ctx context.Context, url string, from wire.User) error {
-	return free(ctx, url, from, wire.OptEvict, "restart it, which ends all connections, and try again without --force")
+	return free(ctx, url, from, wire.OptEvict, "restart the server, which closes all connections, and try again without --force")
 }
 
 // InUse reports whether Free was refused because somebody has the disk open.
@@ -50,7 +50,7 @@ func free(ctx context.Context, url string, from wire.User, option uint32, remedy
 		return s.tell(option, wire.Free{From: from, Export: t.export}.Append(nil))
 	})
 	if no := (*refusedError)(nil); errors.As(err, &no) && no.kind == wire.RepErrUnsup {
-		err = errors.New("its store is older than this program, or none of tandem's: " + remedy)
+		err = errors.New("the server is an older tandem store or another NBD server: " + remedy)
 	}
 	if err != nil {
 		return fmt.Errorf("disk %s: %w", url, err)

@@ -61,7 +61,7 @@ func TestOneVM(t *testing.T) {
 	shut(t, url, web, 1, "in use by the VM vm")
 	first.Close()
 	enter(t, url, other, 0).Close()
-	shut(t, url, back, 0, "meanwhile")
+	shut(t, url, back, 0, "in the meantime")
 }
 
 // A protected VM keeps its disk through its epochs and while it is off, also among copies of

@@ -32,7 +32,7 @@ func parse(addr string) (p place, err error) {
 	q, err := url.ParseQuery(strings.ReplaceAll(query, "+", "%2B")) // a + is a space in forms alone
 	p.certificates, p.name = q.Get("tls-certificates"), cmp.Or(q.Get("tls-hostname"), p.name)
 	if err == nil && secure && p.certificates == "" {
-		err = fmt.Errorf("?%s: want ?tls-certificates=FOLDER", query)
+		err = fmt.Errorf("?%s: expected ?tls-certificates=DIR", query)
 	}
 	return p, err
 }
@@ -48,7 +48,7 @@ func CheckAddress(addr string) error {
 		}
 	}
 	if err != nil || port == 0 || p.address == "" {
-		return fmt.Errorf("switch:%s: give HOST:PORT or the path of its socket, and ?tls-certificates=FOLDER if it wants them", addr)
+		return fmt.Errorf("switch:%s: give HOST:PORT or the path of the switch's socket, and ?tls-certificates=DIR if the switch requires TLS", addr)
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func (c Config) check() error {
 	}
 	for _, n := range c.Names {
 		if n.Name == "" || !n.IP.Is4() {
-			return errors.New("a name needs a text and an IPv4 address")
+			return errors.New("a DNS entry needs a name and an IPv4 address")
 		}
 	}
 	return nil

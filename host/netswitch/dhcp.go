@@ -107,7 +107,7 @@ func newDHCP(cfg Config, start time.Time) *dhcp {
 		}
 	})
 	if err != nil {
-		cfg.Log.Warn("switch: the leases of before are lost: guests that answer keep their addresses", "err", err)
+		cfg.Log.Warn("switch: the saved DHCP leases were lost; guests that answer keep their addresses", "err", err)
 	}
 	return d
 }
@@ -273,7 +273,7 @@ func (d *dhcp) tell(ip netip.Addr) {
 		return
 	}
 	if err := d.book.write(d.leases); err != nil {
-		d.cfg.Log.Warn("switch: leases are not kept for the next start", "err", err)
+		d.cfg.Log.Warn("switch: DHCP leases can't be saved for the next start", "err", err)
 	}
 	for ip, l := range d.leases {
 		l.told = l.until

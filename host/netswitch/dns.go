@@ -250,7 +250,7 @@ func (g *gateway) ask(network, resolver string, question []byte) ([]byte, error)
 		return nil, err
 	}
 	if n < 2 || [2]byte(b) != [2]byte(question) {
-		return nil, errors.New("a reply to another question")
+		return nil, errors.New("the reply does not match the query")
 	}
 	return b[:n], nil
 }

@@ -189,13 +189,13 @@ func appendHello(b []byte, h Hello) []byte {
 
 func parseHello(b []byte) (h Hello, err error) {
 	if len(b) < 23 || string(b[:4]) != magic {
-		return h, errors.New("this is not a tandem replica: connect `tandem switch` ports only")
+		return h, errors.New("the client is not a tandem replica: only tandem VMs can connect to `tandem switch`")
 	}
 	if v := le.Uint16(b[4:]); v != protocolVersion {
 		return h, fmt.Errorf("the replica speaks switch protocol %d and this switch %d: use the same tandem release for both", v, protocolVersion)
 	}
 	if len(b) != 23+int(b[22]) {
-		return h, errors.New("the hello's length does not fit its VM id")
+		return h, errors.New("the handshake's length does not match its VM id")
 	}
 	if r := vswitch.Role(b[6]); r != vswitch.Primary {
 		return h, fmt.Errorf("%v can't attach: use primary", r)
@@ -251,7 +251,7 @@ func appendLogged(b []byte, n uint64) []byte {
 
 func parseLogged(b []byte) (uint64, error) {
 	if len(b) != 8 {
-		return 0, fmt.Errorf("a logged of %d bytes is malformed", len(b))
+		return 0, fmt.Errorf("a 'logged' message of %d bytes is malformed", len(b))
 	}
 	return le.Uint64(b), nil
 }

@@ -108,7 +108,7 @@ func TestReach(t *testing.T) {
 			if n, err := conn.Read(make([]byte, 1)); err != io.EOF {
 				t.Errorf("after the end of both sides: %d bytes, %v; want EOF", n, err)
 			}
-			for guest, want := range map[string]string{ip.String() + ":8": "refused", "10.77.0.1:53": "no guest's address", "127.0.0.1:22": "no guest's address", "[::1]:22": "IPv4 only"} {
+			for guest, want := range map[string]string{ip.String() + ":8": "refused", "10.77.0.1:53": "not a guest's address", "127.0.0.1:22": "not a guest's address", "[::1]:22": "IPv4 only"} {
 				if _, err := Reach(t.Context(), s.addr, netip.MustParseAddrPort(guest)); err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s: %v, want %q", guest, err, want)
 				}
@@ -159,7 +159,7 @@ func TestTLS(t *testing.T) {
 		s.addr:                                  "no answer",
 		s.addr + "?tls-certificates=" + dirs[1]: "certificate",
 		with + "&tls-hostname=other":            "certificate",
-		s.addr + "?tls-certificates=":           "FOLDER",
+		s.addr + "?tls-certificates=":           "DIR",
 	} {
 		if p, err := Dial(addr, primary(2), func() {}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v; want an error with %q", addr, err, want)

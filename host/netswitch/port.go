@@ -128,7 +128,7 @@ func (p *Port) greet(c *connection) error {
 	}
 	t, body, err := c.in.next()
 	if err != nil {
-		return fmt.Errorf("no answer to the hello: %w", err)
+		return fmt.Errorf("no answer to the handshake: %w", err)
 	}
 	if t == messageClosed {
 		return &refusal{string(body), vswitch.ErrStale}

@@ -43,11 +43,11 @@ func askReach(c net.Conn, guest netip.AddrPort) error {
 	}
 	b := make([]byte, lengthSize, lengthSize+1+9+maxReason)
 	if _, err := io.ReadFull(c, b); err != nil {
-		return fmt.Errorf("it gives no answer (%w): a switch of this version of tandem is needed", err)
+		return fmt.Errorf("it does not answer (%w): the switch must run this release of tandem", err)
 	}
 	n := int(le.Uint32(b))
 	if n < 1 || n > cap(b)-lengthSize {
-		return errors.New("this is no tandem switch")
+		return errors.New("this is not a tandem switch")
 	}
 	b = b[:n]
 	if _, err := io.ReadFull(c, b); err != nil {
@@ -69,7 +69,7 @@ func appendReach(b []byte, guest netip.AddrPort) []byte {
 
 func parseReach(b []byte) (guest netip.AddrPort, err error) {
 	if len(b) != 12 || string(b[:4]) != magic || le.Uint16(b[4:]) != protocolVersion {
-		return guest, errors.New("a malformed question for a guest's port: use the same tandem release for both")
+		return guest, errors.New("malformed request for a guest's port: use the same tandem release for the client and the switch")
 	}
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(b[6:10])), le.Uint16(b[10:])), nil
 }
@@ -86,7 +86,7 @@ func (s *Server) serveReach(conn net.Conn, question []byte) {
 		err = s.reach(conn, guest)
 	}
 	if err != nil {
-		s.cfg.Log.Info("switch: a guest's port is not reached", "guest", guest.String(), "err", err)
+		s.cfg.Log.Info("switch: can't reach a guest's port", "guest", guest.String(), "err", err)
 		conn.Write(appendAnswer(nil, answer{0, statusRefused, err.Error()}))
 	}
 }
@@ -99,10 +99,10 @@ func (s *Server) reach(conn net.Conn, guest netip.AddrPort) error {
 		return errors.New("this kind of connection can't be closed in one direction: use TCP or a Unix socket")
 	}
 	if !s.cfg.station(guest.Addr()) || guest.Addr() == s.cfg.Gateway || guest.Addr() == s.cfg.HostAlias {
-		return fmt.Errorf("%v is no guest's address in %v", guest.Addr(), s.cfg.Subnet)
+		return fmt.Errorf("%v is not a guest's address in %v", guest.Addr(), s.cfg.Subnet)
 	}
 	if !take(g.tcp) {
-		return errors.New("too many connections: end some")
+		return errors.New("too many connections: close some")
 	}
 	defer give(g.tcp)
 	c, err := g.dialGuest(guest)

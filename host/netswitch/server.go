@@ -188,10 +188,10 @@ func (s *Server) serve(conn net.Conn) {
 
 func readHello(t messageType, body []byte, err error) (Hello, error) {
 	if err != nil {
-		return Hello{}, fmt.Errorf("no hello: %w", err)
+		return Hello{}, fmt.Errorf("no handshake: %w", err)
 	}
 	if t != messageHello {
-		return Hello{}, fmt.Errorf("message type %d came instead of a hello", t)
+		return Hello{}, fmt.Errorf("message type %d came instead of a handshake", t)
 	}
 	return parseHello(body)
 }
@@ -283,7 +283,7 @@ func (s *Server) read(in *messages, id vswitch.PortID, p *serverPort) error {
 				return err
 			}
 		default:
-			return fmt.Errorf("message type %d is not for a switch", t)
+			return fmt.Errorf("message type %d is not valid for a switch", t)
 		}
 	}
 }
@@ -293,7 +293,7 @@ func (s *Server) logged(p *serverPort, n uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !p.kept.logged(n) {
-		return fmt.Errorf("%d frames are said to be logged, more than were sent", n)
+		return fmt.Errorf("the replica reports %d frames as logged, which is more than were sent", n)
 	}
 	return nil
 }

@@ -48,9 +48,9 @@ func (s *Symbols) Load(path string) error {
 	case err != nil:
 		return err
 	case st.IsDir():
-		return errors.New("this is a folder")
+		return errors.New("this is a directory")
 	case st.Size() > maxSymbolFile:
-		return fmt.Errorf("it has %d MiB, at most %d can be read", st.Size()>>20, maxSymbolFile>>20)
+		return fmt.Errorf("it is %d MiB, and the limit is %d MiB", st.Size()>>20, maxSymbolFile>>20)
 	}
 	before := len(s.all)
 	magic := make([]byte, len(elf.ELFMAG))
@@ -70,7 +70,7 @@ func (s *Symbols) Load(path string) error {
 	return errNoSymbols
 }
 
-var errNoSymbols = errors.New("it names no functions: give an ELF that was not stripped, a System.map, or what root reads from the guest's /proc/kallsyms")
+var errNoSymbols = errors.New("it has no function symbols: give an unstripped ELF file, a System.map, or the guest's /proc/kallsyms as read by root")
 
 // readELF reads the symbol table of an ELF for this guest.
 func (s *Symbols) readELF(f io.ReaderAt) error {
@@ -79,7 +79,7 @@ func (s *Symbols) readELF(f io.ReaderAt) error {
 		return err
 	}
 	if e.Machine != elf.EM_RISCV || e.Class != elf.ELFCLASS64 {
-		return fmt.Errorf("this is an ELF for %v, the guest is a 64-bit RISC-V", e.Machine)
+		return fmt.Errorf("this is an ELF file for %v, but the guest is 64-bit RISC-V", e.Machine)
 	}
 	symbols, err := e.Symbols()
 	if errors.Is(err, elf.ErrNoSymbols) {
@@ -118,7 +118,7 @@ func (s *Symbols) readMap(r io.Reader) error {
 			continue
 		}
 		var addr uint64
-		err := errors.New("three fields are missing")
+		err := errors.New("expected three fields")
 		if len(f) >= 3 && len(f[1]) == 1 {
 			addr, err = strconv.ParseUint(string(f[0]), 16, 64)
 		}

@@ -30,10 +30,10 @@ type Alone struct {
 }
 
 // errOtherKernel ends a recording, which has one machine.
-var errOtherKernel = errors.New("the guest was reset and starts another kernel, which is a machine of its own")
+var errOtherKernel = errors.New("the guest was reset into another kernel, and a recording can cover only one")
 
 // ErrLeft says that whoever sat at the terminal has left the VM.
-var ErrLeft = errors.New("the terminal was left")
+var ErrLeft = errors.New("the user left the console")
 
 // Run runs a machine that was made, or restored, by VM.
 func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) error {

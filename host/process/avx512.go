@@ -17,7 +17,7 @@ func (e *Engine) checkAVX512(m *machine.Machine) error {
 		return nil
 	}
 	if lacks := e.lacks(); len(lacks) > 0 {
-		return fmt.Errorf("the VM has AVX-512, and this host lacks %s: take one with Intel's Ice Lake, AMD's Zen 4 or newer, or make the VM without --avx512",
+		return fmt.Errorf("the VM uses AVX-512, and this host lacks %s: use a host with Intel Ice Lake, AMD Zen 4 or newer, or create the VM without --avx512",
 			strings.Join(lacks, ", "))
 	}
 	if e.cache > 0 {

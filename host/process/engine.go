@@ -68,7 +68,7 @@ func (e *Engine) openPerf(files []string) (err error) {
 	}
 	e.path = perfmap.Path(os.Getpid())
 	if e.perf, err = perfmap.Create(e.path, &s); err != nil {
-		return fmt.Errorf("--perf %s: %w; perf looks for it there, so make it possible to write it", e.path, host.Why(err))
+		return fmt.Errorf("--perf %s: %w; perf expects the file at that path, so make the path writable", e.path, host.Why(err))
 	}
 	return nil
 }
@@ -167,10 +167,10 @@ func (e *Engine) Close(to io.Writer) error {
 		return nil
 	}
 	if err := e.perf.Close(); err != nil {
-		return fmt.Errorf("--perf %s: %w; make room there", e.path, host.Why(err))
+		return fmt.Errorf("--perf %s: %w; free some space there", e.path, host.Why(err))
 	}
 	if e.used != nil && e.used.Stats().Translated.Resets > 0 {
-		fmt.Fprintln(to, "tandem: the code cache was emptied, so that perf may take code for what was there before: give a larger --code-cache")
+		fmt.Fprintln(to, "tandem: the code cache was flushed, so perf may attribute samples to the wrong code: give a larger --code-cache")
 	}
 	return nil
 }

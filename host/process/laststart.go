@@ -32,7 +32,7 @@ type lastStart struct {
 // maxLastLine bounds the line.
 const maxLastLine = 128 << 10
 
-var errNoLast = errors.New("no start was kept")
+var errNoLast = errors.New("no kernel was saved from an earlier boot")
 
 // last returns the last start that could be read.
 func (l *Loader) last() (*Start, error) {
@@ -86,7 +86,7 @@ func (l *Loader) keep(s *Start) error {
 		err = filedisk.Replace(path, head, []byte("\n"), s.Kernel, s.Initrd)
 	}
 	if err != nil {
-		return fmt.Errorf("%s is not kept for a day on which the disk can't be read: %w", s.Name, host.Why(err))
+		return fmt.Errorf("%s could not be saved as a fallback in case the disk becomes unreadable: %w", s.Name, host.Why(err))
 	}
 	return nil
 }

@@ -242,10 +242,10 @@ func (d *Copy) settle() {
 	host.LeanHeap()
 	host.LeanScheduler()
 	if err := host.Prioritize(); err != nil {
-		d.Log.Info("no higher priority for this replica: other work of the host may delay its heartbeats", "err", err)
+		d.Log.Info("can't raise this replica's priority: other work on the host may delay its heartbeats", "err", err)
 	}
 	if err := heir.Make(); err != nil {
-		d.Log.Info("failovers of this copy take longer", "err", err)
+		d.Log.Info("failover will be slower if this copy dies", "err", err)
 	}
 }
 
@@ -307,7 +307,7 @@ func (c *running) switchOn() {
 	case err != nil:
 		c.Replica.Report(replica.Event{Kind: replica.Trouble, Text: err.Error()})
 	case name != "":
-		c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM is switched on and starts " + name})
+		c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM is powered on and boots " + name})
 	}
 }
 
@@ -316,10 +316,10 @@ func (c *running) begin() (*machine.Machine, error) {
 	if c.Resume != "" {
 		m, err := c.resume()
 		if err == nil {
-			c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM goes on from the snapshot " + filepath.Base(c.Resume)})
+			c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM resumes from the snapshot " + filepath.Base(c.Resume)})
 			return m, nil
 		}
-		c.Replica.Report(replica.Event{Kind: replica.Trouble, Text: fmt.Sprintf("the VM boots, for it can't go on from the snapshot %s: %v", filepath.Base(c.Resume), err)})
+		c.Replica.Report(replica.Event{Kind: replica.Trouble, Text: fmt.Sprintf("the VM boots, because it can't resume from the snapshot %s: %v", filepath.Base(c.Resume), err)})
 	}
 	c.switchOn()
 	return c.boot()
@@ -359,9 +359,9 @@ func sameHardware(was, is machine.Config) error {
 	}
 	switch {
 	case was.Arch != is.Arch || was.Harts != is.Harts || was.RAM != is.RAM:
-		return fmt.Errorf("it had %d processors and %d MiB, and has %d and %d", was.Harts, was.RAM>>20, is.Harts, is.RAM>>20)
+		return fmt.Errorf("the snapshot has %d vCPUs and %d MiB, but the VM now has %d vCPUs and %d MiB", was.Harts, was.RAM>>20, is.Harts, is.RAM>>20)
 	case !slices.EqualFunc(was.Devices, is.Devices, same):
-		return errors.New("it had other disks or another network device, or disks of other sizes")
+		return errors.New("the VM's disks, their sizes or its network device have changed since the snapshot")
 	}
 	return nil
 }
@@ -442,7 +442,7 @@ func (c *running) claimNext(epoch event.Epoch, force bool) (event.Epoch, error) 
 	if err := c.site.CheckDisks(rec); err != nil && !force {
 		return 0, err
 	} else if err != nil {
-		c.Log.Warn("going on all the same", "err", err)
+		c.Log.Warn("continuing despite the error", "err", err)
 	}
 	if epoch == 0 {
 		epoch = rec.Epoch + 1
@@ -452,7 +452,7 @@ func (c *running) claimNext(epoch event.Epoch, force bool) (event.Epoch, error) 
 		return 0, err
 	}
 	if !won {
-		return 0, fmt.Errorf("epoch %d of this VM belongs to another process (%s): stop that one first", cur.Epoch, cur.Owner)
+		return 0, fmt.Errorf("epoch %d of this VM belongs to another process (%s): stop that process first", cur.Epoch, cur.Owner)
 	}
 	return epoch, nil
 }

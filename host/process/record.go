@@ -52,7 +52,7 @@ func newRecording(path string, vm machine.Config, clock world.Clock) (*recording
 	}
 	w, err := replay.NewWriter(&wholeWrites{file: f}, description)
 	if err != nil {
-		return nil, fmt.Errorf("--record %s: %w; make room, or name a file elsewhere", path, host.Why(err))
+		return nil, fmt.Errorf("--record %s: %w; free some space, or choose a file elsewhere", path, host.Why(err))
 	}
 	return &recording{path: path, file: f, w: w, clock: clock, due: host.Never}, nil
 }
@@ -90,7 +90,7 @@ func (r *recording) check(err error) error {
 	}
 	r.err = fmt.Errorf("recording %s: %w", r.path, host.Why(err))
 	r.w.Close()
-	r.tell(fmt.Sprintf("tandem: %v: it ends at step %d; the VM runs on", r.err, r.w.Written().Step))
+	r.tell(fmt.Sprintf("tandem: %v: the recording ends at step %d; the VM keeps running", r.err, r.w.Written().Step))
 	return r.err
 }
 

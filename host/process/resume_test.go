@@ -22,9 +22,9 @@ func TestSameHardware(t *testing.T) {
 	}{
 		{func(*machine.Config) {}, ""},
 		{func(c *machine.Config) { c.Append, c.Wall, c.Console, c.Seed = "x", 1, 1, []byte{1} }, ""},
-		{func(c *machine.Config) { c.RAM *= 2 }, "1 processors and 64 MiB, and has 1 and 128"},
-		{func(c *machine.Config) { c.Devices[0].Capacity *= 2 }, "disks of other sizes"},
-		{func(c *machine.Config) { c.Devices = c.Devices[:1] }, "another network device"},
+		{func(c *machine.Config) { c.RAM *= 2 }, "1 vCPUs and 64 MiB, but the VM now has 1 vCPUs and 128"},
+		{func(c *machine.Config) { c.Devices[0].Capacity *= 2 }, "their sizes"},
+		{func(c *machine.Config) { c.Devices = c.Devices[:1] }, "its network device"},
 	} {
 		is := of(c.change)
 		err := sameHardware(of(func(*machine.Config) {}), is)

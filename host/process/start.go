@@ -60,11 +60,11 @@ func (l *Loader) choose(cfg *machine.Config, slot site.Slot, address string) (na
 			return s.Name, l.keep(s)
 		}
 	}
-	name = "the kernel that it was made with"
+	name = "the kernel that it was imported with"
 	if last, err := l.last(); err == nil && last.into(cfg) == nil {
 		name = last.Name
 	}
-	return name, fmt.Errorf("the VM's disk doesn't say what to start, and %s starts again: %w", name, err)
+	return name, fmt.Errorf("the boot configuration on the VM's disk is unusable, so the VM boots %s: %w", name, err)
 }
 
 func (l *Loader) read(slot site.Slot, address string) (*Start, error) {
@@ -141,7 +141,7 @@ func (d *startDisk) ReadAt(b []byte, at int64) (n int, err error) {
 	for part := range slices.Chunk(b, readPiece) {
 		d.left -= int64(len(part))
 		if err := d.ctx.Err(); err != nil || d.left < 0 {
-			return n, cmp.Or(err, fmt.Errorf("it has made us read %d GiB", readBytes>>30))
+			return n, cmp.Or(err, fmt.Errorf("gave up after reading %d GiB of the disk", readBytes>>30))
 		}
 		if err := d.read(part, uint64(at)+uint64(n)); err != nil {
 			return n, err
@@ -204,7 +204,7 @@ func (l *Loader) restart(old machine.Config, slot site.Slot, address string, e *
 	if err != nil || cfg.Append == old.Append && sameBoot(cfg.Boot, old.Boot) {
 		return replica.Start{}, err
 	}
-	text := "the VM was reset and starts " + s.Name
+	text := "the VM was reset and boots " + s.Name
 	if err := l.keep(s); err != nil {
 		text += "; " + err.Error()
 	}

@@ -63,9 +63,9 @@ func TestSwitchOn(t *testing.T) {
 		{"the first", &Start{Name: "one", Kernel: kernel(1), Append: "a"}, nil, dir, 1, "a", ""},
 		{"another", &Start{Name: "two", Kernel: kernel(2), Initrd: []byte("x"), Append: "b"}, nil, dir, 2, "b", ""},
 		{"the same", &Start{Name: "two", Kernel: kernel(2), Initrd: []byte("x"), Append: "b"}, nil, dir, 2, "b", ""},
-		{"none", nil, errors.New("no entry"), dir, 2, "b", "two starts again: no entry"},
-		{"no kernel", &Start{Name: "three", Kernel: []byte("?")}, nil, dir, 2, "b", "two starts again: three"},
-		{"none, and none was kept", nil, errors.New("no entry"), t.TempDir(), 0, "made", "made with starts again: no entry"},
+		{"none", nil, errors.New("no entry"), dir, 2, "b", "boots two: no entry"},
+		{"no kernel", &Start{Name: "three", Kernel: []byte("?")}, nil, dir, 2, "b", "boots two: three"},
+		{"none, and none was kept", nil, errors.New("no entry"), t.TempDir(), 0, "made", "imported with: no entry"},
 	} {
 		start, unread = c.start, c.err
 		cfg, _, err := switchOn(c.keep)
@@ -134,7 +134,7 @@ func TestStartDisk(t *testing.T) {
 	for range 3 {
 		_, _ = d.ReadAt(b, 0)
 	}
-	if _, err := d.ReadAt(b, 0); err == nil || !strings.Contains(err.Error(), "made us read") {
+	if _, err := d.ReadAt(b, 0); err == nil || !strings.Contains(err.Error(), "gave up after reading") {
 		t.Errorf("it reads on: %v", err)
 	}
 }

@@ -28,7 +28,7 @@ func printPauses(to io.Writer) {
 			}
 		}
 	}
-	fmt.Fprintf(to, "%-52s %15d\n%-52s %15.0f µs\n", "stops of the world, by Go's runtime", count, "  the longest wait for it, at most", longest*1e6)
+	fmt.Fprintf(to, "%-52s %15d\n%-52s %15.0f µs\n", "stop-the-world pauses of the Go runtime", count, "  longest wait for one (upper bound)", longest*1e6)
 }
 
 // mostSingles is how many operations --stats names.
@@ -39,11 +39,11 @@ var exitNames = [...]struct {
 	reason core.Reason
 	name   string
 }{
-	{core.AtOffset, "to code of the same page that is not translated"},
+	{core.AtOffset, "to untranslated code in the same page"},
 	{core.AtPC, "to an address that is not in the jump cache"},
-	{core.Interpret, "at an instruction of the interpreter's"},
+	{core.Interpret, "at an instruction that needs the interpreter"},
 	{core.Short, "too few steps left for a block"},
-	{core.Barred, "floating point not at hand"},
+	{core.Barred, "floating-point unit not available"},
 	{core.Changed, "the guest changed its code"},
 	{core.Fault, "faults of the host's MMU"},
 	{core.Miss, "TLB misses"},
@@ -70,14 +70,14 @@ func printStats(to io.Writer, s *core.Stats) {
 	row("  jumps chained from region to region", t.Chained)
 	row("code cache, bytes", uint64(s.CodeSize))
 	row("  in use", uint64(s.CodeUsed))
-	row("  times emptied", t.Resets)
-	row("jump cache places filled", t.Jumps)
+	row("  times flushed", t.Resets)
+	row("jump cache entries filled", t.Jumps)
 	row("mappings of the host's MMU changed", t.Mappings)
-	row("entries into translated code, so many exits", t.Entries)
+	row("entries into translated code (and exits)", t.Entries)
 	for _, x := range exitNames {
 		row("  "+x.name, t.Exits[x.reason])
 	}
-	row("    refilled, to go on with the same instruction", t.Refills)
+	row("    refilled and resumed at the same instruction", t.Refills)
 	row("instructions left to the interpreter one at a time", s.Single())
 	for _, c := range s.Singles[:min(mostSingles, len(s.Singles))] {
 		row("  "+c.Name, c.N)

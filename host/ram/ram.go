@@ -34,7 +34,7 @@ const hugePage = 2 << 20
 func New(size uint64) (*RAM, error) {
 	page := uint64(os.Getpagesize())
 	if size == 0 || size%page != 0 || size > math.MaxInt-2*hugePage {
-		return nil, fmt.Errorf("guest memory of %d bytes: it must be a multiple of %d, and not 0", size, page)
+		return nil, fmt.Errorf("guest memory of %d bytes: it must be a positive multiple of %d", size, page)
 	}
 	// Mapping reserves nothing, so what can't ever work must be refused here.
 	if total, _ := host(); total > 0 && size > total {
@@ -62,7 +62,7 @@ func short(size uint64, err error) error {
 	remedy := "give the VM less memory (--memory)"
 	if errors.Is(err, unix.ENOMEM) {
 		total, free := host()
-		remedy += fmt.Sprintf(", or the host more: it has %d MiB with swap, %d MiB of them free; "+
+		remedy += fmt.Sprintf(", or give the host more: it has %d MiB including swap, %d MiB of them free; "+
 			"ulimit -v and vm.overcommit_memory may limit this process further", total>>20, free>>20)
 	}
 	return fmt.Errorf("map %d MiB of guest memory: %w; %s", size>>20, err, remedy)

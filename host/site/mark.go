@@ -55,7 +55,7 @@ func loadMark(path string) (m world.DiskMark, err error) {
 		}
 	}
 	if !ok || m.VM == "" {
-		return m, fmt.Errorf("%s is damaged: see that this is the disk that you want, remove the file, and start with --force", path)
+		return m, fmt.Errorf("%s is damaged: check that this is the right disk, remove the file, and start with --force", path)
 	}
 	return m, nil
 }
@@ -69,7 +69,7 @@ func saveMark(path string, m world.DiskMark) error {
 		b = fmt.Appendf(b, "current %d %s\n", c.Epoch, c.Owner)
 	}
 	if err := filedisk.Replace(path, b); err != nil {
-		return fmt.Errorf("keeping the mark of a disk in %s: %w", path, err)
+		return fmt.Errorf("save the disk's mark in %s: %w", path, err)
 	}
 	return nil
 }
@@ -84,15 +84,15 @@ func (s *Site) checkMark(path string, rec world.Record) error {
 	case err != nil:
 		return err
 	case m.VM != "" && m.VM != s.cfg.VM:
-		return fmt.Errorf("disk %s belongs to the VM %s, says %s%s: give this VM a disk of its own, or start with --force", path, m.VM, path, markSuffix)
+		return fmt.Errorf("disk %s belongs to the VM %s according to %s%s: give this VM its own disk, or start with --force", path, m.VM, path, markSuffix)
 	case m.Boots(rec):
 		return nil
 	case m.Copy:
-		return fmt.Errorf("%w: %s was a backup's, and may lack what the primary wrote last, or be half copied. The VM's newest disk is that of epoch %d (%s): "+
+		return fmt.Errorf("%w: %s belonged to a backup, so it may lack the primary's last writes or be partly copied. The VM's current disk is the one from epoch %d (%s): "+
 			"start the VM there, or with --force here if that disk is lost", ErrStale, path, rec.Epoch, rec.Owner)
 	}
-	return fmt.Errorf("%w: %s is not the VM's newest: that is the disk of epoch %d (%s). "+
-		"Start the VM there, or with --force here if that disk is lost: what was written since is lost with it", ErrStale, path, rec.Epoch, rec.Owner)
+	return fmt.Errorf("%w: %s is not the VM's current disk, which is the one from epoch %d (%s). "+
+		"Start the VM there. If that disk is lost, start here with --force, which discards the newer writes", ErrStale, path, rec.Epoch, rec.Owner)
 }
 
 // markClaim marks all of the VM's own disks before an epoch is claimed.

@@ -88,7 +88,7 @@ func TestStaleDisk(t *testing.T) {
 		t.Errorf("the backup's disk: %v", err)
 	}
 	// The current disk is not made a backup's by mistake.
-	if _, err := a2.follow(0); err == nil || !strings.Contains(err.Error(), "newest") {
+	if _, err := a2.follow(0); err == nil || !strings.Contains(err.Error(), "current disk") {
 		t.Errorf("the newest disk follows: %v", err)
 	}
 	a2.mustClaim(t, 2, true)
@@ -134,7 +134,7 @@ func TestDiskModes(t *testing.T) {
 		slot Slot
 		want string
 	}{
-		{Slot{Disk: "nbd://h/x", Mode: event.ReplicatedDisk}, "file of each host"},
+		{Slot{Disk: "nbd://h/x", Mode: event.ReplicatedDisk}, "local file on each host"},
 		{Slot{Disk: "/absent/disk", Mode: event.ReplicatedDisk}, "truncate"},
 		{Slot{Disk: "/absent/disk"}, "mode=replicated"},
 	} {

@@ -18,7 +18,7 @@ import (
 // that is synchronized.
 
 func errNoAddress(address string) error {
-	return fmt.Errorf("%q is not the address of a replicated disk: tandem disk list shows them", address)
+	return fmt.Errorf("%q is not the address of a replicated disk: tandem disk list shows the addresses", address)
 }
 
 // file returns this host's file for a replicated disk.
@@ -27,7 +27,7 @@ func (s *Site) file(address string) (string, error) {
 	case !replicatedAddress.MatchString(address):
 		return "", errNoAddress(address)
 	case s.cfg.Disks == "":
-		return "", fmt.Errorf("disk %s: only a VM of a cluster can have such a disk", address)
+		return "", fmt.Errorf("disk %s: only a VM in a cluster can have this kind of disk", address)
 	}
 	return s.cfg.Disks.Resolve(address), nil
 }
@@ -52,7 +52,7 @@ func (s *Site) openReplicated(address string, size uint64) (world.TrackedDisk, e
 		return nil, err
 	}
 	if err := d.Grow(size); err != nil {
-		return nil, errors.Join(fmt.Errorf("make the disk %s larger: %w", path, err), d.Close())
+		return nil, errors.Join(fmt.Errorf("enlarge the disk %s: %w", path, err), d.Close())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +91,7 @@ func (s *Site) checkReplicated(rec world.Record) error {
 		if current, err := s.isCurrent(rec); err != nil {
 			return err
 		} else if !current {
-			return fmt.Errorf("%w: the disks in %s are not those of epoch %d; tandem ft status %s shows which host has them", ErrStale, s.cfg.Disks, rec.Epoch, s.cfg.VM)
+			return fmt.Errorf("%w: the disks in %s are not from epoch %d; tandem ft status %s shows which host has the current disks", ErrStale, s.cfg.Disks, rec.Epoch, s.cfg.VM)
 		}
 		if _, err := s.openReplicated(slot.Disk, slot.Size); err != nil {
 			return err

@@ -52,9 +52,9 @@ func (s *Site) openShared(disk string, slot Slot, epoch event.Epoch) (world.Disk
 		return s.openConstant(disk, slot)
 	}
 	if epoch > 0 {
-		return nil, fmt.Errorf("disk %s: a file can't be the shared disk of a protected VM, not even on a shared file system: nothing would keep a lost copy from writing to it. "+
-			"Serve it with tandem store and give its nbd:// address, or give each copy a disk of its own with mode=replicated. "+
-			"A block device that has persistent reservations is given as block:DEVICE", disk)
+		return nil, fmt.Errorf("disk %s: a file can't be the shared disk of a protected VM, even on a shared file system, because nothing could fence an old primary from it. "+
+			"Serve it with tandem store and give its nbd:// address, or give each copy its own disk with mode=replicated. "+
+			"For a block device with persistent reservations, use block:DEVICE", disk)
 	}
 	return openFile(disk, o, s.cfg.Wake)
 }

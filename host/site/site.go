@@ -182,10 +182,10 @@ func (s *Site) ownDisk(i int) (*filedisk.Disk, error) {
 	}
 	slot := s.cfg.Slots[i]
 	if IsShared(slot.Disk) {
-		return nil, fmt.Errorf("disk %s: a replicated disk is a file of each host, not one that they share", slot.Disk)
+		return nil, fmt.Errorf("disk %s: a replicated disk must be a local file on each host, not shared storage", slot.Disk)
 	}
 	if err := makeDisk(slot.Disk, slot.Size); err != nil {
-		return nil, fmt.Errorf("make the disk %s: %w", slot.Disk, err)
+		return nil, fmt.Errorf("create the disk %s: %w", slot.Disk, err)
 	}
 	d, err := filedisk.Open(slot.Disk, slot.options(), s.cfg.Wake)
 	if err != nil {
@@ -226,9 +226,9 @@ func (s *Site) follow(i int) (world.Disk, error) {
 	case err != nil:
 		return nil, err
 	case m.VM != "" && m.VM != s.cfg.VM:
-		return nil, fmt.Errorf("disk %s belongs to the VM %s, says %s%s: give this VM a disk of its own", path, m.VM, path, markSuffix)
+		return nil, fmt.Errorf("disk %s belongs to the VM %s according to %s%s: give this VM its own disk", path, m.VM, path, markSuffix)
 	case rec.Epoch > 0 && m.Is(rec):
-		return nil, fmt.Errorf("disk %s is the VM's newest, and would be written over: start this copy as the primary", path)
+		return nil, fmt.Errorf("disk %s is the VM's current disk, and would be overwritten: start this copy as the primary", path)
 	}
 	return d, saveMark(path+markSuffix, world.DiskMark{VM: s.cfg.VM, Copy: true})
 }
@@ -332,7 +332,7 @@ func (s *Site) openMedium(m medium, slot Slot, epoch event.Epoch) (world.Disk, e
 	old, err := s.openShared(m.mirror, slot, epoch)
 	if err != nil {
 		d.Close()
-		return nil, fmt.Errorf("the disk is moving from %s, which must answer until it has moved: %w", m.mirror, err)
+		return nil, fmt.Errorf("the disk is being moved from %s, which must stay reachable until the move has finished: %w", m.mirror, err)
 	}
 	return mirror.Open(old, d), nil
 }
@@ -344,7 +344,7 @@ func (s *Site) Medium(slot event.DeviceID) string { return s.medium(slot).source
 func (s *Site) Insert(source string, epoch event.Epoch) world.Pending[world.Disk] {
 	return begin(s.cfg.Wake, func() (world.Disk, error) {
 		if _, ok := Device(source); ok { // out of reach once this process, or its backup's, is confined
-			return nil, fmt.Errorf("disk %s: a block device is given when the VM is started; put in, or move to, an nbd:// address", source)
+			return nil, fmt.Errorf("disk %s: a block device can only be given when the VM starts; to attach or move a disk while it runs, use an nbd:// address", source)
 		}
 		d, err := s.openShared(source, Slot{}, epoch)
 		if err == nil && world.IsReplicated(source) {
@@ -365,7 +365,7 @@ func (s *Site) Note(slot event.DeviceID, source, mirror string) world.Pending[bo
 				continue
 			}
 			if !IsShared(disk) {
-				return false, fmt.Errorf("disk %s: it is no nbd:// address, which any host could reach", disk)
+				return false, fmt.Errorf("disk %s: give an nbd:// address, so that every host can reach the disk", disk)
 			}
 			d, err := s.openReader(disk)
 			if err != nil {
@@ -389,7 +389,7 @@ func (s *Site) openNetwork(i int, epoch event.Epoch) (world.Network, error) {
 	}
 	if slot.Network == "user" {
 		if epoch > 0 {
-			return nil, errors.New("network user: it ends with its process; a protected VM needs switch:ADDRESS or tap:NAME")
+			return nil, errors.New("network user: this network can't survive a failover; a protected VM needs switch:ADDRESS or tap:NAME")
 		}
 		u, err := netswitch.NewUser(netswitch.Config{Forwards: slot.Forwards, Offloads: true,
 			Leases: []netswitch.Lease{{MAC: slot.MAC, IP: firstGuest}}}, s.cfg.Wake)

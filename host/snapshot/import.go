@@ -79,9 +79,9 @@ func (in *Import) readVersion() error {
 	version, err := strconv.Atoi(number)
 	switch {
 	case len(start) == 0:
-		return fmt.Errorf("%w is empty: see whether the command that wrote it failed", ErrStream)
+		return fmt.Errorf("%w is empty: check whether the command that wrote it failed", ErrStream)
 	case !ours || err != nil:
-		return fmt.Errorf("%w does not begin like one: give what 'tandem snapshot export' wrote, and decompress or decrypt it first if needed", ErrStream)
+		return fmt.Errorf("%w has no valid header: give the output of 'tandem snapshot export', and decompress or decrypt it first if needed", ErrStream)
 	case version != streamVersion:
 		return fmt.Errorf("%w has version %d, and this tandem reads version %d: upgrade tandem", ErrStream, version, streamVersion)
 	}
@@ -91,7 +91,7 @@ func (in *Import) readVersion() error {
 func (in *Import) read(b []byte) error {
 	_, err := io.ReadFull(in.r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w ends too early: its export or transfer was interrupted; repeat that", ErrStream)
+		return fmt.Errorf("%w ends too early: its export or transfer was interrupted; export or transfer it again", ErrStream)
 	}
 	in.sum.Write(b)
 	return err

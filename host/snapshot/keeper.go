@@ -49,7 +49,7 @@ func Keep(dir string, number uint64, address func(event.DeviceID) string, wake f
 	k.changed = sync.NewCond(&k.mu)
 	k.ctx, k.stop = context.WithCancel(context.Background())
 	if dir == "" {
-		k.fail(errors.New("this copy has no folder for snapshots: start it with --snapshots"))
+		k.fail(errors.New("this copy has no snapshot directory: start it with --snapshots"))
 		return k
 	}
 	go k.run()
@@ -220,7 +220,7 @@ func (k *Keeper) End() {
 	k.changed.Signal()
 }
 
-var errCancelled = errors.New("it is not wanted any more")
+var errCancelled = errors.New("the snapshot was cancelled")
 
 // Cancel implements world.Snapshot.
 func (k *Keeper) Cancel() { k.fail(errCancelled) }

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrOff says that a snapshot has no machine to go on with.
-var ErrOff = errors.New("it was taken while the VM was off, and has its disks alone: go back to it with 'tandem snapshot restore', or make a VM of it with 'tandem clone --snapshot'")
+var ErrOff = errors.New("it was taken while the VM was off, so it has disks but no memory: restore it with 'tandem snapshot restore', or create a VM from it with 'tandem clone --snapshot'")
 
 // KeepDisks makes a snapshot of a VM that is off, in its folder: the machine's file has nothing in it. Open opens
 // what a disk holds; last is asked whether all is as it was, before the snapshot counts.

@@ -99,7 +99,7 @@ type pourer struct {
 func Pour(ctx context.Context, to world.Disk, woken <-chan struct{}, from Source, empty bool, progress func(n uint64)) error {
 	size := from.Size()
 	if to.Size() < size {
-		return fmt.Errorf("it has %d bytes and is to hold %d: make it larger", to.Size(), size)
+		return fmt.Errorf("the disk has %d bytes but must hold %d: enlarge it", to.Size(), size)
 	}
 	data, err := dataOf(from)
 	if err != nil {
@@ -193,12 +193,12 @@ func (p *pourer) await() error {
 		done, ok := p.to.Poll()
 		switch {
 		case ok && done.Status != event.DiskOK:
-			return errors.New("a write failed: there may be no room where the disk lies; its store's log says why")
+			return errors.New("a write failed: the disk's storage may be full; the store's log has the reason")
 		case ok:
 			p.under--
 			return nil
 		case p.to.Fenced():
-			return errors.New("somebody else has the disk by now")
+			return errors.New("another client has taken over the disk")
 		}
 		select {
 		case <-p.woken:

@@ -47,7 +47,7 @@ func (r *Remote) ReadAt(b []byte, off uint64) error {
 	defer timeout.Stop()
 	for {
 		if done, ok := r.Poll(); ok && done.Status != event.DiskOK {
-			return errors.New("the store can't read it any more: its log says why")
+			return errors.New("the store can no longer read the disk: the store's log has the reason")
 		} else if ok {
 			copy(b, done.Data)
 			return nil

@@ -103,7 +103,7 @@ var ErrMissing = errors.New("there is no snapshot")
 // Delete removes the snapshot with a name.
 func Delete(dir, name string) error {
 	if !IsName(name) {
-		return fmt.Errorf("%q is not the name of a snapshot", name)
+		return fmt.Errorf("%q is not a valid snapshot name", name)
 	}
 	err := os.Remove(filepath.Join(dir, name+machineSuffix))
 	if errors.Is(err, fs.ErrNotExist) {

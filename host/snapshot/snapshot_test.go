@@ -173,7 +173,7 @@ func TestPour(t *testing.T) {
 			t.Errorf("the disk differs (empty before: %v): %v", empty, err)
 		}
 	}
-	if err := pour(diskSize-512, false); err == nil || !strings.Contains(err.Error(), "larger") {
+	if err := pour(diskSize-512, false); err == nil || !strings.Contains(err.Error(), "enlarge") {
 		t.Errorf("a disk that is too small: %v", err)
 	}
 }

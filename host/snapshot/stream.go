@@ -97,7 +97,7 @@ func slotOf(name string) (slot int, ok bool) {
 // check makes sure that names are safe as file names and that sizes are within their limits.
 func (h Header) check() error {
 	if !IsName(h.Snapshot) {
-		return fmt.Errorf("%.80q is not the name of a snapshot", h.Snapshot)
+		return fmt.Errorf("%.80q is not a valid snapshot name", h.Snapshot)
 	}
 	if h.Has(machineFile) == h.Has(packedFile) {
 		return errors.New("it must list exactly one file for the machine")

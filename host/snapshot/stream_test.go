@@ -130,7 +130,7 @@ func TestStreamHostile(t *testing.T) {
 	const disk = `{"name":"disk0","size":65536,"data":8192},`
 	for want, stream := range map[string][]byte{
 		"is empty":                   nil,
-		"does not begin like":        []byte("\x1f\x8b\x08 and so on"),
+		"has no valid header":        []byte("\x1f\x8b\x08 and so on"),
 		"upgrade tandem":             []byte(streamMagic + "2\n"),
 		"the limit is 1048576":       []byte(streamMagic + "1\n\xff\xff\xff\xff"),
 		`unknown file "../x"`:        forged(`{"name":"../x"},`),

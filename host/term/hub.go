@@ -90,7 +90,7 @@ func (s spread) Write(b []byte) (int, error) {
 }
 
 // ErrCrowded refuses a viewer.
-var ErrCrowded = errors.New("16 people are at this console already: let one leave with Ctrl-A x")
+var ErrCrowded = errors.New("this console already has 16 viewers: one of them must leave with Ctrl-A x")
 
 // Join makes room for a viewer; run serves it until it leaves, and closes its
 // connection. Recent says whether it is shown what was printed last.

@@ -87,7 +87,7 @@ func New(in, out *os.File, wake func()) (*Terminal, error) {
 		if t.raw, err = term.MakeRaw(fd); err != nil {
 			asleep.Close()
 			stop.Close()
-			return nil, fmt.Errorf("put the terminal into raw mode: %w; run with input from a file to do without", err)
+			return nil, fmt.Errorf("put the terminal into raw mode: %w; redirect standard input from a file to run without a terminal", err)
 		}
 	}
 	var w io.Writer = out

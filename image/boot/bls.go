@@ -227,5 +227,5 @@ func runProgram(_ *disk, f file) (*Entry, error) {
 	if _, _, _, ok := unpack.Unified(b); !ok {
 		return nil, errNoEntry
 	}
-	return load(fmt.Sprint("the program of ", f.on), f, nil, "")
+	return load(fmt.Sprint("the EFI program in ", f.on), f, nil, "")
 }

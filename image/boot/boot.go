@@ -37,7 +37,7 @@ type Entry struct {
 // ErrNone says that a disk has no boot loader that is known, or no entry in it.
 var ErrNone = errors.New("no boot loader's configuration was found")
 
-var errNoEntry = errors.New("it has no entry")
+var errNoEntry = errors.New("it has no boot entry")
 
 // Limits of files, in bytes.
 const (

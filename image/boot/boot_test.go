@@ -117,10 +117,10 @@ if [ -s /grub/grub.cfg ] ; then linux /vmlinuz-1 $x$n $m # a comment
 fi`), files{}), "|K1||ba111 m"},
 		{"Windows", machine(files{}, script("menuentry 'Windows' { chainloader /EFI/Microsoft/Boot/bootmgfw.efi; }"), files{}), `GRUB's entry "Windows" starts another boot loader, not Linux`},
 		{"a kernel that is gone", machine(files{}, script("menuentry a { linux /none; }"), files{}), `entry "a": its kernel: no such file`},
-		{"no end", machine(files{}, script("while true; do x=1; done"), files{}), "does not come to an end"},
-		{"a function that calls itself", machine(files{}, script("function f { f; }\nf"), files{}), "does not come to an end"},
+		{"no end", machine(files{}, script("while true; do x=1; done"), files{}), "runs for too long"},
+		{"a function that calls itself", machine(files{}, script("function f { f; }\nf"), files{}), "runs for too long"},
 		{"a file that reads itself", machine(files{}, script("source /grub/grub.cfg"), files{}), "no boot loader's configuration was found"},
-		{"no script", machine(files{}, script("if true; then"), files{}), "/grub/grub.cfg in ext4 on hd0,gpt2: /grub/grub.cfg: GRUB's configuration is no script"},
+		{"no script", machine(files{}, script("if true; then"), files{}), "/grub/grub.cfg in ext4 on hd0,gpt2: /grub/grub.cfg: GRUB's configuration has a syntax error"},
 		{"nothing", machine(files{}, files{}, files{"/etc/fstab": ""}), "no boot loader's configuration was found (FAT on hd0,gpt1; ext4 on hd0,gpt2; XFS on lvm/vg-root)"},
 	} {
 		e, err := c.disk.entry()

@@ -105,7 +105,7 @@ func (d *disk) open(p place) {
 	} else if fs, err := fat.Open(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = fs, "FAT", fmt.Sprintf("%04x-%04x", fs.ID>>16, fs.ID&0xffff), fs.Label
 	} else {
-		d.others = append(d.others, p.names[0]+": no file system that is known")
+		d.others = append(d.others, p.names[0]+": no supported file system")
 		return
 	}
 	d.volumes = append(d.volumes, v)

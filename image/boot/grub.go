@@ -163,7 +163,7 @@ func (g *grub) load(title string, menu []*item) (*Entry, error) {
 	case len(menu) > 0:
 		return nil, fmt.Errorf("GRUB's entry %q opens another menu", title)
 	default:
-		return nil, fmt.Errorf("GRUB's entry %q names no kernel that is there", title)
+		return nil, fmt.Errorf("GRUB's entry %q names no kernel that exists on the disk", title)
 	}
 	return load(title, g.kernel, g.initrds, strings.Join(g.args, " "))
 }
@@ -190,7 +190,7 @@ func (g *grub) spend(n int) bool {
 	return *g.left >= 0
 }
 
-var errEndless = errors.New("GRUB's configuration does not come to an end")
+var errEndless = errors.New("GRUB's configuration runs for too long, and may have an endless loop")
 
 func (g *grub) command(c command) error {
 	if len(c.words) == 0 {

@@ -69,7 +69,7 @@ func listPacked(r *bufio.Reader, names map[string]bool) error {
 func decompress(in io.Reader, head []byte) (io.ReadCloser, error) {
 	format := unpack.Detect(head)
 	if !slices.Contains(initrdFormats, format) {
-		return nil, errors.New("it is packed in a way that Linux doesn't know")
+		return nil, errors.New("it uses a compression format that Linux does not support")
 	}
 	r, err := format.Open(in)
 	if err != nil {
@@ -94,12 +94,12 @@ func skipZeros(r *bufio.Reader) error {
 func listArchive(r *bufio.Reader, names map[string]bool) error {
 	for head := make([]byte, 110); ; {
 		if _, err := io.ReadFull(r, head); err != nil {
-			return fmt.Errorf("it is cut short: %w", err)
+			return fmt.Errorf("it is truncated: %w", err)
 		}
 		size, err := strconv.ParseUint(string(head[54:62]), 16, 32)
 		length, err2 := strconv.ParseUint(string(head[94:102]), 16, 32)
 		if err := errors.Join(err, err2); err != nil || string(head[:5]) != "07070" || length == 0 || length > maxName || len(names) > maxFiles {
-			return errors.New("it is no cpio archive")
+			return errors.New("it is not a cpio archive")
 		}
 		name := make([]byte, length+(-(110+length))&3)
 		if _, err := io.ReadFull(r, name); err != nil {

@@ -30,7 +30,7 @@ func TestInitrdPackings(t *testing.T) {
 			t.Errorf("%s: a third of it is read", c.how)
 		}
 	}
-	for text, want := range map[string]string{"\x89LZO\x00\r\n\x1a\n": "packed with lzo", "\x7fELF": "doesn't know"} {
+	for text, want := range map[string]string{"\x89LZO\x00\r\n\x1a\n": "compressed with lzo", "\x7fELF": "Linux does not support"} {
 		if _, err := InitrdFiles([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}

@@ -37,7 +37,7 @@ const (
 	separators = " \t"
 )
 
-var errScript = errors.New("GRUB's configuration is no script that GRUB could read")
+var errScript = errors.New("GRUB's configuration has a syntax error")
 
 // parseScript reads a whole file.
 func parseScript(text string) ([]command, error) {

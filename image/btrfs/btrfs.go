@@ -143,7 +143,7 @@ func (r *Reader) readAt(b []byte, logical uint64) error {
 		part := b[:min(uint64(len(b)), r.chunks[i].length-in)]
 		at := r.chunks[i].physical + in
 		if at > uint64(r.size) || uint64(len(part)) > uint64(r.size)-at {
-			return fmt.Errorf("%w: it says %d, of %d bytes", ErrFormat, at, r.size)
+			return fmt.Errorf("%w: a read at offset %d is outside its %d bytes", ErrFormat, at, r.size)
 		}
 		if _, err := r.dev.ReadAt(part, int64(at)); err != nil {
 			return err
@@ -186,7 +186,7 @@ func (r *Reader) walk(root uint64, from key, fn func(k key, data []byte) (bool, 
 			return false, fmt.Errorf("%w: a damaged tree", ErrFormat)
 		}
 		if left--; left < 0 {
-			return false, fmt.Errorf("%w: a tree without an end", ErrFormat)
+			return false, fmt.Errorf("%w: a tree is too deep or too large", ErrFormat)
 		}
 		for i := range count {
 			if height > 0 {

@@ -44,7 +44,7 @@ func member(r io.ReaderAt, size int64, prefix string) (string, *io.SectionReader
 	for at := int64(8); at+60 <= size; {
 		h := make([]byte, 60)
 		if _, err := r.ReadAt(h, at); err != nil {
-			return "", nil, malformed("cut off at byte %d", at)
+			return "", nil, malformed("truncated at byte %d", at)
 		}
 		n, err := strconv.ParseInt(strings.TrimSpace(string(h[48:58])), 10, 64)
 		if err != nil || string(h[58:]) != "`\n" || n < 0 || n > size-at-60 {
@@ -187,7 +187,7 @@ func clean(name string) (string, error) {
 		switch p {
 		case "", ".":
 		case "..":
-			return "", malformed("tar: name %q climbs out of the package", name)
+			return "", malformed("tar: name %q points outside the package", name)
 		default:
 			parts = append(parts, p)
 		}

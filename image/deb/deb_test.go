@@ -130,9 +130,9 @@ func TestSolve(t *testing.T) {
 		{"old", "error: package old depends on libc (<< 2), which the archive does not have"},
 		{"broken", "error: package broken depends on no-such-thing | neither, which the archive does not have"},
 		{"nothing", "error: package nothing is not in the archive: check its name"},
-		{"rival rival-two", "error: package rival-two can't be had together with rival: they conflict; leave one out"},
-		{"mawk enemy", "error: package enemy can't be had together with mawk: they conflict; leave one out"},
-		{"libc breaker", "error: package breaker can't be had together with libc: they conflict; leave one out"},
+		{"rival rival-two", "error: package rival-two can't be installed together with rival: they conflict; leave one out"},
+		{"mawk enemy", "error: package enemy can't be installed together with mawk: they conflict; leave one out"},
+		{"libc breaker", "error: package breaker can't be installed together with libc: they conflict; leave one out"},
 	} {
 		got := ""
 		if list, err := x.Solve(strings.Fields(c.ask)); err != nil {

@@ -98,7 +98,7 @@ func (x *Index) Solve(names []string) ([]*Package, error) {
 	for _, n := range names {
 		r, err := ParseRelations(n)
 		if err != nil || len(r) != 1 {
-			return nil, fmt.Errorf("package %q: not a package name: give them as in redis-server,curl", n)
+			return nil, fmt.Errorf("package %q: not a valid package name: list packages as in redis-server,curl", n)
 		}
 		if err := s.need(r[0], nil); err != nil {
 			return nil, err
@@ -159,7 +159,7 @@ func (s *solver) missing(group []Relation, by *Package) error {
 		want = append(want, r.String())
 		for _, p := range s.index.candidates(r) {
 			if q := s.conflict(p); q != nil {
-				return fmt.Errorf("package %s can't be had together with %s: they conflict; leave one out", p.Name, q.Name)
+				return fmt.Errorf("package %s can't be installed together with %s: they conflict; leave one out", p.Name, q.Name)
 			}
 		}
 	}

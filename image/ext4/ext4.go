@@ -88,7 +88,7 @@ const (
 
 // ErrExist, ErrNotExist and the rest are wrapped with the name they are about.
 var (
-	ErrExist    = errors.New("name is taken")
+	ErrExist    = errors.New("the name already exists")
 	ErrNotExist = tree.ErrNotExist
 	ErrNotDir   = tree.ErrNotDir
 	ErrName     = tree.ErrName

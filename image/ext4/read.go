@@ -171,7 +171,7 @@ func (r *Reader) offset(block uint64) (int64, error) {
 
 func (r *Reader) readAt(b []byte, at int64) error {
 	if at < 0 || at > r.size-int64(len(b)) {
-		return fmt.Errorf("%w: it says %d, of %d bytes", ErrFormat, at, r.size)
+		return fmt.Errorf("%w: a read at offset %d is outside its %d bytes", ErrFormat, at, r.size)
 	}
 	_, err := r.dev.ReadAt(b, at)
 	return err
@@ -216,7 +216,7 @@ func (r *Reader) find(n diskInode, logical uint64) (block, count uint64, err err
 	for range maxTreeDepth + 1 {
 		entries, depth := int(le.Uint16(node[2:])), le.Uint16(node[6:])
 		if le.Uint16(node) != extentMagic || 12+12*entries > len(node) {
-			return 0, 0, fmt.Errorf("%w: a damaged tree of extents", ErrFormat)
+			return 0, 0, fmt.Errorf("%w: a damaged extent tree", ErrFormat)
 		}
 		e := lastBefore(node[12:12+12*entries], logical)
 		if e == nil {
@@ -246,7 +246,7 @@ func (r *Reader) find(n diskInode, logical uint64) (block, count uint64, err err
 			return 0, 0, err
 		}
 	}
-	return 0, 0, fmt.Errorf("%w: a tree of extents is too deep", ErrFormat)
+	return 0, 0, fmt.Errorf("%w: an extent tree is too deep", ErrFormat)
 }
 
 // lastBefore is the last entry that begins at or before a block.
@@ -275,7 +275,7 @@ func (r *Reader) mapped(n diskInode, logical uint64) (uint64, error) {
 		logical -= span
 		span *= fan
 	}
-	return 0, fmt.Errorf("%w: a block beyond any table", ErrFormat)
+	return 0, fmt.Errorf("%w: a block is beyond the range of the block map", ErrFormat)
 }
 
 func (r *Reader) indirect(table, logical uint64, level int, fan uint64) (uint64, error) {
@@ -312,7 +312,7 @@ func (r *Reader) each(n diskInode, fn func(DirEntry, uint32) bool) error {
 	for ; len(b) >= 8; b = b[le.Uint16(b[4:]):] {
 		inode, size, name := le.Uint32(b), int(le.Uint16(b[4:])), int(b[6])
 		if size < 8 || size > len(b) || 8+name > size {
-			return fmt.Errorf("%w: a damaged folder", ErrFormat)
+			return fmt.Errorf("%w: a damaged directory", ErrFormat)
 		}
 		if s := string(b[8 : 8+name]); inode != 0 && s != "." && s != ".." && !fn(DirEntry{s, kindOf[b[7]]}, inode) {
 			return nil

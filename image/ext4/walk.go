@@ -46,7 +46,7 @@ func (r *Reader) Walk(fn func(File) error) error {
 			}
 			if err == nil && f.Kind == Dir {
 				if seen[f.Inode] {
-					return fmt.Errorf("%w: %s is in itself", ErrFormat, f.Name)
+					return fmt.Errorf("%w: the directory %s contains itself", ErrFormat, f.Name)
 				}
 				seen[f.Inode] = true
 				err = walk(f.Name, f.inode)

@@ -102,14 +102,14 @@ type entry struct {
 func (r *Reader) ReadFile(name string, limit int64) ([]byte, error) {
 	e, err := tree.Lookup(r, name)
 	if err == nil && (e.folder || e.size > limit) {
-		err = fmt.Errorf("it is a folder, or has more than %d bytes: %w", limit, tree.ErrName)
+		err = fmt.Errorf("it is a directory, or has more than %d bytes: %w", limit, tree.ErrName)
 	}
 	var b []byte
 	if err == nil {
 		b, err = r.content(e, e.size)
 	}
 	if err == nil && int64(len(b)) < e.size {
-		err = fmt.Errorf("%w: a file ends early", ErrFormat)
+		err = fmt.Errorf("%w: a file is truncated", ErrFormat)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("fat: read %s: %w", name, err)
@@ -203,7 +203,7 @@ func (r *Reader) next(c uint32) (uint32, error) {
 
 func (r *Reader) readAt(b []byte, at int64) error {
 	if at < 0 || at > r.size-int64(len(b)) {
-		return fmt.Errorf("%w: it says %d, of %d bytes", ErrFormat, at, r.size)
+		return fmt.Errorf("%w: a read at offset %d is outside its %d bytes", ErrFormat, at, r.size)
 	}
 	_, err := r.dev.ReadAt(b, at)
 	return err

@@ -192,7 +192,7 @@ func (v *Volume) add(g, s *node, found []physical) error {
 	on := s.values["stripes"]
 	if len(on) < 2 || len(on)%2 != 0 || first < 0 || first > sane || count <= 0 || count > sane || size < 0 || size > sane || len(on) > 2 && size == 0 ||
 		len(v.stripes) > maxSegments {
-		return errors.New("its metadata are damaged")
+		return errors.New("its metadata is damaged")
 	}
 	p := stripe{first: first, count: count, width: size * sector}
 	each := (count + int64(len(on)/2) - 1) / int64(len(on)/2) * v.extent
@@ -201,15 +201,15 @@ func (v *Volume) add(g, s *node, found []physical) error {
 		id := unhyphen(pv.text("id"))
 		at := slices.IndexFunc(found, func(f physical) bool { return f.id == id })
 		if at < 0 {
-			return fmt.Errorf("it lies on another disk, %s", pv.text("id"))
+			return fmt.Errorf("it is on another disk, %s", pv.text("id"))
 		}
 		n, err := strconv.ParseInt(on[i+1], 10, 64)
 		if err != nil || n < 0 || n > sane {
-			return errors.New("its metadata are damaged")
+			return errors.New("its metadata is damaged")
 		}
 		start := pv.number("pe_start")*sector + n*v.extent
 		if start < 0 || start > found[at].Size-each {
-			return errors.New("it reaches outside its partition")
+			return errors.New("it extends beyond its partition")
 		}
 		p.on = append(p.on, place{found[at], start})
 	}

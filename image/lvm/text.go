@@ -40,7 +40,7 @@ func (n *node) number(name string) int64 {
 
 const maxNested = 16
 
-var errText = errors.New("lvm: the metadata are no text that LVM writes")
+var errText = errors.New("lvm: the metadata has a syntax error")
 
 // parse reads the whole text: "name { … }", "name = value", "name = [a, b]", and comments.
 func parse(text []byte) (*node, error) {

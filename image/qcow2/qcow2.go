@@ -110,14 +110,14 @@ func Open(file io.ReaderAt, fileSize int64) (*Disk, error) {
 }
 
 // ErrBacking says that a disk has a backing file.
-var ErrBacking = errors.New("it holds only what differs from another file")
+var ErrBacking = errors.New("it is an overlay on a backing file")
 
 func (d *Disk) check(version uint32, features, backing uint64, crypt uint32) error {
 	const convert = "make a plain copy: qemu-img convert -O raw FILE DISK"
 	known := uint64(featureDirty | featureCompression)
 	switch {
 	case version != 2 && version != 3:
-		return fmt.Errorf("qcow2 version %d is not known: %s", version, convert)
+		return fmt.Errorf("qcow2 version %d is not supported: %s", version, convert)
 	case backing != 0:
 		return fmt.Errorf("%w: %s", ErrBacking, convert)
 	case crypt != 0:
@@ -127,15 +127,15 @@ func (d *Disk) check(version uint32, features, backing uint64, crypt uint32) err
 	case features&featureExternal != 0:
 		return fmt.Errorf("its data is in another file: %s", convert)
 	case features&^known != 0: // extended L2 too
-		return fmt.Errorf("it uses features %#x that are not known: %s", features&^known, convert)
+		return fmt.Errorf("it uses the unsupported features %#x: %s", features&^known, convert)
 	case d.bits < 9 || d.bits > 21:
 		return fmt.Errorf("%w: clusters of 2^%d bytes", ErrFormat, d.bits)
 	case d.size <= 0 || d.size > MaxSize:
-		return fmt.Errorf("%w: a disk of %d bytes; at most %d are read", ErrFormat, uint64(d.size), int64(MaxSize))
+		return fmt.Errorf("%w: a disk of %d bytes; the limit is %d", ErrFormat, uint64(d.size), int64(MaxSize))
 	case d.l1Size < d.tables():
-		return fmt.Errorf("%w: its first table has %d entries, the disk needs %d", ErrFormat, d.l1Size, d.tables())
+		return fmt.Errorf("%w: its L1 table has %d entries, but the disk needs %d", ErrFormat, d.l1Size, d.tables())
 	case d.l1 <= 0 || d.l1 > d.fileSize || uint64(d.fileSize-d.l1) < 8*d.tables():
-		return fmt.Errorf("%w: its first table lies outside the file", ErrFormat)
+		return fmt.Errorf("%w: its L1 table lies outside the file", ErrFormat)
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func (d *Disk) unpack(entry uint64) error {
 
 func noEOF(err error) error {
 	if err == io.EOF {
-		return fmt.Errorf("%w: it ends too early", ErrFormat)
+		return fmt.Errorf("%w: it is truncated", ErrFormat)
 	}
 	return err
 }

@@ -99,8 +99,8 @@ func TestRefusals(t *testing.T) {
 		size int
 		want string
 	}{
-		{"version", atVersion, 4, 4, "version 4 is not known: make a plain copy: qemu-img convert"},
-		{"backing file", atBacking, 512, 8, "differs from another file"},
+		{"version", atVersion, 4, 4, "version 4 is not supported: make a plain copy: qemu-img convert"},
+		{"backing file", atBacking, 512, 8, "overlay on a backing file"},
 		{"clusters", atClusterBits, 40, 4, "clusters of 2^40"},
 		{"size", atSize, 1 << 60, 8, "a disk of"},
 		{"no size", atSize, 0, 8, "a disk of 0"},

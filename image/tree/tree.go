@@ -39,7 +39,7 @@ func Lookup[N any](s Source[N], name string) (found N, err error) {
 	at, todo, links := []N{root}, split(name), 0
 	for parts := 0; len(todo) > 0; parts++ {
 		if parts > maxParts {
-			return found, fmt.Errorf("too long a path: %w", ErrName)
+			return found, fmt.Errorf("the path is too long: %w", ErrName)
 		}
 		part := todo[0]
 		todo = todo[1:]

@@ -100,13 +100,13 @@ func (r *Reader) branches(node []byte, count, level int, list []extent) ([]exten
 			list = appendExtents(list, records, below)
 		}
 		if len(list) > maxExtents {
-			return nil, fmt.Errorf("%w: a file of more than %d pieces", ErrFormat, maxExtents)
+			return nil, fmt.Errorf("%w: a file has more than %d extents", ErrFormat, maxExtents)
 		}
 	}
 	return list, nil
 }
 
-var errTree = fmt.Errorf("%w: a damaged tree of extents", ErrFormat)
+var errTree = fmt.Errorf("%w: a damaged extent tree", ErrFormat)
 
 // content reads all bytes of a file, a folder or a symbolic link.
 func (r *Reader) content(n inode, limit int64) ([]byte, error) {

@@ -44,7 +44,7 @@ func (r *Reader) each(n inode, fn func(name string, inode uint64) bool) error {
 		}
 	}
 	if end > maxFolder/uint64(r.block) {
-		return fmt.Errorf("%w: a folder of %d blocks", ErrFormat, end)
+		return fmt.Errorf("%w: a directory of %d blocks", ErrFormat, end)
 	}
 	b, err := r.fill(list, int64(end)*r.block)
 	for ; err == nil && int64(len(b)) >= r.dirBlock; b = b[r.dirBlock:] {
@@ -59,7 +59,7 @@ func (r *Reader) each(n inode, fn func(name string, inode uint64) bool) error {
 // short reads a folder that lies in its inode: counts, the parent, and for each name its
 // length, an offset, itself, a type, and an inode's number of 4 or 8 bytes.
 func (r *Reader) short(b []byte, fn func(string, uint64) bool) error {
-	bad := fmt.Errorf("%w: a damaged folder", ErrFormat)
+	bad := fmt.Errorf("%w: a damaged directory", ErrFormat)
 	if len(b) < 10 {
 		return bad
 	}
@@ -93,7 +93,7 @@ func (r *Reader) short(b []byte, fn func(string, uint64) bool) error {
 // names reads one block of a folder: an inode's number, a length, a name, a type, all in
 // multiples of 8 bytes; free room begins with 0xffff and its length.
 func (r *Reader) names(b []byte, fn func(string, uint64) bool) (more bool, err error) {
-	bad := fmt.Errorf("%w: a damaged folder", ErrFormat)
+	bad := fmt.Errorf("%w: a damaged directory", ErrFormat)
 	header, typed, magic := 16, 0, string(b[:4])
 	if r.v5 {
 		header = 64

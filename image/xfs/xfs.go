@@ -178,7 +178,7 @@ func (r *Reader) offset(block uint64) (int64, error) {
 
 func (r *Reader) readAt(b []byte, at int64) error {
 	if at < 0 || at > r.size-int64(len(b)) {
-		return fmt.Errorf("%w: it says %d, of %d bytes", ErrFormat, at, r.size)
+		return fmt.Errorf("%w: a read at offset %d is outside its %d bytes", ErrFormat, at, r.size)
 	}
 	_, err := r.dev.ReadAt(b, at)
 	return err

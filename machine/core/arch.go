@@ -29,5 +29,5 @@ func ParseArch(name string) (Arch, error) {
 			return Arch(i), nil
 		}
 	}
-	return 0, fmt.Errorf("there are no guests of architecture %q: choose riscv64 or amd64", name)
+	return 0, fmt.Errorf("the architecture %q is not supported: choose riscv64 or amd64", name)
 }

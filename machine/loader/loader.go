@@ -24,7 +24,7 @@ import (
 	"tandem/unpack"
 )
 
-var errAMD64 = errors.New("this is a Linux kernel for amd64, which starts without firmware, and no Image for riscv64")
+var errAMD64 = errors.New("this is a Linux kernel for amd64, which boots without firmware, and not an Image for riscv64")
 
 const (
 	mib          = 1 << 20
@@ -146,7 +146,7 @@ func place(b machine.Boot, ram, end uint64, initrd []byte) (machine.Boot, error)
 }
 
 func errMemory(need, ram uint64) error {
-	return fmt.Errorf("what is to be loaded needs %d MiB of memory, the machine has %d: give it more with --memory", need/mib+1, ram/mib)
+	return fmt.Errorf("the boot files need %d MiB of memory, but the machine has %d: give it more with --memory", need/mib+1, ram/mib)
 }
 
 // overlap reports segments that would overwrite one another.
@@ -155,7 +155,7 @@ func overlap(list []machine.Segment) error {
 	slices.SortFunc(list, func(a, b machine.Segment) int { return cmp.Compare(a.Addr, b.Addr) })
 	for i := 1; i < len(list); i++ {
 		if below := list[i-1]; below.Addr+uint64(len(below.Data)) > list[i].Addr {
-			return fmt.Errorf("%d bytes at %#x and %d bytes at %#x overlap: one of the files is linked for another place, or is not what it is given for",
+			return fmt.Errorf("%d bytes at %#x and %d bytes at %#x overlap: one of the files is linked for another address, or was given with the wrong flag",
 				len(below.Data), below.Addr, len(list[i].Data), list[i].Addr)
 		}
 	}
@@ -174,7 +174,7 @@ const (
 func image(b []byte) (load, size uint64, err error) {
 	switch {
 	case isELF(b) && len(b) > elfMachine && elf.Machine(b[elfMachine]) == elf.EM_386:
-		return 0, 0, errors.New("this is a program for i386, and there are no such guests: give a kernel for amd64 or riscv64")
+		return 0, 0, errors.New("this is an i386 program, and i386 guests are not supported: give a kernel for amd64 or riscv64")
 	case isELF(b):
 		return 0, 0, errors.New("this is an ELF file, not a Linux Image: give arch/riscv/boot/Image, or use --elf for a bare-metal program")
 	case isSetup(b):
@@ -190,7 +190,7 @@ func image(b []byte) (load, size uint64, err error) {
 		return 0, 0, fmt.Errorf("the header of the kernel Image says %d bytes at offset %#x, the file has %d: it is damaged, fetch it again", size, offset, len(b))
 	}
 	if minimum := codeSize(b); uint64(len(b)) < minimum {
-		return 0, 0, fmt.Errorf("the kernel Image is cut short: it has %d bytes of %d, fetch it again", len(b), minimum)
+		return 0, 0, fmt.Errorf("the kernel Image is truncated: it has %d bytes of %d, fetch it again", len(b), minimum)
 	}
 	return mem.Base + offset, max(size, uint64(len(b))), nil
 }
@@ -255,14 +255,14 @@ func program(file []byte, guest elf.Machine) (p elfProgram, err error) {
 			continue
 		}
 		if ph.Filesz > uint64(len(file)) || ph.Memsz > core.MaxBootBytes || ph.Filesz > ph.Memsz {
-			return p, fmt.Errorf("the ELF file is cut short or damaged: a segment of %d bytes at %#x", ph.Filesz, ph.Paddr)
+			return p, fmt.Errorf("the ELF file is truncated or damaged: a segment of %d bytes at %#x", ph.Filesz, ph.Paddr)
 		}
 		if total += ph.Memsz; total > core.MaxBootBytes || len(p.segments) == core.MaxSegments {
-			return p, fmt.Errorf("the ELF file needs more than %d MiB or has more than %d segments: link it smaller", core.MaxBootBytes/mib, core.MaxSegments)
+			return p, fmt.Errorf("the ELF file needs more than %d MiB or has more than %d segments: make the program smaller", core.MaxBootBytes/mib, core.MaxSegments)
 		}
 		data := make([]byte, ph.Memsz)
 		if _, err := io.ReadFull(ph.Open(), data[:ph.Filesz]); err != nil {
-			return p, fmt.Errorf("the ELF file is cut short: its segment at %#x: %w", ph.Paddr, err)
+			return p, fmt.Errorf("the ELF file is truncated: its segment at %#x: %w", ph.Paddr, err)
 		}
 		p.segments = append(p.segments, machine.Segment{Addr: ph.Paddr + bias, Data: data})
 		p.end = max(p.end, ph.Paddr+bias+ph.Memsz)

@@ -73,7 +73,7 @@ func bzImage(file []byte) (b core.Boot, end uint64, err error) {
 		return b, 0, fmt.Errorf("the header of the kernel says %d bytes at %#x: the file is damaged, fetch it again", need, load)
 	}
 	if whole := uint64(setup) + uint64(le.Uint32(file[setupSize:]))*16; whole > uint64(len(file)) {
-		return b, 0, fmt.Errorf("the kernel is cut short: %d bytes of %d are there; fetch it again", len(file), whole)
+		return b, 0, fmt.Errorf("the kernel is truncated: it has %d bytes of %d; fetch it again", len(file), whole)
 	}
 	params := make([]byte, setupHeader)
 	copy(params[setupSectors:min(setupMagic+int(file[setupJump]), setupHeader)], file[setupSectors:])
@@ -99,7 +99,7 @@ func checkSetup(b []byte) error {
 	version := binary.LittleEndian.Uint16(b[setupVersion:])
 	switch {
 	case version < firstXLoad:
-		return fmt.Errorf("this kernel is too old: it speaks version %d.%d of the boot protocol, and 2.12 is needed (Linux 3.8)", version>>8, version&0xff)
+		return fmt.Errorf("this kernel is too old: it uses version %d.%d of the boot protocol, and 2.12 is needed (Linux 3.8)", version>>8, version&0xff)
 	case b[setupXLoad]&xloadKernel64 == 0:
 		return errors.New("this is a 32-bit kernel: give the one for amd64 (x86-64)")
 	}

@@ -86,9 +86,9 @@ func TestPCRefused(t *testing.T) {
 		{"RISC-V Image", linux(4096, 2*mib, 3*mib), "riscv64"},
 		{"gzip", []byte{0x1f, 0x8b, 8}, "unpack"},
 		{"32 bits", change(setupXLoad, 0), "32-bit"},
-		{"old", change(setupVersion, 0x0a, 0x02), "too old: it speaks version 2.10"},
+		{"old", change(setupVersion, 0x0a, 0x02), "too old: it uses version 2.10"},
 		{"cut short", vmlinuz(100)[:2*sector], "damaged"},
-		{"half", change(setupSize, 7), "cut short: 1124 bytes of 1136"},
+		{"half", change(setupSize, 7), "truncated: it has 1124 bytes of 1136"},
 		{"damaged", change(setupPreferred+4, 1), "damaged"},
 		{"too large", change(setupInitSize, 0, 0, 0, 4), "--memory"},
 	} {

@@ -73,8 +73,8 @@ func Serve(c client, trip *travel.Trip) (killed bool, err error) {
 }
 
 var (
-	errLeft   = errors.New("the client has left")
-	errKilled = errors.New("the client has ended the trip")
+	errLeft   = errors.New("the debugger has disconnected")
+	errKilled = errors.New("the debugger has ended the session")
 )
 
 func (s *Session) next() int {
@@ -159,7 +159,7 @@ func (s *Session) readDescription(rest string) (string, error) {
 	off, n, ok := twoNumbers(rest)
 	text := s.arch.description()
 	if !ok || off > uint64(len(text)) {
-		return refuse("no such part of the description"), nil
+		return refuse("no such part of the target description"), nil
 	}
 	text = text[off:]
 	if n = min(n, maxPacket/2); n < uint64(len(text)) {
@@ -189,7 +189,7 @@ func (s *Session) thread(id string) (cpu int, ok bool) {
 // is not for the client to say.
 func (s *Session) choose(rest string) (string, error) {
 	if rest == "" {
-		return refuse("no thread is named"), nil
+		return refuse("no thread was given"), nil
 	}
 	cpu, ok := s.thread(rest[1:])
 	if !ok {
@@ -291,7 +291,7 @@ func (s *Session) patiently() (end func()) {
 func (s *Session) readMemory(rest string) (string, error) {
 	va, n, ok := twoNumbers(rest)
 	if !ok {
-		return refuse("no range of memory: %s", rest), nil
+		return refuse("invalid memory range: %s", rest), nil
 	}
 	b := s.load(va, min(n, maxPacket/2))
 	if len(b) == 0 && n > 0 {

@@ -18,11 +18,11 @@ var monitors = []struct {
 	name, arguments, help string
 	do                    func(s *Session, arguments string) (string, error)
 }{
-	{"where", "", "step, guest time, place in the log, what each CPU is at", (*Session).where},
-	{"console", "[LINES]", "what the guest has printed until now, the last 20 lines or so many", (*Session).console},
-	{"find", "TEXT", "the next step at which the guest has printed TEXT, from here on", (*Session).find},
-	{"end", "", "the last step of the recording", (*Session).end},
-	{"help", "", "this list", nil},
+	{"where", "", "show the step, the guest's time, the position in the log, and each CPU's address", (*Session).where},
+	{"console", "[LINES]", "show the guest's console output so far: the last LINES lines, 20 by default", (*Session).console},
+	{"find", "TEXT", "find the next step at which the guest has printed TEXT", (*Session).find},
+	{"end", "", "show the last step of the recording", (*Session).end},
+	{"help", "", "show this list", nil},
 }
 
 // monitor carries out a command that a person has typed, and answers in words.
@@ -43,7 +43,7 @@ func (s *Session) monitor(rest string) (string, error) {
 		}
 		text += fmt.Sprintf("monitor %-16s %s\n", m.name+" "+m.arguments, m.help)
 	}
-	text += "print $step           where the recording is; set $step = N goes there\n"
+	text += "print $step           show the current step; set $step = N goes to step N\n"
 	return hex.EncodeToString([]byte(text)), nil
 }
 
@@ -54,7 +54,7 @@ func (s *Session) where(string) (string, error) {
 	if end, ok := s.trip.End(); ok {
 		text += fmt.Sprintf(" of %d", end)
 	}
-	text += fmt.Sprintf(", %d.%07d s after power-on, behind entry %d of the log", t/event.TicksPerSecond, t%event.TicksPerSecond, s.trip.Entries())
+	text += fmt.Sprintf(", %d.%07d s after power-on, after entry %d of the log", t/event.TicksPerSecond, t%event.TicksPerSecond, s.trip.Entries())
 	for i, cpu := range s.cpus {
 		text += fmt.Sprintf("\nCPU %d at %#x, %s", i, cpu.PC(), cpu.Doing())
 		if next, ok := m.Next(); ok && next == i {
@@ -69,7 +69,7 @@ func (s *Session) console(arguments string) (string, error) {
 	if arguments != "" {
 		var err error
 		if n, err = strconv.Atoi(arguments); err != nil || n < 1 {
-			return "", fmt.Errorf("monitor console %s: want a number of lines", arguments)
+			return "", fmt.Errorf("monitor console %s: expected a number of lines", arguments)
 		}
 	}
 	text := strings.TrimRight(strings.ReplaceAll(string(s.trip.Console.Until(s.trip.Step())), "\r", ""), "\n")
@@ -83,7 +83,7 @@ func (s *Session) console(arguments string) (string, error) {
 // find looks ahead, and comes back: gdb would not notice that the machine has moved.
 func (s *Session) find(text string) (string, error) {
 	if text == "" {
-		return "", errors.New("monitor find: want the text to look for")
+		return "", errors.New("monitor find: give the text to look for")
 	}
 	here := s.trip.Step()
 	at, ok := s.trip.Console.Find(text, here)
@@ -94,7 +94,7 @@ func (s *Session) find(text string) (string, error) {
 		at, ok = s.trip.Console.Find(text, here)
 	}
 	if !ok {
-		return fmt.Sprintf("the guest does not print %q behind this step", text), nil
+		return fmt.Sprintf("the guest does not print %q after this step", text), nil
 	}
 	return fmt.Sprintf("printed by step %d: set $step = %d", at, at), nil
 }

@@ -58,9 +58,9 @@ func (s *Session) insert(rest string) (string, error) {
 	_, watch := watchKinds[p.kind]
 	switch {
 	case !ok:
-		return refuse("no such point: %s", rest), nil
+		return refuse("invalid breakpoint or watchpoint: %s", rest), nil
 	case len(s.points) == maxPoints:
-		return refuse("no more than %d points", maxPoints), nil
+		return refuse("at most %d breakpoints and watchpoints can be set", maxPoints), nil
 	case watch && (p.len == 0 || p.len > maxWatch):
 		return refuse("can't watch %d bytes: at most %d", p.len, maxWatch), nil
 	}
@@ -86,7 +86,7 @@ func (s *Session) insert(rest string) (string, error) {
 func (s *Session) remove(rest string) (string, error) {
 	p, ok := parsePoint(rest)
 	if !ok {
-		return refuse("no such point: %s", rest), nil
+		return refuse("invalid breakpoint or watchpoint: %s", rest), nil
 	}
 	s.delete(p)
 	return "OK", nil

@@ -308,7 +308,7 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 		if contains(e.Text, "moves to the backup's host") {
 			c.res.Marks.Add("a failing disk moves its VM")
 		}
-		if contains(e.Text, "the primary has a backup, or waits") {
+		if contains(e.Text, "the primary already has a backup") {
 			c.res.Marks.Add("a primary is occupied")
 		}
 		c.say("%s: %s", k.p.Name, e.Text)

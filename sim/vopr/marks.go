@@ -89,11 +89,11 @@ var transitions = []struct {
 	{ft.RoleBackup, ft.Claiming, ft.Halted, "lost", "a backup lost the claim"},
 	{ft.RoleBackup, ft.Receiving, ft.Halted, "", "a backup halted before it could go on"},
 	{ft.RolePrimary, ft.Syncing, ft.Solo, "", "a clone was broken off"},
-	{0, 0, ft.Halted, "the roles are changed", "the roles changed"},
+	{0, 0, ft.Halted, "handed over", "the roles changed"},
 	{0, 0, ft.Solo, "dismissed", "a backup was dismissed"},
 	{0, 0, ft.Off, "", "the VM ended"},
 	{0, 0, ft.Halted, "is fenced", "a fenced copy ended"},
 	{0, 0, ft.Draining, "process is gone", "a process is proven dead"},
 	{0, 0, ft.Draining, "silent for", "a host fell silent"},
-	{0, 0, ft.Claiming, "without a channel", "a channel was without a connection too long"},
+	{0, 0, ft.Claiming, "channel has been down", "a channel was without a connection too long"},
 }

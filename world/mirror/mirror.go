@@ -81,7 +81,7 @@ type request struct {
 // asked before ends as well.
 func New(old, new world.Disk, size uint64) (*Disk, error) {
 	if old.Size() < size || new.Size() < size {
-		return nil, fmt.Errorf("a disk of %d bytes can't move from one of %d to one of %d: it needs as many", size, old.Size(), new.Size())
+		return nil, fmt.Errorf("a disk of %d bytes can't be moved from a source of %d to a destination of %d: both must be at least that large", size, old.Size(), new.Size())
 	}
 	d := &Disk{old: old, new: new, size: size}
 	d.findHoles()
@@ -266,7 +266,7 @@ func (d *Disk) copy() {
 		return
 	}
 	if d.new.Fenced() {
-		d.GiveUp(errors.New("somebody else has the new disk now"))
+		d.GiveUp(errors.New("another client has taken over the new disk"))
 		return
 	}
 	for len(d.pieces) < maxPieces && d.next < d.size {

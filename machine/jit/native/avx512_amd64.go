@@ -15,7 +15,7 @@ func LacksAVX512() []string {
 	const inUse = 0xe6 // of XCR0: SSE, AVX, masks, ZMM
 	list := append(Lacks(), lacking(wideNeeds[:])...)
 	if len(list) == 0 && xgetbv()&inUse != inUse {
-		list = append(list, "the operating system's use of AVX-512")
+		list = append(list, "operating system support for AVX-512")
 	}
 	return list
 }

@@ -51,7 +51,7 @@ func AMD() bool {
 func Lacks() []string {
 	list := lacking(needs[:])
 	if len(list) == 0 && xgetbv()&6 != 6 {
-		list = append(list, "the operating system's use of AVX")
+		list = append(list, "operating system support for AVX")
 	}
 	return list
 }
