@@ -38,6 +38,8 @@ var ofCliffs = []mutant{
 
 	{"PC: direct: MOVS without REP loads into RAX", "machine/x86/direct/strings.go",
 		"\t\tvalue = t.clobber(t1)\n", "", "./machine/x86/cpu", "TestDirectRareInstructions", ""},
+	{"PC: direct: a bit number reaches beyond the word whose zone was found", "machine/x86/direct/atomics.go",
+		"wordBits-1, 0", "2*wordBits-1, 0", "./machine/x86/cpu", "TestDirectAtomics", ""},
 
 	// Estimates.
 	{"PC: estimates: the guest's MXCSR gets the inexact flag", "machine/x86/emit/estimate.go",

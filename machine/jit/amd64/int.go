@@ -226,6 +226,9 @@ func (a *Asm) Rorx(s Size, dst, src Reg, n uint8) {
 // Shrx is dst = src shifted right by the low bits of n, with the flags kept.
 func (a *Asm) Shrx(s Size, dst, src, n Reg) { a.vrr(opShrx, s, dst, n, src) }
 
+// Sarx is Shrx for a signed number.
+func (a *Asm) Sarx(s Size, dst, src, n Reg) { a.vrr(opSarx, s, dst, n, src) }
+
 // Pext gathers in dst the bits of src that a mask in memory has, with the flags kept.
 func (a *Asm) Pext(s Size, dst, src Reg, mask Mem) { a.vrm(opPext, s, dst, src, mask) }
 

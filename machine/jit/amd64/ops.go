@@ -50,6 +50,7 @@ const (
 	opGroup5   enc = 0xff       // /4 jmp
 	opMXCSR        = m0F | 0xae // /2 load, /3 store
 	opShrx         = pF2 | m0F38 | 0xf7
+	opSarx         = pF3 | m0F38 | 0xf7
 	opRorx         = pF2 | m0F3A | 0xf0
 	opPext         = pF3 | m0F38 | 0xf5
 

@@ -151,6 +151,7 @@ func TestRarelyWrittenPage(t *testing.T) {
 // an instruction that straddles two pages, and while flags are live.
 func TestCheckedCodeChanges(t *testing.T) {
 	stores := [...][]byte{
+		{0x89, 0xd0, 0x83, 0xe0, 7, 0x0f, 0xbb, 0x03}, // mov eax, edx; and eax, 7; btc [rbx], eax
 		{0x88, 0x13},                   // mov [rbx], dl
 		{0x66, 0x0f, 0x3a, 0x14, 3, 0}, // pextrb [rbx], xmm0, 0
 		{0x48, 0x89, 0xdf, 0x89, 0xd0, 0x6a, 1, 0x59, 0xf3, 0xaa}, // mov rdi, rbx; mov eax, edx; rcx = 1; rep stosb

@@ -3,14 +3,17 @@
 package cpu
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/hex"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"tandem/machine/event"
+	"tandem/machine/jit/native"
 	"tandem/machine/x86/hosttest"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/x87"
@@ -209,11 +212,38 @@ func TestClasses(t *testing.T) {
 	})
 }
 
+// Bit strings reach the same words in direct code, in both directions, and CMPXCHG16B exchanges the same registers.
+func TestDirectAtomics(t *testing.T) {
+	p := newPair(t, 4<<20, nil)
+	r := rand.New(rand.NewPCG(1, 16))
+	for range 300 {
+		base, reg := pick[byte](r, isa.RSI, isa.R9, isa.RBP), pick[byte](r, isa.RCX, isa.R10, isa.RAX)
+		operand := func(size int, opcode, reg byte) []byte {
+			return append(sizePrefixes(size, reg, 0, base), 0x0f, opcode, 0x40|reg&7<<3|base&7, 16)
+		}
+		number := pick(r, uint64(r.Int64N(16*page)-8*page), uint64(r.Uint32N(999))|7<<32, r.Uint64())
+		p.runAndCompare(slices.Concat(movImm(base, lockData+4*page+8*r.Uint32N(3)), movAbs(reg, number),
+			operand(pick(r, 4, 8), 0xa3|byte(r.IntN(4))<<3, reg), []byte{0x0f, 0x92, 0xc3}, // bt, bts, btr or btc; setb bl
+			bytes.Repeat(operand(8, 0xc7, 1), 2)), r.Uint64()) // cmpxchg16b, which succeeds the second time
+	}
+}
+
+// An x87 instruction that is interpreted costs one exit, and no second one for the x87 state.
+func TestInterpretedX87ExitsOnce(t *testing.T) {
+	inBothTranslators(t, func(t *testing.T, p *pair) {
+		const steps = 20_000
+		p.execute(forever([]byte{0xd9, 0xe8, 0xd9, 0xfe, 0xdd, 0xd8}), 0, 300) // fld1; fsin; fstp st
+		if w := p.measure(steps); w.exits > steps/4*5/4 && native.AMD() {
+			t.Errorf("in %d iterations: %+v", steps/4, w)
+		}
+	})
+}
+
 // Direct code has the rare instructions that compilers emit.
 func TestDirectRareInstructions(t *testing.T) {
 	p := newPair(t, 4<<20, nil)
 	for _, c := range classes {
-		if slices.Contains([]string{"8-bit and 16-bit division", "LAHF and SAHF", "single string instructions", "MXCSR"}, c.name) {
+		if slices.Contains([]string{"8-bit and 16-bit division", "LAHF and SAHF", "single string instructions", "MXCSR", "CMPXCHG16B", "bit string in memory"}, c.name) {
 			p.both(func(g *fexGuest) {
 				c.install(g)
 				g.rip = hosttest.CodeAt

@@ -118,6 +118,7 @@ func (e *engine) enterDirect(c *CPU) bool {
 	x, p := c.ctx, &c.handover.direct
 	space := x.space
 	p.RIP, p.FS, p.Flags, p.MXCSR, p.Control, p.Left = c.rip, c.r[bases+isa.FS], c.lazy.get(), c.mxcsr, uint16(c.x87.Control()), c.left
+	e.preloadX87(c)
 	interpret := space.Execute(p)
 	if x.account.direct {
 		x.account.addGain(int64(c.left-p.Left) - space.Cost)

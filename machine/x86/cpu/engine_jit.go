@@ -105,6 +105,7 @@ func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
 	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
 	f.SetMXCSR(c.mxcsr)
+	e.preloadX87(c)
 	f.Target = uint64(code)
 	var exit jit.Exit
 	var resume, displacement uintptr

@@ -50,6 +50,15 @@ func floating(c *CPU, in *inst) next {
 	return goOn
 }
 
+// preloadX87 hands the x87 state to a program's translated code at once if the interpreter has just executed an
+// x87 instruction. More will follow, and the first would exit for the state.
+func (e *engine) preloadX87(c *CPU) {
+	if c.scratch[0].Op.Is(isa.X87) && c.cpl == 3 {
+		c.handover.shared.Control = uint64(c.x87.Control())
+		e.loadX87(c)
+	}
+}
+
 // floatingFlags is floating for the instructions that read or write RFLAGS.
 func floatingFlags(c *CPU, in *inst) next {
 	c.x87.outside.RFLAGS = c.lazy.get()

@@ -18,7 +18,7 @@ func (t *translator) isCopied(in *inst) bool {
 	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.LDMXCSR, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
 		return true
 	}
-	if in.Op == isa.IDIV || in.isSingleString() {
+	if in.Op == isa.IDIV || in.Op == isa.CMPXCHG16B && memory || in.isSingleString() || in.isBitString() {
 		return true
 	}
 	if in.Op.Is(isa.Gather) {
@@ -113,6 +113,8 @@ func (t *translator) compute(in *inst) {
 		t.readTime(in)
 	case isa.FWAIT:
 		t.wait(in)
+	case isa.CMPXCHG16B:
+		t.compareExchange16(in)
 	case isa.LDMXCSR:
 		t.loadMXCSR(in)
 	case isa.FNSTCW:
@@ -122,6 +124,10 @@ func (t *translator) compute(in *inst) {
 	default:
 		if in.byCL {
 			t.shift(in)
+			return
+		}
+		if in.isBitString() {
+			t.bitString(in)
 			return
 		}
 		if in.Op.Is(isa.Gather) {

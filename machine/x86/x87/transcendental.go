@@ -89,16 +89,20 @@ func quadrant(x num) (rest num, count uint64) {
 // angle gives the sine and the cosine of a number below 2^63 that is not zero.
 func angle(x num) (sin, cos num) {
 	r, count := quadrant(x)
-	z := times(r, r).fraction()
-	sin = times(r, series(&inverseFactorial, 1, 2, z, true).num())
-	cos = series(&inverseFactorial, 0, 2, z, true).num()
-	if count&1 != 0 {
-		sin, cos = cos, negative(sin)
+	return sine(r, count), sine(r, count+1)
+}
+
+// sine gives the sine of r + count·π/2, for r from -π/4 to π/4.
+func sine(r num, count uint64) (s num) {
+	if z := times(r, r).fraction(); count&1 == 0 {
+		s = times(r, series(&inverseFactorial, 1, 2, z, true).num())
+	} else {
+		s = series(&inverseFactorial, 0, 2, z, true).num()
 	}
 	if count&2 != 0 {
-		sin, cos = negative(sin), negative(cos)
+		s = negative(s)
 	}
-	return inexact(sin), inexact(cos)
+	return inexact(s)
 }
 
 // A circular function gives one or two results; the first replaces ST(0), the
@@ -143,13 +147,18 @@ func (cw Control) circle(f circular, a Float, x Flags) (first, second Float, _ F
 }
 
 func sineOf(x num) (first, _ num) {
-	first, _ = sineCosineOf(x)
-	return first, num{}
+	if x.kind == zero {
+		return x, num{}
+	}
+	return sine(quadrant(x)), num{}
 }
 
 func cosineOf(x num) (first, _ num) {
-	_, first = sineCosineOf(x)
-	return first, num{}
+	if x.kind == zero {
+		return integer(1), num{}
+	}
+	r, count := quadrant(x)
+	return sine(r, count+1), num{}
 }
 
 func sineCosineOf(x num) (sin, cos num) {
