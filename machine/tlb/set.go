@@ -24,7 +24,8 @@ type Set[C Code] struct {
 	// More makes another context, which is numbered as the next one.
 	More func() *Context[C]
 
-	slots   []slot[C] // never moved
+	slots   []slot[C]       // never moved
+	hints   [numHints]uint8 // by Key.hint: the slot where a key was last found
 	present *slot[C]
 	age     uint32
 	watch   *Watch[C]
@@ -34,9 +35,10 @@ type Set[C Code] struct {
 // slot says what a Context is for.
 type slot[C Code] struct {
 	*Context[C]
-	key  Key
-	live bool
-	age  uint32 // that of the Set when it was used last
+	key    Key
+	number int // its index in the Set
+	live   bool
+	age    uint32 // that of the Set when it was used last
 }
 
 // Processor hears that translations were dropped: it must end the block at hand.
@@ -45,19 +47,16 @@ type Processor interface{ Resample() }
 // Use makes the context of a key the present one, and returns its number.
 func (s *Set[C]) Use(key Key) int {
 	s.age++
-	free := -1
-	for i := range s.slots {
-		c := &s.slots[i]
-		if c.live && c.key == key {
-			return s.Enter(i)
-		}
-		if !c.live {
-			free = i
-		}
+	if i, ok := s.Find(key); ok {
+		return s.Enter(i)
 	}
 	s.Lost++
 	if i, ok := s.moved(key); ok {
 		return s.Enter(i)
+	}
+	free := len(s.slots) - 1
+	for free >= 0 && s.slots[free].live {
+		free--
 	}
 	if free < 0 {
 		free = s.more()
@@ -77,7 +76,7 @@ func (s *Set[C]) more() int {
 		if s.slots == nil {
 			s.slots = make([]slot[C], 0, manyContexts)
 		}
-		s.slots = append(s.slots, slot[C]{Context: s.More()})
+		s.slots = append(s.slots, slot[C]{Context: s.More(), number: n})
 		return n
 	}
 	i := int(s.Lost * 0x9e3779b97f4a7c15 >> 33 % uint64(n))
@@ -93,9 +92,13 @@ func (s *Set[C]) more() int {
 // Enter makes a context the present one.
 func (s *Set[C]) Enter(i int) int {
 	s.present = &s.slots[i]
+	s.present.lostCode = 0
 	s.Keep(i)
 	return i
 }
+
+// Present is the number of the present context.
+func (s *Set[C]) Present() int { return s.present.number }
 
 // Keep counts a context as used now.
 func (s *Set[C]) Keep(i int) { s.slots[i].age = s.age }
@@ -176,7 +179,7 @@ func (s *Set[C]) moved(key Key) (i int, ok bool) {
 			continue
 		}
 		c.clearLow()
-		c.key = key
+		c.key, s.hints[key.hint()] = key, uint8(i)
 		w.noteWalk(mem.PFN(root>>mem.PageShift), key.Kernel, true, 0, key.Root)
 		return i, true
 	}

@@ -74,6 +74,8 @@ type Context[C Code] struct {
 	pairs Pairs[C]
 	used  bool // ever: a new one must be cleared as a whole
 
+	lostCode int // the pages of code that were dropped since the context was last entered
+
 	low, high filled // pages of either half of the address space that were filled in
 }
 
@@ -317,6 +319,7 @@ func (c *Context[C]) drop(vpage uint64) {
 	if e := c.execEntry(vpage); e != nil {
 		c.dropCode(e)
 		*e = execEntry[C]{}
+		c.lostCode++
 	}
 	c.pairs.ForgetPairs()
 }

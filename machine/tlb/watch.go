@@ -41,6 +41,7 @@ type walked struct {
 	level  uint8
 	top    bool  // it was the root
 	stores uint8 // since the page was last walked
+	walks  uint8 // that have read it, up to 255
 	many   bool  // as table of more than one range, level or kind
 	any    bool  // by more than one root
 	small  bool  // it had entries of 4 bytes, perhaps
@@ -51,6 +52,13 @@ type walked struct {
 // maxStores is how many stores to a leaf table in a row, with no walk in between, make it
 // likely that it is one no longer.
 const maxStores = 64
+
+// minStores is the limit for a table that few walks have read.
+const minStores = 4
+
+// storeLimit is how many stores in a row make the Watch give up a leaf table. Each watched store
+// costs about as much as two walks, and giving up costs at most the walks that have read the table.
+func (t *walked) storeLimit() uint8 { return min(minStores+t.walks/2, maxStores) }
 
 // Path is the page tables that one walk read, from the root down.
 type Path struct {
@@ -98,7 +106,7 @@ func (w *Watch[C]) noteWalk(p mem.PFN, level uint8, top bool, va, root uint64) {
 		t.many = t.many || t.level != level || t.base != base || t.top != top
 		t.any = t.any || t.root != root
 	}
-	t.stores = 0
+	t.stores, t.walks = 0, min(t.walks, 254)+1
 }
 
 // WalkWritten implements mem.Watcher. Only a valid entry can have been used, which has bit 0
@@ -137,12 +145,16 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 		t.gen = 0
 		return false
 	}
-	if t.stores++; t.stores < maxStores || t.level > 0 {
+	switch t.stores++; {
+	case t.level > 0, t.many && t.stores < maxStores:
+		return true
+	case t.many: // t.base is only one of the ranges that it maps
+		w.Flush()
+		return false
+	case t.stores < t.storeLimit() && (t.stores > 1 || w.inUse(t)):
 		return true
 	}
-	for i := range uint64(mem.PageSize / 8) {
-		w.dropMapped(t, t.base+i<<12)
-	}
+	w.dropLeafTable(t, page)
 	t.gen = 0
 	return false
 }
@@ -170,6 +182,28 @@ func (w *Watch[C]) dropMapped(t *walked, vpage uint64) {
 		for i := range s.slots {
 			if c := &s.slots[i]; serves(t, c) {
 				c.drop(vpage)
+				s.giveUpIfTornDown(c)
+			}
+		}
+		s.cpu.Resample()
+	}
+}
+
+// dropLeafTable forgets all that the leaf table at an offset in RAM maps. Only its valid entries can be in a TLB.
+func (w *Watch[C]) dropLeafTable(t *walked, page uint64) {
+	for _, s := range w.sets {
+		for i := range s.slots {
+			c := &s.slots[i]
+			if !mayHave(t, c) {
+				continue
+			}
+			for n := range uint64(mem.PageSize / 8) {
+				if w.ram.Ptr().Load64(page+8*n)&1 == 0 {
+					continue
+				}
+				if c.drop(t.base + n<<mem.PageShift); s.giveUpIfTornDown(c) {
+					break
+				}
 			}
 		}
 		s.cpu.Resample()
