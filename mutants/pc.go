@@ -126,4 +126,4 @@ var ofPCs = append([]mutant{
 		"&entry64 == 0:", "&entry64 > entry64:", "./image", "TestArchitectureRefusals", ""},
 	{"PC: a VM is placed on a host that does not translate its code", "node/observe.go",
 		"slices.Clone(out.Labels), guestLabel(arch))", "slices.Clone(out.Labels))", "./node", "TestGuestsOfAHost", ""},
-}, append(ofDirect, ofCliffs...)...)
+}, append(ofKernelPaths, append(ofDirect, ofCliffs...)...)...)

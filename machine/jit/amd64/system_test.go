@@ -110,6 +110,7 @@ func (s *sweep) packed(x Xmm, base Reg) {
 		LoadXMM: "vmovdqu xmm%d, %s", LoadYMM: "vmovdqu ymm%d, %s", StoreYMM: "vmovdqu %[2]s, ymm%[1]d",
 		LoadZMM: "vmovupd zmm%d, %s", StoreZMM: "vmovupd %[2]s, zmm%[1]d",
 		LoadZMMHigh: "vinserti64x4 zmm%d, zmm%[1]d, %s, 1", StoreZMMHigh: "vextracti64x4 %[2]s, zmm%[1]d, 1",
+		StoreXMM: "vmovdqu %[2]s, xmm%[1]d", LoadYMMHigh: "vinserti128 ymm%d, ymm%[1]d, %s, 1", StoreYMMHigh: "vextracti128 %[2]s, ymm%[1]d, 1",
 		LoadMask: "kmovq k%d, %s", StoreMask: "kmovq %[2]s, k%[1]d",
 	} {
 		n := uint8(x)

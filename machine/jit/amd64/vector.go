@@ -139,6 +139,9 @@ const (
 	StoreZMMHigh                     // vextracti64x4
 	LoadMask                         // kmovq
 	StoreMask                        // kmovq
+	StoreXMM                         // vmovdqu
+	LoadYMMHigh                      // vinserti128: the upper 128 bits
+	StoreYMMHigh                     // vextracti128
 )
 
 // MoveRegister moves the register with the number n from or to [base+disp], always with a 32-bit displacement.
@@ -153,6 +156,13 @@ func (a *Asm) MoveRegister(op RegisterMove, n uint8, base Reg, disp int32) {
 		i = vex256(pF3|m0F|0x6f, rex)
 	case StoreYMM:
 		i = vex256(pF3|m0F|0x7f, rex)
+	case StoreXMM:
+		i = vex(pF3|m0F|0x7f, rex, 0)
+	case LoadYMMHigh:
+		i = vex(p66|m0F3A|0x38, rex, r)
+		i.w |= vexL3
+	case StoreYMMHigh:
+		i = vex256(p66|m0F3A|0x39, rex)
 	case LoadZMM:
 		i = evex512(m0F|0x10, r, 0, base)
 	case StoreZMM:
@@ -167,7 +177,7 @@ func (a *Asm) MoveRegister(op RegisterMove, n uint8, base Reg, disp int32) {
 		i = vex(m0F|0x91, rex|rexW, 0)
 	}
 	a.modDisp32(i, r, base, disp)
-	if op == LoadZMMHigh || op == StoreZMMHigh {
+	if op == LoadZMMHigh || op == StoreZMMHigh || op == LoadYMMHigh || op == StoreYMMHigh {
 		a.put(1, 1) // selects the upper half
 	}
 }

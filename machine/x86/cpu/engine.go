@@ -31,6 +31,8 @@ type engine struct {
 	targets targetPages
 	checked checkedPages
 
+	promotion promotion
+
 	observer core.Observer
 	singles  [isa.NumOps]uint64 // how often translated code left each operation to the interpreter
 }

@@ -29,6 +29,8 @@ const (
 type account struct {
 	direct    bool  // the program runs as direct code
 	steps     int64 // if direct, the credit that it has left; otherwise its progress toward DirectAfter
+	gained    int64 // the steps that it has run as direct code, less their costs
+	delayed   bool  // it has passed DirectAfter, and waits: see promotion
 	fallbacks uint8 // how often it has fallen back to the software TLB
 }
 
@@ -42,6 +44,7 @@ func (a *account) addSteps(steps uint64) {
 // addGain counts steps that ran as direct code, less their costs. The program falls back when its credit is
 // used up.
 func (a *account) addGain(steps int64) {
+	a.gained += steps
 	if a.steps = min(a.steps+steps, a.credit()); a.steps < 0 {
 		a.fallBack()
 	}
@@ -74,7 +77,7 @@ func (c *CPU) directAfter() int64 {
 // usesDirect reports whether the current program runs as direct code, and promotes it if it is due.
 func (e *engine) usesDirect(c *CPU) bool {
 	x := c.ctx
-	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) {
+	if x.account.direct || x.account.steps < c.directAfter() || !e.directAllowed(c) || !e.promotion.due(&x.account, c.directAfter()) {
 		return x.account.direct
 	}
 	if x.space == nil {
@@ -151,6 +154,7 @@ func (e *engine) runSyscall(c *CPU) bool {
 
 // Ended implements tlb.Pairs.
 func (x *context) Ended() {
+	x.sys.engine.promotion.ended(&x.account)
 	if x.space != nil {
 		x.space.Close()
 	}

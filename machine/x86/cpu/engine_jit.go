@@ -130,6 +130,10 @@ running:
 		case exit.Jump && c.ctx.account.direct: // the kernel has returned to a program that runs as direct code
 			break running
 		case exit.Jump:
+			if c.ctx.code(f.Address) == nil && !c.prefetchCode(f.Address) {
+				cold = true
+				break running
+			}
 			code, status := e.findTrace(c, f.Address)
 			if code == 0 || cache.Stats.Resets != resets {
 				cold = status == stillCold
@@ -260,6 +264,23 @@ func (e *engine) refill(c *CPU, va uint64, s *jit.Exit) bool {
 		return true
 	}
 	return c.ctx.Read[tlb.ReadIndex(vpage)].Tag == vpage
+}
+
+// prefetchCode loads the page of a jump's target into the TLB, and reports whether the trace may resume. The
+// guest has not fetched from there yet, and may never do so, so the walk must have no accessed bit to set.
+func (c *CPU) prefetchCode(va uint64) bool {
+	key := c.tlbs.Key()
+	if c.mode != isa.Bits64 || !canonical(va) || c.sys.probe != nil {
+		return false
+	}
+	w := walker{c: c, va: va, acc: fetch, rights: rights(key.Rights), quiet: true}
+	pa, ok := w.walk(key.Root, topLevel)
+	if !ok || slices.ContainsFunc(w.value[:w.n], func(pte uint64) bool { return pte&pteAccessed == 0 }) {
+		return false
+	}
+	dropped := c.ctx.frame.Dropped
+	c.fill(va, pa, fetch, &w)
+	return !c.resample && c.ctx.frame.Dropped == dropped
 }
 
 // tracesOf returns the traces of a page for a variant.

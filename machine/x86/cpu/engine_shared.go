@@ -17,6 +17,7 @@ func (e *engine) updateShared(c *CPU) {
 	}
 	from, tsc := c.tscLine()
 	s.End, s.TSC = uint64(c.end-from), tsc
+	e.allowAPICWrites(c)
 	e.findSiblings(c)
 }
 

@@ -38,6 +38,8 @@ var processor = jit.Processor{
 		int32(unsafe.Offsetof(CPU{}.cr4))},
 	GDT: int32(unsafe.Offsetof(CPU{}.gdt)),
 
+	X87: int32(unsafe.Offsetof(CPU{}.x87) + unsafe.Offsetof(x87State{}.Unit)),
+
 	Selectors: int32(unsafe.Offsetof(CPU{}.seg)), SelectorStride: int32(unsafe.Sizeof(segment{})),
 	Shared: int32(unsafe.Offsetof(CPU{}.handover) + unsafe.Offsetof(handover{}.shared)),
 }
@@ -73,6 +75,7 @@ func (e *engine) runCode(c *CPU, code uintptr) (left uint64) {
 	if c.handover.shared.Control != control {
 		c.x87.SetControl(x87.Control(c.handover.shared.Control))
 	}
+	e.reportAPICWrites(c)
 	if c.handover.shared.Current != 0 {
 		e.followContextSwitch(c)
 	}

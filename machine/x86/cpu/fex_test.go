@@ -204,7 +204,8 @@ func fexData(t *testing.T, s string) (b []byte) {
 // fexGuest is a processor whose pages are mapped as they are asked for.
 type fexGuest struct {
 	*CPU
-	free uint64 // the next page of RAM that nobody has
+	apics *apic.System
+	free  uint64 // the next page of RAM that nobody has
 
 	written []uint64 // pages of RAM that a random program may change
 
@@ -222,7 +223,7 @@ func newFEXIn(ram []byte) *fexGuest {
 	s := New(1, Config{Bus: &bus.Bus{}, Ports: &bus.Bus{}, Clock: steady{}, Local: local.Locals, Break: new(bool),
 		Wall: func() uint64 { return 0 }, Shutdown: func() { g.Resample() }}) // as the machine does
 	s.SetRAM(mem.NewAt(mem.Layout{}, ram, s))
-	g.CPU = s.CPUs[0]
+	g.CPU, g.apics = s.CPUs[0], local
 	g.cover(fexScratch, 10*page)
 	g.cover(fexScratch+0x800_0000-page, 2*page)
 	g.cover(fexStack, 4*page)

@@ -442,6 +442,11 @@ func (g *fexGuest) store(pa, v uint64) {
 func newProgram(t testing.TB, seed uint64) *fexGuest { return newFEX(t).program(t, seed) }
 
 func (g *fexGuest) program(t testing.TB, seed uint64) *fexGuest {
+	return g.programOf(t, seed, maker.block)
+}
+
+// programOf is program with the blocks of code that a function makes.
+func (g *fexGuest) programOf(t testing.TB, seed uint64, block func(maker, uint64) []byte) *fexGuest {
 	kernel := seed%3 == 0
 	cs, ss, stack := uint64(userCode), uint64(userData), uint64(0)
 	if kernel { // whose stack pointer may be anything, so exceptions have a stack of their own
@@ -480,7 +485,7 @@ func (g *fexGuest) program(t testing.TB, seed uint64) *fexGuest {
 	r := rand.New(rand.NewPCG(seed, 3))
 	m := maker{r, kernel}
 	for i := range uint64(blocks) {
-		g.bytes(lockCode+i*blockSize, m.block(i))
+		g.bytes(lockCode+i*blockSize, block(m, i))
 	}
 	for i := range uint64(8 * page / 8) {
 		if va := lockData + 8*i; va>>12 != lockData>>12+3 {

@@ -97,7 +97,7 @@ func (c *CPU) describe(sel uint16, vector uint8) (d descriptor, ok bool) {
 	if !ok || sel&^3 == 0 {
 		return d, c.fail(vector, uint32(sel&^3))
 	}
-	v, ok := c.readSlow(va, 8, systemLoad)
+	v, ok := c.readSystem(va)
 	d.low, d.high = uint32(v), uint32(v>>32)
 	if ok && c.longMode() && d.high&attrData == 0 { // system descriptors have 16 bytes
 		if va, ok = c.entryAt(sel, 16); !ok {

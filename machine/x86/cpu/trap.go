@@ -98,13 +98,13 @@ func (c *CPU) deliver(f fault) bool {
 	if at+entry-1 > uint64(c.idt.limit) {
 		return c.fail(vectorGP, code)
 	}
-	low, ok := c.readSlow(c.idt.base+at, 8, systemLoad)
+	low, ok := c.readSystem(c.idt.base + at)
 	if !ok {
 		return false
 	}
 	high := uint64(0)
 	if entry == 16 {
-		if high, ok = c.readSlow(c.idt.base+at+8, 8, systemLoad); !ok {
+		if high, ok = c.readSystem(c.idt.base + at + 8); !ok {
 			return false
 		}
 	}
@@ -218,24 +218,24 @@ func (c *CPU) goBack(p place) {
 
 // taskStack reads the stack for a privilege from the TSS (SDM vol. 3, 8.2.1 and 8.7).
 func (c *CPU) taskStack(cpl, ist uint8) (sp uint64, ss uint16, ok bool) {
-	off, size := 4+8*uint64(cpl), uint64(4)
-	if c.longMode() {
-		size = 8
-		if ist != 0 {
-			off = 0x1c + 8*uint64(ist)
-		}
+	off := 4 + 8*uint64(cpl)
+	if c.longMode() && ist != 0 {
+		off = 0x1c + 8*uint64(ist)
 	}
 	if c.seg[tr].attr&attrUsable == 0 || off+8-1 > uint64(c.seg[tr].limit) {
 		return 0, 0, c.fail(vectorTS, uint32(c.seg[tr].sel&^3))
 	}
-	if sp, ok = c.readSlow(c.r[bases+tr]+off, size, systemLoad); !ok {
-		return 0, 0, false
-	}
 	if c.longMode() {
+		if sp, ok = c.readSystem(c.r[bases+tr] + off); !ok {
+			return 0, 0, false
+		}
 		if !canonical(sp) {
 			return 0, 0, c.fail(vectorSS, 0)
 		}
 		return sp, uint16(cpl), true
+	}
+	if sp, ok = c.readSlow(c.r[bases+tr]+off, 4, systemLoad); !ok {
+		return 0, 0, false
 	}
 	v, ok := c.readSlow(c.r[bases+tr]+off+4, 2, systemLoad)
 	return sp, uint16(v), ok

@@ -34,8 +34,10 @@ const (
 func (s *Space) follow(from *site, rip uint64) (l label, ok bool) {
 	c := s.cache
 	if c.stale || c.full() {
+		if !c.stale { // whoever called Flush has counted it
+			c.stats.Resets++
+		}
 		c.empty()
-		c.stats.Resets++
 		from = nil
 	}
 	va := rip &^ (pageSize - 1)

@@ -18,6 +18,8 @@ type Shared struct {
 	SyscallFrame, Current uint64
 	// What SYSCALL and SYSRET load into CS and SS, in the layout of the vCPU's segment registers.
 	KernelSegments, UserSegments [3]uint64
+
+	APIC APIC
 }
 
 // The offsets of Shared's fields. Sound: the compiler computes them.
@@ -28,6 +30,12 @@ const (
 
 	kernelSegmentsAt = int32(unsafe.Offsetof(Shared{}.KernelSegments))
 	userSegmentsAt   = int32(unsafe.Offsetof(Shared{}.UserSegments))
+
+	apicAt            = unsafe.Offsetof(Shared{}.APIC)
+	eoiAt             = int32(apicAt + unsafe.Offsetof(APIC{}.EOI))
+	pendingAfterEOIAt = int32(apicAt + unsafe.Offsetof(APIC{}.PendingAfterEOI))
+	deadlineAfterAt   = int32(apicAt + unsafe.Offsetof(APIC{}.DeadlineAfter))
+	deadlineAt        = int32(apicAt + unsafe.Offsetof(APIC{}.Deadline))
 )
 
 // StackAddress returns Stack as a number for translated code. Sound: the vCPU keeps the context alive.

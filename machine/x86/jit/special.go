@@ -20,6 +20,7 @@ type Processor struct {
 	CR                        [5]int32 // CR0 to CR4
 	GDT                       int32    // the base, followed by the limit
 	Selectors, SelectorStride int32    // the first segment register, and the distance to the next
+	X87                       int32    // the x87.Unit
 	Shared                    int32
 }
 
@@ -74,6 +75,7 @@ const (
 	fromControl          // those that read CR0 to CR4
 	ofVectors            // see gather.go
 	ofEnvironment        // those that load or store the 28-byte x87 environment
+	ofState              // see xsave.go
 )
 
 // specials has the special instructions that are translated.
@@ -91,6 +93,8 @@ var specials = [isa.NumOps]special{
 	isa.SYSCALL: {write: (*translator).syscall}, isa.SYSRET: {(*translator).sysret, kernel, quadwords},
 	isa.CLAC: {write: (*translator).accessControl, needs: kernel}, isa.STAC: {write: (*translator).accessControl, needs: kernel},
 	isa.MOVCR: {(*translator).readControlRegister, kernel, fromControl}, isa.IRET: {(*translator).iret, kernel, quadwords},
+	isa.XSAVE: {(*translator).xsave, kernel, ofState}, isa.XRSTOR: {(*translator).xrstor, kernel, ofState},
+	isa.WRMSR:      {write: (*translator).writeMSR, needs: kernel},
 	isa.CMPXCHG16B: {write: (*translator).cmpxchg16b},
 	isa.BT:         {(*translator).bitString, anyone, bitString}, isa.BTS: {(*translator).bitString, anyone, bitString},
 	isa.BTR: {(*translator).bitString, anyone, bitString}, isa.BTC: {(*translator).bitString, anyone, bitString},
@@ -125,6 +129,8 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 		return in.Args[1] == isa.Cn && in.Reg <= 4 && in.Reg != 1
 	case s.subset == bitString:
 		return in.Size >= 4 && in.Addr == 8
+	case s.subset == ofState:
+		return t.vectors && t.AVX512At == 0
 	case s.subset == ofVectors:
 		return emit.CanGather(in)
 	case s.subset == ofEnvironment:
@@ -398,7 +404,6 @@ func (t *translator) storeControl(in *isa.Inst) {
 // loadMXCSR translates LDMXCSR. It exits to the interpreter if the value would fault or unmask an exception,
 // because translated code runs with all exceptions masked.
 func (t *translator) loadMXCSR(in *isa.Inst) {
-	const masked, known = 0x1f80, 0xffff
 	if t.user && t.trapping {
 		t.loadAnyMXCSR(in)
 		return
@@ -407,8 +412,8 @@ func (t *translator) loadMXCSR(in *isa.Inst) {
 	t.exitIfUnmasked()
 	from := t.operand(in, access{size: 4})
 	t.Load(amd64.S32, t1, from)
-	t.RI(amd64.AND, amd64.S32, t1, masked|^known)
-	t.RI(amd64.CMP, amd64.S32, t1, masked)
+	t.RI(amd64.AND, amd64.S32, t1, maskedMXCSR|^knownMXCSR)
+	t.RI(amd64.CMP, amd64.S32, t1, maskedMXCSR)
 	t.interpretIf(amd64.NE)
 	t.LdMXCSR(from)
 }

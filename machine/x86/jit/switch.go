@@ -103,6 +103,7 @@ func (t *translator) sysret(*isa.Inst) {
 // (SDM vol. 3, 3.4.5).
 const (
 	kernelCode = 0x00af_9b00_0000_ffff
+	kernelData = 0x00cf_9300_0000_ffff
 	userCode   = 0x00af_fb00_0000_ffff
 	userData   = 0x00cf_f300_0000_ffff
 	attributes = 0x00f0_ff00
@@ -112,7 +113,7 @@ const (
 // The offsets in the stack frame of IRET, and its size.
 const rip, cs, rflags, rsp, ss, iretFrame = 0, 8, 16, 24, 32, 40
 
-// iret translates IRET to user mode. It leaves all unusual cases to the interpreter.
+// iret translates IRET. It leaves all unusual cases to the interpreter.
 func (t *translator) iret(*isa.Inst) {
 	cpu := &t.layout.CPU
 	t.saveFlags()
@@ -147,17 +148,18 @@ func (t *translator) iret(*isa.Inst) {
 	t.continueInNewContext()
 }
 
-// iretToKernel is the stub for IRET from kernel to kernel. Linux uses that to serialize after patching its
-// code, tens of thousands of times while it boots. SS must be null and stay null.
+// iretToKernel is the stub for IRET from kernel to kernel. It ends each interrupt that arrives during a system
+// call or while the vCPU is idle, and Linux uses it to serialize after patching its code.
 func (t *translator) iretToKernel(*stub) {
 	cpu := &t.layout.CPU
+	checked, nullStack, loaded := t.NewLabel(), t.NewLabel(), t.NewLabel()
 	t.exitUnlessSegment(cs, kernelCode, 0)
-	stack := cpu.Selectors + isa.SS*cpu.SelectorStride
 	t.Load(amd64.S64, t0, at(scratchAt))
-	t.Load(amd64.S32, t2, t.cpuField(t1, stack+8))
-	t.RM(amd64.OR, amd64.S64, t2, amd64.At(t1, stack))
-	t.RM(amd64.OR, amd64.S64, t2, amd64.At(t0, ss))
-	t.interpretIf(amd64.NE)
+	t.MI(amd64.CMP, amd64.S16, amd64.At(t0, ss), 0)
+	t.Jcc(amd64.E, checked)
+	t.exitUnlessSegment(ss, kernelData, 0)
+	t.Bind(checked)
+	t.cpuField(t1, 0)
 	t.exitUnlessSimpleIRET(flagTF | flagNT | flagAC)
 	t.Load(amd64.S64, t0, at(scratchAt))
 	t.Load(amd64.S64, t2, amd64.At(t0, rip))
@@ -166,6 +168,15 @@ func (t *translator) iretToKernel(*stub) {
 	t.interpretIf(amd64.NE)
 
 	t.loadSegment(isa.CS, cs, kernelCode)
+	t.MI(amd64.CMP, amd64.S16, amd64.At(t0, ss), 0)
+	t.Jcc(amd64.E, nullStack)
+	t.loadSegment(isa.SS, ss, kernelData)
+	t.Jmp(loaded)
+	t.Bind(nullStack)
+	stack := cpu.Selectors + isa.SS*cpu.SelectorStride
+	t.StoreImm(amd64.S64, amd64.At(t1, stack), 0)
+	t.StoreImm(amd64.S32, amd64.At(t1, stack+8), 0)
+	t.Bind(loaded)
 	t.setPrivilege(0)
 	t.popIRETFrame()
 	t.continueInNewContext()
@@ -209,6 +220,7 @@ func (t *translator) exitUnlessSegment(off int32, usual uint64, privilege int32)
 	t.RI(amd64.CMP, amd64.S32, t1, privilege) // the LDT bit must be clear too
 	t.interpretIf(amd64.NE)
 	t.RI(amd64.SUB, amd64.S32, t0, privilege)
+	t.interpretIf(amd64.E) // a null selector, whatever the GDT's first entry holds
 	t.descriptor()
 	t.Load(amd64.S64, t0, amd64.At(t0, 0))
 	t.MovImm(t1, usual)
