@@ -15,8 +15,10 @@ import (
 	"tandem/bench/stage"
 )
 
-// stepTimeout limits a server's start or stop, and the time by which a load may overrun.
-const stepTimeout = 3 * time.Minute
+const (
+	startTimeout = 10 * time.Minute // for a server; Tomcat in QEMU on a busy host is the slowest
+	stepTimeout  = 3 * time.Minute  // for a server's stop, and for a load beyond its length
+)
 
 // lab has the running engines.
 type lab struct {
@@ -161,7 +163,7 @@ func (l *lab) startServer(ctx context.Context, c *column, s server) error {
 	if err := c.start(ctx, s.name, ended); err != nil {
 		return err
 	}
-	ctx, cancel := c.within(stepTimeout)
+	ctx, cancel := c.within(startTimeout)
 	defer cancel()
 	var refusal error
 	for {
