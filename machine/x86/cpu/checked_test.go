@@ -160,12 +160,17 @@ func TestCheckedCodeChanges(t *testing.T) {
 	sum := []byte{0x48, 0x11, 0xf5} // adc rbp, rsi
 	inBothTranslators(t, func(t *testing.T, p *pair) {
 		r := rand.New(rand.NewPCG(4, 7))
-		p.both(func(g *fexGuest) { g.written = append(g.written, g.place(codeAt+page)) })
+		p.both(func(g *fexGuest) {
+			g.bytes(codeAt+page, []byte{0})
+			g.written = append(g.written, g.place(codeAt+page))
+		})
 		for n := range 400 {
 			if n%2 == 0 {
 				p.b.sys.Forget()
 			}
-			p.b.check(codeAt+uint64(n/200)*page, page)
+			shortLife = usualShortLife
+			p.b.check(codeAt+uint64(1-n/200)*page, page) // at first only the second page
+			shortLife = 0
 			head := slices.Concat(
 				[]byte{0xbc, 0, 0x10, 0x60, 0},             // mov esp, the stack
 				[]byte{0xff, 0xc2, 0x66, 0x0f, 0x6e, 0xc2}, // inc edx; movd xmm0, edx
@@ -175,7 +180,7 @@ func TestCheckedCodeChanges(t *testing.T) {
 				bytes.Repeat([]byte{0x90}, r.IntN(4)))
 			code := forever(head, movAbs(isa.RSI, r.Uint64()), sum)
 			at := uint64(codeAt)
-			if n%4 == 0 || n >= 200 {
+			if n%4 == 0 || n < 200 {
 				at += page - uint64(len(head)) - 5
 			}
 			p.execute(nil, at+uint64(len(head))+2+r.Uint64N(8), 0)
