@@ -73,8 +73,9 @@ func TestTeardown(t *testing.T) {
 				p.fill(399 << mem.PageShift)
 			}
 		}
-		if _, kept := p.set.Find(p.user); kept != runs {
-			t.Errorf("the program runs: %v; it keeps its context: %v", runs, kept)
+		i, kept := p.set.Find(p.user)
+		if hasCode := kept && p.set.slots[i].Code(300<<mem.PageShift) != nil; kept != runs || hasCode != runs {
+			t.Errorf("the program runs: %v; it keeps its context: %v, and the rest of its code: %v", runs, kept, hasCode)
 		}
 	}
 }
