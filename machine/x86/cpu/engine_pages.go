@@ -13,7 +13,7 @@ type pageTables struct {
 	c *CPU
 	x *context
 
-	// The results of the last call of Table.
+	// The results of the last call of SelectTable.
 	allows uint64 // the bits that all entries of the walk have, or 0 if nothing is mapped
 	large  bool   // the walk ended at a large page instead of a table
 	at     uint64 // the table's offset in RAM, or the physical address of the 2 MiB
@@ -41,7 +41,7 @@ const (
 
 const tableSpan = 512 * mem.PageSize
 
-func (p *pageTables) Table(va uint64) {
+func (p *pageTables) SelectTable(va uint64) {
 	key := p.c.tlbs.Key()
 	w := walker{c: p.c, va: va &^ (tableSpan - 1), rights: rights(key.Rights), quiet: true}
 	pa, ok := w.walk(key.Root, topLevel)
@@ -62,7 +62,7 @@ func (p *pageTables) Table(va uint64) {
 	p.c.tlbs.Walked(&w.path, w.va)
 }
 
-func (p *pageTables) Data(va uint64) direct.Mapping {
+func (p *pageTables) Translate(va uint64) direct.Mapping {
 	c, allows, pa := p.c, p.allows, p.at+va%tableSpan
 	if allows != 0 && !p.large {
 		pte := c.ram.Load64(p.at + va%tableSpan>>mem.PageShift*8)

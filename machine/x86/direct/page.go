@@ -160,7 +160,7 @@ func (s *Space) bind(p *Page, va uint64) bool {
 		return true
 	}
 	distance, ok := s.zone(va)
-	if !ok || va >= top-2*pageSize { // a call in the last pages may push a non-canonical address
+	if !ok || va >= userTop-2*pageSize { // a call in the last pages may push a non-canonical address
 		return false
 	}
 	s.expect(p, va)

@@ -31,22 +31,22 @@ type Program interface {
 	// Code returns the page of code at an address with its bytes, or nil if the interpreter must fetch from
 	// there. It may set accessed bits, because the vCPU is about to fetch from that address.
 	Code(va uint64) (*Page, []byte)
-	// Table prepares Data to answer for the 2 MiB that contain an address. Neither method changes guest
+	// SelectTable prepares Translate to answer for the 2 MiB that contain an address. Neither method changes guest
 	// state. From then on the Space's Doubt is called whenever an answer may have changed.
-	Table(va uint64)
-	Data(va uint64) Mapping
+	SelectTable(va uint64)
+	Translate(va uint64) Mapping
 	// Closed is called when the Space is closed.
 	Closed()
 }
 
 // zone is a host address range for 4 GiB of a program's addresses. It has a guard region on each side,
 // because a displacement may take an access from its base register's zone into the next one.
-type zone struct{ host, va uint64 }
+type zone address
 
 const (
-	top       = 1 << 47 // the end of the user addresses
+	userTop   = 1 << 47 // the end of the user addresses
 	zoneShift = 32
-	numZones  = top >> zoneShift
+	numZones  = userTop >> zoneShift
 	guardSize = 2 << 30
 	zoneSize  = 1<<zoneShift + 2*guardSize
 )
@@ -91,7 +91,7 @@ func (f *frameMemory) prepare(bottom uint64) {
 
 // zone returns the offset of the zone that contains an address, and creates the zone if necessary.
 func (s *Space) zone(va uint64) (offset uint64, ok bool) {
-	if va >= top {
+	if va >= userTop {
 		return 0, false
 	}
 	n := va >> zoneShift
@@ -125,7 +125,7 @@ func (s *Space) handleFault() {
 	s.charge(faultCost)
 	if n := s.zonesUpTo(f.address); n > 0 && f.address-s.zones[n-1].host < zoneSize {
 		z, host := s.zones[n-1], f.address&^(pageSize-1)
-		s.faulted = zone{host, z.va + host - z.host}
+		s.faulted = address{host, z.va + host - z.host}
 		return
 	}
 	for _, r := range [...]amd64.Reg{t0, t1} {

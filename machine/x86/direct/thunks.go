@@ -140,7 +140,7 @@ func (t *translator) writeSearch() {
 func (t *translator) writeMispredicted() {
 	found, nowhere := t.NewLabel(), t.NewLabel()
 	t.saveFlags()
-	t.MovImm(t0, top)
+	t.MovImm(t0, userTop)
 	t.RR(amd64.CMP, amd64.S64, t1, t0)
 	t.Jcc(amd64.AE, nowhere)
 	for depth := int32(1); depth < returnSearchDepth; depth++ {

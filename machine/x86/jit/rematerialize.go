@@ -17,24 +17,24 @@ const (
 	saved                      // they must be saved, because an operand changes first
 )
 
-// flagNeed scans the instructions from an index on, for flags that were computed from the registers in
-// operands.
+// flagNeed reports how flags that were computed from the registers in operands must be preserved across the
+// instructions from an index on. Wherever the trace may exit, a TLB lookup may clobber the host's flags.
 func (t *translator) flagNeed(from int, operands isa.Registers) need {
-	n, lost := inHost, operands == never
+	n, operandChanged := inHost, operands == never
 	for i := from; i < len(t.insts); i++ {
 		f := t.flagUse[i]
 		if f&mayExit != 0 || endsTrace(&t.insts[i]) {
 			n = rematerialized
 		}
-		if lost && (n == rematerialized || f&readsFlags != 0) {
+		if operandChanged && (n == rematerialized || f&readsFlags != 0) {
 			return saved
 		}
 		if f&writesFlags != 0 {
 			return n
 		}
-		lost = lost || isa.Registers(t.uses[i].writes)&operands != 0
+		operandChanged = operandChanged || isa.Registers(t.uses[i].writes)&operands != 0
 	}
-	if lost {
+	if operandChanged {
 		return saved
 	}
 	return rematerialized
@@ -47,7 +47,7 @@ const never = ^isa.Registers(0)
 func (t *translator) flagsDead(from int) bool {
 	for i := from; i < len(t.insts); i++ {
 		if f := t.flagUse[i]; f&(readsFlags|mayExit) != 0 || endsTrace(&t.insts[i]) || f&writesFlags != 0 {
-			return f == writesFlags
+			return f == writesFlags // it overwrites them, and neither reads them nor may exit
 		}
 	}
 	return false
@@ -55,8 +55,8 @@ func (t *translator) flagsDead(from int) bool {
 
 // operand is an operand of an instruction whose flags can be rematerialized.
 type operand struct {
-	guest          uint8 // the register
-	number, memory bool
+	guest             uint8 // the register
+	immediate, memory bool
 }
 
 func operandOf(in *isa.Inst, a isa.Arg) operand {
@@ -69,13 +69,14 @@ func operandOf(in *isa.Inst, a isa.Arg) operand {
 	case isa.AL, isa.RAXv:
 		return operand{guest: isa.RAX}
 	}
-	return operand{number: true}
+	return operand{immediate: true}
 }
 
-// rematerializable reports whether an instruction's flags can be recomputed later. done is the set of
-// registers that must stay unchanged for that. kept is the same set if keepOperand saves the old value of the
-// first operand, or the value of a second operand in memory.
-func rematerializable(in *isa.Inst) (done, kept isa.Registers, ok bool) {
+// rematerializable reports whether an instruction's flags can be recomputed later. stable is the set of
+// registers that must stay unchanged for that. stableIfKept is the set that must stay unchanged if keepOperand
+// saves the old value of the first operand, or the value of a second operand in memory. stable is never if
+// the flags can be recomputed only with such a saved operand.
+func rematerializable(in *isa.Inst) (stable, stableIfKept isa.Registers, ok bool) {
 	a, b := operandOf(in, in.Args[0]), operandOf(in, in.Args[1])
 	switch in.Op {
 	case isa.CMP, isa.TEST:
@@ -90,34 +91,35 @@ func rematerializable(in *isa.Inst) (done, kept isa.Registers, ok bool) {
 	default:
 		return 0, 0, false
 	}
-	if !a.memory && a.guest >= isa.AH || !b.number && !b.memory && b.guest >= isa.AH {
+	if !a.memory && a.guest >= isa.AH || !b.immediate && !b.memory && b.guest >= isa.AH { // AH, CH, DH and BH follow the 16 registers
 		return 0, 0, false
 	}
 	switch {
 	case a.memory:
-		done = never
+		stable = never
 	case b.memory:
 		return never, 1 << a.guest, true
 	default:
-		done = 1 << a.guest
+		stable = 1 << a.guest
 	}
-	if !b.number {
-		kept = 1 << b.guest
+	if !b.immediate {
+		stableIfKept = 1 << b.guest
 	}
-	if in.Op.Is(isa.AnyShift) || in.Op == isa.ADD && kept == done {
-		done = never
+	if in.Op.Is(isa.AnyShift) || in.Op == isa.ADD && stableIfKept == stable {
+		stable = never // shifts and add r, r lose bits, so they cannot be undone
 	}
-	if done |= kept; kept == 1<<a.guest && !a.memory {
-		kept = 0 // both operands are the value that was kept
+	stable |= stableIfKept
+	if stableIfKept == 1<<a.guest && !a.memory {
+		stableIfKept = 0 // op r, r: the saved value serves as both operands
 	}
-	return done, kept, true
+	return stable, stableIfKept, true
 }
 
 // keepOperand saves an operand of the current instruction in the Frame if that avoids saving its flags later,
 // and reports whether it did. It clobbers t1.
 func (t *translator) keepOperand(in *isa.Inst) (kept bool) {
-	done, with, ok := rematerializable(in)
-	if !ok || t.flagNeed(t.current+1, done) != saved || t.flagNeed(t.current+1, with) == saved {
+	stable, stableIfKept, ok := rematerializable(in)
+	if !ok || t.flagNeed(t.current+1, stable) != saved || t.flagNeed(t.current+1, stableIfKept) == saved {
 		return false
 	}
 	r := t1
@@ -130,7 +132,7 @@ func (t *translator) keepOperand(in *isa.Inst) (kept bool) {
 	return true
 }
 
-// load loads the memory operand.
+// load loads the memory operand, which has in.Width bytes.
 func (t *translator) load(in *isa.Inst, to amd64.Reg) {
 	if size := sizes[in.Width]; size < amd64.S32 {
 		t.LoadZX(size, to, t.mem)
@@ -140,6 +142,8 @@ func (t *translator) load(in *isa.Inst, to amd64.Reg) {
 }
 
 // rematerialize recomputes in the host's flags the flags that an instruction produced. It clobbers t1 and t2.
+// If an operand was kept, it repeats the instruction on that copy. Otherwise the destination register holds the
+// result, so it undoes an addition or subtraction and does it again, which leaves the register unchanged.
 func (t *translator) rematerialize(in *isa.Inst, kept bool) {
 	size, imm := sizes[in.Size], int32(in.Imm)
 	a, b := operandOf(in, in.Args[0]), operandOf(in, in.Args[1])
@@ -154,13 +158,13 @@ func (t *translator) rematerialize(in *isa.Inst, kept bool) {
 	default:
 		dst = t.readRegister(a.guest, t2)
 	}
-	if !b.number && !b.memory {
+	if !b.immediate && !b.memory {
 		if src = dst; a.memory || b.guest != a.guest {
 			src = t.readRegister(b.guest, t1)
 		}
 	}
 	do := func(op amd64.ALU) {
-		if b.number {
+		if b.immediate {
 			t.RI(op, size, dst, imm)
 		} else {
 			t.RR(op, size, dst, src)
@@ -168,7 +172,7 @@ func (t *translator) rematerialize(in *isa.Inst, kept bool) {
 	}
 	switch in.Op {
 	case isa.TEST:
-		if b.number {
+		if b.immediate {
 			t.TestI(size, dst, imm)
 		} else {
 			t.Test(size, dst, src)
@@ -176,7 +180,7 @@ func (t *translator) rematerialize(in *isa.Inst, kept bool) {
 	case isa.CMP:
 		do(amd64.CMP)
 	case isa.SUB:
-		if !kept && (b.number || src != dst) { // after sub r, r the register is 0, and subtracting again gives the same flags
+		if !kept && (b.immediate || src != dst) { // after sub r, r the register is 0, and subtracting again gives the same flags
 			do(amd64.ADD)
 		}
 		do(amd64.SUB)
@@ -197,4 +201,5 @@ func (t *translator) rematerialize(in *isa.Inst, kept bool) {
 	}
 }
 
+// sizes maps a immediate of bytes to the assembler's size. It can be indexed by the width of a vector too.
 var sizes = [33]amd64.Size{1: amd64.S8, 2: amd64.S16, 4: amd64.S32, 8: amd64.S64}

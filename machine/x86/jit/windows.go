@@ -9,18 +9,19 @@ import (
 	"tandem/machine/x86/emit"
 )
 
-// A window is a range of memory around a base, usually a register, that the trace has looked up: the bytes
-// from base+lo to base+hi are in the page that was found. The first access looks up enough for the later
-// ones, which then cost no more than they do natively. A window ends with its trace, or when its base changes
-// by anything but a constant.
+// A window is a range of memory that the trace has already looked up in the TLB: the bytes [base+lo, base+hi)
+// are in the page that was found. A base is a register, or a register plus a scaled index register. The first
+// access looks up enough for the later ones, which then cost no more than they do natively. A window ends with
+// its trace, or when its base changes by anything but a constant.
 type window struct {
 	lo, hi int32
 	align  int32 // base+phase is known to be a multiple of align, unless align is 0
 	phase  int32
 }
 
-// maxWindow limits the size of a window, which must fit in one byte of an exit record. If a window would
-// cross a page boundary, a windowless trace takes over.
+// maxWindow limits the size of a window. An exit for a TLB miss tells Go the size in one byte, so that Go can
+// see whether the window crosses a page boundary. If that keeps happening, the code is translated again
+// without a window for this base: see the constant windowless.
 const maxWindow = 255
 
 func (w *window) has(disp int32, a access) bool {
@@ -29,43 +30,47 @@ func (w *window) has(disp int32, a access) bool {
 
 // t0Content says what t0 holds after an access, so that later accesses with the same base can reuse it.
 type t0Content struct {
-	delta, address bool // the offset from guest to host addresses, or the host address of base+off
-	store          bool
+	// At most one of these is set: t0 holds the host address minus the guest address, or the host address
+	// of base+off.
+	delta, address bool
+	store          bool // the page was looked up for stores
 	base           uint8
 	off            int32
 }
 
 // windowOperand returns the host operand for an access at base+disp, and opens a window if none covers it.
-// Any exit comes before the current instruction. It may clobber t1 and t2.
+// On a TLB miss the trace exits with the state from before the current instruction. The emitted code may
+// clobber t1 and t2.
 func (t *translator) windowOperand(base uint8, disp int32, a access) amd64.Mem {
-	for i := index(a.store); i < 2; i++ { // a window for stores also serves loads
-		if t.windows[i][base].has(disp, a) {
-			return t.inWindow(base, disp, i == 1)
-		}
+	if !a.store && t.windows[index(false)][base].has(disp, a) {
+		return t.inWindow(base, disp, false)
+	}
+	if t.windows[index(true)][base].has(disp, a) { // a window for stores also serves loads
+		return t.inWindow(base, disp, true)
 	}
 	lo, hi, alone, stores := t.widen(base, disp, a)
 	a.forLaterStore = stores && !a.store
 	a.store = stores
-	keepFlags := t.inCarryChain(a)
+	keepFlags := t.inCarryChain(a) // the next ADC or SBB needs the carry flag
 	if !keepFlags {
 		t.clobberFlags()
 	}
-	t.resume = t.Here()
-	w, kept := window{lo: lo, hi: hi}, windowSlot(base, a.store).Disp
+	t.resume = t.Here() // where the trace continues after Go has handled a miss
+	w, frameSlot := window{lo: lo, hi: hi}, windowSlot(base, a.store).Disp
 	if a.aligned {
 		w.align, w.phase = int32(a.size), disp&(int32(a.size)-1)
 	}
 	if alone {
-		w, kept = window{}, 0
+		w, frameSlot = window{}, 0 // nothing is saved in the Frame
 	}
 	t.windows[index(a.store)][base] = w
 	t.openBases |= 1 << base
 	t.baseParts |= t.baseRegisters(base)
 	if r, ok := hostRegister(base); ok {
 		if keepFlags {
-			t.lookupKeepingFlags(r, lo, hi-lo, kept, a)
+			t.lookupKeepingFlags(r, lo, hi-lo, frameSlot, a)
 		} else {
-			t.lookupFromRegister(r, lo, hi-lo, kept, a)
+			t.lookupFromRegister(r, lo, hi-lo, frameSlot, a)
 		}
 		t.inT0 = t0Content{delta: true, store: a.store, base: base}
 		return amd64.Mem{Base: t0, Index: r, Scale: 1, Disp: disp}
@@ -75,9 +80,9 @@ func (t *translator) windowOperand(base uint8, disp int32, a access) amd64.Mem {
 		t.exitUnlessAligned(a)
 	}
 	if keepFlags {
-		t.lookupKeepingFlags(t0, 0, hi-lo, kept, a)
+		t.lookupKeepingFlags(t0, 0, hi-lo, frameSlot, a)
 	} else {
-		t.lookupWindow(kept, hi-lo, a)
+		t.lookupWindow(frameSlot, hi-lo, a)
 	}
 	t.inT0 = t0Content{address: true, store: a.store, base: base, off: lo}
 	return amd64.At(t0, disp-lo)
@@ -86,11 +91,11 @@ func (t *translator) windowOperand(base uint8, disp int32, a access) amd64.Mem {
 // inWindow returns the host operand for an access that an open window covers. It preserves the flags.
 func (t *translator) inWindow(base uint8, disp int32, store bool) amd64.Mem {
 	h := &t.inT0
-	r, host := hostRegister(base)
+	r, inHostRegister := hostRegister(base)
 	if (!h.delta && !h.address) || h.base != base || h.store != store {
 		*h = t0Content{delta: true, store: store, base: base}
 		t.Load(amd64.S64, t0, windowSlot(base, store))
-		if !host {
+		if !inHostRegister {
 			t.loadBase(t1, t2, base, disp)
 			t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: 1})
 			h.delta, h.address, h.off = false, true, disp
@@ -130,15 +135,15 @@ func (t *translator) widen(base uint8, disp int32, a access) (lo, hi int32, alon
 				alone, stores = false, stores || store
 			}
 		}
-		by, same := t.baseDelta(i, base)
-		if moved += by; !same || !emit.IsNear(int64(moved)) {
+		delta, constant := t.baseDelta(i, base)
+		if moved += delta; !constant || !emit.IsNear(int64(moved)) {
 			break
 		}
 	}
 	if a.aligned {
 		lo -= (lo - disp) & (int32(a.size) - 1)
 	}
-	return lo, hi, alone && !t.looping, stores
+	return lo, hi, alone && !t.looping, stores // the next iteration of a loop can use the window
 }
 
 // updateWindows moves or closes the windows of the bases that the current instruction has written.
@@ -152,18 +157,21 @@ func (t *translator) updateWindows() {
 		if t.baseRegisters(base)&written == 0 {
 			continue
 		}
-		by, same := t.baseDelta(t.current, base)
-		if !same {
-			t.windowless &^= written
+		delta, constant := t.baseDelta(t.current, base)
+		if !constant {
+			t.windowless &^= written // the new pointer may not be near the end of a page
 		}
 		for i := range t.windows {
 			w := &t.windows[i][base]
-			if w.lo, w.hi, w.phase = w.lo-by, w.hi-by, w.phase-by; !same || !emit.IsNear(int64(w.lo)) || t.word == shortWord && (w.lo < -pageSize/2 || w.hi > pageSize/2) {
+			w.lo, w.hi, w.phase = w.lo-delta, w.hi-delta, w.phase-delta
+			// In 32-bit code, a base that has moved far from its window may have wrapped around at 4 GiB.
+			mayWrap := t.word == shortWord && (w.lo < -pageSize/2 || w.hi > pageSize/2)
+			if !constant || !emit.IsNear(int64(w.lo)) || mayWrap {
 				*w = window{}
 			}
 		}
 		if t.inT0.base == base {
-			if t.inT0.off -= by; !same {
+			if t.inT0.off -= delta; !constant {
 				t.inT0 = t0Content{}
 			}
 		}
