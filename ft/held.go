@@ -2,7 +2,11 @@
 
 package ft
 
-import "tandem/machine/event"
+import (
+	"slices"
+
+	"tandem/machine/event"
+)
 
 // Output is an external output that the machine has emitted, to be released in
 // its turn.
@@ -49,7 +53,7 @@ func (h *held) pop(now Time, limit event.Seq) (exit bool) {
 	}
 	h.released = h.queue[n-1].ID
 	h.count += n
-	h.queue = h.queue[n:]
+	h.queue = slices.Delete(h.queue, 0, n)
 	return exit
 }
 

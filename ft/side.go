@@ -17,7 +17,7 @@ type side struct {
 	state   State
 	owned   event.Epoch // the primary's; the next one is what both may claim
 	session uint64
-	actions []Action
+	actions event.Outbox[Action]
 
 	up     bool // there is a channel
 	agreed bool // and the peer's Hello on it fits
@@ -33,11 +33,8 @@ type side struct {
 
 // Actions takes the actions that came up since the last call, in order. It is to
 // be called after every other call, or after several that belong together.
-func (s *side) Actions() []Action {
-	a := s.actions
-	s.actions = nil
-	return a
-}
+// A later call reuses the slice.
+func (s *side) Actions() []Action { return s.actions.Take() }
 
 // State returns what the side is doing.
 func (s *side) State() State { return s.state }
@@ -51,7 +48,7 @@ func (s *side) paired() bool {
 	return false
 }
 
-func (s *side) do(a Action)    { s.actions = append(s.actions, a) }
+func (s *side) do(a Action)    { s.actions.Add(a) }
 func (s *side) send(m Message) { s.do(Send{m}) }
 
 func (s *side) change(to State, why string, args ...any) {

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"tandem/machine/core"
+	"tandem/machine/event"
 	"tandem/machine/mem"
 )
 
@@ -48,6 +49,6 @@ func (m *Machine) PutPage(p mem.PFN, b []byte) {
 // Rewind brings the machine back to an earlier step of its own: to the Config that it had
 // and what SaveState wrote there. Its pages are the caller's to put back, before.
 func (m *Machine) Rewind(cfg Config, saved io.Reader) error {
-	m.cfg, m.outputs = cfg, nil
+	m.cfg, m.outputs = cfg, event.Outbox[event.Output]{}
 	return m.LoadState(saved)
 }

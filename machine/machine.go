@@ -86,7 +86,7 @@ type Machine struct {
 	cards   []*net.Device // the network cards among the slots
 	button  *input.Device
 	balloon *balloon.Device
-	outputs []event.Output
+	outputs event.Outbox[event.Output]
 	probe   *core.Probe // of a debugger, or nil
 }
 
@@ -242,12 +242,8 @@ func (m *Machine) Clock() (event.Clock, event.Step) { return m.clock, m.clockAt 
 // Exited reports whether the guest has ended, and its code: 0 is power-off.
 func (m *Machine) Exited() (code int, ok bool) { return m.exitCode, m.exited }
 
-// Outputs takes the outputs emitted since the last call, in order.
-func (m *Machine) Outputs() []event.Output {
-	out := m.outputs
-	m.outputs = nil
-	return out
-}
+// Outputs takes the outputs emitted since the last call, in order. A later call reuses the slice.
+func (m *Machine) Outputs() []event.Output { return m.outputs.Take() }
 
 // emit numbers an output and stops the processor after the instruction at hand.
 func (m *Machine) emit(body event.OutputBody) {
@@ -257,7 +253,7 @@ func (m *Machine) emit(body event.OutputBody) {
 		m.running.Resample()
 	}
 	m.lastID++
-	m.outputs = append(m.outputs, event.Output{ID: m.lastID, Step: at, Body: body})
+	m.outputs.Add(event.Output{ID: m.lastID, Step: at, Body: body})
 	m.stop = true
 }
 
@@ -297,7 +293,7 @@ func (m *Machine) run(near, limit event.Step) event.Stop {
 		switch {
 		case m.probe.Halted():
 			return event.StopProbe
-		case len(m.outputs) > 0:
+		case m.outputs.Len() > 0:
 			return event.StopOutput
 		case m.exited:
 			return event.StopExit

@@ -110,8 +110,8 @@ func (m *Machine) SetPage(p mem.PFN, b []byte) error {
 // SaveState writes all state but the bytes of RAM. The machine must be between
 // steps, its outputs taken.
 func (m *Machine) SaveState(w io.Writer) error {
-	if len(m.outputs) > 0 {
-		return fmt.Errorf("save a machine with %d outputs not taken: they would be lost", len(m.outputs))
+	if m.outputs.Len() > 0 {
+		return fmt.Errorf("save a machine with %d outputs not taken: they would be lost", m.outputs.Len())
 	}
 	c := state.Saver(w)
 	m.visit(c)

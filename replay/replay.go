@@ -110,10 +110,10 @@ type Machine interface {
 // cursor is a machine and its place in the log: what Recorder and Replayer share.
 type cursor struct {
 	m        Machine
-	seq      event.Seq      // of the last entry applied
-	output   event.OutputID // of the last output emitted
-	unmarked bool           // an external output was emitted since the last mark
-	outputs  []event.Output // emitted, not yet taken
+	seq      event.Seq                  // of the last entry applied
+	output   event.OutputID             // of the last output emitted
+	unmarked bool                       // an external output was emitted since the last mark
+	outputs  event.Outbox[event.Output] // emitted, not yet taken
 	recent   recent
 }
 
@@ -123,12 +123,8 @@ func (c *cursor) Executed() (event.Seq, event.Step) { return c.seq, c.m.Step() }
 // LastOutput returns the number of the last output that the machine has emitted.
 func (c *cursor) LastOutput() event.OutputID { return c.output }
 
-// Outputs takes the outputs emitted since the last call, in order.
-func (c *cursor) Outputs() []event.Output {
-	out := c.outputs
-	c.outputs = nil
-	return out
-}
+// Outputs takes the outputs emitted since the last call, in order. A later call reuses the slice.
+func (c *cursor) Outputs() []event.Output { return c.outputs.Take() }
 
 // collect takes what the machine has emitted. Outputs that only ask for an input
 // (reads, entropy) need no mark: the answer's entry proves them.
@@ -140,7 +136,7 @@ func (c *cursor) collect() error {
 		}
 		c.output = o.ID
 		c.unmarked = c.unmarked || o.External()
-		c.outputs = append(c.outputs, o)
+		c.outputs.Add(o)
 	}
 	return nil
 }

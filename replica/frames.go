@@ -32,8 +32,7 @@ func (r *primary) takeFrames(slot event.DeviceID, n world.Network) {
 		r.blocked |= 1 << slot
 		return
 	}
-	var frames []event.Frame
-	size := 0
+	frames, size := r.arriving[:0], 0
 	for len(frames) < maxFramesPerEntry && size < maxFrameBytes {
 		f, ok := n.Recv()
 		if !ok {
@@ -43,8 +42,10 @@ func (r *primary) takeFrames(slot event.DeviceID, n world.Network) {
 		size += len(f.Data)
 	}
 	r.moreFrames = r.moreFrames || len(frames) == maxFramesPerEntry || size >= maxFrameBytes
-	mark := n.Mark()
-	for frames = r.fit(slot, frames); len(frames) > 0; {
+	mark, fitted := n.Mark(), r.fit(slot, frames)
+	clear(frames)
+	r.arriving = frames
+	for frames = fitted; len(frames) > 0; {
 		n := min(len(frames), maxFramesPerEntry)
 		r.rouse(true)
 		r.record(event.Frames{Device: slot, Frames: frames[:n:n]})
@@ -93,7 +94,7 @@ func (r *primary) tellLogged() {
 // more segments than any driver has room for, are dropped, as networks do.
 func (r *primary) fit(slot event.DeviceID, frames []event.Frame) []event.Frame {
 	o := r.m.Offloads(slot)
-	var out []event.Frame
+	out := make([]event.Frame, 0, len(frames))
 	for _, f := range frames {
 		if !loggable(f) || len(out) >= maxFitted {
 			continue

@@ -4,6 +4,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 
 	"tandem/ft"
 	"tandem/machine/event"
@@ -43,19 +44,16 @@ func (r *primary) hold(o event.Output, mark event.Seq) {
 
 // release lets outputs go, in order, and what waited behind them.
 func (r *primary) release(last event.OutputID) {
-	n := 0
+	n, now := 0, r.clock()
 	for n < len(r.held) && (r.held[n].ID <= last || !r.held[n].External()) {
 		if r.held[n].External() {
 			r.stats.Released++
-			r.stats.Delay += r.clock() - r.held[n].since
+			r.stats.Delay += now - r.held[n].since
 		}
 		r.emit(r.held[n].Output)
-		r.held[n] = heldOutput{}
 		n++
 	}
-	if r.held = r.held[n:]; len(r.held) == 0 {
-		r.held = nil
-	}
+	r.held = slices.Delete(r.held, 0, n)
 }
 
 func (r *primary) emit(o event.Output) {

@@ -15,11 +15,12 @@ type primary struct {
 	*live
 	ft *ft.Primary
 
-	typed      []byte     // read from the terminal, and not yet given to the guest
-	moreFrames bool       // a network may hold more than one turn took
-	unpolled   bool       // the devices were left alone in this turn, because the guest had a backlog
-	received   []received // frames not known to be in the backup's log, in order
-	blocked    uint8      // slots whose networks may hold frames, which the drivers had no room for
+	typed      []byte        // read from the terminal, and not yet given to the guest
+	moreFrames bool          // a network may hold more than one turn took
+	unpolled   bool          // the devices were left alone in this turn, because the guest had a backlog
+	arriving   []event.Frame // the buffer in which takeFrames collects them
+	received   []received    // frames not known to be in the backup's log, in order
+	blocked    uint8         // slots whose networks may hold frames, which the drivers had no room for
 	sinkErr    error
 	wait       wait // of the machine for the backup
 
