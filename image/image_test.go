@@ -431,7 +431,7 @@ func TestRelease(t *testing.T) {
 	a.publish(standard(), "1.0", a.key)
 	good := a.files["dists/trixie/InRelease"]
 	for what, bad := range map[string][]byte{
-		"signature is not valid":  bytes.Replace(good, []byte("13.9"), []byte("13.8"), 1),
+		"signature is not valid":      bytes.Replace(good, []byte("13.9"), []byte("13.8"), 1),
 		"not a single signed message": append(bytes.Clone(good), "Extra: 1\n"...),
 		"not a single signed":         []byte("<html>"),
 	} {
