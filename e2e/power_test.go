@@ -91,7 +91,7 @@ func TestPowerLoss(t *testing.T) {
 	slices.Sort(waits)
 	t.Logf("%d power losses, %d acknowledged writes, none lost, one connection; the client waited %v in the median and %v at most, and %v between them",
 		len(waits), acked, waits[len(waits)/2].Round(time.Millisecond), waits[len(waits)-1].Round(time.Millisecond), between.Round(time.Millisecond))
-	if events := c.ask("a", "events", "db"); !strings.Contains(events, "(what has changed)") {
+	if events := c.ask("a", "events", "db"); !strings.Contains(events, "(the changed regions)") {
 		t.Errorf("no resynchronization was incremental:\n%s", events)
 	}
 	c.sameDisks("db")

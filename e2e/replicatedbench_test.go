@@ -95,6 +95,6 @@ func TestMeasureReplicatedReturn(t *testing.T) {
 		times = append(times, time.Since(began).Round(100*time.Millisecond))
 	}
 	events := c.ask("a", "events", "db")
-	compared, _, _ := strings.Cut(events[strings.LastIndex(events, "disk 1 is resynchronized"):], "\n")
+	compared, _, _ := strings.Cut(events[strings.LastIndex(events, "disk 1 is being resynchronized"):], "\n")
 	t.Logf("protected %v after the server was switched on, of %v; %s", median(times), times, compared)
 }

@@ -49,7 +49,7 @@ func TestShutdown(t *testing.T) {
 	if v := l.vm("n1", "web"); v.Epoch != before.Epoch {
 		l.fatalf("epoch %d after %d: a copy went live as the guest powered off", v.Epoch, before.Epoch)
 	}
-	if out := l.ask("n1", "events", "web"); !strings.Contains(out, "the power button was pressed") || strings.Contains(out, "the plug was pulled") {
+	if out := l.ask("n1", "events", "web"); !strings.Contains(out, "the power button was pressed") || strings.Contains(out, "the VM was forced off") {
 		t.Errorf("events:\n%s", out)
 	}
 	consoles, _ := filepath.Glob(l.path("*", "state", "console", "web.log"))

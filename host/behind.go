@@ -45,7 +45,7 @@ func (b *Behind) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	if b.lost > 0 {
-		b.queue = leftOut(b.queue, b.lost, "the file could not keep up")
+		b.queue = leftOut(b.queue, b.lost, "writing to this file was too slow")
 		b.lost = 0
 	}
 	b.queue = append(b.queue, p...)

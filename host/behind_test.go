@@ -62,7 +62,7 @@ func TestBehindFull(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	want := "[" + "1572864 bytes left out: the file could not keep up]\nlast"
+	want := "[" + "1572864 bytes left out: writing to this file was too slow]\nlast"
 	if s := f.String(); len(s) > behindLimit+200 || !strings.HasSuffix(s, want) {
 		t.Errorf("%d bytes, ending %q", len(s), s[len(s)-80:])
 	}

@@ -41,7 +41,7 @@ const (
 func NewWaker() (*Waker, error) {
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
-		return nil, fmt.Errorf("make an eventfd: %w", err)
+		return nil, fmt.Errorf("create an eventfd: %w", err)
 	}
 	w := &Waker{event: fd, fds: []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, offload: offload.New()}
 	w.ring, _ = ring.New()

@@ -96,19 +96,19 @@ func (c *Config) check(ram uint64) error {
 	}
 	switch {
 	case c.Arch > core.AMD64:
-		return fmt.Errorf("%v: this tandem has no such guests", c.Arch)
+		return fmt.Errorf("%v: this tandem does not support such guests", c.Arch)
 	case c.Harts < 1 || c.Harts > MaxHarts:
-		return fmt.Errorf("%d harts: a machine has 1 to %d", c.Harts, MaxHarts)
+		return fmt.Errorf("%d vCPUs: a machine has 1 to %d", c.Harts, MaxHarts)
 	case c.RAM != ram:
-		return fmt.Errorf("%d bytes of memory for a machine of %d", ram, c.RAM)
+		return fmt.Errorf("%d bytes of memory were provided for a machine that needs %d", ram, c.RAM)
 	case c.Levels < 3 || c.Levels > 5:
 		return fmt.Errorf("%d page table levels: choose 3, 4 or 5", c.Levels)
 	case c.Arch == core.AMD64 && c.Levels != 4:
-		return fmt.Errorf("%d page table levels: a PC has 4", c.Levels)
+		return fmt.Errorf("%d page table levels: an x86-64 guest has 4", c.Levels)
 	case c.AVX512 && c.Arch != core.AMD64:
 		return fmt.Errorf("a guest for %v has no AVX-512", c.Arch)
 	case c.Arch == core.AMD64 && c.Boot.Mode != BootKernel:
-		return errors.New("a PC starts a Linux kernel only: there is no firmware for it yet")
+		return errors.New("an x86-64 guest can only boot a Linux kernel: firmware is not supported")
 	case len(c.Devices) > core.Slots:
 		return fmt.Errorf("%d virtio devices: a machine has %d slots", len(c.Devices), core.Slots)
 	}
@@ -116,7 +116,7 @@ func (c *Config) check(ram uint64) error {
 		return err
 	}
 	if c.Balloon > c.RAM {
-		return fmt.Errorf("a guest of %d bytes of memory can't do without %d", c.RAM, c.Balloon)
+		return fmt.Errorf("a guest with %d bytes of memory can't have a balloon of %d bytes", c.RAM, c.Balloon)
 	}
 	for i, d := range c.Devices {
 		if d.Kind > ConsoleDevice {
@@ -133,7 +133,7 @@ func (c *Config) check(ram uint64) error {
 func (c *Config) checkBoot(ram *mem.RAM) error {
 	for _, s := range c.Boot.Segments {
 		if _, ok := ram.Offset(s.Addr, uint64(len(s.Data))); !ok {
-			return fmt.Errorf("%d bytes at %#x do not fit into %d MiB of memory: give the machine more", len(s.Data), s.Addr, ram.Size()>>20)
+			return fmt.Errorf("%d bytes at %#x do not fit into %d MiB of memory: give the machine more memory", len(s.Data), s.Addr, ram.Size()>>20)
 		}
 	}
 	return nil
@@ -142,7 +142,7 @@ func (c *Config) checkBoot(ram *mem.RAM) error {
 // CheckRAM reports a size of memory that no machine has.
 func (c *Config) CheckRAM() error {
 	if c.RAM < MinRAM || c.RAM > MaxRAM || c.RAM%mem.PageSize != 0 {
-		return fmt.Errorf("%d bytes of memory: a machine has a multiple of 4096 from 1 MiB to 1 TiB", c.RAM)
+		return fmt.Errorf("%d bytes of memory: the size must be a multiple of 4096, from 1 MiB to 1 TiB", c.RAM)
 	}
 	return nil
 }

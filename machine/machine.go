@@ -480,7 +480,7 @@ func (m *Machine) control(c event.Control) error {
 func (m *Machine) resize(slot event.DeviceID, capacity uint64) error {
 	d, cfg := m.disk(slot)
 	if d == nil || capacity < cfg.Capacity {
-		return fmt.Errorf("%w: no disk in slot %d that could become %d bytes large", ErrInput, slot, capacity)
+		return fmt.Errorf("%w: slot %d has no disk that can grow to %d bytes", ErrInput, slot, capacity)
 	}
 	cfg.Capacity = capacity
 	m.describe(slot, cfg)
@@ -495,7 +495,7 @@ func (m *Machine) medium(in event.Medium) error {
 	moved := in.Capacity == cfg.Capacity && in.Capacity > 0 && in.Source != ""
 	changed := (in.Capacity == 0) != (cfg.Capacity == 0) && in.Mirror == ""
 	if d == nil || cfg.ReadOnly || cfg.Disk.Own() || !moved && !(changed && len(d.Pending()) == 0) {
-		return fmt.Errorf("%w: no drive in slot %d that could take a medium of %d bytes", ErrInput, in.Device, in.Capacity)
+		return fmt.Errorf("%w: slot %d has no drive that can take a disk of %d bytes", ErrInput, in.Device, in.Capacity)
 	}
 	cfg.Capacity, cfg.Medium, cfg.Mirror = in.Capacity, in.Source, in.Mirror
 	m.describe(in.Device, cfg)

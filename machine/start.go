@@ -22,7 +22,7 @@ func (m *Machine) Start() { m.fresh = false }
 // on. No entry says so: a log ends there, and copies are made anew.
 func (m *Machine) Reboot(boot Boot, append string) error {
 	if m.cfg.Arch != core.AMD64 {
-		return fmt.Errorf("%v: its firmware chooses what starts", m.cfg.Arch)
+		return fmt.Errorf("%v: the kernel can't be replaced at a reset on this architecture", m.cfg.Arch)
 	}
 	cfg := m.cfg
 	cfg.Boot, cfg.Append = boot, append

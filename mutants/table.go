@@ -38,7 +38,7 @@ var mutants = append([]mutant{
 		"		if e.GoLive {\n			end = seen + i + 1", "		if e.Seq > 0 {\n			end = seen + i + 1", "./ft", "TestScenarios|TestRandom", ""},
 	{"a dismissed backup does not halt", "ft/backup.go",
 		"		b.halt(\"dismissed by the primary\")\n		return nil", "		return nil", "./ft", "TestScenarios|TestRandom", ""},
-	{"a backup goes live though the plug was pulled", "ft/backup.go",
+	{"a backup goes live though the VM was forced off", "ft/backup.go",
 		"	case exited || b.powerOff != 0 && done.Executed >= b.powerOff:", "	case exited:", "./ft", "TestScenarios|TestRandom", ""},
 	{"a fence that failed is taken for one that held", "ft/backup.go",
 		"	case err != nil:\n		b.putOff(now)\n	default:\n		b.change(Live", "	case err != nil && epoch == 0:\n		b.putOff(now)\n	default:\n		b.change(Live", "./ft", "TestFenceIsRetried", ""},

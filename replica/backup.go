@@ -272,7 +272,7 @@ func (r *backup) goLive(a ft.GoLive) {
 	p.resumeMoving()
 	p.beginAnnouncing()
 	if r.w.Channel != nil && !r.w.Channel.Welcome() {
-		r.report(Event{Kind: Trouble, Text: "this copy has no address at which a new backup could reach it: the VM stays unprotected; start backups with --listen"})
+		r.report(Event{Kind: Trouble, Text: "this copy has no address for a new backup to connect to, so the VM stays unprotected; start backups with --listen"})
 	}
 	if !a.Restart {
 		p.repeat(a.Released)
@@ -287,8 +287,8 @@ func (r *backup) handTo(p *primary, a ft.GoLive) error {
 	case a.Restart:
 		return r.boot(p, a)
 	case a.Diverged:
-		r.report(Event{Kind: Trouble, Epoch: a.Epoch, Seq: a.Seq, Text: "this copy has diverged and goes on all the same (on-divergence=continue): " +
-			"look after the VM's data, which may not be what clients were told"})
+		r.report(Event{Kind: Trouble, Epoch: a.Epoch, Seq: a.Seq, Text: "this copy has diverged but continues anyway (on-divergence=continue): " +
+			"check the VM's data, which may differ from what clients have seen"})
 		return p.leaveLog(r.rep.Abandon)
 	case r.ahead == nil:
 		return p.leaveLog(r.rep.GoLive)

@@ -99,7 +99,7 @@ func (r *Replica) arrived(ev world.ChannelEvent) (cloned bool) {
 
 func (r *Replica) disconnected(err error) {
 	if err != nil {
-		r.report(Event{Kind: Trouble, Text: "the logging channel ended: " + err.Error()})
+		r.report(Event{Kind: Trouble, Text: "the replication channel closed: " + err.Error()})
 	}
 	r.role.disconnected()
 }
@@ -120,7 +120,7 @@ func (r *Replica) packet(b []byte) {
 	if err == nil {
 		return
 	}
-	err = fmt.Errorf("the peer sent what can't be used: %w", err)
+	err = fmt.Errorf("the peer sent invalid data: %w", err)
 	if r.m == nil {
 		r.fail(err)
 		return

@@ -50,7 +50,7 @@ func (r *primary) attach() {
 
 func (r *primary) beginClone() error {
 	began := r.now
-	r.giveUpSnapshot("a backup is being made")
+	r.giveUpSnapshot("a new backup is being created")
 	source, err := migrate.NewSource(r.m)
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func (r *primary) freeze() error {
 	r.stood(began)
 	p := r.source.Progress()
 	r.report(Event{Kind: CloneFrozen, Seq: r.clone.seq,
-		Text: fmt.Sprintf("after %d rounds; %d pages are left to send, as they are now", p.Round+1, p.Pages)})
+		Text: fmt.Sprintf("after %d rounds; %d pages remain to be sent as they were at this step", p.Round+1, p.Pages)})
 	return nil
 }
 
@@ -162,7 +162,7 @@ func (r *primary) sendPart() {
 	r.noteProgress()
 	if r.source.Ended() {
 		r.stats.Clones++
-		r.report(Event{Kind: CloneSent, Seq: c.seq, Text: fmt.Sprintf("%d MiB in %.2f s; the guest stood still for %.1f ms",
+		r.report(Event{Kind: CloneSent, Seq: c.seq, Text: fmt.Sprintf("%d MiB in %.2f s; the guest was paused for %.1f ms",
 			r.stats.CloneBytes>>20, float64(r.stats.CloneTime)/float64(ft.Second), float64(r.stats.ClonePause)/float64(ft.Millisecond))})
 		r.endClone()
 	}

@@ -74,7 +74,7 @@ func (r *primary) keepsError(done event.DiskDone) bool {
 		case q.ID == done.ID:
 			found = true
 			r.failures.broken = append(r.failures.broken, brokenRequest{DiskRequest: q, done: done})
-			r.report(Event{Kind: DiskFailed, Text: fmt.Sprintf("the disk in slot %d failed to %s: the VM stops; see to the disk, then 'resume' tries again, or 'report' tells the guest",
+			r.report(Event{Kind: DiskFailed, Text: fmt.Sprintf("the disk in slot %d failed to %s: the VM is paused; fix the disk, then use 'resume' to retry, or 'report' to pass the error to the guest",
 				q.Device, (&operation{DiskRequest: q}).what())})
 		case found && r.failures.before(q, first) && r.inHand(q):
 			r.failures.broken = append(r.failures.broken, brokenRequest{DiskRequest: q, old: true})
@@ -99,7 +99,7 @@ func (r *primary) noteError(done event.DiskDone) {
 	t.last, t.text = r.now, fmt.Sprintf("the disk in slot %d failed to %s%s", done.Device, what, r.fault(done.Device))
 	if r.now >= t.due {
 		t.due = r.now + troubleTime
-		r.report(Event{Kind: DiskFailed, Text: t.text + "; the guest is told"})
+		r.report(Event{Kind: DiskFailed, Text: t.text + "; the error is passed to the guest"})
 	}
 }
 
@@ -164,7 +164,7 @@ func (r *Replica) Paused() string {
 	if !f.stopped || len(f.broken) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the disk in slot %d failed: see to it, then resume or report", f.broken[0].Device)
+	return fmt.Sprintf("the disk in slot %d failed: fix it, then use 'resume' or 'report'", f.broken[0].Device)
 }
 
 // Resume begins again what failed, and lets the machine go on.
@@ -180,7 +180,7 @@ func (r *Replica) Resume() error {
 			p.again(b)
 		}
 	}
-	p.report(Event{Kind: Operated, Text: "the VM goes on: what failed on a disk is tried again"})
+	p.report(Event{Kind: Operated, Text: "the VM continues: the failed disk requests are retried"})
 	return nil
 }
 
@@ -195,7 +195,7 @@ func (r *Replica) ReportDiskErrors() error {
 			p.finish(b.done)
 		}
 	}
-	p.report(Event{Kind: Operated, Text: "the VM goes on: the guest is told what failed on a disk"})
+	p.report(Event{Kind: Operated, Text: "the VM continues: the disk errors are passed to the guest"})
 	p.act()
 	return nil
 }
@@ -206,7 +206,7 @@ func (r *Replica) takeBroken() (*primary, []brokenRequest, error) {
 		return nil, nil, err
 	}
 	if !p.failures.stopped {
-		return nil, nil, refused("no disk has failed: the VM is not stopped")
+		return nil, nil, refused("no disk has failed: the VM is not paused")
 	}
 	broken := p.failures.broken
 	p.failures.broken, p.failures.stopped = nil, false

@@ -61,7 +61,7 @@ func (r *backup) pollFollowed() {
 	r.follower.opening = nil
 	if err != nil {
 		r.follower.err = err
-		r.report(Event{Kind: Trouble, Text: "this copy can't use a disk as a backup; what is read of shared ones comes over the log: " + err.Error()})
+		r.report(Event{Kind: Trouble, Text: "this backup can't open a disk itself; data read from shared disks is sent through the log instead: " + err.Error()})
 	}
 	r.devices = devices
 	early := r.resynced.early
@@ -89,7 +89,7 @@ func (r *backup) tellLoaded() {
 			r.fail(r.noOwnDisk(event.DeviceID(i)))
 			return
 		case disk.Size() < d.Capacity:
-			r.fail(fmt.Errorf("the disk in slot %d has %d bytes here, the VM's has %d: make it larger", i, disk.Size(), d.Capacity))
+			r.fail(fmt.Errorf("the disk in slot %d has %d bytes on this host, but the VM's disk has %d: enlarge it", i, disk.Size(), d.Capacity))
 			return
 		}
 	}
@@ -188,10 +188,10 @@ func (r *backup) followed(done event.DiskDone) {
 		if o.begun, o.retry = false, r.now+diskRetry; o.failed == 0 {
 			o.failed = r.now
 			r.stats.DiskRetries++
-			r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d failed to %s here: trying again", o.Device, o.what())})
+			r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d failed to %s on this host: trying again", o.Device, o.what())})
 		}
 		if s := r.ft.State(); (s == ft.Receiving || s == ft.Replaying) && r.now >= o.failed+diskPatience {
-			r.fail(fmt.Errorf("the disk in slot %d has failed to %s for %d s; the primary goes on", o.Device, o.what(), diskPatience/ft.Second))
+			r.fail(fmt.Errorf("the disk in slot %d has failed to %s for %d s; the primary continues", o.Device, o.what(), diskPatience/ft.Second))
 		}
 	}
 }

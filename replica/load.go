@@ -87,7 +87,7 @@ func (r *backup) packet(kind byte, b []byte) error {
 func (r *backup) clonePart(part []byte) error {
 	if r.target == nil {
 		if r.rep != nil {
-			return errors.New("a second clone")
+			return errors.New("the VM's state was sent twice")
 		}
 		target, err := migrate.NewTarget(r.newRAM)
 		if err != nil {
@@ -107,14 +107,14 @@ func (r *backup) newRAM(size uint64) (b []byte, err error) {
 // cloneLast completes the machine and begins to replay.
 func (r *backup) cloneLast(seq event.Seq, part []byte) error {
 	if r.target == nil {
-		return errors.New("the end of a clone that never began")
+		return errors.New("a state transfer ended that never began")
 	}
 	m, err := r.target.Part(part)
 	if err != nil {
 		return err
 	}
 	if m == nil {
-		return errors.New("the clone is not whole")
+		return errors.New("the state transfer is incomplete")
 	}
 	if r.w.Engine != nil {
 		if err := r.w.Engine(m); err != nil {

@@ -47,9 +47,9 @@ func (r *Replica) InsertDisk(slot event.DeviceID, source string) error {
 	case !isAddress(source):
 		return notAddress(source)
 	case d.Capacity != 0:
-		return refused("there is a disk in slot %d: take that out first, or choose an empty drive", slot)
+		return refused("there is already a disk in slot %d: detach it first, or choose an empty drive", slot)
 	case p.inserting.opening != nil:
-		return refused("the disk that was asked for last still does not answer: try again when its store does")
+		return refused("the disk from the previous request still does not answer: try again when its store is reachable")
 	}
 	p.inserting = drive{slot: slot, source: source, opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
 	p.op = Operation{Name: InsertOperation, Under: true, deadline: p.now + resizeTime, slot: slot}
@@ -61,7 +61,7 @@ func isAddress(s string) bool {
 }
 
 func notAddress(s string) error {
-	return refused("%q is no address of a disk: give a URL like nbd://HOST:PORT/EXPORT", s)
+	return refused("%q is not a disk address: give a URL like nbd://HOST:PORT/EXPORT", s)
 }
 
 // EjectDisk takes the disk out of a slot's drive. Its data stay where they are.
@@ -73,7 +73,7 @@ func (r *Replica) EjectDisk(slot event.DeviceID) error {
 	case d.Capacity == 0:
 		return refused("the drive in slot %d is empty", slot)
 	case p.ft.Reads(slot):
-		return refused("the backup reads the disk in slot %d itself: end the backup first", slot)
+		return refused("the backup reads the disk in slot %d itself: remove the backup first", slot)
 	}
 	if p.uses(slot) {
 		return inUse(slot)
@@ -87,7 +87,7 @@ func (r *Replica) EjectDisk(slot event.DeviceID) error {
 }
 
 func inUse(slot event.DeviceID) error {
-	return refused(InUse+" in slot %d at this moment: unmount it there first", slot)
+	return refused(InUse+" in slot %d right now: unmount it in the guest first", slot)
 }
 
 func (r *primary) eject(slot event.DeviceID) {
@@ -107,8 +107,8 @@ func (r *primary) pollEjecting() {
 	case r.uses(slot):
 		r.endOperation(inUse(slot))
 	case r.now >= r.op.deadline:
-		r.endOperation(errors.New("the backup could not be dismissed: see that the cluster has a quorum, then ask again"))
-	case r.alone("a replicated disk is detached, and a new backup is made without it"):
+		r.endOperation(errors.New("the backup could not be dismissed: check that the cluster has a quorum, then try again"))
+	case r.alone("a replicated disk is being detached, and a new backup will be created without it"):
 		r.share(slot)
 		r.eject(slot)
 		r.endOperation(nil)
@@ -137,15 +137,15 @@ func (r *Replica) drive(slot event.DeviceID) (p *primary, d machine.Device, err 
 	switch p, d, err = r.device(slot); {
 	case err != nil:
 	case d.Kind != machine.DiskDevice:
-		err = refused("there is no drive in slot %d: the VM has those that it was made with (--disk empty)", slot)
+		err = refused("there is no drive in slot %d: a VM has only the drives that it was created with (--disk empty)", slot)
 	case d.Disk.Own() && p.tracked[slot].disk == nil:
-		err = refused("the disk in slot %d is one of two, on each host its own, and stays", slot)
+		err = refused("the disk in slot %d is replicated, and can't be detached", slot)
 	case d.ReadOnly:
 		err = refused("the drive in slot %d is read-only", slot)
 	case p.ft.State() == ft.Syncing:
-		err = refused("a backup is being made of the VM as it is: try again when that has ended")
+		err = refused("a new backup is being created: try again when it is ready")
 	case p.moving.is(slot):
-		err = refused("the disk in slot %d is moving: try again when that has ended", slot)
+		err = refused("the disk in slot %d is being moved: try again when the move has finished", slot)
 	}
 	return p, d, err
 }
@@ -169,15 +169,15 @@ func (r *primary) pollInserting() {
 		return
 	}
 	ours := r.inserts() && r.done == nil
-	if r.inserting.disk = disk; err == nil && ours && world.IsReplicated(in.source) && !r.alone("a replicated disk is attached, and a new backup gets a copy of it") {
+	if r.inserting.disk = disk; err == nil && ours && world.IsReplicated(in.source) && !r.alone("a replicated disk is being attached, and a new backup will get a copy of it") {
 		return
 	}
 	r.inserting = drive{}
 	switch {
 	case err == nil && ours && r.ft.State() == ft.Syncing: // whose machine is described as it was
-		err = errors.New("a backup was attached meanwhile: ask again when it is ready")
+		err = errors.New("a backup was attached in the meantime: try again when it is ready")
 	case err == nil && ours && disk.Size() < sectorSize:
-		err = fmt.Errorf("the disk %s has %d bytes: it is empty itself", in.source, disk.Size())
+		err = fmt.Errorf("the disk %s has %d bytes, which is less than one sector", in.source, disk.Size())
 	}
 	if err != nil || !ours {
 		if disk != nil {
@@ -228,7 +228,7 @@ func (r *Replica) reportMedium(m event.Medium) {
 	text := fmt.Sprintf("the drive in slot %d is empty now", m.Device)
 	switch {
 	case m.Mirror != "":
-		text = fmt.Sprintf("the disk in slot %d is %s now, and what is written there is written to %s too", m.Device, m.Source, m.Mirror)
+		text = fmt.Sprintf("the disk in slot %d is now %s, and writes are mirrored to %s", m.Device, m.Source, m.Mirror)
 	case m.Capacity != 0:
 		text = fmt.Sprintf("the disk in slot %d is %s, %d bytes", m.Device, m.Source, m.Capacity)
 	}
@@ -261,7 +261,7 @@ func (r *Replica) pollNoting() {
 		if err == nil {
 			continue
 		}
-		err = fmt.Errorf("a disk that was put into the VM can't be reached from here: %w", err)
+		err = fmt.Errorf("a disk that was attached to the VM can't be reached from this host: %w", err)
 		if s := r.Status().State; s == ft.Receiving || s == ft.Replaying {
 			r.fail(err)
 			return

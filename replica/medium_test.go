@@ -121,7 +121,7 @@ func TestMediumOutOfReach(t *testing.T) {
 	p.b.site.NoStore = true
 	p.insert(p.a)
 	p.goesOn(p.a)
-	if !p.b.saw(replica.Trouble, "can't be reached from here") || p.a.inDrive() != spareSize {
+	if !p.b.saw(replica.Trouble, "can't be reached from this host") || p.a.inDrive() != spareSize {
 		t.Errorf("%d bytes in the drive, %v", p.a.inDrive(), p.b.Err())
 	}
 }

@@ -98,21 +98,21 @@ func (r *Replica) MoveDisk(slot event.DeviceID, source string) error {
 	case p.moving.is(slot) && p.moving.Source == source: // asked again
 		return nil
 	case p.moving.Phase != NotMoving:
-		return refused("the disk in slot %d is moving to %s: try again when that has ended", p.moving.Slot, p.moving.Source)
+		return refused("the disk in slot %d is being moved to %s: try again when the move has finished", p.moving.Slot, p.moving.Source)
 	case d.Disk.Own() && (p.tracked[slot].disk == nil || world.IsReplicated(source)):
-		return refused("the disk in slot %d is one of two, on each host its own: to move one, make a new backup elsewhere", slot)
+		return refused("the disk in slot %d is replicated: to move one of its copies, create a new backup on another host", slot)
 	case d.ReadOnly:
 		return refused("the disk in slot %d is read-only: copy it, and start the VM with the copy", slot)
 	case p.ft.Reads(slot):
-		return refused("the backup reads the disk in slot %d itself: end the backup first", slot)
+		return refused("the backup reads the disk in slot %d itself: remove the backup first", slot)
 	case source == from || source == d.Medium:
 		return refused("the disk in slot %d is %s already", slot, source)
 	case !isAddress(from):
-		return refused("the disk in slot %d has no address: only one that was given by its nbd:// address can move", slot)
+		return refused("the disk in slot %d has no address: only a disk with an nbd:// address can be moved", slot)
 	case p.op.Under:
-		return refused("%s is under way: try again when it has ended", p.op.Name)
+		return refused("%s is in progress: try again when it has finished", p.op.Name)
 	case p.failures.stopped:
-		return refused("the VM has stopped at a disk error: let it go on first, with resume or report")
+		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
 	}
 	p.moving = moving{Move: Move{Phase: Opening, Slot: slot, Source: source, Size: d.Capacity},
 		converts: d.Disk.Own() || world.IsReplicated(source), opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
@@ -130,11 +130,11 @@ func (r *Replica) SettleDisk(slot event.DeviceID) error {
 	case p.moving.is(slot) && (p.moving.Phase == Settling || p.moving.Phase == Ending && p.moving.disk.Err() == nil):
 		return nil
 	case !p.moving.is(slot) || p.moving.Phase != BothDisks:
-		return refused("the disk in slot %d has not been copied to another place", slot)
+		return refused("the disk in slot %d has not been copied to a new location", slot)
 	case p.ft.State() == ft.Syncing:
-		return refused("a backup is being made of the VM as it is: try again when that has ended")
+		return refused("a new backup is being created: try again when it is ready")
 	case p.ft.Reads(slot):
-		return refused("the backup reads the disk in slot %d where it was: end the backup first", slot)
+		return refused("the backup still reads the disk in slot %d from its old location: remove the backup first", slot)
 	}
 	p.recordMove("")
 	p.moving.Phase = Settling
@@ -153,14 +153,14 @@ func (r *Replica) CancelMove() error {
 	case Copying:
 		p.moving.disk.GiveUp(errCancelled)
 	case NotMoving:
-		return refused("no disk is moving")
+		return refused("no disk is being moved")
 	default:
-		return refused("the disk in slot %d has been copied: settle it, then move it back", p.moving.Slot)
+		return refused("the disk in slot %d has already been copied: finish the move with 'settle', then move it back", p.moving.Slot)
 	}
 	return nil
 }
 
-var errCancelled = errors.New("the operator gave it up")
+var errCancelled = errors.New("the operator cancelled the move")
 
 // pollMoving goes on with a move.
 func (r *primary) pollMoving() {
@@ -174,7 +174,7 @@ func (r *primary) pollMoving() {
 		switch {
 		case m.disk.Err() != nil:
 			m.Phase = Ending
-		case m.needsSolo() && !r.alone("a disk is converted, and a new backup gets it in its new form"):
+		case m.needsSolo() && !r.alone("a disk is being converted, and a new backup will get it in its new form"):
 		case m.disk.Copied() && r.ft.State() != ft.Syncing && r.ft.State() != ft.Claiming:
 			if m.converts {
 				r.share(m.Slot)
@@ -226,7 +226,7 @@ func (r *primary) openMoving() {
 	}
 	m.opening, m.Phase = nil, Copying
 	r.devices.Disks[m.Slot] = m.disk
-	r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d is copied to %s", m.Slot, m.Source)})
+	r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d is being copied to %s", m.Slot, m.Source)})
 }
 
 // recordMove logs where the disk is.
@@ -241,7 +241,7 @@ func (r *primary) recordMove(mirror string) {
 func (r *primary) endMove(err error) {
 	text := fmt.Sprintf("the disk in slot %d has moved to %s", r.moving.Slot, r.moving.Source)
 	if err != nil {
-		text = fmt.Sprintf("the disk in slot %d stays where it is: %v", r.moving.Slot, err)
+		text = fmt.Sprintf("the disk in slot %d was not moved: %v", r.moving.Slot, err)
 	}
 	r.report(Event{Kind: Operated, Text: text})
 	r.moving = moving{Move: Move{Slot: r.moving.Slot, Source: r.moving.Source, Err: err}}

@@ -43,13 +43,13 @@ func (o offer) encode() []byte {
 func decodeOffer(slot event.DeviceID, size uint64, b []byte) (offer, error) {
 	o := offer{slot: slot, size: size}
 	if len(b) == 0 || b[0] == 0 || b[0] > changes.MaxPairings || len(b) < 1+8*int(b[0]) || size == 0 || size > changes.MaxDisk {
-		return o, errors.New("a malformed offer of a disk")
+		return o, errors.New("a malformed resync offer")
 	}
 	for i := range int(b[0]) {
 		o.pairings = append(o.pairings, binary.LittleEndian.Uint64(b[1+8*i:]))
 	}
 	if o.source = string(b[1+8*len(o.pairings):]); !isAddress(o.source) || !world.IsReplicated(o.source) {
-		return o, errors.New("an offer of a disk that is not replicated")
+		return o, errors.New("a resync offer for a disk that is not replicated")
 	}
 	return o, nil
 }
@@ -77,15 +77,15 @@ func (r *primary) agree(c *resync) {
 	switch {
 	case !ok:
 	case err != nil:
-		r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be surveyed: %v", c.slot, err))
+		r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be scanned for changed blocks: %v", c.slot, err))
 	default:
 		scope.SetRegions(a.theirs)
 		c.scope, c.agreeing = scope, nil
 		what := "all of its data"
 		if a.paired {
-			what = "what has changed"
+			what = "the changed regions"
 		}
-		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("disk %d is resynchronized: %d MiB of %d are compared (%s)",
+		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("disk %d is being resynchronized: %d MiB of %d are compared (%s)",
 			c.slot, uint64(scope.Count())*diskBlock>>20, c.size>>20, what)})
 	}
 }
@@ -115,7 +115,7 @@ func (r *backup) accept(slot event.DeviceID, size uint64, b []byte) error {
 		return err
 	}
 	if slices.ContainsFunc(r.resynced.offers, func(a *accepted) bool { return a.slot == slot }) {
-		return fmt.Errorf("a second offer of the disk in slot %d", slot)
+		return fmt.Errorf("a second resync offer for the disk in slot %d", slot)
 	}
 	r.resynced.offers = append(r.resynced.offers, &accepted{offer: o, opening: r.w.Site.Replicate(slot, o.source, size)})
 	// Blocks that turn out to be equal may be only in this host's page cache.

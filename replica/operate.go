@@ -72,7 +72,7 @@ func (r *Replica) Shutdown() error {
 		return err
 	}
 	if p.m.ButtonDriver() == 0 {
-		return refused("the guest has no driver for its power button, virtio_input, or none yet: try again once it has booted, or run poweroff at its console, or pull the plug with stop")
+		return refused("the guest has not loaded virtio_input, the driver for its power button: try again once it has booted, run poweroff at its console, or force it off with stop")
 	}
 	p.rouse(true)
 	p.button = button{}
@@ -114,10 +114,10 @@ func (r *Replica) SetMemory(bytes uint64) error {
 	}
 	ram := p.m.Config().RAM
 	if bytes < min(event.LeastMemory, ram) || bytes > ram {
-		return refused("memory of %d bytes: choose from %d to %d, which is all that the VM has", bytes, min(event.LeastMemory, ram), ram)
+		return refused("memory of %d bytes: choose from %d to %d, the VM's total memory", bytes, min(event.LeastMemory, ram), ram)
 	}
 	if _, driven := p.m.Given(); !driven {
-		return refused("the guest has no driver for its memory balloon, virtio_balloon, or none yet: try again once it has booted")
+		return refused("the guest has not loaded virtio_balloon, the driver for its memory balloon: try again once it has booted")
 	}
 	p.rouse(true)
 	p.control(event.Balloon, ram-bytes)
@@ -146,7 +146,7 @@ func (r *Replica) Switch() error {
 		return err
 	}
 	p.op = Operation{Name: SwitchOperation, Under: true, deadline: p.now + switchTime}
-	p.report(Event{Kind: Operated, Text: "the roles are to change: the guest waits for its disk I/O"})
+	p.report(Event{Kind: Operated, Text: "handing over to the backup: the guest is paused until its disk I/O has finished"})
 	return nil
 }
 
@@ -200,7 +200,7 @@ func (r *Replica) operable() (*primary, error) {
 	case !ok:
 		return nil, refused("this copy is a backup: ask the VM's primary")
 	case p.op.Under:
-		return nil, refused("%s is under way: try again when it has ended, at the copy that is the primary then", p.op.Name)
+		return nil, refused("%s is in progress: when it has finished, try again on the copy that is then the primary", p.op.Name)
 	}
 	return p, nil
 }
@@ -247,12 +247,12 @@ func (r *Replica) heed(c event.Control) {
 	case event.Reset:
 		r.report(Event{Kind: Operated, Text: "the reset button was pressed"})
 	case event.PowerOff:
-		r.report(Event{Kind: Operated, Text: "the plug was pulled"})
+		r.report(Event{Kind: Operated, Text: "the VM was forced off"})
 	case event.Resize:
 		slot, size := event.Resized(c.Arg)
 		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d has %d bytes now", slot, size)})
 	case event.Balloon:
-		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the guest is asked to do without %d bytes of its memory", c.Arg)})
+		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the guest is asked to give up %d bytes of its memory", c.Arg)})
 	case event.PowerButton:
 		if r.button.pressed(r.now, r.m.ButtonDriver()) {
 			r.report(Event{Kind: Operated, Text: "the power button was pressed"})
@@ -282,7 +282,7 @@ func (r *primary) handOver() {
 		}
 		r.act()
 	case r.now >= r.op.deadline:
-		r.endOperation(fmt.Errorf("not ready within %d ms (%d disk requests outstanding, %d outputs held, a lag of %d ms): the guest goes on here",
+		r.endOperation(fmt.Errorf("not ready within %d ms (%d disk requests outstanding, %d outputs held, a lag of %d ms): the guest continues on this host",
 			switchTime/ft.Millisecond, len(r.m.PendingDisk()), len(r.held), s.Lag/ft.Millisecond))
 	}
 }
@@ -299,7 +299,7 @@ func (r *primary) conclude(c ft.Changed) {
 	case c.To == ft.Halted, c.To == ft.Off:
 		r.endOperation(errors.New(c.Why))
 	case c.To == ft.Solo, c.To == ft.Claiming && r.quiescing() && !r.ft.Leaving():
-		r.endOperation(fmt.Errorf("the backup did not take over (%s): this copy goes on", c.Why))
+		r.endOperation(fmt.Errorf("the backup did not take over (%s): this copy continues", c.Why))
 	}
 }
 
@@ -307,7 +307,7 @@ func (r *primary) endOperation(err error) {
 	r.op.Under, r.op.Err = false, err
 	text := r.op.Name + ": done"
 	if err != nil {
-		text = fmt.Sprintf("%s: given up: %v", r.op.Name, err)
+		text = fmt.Sprintf("%s: aborted: %v", r.op.Name, err)
 	}
 	r.report(Event{Kind: Operated, Text: text})
 }

@@ -538,7 +538,7 @@ func TestDivergedContinue(t *testing.T) {
 				p.b.ram[i] ^= 4 // where the guest never looks
 			}
 		})
-		if !p.b.saw(replica.Trouble, "goes on all the same") || p.b.saw(replica.Restarted, "") {
+		if !p.b.saw(replica.Trouble, "continues anyway") || p.b.saw(replica.Restarted, "") {
 			p.t.Fatalf("no report of going on\n%s", p.describe())
 		}
 		p.goesOn(p.b)

@@ -37,17 +37,17 @@ func (r *Replica) ResizeDisk(slot event.DeviceID, size uint64) error {
 	case size%512 != 0 || size > 1<<60:
 		return refused("a disk of %d bytes: give a multiple of 512, at most 1 EiB", size)
 	case size < d.Capacity:
-		return refused("the disk in slot %d has %d bytes, and a disk can't become smaller: the guest's data may lie beyond %d", slot, d.Capacity, size)
+		return refused("the disk in slot %d has %d bytes, and a disk cannot shrink: the guest may have data beyond byte %d", slot, d.Capacity, size)
 	case d.ReadOnly:
 		return refused("the disk in slot %d is read-only", slot)
 	case p.moving.is(slot):
-		return refused("the disk in slot %d is moving: try again when that has ended", slot)
+		return refused("the disk in slot %d is being moved: try again when the move has finished", slot)
 	case size == d.Capacity:
 		return nil
 	case p.ft.State() == ft.Syncing:
-		return refused("a backup is being made, whose disk is compared with this one: try again when it has ended")
+		return refused("a new backup's disk is being resynchronized with this one: try again when that has finished")
 	case p.failures.stopped:
-		return refused("the VM has stopped at a disk error: let it go on first, with resume or report")
+		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
 	}
 	p.grow(slot, size)
 	p.op = Operation{Name: ResizeOperation, Under: true, deadline: p.now + resizeTime, slot: slot, size: size}
@@ -63,7 +63,7 @@ func (r *primary) resizing() bool {
 // it is opened later, it is closed again.
 func (r *primary) expire() {
 	if (r.resizing() || r.inserts()) && r.now >= r.op.deadline {
-		r.endOperation(fmt.Errorf("the disk in slot %d has not answered for %d s: see to its store, then ask again", r.op.slot, resizeTime/ft.Second))
+		r.endOperation(fmt.Errorf("the disk in slot %d has not answered for %d s: check its store, then try again", r.op.slot, resizeTime/ft.Second))
 	}
 }
 
@@ -71,7 +71,7 @@ func (r *primary) expire() {
 func (r *Replica) disk(slot event.DeviceID) (p *primary, d machine.Device, err error) {
 	p, d, err = r.device(slot)
 	if err == nil && (d.Kind != machine.DiskDevice || r.devices.Disks[slot] == nil) {
-		err = refused("there is no disk in slot %d: the first one of the VM is in slot 0", slot)
+		err = refused("there is no disk in slot %d: the VM's first disk is in slot 0", slot)
 	}
 	return p, d, err
 }
@@ -98,24 +98,24 @@ func (r *primary) grown(done event.DiskDone) {
 	ours := r.resizing() && done.ID == forGrowth.number(r.grows)
 	switch {
 	case ours && r.ft.State() == ft.Syncing: // whose machine is described as it was
-		r.endOperation(errors.New("a backup was attached meanwhile: ask again when it is ready"))
+		r.endOperation(errors.New("a backup was attached in the meantime: try again when it is ready"))
 	case done.Status == event.DiskOK && ours:
 		r.rouse(true)
 		r.control(event.Resize, event.ResizeArg(r.op.slot, r.op.size))
 		r.endOperation(nil)
 	case done.Status == event.DiskOK:
 	case ours && done.Status == event.DiskUnsupported:
-		r.endOperation(fmt.Errorf("the disk in slot %d can't be made larger from here: make the device or the export larger where it is, and serve it by this version of tandem store; then ask again", r.op.slot))
+		r.endOperation(fmt.Errorf("the disk in slot %d can't be resized remotely: enlarge the device or the export on its own host, and serve it with this release of tandem store; then try again", r.op.slot))
 	case ours:
-		r.endOperation(fmt.Errorf("the disk in slot %d did not become larger: see that its host has room and the log of its store", r.op.slot))
+		r.endOperation(fmt.Errorf("the disk in slot %d did not grow: check its host's free space and its store's log", r.op.slot))
 	case r.m.Config().Devices[done.Device].Capacity > r.devices.Disks[done.Device].Size(): // begun as a backup
-		r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d is smaller here than the VM was told: make it larger", done.Device)})
+		r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d is smaller on this host than the size that the guest sees: enlarge it", done.Device)})
 	}
 }
 
 // grown takes the end of a DiskGrow: the disk of a backup follows the VM's.
 func (r *backup) grown(done event.DiskDone) {
 	if done.Status != event.DiskOK {
-		r.fail(fmt.Errorf("the disk in slot %d can't be made as large here as the VM's: make room, or make it larger, and start this backup again", done.Device))
+		r.fail(fmt.Errorf("the disk in slot %d can't grow to the VM's size on this host: free some space or enlarge the disk, then start this backup again", done.Device))
 	}
 }

@@ -105,7 +105,7 @@ func (r *primary) newResyncs() (list []*resync) {
 		}
 		c.scope = changes.NewBitmap(c.size)
 		c.scope.SetRange(0, c.size)
-		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("the disk in slot %d, %d MiB, is compared with the backup's", i, c.size>>20)})
+		r.report(Event{Kind: ResyncBegan, Text: fmt.Sprintf("the disk in slot %d (%d MiB) is being compared with the backup's", i, c.size>>20)})
 	}
 	return list
 }
@@ -269,7 +269,7 @@ func (r *primary) sendPiece(c *resync, done event.DiskDone) {
 		c.reads = append(c.reads[:i], c.reads[i+1:]...)
 		switch {
 		case done.Status != event.DiskOK:
-			r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be copied for it: reading at %d failed", c.slot, x.first*diskBlock))
+			r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be copied to the backup: reading at %d failed", c.slot, x.first*diskBlock))
 		case x.compare:
 			b := resyncHead(resyncHashes, c.slot, x.first)
 			for piece := done.Data; len(piece) > 0; piece = piece[min(diskBlock, len(piece)):] {
@@ -347,14 +347,14 @@ func (r *primary) resyncReply(b []byte) error {
 			}
 			return nil
 		}
-		return fmt.Errorf("an answer %d about block %d of the disk in slot %d that nobody asked for", op, block, slot)
+		return fmt.Errorf("unexpected answer %d about block %d of the disk in slot %d", op, block, slot)
 	}
 	return nil // of a copying that has ended
 }
 
 func parseResync(b []byte) (op byte, slot event.DeviceID, block uint64, rest []byte, err error) {
 	if len(b) < 10 || b[1] >= 8 {
-		return 0, 0, 0, nil, errors.New("a malformed part of a disk")
+		return 0, 0, 0, nil, errors.New("malformed resync data")
 	}
 	return b[0], event.DeviceID(b[1]), binary.LittleEndian.Uint64(b[2:]), b[10:], nil
 }

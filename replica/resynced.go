@@ -32,10 +32,10 @@ type resyncedOp struct {
 // diskPart takes a part from the primary.
 func (r *backup) diskPart(b []byte) error {
 	if r.follower.told {
-		return errors.New("a part of a disk after the clone")
+		return errors.New("resync data arrived after the state transfer began")
 	}
 	if len(r.resynced.early)+len(r.resynced.under) > 8*(resyncOnWay+diskPiece+resyncAsked) {
-		return errors.New("more parts of disks than were agreed")
+		return errors.New("more resync data arrived than was agreed")
 	}
 	if r.follower.opening != nil {
 		r.resynced.early = append(r.resynced.early, b)
@@ -54,7 +54,7 @@ func (r *backup) diskPart(b []byte) error {
 	}
 	size := d.Size()
 	if block >= (size+diskBlock-1)/diskBlock {
-		return fmt.Errorf("block %d of the disk in slot %d, which has %d bytes here: make it as large as the primary's", block, slot, size)
+		return fmt.Errorf("block %d is outside the disk in slot %d, which has %d bytes on this host: make it as large as the primary's", block, slot, size)
 	}
 	q := event.DiskRequest{Device: slot, Offset: block * diskBlock, Mode: event.ReplicatedDisk}
 	left := size - q.Offset
@@ -69,7 +69,7 @@ func (r *backup) diskPart(b []byte) error {
 		q.Op, q.Length, q.Data = event.DiskWrite, n, rest
 		r.resyncOp(q, nil)
 	default:
-		return fmt.Errorf("a part %d with %d bytes for block %d of the disk in slot %d", op, n, block, slot)
+		return fmt.Errorf("invalid resync data of kind %d with %d bytes for block %d of the disk in slot %d", op, n, block, slot)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (r *backup) resyncDone(done event.DiskDone) {
 		}
 		x.under = append(x.under[:i], x.under[i+1:]...)
 		if done.Status != event.DiskOK {
-			r.fail(fmt.Errorf("the disk in slot %d failed at byte %d while it was brought up to date: look after it, then start this backup again", o.Device, o.Offset))
+			r.fail(fmt.Errorf("the disk in slot %d failed at byte %d while it was being resynchronized: fix the disk, then start this backup again", o.Device, o.Offset))
 			return
 		}
 		block := o.Offset / diskBlock

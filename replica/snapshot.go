@@ -72,15 +72,15 @@ func (r *Replica) TakeSnapshot(number uint64) error {
 	alone := p.ft.State() == ft.Solo
 	switch {
 	case number == 0 || number > maxSnapshot:
-		return refused("a snapshot's number is the time, in milliseconds")
+		return refused("a snapshot's number must be a time in milliseconds")
 	case !alone && p.ft.State() != ft.Protected:
-		return refused("a backup is being made, or lost (%v): try again when that has ended", p.ft.State())
+		return refused("a backup is being created or was just lost (%v): try again in a moment", p.ft.State())
 	case p.taking.Under || p.freezing.left > 0:
-		return refused("a snapshot is being taken: try again when that has ended")
+		return refused("a snapshot is being taken: try again when it has finished")
 	case p.moving.Phase != NotMoving:
-		return refused("the disk in slot %d is moving: try again when that has ended", p.moving.Slot)
+		return refused("the disk in slot %d is being moved: try again when the move has finished", p.moving.Slot)
 	case p.failures.stopped:
-		return refused("the VM has stopped at a disk error: let it go on first, with resume or report")
+		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
 	}
 	p.control(event.Snapshot, number)
 	if alone {
@@ -92,7 +92,7 @@ func (r *Replica) TakeSnapshot(number uint64) error {
 
 // beginTaking takes the state of the machine as it is.
 func (r *Replica) beginTaking(number uint64) {
-	r.giveUpSnapshot("another one was asked for")
+	r.giveUpSnapshot("another snapshot was requested")
 	r.taking = taking{Snapshot: Snapshot{Number: number, Under: true}, began: r.clock()}
 	memory, err := r.m.StartSaving()
 	if err != nil {
@@ -100,7 +100,7 @@ func (r *Replica) beginTaking(number uint64) {
 		return
 	}
 	r.taking.memory, r.taking.kept = memory, r.w.Site.Snapshot(number)
-	r.report(Event{Kind: Operated, Text: "a snapshot is taken of the VM as it is"})
+	r.report(Event{Kind: Operated, Text: "a snapshot of the VM is being taken"})
 }
 
 // freezeDisks has disks keep what they hold.
@@ -127,9 +127,9 @@ func (r *Replica) froze(done event.DiskDone) {
 	switch done.Status {
 	case event.DiskOK:
 	case event.DiskUnsupported:
-		f.err = fmt.Errorf("the server of the disk in slot %d can't keep what it holds: serve it by this version of tandem store", done.Device)
+		f.err = fmt.Errorf("the server of the disk in slot %d does not support snapshots: serve the disk with this release of tandem store", done.Device)
 	default:
-		f.err = fmt.Errorf("the disk in slot %d could not keep what it holds: see that its host has room beside it, and the log of its store", done.Device)
+		f.err = fmt.Errorf("the disk in slot %d could not be frozen for the snapshot: check the free space next to it, and its store's log", done.Device)
 	}
 	r.allFrozen()
 }
@@ -169,7 +169,7 @@ func (r *backup) heedSnapshot(c event.Control) {
 		}
 	case !t.Under:
 	case c.Arg != t.Number:
-		r.endTaking("", errors.New("a shared disk could not keep what it holds: the primary's events say why"))
+		r.endTaking("", errors.New("a shared disk could not be frozen for the snapshot: the primary's events have the reason"))
 	default:
 		t.frozen = true
 	}
@@ -221,12 +221,12 @@ func (r *Replica) keepSnapshot() (still bool, due ft.Time) {
 }
 
 // goesOnHere is why a backup gives a snapshot up that has lost its primary.
-const goesOnHere = "the VM goes on here"
+const goesOnHere = "this copy is taking over from the primary"
 
 // giveUpSnapshot ends one that is being taken, for what matters more.
 func (r *Replica) giveUpSnapshot(why string) {
 	if r.taking.Under {
-		r.endTaking("", errors.New(why+": ask again"))
+		r.endTaking("", errors.New(why+": try again"))
 	}
 	r.freezing = freezing{}
 }
@@ -239,9 +239,9 @@ func (r *Replica) endTaking(name string, err error) {
 	if t.memory != nil {
 		t.memory.End()
 	}
-	text := fmt.Sprintf("the snapshot %s is whole, after %.1f s", name, float64(r.clock()-t.began)/float64(ft.Second))
+	text := fmt.Sprintf("the snapshot %s is complete, after %.1f s", name, float64(r.clock()-t.began)/float64(ft.Second))
 	if err != nil {
-		text = fmt.Sprintf("the snapshot is given up: %v", err)
+		text = fmt.Sprintf("the snapshot was aborted: %v", err)
 		if t.kept != nil {
 			t.kept.Cancel()
 		}

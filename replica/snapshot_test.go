@@ -132,12 +132,12 @@ func TestSnapshotRefused(t *testing.T) {
 		}
 	}
 	p.await("a clone", 10*sim.Second, func() bool { return p.a.state() == ft.Syncing })
-	refused(p.a, "a backup is being made")
+	refused(p.a, "a backup is being created")
 	p.protected()
 	refused(p.b, "backup")
 	p.vm.Spare(newDisk, machinetest.DiskSize, machinetest.DiskSlot)
 	p.moves(p.a)
-	refused(p.a, "moving")
+	refused(p.a, "being moved")
 	p.awaitPhase(p.a, replica.BothDisks)
 	p.settle(p.a)
 	if err := p.a.TakeSnapshot(p.number()); err != nil {

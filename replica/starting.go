@@ -54,7 +54,7 @@ func (r *primary) startAgain() {
 	if s.found == nil {
 		s.found = r.readStart()
 	}
-	if s.found == nil || s.found.Boot != nil && !r.alone("the VM starts another kernel, and a new backup gets that") {
+	if s.found == nil || s.found.Boot != nil && !r.alone("the VM is booting another kernel, and needs a new backup") {
 		return
 	}
 	found := *s.found
@@ -77,7 +77,7 @@ func (r *primary) startAgain() {
 }
 
 func keepsOn(err error) string {
-	return fmt.Sprintf("the VM's disk doesn't say what to start, and what started last starts again: %v", err)
+	return fmt.Sprintf("the boot configuration on the VM's disk is unusable, so the VM boots its previous kernel: %v", err)
 }
 
 // readStart asks the world, once the disks are at rest; nil while there is no answer.

@@ -39,7 +39,7 @@ func TestTrackedResync(t *testing.T) {
 		now, next := p.a, p.b
 		for round := range 5 {
 			p.await("a protected VM", 10*sim.Second, func() bool { return now.state() == ft.Protected })
-			what := "(what has changed)"
+			what := "(the changed regions)"
 			if round == 0 {
 				what = "(all of its data)"
 			}

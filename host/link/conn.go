@@ -92,7 +92,7 @@ func (c *conn) next() (b []byte, err error) {
 	return nil, err
 }
 
-var errGivenUp = errors.New("it takes nothing any more, or the peer has given it up for a new one")
+var errGivenUp = errors.New("the connection accepts no more data, or the peer has replaced it with a new one")
 
 // expire ends the connection after d unless it ends before. What comes in the meantime
 // is heard.
@@ -133,9 +133,9 @@ func (c *conn) end() {
 func (c *conn) explainEnd(err error) error {
 	switch {
 	case err == io.EOF:
-		err = errors.New("the peer ended it")
+		err = errors.New("the peer closed the connection")
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		err = errors.New("the peer's process is gone, in the middle of a packet")
+		err = errors.New("the peer's process ended in the middle of a packet")
 	case errors.Is(err, syscall.ECONNRESET):
 		err = errors.New("the peer's process is gone: connection reset")
 	}

@@ -43,7 +43,7 @@ func (l *Link) bind(addr string) error {
 		}
 		ln.Close()
 		if _, port, _ := net.SplitHostPort(addr); port != "0" || try == portTries {
-			return fmt.Errorf("heartbeats need the UDP port of the same number: %w", err)
+			return fmt.Errorf("heartbeats need the UDP port with the same number: %w", err)
 		}
 	}
 }

@@ -53,9 +53,9 @@ const (
 
 // Who hears these may come again.
 var (
-	errBusy = errors.New("the listening replica has a live connection to another one; " +
-		"if that one is dead, it will notice within its detection timeout")
-	errBackup = errors.New("the listening replica is no primary; dial the VM's primary, or wait until this one goes live")
+	errBusy = errors.New("the listening replica is already connected to another replica; " +
+		"if that replica is dead, the connection is dropped within the detection timeout")
+	errBackup = errors.New("the listening replica is not a primary; connect to the VM's primary, or wait until this replica goes live")
 )
 
 func (v verdict) err() error {
@@ -67,7 +67,7 @@ func (v verdict) err() error {
 	case backup:
 		return errBackup
 	}
-	return fmt.Errorf("the listening replica answers with verdict %d, which we don't know", v)
+	return fmt.Errorf("the listening replica answered with the unknown code %d", v)
 }
 
 // verdictOf is what to answer with an error, comeIn if nothing.
@@ -99,7 +99,7 @@ func (g *greeting) receive(r io.Reader) error {
 	copy(g.id[:], b[5:])
 	g.port = binary.BigEndian.Uint16(b[21:])
 	if g.port == 0 {
-		return errors.New("the peer greets with UDP port 0")
+		return errors.New("the peer announced UDP port 0")
 	}
 	return nil
 }
@@ -120,10 +120,10 @@ func (v *verdict) receive(r io.Reader) error {
 
 func checkHead(b []byte) error {
 	if !bytes.Equal(b[:4], magic[:]) {
-		return errors.New("the peer is no replica: it doesn't greet as one")
+		return errors.New("the peer is not a tandem replica: its greeting is wrong")
 	}
 	if b[4] != version {
-		return fmt.Errorf("the peer speaks version %d of the channel, we speak %d; run the same tandem on both hosts",
+		return fmt.Errorf("the peer uses version %d of the channel protocol, and this copy uses %d; run the same tandem release on both hosts",
 			b[4], version)
 	}
 	return nil
@@ -152,7 +152,7 @@ func (l *Link) tlsConfig() *tls.Config {
 // verify checks the peer's certificate, on both sides and for each connection.
 func (p *papers) verify(state tls.ConnectionState) error {
 	if len(state.PeerCertificates) == 0 {
-		return &certificateError{err: errors.New("there is none")}
+		return &certificateError{err: errors.New("the peer sent no certificate")}
 	}
 	leaf, between := state.PeerCertificates[0], x509.NewCertPool()
 	for _, c := range state.PeerCertificates[1:] {
@@ -166,7 +166,7 @@ func (p *papers) verify(state tls.ConnectionState) error {
 		return &certificateError{leaf.Subject.String(), err}
 	}
 	if state.NegotiatedProtocol != protocol {
-		return errors.New("the peer is no replica: its TLS has another purpose")
+		return errors.New("the peer is not a tandem replica: it negotiated another protocol over TLS")
 	}
 	return nil
 }
@@ -204,14 +204,14 @@ func explainHandshake(err error) error {
 	case errors.As(err, new(*certificateError)):
 		return refusal{err}
 	case errors.As(err, &op) && op.Op == "remote error":
-		return refusal{fmt.Errorf("the peer refuses our certificate or TLS: %w; "+
+		return refusal{fmt.Errorf("the peer refuses this copy's certificate or TLS settings: %w; "+
 			"both replicas' certificates must be issued by this VM's CA and be valid now", err)}
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return errors.New("what answers doesn't speak TLS; is it the channel's address?")
+		return errors.New("the other side does not speak TLS; is this the address of the replication channel?")
 	case err == io.EOF, errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the other side ended the connection during the handshake")
 	case errors.Is(err, net.ErrClosed):
-		return errors.New("it lost its place to newer connections during the handshake")
+		return errors.New("the connection was dropped during its handshake, to make room for newer ones")
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("no handshake within %v", handshakeTime)
 	}

@@ -347,7 +347,7 @@ func TestHangupRedial(t *testing.T) {
 		}
 		other.hear(last)
 		other.hear("unflushed")
-		if ev := other.want(world.Disconnected); ev.Err == nil || !strings.Contains(ev.Err.Error(), "the peer ended it") {
+		if ev := other.want(world.Disconnected); ev.Err == nil || !strings.Contains(ev.Err.Error(), "the peer closed the connection") {
 			t.Errorf("round %d: the end's reason is %v", i, ev.Err)
 		}
 		hanger.say("to nobody")
@@ -392,7 +392,7 @@ func TestCertificates(t *testing.T) {
 	wrong := config(t, stranger)
 	wrong.Peers = ca.Pool()
 	mallory := open(t, Dial, listener.Addr().String(), wrong)
-	mallory.log.await(t, "the peer refuses our certificate", "issued by this VM's CA")
+	mallory.log.await(t, "the peer refuses this copy's certificate", "issued by this VM's CA")
 	listener.log.await(t, "a connection to the channel was refused", "not issued by this VM's CA")
 
 	suspicious := config(t, ca)
@@ -446,7 +446,7 @@ func TestBusy(t *testing.T) {
 	listener.want(world.Connected)
 	first.want(world.Connected)
 	second := open(t, Dial, listener.Addr().String(), config(t, ca))
-	second.log.await(t, "has a live connection to another one")
+	second.log.await(t, "is already connected to another replica")
 	first.say("hello")
 	listener.hear("hello")
 	listener.Hangup()
@@ -471,7 +471,7 @@ func TestWelcome(t *testing.T) {
 		t.Errorf("heartbeats come from %s, the address is %s", from, backup.Addr())
 	}
 	next := open(t, Dial, backup.Addr().String(), config(t, ca))
-	next.log.await(t, "is no primary")
+	next.log.await(t, "is not a primary")
 	backup.say("hello")
 	listener.hear("hello")
 	listener.Close()
@@ -816,7 +816,7 @@ func TestDialerPersists(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Write([]byte("220 mail.example.com ESMTP\r\n"))
-	dialer.log.await(t, "doesn't speak TLS")
+	dialer.log.await(t, "does not speak TLS")
 	c.Close()
 	ln.Close()
 	dialer.log.await(t, "connection refused")

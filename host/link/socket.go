@@ -67,7 +67,7 @@ func takeOver(c interface {
 // SetWriteDeadline is called by TLS with its last alert, and would keep it from leaving.
 func (s *socket) SetWriteDeadline(time.Time) error { return nil }
 
-var errDeaf = errors.New("the peer asks and does not read")
+var errDeaf = errors.New("the peer sends requests but does not read the answers")
 
 // Write is called by TLS. When the reader answers a key update nobody else may be
 // about to push.

@@ -56,7 +56,7 @@ func catch(begin, size uintptr) (release func(), err error) {
 			}, nil
 		}
 	}
-	return nil, fmt.Errorf("%d machines of this process have its MMU already", numSpans)
+	return nil, fmt.Errorf("%d machines in this process already use the host's MMU", numSpans)
 }
 
 // install puts the handler before those of the runtime, with their stack and mask. Sound: it runs no Go code, and leaves them

@@ -8,6 +8,6 @@ import "errors"
 
 const below2G = 0
 
-func checkProcessor() error { return errors.New("this is no x86-64 host") }
+func checkProcessor() error { return errors.New("this is not an x86-64 host") }
 
 func catch(_, _ uintptr) (release func(), err error) { return nil, checkProcessor() }

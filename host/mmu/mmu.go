@@ -49,7 +49,7 @@ func New(memory *ram.RAM, code *codemem.Memory) (m *MMU, err error) {
 func Check() error {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_AS, &limit) == nil && limit.Cur != unix.RLIM_INFINITY {
-		return fmt.Errorf("a process may have only %d MiB of addresses", limit.Cur>>20)
+		return fmt.Errorf("this process is limited to %d MiB of address space", limit.Cur>>20)
 	}
 	return checkProcessor()
 }

@@ -97,7 +97,7 @@ func New() (*Ring, error) {
 		r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make an io_uring: %w", err)
+		return nil, fmt.Errorf("create an io_uring: %w", err)
 	}
 	return r, nil
 }

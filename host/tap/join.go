@@ -48,7 +48,7 @@ func (t *Tap) join() error {
 		{"address", made && !slices.Equal(a.HardwareAddr, mac), func() error { return netlink.LinkSetHardwareAddr(link, mac) }},
 		{"MTU", mtu != 0 && mtu != a.MTU, func() error { return netlink.LinkSetMTU(link, mtu) }},
 		{"join the bridge", bridge != nil && a.MasterIndex == 0, func() error { return netlink.LinkSetMaster(link, bridge) }},
-		{"set it up", a.Flags&net.FlagUp == 0, func() error { return netlink.LinkSetUp(link) }},
+		{"bring it up", a.Flags&net.FlagUp == 0, func() error { return netlink.LinkSetUp(link) }},
 	}
 	if made && bridge != nil { // the guest's port: the host has no IPv6 to say there. Best effort.
 		netlink.LinkSetIP6AddrGenMode(link, addrGenNone)
@@ -65,10 +65,10 @@ func (t *Tap) join() error {
 }
 
 func explainStep(cfg Config, what string, err error) error {
-	remedy := "see that no other program manages this device"
+	remedy := "check that no other program manages this device"
 	switch {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
-		remedy = "run as root or with CAP_NET_ADMIN, or let root do it once:" + strings.TrimPrefix(enslave(cfg), " and")
+		remedy = "run as root or with CAP_NET_ADMIN, or have root run this once:" + strings.TrimPrefix(enslave(cfg), " and")
 	case what == "MTU":
 		remedy = "choose another mtu"
 	}
@@ -91,7 +91,7 @@ func findBridge(cfg Config, master int) (netlink.Link, error) {
 	}
 	link, err := netlink.LinkByName(cfg.Bridge)
 	if missing := (netlink.LinkNotFoundError{}); errors.As(err, &missing) {
-		return nil, fmt.Errorf("tap:%s: there is no bridge %s: make it with `ip link add %s type bridge`, `ip link set %s up`, and join the host's card with `ip link set CARD master %s`",
+		return nil, fmt.Errorf("tap:%s: there is no bridge %s: create it with `ip link add %s type bridge` and `ip link set %s up`, and add the host's network card with `ip link set CARD master %s`",
 			cfg.Name, cfg.Bridge, cfg.Bridge, cfg.Bridge, cfg.Bridge)
 	}
 	if err != nil {
@@ -100,13 +100,13 @@ func findBridge(cfg Config, master int) (netlink.Link, error) {
 	a := link.Attrs()
 	switch {
 	case link.Type() != "bridge":
-		return nil, fmt.Errorf("tap:%s: %s is no bridge but of type %s: name a bridge, or leave bridge= out and join the tap by the tools of that network", cfg.Name, cfg.Bridge, kindOf(link))
+		return nil, fmt.Errorf("tap:%s: %s is not a bridge but a device of type %s: name a bridge, or omit bridge= and connect the tap with that network's own tools", cfg.Name, cfg.Bridge, kindOf(link))
 	case master != 0 && master != a.Index:
-		return nil, fmt.Errorf("tap:%s: it is a port of another device: free it with `ip link set %s nomaster`, or leave bridge= out", cfg.Name, cfg.Name)
+		return nil, fmt.Errorf("tap:%s: it is a port of another device: release it with `ip link set %s nomaster`, or omit bridge=", cfg.Name, cfg.Name)
 	case a.Flags&net.FlagUp == 0:
-		return nil, fmt.Errorf("tap:%s: bridge %s is down: `ip link set %s up`", cfg.Name, cfg.Bridge, cfg.Bridge)
+		return nil, fmt.Errorf("tap:%s: bridge %s is down: run `ip link set %s up`", cfg.Name, cfg.Bridge, cfg.Bridge)
 	case readSys(cfg.Bridge, "bridge/stp_state") == "1":
-		return nil, fmt.Errorf("tap:%s: bridge %s runs the spanning tree protocol, which keeps a new port silent for some 30 s after a failover: turn it off with `ip link set %s type bridge stp_state 0`", cfg.Name, cfg.Bridge, cfg.Bridge)
+		return nil, fmt.Errorf("tap:%s: bridge %s runs the spanning tree protocol, which blocks a new port for about 30 s after a failover: turn it off with `ip link set %s type bridge stp_state 0`", cfg.Name, cfg.Bridge, cfg.Bridge)
 	}
 	return link, nil
 }

@@ -172,18 +172,18 @@ func configure(fd int, cfg Config) error {
 
 // explain turns the kernel's answer into what an operator can do about it.
 func explain(cfg Config, what string, err error) error {
-	remedy := "see that this kernel has tap devices (CONFIG_TUN)"
+	remedy := "check that this kernel supports tap devices (CONFIG_TUN)"
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
-		remedy = "load it with `modprobe tun`; in a container, let it have the device " + clonePath
+		remedy = "load the driver with `modprobe tun`; in a container, grant access to the device " + clonePath
 	case errors.Is(err, unix.EACCES) && what == "open "+clonePath:
-		remedy = "let every user open it, as udev does: `chmod 666 " + clonePath + "`; the kernel asks for CAP_NET_ADMIN behind that door"
+		remedy = "let every user open it, as udev does: `chmod 666 " + clonePath + "`; the kernel still requires CAP_NET_ADMIN to create a device"
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
-		remedy = fmt.Sprintf("run as root or with CAP_NET_ADMIN, or let root make the device once: `ip tuntap add dev %s mode tap user $USER`", cfg.Name) + enslave(cfg)
+		remedy = fmt.Sprintf("run as root or with CAP_NET_ADMIN, or have root create the device once: `ip tuntap add dev %s mode tap user $USER`", cfg.Name) + enslave(cfg)
 	case errors.Is(err, unix.EBUSY):
-		remedy = "another process has it: give each copy of each VM a tap of its own"
+		remedy = "another process is using it: give each copy of each VM its own tap device"
 	case errors.Is(err, unix.EINVAL) && what == "attach":
-		remedy = "a device of that name exists and is no tap with one queue: choose another name"
+		remedy = "a device with that name exists and is not a single-queue tap: choose another name"
 	}
 	return fmt.Errorf("tap:%s: %s: %w: %s", cfg.Name, what, err, remedy)
 }

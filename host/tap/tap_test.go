@@ -400,9 +400,9 @@ func TestErrors(t *testing.T) {
 		for _, c := range []struct{ spec, want string }{
 			{"p,bridge=none", "ip link add none type bridge"},
 			{"p,bridge=off", "ip link set off up"},
-			{"p,bridge=v0", "no bridge but of type veth"},
+			{"p,bridge=v0", "not a bridge but a device of type veth"},
 			{"p,bridge=stp", "stp_state 0"},
-			{"taken", "another process has it"},
+			{"taken", "another process is using it"},
 			{"v0", "choose another name"},
 			{"br0", "choose another name"},
 		} {
