@@ -3,6 +3,8 @@
 package replica
 
 import (
+	"math/bits"
+
 	"tandem/ft"
 	"tandem/machine/event"
 	"tandem/vswitch"
@@ -10,94 +12,104 @@ import (
 
 // backlog estimates how many requests wait inside the guest, and so decides what is batched.
 //
-// Each frame or disk completion that the guest receives counts as one piece of work, and each frame or
-// disk request that it emits finishes one. Bare TCP acknowledgements are not counted. While more
-// than one piece is unfinished, the guest has enough to do: further inputs wait outside and then
-// arrive with a single interrupt, and log entries wait to share a message. A lone request never
-// finds a backlog, and so waits for nothing.
+// A connection has a request waiting from when the guest receives data on it until the guest sends
+// data on it. A disk completion waits until the guest makes its next disk request. While more than
+// one request waits, the guest has enough to do: further inputs are kept outside for a limited time
+// and then arrive with a single interrupt, and log entries wait to share a message. A lone request
+// never finds a backlog, and so waits for nothing.
 //
-// The estimate is too high when inputs need no answer. So it is reset when the guest goes idle,
-// and when inputs have waited for their limit.
+// The estimate is too high when inputs need no answer. So it is reset when the guest goes idle, and
+// requests that stay unanswered for a whole period are forgotten.
 type backlog struct {
-	work  int
-	until ft.Time // inputs wait no longer than this
+	flows       uint64 // the connections with a request, by hash
+	stale       uint64 // those among them that have had no traffic in this period
+	completions int
+	until       ft.Time // inputs wait no longer than this
 
-	// Whether the backlog lasts is judged for one loadPeriod at a time.
 	periodEnd ft.Time
-	queued    int // inputs that had to queue behind others in this period
-	loaded    bool
+	queued    int  // requests that had to queue behind others in this period
+	loaded    bool // the last period had many of those
 }
 
 const (
-	waitPerRequest = 100 * ft.Microsecond // how long inputs may wait for each piece of unfinished work
+	waitPerRequest = 100 * ft.Microsecond // how long inputs may wait for each unfinished request
 	maxInputWait   = ft.Millisecond
 	logLinger      = 200 * ft.Microsecond // how long a held output's entries may wait for others
 
-	loadPeriod = 10 * ft.Millisecond
-	loadInputs = 16 // queued inputs in a period that make a guest loaded
+	backlogPeriod = 10 * ft.Millisecond
+	loadRequests  = 16 // queued requests in a period that make a guest loaded
 )
 
 // received counts an input that the guest was given.
 func (b *backlog) received(now ft.Time, in event.Input) {
-	n := 0
+	before := b.work()
 	switch in := in.(type) {
 	case event.DiskDone:
-		n = 1
+		b.completions++
 	case event.Frames:
 		for _, f := range in.Frames {
-			if !vswitch.IsBareAck(f.Data) {
-				n++
-			}
+			bit := flowBit(f)
+			b.flows, b.stale = b.flows|bit, b.stale&^bit
 		}
-	}
-	if n == 0 {
+	default:
 		return
 	}
-	b.work += n
-	b.queued += min(n, b.work-1)
-	b.until = now + min(ft.Time(b.work)*waitPerRequest, maxInputWait)
+	b.queued += max(b.work()-max(before, 1), 0)
+	b.until = now + min(ft.Time(b.work())*waitPerRequest, maxInputWait)
 }
 
 // emitted counts an output of the guest.
 func (b *backlog) emitted(o event.OutputBody) {
 	switch o := o.(type) {
 	case event.DiskRequest:
+		b.completions = max(b.completions-1, 0)
 	case event.FrameOut:
-		if vswitch.IsBareAck(o.Frame.Data) {
-			return
-		}
-	default:
-		return
+		b.flows &^= flowBit(o.Frame)
 	}
-	b.work = max(b.work-1, 0)
 }
+
+// flowBit is the bit of a frame's connection in backlog.flows, or 0 for a bare acknowledgement.
+func flowBit(f event.Frame) uint64 {
+	if hash, ok := vswitch.Flow(f.Data); ok {
+		return 1 << (hash % 64)
+	}
+	return 0
+}
+
+// work is the number of unfinished requests. A disk completion may belong to a client's request,
+// so the two counts are not added.
+func (b *backlog) work() int { return max(bits.OnesCount64(b.flows), b.completions) }
 
 // update corrects the estimate before it is used.
 func (b *backlog) update(now ft.Time, idle bool) {
+	if idle {
+		b.flows = 0
+	}
 	if idle || now >= b.until {
-		b.work = 0
+		b.completions = 0
 	}
 	if now >= b.periodEnd {
-		b.loaded = b.queued >= loadInputs && now < b.periodEnd+loadPeriod
-		b.periodEnd, b.queued = now+loadPeriod, 0
+		b.flows &^= b.stale
+		b.loaded = b.queued >= loadRequests && now < b.periodEnd+backlogPeriod
+		b.periodEnd, b.queued, b.stale = now+backlogPeriod, 0, b.flows
 	}
 }
 
-// busy reports whether the guest has enough to do without further inputs.
-func (b *backlog) busy() bool { return b.work > 1 }
+// defers reports whether inputs are to be kept outside the guest for now.
+func (b *backlog) defers(now ft.Time) bool { return b.work() > 1 && now < b.until }
 
 // linger is how long the log entries of a held output may wait for more.
 func (b *backlog) linger() ft.Time {
-	if b.busy() {
+	if b.work() > 1 {
 		return logLinger
 	}
 	return 0
 }
 
-// due is when the estimate changes by itself.
-func (b *backlog) due() ft.Time {
+// due is when the replica must look at the estimate again.
+func (b *backlog) due(now ft.Time) ft.Time {
 	switch {
-	case b.busy():
+	case b.defers(now):
 		return b.until
 	case b.loaded:
 		return b.periodEnd

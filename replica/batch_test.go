@@ -9,24 +9,25 @@ import (
 	"tandem/machine/event"
 )
 
-// segment is a TCP segment over IPv4 with the ACK flag and some bytes of data.
-func segment(data int) event.Frame {
+// segment is a TCP segment over IPv4 with the ACK flag and some bytes of data, to or from a client's port.
+func segment(client, data int) event.Frame {
 	b := make([]byte, 54+data)
 	b[12], b[14], b[17], b[23], b[46], b[47] = 8, 0x45, byte(40+data), 6, 5<<4, 0x10
+	b[35] = byte(2 * client)
 	return event.Frame{Data: b}
 }
 
 func requests(n int) (in event.Frames) {
-	for range n {
-		in.Frames = append(in.Frames, segment(10))
+	for client := range n {
+		in.Frames = append(in.Frames, segment(client, 10))
 	}
 	return in
 }
 
-var answer = event.FrameOut{Frame: segment(10)}
+func answer(client int) event.FrameOut { return event.FrameOut{Frame: segment(client, 10)} }
 
 // One client with one request at a time never waits and is no load, even if the guest is never
-// idle, both sides send bare acknowledgements, and each request writes to the disk.
+// idle, both sides send bare acknowledgements, and each request has two frames and writes to the disk.
 func TestLoneRequestFindsNoBacklog(t *testing.T) {
 	var b backlog
 	for now := ft.Time(0); now < ft.Second; now += 50 * ft.Microsecond {
@@ -34,12 +35,12 @@ func TestLoneRequestFindsNoBacklog(t *testing.T) {
 			in  event.Input
 			out event.OutputBody
 		}{
-			{event.Frames{Frames: []event.Frame{segment(0), segment(10)}}, event.DiskRequest{}},
-			{event.DiskDone{}, answer},
-			{event.Frames{Frames: []event.Frame{segment(0)}}, event.FrameOut{Frame: segment(0)}},
+			{event.Frames{Frames: []event.Frame{segment(0, 0), segment(0, 10), segment(0, 10)}}, event.DiskRequest{}},
+			{event.DiskDone{}, answer(0)},
+			{event.Frames{Frames: []event.Frame{segment(1, 0)}}, event.FrameOut{Frame: segment(0, 0)}},
 		} {
 			b.received(now, step.in)
-			if b.update(now, false); b.busy() || b.loaded || b.linger() != 0 {
+			if b.update(now, false); b.defers(now) || b.loaded || b.linger() != 0 {
 				t.Fatalf("at %d ns: %+v", now, b)
 			}
 			b.emitted(step.out)
@@ -47,22 +48,23 @@ func TestLoneRequestFindsNoBacklog(t *testing.T) {
 	}
 }
 
-// Inputs wait until the guest has nearly answered those before them, is idle, or has had its time.
+// Inputs wait until the guest has nearly answered those before them, is idle, or seems to owe no answer.
 func TestBacklogEnds(t *testing.T) {
 	for name, end := range map[string]func(*backlog){
-		"answered": func(b *backlog) { b.emitted(answer) },
+		"answered": func(b *backlog) { b.emitted(answer(18)) },
 		"idle":     func(b *backlog) { b.update(1, true) },
-		"overdue":  func(b *backlog) { b.update(maxInputWait, false) },
+		"stale":    func(b *backlog) { b.update(2*backlogPeriod, false) },
 	} {
 		var b backlog
 		b.received(0, requests(20))
-		for range 18 {
-			b.emitted(answer)
+		for client := range 18 { // each answer has two frames
+			b.emitted(answer(client))
+			b.emitted(answer(client))
 		}
-		if b.update(1, false); !b.busy() || b.due() != maxInputWait || b.linger() == 0 {
+		if b.update(1, false); !b.defers(1) || b.defers(maxInputWait) || b.due(1) != maxInputWait || b.linger() == 0 {
 			t.Fatalf("two requests are no backlog: %+v", b)
 		}
-		if end(&b); b.busy() || b.linger() != 0 {
+		if end(&b); b.defers(1) || b.linger() != 0 {
 			t.Errorf("%s: inputs still wait: %+v", name, b)
 		}
 	}
@@ -72,15 +74,15 @@ func TestBacklogEnds(t *testing.T) {
 func TestLoad(t *testing.T) {
 	var b backlog
 	now := ft.Time(0)
-	for ; now < 3*loadPeriod; now += ft.Millisecond {
+	for ; now < 3*backlogPeriod; now += ft.Millisecond {
 		b.update(now, true)
 		b.received(now, requests(5))
 	}
 	if !b.loaded {
 		t.Fatalf("not loaded: %+v", b)
 	}
-	for end := now + 2*loadPeriod; b.loaded; b.update(now, true) {
-		if now = b.due(); now > end {
+	for end := now + 2*backlogPeriod; b.loaded; b.update(now, true) {
+		if now = b.due(now); now > end {
 			t.Fatalf("still loaded at %d ns: %+v", now, b)
 		}
 	}

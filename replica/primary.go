@@ -165,14 +165,14 @@ func (r *primary) turn() (next ft.Time) {
 	case r.quiescing(), r.starting.under: // completions and acknowledgements wake it
 		return min(due, r.now+ft.Millisecond)
 	case r.done == nil && !r.idle && r.ft.Status().Wait == "":
-		until := min(due, r.ft.Deadline(), r.announcer.next, r.backlog.due())
+		until := min(due, r.ft.Deadline(), r.announcer.next, r.backlog.due(r.now))
 		if r.moreFrames || r.blocked != 0 || len(r.typed) > 0 {
 			until = r.now // the machine may make room
 		}
 		r.runSlice(until)
 		r.followBacklog()
 	}
-	return min(due, r.nextTurn(), r.backlog.due())
+	return min(due, r.nextTurn(), r.backlog.due(r.now))
 }
 
 // wait is why the machine waits for the backup, and since when that was counted.
@@ -257,7 +257,7 @@ func (r *primary) takeInputs() {
 		}
 	}
 	r.finished = nil
-	if r.unpolled = r.backlog.busy() && !r.moreFrames; !r.unpolled {
+	if r.unpolled = r.backlog.defers(r.now) && !r.moreFrames; !r.unpolled {
 		r.pollDevices()
 	}
 	r.takeTyped()

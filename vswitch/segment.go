@@ -222,24 +222,3 @@ func fold(s uint64) uint16 {
 	}
 	return uint16(s)
 }
-
-// IsBareAck reports whether a frame is a TCP segment that only acknowledges: it has no data, and
-// neither opens nor closes a connection.
-func IsBareAck(b []byte) bool {
-	const (
-		longest = headerLen + 8 + 60 + 60 // with two VLAN tags, and IP and TCP options
-		ack     = 0x10
-		control = 0x17 // ACK, RST, SYN and FIN
-	)
-	if len(b) < headerLen || len(b) > longest {
-		return false
-	}
-	ip, etherType := etherPayload(b)
-	tcp, end := 0, 0
-	if at, ok := ipv4Payload(b, ip); ok && etherType == typeIPv4 {
-		tcp, end = at, ip+int(binary.BigEndian.Uint16(b[ip+2:]))
-	} else if at, ok := ipv6Payload(b, ip); ok && etherType == typeIPv6 {
-		tcp, end = at, ip+40+int(binary.BigEndian.Uint16(b[ip+4:]))
-	}
-	return tcp > 0 && len(b) >= tcp+20 && b[tcp+13]&control == ack && tcp+int(b[tcp+12]>>4)*4 == end
-}

@@ -264,7 +264,7 @@ func FuzzSegment(f *testing.F) {
 
 func hostile(t *testing.T, data []byte, flags, gsoType uint8, gsoSize, csumStart, csumOffset uint16) {
 	f := event.Frame{Data: data, Offload: event.Offload{Flags: flags, GSOType: gsoType, GSOSize: gsoSize, CsumStart: csumStart, CsumOffset: csumOffset}}
-	if IsBareAck(data) && len(data) < 54 {
+	if _, ok := Flow(data); !ok && len(data) >= headerLen && len(data) < 54 {
 		t.Fatalf("%d bytes count as a TCP acknowledgement", len(data))
 	}
 	n := 0
@@ -312,19 +312,5 @@ func BenchmarkSegment(b *testing.B) {
 	b.SetBytes(int64(len(f.Data)))
 	for b.Loop() {
 		Segment(f, func([]byte) {})
-	}
-}
-
-// Only a segment without data that neither opens nor closes a connection is a bare acknowledgement.
-func TestIsBareAck(t *testing.T) {
-	const fin, syn, ack = 1, 2, 0x10
-	for s, want := range map[spec]bool{
-		{flags: ack}: true, {flags: ack, tcpOptions: 12, vlan: true}: true, {flags: ack, v6: true, tcpOptions: 12}: true,
-		{flags: ack, payload: 1}: false, {flags: ack, v6: true, payload: 1}: false, {flags: ack | fin}: false, {flags: ack | syn}: false,
-	} {
-		padded := append(s.build().Data, 0, 0, 0, 0, 0, 0)
-		if got := IsBareAck(padded); got != want {
-			t.Errorf("%+v: got %v", s, got)
-		}
 	}
 }

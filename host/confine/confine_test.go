@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/confine"
 	"tandem/host/ram"
@@ -167,10 +168,16 @@ func plug() error {
 	if err != nil {
 		return err
 	}
-	if err := confine.Process(confine.Needs{Links: true}); err != nil {
+	loop, err := host.NewWaker()
+	if err != nil {
 		return err
 	}
-	if err := d.Start(func() {}); err != nil {
+	needs := loop.Needs()
+	needs.Links = true
+	if err := confine.Process(needs); err != nil {
+		return err
+	}
+	if err := d.Start(loop); err != nil {
 		return err
 	}
 	d.Send(event.Frame{Data: make([]byte, 64)})

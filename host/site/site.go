@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 
-	"tandem/host"
 	"tandem/host/filedisk"
 	"tandem/host/nbd/wire"
 	"tandem/host/netswitch"
@@ -60,7 +59,7 @@ type Config struct {
 	Disks DiskDir
 	Wake  func()
 	// Loop is where the replica waits for the frames of its taps; nil if it has none.
-	Loop *host.Waker
+	Loop *tap.Loop
 }
 
 // Site implements world.Site.

@@ -93,6 +93,9 @@ const (
 	tunTSO6  = 0x04
 )
 
+// Loop is where the goroutine that uses a Tap waits.
+type Loop = host.Waker
+
 // Tap is an open device; it implements world.Network. Its methods are for one
 // goroutine.
 type Tap struct {
@@ -100,7 +103,7 @@ type Tap struct {
 	index int
 	fd    int // Go's poller doesn't know it, and so wakes no thread for a frame
 
-	loop     *host.Waker // nil until Start
+	loop     *Loop       // nil until Start
 	input    *host.Input // nil while the loop doesn't read the device itself
 	withdraw func()      // removes the task from the offload thread
 
@@ -196,7 +199,7 @@ func enslave(cfg Config) string {
 }
 
 // Start plugs the device in. The loop is woken as frames arrive or the link changes.
-func (t *Tap) Start(loop *host.Waker) error {
+func (t *Tap) Start(loop *Loop) error {
 	if err := t.watch(loop.Wake); err != nil {
 		return err
 	}
