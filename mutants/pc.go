@@ -2,6 +2,8 @@
 
 package main
 
+import "slices"
+
 // ofPCs are bugs of x86-64 guests: of their processors, boards, images and places.
 var ofPCs = append([]mutant{
 	// The interpreter and the manual.
@@ -126,4 +128,4 @@ var ofPCs = append([]mutant{
 		"&entry64 == 0:", "&entry64 > entry64:", "./image", "TestArchitectureRefusals", ""},
 	{"PC: a VM is placed on a host that does not translate its code", "node/observe.go",
 		"slices.Clone(out.Labels), guestLabel(arch))", "slices.Clone(out.Labels))", "./node", "TestGuestsOfAHost", ""},
-}, append(ofKernelPaths, append(ofDirect, ofCliffs...)...)...)
+}, slices.Concat(ofKernelPaths, ofKernelMap, ofDirect, ofCliffs)...)

@@ -6,6 +6,7 @@
 // Of siginfo_t, in SI, and ucontext_t, in DX.
 #define CODE 8(SI)
 #define ADDRESS 16(SI)
+#define THEIR_R10 56(DX)
 #define THEIR_R11 64(DX)
 #define THEIR_RIP 168(DX)
 
@@ -31,6 +32,17 @@ other:
 	JMP  AX
 
 ours:
+	MOVQ span_thunk(R8), CX
+	CMPQ CX, $0
+	JEQ  framed
+	MOVQ THEIR_RIP, AX
+	MOVQ AX, THEIR_R10
+	MOVQ ADDRESS, AX
+	MOVQ AX, THEIR_R11
+	MOVQ CX, THEIR_RIP
+	RET
+
+framed:
 	MOVQ THEIR_R11, CX
 	MOVQ THEIR_RIP, AX
 	MOVQ AX, 0(CX)

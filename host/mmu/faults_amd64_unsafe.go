@@ -29,9 +29,9 @@ func checkProcessor() error {
 }
 
 // span is code whose faults are caught.
-type span struct{ begin, size atomic.Uintptr }
+type span struct{ begin, size, thunk atomic.Uintptr }
 
-const numSpans = 8
+const numSpans = 16
 
 // What the handler reads.
 var (
@@ -42,13 +42,14 @@ var (
 // handler is the address of that in faults_amd64.s.
 func handler() uintptr
 
-// catch has the faults of code go on at its beginning, until they are released.
-func catch(begin, size uintptr) (release func(), err error) {
+// catch has the faults of code go on at a thunk, or at its beginning if that is 0, until they are released.
+func catch(begin, size, thunk uintptr) (release func(), err error) {
 	if err := install(); err != nil {
 		return nil, err
 	}
 	for i := range spans {
 		if s := &spans[i]; s.begin.CompareAndSwap(0, begin) {
+			s.thunk.Store(thunk)
 			s.size.Store(size)
 			return func() {
 				s.size.Store(0)
@@ -56,7 +57,7 @@ func catch(begin, size uintptr) (release func(), err error) {
 			}, nil
 		}
 	}
-	return nil, fmt.Errorf("%d machines in this process already use the host's MMU", numSpans)
+	return nil, fmt.Errorf("%d machines in this process already use the host's MMU", numSpans/2)
 }
 
 // install puts the handler before those of the runtime, with their stack and mask. Sound: it runs no Go code, and leaves them

@@ -10,4 +10,4 @@ const below2G = 0
 
 func checkProcessor() error { return errors.New("this is not an x86-64 host") }
 
-func catch(_, _ uintptr) (release func(), err error) { return nil, checkProcessor() }
+func catch(_, _, _ uintptr) (release func(), err error) { return nil, checkProcessor() }

@@ -23,7 +23,7 @@ type MMU struct {
 	code     *codemem.Memory
 	low      []byte // somewhere in it is Low
 	reserved map[uintptr]uintptr
-	release  func() // the faults
+	releases []func() // of the faults
 }
 
 const (
@@ -38,11 +38,22 @@ func New(memory *ram.RAM, code *codemem.Memory) (m *MMU, err error) {
 		return nil, fmt.Errorf("memory below 2 GiB: %w", err)
 	}
 	_ = unix.Madvise(m.Low(), unix.MADV_HUGEPAGE)
-	if m.release, err = catch(code.RX(), uintptr(len(code.RW))); err != nil {
+	if err := m.catch(code.RX(), uintptr(len(code.RW)), 0); err != nil {
 		_ = unix.Munmap(m.low)
 		return nil, err
 	}
 	return m, nil
+}
+
+// Catch implements core.MMU.
+func (m *MMU) Catch(begin, size, thunk uintptr) bool { return m.catch(begin, size, thunk) == nil }
+
+func (m *MMU) catch(begin, size, thunk uintptr) error {
+	release, err := catch(begin, size, thunk)
+	if err == nil {
+		m.releases = append(m.releases, release)
+	}
+	return err
 }
 
 // Check says why this host does not lend its MMU, if it doesn't.
@@ -129,7 +140,9 @@ func (m *MMU) Unmap(at, n uintptr) bool {
 
 // Close gives back all addresses. The machine must not run again.
 func (m *MMU) Close() error {
-	m.release()
+	for _, release := range m.releases {
+		release()
+	}
 	for at := range m.reserved {
 		m.Free(at)
 	}

@@ -8,6 +8,9 @@ type MMU interface {
 	// Code is memory for that code, with a writable view and an executable one. An instruction there that faults goes on at rx, with
 	// its own address at [R11] and the one that it asked for at [R11+8].
 	Code() (rw []byte, rx uintptr)
+	// Catch has an instruction that faults in other code go on at a thunk, with its own address in R10 and the address
+	// that it accessed in R11.
+	Catch(begin, size, thunk uintptr) bool
 	// Low is LowSize bytes below 2 GiB.
 	Low() []byte
 
@@ -26,3 +29,6 @@ type MMU interface {
 
 // LowSize is that of MMU.Low.
 const LowSize = 2 << 20
+
+// KernelTableSize is how much at the end of MMU.Low belongs to the map of the guest's kernel.
+const KernelTableSize = 512 << 10

@@ -11,6 +11,10 @@ import (
 // Watch keeps the TLBs of a machine's processors true to memory: it is the part of a
 // mem.Watcher that hears of stores to page tables.
 type Watch[C Code] struct {
+	// Kernel is told when translations of the upper half no longer hold, unless it is nil.
+	Kernel   KernelMirror
+	mirrored uint64 // the root table that it is used with
+
 	ram      *mem.RAM
 	sets     []*Set[C]
 	contexts int // that each may have
@@ -134,7 +138,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 			return false
 		case t.level > 0:
 			if !w.dropTable(t, page, i) {
-				t.gen = 0
+				w.unwatch(p)
 				return false
 			}
 		default:
@@ -142,7 +146,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 		}
 	}
 	if off <= 8 && off+n == mem.PageSize { // all is new: it is no table any longer
-		t.gen = 0
+		w.unwatch(p)
 		return false
 	}
 	switch t.stores++; {
@@ -155,7 +159,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 		return true
 	}
 	w.dropLeafTable(t, page)
-	t.gen = 0
+	w.unwatch(p)
 	return false
 }
 
@@ -178,6 +182,9 @@ func serves[C Code](t *walked, c *slot[C]) bool { return c.live && (t.any || c.k
 
 // dropMapped forgets what a leaf table maps at a virtual page.
 func (w *Watch[C]) dropMapped(t *walked, vpage uint64) {
+	if w.Kernel != nil && int64(vpage) < 0 {
+		w.Kernel.Drop(vpage)
+	}
 	for _, s := range w.sets {
 		for i := range s.slots {
 			if c := &s.slots[i]; serves(t, c) {
@@ -191,6 +198,9 @@ func (w *Watch[C]) dropMapped(t *walked, vpage uint64) {
 
 // dropLeafTable forgets all that the leaf table at an offset in RAM maps. Only its valid entries can be in a TLB.
 func (w *Watch[C]) dropLeafTable(t *walked, page uint64) {
+	for n := uint64(0); w.Kernel != nil && int64(t.base) < 0 && n < mem.PageSize/8; n++ {
+		w.Kernel.Drop(t.base + n<<mem.PageShift)
+	}
 	for _, s := range w.sets {
 		for i := range s.slots {
 			c := &s.slots[i]
@@ -217,6 +227,9 @@ func (w *Watch[C]) dropTable(t *walked, page, off uint64) (keep bool) {
 	upper := int64(t.base) < 0
 	if t.top {
 		upper = off >= mem.PageSize/2
+	}
+	if upper {
+		w.clearKernel()
 	}
 	for _, s := range w.sets {
 		for i := range s.slots {
@@ -253,6 +266,7 @@ func (w *Watch[C]) Flush() {
 	for _, s := range w.sets {
 		s.Flush()
 	}
+	w.clearKernel()
 	w.walkGen++
 	w.fillGen++
 }
@@ -267,6 +281,7 @@ func (w *Watch[C]) DropWrites() {
 		}
 		s.cpu.Resample()
 	}
+	w.clearKernel()
 	w.fillGen++
 }
 
@@ -299,6 +314,11 @@ func (w *Watch[C]) DropStores(p mem.PFN) {
 	case f.n > 2:
 		w.DropWrites()
 	default:
+		for _, vpage := range f.vpages[:f.n] {
+			if w.Kernel != nil && int64(vpage) < 0 {
+				w.Kernel.DropStores(vpage)
+			}
+		}
 		for _, s := range w.sets {
 			for i := range s.slots {
 				if c := &s.slots[i]; c.live {

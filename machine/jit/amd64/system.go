@@ -83,6 +83,9 @@ func (a *Asm) modDisp32(i word, reg, base Reg, disp int32) {
 // LeaNoBase is dst = the address m.
 func (a *Asm) LeaNoBase(s Size, dst Reg, m Mem) { a.noBase(opLea, s, dst, m) }
 
+// LoadNoBase is mov dst, m.
+func (a *Asm) LoadNoBase(s Size, dst Reg, m Mem) { a.noBase(opLoad|1, s, dst, m) }
+
 // StoreNoBase is mov m, src.
 func (a *Asm) StoreNoBase(s Size, m Mem, src Reg) { a.noBase(opStore|1, s, src, m) }
 

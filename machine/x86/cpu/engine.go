@@ -32,6 +32,7 @@ type engine struct {
 	checked checkedPages
 
 	promotion promotion
+	kernel    kernelMMU
 
 	observer core.Observer
 	singles  [isa.NumOps]uint64 // how often translated code left each operation to the interpreter
@@ -80,7 +81,7 @@ func (e *engine) startDirect(mmu core.MMU) {
 	if e.jit == nil {
 		return
 	}
-	e.direct = direct.New(mmu, e.host, &e.jit.Stats)
+	e.direct, e.kernel.mmu = direct.New(mmu, e.host, &e.jit.Stats), mmu
 	for _, c := range e.sys.CPUs {
 		c.handover.direct = direct.Processor{
 			Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.handover.shared.Shared, Aux: &c.msr.tscAux,
@@ -145,6 +146,9 @@ func (e *engine) beginRun(step event.Step) {
 	e.expireChecked(step)
 	if e.direct != nil {
 		e.direct.BeginRun(uint64(step))
+	}
+	if e.kernel.busy = 0; e.kernel.wanted {
+		e.mapKernel()
 	}
 }
 

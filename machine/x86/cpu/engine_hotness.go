@@ -91,7 +91,7 @@ func (e *engine) translateIfHot(cp *codePage, va uint64, v variant) blockStatus 
 	if cp.isRefused(off, v) {
 		return untranslatable
 	}
-	if e.jit.Full() || e.shouldFlush() {
+	if e.jit.Full() || e.shouldFlush() && !e.wantKernelMapped() {
 		e.flushCode()
 	}
 	if e.jit.Translate(e.tracesOf(cp, v), off, e.codeOf(cp, va, v)) {

@@ -101,6 +101,9 @@ func (c *CPU) vectorsOn() bool {
 // has the interpreter execute the instruction that caused the exit. It reports whether the following code is
 // known to be cold.
 func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
+	if e.kernel.on {
+		e.checkKernelPages(c)
+	}
 	f, cache := &c.ctx.frame, e.jit
 	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
@@ -127,6 +130,8 @@ running:
 		cache.Stats.Leave(exit.Reason)
 		c.ctx.account.addSteps(before - c.left)
 		switch {
+		case exit.Signal:
+			resume = cache.ResumeFault(f)
 		case exit.Jump && c.ctx.account.direct: // the kernel has returned to a program that runs as direct code
 			break running
 		case exit.Jump:
@@ -169,6 +174,8 @@ running:
 	case core.AtOffset:
 	case core.Changed:
 		e.runChanged(c)
+	case core.Fault:
+		e.handleKernelFault(c, f.FaultAddress, exit.Store)
 	case core.Short:
 		e.optimizeLoop(c)
 		e.finishSteps(c)
@@ -297,6 +304,7 @@ func (e *engine) codeOf(cp *codePage, va uint64, v variant) jit.Code {
 	return jit.Code{
 		Bytes: e.sys.RAM.Page(cp.pfn), VA: va &^ mem.PageMask, Checked: cp.checked,
 		Vectors: v&withVectors != 0, User: v&userMode != 0, Unmasked: v&trapping != 0, Compat: cp.mode == isa.Bits32,
+		Mapped: e.mappedIn(cp, v),
 	}
 }
 

@@ -82,6 +82,9 @@ func (e *engine) runCode(c *CPU, code uintptr) (left uint64) {
 	return left
 }
 
+// lowAddress returns the address of memory below 2 GiB. Sound: it is not on Go's heap.
+func lowAddress(b []byte) int32 { return int32(uintptr(unsafe.Pointer(&b[0]))) }
+
 // segmentWords returns two segment registers as the words that translated code copies. Sound: the sizes are
 // equal.
 func segmentWords(cs, ss segment) [3]uint64 {

@@ -483,7 +483,7 @@ func (g *fexGuest) programOf(t testing.TB, seed uint64, block func(maker, uint64
 		g.bytes(fexIDT+16*v, le.AppendUint64(gate, at>>32))
 	}
 	r := rand.New(rand.NewPCG(seed, 3))
-	m := maker{r, kernel}
+	m := maker{Rand: r, kernel: kernel}
 	for i := range uint64(blocks) {
 		g.bytes(lockCode+i*blockSize, block(m, i))
 	}
@@ -564,6 +564,7 @@ func absolute(code ...byte) func(v uint32) []byte {
 type maker struct {
 	*rand.Rand
 	kernel bool
+	upper  uint32 // added to most pointers, to move them into the upper half
 }
 
 // tooMuch are instructions after which a kernel has no random future.
@@ -594,7 +595,7 @@ func (m maker) blockOf(i uint64, instruction func() []byte) []byte {
 
 // pointer is an address for a memory operand, often near the end of a page.
 func (m maker) pointer() uint32 {
-	at := lockData + m.Uint32N(8)*page
+	at := lockData + m.Uint32N(8)*page + m.upper
 	switch m.IntN(20) {
 	case 0:
 		return lockCode + m.Uint32N(blocks*blockSize)

@@ -27,7 +27,7 @@ func TestLockstepSystem(t *testing.T) {
 // newSystemProgram is newProgram with other code, which begins as a kernel's and changes its privilege.
 func newSystemProgram(t *testing.T, seed uint64) *fexGuest {
 	g := newProgram(t, seed*3)
-	m := maker{rand.New(rand.NewPCG(seed, 11)), true}
+	m := maker{Rand: rand.New(rand.NewPCG(seed, 11)), kernel: true}
 	for i := range uint64(blocks) {
 		g.bytes(lockCode+i*blockSize, m.blockOf(i, m.system))
 	}

@@ -254,6 +254,9 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	// An access is looked up in the slot of its first byte, with the tag of its last byte's page. So a page
 	// that shares its slot with the preceding page, which happens at multiples of 512 GiB, is never entered.
 	c.tlbs.Walked(&w.path, vpage)
+	if k := &c.sys.engine.kernel; k.on {
+		k.pages.AddZone(vpage)
+	}
 	if acc == fetch {
 		if cp := c.sys.codePage(mem.PFN(off>>mem.PageShift), c.mode); c.ctx.Code(vpage) != cp {
 			c.tlbs.FillCode(vpage, cp)

@@ -126,7 +126,7 @@ func TestWideLockstep(t *testing.T) {
 		for _, g := range programs {
 			r := rand.New(rand.NewPCG(uint64(seed), 512))
 			g.computes(t, r)
-			m := maker{r, seed%3 == 0}
+			m := maker{Rand: r, kernel: seed%3 == 0}
 			for i := range uint64(blocks) {
 				g.bytes(lockCode+i*blockSize, m.blockOf(i, func() []byte {
 					if m.IntN(4) == 0 {
@@ -298,7 +298,7 @@ func TestWideHostile(t *testing.T) {
 		begin()
 		scatter(g, r)
 		for range 300 {
-			code := maker{r, true}.wideInstruction()
+			code := maker{Rand: r, kernel: true}.wideInstruction()
 			if r.IntN(4) == 0 {
 				code = hostileCode(r)
 			}

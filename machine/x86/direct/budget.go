@@ -93,6 +93,9 @@ func (c *Cache) makeRoom() bool {
 	return true
 }
 
+// SetAside leaves a number of the host's mappings to others.
+func (c *Cache) SetAside(n int) { c.mappings += n }
+
 // countMappings records that the number of the Space's host mappings has changed.
 func (s *Space) countMappings(delta int) {
 	s.mappings += delta

@@ -109,7 +109,7 @@ const (
 const (
 	_ = -uint(frameAt%64 ^ zoneShift)
 	_ = -(frameSize % pageSize)
-	_ = core.LowSize - unsafe.Sizeof(jumpTables{})
+	_ = core.LowSize - core.KernelTableSize - unsafe.Sizeof(jumpTables{})
 )
 
 // overlay treats host memory as a T. Sound: the memory is not on Go's heap, and no T has pointers.

@@ -22,8 +22,9 @@ type Cache struct {
 	used  int     // where the next trace goes
 	cold  area    // where the next trace's cold stubs go
 	links []linkSite
-	first int    // where the traces start, after the thunks
-	last  [2]int // where the latest trace starts, and where its cold stubs start
+	sites []faultSite // in the order of their code
+	first int         // where the traces start, after the thunks
+	last  [2]int      // where the latest trace starts, and where its cold stubs start
 	tr    translator
 }
 
@@ -38,6 +39,7 @@ type Exit struct {
 	Window     bool // a window missed, and Unexecuted is refunded already: see LinkWindowless
 	Jump       bool // a jump to Frame.Address missed; it can resume once the jump cache has that address
 	CrossLink  bool // the jump is a cross-page link that Go must set up: see Cache.CrossLink
+	Signal     bool // the host has signalled a fault, and nothing else is known yet: see Cache.ResumeFault
 }
 
 // Code is a page of guest code, with the state of the vCPU that its translation depends on.
@@ -49,6 +51,7 @@ type Code struct {
 	User     bool   // the code runs in user mode
 	Unmasked bool   // some floating-point exceptions are unmasked
 	Compat   bool   // the code is a 32-bit program
+	Mapped   Mapped
 }
 
 // area is a part of a Cache: how far it is filled, and where it ends.
@@ -99,7 +102,7 @@ func (c *Cache) Reset() {
 
 func (c *Cache) empty() {
 	c.used, c.cold = c.first, area{}
-	c.links = append(c.links[:0], linkSite{})
+	c.links, c.sites = append(c.links[:0], linkSite{}), c.sites[:0]
 }
 
 // Used returns how many bytes hold code, and Size how many bytes the cache has.
@@ -196,6 +199,7 @@ func (c *Cache) commit(p *Page) {
 	for _, l := range t.links {
 		p.link(l.target, int32(l.place))
 	}
+	c.sites = append(c.sites, t.newSites...)
 	t.FinishListing()
 }
 

@@ -31,12 +31,13 @@ const (
 	exitWindow
 	exitJump
 	exitCrossLink
+	exitSignal
 )
 
 // reasonNames are for listings.
 var reasonNames = [core.Reasons]string{
 	core.AtOffset: "no translation yet", core.Interpret: "interpret", core.Miss: "TLB miss", core.Short: "too few steps left", core.Barred: "load the x87 state",
-	core.Changed: "the code has changed",
+	core.Changed: "the code has changed", core.Fault: "a mapped access has faulted",
 }
 
 // writeExitRecord writes the record after a call that exits.
@@ -46,7 +47,7 @@ func (t *translator) writeExitRecord(s Exit, displacement int) {
 		defer t.ListNote("")
 	}
 	flags := uint64(0)
-	for i, is := range [...]bool{s.Store, s.Aligned, s.Window, s.Jump, s.CrossLink} {
+	for i, is := range [...]bool{s.Store, s.Aligned, s.Window, s.Jump, s.CrossLink, s.Signal} {
 		if is {
 			flags |= 1 << i
 		}
@@ -69,6 +70,7 @@ func (c *Cache) ReadExit(at uint64) (s Exit, resume, displacement uintptr) {
 	b = b[:patchingLen]
 	f := b[1]
 	s = Exit{Reason: core.Reason(b[0]), Unexecuted: b[2], Size: b[3], Off: binary.LittleEndian.Uint16(b[4:]),
-		Store: f&exitStore != 0, Aligned: f&exitAligned != 0, Window: f&exitWindow != 0, Jump: f&exitJump != 0, CrossLink: f&exitCrossLink != 0}
+		Store: f&exitStore != 0, Aligned: f&exitAligned != 0, Window: f&exitWindow != 0, Jump: f&exitJump != 0, CrossLink: f&exitCrossLink != 0,
+		Signal: f&exitSignal != 0}
 	return s, c.base + uintptr(binary.LittleEndian.Uint32(b[exitLen:])), c.base + uintptr(binary.LittleEndian.Uint32(b[resumingLen:]))
 }

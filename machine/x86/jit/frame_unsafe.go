@@ -53,6 +53,10 @@ type Frame struct {
 
 	limit uint64 // the fewest steps left with which a loop may iterate: see loop.go
 
+	// The state at the last fault of a mapped access: see mapped.go.
+	faultPC, faultFlags uint64
+	FaultAddress        uint64 // the host address
+
 	ExitRecord uint64 // the address of the last exit's record
 
 	// The following fields are within reach of 8-bit displacements.
@@ -96,6 +100,9 @@ const (
 	keptAt         = int32(unsafe.Offsetof(Frame{}.kept)) - stackAt
 	splitAt        = int32(unsafe.Offsetof(Frame{}.split)) - stackAt
 	windowsAt      = int32(unsafe.Offsetof(Frame{}.windows)) - stackAt
+	faultPCAt      = int32(unsafe.Offsetof(Frame{}.faultPC)) - stackAt
+	faultFlagsAt   = int32(unsafe.Offsetof(Frame{}.faultFlags)) - stackAt
+	faultAddressAt = int32(unsafe.Offsetof(Frame{}.FaultAddress)) - stackAt
 	hasReturnsAt   = int32(unsafe.Offsetof(Frame{}.HasReturns)) - stackAt
 	returnsAt      = int32(unsafe.Offsetof(Frame{}.returns)) - stackAt
 	targetPagesAt  = int32(unsafe.Offsetof(Frame{}.TargetPages)) - stackAt

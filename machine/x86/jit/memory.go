@@ -34,6 +34,9 @@ func index(store bool) int {
 
 // operand looks up an instruction's memory operand, and returns the host's. The code exits on a TLB miss.
 func (t *translator) operand(in *isa.Inst, a access) amd64.Mem {
+	if t.isMapped() {
+		return t.mappedOperand(in, a)
+	}
 	if in.Base == isa.RIP {
 		if m, ok := t.global(in, a); ok {
 			return m

@@ -13,7 +13,7 @@ import (
 // area with the cold stubs of many traces. That keeps the code that runs close together.
 type stub struct {
 	write func(*translator, *stub)
-	from  int32 // the displacement of the jump to the stub
+	from  int32 // the displacement of the jump to the stub, or 0 if only a fault leads there
 	back  int32 // where the trace continues
 	done  int32 // where the trace continues after the instruction
 
@@ -72,7 +72,9 @@ func (t *translator) writeStubs(cold bool) {
 		}
 		t.stubs[i].write = nil
 		t.current, t.resume, t.flags = int(x.current), int(x.resume), x.flags
-		t.patchJump(int(x.from), t.Here())
+		if x.from != 0 {
+			t.patchJump(int(x.from), t.Here())
+		}
 		if t.Listing() {
 			t.ListNote(fmt.Sprintf("out of line for %x", t.va+uint64(t.insts[t.current].Off)))
 		}

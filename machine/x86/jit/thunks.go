@@ -9,14 +9,15 @@ import (
 
 // thunks holds the offsets of the routines that all traces share.
 type thunks struct {
-	enter, exit   int
-	probeWays     int    // tries the other ways of the jump cache
-	slowLookup    [2]int // tries both TLB slots, for loads and for stores
-	splitLoad     [4]int // also handles a load that crosses pages
-	tableStore    int    // also handles a store to a page table
-	splitStore    [4]int // handles a store that crosses pages
-	switchContext int    // switches to a sibling context
-	noCode        int    // see NoCode
+	enter, exit          int
+	probeWays            int    // tries the other ways of the jump cache
+	slowLookup           [2]int // tries both TLB slots, for loads and for stores
+	splitLoad            [4]int // also handles a load that crosses pages
+	tableStore           int    // also handles a store to a page table
+	splitStore           [4]int // handles a store that crosses pages
+	switchContext        int    // switches to a sibling context
+	noCode               int    // see NoCode
+	faulted, resumeFault int    // see writeFaultThunks
 }
 
 // writeThunks writes all thunks at the start of the cache.
@@ -46,6 +47,7 @@ func (c *Cache) writeThunks() {
 	t.thunks.noCode = len(t.Code)
 	t.callThunk(t.thunks.exit)
 	t.writeExitRecord(Exit{Reason: core.AtOffset}, 0)
+	t.writeFaultThunks()
 	c.used = len(t.Code)
 }
 

@@ -57,6 +57,9 @@ type translator struct {
 	probes     [2][16]probeTemplate // for loads and stores, by register
 	mem        amd64.Mem            // the current instruction's host memory operand
 
+	mapped   Mapped
+	newSites []faultSite
+
 	flags flags
 	links []link
 	stubs []stub
@@ -88,6 +91,7 @@ func (t *translator) trace(off uint16, code Code) bool {
 	}
 	t.insts, t.links, t.stubs = t.insts[:0], t.links[:0], t.stubs[:0]
 	t.crossLinks, t.hasX87 = t.crossLinks[:0], false
+	t.mapped, t.newSites = code.Mapped, t.newSites[:0]
 	t.current, t.flags, t.windowless, t.windows, t.openBases, t.baseParts, t.numIndexed, t.numGlobals, t.inT0 = 0, flags{saved: true}, 0, [2][numBases]window{}, 0, 0, 0, 0, t0Content{}
 	t.collect(off)
 	if len(t.insts) == 0 {
@@ -143,6 +147,7 @@ func (t *translator) writeIteration() {
 		t.resume = t.Here()
 		t.kinds[in.Pattern].write(t, in)
 		t.updateWindows()
+		t.updateZone()
 	}
 	t.ListNote("end")
 }

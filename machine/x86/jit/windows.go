@@ -33,6 +33,7 @@ type t0Content struct {
 	// At most one of these is set: t0 holds the host address minus the guest address, or the host address
 	// of base+off.
 	delta, address bool
+	zone           bool // t0 holds the offset of the base's zone instead: see mapped.go
 	store          bool // the page was looked up for stores
 	base           uint8
 	off            int32
@@ -42,6 +43,9 @@ type t0Content struct {
 // On a TLB miss the trace exits with the state from before the current instruction. The emitted code may
 // clobber t1 and t2.
 func (t *translator) windowOperand(base uint8, disp int32, a access) amd64.Mem {
+	if t.isMapped() {
+		return t.mappedAt(base, disp, a)
+	}
 	if !a.store && t.windows[index(false)][base].has(disp, a) {
 		return t.inWindow(base, disp, false)
 	}
