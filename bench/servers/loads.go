@@ -80,7 +80,7 @@ var servers = []server{
 		}},
 	}},
 	{"tomcat", answersHTTP(tomcatURL), []load{
-		{"java", 5, wrk(tomcatURL, 20)},
+		{"java", 3, wrk(tomcatURL, 20)},
 	}},
 }
 

@@ -78,7 +78,7 @@ func parse(args []string) (*options, error) {
 	f.StringSliceVar(&o.engines, "engines", engineChoices, "engines to measure")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
-	f.IntVar(&o.warmUp, "warm-up", 3, "seconds of each load before its first round; Java gets five times as long")
+	f.IntVar(&o.warmUp, "warm-up", 8, "seconds of each load before its first round; Java gets three times as long")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
 	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")
