@@ -37,6 +37,10 @@ func (l *load) waited(from, to world.Time) {
 // It is for the loop's own goroutine.
 func (w *Waker) Thrifty(yes bool) { w.thrifty = yes }
 
+// Expect has the next waits spin for up to d before they sleep, because something urgent is about to arrive.
+// It is for the loop's own goroutine.
+func (w *Waker) Expect(d world.Time) { w.expects = d }
+
 // lookAround is a Wait without sleep, and reports whether something has come. If nothing has,
 // it is time, or the loop must sleep: it is thrifty, or the kernel would have to be asked.
 func (w *Waker) lookAround(clock world.Clock, until world.Time) bool {

@@ -47,7 +47,11 @@ func Run(ctx context.Context, clock world.Clock, w *Waker, turn func() (next wor
 		if next <= now {
 			continue
 		}
-		if !l.busy || !w.lookAround(clock, min(next, now+awakeFor)) {
+		spin := w.expects
+		if l.busy {
+			spin = awakeFor
+		}
+		if spin == 0 || !w.lookAround(clock, min(next, now+spin)) {
 			w.sleep(clock, next)
 		}
 		l.waited(now, clock.Now())

@@ -28,7 +28,8 @@ type Waker struct {
 	polled  []unix.PollFd // of the last wait: fds, and then the inputs
 	offload *offload.Thread
 
-	thrifty bool // see Thrifty
+	thrifty bool       // see Thrifty
+	expects world.Time // see Expect
 }
 
 const (

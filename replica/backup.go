@@ -41,6 +41,14 @@ func (r *backup) Role() ft.Role { return ft.RoleBackup }
 
 func (r *backup) patience() ft.Time { return obliging }
 
+// expects implements role: packets follow each other closely, as those for a client's requests do.
+func (r *backup) expects() ft.Time {
+	if r.gap > 2*soon {
+		return 0
+	}
+	return max(r.heard+2*soon-r.now, 0)
+}
+
 // pendingFence is one that the world is busy with.
 type pendingFence struct {
 	epoch event.Epoch

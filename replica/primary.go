@@ -59,6 +59,14 @@ func (r *primary) patience() ft.Time {
 	return unhurried
 }
 
+// expects implements role: an output waits for its acknowledgement, and the backup is near.
+func (r *primary) expects() ft.Time {
+	if len(r.held) == 0 || r.backlog.loaded || r.ft.Status().Trip > soon {
+		return 0
+	}
+	return max(r.held[0].since+soon-r.now, 0)
+}
+
 // poll implements role.
 func (r *primary) poll() {
 	r.pollInserting()

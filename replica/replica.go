@@ -129,6 +129,8 @@ type role interface {
 	flush()
 	// patience is how long the channel need not be looked at while the machine is busy.
 	patience() ft.Time
+	// expects is how soon a packet is likely to come that a client is waiting for, or 0.
+	expects() ft.Time
 	// do carries out what the protocol asks of this role alone.
 	do(ft.Action)
 	// changed follows the protocol's state.
@@ -296,6 +298,13 @@ func (r *Replica) patience(next ft.Time) ft.Time {
 	}
 	return min(r.gap/2, most)
 }
+
+// soon is the longest wait for a packet that is worth spending awake: about what it takes to wake up twice.
+const soon = 250 * ft.Microsecond
+
+// Expects is for how long the loop had better spin than sleep, because a client waits for a packet
+// that is about to come from the peer. It is mostly 0.
+func (r *Replica) Expects() ft.Time { return r.role.expects() }
 
 // poll takes what the world has answered.
 func (r *Replica) poll() {

@@ -421,7 +421,9 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 		c.control.Serve(r)
 		defer c.control.Settle(r)
 		c.waker.Thrifty(r.CPUShare() < ft.FullShare)
-		return r.Turn()
+		next, ended := r.Turn()
+		c.waker.Expect(r.Expects())
+		return next, ended
 	})
 	if err != nil {
 		return 0, err
