@@ -91,7 +91,7 @@ func (s *Site) checkMark(path string, rec world.Record) error {
 		return fmt.Errorf("%w: %s belonged to a backup, so it may lack the primary's last writes or be partly copied. The VM's current disk is the one from epoch %d (%s): "+
 			"start the VM there, or with --force here if that disk is lost", ErrStale, path, rec.Epoch, rec.Owner)
 	}
-	return fmt.Errorf("%w: %s is not the VM's current disk, which is the one from epoch %d (%s). "+
+	return fmt.Errorf("%w: %s is not the VM's newest disk, which is the one from epoch %d (%s). "+
 		"Start the VM there. If that disk is lost, start here with --force, which discards the newer writes", ErrStale, path, rec.Epoch, rec.Owner)
 }
 
