@@ -138,8 +138,11 @@ func (m *Map) Grant(vpage, off uint64, r Rights) {
 	if had == None && len(m.pages) == maxPages {
 		m.Clear()
 	}
-	m.Changes++
 	host := m.hostAddress(vpage)
+	if host == 0 { // unmapAll has given the zone up
+		return
+	}
+	m.Changes++
 	if had == Read && m.mmu.Protect(host, mem.PageSize, true) || had == None && m.mmu.Map(host, mem.PageSize, off, r == ReadWrite) {
 		m.pages[vpage] = r
 	}
