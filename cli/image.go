@@ -259,7 +259,7 @@ func imageImportCommand() *cobra.Command {
 	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (OpenSBI and U-Boot) or auto (the first of these that is possible)")
 	f.StringVar(&size, "size", "", "grow the disk to this size; default: keep its size")
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
-	f.BoolVar(&o.Mend, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the name of its network device) without changing the disk; alias: --fix")
+	f.BoolVar(&o.Fix, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the name of its network device) without changing the disk; alias: --fix")
 	aliasFlag(f, "fix", "mend")
 	f.StringVar(&o.Seed.Hostname, "hostname", "", "host name of the guest, for cloud-init")
 	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for cloud-init's default user; may be repeated")

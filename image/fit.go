@@ -17,19 +17,19 @@ import (
 	"tandem/image/deb"
 )
 
-// A machine that ran elsewhere may lack what it needs here. That is found on its disk before it
-// starts, and mended on request in what is loaded beside the kernel: an archive behind its initrd,
-// which Linux unpacks over it. The disk stays as it is.
+// A machine that ran elsewhere may lack what it needs under tandem. The import finds such problems
+// on its disk. With --fix it appends an archive to the initrd, which Linux unpacks over the original
+// files. The disk stays as it is.
 
 // Lack is something that a machine needs and has not got.
 type Lack struct {
-	What string
-	Mend bool   // on request
-	Do   string // what a person does otherwise, in the guest
+	What    string
+	Fixable bool   // --fix supplies it
+	Do      string // what the user can do in the guest instead
 }
 
 func (l Lack) String() string {
-	if l.Mend {
+	if l.Fixable {
 		return fmt.Sprintf("%s: import it with --fix, or %s", l.What, l.Do)
 	}
 	return fmt.Sprintf("%s: %s", l.What, l.Do)
@@ -45,8 +45,8 @@ type fitting struct {
 	modules int
 }
 
-// fit finds what a start lacks, and what of that can be mended is, if that is wanted.
-func fit(e *boot.Entry, mend bool) []Lack {
+// fit returns what a boot entry lacks. If fix is set, it first supplies what it can.
+func fit(e *boot.Entry, fix bool) []Lack {
 	if e.Root == nil || len(e.Initrd) == 0 {
 		return nil
 	}
@@ -58,9 +58,9 @@ func fit(e *boot.Entry, mend bool) []Lack {
 	f.drivers()
 	f.console()
 	f.network()
-	if mend && len(f.files) > 0 {
+	if fix && len(f.files) > 0 {
 		f.append()
-		f.lacks = slices.DeleteFunc(f.lacks, func(l Lack) bool { return l.Mend })
+		f.lacks = slices.DeleteFunc(f.lacks, func(l Lack) bool { return l.Fixable })
 	}
 	return f.lacks
 }
@@ -78,12 +78,12 @@ func (f *fitting) drivers() {
 	if len(missing) == 0 {
 		return
 	}
-	mends := true
+	fixable := true
 	for _, name := range missing {
-		mends = f.addModule(name) && mends
+		fixable = f.addModule(name) && fixable
 	}
 	f.lacks = append(f.lacks, Lack{
-		What: "its initrd has no driver for tandem's virtio disk (" + strings.Join(missing, ", ") + ")", Mend: mends,
+		What: "its initrd has no driver for tandem's virtio disk (" + strings.Join(missing, ", ") + ")", Fixable: fixable,
 		Do: addDrivers(missing),
 	})
 }
@@ -200,11 +200,11 @@ func (f *fitting) network() {
 		return
 	}
 	name := names[0]
-	mends := f.has("virtio_net") || f.addModule("virtio_net")
-	if mends {
+	fixable := f.has("virtio_net") || f.addModule("virtio_net")
+	if fixable {
 		f.files = append(f.files, cpio.File{Name: linkFile, Mode: cpio.Regular | 0o644, Data: fmt.Appendf(nil, "[Match]\nDriver=virtio_net\n\n[Link]\nName=%s\n", name)})
 	}
-	f.lacks = append(f.lacks, Lack{What: fmt.Sprintf("its network is configured for %s, which has another name under tandem (%s)", name, here[0]), Mend: mends,
+	f.lacks = append(f.lacks, Lack{What: fmt.Sprintf("its network is configured for %s, which has another name under tandem (%s)", name, here[0]), Fixable: fixable,
 		Do: "change the name in its network configuration"})
 }
 

@@ -82,7 +82,7 @@ func TestFit(t *testing.T) {
 		disk := cloudDisk(t, gptTable, files)
 		for _, mend := range []bool{false, true} {
 			notes := &noted{}
-			i, err := Import(context.Background(), ImportOptions{Dir: filepath.Join(t.TempDir(), "i"), File: disk, Mend: mend, Archive: Options{Progress: notes}})
+			i, err := Import(context.Background(), ImportOptions{Dir: filepath.Join(t.TempDir(), "i"), File: disk, Fix: mend, Archive: Options{Progress: notes}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -37,7 +37,7 @@ type ImportOptions struct {
 	Boot   Boot   // BootAuto
 	Size   int64  // of the disk, if it shall grow
 	Append string // more words for the kernel
-	Mend   bool   // what an amd64 machine lacks here, as far as that can be
+	Fix    bool   // supply what an amd64 machine lacks under tandem, as far as possible
 	Seed   Seed   // for cloud-init; empty for none
 
 	Archive Options // where firmware comes from, and Progress
@@ -274,10 +274,10 @@ func (o *ImportOptions) fromLoader(tmp string, e *boot.Entry, m *Manifest) error
 		return nil
 	}
 	o.Archive.Arch = AMD64
-	for _, l := range fit(e, o.Mend) {
+	for _, l := range fit(e, o.Fix) {
 		o.Archive.Progress.Note("the guest may not run under tandem as it is: " + l.String())
 	}
-	m.Mended = o.Mend
+	m.Mended = o.Fix
 	m.Loader, m.KernelVersion = e.From, bzImageVersion(e.Kernel)
 	m.Append, m.Words = strings.TrimSpace(e.CommandLine()+" "+o.Append), o.Append
 	m.Source = strings.TrimSpace(fmt.Sprintf("%s, Linux %s", m.Source, m.KernelVersion))
