@@ -4,9 +4,10 @@ package host
 
 import "slices"
 
-// Input is a descriptor that the loop reads itself, and whose data is urgent: it ends a wait, and
-// a busy guest's slices. Unlike a watched descriptor, it may be left unread for a while, for it
-// ends no further wait until it is Drained. Its methods are for the loop's own goroutine.
+// Input is a descriptor that the loop reads itself, such as a tap. New data wakes the loop and
+// interrupts a busy guest. Unlike a descriptor given to Watch, an Input may be left unread: once it
+// is ready, it does not wake the loop again until Drained is called. Its methods are for the loop's
+// own goroutine.
 type Input struct {
 	w     *Waker
 	fd    int

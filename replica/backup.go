@@ -41,7 +41,8 @@ func (r *backup) Role() ft.Role { return ft.RoleBackup }
 
 func (r *backup) patience() ft.Time { return obliging }
 
-// expects implements role: packets follow each other closely, as those for a client's requests do.
+// expects implements role. A backup spins while packets arrive in quick succession, because each may need an
+// acknowledgement that a client is waiting for.
 func (r *backup) expects() ft.Time {
 	if r.gap > 2*soon {
 		return 0

@@ -59,7 +59,8 @@ func (r *primary) patience() ft.Time {
 	return unhurried
 }
 
-// expects implements role: an output waits for its acknowledgement, and the backup is near.
+// expects implements role. A primary spins while an output waits for its acknowledgement, if the round trip
+// is short. A loaded guest gains nothing by that.
 func (r *primary) expects() ft.Time {
 	if len(r.held) == 0 || r.backlog.loaded || r.ft.Status().Trip > soon {
 		return 0

@@ -129,7 +129,7 @@ type role interface {
 	flush()
 	// patience is how long the channel need not be looked at while the machine is busy.
 	patience() ft.Time
-	// expects is how soon a packet is likely to come that a client is waiting for, or 0.
+	// expects implements Expects.
 	expects() ft.Time
 	// do carries out what the protocol asks of this role alone.
 	do(ft.Action)
@@ -299,11 +299,11 @@ func (r *Replica) patience(next ft.Time) ft.Time {
 	return min(r.gap/2, most)
 }
 
-// soon is the longest wait for a packet that is worth spending awake: about what it takes to wake up twice.
+// soon is the longest round trip to the peer for which spinning is worth more than the CPU time that it takes.
 const soon = 250 * ft.Microsecond
 
-// Expects is for how long the loop had better spin than sleep, because a client waits for a packet
-// that is about to come from the peer. It is mostly 0.
+// Expects returns how long the loop should spin before it sleeps. That is 0 unless a client is waiting
+// for a packet that is about to arrive from the peer.
 func (r *Replica) Expects() ft.Time { return r.role.expects() }
 
 // poll takes what the world has answered.
