@@ -233,13 +233,13 @@ func manCommand() *cobra.Command {
 		Long: "Writes a section 1 manual page for each command into DIR, which is created if necessary. The same\n" +
 			"tandem binary always writes identical files.",
 		Example: "  tandem man /usr/local/share/man/man1 && man tandem-run",
-		Args:    args(1, 1, "a folder for the pages"),
+		Args:    args(1, 1, "a directory for the pages"),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
 		RunE: func(c *cobra.Command, a []string) error {
 			if err := os.MkdirAll(a[0], 0o755); err != nil {
-				return fmt.Errorf("folder %s: %w; name one that can be made and written", a[0], why(err))
+				return fmt.Errorf("directory %s: %w; choose one that you can create and write to", a[0], why(err))
 			}
 			b := readBuild()
 			date := b.Date
@@ -247,7 +247,7 @@ func manCommand() *cobra.Command {
 			root := c.Root()
 			root.DisableAutoGenTag = true
 			if err := doc.GenManTree(root, &h, a[0]); err != nil {
-				return fmt.Errorf("folder %s: %w; name one that can be made and written", a[0], why(err))
+				return fmt.Errorf("directory %s: %w; choose one that you can create and write to", a[0], why(err))
 			}
 			pages, err := filepath.Glob(filepath.Join(a[0], "tandem*.1"))
 			fmt.Fprintf(c.OutOrStdout(), "%d pages in %s\n", len(pages), a[0])

@@ -76,7 +76,7 @@ func (b *Backup) Disconnected(now Time) {
 		return
 	}
 	if !b.active {
-		b.lost("the replication channel broke")
+		b.lost("the logging channel broke")
 		return
 	}
 	b.disconnected(now)

@@ -429,7 +429,7 @@ func (p *Primary) Disconnected(now Time) {
 		return
 	}
 	if !p.opened {
-		p.lost(now, "the replication channel broke")
+		p.lost(now, "the logging channel broke")
 		return
 	}
 	p.disconnected(now)

@@ -176,7 +176,7 @@ func (s *side) verdict(timeout Time) string {
 	case d.silence >= s.hung(timeout):
 		return fmt.Sprintf("hung: its host answers, but the process has been silent for %d ms", d.silence/Millisecond)
 	case d.down >= timeout:
-		return fmt.Sprintf("it is alive, but the replication channel has been down for %d ms", d.down/Millisecond)
+		return fmt.Sprintf("it is alive, but the logging channel has been down for %d ms", d.down/Millisecond)
 	}
 	return ""
 }

@@ -99,7 +99,7 @@ func (r *Replica) arrived(ev world.ChannelEvent) (cloned bool) {
 
 func (r *Replica) disconnected(err error) {
 	if err != nil {
-		r.report(Event{Kind: Trouble, Text: "the replication channel closed: " + err.Error()})
+		r.report(Event{Kind: Trouble, Text: "the logging channel closed: " + err.Error()})
 	}
 	r.role.disconnected()
 }

@@ -33,7 +33,7 @@ func (s *Server) postIdentity(w http.ResponseWriter, req *http.Request) {
 	var i Identity
 	err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&i)
 	if err == nil && become == nil {
-		err = errors.New("this copy has no replication channel yet")
+		err = errors.New("this copy has no logging channel yet")
 	}
 	if err == nil {
 		err = become(i)

@@ -207,7 +207,7 @@ func explainHandshake(err error) error {
 		return refusal{fmt.Errorf("the peer refuses this copy's certificate or TLS settings: %w; "+
 			"both replicas' certificates must be issued by this VM's CA and be valid now", err)}
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return errors.New("the other side does not speak TLS; is this the address of the replication channel?")
+		return errors.New("the other side does not speak TLS; is this the address of the logging channel?")
 	case err == io.EOF, errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the other side ended the connection during the handshake")
 	case errors.Is(err, net.ErrClosed):
