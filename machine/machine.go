@@ -431,6 +431,10 @@ func (m *Machine) apply(in event.Input) error {
 		return m.control(in)
 	case event.Medium:
 		return m.medium(in)
+	case event.Key:
+		return m.key(in)
+	case event.Pointer:
+		return m.point(in)
 	}
 	return fmt.Errorf("%w: %T", ErrInput, in)
 }

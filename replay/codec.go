@@ -37,6 +37,7 @@ const (
 	headSameRate = 0x10 // Clock
 	headStatus   = 4    // DiskDone: shift of the status
 	headFromDisk = 0x40 // DiskDone
+	headDown     = 0x10 // Key
 )
 
 // context is what an entry is encoded against. Both sides advance it alike.
@@ -116,6 +117,10 @@ func (c *Encoder) head(e event.Entry) byte {
 		if in.FromDisk {
 			head |= headFromDisk
 		}
+	case event.Key:
+		if in.Down {
+			head |= headDown
+		}
 	}
 	return head
 }
@@ -164,6 +169,12 @@ func (c *Encoder) body(dst []byte, e event.Entry) []byte {
 		dst = binary.AppendUvarint(dst, in.Capacity)
 		dst = appendBytes(dst, []byte(in.Source))
 		dst = appendBytes(dst, []byte(in.Mirror))
+	case event.Key:
+		dst = binary.AppendUvarint(dst, uint64(in.Code))
+	case event.Pointer:
+		dst = binary.AppendUvarint(dst, uint64(in.X))
+		dst = binary.AppendUvarint(dst, uint64(in.Y))
+		dst = append(dst, in.Buttons, byte(in.Wheel))
 	}
 	return dst
 }
@@ -234,7 +245,7 @@ func (c *Decoder) Read(b []byte) (e event.Entry, rest []byte, err error) {
 
 func (c *Decoder) input(s *scanner, head byte, step event.Step) event.Input {
 	kind, byKind := event.Kind(head&headKind), head&headByKind
-	if byKind != 0 && kind != event.KindClock && kind != event.KindDiskDone {
+	if byKind != 0 && kind != event.KindClock && kind != event.KindDiskDone && (kind != event.KindKey || byKind != headDown) {
 		s.fail("head %#02x has unknown flags", head)
 		return nil
 	}
@@ -259,6 +270,10 @@ func (c *Decoder) input(s *scanner, head byte, step event.Step) event.Input {
 		return event.Hash{State: s.uint64(), Memory: s.uint64()}
 	case event.KindMedium:
 		return event.Medium{Device: s.device(), Capacity: s.uvarint(), Source: string(s.bytes(event.MaxSource)), Mirror: string(s.bytes(event.MaxSource))}
+	case event.KindKey:
+		return event.Key{Code: s.uint16(), Down: byKind == headDown}
+	case event.KindPointer:
+		return event.Pointer{X: s.uint16(), Y: s.uint16(), Buttons: s.byte(), Wheel: int8(s.byte())}
 	}
 	s.fail("unknown kind %d", kind)
 	return nil
@@ -394,6 +409,16 @@ func check(e event.Entry) error {
 		return checkPayload(in.Device, len(in.Data), MaxEntropy)
 	case event.Medium:
 		return checkPayload(in.Device, max(len(in.Source), len(in.Mirror)), event.MaxSource)
+	case event.Key:
+		if !in.Valid() {
+			return fmt.Errorf("%w: unknown key %#x", ErrInvalid, in.Code)
+		}
+		return nil
+	case event.Pointer:
+		if !in.Valid() {
+			return fmt.Errorf("%w: unknown mouse buttons %#x", ErrInvalid, in.Buttons)
+		}
+		return nil
 	case event.Control:
 		if (in.Op < event.PowerOff || in.Op > event.Frozen) && (in.Op < event.Link || in.Op > event.Balloon) {
 			return fmt.Errorf("%w: unknown control operation %d", ErrInvalid, in.Op)

@@ -35,6 +35,8 @@ func samples() []event.Entry {
 		event.Released{Last: 499}, event.Released{},
 		event.Hash{State: 1, Memory: math.MaxUint64},
 		event.Medium{Device: 7, Capacity: math.MaxUint64, Source: "nbd://host/export", Mirror: "nbd://host/old"}, event.Medium{},
+		event.Key{Code: 1}, event.Key{Code: 0xe07f, Down: true},
+		event.Pointer{}, event.Pointer{X: math.MaxUint16, Y: math.MaxUint16, Buttons: 7, Wheel: math.MinInt8},
 	}
 	for op := event.PowerOff; op <= event.Frozen; op++ {
 		in = append(in, event.Control{Op: op, Arg: uint64(op) << 40})
@@ -88,6 +90,8 @@ func TestEncodingBytes(t *testing.T) {
 		{event.Control{Op: event.Activate, Arg: 2}, "8864 04 02"},
 		{event.Hash{State: 1, Memory: 2}, "8964 0100000000000000 0200000000000000"},
 		{event.Medium{Device: 3, Capacity: 512, Source: "s", Mirror: "m"}, "8a64 03 8004 01 73 01 6d"},
+		{event.Key{Code: 0x1e, Down: true}, "9b64 1e"},
+		{event.Pointer{X: 128, Y: 2, Buttons: event.ButtonRight, Wheel: -1}, "8c64 8001 02 04 ff"},
 	} {
 		e := event.Entry{Seq: event.Seq(5 + i), Step: event.Step(step + 100*i), GoLive: true, Input: tt.in}
 		b, err := c.Append(nil, e)
@@ -105,11 +109,14 @@ func TestReadRefuses(t *testing.T) {
 	for _, tt := range []struct{ hex, want string }{
 		{"", "0 are left"},
 		{"86", "truncated"},
+		{"8b6400", "unknown key"},
+		{"ab641e", "unknown flags"},
+		{"8c6400000800", "unknown mouse buttons"},
 		{"86800002", "shortest form"},
 		{"8664ffffffffffffffffffff01", "64 bits"},
 		{"86ffffffffffffffffff0100", "overflows"},
 		{"800000", "unknown kind 0"},
-		{"8b0000", "unknown kind 11"},
+		{"8f0000", "unknown kind 15"},
 		{"960000", "unknown flags"},
 		{"c1000002", "unknown flags"},
 		{"8100000000", "repeats the rate"},

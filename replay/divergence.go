@@ -74,6 +74,8 @@ var kindNames = [...]string{
 	event.KindControl:    "Control",
 	event.KindHash:       "Hash",
 	event.KindMedium:     "Medium",
+	event.KindKey:        "Key",
+	event.KindPointer:    "Pointer",
 }
 
 var controlNames = [...]string{
@@ -145,6 +147,10 @@ func inputText(in event.Input) string {
 		return fmt.Sprintf("state %016x memory %016x", in.State, in.Memory)
 	case event.Medium:
 		return fmt.Sprintf("device %d capacity %d source %q mirror %q", in.Device, in.Capacity, in.Source, in.Mirror)
+	case event.Key: // The code is left out, because it may be part of a password.
+		return fmt.Sprintf("down %t", in.Down)
+	case event.Pointer:
+		return fmt.Sprintf("x %d y %d buttons %d wheel %d", in.X, in.Y, in.Buttons, in.Wheel)
 	}
 	return "?"
 }

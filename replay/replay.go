@@ -62,6 +62,11 @@
 //	             size    uvarint  Capacity
 //	             source  bytes    at most 4 KiB
 //	             mirror  bytes    at most 4 KiB
+//	11 Key       head bit 4: Down
+//	             code    uvarint  0x01–0x7f or 0xe001–0xe07f
+//	12 Pointer   x, y    uvarint  at most 65535 each
+//	             buttons 1 byte   0–7
+//	             wheel   1 byte   signed
 //
 // "Before" is counted from the start of the batch, where all is zero: a clock
 // of base, rate and window 0 stands before the first. An entry is at most 16 MiB.

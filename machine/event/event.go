@@ -56,7 +56,7 @@ type Entry struct {
 }
 
 // Input is what an entry carries: one of Clock, Frames, DiskDone, ConsoleIn,
-// Entropy, OutputMark, Released, Control, Hash and Medium.
+// Entropy, OutputMark, Released, Control, Hash, Medium, Key and Pointer.
 type Input interface{ Kind() Kind }
 
 // Kind is the number of an input in the log's encoding; it never changes its meaning.
@@ -73,6 +73,8 @@ const (
 	KindControl
 	KindHash
 	KindMedium
+	KindKey
+	KindPointer
 )
 
 // Clock says what the time CSR is from this step on: at step s it reads
