@@ -56,6 +56,9 @@ type Quirks struct {
 	SHAUnsaid     bool // CPUID leaves SHA out
 	CoarseTSC     bool // the TSC advances by 100 at a time
 	TSAFillUnsaid bool // CPUID omits TSA_FILL_NO, so Linux runs VERW on each exit from the kernel
+	// LinuxOnly leaves out what a 64-bit Linux that is booted directly does not need: all of platform.go, the
+	// rate of the TSC in CPUID, and a valid GDTR in Start64.
+	LinuxOnly bool
 }
 
 // System is the processors of one machine with the caches they share.
@@ -136,6 +139,7 @@ type CPU struct {
 	dr       [8]uint64
 	breaks   breakpoints
 	msr      msrs
+	platform platform
 
 	wait      Wait
 	shadow    bool // the next instruction is executed before an interrupt is taken
@@ -186,12 +190,13 @@ func newCPU(s *System, id int) *CPU {
 // ID is the number of the processor.
 func (c *CPU) ID() int { return c.id }
 
-// Reset brings the processor to its state at power-on: it waits to be started, by Start or by
-// a startup message.
+// Reset brings the processor to its state at power-on: it waits to be started, by Start64, StartFirmware
+// or a startup message.
 func (c *CPU) Reset() {
 	c.xcr0, c.mxcsr, c.v, c.wide = 1, 0x1f80, [16][4]uint64{}, wideRegisters{}
 	c.x87.reset()
 	c.msr = msrs{pat: resetPAT, hwcr: 1 << 24} // the TSC has a constant rate
+	c.platform = platform{}
 	c.Init()
 }
 
@@ -212,7 +217,18 @@ func (c *CPU) Init() {
 	c.shadow, c.nmi, c.nmiMasked, c.debugTrap = false, false, false, false
 	c.rip, c.cpl = 0, 0
 	c.wait, c.yield = Stopped, true
+	if c.platform.firmware {
+		c.seg[isa.CS].sel, c.r[bases+isa.CS], c.rip = 0xf000, 0xffff_0000, 0xfff0
+		c.wait = Running
+	}
 	c.changeMode()
+}
+
+// StartFirmware sets the bootstrap processor running in real mode at the reset vector, 16 bytes below 4 GiB.
+// Until the next Reset, INIT sends it there again, while other processors wait for a startup message.
+func (c *CPU) StartFirmware() {
+	c.platform.firmware = true
+	c.Init()
 }
 
 // Startup is the startup message: real mode at vector<<12.
@@ -225,6 +241,9 @@ func (c *CPU) Startup(vector uint8) {
 	c.changeMode()
 }
 
+// BootGDT is where Start64 expects a GDT of four entries, with code at selector 0x10 and data at 0x18.
+const BootGDT = 0x500
+
 // Start64 sets the processor running at rip in 64-bit mode with the page tables at cr3 and
 // flat segments, as a boot loader hands over to Linux (Documentation/arch/x86/boot.rst).
 func (c *CPU) Start64(rip, rsi, cr3 uint64) {
@@ -236,6 +255,10 @@ func (c *CPU) Start64(rip, rsi, cr3 uint64) {
 	}
 	c.seg[isa.CS] = segment{sel: 0x10, limit: 0xffff_ffff,
 		attr: attrPresent | attrData | attrExec | attrWrite | attrAccessed | attrLong | attrGranular}
+	if !c.sys.Quirks.LinuxOnly {
+		c.gdt = table{base: BootGDT, limit: 4*8 - 1}
+		c.platform.defaultType = mtrrOn | writeBack // as firmware would leave it
+	}
 	c.rip, c.r[isa.RSI] = rip, rsi
 	c.wait = Running
 	c.changeMode()

@@ -16,6 +16,11 @@ const signature = 0x00a1_0f11
 const (
 	tsaFillNo = 7  // in ECX of leaf 80000021h
 	sha       = 29 // in EBX of leaf 7
+	mtrr      = 12 // in EDX of leaves 1 and 80000001h
+
+	hypervisorLeaf = 0x4000_0000
+	timingLeaf     = 0x4000_0010 // VMware's, which other hypervisors have adopted
+	tscKHz         = 1_000_000
 )
 
 // leaf is one answer of CPUID. The handler cpuid fills in what depends on the vCPU or its registers.
@@ -29,8 +34,8 @@ func flagBits(n ...uint) (v uint32) {
 }
 
 // common are the features that leaf 1 and 80000001h both tell, in EDX: FPU DE PSE TSC MSR PAE
-// MCE CX8 APIC PGE MCA CMOV PAT PSE36 MMX FXSR.
-var common = flagBits(0, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 23, 24)
+// MCE CX8 APIC MTRR PGE MCA CMOV PAT PSE36 MMX FXSR.
+var common = flagBits(0, 2, 3, 4, 5, 6, 7, 8, 9, mtrr, 13, 14, 15, 16, 17, 23, 24)
 
 // leaves are AMD's (APM vol. 3, appendix E) and KVM's (Linux Documentation/virt/kvm/x86/cpuid.rst).
 //
@@ -47,9 +52,10 @@ var leaves = []leaf{
 	{0xb, 0, 0, 1, 0x100, 0}, // one thread a core
 	{0xb, 1, 0, 0, 0x201, 0}, // the cores
 	{0xd, 0, xcr0Known, 0, xsaveSize, 0},
-	{0xd, 2, 256, 576, 0, 0},                                      // the upper halves of YMM
-	{0x4000_0000, 0, 0x4000_0001, 0x4b4d_564b, 0x564b_4d56, 0x4d}, // KVMKVMKVM
-	{0x4000_0001, 0, flagBits(0, 1, 3, 24), 0, 0, 0},              // the clock, by old and new MSRs, stable; no delay for I/O
+	{0xd, 2, 256, 576, 0, 0},                                        // the upper halves of YMM
+	{hypervisorLeaf, 0, timingLeaf, 0x4b4d_564b, 0x564b_4d56, 0x4d}, // KVMKVMKVM
+	{0x4000_0001, 0, flagBits(0, 1, 3, 24), 0, 0, 0},                // the clock, by old and new MSRs, stable; no delay for I/O
+	{timingLeaf, 0, tscKHz, tscKHz, 0, 0},                           // the rates of the TSC and of the APIC's timer
 	{0x8000_0000, 0, 0x8000_0021, 0x6874_7541, 0x444d_4163, 0x6974_6e65},
 	// LAHF CR8 ABM PREFETCHW; SYSCALL NX MMXEXT 1GB RDTSCP LM
 	{0x8000_0001, 0, signature, 0, flagBits(0, 4, 5, 8), common | flagBits(11, 20, 22, 26, 27, 29)},
@@ -80,6 +86,9 @@ func cpuid(c *CPU, _ *inst) next {
 	width := uint32(bits.Len32(n - 1))
 	if base, _ := c.local.ReadMSR(apic.MSRBase); base&apicEnabled == 0 && (l.eax == 1 || l.eax == 0x8000_0001) {
 		l.d &^= 1 << 9
+	}
+	if c.sys.Quirks.LinuxOnly {
+		l.hidePlatform()
 	}
 	switch l.eax {
 	case 1:
@@ -118,4 +127,16 @@ func cpuid(c *CPU, _ *inst) next {
 	}
 	c.r[isa.RAX], c.r[isa.RBX], c.r[isa.RCX], c.r[isa.RDX] = uint64(l.a), uint64(l.b), uint64(l.c), uint64(l.d)
 	return goOn
+}
+
+// hidePlatform removes what a machine with Quirks.LinuxOnly lacks.
+func (l *leaf) hidePlatform() {
+	switch l.eax {
+	case 1, 0x8000_0001:
+		l.d &^= 1 << mtrr
+	case hypervisorLeaf:
+		l.a = hypervisorLeaf + 1
+	case timingLeaf:
+		l.a, l.b = 0, 0
+	}
 }

@@ -25,7 +25,7 @@ const resetPAT = 0x0007_0406_0007_0406
 const (
 	msrTSC        = 0x10
 	msrPatch      = 0x8b
-	msrMCGCap     = 0x179 // no banks
+	msrMCGCap     = 0x179
 	msrMCGStatus  = 0x17a
 	msrEFER       = 0xc000_0080
 	msrFSBase     = 0xc000_0100
@@ -93,6 +93,9 @@ func (c *CPU) readMSR(n uint32) (v uint64, ok bool) {
 	if r, _ := c.msr.plain(n); r != nil {
 		return *r, true
 	}
+	if v, ok := c.platform.read(n); ok && !c.sys.Quirks.LinuxOnly {
+		return v, true
+	}
 	switch n {
 	case msrTSC:
 		return c.tsc(), true
@@ -147,7 +150,7 @@ func (c *CPU) writeMSR(n uint32, v uint64) (ok bool) {
 		}
 		c.r[bases+isa.FS+uint8(n-msrFSBase)] = v
 	default:
-		return false
+		return !c.sys.Quirks.LinuxOnly && c.platform.write(n, v)
 	}
 	return true
 }

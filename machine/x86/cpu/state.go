@@ -52,6 +52,9 @@ func (c *CPU) State(s *state.Coder) {
 	for _, b := range [...]*bool{&c.shadow, &c.nmi, &c.nmiMasked, &c.debugTrap} {
 		s.Bool(b)
 	}
+	if !c.sys.Quirks.LinuxOnly {
+		c.platform.state(s)
+	}
 	if c.sys.AVX512 {
 		c.wide.state(s)
 	}
