@@ -505,7 +505,7 @@ paths:
       parameters:
         - {name: name, in: query, description: The name of the VM. The default is its original name., schema: {type: string}}
         - {name: disk, in: query, description: "`replicated` (the default) or the address of a disk to be made, for each disk in order.", schema: {type: array, items: {type: string}}}
-        - {name: network, in: query, description: The default is the VM's original network., schema: {type: string}}
+        - {name: network, in: query, description: The default is the VM's original network. Repeat it for each further network card., schema: {type: string}}
         - {name: ft, in: query, description: The default is the VM's original setting., schema: {type: string, enum: ["yes", "no"]}}
         - {name: start, in: query, schema: {type: string, enum: ["yes", "no"]}}
       requestBody: {required: true, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
@@ -957,7 +957,8 @@ components:
         memory_target: {type: integer, format: int64, description: bytes of memory that the guest is asked to use (ballooning); 0 for all}
         disks: {type: array, items: {type: string}, description: "replicated (which becomes replicated:ID), nbd:// or nbds:// addresses, block:DEVICE, or `empty` for an empty drive"}
         disk_sizes: {type: array, items: {type: integer, format: int64}}
-        network: {type: string}
+        network: {type: string, description: "The first network card: switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
+        more_networks: {type: array, items: {type: string}, description: "The further network cards, written like network."}
         service_port: {type: integer, description: TCP port of the guest to monitor; samples report whether it accepts connections}
         terminal: {type: string, enum: [uart, virtio]}
         engine: {type: string, enum: [interpreter, jit]}
@@ -1084,6 +1085,7 @@ components:
         existed: {type: boolean, description: "The cluster had the snapshot already, and kept its own."}
         created: {type: boolean, description: The VM was created.}
         network: {type: string, description: The network of the VM that was created.}
+        more_networks: {type: array, items: {type: string}, description: Its further network cards.}
         warnings: {type: array, items: {type: string}}
     DetachRequest:
       type: object

@@ -13,6 +13,7 @@ import (
 
 	"tandem/host/tap"
 	"tandem/node"
+	"tandem/vmspec"
 )
 
 const bridgeRecipes = "docs/network.md shows how, for systemd-networkd, netplan, NetworkManager and ifupdown"
@@ -75,8 +76,8 @@ func (d *doctor) wantedBridges(ctx context.Context) map[string]int {
 	}
 	vms, _ := client.VMs(ctx)
 	for _, v := range vms {
-		if device, isTap := strings.CutPrefix(v.Spec.Network, "tap:"); isTap {
-			if cfg, err := tap.Parse(device); err == nil && cfg.Bridge != "" {
+		for _, c := range vmspec.Cards(v.Spec) {
+			if cfg, _ := c.Tap(); cfg.Bridge != "" {
 				wanted[cfg.Bridge] = max(wanted[cfg.Bridge], cfg.MTU)
 			}
 		}

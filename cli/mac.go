@@ -9,14 +9,19 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"tandem/host/site"
 	"tandem/image"
+	"tandem/vmspec"
 )
 
-// shared reports a network on which others see the VM's MAC address.
+// networkIndex numbers a VM's network devices for their MAC addresses.
+const networkIndex = 0
+
+// shared reports a network on which others see a MAC address that is derived from the VM's.
 func (v *vmFlags) shared() bool {
-	return v.spec.Network != "user" && v.spec.Network != "none" && site.CheckNetwork(v.spec.Network) == nil
+	return slices.ContainsFunc(vmspec.Cards(v.spec), func(c site.Card) bool { return c.Shared() && c.MAC == [6]byte{} })
 }
 
 // chooseMAC gives a VM of tandem run its MAC address. It follows from --name, as for any VM.
@@ -28,8 +33,12 @@ func (v *vmFlags) shared() bool {
 // own, which a file remembers.
 func (v *vmFlags) chooseMAC(img *image.Image, named bool) {
 	v.mac = site.MAC(v.name, networkIndex)
+	for i, c := range v.cards() {
+		if named || c == vmspec.Cards(v.spec)[i] { // its address is given
+			holdMAC(c)
+		}
+	}
 	if named {
-		v.holdMAC(v.mac)
 		return
 	}
 	place := v.place(img)
@@ -56,9 +65,9 @@ func (v *vmFlags) chooseMAC(img *image.Image, named bool) {
 }
 
 // holdMAC tells of another VM with an address that is given.
-func (v *vmFlags) holdMAC(mac [6]byte) {
-	if v.shared() && !site.HoldMAC(mac) {
-		fmt.Fprintf(os.Stderr, "tandem: another VM on this host also has the MAC address %v: give one of them a different --name, or keep them on separate networks\n", net.HardwareAddr(mac[:]))
+func holdMAC(c site.Card) {
+	if c.Shared() && !site.HoldMAC(c.MAC) {
+		fmt.Fprintf(os.Stderr, "tandem: another VM on this host also has the MAC address %v: give one of them a different --name, or keep them on separate networks, or choose another address with mac=\n", c.MAC)
 	}
 }
 

@@ -73,6 +73,10 @@ func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm,
 // rewire finds other ends for the devices of a machine that goes on here.
 func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 	out.name, out.config, out.console = v.name, cfg, event.UART
+	cards, err := v.reconnect(cfg.Devices)
+	if err != nil {
+		return out, err
+	}
 	disks := v.spec.Disks
 	var made []string
 	defer func() {
@@ -99,15 +103,7 @@ func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 			}
 			made, disks = append(made, disks[0]), disks[1:]
 		case d.Kind == machine.NetDevice:
-			var net vm
-			if err := v.addNetwork(&net); err != nil {
-				return out, err
-			}
-			if len(net.slots) > 0 {
-				slot = net.slots[0]
-				slot.MAC = d.MAC
-				v.holdMAC(d.MAC)
-			}
+			slot, cards = cards[0], cards[1:]
 		case d.Kind == machine.ConsoleDevice && v.spec.Terminal == vmspec.TerminalVirtio:
 			out.console = event.DeviceID(i)
 		}

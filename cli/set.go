@@ -45,6 +45,9 @@ func setCommand() *cobra.Command {
 				}
 				fmt.Fprintln(w)
 				printSettings(w, v.Spec)
+				if c.Flags().Changed("network") {
+					printCards(w, v.Name, v.Spec)
+				}
 				if v.Power && len(q.Settings) > 0 {
 					fmt.Fprintln(w, "Copies that are running keep their settings. New copies get these, after tandem migrate or the next start.")
 				}
@@ -54,8 +57,8 @@ func setCommand() *cobra.Command {
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
-		"tandem migrate. Both copies must agree on --mmu, --memory-target, --timeout and --max-lag, so these\n" +
-		"can be changed only while the VM is off.\n\n" +
+		"tandem migrate. Both copies must agree on --network, --mmu, --memory-target, --timeout and --max-lag,\n" +
+		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards.\n\n" +
 		"A size is refused if the kernel does not fit into it or no host has that much. --yes is required for\n" +
 		"much less memory than the guest uses now, and for a size that leaves no host for the backup."
 	c.Flags().BoolVar(&yes, "yes", false, "proceed even if the guest may run out of memory or lose its backup")
@@ -73,9 +76,9 @@ func take[T any](changes vmspec.Changes, name string, value *T) *T {
 	return value
 }
 
-// printSettings prints the settings that differ from their defaults, except for the VM's size.
+// printSettings prints the settings that differ from their defaults, except for the VM's size and network.
 func printSettings(w io.Writer, s registry.Spec) {
-	s.CPUs, s.Memory, s.Target = 0, 0, 0
+	s.CPUs, s.Memory, s.Target, s.Network = 0, 0, 0, ""
 	for _, setting := range vmspec.Describe(s) {
 		fmt.Fprintf(w, "%s\t%s\n", setting[0], setting[1])
 	}

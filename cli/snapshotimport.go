@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -57,7 +58,7 @@ func importSnapshotCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&q.Name, "name", "", "name of the VM; default: the name it had")
 	f.StringArrayVar(&q.Disks, "disk", nil, "'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
-	f.StringVar(&q.Network, "network", "", "network of the new VM, as for tandem create; default: the one it had")
+	f.StringArrayVar(&q.Networks, "network", nil, "network of the new VM, as for tandem create; may be repeated; default: those it had")
 	f.BoolVar(&ft, "ft", false, "protect the new VM with a backup; default: the setting it had")
 	f.BoolVar(&q.Start, "start", false, "start the new VM once its disks are filled")
 	f.BoolVar(&verifyOnly, "verify", false, "only check that the stream is complete and undamaged; needs no cluster")
@@ -132,7 +133,7 @@ func describeImport(w io.Writer, done node.Imported, started bool) {
 	} else {
 		fmt.Fprintf(w, "the snapshot %s of %s is on %s\n", done.Snapshot, done.VM, done.Host)
 	}
-	switch network := orElse(done.Network, "none"); {
+	switch network := strings.Join(append([]string{orElse(done.Network, "none")}, done.MoreNetworks...), " and "); {
 	case !done.Created:
 		fmt.Fprintf(w, "to restore it: tandem snapshot restore %s %s\n", done.VM, done.Snapshot)
 	case started:

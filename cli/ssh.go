@@ -23,6 +23,7 @@ import (
 	"tandem/host/site"
 	"tandem/image"
 	"tandem/node"
+	"tandem/vmspec"
 )
 
 // sshPort is where a guest's ssh server listens.
@@ -191,8 +192,9 @@ func (s *shell) remote(v node.VMInfo) (*guest, error) {
 		return nil, fmt.Errorf("%s is not running (%s): run tandem start %s", v.Name, v.Status, v.Name)
 	}
 	g := &guest{name: v.Name, alias: fmt.Sprintf("%s-%x.tandem", v.Name, v.Made.Unix())} // its disk has the keys
-	address, isSwitch := strings.CutPrefix(v.Spec.Network, "switch:")
-	if !isSwitch && !strings.HasPrefix(v.Spec.Network, "tap:") {
+	network := vmspec.FirstNetwork(v.Spec)
+	address, isSwitch := strings.CutPrefix(network, "switch:")
+	if !isSwitch && !strings.HasPrefix(network, "tap:") {
 		return nil, fmt.Errorf("%s has no network: use tandem console %s, or create the VM again with --network", v.Name, v.Name)
 	}
 	text := orElse(s.address, v.Address)

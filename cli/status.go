@@ -95,7 +95,9 @@ func infoCommand() *cobra.Command {
 				if v.Spec.Target > 0 && v.Spec.Target < v.Spec.Memory {
 					memory += ", of which the guest is asked to use " + size(v.Spec.Target)
 				}
-				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\nnetwork\t%s\naddress\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel, v.Spec.Network, orElse(v.Address, "-"))
+				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel)
+				printCards(w, v.Name, v.Spec)
+				fmt.Fprintf(w, "address\t%s\n", orElse(v.Address, "-"))
 				if r := v.Running; r != nil {
 					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
 				}

@@ -5,7 +5,6 @@ package cli
 import (
 	"cmp"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -20,7 +19,6 @@ import (
 	"tandem/host/netswitch"
 	"tandem/host/process"
 	"tandem/host/site"
-	"tandem/host/tap"
 	"tandem/image"
 	"tandem/machine"
 	"tandem/machine/core"
@@ -124,6 +122,9 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 		out.add(machine.Device{Kind: machine.RNGDevice}, site.Slot{})
 	}
 	v.addConsole(&out)
+	if excess := len(out.slots) - core.Slots; excess > 0 {
+		return out, usageError{vmspec.TooManyDevices(excess)}
+	}
 	return out, nil
 }
 
@@ -251,50 +252,8 @@ func (v *vmFlags) addConsole(o *vm) {
 	}
 }
 
-// etherMTU is what a network card carries unless it is told otherwise, in bytes.
-const etherMTU = 1500
-
-// networkIndex numbers a VM's network devices for their MAC addresses.
-const networkIndex = 0
-
 // maxDisks leaves slots for the network and the random numbers.
 const maxDisks = core.Slots - 2
-
-func (v *vmFlags) addNetwork(o *vm) error {
-	if len(v.forwards) > 0 && v.spec.Network != "user" {
-		return usageError{errors.New("--forward works only with --network user: use tandem switch --forward for a switch; a tap device needs no forwarding")}
-	}
-	if v.spec.Network == "none" {
-		return nil
-	}
-	mac := v.mac
-	if mac == ([6]byte{}) {
-		mac = site.MAC(v.name, networkIndex)
-	}
-	slot := site.Slot{Network: v.spec.Network, MAC: mac}
-	for _, f := range v.forwards {
-		fw, err := parseForward(f, site.GuestAddress())
-		if err != nil {
-			return usageError{err}
-		}
-		slot.Forwards = append(slot.Forwards, fw)
-	}
-	o.add(machine.Device{Kind: machine.NetDevice, MAC: mac, MTU: uint16(v.mtu())}, slot)
-	return nil
-}
-
-// mtu is what the guest's driver must be told, 0 for its own choice.
-func (v *vmFlags) mtu() int {
-	device, isTap := strings.CutPrefix(v.spec.Network, "tap:")
-	if !isTap {
-		return 0
-	}
-	cfg, _ := tap.Parse(device) // as CheckNetwork did
-	if mtu := tap.DeviceMTU(cfg); mtu != etherMTU {
-		return mtu
-	}
-	return 0
-}
 
 // diskSize asks a disk for its size.
 func diskSize(url string, raw bool) (uint64, error) {

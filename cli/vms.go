@@ -80,13 +80,14 @@ func createCommand() *cobra.Command {
 			if s.Terminal == vmspec.TerminalVirtio {
 				free = max(0, free-1)
 			}
+			free = max(0, min(free, vmspec.FreeSlots(*s)))
 			if c.Flags().Changed("drives") && int(drives) > free {
 				return usageError{fmt.Errorf("--drives %d is too many for a VM with %d disks: give at most %d", drives, len(s.Disks), free)}
 			}
 			for range min(int(drives), free) {
 				s.Disks = append(s.Disks, registry.EmptyDrive)
 			}
-			if err := wait.check(s.Network); err != nil {
+			if err := wait.check(vmspec.FirstNetwork(*s)); err != nil {
 				return err
 			}
 			if dry {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/node"
+	"tandem/vmspec"
 )
 
 // portWait has a command wait until a VM's service answers.
@@ -83,7 +84,7 @@ func startCommand() *cobra.Command {
 		if wait.port != 0 {
 			v, err := client.VM(ctx, list[0])
 			if err == nil {
-				err = wait.check(v.Spec.Network)
+				err = wait.check(vmspec.FirstNetwork(v.Spec))
 			}
 			if err != nil {
 				return err

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"tandem/registry"
@@ -163,7 +162,7 @@ func (a *account) attributes(group *os.File, spec registry.Spec) *syscall.SysPro
 	}
 	s.Credential = &syscall.Credential{Uid: a.uid, Gid: a.gid, Groups: a.groups}
 	lend := []uintptr{unix.CAP_SYS_NICE} // host.LeanScheduler
-	if strings.HasPrefix(spec.Network, "tap:") {
+	if hasTap(spec) {
 		lend = append(lend, unix.CAP_NET_ADMIN)
 	}
 	var have [2]unix.CapUserData

@@ -20,8 +20,8 @@ import (
 	"tandem/registry"
 )
 
-// CloneRequest makes a VM like another one, with disks of its own that hold the same. Its MAC address
-// follows from its name.
+// CloneRequest makes a VM like another one, with disks of its own that hold the same. Its MAC addresses
+// follow from its name.
 type CloneRequest struct {
 	Name     string   `json:"name"`               // of the new VM
 	Disks    []string `json:"disks,omitempty"`    // that it gets, in their order, to be made; default: in the same stores
@@ -42,6 +42,7 @@ func (n *Node) postClone(r *http.Request) (any, error) {
 	if q.FT != nil {
 		v.FT = *q.FT
 	}
+	renewCards(&v)
 	slots, err := cloneDisks(r.Context(), &v.Spec, old.Name, q)
 	if err == nil {
 		err = check(CreateRequest{Name: v.Name, Spec: v.Spec})

@@ -48,6 +48,9 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 		return nil, err
 	}
 	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
+	if err := checkMACs(s, v); err != nil {
+		return nil, err
+	}
 	if err := n.checkNewSize(s, v); err != nil {
 		return nil, err
 	}
@@ -222,7 +225,11 @@ func checkClustered(q CreateRequest) error {
 		return errors.New("nothing to boot: give an image, a kernel or firmware")
 	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):
 		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
-	case s.Network == "user":
+	case len(s.MoreNetworks) > 0 && s.Network == "":
+		return errors.New("more_networks lists the cards after the first: give the first one as network")
+	case len(s.MoreNetworks) > 0 && vmspec.FreeSlots(s) < 0:
+		return vmspec.TooManyDevices(-vmspec.FreeSlots(s))
+	case slices.Contains(networksOf(s), "user"):
 		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
 	}
 	paths := []string{s.Kernel, s.Initrd, s.Firmware}

@@ -54,11 +54,13 @@ func targetsOf(vms []registry.VM) map[string]target {
 				add(KindStore, store, addressOf(disk), export)
 			}
 		}
-		if address, ok := switchOf(v.Spec.Network); ok {
-			add(KindSwitch, address, strings.TrimPrefix(v.Spec.Network, "switch:"))
-		}
-		if bridge, ok := bridgeOf(v.Spec.Network); ok {
-			add(KindBridge, bridge, "")
+		for _, network := range networksOf(v.Spec) {
+			if address, ok := switchOf(network); ok {
+				add(KindSwitch, address, strings.TrimPrefix(network, "switch:"))
+			}
+			if bridge, ok := bridgeOf(network); ok {
+				add(KindBridge, bridge, "")
+			}
 		}
 	}
 	return all

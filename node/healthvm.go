@@ -130,10 +130,10 @@ func (y survey) storage(i *VMInfo, trouble string) []Component {
 // network lists a VM's switch, or the bridge on the host of each copy. While the VM lacks a backup
 // the hosts of its former copies count too, because a broken bridge keeps a backup from starting.
 func (y survey) network(i *VMInfo, f vmFacts) (list []Component) {
-	if address, ok := switchOf(i.Spec.Network); ok {
+	for _, address := range serversOf(i.Spec, switchOf) {
 		list = append(list, y.serverFor(i, KindSwitch, address))
 	}
-	if bridge, ok := bridgeOf(i.Spec.Network); ok {
+	for _, bridge := range serversOf(i.Spec, bridgeOf) {
 		hosts := i.hosts()
 		if i.Power && i.FT && len(hosts) < 2 {
 			hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))

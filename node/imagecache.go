@@ -218,12 +218,13 @@ func (n *Node) cacheFile(sum string, source func(put func(io.Reader) error) erro
 func (n *Node) tendBootFiles(ctx context.Context, s *registry.Snapshot, now time.Time) {
 	lacks, bridges := map[string]string{}, map[string]string{}
 	for _, v := range s.VMs {
-		if _, checked := bridges[v.Spec.Network]; !checked {
-			bridges[v.Spec.Network] = bridgeProblem(v.Spec.Network)
+		cards := fmt.Sprintf("%q", v.Spec.Networks())
+		if _, checked := bridges[cards]; !checked {
+			bridges[cards] = bridgeProblem(v.Spec.Networks()...)
 		}
 		if err := n.needBootFiles(ctx, s, v.Spec).err; err != nil {
 			lacks[v.Name] = fmt.Sprintf("the host lacks %.300v; put the same files on any host, or choose others with 'tandem image pin %s'", err, v.Name)
-		} else if problem := bridges[v.Spec.Network]; problem != "" {
+		} else if problem := bridges[cards]; problem != "" {
 			lacks[v.Name] = problem
 		}
 	}

@@ -14,14 +14,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"tandem/api"
 	"tandem/host"
-	"tandem/host/tap"
 	"tandem/image"
 	"tandem/machine"
 	"tandem/machine/core"
@@ -60,12 +58,13 @@ type bootRequest struct {
 	Initrd   string         `json:"initrd,omitempty"`
 	Firmware string         `json:"firmware,omitempty"`
 	Network  string         `json:"network,omitempty"`
+	Cards    []string       `json:"cards,omitempty"` // all cards, unless Network says everything; older daemons refuse the field
 	Pins     *registry.Pins `json:"pins,omitempty"`
 	Keep     bool           `json:"keep,omitempty"` // copy what is found into the boot cache
 }
 
 func bootRequestOf(s registry.Spec) bootRequest {
-	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, Network: s.Network, Pins: s.Pins}
+	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
 }
 
 func (q bootRequest) spec() registry.Spec {
@@ -143,7 +142,7 @@ func (n *Node) postFindHere(r *http.Request) (any, error) {
 
 // findHere reports what this host has.
 func (n *Node) findHere(q bootRequest) finding {
-	out := finding{Items: map[string]found{}, Bridge: bridgeProblem(q.Network)}
+	out := finding{Items: map[string]found{}, Bridge: bridgeProblem(append([]string{q.Network}, q.Cards...)...)}
 	for _, item := range bootItems(q.spec(), &registry.Pins{}) {
 		find := n.findFile
 		if item.kind == kindImage {
@@ -242,20 +241,4 @@ func (a *account) mayRead(st fs.FileInfo) bool {
 		return st.Mode()&0o040 != 0
 	}
 	return st.Mode()&0o004 != 0
-}
-
-// bridgeProblem returns why this host can't put a VM on a network's bridge, or "".
-func bridgeProblem(network string) string {
-	device, isTap := strings.CutPrefix(network, "tap:")
-	if !isTap {
-		return ""
-	}
-	cfg, err := tap.Parse(device)
-	if err == nil {
-		err = tap.CheckBridge(cfg)
-	}
-	if err != nil {
-		return err.Error()
-	}
-	return ""
 }

@@ -12,8 +12,8 @@ import (
 
 	"tandem/host/etcd"
 	"tandem/image"
-	"tandem/machine/core"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // A new VM's image, kernel, initrd and firmware need to be on one host only. The daemon that is
@@ -35,7 +35,7 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	ask := bootRequestOf(q.Spec)
 	ask.Keep = !q.DryRun
 	findings := n.survey(ctx, s, ask)
-	if warnings, err = judgeBridge(findings); err != nil {
+	if warnings, err = judgeCards(ask, findings); err != nil {
 		return nil, err
 	}
 	older := olderHosts(findings)
@@ -189,20 +189,11 @@ func checkPins(p *registry.Pins) error {
 
 // makeRoomForSeed gives up an empty drive if the machine has no slot left for the cloud-init seed.
 func makeRoomForSeed(s *registry.Spec) error {
-	devices := len(s.Disks) + 2 // the entropy source and the seed
-	if s.Network != "none" {
-		devices++
-	}
-	if s.Terminal == "virtio" {
-		devices++
-	}
-	if s.Pins.Seed == "" || devices <= core.Slots {
+	if s.Pins.Seed == "" {
 		return nil
 	}
-	last := len(s.Disks) - 1
-	if s.Disks[last] != registry.EmptyDrive {
+	if dropDrives(s); vmspec.FreeSlots(*s) < 0 {
 		return refuse("the image %s has a cloud-init seed, which needs a device of its own: give the VM one disk fewer", s.Image)
 	}
-	s.Disks, s.Sizes = slices.Clone(s.Disks[:last]), s.Sizes[:min(last, len(s.Sizes))]
 	return nil
 }

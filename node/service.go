@@ -13,6 +13,7 @@ import (
 
 	"tandem/host/netswitch"
 	"tandem/host/ram"
+	"tandem/vmspec"
 )
 
 // service is what is known of the port at which a VM is to answer. The host of its primary
@@ -61,7 +62,7 @@ func (n *Node) probe(s *service, vm, address string, now time.Time) {
 	n.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), probeTime)
 		defer cancel()
-		yes := answers(ctx, v.Spec.Network, address, port)
+		yes := answers(ctx, vmspec.FirstNetwork(v.Spec), address, port)
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if s.port == port {

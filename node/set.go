@@ -4,6 +4,7 @@ package node
 
 import (
 	"net/http"
+	"slices"
 
 	"tandem/api"
 	"tandem/cluster"
@@ -28,8 +29,14 @@ func (n *Node) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.VM,
 	if err := q.Settings.Apply(&v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	if !slices.Equal(v.Spec.Networks(), was.Networks()) {
+		dropDrives(&v.Spec)
+	}
 	if err := checkNew(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
+	}
+	if err := n.checkChangedCards(r.Context(), s, *v, was); err != nil {
+		return err
 	}
 	return n.checkChangedSize(r.Context(), s, *v, was, q.Force)
 }

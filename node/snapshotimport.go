@@ -26,19 +26,17 @@ import (
 
 // ImportRequest says what to make of an exported snapshot. It is sent as the query of the URL.
 type ImportRequest struct {
-	Name    string   // of the VM; default: as in the stream
-	Disks   []string // to be made for a new VM, in order; default: replicated disks
-	Network string   // of a new VM; default: as in the stream
-	FT      *bool    // of a new VM; default: as in the stream
-	Start   bool     // a new VM, once its disks are filled
+	Name     string   // of the VM; default: as in the stream
+	Disks    []string // to be made for a new VM, in order; default: replicated disks
+	Networks []string // of the cards of a new VM; default: as in the stream
+	FT       *bool    // of a new VM; default: as in the stream
+	Start    bool     // a new VM, once its disks are filled
 }
 
 func (q ImportRequest) query() url.Values {
-	v := url.Values{"disk": q.Disks}
-	for key, value := range map[string]string{"name": q.Name, "network": q.Network} {
-		if value != "" {
-			v.Set(key, value)
-		}
+	v := url.Values{"disk": q.Disks, "network": q.Networks}
+	if q.Name != "" {
+		v.Set("name", q.Name)
 	}
 	if q.FT != nil {
 		v.Set("ft", map[bool]string{true: "yes", false: "no"}[*q.FT])
@@ -58,7 +56,10 @@ func importRequestOf(v url.Values) (q ImportRequest, err error) {
 			return q, refuse("%s=%.20q: choose yes or no", key, value)
 		}
 	}
-	q = ImportRequest{Name: v.Get("name"), Disks: v["disk"], Network: v.Get("network"), Start: v.Get("start") == "yes"}
+	q = ImportRequest{Name: v.Get("name"), Disks: v["disk"], Start: v.Get("start") == "yes"}
+	if v.Get("network") != "" {
+		q.Networks = v["network"]
+	}
 	if ft := v.Get("ft") == "yes"; v.Has("ft") {
 		q.FT = &ft
 	}
@@ -67,7 +68,7 @@ func importRequestOf(v url.Values) (q ImportRequest, err error) {
 
 // forNewVM reports whether the request makes sense only if a VM is created.
 func (q ImportRequest) forNewVM() bool {
-	return len(q.Disks) > 0 || q.Network != "" || q.FT != nil || q.Start
+	return len(q.Disks) > 0 || len(q.Networks) > 0 || q.FT != nil || q.Start
 }
 
 // Imported is what came of an import.
@@ -79,6 +80,8 @@ type Imported struct {
 	Created  bool     `json:"created,omitempty"`  // the VM; its disks are being filled
 	Network  string   `json:"network,omitempty"`  // of the VM that was created
 	Warnings []string `json:"warnings,omitempty"` // for people
+
+	MoreNetworks []string `json:"more_networks,omitempty"` // of the created VM's cards after the first
 }
 
 // postImport stores the snapshot in a request's body, and creates its VM unless that exists.
@@ -151,7 +154,7 @@ func (n *Node) importSnapshot(r *http.Request, body io.Reader) (done Imported, e
 	if err := n.createImported(r, *plan, done); err != nil {
 		return done, fmt.Errorf("the snapshot %s is stored, but %s was not created: %w", done.Snapshot, done.VM, err)
 	}
-	done.Created, done.Network = true, plan.vm.Spec.Network
+	done.Created, done.Network, done.MoreNetworks = true, plan.vm.Spec.Network, plan.vm.Spec.MoreNetworks
 	return done, nil
 }
 

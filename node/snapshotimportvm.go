@@ -75,7 +75,9 @@ func (n *Node) planImport(ctx context.Context, s *registry.Snapshot, q ImportReq
 	}
 	p := &importPlan{start: q.Start, vm: registry.VM{Name: done.VM, Revision: 1, Asked: 1, FT: *cmp.Or(q.FT, &d.FT), Made: time.Now().UTC(), Spec: d.Spec}}
 	spec := &p.vm.Spec
-	spec.Network = cmp.Or(q.Network, spec.Network)
+	if len(q.Networks) > 0 {
+		spec.SetNetworks(q.Networks)
+	}
 	warnings, err := p.chooseDisks(q.Disks, sizes)
 	if err == nil {
 		err = check(CreateRequest{Name: done.VM, Spec: *spec})
@@ -86,7 +88,10 @@ func (n *Node) planImport(ctx context.Context, s *registry.Snapshot, q ImportReq
 	if err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
-	bridges, err := judgeBridge(n.survey(ctx, s, bootRequest{Network: spec.Network}))
+	if err := checkMACs(s, p.vm); err != nil {
+		return nil, err
+	}
+	bridges, err := n.surveyCards(ctx, s, *spec)
 	if err != nil {
 		return nil, fmt.Errorf("%w; or choose another network with --network", err)
 	}

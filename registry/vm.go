@@ -59,6 +59,8 @@ type Spec struct {
 	Groups   []string `json:"groups,omitempty"` // anti-affinity
 	Spread   string   `json:"spread,omitempty"` // prefer or require
 
+	MoreNetworks []string `json:"more_networks,omitempty"` // the cards after the first; see Networks
+
 	MMU          string `json:"mmu,omitempty"`
 	CodeCache    int64  `json:"code_cache,omitempty"` // bytes
 	HostMMU      *bool  `json:"host_mmu,omitempty"`   // nil means true

@@ -6,13 +6,17 @@ import (
 	"slices"
 
 	"tandem/ft"
+	"tandem/machine"
 	"tandem/machine/event"
 	"tandem/vswitch"
 	"tandem/world"
 )
 
-// maxAddresses is how many of a guest's IPv4 addresses are remembered.
-const maxAddresses = 16
+// Limits on what is remembered for each network card.
+const (
+	maxAddresses = 16  // IPv4 addresses
+	maxStations  = 256 // pairs of a MAC address and a VLAN, with one more IPv4 address each
+)
 
 // announceGaps are the times between the announcements of a VM that went live:
 // the first may be lost, and switches that were busy then are reached later.
@@ -32,46 +36,114 @@ const announceAgain = 20 * ft.Millisecond
 //	network  ◄── RARP ───────────  at once
 //	             who has A? ─────►  guest
 //	network  ◄── A is at M ──────  M answers: after the next gap
+//
+// Each card does this for itself, and in each VLAN that the guest has tagged frames for. A guest that
+// bridges passes the questions on, so the machines behind it are announced too.
 type announcer struct {
-	known []address // seen in what the guest sent
+	known []sources // by slot
 	left  []ft.Time // gaps before the announcements still to come
 	next  ft.Time
 }
 
+// sources are the senders of the frames that left through one card.
+type sources struct {
+	addresses []address
+
+	// A router's traffic replaces its addresses quickly, so each station keeps one of them here.
+	stations []address
+	index    map[station]int // into stations
+	last     int             // the station of the latest frame
+	oldest   int             // the station to replace next
+}
+
+// station is what an Ethernet switch learns from a frame.
+type station struct {
+	mac  vswitch.MAC
+	vlan uint16 // that the guest tags its frames with, or 0
+}
+
 type address struct {
-	device event.DeviceID
-	mac    vswitch.MAC
-	ip     [4]byte
-	own    bool // ARP has told of it
+	station
+	ip  [4]byte // zero if the station has sent no IPv4
+	own bool    // ARP has told of it
 }
 
 // learn looks at a frame that the guest sent.
 func (a *announcer) learn(f event.FrameOut) {
-	ip, ok := vswitch.SourceIPv4(f.Frame.Data)
-	if !ok {
+	b := f.Frame.Data
+	if len(b) < 12 {
 		return
 	}
-	n := address{f.Device, vswitch.MAC(f.Frame.Data[6:12]), ip, vswitch.IsARP(f.Frame.Data)}
-	other := n
-	other.own = !n.own
-	if slices.Contains(a.known, n) || !n.own && slices.Contains(a.known, other) {
-		return
+	for int(f.Device) >= len(a.known) {
+		a.known = append(a.known, sources{})
 	}
-	a.known = slices.DeleteFunc(a.known, func(k address) bool { return k == other })
-	if len(a.known) == maxAddresses { // a router's guests must not crowd out its own
-		i := max(0, slices.IndexFunc(a.known, func(k address) bool { return !k.own }))
-		a.known = slices.Delete(a.known, i, i+1)
+	ip, ok := vswitch.SourceIPv4(b)
+	n := address{station{vswitch.MAC(b[6:12]), vswitch.VLAN(b)}, ip, ok && vswitch.IsARP(b)}
+	s := &a.known[f.Device]
+	if known := s.station(n.station); ok && (n.own || !known.own) {
+		*known = n
 	}
-	a.known = append(a.known, n)
+	if ok {
+		s.add(n)
+	}
 }
 
-// GuestAddress is the first IPv4 address that the guest itself was seen to use, and not one of
-// its containers; false if it has sent nothing since this copy was made.
+// station finds or adds the entry of a station.
+func (s *sources) station(st station) *address {
+	if s.last < len(s.stations) && s.stations[s.last].station == st {
+		return &s.stations[s.last]
+	}
+	i, ok := s.index[st]
+	if !ok {
+		if s.index == nil {
+			s.index = map[station]int{}
+		}
+		if i = len(s.stations); i < maxStations {
+			s.stations = append(s.stations, address{})
+		} else {
+			i, s.oldest = s.oldest, (s.oldest+1)%maxStations
+			delete(s.index, s.stations[i].station)
+		}
+		s.stations[i], s.index[st] = address{station: st}, i
+	}
+	s.last = i
+	return &s.stations[i]
+}
+
+func (s *sources) add(n address) {
+	other := n
+	other.own = !n.own
+	if slices.Contains(s.addresses, n) || !n.own && slices.Contains(s.addresses, other) {
+		return
+	}
+	s.addresses = slices.DeleteFunc(s.addresses, func(k address) bool { return k == other })
+	if len(s.addresses) == maxAddresses { // a router's guests must not crowd out its own
+		i := max(0, slices.IndexFunc(s.addresses, func(k address) bool { return !k.own }))
+		s.addresses = slices.Delete(s.addresses, i, i+1)
+	}
+	s.addresses = append(s.addresses, n)
+}
+
+// of returns what was seen of the card in a slot.
+func (a *announcer) of(slot int) sources {
+	if slot < 0 || slot >= len(a.known) {
+		return sources{}
+	}
+	return a.known[slot]
+}
+
+// GuestAddress is the first IPv4 address that the guest itself was seen to use on its first card, and
+// not one of its containers; false if it has sent nothing since this copy was made.
 func (r *Replica) GuestAddress() (ip [4]byte, ok bool) {
+	if len(r.announcer.known) == 0 {
+		return ip, false
+	}
+	devices := r.m.Config().Devices
+	slot := slices.IndexFunc(devices, func(d machine.Device) bool { return d.Kind == machine.NetDevice })
 	for _, own := range []bool{true, false} {
-		for _, k := range r.announcer.known {
+		for _, k := range r.announcer.of(slot).addresses {
 			linkLocal := k.ip[0] == 169 && k.ip[1] == 254 // of who has no other (RFC 3927)
-			if k.own == own && !linkLocal && k.mac == r.m.Config().Devices[k.device].MAC {
+			if k.own == own && !linkLocal && k.mac == devices[slot].MAC {
 				return k.ip, true
 			}
 		}
@@ -105,7 +177,7 @@ func (r *primary) announce() {
 		if n == nil {
 			continue
 		}
-		n.Send(event.Frame{Data: vswitch.Announce(vswitch.MAC(r.m.Config().Devices[slot].MAC))})
+		a.of(slot).announceCard(n, r.m.Config().Devices[slot].MAC)
 		if q, ok := n.(*asking); ok {
 			q.announce()
 			if len(a.left) == 0 {
@@ -119,23 +191,40 @@ func (r *primary) announce() {
 	}
 }
 
-// asker is the station that a guest's answers are for. There is none: they end here.
-var asker = vswitch.MAC{0x02, 't', 'n', 'd', 'm', 0x02}
+// announceCard announces a card's own address: without a tag, and in each VLAN that it was used in.
+func (s sources) announceCard(n world.Network, mac vswitch.MAC) {
+	n.Send(event.Frame{Data: vswitch.Announce(mac)})
+	for _, k := range s.stations {
+		if k.mac == mac && k.vlan != 0 {
+			n.Send(vswitch.OnVLAN(vswitch.Announce(mac), k.vlan))
+		}
+	}
+}
 
 // asking is a device's network while its guest is asked for its addresses.
 type asking struct {
 	world.Network
-	open     [][4]byte     // not answered for yet
+	// asker is the station that the guest's answers are for. There is none: they end here. Each card
+	// has its own, because a bridge in the guest learns where it is.
+	asker    vswitch.MAC
+	open     []question    // not answered yet
 	unasked  []event.Frame // questions that the guest has not been given
 	answered []event.Frame // announcements
 }
 
+// question asks who has an address in a VLAN.
+type question struct {
+	ip   [4]byte
+	vlan uint16
+}
+
 // ask begins to ask the guest for the addresses that a device was seen to use.
 func (a *announcer) ask(device event.DeviceID, n world.Network) *asking {
-	q := &asking{Network: n}
-	for _, k := range a.known {
-		if k.device == device && !slices.Contains(q.open, k.ip) {
-			q.open = append(q.open, k.ip)
+	q := &asking{Network: n, asker: vswitch.MAC{0x02, 't', 'n', 'd', 'm', 0x02 + byte(device)}}
+	s := a.of(int(device))
+	for _, k := range slices.Concat(s.addresses, s.stations) {
+		if who := (question{k.ip, k.vlan}); k.ip != [4]byte{} && !slices.Contains(q.open, who) {
+			q.open = append(q.open, who)
 		}
 	}
 	q.question()
@@ -144,8 +233,8 @@ func (a *announcer) ask(device event.DeviceID, n world.Network) *asking {
 
 func (q *asking) question() {
 	q.unasked = q.unasked[:0]
-	for _, ip := range q.open {
-		q.unasked = append(q.unasked, event.Frame{Data: vswitch.ProbeARP(asker, ip)})
+	for _, who := range q.open {
+		q.unasked = append(q.unasked, vswitch.OnVLAN(vswitch.ProbeARP(q.asker, who.ip), who.vlan))
 	}
 }
 
@@ -169,13 +258,14 @@ func (q *asking) Recv() (f event.Frame, ok bool) {
 
 // Send implements world.Network.
 func (q *asking) Send(f event.Frame) {
-	if len(f.Data) < len(asker) || vswitch.MAC(f.Data) != asker {
+	if len(f.Data) < len(q.asker) || vswitch.MAC(f.Data) != q.asker {
 		q.Network.Send(f)
 		return
 	}
 	ip, _ := vswitch.SourceIPv4(f.Data)
-	if i := slices.Index(q.open, ip); i >= 0 && vswitch.IsARP(f.Data) {
+	vlan := vswitch.VLAN(f.Data)
+	if i := slices.Index(q.open, question{ip, vlan}); i >= 0 && vswitch.IsARP(f.Data) {
 		q.open = slices.Delete(q.open, i, i+1)
-		q.answered = append(q.answered, event.Frame{Data: vswitch.GratuitousARP(vswitch.MAC(f.Data[6:12]), ip)})
+		q.answered = append(q.answered, vswitch.OnVLAN(vswitch.GratuitousARP(vswitch.MAC(f.Data[6:12]), ip), vlan))
 	}
 }

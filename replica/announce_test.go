@@ -89,7 +89,56 @@ func TestAnnounceBounds(t *testing.T) {
 	for i := range byte(3 * maxAddresses) {
 		a.learn(sent(packet(guestCard, [4]byte{172, 17, 0, i})))
 	}
-	if len(a.known) != maxAddresses || a.known[0].ip != own || !a.known[0].own {
-		t.Errorf("%d are remembered, the first is %v", len(a.known), a.known[0])
+	if known := a.of(0).addresses; len(known) != maxAddresses || known[0].ip != own || !known[0].own {
+		t.Errorf("%d are remembered, the first is %v", len(known), known[0])
+	}
+	for i := range 3 * maxStations {
+		a.learn(sent(packet(vswitch.MAC{2, 9, byte(i >> 8), byte(i)}, own)))
+	}
+	if s := a.of(0); len(s.stations) != maxStations || len(s.index) != maxStations {
+		t.Errorf("%d stations are remembered, and %d are in the index", len(s.stations), len(s.index))
+	}
+}
+
+// A card announces itself in each VLAN that the guest uses on it, and also the machines that answer from
+// behind a bridge in the guest. Neither another card nor routed traffic makes it forget any.
+func TestAnnounceVLANsAndBridgedMachines(t *testing.T) {
+	const slot, count = 2, 40
+	var a announcer
+	var want [][]byte
+	holders := map[question]vswitch.MAC{}
+	for i := range byte(count) {
+		gateway, behind := question{[4]byte{10, i, 0, 1}, 100 + uint16(i)}, question{ip: [4]byte{10, 99, 0, i}}
+		holders[gateway], holders[behind] = guestCard, vswitch.MAC{2, 3, i}
+		for _, who := range []question{gateway, behind} {
+			f := vswitch.OnVLAN(vswitch.GratuitousARP(holders[who], who.ip), who.vlan)
+			want = append(want, f.Data)
+			a.learn(event.FrameOut{Device: slot, Frame: f})
+			a.learn(event.FrameOut{Device: slot, Frame: vswitch.OnVLAN(packet(holders[who], [4]byte{192, 0, 2, i}), who.vlan)})
+		}
+		want = append(want, vswitch.OnVLAN(vswitch.Announce(guestCard), gateway.vlan).Data)
+		a.learn(event.FrameOut{Device: slot + 1, Frame: event.Frame{Data: vswitch.GratuitousARP(container, [4]byte{172, 16, 0, i})}})
+	}
+	var w wireOf
+	q := a.ask(slot, &w)
+	for f, ok := q.Recv(); ok && f.Data != nil; f, ok = q.Recv() {
+		who := question{[4]byte(f.Data[len(f.Data)-4:]), vswitch.VLAN(f.Data)}
+		if m, has := holders[who]; has {
+			reply := vswitch.OnVLAN(vswitch.GratuitousARP(m, who.ip), who.vlan)
+			copy(reply.Data, f.Data[6:12])
+			q.Send(reply)
+		}
+	}
+	a.of(slot).announceCard(q, guestCard)
+	q.announce()
+	want = append(want, vswitch.Announce(guestCard))
+	slices.SortFunc(want, slices.Compare)
+	slices.SortFunc(w.sent, slices.Compare)
+	if !slices.EqualFunc(w.sent, want, slices.Equal) {
+		t.Errorf("announced:\n% x\nwant:\n% x", w.sent, want)
+	}
+	f := sent(packet(guestCard, [4]byte{10, 0, 0, 2}))
+	if n := testing.AllocsPerRun(100, func() { a.learn(f) }); n != 0 {
+		t.Errorf("%v allocations for each frame", n)
 	}
 }

@@ -44,6 +44,9 @@ func AddFlags(flags *pflag.FlagSet, s *registry.Spec, in Commands) {
 		}
 		f := flags.VarPF(v, t.Flag, t.Short, help)
 		f.DefValue = def
+		if t.More != "" {
+			f.Value = &repeated{value: v}
+		}
 		if v.Type() == "bool" {
 			f.NoOptDefVal = "true"
 		}
@@ -53,7 +56,7 @@ func AddFlags(flags *pflag.FlagSet, s *registry.Spec, in Commands) {
 // Given returns the settings whose flags were on the command line, with their values in s.
 func Given(flags *pflag.FlagSet, s *registry.Spec) Changes {
 	given := Changes{}
-	for _, t := range Settings {
+	for _, t := range fields() {
 		if flags.Changed(t.Flag) {
 			f, _ := t.field(s)
 			given[t.JSON], _ = json.Marshal(f.Interface()) // numbers, strings and booleans always have an encoding

@@ -36,7 +36,9 @@ func Check(s registry.Spec, in Commands) error {
 		if t.Check == nil {
 			continue
 		}
-		if err := t.Check(&s); err != nil {
+		if err := t.Check(&s); err != nil && t.More != "" { // its errors begin with the value that is wrong
+			return fmt.Errorf("--%s %w", t.Flag, err)
+		} else if err != nil {
 			// The errors of other packages may begin with the value.
 			return fmt.Errorf("--%s %s: %s", t.Flag, text, strings.TrimPrefix(err.Error(), text+": "))
 		}
@@ -49,18 +51,19 @@ type Changes map[string]json.RawMessage
 
 // Apply changes s, which belongs to a VM that is off or not. The caller must check the result.
 func (c Changes) Apply(s *registry.Spec, off bool) error {
+	all := fields()
 	for _, name := range slices.Sorted(maps.Keys(c)) {
-		i := slices.IndexFunc(Settings, func(t Setting) bool { return t.JSON == name && t.In&Set != 0 })
+		i := slices.IndexFunc(all, func(t Setting) bool { return t.JSON == name && t.In&Set != 0 })
 		if i < 0 {
 			return fmt.Errorf("%.64q is not a setting that can be changed: see tandem set --help", name)
 		}
-		t := Settings[i]
+		t := all[i]
 		f, _ := t.field(s)
 		next := reflect.New(f.Type()) // s may share its pointers with other copies of the record
 		if json.Unmarshal(c[name], next.Interface()) != nil {
 			return fmt.Errorf("the value of %s has the wrong type: see the schema Spec in /v1/openapi.yaml", name)
 		}
-		if t.OnlyOff && !off && !f.Equal(next.Elem()) {
+		if t.OnlyOff && !off && !reflect.DeepEqual(f.Interface(), next.Elem().Interface()) {
 			return fmt.Errorf("--%s can be changed only while the VM is off: run tandem shutdown first", t.Flag)
 		}
 		f.Set(next.Elem())

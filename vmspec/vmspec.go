@@ -14,7 +14,6 @@ import (
 
 	"tandem/ft"
 	"tandem/host/codemem"
-	"tandem/host/site"
 	"tandem/machine"
 	"tandem/machine/riscv/jit"
 	"tandem/registry"
@@ -51,6 +50,7 @@ type Setting struct {
 	Flag  string
 	Short string   // the flag's one-letter form, if it has one
 	JSON  string   // the field's name in JSON
+	More  string   // the name of a list that takes the further values of a repeated flag, if JSON holds only the first
 	In    Commands // the commands that have the flag
 	Unit  Unit
 
@@ -101,9 +101,10 @@ var Settings = []Setting{
 		ClusterHelp: "replicated, for a copy on each of the VM's hosts (with ',flush=one' a flush does not wait for the backup's copy); " +
 			"nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; " +
 			"append ',size=20G' to set this disk's --disk-size; may be repeated"},
-	{Flag: "network", JSON: "network", In: anyVM, Default: "user", ClusterDefault: "none", Recorded: true, Check: checkNetwork,
-		Help:        "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none",
-		ClusterHelp: "network connection: switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none"},
+	{Flag: "network", JSON: "network", More: "more_networks", In: anyVM | Set, Default: "user", ClusterDefault: "none", Recorded: true,
+		OnlyOff: true, Check: checkNetwork,
+		Help:        "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none" + cardsHelp,
+		ClusterHelp: "network connection: switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none" + cardsHelp},
 	{Flag: "terminal", JSON: "terminal", In: anyVM, Default: TerminalUART, Choices: []string{TerminalUART, TerminalVirtio},
 		Help:        "guest console to connect to: uart (ttyS0) or virtio (hvc0)",
 		ClusterHelp: "guest console to connect to and log: uart (ttyS0, the default) or virtio (hvc0)"},
@@ -167,8 +168,6 @@ func checkTarget(s *registry.Spec) error {
 	}
 	return nil
 }
-
-func checkNetwork(s *registry.Spec) error { return site.CheckNetwork(s.Network) }
 
 func checkCodeCache(s *registry.Spec) error {
 	if s.CodeCache < jit.MinCache || s.CodeCache > jit.MaxCache {

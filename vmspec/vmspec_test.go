@@ -18,7 +18,7 @@ import (
 // available in a cluster, and a replica has every setting that run has.
 func TestTableIsComplete(t *testing.T) {
 	known := []string{"arch", "pins", "disk_sizes"}
-	for _, s := range Settings {
+	for _, s := range fields() {
 		known = append(known, s.JSON)
 		if s.In&Create == 0 || s.In&Run != 0 && s.In&Replica == 0 {
 			t.Errorf("--%s is missing from create or from replica", s.Flag)

@@ -74,14 +74,15 @@ func announced(frame []byte) (m MAC, ok bool) {
 
 // IsARP reports an ARP packet for IPv4 whose sender speaks for itself.
 func IsARP(frame []byte) bool {
-	return len(frame) >= headerLen+arpLen && binary.BigEndian.Uint16(frame[12:]) == typeARP &&
-		[6]byte(frame[headerLen:]) == arpPrefix && MAC(frame[headerLen+8:]) == MAC(frame[6:12])
+	b := skipTag(frame)
+	return len(b) >= headerLen+arpLen && binary.BigEndian.Uint16(b[12:]) == typeARP &&
+		[6]byte(b[headerLen:]) == arpPrefix && MAC(b[headerLen+8:]) == MAC(frame[6:12])
 }
 
 // SourceIPv4 returns the address that a frame was sent from: that of an IPv4 packet, or of an
 // ARP packet's sender, or the one that a client of DHCP is about to have.
 func SourceIPv4(frame []byte) (ip [4]byte, ok bool) {
-	switch {
+	switch frame = skipTag(frame); {
 	case len(frame) < headerLen:
 		return ip, false
 	case binary.BigEndian.Uint16(frame[12:]) == typeIPv4 && len(frame) >= headerLen+ipv4Len:

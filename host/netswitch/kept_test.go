@@ -233,3 +233,22 @@ func TestKeptBounds(t *testing.T) {
 	o.control(appendLogged(nil, 1)) // nothing was sent: the connection ends
 	<-o.done
 }
+
+// The first port of a new epoch closes all ports of the VM. What was kept for its other cards is not lost.
+func TestKeptForEachCard(t *testing.T) {
+	s := unixSwitch(t, Config{})
+	second := func(epoch event.Epoch) Hello {
+		h := keeping(epoch)
+		h.MAC[5]++
+		return h
+	}
+	peer := plugStation(t, s, Hello{VM: "peer", Epoch: 1, MAC: peerMAC})
+	plugStation(t, s, keeping(1))
+	old := plugStation(t, s, second(1))
+	peer.say(second(1).MAC, peerMAC, texts(0, 3)...)
+	old.take(3)
+	plugStation(t, s, keeping(2))
+	if got := plugStation(t, s, second(2)).take(3); !slices.Equal(got, texts(0, 3)) {
+		t.Errorf("the second card got %q", got)
+	}
+}

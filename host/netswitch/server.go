@@ -215,6 +215,12 @@ func (s *Server) open(h Hello, p *serverPort) (vswitch.PortID, error) {
 	if err == nil {
 		s.ports[id] = p
 	}
+	for _, o := range old {
+		if o.mac != p.mac { // another card of the VM, whose new port is yet to come
+			s.leave(o)
+			o.kept = kept{}
+		}
+	}
 	s.mu.Unlock()
 	if err != nil {
 		return 0, err

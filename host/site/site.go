@@ -40,6 +40,7 @@ type Slot struct {
 	Mode     event.DiskMode
 	Size     uint64 // of a replicated disk: a file is made if there is none, one of a cluster grows to it
 	MAC      [6]byte
+	VLAN     uint16              // whose tag is added to the card's frames, or 0
 	Forwards []netswitch.Forward // of a user network
 }
 
@@ -106,7 +107,7 @@ func (s *Site) Prepare() (err error) {
 			d.Close()
 		}
 		if cfg, ok := strings.CutPrefix(slot.Network, tapPrefix); ok {
-			if s.taps[i], err = openTap(cfg, slot.MAC); err != nil {
+			if s.taps[i], err = openTap(cfg, slot); err != nil {
 				s.Release()
 				return err
 			}
@@ -268,8 +269,8 @@ func (s *Site) OpenNow(epoch event.Epoch) (d world.Devices, err error) {
 	var opening sync.WaitGroup
 	for i, slot := range s.cfg.Slots {
 		opening.Go(func() { d.Disks[i], errs[2*i] = s.openDisk(i, epoch) })
-		if slot.Network != "" && slot.Network != "none" {
-			opening.Go(func() { d.Networks[i], errs[2*i+1] = s.openNetwork(i, epoch) })
+		if slot.Network != "" {
+			opening.Go(func() { d.Networks[i], errs[2*i+1] = s.openCard(i, epoch) })
 		}
 	}
 	opening.Wait()
@@ -410,12 +411,12 @@ func (s *Site) openNetwork(i int, epoch event.Epoch) (world.Network, error) {
 
 const tapPrefix = "tap:"
 
-func openTap(s string, mac vswitch.MAC) (*tap.Tap, error) {
+func openTap(s string, slot Slot) (*tap.Tap, error) {
 	cfg, err := tap.Parse(s)
 	if err != nil {
 		return nil, err
 	}
-	cfg.MAC = mac
+	cfg.MAC, cfg.VLAN = slot.MAC, slot.VLAN
 	return tap.Open(cfg)
 }
 
@@ -425,7 +426,7 @@ func (s *Site) startTap(i int, cfg string) (world.Network, error) {
 	s.taps[i] = nil
 	if t == nil {
 		var err error
-		if t, err = openTap(cfg, s.cfg.Slots[i].MAC); err != nil {
+		if t, err = openTap(cfg, s.cfg.Slots[i]); err != nil {
 			return nil, err
 		}
 	}

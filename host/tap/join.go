@@ -61,7 +61,7 @@ func (t *Tap) join() error {
 			return explainStep(t.cfg, s.what, err)
 		}
 	}
-	return nil
+	return t.allowVLAN(link, bridge)
 }
 
 func explainStep(cfg Config, what string, err error) error {

@@ -42,6 +42,8 @@ type Config struct {
 	MTU    int    // of the device, in bytes; 0 for the bridge's, or what it has
 	// MAC is the guest's. The host's end of a new device gets one like it.
 	MAC vswitch.MAC
+	// VLAN is the tag of all frames that pass, or 0. The caller adds and removes it.
+	VLAN uint16
 }
 
 // Parse reads NAME[,bridge=BRIDGE][,mtu=BYTES].
@@ -60,7 +62,7 @@ func Parse(s string) (c Config, err error) {
 				return c, fmt.Errorf("tap:%s: mtu %s: give %d to %d", s, value, minMTU, maxMTU)
 			}
 		default:
-			return c, fmt.Errorf("tap:%s: %q is unknown: use tap:NAME[,bridge=BRIDGE][,mtu=BYTES]", s, option)
+			return c, fmt.Errorf("tap:%s: %q is unknown: use tap:NAME[,bridge=BRIDGE][,mtu=BYTES][,mac=ADDRESS][,vlan=ID]", s, option)
 		}
 	}
 	if !validName(c.Name) {

@@ -44,7 +44,7 @@ async function create() {
 
 // tapName is a name of at most 15 characters that no other VM's tap has.
 function tapName(vm) {
-  const taken = new Set([...state.vms.values()].map((v) => /^tap:([^,]+)/.exec(v.spec.network || "")?.[1]));
+  const taken = new Set([...state.vms.values()].flatMap((v) => [v.spec.network || "", ...v.spec.more_networks || []]).map((n) => /^tap:([^,]+)/.exec(n)?.[1]));
   for (let n = 0; ; n++) {
     const tap = `vm-${vm.slice(0, 11 - String(n).length)}-${n}`;
     if (!taken.has(tap)) return tap;

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vmspec
+
+import (
+	"fmt"
+
+	"tandem/host/site"
+	"tandem/machine/core"
+	"tandem/registry"
+)
+
+const cardsHelp = "; append ',mac=ADDRESS' or ',vlan=ID' to choose these; repeat the flag for more network cards"
+
+// Cards returns the network cards of a Spec that was checked.
+func Cards(s registry.Spec) []site.Card { return site.Cards(s.Networks()) }
+
+// FirstNetwork returns what the first card is connected to. Commands reach the guest through that card.
+func FirstNetwork(s registry.Spec) string {
+	if cards := Cards(s); len(cards) > 0 {
+		return cards[0].Network
+	}
+	return "none"
+}
+
+// FreeSlots returns how many more devices the VM can have. It is negative if the VM has too many.
+func FreeSlots(s registry.Spec) int {
+	free := core.Slots - len(s.Disks) - len(s.Networks()) - 1 // the entropy source
+	if s.Terminal == TerminalVirtio {
+		free--
+	}
+	if s.Pins != nil && s.Pins.Seed != "" {
+		free--
+	}
+	return free
+}
+
+// TooManyDevices is the error for a VM that has some devices more than a machine has slots.
+func TooManyDevices(excess int) error {
+	return fmt.Errorf("too many devices: a VM has room for %d disks, drives, network cards and virtio consoles together; leave out %d", core.Slots-1, excess)
+}
+
+func checkNetwork(s *registry.Spec) error {
+	_, err := site.ParseCards(append([]string{s.Network}, s.MoreNetworks...))
+	return err
+}
+
+// repeated is the flag of a setting with More. Its first value replaces the default.
+type repeated struct {
+	value
+	given bool
+}
+
+// Set implements pflag.Value.
+func (r *repeated) Set(text string) error {
+	if r.given {
+		return value{r.rest(), r.spec}.Set(text)
+	}
+	r.given = true
+	return r.value.Set(text)
+}
+
+// rest describes the field that holds the values after the first.
+func (t Setting) rest() Setting {
+	t.JSON, t.More = t.More, ""
+	return t
+}
+
+// fields returns Settings with an entry of its own for each field that More names.
+func fields() (all []Setting) {
+	for _, t := range Settings {
+		if all = append(all, t); t.More != "" {
+			all = append(all, t.rest())
+		}
+	}
+	return all
+}
