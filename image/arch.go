@@ -88,15 +88,18 @@ const PagesInRows = "thp_anon=64K,2M:inherit"
 
 var traitsOf = map[Arch]traits{
 	// OpenJDK refuses page tables of five levels.
-	RISCV64: {"linux-image-riscv64", devicesOn("virtio_mmio"), "0x100000", "root=/dev/vda rw console=ttyS0 no5lvl " + NoCipherTests, rawImage},
-	AMD64:   {"linux-image-cloud-amd64", devicesOn("virtio_pci"), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, bzImage},
+	RISCV64: {"linux-image-riscv64", devicesOn("virtio_mmio", "sunxi_wdt"), "0x100000", "root=/dev/vda rw console=ttyS0 no5lvl " + NoCipherTests, rawImage},
+	AMD64:   {"linux-image-cloud-amd64", devicesOn("virtio_pci", "pvpanic_mmio", "wdat_wdt"), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, bzImage},
 }
 
 // devicesOn are the modules that the machine's devices and the root file system
 // need, in the order to load them. What the kernel has built in is left out;
-// what a module depends on is put before it.
-func devicesOn(transport string) []wantedModule {
-	return []wantedModule{
+// what a module depends on is put before it. The crash drivers come first, so that a failing boot is noticed.
+func devicesOn(transport string, crashDrivers ...string) (list []wantedModule) {
+	for _, name := range crashDrivers {
+		list = append(list, wantedModule{name, false})
+	}
+	return append(list, []wantedModule{
 		{transport, true},
 		{"virtio_blk", true},
 		{"virtio_net", true},
@@ -107,7 +110,7 @@ func devicesOn(transport string) []wantedModule {
 		{"virtio_balloon", false}, // memory that the guest is to do without
 		{"crc32c_generic", false}, // ext4 and jbd2 ask for it by its alias
 		{"ext4", true},
-	}
+	}...)
 }
 
 // bzImageVersion is the version that a kernel tells of itself, or "".

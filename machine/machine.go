@@ -26,6 +26,7 @@ import (
 
 	"tandem/machine/bus"
 	"tandem/machine/core"
+	"tandem/machine/crash"
 	"tandem/machine/event"
 	"tandem/machine/mem"
 	"tandem/machine/riscv/virt"
@@ -86,6 +87,7 @@ type Machine struct {
 	cards   []*net.Device // the network cards among the slots
 	button  *input.Device
 	balloon *balloon.Device
+	monitor *crash.Monitor
 	outputs event.Outbox[event.Output]
 	probe   *core.Probe // of a debugger, or nil
 }
@@ -127,6 +129,7 @@ func build(cfg Config, ram []byte) (*Machine, error) {
 	m.board.Plug(core.Button, "button", m.button)
 	m.balloon = balloon.New(m.ram, m.board.Line(core.Balloon), balloon.Config{Quirks: m.quirk.virtio, Wanted: balloonPages(cfg.Balloon), Release: m.ram.Release})
 	m.board.Plug(core.Balloon, "balloon", m.balloon)
+	m.watchForCrashes()
 	return m, nil
 }
 
@@ -178,6 +181,7 @@ func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
 // powerOn resets the board with its devices and starts it.
 func (m *Machine) powerOn() {
 	m.current, m.turn = 0, m.wholeTurn()
+	m.monitor.Reset()
 	m.board.PowerOn()
 }
 
@@ -322,7 +326,7 @@ func (m *Machine) runTurn(next int, near, limit event.Step) {
 	if next != m.current {
 		m.current, m.turn = next, m.wholeTurn()
 	}
-	if due, ok := m.board.NextAlarm(); ok {
+	if due, ok := m.nextAlarm(); ok {
 		limit = max(m.step+1, min(limit, (*clock)(m).StepOf(m.step, due)))
 	}
 	limit = max(m.step+1, min(limit, m.deferredDue()))
@@ -376,6 +380,9 @@ func (m *Machine) ringAlarm() {
 	if due, ok := m.board.NextAlarm(); ok && m.Time() >= due {
 		m.board.Ring(m.Time())
 	}
+	if _, armed := m.monitor.NextAlarm(); armed {
+		m.monitor.Ring(m.Time())
+	}
 }
 
 // NextTimer is the guest time at which an idle machine has something to do by
@@ -385,7 +392,7 @@ func (m *Machine) NextTimer() (t event.Ticks, ok bool) {
 	for _, h := range m.cpus {
 		t = min(t, h.NextTimer())
 	}
-	if due, armed := m.board.NextAlarm(); armed {
+	if due, armed := m.nextAlarm(); armed {
 		t = min(t, due)
 	}
 	return t, t != ^event.Ticks(0)

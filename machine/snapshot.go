@@ -52,6 +52,9 @@ func (m *Machine) visit(c *state.Coder) {
 	}
 	m.current, m.exitCode = int(current), int(code)
 	m.board.State(c)
+	if !m.quirk.noCrashDevices {
+		m.monitor.State(c)
+	}
 }
 
 // Hash computes the content of the hash entry with number seq: registers and

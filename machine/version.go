@@ -44,6 +44,8 @@ type quirk struct {
 	packedKernel bool
 	// immediateTx: a network card does not defer its interrupts for transmitted frames.
 	immediateTx bool
+	// noCrashDevices: the board has neither a panic notifier nor a watchdog.
+	noCrashDevices bool
 }
 
 var quirks = [Version + 1]quirk{
@@ -51,14 +53,14 @@ var quirks = [Version + 1]quirk{
 		virtio:      virtio.Quirks{OwnVendor: true, NeedsVersion1: true},
 		uart:        uart.Quirks{EmptyUntilRead: true},
 		diskSizeMax: true, diskVolatile: true, largestMMU: true, suspendUnseen: true, shortTurns: true, shortPCTurns: true,
-		pc: pc.Quirks{LinuxOnly: true, TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true,
+		pc: pc.Quirks{LinuxOnly: true, TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true,
 	},
-	7:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true},
-	8:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true},
-	9:  {shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, CoarseTSC: true}, packedKernel: true, immediateTx: true},
-	10: {shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, CoarseTSC: true}, immediateTx: true},
-	11: {pc: pc.Quirks{LinuxOnly: true}, shortPCTurns: true, immediateTx: true},
-	12: {pc: pc.Quirks{LinuxOnly: true}, immediateTx: true},
+	7:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true},
+	8:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true},
+	9:  {shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true},
+	10: {shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, CoarseTSC: true}, immediateTx: true, noCrashDevices: true},
+	11: {pc: pc.Quirks{LinuxOnly: true}, shortPCTurns: true, immediateTx: true, noCrashDevices: true},
+	12: {pc: pc.Quirks{LinuxOnly: true}, immediateTx: true, noCrashDevices: true},
 }
 
 // checkVersion refuses a machine that this program can't be.

@@ -245,7 +245,9 @@ func (r *Replica) heed(c event.Control) {
 		r.limit = int(min(max(c.Arg, LeastCPUShare), ft.FullShare))
 		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the machine may use %d thousandths of a CPU", r.limit)})
 	case event.Reset:
-		r.report(Event{Kind: Operated, Text: "the reset button was pressed"})
+		if c.Arg != event.AfterCrash { // the event of the crash has announced that reset
+			r.report(Event{Kind: Operated, Text: "the reset button was pressed"})
+		}
 	case event.PowerOff:
 		r.report(Event{Kind: Operated, Text: "the VM was forced off"})
 	case event.Resize:
@@ -261,7 +263,7 @@ func (r *Replica) heed(c event.Control) {
 }
 
 // share is what the machine may use of a CPU, in thousandths.
-func (r *Replica) share() int { return max(r.Status().Share*r.limit/ft.FullShare, 1) }
+func (r *Replica) share() int { return max(r.Status().Share*r.allowance()/ft.FullShare, 1) }
 
 // quiescing reports that the machine must not run, for the roles are to change: what is
 // outstanding comes to its end.

@@ -33,6 +33,8 @@ type primary struct {
 	strays   strays           // that this copy has begun as a backup
 	finished []event.DiskDone // the same: to be recorded
 
+	crashes uint64 // of the guest that have been seen
+
 	op        Operation
 	inserting drive
 	moving    moving // a disk
@@ -40,7 +42,7 @@ type primary struct {
 
 // lead makes this copy the primary.
 func (r *Replica) lead(side *ft.Primary) *primary {
-	p := &primary{ft: side}
+	p := &primary{ft: side, crashes: knownCrashes(r.Crashes())}
 	p.live = newLive(r, p)
 	r.role, r.side = p, side
 	return p
@@ -179,6 +181,7 @@ func (r *primary) turn() (next ft.Time) {
 			until = r.now // the machine may make room
 		}
 		r.runSlice(until)
+		r.reportCrash()
 		r.followBacklog()
 	}
 	return min(due, r.nextTurn(), r.backlog.due(r.now))
@@ -222,7 +225,7 @@ func (r *primary) nextTurn() ft.Time {
 		r.ft.Rests(r.now, next)
 		r.act()
 	}
-	return min(next, r.ft.Deadline(), r.announcer.next, r.pressDue())
+	return min(next, r.ft.Deadline(), r.announcer.next, r.pressDue(), r.resetDue())
 }
 
 // fencedOut notices that a newer epoch has shut this copy out of its devices.
@@ -272,6 +275,7 @@ func (r *primary) takeInputs() {
 	r.takeTyped()
 	r.answerEntropy()
 	r.pressAgain()
+	r.handleCrash()
 	r.tellTime()
 }
 

@@ -45,6 +45,8 @@ type Config struct {
 	// StopOnDiskError keeps an error of a disk from the guest: its machine stops until
 	// Resume or ReportDiskErrors.
 	StopOnDiskError bool
+	// ResetOnCrash resets a guest that has crashed; otherwise the crash is only reported.
+	ResetOnCrash bool
 	// SettleEvery is how long a tracked disk remembers a change that is durable on both hosts.
 	SettleEvery ft.Time
 	// Sink, if set, is given each entry of the log: a recording.

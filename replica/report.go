@@ -36,6 +36,7 @@ const (
 	Diverged     EventKind = "diverged" // this copy differs from its log
 	Operated     EventKind = "operation"
 	GuestExit    EventKind = "exit"
+	Crashed      EventKind = "crash"
 	DiskFailed   EventKind = "disk-error"
 	ResyncBegan  EventKind = "resync-began"
 	ResyncRound  EventKind = "resync"

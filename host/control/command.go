@@ -40,6 +40,9 @@ var orders = map[string]func(q url.Values) (order, error){
 	"detach":   plain((*replica.Replica).Detach),
 	"resume":   plain((*replica.Replica).Resume),
 	"report":   plain((*replica.Replica).ReportDiskErrors),
+
+	"on-crash-reset":  onCrash(true),
+	"on-crash-report": onCrash(false),
 	"test-failover": func(q url.Values) (order, error) {
 		if q.Get("confirm") != "yes" {
 			return nil, errors.New("test-failover kills this process: add confirm=yes to confirm")

@@ -8,6 +8,7 @@
 //	POST /poweroff                   pulls the plug: both copies of the VM end
 //	POST /shutdown                   presses the power button: the guest is asked to end
 //	POST /reset                      presses the reset button
+//	POST /on-crash-reset             this copy resets a guest that has crashed; /on-crash-report: it does not
 //	POST /cpu-share?thousandths=N    bounds what the VM uses of one CPU
 //	POST /memory?bytes=N             the guest is to run in so much memory
 //	POST /switch                     the backup becomes the primary, this copy halts
@@ -21,7 +22,7 @@
 //	POST /identity                   an Identity as JSON: other certificates for the channel
 //
 // A command is answered when it is done: 202, or 409 and {"error": why} if it is not
-// possible now, or was given up. All but status are for the primary's copy.
+// possible now, or was given up. All but status and on-crash are for the primary's copy.
 //
 // The replica's own loop answers: Serve is called between turns, and Settle, so that
 // nothing else ever touches a replica.
@@ -70,6 +71,7 @@ type Status struct {
 	Outputs        uint64  `json:"outputs_released"`
 
 	Guest *Guest `json:"guest,omitempty"` // copies of older versions don't tell
+	Crash *Crash `json:"crash,omitempty"` // likewise
 
 	// A primary's machine had to wait for the backup: its buffer was full, or the lag
 	// too large.
@@ -264,6 +266,7 @@ func take(r *replica.Replica) Status {
 		Waits: n.Waits, WaitTime: seconds(n.WaitTime), Slowed: seconds(n.Slowed), CPULimit: float64(r.CPUShare()) / ft.FullShare,
 	}
 	s.Guest = &Guest{seconds(n.Ran), n.Traffic.DiskRead, n.Traffic.DiskWritten, n.Traffic.Received, n.Traffic.Sent}
+	s.Crash = crashOf(r)
 	s.Memory, s.MemoryGiven = r.Memory()
 	s.DiskTrouble, s.Machine = r.DiskTrouble(), r.MachineVersion()
 	if ip, ok := r.GuestAddress(); ok {

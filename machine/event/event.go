@@ -178,7 +178,7 @@ type ControlOp uint8
 
 const (
 	PowerOff ControlOp = iota + 1 // the plug is pulled; Arg is not used
-	Reset                         // the reset button; Arg is not used
+	Reset                         // the reset button; Arg is AfterCrash, or 0 if an operator pressed it
 	CPUShare                      // the machine gets at most Arg thousandths of one host CPU
 	Activate                      // the backup may claim epoch Arg from here on
 	Switch                        // the peers change roles; the backup is the primary of epoch Arg
@@ -193,6 +193,9 @@ const (
 	Resize      ControlOp = 18 // a disk has become larger; Arg is ResizeArg
 	Balloon     ControlOp = 19 // the guest is to do without Arg bytes of its memory
 )
+
+// AfterCrash is the Arg of a Reset that the primary orders because the guest has crashed.
+const AfterCrash = 1
 
 // LinkArg is what a Link says: twice the slot, and 1 if the link is up.
 func LinkArg(d DeviceID, up bool) uint64 {

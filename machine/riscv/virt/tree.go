@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"tandem/machine/core"
+	"tandem/machine/crash"
 	"tandem/machine/event"
 	"tandem/machine/riscv/aclint"
 	"tandem/machine/riscv/fdt"
@@ -35,6 +36,7 @@ type treeConfig struct {
 	InitrdStart, InitrdEnd uint64 // physical addresses; none if equal
 	RNGSeed                []byte // none if empty
 	KASLRSeed              uint64 // none if 0
+	Watchdog               bool
 }
 
 // newTree returns the tree of the board, as QEMU builds it for virt less what we lack.
@@ -158,6 +160,9 @@ func (v *tree) soc() {
 	}
 	v.interrupt(device(soc, "virtio_mmio", buttonBase, virtioSize, "virtio,mmio"), buttonIRQ)
 	v.interrupt(device(soc, "virtio_mmio", balloonBase, virtioSize, "virtio,mmio"), balloonIRQ)
+	if v.cfg.Watchdog {
+		device(soc, "watchdog", watchdogBase, crash.AllwinnerSize, "allwinner,sun6i-a31-wdt")
+	}
 }
 
 // device adds a node with its compatible strings and registers.

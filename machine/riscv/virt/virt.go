@@ -56,6 +56,8 @@ type Board struct {
 	uart   *uart.UART
 	rtc    *rtc.RTC
 	host   hostInterface
+
+	watchdog bool // the board has one
 }
 
 // New builds the board around ram.
@@ -228,7 +230,7 @@ func (b *Board) deviceTree() []byte {
 		Harts: b.cfg.Harts, RAM: b.ram.Size(), ISA: isaString, Extensions: isaExtensions,
 		MMU:      [...]string{3: "sv39", 4: "sv48", 5: "sv57"}[b.cfg.Levels],
 		Bootargs: b.cfg.Append, InitrdStart: b.cfg.Boot.InitrdStart, InitrdEnd: b.cfg.Boot.InitrdEnd,
-		RNGSeed: b.cfg.Seed,
+		RNGSeed: b.cfg.Seed, Watchdog: b.watchdog,
 	}).Marshal()
 }
 
