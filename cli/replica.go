@@ -161,6 +161,7 @@ func replicaConfig(s registry.Spec) replica.Config {
 		cfg.FT.OnDivergence = ft.ContinueOnDivergence
 	}
 	cfg.StopOnDiskError = s.DiskError == "stop"
+	cfg.ResetOnCrash = s.OnCrash == vmspec.OnCrashReset
 	if s.CloneRate > 0 {
 		cfg.CloneRate = int(min(s.CloneRate, 1<<40))
 	}

@@ -48,6 +48,7 @@ func setCommand() *cobra.Command {
 				if c.Flags().Changed("network") {
 					printCards(w, v.Name, v.Spec)
 				}
+				delete(q.Settings, "on_crash") // it applies at once
 				if v.Power && len(q.Settings) > 0 {
 					fmt.Fprintln(w, "Copies that are running keep their settings. New copies get these, after tandem migrate or the next start.")
 				}
@@ -56,6 +57,7 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
+		"--on-crash applies at once.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on --network, --mmu, --memory-target, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards.\n\n" +

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -32,6 +33,7 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := checkNew(q); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
+	q.Spec.OnCrash = cmp.Or(q.Spec.OnCrash, vmspec.OnCrashReset)
 	warnings, err := n.prepareBoot(r.Context(), &q)
 	if err != nil {
 		return nil, err

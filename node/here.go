@@ -56,6 +56,7 @@ func (n *Node) infoHere(p *process) VMInfo {
 		i.Backup = c
 	}
 	n.addHealthHere(&i, p.status.DiskTrouble)
+	addCrash(&i, crashOf(p.status).Down)
 	return i
 }
 

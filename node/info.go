@@ -228,6 +228,9 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 		facts.startsOn = d.Actions[at].To
 	}
 	surveyOf(s, time.Now()).addHealth(&i, facts)
+	if c := copies[s.Claims[v.Name].Node]; c.Alive {
+		addCrash(&i, c.Crash)
+	}
 	return i
 }
 

@@ -63,6 +63,10 @@ var metrics = []metric{
 		func(s control.Status) float64 { return float64(guest(s).Received) }),
 	newMetric("tandem_guest_network_sent_bytes_total", "Bytes of frames that the guest sent.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(guest(s).Sent) }),
+	newMetric("tandem_guest_crashes_total", "Kernel panics and expired watchdogs since the VM was started.", prometheus.CounterValue,
+		func(s control.Status) float64 { return float64(crashOf(s).Count) }),
+	newMetric("tandem_guest_crashed", "1 if the guest has crashed and has not been reset since.", prometheus.GaugeValue,
+		func(s control.Status) float64 { return *part(new(crashOf(s).Down != "")) }),
 	newMetric("tandem_clone_pause_seconds", "How long the guest was paused when it was last copied to a new backup.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return s.ClonePause }),
 }

@@ -173,6 +173,7 @@ func (n *Node) inspect(p *process, moved *bool) {
 	err := errors.New("not asked")
 	if is {
 		st, err = p.client.Status()
+		n.passCrashPolicy(p, st)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -184,7 +185,7 @@ func (n *Node) inspect(p *process, moved *bool) {
 		if st.State != p.status.State {
 			p.since = time.Now()
 		}
-		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch
+		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || crashOf(st).Down != crashOf(p.status).Down
 		p.status = st
 		*moved = p.noteResync() || *moved
 	}
@@ -207,6 +208,7 @@ func (p *process) noteResync() bool {
 // copyRecord is a process as etcd is told of it.
 func (p *process) copyRecord() registry.Copy {
 	c := registry.Copy{Token: p.Token, Role: p.Role, Epoch: p.Epoch, State: p.status.State, Address: p.Address, PID: p.PID, Alive: p.alive, Program: p.status.Program, Machine: p.status.Machine, Trouble: fmt.Sprintf("%.300s", p.status.DiskTrouble)}
+	c.Crash = fmt.Sprintf("%.100s", crashOf(p.status).Down)
 	c.Resynced, c.ResyncLeft = p.resynced, p.resyncLeft
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
@@ -338,7 +340,7 @@ func (p *process) kill() error {
 const kindDiverged = "diverged"
 
 // told are the kinds of a replica's events that are worth keeping.
-var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "operation": true, "resync-began": true, "resync-ended": true, kindDiverged: true}
+var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "crash": true, "operation": true, "resync-began": true, "resync-ended": true, kindDiverged: true}
 
 // maxEvents are the bytes of a replica's events that are read at a time.
 const maxEvents = 1 << 20

@@ -66,6 +66,7 @@ type Spec struct {
 	HostMMU      *bool  `json:"host_mmu,omitempty"`   // nil means true
 	OnDivergence string `json:"on_divergence,omitempty"`
 	DiskError    string `json:"disk_error,omitempty"`
+	OnCrash      string `json:"on_crash,omitempty"`   // empty means report
 	CloneRate    int64  `json:"clone_rate,omitempty"` // bytes per second
 }
 
@@ -131,6 +132,7 @@ type Copy struct {
 	Program  string `json:"program,omitempty"`         // its version
 	Machine  uint32 `json:"machine_version,omitempty"` // that it runs
 	Trouble  string `json:"trouble,omitempty"`         // of a disk, now
+	Crash    string `json:"crash,omitempty"`           // why its guest is down
 
 	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.
 	Resynced   uint64 `json:"resynced,omitempty"`

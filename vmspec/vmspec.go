@@ -36,13 +36,16 @@ const (
 	engine = anyVM | Replay | Set   // the settings that the guest cannot observe
 )
 
-// Values of the settings engine and terminal.
+// Values of the settings engine, terminal and on-crash.
 const (
 	EngineInterpreter = "interpreter"
 	EngineJIT         = "jit"
 
 	TerminalUART   = "uart"
 	TerminalVirtio = "virtio"
+
+	OnCrashReport = "report"
+	OnCrashReset  = "reset"
 )
 
 // Setting describes one field of registry.Spec.
@@ -117,6 +120,10 @@ var Settings = []Setting{
 		Help: "memory for translated code, in bytes or with K or M; the cache is flushed when it is full"},
 	{Flag: "host-mmu", JSON: "host_mmu", In: engine, Default: "true",
 		Help: "use the host's MMU for the busy programs of an x86-64 guest; false is slower and gives identical results"},
+
+	// The daemon records reset for a new VM. A record without the field is older than the setting.
+	{Flag: "on-crash", JSON: "on_crash", In: anyVM | Set, Default: OnCrashReport, ClusterDefault: OnCrashReset, Choices: []string{OnCrashReport, OnCrashReset},
+		Help: "what to do if the guest's kernel panics or its watchdog expires: report (and leave the guest as it is) or reset"},
 
 	// Fault tolerance.
 	{Flag: "timeout", JSON: "timeout", In: pair, Unit: Duration, Default: "300ms", OnlyOff: true, Check: checkTimeout,

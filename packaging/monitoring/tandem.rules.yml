@@ -12,6 +12,19 @@ groups:
         annotations:
           summary: "{{ $labels.vm }} is not running"
           description: "No host runs the VM's primary. tandem ft status {{ $labels.vm }} says why; if both its hosts were lost and one is known to be off, tandem cluster dead HOST lets the VM start elsewhere."
+      - alert: TandemGuestDown
+        expr: max by (vm) (tandem_guest_crashed) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The guest of {{ $labels.vm }} has crashed and is down"
+          description: "tandem console {{ $labels.vm }} shows its last messages, and tandem reset {{ $labels.vm }} restarts it."
+      - alert: TandemGuestCrashed
+        expr: max by (vm) (increase(tandem_guest_crashes_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The guest of {{ $labels.vm }} has crashed in the last hour"
+          description: "Its kernel panicked or its watchdog expired. See tandem events {{ $labels.vm }} and the console log."
       - alert: TandemNotProtected
         expr: max by (vm) (tandem_protected) == 0 and on (vm) max by (vm) (tandem_protection_wanted) == 1
         for: 3m

@@ -205,3 +205,26 @@ tests:
               description: "Replicated disks are sparse and grow as guests write. tandem disk list shows what takes the space."
       - {eval_time: 20m, alertname: TandemSingleDiskCopy}
       - {eval_time: 20m, alertname: TandemDiskSpaceLow}
+  - name: one guest crashes and is reset at once, and another stays down
+    interval: 30s
+    input_series:
+      - {series: 'tandem_guest_crashes_total{vm="web", instance="a"}', values: 0x10 1x19}
+      - {series: 'tandem_guest_crashed{vm="web", instance="a"}', values: 0x10 1 0x18}
+      - {series: 'tandem_guest_crashed{vm="db", instance="a"}', values: 0x10 1x19}
+      - {series: 'tandem_guest_crashed{vm="db", instance="b"}', values: 0x10 1x19}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TandemGuestCrashed}
+      - eval_time: 8m
+        alertname: TandemGuestCrashed
+        exp_alerts:
+          - exp_labels: {severity: warning, vm: web}
+            exp_annotations:
+              summary: The guest of web has crashed in the last hour
+              description: Its kernel panicked or its watchdog expired. See tandem events web and the console log.
+      - eval_time: 8m
+        alertname: TandemGuestDown
+        exp_alerts:
+          - exp_labels: {severity: critical, vm: db}
+            exp_annotations:
+              summary: The guest of db has crashed and is down
+              description: tandem console db shows its last messages, and tandem reset db restarts it.
