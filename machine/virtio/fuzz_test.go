@@ -117,6 +117,17 @@ var kinds = []struct {
 		true,
 	},
 	{
+		"tablet", []uint16{64, 64},
+		func(mem bus.Memory, line bus.Line, _ bus.Emit) bus.Device { return input.NewTablet(mem, line) },
+		func(dev bus.Device, s *script) { dev.(input.Tablet).Point(event.Pointer{X: s.u16(), Y: s.u16()}) },
+		func(dev bus.Device, s *script) {
+			for i := range s.byte() {
+				dev.(input.Tablet).Point(event.Pointer{Buttons: i % 8, Wheel: int8(i)})
+			}
+		},
+		true,
+	},
+	{
 		"balloon", []uint16{16, 16},
 		func(mem bus.Memory, line bus.Line, _ bus.Emit) bus.Device {
 			return balloon.New(mem, line, balloon.Config{Wanted: 3, Release: func(pa uint64) bool { return mem.Write(pa, make([]byte, balloon.PageSize)) }})

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package input is the virtio input device (Virtio 1.3 §5.8) as a keyboard with one
-// key: the board's power button.
+// key: the board's power button. It is also the Tablet of a machine with a screen.
 //
 // A press is an input of the machine like any other, and becomes four events, each
 // in a buffer of its own (§5.8.6.2):
@@ -67,6 +67,7 @@ type Config struct{ virtio.Quirks }
 type Device struct {
 	*virtio.Transport
 
+	tablet        bool       // it is a Tablet, and not the power button
 	selected, sub uint8      // what the configuration shows
 	backlog       []keyEvent // not yet taken by the driver
 }
@@ -117,10 +118,10 @@ func (b backend) Config() []byte {
 // shown is what the driver has selected; nothing is "no such thing".
 func (b backend) shown() []byte {
 	switch {
+	case b.tablet:
+		return shownByTablet(b.selected, b.sub)
 	case b.selected == selectEvents && b.sub == evKey:
-		bits := make([]byte, keyPower/8+1)
-		bits[keyPower/8] = 1 << (keyPower % 8)
-		return bits
+		return bitmap(keyPower)
 	case b.sub != 0:
 		return nil
 	}
@@ -185,7 +186,7 @@ func (b backend) report(c virtio.Chain) bool {
 func (b backend) State(c *state.Coder) {
 	state.U8(c, &b.selected)
 	state.U8(c, &b.sub)
-	state.List(c, &b.backlog, maxBacklog, func(e *keyEvent) {
+	state.List(c, &b.backlog, b.backlogLimit(), func(e *keyEvent) {
 		state.U16(c, &e.kind)
 		state.U16(c, &e.code)
 		state.U32(c, &e.value)
