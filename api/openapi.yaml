@@ -351,6 +351,29 @@ paths:
       responses:
         "101": {description: The console}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/screen:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [vms]
+      summary: Connect to a VM's screen, keyboard and mouse
+      description: |
+        Upgrade the connection as for the console. It then carries the screen stream, which docs/screen.md specifies. The
+        connection closes when the primary ends; reconnect to reach the new primary. Only a VM that boots through
+        firmware has a screen. A token with `no_console` is refused.
+      x-role: operate
+      responses:
+        "101": {description: The screen stream}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/screenshot:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [vms]
+      summary: Get what a VM's screen shows
+      description: Only a VM that boots through firmware has a screen. A token with `no_console` is refused.
+      x-role: operate
+      responses:
+        "200": {description: The picture, content: {image/png: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/move:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:

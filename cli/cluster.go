@@ -28,8 +28,12 @@ type asks struct {
 }
 
 func (a *asks) add(c *cobra.Command) {
-	c.Flags().StringVar(&a.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
+	a.addRun(c)
 	a.output.add(c)
+}
+
+func (a *asks) addRun(c *cobra.Command) {
+	c.Flags().StringVar(&a.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
 }
 
 func defaultRun() string { return orElse(os.Getenv("TANDEM_RUN"), runFolder) }

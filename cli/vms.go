@@ -47,7 +47,7 @@ func vmCommands() []*cobra.Command {
 			"Network connections stay open. Afterwards, a VM with FT gets a new backup.", "primary"),
 		atOnce("reset", "Reset a VM immediately, like pressing its reset button"),
 		shutdownCommand(), memoryCommand(),
-		consoleCommand(), sshCommand(), listCommand(), infoCommand(), eventsCommand(), ft}
+		consoleCommand(), screenCommand(), screenshotCommand(), sshCommand(), listCommand(), infoCommand(), eventsCommand(), ft}
 }
 
 func createCommand() *cobra.Command {

@@ -89,6 +89,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/samples", Role: api.View, Do: n.getSamples},
 		{Pattern: "GET /v1/vms/{name}/history", Role: api.View, Do: n.getHistory},
 		{Pattern: "GET /v1/vms/{name}/console", Role: api.Operate, Serve: n.getConsole},
+		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: n.getScreen},
+		{Pattern: "GET /v1/vms/{name}/screenshot", Role: api.Operate, Serve: n.getScreenshot},
 		{Pattern: "POST /v1/vms/{name}/move", Role: api.Operate, Do: n.postMove},
 		{Pattern: "POST /v1/vms/{name}/resize", Role: api.Operate, Do: n.postResize},
 		{Pattern: "POST /v1/vms/{name}/memory", Role: api.Operate, Do: n.postMemory},

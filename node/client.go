@@ -305,15 +305,20 @@ func (c *Client) Command(ctx context.Context, name, command string) error {
 // Console opens a connection with a VM's console; recent asks for what was printed
 // last. It ends when the primary does.
 func (c *Client) Console(ctx context.Context, name string, recent bool) (net.Conn, error) {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", c.path)
-	if err != nil {
-		return nil, c.unreached(err)
-	}
 	query := ""
 	if !recent {
 		query = "?recent=no"
 	}
-	return control.Upgrade(conn, "/v1/vms/"+url.PathEscape(name)+"/console"+query)
+	return c.upgrade(ctx, "/v1/vms/"+url.PathEscape(name)+"/console"+query)
+}
+
+// upgrade asks for a path whose answer is a stream of bytes in both directions.
+func (c *Client) upgrade(ctx context.Context, path string) (net.Conn, error) {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", c.path)
+	if err != nil {
+		return nil, c.unreached(err)
+	}
+	return control.Upgrade(conn, path)
 }
 
 // maxMessage bounds a message of the stream, in bytes.

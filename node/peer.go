@@ -51,7 +51,10 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 	mux.HandleFunc("DELETE "+peerPath+"vms/{name}/snapshots/{snapshot}", known(api.Answer(n.deleteSnapshotHere)))
 	n.serveSnapshots(mux)
 	mux.HandleFunc("GET "+peerPath+"vms/{name}/console", known(func(w http.ResponseWriter, r *http.Request) {
-		n.join(w, r, func() (net.Conn, error) { return n.consoleHere(r.PathValue("name"), r.URL.RawQuery) })
+		n.join(w, r, func() (net.Conn, error) { return n.consoleHere(r) })
+	}))
+	mux.HandleFunc("GET "+peerPath+"vms/{name}/screen", known(func(w http.ResponseWriter, r *http.Request) {
+		n.join(w, r, func() (net.Conn, error) { return n.screenHere(r) })
 	}))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/fill", known(api.Answer(n.postFillHere)))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/disk-job", known(api.Answer(n.postDiskJobHere)))
@@ -187,8 +190,8 @@ func (n *Node) commandHere(vm, command string) error {
 	return nil
 }
 
-func (n *Node) consoleHere(vm, query string) (net.Conn, error) {
-	p, err := n.primaryHere(vm)
+func (n *Node) consoleHere(r *http.Request) (net.Conn, error) {
+	p, err := n.primaryHere(r.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +199,7 @@ func (n *Node) consoleHere(vm, query string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return control.Upgrade(conn, "/console?"+query)
+	return control.Upgrade(conn, "/console?"+r.URL.RawQuery)
 }
 
 // getConsole joins a client with the console of a VM.
@@ -205,23 +208,26 @@ func (n *Node) getConsole(w http.ResponseWriter, r *http.Request) {
 		api.Tell(w, err)
 		return
 	}
-	n.join(w, r, func() (net.Conn, error) {
-		vm := r.PathValue("name")
-		p, _, _, err := n.find(r.Context(), vm)
-		switch {
-		case n.aloneWith(vm, err):
-			return n.consoleHere(vm, r.URL.RawQuery)
-		case err != nil:
-			return nil, err
-		case p.here:
-			return n.consoleHere(vm, r.URL.RawQuery)
-		}
-		conn, err := n.dialPeer(r.Context(), p.peer)
-		if err != nil {
-			return nil, err
-		}
-		return control.Upgrade(conn, peerPath+"vms/"+url.PathEscape(vm)+"/console?"+r.URL.RawQuery)
-	})
+	n.join(w, r, func() (net.Conn, error) { return n.openStream(r, "console", n.consoleHere) })
+}
+
+// openStream opens the console or the screen of the VM that a request names, on whichever host its primary runs.
+func (n *Node) openStream(r *http.Request, stream string, here func(*http.Request) (net.Conn, error)) (net.Conn, error) {
+	vm := r.PathValue("name")
+	p, _, _, err := n.find(r.Context(), vm)
+	switch {
+	case n.aloneWith(vm, err):
+		return here(r)
+	case err != nil:
+		return nil, err
+	case p.here:
+		return here(r)
+	}
+	conn, err := n.dialPeer(r.Context(), p.peer)
+	if err != nil {
+		return nil, err
+	}
+	return control.Upgrade(conn, peerPath+"vms/"+url.PathEscape(vm)+"/"+stream+"?"+r.URL.RawQuery)
 }
 
 // join joins a request's connection with another one, for as long as who asks may be

@@ -226,6 +226,8 @@ func (r *backup) applied(e event.Entry) {
 		r.pace.follow(r.m, r.clock())
 	case event.Control:
 		r.follow(in)
+	case event.Key:
+		r.keys.note(in)
 	case event.Medium:
 		r.noteMedium(in)
 	case event.DiskDone:

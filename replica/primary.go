@@ -4,6 +4,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 
 	"tandem/ft"
 	"tandem/machine/event"
@@ -35,6 +36,9 @@ type primary struct {
 
 	crashes uint64 // of the guest that have been seen
 
+	viewing   viewing
+	stuckKeys keysDown // were down when this copy went live, and are yet to be released
+
 	op        Operation
 	inserting drive
 	moving    moving // a disk
@@ -42,7 +46,7 @@ type primary struct {
 
 // lead makes this copy the primary.
 func (r *Replica) lead(side *ft.Primary) *primary {
-	p := &primary{ft: side, crashes: knownCrashes(r.Crashes())}
+	p := &primary{ft: side, crashes: knownCrashes(r.Crashes()), stuckKeys: slices.Clone(r.keys)}
 	p.live = newLive(r, p)
 	r.role, r.side = p, side
 	return p
@@ -154,6 +158,7 @@ func (r *primary) turn() (next ft.Time) {
 	r.handOver()
 	r.startAgain()
 	r.announce()
+	r.showScreen()
 	still, due := r.sendClone()
 	full, more := r.keepSnapshot()
 	still, due = still || full, min(due, more)
@@ -164,7 +169,8 @@ func (r *primary) turn() (next ft.Time) {
 	case still || r.ft.Status().Wait != "":
 		return min(due, r.ft.Deadline()) // an acknowledgement wakes it
 	case r.failures.stopped: // until the operator has seen to a disk
-		return min(due, r.ft.Deadline())
+		r.drawScreen()
+		return min(due, r.ft.Deadline(), r.viewing.drawDue())
 	case r.now < r.resumeAt:
 		return min(due, r.resumeAt, r.ft.Deadline())
 	}
@@ -225,7 +231,7 @@ func (r *primary) nextTurn() ft.Time {
 		r.ft.Rests(r.now, next)
 		r.act()
 	}
-	return min(next, r.ft.Deadline(), r.announcer.next, r.pressDue(), r.resetDue())
+	return min(next, r.ft.Deadline(), r.announcer.next, r.viewing.due(), r.pressDue(), r.resetDue())
 }
 
 // fencedOut notices that a newer epoch has shut this copy out of its devices.
@@ -273,6 +279,8 @@ func (r *primary) takeInputs() {
 		r.pollDevices()
 	}
 	r.takeTyped()
+	r.takeViewerInput()
+	r.drawScreen()
 	r.answerEntropy()
 	r.pressAgain()
 	r.handleCrash()

@@ -71,6 +71,8 @@ type World struct {
 	Channel  world.Channel
 	Site     world.Site
 	Terminal world.Terminal
+	// Viewers, if set, watch the screen of a machine that has one.
+	Viewers Viewers
 	// Quiet, if set, reports that nothing has come from this world since the turn began: on the
 	// channel only if hurried.
 	Quiet func(hurried bool) bool
@@ -101,6 +103,7 @@ type Replica struct {
 	held      []heldOutput // external outputs emitted and not known to have left, and what waits behind them
 	announcer announcer
 	button    button
+	keys      keysDown
 	limit     int // of the CPU share, set by the operator
 
 	taking   taking   // a snapshot

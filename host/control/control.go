@@ -5,6 +5,7 @@
 //
 //	GET  /status                     a Status as JSON
 //	GET  /console?recent=no          becomes a connection with the VM's console (Upgrade)
+//	GET  /screen                     becomes a stream of the VM's screen (Upgrade; package viewer)
 //	POST /poweroff                   pulls the plug: both copies of the VM end
 //	POST /shutdown                   presses the power button: the guest is asked to end
 //	POST /reset                      presses the reset button
@@ -97,6 +98,8 @@ type Status struct {
 	ReadWaits   uint64 `json:"writes_behind_reads"`
 	DiskRetries uint64 `json:"disk_retries"`
 
+	Screen bool `json:"screen,omitempty"` // the machine has one
+
 	GuestAddress string `json:"guest_address,omitempty"` // IPv4, as the guest was seen to use it
 
 	Memory      uint64 `json:"memory_bytes"`       // that the guest is to run in
@@ -176,6 +179,7 @@ type Server struct {
 
 	mu     sync.Mutex
 	become func(Identity) error
+	screen JoinScreen
 	status Status
 	taken  time.Time
 	queue  []*command
@@ -198,6 +202,7 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", s.getStatus)
 	mux.HandleFunc("GET /console", s.getConsole)
+	mux.HandleFunc("GET /screen", s.getScreen)
 	mux.HandleFunc("POST /identity", s.postIdentity)
 	mux.HandleFunc("POST /{command}", s.post)
 	s.http = http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
@@ -301,6 +306,7 @@ func take(r *replica.Replica) Status {
 	}
 	if m := r.Machine(); m != nil {
 		s.Step, s.GuestSeconds = uint64(m.Step()), float64(m.Time())/1e7
+		s.Screen = m.HasScreen()
 		n := m.Stats()
 		s.Engine = Engine{
 			Translated: n.Translated.Steps, Direct: n.Translated.Direct, Interpreted: n.Interpreted, Interrupts: n.Interrupts,

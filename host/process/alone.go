@@ -62,6 +62,8 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		return err
 	}
 	defer console.Close()
+	viewers, stopScreen := offerScreen(m, console, waker.Wake)
+	defer stopScreen()
 	cfg := replica.DefaultConfig()
 	cfg.FT.VM = [16]byte{'r', 'u', 'n'}
 	cfg.Console = a.Console
@@ -76,7 +78,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 			_ = rec.check(errOtherKernel)
 		}
 	}
-	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate, Entropy: host.Entropy{}, Site: s, Terminal: console,
+	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate, Entropy: host.Entropy{}, Site: s, Terminal: console, Viewers: viewers,
 		Starts: a.restarts(s, a.Engine, waker.Wake)}, m, 1, devices)
 	if err != nil {
 		return err

@@ -38,6 +38,7 @@ import (
 	"tandem/host/site"
 	"tandem/host/snapshot"
 	"tandem/host/term"
+	"tandem/host/viewer"
 	"tandem/machine"
 	"tandem/machine/event"
 	"tandem/replica"
@@ -221,14 +222,15 @@ func (d *Copy) open() (c *running, err error) {
 			go func() { _, _ = c.arbiter.Read() }()
 		}
 	}
-	hub := term.NewHub(console, c.waker.Wake)
-	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate, Entropy: host.Entropy{}, Site: c.site, Terminal: hub, RAM: c.newRAM,
+	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
+	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate, Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
 		Engine: func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
 		Starts: c.restarts(c.site, c.Engine, c.waker.Wake)}
 	if c.Control != "" {
 		if c.control, err = control.Listen(c.Control, c.waker.Wake, hub.Join); err != nil {
 			return nil, err
 		}
+		c.control.OnScreen(viewers.Join)
 		c.closers = append(c.closers, c.control)
 	}
 	return c, c.Replica.FT.Validate()

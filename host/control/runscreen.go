@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A VM of tandem run has no control socket. It offers its screen on an abstract Unix socket, which
+// leaves no file behind and needs no directory that the sandbox may write to. Such a socket has no
+// permissions, so each end checks who is at the other.
+
+func runSocket(pid int) string { return "@tandem-screen-" + strconv.Itoa(pid) }
+
+// ListenRun offers the screen of this process's VM to its own user and to root, until stop is called.
+func ListenRun(join JoinScreen) (stop func(), err error) {
+	ln, err := net.Listen("unix", runSocket(os.Getpid()))
+	if err != nil {
+		return nil, err
+	}
+	server := &http.Server{Handler: join, ReadHeaderTimeout: 5 * time.Second}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		server.Serve(ownListener{ln})
+	}()
+	return func() { server.Close(); <-done }, nil
+}
+
+// ownListener hangs up on other users.
+type ownListener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l ownListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if peer, err := peerOf(conn); err == nil && (peer.Uid == 0 || int(peer.Uid) == os.Geteuid()) {
+			return conn, nil
+		}
+		conn.Close()
+	}
+}
+
+func peerOf(conn net.Conn) (peer *unix.Ucred, err error) {
+	raw, err := conn.(*net.UnixConn).SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	controlErr := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	return peer, errors.Join(controlErr, err)
+}
+
+// connectRun connects to the socket of a process, and returns the user who runs that process.
+func connectRun(pid int) (conn net.Conn, uid int, err error) {
+	if conn, err = net.Dial("unix", runSocket(pid)); err != nil {
+		return nil, 0, err
+	}
+	peer, err := peerOf(conn)
+	if err == nil && int(peer.Pid) != pid {
+		err = errors.New("another process has its socket")
+	}
+	if err != nil {
+		conn.Close()
+		return nil, 0, err
+	}
+	return conn, int(peer.Uid), nil
+}
+
+// DialRun opens a stream of the screen of the tandem run with a process ID.
+func DialRun(pid int) (net.Conn, error) {
+	conn, uid, err := connectRun(pid)
+	if err != nil {
+		return nil, fmt.Errorf("process %d is not a running tandem run with a screen: only a VM that boots through firmware (--firmware uefi or bios) has one", pid)
+	}
+	if me := os.Geteuid(); me != 0 && me != uid {
+		conn.Close()
+		return nil, fmt.Errorf("process %d belongs to another user: run this command as that user, or as root", pid)
+	}
+	return Upgrade(conn, "/screen")
+}
+
+// Runs returns the process IDs of this user's tandem runs that have a screen.
+func Runs() (pids []int) {
+	sockets, _ := os.ReadFile("/proc/net/unix") // without it, none are found
+	for _, m := range regexp.MustCompile(`(?m) @tandem-screen-(\d+)$`).FindAllSubmatch(sockets, -1) {
+		pid, _ := strconv.Atoi(string(m[1]))
+		if slices.Contains(pids, pid) {
+			continue
+		}
+		if conn, uid, err := connectRun(pid); err == nil {
+			conn.Close()
+			if uid == os.Geteuid() {
+				pids = append(pids, pid)
+			}
+		}
+	}
+	slices.Sort(pids)
+	return pids
+}
