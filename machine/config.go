@@ -5,11 +5,13 @@ package machine
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"tandem/machine/core"
 	"tandem/machine/event"
 	"tandem/machine/mem"
 	"tandem/machine/state"
+	"tandem/machine/x86/pc"
 )
 
 // Config is all that a machine is built from. Two copies of a VM have equal ones.
@@ -32,6 +34,11 @@ type Config struct {
 	Balloon uint64
 	Devices []Device // by virtio-mmio slot
 	Boot    Boot
+
+	// UUID identifies a PC in its SMBIOS tables, and BootOrder lists the slots that its firmware tries
+	// first. Machine versions before 13 have neither.
+	UUID      [16]byte
+	BootOrder []event.DeviceID
 }
 
 // DeviceKind is the kind of a virtio device.
@@ -69,6 +76,8 @@ const (
 	BootKernel   = core.BootKernel
 	BootFirmware = core.BootFirmware
 	BootELF      = core.BootELF
+	BootUEFI     = core.BootUEFI
+	BootBIOS     = core.BootBIOS
 )
 
 // ConsoleStart is Config.Console of a VM that boots in an epoch. It is a function of
@@ -107,13 +116,22 @@ func (c *Config) check(ram uint64) error {
 		return fmt.Errorf("%d page table levels: an x86-64 guest has 4", c.Levels)
 	case c.AVX512 && c.Arch != core.AMD64:
 		return fmt.Errorf("a guest for %v has no AVX-512", c.Arch)
-	case c.Arch == core.AMD64 && c.Boot.Mode != BootKernel:
-		return errors.New("an x86-64 guest can only boot a Linux kernel: firmware is not supported")
+	case c.Boot.Mode != BootKernel && c.Boot.Mode.PCFirmware() != (c.Arch == core.AMD64):
+		return fmt.Errorf("this firmware or program is not for a guest of the architecture %v", c.Arch)
+	case c.Boot.Mode.PCFirmware() && quirks[c.Version].minimalPC:
+		return fmt.Errorf("machine version %d cannot boot through UEFI or BIOS: use version %d", c.Version, Version)
+	case len(c.BootOrder) > core.Slots || slices.ContainsFunc(c.BootOrder, func(slot event.DeviceID) bool { return int(slot) >= len(c.Devices) }):
+		return errors.New("the boot order names a device that the machine does not have")
 	case len(c.Devices) > core.Slots:
 		return fmt.Errorf("%d virtio devices: a machine has %d slots", len(c.Devices), core.Slots)
 	}
 	if err := c.CheckRAM(); err != nil {
 		return err
+	}
+	if c.Boot.Mode.PCFirmware() {
+		if err := pc.CheckFirmware(&c.Boot, c.RAM); err != nil {
+			return err
+		}
 	}
 	if c.Balloon > c.RAM {
 		return fmt.Errorf("a guest with %d bytes of memory can't have a balloon of %d bytes", c.RAM, c.Balloon)
@@ -131,6 +149,9 @@ func (c *Config) check(ram uint64) error {
 
 // checkBoot refuses what does not fit into memory.
 func (c *Config) checkBoot(ram *mem.RAM) error {
+	if c.Boot.Mode.PCFirmware() {
+		return nil
+	}
 	for _, s := range c.Boot.Segments {
 		if _, ok := ram.Offset(s.Addr, uint64(len(s.Data))); !ok {
 			return fmt.Errorf("%d bytes at %#x do not fit into %d MiB of memory: give the machine more memory", len(s.Data), s.Addr, ram.Size()>>20)
@@ -203,6 +224,10 @@ func (c *Config) State(s *state.Coder) {
 		state.U16(s, &d.MTU)
 	})
 	c.Boot.State(s)
+	if version := c.choose().Version; c.Arch == core.AMD64 && Runs(version) && !quirks[version].minimalPC {
+		s.Fixed(c.UUID[:])
+		state.List(s, &c.BootOrder, core.Slots, func(slot *event.DeviceID) { state.U8(s, slot) })
+	}
 }
 
 func str(s *state.Coder, v *string, max int) {

@@ -30,7 +30,7 @@ func (m *Machine) Next() (cpu int, ok bool) { return m.pickCPU() }
 func (m *Machine) Offset(pa, n uint64) (off uint64, ok bool) { return m.ram.Offset(pa, n) }
 
 // Load copies RAM at an offset.
-func (m *Machine) Load(off uint64, b []byte) bool { return m.ram.Read(m.ram.Physical(off), b) }
+func (m *Machine) Load(off uint64, b []byte) bool { return m.ram.ReadAt(off, b) }
 
 // SetProbe makes Run return with event.StopProbe at what p waits for, until the next call;
 // nil for nothing. Set it again after a change.
@@ -43,7 +43,7 @@ func (m *Machine) SetProbe(p *core.Probe) {
 
 // PutPage changes a page of RAM, as a device would.
 func (m *Machine) PutPage(p mem.PFN, b []byte) {
-	m.ram.Write(m.ram.Physical(uint64(p)<<mem.PageShift), b)
+	m.ram.WriteAt(uint64(p)<<mem.PageShift, b)
 }
 
 // Rewind brings the machine back to an earlier step of its own: to the Config that it had

@@ -143,6 +143,7 @@ func (m *Machine) newBoard(ram []byte) core.Board {
 		return pc.New(pc.Config{
 			Processors: m.cfg.Harts, Wall: m.cfg.Wall, Seed: m.cfg.Seed, Append: &m.cfg.Append, Boot: &m.cfg.Boot,
 			Quirks: m.quirk.pc, AVX512: m.cfg.AVX512, PackedKernel: m.quirk.packedKernel,
+			Minimal: m.quirk.minimalPC, UUID: m.cfg.UUID, BootOrder: m.cfg.BootOrder,
 		}, own, ram)
 	}
 	return virt.New(virt.Config{
@@ -471,6 +472,9 @@ func (m *Machine) control(c event.Control) error {
 		d.SetLink(c.Arg&1 != 0)
 	case event.PowerButton:
 		m.button.Press()
+		if b, ok := m.board.(*pc.Board); ok {
+			b.PressButton()
+		}
 	case event.Resize:
 		return m.resize(event.Resized(c.Arg))
 	case event.Balloon:
@@ -591,7 +595,12 @@ func (m *Machine) LinkUp(id event.DeviceID) bool {
 
 // ButtonDriver is a number of the guest's driver for the power button: another one after the
 // guest has booted again, and 0 while it has none.
-func (m *Machine) ButtonDriver() uint64 { return m.button.Driver() }
+func (m *Machine) ButtonDriver() uint64 {
+	if b, ok := m.board.(*pc.Board); ok {
+		return b.ButtonDriver(m.button.Driver())
+	}
+	return m.button.Driver()
+}
 
 // Given tells how many bytes of memory the guest says that it does without; driven is false
 // if it has no driver for the balloon.

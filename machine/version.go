@@ -44,24 +44,27 @@ type quirk struct {
 	packedKernel bool
 	// immediateTx: a network card does not defer its interrupts for transmitted frames.
 	immediateTx bool
+	// minimalPC: a PC has no chipset, and cannot boot through firmware.
+	minimalPC bool
 	// noCrashDevices: the board has neither a panic notifier nor a watchdog.
 	noCrashDevices bool
 }
 
-var quirks = [Version + 1]quirk{
-	6: {
-		virtio:      virtio.Quirks{OwnVendor: true, NeedsVersion1: true},
-		uart:        uart.Quirks{EmptyUntilRead: true},
-		diskSizeMax: true, diskVolatile: true, largestMMU: true, suspendUnseen: true, shortTurns: true, shortPCTurns: true,
-		pc: pc.Quirks{LinuxOnly: true, TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true,
-	},
-	7:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, TSAFillUnsaid: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true},
-	8:  {shortTurns: true, shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, SHAUnsaid: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true},
-	9:  {shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, CoarseTSC: true}, packedKernel: true, immediateTx: true, noCrashDevices: true},
-	10: {shortPCTurns: true, pc: pc.Quirks{LinuxOnly: true, CoarseTSC: true}, immediateTx: true, noCrashDevices: true},
-	11: {pc: pc.Quirks{LinuxOnly: true}, shortPCTurns: true, immediateTx: true, noCrashDevices: true},
-	12: {pc: pc.Quirks{LinuxOnly: true}, immediateTx: true, noCrashDevices: true},
-}
+var quirks = func() (all [Version + 1]quirk) {
+	for v := Oldest; v <= Version; v++ {
+		all[v] = quirk{
+			virtio:      virtio.Quirks{OwnVendor: v < 7, NeedsVersion1: v < 7},
+			uart:        uart.Quirks{EmptyUntilRead: v < 7},
+			diskSizeMax: v < 7, diskVolatile: v < 7, largestMMU: v < 7, suspendUnseen: v < 7,
+			shortTurns:   v < 9,
+			packedKernel: v < 10,
+			shortPCTurns: v < 12,
+			immediateTx:  v < 13, minimalPC: v < 13, noCrashDevices: v < 13,
+			pc: pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13},
+		}
+	}
+	return all
+}()
 
 // checkVersion refuses a machine that this program can't be.
 func checkVersion(version uint32) error {

@@ -24,7 +24,12 @@ const (
 	BootKernel   BootMode = iota // a kernel, as a boot loader starts it
 	BootFirmware                 // firmware, from the reset vector
 	BootELF                      // a bare-metal program
+	BootUEFI                     // a PC's UEFI firmware
+	BootBIOS                     // a PC's BIOS
 )
+
+// PCFirmware reports whether a PC starts through firmware.
+func (m BootMode) PCFirmware() bool { return m == BootUEFI || m == BootBIOS }
 
 // Segment is bytes at a physical address.
 type Segment struct {
@@ -41,7 +46,7 @@ const (
 // State visits a Boot.
 func (b *Boot) State(s *state.Coder) {
 	state.U8(s, &b.Mode)
-	if b.Mode > BootELF {
+	if b.Mode > BootBIOS {
 		s.Fail("boot mode %d", b.Mode)
 	}
 	state.List(s, &b.Segments, MaxSegments, func(g *Segment) {

@@ -71,6 +71,10 @@ type RAM struct {
 	notes   []Note
 	watcher Watcher
 
+	main                 uint64 // bytes that lie as the Layout says; the windows follow
+	windows              []*Window
+	coverStart, coverEnd uint64 // see Cover
+
 	dirty []PFN // pages written since their last hash, in order of their first store
 	scrub PFN   // the next page of the round over all of RAM
 	copy  *Copy // under way, or nil
@@ -90,7 +94,7 @@ func NewAt(at Layout, b []byte, w Watcher) *RAM {
 	if at.Low == 0 {
 		at.Low = ^uint64(0)
 	}
-	r := &RAM{bytes: b, base: pointer(b), at: at, notes: make([]Note, len(b)/PageSize), watcher: w}
+	r := &RAM{bytes: b, base: pointer(b), at: at, main: uint64(len(b)), notes: make([]Note, len(b)/PageSize), watcher: w}
 	for p := range r.notes {
 		r.notes[p] = CleanHash | Untouched
 	}
@@ -108,17 +112,25 @@ func (r *RAM) Ptr() Ptr { return r.base }
 
 // Offset returns the place of [pa, pa+n) in RAM.
 func (r *RAM) Offset(pa, n uint64) (off uint64, ok bool) {
-	off, size := pa-r.at.Base, uint64(len(r.bytes))
+	off, size := pa-r.at.Base, r.main
 	if off >= r.at.Low {
 		off = pa - r.at.High + r.at.Low
-		return off, pa >= r.at.High && off < size && n <= size-off
+		ok = pa >= r.at.High && off < size && n <= size-off
+	} else {
+		size = min(size, r.at.Low)
+		ok = off < size && n <= size-off && (pa >= r.coverEnd || pa+n <= r.coverStart)
 	}
-	size = min(size, r.at.Low)
-	return off, off < size && n <= size-off
+	if !ok {
+		return r.windowOffset(pa, n)
+	}
+	return off, true
 }
 
 // Physical is the address of a byte of RAM: what Offset undoes.
 func (r *RAM) Physical(off uint64) uint64 {
+	if off >= r.main {
+		return r.windowAddress(off)
+	}
 	if off >= r.at.Low {
 		return off - r.at.Low + r.at.High
 	}

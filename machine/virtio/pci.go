@@ -5,6 +5,7 @@ package virtio
 import (
 	"encoding/binary"
 
+	"tandem/machine/bus"
 	"tandem/machine/state"
 )
 
@@ -62,6 +63,9 @@ func (t *Transport) OverPCI(send func(vector uint16)) PCI {
 	t.message = send
 	return PCI{t}
 }
+
+// Connect gives the device the interrupt pin of its PCI function.
+func (p PCI) Connect(pin bus.Line) { p.t.line = pin }
 
 // Kind is the number of the kind of device (§5).
 func (p PCI) Kind() uint16 { return uint16(p.t.backend.DeviceID()) }

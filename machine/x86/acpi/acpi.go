@@ -3,9 +3,8 @@
 // Package acpi tells a PC's system what the machine has: where its buses, its serial port,
 // its processors and the registers are by which it ends.
 //
-// The machine is hardware-reduced (ACPI 6.5 §4.1): there is no power-management timer, no
-// fixed event and no firmware that a system could call. It has the address map of QEMU's
-// microvm.
+// Describe makes the tables of the board with a chipset. Build makes those of machine versions
+// before 13, which are hardware-reduced (ACPI 6.5 §4.1) and have the address map of QEMU's microvm.
 package acpi
 
 import (
@@ -54,7 +53,7 @@ func Build(processors int) []byte {
 	dsdt := t.add("DSDT", 2, dsdt())
 	list := binary.LittleEndian.AppendUint64(nil, t.add("FACP", 6, fadt(dsdt)))
 	list = binary.LittleEndian.AppendUint64(list, t.add("APIC", 5, madt(processors)))
-	list = binary.LittleEndian.AppendUint64(list, t.add("MCFG", 1, mcfg()))
+	list = binary.LittleEndian.AppendUint64(list, t.add("MCFG", 1, mcfg(ECAMBase)))
 	t.rsdp(t.add("XSDT", 1, list))
 	return t.bytes
 }
@@ -67,25 +66,29 @@ const (
 
 type tables struct{ bytes []byte }
 
-// add appends a table with its header and returns its address (§5.2.6).
-func (t *tables) add(signature string, revision byte, body []byte) (addr uint64) {
+// table puts a header without a checksum in front of a body (§5.2.6).
+func table(signature string, revision byte, body []byte) []byte {
 	h := binary.LittleEndian.AppendUint32([]byte(signature), uint32(headerSize+len(body)))
 	h = append(h, revision, 0)
 	h = append(h, vendor+"TANDEMPC"...)
 	h = binary.LittleEndian.AppendUint32(h, 1)
 	h = append(h, "TNDM"...)
-	h = binary.LittleEndian.AppendUint32(h, 1)
+	return join(binary.LittleEndian.AppendUint32(h, 1), body)
+}
+
+// add appends a table and returns its address.
+func (t *tables) add(signature string, revision byte, body []byte) (addr uint64) {
 	at := len(t.bytes)
-	t.bytes = join(t.bytes, h, body)
-	t.bytes[at+9] = checksum(t.bytes[at:])
+	t.bytes = join(t.bytes, table(signature, revision, body))
+	t.bytes[at+9] = Checksum(t.bytes[at:])
 	for len(t.bytes)%16 != 0 {
 		t.bytes = append(t.bytes, 0)
 	}
 	return Tables + uint64(at)
 }
 
-// checksum makes the bytes add up to 0.
-func checksum(b []byte) (sum byte) {
+// Checksum returns the byte that makes the sum of b and itself 0.
+func Checksum(b []byte) (sum byte) {
 	for _, v := range b {
 		sum -= v
 	}
@@ -100,8 +103,8 @@ func (t *tables) rsdp(xsdt uint64) {
 	b[15] = 2
 	binary.LittleEndian.PutUint32(b[20:], 36)
 	binary.LittleEndian.PutUint64(b[24:], xsdt)
-	b[8] = checksum(b[:20])
-	b[32] = checksum(b)
+	b[8] = Checksum(b[:20])
+	b[32] = Checksum(b)
 }
 
 // fadt says what the machine lacks, and how it is switched off (§5.2.9).
@@ -146,8 +149,8 @@ func madt(processors int) []byte {
 }
 
 // mcfg says where PCI's configuration spaces are (PCI Firmware Specification 3.3 §4.1.2).
-func mcfg() []byte {
-	b := binary.LittleEndian.AppendUint64(make([]byte, 8), ECAMBase)
+func mcfg(ecam uint64) []byte {
+	b := binary.LittleEndian.AppendUint64(make([]byte, 8), ecam)
 	return append(b, make([]byte, 8)...) // segment 0, buses 0 to 0
 }
 

@@ -19,12 +19,12 @@ func split(t *testing.T, b []byte) map[string][]byte {
 	table := func(addr uint64) []byte {
 		p := b[addr-Tables:]
 		p = p[:le.Uint32(p[4:])]
-		if checksum(p) != 0 {
+		if Checksum(p) != 0 {
 			t.Errorf("%s has a wrong checksum", p[:4])
 		}
 		return p
 	}
-	if string(b[:8]) != "RSD PTR " || checksum(b[:20]) != 0 || checksum(b[:36]) != 0 {
+	if string(b[:8]) != "RSD PTR " || Checksum(b[:20]) != 0 || Checksum(b[:36]) != 0 {
 		t.Error("the RSDP is damaged")
 	}
 	xsdt := table(le.Uint64(b[24:]))

@@ -72,12 +72,25 @@ func device(s string, parts ...[]byte) []byte {
 }
 
 // values is a package of constants.
-func values(list ...uint64) []byte {
-	b := []byte{byte(len(list))}
-	for _, v := range list {
-		b = append(b, integer(v)...)
+func values(numbers ...uint64) []byte {
+	var elements [][]byte
+	for _, v := range numbers {
+		elements = append(elements, integer(v))
 	}
-	return join([]byte{0x12}, pack(b))
+	return list(elements...)
+}
+
+// list is a package.
+func list(elements ...[]byte) []byte {
+	return join([]byte{0x12}, pack(join([]byte{byte(len(elements))}, join(elements...))))
+}
+
+// hardwareID is an EISA ID of seven characters, or else a string.
+func hardwareID(s string) []byte {
+	if len(s) == 7 {
+		return eisaID(s)
+	}
+	return []byte("\x0d" + s + "\x00")
 }
 
 // Resources (§6.4).
@@ -106,9 +119,15 @@ func interrupt(pin uint32) []byte {
 	return binary.LittleEndian.AppendUint32([]byte{0x89, 6, 0, 3, 1}, pin)
 }
 
-// busNumbers and memoryWindow are what a bridge hands on.
-func busNumbers(first, last uint16) []byte {
-	b := []byte{0x88, 13, 0, 2, 0x0c, 0}
+// isaInterrupt is an edge-triggered ISA line.
+func isaInterrupt(line int) []byte { return binary.LittleEndian.AppendUint16([]byte{0x22}, 1<<line) }
+
+// busNumbers, portWindow and memoryWindow are what a bridge hands on.
+func busNumbers(first, last uint16) []byte { return wordRange(2, 0, first, last) }
+func portWindow(first, last uint16) []byte { return wordRange(1, 3, first, last) }
+
+func wordRange(kind, flags byte, first, last uint16) []byte {
+	b := []byte{0x88, 13, 0, kind, 0x0c, flags}
 	for _, v := range []uint16{0, first, last, 0, last - first + 1} {
 		b = binary.LittleEndian.AppendUint16(b, v)
 	}

@@ -96,6 +96,8 @@ type Local struct {
 	id     uint32
 	now    func() event.Ticks
 
+	external External // or nil
+
 	base      uint64 // MSRBase
 	tpr       uint8
 	ldr       uint32 // xAPIC: bits 31:24
@@ -120,6 +122,9 @@ func (l *Local) ID() uint32 { return l.id }
 // Pending is the highest request that is above the processor's priority at time now,
 // which is that of the step at hand. It changes nothing.
 func (l *Local) Pending(now event.Ticks) (vector uint8, ok bool) {
+	if vector, ok = l.externalPending(); ok {
+		return vector, true
+	}
 	vector = l.requested.highest()
 	if t, rings := l.timerVector(); rings && l.due != 0 && uint64(now)*TSCPerTick >= l.due {
 		vector = max(vector, t)
@@ -129,6 +134,10 @@ func (l *Local) Pending(now event.Ticks) (vector uint8, ok bool) {
 
 // Accept takes the request that Pending told, at the same step.
 func (l *Local) Accept(vector uint8) {
+	if _, ok := l.externalPending(); ok {
+		l.external.Accept()
+		return
+	}
 	l.settle()
 	l.requested.remove(vector)
 	l.inService.add(vector)
@@ -518,7 +527,7 @@ func (l *Local) request(v uint8, level bool) {
 
 // clear is what INIT does: all but the ID and the mode is as at power-on.
 func (l *Local) clear() {
-	*l = Local{system: l.system, cpu: l.cpu, id: l.id, now: l.now, base: l.base, dfr: math.MaxUint32, spurious: 0xff}
+	*l = Local{system: l.system, cpu: l.cpu, id: l.id, now: l.now, external: l.external, base: l.base, dfr: math.MaxUint32, spurious: 0xff}
 	for i := range l.lvt {
 		l.lvt[i] = lvtMasked
 	}
@@ -530,6 +539,9 @@ func (l *Local) Reset() {
 	l.base = Base | baseEnable
 	if l.id == 0 {
 		l.base |= baseBSP
+	}
+	if l.external != nil { // virtual wire mode, as firmware leaves it
+		l.lvt[lvtLINT0] = lvtExtINT
 	}
 }
 

@@ -1,30 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pc is the board of x86-64 guests: a small PC, with the devices of QEMU's microvm
-// as far as systems of today need them.
+// Package pc is the board of x86-64 guests: a PC with the parts of a Q35 chipset that firmware and
+// operating systems need.
 //
-//	processors ── ports ──► serial port, power
-//	  ▲  │  └──── memory ──► PCI ──► host bridge, virtio devices
-//	  │  └► local APICs ◄─────────────┘ │ messages
-//	  └────────┘  ▲                     │
-//	              └── I/O APIC ◄── wire of the serial port
+//	processors ── ports, memory ──► serial port, timers, power, PCI ──► virtio devices
+//	  ▲                                    │ lines                        │ MSI-X
+//	  └── local APICs ◄── 8259s, I/O APIC ◄┘                              │
+//	           ▲──────────────────────────────────────────────────────────┘
 //
-// There is no firmware: a kernel is started as a boot loader would, and what it must know
-// of the machine is in memory (packages acpi and start.go here).
+// The board starts either firmware (firmware.go) or a Linux kernel, as a boot loader would (start.go).
+// Machine versions before 13 have a minimal board without a chipset (minimal.go).
 package pc
 
 import (
+	"slices"
+
 	"tandem/machine/bus"
 	"tandem/machine/core"
 	"tandem/machine/event"
 	"tandem/machine/mem"
 	"tandem/machine/state"
-	"tandem/machine/testdev"
-	"tandem/machine/virtio"
 	"tandem/machine/x86/acpi"
 	"tandem/machine/x86/apic"
 	"tandem/machine/x86/cpu"
+	"tandem/machine/x86/fwcfg"
 	"tandem/machine/x86/pci"
+	"tandem/machine/x86/pm"
 )
 
 // RAM lies at 0, and what lowRAM can't hold from highRAM on: devices are between them.
@@ -44,6 +45,10 @@ type Config struct {
 	AVX512     bool // the processors have it, and so must the host
 
 	PackedKernel bool // the kernel unpacks itself, as in older machines
+	Minimal      bool // there is no chipset, as in older machines
+
+	UUID      [16]byte
+	BootOrder []event.DeviceID // slots
 }
 
 // ComputeSize is how much memory for code System.Compute takes.
@@ -65,46 +70,43 @@ type Board struct {
 	apic   *apic.System
 	io     *apic.IOAPIC
 	pci    *pci.Bus
+
+	// Only on a board with a chipset.
+	wires  *wires
+	pm     *pm.Device
+	parts  []pci.Device // see keep
+	alarms []alarm
+	tables acpi.Machine
+	boots  uint64 // how often the board was powered on or reset
+
+	// Only on a board with firmware.
+	rom, video *mem.Window
+	videoAt    uint64 // see moveVideo
+	bootPaths  [core.Slots]string
+	files      []fwcfg.File // derived
 }
 
 // New builds the board around ram.
 func New(cfg Config, m core.Machine, ram []byte) *Board {
-	b := &Board{cfg: cfg, m: m, apic: apic.New(cfg.Processors, m.Now), pci: pci.New(acpi.WindowBase, acpi.WindowSize)}
+	low, ecam, window := addressMap(cfg.Boot.Mode)
+	b := &Board{cfg: cfg, m: m, apic: apic.New(cfg.Processors, m.Now), pci: pci.New(window.Base, window.Size)}
+	b.tables = acpi.Machine{Processors: cfg.Processors, ECAM: ecam, Window: window}
 	b.System = cpu.New(cfg.Processors, cpu.Config{
 		Bus: &b.memory, Ports: &b.ports, Clock: m.Clock, Break: m.Break, Local: b.apic.Locals,
 		Wall: func() uint64 { return cfg.Wall }, Shutdown: m.Reset, Quirks: cfg.Quirks, AVX512: cfg.AVX512,
 	})
-	b.ram = mem.NewAt(mem.Layout{Low: lowRAM, High: highRAM}, ram, b.System)
+	b.ram = mem.NewAt(mem.Layout{Low: low, High: highRAM}, ram, b.System)
 	b.SetRAM(b.ram)
 	for i, c := range b.System.CPUs {
 		b.apic.Locals[i].Attach(c)
 		b.cpus = append(b.cpus, c)
 	}
-	b.addControllers()
-	return b
-}
-
-// addControllers maps what every such board has.
-func (b *Board) addControllers() {
-	b.io = apic.NewIO(b.apic)
-	b.pci.Add(0, hostBridge())
-	for _, r := range []bus.Region{
-		{Name: "pci", Base: acpi.WindowBase, Size: acpi.WindowSize, Device: pci.Window{Bus: b.pci}}, // has the doorbells
-		{Name: "ecam", Base: acpi.ECAMBase, Size: acpi.ECAMSize, Device: pci.ECAM{Bus: b.pci}},
-		{Name: "ioapic", Base: apic.IOBase, Size: apic.IOSize, Device: b.io},
-		{Name: "test", Base: acpi.TestBase, Size: testdev.Size, Device: testdev.New(b.m.End, b.m.Reset)},
-	} {
-		b.memory.Add(r)
+	if cfg.Minimal {
+		b.addMinimal()
+	} else {
+		b.addChipset()
 	}
-	b.ports.Add(bus.Region{Name: "power", Base: acpi.PowerPort, Size: acpi.PowerPorts, Device: power{b.m}})
-}
-
-// hostBridge is QEMU's, which has no registers of its own either.
-func hostBridge() *pci.Function {
-	return pci.NewFunction(pci.Config{
-		Vendor: 0x1b36, Device: 0x0008, Class: 0x06_00_00,
-		SubVendor: virtio.PCIVendor, Subsystem: virtio.PCISubsystem,
-	})
+	return b
 }
 
 // CPUs implements core.Board.
@@ -113,12 +115,15 @@ func (b *Board) CPUs() []core.CPU { return b.cpus }
 // RAM implements core.Board.
 func (b *Board) RAM() *mem.RAM { return b.ram }
 
-// Line implements core.Board. Devices on PCI have none: their interrupts are messages.
+// Line implements core.Board. Devices on PCI get theirs when they are plugged in.
 func (b *Board) Line(p core.Place) bus.Line {
-	if p == core.Serial {
+	switch {
+	case p != core.Serial:
+		return unconnected{}
+	case b.cfg.Minimal:
 		return b.io.Pin(acpi.UARTPin)
 	}
-	return unconnected{}
+	return b.wires.line(acpi.UARTPin)
 }
 
 type unconnected struct{}
@@ -131,36 +136,9 @@ func (b *Board) Plug(p core.Place, name string, d bus.Device) {
 		b.ports.Add(bus.Region{Name: name, Base: acpi.UARTPort, Size: acpi.UARTPorts, Device: d})
 		return
 	}
-	v, ok := d.(interface {
-		OverPCI(send func(vector uint16)) virtio.PCI
-	})
-	if !ok {
-		return
+	if v, ok := d.(virtioDevice); ok {
+		b.plugVirtio(p, v)
 	}
-	var f *pci.Function
-	registers := v.OverPCI(func(vector uint16) { f.Interrupt(vector) })
-	f = pci.NewFunction(pci.Config{
-		Vendor: virtio.PCIVendor, Device: virtio.PCIDevice + registers.Kind(), Revision: virtio.PCIRevision,
-		SubVendor: virtio.PCIVendor, Subsystem: virtio.PCISubsystem, Class: class(registers.Kind()),
-		Capabilities: registers.Capabilities(0), BARs: []pci.BAR{{Size: virtio.PCISize, Registers: registers}},
-		Vectors: registers.Vectors(), Send: b.apic.MSI, Behind: registers,
-	})
-	b.pci.Add(1+int(p), f)
-}
-
-// class is what a kind of virtio device is to PCI.
-func class(kind uint16) uint32 {
-	switch kind {
-	case 1:
-		return 0x02_00_00 // network card
-	case 2:
-		return 0x01_80_00 // storage
-	case 3:
-		return 0x07_80_00 // communication
-	case 18:
-		return 0x09_80_00 // input
-	}
-	return 0xff_00_00
 }
 
 // PowerOn implements core.Board.
@@ -170,23 +148,23 @@ func (b *Board) PowerOn() {
 			r.Device.Reset()
 		}
 	}
+	for _, d := range slices.Backward(b.parts) { // the interrupt controllers come last
+		d.Reset()
+	}
+	b.boots++
+	b.AfterTurn()
 	for i, l := range b.apic.Locals {
 		l.Reset()
 		b.System.CPUs[i].Reset()
+	}
+	if b.cfg.Boot.Mode.PCFirmware() {
+		b.startFirmware()
+		return
 	}
 	s := b.load()
 	b.prepare(s)
 	b.System.CPUs[0].Start64(s.entry, BootParams, pageTables)
 }
-
-// AfterTurn implements core.Board: nothing is left to be done.
-func (b *Board) AfterTurn() {}
-
-// NextAlarm implements core.Board: the only timers are the processors' own.
-func (b *Board) NextAlarm() (event.Ticks, bool) { return 0, false }
-
-// Ring implements core.Board.
-func (b *Board) Ring(event.Ticks) {}
 
 // State implements core.Board.
 func (b *Board) State(c *state.Coder) {
@@ -195,34 +173,19 @@ func (b *Board) State(c *state.Coder) {
 		l.State(c)
 		b.cpus[i].State(c)
 	}
+	if !b.cfg.Minimal {
+		state.U64(c, &b.boots)
+		b.wires.State(c) // first, so that nothing happens when a loaded device drives its line
+	}
+	for _, d := range b.parts {
+		d.State(c)
+	}
 	for _, list := range [][]bus.Region{b.memory.Regions(), b.ports.Regions()} {
 		for _, r := range list {
 			r.Device.State(c)
 		}
 	}
+	b.AfterTurn()
 }
 
 var _ core.Board = (*Board)(nil)
-
-// power is the registers by which a system ends.
-type power struct{ m core.Machine }
-
-// Load reads as if nothing had been asked.
-func (power) Load(uint64, int) (uint64, bool) { return 0, true }
-
-// Store switches off or resets; all other values mean nothing.
-func (p power) Store(off uint64, _ int, v uint64) bool {
-	switch {
-	case off == acpi.SleepControl && uint8(v) == acpi.SleepOff:
-		p.m.End(0)
-	case off == acpi.ResetControl && uint8(v) == acpi.ResetValue:
-		p.m.Reset()
-	}
-	return true
-}
-
-// Reset has nothing to reset.
-func (power) Reset() {}
-
-// State has nothing to visit.
-func (power) State(*state.Coder) {}

@@ -86,7 +86,7 @@ func TestStart(t *testing.T) {
 
 // A device is on PCI by its place, and an empty slot is nothing there.
 func TestPlaces(t *testing.T) {
-	b, _ := board(t, Config{})
+	b, _ := board(t, Config{Minimal: true})
 	b.Plug(core.Slot0, "virtio0", virtio.Empty{})
 	b.Plug(core.Button, "button", input.New(b.RAM(), b.Line(core.Button), input.Config{}))
 	for device, want := range map[uint64]uint64{0: 0x0008_1b36, 1: 0xffff_ffff, 1 + uint64(core.Button): 0x1052_1af4} {
@@ -98,7 +98,7 @@ func TestPlaces(t *testing.T) {
 
 // The ports end the machine for those values only that the tables tell.
 func TestPower(t *testing.T) {
-	b, ended := board(t, Config{})
+	b, ended := board(t, Config{Minimal: true})
 	for _, c := range []struct {
 		port, v uint64
 		want    string

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"tandem/machine/x86/acpi"
+	"tandem/machine/x86/smbios"
 )
 
 // What lies below 1 MiB at power-on, beside the ACPI tables.
@@ -19,6 +20,10 @@ const (
 	seedData    = 0x3_0000
 	lowEnd      = 0x9_f000 // of the RAM there that a system may use
 
+	smbiosEntry  = 0xf_0000
+	smbiosTables = 0xf_0020
+	mpTables     = 0xf_1000
+
 	maxCommandLine = seedData - commandLine - 1
 )
 
@@ -27,11 +32,10 @@ const (
 const resetVector = 0xf_fff0
 
 // pressReset is code for it.
-func pressReset() []byte {
-	const port = acpi.PowerPort + acpi.ResetControl
+func pressReset(port uint16, value uint8) []byte {
 	return []byte{
-		0xba, port & 0xff, port >> 8, // mov dx, port
-		0xb0, acpi.ResetValue, // mov al, value
+		0xba, uint8(port), uint8(port >> 8), // mov dx, port
+		0xb0, value, // mov al, value
 		0xee, // out dx, al
 		0xf4, // hlt
 	}
@@ -76,8 +80,7 @@ func (b *Board) prepare(s started) {
 	m, boot := b.ram, b.cfg.Boot
 	m.Write(descriptors, flatDescriptors())
 	m.Write(pageTables, identityMap())
-	m.Write(resetVector, pressReset())
-	m.Write(acpi.Tables, acpi.Build(b.cfg.Processors))
+	b.writeTables()
 	m.Write(commandLine, words(*b.cfg.Append))
 
 	le := binary.LittleEndian
@@ -94,10 +97,7 @@ func (b *Board) prepare(s started) {
 	le.PutUint32(p[paramsCommand:], commandLine)
 	for i, r := range memoryMap(m.Size()) {
 		p[paramsEntries]++
-		e := p[paramsMemory+20*i:]
-		le.PutUint64(e, r.base)
-		le.PutUint64(e[8:], r.size)
-		le.PutUint32(e[16:], r.kind)
+		copy(p[paramsMemory+20*i:], r.append(nil))
 	}
 	place, seed := b.seeds()
 	if !s.unpacked { // it will choose its own address, by all that is in boot_params
@@ -111,6 +111,21 @@ func (b *Board) prepare(s started) {
 		m.Write(seedData, append(d, seed...))
 	}
 	m.Write(BootParams, p)
+}
+
+// writeTables writes what a BIOS would leave below 1 MiB.
+func (b *Board) writeTables() {
+	if b.cfg.Minimal {
+		b.ram.Write(resetVector, pressReset(acpi.PowerPort+acpi.ResetControl, acpi.ResetValue))
+		b.ram.Write(acpi.Tables, acpi.Build(b.cfg.Processors))
+		return
+	}
+	b.ram.Write(resetVector, pressReset(acpi.ResetPort, acpi.HardReset))
+	b.ram.Write(acpi.Tables, acpi.Describe(b.tables).Place(acpi.Tables))
+	entry, structures := smbios.Build(b.identity(), smbiosTables)
+	b.ram.Write(smbiosEntry, entry)
+	b.ram.Write(smbiosTables, structures)
+	b.ram.Write(mpTables, mpTable(b.cfg.Processors, mpTables))
 }
 
 // seeds are the halves of the host's random bytes: for the kernel's address, and for its random numbers.
@@ -137,6 +152,12 @@ const (
 type memory struct {
 	base, size uint64
 	kind       uint32
+}
+
+// append appends the range as an entry of an E820 memory map.
+func (m memory) append(b []byte) []byte {
+	le := binary.LittleEndian
+	return le.AppendUint32(le.AppendUint64(le.AppendUint64(b, m.base), m.size), m.kind)
 }
 
 // memoryMap tells where RAM of a size lies, and what systems must leave alone.

@@ -5,6 +5,7 @@ package pci
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"tandem/machine/state"
 )
@@ -17,6 +18,7 @@ const (
 	regStatus       = 0x06
 	regRevision     = 0x08
 	regClass        = 0x09
+	regHeaderType   = 0x0e
 	regBAR          = 0x10
 	regSubsystem    = 0x2c
 	regCapabilities = 0x34
@@ -26,9 +28,15 @@ const (
 
 	maxBARs = 6
 
-	commandMemory = 1 << 1
-	commandMaster = 1 << 2
-	statusList    = 1 << 4 // there are capabilities
+	commandPorts    = 1 << 0
+	commandMemory   = 1 << 1
+	commandMaster   = 1 << 2
+	commandNoINTx   = 1 << 10
+	statusInterrupt = 1 << 3
+	multifunction   = 1 << 7
+	barPorts        = 1 << 0
+	barPrefetchable = 1 << 3
+	statusList      = 1 << 4 // there are capabilities
 )
 
 // Device is what a function is for. It is reset and saved with the function.
@@ -37,10 +45,14 @@ type Device interface {
 	State(c *state.Coder)
 }
 
-// BAR is registers that a function has in memory.
+// BAR is registers that a function has in memory or among the ports.
 type BAR struct {
-	Size      uint64 // a power of two from 16
+	Size      uint64 // a power of two from 16, or 0 for a BAR that is not used
 	Registers Registers
+	Ports     bool
+	// Map is set instead of Registers for a BAR that is plain memory. It gets the BAR's address, or 0 while
+	// the BAR does not answer.
+	Map func(pa uint64)
 }
 
 // Config describes a function.
@@ -56,6 +68,9 @@ type Config struct {
 	Vectors int
 	// Send is where these go: a store of data to an address.
 	Send func(addr uint64, data uint32)
+	Pin  Pin // or the zero value for none
+	// Scratch lists ranges of the configuration space, from and to, that only keep what is written.
+	Scratch [][2]int
 	// Behind is the device, if there is one.
 	Behind Device
 }
@@ -67,13 +82,14 @@ type Function struct {
 	bars     []BAR
 	access   uint64 // where the capability of that name is, or 0
 	msix     *msix
+	intx     intx
 	behind   Device
 	moved    func() // the BARs may lie elsewhere, or answer no more
 }
 
 // NewFunction returns a function to be put on a Bus.
 func NewFunction(cfg Config) *Function {
-	f := &Function{bars: cfg.BARs, behind: cfg.Behind}
+	f := &Function{bars: cfg.BARs, behind: cfg.Behind, intx: intx{Pin: cfg.Pin}}
 	le := binary.LittleEndian
 	le.PutUint16(f.space[regVendor:], cfg.Vendor)
 	le.PutUint16(f.space[regDevice:], cfg.Device)
@@ -82,14 +98,29 @@ func NewFunction(cfg Config) *Function {
 	le.PutUint16(f.space[regSubsystem+2:], cfg.Subsystem)
 	f.writable[regCommand] = commandMemory | commandMaster
 	f.writable[regInterrupt] = 0xff // scratch of the system's
+	if cfg.Pin.Line != nil {
+		f.space[regInterrupt+1], f.writable[regCommand+1] = 1, commandNoINTx>>8
+	}
+	// A VGA controller has fixed ports.
+	if cfg.Class>>8 == 0x03_00 || slices.ContainsFunc(cfg.BARs, func(b BAR) bool { return b.Ports }) {
+		f.writable[regCommand] |= commandPorts
+	}
+	for _, r := range cfg.Scratch {
+		copy(f.writable[r[0]:], bytes.Repeat([]byte{0xff}, r[1]-r[0]))
+	}
 	list := cfg.Capabilities
 	if cfg.Vectors > 0 {
 		f.msix = &msix{entries: make([]entry, cfg.Vectors), send: cfg.Send}
 		list = append(list[:len(list):len(list)], f.msix.capability(len(f.bars)))
-		f.bars = append(f.bars[:len(f.bars):len(f.bars)], BAR{msixSize, f.msix})
+		f.bars = append(f.bars[:len(f.bars):len(f.bars)], BAR{Size: msixSize, Registers: f.msix})
 	}
 	for i, bar := range f.bars {
 		le.PutUint32(f.writable[regBAR+4*i:], ^uint32(bar.Size-1))
+		if bar.Ports {
+			f.space[regBAR+4*i] = barPorts
+		} else if bar.Map != nil {
+			f.space[regBAR+4*i] = barPrefetchable
+		}
 	}
 	f.list(list)
 	return f
@@ -122,7 +153,7 @@ func (f *Function) Interrupt(vector uint16) { f.msix.interrupt(int(vector)) }
 func (f *Function) command() uint16 { return binary.LittleEndian.Uint16(f.space[regCommand:]) }
 
 func (f *Function) address(bar int) uint64 {
-	return uint64(binary.LittleEndian.Uint32(f.space[regBAR+4*bar:]))
+	return uint64(binary.LittleEndian.Uint32(f.space[regBAR+4*bar:]) &^ 0xf)
 }
 
 // load reads the configuration space; what is beyond it reads as 0: no extended capabilities.
@@ -152,6 +183,7 @@ func (f *Function) store(off uint64, size int, v uint64) {
 	if f.msix != nil {
 		f.msix.retry()
 	}
+	f.drivePin()
 }
 
 // The capability by which a system reaches registers before it can use their BARs, as
@@ -173,29 +205,40 @@ func (f *Function) reached(off uint64, size int) (r Registers, at uint64, ok boo
 	}
 	c := f.space[f.access:]
 	bar, at := int(c[accessBAR]), little(c[accessOffset:], 4)
-	if bar >= len(f.bars) || little(c[accessLength:], 4) != uint64(size) || at%uint64(size) != 0 || at >= f.bars[bar].Size {
+	if bar >= len(f.bars) || f.bars[bar].Registers == nil || little(c[accessLength:], 4) != uint64(size) || at%uint64(size) != 0 || at >= f.bars[bar].Size {
 		return nil, 0, false
 	}
 	return f.bars[bar].Registers, at, true
 }
 
-// reset returns to power-on, with BARs from next on; it returns what is free behind them.
-func (f *Function) reset(next uint64) uint64 {
+// addresses are the first that no BAR has yet.
+type addresses struct{ memory, port uint64 }
+
+// reset returns to power-on, and gives the BARs free addresses.
+func (f *Function) reset(free *addresses) {
 	for i, w := range f.writable {
 		f.space[i] &^= w
 	}
 	for i, bar := range f.bars {
-		next = (next + bar.Size - 1) &^ (bar.Size - 1)
-		binary.LittleEndian.PutUint32(f.space[regBAR+4*i:], uint32(next))
-		next += bar.Size
+		if bar.Size == 0 {
+			continue
+		}
+		next := &free.memory
+		if bar.Ports {
+			next = &free.port
+		}
+		*next = (*next + bar.Size - 1) &^ (bar.Size - 1)
+		binary.LittleEndian.PutUint32(f.space[regBAR+4*i:], uint32(*next)|uint32(f.space[regBAR+4*i]))
+		*next += bar.Size
 	}
+	f.space[regInterrupt] = f.intx.IRQ
+	f.Set(false)
 	if f.msix != nil {
 		f.msix.reset()
 	}
 	if f.behind != nil {
 		f.behind.Reset()
 	}
-	return next
 }
 
 // state visits what the guest can change, and the device.
@@ -210,6 +253,7 @@ func (f *Function) state(c *state.Coder) {
 	if f.msix != nil {
 		f.msix.state(c)
 	}
+	f.pinState(c)
 	if f.behind != nil {
 		f.behind.State(c)
 	}

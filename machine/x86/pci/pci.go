@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package pci is one PCI Express bus: a host bridge and functions beside it, found
-// through memory (ECAM), with their registers in memory (BARs) and interrupts that are
-// messages (MSI-X). There are no interrupt pins, ports or expansion ROMs.
+// through memory (ECAM) or ports, with their registers in memory or ports (BARs), and
+// interrupts that are messages (MSI-X) or pins (INTx). There are no expansion ROMs.
 //
 //	ECAM ─► Function: configuration space ──┐ where its BARs are
 //	window ─────────────────────────────────┴─► BAR ─► the device, or its MSI-X table
@@ -21,13 +21,13 @@ import (
 )
 
 const (
-	// Devices is how many a bus has, with one function each.
+	// Devices is how many a bus has.
 	Devices = 32
 	// ECAMSize is that of the configuration space of a bus.
 	ECAMSize = 1 << 20
 
 	functionShift = 12 // 4096 bytes a function
-	deviceShift   = 15 // eight functions a device
+	functions     = 8  // of a device
 )
 
 // Registers are what lies behind a BAR; see bus.Device.
@@ -39,8 +39,9 @@ type Registers interface {
 // Bus is the host bridge's bus.
 type Bus struct {
 	base, size uint64 // of the window that BARs may lie in
-	devices    [Devices]*Function
-	decoded    []region // BARs that answer; derived
+	places     [Devices * functions]*Function
+	decoded    []region // memory BARs that answer; derived
+	ports      []region // likewise I/O BARs
 	last       int      // the one found last; it decides nothing
 }
 
@@ -54,20 +55,26 @@ func New(base, size uint64) *Bus { return &Bus{base: base, size: size} }
 
 // Add puts a function into a place on the bus. Its BARs are given addresses in the
 // window at each reset, as firmware would.
-func (b *Bus) Add(device int, f *Function) {
-	if b.devices[device] != nil {
+func (b *Bus) Add(device int, f *Function) { b.AddFunction(device, 0, f) }
+
+// AddFunction is Add for any function of a device. Function 0 must be added first.
+func (b *Bus) AddFunction(device, function int, f *Function) {
+	if b.places[device*functions+function] != nil {
 		panic("pci: two devices in one place")
 	}
 	f.moved = b.decode
-	b.devices[device] = f
+	b.places[device*functions+function] = f
+	if function != 0 {
+		b.places[device*functions].space[regHeaderType] = multifunction
+	}
 }
 
 // Reset returns all functions to power-on.
 func (b *Bus) Reset() {
-	next := b.base
-	for _, f := range b.devices {
+	free := addresses{memory: b.base, port: firstPort}
+	for _, f := range &b.places {
 		if f != nil {
-			next = f.reset(next)
+			f.reset(&free)
 		}
 	}
 	b.decode()
@@ -75,7 +82,7 @@ func (b *Bus) Reset() {
 
 // State visits all functions with their devices.
 func (b *Bus) State(c *state.Coder) {
-	for _, f := range b.devices {
+	for _, f := range &b.places {
 		if f != nil {
 			f.state(c)
 		}
@@ -87,17 +94,30 @@ func (b *Bus) State(c *state.Coder) {
 
 // decode finds anew which BARs answer.
 func (b *Bus) decode() {
-	b.decoded, b.last = b.decoded[:0], 0
-	for _, f := range b.devices {
-		if f == nil || f.command()&commandMemory == 0 {
+	b.decoded, b.ports, b.last = b.decoded[:0], b.ports[:0], 0
+	for _, f := range &b.places {
+		if f == nil {
 			continue
 		}
 		for i, bar := range f.bars {
-			r := region{f.address(i), bar.Size, bar.Registers}
-			if r.base >= b.base && r.base-b.base <= b.size-r.size && !b.overlaps(r) {
-				b.decoded = append(b.decoded, r)
-			}
+			b.decodeBAR(bar, f.address(i), f.command())
 		}
+	}
+}
+
+func (b *Bus) decodeBAR(bar BAR, base uint64, command uint16) {
+	r := region{base, bar.Size, bar.Registers}
+	switch {
+	case bar.Size == 0:
+	case bar.Ports && command&commandPorts != 0:
+		b.ports = append(b.ports, r)
+	case !bar.Ports && command&commandMemory != 0 && base >= b.base && base-b.base <= b.size-r.size && !b.overlaps(r):
+		b.decoded = append(b.decoded, r)
+	default:
+		base = 0
+	}
+	if bar.Map != nil {
+		bar.Map(base)
 	}
 }
 
@@ -113,12 +133,12 @@ func (b *Bus) overlaps(r region) bool {
 // find returns the registers at an address.
 func (b *Bus) find(pa uint64) (r *region, ok bool) {
 	if b.last < len(b.decoded) {
-		if r = &b.decoded[b.last]; pa-r.base < r.size {
+		if r = &b.decoded[b.last]; pa-r.base < r.size && r.registers != nil {
 			return r, true
 		}
 	}
 	for i := range b.decoded {
-		if r = &b.decoded[i]; pa-r.base < r.size {
+		if r = &b.decoded[i]; pa-r.base < r.size && r.registers != nil {
 			b.last = i
 			return r, true
 		}
@@ -130,10 +150,10 @@ func (b *Bus) find(pa uint64) (r *region, ok bool) {
 type ECAM struct{ *Bus }
 
 func (e ECAM) function(off uint64) *Function {
-	if off>>functionShift&7 != 0 || off >= ECAMSize {
+	if off >= ECAMSize {
 		return nil
 	}
-	return e.devices[off>>deviceShift]
+	return e.places[off>>functionShift]
 }
 
 // Load reads a configuration space; all ones where there is none.
