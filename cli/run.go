@@ -61,6 +61,7 @@ func runCommand() *cobra.Command {
 				return err
 			}
 			defer memory.Close()
+			vm.resetOnCrash = v.spec.OnCrash == vmspec.OnCrashReset
 			return errors.Join(run(c.Context(), vm, m, memory, e, confine, record, signature), e.close(c.ErrOrStderr()))
 		},
 	}
@@ -104,7 +105,7 @@ func run(ctx context.Context, vm vm, m *machine.Machine, memory *ram.RAM, e *eng
 			return usageError{fmt.Errorf("--disk %s: reads=backup, mode=replicated and flush=both work only for a pair of a primary and a backup: leave them out", s.Disk)}
 		}
 	}
-	alone := process.Alone{VM: vm.described(), Engine: e.Engine, Record: record, Confine: bounds.enter,
+	alone := process.Alone{VM: vm.described(), Engine: e.Engine, Record: record, ResetOnCrash: vm.resetOnCrash, Confine: bounds.enter,
 		Ended: func(code int) error { return ended(m, vm, signature, code) }}
 	if signature != "" {
 		alone.Writes = []string{filepath.Dir(signature)}

@@ -57,6 +57,8 @@ type vm struct {
 	console event.DeviceID // on the terminal
 	name    string
 	loader  *process.Loader // if the disk says what starts
+
+	resetOnCrash bool // under tandem run
 }
 
 // build reads the files and lays out the machine. The settings must have been checked.

@@ -23,6 +23,8 @@ type Alone struct {
 	Engine *Engine
 	Record string   // file for the log of this run, or empty
 	Writes []string // folders in which files are made once it has ended
+	// ResetOnCrash resets a guest that has crashed.
+	ResetOnCrash bool
 	// Ended makes what Run returns of the guest's exit code.
 	Ended func(code int) error
 	// Confine takes from the process what it will not need again.
@@ -66,12 +68,12 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	defer stopScreen()
 	cfg := replica.DefaultConfig()
 	cfg.FT.VM = [16]byte{'r', 'u', 'n'}
-	cfg.Console = a.Console
+	cfg.Console, cfg.ResetOnCrash = a.Console, a.ResetOnCrash
 	if rec != nil {
 		cfg.Sink, rec.tell = rec.append, console.Tell
 	}
 	cfg.Report = func(e replica.Event) {
-		if e.Kind == replica.DiskFailed || a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
+		if e.Kind == replica.DiskFailed || e.Kind == replica.Crashed || a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
 			console.Tell("tandem: " + e.Text)
 		}
 		if e.Kind == replica.Restarted && rec != nil {
