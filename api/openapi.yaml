@@ -974,7 +974,8 @@ components:
         kernel: {type: string}
         initrd: {type: string}
         append: {type: string}
-        firmware: {type: string}
+        firmware: {type: string, description: "`uefi` or `bios` for an x86-64 guest, or the path of a firmware file"}
+        uuid: {type: string, description: The UUID in the SMBIOS tables of an x86-64 guest. By default it is derived from the VM's name and creation time.}
         cpus: {type: integer}
         memory: {type: integer, format: int64, description: bytes}
         memory_target: {type: integer, format: int64, description: bytes of memory that the guest is asked to use (ballooning); 0 for all}
@@ -1010,6 +1011,7 @@ components:
         schedules: {type: object, additionalProperties: {$ref: "#/components/schemas/Schedule"}, description: by VM}
         templates: {type: array, items: {type: string}, description: the names of the VMs that are templates}
         disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
+        uefi_variables: {type: object, additionalProperties: {type: string, format: byte}, description: "by VM: the flash with its UEFI variables, compressed with gzip"}
     RestoreRequest:
       type: object
       required: [cluster]
@@ -1023,6 +1025,7 @@ components:
         schedule: {$ref: "#/components/schemas/Schedule"}
         template: {type: boolean, description: the VM is a template}
         disk_copies: {type: integer, description: the VM's entry in the backup's `disk_copies`}
+        uefi_variables: {type: string, format: byte, description: the VM's entry in the backup's `uefi_variables`}
     CreateRequest:
       type: object
       required: [name, spec]

@@ -117,7 +117,7 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 			list = append(list, restored{Kind: "vm", Name: v.Name, Kept: true})
 			continue
 		}
-		q := node.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name]}
+		q := node.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name], Variables: b.Variables[v.Name]}
 		if r, has := b.Schedules[v.Name]; has {
 			q.Schedule = &r
 		}

@@ -240,6 +240,9 @@ func imageImportCommand() *cobra.Command {
 			default:
 				return usageError{fmt.Errorf("--boot %s: choose auto, kernel or uefi", o.Boot)}
 			}
+			if err := checkImportFirmware(o); err != nil {
+				return usageError{err}
+			}
 			o.File = a[0]
 			if o.Dir, err = newImage(a[1]); err != nil {
 				return err
@@ -257,6 +260,7 @@ func imageImportCommand() *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (OpenSBI and U-Boot) or auto (the first of these that is possible)")
+	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: boot an x86-64 disk through this firmware and its own boot loader, whatever system it holds")
 	f.StringVar(&size, "size", "", "grow the disk to this size; default: keep its size")
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
 	f.BoolVar(&o.Fix, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the name of its network device) without changing the disk; alias: --fix")

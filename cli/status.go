@@ -101,6 +101,9 @@ func infoCommand() *cobra.Command {
 				if r := v.Running; r != nil {
 					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
 				}
+				if v.Spec.Firmware != "" {
+					fmt.Fprintf(w, "firmware\t%s\n", v.Spec.Firmware)
+				}
 				printSettings(w, v.Spec)
 				for _, d := range v.Spec.Disks {
 					fmt.Fprintf(w, "disk\t%s\n", d)

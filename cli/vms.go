@@ -64,6 +64,9 @@ func createCommand() *cobra.Command {
 				return err
 			}
 			for _, path := range []*string{&s.Image, &s.Kernel, &s.Initrd, &s.Firmware} {
+				if path == &s.Firmware && image.IsFirmwareKind(*path) {
+					continue
+				}
 				if *path != "" && (path != &s.Image || strings.ContainsRune(*path, '/')) {
 					whole, err := filepath.Abs(*path)
 					if err != nil {
@@ -73,7 +76,7 @@ func createCommand() *cobra.Command {
 				}
 			}
 			s.Arch = guestArch(s)
-			if s.AVX512 { // wherever image and kernel are
+			if s.AVX512 || image.IsFirmwareKind(s.Firmware) { // wherever image and kernel are
 				s.Arch = string(image.AMD64)
 			}
 			free := max(0, maxDisks-len(s.Disks))

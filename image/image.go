@@ -349,7 +349,7 @@ func (o *Options) replace(m *Manifest, fill func(tmp string) error) (*Image, err
 	}
 	defer func() { _ = release() }()
 	// Without its manifest a folder is no image: it goes first and comes last.
-	for _, name := range slices.Concat([]string{manifestName, diskName, KnownHosts}, hashed) {
+	for _, name := range slices.Concat([]string{manifestName, diskName, diskName + VariablesSuffix, KnownHosts}, hashed) {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}

@@ -32,13 +32,14 @@ const (
 
 // ImportOptions say what to import. Dir and File are required.
 type ImportOptions struct {
-	Dir    string // of the image
-	File   string // a raw disk or qcow2
-	Boot   Boot   // BootAuto
-	Size   int64  // of the disk, if it shall grow
-	Append string // more words for the kernel
-	Fix    bool   // supply what an amd64 machine lacks under tandem, as far as possible
-	Seed   Seed   // for cloud-init; empty for none
+	Dir      string // of the image
+	File     string // a raw disk or qcow2
+	Boot     Boot   // BootAuto
+	Firmware string // UEFI or BIOS, to boot an x86-64 disk through it; the disk is then not inspected
+	Size     int64  // of the disk, if it shall grow
+	Append   string // more words for the kernel
+	Fix      bool   // supply what an amd64 machine lacks under tandem, as far as possible
+	Seed     Seed   // for cloud-init; empty for none
 
 	Archive Options // where firmware comes from, and Progress
 }
@@ -181,6 +182,9 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p Progress) 
 
 // chooseBoot puts what starts the disk beside it.
 func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, m *Manifest) error {
+	if o.Firmware != "" {
+		return o.pcFirmware(ctx, tmp, m)
+	}
 	found, err := inspect(d, RISCV64)
 	how := cmp.Or(o.Boot, BootAuto)
 	if found == nil || how == BootUEFI {

@@ -62,7 +62,7 @@ func cached(s Store, cache string, all bool) (files []string) {
 		return found
 	}
 	if all {
-		return slices.Concat(glob("deb"), glob("index"), glob("release"), glob("unpacked"), glob("images", "*"))
+		return slices.Concat(glob("deb"), glob("index"), glob("release"), glob("unpacked"), glob("firmware"), glob("images", "*"))
 	}
 	needed := needs(glob("images", "*"))
 	for _, n := range s.Names() {

@@ -36,6 +36,8 @@ type Backup struct {
 	Schedules map[string]Schedule `json:"schedules,omitempty"`   // of snapshots, by VM
 	Templates []string            `json:"templates,omitempty"`   // VMs that are some
 	Copies    map[string]int      `json:"disk_copies,omitempty"` // by VM: how many hosts had its replicated disks
+
+	Variables map[string]registry.Variables `json:"uefi_variables,omitempty"` // by VM
 }
 
 // RestoreRequest makes one thing of a Backup again.
@@ -50,6 +52,8 @@ type RestoreRequest struct {
 	Schedule *Schedule `json:"schedule,omitempty"`    // of the VM
 	Template bool      `json:"template,omitempty"`    // it is one
 	Copies   int       `json:"disk_copies,omitempty"` // of Backup.Copies
+
+	Variables registry.Variables `json:"uefi_variables,omitempty"` // of Backup.Variables
 }
 
 func (n *Node) getBackup(r *http.Request) (any, error) {
@@ -76,7 +80,8 @@ func (n *Node) getBackup(r *http.Request) (any, error) {
 	for _, id := range slices.Sorted(maps.Keys(s.Tokens)) {
 		b.Tokens = append(b.Tokens, s.Tokens[id])
 	}
-	return b, nil
+	b.Variables, err = n.backUpVariables(r.Context(), b.VMs)
+	return b, err
 }
 
 func (n *Node) postRestore(r *http.Request) (any, error) {
@@ -119,7 +124,7 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 	if err := c.BeginAfter(r.Context(), s, old.Name, epoch, newToken()); err != nil {
 		return nil, err
 	}
-	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached}
+	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached, Variables: q.Variables}
 	start, replicated := v.Power, len(replicatedDisks(v.Spec)) > 0
 	v.Power = start && !replicated // until it is known which copy of its disks counts
 	if err := n.enroll(r.Context(), c, s, v); err != nil {

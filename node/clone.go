@@ -39,6 +39,7 @@ func (n *Node) postClone(r *http.Request) (any, error) {
 		return nil, refuse("the disks of %s are not completely written: wait, or see tandem info %s", old.Name, old.Name)
 	}
 	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, FT: old.FT, Made: time.Now().UTC(), Spec: old.Spec}
+	v.Spec.UUID = ""
 	if q.FT != nil {
 		v.FT = *q.FT
 	}

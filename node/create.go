@@ -234,7 +234,12 @@ func checkClustered(q CreateRequest) error {
 	case slices.Contains(networksOf(s), "user"):
 		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
 	}
-	paths := []string{s.Kernel, s.Initrd, s.Firmware}
+	paths := []string{s.Kernel, s.Initrd}
+	if !image.IsFirmwareKind(s.Firmware) {
+		paths = append(paths, s.Firmware)
+	} else if err := vmspec.CheckPCFirmware(s); err != nil {
+		return err
+	}
 	if strings.ContainsRune(s.Image, '/') { // not a name
 		paths = append(paths, s.Image)
 	}

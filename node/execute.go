@@ -275,7 +275,7 @@ func (n *Node) startPrimary(ctx context.Context, c *etcd.Client, s *registry.Sna
 		return err
 	}
 	st := s.States[v.Name]
-	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), uint32(a.Version)
+	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), versionFor(v.Spec, uint32(a.Version))
 	st.CPUs, st.Memory, st.Backup = v.Spec.CPUs, v.Spec.Memory, nil
 	if err := c.SaveState(ctx, s, v.Name, st); err != nil {
 		return err

@@ -60,7 +60,8 @@ type bootRequest struct {
 	Network  string         `json:"network,omitempty"`
 	Cards    []string       `json:"cards,omitempty"` // all cards, unless Network says everything; older daemons refuse the field
 	Pins     *registry.Pins `json:"pins,omitempty"`
-	Keep     bool           `json:"keep,omitempty"` // copy what is found into the boot cache
+	Keep     bool           `json:"keep,omitempty"`  // copy what is found into the boot cache
+	Fetch    bool           `json:"fetch,omitempty"` // download x86-64 firmware that the host lacks
 }
 
 func bootRequestOf(s registry.Spec) bootRequest {
@@ -80,6 +81,8 @@ type found struct {
 	DiskUsed uint64 `json:"disk_used,omitempty"`
 	Problem  string `json:"problem,omitempty"` // why there is no Sum
 	Absent   bool   `json:"absent,omitempty"`  // the problem is that nothing has the name
+
+	PCFirmware bool `json:"pc_firmware,omitempty"` // the file is UEFI or BIOS firmware, or the image boots through such a file
 }
 
 // finding is one host's answer.
@@ -145,8 +148,11 @@ func (n *Node) findHere(q bootRequest) finding {
 	out := finding{Items: map[string]found{}, Bridge: bridgeProblem(append([]string{q.Network}, q.Cards...)...)}
 	for _, item := range bootItems(q.spec(), &registry.Pins{}) {
 		find := n.findFile
-		if item.kind == kindImage {
+		switch item.kind {
+		case kindImage:
 			find = n.findImage
+		case kindFirmware:
+			find = func(string, bool) (found, error) { return n.findFirmware(q) }
 		}
 		f, err := find(item.name, q.Keep)
 		if err != nil {
@@ -170,7 +176,7 @@ func (n *Node) findImage(name string, keep bool) (f found, err error) {
 		_, statErr := os.Stat(dir)
 		return found{Absent: errors.Is(statErr, fs.ErrNotExist)}, err
 	}
-	f = found{Arch: string(img.Manifest.Arch()), Seed: img.Manifest.SeedSum()}
+	f = found{Arch: string(img.Manifest.Arch()), Seed: img.Manifest.SeedSum(), PCFirmware: image.IsFirmwareFile(img.Firmware)}
 	if f.Sum, err = image.ManifestSum(dir); err != nil {
 		return f, err
 	}

@@ -34,13 +34,16 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	q.Spec.Pins = nil
 	ask := bootRequestOf(q.Spec)
 	ask.Keep = !q.DryRun
+	if err := n.fetchFirmware(ctx, s, &ask); err != nil {
+		return nil, err
+	}
 	findings := n.survey(ctx, s, ask)
 	if warnings, err = judgeCards(ask, findings); err != nil {
 		return nil, err
 	}
 	older := olderHosts(findings)
 	switch err := pin(&q.Spec, findings, n.set.Name); {
-	case errors.As(err, new(notFoundError)) && (len(older) > 0 || !q.Start && !q.DryRun):
+	case errors.As(err, new(notFoundError)) && !image.IsFirmwareKind(q.Spec.Firmware) && (len(older) > 0 || !q.Start && !q.DryRun):
 		return append(warnings, fmt.Sprintf("%v; until you run 'tandem image pin %s', each host boots its own files of that name", err, q.Name)), nil
 	case err != nil:
 		return nil, refuse("%w", err)
@@ -110,7 +113,7 @@ type notFoundError struct{ error }
 // pin sets a spec's Pins and Arch from what the hosts have. self is the host that was asked.
 func pin(s *registry.Spec, findings []finding, self string) error {
 	var pins registry.Pins
-	arch := ""
+	arch, pcFirmware := "", false
 	for _, item := range bootItems(*s, &pins) {
 		f, err := choose(item, findings, self)
 		if err != nil {
@@ -119,14 +122,16 @@ func pin(s *registry.Spec, findings []finding, self string) error {
 		*item.pin = f.Sum
 		switch item.kind {
 		case kindImage:
-			arch, pins.Seed = f.Arch, f.Seed
+			arch, pins.Seed, pcFirmware = f.Arch, f.Seed, f.PCFirmware
 			for _, h := range findings {
 				if has := h.Items[kindImage]; pins.DiskHost == "" && has.Sum == f.Sum && has.DiskSize > 0 {
 					pins.DiskHost, pins.DiskSize, pins.DiskUsed = h.host, has.DiskSize, has.DiskUsed
 				}
 			}
 		case kindKernel:
-			arch = f.Arch
+			arch, pcFirmware = f.Arch, false
+		case kindFirmware:
+			pcFirmware = f.PCFirmware
 		}
 	}
 	if err := checkPins(&pins); err != nil {
@@ -136,7 +141,7 @@ func pin(s *registry.Spec, findings []finding, self string) error {
 		s.Arch = arch
 	}
 	s.Pins = &pins
-	return nil
+	return markFirmware(s, pcFirmware, arch)
 }
 
 // choose decides which host's file a name means: that of the host that was asked, or else the

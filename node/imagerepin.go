@@ -38,6 +38,9 @@ func (n *Node) postPin(r *http.Request) (any, error) {
 	}
 	ask := bootRequestOf(v.Spec)
 	ask.Keep = true
+	if err := n.fetchFirmware(r.Context(), s, &ask); err != nil {
+		return nil, err
+	}
 	findings := n.survey(r.Context(), s, ask)
 	if err := pin(&v.Spec, findings, n.set.Name); err != nil {
 		return nil, refuse("%w", err)

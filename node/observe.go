@@ -95,7 +95,7 @@ func hostOf(h registry.Node, alive map[string]registry.Alive, seen hostSeen) clu
 		return out
 	}
 	out.State, out.CPUs, out.Memory, out.Free = cluster.Up, a.CPUs, a.Memory, a.Free
-	out.Labels = slices.Clone(h.Labels)
+	out.Labels = slices.Concat(h.Labels, firmwareLabels(a.Versions))
 	for _, arch := range a.Guests {
 		out.Labels = append(out.Labels, guestLabel(arch))
 	}

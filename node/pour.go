@@ -145,6 +145,9 @@ func (n *Node) pour(ctx context.Context, v registry.VM, f filling, now *registry
 			return fmt.Errorf("disk %d: %w", slot, err)
 		}
 	}
+	if err := n.fillVariables(ctx, v, f, epoch); err != nil {
+		return err
+	}
 	if f.Of != "" && f.Snapshot == "" {
 		err = n.retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
 			if s.Claims[f.Of].Epoch != began {

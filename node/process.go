@@ -242,7 +242,7 @@ func (n *Node) start(ctx context.Context, c *etcd.Client, vm registry.VM, p *pro
 	n.mu.Lock()
 	n.procs[vm.Name] = p
 	n.mu.Unlock()
-	if err := p.run(n, vm.Spec, more); err != nil {
+	if err := p.run(n, withUUID(vm), more); err != nil {
 		n.mu.Lock()
 		p.alive, p.ended, p.result = false, time.Now(), control.Result{End: control.EndFailed, Why: err.Error()}
 		n.mu.Unlock()

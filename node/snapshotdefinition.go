@@ -37,7 +37,7 @@ func (n *Node) recordDefinition(s *registry.Snapshot, id snapshotID) {
 	if !exists || snapshot.Name(uint64(v.Made.UnixMilli())) > id.name { // a later VM of the same name
 		return
 	}
-	b, err := json.Marshal(definition{v.FT, v.Spec})
+	b, err := json.Marshal(definition{v.FT, withUUID(v)})
 	if err == nil {
 		err = n.saveDefinition(id, b)
 	}

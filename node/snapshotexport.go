@@ -87,7 +87,7 @@ func (n *Node) addDefinition(ctx context.Context, e *snapshot.Export) error {
 		if !exists {
 			return errors.New("the VM was deleted, and its definition was not saved with the snapshot")
 		}
-		d = definition{v.FT, v.Spec}
+		d = definition{v.FT, withUUID(v)}
 	}
 	if d.Spec.Pins == nil { // The VM boots what hosts have under the names in its spec, and has no seed.
 		ask := bootRequestOf(d.Spec)

@@ -140,6 +140,9 @@ func (n *Node) importSnapshot(r *http.Request, body io.Reader) (done Imported, e
 	if err != nil {
 		return done, err
 	}
+	if d != nil && done.VM != in.Header.VM { // Under another name it is another machine.
+		d.Spec.UUID = ""
+	}
 	plan, err := n.planImport(ctx, s, q, &done, d, in.Header.Disks()) // before the data, to refuse early
 	if err != nil {
 		return done, err

@@ -15,6 +15,7 @@ import (
 	"tandem/host/etcd"
 	"tandem/host/nbd"
 	"tandem/host/snapshot"
+	"tandem/image"
 	"tandem/machine/core"
 	"tandem/registry"
 )
@@ -45,9 +46,12 @@ func (n *Node) importedDefinition(h snapshot.Header) (*definition, error) {
 		return nil, invalid(fmt.Sprintf("it has %d disks", len(d.Spec.Disks)))
 	}
 	pins.DiskHost, pins.DiskSize = "", 0
-	name := d.Spec.Image
+	name, firmware := d.Spec.Image, d.Spec.Firmware
 	if d.Spec = n.pinnedSpec(d.Spec); etcd.ValidName(name) { // An image's name is only a label beside its pin.
 		d.Spec.Image = name
+	}
+	if image.IsFirmwareKind(firmware) {
+		d.Spec.Firmware = firmware
 	}
 	return &d, nil
 }
@@ -162,7 +166,7 @@ func fitPlacement(s *registry.Snapshot, spec *registry.Spec) (warnings []string)
 		if label == replicatedLabel { // It follows from the new disks.
 			return true
 		}
-		unknown := !slices.ContainsFunc(s.Nodes, func(h registry.Node) bool { return slices.Contains(h.Labels, label) })
+		unknown := label != firmwareLabel && !slices.ContainsFunc(s.Nodes, func(h registry.Node) bool { return slices.Contains(h.Labels, label) })
 		if unknown {
 			warnings = append(warnings, fmt.Sprintf("no host has the label %.80q, so the VM does not require it", label))
 		}

@@ -64,7 +64,17 @@ func (n *Node) keepDisks(ctx context.Context, s *registry.Snapshot, v registry.V
 			slots = append(slots, event.DeviceID(i))
 		}
 	}
+	flash, err := n.storedFlash(ctx, v.Name)
+	if err != nil {
+		return err
+	}
+	if flash != nil {
+		slots = append(slots, snapshot.VariablesSlot)
+	}
 	open := func(slot event.DeviceID) (snapshot.Source, error) {
+		if slot == snapshot.VariablesSlot {
+			return snapshot.FlashSource(flash), nil
+		}
 		return n.source(ctx, s, filling{Of: v.Name}, int(slot))
 	}
 	return snapshot.KeepDisks(n.snapshotsOf(v.Name), number, slots, open, func() error {

@@ -18,6 +18,8 @@ type VM struct {
 	Spec     Spec      `json:"spec"`
 
 	Detached []DetachedDisk `json:"detached,omitempty"`
+
+	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }
 
 // Move is an operator's wish to have a copy elsewhere, and what came of it.
@@ -61,6 +63,7 @@ type Spec struct {
 
 	MoreNetworks []string `json:"more_networks,omitempty"` // the cards after the first; see Networks
 
+	UUID         string `json:"uuid,omitempty"` // in SMBIOS; empty: derived from the VM's name and when it was made
 	MMU          string `json:"mmu,omitempty"`
 	CodeCache    int64  `json:"code_cache,omitempty"` // bytes
 	HostMMU      *bool  `json:"host_mmu,omitempty"`   // nil means true

@@ -84,7 +84,8 @@ var Settings = []Setting{
 		ClusterHelp: "path of a Linux kernel to boot; only one host needs to have it"},
 	{Flag: "initrd", JSON: "initrd", In: anyVM, Help: "initial RAM disk"},
 	{Flag: "append", JSON: "append", In: anyVM, Help: "kernel command line"},
-	{Flag: "firmware", JSON: "firmware", In: anyVM, Help: "RISC-V firmware (OpenSBI or U-Boot) to start in M-mode"},
+	{Flag: "firmware", JSON: "firmware", In: anyVM,
+		Help: "uefi or bios, to boot an x86-64 guest from its own disk; or a file of RISC-V firmware (OpenSBI or U-Boot) to start in M-mode"},
 
 	// Its virtual hardware.
 	{Flag: "cpus", JSON: "cpus", In: anyVM | Set, Default: "1", Recorded: true, Check: checkCPUs, Help: "number of vCPUs"},
@@ -97,6 +98,8 @@ var Settings = []Setting{
 		Help: "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48, " +
 			`unless you ask for the old --machine-version 6 (default "sv57")`,
 		ClusterHelp: "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48"},
+	{Flag: "uuid", JSON: "uuid", In: anyVM | Set, OnlyOff: true, Check: checkUUID,
+		Help: "UUID that an x86-64 guest finds in its SMBIOS tables; default: one that is unique to the VM and never changes"},
 	{Flag: "avx512", JSON: "avx512", In: anyVM,
 		Help: "give an x86-64 guest AVX-512, for faster cryptography and mathematics on hosts that support it"},
 	{Flag: "disk", JSON: "disks", In: anyVM,

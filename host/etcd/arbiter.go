@@ -147,6 +147,8 @@ type verdict struct {
 	won   bool
 	cur   held
 	guard guard
+
+	variables registry.Variables
 }
 
 const (

@@ -169,7 +169,7 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v registry.
 	if err := s.Free(v.Name); err != nil {
 		return err
 	}
-	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropEvents(v.Name), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))
+	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropEvents(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))
 }
 
 // SaveVM changes what is wanted.
@@ -179,7 +179,7 @@ func (c *Client) SaveVM(ctx context.Context, s *registry.Snapshot, v registry.VM
 
 // ForgetVM removes all of a VM but its claim and its events.
 func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string) error {
-	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name),
+	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), putVariables(name, nil),
 		clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
 		clientv3.OpDelete(root+"fillings/"+name), clientv3.OpDelete(root+"schedules/"+name), clientv3.OpDelete(root+"templates/"+name))
 }

@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vmspec
+
+import (
+	"errors"
+
+	"tandem/registry"
+)
+
+// CheckPCFirmware refuses the settings that a VM with UEFI or BIOS firmware cannot have.
+func CheckPCFirmware(s registry.Spec) error {
+	if s.Kernel != "" || s.Initrd != "" || s.Append != "" {
+		return errors.New("with UEFI or BIOS firmware, the boot loader on the disk chooses the kernel and its command line: leave out --kernel, --initrd and --append")
+	}
+	return nil
+}
