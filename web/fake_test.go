@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/api"
+	"tandem/host/viewer/viewertest"
 )
 
 // fake is a cluster of three hosts that is told as a node would tell it, and that notes
@@ -30,7 +31,8 @@ type fake struct {
 	known  map[string]api.Token
 	asked  []string
 	typed  string
-	moving bool // disk 0 of web
+	guest  *viewertest.Guest // behind the screen
+	moving bool              // disk 0 of web
 	nodes  []map[string]any
 	vms    []map[string]any
 	events map[string][]map[string]any
@@ -219,6 +221,7 @@ func (f *fake) routes() []api.Route {
 		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: f.note},
 		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: f.note},
 		{Pattern: "GET /v1/vms/{name}/console", Role: api.Operate, Serve: f.console},
+		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: f.screen},
 		{Pattern: "GET /v1/vms/{name}/disk-move", Role: api.View, Do: list(func() any {
 			m := object{"slot": 0, "to": "nbd://10.0.0.8:10809/web", "copied_bytes": 1800 << 20, "size_bytes": 4 << 30, "error": "it was told to stay"}
 			if f.moving {

@@ -12,6 +12,7 @@
 //	history.js                           failovers and moves on a line of time
 //	disks.js  snapshots.js               drives; the VM as it was
 //	console.js  screen.js                a VM's console; the terminal that it prints on
+//	display.js  scancodes.js             a VM's screen, keyboard and mouse
 //	dom.js                               elements and numbers for people
 //
 // Text of guests and of the API becomes text nodes only. The policy below forbids the

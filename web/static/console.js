@@ -2,7 +2,7 @@
 // A VM's console in the page. When another copy becomes the VM it is joined again there.
 
 import { h } from "./dom.js";
-import { state, vmPath } from "./store.js";
+import { state, vmPath, socketTo } from "./store.js";
 import { Screen, bytesOf } from "./screen.js";
 
 const again = 700, later = 3000; // ms between two tries, and while the VM does not run
@@ -32,8 +32,7 @@ export function openConsole(name, closed) {
   function join() {
     if (over) return;
     say(before ? "reconnecting …" : "connecting …");
-    const s = (socket = new WebSocket((location.protocol === "https:" ? "wss://" : "ws://") + location.host + "/v1" + vmPath(name, "/console") + (before ? "?recent=no" : "")));
-    s.binaryType = "arraybuffer";
+    const s = (socket = socketTo(vmPath(name, "/console") + (before ? "?recent=no" : "")));
     s.onopen = () => {
       before = true;
       say("connected");

@@ -68,7 +68,7 @@ function route() {
 }
 
 function help() {
-  const rows = [["/", "filter VMs"], ["j, k", "next VM, previous VM"], ["Enter", "open the selected VM"], ["g", "go to the cluster overview"], ["c", "open the console of a VM"], ["Shift+Esc", "leave a console"], ["?", "show this help"]];
+  const rows = [["/", "filter VMs"], ["j, k", "next VM, previous VM"], ["Enter", "open the selected VM"], ["g", "go to the cluster overview"], ["c", "open the console of a VM"], ["s", "open the screen of a VM"], ["Shift+Esc", "leave a console or a screen"], ["?", "show this help"]];
   confirm({ title: "Keyboard shortcuts", yes: "Close", text: [], fields: [h("dl", { class: "keys" }, rows.map(([k, what]) => h("div", {}, h("dt", {}, h("kbd", {}, k)), h("dd", {}, what)))), h("input", { type: "hidden" })] });
 }
 
@@ -77,7 +77,7 @@ function step(by) {
   if (links.length) links[(links.indexOf(document.activeElement) + by + links.length) % links.length].focus();
 }
 
-const keys = { "/": () => $("filter")?.focus(), j: () => step(1), k: () => step(-1), g: () => (location.hash = "#/"), c: () => $("do-console")?.click(), "?": help };
+const keys = { "/": () => $("filter")?.focus(), j: () => step(1), k: () => step(-1), g: () => (location.hash = "#/"), c: () => $("do-console")?.click(), s: () => document.querySelector(".card:not([hidden]) #do-screen")?.click(), "?": help };
 
 addEventListener("keydown", (e) => {
   if (e.ctrlKey || e.metaKey || e.altKey || e.target.closest("input, textarea, select, dialog") || !state.me) {

@@ -47,6 +47,13 @@ export async function ask(method, path, body) {
 
 export const vmPath = (name, rest = "") => "/vms/" + encodeURIComponent(name) + rest;
 
+// socketTo opens a WebSocket to a path of the API.
+export function socketTo(path) {
+  const s = new WebSocket((location.protocol === "https:" ? "wss://" : "ws://") + location.host + "/v1" + path);
+  s.binaryType = "arraybuffer";
+  return s;
+}
+
 // enter finds out who we are, and follows the cluster; false: somebody must log in.
 export async function enter() {
   try {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One VM: its two copies, how it does, what happened to it, and its console.
+// One VM: its two copies, how it does, what happened to it, its screen and its console.
 
 import { h, put, seconds, rate, bytes, when } from "./dom.js";
 import { state, newest, may, loadEvents, loadSamples } from "./store.js";
@@ -12,6 +12,7 @@ import { show } from "./history.js";
 import { disksCard, memoryButton } from "./disks.js";
 import { component, healthList, resync, singlePoints } from "./health.js";
 import { openConsole } from "./console.js";
+import { openDisplay, hasScreen } from "./display.js";
 
 function box(role, c, absent) {
   const node = c && state.nodes.get(c.node);
@@ -55,33 +56,41 @@ function unrecorded(v) {
   return [];
 }
 
+// opener is a button that opens a VM's console or screen in its place.
+function opener(name, what, openIt) {
+  let open = null;
+  const element = h("div"), button = h("button", { type: "button", id: "do-" + what, onclick: join }, "Open the " + what);
+  function join() {
+    open = openIt(name, () => {
+      open = null;
+      draw();
+      button.focus();
+    });
+    put(element, open.element);
+    open.focus();
+  }
+  function draw() {
+    if (open) return;
+    const v = state.vms.get(name), off = !may("operate") ? "needs the role operate" : state.me.no_console ? "this token may not open consoles" : v?.primary?.state !== "running" ? "the VM is not running" : "";
+    button.disabled = !!off;
+    button.title = off;
+    if (!button.isConnected) put(element, button);
+  }
+  return { element, draw, stop: () => open?.stop() };
+}
+
 export function vmPage(root, name) {
   const head = h("div", { class: "head" }), pair = h("section", { class: "duo", "aria-label": "Copies" }), actions = h("div", { class: "actions", role: "toolbar", "aria-label": "Actions" });
   const figures = figuresOf(name), snapshots = snapshotsCard(name), past = h("div"), list = h("ol", { class: "events" }), more = h("details", {}, h("summary", { id: "all-events" }, "All events"), list);
-  const place = h("div"), health = h("div"), facts = h("div"), disks = disksCard(name), memory = h("span", { class: "actions" });
-  let open = null;
-  const toggle = h("button", { type: "button", id: "do-console", onclick: () => join() }, "Open the console");
-  function join() {
-    open = openConsole(name, () => {
-      open = null;
-      put(place, toggle);
-      toggle.focus();
-    });
-    put(place, open.element);
-    open.focus();
-  }
-  function refuse() {
-    if (open) return;
-    const v = state.vms.get(name), off = !may("operate") ? "needs the role operate" : state.me.no_console ? "this token may not open consoles" : v?.primary?.state !== "running" ? "the VM is not running" : "";
-    toggle.disabled = !!off;
-    toggle.title = off;
-    if (!toggle.isConnected) put(place, toggle);
-  }
+  const health = h("div"), facts = h("div"), disks = disksCard(name), memory = h("span", { class: "actions" });
+  const serial = opener(name, "console", openConsole), screen = opener(name, "screen", openDisplay);
+  const screenCard = h("section", { class: "card", hidden: true }, h("h2", {}, "Screen"), screen.element);
   put(root, head, pair, actions,
     h("section", { class: "card" }, h("h2", {}, "Health"), health),
     figures.element,
     h("section", { class: "card" }, h("h2", {}, "Events"), past, more),
-    h("section", { class: "card" }, h("h2", {}, "Console"), place),
+    screenCard,
+    h("section", { class: "card" }, h("h2", {}, "Console"), serial.element),
     h("section", { class: "card" }, h("h2", {}, "Disks"), disks.element), snapshots.element,
     h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, "Hardware"), memory), facts));
 
@@ -100,7 +109,9 @@ export function vmPage(root, name) {
     snapshots.draw();
     put(memory, sizeButton(v), memoryButton(v), serviceButton(v));
     put(facts, hardware(v));
-    refuse();
+    screenCard.hidden = !hasScreen(v);
+    screen.draw();
+    serial.draw();
   }
   function drawPast() {
     const events = state.events.get(name) || [];
@@ -135,7 +146,8 @@ export function vmPage(root, name) {
       clearInterval(slow);
       disks.stop();
       snapshots.stop();
-      open?.stop();
+      screen.stop();
+      serial.stop();
     },
   };
 }
