@@ -85,11 +85,10 @@ export function vmPage(root, name) {
   const health = h("div"), facts = h("div"), disks = disksCard(name), memory = h("span", { class: "actions" });
   const serial = opener(name, "console", openConsole), screen = opener(name, "screen", openDisplay);
   const screenCard = h("section", { class: "card", hidden: true }, h("h2", {}, "Screen"), screen.element);
-  put(root, head, pair, actions,
+  put(root, head, pair, actions, screenCard,
     h("section", { class: "card" }, h("h2", {}, "Health"), health),
     figures.element,
     h("section", { class: "card" }, h("h2", {}, "Events"), past, more),
-    screenCard,
     h("section", { class: "card" }, h("h2", {}, "Console"), serial.element),
     h("section", { class: "card" }, h("h2", {}, "Disks"), disks.element), snapshots.element,
     h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, "Hardware"), memory), facts));
