@@ -50,6 +50,7 @@ const (
 	NetDevice
 	RNGDevice
 	ConsoleDevice
+	CDROMDevice // not a virtio device, but it takes a slot
 )
 
 // Device describes a virtio device; fields that its kind lacks are zero.
@@ -137,14 +138,14 @@ func (c *Config) check(ram uint64) error {
 		return fmt.Errorf("a guest with %d bytes of memory can't have a balloon of %d bytes", c.RAM, c.Balloon)
 	}
 	for i, d := range c.Devices {
-		if d.Kind > ConsoleDevice {
+		if d.Kind > CDROMDevice {
 			return fmt.Errorf("virtio slot %d: a device of unknown kind %d", i, d.Kind)
 		}
 		if d.Disk > event.ReplicatedFlush {
 			return fmt.Errorf("virtio slot %d: a disk of unknown mode %d", i, d.Disk)
 		}
 	}
-	return nil
+	return c.checkCDROM()
 }
 
 // checkBoot refuses what does not fit into memory.

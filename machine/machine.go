@@ -25,6 +25,7 @@ import (
 	"slices"
 
 	"tandem/machine/bus"
+	"tandem/machine/cdrom"
 	"tandem/machine/core"
 	"tandem/machine/crash"
 	"tandem/machine/event"
@@ -171,6 +172,8 @@ func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
 		card := net.New(slot, m.ram, line, m.emit, cfg)
 		m.cards = append(m.cards, card)
 		return card
+	case CDROMDevice:
+		return m.newCDROM(slot, d)
 	case RNGDevice:
 		return rng.New(slot, m.ram, line, m.emit, rng.Config{Quirks: older})
 	case ConsoleDevice:
@@ -420,7 +423,7 @@ func (m *Machine) apply(in event.Input) error {
 			return d.Receive(in)
 		}
 	case event.DiskDone:
-		if d, ok := m.device(in.Device).(*blk.Device); ok {
+		if d, ok := m.device(in.Device).(drive); ok {
 			return d.Done(in)
 		}
 	case event.Entropy:
@@ -438,6 +441,9 @@ func (m *Machine) apply(in event.Input) error {
 	case event.Control:
 		return m.control(in)
 	case event.Medium:
+		if d, ok := m.device(in.Device).(*cdrom.Device); ok {
+			return m.changeDisc(d, in)
+		}
 		return m.medium(in)
 	case event.Key:
 		return m.key(in)
@@ -550,7 +556,7 @@ func (m *Machine) describe(slot event.DeviceID, d Device) {
 func (m *Machine) PendingDisk() []event.DiskRequest {
 	var list []event.DiskRequest
 	for _, s := range m.slots {
-		if d, ok := s.(*blk.Device); ok {
+		if d, ok := s.(drive); ok {
 			list = append(list, d.Pending()...)
 		}
 	}

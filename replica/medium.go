@@ -48,11 +48,18 @@ func (r *Replica) InsertDisk(slot event.DeviceID, source string) error {
 		return notAddress(source)
 	case d.Capacity != 0:
 		return refused("there is already a disk in slot %d: detach it first, or choose an empty drive", slot)
-	case p.inserting.opening != nil:
+	case strings.HasPrefix(source, world.DiscPrefix):
+		return notAddress(source)
+	}
+	return p.beginInserting(slot, source)
+}
+
+func (r *primary) beginInserting(slot event.DeviceID, source string) error {
+	if r.inserting.opening != nil {
 		return refused("the disk from the previous request still does not answer: try again when its store is reachable")
 	}
-	p.inserting = drive{slot: slot, source: source, opening: p.w.Site.Insert(source, p.ft.Status().Epoch)}
-	p.op = Operation{Name: InsertOperation, Under: true, deadline: p.now + resizeTime, slot: slot}
+	r.inserting = drive{slot: slot, source: source, opening: r.w.Site.Insert(source, r.ft.Status().Epoch)}
+	r.op = Operation{Name: InsertOperation, Under: true, deadline: r.now + resizeTime, slot: slot}
 	return nil
 }
 
@@ -188,6 +195,9 @@ func (r *primary) pollInserting() {
 		}
 		return
 	}
+	if old := r.devices.Disks[in.slot]; old != nil { // of the CD-ROM drive
+		old.Close()
+	}
 	r.devices.Disks[in.slot] = disk
 	r.rouse(true)
 	m := event.Medium{Device: in.slot, Capacity: disk.Size() &^ (sectorSize - 1), Source: in.source}
@@ -226,7 +236,9 @@ func (r *Replica) noteMedium(m event.Medium) {
 
 func (r *Replica) reportMedium(m event.Medium) {
 	text := fmt.Sprintf("the drive in slot %d is empty now", m.Device)
-	switch {
+	switch name, disc := world.Disc(m.Source); {
+	case disc:
+		text = "the CD-ROM drive now holds " + name
 	case m.Mirror != "":
 		text = fmt.Sprintf("the disk in slot %d is now %s, and writes are mirrored to %s", m.Device, m.Source, m.Mirror)
 	case m.Capacity != 0:
@@ -240,7 +252,7 @@ func (r *Replica) reportMedium(m event.Medium) {
 func (r *Replica) noteMedia() {
 	for i, d := range r.m.Config().Devices {
 		switch slot := event.DeviceID(i); {
-		case d.Kind != machine.DiskDevice || d.Disk.Own():
+		case d.Kind != machine.DiskDevice && d.Kind != machine.CDROMDevice || d.Disk.Own():
 		case d.Capacity == 0:
 			r.w.Site.Note(slot, "", "")
 		case d.Medium != "":

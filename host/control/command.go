@@ -74,7 +74,11 @@ var orders = map[string]func(q url.Values) (order, error){
 		slot, err := number(q, "slot", 3)
 		return func(r *replica.Replica) error { return r.SettleDisk(event.DeviceID(slot)) }, err
 	},
-	"disk-stay": plain((*replica.Replica).CancelMove),
+	"cdrom-insert": func(q url.Values) (order, error) {
+		return func(r *replica.Replica) error { return r.InsertDisc(q.Get("disk")) }, nil
+	},
+	"cdrom-eject": plain((*replica.Replica).EjectDisc),
+	"disk-stay":   plain((*replica.Replica).CancelMove),
 	"snapshot": func(q url.Values) (order, error) {
 		n, err := number(q, "number", 61)
 		return func(r *replica.Replica) error { return r.TakeSnapshot(n) }, err

@@ -19,6 +19,7 @@
 //	POST /disk-attach?slot=N&disk=…  puts a disk into a drive; /disk-detach?slot=N takes it out
 //	POST /disk-resize?slot=N&bytes=… makes a disk larger
 //	POST /disk-move?slot=N&disk=…    moves a disk; /disk-settle?slot=N ends that, /disk-stay gives it up
+//	POST /cdrom-insert?disk=FILE     puts an ISO image into the CD-ROM drive; /cdrom-eject takes it out
 //	POST /snapshot?number=N          keeps the VM as it is now
 //	POST /identity                   an Identity as JSON: other certificates for the channel
 //
@@ -205,12 +206,16 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux.HandleFunc("GET /screen", s.getScreen)
 	mux.HandleFunc("POST /identity", s.postIdentity)
 	mux.HandleFunc("POST /{command}", s.post)
-	s.http = http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	s.start(mux)
+	return s, nil
+}
+
+func (s *Server) start(routes http.Handler) {
+	s.http = http.Server{Handler: routes, ReadHeaderTimeout: 5 * time.Second}
 	go func() {
-		s.http.Serve(ln)
+		s.http.Serve(s.ln)
 		close(s.done)
 	}()
-	return s, nil
 }
 
 // lastWords is how long Close waits for answers to be written.

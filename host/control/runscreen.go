@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -22,19 +21,18 @@ import (
 
 func runSocket(pid int) string { return "@tandem-screen-" + strconv.Itoa(pid) }
 
-// ListenRun offers the screen of this process's VM to its own user and to root, until stop is called.
-func ListenRun(join JoinScreen) (stop func(), err error) {
+// ListenRun offers the screen and the CD-ROM drive of this process's VM to its own user and to root.
+func ListenRun(join JoinScreen, wake func()) (*Server, error) {
 	ln, err := net.Listen("unix", runSocket(os.Getpid()))
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: join, ReadHeaderTimeout: 5 * time.Second}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		server.Serve(ownListener{ln})
-	}()
-	return func() { server.Close(); <-done }, nil
+	s := &Server{ln: ownListener{ln}, wake: wake, done: make(chan struct{})}
+	mux := http.NewServeMux()
+	mux.Handle("GET /screen", join)
+	mux.HandleFunc("POST /{command}", s.postCDROM)
+	s.start(mux)
+	return s, nil
 }
 
 // ownListener hangs up on other users.
@@ -81,6 +79,15 @@ func connectRun(pid int) (conn net.Conn, uid int, err error) {
 
 // DialRun opens a stream of the screen of the tandem run with a process ID.
 func DialRun(pid int) (net.Conn, error) {
+	conn, err := dialOwnRun(pid)
+	if err != nil {
+		return nil, err
+	}
+	return Upgrade(conn, "/screen")
+}
+
+// dialOwnRun connects to a tandem run that this user may control.
+func dialOwnRun(pid int) (net.Conn, error) {
 	conn, uid, err := connectRun(pid)
 	if err != nil {
 		return nil, fmt.Errorf("process %d is not a running tandem run with a screen: only a VM that boots through firmware (--firmware uefi or bios) has one", pid)
@@ -89,7 +96,7 @@ func DialRun(pid int) (net.Conn, error) {
 		conn.Close()
 		return nil, fmt.Errorf("process %d belongs to another user: run this command as that user, or as root", pid)
 	}
-	return Upgrade(conn, "/screen")
+	return conn, nil
 }
 
 // Runs returns the process IDs of this user's tandem runs that have a screen.

@@ -15,6 +15,7 @@ import (
 	"tandem/host/term"
 	"tandem/machine"
 	"tandem/replica"
+	"tandem/world"
 )
 
 // Alone is a VM without a backup, on the terminal of this process.
@@ -64,7 +65,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		return err
 	}
 	defer console.Close()
-	viewers, stopScreen := offerScreen(m, console, waker.Wake)
+	viewers, socket, stopScreen := offerScreen(m, console, waker.Wake)
 	defer stopScreen()
 	cfg := replica.DefaultConfig()
 	cfg.FT.VM = [16]byte{'r', 'u', 'n'}
@@ -107,7 +108,11 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		case <-ctx.Done():
 		}
 	}()
-	err = host.Run(ctx, clock, waker, rec.during(r.Turn))
+	err = host.Run(ctx, clock, waker, rec.during(func() (world.Time, bool) {
+		socket.Serve(r)
+		defer socket.Settle(r)
+		return r.Turn()
+	}))
 	console.Close()
 	if err := rec.close(); err != nil {
 		return err

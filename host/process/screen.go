@@ -20,15 +20,15 @@ const remindAfter = 20 * time.Second
 
 // offerScreen lets tandem screen reach the screen of a VM without a backup, until stop is called.
 // It returns no Viewers if the machine has no screen.
-func offerScreen(m *machine.Machine, console *term.Terminal, wake func()) (_ replica.Viewers, stop func()) {
+func offerScreen(m *machine.Machine, console *term.Terminal, wake func()) (_ replica.Viewers, socket *control.Server, stop func()) {
 	if !m.HasScreen() {
-		return nil, func() {}
+		return nil, nil, func() {}
 	}
 	hub := viewer.NewHub(wake)
-	closeSocket, err := control.ListenRun(hub.Join)
+	socket, err := control.ListenRun(hub.Join, wake)
 	if err != nil {
 		console.Tell(fmt.Sprintf("tandem: the VM runs, but its screen can't be shown: %v", err))
-		return nil, func() {}
+		return nil, nil, func() {}
 	}
 	hint := fmt.Sprintf("tandem: this is the VM's serial console. To see its screen, run this in another terminal: tandem screen run:%d", os.Getpid())
 	console.Tell(hint)
@@ -37,5 +37,5 @@ func offerScreen(m *machine.Machine, console *term.Terminal, wake func()) (_ rep
 			console.Tell(hint)
 		}
 	})
-	return hub, func() { reminder.Stop(); closeSocket() }
+	return hub, socket, func() { reminder.Stop(); socket.Close() }
 }

@@ -23,6 +23,8 @@ func (s *Site) Needs() (n confine.Needs) {
 			n.Devices, n.Ioctls = append(n.Devices, device), filedisk.ReserveIoctls()
 		}
 		switch {
+		case slot.Discs != nil:
+			n.Read = append(n.Read, slot.Discs.reads()...)
 		case nbd.IsURL(slot.Disk):
 			certificates, socket, host := nbd.Opens(slot.Disk)
 			n.Read = appendSome(n.Read, certificates)

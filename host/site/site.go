@@ -31,10 +31,11 @@ import (
 type Slot struct {
 	Disk     string
 	ReadOnly bool
-	Direct   bool // a file or device is read and written past this host's page cache
-	Raw      bool // a file is a disk whatever it looks like (filedisk, format.go)
-	Many     bool // other VMs that say the same may write to a store's disk too
-	Drive    bool // for a disk that an operator may put in later
+	Direct   bool   // a file or device is read and written past this host's page cache
+	Raw      bool   // a file is a disk whatever it looks like (filedisk, format.go)
+	Many     bool   // other VMs that say the same may write to a store's disk too
+	Drive    bool   // for a disk that an operator may put in later
+	Discs    *Discs // of a CD-ROM drive
 	Network  string
 	Reads    bool // a backup reads the disk itself (paper §4.2)
 	Mode     event.DiskMode
@@ -292,7 +293,12 @@ func (s *Site) openDisk(i int, epoch event.Epoch) (world.Disk, error) {
 	if slot.Mode.Own() {
 		return s.ownDisk(i)
 	}
-	if m := s.medium(event.DeviceID(i)); m.source != "" {
+	m := s.medium(event.DeviceID(i))
+	if name, ok := world.Disc(m.source); ok {
+		d, _ := s.openDisc(name) // if it is gone, reads fail and report why
+		return d, nil
+	}
+	if m.source != "" {
 		return s.openMedium(m, slot, epoch)
 	}
 	return nil, nil
@@ -343,6 +349,9 @@ func (s *Site) Medium(slot event.DeviceID) string { return s.medium(slot).source
 // Insert implements world.Site.
 func (s *Site) Insert(source string, epoch event.Epoch) world.Pending[world.Disk] {
 	return begin(s.cfg.Wake, func() (world.Disk, error) {
+		if name, ok := world.Disc(source); ok {
+			return s.openDisc(name)
+		}
 		if _, ok := Device(source); ok { // out of reach once this process, or its backup's, is confined
 			return nil, fmt.Errorf("disk %s: a block device can only be given when the VM starts; to attach or move a disk while it runs, use an nbd:// address", source)
 		}
@@ -360,6 +369,10 @@ func (s *Site) Note(slot event.DeviceID, source, mirror string) world.Pending[bo
 	defer s.mu.Unlock()
 	s.media[slot] = medium{source, mirror}
 	return begin(s.cfg.Wake, func() (bool, error) {
+		if name, ok := world.Disc(source); ok {
+			d, err := s.openDisc(name)
+			return err == nil, errors.Join(err, d.Close())
+		}
 		for _, disk := range []string{source, mirror} {
 			if disk == "" || world.IsReplicated(disk) { // only a primary without a backup is given one
 				continue
