@@ -72,7 +72,7 @@ var ofPCs = append([]mutant{
 	{"PC: a table of PAE's first level is not watched", "machine/x86/cpu/paging.go",
 		"\tw.path.Add(mem.PFN(off>>mem.PageShift), uint8(level))\n", "\tif !w.path.Legacy || level < 2 {\n\t\tw.path.Add(mem.PFN(off>>mem.PageShift), uint8(level))\n\t}\n", "./machine/x86/cpu", "TestNoStaleLegacy", ""},
 	{"PC: the odd entries of 32-bit tables are not watched", "machine/tlb/watch.go",
-		"		valid |= 1 << 32\n", "		valid |= 1\n", "./machine/x86/cpu", "TestNoStaleLegacy", ""},
+		"		return 4\n", "		return 8\n", "./machine/x86/cpu", "TestNoStaleLegacy", ""},
 	{"PC: code that was written over is executed", "machine/x86/cpu/code.go",
 		"\t\tcp.live = false\n", "\t\tcp.live = true\n", "./machine/x86/cpu", "TestSelfModifying|TestLockstep$", ""},
 

@@ -97,7 +97,7 @@ var mutants = append([]mutant{
 	{"the end of a group is lost in the codec", "replay/codec.go",
 		"GoLive: head&headGoLive != 0}", "GoLive: true}", "./replay", "TestBatchRoundTrip|TestReadMutated|TestEncodingBytes", ""},
 	{"a translation outlives the page table entry it was made from", "machine/tlb/watch.go",
-		"Load64(page+i)&valid == 0 {\n			continue", "Load64(page+i)&valid == 0 || t.level == 0 {\n			continue", "./machine", "TestPrivileged|TestDeterminism", ""},
+		"Load8(page+i)&valid == 0 {\n			continue", "Load8(page+i)&valid == 0 || t.level == 0 {\n			continue", "./machine", "TestPrivileged|TestDeterminism", ""},
 	{"code that was written over is executed", "machine/riscv/hart/code.go",
 		"func (s *System) CodeWritten(p mem.PFN) { s.dropCodePage(p) }", "func (s *System) CodeWritten(p mem.PFN) {}", "./machine", "TestPrivileged|TestDeterminism", ""},
 	{"a PC's time runs back with a new clock", "machine/clock.go",

@@ -180,7 +180,7 @@ func (s *Set[C]) moved(key Key) (i int, ok bool) {
 		}
 		c.clearLow()
 		c.key, s.hints[key.hint()] = key, uint8(i)
-		w.noteWalk(mem.PFN(root>>mem.PageShift), key.Kernel, true, 0, key.Root)
+		w.noteWalk(mem.PFN(root>>mem.PageShift), Regular, key.Kernel, true, 0, key.Root)
 		return i, true
 	}
 	return 0, false

@@ -49,6 +49,7 @@ type walked struct {
 	many   bool  // as table of more than one range, level or kind
 	any    bool  // by more than one root
 	small  bool  // it had entries of 4 bytes, perhaps
+	roots  bool  // it has root tables of PAE, of which many fit in a page
 	base   uint64
 	root   uint64
 }
@@ -66,15 +67,23 @@ func (t *walked) storeLimit() uint8 { return min(minStores+t.walks/2, maxStores)
 
 // Path is the page tables that one walk read, from the root down.
 type Path struct {
-	// Legacy is for those of 32-bit paging: a store to one forgets everything.
-	Legacy bool
+	Format Format
 
 	n      int
 	pages  [5]mem.PFN
 	levels [5]uint8
 }
 
-// Add notes a table of 512 entries of 8 bytes; those of level 0 map pages of 4 KiB.
+// Format is the layout of the tables of a Path.
+type Format uint8
+
+const (
+	Regular   Format = iota // each table is a page with 512 entries of 8 bytes
+	PAE                     // the same, but the root has only four entries
+	TwoLevels               // each table is a page with 1,024 entries of 4 bytes
+)
+
+// Add notes a table; those of level 0 map pages of 4 KiB.
 func (p *Path) Add(page mem.PFN, level uint8) {
 	p.pages[p.n], p.levels[p.n] = page, level
 	p.n++
@@ -83,32 +92,32 @@ func (p *Path) Add(page mem.PFN, level uint8) {
 // note remembers what a translation of va below root was made from.
 func (w *Watch[C]) note(path *Path, va, root uint64) {
 	for i, p := range path.pages[:path.n] {
-		if path.Legacy {
-			w.noteWalk(p, 0, false, 0, root)
-			if t := &w.walks[p]; !t.small {
-				t.many, t.small = true, true
-				w.DropStores(p)
-			}
-		} else {
-			w.noteWalk(p, path.levels[i], i == 0, va, root)
-		}
+		w.noteWalk(p, path.Format, path.levels[i], i == 0, va, root)
 	}
 }
 
-func (w *Watch[C]) noteWalk(p mem.PFN, level uint8, top bool, va, root uint64) {
-	base := uint64(0)
-	if !top {
+func (w *Watch[C]) noteWalk(p mem.PFN, f Format, level uint8, top bool, va, root uint64) {
+	base, small, roots := uint64(0), f == TwoLevels, f == PAE && top
+	switch {
+	case top:
+	case small:
+		base = va >> 22 << 22
+	default:
 		base = va >> (21 + 9*level) << (21 + 9*level)
 	}
 	t := &w.walks[p]
 	if t.gen != w.walkGen {
 		// What the upper halves of several roots lead to serves them all.
-		*t = walked{gen: w.walkGen, level: level, top: top, base: base, root: root, any: int64(base) < 0}
+		*t = walked{gen: w.walkGen, level: level, top: top, small: small, roots: roots, base: base, root: root, any: int64(base) < 0}
 		w.ram.AddNote(p, mem.Walk)
 		w.DropStores(p)
 	} else {
-		t.many = t.many || t.level != level || t.base != base || t.top != top
+		t.many = t.many || t.level != level || t.base != base || t.top != top || t.small != small || t.roots != roots
 		t.any = t.any || t.root != root
+		if small && !t.small {
+			t.small = true
+			w.DropStores(p)
+		}
 	}
 	t.stores, t.walks = 0, min(t.walks, 254)+1
 }
@@ -123,26 +132,24 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 	if w.marking {
 		return true
 	}
-	valid := uint64(1)
-	if t.small {
-		valid |= 1 << 32
-	}
-	page := uint64(p) << mem.PageShift
-	for i := off &^ 7; i < off+n; i += 8 {
-		if w.ram.Ptr().Load64(page+i)&valid == 0 {
+	page, size := uint64(p)<<mem.PageShift, t.entrySize()
+	for i := off &^ (size - 1); i < off+n; i += size {
+		if w.ram.Ptr().Load8(page+i)&valid == 0 {
 			continue
 		}
 		switch {
 		case t.many:
 			w.Flush()
 			return false
+		case t.roots:
+			w.dropRoots(page+i&^(paeRootSize-1), paeRootSize)
 		case t.level > 0:
 			if !w.dropTable(t, page, i) {
 				w.unwatch(p)
 				return false
 			}
 		default:
-			w.dropMapped(t, t.base+i<<9)
+			w.dropMapped(t, t.base+i/size<<mem.PageShift)
 		}
 	}
 	if off <= 8 && off+n == mem.PageSize { // all is new: it is no table any longer
@@ -150,6 +157,10 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 		return false
 	}
 	switch t.stores++; {
+	case t.roots && !t.many && t.stores >= maxStores:
+		w.dropRoots(page, mem.PageSize)
+		w.unwatch(p)
+		return false
 	case t.level > 0, t.many && t.stores < maxStores:
 		return true
 	case t.many: // t.base is only one of the ranges that it maps
@@ -161,6 +172,32 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 	w.dropLeafTable(t, page)
 	w.unwatch(p)
 	return false
+}
+
+const (
+	valid       = 1  // the bit of an entry
+	paeRootSize = 32 // in bytes
+)
+
+// entrySize returns the size of the table's entries in bytes.
+func (t *walked) entrySize() uint64 {
+	if t.small {
+		return 4
+	}
+	return 8
+}
+
+// dropRoots forgets the contexts whose root table starts in the n bytes at an offset in RAM.
+func (w *Watch[C]) dropRoots(off, n uint64) {
+	from := w.ram.Physical(off)
+	for _, s := range w.sets {
+		for i := range s.slots {
+			if c := &s.slots[i]; c.live && c.key.Root-from < n {
+				s.flush(c)
+			}
+		}
+		s.cpu.Resample()
+	}
 }
 
 // hasLong reports whether a page is known for a table, with no entries but those of 8 bytes.
@@ -201,14 +238,15 @@ func (w *Watch[C]) dropLeafTable(t *walked, page uint64) {
 	for n := uint64(0); w.Kernel != nil && int64(t.base) < 0 && n < mem.PageSize/8; n++ {
 		w.Kernel.Drop(t.base + n<<mem.PageShift)
 	}
+	size := t.entrySize()
 	for _, s := range w.sets {
 		for i := range s.slots {
 			c := &s.slots[i]
 			if !mayHave(t, c) {
 				continue
 			}
-			for n := range uint64(mem.PageSize / 8) {
-				if w.ram.Ptr().Load64(page+8*n)&1 == 0 {
+			for n := range mem.PageSize / size {
+				if w.ram.Ptr().Load8(page+size*n)&valid == 0 {
 					continue
 				}
 				if c.drop(t.base + n<<mem.PageShift); s.giveUpIfTornDown(c) {

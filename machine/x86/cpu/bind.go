@@ -46,6 +46,13 @@ func sized(op isa.Op, f form, h ...handler) {
 	}
 }
 
+// unchecked makes h the handler of an Op for the memory operands that longAddress would compute and check.
+func unchecked(op isa.Op, h handler) {
+	for i := range perOp {
+		run[uint16(op)*perOp+i+long] = h
+	}
+}
+
 // run has the handlers, indexed by the Do that bind sets.
 var run = func() (r [maxDo]handler) {
 	for i := range r {

@@ -11,28 +11,35 @@ import (
 
 // lastPage is the last page of a 32-bit address space. Translated code adds displacements in 64 bits, so its
 // windows would be wrong for a register that wraps around between this page and the first. Therefore neither
-// page enters a TLB.
+// page enters the TLB of 32-bit code, and code in the last page is not translated.
 const lastPage = 1<<32 - mem.PageSize
 
-// isCompat reports whether the vCPU runs a 32-bit program with flat segments under a 64-bit kernel, which can
-// be translated.
-func (c *CPU) isCompat() bool {
-	const needs, is = attrUsable | attrWrite | attrBig, attrUsable | attrWrite | attrBig | attrExec | attrDown
-	if c.mode != isa.Bits32 || c.cpl != 3 || c.efer&eferLMA == 0 || c.rip >= lastPage {
+// isFlat32 reports whether the vCPU runs 32-bit code with flat segments, which can be translated. That may be
+// a program under a 64-bit kernel, or any code in protected mode. FS and GS need not be flat.
+func (c *CPU) isFlat32() bool {
+	const is = attrUsable | attrWrite | attrExec | attrDown
+	const data = attrUsable | attrWrite
+	if c.mode != isa.Bits32 || !c.protected() || c.rip >= lastPage {
 		return false
 	}
-	for _, n := range [...]int{isa.ES, isa.CS, isa.SS, isa.DS, isa.GS} {
-		s, want := &c.seg[n], uint32(needs)
-		if n == isa.CS {
-			want |= attrExec
-		}
-		if s.attr&is != want || s.limit != math.MaxUint32 || n != isa.GS && c.r[bases+n] != 0 {
-			return false
-		}
+	es, cs, ss, ds := &c.seg[isa.ES], &c.seg[isa.CS], &c.seg[isa.SS], &c.seg[isa.DS]
+	if es.attr&is != data || ds.attr&is != data || cs.attr&is != data|attrExec || ss.attr&(is|attrBig) != data|attrBig ||
+		es.limit&cs.limit&ss.limit&ds.limit != math.MaxUint32 ||
+		c.r[bases+isa.ES]|c.r[bases+isa.CS]|c.r[bases+isa.SS]|c.r[bases+isa.DS] != 0 {
+		return false
 	}
 	upper := uint64(0)
 	for _, r := range c.r[:8] {
 		upper |= r
 	}
 	return upper>>32 == 0
+}
+
+// end returns the offset after the last one that translated code may access in FS or GS. It is 0 unless the
+// segment is ordinary writable data, so that the interpreter executes all other accesses.
+func (s *segment) end() uint64 {
+	if s.attr&(attrUsable|attrWrite|attrExec|attrDown) != attrUsable|attrWrite {
+		return 0
+	}
+	return uint64(s.limit) + 1
 }

@@ -62,17 +62,22 @@ const (
 func (c *CPU) changeMode() {
 	c.resample = true
 	r := c.rights()
-	key := tlb.Key{Rights: uint16(r), Root: c.root(r)}
-	if r&(asUser|longMode) == longMode {
-		key.Kernel = topLevel
-	}
 	c.mode = isa.Bits16
 	if r&bits64 != 0 {
 		c.mode = isa.Bits64
 	} else if r&bits32 != 0 {
 		c.mode = isa.Bits32
 	}
-	c.ctx = c.contexts[c.tlbs.Use(key)]
+	c.ctx = c.contexts[c.tlbs.Use(contextKey(c.root(r), r))]
+}
+
+// contextKey returns the key of the context for a root table and a set of rights.
+func contextKey(root uint64, r rights) tlb.Key {
+	key := tlb.Key{Rights: uint16(r), Root: root}
+	if r&(asUser|longMode) == longMode {
+		key.Kernel = topLevel
+	}
+	return key
 }
 
 // root is the physical address of the top page table.

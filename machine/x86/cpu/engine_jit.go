@@ -16,7 +16,7 @@ import (
 // traceOrInterpret returns the address of the trace at rip. If there is none, it runs the interpreter for a
 // while and returns 0.
 func (e *engine) traceOrInterpret(c *CPU) uintptr {
-	if c.mode != isa.Bits64 && !c.isCompat() {
+	if c.mode != isa.Bits64 && !c.isFlat32() {
 		c.interpret(maxCold)
 		return 0
 	}
@@ -38,7 +38,7 @@ func (e *engine) findTrace(c *CPU, va uint64) (code uintptr, status blockStatus)
 		return code, translatedNow
 	}
 	cp, off := c.ctx.code(va), uint16(va&mem.PageMask)
-	if cp == nil || e.hotness.staysCold(cp.id|uint64(off)) {
+	if cp == nil || va >= lastPage && c.mode != isa.Bits64 || e.hotness.staysCold(cp.id|uint64(off)) {
 		return 0, stillCold
 	}
 	if code = cp.translation(off, v); code == 0 {
@@ -107,6 +107,7 @@ func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
 	f, cache := &c.ctx.frame, e.jit
 	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
+	c.handover.shared.SegmentEnds = [2]uint64{c.seg[isa.FS].end(), c.seg[isa.GS].end()}
 	f.SetMXCSR(c.mxcsr)
 	e.preloadX87(c)
 	f.Target = uint64(code)
@@ -277,11 +278,11 @@ func (e *engine) refill(c *CPU, va uint64, s *jit.Exit) bool {
 // guest has not fetched from there yet, and may never do so, so the walk must have no accessed bit to set.
 func (c *CPU) prefetchCode(va uint64) bool {
 	key := c.tlbs.Key()
-	if c.mode != isa.Bits64 || !canonical(va) || c.sys.probe != nil {
+	if c.mode != isa.Bits64 && va >= lastPage || !canonical(va) || c.sys.probe != nil {
 		return false
 	}
 	w := walker{c: c, va: va, acc: fetch, rights: rights(key.Rights), quiet: true}
-	pa, ok := w.walk(key.Root, topLevel)
+	pa, ok := w.fromRoot(key.Root)
 	if !ok || slices.ContainsFunc(w.value[:w.n], func(pte uint64) bool { return pte&pteAccessed == 0 }) {
 		return false
 	}

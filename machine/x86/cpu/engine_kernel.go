@@ -5,6 +5,7 @@ package cpu
 import (
 	"tandem/machine/core"
 	"tandem/machine/mem"
+	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
 	"tandem/machine/x86/kernelmap"
 )
@@ -90,7 +91,7 @@ func (e *engine) unmapKernel() {
 
 // mappedIn says which accesses are mapped in a variant of a page's traces.
 func (e *engine) mappedIn(cp *codePage, v variant) jit.Mapped {
-	if k := &e.kernel; k.on && v&userMode == 0 {
+	if k := &e.kernel; k.on && v&userMode == 0 && cp.mode == isa.Bits64 {
 		return jit.Mapped{Table: lowAddress(k.pages.Table()), Excluded: k.excluded[cp.pfn]}
 	}
 	return jit.Mapped{}

@@ -30,7 +30,7 @@ func (e *engine) findSiblings(c *CPU) {
 	s.Siblings, s.SyscallFrame = [jit.NumSiblings]uint64{}, 0
 	key := c.tlbs.Key()
 	r := rights(key.Rights)
-	if r&(longMode|bits64|bits32) != longMode|bits64 || c.flags&flagTF != 0 || c.breaks.code != 0 {
+	if c.flags&flagTF != 0 || c.breaks.code != 0 || r&(longMode|bits64|bits32) != longMode|bits64 && r&(longMode|bits32) != bits32 {
 		return
 	}
 	r &^= asUser | smap
@@ -38,10 +38,12 @@ func (e *engine) findSiblings(c *CPU) {
 	if c.cr4&cr4SMAP != 0 {
 		closed |= smap
 	}
-	e.findSibling(c, jit.User, tlb.Key{Root: key.Root, Rights: uint16(r | asUser)}, c.handover.variant)
-	e.findSibling(c, jit.Kernel, tlb.Key{Root: key.Root, Rights: uint16(closed), Kernel: topLevel}, inKernel)
-	e.findSibling(c, jit.KernelAC, tlb.Key{Root: key.Root, Rights: uint16(r), Kernel: topLevel}, inKernel)
-	e.prepareSyscalls(c)
+	e.findSibling(c, jit.Kernel, contextKey(key.Root, closed), inKernel)
+	e.findSibling(c, jit.KernelAC, contextKey(key.Root, r), inKernel)
+	if r&longMode != 0 { // 32-bit code switches contexts only with STAC and CLAC
+		e.findSibling(c, jit.User, contextKey(key.Root, r|asUser), c.handover.variant)
+		e.prepareSyscalls(c)
+	}
 }
 
 // findSibling finds a context by its key. The context must have traces of the wanted variant, or run as

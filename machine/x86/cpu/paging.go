@@ -71,17 +71,7 @@ func (c *CPU) translate(va uint64, acc access) (pa uint64, ok bool) {
 		}
 	}
 	w := walker{c: c, va: va, acc: acc, rights: r}
-	switch {
-	case r&paging == 0:
-		pa, ok = va, true
-	case r&longMode != 0:
-		pa, ok = w.walk(key.Root, topLevel)
-	case r&pae != 0:
-		pa, ok = w.walkPAE(key.Root)
-	default:
-		pa, ok = w.walk32(key.Root)
-	}
-	if !ok {
+	if pa, ok = w.fromRoot(key.Root); !ok {
 		code := w.code
 		if acc.writes() {
 			code |= faultWrite
@@ -117,6 +107,19 @@ type walker struct {
 	store bool // a store would be allowed too
 }
 
+// fromRoot walks the tables of the current paging mode.
+func (w *walker) fromRoot(root uint64) (pa uint64, ok bool) {
+	switch r := w.rights; {
+	case r&paging == 0:
+		return w.va, true
+	case r&longMode != 0:
+		return w.walk(root, topLevel)
+	case r&pae != 0:
+		return w.walkPAE(root)
+	}
+	return w.walk32(root)
+}
+
 // walk goes down tables of 512 entries from the one at table (SDM vol. 3, 5.5.4).
 func (w *walker) walk(table uint64, level int) (pa uint64, ok bool) {
 	write, user, nx := true, true, false
@@ -148,7 +151,7 @@ func (w *walker) walk(table uint64, level int) (pa uint64, ok bool) {
 // walkPAE walks three levels. The four entries of the top level have no rights and no accessed bit (SDM vol.
 // 3, 5.4). They are read on each walk, whereas real processors cache them when CR3 is loaded.
 func (w *walker) walkPAE(root uint64) (pa uint64, ok bool) {
-	w.path.Legacy = true
+	w.path.Format = tlb.PAE
 	w.va &= 0xffff_ffff
 	pdpte, ok := w.read(root+w.va>>30*8, 8, 2)
 	if !ok || pdpte&ptePresent == 0 {
@@ -160,7 +163,7 @@ func (w *walker) walkPAE(root uint64) (pa uint64, ok bool) {
 
 // walk32 is for two levels of entries of 4 bytes (SDM vol. 3, 5.3).
 func (w *walker) walk32(root uint64) (pa uint64, ok bool) {
-	w.path.Legacy = true
+	w.path.Format = tlb.TwoLevels
 	w.va &= 0xffff_ffff
 	pde, ok := w.read(root+w.va>>22*4, 4, 1)
 	if !ok || pde&ptePresent == 0 {
@@ -244,7 +247,7 @@ func (w *walker) mark() {
 func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	vpage := va &^ mem.PageMask
 	off, ok := c.sys.RAM.Offset(pa&^mem.PageMask, mem.PageSize)
-	if !ok || c.breaks.data != 0 && c.watches(vpage) || c.sys.probe != nil && c.probed(va, off, acc) {
+	if !ok || c.mode != isa.Bits64 && va>>32 != 0 || c.breaks.data != 0 && c.watches(vpage) || c.sys.probe != nil && c.probed(va, off, acc) {
 		return
 	}
 	if acc == store {
@@ -264,7 +267,7 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 		}
 		return
 	}
-	if (vpage == 0 || vpage == lastPage) && c.mode != isa.Bits64 {
+	if (vpage == 0 || vpage == lastPage) && c.mode == isa.Bits32 {
 		return
 	}
 	if tlb.ReadIndex(vpage) != tlb.ReadIndex(vpage-1) {

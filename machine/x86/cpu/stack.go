@@ -131,6 +131,16 @@ func popM(c *CPU, in *inst) next {
 	return goOn
 }
 
+// popLong is longAddress for POP. Older machines compute a 32-bit address before ESP has moved.
+func popLong(c *CPU, in *inst) next {
+	if in.Base != isa.RSP || c.sys.Quirks.LinuxOnly {
+		return longAddress(c, in)
+	}
+	moved := *in
+	moved.Disp += int32(in.Size)
+	return longAddress(c, &moved)
+}
+
 func pusha(c *CPU, in *inst) next {
 	size, sp := in.Size, c.r[isa.RSP]
 	for i := range uint8(8) {
@@ -246,6 +256,7 @@ func init() {
 	sized(isa.PUSH, memReg, pushM, pushM, pushM, pushM)
 	every(isa.POP, popR)
 	sized(isa.POP, memReg, popM, popM, popM, popM)
+	unchecked(isa.POP, popLong)
 	every(isa.PUSHA, pusha)
 	every(isa.POPA, popa)
 	every(isa.ENTER, enter)

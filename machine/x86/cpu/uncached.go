@@ -2,7 +2,10 @@
 
 package cpu
 
-import "tandem/machine/mem"
+import (
+	"tandem/machine/mem"
+	"tandem/machine/x86/isa"
+)
 
 // Where there is a translator, the interpreter seldom runs a block twice. So it decodes each instruction as
 // it comes to it, and caches nothing.
@@ -36,7 +39,9 @@ func (c *CPU) interpretUncached(most uint64) {
 		c.left--
 		off += uint64(in.Len)
 	}
-	c.rip = c.r[codeStart] + off
+	if c.rip = c.r[codeStart] + off; c.mode != isa.Bits64 {
+		c.rip &= 0xffff_ffff
+	}
 }
 
 // straddle executes the instruction that starts at an offset of the current page and ends in the next.

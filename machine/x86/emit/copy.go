@@ -102,7 +102,11 @@ prefix:
 		}
 		return
 	}
-	e.Bytes(b[i:in.ModRM]...)
+	if b[i] == 0x82 { // the same as 80, but only outside 64-bit mode
+		e.Bytes(0x80)
+	} else {
+		e.Bytes(b[i:in.ModRM]...)
+	}
 	e.modRM(in, b, reg, rm, o.Mem)
 }
 

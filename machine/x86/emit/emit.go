@@ -40,7 +40,7 @@ type Emitter struct {
 	RX     uintptr
 	Origin int
 
-	// Compat is set while the guest's code is a 32-bit program (compatibility mode).
+	// Compat is set while the guest's code is 32-bit code, in compatibility mode or in protected mode.
 	Compat bool
 
 	// UnmaskedX87 is set while the translation must expect unmasked x87 exceptions: see MustMask.

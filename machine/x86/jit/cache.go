@@ -50,7 +50,7 @@ type Code struct {
 	Vectors  bool   // the guest may use vector instructions
 	User     bool   // the code runs in user mode
 	Unmasked bool   // some floating-point exceptions are unmasked
-	Compat   bool   // the code is a 32-bit program
+	Compat   bool   // it is 32-bit code
 	Mapped   Mapped
 }
 

@@ -76,6 +76,8 @@ func (t *translator) canTranslate(in *isa.Inst) bool {
 	switch in.Op {
 	case isa.NOP, isa.PREFETCH, isa.CLFLUSH:
 		return true
+	case isa.POP: // older machines compute a 32-bit address before ESP has moved
+		return in.Flags&isa.Mem == 0 || in.Base != isa.RSP || in.Addr == 8 && t.word == longWord
 	case isa.MOVZX:
 		return in.Size >= 4 || t.canEncode(in)
 	case isa.DIV:

@@ -65,14 +65,15 @@ func (t *translator) operand(in *isa.Inst, a access) amd64.Mem {
 // linearAddress puts the address of the memory operand into t0, including its segment's base. It clobbers t1.
 func (t *translator) linearAddress(in *isa.Inst) {
 	t.effectiveAddress(in)
-	switch in.Seg {
-	case isa.FS:
+	switch {
+	case in.Seg != isa.FS && in.Seg != isa.GS:
+	case t.word == shortWord:
+		t.Mov(amd64.S32, t0, t0)
+		t.addShortBase(in)
+	case in.Seg == isa.FS:
 		t.RM(amd64.ADD, amd64.S64, t0, at(fsAt))
-	case isa.GS:
+	default:
 		t.RM(amd64.ADD, amd64.S64, t0, at(gsAt))
-		if t.word == shortWord {
-			t.Mov(amd64.S32, t0, t0)
-		}
 	}
 }
 

@@ -20,6 +20,9 @@ type Shared struct {
 	KernelSegments, UserSegments [3]uint64
 
 	APIC APIC
+
+	// SegmentEnds has, for FS and GS, the offset below which 32-bit code may access the segment.
+	SegmentEnds [2]uint64
 }
 
 // The offsets of Shared's fields. Sound: the compiler computes them.
@@ -30,6 +33,7 @@ const (
 
 	kernelSegmentsAt = int32(unsafe.Offsetof(Shared{}.KernelSegments))
 	userSegmentsAt   = int32(unsafe.Offsetof(Shared{}.UserSegments))
+	segmentEndsAt    = int32(unsafe.Offsetof(Shared{}.SegmentEnds))
 
 	apicAt            = unsafe.Offsetof(Shared{}.APIC)
 	eoiAt             = int32(apicAt + unsafe.Offsetof(APIC{}.EOI))

@@ -68,7 +68,7 @@ type subset uint8
 
 const (
 	allForms      subset = iota
-	quadwords            // those with 8-byte operands
+	words                // those whose operands have the size of an address
 	fromSegment          // those that read a segment register
 	bitString            // those whose bit may lie anywhere in memory; the other forms are not special
 	ofX87                // those that the host's FPU computes as the interpreter does
@@ -82,7 +82,7 @@ const (
 var specials = [isa.NumOps]special{
 	isa.CLI: {write: (*translator).cli, needs: kernel}, isa.STI: {write: (*translator).sti, needs: kernel},
 	isa.CLD: {write: (*translator).direction}, isa.STD: {write: (*translator).direction},
-	isa.PUSHF: {(*translator).pushf, anyone, quadwords}, isa.POPF: {(*translator).popf, anyone, quadwords},
+	isa.PUSHF: {(*translator).pushf, anyone, words}, isa.POPF: {(*translator).popf, anyone, words},
 	isa.SWAPGS: {write: (*translator).swapgs, needs: kernel}, isa.INVLPG: {write: (*translator).nothing, needs: kernel},
 	isa.RDFSBASE: {write: (*translator).readBase}, isa.RDGSBASE: {write: (*translator).readBase},
 	isa.WRFSBASE: {write: (*translator).writeBase}, isa.WRGSBASE: {write: (*translator).writeBase},
@@ -90,13 +90,14 @@ var specials = [isa.NumOps]special{
 	isa.RDTSC: {write: (*translator).rdtsc}, isa.RDTSCP: {write: (*translator).rdtsc},
 	isa.FLDCW: {write: (*translator).loadControl, needs: vectorsOn}, isa.FNSTCW: {write: (*translator).storeControl, needs: vectorsOn},
 	isa.LDMXCSR: {write: (*translator).loadMXCSR, needs: vectorsOn}, isa.STMXCSR: {write: (*translator).storeMXCSR, needs: vectorsOn},
-	isa.SYSCALL: {write: (*translator).syscall}, isa.SYSRET: {(*translator).sysret, kernel, quadwords},
+	isa.SYSCALL: {write: (*translator).syscall}, isa.SYSRET: {(*translator).sysret, kernel, words},
 	isa.CLAC: {write: (*translator).accessControl, needs: kernel}, isa.STAC: {write: (*translator).accessControl, needs: kernel},
-	isa.MOVCR: {(*translator).readControlRegister, kernel, fromControl}, isa.IRET: {(*translator).iret, kernel, quadwords},
+	isa.MOVCR: {(*translator).readControlRegister, kernel, fromControl}, isa.IRET: {(*translator).iret, kernel, words},
 	isa.XSAVE: {(*translator).xsave, kernel, ofState}, isa.XRSTOR: {(*translator).xrstor, kernel, ofState},
-	isa.WRMSR:      {write: (*translator).writeMSR, needs: kernel},
-	isa.CMPXCHG16B: {write: (*translator).cmpxchg16b},
-	isa.BT:         {(*translator).bitString, anyone, bitString}, isa.BTS: {(*translator).bitString, anyone, bitString},
+	isa.WRMSR:     {write: (*translator).writeMSR, needs: kernel},
+	isa.PUSHSEG:   {(*translator).pushSelector, anyone, words},
+	isa.CMPXCHG8B: {write: (*translator).cmpxchgPair}, isa.CMPXCHG16B: {write: (*translator).cmpxchgPair},
+	isa.BT: {(*translator).bitString, anyone, bitString}, isa.BTS: {(*translator).bitString, anyone, bitString},
 	isa.BTR: {(*translator).bitString, anyone, bitString}, isa.BTC: {(*translator).bitString, anyone, bitString},
 }
 
@@ -121,14 +122,14 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 	switch {
 	case s.needs == kernel && t.user, s.needs == vectorsOn && !t.vectors, memory && in.ModRM == 0:
 		return false
-	case s.subset == quadwords:
-		return in.Size == 8
+	case s.subset == words:
+		return int32(in.Size) == t.word
 	case s.subset == fromSegment:
 		return in.Args[1] == isa.Sw && in.Reg <= isa.GS
 	case s.subset == fromControl:
 		return in.Args[1] == isa.Cn && in.Reg <= 4 && in.Reg != 1
 	case s.subset == bitString:
-		return in.Size >= 4 && in.Addr == 8
+		return in.Size >= 4 && (in.Addr == 8 || t.word == shortWord)
 	case s.subset == ofState:
 		return t.vectors && t.AVX512At == 0
 	case s.subset == ofVectors:
@@ -192,22 +193,22 @@ func (t *translator) direction(in *isa.Inst) {
 func (t *translator) pushf(*isa.Inst) {
 	t.saveFlags()
 	t.beginRestartable()
-	top := t.windowOperand(isa.RSP, -8, access{size: 8, store: true})
+	top := t.windowOperand(isa.RSP, -t.word, access{size: uint8(t.word), store: true})
 	t.LoadZX(amd64.S8, t1, at(flagsAt)) // OF
 	t.ShiftI(amd64.SHL, amd64.S32, t1, 11)
 	t.LoadZX(amd64.S8, t2, at(flagsAt+1))
 	t.RR(amd64.OR, amd64.S32, t1, t2)
 	t.RM(amd64.OR, amd64.S64, t1, t.cpuField(t2, t.layout.CPU.Flags))
 	t.RI(amd64.AND, amd64.S64, t1, ^flagRF)
-	t.Store(amd64.S64, top, t1)
-	t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, -8))
+	t.Store(sizes[t.word], top, t1)
+	t.Lea(sizes[t.word], guestRSP, amd64.At(guestRSP, -t.word))
 }
 
 // popf translates POPF. It exits to the interpreter if more than the arithmetic flags, IF and DF would
 // change.
 func (t *translator) popf(*isa.Inst) {
 	t.beginRestartable()
-	t.Load(amd64.S64, t1, t.windowOperand(isa.RSP, 0, access{size: 8}))
+	t.Load(sizes[t.word], t1, t.windowOperand(isa.RSP, 0, access{size: uint8(t.word)}))
 	t.inT0 = t0Content{}
 	rare, may := int32(flagTF|flagNT|flagAC|flagID|flagIOPL), int32(flagDF|flagIF)
 	if t.user { // user code cannot change IOPL, and can change IF only if IOPL allows it
@@ -225,7 +226,7 @@ func (t *translator) popf(*isa.Inst) {
 	t.RI(amd64.AND, amd64.S32, t2, may)
 	t.RM(amd64.XOR, amd64.S32, t2, now)
 	t.Store(amd64.S32, now, t2)
-	t.Lea(amd64.S64, guestRSP, amd64.At(guestRSP, 8))
+	t.Lea(sizes[t.word], guestRSP, amd64.At(guestRSP, t.word))
 	t.packFlags(t1, t2)
 }
 
@@ -418,10 +419,12 @@ func (t *translator) loadMXCSR(in *isa.Inst) {
 	t.LdMXCSR(from)
 }
 
-// cmpxchg16b supplies the operand size, which the decoder leaves 0 for this instruction.
-func (t *translator) cmpxchg16b(in *isa.Inst) {
+// cmpxchgPair supplies the operand size, which the decoder leaves 0 for CMPXCHG8B and CMPXCHG16B.
+func (t *translator) cmpxchgPair(in *isa.Inst) {
 	wide := *in
-	wide.Width = 16
+	if wide.Width = 8; in.Op == isa.CMPXCHG16B {
+		wide.Width = 16
+	}
 	t.copyPlain(&wide)
 }
 
@@ -433,6 +436,12 @@ func (t *translator) bitString(in *isa.Inst) {
 	}
 	t.beginRestartable()
 	t.linearAddress(in)
+	if t.word == shortWord { // the bit number could bring an address that wraps around back to one in the TLB
+		t.Lea(amd64.S64, t1, amd64.At(t0, shortWord-1))
+		t.RR(amd64.OR, amd64.S64, t1, t0)
+		t.ShiftI(amd64.SHR, amd64.S64, t1, 32)
+		t.interpretIf(amd64.NE)
+	}
 	if r := t.readRegister(in.Reg, t1); in.Size == 8 {
 		t.Mov(amd64.S64, t1, r)
 	} else {
