@@ -43,6 +43,8 @@ const (
 	Slot0         // slot i is Slot0 + i
 	Button  = Slot0 + Slots
 	Balloon = Button + 1
+
+	Tablet = Balloon + 1 // only on a PC with a screen, which plugs it in by itself
 )
 
 // Slots is the number of virtio devices that a machine may have beside those.

@@ -32,6 +32,9 @@ func (w *Window) Map(pa uint64) (changed bool) {
 	return changed
 }
 
+// FirstPage is the page of RAM at which the window's content begins.
+func (w *Window) FirstPage() PFN { return PFN(w.off >> PageShift) }
+
 // Bytes returns the window's content, which must be changed only through Write.
 func (w *Window) Bytes() []byte { return w.ram.bytes[w.off : w.off+w.size : w.off+w.size] }
 

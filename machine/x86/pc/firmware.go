@@ -13,19 +13,16 @@ import (
 	"tandem/machine/x86/apic"
 	"tandem/machine/x86/fwcfg"
 	"tandem/machine/x86/smbios"
+	"tandem/machine/x86/vga"
 )
 
 // Sizes that concern machines with firmware. The firmware and the video memory are taken from the
 // machine's RAM.
 const (
 	MaxFirmware    = 4 << 20
-	VideoMemory    = 16 << 20
 	MinFirmwareRAM = 64 << 20
 
 	maxBIOS = 256 << 10 // it must fit between the VGA's window and 1 MiB
-
-	vgaWindow     = 0xa_0000
-	vgaWindowSize = 0x2_0000
 )
 
 // The segments of a core.Boot with firmware.
@@ -67,8 +64,8 @@ func (b *Board) addFirmware() {
 	b.ram.SetAside(MaxFirmware - size) // main memory ends at a round address
 	b.rom = b.ram.SetAside(size)
 	b.rom.Map(highRAM - size)
-	b.video = b.ram.SetAside(VideoMemory)
-	b.ram.Cover(vgaWindow, vgaWindowSize)
+	b.video = b.ram.SetAside(vga.MemorySize)
+	b.addScreen()
 	config := fwcfg.New(b.cfg.Processors, b.firmwareFiles)
 	b.keep(config)
 	b.mapPorts("fw_cfg", fwcfg.Port, fwcfg.Ports, config)

@@ -82,6 +82,7 @@ type Board struct {
 	// Only on a board with firmware.
 	rom, video *mem.Window
 	videoAt    uint64 // see moveVideo
+	display    *display
 	bootPaths  [core.Slots]string
 	files      []fwcfg.File // derived
 }

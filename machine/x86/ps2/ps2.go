@@ -106,14 +106,6 @@ type Controller struct {
 // New returns a controller, which must be reset before use.
 func New(board Config) *Controller { return &Controller{board: board} }
 
-// Regions returns the controller's two ports. The first carries its state.
-func (c *Controller) Regions() []bus.Region {
-	return []bus.Region{
-		{Name: "ps2 data", Base: DataPort, Size: 1, Device: c},
-		{Name: "ps2 command", Base: CommandPort, Size: 1, Device: commandPort{c}},
-	}
-}
-
 // Key queues a key, which must be valid. It is lost if KeyRoom is zero.
 func (c *Controller) Key(k event.Key) {
 	c.keyboard.press(k)
@@ -130,14 +122,22 @@ func (c *Controller) Move(dx, dy int, wheel int8, buttons uint8) {
 	c.update()
 }
 
-// NextAlarm is the time at which the next queued key is due; ok is false if none waits for the time.
-func (c *Controller) NextAlarm() (at event.Ticks, ok bool) { return c.keyboard.due, c.keyboard.ready() }
+// NextAlarm is the time at which the next queued key is due, or event.Never.
+func (c *Controller) NextAlarm() event.Ticks {
+	if c.keyboard.ready() {
+		return c.keyboard.due
+	}
+	return event.Never
+}
 
 // Ring hands the guest a key that has become due.
 func (c *Controller) Ring(event.Ticks) { c.update() }
 
-// Load reads the data port.
-func (c *Controller) Load(uint64, int) (uint64, bool) {
+// In reads DataPort or CommandPort.
+func (c *Controller) In(port uint16) uint8 {
+	if port == CommandPort {
+		return c.status()
+	}
 	switch c.source {
 	case fromKeyboard:
 		c.data = c.keyboard.out.take()
@@ -146,13 +146,23 @@ func (c *Controller) Load(uint64, int) (uint64, bool) {
 	}
 	c.withdraw()
 	c.update()
-	return uint64(c.data), true
+	return c.data
 }
 
-// Store writes the data port: the parameter of a command, or else a byte for the keyboard.
-func (c *Controller) Store(_ uint64, _ int, value uint64) bool {
-	v, command := uint8(value), c.pending
-	c.pending, c.lastCommand = 0, false
+// Out writes DataPort or CommandPort.
+func (c *Controller) Out(port uint16, v uint8) {
+	waiting := c.pending
+	c.pending, c.lastCommand = 0, port == CommandPort
+	if c.lastCommand {
+		c.command(v)
+	} else {
+		c.parameter(waiting, v)
+	}
+	c.update()
+}
+
+// parameter takes a command's parameter. Without a command, the byte is for the keyboard.
+func (c *Controller) parameter(command, v uint8) {
 	switch command {
 	case writeConfig:
 		c.config = v
@@ -171,8 +181,6 @@ func (c *Controller) Store(_ uint64, _ int, value uint64) bool {
 		c.addressed(fromKeyboard, keyboardDisabled)
 		c.keyboard.receive(v, c.config&translate != 0)
 	}
-	c.update()
-	return true
 }
 
 // addressed prepares for a byte to a device, which enables its port and may empty its queue.
@@ -184,7 +192,6 @@ func (c *Controller) addressed(device source, disabled uint8) {
 }
 
 func (c *Controller) command(v uint8) {
-	c.pending, c.lastCommand = 0, true
 	switch v {
 	case readConfig:
 		c.reply(fromController, c.config)
@@ -212,7 +219,6 @@ func (c *Controller) command(v uint8) {
 			c.board.Reset()
 		}
 	}
-	c.update()
 }
 
 func (c *Controller) status() uint8 {
@@ -282,21 +288,3 @@ func (c *Controller) State(s *state.Coder) {
 		c.source = nobody
 	}
 }
-
-// commandPort is the controller's second port.
-type commandPort struct{ c *Controller }
-
-// Load reads the status.
-func (p commandPort) Load(uint64, int) (uint64, bool) { return uint64(p.c.status()), true }
-
-// Store carries out a command.
-func (p commandPort) Store(_ uint64, _ int, v uint64) bool {
-	p.c.command(uint8(v))
-	return true
-}
-
-// Reset has nothing to reset: see Controller.
-func (commandPort) Reset() {}
-
-// State has nothing to visit.
-func (commandPort) State(*state.Coder) {}

@@ -43,19 +43,19 @@ func newRig() *rig {
 
 func (r *rig) write(b ...byte) {
 	for _, v := range b {
-		r.Store(0, 1, uint64(v))
+		r.Out(DataPort, v)
 	}
 }
 
 func (r *rig) configure(v uint8) {
-	r.command(writeConfig)
+	r.Out(CommandPort, writeConfig)
 	r.write(v)
 }
 
 // toMouse sends bytes to the mouse, and returns all that it answers.
 func (r *rig) toMouse(b ...byte) (answers []byte) {
 	for _, v := range b {
-		r.command(writeToMouse)
+		r.Out(CommandPort, writeToMouse)
 		r.write(v)
 		answers = append(answers, r.drain()...)
 	}
@@ -66,9 +66,8 @@ func (r *rig) toMouse(b ...byte) (answers []byte) {
 func (r *rig) drain() (got []byte) {
 	for {
 		if r.status()&statusFull != 0 {
-			v, _ := r.Load(0, 1)
-			got = append(got, uint8(v))
-		} else if at, ok := r.NextAlarm(); ok {
+			got = append(got, r.In(DataPort))
+		} else if at := r.NextAlarm(); at != event.Never {
 			r.now = max(r.now, at)
 			r.Ring(r.now)
 		} else {
@@ -139,7 +138,7 @@ func TestPaste(t *testing.T) {
 		want = append(want, uint8(1+i%50))
 		r.Key(event.Key{Code: uint16(want[i]), Down: true})
 	}
-	if _, ok := r.NextAlarm(); ok {
+	if r.NextAlarm() != event.Never {
 		t.Error("an alarm is set although the guest has not read the first key")
 	}
 	expect(t, "keys", r.drain(), hex.EncodeToString(want))
@@ -152,25 +151,25 @@ func TestPaste(t *testing.T) {
 func TestController(t *testing.T) {
 	r := newRig()
 	r.Key(event.Key{Code: 0x1e, Down: true})
-	r.command(disableKeyboard)
-	r.command(testController)
+	r.Out(CommandPort, disableKeyboard)
+	r.Out(CommandPort, testController)
 	expect(t, "self test", r.drain(), "55")
-	r.command(enableKeyboard)
+	r.Out(CommandPort, enableKeyboard)
 	expect(t, "the key", r.drain(), "1c")
 
-	r.command(echoAsMouse)
+	r.Out(CommandPort, echoAsMouse)
 	r.write(0x5a)
 	if r.status()&statusMouse == 0 || !r.mouseIRQ.level || r.keyboardIRQ.level {
 		t.Errorf("an echo as the mouse: status %#x, lines %v and %v", r.status(), r.keyboardIRQ, r.mouseIRQ)
 	}
 
-	r.command(writeOutputs)
+	r.Out(CommandPort, writeOutputs)
 	r.write(0xdf)
-	r.command(0xff)
+	r.Out(CommandPort, 0xff)
 	if r.resets != 0 {
 		t.Error("opening the A20 gate resets the machine")
 	}
-	if r.command(0xfe); r.resets != 1 {
+	if r.Out(CommandPort, 0xfe); r.resets != 1 {
 		t.Error("the reset command does not reset the machine")
 	}
 }
@@ -198,13 +197,13 @@ func play(t *testing.T, r *rig, script []byte, fork bool) (read []byte) {
 	for ; len(script) >= 2; script = script[2:] {
 		switch op, v := script[0], script[1]; op % 8 {
 		case 0:
-			r.command(v)
+			r.Out(CommandPort, v)
 		case 1:
 			r.write(v)
 		case 2:
 			r.write(v | 0xe0)
 		case 3:
-			r.command(writeToMouse)
+			r.Out(CommandPort, writeToMouse)
 			r.write(v | op&0xe0)
 		case 4:
 			r.Key(event.Key{Code: uint16(op>>7)*0xe000 | uint16(1+v%127), Down: v > 127})
@@ -214,8 +213,7 @@ func play(t *testing.T, r *rig, script []byte, fork bool) (read []byte) {
 			r.now += event.Ticks(v) * 1000
 			r.Ring(r.now)
 		case 7:
-			b, _ := r.Load(0, 1)
-			read = append(read, r.status(), uint8(b))
+			read = append(read, r.In(CommandPort), r.In(DataPort))
 		}
 		if fork {
 			c, next := state.Loader(bytes.NewReader(r.save())), New(r.board)

@@ -13,7 +13,7 @@ type dac struct {
 	reading bool           // the index was last set for reading
 }
 
-func (d *dac) in(port uint64) uint8 {
+func (d *dac) in(port uint16) uint8 {
 	switch port {
 	case portColorMask:
 		return ^d.hidden
@@ -28,7 +28,7 @@ func (d *dac) in(port uint64) uint8 {
 	return *d.next(&d.read)
 }
 
-func (d *dac) out(port uint64, v uint8) {
+func (d *dac) out(port uint16, v uint8) {
 	switch port {
 	case portColorMask:
 		d.hidden = ^v

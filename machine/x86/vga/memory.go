@@ -58,24 +58,21 @@ func (m memory) clear(n int) {
 	}
 }
 
-// memoryWindow is the addresses from WindowBase on, through which the guest reaches the planes.
-type memoryWindow struct {
-	stateless
-	card *Card
-}
+// Window is the addresses from WindowBase on, through which the guest reaches the planes.
+type Window struct{ Card *Card }
 
 // Load reads a byte at a time, as the card's 8-bit data path does.
-func (w memoryWindow) Load(off uint64, size int) (v uint64, ok bool) {
+func (w Window) Load(off uint64, size int) (v uint64, ok bool) {
 	for i := range size {
-		v |= uint64(w.card.load(int(off)+i)) << (8 * i)
+		v |= uint64(w.Card.load(int(off)+i)) << (8 * i)
 	}
 	return v, true
 }
 
 // Store writes a byte at a time.
-func (w memoryWindow) Store(off uint64, size int, v uint64) bool {
+func (w Window) Store(off uint64, size int, v uint64) bool {
 	for i := range size {
-		w.card.store(int(off)+i, uint8(v>>(8*i)))
+		w.Card.store(int(off)+i, uint8(v>>(8*i)))
 	}
 	return true
 }

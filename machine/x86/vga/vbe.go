@@ -135,17 +135,14 @@ func (v *vbe) state(s *state.Coder) {
 	state.U64(s, &v.nextClear)
 }
 
-// vbePorts is the index at 0x1ce, and the data at both 0x1cf and 0x1d0.
-type vbePorts struct {
-	stateless
-	card *Card
-}
+// VBEPorts is the index at 0x1ce, and the data at both 0x1cf and 0x1d0.
+type VBEPorts struct{ Card *Card }
 
 // Load reads the index or the register that it selects.
-func (p vbePorts) Load(off uint64, size int) (uint64, bool) {
-	v := p.card.vbe.index
+func (p VBEPorts) Load(off uint64, size int) (uint64, bool) {
+	v := p.Card.vbe.index
 	if off != 0 {
-		v = p.card.vbe.read()
+		v = p.Card.vbe.read()
 	}
 	if size == 1 {
 		v &= 0xff
@@ -154,11 +151,11 @@ func (p vbePorts) Load(off uint64, size int) (uint64, bool) {
 }
 
 // Store writes the index or the register that it selects.
-func (p vbePorts) Store(off uint64, _ int, v uint64) bool {
+func (p VBEPorts) Store(off uint64, _ int, v uint64) bool {
 	if off == 0 {
-		p.card.vbe.index = uint16(v)
+		p.Card.vbe.index = uint16(v)
 	} else {
-		p.card.writeVBE(uint16(v))
+		p.Card.writeVBE(uint16(v))
 	}
 	return true
 }

@@ -20,7 +20,6 @@
 package vga
 
 import (
-	"tandem/machine/bus"
 	"tandem/machine/event"
 	"tandem/machine/mem"
 	"tandem/machine/state"
@@ -36,12 +35,12 @@ const (
 
 // Where the card's fixed registers and its window into video memory are.
 const (
-	PortBase    = 0x3b0
-	PortCount   = 0x30
-	VBEPortBase = 0x1ce
-	VBEPorts    = 4
-	WindowBase  = 0xa0000
-	WindowSize  = 0x20000
+	PortBase     = 0x3b0
+	PortCount    = 0x30
+	VBEPortBase  = 0x1ce
+	VBEPortCount = 4
+	WindowBase   = 0xa0000
+	WindowSize   = 0x20000
 )
 
 // Ports. The CRT controller and the status register are at 0x3b4 and so on in monochrome modes.
@@ -163,41 +162,17 @@ func New(ram *mem.RAM, first mem.PFN, now func() event.Ticks) *Card {
 	return &Card{memory: memory{ram, first}, now: now}
 }
 
-// Regions returns the card's ports, and its window in memory. The first region of ports carries the
-// card's state.
-func (c *Card) Regions() (ports []bus.Region, window bus.Region) {
-	return []bus.Region{
-		{Name: "vga", Base: PortBase, Size: PortCount, Device: c},
-		{Name: "vbe", Base: VBEPortBase, Size: VBEPorts, Device: vbePorts{card: c}},
-	}, bus.Region{Name: "vga window", Base: WindowBase, Size: WindowSize, Device: memoryWindow{card: c}}
-}
-
-// Load reads ports, a byte at a time.
-func (c *Card) Load(off uint64, size int) (v uint64, ok bool) {
-	for i := range uint64(size) {
-		v |= uint64(c.in(c.decode(PortBase+off+i))) << (8 * i)
-	}
-	return v, true
-}
-
-// Store writes ports, a byte at a time, so that one access can write an index and its data.
-func (c *Card) Store(off uint64, size int, v uint64) bool {
-	for i := range uint64(size) {
-		c.out(c.decode(PortBase+off+i), uint8(v>>(8*i)))
-	}
-	return true
-}
-
 // decode exchanges the monochrome ports with the colour ones, if the monochrome ones are selected.
-func (c *Card) decode(port uint64) uint64 {
+func (c *Card) decode(port uint16) uint16 {
 	if c.misc&miscColor == 0 && port&^0xf != portAttribute {
 		return port ^ (0x3b0 ^ 0x3d0)
 	}
 	return port
 }
 
-func (c *Card) in(port uint64) uint8 {
-	switch port {
+// In reads one of the ports from PortBase on.
+func (c *Card) In(port uint16) uint8 {
+	switch c.decode(port) {
 	case portAttribute:
 		return c.attrIndex
 	case portAttributeRead:
@@ -229,8 +204,9 @@ func (c *Card) in(port uint64) uint8 {
 	return 0xff
 }
 
-func (c *Card) out(port uint64, v uint8) {
-	switch port {
+// Out writes one of those ports.
+func (c *Card) Out(port uint16, v uint8) {
+	switch c.decode(port) {
 	case portAttribute:
 		if c.attrData {
 			set(c.attr[:], c.attrIndex&attrIndexMask, v)
@@ -297,12 +273,3 @@ func (c *Card) State(s *state.Coder) {
 	c.dac.state(s)
 	c.vbe.state(s)
 }
-
-// stateless is embedded by the card's other regions, whose state is the Card's.
-type stateless struct{}
-
-// Reset has nothing to reset.
-func (stateless) Reset() {}
-
-// State has nothing to visit.
-func (stateless) State(*state.Coder) {}

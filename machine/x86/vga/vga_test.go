@@ -29,43 +29,39 @@ func newRig() *rig {
 	return r
 }
 
-func (r *rig) outb(port uint64, values ...uint8) {
+func (r *rig) outb(port uint16, values ...uint8) {
 	for _, v := range values {
-		r.Store(port-PortBase, 1, uint64(v))
+		r.Out(port, v)
 	}
 }
 
-func (r *rig) inb(port uint64) uint8 {
-	v, _ := r.Load(port-PortBase, 1)
-	return uint8(v)
-}
-
 // indexed writes consecutive registers behind an index port.
-func (r *rig) indexed(port uint64, first uint8, values ...uint8) {
+func (r *rig) indexed(port uint16, first uint8, values ...uint8) {
 	for i, v := range values {
-		r.Store(port-PortBase, 2, uint64(v)<<8|uint64(first)+uint64(i))
+		r.Out(port, first+uint8(i))
+		r.Out(port+1, v)
 	}
 }
 
 func (r *rig) poke(addr uint64, values ...uint8) {
 	for i, v := range values {
-		memoryWindow{card: r.Card}.Store(addr-WindowBase+uint64(i), 1, uint64(v))
+		Window{r.Card}.Store(addr-WindowBase+uint64(i), 1, uint64(v))
 	}
 }
 
 func (r *rig) peek(addr uint64) uint8 {
-	v, _ := memoryWindow{card: r.Card}.Load(addr-WindowBase, 1)
+	v, _ := Window{r.Card}.Load(addr-WindowBase, 1)
 	return uint8(v)
 }
 
 func (r *rig) setVBE(index, v uint16) {
-	vbePorts{card: r.Card}.Store(0, 2, uint64(index))
-	vbePorts{card: r.Card}.Store(1, 2, uint64(v))
+	VBEPorts{r.Card}.Store(0, 2, uint64(index))
+	VBEPorts{r.Card}.Store(1, 2, uint64(v))
 }
 
 func (r *rig) getVBE(index uint16) uint64 {
-	vbePorts{card: r.Card}.Store(0, 2, uint64(index))
-	v, _ := vbePorts{card: r.Card}.Load(2, 2)
+	VBEPorts{r.Card}.Store(0, 2, uint64(index))
+	v, _ := VBEPorts{r.Card}.Load(2, 2)
 	return v
 }
 
@@ -100,7 +96,7 @@ func inMode(m mode) *rig {
 		r.outb(portAttribute, uint8(i), v)
 	}
 	r.outb(portAttribute, displayOn)
-	r.inb(portStatus)
+	r.In(portStatus)
 	r.outb(portColorWrite, 0)
 	for n := range 256 {
 		r.outb(portColorData, uint8(n>>4), 0, uint8(n&15))
@@ -232,7 +228,7 @@ func TestPowerOn(t *testing.T) {
 	r.poke(0xa0000, 0xff)
 	r.Reset()
 	r.expect(t, 640, 480, pixel{0, 0, 0})
-	if a, b := r.inb(0x3ba), r.inb(0x3ba); a^b != statusRetrace || r.inb(portStatus) != 0xff {
+	if a, b := r.In(0x3ba), r.In(0x3ba); a^b != statusRetrace || r.In(portStatus) != 0xff {
 		t.Errorf("the status reads %#x and %#x", a, b)
 	}
 }
@@ -251,11 +247,11 @@ func (r *rig) play(t *testing.T, script []byte, fork bool) (read []byte) {
 		a, v := script[1], binary.LittleEndian.Uint16(script[2:])
 		switch script[0] % 8 {
 		case 0:
-			r.outb(PortBase+uint64(a%PortCount), uint8(v))
+			r.outb(PortBase+uint16(a%PortCount), uint8(v))
 		case 1:
-			read = append(read, r.inb(PortBase+uint64(a%PortCount)))
+			read = append(read, r.In(PortBase+uint16(a%PortCount)))
 		case 2, 3:
-			r.indexed([]uint64{portSequencer, portGraphics, portCRT}[a%3], uint8(v>>8)%0x1a, uint8(v))
+			r.indexed([]uint16{portSequencer, portGraphics, portCRT}[a%3], uint8(v>>8)%0x1a, uint8(v))
 		case 4:
 			r.setVBE(uint16(a%12), v>>(a>>4))
 			read = append(read, uint8(r.getVBE(uint16(a%13))))
