@@ -429,6 +429,25 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/cdrom:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    put:
+      tags: [vms]
+      summary: Put an ISO image into the CD-ROM drive of a VM, running or not
+      description: The image replaces the one in the drive. Returns when the VM's hosts have a copy of it and the guest can see it.
+      x-role: admin
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/InsertRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [vms]
+      summary: Empty the CD-ROM drive of a VM, running or not
+      description: The image is taken out even if the guest has locked the drive.
+      x-role: operate
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/disk-move:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -965,11 +984,14 @@ components:
             kernel: {type: string}
             initrd: {type: string}
             firmware: {type: string}
+            cdrom: {type: string, description: hash of the ISO image in the CD-ROM drive}
             seed: {type: string, description: hash of the cloud-init seed disk}
             disk_host: {type: string, description: the host that had the image's disk}
             disk_size: {type: integer, format: int64, description: bytes}
             disk_used: {type: integer, format: int64, description: bytes that are not holes}
         arch: {type: string, enum: ["", amd64], description: the guest's architecture; empty for riscv64. Hosts that cannot translate it are not chosen}
+        cdrom: {type: string, description: "absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive"}
+        boot_order: {type: string, description: "disk, cdrom and network, separated by commas, in the order that the firmware tries them. The default is disk,cdrom"}
         avx512: {type: boolean, description: gives an x86-64 guest AVX-512; hosts without AVX-512 are not chosen}
         kernel: {type: string}
         initrd: {type: string}
@@ -1113,6 +1135,11 @@ components:
         network: {type: string, description: The network of the VM that was created.}
         more_networks: {type: array, items: {type: string}, description: Its further network cards.}
         warnings: {type: array, items: {type: string}}
+    InsertRequest:
+      type: object
+      required: [file]
+      properties:
+        file: {type: string, description: absolute path of an ISO image that one of the hosts has}
     DetachRequest:
       type: object
       required: [slot]

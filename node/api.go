@@ -96,6 +96,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/memory", Role: api.Operate, Do: n.postMemory},
 		{Pattern: "POST /v1/vms/{name}/attach", Role: api.Operate, Do: n.postAttach},
 		{Pattern: "POST /v1/vms/{name}/detach", Role: api.Operate, Do: n.postDetach},
+		{Pattern: "PUT /v1/vms/{name}/cdrom", Role: api.Admin, Do: n.putCDROM},
+		{Pattern: "DELETE /v1/vms/{name}/cdrom", Role: api.Operate, Do: n.deleteCDROM},
 		{Pattern: "POST /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.postDiskMove},
 		{Pattern: "GET /v1/vms/{name}/disk-move", Role: api.View, Do: n.getDiskMove},
 		{Pattern: "DELETE /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.deleteDiskMove},

@@ -229,12 +229,12 @@ func checkClustered(q CreateRequest) error {
 		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case len(s.MoreNetworks) > 0 && s.Network == "":
 		return errors.New("more_networks lists the cards after the first: give the first one as network")
-	case len(s.MoreNetworks) > 0 && vmspec.FreeSlots(s) < 0:
+	case (len(s.MoreNetworks) > 0 || s.CDROM != "") && vmspec.FreeSlots(s) < 0:
 		return vmspec.TooManyDevices(-vmspec.FreeSlots(s))
 	case slices.Contains(networksOf(s), "user"):
 		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
 	}
-	paths := []string{s.Kernel, s.Initrd}
+	paths := []string{s.Kernel, s.Initrd, vmspec.Disc(s)}
 	if !image.IsFirmwareKind(s.Firmware) {
 		paths = append(paths, s.Firmware)
 	} else if err := vmspec.CheckPCFirmware(s); err != nil {

@@ -53,7 +53,7 @@ func versionFor(s registry.Spec, common uint32) uint32 {
 func markFirmware(s *registry.Spec, is bool, imageArch string) error {
 	s.Labels = slices.DeleteFunc(slices.Clone(s.Labels), func(l string) bool { return l == firmwareLabel })
 	if !is {
-		return nil
+		return vmspec.CheckWithoutPCFirmware(*s)
 	}
 	if imageArch == string(image.RISCV64) && s.Kernel == "" {
 		return fmt.Errorf("UEFI and BIOS firmware are for amd64 guests, and the image %s is for riscv64: leave out --firmware", s.Image)

@@ -123,8 +123,8 @@ func (n *Node) cacheBootFiles(spec registry.Spec, download func(sum string, put 
 		return nil, err
 	}
 	cache, verified := n.bootCache(), map[string]fs.FileInfo{}
-	get := func(what, sum, path string, open func(string) (*os.File, error)) error {
-		err := n.cacheFile(sum, func(put func(io.Reader) error) error {
+	getInto := func(cache image.BootCache, what, sum, path string, open func(string) (*os.File, error)) error {
+		err := n.cacheIn(cache, sum, func(put func(io.Reader) error) error {
 			f, err := open(path)
 			if err == nil {
 				err = put(f)
@@ -143,6 +143,9 @@ func (n *Node) cacheBootFiles(spec registry.Spec, download func(sum string, put 
 		}
 		return nil
 	}
+	get := func(what, sum, path string, open func(string) (*os.File, error)) error {
+		return getInto(cache, what, sum, path, open)
+	}
 	pins := *spec.Pins
 	for _, item := range bootItems(spec, &pins) {
 		var err error
@@ -153,6 +156,8 @@ func (n *Node) cacheBootFiles(spec registry.Spec, download func(sum string, put 
 				path := image.ManifestPath(cache.ImageDir(*item.pin))
 				verified[path], err = os.Stat(path)
 			}
+		case item.kind == kindDisc:
+			err = getInto(n.discCache(), item.String(), *item.pin, item.name, n.account.open)
 		default:
 			err = get(item.String(), *item.pin, item.name, n.account.open)
 		}
@@ -195,22 +200,28 @@ func openRegular(path string) (*os.File, error) { return (*account)(nil).open(pa
 // cacheFile makes sure that the cache has an intact file with a hash. If it has none, source must
 // pass the content to put.
 func (n *Node) cacheFile(sum string, source func(put func(io.Reader) error) error) error {
-	cache := n.bootCache()
+	return n.cacheIn(n.bootCache(), sum, source)
+}
+
+func (n *Node) cacheIn(cache image.BootCache, sum string, source func(put func(io.Reader) error) error) error {
 	n.bootFiles.mu.Lock()
 	delete(n.bootFiles.unused, sum)
 	n.bootFiles.mu.Unlock()
-	if err := os.MkdirAll(cache.Dir, 0o700); err != nil {
+	if err := n.makeCache(cache); err != nil {
 		return err
-	}
-	if a := n.account; a != nil { // replicas read the files; a seed may hold secrets, so others don't
-		if err := errors.Join(os.Chown(cache.Dir, 0, int(a.gid)), os.Chmod(cache.Dir, 0o750)); err != nil {
-			return err
-		}
 	}
 	if cache.Has(sum) {
 		return nil
 	}
 	return source(func(r io.Reader) error { return host.Why(cache.Put(sum, r)) })
+}
+
+func (n *Node) makeCache(cache image.BootCache) error {
+	err := os.MkdirAll(cache.Dir, 0o700)
+	if a := n.account; a != nil && err == nil { // replicas read the files; a seed may hold secrets, so others don't
+		err = errors.Join(os.Chown(cache.Dir, 0, int(a.gid)), os.Chmod(cache.Dir, 0o750))
+	}
+	return err
 }
 
 // tendBootFiles fetches the boot files of all VMs, notes which VMs this host can't run, and
@@ -251,19 +262,23 @@ func (b *bootFiles) sweep(cache image.BootCache, vms []registry.VM) error {
 		}
 		pinned[*p] = true
 		files, _ := cache.Files(p.Image) // none if the manifest is not here yet
-		for _, sum := range slices.AppendSeq([]string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.Seed}, maps.Values(files)) {
+		for _, sum := range slices.AppendSeq([]string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.CDROM, p.Seed}, maps.Values(files)) {
 			needed[sum] = true
 		}
 	}
 	maps.DeleteFunc(b.fetches, func(p registry.Pins, f *fetch) bool { return !pinned[p] && f.running == nil })
 	before := b.unused
 	b.unused = map[string]bool{}
-	return cache.Sweep(func(sum string) bool {
+	keep := func(sum string) bool {
 		if !needed[sum] {
 			b.unused[sum] = true
 		}
 		return needed[sum] || !before[sum]
-	})
+	}
+	if err := discCacheBeside(cache).Sweep(keep); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return cache.Sweep(keep)
 }
 
 // lacking returns why this host can't run some VMs, by VM.
@@ -281,6 +296,9 @@ func (n *Node) pinnedSpec(s registry.Spec) registry.Spec {
 	cache := n.bootCache()
 	if s.Pins.Image != "" {
 		s.Image = cache.ImageDir(s.Pins.Image)
+	}
+	if s.Pins.CDROM != "" {
+		s.CDROM = n.discCache().Path(s.Pins.CDROM)
 	}
 	for path, sum := range map[*string]string{&s.Kernel: s.Pins.Kernel, &s.Initrd: s.Pins.Initrd, &s.Firmware: s.Pins.Firmware} {
 		if sum != "" {

@@ -25,6 +25,7 @@ import (
 	"tandem/machine/core"
 	"tandem/machine/loader"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // Before a VM is made, every host is asked what it has under the names in the VM's spec.
@@ -47,7 +48,8 @@ func (b bootItem) String() string { return b.kind + " " + b.name }
 
 // bootItems lists what a spec names.
 func bootItems(s registry.Spec, p *registry.Pins) []bootItem {
-	all := []bootItem{{kindImage, s.Image, &p.Image}, {kindKernel, s.Kernel, &p.Kernel}, {kindInitrd, s.Initrd, &p.Initrd}, {kindFirmware, s.Firmware, &p.Firmware}}
+	all := []bootItem{{kindImage, s.Image, &p.Image}, {kindKernel, s.Kernel, &p.Kernel}, {kindInitrd, s.Initrd, &p.Initrd}, {kindFirmware, s.Firmware, &p.Firmware},
+		{kindDisc, vmspec.Disc(s), &p.CDROM}}
 	return slices.DeleteFunc(all, func(b bootItem) bool { return b.name == "" })
 }
 
@@ -57,6 +59,7 @@ type bootRequest struct {
 	Kernel   string         `json:"kernel,omitempty"`
 	Initrd   string         `json:"initrd,omitempty"`
 	Firmware string         `json:"firmware,omitempty"`
+	CDROM    string         `json:"cdrom,omitempty"`
 	Network  string         `json:"network,omitempty"`
 	Cards    []string       `json:"cards,omitempty"` // all cards, unless Network says everything; older daemons refuse the field
 	Pins     *registry.Pins `json:"pins,omitempty"`
@@ -65,11 +68,11 @@ type bootRequest struct {
 }
 
 func bootRequestOf(s registry.Spec) bootRequest {
-	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
+	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: vmspec.Disc(s), Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
 }
 
 func (q bootRequest) spec() registry.Spec {
-	return registry.Spec{Image: q.Image, Kernel: q.Kernel, Initrd: q.Initrd, Firmware: q.Firmware, Network: q.Network, Pins: q.Pins}
+	return registry.Spec{Image: q.Image, Kernel: q.Kernel, Initrd: q.Initrd, Firmware: q.Firmware, CDROM: q.CDROM, Network: q.Network, Pins: q.Pins}
 }
 
 // found is what a host has under one name.
@@ -100,7 +103,10 @@ const surveyTime = 20 * time.Second
 // survey asks all hosts that run VMs. This host's answer comes first.
 func (n *Node) survey(ctx context.Context, s *registry.Snapshot, q bootRequest) []finding {
 	hosts := n.vmHosts(s)
-	list := make([]finding, len(hosts))
+	list, patience := make([]finding, len(hosts)), surveyTime
+	if q.CDROM != "" {
+		patience = discTime
+	}
 	var asking sync.WaitGroup
 	for i, h := range hosts {
 		asking.Go(func() {
@@ -110,7 +116,7 @@ func (n *Node) survey(ctx context.Context, s *registry.Snapshot, q bootRequest) 
 			case !up && time.Since(h.Joined) > surveyTime: // a host that has just joined may not have a heartbeat yet
 				list[i].err = errors.New("the host is down")
 			default:
-				by := n.peerClient(h, surveyTime)
+				by := n.peerClient(h, patience)
 				defer by.CloseIdleConnections()
 				list[i].err = n.askPeer(ctx, by, h, "POST", "images/find", q, &list[i])
 			}
@@ -151,6 +157,8 @@ func (n *Node) findHere(q bootRequest) finding {
 		switch item.kind {
 		case kindImage:
 			find = n.findImage
+		case kindDisc:
+			find = n.findDisc
 		case kindFirmware:
 			find = func(string, bool) (found, error) { return n.findFirmware(q) }
 		}

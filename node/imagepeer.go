@@ -22,6 +22,7 @@ import (
 func (n *Node) serveImages(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+peerPath+"images/find", n.known(api.Answer(n.postFindHere)))
 	mux.HandleFunc("POST "+peerPath+"images/fetch", n.known(api.Answer(n.postFetchHere)))
+	mux.HandleFunc("POST "+peerPath+"images/disc", n.known(api.Answer(n.postDiscHere)))
 	mux.HandleFunc("GET "+peerPath+"images/files/{sum}", n.known(n.getBootFile))
 	mux.HandleFunc("GET "+peerPath+"images/disk", n.known(n.getImageDisk))
 	mux.HandleFunc("GET "+peerPath+"images/disk-ranges", n.known(api.Answer(n.getImageRanges)))
@@ -89,6 +90,9 @@ func (n *Node) getBootFile(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	f, err := host.OpenPlain(n.bootCache().Path(sum))
+	if err != nil {
+		f, err = host.OpenPlain(n.discCache().Path(sum))
+	}
 	if err != nil {
 		api.Tell(w, missing("boot file", sum))
 		return

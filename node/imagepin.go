@@ -43,7 +43,7 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	}
 	older := olderHosts(findings)
 	switch err := pin(&q.Spec, findings, n.set.Name); {
-	case errors.As(err, new(notFoundError)) && !image.IsFirmwareKind(q.Spec.Firmware) && (len(older) > 0 || !q.Start && !q.DryRun):
+	case errors.As(err, new(notFoundError)) && !image.IsFirmwareKind(q.Spec.Firmware) && q.Spec.CDROM == "" && (len(older) > 0 || !q.Start && !q.DryRun):
 		return append(warnings, fmt.Sprintf("%v; until you run 'tandem image pin %s', each host boots its own files of that name", err, q.Name)), nil
 	case err != nil:
 		return nil, refuse("%w", err)
@@ -184,7 +184,7 @@ func checkPins(p *registry.Pins) error {
 	if p == nil {
 		return nil
 	}
-	for _, sum := range []string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.Seed} {
+	for _, sum := range []string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.CDROM, p.Seed} {
 		if sum != "" && !image.IsSum(sum) {
 			return fmt.Errorf("pins: %.80q is not a SHA-256 in hex", sum)
 		}

@@ -36,6 +36,7 @@ func (n *Node) postPin(r *http.Request) (any, error) {
 	if err := check(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
+	dropDisc(&v.Spec) // the disc stays what it is, and its file may be gone
 	ask := bootRequestOf(v.Spec)
 	ask.Keep = true
 	if err := n.fetchFirmware(r.Context(), s, &ask); err != nil {
@@ -45,6 +46,7 @@ func (n *Node) postPin(r *http.Request) (any, error) {
 	if err := pin(&v.Spec, findings, n.set.Name); err != nil {
 		return nil, refuse("%w", err)
 	}
+	putDisc(&v.Spec, was.CDROM, cmp.Or(was.Pins, &registry.Pins{}).CDROM)
 	if v.Spec.Arch != was.Arch && (was.Arch != "" || was.Pins != nil) {
 		return nil, refuse("%s is a guest for %s, and these files are for %s: choose an image for the same processor", v.Name, cmp.Or(was.Arch, "riscv64"), cmp.Or(v.Spec.Arch, "riscv64"))
 	}

@@ -60,7 +60,7 @@ type order struct {
 
 // orders are their names among daemons, and at the control socket.
 var orders = map[string]string{"resize": "disk-resize", "attach": "disk-attach", "detach": "disk-detach", "move": "disk-move", "stay": "disk-stay",
-	"memory": "memory", "snapshot": "snapshot"}
+	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject"}
 
 func (o order) values() url.Values {
 	bytes := strconv.FormatUint(o.bytes, 10)
@@ -282,6 +282,8 @@ func (o order) String() string {
 		return fmt.Sprintf("memory: %d bytes", o.bytes)
 	case "snapshot":
 		return "snapshot " + snapshot.Name(o.bytes)
+	case "insert", "eject":
+		return strings.TrimSpace(fmt.Sprintf("CD-ROM drive: %s %.12s", o.name, o.disk))
 	case "resize":
 		return fmt.Sprintf("disk %d: %d bytes", o.slot, o.bytes)
 	}

@@ -29,11 +29,14 @@ func (n *Node) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.VM,
 	if err := q.Settings.Apply(&v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
-	if !slices.Equal(v.Spec.Networks(), was.Networks()) {
+	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM {
 		dropDrives(&v.Spec)
 	}
 	if err := checkNew(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
+	}
+	if err := n.setDisc(r, s, v, was); err != nil {
+		return err
 	}
 	if err := n.checkChangedCards(r.Context(), s, *v, was); err != nil {
 		return err

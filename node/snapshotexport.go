@@ -89,6 +89,7 @@ func (n *Node) addDefinition(ctx context.Context, e *snapshot.Export) error {
 		}
 		d = definition{v.FT, withUUID(v)}
 	}
+	dropDisc(&d.Spec)
 	if d.Spec.Pins == nil { // The VM boots what hosts have under the names in its spec, and has no seed.
 		ask := bootRequestOf(d.Spec)
 		ask.Keep = true

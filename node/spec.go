@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"tandem/registry"
@@ -31,8 +32,9 @@ func (n *Node) replicaCommand(p *process, s registry.Spec, more []string) (*exec
 		"--console", n.consoleFile(p.VM), "--snapshots", n.snapshotsOf(p.VM), "--disk-dir", string(n.diskDir(p.VM)),
 		"--confine", cmp.Or(n.opt.Confine, "auto"))
 	cmd.Args[0] = n.opt.Executable
-	cmd.Args = append(cmd.Args, more...)
-	return cmd, nil
+	discs, err := n.discFlags(s)
+	cmd.Args = slices.Concat(cmd.Args, discs, more)
+	return cmd, err
 }
 
 // localSpec returns s with the paths that its boot files have on this host.

@@ -10,6 +10,7 @@ type Pins struct {
 	Kernel   string `json:"kernel,omitempty"`
 	Initrd   string `json:"initrd,omitempty"`
 	Firmware string `json:"firmware,omitempty"`
+	CDROM    string `json:"cdrom,omitempty"`
 	Seed     string `json:"seed,omitempty"` // cloud-init's disk, which becomes the VM's last device
 
 	// The image's disk has no hash, because tandem run writes to it. It is read once, on the host

@@ -63,6 +63,8 @@ type Spec struct {
 
 	MoreNetworks []string `json:"more_networks,omitempty"` // the cards after the first; see Networks
 
+	CDROM        string `json:"cdrom,omitempty"` // an ISO image, or EmptyDrive; empty: the VM has no CD-ROM drive
+	BootOrder    string `json:"boot_order,omitempty"`
 	UUID         string `json:"uuid,omitempty"` // in SMBIOS; empty: derived from the VM's name and when it was made
 	MMU          string `json:"mmu,omitempty"`
 	CodeCache    int64  `json:"code_cache,omitempty"` // bytes

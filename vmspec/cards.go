@@ -29,6 +29,9 @@ func FreeSlots(s registry.Spec) int {
 	if s.Terminal == TerminalVirtio {
 		free--
 	}
+	if s.CDROM != "" {
+		free--
+	}
 	if s.Pins != nil && s.Pins.Seed != "" {
 		free--
 	}

@@ -86,6 +86,11 @@ var Settings = []Setting{
 	{Flag: "append", JSON: "append", In: anyVM, Help: "kernel command line"},
 	{Flag: "firmware", JSON: "firmware", In: anyVM,
 		Help: "uefi or bios, to boot an x86-64 guest from its own disk; or a file of RISC-V firmware (OpenSBI or U-Boot) to start in M-mode"},
+	{Flag: "cdrom", JSON: "cdrom", In: anyVM | Set, OnlyOff: true,
+		Help:        "ISO image for the CD-ROM drive, or empty for a drive without a disc; needs --firmware uefi or bios",
+		ClusterHelp: "ISO image for the CD-ROM drive, which only one host needs to have, or empty for a drive without a disc; tandem cdrom changes the disc while the VM runs"},
+	{Flag: "boot-order", JSON: "boot_order", In: anyVM | Set, Check: checkBootOrder,
+		Help: "devices that the firmware boots from: disk, cdrom and network, in order and separated by commas; default: disk,cdrom"},
 
 	// Its virtual hardware.
 	{Flag: "cpus", JSON: "cpus", In: anyVM | Set, Default: "1", Recorded: true, Check: checkCPUs, Help: "number of vCPUs"},
