@@ -3,8 +3,6 @@
 package web
 
 import (
-	"fmt"
-	"maps"
 	"net/http"
 	"testing"
 
@@ -31,14 +29,8 @@ func display(t *testing.T, b *browser) {
 	first, second := viewertest.New(t, viewertest.Pattern(640, 480, 1)), viewertest.New(t, viewertest.Pattern(800, 600, 2))
 	f.mu.Lock()
 	f.guest = first
-	spec := maps.Clone(f.vms[0]["spec"].(object))
-	spec["firmware"], f.vms[0]["spec"] = "uefi", spec
 	f.mu.Unlock()
-	b.size(1180, 900, "light")
-	b.ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/db"}, nil)
-	b.until("document.readyState == 'complete' && !!document.querySelector('#token')")
-	b.eval(fmt.Sprintf("document.querySelector('#token').value = %q", f.tokens[api.Operate]))
-	b.click("#login")
+	f.visitWithFirmware(b, api.Operate, "db")
 	b.until("!!document.querySelector('#do-console') && document.querySelector('#do-screen').offsetParent == null")
 	b.eval("location.hash = '#/vm/web'")
 	b.until("!!document.querySelector('#do-screen').offsetParent")

@@ -219,6 +219,8 @@ func (f *fake) routes() []api.Route {
 		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: api.Admin, Do: f.note},
 		{Pattern: "POST /v1/vms", Role: api.Admin, Do: f.note},
 		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: f.note},
+		{Pattern: "PUT /v1/vms/{name}/cdrom", Role: api.Admin, Do: f.note},
+		{Pattern: "DELETE /v1/vms/{name}/cdrom", Role: api.Operate, Do: f.note},
 		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: f.note},
 		{Pattern: "GET /v1/vms/{name}/console", Role: api.Operate, Serve: f.console},
 		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: f.screen},

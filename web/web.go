@@ -11,6 +11,7 @@
 //	figures.js  plot.js                  what a VM uses, now and in the last weeks; lines
 //	history.js                           failovers and moves on a line of time
 //	disks.js  snapshots.js               drives; the VM as it was
+//	hardware.js                          boot order, CD-ROM, network cards, crash policy
 //	console.js  screen.js                a VM's console; the terminal that it prints on
 //	display.js  scancodes.js             a VM's screen, keyboard and mouse
 //	dom.js                               elements and numbers for people

@@ -36,7 +36,7 @@ export function confirm({ title, text, yes, bad, fields = [], act }) {
     });
     document.body.append(dialog);
     dialog.showModal();
-    (fields.length ? form.querySelector("select, input") : form.querySelector("#ask-no")).focus();
+    (fields.length ? form.querySelector("select, input, textarea") : form.querySelector("#ask-no")).focus();
   });
 }
 

@@ -5,6 +5,7 @@ import { h, diskBytes } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
+import { networksOf, crashMenu, isoField } from "./hardware.js";
 
 const mib = 2 ** 20;
 const name = () => field("Name", "name", { required: true, maxlength: 63, pattern: "[A-Za-z0-9_][A-Za-z0-9_.\\-]*", placeholder: "web" });
@@ -16,47 +17,89 @@ const field = (label, name, props, known = []) => h("label", { class: "wide" }, 
 const number = (label, name, props) => h("label", {}, label, h("input", { type: "number", name, id: "new-" + name, required: true, ...props }));
 const check = (label, name, on) => h("label", { class: "check" }, h("input", { type: "checkbox", name, id: "new-" + name, checked: on }), label);
 
+const slots = 7; // for a VM's disks, drives and network cards together
+const maxCards = slots - 1;
+const allNetworks = () => [...state.vms.values()].flatMap((v) => networksOf(v.spec));
+const inUse = (pattern) => allNetworks().map((n) => pattern.exec(n)?.[1]).filter(Boolean);
+
+// card is the fields of one network card. Their names end in its number, which is empty for the first.
+function card(n) {
+  const bridges = inUse(/,bridge=([^,]+)/), switches = inUse(/^switch:([^,]+)/);
+  const vlan = () => h("label", {}, "VLAN", h("input", { type: "number", name: "vlan" + n, min: 1, max: 4094, placeholder: "untagged" }));
+  return choice(`Network ${n}`.trim(), "new-link" + n, "link" + n, [
+    ["bridge", "a bridge on each host", h("label", {}, "Bridge", h("input", { name: "bridge" + n, id: "new-bridge" + n, required: true, maxlength: 15, pattern: "[^,\\/:\\s]+", value: bridges.at(-1) || "br0" })), vlan()],
+    ["switch", "a tandem switch", field("Address", "switch" + n, { required: true, placeholder: "10.0.0.9:7077", value: switches.at(-1) }, switches), vlan(), singlePointNote("switch")],
+    ["none", "none"]]);
+}
+
+function cards() {
+  let count = 1;
+  const add = h("button", { type: "button", id: "new-card", onclick() {
+    add.before(h("div", {}, card(++count)));
+    add.hidden = count === maxCards;
+  } }, "Add a network card");
+  return [card(""), add];
+}
+
 async function create() {
-  const specs = [...state.vms.values()].map((v) => v.spec), networks = (pattern) => specs.map((s) => pattern.exec(s.network || "")?.[1]).filter(Boolean);
-  const bridges = networks(/,bridge=([^,]+)/), switches = networks(/^switch:(.+)/);
+  const images = [...state.vms.values()].map((v) => v.spec.image).filter(Boolean);
   const size = (id, label, placeholder) => h("label", {}, label, h("input", { type: "number", name: "size", id, min: 0.01, step: "any", placeholder }));
+  const replicatedSize = size("new-replicated-size", "Size in GiB", "image's size");
+  const firmware = () => h("label", {}, "Firmware", h("select", { name: "firmware" }, h("option", { value: "uefi" }, "UEFI"), h("option", { value: "bios" }, "BIOS")));
+  const source = choice("Start from", "new-source", "source", [
+    ["image", "an image", field("Image", "image", { required: true, placeholder: "debian" }, images),
+      h("label", {}, "Boot", h("select", { name: "firmware", id: "new-firmware" }, h("option", { value: "" }, "its kernel directly"), h("option", { value: "uefi" }, "through UEFI"), h("option", { value: "bios" }, "through BIOS")))],
+    ["iso", "an installer's ISO image", isoField({ required: true }), firmware()],
+    ["disk", "a shared disk that holds a system", firmware()]]);
+  source[0].lastChild.addEventListener("change", (e) => { // without an image, a new disk has no size of its own
+    const required = e.target.value !== "image";
+    Object.assign(replicatedSize.lastChild, { required, placeholder: required ? "" : "image's size" });
+  });
   const q = await confirm({ title: "Create a VM", yes: "Create", text: [],
     fields: [
-      name(),
-      field("Image", "image", { required: true, placeholder: "debian" }, specs.map((s) => s.image).filter(Boolean)),
+      name(), source,
       choice("Disk", "new-storage", "storage", [
-        ["replicated", "replicated: a copy on each host", size("new-replicated-size", "Size in GiB", "image's size")],
+        ["replicated", "replicated: a copy on each host", replicatedSize],
         ["shared", "shared: on a store or a device", field("Address", "disk", { required: true, pattern: "(nbds?://|block:)[^,]+", placeholder: "nbd://10.0.0.9/web" }),
           size("new-size", "Size in GiB, for a new disk", "existing disk"), singlePointNote("store")],
         ["none", "none"]]),
-      choice("Network", "new-link", "link", [
-        ["bridge", "a bridge on each host", h("label", {}, "Bridge", h("input", { name: "bridge", id: "new-bridge", required: true, maxlength: 15, pattern: "[^,\\/:\\s]+", value: bridges.at(-1) || "br0" }))],
-        ["switch", "a tandem switch", field("Address", "switch", { required: true, placeholder: "10.0.0.9:7077", value: switches.at(-1) }, switches), singlePointNote("switch")],
-        ["none", "none"]]),
+      cards(),
       number("CPUs", "cpus", { min: 1, max: 64, value: 1 }),
       number("Memory in MiB", "memory", { min: 16, value: 1024 }),
       h("label", {}, "TCP port to monitor", h("input", { type: "number", name: "port", id: "new-port", min: 1, max: 65535, placeholder: "none" })),
+      crashMenu("reset"),
       check("keep a backup on another host (FT)", "ft", true), check("start the VM now", "start", true),
     ],
     act: (q) => ask("POST", "/vms", { name: q.name.trim(), ft: !!q.ft, start: !!q.start, spec: specOf(q) }) });
   if (q) location.hash = "#/vm/" + encodeURIComponent(q.name.trim());
 }
 
-// tapName is a name of at most 15 characters that no other VM's tap has.
-function tapName(vm) {
-  const taken = new Set([...state.vms.values()].flatMap((v) => [v.spec.network || "", ...v.spec.more_networks || []]).map((n) => /^tap:([^,]+)/.exec(n)?.[1]));
+// tapName is a name of at most 15 characters that is not taken yet. It is added to those that are.
+function tapName(vm, taken) {
   for (let n = 0; ; n++) {
     const tap = `vm-${vm.slice(0, 11 - String(n).length)}-${n}`;
-    if (!taken.has(tap)) return tap;
+    if (!taken.has(tap)) return taken.add(tap), tap;
   }
 }
 
+function cardsOf(q) {
+  const taps = new Set(inUse(/^tap:([^,]+)/));
+  return Object.keys(q).filter((key) => key.startsWith("link") && q[key] !== "none").map((key) => {
+    const n = key.slice("link".length), vlan = q["vlan" + n] ? ",vlan=" + q["vlan" + n] : "";
+    return (q[key] === "bridge" ? `tap:${tapName(q.name.trim(), taps)},bridge=${q["bridge" + n]}` : "switch:" + q["switch" + n].trim()) + vlan;
+  });
+}
+
 function specOf(q) {
-  const s = { image: q.image.trim(), cpus: Number(q.cpus), memory: Math.round(q.memory * mib) };
-  s.disks = [...({ replicated: ["replicated"], shared: [q.disk?.trim()] }[q.storage] || []), "empty", "empty"]; // drives for later, as tandem create adds them
+  const s = { image: q.image?.trim(), cpus: Number(q.cpus), memory: Math.round(q.memory * mib) }, networks = cardsOf(q);
+  const disks = { replicated: ["replicated"], shared: [q.disk?.trim()] }[q.storage] || [];
+  const free = slots - disks.length - networks.length - (q.cdrom ? 1 : 0);
+  s.disks = [...disks, ...["empty", "empty"].slice(0, Math.max(0, free))]; // drives for later, as tandem create adds them
   if (q.size) s.disk_sizes = [diskBytes(q.size)];
-  if (q.link === "bridge") s.network = `tap:${tapName(q.name.trim())},bridge=${q.bridge}`;
-  if (q.link === "switch") s.network = "switch:" + q.switch.trim();
+  if (networks.length) s.network = networks[0];
+  if (networks.length > 1) s.more_networks = networks.slice(1);
+  if (q.firmware) Object.assign(s, { arch: "amd64", firmware: q.firmware, cdrom: q.cdrom });
+  if (q.on_crash !== "reset") s.on_crash = q.on_crash;
   if (q.port) s.service_port = Number(q.port);
   return s;
 }

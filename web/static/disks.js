@@ -5,6 +5,7 @@ import { h, put, bytes, diskBytes, toast } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
 import { confirm, confirming, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
+import { cdromRow } from "./hardware.js";
 
 const empty = "empty";
 const gib = 2 ** 30, mib = 2 ** 20;
@@ -95,7 +96,8 @@ export function disksCard(name) {
 
   function draw() {
     const v = state.vms.get(name), list = v?.spec.disks || [];
-    put(root, list.length ? list.map((d, i) => row(v, d, i)) : h("li", { class: "muted" }, "This VM has no drives."));
+    const rows = [...list.map((d, i) => row(v, d, i)), cdromRow(v)].filter(Boolean);
+    put(root, rows.length ? rows : h("li", { class: "muted" }, "This VM has no drives."));
   }
   // Somebody may have begun one before this page was opened.
   const look = (events) => !going && events.slice(-20).some((e) => e.kind === "asked" && /\bmove disk \d/.test(e.text)) && follow();

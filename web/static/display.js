@@ -12,8 +12,6 @@ const ask = 1, key = 2, pointer = 3; // kinds of message
 const maxWaiting = 256; // keys that are kept while there is no connection
 const notch = 100; // pixels of scrolling that make one notch of the wheel
 
-export const hasScreen = (v) => /^(uefi|bios)\b/.test(v?.spec.firmware || "");
-
 // draw applies one update to a canvas.
 async function draw(canvas, frame) {
   const b = new Uint8Array(await new Response(new Blob([frame]).stream().pipeThrough(new DecompressionStream("deflate"))).arrayBuffer());

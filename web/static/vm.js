@@ -12,7 +12,8 @@ import { show } from "./history.js";
 import { disksCard, memoryButton } from "./disks.js";
 import { component, healthList, resync, singlePoints } from "./health.js";
 import { openConsole } from "./console.js";
-import { openDisplay, hasScreen } from "./display.js";
+import { openDisplay } from "./display.js";
+import { hasPCFirmware, hardwareButtons, networksOf, bootOrder } from "./hardware.js";
 
 function box(role, c, absent) {
   const node = c && state.nodes.get(c.node);
@@ -40,8 +41,8 @@ function moving(v) {
 const next = (v, what, text) => text(v.spec[what]) + (v.running && v.running[what] !== v.spec[what] ? ` from the next start (now ${text(v.running[what])})` : "");
 
 function hardware(v) {
-  const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Network", s.network || "none"], ...(s.more_networks || []).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
-    ["Engine", s.engine], ["Detection timeout", s.timeout],
+  const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Boot order", hasPCFirmware(v) && bootOrder(s)], ["Network", s.network || "none"], ...networksOf(s).slice(1).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
+    ["On a crash", s.on_crash || "report"], ["Engine", s.engine], ["Detection timeout", s.timeout],
     ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
@@ -106,9 +107,9 @@ export function vmPage(root, name) {
     put(actions, vmActions(v, clone));
     disks.draw();
     snapshots.draw();
-    put(memory, sizeButton(v), memoryButton(v), serviceButton(v));
+    put(memory, sizeButton(v), memoryButton(v), serviceButton(v), hardwareButtons(v));
     put(facts, hardware(v));
-    screenCard.hidden = !hasScreen(v);
+    screenCard.hidden = !hasPCFirmware(v);
     screen.draw();
     serial.draw();
   }

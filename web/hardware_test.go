@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"tandem/api"
+)
+
+// visitWithFirmware gives the VM web UEFI and a disc, and opens the page of a VM.
+func (f *fake) visitWithFirmware(b *browser, role api.Role, vm string) {
+	f.mu.Lock()
+	spec := maps.Clone(f.vms[0]["spec"].(object))
+	spec["firmware"], spec["cdrom"], f.vms[0]["spec"] = "uefi", "/srv/iso/debian.iso", spec
+	f.mu.Unlock()
+	b.size(1180, 900, "light")
+	b.ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/" + vm}, nil)
+	b.until("document.readyState == 'complete' && !!document.querySelector('#token')")
+	b.eval(fmt.Sprintf("document.querySelector('#token').value = %q", f.tokens[role]))
+	b.click("#login")
+}
+
+// hardware changes a VM's disc, crash policy, boot order and network cards, and creates a router from
+// an installer's ISO image.
+func hardware(t *testing.T, b *browser) {
+	f := newFake(t)
+	f.visitWithFirmware(b, api.Admin, "web")
+	submit := func(values ...string) {
+		for i := 0; i < len(values); i += 2 {
+			b.choose(fmt.Sprintf("dialog [name=%s]:enabled", values[i]), values[i+1])
+		}
+		b.click("#ask-yes")
+		b.until("!document.querySelector('dialog')")
+	}
+	b.click("#eject")
+	b.shows("#toasts", "is ejected")
+	b.click("#insert")
+	submit("cdrom", "/srv/iso/rescue.iso")
+	b.click("#do-crash")
+	submit("on_crash", "reset")
+	b.until("document.querySelector('#do-boot').disabled && document.querySelector('#do-cards').disabled")
+	b.shot("hardware")
+	f.mu.Lock()
+	f.vms[0]["power"] = false
+	f.hub.Publish("vm", f.vms[0])
+	f.mu.Unlock()
+	b.click("#do-boot")
+	submit("boot_order", "cdrom,disk")
+	b.click("#do-cards")
+	submit("cards", "tap:a\ntap:b,vlan=7\n")
+
+	b.key("g")
+	b.click("#create")
+	b.choose("#new-source", "iso")
+	b.until("document.querySelector('#new-replicated-size').required")
+	b.click("#new-card")
+	b.shot("create-iso")
+	submit("name", "fw", "cdrom", "/srv/iso/router.iso", "firmware", "bios", "size", "4", "vlan2", "20", "on_crash", "report")
+	if want := []string{`DELETE /v1/vms/web/cdrom `, `PUT /v1/vms/web/cdrom {"file":"/srv/iso/rescue.iso"}`, `PATCH /v1/vms/web {"settings":{"on_crash":"reset"}}`,
+		`PATCH /v1/vms/web {"settings":{"boot_order":"cdrom,disk"}}`, `PATCH /v1/vms/web {"settings":{"network":"tap:a","more_networks":["tap:b,vlan=7"]}}`,
+		`POST /v1/vms {"name":"fw","ft":true,"start":true,"spec":{"cpus":1,"memory":1073741824,"disks":["replicated","empty","empty"],"disk_sizes":[4294967296],` +
+			`"network":"tap:vm-fw-0,bridge=br0","more_networks":["tap:vm-fw-1,bridge=br0,vlan=20"],"arch":"amd64","firmware":"bios","cdrom":"/srv/iso/router.iso","on_crash":"report"}}`,
+	}; !slices.Equal(f.did(), want) {
+		t.Errorf("asked for %q", f.did())
+	}
+}
