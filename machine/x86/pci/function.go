@@ -101,8 +101,8 @@ func NewFunction(cfg Config) *Function {
 	if cfg.Pin.Line != nil {
 		f.space[regInterrupt+1], f.writable[regCommand+1] = 1, commandNoINTx>>8
 	}
-	// A VGA controller has fixed ports.
-	if cfg.Class>>8 == 0x03_00 || slices.ContainsFunc(cfg.BARs, func(b BAR) bool { return b.Ports }) {
+	// A VGA controller and an ISA bridge have fixed ports.
+	if cfg.Class>>8 == 0x03_00 || cfg.Class>>8 == 0x06_01 || slices.ContainsFunc(cfg.BARs, func(b BAR) bool { return b.Ports }) {
 		f.writable[regCommand] |= commandPorts
 	}
 	for _, r := range cfg.Scratch {

@@ -70,6 +70,9 @@ func (p *Pair) Masked(line int) bool { return p.chips[line/8].masked>>(line%8)&1
 
 // Pending returns the vector that the controllers ask the processor to take. It changes nothing.
 func (p *Pair) Pending() (vector uint8, ok bool) {
+	if a, b := &p.chips[0], &p.chips[1]; a.own()&^a.masked|b.own()&^b.masked == 0 {
+		return 0, false // the usual case, and the processor asks often
+	}
 	switch line := p.next(0); line {
 	case none:
 		return 0, false
@@ -89,13 +92,15 @@ func (p *Pair) Accept() {
 
 // requests is a controller's IRR.
 func (p *Pair) requests(i int) uint8 {
-	c := &p.chips[i]
-	r := c.latched&^c.level | c.wires&c.level
+	r := p.chips[i].own()
 	if i == 0 && p.next(1) != none {
 		r |= 1 << cascade
 	}
 	return r
 }
+
+// own is the requests of a controller's devices.
+func (c *chip) own() uint8 { return c.latched&^c.level | c.wires&c.level }
 
 // next is the line whose request outranks all that is in service, or none.
 func (p *Pair) next(i int) uint8 {
