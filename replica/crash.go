@@ -102,9 +102,14 @@ func (r *primary) resetDue() ft.Time {
 }
 
 // allowance is the share of a CPU that the guest may use, in thousandths. Linux waits in a busy loop
-// after a panic, which would occupy a CPU on both hosts.
+// after a panic, which would occupy a CPU on both hosts. Less CPU time also stretches the
+// kernel's own delay before it reboots (panic=N), so a guest that nobody else resets is left alone for longer.
 func (r *Replica) allowance() int {
-	if c := r.Crashes(); c.Down && c.Cause == crash.Panic && r.now >= r.pace.hostTime(c.At)+firstResetDelay {
+	unlimited := maxResetDelay
+	if r.cfg.ResetOnCrash {
+		unlimited = firstResetDelay
+	}
+	if c := r.Crashes(); c.Down && c.Cause == crash.Panic && r.now >= r.pace.hostTime(c.At)+unlimited {
 		return LeastCPUShare
 	}
 	return r.limit
