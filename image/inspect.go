@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"path"
 	"slices"
 	"strings"
@@ -102,35 +101,13 @@ func volumes(d disk) (list, others []volume, seen string, err error) {
 			names = append(names, fmt.Sprintf("%s: ext4 %s", volume{fs, p}, fs.Label))
 			continue
 		}
-		kind, system := formatOf(sectionAt(d, p.Start, p.Size))
-		if system {
+		format := boot.FormatOf(sectionAt(d, p.Start, p.Size))
+		if format.System {
 			others = append(others, volume{nil, p})
 		}
-		names = append(names, fmt.Sprintf("%s: %s", volume{nil, p}, kind))
+		names = append(names, fmt.Sprintf("%s: %s", volume{nil, p}, cmp.Or(format.Name, "not ext4")))
 	}
 	return list, others, strings.Join(names, "; "), nil
-}
-
-// formats are what else a partition may hold; a system may be on some of them.
-var formats = []struct {
-	at     int64
-	magic  string
-	name   string
-	system bool
-}{
-	{0, "XFSB", "xfs", true}, {0x10040, "_BHRfS_M", "btrfs", true}, {1024, "\x10\x20\xf5\xf2", "f2fs", true},
-	{1024, "\xe2\xe1\xf5\xe0", "erofs", true}, {0, "hsqs", "squashfs", true}, {512, "LABELONE", "LVM", false}, {0, "LUKS\xba\xbe", "LUKS, encrypted", false},
-	{82, "FAT32", "fat", false}, {54, "FAT1", "fat", false}, {4086, "SWAPSPACE2", "swap", false},
-}
-
-func formatOf(r io.ReaderAt) (name string, system bool) {
-	for _, f := range formats {
-		b := make([]byte, len(f.magic))
-		if _, err := r.ReadAt(b, f.at); err == nil && string(b) == f.magic {
-			return f.name, f.system
-		}
-	}
-	return "not ext4", false
 }
 
 // root is the volume with the system, or the largest hope.

@@ -7,16 +7,17 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
-	"tandem/image/deb"
 	"tandem/unpack"
 )
 
 // config is an entry of the Boot Loader Specification: a file of keys and values, or a program with a kernel in it.
 type config struct {
 	id     string // name of the file, without what counts its tries
+	file   string // its whole name, without the extension
 	spent  bool   // it has been tried as often as it may
 	on     *volume
 	values map[string][]string
@@ -31,6 +32,8 @@ func (c *config) first(key string) string {
 	return c.values[key][0]
 }
 
+func (c *config) stem() string { return strings.TrimSuffix(c.id, path.Ext(c.id)) }
+
 // readEntries reads all entries in a folder.
 func readEntries(v *volume, dir string) (list []*config) {
 	names, err := v.ReadDir(dir)
@@ -38,7 +41,7 @@ func readEntries(v *volume, dir string) (list []*config) {
 		return nil
 	}
 	for _, name := range names[:min(len(names), maxEntries)] {
-		c := &config{on: v, values: map[string][]string{}}
+		c := &config{on: v, file: strings.TrimSuffix(name, path.Ext(name)), values: map[string][]string{}}
 		c.id, c.spent = counted(name)
 		switch path.Ext(name) {
 		case ".conf":
@@ -70,20 +73,21 @@ func keys(b []byte) map[string][]string {
 	return m
 }
 
-// counted takes "+LEFT" or "+LEFT-DONE" off a name.
+// counter is "+LEFT" or "+LEFT-DONE" at the end of a name. Any other plus belongs to the version.
+var counter = regexp.MustCompile(`^(.*)\+(\d+)(?:-\d+)?(\.\w+)$`)
+
+// counted takes the counter off a name.
 func counted(name string) (id string, spent bool) {
-	ext := path.Ext(name)
-	stem, tries, ok := strings.Cut(strings.TrimSuffix(name, ext), "+")
-	if !ok {
+	m := counter.FindStringSubmatch(name)
+	if m == nil {
 		return name, false
 	}
-	left, _, _ := strings.Cut(tries, "-")
-	return stem + ext, left == "0"
+	return m[1] + m[3], number(m[2]) == 0
 }
 
 // byFileName puts the newest first, as GRUB does.
 func byFileName(list []*config) {
-	slices.SortStableFunc(list, func(a, b *config) int { return deb.Compare(b.id, a.id) })
+	slices.SortStableFunc(list, func(a, b *config) int { return comparePackages(b.file, a.file) })
 }
 
 // bySpecification is the order of systemd-boot: what may still be tried, then by sort-key, machine and version, then
@@ -102,9 +106,9 @@ func bySpecification(list []*config) {
 		ka, kb := a.first("sort-key"), b.first("sort-key")
 		order := cmp.Or(less(!a.spent, !b.spent), less(ka != "", kb != ""))
 		if order == 0 && ka != "" {
-			order = cmp.Or(strings.Compare(ka, kb), strings.Compare(a.first("machine-id"), b.first("machine-id")), deb.Compare(b.first("version"), a.first("version")))
+			order = cmp.Or(strings.Compare(ka, kb), strings.Compare(a.first("machine-id"), b.first("machine-id")), systemdOrder.compare(b.first("version"), a.first("version")))
 		}
-		return cmp.Or(order, deb.Compare(b.id, a.id))
+		return cmp.Or(order, systemdOrder.compare(b.stem(), a.stem()))
 	})
 }
 
@@ -171,7 +175,11 @@ func runSystemdBoot(d *disk, f file) (*Entry, error) {
 	}
 	bySpecification(list)
 	b, _ := f.on.ReadFile(f.path, maxConfig) // there need not be one
-	return pick(list, keys(b)["default"])
+	patterns := keys(b)["default"]
+	if slices.Contains(patterns, "@saved") {
+		d.doubt("systemd-boot's default entry is kept in a UEFI variable")
+	}
+	return pick(list, patterns)
 }
 
 func bootEntries(v *volume) []*config {
@@ -209,7 +217,8 @@ func entryFolders(d *disk) []file {
 	return d.existing("/loader/entries", "/boot/loader/entries", "/EFI/Linux")
 }
 
-func runEntries(_ *disk, f file) (*Entry, error) {
+func runEntries(d *disk, f file) (*Entry, error) {
+	d.doubt("no boot loader that tandem knows reads the entries in %s", f.path)
 	list := readEntries(f.on, f.path)
 	bySpecification(list)
 	return pick(list, nil)

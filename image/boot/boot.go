@@ -32,6 +32,7 @@ type Entry struct {
 	Initrd []byte // nil if there is none
 	Args   string // kernel command line, as the disk has it
 	Root   *Root  // of the system that starts; nil if it can't be read
+	Doubt  string // why the disk's own boot loader might start something else; empty if there is no reason
 }
 
 // ErrNone says that a disk has no boot loader that is known, or no entry in it.
@@ -73,12 +74,17 @@ func (d *disk) entry() (*Entry, error) {
 		for _, f := range w.find(d) {
 			e, err := w.read(d, f)
 			if err == nil {
+				if f.on.mirrored {
+					d.doubt("%s is part of a %s", f.on.name(), RAID)
+				}
+				e.Doubt = d.doubted
 				e.From, e.Root = f.path+" in "+f.on.String(), d.root(e.Args)
 				d.name(e)
 				return e, nil
 			}
 			if first == nil && !errors.Is(err, errNoEntry) {
 				first = fmt.Errorf("%s in %s: %w", f.path, f.on, err)
+				d.doubt("%v", first)
 			}
 		}
 	}

@@ -3,6 +3,7 @@
 package boot
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strconv"
@@ -23,9 +24,9 @@ func init() {
 		return func(g *grub, _ []string) error { g.other = what; return nil }
 	}
 	commands = map[string]func(*grub, []string) error{
-		"set": set, "unset": unset, "load_env": loadEnv,
+		"set": set, "unset": unset, "load_env": loadEnv, "save_env": saveEnv,
 		"search": search, "search.fs_uuid": searchFor("--fs-uuid"), "search.fs_label": searchFor("--label"), "search.file": searchFor("--file"),
-		"test": test, "[": test, "true": succeed(true), "false": succeed(false), "regexp": succeed(false), "probe": succeed(false),
+		"test": test, "[": test, "true": succeed(true), "false": succeed(false), "regexp": unanswered("regexp"), "probe": unanswered("probe"),
 		"return": leave(endAll), "break": leave(endLoop), "exit": leave(endAll),
 		"linux": linux, "linux16": linux, "linuxefi": linux, "initrd": initrd, "initrd16": initrd, "initrdefi": initrd,
 		"configfile": configFile, "source": source, ".": source, "extract_entries_source": source, "blscfg": blsEntries,
@@ -51,7 +52,7 @@ func unset(g *grub, args []string) error {
 
 // once are variables that count for one start only, after which GRUB clears them. Nobody writes to the disk here,
 // so they would count for ever.
-var once = []string{"next_entry"}
+var once = []string{"next_entry", "prev_entry", "initrdfail"}
 
 // loadEnv reads variables that are kept on the disk: lines of name=value.
 func loadEnv(g *grub, args []string) error {
@@ -102,31 +103,38 @@ func searchFor(way string) func(*grub, []string) error {
 	}
 }
 
-// search finds a file system by its UUID, its label or a file in it, and sets a variable to its device.
+// search finds a file system by its UUID, its label or a file in it. With --set it sets a variable to its device.
+// The word after --set names the variable, unless there is nothing else to search for.
 func search(g *grub, args []string) error {
-	way, into, what := "--file", "root", ""
+	way, into, what, sets := "--file", "", "", false
 	for i := 0; i < len(args); i++ {
-		switch option, value, joined := strings.Cut(args[i], "="); option {
-		case "--fs-uuid", "-u", "--label", "-l", "--fs-label", "--file", "-f":
-			way = option
-		case "--set", "-s":
-			if joined {
-				into = value
-			}
-		case "--hint":
-			if !joined {
-				i++
-			}
-		default:
-			if !strings.HasPrefix(option, "-") && what == "" {
-				what = args[i]
-			}
+		option, value, joined := strings.Cut(args[i], "=")
+		isSet := option == "--set" || option == "-s"
+		if (isSet || strings.HasPrefix(option, "--hint")) && !joined && i+1 < len(args) && !strings.HasPrefix(args[i+1], "-") {
+			i++
+			value = args[i]
 		}
+		switch {
+		case isSet:
+			sets, into = true, value
+		case slices.Contains([]string{"--fs-uuid", "-u", "--label", "-l", "--fs-label", "--file", "-f"}, option):
+			way = option
+		case !strings.HasPrefix(option, "-"):
+			what = cmp.Or(what, args[i])
+		case !slices.Contains([]string{"--no-floppy", "-n", "--root-dev-only"}, option) && !strings.HasPrefix(option, "--hint"):
+			g.skip("search " + option)
+		}
+	}
+	if what == "" {
+		into, what = "", into
 	}
 	g.spend(commandsPerLook)
 	v := g.disk.search(way, what)
-	if g.status = v != nil; v != nil {
-		g.vars[into] = v.name()
+	switch g.status = v != nil; {
+	case v == nil:
+		g.disk.doubt("GRUB's configuration searches for %.60q, which tandem does not find", what)
+	case sets:
+		g.vars[cmp.Or(into, "root")] = v.name()
 	}
 	return nil
 }
@@ -185,7 +193,7 @@ func blsEntries(g *grub, _ []string) error {
 			list := readEntries(v, dir)
 			byFileName(list)
 			for _, c := range list {
-				g.menu = append(g.menu, &item{title: c.first("title"), id: strings.TrimSuffix(c.id, ".conf"), entry: c})
+				g.menu = append(g.menu, &item{title: c.first("title"), id: c.file, entry: c})
 			}
 			if len(list) > 0 {
 				return nil

@@ -3,6 +3,7 @@
 package boot
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -32,6 +33,7 @@ type volume struct {
 	kind, id    string // of partition
 	format      string
 	uuid, label string
+	mirrored    bool // it is one half of a software RAID
 }
 
 func (v *volume) name() string   { return v.names[0] }
@@ -41,6 +43,7 @@ func (v *volume) String() string { return v.format + " on " + v.names[0] }
 type disk struct {
 	volumes []*volume
 	others  []string // what else is there
+	doubted string   // see doubt
 }
 
 // place is a range of the disk, or a logical volume.
@@ -92,7 +95,7 @@ func openDisk(dev io.ReaderAt, size int64) (*disk, error) {
 
 // open adds a file system if there is one.
 func (d *disk) open(p place) {
-	v := &volume{names: p.names, kind: p.kind, id: p.id}
+	v := &volume{names: p.names, kind: p.kind, id: p.id, mirrored: endsInRAID(p)}
 	if fs, err := ext4.OpenReader(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = extFS{fs}, "ext4", uuid(fs.UUID), fs.Label
 	} else if fs, err := xfs.Open(p, p.size); err == nil {
@@ -105,7 +108,7 @@ func (d *disk) open(p place) {
 	} else if fs, err := fat.Open(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = fs, "FAT", fmt.Sprintf("%04x-%04x", fs.ID>>16, fs.ID&0xffff), fs.Label
 	} else {
-		d.others = append(d.others, p.names[0]+": no supported file system")
+		d.others = append(d.others, p.names[0]+": "+cmp.Or(FormatOf(p).Name, "no supported file system"))
 		return
 	}
 	d.volumes = append(d.volumes, v)
@@ -127,8 +130,9 @@ func (d *disk) seen() string {
 	return strings.Join(list, "; ")
 }
 
-// device finds a volume by a name of GRUB's.
+// device finds a volume by a name of GRUB's, with or without parentheses.
 func (d *disk) device(name string) *volume {
+	name = strings.TrimSuffix(strings.TrimPrefix(name, "("), ")")
 	for _, v := range d.volumes {
 		if slices.Contains(v.names, name) {
 			return v

@@ -97,7 +97,10 @@ func (g *grub) choose() (*Entry, error) {
 	}
 	wants := append([]string{g.vars["default"]}, strings.Fields(g.vars["fallback"])...)
 	var first error
-	for _, want := range wants {
+	for i, want := range wants {
+		if n, _ := find(g.menu, want); i > 0 && n >= len(g.menu) {
+			continue
+		}
 		e, err := g.try(want)
 		if err == nil {
 			return e, nil
@@ -112,12 +115,18 @@ func (g *grub) try(want string) (*Entry, error) {
 	menu := g.menu
 	for range maxNested {
 		i, rest := find(menu, want)
-		if i >= len(menu) {
+		if len(menu) == 0 {
 			return nil, fmt.Errorf("GRUB has no entry %q", want)
+		}
+		if i >= len(menu) { // GRUB takes the first for a number beyond its menu
+			i, rest = 0, ""
 		}
 		it := menu[i]
 		in := &grub{disk: g.disk, vars: maps.Clone(g.vars), funcs: g.funcs, left: g.left, status: true}
 		in.vars["chosen"] = it.title
+		// Ubuntu's cloud images first try without an initrd, and save this variable to use one after a panic.
+		// Nothing is saved here, so the first try would be repeated for ever.
+		in.vars["initrdfail"] = "1"
 		if it.entry != nil {
 			return it.entry.load(in.vars)
 		}
@@ -230,6 +239,8 @@ func (g *grub) command(c command) error {
 		if err := do(g, args); err != nil {
 			return err
 		}
+	} else {
+		g.skip(name)
 	}
 	g.status = g.status != negate
 	return nil
@@ -278,6 +289,9 @@ func (g *grub) each(args []string, body []command) error {
 		return errScript
 	}
 	for _, value := range args[2:] {
+		if strings.Contains(value, "*") {
+			g.disk.doubt("GRUB's configuration has the wildcard %.40q, which tandem does not expand", value)
+		}
 		g.vars[args[0]] = value
 		if err := g.run(body); err != nil || g.leave() {
 			return err
@@ -391,5 +405,8 @@ func (g *grub) find(name string) (file, bool) {
 		device, name, _ = strings.Cut(rest, ")")
 	}
 	v := g.disk.device(device)
+	if v == nil {
+		g.disk.doubt("GRUB's configuration reads from the device %.60q, which tandem cannot read", device)
+	}
 	return file{v, path.Join("/", name)}, v != nil
 }
