@@ -9,3 +9,6 @@ func (r *Replica) Saved() int {
 	}
 	return 0
 }
+
+// SetViewers gives a running replica its viewers.
+func (r *Replica) SetViewers(v Viewers) { r.w.Viewers = v }
