@@ -17,6 +17,7 @@ import (
 	"tandem/machine/core"
 	"tandem/machine/loader"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // why is the reason of a failed file operation without what every error repeats.
@@ -126,6 +127,8 @@ func (v *vmFlags) checkArch(arch core.Arch, img *image.Image) error {
 	switch {
 	case img != nil && string(img.Manifest.Arch()) != arch.String():
 		return usageError{fmt.Errorf("the image is for %s, but the kernel %s is for %v: leave out --kernel and --firmware, or use an image for %v", img.Manifest.Arch(), v.spec.Kernel, arch, arch)}
+	case arch != core.AMD64 && v.spec.UUID != "" && v.in == vmspec.Run:
+		return usageError{fmt.Errorf("--uuid is only for amd64 guests, and this guest is for %v: leave out the flag", arch)}
 	case arch == core.AMD64 && v.spec.MMU != "":
 		return usageError{fmt.Errorf("--mmu %s is only for RISC-V guests, and this guest is for amd64: leave out the flag", v.spec.MMU)}
 	}

@@ -25,7 +25,7 @@ import (
 )
 
 // fixed are the flags whose matter a snapshot has decided.
-var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "kernel", "initrd", "append", "firmware", "elf", "record", "signature"}
+var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "kernel", "initrd", "append", "firmware", "uuid", "elf", "record", "signature"}
 
 // keepClockFlag names the flag that leaves a resumed guest at the date of its snapshot.
 const keepClockFlag = "keep-clock"
@@ -57,6 +57,9 @@ func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm,
 	if err == nil {
 		out, err = v.rewire(path, m.Config())
 		out.loader = v.loaderOf(out.described())
+	}
+	if err == nil {
+		err = out.openVariables(v.variables)
 	}
 	if keep, _ := flags.GetBool(keepClockFlag); err == nil && !keep {
 		err = m.CatchUp(uint64(time.Now().UnixNano()))
@@ -119,7 +122,7 @@ func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 // when it is reset. A snapshot doesn't know the image, but the machine's command line tells.
 func (v *vmFlags) loaderOf(p process.VM) *process.Loader {
 	i := slices.IndexFunc(p.Machine.Devices, func(d machine.Device) bool { return d.Kind == machine.DiskDevice })
-	if i < 0 || p.Slots[i].Disk == "" || p.Machine.Arch != core.AMD64 {
+	if i < 0 || p.Slots[i].Disk == "" || p.Machine.Arch != core.AMD64 || p.Machine.Boot.Mode.PCFirmware() {
 		return nil
 	}
 	disk, err := os.Open(p.Slots[i].Disk)

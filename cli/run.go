@@ -32,6 +32,7 @@ func runCommand() *cobra.Command {
 			"the same between runs, and a copy of the directory counts as a different VM.",
 		Example: "  tandem run ./web --forward 127.0.0.1:6379:6379\n" +
 			"  tandem run --kernel Image --initrd initrd --append console=ttyS0 --disk root.raw\n" +
+			"  tandem run --firmware uefi --disk debian.raw --memory 1G\n" +
 			"  tandem run --firmware fw_dynamic.bin --kernel u-boot.bin\n" +
 			"  tandem run ./web --record boot.log && tandem replay boot.log",
 		Args: args(0, 1, "at most one image"),
@@ -67,6 +68,7 @@ func runCommand() *cobra.Command {
 	}
 	v.add(c.Flags(), vmspec.Run)
 	confine.add(c.Flags())
+	c.Flags().StringVar(&v.variables, "variables", "", variablesUsage)
 	c.Flags().StringVar(&record, "record", "", "record this run to a file, for tandem replay")
 	c.Flags().Bool(keepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
 	c.Flags().StringVar(&from, "snapshot", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; each --disk names a new file to copy one of its disks to")
@@ -84,11 +86,17 @@ func (v *vmFlags) start(images []string, named bool) (vm vm, m *machine.Machine,
 		}
 	}
 	v.chooseMAC(img, named)
+	if !named {
+		v.identity = v.place(img)
+	}
 	if vm, err = v.build(img); err != nil {
 		return vm, nil, nil, err
 	}
 	vm.openSSH(img)
 	vm.switchOn(img)
+	if err = vm.loadVariables(v.variables); err != nil {
+		return vm, nil, nil, err
+	}
 	if memory, err = ram.New(vm.config.RAM); err != nil {
 		return vm, nil, nil, err
 	}
@@ -105,7 +113,7 @@ func run(ctx context.Context, vm vm, m *machine.Machine, memory *ram.RAM, e *eng
 			return usageError{fmt.Errorf("--disk %s: reads=backup, mode=replicated and flush=both work only for a pair of a primary and a backup: leave them out", s.Disk)}
 		}
 	}
-	alone := process.Alone{VM: vm.described(), Engine: e.Engine, Record: record, ResetOnCrash: vm.resetOnCrash, Confine: bounds.enter,
+	alone := process.Alone{VM: vm.described(), Engine: e.Engine, Record: record, Variables: vm.variables, ResetOnCrash: vm.resetOnCrash, Confine: bounds.enter,
 		Ended: func(code int) error { return ended(m, vm, signature, code) }}
 	if signature != "" {
 		alone.Writes = []string{filepath.Dir(signature)}

@@ -32,12 +32,14 @@ import (
 // vmFlags describe a virtual machine on the command line.
 type vmFlags struct {
 	engineFlags
-	version  machineVersion
-	elf      string
-	forwards []string
-	name     string
-	capacity uint64  // of disks that may not be asked, or 0
-	mac      [6]byte // of the network device, if it does not follow from the name
+	version   machineVersion
+	elf       string
+	variables string // the file of --variables
+	forwards  []string
+	name      string
+	identity  string  // from which the UUID is derived, if not from the name
+	capacity  uint64  // of disks that may not be asked, or 0
+	mac       [6]byte // of the network device, if it does not follow from the name
 }
 
 // add defines the flags of a command that runs a VM: its settings, and flags that make no sense in a cluster.
@@ -58,7 +60,8 @@ type vm struct {
 	name    string
 	loader  *process.Loader // if the disk says what starts
 
-	resetOnCrash bool // under tandem run
+	resetOnCrash bool                  // under tandem run
+	variables    process.VariableStore // under tandem run; nil if they are not kept
 }
 
 // build reads the files and lays out the machine. The settings must have been checked.
@@ -81,14 +84,21 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 	if v.spec.Target > 0 {
 		out.config.Balloon = uint64(v.spec.Memory - v.spec.Target)
 	}
+	out.config.UUID = vmspec.UUID(v.spec, cmp.Or(v.identity, v.name))
+	pcFirmware, err := v.bootPCFirmware(&out, img)
+	if err != nil {
+		return out, err
+	}
 	disks := v.spec.Disks
-	if img != nil {
+	if img != nil && !pcFirmware {
 		out.loader = v.loader(img)
 		if v.spec.Firmware == "" && v.spec.Kernel == "" {
 			v.spec.Firmware = img.Firmware
 		}
 		v.spec.Kernel, v.spec.Initrd = orElse(v.spec.Kernel, img.Kernel), orElse(v.spec.Initrd, img.Initrd)
 		out.config.Append = strings.TrimSpace(img.Append + " " + v.spec.Append)
+	}
+	if img != nil {
 		if img.Disk != "" {
 			disks = append([]string{img.Disk}, disks...)
 		}
@@ -96,8 +106,10 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 			disks = append(disks, img.Seed)
 		}
 	}
-	if err := v.boot(&out, img); err != nil {
-		return out, err
+	if !pcFirmware {
+		if err := v.boot(&out, img); err != nil {
+			return out, err
+		}
 	}
 	if err := v.checkArch(out.config.Arch, img); err != nil {
 		return out, err

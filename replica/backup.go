@@ -321,6 +321,7 @@ func (r *backup) boot(p *primary, a ft.GoLive) error {
 	cfg.Wall, cfg.Console = r.w.Clock.Wall(), machine.ConsoleStart(a.Epoch)
 	cfg.Seed = make([]byte, len(cfg.Seed))
 	r.w.Entropy.Fill(cfg.Seed)
+	cfg.SetVariables(r.m.Variables())
 	r.m = nil // nothing touches its memory any more
 	blank(r.ram)
 	m, err := machine.New(cfg, r.ram)

@@ -40,6 +40,7 @@ type primary struct {
 	stuckKeys keysDown // were down when this copy went live, and are yet to be released
 
 	op        Operation
+	variables variables
 	inserting drive
 	moving    moving // a disk
 }
@@ -79,6 +80,7 @@ func (r *primary) poll() {
 	r.pollInserting()
 	r.pollEjecting()
 	r.pollMoving()
+	r.releaseVariables()
 }
 
 func (r *primary) flush() {
@@ -188,6 +190,7 @@ func (r *primary) turn() (next ft.Time) {
 		}
 		r.runSlice(until)
 		r.reportCrash()
+		r.holdVariables()
 		r.followBacklog()
 	}
 	return min(due, r.nextTurn(), r.backlog.due(r.now))
@@ -284,6 +287,7 @@ func (r *primary) takeInputs() {
 	r.answerEntropy()
 	r.pressAgain()
 	r.handleCrash()
+	r.holdVariables()
 	r.tellTime()
 }
 

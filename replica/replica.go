@@ -85,6 +85,8 @@ type World struct {
 	Engine func(*machine.Machine) error
 	// Starts, if set, reads from the VM's disk what a machine starts that was reset.
 	Starts func(machine.Config) world.Pending[Start]
+	// KeepVariables, if set, is given the flash with the UEFI variables after it has changed. It must not block.
+	KeepVariables func(epoch event.Epoch, flash []byte)
 }
 
 // Replica is one copy of a VM: what it has whatever its role is.

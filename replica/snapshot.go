@@ -100,6 +100,9 @@ func (r *Replica) beginTaking(number uint64) {
 		return
 	}
 	r.taking.memory, r.taking.kept = memory, r.w.Site.Snapshot(number)
+	if flash := r.m.Variables(); flash != nil {
+		r.taking.kept.Variables(flash)
+	}
 	r.report(Event{Kind: Operated, Text: "a snapshot of the VM is being taken"})
 }
 

@@ -13,6 +13,7 @@ import (
 type Snapshot struct {
 	Machine []byte
 	Disks   map[event.DeviceID][]byte
+	Flash   []byte
 	Whole   bool
 
 	number  uint64
@@ -63,6 +64,9 @@ func (k *Snapshot) Disk(slot event.DeviceID, disk world.Disk, id uint64) {
 		}
 	})
 }
+
+// Variables implements world.Snapshot.
+func (k *Snapshot) Variables(flash []byte) { k.Flash = flash }
 
 // End implements world.Snapshot.
 func (k *Snapshot) End() { k.ended = true; k.later(func() {}) }

@@ -169,6 +169,8 @@ type Snapshot interface {
 	// Disk copies what a disk held when the DiskFreeze with an ID was done. disk is this
 	// copy's own; of a shared one the site knows the place.
 	Disk(slot event.DeviceID, disk Disk, id uint64)
+	// Variables takes the flash with the UEFI variables, of a machine that has one.
+	Variables(flash []byte)
 	// End says that there is no more, Cancel that it is not wanted.
 	End()
 	Cancel()

@@ -24,6 +24,8 @@ type Alone struct {
 	Engine *Engine
 	Record string   // file for the log of this run, or empty
 	Writes []string // folders in which files are made once it has ended
+	// Variables keeps the UEFI variables; nil if nothing does.
+	Variables VariableStore
 	// ResetOnCrash resets a guest that has crashed.
 	ResetOnCrash bool
 	// Ended makes what Run returns of the guest's exit code.
@@ -81,8 +83,9 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 			_ = rec.check(errOtherKernel)
 		}
 	}
+	saver := startSaver(a.Variables, func(text string) { console.Tell("tandem: " + text) })
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate, Entropy: host.Entropy{}, Site: s, Terminal: console, Viewers: viewers,
-		Starts: a.restarts(s, a.Engine, waker.Wake)}, m, 1, devices)
+		Starts: a.restarts(s, a.Engine, waker.Wake), KeepVariables: saver.keep}, m, 1, devices)
 	if err != nil {
 		return err
 	}
@@ -113,6 +116,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		defer socket.Settle(r)
 		return r.Turn()
 	}))
+	saver.close(r, true)
 	console.Close()
 	if err := rec.close(); err != nil {
 		return err

@@ -140,6 +140,7 @@ func (d *Copy) Backup(ctx context.Context) (code int, err error) {
 // arbiter decides who holds the VM.
 type arbiter interface {
 	world.Arbiter
+	VariableStore
 	// ID tells arbiters of a kind apart.
 	ID() string
 	// Needs are what a claim opens.
@@ -164,6 +165,7 @@ type running struct {
 	waker   *host.Waker
 	site    *site.Site
 	arbiter arbiter
+	saver   *variableSaver
 	world   replica.World
 	control *control.Server
 	tls     link.Config
@@ -212,6 +214,11 @@ func (d *Copy) open() (c *running, err error) {
 		return nil, err
 	}
 	c.closers = append(c.closers, events)
+	store, _, err := openArbiter(c.Arbiter, c.Name) // a second one, so that no claim waits for a save
+	if err != nil {
+		return nil, err
+	}
+	c.saver = startSaver(store, func(text string) { events.Report(replica.Event{Kind: replica.Trouble, Text: text}) })
 	c.identify(kind)
 	c.Replica.Report = func(e replica.Event) {
 		events.Report(e)
@@ -225,7 +232,7 @@ func (d *Copy) open() (c *running, err error) {
 	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
 	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate, Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
 		Engine: func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
-		Starts: c.restarts(c.site, c.Engine, c.waker.Wake)}
+		Starts: c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
 	if c.Control != "" {
 		if c.control, err = control.Listen(c.Control, c.waker.Wake, hub.Join); err != nil {
 			return nil, err
@@ -324,6 +331,9 @@ func (c *running) begin() (*machine.Machine, error) {
 		c.Replica.Report(replica.Event{Kind: replica.Trouble, Text: fmt.Sprintf("the VM boots, because it can't resume from the snapshot %s: %v", filepath.Base(c.Resume), err)})
 	}
 	c.switchOn()
+	if err := c.LoadVariables(c.arbiter, c.Disks); err != nil {
+		return nil, err
+	}
 	return c.boot()
 }
 
@@ -430,6 +440,7 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 		c.waker.Expect(r.Expects())
 		return next, ended
 	})
+	c.saver.close(r, errors.Is(r.Err(), replica.ErrEnded))
 	if err != nil {
 		return 0, err
 	}

@@ -11,6 +11,7 @@ import (
 	"tandem/machine/mem"
 	"tandem/machine/x86/acpi"
 	"tandem/machine/x86/apic"
+	"tandem/machine/x86/flash"
 	"tandem/machine/x86/fwcfg"
 	"tandem/machine/x86/smbios"
 	"tandem/machine/x86/vga"
@@ -38,7 +39,8 @@ func CheckFirmware(boot *core.Boot, ram uint64) error {
 	}
 	code, data := len(boot.Segments[firmwareCode].Data), len(boot.Segments[firmwareData].Data)
 	switch {
-	case code == 0 || code%mem.PageSize != 0 || code+data > MaxFirmware || boot.Mode == core.BootBIOS && code > maxBIOS:
+	case code == 0 || code%mem.PageSize != 0 || code+data > MaxFirmware || boot.Mode == core.BootBIOS && code > maxBIOS ||
+		boot.Mode == core.BootUEFI && data != flash.Size:
 		return fmt.Errorf("firmware of %d and %d bytes does not fit the machine: fetch it again", code, data)
 	case ram < MinFirmwareRAM:
 		return fmt.Errorf("a machine with firmware needs at least %d MiB of memory: give it more", MinFirmwareRAM>>20)
@@ -66,6 +68,7 @@ func (b *Board) addFirmware() {
 	b.rom.Map(highRAM - size)
 	b.video = b.ram.SetAside(vga.MemorySize)
 	b.addScreen()
+	b.addFlash()
 	config := fwcfg.New(b.cfg.Processors, b.firmwareFiles)
 	b.keep(config)
 	b.mapPorts("fw_cfg", fwcfg.Port, fwcfg.Ports, config)

@@ -23,6 +23,7 @@ import (
 	"tandem/machine/x86/acpi"
 	"tandem/machine/x86/apic"
 	"tandem/machine/x86/cpu"
+	"tandem/machine/x86/flash"
 	"tandem/machine/x86/fwcfg"
 	"tandem/machine/x86/pci"
 	"tandem/machine/x86/pm"
@@ -81,7 +82,8 @@ type Board struct {
 
 	// Only on a board with firmware.
 	rom, video *mem.Window
-	videoAt    uint64 // see moveVideo
+	flash      *flash.Device // nil without UEFI
+	videoAt    uint64        // see moveVideo
 	display    *display
 	bootPaths  [core.Slots]string
 	files      []fwcfg.File // derived
