@@ -57,7 +57,7 @@ type Quirks struct {
 	CoarseTSC     bool // the TSC advances by 100 at a time
 	TSAFillUnsaid bool // CPUID omits TSA_FILL_NO, so Linux runs VERW on each exit from the kernel
 	// LinuxOnly leaves out what a 64-bit Linux that is booted directly does not need: all of platform.go, the
-	// rate of the TSC in CPUID, and a valid GDTR in Start64.
+	// rate of the TSC in CPUID, a valid GDTR in Start64, call gates, task switches and virtual 8086 mode.
 	LinuxOnly bool
 }
 
@@ -205,12 +205,13 @@ func (c *CPU) Reset() {
 func (c *CPU) Init() {
 	c.r = [256]uint64{}
 	c.r[isa.RDX] = signature
+	c.flags = 0
 	c.setFlags(fixedFlags)
 	c.cr0, c.cr2, c.cr3, c.cr4, c.efer = resetCR0, 0, 0, 0, 0
 	c.dr, c.breaks = [8]uint64{6: resetDR6, 7: resetDR7}, breakpoints{}
 	c.gdt, c.idt = table{limit: 0xffff}, table{limit: 0xffff}
 	for i := range c.seg {
-		c.seg[i] = segment{limit: 0xffff, attr: attrPresent | attrData | attrWrite | attrAccessed}
+		c.seg[i] = realSegment
 	}
 	c.seg[isa.CS].attr |= attrExec
 	c.seg[ldtr].attr, c.seg[tr].attr = attrPresent|typeLDT, attrPresent|typeBusyTSS

@@ -99,7 +99,9 @@ func (c *CPU) ends(in *inst, n next) {
 		if in.Seg == zeroStack && c.fault.vector == vectorGP && c.fault.address != 0 {
 			c.fault.vector = vectorSS // RSP or RBP is the base of an address that isn't canonical
 		}
-		c.rip = c.r[codeStart] + uint64(in.Off)
+		if !c.fault.inNewTask {
+			c.rip = c.r[codeStart] + uint64(in.Off)
+		}
 		c.trap()
 		return
 	}

@@ -47,6 +47,9 @@ func jmpf(c *CPU, in *inst) next {
 	if !ok {
 		return faulted
 	}
+	if n, handled := c.farToSystem(in, sel); handled {
+		return n
+	}
 	return c.farJump(in, sel, rip)
 }
 
@@ -67,6 +70,9 @@ func callf(c *CPU, in *inst) next {
 	sel, rip, ok := c.farPointer(in)
 	if !ok {
 		return faulted
+	}
+	if n, handled := c.farToSystem(in, sel); handled {
+		return n
 	}
 	if c.protected() { // what can fail comes first
 		if _, ok := c.codeSegment(sel); !ok {

@@ -73,10 +73,10 @@ func (l *lazy) logical(result uint64) { l.result, l.carry, l.aux = result, 0, 0 
 // rflags is the whole register.
 func (c *CPU) rflags() uint64 { return c.flags | c.lazy.get() }
 
-// setFlags sets all of RFLAGS; the caller has checked which bits may change.
+// setFlags sets all of RFLAGS except VM; the caller has checked which bits may change.
 func (c *CPU) setFlags(f uint64) {
 	c.lazy.set(f)
-	c.flags = f&knownFlags&^arithmetic | fixedFlag
+	c.flags = f&knownFlags&^arithmetic | fixedFlag | c.flags&flagVM
 }
 
 // condition is one of the sixteen conditions (SDM vol. 2, B.1.4.7).

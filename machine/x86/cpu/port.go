@@ -14,7 +14,7 @@ func (c *CPU) port(number uint16, size uint8) uint64 {
 
 // mayUsePorts asks IOPL, then the bitmap in the TSS (SDM vol. 1, 19.5.2).
 func (c *CPU) mayUsePorts(number uint16, size uint8) bool {
-	if !c.protected() || uint64(c.cpl) <= c.flags&flagIOPL>>12 {
+	if c.realMode() || !c.inVM86() && uint64(c.cpl) <= c.flags&flagIOPL>>12 {
 		return true
 	}
 	limit := uint64(c.seg[tr].limit)

@@ -11,6 +11,9 @@ type segment struct {
 	limit uint32 // in bytes
 }
 
+// realSegment is a data segment after a reset.
+var realSegment = segment{limit: 0xffff, attr: attrPresent | attrData | attrWrite | attrAccessed}
+
 // LDTR and TR follow the six segment registers.
 const (
 	ldtr = 6
@@ -33,12 +36,15 @@ const (
 	attrUsable     = attrPresent
 	attrConforming = attrDown
 
-	typeMask    = 0xf00
-	typeLDT     = 0x200
-	typeTSS     = 0x900
-	typeBusyTSS = 0xb00
-	typeBusy    = 0x200
-	typeIntGate = 0xe00
+	typeMask     = 0xf00
+	typeLDT      = 0x200
+	typeTSS      = 0x900
+	typeBusyTSS  = 0xb00
+	typeBusy     = 0x200
+	typeIntGate  = 0xe00
+	typeCallGate = 0xc00
+	typeTaskGate = 0x500
+	typeWide     = 0x800 // a gate of 32 or 64 bits
 )
 
 // table is GDTR or IDTR.
@@ -74,7 +80,9 @@ func (d descriptor) segment(sel uint16) segment {
 }
 
 // protected reports whether segment registers hold selectors.
-func (c *CPU) protected() bool { return c.cr0&cr0PE != 0 }
+func (c *CPU) protected() bool { return !c.realMode() && !c.inVM86() }
+
+func (c *CPU) realMode() bool { return c.cr0&cr0PE == 0 }
 
 func (c *CPU) longMode() bool { return c.efer&eferLMA != 0 }
 
@@ -122,6 +130,9 @@ func (c *CPU) mark(sel uint16, d *descriptor, bits uint32) bool {
 // loadSegment loads ES, SS, DS, FS or GS (SDM vol. 2, MOV).
 func (c *CPU) loadSegment(n uint8, sel uint16) bool {
 	if !c.protected() {
+		if c.seg[n].attr&attrUsable == 0 && !c.sys.Quirks.LinuxOnly { // protected mode has left a null selector
+			c.seg[n] = realSegment
+		}
 		c.seg[n].sel, c.r[bases+n] = sel, uint64(sel)<<4
 		return true
 	}
@@ -193,6 +204,7 @@ func (c *CPU) flat(sel uint16, cpl uint8, code uint32) {
 	c.seg[isa.CS], c.seg[isa.SS] = flatSegments(sel, cpl, code)
 	c.r[bases+isa.CS], c.r[bases+isa.SS] = 0, 0
 	c.cpl = cpl
+	c.flags &^= flagVM
 	c.changeMode()
 }
 

@@ -15,36 +15,45 @@ func lldt(c *CPU, in *inst) next {
 	case c.cpl != 0:
 		return c.fault0(vectorGP)
 	}
-	if in.Op == isa.LLDT && sel&^3 == 0 {
+	if in.Op == isa.LTR {
+		return done(c.loadSystem(tr, sel))
+	}
+	return done(c.loadSystem(ldtr, sel))
+}
+
+// loadSystem loads LDTR or TR.
+func (c *CPU) loadSystem(n uint8, sel uint16) bool {
+	code := uint32(sel &^ 3)
+	if n == ldtr && code == 0 {
 		c.seg[ldtr], c.r[bases+ldtr] = segment{sel: sel}, 0
-		return goOn
+		return true
 	}
 	if sel&4 != 0 {
-		return c.faultCode(vectorGP, uint32(sel&^3))
+		return c.fail(vectorGP, code)
 	}
 	d, ok := c.describe(sel, vectorGP)
 	if !ok {
-		return faulted
+		return false
 	}
-	n, want := ldtr, uint32(typeLDT)
-	if in.Op == isa.LTR {
-		n, want = tr, typeTSS
+	want := uint32(typeLDT)
+	if n == tr {
+		want = typeTSS
 	}
 	if d.high&(typeMask|attrData) != want {
-		return c.faultCode(vectorGP, uint32(sel&^3))
+		return c.fail(vectorGP, code)
 	}
 	if !d.has(attrPresent) {
-		return c.faultCode(vectorNP, uint32(sel&^3))
+		return c.fail(vectorNP, code)
 	}
 	base := d.base() | uint64(d.upper)<<32
 	if !canonical(base) {
-		return c.faultCode(vectorGP, uint32(sel&^3))
+		return c.fail(vectorGP, code)
 	}
-	if in.Op == isa.LTR && !c.mark(sel, &d, typeBusy) {
-		return faulted
+	if n == tr && !c.mark(sel, &d, typeBusy) {
+		return false
 	}
 	c.seg[n], c.r[bases+n] = d.segment(sel), base
-	return goOn
+	return true
 }
 
 func sldt(c *CPU, in *inst) next {

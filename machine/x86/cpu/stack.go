@@ -216,10 +216,16 @@ func leave(c *CPU, in *inst) next {
 }
 
 func pushf(c *CPU, in *inst) next {
+	if c.trapsInVM86() {
+		return c.fault0(vectorGP)
+	}
 	return done(c.push(in.Size, c.rflags()&^(flagRF|flagVM)))
 }
 
 func popf(c *CPU, in *inst) next {
+	if c.trapsInVM86() {
+		return c.fault0(vectorGP)
+	}
 	v, ok := c.top(in.Size, 0)
 	if !ok {
 		return faulted

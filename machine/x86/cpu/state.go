@@ -70,6 +70,9 @@ func (c *CPU) loaded(s *state.Coder, flags uint64) {
 		s.Fail("processor %d waits for %d in ring %d with page tables at %#x", c.id, c.wait, c.cpl, c.cr3)
 		c.wait, c.cpl, c.cr3 = Stopped, 0, 0
 	}
+	if c.flags = 0; c.cpl == 3 && !c.longMode() {
+		c.flags = flags & flagVM
+	}
 	c.setFlags(flags)
 	c.r[isa.None], c.r[zeroStack] = 0, 0
 	c.tlbs.Flush()

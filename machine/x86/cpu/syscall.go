@@ -5,7 +5,7 @@ package cpu
 import "tandem/machine/x86/isa"
 
 func syscall(c *CPU, in *inst) next {
-	if c.efer&eferSCE == 0 || !c.protected() {
+	if c.efer&eferSCE == 0 || c.realMode() {
 		return c.fault0(vectorUD)
 	}
 	rip := c.after(in)
@@ -40,7 +40,7 @@ func (c *CPU) stepEnds() {
 
 func sysret(c *CPU, in *inst) next {
 	switch {
-	case c.efer&eferSCE == 0 || !c.protected():
+	case c.efer&eferSCE == 0 || c.realMode():
 		return c.fault0(vectorUD)
 	case c.cpl != 0:
 		return c.fault0(vectorGP)
@@ -64,7 +64,7 @@ func sysret(c *CPU, in *inst) next {
 }
 
 func sysenter(c *CPU, _ *inst) next {
-	if !c.protected() || c.msr.sysenterCS&^3 == 0 {
+	if c.realMode() || c.msr.sysenterCS&^3 == 0 {
 		return c.fault0(vectorGP)
 	}
 	c.flags &^= flagIF
@@ -78,7 +78,7 @@ func sysenter(c *CPU, _ *inst) next {
 }
 
 func sysexit(c *CPU, in *inst) next {
-	if !c.protected() || c.cpl != 0 || c.msr.sysenterCS&^3 == 0 {
+	if c.realMode() || c.cpl != 0 || c.msr.sysenterCS&^3 == 0 {
 		return c.fault0(vectorGP)
 	}
 	sel := uint16(c.msr.sysenterCS)

@@ -242,7 +242,7 @@ func pause(c *CPU, _ *inst) next { c.yield, c.resample = true, true; return goOn
 
 // cli executes CLI and STI, which IOPL allows.
 func cli(c *CPU, in *inst) next {
-	if uint64(c.cpl) > c.flags&flagIOPL>>12 && c.protected() {
+	if uint64(c.cpl) > c.flags&flagIOPL>>12 && !c.realMode() {
 		return c.fault0(vectorGP)
 	}
 	if in.Op == isa.CLI {

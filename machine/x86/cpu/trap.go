@@ -33,12 +33,26 @@ const contributory = 1<<vectorDE | 1<<vectorTS | 1<<vectorNP | 1<<vectorSS | 1<<
 
 // fault is an exception or interrupt that is to be taken.
 type fault struct {
-	vector   uint8
-	external bool // an interrupt, not caused by the program
-	software bool // INT n: checks the gate's privilege, and returns after the instruction
-	trap     bool // returns after the instruction, so RF stays clear
-	code     uint32
-	address  uint64 // the address of a page fault, or one that is not canonical
+	vector    uint8
+	external  bool // an interrupt, not caused by the program
+	software  bool // INT n: checks the gate's privilege, and returns after the instruction
+	trap      bool // returns after the instruction, so RF stays clear
+	inNewTask bool // it arose after a task switch, so RIP is that of the new task
+	code      uint32
+	address   uint64 // the address of a page fault, or one that is not canonical
+}
+
+// pushesCode reports whether the handler gets an error code.
+func (f *fault) pushesCode() bool {
+	return hasCode>>f.vector&1 != 0 && f.vector < 32 && !f.external && !f.software
+}
+
+// savedFlags returns the RFLAGS that the handler of f returns with.
+func (c *CPU) savedFlags(f fault) uint64 {
+	if !f.trap && !f.external && !f.software {
+		return c.rflags() | flagRF
+	}
+	return c.rflags()
 }
 
 // fail records an exception. It returns false, for its caller to pass on.
@@ -80,9 +94,9 @@ func (c *CPU) raise(f fault) {
 	}
 }
 
-// deliver goes through the gate of a vector. It changes nothing if it fails.
+// deliver goes through the gate of a vector. It changes nothing if it fails, except after a task switch.
 func (c *CPU) deliver(f fault) bool {
-	if !c.protected() {
+	if c.realMode() {
 		return c.deliverReal(f)
 	}
 	ext := uint32(0)
@@ -110,11 +124,15 @@ func (c *CPU) deliver(f fault) bool {
 	}
 	attr := uint32(low >> 32)
 	kind := attr & (typeMask | attrData)
-	if kind&^0x100 != typeIntGate && (c.longMode() || kind&^0x100 != typeIntGate&^0x800) || f.software && uint8(attr>>13&3) < c.cpl {
+	task := kind == typeTaskGate && !c.longMode() && !c.sys.Quirks.LinuxOnly
+	if !task && kind&^0x100 != typeIntGate && (c.longMode() || kind&^0x100 != typeIntGate&^0x800) || f.software && uint8(attr>>13&3) < c.cpl {
 		return c.fail(vectorGP, code)
 	}
 	if attr&attrPresent == 0 {
 		return c.fail(vectorNP, code)
+	}
+	if task {
+		return c.deliverToTask(f, uint16(low>>16))
 	}
 	rip := low&0xffff | uint64(attr&0xffff_0000) | high<<32
 	size := uint8(4)
@@ -136,53 +154,23 @@ func (c *CPU) deliver(f fault) bool {
 
 // enter switches to the code segment sel and pushes what IRET wants.
 func (c *CPU) enter(f fault, sel uint16, rip uint64, ist, size uint8, ext uint32) bool {
-	d, ok := c.describe(sel, vectorGP)
+	d, cpl, ok := c.gateTarget(sel, ext)
 	if !ok {
-		c.fault.code |= ext
 		return false
 	}
-	if !d.has(attrData|attrExec) || d.dpl() > c.cpl || c.longMode() && (!d.has(attrLong) || d.has(attrBig)) {
+	old, flags, vm86 := c.where(), c.savedFlags(f), c.inVM86()
+	if vm86 && cpl != 0 {
 		return c.fail(vectorGP, uint32(sel&^3)|ext)
 	}
-	if !d.has(attrPresent) {
-		return c.fail(vectorNP, uint32(sel&^3)|ext)
+	if ok = c.enterCode(sel, d, cpl, ist); ok && c.longMode() {
+		c.r[isa.RSP] &^= 15
 	}
-	cpl := d.dpl()
-	if d.has(attrConforming) {
-		cpl = c.cpl
+	ok = ok && (!vm86 || c.pushVM86(size))
+	if c.longMode() || cpl < old.cpl {
+		ok = ok && c.push(size, uint64(old.ss.sel)) && c.push(size, old.sp)
 	}
-	old := c.where()
-	flags := c.rflags()
-	if !f.trap && !f.external && !f.software {
-		flags |= flagRF
-	}
-	sp, ss := c.r[isa.RSP], c.seg[isa.SS].sel
-	inner := cpl < c.cpl
-	newSP, newSS := sp, uint16(cpl)
-	if inner || c.longMode() && ist != 0 {
-		if newSP, newSS, ok = c.taskStack(cpl, ist); !ok {
-			return false
-		}
-	}
-	from := c.seg[isa.CS].sel
-	c.setCode(sel, d, cpl)
-	if c.longMode() {
-		if inner {
-			c.seg[isa.SS], c.r[bases+isa.SS] = segment{sel: newSS, attr: uint32(cpl) << 13}, 0
-		}
-		c.r[isa.RSP] = newSP &^ 15
-	} else if inner {
-		if !c.loadSegment(isa.SS, newSS) {
-			c.goBack(old)
-			return false
-		}
-		c.setSP(newSP)
-	}
-	if c.longMode() || inner {
-		ok = c.push(size, uint64(ss)) && c.push(size, sp)
-	}
-	ok = ok && c.push(size, flags) && c.push(size, uint64(from)) && c.push(size, c.rip)
-	if ok && hasCode>>f.vector&1 != 0 && f.vector < 32 && !f.external && !f.software {
+	ok = ok && c.push(size, flags) && c.push(size, uint64(old.cs.sel)) && c.push(size, c.rip)
+	if ok && f.pushesCode() {
 		ok = c.push(size, uint64(f.code))
 	}
 	if ok && c.longMode() && !canonical(rip) {
@@ -192,7 +180,50 @@ func (c *CPU) enter(f fault, sel uint16, rip uint64, ist, size uint8, ext uint32
 		c.goBack(old)
 		return false
 	}
+	if vm86 {
+		c.clearVM86()
+	}
 	c.rip = rip
+	return true
+}
+
+// gateTarget checks the code segment that a gate leads to, and returns the privilege level at which it runs.
+func (c *CPU) gateTarget(sel uint16, ext uint32) (d descriptor, cpl uint8, ok bool) {
+	switch d, ok = c.describe(sel, vectorGP); {
+	case !ok:
+		c.fault.code |= ext
+		return d, 0, false
+	case !d.has(attrData|attrExec) || d.dpl() > c.cpl || c.longMode() && (!d.has(attrLong) || d.has(attrBig)):
+		return d, 0, c.fail(vectorGP, uint32(sel&^3)|ext)
+	case !d.has(attrPresent):
+		return d, 0, c.fail(vectorNP, uint32(sel&^3)|ext)
+	case d.has(attrConforming):
+		return d, c.cpl, true
+	}
+	return d, d.dpl(), true
+}
+
+// enterCode switches to the target of a gate, and to its stack. If it fails, the caller must go back.
+func (c *CPU) enterCode(sel uint16, d descriptor, cpl, ist uint8) bool {
+	inner, sp, ss, ok := cpl < c.cpl, c.r[isa.RSP], uint16(cpl), true
+	if inner || c.longMode() && ist != 0 {
+		if sp, ss, ok = c.taskStack(cpl, ist); !ok {
+			return false
+		}
+	}
+	c.flags &^= flagVM
+	c.setCode(sel, d, cpl)
+	if c.longMode() {
+		if inner {
+			c.seg[isa.SS], c.r[bases+isa.SS] = segment{sel: ss, attr: uint32(cpl) << 13}, 0
+		}
+		c.r[isa.RSP] = sp
+	} else if inner {
+		if !c.loadSegment(isa.SS, ss) {
+			return false
+		}
+		c.setSP(sp)
+	}
 	return true
 }
 
@@ -200,18 +231,19 @@ func (c *CPU) enter(f fault, sel uint16, rip uint64, ist, size uint8, ext uint32
 type place struct {
 	cs, ss         segment
 	csBase, ssBase uint64
-	sp             uint64
+	sp, vm86       uint64
 	cpl            uint8
 }
 
 func (c *CPU) where() place {
-	return place{c.seg[isa.CS], c.seg[isa.SS], c.r[bases+isa.CS], c.r[bases+isa.SS], c.r[isa.RSP], c.cpl}
+	return place{c.seg[isa.CS], c.seg[isa.SS], c.r[bases+isa.CS], c.r[bases+isa.SS], c.r[isa.RSP], c.flags & flagVM, c.cpl}
 }
 
 func (c *CPU) goBack(p place) {
 	f := c.fault
 	c.seg[isa.CS], c.seg[isa.SS], c.r[bases+isa.CS], c.r[bases+isa.SS] = p.cs, p.ss, p.csBase, p.ssBase
 	c.r[isa.RSP], c.cpl = p.sp, p.cpl
+	c.flags |= p.vm86
 	c.changeMode()
 	c.fault = f
 }
@@ -263,6 +295,13 @@ func (c *CPU) deliverReal(f fault) bool {
 }
 
 func iret(c *CPU, in *inst) next {
+	legacy := c.protected() && !c.longMode() && !c.sys.Quirks.LinuxOnly // it may lead to a task or to virtual 8086 mode
+	if legacy && c.flags&flagNT != 0 {
+		return c.returnFromTask(in)
+	}
+	if c.trapsInVM86() {
+		return c.fault0(vectorGP)
+	}
 	size := uint64(in.Size)
 	rip, ok := c.top(in.Size, 0)
 	if !ok {
@@ -278,13 +317,15 @@ func iret(c *CPU, in *inst) next {
 	}
 	var n next
 	cpl := c.cpl
-	if !c.protected() {
+	switch toVM86 := flags&flagVM != 0 && !c.longMode(); {
+	case !c.protected():
 		c.addSP(3 * size)
 		n = c.farJump(in, uint16(sel), rip)
-	} else {
-		if c.flags&flagNT != 0 || flags&flagVM != 0 && !c.longMode() {
-			return c.fault0(vectorGP) // task switches and virtual 8086 mode are not supported
-		}
+	case c.flags&flagNT != 0 || toVM86 && !legacy:
+		return c.fault0(vectorGP)
+	case toVM86 && cpl == 0:
+		return c.returnToVM86(rip, sel, flags)
+	default:
 		n = c.returnFar(in, uint16(sel), rip, 3, 0)
 	}
 	if n != faulted {
@@ -302,7 +343,9 @@ func intN(c *CPU, in *inst) next {
 	f := fault{software: true}
 	switch in.Op {
 	case isa.INT:
-		f.vector = uint8(in.Imm)
+		if f.vector = uint8(in.Imm); c.trapsInVM86() {
+			return c.fault0(vectorGP)
+		}
 	case isa.INT3:
 		f.vector = vectorBP
 	case isa.INTO:
@@ -313,13 +356,11 @@ func intN(c *CPU, in *inst) next {
 		f = fault{vector: vectorDB, trap: true}
 		c.breaks.hits = 0 // one exception reports both causes
 	}
-	here := c.r[codeStart] + uint64(in.Off)
 	c.rip = c.after(in)
 	if c.deliver(f) {
 		c.trapped = true
 		return jumped
 	}
-	c.rip = here
 	return faulted
 }
 

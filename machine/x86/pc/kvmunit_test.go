@@ -86,10 +86,6 @@ var kvmLacks = map[string]string{
 	"intel-iommu":      "there is no IOMMU",
 	"pmu":              "there are no performance counters",
 	"s3":               "there is no sleep but power-off",
-	"taskswitch":       "there are no task switches",
-	"taskswitch2":      "there are no task switches",
-	"32-bit eventinj":  "there are no task switches",
-	"32-bit smap":      "there are no task switches",
 	"vmexit":           "is a benchmark",
 	"vmware_backdoors": "VMware's port is not promised",
 }
@@ -134,7 +130,7 @@ type kvmTest struct {
 func newKVMTest(t *testing.T, file, args string) *kvmTest {
 	t.Helper()
 	k := new(kvmTest)
-	k.Board = New(Config{Processors: kvmProcessors, Append: new(string), Boot: new(core.Boot)}, core.Machine{
+	k.Board = New(Config{Processors: kvmProcessors, Minimal: true, Append: new(string), Boot: new(core.Boot)}, core.Machine{
 		Clock: &k.clock, Break: &k.stop, Running: func() bool { return k.running != nil },
 		Now: func() event.Ticks {
 			if k.running != nil {
