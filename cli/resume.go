@@ -25,7 +25,7 @@ import (
 )
 
 // fixed are the flags whose matter a snapshot has decided.
-var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "kernel", "initrd", "append", "firmware", "uuid", "elf", "record", "signature"}
+var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "kernel", "initrd", "append", "firmware", "boot-order", "uuid", "elf", "record", "signature"}
 
 // keepClockFlag names the flag that leaves a resumed guest at the date of its snapshot.
 const keepClockFlag = "keep-clock"
@@ -61,6 +61,9 @@ func (v *vmFlags) resume(path string, image bool, flags *pflag.FlagSet) (out vm,
 	if err == nil {
 		err = out.openVariables(v.variables)
 	}
+	if err == nil {
+		err = m.LoadDisc(out.config)
+	}
 	if keep, _ := flags.GetBool(keepClockFlag); err == nil && !keep {
 		err = m.CatchUp(uint64(time.Now().UnixNano()))
 	}
@@ -79,6 +82,10 @@ func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 	cards, err := v.reconnect(cfg.Devices)
 	if err != nil {
 		return out, err
+	}
+	out.config.Devices = slices.Clone(cfg.Devices)
+	if _, has := cfg.CDROM(); !has && v.spec.CDROM != "" {
+		return out, usageError{errors.New("the saved machine has no CD-ROM drive: leave out --cdrom")}
 	}
 	disks := v.spec.Disks
 	var made []string
@@ -105,6 +112,10 @@ func (v *vmFlags) rewire(path string, cfg machine.Config) (out vm, err error) {
 				return out, err
 			}
 			made, disks = append(made, disks[0]), disks[1:]
+		case d.Kind == machine.CDROMDevice:
+			if out.config.Devices[i], slot, err = v.resumedCDROM(d); err != nil {
+				return out, err
+			}
 		case d.Kind == machine.NetDevice:
 			slot, cards = cards[0], cards[1:]
 		case d.Kind == machine.ConsoleDevice && v.spec.Terminal == vmspec.TerminalVirtio:

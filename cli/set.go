@@ -20,6 +20,9 @@ func setCommand() *cobra.Command {
 	var yes bool
 	c := asking("set NAME", "Change a VM's CPUs, memory or other settings", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			if err := absoluteDisc(&s); err != nil {
+				return err
+			}
 			q := node.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
 			if len(q.Settings) == 0 {
 				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}

@@ -32,6 +32,7 @@ import (
 // vmFlags describe a virtual machine on the command line.
 type vmFlags struct {
 	engineFlags
+	discDir   string
 	version   machineVersion
 	elf       string
 	variables string // the file of --variables
@@ -48,6 +49,7 @@ func (v *vmFlags) add(f *pflag.FlagSet, in vmspec.Commands) {
 	f.Uint32Var((*uint32)(&v.version), "machine-version", 0, versionUsage)
 	f.StringVar(&v.elf, "elf", "", "bare-metal RISC-V ELF program to run in M-mode")
 	f.StringArrayVar(&v.forwards, "forward", nil, "forward a TCP port of the host to the guest, as HOST:PORT:GUESTPORT; may be repeated")
+	f.StringVar(&v.discDir, "cdrom-dir", "", discDirUsage)
 	f.StringVar(&v.name, "name", "vm", "name of the VM, from which its MAC address is derived")
 }
 
@@ -136,6 +138,9 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 		out.add(machine.Device{Kind: machine.RNGDevice}, site.Slot{})
 	}
 	v.addConsole(&out)
+	if err := v.addCDROM(&out); err != nil {
+		return out, err
+	}
 	if excess := len(out.slots) - core.Slots; excess > 0 {
 		return out, usageError{vmspec.TooManyDevices(excess)}
 	}

@@ -39,7 +39,7 @@ func vmCommands() []*cobra.Command {
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), listDisksCommand(), deleteDiskCommand())
-	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, snapshotCommand(),
+	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), snapshotCommand(),
 		startCommand(),
 		change("stop", "Power off a VM immediately, without shutting down the guest", node.VMChange{Power: &no}),
 		deleteCommand(),
@@ -74,6 +74,9 @@ func createCommand() *cobra.Command {
 					}
 					*path = whole
 				}
+			}
+			if err := absoluteDisc(s); err != nil {
+				return err
 			}
 			s.Arch = guestArch(s)
 			if s.AVX512 || image.IsFirmwareKind(s.Firmware) { // wherever image and kernel are

@@ -317,6 +317,12 @@ func (l *lab) makeCluster(img string, hosts ...string) map[string]*exec.Cmd {
 	l.t.Helper()
 	l.serve(img)
 	l.start(labWorld, l.secured("switch", "--listen", "10.99.0.1:7077", "--lease", "web=10.77.0.2", "--forward", "127.0.0.1:6379:10.77.0.2:6379")...)
+	return l.formCluster(hosts...)
+}
+
+// formCluster starts the daemons of hosts, and joins them.
+func (l *lab) formCluster(hosts ...string) map[string]*exec.Cmd {
+	l.t.Helper()
 	daemons := map[string]*exec.Cmd{}
 	for _, h := range hosts {
 		daemons[h] = l.node(h)
