@@ -989,6 +989,7 @@ components:
             disk_host: {type: string, description: the host that had the image's disk}
             disk_size: {type: integer, format: int64, description: bytes}
             disk_used: {type: integer, format: int64, description: bytes that are not holes}
+            more_disks: {type: array, items: {type: integer, format: int64}, description: bytes of the image's further disks; 0 for none}
         arch: {type: string, enum: ["", amd64], description: the guest's architecture; empty for riscv64. Hosts that cannot translate it are not chosen}
         cdrom: {type: string, description: "absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive"}
         boot_order: {type: string, description: "disk, cdrom and network, separated by commas, in the order that the firmware tries them. The default is disk,cdrom"}
@@ -1057,6 +1058,7 @@ components:
         start: {type: boolean}
         dry_run: {type: boolean, description: create nothing; the response is a VM whose primary shows where it would start now}
         spec: {$ref: "#/components/schemas/Spec"}
+        from_image: {type: array, items: {type: string, enum: [cpus, memory]}, description: "Fields of spec that are replaced if the image was imported from a machine that had its own values."}
     VMChange:
       type: object
       properties:

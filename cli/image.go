@@ -210,11 +210,16 @@ func imageImportCommand() *cobra.Command {
 	var out output
 	var size, userData string
 	var keys []string
+	var hardware hardwareFlags
 	c := &cobra.Command{
 		Use:   "import FILE IMAGE",
-		Short: "Create an image from an existing machine's disk or from a cloud image",
-		Long: "Copies the disk in FILE into a new image. VMDK, OVA, VHDX and VDI files need qemu-img to be\n" +
-			"installed.\n\n" +
+		Short: "Create an image from an existing machine, its disk or a cloud image",
+		Long: "Copies a machine into a new image. FILE is a disk, an OVA, or the machine's description with its disks\n" +
+			"in the same directory: an OVF file, a .vmx file, libvirt's domain XML or a Proxmox configuration.\n" +
+			"VMDK, VHDX and VDI disks need qemu-img to be installed.\n\n" +
+			"The image keeps all disks, the MAC addresses of the network cards, the UUID, the number of CPUs and\n" +
+			"the memory, and tandem run and tandem create use them. The command lists what is not carried over.\n" +
+			"For a bare disk, give these as flags. A MAC address that the disk's network configuration names is kept.\n\n" +
 			"An amd64 guest boots the kernel that its own boot loader would choose, each time the VM is powered\n" +
 			"on or reset. The command reports what the guest lacks to run under tandem, and --fix (or --mend)\n" +
 			"adds that.\n\n" +
@@ -223,7 +228,8 @@ func imageImportCommand() *cobra.Command {
 			"program or follow extlinux.conf, as on a real board.\n\n" +
 			"--hostname, --ssh-key and --user-data create a second disk from which cloud-init in the guest reads\n" +
 			"these settings (NoCloud).",
-		Example: "  tandem image import server.vmdk server --fix\n" +
+		Example: "  tandem image import server.ova server --fix\n" +
+			"  tandem image import db.qcow2 db --disk data.qcow2 --mac 52:54:00:6b:3c:58 --memory 4G\n" +
 			"  tandem image import debian-13-generic-riscv64.qcow2 debian --ssh-key ~/.ssh/id_ed25519.pub --size 10G\n" +
 			"  tandem image import alpine.qcow2 ./alpine --boot uefi\n" +
 			"  tandem image import disk.raw web --user-data web.yaml --hostname web --append 'loglevel=4'",
@@ -241,6 +247,9 @@ func imageImportCommand() *cobra.Command {
 				return usageError{fmt.Errorf("--boot %s: choose auto, kernel or uefi", o.Boot)}
 			}
 			if err := checkImportFirmware(o); err != nil {
+				return usageError{err}
+			}
+			if o.Hardware, err = hardware.parse(c.Flags()); err != nil {
 				return usageError{err}
 			}
 			o.File = a[0]
@@ -261,7 +270,9 @@ func imageImportCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (OpenSBI and U-Boot) or auto (the first of these that is possible)")
 	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: boot an x86-64 disk through this firmware and its own boot loader, whatever system it holds")
-	f.StringVar(&size, "size", "", "grow the disk to this size; default: keep its size")
+	f.StringVar(&size, "size", "", "grow the first disk to this size; default: keep its size")
+	f.StringArrayVar(&o.Disks, "disk", nil, "another disk of the machine; with a description, each of its disks in order, the boot disk first; may be repeated")
+	hardware.add(f)
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
 	f.BoolVar(&o.Fix, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the name of its network device) without changing the disk; alias: --fix")
 	aliasFlag(f, "fix", "mend")

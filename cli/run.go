@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"tandem/host/process"
 	"tandem/host/ram"
@@ -56,7 +57,7 @@ func runCommand() *cobra.Command {
 			if from != "" {
 				vm, m, memory, err = v.resume(from, len(a) == 1, c.Flags())
 			} else {
-				vm, m, memory, err = v.start(a, c.Flags().Changed("name"))
+				vm, m, memory, err = v.start(a, c.Flags())
 			}
 			if err != nil {
 				return err
@@ -76,15 +77,18 @@ func runCommand() *cobra.Command {
 	return c
 }
 
-// start makes the machine that the flags describe, of an image if one is given. Named says
-// that it has a --name.
-func (v *vmFlags) start(images []string, named bool) (vm vm, m *machine.Machine, memory *ram.RAM, err error) {
+// start makes the machine that the flags describe, of an image if one is given.
+func (v *vmFlags) start(images []string, flags *pflag.FlagSet) (vm vm, m *machine.Machine, memory *ram.RAM, err error) {
 	var img *image.Image
 	if len(images) == 1 {
 		if img, err = openImage(images[0]); err != nil {
 			return vm, nil, nil, err
 		}
 	}
+	if err := v.adopt(img, flags); err != nil {
+		return vm, nil, nil, err
+	}
+	named := flags.Changed("name")
 	v.chooseMAC(img, named)
 	if !named {
 		v.identity = v.place(img)

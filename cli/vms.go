@@ -96,12 +96,19 @@ func createCommand() *cobra.Command {
 			if err := wait.check(vmspec.FirstNetwork(*s)); err != nil {
 				return err
 			}
+			if s.Image != "" {
+				q.FromImage = leftToImage(c.Flags())
+			}
 			if dry {
 				return try(ctx, c.OutOrStdout(), a, q)
 			}
 			q.Start, s.Service = q.Start || wait.port != 0, cmp.Or(s.Service, wait.port)
 			began := time.Now()
 			err := a.client().Create(ctx, q)
+			if errors.Is(err, node.ErrOlder) && len(q.FromImage) > 0 { // such a daemon knows no image's hardware
+				q.FromImage = nil
+				err = a.client().Create(ctx, q)
+			}
 			if errors.Is(err, node.ErrOlder) && s.Service != 0 && !c.Flags().Changed("service-port") {
 				s.Service = 0 // we look for the service ourselves; the dashboard won't
 				err = a.client().Create(ctx, q)
@@ -124,7 +131,9 @@ func createCommand() *cobra.Command {
 		"With two servers and a witness, give the VM a replicated disk and a tap device on a bridge that both\n" +
 		"servers have. The VM then has no single point of failure. The first replicated disk is filled from\n" +
 		"the image, and is as large as the image's disk unless you give a size. Additional disks start empty\n" +
-		"and need a size."
+		"and need a size.\n\n" +
+		"A VM from an imported machine gets that machine's disks, network cards, UUID, CPUs and memory, unless\n" +
+		"flags say otherwise. One --disk replicated is enough for all disks. Give one --network for each card."
 	f := c.Flags()
 	f.BoolVar(&dry, "dry-run", false, "create nothing; only show where the VM would start, or why it could not")
 	vmspec.AddFlags(f, s, vmspec.Create)
@@ -170,6 +179,10 @@ func cpusOf(n int) string {
 // try says what would come of a VM.
 func try(ctx context.Context, w io.Writer, a *asks, q node.CreateRequest) error {
 	v, err := a.client().Try(ctx, q)
+	if errors.Is(err, node.ErrOlder) && len(q.FromImage) > 0 {
+		q.FromImage = nil
+		v, err = a.client().Try(ctx, q)
+	}
 	if err != nil {
 		return err
 	}

@@ -19,8 +19,19 @@ import (
 	"tandem/node"
 )
 
-// A machine's disk with GRUB's configuration comes into a cluster by the words of docs/bring.md, but
-// for addresses and sizes, and is protected. Then it chooses another start and reboots: it gets
+// bringXML describes a machine with two disks and two network cards.
+const bringXML = `<domain type='kvm'>
+  <uuid>4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4</uuid> <memory unit='MiB'>384</memory> <vcpu>2</vcpu>
+  <devices>
+    <disk><driver type='qcow2'/><source file='/var/lib/libvirt/images/db.qcow2'/><target dev='vda'/></disk>
+    <disk><driver type='raw'/><source dev='/dev/vg0/data'/><target dev='vdb'/></disk>
+    <interface><mac address='52:54:00:6b:3c:58'/></interface>
+    <interface><mac address='52:54:00:6b:3c:59'/></interface>
+  </devices>
+</domain>`
+
+// A machine of libvirt with GRUB's configuration comes into a cluster by the words of docs/bring.md, but
+// for addresses, and is protected with its data and its hardware. Then it chooses another start and reboots: it gets
 // that, and is protected again. So it is when it goes back to a snapshot.
 func TestBring(t *testing.T) {
 	img, dir := guestFor(t, image.AMD64), t.TempDir()
@@ -35,6 +46,11 @@ func TestBring(t *testing.T) {
 
 	l := newLab(t, "a", "b", "c")
 	run(t, "qemu-img", "convert", "-O", "qcow2", img+"/disk.raw", l.path("db.qcow2"))
+	for name, text := range map[string]string{"db.xml": bringXML, "data.raw": strings.Repeat("orders.\n", 1<<17)} {
+		if err := os.WriteFile(l.path(name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
 	t.Setenv("TANDEM_IMAGES", l.path("images"))
 	if err := os.Symlink(binary(t), l.path("tandem")); err != nil {
 		t.Fatal(err)
@@ -48,7 +64,8 @@ func TestBring(t *testing.T) {
 	l.ask("b", "cluster", "join", token, "--name", "b", "--address", "10.99.0.12")
 	l.ask("c", "cluster", "join", token, "--name", "c", "--address", "10.99.0.13")
 
-	here := strings.NewReplacer("tap:db0,bridge=br0", "switch:10.99.0.1:7077", "2G", "512M", "--ft ", "--ft --timeout 1s ")
+	here := strings.NewReplacer("tap:db0,bridge=br0", "switch:10.99.0.1:7077", "tap:db1,bridge=br0", "switch:10.99.0.1:7077",
+		"--ft ", "--ft --timeout 1s --host b ") // b fetches the disks from a
 	for _, s := range commandsOf(t, "../docs/bring.md") {
 		if !strings.HasPrefix(s.line, "tandem ") { // systemd's
 			continue
@@ -68,6 +85,10 @@ func TestBring(t *testing.T) {
 	host := l.vm("a", "db").Primary.Node
 	c := l.console(host, "db")
 	c.ask("grep -o start=... /proc/cmdline", "start=one") // what is typed first may be lost
+	c.ask("echo $(tail -c 8 /dev/vdb) $(nproc) $(cat /sys/class/net/eth?/address)", "orders. 2 52:54:00:6b:3c:58 52:54:00:6b:3c:59")
+	if s := l.vm("a", "db").Spec; s.Memory != 384<<20 || s.UUID != "4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4" {
+		t.Errorf("the VM has %d bytes of memory and the UUID %q", s.Memory, s.UUID)
+	}
 	c.ask("sed -i s/=one/=two/ /boot/grub/grub.cfg; sync; grep -o start=.wo /boot/grub/grub.cfg", "start=two")
 	c.typeLine("reboot")
 	l.until("the other start", bootTime, func() bool {

@@ -3,17 +3,16 @@
 package image
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"tandem/image/qcow2"
@@ -41,7 +40,7 @@ func (e *formatError) Error() string {
 }
 
 // errOVA is a whole machine in a tar archive.
-var errOVA = errors.New("it is a tar archive, but not an OVA with a VMDK disk: unpack it with tar -xf, and import the disk in it")
+var errOVA = errors.New("it is a tar archive, but not an OVA with a disk: unpack it with tar -xf, and import the disk in it")
 
 // plain opens a disk of any format that is known. What we don't read ourselves qemu-img makes
 // into a raw disk, in a folder that done removes.
@@ -49,7 +48,6 @@ func (o *ImportOptions) plain(ctx context.Context, f *os.File) (d disk, done fun
 	d, err = openDisk(f)
 	var other *formatError
 	switch {
-	case errors.Is(err, errOVA):
 	case errors.Is(err, qcow2.ErrBacking):
 		if other = (&formatError{"a qcow2 disk with a backing file", "qcow2", f.Name()}); !converts() {
 			return nil, nil, other
@@ -58,15 +56,11 @@ func (o *ImportOptions) plain(ctx context.Context, f *os.File) (d disk, done fun
 	default:
 		return d, func() {}, err
 	}
-	beside := filepath.Dir(o.Dir)
-	if err := os.MkdirAll(beside, 0o755); err != nil {
-		return nil, nil, badDir(err)
-	}
-	tmp, err := os.MkdirTemp(beside, leftover+"convert-") // prune finds it if we are interrupted
+	tmp, err := o.scratch()
 	if err != nil {
-		return nil, nil, badDir(err)
+		return nil, nil, err
 	}
-	raw, err := o.convert(ctx, f, other, tmp)
+	raw, err := o.convert(ctx, other, tmp)
 	if err != nil {
 		return nil, nil, errors.Join(err, os.RemoveAll(tmp))
 	}
@@ -77,23 +71,27 @@ func (o *ImportOptions) plain(ctx context.Context, f *os.File) (d disk, done fun
 	return d, done, err
 }
 
+// scratch makes a temporary directory beside the image. Prune finds it if the import is interrupted.
+func (o *ImportOptions) scratch() (string, error) {
+	beside := filepath.Dir(o.Dir)
+	if err := os.MkdirAll(beside, 0o755); err != nil {
+		return "", badDir(err)
+	}
+	tmp, err := os.MkdirTemp(beside, leftover+"convert-")
+	if err != nil {
+		return "", badDir(err)
+	}
+	return tmp, nil
+}
+
 func converts() bool {
 	_, err := exec.LookPath("qemu-img")
 	return err == nil
 }
 
-// convert makes a raw disk of a file, or of the first disk in an archive.
-func (o *ImportOptions) convert(ctx context.Context, f *os.File, from *formatError, tmp string) (*os.File, error) {
-	if from == nil {
-		name, err := unpackOVA(f, tmp)
-		if err != nil {
-			return nil, err
-		}
-		if from = (&formatError{"an OVA with a VMDK disk", "vmdk", name}); !converts() {
-			return nil, errors.New("it is an OVA with a VMDK disk: install qemu-img (qemu-utils on Debian) and import it again")
-		}
-	}
-	if err := plainNeighbours(from.file, 0); err != nil {
+// convert makes a raw disk of a file.
+func (o *ImportOptions) convert(ctx context.Context, from *formatError, tmp string) (*os.File, error) {
+	if err := checkNeighbours(from.file, 0, false); err != nil {
 		return nil, err
 	}
 	o.Archive.Progress.Note("converting with qemu-img: it is " + from.kind)
@@ -113,79 +111,90 @@ func (o *ImportOptions) convert(ctx context.Context, f *os.File, from *formatErr
 	return os.Open(raw)
 }
 
-// unpackOVA takes the first disk out of an archive.
-func unpackOVA(f *os.File, tmp string) (string, error) {
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return "", err
-	}
-	for t := tar.NewReader(f); ; {
-		h, err := t.Next()
-		if err == io.EOF {
-			return "", errOVA
-		}
-		if err != nil {
-			return "", fmt.Errorf("it is a damaged tar archive (%w): fetch it again", err)
-		}
-		if h.Typeflag == tar.TypeReg && strings.HasSuffix(strings.ToLower(h.Name), ".vmdk") {
-			name := filepath.Join(tmp, "ova.vmdk")
-			return name, writeTo(name, func(w io.Writer) error { _, err := io.Copy(w, t); return err })
-		}
-	}
-}
-
 const maxNeighbours = 16 // disks that build on each other
 
+// maxDescriptor is how much of a VMDK's descriptor qemu-img reads, in bytes.
+const maxDescriptor = 1 << 20
+
+// These find every name that qemu-img would take from a descriptor, which is lenient about the spaces.
 var (
-	vmdkExtent = regexp.MustCompile(`(?m)^\s*(?:RW|RDONLY|NOACCESS)\s+\d+\s+\w+\s+"([^"]*)"`)
-	vmdkParent = regexp.MustCompile(`(?m)^\s*parentFileNameHint\s*=\s*"([^"]*)"`)
+	vmdkExtent = regexp.MustCompile(`(?:RW|RDONLY|NOACCESS)[\s\v+\d][^"=]*"([^"\r\n]*)`)
+	vmdkParent = regexp.MustCompile(`parentFileNameHint(?:\s*=\s*"|(?s:..))([^"]*)`)
+	vmdkText   = regexp.MustCompile(`^\s*(?:#|version=)`)
 )
 
-// plainNeighbours sees that a disk takes what it lacks from files of its own folder. One that strangers
-// made could otherwise bring any file of this host into the guest.
-func plainNeighbours(file string, depth int) error {
-	f, err := os.Open(file)
+// checkNeighbours sees that a disk takes what it lacks from files of its own folder. One that strangers
+// made could otherwise bring any file of this host into the guest. With strict, these files must be regular ones.
+func checkNeighbours(file string, depth int, strict bool) error {
+	names, err := neighbours(file)
 	if err != nil {
-		return fmt.Errorf("it needs another file: %w", err)
-	}
-	defer f.Close()
-	head := make([]byte, 64<<10)
-	n, _ := f.ReadAt(head, 0) // a short one is as good
-	var names []string
-	patterns := []*regexp.Regexp{vmdkExtent, vmdkParent}
-	switch head = head[:n]; {
-	case bytes.HasPrefix(head, []byte(qcow2.Magic)) && n > 104:
-		const otherData = 1 << 2
-		if binary.BigEndian.Uint32(head[4:]) > 2 && binary.BigEndian.Uint64(head[72:])&otherData != 0 {
-			return errors.New("its data is in another file: make a plain copy: qemu-img convert -O raw FILE DISK")
-		}
-		at, size := binary.BigEndian.Uint64(head[8:]), uint64(binary.BigEndian.Uint32(head[16:]))
-		if at != 0 && at < uint64(n) && size < uint64(n)-at {
-			names = append(names, string(head[at:at+size]))
-		} else if at != 0 {
-			return errors.New("its header is damaged: fetch it again")
-		}
-	case bytes.HasPrefix(head, []byte("KDMV")) && n > 44: // has its data itself, and its description somewhere
-		text := make([]byte, 64<<10)
-		n, _ := f.ReadAt(text, int64(binary.LittleEndian.Uint64(head[28:])&(1<<40-1))*512)
-		head, patterns = text[:n], patterns[1:]
-	}
-	if bytes.HasPrefix(bytes.TrimSpace(head), []byte("# Disk DescriptorFile")) {
-		for _, p := range patterns {
-			for _, m := range p.FindAllSubmatch(head, -1) {
-				names = append(names, string(m[1]))
-			}
-		}
+		return err
 	}
 	for _, name := range names {
 		dir, base := filepath.Split(name)
-		if dir != "" && filepath.Clean(dir) != filepath.Clean(filepath.Dir(file)) || strings.Contains(base, ":") || depth > maxNeighbours {
-			return fmt.Errorf("it needs %s, which is not in the same directory: if you trust the disk, make a plain copy: qemu-img convert -O raw FILE DISK", name)
+		next := filepath.Join(filepath.Dir(file), base)
+		st, err := os.Lstat(next)
+		if dir != "" && (filepath.Clean(dir) != filepath.Clean(filepath.Dir(file)) || slices.Contains(strings.Split(dir, "/"), "..")) ||
+			strings.Contains(base, ":") || depth > maxNeighbours || strict && err == nil && !st.Mode().IsRegular() {
+			return fmt.Errorf("it needs %.200q, which is not in the same directory: if you trust the disk, make a plain copy: qemu-img convert -O raw FILE DISK", name)
 		}
-		if next := filepath.Join(filepath.Dir(file), base); next != filepath.Clean(file) {
-			if err := plainNeighbours(next, depth+1); err != nil {
+		if next != filepath.Clean(file) {
+			if err := checkNeighbours(next, depth+1, strict); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// neighbours returns the names of the other files that a disk refers to.
+func neighbours(file string) (names []string, err error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, fmt.Errorf("it needs another file: %w", err)
+	}
+	defer f.Close()
+	read := func(at int64, size int) []byte {
+		b := make([]byte, size)
+		n, _ := f.ReadAt(b, at) // a short one is as good
+		return b[:n]
+	}
+	find := func(text []byte, patterns ...*regexp.Regexp) {
+		text, _, _ = bytes.Cut(text, []byte{0})
+		for _, p := range patterns {
+			for _, m := range p.FindAllSubmatch(text, -1) {
+				if len(m[1]) > 0 {
+					names = append(names, string(m[1]))
+				}
+			}
+		}
+	}
+	switch head := read(0, maxDescriptor); {
+	case bytes.HasPrefix(head, []byte(qcow2.Magic)) && len(head) > 104:
+		const otherData = 1 << 2
+		if binary.BigEndian.Uint32(head[4:]) > 2 && binary.BigEndian.Uint64(head[72:])&otherData != 0 {
+			return nil, errors.New("its data is in another file: make a plain copy: qemu-img convert -O raw FILE DISK")
+		}
+		at, size := binary.BigEndian.Uint64(head[8:]), uint64(binary.BigEndian.Uint32(head[16:]))
+		if n := uint64(len(head)); at != 0 && at < n && size < n-at {
+			names = append(names, string(head[at:at+size]))
+		} else if at != 0 {
+			return nil, errors.New("its header is damaged: fetch it again")
+		}
+	case bytes.HasPrefix(head, []byte("KDMV")) && len(head) > 44:
+		descriptor := read(int64(binary.LittleEndian.Uint64(head[28:])<<9), maxDescriptor)
+		if capacity := binary.LittleEndian.Uint64(head[12:]); capacity == 0 { // then its data is elsewhere
+			find(descriptor, vmdkExtent)
+		}
+		find(descriptor, vmdkParent)
+		find(read(512, maxDescriptor), vmdkParent) // where qemu-img looks, whatever the header says
+	case bytes.HasPrefix(head, []byte("COWD")):
+		find(read(512, maxDescriptor), vmdkParent)
+	case bytes.HasPrefix(head, []byte("QED\x00")):
+		return nil, errors.New("it is or needs a QED disk: make a plain copy: qemu-img convert -O raw FILE DISK")
+	case vmdkText.Match(head):
+		find(head, vmdkExtent, vmdkParent)
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }

@@ -83,7 +83,8 @@ type Image struct {
 	Firmware       string // if it starts this and not a kernel; Kernel is then what the firmware starts
 	Kernel, Initrd string
 	Disk           string
-	Seed           string // a second disk, with cloud-init's data
+	MoreDisks      []string // of an imported machine
+	Seed           string   // a second disk, with cloud-init's data
 	Append         string
 	Manifest       Manifest
 }
@@ -122,6 +123,8 @@ type Manifest struct {
 	DiskTime      time.Time         `json:"disk_time,omitzero"` // of its last change, until a guest writes to it; zero of earlier programs
 	SHA256        map[string]string `json:"sha256"`             // of all files but the disk, which changes
 	Packages      []PackageInfo     `json:"packages,omitempty"`
+	Hardware      Hardware          `json:"hardware,omitzero"`
+	Omitted       []string          `json:"not_carried_over,omitempty"` // of an imported machine, for people
 }
 
 // Arch is the processor of the image's guest. Where the manifest has none, there was only one.
@@ -336,8 +339,10 @@ func (o *Options) replace(m *Manifest, fill func(tmp string) error) (*Image, err
 	if err := fill(tmp); err != nil {
 		return nil, err
 	}
-	if err := stamp(filepath.Join(tmp, diskName)); err != nil {
-		return nil, err
+	for _, name := range diskFiles() {
+		if err := stamp(filepath.Join(tmp, name)); err != nil {
+			return nil, err
+		}
 	}
 	m.DiskTime, m.Architecture = untouched, string(o.Arch)
 	if err := m.write(tmp); err != nil {
@@ -349,12 +354,12 @@ func (o *Options) replace(m *Manifest, fill func(tmp string) error) (*Image, err
 	}
 	defer func() { _ = release() }()
 	// Without its manifest a folder is no image: it goes first and comes last.
-	for _, name := range slices.Concat([]string{manifestName, diskName, diskName + VariablesSuffix, KnownHosts}, hashed) {
+	for _, name := range slices.Concat([]string{manifestName, diskName + VariablesSuffix, KnownHosts}, diskFiles(), hashed) {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
 	}
-	for _, name := range slices.Concat([]string{diskName}, hashed, []string{manifestName}) {
+	for _, name := range slices.Concat(diskFiles(), hashed, []string{manifestName}) {
 		err := os.Rename(filepath.Join(tmp, name), filepath.Join(dir, name))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
@@ -549,6 +554,9 @@ func Open(dir string) (*Image, error) {
 	i.Disk = filepath.Join(dir, diskName)
 	if st, err := os.Stat(i.Disk); err != nil || !st.Mode().IsRegular() {
 		return nil, fmt.Errorf("image %s has no disk (%v): create the image again", dir, err)
+	}
+	if i.MoreDisks, err = i.Manifest.MoreDiskPaths(dir); err != nil {
+		return nil, err
 	}
 	return i, nil
 }

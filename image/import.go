@@ -33,13 +33,16 @@ const (
 // ImportOptions say what to import. Dir and File are required.
 type ImportOptions struct {
 	Dir      string // of the image
-	File     string // a raw disk or qcow2
+	File     string // a disk, an OVA, or a machine's description with its disks beside it
 	Boot     Boot   // BootAuto
 	Firmware string // UEFI or BIOS, to boot an x86-64 disk through it; the disk is then not inspected
 	Size     int64  // of the disk, if it shall grow
 	Append   string // more words for the kernel
 	Fix      bool   // supply what an amd64 machine lacks under tandem, as far as possible
 	Seed     Seed   // for cloud-init; empty for none
+
+	Disks    []string // further disks after a bare one; for a description, all its disks
+	Hardware Hardware // what is not zero replaces what the description says
 
 	Archive Options // where firmware comes from, and Progress
 }
@@ -50,7 +53,7 @@ type disk interface {
 	Size() int64
 }
 
-// Import makes an image of a disk that others made, for instance a cloud image.
+// Import makes an image of a machine or a disk that others made, for instance a cloud image.
 func Import(ctx context.Context, o ImportOptions) (*Image, error) {
 	o.Archive.Dir, o.Archive.Arch = o.Dir, RISCV64 // unless its boot loader is one that we read
 	if err := o.Archive.defaults(); err != nil {
@@ -63,23 +66,33 @@ func Import(ctx context.Context, o ImportOptions) (*Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(o.File)
-	if err != nil {
-		return nil, fmt.Errorf("disk %s: %w: give a raw disk or qcow2 file", o.File, why(err))
+	in := &importing{ImportOptions: &o}
+	defer in.close()
+	if err := in.open(ctx); err != nil {
+		return nil, err
 	}
-	defer f.Close()
-	d, done, err := o.plain(ctx, f)
-	if err != nil {
-		return nil, fmt.Errorf("disk %s: %w", o.File, err)
+	d := in.disks[0].disk
+	if o.Size > qcow2.MaxSize {
+		return nil, fmt.Errorf("disk size %s: choose at most %s", Bytes(o.Size), Bytes(qcow2.MaxSize))
 	}
-	defer done()
-	if o.Size != 0 && (o.Size < d.Size() || o.Size%512 != 0) || o.Size > qcow2.MaxSize {
+	if o.Size != 0 && (o.Size < d.Size() || o.Size%512 != 0) {
 		return nil, fmt.Errorf("disk size %s: the disk already has %s; choose a larger size that is a multiple of 512 bytes", Bytes(o.Size), Bytes(d.Size()))
 	}
 	m := &Manifest{Kind: KindImport, Source: filepath.Base(o.File), DiskSize: max(o.Size, d.Size())}
+	m.Hardware = o.hardware(&in.def, in.disks)
+	m.Omitted = in.def.Omitted
 	return o.Archive.replace(m, func(tmp string) error {
 		if err := o.chooseBoot(ctx, tmp, d, m); err != nil {
 			return fmt.Errorf("disk %s: %w", o.File, err)
+		}
+		if o.Archive.Arch != AMD64 {
+			m.Hardware.Firmware, m.Hardware.UUID = "", ""
+		}
+		m.report(o.Archive.Progress, in.disks)
+		for i, more := range in.disks[1:] {
+			if err := copyDisk(ctx, filepath.Join(tmp, diskFile(i+1)), more.disk, more.Size(), o.Archive.Progress); err != nil {
+				return fmt.Errorf("disk %s: %w", more.name, err)
+			}
 		}
 		if seed != nil {
 			if err := writeFile(filepath.Join(tmp, seedName), seed); err != nil {
@@ -125,13 +138,10 @@ func openDisk(f *os.File) (disk, error) {
 		return nil, errOVA
 	}
 	size = withoutFooter(f, size)
-	switch {
-	case bytes.HasPrefix(head, []byte(qcow2.Magic)):
+	if bytes.HasPrefix(head, []byte(qcow2.Magic)) {
 		return qcow2.Open(f, size)
-	case size == 0 || size%512 != 0 || size > qcow2.MaxSize:
-		return nil, fmt.Errorf("its size of %d bytes is not valid for a disk (a multiple of 512, at most %s): give a raw disk or qcow2 file", size, Bytes(qcow2.MaxSize))
 	}
-	return io.NewSectionReader(f, 0, size), nil
+	return newRawDisk(f, size), checkDiskSize(size)
 }
 
 // withoutFooter is the size of a disk without what makes it a VHD of fixed size: a last
@@ -159,6 +169,12 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p Progress) 
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		next, err := skipHole(d, at)
+		if err != nil {
+			return err
+		}
+		t.Add(next - at)
+		at = next
 		part := b[:min(int64(len(b)), d.Size()-at)]
 		if _, err := d.ReadAt(part, at); err != nil && err != io.EOF {
 			return err
@@ -175,13 +191,19 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p Progress) 
 		t.Add(int64(len(part)))
 	}
 	if err := f.Truncate(size); err != nil {
-		return err
+		return fmt.Errorf("%w: choose a directory on a file system that holds files of %s", err, Bytes(size))
 	}
 	return part.Sectors512(f, size)
 }
 
 // chooseBoot puts what starts the disk beside it.
 func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, m *Manifest) error {
+	if o.Firmware == "" && cmp.Or(o.Boot, BootAuto) == BootAuto && m.Hardware.Firmware != "" {
+		if err := startable(d); err != nil {
+			o.Firmware = m.Hardware.Firmware
+			o.Archive.Progress.Note(fmt.Sprintf("the machine will boot through %s firmware, because tandem can't start its kernel directly: %v", strings.ToUpper(o.Firmware), err))
+		}
+	}
 	if o.Firmware != "" {
 		return o.pcFirmware(ctx, tmp, m)
 	}
@@ -233,6 +255,15 @@ func loaded(disk io.ReaderAt, size int64) (*boot.Entry, error) {
 		_, err = bzImage(e.Kernel)
 	}
 	return e, err
+}
+
+// startable returns why no x86-64 kernel can be started from a disk directly, or nil.
+func startable(d disk) error {
+	e, err := loaded(d, d.Size())
+	if _, none := orNewest(d, d.Size(), e, err); none == nil {
+		return nil
+	}
+	return err
 }
 
 // orNewest starts the newest kernel of a disk without a boot loader.

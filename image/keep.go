@@ -45,6 +45,12 @@ func (o *Options) hold() (release func() error, err error) {
 		_ = release()
 		return nil, &WrittenError{o.Dir, st.ModTime()}
 	}
+	for _, name := range diskFiles()[1:] {
+		if st, err := os.Stat(filepath.Join(o.Dir, name)); err == nil && !o.Replace && !st.ModTime().Equal(untouched) {
+			_ = release()
+			return nil, &WrittenError{o.Dir, st.ModTime()}
+		}
+	}
 	return release, nil
 }
 

@@ -29,6 +29,9 @@ type CreateRequest struct {
 	Start  bool          `json:"start"`
 	DryRun bool          `json:"dry_run,omitempty"` // make none, but say where it would start
 	Spec   registry.Spec `json:"spec"`
+
+	// FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces.
+	FromImage []string `json:"from_image,omitempty"`
 }
 
 // VMChange changes what is wanted of a VM; nil leaves a thing.

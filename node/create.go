@@ -56,10 +56,8 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := n.checkNewSize(s, v); err != nil {
 		return nil, err
 	}
-	if len(replicated) > 0 && replicated[0] == 0 {
-		if _, err := n.imageFor(v.Spec); err != nil {
-			return nil, api.Fail(http.StatusBadRequest, err)
-		}
+	if _, err := n.imageSlots(v.Spec, replicated); err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
 	}
 	if q.DryRun {
 		return n.tryVM(s, v)
@@ -97,21 +95,18 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	return v, err
 }
 
-// firstFilling is what the disks get that were made for a new VM: the first one has the image's data.
+// firstFilling is what the disks get that were made for a new VM: the first ones have the image's data.
 func (n *Node) firstFilling(v registry.VM, made []int) (filling, error) {
 	f := filling{Empty: true, Start: v.Power}
 	for _, slot := range made {
 		f.Made = append(f.Made, addressOf(v.Spec.Disks[slot]))
 	}
-	if !slices.Contains(made, 0) {
-		return f, nil
-	}
-	boots, err := n.imageFor(v.Spec)
+	slots, err := n.imageSlots(v.Spec, made)
 	if err != nil {
 		return f, api.Fail(http.StatusBadRequest, err)
 	}
-	if boots {
-		f.Image, f.Slots = v.Spec.Image, []int{0}
+	if len(slots) > 0 {
+		f.Image, f.Slots = v.Spec.Image, slots
 	}
 	return f, nil
 }

@@ -159,7 +159,7 @@ func (n *Node) work(ctx context.Context) {
 // source opens what a disk is filled from.
 func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot int) (snapshot.Source, error) {
 	if f.Image != "" {
-		return n.imageSource(ctx, s, f)
+		return n.imageSource(ctx, s, f, slot)
 	}
 	if f.Snapshot != "" {
 		if !etcd.ValidName(f.Of) || !snapshot.IsName(f.Snapshot) {

@@ -20,15 +20,15 @@ import (
 	"tandem/registry"
 )
 
-// imageSource opens the disk of the image that a VM's first disk is filled from, on whichever host
+// imageSource opens the disk of the image that a VM's disk in a slot is filled from, on whichever host
 // has it. Nothing is transferred before the first read.
-func (n *Node) imageSource(ctx context.Context, s *registry.Snapshot, f filling) (snapshot.Source, error) {
+func (n *Node) imageSource(ctx context.Context, s *registry.Snapshot, f filling, slot int) (snapshot.Source, error) {
 	pins := f.pins
 	if pins == nil {
 		pins = &registry.Pins{}
 	}
 	if pins.DiskHost == "" || pins.DiskHost == n.set.Name {
-		path, err := n.localImageDisk(f.Image, pins.Image)
+		path, err := n.localImageDisk(f.Image, pins.Image, slot)
 		if err != nil {
 			return nil, err
 		}
@@ -38,15 +38,16 @@ func (n *Node) imageSource(ctx context.Context, s *registry.Snapshot, f filling)
 	if !known {
 		return nil, fmt.Errorf("the disk of the image %s is on %s, which has left the cluster", f.Image, pins.DiskHost)
 	}
-	query := url.Values{"image": {f.Image}, "manifest": {pins.Image}, "size": {fmt.Sprint(pins.DiskSize)}}
-	return &peerDisk{host: peer.Name, size: pins.DiskSize, get: func(route string, from uint64) (io.ReadCloser, error) {
+	size := pinnedDisk(pins, slot)
+	query := url.Values{"image": {f.Image}, "manifest": {pins.Image}, "size": {fmt.Sprint(size)}, "slot": {fmt.Sprint(slot)}}
+	return &peerDisk{host: peer.Name, size: size, get: func(route string, from uint64) (io.ReadCloser, error) {
 		return n.getFromPeer(ctx, peer, fmt.Sprintf("images/%s?%s&from=%d", route, query.Encode(), from))
 	}}, nil
 }
 
 // localImageDisk returns the path of the disk of an image on this host. Its manifest must have the
 // hash manifest, unless that is empty.
-func (n *Node) localImageDisk(name, manifest string) (string, error) {
+func (n *Node) localImageDisk(name, manifest string, slot int) (string, error) {
 	img, err := n.images().Open(name)
 	if err != nil {
 		return "", err
@@ -54,13 +55,18 @@ func (n *Node) localImageDisk(name, manifest string) (string, error) {
 	if sum, err := image.ManifestSum(img.Dir); manifest != "" && (err != nil || sum != manifest) {
 		return "", fmt.Errorf("the image %s on %s differs from the one that the VM was created with: create the VM again", name, n.set.Name)
 	}
-	return img.Disk, nil
+	disks := append([]string{img.Disk}, img.MoreDisks...)
+	if slot < 0 || slot >= len(disks) {
+		return "", fmt.Errorf("the image %s has no disk %d", name, slot)
+	}
+	return disks[slot], nil
 }
 
 // withImageDisk opens the image disk that another host asks for. No guest can write to it while use runs.
 func (n *Node) withImageDisk(r *http.Request, use func(f *os.File, size uint64)) error {
 	query := r.URL.Query()
-	path, err := n.localImageDisk(query.Get("image"), query.Get("manifest"))
+	slot, _ := strconv.Atoi(query.Get("slot")) // none is the first
+	path, err := n.localImageDisk(query.Get("image"), query.Get("manifest"), slot)
 	if err != nil {
 		return refuse("%w", err)
 	}
@@ -180,8 +186,8 @@ func (d *peerDisk) Close() error {
 	return d.body.Close()
 }
 
-// imageDisk returns the size of the disk of a VM's image in bytes, or 0 if there is none.
-func (n *Node) imageDisk(s registry.Spec) (uint64, error) {
+// imageDisk returns the size of a disk of a VM's image in bytes, or 0 if there is none.
+func (n *Node) imageDisk(s registry.Spec, slot int) (uint64, error) {
 	if s.Image == "" {
 		return 0, nil
 	}
@@ -190,17 +196,20 @@ func (n *Node) imageDisk(s registry.Spec) (uint64, error) {
 		pins = &registry.Pins{}
 	}
 	if pins.DiskHost != "" {
-		return pins.DiskSize, nil
+		return pinnedDisk(pins, slot), nil
 	}
 	// No host that runs VMs has reported the disk. The image may have none, or this host is a witness.
 	img, err := n.images().OpenBoot(s.Image)
 	if err != nil && pins.Image != "" {
 		img, err = image.OpenBoot(n.bootCache().ImageDir(pins.Image))
 	}
+	if slot > 0 && (err != nil || slot > len(img.Manifest.Hardware.MoreDisks)) {
+		return 0, nil
+	}
 	if err != nil || img.Manifest.DiskSize == 0 {
 		return 0, err
 	}
-	path, err := n.localImageDisk(s.Image, pins.Image)
+	path, err := n.localImageDisk(s.Image, pins.Image, slot)
 	if err != nil {
 		return 0, fmt.Errorf("no host that is up has the disk of the image %s: %w", s.Image, err)
 	}
@@ -211,15 +220,15 @@ func (n *Node) imageDisk(s registry.Spec) (uint64, error) {
 	return uint64(st.Size()), nil
 }
 
-// imageFor is what the first disk of a VM gets from its image if that disk is new. It must
+// imageFor is what a disk of a VM gets from its image if that disk is new. It must
 // fit.
-func (n *Node) imageFor(s registry.Spec) (fill bool, err error) {
-	size, err := n.imageDisk(s)
+func (n *Node) imageFor(s registry.Spec, slot int) (fill bool, err error) {
+	size, err := n.imageDisk(s, slot)
 	if err != nil || size == 0 {
 		return false, err
 	}
-	if s.Sizes[0] < size {
-		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d MiB: give --disk-size %dM or more", s.Sizes[0]>>20, s.Image, size>>20, (size+1<<20-1)>>20)
+	if s.Sizes[slot] < size {
+		return false, fmt.Errorf("a disk of %d MiB is too small for the image %s, whose disk has %d MiB: give --disk-size %dM or more", s.Sizes[slot]>>20, s.Image, size>>20, (size+1<<20-1)>>20)
 	}
 	return true, nil
 }

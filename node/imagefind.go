@@ -85,6 +85,9 @@ type found struct {
 	Problem  string `json:"problem,omitempty"` // why there is no Sum
 	Absent   bool   `json:"absent,omitempty"`  // the problem is that nothing has the name
 
+	Hardware  image.Hardware `json:"hardware,omitzero"`
+	MoreDisks []uint64       `json:"more_disks,omitempty"` // bytes
+
 	PCFirmware bool `json:"pc_firmware,omitempty"` // the file is UEFI or BIOS firmware, or the image boots through such a file
 }
 
@@ -190,6 +193,9 @@ func (n *Node) findImage(name string, keep bool) (f found, err error) {
 	}
 	if st, err := os.Stat(image.DiskPath(dir)); err == nil && st.Mode().IsRegular() && img.Manifest.DiskSize > 0 {
 		f.DiskSize, f.DiskUsed = uint64(st.Size()), usedBytes(st)
+	}
+	if err := f.findHardware(img); err != nil {
+		return f, err
 	}
 	if keep {
 		_, err = n.cacheBootFiles(registry.Spec{Image: name, Pins: &registry.Pins{Image: f.Sum}}, nil)

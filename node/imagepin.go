@@ -49,6 +49,11 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 		return nil, refuse("%w", err)
 	}
 	warnings = append(warnings, allowForOlderHosts(q.Name, q.Spec.Pins, older)...)
+	more, err := adoptHardware(q, findings)
+	if err != nil {
+		return nil, err
+	}
+	warnings = append(warnings, more...)
 	if err := makeRoomForSeed(&q.Spec); err != nil {
 		return nil, err
 	}
@@ -126,6 +131,7 @@ func pin(s *registry.Spec, findings []finding, self string) error {
 			for _, h := range findings {
 				if has := h.Items[kindImage]; pins.DiskHost == "" && has.Sum == f.Sum && has.DiskSize > 0 {
 					pins.DiskHost, pins.DiskSize, pins.DiskUsed = h.host, has.DiskSize, has.DiskUsed
+					copy(pins.MoreDisks[:], has.MoreDisks)
 				}
 			}
 		case kindKernel:

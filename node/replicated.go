@@ -63,7 +63,7 @@ func checkReplicatedSize(size uint64) error {
 }
 
 // nameReplicated gives each replicated disk that a new VM asks for its address and its size, and
-// returns their slots. The first disk is as large as the image's unless a size is given.
+// returns their slots. A disk is as large as the image's in that slot unless a size is given.
 func (n *Node) nameReplicated(s *registry.Spec) (slots []int, err error) {
 	s.Disks = slices.Clone(s.Disks)
 	for i, disk := range s.Disks {
@@ -73,8 +73,8 @@ func (n *Node) nameReplicated(s *registry.Spec) (slots []int, err error) {
 		if !isNewReplicated(disk) {
 			continue
 		}
-		if i == 0 && s.Sizes[0] == 0 {
-			if s.Sizes[0], err = n.imageDisk(*s); err != nil {
+		if s.Sizes[i] == 0 {
+			if s.Sizes[i], err = n.imageDisk(*s, i); err != nil {
 				return nil, refuse("%w", err)
 			}
 		}

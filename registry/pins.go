@@ -18,4 +18,7 @@ type Pins struct {
 	DiskHost string `json:"disk_host,omitempty"`
 	DiskSize uint64 `json:"disk_size,omitempty"` // bytes
 	DiskUsed uint64 `json:"disk_used,omitempty"` // bytes that are not holes
+
+	// The sizes of the image's further disks in bytes, or 0. DiskUsed includes them. An array keeps Pins comparable.
+	MoreDisks [5]uint64 `json:"more_disks,omitzero"`
 }

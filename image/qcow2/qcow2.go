@@ -31,7 +31,7 @@ import (
 )
 
 // MaxSize bounds the disk that a file may describe, in bytes.
-const MaxSize = 1 << 40
+const MaxSize = 16 << 40
 
 const maxWindow = 8 << 20 // what every decoder of zstd shall support (RFC 8878 3.1.1.1.2)
 
@@ -209,15 +209,20 @@ func (d *Disk) cluster(p []byte, off, inside int64) (hole bool, err error) {
 	return false, err
 }
 
-// entry finds the entry of a cluster in its L2 table.
-func (d *Disk) entry(off int64) (uint64, error) {
+// tableOf returns where the L2 table for an offset is, or 0 if there is none.
+func (d *Disk) tableOf(off int64) (int64, error) {
 	var b [8]byte
 	if _, err := d.file.ReadAt(b[:], d.l1+off>>(d.bits+d.bits-3)*8); err != nil {
 		return 0, noEOF(err)
 	}
-	at := int64(binary.BigEndian.Uint64(b[:]) & offsetMask)
+	return int64(binary.BigEndian.Uint64(b[:]) & offsetMask), nil
+}
+
+// entry finds the entry of a cluster in its L2 table.
+func (d *Disk) entry(off int64) (uint64, error) {
+	at, err := d.tableOf(off)
 	if at == 0 {
-		return 0, nil
+		return 0, err
 	}
 	if at&(d.ClusterSize()-1) != 0 || at > d.fileSize-d.ClusterSize() {
 		return 0, fmt.Errorf("%w: a table at %#x", ErrFormat, at)
