@@ -86,10 +86,13 @@ const NoCipherTests = "cryptomgr.notests"
 // PagesInRows has a PC's kernel give programs 16 pages at a time, if it uses huge pages at all: the host then maps these as one. Linux knows that from 6.12 on.
 const PagesInRows = "thp_anon=64K,2M:inherit"
 
+// acpiButton is the power button of a kernel that has no virtio_input.
+var acpiButton = wantedModule{"button", false}
+
 var traitsOf = map[Arch]traits{
 	// OpenJDK refuses page tables of five levels.
 	RISCV64: {"linux-image-riscv64", devicesOn("virtio_mmio", "sunxi_wdt"), "0x100000", "root=/dev/vda rw console=ttyS0 no5lvl " + NoCipherTests, rawImage},
-	AMD64:   {"linux-image-cloud-amd64", devicesOn("virtio_pci", "pvpanic_mmio", "wdat_wdt"), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, bzImage},
+	AMD64:   {"linux-image-cloud-amd64", append(devicesOn("virtio_pci", "pvpanic_mmio", "wdat_wdt"), acpiButton), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, bzImage},
 }
 
 // devicesOn are the modules that the machine's devices and the root file system
