@@ -123,6 +123,11 @@ bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and t
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestFailovers ./e2e/
 
+.PHONY: install-trial
+install-trial: TOOLS = xorriso mtools iproute2
+install-trial: tools build ## Debian's installer in a protected VM whose primary is killed; screenshots in bin; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_INSTALL_TRIAL=$(CURDIR)/bin $(GO) test -tags e2e -timeout 24h -v -run TestInstallTrial ./e2e/
+
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SIEGE = TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(GO) test -tags e2e -timeout 24h -v
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
@@ -211,7 +216,7 @@ bin/debian.tar: | tools
 # Debian packages that the tests use beside Go: oracles and standard clients.
 TOOLS = qemu-user gcc-riscv64-linux-gnu libc6-dev-riscv64-cross binutils-riscv64-linux-gnu binutils \
 	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
-	prometheus gvncviewer
+	prometheus gvncviewer xorriso mtools
 tools: ## install what the tests (or the benchmark) need, as root; otherwise name it
 	@missing=$$(for p in $(TOOLS); do dpkg-query -W -f '$${Status}\n' $$p 2>/dev/null | grep -q 'install ok installed' || echo $$p; done); \
 	if [ -z "$$missing" ]; then exit 0; fi; \

@@ -132,12 +132,16 @@ func cdromCommand() *cobra.Command {
 	const vmHelp = "VM is the name of a VM in the cluster, which may be running or off, or run:PID for a tandem run,\nor the path of the --control socket of tandem replica."
 	insert := asking("insert VM FILE", "Put an ISO image into a VM's CD-ROM drive", 2, 2, "a VM and an ISO image",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
+			if own := ownControl(list[0]); own != nil {
+				path, _, err := findDisc(list[1])
+				if err != nil {
+					return err
+				}
+				return own.Command("cdrom-insert", url.Values{"disk": {path}})
+			}
 			path, err := filepath.Abs(list[1])
 			if err != nil {
 				return err
-			}
-			if own := ownControl(list[0]); own != nil {
-				return own.Command("cdrom-insert", url.Values{"disk": {path}})
 			}
 			return a.client().InsertDisc(ctx, list[0], node.InsertRequest{File: path})
 		})
