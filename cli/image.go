@@ -221,8 +221,9 @@ func imageImportCommand() *cobra.Command {
 			"the memory, and tandem run and tandem create use them. The command lists what is not carried over.\n" +
 			"For a bare disk, give these as flags. A MAC address that the disk's network configuration names is kept.\n\n" +
 			"An amd64 guest boots the kernel that its own boot loader would choose, each time the VM is powered\n" +
-			"on or reset. The command reports what the guest lacks to run under tandem, and --fix (or --mend)\n" +
-			"adds that.\n\n" +
+			"on or reset. Where tandem is not sure which one that is, the guest boots through UEFI or BIOS\n" +
+			"firmware and its own boot loader. The command reports what the guest lacks to run under tandem, and\n" +
+			"which checks it could not make. --fix (or --mend) adds what is lacking, unless firmware is used.\n\n" +
 			"A riscv64 guest boots the newest kernel in the disk's ext4 file systems, with its initrd and command\n" +
 			"line. With --boot uefi it boots OpenSBI and U-Boot from Debian's archive instead, which start an EFI\n" +
 			"program or follow extlinux.conf, as on a real board.\n\n" +
@@ -242,9 +243,9 @@ func imageImportCommand() *cobra.Command {
 				return err
 			}
 			switch o.Boot {
-			case image.BootAuto, image.BootKernel, image.BootUEFI:
+			case image.BootAuto, image.BootKernel, image.BootUEFI, image.BootBIOS:
 			default:
-				return usageError{fmt.Errorf("--boot %s: choose auto, kernel or uefi", o.Boot)}
+				return usageError{fmt.Errorf("--boot %s: choose auto, kernel, uefi or bios", o.Boot)}
 			}
 			if err := checkImportFirmware(o); err != nil {
 				return usageError{err}
@@ -268,13 +269,13 @@ func imageImportCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (OpenSBI and U-Boot) or auto (the first of these that is possible)")
+	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (UEFI firmware; for RISC-V, OpenSBI and U-Boot), bios, or auto (kernel if tandem is sure of it, otherwise firmware)")
 	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: boot an x86-64 disk through this firmware and its own boot loader, whatever system it holds")
 	f.StringVar(&size, "size", "", "grow the first disk to this size; default: keep its size")
 	f.StringArrayVar(&o.Disks, "disk", nil, "another disk of the machine; with a description, each of its disks in order, the boot disk first; may be repeated")
 	hardware.add(f)
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
-	f.BoolVar(&o.Fix, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the name of its network device) without changing the disk; alias: --fix")
+	f.BoolVar(&o.Fix, "mend", false, "add what an amd64 guest lacks at boot (disk drivers, the old names of its disks and network cards) without changing the disk; alias: --fix")
 	aliasFlag(f, "fix", "mend")
 	f.StringVar(&o.Seed.Hostname, "hostname", "", "host name of the guest, for cloud-init")
 	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for cloud-init's default user; may be repeated")
@@ -282,7 +283,7 @@ func imageImportCommand() *cobra.Command {
 	archiveFlags(f, &o.Archive)
 	replaceFlags(f, &o.Archive)
 	out.add(c)
-	c.RegisterFlagCompletionFunc("boot", cobra.FixedCompletions([]string{"auto", "kernel", "uefi"}, cobra.ShellCompDirectiveNoFileComp))
+	c.RegisterFlagCompletionFunc("boot", cobra.FixedCompletions([]string{"auto", "kernel", "uefi", "bios"}, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 

@@ -142,7 +142,7 @@ func (v *vmFlags) loaderOf(p process.VM) *process.Loader {
 	}
 	defer disk.Close()
 	for _, mended := range []bool{true, false} {
-		m := image.Manifest{Loader: "its disk", Mended: mended}
+		m := image.Manifest{Loader: "its disk", Mended: mended, Append: p.Machine.Append}
 		e, err := m.Starts(disk, int64(p.Machine.Devices[i].Capacity))
 		if err != nil {
 			return nil

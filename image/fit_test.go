@@ -53,7 +53,7 @@ func TestFit(t *testing.T) {
 		modules + "modules.dep":      "kernel/virtio_blk.ko: kernel/virtio.ko\nkernel/virtio.ko:\nkernel/net/virtio_net.ko: kernel/virtio.ko\n",
 		modules + "kernel/virtio.ko": "v", modules + "kernel/virtio_blk.ko": "blk", modules + "kernel/net/virtio_net.ko": "net",
 	}
-	all := initrdOf(t, "bin/kmod", "lib/virtio-blk.ko.xz", "lib/virtio_net.ko")
+	all := initrdOf(t, "bin/kmod", "bin/udevadm", "lib/virtio-blk.ko.xz", "lib/virtio_net.ko")
 	for _, c := range []struct {
 		what    string
 		initrd  string
@@ -69,10 +69,10 @@ func TestFit(t *testing.T) {
 			[]string{"tandem/01-virtio.ko", "tandem/02-virtio_blk.ko", "tandem/init", "tandem/insmod"}, ""},
 		{"no driver and nothing to load it", initrdOf(t, "x"), nil, "update-initramfs", nil, "update-initramfs"},
 		{"another network device", all, map[string]string{"/etc/netplan/a.yaml": "network: {ethernets: {ens192: {dhcp4: true}}}"},
-			"configured for ens192", []string{linkFile}, ""},
-		{"a name that depends on its disks", all, map[string]string{"/etc/network/interfaces": "iface enp0s2 inet dhcp"}, "configured for enp0s2", []string{linkFile}, ""},
-		{"no driver for it", initrdOf(t, "bin/kmod", "virtio_blk.ko"), map[string]string{"/etc/network/interfaces": "iface ens3 inet dhcp"},
-			"configured for ens3", []string{linkFile, "tandem/01-virtio.ko", "tandem/02-virtio_net.ko", "tandem/init", "tandem/insmod"}, ""},
+			"configured for ens192", []string{linkFile(0)}, ""},
+		{"a name that depends on its disks", all, map[string]string{"/etc/network/interfaces": "iface enp0s2 inet dhcp"}, "configured for enp0s2", []string{linkFile(0)}, ""},
+		{"no driver for it", initrdOf(t, "bin/kmod", "bin/udevadm", "virtio_blk.ko"), map[string]string{"/etc/network/interfaces": "iface ens3 inet dhcp"},
+			"configured for ens3", []string{linkFile(0), "tandem/01-virtio.ko", "tandem/02-virtio_net.ko", "tandem/init", "tandem/insmod"}, ""},
 		{"no login", all, map[string]string{"/lib/systemd/systemd": "-", "/etc/inittab": "#ttyS0\ntty1::respawn:/sbin/getty tty1"}, "/etc/inittab", nil, "/etc/inittab"},
 	} {
 		files := maps.Clone(machine)
@@ -96,7 +96,7 @@ func TestFit(t *testing.T) {
 			initrd, _ := os.ReadFile(i.Initrd)
 			added, err := boot.InitrdFiles([]byte(strings.TrimPrefix(string(initrd), c.initrd)))
 			delete(added, "tandem")
-			maps.DeleteFunc(added, func(name string, _ bool) bool { return strings.HasPrefix(linkFile, name+"/") })
+			maps.DeleteFunc(added, func(name string, _ bool) bool { return strings.HasPrefix(linkFile(0), name+"/") })
 			if got := slices.Sorted(maps.Keys(added)); err != nil || mend && !slices.Equal(got, c.mended) || !mend && len(got) > 0 {
 				t.Errorf("%s, mended %v: added %v, %v", c.what, mend, got, err)
 			}

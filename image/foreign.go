@@ -23,7 +23,7 @@ func (e *foreignError) Error() string {
 }
 
 // asForeign is the error of that kind in another, or nil.
-func asForeign(err error) error {
+func asForeign(err error) *foreignError {
 	var f *foreignError
 	if errors.As(err, &f) {
 		return f
@@ -34,18 +34,20 @@ func asForeign(err error) error {
 const (
 	riscv = "a riscv64 machine"
 	amd64 = "an amd64 machine"
+	i386  = "an i386 machine"
 	arm64 = "an arm64 machine"
 )
 
 // machines are those of ELF's e_machine.
-var machines = map[uint16]string{3: "an i386 machine", 62: amd64, 40: "a 32-bit ARM machine", 183: arm64, 21: "a POWER machine", 22: "an IBM mainframe", 243: riscv, 258: "a LoongArch machine"}
+var machines = map[uint16]string{3: i386, 62: amd64, 40: "a 32-bit ARM machine", 183: arm64, 21: "a POWER machine", 22: "an IBM mainframe", 243: riscv, 258: "a LoongArch machine"}
 
 // programs are files that every system has, under one of these names.
 var programs = []string{"/sbin/init", "/bin/sh", "/bin/busybox", "/usr/lib/systemd/systemd", "/bin/cat"}
 
 // loaders are what firmware starts, as a FAT folder names it (UEFI 2.10, 3.5.1.1).
 var loaders = []struct{ name, machine string }{
-	{"BOOTRI~1EFI", riscv}, {"BOOTX64 EFI", amd64}, {"BOOTIA32EFI", "an i386 machine"}, {"BOOTAA64EFI", arm64}, {"BOOTLO~1EFI", "a LoongArch machine"},
+	{"BOOTRI~1EFI", riscv}, {"BOOTX64 EFI", amd64}, {"BOOTIA32EFI", i386}, {"BOOTAA64EFI", arm64}, {"BOOTLO~1EFI", "a LoongArch machine"},
+	{"SHIMX64 EFI", amd64}, {"GRUBX64 EFI", amd64}, {"BOOTMGFWEFI", amd64}, // for disks without any of those
 }
 
 const (
@@ -53,21 +55,33 @@ const (
 	maxLoaders = 64 << 20                               // of a partition that are searched for them
 )
 
-// foreign finds out whether a disk is of another machine: nil if it isn't or doesn't say.
-func foreign(d disk) error {
+// ownerOf finds out which machine a disk is for: nil if it doesn't say.
+func ownerOf(d disk) *foreignError {
 	volumes, _, _, err := volumes(d)
 	if err != nil {
 		return nil
 	}
 	for _, v := range volumes {
 		for _, p := range programs {
-			if m := machineOf(v.fs, p); m == riscv {
-				return nil
-			} else if m != "" {
+			if m := machineOf(v.fs, p); m != "" {
 				return &foreignError{m, p + " in " + v.String()}
 			}
 		}
 	}
+	if m := efiMachine(d); m != nil {
+		return m
+	}
+	parts, _ := part.Read(d, d.Size())
+	for _, p := range parts {
+		if p.Type == biosBoot {
+			return &foreignError{amd64, fmt.Sprintf("partition %d is a BIOS boot partition", p.Number)}
+		}
+	}
+	return nil
+}
+
+// efiMachine finds out which machine the boot loader in the EFI partition is for: nil if there is none.
+func efiMachine(d disk) *foreignError {
 	parts, _ := part.Read(d, d.Size())
 	for _, p := range parts {
 		if p.Type != part.ESP && p.Type != "ef" {
@@ -76,18 +90,9 @@ func foreign(d disk) error {
 		b := make([]byte, min(p.Size, maxLoaders))
 		n, _ := d.ReadAt(b, p.Start)
 		for _, l := range loaders {
-			if !bytes.Contains(b[:n], []byte(l.name)) {
-				continue
+			if bytes.Contains(b[:n], []byte(l.name)) {
+				return &foreignError{l.machine, fmt.Sprintf("the boot loader in partition %d", p.Number)}
 			}
-			if l.machine == riscv {
-				return nil
-			}
-			return &foreignError{l.machine, fmt.Sprintf("the boot loader in partition %d", p.Number)}
-		}
-	}
-	for _, p := range parts {
-		if p.Type == biosBoot {
-			return &foreignError{amd64, fmt.Sprintf("partition %d is a BIOS boot partition", p.Number)}
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"tandem/image/boot"
@@ -27,15 +28,19 @@ type Boot string
 const (
 	BootAuto   Boot = "auto"   // by its kernel if one is found, else by firmware
 	BootKernel Boot = "kernel" // by the kernel and initrd found in it
-	BootUEFI   Boot = "uefi"   // by OpenSBI and U-Boot, which find an EFI program or extlinux.conf in it
+	BootUEFI   Boot = "uefi"   // x86-64: by UEFI firmware; RISC-V: by OpenSBI and U-Boot, which find an EFI program or extlinux.conf in it
+	BootBIOS   Boot = "bios"   // by BIOS firmware
 )
+
+// Boots are all there are.
+var Boots = []Boot{BootAuto, BootKernel, BootUEFI, BootBIOS}
 
 // ImportOptions say what to import. Dir and File are required.
 type ImportOptions struct {
 	Dir      string // of the image
 	File     string // a disk, an OVA, or a machine's description with its disks beside it
 	Boot     Boot   // BootAuto
-	Firmware string // UEFI or BIOS, to boot an x86-64 disk through it; the disk is then not inspected
+	Firmware string // UEFI or BIOS, to boot an x86-64 disk through it, whatever it seems to hold
 	Size     int64  // of the disk, if it shall grow
 	Append   string // more words for the kernel
 	Fix      bool   // supply what an amd64 machine lacks under tandem, as far as possible
@@ -198,32 +203,24 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p Progress) 
 
 // chooseBoot puts what starts the disk beside it.
 func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, m *Manifest) error {
-	if o.Firmware == "" && cmp.Or(o.Boot, BootAuto) == BootAuto && m.Hardware.Firmware != "" {
-		if err := startable(d); err != nil {
-			o.Firmware = m.Hardware.Firmware
-			o.Archive.Progress.Note(fmt.Sprintf("the machine will boot through %s firmware, because tandem can't start its kernel directly: %v", strings.ToUpper(o.Firmware), err))
-		}
-	}
-	if o.Firmware != "" {
-		return o.pcFirmware(ctx, tmp, m)
+	how := cmp.Or(o.Boot, BootAuto)
+	if !slices.Contains(Boots, how) {
+		return fmt.Errorf("unknown boot method %q: choose auto, kernel, uefi or bios", how)
 	}
 	found, err := inspect(d, RISCV64)
-	how := cmp.Or(o.Boot, BootAuto)
-	if found == nil || how == BootUEFI {
-		other := cmp.Or(foreign(d), asForeign(err))
-		if pc, err := ofPC(d, other, how); pc != nil || err != nil {
-			return errors.Join(err, o.fromLoader(tmp, pc, m))
+	if onlyPC := o.Firmware != "" || how == BootBIOS; found == nil || how == BootUEFI || onlyPC {
+		owner := cmp.Or(ownerOf(d), asForeign(err))
+		if pc := examinePC(d, m.Hardware.Firmware); onlyPC || pc.isPC(owner) {
+			return o.bootPC(ctx, tmp, pc, m)
 		}
-		if other != nil {
-			return other
+		if owner != nil && owner.machine != riscv {
+			return owner
 		}
 	}
 	switch {
 	case how == BootUEFI, how == BootAuto && found == nil && bootable(d):
 		m.Source += ", by U-Boot"
 		return o.firmware(ctx, tmp)
-	case how != BootAuto && how != BootKernel:
-		return fmt.Errorf("unknown boot method %q: choose %s, %s or %s", how, BootAuto, BootKernel, BootUEFI)
 	case err != nil:
 		return err
 	}
@@ -244,7 +241,7 @@ func (m *Manifest) Starts(disk io.ReaderAt, size int64) (*boot.Entry, error) {
 		e, err = orNewest(disk, size, e, err)
 	}
 	if err == nil && m.Mended {
-		fit(e, true)
+		(&fitting{Entry: e, oldFixes: !strings.Contains(m.Append, diskFixesWord)}).check().fix()
 	}
 	return e, err
 }
@@ -257,15 +254,6 @@ func loaded(disk io.ReaderAt, size int64) (*boot.Entry, error) {
 	return e, err
 }
 
-// startable returns why no x86-64 kernel can be started from a disk directly, or nil.
-func startable(d disk) error {
-	e, err := loaded(d, d.Size())
-	if _, none := orNewest(d, d.Size(), e, err); none == nil {
-		return nil
-	}
-	return err
-}
-
 // orNewest starts the newest kernel of a disk without a boot loader.
 func orNewest(disk io.ReaderAt, size int64, e *boot.Entry, err error) (*boot.Entry, error) {
 	if !errors.Is(err, boot.ErrNone) {
@@ -273,12 +261,12 @@ func orNewest(disk io.ReaderAt, size int64, e *boot.Entry, err error) (*boot.Ent
 	}
 	f, none := inspect(io.NewSectionReader(disk, 0, size), AMD64)
 	if errors.Is(none, errNoKernel) {
-		return nil, fmt.Errorf("%w, and no kernel was found in /boot: run it with your own kernel (tandem run --kernel)", err)
+		return nil, fmt.Errorf("%w, and no kernel was found in /boot", err)
 	}
 	if none != nil {
 		return nil, none
 	}
-	return &boot.Entry{From: newestKernel, Kernel: f.kernel, Initrd: f.initrd, Args: f.append}, nil
+	return &boot.Entry{From: newestKernel, Kernel: f.kernel, Initrd: f.initrd, Args: f.append, Root: boot.FindRoot(disk, size)}, nil
 }
 
 // newestKernel is the Manifest's Loader of a disk without one.
@@ -286,41 +274,6 @@ const newestKernel = "the newest kernel in /boot"
 
 // Linux names a PC's kernel, for people.
 func Linux(kernel []byte) string { return "Linux " + bzImageVersion(kernel) }
-
-// ofPC finds out what an amd64 machine starts: nil if the disk is of another machine.
-func ofPC(d disk, foreign error, how Boot) (*boot.Entry, error) {
-	e, err := loaded(d, d.Size())
-	e, err = orNewest(d, d.Size(), e, err)
-	var other *foreignError
-	switch {
-	case err == nil && how != BootUEFI:
-		return e, nil
-	case !errors.As(foreign, &other) || other.machine != amd64:
-		return nil, nil
-	case how == BootUEFI:
-		return nil, fmt.Errorf("it is for %s (%s), and --boot uefi is only for RISC-V: omit it, and tandem boots what the disk's own boot loader would choose", other.machine, other.why)
-	}
-	return nil, fmt.Errorf("it is for %s (%s), but nothing bootable was found on it: %w", other.machine, other.why, err)
-}
-
-// fromLoader takes over what a boot loader chose.
-func (o *ImportOptions) fromLoader(tmp string, e *boot.Entry, m *Manifest) error {
-	if e == nil {
-		return nil
-	}
-	o.Archive.Arch = AMD64
-	for _, l := range fit(e, o.Fix) {
-		o.Archive.Progress.Note("the guest may not run under tandem as it is: " + l.String())
-	}
-	m.Mended = o.Fix
-	m.Loader, m.KernelVersion = e.From, bzImageVersion(e.Kernel)
-	m.Append, m.Words = strings.TrimSpace(e.CommandLine()+" "+o.Append), o.Append
-	m.Source = strings.TrimSpace(fmt.Sprintf("%s, Linux %s", m.Source, m.KernelVersion))
-	if err := writeFile(filepath.Join(tmp, "kernel"), e.Kernel); err != nil || e.Initrd == nil {
-		return err
-	}
-	return writeFile(filepath.Join(tmp, "initrd"), e.Initrd)
-}
 
 // bootable tells a disk with a partition for firmware.
 func bootable(d disk) bool {

@@ -293,7 +293,7 @@ func (in *importing) bootDiskFirst() {
 	if i < 0 && len(in.disks) > 1 {
 		i = slices.IndexFunc(in.disks, func(d importedDisk) bool {
 			kernel, _ := inspect(d, RISCV64)
-			return startable(d) == nil || kernel != nil || bootable(d)
+			return examinePC(d, "").err == nil || kernel != nil || bootable(d)
 		})
 	}
 	if i > 0 {

@@ -75,11 +75,11 @@ func inspect(d disk, arch Arch) (*found, error) {
 	}
 	switch {
 	case len(problems) > 0 && arch == AMD64:
-		return nil, fmt.Errorf("none of its kernels can be booted (%w): run it with your own kernel (tandem run --kernel)", problems[0])
+		return nil, fmt.Errorf("none of its kernels can be booted (%w)", problems[0])
 	case len(problems) > 0:
 		return nil, fmt.Errorf("none of its kernels can be booted (%w): import the riscv64 variant of the image, or use --boot uefi", problems[0])
 	}
-	return nil, fmt.Errorf("%w in it (%s): use --boot uefi, or run it with your own kernel (tandem run --kernel)", errNoKernel, seen)
+	return nil, fmt.Errorf("%w in it (%s), and nothing shows which machine it is for: give --firmware uefi or --firmware bios for x86-64, or --boot uefi for RISC-V", errNoKernel, seen)
 }
 
 var errNoKernel = errors.New("no kernel was found")

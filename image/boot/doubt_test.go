@@ -96,3 +96,15 @@ func TestDoubt(t *testing.T) {
 		}
 	}
 }
+
+// Modules are found in a /usr that is a file system of its own, and the command line chooses between two systems.
+func TestSeparateUsr(t *testing.T) {
+	usr := files{"/lib/modules/1/modules.dep": "list", "/share/a": "", "/bin/a": ""}
+	d := machine(files{"/etc/fstab": "another system"}, usr, files{"/etc/fstab": "ours", "/lib": "a link"})
+	r := d.root("root=UUID=ef967c6b-153e-4d5c-800c-d0ded691e497")
+	for name, want := range map[string]string{"/etc/fstab": "ours", "/lib/modules/1/modules.dep": "list", "/usr/lib/modules/1/modules.dep": "list"} {
+		if b, err := r.ReadFile(name, 100); string(b) != want {
+			t.Errorf("%s: %q, %v", name, b, err)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"tandem/unpack"
 )
@@ -27,38 +28,61 @@ var initrdFormats = []unpack.Format{unpack.Gzip, unpack.Bzip2, unpack.LZMA, unpa
 // InitrdFiles lists the files of an initrd: archives one behind the other, each packed or not
 // (Linux, Documentation/driver-api/early-userspace/buffer-format.rst).
 func InitrdFiles(initrd []byte) (names map[string]bool, err error) {
-	names = map[string]bool{}
+	l := &listing{names: map[string]bool{}}
+	if err := l.read(initrd); err != nil {
+		return nil, err
+	}
+	return l.names, nil
+}
+
+// InitrdFile returns the file of at most limit bytes whose path ends in suffix, or nil if the initrd has none.
+func InitrdFile(initrd []byte, suffix string, limit uint64) []byte {
+	l := &listing{names: map[string]bool{}, suffix: suffix, limit: limit}
+	_ = l.read(initrd) // the file may come before the damage
+	return l.content
+}
+
+// listing is what has been read of an initrd.
+type listing struct {
+	names map[string]bool
+
+	suffix  string // of the file whose content is wanted
+	limit   uint64
+	content []byte
+}
+
+func (l *listing) read(initrd []byte) error {
 	left := bytes.NewReader(initrd)
 	in := bufio.NewReader(left)
 	for {
 		if err := skipZeros(in); err != nil {
-			return names, nil // the end
+			return nil // the end
 		}
 		head, _ := in.Peek(unpack.MagicSize)
 		if bytes.HasPrefix(head, []byte("0707")) {
-			if err := listArchive(in, names); err != nil {
-				return nil, err
+			if err := listArchive(in, l); err != nil {
+				return err
 			}
 			continue
 		}
 		r, err := decompress(in, head)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer func() { _ = r.Close() }()
 		// What follows a packed archive is lost in the reader's buffer: nothing does in what distributions make.
-		return names, listPacked(bufio.NewReader(io.LimitReader(r, maxUnpacked)), names)
+		return listPacked(bufio.NewReader(io.LimitReader(r, maxUnpacked)), l)
 	}
 }
 
-func listPacked(r *bufio.Reader, names map[string]bool) error {
+func listPacked(r *bufio.Reader, l *listing) error {
 	for {
 		err := skipZeros(r)
 		if err == io.EOF {
 			return nil
 		}
 		if err == nil {
-			err = listArchive(r, names)
+			err = listArchive(r, l)
 		}
 		if err != nil {
 			return err
@@ -91,14 +115,14 @@ func skipZeros(r *bufio.Reader) error {
 }
 
 // listArchive reads a cpio archive in the "newc" format.
-func listArchive(r *bufio.Reader, names map[string]bool) error {
+func listArchive(r *bufio.Reader, l *listing) error {
 	for head := make([]byte, 110); ; {
 		if _, err := io.ReadFull(r, head); err != nil {
 			return fmt.Errorf("it is truncated: %w", err)
 		}
 		size, err := strconv.ParseUint(string(head[54:62]), 16, 32)
 		length, err2 := strconv.ParseUint(string(head[94:102]), 16, 32)
-		if err := errors.Join(err, err2); err != nil || string(head[:5]) != "07070" || length == 0 || length > maxName || len(names) > maxFiles {
+		if err := errors.Join(err, err2); err != nil || string(head[:5]) != "07070" || length == 0 || length > maxName || len(l.names) > maxFiles {
 			return errors.New("it is not a cpio archive")
 		}
 		name := make([]byte, length+(-(110+length))&3)
@@ -109,9 +133,17 @@ func listArchive(r *bufio.Reader, names map[string]bool) error {
 		if text == "TRAILER!!!" {
 			return nil
 		}
-		names[text] = true
-		if _, err := io.CopyN(io.Discard, r, int64(size+-size&3)); err != nil {
+		l.names[text] = true
+		var content bytes.Buffer
+		to, wanted := io.Discard, l.suffix != "" && size <= l.limit && strings.HasSuffix("/"+text, l.suffix)
+		if wanted {
+			to = &content
+		}
+		if _, err := io.CopyN(to, r, int64(size+-size&3)); err != nil {
 			return err
+		}
+		if wanted {
+			l.content = content.Bytes()[:size]
 		}
 	}
 }

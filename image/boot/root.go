@@ -12,6 +12,7 @@ import (
 type Root struct {
 	v    *volume
 	from string // in a Btrfs, the subvolume
+	usr  *Root  // if /usr is a file system of its own
 }
 
 // subvolumes are where installers put the root of a Btrfs.
@@ -37,19 +38,51 @@ func (v *volume) tops() []string {
 
 // root finds it by what every system has, first where the command line says; nil if there is none that can be read.
 func (d *disk) root(args string) *Root {
-	for _, v := range d.volumes {
+	volumes := d.volumes
+	if i := slices.IndexFunc(volumes, func(v *volume) bool { return slices.Contains(strings.Fields(args), "root=UUID="+v.uuid) }); i >= 0 {
+		volumes = append(volumes[i:i+1:i+1], volumes...)
+	}
+	for _, v := range volumes {
 		tops := v.tops()
 		if named := subvolume(args); named != "" && v.format == btrfsFormat {
 			tops = append([]string{named}, tops...)
 		}
 		for _, from := range tops {
-			r := &Root{v, from}
+			r := &Root{v: v, from: from}
 			if r.Exists("/etc/fstab") || r.Exists("/etc/os-release") {
+				if !r.Exists("/usr/lib") {
+					r.usr = d.usr()
+				}
 				return r
 			}
 		}
 	}
 	return nil
+}
+
+// usr finds a file system that holds a /usr, or returns nil.
+func (d *disk) usr() *Root {
+	for _, v := range d.volumes {
+		for _, from := range v.tops() {
+			if r := (&Root{v: v, from: from}); r.Exists("/lib") && r.Exists("/share") && r.Exists("/bin") && !r.Exists("/etc/fstab") {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
+// at returns the volume of a path, and the path on it. /lib is in a separate /usr unless it is a directory of its own.
+func (r *Root) at(name string) (*volume, string) {
+	if r.usr != nil {
+		if rest, ok := strings.CutPrefix(name, "/usr/"); ok {
+			return r.usr.at(rest)
+		}
+		if strings.HasPrefix(name, "/lib/") && !r.v.exists(path.Join(r.from, name)) {
+			return r.usr.at(name)
+		}
+	}
+	return r.v, path.Join(r.from, name)
 }
 
 // subvolume is the one that a command line mounts, as a path; empty if it names none.
@@ -92,11 +125,18 @@ func (d *disk) name(e *Entry) {
 
 // ReadFile reads a file of at most limit bytes.
 func (r *Root) ReadFile(name string, limit int64) ([]byte, error) {
-	return r.v.ReadFile(path.Join(r.from, name), limit)
+	v, name := r.at(name)
+	return v.ReadFile(name, limit)
 }
 
 // ReadDir lists names.
-func (r *Root) ReadDir(name string) ([]string, error) { return r.v.ReadDir(path.Join(r.from, name)) }
+func (r *Root) ReadDir(name string) ([]string, error) {
+	v, name := r.at(name)
+	return v.ReadDir(name)
+}
 
 // Exists reports whether there is a file with this name.
-func (r *Root) Exists(name string) bool { return r.v.exists(path.Join(r.from, name)) }
+func (r *Root) Exists(name string) bool {
+	v, name := r.at(name)
+	return v.exists(name)
+}

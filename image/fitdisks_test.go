@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package image
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"testing"
+
+	"tandem/image/boot"
+)
+
+// fitCase is a machine with systemd, udev and all drivers, but for the files that differ.
+type fitCase struct {
+	files   map[string]string // a text of "-" removes the file
+	told    string            // without --fix; empty for nothing
+	remains bool              // --fix leaves it
+	added   map[string]string // a part of the text of files in the initrd, or with the name "" of the command line
+}
+
+func (c fitCase) disk(t *testing.T) *os.File {
+	const modules = "/lib/modules/6.1-amd64/"
+	files := map[string]string{
+		"/boot/vmlinuz": pcKernel(), "/boot/grub/grub.cfg": "linux /boot/vmlinuz root=UUID=1\ninitrd /boot/initrd\n", "/etc/fstab": "", "/lib/systemd/systemd": "",
+		"/boot/initrd":              initrdOf(t, "bin/kmod", "bin/udevadm", "virtio_blk.ko", "virtio_net.ko"),
+		modules + "modules.builtin": "virtio_pci.ko\n", modules + "modules.dep": "virtio_net.ko:\n", modules + "virtio_net.ko": "net",
+	}
+	maps.Copy(files, c.files)
+	maps.DeleteFunc(files, func(_, text string) bool { return text == "-" })
+	f, err := os.Open(cloudDisk(t, "", files))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	return f
+}
+
+func (c fitCase) run(t *testing.T) {
+	e, err := boot.Read(c.disk(t), 40<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, f := len(e.Initrd), (&fitting{Entry: e, disks: 2}).check()
+	if told := fmt.Sprint(f.lacks); !strings.Contains(told, c.told) || c.told == "" && len(f.lacks) > 0 {
+		t.Errorf("told %s, want %q", told, c.told)
+	}
+	if f.fix(); (len(f.lacks) > 0) != c.remains || c.added == nil && len(e.Initrd) > before {
+		t.Errorf("after the fix: %v, with %d bytes added", f.lacks, len(e.Initrd)-before)
+	}
+	for name, want := range c.added {
+		got := e.Args
+		if name != "" {
+			got = string(boot.InitrdFile(e.Initrd[before:], name, maxList))
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is %q, want %q in it", name, got, want)
+		}
+	}
+}
+
+func with(pairs ...string) map[string]string {
+	m := map[string]string{}
+	for i := 0; i < len(pairs); i += 2 {
+		m[pairs[i]] = pairs[i+1]
+	}
+	return m
+}
+
+// Old names of disks are reported, and become links where it is certain which disk they stand for.
+func TestFitDisks(t *testing.T) {
+	const rules, id = "/tandem/run/udev/rules.d/61-tandem-disks.rules", "/dev/disk/by-id/scsi-36000c29"
+	for name, c := range map[string]fitCase{
+		"stable names":       {files: with("/etc/fstab", "/dev/sda1 / ext4\nUUID=2 /a\n/dev/mapper/a-b /b\n#/dev/sda2 /c\n/dev/sdc /d auto user,noauto\n/dev/disk/by-id/dm-name-a /e")},
+		"fstab":              {with("/etc/fstab", "/dev/sdb3 /srv ext4"), "/dev/sdb3, which is /dev/vdb3", false, with(rules, `KERNEL=="vdb3", SYMLINK+="sdb3"`, "/tandem/carry", ">/run/udev/rules.d/61", "", diskFixesWord)},
+		"crypttab":           {with("/etc/crypttab", "c /dev/xvda5 none luks"), "/etc/crypttab names /dev/xvda5", false, with("/etc/udev/rules.d/61-tandem-disks.rules", `"vda5", SYMLINK+="xvda5"`)},
+		"the root's ID":      {with("/etc/fstab", id+"-part1 /\n"+id+"-part2 /srv"), id + "-part2", false, with(rules, `"vda2", SYMLINK+="disk/by-id/scsi-36000c29-part2"`)},
+		"NVMe":               {with("/etc/fstab", "/dev/nvme0n1p1 /\n/dev/nvme0n1p2 none swap"), "nvme0n1p2", false, with(rules, `"vda2", SYMLINK+="nvme0n1p2"`)},
+		"another disk's ID":  {with("/etc/fstab", id+"-part2 /srv"), "does not exist under tandem", true, nil},
+		"two kinds of disk":  {with("/etc/fstab", "/dev/vda1 /\n/dev/sda1 /srv"), "does not exist under tandem", true, nil},
+		"another order":      {with("/etc/fstab", "/dev/sdb1 /\n/dev/sda1 /srv"), "does not exist under tandem", true, nil},
+		"erased at boot":     {with("/etc/crypttab", "s /dev/sdb2 /dev/urandom swap,size=256"), "does not exist under tandem", true, nil},
+		"a disk left behind": {with("/etc/fstab", "/dev/sdc1 /srv"), "no disk number 3", true, nil},
+		"no udev":            {with("/etc/fstab", "/dev/sda2 /srv", "/boot/initrd", initrdOf(t, "virtio_blk.ko")), "/dev/vda2", true, nil},
+		"LVM's devices file": {with(lvmDevices, "IDTYPE=sys_wwid IDNAME=naa.6000c29 DEVNAME=/dev/sda2"), "serial numbers", false, with("/etc-lvm-devices.mount", "Where=/etc/lvm/devices")},
+		"LVM by device name": {files: with(lvmDevices, "IDTYPE=devname IDNAME=/dev/sda2 DEVNAME=/dev/sda2")},
+		"LVM's filter":       {with("/etc/lvm/lvm.conf", ` filter = [ "a|^/dev/sda2$|", "r|.*|" ]`), "the filter", true, nil},
+	} {
+		t.Run(name, c.run)
+	}
+}
+
+// A machine that was imported with --fix before disks were fixed boots as it did.
+func TestEarlierImportKeepsItsFixes(t *testing.T) {
+	disk := fitCase{files: with("/etc/fstab", "/dev/sdb1 /srv")}.disk(t)
+	for append, fixed := range map[string]bool{"root=UUID=1": false, diskFixesWord: true} {
+		e, err := (&Manifest{Mended: true, Append: append}).Starts(disk, 40<<20)
+		if err != nil || strings.Contains(e.Args, diskFixesWord) != fixed {
+			t.Errorf("imported with %q: %+v, %v", append, e.Args, err)
+		}
+	}
+}
+
+// The names go to the cards, in order, and never those of bridges, bonds or VLANs.
+func TestFitCards(t *testing.T) {
+	first, second := "/"+linkFile(0), "/"+linkFile(1)
+	for name, c := range map[string]fitCase{
+		"a bridge": {with("/etc/network/interfaces", "iface br0 inet dhcp\n bridge_ports ens3.7"), "for ens3,", false, with(first, "Name=ens3\n")},
+		"a bond": {with("/etc/network/interfaces", "iface lan inet dhcp\n bond-slaves ens10 ens9"), "for ens9 and ens10,", false,
+			with(first, "eth0\n\n[Link]\nName=ens9\n", second, "eth1\n\n[Link]\nName=ens10\n", "/tandem/01-virtio_net.ko", "net")},
+		"Red Hat's bond": {with("/etc/sysconfig/network-scripts/ifcfg-a", "DEVICE=bond0", "/etc/sysconfig/network-scripts/ifcfg-b", "DEVICE='em1'"), "for em1,", false, with(first, "Name=em1\n")},
+		"SUSE":           {with(suseNetwork+"/ifcfg-br0", "BRIDGE_PORTS='eth1'", suseNetwork+"/ifcfg-eth0", "", suseNetwork+"/ifcfg-lo", ""), "for eth0 and eth1,", false, with("", kernelNamesWord)},
+		"a chosen name":  {with("/etc/systemd/network/a.network", "[Match]\nName=uplink"), "for uplink,", false, with(first, "Name=uplink\n")},
+		"kernel names":   {files: with("/etc/network/interfaces", "iface eth0 inet dhcp", "/boot/grub/grub.cfg", "linux /boot/vmlinuz net.ifnames=0\ninitrd /boot/initrd")},
+	} {
+		t.Run(name, c.run)
+	}
+}
+
+// Drivers are checked also without a root file system that can be read, and a check that can't be made is named.
+func TestFitDrivers(t *testing.T) {
+	const modules = "/lib/modules/6.1-amd64/"
+	for name, c := range map[string]fitCase{
+		"an encrypted root": {with("/etc/fstab", "-", "/boot/initrd", initrdOf(t, "usr"+modules+"modules.builtin")), "its initrd has no driver", true, nil},
+		"its other checks":  {with("/etc/fstab", "-"), "not checked: the names of its disks and network cards", true, nil},
+		"no list":           {with(modules+"modules.builtin", "-"), "not checked: whether it has virtio drivers", true, nil},
+		"a damaged initrd":  {with("/boot/initrd", "junk"), "not checked: whether it has virtio drivers", true, nil},
+		"no initrd":         {with("/boot/grub/grub.cfg", "linux /boot/vmlinuz"), "it has no initrd", true, nil},
+		"no network driver": {with("/boot/initrd", initrdOf(t, "virtio_blk.ko"), modules+"modules.dep", "e1000.ko:"), "(virtio_net)", true, nil},
+	} {
+		t.Run(name, c.run)
+	}
+}
