@@ -79,7 +79,7 @@ func (m Machine) fadt() []byte {
 	const (
 		legacyDevices, keyboard, noVGA = 1 << 0, 1 << 1, 1 << 2
 
-		wbinvd, halts, noSleepButton, noRTCWake, resetRegister = 1 << 0, 1 << 2, 1 << 5, 1 << 6, 1 << 10
+		wbinvd, halts, noSleepButton, resetRegister = 1 << 0, 1 << 2, 1 << 5, 1 << 10
 	)
 	table := make([]byte, 244) // with a header, as offsets count
 	le := binary.LittleEndian
@@ -99,7 +99,7 @@ func (m Machine) fadt() []byte {
 	if !m.VGA {
 		table[109] |= noVGA
 	}
-	le.PutUint32(table[112:], wbinvd|halts|noSleepButton|noRTCWake|resetRegister)
+	le.PutUint32(table[112:], wbinvd|halts|noSleepButton|resetRegister)
 	copy(table[116:], port(ResetPort))
 	table[128] = HardReset
 	return table[headerSize:]

@@ -65,6 +65,7 @@ const (
 type Clock struct {
 	now  func() event.Ticks
 	line bus.Line
+	wake func()
 
 	selected  uint8
 	registers [128]uint8
@@ -72,9 +73,10 @@ type Clock struct {
 	seen      event.Ticks // the guest time up to which register C is current
 }
 
-// New returns a clock that shows wall, Unix time in nanoseconds, at guest time 0.
-func New(now func() event.Ticks, line bus.Line, wall uint64) *Clock {
-	c := &Clock{now: now, line: line, offset: event.Ticks(wall / (1e9 / second))}
+// New returns a clock that shows wall, Unix time in nanoseconds, at guest time 0. When an enabled alarm
+// goes off, it calls wake besides raising line.
+func New(now func() event.Ticks, line bus.Line, wake func(), wall uint64) *Clock {
+	c := &Clock{now: now, line: line, wake: wake, offset: event.Ticks(wall / (1e9 / second))}
 	c.registers[regA], c.registers[regB] = 0x26, hours24
 	return c
 }
@@ -169,6 +171,7 @@ func (c *Clock) Ring(now event.Ticks) {
 		}
 		if c.alarmBetween(from, to) {
 			c.registers[regC] |= alarm
+			c.wake()
 		}
 	}
 	c.seen = now

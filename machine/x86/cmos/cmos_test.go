@@ -20,7 +20,7 @@ func (r *rig) Set(level bool) { r.high = level }
 
 func start(date time.Time) *rig {
 	r := &rig{}
-	r.Clock = New(func() event.Ticks { return r.now }, r, uint64(date.UnixNano()))
+	r.Clock = New(func() event.Ticks { return r.now }, r, func() {}, uint64(date.UnixNano()))
 	return r
 }
 

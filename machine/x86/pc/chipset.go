@@ -39,10 +39,10 @@ func (b *Board) addChipset() {
 	for _, port := range []uint64{pic.FirstPort, pic.SecondPort, pic.TriggerPort} {
 		b.mapISA("pic", port, 2, b.wires.pic)
 	}
-	b.addTimers()
 	b.pm = pm.New(b.m.Now, b.wires.line(acpi.SCILine), func() { b.m.End(0) })
 	b.keep(b.pm)
 	b.mapPorts("pm", pm.Port, pm.Ports, b.pm)
+	b.addTimers()
 	b.mapISA("reset", fastPort, 1, fastReset(b.m.Reset))
 	b.memory.Add(bus.Region{Name: "test", Base: acpi.TestBase, Size: testdev.Size, Device: testdev.New(b.m.End, b.m.Reset)})
 	b.describe(acpi.Device{Name: "COM1", ID: "PNP0501", Ports: []acpi.Range{{Base: acpi.UARTPort, Size: acpi.UARTPorts}}, Line: acpi.UARTPin})
@@ -87,11 +87,9 @@ func (b *Board) addTimers() {
 	}
 	events := hpet.New(b.m.Now, routes)
 	interval := pit.New(b.m.Now, replaceable{b.wires.line(timerLine), events.Replacing})
-	clock := cmos.New(b.m.Now, replaceable{b.wires.line(clockLine), events.Replacing}, b.cfg.Wall)
+	clock := cmos.New(b.m.Now, replaceable{b.wires.line(clockLine), events.Replacing}, b.pm.ClockAlarm, b.cfg.Wall)
 	b.keep(events, interval, clock)
-	b.alarms = append(b.alarms, events,
-		whileHeard{interval, func() bool { return !events.Replacing() && b.wires.heard(timerLine) }},
-		whileHeard{clock, func() bool { return !events.Replacing() }})
+	b.alarms = append(b.alarms, events, clock, whileHeard{interval, func() bool { return !events.Replacing() && b.wires.heard(timerLine) }})
 	b.mapMemory("hpet", hpet.Base, hpet.Size, timed{b, events})
 	b.mapISA("pit", pit.Port, pit.Ports, interval)
 	b.mapISA("pit gate", pit.GatePort, 1, interval)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pm is the fixed ACPI hardware of a PC: the power button, power-off and the PM timer.
+// Package pm is the fixed ACPI hardware of a PC: the power button, power-off, the PM timer, and the event
+// for the CMOS clock's alarm.
 //
 // The machine is always in ACPI mode, and has no sleep states. The timer's overflow raises no interrupt.
 //
@@ -29,6 +30,7 @@ const SoftOff = 0
 const (
 	hertz       = 3_579_545
 	powerButton = 1 << 8
+	clockAlarm  = 1 << 10
 	acpiMode    = 1 << 0
 	sleepType   = 7 << 10
 	sleep       = 1 << 13
@@ -54,6 +56,12 @@ func (d *Device) Listening() bool { return d.enable&powerButton != 0 }
 // Press presses the power button, if the guest has enabled it.
 func (d *Device) Press() {
 	d.status |= d.enable & powerButton
+	d.interrupt()
+}
+
+// ClockAlarm reports that the CMOS clock's alarm has gone off.
+func (d *Device) ClockAlarm() {
+	d.status |= clockAlarm
 	d.interrupt()
 }
 
