@@ -644,7 +644,7 @@ func (m maker) instruction() []byte {
 			absolute(0xe8)(m.Uint32N(16)), {0xc3}, {0xc9}, {0x6a, byte(m.Uint32())}, {0x9c}, {0x9d}}[m.IntN(10)]
 	case n == 20: // strings
 		return slices.Concat(movImm(isa.RSI, m.pointer()), movImm(isa.RDI, m.pointer()), movImm(isa.RCX, m.Uint32N(80)),
-			[]byte{0xfc | byte(m.IntN(8)/7), 0xf2 | byte(m.IntN(2)), 0x48, [...]byte{0xa4, 0xa5, 0xa6, 0xa7, 0xaa, 0xab, 0xac, 0xad, 0xae, 0xaf}[m.IntN(10)]})
+			[]byte{0xfc | byte(m.IntN(8)/7), [...]byte{0xf2, 0xf3, 0x66, 0x90}[m.IntN(4)], 0x40 | byte(m.IntN(2)*8), [...]byte{0xa4, 0xa5, 0xa6, 0xa7, 0xaa, 0xab, 0xac, 0xad, 0xae, 0xaf}[m.IntN(10)]})
 	case n == 21: // a loop
 		body := m.addressing()
 		return slices.Concat(movImm(isa.RCX, 1+m.Uint32N(9)), body, []byte{0xe2, -byte(len(body) + 2)})

@@ -290,3 +290,38 @@ func TestOperands32(t *testing.T) {
 		t.Errorf("eax is %#x at %s", g.r[isa.RAX], g.Describe())
 	}
 }
+
+// REP MOVS and REP STOS in real mode do what single iterations do, also where an offset wraps around or passes
+// the limit of its segment.
+func TestRepeatInSegments(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	a, b := newFEX(t), newFEX(t)
+	for _, g := range [...]*fexGuest{a, b} {
+		g.Init()
+		for at := uint64(0x10_0000); at < 0x12_2000; at += page {
+			g.written = append(g.written, at)
+			for off := uint64(0); off < page; off += 8 {
+				g.store(at+off, (at+off)*0x9e37_79b9_7f4a_7c15)
+			}
+		}
+	}
+	for range 500 {
+		code := slices.Concat([][]byte{nil, {0x66}, {0x67}, {0x64}}[r.IntN(4)], []byte{0xf3, [...]byte{0xa4, 0xa5, 0xaa, 0xab}[r.IntN(4)]})
+		in, _ := isa.Decode(code, isa.Bits16)
+		a.sys.bind(&in, isa.Bits16)
+		count, flags := r.Uint64N(200), r.Uint64N(2)*flagDF
+		from, to := (r.Uint64N(400)-200)&0xffff, (r.Uint64N(400)-200)&0xffff
+		for _, g := range [...]*fexGuest{a, b} {
+			g.r[bases+isa.DS], g.r[bases+isa.FS], g.r[bases+isa.ES] = 0x10_0230, 0x11_0800, 0x11_0810
+			g.r[isa.RSI], g.r[isa.RDI], g.r[isa.RCX] = from, to, count
+			g.setFlags(flags)
+		}
+		run[in.Do](a.CPU, &in)
+		for in.Flags &^= isa.Rep; b.r[isa.RCX] > 0 && run[in.Do](b.CPU, &in) == goOn; {
+			b.r[isa.RCX]--
+		}
+		if d := differ(a, b); d != "" {
+			t.Fatalf("% x, %d times from %#x to %#x with flags %#x:\n%s", code, count, from, to, flags, d)
+		}
+	}
+}

@@ -112,22 +112,21 @@ func (c *CPU) step(in *inst, reg uint8, n uint64) {
 // bulk does up to most iterations of MOVS or STOS at once, within one page of RAM for each operand, and
 // returns their number. The result is the same as that of single iterations.
 func bulk[T word](c *CPU, in *inst, most uint64) uint64 {
-	if !c.inBulk(in) {
+	if in.Op != isa.MOVS && in.Op != isa.STOS {
 		return 0
 	}
-	to, from, down := c.r[isa.RDI], c.r[isa.RSI], c.flags&flagDF != 0
-	w, r := &c.ctx.Write[tlb.WriteIndex(to)], &c.ctx.Read[tlb.ReadIndex(from)]
+	down := c.flags&flagDF != 0
+	to, n := stretch[T](c, in, isa.ES, isa.RDI, most)
+	w := &c.ctx.Write[tlb.WriteIndex(to)]
 	if w.Tag != to&^mem.PageMask {
 		return 0
 	}
-	n := min(most, inPage[T](to, down))
+	var from uint64
 	if in.Op == isa.MOVS {
-		if in.Seg >= isa.FS || r.Tag != from&^mem.PageMask {
-			return 0
-		}
-		n = min(n, inPage[T](from, down))
+		from, n = stretch[T](c, in, in.Seg, isa.RSI, n)
 	}
-	if n < 2 {
+	r := &c.ctx.Read[tlb.ReadIndex(from)]
+	if n < 2 || in.Op == isa.MOVS && r.Tag != from&^mem.PageMask {
 		return 0
 	}
 	bytes := n * size[T]()
@@ -137,7 +136,7 @@ func bulk[T word](c *CPU, in *inst, most uint64) uint64 {
 	}
 	if in.Op == isa.STOS {
 		fill(c.page(dest)[:bytes], get[T](c, isa.RAX))
-		c.r[isa.RDI] += moved
+		c.putSized(isa.RDI, in.Addr, c.r[isa.RDI]+moved)
 		return n
 	}
 	src, ahead := r.Add+from-c.origin, uint64(0)
@@ -151,9 +150,27 @@ func bulk[T word](c *CPU, in *inst, most uint64) uint64 {
 		return 0
 	}
 	copy(c.page(dest)[:bytes], c.page(src))
-	c.r[isa.RSI] += moved
-	c.r[isa.RDI] += moved
+	c.putSized(isa.RSI, in.Addr, c.r[isa.RSI]+moved)
+	c.putSized(isa.RDI, in.Addr, c.r[isa.RDI]+moved)
 	return n
+}
+
+// stretch returns the linear address that rSI or rDI points to, and how many of the next elements, up to most,
+// lie in its page. That number is 0 if one of them is outside the segment, or if the register would wrap around.
+func stretch[T word](c *CPU, in *inst, seg, reg uint8, most uint64) (va, n uint64) {
+	down, write, mask := c.flags&flagDF != 0, reg == isa.RDI, ^uint64(0)>>(64-8*in.Addr)
+	va, ok := c.stringAt(in, seg, reg, size[T](), write)
+	if n = min(most, inPage[T](va, down)); !ok || n == 0 {
+		return 0, 0
+	}
+	first, span := c.r[reg]&mask, (n-1)*size[T]()
+	if down {
+		first -= span
+	}
+	if _, ok := c.linear(seg, first, span+size[T](), write); !ok || first > mask-span {
+		return 0, 0
+	}
+	return va, n
 }
 
 // inPage returns how many elements, starting with the one at an address, lie in that address's page.
@@ -172,7 +189,7 @@ func inPage[T word](va uint64, down bool) uint64 {
 // otherwise be told one by one. That matters when a kernel clears a page that was a page table.
 func (c *CPU) foretell(in *inst, n, size uint64) {
 	to, from := c.r[isa.RDI], c.r[isa.RSI]
-	if !c.inBulk(in) || c.flags&flagDF != 0 || to&mem.PageMask < size || c.ctx.Write[tlb.WriteIndex(to)].Tag == to&^mem.PageMask {
+	if in.Addr != 8 || in.Op != isa.MOVS && in.Op != isa.STOS || c.flags&flagDF != 0 || to&mem.PageMask < size || c.ctx.Write[tlb.WriteIndex(to)].Tag == to&^mem.PageMask {
 		return
 	}
 	n = min(n, (mem.PageSize-to&mem.PageMask)/size)
@@ -187,11 +204,6 @@ func (c *CPU) foretell(in *inst, n, size uint64) {
 			c.sys.RAM.Touch(off, n*size)
 		}
 	}
-}
-
-// inBulk reports whether a string instruction may be done many elements at a time.
-func (c *CPU) inBulk(in *inst) bool {
-	return c.mode == isa.Bits64 && in.Addr == 8 && (in.Op == isa.MOVS || in.Op == isa.STOS)
 }
 
 // page returns the RAM from an offset to the end of its page.

@@ -32,6 +32,15 @@ func (t *translator) branchCX(in *isa.Inst) {
 	t.addStub((*translator).branchTaken)
 }
 
+// loop translates LOOP to a target in the same page. Such a jump cannot exit before the instruction.
+func (t *translator) loop(*isa.Inst) {
+	t.saveFlags()
+	t.Lea(sizes[t.word], amd64.RCX, amd64.At(amd64.RCX, -1))
+	t.Jump8(amd64.JRCXZ, amd64.Rel32Len) // past the jump to the stub
+	t.Jump32(amd64.JMP32, 0)
+	t.addStub((*translator).branchTaken)
+}
+
 // branchTaken is the stub of a conditional jump that the trace follows as not taken.
 func (t *translator) branchTaken(*stub) {
 	in := &t.insts[t.current]

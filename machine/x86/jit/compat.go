@@ -34,7 +34,7 @@ func (t *translator) supportsCompat(in *isa.Inst) bool {
 	case isa.VZEROUPPER:
 		return in.Flags&isa.Long == 0 // not VZEROALL
 	case isa.CLD, isa.STD, isa.CLI, isa.STI, isa.CLAC, isa.STAC, isa.PUSHF, isa.POPF, isa.MOVSEG, isa.PUSHSEG, isa.INVLPG,
-		isa.RDTSC, isa.RDTSCP, isa.WRMSR, isa.CMPXCHG8B, isa.BT, isa.BTS, isa.BTR, isa.BTC:
+		isa.RDTSC, isa.RDTSCP, isa.WRMSR, isa.CMPXCHG8B, isa.LOOP, isa.BT, isa.BTS, isa.BTR, isa.BTC:
 		return true
 	}
 	s := specialOf(in)

@@ -40,7 +40,9 @@ var writers = func() (w [isa.NumOps]writer) {
 		w[op] = func(*translator, *isa.Inst) {}
 	}
 	w[isa.PREFETCH] = (*translator).prefetch
-	w[isa.STOS], w[isa.MOVS] = (*translator).strings, (*translator).strings
+	for _, op := range [...]isa.Op{isa.STOS, isa.MOVS, isa.LODS, isa.SCAS} {
+		w[op] = (*translator).strings
+	}
 	w[isa.BSF], w[isa.BSR] = (*translator).bitScan, (*translator).bitScan
 	w[isa.DIV], w[isa.IDIV] = (*translator).divide, (*translator).divide
 	w[isa.LEAVE] = (*translator).leaveFrame
@@ -71,7 +73,7 @@ func (t *translator) canTranslate(in *isa.Inst) bool {
 		return s.canTranslate(t, in)
 	}
 	if !t.Supports(in, t.code[in.Off:]) {
-		return false
+		return t.isSingleString(in)
 	}
 	switch in.Op {
 	case isa.NOP, isa.PREFETCH, isa.CLFLUSH:

@@ -75,6 +75,7 @@ const (
 	fromControl          // those that read CR0 to CR4
 	ofVectors            // see gather.go
 	ofEnvironment        // those that load or store the 28-byte x87 environment
+	withinPage           // those that jump within their page, with the usual sizes
 	ofState              // see xsave.go
 )
 
@@ -94,6 +95,7 @@ var specials = [isa.NumOps]special{
 	isa.CLAC: {write: (*translator).accessControl, needs: kernel}, isa.STAC: {write: (*translator).accessControl, needs: kernel},
 	isa.MOVCR: {(*translator).readControlRegister, kernel, fromControl}, isa.IRET: {(*translator).iret, kernel, words},
 	isa.XSAVE: {(*translator).xsave, kernel, ofState}, isa.XRSTOR: {(*translator).xrstor, kernel, ofState},
+	isa.LOOP:      {(*translator).loop, anyone, withinPage},
 	isa.WRMSR:     {write: (*translator).writeMSR, needs: kernel},
 	isa.PUSHSEG:   {(*translator).pushSelector, anyone, words},
 	isa.CMPXCHG8B: {write: (*translator).cmpxchgPair}, isa.CMPXCHG16B: {write: (*translator).cmpxchgPair},
@@ -130,6 +132,9 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 		return in.Args[1] == isa.Cn && in.Reg <= 4 && in.Reg != 1
 	case s.subset == bitString:
 		return in.Size >= 4 && (in.Addr == 8 || t.word == shortWord)
+	case s.subset == withinPage:
+		_, near := target(in)
+		return near && in.Size != 2 && int32(in.Addr) == t.word
 	case s.subset == ofState:
 		return t.vectors && t.AVX512At == 0
 	case s.subset == ofVectors:
@@ -220,8 +225,12 @@ func (t *translator) popf(*isa.Inst) {
 	t.TestI(amd64.S32, t2, rare)
 	t.interpretIf(amd64.NE)
 	if !t.user {
+		disabled := t.NewLabel()
+		t.TestI(amd64.S32, t1, flagIF)
+		t.Jcc(amd64.E, disabled)
 		t.MI(amd64.CMP, amd64.S64, amd64.At(t0, t.layout.CPU.Shared+emit.PendingAt), 0)
 		t.interpretIf(amd64.NE)
+		t.Bind(disabled)
 	}
 	t.RI(amd64.AND, amd64.S32, t2, may)
 	t.RM(amd64.XOR, amd64.S32, t2, now)

@@ -13,14 +13,64 @@ import (
 // maxRepeat is the most iterations of a string instruction that count as one step.
 const maxRepeat = 4096
 
-// strings translates ascending REP STOS and REP MOVS, page by page. The interpreter executes the other forms.
-// It also finishes the instruction, within the same step, at a page that cannot be in the TLB.
+// isSingleString reports whether an instruction is a string instruction without REP, with the usual segments and
+// address size.
+func (t *translator) isSingleString(in *isa.Inst) bool {
+	switch in.Op {
+	case isa.MOVS, isa.STOS, isa.LODS, isa.SCAS:
+		return in.Flags&(isa.Rep|isa.Repne|isa.SegOver) == 0 && int32(in.Addr) == t.word
+	}
+	return false
+}
+
+// strings translates a string instruction. It is left to the interpreter while the direction flag is set.
 func (t *translator) strings(in *isa.Inst) {
-	interpret := Exit{Reason: core.Interpret}
-	t.clobberFlags()
-	t.inT0 = t0Content{}
+	t.beginRestartable()
 	t.TestMI(amd64.S32, t.cpuField(t1, t.layout.CPU.Flags), flagDF)
-	t.exitIf(amd64.NE, interpret)
+	t.interpretIf(amd64.NE)
+	if t.isSingleString(in) {
+		t.singleString(in)
+	} else {
+		t.repeatedString(in)
+	}
+}
+
+// singleString translates MOVS, STOS, LODS and SCAS without REP.
+func (t *translator) singleString(in *isa.Inst) {
+	size := sizes[in.Width]
+	element := func(r amd64.Reg, store bool) amd64.Mem {
+		t.Mov(amd64.S64, t0, r)
+		t.lookupPage(int32(in.Width), access{size: in.Width, store: store})
+		return amd64.At(t0, 0)
+	}
+	switch in.Op {
+	case isa.LODS:
+		t.Load(size, amd64.RAX, element(amd64.RSI, false))
+	case isa.STOS:
+		t.Store(size, element(amd64.RDI, true), amd64.RAX)
+	case isa.SCAS:
+		t.RM(amd64.CMP, size, amd64.RAX, element(amd64.RDI, false))
+		t.flags = flags{host: true, producer: int16(t.current)}
+	default:
+		t.mem = element(amd64.RSI, false)
+		t.load(in, t1)
+		t.Store(amd64.S64, at(scratchAt), t1)
+		to := element(amd64.RDI, true)
+		t.Load(amd64.S64, t1, at(scratchAt))
+		t.Store(size, to, t1)
+	}
+	if in.Op == isa.LODS || in.Op == isa.MOVS {
+		t.Lea(sizes[t.word], amd64.RSI, amd64.At(amd64.RSI, int32(in.Width)))
+	}
+	if in.Op != isa.LODS {
+		t.Lea(sizes[t.word], amd64.RDI, amd64.At(amd64.RDI, int32(in.Width)))
+	}
+}
+
+// repeatedString translates REP STOS and REP MOVS, page by page. The interpreter finishes the instruction, within
+// the same step, at a page that cannot be in the TLB.
+func (t *translator) repeatedString(in *isa.Inst) {
+	interpret := Exit{Reason: core.Interpret}
 	t.RI(amd64.CMP, amd64.S64, amd64.RCX, maxRepeat)
 	t.exitIf(amd64.A, interpret)
 	again, done := t.NewLabel(), t.NewLabel()
