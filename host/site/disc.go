@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/host"
+	hostfiles "tandem/host"
 	"tandem/machine/cdrom"
 	"tandem/machine/event"
 	"tandem/world"
@@ -70,7 +70,7 @@ func (d *Discs) reads() []string { return appendSome(slices.Clone(d.Files), d.Di
 func OpenDisc(path string) (*os.File, uint64, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // a pipe must not block
 	if err != nil {
-		return nil, 0, fmt.Errorf("%s: %w; give the path of an ISO image", path, host.Why(err))
+		return nil, 0, fmt.Errorf("%s: %w; give the path of an ISO image", path, hostfiles.Why(err))
 	}
 	size, err := DiscSize(f)
 	if err != nil {
@@ -150,7 +150,7 @@ func (d *disc) read(q event.DiskRequest) ([]byte, error) {
 	b := make([]byte, q.Length)
 	n, err := d.file.ReadAt(b, int64(q.Offset))
 	if padded := errors.Is(err, io.EOF) && q.Offset+uint64(n)+cdrom.SectorSize > d.size; err != nil && !padded {
-		return nil, fmt.Errorf("read %s: %w", d.file.Name(), host.Why(err))
+		return nil, fmt.Errorf("read %s: %w", d.file.Name(), hostfiles.Why(err))
 	}
 	return b, nil
 }
