@@ -61,7 +61,6 @@ const (
 	portCRTData       = 0x3d5
 	portStatus        = 0x3da
 
-	miscColor     = 1 << 0 // the CRT controller is at 0x3d4
 	statusRetrace = 1<<3 | 1<<0
 )
 
@@ -162,17 +161,18 @@ func New(ram *mem.RAM, first mem.PFN, now func() event.Ticks) *Card {
 	return &Card{memory: memory{ram, first}, now: now}
 }
 
-// decode exchanges the monochrome ports with the colour ones, if the monochrome ones are selected.
-func (c *Card) decode(port uint16) uint16 {
-	if c.misc&miscColor == 0 && port&^0xf != portAttribute {
-		return port ^ (0x3b0 ^ 0x3d0)
+// decode turns a monochrome port into its colour twin. A real card answers at only one of the two, but
+// SeaBIOS programs a monochrome mode before it selects those ports.
+func decode(port uint16) uint16 {
+	if port < portAttribute {
+		return port + (0x3d0 - 0x3b0)
 	}
 	return port
 }
 
 // In reads one of the ports from PortBase on.
 func (c *Card) In(port uint16) uint8 {
-	switch c.decode(port) {
+	switch decode(port) {
 	case portAttribute:
 		return c.attrIndex
 	case portAttributeRead:
@@ -206,7 +206,7 @@ func (c *Card) In(port uint16) uint8 {
 
 // Out writes one of those ports.
 func (c *Card) Out(port uint16, v uint8) {
-	switch c.decode(port) {
+	switch decode(port) {
 	case portAttribute:
 		if c.attrData {
 			set(c.attr[:], c.attrIndex&attrIndexMask, v)

@@ -88,7 +88,6 @@ var (
 // inMode returns a card in a mode. Pixel number n has the colour shade(n).
 func inMode(m mode) *rig {
 	r := newRig()
-	r.outb(portMiscWrite, miscColor)
 	r.indexed(portSequencer, 1, []byte(m.seq)...)
 	r.indexed(portGraphics, 5, []byte(m.gfx)...)
 	r.indexed(portCRT, 0, []byte(m.crt)...)
@@ -228,7 +227,7 @@ func TestPowerOn(t *testing.T) {
 	r.poke(0xa0000, 0xff)
 	r.Reset()
 	r.expect(t, 640, 480, pixel{0, 0, 0})
-	if a, b := r.In(0x3ba), r.In(0x3ba); a^b != statusRetrace || r.In(portStatus) != 0xff {
+	if a, b := r.In(0x3ba), r.In(0x3da); a^b != statusRetrace {
 		t.Errorf("the status reads %#x and %#x", a, b)
 	}
 }
