@@ -2,7 +2,7 @@
 
 package apic
 
-// Translated code does not call the Local. For the two writes that a kernel makes all the time, the processor
+// Translated code does not call the Local. For the writes that a kernel makes all the time, the processor
 // asks beforehand whether they would have any immediate effect, and if not, reports them later.
 
 // Deferrable says which writes may be reported later. The answer holds until the Local is next accessed or
@@ -33,3 +33,13 @@ func (l *Local) DeferredEOI() { l.inService.remove(l.inService.highest()) }
 
 // DeferredDeadline reports a deadline that Deferrable has allowed.
 func (l *Local) DeferredDeadline(tsc uint64) { l.due = tsc }
+
+// MaskingTPR returns the lowest value of CR8 that masks all requests. A move to CR8 of that value or more lets no
+// interrupt in, so it may be reported later with SetTPR. The answer holds as long as that of Deferrable.
+func (l *Local) MaskingTPR() uint64 {
+	vector := l.requested.highest()
+	if t, rings := l.timerVector(); rings && l.due != 0 && l.due <= l.tsc() {
+		vector = max(vector, t)
+	}
+	return uint64(vector >> 4)
+}

@@ -17,6 +17,7 @@ const (
 	tsaFillNo = 7  // in ECX of leaf 80000021h
 	sha       = 29 // in EBX of leaf 7
 	mtrr      = 12 // in EDX of leaves 1 and 80000001h
+	lockedCR8 = 4  // in ECX of leaf 80000001h: LOCK MOV CR0 means CR8, which it never has here
 
 	hypervisorLeaf = 0x4000_0000
 	timingLeaf     = 0x4000_0010 // VMware's, which other hypervisors have adopted
@@ -57,8 +58,8 @@ var leaves = []leaf{
 	{0x4000_0001, 0, flagBits(0, 1, 3, 24), 0, 0, 0},                // the clock, by old and new MSRs, stable; no delay for I/O
 	{timingLeaf, 0, tscKHz, tscKHz, 0, 0},                           // the rates of the TSC and of the APIC's timer
 	{0x8000_0000, 0, 0x8000_0021, 0x6874_7541, 0x444d_4163, 0x6974_6e65},
-	// LAHF CR8 ABM PREFETCHW; SYSCALL NX MMXEXT 1GB RDTSCP LM
-	{0x8000_0001, 0, signature, 0, flagBits(0, 4, 5, 8), common | flagBits(11, 20, 22, 26, 27, 29)},
+	// LAHF ABM PREFETCHW; SYSCALL NX MMXEXT 1GB RDTSCP LM
+	{0x8000_0001, 0, signature, 0, flagBits(0, 5, 8), common | flagBits(11, 20, 22, 26, 27, 29)},
 	{0x8000_0002, 0, 0x646e_6174, 0x7620_6d65, 0x7574_7269, 0x4320_6c61}, // tandem virtual C
 	{0x8000_0003, 0, 0x0000_5550, 0, 0, 0},                               // PU
 	{0x8000_0005, 0, 0, 0, 32<<24 | 8<<16 | 1<<8 | 64, 32<<24 | 8<<16 | 1<<8 | 64},
@@ -88,7 +89,7 @@ func cpuid(c *CPU, _ *inst) next {
 		l.d &^= 1 << 9
 	}
 	if c.sys.Quirks.LinuxOnly {
-		l.hidePlatform()
+		l.makeLinuxOnly()
 	}
 	switch l.eax {
 	case 1:
@@ -129,11 +130,14 @@ func cpuid(c *CPU, _ *inst) next {
 	return goOn
 }
 
-// hidePlatform removes what a machine with Quirks.LinuxOnly lacks.
-func (l *leaf) hidePlatform() {
+// makeLinuxOnly changes an answer to that of a machine with Quirks.LinuxOnly.
+func (l *leaf) makeLinuxOnly() {
 	switch l.eax {
-	case 1, 0x8000_0001:
+	case 1:
 		l.d &^= 1 << mtrr
+	case 0x8000_0001:
+		l.d &^= 1 << mtrr
+		l.c |= 1 << lockedCR8
 	case hypervisorLeaf:
 		l.a = hypervisorLeaf + 1
 	case timingLeaf:

@@ -12,7 +12,7 @@ import (
 // allowAPICWrites tells traces which writes to the local APIC they may make until the step budget ends.
 func (e *engine) allowAPICWrites(c *CPU) {
 	may, a := c.local.Deferrable(), &c.handover.shared.APIC
-	*a = jit.APIC{DeadlineAfter: math.MaxUint64}
+	*a = jit.APIC{DeadlineAfter: math.MaxUint64, Priority: c.local.TPR(), LeastPriority: c.local.MaskingTPR()}
 	if may.EOI {
 		a.EOI = jit.EOIAllowed
 	}
@@ -30,6 +30,10 @@ func (e *engine) reportAPICWrites(c *CPU) {
 	if a.EOI == jit.EOIWritten {
 		a.EOI = jit.EOIRefused
 		c.local.DeferredEOI()
+	}
+	if a.PriorityWritten != 0 {
+		c.local.SetTPR(a.Priority)
+		a.PriorityWritten = 0
 	}
 	if a.Deadline != 0 {
 		c.local.DeferredDeadline(a.Deadline)

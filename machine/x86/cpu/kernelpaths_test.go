@@ -299,3 +299,24 @@ func TestTranslatedAPICWrites(t *testing.T) {
 		{"the timer is periodic", true, msr(0x832, 1<<17|timerVector)},
 	})
 }
+
+// CR8 is read in translated code, and written there unless that lets an interrupt in.
+func TestTranslatedPriority(t *testing.T) {
+	code := []byte{0x44, 0x0f, 0x20, 0xc3, 0x44, 0x0f, 0x22, 0xc0, 0x45, 0x0f, 0x20, 0xc1, 0x90} // mov rbx, cr8; mov cr8, rax; mov r9, cr8
+	usual := func(g *fexGuest) {
+		g.local.SetTPR(9)
+		g.r[isa.RAX] = 4
+		g.setFlags(flagIF)
+		g.bytes(lockCounter+0x100, []byte{0xeb, 0xfe}) // the timer's handler
+	}
+	lowered := func(msr uint32, v, priority uint64) func(*fexGuest) {
+		return func(g *fexGuest) { g.local.WriteMSR(msr, v); g.r[isa.RAX] = priority }
+	}
+	testPath(t, isa.MOVCR, code, usual, []pathCase{
+		{"usual", false, func(*fexGuest) {}},
+		{"a request stays masked", false, lowered(0x83f, timerVector, 4)},
+		{"a request is let in", true, lowered(0x83f, timerVector, 3)},
+		{"the timer has run out", true, lowered(apic.MSRDeadline, 1, 3)},
+		{"the value is too large", true, func(g *fexGuest) { g.r[isa.RAX] = 1<<32 | 4 }},
+	})
+}

@@ -8,9 +8,9 @@ import (
 	"tandem/machine/x86/isa"
 )
 
-// A kernel ends each interrupt with a WRMSR to its local APIC, and sets its timer with another. If such a write
-// has no effect before the step budget ends, a trace only records it in Shared.APIC, and Go passes it on at the
-// next exit.
+// A kernel ends each interrupt with a WRMSR to its local APIC, and sets its timer with another. Some kernels also
+// mask interrupts by priority, with CR8. If such a write has no effect before the step budget ends, a trace only
+// records it in Shared.APIC, and Go passes it on at the next exit.
 
 // APIC has the writes that Go allows a trace to make, and those that it has made.
 type APIC struct {
@@ -19,6 +19,8 @@ type APIC struct {
 	PendingAfterEOI uint64
 	// A deadline may be written if it is greater than DeadlineAfter. Deadline is the last one written, or 0.
 	DeadlineAfter, Deadline uint64
+	// Priority is CR8. It may be written with LeastPriority or more, and then PriorityWritten becomes 1.
+	Priority, LeastPriority, PriorityWritten uint64
 }
 
 // The values of APIC.EOI.
@@ -66,4 +68,18 @@ func (t *translator) writeMSR(*isa.Inst) {
 	t.interpretIf(amd64.BE)
 	t.Store(amd64.S64, t.sharedField(deadlineAt), t0)
 	t.Bind(done)
+}
+
+// writePriority translates MOV to CR8. It leaves a value that might let an interrupt in to the interpreter.
+func (t *translator) writePriority(in *isa.Inst) {
+	const highest = 15
+	t.beginRestartable()
+	r := t.readRegister(in.RM, t0)
+	t.RI(amd64.CMP, amd64.S64, r, highest)
+	t.interpretIf(amd64.A)
+	t.cpuField(t1, 0)
+	t.RM(amd64.CMP, amd64.S64, r, t.sharedField(leastPriorityAt))
+	t.interpretIf(amd64.B)
+	t.Store(amd64.S64, t.sharedField(priorityAt), r)
+	t.StoreImm(amd64.S64, t.sharedField(priorityWrittenAt), 1)
 }

@@ -40,6 +40,9 @@ const (
 	pendingAfterEOIAt = int32(apicAt + unsafe.Offsetof(APIC{}.PendingAfterEOI))
 	deadlineAfterAt   = int32(apicAt + unsafe.Offsetof(APIC{}.DeadlineAfter))
 	deadlineAt        = int32(apicAt + unsafe.Offsetof(APIC{}.Deadline))
+	priorityAt        = int32(apicAt + unsafe.Offsetof(APIC{}.Priority))
+	leastPriorityAt   = int32(apicAt + unsafe.Offsetof(APIC{}.LeastPriority))
+	priorityWrittenAt = int32(apicAt + unsafe.Offsetof(APIC{}.PriorityWritten))
 )
 
 // StackAddress returns Stack as a number for translated code. Sound: the vCPU keeps the context alive.

@@ -72,7 +72,7 @@ const (
 	fromSegment          // those that read a segment register
 	bitString            // those whose bit may lie anywhere in memory; the other forms are not special
 	ofX87                // those that the host's FPU computes as the interpreter does
-	fromControl          // those that read CR0 to CR4
+	ofControl            // those that read CR0 to CR4, or access CR8
 	ofVectors            // see gather.go
 	ofEnvironment        // those that load or store the 28-byte x87 environment
 	withinPage           // those that jump within their page, with the usual sizes
@@ -93,7 +93,7 @@ var specials = [isa.NumOps]special{
 	isa.LDMXCSR: {write: (*translator).loadMXCSR, needs: vectorsOn}, isa.STMXCSR: {write: (*translator).storeMXCSR, needs: vectorsOn},
 	isa.SYSCALL: {write: (*translator).syscall}, isa.SYSRET: {(*translator).sysret, kernel, words},
 	isa.CLAC: {write: (*translator).accessControl, needs: kernel}, isa.STAC: {write: (*translator).accessControl, needs: kernel},
-	isa.MOVCR: {(*translator).readControlRegister, kernel, fromControl}, isa.IRET: {(*translator).iret, kernel, words},
+	isa.MOVCR: {(*translator).controlRegister, kernel, ofControl}, isa.IRET: {(*translator).iret, kernel, words},
 	isa.XSAVE: {(*translator).xsave, kernel, ofState}, isa.XRSTOR: {(*translator).xrstor, kernel, ofState},
 	isa.LOOP:      {(*translator).loop, anyone, withinPage},
 	isa.WRMSR:     {write: (*translator).writeMSR, needs: kernel},
@@ -128,8 +128,8 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 		return int32(in.Size) == t.word
 	case s.subset == fromSegment:
 		return in.Args[1] == isa.Sw && in.Reg <= isa.GS
-	case s.subset == fromControl:
-		return in.Args[1] == isa.Cn && in.Reg <= 4 && in.Reg != 1
+	case s.subset == ofControl:
+		return in.Reg == 8 || in.Args[1] == isa.Cn && in.Reg <= 4 && in.Reg != 1
 	case s.subset == bitString:
 		return in.Size >= 4 && (in.Addr == 8 || t.word == shortWord)
 	case s.subset == withinPage:
@@ -315,9 +315,17 @@ func (t *translator) readSelector(in *isa.Inst) {
 	}
 }
 
-// readControlRegister translates MOV from a control register.
-func (t *translator) readControlRegister(in *isa.Inst) {
-	t.Load(amd64.S64, t1, t.cpuField(t1, t.layout.CPU.CR[in.Reg]))
+// controlRegister translates MOV from a control register, and MOV to CR8.
+func (t *translator) controlRegister(in *isa.Inst) {
+	if in.Args[1] != isa.Cn {
+		t.writePriority(in)
+		return
+	}
+	field := t.layout.CPU.Shared + priorityAt
+	if in.Reg != 8 {
+		field = t.layout.CPU.CR[in.Reg]
+	}
+	t.Load(amd64.S64, t1, t.cpuField(t1, field))
 	t.setRegister(in.RM, amd64.S64, t1)
 }
 
