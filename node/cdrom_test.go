@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// The disc of a VM that is off is pinned by create, set and insert, and reaches the other host. It stays
+// when its file is deleted and the VM is pinned again. Wrong files and VMs without a drive are refused.
+func TestDiscIsPinned(t *testing.T) {
+	t.Parallel()
+	d, ctx, dir := newDisksTest(t), t.Context(), t.TempDir()
+	other := joinImageHost(d, "b")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	write := func(name, content string) string {
+		must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		return filepath.Join(dir, name)
+	}
+	iso := func(name string) string { return strings.Repeat("\x00", 32<<10) + "\x01CD001" + name }
+	holds := func(file, sum string) {
+		t.Helper()
+		if v, err := d.VM(ctx, "vm"); err != nil || v.Spec.CDROM != file || v.Spec.Pins.CDROM != sum {
+			t.Fatalf("the drive holds %q with the pins %+v, want %q and %s; %v", v.Spec.CDROM, v.Spec.Pins, file, sum, err)
+		}
+	}
+	set := func(vm, file string) error {
+		value, _ := json.Marshal(file)
+		return d.ChangeVM(ctx, vm, VMChange{Settings: vmspec.Changes{"cdrom": value}})
+	}
+	var firmware bytes.Buffer
+	z := zip.NewWriter(&firmware)
+	_, err := z.Create("bios-256k.bin")
+	must(err)
+	must(z.Close())
+	first, second, text := write("first", iso("first")), write("second", iso("second")), write("text", "text")
+	spec := registry.Spec{Firmware: write("firmware", firmware.String()), CDROM: first, CPUs: 1, Memory: 64 << 20}
+	must(d.Create(ctx, CreateRequest{Name: "vm", Spec: spec}))
+	holds(first, sumOf(iso("first")))
+
+	must(other.InsertDisc(ctx, "vm", InsertRequest{File: second}))
+	must(os.Remove(second))
+	must(d.PinVM(ctx, "vm", PinRequest{}))
+	holds(second, sumOf(iso("second")))
+	must(os.Remove(other.node.discCache().Path(sumOf(iso("second")))))
+	eventually(t, "b fetches the image from a", func() bool { return other.node.discCache().Has(sumOf(iso("second"))) })
+
+	d.refused(d.InsertDisc(ctx, "vm", InsertRequest{File: text}), "not an ISO image")
+	d.refused(d.InsertDisc(ctx, "vm", InsertRequest{File: second}), "no host that runs VMs has the ISO image")
+	d.refused(d.InsertDisc(ctx, "vm", InsertRequest{File: "first"}), "absolute")
+	must(d.EjectDisc(ctx, "vm"))
+	holds(registry.EmptyDrive, "")
+	must(set("vm", ""))
+	d.refused(d.EjectDisc(ctx, "vm"), "has no CD-ROM drive")
+	must(set("vm", first))
+	holds(first, sumOf(iso("first")))
+
+	spec.Firmware, spec.Kernel = "", text
+	d.refused(d.Create(ctx, CreateRequest{Name: "direct", Spec: spec}), "--firmware uefi")
+	spec.CDROM = ""
+	must(d.Create(ctx, CreateRequest{Name: "direct", Spec: spec}))
+	d.refused(set("direct", first), "does not boot through UEFI or BIOS")
+}
