@@ -124,7 +124,7 @@ failovers: build ## kill the primary's process in a cluster N times, and time wh
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestFailovers ./e2e/
 
 .PHONY: install-trial
-install-trial: TOOLS = xorriso mtools iproute2
+install-trial: TOOLS = xorriso mtools grub-common binutils-x86-64-linux-gnu iproute2
 install-trial: tools build ## Debian's installer in a protected VM whose primary is killed; screenshots in bin; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_INSTALL_TRIAL=$(CURDIR)/bin $(GO) test -tags e2e -timeout 24h -v -run TestInstallTrial ./e2e/
 

@@ -37,6 +37,8 @@ type copyOf struct {
 	ran    *machine.Machine
 	steps  event.Step
 
+	variables []byte // that it has stored last
+
 	arbiter  string     // that it asks, if not the one of all
 	stepCost world.Time // 100 ns if it is less
 }
@@ -215,7 +217,8 @@ func (p *pair) config(c *copyOf) replica.Config {
 
 func (p *pair) world(c *copyOf, ch world.Channel) replica.World {
 	return replica.World{Clock: c.p, Quiet: c.p.Quiet, Entropy: p.w.Chance(), Channel: ch, Site: c.site, Terminal: c.site.Terminal(),
-		RAM: func(size uint64) ([]byte, error) { return c.memory(size), nil }, Starts: p.starts}
+		RAM: func(size uint64) ([]byte, error) { return c.memory(size), nil }, Starts: p.starts,
+		KeepVariables: func(_ event.Epoch, flash []byte) { c.variables = flash }}
 }
 
 // watch holds a copy that just took a turn to the rule that only the owner of
