@@ -27,7 +27,9 @@ func (m *Machine) readLibvirt(domain *element) (err error) {
 		return err
 	}
 	if os.child("type").attr("arch") != "riscv64" {
-		m.libvirtFirmware(os)
+		if err := m.libvirtFirmware(os); err != nil {
+			return err
+		}
 	}
 	devices := domain.child("devices")
 	m.libvirtDisks(devices.all("disk"))
@@ -70,12 +72,10 @@ func libvirtUnit(name string) (uint64, error) {
 	return unit, nil
 }
 
-func (m *Machine) libvirtFirmware(os *element) {
-	loader := os.child("loader")
-	m.Firmware = BIOS
-	if strings.EqualFold(os.attr("firmware"), "efi") || loader.attr("type") == "pflash" || strings.Contains(strings.ToLower(loader.text()), "ovmf") {
-		m.Firmware = UEFI
-		m.omit(uefiVariables)
+func (m *Machine) libvirtFirmware(os *element) error {
+	loader, name := os.child("loader"), os.attr("firmware")
+	if loader.attr("type") == "pflash" || strings.Contains(strings.ToLower(loader.text()), "ovmf") {
+		name = UEFI
 	}
 	if yes(loader.attr("secure")) {
 		m.omit(secureBoot)
@@ -83,6 +83,7 @@ func (m *Machine) libvirtFirmware(os *element) {
 	if kernel := os.child("kernel").text(); kernel != "" {
 		m.omit("the kernel %.200q, which the host loaded", kernel)
 	}
+	return m.setFirmware(name)
 }
 
 func (m *Machine) libvirtDisks(disks []*element) {

@@ -111,8 +111,11 @@ func (m *Machine) ovfPlatform(system, hardware *element) error {
 		config[strings.ToLower(c.attr("key"))] = c.attr("value")
 	}
 	vbox := system.child("machine")
-	m.vmwareFirmware(cmp.Or(config["firmware"], vbox.child("hardware", "firmware").attr("type")),
+	err := m.vmwareFirmware(cmp.Or(config["firmware"], vbox.child("hardware", "firmware").attr("type")),
 		cmp.Or(config["bootoptions.efisecurebootenabled"], config["uefi.secureboot.enabled"]))
+	if err != nil {
+		return err
+	}
 	if vbox != nil {
 		return m.setUUID(cmp.Or(vbox.child("hardware").attr("uuid"), vbox.attr("uuid")), false)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 var proxmoxOmitted = []struct{ key, what string }{
-	{`efidisk\d+`, uefiVariables}, {`tpmstate\d+`, tpm}, {`hostpci\d+`, hostDevices}, {`usb\d+`, usbDevices}, {`audio\d+`, soundCard},
+	{`tpmstate\d+`, tpm}, {`hostpci\d+`, hostDevices}, {`usb\d+`, usbDevices}, {`audio\d+`, soundCard},
 	{`virtiofs\d+`, "directories shared with the host"}, {`unused\d+`, "the unused disks"}, {`args`, "the extra arguments for QEMU"},
 	{`hookscript`, "the hook script"}, {`parent`, "the snapshots"}, {`agent`, "the guest agent's channel"},
 	{`ipconfig\d+|ciuser|cicustom|sshkeys`, "the settings for cloud-init"},
@@ -27,9 +27,8 @@ func (m *Machine) readProxmox(text string) (err error) {
 	if err := cmp.Or(err, checkArch(s["arch"]), m.setCPUs(cpus...), m.setUUID(properties(s["smbios1"])["uuid"], false)); err != nil {
 		return err
 	}
-	m.Firmware = BIOS
-	if strings.EqualFold(s["bios"], "ovmf") {
-		m.Firmware = UEFI
+	if err := m.setFirmware(s["bios"]); err != nil {
+		return err
 	}
 	m.proxmoxDisks(s)
 	for _, key := range s.keys(`net\d+`) {
@@ -87,7 +86,7 @@ func parseProxmox(text string) settings {
 		}
 		if key, value, ok := strings.Cut(line, ":"); ok && !strings.HasPrefix(key, "#") {
 			value, _, _ = strings.Cut(value, " #")
-			s[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
+			s[strings.ToLower(strings.TrimSpace(key))] = strings.Trim(strings.TrimSpace(value), `"'`)
 		}
 	}
 	return s

@@ -163,6 +163,20 @@ func checkArch(arch string) error {
 	return fmt.Errorf("it describes a machine for %.20q, and tandem runs only x86-64 and RISC-V guests", arch)
 }
 
+// setFirmware reads the name that any of the formats has for BIOS or UEFI.
+func (m *Machine) setFirmware(name string) error {
+	switch strings.ToLower(name) {
+	case "", "bios", "seabios":
+		m.Firmware = BIOS
+	case "efi", "uefi", "efi32", "efi64", "efidual", "ovmf":
+		m.Firmware = UEFI
+		m.omit(uefiVariables)
+	default:
+		return fmt.Errorf("the firmware is %.40q, which is neither BIOS nor UEFI", name)
+	}
+	return nil
+}
+
 // number reads a count that may be left out.
 func number(what, text string) (int64, error) {
 	if text == "" {

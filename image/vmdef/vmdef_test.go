@@ -28,7 +28,7 @@ var samples = map[string]Machine{
 	"proxmox.conf": {
 		Disks:   []Disk{{Name: "vm-100-disk-0", Raw: true}, {Name: "100/vm-100-disk-1.qcow2", Boot: true}},
 		Cards:   []Card{{mac1, `"vmbr0"`}, {mac2, `"vmbr0" with vlan=20`}},
-		Omitted: []string{cdDrive, uefiVariables, "the snapshots"}},
+		Omitted: []string{uefiVariables, cdDrive, "the snapshots"}},
 	"vsphere.ovf": {
 		Disks:   []Disk{{Name: "db.vmdk", Size: 8 << 30}, {Name: "db data.vmdk.gz", Size: 32 << 30, Gzip: true}, {Size: 16 << 20}},
 		Cards:   []Card{{mac1, `"VM Network"`}, {"", `"DMZ"`}},
@@ -82,7 +82,8 @@ func TestRefused(t *testing.T) {
 		"<domain>" + strings.Repeat("<a/>", maxElements):                                    "elements",
 		"<domain>" + strings.Repeat(" ", MaxSize):                                           "4 MiB",
 		"<domain><devices>" + strings.Repeat("<interface/>", 300) + "</devices></domain>":   "devices",
-		"hello\n": "not an OVF file",
+		"memory: 1\nbios: ovmf.":                                                            "neither BIOS nor UEFI",
+		"hello\n":                                                                           "not an OVF file",
 	} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: got %v, want %q", text, err, want)

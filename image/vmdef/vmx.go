@@ -24,7 +24,9 @@ func (m *Machine) readVMX(text string) (err error) {
 	if err := cmp.Or(err, m.setCPUs(s["numvcpus"]), m.setUUID(s["uuid.bios"], vmwareSwapsUUID(s["virtualhw.version"]))); err != nil {
 		return err
 	}
-	m.vmwareFirmware(s["firmware"], s["uefi.secureboot.enabled"])
+	if err := m.vmwareFirmware(s["firmware"], s["uefi.secureboot.enabled"]); err != nil {
+		return err
+	}
 	boot, _, _ := strings.Cut(strings.ToLower(s["bios.hddorder"]), ",")
 	for _, slot := range s.present(`(ide|nvme|sata|scsi)\d+:\d+`) {
 		controller, _, _ := strings.Cut(slot, ":")
@@ -96,13 +98,9 @@ func vmwareSwapsUUID(version string) bool {
 	return n >= 13
 }
 
-func (m *Machine) vmwareFirmware(kind, secure string) {
-	m.Firmware = BIOS
-	if strings.Contains(strings.ToLower(kind), "efi") {
-		m.Firmware = UEFI
-		m.omit(uefiVariables)
-	}
+func (m *Machine) vmwareFirmware(kind, secure string) error {
 	if yes(secure) {
 		m.omit(secureBoot)
 	}
+	return m.setFirmware(kind)
 }
