@@ -10,6 +10,7 @@ import (
 	"tandem/machine"
 	"tandem/machine/core"
 	"tandem/machine/loader"
+	"tandem/machine/machinetest"
 	"tandem/machine/x86/flash"
 	"tandem/machine/x86/pc"
 	"tandem/sim"
@@ -35,7 +36,9 @@ func flashWriter(t *testing.T) machine.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return machine.Config{Arch: core.AMD64, Harts: 1, RAM: pc.MinFirmwareRAM, Boot: boot}
+	cfg := machinetest.On(t, core.AMD64, 1)
+	cfg.RAM, cfg.Boot = pc.MinFirmwareRAM, boot
+	return cfg
 }
 
 func programmed(content []byte) int { return bytes.Count(content, []byte{0}) }
