@@ -43,7 +43,8 @@ func (n *Node) localSpec(s registry.Spec) registry.Spec {
 	if s.Image != "" && !strings.ContainsRune(s.Image, '/') {
 		s.Image = filepath.Join(n.opt.Images, s.Image)
 	}
-	s.Target = min(s.Target, s.Memory) // it may have been set while the VM still ran with more memory
+	s.Network = cmp.Or(s.Network, "none") // a replica's default is user, which a cluster's VM can't have
+	s.Target = min(s.Target, s.Memory)    // it may have been set while the VM still ran with more memory
 	return s
 }
 
