@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { state, vmPath, socketTo } from "./store.js";
 import { scanCodes, modifiers } from "./scancodes.js";
 
-const again = 300, later = 3000; // ms between two tries, and while the VM does not run
+const again = 300; // ms between two tries
 const silence = 3000; // ms without a beat until the primary's host counts as lost
 const ask = 1, key = 2, pointer = 3; // kinds of message
 const maxWaiting = 256; // keys that are kept while there is no connection
@@ -81,6 +81,12 @@ export function openDisplay(name, closed) {
 
   function join() {
     if (over) return;
+    const v = state.vms.get(name);
+    if (v?.primary?.state !== "running") {
+      say("the VM is not running");
+      if (!v?.power) waiting.length = 0; // these keys were not meant for its next start
+      return setTimeout(join, again);
+    }
     const s = (socket = socketTo(vmPath(name, "/screen")));
     // The next update is asked for when this one is on display, so a hidden page costs the VM nothing.
     const take = frames((frame) => draw(canvas, frame).then(() => requestAnimationFrame(() => s === socket && send(ask)), lost));
@@ -89,10 +95,8 @@ export function openDisplay(name, closed) {
       if (over || s !== socket) return;
       socket = s.onmessage = null;
       s.close();
-      const runs = state.vms.get(name)?.primary?.state === "running";
-      say(runs ? "the primary is gone or unreachable; reconnecting …" : "the VM is not running");
-      if (!runs) waiting.length = 0; // they were not meant for its next start
-      setTimeout(join, runs ? again : later);
+      say("the primary is gone or unreachable; reconnecting …");
+      setTimeout(join, again);
     }
     s.onopen = () => {
       say("connected");

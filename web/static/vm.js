@@ -57,7 +57,8 @@ function unrecorded(v) {
   return [];
 }
 
-// opener is a button that opens a VM's console or screen in its place.
+// opener is a button that opens a VM's console or screen in its place. A screen can be opened before
+// the VM starts, so that its firmware's first messages are not missed.
 function opener(name, what, openIt) {
   let open = null;
   const element = h("div"), button = h("button", { type: "button", id: "do-" + what, onclick: join }, "Open the " + what);
@@ -72,7 +73,7 @@ function opener(name, what, openIt) {
   }
   function draw() {
     if (open) return;
-    const v = state.vms.get(name), off = !may("operate") ? "needs the role operate" : state.me.no_console ? "this token may not open consoles" : v?.primary?.state !== "running" ? "the VM is not running" : "";
+    const v = state.vms.get(name), off = !may("operate") ? "needs the role operate" : state.me.no_console ? "this token may not open consoles" : what === "console" && v?.primary?.state !== "running" ? "the VM is not running" : "";
     button.disabled = !!off;
     button.title = off;
     if (!button.isConnected) put(element, button);
