@@ -234,7 +234,7 @@ func (n *Node) openStream(r *http.Request, stream string, here func(*http.Reques
 // there. A browser's is a WebSocket.
 func (n *Node) join(w http.ResponseWriter, r *http.Request, open func() (net.Conn, error)) {
 	if !api.IsSocket(r) && r.Header.Get("Upgrade") != control.ConsoleProtocol {
-		api.Tell(w, api.Failf(http.StatusUpgradeRequired, "the console requires a connection upgrade to websocket or %s", control.ConsoleProtocol))
+		api.Tell(w, api.Failf(http.StatusUpgradeRequired, "a console or screen requires a connection upgrade to websocket or %s", control.ConsoleProtocol))
 		return
 	}
 	ctx, cancel := api.While(r)

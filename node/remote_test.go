@@ -326,6 +326,11 @@ func TestRemote(t *testing.T) {
 			t.Errorf("a console: %d %s, want %d", code, said, want)
 		}
 	}
+	for _, route := range []string{"screen", "screenshot"} {
+		if code, said := anybody.ask("GET", "/v1/vms/vm/"+route, outside.Text, ""); code != 403 {
+			t.Errorf("a %s for a token without consoles: %d %s", route, code, said)
+		}
+	}
 	if err := c.RevokeToken(ctx, made["view"].ID); err != nil {
 		t.Error(err)
 	}

@@ -15,7 +15,7 @@ import (
 func (f *fake) visitWithFirmware(b *browser, role api.Role, vm string) {
 	f.mu.Lock()
 	spec := maps.Clone(f.vms[0]["spec"].(object))
-	spec["firmware"], spec["cdrom"], f.vms[0]["spec"] = "uefi", "/srv/iso/debian.iso", spec
+	spec["labels"], spec["cdrom"], f.vms[0]["spec"] = []string{"x86-64 firmware"}, "/srv/iso/debian.iso", spec
 	f.mu.Unlock()
 	b.size(1180, 900, "light")
 	b.ask("Page.navigate", object{"url": f.srv.URL + "/#/vm/" + vm}, nil)

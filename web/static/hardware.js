@@ -5,7 +5,8 @@ import { h } from "./dom.js";
 import { ask, vmPath } from "./store.js";
 import { confirm, run, button } from "./actions.js";
 
-export const hasPCFirmware = (v) => ["uefi", "bios"].includes(v?.spec.firmware);
+// The daemon gives this label to every VM that boots through UEFI or BIOS, even if its image names the firmware.
+export const hasPCFirmware = (v) => !!v?.spec.labels?.includes("x86-64 firmware");
 export const networksOf = (s) => [s.network, ...(s.more_networks || [])].filter((n) => n && n !== "none");
 
 const menu = (label, name, options, chosen) => h("label", {}, label,
