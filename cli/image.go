@@ -27,7 +27,7 @@ func imageCommand() *cobra.Command {
 		Example: "  tandem image build web --packages redis-server\n  tandem image list\n  tandem image delete web",
 	}
 	group(c)
-	c.AddCommand(imageBuildCommand(), imageImportCommand(), imagePullCommand(), imageListCommand(), imagePinCommand(), imageDeleteCommand(), imagePruneCommand())
+	c.AddCommand(imageBuildCommand(), imageImportCommand(), imagePullCommand(), imageCheckCommand(), imageListCommand(), imagePinCommand(), imageDeleteCommand(), imagePruneCommand())
 	return c
 }
 

@@ -29,6 +29,7 @@ type fileSystem interface {
 // volume is a file system with the names that GRUB has for its device, the best first.
 type volume struct {
 	fileSystem
+	device      io.ReaderAt
 	names       []string
 	kind, id    string // of partition
 	format      string
@@ -95,7 +96,7 @@ func openDisk(dev io.ReaderAt, size int64) (*disk, error) {
 
 // open adds a file system if there is one.
 func (d *disk) open(p place) {
-	v := &volume{names: p.names, kind: p.kind, id: p.id, mirrored: endsInRAID(p)}
+	v := &volume{device: p, names: p.names, kind: p.kind, id: p.id, mirrored: endsInRAID(p)}
 	if fs, err := ext4.OpenReader(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = extFS{fs}, "ext4", uuid(fs.UUID), fs.Label
 	} else if fs, err := xfs.Open(p, p.size); err == nil {
