@@ -149,7 +149,7 @@ suspicion: build ## stop replicas for up to 200 ms again and again on busy cores
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_SECONDS=15 $(GO) test -tags e2e -timeout 20m -v -run TestBusyPair/slow ./e2e/
 
-bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86
+bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86 mtools
 bench: tools build ## time programs here, in tandem and in QEMU; flags in BENCH, such as "--set servers" (as root)
 	$(GO) run ./bench --tandem $(CURDIR)/$(BIN) $(BENCH)
 

@@ -9,7 +9,7 @@
 //
 // That is the set "benchmarks". The set "programs" does the same with the scripts of real/:
 // what people run, from a Debian disk, and natively those that this host has.
-// The set "servers" works differently, and is in the package of that name.
+// The sets "servers" and "firmware" work differently, and are in the packages of those names.
 //
 // A run is one boot that goes through all programs. Its times are read from the
 // host's clock when the two lines of a program come out of the emulator, since a
@@ -34,6 +34,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"tandem/bench/firmware"
 	"tandem/bench/servers"
 	"tandem/image"
 )
@@ -77,8 +78,11 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	if chosenSet(args) == servers.Set {
+	switch chosenSet(args) {
+	case servers.Set:
 		return servers.Run(ctx, args, out, cpuModel())
+	case firmware.Set:
+		return firmware.Run(ctx, args, out)
 	}
 	o, err := parse(args)
 	if err != nil {
@@ -122,7 +126,7 @@ func parse(args []string) (options, error) {
 	var o options
 	f := pflag.NewFlagSet("bench", pflag.ContinueOnError)
 	f.SortFlags = false
-	chosen := f.String("set", sets[0].name, "what to run: "+strings.Join(setNames(), ", ")+" or "+servers.Set+", which has its own --help")
+	chosen := f.String("set", sets[0].name, "what to run: "+strings.Join(setNames(), ", ")+"; or "+firmware.Set+" or "+servers.Set+", which have their own --help")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs; the table shows medians")
 	f.StringSliceVar(&o.only, "only", nil, "rows to measure; default all of the set")
 	f.StringSliceVar(&o.engines, "engines", []string{"native", "tandem", "qemu"}, "engines to measure, of "+strings.Join(engineNames(), ","))
@@ -143,7 +147,7 @@ func parse(args []string) (options, error) {
 	i := slices.Index(setNames(), *chosen)
 	switch {
 	case i < 0:
-		return o, fmt.Errorf("--set %s: choose from %s,%s", *chosen, strings.Join(setNames(), ","), servers.Set)
+		return o, fmt.Errorf("--set %s: choose from %s,%s,%s", *chosen, strings.Join(setNames(), ","), servers.Set, firmware.Set)
 	case f.NArg() > 0:
 		return o, fmt.Errorf("%q is no flag: rows are chosen with --only", f.Arg(0))
 	case o.rounds < 1:
