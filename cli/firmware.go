@@ -65,6 +65,9 @@ func (v *vmFlags) bootPCFirmware(out *vm, img *image.Image) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("firmware %s: %w; give --firmware uefi or --firmware bios", path, err)
 	}
+	if img != nil && img.Manifest.Kind != image.KindImport && v.spec.CDROM == "" {
+		fmt.Fprintln(os.Stderr, "tandem: an image that tandem built has no boot loader unless you installed one: if the firmware boots nothing, leave out --firmware")
+	}
 	out.config.Arch = core.AMD64
 	return true, nil
 }

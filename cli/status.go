@@ -104,6 +104,9 @@ func infoCommand() *cobra.Command {
 				if v.Spec.Firmware != "" {
 					fmt.Fprintf(w, "firmware\t%s\n", v.Spec.Firmware)
 				}
+				if v.Spec.UUID == "" && v.UUID() != "" { // printSettings shows one that was given
+					fmt.Fprintf(w, "uuid\t%s\n", v.UUID())
+				}
 				printSettings(w, v.Spec)
 				for _, d := range v.Spec.Disks {
 					fmt.Fprintf(w, "disk\t%s\n", d)

@@ -37,8 +37,8 @@ func TestFirmwareReplay(t *testing.T) {
 	}{
 		{"shim and GRUB", linux(shimDisk), "--firmware uefi --cpus 2", []string{`\EFI\debian\shimx64.efi`, grubReady, "EFI stub: Loaded initrd"}},
 		{"systemd-boot", linux(systemdBootDisk), "--firmware uefi", []string{"EFI stub: Loaded initrd"}},
-		{"GRUB and GNU Mach", machDisk, "--firmware bios --memory 5G", []string{grubReady, "GNU Mach", "000000000100000000:", "bootstrap_create"}},
-		{"syslinux and memtest86+", memtestDisk, "--firmware bios --cpus 2 --memory 64M", []string{"SYSLINUX", "Memtest86+", "2 Threads", "Errors: 0"}},
+		{"GRUB and GNU Mach", machDisk, "--firmware bios --memory 5G", []string{grubReady, "vm_page: HIGHMEM", "bootstrap_create"}},
+		{"syslinux and memtest86+", memtestDisk, "--firmware bios --cpus 2 --memory 64M", []string{"SYSLINUX", "Memtest86+", "2 Threads", "Moving inversions", "Errors: 0"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -124,7 +124,7 @@ func TestVariablesOfRun(t *testing.T) {
 }
 
 // A VM with only an empty disk fails over while it is in its firmware, which only one host had. Its UEFI
-// variables survive that and the loss of both hosts, and go with its snapshots and clones.
+// variables survive that, a migration and the loss of both hosts, and go with its snapshots and clones.
 func TestVariablesInCluster(t *testing.T) {
 	t.Parallel()
 	firmware, err := image.FetchFirmware(context.Background(), image.UEFI, image.Options{})
@@ -151,6 +151,8 @@ func TestVariablesInCluster(t *testing.T) {
 	if v := c.protected("vm"); v.Primary.Node == first || strings.Count(s.seen.String(), "UEFI Interactive Shell") > 1 {
 		c.fatalf("the VM did not fail over, but runs on %s:\n%s", v.Primary.Node, s.tail())
 	}
+	c.ask("a", "migrate", "vm", "--to", first)
+	c.until("the VM has migrated", time.Minute, func() bool { v := c.vm("w", "vm"); return v.Protected && v.Primary.Node == first })
 	c.ask("a", "snapshot", "create", "vm")
 	snapshot := strings.Fields(strings.Split(c.ask("a", "snapshot", "list", "vm"), "\n")[1])[0]
 	s.replaceWord("second", "third")

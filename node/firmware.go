@@ -103,6 +103,9 @@ func (n *Node) findFirmware(q bootRequest) (found, error) {
 	return f, err
 }
 
+// UUID returns the UUID that the VM's guest sees, or "" for a RISC-V guest.
+func (v VMInfo) UUID() string { return withUUID(v.VM).UUID }
+
 // withUUID returns a VM's spec with the UUID that its guest sees. A clone is made at another time, so it gets another one.
 func withUUID(v registry.VM) registry.Spec {
 	if v.Spec.Arch == string(image.AMD64) {
