@@ -283,7 +283,7 @@ func imageImportCommand() *cobra.Command {
 	archiveFlags(f, &o.Archive)
 	replaceFlags(f, &o.Archive)
 	out.add(c)
-	c.RegisterFlagCompletionFunc("boot", cobra.FixedCompletions([]string{"auto", "kernel", "uefi", "bios"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = c.RegisterFlagCompletionFunc("boot", cobra.FixedCompletions([]string{"auto", "kernel", "uefi", "bios"}, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
