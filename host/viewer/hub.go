@@ -80,6 +80,7 @@ func (h *Hub) Join() (run func(io.ReadWriteCloser), err error) {
 
 func (h *Hub) serve(conn io.ReadWriteCloser) {
 	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	v := &viewer{hub: h, conn: conn, stirred: make(chan struct{}, 1)}
 	var wg sync.WaitGroup
 	for _, part := range []func(context.Context){v.receive, v.sendUpdates, v.sendBeats} {

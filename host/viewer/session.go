@@ -56,7 +56,7 @@ func Screenshot(ctx context.Context, dial Dial) (*screen.Picture, error) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	conn.SetDeadline(time.Now().Add(firstPicture))
+	_ = conn.SetDeadline(time.Now().Add(firstPicture))
 	ask := message{askMessage}
 	var update []byte
 	if _, err = conn.Write(ask[:]); err == nil {
@@ -219,6 +219,6 @@ type watched struct{ conn net.Conn }
 
 // Read implements io.Reader.
 func (w watched) Read(b []byte) (int, error) {
-	w.conn.SetReadDeadline(time.Now().Add(silence))
+	_ = w.conn.SetReadDeadline(time.Now().Add(silence))
 	return w.conn.Read(b)
 }

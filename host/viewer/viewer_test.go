@@ -103,7 +103,7 @@ func FuzzUpdate(f *testing.F) {
 	f.Fuzz(func(t *testing.T, plain []byte) {
 		var packed bytes.Buffer
 		z := zlib.NewWriter(&packed)
-		z.Write(plain)
+		_, _ = z.Write(plain)
 		z.Close()
 		var p screen.Picture
 		if apply(&p, packed.Bytes()) == nil && len(p.Pix) == 0 {

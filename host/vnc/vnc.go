@@ -83,7 +83,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	c := &client{conn: conn, in: bufio.NewReader(conn), asked: make(chan struct{}, 1), wishes: wishes{format: nativeFormat}}
-	conn.SetDeadline(time.Now().Add(loginTime))
+	_ = conn.SetDeadline(time.Now().Add(loginTime))
 	if err := s.admit(ctx, c); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (c *client) run(name string) error {
 	if err := c.initialize(name); err != nil {
 		return err
 	}
-	c.conn.SetDeadline(time.Time{})
+	_ = c.conn.SetDeadline(time.Time{})
 	left, sent := make(chan struct{}), make(chan error, 1)
 	go func() {
 		sent <- c.sendUpdates(left)

@@ -218,9 +218,9 @@ func FuzzClient(f *testing.F) {
 	f.Add(appendValues(slices.Clone(hello), uint8(qemuMessage), [3]byte{}, uint64(0x80), uint8(pointerEvent), [5]byte{255, 255, 255, 255, 255}, uint8(cutText), [3]byte{}, ^uint32(0)))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		near, far := net.Pipe()
-		go io.Copy(io.Discard, near)
+		go func() { _, _ = io.Copy(io.Discard, near) }()
 		go func() {
-			near.Write(input)
+			_, _ = near.Write(input)
 			time.Sleep(50 * time.Millisecond) // for an update in the format that was asked for
 			near.Close()
 		}()

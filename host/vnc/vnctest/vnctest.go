@@ -70,7 +70,7 @@ func (c *Client) Send(values ...any) {
 // Read reads a value of a fixed size.
 func (c *Client) Read(v any) {
 	c.t.Helper()
-	c.conn.SetReadDeadline(time.Now().Add(3 * time.Minute))
+	_ = c.conn.SetReadDeadline(time.Now().Add(3 * time.Minute))
 	if err := binary.Read(c.conn, binary.BigEndian, v); err != nil {
 		c.t.Fatalf("read from the VNC server: %v", err)
 	}
