@@ -11,7 +11,7 @@ var ofKernelMap = []mutant{
 	{"PC: mapped kernel: pages outlive a change of an upper table", "machine/tlb/watch.go",
 		"\tif upper {\n\t\tw.clearKernel()\n\t}\n", "", "./machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: pages serve an address space with another upper half", "machine/tlb/kernel.go",
-		"bytes.Equal(w.upper(from), w.upper(to))", "bytes.Equal(w.upper(from), w.upper(from))", "./machine/x86/cpu", "TestMappedKernel", ""},
+		"bytes.Equal(w.upper(from, Regular), w.upper(to, Regular))", "bytes.Equal(w.upper(from), w.upper(from))", "./machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: a store does not set the dirty bit", "machine/x86/cpu/engine_kernel.go",
 		" && w.value[w.n-1]&pteDirty != 0", "", "./machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: a fault loses the flags", "machine/x86/jit/mapped.go",

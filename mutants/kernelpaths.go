@@ -4,6 +4,18 @@ package main
 
 // ofKernelPaths are bugs in the fast paths for a guest's kernel, and in those for new processes.
 var ofKernelPaths = []mutant{
+	{"PC: kernel: a write to CR8 lets no waiting interrupt in", "machine/x86/cpu/engine_apic.go",
+		", LeastPriority: c.local.MaskingTPR()", "", "./machine/x86/cpu", "TestTranslatedPriority", ""},
+	{"PC: kernel: a 32-bit kernel keeps its context although the last GiB differs", "machine/tlb/format.go",
+		"PAE: {3 << 30, 24, 32}", "PAE: {3 << 30, 32, 32}", "./machine/x86/cpu", "TestLegacyAddressSpaces", ""},
+	{"PC: kernel: a store to a root table of PAE drops nothing", "machine/tlb/watch.go",
+		"w.dropRoots(page+i&^(n-1), n)", "_ = n", "./machine/x86/cpu", "TestLegacyAddressSpaces", ""},
+	{"PC: kernel: a table of the last GiB serves only the first address space", "machine/tlb/watch.go",
+		"any: f.isUpper(base)", "any: int64(base) < 0", "./machine/x86/cpu", "TestLegacyAddressSpaces", ""},
+	{"PC: kernel: 32-bit code ignores the limit of FS and GS", "machine/x86/jit/compat.go",
+		"\tt.interpretIf(amd64.A)\n", "", "./machine/x86/cpu", "TestLockstepProtected", ""},
+	{"PC: kernel: a string instruction in bulk passes the limit of its segment", "machine/x86/cpu/strings.go",
+		"write); !ok || first > mask-span", "write); !ok && first > mask-span", "./machine/x86/cpu", "TestRepeatInSegments", ""},
 	{"PC: kernel: an EOI lets no waiting interrupt in", "machine/x86/cpu/engine_apic.go",
 		"a.PendingAfterEOI = 1", "a.PendingAfterEOI = 0", "./machine/x86/cpu", "TestTranslatedAPICWrites", ""},
 	{"PC: kernel: the EOI of a level-triggered interrupt is deferred", "machine/x86/apic/deferred.go",

@@ -71,7 +71,7 @@ var ofPCs = append([]mutant{
 		"\tt.TestMI(amd64.S8, amd64.Mem{Base: t0, Index: t1, Scale: 1}, 1)\n\tt.Jcc(amd64.NE, missed)\n", "", "./machine/x86/cpu", "TestTableStores", ""},
 	{"PC: a table of PAE's first level is not watched", "machine/x86/cpu/paging.go",
 		"\tw.path.Add(mem.PFN(off>>mem.PageShift), uint8(level))\n", "\tif !w.path.Legacy || level < 2 {\n\t\tw.path.Add(mem.PFN(off>>mem.PageShift), uint8(level))\n\t}\n", "./machine/x86/cpu", "TestNoStaleLegacy", ""},
-	{"PC: the odd entries of 32-bit tables are not watched", "machine/tlb/watch.go",
+	{"PC: the odd entries of 32-bit tables are not watched", "machine/tlb/format.go",
 		"		return 4\n", "		return 8\n", "./machine/x86/cpu", "TestNoStaleLegacy", ""},
 	{"PC: code that was written over is executed", "machine/x86/cpu/code.go",
 		"\t\tcp.live = false\n", "\t\tcp.live = true\n", "./machine/x86/cpu", "TestSelfModifying|TestLockstep$", ""},

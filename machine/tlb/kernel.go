@@ -26,7 +26,7 @@ func (w *Watch[C]) MirrorRoot(root uint64, level uint8) {
 	}
 	from, wasInRAM := w.ram.Offset(last, mem.PageSize)
 	to, inRAM := w.ram.Offset(root, mem.PageSize)
-	if wasInRAM && inRAM && bytes.Equal(w.upper(from), w.upper(to)) {
+	if wasInRAM && inRAM && bytes.Equal(w.upper(from, Regular), w.upper(to, Regular)) {
 		w.noteWalk(mem.PFN(to>>mem.PageShift), Regular, level, true, 0, root)
 	} else {
 		w.Kernel.Clear()

@@ -108,8 +108,8 @@ func (s *Set[C]) Key() Key { return s.present.key }
 
 // Walked says what translations of a virtual page are made from. It comes before they are filled in.
 func (s *Set[C]) Walked(path *Path, vpage uint64) {
-	s.watch.note(path, vpage, s.present.key.Root)
-	s.present.note(vpage)
+	s.watch.note(path, vpage, s.present.key)
+	s.present.note(vpage, s.present.key.Format.isUpper(vpage))
 }
 
 // FillLoads enters that loads from a virtual page go to an offset in RAM.
@@ -166,7 +166,8 @@ func (s *Set[C]) moved(key Key) (i int, ok bool) {
 		return 0, false
 	}
 	w := s.watch
-	root, ok := w.ram.Offset(key.Root, mem.PageSize)
+	size := formats[key.Format].rootEnd
+	root, ok := w.ram.Offset(key.Root, size)
 	if !ok {
 		return 0, false
 	}
@@ -175,20 +176,20 @@ func (s *Set[C]) moved(key Key) (i int, ok bool) {
 		if !c.live || c.key.Kernel != key.Kernel || c.key.Rights != key.Rights {
 			continue
 		}
-		if old, ok := w.ram.Offset(c.key.Root, mem.PageSize); !ok || !bytes.Equal(w.upper(old), w.upper(root)) {
+		if old, ok := w.ram.Offset(c.key.Root, size); !ok || !bytes.Equal(w.upper(old, key.Format), w.upper(root, key.Format)) {
 			continue
 		}
 		c.clearLow()
 		c.key, s.hints[key.hint()] = key, uint8(i)
-		w.noteWalk(mem.PFN(root>>mem.PageShift), Regular, key.Kernel, true, 0, key.Root)
+		w.noteWalk(mem.PFN(root>>mem.PageShift), key.Format, key.Kernel, true, 0, key.Root)
 		return i, true
 	}
 	return 0, false
 }
 
 // upper is the upper half of the root table at an offset in RAM.
-func (w *Watch[C]) upper(root uint64) []byte {
-	return w.ram.Page(mem.PFN(root >> mem.PageShift))[mem.PageSize/2:]
+func (w *Watch[C]) upper(root uint64, f Format) []byte {
+	return w.ram.Page(mem.PFN(root >> mem.PageShift))[root&mem.PageMask:][formats[f].upperEntry:formats[f].rootEnd]
 }
 
 // flush forgets a context. The present one is emptied, and no other looked for: the store

@@ -29,7 +29,7 @@ func (s *Set[C]) giveUpIfTornDown(c *slot[C]) bool {
 
 // mayHave reports whether a context may have translations from a leaf table.
 func mayHave[C Code](t *walked, c *slot[C]) bool {
-	return serves(t, c) && (int64(t.base) < 0 || c.low.n > 0)
+	return serves(t, c) && (t.format.isUpper(t.base) || c.low.n > 0)
 }
 
 // inUse reports whether any context may have translations from a leaf table.

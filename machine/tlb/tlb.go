@@ -161,6 +161,7 @@ type Key struct {
 	// Kernel is the level of the top page table where a kernel shares the tables of its upper
 	// half among all address spaces, else 0.
 	Kernel uint8
+	Format Format
 }
 
 // Entry maps a virtual page to RAM: the host's address = virtual address + Add.
@@ -192,9 +193,9 @@ type filled struct {
 func (f *filled) all() bool { return f.n <= len(f.pages) }
 
 // note remembers that a page was filled in.
-func (c *Context[C]) note(vpage uint64) {
+func (c *Context[C]) note(vpage uint64, upper bool) {
 	f := &c.low
-	if int64(vpage) < 0 {
+	if upper {
 		f = &c.high
 	}
 	if f.n < len(f.pages) {

@@ -43,13 +43,12 @@ func (w *Watch[C]) SetRAM(r *mem.RAM) {
 type walked struct {
 	gen    uint32
 	level  uint8
-	top    bool  // it was the root
-	stores uint8 // since the page was last walked
-	walks  uint8 // that have read it, up to 255
-	many   bool  // as table of more than one range, level or kind
-	any    bool  // by more than one root
-	small  bool  // it had entries of 4 bytes, perhaps
-	roots  bool  // it has root tables of PAE, of which many fit in a page
+	top    bool   // it was the root
+	stores uint8  // since the page was last walked
+	walks  uint8  // that have read it, up to 255
+	many   bool   // as table of more than one range, level or kind
+	any    bool   // by more than one root
+	format Format // TwoLevels if it ever had that
 	base   uint64
 	root   uint64
 }
@@ -67,21 +66,10 @@ func (t *walked) storeLimit() uint8 { return min(minStores+t.walks/2, maxStores)
 
 // Path is the page tables that one walk read, from the root down.
 type Path struct {
-	Format Format
-
 	n      int
 	pages  [5]mem.PFN
 	levels [5]uint8
 }
-
-// Format is the layout of the tables of a Path.
-type Format uint8
-
-const (
-	Regular   Format = iota // each table is a page with 512 entries of 8 bytes
-	PAE                     // the same, but the root has only four entries
-	TwoLevels               // each table is a page with 1,024 entries of 4 bytes
-)
 
 // Add notes a table; those of level 0 map pages of 4 KiB.
 func (p *Path) Add(page mem.PFN, level uint8) {
@@ -89,33 +77,29 @@ func (p *Path) Add(page mem.PFN, level uint8) {
 	p.n++
 }
 
-// note remembers what a translation of va below root was made from.
-func (w *Watch[C]) note(path *Path, va, root uint64) {
+// note remembers what a translation of va in the context of a key was made from.
+func (w *Watch[C]) note(path *Path, va uint64, key Key) {
 	for i, p := range path.pages[:path.n] {
-		w.noteWalk(p, path.Format, path.levels[i], i == 0, va, root)
+		w.noteWalk(p, key.Format, path.levels[i], i == 0, va, key.Root)
 	}
 }
 
 func (w *Watch[C]) noteWalk(p mem.PFN, f Format, level uint8, top bool, va, root uint64) {
-	base, small, roots := uint64(0), f == TwoLevels, f == PAE && top
-	switch {
-	case top:
-	case small:
-		base = va >> 22 << 22
-	default:
-		base = va >> (21 + 9*level) << (21 + 9*level)
+	base := uint64(0)
+	if !top {
+		base = f.base(va, level)
 	}
 	t := &w.walks[p]
 	if t.gen != w.walkGen {
 		// What the upper halves of several roots lead to serves them all.
-		*t = walked{gen: w.walkGen, level: level, top: top, small: small, roots: roots, base: base, root: root, any: int64(base) < 0}
+		*t = walked{gen: w.walkGen, level: level, top: top, format: f, base: base, root: root, any: f.isUpper(base)}
 		w.ram.AddNote(p, mem.Walk)
 		w.DropStores(p)
 	} else {
-		t.many = t.many || t.level != level || t.base != base || t.top != top || t.small != small || t.roots != roots
+		t.many = t.many || t.level != level || t.base != base || t.top != top || t.format != f
 		t.any = t.any || t.root != root
-		if small && !t.small {
-			t.small = true
+		if f == TwoLevels && t.format != f {
+			t.format = f
 			w.DropStores(p)
 		}
 	}
@@ -132,7 +116,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 	if w.marking {
 		return true
 	}
-	page, size := uint64(p)<<mem.PageShift, t.entrySize()
+	page, size := uint64(p)<<mem.PageShift, t.format.entrySize()
 	for i := off &^ (size - 1); i < off+n; i += size {
 		if w.ram.Ptr().Load8(page+i)&valid == 0 {
 			continue
@@ -141,8 +125,9 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 		case t.many:
 			w.Flush()
 			return false
-		case t.roots:
-			w.dropRoots(page+i&^(paeRootSize-1), paeRootSize)
+		case t.hasRoots():
+			n := formats[PAE].rootEnd
+			w.dropRoots(page+i&^(n-1), n)
 		case t.level > 0:
 			if !w.dropTable(t, page, i) {
 				w.unwatch(p)
@@ -157,7 +142,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 		return false
 	}
 	switch t.stores++; {
-	case t.roots && !t.many && t.stores >= maxStores:
+	case t.hasRoots() && !t.many && t.stores >= maxStores:
 		w.dropRoots(page, mem.PageSize)
 		w.unwatch(p)
 		return false
@@ -174,18 +159,11 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 	return false
 }
 
-const (
-	valid       = 1  // the bit of an entry
-	paeRootSize = 32 // in bytes
-)
+// valid is the bit of an entry that must be set for it to be used.
+const valid = 1
 
-// entrySize returns the size of the table's entries in bytes.
-func (t *walked) entrySize() uint64 {
-	if t.small {
-		return 4
-	}
-	return 8
-}
+// hasRoots reports whether the page has root tables of PAE, of which many fit in one page.
+func (t *walked) hasRoots() bool { return t.top && t.format == PAE }
 
 // dropRoots forgets the contexts whose root table starts in the n bytes at an offset in RAM.
 func (w *Watch[C]) dropRoots(off, n uint64) {
@@ -203,7 +181,7 @@ func (w *Watch[C]) dropRoots(off, n uint64) {
 // hasLong reports whether a page is known for a table, with no entries but those of 8 bytes.
 func (w *Watch[C]) hasLong(p mem.PFN) bool {
 	t := &w.walks[p]
-	return t.gen == w.walkGen && !t.small
+	return t.gen == w.walkGen && t.format != TwoLevels
 }
 
 // Mark comes before a walk sets accessed and dirty bits of an entry in RAM: what is mapped stays
@@ -238,7 +216,7 @@ func (w *Watch[C]) dropLeafTable(t *walked, page uint64) {
 	for n := uint64(0); w.Kernel != nil && int64(t.base) < 0 && n < mem.PageSize/8; n++ {
 		w.Kernel.Drop(t.base + n<<mem.PageShift)
 	}
-	size := t.entrySize()
+	size := t.format.entrySize()
 	for _, s := range w.sets {
 		for i := range s.slots {
 			c := &s.slots[i]
@@ -262,9 +240,9 @@ func (w *Watch[C]) dropLeafTable(t *walked, page uint64) {
 // in, and reports whether the page is to be watched still: a root as long as it may have
 // served the other half.
 func (w *Watch[C]) dropTable(t *walked, page, off uint64) (keep bool) {
-	upper := int64(t.base) < 0
+	upper := t.format.isUpper(t.base)
 	if t.top {
-		upper = off >= mem.PageSize/2
+		upper = off >= formats[t.format].upperEntry
 	}
 	if upper {
 		w.clearKernel()

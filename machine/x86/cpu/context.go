@@ -74,8 +74,16 @@ func (c *CPU) changeMode() {
 // contextKey returns the key of the context for a root table and a set of rights.
 func contextKey(root uint64, r rights) tlb.Key {
 	key := tlb.Key{Rights: uint16(r), Root: root}
-	if r&(asUser|longMode) == longMode {
+	switch {
+	case r&longMode != 0:
 		key.Kernel = topLevel
+	case r&(paging|pae) == paging|pae:
+		key.Kernel, key.Format = 2, tlb.PAE
+	case r&paging != 0:
+		key.Kernel, key.Format = 1, tlb.TwoLevels
+	}
+	if r&asUser != 0 {
+		key.Kernel = 0
 	}
 	return key
 }

@@ -4,6 +4,7 @@ package cpu
 
 import (
 	"encoding/binary"
+	"math/rand/v2"
 	"testing"
 
 	"tandem/machine/event"
@@ -53,6 +54,55 @@ func TestNoStaleLegacyTranslations(t *testing.T) {
 			if g.Run(event.Step(4*i), 4); g.r[isa.RAX]&0xff != i+1 {
 				t.Errorf("%s: after %d changes page %d is read (rip %#x, cr2 %#x)", c.name, i, g.r[isa.RAX]&0xff, g.rip, g.cr2)
 			}
+		}
+	}
+}
+
+// While a 32-bit kernel switches between address spaces and changes their tables at random, each load through the
+// TLB finds what a walk finds. The kernel keeps its context as long as the last GiB is the same.
+func TestLegacyAddressSpaces(t *testing.T) {
+	for _, mode := range pagingModes32[1:] {
+		g, r := newProtected(t, mode.cr0, mode.cr4&cr4PAE), rand.New(rand.NewPCG(3, 4))
+		const roots, tables, pages = 0x10_0000, 0x20_0000, 0x30_0000
+		size, rootSize, levels := g.entrySize32(), uint64(page), uint64(2)
+		if size == 8 {
+			rootSize, levels = 32, 3
+		}
+		set := func(at, v uint64) { g.sys.RAM.Write(at, binary.LittleEndian.AppendUint64(nil, v)[:size]) }
+		// Each level has two tables for each half, and rarely takes one from the other half.
+		table := func(level, half uint64) uint64 { return tables + (4*level+2*half+r.Uint64N(2))*page }
+		entry := func(level, half uint64) uint64 {
+			flags := uint64(pteAccessed | min(r.IntN(8), ptePresent))
+			if level == 0 {
+				return pages + r.Uint64N(64)*page | flags
+			}
+			return table(level-1, half^r.Uint64N(200)/199) | flags
+		}
+		for i := range uint64(64) {
+			g.store(pages+i*page, i)
+		}
+		for range 30_000 {
+			half, root := r.Uint64N(2), roots+r.Uint64N(3)*rootSize
+			switch n, level := r.IntN(64), r.Uint64N(levels-1); {
+			case n == 0:
+				set(root+half*rootSize*3/4, entry(levels-1, half))
+			case n < 3:
+				set(table(level, half)+r.Uint64N(2)*size, entry(level, half))
+			case n < 10:
+				g.writeCR(3, root)
+			default:
+				va := half*3<<30 + r.Uint64N(2)*page
+				w := walker{c: g.CPU, va: va, rights: g.rights(), quiet: true}
+				pa, mapped := w.fromRoot(g.cr3)
+				if v, ok := read[uint64](g.CPU, va); ok != mapped || ok && v != g.load(pa) {
+					t.Fatalf("%s: %#x leads to page %d (%v), but a walk to %#x (%v)", mode.name, va, v, ok, pa, mapped)
+				}
+			}
+		}
+		g.writeCR(3, roots32)
+		before := g.ctx
+		if g.writeCR(3, g.otherRoot32()); g.ctx != before {
+			t.Errorf("%s: the kernel has lost its context", mode.name)
 		}
 	}
 }

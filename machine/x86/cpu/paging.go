@@ -151,7 +151,6 @@ func (w *walker) walk(table uint64, level int) (pa uint64, ok bool) {
 // walkPAE walks three levels. The four entries of the top level have no rights and no accessed bit (SDM vol.
 // 3, 5.4). They are read on each walk, whereas real processors cache them when CR3 is loaded.
 func (w *walker) walkPAE(root uint64) (pa uint64, ok bool) {
-	w.path.Format = tlb.PAE
 	w.va &= 0xffff_ffff
 	pdpte, ok := w.read(root+w.va>>30*8, 8, 2)
 	if !ok || pdpte&ptePresent == 0 {
@@ -163,7 +162,6 @@ func (w *walker) walkPAE(root uint64) (pa uint64, ok bool) {
 
 // walk32 is for two levels of entries of 4 bytes (SDM vol. 3, 5.3).
 func (w *walker) walk32(root uint64) (pa uint64, ok bool) {
-	w.path.Format = tlb.TwoLevels
 	w.va &= 0xffff_ffff
 	pde, ok := w.read(root+w.va>>22*4, 4, 1)
 	if !ok || pde&ptePresent == 0 {
