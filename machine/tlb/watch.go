@@ -126,8 +126,8 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 			w.Flush()
 			return false
 		case t.hasRoots():
-			n := formats[PAE].rootEnd
-			w.dropRoots(page+i&^(n-1), n)
+			f := &formats[PAE]
+			w.dropRoots(page+i&^(f.rootEnd-1), f.rootEnd, i%f.rootEnd >= f.upperEntry)
 		case t.level > 0:
 			if !w.dropTable(t, page, i) {
 				w.unwatch(p)
@@ -143,7 +143,7 @@ func (w *Watch[C]) WalkWritten(p mem.PFN, off, n uint64) (keep bool) {
 	}
 	switch t.stores++; {
 	case t.hasRoots() && !t.many && t.stores >= maxStores:
-		w.dropRoots(page, mem.PageSize)
+		w.dropRoots(page, mem.PageSize, true)
 		w.unwatch(p)
 		return false
 	case t.level > 0, t.many && t.stores < maxStores:
@@ -165,13 +165,18 @@ const valid = 1
 // hasRoots reports whether the page has root tables of PAE, of which many fit in one page.
 func (t *walked) hasRoots() bool { return t.top && t.format == PAE }
 
-// dropRoots forgets the contexts whose root table starts in the n bytes at an offset in RAM.
-func (w *Watch[C]) dropRoots(off, n uint64) {
+// dropRoots forgets the contexts whose root table starts in the n bytes at an offset in RAM. A kernel keeps its
+// upper half unless both is set.
+func (w *Watch[C]) dropRoots(off, n uint64, both bool) {
 	from := w.ram.Physical(off)
 	for _, s := range w.sets {
 		for i := range s.slots {
-			if c := &s.slots[i]; c.live && c.key.Root-from < n {
+			switch c := &s.slots[i]; {
+			case !c.live || c.key.Root-from >= n:
+			case both || c.key.Kernel == 0:
 				s.flush(c)
+			default:
+				c.clearLow()
 			}
 		}
 		s.cpu.Resample()
