@@ -71,7 +71,7 @@ func TestCDROM(t *testing.T) {
 	change("", "insert", filepath.Join(dir, "data.iso"))
 	c.discHolds(1, "second")
 	change("not an ISO image", "insert", modules)
-	c.ask("busybox eject /dev/sr0; echo 0 >/proc/sys/dev/cdrom/autoclose; echo ejected=$((40+2))", "ejected=42")
+	c.ask("cd /proc/sys/dev/cdrom; echo 0 >autoclose; echo 1 >autoeject; mount -r /dev/sr0 /mnt; umount /mnt; echo 0 >autoeject; echo ejected=$((40+2))", "ejected=42")
 	c.discHolds(2, "nothing")
 	change("", "insert", filepath.Join(dir, "data.iso"))
 	c.discHolds(3, "second")

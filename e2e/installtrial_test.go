@@ -6,6 +6,7 @@ package e2e
 
 import (
 	"bytes"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -108,9 +109,33 @@ func (l *lab) serveMirror(address string) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	s := &http.Server{Handler: &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(mirror) }}, ReadHeaderTimeout: patience}
+	proxy := http.NewServeMux()
+	proxy.Handle("/", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(mirror) }})
+	for name, content := range releaseFiles(l.t, uri) {
+		proxy.HandleFunc("/dists/trixie/"+name, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, content) })
+	}
+	s := &http.Server{Handler: http.StripPrefix("/debian", proxy), ReadHeaderTimeout: patience}
 	go s.Serve(ln)
 	l.t.Cleanup(func() { s.Close() })
+}
+
+// releaseFiles splits a mirror's InRelease into Release and Release.gpg, which the installer verifies. A
+// caching mirror may hold those two files from different days, and then the signature does not match.
+func releaseFiles(t *testing.T, mirror string) map[string]string {
+	t.Helper()
+	const begin = "-----BEGIN PGP SIGNATURE-----"
+	resp, err := http.Get(mirror + "/dists/trixie/InRelease")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	_, signed, _ := strings.Cut(string(b), "\n\n")
+	text, signature, ok := strings.Cut(signed, "\n"+begin)
+	if err != nil || !ok {
+		t.Fatalf("the mirror's InRelease has no signature: %v", err)
+	}
+	return map[string]string{"Release": text, "Release.gpg": begin + signature}
 }
 
 // consolesHave reports whether a VM has printed a text on any host.
