@@ -425,5 +425,5 @@ func init() {
 	for _, op := range [...]isa.Op{isa.NOP, isa.PREFETCH, isa.LFENCE, isa.MFENCE, isa.SFENCE, isa.CLFLUSH} {
 		every(op, nop)
 	}
-	unchecked(isa.NOP, nop) // its operand may lie outside its segment
+	unchecked(isa.NOP, nopLong)
 }

@@ -43,3 +43,12 @@ func (s *segment) end() uint64 {
 	}
 	return uint64(s.limit) + 1
 }
+
+// nopLong executes a NOP with a memory operand outside 64-bit mode. Older machines check the operand's segment,
+// except in code that can be translated, because translated code never has.
+func nopLong(c *CPU, in *inst) next {
+	if c.sys.Quirks.LinuxOnly && !c.isFlat32() {
+		return longAddress(c, in)
+	}
+	return goOn
+}
