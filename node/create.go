@@ -232,8 +232,11 @@ func checkClustered(q CreateRequest) error {
 	paths := []string{s.Kernel, s.Initrd, vmspec.Disc(s)}
 	if !image.IsFirmwareKind(s.Firmware) {
 		paths = append(paths, s.Firmware)
-	} else if err := vmspec.CheckPCFirmware(s); err != nil {
-		return err
+	}
+	if image.IsFirmwareKind(s.Firmware) || bootsPCFirmware(s) {
+		if err := vmspec.CheckPCFirmware(s); err != nil {
+			return err
+		}
 	}
 	if strings.ContainsRune(s.Image, '/') { // not a name
 		paths = append(paths, s.Image)

@@ -62,6 +62,17 @@ func markFirmware(s *registry.Spec, is bool, imageArch string) error {
 	return vmspec.CheckPCFirmware(*s)
 }
 
+// warnOfOlderHosts is allowForOlderHosts, except for a VM that such hosts never run.
+func warnOfOlderHosts(vm string, s registry.Spec, older []string) (warnings []string) {
+	if !bootsPCFirmware(s) {
+		return allowForOlderHosts(vm, s.Pins, older)
+	}
+	for _, h := range older {
+		warnings = append(warnings, h+" runs an older tandem without UEFI and BIOS firmware, and can't run "+vm+" until it is upgraded")
+	}
+	return warnings
+}
+
 // fetchFirmware makes sure that this host has a kind of firmware, before the hosts are surveyed. It does nothing
 // for other names. A witness keeps no boot files, so it leaves that to the survey.
 func (n *Node) fetchFirmware(ctx context.Context, s *registry.Snapshot, q *bootRequest) error {

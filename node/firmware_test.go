@@ -15,7 +15,7 @@ import (
 // if most hosts are older.
 func TestFirmwareNeedsNewHosts(t *testing.T) {
 	const old = machine.FirmwareVersion - 1
-	spec := registry.Spec{Firmware: "uefi"}
+	spec := registry.Spec{Firmware: "uefi", Memory: machine.MinFirmwareRAM}
 	has := finding{host: "a", Items: map[string]found{kindFirmware: {Sum: strings.Repeat("1", 64), PCFirmware: true}}}
 	if err := pin(&spec, []finding{has}, "a"); err != nil || spec.Arch != "amd64" {
 		t.Fatalf("architecture %q, error %v", spec.Arch, err)

@@ -48,7 +48,7 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	case err != nil:
 		return nil, refuse("%w", err)
 	}
-	warnings = append(warnings, allowForOlderHosts(q.Name, q.Spec.Pins, older)...)
+	warnings = append(warnings, warnOfOlderHosts(q.Name, q.Spec, older)...)
 	more, err := adoptHardware(q, findings)
 	if err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func (n *Node) postPin(r *http.Request) (any, error) {
 	if v.Spec.Arch != was.Arch && (was.Arch != "" || was.Pins != nil) {
 		return nil, refuse("%s is a guest for %s, and these files are for %s: choose an image for the same processor", v.Name, cmp.Or(was.Arch, "riscv64"), cmp.Or(v.Spec.Arch, "riscv64"))
 	}
-	warnings := allowForOlderHosts(v.Name, v.Spec.Pins, olderHosts(findings))
+	warnings := warnOfOlderHosts(v.Name, v.Spec, olderHosts(findings))
 	if old := cmp.Or(was.Pins, &registry.Pins{}).Seed; old != v.Spec.Pins.Seed && (on(s, v) || there(instanceOf(s, v).Primary)) {
 		v.Spec.Pins.Seed = old // a new backup must have the devices of the running machine
 		warnings = append(warnings, "the image's cloud-init seed differs, and a running VM keeps its devices: to change the seed too, stop "+v.Name+" and pin it again")

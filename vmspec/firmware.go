@@ -4,7 +4,9 @@ package vmspec
 
 import (
 	"errors"
+	"fmt"
 
+	"tandem/machine"
 	"tandem/registry"
 )
 
@@ -12,6 +14,9 @@ import (
 func CheckPCFirmware(s registry.Spec) error {
 	if s.Kernel != "" || s.Initrd != "" || s.Append != "" {
 		return errors.New("with UEFI or BIOS firmware, the boot loader on the disk chooses the kernel and its command line: leave out --kernel, --initrd and --append")
+	}
+	if s.Memory < machine.MinFirmwareRAM {
+		return fmt.Errorf("--memory %s: a VM with UEFI or BIOS firmware needs at least %s", FormatSize(s.Memory), FormatSize(machine.MinFirmwareRAM))
 	}
 	return nil
 }
