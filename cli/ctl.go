@@ -66,6 +66,8 @@ var controls = []struct {
 	{"snapshot", "", func(c *control.Client, _ string) error { return c.TakeSnapshot(uint64(time.Now().UnixMilli())) }},
 	{"switch", "", func(c *control.Client, _ string) error { return c.Switch() }},
 	{"detach", "", func(c *control.Client, _ string) error { return c.Detach() }},
+	{"switch-to", "a backup's token", (*control.Client).SwitchTo},
+	{"detach-backup", "a backup's token", (*control.Client).DetachBackup},
 	{"resume", "", func(c *control.Client, _ string) error { return c.Resume() }},
 	{"report", "", func(c *control.Client, _ string) error { return c.ReportDiskErrors() }},
 	{"test-failover", "", func(c *control.Client, _ string) error { return c.TestFailover() }},
@@ -115,7 +117,9 @@ func ctlCommand() *cobra.Command {
 			"  snapshot       take a snapshot in the --snapshots directory; if there is a backup, it takes\n" +
 			"                 the snapshot, and its status shows the progress\n" +
 			"  switch         make the backup the primary; this copy exits\n" +
-			"  detach         stop the backup; this copy continues alone\n" +
+			"  detach         stop all backups; this copy continues alone\n" +
+			"  switch-to OWNER  like switch, to one of several backups; status lists their tokens\n" +
+			"  detach-backup OWNER  stop one of several backups, or a passive follower\n" +
 			"  resume         if a disk error paused the VM: retry the request and continue\n" +
 			"  report         if a disk error paused the VM: pass the error to the guest and continue\n" +
 			"  test-failover  kill this copy as kill -9 would, so that the backup takes over (needs --yes)",

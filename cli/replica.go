@@ -27,25 +27,26 @@ import (
 
 // replicaFlags describe one copy of a protected VM.
 type replicaFlags struct {
-	vm       vmFlags
-	specFile string
-	seed     string
-	diskSize string
-	tls      string
-	arbiter  string
-	listen   string // own address
-	dial     string // of the primary
-	console  string
-	events   string
-	control  string
-	owner    string // token; made here if empty
-	epoch    uint64 // that a primary claims; 0: the next one
-	result   string
-	force    bool
-	resume   string // a snapshot
-	keep     string // folder for snapshots
-	disks    string // directory of replicated disks
-	confine  confineFlag
+	vm         vmFlags
+	specFile   string
+	seed       string
+	diskSize   string
+	tls        string
+	arbiter    string
+	listen     string // own address
+	dial       string // of the primary
+	console    string
+	events     string
+	control    string
+	owner      string // token; made here if empty
+	epoch      uint64 // that a primary claims; 0: the next one
+	result     string
+	force      bool
+	additional bool
+	resume     string // a snapshot
+	keep       string // folder for snapshots
+	disks      string // directory of replicated disks
+	confine    confineFlag
 }
 
 func replicaCommand() *cobra.Command {
@@ -62,6 +63,7 @@ func replicaCommand() *cobra.Command {
 	backup, f := replicaRole("backup", []string{"tls", "arbiter", "dial"}, runBackup)
 	backup.Flags().StringVar(&f.dial, "dial", "", "HOST:PORT of the primary")
 	backup.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a new backup after it has become the primary")
+	backup.Flags().BoolVar(&f.additional, "additional", false, "join beside the backups that the primary has, instead of waiting until it has none; needs --listen")
 	c.AddCommand(primary, backup, ctlCommand())
 	return c
 }
@@ -177,6 +179,9 @@ func runPrimary(ctx context.Context, f *replicaFlags) error {
 }
 
 func runBackup(ctx context.Context, f *replicaFlags) error {
+	if f.additional && f.listen == "" {
+		return usageError{errors.New("--additional needs --listen: the other backups connect to that address if this one takes over")}
+	}
 	c, err := f.describe()
 	if err != nil {
 		return err
@@ -207,7 +212,7 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	if vm.loader != nil {
 		vm.loader.Keep, vm.loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
-	c = process.Copy{VM: vm.described(), Engine: e.Engine, Replica: replicaConfig(f.vm.spec), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial,
+	c = process.Copy{VM: vm.described(), Engine: e.Engine, Replica: replicaConfig(f.vm.spec), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
 	return c, nil
 }

@@ -30,10 +30,12 @@ type Backup struct {
 	complete event.Seq     // the last entry of the last complete group
 	older    event.Seq     // and before the newest message
 	partial  []event.Entry // after it
-	early    []event.Entry // complete groups, before the snapshot is loaded
+	waiting  []event.Entry // complete groups that may not be executed yet
+	handed   event.Entry   // the place of the last entry before those
 	sizes    []int         // of the entries done.Executed+1 … received
 	bytes    int           // their sum
 	loaded   bool
+	group    group
 
 	active   bool           // Activate(owned+1) is in a complete group
 	released event.OutputID // Released, in complete groups
@@ -55,24 +57,28 @@ func NewBackup(now Time, cfg Config, owned event.Epoch) (*Backup, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	b := &Backup{side: side{cfg: cfg, vm: cfg.VM.Hash(), role: RoleBackup, state: Receiving, owned: owned}}
-	b.life.last = now
-	return b, nil
+	return &Backup{side: newSide(now, newBase(cfg, Receiving, owned), RoleBackup)}, nil
 }
 
 // Connected reports a channel from the primary, at first or in place of a broken one.
 func (b *Backup) Connected(now Time) {
-	if !b.paired() {
+	switch {
+	case b.state == Rejoining: // the new primary speaks first
+		b.up = true
+	case b.paired():
+		b.connected(now, b.received, b.step)
+	default:
 		b.do(Hangup{})
-		return
 	}
-	b.connected(now, b.received, b.step)
 }
 
 // Disconnected reports that the channel is broken, after all that came through it
 // was handed over.
 func (b *Backup) Disconnected(now Time) {
-	if b.up = false; !b.paired() {
+	if b.up = false; b.state == Rejoining {
+		b.do(Dial{})
+	}
+	if !b.paired() {
 		return
 	}
 	if !b.active {
@@ -93,26 +99,43 @@ func (b *Backup) Unreachable(now Time) {
 
 // Receive hands over a message, as it came from the channel.
 func (b *Backup) Receive(now Time, m Message) {
-	if !b.paired() || !b.up {
-		return
-	}
-	b.Heard(now)
 	var err error
-	switch m := m.(type) {
-	case Hello:
-		err = b.greet(m)
-	case Begin:
-		err = b.begin(m)
-	case Entries:
-		err = b.entries(now, m)
-	case Bye:
-		b.farewell(m)
-	default:
-		err = fmt.Errorf("the primary sent an unexpected %T", m)
+	switch {
+	case !b.up:
+	case b.state == Rejoining:
+		err = b.rejoin(now, m)
+	case b.paired():
+		b.Heard(now)
+		err = b.receive(now, m)
 	}
 	if err != nil {
 		b.Fail(now, err.Error())
 	}
+}
+
+func (b *Backup) receive(now Time, m Message) error {
+	switch m := m.(type) {
+	case Hello:
+		return b.greet(m)
+	case Begin:
+		return b.begin(m)
+	case Entries:
+		return b.entries(now, m)
+	case Members:
+		return b.members(m)
+	case Stable:
+		b.group.stable = m.Seq
+		b.hand()
+		return nil
+	case Takeover: // again, if the first channel broke before the primary had the answer
+		if !b.agreed && m.Session == b.session {
+			return nil
+		}
+	case Bye:
+		b.farewell(m)
+		return nil
+	}
+	return fmt.Errorf("the primary sent an unexpected %T", m)
 }
 
 func (b *Backup) greet(h Hello) error {
@@ -137,7 +160,7 @@ func (b *Backup) begin(m Begin) error {
 		return errors.New("the primary began its log at an unexpected time")
 	}
 	b.begun, b.start, b.step = true, m.Seq, m.Step
-	b.received, b.complete = m.Seq, m.Seq
+	b.received, b.complete, b.handed = m.Seq, m.Seq, event.Entry{Seq: m.Seq, Step: m.Step}
 	b.done = Progress{Executed: m.Seq, Step: m.Step}
 	b.acked = b.done
 	return nil
@@ -157,10 +180,7 @@ func (b *Backup) Loaded(now Time, seq event.Seq, step event.Step, reads Slots) e
 		return err
 	}
 	b.loaded = true
-	if len(b.early) > 0 {
-		b.do(Apply{b.early})
-		b.early = nil
-	}
+	b.hand()
 	b.send(Ready{reads})
 	return nil
 }
@@ -179,8 +199,8 @@ func (b *Backup) entries(now Time, m Entries) error {
 			return err
 		}
 	}
-	asked := asks(m.Entries) || asks(b.partial)
-	groups, last, err := b.group(before)
+	asked := asks(m.Entries) || asks(b.partial) || b.grouped() // the other backups wait for it too
+	groups, last, err := b.groups(before)
 	if err != nil {
 		return err
 	}
@@ -191,13 +211,18 @@ func (b *Backup) entries(now Time, m Entries) error {
 	case last == event.Dismiss:
 		b.halt("dismissed by the primary")
 		return nil
-	case len(groups) == 0:
-	case !b.loaded:
-		b.early = append(b.early, groups...)
+	case len(b.waiting) == 0:
+		b.waiting = groups
 	default:
-		b.do(Apply{groups})
+		b.waiting = append(b.waiting, groups...)
 	}
-	if last == event.Switch {
+	b.hand()
+	switch {
+	case last != event.Switch:
+	case b.grouped(): // the primary is told the outcome, so that it lets the other backups go
+		b.discard(b.complete)
+		b.contend("primary lost: it hands over")
+	default:
 		b.lost("it hands over")
 	}
 	return nil
@@ -208,7 +233,7 @@ func (b *Backup) take(e event.Entry) error {
 	switch {
 	case e.Seq != b.received+1 || e.Step < b.step || e.Input == nil:
 		return fmt.Errorf("entry %d at step %d came after entry %d at step %d", e.Seq, e.Step, b.received, b.step)
-	case b.bytes > 0 && b.bytes+size > b.cfg.LogBuffer:
+	case b.bytes > 0 && b.bytes+size > b.cfg.LogBuffer+b.group.slack:
 		return fmt.Errorf("the primary sent more than the log buffer holds: %d bytes are already waiting", b.bytes)
 	}
 	b.received, b.step = e.Seq, e.Step
@@ -218,10 +243,10 @@ func (b *Backup) take(e event.Entry) error {
 	return nil
 }
 
-// group takes the complete groups from the head of partial, of which the entries
+// groups takes the complete groups from the head of partial, of which the entries
 // up to seen were known before, and what they say to ft. last is the operation, if
 // there is one, that makes these the last entries of a primary: Switch or Dismiss.
-func (b *Backup) group(seen int) (groups []event.Entry, last event.ControlOp, err error) {
+func (b *Backup) groups(seen int) (groups []event.Entry, last event.ControlOp, err error) {
 	end := 0
 	for i, e := range b.partial[seen:] {
 		if e.GoLive {
@@ -247,17 +272,22 @@ func (b *Backup) group(seen int) (groups []event.Entry, last event.ControlOp, er
 }
 
 func (b *Backup) control(seq event.Seq, c event.Control) error {
+	// A primary with several backups may have won an epoch since it recorded the entry.
+	fits := c.Arg == uint64(b.owned+1) || b.group.primary != "" && c.Arg <= uint64(b.owned)
+	if c == Bystander {
+		return nil
+	}
 	switch c.Op {
 	case event.PowerOff:
 		b.powerOff = seq
 	case event.Activate:
-		if !b.loaded || b.active || c.Arg != uint64(b.owned+1) {
+		if !b.loaded || b.active || b.cfg.Passive || !fits {
 			return fmt.Errorf("entry %d opens epoch %d for a backup that waits for epoch %d", seq, c.Arg, b.owned+1)
 		}
 		b.active = true
-		b.change(Replaying, "this copy may now claim epoch %d if the primary fails", c.Arg)
+		b.change(Replaying, "this copy may now claim epoch %d if the primary fails", b.owned+1)
 	case event.Switch, event.Dismiss:
-		if !b.active || c.Arg != uint64(b.owned+1) {
+		if !b.active || !fits {
 			return fmt.Errorf("entry %d hands over or takes back epoch %d, but this copy can only claim epoch %d", seq, c.Arg, b.owned+1)
 		}
 	}
@@ -272,7 +302,7 @@ func (b *Backup) ack(now Time) {
 
 // Executed reports how far the machine has come, and whether it has exited there.
 func (b *Backup) Executed(now Time, done Progress, exited bool) error {
-	if b.state == Halted || b.state == Off {
+	if b.ended() {
 		return nil
 	}
 	if !b.loaded || done.Executed < b.done.Executed || done.Executed > b.complete || done.Disk < b.done.Disk {
@@ -334,10 +364,11 @@ func (b *Backup) reportAt() Time {
 func (b *Backup) Diverged(now Time, done Progress, last event.OutputID, seq event.Seq, what string) {
 	bye := Bye{Why: Diverged, Seq: seq, Text: what}
 	switch {
-	case b.state == Receiving:
+	case b.ended():
+	case !b.active, b.state == Rejoining, b.grouped() && b.powerOff == 0: // if there are other backups, one of them goes on
 		b.bye(bye)
 		b.halt("diverged from the primary: " + what)
-	case b.state != Replaying && b.state != Draining || b.diverged:
+	case b.state != Replaying && b.state != Draining && !b.grouped() || b.diverged:
 	case b.powerOff != 0:
 		b.bye(Bye{Why: Ended})
 		b.change(Off, "the VM has ended")
@@ -359,7 +390,7 @@ func (b *Backup) Diverged(now Time, done Progress, last event.OutputID, seq even
 // Fail ends this copy because something that it depends on has failed. It costs
 // the backup, not the VM.
 func (b *Backup) Fail(now Time, why string) {
-	if b.state == Off || b.state == Halted {
+	if b.ended() {
 		return
 	}
 	b.bye(Bye{Why: Failed, Text: why})
@@ -368,7 +399,7 @@ func (b *Backup) Fail(now Time, why string) {
 
 func (b *Backup) halt(why string) {
 	b.hangup()
-	b.partial, b.early, b.sizes, b.bytes = nil, nil, nil, 0
+	b.partial, b.waiting, b.sizes, b.bytes = nil, nil, nil, 0
 	b.change(Halted, "%s", why)
 }
 
@@ -380,6 +411,8 @@ func (b *Backup) Tick(now Time) {
 		b.ask()
 	case b.state == Draining && b.diverged && now >= b.claimAt:
 		b.claim("the primary has had time to claim first")
+	case b.state == Rejoining:
+		b.awaitWinner(now)
 	}
 	if !b.paired() {
 		return
@@ -400,6 +433,8 @@ func (b *Backup) Deadline() Time {
 		return b.retryAt
 	case b.state == Draining && b.diverged:
 		return b.claimAt
+	case b.state == Rejoining:
+		return b.life.last + b.cfg.MaxGap
 	case !b.paired() || !b.met:
 		return Never
 	}
@@ -413,7 +448,7 @@ func (b *Backup) Deadline() Time {
 // patience is how long the primary may be silent; see Primary.patience. Once the
 // snapshot is loaded the primary holds outputs for us.
 func (b *Backup) patience() Time {
-	if !b.active && !b.loaded {
+	if !b.active && !b.loaded || b.cfg.Passive {
 		return b.cfg.Stall
 	}
 	return b.cfg.Timeout
@@ -434,6 +469,9 @@ func (b *Backup) farewell(m Bye) {
 	case Dismissed, Refused:
 		b.halt(fmt.Sprintf("%s by the primary: %s", m.Why, m.Text))
 	default:
+		if m.Why == Ended { // all backups have the end of the log
+			b.group.others = nil
+		}
 		b.lost(fmt.Sprintf("it disconnected: %s: %s", m.Why, m.Text))
 	}
 }
@@ -441,23 +479,56 @@ func (b *Backup) farewell(m Bye) {
 // lost leaves the primary behind for good: what is complete in the log is
 // executed, the rest never happened.
 func (b *Backup) lost(why string) {
-	if !b.active {
+	if !b.active && !(b.cfg.Passive && b.loaded) {
 		b.halt("primary lost before this copy was able to take over: " + why)
 		return
 	}
 	b.hangup()
-	for range b.partial {
+	b.discard(b.complete)
+	b.contend("primary lost: " + why)
+}
+
+// discard forgets the entries after one that ends a group. None of them was handed to the replica.
+func (b *Backup) discard(last event.Seq) {
+	for ; b.received > last; b.received-- {
 		b.bytes -= b.sizes[len(b.sizes)-1]
 		b.sizes = b.sizes[:len(b.sizes)-1]
 	}
-	b.partial, b.received = nil, b.complete
-	b.change(Draining, "primary lost: %s", why)
-	b.drained()
+	b.partial, b.complete = nil, last
 }
 
 func (b *Backup) drained() {
-	if b.done.Executed == b.complete {
-		b.claim("the rest of the log has been executed")
+	if b.done.Executed != b.complete {
+		return
+	}
+	switch {
+	case b.cfg.Passive:
+		b.halt("the primary is gone, and its log has been executed")
+	case b.group.won:
+		b.fence(drainedLog)
+	default:
+		b.claim(drainedLog)
+	}
+}
+
+const drainedLog = "the rest of the log has been executed"
+
+func (b *Backup) fence(why string) {
+	b.change(Fencing, "%s", why)
+	b.ask()
+}
+
+// ask puts the question of the state to the world, at first or again, and waits
+// for the answer.
+func (b *Backup) ask() {
+	b.retryAt = Never
+	switch {
+	case b.state != Fencing:
+		b.do(Claim{b.owned + 1, b.names()})
+	case b.group.doubts:
+		b.do(Claim{b.owned, b.names()})
+	default:
+		b.do(Fence{b.owned})
 	}
 }
 
@@ -468,18 +539,24 @@ func (b *Backup) claim(why string) {
 
 // Claimed reports the arbiter's answer to a Claim.
 func (b *Backup) Claimed(now Time, epoch event.Epoch, o Outcome) {
-	if b.state != Claiming || epoch != b.owned+1 {
+	again := b.state == Fencing && b.group.doubts && epoch == b.owned
+	if !again && (b.state != Claiming || epoch != b.owned+1) {
 		return
 	}
-	switch o {
-	case Won:
-		b.owned, b.retryAfter = epoch, 0
-		b.change(Fencing, "this copy won the claim")
+	switch {
+	case o == Lost:
+		b.halt(lostClaim)
+	case again:
+		b.group.doubts = false
 		b.ask()
-	case Lost:
-		b.halt("this copy lost the claim: another copy continues as the VM")
-	default:
+	case o != Won:
 		b.putOff(now)
+	case b.grouped():
+		b.owned, b.retryAfter = epoch, 0
+		b.succeed()
+	default:
+		b.owned, b.retryAfter = epoch, 0
+		b.fence("this copy won the claim")
 	}
 }
 
@@ -489,6 +566,7 @@ func (b *Backup) Fenced(now Time, epoch event.Epoch, err error) {
 	switch {
 	case b.state != Fencing || epoch != b.owned:
 	case err != nil:
+		b.group.doubts = b.grouped() // a backup that has waited in vain may have claimed the next epoch
 		b.putOff(now)
 	default:
 		b.change(Live, "older epochs are fenced")
@@ -499,7 +577,7 @@ func (b *Backup) Fenced(now Time, epoch event.Epoch, err error) {
 func (b *Backup) restart() bool { return b.diverged && b.cfg.OnDivergence == RestartOnDivergence }
 
 // Primary returns what a backup that is Live has become. Outputs that are not
-// known to have left are then held, and leave at once.
+// known to have left are then held. They leave at once, unless the claim named other backups.
 func (b *Backup) Primary(now Time) (*Primary, error) {
 	if b.state != Live {
 		return nil, fmt.Errorf("become the primary in state %s: %w", b.state, ErrState)
@@ -507,8 +585,16 @@ func (b *Backup) Primary(now Time) (*Primary, error) {
 	if b.restart() {
 		return NewPrimary(now, b.cfg, b.owned, b.complete, 0, 0)
 	}
-	return NewPrimary(now, b.cfg, b.owned, b.complete, b.done.Step, b.released)
+	p, err := NewPrimary(now, b.cfg, b.owned, b.complete, b.done.Step, b.released)
+	if err == nil {
+		p.inherit(now, b.group.primary, b.group.others, b.group.rest)
+	}
+	return p, err
 }
+
+// Alone reports whether the VM has no other backup that could follow this one. Only then may its
+// machine run on past the log while it claims.
+func (b *Backup) Alone() bool { return !b.grouped() }
 
 // Status returns the present state.
 func (b *Backup) Status() Status {

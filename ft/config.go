@@ -11,6 +11,10 @@ type Config struct {
 	// Arbiter tells arbiters apart: two that both say yes make two primaries. At
 	// most maxArbiter bytes.
 	Arbiter string
+	// Name is the token under which this copy claims. A claim names the backups that remain by theirs.
+	Name string
+	// Passive makes a Backup a passive follower, which refuses to be activated.
+	Passive bool
 
 	// Timeout is how long the backup waits for a sign of life before it takes the
 	// primary for lost; both sides must agree on it. PrimaryTimeout is the same for
@@ -80,6 +84,7 @@ func (c Config) Validate() error {
 	}{
 		{c.VM != VM{}, "the VM has no id"},
 		{len(c.Arbiter) <= maxArbiter, "the arbiter's identity is too long"},
+		{len(c.Name) <= maxName, "the copy's token is too long"},
 		{0 < c.Lease && c.Lease <= c.Timeout/10*9, "the lease must be at most nine tenths of the detection timeout"},
 		{c.PrimaryTimeout < c.Timeout, "the primary's timeout must be shorter than the backup's"},
 		{0 < c.BeatEvery && 3*c.BeatEvery <= c.PrimaryTimeout, "the primary's timeout must be at least three heartbeat intervals"},

@@ -188,10 +188,12 @@ const (
 	Live                       // the backup has become the primary: see Backup.Primary
 	Off                        // the VM has ended by itself
 	Halted                     // this copy has ended; another may go on
+	Rejoining                  // a backup that lost its primary and the claim, and is to follow the winner
+	Following                  // a passive follower that has its clone, as the primary sees it
 )
 
 var stateNames = [...]string{"", "Solo", "Syncing", "Protected", "Claiming", "Receiving", "Replaying",
-	"Draining", "Fencing", "Live", "Off", "Halted"}
+	"Draining", "Fencing", "Live", "Off", "Halted", "Rejoining", "Following"}
 
 func (s State) String() string {
 	if int(s) < len(stateNames) {
@@ -228,24 +230,35 @@ const (
 )
 
 // Action is something that the replica is to do; Actions returns them in order.
-// It is one of Send, Beat, Hangup, Dial, Record, Release, Apply, Claim, Fence,
-// GoLive and Changed.
+// It is one of Send, Beat, Hangup, Dial, Follow, Record, Release, Apply, Claim, Fence,
+// GoLive, Changed and FollowerChanged. To says which of a primary's channels is meant; on a
+// backup it is nil.
 type Action interface{ action() }
 
 // Send sends a message on the channel. The channel keeps order.
-type Send struct{ Message Message }
+type Send struct {
+	Message Message
+	To      *Follower
+}
 
 // Beat sends a heartbeat to the peer's UDP port. "Port unreachable" in answer to
 // it is reported by Unreachable.
-type Beat struct{ Heartbeat Heartbeat }
+type Beat struct {
+	Heartbeat Heartbeat
+	To        *Follower
+}
 
 // Hangup sends what is queued on the channel, if that can be done without
 // waiting, and closes it. Disconnected need not be called for it.
-type Hangup struct{}
+type Hangup struct{ To *Follower }
 
 // Dial asks for a new channel to the same process after a reset. Connected says
 // that there is one. Which side dials is agreed between the replicas.
-type Dial struct{}
+type Dial struct{ To *Follower }
+
+// Follow asks a backup's replica for a channel to another process, the new primary. Dial means
+// that process from then on.
+type Follow struct{ Address string }
 
 // Record asks the primary's replica to record inputs at the step that its machine
 // has reached, each as a group of its own (so never inside of an open group), and
@@ -259,8 +272,12 @@ type Release struct{ Last event.OutputID }
 // Apply hands the backup's replica complete groups of entries to be executed.
 type Apply struct{ Entries []event.Entry }
 
-// Claim asks the arbiter for an epoch. The answer goes to Claimed.
-type Claim struct{ Epoch event.Epoch }
+// Claim asks the arbiter for an epoch. The record is to name the Backups that remain. The answer
+// goes to Claimed; a backup that has lost is told the record instead, by Outbid.
+type Claim struct {
+	Epoch   event.Epoch
+	Backups []string
+}
 
 // Fence shuts all epochs before Epoch out of storage and switch, and waits until
 // what they had begun has ended. The answer goes to Fenced.
@@ -286,17 +303,26 @@ type Changed struct {
 	Why      string
 }
 
-func (Send) action()    {}
-func (Beat) action()    {}
-func (Hangup) action()  {}
-func (Dial) action()    {}
-func (Record) action()  {}
-func (Release) action() {}
-func (Apply) action()   {}
-func (Claim) action()   {}
-func (Fence) action()   {}
-func (GoLive) action()  {}
-func (Changed) action() {}
+// FollowerChanged says the same of one follower of a primary. After Halted its channel is not used again.
+type FollowerChanged struct {
+	Follower *Follower
+	From, To State
+	Why      string
+}
+
+func (FollowerChanged) action() {}
+func (Follow) action()          {}
+func (Send) action()            {}
+func (Beat) action()            {}
+func (Hangup) action()          {}
+func (Dial) action()            {}
+func (Record) action()          {}
+func (Release) action()         {}
+func (Apply) action()           {}
+func (Claim) action()           {}
+func (Fence) action()           {}
+func (GoLive) action()          {}
+func (Changed) action()         {}
 
 // Outcome is the arbiter's answer to a claim.
 type Outcome uint8

@@ -93,6 +93,11 @@ func (w *window) next(batch, room int) []event.Entry {
 	return out
 }
 
+// assumeSent is for entries that the backup may have got from a former primary. resume finds out.
+func (w *window) assumeSent() {
+	w.sent, w.group.sent, w.ahead, w.by = w.last, w.group.last, w.bytes, Never
+}
+
 // waiting returns the bytes that wait to be sent.
 func (w *window) waiting() int { return w.bytes - w.ahead }
 
@@ -149,8 +154,9 @@ func (w *window) resume(received event.Seq) error {
 // can be. A busy primary writes one every 2 ms at least. The backup is told of them, and tells
 // what it has done, in pieces. So it counts what it had when it spoke last, and more only once
 // that is older than pieces are long.
-func (w *window) lag(piece Time) Time {
-	return max(w.until(w.group.acked), w.until(w.group.last)-piece)
+// One of several backups was allowed to execute up to the entry then, and is up to the entry now.
+func (w *window) lag(piece Time, then, now event.Seq) Time {
+	return max(w.until(min(w.group.acked, then)), w.until(min(w.group.last, now))-piece)
 }
 
 // until is the time from the first entry that was not executed to another.

@@ -15,7 +15,8 @@ const ProtocolVersion = 5
 
 // Message is what the sides of a pair say to each other on the logging channel:
 // one of Hello, Begin, Ready, Entries, Ack and Bye. The channel is authenticated,
-// reliable and ordered until it breaks.
+// reliable and ordered until it breaks. Members, Stable and Takeover are sent only to a Peer that
+// understands them, and only if the VM has or had several backups.
 type Message interface{ message() }
 
 // Hello opens a channel in both directions; nothing may come before it.
@@ -98,6 +99,31 @@ type Progress struct {
 	Disk event.OutputID
 }
 
+// least returns how far both of two backups have come.
+func (p Progress) least(q Progress) Progress {
+	return Progress{min(p.Executed, q.Executed), min(p.Step, q.Step), min(p.Disk, q.Disk)}
+}
+
+// Members tells a backup which epoch its primary owns, and which other backups could claim the next.
+type Members struct {
+	Epoch   event.Epoch
+	Primary string // its name
+	Others  []Member
+}
+
+// Stable says that all the other backups have received the log up to Seq.
+type Stable struct{ Seq event.Seq }
+
+// Takeover comes before the Hello of a new primary to a backup that its claim has named.
+type Takeover struct {
+	Epoch   event.Epoch // as in the Hello
+	Session uint64
+	Primary string    // the sender's name
+	Former  string    // the primary that the sender followed
+	From    event.Seq // the sender can send what comes after this entry
+	To      event.Seq // the last entry that it got from Former
+}
+
 // Bye ends a pair: its sender has left it, will never be part of it again, and
 // releases nothing unless it wins the claim.
 type Bye struct {
@@ -116,22 +142,26 @@ const (
 	Failed                      // something this side depends on has failed
 	Ended                       // PowerOff or Exit
 	Occupied                    // the primary waits for another backup: come again
+	Succeeded                   // the backup to which the primary handed over has won the claim
 )
 
 func (r Reason) String() string {
-	names := [...]string{"", "refused", "dismissed", "diverged", "failed", "ended", "occupied"}
+	names := [...]string{"", "refused", "dismissed", "diverged", "failed", "ended", "occupied", "succeeded"}
 	if int(r) < len(names) {
 		return names[r]
 	}
 	return fmt.Sprintf("Reason(%d)", uint8(r))
 }
 
-func (Hello) message()   {}
-func (Begin) message()   {}
-func (Ready) message()   {}
-func (Entries) message() {}
-func (Ack) message()     {}
-func (Bye) message()     {}
+func (Hello) message()    {}
+func (Begin) message()    {}
+func (Ready) message()    {}
+func (Entries) message()  {}
+func (Ack) message()      {}
+func (Members) message()  {}
+func (Stable) message()   {}
+func (Takeover) message() {}
+func (Bye) message()      {}
 
 // A RefusedError says why two processes can't be a pair.
 type RefusedError struct {

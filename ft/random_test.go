@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"tandem/machine/event"
@@ -55,6 +56,7 @@ type run struct {
 	seen    map[string]int
 	calm    bool // no more faults
 	crashed bool
+	crashes int  // of a group, beside that
 	ended   bool // the VM was told to end, and may
 	names   int
 }
@@ -96,6 +98,8 @@ func (r *run) mark(format string, args ...any) {
 	}
 	from, _ := args[1].(State)
 	to, _ := args[2].(State)
+	why, _ := args[3].(string)
+	r.markGroup(from, to, why)
 	switch {
 	case to == Live:
 		r.seen["backup went live"]++
@@ -137,6 +141,9 @@ func (r *run) check(t *testing.T) {
 	viable := r.viable()
 	before := r.most()
 	r.advance(500*Millisecond, func() { r.look(); r.redial() })
+	if r.groups { // a backup may wait for two winners in turn
+		r.advance(400*Millisecond, r.redial)
+	}
 	for _, b := range r.broken {
 		t.Errorf("seed %d: %s", r.seed, b)
 	}
@@ -151,9 +158,7 @@ func (r *run) check(t *testing.T) {
 func (r *run) shake(p *proc) {
 	p.offset = Time(r.rng.IntN(1000)) * Second
 	p.drift = float64(r.rng.IntN(41)-20) / 1000
-	if p.p != nil {
-		p.p.life.last = p.now()
-	} else {
+	if p.b != nil {
 		p.b.life.last = p.now()
 	}
 }
@@ -168,7 +173,12 @@ func (r *run) fault() {
 	if p.dead {
 		return
 	}
-	if p.p != nil && p.p.State() == Solo && !p.stopped && r.one(40) && len(r.procs) < 6 {
+	if r.groups {
+		if r.groupFault(p); p.dead {
+			return
+		}
+	}
+	if !r.groups && p.p != nil && p.p.State() == Solo && !p.stopped && r.one(40) && len(r.procs) < 6 {
 		if old := p.peer; old != nil {
 			r.settleProc(old)
 		}
@@ -251,10 +261,12 @@ func (r *run) ask(p *proc) {
 // move has the operator change the roles, or detach the backup: both are refused if
 // there is none.
 func (r *run) move(p *proc) {
-	if r.one(2) {
-		p.p.Detach(p.now(), "asked for")
-	} else {
-		p.p.HandOver(p.now())
+	switch all := p.p.Followers(); {
+	case len(all) == 0:
+	case r.one(2):
+		all[r.rng.IntN(len(all))].Detach(p.now(), "asked for")
+	default:
+		all[r.rng.IntN(len(all))].HandOver(p.now())
 	}
 	p.act()
 }
@@ -262,16 +274,19 @@ func (r *run) move(p *proc) {
 // look notes rare paths from the states.
 func (r *run) look() {
 	for _, p := range r.procs {
-		switch {
-		case p.p != nil && p.p.stale(p.now()):
-			r.seen["lease had run out"]++
-		case p.p != nil && p.p.flow.stopped:
-			r.seen["primary was stopped by lag"]++
-		case p.b != nil && p.b.State() == Replaying && len(p.b.partial) > 0 && p.peer.dead:
+		if p.b != nil && p.b.State() == Replaying && len(p.b.partial) > 0 && p.peer.dead {
 			r.seen["part of a group discarded"]++
 		}
-		if p.p != nil && p.p.paired() && p.p.life.broken && p.p.up {
-			r.seen["channel resumed"]++
+		for _, e := range p.ends {
+			switch f := e.f; {
+			case f == nil || !f.paired():
+			case f.life.broken && f.up:
+				r.seen["channel resumed"]++
+			case f.stale(p.now()):
+				r.seen["lease had run out"]++
+			case f.flow.stopped:
+				r.seen["primary was stopped by lag"]++
+			}
 		}
 	}
 }
@@ -304,7 +319,7 @@ func (r *run) viable() bool {
 		case p.p != nil && r.arbiter.owner == p && p.state() != Halted:
 			return true
 		case p.p == nil && b.active && b.State() != Halted && !p.dismissed &&
-			(r.arbiter.owner == p || r.arbiter.epoch == b.owned):
+			(r.arbiter.owner == p || r.arbiter.epoch == b.owned || slices.Contains(r.arbiter.named, p.name)):
 			return true
 		}
 	}

@@ -21,12 +21,14 @@ var update = flag.Bool("update", false, "rewrite the expected output in testdata
 // Heartbeats, and acknowledgements that repeat the one before, are left out.
 //
 //	pair [key=duration …]   A is a protected primary, B its backup; keys are of Config
+//	trio                    the same, with a second backup C
 //	start [key=duration …], attach B LOAD [COPY]  the parts of that; the snapshot takes LOAD to load,
 //	                        and before that COPY to be taken while the VM runs
+//	                        a follower with a name in lower case is passive
 //	run DURATION            time passes
 //	input A WORD [open]     an input, in an entry that ends its group unless open
 //	output A                an input to which the VM answers with an output
-//	exit A, poweroff A, handover A, detach A, quit A
+//	exit A, poweroff A, handover A, detach A, quit A; handover and detach take the name of one of several backups too
 //	chatter A               the VM computes and emits by itself from here on
 //	stop A, cont A          the process gets no CPU (SIGSTOP); goes on
 //	crash A, fail A         the process dies; its host loses power
@@ -142,6 +144,14 @@ func (d *driver) proc(name string) *proc {
 	return nil
 }
 
+// follower is a primary's follower with a name, or its newest.
+func (d *driver) follower(r *proc, name string) *Follower {
+	if name == "" {
+		return r.f()
+	}
+	return r.end(d.proc(name)).f
+}
+
 func (d *driver) duration(s string) Time {
 	n, err := strconv.Atoi(strings.TrimSuffix(s, "ms"))
 	if err != nil {
@@ -164,6 +174,16 @@ func (d *driver) command(f []string) {
 		d.w.advance(20*Millisecond, nil)
 		d.out.Reset()
 		d.status()
+	case "trio":
+		d.begin()
+		d.w.groups = true
+		a := d.w.start("A")
+		for _, name := range []string{"B", "C"} {
+			d.w.attach(a, name, 1, 0, 5*Millisecond)
+			d.w.advance(20*Millisecond, nil)
+		}
+		d.out.Reset()
+		d.status()
 	case "start":
 		d.begin()
 		for _, kv := range f[1:] {
@@ -176,13 +196,17 @@ func (d *driver) command(f []string) {
 			copying = d.duration(f[3])
 		}
 		for _, r := range d.w.procs {
-			if r.p != nil && r.p.State() == Solo {
+			if r.p != nil && (r.p.State() == Solo || d.w.groups && !r.dead) {
 				d.w.attach(r, f[1], uint64(len(d.w.procs)), copying, d.duration(f[2]))
 				break
 			}
 		}
 	case "run":
-		d.w.advance(d.duration(f[1]), nil)
+		d.w.advance(d.duration(f[1]), func() {
+			if d.w.groups {
+				d.w.redial()
+			}
+		})
 	case "arbiter":
 		if d.w.arbiter.down = f[1] == "down"; f[2] != "" {
 			d.w.arbiter.cut[d.proc(f[2])], d.w.arbiter.down = d.w.arbiter.down, false
@@ -211,6 +235,8 @@ func (d *driver) configure(kv string) {
 	switch c := &d.w.cfg; k {
 	case "logbuffer":
 		c.LogBuffer, _ = strconv.Atoi(v)
+	case "groups":
+		d.w.groups = true
 	case "stall":
 		c.Stall = d.duration(v)
 	case "divergence":
@@ -233,18 +259,19 @@ func (d *driver) on(r *proc, f []string) {
 	case "poweroff":
 		r.record(event.Control{Op: event.PowerOff}, true)
 	case "handover":
-		if err := r.p.HandOver(r.now()); err != nil {
+		if err := d.follower(r, f[2]).HandOver(r.now()); err != nil {
 			fmt.Fprintf(&d.out, "      %v\n", err)
 		}
 	case "quit":
 		r.p.Fail(r.now(), "its disk has failed")
 	case "detach":
-		if err := r.p.Detach(r.now(), "the operator asked for it"); err != nil {
+		if err := d.follower(r, f[2]).Detach(r.now(), "the operator asked for it"); err != nil {
 			fmt.Fprintf(&d.out, "      %v\n", err)
 		}
 	case "chatter":
-		if r.vm.chatty = true; r.peer != nil {
-			r.peer.vm.chatty = true
+		r.vm.chatty = true
+		for _, e := range r.ends {
+			e.peer.vm.chatty = true
 		}
 	case "stop":
 		r.stopped = true

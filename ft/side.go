@@ -8,16 +8,28 @@ import (
 	"tandem/machine/event"
 )
 
-// side is what Primary and Backup have in common: a state, a channel, signs of
-// life and a claim.
-type side struct {
+// base is what Primary and Backup have in common: a state, actions and a claim.
+type base struct {
 	cfg     Config
+	state   State
+	owned   event.Epoch // the primary's; the next one is what all copies may claim
+	actions *event.Outbox[Action]
+
+	retryAt, retryAfter Time // of a claim or fence
+}
+
+func newBase(cfg Config, state State, owned event.Epoch) base {
+	return base{cfg: cfg, state: state, owned: owned, actions: new(event.Outbox[Action])}
+}
+
+// side is one end of a channel, with its signs of life: a Backup, or a primary's Follower.
+type side struct {
+	base
 	vm      uint64 // its hash, for heartbeats
 	role    Role
-	state   State
-	owned   event.Epoch // the primary's; the next one is what both may claim
+	to      *Follower   // nil on a backup
+	epoch   event.Epoch // that was next when the session began; Hello and heartbeats keep it
 	session uint64
-	actions event.Outbox[Action]
 
 	up     bool // there is a channel
 	agreed bool // and the peer's Hello on it fits
@@ -28,30 +40,37 @@ type side struct {
 		sent, heard uint64 // counters
 		next        Time
 	}
-	retryAt, retryAfter Time // of a claim or fence
+}
+
+func newSide(now Time, b base, role Role) side {
+	return side{base: b, vm: b.cfg.VM.Hash(), role: role, epoch: b.owned + 1, life: detector{last: now}}
 }
 
 // Actions takes the actions that came up since the last call, in order. It is to
 // be called after every other call, or after several that belong together.
 // A later call reuses the slice.
-func (s *side) Actions() []Action { return s.actions.Take() }
+func (s *base) Actions() []Action { return s.actions.Take() }
 
 // State returns what the side is doing.
-func (s *side) State() State { return s.state }
+func (s *base) State() State { return s.state }
+
+func (s *base) ended() bool { return s.state == Off || s.state == Halted }
 
 // paired reports whether there is a peer, as far as is known.
 func (s *side) paired() bool {
 	switch s.state {
-	case Syncing, Protected, Receiving, Replaying:
+	case Syncing, Protected, Following, Receiving, Replaying:
 		return true
+	case Rejoining: // a backup has no primary until one has spoken
+		return s.role == RolePrimary
 	}
 	return false
 }
 
-func (s *side) do(a Action)    { s.actions.Add(a) }
-func (s *side) send(m Message) { s.do(Send{m}) }
+func (s *base) do(a Action)    { s.actions.Add(a) }
+func (s *side) send(m Message) { s.do(Send{m, s.to}) }
 
-func (s *side) change(to State, why string, args ...any) {
+func (s *base) change(to State, why string, args ...any) {
 	c := Changed{From: s.state, To: to, Epoch: s.owned, Why: fmt.Sprintf(why, args...)}
 	s.state = to
 	s.do(c)
@@ -82,7 +101,7 @@ func (s *side) Heartbeat(now Time, h Heartbeat) { s.heartbeat(now, h) }
 
 // heartbeat reports whether a live peer asked for an answer, and has one.
 func (s *side) heartbeat(now Time, h Heartbeat) (asked bool) {
-	if !s.paired() || h.VM != s.vm || h.Epoch != s.owned+1 ||
+	if !s.paired() || h.VM != s.vm || h.Epoch != s.epoch ||
 		h.Role == s.role || h.Counter <= s.beats.heard {
 		return false
 	}
@@ -107,8 +126,8 @@ func (s *side) beat(now Time, probe bool) {
 		s.beats.next = now + s.cfg.ProbeEvery
 	}
 	s.do(Beat{Heartbeat{
-		VM: s.vm, Epoch: s.owned + 1, Counter: s.beats.sent, Role: s.role, Probe: probe,
-	}})
+		VM: s.vm, Epoch: s.epoch, Counter: s.beats.sent, Role: s.role, Probe: probe,
+	}, s.to})
 }
 
 // connected opens the channel with our Hello.
@@ -120,7 +139,7 @@ func (s *side) connected(now Time, seq event.Seq, step event.Step) {
 
 func (s *side) hello(seq event.Seq, step event.Step) Hello {
 	return Hello{
-		Version: ProtocolVersion, Role: s.role, Machine: s.cfg.Machine, VM: s.cfg.VM, Arbiter: s.cfg.Arbiter, Epoch: s.owned + 1,
+		Version: ProtocolVersion, Role: s.role, Machine: s.cfg.Machine, VM: s.cfg.VM, Arbiter: s.cfg.Arbiter, Epoch: s.epoch,
 		Session: s.session, Timeout: s.cfg.Timeout, Buffer: uint64(s.cfg.LogBuffer), Seq: seq, Step: step,
 	}
 }
@@ -145,13 +164,13 @@ func (s *side) disconnected(now Time) {
 	if s.met {
 		s.life.broken = true
 		s.beat(now, true)
-		s.do(Dial{})
+		s.do(Dial{s.to})
 	}
 }
 
 func (s *side) hangup() {
 	if s.up {
-		s.do(Hangup{})
+		s.do(Hangup{s.to})
 	}
 	s.up, s.agreed = false, false
 }
@@ -206,19 +225,8 @@ func (s *side) tick(now Time) {
 	}
 }
 
-// ask puts the question of the state to the world, at first or again, and waits
-// for the answer.
-func (s *side) ask() {
-	s.retryAt = Never
-	if s.state == Fencing {
-		s.do(Fence{s.owned})
-	} else {
-		s.do(Claim{s.owned + 1})
-	}
-}
-
 // putOff asks again later, and later each time.
-func (s *side) putOff(now Time) {
+func (s *base) putOff(now Time) {
 	s.retryAfter = min(max(2*s.retryAfter, s.cfg.ClaimRetry), s.cfg.ClaimRetryMax)
 	s.retryAt = now + s.retryAfter
 }

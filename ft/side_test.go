@@ -45,7 +45,7 @@ func TestPrimaryDistrustsBackup(t *testing.T) {
 		w, a, b := pair(t)
 		b.stopped = true
 		a.record(event.ConsoleIn{Data: []byte("say")}, true)
-		a.p.Receive(a.now(), m)
+		a.f().Receive(a.now(), m)
 		if a.p.State() != Claiming {
 			t.Errorf("%s: the primary is %v", name, a.p.State())
 		}
@@ -114,15 +114,16 @@ func TestRefused(t *testing.T) {
 		cfg := scenarioConfig()
 		p, _ := NewPrimary(0, cfg, 1, 0, 0, 0)
 		b, _ := NewBackup(0, cfg, 1)
-		if err := p.Attach(0, 7); err != nil {
+		f, err := p.Attach(0, 7, Peer{})
+		if err != nil {
 			t.Fatal(err)
 		}
-		p.Connected(0)
+		f.Connected(0)
 		b.Connected(0)
 		toBackup, toPrimary := hello(p.Actions()), hello(b.Actions())
 		change(&toBackup)
 		change(&toPrimary)
-		p.Receive(0, toPrimary)
+		f.Receive(0, toPrimary)
 		b.Receive(0, toBackup)
 		for _, actions := range [][]Action{p.Actions(), b.Actions()} {
 			bye, ok := actions[0].(Send)
@@ -153,7 +154,7 @@ func TestRestartedBackup(t *testing.T) {
 	w.reset(a)
 	w.advance(Millisecond, nil)
 	b.b, _ = NewBackup(b.now(), w.cfg, 1)
-	b.channel = 0
+	b.end(a).channel = 0
 	w.connect(a, b)
 	var lines strings.Builder
 	w.trace = func(format string, args ...any) { fmt.Fprintf(&lines, format+"\n", args...) }
@@ -222,7 +223,7 @@ func TestBreath(t *testing.T) {
 			from         Time
 			timeout      Time
 		}{
-			{a.p.Breath, a.p.Tick, a.p.State, a.now(), 250 * Millisecond},
+			{a.f().Breath, a.p.Tick, a.p.State, a.now(), 250 * Millisecond},
 			{b.b.Breath, b.b.Tick, b.b.State, b.now(), 300 * Millisecond},
 		} {
 			before, silent := side.state(), Time(0)
@@ -295,7 +296,7 @@ func TestReleasedEvery(t *testing.T) {
 	for range 3 {
 		a.record(event.ConsoleIn{Data: []byte("say")}, true)
 	}
-	a.p.Receive(a.now(), Ack{Received: a.seq, Progress: Progress{Executed: 2}, Echo: a.p.stamp})
+	a.f().Receive(a.now(), Ack{Received: a.seq, Progress: Progress{Executed: 2}, Echo: a.f().stamp})
 	actions := a.p.Actions()
 	if len(actions) != 2 || actions[1].(Record).Inputs[0] != (event.Released{Last: 3}) {
 		t.Errorf("%+v", actions)
@@ -359,7 +360,7 @@ func TestHaltedStaysHalted(t *testing.T) {
 // TestNotNow shows that calls that the state forbids are refused and change nothing.
 func TestNotNow(t *testing.T) {
 	_, a, b := pair(t)
-	if err := a.p.Attach(a.now(), 8); !errors.Is(err, ErrState) {
+	if _, err := a.p.Attach(a.now(), 8, Peer{}); !errors.Is(err, ErrState) {
 		t.Errorf("a second backup: %v", err)
 	}
 	if _, err := b.b.Primary(b.now()); !errors.Is(err, ErrState) {
@@ -380,8 +381,8 @@ func TestNotNow(t *testing.T) {
 // TestStaleAnswer shows that the arbiter's answer to another claim wins nothing.
 func TestStaleAnswer(t *testing.T) {
 	_, a, b := pair(t)
-	a.p.Disconnected(a.now())
-	a.p.Unreachable(a.now())
+	a.f().Disconnected(a.now())
+	a.f().Unreachable(a.now())
 	a.p.Claimed(a.now(), 1, Won)
 	b.b.Disconnected(b.now())
 	b.b.Unreachable(b.now())
@@ -522,8 +523,8 @@ func TestMayEmitAfterRest(t *testing.T) {
 	if !a.p.MayEmit(a.now()) {
 		t.Error("nobody asked the backup")
 	}
-	stamp := a.p.stamp
-	if w.advance(2*Second, nil); a.p.stamp != stamp {
+	stamp := a.f().stamp
+	if w.advance(2*Second, nil); a.f().stamp != stamp {
 		t.Error("it is asked on and on")
 	}
 }

@@ -21,6 +21,12 @@ const maxText = 1024
 // maxArbiter is the longest identity of an arbiter, in bytes.
 const maxArbiter = 128
 
+// The longest name and address of a copy, in bytes.
+const (
+	maxName    = 128
+	maxAddress = 255
+)
+
 // ErrMessage is wrapped by the errors of bytes that are not the encoding of a message.
 var ErrMessage = errors.New("invalid message")
 
@@ -41,6 +47,9 @@ const (
 	wireAck
 	wireBye
 	wireBegin
+	wireMembers
+	wireStable
+	wireTakeover
 )
 
 // AppendMessage appends the encoding of m to dst. The channel carries it behind
@@ -54,15 +63,18 @@ const (
 //	4 Ack      kind, received, executed, step, disk, echo in ns
 //	5 Bye      kind, reason, seq, then the text up to the end: at most 1024 bytes
 //	6 Begin    kind, seq, step
+//	7 Members  kind, epoch, the primary's name, then up to the end the name and address of each other backup
+//	8 Stable   kind, seq
+//	9 Takeover kind, epoch, session, from, to, the primary's name, the former primary's name
 //
-// kind, role and reason are one byte each.
+// kind, role and reason are one byte each. A name or an address is its length and its bytes.
 func AppendMessage(dst []byte, m Message, codec Codec) ([]byte, error) {
 	switch m := m.(type) {
 	case Hello:
 		dst = appendUvarints(append(dst, wireHello), m.Version)
 		dst = appendUvarints(append(dst, byte(m.Role)), m.Machine)
 		dst = append(dst, m.VM[:]...)
-		dst = append(appendUvarints(dst, uint64(len(m.Arbiter))), m.Arbiter...)
+		dst = appendText(dst, m.Arbiter)
 		return appendUvarints(dst, uint64(m.Epoch), m.Session, uint64(m.Timeout), m.Buffer,
 			uint64(m.Seq), uint64(m.Step)), nil
 	case Ready:
@@ -82,6 +94,17 @@ func AppendMessage(dst []byte, m Message, codec Codec) ([]byte, error) {
 	case Ack:
 		return appendUvarints(append(dst, wireAck), uint64(m.Received), uint64(m.Executed),
 			uint64(m.Step), uint64(m.Disk), uint64(m.Echo)), nil
+	case Members:
+		dst = appendText(appendUvarints(append(dst, wireMembers), uint64(m.Epoch)), m.Primary)
+		for _, other := range m.Others {
+			dst = appendText(appendText(dst, other.Name), other.Address)
+		}
+		return dst, nil
+	case Stable:
+		return appendUvarints(append(dst, wireStable), uint64(m.Seq)), nil
+	case Takeover:
+		dst = appendUvarints(append(dst, wireTakeover), uint64(m.Epoch), m.Session, uint64(m.From), uint64(m.To))
+		return appendText(appendText(dst, m.Primary), m.Former), nil
 	case Bye:
 		dst = appendUvarints(append(dst, wireBye, byte(m.Why)), uint64(m.Seq))
 		return append(dst, m.Text[:min(len(m.Text), maxText)]...), nil
@@ -94,6 +117,10 @@ func appendUvarints(dst []byte, vs ...uint64) []byte {
 		dst = binary.AppendUvarint(dst, v)
 	}
 	return dst
+}
+
+func appendText(dst []byte, s string) []byte {
+	return append(appendUvarints(dst, uint64(len(s))), s...)
 }
 
 // DecodeMessage returns the message in b. Entries may hold parts of b.
@@ -118,6 +145,13 @@ func DecodeMessage(b []byte, codec Codec) (Message, error) {
 			Progress: Progress{event.Seq(r.uvarint()), event.Step(r.uvarint()), event.OutputID(r.uvarint())},
 			Echo:     r.time(),
 		}
+	case wireMembers:
+		m = r.members()
+	case wireStable:
+		m = Stable{event.Seq(r.uvarint())}
+	case wireTakeover:
+		m = Takeover{Epoch: event.Epoch(r.uvarint()), Session: r.uvarint(), From: event.Seq(r.uvarint()), To: event.Seq(r.uvarint()),
+			Primary: r.text(maxName), Former: r.text(maxName)}
 	case wireBye:
 		m = Bye{Why: Reason(r.byte()), Seq: event.Seq(r.uvarint()), Text: string(r.take(min(len(r.b), maxText)))}
 	default:
@@ -150,6 +184,14 @@ func (r *reader) hello() Message {
 	h.Epoch, h.Session, h.Timeout, h.Buffer = event.Epoch(r.uvarint()), r.uvarint(), r.time(), r.uvarint()
 	h.Seq, h.Step = event.Seq(r.uvarint()), event.Step(r.uvarint())
 	return h
+}
+
+func (r *reader) members() Message {
+	m := Members{Epoch: event.Epoch(r.uvarint()), Primary: r.text(maxName)}
+	for len(r.b) > 0 && len(m.Others) < MaxBackups {
+		m.Others = append(m.Others, Member{r.text(maxName), r.text(maxAddress)})
+	}
+	return m
 }
 
 func (r *reader) ready() Message {

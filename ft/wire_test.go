@@ -54,6 +54,9 @@ var wireCases = []struct {
 	{Entries{Stamp: 128}, "03 8001"},
 	{Entries{Stamp: 1, Entries: []event.Entry{{Seq: 9, Step: 8, GoLive: true, Input: event.OutputMark{Last: 7}}}}, "03 01 09 08 01 07"},
 	{Ack{Received: 5, Progress: Progress{Executed: 4, Step: 3, Disk: 2}, Echo: 1}, "04 05 04 03 02 01"},
+	{Members{Epoch: 3, Primary: "a", Others: []Member{{"b", "h:1"}}}, "07 03 0161 0162 03683a31"},
+	{Stable{300}, "08 ac02"},
+	{Takeover{Epoch: 3, Session: 2, From: 5, To: 7, Primary: "b", Former: "a"}, "09 03 02 05 07 0162 0161"},
 	{Bye{Why: Diverged, Seq: 5, Text: "why"}, "05 03 05 776879"},
 }
 

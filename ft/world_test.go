@@ -3,7 +3,9 @@
 package ft
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"tandem/machine/event"
@@ -58,15 +60,17 @@ func (c *counter) apply(in event.Input) {
 	}
 }
 
-// world is two hosts, an arbiter, and a network with faults. It steps by
+// world is some hosts, an arbiter, and a network with faults. It steps by
 // milliseconds; one is the least delay.
 type world struct {
 	now     Time
 	cfg     Config
 	procs   []*proc
+	groups  bool // backups say that they can be one of several
 	arbiter struct {
 		epoch event.Epoch
 		owner *proc
+		named []string
 		down  bool
 		cut   map[*proc]bool // can't reach it
 		delay Time
@@ -83,11 +87,49 @@ type world struct {
 // redial makes a new channel for a side that asked for one, if there is a way.
 func (w *world) redial() {
 	for _, r := range w.procs {
-		if q := r.peer; r.dialing && q != nil && !r.dead && !q.dead && !r.stopped && !q.stopped &&
-			!r.deaf[q] && !q.deaf[r] && !r.hostDown && !q.hostDown {
-			w.connect(r, q)
+		for _, e := range r.ends {
+			if q := e.peer; e.dialing && !r.dead && !q.dead && !r.stopped && !q.stopped &&
+				!r.deaf[q] && !q.deaf[r] && !r.hostDown && !q.hostDown && r.follows(q) != q.follows(r) {
+				w.connect(r, q)
+			}
 		}
 	}
+}
+
+// follows reports whether r is a backup that would talk to q as its primary.
+func (r *proc) follows(q *proc) bool { return r.p == nil && r.peer == q && q.p != nil }
+
+// end is one process's end of the way to another.
+type end struct {
+	peer    *proc
+	f       *Follower // what a primary has for that process
+	channel int       // 0: none
+	dialing bool
+}
+
+func (r *proc) end(q *proc) *end {
+	for _, e := range r.ends {
+		if e.peer == q {
+			return e
+		}
+	}
+	r.ends = append(r.ends, &end{peer: q})
+	return r.ends[len(r.ends)-1]
+}
+
+// towards is the end that an action means.
+func (r *proc) towards(f *Follower) *end {
+	if f == nil {
+		return r.end(r.peer)
+	}
+	return r.ends[slices.IndexFunc(r.ends, func(e *end) bool { return e.f == f })]
+}
+
+// f is a primary's newest follower.
+func (r *proc) f() *Follower { return r.end(r.peer).f }
+
+func (w *world) find(name string) *proc {
+	return w.procs[slices.IndexFunc(w.procs, func(r *proc) bool { return r.name == name })]
 }
 
 // emission is an output that left.
@@ -99,9 +141,10 @@ type emission struct {
 // packet is something on its way to a process.
 type packet struct {
 	from, to *proc
-	at       Time // of arrival
-	channel  int  // of a message, or of its end; 0: UDP
-	what     any  // Message, Heartbeat, or one of these
+	about    *proc // the peer that it concerns, if it does not come from there
+	at       Time  // of arrival
+	channel  int   // of a message, or of its end; 0: UDP
+	what     any   // Message, Heartbeat, or one of these
 }
 
 type (
@@ -111,6 +154,7 @@ type (
 	claimed     struct {
 		epoch event.Epoch
 		o     Outcome
+		w     Winner
 	}
 	fenced struct{ epoch event.Epoch }
 )
@@ -136,9 +180,8 @@ type proc struct {
 	loadSeq event.Seq
 	loadStp event.Step
 
-	peer          *proc
-	channel       int // its end of it; 0: none
-	dialing       bool
+	peer          *proc // its primary, or its newest follower
+	ends          []*end
 	stopped, dead bool
 	dismissed     bool // it may hear so at any time
 	ended         bool // by itself
@@ -166,12 +209,28 @@ func (w *world) newProc(name string) *proc {
 	return r
 }
 
+func (r *proc) config() Config {
+	cfg := r.w.cfg
+	cfg.Name, cfg.Passive = r.name, r.passive()
+	return cfg
+}
+
+// passive reports whether it is a passive follower: those have names in lower case.
+func (r *proc) passive() bool { return r.name[0] >= 'a' }
+
+func (r *proc) who() Peer {
+	if !r.w.groups {
+		return Peer{}
+	}
+	return Peer{Member: Member{r.name, r.name}, Groups: true, Additional: true, Passive: r.passive()}
+}
+
 // start makes the first primary.
 func (w *world) start(name string) *proc {
 	r := w.newProc(name)
 	w.arbiter.epoch, w.arbiter.owner = 1, r
 	var err error
-	if r.p, err = NewPrimary(r.now(), w.cfg, 1, 0, 0, 0); err != nil {
+	if r.p, err = NewPrimary(r.now(), r.config(), 1, 0, 0, 0); err != nil {
 		panic(err)
 	}
 	return r
@@ -182,10 +241,10 @@ func (w *world) start(name string) *proc {
 func (w *world) attach(r *proc, name string, session uint64, copying, load Time) *proc {
 	b := w.newProc(name)
 	var err error
-	if b.b, err = NewBackup(b.now(), w.cfg, r.p.Status().Epoch); err != nil {
+	if b.b, err = NewBackup(b.now(), b.config(), r.p.Status().Epoch); err != nil {
 		panic(err)
 	}
-	if err := r.p.Attach(r.now(), session); err != nil {
+	if r.end(b).f, err = r.p.Attach(r.now(), session, b.who()); err != nil {
 		panic(err)
 	}
 	b.peer, r.peer = r, b
@@ -202,10 +261,10 @@ func (w *world) attach(r *proc, name string, session uint64, copying, load Time)
 func (r *proc) begin() {
 	b := r.peer
 	r.beginAt = 0
-	if r.p.State() != Syncing {
+	if r.f().State() != Syncing {
 		return
 	}
-	if err := r.p.Begin(r.now(), r.vm.step); err != nil {
+	if err := r.f().Begin(r.now(), r.vm.step); err != nil {
 		r.w.breach("%s: %v", r.name, err)
 	}
 	b.vm = r.vm
@@ -217,19 +276,23 @@ var channels int
 
 func (w *world) connect(a, b *proc) {
 	channels++
-	for _, r := range []*proc{a, b} {
-		r.dialing = false
-		r.put(packet{to: r, channel: channels, what: opened{}})
+	for _, r := range [][2]*proc{{a, b}, {b, a}} {
+		r[0].end(r[1]).dialing = false
+		r[0].put(packet{to: r[0], about: r[1], channel: channels, what: opened{}})
 	}
 }
 
 // reset breaks the channel for these sides; what is on its way to them is lost.
 func (w *world) reset(sides ...*proc) {
-	id := sides[0].channel
+	a, b := sides[0], sides[0].peer
+	if len(sides) > 1 {
+		b = sides[1]
+	}
+	id := a.end(b).channel
 	if id == 0 {
 		return
 	}
-	for _, r := range sides {
+	for i, r := range sides {
 		kept := w.wires[:0]
 		for _, p := range w.wires {
 			if p.channel != id || p.to != r {
@@ -237,7 +300,7 @@ func (w *world) reset(sides ...*proc) {
 			}
 		}
 		w.wires = kept
-		r.put(packet{to: r, channel: id, what: closed{}})
+		r.put(packet{to: r, about: []*proc{b, a}[i], channel: id, what: closed{}})
 	}
 }
 
@@ -281,16 +344,18 @@ func (w *world) answerForDead(p packet) {
 	}
 	switch p.what.(type) {
 	case Heartbeat:
-		p.from.put(packet{to: p.from, what: unreachable{}})
+		p.from.put(packet{to: p.from, about: p.to, what: unreachable{}})
 	case Message:
-		p.from.put(packet{to: p.from, channel: p.channel, what: closed{}})
+		p.from.put(packet{to: p.from, about: p.to, channel: p.channel, what: closed{}})
 	}
 }
 
 func (w *world) crash(r *proc) {
 	r.dead = true
-	if r.channel != 0 && r.peer != nil && !r.hostDown {
-		w.send(packet{from: r, to: r.peer, channel: r.channel, what: closed{}})
+	for _, e := range r.ends {
+		if e.channel != 0 && !r.hostDown {
+			w.send(packet{from: r, to: e.peer, channel: e.channel, what: closed{}})
+		}
 	}
 }
 
@@ -363,45 +428,64 @@ func (r *proc) step() {
 
 func (r *proc) receive(p packet) {
 	now := r.now()
-	type side interface {
+	switch m := p.what.(type) {
+	case claimed:
+		switch {
+		case r.p != nil:
+			r.p.Claimed(now, m.epoch, m.o)
+		case m.o == Lost:
+			r.b.Outbid(now, m.epoch, m.w)
+		default:
+			r.b.Claimed(now, m.epoch, m.o)
+		}
+	case fenced:
+		r.b.Fenced(now, m.epoch, nil)
+	default:
+		r.receiveAt(r.end(cmp.Or(p.from, p.about)), p)
+	}
+}
+
+func (r *proc) receiveAt(e *end, p packet) {
+	now := r.now()
+	var s interface {
 		Connected(Time)
 		Disconnected(Time)
 		Receive(Time, Message)
 		Heartbeat(Time, Heartbeat)
 		Unreachable(Time)
-		Claimed(Time, event.Epoch, Outcome)
 	}
-	var s side = r.p
-	if r.p == nil {
+	switch {
+	case r.p != nil && e.f != nil:
+		s = e.f
+	case r.p == nil && e.peer == r.peer:
 		s = r.b
+	default: // a process that was the peer before has another key
+		if _, isEnd := p.what.(closed); p.channel != 0 && !isEnd {
+			r.w.send(packet{from: r, to: e.peer, channel: p.channel, what: closed{}})
+		}
+		return
 	}
 	switch m := p.what.(type) {
 	case opened:
-		if r.channel != 0 {
+		if e.channel != 0 {
 			s.Disconnected(now)
 			r.act()
 		}
-		r.channel = p.channel
+		e.channel = p.channel
 		s.Connected(now)
 	case closed:
-		if r.channel == p.channel {
-			r.channel = 0
+		if e.channel == p.channel {
+			e.channel = 0
 			s.Disconnected(now)
 		}
 	case Heartbeat:
-		if p.from == r.peer { // a process that was the peer before has another key
-			s.Heartbeat(now, m)
-		}
+		s.Heartbeat(now, m)
 	case unreachable:
 		s.Unreachable(now)
-	case claimed:
-		s.Claimed(now, m.epoch, m.o)
-	case fenced:
-		r.b.Fenced(now, m.epoch, nil)
 	case Message:
-		if r.channel == p.channel {
+		if e.channel == p.channel {
 			s.Receive(now, m)
-		} else if p.from != nil { // this end is closed
+		} else { // this end is closed
 			r.w.send(packet{from: r, to: p.from, channel: p.channel, what: closed{}})
 		}
 	}
@@ -429,21 +513,30 @@ func (r *proc) do(a Action) {
 	w := r.w
 	switch a := a.(type) {
 	case Send:
-		w.trace("%s sends %s", r.name, text(a.Message))
-		if r.channel != 0 {
-			w.send(packet{from: r, to: r.peer, channel: r.channel, what: a.Message})
+		e := r.towards(a.To)
+		w.trace("%s sends %s%s", r.name, text(a.Message), r.to(e))
+		if e.channel != 0 {
+			w.send(packet{from: r, to: e.peer, channel: e.channel, what: a.Message})
 		}
 	case Beat:
-		w.send(packet{from: r, to: r.peer, what: a.Heartbeat})
+		w.send(packet{from: r, to: r.towards(a.To).peer, what: a.Heartbeat})
 	case Hangup:
-		if r.channel != 0 {
-			w.trace("%s hangs up", r.name)
-			w.send(packet{from: r, to: r.peer, channel: r.channel, what: closed{}})
-			r.channel = 0
+		if e := r.towards(a.To); e.channel != 0 {
+			w.trace("%s hangs up%s", r.name, r.to(e))
+			w.send(packet{from: r, to: e.peer, channel: e.channel, what: closed{}})
+			e.channel = 0
 		}
 	case Dial:
-		w.trace("%s dials", r.name)
-		r.dialing = true
+		e := r.towards(a.To)
+		w.trace("%s dials%s", r.name, r.to(e))
+		e.dialing = true
+	case Follow:
+		r.peer = w.find(a.Address)
+		r.end(r.peer).dialing = true
+	case FollowerChanged:
+		if w.groups {
+			w.trace("%s sees %s: %v → %v: %s", r.name, a.Follower.who.Name, a.From, a.To, a.Why)
+		}
 	case Record:
 		for _, in := range a.Inputs {
 			r.record(in, true)
@@ -453,8 +546,8 @@ func (r *proc) do(a Action) {
 	case Apply:
 		r.todo = append(r.todo, a.Entries...)
 	case Claim:
-		w.trace("%s claims epoch %d", r.name, a.Epoch)
-		w.claim(r, a.Epoch)
+		w.trace("%s claims epoch %d%s", r.name, a.Epoch, strings.Join(append([]string{""}, a.Backups...), " with "))
+		w.claim(r, a.Epoch, a.Backups)
 	case Fence:
 		w.trace("%s fences epochs before %d", r.name, a.Epoch)
 		r.put(packet{to: r, what: fenced{a.Epoch}})
@@ -467,17 +560,25 @@ func (r *proc) do(a Action) {
 	}
 }
 
-func (w *world) claim(r *proc, e event.Epoch) {
+// to names a primary's follower in the trace, where there may be several.
+func (r *proc) to(e *end) string {
+	if !r.w.groups || r.p == nil {
+		return ""
+	}
+	return " (" + e.peer.name + ")"
+}
+
+func (w *world) claim(r *proc, e event.Epoch, backups []string) {
 	o := Lost
 	switch {
 	case w.arbiter.down || w.arbiter.cut[r]:
 		o = Unknown
 	case w.arbiter.epoch+1 == e:
-		w.arbiter.epoch, w.arbiter.owner, o = e, r, Won
+		w.arbiter.epoch, w.arbiter.owner, w.arbiter.named, o = e, r, backups, Won
 	case w.arbiter.epoch == e && w.arbiter.owner == r:
 		o = Won
 	}
-	w.wires = append(w.wires, packet{to: r, at: w.now + w.arbiter.delay, what: claimed{e, o}})
+	w.wires = append(w.wires, packet{to: r, at: w.now + w.arbiter.delay, what: claimed{e, o, Winner{w.arbiter.epoch, w.arbiter.owner.name, w.arbiter.named}}})
 }
 
 // record is the toy's replay.Recorder: it applies an input, logs it, and marks
@@ -495,8 +596,8 @@ func (r *proc) append(in event.Input, goLive bool) {
 	r.seq++
 	r.clockAt = r.w.now
 	e := event.Entry{Seq: r.seq, Step: r.vm.step, GoLive: goLive, Input: in}
-	if c, ok := in.(event.Control); ok && c.Op == event.Dismiss && r.peer != nil {
-		r.peer.dismissed = true
+	for _, to := range r.ends {
+		to.peer.dismissed = to.peer.dismissed || to.f != nil && to.f.parting
 	}
 	if err := r.p.Append(r.now(), e); err != nil {
 		r.w.breach("%s: %v", r.name, err)
@@ -580,6 +681,10 @@ func (r *proc) goLive(g GoLive) {
 		return
 	}
 	r.p = p
+	for _, f := range p.Followers() {
+		r.peer = r.w.find(f.who.Name)
+		r.end(r.peer).f = f
+	}
 	if g.Seq != r.seq && !g.Restart {
 		r.w.breach("%s goes live after entry %d, but has executed %d", r.name, g.Seq, r.seq)
 	}
@@ -614,10 +719,12 @@ func (r *proc) release(last event.OutputID) {
 		if w.arbiter.owner != r {
 			w.breach("output %d from %s, which does not own the newest epoch", o.id, r.name)
 		}
-		if b := r.peer; r.p.holding && b != nil && b.b != nil {
-			switch b.b.State() {
-			case Draining, Claiming, Fencing, Live:
-				w.breach("output %d from %s while %s is %v", o.id, r.name, b.name, b.b.State())
+		for _, e := range r.ends {
+			if b := e.peer; e.f != nil && e.f.holding && e.f.state != Halted && !r.p.ended() {
+				switch b.b.State() {
+				case Draining, Claiming, Fencing, Live, Rejoining:
+					w.breach("output %d from %s while %s is %v", o.id, r.name, b.name, b.b.State())
+				}
 			}
 		}
 		w.emits = append(w.emits, emission{r, o.id})
@@ -648,6 +755,12 @@ func text(m Message) string {
 		return fmt.Sprintf("Hello as %s for epoch %d, at entry %d", m.Role, m.Epoch, m.Seq)
 	case Begin:
 		return fmt.Sprintf("Begin after entry %d", m.Seq)
+	case Members:
+		return fmt.Sprintf("Members of epoch %d: %v", m.Epoch, m.Others)
+	case Stable:
+		return fmt.Sprintf("Stable %d", m.Seq)
+	case Takeover:
+		return fmt.Sprintf("Takeover from %s, with entries after %d, its own after %d", m.Former, m.From, m.To)
 	case Bye:
 		return strings.TrimRight(fmt.Sprintf("Bye: %s: %s", m.Why, m.Text), ": ")
 	}

@@ -93,6 +93,8 @@ type Claim struct {
 	Owner string `json:"owner"`
 	Disk  uint64 `json:"disk"`
 	Node  string `json:"node"`
+	// Backups are the tokens of the backups that the claim kept, separated by spaces.
+	Backups string `json:"backups,omitempty"`
 }
 
 // State is what the executors of actions did about a VM.

@@ -43,7 +43,7 @@ func (a *ahead) emitted(o event.Output, _ event.Seq) {
 
 // mayRunAhead reports whether the log has come to its end, and this copy may be the VM.
 func (r *backup) mayRunAhead() bool {
-	return !r.gone() && r.ft != nil && !r.spoiled && (r.ft.State() == ft.Claiming || r.ft.State() == ft.Fencing)
+	return !r.gone() && r.ft != nil && !r.spoiled && (r.ft.State() == ft.Claiming || r.ft.State() == ft.Fencing) && r.ft.Alone()
 }
 
 // runAhead gives the machine a turn past the end of the log.

@@ -31,6 +31,7 @@ type backup struct {
 
 	marking   world.Pending[bool] // its disks as current
 	markAgain ft.Time
+	marked    event.Epoch // for which that was begun last
 
 	fence  pendingFence
 	redial ft.Time // where nobody has spoken: when to try again, or 0
@@ -99,6 +100,9 @@ func (r *backup) do(a ft.Action) {
 		r.follower.foresee(a.Entries)
 	case ft.Fence:
 		r.fence = pendingFence{a.Epoch, r.w.Site.Open(a.Epoch)}
+	case ft.Follow:
+		r.keepChanges()
+		r.w.Channel.Follow(a.Address)
 	case ft.GoLive:
 		r.goLive(a)
 	}
@@ -106,15 +110,32 @@ func (r *backup) do(a ft.Action) {
 
 // changed implements role.
 func (r *backup) changed(c ft.Changed) {
+	if c.To == ft.Draining || c.From == ft.Replaying && c.To == ft.Claiming {
+		r.giveUpSnapshot(goesOnHere)
+	}
 	if c.To != ft.Draining {
 		return
 	}
-	r.giveUpSnapshot(goesOnHere)
 	st := r.ft.Status()
 	r.report(Event{Kind: Drain, Seq: st.Acked, Text: fmt.Sprintf("%d entries to execute", st.Acked-st.Backup.Executed)})
 }
 
-func (r *backup) connected() {
+func (r *backup) claimed(epoch event.Epoch, o ft.Outcome, rec world.Record) {
+	if o == ft.Lost {
+		r.ft.Outbid(r.now, epoch, ft.Winner{Epoch: rec.Epoch, Owner: rec.Owner, Backups: rec.Named()})
+		return
+	}
+	r.ft.Claimed(r.now, epoch, o)
+}
+
+func (r *backup) detector(*line) detector {
+	if r.ft == nil {
+		return nil
+	}
+	return r.ft
+}
+
+func (r *backup) connected(*line, ft.Peer) {
 	if r.ft == nil { // the primary speaks first, if it lives
 		r.redial = r.now + r.cfg.FT.Stall
 		return
@@ -122,7 +143,7 @@ func (r *backup) connected() {
 	r.ft.Connected(r.now)
 }
 
-func (r *backup) disconnected() {
+func (r *backup) disconnected(*line) {
 	if r.ft == nil {
 		r.redial = r.now + redialEvery
 		return
@@ -198,6 +219,9 @@ func (r *backup) deadline() ft.Time {
 // keepOutputs keeps the external outputs until the primary says that they left.
 func (r *backup) keepOutputs() {
 	for _, o := range r.rep.Outputs() {
+		if r.passive() {
+			continue
+		}
 		if f, ok := o.Body.(event.FrameOut); ok {
 			r.announcer.learn(f)
 		}
@@ -242,7 +266,9 @@ func (r *backup) applied(e event.Entry) {
 func (r *backup) follow(c event.Control) {
 	switch c.Op {
 	case event.Activate:
-		r.synchronized(event.Epoch(c.Arg - 1))
+		if c != ft.Bystander {
+			r.synchronized(event.Epoch(c.Arg - 1))
+		}
 	case event.Snapshot, event.Frozen:
 		r.heedSnapshot(c)
 	case event.Resize:
@@ -281,8 +307,12 @@ func (r *backup) goLive(a ft.GoLive) {
 	}
 	r.stats.Failovers++
 	p.resumeMoving()
+	if p.ft.Followed() {
+		p.inherit()
+	}
 	p.beginAnnouncing()
-	if r.w.Channel != nil && !r.w.Channel.Welcome() {
+	r.w.Channel.Release()
+	if !r.w.Channel.Welcome() {
 		r.report(Event{Kind: Trouble, Text: "this copy has no address for a new backup to connect to, so the VM stays unprotected; start backups with --listen"})
 	}
 	if !a.Restart {

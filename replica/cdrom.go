@@ -3,7 +3,6 @@
 package replica
 
 import (
-	"tandem/ft"
 	"tandem/machine/event"
 	"tandem/world"
 )
@@ -45,7 +44,7 @@ func (r *Replica) cdrom() (*primary, event.DeviceID, error) {
 	switch {
 	case !ok:
 		err = refused("the VM has no CD-ROM drive: start it with --cdrom FILE or --cdrom empty")
-	case p.ft.State() == ft.Syncing:
+	case p.ft.Cloning():
 		err = refused("a new backup is being created: try again when it is ready")
 	case p.failures.stopped:
 		err = refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")

@@ -5,6 +5,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"tandem/ft"
 	"tandem/replay"
@@ -24,19 +25,51 @@ const (
 
 var codec = ft.Codec{Append: replay.AppendBatch, Read: replay.ReadBatch}
 
-func (r *Replica) sendMessage(m ft.Message) {
+// line is a channel to one peer. A backup has one; a primary has that one, and one for each follower
+// that is apart.
+type line struct {
+	world.Channel
+	key      *ft.Key
+	follower *ft.Follower // of a primary; nil while the line has none
+}
+
+// lineOf returns the line that an action of the protocol means, nil if that follower has none.
+func (r *Replica) lineOf(f *ft.Follower) *line {
+	for _, l := range r.lines {
+		if l.follower == f {
+			return l
+		}
+	}
+	return nil
+}
+
+// releaseLine is for a line whose peer will not be back.
+func (r *Replica) releaseLine(l *line) {
+	l.follower = nil
+	if l.Release(); l != r.lines[0] {
+		r.lines = slices.DeleteFunc(slices.Clone(r.lines), func(other *line) bool { return other == l })
+	}
+}
+
+func (r *Replica) lookEvery(d ft.Time) {
+	for _, l := range r.lines {
+		l.LookEvery(d)
+	}
+}
+
+func (r *Replica) sendMessage(l *line, m ft.Message) {
 	b, err := ft.AppendMessage(append(r.outgoing[:0], packetMessage), m, codec)
 	if err != nil {
 		r.fail(fmt.Errorf("encode a message for the peer: %w", err))
 		return
 	}
 	r.stats.LogBytes += uint64(len(b))
-	r.send(b)
+	r.send(l, b)
 }
 
 // send sends a packet that was made in outgoing, and keeps that unless it has grown much.
-func (r *Replica) send(b []byte) {
-	r.w.Channel.Send(b)
+func (r *Replica) send(l *line, b []byte) {
+	l.Send(b)
 	if r.outgoing = b; cap(b) > 1<<20 {
 		r.outgoing = nil
 	}
@@ -45,66 +78,80 @@ func (r *Replica) send(b []byte) {
 // drainChannel takes in all that arrived, before the detector judges; but only
 // one part of a clone, which takes milliseconds. It reports whether it left some.
 func (r *Replica) drainChannel() (more bool) {
-	if r.w.Channel == nil {
-		return false
-	}
-	for r.done == nil {
-		ev, ok := r.w.Channel.Recv()
-		if !ok {
-			return false
+	for _, l := range r.lines {
+		for r.done == nil && slices.Contains(r.lines, l) {
+			ev, ok := l.Recv()
+			if !ok {
+				break
+			}
+			r.now = r.clock()
+			cloned := r.arrived(l, ev)
+			r.act()
+			if cloned {
+				return true
+			}
+			more = more || ev.Kind == world.Joined
 		}
-		r.now = r.clock()
-		cloned := r.arrived(ev)
-		r.act()
-		if cloned {
-			return true
-		}
 	}
-	return false
+	return more
 }
 
-// arrived takes in an event of the channel, and reports whether it was a part of a clone.
-func (r *Replica) arrived(ev world.ChannelEvent) (cloned bool) {
+// arrived takes in an event of a line, and reports whether it was a part of a clone.
+func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 	switch ev.Kind {
+	case world.Joined:
+		r.lines = append(r.lines, &line{Channel: ev.Channel})
 	case world.Connected:
-		r.key = ft.NewKey(r.w.Channel.Key())
-		r.role.connected()
+		l.key = ft.NewKey(l.Key())
+		r.role.connected(l, ev.Peer)
 	case world.Packet:
 		r.gap, r.heard = (7*r.gap+min(r.now-r.heard, 2*unhurried))/8, r.now
-		r.packet(ev.Data)
-		return len(ev.Data) > 0 && ev.Data[0] == packetPart
+		r.packet(l, ev.Data)
+		return len(ev.Data) > 0 && ev.Data[0] == packetPart && r.Role() == ft.RoleBackup
 	case world.Disconnected:
-		r.disconnected(ev.Err)
-	}
-	if r.side == nil {
-		if ev.Kind == world.Refused {
+		r.disconnected(l, ev.Err)
+	case world.Refused:
+		if r.side == nil {
 			r.fail(ev.Err)
+			break
 		}
-		return false
-	}
-	switch ev.Kind {
-	case world.Datagram:
-		if h, err := ft.DecodeHeartbeat(ev.Data, r.key); err == nil { // anybody can send one
-			r.side.Heartbeat(r.now, h)
+		r.report(Event{Kind: Trouble, Text: ev.Err.Error()}) // the peer was lost already: the detector decides
+	default:
+		if d := r.role.detector(l); d != nil {
+			r.sense(d, l, ev)
 		}
-	case world.Refused: // the peer was lost already: the detector decides
-		r.report(Event{Kind: Trouble, Text: ev.Err.Error()})
-	case world.Breath:
-		r.side.Breath(r.now)
-	case world.Unreachable:
-		r.side.Unreachable(r.now)
 	}
 	return false
 }
 
-func (r *Replica) disconnected(err error) {
+// detector is the end of a line in the protocol, which is told of signs of life and death.
+type detector interface {
+	Heartbeat(ft.Time, ft.Heartbeat)
+	Breath(ft.Time)
+	Unreachable(ft.Time)
+}
+
+func (r *Replica) sense(d detector, l *line, ev world.ChannelEvent) {
+	switch ev.Kind {
+	case world.Datagram:
+		if h, err := ft.DecodeHeartbeat(ev.Data, l.key); err == nil { // anybody can send one
+			d.Heartbeat(r.now, h)
+		}
+	case world.Breath:
+		d.Breath(r.now)
+	case world.Unreachable:
+		d.Unreachable(r.now)
+	}
+}
+
+func (r *Replica) disconnected(l *line, err error) {
 	if err != nil {
 		r.report(Event{Kind: Trouble, Text: "the logging channel closed: " + err.Error()})
 	}
-	r.role.disconnected()
+	r.role.disconnected(l)
 }
 
-func (r *Replica) packet(b []byte) {
+func (r *Replica) packet(l *line, b []byte) {
 	var err error
 	switch {
 	case len(b) == 0:
@@ -112,10 +159,10 @@ func (r *Replica) packet(b []byte) {
 	case b[0] == packetMessage:
 		var m ft.Message
 		if m, err = ft.DecodeMessage(b[1:], codec); err == nil {
-			err = r.role.message(m)
+			err = r.role.message(l, m)
 		}
 	default:
-		err = r.role.packet(b[0], b[1:])
+		err = r.role.packet(l, b[0], b[1:])
 	}
 	if err == nil {
 		return
@@ -126,8 +173,8 @@ func (r *Replica) packet(b []byte) {
 		return
 	}
 	// The protocol decides what the end of the channel means.
-	r.w.Channel.Hangup()
-	r.disconnected(err)
+	l.Hangup()
+	r.disconnected(l, err)
 }
 
 func unknownPacket(kind byte) error { return fmt.Errorf("a packet of kind %d", kind) }

@@ -25,27 +25,35 @@ type clone struct {
 	still ft.Time   // since when the machine stands still for it; 0 if it runs
 }
 
-// attach begins to make a backup of whoever connected: first its disks, if it has
+// attach begins to make a follower of whoever connected: first its disks, if it is a backup that has
 // disks of its own, then its memory.
-func (r *primary) attach() {
+func (r *primary) attach(l *line, who ft.Peer) {
 	r.now = r.clock()
-	r.stats.ResyncBytes, r.stats.ResyncDone, r.stats.ResyncLeft = 0, 0, 0
-	r.ft.ClaimToDismiss(r.anyTracked())
-	r.resyncing.disks, r.gate.doubtful = r.newResyncs(), nil
+	if !who.Passive {
+		r.stats.ResyncBytes, r.stats.ResyncDone, r.stats.ResyncLeft = 0, 0, 0
+		r.ft.ClaimToDismiss(r.anyTracked())
+		r.resyncing.disks = r.newResyncs()
+		if r.ft.Backups() > 0 {
+			r.keepChanges()
+		} else {
+			r.gate.doubtful = nil
+		}
+	}
 	var err error
 	if len(r.resyncing.disks) == 0 {
 		err = r.beginClone()
 	}
 	if err == nil {
-		err = r.ft.Attach(r.now, r.session())
+		l.follower, err = r.ft.Attach(r.now, r.session(), who)
 	}
 	if err != nil {
 		r.endClone()
 		r.report(Event{Kind: Trouble, Text: "clone: " + err.Error()})
-		r.w.Channel.Hangup()
+		r.turnAway(l, nil)
 		return
 	}
-	r.ft.Connected(r.now)
+	r.cloning = l
+	l.follower.Connected(r.now)
 }
 
 func (r *primary) beginClone() error {
@@ -84,11 +92,13 @@ func (r *primary) sendClone() (still bool, due ft.Time) {
 	}
 	c := &r.clone
 	switch {
-	case r.w.Channel.Backlog() >= cloneBacklog:
+	case r.cloning.Backlog() >= cloneBacklog:
 		c.due = r.now + ft.Millisecond // the network is the slower one
 	case r.now < c.due:
 	case r.source.Settled() && !r.resyncing.are((*resync).nearlyDone), r.source.Frozen() && !r.resyncing.are((*resync).gone):
 		c.due = r.now + ft.Millisecond // the disks are
+	case r.source.Settled() && r.gate.unlogged(): // the new follower could not repeat that read
+		c.due = r.now + ft.Millisecond
 	case r.source.Settled():
 		if err := r.freeze(); err != nil {
 			r.giveUpBackup("clone: " + err.Error())
@@ -99,6 +109,10 @@ func (r *primary) sendClone() (still bool, due ft.Time) {
 		if r.source == nil {
 			return false, ft.Never
 		}
+	}
+	if r.source.Saved() >= migrate.MaxSaved && r.cloning.follower.Peer().Passive {
+		r.giveUpBackup("a passive follower is dropped, because the guest writes to its memory faster than the clone is sent")
+		return false, ft.Never
 	}
 	// The guest has saved as much as may be, or its log has no room: it waits until
 	// some of that has left.
@@ -124,7 +138,7 @@ func (r *primary) freeze() error {
 	}
 	r.resyncing.freeze()
 	r.clone.seq, _ = r.rec.Executed()
-	if err := r.ft.Begin(r.now, r.m.Step()); err != nil {
+	if err := r.cloning.follower.Begin(r.now, r.m.Step()); err != nil {
 		return err
 	}
 	if r.limit < ft.FullShare { // a clone knows only what its log tells
@@ -148,7 +162,7 @@ func (r *primary) sendPart() {
 		b = binary.LittleEndian.AppendUint64(append(b[:0], packetLast), uint64(c.seq))
 	}
 	if ok {
-		r.send(append(b, part...))
+		r.send(r.cloning, append(b, part...))
 	}
 	r.now = r.clock()
 	c.due = r.now
@@ -192,7 +206,7 @@ func (r *primary) noteProgress() {
 
 // endClone gives up what is left of a clone; the machine is as it was.
 func (r *primary) endClone() {
-	r.resyncing.disks = nil
+	r.resyncing.disks, r.cloning = nil, nil
 	if r.source != nil {
 		r.source.Close()
 		r.source, r.stats.CloneLeft = nil, 0

@@ -34,7 +34,10 @@ func (r *backup) awaitPrimary() (next ft.Time) {
 }
 
 // message implements role.
-func (r *backup) message(m ft.Message) error {
+func (r *backup) message(_ *line, m ft.Message) error {
+	if bye, ok := m.(ft.Bye); ok && bye.Why == ft.Refused && r.ft == nil {
+		r.fail(errors.New("refused by the primary: " + bye.Text))
+	}
 	if hello, ok := m.(ft.Hello); ok && r.ft == nil {
 		if err := r.begin(hello); err != nil {
 			return err
@@ -58,6 +61,10 @@ func (r *backup) begin(hello ft.Hello) (err error) {
 	if version := uint32(hello.Machine); uint64(version) == hello.Machine && machine.Runs(version) {
 		cfg.Machine = hello.Machine
 	}
+	if cfg.Passive {
+		cfg.Arbiter = hello.Arbiter
+		cfg = cfg.WithTimeout(hello.Timeout)
+	}
 	b, err := ft.NewBackup(r.now, cfg, hello.Epoch-1)
 	if err != nil {
 		return err
@@ -68,7 +75,7 @@ func (r *backup) begin(hello ft.Hello) (err error) {
 }
 
 // packet implements role.
-func (r *backup) packet(kind byte, b []byte) error {
+func (r *backup) packet(_ *line, kind byte, b []byte) error {
 	if r.ft == nil {
 		return unknownPacket(kind)
 	}
@@ -78,7 +85,7 @@ func (r *backup) packet(kind byte, b []byte) error {
 		return r.clonePart(b)
 	case kind == packetLast && len(b) >= 8:
 		return r.cloneLast(event.Seq(binary.LittleEndian.Uint64(b)), b[8:])
-	case kind == packetDisk:
+	case kind == packetDisk && !r.passive():
 		return r.diskPart(b)
 	}
 	return unknownPacket(kind)
@@ -123,6 +130,10 @@ func (r *backup) cloneLast(seq event.Seq, part []byte) error {
 	}
 	r.m, r.target = m, nil
 	r.rep = replay.NewReplayer(m, seq, m.LastOutput())
+	if r.passive() {
+		r.observe()
+		return nil
+	}
 	r.rep.Applied, r.rep.Ready = r.applied, r.ready
 	r.pace.start(m, r.now)
 	r.noteMedia()

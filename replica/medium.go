@@ -149,7 +149,7 @@ func (r *Replica) drive(slot event.DeviceID) (p *primary, d machine.Device, err 
 		err = refused("the disk in slot %d is replicated, and can't be detached", slot)
 	case d.ReadOnly:
 		err = refused("the drive in slot %d is read-only", slot)
-	case p.ft.State() == ft.Syncing:
+	case p.ft.Cloning():
 		err = refused("a new backup is being created: try again when it is ready")
 	case p.moving.is(slot):
 		err = refused("the disk in slot %d is being moved: try again when the move has finished", slot)
@@ -181,7 +181,7 @@ func (r *primary) pollInserting() {
 	}
 	r.inserting = drive{}
 	switch {
-	case err == nil && ours && r.ft.State() == ft.Syncing: // whose machine is described as it was
+	case err == nil && ours && r.ft.Cloning(): // whose machine is described as it was
 		err = errors.New("a backup was attached in the meantime: try again when it is ready")
 	case err == nil && ours && disk.Size() < sectorSize:
 		err = fmt.Errorf("the disk %s has %d bytes, which is less than one sector", in.source, disk.Size())

@@ -131,7 +131,7 @@ func (r *Replica) SettleDisk(slot event.DeviceID) error {
 		return nil
 	case !p.moving.is(slot) || p.moving.Phase != BothDisks:
 		return refused("the disk in slot %d has not been copied to a new location", slot)
-	case p.ft.State() == ft.Syncing:
+	case p.ft.Cloning():
 		return refused("a new backup is being created: try again when it is ready")
 	case p.ft.Reads(slot):
 		return refused("the backup still reads the disk in slot %d from its old location: remove the backup first", slot)
@@ -175,7 +175,7 @@ func (r *primary) pollMoving() {
 		case m.disk.Err() != nil:
 			m.Phase = Ending
 		case m.needsSolo() && !r.alone("a disk is being converted, and a new backup will get it in its new form"):
-		case m.disk.Copied() && r.ft.State() != ft.Syncing && r.ft.State() != ft.Claiming:
+		case m.disk.Copied() && !r.ft.Cloning() && r.ft.State() != ft.Claiming:
 			if m.converts {
 				r.share(m.Slot)
 			}

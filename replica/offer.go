@@ -68,7 +68,7 @@ func (r *primary) agree(c *resync) {
 	if !a.offered {
 		a.offered = true
 		disk.Pair(r.session())
-		r.w.Channel.Send(offer{c.slot, c.size, disk.Pairings(), r.w.Site.Medium(c.slot)}.encode())
+		r.cloning.Send(offer{c.slot, c.size, disk.Pairings(), r.w.Site.Medium(c.slot)}.encode())
 	}
 	if a.survey == nil {
 		return

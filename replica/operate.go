@@ -5,6 +5,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"tandem/ft"
 	"tandem/machine/event"
@@ -46,7 +47,8 @@ type Operation struct {
 
 	deadline ft.Time // of a switch: the machine waits until then at most; of others: the disk
 	slot     event.DeviceID
-	size     uint64 // of a resize: the disk's
+	size     uint64         // of a resize: the disk's
+	whom     []*ft.Follower // of a switch or a detach
 }
 
 // Operation returns how the newest Switch or Detach goes.
@@ -140,35 +142,50 @@ func (r *Replica) CPUShare() int { return r.limit }
 // Switch changes the roles of a protected pair: the machine stops until its disk I/O is
 // done and its outputs have left, then the backup goes on, and this copy halts. If it
 // can't, this copy goes on.
-func (r *Replica) Switch() error {
+func (r *Replica) Switch() error { return r.SwitchTo("") }
+
+// SwitchTo is Switch with the backup that has a name, or without one the oldest that is protected. The other
+// backups follow the new primary.
+func (r *Replica) SwitchTo(name string) error {
 	p, err := r.protected()
 	if err != nil {
 		return err
 	}
-	p.op = Operation{Name: SwitchOperation, Under: true, deadline: p.now + switchTime}
+	whom, err := p.choose(name)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(whom, func(f *ft.Follower) bool { return f.State() == ft.Protected })
+	if i < 0 {
+		return refused("that backup can't take over (%v): wait until its state is Protected", whom[0].State())
+	}
+	p.op = Operation{Name: SwitchOperation, Under: true, deadline: p.now + switchTime, whom: whom[i : i+1]}
 	p.report(Event{Kind: Operated, Text: "handing over to the backup: the guest is paused until its disk I/O has finished"})
 	return nil
 }
 
-// Detach ends the backup: it halts, and this copy goes on alone.
-func (r *Replica) Detach() error {
+// Detach ends all backups: they halt, and this copy goes on alone.
+func (r *Replica) Detach() error { return r.DetachBackup("") }
+
+// DetachBackup ends the backup or passive follower that has a name, or without one all backups.
+func (r *Replica) DetachBackup(name string) error {
 	p, err := r.running()
-	if err == nil {
-		switch s := p.ft.State(); s {
-		case ft.Syncing, ft.Protected:
-		default:
-			err = refused("there is no backup to detach (%v)", s)
-		}
-	}
 	if err != nil {
 		return err
 	}
-	p.op = Operation{Name: DetachOperation, Under: true}
-	if err := p.ft.Detach(p.now, "the operator asked for it"); err != nil {
-		p.endOperation(err)
+	whom, err := p.choose(name)
+	if err != nil {
 		return err
 	}
-	p.act()
+	if !slices.ContainsFunc(whom, func(f *ft.Follower) bool { return f.State() != ft.Claiming }) {
+		return refused("there is no backup to detach (%v)", p.ft.State())
+	}
+	p.op = Operation{Name: DetachOperation, Under: true, whom: whom}
+	for _, f := range whom {
+		_ = f.Detach(p.now, "the operator asked for it") // an error: it is being dropped already
+		p.act()
+	}
+	p.pollDetach()
 	return nil
 }
 
@@ -275,11 +292,12 @@ func (r *primary) handOver() {
 	if !r.quiescing() || r.ft.Leaving() {
 		return
 	}
-	switch s := r.ft.Status(); {
+	to := r.op.whom[0]
+	switch s := to.Status(); {
 	case s.State != ft.Protected:
-		r.endOperation(fmt.Errorf("the VM is not protected any more (%v)", s.State))
-	case len(r.held) == 0 && s.Lag < r.cfg.FT.LagCut && len(r.m.PendingDisk()) == 0:
-		if err := r.ft.HandOver(r.now); err != nil {
+		r.endOperation(fmt.Errorf("the backup can't take over any more (%v)", s.State))
+	case r.ft.Steady() && len(r.held) == 0 && s.Lag < r.cfg.FT.LagCut && len(r.m.PendingDisk()) == 0:
+		if err := to.HandOver(r.now); err != nil {
 			r.endOperation(err)
 		}
 		r.act()

@@ -9,6 +9,7 @@ import (
 	"tandem/ft"
 	"tandem/machine/event"
 	"tandem/migrate"
+	"tandem/world"
 )
 
 // primary is the copy whose outputs leave, and what it alone has.
@@ -25,6 +26,9 @@ type primary struct {
 	sinkErr    error
 	wait       wait // of the machine for the backup
 
+	several bool // it has had more than one backup at a time
+
+	cloning   *line           // to the follower that is being made, if there is one
 	source    *migrate.Source // clone being sent
 	clone     clone           // how that goes
 	resyncing resyncing       // its backup's disks
@@ -60,7 +64,7 @@ func (r *primary) patience() ft.Time {
 	switch {
 	case len(r.held) > 0:
 		return min(max(attentive, (r.now-r.held[0].since)/2), unhurried)
-	case r.ft.State() == ft.Protected && r.gate.open() && !r.op.Under:
+	case r.ft.State() == ft.Protected && r.gate.open() && !r.op.Under && r.ft.Backups() == 1:
 		return aloof
 	}
 	return unhurried
@@ -80,6 +84,7 @@ func (r *primary) poll() {
 	r.pollInserting()
 	r.pollEjecting()
 	r.pollMoving()
+	r.pollDetach()
 	r.releaseVariables()
 }
 
@@ -97,44 +102,49 @@ func (r *primary) do(a ft.Action) {
 		}
 	case ft.Release:
 		r.release(a.Last)
+	case ft.FollowerChanged:
+		r.followerChanged(a)
 	}
 }
 
 // changed implements role.
-func (r *primary) changed(c ft.Changed) {
-	r.conclude(c)
-	if c.To == ft.Solo {
+func (r *primary) changed(c ft.Changed) { r.conclude(c) }
+
+func (r *primary) claimed(epoch event.Epoch, o ft.Outcome, _ world.Record) {
+	r.ft.Claimed(r.now, epoch, o)
+}
+
+func (r *primary) disconnected(l *line) {
+	if l == r.cloning {
 		r.endClone()
-		r.forgetReads()
+	}
+	if l.follower != nil {
+		l.follower.Disconnected(r.now)
 	}
 }
 
-func (r *primary) connected() {
-	switch {
-	case r.ft.State() != ft.Solo:
-		r.ft.Connected(r.now)
-	case r.moving.needsSolo():
-		r.w.Channel.Hangup() // the backup dials again
-	default:
-		r.attach()
+func (r *primary) detector(l *line) detector {
+	if l.follower == nil {
+		return nil
 	}
+	return l.follower
 }
 
-func (r *primary) disconnected() {
-	r.endClone()
-	r.ft.Disconnected(r.now)
-}
-
-func (r *primary) message(m ft.Message) error {
-	r.ft.Receive(r.now, m)
+func (r *primary) message(l *line, m ft.Message) error {
+	if l.follower != nil {
+		l.follower.Receive(r.now, m)
+	}
 	return nil
 }
 
-func (r *primary) packet(kind byte, b []byte) error {
-	if kind == packetDisk {
-		return r.resyncReply(b)
+func (r *primary) packet(l *line, kind byte, b []byte) error {
+	switch {
+	case kind != packetDisk:
+		return unknownPacket(kind)
+	case l != r.cloning: // of a resynchronization that has ended
+		return nil
 	}
-	return unknownPacket(kind)
+	return r.resyncReply(b)
 }
 
 // maxConsoleBytes bounds what is typed in one entry.

@@ -3,6 +3,8 @@
 package replica
 
 import (
+	"slices"
+
 	"tandem/machine/event"
 )
 
@@ -44,6 +46,11 @@ func (g *gate) read(done *event.DiskDone) {
 		}
 		return
 	}
+}
+
+// unlogged reports whether there is a reading whose completion is not in the log yet.
+func (g *gate) unlogged() bool {
+	return slices.ContainsFunc(g.readings, func(x reading) bool { return !x.logged })
 }
 
 // confirm forgets the readings that the backup has done, and that are in the log.

@@ -51,6 +51,8 @@ type Config struct {
 	SettleEvery ft.Time
 	// Sink, if set, is given each entry of the log: a recording.
 	Sink func(event.Entry) error
+	// Loaded, if set, is given the clone of a passive follower, which contains the entries up to seq.
+	Loaded func(m *machine.Machine, seq event.Seq) error
 	// CloneRate bounds the bytes that a clone sends in a second; 0: what the network
 	// takes. CloneShare is the part of the time that it takes from a busy guest in its
 	// first round, in thousandths, from 1 to 1000.
@@ -115,8 +117,8 @@ type Replica struct {
 	grows    uint64 // DiskGrow requests
 
 	claim    pendingClaim
-	acting   bool // act is under way
-	key      *ft.Key
+	acting   bool    // act is under way
+	lines    []*line // the first is World.Channel
 	heard    ft.Time // a packet came
 	gap      ft.Time // between packets, on average
 	outgoing []byte  // where the next packet is made
@@ -142,11 +144,15 @@ type role interface {
 	do(ft.Action)
 	// changed follows the protocol's state.
 	changed(ft.Changed)
-	connected()
-	disconnected()
-	message(ft.Message) error
+	// claimed takes the arbiter's answer.
+	claimed(event.Epoch, ft.Outcome, world.Record)
+	connected(*line, ft.Peer)
+	disconnected(*line)
+	// detector returns nil if nobody is at the other end of a line.
+	detector(*line) detector
+	message(*line, ft.Message) error
 	// packet takes what else the peer sent: parts of a machine or a disk.
-	packet(kind byte, b []byte) error
+	packet(l *line, kind byte, b []byte) error
 	// frozen goes on with a snapshot once this copy's disks keep what they hold, or can't.
 	frozen(error)
 }
@@ -157,10 +163,6 @@ type side interface {
 	State() ft.State
 	Status() ft.Status
 	Deadline() ft.Time
-	Heartbeat(ft.Time, ft.Heartbeat)
-	Breath(ft.Time)
-	Unreachable(ft.Time)
-	Claimed(ft.Time, event.Epoch, ft.Outcome)
 	Fail(now ft.Time, why string)
 }
 
@@ -216,6 +218,9 @@ func NewBackup(cfg Config, w World) (*Replica, error) {
 
 func newReplica(cfg Config, w World) *Replica {
 	r := &Replica{cfg: cfg, w: w, slice: slice{steps: cfg.Slice}, announcer: announcer{next: ft.Never}, limit: ft.FullShare}
+	if w.Channel != nil {
+		r.lines = []*line{{Channel: w.Channel}}
+	}
 	r.now = r.clock()
 	return r
 }
@@ -265,7 +270,7 @@ func (r *Replica) Turn() (at world.Time, ended bool) {
 	var next ft.Time
 	r.now = r.clock()
 	if r.Role() == ft.RolePrimary && r.w.Channel != nil && r.now >= r.side.Deadline() {
-		r.w.Channel.LookEvery(0) // it will send something, and so is in the kernel anyway
+		r.lookEvery(0) // it will send something, and so is in the kernel anyway
 	}
 	more := r.drainChannel()
 	r.poll()
@@ -279,7 +284,7 @@ func (r *Replica) Turn() (at world.Time, ended bool) {
 		next = r.now
 	}
 	if r.w.Channel != nil {
-		r.w.Channel.LookEvery(r.patience(next))
+		r.lookEvery(r.patience(next))
 	}
 	return next, r.done != nil
 }
@@ -327,8 +332,8 @@ func (r *Replica) flush() {
 			n.Flush()
 		}
 	}
-	if r.w.Channel != nil {
-		r.w.Channel.Flush()
+	for _, l := range r.lines {
+		l.Flush()
 	}
 }
 
@@ -354,15 +359,16 @@ func (r *Replica) act() {
 func (r *Replica) do(a ft.Action) {
 	switch a := a.(type) {
 	case ft.Send:
-		r.sendMessage(a.Message)
+		r.sendMessage(r.lineOf(a.To), a.Message)
 	case ft.Beat:
-		r.w.Channel.Beat(ft.AppendHeartbeat(nil, a.Heartbeat, r.key))
+		l := r.lineOf(a.To)
+		l.Beat(ft.AppendHeartbeat(nil, a.Heartbeat, l.key))
 	case ft.Hangup:
-		r.w.Channel.Hangup()
+		r.lineOf(a.To).Hangup()
 	case ft.Dial:
-		r.w.Channel.Redial()
+		r.lineOf(a.To).Redial()
 	case ft.Claim:
-		r.claim = pendingClaim{a.Epoch, r.w.Site.Claim(a.Epoch)}
+		r.claim = pendingClaim{a.Epoch, r.w.Site.Claim(a.Epoch, a.Backups...)}
 	case ft.Changed:
 		r.changed(a)
 	default:
@@ -394,7 +400,7 @@ func (r *Replica) fail(err error) {
 // pendingClaim is one that the arbiter is busy with.
 type pendingClaim struct {
 	epoch event.Epoch
-	won   world.Pending[bool]
+	won   world.Pending[world.Verdict]
 }
 
 func (r *Replica) pollClaim() {
@@ -402,7 +408,7 @@ func (r *Replica) pollClaim() {
 	if q.won == nil {
 		return
 	}
-	won, err, ok := q.won.Poll()
+	verdict, err, ok := q.won.Poll()
 	if !ok {
 		return
 	}
@@ -412,8 +418,8 @@ func (r *Replica) pollClaim() {
 	case err != nil:
 		outcome = ft.Unknown
 		r.report(Event{Kind: Trouble, Text: "the arbiter can't be reached: " + err.Error()})
-	case won:
+	case verdict.Won:
 		outcome = ft.Won
 	}
-	r.side.Claimed(r.now, q.epoch, outcome)
+	r.role.claimed(q.epoch, outcome, verdict.Record)
 }

@@ -24,23 +24,24 @@ type Event struct {
 type EventKind string
 
 const (
-	StateChanged EventKind = "state"
-	CloneBegan   EventKind = "clone-began"
-	CloneRound   EventKind = "clone-round"
-	CloneFrozen  EventKind = "clone-frozen"
-	CloneSent    EventKind = "clone-sent"
-	WentLive     EventKind = "live"
-	Restarted    EventKind = "restarted"
-	Drain        EventKind = "drain"
-	Trouble      EventKind = "trouble"
-	Diverged     EventKind = "diverged" // this copy differs from its log
-	Operated     EventKind = "operation"
-	GuestExit    EventKind = "exit"
-	Crashed      EventKind = "crash"
-	DiskFailed   EventKind = "disk-error"
-	ResyncBegan  EventKind = "resync-began"
-	ResyncRound  EventKind = "resync"
-	ResyncEnded  EventKind = "resync-ended"
+	StateChanged    EventKind = "state"
+	FollowerChanged EventKind = "follower" // one of several backups, or a passive follower
+	CloneBegan      EventKind = "clone-began"
+	CloneRound      EventKind = "clone-round"
+	CloneFrozen     EventKind = "clone-frozen"
+	CloneSent       EventKind = "clone-sent"
+	WentLive        EventKind = "live"
+	Restarted       EventKind = "restarted"
+	Drain           EventKind = "drain"
+	Trouble         EventKind = "trouble"
+	Diverged        EventKind = "diverged" // this copy differs from its log
+	Operated        EventKind = "operation"
+	GuestExit       EventKind = "exit"
+	Crashed         EventKind = "crash"
+	DiskFailed      EventKind = "disk-error"
+	ResyncBegan     EventKind = "resync-began"
+	ResyncRound     EventKind = "resync"
+	ResyncEnded     EventKind = "resync-ended"
 )
 
 // Stats counts what went by, for metrics.

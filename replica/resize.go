@@ -44,7 +44,7 @@ func (r *Replica) ResizeDisk(slot event.DeviceID, size uint64) error {
 		return refused("the disk in slot %d is being moved: try again when the move has finished", slot)
 	case size == d.Capacity:
 		return nil
-	case p.ft.State() == ft.Syncing:
+	case p.ft.Cloning():
 		return refused("a new backup's disk is being resynchronized with this one: try again when that has finished")
 	case p.failures.stopped:
 		return refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
@@ -97,7 +97,7 @@ func (r *Replica) grow(slot event.DeviceID, size uint64) {
 func (r *primary) grown(done event.DiskDone) {
 	ours := r.resizing() && done.ID == forGrowth.number(r.grows)
 	switch {
-	case ours && r.ft.State() == ft.Syncing: // whose machine is described as it was
+	case ours && r.ft.Cloning(): // whose machine is described as it was
 		r.endOperation(errors.New("a backup was attached in the meantime: try again when it is ready"))
 	case done.Status == event.DiskOK && ours:
 		r.rouse(true)

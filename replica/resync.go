@@ -177,11 +177,14 @@ func (r *primary) sendDisks() (due ft.Time) {
 	if len(r.resyncing.disks) == 0 {
 		return ft.Never
 	}
-	if r.w.Channel.Backlog() >= cloneBacklog {
+	if r.cloning.Backlog() >= cloneBacklog {
 		return r.now + ft.Millisecond
 	}
 	due = ft.Never
 	for _, c := range r.resyncing.disks {
+		if r.cloning == nil { // it was given up for the disk before
+			return ft.Never
+		}
 		if c.agreeing != nil {
 			if r.agree(c); c.agreeing != nil {
 				continue
@@ -275,7 +278,7 @@ func (r *primary) sendPiece(c *resync, done event.DiskDone) {
 			for piece := done.Data; len(piece) > 0; piece = piece[min(diskBlock, len(piece)):] {
 				b = append(b, blockHash(piece[:min(diskBlock, len(piece))])...)
 			}
-			r.w.Channel.Send(b)
+			r.cloning.Send(b)
 		default:
 			r.sendBlocks(c, x.first, done.Data)
 		}
@@ -294,7 +297,7 @@ func (r *primary) sendBlocks(c *resync, block uint64, piece []byte) {
 			r.stats.ResyncBytes += uint64(len(data))
 		}
 		c.onWay++
-		r.w.Channel.Send(b)
+		r.cloning.Send(b)
 	}
 }
 
@@ -362,7 +365,7 @@ func parseResync(b []byte) (op byte, slot event.DeviceID, block uint64, rest []b
 // giveUpBackup ends the making of a backup.
 func (r *primary) giveUpBackup(why string) {
 	r.report(Event{Kind: Trouble, Text: why})
-	if err := r.ft.Detach(r.now, why); err != nil {
+	if err := r.cloning.follower.Detach(r.now, why); err != nil {
 		r.report(Event{Kind: Trouble, Text: err.Error()})
 	}
 	r.act()

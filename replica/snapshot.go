@@ -73,7 +73,7 @@ func (r *Replica) TakeSnapshot(number uint64) error {
 	switch {
 	case number == 0 || number > maxSnapshot:
 		return refused("a snapshot's number must be a time in milliseconds")
-	case !alone && p.ft.State() != ft.Protected:
+	case p.ft.Cloning() || !p.ft.Steady():
 		return refused("a backup is being created or was just lost (%v): try again in a moment", p.ft.State())
 	case p.taking.Under || p.freezing.left > 0:
 		return refused("a snapshot is being taken: try again when it has finished")
@@ -167,7 +167,7 @@ func (r *backup) heedSnapshot(c event.Control) {
 	case c.Op == event.Snapshot:
 		r.beginTaking(c.Arg)
 		r.freezeDisks(c.Arg, func(own bool) bool { return own })
-		if r.ft.State() == ft.Draining { // nobody is left who could say Frozen
+		if r.ft.State() != ft.Replaying { // nobody is left who could say Frozen
 			r.giveUpSnapshot(goesOnHere)
 		}
 	case !t.Under:

@@ -45,6 +45,9 @@ func (s *starting) await(now ft.Time) {
 	}
 }
 
+// needsSolo reports whether the machine waits to boot another kernel, which no follower could follow.
+func (s *starting) needsSolo() bool { return s.found != nil && s.found.Boot != nil }
+
 // startAgain lets a machine go on that stands at a reset, once it is known with what.
 func (r *primary) startAgain() {
 	s := &r.starting
@@ -105,11 +108,11 @@ func (r *primary) readStart() *Start {
 	return &found
 }
 
-// alone ends the backup, which could not follow what comes next, and reports that there is none.
+// alone ends the followers, which could not follow what comes next, and reports that there is none.
 func (r *primary) alone(why string) bool {
-	if s := r.ft.State(); s == ft.Syncing || s == ft.Protected {
-		_ = r.ft.Detach(r.now, why) // an error: it is being dismissed
+	for _, f := range r.ft.Followers() {
+		_ = f.Detach(r.now, why) // an error: it is being dismissed
 		r.act()
 	}
-	return r.ft.State() == ft.Solo
+	return r.ft.State() == ft.Solo && len(r.ft.Followers()) == 0
 }

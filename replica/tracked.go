@@ -130,13 +130,17 @@ func (r *backup) synchronized(epoch event.Epoch) {
 		}
 	}
 	if r.anyTracked() {
-		r.marking = r.w.Site.Synchronized(epoch)
+		r.marking, r.marked = r.w.Site.Synchronized(epoch), epoch
 	}
 }
 
 // pollMarking takes the outcome of Site.Synchronized.
 func (r *backup) pollMarking() {
 	if r.marking == nil {
+		// One of several backups outlives epochs, and its disks are those of each.
+		if r.marked != 0 && r.ft.State() == ft.Replaying && r.marked < r.ft.Status().Epoch {
+			r.synchronized(r.ft.Status().Epoch)
+		}
 		return
 	}
 	_, err, ok := r.marking.Poll()

@@ -26,10 +26,14 @@ type gate struct {
 	parked   []parkedRequest     // released, but for those
 	flushes  []flush             // that wait for both disks
 	doubtful []event.DiskRequest // writes to our own disk that failed
+
+	inherited event.Seq // unless 0, nothing begins until the backups have this entry: see inherit
 }
 
 // open reports that nothing waits for the backup's disk.
-func (g *gate) open() bool { return len(g.readings)+len(g.parked)+len(g.flushes) == 0 }
+func (g *gate) open() bool {
+	return len(g.readings)+len(g.parked)+len(g.flushes) == 0 && g.inherited == 0
+}
 
 // parkedRequest is one that may leave but for a reading that it would overwrite, or a
 // parked one before it.
@@ -69,7 +73,7 @@ func (r *primary) submit(q event.DiskRequest, output event.OutputID) {
 		return
 	}
 	if p := (parkedRequest{q, output}); r.mustWait(q, r.gate.parked) {
-		if !r.failures.stopped {
+		if !r.failures.stopped && r.gate.inherited == 0 {
 			r.stats.ReadWaits++
 		}
 		r.gate.parked = append(r.gate.parked, p)
@@ -92,7 +96,7 @@ func (r *primary) start(q event.DiskRequest, output event.OutputID) {
 // mustWait reports whether a request must wait for the backup, for the operator, or
 // behind one that does.
 func (r *primary) mustWait(q event.DiskRequest, parked []parkedRequest) bool {
-	return r.failures.before(q, 0) || r.gate.overwrites(q, parked)
+	return r.gate.inherited != 0 || r.failures.before(q, 0) || r.gate.overwrites(q, parked)
 }
 
 // overwrites reports whether a request would change what the backup has not read yet,
@@ -234,6 +238,9 @@ func (g *gate) doubts(q event.DiskRequest) bool {
 // confirmDisks takes what the backup has done meanwhile, and begins or records what
 // waited for it.
 func (r *primary) confirmDisks() {
+	if r.gate.inherited != 0 && r.ft.Logged() >= r.gate.inherited {
+		r.gate.inherited = 0
+	}
 	for i := 0; i < len(r.gate.flushes); {
 		if f := r.gate.flushes[i]; f.done && r.flushed(f) {
 			r.endFlush(i)
@@ -260,6 +267,7 @@ func (r *primary) confirmDisks() {
 func (r *primary) reissue(from *follower) {
 	for _, q := range r.m.PendingDisk() {
 		switch o := from.operation(q.Device, q.ID); {
+		case r.awaitFlush(q, o):
 		case o != nil && q.Mode.Own() && o.done:
 			r.finished = append(r.finished, o.outcome)
 		case o != nil && q.Mode.Own() && o.begun: // in progress on a disk that is ours as ever

@@ -32,6 +32,7 @@ type Net struct {
 	w     *World
 	count uint64 // of connections
 	conns []*conn
+	ends  map[string]*End // by address
 }
 
 // conn is a connection between two ends.
@@ -52,6 +53,10 @@ type End struct {
 	n     *Net
 	owner *Process
 
+	// Self is how it introduces itself when it dials. With the zero value it is of a release that knows only pairs.
+	Self world.Peer
+
+	serves  *End // the dialer, if it is a further end of a listener
 	to      *End // that it dials
 	open    bool // peers are let in, nobody is dialed
 	dialing bool
@@ -70,7 +75,7 @@ type item struct {
 // Net returns a network that joins nobody yet.
 func (w *World) Net() *Net {
 	return &Net{Delay: [2]world.Time{30 * Microsecond, 200 * Microsecond}, Redial: 2 * Millisecond,
-		Blocked: func(_, _ *Process) bool { return false }, Only: func(_, _ *Process) (_, _ bool) { return }, w: w}
+		Blocked: func(_, _ *Process) bool { return false }, Only: func(_, _ *Process) (_, _ bool) { return }, w: w, ends: map[string]*End{}}
 }
 
 func (n *Net) stuck(from, to *Process) bool {
@@ -87,7 +92,7 @@ func (n *Net) drops(from, to *Process) bool {
 // has nil.
 func (n *Net) Join(p *Process, dials *End) *End {
 	e := &End{n: n, owner: p, to: dials, open: dials == nil}
-	p.links = append(p.links, e)
+	p.links, n.ends[p.Name] = append(p.links, e), e
 	return e
 }
 
@@ -300,28 +305,29 @@ func (e *End) Redial() {
 // dial connects to the end that is dialed, now or later.
 func (e *End) dial() {
 	a, n := e.to, e.n
+	busy := !e.Self.Apart() && a.conn != nil && a.conn.peer(a) != e
 	switch {
 	case !e.dialing || e.owner.Gone() || e.open:
 		return
 	case !a.open || a.owner.Gone() || a.owner.paused || e.owner.paused,
-		a.conn != nil && a.conn.peer(a) != e,
+		busy,
 		n.stuck(e.owner, a.owner) || n.stuck(a.owner, e.owner):
-		if a.open && a.conn != nil && a.conn.peer(a) != e {
+		if a.open && busy {
 			n.w.Mark("a second backup has to wait")
 		}
 		n.w.After(n.Redial, e.dial)
 		return
 	}
-	e.dialing = false
+	e.dialing, a = false, a.branch(e)
 	n.count++
 	c := &conn{id: n.count, ends: [2]*End{a, e}}
 	n.conns = append(slices.DeleteFunc(n.conns, func(c *conn) bool {
 		return c.ends[0].conn != c && c.ends[1].conn != c && len(c.way[0].stuck)+len(c.way[1].stuck) == 0
 	}), c)
-	for _, e := range c.ends {
-		e.end(nil)
-		e.conn = c
-		e.put(c, world.ChannelEvent{Kind: world.Connected})
+	for _, end := range c.ends {
+		end.end(nil)
+		end.conn = c
+		end.put(c, world.ChannelEvent{Kind: world.Connected, Peer: c.peer(end).Self})
 	}
 }
 

@@ -27,10 +27,10 @@ type locked struct {
 	sim.Arbiter
 }
 
-func (l *locked) Claim(epoch event.Epoch, owner string, gen uint64) (bool, world.Record, error) {
+func (l *locked) Claim(epoch event.Epoch, owner string, gen uint64, backups ...string) (bool, world.Record, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.Arbiter.Claim(epoch, owner, gen)
+	return l.Arbiter.Claim(epoch, owner, gen, backups...)
 }
 
 // pingPong runs two processes that answer each other among faults, and returns

@@ -62,7 +62,7 @@ func (a *Arbiter) Read() (world.Record, error) {
 }
 
 // Claim implements world.Arbiter.
-func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64) (won bool, cur world.Record, err error) {
+func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64, backups ...string) (won bool, cur world.Record, err error) {
 	switch {
 	case a.Down:
 		return false, world.Record{}, errUnreachable
@@ -71,7 +71,7 @@ func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64) (won bool, 
 	case epoch > a.record.Epoch+1:
 		return false, world.Record{}, fmt.Errorf("epoch %d can't follow epoch %d", epoch, a.record.Epoch)
 	case a.record.Epoch+1 == epoch:
-		a.record = world.Record{Epoch: epoch, Owner: owner, DiskGeneration: gen}
+		a.record = world.NewRecord(epoch, owner, gen, backups)
 	}
 	if a.w != nil && a.w.chance.OneIn(a.Forget) {
 		a.w.Mark("the arbiter forgets to answer")
@@ -154,17 +154,18 @@ type outcome[T any] struct {
 func (o *outcome[T]) Poll() (v T, err error, ok bool) { return o.v, o.err, o.done }
 
 // Claim implements world.Site.
-func (s *Site) Claim(epoch event.Epoch) world.Pending[bool] {
+func (s *Site) Claim(epoch event.Epoch, backups ...string) world.Pending[world.Verdict] {
 	s.p.touch()
-	o := &outcome[bool]{}
+	o := &outcome[world.Verdict]{}
 	way := func() world.Time { return s.Slow + s.v.w.chance.Between(100*Microsecond, 2*Millisecond) }
 	gen := s.mark(epoch)
 	s.v.w.After(way(), func() {
 		o.err = errUnreachable
 		if !s.Cut {
-			o.v, _, o.err = s.v.Arbiter.Claim(epoch, s.p.Name, gen)
+			o.v.Won, o.v.Record, o.err = s.v.Arbiter.Claim(epoch, s.p.Name, gen, backups...)
 		}
-		s.v.w.Trace("%s claims epoch %d: %v %v", s.p.Name, epoch, o.v, o.err)
+		s.claimed = s.claimed && (o.v.Won || o.err != nil)
+		s.v.w.Trace("%s claims epoch %d: %v %v", s.p.Name, epoch, o.v.Won, o.err)
 		s.v.w.After(way(), func() { o.done = true; s.p.Wake() })
 	})
 	return o

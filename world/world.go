@@ -57,16 +57,26 @@ type Channel interface {
 	Welcome() bool
 	// Hangup sends what is queued as far as it can without waiting, and ends the connection.
 	Hangup()
+	// Follow hangs up and dials another address from now on, as a backup that rejoins.
+	Follow(address string)
+	// Release says that the peer is not expected back. A channel that came with Joined ends with it;
+	// the first one stays, for the next backup.
+	Release()
 }
+
+// Peer is what the dialing side of a channel says about itself.
+type Peer = ft.Peer
 
 // MaxPacket bounds a packet of the channel, in bytes.
 const MaxPacket = 24 << 20
 
 // ChannelEvent is one thing that came from the channel.
 type ChannelEvent struct {
-	Kind ChannelKind
-	Data []byte // of a Packet or a Datagram
-	Err  error  // why a connection ended, for diagnostics
+	Kind    ChannelKind
+	Data    []byte  // of a Packet or a Datagram
+	Err     error   // why a connection ended, for diagnostics
+	Peer    Peer    // of Connected, on the side that listens
+	Channel Channel // of Joined
 }
 
 // ChannelKind is the kind of a ChannelEvent.
@@ -80,6 +90,7 @@ const (
 	Unreachable                         // the peer's host says that its UDP port does not exist
 	Breath                              // the peer says nothing, but its host takes what is sent, and its process has not ended
 	Refused                             // no connection is possible: a certificate is wrong, say; it is not tried again before Redial
+	Joined                              // a peer that is Apart has a channel of its own, on which its events arrive
 )
 
 // Disk is a virtual disk. Overlapping requests are run in the order submitted
@@ -152,8 +163,8 @@ type Site interface {
 	// Synchronized records that this host's copies have every write that was flushed in an epoch, and
 	// will get every further one until the next epoch is claimed. The VM may then boot from them.
 	Synchronized(epoch event.Epoch) Pending[bool]
-	// Claim asks the arbiter for an epoch (§2.3).
-	Claim(epoch event.Epoch) Pending[bool]
+	// Claim asks the arbiter for an epoch (§2.3), with the names of the backups that remain.
+	Claim(epoch event.Epoch, backups ...string) Pending[Verdict]
 	// Snapshot makes a place for a snapshot of the VM with a number.
 	Snapshot(number uint64) Snapshot
 }

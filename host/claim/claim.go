@@ -96,11 +96,11 @@ func (f *Folder) Read() (world.Record, error) {
 }
 
 // Claim opens epoch for owner; see world.Arbiter.
-func (f *Folder) Claim(epoch event.Epoch, owner string, gen uint64) (won bool, cur world.Record, err error) {
+func (f *Folder) Claim(epoch event.Epoch, owner string, gen uint64, backups ...string) (won bool, cur world.Record, err error) {
 	if epoch == 0 || !token.MatchString(owner) {
 		return false, cur, f.fail("claim", fmt.Errorf("epoch %d for owner %q: epochs count from 1 and an owner is 1 to 128 printable characters", epoch, owner))
 	}
-	won, cur, err = f.claim(world.Record{Epoch: epoch, Owner: owner, DiskGeneration: gen})
+	won, cur, err = f.claim(world.NewRecord(epoch, owner, gen, backups))
 	if err != nil {
 		return false, cur, f.fail(fmt.Sprintf("claim epoch %d", epoch), err)
 	}
@@ -234,12 +234,22 @@ func (f *Folder) fail(what string, err error) error {
 
 const form = "tandem claim 1\nepoch %d\nowner %s\ndisk %d\n"
 
+// backupsLine follows the form if the claim names backups.
+const backupsLine = "backups "
+
 func encode(r world.Record) []byte {
-	return fmt.Appendf(nil, form, r.Epoch, r.Owner, r.DiskGeneration)
+	b := fmt.Appendf(nil, form, r.Epoch, r.Owner, r.DiskGeneration)
+	if r.Backups != "" {
+		b = append(b, backupsLine+r.Backups+"\n"...)
+	}
+	return b
 }
 
 func decode(b []byte, epoch event.Epoch) (r world.Record, err error) {
 	_, err = fmt.Sscanf(string(b), form, &r.Epoch, &r.Owner, &r.DiskGeneration)
+	if _, names, ok := strings.Cut(string(b), "\n"+backupsLine); ok {
+		r.Backups = strings.Join(strings.Fields(names), " ")
+	}
 	if err != nil || r.Epoch != epoch || !token.MatchString(r.Owner) || string(encode(r)) != string(b) {
 		return world.Record{}, fmt.Errorf("the record of epoch %d is damaged (%.60q): stop both copies of the VM, then restore the directory from a backup or remove this record", epoch, b)
 	}

@@ -36,8 +36,8 @@ var orders = map[string]func(q url.Values) (order, error){
 	"poweroff": plain((*replica.Replica).PowerOff),
 	"shutdown": plain((*replica.Replica).Shutdown),
 	"reset":    plain((*replica.Replica).Reset),
-	"switch":   plain((*replica.Replica).Switch),
-	"detach":   plain((*replica.Replica).Detach),
+	"switch":   naming("to", (*replica.Replica).SwitchTo),
+	"detach":   naming("backup", (*replica.Replica).DetachBackup),
 	"resume":   plain((*replica.Replica).Resume),
 	"report":   plain((*replica.Replica).ReportDiskErrors),
 
@@ -190,6 +190,9 @@ func (s *Server) Settle(r *replica.Replica) {
 	if s == nil || s.under == nil || r.Operation().Under {
 		return
 	}
+	s.mu.Lock()
+	s.status = take(r) // whoever asks for it after the answer sees the outcome
+	s.mu.Unlock()
 	s.under.reply <- r.Operation().Err
 	s.under = nil
 }

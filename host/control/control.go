@@ -12,8 +12,8 @@
 //	POST /on-crash-reset             this copy resets a guest that has crashed; /on-crash-report: it does not
 //	POST /cpu-share?thousandths=N    bounds what the VM uses of one CPU
 //	POST /memory?bytes=N             the guest is to run in so much memory
-//	POST /switch                     the backup becomes the primary, this copy halts
-//	POST /detach                     the backup ends, this copy goes on alone
+//	POST /switch?to=OWNER            a backup becomes the primary, this copy halts; without to, the oldest
+//	POST /detach?backup=OWNER        that backup ends; without backup all do, and this copy goes on alone
 //	POST /test-failover?confirm=yes  kills this process, so that the backup goes on
 //	POST /resume, /report            what a disk refused is tried again, or told to the guest
 //	POST /disk-attach?slot=N&disk=…  puts a disk into a drive; /disk-detach?slot=N takes it out
@@ -71,6 +71,11 @@ type Status struct {
 	Failovers      uint64  `json:"failovers"`
 	OutputDelay    float64 `json:"output_delay_seconds"` // sum over all outputs released
 	Outputs        uint64  `json:"outputs_released"`
+
+	// Of a primary, oldest first. With several backups the figures above are those of the worst.
+	Backups     []Follower `json:"backups,omitempty"`
+	Passive     []Follower `json:"passive,omitempty"`
+	MoreBackups bool       `json:"more_backups,omitempty"` // it would accept an additional backup
 
 	Guest *Guest `json:"guest,omitempty"` // copies of older versions don't tell
 	Crash *Crash `json:"crash,omitempty"` // likewise
@@ -277,6 +282,8 @@ func take(r *replica.Replica) Status {
 	}
 	s.Guest = &Guest{seconds(n.Ran), n.Traffic.DiskRead, n.Traffic.DiskWritten, n.Traffic.Received, n.Traffic.Sent}
 	s.Crash = crashOf(r)
+	s.Backups, s.Passive = followersOf(r)
+	s.MoreBackups = r.HasRoom()
 	s.Memory, s.MemoryGiven = r.Memory()
 	s.DiskTrouble, s.Machine = r.DiskTrouble(), r.MachineVersion()
 	if ip, ok := r.GuestAddress(); ok {

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +29,7 @@ import (
 )
 
 func worldRecord(c registry.Claim) world.Record {
-	return world.Record{Epoch: event.Epoch(c.Epoch), Owner: c.Owner, DiskGeneration: c.Disk}
+	return world.Record{Epoch: event.Epoch(c.Epoch), Owner: c.Owner, DiskGeneration: c.Disk, Backups: c.Backups}
 }
 
 var (
@@ -117,7 +118,7 @@ func (a *Arbiter) Read() (world.Record, error) {
 }
 
 // Claim implements world.Arbiter.
-func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64) (won bool, cur world.Record, err error) {
+func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64, backups ...string) (won bool, cur world.Record, err error) {
 	if epoch == 0 || !token.MatchString(owner) {
 		return false, cur, fmt.Errorf("etcd: claim epoch %d of VM %s for owner %q: epochs count from 1 and an owner is 1 to 128 printable characters", epoch, a.vm, owner)
 	}
@@ -126,7 +127,7 @@ func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64) (won bool, 
 		known = *k
 	}
 	v, err := a.ask(func(ctx context.Context, c *Client) (v verdict, err error) {
-		v.won, v.cur, err = c.tryClaim(ctx, a.vm, registry.Claim{Epoch: uint64(epoch), Owner: owner, Disk: gen, Node: c.cfg.Node}, known)
+		v.won, v.cur, err = c.tryClaim(ctx, a.vm, registry.Claim{Epoch: uint64(epoch), Owner: owner, Disk: gen, Node: c.cfg.Node, Backups: strings.Join(backups, " ")}, known)
 		v.guard = c.guard
 		return v, err
 	})

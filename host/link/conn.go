@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"tandem/world"
 )
 
 // conn is one connection to the peer, from the verdict of the handshake on. The caller of
@@ -21,7 +23,8 @@ type conn struct {
 	tls    *tls.Conn
 	socket *socket
 	peer   identity
-	name   string // its address
+	who    world.Peer // of a dialer, on the listener's side
+	name   string     // its address
 	key    [32]byte
 	beat   *beat
 	out    sender
@@ -46,6 +49,9 @@ func newConn(l *Link, t *tls.Conn, s *socket) *conn {
 	return c
 }
 
+// knowsGroups reports whether both sides can have several followers.
+func (c *conn) knowsGroups() bool { return c.tls.ConnectionState().NegotiatedProtocol == groupProtocol }
+
 // start announces the connection and lets it run.
 func (c *conn) start() error {
 	l := c.link
@@ -59,6 +65,7 @@ func (c *conn) start() error {
 		c.out.write(c.done)
 	})
 	if !l.announce(news{conn: c}) { // closed in the meantime
+		c.beat.close()
 		l.goes(c.end)
 	}
 	return nil

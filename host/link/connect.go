@@ -11,6 +11,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"tandem/world"
 )
 
 const (
@@ -60,7 +62,7 @@ func (l *Link) accept() {
 			return
 		case err != nil: // too many open files, say
 			l.diagnose("the channel can't accept a connection", "error", err)
-			l.sleep(50 * time.Millisecond)
+			sleep(l.ctx, 50*time.Millisecond)
 			continue
 		}
 		if !l.enter(c) {
@@ -107,19 +109,26 @@ func (l *Link) welcome(t *net.TCPConn) error {
 		t.Close()
 		return explainHandshake(err)
 	}
+	local, peer := unmap(t.LocalAddr()), unmap(t.RemoteAddr())
 	var g greeting
-	if err = g.receive(c.tls); err == nil {
-		c.peer = g.id
+	if err = g.receive(c.tls); err == nil && c.knowsGroups() {
+		c.who, err = receiveIntroduction(c.tls, peer.Addr())
+	}
+	if c.peer = g.id; err == nil && !l.welcomes.Load() {
 		err = errBackup
 	}
-	if l.welcomes.Load() && errors.Is(err, errBackup) {
-		local, peer := unmap(t.LocalAddr()), unmap(t.RemoteAddr())
-		err = l.admit(ctx, c, local, netip.AddrPortFrom(peer.Addr(), g.port))
+	if err == nil {
+		c.link, err = l.branch(c)
+	}
+	if err == nil {
+		defer func() { c.link.settle(err == nil) }()
+		err = c.link.admit(ctx, c, local, netip.AddrPortFrom(peer.Addr(), g.port))
 	}
 	if err == nil {
 		l.exit(t) // it can't lose its place any more
 		if err = comeIn.send(c.tls); err == nil {
-			return c.start()
+			err = c.start()
+			return err
 		}
 		c.abandon()
 	} else if v := verdictOf(err); v != comeIn {
@@ -176,7 +185,7 @@ func (l *Link) admit(ctx context.Context, c *conn, local, remote netip.AddrPort)
 }
 
 // dialer dials when asked to, until it is refused.
-func (l *Link) dialer(addr string) {
+func (l *Link) dialer() {
 	for {
 		select {
 		case <-l.redial:
@@ -187,16 +196,19 @@ func (l *Link) dialer(addr string) {
 		connected := l.live != nil && !l.live.over.Load()
 		l.mu.Unlock()
 		if !connected {
-			l.dialUntilConnected(addr)
+			l.dialUntilConnected(l.target.Load())
 		}
 	}
 }
 
-func (l *Link) dialUntilConnected(addr string) {
-	said := ""
-	for wait := retryFirst; ; wait = min(2*wait, retryMost) {
-		err := l.dial(addr)
-		if err == nil || l.ctx.Err() != nil || l.welcomes.Load() {
+func (l *Link) dialUntilConnected(to *target) {
+	said, addr, most := "", to.address, retryMost
+	if to.rejoins {
+		most = rejoinRetry
+	}
+	for wait := retryFirst; ; wait = min(2*wait, most) {
+		err := l.dial(to)
+		if err == nil || to.ctx.Err() != nil || l.welcomes.Load() {
 			return
 		}
 		if errors.As(err, new(refusal)) {
@@ -208,29 +220,29 @@ func (l *Link) dialUntilConnected(addr string) {
 			said = err.Error()
 			l.cfg.Log.Warn("can't connect to the peer yet", "address", addr, "error", err)
 		}
-		l.sleep(wait)
+		sleep(to.ctx, wait)
 	}
 }
 
 // dial makes the dialer's part of the handshake.
-func (l *Link) dial(addr string) error {
+func (l *Link) dial(to *target) error {
 	d := net.Dialer{Timeout: dialTime, KeepAlive: -1}
 	d.SetMultipathTCP(false)
-	n, err := d.DialContext(l.ctx, "tcp", addr)
+	n, err := d.DialContext(to.ctx, "tcp", to.address)
 	if err != nil {
 		return err
 	}
 	t := n.(*net.TCPConn)
-	ctx, cancel := context.WithTimeout(l.ctx, handshakeTime)
+	ctx, cancel := context.WithTimeout(to.ctx, handshakeTime)
 	defer cancel()
-	unhook := context.AfterFunc(l.ctx, func() { t.Close() })
+	unhook := context.AfterFunc(to.ctx, func() { t.Close() })
 	c, err := l.secure(ctx, t, tls.Client)
 	if err == nil {
-		err = l.introduce(ctx, c)
+		err = l.introduce(ctx, c, l.self(to))
 	}
 	if !unhook() && err == nil {
 		c.abandon()
-		err = l.ctx.Err()
+		err = to.ctx.Err()
 	}
 	if err != nil {
 		t.Close()
@@ -244,12 +256,18 @@ func (l *Link) dial(addr string) error {
 }
 
 // introduce greets the listener and gets its verdict.
-func (l *Link) introduce(ctx context.Context, c *conn) error {
+func (l *Link) introduce(ctx context.Context, c *conn, self world.Peer) error {
+	if self.Apart() && !c.knowsGroups() {
+		return errOnlyPairs
+	}
 	local, remote := unmap(c.socket.LocalAddr()), unmap(c.socket.RemoteAddr())
 	port := unmap(l.port.LocalAddr()).Port()
 	// In TLS 1.3 the client is ready before the server has seen its certificate, so
 	// the answer may be an alert. It tells more than a failed write does.
 	greeting{id: l.id, port: port}.send(c.tls)
+	if c.knowsGroups() {
+		_ = sendIntroduction(c.tls, self)
+	}
 	var v verdict
 	if err := v.receive(c.tls); err != nil {
 		return err
@@ -260,9 +278,9 @@ func (l *Link) introduce(ctx context.Context, c *conn) error {
 	return l.admit(ctx, c, netip.AddrPortFrom(local.Addr(), port), remote)
 }
 
-func (l *Link) sleep(d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
-	case <-l.ctx.Done():
+	case <-ctx.Done():
 	}
 }

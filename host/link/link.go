@@ -16,7 +16,7 @@
 // new name. The ALPN protocol keeps a certificate that is used elsewhere too from
 // being led here.
 //
-// The listener has one peer at a time. A second one is told to come again, unless
+// A Link has one peer at a time; several.go has the further links of a primary. A second peer is told to come again, unless
 // it is the same process: then it knows better than we that its old connection is
 // dead. A dead peer shows at once: the kernel of its host ends the connection, and
 // answers a heartbeat with ICMP "port unreachable". That reaches connected UDP
@@ -57,6 +57,10 @@ type Config struct {
 	Log         *slog.Logger    // diagnostics; nil for none
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
 	Offload     *offload.Thread // encrypts and sends while it is active; nil for none
+
+	// What a dialer says about itself: see world.Peer.
+	Name                string
+	Additional, Passive bool
 }
 
 const (
@@ -87,7 +91,11 @@ type Link struct {
 	loop   Loop
 	ctx    context.Context
 	stop   context.CancelFunc
-	wg     sync.WaitGroup
+	wg     *sync.WaitGroup
+
+	trunk  *Link       // of a branch: the listener that it belongs to. Its id is then the peer's
+	shown  atomic.Bool // the branch has been announced
+	target atomic.Pointer[target]
 
 	listener *net.TCPListener // nil on the side of a dialer without an address
 	welcomes atomic.Bool      // peers are let in, and nobody is dialed
@@ -111,6 +119,7 @@ type Link struct {
 	beats      []*beat // open; the last one is of the connection admitted last
 	handshakes []*net.TCPConn
 	diagnosed  time.Time
+	branches   []*Link
 }
 
 // times of the caller's.
@@ -122,10 +131,11 @@ type times struct {
 	breathed  time.Duration // when its kernel was last asked
 }
 
-// news is what Recv has to be told: a new connection, or an error that forbids one.
+// news is what Recv has to be told: a new connection, an error that forbids one, or a further link.
 type news struct {
-	conn *conn
-	err  error
+	conn   *conn
+	err    error
+	branch *Link
 }
 
 var _ world.Channel = (*Link)(nil)
@@ -167,8 +177,8 @@ func Dial(addr string, cfg Config, loop Loop) (*Link, error) {
 		}
 	}
 	l.redial = make(chan struct{}, 1)
-	l.Redial()
-	l.goes(func() { l.dialer(addr) })
+	l.aim(addr, false)
+	l.goes(l.dialer)
 	return l, nil
 }
 
@@ -193,7 +203,7 @@ func newLink(cfg Config, loop Loop) (*Link, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	l := &Link{cfg: cfg, loop: loop, born: time.Now()}
+	l := &Link{cfg: cfg, loop: loop, born: time.Now(), wg: new(sync.WaitGroup)}
 	l.Identify(cfg.Certificate, cfg.Peers)
 	rand.Read(l.id[:])
 	l.ctx, l.stop = context.WithCancel(context.Background())
@@ -334,8 +344,11 @@ func (l *Link) learn() (ev world.ChannelEvent, ok bool) {
 	if n.err != nil {
 		return world.ChannelEvent{Kind: world.Refused, Err: n.err}, true
 	}
+	if n.branch != nil {
+		return world.ChannelEvent{Kind: world.Joined, Channel: n.branch}, true
+	}
 	l.show(n.conn)
-	return world.ChannelEvent{Kind: world.Connected}, true
+	return world.ChannelEvent{Kind: world.Connected, Peer: n.conn.who}, true
 }
 
 // show makes c the connection that the caller means. Its heartbeats go on after
@@ -433,31 +446,46 @@ func (l *Link) leave(c *conn) {
 // as long as a Hangup may take.
 func (l *Link) Close() error {
 	l.Hangup()
-	if l.beat != nil {
-		l.loop.Unwatch(l.beat.fd)
-		l.beat = nil
-	}
 	l.stop()
 	if l.listener != nil {
 		l.listener.Close()
 	}
 	l.mu.Lock()
-	unseen, beats := l.news, slices.Clone(l.beats)
-	l.news = nil
+	branches := slices.Clone(l.branches)
 	for _, h := range l.handshakes {
 		h.Close()
 	}
+	l.mu.Unlock()
+	for _, b := range branches {
+		b.Release()
+	}
+	l.discard()
+	l.wg.Wait()
+	return l.port.Close()
+}
+
+// discard ends the connections that the caller of a stopped link has not seen, and its heartbeats.
+func (l *Link) discard() {
+	l.mu.Lock()
+	unseen, beats := l.news, slices.Clone(l.beats)
+	l.news = nil
 	l.mu.Unlock()
 	for _, n := range unseen {
 		if n.conn != nil {
 			l.goes(n.conn.hangup)
 		}
 	}
+	l.closeBeats(beats)
+}
+
+func (l *Link) closeBeats(beats []*beat) {
+	if l.beat != nil {
+		l.loop.Unwatch(l.beat.fd)
+		l.beat = nil
+	}
 	for _, b := range beats {
 		b.close()
 	}
-	l.wg.Wait()
-	return l.port.Close()
 }
 
 // diagnose tells the operator what a peer, or a stranger, did. Strangers must not

@@ -549,7 +549,9 @@ func TestHostilePeer(t *testing.T) {
 	dial := func() *tls.Conn {
 		l, cfg := &Link{}, config(t, ca)
 		l.Identify(cfg.Certificate, cfg.Peers)
-		c, err := tls.Dial("tcp", listener.Addr().String(), l.tlsConfig())
+		pairsOnly := l.tlsConfig() // as earlier releases dial
+		pairsOnly.NextProtos = []string{protocol}
+		c, err := tls.Dial("tcp", listener.Addr().String(), pairsOnly)
 		if err != nil {
 			t.Fatal(err)
 		}

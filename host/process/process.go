@@ -64,6 +64,8 @@ type Copy struct {
 	Owner   string // token of this process for its claims; made if empty
 	Listen  string // HOST:PORT of this copy
 	Dial    string // of the primary
+	// Additional lets a backup join beside others. Without it, it waits until the primary has none.
+	Additional bool
 
 	// Files; empty for none.
 	Console, Events, Control, Result string
@@ -123,7 +125,7 @@ func (d *Copy) Backup(ctx context.Context) (code int, err error) {
 		return 0, err
 	}
 	defer c.site.Release()
-	c.tls.Address = c.Listen
+	c.tls.Address, c.tls.Name, c.tls.Additional = c.Listen, c.Owner, c.Additional
 	l, err := link.Dial(c.Dial, c.tls, c.waker)
 	if err != nil {
 		return 0, err
@@ -289,8 +291,7 @@ func (c *running) openConsole() (io.Writer, error) {
 // identify says which VM this is, so that a peer of another one is refused.
 func (c *running) identify(arbiterKind string) {
 	cfg := &c.Replica
-	id := sha256.Sum256([]byte(c.Name))
-	cfg.FT.VM = ft.VM(id[:16])
+	cfg.FT.VM, cfg.FT.Name = vmID(c.Name), c.Owner
 	cfg.FT.Machine = machine.Version
 	cfg.FT.Arbiter = arbiterKind + " " + c.arbiter.ID()
 	cfg.Console = c.VM.Console
@@ -299,6 +300,11 @@ func (c *running) identify(arbiterKind string) {
 			cfg.Reads = cfg.Reads.With(event.DeviceID(i))
 		}
 	}
+}
+
+func vmID(name string) ft.VM {
+	id := sha256.Sum256([]byte(name))
+	return ft.VM(id[:16])
 }
 
 // newRAM maps the guest's memory, for the life of the process.

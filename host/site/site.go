@@ -129,19 +129,23 @@ func (s *Site) Release() {
 }
 
 // Claim implements world.Site.
-func (s *Site) Claim(epoch event.Epoch) world.Pending[bool] {
-	return begin(s.cfg.Wake, func() (bool, error) {
+func (s *Site) Claim(epoch event.Epoch, backups ...string) world.Pending[world.Verdict] {
+	return begin(s.cfg.Wake, func() (v world.Verdict, err error) {
 		if s.cfg.Arbiter == nil {
-			return false, errors.New("this VM has no arbiter: give one with --arbiter")
+			return v, errors.New("this VM has no arbiter: give one with --arbiter")
 		}
-		won, _, err := s.ClaimNow(epoch)
-		return won, err
+		if v.Won, v.Record, err = s.ClaimNow(epoch, backups...); err == nil && !v.Won {
+			s.marking.Lock()
+			defer s.marking.Unlock()
+			s.claimed = false // it may go on as the winner's backup
+		}
+		return v, err
 	})
 }
 
 // ClaimNow marks the VM's own disks as those of an epoch and claims it, for which the
 // record's generation is the epoch too.
-func (s *Site) ClaimNow(epoch event.Epoch) (won bool, cur world.Record, err error) {
+func (s *Site) ClaimNow(epoch event.Epoch, backups ...string) (won bool, cur world.Record, err error) {
 	gen := uint64(0)
 	for _, slot := range s.cfg.Slots {
 		if slot.Mode.Own() {
@@ -154,7 +158,7 @@ func (s *Site) ClaimNow(epoch event.Epoch) (won bool, cur world.Record, err erro
 	if err := errors.Join(s.markClaim(epoch), s.claimReplicated(epoch)); err != nil {
 		return false, cur, err
 	}
-	return s.cfg.Arbiter.Claim(epoch, s.cfg.Owner, gen)
+	return s.cfg.Arbiter.Claim(epoch, s.cfg.Owner, gen, backups...)
 }
 
 // CheckDisks opens the VM's own disks and says if one is not the VM's newest, by the

@@ -24,6 +24,8 @@ type plan struct {
 	disk                      event.DiskMode
 	managed                   bool // by the cluster: the disks are tracked, and a backup's may be booted
 	faults                    []fault
+	several                   bool // see several.go
+	backups                   int
 
 	long     bool
 	strikes  int        // of a round, one at a time
@@ -97,6 +99,9 @@ func (p plan) String() string {
 	kind := "one failure at a time"
 	if p.storms {
 		kind = fmt.Sprintf("faults every %d ms", p.every/ms)
+	}
+	if p.several {
+		kind = fmt.Sprintf("%d backups, %s", p.backups, strings.Replace(kind, "one failure", "two failures", 1))
 	}
 	disks := []string{"shared disks", "replicated disks", "replicated disks that are flushed together"}[p.disk]
 	if p.managed {
@@ -193,7 +198,7 @@ var faults = []fault{
 				c.only.streams[h.id][k.host.id] = h != k.host
 			}
 			if c.one(2) {
-				k.end.Reset()
+				k.end.ResetAll()
 			}
 		})
 	}},
@@ -204,7 +209,7 @@ var faults = []fault{
 			c.only.beats[from.id][h.id] = from != h
 		}
 	}},
-	{"reset", false, false, func(c *cluster) { c.victim(func(k *copyOf) { k.end.Reset() }) }},
+	{"reset", false, false, func(c *cluster) { c.victim(func(k *copyOf) { k.end.ResetAll() }) }},
 	{"arbiter away", false, false, func(c *cluster) { c.anyVM().Arbiter.Down = true; c.say("the arbiter is away") }},
 	{"arbiter out of reach", false, false, func(c *cluster) { h := c.anyHost(); h.noArbiter = true; c.changed(h) }},
 	{"store away", false, false, func(c *cluster) { c.anyVM().Storage.Down = true; c.say("the store is away") }},

@@ -54,6 +54,9 @@ type copyOf struct {
 	steps event.Step
 	since world.Time
 	state ft.State // reported last
+
+	passive   bool
+	protected bool // its primary has said so
 }
 
 func (c *cluster) newVM(id int) *vm {
@@ -131,6 +134,7 @@ func (c *cluster) config(k *copyOf) replica.Config {
 		cfg.FT.BeatEvery, cfg.FT.MaxGap = cfg.FT.Timeout/12, cfg.FT.Timeout/6
 	}
 	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Arbiter = ft.VM{1, byte(k.v.id)}, machine.Version, "sim"
+	cfg.FT.Name = k.p.Name
 	cfg.Slice, cfg.CloneRate = 2000, c.plan.cloneRate
 	cfg.HashEvery, cfg.HashSteps, cfg.SettleEvery = c.plan.hashEvery, 0, c.plan.hashEvery
 	cfg.Report = func(e replica.Event) { c.report(k, e) }
@@ -187,6 +191,7 @@ func (c *cluster) backup(of *copyOf, h *host) {
 	k := c.process(of.v, h)
 	k.to = of
 	k.end = c.net.Join(k.p, of.end)
+	c.introduce(k)
 	var err error
 	if k.Replica, err = replica.NewBackup(c.config(k), c.outside(k)); err != nil {
 		c.w.Breach("backup: %v", err)
@@ -212,6 +217,8 @@ func (c *cluster) care(v *vm) {
 		if h := c.place(nil); h != nil && (c.calm || c.one(3)) {
 			c.boot(v, h)
 		}
+	case on != nil && c.plan.several:
+		c.replenish(v, on)
 	case on != nil && on.Status().State == ft.Solo && v.candidates(on) == 0:
 		if h := c.place(on.host); h != nil {
 			c.backup(on, h)
@@ -296,11 +303,16 @@ func (c *cluster) watch(k *copyOf) {
 
 // report sees what a copy has to say.
 func (c *cluster) report(k *copyOf, e replica.Event) {
+	if c.plan.several {
+		c.reportSeveral(k, e)
+	}
 	switch e.Kind {
 	case replica.StateChanged:
 		c.say("%s: %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
 		c.res.Marks.state(k.Role(), e)
 		k.state = e.To
+	case replica.FollowerChanged:
+		c.say("%s sees %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
 	case replica.WentLive:
 		c.res.Failovers++
 		c.say("%s is live in epoch %d after entry %d", k.p.Name, e.Epoch, e.Seq)

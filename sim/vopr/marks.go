@@ -83,6 +83,9 @@ var transitions = []struct {
 	mark     string
 }{
 	{0, 0, ft.Replaying, "", "a backup was activated"},
+	{0, ft.Rejoining, ft.Replaying, "", "a backup rejoined"},
+	{0, ft.Rejoining, ft.Draining, "", "a backup waited for the winner in vain"},
+	{0, ft.Claiming, ft.Draining, "the lost primary had won", "a backup claimed again after its lost primary"},
 	{0, 0, ft.Live, "", "a backup went live"},
 	{ft.RolePrimary, ft.Claiming, ft.Solo, "", "a primary won the claim"},
 	{ft.RolePrimary, ft.Claiming, ft.Halted, "lost", "a primary lost the claim"},

@@ -47,8 +47,9 @@ const (
 
 // Options say what to run.
 type Options struct {
-	Guest machine.Config // machinetest.Service
-	Long  bool           // a cluster that is watched for hours, among few faults
+	Guest   machine.Config // machinetest.Service
+	Long    bool           // a cluster that is watched for hours, among few faults
+	Several bool           // VMs have several backups
 	// Trace is told what happens, as it does.
 	Trace func(line string)
 }
@@ -100,6 +101,9 @@ func Run(seed uint64, o Options) *Result {
 		c.plan = drawLong(c.chance())
 	} else {
 		c.plan = draw(c.chance())
+	}
+	if o.Several {
+		c.plan.widen(c.chance())
 	}
 	c.build()
 	for round := 0; round < c.plan.rounds && len(c.broken()) == 0; round++ {
@@ -188,11 +192,14 @@ func (c *cluster) single() {
 		c.w.Run(c.upTo(c.plan.quiet))
 		restarts := c.res.Restarts
 		c.calm = false
+		if c.plan.several {
+			c.second()
+		}
 		c.strike()
 		c.w.Run(c.upTo(c.plan.every))
 		c.rest()
 		if c.res.Restarts != restarts {
-			c.w.Breach("a VM was lost by a single failure")
+			c.w.Breach("a VM was lost by a failure that it must survive")
 		}
 		if len(c.broken()) > 0 {
 			return
@@ -222,7 +229,7 @@ func (c *cluster) rest() {
 // whole reports whether all VMs are protected and all clients were answered.
 func (c *cluster) whole(want []int) bool {
 	for _, v := range c.vms {
-		if !v.protected() {
+		if !v.protected() || c.plan.several && v.primary().protectedBy() < c.plan.backups {
 			return false
 		}
 		for _, k := range v.clients {

@@ -33,11 +33,19 @@ const enough = 1000
 
 // Whole clusters among faults never break a rule, come to rest when the faults end, and
 // reach the rare paths together. A failing seed prints its story.
-func TestSeeds(t *testing.T) {
+func TestSeeds(t *testing.T) { runSeeds(t, *seeds, false) }
+
+// The same with several backups, passive followers and planned moves.
+func TestSeveral(t *testing.T) { runSeeds(t, *seeds/4+1, true) }
+
+func runSeeds(t *testing.T, seeds int, several bool) {
 	guest := machinetest.Service(t, 2)
-	mode := ""
+	mode, sometimes := "", vopr.Sometimes
+	if several {
+		mode, sometimes = " SEVERAL=1", vopr.Several
+	}
 	if *long {
-		mode = " LONG=1"
+		mode += " LONG=1"
 		guest = machinetest.Service(t, 2, "-DTICK=600000000") // a minute
 	}
 	began := time.Now()
@@ -46,10 +54,10 @@ func TestSeeds(t *testing.T) {
 	by := map[world.Time]world.Time{} // the same, by detection timeout
 	runs, failed, failovers, restarts, answers := 0, 0, 0, 0, 0
 	for seed := *first; ; seed++ {
-		if *hours == 0 && runs == *seeds || *hours > 0 && simulated >= world.Time(*hours*3600)*sim.Second {
+		if *hours == 0 && runs == seeds || *hours > 0 && simulated >= world.Time(*hours*3600)*sim.Second {
 			break
 		}
-		o := vopr.Options{Guest: guest, Long: *long}
+		o := vopr.Options{Guest: guest, Long: *long, Several: several}
 		o.Guest.Harts = 1 + int(seed%4/3)
 		o.Guest.Version = machine.Oldest + uint32(seed/4%2)
 		if *trace {
@@ -80,9 +88,9 @@ func TestSeeds(t *testing.T) {
 			t.Logf("%9.2f  hours with a timeout of %d ms", inHours(by[timeout]), timeout/sim.Millisecond)
 		}
 	}
-	for _, what := range vopr.Sometimes {
+	for _, what := range sometimes {
 		t.Logf("%9d  %s", marks.Count(what), what)
-		if marks.Count(what) == 0 && runs >= enough {
+		if marks.Count(what) == 0 && (runs >= enough || several && runs >= enough/4) {
 			t.Errorf("%q never happened", what)
 		}
 	}
