@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-power bench-replicated failovers chaos-postgres chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
+.PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-power bench-replicated failovers chaos-postgres chaos-double chaos-moves chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
 
 # What the program says of its source. A source without git says nothing.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null)
@@ -87,8 +87,8 @@ chaos: build ## kill a replica at N random moments of a load
 # faults; otherwise for seconds, among many. The garbage collector may take its time.
 SEED ?= 0
 SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
-sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1
-	GOGC=800 $(GO) test -count=1 -timeout 0 -v ./sim/vopr -args -seed $(SEED) $(if $(LONG),-long) \
+sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./sim/vopr -args -seed $(SEED) $(if $(LONG),-long) \
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 # Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.
@@ -102,14 +102,17 @@ mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=wo
 
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
-model: tools ## check the model of the protocol, ft/golive.pml
+model: tools ## check the models of the protocol, ft/golive.pml and ft/group.pml
 	@mkdir -p bin/model && cd bin/model && \
-	pan() { spin -a $$1 $(CURDIR)/ft/golive.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
+	model=golive; pan() { spin -a $$1 $(CURDIR)/ft/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
 	says() { printf '%-36s %s\n' "$$1" "$$2"; test "$$2" = "errors: $$3" || exit 1; }; \
 	says 'safety' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
 	for p in goes_on takes_over; do says $$p "$$(pan '' -DNFAIR=3 "-a -f -N $$p")" 0; done; \
 	for r in ACK LEASE ECHO TIMEOUT CLAIM ACTIVATE HOLD LEAVING HALT; do \
-		says "without the rule NO_$$r" "$$(pan -DNO_$$r '-DSAFETY -DNOCLAIM')" 1; done
+		says "without the rule NO_$$r" "$$(pan -DNO_$$r '-DSAFETY -DNOCLAIM')" 1; done; \
+	model=group; says 'several backups' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
+	for r in ALL DROP STABLE WAIT INHERIT NAMED AGAIN CUT 'FORMER -DCOPIES=4'; do \
+		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done
 
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestChaosCluster ./e2e/
@@ -132,6 +135,12 @@ install-trial: tools build ## Debian's installer in a protected VM whose primary
 SIEGE = TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(GO) test -tags e2e -timeout 24h -v
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
 	$(SIEGE) -run TestChaosPostgres ./e2e/
+
+chaos-double: build ## kill two of three copies N times under PostgreSQL; TANDEM_DISK=replicated for such disks
+	$(SIEGE) -run TestChaosDouble ./e2e/
+
+chaos-moves: build ## move a copy N times under PostgreSQL, and kill any copy during each move
+	$(SIEGE) -run TestChaosMoves ./e2e/
 
 chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mismatch
 	$(SIEGE) -run TestChaosFio ./e2e/

@@ -31,7 +31,7 @@ import (
 	"tandem/host/control"
 )
 
-// Options describe a stage. All but Reads, Timeout, MaxLag and Bridge are required.
+// Options describe a stage. All but Reads, Timeout, MaxLag, Bridge and Replicated are required.
 type Options struct {
 	Tandem  string // the binary
 	Guest   *Guest
@@ -42,6 +42,8 @@ type Options struct {
 	Timeout time.Duration     // of detection; tandem's own if 0
 	MaxLag  time.Duration     // of a backup; tandem's own if 0
 	Bridge  *Bridge           // that the guests are on, instead of the switch
+
+	Replicated bool // each copy has a disk of its own, instead of the one in the store
 }
 
 // Bridge is a Linux bridge on which each copy gets a tap.
@@ -147,6 +149,11 @@ func (s *Stage) Primary(vm string) (*Copy, error) { return s.copy(vm, "primary")
 // Backup starts a backup for a copy that goes on.
 func (s *Stage) Backup(of *Copy) (*Copy, error) { return s.copy(of.VM, "backup", "--dial", of.listen) }
 
+// Additional starts a backup beside those that a copy has.
+func (s *Stage) Additional(of *Copy) (*Copy, error) {
+	return s.copy(of.VM, "backup", "--dial", of.listen, "--additional")
+}
+
 func (s *Stage) copy(vm, role string, more ...string) (*Copy, error) {
 	ports, err := child.FreeAddrs(1)
 	if err != nil {
@@ -155,6 +162,14 @@ func (s *Stage) copy(vm, role string, more ...string) (*Copy, error) {
 	s.made++
 	name := fmt.Sprintf("%s-%d", vm, s.made)
 	disk := "nbd+unix:///" + vm + "?socket=" + s.path("store.sock")
+	if s.Replicated {
+		disk = s.path(name+".raw") + ",mode=replicated,flush=both"
+		if role == "primary" {
+			if out, err := exec.Command("cp", "--sparse=always", s.Guest.Image.Disk, s.path(name+".raw")).CombinedOutput(); err != nil {
+				return nil, fmt.Errorf("copy the disk: %w: %s", err, out)
+			}
+		}
+	}
 	if reads := s.Reads[vm]; reads != "" {
 		disk += ",reads=" + reads
 	}

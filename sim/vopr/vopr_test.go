@@ -21,12 +21,14 @@ import (
 
 var (
 	first      = flag.Uint64("seed", 0, "the first seed")
-	seeds      = flag.Int("seeds", 100, "how many seeds to run")
+	seeds      = flag.Int("seeds", usualSeeds, "how many seeds to run")
 	hours      = flag.Float64("hours", 0, "run seeds until so many hours were simulated")
 	long       = flag.Bool("long", false, "clusters that are watched for hours, among few faults")
 	trace      = flag.Bool("trace", false, "print the whole story")
 	storyLines = flag.Int("story", 80, "lines of a failed seed's story")
 )
+
+const usualSeeds = 100
 
 // enough runs must reach all marks.
 const enough = 1000
@@ -36,7 +38,13 @@ const enough = 1000
 func TestSeeds(t *testing.T) { runSeeds(t, *seeds, false) }
 
 // The same with several backups, passive followers and planned moves.
-func TestSeveral(t *testing.T) { runSeeds(t, *seeds/4+1, true) }
+func TestSeveral(t *testing.T) {
+	n := *seeds
+	if n == usualSeeds {
+		n /= 4
+	}
+	runSeeds(t, n, true)
+}
 
 func runSeeds(t *testing.T, seeds int, several bool) {
 	guest := machinetest.Service(t, 2)
@@ -90,7 +98,7 @@ func runSeeds(t *testing.T, seeds int, several bool) {
 	}
 	for _, what := range sometimes {
 		t.Logf("%9d  %s", marks.Count(what), what)
-		if marks.Count(what) == 0 && (runs >= enough || several && runs >= enough/4) {
+		if marks.Count(what) == 0 && runs >= enough {
 			t.Errorf("%q never happened", what)
 		}
 	}
