@@ -66,7 +66,7 @@ func imageCheckCommand() *cobra.Command {
 			if err := out.print(c.OutOrStdout(), r, r.print); err != nil || r.OK {
 				return err
 			}
-			return exitError(1)
+			return fmt.Errorf("%s did not come up completely: fix what failed, or look at the guest with tandem run", a[0])
 		},
 	}
 	ofRun := pflag.NewFlagSet("run", pflag.ContinueOnError)
