@@ -117,8 +117,8 @@ func (c *console) text() string {
 func (c *console) lastLines() []string {
 	lines := []string{}
 	for line := range strings.Lines(c.text()) {
-		if line = strings.TrimRight(printable(line), " "); line != "" {
-			lines = append(lines, line)
+		if strings.ContainsFunc(line, unicode.IsLetter) { // and is not just the frame of a boot menu
+			lines = append(lines, strings.TrimRight(printable(line), " "))
 		}
 	}
 	return lines[max(len(lines)-linesShown, 0):]

@@ -46,7 +46,7 @@ func (t *Trial) report() Report {
 		r.Findings = append(r.Findings, mountFinding(&t.mounts[i]))
 	}
 	for i, c := range t.cards {
-		r.Findings = append(r.Findings, c.finding(i+1))
+		r.Findings = append(r.Findings, c.finding(i+1, t.login.Result == Passed))
 	}
 	r.OK = !slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Result == Failed })
 	return r
@@ -86,13 +86,15 @@ func (c *card) sent(frame []byte) {
 	c.dhcp = c.dhcp || len(frame) >= 38 && string(frame[12:15]) == "\x08\x00\x45" && frame[23] == 17 && string(frame[34:38]) == "\x00\x44\x00\x43"
 }
 
-func (c *card) finding(number int) Finding {
+func (c *card) finding(number int, booted bool) Finding {
 	f := Finding{fmt.Sprintf("network card %d", number), Passed, "up"}
 	switch {
 	case c.dhcp:
 		f.Detail = "up, and asks for an address by DHCP"
 	case c.address.IsValid():
 		f.Detail = "up, with the address " + c.address.String()
+	case !c.up && !booted:
+		f.Result, f.Detail = NotChecked, "sent nothing before the boot failed"
 	case !c.up:
 		f.Result, f.Detail = Failed, "sent nothing, so the guest has no driver or no configuration for it"
 	}
