@@ -55,7 +55,7 @@ func (t Tablet) Point(p event.Pointer) {
 	if report = append(report, keyEvent{kind: evSyn}); len(t.backlog)+len(report) <= t.backlogLimit() {
 		t.backlog = append(t.backlog, report...)
 	}
-	backend{t.Device}.Kick(events)
+	backend(t).Kick(events)
 }
 
 // backlogLimit is how many events may wait for a buffer.
