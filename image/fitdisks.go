@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"tandem/image/cpio"
 )
 
 // diskFixesWord is on the command line of a machine that was imported with fixes for its disks. Machines that were
@@ -148,8 +150,12 @@ func (f *fitting) lvm() {
 	if text, _ := f.Root.ReadFile(lvmDevices, maxList); hardwareID.Match(text) {
 		fixable := f.hasUdev() && f.hasSystemd()
 		if fixable {
-			f.carry("systemd/system/etc-lvm-devices.mount", hideLVMDevices)
-			f.carry("systemd/system/systemd-udevd.service.d/tandem.conf", "[Unit]\nWants=etc-lvm-devices.mount\n")
+			const units = "systemd/system.control/" // not systemd/system, by which programs in the initrd would take systemd to be running
+			f.carry(units+"etc-lvm-devices.mount", hideLVMDevices)
+			f.carry(units+"systemd-udevd.service.d/tandem.conf", "[Unit]\nWants=etc-lvm-devices.mount\n")
+		}
+		if name := lvmDevices[1:]; fixable && f.initrd[name] { // Debian's has a copy. An archive can't delete it, but can make it lead nowhere.
+			f.files = append(f.files, cpio.File{Name: name, Mode: cpio.Link | 0o777, Data: []byte("hidden")})
 		}
 		f.lack("LVM knows its disks by serial numbers that they do not have under tandem", fixable, "delete "+lvmDevices+" before exporting the machine")
 	}

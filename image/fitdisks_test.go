@@ -84,6 +84,8 @@ func TestFitDisks(t *testing.T) {
 		"a disk left behind": {with("/etc/fstab", "/dev/sdc1 /srv"), "no disk number 3", true, nil},
 		"no udev":            {with("/etc/fstab", "/dev/sda2 /srv", "/boot/initrd", initrdOf(t, "virtio_blk.ko")), "/dev/vda2", true, nil},
 		"LVM's devices file": {with(lvmDevices, "IDTYPE=sys_wwid IDNAME=naa.6000c29 DEVNAME=/dev/sda2"), "serial numbers", false, with("/etc-lvm-devices.mount", "Where=/etc/lvm/devices")},
+		"its copy in the initrd": {with(lvmDevices, "IDTYPE=sys_serial IDNAME=a ", "/boot/initrd", initrdOf(t, "bin/udevadm", "virtio_blk.ko", lvmDevices[1:])),
+			"serial numbers", false, with(lvmDevices, "hidden")},
 		"LVM by device name": {files: with(lvmDevices, "IDTYPE=devname IDNAME=/dev/sda2 DEVNAME=/dev/sda2")},
 		"LVM's filter":       {with("/etc/lvm/lvm.conf", ` filter = [ "a|^/dev/sda2$|", "r|.*|" ]`), "the filter", true, nil},
 	} {
