@@ -893,8 +893,8 @@ components:
       description: Something that VMs depend on, and its state.
       required: [kind, name, state]
       properties:
-        kind: {type: string, enum: [host, witness, etcd, store, switch, bridge, disk]}
-        name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, or VM/SLOT of a disk; empty for etcd"}
+        kind: {type: string, enum: [host, witness, etcd, store, switch, bridge, disk, guest], description: a guest is listed only while it is down after a crash}
+        name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, VM/SLOT of a disk, or a guest's VM; empty for etcd"}
         machine: {type: string, description: "the machine that runs a store or switch: a node's name, or else an address"}
         state: {type: string, enum: [up, degraded, down, unknown]}
         since: {type: string, format: date-time, description: "when it failed or recovered, if that is known"}
@@ -1015,6 +1015,7 @@ components:
         code_cache: {type: integer, format: int64, description: Bytes of memory for translated code.}
         host_mmu: {type: boolean, description: Whether an x86-64 guest may use the host's MMU. The default is true.}
         on_divergence: {type: string, enum: [restart, continue], description: What a diverged backup does if the primary is lost.}
+        on_crash: {type: string, enum: [report, reset], description: "What happens if the guest's kernel panics or its watchdog expires. A new VM gets reset; in an existing one, none means report."}
         disk_error: {type: string, enum: [report, stop], description: What happens if a disk fails or is full.}
         clone_rate: {type: integer, format: int64, description: Limit in bytes per second for copying the VM to a new backup.}
         host: {type: string, description: the host on which the VM should preferably start}
@@ -1159,7 +1160,7 @@ components:
       properties:
         time: {type: string, format: date-time}
         node: {type: string}
-        kind: {type: string, description: "asked, action, outcome, process, moved, trouble, outage, recovered; of a copy: state, live, restarted, exit, operation, diverged"}
+        kind: {type: string, description: "asked, action, outcome, process, moved, trouble, outage, recovered; of a copy: state, live, restarted, exit, crash, operation, diverged"}
         text: {type: string}
         epoch: {type: integer, format: int64}
         subject: {type: string, description: "for an outage or a recovery: the kind and name of the component"}
