@@ -6,7 +6,6 @@ package e2e
 
 import (
 	"bytes"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -27,57 +26,93 @@ const installTime = 3 * time.Hour
 
 // Debian's installer boots from an ISO image under UEFI, and installs a system with LUKS on software RAID
 // onto the empty disks of a protected VM. The primary is killed while the base system is unpacked. The
-// installation finishes, and the system boots from its disks although the disc is still there.
-// TANDEM_INSTALL_TRIAL names the directory for the screenshots.
+// installation finishes, and the system boots from its disks.
 func TestInstallTrial(t *testing.T) {
-	pictures := os.Getenv("TANDEM_INSTALL_TRIAL")
-	if pictures == "" {
-		t.Skip("this takes long: run make install-trial")
-	}
-	hosts := []string{"n1", "n2", "n3"}
-	l := newLab(t, hosts...)
+	l := newTrial(t)
 	l.serveMirror("10.99.0.1:8080")
-	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077", "--lease", "trial=10.77.0.2")
-	l.formCluster(hosts...)
-	l.ask("n1", "create", "trial", "--firmware", l.firmwareFor(image.UEFI), "--cdrom", l.installerISO(), "--memory", "1G", "--ft", "--timeout", "5s",
-		"--max-lag", "2s", "--disk", "replicated,size=3G", "--disk", "replicated,size=3G", "--drives", "0", "--network", "switch:10.99.0.1:7077", "--start")
-	t.Log("the cluster is in", l.dir)
-	began := time.Now()
-	stage := func(text string) {
-		t.Helper()
-		l.until(text, installTime, func() bool { return l.consolesHave("trial", text) })
-		t.Logf("%v: %s", time.Since(began).Round(time.Second), text)
-	}
-	screenshot := func(name string) { l.ask("n1", "screenshot", "trial", "--output", filepath.Join(pictures, name)) }
+	l.install(l.installerISO(), "debootstrap: Unpacking", "Menu item 'finish-install' selected")
+}
 
-	stage("Menu item 'partman-base' selected")
-	stage("debootstrap: Unpacking")
+// The same with a live disc, whose script copies the system on the disc. The primary is killed while the
+// guest reads the disc. The disc is still in the drive when the installed system boots.
+func TestLiveInstallTrial(t *testing.T) {
+	l := newTrial(t)
+	live, iso := filepath.Join(l.files, "live"), l.path("live.iso")
+	script := writeTree(t, map[string][]byte{"install": fileContent(t, "testdata/live-install.sh")})
+	makeBootableISO(t, iso, fileContent(t, live+"/vmlinuz"), fileContent(t, live+"/initrd.img"), "root=/dev/sr0 console=ttyS0 quiet init=/bin/sh -- /install", live, script)
+	l.install(iso, "copied 8000 records", "install: finished")
+}
+
+// trial is a cluster for an installation.
+type trial struct {
+	*lab
+	files string // the directory for screenshots, which has the live system too
+	began time.Time
+}
+
+func newTrial(t *testing.T) trial {
+	files := os.Getenv("TANDEM_INSTALL_TRIAL")
+	if files == "" {
+		t.Skip("this takes long: run make install-trial or make live-install-trial")
+	}
+	l := newLab(t, "n1", "n2", "n3")
+	t.Log("the cluster is in", l.dir)
+	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077", "--lease", "trial=10.77.0.2")
+	l.formCluster("n1", "n2", "n3")
+	return trial{l, files, time.Now()}
+}
+
+// install runs the installer on a disc, kills the primary when the guest has printed middle, and logs in to
+// the new system after the guest has printed end.
+func (l trial) install(iso, middle, end string) {
+	l.ask("n1", "create", "trial", "--firmware", l.firmwareFor(image.UEFI), "--cdrom", iso, "--memory", "1G", "--ft", "--timeout", "5s", "--max-lag", "2s",
+		"--disk", "replicated,size=3G", "--disk", "replicated,size=3G", "--drives", "0", "--network", "switch:10.99.0.1:7077", "--start")
+	l.await(middle)
 	first := l.protectedOn("n1", "trial")
 	if err := syscall.Kill(l.pid(first, "trial"), syscall.SIGKILL); err != nil {
-		t.Fatal(err)
+		l.t.Fatal(err)
 	}
-	t.Logf("%v: killed the primary on %s", time.Since(began).Round(time.Second), first)
+	if l.consolesHave("trial", end) {
+		l.t.Fatal("the installation had finished before the primary was killed")
+	}
 	l.until("a failover", installTime, func() bool { p := l.vm("n1", "trial").Primary; return p != nil && p.Node != first })
-	l.protectedOn("n1", "trial")
-	screenshot("install-installer.png")
-	stage("Menu item 'finish-install' selected")
+	l.t.Logf("killed the primary on %s; the VM is protected again on %s", first, l.protectedOn("n1", "trial"))
+	l.screenshot("after-failover.png")
+	l.await(end)
 
-	stage("Please unlock disk")
+	l.await("Please unlock disk")
 	c := l.console("n1", "trial")
-	c.typeLine("open sesame")
-	stage("trial login:")
-	c.typeLine("root")
-	stage("Password:")
-	c.typeLine("trial")
-	stage("root@trial")
-	c.ask("echo layers=$(lsblk -rsno TYPE $(findmnt -no SOURCE /) | head -n 3) efi=$(cat /sys/firmware/efi/fw_platform_size) mirrors=$(grep -c UU /proc/mdstat)",
-		"layers=lvm crypt raid1 efi=64 mirrors=2")
-	c.ask(`{ printf '\ec'; head -n 1 /etc/os-release; efibootmgr | grep -e Current -e debian | cut -f 1; echo; lsblk; } >/dev/tty1; echo shown=$((40+2))`, "shown=42")
-	screenshot("install-system.png")
-	l.protectedOn("n1", "trial")
-	if events := l.ask("n1", "events", "trial"); strings.Contains(events, "diverged") || strings.Count(events, "is the VM now") == 0 {
-		t.Errorf("the events show a divergence, or no failover:\n%s", events)
+	for _, step := range [][2]string{{"open sesame", "trial login:"}, {"root", "Password:"}, {"trial", "root@trial"}} {
+		c.typeLine(step[0])
+		l.await(step[1])
 	}
+	c.ask("echo layers=$(lsblk -rsno TYPE $(findmnt -no SOURCE /) | grep -e crypt -e raid) efi=$(cat /sys/firmware/efi/fw_platform_size) mirrors=$(grep -c UU /proc/mdstat)",
+		"layers=crypt raid1 efi=64 mirrors=2")
+	c.ask(`{ printf '\ec'; head -n 1 /etc/os-release; efibootmgr | grep -e Current -e debian | cut -f 1; echo; lsblk; } >/dev/tty1; echo shown=$((40+2))`, "shown=42")
+	l.screenshot("installed.png")
+	l.protectedOn("n1", "trial")
+	if events := l.ask("n1", "events", "trial"); strings.Contains(events, "diverged") || !strings.Contains(events, "is the VM now") {
+		l.t.Errorf("the events show a divergence, or no failover:\n%s", events)
+	}
+}
+
+// await waits until the guest has printed a text, or its installer has given up.
+func (l trial) await(text string) {
+	l.t.Helper()
+	l.until(text, installTime, func() bool {
+		switch {
+		case l.consolesHave("trial", "net-retriever: error"):
+			l.fatalf("the installer has refused the files of the Debian mirror: name another one with %s", image.MirrorVar)
+		case l.consolesHave("trial", "\ninstall: error"):
+			l.fatalf("the script on the live disc has failed")
+		}
+		return l.consolesHave("trial", text)
+	})
+	l.t.Logf("%v: %s", time.Since(l.began).Round(time.Second), text)
+}
+
+func (l trial) screenshot(name string) {
+	l.ask("n1", "screenshot", "trial", "--output", filepath.Join(l.files, l.t.Name()+"-"+name))
 }
 
 // installerISO makes an image of Debian's network installer, with the answers of testdata/preseed.cfg.
@@ -109,33 +144,10 @@ func (l *lab) serveMirror(address string) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	proxy := http.NewServeMux()
-	proxy.Handle("/", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(mirror) }})
-	for name, content := range releaseFiles(l.t, uri) {
-		proxy.HandleFunc("/dists/trixie/"+name, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, content) })
-	}
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(mirror) }}
 	s := &http.Server{Handler: http.StripPrefix("/debian", proxy), ReadHeaderTimeout: patience}
 	go s.Serve(ln)
 	l.t.Cleanup(func() { s.Close() })
-}
-
-// releaseFiles splits a mirror's InRelease into Release and Release.gpg, which the installer verifies. A
-// caching mirror may hold those two files from different days, and then the signature does not match.
-func releaseFiles(t *testing.T, mirror string) map[string]string {
-	t.Helper()
-	const begin = "-----BEGIN PGP SIGNATURE-----"
-	resp, err := http.Get(mirror + "/dists/trixie/InRelease")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	_, signed, _ := strings.Cut(string(b), "\n\n")
-	text, signature, ok := strings.Cut(signed, "\n"+begin)
-	if err != nil || !ok {
-		t.Fatalf("the mirror's InRelease has no signature: %v", err)
-	}
-	return map[string]string{"Release": text, "Release.gpg": begin + signature}
 }
 
 // consolesHave reports whether a VM has printed a text on any host.

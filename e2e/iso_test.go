@@ -55,15 +55,16 @@ func runTool(t *testing.T, args ...string) {
 	}
 }
 
-// makeISO writes an ISO image with some files. flags are those of mkisofs.
+// makeISO writes an ISO image with some files. flags are the flags of mkisofs, and more directories.
 func makeISO(t *testing.T, iso string, files map[string][]byte, flags ...string) {
 	t.Helper()
-	runTool(t, slices.Concat([]string{"xorriso", "-as", "mkisofs", "-quiet", "-r", "-o", iso}, flags, []string{writeTree(t, files)})...)
+	runTool(t, slices.Concat([]string{"xorriso", "-as", "mkisofs", "-quiet", "-R", "-o", iso}, flags, []string{writeTree(t, files)})...)
 }
 
 // makeBootableISO writes an image that boots Linux as Debian's own do: through shim and GRUB under UEFI, and
 // through ISOLINUX under BIOS. It has no partition table, so it boots only from a real CD-ROM drive.
-func makeBootableISO(t *testing.T, iso string, kernel, initrd []byte, commandLine string) {
+// The contents of dirs are added.
+func makeBootableISO(t *testing.T, iso string, kernel, initrd []byte, commandLine string, dirs ...string) {
 	t.Helper()
 	loaders := debianFiles(t, []string{"shim-signed", "grub-efi-amd64-signed", "isolinux", "syslinux-common"}, "usr/lib/shim/shimx64.efi.signed",
 		"usr/lib/grub/x86_64-efi-signed/gcdx64.efi.signed", "usr/lib/ISOLINUX/isolinux.bin", "usr/lib/syslinux/modules/bios/ldlinux.c32")
@@ -77,7 +78,7 @@ func makeBootableISO(t *testing.T, iso string, kernel, initrd []byte, commandLin
 		"boot/grub/grub.cfg":    fmt.Appendf(nil, "linux /linux %s\ninitrd /initrd\nboot\n", commandLine),
 		"isolinux/isolinux.bin": loaders["isolinux.bin"], "isolinux/ldlinux.c32": loaders["ldlinux.c32"],
 		"isolinux/isolinux.cfg": fmt.Appendf(nil, "default linux\nlabel linux\nkernel /linux\nappend initrd=/initrd %s\n", commandLine),
-	}, "-b", "isolinux/isolinux.bin", "-no-emul-boot", "-boot-load-size", "4", "-boot-info-table", "-eltorito-alt-boot", "-e", "efi.img", "-no-emul-boot")
+	}, append([]string{"-b", "isolinux/isolinux.bin", "-no-emul-boot", "-boot-load-size", "4", "-boot-info-table", "-eltorito-alt-boot", "-e", "efi.img", "-no-emul-boot"}, dirs...)...)
 }
 
 func fileContent(t *testing.T, name string) []byte {
