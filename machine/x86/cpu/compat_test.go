@@ -100,6 +100,7 @@ func TestCompatComesRound(t *testing.T) {
 				g.store(g.place(at+off), off*0x0101_0101_0101+uint64(i))
 			}
 		}
+		g.written = append(g.written, g.leaf(1<<32)&^(page-1)) // that page must not even be marked as accessed
 		g.r[isa.RBX] = 1<<32 - 200
 	})
 	for at := event.Step(0); at < 700; at += 50 {

@@ -325,3 +325,50 @@ func TestRepeatInSegments(t *testing.T) {
 		}
 	}
 }
+
+// Each opcode of 32-bit code does the same in both engines, with each prefix. Some have another meaning in the
+// host's 64-bit code, or none.
+func TestEveryOpcode32(t *testing.T) {
+	room, r := roomForCode(t), rand.New(rand.NewPCG(uint64(*firstSeed), 9))
+	a, b := newProtected(t, 0, 0), newProtected(t, 0, 0)
+	b.translate(room.RW, room.RX())
+	var heads [][]byte
+	for _, prefix := range [][]byte{nil, {0x66}, {0x67}, {0xf2}, {0xf3}, {0x64}} {
+		for _, escape := range [][]byte{nil, {0x0f}, {0x0f, 0x38}, {0x0f, 0x3a}} {
+			heads = append(heads, slices.Concat(prefix, escape))
+		}
+	}
+	for i := range byte(3 * 16) { // VEX with each map, W, L and mandatory prefix; its B bit is ignored
+		heads = append(heads, []byte{0xc4, 0xc1 + i/16, i&8<<4 | 0x78 | i&7})
+	}
+	for _, head := range heads {
+		for n := range 256 * 2 {
+			modrm := byte(r.IntN(64)) | 0xc0
+			if n%2 == 0 {
+				modrm = modrm&0x38 | 0x43 // [ebx+disp8]
+			}
+			code := binary.LittleEndian.AppendUint64(append(slices.Clone(head), byte(n/2), modrm, 0x20*byte(r.IntN(8))), r.Uint64())
+			in, _ := isa.Decode(code, isa.Bits32)
+			if in.Op == isa.Illegal || tooMuch(in.Op) {
+				continue
+			}
+			regs := [8]uint64{value(r), value(r) & 0x1_00ff, value(r), lockData + 0x100, 0, value(r), lockData, lockData + 0x800}
+			for _, g := range [...]*fexGuest{a, b} {
+				g.sys.RAM.Write(lockCode, slices.Concat([]byte{0xeb, 0}, code[:in.Len], []byte{0xcc})) // jmp on; code; int3
+				for i, v := range regs {
+					g.r[i] = v & 0xffff_ffff
+				}
+				g.enterRing(0, lockCode)
+				g.written = []uint64{lockData}
+				g.Run(0, 3)
+			}
+			if d := differ(a, b); d != "" {
+				t.Fatalf("% x:\n%s", code[:in.Len], d)
+			}
+			b.listings = nil
+		}
+	}
+	if n := b.sys.Stats().Translated.Steps; n < 3000 {
+		t.Errorf("%d instructions were translated", n)
+	}
+}
