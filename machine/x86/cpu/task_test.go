@@ -4,6 +4,7 @@ package cpu
 
 import (
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -98,5 +99,65 @@ func TestNullSegmentInRealMode(t *testing.T) {
 	g.loadSegment(isa.FS, 0x40)
 	if va, ok := g.linear(isa.FS, 0x6c, 4, true); !ok || va != 0x46c {
 		t.Errorf("the address is %#x, allowed: %v", va, ok)
+	}
+}
+
+// Far jumps, calls, returns and interrupts through random gates and tasks harm nothing, and both engines agree on
+// where they lead.
+func TestRandomGatesAndTasks(t *testing.T) {
+	room, r := roomForCode(t), rand.New(rand.NewPCG(uint64(*firstSeed), 11))
+	a, b := newProtected(t, cr0PG, 0), newProtected(t, cr0PG, 0)
+	b.translate(room.RW, room.RX())
+	const first, tasks = 0x40, lockData // the random descriptors follow the usual ones
+	selector := func() uint64 {
+		return pick[uint64](r, code0, code3, data0, data3, first+r.Uint64N(32), first+8*r.Uint64N(4), first+8*r.Uint64N(4))
+	}
+	system := func() uint64 {
+		attr := pick[uint64](r, 0x80, 0xe0, 0xe0, 0x60)
+		if r.IntN(3) == 0 {
+			return descriptor32(tasks+r.Uint64N(4)*0x80, pick[uint64](r, 0x67, 0x67, 0x20), attr<<8|pick[uint64](r, typeTSS, typeTSS, typeBusyTSS, typeLDT))
+		}
+		return gate32(selector(), lockCode, attr|pick[uint64](r, 4, 5, 5, 6, 0xc, 0xc, 0xe, 0xf)) | r.Uint64N(32)<<32
+	}
+	flags := func() uint64 { return pick[uint64](r, 0, 0, flagNT, flagVM, flagVM|flagIOPL, flagTF) }
+	switches, vm86 := 0, 0
+	for range 5000 {
+		write := func(at uint64, values ...uint64) {
+			for i, v := range values {
+				a.store32(at+4*uint64(i), uint32(v))
+				b.store32(at+4*uint64(i), uint32(v))
+			}
+		}
+		for _, at := range [...]uint64{gdt32 + first + 8*r.Uint64N(4), idt32 + 8*r.Uint64N(16)} {
+			d := system()
+			write(at, d, d>>32)
+		}
+		cs, ss := pick[uint64](r, code0, code0, selector()), pick[uint64](r, data0, data0, selector())
+		write(tasks+r.Uint64N(4)*0x80, selector(), tss32+page, ss, 0, 0, 0, 0, pick[uint64](r, roots32, roots32, r.Uint64()), lockCode, flags(),
+			1, 2, 3, 4, lockStack+page, 6, 7, 8, data3, cs, ss, pick(r, data3, selector()), 0, 0, pick(r, 0, 0, selector()), r.Uint64N(8)/7)
+		write(lockStack+page, lockCode, selector(), flags(), lockStack+64, selector())
+		code := pick(r, []byte{0xcf}, []byte{0xcb}, []byte{0xcd, byte(r.IntN(16))}, []byte{pick[byte](r, 0x9a, 0xea), 0, 0, 0x40, 0, byte(selector()), 0})
+		cpl, extra := pick[uint8](r, 0, 3), flags()&flagNT
+		for _, g := range [...]*fexGuest{a, b} {
+			g.sys.RAM.Write(lockCode, append([]byte{0x40, 0xeb, 0}, code...)) // inc eax; jmp on
+			g.cr3, g.flags, g.written = roots32, 0, []uint64{gdt32, tss32, tasks, lockStack}
+			g.enterRing(cpl, lockCode)
+			g.flags |= extra
+		}
+		task := a.seg[tr].sel
+		a.Run(0, 8)
+		b.Run(0, 8)
+		if d := differ(a, b); d != "" {
+			t.Fatalf("% x:\n%s", code, d)
+		}
+		if a.seg[tr].sel != task {
+			switches++
+		}
+		if a.inVM86() {
+			vm86++
+		}
+	}
+	if switches < 10 || vm86 < 5 {
+		t.Errorf("%d runs switched tasks, and %d ended in virtual 8086 mode", switches, vm86)
 	}
 }
