@@ -126,10 +126,23 @@ bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and t
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestFailovers ./e2e/
 
-.PHONY: install-trial
-install-trial: TOOLS = xorriso mtools grub-common binutils-x86-64-linux-gnu iproute2
+.PHONY: install-trial live-install-trial
+install-trial live-install-trial: TOOLS = xorriso mtools iproute2 mmdebstrap
+INSTALL_TRIAL = TANDEM=$(CURDIR)/$(BIN) TANDEM_INSTALL_TRIAL=$(CURDIR)/bin $(GO) test -tags e2e -timeout 24h -v
 install-trial: tools build ## Debian's installer in a protected VM whose primary is killed; screenshots in bin; as root
-	TANDEM=$(CURDIR)/$(BIN) TANDEM_INSTALL_TRIAL=$(CURDIR)/bin $(GO) test -tags e2e -timeout 24h -v -run TestInstallTrial ./e2e/
+	$(INSTALL_TRIAL) -run '^TestInstallTrial$$' ./e2e/
+
+live-install-trial: tools build bin/live ## the same with a live disc that copies itself to the VM's disks; as root
+	$(INSTALL_TRIAL) -run '^TestLiveInstallTrial$$' ./e2e/
+
+bin/live: | tools
+	rm -rf $@.part && mmdebstrap --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+		--include=linux-image-amd64,zstd,systemd-sysv,udev,login,passwd,mdadm,cryptsetup-initramfs,fdisk,dosfstools,e2fsprogs \
+		--include=grub-efi-amd64,grub-efi-amd64-signed,shim-signed,efibootmgr \
+		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d $$1/usr/share/initramfs-tools/modules.d' \
+		--essential-hook='echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
+		--essential-hook='printf "%s\n" virtio_pci virtio_blk ahci sr_mod isofs ext4 >$$1/usr/share/initramfs-tools/modules.d/trial' \
+		trixie $@.part $(TANDEM_MIRROR) && mv $@.part $@
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SIEGE = TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(GO) test -tags e2e -timeout 24h -v

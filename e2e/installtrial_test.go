@@ -28,7 +28,7 @@ const installTime = 3 * time.Hour
 // onto the empty disks of a protected VM. The primary is killed while the base system is unpacked. The
 // installation finishes, and the system boots from its disks.
 func TestInstallTrial(t *testing.T) {
-	l := newTrial(t)
+	l := newInstallation(t)
 	l.serveMirror("10.99.0.1:8080")
 	l.install(l.installerISO(), "debootstrap: Unpacking", "Menu item 'finish-install' selected")
 }
@@ -36,21 +36,21 @@ func TestInstallTrial(t *testing.T) {
 // The same with a live disc, whose script copies the system on the disc. The primary is killed while the
 // guest reads the disc. The disc is still in the drive when the installed system boots.
 func TestLiveInstallTrial(t *testing.T) {
-	l := newTrial(t)
+	l := newInstallation(t)
 	live, iso := filepath.Join(l.files, "live"), l.path("live.iso")
 	script := writeTree(t, map[string][]byte{"install": fileContent(t, "testdata/live-install.sh")})
 	makeBootableISO(t, iso, fileContent(t, live+"/vmlinuz"), fileContent(t, live+"/initrd.img"), "root=/dev/sr0 console=ttyS0 quiet init=/bin/sh -- /install", live, script)
 	l.install(iso, "copied 8000 records", "install: finished")
 }
 
-// trial is a cluster for an installation.
-type trial struct {
+// installation is a cluster for an installation.
+type installation struct {
 	*lab
 	files string // the directory for screenshots, which has the live system too
 	began time.Time
 }
 
-func newTrial(t *testing.T) trial {
+func newInstallation(t *testing.T) installation {
 	files := os.Getenv("TANDEM_INSTALL_TRIAL")
 	if files == "" {
 		t.Skip("this takes long: run make install-trial or make live-install-trial")
@@ -59,12 +59,12 @@ func newTrial(t *testing.T) trial {
 	t.Log("the cluster is in", l.dir)
 	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077", "--lease", "trial=10.77.0.2")
 	l.formCluster("n1", "n2", "n3")
-	return trial{l, files, time.Now()}
+	return installation{l, files, time.Now()}
 }
 
 // install runs the installer on a disc, kills the primary when the guest has printed middle, and logs in to
 // the new system after the guest has printed end.
-func (l trial) install(iso, middle, end string) {
+func (l installation) install(iso, middle, end string) {
 	l.ask("n1", "create", "trial", "--firmware", l.firmwareFor(image.UEFI), "--cdrom", iso, "--memory", "1G", "--ft", "--timeout", "5s", "--max-lag", "2s",
 		"--disk", "replicated,size=3G", "--disk", "replicated,size=3G", "--drives", "0", "--network", "switch:10.99.0.1:7077", "--start")
 	l.await(middle)
@@ -97,7 +97,7 @@ func (l trial) install(iso, middle, end string) {
 }
 
 // await waits until the guest has printed a text, or its installer has given up.
-func (l trial) await(text string) {
+func (l installation) await(text string) {
 	l.t.Helper()
 	l.until(text, installTime, func() bool {
 		switch {
@@ -111,7 +111,7 @@ func (l trial) await(text string) {
 	l.t.Logf("%v: %s", time.Since(l.began).Round(time.Second), text)
 }
 
-func (l trial) screenshot(name string) {
+func (l installation) screenshot(name string) {
 	l.ask("n1", "screenshot", "trial", "--output", filepath.Join(l.files, l.t.Name()+"-"+name))
 }
 
