@@ -38,7 +38,7 @@ func TestFirmwareReplay(t *testing.T) {
 		{"shim and GRUB", linux(shimDisk), "--firmware uefi --cpus 2", []string{`\EFI\debian\shimx64.efi`, grubReady, "EFI stub: Loaded initrd"}},
 		{"systemd-boot", linux(systemdBootDisk), "--firmware uefi", []string{"EFI stub: Loaded initrd"}},
 		{"GRUB and GNU Mach", machDisk, "--firmware bios --memory 5G", []string{grubReady, "vm_page: HIGHMEM", "bootstrap_create"}},
-		{"syslinux and memtest86+", memtestDisk, "--firmware bios --cpus 2 --memory 64M", []string{"SYSLINUX", "Memtest86+", "2 Threads", "Moving inversions", "Errors: 0"}},
+		{"syslinux and memtest86+", memtestDisk, "--firmware bios --cpus 2 --memory 64M", []string{"SYSLINUX", "Memtest86+", "2 Threads", "Address test", "Errors: 0"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

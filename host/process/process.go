@@ -446,7 +446,7 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 		c.waker.Expect(r.Expects())
 		return next, ended
 	})
-	c.saver.close(r, errors.Is(r.Err(), replica.ErrEnded))
+	c.saver.close(r, reachedEnd(r))
 	if err != nil {
 		return 0, err
 	}

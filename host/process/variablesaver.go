@@ -3,6 +3,7 @@
 package process
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -99,7 +100,7 @@ func (s *variableSaver) close(r *replica.Replica, last bool) {
 	}
 	close(s.stop)
 	s.running.Wait()
-	if !last || r.Machine() == nil {
+	if !last {
 		return
 	}
 	flash := r.Machine().Variables()
@@ -113,4 +114,14 @@ func (s *variableSaver) close(r *replica.Replica, last bool) {
 			return
 		}
 	}
+}
+
+// reachedEnd reports whether the VM has ended, and this copy has executed all of it. A backup that is
+// behind must not overwrite its primary's variables with older ones.
+func reachedEnd(r *replica.Replica) bool {
+	if !errors.Is(r.Err(), replica.ErrEnded) || r.Machine() == nil {
+		return false
+	}
+	_, exited := r.Machine().Exited()
+	return exited
 }
