@@ -5,6 +5,7 @@
 package e2e
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -45,4 +46,24 @@ func TestGuestCrash(t *testing.T) {
 
 	con.typeLine("busybox watchdog -T 2 -t 100 /dev/watchdog")
 	shows(survivor, "events db", "its watchdog expired (2 times in a row")
+}
+
+// A disk whose GRUB script tandem does not understand is imported with firmware, without being asked, and its
+// own GRUB chooses the kernel. A panic is noticed under firmware too.
+func TestImportWithFirmware(t *testing.T) {
+	t.Parallel()
+	root, img := guestFor(t, image.AMD64), filepath.Join(t.TempDir(), "image")
+	d := biosGRUBDisk(t, "bios-grub-doubt", "ls\n"+grubLinux)
+	d.addLinux(root)
+	if out, diag, code := tandem(t, "image", "import", d.finish(), img); code != 0 || !strings.Contains(diag, "through BIOS firmware") {
+		t.Fatalf("import: exit code %d: %s%s", code, out, diag)
+	}
+	p := sit(t, "run", img, "--disk", image.DiskPath(root))
+	p.expect(grubReady)
+	p.expect(ready)
+	p.expect("# ")
+	p.types("echo c >/proc/sysrq-trigger\r")
+	p.expect("the guest has crashed: its kernel panicked; it is not reset")
+	p.types("\x01x")
+	p.leaves(0)
 }
