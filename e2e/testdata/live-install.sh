@@ -3,12 +3,12 @@
 # RAID 1 over two empty disks, installs GRUB with a UEFI boot entry, and reboots.
 set -ex
 trap 'echo "install: error"; sleep infinity' EXIT
-export PATH=/usr/sbin:/usr/bin DM_DISABLE_UDEV=1
+export PATH=/usr/sbin:/usr/bin DM_DISABLE_UDEV=1 MDADM_NO_UDEV=1
 modprobe -a efivarfs raid1 dm_crypt vfat
 for disk in /dev/vda /dev/vdb; do
 	printf 'label: gpt\n,64M,U\n,300M,R\n,,R\n' | sfdisk --quiet $disk
 done
-mirror() { mdadm --create "$@" --run --level 1 --raid-devices 2 --metadata 1.2 --assume-clean --homehost trial; }
+mirror() { mdadm --create "$@" --run --level 1 --raid-devices 2 --metadata 1.2 --assume-clean --bitmap none --homehost trial; }
 mirror /dev/md0 /dev/vda2 /dev/vdb2
 mirror /dev/md1 /dev/vda3 /dev/vdb3
 printf 'open sesame' | cryptsetup luksFormat --pbkdf pbkdf2 --pbkdf-force-iterations 1000 /dev/md1 -
