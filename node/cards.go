@@ -131,14 +131,17 @@ func renewCards(v *registry.VM) {
 }
 
 // checkChangedCards checks the cards that tandem set gives a VM.
-func (n *Node) checkChangedCards(ctx context.Context, s *registry.Snapshot, v registry.VM, was registry.Spec) error {
+func (n *Node) checkChangedCards(r *http.Request, s *registry.Snapshot, v registry.VM, was registry.Spec) error {
 	if slices.Equal(v.Spec.Networks(), was.Networks()) {
 		return nil
+	}
+	if err := api.Need(r, api.Admin); err != nil { // the guest could be connected to any bridge of a host
+		return err
 	}
 	if err := checkMACs(s, v); err != nil {
 		return err
 	}
-	_, err := n.surveyCards(ctx, s, v.Spec)
+	_, err := n.surveyCards(r.Context(), s, v.Spec)
 	return err
 }
 

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -40,5 +41,14 @@ func TestAddImageDisks(t *testing.T) {
 	s = registry.Spec{Disks: []string{"nbd://store/db"}}
 	if err := addImageDisks(&s, 2); err == nil || !strings.Contains(err.Error(), "one --disk for each") {
 		t.Errorf("a missing disk: %v", err)
+	}
+}
+
+// Only an administrator may connect a VM to another network.
+func TestChangingCardsNeedsAdmin(t *testing.T) {
+	v := registry.VM{Name: "web", Spec: registry.Spec{Network: "tap:web,bridge=management"}}
+	err := (&Node{}).checkChangedCards(httptest.NewRequest("PATCH", "/v1/vms/web", nil), nil, v, registry.Spec{Network: "none"})
+	if err == nil || !strings.Contains(err.Error(), "role admin") {
+		t.Errorf("got %v", err)
 	}
 }

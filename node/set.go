@@ -38,7 +38,7 @@ func (n *Node) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.VM,
 	if err := n.setDisc(r, s, v, was); err != nil {
 		return err
 	}
-	if err := n.checkChangedCards(r.Context(), s, *v, was); err != nil {
+	if err := n.checkChangedCards(r, s, *v, was); err != nil {
 		return err
 	}
 	return n.checkChangedSize(r.Context(), s, *v, was, q.Force)
