@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ft is the protocol that makes two copies of a VM one fault-tolerant
+// Package ft is the protocol that makes two or more copies of a VM one fault-tolerant
 // VM: it decides when an output may leave, when the other copy is dead, and who
 // goes on alone (paper §2.2, §2.3).
 //
@@ -88,6 +88,38 @@
 // emits, a process may be stopped for more than Timeout − Lease. The fences of
 // disk and switch end that case (design §5, rule 4); a bare tap has none.
 //
+// # Several backups
+//
+// A primary may have several backups, each a Follower with its own channel and lease.
+// Rules 2 to 10 hold for each of them. Rule 1 is widened: the members of epoch e, which may
+// claim e+1, are its owner, the backups that its record names, and those activated since.
+//
+//  11. An output leaves when every backup that could claim has acknowledged it, and each one's
+//     lease is valid. So any of them may take over.
+//  12. A backup is dropped by a claim that names those that remain. Until that is won nothing
+//     leaves. A backup that is lost while the claim is in progress takes another claim.
+//  13. A backup executes only what all the others have acknowledged (Stable). When the primary
+//     is lost it claims first, and executes the rest only if it wins. So the loser has executed
+//     nothing that the winner lacks.
+//  14. A backup's claim names the other backups, and the winner is bound by 11 and 12 from its
+//     first instant: it releases nothing until they follow it, or it has dropped them.
+//  15. A backup that loses a claim halts, unless the newest record names it. Then it is a member
+//     of that epoch, and by 14 lacks nothing that has left. It follows the owner, or claims the
+//     next epoch if the owner does not answer or is the primary that it has left (7).
+//  16. It follows only a winner whose log came from the same primary as its own, and first drops
+//     the entries that the winner does not have. None of those was executed (13) or released (11).
+//
+// group.pml is the model of these rules, with three copies and two faults.
+//
+//	                lost, but named            Takeover
+//	Replaying ─► Claiming ───────────► Rejoining ────────► Replaying
+//	                │ ▲                    │
+//	                │ └── nobody answers ──┘
+//	                └── won ─► Draining ─► Fencing ─► Live ─ Primary() ─► Protected
+//
+// A passive follower gets the log but is never activated, so no rule concerns it. It neither
+// delays an output nor slows the machine, and is dropped when its buffer is full.
+//
 // # What is lost with one failure: nothing
 //
 // Every output that left is in the log of the side that goes on (3, 4, 5). It
@@ -104,8 +136,8 @@
 //
 // # Moving a copy (paper §3.3)
 //
-// Nothing is moved but by a clone: the backup moves when it is dismissed (Detach)
-// and another attached elsewhere; the primary when its backup, made at the new
+// Nothing is moved but by a clone: the backup moves when another is attached elsewhere
+// and it is dismissed (Detach); the primary when its backup, made at the new
 // place, and it change roles (HandOver). The one that made way has halted, and its
 // host may get a new backup. So the paper's request of a moving backup, that the
 // primary let its outstanding I/O finish, has no place here: the clone contains the

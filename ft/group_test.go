@@ -123,7 +123,7 @@ func TestPassiveFallsBehind(t *testing.T) {
 	}
 	r.stopped = true
 	w.advance(Second, func() {
-		if s := a.p.Status(); s.State != Solo || s.Held > 0 || s.Wait != "" || s.Share != FullShare {
+		if s := a.p.Status(); s.State != Solo || s.Held > 0 || s.Wait != "" || s.Share != FullShare || s.Lag > 0 {
 			t.Fatalf("the primary: %+v", s)
 		}
 	})
@@ -172,5 +172,22 @@ func TestTakeoverMustFit(t *testing.T) {
 		if b.Receive(now, m); (b.State() == Replaying) != (name == "") {
 			t.Errorf("%q: it is %v", name, b.State())
 		}
+	}
+}
+
+// A backup that is lost while a claim that names it is in progress could still take over. So nothing
+// leaves until a second claim has dropped it too.
+func TestLostDuringClaim(t *testing.T) {
+	_, copies := trio(t)
+	a, now := copies[0], copies[0].now()
+	for _, b := range copies[1:] {
+		a.end(b).f.Disconnected(now)
+		a.end(b).f.Unreachable(now)
+	}
+	if a.p.Claimed(now, 2, Won); a.p.State() != Claiming || a.p.MayEmit(now) {
+		t.Errorf("after the first claim it is %v", a.p.State())
+	}
+	if a.p.Claimed(now, 3, Won); a.p.State() != Solo || !a.p.MayEmit(now) {
+		t.Errorf("after the second claim it is %v", a.p.State())
 	}
 }

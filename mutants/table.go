@@ -2,6 +2,8 @@
 
 package main
 
+import "slices"
+
 // mutants are the bugs. Each breaks a rule that is written somewhere: in the package
 // comment of ft, in the design, in the paper.
 var mutants = append([]mutant{
@@ -167,4 +169,4 @@ var mutants = append([]mutant{
 		"	if r.at < first || r.at > h.next || r.at == 0 {", "	if r.at = max(r.at, first); r.at > h.next {", "./api", "TestStream|TestSlowReader", ""},
 	{"API: who may operate may vouch that a host is dead", "node/api.go",
 		"		if err := api.Need(r, api.Admin); err != nil {", "		if err := api.Need(r, api.Operate); err != nil {", "./node", "TestRemote", ""},
-}, append(ofPCs, ofDisks...)...)
+}, slices.Concat(ofPCs, ofDisks, ofSeveral)...)

@@ -190,7 +190,7 @@ func (p *pair) config(c *copyOf) replica.Config {
 	if p.maxLag > 0 {
 		cfg.FT = cfg.FT.WithLag(p.maxLag)
 	}
-	cfg.FT.VM, cfg.FT.Machine = ft.VM{1}, machine.Version
+	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Name = ft.VM{1}, machine.Version, c.p.Name
 	cfg.CloneRate = p.rate
 	cfg.StopOnDiskError, cfg.SettleEvery = p.stop, 10*ms
 	if p.reads {

@@ -141,7 +141,7 @@ func (f *Folder) link(r world.Record) error {
 	name := f.name(r.Epoch)
 	temp := filepath.Join(f.dir, "."+name+"."+rand.Text()+".tmp")
 	defer os.Remove(temp)
-	if err := writeSynced(temp, encode(r)); err != nil {
+	if err := errors.Join(f.writeBackups(r), writeSynced(temp, encode(r))); err != nil {
 		return err
 	}
 	return os.Link(temp, filepath.Join(f.dir, name))
@@ -169,7 +169,7 @@ func (f *Folder) newest() (world.Record, error) {
 		if err != nil {
 			return world.Record{}, err
 		}
-		return decode(b, last)
+		return f.withBackups(decode(b, last))
 	}
 	return world.Record{}, errors.New("records disappear while they are read: do not remove files from this directory by hand")
 }
@@ -205,7 +205,7 @@ func (f *Folder) prune(newest event.Epoch) {
 	for _, d := range entries {
 		e, ok := f.parseName(d.Name())
 		old := ok && e+keep <= newest
-		if base, temp := strings.CutSuffix(d.Name(), ".tmp"); temp && strings.HasPrefix(base, ".") {
+		if base, temp := strings.CutSuffix(strings.TrimSuffix(d.Name(), backupsSuffix), ".tmp"); strings.HasPrefix(base, ".") && (temp || base != d.Name()) {
 			base = strings.TrimSuffix(base, filepath.Ext(base))
 			e, ok = f.parseName(base[1:])
 			old = ok && e < newest
@@ -234,22 +234,12 @@ func (f *Folder) fail(what string, err error) error {
 
 const form = "tandem claim 1\nepoch %d\nowner %s\ndisk %d\n"
 
-// backupsLine follows the form if the claim names backups.
-const backupsLine = "backups "
-
 func encode(r world.Record) []byte {
-	b := fmt.Appendf(nil, form, r.Epoch, r.Owner, r.DiskGeneration)
-	if r.Backups != "" {
-		b = append(b, backupsLine+r.Backups+"\n"...)
-	}
-	return b
+	return fmt.Appendf(nil, form, r.Epoch, r.Owner, r.DiskGeneration)
 }
 
 func decode(b []byte, epoch event.Epoch) (r world.Record, err error) {
 	_, err = fmt.Sscanf(string(b), form, &r.Epoch, &r.Owner, &r.DiskGeneration)
-	if _, names, ok := strings.Cut(string(b), "\n"+backupsLine); ok {
-		r.Backups = strings.Join(strings.Fields(names), " ")
-	}
 	if err != nil || r.Epoch != epoch || !token.MatchString(r.Owner) || string(encode(r)) != string(b) {
 		return world.Record{}, fmt.Errorf("the record of epoch %d is damaged (%.60q): stop both copies of the VM, then restore the directory from a backup or remove this record", epoch, b)
 	}

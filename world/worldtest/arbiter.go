@@ -70,13 +70,13 @@ func race(t *testing.T, a, b world.Arbiter) {
 // repeatedClaim: a claim whose answer was lost is asked again, also through
 // another connection, and gives the same answer and record.
 func repeatedClaim(t *testing.T, a, b world.Arbiter) {
-	first := world.Record{Epoch: 1, Owner: "a", DiskGeneration: 3}
+	first := world.NewRecord(1, "a", 3, []string{"b", "c"})
 	for range 3 {
 		expectClaim(t, a, first, true, first)
 	}
 	expectClaim(t, b, first, true, first)
-	expectClaim(t, b, world.Record{Epoch: 1, Owner: "b", DiskGeneration: 3}, false, first)
-	// The record stays as it was claimed, whatever generation a repeat brings.
+	expectClaim(t, b, world.Record{Epoch: 1, Owner: "b", DiskGeneration: 3, Backups: "a"}, false, first)
+	// The record stays as it was claimed, whatever generation and backups a repeat brings.
 	expectClaim(t, a, world.Record{Epoch: 1, Owner: "a", DiskGeneration: 9}, true, first)
 	expectRead(t, b, first)
 }
@@ -124,7 +124,7 @@ func invalidClaim(t *testing.T, a, _ world.Arbiter) {
 
 func expectClaim(t *testing.T, a world.Arbiter, claim world.Record, won bool, cur world.Record) {
 	t.Helper()
-	w, c, err := a.Claim(claim.Epoch, claim.Owner, claim.DiskGeneration)
+	w, c, err := a.Claim(claim.Epoch, claim.Owner, claim.DiskGeneration, claim.Named()...)
 	if err != nil || w != won || c != cur {
 		t.Fatalf("claim %v: won %v, record %v, error %v; want %v, %v", claim, w, c, err, won, cur)
 	}
