@@ -40,10 +40,12 @@ type Follower struct {
 
 	begun bool     // the log is kept
 	start struct { // of the log: the place at Begin
-		seq  event.Seq
-		step event.Step
+		seq    event.Seq
+		step   event.Step
+		output event.OutputID // the last one that was held then
 	}
 	ready    bool      // it has loaded its snapshot
+	readyAt  event.Seq // the last entry then
 	reads    Slots     // it reads these disks itself
 	holding  bool      // outputs wait for it, from before Activate is recorded
 	activate event.Seq // the entry Activate, once it is recorded
@@ -109,7 +111,7 @@ func (f *Follower) Begin(now Time, step event.Step) error {
 		return fmt.Errorf("begin the log of a backup in state %s at step %d: %w", f.state, step, ErrState)
 	}
 	f.begun, p.step = true, step
-	f.start.seq, f.start.step = p.seq, step
+	f.start.seq, f.start.step, f.start.output = p.seq, step, p.out.last
 	f.log = newWindow(p.seq)
 	f.progress = detector{last: now}
 	if f.up {
@@ -360,7 +362,7 @@ func (f *Follower) loaded(now Time, m Ready) error {
 	if f.ready || !f.agreed || !f.begun {
 		return errors.New("it reported unexpectedly that it is ready")
 	}
-	if f.ready, f.reads = true, m.Reads; f.who.Passive {
+	if f.ready, f.readyAt, f.reads = true, f.p.seq, m.Reads; f.who.Passive {
 		f.reads = 0
 		f.become(Following, "it has loaded its clone")
 	}
@@ -376,7 +378,7 @@ func (f *Follower) steer(now Time) {
 	}
 	p, lag := f.p, f.lag()
 	f.flow.control(now, lag, !f.holding, &f.cfg)
-	if !f.holding && lag < f.cfg.LagStop/2 && !p.claim.open && !p.leaving {
+	if !f.holding && lag < f.cfg.LagStop/2 && f.mayJoin() {
 		f.holding = true // from here on outputs wait
 		p.regroup()
 		f.do(Record{[]event.Input{p.out.note(), event.Control{Op: event.Activate, Arg: uint64(p.owned + 1)}}})

@@ -116,6 +116,18 @@ func (p *Primary) Backups() (n int) {
 	return n
 }
 
+// mayJoin reports whether a backup may be activated now. One that has been silent would be lost at once.
+//
+// Outputs from before its snapshot must have left, because it could not repeat them. And every backup must
+// have executed what was logged before it was ready. One of several backups claims before it has executed
+// its log, so its own disks must have every flush by then; the replica waits for them at later flushes.
+func (f *Follower) mayJoin() bool {
+	p := f.p
+	behind := func(b *Follower) bool { return b.executes() && b.log.executed < f.readyAt }
+	return !p.claim.open && !p.leaving && p.out.released >= f.start.output && f.life.silence < f.patient() &&
+		(p.Backups() == 1 || !slices.ContainsFunc(p.followers, behind))
+}
+
 // protect finds the backups whose activation is complete. All backups must have the entry, because
 // the others then know the new one, and would name it in their claims.
 func (p *Primary) protect(now Time) {

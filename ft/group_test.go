@@ -191,3 +191,20 @@ func TestLostDuringClaim(t *testing.T) {
 		t.Errorf("after the second claim it is %v", a.p.State())
 	}
 }
+
+// An output that waits for one backup is not in the log of a backup that is cloned after it. That one is not
+// activated until the output has left.
+func TestActivationWaitsForOutputs(t *testing.T) {
+	w, copies := trio(t)
+	a := copies[0]
+	a.vm.chatty, copies[1].stopped = false, true
+	a.record(event.ConsoleIn{Data: []byte("say")}, true)
+	d := w.attach(a, "D", 7, 0, Millisecond)
+	if w.advance(50*Millisecond, nil); d.state() != Receiving {
+		t.Errorf("it is %v while %d outputs are held", d.state(), a.p.Status().Held)
+	}
+	copies[1].stopped = false
+	if w.advance(50*Millisecond, nil); d.state() != Replaying {
+		t.Errorf("it is %v after they have left", d.state())
+	}
+}

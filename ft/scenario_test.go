@@ -180,7 +180,7 @@ func (d *driver) command(f []string) {
 		a := d.w.start("A")
 		for _, name := range []string{"B", "C"} {
 			d.w.attach(a, name, 1, 0, 5*Millisecond)
-			d.w.advance(20*Millisecond, nil)
+			d.w.advance(50*Millisecond, nil)
 		}
 		d.out.Reset()
 		d.status()

@@ -26,6 +26,8 @@ var ofSeveral = []mutant{
 		"keep := min(b.complete, m.To)", "keep := b.complete", "./ft", groups, ""},
 	{"several: a backup follows the winner of another log", "ft/rejoin.go",
 		"case m.Former != b.group.primary:", `case m.Former == "":`, "./ft", "TestTakeoverMustFit", ""},
+	{"several: a backup is activated while outputs from before its clone are held", "ft/group.go",
+		" && p.out.released >= f.start.output &&", " &&", "./ft", "TestActivationWaitsForOutputs", ""},
 	{"several: an entry for one backup reaches all", "ft/primary.go",
 		"f.append(now, impersonal(e))", "f.append(now, e)", "./ft", groups, ""},
 	{"several: a passive follower is never dropped", "ft/follower.go",
@@ -36,6 +38,8 @@ var ofSeveral = []mutant{
 		"return r.gate.inherited != 0 || r.failures", "return r.failures", "./replica", "TestWinnerWaitsWithDisk", ""},
 	{"several: a pending flush ends without the inherited backup", "replica/followers.go",
 		"if r.gate.inherited == 0 || q.Op", "if r.gate.inherited != 0 || q.Op", "./replica", "TestInheritedFlush", ""},
+	{"several: a disk becomes current with a claim although it lacks a flush", "replica/followers.go",
+		"if r.ft.Backups() < 2 || slices", "if r.ft.Backups() < 9 || slices", "./replica", "TestFlushWaitsForSeveral", ""},
 	{"several: changes are forgotten that a third disk lacks", "replica/followers.go",
 		"disk: r.tracked[i].disk, failed: true}", "disk: r.tracked[i].disk}", "./sim/vopr", "TestSeveral", "-seeds 300"},
 }

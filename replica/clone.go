@@ -35,6 +35,7 @@ func (r *primary) attach(l *line, who ft.Peer) {
 		r.resyncing.disks = r.newResyncs()
 		if r.ft.Backups() > 0 {
 			r.keepChanges()
+			r.ft.ClaimToDismiss(r.anyOwn())
 		} else {
 			r.gate.doubtful = nil
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"tandem/ft"
+	"tandem/machine"
 	"tandem/machine/event"
 )
 
@@ -125,7 +126,7 @@ func (r *primary) pollDetach() {
 // of the log, so no disk request begins until they have it: it could be one that they would never make.
 func (r *primary) inherit() {
 	r.gate.inherited, _ = r.rec.Executed()
-	r.ft.ClaimToDismiss(r.anyTracked())
+	r.ft.ClaimToDismiss(r.anyTracked() || r.ft.Backups() > 1 && r.anyOwn())
 	r.keepChanges()
 	if r.moving.Phase == BothDisks {
 		r.moving.Phase, r.moving.entry = Noting, r.gate.inherited
@@ -135,7 +136,7 @@ func (r *primary) inherit() {
 // awaitFlush makes a flush that was pending at a takeover wait for the inherited backups too, and reports
 // whether it is one. o is what this copy has done about it as a backup.
 func (r *primary) awaitFlush(q event.DiskRequest, o *operation) bool {
-	if r.gate.inherited == 0 || q.Op != event.DiskFlush || q.Mode != event.ReplicatedFlush {
+	if r.gate.inherited == 0 || q.Op != event.DiskFlush || !q.Mode.Own() {
 		return false
 	}
 	if o == nil || !o.begun {
@@ -144,6 +145,26 @@ func (r *primary) awaitFlush(q event.DiskRequest, o *operation) bool {
 	}
 	r.gate.flushes = append(r.gate.flushes, flush{device: q.Device, id: q.ID, output: r.m.LastOutput(), done: o.done, result: o.outcome})
 	return true
+}
+
+// flushEverywhere makes a flush of a replicated disk wait for all backups while there are several, even
+// without flush=both. Such a backup claims before it has executed its log, and the claim makes its disks
+// the current ones. For the same reason a dismissal ends with a claim then: the other backups may not have
+// heard of it when flushes no longer wait.
+func (r *primary) flushEverywhere(done event.DiskDone) {
+	if r.ft.Backups() < 2 || slices.ContainsFunc(r.gate.flushes, func(f flush) bool { return f.device == done.Device && f.id == done.ID }) {
+		return
+	}
+	for _, q := range r.m.PendingDisk() {
+		if q.Device == done.Device && q.ID == done.ID && q.Op == event.DiskFlush && q.Mode.Own() {
+			r.gate.flushes = append(r.gate.flushes, flush{device: q.Device, id: q.ID, output: r.m.LastOutput()})
+		}
+	}
+}
+
+// anyOwn reports whether the VM has a replicated disk.
+func (r *Replica) anyOwn() bool {
+	return slices.ContainsFunc(r.m.Config().Devices, func(d machine.Device) bool { return d.Disk.Own() })
 }
 
 // keepChanges stops the tracked disks from shortening their lists of changes, until the next backup

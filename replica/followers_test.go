@@ -26,9 +26,13 @@ func (p *pair) third() *copyOf {
 	c.site.Slow = 20 * ms
 	end := p.link.Join(c.p, p.link.End(0))
 	introduce(end, c)
-	p.backup(c, end)
+	var err error
+	if c.Replica, err = replica.NewBackup(p.config(c), p.world(c, end)); err != nil {
+		p.t.Fatal(err)
+	}
+	c.p.Start()
 	end.Redial()
-	p.await("two backups", 10*sim.Second, func() bool { return p.a.protectedBy() == 2 })
+	p.await("two backups", 2*sim.Second, func() bool { return p.a.protectedBy() == 2 })
 	return c
 }
 
@@ -106,5 +110,20 @@ func TestInheritedFlush(t *testing.T) {
 		c.site.Own.Down = false
 		p.progress(3)
 		p.await("both disks are current", sim.Second, func() bool { return p.current(p.b) && p.current(c) })
+	}, managed)
+}
+
+// With several backups a flush waits for all of them, even on a disk without flush=both.
+func TestFlushWaitsForSeveral(t *testing.T) {
+	eachSeed(t, ownDisks(t, event.ReplicatedDisk), func(p *pair) {
+		c := p.third()
+		c.site.Own.Down = true
+		p.w.Run(40 * ms)
+		id := p.awaitPending(event.DiskFlush)
+		if p.w.Run(30 * ms); p.awaitPending(event.DiskFlush) != id {
+			p.t.Error("the guest was told of a flush that one backup has not done")
+		}
+		c.site.Own.Down = false
+		p.progress(3)
 	}, managed)
 }

@@ -157,6 +157,7 @@ func (r *primary) answered(done event.DiskDone) {
 
 // finish goes on with a request that the guest may know of.
 func (r *primary) finish(done event.DiskDone) {
+	r.flushEverywhere(done)
 	for i := range r.gate.flushes {
 		if f := &r.gate.flushes[i]; f.device == done.Device && f.id == done.ID {
 			if f.done, f.result = true, done; !r.flushed(*f) {
