@@ -218,7 +218,7 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 func (s *Server) start(routes http.Handler) {
 	s.http = http.Server{Handler: routes, ReadHeaderTimeout: 5 * time.Second}
 	go func() {
-		s.http.Serve(s.ln)
+		_ = s.http.Serve(s.ln) // it ends with Close
 		close(s.done)
 	}()
 }
