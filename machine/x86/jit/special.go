@@ -76,6 +76,7 @@ const (
 	ofVectors            // see gather.go
 	ofEnvironment        // those that load or store the 28-byte x87 environment
 	withinPage           // those that jump within their page, with the usual sizes
+	in32BitCode          // those in 32-bit code, where it does not matter what a host does to the upper halves of registers
 	ofState              // see xsave.go
 )
 
@@ -98,7 +99,7 @@ var specials = [isa.NumOps]special{
 	isa.LOOP:      {(*translator).loop, anyone, withinPage},
 	isa.WRMSR:     {write: (*translator).writeMSR, needs: kernel},
 	isa.PUSHSEG:   {(*translator).pushSelector, anyone, words},
-	isa.CMPXCHG8B: {write: (*translator).cmpxchgPair}, isa.CMPXCHG16B: {write: (*translator).cmpxchgPair},
+	isa.CMPXCHG8B: {(*translator).cmpxchgPair, anyone, in32BitCode}, isa.CMPXCHG16B: {write: (*translator).cmpxchgPair},
 	isa.BT: {(*translator).bitString, anyone, bitString}, isa.BTS: {(*translator).bitString, anyone, bitString},
 	isa.BTR: {(*translator).bitString, anyone, bitString}, isa.BTC: {(*translator).bitString, anyone, bitString},
 }
@@ -135,6 +136,8 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 	case s.subset == withinPage:
 		_, near := target(in)
 		return near && in.Size != 2 && int32(in.Addr) == t.word
+	case s.subset == in32BitCode:
+		return t.word == shortWord
 	case s.subset == ofState:
 		return t.vectors && t.AVX512At == 0
 	case s.subset == ofVectors:
