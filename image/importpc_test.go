@@ -36,6 +36,7 @@ func patched(t *testing.T, disk string, texts map[int64]string) string {
 
 // An x86-64 disk boots directly where the reader is sure, and otherwise through the firmware that it is made for.
 func TestImportChoosesFirmware(t *testing.T) {
+	t.Parallel()
 	var packages []pkg
 	for _, s := range firmwareSources {
 		packages = append(packages, pkg{name: s.pkg, arch: "amd64"})

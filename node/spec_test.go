@@ -29,7 +29,7 @@ func TestReplicaGetsWholeSpec(t *testing.T) {
 	if err := change("host_mmu", "false"); err != nil {
 		t.Fatal(err)
 	}
-	want.HostMMU = new(bool)
+	want.HostMMU, want.OnCrash = new(bool), vmspec.OnCrashReset // the second is the default of a new VM
 	if err := change("code_cache", "1"); err == nil || !strings.Contains(err.Error(), "--code-cache 1: choose") {
 		t.Errorf("a cache of one byte: %v", err)
 	}
