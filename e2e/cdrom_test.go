@@ -84,7 +84,8 @@ func TestCDROM(t *testing.T) {
 }
 
 // A protected VM boots a disc under UEFI. The images are deleted once the cluster has them. A disc that
-// was inserted later is still there after a failover, and after a migration to a new backup.
+// was inserted later is still there after a failover, and after a migration to a new backup. A
+// snapshot resumes with that disc in tandem run, and with the empty drive that the VM has by then in the cluster.
 func TestCDROMInCluster(t *testing.T) {
 	t.Parallel()
 	hosts := []string{"n1", "n2", "n3"}
@@ -111,6 +112,18 @@ func TestCDROMInCluster(t *testing.T) {
 	l.ask("n1", "snapshot", "create", "cd")
 	l.ask("n2", "cdrom", "eject", "cd")
 	l.console("n1", "cd").discHolds(2, "nothing")
+
+	machines, _ := filepath.Glob(l.path("*", "state", "snapshots", "cd", "*.disk0"))
+	if len(machines) == 0 {
+		t.Fatal("there is no snapshot")
+	}
+	snapshot := strings.TrimSuffix(machines[0], ".disk0")
+	alone := start(t, "run", "--snapshot", snapshot, "--disk", l.path("root"), "--disk", l.path("modules"), "--cdrom-dir", l.path("n1", "state", "discs"))
+	alone.discHolds(3, "second")
+	l.ask("n1", "snapshot", "restore", "cd", filepath.Base(snapshot), "--yes", "--resume")
+	l.until("the VM resumes", bootTime, func() bool { return strings.Contains(l.ask("n1", "events", "cd"), "resumes from the snapshot") })
+	l.protectedOn("n1", "cd")
+	l.console("n1", "cd").discHolds(4, "nothing")
 }
 
 // protectedOn waits until a host says that a VM is protected, and returns the host of its primary.
