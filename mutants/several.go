@@ -2,34 +2,32 @@
 
 package main
 
-const groups = "TestScenarios|TestRandomGroups|TestAnyTwoOfThree"
-
 // ofSeveral are bugs with several backups and passive followers: rules 11 to 16 of package ft.
 var ofSeveral = []mutant{
 	{"several: an output waits for the newest backup only", "ft/primary.go",
-		"limit = min(limit, f.limit(now))", "limit = f.limit(now)", "./ft", groups, ""},
+		"limit = min(limit, f.limit(now))", "limit = f.limit(now)", "./ft", "TestScenarios", ""},
 	{"several: a backup is dropped without a claim while another remains", "ft/follower.go",
-		`f.leave(now, true, "backup lost: "+why)`, `f.leave(now, f.p.Backups() == 1, "backup lost: "+why)`, "./ft", groups, ""},
+		`f.leave(now, true, "backup lost: "+why)`, `f.leave(now, f.p.Backups() == 1, "backup lost: "+why)`, "./ft", "TestScenarios", ""},
 	{"several: a backup that was lost during a claim is forgotten although that names it", "ft/primary.go",
 		"f.state == Claiming && !slices.Contains(p.claim.named, f)", "f.state == Claiming", "./ft", "TestLostDuringClaim", ""},
 	{"several: a backup executes what another lacks", "ft/rejoin.go",
-		"if b.grouped() && !b.group.won {", "if b.grouped() && !b.active {", "./ft", groups, ""},
+		"if b.grouped() && !b.group.won {", "if b.grouped() && !b.active {", "./ft", "TestScenarios", ""},
 	{"several: a backup executes the rest of the log before it claims", "ft/rejoin.go",
-		"		b.claim(why)\n", "		b.group.stable = b.complete\n		b.hand()\n		b.claim(why)\n", "./ft", groups, ""},
+		"		b.claim(why)\n", "		b.group.stable = b.complete\n		b.hand()\n		b.claim(why)\n", "./ft", "TestScenarios", ""},
 	{"several: the winner does not wait for the backups that it named", "ft/group.go",
-		"f.told.ever = true, true, true, true, true", "f.told.ever = true, true, false, true, true", "./ft", groups, ""},
+		"f.told.ever = true, true, true, true, true", "f.told.ever = true, true, false, true, true", "./ft", "TestScenarios", ""},
 	{"several: a backup goes on that the record does not name", "ft/rejoin.go",
-		" || !slices.Contains(w.Backups, b.cfg.Name) {", " {", "./ft", groups, ""},
+		" || !slices.Contains(w.Backups, b.cfg.Name) {", " {", "./ft", "TestScenarios", ""},
 	{"several: a backup waits for a dead winner for ever", "ft/rejoin.go",
-		"b.life.silence >= b.hung(b.cfg.Timeout)+b.cfg.LagStop", "b.life.silence >= Never", "./ft", groups, ""},
+		"b.life.silence >= b.hung(b.cfg.Timeout)+b.cfg.LagStop", "b.life.silence >= Never", "./ft", "TestAnyTwoOfThree", ""},
 	{"several: a backup keeps entries that the winner lacks", "ft/rejoin.go",
-		"keep := min(b.complete, m.To)", "keep := b.complete", "./ft", groups, ""},
+		"keep := min(b.complete, m.To)", "keep := b.complete", "./ft", "TestScenarios", ""},
 	{"several: a backup follows the winner of another log", "ft/rejoin.go",
 		"case m.Former != b.group.primary:", `case m.Former == "":`, "./ft", "TestTakeoverMustFit", ""},
 	{"several: a backup is activated while outputs from before its clone are held", "ft/group.go",
 		" && p.out.released >= f.start.output &&", " &&", "./ft", "TestActivationWaitsForOutputs", ""},
 	{"several: an entry for one backup reaches all", "ft/primary.go",
-		"f.append(now, impersonal(e))", "f.append(now, e)", "./ft", groups, ""},
+		"f.append(now, impersonal(e))", "f.append(now, e)", "./ft", "TestScenarios", ""},
 	{"several: a passive follower is never dropped", "ft/follower.go",
 		"if f.who.Passive && f.log.bytes >= f.cfg.LogBuffer {", "if f.who.Passive && f.log.bytes < 0 {", "./ft", "TestPassiveFallsBehind", ""},
 	{"several: a passive follower can stop the guest", "ft/primary.go",

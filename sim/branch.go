@@ -34,7 +34,7 @@ func (e *End) Release() {
 // Follow implements world.Channel. An end's address is the name of its process.
 func (e *End) Follow(address string) {
 	e.Hangup()
-	e.to, e.Self.Rejoins = e.n.ends[address], true
+	e.to, e.Self.Rejoins = e.n.byAddress[address], true
 	e.Redial()
 }
 

@@ -29,10 +29,10 @@ type Net struct {
 	Loss, Twice, Spoil, Late, Broken int
 	LateBy                           world.Time
 
-	w     *World
-	count uint64 // of connections
-	conns []*conn
-	ends  map[string]*End // by address
+	w         *World
+	count     uint64 // of connections
+	conns     []*conn
+	byAddress map[string]*End
 }
 
 // conn is a connection between two ends.
@@ -75,7 +75,7 @@ type item struct {
 // Net returns a network that joins nobody yet.
 func (w *World) Net() *Net {
 	return &Net{Delay: [2]world.Time{30 * Microsecond, 200 * Microsecond}, Redial: 2 * Millisecond,
-		Blocked: func(_, _ *Process) bool { return false }, Only: func(_, _ *Process) (_, _ bool) { return }, w: w, ends: map[string]*End{}}
+		Blocked: func(_, _ *Process) bool { return false }, Only: func(_, _ *Process) (_, _ bool) { return }, w: w, byAddress: map[string]*End{}}
 }
 
 func (n *Net) stuck(from, to *Process) bool {
@@ -92,7 +92,7 @@ func (n *Net) drops(from, to *Process) bool {
 // has nil.
 func (n *Net) Join(p *Process, dials *End) *End {
 	e := &End{n: n, owner: p, to: dials, open: dials == nil}
-	p.links, n.ends[p.Name] = append(p.links, e), e
+	p.links, n.byAddress[p.Name] = append(p.links, e), e
 	return e
 }
 
