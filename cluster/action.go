@@ -21,6 +21,7 @@ const (
 	ColdRestart                    // on To, claiming the epoch after Epoch, by Evidence
 	PowerOff                       // both copies
 	Delete                         // the record and the disks, by Evidence
+	AddBackup                      // from the primary to To, beside the backups that are there
 )
 
 // Evidence is why a copy that can't be heard may be replaced (design §5.7).
@@ -60,7 +61,7 @@ type Action struct {
 }
 
 var (
-	kindNames     = [...]string{"nothing", "start primary", "clone backup", "stop backup", "migrate backup", "migrate primary", "swap roles", "cold restart", "power off", "delete"}
+	kindNames     = [...]string{"nothing", "start primary", "clone backup", "stop backup", "migrate backup", "migrate primary", "swap roles", "cold restart", "power off", "delete", "add backup"}
 	evidenceNames = [...]string{"none", "proven dead", "claim and fence"}
 	causeNames    = [...]string{"none", "asked for", "copy lost", "host is evacuated", "label missing", "failure domain shared", "anti-affinity group shared", "host overfull", "host shared"}
 	hostNames     = [...]string{"unknown", "up", "suspect", "down"}

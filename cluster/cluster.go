@@ -22,7 +22,8 @@
 //
 //	StartPrimary    there is no copy
 //	CloneBackup     FT VMotion: a backup beside the running primary
-//	MigrateBackup   the backup moves; the old one serves until the new one can
+//	AddBackup       one more backup: a missing one, or the first step of a move
+//	MigrateBackup   the backup moves, where the VM can have only one at a time
 //	SwapRoles       the backup becomes the primary
 //	MigratePrimary  of a VM without backup: clone to the new host, then SwapRoles
 //	ColdRestart     all copies are lost: start from disk, in a new epoch
@@ -39,7 +40,8 @@
 //     the VM says Require. The default, Prefer, would rather have a backup in
 //     the same domain than none: an operator with a single rack expects to be
 //     protected from the loss of a host. Status.SharedDomain then says so, and
-//     the backup moves when another domain has room.
+//     the backup moves when another domain has room. During a move, the new copy
+//     may share a domain with a copy that is about to leave.
 //  2. A copy is never put where its memory or CPUs don't fit, where a required
 //     label is missing, where a primary of its anti-affinity group is (backups
 //     only avoid that), or, for a backup, where the primary's machine version
@@ -56,6 +58,8 @@
 //     host, unless it is forced.
 //  6. A VM is never started from a stale copy of its replicated disks, and a new copy
 //     of them is never put where there is no space for it.
+//  7. A move never removes a copy before its replacement is protected, unless no
+//     host can take one more copy or the VM can have only one backup (backups.go).
 //
 // # Only as far as needed
 //
@@ -139,12 +143,14 @@ type VM struct {
 	Asked    Revision // the one in which Power was last asked for: a guest that powered off after it stays off
 	Deleted  bool     // it should end, and its record and disks with it
 	FT       bool
+	Backups  int // that it should have with FT, at most MaxBackups; 0 means 1
 	Spread   Spread
 	Groups   []string // anti-affinity: no two primaries of a group on one host
 	Labels   []string // that a host must have
 	Host     string   // preferred for the primary's start
 	Move     Role     // a copy that an operator wants on To; whoever asked forgets that once it is there
 	To       string
+	From     string // the host of the backup that moves, if the operator chose one
 }
 
 // Role is which copy of a VM.
@@ -232,6 +238,11 @@ type Instance struct {
 	Next     Copy // being made: the new backup of MigrateBackup, the new primary of ColdRestart
 	Doing    Kind // under way at the owner without showing in a copy: SwapRoles, StopBackup, PowerOff, Delete; cleared when its node restarts
 	Progress int  // of the copy being made, per mille
+
+	More       []Copy   // the backups after Backup
+	Several    bool     // its copies and all daemons support more than one backup
+	Regrouping bool     // the primary is dropping a backup, or waits for one to reconnect
+	Claimants  []string // hosts with a backup process that may still claim the VM, even if it is no longer wanted
 
 	Arbiter    bool // a claim can be made
 	Endangered bool // but none once the host of either copy is lost
@@ -323,6 +334,8 @@ func (v *VM) valid() error {
 		return fmt.Errorf("a move of role %d is unknown", v.Move)
 	case v.Space < 0 || v.Space > MaxSpace:
 		return fmt.Errorf("%d bytes of disks: use 0 to %d", v.Space, int64(MaxSpace))
+	case v.Backups < 0 || v.Backups > MaxBackups:
+		return fmt.Errorf("%d backups: use 1 to %d", v.Backups, MaxBackups)
 	case v.Spread > Require:
 		return fmt.Errorf("spread %d is unknown", v.Spread)
 	}
@@ -343,11 +356,16 @@ func (in *Instance) valid() error {
 	if in.Failures < 0 {
 		return fmt.Errorf("%d failures", in.Failures)
 	}
-	for _, c := range []struct {
+	type check struct {
 		Copy
 		role    string
 		allowed []CopyState
-	}{{in.Primary, "primary", primaryStates}, {in.Backup, "backup", backupStates}, {in.Next, "next copy", nextStates}} {
+	}
+	checks := []check{{in.Primary, "primary", primaryStates}, {in.Backup, "backup", backupStates}, {in.Next, "next copy", nextStates}}
+	for _, c := range in.More {
+		checks = append(checks, check{c, "backup", backupStates})
+	}
+	for _, c := range checks {
 		ok := false
 		for _, s := range c.allowed {
 			ok = ok || s == c.State

@@ -2,6 +2,8 @@
 
 package cluster
 
+import "slices"
+
 // This file is the decision itself: decide says what a VM needs by what was
 // observed of it alone, act finds the room.
 
@@ -9,9 +11,9 @@ package cluster
 // status then says why.
 func (p *planner) decide(v *vm) (level, bool) {
 	in, want := v.in, v.want
-	off := !in.Primary.present() && !in.Backup.present() && !in.Next.present()
+	off := !slices.ContainsFunc(in.Copies(), Copy.present)
 	// A guest that powered off took its backup with it, or had lost it already.
-	off = off || in.Primary.State == PoweredOff && p.ended(in.Backup) && p.ended(in.Next)
+	off = off || in.Primary.State == PoweredOff && v.silentHost(p) == ""
 	up := p.heard(in.Primary)
 	switch {
 	case want == nil:
@@ -21,7 +23,7 @@ func (p *planner) decide(v *vm) (level, bool) {
 		return 0, false
 	case in.Next.State == Starting && v.held[2]:
 		return p.hold(v, InProgress, "")
-	case !off && !up && (v.held[1] || v.held[2]):
+	case !off && !up && p.contested(v):
 		return p.hold(v, Deciding, "")
 	case up && in.Owner != in.Primary.Host && p.reachable(in.Owner):
 		return p.hold(v, Deciding, in.Owner)
@@ -39,6 +41,8 @@ func (p *planner) decide(v *vm) (level, bool) {
 		return p.hold(v, InProgress, "")
 	case in.Next.present() && v.held[2]:
 		return p.hold(v, InProgress, "")
+	case v.several():
+		return p.decideSeveral(v)
 	case in.Backup.present() && in.Backup.State != Lost && in.Backup.State != Dead:
 		return p.pair(v)
 	}
@@ -83,7 +87,7 @@ func (p *planner) end(v *vm, off, up bool) (level, bool) {
 func (p *planner) evidence(v *vm) Evidence {
 	in := v.in
 	switch {
-	case p.ended(in.Primary) && p.ended(in.Backup) && p.ended(in.Next):
+	case v.silentHost(p) == "":
 		return ProvenDead
 	case in.Arbiter && in.Fence:
 		return ClaimAndFence
@@ -93,7 +97,7 @@ func (p *planner) evidence(v *vm) Evidence {
 
 // silentHost names a host whose copy is not proven dead.
 func (v *vm) silentHost(p *planner) string {
-	for _, c := range [...]Copy{v.in.Primary, v.in.Backup, v.in.Next} {
+	for _, c := range v.in.Copies() {
 		if !p.ended(c) {
 			return c.Host
 		}
@@ -131,8 +135,8 @@ func (p *planner) restart(v *vm) (level, bool) {
 // silence is the tick at which the last of a VM's silent hosts went down.
 func (p *planner) silence(v *vm) Tick {
 	var last Tick
-	for _, i := range [...]int{v.primary, v.backup, v.next} {
-		if i != none && p.sites[i].State == Down && !p.sites[i].Dead {
+	for _, c := range v.in.Copies() {
+		if i := p.at(c); i != none && p.sites[i].State == Down && !p.sites[i].Dead {
 			last = max(last, p.sites[i].Since)
 		}
 	}
@@ -161,6 +165,9 @@ func (p *planner) pair(v *vm) (level, bool) {
 		return 0, false // the primary hears it; for moves the cluster must, too
 	case !v.want.FT:
 		return v.need(evacuating, SwapRoles, leave)
+	}
+	if v.wanted() > 1 {
+		v.status.Hold = OlderRelease
 	}
 	v.status.SharedDomain = p.sites[v.primary].domain == p.sites[v.backup].domain
 	if v.moving() && !here {
@@ -214,6 +221,9 @@ func (p *planner) act(v *vm) {
 	switch v.todo {
 	case PowerOff, StopBackup, Delete:
 		p.emit(v, v.todo, none)
+		return
+	case AddBackup:
+		p.actSeveral(v)
 		return
 	}
 	if until := p.backoff(v.in); until > p.now {
@@ -342,14 +352,14 @@ func (p *planner) emit(v *vm, k Kind, to int) {
 		if k == ColdRestart {
 			a.From, a.Evidence = in.Primary.Host, v.evidence
 		}
-	case CloneBackup, MigratePrimary:
+	case CloneBackup, MigratePrimary, AddBackup:
 		a.From, a.To = in.Primary.Host, p.sites[to].Name
 	case MigrateBackup:
 		a.From, a.To = in.Backup.Host, p.sites[to].Name
 	case StopBackup:
-		a.From = in.Backup.Host
+		a.From = v.subject.Host
 	case SwapRoles:
-		a.From, a.To = in.Primary.Host, in.Backup.Host
+		a.From, a.To = in.Primary.Host, v.subject.Host
 	case Delete:
 		a.Evidence = v.evidence
 		a.By = p.deleter(in.Owner)

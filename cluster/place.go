@@ -2,7 +2,10 @@
 
 package cluster
 
-import "sort"
+import (
+	"slices"
+	"sort"
+)
 
 // site is a host during one Plan: what is left of it after all copies that are
 // there, on their way, or planned so far.
@@ -40,6 +43,19 @@ type ask struct {
 	from    int     // the host that it is cloned from, or none
 	only    int     // the one host that will do, or none
 	repair  Cause   // DomainShared, GroupShared, HostOverfull: worth a move only if it ends that
+	stay    []int   // the hosts whose failure domains it should avoid; nil means beside
+}
+
+// crowds reports whether a host is in a failure domain that the copy should avoid.
+func (p *planner) crowds(a *ask, i int) bool {
+	if a.stay != nil {
+		return p.inDomainOf(a.stay, i)
+	}
+	return a.beside != none && p.sites[i].domain == p.sites[a.beside].domain
+}
+
+func (p *planner) inDomainOf(hosts []int, i int) bool {
+	return slices.ContainsFunc(hosts, func(h int) bool { return p.sites[h].domain == p.sites[i].domain })
 }
 
 // copiesDisks reports whether the copy gets replicated disks written for it. A VM that starts where
@@ -147,7 +163,7 @@ func (p *planner) check(a *ask, i int) Constraint {
 		return NoLabel
 	case a.beside == none && v.disks != nil && !v.disks.has(i):
 		return NoDisk
-	case a.beside != none && s.domain == p.sites[a.beside].domain && (v.want.Spread == Require || a.repair == DomainShared):
+	case p.crowds(a, i) && (v.want.Spread == Require || a.repair == DomainShared):
 		return SameDomain
 	case (a.beside == none || a.repair == GroupShared) && v.meets(i, false):
 		return SameGroup
@@ -183,7 +199,7 @@ func (p *planner) score(a *ask, i int) (score uint8) {
 	if !blamed {
 		score |= scoreUnblamed
 	}
-	if a.beside == none || s.domain != p.sites[a.beside].domain {
+	if !p.crowds(a, i) {
 		score |= scoreDomain
 	}
 	if !blamed || v.in.Failures < oftenFailed {

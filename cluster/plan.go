@@ -33,6 +33,8 @@ type vm struct {
 	blamed, host          int       // that failed last, that is preferred; or none
 	target                int       // where an operator wants a copy, or none
 	held                  [3]bool   // whether that copy is heard, so that its host is taken
+	live                  []backup  // the backups that are protected or being made, oldest first
+	subject               backup    // of StopBackup and SwapRoles
 	groups                []*group
 	labels, disks         set // hosts that qualify; nil: all
 	conflict              bool
@@ -51,7 +53,7 @@ func (v *vm) size() Size {
 }
 
 func (v *vm) occupies(i int) bool {
-	return v.held[0] && i == v.primary || v.held[1] && i == v.backup || v.held[2] && i == v.next
+	return v.held[0] && i == v.primary || v.held[1] && i == v.backup || v.held[2] && i == v.next || v.hasBackupOn(i)
 }
 
 // moving reports a copy that an operator wants elsewhere and that is not there yet.
@@ -68,6 +70,7 @@ const (
 	restarting
 	protecting
 	starting
+	reinforcing // a second backup
 	evacuating
 	repairing
 	levels
@@ -106,6 +109,7 @@ func Plan(d Desired, o Observed) (Decision, error) {
 	for i := range p.vms {
 		v := &p.vms[i]
 		v.status.Word = p.word(v)
+		v.status.Backups, v.status.Wanted = p.protectors(v), v.wanted()
 		if l, ok := p.decide(v); ok {
 			todo[l] = append(todo[l], v)
 		}
@@ -264,6 +268,12 @@ func (p *planner) resolve() {
 		v.primary, v.backup, v.next = p.at(v.in.Primary), p.at(v.in.Backup), p.at(v.in.Next)
 		v.held = [3]bool{p.heard(v.in.Primary), p.heard(v.in.Backup), p.heard(v.in.Next)}
 		v.blamed, v.host, v.target = none, none, none
+		v.subject = backup{v.in.Backup, v.backup}
+		for _, c := range v.in.Backups() {
+			if c.State == Protected || c.State.making() {
+				v.live = append(v.live, backup{c, p.at(c)})
+			}
+		}
 		if i, ok := p.index[v.in.FailedOn]; ok && v.in.Failures > 0 {
 			v.blamed = i
 		}
@@ -348,23 +358,22 @@ func (p *planner) account() []HostStatus {
 	for i := range p.vms {
 		v := &p.vms[i]
 		in := v.in
-		for _, c := range [...]struct {
-			Copy
-			host int
-		}{{in.Primary, v.primary}, {in.Backup, v.backup}, {in.Next, v.next}} {
-			if c.present() && c.State != Dead && c.host != none {
-				p.reserve(c.host, v.size())
-				p.sites[c.host].over += v.size().Memory + p.policy.Overhead
+		for _, c := range in.Copies() {
+			if host := p.at(c); c.present() && c.State != Dead && host != none {
+				p.reserve(host, v.size())
+				p.sites[host].over += v.size().Memory + p.policy.Overhead
 				for _, g := range v.groups {
-					g.copies.add(c.host)
+					g.copies.add(host)
 				}
 			}
 		}
 		if v.primary != none && in.Primary.present() && in.Primary.State != Dead {
 			hosts[v.primary].Primaries++
 		}
-		if v.backup != none && in.Backup.present() && in.Backup.State != Dead {
-			hosts[v.backup].Backups++
+		for _, c := range in.Backups() {
+			if host := p.at(c); host != none && c.present() && c.State != Dead {
+				hosts[host].Backups++
+			}
 		}
 		p.accountClones(v)
 		// The first VM by name stays; the others are the ones to move.
@@ -390,6 +399,15 @@ func (p *planner) account() []HostStatus {
 func (p *planner) accountClones(v *vm) {
 	in := v.in
 	switch {
+	case len(in.More) > 0:
+		for _, b := range v.live {
+			if b.State.making() {
+				p.busy(b.host, v.primary)
+			}
+			if b.host != none && len(v.live) > v.wanted() { // it may be the one that is leaving
+				p.sites[b.host].over -= v.size().Memory + p.policy.Overhead
+			}
+		}
 	case in.Next.State.making():
 		p.busy(v.next, v.primary)
 		if v.backup != none {

@@ -126,8 +126,8 @@ func TestGarbage(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	names := []string{"a-1", "a-2", "b-3", "c-4", "gone"}
 	pick := func() string { return names[r.IntN(len(names))] }
-	valid, kinds := 0, [Delete + 1]int{}
-	for range 8000 {
+	valid, kinds := 0, [AddBackup + 1]int{}
+	for round := range 11000 {
 		s := newScene(hosts("a", "a", "b", "c"))
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
@@ -144,6 +144,16 @@ func TestGarbage(t *testing.T) {
 				Backup:   Copy{pick(), backupStates[r.IntN(len(backupStates))]},
 				Next:     Copy{pick(), nextStates[r.IntN(len(nextStates))]},
 				Failures: r.IntN(9) * r.IntN(9), FailedAt: Tick(r.IntN(200)), FailedOn: pick(), Disks: []string{pick()}[:r.IntN(2)]}
+			if round >= 8000 {
+				v.Backups, v.Move, v.To, v.From = r.IntN(MaxBackups+1), Role(r.IntN(3)), pick(), pick()
+				in.Several, in.Claimants = r.IntN(3) > 0, []string{pick()}[:r.IntN(5)/4]
+				if r.IntN(2) == 0 { // or too few get as far as several backups
+					v.FT, v.Power, in.Primary.State, in.Backup.State, in.Next = true, true, Running, Protected, Copy{}
+				}
+				for range r.IntN(3) {
+					in.More = append(in.More, Copy{pick(), backupStates[r.IntN(len(backupStates))]})
+				}
+			}
 			if r.IntN(2) == 0 {
 				in.Owner, in.Doing = in.Primary.Host, 0
 			}

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -30,19 +31,20 @@ func (w Word) String() string { return name(wordNames[:], uint8(w)) }
 type Hold uint8
 
 const (
-	NoHold     Hold = iota
-	InProgress      // an action is under way
-	Deciding        // a copy is lost: the other one finds out by the arbiter whether it goes on
-	Silent          // the primary's host is suspect
-	BackingOff      // a failure: tried again at Until
-	NoSlot          // hosts that fit make as many clones as they may
-	NoHost          // Fit says why
-	NoProof         // a silent copy may still run, and the VM lacks an arbiter or a fence
-	Patience        // a silent host may return: restarted at Until
-	Isolated        // most hosts are silent: no restart without proof
-	NoClaim         // a clone would need an arbiter
-	GuestOff        // the guest powered off by itself
-	Unknown         // the VM runs and nobody asked for it: nothing is done to it
+	NoHold       Hold = iota
+	InProgress        // an action is under way
+	Deciding          // a copy is lost: the other one finds out by the arbiter whether it goes on
+	Silent            // the primary's host is suspect
+	BackingOff        // a failure: tried again at Until
+	NoSlot            // hosts that fit make as many clones as they may
+	NoHost            // Fit says why
+	NoProof           // a silent copy may still run, and the VM lacks an arbiter or a fence
+	Patience          // a silent host may return: restarted at Until
+	Isolated          // most hosts are silent: no restart without proof
+	NoClaim           // a clone would need an arbiter
+	GuestOff          // the guest powered off by itself
+	Unknown           // the VM runs and nobody asked for it: nothing is done to it
+	OlderRelease      // it needs a second backup, which one of its copies or a daemon does not support
 )
 
 // holdNames are the sentences for operators, with the remedy where there is one.
@@ -60,6 +62,7 @@ var holdNames = [...]string{
 	"the VM has no arbiter, so it cannot get a backup",
 	"the guest powered off: run tandem start to start it again",
 	"the VM is running, but the cluster has no definition of it: create the VM again, or stop it on its host",
+	"a daemon or a copy of the VM runs a release that supports only one backup: upgrade all servers, then migrate the VM",
 }
 
 func (h Hold) String() string { return name(holdNames[:], uint8(h)) }
@@ -134,12 +137,17 @@ type Status struct {
 	Until        Tick   // of BackingOff and Patience
 	Host         string // that Silent, NoProof and Patience speak of
 	Fit          Fit    // of NoHost and NoSlot
-	SharedDomain bool   // both copies are in one failure domain
+	SharedDomain bool   // two copies are in one failure domain
+	Backups      int    // that could take over
+	Wanted       int    // backups that it should have
 }
 
 // String leaves out Until: what a tick is in hours and minutes is for others to say.
 func (s Status) String() string {
 	text := s.Word.String()
+	if s.Backups > 0 && s.Backups < s.Wanted {
+		text += fmt.Sprintf("; %d of %d backups", s.Backups, s.Wanted)
+	}
 	if s.Hold != NoHold {
 		text += "; " + s.Hold.String()
 	}
@@ -150,7 +158,9 @@ func (s Status) String() string {
 	if s.Host != "" {
 		text += " (host " + s.Host + ")"
 	}
-	if s.SharedDomain {
+	if s.SharedDomain && s.Backups > 1 {
+		text += "; two copies share a failure domain"
+	} else if s.SharedDomain {
 		text += "; both copies are in one failure domain"
 	}
 	return text
@@ -161,24 +171,38 @@ func (s Status) String() string {
 // primary's host is none.
 func (p *planner) word(v *vm) Word {
 	in := v.in
-	up := p.heard(in.Primary)
+	up, protected := p.heard(in.Primary), p.protectors(v) > 0
 	switch {
 	case in.Next.State == Starting && p.heard(in.Next):
 		return IsStarting
-	case !up && !p.heard(in.Backup):
+	case !up && !slices.ContainsFunc(in.Backups(), p.heard):
 		return NotRunning
 	case v.want == nil || !v.want.FT:
 		return Disabled
-	case in.Primary.State == Starting:
+	case in.Primary.State == Starting && !protected:
 		return IsStarting
 	case !in.Arbiter:
 		return NoArbiter
-	case up && in.Backup.State == Protected && in.Endangered:
+	case protected && in.Endangered:
 		return NoArbiter
-	case up && in.Backup.State == Protected:
+	case protected:
 		return IsProtected
-	case up && (in.Backup.State.making() || in.Next.State.making()):
+	case up && (in.Count(Cloning, Syncing) > 0 || in.Next.State.making()):
 		return IsStarting
 	}
 	return NeedsBackup
+}
+
+// protectors counts the backups that could take over. If the primary is gone, one of them is about to
+// replace it, and the others protect that one.
+func (p *planner) protectors(v *vm) (n int) {
+	if p.heard(v.in.Primary) {
+		return v.in.Count(Protected)
+	}
+	for _, b := range v.live {
+		if b.State == Protected && p.heard(b.Copy) {
+			n++
+		}
+	}
+	return max(n-1, 0)
 }
