@@ -237,6 +237,17 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/nodes/{name}/evacuation-gaps:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [nodes]
+      summary: List the VMs whose protection an evacuation would interrupt
+      x-role: view
+      parameters:
+        - {name: force, in: query, schema: {type: boolean}, description: Ask about a forced evacuation}
+      responses:
+        "200": {description: The VMs, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Gap"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms:
     get:
       tags: [vms]
@@ -384,6 +395,19 @@ paths:
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MoveRequest"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/move-gaps:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [vms]
+      summary: Show whether a move would interrupt the VM's protection
+      x-role: view
+      parameters:
+        - {name: role, in: query, required: true, schema: {type: string, enum: [primary, backup]}}
+        - {name: to, in: query, required: true, schema: {type: string}, description: A node}
+        - {name: from, in: query, schema: {type: string}, description: The host of the backup to move}
+      responses:
+        "200": {description: An empty list if it would not, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Gap"}}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/resize:
     parameters: [{$ref: "#/components/parameters/name"}]
@@ -815,7 +839,7 @@ components:
         machine_version: {type: integer, description: "version of the virtual hardware, which is the same for both copies"}
     VM:
       type: object
-      required: [name, revision, power, asked, ft, made, spec, protected, status, epoch]
+      required: [name, revision, power, asked, ft, made, spec, protected, status, epoch, backups_ready, backups_wanted]
       properties:
         name: {type: string}
         revision: {type: integer, format: int64}
@@ -833,6 +857,9 @@ components:
         epoch: {type: integer, format: int64}
         primary: {$ref: "#/components/schemas/Copy"}
         backup: {$ref: "#/components/schemas/Copy"}
+        more_backups: {type: array, items: {$ref: "#/components/schemas/Copy"}, description: the backups after the first}
+        backups_ready: {type: integer, description: backups that could take over}
+        backups_wanted: {type: integer, description: "backups that the VM should have; 0 without FT"}
         next: {$ref: "#/components/schemas/Copy"}
         failures: {type: integer}
         guest_address: {type: string, format: ipv4, description: the address that the guest was seen to use; absent until the guest has sent a packet}
@@ -967,6 +994,7 @@ components:
       properties:
         role: {type: string, enum: [primary, backup]}
         to: {type: string}
+        from: {type: string}
         since: {type: integer, format: int64, description: Unix time}
         done: {type: boolean}
         over: {type: string, description: why the move was abandoned}
@@ -1018,6 +1046,7 @@ components:
         on_crash: {type: string, enum: [report, reset], description: "What happens if the guest's kernel panics or its watchdog expires. A new VM gets reset; in an existing one, none means report."}
         disk_error: {type: string, enum: [report, stop], description: What happens if a disk fails or is full.}
         clone_rate: {type: integer, format: int64, description: Limit in bytes per second for copying the VM to a new backup.}
+        backups: {type: integer, minimum: 1, maximum: 2, description: Number of backups of a VM with FT. The default is 1.}
         host: {type: string, description: the host on which the VM should preferably start}
         labels: {type: array, items: {type: string}}
         groups: {type: array, items: {type: string}, description: anti-affinity}
@@ -1154,6 +1183,14 @@ components:
       properties:
         role: {type: string, enum: [primary, backup]}
         to: {type: string, description: a node}
+        from: {type: string, description: "the host of the backup to move, if the VM has two"}
+    Gap:
+      type: object
+      description: A VM that a move would leave without a backup.
+      required: [vm, reason]
+      properties:
+        vm: {type: string}
+        reason: {type: string}
     Event:
       type: object
       required: [time, node, kind, text]

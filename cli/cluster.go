@@ -176,6 +176,8 @@ func clusterEvacuate() *cobra.Command {
 	var force, dry bool
 	c := asking("evacuate NODE", "Move all primaries and backups off a host, without losing protection", 1, 1, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			gaps, err := a.client().EvacuationGaps(ctx, list[0], force)
+			warnOfGaps(c.ErrOrStderr(), gaps, err) // the request itself reports other errors
 			if dry {
 				return wouldMove(ctx, c.OutOrStdout(), a, list[0])
 			}
@@ -208,7 +210,7 @@ func copiesOn(ctx context.Context, client *node.Client, host string) ([]copied, 
 		if v.Primary != nil && v.Primary.Node == host {
 			list = append(list, copied{v.Name, "primary", v.Detail})
 		}
-		if v.Backup != nil && v.Backup.Node == host {
+		if slices.ContainsFunc(v.Backups(), func(c *node.CopyInfo) bool { return c.Node == host }) {
 			list = append(list, copied{v.Name, "backup", v.Detail})
 		}
 	}

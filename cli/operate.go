@@ -244,13 +244,18 @@ func awaitDiskMove(ctx context.Context, w io.Writer, c *node.Client, vm string, 
 
 // moveCommand moves a copy, and waits until it is there.
 func moveCommand(use, short, long, role string) *cobra.Command {
-	var to string
-	var leave bool
+	var to, from string
+	var leave, dry bool
 	c := asking(use+" NAME --to NODE", short, 1, 1, "the name of a VM", func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 		if to == "" {
 			return usageError{fmt.Errorf("--to is missing: name the host; tandem nodes lists them")}
 		}
-		client, q := a.client(), node.MoveRequest{Role: role, To: to}
+		client, q := a.client(), node.MoveRequest{Role: role, To: to, From: from}
+		if dry {
+			return tryMove(ctx, c.OutOrStdout(), a, list[0], q)
+		}
+		gaps, err := client.MoveGaps(ctx, list[0], q)
+		warnOfGaps(c.ErrOrStderr(), gaps, err) // Move reports other errors
 		if err := client.Move(ctx, list[0], q); err != nil || leave {
 			return err
 		}
@@ -258,6 +263,10 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 	})
 	c.Long = long
 	c.Flags().StringVar(&to, "to", "", "host to move the "+role+" to")
+	if role == "backup" {
+		c.Flags().StringVar(&from, "from", "", "host of the backup to move, if the VM has two; without this flag the cluster chooses")
+	}
+	c.Flags().BoolVar(&dry, "dry-run", false, "move nothing; only show whether the move would interrupt the VM's protection")
 	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem events NAME shows the result")
 	return c
 }

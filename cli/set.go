@@ -27,6 +27,9 @@ func setCommand() *cobra.Command {
 			if len(q.Settings) == 0 {
 				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}
 			}
+			if c.Flags().Changed("backups") && s.Backups == 0 {
+				return usageError{errors.New("--backups 0: choose 1 or 2, or run tandem ft disable")}
+			}
 			// These three have fields of their own, which older daemons understand too.
 			q.CPUs, q.Memory, q.Service = take(q.Settings, "cpus", &s.CPUs), take(q.Settings, "memory", &s.Memory), take(q.Settings, "service_port", &s.Service)
 			client := a.client()
@@ -52,6 +55,7 @@ func setCommand() *cobra.Command {
 					printCards(w, v.Name, v.Spec)
 				}
 				delete(q.Settings, "on_crash") // it applies at once
+				delete(q.Settings, "backups")  // likewise
 				if v.Power && len(q.Settings) > 0 {
 					fmt.Fprintln(w, "Copies that are running keep their settings. New copies get these, after tandem migrate or the next start.")
 				}
@@ -60,7 +64,7 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
-		"--on-crash applies at once.\n\n" +
+		"--backups and --on-crash apply at once.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on --network, --mmu, --memory-target, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards.\n\n" +

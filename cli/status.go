@@ -33,7 +33,7 @@ func listCommand() *cobra.Command {
 			err := a.print(c.OutOrStdout(), list, func(w io.Writer) {
 				fmt.Fprintln(w, "NAME\tSTATUS\tPRIMARY\tBACKUP\tCPUS\tMEMORY\tADDRESS\tHEALTH\t")
 				for _, v := range list {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), where(v.Backup), v.Spec.CPUs, size(v.Spec.Memory), orElse(v.Address, "-"), healthSummary(v))
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), backupsOf(v, where), v.Spec.CPUs, size(v.Spec.Memory), orElse(v.Address, "-"), healthSummary(v))
 				}
 			})
 			return errors.Join(lost, err)
@@ -75,6 +75,9 @@ func describeVM(w io.Writer, v node.VMInfo) {
 		fmt.Fprintf(w, "detail\t%s\n", v.Detail)
 	}
 	fmt.Fprintf(w, "epoch\t%d\nprimary\t%s\nbackup\t%s\n", v.Epoch, where(v.Primary), where(v.Backup))
+	for _, c := range v.MoreBackups {
+		fmt.Fprintf(w, "backup\t%s\n", where(c))
+	}
 	if v.Next != nil {
 		fmt.Fprintf(w, "next\t%s\n", where(v.Next))
 	}
@@ -111,7 +114,7 @@ func infoCommand() *cobra.Command {
 				for _, d := range v.Spec.Disks {
 					fmt.Fprintf(w, "disk\t%s\n", d)
 				}
-				for _, c := range []*node.CopyInfo{v.Primary, v.Backup, v.Next} {
+				for _, c := range v.Copies() {
 					if c != nil && c.Program != "" {
 						fmt.Fprintf(w, "version\t%s on %s, machine version %d\n", c.Program, c.Node, c.Machine)
 					}

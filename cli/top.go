@@ -241,7 +241,7 @@ func (v *view) line(m node.VMInfo, now time.Time) string {
 		}
 		return c.Node
 	}
-	s := fmt.Sprintf("%-16s %-28s %-10s %-10s %5d", m.Name, m.Status, host(m.Primary), host(m.Backup), m.Epoch)
+	s := fmt.Sprintf("%-16s %-28s %-10s %-10s %5d", m.Name, m.Status, host(m.Primary), backupsOf(m, host), m.Epoch)
 	list := v.samples[m.Name]
 	if len(list) == 0 || now.Sub(list[len(list)-1].Time) > 10*time.Second {
 		return s

@@ -34,8 +34,8 @@ func vmCommands() []*cobra.Command {
 		change("enable", "Protect a VM with a backup that can take over at any moment", node.VMChange{FT: &yes}),
 		change("disable", "Stop a VM's backup and run the VM unprotected", node.VMChange{FT: &no}),
 		ftStatus(), testFailover(),
-		moveCommand("migrate-backup", "Move a VM's backup to another host", "A VM has one backup at a time. The old backup stops before the new one is created, so the VM is\n"+
-			"unprotected while it is copied. Choose a host that you know is healthy.", "backup"))
+		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If a daemon or\n"+
+			"a copy of an older release makes that impossible, the command prints a warning before it starts.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), listDisksCommand(), deleteDiskCommand())
@@ -43,8 +43,11 @@ func vmCommands() []*cobra.Command {
 		startCommand(),
 		change("stop", "Power off a VM immediately, without shutting down the guest", node.VMChange{Power: &no}),
 		deleteCommand(),
-		moveCommand("migrate", "Move a running VM to another host (live migration)", "If the VM's backup is on the target host, it takes over; otherwise it is moved there first.\nA VM without FT is copied to the target host.\n"+
-			"Network connections stay open. Afterwards, a VM with FT gets a new backup.", "primary"),
+		moveCommand("migrate", "Move a running VM to another host (live migration)", "The VM is copied to the target host, unless it has a backup there, and that copy takes over. Network\n"+
+			"connections stay open.\n\n"+
+			"A VM with FT first gets one more backup, so that it stays protected throughout. That needs a third\n"+
+			"server. If it is impossible, the command prints a warning before it starts, and the VM is unprotected\n"+
+			"until it has a new backup.", "primary"),
 		atOnce("reset", "Reset a VM immediately, like pressing its reset button"),
 		shutdownCommand(), memoryCommand(),
 		consoleCommand(), screenCommand(), screenshotCommand(), sshCommand(), listCommand(), infoCommand(), eventsCommand(), ft}
@@ -60,6 +63,9 @@ func createCommand() *cobra.Command {
 	c := asking("create NAME", "Create a VM in the cluster", 1, 1, "a name",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Name = list[0]
+			if c.Flags().Changed("backups") && (!q.FT || s.Backups == 0) {
+				return usageError{errors.New("--backups is for a VM with fault tolerance: give --ft, and choose 1 or 2 backups")}
+			}
 			if err := takeSizes(s, diskSize); err != nil {
 				return err
 			}

@@ -147,8 +147,10 @@ func weights(s *registry.Snapshot) map[string]int {
 		if in.Primary.State == cluster.Running {
 			w[in.Primary.Host] = hasPrimary
 		}
-		if in.Backup.State == cluster.Protected || in.Backup.State == cluster.Syncing || in.Backup.State == cluster.Cloning {
-			w[in.Backup.Host] = max(w[in.Backup.Host], hasBackup)
+		for _, b := range in.Backups() {
+			if there(b) && b.State != cluster.Lost {
+				w[b.Host] = max(w[b.Host], hasBackup)
+			}
 		}
 	}
 	return w

@@ -53,6 +53,9 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := checkMACs(s, v); err != nil {
 		return nil, err
 	}
+	if err := checkBackups(s, v.Spec); err != nil {
+		return nil, err
+	}
 	if err := n.checkNewSize(s, v); err != nil {
 		return nil, err
 	}

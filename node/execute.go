@@ -113,10 +113,10 @@ func (n *Node) settle(ctx context.Context, c *etcd.Client, s *registry.Snapshot)
 			continue
 		}
 		next, text := n.conclude(s, v, forgiven(st, v), p)
-		if text == "" {
+		if text == "" && sameOrders(next, st) {
 			continue
 		}
-		if err := c.SaveState(ctx, s, v.Name, next); err == nil {
+		if err := c.SaveState(ctx, s, v.Name, next); err == nil && text != "" {
 			p.failed = p.failed || !p.alive
 			n.event(ctx, c, v.Name, "outcome", s.Claims[v.Name].Epoch, "%s", text)
 		}
@@ -131,8 +131,8 @@ func (n *Node) conclude(s *registry.Snapshot, v registry.VM, st registry.State, 
 		blame(&st, n.set.Name)
 		return st, fmt.Sprintf("the start on %s failed: %s", n.set.Name, p.result.Why)
 	case cl.Owner != p.Token || !p.alive:
-	case st.Backup != nil && st.Backup.Owner == cl.Owner:
-		return judge(st, cl, p.status.State, time.Since(p.since), s.Copies[v.Name][st.Backup.Host], time.Now())
+	case st.Backup != nil && st.Backup.Owner == cl.Owner, len(st.Standing(cl)) > 0:
+		return review(st, cl, p, s.Copies[v.Name], time.Now())
 	case st.Failures > 0 && !v.FT && time.Since(p.Began) > brief:
 		st.Failures = 0
 		return st, "the VM has been running for a while, so its failure count is reset"
@@ -150,10 +150,14 @@ func judge(st registry.State, cl registry.Claim, primary string, while time.Dura
 	switch {
 	case b.Over != "", ours && !c.Alive && c.End == control.EndOff: // with its VM: nobody has failed
 		return st, ""
+	case cl.Epoch > b.Epoch && cl.Backups != "":
+		b.Over = "the primary lost contact with it and continues with its other backups"
 	case cl.Epoch > b.Epoch:
 		b.Over = "the primary lost contact with it and continues alone"
 	case ours && !c.Alive:
 		b.Over = "its process has exited: " + c.End + " " + c.Why
+	case primary == stateDropped:
+		b.Over = "the primary has dropped it"
 	case primary == "Protected" && ours && c.State == "Replaying" && !b.Ready:
 		b.Ready, st.Failures = true, 0
 		return st, fmt.Sprintf("protected: the backup on %s is ready to take over, %d s after it was requested", b.Host, int(age.Seconds()))
@@ -211,13 +215,12 @@ func (n *Node) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a c
 		return fmt.Errorf("the primary does not run here: %w", etcd.ErrChanged)
 	}
 	switch a.Kind {
-	case cluster.CloneBackup, cluster.MigratePrimary:
+	case cluster.CloneBackup, cluster.MigratePrimary, cluster.AddBackup:
 		return n.order(ctx, c, s, a, p)
 	case cluster.StopBackup, cluster.MigrateBackup:
 		return n.withdraw(ctx, c, s, a, p)
 	case cluster.SwapRoles:
-		n.command(a, p.client.Switch)
-		return nil
+		return n.handOver(s, a, p)
 	case cluster.PowerOff:
 		n.command(a, p.client.PowerOff)
 		return nil
@@ -276,7 +279,8 @@ func (n *Node) startPrimary(ctx context.Context, c *etcd.Client, s *registry.Sna
 	}
 	st := s.States[v.Name]
 	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), versionFor(v.Spec, uint32(a.Version))
-	st.CPUs, st.Memory, st.Backup = v.Spec.CPUs, v.Spec.Memory, nil
+	st.CPUs, st.Memory = v.Spec.CPUs, v.Spec.Memory
+	st.SetOrders(nil)
 	if err := c.SaveState(ctx, s, v.Name, st); err != nil {
 		return err
 	}
@@ -315,7 +319,7 @@ func (n *Node) clear(s *registry.Snapshot, vm string) error {
 	if p == nil || !p.alive {
 		return nil
 	}
-	if !left(p, s.Claims[vm]) {
+	if !left(p, s.Claims[vm]) || p.wanted(s) {
 		return errors.New("a copy of the VM is already running on this host")
 	}
 	if err := p.kill(); err != nil {
@@ -324,30 +328,9 @@ func (n *Node) clear(s *registry.Snapshot, vm string) error {
 	return fmt.Errorf("an older copy of the VM is still being stopped on this host: %w", etcd.ErrChanged)
 }
 
-// left reports a process that a newer epoch has left behind: it can never go on.
+// left reports a process that a newer epoch has left behind. It can never go on, unless it is a
+// backup whose order still stands.
 func left(p *process, cl registry.Claim) bool { return p.Token != cl.Owner && cl.Epoch >= p.Epoch }
-
-// order orders a backup on another host.
-func (n *Node) order(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, p *process) error {
-	cl, st := s.Claims[a.VM], s.States[a.VM]
-	if backupOf(cl, st, s.Copies[a.VM]).State == cluster.PoweredOff {
-		return etcd.ErrChanged // the VM has ended, and its primary will say so in a moment
-	}
-	st.Backup = &registry.Backup{Host: a.To, Token: newToken(), Owner: p.Token, Epoch: cl.Epoch, Dial: p.Address, Since: time.Now().Unix()}
-	return c.SaveState(ctx, s, a.VM, st)
-}
-
-// withdraw takes an order back: the primary lets its backup go in order, and the node
-// that obeyed ends what is left of it.
-func (n *Node) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, p *process) error {
-	st := s.States[a.VM]
-	st.Backup = nil
-	err := c.SaveState(ctx, s, a.VM, st)
-	if err == nil && (p.status.State == "Protected" || p.status.State == "Syncing") {
-		n.command(a, p.client.Detach)
-	}
-	return err
-}
 
 // forget removes a VM. Without proof that its copies have ended the next epoch is
 // claimed first, so that none of them can ever go on; its claim stays.
@@ -375,7 +358,8 @@ func (n *Node) obey(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 		if !ordered(s, v, n.set.Name) || !n.needBootFiles(ctx, s, v.Spec).ready {
 			continue
 		}
-		if err := n.startBackup(ctx, c, s, v, *s.States[v.Name].Backup); err != nil && !errors.Is(err, etcd.ErrChanged) {
+		b, _ := orderOn(s, v.Name, n.set.Name)
+		if err := n.startBackup(ctx, c, s, v, b); err != nil && !errors.Is(err, etcd.ErrChanged) {
 			n.complain(ctx, c, v.Name, "the backup on "+n.set.Name+": "+err.Error())
 		}
 	}
@@ -383,8 +367,8 @@ func (n *Node) obey(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 
 // ordered reports whether a host is to start the backup of a VM. One that is to be off may have an order from before.
 func ordered(s *registry.Snapshot, v registry.VM, host string) bool {
-	b, cl := s.States[v.Name].Backup, s.Claims[v.Name]
-	return b != nil && v.Power && b.Host == host && b.Over == "" && b.Owner == cl.Owner && b.Epoch == cl.Epoch && s.Copies[v.Name][host].Token != b.Token
+	b, stands := orderOn(s, v.Name, host)
+	return stands && v.Power && !b.Reached && !s.Claims[v.Name].Names(b.Token) && s.Copies[v.Name][host].Token != b.Token
 }
 
 func (n *Node) startBackup(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM, b registry.Backup) error {
@@ -398,7 +382,11 @@ func (n *Node) startBackup(ctx context.Context, c *etcd.Client, s *registry.Snap
 		refused.End, refused.Why = control.EndFailed, fmt.Sprintf("%s has only %d MiB of memory left", n.set.Name, a.Free>>20)
 		return c.SaveCopy(ctx, v.Name, n.set.Name, refused)
 	}
-	if err := n.start(ctx, c, asItRuns(v, s.States[v.Name]), p, "--dial", b.Dial); err != nil {
+	flags := []string{"--dial", b.Dial}
+	if b.Additional {
+		flags = append(flags, "--additional")
+	}
+	if err := n.start(ctx, c, asItRuns(v, s.States[v.Name]), p, flags...); err != nil {
 		return err
 	}
 	n.event(ctx, c, v.Name, "process", p.Epoch, "the backup starts on %s and connects to %s", n.set.Name, b.Dial)
@@ -423,14 +411,8 @@ func (n *Node) endStale(s *registry.Snapshot, p *process) {
 // taken back, and one that could not go on yet when its primary went.
 func useless(s *registry.Snapshot, p *process) bool {
 	cl := s.Claims[p.VM]
-	if left(p, cl) {
-		return true
-	}
-	if p.Role != roleBackup || p.Token == cl.Owner || cl.Epoch+1 != p.Epoch {
-		return false
-	}
-	if b := s.States[p.VM].Backup; b == nil || b.Token != p.Token || b.Over != "" {
-		return true
+	if !p.wanted(s) {
+		return left(p, cl) || p.Role == roleBackup && p.Token != cl.Owner && cl.Epoch+1 == p.Epoch
 	}
 	primary := s.Copies[p.VM][cl.Node]
 	_, heard := s.Alive[cl.Node]

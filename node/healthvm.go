@@ -78,7 +78,7 @@ func (c Component) stopsVM() bool {
 
 // hosts are those on which a copy of the VM runs or is about to.
 func (i *VMInfo) hosts() (list []string) {
-	for _, c := range []*CopyInfo{i.Primary, i.Backup, i.Next} {
+	for _, c := range i.Copies() {
 		ended := c == nil || c.State == cluster.Dead.String() || c.State == cluster.Lost.String() || c.State == cluster.PoweredOff.String()
 		if !ended && !slices.Contains(list, c.Node) {
 			list = append(list, c.Node)

@@ -49,8 +49,13 @@ func (n *Node) infoHere(p *process) VMInfo {
 	if p.status.Role == rolePrimary {
 		c.State = cluster.Running.String()
 		i.Primary = c
-		if p.status.State == "Protected" && n.snap != nil && n.snap.States[p.VM].Backup != nil { // by the primary's word
-			i.Backup = &CopyInfo{Node: n.snap.States[p.VM].Backup.Host, State: cluster.Protected.String()}
+		if p.status.State == "Protected" && n.snap != nil { // by the primary's word
+			orders := n.snap.States[p.VM].Orders()
+			for _, b := range orders {
+				if len(orders) == 1 || followerState(p.status, b.Token) == "Protected" {
+					i.addBackup(&CopyInfo{Node: b.Host, State: cluster.Protected.String()})
+				}
+			}
 		}
 	} else {
 		i.Backup = c

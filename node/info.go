@@ -54,6 +54,10 @@ type VMInfo struct {
 	Address   string    `json:"guest_address,omitempty"` // IPv4, as the guest was seen to use it
 	Running   *Size     `json:"running,omitempty"`       // until it starts again, if its record has another
 
+	MoreBackups   []*CopyInfo `json:"more_backups,omitempty"` // the backups after Backup
+	BackupsReady  int         `json:"backups_ready"`          // that could take over
+	BackupsWanted int         `json:"backups_wanted"`         // 0 without FT
+
 	Template bool      `json:"template,omitempty"` // others are cloned from it
 	Filling  *Filling  `json:"filling,omitempty"`  // of its disks, under way or given up
 	Schedule *Schedule `json:"schedule,omitempty"` // of its snapshots
@@ -62,6 +66,27 @@ type VMInfo struct {
 
 	Health       []Component   `json:"health,omitempty"`        // what it depends on
 	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it
+}
+
+// Backups returns Backup, if there is one, and MoreBackups.
+func (i VMInfo) Backups() []*CopyInfo {
+	if i.Backup == nil {
+		return nil
+	}
+	return append([]*CopyInfo{i.Backup}, i.MoreBackups...)
+}
+
+// Copies returns the primary, the backups and the next copy. Some of them may be nil.
+func (i VMInfo) Copies() []*CopyInfo {
+	return append(append([]*CopyInfo{i.Primary}, i.Backups()...), i.Next)
+}
+
+func (i *VMInfo) addBackup(c *CopyInfo) {
+	if i.Backup == nil {
+		i.Backup = c
+	} else {
+		i.MoreBackups = append(i.MoreBackups, c)
+	}
 }
 
 // Filling is how the disks of a VM get what they shall hold.
@@ -178,6 +203,7 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 	for _, st := range d.VMs {
 		if st.VM == v.Name {
 			i.Protected, i.Status = st.Word == cluster.IsProtected, st.Word.String()
+			i.BackupsReady, i.BackupsWanted = st.Backups, st.Wanted
 			i.Detail = strings.TrimPrefix(strings.TrimPrefix(st.String(), i.Status), "; ")
 			if st.Word == cluster.NoArbiter {
 				i.Detail = n.voice()
@@ -216,7 +242,11 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 	}
 	for _, in := range o.VMs {
 		if in.VM == v.Name {
-			i.Primary, i.Backup, i.Next, i.Failures = show(in.Primary), show(in.Backup), show(in.Next), in.Failures
+			i.Primary = show(in.Primary)
+			for _, c := range in.Backups() {
+				i.addBackup(show(c))
+			}
+			i.Next, i.Failures = show(in.Next), in.Failures
 			if size := (Size{in.Size.CPUs, in.Size.Memory}); in.Primary.State == cluster.Running && size != (Size{v.Spec.CPUs, v.Spec.Memory}) {
 				i.Running = &size
 			}

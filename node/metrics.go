@@ -15,6 +15,7 @@ import (
 	"tandem/cluster"
 	"tandem/host/certs"
 	"tandem/host/control"
+	"tandem/registry"
 )
 
 // metric is one number of a copy on this host (design §9).
@@ -72,15 +73,17 @@ var metrics = []metric{
 }
 
 var (
-	protectedDesc = prometheus.NewDesc("tandem_protected", "1 if the VM is protected. Only the host of its primary reports this metric.", []string{"vm"}, nil)
-	wantedDesc    = prometheus.NewDesc("tandem_vm_wanted", "1 if the VM should run: it was started, and has not powered itself off.", []string{"vm"}, nil)
-	ftDesc        = prometheus.NewDesc("tandem_protection_wanted", "1 if the VM should run and have a backup.", []string{"vm"}, nil)
-	hostDesc      = prometheus.NewDesc("tandem_host_up", "1 if the host's daemon is sending heartbeats.", []string{"host"}, nil)
-	mismatchDesc  = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that diverged from the log since the daemon started.", []string{"vm"}, nil)
-	followedDesc  = prometheus.NewDesc("tandem_cluster_followed", "1 if this host can reach etcd and trusts its data.", nil, nil)
-	votersDesc    = prometheus.NewDesc("tandem_etcd_voters", "Voting members of etcd.", nil, nil)
-	expiryDesc    = prometheus.NewDesc("tandem_certificate_expiry_seconds", "When a certificate expires, in Unix time: this host's, or the cluster's CA.", []string{"of"}, nil)
-	heardDesc     = prometheus.NewDesc("tandem_etcd_voters_heard", "Voting members of etcd that this host can reach.", nil, nil)
+	protectedDesc     = prometheus.NewDesc("tandem_protected", "1 if the VM is protected. Only the host of its primary reports this metric.", []string{"vm"}, nil)
+	wantedDesc        = prometheus.NewDesc("tandem_vm_wanted", "1 if the VM should run: it was started, and has not powered itself off.", []string{"vm"}, nil)
+	ftDesc            = prometheus.NewDesc("tandem_protection_wanted", "1 if the VM should run and have a backup.", []string{"vm"}, nil)
+	backupsDesc       = prometheus.NewDesc("tandem_backups_ready", "Backups that could take over. Only the host of the VM's primary reports this metric.", []string{"vm"}, nil)
+	backupsWantedDesc = prometheus.NewDesc("tandem_backups_wanted", "Backups that the VM should have; 0 if it has no FT or should not run.", []string{"vm"}, nil)
+	hostDesc          = prometheus.NewDesc("tandem_host_up", "1 if the host's daemon is sending heartbeats.", []string{"host"}, nil)
+	mismatchDesc      = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that diverged from the log since the daemon started.", []string{"vm"}, nil)
+	followedDesc      = prometheus.NewDesc("tandem_cluster_followed", "1 if this host can reach etcd and trusts its data.", nil, nil)
+	votersDesc        = prometheus.NewDesc("tandem_etcd_voters", "Voting members of etcd.", nil, nil)
+	expiryDesc        = prometheus.NewDesc("tandem_certificate_expiry_seconds", "When a certificate expires, in Unix time: this host's, or the cluster's CA.", []string{"of"}, nil)
+	heardDesc         = prometheus.NewDesc("tandem_etcd_voters_heard", "Voting members of etcd that this host can reach.", nil, nil)
 )
 
 // collector reads a Node's newest look when it is scraped.
@@ -91,7 +94,7 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		out <- m.desc
 	}
-	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
+	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
 		out <- d
 	}
 	for _, d := range healthDescs {
@@ -128,6 +131,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		}
 		if n.snap != nil && n.snap.Claims[p.VM].Owner == p.Token {
 			gauge(protectedDesc, n.protectedHere(p), p.VM)
+			in := instanceOf(n.snap, registry.VM{Name: p.VM})
+			out <- prometheus.MustNewConstMetric(backupsDesc, prometheus.GaugeValue, float64(in.Count(cluster.Protected)), p.VM)
 		}
 	}
 	if n.snap != nil {
@@ -138,6 +143,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			wanted := v.Power && instanceOf(n.snap, v).Primary.State != cluster.PoweredOff
 			gauge(wantedDesc, wanted, v.Name)
 			gauge(ftDesc, wanted && v.FT, v.Name)
+			out <- prometheus.MustNewConstMetric(backupsWantedDesc, prometheus.GaugeValue, *part(new(wanted && v.FT))*float64(max(v.Spec.Backups, 1)), v.Name)
 		}
 		for _, h := range n.snap.Nodes {
 			if n.set != nil && h.Name == n.set.Name && h.Certificate.Until != 0 {

@@ -17,6 +17,7 @@ import (
 type MoveRequest struct {
 	Role string `json:"role"` // primary or backup
 	To   string `json:"to"`
+	From string `json:"from,omitempty"` // the host of the backup to move, if the VM has several
 }
 
 var roles = map[string]cluster.Role{rolePrimary: cluster.PrimaryRole, roleBackup: cluster.BackupRole}
@@ -35,7 +36,7 @@ func (n *Node) postMove(r *http.Request) (any, error) {
 		return nil, err
 	}
 	v.Revision++
-	v.Move = &registry.Move{Role: q.Role, To: q.To, Since: time.Now().Unix()}
+	v.Move = &registry.Move{Role: q.Role, To: q.To, From: q.From, Since: time.Now().Unix()}
 	if err := c.SaveVM(r.Context(), s, v); err != nil {
 		return nil, err
 	}
@@ -65,8 +66,10 @@ func (n *Node) movable(s *registry.Snapshot, v registry.VM, q MoveRequest) error
 		return refuse("%s has no backup: run tandem ft enable %s", v.Name, v.Name)
 	case in.Primary.Host == q.To && q.Role == roleBackup:
 		return refuse("the primary is on %s: choose another host, or move the primary", q.To)
-	case in.Primary.Host == q.To, in.Backup.Host == q.To && q.Role == roleBackup:
+	case in.Primary.Host == q.To, in.BackupOn(q.To) != cluster.NoCopy && q.Role == roleBackup:
 		return refuse("the %s is on %s already", q.Role, q.To)
+	case q.From != "" && (q.Role != roleBackup || in.BackupOn(q.From) == cluster.NoCopy):
+		return refuse("%s has no backup on %.64s to move: tandem ft status %s lists its backups", v.Name, q.From, v.Name)
 	}
 	return nil
 }
@@ -108,7 +111,7 @@ func ended(m registry.Move, on bool, in cluster.Instance, st cluster.Status, up 
 	primary := m.Role == rolePrimary
 	switch {
 	case primary && in.Primary.Host == m.To && in.Primary.State == cluster.Running,
-		!primary && in.Backup.Host == m.To && in.Backup.State == cluster.Protected:
+		!primary && in.BackupOn(m.To) == cluster.Protected && st.Backups <= max(st.Wanted, 1):
 		m.Done = true
 	case !on, in.Primary.State == cluster.PoweredOff:
 		m.Over = "the VM is no longer running"
@@ -120,7 +123,7 @@ func ended(m registry.Move, on bool, in cluster.Instance, st cluster.Status, up 
 		m.Over = "the copy on that host failed; tandem events shows why"
 	case st.Hold == cluster.NoHost:
 		m.Over = "that host is not suitable: " + st.Fit.String()
-	case in.Backup.Host == m.To && (in.Backup.State == cluster.Syncing || in.Backup.State == cluster.Protected) && in.Replicated: // large disks may take hours
+	case (in.BackupOn(m.To) == cluster.Syncing || in.BackupOn(m.To) == cluster.Protected) && in.Replicated: // large disks may take hours
 	case now.Sub(time.Unix(m.Since, 0)) > moveTime:
 		m.Over = fmt.Sprintf("it did not finish within %v", moveTime)
 	}

@@ -20,6 +20,7 @@
 //   - CloneBackup: the owner writes an order (registry.Backup) with the token of the
 //     process to be. The other node obeys: it starts `tandem replica backup`, which
 //     dials the primary. An order is obeyed once.
+//   - AddBackup: the same, beside the orders that stand (backuporders.go).
 //   - StopBackup: the order is withdrawn and the primary told to detach; the node that
 //     obeyed ends what is left.
 //   - MigrateBackup: the backup is stopped; the next plan clones a new one elsewhere.
@@ -482,7 +483,7 @@ func (n *Node) alive() registry.Alive {
 		}
 	}
 	return registry.Alive{Boot: n.boot, CPUs: runtime.NumCPU(), Memory: n.opt.Memory, Free: max(0, free), Versions: n.opt.Versions, Guests: n.opt.Guests, Health: n.health.report(),
-		Lacks: n.bootFiles.lacking()}
+		Lacks: n.bootFiles.lacking(), SeveralBackups: true}
 }
 
 // event tells of something that happened to a VM.

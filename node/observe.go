@@ -122,7 +122,7 @@ func guestLabel(arch string) string { return "guests for " + arch }
 func desiredOf(v registry.VM) cluster.VM {
 	out := cluster.VM{Name: v.Name, Revision: cluster.Revision(v.Revision), Asked: cluster.Revision(v.Asked),
 		Size: cluster.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}, Power: v.Power, Deleted: v.Deleted, FT: v.FT,
-		Groups: v.Spec.Groups, Labels: v.Spec.Labels, Host: v.Spec.Host}
+		Groups: v.Spec.Groups, Labels: v.Spec.Labels, Host: v.Spec.Host, Backups: min(max(v.Spec.Backups, 0), cluster.MaxBackups)}
 	arch := v.Spec.Arch
 	if v.Spec.AVX512 { // only PCs have it
 		arch = string(image.AMD64) + WithAVX512
@@ -131,7 +131,7 @@ func desiredOf(v registry.VM) cluster.VM {
 		out.Labels = append(slices.Clone(out.Labels), guestLabel(arch))
 	}
 	if m := v.Move; m != nil && !m.Ended() {
-		out.Move, out.To = roles[m.Role], m.To
+		out.Move, out.To, out.From = roles[m.Role], m.To, m.From
 	}
 	if v.Spec.Spread == spreadRequire {
 		out.Spread = cluster.Require
@@ -155,7 +155,7 @@ func instanceOf(s *registry.Snapshot, v registry.VM) cluster.Instance {
 	copies := s.Copies[v.Name]
 	if cl.Epoch > 0 {
 		in.Primary = cluster.Copy{Host: cl.Node, State: primaryState(cl, copies[cl.Node])}
-		in.Backup = backupOf(cl, st, copies)
+		observeBackups(s, v.Name, &in)
 	}
 	for _, node := range slices.Sorted(maps.Keys(copies)) {
 		c := copies[node]
@@ -187,29 +187,4 @@ func primaryState(cl registry.Claim, c registry.Copy) cluster.CopyState {
 		return cluster.Running
 	}
 	return cluster.Starting
-}
-
-// backupOf is the copy that the owner ordered.
-func backupOf(cl registry.Claim, st registry.State, copies map[string]registry.Copy) cluster.Copy {
-	b := st.Backup
-	if b == nil || b.Owner != cl.Owner {
-		return cluster.Copy{}
-	}
-	c, p := copies[b.Host], copies[cl.Node]
-	out := cluster.Copy{Host: b.Host, State: cluster.Cloning}
-	switch ours := c.Token == b.Token; {
-	case ours && !c.Alive && c.End == control.EndOff:
-		out.State = cluster.PoweredOff
-	case !ours && !c.Alive && c.Epoch <= b.Epoch && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
-		out.State = cluster.PoweredOff // the VM was stopped before its host had started it
-	case ours && !c.Alive:
-		out.State = cluster.Dead
-	case b.Over != "", cl.Epoch > b.Epoch: // claimed since: the primary goes on without it
-		out.State = cluster.Lost
-	case ours && (c.State == "Replaying" || c.State == "Draining" || c.State == "Fencing"):
-		out.State = cluster.Protected // or its primary is lost, and it goes on or knows better
-	case p.Token == cl.Owner && p.State == "Syncing":
-		out.State = cluster.Syncing
-	}
-	return out
 }

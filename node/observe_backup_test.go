@@ -21,7 +21,7 @@ func TestOrderedBackupEndsWithVM(t *testing.T) {
 		{registry.Copy{Token: "P", End: control.EndFailed}, true},
 		{registry.Copy{Token: "P", End: control.EndOff}, false},
 	} {
-		if got := backupOf(claim, state, map[string]registry.Copy{"a": c.primary}); there(got) != c.there {
+		if got := backupOf(claim, state, *state.Backup, map[string]registry.Copy{"a": c.primary}); there(got) != c.there {
 			t.Errorf("with the primary %+v the backup is %v", c.primary, got.State)
 		}
 	}

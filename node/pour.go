@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"tandem/api"
@@ -70,10 +71,9 @@ func (n *Node) tryTake(ctx context.Context, v registry.VM, token string, keeps f
 // it has tried to take the next epoch itself, which it does for a VM that has ended.
 func hasEnded(s *registry.Snapshot, v registry.VM, host, token string) bool {
 	in, is := instanceOf(s, v), s.Copies[v.Name][host]
-	if in.Backup.Host == host && is.Token == token && is.Epoch == s.Claims[v.Name].Epoch+1 {
-		in.Backup = cluster.Copy{}
-	}
-	return !mayRun(s, in.Primary) && !mayRun(s, in.Backup) && !mayRun(s, in.Next)
+	tried := is.Token == token && is.Epoch == s.Claims[v.Name].Epoch+1
+	runs := func(c cluster.Copy) bool { return mayRun(s, c) && (!tried || c.Host != host) }
+	return !mayRun(s, in.Primary) && !slices.ContainsFunc(in.Backups(), runs) && !mayRun(s, in.Next)
 }
 
 // mayRun reports a copy that has not ended, unless an operator vouches that its host is off.

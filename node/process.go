@@ -15,6 +15,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -45,6 +46,8 @@ type process struct {
 	// DiskDir says that it was given a directory for replicated disks, which older daemons did not do.
 	DiskDir bool      `json:"disk_dir,omitempty"`
 	Made    time.Time `json:"made,omitzero"` // when its VM was created
+	// SeveralBackups says that its release supports more than one backup. Older daemons did not set it.
+	SeveralBackups bool `json:"several_backups,omitempty"`
 
 	dir     string // the copy's own
 	notes   string // ours
@@ -185,7 +188,7 @@ func (n *Node) inspect(p *process, moved *bool) {
 		if st.State != p.status.State {
 			p.since = time.Now()
 		}
-		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || crashOf(st).Down != crashOf(p.status).Down
+		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || crashOf(st).Down != crashOf(p.status).Down || !sameBackups(st, p.status)
 		p.status = st
 		*moved = p.noteResync() || *moved
 	}
@@ -195,7 +198,7 @@ func (n *Node) inspect(p *process, moved *bool) {
 // write to etcd. It reports whether there was a change.
 func (p *process) noteResync() bool {
 	done, left := p.status.ResyncDone, p.status.ResyncLeft
-	if p.status.State != "Syncing" {
+	if p.status.State != "Syncing" && !slices.ContainsFunc(p.status.Backups, func(f control.Follower) bool { return f.State == "Syncing" }) {
 		done, left = 0, 0
 	}
 	if done == p.resynced && left == p.resyncLeft || time.Since(p.progressAt) < beatEvery {
@@ -209,6 +212,7 @@ func (p *process) noteResync() bool {
 func (p *process) copyRecord() registry.Copy {
 	c := registry.Copy{Token: p.Token, Role: p.Role, Epoch: p.Epoch, State: p.status.State, Address: p.Address, PID: p.PID, Alive: p.alive, Program: p.status.Program, Machine: p.status.Machine, Trouble: fmt.Sprintf("%.300s", p.status.DiskTrouble)}
 	c.Crash = fmt.Sprintf("%.100s", crashOf(p.status).Down)
+	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
 	c.Resynced, c.ResyncLeft = p.resynced, p.resyncLeft
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
@@ -227,7 +231,7 @@ func (n *Node) start(ctx context.Context, c *etcd.Client, vm registry.VM, p *pro
 	if err != nil {
 		return err
 	}
-	p.Round, p.Made, p.DiskDir = secrets.Round, vm.Made, true
+	p.Round, p.Made, p.DiskDir, p.SeveralBackups = secrets.Round, vm.Made, true, true
 	n.retireConsole(vm)
 	if p.Address, err = n.freeAddress(); err != nil {
 		return err
@@ -340,7 +344,7 @@ func (p *process) kill() error {
 const kindDiverged = "diverged"
 
 // told are the kinds of a replica's events that are worth keeping.
-var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "crash": true, "operation": true, "resync-began": true, "resync-ended": true, kindDiverged: true}
+var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "crash": true, "operation": true, "follower": true, "resync-began": true, "resync-ended": true, kindDiverged: true}
 
 // maxEvents are the bytes of a replica's events that are read at a time.
 const maxEvents = 1 << 20
@@ -366,6 +370,9 @@ func (n *Node) carryEvents(ctx context.Context, c *etcd.Client) {
 				text := r.Text
 				if r.Kind == "state" {
 					text = fmt.Sprintf("%s → %s: %s", r.From, r.To, r.Text)
+				}
+				if r.Kind == "follower" {
+					text = followerEvent(n.snap, p.VM, r)
 				}
 				if r.Kind == "live" {
 					text = fmt.Sprintf("the copy on %s is the VM now, from step %d", n.set.Name, r.Step)

@@ -51,8 +51,8 @@ func diskCopies(s *registry.Snapshot, v registry.VM) (list []DiskCopy) {
 			c.Trouble = running.Trouble
 		}
 		backup := cluster.NoCopy
-		if in.Backup.Host == h.Name && up {
-			backup = in.Backup.State
+		if up {
+			backup = in.BackupOn(h.Name)
 		}
 		switch primary := s.Copies[v.Name][cl.Node]; {
 		case files.Current(cl, disks), h.Name == cl.Node && primary.Token == cl.Owner && primary.Alive, backup == cluster.Protected && waits:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/api"
+	"tandem/cluster"
 	"tandem/host/etcd"
 	"tandem/host/site"
 	"tandem/registry"
@@ -147,8 +148,8 @@ func staleStartable(s *registry.Snapshot, v registry.VM, host string) error {
 		return refuse("%s has no copy of some disks of %s: choose another host, or detach those disks; tandem disk list shows them", host, v.Name)
 	case !hasEnded(s, v, host, ""):
 		silent := in.Primary.Host
-		if !mayRun(s, in.Primary) {
-			silent = in.Backup.Host
+		if at := slices.IndexFunc(in.Copies(), func(c cluster.Copy) bool { return mayRun(s, c) }); at >= 0 {
+			silent = in.Copies()[at].Host
 		}
 		return refuse("%s may still be running on %s, and two copies would answer at one address. %s. If you accept that, make sure that %s is off, run 'tandem cluster dead %s', and try again",
 			v.Name, silent, lossOf(s, v, host), silent, silent)

@@ -84,7 +84,7 @@ func (n *Node) deleteSchedule(r *http.Request) (any, error) {
 func (n *Node) keepSnapshots(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
 	for _, v := range s.VMs {
 		r, in := s.Schedule(v), instanceOf(s, v)
-		if r == nil || now.Before(r.Next) || v.Deleted || in.Primary != (cluster.Copy{Host: n.set.Name, State: cluster.Running}) || in.Backup.State == cluster.Cloning || in.Backup.State == cluster.Syncing || !n.keeping.begin(v.Name) {
+		if r == nil || now.Before(r.Next) || v.Deleted || in.Primary != (cluster.Copy{Host: n.set.Name, State: cluster.Running}) || in.Count(cluster.Cloning, cluster.Syncing) > 0 || !n.keeping.begin(v.Name) {
 			continue
 		}
 		number := uint64(now.UnixMilli())

@@ -35,6 +35,9 @@ func (n *Node) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.VM,
 	if err := checkNew(CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	if err := checkBackups(s, v.Spec); err != nil && v.Spec.Backups != was.Backups {
+		return err
+	}
 	if err := n.setDisc(r, s, v, was); err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func (n *Node) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 		return "an operator asked for it"
 	case runs && !used && p.status.DiskMove != nil && p.status.DiskMove.To == disk && p.status.DiskMove.Error != "":
 		return "the move to this disk was abandoned"
-	case used && !runs && !slices.Contains(current, n.set.Name) && len(upHosts(s, current)) >= 2 && v.FT:
+	case used && !runs && !slices.Contains(current, n.set.Name) && len(upHosts(s, current)) > max(v.Spec.Backups, 1) && v.FT:
 		return "two other hosts have current copies"
 	}
 	return ""

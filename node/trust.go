@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"tandem/api"
@@ -430,11 +431,11 @@ func (n *Node) tendCopies(ctx context.Context, c *etcd.Client, s *registry.Snaps
 	for _, p := range list {
 		secrets, err := c.Secrets(ctx, p.VM)
 		if err == nil && secrets.Round < s.Trust.Round {
-			b := s.States[p.VM].Backup
+			unready := func(b registry.Backup) bool { return b.Over == "" && !b.Ready }
 			switch {
 			case s.Claims[p.VM].Owner != p.Token: // its primary's host makes them
 				continue
-			case b != nil && b.Over == "" && !b.Ready: // a backup is on its way, by those that there are
+			case slices.ContainsFunc(s.States[p.VM].Orders(), unready): // a backup is on its way, by those that there are
 				continue
 			}
 			// A program of before can't take others: then the VM keeps those that it has.

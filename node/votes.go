@@ -119,7 +119,7 @@ func (v votes) explain(err error) error {
 // lost, since that host's vote would be missed.
 func (v votes) endangered(in cluster.Instance) bool {
 	var hosts []string
-	for _, c := range []cluster.Copy{in.Primary, in.Backup} {
+	for _, c := range append(in.Backups(), in.Primary) {
 		if c.Host != "" {
 			hosts = append(hosts, c.Host)
 		}

@@ -48,6 +48,8 @@ type Alive struct {
 	Versions []uint32 `json:"versions"`         // of machines that it can run
 	Guests   []string `json:"guests,omitempty"` // architectures whose code it translates
 
+	SeveralBackups bool `json:"several_backups,omitempty"` // its daemon supports VMs with more than one backup
+
 	Health *Report           `json:"health,omitempty"` // older daemons report none
 	Lacks  map[string]string `json:"lacks,omitempty"`  // by VM: why it can't run a copy, such as a missing boot file or bridge
 }

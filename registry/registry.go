@@ -10,6 +10,7 @@
 //	Filling, Schedule, …    what is noted of a VM beside that (beside.go)
 //	Storage, Discard        which replicated disks a host has, and which are to go (storage.go)
 //	Claim, State, Copy      who has it, what was done, what is seen of its processes (vm.go)
+//	Backup                  an order to run a backup, and how long it stands (backups.go)
 //	Event, APIToken, Trust  what happened; who may ask; who is believed
 package registry
 

@@ -26,7 +26,8 @@ type VM struct {
 type Move struct {
 	Role  string `json:"role"` // primary or backup
 	To    string `json:"to"`
-	Since int64  `json:"since"` // Unix time
+	From  string `json:"from,omitempty"` // the host of the backup that moves; empty: the cluster chooses
+	Since int64  `json:"since"`          // Unix time
 	Done  bool   `json:"done,omitempty"`
 	Over  string `json:"over,omitempty"` // why it was given up
 }
@@ -62,6 +63,8 @@ type Spec struct {
 	Spread   string   `json:"spread,omitempty"` // prefer or require
 
 	MoreNetworks []string `json:"more_networks,omitempty"` // the cards after the first; see Networks
+
+	Backups int `json:"backups,omitempty"` // that it should have with FT; 0 means 1
 
 	CDROM        string `json:"cdrom,omitempty"` // an ISO image, or EmptyDrive; empty: the VM has no CD-ROM drive
 	BootOrder    string `json:"boot_order,omitempty"`
@@ -99,15 +102,16 @@ type Claim struct {
 
 // State is what the executors of actions did about a VM.
 type State struct {
-	Epoch    uint64  `json:"epoch"`    // of the last start
-	Revision int64   `json:"revision"` // of the desired state that was acted upon
-	Version  uint32  `json:"version"`  // of the machine that was booted
-	CPUs     int     `json:"cpus"`
-	Memory   int64   `json:"memory"`
-	Backup   *Backup `json:"backup,omitempty"`
-	Failures int     `json:"failures,omitempty"`
-	FailedAt int64   `json:"failed_at,omitempty"` // Unix time
-	FailedOn string  `json:"failed_on,omitempty"`
+	Epoch    uint64   `json:"epoch"`    // of the last start
+	Revision int64    `json:"revision"` // of the desired state that was acted upon
+	Version  uint32   `json:"version"`  // of the machine that was booted
+	CPUs     int      `json:"cpus"`
+	Memory   int64    `json:"memory"`
+	Backup   *Backup  `json:"backup,omitempty"`
+	More     []Backup `json:"more_backups,omitempty"` // the orders after Backup; see Orders
+	Failures int      `json:"failures,omitempty"`
+	FailedAt int64    `json:"failed_at,omitempty"` // Unix time
+	FailedOn string   `json:"failed_on,omitempty"`
 }
 
 // Backup is a host's order to run a backup. The owner of the epoch gives it.
@@ -121,6 +125,9 @@ type Backup struct {
 	Ready bool   `json:"ready,omitempty"` // it was protected at some time
 	Over  string `json:"over,omitempty"`  // why it is given up
 	Swap  bool   `json:"swap,omitempty"`  // it takes over once it can
+
+	Additional bool `json:"additional,omitempty"` // it joins beside the backups that are there
+	Reached    bool `json:"reached,omitempty"`    // a primary with several backups has listed it
 }
 
 // Copy is a replica's process, as its node sees it.
@@ -140,6 +147,9 @@ type Copy struct {
 	Machine  uint32 `json:"machine_version,omitempty"` // that it runs
 	Trouble  string `json:"trouble,omitempty"`         // of a disk, now
 	Crash    string `json:"crash,omitempty"`           // why its guest is down
+
+	SeveralBackups bool `json:"several_backups,omitempty"` // its release supports more than one backup
+	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect
 
 	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.
 	Resynced   uint64 `json:"resynced,omitempty"`

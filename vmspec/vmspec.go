@@ -146,11 +146,13 @@ var Settings = []Setting{
 		Help: "bandwidth limit for copying the VM to a new backup, in bytes per second or with K, M or G; default: no limit"},
 
 	// Placement and monitoring, which only daemons read.
+	{Flag: "backups", JSON: "backups", In: Create | Set, Default: "1", Choices: []string{"1", "2"},
+		Help: "number of backups of a VM with FT: 1, or 2 to stay protected after the loss of a host; each needs a server of its own"},
 	{Flag: "host", JSON: "host", In: Create, Help: "preferred host to start the VM on"},
 	{Flag: "label", JSON: "labels", In: Create, Help: "label that the VM's hosts must have; may be repeated"},
 	{Flag: "group", JSON: "groups", In: Create, Help: "anti-affinity group: primaries in the same group never share a host; may be repeated"},
 	{Flag: "spread", JSON: "spread", In: Create, Default: "prefer", Recorded: true, Choices: []string{"prefer", "require"},
-		Help: "whether the two copies run in different failure domains: prefer or require"},
+		Help: "whether the copies run in different failure domains: prefer or require"},
 	{Flag: "service-port", JSON: "service_port", In: Create | Set,
 		Help: "TCP port of the guest's service; the dashboard shows whether it answers; 0 for none"},
 }

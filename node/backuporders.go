@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"tandem/cluster"
+	"tandem/host/control"
+	"tandem/host/etcd"
+	"tandem/registry"
+)
+
+// A VM has one order (registry.Backup) for each backup. The daemon of the epoch's owner keeps the list.
+// With several backups, a backup outlives epochs and even its primary: a claim names the backups that
+// remain, and the winner's daemon then takes their orders over.
+
+// olderServer returns a server whose daemon supports only one backup, or "". Such a daemon sees only the
+// first order, so it might restart a VM from its disks while another backup is taking over.
+func olderServer(s *registry.Snapshot) string {
+	for _, h := range s.Nodes {
+		if a, up := s.Alive[h.Name]; up && !a.SeveralBackups {
+			return h.Name
+		}
+	}
+	return ""
+}
+
+// checkBackups refuses more than one backup while a server does not support that.
+func checkBackups(s *registry.Snapshot, spec registry.Spec) error {
+	if host := olderServer(s); spec.Backups > 1 && host != "" {
+		return refuse("--backups %d: the daemon on %s runs a release that supports only one backup: upgrade it first", spec.Backups, host)
+	}
+	return nil
+}
+
+// observeBackups tells the planner about the backups of a VM that has been started.
+func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
+	cl, st, copies := s.Claims[vm], s.States[vm], s.Copies[vm]
+	primary := copies[cl.Node]
+	in.Several = primary.Token == cl.Owner && primary.SeveralBackups && olderServer(s) == ""
+	in.Regrouping = primary.Token == cl.Owner && primary.Regrouping
+	var live, ended []cluster.Copy
+	for _, b := range st.Orders() {
+		switch c := backupOf(cl, st, b, copies); {
+		case c.State == cluster.NoCopy:
+		case c.State == cluster.Lost || !there(c):
+			ended = append(ended, c)
+		default:
+			live = append(live, c)
+			in.Several = in.Several && (copies[b.Host].Token != b.Token || copies[b.Host].SeveralBackups)
+		}
+	}
+	if all := slices.Concat(live, ended); len(all) > 0 {
+		in.Backup, in.More = all[0], all[1:]
+	}
+	for _, h := range s.Nodes {
+		if c := copies[h.Name]; c.Alive && c.Token != cl.Owner && c.SeveralBackups && c.Role == roleBackup && mayClaim(c.State) {
+			in.Claimants = append(in.Claimants, h.Name)
+		}
+	}
+}
+
+// mayClaim reports the states of a backup that has been activated and is not the primary yet.
+func mayClaim(state string) bool {
+	return slices.Contains([]string{"Replaying", "Draining", "Claiming", "Rejoining", "Fencing"}, state)
+}
+
+// backupOf is the copy that an order stands for. It is NoCopy if the order was given by a former
+// primary, and the present one has not kept the backup.
+func backupOf(cl registry.Claim, st registry.State, b registry.Backup, copies map[string]registry.Copy) cluster.Copy {
+	named := cl.Names(b.Token)
+	if b.Owner != cl.Owner && !named {
+		return cluster.Copy{}
+	}
+	c, p := copies[b.Host], copies[cl.Node]
+	out := cluster.Copy{Host: b.Host, State: cluster.Cloning}
+	switch ours := c.Token == b.Token; {
+	case ours && !c.Alive && c.End == control.EndOff:
+		out.State = cluster.PoweredOff
+	case !ours && !c.Alive && c.Epoch <= b.Epoch && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
+		out.State = cluster.PoweredOff // the VM was stopped before its host had started it
+	case ours && !c.Alive:
+		out.State = cluster.Dead
+	case !b.Stands(cl): // the primary goes on without it
+		out.State = cluster.Lost
+	case ours && mayClaim(c.State) && b.Additional && !b.Ready && !named:
+		out.State = cluster.Syncing // until the primary says that the other backups know it
+	case ours && mayClaim(c.State) && (c.State != "Claiming" || named || len(st.More) > 0):
+		out.State = cluster.Protected // or its primary is lost, and it goes on or knows better
+	case b.Reached, p.Token == cl.Owner && p.State == "Syncing":
+		out.State = cluster.Syncing
+	}
+	return out
+}
+
+// followerState is the state of one backup by its primary's status, or "" if the primary does not list it.
+func followerState(primary control.Status, token string) string {
+	for _, f := range primary.Backups {
+		if f.Owner == token {
+			return f.State
+		}
+	}
+	return ""
+}
+
+// regrouping reports a primary that is dropping one of its backups, or waits for one to reconnect.
+func regrouping(primary control.Status) bool {
+	return slices.ContainsFunc(primary.Backups, func(f control.Follower) bool { return f.State == "Claiming" || f.State == "Rejoining" })
+}
+
+func sameBackups(a, b control.Status) bool {
+	return slices.EqualFunc(a.Backups, b.Backups, func(x, y control.Follower) bool { return x.Owner == y.Owner && x.State == y.State })
+}
+
+// review returns the State with the orders as the primary p and the backups' hosts see them, and what
+// has happened. It forgets lost backups while another one remains.
+func review(st registry.State, cl registry.Claim, p *process, copies map[string]registry.Copy, now time.Time) (_ registry.State, text string) {
+	var all []registry.Backup
+	for _, b := range st.Orders() {
+		if b.Stands(cl) {
+			if b.Owner != cl.Owner {
+				text = joined(text, fmt.Sprintf("the backup on %s now follows the new primary", b.Host))
+			}
+			b.Owner, b.Epoch, b.Dial = cl.Owner, cl.Epoch, p.Address
+		}
+		if b.Owner != cl.Owner {
+			continue
+		}
+		state, while := p.status.State, now.Sub(p.since)
+		if b.Additional || len(st.More) > 0 {
+			state, while = reviewOneOfSeveral(&b, cl, p.status), reachTime+1
+		}
+		one := st
+		one.SetOrders([]registry.Backup{b})
+		one, said := judge(one, cl, state, while, copies[b.Host], now)
+		st.Failures, st.FailedAt, st.FailedOn = one.Failures, one.FailedAt, one.FailedOn
+		all, text = append(all, *one.Backup), joined(text, said)
+	}
+	if len(all) == 0 {
+		return st, text
+	}
+	st.SetOrders(all)
+	if standing := st.Standing(cl); len(standing) > 0 {
+		st.SetOrders(standing)
+	}
+	return st, text
+}
+
+// stateDropped stands for a primary that had begun to make a backup, and no longer lists it.
+const stateDropped = "Dropped"
+
+// reviewOneOfSeveral returns the state that the primary would have if b were its only backup, and notes
+// that b has reached it.
+func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.Status) string {
+	switch state := followerState(primary, b.Token); {
+	case primary.Role != rolePrimary || primary.Epoch != cl.Epoch || regrouping(primary):
+		return "Claiming"
+	case state != "":
+		b.Reached = true
+		return state
+	case b.Reached && !cl.Names(b.Token):
+		return stateDropped
+	}
+	return "Solo"
+}
+
+func sameOrders(a, b registry.State) bool { return reflect.DeepEqual(a.Orders(), b.Orders()) }
+
+// order orders a backup on another host.
+func (n *Node) order(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, p *process) error {
+	cl, st := s.Claims[a.VM], s.States[a.VM]
+	for _, b := range st.Orders() {
+		if backupOf(cl, st, b, s.Copies[a.VM]).State == cluster.PoweredOff {
+			return etcd.ErrChanged // the VM has ended, and its primary will say so in a moment
+		}
+	}
+	var kept []registry.Backup
+	if a.Kind == cluster.AddBackup {
+		kept = st.Standing(cl)
+	}
+	st.SetOrders(append(kept, registry.Backup{Host: a.To, Token: newToken(), Owner: p.Token, Epoch: cl.Epoch, Dial: p.Address,
+		Since: time.Now().Unix(), Additional: a.Kind == cluster.AddBackup}))
+	return c.SaveState(ctx, s, a.VM, st)
+}
+
+// withdraw takes an order back: the primary lets its backup go in order, and the node
+// that obeyed ends what is left of it.
+func (n *Node) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action, p *process) error {
+	st := s.States[a.VM]
+	b, _ := orderOn(s, a.VM, a.From)
+	rest := slices.DeleteFunc(st.Standing(s.Claims[a.VM]), func(other registry.Backup) bool { return other.Token == b.Token })
+	if v, _ := s.VM(a.VM); v.FT && a.Cause != cluster.HostShared && !allProtected(p, rest) {
+		return etcd.ErrChanged // a backup that should remain has just been lost
+	}
+	st.SetOrders(rest)
+	switch err := c.SaveState(ctx, s, a.VM, st); {
+	case err != nil:
+		return err
+	case len(rest) == 0 && (p.status.State == "Protected" || p.status.State == "Syncing"):
+		n.command(a, p.client.Detach)
+	case len(rest) > 0 && followerState(p.status, b.Token) != "":
+		n.command(a, func() error { return p.client.DetachBackup(b.Token) })
+	}
+	return nil
+}
+
+// handOver tells the primary to hand the VM over to the backup on a host.
+func (n *Node) handOver(s *registry.Snapshot, a cluster.Action, p *process) error {
+	standing := s.States[a.VM].Standing(s.Claims[a.VM])
+	switch b, _ := orderOn(s, a.VM, a.To); {
+	case len(standing) < 2 && len(p.status.Backups) < 2:
+		n.command(a, p.client.Switch)
+	case !allProtected(p, standing):
+		return etcd.ErrChanged
+	default:
+		n.command(a, func() error { return p.client.SwitchTo(b.Token) })
+	}
+	return nil
+}
+
+func allProtected(primary *process, orders []registry.Backup) bool {
+	return !slices.ContainsFunc(orders, func(b registry.Backup) bool { return followerState(primary.status, b.Token) != "Protected" })
+}
+
+// orderOn returns the order that stands for a host.
+func orderOn(s *registry.Snapshot, vm, host string) (registry.Backup, bool) {
+	for _, b := range s.States[vm].Standing(s.Claims[vm]) {
+		if b.Host == host {
+			return b, true
+		}
+	}
+	return registry.Backup{}, false
+}
+
+// wanted reports a process whose order stands.
+func (p *process) wanted(s *registry.Snapshot) bool {
+	return slices.ContainsFunc(s.States[p.VM].Standing(s.Claims[p.VM]), func(b registry.Backup) bool { return b.Token == p.Token })
+}
+
+// followerEvent is the text of a primary's event about one follower, with its host instead of its token.
+func followerEvent(s *registry.Snapshot, vm string, r control.Record) string {
+	for host, c := range s.Copies[vm] {
+		if rest, is := strings.CutPrefix(r.Text, c.Token); is && c.Token != "" {
+			return fmt.Sprintf("the backup on %s is now %s%s", host, r.To, rest)
+		}
+	}
+	return r.To + ": " + r.Text
+}
