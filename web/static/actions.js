@@ -100,20 +100,29 @@ async function unprotect(v) {
 
 async function fail(v) {
   if (await confirm({ title: `Test the failover of ${v.name}?`, bad: true, yes: "Kill the primary",
-    text: [`The primary on ${v.primary?.node} is killed, as by kill -9, and the backup on ${v.backup?.node} takes over.`, "Connections stay open. The VM is unprotected until it has a new backup, which takes a few seconds."] }))
+    text: [`The primary on ${v.primary?.node} is killed, as by kill -9, and ${v.backups_ready > 1 ? "one of the backups" : "the backup on " + v.backup?.node} takes over.`,
+      "Connections stay open. " + (v.backups_ready > 1 ? "The other backup keeps the VM protected." : "The VM is unprotected until it has a new backup, which takes a few seconds.")] }))
     run(`the primary of ${v.name} was killed`, "POST", vmPath(v.name, "/test-failover"));
 }
 
+// acceptsGaps asks the daemon which VMs a move would leave without a backup. If there are any, the user must confirm.
+async function acceptsGaps(path) {
+  const gaps = await ask("GET", path).catch(() => []); // the move itself reports the error
+  return !gaps.length || confirm({ title: "Interrupt the protection?", bad: true, yes: "Move anyway",
+    text: gaps.map((g) => `${g.vm} will not be protected until it has a new backup: ${g.reason}.`) });
+}
+
 async function move(v) {
+  const hasBackup = (n) => [v.backup, ...(v.more_backups || [])].some((c) => c?.node === n.name);
   const fit = [...state.nodes.values()].filter((n) => n.state === "up" && !n.evacuation && !n.cordoned && !n.witness && n.name !== v.primary?.node);
   if (!fit.length) return toast("no other host is available to run this VM", true);
   const q = await confirm({ title: `Migrate ${v.name}`, yes: "Migrate",
-    text: ["This is a live migration: connections stay open. Unless the target host already has the backup, the VM is copied there first, and is unprotected during the copy."],
+    text: ["This is a live migration: connections stay open. A new copy is made before the old one is removed. If that is impossible, you are asked to confirm."],
     fields: [
       h("label", {}, "Copy to move", h("select", { name: "role", id: "ask-role" }, h("option", { value: "primary" }, "primary"), v.ft && h("option", { value: "backup" }, "backup"))),
-      h("label", {}, "To host", h("select", { name: "to", id: "ask-to" }, fit.map((n) => h("option", { value: n.name }, n.name + (n.name === v.backup?.node ? " (has the backup)" : ""))))),
+      h("label", {}, "To host", h("select", { name: "to", id: "ask-to" }, fit.map((n) => h("option", { value: n.name }, n.name + (hasBackup(n) ? " (has a backup)" : ""))))),
     ] });
-  if (q) run(`the ${q.role} of ${v.name} is moving to ${q.to}`, "POST", vmPath(v.name, "/move"), q);
+  if (q && await acceptsGaps(vmPath(v.name, "/move-gaps?" + new URLSearchParams(q)))) run(`the ${q.role} of ${v.name} is moving to ${q.to}`, "POST", vmPath(v.name, "/move"), q);
 }
 
 export const isReplicated = (disk) => /^replicated(:|,|$)/.test(disk);
@@ -174,7 +183,7 @@ async function evacuate(n) {
   const q = await confirm({ title: `Evacuate ${n.name}?`, yes: "Evacuate",
     text: [`Its ${n.primaries} primaries and ${n.backups} backups move to other hosts, and the host gets no new copies until you restore it.`],
     fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "even if VMs lose their protection as a result")] });
-  if (q) run(`${n.name} is being evacuated`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: q.force ? "force" : "evacuate" });
+  if (q && await acceptsGaps(`/nodes/${encodeURIComponent(n.name)}/evacuation-gaps?force=${!!q.force}`)) run(`${n.name} is being evacuated`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: q.force ? "force" : "evacuate" });
 }
 
 // bury takes a host out of the cluster for good. Somebody must have seen that it is off: no one else can tell a dead

@@ -5,7 +5,7 @@ import { h, diskBytes } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
-import { networksOf, crashMenu, isoField } from "./hardware.js";
+import { networksOf, backupsMenu, crashMenu, isoField } from "./hardware.js";
 
 const mib = 2 ** 20;
 const name = () => field("Name", "name", { required: true, maxlength: 63, pattern: "[A-Za-z0-9_][A-Za-z0-9_.\\-]*", placeholder: "web" });
@@ -67,7 +67,7 @@ async function create() {
       number("CPUs", "cpus", { min: 1, max: 64, value: 1 }),
       number("Memory in MiB", "memory", { min: 16, value: 1024 }),
       h("label", {}, "TCP port to monitor", h("input", { type: "number", name: "port", id: "new-port", min: 1, max: 65535, placeholder: "none" })),
-      crashMenu("reset"),
+      crashMenu("reset"), backupsMenu("1"),
       check("keep a backup on another host (FT)", "ft", true), check("start the VM now", "start", true),
     ],
     act: (q) => ask("POST", "/vms", { name: q.name.trim(), ft: !!q.ft, start: !!q.start, spec: specOf(q) }) });
@@ -100,6 +100,7 @@ function specOf(q) {
   if (networks.length > 1) s.more_networks = networks.slice(1);
   if (q.firmware) Object.assign(s, { arch: "amd64", firmware: q.firmware, cdrom: q.cdrom });
   if (q.on_crash !== "reset") s.on_crash = q.on_crash;
+  if (q.ft && q.backups !== "1") s.backups = Number(q.backups);
   if (q.port) s.service_port = Number(q.port);
   return s;
 }

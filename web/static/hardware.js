@@ -12,6 +12,7 @@ export const networksOf = (s) => [s.network, ...(s.more_networks || [])].filter(
 const menu = (label, name, options, chosen) => h("label", {}, label,
   h("select", { name, id: "ask-" + name }, options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
 export const crashMenu = (chosen) => menu("If the guest crashes", "on_crash", [["reset", "reset it"], ["report", "only report it"]], chosen);
+export const backupsMenu = (chosen) => menu("Backups, with FT", "backups", [["1", "one"], ["2", "two, on three servers"]], chosen);
 export const isoField = (props) => h("label", { class: "wide" }, "ISO image: its path on one of the hosts",
   h("input", { name: "cdrom", id: "ask-cdrom", pattern: "/.+", placeholder: "/srv/iso/debian-13-netinst.iso", autocomplete: "off", spellcheck: "false", ...props }));
 
@@ -22,6 +23,9 @@ export const bootOrder = (s) => s.boot_order || defaultOrder;
 
 const crash = (v) => confirm({ title: `Crash policy of ${v.name}`, yes: "Save", text: ["A guest has crashed when its kernel panics or its watchdog expires."],
   fields: [crashMenu(v.spec.on_crash || "report")], act: (q) => set(v, q) });
+
+const backups = (v) => confirm({ title: `Backups of ${v.name}`, yes: "Save", text: ["With two backups the VM is still protected after it loses a host. The change applies at once."],
+  fields: [backupsMenu(String(v.spec.backups || 1))], act: (q) => set(v, { backups: Number(q.backups) }) });
 
 const boot = (v) => confirm({ title: `Boot order of ${v.name}`, yes: "Save", text: ["The firmware boots from the first of these devices that holds a system."],
   fields: [menu("Order", "boot_order", [...new Set([defaultOrder, "cdrom,disk", "disk", "cdrom", bootOrder(v.spec)])].map((o) => [o, o.replaceAll(",", ", ")]), bootOrder(v.spec))],
@@ -36,6 +40,7 @@ const cards = (v) => confirm({ title: `Network cards of ${v.name}`, yes: "Save",
   } });
 
 export const hardwareButtons = (v) => [
+  v.ft && button("do-backups", "Backups …", "operate", () => backups(v)),
   hasPCFirmware(v) && button("do-boot", "Boot order …", "operate", () => boot(v), whileOff(v)),
   button("do-cards", "Network cards …", "operate", () => cards(v), whileOff(v)),
   button("do-crash", "Crash policy …", "operate", () => crash(v)),

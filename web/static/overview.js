@@ -74,7 +74,7 @@ function card(v) {
   return h("article", { class: "card vm", "data-vm": v.name },
     h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), h("span", { class: "pills" }, pill(v), service(v))),
     v.detail && h("p", { class: "muted detail" }, v.detail), filling(v), resync(v), singlePoints(v, true),
-    h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup)),
+    h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup), ...(v.more_backups || []).map((c) => copy("backup", c))),
     v.primary && h("dl", { class: "figures" }, figures(v)),
     foot(v));
 }
@@ -132,7 +132,7 @@ export function overview(root) {
   }
   function drawVMs() {
     const want = filter.value.trim().toLowerCase();
-    const list = [...state.vms.values()].filter((v) => [v.name, v.status, v.primary?.node, v.backup?.node].join(" ").toLowerCase().includes(want)).sort(byNeed);
+    const list = [...state.vms.values()].filter((v) => [v.name, v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want)).sort(byNeed);
     put(vms, list.length ? list.map(card)
       : h("p", { class: "muted" }, state.vms.size ? "No VM matches the filter." : state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet."));
   }
