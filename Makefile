@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-power bench-replicated failovers chaos-postgres chaos-double chaos-moves chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
+.PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-cluster-moves chaos-power bench-replicated failovers chaos-postgres chaos-double chaos-moves chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
 
 # What the program says of its source. A source without git says nothing.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null)
@@ -115,7 +115,10 @@ model: tools ## check the models of the protocol, ft/golive.pml and ft/group.pml
 		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done
 
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root
-	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestChaosCluster ./e2e/
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run 'TestChaosCluster$$' ./e2e/
+
+chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestChaosClusterMoves ./e2e/
 
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestPowerLoss ./e2e/
