@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -128,6 +129,14 @@ func ownControl(name string) *control.Client {
 	return nil
 }
 
+// withoutURL leaves only the cause of a request that reached no process.
+func withoutURL(err error) error {
+	if failed := (*url.Error)(nil); errors.As(err, &failed) {
+		return failed.Err
+	}
+	return err
+}
+
 func cdromCommand() *cobra.Command {
 	const vmHelp = "VM is the name of a VM in the cluster, which may be running or off, or run:PID for a tandem run,\nor the path of the --control socket of tandem replica."
 	insert := asking("insert VM FILE", "Put an ISO image into a VM's CD-ROM drive", 2, 2, "a VM and an ISO image",
@@ -137,7 +146,7 @@ func cdromCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return own.Command("cdrom-insert", url.Values{"disk": {path}})
+				return withoutURL(own.Command("cdrom-insert", url.Values{"disk": {path}}))
 			}
 			path, err := filepath.Abs(list[1])
 			if err != nil {
@@ -151,7 +160,7 @@ func cdromCommand() *cobra.Command {
 	eject := asking("eject VM", "Take the ISO image out of a VM's CD-ROM drive", 1, 1, "a VM",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			if own := ownControl(list[0]); own != nil {
-				return own.Command("cdrom-eject", nil)
+				return withoutURL(own.Command("cdrom-eject", nil))
 			}
 			return a.client().EjectDisc(ctx, list[0])
 		})
