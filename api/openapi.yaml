@@ -385,6 +385,21 @@ paths:
       responses:
         "200": {description: The picture, content: {image/png: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/recording:
+    parameters:
+      - $ref: "#/components/parameters/name"
+      - {name: ring, in: query, description: "Send another snapshot after each such period, for instance `10m`; at least `1s`", schema: {type: string}}
+    get:
+      tags: [vms]
+      summary: Record a running VM
+      description: |
+        Upgrade the connection as for the console. The primary's host starts a passive copy of the VM, and the connection
+        carries its snapshot and its log, as docs/debugging.md specifies. Close the connection to stop. The stream holds
+        the guest's memory, so a token with `no_console` is refused.
+      x-role: operate
+      responses:
+        "101": {description: The recorder's stream}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/move:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:

@@ -67,7 +67,7 @@ func newRoot() *cobra.Command {
 	}
 	root.SetFlagErrorFunc(flagError)
 	group(root)
-	root.AddCommand(runCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
+	root.AddCommand(runCommand(), recordCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
 		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand())
 	root.AddCommand(vmCommands()...)
 	root.AddCommand(doctorCommand(), bundleCommand(), manCommand())

@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -21,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/confine"
 	"tandem/host/etcd"
@@ -144,25 +144,9 @@ func (d *doctor) cores(context.Context) (grade, found, remedy string) {
 	return gradeOK, found, ""
 }
 
-// memInfo is a line of /proc/meminfo in bytes.
-func memInfo(name string) (int64, error) {
-	f, err := os.Open("/proc/meminfo")
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	for in := bufio.NewScanner(f); in.Scan(); {
-		if w := strings.Fields(in.Text()); len(w) > 1 && w[0] == name+":" {
-			kb, err := strconv.ParseInt(w[1], 10, 64)
-			return kb << 10, err
-		}
-	}
-	return 0, fmt.Errorf("/proc/meminfo has no %s", name)
-}
-
 func (d *doctor) memory(context.Context) (grade, found, remedy string) {
 	const least, little = 256 << 20, 1 << 30
-	free, err := memInfo("MemAvailable")
+	free, err := host.MemInfo("MemAvailable")
 	if err != nil {
 		return gradeWarning, err.Error(), "mount /proc"
 	}

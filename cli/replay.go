@@ -32,6 +32,7 @@ func replayCommand() *cobra.Command {
 			"With --gdb, a debugger steps through the recording instead, forward and backward; see\n" +
 			"docs/debugging.md. Anyone who can connect to the address can read all of the guest's memory.",
 		Example: "  tandem run ./web --record boot.log && tandem replay boot.log\n" +
+			"  tandem record web --out web.log; tandem replay web.log\n" +
 			"  tandem replay boot.log --gdb :1234\n" +
 			"  gdb-multiarch vmlinux -ex 'target remote :1234'",
 		Args: args(1, 1, "a recording"),
@@ -96,7 +97,7 @@ type replayed struct {
 }
 
 func replayFile(path string, use *engine, console io.Writer, stride event.Step) (s replayed, err error) {
-	f, _, err := openRecording(path)
+	f, size, err := openRecording(path)
 	if err != nil {
 		return s, err
 	}
@@ -105,7 +106,7 @@ func replayFile(path string, use *engine, console io.Writer, stride event.Step) 
 	if err != nil {
 		return s, err
 	}
-	m, memory, err := use.recorded(in.Description())
+	m, memory, err := use.recorded(in.Description(), in.Snapshot())
 	if err != nil {
 		return s, err
 	}
@@ -113,11 +114,11 @@ func replayFile(path string, use *engine, console io.Writer, stride event.Step) 
 	if stride == 0 {
 		return s, s.replay(in, m, m.LastOutput(), console)
 	}
-	cfg, err := undescribe(in.Description(), maxDescribed)
+	again, err := replay.NewReader(io.NewSectionReader(f, 0, size))
 	if err != nil {
 		return s, err
 	}
-	oracle, err := machine.New(cfg, make([]byte, cfg.RAM))
+	oracle, err := firstMachine(again.Description(), again.Snapshot(), func(size uint64) ([]byte, error) { return make([]byte, size), nil })
 	if err != nil {
 		return s, err
 	}
@@ -150,29 +151,50 @@ func openRecording(path string) (*os.File, int64, error) {
 }
 
 // recorded makes the machine that the head of a recording describes.
-func (e *engine) recorded(description []byte) (*machine.Machine, *ram.RAM, error) {
-	cfg, err := undescribe(description, maxDescribed)
-	if err != nil {
-		return nil, nil, err
-	}
-	memory, err := ram.New(cfg.RAM)
-	if err != nil {
-		return nil, nil, err
-	}
-	m, err := machine.New(cfg, memory.Bytes())
+func (e *engine) recorded(description []byte, snapshot *replay.Snapshot) (*machine.Machine, *ram.RAM, error) {
+	var memory *ram.RAM
+	m, err := firstMachine(description, snapshot, func(size uint64) (b []byte, err error) {
+		if memory, err = ram.New(size); err != nil {
+			return nil, err
+		}
+		return memory.Bytes(), nil
+	})
 	if err == nil {
 		err = e.use(m, memory)
 	}
 	if err != nil {
-		memory.Close()
+		if memory != nil {
+			memory.Close()
+		}
 		return nil, nil, err
 	}
 	return m, memory, nil
 }
 
+// firstMachine restores a recording's snapshot, or without one powers on the machine that it describes.
+func firstMachine(description []byte, snapshot *replay.Snapshot, newRAM func(uint64) ([]byte, error)) (*machine.Machine, error) {
+	if snapshot != nil {
+		return process.RestoreRecorded(snapshot, newRAM)
+	}
+	cfg, err := undescribe(description, maxDescribed)
+	if err != nil {
+		return nil, err
+	}
+	memory, err := newRAM(cfg.RAM)
+	if err != nil {
+		return nil, err
+	}
+	return machine.New(cfg, memory)
+}
+
 // replay runs a recording from its first entry to its last.
 func (s *replayed) replay(in *replay.Reader, m replay.Machine, last event.OutputID, console io.Writer) error {
-	r := replay.NewReplayer(m, 0, last)
+	var seq event.Seq
+	if snapshot := in.Snapshot(); snapshot != nil {
+		seq = snapshot.Seq
+	}
+	first := m.Step()
+	r := replay.NewReplayer(m, seq, last)
 	r.Applied = func(e event.Entry) {
 		s.entries++
 		if e.Input.Kind() == event.KindHash {
@@ -182,7 +204,7 @@ func (s *replayed) replay(in *replay.Reader, m replay.Machine, last event.Output
 	for {
 		e, err := in.Next()
 		if errors.Is(err, io.EOF) {
-			s.steps = m.Step()
+			s.steps = m.Step() - first
 			return nil
 		}
 		if err != nil {

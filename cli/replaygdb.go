@@ -61,7 +61,7 @@ func openTrip(path string, use *engine) (trip *travel.Trip, end func(), err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	m, memory, err := use.recorded(r.Description)
+	m, memory, err := use.recorded(r.Description, r.Snapshot)
 	if err != nil {
 		return nil, nil, err
 	}

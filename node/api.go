@@ -95,6 +95,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/console", Role: api.Operate, Serve: n.getConsole},
 		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: n.getScreen},
 		{Pattern: "GET /v1/vms/{name}/screenshot", Role: api.Operate, Serve: n.getScreenshot},
+		{Pattern: "GET /v1/vms/{name}/recording", Role: api.Operate, Serve: n.getRecording},
 		{Pattern: "POST /v1/vms/{name}/move", Role: api.Operate, Do: n.postMove},
 		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: api.View, Do: n.getMoveGaps},
 		{Pattern: "POST /v1/vms/{name}/resize", Role: api.Operate, Do: n.postResize},

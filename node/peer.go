@@ -56,6 +56,9 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+peerPath+"vms/{name}/screen", known(func(w http.ResponseWriter, r *http.Request) {
 		n.join(w, r, func() (net.Conn, error) { return n.screenHere(r) })
 	}))
+	mux.HandleFunc("GET "+peerPath+"vms/{name}/recording", known(func(w http.ResponseWriter, r *http.Request) {
+		n.join(w, r, func() (net.Conn, error) { return n.recordingHere(r) })
+	}))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/fill", known(api.Answer(n.postFillHere)))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/disk-job", known(api.Answer(n.postDiskJobHere)))
 	mux.HandleFunc("GET "+peerPath+"samples", known(api.Answer(n.getSamplesHere)))

@@ -326,7 +326,7 @@ func TestRemote(t *testing.T) {
 			t.Errorf("a console: %d %s, want %d", code, said, want)
 		}
 	}
-	for _, route := range []string{"screen", "screenshot"} {
+	for _, route := range []string{"screen", "screenshot", "recording"} {
 		if code, said := anybody.ask("GET", "/v1/vms/vm/"+route, outside.Text, ""); code != 403 {
 			t.Errorf("a %s for a token without consoles: %d %s", route, code, said)
 		}

@@ -79,13 +79,15 @@ func NewWriter(w io.Writer, description []byte) (*Writer, error) {
 		return nil, fmt.Errorf("write recording: the machine description has %d bytes, the limit is %d",
 			len(description), MaxDescription)
 	}
-	head := append([]byte(fileMagic), 0, 0, 0, 0)
-	binary.LittleEndian.PutUint32(head[8:], Version)
-	head = binary.LittleEndian.AppendUint32(head, checksum(head))
 	out := &Writer{w: w}
-	out.write(head)
+	out.writePrefix(Version)
 	out.writeRecord(tagDescription, append(make([]byte, headerSize), description...))
 	return out, out.err
+}
+
+func (w *Writer) writePrefix(version uint32) {
+	head := binary.LittleEndian.AppendUint32([]byte(fileMagic), version)
+	w.write(binary.LittleEndian.AppendUint32(head, checksum(head)))
 }
 
 // Append adds an entry. The first may have any number; the others follow it. An
@@ -168,7 +170,9 @@ func (w *Writer) write(b []byte) {
 // Reader reads a recording. Its errors are *FileError, and final.
 type Reader struct {
 	r           io.Reader
+	version     uint32
 	description []byte
+	snapshot    *Snapshot
 	c           Decoder
 	batch       []byte // left of the batch
 	offset      int64  // of the next byte of r
@@ -184,6 +188,9 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, f.fail(err)
 	}
 	tag, body, err := f.readRecord()
+	if err == nil && f.version == SnapshotVersion {
+		return f, f.beginSnapshot(tag, body)
+	}
 	if err == nil && tag != tagDescription {
 		err = fmt.Errorf("%w: it begins with record %q", ErrDamaged, tag)
 	}
@@ -237,9 +244,9 @@ func (r *Reader) readPrefix() error {
 	if binary.LittleEndian.Uint32(b[12:]) != checksum(b[:12]) {
 		return fmt.Errorf("%w: the checksum of its prefix is wrong", ErrDamaged)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v != Version {
-		return fmt.Errorf("%w: the file has log version %d, this tandem reads version %d; replay it with the tandem "+
-			"that recorded it, or record again", ErrVersion, v, Version)
+	if r.version = binary.LittleEndian.Uint32(b[8:]); r.version != Version && r.version != SnapshotVersion {
+		return fmt.Errorf("%w: the file has log version %d, this tandem reads versions %d and %d; replay it with the tandem "+
+			"that recorded it, or record again", ErrVersion, r.version, Version, SnapshotVersion)
 	}
 	return nil
 }

@@ -176,13 +176,13 @@ func TestTruncated(t *testing.T) {
 // A recording of another version is refused with both versions and the remedy.
 func TestOtherVersion(t *testing.T) {
 	b := recording(t)
-	binary.LittleEndian.PutUint32(b[8:], Version+1)
+	binary.LittleEndian.PutUint32(b[8:], SnapshotVersion+1)
 	binary.LittleEndian.PutUint32(b[12:], checksum(b[:12]))
 	_, err := readAll(bytes.NewReader(b))
 	if !errors.Is(err, ErrVersion) {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"has log version 3", "reads version 2", "record again"} {
+	for _, want := range []string{"has log version 4", "reads versions 2 and 3", "record again"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q lacks %q", err, want)
 		}

@@ -83,7 +83,11 @@
 //	"BTCH"   a batch; the Seqs of a file's batches are consecutive
 //	"DONE"   once, last: Seq uint64 and Step uint64 of the last entry
 //
-// The prefix has this form in all versions.
+// The prefix has this form in all versions. A recording of a machine that was already
+// running has version 3, and these records instead of "DESC":
+//
+//	"FROM"   once, first: Seq uint64 of the last entry applied, and the machine's Step uint64
+//	"SNAP"   the next bytes of the machine's snapshot, opaque here; an empty one ends it
 package replay
 
 import (

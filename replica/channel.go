@@ -145,7 +145,7 @@ func (r *Replica) sense(d detector, l *line, ev world.ChannelEvent) {
 }
 
 func (r *Replica) disconnected(l *line, err error) {
-	if err != nil {
+	if passive := l.follower != nil && l.follower.Peer().Passive; err != nil && !passive { // a recorder leaves in this way
 		r.report(Event{Kind: Trouble, Text: "the logging channel closed: " + err.Error()})
 	}
 	r.role.disconnected(l)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 
 	"tandem/host"
 	"tandem/host/certs"
@@ -34,10 +35,14 @@ type Passive struct {
 	// entry when the machine has applied it. Both run on the follower's loop, and an error ends it.
 	Loaded  func(m *machine.Machine, seq event.Seq) error
 	Applied func(event.Entry) error
+	// Turned, if set, is called after each turn of the loop, and returns when it must be called again.
+	Turned func(now world.Time) (next world.Time, err error)
 
 	// Confine, if set, takes from the process what it will not need again.
 	Confine func(confine.Needs) error
 	Log     *slog.Logger
+
+	lostPrimary bool // the primary has left it, or fallen silent
 }
 
 // Run follows the VM. It returns nil when the VM has ended or ctx is done.
@@ -72,7 +77,11 @@ func (p *Passive) Run(ctx context.Context) (err error) {
 	c.connect(l)
 	cfg := c.Replica
 	cfg.FT.VM, cfg.FT.Machine = vmID(p.Name), machine.Version
-	cfg.Report, cfg.Loaded, cfg.Sink = events.Report, p.Loaded, p.Applied
+	cfg.Loaded, cfg.Sink = p.Loaded, p.Applied
+	cfg.Report = func(e replica.Event) {
+		p.lostPrimary = p.lostPrimary || e.Kind == replica.StateChanged && strings.HasPrefix(e.Text, "primary lost")
+		events.Report(e)
+	}
 	r, err := replica.NewPassive(cfg, c.world)
 	if err == nil && p.Confine != nil {
 		err = p.Confine(p.needs(c.waker))
@@ -80,11 +89,18 @@ func (p *Passive) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	var failed error
 	err = host.Run(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
-		return r.Turn()
+		next, done := r.Turn()
+		if done || p.Turned == nil {
+			return next, done
+		}
+		var again world.Time
+		again, failed = p.Turned(c.clock.Now())
+		return min(next, again), failed != nil
 	})
-	if err = cmp.Or(r.Err(), err); errors.Is(err, replica.ErrEnded) || r.Err() == nil && ctx.Err() != nil {
+	if err = cmp.Or(r.Err(), failed, err); errors.Is(err, replica.ErrEnded) || r.Err() == nil && ctx.Err() != nil {
 		return nil
 	}
 	return err

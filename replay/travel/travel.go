@@ -65,13 +65,15 @@ func Open(file io.ReaderAt, size int64) (*Recording, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Recording{Description: description, tape: t}, nil
+	return &Recording{Description: description, Snapshot: t.in.Snapshot(), tape: t}, nil
 }
 
 // Recording is a file that was opened.
 type Recording struct {
 	Description []byte // as it was given to replay.NewWriter
-	tape        *tape
+	// Snapshot, if not nil, has the machine instead. It must be read to its end before New.
+	Snapshot *replay.Snapshot
+	tape     *tape
 }
 
 // New begins a trip at the start of a recording with its machine, which was just made.
@@ -82,7 +84,11 @@ func New(r *Recording, m *machine.Machine, limit int) (*Trip, error) {
 	}
 	t := &Trip{Machine: m, tape: r.tape, past: newPast(m, limit), changed: none}
 	t.Console.next = m.LastOutput() + 1
-	t.replayFrom(0, m.LastOutput())
+	var seq event.Seq
+	if r.Snapshot != nil {
+		seq = r.Snapshot.Seq
+	}
+	t.replayFrom(seq, m.LastOutput())
 	if err := t.advance(0); err != nil {
 		return nil, err
 	}
