@@ -205,8 +205,9 @@ func (c *CPU) gateTarget(sel uint16, ext uint32) (d descriptor, cpl uint8, ok bo
 
 // enterCode switches to the target of a gate, and to its stack. If it fails, the caller must go back.
 func (c *CPU) enterCode(sel uint16, d descriptor, cpl, ist uint8) bool {
-	inner, sp, ss, ok := cpl < c.cpl, c.r[isa.RSP], uint16(cpl), true
+	inner, sp, ss := cpl < c.cpl, c.r[isa.RSP], uint16(cpl)
 	if inner || c.longMode() && ist != 0 {
+		var ok bool
 		if sp, ss, ok = c.taskStack(cpl, ist); !ok {
 			return false
 		}

@@ -7,12 +7,13 @@ import (
 	"strings"
 
 	"tandem/machine/x86/acpi"
+	"tandem/machine/x86/cpu"
 	"tandem/machine/x86/smbios"
 )
 
 // What lies below 1 MiB at power-on, beside the ACPI tables.
 const (
-	descriptors = 0x500
+	descriptors = cpu.BootGDT
 	pageTables  = 0x9000 // one of level 4, one of level 3, four of level 2
 	// BootParams is struct boot_params, of which the loader writes the kernel's setup header.
 	BootParams  = 0x1_0000
