@@ -197,14 +197,19 @@ func TestLostDuringClaim(t *testing.T) {
 func TestActivationWaitsForOutputs(t *testing.T) {
 	w, copies := trio(t)
 	a := copies[0]
-	a.vm.chatty, copies[1].stopped = false, true
-	a.record(event.ConsoleIn{Data: []byte("say")}, true)
+	a.vm.chatty = false
+	w.advance(60*Millisecond, nil)
+	copies[1].stopped, a.end(copies[1]).f.lease = true, 0 // it has the whole log, but its echo is too old
+	a.vm.emit()
+	if err := a.p.Hold(a.now(), Output{ID: a.vm.id, Mark: a.seq}); err != nil {
+		t.Fatal(err)
+	}
 	d := w.attach(a, "D", 7, 0, Millisecond)
-	if w.advance(50*Millisecond, nil); d.state() != Receiving {
+	if w.advance(100*Millisecond, nil); d.state() != Receiving {
 		t.Errorf("it is %v while %d outputs are held", d.state(), a.p.Status().Held)
 	}
 	copies[1].stopped = false
-	if w.advance(50*Millisecond, nil); d.state() != Replaying {
+	if w.advance(100*Millisecond, nil); d.state() != Replaying {
 		t.Errorf("it is %v after they have left", d.state())
 	}
 }

@@ -264,9 +264,9 @@ func (r *run) move(p *proc) {
 	switch all := p.p.Followers(); {
 	case len(all) == 0:
 	case r.one(2):
-		all[r.rng.IntN(len(all))].Detach(p.now(), "asked for")
+		_ = all[r.rng.IntN(len(all))].Detach(p.now(), "asked for")
 	default:
-		all[r.rng.IntN(len(all))].HandOver(p.now())
+		_ = all[r.rng.IntN(len(all))].HandOver(p.now())
 	}
 	p.act()
 }
