@@ -91,9 +91,9 @@ var ofPCs = append([]mutant{
 	{"PC: a device may lie where another part of the board is", "machine/x86/pci/pci.go",
 		"<= b.size-r.size", "<= b.size", "./machine/x86/pci", "TestBARs", ""},
 	{"PC: a device answers though its memory is switched off", "machine/x86/pci/pci.go",
-		"f == nil || f.command()&commandMemory == 0", "f == nil", "./machine/x86/pci", "TestBARs", ""},
+		"!bar.Ports && command&commandMemory != 0", "!bar.Ports", "./machine/x86/pci", "TestBARs", ""},
 	{"PC: an ACPI table does not add up", "machine/x86/acpi/acpi.go",
-		"	t.bytes[at+9] = checksum(t.bytes[at:])\n", "	t.bytes[at+9] = checksum(t.bytes[at+1:])\n", "./machine/x86/acpi", "TestTables", ""},
+		"	t.bytes[at+9] = Checksum(t.bytes[at:])\n", "	t.bytes[at+9] = Checksum(t.bytes[at+1:])\n", "./machine/x86/acpi", "TestTables", ""},
 
 	// Programs with the host's MMU.
 	{"PC: MMU: a stack pointer keeps its zone wherever it goes", "machine/x86/direct/instructions.go",
