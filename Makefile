@@ -147,6 +147,17 @@ bin/live: | tools
 		--essential-hook='printf "%s\n" virtio_pci virtio_blk ahci sr_mod isofs ext4 >$$1/usr/share/initramfs-tools/modules.d/trial' \
 		trixie $@.part $(TANDEM_MIRROR) && mv $@.part $@
 
+.PHONY: bring-trial
+bring-trial bin/server: TOOLS = mmdebstrap qemu-utils iproute2 fdisk e2fsprogs
+bring-trial: tools build bin/server ## a Debian server with LVM comes from libvirt and from VMware, as in docs/bring.md; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_SERVER=$(CURDIR)/bin/server $(GO) test -tags e2e -timeout 2h -v -run '^TestBringServer$$' ./e2e/
+
+bin/server: | tools
+	rm -rf $@.part && mmdebstrap --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+		--include=linux-image-cloud-amd64,zstd,systemd-sysv,udev,login,lvm2,ifupdown \
+		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
+		trixie $@.part $(TANDEM_MIRROR) && mv $@.part $@
+
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SIEGE = TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(GO) test -tags e2e -timeout 24h -v
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
