@@ -217,17 +217,16 @@ func imageImportCommand() *cobra.Command {
 		Long: "Copies a machine into a new image. FILE is a disk, an OVA, or the machine's description with its disks\n" +
 			"in the same directory: an OVF file, a .vmx file, libvirt's domain XML or a Proxmox configuration.\n" +
 			"VMDK, VHDX and VDI disks need qemu-img to be installed.\n\n" +
-			"The image keeps all disks, the MAC addresses of the network cards, the UUID, the number of CPUs and\n" +
-			"the memory, and tandem run and tandem create use them. The command lists what is not carried over.\n" +
-			"For a bare disk, give these as flags. A MAC address that the disk's network configuration names is kept.\n\n" +
+			"The image keeps the disks, the MAC addresses, the UUID, the number of CPUs and the memory size for\n" +
+			"tandem run and tandem create. For a bare disk, give these as flags. The command lists what is not\n" +
+			"carried over, what the guest lacks to run under tandem, and which checks it could not make.\n\n" +
 			"An amd64 guest boots the kernel that its own boot loader would choose, each time the VM is powered\n" +
 			"on or reset. Where tandem is not sure which one that is, the guest boots through UEFI or BIOS\n" +
-			"firmware and its own boot loader. The command reports what the guest lacks to run under tandem, and\n" +
-			"which checks it could not make. --fix (or --mend) adds what is lacking, unless firmware is used.\n\n" +
+			"firmware and its own boot loader, and --fix has no effect.\n\n" +
 			"A riscv64 guest boots the newest kernel in the disk's ext4 file systems, with its initrd and command\n" +
 			"line. With --boot uefi it boots OpenSBI and U-Boot from Debian's archive instead, which start an EFI\n" +
 			"program or follow extlinux.conf, as on a real board.\n\n" +
-			"--hostname, --ssh-key and --user-data create a second disk from which cloud-init in the guest reads\n" +
+			"--hostname, --ssh-key and --user-data add a disk from which cloud-init in the guest reads\n" +
 			"these settings (NoCloud).",
 		Example: "  tandem image import server.ova server --fix\n" +
 			"  tandem image import db.qcow2 db --disk data.qcow2 --mac 52:54:00:6b:3c:58 --memory 4G\n" +
@@ -270,7 +269,7 @@ func imageImportCommand() *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (UEFI firmware; for RISC-V, OpenSBI and U-Boot), bios, or auto (kernel if tandem is sure of it, otherwise firmware)")
-	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: boot an x86-64 disk through this firmware and its own boot loader, whatever system it holds")
+	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: like --boot, but take the disk for x86-64 even if nothing on it shows that")
 	f.StringVar(&size, "size", "", "grow the first disk to this size; default: keep its size")
 	f.StringArrayVar(&o.Disks, "disk", nil, "another disk of the machine; with a description, each of its disks in order, the boot disk first; may be repeated")
 	hardware.add(f)

@@ -47,7 +47,7 @@ func imageCheckCommand() *cobra.Command {
 		Short: "Boot a throwaway copy of an image, and report whether it comes up",
 		Long: "Boots the image with the hardware that it was imported with. The guest's writes are discarded, and its\n" +
 			"network cards are connected to nothing. The command reports whether the guest reaches a login prompt,\n" +
-			"mounts the file systems in its fstab, and brings up each network card.\n\n" +
+			"mounts the file systems in its fstab, and brings up each network card that it has a configuration for.\n\n" +
 			"If a check fails, the command prints the console's last lines, saves a screenshot of a guest that has a\n" +
 			"screen, and exits with status 1.",
 		Example: "  tandem image check db\n  tandem image check db --firmware uefi --screenshot db.png",
@@ -143,6 +143,8 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 	if k.screenshot != "" && !m.HasScreen() {
 		return r, usageError{errors.New("--screenshot: this image boots without firmware, and so has no screen: leave out the flag, or give --firmware")}
 	}
+	boot := trial.New(m, disks)
+	boot.ExpectCards(img.ConfiguredCards)
 	file := cmp.Or(k.screenshot, filepath.Base(img.Dir)+"-check.png")
 	needs := e.Needs()
 	if m.HasScreen() {
@@ -152,7 +154,7 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 		return r, err
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "booting a throwaway copy of %s\n", name)
-	if r.Report, err = trial.New(m, disks).Run(c.Context(), k.limit); err != nil {
+	if r.Report, err = boot.Run(c.Context(), k.limit); err != nil {
 		return r, err
 	}
 	if m.HasScreen() && (!r.OK || k.screenshot != "") {

@@ -43,6 +43,7 @@ type fitting struct {
 
 	firmware bool // the machine boots through firmware, so nothing can be added to its initrd or command line
 	disks    int  // how many the machine has; 0 if that is not known
+	hardware Hardware
 	oldFixes bool // leave the names of disks and LVM alone, as earlier releases did
 
 	version string // of its kernel

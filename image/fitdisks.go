@@ -83,16 +83,21 @@ func (f *fitting) table(name string) (rows [][]string) {
 
 // position returns which of the machine's disks a path stands for, from 0. A guess could mount or erase the wrong
 // disk, so only two cases are known: the disk of the root file system, and disks whose letters give their order.
-func (u diskPath) position(all []diskPath) (n int, known bool) {
+func (u diskPath) position(all []diskPath, h Hardware) (n int, known bool) {
 	m := letteredDisk.FindStringSubmatch(u.disk)
-	if m == nil {
+	if m == nil || h.MixedBuses {
 		return 0, slices.ContainsFunc(all, func(o diskPath) bool { return o.root && o.disk == u.disk })
 	}
 	kind := "/dev/" + m[1]
-	return int(m[2][0] - 'a'), m[1] == "vd" || !slices.ContainsFunc(all, func(o diskPath) bool {
+	if n = int(m[2][0] - 'a'); n == h.BootDisk { // which has moved to the front
+		n = 0
+	} else if n < h.BootDisk {
+		n++
+	}
+	return n, m[1] == "vd" || !slices.ContainsFunc(all, func(o diskPath) bool {
 		otherKind := !strings.HasPrefix(o.disk, kind) && !strings.HasPrefix(o.disk, "/dev/disk/")
-		rootNotFirst := o.root && strings.HasPrefix(o.disk, kind) && o.disk != kind+"a"
-		return otherKind || rootNotFirst
+		rootElsewhere := o.root && strings.HasPrefix(o.disk, kind) && o.disk != fmt.Sprintf("%s%c", kind, 'a'+h.BootDisk)
+		return otherKind || rootElsewhere
 	})
 }
 
@@ -101,13 +106,17 @@ func (f *fitting) diskNames() {
 	const do = "name it by UUID there before exporting the machine"
 	uses, rules := f.namedDisks(), ""
 	for _, u := range uses {
-		n, known := u.position(uses)
+		n, known := u.position(uses, f.hardware)
 		here := fmt.Sprintf("vd%c%s", 'a'+n, u.partition)
 		switch {
 		case u.harmless:
 		case known && f.disks > 0 && n >= f.disks:
 			f.lack(fmt.Sprintf("%s names %s, but the machine has no disk number %d", u.where, u.path, n+1), false, "import that disk too, with --disk")
-		case u.path == "/dev/"+here:
+		case known && u.path == "/dev/"+here:
+		case !known && strings.HasPrefix(u.path, "/dev/vd"):
+			f.lack(fmt.Sprintf("%s names %s, which may be another disk under tandem", u.where, u.path), false, do)
+		case strings.HasPrefix(u.path, "/dev/vd"): // a link can't replace another disk's name
+			f.lack(fmt.Sprintf("%s names %s, which is /dev/%s under tandem, because the boot disk comes first", u.where, u.path, here), false, do)
 		case !known || u.erased && n > 0:
 			f.lack(fmt.Sprintf("%s names %s, which does not exist under tandem", u.where, u.path), false, do)
 		default:

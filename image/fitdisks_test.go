@@ -37,12 +37,14 @@ func (c fitCase) disk(t *testing.T) *os.File {
 	return f
 }
 
-func (c fitCase) run(t *testing.T) {
+func (c fitCase) run(t *testing.T) { c.runOn(t, Hardware{}) }
+
+func (c fitCase) runOn(t *testing.T, h Hardware) {
 	e, err := boot.Read(c.disk(t), 40<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, f := len(e.Initrd), (&fitting{Entry: e, disks: 2}).check()
+	before, f := len(e.Initrd), (&fitting{Entry: e, disks: 2, hardware: h}).check()
 	if told := fmt.Sprint(f.lacks); !strings.Contains(told, c.told) || c.told == "" && len(f.lacks) > 0 {
 		t.Errorf("told %s, want %q", told, c.told)
 	}
@@ -90,6 +92,44 @@ func TestFitDisks(t *testing.T) {
 		"LVM's filter":       {with("/etc/lvm/lvm.conf", ` filter = [ "a|^/dev/sda2$|", "r|.*|" ]`), "the filter", true, nil},
 	} {
 		t.Run(name, c.run)
+	}
+}
+
+// Where the boot disk was the second, the names of the first two disks change places.
+func TestFitMovedBootDisk(t *testing.T) {
+	const rules = "/etc/udev/rules.d/61-tandem-disks.rules"
+	for name, c := range map[string]fitCase{
+		"root by UUID": {with("/etc/fstab", "UUID=1 /\n/dev/sda1 /srv"), "/dev/sda1, which is /dev/vdb1", false, with(rules, `"vdb1", SYMLINK+="sda1"`)},
+		"root by name": {with("/etc/fstab", "/dev/xvdb1 /\n/dev/xvdb3 /srv"), "/dev/xvdb3, which is /dev/vda3", false, with(rules, `"vda3", SYMLINK+="xvdb3"`)},
+		"virtio":       {with("/etc/fstab", "/dev/vda1 /srv"), "/dev/vda1, which is /dev/vdb1", true, nil},
+	} {
+		t.Run(name, func(t *testing.T) { c.runOn(t, Hardware{BootDisk: 1}) })
+	}
+	fitCase{with("/etc/fstab", "UUID=1 /\n/dev/sda1 /srv"), "does not exist under tandem", true, nil}.runOn(t, Hardware{MixedBuses: true})
+}
+
+// A name that is tied to a MAC address goes to that card, and needs no fix if the guest gives it by itself.
+func TestFitCardsByMAC(t *testing.T) {
+	const a, b, interfaces = "02:00:00:00:00:0a", "02:00:00:00:00:0b", "/etc/network/interfaces"
+	h, second := Hardware{MACs: []string{a, b}}, "/"+linkFile(1)
+	link := "[Match]\nMACAddress=" + a + "\n[Link]\nName=wan0\n"
+	for name, c := range map[string]fitCase{
+		"a link file":    {files: with("/etc/systemd/network/a.link", link, interfaces, "iface wan0 inet dhcp")},
+		"a udev rule":    {files: with("/etc/udev/rules.d/70.rules", `ATTR{address}=="`+b+`", NAME="eth0"`, interfaces, "iface eth0 inet dhcp")},
+		"ifupdown":       {files: with(interfaces, "auto mac/"+b+"/=lan\niface lan inet dhcp")},
+		"one of each":    {with("/etc/systemd/network/a.link", link, interfaces, "iface wan0 inet dhcp\niface ens4 inet dhcp"), "for ens4,", false, with(second, "Name=ens4\n")},
+		"netplan":        {with("/etc/netplan/a.yaml", "network: {ethernets: {x: {match: {macaddress: '"+a+"'}}, ens4: {}}}"), "for ens4,", false, with(second, "Name=ens4\n")},
+		"ifcfg":          {with("/etc/sysconfig/network-scripts/ifcfg-a", "DEVICE=ens192\nHWADDR="+b), "for ens192,", false, with(second, "Name=ens192\n")},
+		"NetworkManager": {with("/etc/NetworkManager/system-connections/a", "interface-name=ens3\n[ethernet]\nmac-address="+b), "for ens3,", false, with(second, "Name=ens3\n")},
+		"networkd":       {with("/etc/systemd/network/a.network", "[Match]\nName=ens3\nMACAddress="+b), "for ens3,", false, with(second, "Name=ens3\n")},
+	} {
+		t.Run(name, func(t *testing.T) { c.runOn(t, h) })
+	}
+	for config, want := range map[string]string{"iface ens3 inet dhcp": "[true false]", "auto mac/" + b + "/=lan": "[false true]", "iface en* inet dhcp": "[]", "": "[]"} {
+		i := &Image{Disk: fitCase{files: with(interfaces, config)}.disk(t).Name()}
+		if got := fmt.Sprint(i.ConfiguredCards(h.MACs)); got != want {
+			t.Errorf("with %q the configured cards are %s", config, got)
+		}
 	}
 }
 

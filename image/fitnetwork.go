@@ -20,10 +20,13 @@ func linkFile(card int) string { return fmt.Sprintf("etc/systemd/network/10-tand
 
 const kernelNamesWord = "net.ifnames=0"
 
-// network sees that the machine's network cards will have the names that they are configured by. The names
-// are given to the cards in their order, which is that of the slots that they had.
+// network sees that the machine's network cards will have the names that they are configured by.
 func (f *fitting) network() {
-	names, kernelNames := f.cards(), slices.Contains(strings.Fields(f.Args), kernelNamesWord)
+	cards, kernelNames := f.namedCards(), slices.Contains(strings.Fields(f.Args), kernelNamesWord)
+	var names []string
+	for _, c := range cards {
+		names = append(names, c.name)
+	}
 	here := []string{"enp0s2", "enp0s4"} // behind one disk, and with the drives of a cluster's VM
 	if kernelNames {
 		here = []string{"eth0"}
@@ -46,10 +49,10 @@ func (f *fitting) network() {
 	if numbered && !kernelNames { // a link file that keeps the kernel's name would not stop the booted system from changing it
 		f.words = append(f.words, kernelNamesWord)
 	}
-	fixable := len(links) == 0 || f.hasUdev() && f.loadCards(len(names))
+	fixable := len(links) == 0 || f.hasUdev() && f.loadCards(max(len(names), len(f.hardware.MACs)))
 	for _, i := range links {
 		if fixable {
-			f.add(linkFile(i), fmt.Sprintf("[Match]\nDriver=virtio_net\nOriginalName=eth%d\n\n[Link]\nName=%s\n", i, names[i]))
+			f.add(linkFile(cards[i].card), fmt.Sprintf("[Match]\nDriver=virtio_net\nOriginalName=eth%d\n\n[Link]\nName=%s\n", cards[i].card, names[i]))
 		}
 	}
 	f.lack(fmt.Sprintf("its network is configured for %s, and its cards have other names under tandem (such as %s)", strings.Join(names, " and "), here[0]),
@@ -95,8 +98,9 @@ var (
 	virtualName = regexp.MustCompile(`^(lo$|none$|all$|br|vmbr|virbr|bond|team|vlan|tun|tap|wg|ppp|docker|veth|dummy|wl)`)
 )
 
-// cards are the names of the network cards in the machine's configuration, in the order of their numbers.
-func (f *fitting) cards() (names []string) {
+// cards are the names of the network cards in the machine's configuration, in the order of their numbers, except
+// those that it gives by itself.
+func (f *fitting) cards(given []string) (names []string) {
 	for _, name := range f.devices() {
 		if name = name[:strings.IndexAny(name+".", ".:")]; device.MatchString(name) && !virtualName.MatchString(name) { // without a VLAN or an alias
 			names = append(names, name)
@@ -105,6 +109,7 @@ func (f *fitting) cards() (names []string) {
 	if slices.ContainsFunc(names, cardName.MatchString) { // then a name such as lan is that of a bridge or the like
 		names = slices.DeleteFunc(names, func(n string) bool { return !cardName.MatchString(n) })
 	}
+	names = slices.DeleteFunc(names, func(n string) bool { return slices.Contains(given, n) })
 	slices.Sort(names)
 	slices.SortStableFunc(names, deb.Compare)
 	return slices.Compact(names)

@@ -10,18 +10,21 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/image/boot"
 	"tandem/image/vmdef"
 )
 
 // Hardware is what an imported machine had besides its first disk. A VM that is made from the image gets
 // the same, unless its own settings say otherwise. A value that is not known is zero.
 type Hardware struct {
-	CPUs      int      `json:"cpus,omitempty"`
-	Memory    int64    `json:"memory,omitempty"`   // bytes
-	Firmware  string   `json:"firmware,omitempty"` // that the machine had: bios or uefi
-	UUID      string   `json:"uuid,omitempty"`
-	MACs      []string `json:"macs,omitempty"`       // one for each network card; empty if the VM may choose it
-	MoreDisks []int64  `json:"more_disks,omitempty"` // bytes of each disk after the first
+	CPUs       int      `json:"cpus,omitempty"`
+	Memory     int64    `json:"memory,omitempty"`   // bytes
+	Firmware   string   `json:"firmware,omitempty"` // that the machine had: bios or uefi
+	UUID       string   `json:"uuid,omitempty"`
+	MACs       []string `json:"macs,omitempty"`        // one for each network card; empty if the VM may choose it
+	MoreDisks  []int64  `json:"more_disks,omitempty"`  // bytes of each disk after the first
+	BootDisk   int      `json:"boot_disk,omitempty"`   // the position that the first disk had in the old machine, from 0
+	MixedBuses bool     `json:"mixed_buses,omitempty"` // the guest may have counted its disks in another order
 }
 
 // What a VM has room for. A test in package vmspec compares these with the machine's limits.
@@ -67,7 +70,7 @@ func (m *Manifest) MoreDiskPaths(dir string) (paths []string, err error) {
 func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) Hardware {
 	given := o.Hardware
 	h := Hardware{CPUs: cmp.Or(given.CPUs, def.CPUs), Memory: cmp.Or(given.Memory, (def.Memory+4095)&^4095),
-		Firmware: cmp.Or(o.Firmware, def.Firmware), UUID: cmp.Or(given.UUID, def.UUID)}
+		Firmware: cmp.Or(o.Firmware, def.Firmware), UUID: cmp.Or(given.UUID, def.UUID), BootDisk: given.BootDisk, MixedBuses: def.MixedBuses}
 	omit := func(format string, args ...any) { def.Omitted = append(def.Omitted, fmt.Sprintf(format, args...)) }
 	if h.CPUs > MaxCPUs {
 		omit("%d of its %d CPUs, because a VM has at most %d", h.CPUs-MaxCPUs, h.CPUs, MaxCPUs)
@@ -132,5 +135,13 @@ func (m *Manifest) report(p Progress, disks []importedDisk) {
 	}
 	for _, what := range m.Omitted {
 		p.Note("not carried over: " + what)
+	}
+	const do = "if it is on another disk, import that disk too, with --disk"
+	mounts, volumes := boot.Missing(devices(disks))
+	for _, m := range mounts {
+		p.Note(Lack{What: fmt.Sprintf("/etc/fstab mounts %.200q on %.200q, and none of the disks has that file system", m.Device, m.Point), Do: do}.String())
+	}
+	if len(volumes) > 0 {
+		p.Note(Lack{What: fmt.Sprintf("these logical volumes need a disk that was not imported: %.400q", strings.Join(volumes, " ")), Do: "import it too, with --disk"}.String())
 	}
 }

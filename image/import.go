@@ -241,7 +241,7 @@ func (m *Manifest) Starts(disk io.ReaderAt, size int64) (*boot.Entry, error) {
 		e, err = orNewest(disk, size, e, err)
 	}
 	if err == nil && m.Mended {
-		(&fitting{Entry: e, oldFixes: !strings.Contains(m.Append, diskFixesWord)}).check().fix()
+		(&fitting{Entry: e, hardware: m.Hardware, oldFixes: !strings.Contains(m.Append, diskFixesWord)}).check().fix()
 	}
 	return e, err
 }

@@ -31,12 +31,22 @@ type importedDisk struct {
 	name string
 }
 
+// devices returns the disks as package boot takes them.
+func devices(disks []importedDisk) (list []*io.SectionReader) {
+	for _, d := range disks {
+		list = append(list, io.NewSectionReader(d, 0, d.Size()))
+	}
+	return list
+}
+
 // importing holds the files that an import has open.
 type importing struct {
 	*ImportOptions
 	def   vmdef.Machine // empty for a bare disk
 	disks []importedDisk
 	undo  []func()
+
+	checksums checksums // nil without a manifest
 }
 
 func (in *importing) close() {
@@ -58,7 +68,7 @@ func (in *importing) open(ctx context.Context) error {
 	case errors.Is(err, errOVA):
 		find, err = in.readOVA(ctx, f)
 	case vmdef.Is(head[:n]):
-		find, err = in.findBeside, in.readDescription(io.NewSectionReader(f, 0, math.MaxInt64))
+		find, err = in.findBeside, cmp.Or(in.readDescription(io.NewSectionReader(f, 0, math.MaxInt64)), in.readChecksumsBeside())
 	default:
 		return in.openGiven(ctx, append([]string{in.File}, in.Disks...))
 	}
@@ -92,6 +102,18 @@ func (in *importing) readDescription(r io.Reader) error {
 		return fmt.Errorf("%w: correct the description, or import the machine's disks without it", err)
 	}
 	in.def = *def
+	return nil
+}
+
+// readChecksumsBeside reads the manifest of an OVF file that is not in an archive.
+func (in *importing) readChecksumsBeside() error {
+	ext := filepath.Ext(in.File)
+	if !strings.EqualFold(ext, ".ovf") {
+		return nil
+	}
+	if f, err := in.findBeside(vmdef.Disk{Name: strings.TrimSuffix(filepath.Base(in.File), ext) + ".mf"}); err == nil {
+		return in.readChecksums(f)
+	}
 	return nil
 }
 
@@ -144,6 +166,9 @@ func (in *importing) addDescribed(ctx context.Context, d vmdef.Disk, find func(v
 		return checkDiskSize(d.Size)
 	}
 	f, err := find(d)
+	if err == nil {
+		err = in.verify(ctx, d.Name, f)
+	}
 	if err == nil && d.Gzip {
 		f, err = in.gunzip(ctx, f, d.Size)
 	}
@@ -201,9 +226,14 @@ func (in *importing) readOVA(ctx context.Context, f *os.File) (func(vmdef.Disk) 
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(path.Ext(n), ".ovf") }); i >= 0 {
-		if err := in.readDescription(members[names[i]]); err != nil {
-			return nil, fmt.Errorf("%.200q: %w", names[i], err)
+	for _, file := range []struct {
+		ext  string
+		read func(io.Reader) error
+	}{{".ovf", in.readDescription}, {".mf", in.readChecksums}} {
+		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(path.Ext(n), file.ext) }); i >= 0 {
+			if err := file.read(members[names[i]]); err != nil {
+				return nil, fmt.Errorf("%.200q: %w", names[i], err)
+			}
 		}
 	}
 	if len(in.def.Disks) == 0 {
@@ -298,6 +328,7 @@ func (in *importing) bootDiskFirst() {
 	}
 	if i > 0 {
 		d := in.disks[i]
+		in.Hardware.BootDisk = i
 		in.disks = slices.Insert(slices.Delete(in.disks, i, i+1), 0, d)
 		in.Archive.Progress.Note(fmt.Sprintf("the machine boots from its disk number %d, %s, which becomes the first", i+1, d.name))
 	}

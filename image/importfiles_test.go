@@ -6,6 +6,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -83,6 +84,37 @@ func TestImportOVA(t *testing.T) {
 	o := Options{Dir: i.Dir, Hold: func(string) (func() error, error) { return func() error { return nil }, nil }}
 	if err := o.spare(); !errors.As(err, new(*WrittenError)) {
 		t.Errorf("an image whose data disk was written to may be replaced: %v", err)
+	}
+}
+
+// A disk that differs from its manifest is refused, in an OVA and beside an OVF file.
+func TestImportVerifiesChecksums(t *testing.T) {
+	const ovf = `<Envelope><References><File href="a (1).raw"/></References></Envelope>`
+	disk := systemDisk(t, nil)
+	for manifest, want := range map[string]string{
+		fmt.Sprintf("SHA256 (a (1).raw) = %X\r\n", sha256.Sum256([]byte(disk))): "",
+		"SHA1(db.ovf)= 00\nSHA1(a (1).raw)= 00\n":                               "does not match its checksum",
+		"MD5(a (1).raw)= 00\n":                                                  "not checked",
+	} {
+		ova := tarOf(t, []tar.Header{{Name: "db.ovf", Uname: ovf}, {Name: "a (1).raw", Uname: disk}, {Name: "db.mf", Uname: manifest}})
+		for name, files := range map[string]map[string]string{"db.ova": {"db.ova": string(ova)}, "db.ovf": {"db.ovf": ovf, "db.mf": manifest, "a (1).raw": disk}} {
+			_, said, err := importFiles(t, t.TempDir(), name, files)
+			if err != nil {
+				said = err.Error()
+			}
+			if !strings.Contains(said, want) || want == "" && said != "" {
+				t.Errorf("%s with %q: %s", name, manifest, said)
+			}
+		}
+	}
+}
+
+// A file system that fstab names and no disk has is reported.
+func TestImportNamesMissingFileSystems(t *testing.T) {
+	disk := systemDisk(t, map[string]string{"/etc/fstab": "UUID=0a1b /srv xfs defaults\nLABEL=usb /mnt ext4 noauto\n"})
+	_, said, err := importFiles(t, t.TempDir(), "disk", map[string]string{"disk": disk})
+	if err != nil || !strings.Contains(said, `"UUID=0a1b" on "/srv"`) || strings.Contains(said, "usb") {
+		t.Errorf("%v: %s", err, said)
 	}
 }
 

@@ -35,11 +35,13 @@ func examinePC(d disk, described string) *pcDisk {
 		p.entry = nil
 	}
 	switch loader := efiMachine(d); {
-	case described != "":
-	case loader != nil && loader.machine == amd64:
+	case described == UEFI, described == BIOS && hasBIOSLoader(d):
+	case loader != nil && loader.machine == amd64: // BIOS is also what a description means by saying nothing
 		p.firmware = UEFI
 	case hasBIOSLoader(d):
 		p.firmware = BIOS
+	case p.entry != nil: // its host loaded the kernel, and BIOS would find nothing to start
+		p.firmware = ""
 	}
 	return p
 }
@@ -107,7 +109,7 @@ func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, m *Ma
 	case p.entry == nil:
 		o.Firmware = p.firmware
 		note(fmt.Sprintf("the machine will boot through %s firmware, because tandem can't start its kernel directly: %v", strings.ToUpper(o.Firmware), p.err))
-	case p.doubt() != "" && mayChoose && !o.needsDirectBoot(p):
+	case p.doubt() != "" && mayChoose && !o.needsDirectBoot(p, m):
 		o.Firmware = p.firmware
 		note(fmt.Sprintf("the machine will boot through %s firmware, because %s; --boot kernel starts %s directly", strings.ToUpper(o.Firmware), p.doubt(), Linux(p.entry.Kernel)))
 	case p.entry.Doubt != "":
@@ -128,8 +130,8 @@ func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, m *Ma
 }
 
 // needsDirectBoot reports whether the user has asked for something that firmware can't give.
-func (o *ImportOptions) needsDirectBoot(p *pcDisk) bool {
-	return o.Append != "" || o.Fix && slices.ContainsFunc((&fitting{Entry: p.entry}).check().lacks, func(l Lack) bool { return l.Fixable })
+func (o *ImportOptions) needsDirectBoot(p *pcDisk, m *Manifest) bool {
+	return o.Append != "" || o.Fix && slices.ContainsFunc((&fitting{Entry: p.entry, hardware: m.Hardware}).check().lacks, func(l Lack) bool { return l.Fixable })
 }
 
 func (p *pcDisk) lacksWithFirmware(m *Manifest) []Lack {
@@ -141,7 +143,7 @@ func (p *pcDisk) lacksWithFirmware(m *Manifest) []Lack {
 		return []Lack{{What: "whether it has virtio drivers, because it seems to be Windows, which is not tested under tandem", Unchecked: true,
 			Do: "install viostor and NetKVM from virtio-win before exporting the machine"}}
 	}
-	return (&fitting{Entry: e, firmware: true, disks: 1 + len(m.Hardware.MoreDisks)}).check().lacks
+	return (&fitting{Entry: e, firmware: true, hardware: m.Hardware, disks: 1 + len(m.Hardware.MoreDisks)}).check().lacks
 }
 
 func (o *ImportOptions) noteLacks(lacks []Lack) {
@@ -152,7 +154,7 @@ func (o *ImportOptions) noteLacks(lacks []Lack) {
 
 // bootDirectly takes over what a boot loader chose.
 func (o *ImportOptions) bootDirectly(tmp string, e *boot.Entry, m *Manifest) error {
-	f := (&fitting{Entry: e, disks: 1 + len(m.Hardware.MoreDisks)}).check()
+	f := (&fitting{Entry: e, hardware: m.Hardware, disks: 1 + len(m.Hardware.MoreDisks)}).check()
 	if o.Fix {
 		f.fix()
 	}

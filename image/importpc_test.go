@@ -60,6 +60,14 @@ func TestImportChoosesFirmware(t *testing.T) {
 		return patched(t, cloudDisk(t, table, nil), texts)
 	}
 	bios := map[int64]string{0: grub}
+	described := func(firmware, disk string) ImportOptions {
+		file := filepath.Join(t.TempDir(), "100.conf")
+		if err := os.WriteFile(file, []byte("memory: 512\nbios: "+firmware), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return ImportOptions{File: file, Disks: []string{disk}}
+	}
+	both := linux(gptTable, unsure, map[int64]string{0: grub, esp: "GRUBX64 EFI"})
 	for name, c := range map[string]struct {
 		o        ImportOptions
 		firmware string
@@ -79,6 +87,10 @@ func TestImportChoosesFirmware(t *testing.T) {
 		"encryption":          {ImportOptions{File: other(gptTable, map[int64]string{esp: "BOOTX64 EFI", partition: "LUKS\xba\xbe"})}, UEFI, "LUKS"},
 		"Windows with BIOS":   {ImportOptions{File: other(dosTable, map[int64]string{0: "\x33\xc0\x8e\xd0", partition + 3: "NTFS    "})}, BIOS, "viostor"},
 		"Windows with UEFI":   {ImportOptions{File: other(gptTable, map[int64]string{esp: "BOOTMGFWEFI", partition + 3: "NTFS    "})}, UEFI, "viostor"},
+		"described as BIOS":   {described("seabios", both), BIOS, "firmware: BIOS"},
+		"described as UEFI":   {described("ovmf", both), UEFI, "firmware: UEFI"},
+		"only UEFI can start": {described("", linux(gptTable, unsure, map[int64]string{esp: "GRUBX64 EFI"})), UEFI, "firmware: UEFI"},
+		"BIOS can't start":    {described("", linux(dosTable, unsure, nil)), "", "might choose otherwise"},
 		"an i386 system":      {ImportOptions{File: patched(t, cloudDisk(t, dosTable, map[string]string{"/bin/sh": elfOf(3)}), bios)}, BIOS, "through BIOS firmware"},
 	} {
 		t.Run(name, func(t *testing.T) {

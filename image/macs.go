@@ -19,10 +19,7 @@ import (
 // keepConfiguredMACs gives the addresses by which the guest finds its cards to the cards that have none. A
 // machine without known cards gets a card for each. The user hears of every address that the VM won't have.
 func (o *ImportOptions) keepConfiguredMACs(macs []string, disks []importedDisk) []string {
-	var root *boot.Root
-	for i := 0; root == nil && i < len(disks); i++ {
-		root = boot.FindRoot(disks[i], disks[i].Size())
-	}
+	root := boot.FindRootAmong(devices(disks))
 	if root == nil {
 		return macs
 	}
@@ -72,8 +69,7 @@ func configuredMACs(root *boot.Root) (list []configuredMAC) {
 	for _, place := range macFiles {
 		for _, text := range f.configs(place.dir, place.suffix) {
 			for _, value := range place.find(string(text)) {
-				b, _ := net.ParseMAC(macText.FindString(value)) // of several alternatives, one is enough
-				mac := b.String()
+				mac := firstMAC(value)
 				if usableMAC(mac) && len(list) < maxMACs && !slices.ContainsFunc(list, func(c configuredMAC) bool { return c.mac == mac }) {
 					list = append(list, configuredMAC{mac, place.dir})
 				}
@@ -81,6 +77,12 @@ func configuredMACs(root *boot.Root) (list []configuredMAC) {
 		}
 	}
 	return list
+}
+
+// firstMAC returns the first address in a setting's value, because one of several alternatives is enough.
+func firstMAC(value string) string {
+	b, _ := net.ParseMAC(macText.FindString(value))
+	return b.String()
 }
 
 var macText = regexp.MustCompile(`(?i)[0-9a-f]{2}(?:[:-][0-9a-f]{2}){5,}|[0-9a-f]{4}(?:\.[0-9a-f]{4}){2,}`)

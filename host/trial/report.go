@@ -72,6 +72,7 @@ func mountFinding(m *boot.Mount) Finding {
 type card struct {
 	slot    event.DeviceID
 	mac     vswitch.MAC
+	spare   bool // the guest has no configuration for it
 	up      bool
 	dhcp    bool
 	address netip.Addr
@@ -95,6 +96,8 @@ func (c *card) finding(number int, booted bool) Finding {
 		f.Detail = "up, with the address " + c.address.String()
 	case !c.up && !booted:
 		f.Result, f.Detail = NotChecked, "sent nothing before the boot failed"
+	case !c.up && c.spare:
+		f.Result, f.Detail = NotChecked, "sent nothing, and the guest's network configuration does not name it"
 	case !c.up:
 		f.Result, f.Detail = Failed, "sent nothing, so the guest has no driver or no configuration for it"
 	}

@@ -68,6 +68,18 @@ func New(m *machine.Machine, disks map[event.DeviceID]*Overlay) *Trial {
 	return t
 }
 
+// ExpectCards asks a function which of the cards with some MAC addresses the guest has a configuration for. The
+// others may stay silent. If the function returns nil, all must come up.
+func (t *Trial) ExpectCards(configured func(macs []string) []bool) {
+	var macs []string
+	for _, c := range t.cards {
+		macs = append(macs, c.mac.String())
+	}
+	for i, is := range configured(macs) {
+		t.cards[i].spare = !is
+	}
+}
+
 // Run boots the machine until all is up, something has failed for good, or limit has passed in guest time.
 func (t *Trial) Run(ctx context.Context, limit time.Duration) (Report, error) {
 	t.pacedAt = time.Now()

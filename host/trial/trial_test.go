@@ -87,6 +87,9 @@ func TestCards(t *testing.T) {
 	if booted, stuck := c.finding(1, true), c.finding(1, false); booted.Result != Failed || stuck.Result != NotChecked {
 		t.Errorf("a silent card: %v, and after a failed boot %v", booted, stuck)
 	}
+	if f := (&card{spare: true}).finding(1, true); f.Result != NotChecked {
+		t.Errorf("a spare card: %v", f)
+	}
 	c.sent(nil)
 	c.sent(vswitch.GratuitousARP(c.mac, [4]byte{192, 0, 2, 7}))
 	if f := c.finding(1, true); f.Result != Passed || !strings.HasSuffix(f.Detail, "192.0.2.7") {

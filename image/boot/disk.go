@@ -45,6 +45,8 @@ type disk struct {
 	volumes []*volume
 	others  []string // what else is there
 	doubted string   // see doubt
+
+	incomplete []string // logical volumes that need another disk, as group/volume
 }
 
 // place is a range of the disk, or a logical volume.
@@ -59,6 +61,19 @@ type place struct {
 const btrfsFormat = "Btrfs"
 
 func openDisk(dev io.ReaderAt, size int64) (*disk, error) {
+	places, err := partitions(dev, size)
+	if err != nil {
+		return nil, err
+	}
+	d := &disk{}
+	for _, p := range append(places, d.logicalVolumes(places)...) {
+		d.open(p)
+	}
+	return d, nil
+}
+
+// partitions returns those of a disk, or the whole disk if it has none.
+func partitions(dev io.ReaderAt, size int64) ([]place, error) {
 	parts, err := part.Read(dev, size)
 	if err != nil && !errors.Is(err, part.ErrNone) {
 		return nil, err
@@ -74,24 +89,28 @@ func openDisk(dev io.ReaderAt, size int64) (*disk, error) {
 	if len(parts) > 0 {
 		places = places[1:]
 	}
-	d := &disk{}
+	return places, nil
+}
+
+// logicalVolumes returns those that can be read from some partitions, and notes the others.
+func (d *disk) logicalVolumes(on []place) (places []place) {
 	var physical []lvm.Part
-	for _, p := range places {
+	for _, p := range on {
 		physical = append(physical, lvm.Part{ReaderAt: p, Size: p.size})
 	}
 	for _, v := range lvm.Read(physical) {
 		hyphens := strings.NewReplacer("-", "--")
 		name := "lvm/" + hyphens.Replace(v.Group) + "-" + hyphens.Replace(v.Name)
+		if errors.Is(v.Problem, lvm.ErrElsewhere) {
+			d.incomplete = append(d.incomplete, v.Group+"/"+v.Name)
+		}
 		if v.Problem != nil {
 			d.others = append(d.others, fmt.Sprintf("%s: %v", name, v.Problem))
 			continue
 		}
 		places = append(places, place{ReaderAt: v, size: v.Size, names: []string{name, "lvmid/" + v.GroupID + "/" + v.ID}})
 	}
-	for _, p := range places {
-		d.open(p)
-	}
-	return d, nil
+	return places
 }
 
 // open adds a file system if there is one.

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"tandem/image/lvm"
 )
 
 // Limits on what is read of a machine's fstab, in bytes and entries.
@@ -30,17 +32,17 @@ type Mount struct {
 // Mounts lists the root file system and the local ones in its fstab. It returns nil if no disk has a root file
 // system that can be read. Call it before the machine boots from the disks, and Mount.Mounted afterwards.
 func Mounts(devices []*io.SectionReader) []Mount {
-	var all diskSet
-	var root *Root
-	for _, dev := range devices {
-		d, err := openDisk(dev, dev.Size())
-		if err != nil {
-			d = &disk{}
-		}
-		if all = append(all, d); root == nil {
-			root = d.root("")
+	list := openDisks(devices).mounts()
+	for i := range list {
+		if m := &list[i]; m.volume != nil {
+			m.before = m.volume.mountTrace()
 		}
 	}
+	return list
+}
+
+func (all diskSet) mounts() []Mount {
+	root := all.root()
 	if root == nil {
 		return nil
 	}
@@ -63,11 +65,6 @@ func Mounts(devices []*io.SectionReader) []Mount {
 		}
 		all.locate(&m, row[2])
 		list = append(list, m)
-	}
-	for i := range list {
-		if m := &list[i]; m.volume != nil {
-			m.before = m.volume.mountTrace()
-		}
 	}
 	return list
 }
@@ -119,9 +116,6 @@ func xfsLogHeaders(dev io.ReaderAt) (headers []byte) {
 	}
 	return headers
 }
-
-// diskSet is all disks of a machine, in order.
-type diskSet []*disk
 
 var (
 	letteredDevice = regexp.MustCompile(`^/dev/(?:[shv]d|xvd)([a-z])(\d*)$`)
@@ -177,7 +171,8 @@ func matcher(device string) func(disk int, v *volume) bool {
 func (all diskSet) hideVolumes() bool {
 	return slices.ContainsFunc(all, func(d *disk) bool {
 		return slices.ContainsFunc(d.others, func(what string) bool {
-			return strings.Contains(what, RAID) || strings.Contains(what, "LUKS") || strings.HasPrefix(what, "lvm/") && !strings.HasSuffix(what, ": swap")
+			return strings.Contains(what, RAID) || strings.Contains(what, "LUKS") || strings.HasPrefix(what, "lvm/") && !strings.HasSuffix(what, ": swap") &&
+				!strings.Contains(what, lvm.ErrElsewhere.Error())
 		})
 	})
 }

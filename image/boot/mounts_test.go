@@ -5,7 +5,11 @@ package boot
 import (
 	"bytes"
 	"encoding/binary"
+	"io"
+	"slices"
 	"testing"
+
+	"tandem/image/tree/treetest"
 )
 
 // Each spelling of a device in fstab finds its file system. One that is not there is missing only if nothing could hide it.
@@ -34,6 +38,19 @@ func TestLocate(t *testing.T) {
 	unknown("LABEL=gone", "f2fs")
 	second.others = []string{"hd0,gpt1: LUKS, encrypted"}
 	unknown("LABEL=gone", "ext4")
+}
+
+// A logical volume that spans disks is missing only if one of them is.
+func TestMissingVolumes(t *testing.T) {
+	const mib = 1 << 20
+	both := treetest.Open(t, "../lvm/testdata/lvm.zst")
+	disks := []*io.SectionReader{io.NewSectionReader(both, mib, 30*mib), io.NewSectionReader(both, 31*mib, 30*mib)}
+	if _, volumes := Missing(disks); volumes != nil {
+		t.Errorf("with both disks, %v are missing", volumes)
+	}
+	if _, volumes := Missing(disks[:1]); !slices.Equal(volumes, []string{"vg/over", "vg/wide"}) {
+		t.Errorf("with the first disk, %v are missing", volumes)
+	}
 }
 
 // A mount is recognized by its trace, and not by other writes.

@@ -87,6 +87,9 @@ func Read(parts []Part) []Volume {
 	return list[:min(len(list), maxVolumes)]
 }
 
+// ErrElsewhere is the problem of a volume that needs a partition which was not given.
+var ErrElsewhere = errors.New("it is on another disk")
+
 var errNone = errors.New("no LVM label")
 
 // readLabel reads a partition's ID and the text of the first area that has one.
@@ -201,7 +204,7 @@ func (v *Volume) add(g, s *node, found []physical) error {
 		id := unhyphen(pv.text("id"))
 		at := slices.IndexFunc(found, func(f physical) bool { return f.id == id })
 		if at < 0 {
-			return fmt.Errorf("it is on another disk, %s", pv.text("id"))
+			return fmt.Errorf("%w, %s", ErrElsewhere, pv.text("id"))
 		}
 		n, err := strconv.ParseInt(on[i+1], 10, 64)
 		if err != nil || n < 0 || n > sane {

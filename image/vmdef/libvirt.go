@@ -92,6 +92,7 @@ func (m *Machine) libvirtDisks(disks []*element) {
 		return cmp.Or(cmp.Compare(len(target(a)), len(target(b))), cmp.Compare(target(a), target(b)))
 	})
 	boot, best := -1, int64(0)
+	var slots []string
 	for _, d := range disks {
 		switch strings.ToLower(d.attr("device")) {
 		case "cdrom":
@@ -114,7 +115,9 @@ func (m *Machine) libvirtDisks(disks []*element) {
 			boot, best = len(m.Disks), order
 		}
 		m.Disks = append(m.Disks, Disk{Name: name, Raw: d.child("driver").attr("type") == "raw"})
+		slots = append(slots, target(d))
 	}
+	m.setBuses(slots, func(slot string) string { return slot[:min(len(slot), 1)] })
 	if boot >= 0 {
 		m.Disks[boot].Boot = true
 	}

@@ -68,7 +68,7 @@ func (m *Machine) readOVF(envelope *element) error {
 	if len(system.find("property")) > 0 {
 		m.omit("the appliance's properties (the OVF environment)")
 	}
-	return cmp.Or(m.ovfPlatform(system, hardware), m.ovfDisks(envelope, sortOnBuses(disks, items)))
+	return cmp.Or(m.ovfPlatform(system, hardware), m.ovfDisks(envelope, m.sortOnBuses(disks, items)))
 }
 
 // ovfItems returns the devices of the default configuration (DSP0243 §9.8), without the ends of ranges.
@@ -86,7 +86,7 @@ func ovfItems(envelope, hardware *element) []*element {
 }
 
 // sortOnBuses sorts disks by the kind and number of their controllers, and then by their addresses there.
-func sortOnBuses(disks, items []*element) []*element {
+func (m *Machine) sortOnBuses(disks, items []*element) []*element {
 	value := func(e *element, name string) int64 { n, _ := number("", e.child(name).text()); return n }
 	controllers, places := map[string]*element{}, map[*element][]int64{}
 	for _, item := range items {
@@ -98,6 +98,7 @@ func sortOnBuses(disks, items []*element) []*element {
 		places[d] = []int64{value(c, "resourcetype"), value(c, "address"), value(d, "addressonparent")}
 	}
 	slices.SortStableFunc(disks, func(a, b *element) int { return slices.Compare(places[a], places[b]) })
+	m.MixedBuses = len(disks) > 0 && places[disks[0]][0] != places[disks[len(disks)-1]][0]
 	return disks
 }
 

@@ -69,6 +69,7 @@ func (m *Machine) proxmoxDisks(s settings) {
 			m.Disks, slots = append(m.Disks, Disk{Name: name, Raw: raw}), append(slots, key)
 		}
 	}
+	m.setBuses(slots, withoutNumbers)
 	for _, device := range strings.SplitN(properties(s["boot"])["order"]+";"+s["bootdisk"], ";", maxDevices) {
 		if i := slices.Index(slots, strings.TrimSpace(device)); i >= 0 {
 			m.Disks[i].Boot = true

@@ -49,6 +49,9 @@ type Machine struct {
 	Disks    []Disk // in the order of their buses
 	Cards    []Card
 	Omitted  []string // what else the machine has, for people
+
+	// MixedBuses says that the disks are on buses of several kinds, so that the guest may count them in another order.
+	MixedBuses bool
 }
 
 // Disk is a hard disk.
@@ -134,6 +137,13 @@ func (m *Machine) readXML(text string) error {
 	}
 	return fmt.Errorf("it is XML that begins with <%.40s>, not with OVF's <Envelope> or libvirt's <domain>", root.name)
 }
+
+// setBuses takes the slots of the disks, such as scsi0:1 or vdb, and a function that tells the kind of a slot's bus.
+func (m *Machine) setBuses(slots []string, kind func(string) string) {
+	m.MixedBuses = slices.ContainsFunc(slots, func(s string) bool { return kind(s) != kind(slots[0]) })
+}
+
+func withoutNumbers(slot string) string { return digits.ReplaceAllString(slot, "") }
 
 // omit notes something that the machine has and tandem does not carry over.
 func (m *Machine) omit(format string, args ...any) {

@@ -65,6 +65,20 @@ func TestFormats(t *testing.T) {
 	}
 }
 
+// Disks on buses of different kinds are noticed in each format.
+func TestMixedBuses(t *testing.T) {
+	for _, text := range []string{
+		"scsi0: a\nvirtio0: b\n",
+		"sata0:3.present = true\nsata0:3.fileName = a\nscsi0:0.present = true\nscsi0:0.fileName = b\n",
+		"<domain><devices><disk><source file='a'/><target dev='vda'/></disk><disk><source file='b'/><target dev='sda'/></disk></devices></domain>",
+		strings.Replace(string(sample(t, "vsphere.ovf")), "ResourceType>6<", "ResourceType>20<", 1),
+	} {
+		if m, err := Parse([]byte(text)); err != nil || !m.MixedBuses {
+			t.Errorf("%.80q: %+v, %v", text, m, err)
+		}
+	}
+}
+
 // A file that is wrong or too large is refused with its cause.
 func TestRefused(t *testing.T) {
 	for text, want := range map[string]string{

@@ -28,6 +28,7 @@ func (m *Machine) readVMX(text string) (err error) {
 		return err
 	}
 	boot, _, _ := strings.Cut(strings.ToLower(s["bios.hddorder"]), ",")
+	var slots []string
 	for _, slot := range s.present(`(ide|nvme|sata|scsi)\d+:\d+`) {
 		controller, _, _ := strings.Cut(slot, ":")
 		kind, name := strings.ToLower(s[slot+".devicetype"]), s[slot+".filename"]
@@ -38,9 +39,10 @@ func (m *Machine) readVMX(text string) (err error) {
 		case strings.Contains(kind, "passthru") || name == "":
 			m.omit(hostDevices)
 		default:
-			m.Disks = append(m.Disks, Disk{Name: name, Boot: slot == strings.TrimSpace(boot)})
+			m.Disks, slots = append(m.Disks, Disk{Name: name, Boot: slot == strings.TrimSpace(boot)}), append(slots, slot)
 		}
 	}
+	m.setBuses(slots, withoutNumbers)
 	for _, card := range s.present(`ethernet\d+`) {
 		mac := cmp.Or(s[card+".generatedaddress"], s[card+".address"])
 		if kind := strings.ToLower(s[card+".addresstype"]); kind != "generated" && kind != "vpx" {
