@@ -91,7 +91,7 @@ func (p *planner) decideSeveral(v *vm) (level, bool) {
 	v.status.SharedDomain = slices.ContainsFunc(v.live, func(b backup) bool { return p.sharesDomain(v, b) })
 	switch {
 	case len(v.live) < v.wanted():
-		return v.need(reinforcing, AddBackup, CopyLost)
+		return v.need(reinforcing, AddBackup, BackupMissing)
 	case len(v.live) == v.wanted() && slices.ContainsFunc(v.live, func(b backup) bool { return !p.isUp(b.host) }):
 		return 0, false // the primary hears it, but for a move the cluster must hear it too
 	}

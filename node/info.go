@@ -214,6 +214,9 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 			if st.Hold == cluster.BackingOff {
 				i.Detail += "; tandem events " + v.Name + " shows why"
 			}
+			if st.Word == cluster.IsProtected && st.Backups > 1 && st.Wanted > 1 {
+				i.Detail = joined(i.Detail, n.tooFewVoters())
+			}
 			if v.Spec.AVX512 && st.Fit[cluster.NoLabel] > 0 {
 				i.Detail = joined(i.Detail, "the VM has AVX-512, so its hosts need it too: tandem doctor shows whether a host has it")
 			}

@@ -206,6 +206,16 @@ func (v votes) count() (all, heard int) {
 	return len(v.up), heard
 }
 
+// tooFewVoters warns a VM with two backups if etcd would lose its quorum with two hosts.
+func (n *Node) tooFewVoters() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if all, _ := n.votes.count(); !n.votes.external && all < 5 {
+		return fmt.Sprintf("etcd has %d voters, and needs 5 to survive the loss of any two hosts: add witnesses", all)
+	}
+	return ""
+}
+
 // voice says what is the matter with the arbiter.
 func (n *Node) voice() string {
 	n.mu.Lock()

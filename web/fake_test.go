@@ -91,6 +91,7 @@ func (f *fake) state() {
 		return object{"name": name, "address": address, "joined": "2026-01-01T00:00:00Z", "state": state, "cpus": 16, "memory": int64(64 << 30), "memory_left": left,
 			"primaries": primaries, "backups": backups, "etcd": etcd, "domain": "rack-" + name[len(name)-1:]}
 	}
+	f.vms[1]["more_backups"] = []object{copyOf("host3", "cloning")}
 	f.vms[0]["guest_address"] = "10.77.0.2"
 	serving := maps.Clone(spec)
 	serving["service_port"] = 443
@@ -186,6 +187,8 @@ func (f *fake) routes() []api.Route {
 		{Pattern: "GET /v1/events", Role: api.View, Do: list(func() any { return []object{} })},
 		{Pattern: "GET /v1/nodes", Role: api.View, Do: list(func() any { return f.nodes })},
 		{Pattern: "GET /v1/vms", Role: api.View, Do: list(func() any { return f.vms })},
+		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: api.View, Do: list(func() any { return []object{{"vm": "web", "reason": "no other host can take one more copy"}} })},
+		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: api.View, Do: list(func() any { return []object{} })},
 		{Pattern: "GET /v1/stream", Role: api.View, Serve: f.hub.Serve},
 		{Pattern: "GET /v1/vms/{name}/events", Role: api.View, Do: func(r *http.Request) (any, error) {
 			f.mu.Lock()

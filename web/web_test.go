@@ -181,6 +181,8 @@ func dashboard(t *testing.T, b *browser) {
 	b.click("#do-move")
 	b.eval("document.querySelector('#ask-to').value = 'host3'")
 	b.click("#ask-yes")
+	b.until("/web will not be protected until/.test(document.querySelector('dialog')?.textContent)")
+	b.click("#ask-yes")
 	b.until("/is moving to host3/.test(document.querySelector('#toasts').textContent)")
 	b.click("#do-shutdown")
 	b.click("#ask-yes")

@@ -42,7 +42,7 @@ const next = (v, what, text) => text(v.spec[what]) + (v.running && v.running[wha
 
 function hardware(v) {
   const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Boot order", hasPCFirmware(v) && bootOrder(s)], ["Network", s.network || "none"], ...networksOf(s).slice(1).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
-    ["Backups", v.ft && `${v.backups_ready} of ${v.backups_wanted} ready`], ["On a crash", s.on_crash || "report"], ["Engine", s.engine], ["Detection timeout", s.timeout],
+    ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["On a crash", s.on_crash || "report"], ["Engine", s.engine], ["Detection timeout", s.timeout],
     ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
