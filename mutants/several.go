@@ -39,5 +39,5 @@ var ofSeveral = []mutant{
 	{"several: a disk becomes current with a claim although it lacks a flush", "replica/followers.go",
 		"if r.ft.Backups() < 2 || slices", "if r.ft.Backups() < 9 || slices", "./replica", "TestFlushWaitsForSeveral", ""},
 	{"several: changes are forgotten that a third disk lacks", "replica/followers.go",
-		"disk: r.tracked[i].disk, failed: true}", "disk: r.tracked[i].disk}", "./sim/vopr", "TestSeveral", "-seeds 300"},
+		"disk: r.tracked[i].disk, failed: true}", "disk: r.tracked[i].disk}", "./replica", "TestSeveralKeepChanges", ""},
 }

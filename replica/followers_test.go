@@ -12,6 +12,7 @@ import (
 	"tandem/replica"
 	"tandem/sim"
 	"tandem/world"
+	"tandem/world/changes"
 )
 
 // third gives a pair that has just been made a second backup, which loses a claim to the first.
@@ -125,5 +126,17 @@ func TestFlushWaitsForSeveral(t *testing.T) {
 		}
 		c.site.Own.Down = false
 		p.progress(3)
+	}, managed)
+}
+
+// With several backups the primary forgets no change: a disk that returns later may lack it.
+func TestSeveralKeepChanges(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.third()
+		p.a.site.Own.Changes.Add(1, 1<<20, 512) // outside the region that the guest writes to
+		p.progress(30)
+		if blocks := p.a.site.Own.Changes.Blocks(machinetest.DiskSize); !blocks.Has(1 << 20 / changes.BlockSize) {
+			p.t.Error("the primary has forgotten a change")
+		}
 	}, managed)
 }
