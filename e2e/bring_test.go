@@ -152,11 +152,9 @@ func TestBringServer(t *testing.T) {
 				t.Fatal(err)
 			}
 			run(t, "sh", "-ec", "cd $2; "+from.export, "sh", disks, l.dir)
-			for i, h := range []string{"a", "b", "c"} { // each host gets the page's bridge
-				address := fmt.Sprintf("10.99.0.%d/24", 11+i)
-				for _, command := range []string{"link add br0 up type bridge", "link set eth0 master br0", "addr flush eth0", "addr add " + address + " dev br0"} {
-					l.ip(append([]string{"-n", l.ns(h)}, strings.Fields(command)...)...)
-				}
+			l.allowTaps()
+			for i, h := range []string{"a", "b", "c"} {
+				l.addBridge(h, fmt.Sprint("10.99.0.", 11+i))
 			}
 			printed := l.followBring("db.xml", from.file, ",vlan=20", "", "--ft ", "--ft --timeout 5s ")
 			if t.Log(printed); strings.Contains(printed, "may not run") || strings.Contains(printed, "not checked") {

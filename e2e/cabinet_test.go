@@ -39,8 +39,8 @@ var cabinetMachines = []string{"a", "b", "w"}
 func newCabinet(t *testing.T, network string) cabinet {
 	t.Helper()
 	c := cabinet{newLab(t, cabinetMachines...), network}
-	if tun, err := os.Stat("/dev/net/tun"); network != "none" && err == nil && tun.Mode()&0o006 == 0 {
-		c.nodeFlags = []string{"--user", ""} // without udev only root can make a tap
+	if network != "none" {
+		c.allowTaps()
 	}
 	// Processes in network namespaces have copies of the mounts, which must follow ours.
 	c.run("mount", "--bind", "--make-shared", c.dir, c.dir)
@@ -51,16 +51,29 @@ func newCabinet(t *testing.T, network string) cabinet {
 		c.must(unix.Unmount(c.dir, unix.MNT_DETACH))
 	})
 	for _, m := range cabinetMachines {
-		for _, step := range []string{"addr flush dev eth0", "link add br0 type bridge", "link set eth0 master br0",
-			"addr add " + c.address(m) + "/24 dev br0", "link set br0 address 02:00:00:00:00:" + c.address(m)[8:], "link set br0 up"} {
-			c.ip(append([]string{"-n", c.ns(m)}, strings.Fields(step)...)...)
-		}
+		c.addBridge(m, c.address(m))
 		c.run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", c.path(m+".ext4"), "16G")
 		c.must(os.Mkdir(c.path(m, "state"), 0o711))
 		c.powerOn(m)
 	}
 	c.found()
 	return c
+}
+
+// allowTaps runs the replicas as root on a host without udev, where only root can make a tap.
+func (l *lab) allowTaps() {
+	if tun, err := os.Stat("/dev/net/tun"); err == nil && tun.Mode()&0o006 == 0 {
+		l.nodeFlags = []string{"--user", ""}
+	}
+}
+
+// addBridge moves a host's address to a new bridge, br0.
+func (l *lab) addBridge(host, address string) {
+	l.t.Helper()
+	for _, step := range []string{"addr flush dev eth0", "link add br0 type bridge", "link set eth0 master br0",
+		"addr add " + address + "/24 dev br0", "link set br0 address 02:00:00:00:00:" + address[8:], "link set br0 up"} {
+		l.ip(append([]string{"-n", l.ns(host)}, strings.Fields(step)...)...)
+	}
 }
 
 // found makes a cluster of the three machines.
