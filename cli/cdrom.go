@@ -165,7 +165,8 @@ func cdromCommand() *cobra.Command {
 			return a.client().EjectDisc(ctx, list[0])
 		})
 	eject.Long = "The image is taken out even if the guest has locked the drive, so unmount it in the guest first.\n\n" + vmHelp
-	c := &cobra.Command{Use: "cdrom", Short: "Change the disc in a VM's CD-ROM drive"}
+	eject.Example = "  tandem cdrom eject db"
+	c := &cobra.Command{Use: "cdrom", Short: "Change the disc in a VM's CD-ROM drive", Example: "  tandem cdrom insert db rescue.iso"}
 	group(c)
 	c.AddCommand(insert, eject)
 	return c
