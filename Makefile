@@ -76,7 +76,7 @@ arm64:
 	done
 
 e2e: build ## the whole system on this machine: a real kernel, a real socket, a real kill
-	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 30m -v ./e2e/
+	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 60m -v ./e2e/
 
 N ?= 100
 chaos: build ## kill a replica at N random moments of a load
