@@ -146,7 +146,7 @@ func (l *lab) serveMirror(address string) {
 	}
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(mirror) }}
 	s := &http.Server{Handler: http.StripPrefix("/debian", proxy), ReadHeaderTimeout: patience}
-	go s.Serve(ln)
+	go func() { _ = s.Serve(ln) }() // until it is closed
 	l.t.Cleanup(func() { s.Close() })
 }
 

@@ -63,8 +63,8 @@ func TestRouter(t *testing.T) {
 		t.Helper()
 		sent, got := make([]byte, 1<<20), make([]byte, 1<<20)
 		rand.Read(sent)
-		conn.SetDeadline(time.Now().Add(3 * time.Minute))
-		go conn.Write(sent)
+		_ = conn.SetDeadline(time.Now().Add(3 * time.Minute))
+		go func() { _, _ = conn.Write(sent) }() // a failure shows in what is read
 		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
 			c.fatalf("the echo is wrong or missing: %v", err)
 		}
@@ -102,12 +102,12 @@ func (c cabinet) joinVLAN20(host, address string, seen func(frame []byte)) {
 			pass(b[:n])
 		}
 	}
-	go relay(access, func(b []byte) { trunk.Write(slices.Concat(b[:12], tag, b[12:])) })
+	go relay(access, func(b []byte) { _, _ = trunk.Write(slices.Concat(b[:12], tag, b[12:])) })
 	go relay(trunk, func(b []byte) {
 		if bytes.HasPrefix(b[12:], tag) {
 			b = slices.Concat(b[:12], b[16:])
 			seen(b)
-			access.Write(b)
+			_, _ = access.Write(b)
 		}
 	})
 }

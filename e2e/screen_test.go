@@ -109,7 +109,7 @@ func TestScreenOfRun(t *testing.T) {
 	if err := vm.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { vm.Wait() })
+	t.Cleanup(func() { _ = vm.Wait() })
 	var name string
 	for lines := bufio.NewScanner(stderr); name == "" && lines.Scan(); {
 		t.Log(lines.Text())
@@ -157,7 +157,9 @@ func TestScreenFollowsVM(t *testing.T) {
 	v.Type("ab")
 	sees(t, v, "012")
 
-	syscall.Kill(l.pid(vm.Primary.Node, "web"), syscall.SIGKILL)
+	if err := syscall.Kill(l.pid(vm.Primary.Node, "web"), syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
 	protectedAgain()
 	v.Type("ba")
 	sees(t, v, "01221")
