@@ -5,8 +5,7 @@
 #define FINISHER 0xfed10000
 #define PORT 0x3f8
 #define FUNCTION(slot) (0xe0000000 + ((slot) + 1) * 0x8000) // its configuration space
-#define TRANSITIONAL(slot) (W(FUNCTION(slot) + 0x10) & 1) // its first BAR has the legacy ports
-#define BAR(slot, n) ((u64)W(FUNCTION(slot) + 0x10 + 4 * ((n) + TRANSITIONAL(slot)))) // among those in memory
+#define BAR(slot, n) ((u64)W(FUNCTION(slot) + 0x10 + 4 * (n)))
 
 #define CONFIG(slot) (BAR(slot, 0) + 0x3000)
 #define KICK(slot, queue) (W(BAR(slot, 0) + 0x1000 + 4 * (queue)) = queue)
@@ -206,7 +205,7 @@ static void redirect(u32 pin, u32 vector)
 #define CALL() wrmsr(ICR, OTHERS | CALLED)
 
 // The common configuration of virtio over PCI.
-#define KIND(slot) (TRANSITIONAL(slot) ? (int)(W(FUNCTION(slot) + 0x2c) >> 16) : (int)(W(FUNCTION(slot)) >> 16) - 0x1040)
+#define KIND(slot) ((int)(W(FUNCTION(slot)) >> 16) - 0x1040)
 #define STATUS(slot) (*(volatile u8 *)(W(FUNCTION(slot) + 4) = 6, BAR(slot, 0) + 0x14))
 #define FEATURES(slot, half, v) (W(BAR(slot, 0) + 8) = half, W(BAR(slot, 0) + 12) = v)
 

@@ -284,3 +284,17 @@ func (c *chipset) poke(t *testing.T, r *rand.Rand) {
 		}
 	}
 }
+
+// A kernel in an ELF file that was written for an older machine finds its devices unchanged.
+func TestELFKernelKeepsItsDevices(t *testing.T) {
+	for major, want := range map[byte]uint64{0: 0x1044, 2: 0x1005} { // of the boot protocol
+		header := make([]byte, paramsSetupEnd)
+		header[paramsVersion+1] = major
+		b, _ := board(t, Config{})
+		b.cfg.Boot.Segments = []core.Segment{{Addr: BootParams, Data: header}}
+		b.Plug(core.Slot0, "", rng.New(0, b.ram, b.Line(core.Slot0), nil, rng.Config{}))
+		if id, _ := b.memory.Load(acpi.ECAMBase+1<<15+2, 2); id != want {
+			t.Errorf("boot protocol %d: the device is %#x, want %#x", major, id, want)
+		}
+	}
+}

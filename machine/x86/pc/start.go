@@ -53,6 +53,7 @@ const (
 	paramsEntries  = 0x1e8 // of the memory map
 	paramsSetup    = 0x1f1 // the kernel's header
 	paramsVideo    = 0x1fa
+	paramsVersion  = 0x206
 	paramsLoader   = 0x210
 	paramsFlags    = 0x211
 	paramsInitrd   = 0x218

@@ -4,6 +4,7 @@ package pc
 
 import (
 	"fmt"
+	"slices"
 
 	"tandem/machine/core"
 	"tandem/machine/virtio"
@@ -36,7 +37,7 @@ func (b *Board) plugVirtio(p core.Place, d virtioDevice) {
 	}
 	if !b.cfg.Minimal {
 		cfg.Pin = b.pciPin(device)
-		if id, ok := registers.TransitionalID(); ok {
+		if id, ok := registers.TransitionalID(); ok && !b.bootsELF() {
 			cfg.Device, cfg.Revision, cfg.Subsystem = id, 0, kind
 			legacy := virtio.Legacy{PCI: registers, UsesMSIX: func() bool { return f.UsesMSIX() }}
 			cfg.BARs = []pci.BAR{{Size: virtio.LegacySize, Registers: legacy, Ports: true}}
@@ -53,6 +54,15 @@ func (b *Board) plugVirtio(p core.Place, d virtioDevice) {
 	case virtioNet:
 		b.bootPaths[p] = fmt.Sprintf("ethernet@%x/ethernet-phy@0", device)
 	}
+}
+
+// bootsELF reports whether the kernel came as an ELF file, which has no version of the boot protocol. Such a kernel
+// need not be Linux, and may rely on the IDs and BARs that older machine versions have. The legacy interface would
+// change both.
+func (b *Board) bootsELF() bool {
+	return slices.ContainsFunc(b.cfg.Boot.Segments, func(s core.Segment) bool {
+		return s.Addr == BootParams && len(s.Data) > paramsVersion+1 && s.Data[paramsVersion+1] == 0
+	})
 }
 
 // class is the PCI class of a kind of virtio device.
