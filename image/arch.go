@@ -97,14 +97,14 @@ var traitsOf = map[Arch]traits{
 
 // devicesOn are the modules that the machine's devices and the root file system
 // need, in the order to load them. What the kernel has built in is left out;
-// what a module depends on is put before it. The crash drivers come first, so that a failing boot is noticed.
-func devicesOn(transport string, crashDrivers ...string) (list []wantedModule) {
+// what a module depends on is put before it. The crash drivers come early, so that a failing boot is noticed. They are
+// not first, because the kernel names the first unsigned module, and log monitors look for the word "panic".
+func devicesOn(transport string, crashDrivers ...string) []wantedModule {
+	list := []wantedModule{{transport, true}, {"virtio_blk", true}}
 	for _, name := range crashDrivers {
 		list = append(list, wantedModule{name, false})
 	}
 	return append(list, []wantedModule{
-		{transport, true},
-		{"virtio_blk", true},
 		{"virtio_net", true},
 		{"virtio_console", false},
 		{"virtio_rng", false},
