@@ -264,11 +264,24 @@ func (l *lab) vm(host, name string) (v node.VMInfo) {
 	return v
 }
 
-// inside calls f on a thread that is in a host's network, and ends with f.
+// inside calls f on a thread that is in a host's network for that long.
 func (l *lab) inside(host string, f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
+		home, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		if err != nil {
+			runtime.UnlockOSThread()
+			done <- err
+			return
+		}
+		defer func() {
+			// The thread must live on: the kernel would kill the programs that other tests have started from it.
+			if unix.Setns(home, unix.CLONE_NEWNET) == nil {
+				runtime.UnlockOSThread()
+			}
+			_ = unix.Close(home)
+		}()
 		fd, err := unix.Open("/run/netns/"+l.ns(host), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err == nil {
 			err = unix.Setns(fd, unix.CLONE_NEWNET)
