@@ -141,8 +141,8 @@ func (v *vmFlags) loaderOf(p process.VM) *process.Loader {
 		return nil
 	}
 	defer disk.Close()
-	for _, mended := range []bool{true, false} {
-		m := image.Manifest{Loader: "its disk", Mended: mended, Append: p.Machine.Append}
+	for _, fixed := range []bool{true, false} {
+		m := image.Manifest{Loader: "its disk", Mended: fixed, Append: p.Machine.Append}
 		e, err := m.Starts(disk, int64(p.Machine.Devices[i].Capacity))
 		if err != nil {
 			return nil

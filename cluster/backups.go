@@ -51,8 +51,8 @@ func (in *Instance) Count(states ...CopyState) (n int) {
 	return n
 }
 
-// wanted is the number of backups that the VM should have.
-func (v *vm) wanted() int {
+// backupsWanted is the number of backups that the VM should have.
+func (v *vm) backupsWanted() int {
 	if v.want == nil || !v.want.FT {
 		return 0
 	}
@@ -90,14 +90,14 @@ func (p *planner) decideSeveral(v *vm) (level, bool) {
 	}
 	v.status.SharedDomain = slices.ContainsFunc(v.live, func(b backup) bool { return p.sharesDomain(v, b) })
 	switch {
-	case len(v.live) < v.wanted():
+	case len(v.live) < v.backupsWanted():
 		return v.need(reinforcing, AddBackup, BackupMissing)
-	case len(v.live) == v.wanted() && slices.ContainsFunc(v.live, func(b backup) bool { return !p.isUp(b.host) }):
+	case len(v.live) == v.backupsWanted() && slices.ContainsFunc(v.live, func(b backup) bool { return !p.isUp(b.host) }):
 		return 0, false // the primary hears it, but for a move the cluster must hear it too
 	}
 	_, cause := p.leaver(v)
 	switch {
-	case len(v.live) > v.wanted(), cause == Asked, cause == HostEvacuated, cause == LabelMissing:
+	case len(v.live) > v.backupsWanted(), cause == Asked, cause == HostEvacuated, cause == LabelMissing:
 		return v.need(evacuating, AddBackup, cause)
 	case cause != 0:
 		return v.need(repairing, AddBackup, cause)
@@ -193,7 +193,7 @@ func (p *planner) actSeveral(v *vm) {
 	if from == v.primary {
 		heir = p.heir(v, cause)
 	}
-	if len(v.live) > v.wanted() {
+	if len(v.live) > v.backupsWanted() {
 		p.remove(v, heir, cause)
 		return
 	}
@@ -242,7 +242,7 @@ func (p *planner) add(v *vm, from, heir int, cause Cause) bool {
 		if from == v.primary {
 			a.stay = []int{} // if the target shares a domain with a backup, that backup moves afterwards
 		}
-	case len(v.live) < v.wanted():
+	case len(v.live) < v.backupsWanted():
 		a.stay = v.hostsWithout(none)
 	case cause == DomainShared, cause == HostOverfull, cause == GroupShared && heir == none:
 		a.repair = cause

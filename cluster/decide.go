@@ -166,7 +166,7 @@ func (p *planner) pair(v *vm) (level, bool) {
 	case !v.want.FT:
 		return v.need(evacuating, SwapRoles, leave)
 	}
-	if v.wanted() > 1 {
+	if v.backupsWanted() > 1 {
 		v.status.Hold = OlderRelease
 	}
 	v.status.SharedDomain = p.sites[v.primary].domain == p.sites[v.backup].domain

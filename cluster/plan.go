@@ -109,7 +109,7 @@ func Plan(d Desired, o Observed) (Decision, error) {
 	for i := range p.vms {
 		v := &p.vms[i]
 		v.status.Word = p.word(v)
-		v.status.Backups, v.status.Wanted = p.protectors(v), v.wanted()
+		v.status.Backups, v.status.Wanted = p.protectors(v), v.backupsWanted()
 		if l, ok := p.decide(v); ok {
 			todo[l] = append(todo[l], v)
 		}
@@ -404,7 +404,7 @@ func (p *planner) accountClones(v *vm) {
 			if b.State.making() {
 				p.busy(b.host, v.primary)
 			}
-			if b.host != none && len(v.live) > v.wanted() { // it may be the one that is leaving
+			if b.host != none && len(v.live) > v.backupsWanted() { // it may be the one that is leaving
 				p.sites[b.host].over -= v.size().Memory + p.policy.Overhead
 			}
 		}

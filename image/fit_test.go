@@ -40,7 +40,7 @@ func initrdOf(t *testing.T, names ...string) string {
 }
 
 // What a machine from elsewhere lacks is named when its disk is imported, with what to do, and
-// mended in its start if that is wanted: now, and whenever the disk is read again.
+// supplied at boot if --fix is given: now, and whenever the disk is read again.
 func TestFit(t *testing.T) {
 	kernel := fakePC(0x20f, 1)
 	copy(kernel[0x20e:], []byte{0, 1})
@@ -59,7 +59,7 @@ func TestFit(t *testing.T) {
 		initrd  string
 		files   map[string]string
 		told    string
-		mended  []string // files that are added
+		added   []string // files that are added
 		remains string
 	}{
 		{"a machine that has all", all, map[string]string{"/etc/network/interfaces": "iface lo inet loopback\niface en* inet dhcp\n"}, "", nil, ""},
@@ -80,32 +80,32 @@ func TestFit(t *testing.T) {
 		maps.Copy(files, c.files)
 		maps.DeleteFunc(files, func(_, text string) bool { return text == "-" })
 		disk := cloudDisk(t, gptTable, files)
-		for _, mend := range []bool{false, true} {
+		for _, fix := range []bool{false, true} {
 			notes := &noted{}
-			i, err := Import(context.Background(), ImportOptions{Dir: filepath.Join(t.TempDir(), "i"), File: disk, Fix: mend, Archive: Options{Progress: notes}})
+			i, err := Import(context.Background(), ImportOptions{Dir: filepath.Join(t.TempDir(), "i"), File: disk, Fix: fix, Archive: Options{Progress: notes}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			want := c.told
-			if mend {
+			if fix {
 				want = c.remains
 			}
 			if got := notes.text; !strings.Contains(got, want) || want == "" && got != "" {
-				t.Errorf("%s, mended %v: told %q", c.what, mend, got)
+				t.Errorf("%s, fix %v: told %q", c.what, fix, got)
 			}
 			initrd, _ := os.ReadFile(i.Initrd)
 			added, err := boot.InitrdFiles([]byte(strings.TrimPrefix(string(initrd), c.initrd)))
 			delete(added, "tandem")
 			maps.DeleteFunc(added, func(name string, _ bool) bool { return strings.HasPrefix(linkFile(0), name+"/") })
-			if got := slices.Sorted(maps.Keys(added)); err != nil || mend && !slices.Equal(got, c.mended) || !mend && len(got) > 0 {
-				t.Errorf("%s, mended %v: added %v, %v", c.what, mend, got, err)
+			if got := slices.Sorted(maps.Keys(added)); err != nil || fix && !slices.Equal(got, c.added) || !fix && len(got) > 0 {
+				t.Errorf("%s, fix %v: added %v, %v", c.what, fix, got, err)
 			}
 			f, err := os.Open(i.Disk)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if again, err := i.Manifest.Starts(f, i.Manifest.DiskSize); err != nil || !bytes.Equal(again.Initrd, initrd) || again.CommandLine() != i.Append {
-				t.Errorf("%s, mended %v: another start later: %v", c.what, mend, err)
+				t.Errorf("%s, fix %v: another start later: %v", c.what, fix, err)
 			}
 			f.Close()
 		}
