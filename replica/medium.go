@@ -203,8 +203,8 @@ func (r *primary) pollInserting() {
 	m := event.Medium{Device: in.slot, Capacity: disk.Size() &^ (sectorSize - 1), Source: in.source}
 	r.record(m)
 	r.act()
+	r.w.Site.Note(in.slot, in.source, "") // a later move starts from this address
 	if world.IsReplicated(in.source) {
-		r.w.Site.Note(in.slot, in.source, "")
 		r.replicate(in.slot)
 	}
 	r.reportMedium(m)

@@ -191,3 +191,18 @@ func TestMoveDiskRefused(t *testing.T) {
 	}
 	p.progress(10)
 }
+
+// A disk that was attached to the running VM can be moved by the same primary.
+func TestMoveAttachedDisk(t *testing.T) {
+	eachSeed(t, withDrive(t), func(p *pair) {
+		p.vm.Spare(spareName, spareSize, driveSlot)
+		p.vm.Spare(newDisk, spareSize, driveSlot)
+		p.protected()
+		p.insert(p.a)
+		p.ask(p.a, func() error { return p.a.MoveDisk(driveSlot, newDisk) })
+		p.awaitPhase(p.a, replica.BothDisks)
+		if d := p.a.Machine().Config().Devices[driveSlot]; d.Medium != newDisk || d.Mirror != spareName {
+			p.t.Errorf("the drive has %q, mirrored to %q", d.Medium, d.Mirror)
+		}
+	})
+}
