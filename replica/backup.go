@@ -257,6 +257,7 @@ func (r *backup) applied(e event.Entry) {
 	case event.DiskDone:
 		r.keepOutputs() // it may have been asked for in this very slice
 		r.follower.settled(in)
+		r.checkPairing(&r.tracked[in.Device])
 		r.tracked[in.Device].completed(in)
 		r.tracked[in.Device].confirm(r.rep.LastOutput()) // ready has waited for this copy's own flush
 	}
@@ -269,6 +270,8 @@ func (r *backup) follow(c event.Control) {
 		if c != ft.Bystander {
 			r.synchronized(event.Epoch(c.Arg - 1))
 		}
+	case event.Switch:
+		r.pairing.handedOver = true
 	case event.Snapshot, event.Frozen:
 		r.heedSnapshot(c)
 	case event.Resize:

@@ -34,10 +34,10 @@ func (r *primary) attach(l *line, who ft.Peer) {
 		r.ft.ClaimToDismiss(r.anyTracked())
 		r.resyncing.disks = r.newResyncs()
 		if r.ft.Backups() > 0 {
-			r.keepChanges()
+			r.regroupDisks()
 			r.ft.ClaimToDismiss(r.anyOwn())
 		} else {
-			r.gate.doubtful = nil
+			r.gate.doubtful, r.pairing = nil, sharedPairing{}
 		}
 	}
 	var err error

@@ -86,6 +86,9 @@ func (r *primary) followerChanged(c ft.FollowerChanged) {
 	if r.several || who.Passive {
 		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Epoch: r.ft.Status().Epoch, Text: who.Name + ": " + c.Why})
 	}
+	if !who.Passive {
+		r.backupChanged(c)
+	}
 	if r.cloning != nil && r.cloning.follower == f && c.To != ft.Syncing {
 		r.endClone()
 	}
@@ -127,7 +130,7 @@ func (r *primary) pollDetach() {
 func (r *primary) inherit() {
 	r.gate.inherited, _ = r.rec.Executed()
 	r.ft.ClaimToDismiss(r.anyTracked() || r.ft.Backups() > 1 && r.anyOwn())
-	r.keepChanges()
+	r.copyLeft(r.pairing.handedOver)
 	if r.moving.Phase == BothDisks {
 		r.moving.Phase, r.moving.entry = Noting, r.gate.inherited
 	}
@@ -165,12 +168,4 @@ func (r *primary) flushEverywhere(done event.DiskDone) {
 // anyOwn reports whether the VM has a replicated disk.
 func (r *Replica) anyOwn() bool {
 	return slices.ContainsFunc(r.m.Config().Devices, func(d machine.Device) bool { return d.Disk.Own() })
-}
-
-// keepChanges stops the tracked disks from shortening their lists of changes, until the next backup
-// attaches to a lone primary. Package changes allows that only with one peer, the one of the newest pairing.
-func (r *Replica) keepChanges() {
-	for i := range r.tracked {
-		r.tracked[i] = tracked{disk: r.tracked[i].disk, failed: true}
-	}
 }

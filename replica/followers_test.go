@@ -12,28 +12,34 @@ import (
 	"tandem/replica"
 	"tandem/sim"
 	"tandem/world"
-	"tandem/world/changes"
 )
 
 // third gives a pair that has just been made a second backup, which loses a claim to the first.
 func (p *pair) third() *copyOf {
-	introduce := func(e *sim.End, c *copyOf) {
-		e.Self = world.Peer{Member: ft.Member{Name: c.p.Name, Address: c.p.Name}, Groups: true, Additional: c != p.b}
-	}
-	introduce(p.link.End(1), p.b)
+	p.introduce(p.link.End(1), p.b)
 	p.protected()
 	p.progress(3)
-	c := p.process("c")
+	c := p.additional("c")
+	p.await("two backups", 2*sim.Second, func() bool { return p.a.protectedBy() == 2 })
+	return c
+}
+
+func (p *pair) introduce(e *sim.End, c *copyOf) {
+	e.Self = world.Peer{Member: ft.Member{Name: c.p.Name, Address: c.p.Name}, Groups: true, Additional: c != p.b}
+}
+
+// additional starts a backup beside those that the first primary has.
+func (p *pair) additional(name string) *copyOf {
+	c := p.process(name)
 	c.site.Slow = 20 * ms
 	end := p.link.Join(c.p, p.link.End(0))
-	introduce(end, c)
+	p.introduce(end, c)
 	var err error
 	if c.Replica, err = replica.NewBackup(p.config(c), p.world(c, end)); err != nil {
 		p.t.Fatal(err)
 	}
 	c.p.Start()
 	end.Redial()
-	p.await("two backups", 2*sim.Second, func() bool { return p.a.protectedBy() == 2 })
 	return c
 }
 
@@ -126,17 +132,5 @@ func TestFlushWaitsForSeveral(t *testing.T) {
 		}
 		c.site.Own.Down = false
 		p.progress(3)
-	}, managed)
-}
-
-// With several backups the primary forgets no change: a disk that returns later may lack it.
-func TestSeveralKeepChanges(t *testing.T) {
-	eachSeed(t, managedDisks(t), func(p *pair) {
-		p.third()
-		p.a.site.Own.Changes.Add(1, 1<<20, 512) // outside the region that the guest writes to
-		p.progress(30)
-		if blocks := p.a.site.Own.Changes.Blocks(machinetest.DiskSize); !blocks.Has(1 << 20 / changes.BlockSize) {
-			p.t.Error("the primary has forgotten a change")
-		}
 	}, managed)
 }

@@ -104,6 +104,7 @@ type Replica struct {
 	slice     slice
 	devices   world.Devices
 	tracked   [len(world.Devices{}.Disks)]tracked
+	pairing   sharedPairing
 	held      []heldOutput // external outputs emitted and not known to have left, and what waits behind them
 	announcer announcer
 	button    button

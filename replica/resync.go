@@ -53,6 +53,8 @@ const (
 	resyncStored = 4 // slot, block
 	resyncOffer  = 5 // to the backup: slot, size, number of pairings, pairings, address
 	resyncScope  = 6 // slot, 1 if the copies share a pairing, a bit for each region
+
+	resyncPairing = 7 // to each of several backups: slot, pairing, epoch
 )
 
 // resyncing is what a primary does for the disks of a backup that is being made.

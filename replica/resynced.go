@@ -31,6 +31,9 @@ type resyncedOp struct {
 
 // diskPart takes a part from the primary.
 func (r *backup) diskPart(b []byte) error {
+	if op, slot, pairing, rest, err := parseResync(b); err == nil && op == resyncPairing {
+		return r.takePairing(slot, pairing, rest)
+	}
 	if r.follower.told {
 		return errors.New("resync data arrived after the state transfer began")
 	}

@@ -31,6 +31,8 @@ type tracked struct {
 	settled uint64 // what the disk was told last
 	due     ft.Time
 	failed  bool // a change has failed on the primary, so the copies may differ anywhere it wrote
+
+	shared event.Epoch // in which a backup got the pairing of several copies (pairing.go); 0 if it has none
 }
 
 // watchedFlush is a flush of the guest that is not yet known to have succeeded on both hosts.

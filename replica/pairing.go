@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"tandem/ft"
+	"tandem/machine/event"
+)
+
+// A resynchronization pairs the disks of two copies (package changes). With several backups that is not
+// enough, because a copy that shortens its list of changes keeps only its newest pairing. So whenever the
+// set of backups has changed and all of them are protected, the primary gives all copies one new pairing.
+//
+// That pairing stays true while every copy that has it does every flush, and with several backups a
+// flush waits for all of them (flushEverywhere). A backup leaves only with a claim, and the others learn
+// of the new epoch before they get any flush that was done without it. They then keep their changes
+// until the next pairing.
+
+// awaitReturn is how long a primary keeps its changes for a copy that has left while another backup remains. If the
+// copy returns later, all of its data is compared. A primary without a backup keeps them without a limit.
+const awaitReturn = 24 * 3600 * ft.Second
+
+// replacedWithin is for how many periods of Config.SettleEvery (a minute) after a new pairing a copy that
+// leaves on purpose counts as replaced. That is the end of a move, and such a copy is not awaited.
+const replacedWithin = 12
+
+// sharedPairing is what a copy knows about the pairing of several copies.
+type sharedPairing struct {
+	since      ft.Time // when it was made
+	due        bool    // the primary must make a new one
+	awaited    ft.Time // until when the primary keeps its changes for a copy that has left
+	handedOver bool    // this copy's primary has left on purpose
+}
+
+// keepChanges stops the tracked disks from shortening their lists of changes, until they have a new pairing.
+func (r *Replica) keepChanges() {
+	for i := range r.tracked {
+		r.tracked[i].due = ft.Never
+	}
+}
+
+// regroupDisks notes that the set of copies is changing.
+func (r *primary) regroupDisks() {
+	r.keepChanges()
+	r.pairing.due = true
+}
+
+// copyLeft notes that the VM has lost one of several copies, or has given it up on purpose.
+func (r *primary) copyLeft(planned bool) {
+	r.regroupDisks()
+	if !planned || r.now > r.pairing.since+replacedWithin*r.cfg.SettleEvery {
+		r.pairing.awaited = r.now + awaitReturn
+	}
+}
+
+// backupChanged keeps the pairing in step with the states of the backups.
+func (r *primary) backupChanged(c ft.FollowerChanged) {
+	switch {
+	case c.To == ft.Claiming && r.ft.Backups() > 1 && c.From == ft.Syncing:
+		r.regroupDisks()
+	case c.To == ft.Claiming && r.ft.Backups() > 1:
+		r.copyLeft(r.op.Under && r.op.Name == DetachOperation && slices.Contains(r.op.whom, c.Follower))
+	case c.From == ft.Syncing && c.To == ft.Protected:
+		r.pairing.awaited = 0 // it has returned, or was replaced
+	}
+	backups, _ := r.choose("")
+	unready := func(f *ft.Follower) bool { return f.State() != ft.Protected || r.lineOf(f) == nil }
+	if r.pairing.due && len(backups) > 0 && !slices.ContainsFunc(backups, unready) {
+		r.sharePairing(backups)
+	}
+}
+
+// sharePairing gives the disks of all copies a new pairing.
+func (r *primary) sharePairing(backups []*ft.Follower) {
+	r.pairing.due, r.pairing.since = false, r.now
+	for slot := range r.tracked {
+		t := &r.tracked[slot]
+		if t.disk == nil || t.failed {
+			continue
+		}
+		pairing := r.session()
+		t.disk.Pair(pairing)
+		t.due = max(r.now+r.cfg.SettleEvery, r.pairing.awaited)
+		for _, f := range backups {
+			r.lineOf(f).Send(binary.LittleEndian.AppendUint64(resyncHead(resyncPairing, event.DeviceID(slot), pairing), uint64(r.ft.Status().Epoch)))
+		}
+	}
+}
+
+// takePairing takes the primary's new pairing for a disk.
+func (r *backup) takePairing(slot event.DeviceID, pairing uint64, epoch []byte) error {
+	if len(epoch) != 8 || r.rep == nil {
+		return errors.New("a pairing that is malformed, or came before the VM's state")
+	}
+	r.pairing.since = r.now
+	if t := &r.tracked[slot]; t.disk != nil && !t.failed {
+		t.disk.Pair(pairing)
+		t.due, t.shared = r.now+r.cfg.SettleEvery, event.Epoch(binary.LittleEndian.Uint64(epoch))
+	}
+	return nil
+}
+
+// checkPairing keeps a backup's changes if a copy that has this disk's pairing may have left.
+func (r *backup) checkPairing(t *tracked) {
+	if t.shared != 0 && t.shared < r.ft.Status().Epoch {
+		t.due = ft.Never
+	}
+}
