@@ -15,18 +15,8 @@ import (
 
 	"tandem/host/confine"
 	"tandem/host/process"
-	"tandem/machine/event"
 	"tandem/node"
 )
-
-// flightRecorded is what tandem record prints.
-type flightRecorded struct {
-	VM    string     `json:"vm"`
-	File  string     `json:"file"`
-	First event.Step `json:"first_step"`
-	Last  event.Step `json:"last_step"`
-	Why   string     `json:"why"`
-}
 
 func recordCommand() *cobra.Command {
 	var path string
@@ -39,32 +29,18 @@ func recordCommand() *cobra.Command {
 			if err := node.CheckRing(ring); err != nil {
 				return usageError{fmt.Errorf("--ring %v: %w", ring, err)}
 			}
-			file, err := process.CreateFlightFile(path, ring > 0)
+			r := recording{cluster: a.client(), vm: list[0], path: path, ring: ring, pause: time.Second, news: c.ErrOrStderr()}
+			last, err := r.run(ctx)
 			if err != nil {
 				return err
 			}
-			conn, err := a.client().Record(ctx, list[0], ring)
-			if err != nil {
-				file.Discard()
-				return err
-			}
-			tell := func(news string) { fmt.Fprintf(c.ErrOrStderr(), "%s: %s\n", list[0], news) }
-			tell("copying the guest's memory")
-			end, err := file.Receive(ctx, conn, tell)
-			if !end.Saved {
-				return fmt.Errorf("nothing was recorded: %s", end.Why)
-			}
-			line := fmt.Sprintf("the recording has ended: %s; %s has steps %d to %d", end.Why, path, end.First, end.Last)
-			if err != nil {
-				return errors.New(line)
-			}
-			return a.print(c.OutOrStdout(), flightRecorded{list[0], path, end.First, end.Last, end.Why}, func(w io.Writer) { fmt.Fprintln(w, line) })
+			return a.print(c.OutOrStdout(), last, func(w io.Writer) { fmt.Fprintln(w, last) })
 		})
 	c.Long = "Attaches a passive copy to a running VM, and writes a recording from that moment on, until you press\n" +
 		"Ctrl-C. 'tandem replay FILE --gdb' then debugs the guest, forward and backward; see docs/debugging.md.\n\n" +
 		"Ask on any host. The copy runs on the primary's host, and needs as much memory and CPU time as the guest.\n" +
 		"It never takes over, and no output waits for it. If it falls behind, or the VM fails over or moves, the\n" +
-		"recording ends, and the command exits with status 1. What was recorded until then can be replayed.\n\n" +
+		"file is closed and kept, and the recording continues in FILE.2, FILE.3 and so on.\n\n" +
 		"With --ring, the file keeps only the recent past, and the recording ends when the guest crashes.\n\n" +
 		"The file holds the guest's memory and all its input, including keys and passwords. Only you can read it."
 	c.Example = "  tandem record web --out web.log\n  tandem record web --out crash.log --ring 10m\n  tandem replay crash.log --gdb :1234"

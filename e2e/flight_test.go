@@ -46,7 +46,8 @@ func (f flight) says(text string) {
 }
 
 // A protected VM is recorded from both of its hosts, and its kernel panics. The ring ends there, replays with
-// equal hashes, and a debugger steps back from its end. The other recording ends when the primary dies, and replays too.
+// equal hashes, and a debugger steps back from its end. The other recording continues in a second file when the
+// primary dies, and both files replay too.
 func TestFlightRecorder(t *testing.T) {
 	t.Parallel()
 	c := newCabinet(t, "none")
@@ -62,10 +63,16 @@ func TestFlightRecorder(t *testing.T) {
 	ring.says("the recording has ended: the guest crashed")
 	whole.says("its kernel panicked")
 	c.must(syscall.Kill(c.pid(primary, "db"), syscall.SIGKILL))
-	whole.says("the recording has ended: the VM has failed over")
+	whole.says(whole.file + " is complete")
+	c.until("the recording continues", 3*time.Minute, func() bool { return strings.Count(c.log(primary+"-record"), "recording from step") == 2 })
+	c.ask(backup, "stop", "db")
+	whole.says("the recording has ended: the VM was powered off; " + whole.file + ".2 has steps")
 	t.Log(c.log(primary+"-record"), c.log(backup+"-record"))
 
 	replays(t, whole.file)
+	if out, diag, code := tandem(t, "replay", whole.file+".2"); code != 0 {
+		t.Fatalf("replay of the second file: exit code %d: %s%s", code, out, diag)
+	}
 	if out, diag, code := tandem(t, "replay", ring.file, "--console"); code != 0 || !strings.Contains(out, "Kernel panic") || strings.Contains(out, " 0 hashes") {
 		t.Fatalf("replay of the ring: exit code %d: %s%s", code, out, diag)
 	}

@@ -46,8 +46,15 @@ type FlightFile struct {
 type FlightEnd struct {
 	Why         string
 	Saved       bool // false if it ended before the first snapshot was complete: then there is no file
+	Remote      bool // the recorder or the connection to it has failed, so another recorder may succeed
 	First, Last event.Step
 }
+
+// recorderError is the reason that a recorder gave for its failure.
+type recorderError string
+
+// Error implements error.
+func (e recorderError) Error() string { return string(e) }
 
 // flightPart is one recording.
 type flightPart struct {
@@ -102,8 +109,11 @@ func (f *FlightFile) Receive(ctx context.Context, conn net.Conn, tell func(strin
 		os.Remove(f.nextPath())
 	}
 	end := FlightEnd{Saved: f.kept.complete}
+	end.Remote = errors.Is(err, errFlightLost) || errors.As(err, new(recorderError))
 	if end.Saved {
-		err = cmp.Or(err, f.writeError(cmp.Or(f.kept.w.Close(), f.kept.file.Sync())))
+		if closing := f.writeError(cmp.Or(f.kept.w.Close(), f.kept.file.Sync())); closing != nil && (err == nil || end.Remote) {
+			err, end.Remote = closing, false
+		}
 		f.kept.file.Close()
 		end.First, end.Last = f.kept.first, f.kept.w.Written().Step
 	} else {
@@ -124,7 +134,7 @@ func (f *FlightFile) receive(conn net.Conn, tell func(string)) (why string, err 
 		case err != nil:
 			return "", err
 		case kind == flightFailure:
-			return "", errors.New(flightText(body))
+			return "", recorderError(flightText(body))
 		case kind == flightEnd, kind == flightCrash && f.ring:
 			return flightText(body), nil
 		case kind == flightCrash:
