@@ -245,10 +245,26 @@ func (p *process) wanted(s *registry.Snapshot) bool {
 
 // followerEvent is the text of a primary's event about one follower, with its host instead of its token.
 func followerEvent(s *registry.Snapshot, vm string, r control.Record) string {
-	for host, c := range s.Copies[vm] {
-		if rest, is := strings.CutPrefix(r.Text, c.Token); is && c.Token != "" {
-			return fmt.Sprintf("the backup on %s is now %s%s", host, r.To, rest)
-		}
+	if host, rest, ok := cutToken(s, vm, r.Text); ok {
+		return fmt.Sprintf("the backup on %s is now %s%s", host, r.To, rest)
 	}
 	return r.To + ": " + r.Text
+}
+
+// withHost names the host in a text that begins with the token of a copy.
+func withHost(s *registry.Snapshot, vm, text string) string {
+	if host, rest, ok := cutToken(s, vm, text); ok {
+		return "the copy on " + host + rest
+	}
+	return text
+}
+
+// cutToken finds the host of the copy with whose token a text begins.
+func cutToken(s *registry.Snapshot, vm, text string) (host, rest string, ok bool) {
+	for host, c := range s.Copies[vm] {
+		if rest, is := strings.CutPrefix(text, c.Token); is && c.Token != "" {
+			return host, rest, true
+		}
+	}
+	return "", text, false
 }

@@ -94,3 +94,14 @@ func TestGaps(t *testing.T) {
 		}
 	}
 }
+
+// Events name a copy by its host, not by its token. The dashboard's timeline reads these texts.
+func TestEventsNameHosts(t *testing.T) {
+	s := threeCopies()
+	if got := withHost(s, "vm", "B won the claim"); got != "the copy on b won the claim" {
+		t.Errorf("a change of state: %q", got)
+	}
+	if got := followerEvent(s, "vm", control.Record{To: "Claiming", Text: "C: backup lost: silent"}); got != "the backup on c is now Claiming: backup lost: silent" {
+		t.Errorf("a follower's event: %q", got)
+	}
+}

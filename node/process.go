@@ -369,7 +369,7 @@ func (n *Node) carryEvents(ctx context.Context, c *etcd.Client) {
 			if json.Unmarshal(line, &r) == nil && told[r.Kind] && !p.outlived(n.snap) {
 				text := r.Text
 				if r.Kind == "state" {
-					text = fmt.Sprintf("%s → %s: %s", r.From, r.To, r.Text)
+					text = fmt.Sprintf("%s → %s: %s", r.From, r.To, withHost(n.snap, p.VM, r.Text))
 				}
 				if r.Kind == "follower" {
 					text = followerEvent(n.snap, p.VM, r)

@@ -113,13 +113,15 @@ async function acceptsGaps(path) {
 }
 
 async function move(v) {
-  const hasBackup = (n) => [v.backup, ...(v.more_backups || [])].some((c) => c?.node === n.name);
+  const backups = [v.backup, ...(v.more_backups || [])].filter(Boolean), hasBackup = (n) => backups.some((c) => c.node === n.name);
+  const from = h("select", { name: "from", id: "ask-from", disabled: true }, backups.map((c) => h("option", { value: c.node }, c.node)));
   const fit = [...state.nodes.values()].filter((n) => n.state === "up" && !n.evacuation && !n.cordoned && !n.witness && n.name !== v.primary?.node);
   if (!fit.length) return toast("no other host is available to run this VM", true);
   const q = await confirm({ title: `Migrate ${v.name}`, yes: "Migrate",
     text: ["This is a live migration: connections stay open. A new copy is made before the old one is removed. If that is impossible, you are asked to confirm."],
     fields: [
-      h("label", {}, "Copy to move", h("select", { name: "role", id: "ask-role" }, h("option", { value: "primary" }, "primary"), v.ft && h("option", { value: "backup" }, "backup"))),
+      h("label", {}, "Copy to move", h("select", { name: "role", id: "ask-role", onchange: (e) => (from.disabled = e.target.value !== "backup") }, h("option", { value: "primary" }, "primary"), v.ft && h("option", { value: "backup" }, "backup"))),
+      backups.length > 1 && h("label", {}, "Which backup", from),
       h("label", {}, "To host", h("select", { name: "to", id: "ask-to" }, fit.map((n) => h("option", { value: n.name }, n.name + (hasBackup(n) ? " (has a backup)" : ""))))),
     ] });
   if (q && await acceptsGaps(vmPath(v.name, "/move-gaps?" + new URLSearchParams(q)))) run(`the ${q.role} of ${v.name} is moving to ${q.to}`, "POST", vmPath(v.name, "/move"), q);

@@ -6,6 +6,8 @@ import { h, svg, put, seconds, when, ago } from "./dom.js";
 
 const change = /^(\S+) → (\S+?): ?([^]*)$/;
 const handedOver = /it hands over$/; // as a backup says it that is to be the primary (package ft)
+const oneLost = /^(?:the backup on (\S+) is now Claiming|Claiming: \S+): (backup lost: [^]*)$/; // one of several
+const oneDropped = /^(?:the backup on \S+ is now )?Halted: /;
 const owning = new Set(["Solo", "Syncing", "Protected", "Live"]);
 
 // outagesOf pairs the events at the start and at the end of each outage: {from, to, open, subject, text}.
@@ -35,6 +37,7 @@ const outageIncident = (o) => ({ t: o.from, kind: "outage", outage: o, took: nul
 export function read(events, now) {
   const reigns = [], guarded = [], incidents = [];
   let lost = new Map(); // when a node's copy noticed a loss, and why
+  let dropping = []; // backups that a primary has lost, until its claim has dropped them
   let asked = null;
   let open = null; // the span of protection
   const close = (t) => {
@@ -54,14 +57,24 @@ export function read(events, now) {
     if (e.kind === "state") {
       const [, from, to, why] = change.exec(e.text) || [];
       if (!to) continue;
-      if ((from === "Replaying" && to === "Draining") || (from === "Protected" && to === "Claiming")) lost.set(e.node, { t, why, from });
+      if ((from === "Replaying" && (to === "Draining" || to === "Claiming")) || (from === "Protected" && to === "Claiming")) lost.set(e.node, { t, why, from });
       if (from === "Protected" && to !== "Protected") close(t);
       if (to === "Protected") open = open || t;
       const l = lost.get(e.node);
       if (to === "Solo" && from === "Claiming" && l && l.from === "Protected")
         incidents.push({ t, kind: "backup lost", epoch: e.epoch, node: e.node, took: (t - l.t) / 1000, why: l.why, hint });
       if (owning.has(to)) reign(e, t);
+    } else if (e.kind === "follower") {
+      const [, backup, why] = oneLost.exec(e.text) || [];
+      if (why) dropping.push({ t, backup, why });
+      else if (oneDropped.test(e.text)) {
+        // If no backup remains, the primary's own change of state is the incident.
+        if (open) incidents.push(...dropping.map((d) => ({ ...d, kind: "backup lost", remains: true, epoch: e.epoch, node: e.node, took: (t - d.t) / 1000, hint })));
+        dropping = [];
+      }
+      if (open) reign(e, t);
     } else if (e.kind === "live") {
+      dropping = [];
       close(t);
       reign(e, t);
       const l = lost.get(e.node);
@@ -70,7 +83,7 @@ export function read(events, now) {
       incidents.push({ t, kind, epoch: e.epoch, node: e.node, took: swift ? (t - l.t) / 1000 : null, why: kind === "moved" ? "The primary handed over: nothing was lost." : swift ? l.why : e.text, hint });
       lost.delete(e.node);
     } else if (e.kind === "restarted" || e.kind === "diverged") {
-      close(t);
+      if (e.kind === "restarted") close(t); // after a divergence another backup may remain
       incidents.push({ t, kind: e.kind, epoch: e.epoch, node: e.node, took: null, why: e.text, hint });
     } else if (e.kind === "exit") close(t);
   }
@@ -112,7 +125,8 @@ const names = { outage: "Outage", failover: "Failover", tested: "Test failover",
 
 function row(i, now) {
   const live = `the copy on ${i.node} went live in epoch ${i.epoch}`;
-  const what = { failover: live, tested: live, moved: `the primary is on ${i.node} now, in epoch ${i.epoch}`, "backup lost": `the primary on ${i.node} continued without a backup` }[i.kind] || i.outage?.subject || i.node;
+  const left = i.remains ? `lost ${i.backup ? "the backup on " + i.backup : "a backup"}, and continued with another` : "continued without a backup";
+  const what = { failover: live, tested: live, moved: `the primary is on ${i.node} now, in epoch ${i.epoch}`, "backup lost": `the primary on ${i.node} ${left}` }[i.kind] || i.outage?.subject || i.node;
   return h("li", { class: i.kind.replace(" ", "-") },
     h("time", { datetime: new Date(i.t).toISOString(), title: when(new Date(i.t)) }, when(new Date(i.t)), h("small", {}, ago(now - i.t))),
     h("div", {}, h("strong", {}, names[i.kind] || i.kind), ": ", what,
