@@ -32,6 +32,13 @@ groups:
         annotations:
           summary: "{{ $labels.vm }} is not protected"
           description: "The VM would not survive the loss of a host, or has lost its disk or network. tandem ft status {{ $labels.vm }} says why."
+      - alert: TandemBackupMissing
+        expr: (max by (vm) (tandem_backups_ready) > 0) < on (vm) max by (vm) (tandem_backups_wanted)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vm }} has only one of its two backups"
+          description: "The VM would survive the loss of one copy, but not of two. tandem ft status {{ $labels.vm }} says why."
       - alert: TandemFailover
         expr: sum by (vm) (increase(tandem_failovers_total[10m])) > 0
         labels: {severity: info}

@@ -228,3 +228,19 @@ tests:
             exp_annotations:
               summary: The guest of db has crashed and is down
               description: tandem console db shows its last messages, and tandem reset db restarts it.
+  - name: db loses one of its two backups, and web loses its only one
+    interval: 30s
+    input_series:
+      - {series: 'tandem_backups_wanted{vm="db", instance="b"}', values: 2x40}
+      - {series: 'tandem_backups_ready{vm="db", instance="a"}', values: 2x10 1x29}
+      - {series: 'tandem_backups_wanted{vm="web", instance="b"}', values: 1x40}
+      - {series: 'tandem_backups_ready{vm="web", instance="a"}', values: 1x10 0x29}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: TandemBackupMissing}
+      - eval_time: 18m
+        alertname: TandemBackupMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, vm: db}
+            exp_annotations:
+              summary: db has only one of its two backups
+              description: "The VM would survive the loss of one copy, but not of two. tandem ft status db says why."
