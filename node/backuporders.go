@@ -170,6 +170,13 @@ func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.S
 	return "Solo"
 }
 
+// wasDismissed reports whether a copy was a ready backup that its primary has ended on purpose, as it does
+// to change a replicated disk. The copy's host may say so only after the loss has been counted as a failure.
+func wasDismissed(st registry.State, c registry.Copy) bool {
+	return !c.Alive && strings.Contains(c.Why, "dismissed by the primary") &&
+		slices.ContainsFunc(st.Orders(), func(b registry.Backup) bool { return b.Token == c.Token && b.Ready })
+}
+
 func sameOrders(a, b registry.State) bool { return reflect.DeepEqual(a.Orders(), b.Orders()) }
 
 // order orders a backup on another host.

@@ -105,3 +105,21 @@ func TestEventsNameHosts(t *testing.T) {
 		t.Errorf("a follower's event: %q", got)
 	}
 }
+
+// A young backup that ends delays the next one, unless its primary has dismissed it.
+func TestDismissalIsNoFailure(t *testing.T) {
+	for why, want := range map[string]int{"this copy has halted: dismissed by the primary": 0, "the process was killed": 1} {
+		s := threeCopies()
+		st := s.States["vm"]
+		st.More[0].Since = time.Now().Unix()
+		put(s, "vm", "c", registry.Copy{Token: "C", Role: roleBackup, Why: why})
+		p := &process{Token: "P", alive: true, status: control.Status{Role: rolePrimary, State: "Protected", Epoch: 3}}
+		st.Backup.Over = "it has ended"
+		for range 2 {
+			st, _ = (&Node{}).conclude(s, s.VMs[0], st, p)
+		}
+		if st.Failures != want {
+			t.Errorf("%s: %d failures, want %d", why, st.Failures, want)
+		}
+	}
+}

@@ -131,6 +131,9 @@ func (n *Node) conclude(s *registry.Snapshot, v registry.VM, st registry.State, 
 		blame(&st, n.set.Name)
 		return st, fmt.Sprintf("the start on %s failed: %s", n.set.Name, p.result.Why)
 	case cl.Owner != p.Token || !p.alive:
+	case st.Failures > 0 && wasDismissed(st, s.Copies[v.Name][st.FailedOn]):
+		st.Failures = 0
+		return st, fmt.Sprintf("the primary has dismissed the backup on %s, which is no failure: a new backup is made at once", st.FailedOn)
 	case st.Backup != nil && st.Backup.Owner == cl.Owner, len(st.Standing(cl)) > 0:
 		return review(st, cl, p, s.Copies[v.Name], time.Now())
 	case st.Failures > 0 && !v.FT && time.Since(p.Began) > brief:
