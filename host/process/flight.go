@@ -44,7 +44,9 @@ const (
 	maxFlightMessage = flightBatch + replay.MaxEntry
 
 	flightBeat     = world.Time(2 * time.Second) // between two messages at most
-	flightPatience = time.Minute                 // for the other side to read or to send
+	flightPatience = time.Minute                 // for the client to read
+	// flightSilence is how long the client waits for a message. A primary drops a silent follower sooner.
+	flightSilence = 15 * time.Second
 	// crashHash is how long the report of a crash waits for a hash of the crashed machine.
 	crashHash = world.Time(2 * time.Second)
 	// maxFlightSaved is how many pages (64 MiB) a snapshot may hold back before the guest waits for it.

@@ -128,7 +128,7 @@ func (f *FlightFile) Receive(ctx context.Context, conn net.Conn, tell func(strin
 func (f *FlightFile) receive(conn net.Conn, tell func(string)) (why string, err error) {
 	in := bufio.NewReaderSize(conn, 1<<20)
 	for {
-		_ = conn.SetReadDeadline(time.Now().Add(flightPatience)) // if it is closed, the read fails too
+		_ = conn.SetReadDeadline(time.Now().Add(flightSilence)) // if it is closed, the read fails too
 		kind, body, err := readFlightMessage(in)
 		switch {
 		case err != nil:
