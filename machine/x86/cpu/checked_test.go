@@ -73,7 +73,7 @@ func (g *fexGuest) check(va, size uint64) {
 	for end := va + size; va < end; va += page {
 		pa := g.place(va)
 		for range checkedAfter {
-			g.sys.codePage(mem.PFN(pa/page), g.mode)
+			g.sys.codePage(mem.PFN(pa/page), g.mode, 0)
 			g.sys.RAM.Touch(pa, 1)
 		}
 	}

@@ -23,7 +23,9 @@ type codePage struct {
 	mode isa.Mode
 	live bool      // false once the page has been written to
 	id   uint64    // unique, with the bits of a page offset clear
-	next *codePage // the same page of RAM, for another mode
+	next *codePage // the same page of RAM, for another mode or pinnedAt
+
+	pinnedAt uint64 // the only address at which it is used, if the kernel has pinned traces for it, otherwise 0
 
 	traces      [variants]*jit.Page // the translations of package jit
 	direct      *direct.Page        // the translations of package direct, or nil
@@ -62,18 +64,25 @@ type codeCache struct {
 	made  uint64    // the number of codePages ever made
 }
 
-// codePage returns the codePage for a page of RAM and a mode, and creates it if necessary.
-func (s *System) codePage(p mem.PFN, mode isa.Mode) *codePage {
+// codePage returns the codePage for a page of RAM and a mode, and creates it if necessary. A page can be pinned
+// at only one address, and not at all while it is checked.
+func (s *System) codePage(p mem.PFN, mode isa.Mode, pinnedAt uint64) *codePage {
+	if pinnedAt != 0 && s.engine.isChecked(p) {
+		pinnedAt = 0
+	}
 	for cp := s.code.pages[p]; cp != nil; cp = cp.next {
-		if cp.mode == mode {
+		switch {
+		case cp.mode == mode && cp.pinnedAt == pinnedAt:
 			return cp
+		case cp.pinnedAt != 0 && pinnedAt != 0:
+			return s.codePage(p, mode, 0)
 		}
 	}
 	if len(s.code.live) > maxCodePages {
 		s.dropCode()
 	}
 	s.code.made++
-	cp := &codePage{pfn: p, mode: mode, live: true, id: s.code.made << mem.PageShift, next: s.code.pages[p]}
+	cp := &codePage{pfn: p, mode: mode, live: true, id: s.code.made << mem.PageShift, next: s.code.pages[p], pinnedAt: pinnedAt}
 	cp.pageLife = s.engine.newLife(p)
 	if cp.next == nil {
 		s.code.live = append(s.code.live, p)

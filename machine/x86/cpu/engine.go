@@ -33,6 +33,8 @@ type engine struct {
 
 	promotion promotion
 	kernel    kernelMMU
+	pins      pinnedKernel
+	settled   settledKernel
 
 	observer core.Observer
 	singles  [isa.NumOps]uint64 // how often translated code left each operation to the interpreter
@@ -66,6 +68,7 @@ func (s *System) Translate(rw []byte, rx uintptr) {
 func (e *engine) startJIT(rw []byte, rx uintptr, l jit.Layout) {
 	e.jit, e.host, e.hotness = jit.NewCache(rw, rx, l), l.Host, make(hotness, hotnessSlots)
 	e.flush.threshold = minFlushInsts
+	e.sys.Kernel = kernelMirror{e}
 	e.forgetTargets()
 	for _, c := range e.sys.CPUs {
 		for _, x := range c.contexts {
@@ -147,8 +150,8 @@ func (e *engine) beginRun(step event.Step) {
 	if e.direct != nil {
 		e.direct.BeginRun(uint64(step))
 	}
-	if e.kernel.busy = 0; e.kernel.wanted {
-		e.mapKernel()
+	if e.kernel.busy = 0; e.settled.retranslate {
+		e.retranslateKernel()
 	}
 }
 
@@ -162,6 +165,7 @@ func (e *engine) noteBranch(va uint64, taken bool) {
 // dropPage drops the translations of a page that was overwritten, and all jumps to them.
 func (e *engine) dropPage(cp *codePage) {
 	e.dropTargets(cp)
+	e.unpin(cp)
 	if cp.direct != nil {
 		e.direct.Drop(cp.direct)
 	}
@@ -186,6 +190,10 @@ func (e *engine) execute(c *CPU) {
 		if cold {
 			c.interpretUncached(maxBlock)
 			cold = false
+		} else if len(e.pins.path) > 0 {
+			if !e.extendPath(c) {
+				e.translatePath()
+			}
 		} else if e.usesDirect(c) {
 			e.runDirect(c)
 		} else if code := e.traceOrInterpret(c); code != 0 {

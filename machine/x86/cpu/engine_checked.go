@@ -53,10 +53,14 @@ type pageLife struct {
 // newLife returns the pageLife for a new codePage.
 func (e *engine) newLife(p mem.PFN) pageLife {
 	l := pageLife{born: e.checked.now}
-	if lives := e.checked.shortLives; lives != nil && lives[p] == checkedAfter {
+	if e.isChecked(p) {
 		l.insts, l.checked = e.jit.Stats.Insts, e.sys.RAM.Ptr().Address()+uint64(p)<<mem.PageShift
 	}
 	return l
+}
+
+func (e *engine) isChecked(p mem.PFN) bool {
+	return e.checked.shortLives != nil && e.checked.shortLives[p] == checkedAfter
 }
 
 // noteWritten is called when a store drops a page of code.
@@ -105,6 +109,6 @@ func (e *engine) runChanged(c *CPU) {
 	}
 	e.sys.dropCodePage(cp.pfn)
 	if e.checked.now-cp.born < shortLife {
-		e.sys.codePage(cp.pfn, cp.mode).backoff = min(cp.backoff+1, maxBackoff)
+		e.sys.codePage(cp.pfn, cp.mode, 0).backoff = min(cp.backoff+1, maxBackoff)
 	}
 }

@@ -41,8 +41,9 @@ func (r *flushPolicy) due(steps, insts uint64) bool {
 // begin is called when the cache is flushed.
 func (r *flushPolicy) begin(insts uint64) { r.atLastFlush, r.threshold = insts, 0 }
 
-// shouldFlush reports whether to flush a cache that is not full. It never does under a profiler, which would
-// mistake new code for the old code at the same address.
-func (e *engine) shouldFlush() bool {
-	return e.observer == nil && e.flush.due(e.jit.Stats.Steps, e.jit.Stats.Insts)
+// makeRoom is called before each translation. It flushes the cache if that is full, or if the guest has settled.
+func (e *engine) makeRoom() {
+	if e.jit.Full() || e.flush.due(e.jit.Stats.Steps, e.jit.Stats.Insts) && !e.wantKernelRetranslated() {
+		e.flushCode()
+	}
 }

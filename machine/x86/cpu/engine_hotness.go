@@ -79,21 +79,23 @@ type blockStatus uint8
 const (
 	stillCold      blockStatus = iota // it has not run often enough
 	untranslatable                    // its first instruction is left to the interpreter
+	unrecorded                        // it is in a pinned page, where a trace needs a recorded path
 	translatedNow
 )
 
 // translateIfHot counts a run of the block at va in the page cp, and translates the block once it is hot.
 func (e *engine) translateIfHot(cp *codePage, va uint64, v variant) blockStatus {
 	off := uint16(va & mem.PageMask)
+	if cp.isPinned(v) && !cp.isRefused(off, v) {
+		return unrecorded
+	}
 	if !e.hotness.isHot(cp.id | uint64(off)) {
 		return stillCold
 	}
 	if cp.isRefused(off, v) {
 		return untranslatable
 	}
-	if e.jit.Full() || e.shouldFlush() && !e.wantKernelMapped() {
-		e.flushCode()
-	}
+	e.makeRoom()
 	if e.jit.Translate(e.tracesOf(cp, v), off, e.codeOf(cp, va, v)) {
 		return translatedNow
 	}

@@ -26,6 +26,8 @@ func (e *engine) traceOrInterpret(c *CPU) uintptr {
 		c.interpretUncached(maxBlock)
 	case untranslatable:
 		e.interpretOne(c)
+	case unrecorded:
+		e.recordIfHot(c)
 	}
 	return code
 }
@@ -34,7 +36,7 @@ func (e *engine) traceOrInterpret(c *CPU) uintptr {
 // that has just become hot.
 func (e *engine) findTrace(c *CPU, va uint64) (code uintptr, status blockStatus) {
 	v := c.variant()
-	if code := c.ctx.Jumps.Find(va, int(v)); code != 0 {
+	if code := c.ctx.Jumps.Find(va, int(v)); code != 0 && (int64(va) >= 0 || !e.jit.IsRetired(code)) {
 		return code, translatedNow
 	}
 	cp, off := c.ctx.code(va), uint16(va&mem.PageMask)
@@ -62,6 +64,11 @@ type straddler struct {
 	variant variant
 	next    *codePage
 	code    uintptr
+}
+
+// straddlesAt reports whether the instruction at an offset has been translated as a straddler.
+func (cp *codePage) straddlesAt(off uint16) bool {
+	return slices.ContainsFunc(cp.straddlers, func(s straddler) bool { return s.off == off })
 }
 
 // findStraddler finds or makes the translation of an instruction that starts in cp and ends in the next page.
@@ -101,7 +108,7 @@ func (c *CPU) vectorsOn() bool {
 // has the interpreter execute the instruction that caused the exit. It reports whether the following code is
 // known to be cold.
 func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
-	if e.kernel.on {
+	if e.kernel.on || len(e.pins.pages) > 0 {
 		e.checkKernelPages(c)
 	}
 	f, cache := &c.ctx.frame, e.jit
@@ -122,7 +129,7 @@ running:
 		c.left = e.runCode(c, cache.Enter())
 		f = &c.ctx.frame // translated code may have switched contexts
 		exit, resume, displacement = cache.ReadExit(f.ExitRecord)
-		resets := cache.Stats.Resets
+		flushes := cache.Flushes
 		left := uint64(exit.Unexecuted)
 		if !exit.Window {
 			c.left += left
@@ -141,7 +148,7 @@ running:
 				break running
 			}
 			code, status := e.findTrace(c, f.Address)
-			if code == 0 || cache.Stats.Resets != resets {
+			if code == 0 || cache.Flushes != flushes {
 				cold = status == stillCold
 				break running
 			}
@@ -166,7 +173,7 @@ running:
 	}
 	e.unloadX87(c)
 	c.lazy.set(emit.Unpack(f.Flags))
-	c.mxcsr, c.rip = f.MXCSR(), f.Page+uint64(exit.Off)
+	c.mxcsr, c.rip = f.MXCSR(), exit.Address(f.Page)
 	if exit.Window {
 		e.continueWindowless(c, displacement)
 		return false
@@ -305,7 +312,7 @@ func (e *engine) codeOf(cp *codePage, va uint64, v variant) jit.Code {
 	return jit.Code{
 		Bytes: e.sys.RAM.Page(cp.pfn), VA: va &^ mem.PageMask, Checked: cp.checked,
 		Vectors: v&withVectors != 0, User: v&userMode != 0, Unmasked: v&trapping != 0, Compat: cp.mode == isa.Bits32,
-		Mapped: e.mappedIn(cp, v),
+		Mapped: e.mappedIn(cp, v), Pinned: cp.isPinned(v),
 	}
 }
 
@@ -348,7 +355,7 @@ func (cp *codePage) translation(off uint16, v variant) uintptr {
 	return 0
 }
 
-// flushCode drops all translated code of both translators.
+// flushCode drops all translated code.
 func (e *engine) flushCode() {
 	for _, p := range e.sys.code.live {
 		for cp := e.sys.code.pages[p]; cp != nil; cp = cp.next {
@@ -356,10 +363,15 @@ func (e *engine) flushCode() {
 		}
 	}
 	e.forgetTargets()
+	e.pins.pages, e.pins.path = nil, e.pins.path[:0]
 	e.sys.DropJumps()
+	e.flush.begin(e.jit.Stats.Insts)
+	if e.observer != nil && !e.jit.Full() { // a profiler would mistake new code for the old code at the same address
+		e.jit.Abandon()
+		return
+	}
 	e.jit.Reset()
 	if e.direct != nil {
 		e.direct.Flush()
 	}
-	e.flush.begin(e.jit.Stats.Insts)
 }

@@ -59,7 +59,7 @@ func TestNoTargetNumberLeft(t *testing.T) {
 	s.Translate(room.RW, room.RX())
 	pages := [3]*codePage{}
 	for i := range pages {
-		pages[i] = s.codePage(mem.PFN(i), isa.Bits64)
+		pages[i] = s.codePage(mem.PFN(i), isa.Bits64, 0)
 	}
 	if s.engine.targetNumber(pages[0], nil) == s.engine.targetNumber(pages[0], pages[1]) {
 		t.Error("a page has the same number alone and together with the next page")

@@ -47,7 +47,7 @@ func newMappedKernel(t *testing.T, seed uint64, change func(core.MMU) core.MMU) 
 			g.store(g.place(g.r[isa.RSP]+8*uint64(i)), v)
 		}
 	})
-	p.b.sys.engine.kernel.wanted = true
+	p.b.sys.engine.settled.retranslate = true
 	return p
 }
 
@@ -200,7 +200,7 @@ func TestMappedKernelFallsBack(t *testing.T) {
 		p.both(func(g *fexGuest) { g.sys.RAM.Choose(64, 0) })
 		p.run(100)
 	}
-	if k.on || !k.pages.Empty() || p.b.sys.engine.wantKernelMapped() {
+	if k.on || !k.pages.Empty() || p.b.sys.engine.kernel.isDue(p.b.sys.engine.traceSteps()) {
 		t.Errorf("mapped %v, with a credit of %d", k.on, k.credit)
 	}
 }

@@ -259,7 +259,7 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 		k.pages.AddZone(vpage)
 	}
 	if acc == fetch {
-		if cp := c.sys.codePage(mem.PFN(off>>mem.PageShift), c.mode); c.ctx.Code(vpage) != cp {
+		if cp := c.sys.codePage(mem.PFN(off>>mem.PageShift), c.mode, c.sys.engine.pinnedAt(c, vpage)); c.ctx.Code(vpage) != cp {
 			c.tlbs.FillCode(vpage, cp)
 			c.ctx.findTargets(vpage, cp)
 		}

@@ -123,6 +123,8 @@ func (t *translator) registerDelta(i int, reg uint8) (by int32, same bool) {
 	switch op := in.Op; {
 	case op == isa.PUSH || op == isa.CALL:
 		return -int32(in.Size), true
+	case op == isa.RET:
+		return returnSize(in), true
 	case op == isa.POP:
 		return int32(in.Size), reg == isa.RSP && in.RM != isa.RSP
 	case int32(in.Size) != t.word:

@@ -44,6 +44,10 @@ func (t *translator) loop(*isa.Inst) {
 // branchTaken is the stub of a conditional jump that the trace follows as not taken.
 func (t *translator) branchTaken(*stub) {
 	in := &t.insts[t.current]
+	if t.pinned {
+		t.goToAddress(t.address(targetOffset(in)))
+		return
+	}
 	if to, near := target(in); near {
 		t.goTo(to)
 		return
@@ -58,8 +62,17 @@ func targetOffset(in *isa.Inst) int32 { return int32(next(in)) + int32(in.Imm) }
 // loadCodeAddress puts into t0 the guest address at an offset from the start of the page.
 func (t *translator) loadCodeAddress(off int32) {
 	t.inT0 = t0Content{}
-	t.Load(amd64.S64, t0, at(pageAt))
-	t.Lea(sizes[t.word], t0, amd64.At(t0, off))
+	t.codeAddress(t0, off)
+}
+
+// codeAddress is loadCodeAddress for any register.
+func (t *translator) codeAddress(to amd64.Reg, off int32) {
+	if t.pinned {
+		t.MovImmKeep(to, t.address(off))
+		return
+	}
+	t.Load(amd64.S64, to, at(pageAt))
+	t.Lea(sizes[t.word], to, amd64.At(to, off))
 }
 
 // loadJumpTarget puts the target of an indirect jump or call into t0.
@@ -142,6 +155,10 @@ func (t *translator) refundSteps() {
 // jump translates JMP. A direct jump within the page needs no code, because the trace continues at its
 // target.
 func (t *translator) jump(in *isa.Inst) {
+	if t.followsPath() {
+		t.followJump(in)
+		return
+	}
 	if _, near := target(in); near {
 		return
 	}
@@ -163,6 +180,10 @@ func (t *translator) setResumePoint() { t.resume, t.inT0 = t.Here(), t0Content{}
 // call translates CALL. It looks up the target first, because nothing may be pushed if the target is not a
 // valid address.
 func (t *translator) call(in *isa.Inst) {
+	if t.followsPath() {
+		t.followCall(in)
+		return
+	}
 	t.saveFlags()
 	t.clobberFlags()
 	t.setResumePoint()
@@ -181,8 +202,7 @@ func (t *translator) call(in *isa.Inst) {
 		t.Store(amd64.S64, at(scratchAt+8), t0)
 	}
 	m := t.windowOperand(isa.RSP, -t.word, access{size: uint8(t.word), store: true})
-	t.Load(amd64.S64, t1, at(pageAt))
-	t.Lea(sizes[t.word], t1, amd64.At(t1, int32(next(in))))
+	t.codeAddress(t1, int32(next(in)))
 	t.Store(sizes[t.word], m, t1)
 	t.Lea(sizes[t.word], guestRSP, amd64.At(guestRSP, -t.word))
 	t.predictReturn(next(in))
@@ -201,10 +221,19 @@ func (t *translator) call(in *isa.Inst) {
 	t.JmpM(at(scratchAt))
 }
 
-// ret translates RET. It jumps to the code that the call has predicted, if the return address matches.
+// ret translates RET. It jumps to the code that the call has predicted, if the return address matches. Pinned
+// traces make no predictions.
 func (t *translator) ret(in *isa.Inst) {
+	if t.followsPath() {
+		t.followReturn(in)
+		return
+	}
 	t.saveFlags()
 	t.clobberFlags()
+	if t.pinned {
+		t.mispredictedReturn(nil)
+		return
+	}
 	t.popReturn()
 	t.returnSlot()
 	t.RM(amd64.CMP, amd64.S64, t0, returnAt(0))
@@ -231,6 +260,7 @@ func (t *translator) popReturn() {
 	t.Load(sizes[t.word], t0, t.windowOperand(isa.RSP, 0, access{size: uint8(t.word)}))
 }
 
-func (t *translator) dropReturn(in *isa.Inst) {
-	t.Lea(sizes[t.word], guestRSP, amd64.At(guestRSP, t.word+int32(in.Imm&0xffff)))
-}
+func (t *translator) dropReturn(in *isa.Inst) { t.moveStack(returnSize(in)) }
+
+// returnSize returns how many bytes a RET removes from the stack.
+func returnSize(in *isa.Inst) int32 { return int32(in.Size) + int32(in.Imm&0xffff) }

@@ -16,24 +16,29 @@ type Cache struct {
 	Stats core.Translated
 	// Branches is filled in by the interpreter.
 	Branches BranchHistory
+	// Retired counts the traces that were retired: see pin.go.
+	Retired uint64
+	// Flushes changes with each Reset and Abandon.
+	Flushes uint64
 
 	rw    []byte
 	base  uintptr // the address of the executable view
 	used  int     // where the next trace goes
 	cold  area    // where the next trace's cold stubs go
 	links []linkSite
-	sites []faultSite // in the order of their code
-	first int         // where the traces start, after the thunks
-	last  [2]int      // where the latest trace starts, and where its cold stubs start
+	sites []faultSite     // in the order of their code
+	pins  map[uint64]*Pin // by address
+	first int             // where the traces start, after the thunks
+	last  [2]int          // where the latest trace starts, and where its cold stubs start
 	tr    translator
 }
 
 // Exit says why translated code returned to Go, and at which instruction.
 type Exit struct {
 	Reason     core.Reason
-	Off        uint16 // the offset in its page of the instruction that comes next
-	Unexecuted uint8  // steps that the trace counted but did not execute
-	Size       uint8  // the size in bytes of the access or window that missed
+	Off        int32 // the offset in its page of the instruction that comes next, or its pinned address: see Address
+	Unexecuted uint8 // steps that the trace counted but did not execute
+	Size       uint8 // the size in bytes of the access or window that missed
 	Store      bool
 	Aligned    bool // the access must be aligned
 	Window     bool // a window missed, and Unexecuted is refunded already: see LinkWindowless
@@ -51,7 +56,10 @@ type Code struct {
 	User     bool   // the code runs in user mode
 	Unmasked bool   // some floating-point exceptions are unmasked
 	Compat   bool   // it is 32-bit code
+	Pinned   bool   // the page is pinned at VA
 	Mapped   Mapped
+
+	path []uint64 // see TranslatePath
 }
 
 // area is a part of a Cache: how far it is filled, and where it ends.
@@ -78,7 +86,7 @@ func NewCache(rw []byte, rx uintptr, l Layout) *Cache {
 	c.tr.prepareProbes()
 	c.writeThunks()
 	c.first = c.used
-	c.empty()
+	c.Abandon()
 	return c
 }
 
@@ -96,12 +104,15 @@ func (c *Cache) Full() bool {
 
 // Reset flushes the cache. None of its Pages may be used again.
 func (c *Cache) Reset() {
-	c.empty()
+	c.used, c.cold = c.first, area{}
 	c.Stats.Resets++
+	c.Abandon()
 }
 
-func (c *Cache) empty() {
-	c.used, c.cold = c.first, area{}
+// Abandon is Reset, but new traces go behind the old ones. A profiler can then tell them apart.
+func (c *Cache) Abandon() {
+	c.Flushes++
+	c.pins = map[uint64]*Pin{}
 	c.links, c.sites = append(c.links[:0], linkSite{}), c.sites[:0]
 }
 
@@ -115,11 +126,14 @@ func (c *Cache) Enter() uintptr { return c.base + uintptr(c.tr.thunks.enter) }
 // Translate translates the trace that starts at an offset of a page. It returns false if the first
 // instruction is left to the interpreter.
 func (c *Cache) Translate(p *Page, off uint16, code Code) bool {
-	if !c.write(p, off, code) {
+	if code.Pinned && c.pinAt(code.VA).bytes == nil || !c.write(p, off, code) {
 		return false
 	}
 	p.setTrace(off, int32(c.last[0]))
-	c.commit(p)
+	if code.Pinned {
+		c.addUser(p, off)
+	}
+	c.commit()
 	return true
 }
 
@@ -135,7 +149,9 @@ func (c *Cache) write(p *Page, off uint16, code Code) bool {
 	if !t.trace(off, code) || !t.complete() {
 		return false
 	}
-	t.writeStubs(false)
+	if !t.pinned { // the next pinned trace mostly continues this one, and should follow it directly
+		t.writeStubs(false)
+	}
 	if !t.complete() {
 		return false
 	}
@@ -183,21 +199,21 @@ func (c *Cache) TranslateStraddler(p *Page, off uint16, code Code, nextPage []by
 	edge := &c.tr.straddler
 	copy(edge[pageSize-isa.MaxLen:], code.Bytes[pageSize-isa.MaxLen:])
 	copy(edge[pageSize:], nextPage)
-	code.Bytes = edge[:]
+	code.Bytes, code.Pinned = edge[:], false
 	if c.Full() || !c.write(p, off|windowless, code) {
 		return 0
 	}
-	c.commit(p)
+	c.commit()
 	return c.base + uintptr(c.last[0])
 }
 
 // commit counts the trace that was just written, and links its jumps.
-func (c *Cache) commit(p *Page) {
+func (c *Cache) commit() {
 	t := &c.tr
 	c.Stats.Regions++
 	c.Stats.Insts += uint64(t.iteration)
 	for _, l := range t.links {
-		p.link(l.target, int32(l.place))
+		l.page.link(l.target, int32(l.place))
 	}
 	c.sites = append(c.sites, t.newSites...)
 	t.FinishListing()

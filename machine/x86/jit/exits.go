@@ -15,11 +15,11 @@ import (
 // line as the code. A record has:
 //
 //	4 bytes  the reason, the flags below, the unexecuted steps, the size of the access
-//	2 bytes  the offset of the guest instruction
+//	4 bytes  Exit.Off
 //	4 bytes  where to resume, after a miss or after loading the x87 state
 //	4 bytes  where the displacement is, for a jump that Go patches
 const (
-	exitLen     = 6
+	exitLen     = 8
 	resumingLen = exitLen + 4
 	patchingLen = resumingLen + 4
 )
@@ -34,6 +34,14 @@ const (
 	exitSignal
 )
 
+// Address returns the address of the instruction that comes next, given Frame.Page.
+func (s Exit) Address(page uint64) uint64 {
+	if s.Off < 0 {
+		return uint64(int64(s.Off))
+	}
+	return page + uint64(s.Off)
+}
+
 // reasonNames are for listings.
 var reasonNames = [core.Reasons]string{
 	core.AtOffset: "no translation yet", core.Interpret: "interpret", core.Miss: "TLB miss", core.Short: "too few steps left", core.Barred: "load the x87 state",
@@ -43,7 +51,7 @@ var reasonNames = [core.Reasons]string{
 // writeExitRecord writes the record after a call that exits.
 func (t *translator) writeExitRecord(s Exit, displacement int) {
 	if t.Listing() {
-		t.ListData(fmt.Sprintf("exit record: %s, guest %#x", reasonNames[s.Reason], t.va+uint64(s.Off)))
+		t.ListData(fmt.Sprintf("exit record: %s, guest %#x", reasonNames[s.Reason], s.Address(t.va)))
 		defer t.ListNote("")
 	}
 	flags := uint64(0)
@@ -52,7 +60,7 @@ func (t *translator) writeExitRecord(s Exit, displacement int) {
 			flags |= 1 << i
 		}
 	}
-	t.Put(uint64(s.Reason)|flags<<8|uint64(s.Unexecuted)<<16|uint64(s.Size)<<24|uint64(s.Off)<<32, exitLen)
+	t.Put(uint64(s.Reason)|flags<<8|uint64(s.Unexecuted)<<16|uint64(s.Size)<<24|uint64(uint32(s.Off))<<32, exitLen)
 	if s.CrossLink || s.Window {
 		t.Put(uint64(uint32(t.resume))|uint64(displacement)<<32, patchingLen-exitLen)
 	} else if s.Reason == core.Miss || s.Reason == core.Barred || s.Jump {
@@ -69,7 +77,7 @@ func (c *Cache) ReadExit(at uint64) (s Exit, resume, displacement uintptr) {
 	}
 	b = b[:patchingLen]
 	f := b[1]
-	s = Exit{Reason: core.Reason(b[0]), Unexecuted: b[2], Size: b[3], Off: binary.LittleEndian.Uint16(b[4:]),
+	s = Exit{Reason: core.Reason(b[0]), Unexecuted: b[2], Size: b[3], Off: int32(binary.LittleEndian.Uint32(b[4:])),
 		Store: f&exitStore != 0, Aligned: f&exitAligned != 0, Window: f&exitWindow != 0, Jump: f&exitJump != 0, CrossLink: f&exitCrossLink != 0,
 		Signal: f&exitSignal != 0}
 	return s, c.base + uintptr(binary.LittleEndian.Uint32(b[exitLen:])), c.base + uintptr(binary.LittleEndian.Uint32(b[resumingLen:]))

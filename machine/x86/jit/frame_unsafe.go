@@ -51,6 +51,8 @@ type Frame struct {
 
 	globals [maxGlobals]uint64 // the host addresses of pages: see globals.go
 
+	zones [numZoneBases]uint64 // what loadZoneOf has found for each base: see mapped.go
+
 	limit uint64 // the fewest steps left with which a loop may iterate: see loop.go
 
 	// The state at the last fault of a mapped access: see mapped.go.
@@ -96,6 +98,7 @@ const (
 	vectorsAt      = int32(unsafe.Offsetof(Frame{}.Vectors)) - stackAt
 	goRSPAt        = int32(unsafe.Offsetof(Frame{}.goRSP)) - stackAt
 	upperAt        = int32(unsafe.Offsetof(Frame{}.Upper)) - stackAt
+	zonesAt        = int32(unsafe.Offsetof(Frame{}.zones)) - stackAt
 	limitAt        = int32(unsafe.Offsetof(Frame{}.limit)) - stackAt
 	keptAt         = int32(unsafe.Offsetof(Frame{}.kept)) - stackAt
 	splitAt        = int32(unsafe.Offsetof(Frame{}.split)) - stackAt

@@ -42,8 +42,7 @@ func (t *translator) global(in *isa.Inst, a access) (m amd64.Mem, ok bool) {
 	}
 	t.clobberFlags()
 	t.setResumePoint()
-	t.Load(amd64.S64, t0, at(pageAt))
-	t.add(t0, t0, from)
+	t.codeAddress(t0, from)
 	t.firstSlot(t0, a.store, 0)
 	t.RM(amd64.CMP, amd64.S64, t0, t1entry(t.tlbArray(a.store)))
 	missed := t.coldStubIf(amd64.NE, (*translator).missedGlobal)
@@ -57,6 +56,13 @@ func (t *translator) global(in *isa.Inst, a access) (m amd64.Mem, ok bool) {
 	}
 	t.inT0 = t0Content{address: true, store: a.store, base: codeBase, off: from}
 	return amd64.At(t0, off), true
+}
+
+// forgetGlobals is for a trace that enters another page of code, from which the distances differ.
+func (t *translator) forgetGlobals() {
+	if t.numGlobals = 0; t.inT0.base == codeBase {
+		t.inT0 = t0Content{}
+	}
 }
 
 // missedGlobal is the stub for a page that is not in its first TLB slot.

@@ -58,7 +58,7 @@ func outOfReach(in *isa.Inst) bool {
 	switch {
 	case in.Flags&isa.Mem != 0 && in.Base == isa.RIP:
 		by = int64(in.Disp)
-	case in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc)):
+	case isDirect(in):
 		by = int64(in.Imm)
 	}
 	return int64(next(in))+by > math.MaxInt32
@@ -67,6 +67,9 @@ func outOfReach(in *isa.Inst) bool {
 // canTranslate reports whether this translator translates an instruction.
 func (t *translator) canTranslate(in *isa.Inst) bool {
 	if outOfReach(in) || t.word == shortWord && !t.supportsCompat(in) {
+		return false
+	}
+	if t.pinned && !t.staysPinnable(in) {
 		return false
 	}
 	if s := specialOf(in); s != nil {
@@ -89,6 +92,13 @@ func (t *translator) canTranslate(in *isa.Inst) bool {
 		return false
 	}
 	return t.canEncode(in)
+}
+
+// staysPinnable reports whether all addresses at which the guest may continue after an instruction, as far as
+// they are known, are pinnable.
+func (t *translator) staysPinnable(in *isa.Inst) bool {
+	jumps := isDirect(in) || in.Op == isa.JCXZ
+	return !jumps || Pinnable(t.address(targetOffset(in)))
 }
 
 // canEncode reports whether an instruction can be encoded with the host's registers. AH to BH exist only

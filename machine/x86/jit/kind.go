@@ -52,7 +52,7 @@ func (k *kind) learn(in *isa.Inst, b []byte) {
 	*k = kind{
 		write: writerOf(in), effects: in.Op.Effects(), flagUse: flagUseOf(in),
 		ends: in.Op != isa.JMP && endsTrace(in), shifts: in.Op.Is(isa.AnyShift),
-		direct: in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc)),
+		direct: isDirect(in),
 		stores: in.Writes(), aligned: emit.NeedsAlignment(in),
 	}
 	if in.Flags&isa.Mem != 0 {

@@ -3,6 +3,8 @@
 package jit
 
 import (
+	"math"
+	"math/bits"
 	"slices"
 	"sort"
 
@@ -27,13 +29,13 @@ type Mapped struct {
 // faultSite is the code of a mapped access. Both fields are offsets in the Cache.
 type faultSite struct{ at, stub int32 }
 
-// A zone's offset stays in t0 while its base register moves in small strides. So an access stays within reach
+// A zone's offset is kept while its base register moves in small strides. So an access stays within reach
 // of the address that chose the zone.
 const (
 	maxMappedDisp   = 1 << 20
 	maxMappedStride = 1 << 12
 
-	_ = uint(kernelmap.Reach - maxMappedDisp - maxTrace*maxMappedStride)
+	_ = uint(kernelmap.Reach - maxMappedDisp - MaxPath*maxMappedStride)
 )
 
 // mappable marks the operations that change no guest state, and keep the host's flags, between the computation
@@ -46,18 +48,44 @@ var mappable = func() (is [isa.NumOps]bool) {
 	return is
 }()
 
-// isMapped reports whether the accesses of the current instruction are mapped. A loop keeps the TLB, because it
-// looks each page up only once.
+// The bases of mapped accesses are the guest's registers, and these:
+const (
+	gsBase       = 16 // the base of GS, for a kernel's variables of each CPU
+	lastZone     = 17 // the address 0, for fixed addresses just below it
+	numZoneBases = 18
+)
+
+// isMapped reports whether the accesses of the current instruction are mapped.
 func (t *translator) isMapped() bool {
-	in := &t.insts[t.current]
-	return t.mapped.Table != 0 && !t.looping && !t.inStub && mappable[in.Op] && in.Addr == 8 && in.Seg != isa.FS &&
-		!slices.Contains(t.mapped.Excluded, in.Off)
+	return len(t.plans) > 0 && !t.inStub && t.plans[t.current].mapped
+}
+
+// mayMap reports whether the accesses of an instruction of the current page can be mapped.
+func (t *translator) mayMap(in *isa.Inst) bool {
+	return t.mapped.Table != 0 && mappable[in.Op] && in.Addr == 8 && in.Seg != isa.FS && !slices.Contains(t.mapped.Excluded, in.Off)
+}
+
+// mappedBase splits the memory operand of a mapped access into a base and a displacement, if it has that form.
+func (t *translator) mappedBase(in *isa.Inst) (base uint8, disp int32, ok bool) {
+	fixed := int64(in.Disp)
+	switch {
+	case in.Index != isa.None, in.Base == isa.RIP && !t.pinned:
+		return 0, 0, false
+	case in.Base < isa.None:
+		return in.Base, in.Disp, in.Seg != isa.GS
+	case in.Base == isa.RIP:
+		fixed = int64(t.address(in.Disp + int32(next(in))))
+	}
+	if in.Seg == isa.GS {
+		return gsBase, int32(fixed), -maxMappedDisp <= fixed && fixed <= maxMappedDisp
+	}
+	return lastZone, int32(fixed), math.MinInt32 <= fixed && fixed < 0
 }
 
 // mappedOperand is operand for a mapped access. It preserves the flags and may clobber t1.
 func (t *translator) mappedOperand(in *isa.Inst, a access) amd64.Mem {
-	if in.Base < isa.None && in.Index == isa.None && in.Seg != isa.GS {
-		return t.mappedAt(in.Base, in.Disp, a)
+	if base, disp, ok := t.mappedBase(in); ok {
+		return t.mappedAt(base, disp, a)
 	}
 	t.effectiveAddress(in)
 	if in.Seg == isa.GS {
@@ -67,19 +95,50 @@ func (t *translator) mappedOperand(in *isa.Inst, a access) amd64.Mem {
 	return t.mappedAtT0(a)
 }
 
-// mappedAt returns the host operand for a mapped access at a guest register plus a displacement.
+// mappedAt returns the host operand for a mapped access at a base plus a displacement.
 func (t *translator) mappedAt(base uint8, disp int32, a access) amd64.Mem {
-	r, inHostRegister := hostRegister(base)
-	if !inHostRegister || disp < -maxMappedDisp || disp > maxMappedDisp {
+	if base < gsBase && (disp < -maxMappedDisp || disp > maxMappedDisp) {
 		t.loadBase(t0, t1, base, disp)
 		return t.mappedAtT0(a)
 	}
 	if want := (t0Content{zone: true, base: base}); t.inT0 != want {
-		t.loadZone(t0, r)
+		t.loadZoneOf(base)
 		t.inT0 = want
 	}
 	t.addFaultSite(a)
-	return amd64.Mem{Base: t0, Index: r, Scale: 1, Disp: disp}
+	if r, ok := hostRegister(base); ok {
+		return amd64.Mem{Base: t0, Index: r, Scale: 1, Disp: disp}
+	}
+	return amd64.At(t0, disp)
+}
+
+// loadZoneOf puts into t0 the offset of a base's zone, plus the base itself unless that is in a host register.
+// It keeps the result in the Frame if the trace needs it again.
+func (t *translator) loadZoneOf(base uint8) {
+	slot := at(zonesAt + 8*int32(base))
+	r, inHostRegister := hostRegister(base)
+	switch {
+	case base == lastZone:
+		t.LoadNoBase(amd64.S64, t0, amd64.Mem{Disp: t.mapped.Table + 8*math.MaxUint16})
+		return
+	case t.savedZones>>base&1 != 0:
+		t.Load(amd64.S64, t0, slot)
+		return
+	case inHostRegister:
+		t.loadZone(t0, r)
+	default:
+		if base == gsBase {
+			t.Load(amd64.S64, t1, at(gsAt))
+		} else {
+			t.readRegister(base, t1)
+		}
+		t.loadZone(t0, t1)
+		t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: 1})
+	}
+	if t.needsZoneAgain(base) {
+		t.Store(amd64.S64, slot, t0)
+		t.savedZones |= 1 << base
+	}
 }
 
 // mappedAtT0 returns the host operand for a mapped access at the guest address in t0.
@@ -98,13 +157,27 @@ func (t *translator) loadZone(to, address amd64.Reg) {
 	t.LoadNoBase(amd64.S64, to, amd64.Mem{Index: to, Scale: 8, Disp: t.mapped.Table})
 }
 
-// updateZone forgets the zone's offset in t0 if the current instruction may have moved its base out of reach.
-func (t *translator) updateZone() {
-	if !t.inT0.zone {
-		return
+// keepsZone reports whether the result of loadZoneOf for a base still holds after the i-th instruction.
+func (t *translator) keepsZone(i int, base uint8) bool {
+	if base >= gsBase {
+		return base == lastZone || t.insts[i].Op != isa.SWAPGS && t.insts[i].Op != isa.WRGSBASE
 	}
-	if by, constant := t.registerDelta(t.current, t.inT0.base); !constant || by < -maxMappedStride || by > maxMappedStride {
+	by, constant := t.registerDelta(i, base)
+	if _, inHostRegister := hostRegister(base); !inHostRegister {
+		return constant && by == 0
+	}
+	return constant && -maxMappedStride <= by && by <= maxMappedStride
+}
+
+// updateZones forgets the zones of the bases that the current instruction may have moved out of reach.
+func (t *translator) updateZones() {
+	if t.inT0.zone && !t.keepsZone(t.current, t.inT0.base) {
 		t.inT0 = t0Content{}
+	}
+	for saved := t.savedZones; saved != 0; saved &= saved - 1 {
+		if base := uint8(bits.TrailingZeros32(saved)); !t.keepsZone(t.current, base) {
+			t.savedZones &^= 1 << base
+		}
 	}
 }
 
@@ -115,7 +188,7 @@ func (t *translator) addFaultSite(a access) {
 }
 
 func (t *translator) faultStub(x *stub) {
-	t.newSites = append(t.newSites, faultSite{x.back, int32(t.Here())})
+	t.newSites = append(t.newSites, faultSite{x.back, x.start})
 	t.exitNow(x.exit)
 }
 

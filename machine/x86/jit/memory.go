@@ -84,8 +84,8 @@ func (t *translator) effectiveAddress(in *isa.Inst) {
 	m := amd64.Mem{Disp: in.Disp}
 	switch in.Base {
 	case isa.RIP:
-		t.Load(amd64.S64, t0, at(pageAt))
-		m.Base, m.Disp = t0, in.Disp+int32(next(in))
+		t.codeAddress(t0, in.Disp+int32(next(in)))
+		m.Base, m.Disp = t0, 0
 	case isa.None:
 		t.MovImmKeep(t0, uint64(int64(in.Disp)))
 		m.Base, m.Disp = t0, 0
@@ -348,6 +348,9 @@ func (t *translator) exitOnMiss(x *stub) {
 		s.Window, s.Size, s.Aligned = true, uint8(x.size), false // the alignment has been checked
 		if x.access.forLaterStore {
 			s.Reason = core.AtOffset
+		}
+		if t.pinned { // the windowless trace is an ordinary one
+			t.StoreImm(amd64.S64, at(pageAt), int32(t.va))
 		}
 		t.Lea(amd64.S64, steps, amd64.At(steps, int32(s.Unexecuted)))
 		t.Jump32(amd64.JMP32, 0)

@@ -119,7 +119,7 @@ func rematerializable(in *isa.Inst) (stable, stableIfKept isa.Registers, ok bool
 // and reports whether it did. It clobbers t1.
 func (t *translator) keepOperand(in *isa.Inst) (kept bool) {
 	stable, stableIfKept, ok := rematerializable(in)
-	if !ok || t.flagNeed(t.current+1, stable) != saved || t.flagNeed(t.current+1, stableIfKept) == saved {
+	if !ok || t.hostKeepsFlags(t.current+1) || t.flagNeed(t.current+1, stable) != saved || t.flagNeed(t.current+1, stableIfKept) == saved {
 		return false
 	}
 	r := t1

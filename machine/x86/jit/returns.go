@@ -28,14 +28,14 @@ func returnAt(off int32) amd64.Mem {
 // predictReturn records a call that returns to an offset of the page. The return address is in t1 and on top
 // of the stack.
 func (t *translator) predictReturn(off uint16) {
-	if off >= pageSize || t.straddles(off) {
+	if t.pinned || off >= pageSize || t.straddles(off) {
 		return
 	}
 	t.returnSlot()
 	t.Store(amd64.S64, returnAt(0), t1)
 	t.LeaRIP(t1, 0) // linked to the trace at the return address
-	t.links = append(t.links, link{off, t.Here() - 4})
-	t.addColdStub((*translator).exitStub).exit = Exit{Reason: core.AtOffset, Off: off}
+	t.links = append(t.links, link{t.page, off, t.Here() - 4})
+	t.addColdStub((*translator).exitStub).exit = Exit{Reason: core.AtOffset, Off: int32(off)}
 	t.Store(amd64.S64, returnAt(8), t1)
 }
 

@@ -7,6 +7,33 @@ import (
 	"tandem/machine/x86/isa"
 )
 
+// A pinned trace adjusts the guest's stack pointer only once for a sequence of pushes, pops, calls and returns.
+// Until then the difference is in translator.stackDelta, and each stub starts by applying it.
+
+// defersStack reports whether the current instruction may run while the stack pointer is not up to date.
+func (t *translator) defersStack() bool {
+	return t.pinned && !t.inStub && t.plans[t.current].defersStack
+}
+
+// stackOperand returns the host operand for the word at a distance from the guest's stack pointer.
+func (t *translator) stackOperand(disp int32, store bool) amd64.Mem {
+	return t.windowOperand(isa.RSP, t.stackDelta+disp, access{size: uint8(t.word), store: store})
+}
+
+// moveStack adds to the guest's stack pointer. It preserves the flags.
+func (t *translator) moveStack(by int32) {
+	if t.stackDelta += by; !t.defersStack() {
+		t.applyStackDelta()
+	}
+}
+
+func (t *translator) applyStackDelta() {
+	if t.stackDelta != 0 {
+		t.Lea(sizes[t.word], guestRSP, amd64.At(guestRSP, t.stackDelta))
+		t.stackDelta = 0
+	}
+}
+
 // push translates PUSH of a register, an immediate or memory.
 func (t *translator) push(in *isa.Inst) {
 	word, size := t.word, sizes[t.word]
@@ -15,7 +42,7 @@ func (t *translator) push(in *isa.Inst) {
 		t.Load(size, t1, t.operand(in, access{size: uint8(word)}))
 		t.Store(size, at(scratchAt), t1)
 	}
-	m := t.windowOperand(isa.RSP, -word, access{size: uint8(word), store: true})
+	m := t.stackOperand(-word, true)
 	switch {
 	case memory:
 		t.Load(size, t1, at(scratchAt))
@@ -25,13 +52,13 @@ func (t *translator) push(in *isa.Inst) {
 	default:
 		t.StoreImm(size, m, int32(in.Imm))
 	}
-	t.Lea(size, guestRSP, amd64.At(guestRSP, -word))
+	t.moveStack(-word)
 }
 
 // pop translates POP to a register or to memory. Compiled Lisp functions start with the latter.
 func (t *translator) pop(in *isa.Inst) {
 	word, size := t.word, sizes[t.word]
-	m := t.windowOperand(isa.RSP, 0, access{size: uint8(word)})
+	m := t.stackOperand(0, false)
 	if in.Flags&isa.Mem != 0 {
 		t.Load(size, t1, m)
 		t.Store(size, at(scratchAt), t1)
@@ -42,16 +69,16 @@ func (t *translator) pop(in *isa.Inst) {
 		to := t.operand(&place, access{size: uint8(word), store: true})
 		t.Load(size, t1, at(scratchAt))
 		t.Store(size, to, t1)
-		t.Lea(size, guestRSP, amd64.At(guestRSP, word))
+		t.moveStack(word)
 		return
 	}
 	if r := registerMap[in.RM]; r&spilledBit == 0 && r != guestRSP {
 		t.Load(size, r, m)
-		t.Lea(size, guestRSP, amd64.At(guestRSP, word))
+		t.moveStack(word)
 		return
 	}
 	t.Load(size, t1, m)
-	t.Lea(size, guestRSP, amd64.At(guestRSP, word))
+	t.moveStack(word)
 	t.setRegister(in.RM, amd64.S64, t1)
 }
 

@@ -13,7 +13,8 @@ import (
 // area with the cold stubs of many traces. That keeps the code that runs close together.
 type stub struct {
 	write func(*translator, *stub)
-	from  int32 // the displacement of the jump to the stub, or 0 if only a fault leads there
+	from  int32 // the displacement of the jump to the stub, or 0 if the trace has none
+	start int32 // where the stub's code starts, once it is being written
 	back  int32 // where the trace continues
 	done  int32 // where the trace continues after the instruction
 
@@ -30,6 +31,7 @@ type stub struct {
 
 	// The translator's state at the jump to the stub.
 	current, resume int32
+	stackDelta      int32
 	flags           flags
 }
 
@@ -45,7 +47,7 @@ func (t *translator) addStub(write func(*translator, *stub)) *stub {
 	t.stubs = append(t.stubs, stub{})
 	x := &t.stubs[len(t.stubs)-1]
 	x.write, x.from = write, int32(t.Here()-4)
-	x.current, x.resume, x.flags = int32(t.current), int32(t.resume), t.flags
+	x.current, x.resume, x.stackDelta, x.flags = int32(t.current), int32(t.resume), t.stackDelta, t.flags
 	return x
 }
 
@@ -71,13 +73,15 @@ func (t *translator) writeStubs(cold bool) {
 			continue
 		}
 		t.stubs[i].write = nil
-		t.current, t.resume, t.flags = int(x.current), int(x.resume), x.flags
-		if x.from != 0 {
+		t.current, t.resume, t.stackDelta, t.flags = int(x.current), int(x.resume), x.stackDelta, x.flags
+		t.enterPage(t.current)
+		if x.start = int32(t.Here()); x.from != 0 {
 			t.patchJump(int(x.from), t.Here())
 		}
 		if t.Listing() {
 			t.ListNote(fmt.Sprintf("out of line for %x", t.va+uint64(t.insts[t.current].Off)))
 		}
+		t.applyStackDelta()
 		x.write(t, x)
 	}
 }

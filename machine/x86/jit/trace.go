@@ -29,6 +29,7 @@ type translator struct {
 	page          *Page                       // the page's other traces
 	code          []byte                      // the page's bytes
 	va            uint64                      // the page's address
+	pinned        bool                        // it is a pinned trace, and code and va are those of the current instruction
 	checked       uint64                      // see Code.Checked
 	straddler     [pageSize + isa.MaxLen]byte // the end of the page and the start of the next one
 	insts         []isa.Inst
@@ -57,8 +58,17 @@ type translator struct {
 	probes     [2][16]probeTemplate // for loads and stores, by register
 	mem        amd64.Mem            // the current instruction's host memory operand
 
-	mapped   Mapped
-	newSites []faultSite
+	// For each instruction of a pinned trace: its page, and where the trace continues, or 0.
+	pins        [MaxPath]*Pin
+	onward      [MaxPath]uint64
+	retiredExit int32 // see addRetiredExit
+
+	mapped     Mapped
+	plans      []plan // for each instruction, or none
+	allPlans   [MaxPath]plan
+	savedZones uint32 // the bases whose zone is in Frame.zones
+	stackDelta int32  // what must still be added to the guest's stack pointer: see stack.go
+	newSites   []faultSite
 
 	flags flags
 	links []link
@@ -74,8 +84,9 @@ type translator struct {
 // memory access.
 type uses struct{ reads, writes, bases uint16 }
 
-// link is a jump to another trace of the page.
+// link is a jump to another trace.
 type link struct {
+	page   *Page
 	target uint16
 	place  int // the offset of its displacement in the cache
 }
@@ -93,10 +104,17 @@ func (t *translator) trace(off uint16, code Code) bool {
 	t.crossLinks, t.hasX87 = t.crossLinks[:0], false
 	t.mapped, t.newSites = code.Mapped, t.newSites[:0]
 	t.current, t.flags, t.windowless, t.windows, t.openBases, t.baseParts, t.numIndexed, t.numGlobals, t.inT0 = 0, flags{saved: true}, 0, [2][numBases]window{}, 0, 0, 0, 0, t0Content{}
-	t.collect(off)
+	t.savedZones, t.stackDelta = 0, 0
+	if t.pinned = code.path != nil; t.pinned {
+		t.collectPath(code.path)
+	} else {
+		t.collect(off)
+	}
 	if len(t.insts) == 0 {
 		return false
 	}
+	t.plan()
+	t.enterPage(0)
 	t.iteration = len(t.insts)
 	if t.checked = code.Checked; t.checked != 0 {
 		t.markStretches()
@@ -111,6 +129,12 @@ func (t *translator) trace(off uint16, code Code) bool {
 		t.unroll()
 	}
 	t.BeginListing("jit trace", t.va+uint64(off&^windowless))
+	if code.Pinned {
+		t.addRetiredExit()
+	}
+	if code.Pinned && !t.pinned { // pinned traces jump here without setting the page
+		t.StoreImm(amd64.S64, at(pageAt), int32(t.va))
+	}
 	head := t.Here()
 	t.RI(amd64.SUB, amd64.S64, steps, int32(t.iteration))
 	if t.looping {
@@ -123,31 +147,42 @@ func (t *translator) trace(off uint16, code Code) bool {
 		return true
 	}
 	t.current--
-	if last := &t.insts[t.current]; !endsTrace(last) {
-		to := t.following(t.current)
-		if t.thenInterpret {
-			t.saveFlags()
-			t.refundSteps()
-			t.exitNow(Exit{Reason: core.Interpret, Off: to})
-		} else {
-			t.goTo(to)
-		}
+	switch {
+	case t.pinned:
+		t.endPath()
+	case endsTrace(&t.insts[t.current]):
+	case t.thenInterpret:
+		t.interpretNext(int32(t.following(t.current)))
+	default:
+		t.goTo(t.following(t.current))
 	}
 	return true
+}
+
+// interpretNext completes the current instruction, and leaves the one at an Exit.Off to the interpreter.
+func (t *translator) interpretNext(off int32) {
+	t.applyStackDelta()
+	t.saveFlags()
+	t.refundSteps()
+	t.exitNow(Exit{Reason: core.Interpret, Off: off})
 }
 
 // writeIteration translates the instructions up to the end of the trace, or of a loop's iteration.
 func (t *translator) writeIteration() {
 	for end := t.iterationEnd(); t.current < end; t.current++ {
 		in := &t.insts[t.current]
+		t.enterPage(t.current)
 		t.ListGuest(t.va+uint64(in.Off), t.code[in.Off:][:in.Len])
+		if !t.defersStack() {
+			t.applyStackDelta()
+		}
 		if t.checked != 0 {
 			t.checkStretch()
 		}
 		t.resume = t.Here()
 		t.kinds[in.Pattern].write(t, in)
 		t.updateWindows()
-		t.updateZone()
+		t.updateZones()
 	}
 	t.ListNote("end")
 }
@@ -173,21 +208,13 @@ func (t *translator) collect(off uint16) {
 		if n > 0 && !bound && !t.looping && t.page.wanted(off|mark) {
 			return
 		}
-		in := &t.all[n]
-		whole := t.Decode(in, t.code[off:])
-		in.Off = off
-		k := t.kinds.of(in, n, t.code[off:])
-		if !whole || !t.canTranslateKind(k, in) {
-			t.thenInterpret = whole
+		in, k := &t.all[n], t.collectOne(n, off)
+		if k == nil {
 			return
 		}
 		if bound = in.Op == isa.STI; bound && n == most-1 {
+			t.insts = t.insts[:n]
 			return
-		}
-		t.insts = t.all[:n+1]
-		t.uses[n], t.flagUse[n], t.taken[n] = k.usesOf(in), k.flagUseOf(in), false
-		if t.trapping && in.Op.Is(isa.SIMDFloat) {
-			t.flagUse[n] |= mayExit
 		}
 		if k.direct {
 			to, near := target(in)
@@ -199,6 +226,25 @@ func (t *translator) collect(off uint16) {
 		next := t.following(n)
 		back, off = back || next <= off, next
 	}
+}
+
+// collectOne makes the instruction at an offset the trace's n-th and last. It returns the instruction's kind,
+// or nil if the trace must end before it.
+func (t *translator) collectOne(n int, off uint16) *kind {
+	in := &t.all[n]
+	whole := t.Decode(in, t.code[off:])
+	in.Off = off
+	k := t.kinds.of(in, n, t.code[off:])
+	if !whole || !t.canTranslateKind(k, in) {
+		t.thenInterpret = whole
+		return nil
+	}
+	t.insts = t.all[:n+1]
+	t.uses[n], t.flagUse[n], t.taken[n] = k.usesOf(in), k.flagUseOf(in), false
+	if t.trapping && in.Op.Is(isa.SIMDFloat) {
+		t.flagUse[n] |= mayExit
+	}
+	return k
 }
 
 // contains reports whether the trace already has the instruction at an offset.
@@ -218,6 +264,11 @@ func (t *translator) following(i int) uint16 {
 		return to
 	}
 	return next(&t.insts[i])
+}
+
+// isDirect reports whether an instruction is a JMP, CALL or Jcc whose target is relative to itself.
+func isDirect(in *isa.Inst) bool {
+	return in.ModRM == 0 && (in.Op == isa.JMP || in.Op == isa.CALL || in.Op.Is(isa.Jcc))
 }
 
 // target returns the offset that a direct jump or call goes to, and whether that is in the same page.
@@ -252,8 +303,12 @@ func (t *translator) iterationEnd() int {
 
 // goTo completes the current instruction by continuing in the trace for an offset from the page.
 func (t *translator) goTo(off uint16) {
+	if t.pinned {
+		t.goToAddress(t.address(int32(off)))
+		return
+	}
 	t.saveFlags()
-	after := Exit{Reason: core.AtOffset, Off: off, Unexecuted: uint8(t.stepsAfter(1))}
+	after := Exit{Reason: core.AtOffset, Off: int32(off), Unexecuted: uint8(t.stepsAfter(1))}
 	switch {
 	case off >= pageSize:
 		t.endCrossLink(t.beginCrossLink(int32(off), after))
@@ -266,13 +321,13 @@ func (t *translator) goTo(off uint16) {
 		return
 	}
 	t.refundSteps()
-	t.link(off, Exit{Reason: core.AtOffset, Off: off})
+	t.link(t.page, off, Exit{Reason: core.AtOffset, Off: int32(off)})
 }
 
-// link jumps to the trace for an offset in the page. Until that trace exists, the jump goes to an exit.
-func (t *translator) link(off uint16, s Exit) {
+// link jumps to the trace for an offset in a page. Until that trace exists, the jump goes to an exit.
+func (t *translator) link(p *Page, off uint16, s Exit) {
 	t.Jump32(amd64.JMP32, 0)
-	t.links = append(t.links, link{off, t.Here() - 4})
+	t.links = append(t.links, link{p, off, t.Here() - 4})
 	if t.inStub {
 		t.exitNow(s) // directly after the jump, which goes here until it is patched
 	} else {
@@ -282,12 +337,15 @@ func (t *translator) link(off uint16, s Exit) {
 
 // straddles reports whether the instruction at an offset extends into the next page. Its translation depends
 // on both pages, so it is reached only through the jump cache.
-func (t *translator) straddles(off uint16) bool {
+func (t *translator) straddles(off uint16) bool { return t.straddlesIn(t.code, off) }
+
+// straddlesIn is straddles for any page. If its bytes are nil, it reports whether the instruction might.
+func (t *translator) straddlesIn(page []byte, off uint16) bool {
 	if off <= pageSize-isa.MaxLen {
 		return false
 	}
 	var in isa.Inst
-	return !t.Decode(&in, t.code[off:pageSize])
+	return page == nil || !t.Decode(&in, page[off:pageSize])
 }
 
 // exitNow saves the flags and calls the exit thunk.
@@ -312,6 +370,9 @@ func (t *translator) exitStub(x *stub) { t.exitNow(x.exit) }
 
 // exitBefore fills in the offset and the steps of an exit before the current instruction.
 func (t *translator) exitBefore(s Exit) Exit {
-	s.Off, s.Unexecuted = t.insts[t.current].Off, uint8(t.stepsAfter(0))
+	s.Off, s.Unexecuted = int32(t.insts[t.current].Off), uint8(t.stepsAfter(0))
+	if t.pinned {
+		s.Off += int32(t.va)
+	}
 	return s
 }
