@@ -150,6 +150,10 @@ func (r *Replayer) advance(e event.Entry, end event.Step) (wait Wait, done bool,
 	return WaitBudget, true, nil
 }
 
+// beyondMark is how far past an OutputMark a machine may run. It stops at the mark by itself, because it emits
+// an output there, unless it has diverged. A limit at the mark would make it interpret the last steps.
+const beyondMark = 256
+
 // reach runs the machine to the step of the next entry e, or about to end if that comes first.
 func (r *Replayer) reach(e event.Entry, end event.Step) error {
 	target, enough := min(e.Step, end), false
@@ -162,10 +166,14 @@ func (r *Replayer) reach(e event.Entry, end event.Step) error {
 			return nil
 		}
 		var stop event.Stop
-		if target < e.Step {
+		mark, isMark := e.Input.(event.OutputMark)
+		switch {
+		case target < e.Step:
 			stop = r.m.RunNear(target)
 			enough = stop == event.StopLimit
-		} else {
+		case isMark && e.Step < e.Step+beyondMark:
+			stop = r.m.Run(e.Step + beyondMark)
+		default:
 			stop = r.m.Run(target)
 		}
 		emitted := r.output
@@ -176,6 +184,8 @@ func (r *Replayer) reach(e event.Entry, end event.Step) error {
 		switch {
 		case stop == event.StopProbe:
 			return errHalted
+		case isMark && after > e.Step:
+			return r.diverged(e.Seq, PlaceOutput, fmt.Sprintf("output %d at step %d", mark.Last, e.Step), "none there")
 		case after > target || after < before:
 			return r.diverged(e.Seq, PlaceStep, fmt.Sprintf("a run to step %d", target), fmt.Sprintf("step %d", after))
 		case after == before && r.output == emitted:

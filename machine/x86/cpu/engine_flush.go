@@ -15,8 +15,8 @@ type flushPolicy struct {
 }
 
 const (
-	flushCheckSteps = 1 << 30 // the steps between two checks: about a second
-	calmInsts       = 1 << 15 // a guest is settled if fewer instructions were translated between two checks
+	flushCheckSteps = 1 << 29 // the steps between two checks: about half a second
+	calmInsts       = 1 << 14 // a guest is settled if fewer instructions were translated between two checks
 	minFlushInsts   = 1 << 17 // the fewest stale instructions that make a flush worthwhile
 )
 

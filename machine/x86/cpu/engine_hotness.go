@@ -37,10 +37,13 @@ func (w hotness) staysCold(key uint64) bool {
 }
 
 // isHot counts a run of any block, and reports whether the block has become hot.
-func (w hotness) isHot(key uint64) bool {
+func (w hotness) isHot(key uint64) bool { return w.reaches(key, HotAfter) }
+
+// reaches is isHot for any number of runs.
+func (w hotness) reaches(key uint64, runs uint8) bool {
 	p, tag := w.slot(key)
 	n := *p&maxHotness + 1
-	hot := n >= min(uint16(HotAfter), maxHotness)
+	hot := n >= min(uint16(runs), maxHotness)
 	if hot {
 		n = 0 // otherwise the next block in this slot would be hot at once
 	}

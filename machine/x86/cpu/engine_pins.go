@@ -107,7 +107,7 @@ func (e *engine) chargePins(cost int64) {
 // if the block is hot, and interprets the block otherwise.
 func (e *engine) recordIfHot(c *CPU) {
 	cp, p := c.ctx.code(c.rip), &e.pins
-	if !e.hotness.isHot(cp.id | c.rip&mem.PageMask) {
+	if !e.hotness.reaches(cp.id|c.rip&mem.PageMask, 4*HotAfter-3) { // pinned traces are long, and mostly repeat others
 		c.interpretUncached(maxBlock)
 		return
 	}

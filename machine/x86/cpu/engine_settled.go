@@ -40,7 +40,7 @@ func (t *kernelTrial) charge(cost int64, steps uint64) (ended bool) {
 	if t.credit >= 0 {
 		return false
 	}
-	t.on, t.notBefore, t.fallbacks = false, steps+8*flushCheckSteps<<t.fallbacks, min(t.fallbacks+1, 8)
+	t.on, t.notBefore, t.fallbacks = false, steps+16*flushCheckSteps<<t.fallbacks, min(t.fallbacks+1, 8)
 	return true
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"tandem/machine/core"
+	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 )
 
@@ -172,14 +173,8 @@ func (p *pair) callAcrossPages() {
 func TestPinnedTraceFollowsCalls(t *testing.T) {
 	p := newPinnedKernel(t, 0, false)
 	p.callAcrossPages()
-	e, traces := &p.b.sys.engine, 0
-	for _, off := range [...]uint64{0, 1, 6, page, page + 4} {
-		if e.jit.HasTrace(upperCode+off, true) {
-			traces++
-		}
-	}
-	if len(e.pins.pages) != 2 || traces != 1 {
-		t.Errorf("%d pages are pinned and have %d traces, want 2 pages and 1 trace", len(e.pins.pages), traces)
+	if !slices.ContainsFunc(p.b.listings, func(l *emit.Listing) bool { return l.Covers(upperCode+1) && l.Covers(upperCode+page+4) && l.Covers(upperCode+6) }) {
+		t.Errorf("no trace has the call, the return and the next instruction:\n%s", p.b.listingsFor([]uint64{upperCode + 1}))
 	}
 }
 
@@ -217,6 +212,24 @@ func TestPinnedTraceFollowsChanges(t *testing.T) {
 			p.run(300)
 		})
 	}
+}
+
+// The guest goes on when a windowless trace is retired, and the trace that jumps to it is not.
+func TestPinnedTraceOutlivesWindowless(t *testing.T) {
+	p := newPinnedKernel(t, 0, true)
+	p.both(func(g *fexGuest) {
+		g.bytes(lockCode+0x79, []byte{0x48, 0x8b, 0x03, 0x48, 0x8b, 0x4b, 0x10}) // mov rax, [rbx]; mov rcx, [rbx+16]
+		g.bytes(lockCode+0x80, []byte{0xff, 0xe2})                               // jmp rdx
+		g.rip, g.r[isa.RDX], g.r[isa.RBX] = upperCode+0x80, upperCode+0x80, upperData+7*page-8
+	})
+	p.run(1000) // so the next trace ends before the jump
+	p.both(func(g *fexGuest) { g.r[isa.RDX] = upperCode + 0x79 })
+	p.run(3000)
+	e := &p.b.sys.engine
+	if e.jit.Exclude(upperCode+0x80, nil); e.jit.Retired != 2 {
+		t.Fatalf("%d traces were retired, want the windowless one and that of the jump", e.jit.Retired)
+	}
+	p.run(3000)
 }
 
 // The kernel returns to ordinary traces when its pinned ones are retired faster than they pay.

@@ -99,19 +99,24 @@ func (c *Cache) retire(u user) {
 		if at != 0 {
 			c.rw[at] = byte(amd64.JMP32)
 			c.tr.patchJump(int(at+1), int(u.exit))
-			u.page.link(u.off&^windowless, at+1)
+			u.page.link(u.off, at+1)
 			c.Retired++
 		}
 	}
 }
 
-// addRetiredExit adds the stub that the current trace jumps to once it is retired.
-func (t *translator) addRetiredExit() {
-	x := t.addColdStub(func(t *translator, x *stub) {
-		t.retiredExit = x.start
-		t.exitNow(x.exit)
-	})
-	x.from, x.exit = 0, Exit{Reason: core.AtOffset, Off: int32(t.va) + int32(t.insts[0].Off)}
+// addRetiredExit adds the stub that the trace, which starts here, jumps to once it is retired. That of a
+// windowless trace asks for another such trace, because the ordinary one would only lead back here.
+func (t *translator) addRetiredExit(isWindowless bool) {
+	x := t.addColdStub((*translator).retiredStub)
+	x.from, x.back = 0, int32(t.Here())
+	x.exit = Exit{Reason: core.AtOffset, Off: int32(t.va) + int32(t.insts[0].Off), Window: isWindowless}
+}
+
+func (t *translator) retiredStub(x *stub) {
+	t.retiredExit = x.start
+	t.callThunk(t.thunks.exit)
+	t.writeExitRecord(x.exit, int(x.back+1))
 }
 
 // addUser records which pinned pages the latest trace contains. It starts at an offset of a page.

@@ -130,7 +130,7 @@ func (t *translator) trace(off uint16, code Code) bool {
 	}
 	t.BeginListing("jit trace", t.va+uint64(off&^windowless))
 	if code.Pinned {
-		t.addRetiredExit()
+		t.addRetiredExit(off&windowless != 0)
 	}
 	if code.Pinned && !t.pinned { // pinned traces jump here without setting the page
 		t.StoreImm(amd64.S64, at(pageAt), int32(t.va))
