@@ -41,17 +41,28 @@ func (w *Waker) Thrifty(yes bool) { w.thrifty = yes }
 // It is for the loop's own goroutine.
 func (w *Waker) Expect(d world.Time) { w.expects = d }
 
+// Spun returns the CPU time that the loop has spent spinning instead of sleeping. It is for the loop's own
+// goroutine.
+func (w *Waker) Spun() world.Time { return w.spun }
+
+// preempted is a time between two readings of the clock that shows that the thread did not run.
+const preempted = world.Time(10 * time.Microsecond)
+
 // lookAround is a Wait without sleep, and reports whether something has come. If nothing has,
 // it is time, or the loop must sleep: it is thrifty, or the kernel would have to be asked.
 func (w *Waker) lookAround(clock world.Clock, until world.Time) bool {
 	if w.ring == nil || w.thrifty {
 		return false
 	}
-	for w.state.Load() != woken {
+	for now := clock.Now(); w.state.Load() != woken; {
+		before := now
+		if now = clock.Now(); now-before < preempted {
+			w.spun += now - before
+		}
 		switch stirs, known := w.ring.Stirs(); {
 		case stirs:
 			return true
-		case !known || clock.Now() >= until:
+		case !known || now >= until:
 			return false
 		}
 	}

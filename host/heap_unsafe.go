@@ -5,6 +5,7 @@ package host
 import (
 	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"unsafe"
 
@@ -15,7 +16,8 @@ import (
 // ones the kernel is asked for each, which took a sixth of a boot. It is for the beginning of a process: what lies in the
 // heap by then stays as it is.
 func LargeHeap() {
-	const part = 4 << 20 // so that gaps are filled, too
+	const part = 4 << 20                             // so that gaps are filled, too
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // or the parts would cause five collections
 	page := uintptr(os.Getpagesize())
 	var parts [24]strings.Builder
 	for i := range parts {

@@ -30,6 +30,7 @@ type Waker struct {
 
 	thrifty bool       // see Thrifty
 	expects world.Time // see Expect
+	spun    world.Time // see Spun
 }
 
 const (

@@ -184,7 +184,7 @@ func (r *backup) turn() (next ft.Time) {
 	var wait replay.Wait
 	var err error
 	last := r.rep.LastOutput()
-	r.execute(until, func(steps event.Step) bool {
+	r.execute(sliceTime, until, func(steps event.Step) bool {
 		wait, err = r.rep.Advance(steps)
 		return wait == replay.WaitBudget && err == nil && r.rep.LastOutput() == last
 	})

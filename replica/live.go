@@ -22,11 +22,12 @@ type live struct {
 
 	starting starting // after a reset
 
-	nextHash ft.Time
-	hashStep event.Step
-	resumeAt ft.Time // the CPU share is used up until then
-	owed     ft.Time // what the machine will rest, once that is worth it
-	usual    ft.Time // that a turn of the machine takes
+	nextHash   ft.Time
+	hashStep   event.Step
+	hashOutput event.OutputID
+	resumeAt   ft.Time // the CPU share is used up until then
+	owed       ft.Time // what the machine will rest, once that is worth it
+	usual      ft.Time // that a turn of the machine takes
 }
 
 // owner answers for what a live machine does.
@@ -112,9 +113,13 @@ func (r *live) runSlice(due ft.Time) {
 	var stop event.Stop
 	var err error
 	r.m.HoldAtReset(true)
-	took := r.execute(due, func(steps event.Step) bool {
+	least := sliceTime
+	if r.isBusy() {
+		least = max(least, min(logLinger, due-r.now))
+	}
+	took := r.execute(least, due, func(steps event.Step) bool {
 		stop, err = r.rec.RunNear(r.m.Step() + steps)
-		return stop == event.StopLimit && err == nil
+		return err == nil && (stop == event.StopLimit || stop == event.StopOutput && r.runsOn())
 	})
 	r.stats.Ran += took
 	r.collect()
@@ -132,10 +137,36 @@ func (r *live) runSlice(due ft.Time) {
 		r.record(r.pace.tick(r.m, r.now))
 	}
 	if r.hashDue() {
-		r.rec.RecordHash(true)
-		r.hashStep, r.nextHash = r.m.Step(), r.now+r.cfg.HashEvery
+		r.recordHash()
 	}
 	r.rest(took)
+}
+
+// isBusy reports whether the guest has requests to work on while new ones are kept outside. Turns of the loop
+// can then be rarer.
+func (r *live) isBusy() bool { return r.backlog.loaded && r.backlog.defers(r.now) }
+
+// runsOn takes an output, and reports whether the guest may continue without a turn of the loop.
+func (r *live) runsOn() bool {
+	r.collect()
+	return r.done == nil && r.isBusy()
+}
+
+// A guest with this many outputs between two hashes is hashed talkativeHashes times less often. Each of its
+// outputs already shows that the backup is at the same step, whereas each hash write-protects pages that it uses
+// all the time.
+const (
+	talkativeOutputs = 100
+	talkativeHashes  = 5
+)
+
+func (r *live) recordHash() {
+	r.rec.RecordHash(true)
+	wait := r.cfg.HashEvery
+	if r.rec.LastOutput()-r.hashOutput >= talkativeOutputs {
+		wait *= talkativeHashes
+	}
+	r.hashStep, r.hashOutput, r.nextHash = r.m.Step(), r.rec.LastOutput(), r.now+wait
 }
 
 // idleHashes is how many times rarer the hashes of a machine are that does next to nothing:

@@ -46,12 +46,13 @@ func (s *slice) took(steps event.Step, t ft.Time) {
 }
 
 // execute lets run execute slices of the machine between two looks at the world, until one
-// is not done whole, and returns how long that took. Until due there is nothing else to do.
-func (r *Replica) execute(due ft.Time, run func(steps event.Step) (whole bool)) (took ft.Time) {
+// is not done whole, and returns how long that took. Until due there is nothing else to do. What comes
+// from the world waits for least.
+func (r *Replica) execute(least, due ft.Time, run func(steps event.Step) (whole bool)) (took ft.Time) {
 	began := r.clock()
 	r.now = began
 	due = min(due, began+quietTime)
-	for end := began + sliceTime; r.now < end || r.now < due && r.quiet(); {
+	for end := began + least; r.now < end || r.now < due && r.quiet(); {
 		before, from := r.now, r.m.Step()
 		whole := run(r.slice.stretched(due - r.now))
 		if r.now = r.clock(); !whole {

@@ -13,10 +13,14 @@ const (
 	native = "native"
 	tandem = "tandem"
 	pair   = "pair"
+	trio   = "trio" // a primary with two backups
 	qemu   = "qemu"
 )
 
-var engineChoices = []string{native, tandem, pair, qemu}
+var (
+	engineChoices  = []string{native, tandem, pair, trio, qemu}
+	defaultEngines = []string{native, tandem, pair, qemu}
+)
 
 // The columns that --against adds.
 const (
@@ -44,6 +48,7 @@ type usage struct {
 	thread time.Duration // CPU time of the thread that runs the guest; natively, of the whole server
 	total  time.Duration // CPU time of all threads; for a pair, of the primary's
 
+	spun     time.Duration // the part of thread in which a primary waited without sleeping
 	lag      time.Duration // of a pair's backup, at this moment
 	heldBack time.Duration // for which the primary waited or slowed down for its backup
 }
@@ -63,6 +68,7 @@ func (o *options) columns() []columnSpec {
 		{against, tandem, o.against},
 		{pair, pair, o.tandem},
 		{againstPair, pair, o.against},
+		{trio, trio, o.tandem},
 		{qemu, qemu, o.qemu},
 	}, func(c columnSpec) bool { return c.program == "" || !slices.Contains(o.engines, c.kind) })
 }

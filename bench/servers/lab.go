@@ -56,7 +56,9 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 		case tandem:
 			e, err = bootTandem(ctx, g, c, addr, dir)
 		case pair:
-			e, err = bootPair(ctx, g, c, addr)
+			e, err = bootProtected(ctx, g, c, addr, 1)
+		case trio:
+			e, err = bootProtected(ctx, g, c, addr, 2)
 		case qemu:
 			e, err = bootQEMU(ctx, g, c, addr, dir)
 		}

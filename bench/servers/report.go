@@ -17,7 +17,8 @@ type sample struct {
 	Rate       float64 `json:"requests_per_second"`
 	Median     float64 `json:"median_latency_us"`
 	P99        float64 `json:"p99_latency_us"`
-	ThreadCPU  float64 `json:"thread_cpu_us_per_request,omitempty"` // 0 if unknown
+	ThreadCPU  float64 `json:"thread_cpu_us_per_request,omitempty"`  // 0 if unknown
+	SpinCPU    float64 `json:"thread_spin_us_per_request,omitempty"` // a part of ThreadCPU
 	TotalCPU   float64 `json:"total_cpu_us_per_request"`
 	Interrupts float64 `json:"device_interrupts_per_request"`
 	Lag        float64 `json:"backup_lag_ms"`
@@ -39,6 +40,7 @@ func newSample(r result, elapsed time.Duration, before, after usage, interrupts 
 		Median:     float64(r.median) / float64(time.Microsecond),
 		P99:        float64(r.p99) / float64(time.Microsecond),
 		ThreadCPU:  perRequest(thread),
+		SpinCPU:    perRequest(after.spun - before.spun),
 		TotalCPU:   perRequest(total),
 		Interrupts: float64(interrupts) / float64(r.requests),
 		Lag:        float64(after.lag) / float64(time.Millisecond),

@@ -75,10 +75,10 @@ func parse(args []string) (*options, error) {
 	f.SortFlags = false
 	f.String("set", Set, "what to run")
 	f.StringSliceVar(&o.only, "only", nil, "rows or servers to measure, of "+strings.Join(rowChoices(), ",")+"; default all")
-	f.StringSliceVar(&o.engines, "engines", engineChoices, "engines to measure")
+	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+trio+" is a VM with two backups")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
-	f.IntVar(&o.warmUp, "warm-up", 8, "seconds of each load before its first round; Java gets three times as long")
+	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java gets three times as long")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
 	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")

@@ -9,10 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"tandem/bench/stage"
 	"tandem/host/child"
+	"tandem/host/control"
 )
 
 // vm is an engine that runs the servers in a guest, and controls them over ssh.
@@ -132,13 +134,14 @@ func (v *vm) close() {
 	v.kill()
 }
 
-// protectedVM is a primary and its backup, with their disk on a store.
+// protectedVM is a primary and its backups, with their disk on a store.
 type protectedVM struct {
 	vm
 	primary *stage.Copy
+	backups int
 }
 
-func bootPair(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix) (*protectedVM, error) {
+func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int) (*protectedVM, error) {
 	s, err := stage.New(ctx, stage.Options{
 		Tandem: c.program, Guest: g, Memory: guestMemory, VMs: []string{c.name},
 		Timeout: 3 * time.Second, // a busy host must not cause a failover
@@ -152,12 +155,15 @@ func bootPair(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Pref
 		s.Close()
 		return nil, err
 	}
-	p := &protectedVM{vm{address: addr, process: primary.Process, thread: primary.PID(), kill: s.Close, log: s.Diagnostics}, primary}
+	p := &protectedVM{vm{address: addr, process: primary.Process, thread: primary.PID(), kill: s.Close, log: s.Diagnostics}, primary, 0}
 	if err := p.connect(ctx, g); err != nil {
 		return nil, err
 	}
-	if _, err = s.Backup(primary); err == nil {
-		err = child.Until(ctx, 2*time.Minute, "the backup is ready", primary.Protected)
+	for add := s.Backup; err == nil && p.backups < backups; add = s.Additional {
+		p.backups++
+		if _, err = add(primary); err == nil {
+			err = child.Until(ctx, 2*time.Minute, "the backup is ready", func() bool { _, err := p.status(); return err == nil })
+		}
 	}
 	if err != nil {
 		defer p.close()
@@ -166,19 +172,26 @@ func bootPair(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Pref
 	return p, nil
 }
 
-// usage fails if the backup is gone, because the figures would be those of an unprotected VM.
+// status fails unless all backups are protected, because the figures would be those of another engine.
+func (p *protectedVM) status() (control.Status, error) {
+	s, err := p.primary.Status()
+	ready := slices.DeleteFunc(slices.Clone(s.Backups), func(f control.Follower) bool { return f.State != "Protected" })
+	if err == nil && (s.State != "Protected" || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
+		err = fmt.Errorf("the VM is no longer protected by all backups, its state is %s%s", s.State, p.log())
+	}
+	return s, err
+}
+
 func (p *protectedVM) usage() (usage, error) {
 	u, err := p.vm.usage()
 	if err != nil {
 		return u, err
 	}
-	status, err := p.primary.Status()
+	status, err := p.status()
 	if err != nil {
 		return u, err
 	}
-	if status.State != "Protected" {
-		return u, fmt.Errorf("the VM is no longer protected, its state is %s%s", status.State, p.log())
-	}
+	u.spun = time.Duration(status.Spun * float64(time.Second))
 	u.lag = time.Duration(status.LagSeconds * float64(time.Second))
 	u.heldBack = time.Duration((status.WaitTime + status.Slowed) * float64(time.Second))
 	return u, nil

@@ -40,6 +40,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"tandem/ft"
@@ -127,6 +128,8 @@ type Status struct {
 	Machine uint32 `json:"machine_version,omitempty"` // that it runs
 
 	Goroutines int `json:"goroutines"` // of this process
+
+	Spun float64 `json:"spin_seconds"` // CPU time in which the guest's thread waited for input without sleeping
 }
 
 // Guest is what a guest has used since this copy became the VM.
@@ -174,6 +177,8 @@ const refresh = 5 * time.Millisecond
 
 // Server is the socket.
 type Server struct {
+	spun atomic.Int64 // see SetSpun
+
 	http http.Server
 	ln   net.Listener
 	done chan struct{}
@@ -245,9 +250,16 @@ func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 	s.mu.Lock()
 	st := s.status
 	s.mu.Unlock()
-	st.Goroutines, st.Program = runtime.NumGoroutine(), Program
+	st.Goroutines, st.Program, st.Spun = runtime.NumGoroutine(), Program, seconds(ft.Time(s.spun.Load()))
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(st)
+}
+
+// SetSpun sets Status.Spun. A nil Server does nothing.
+func (s *Server) SetSpun(t ft.Time) {
+	if s != nil {
+		s.spun.Store(int64(t))
+	}
 }
 
 // Serve does what was asked for; the replica's loop calls it between turns. A nil

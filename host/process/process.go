@@ -441,6 +441,7 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	err = host.Run(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
 		defer c.control.Settle(r)
+		c.control.SetSpun(c.waker.Spun())
 		c.waker.Thrifty(r.CPUShare() < ft.FullShare)
 		next, ended := r.Turn()
 		c.waker.Expect(r.Expects())

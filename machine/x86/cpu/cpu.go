@@ -67,8 +67,9 @@ type System struct {
 	CPUs []*CPU
 
 	tlb.Watch[*codePage]
-	code    codeCache
-	decoded decoded
+	code       codeCache
+	decoded    decoded
+	remembered *[numRemembered]remembered // nil until a checked page is interpreted
 
 	stats core.Stats  // without the counts of the translators
 	probe *core.Probe // of a debugger, or nil

@@ -173,7 +173,9 @@ func (p *pair) callAcrossPages() {
 func TestPinnedTraceFollowsCalls(t *testing.T) {
 	p := newPinnedKernel(t, 0, false)
 	p.callAcrossPages()
-	if !slices.ContainsFunc(p.b.listings, func(l *emit.Listing) bool { return l.Covers(upperCode+1) && l.Covers(upperCode+page+4) && l.Covers(upperCode+6) }) {
+	if !slices.ContainsFunc(p.b.listings, func(l *emit.Listing) bool {
+		return l.Covers(upperCode+1) && l.Covers(upperCode+page+4) && l.Covers(upperCode+6)
+	}) {
 		t.Errorf("no trace has the call, the return and the next instruction:\n%s", p.b.listingsFor([]uint64{upperCode + 1}))
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Where there is a translator, the interpreter seldom runs a block twice. So it decodes each instruction as
-// it comes to it, and caches nothing.
+// it comes to it, and caches no blocks.
 
 // interpretUncached executes up to most instructions from rip on, and stops at the end of their block.
 func (c *CPU) interpretUncached(most uint64) {
@@ -26,12 +26,10 @@ func (c *CPU) interpretUncached(most uint64) {
 	}
 	in, code := &c.scratch[0], c.sys.RAM.Page(page.pfn)
 	for most = min(most, c.left); most > 0 && off < mem.PageSize; most-- {
-		if !c.sys.decodeTo(in, code[off:], page.mode) {
+		if !c.sys.decodeAt(in, page, code, off) {
 			c.straddle(off)
 			return
 		}
-		in.Off = uint16(off)
-		c.sys.bind(in, page.mode)
 		if n := run[in.Do](c, in); n != goOn || c.resample {
 			c.ends(in, n)
 			return
