@@ -68,6 +68,12 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 		}
 		l.engines = append(l.engines, &column{engine: e, name: c.name})
 	}
+	if o.pin {
+		if err := l.pinGuests(); err != nil {
+			l.close()
+			return nil, fmt.Errorf("--pin: %w", err)
+		}
+	}
 	return l, syncDirectory(dir)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/host/offload"
 	"tandem/world"
 )
 
@@ -29,6 +30,7 @@ type conn struct {
 	beat   *beat
 	out    sender
 
+	ahead   readAhead
 	packets packetReader
 	more    bool         // TLS may hold what was not asked for yet, or the socket
 	until   atomic.Int64 // when it ends if nothing more comes, from the link's birth; 0: never
@@ -45,6 +47,7 @@ func newConn(l *Link, t *tls.Conn, s *socket) *conn {
 		more: true, done: make(chan struct{}), written: make(chan struct{}), ended: make(chan struct{}),
 	}
 	c.out.tls, c.out.socket, c.out.kick = t, s, make(chan struct{}, 1)
+	c.ahead.queue = offload.NewQueue[arrival](maxAhead)
 	c.out.gaveUp = func() { c.expire(lingerTime) }
 	return c
 }

@@ -56,7 +56,7 @@ type Config struct {
 	Peers       *x509.CertPool  // the VM's CA
 	Log         *slog.Logger    // diagnostics; nil for none
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
-	Offload     *offload.Thread // encrypts and sends while it is active; nil for none
+	Offload     *offload.Thread // sends and receives while it is active; nil for none
 
 	// What a dialer says about itself: see world.Peer.
 	Name                string
@@ -105,13 +105,15 @@ type Link struct {
 
 	// What Recv has shown to the caller. Packets are meant for that connection,
 	// though there may be a newer one already.
-	current  *conn
-	withdraw func() // removes its task from the offload thread
-	key      [32]byte
-	beat     *beat
-	every    time.Duration // Recv looks at the connection
-	told     bool          // the connection has news
-	times                  // from born
+	current   *conn
+	withdraw  func() // removes its task from the offload thread
+	key       [32]byte
+	beat      *beat
+	every     time.Duration // Recv looks at the connection
+	told      bool          // the connection has news
+	more      bool          // it may have another packet without news
+	offloaded bool          // the offload thread reads it
+	times                   // from born
 
 	mu         sync.Mutex
 	news       []news
@@ -236,6 +238,7 @@ func (l *Link) Send(b []byte) {
 
 // Flush lets go what was queued. It doesn't wait.
 func (l *Link) Flush() {
+	l.followOffload()
 	switch {
 	case l.current == nil:
 	case l.cfg.Offload.Active():
@@ -269,9 +272,11 @@ const (
 // up are not returned. An end always has its reason in Err.
 func (l *Link) Recv() (ev world.ChannelEvent, ok bool) {
 	now := time.Since(l.born)
-	if c := l.current; c != nil && (c.more || l.due(now)) {
+	l.followOffload()
+	if c := l.current; c != nil && (l.offloaded || l.more || c.ahead.queue.Len() > 0 || l.due(now)) {
 		l.looked, l.told = now, false
-		b, err := c.next()
+		b, err := c.receive(!l.offloaded)
+		l.more = err == nil
 		switch {
 		case err == nil:
 			l.heard = now
@@ -361,9 +366,9 @@ func (l *Link) show(c *conn) {
 		}
 	}
 	l.current, l.key, l.beat, l.told = c, c.key, c.beat, true
-	l.heard = time.Since(l.born)
+	l.heard, l.more, l.offloaded = time.Since(l.born), true, false
 	l.loop.Watch(c.socket.fd)
-	l.withdraw = l.cfg.Offload.Add(c.out.sendHandedOver)
+	l.withdraw = l.cfg.Offload.Add(c.exchange)
 }
 
 // drop takes the connection from the caller. Now a heartbeat is news.

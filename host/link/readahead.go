@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"tandem/host/offload"
+)
+
+// While the offload thread is active, it reads and decrypts a connection's packets, and Recv takes them from a
+// queue. So a busy guest's thread makes no system call for an acknowledgement, however many backups it has.
+
+// The limits of that queue. The packet that exceeds the bytes is the last.
+const (
+	maxAhead      = 64
+	maxAheadBytes = 64 << 10
+)
+
+// readAhead is a connection's part in that.
+type readAhead struct {
+	queue *offload.Queue[arrival]
+	bytes atomic.Int64 // in the queue
+
+	mu     sync.Mutex // held by whoever calls conn.next
+	failed bool       // the end of the connection is in the queue
+}
+
+// arrival is a result of conn.next.
+type arrival struct {
+	packet []byte
+	err    error
+}
+
+// exchange is the connection's task on the offload thread.
+func (c *conn) exchange() (worked bool) {
+	worked = c.out.sendHandedOver()
+	a := &c.ahead
+	a.mu.Lock()
+	for !a.failed && !a.queue.Full() && a.bytes.Load() < maxAheadBytes {
+		b, err := c.next()
+		if errors.Is(err, syscall.EAGAIN) {
+			break
+		}
+		a.failed = err != nil
+		a.bytes.Add(int64(len(b)))
+		a.queue.Push(arrival{b, err})
+	}
+	a.mu.Unlock()
+	if a.queue.Len() == 0 {
+		return worked
+	}
+	c.link.loop.Wake()
+	return true
+}
+
+// receive returns the next packet, or EAGAIN. It reads the socket only if look is set, and never waits for the
+// offload thread.
+func (c *conn) receive(look bool) ([]byte, error) {
+	a := &c.ahead
+	if look && a.mu.TryLock() {
+		defer a.mu.Unlock()
+		if a.queue.Len() == 0 {
+			return c.next()
+		}
+	}
+	got, ok := a.queue.Pop()
+	if !ok {
+		return nil, syscall.EAGAIN
+	}
+	a.bytes.Add(-int64(len(got.packet)))
+	return got.packet, got.err
+}
+
+// followOffload has the loop watch the connection for as long as the loop is the one to read it.
+func (l *Link) followOffload() {
+	offloaded := l.cfg.Offload.Active()
+	if l.current == nil || offloaded == l.offloaded {
+		return
+	}
+	if l.offloaded = offloaded; offloaded {
+		l.loop.Unwatch(l.current.socket.fd)
+		return
+	}
+	l.loop.Watch(l.current.socket.fd)
+	l.more = true // TLS may hold a packet
+	l.loop.Wake()
+}
