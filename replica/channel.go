@@ -23,6 +23,12 @@ const (
 	packetDisk    = 3
 )
 
+// The kinds of packets that a program needs in order to stand in for a backup.
+const (
+	PacketMessage = packetMessage
+	PacketLast    = packetLast
+)
+
 var codec = ft.Codec{Append: replay.AppendBatch, Read: replay.ReadBatch}
 
 // line is a channel to one peer. A backup has one; a primary has that one, and one for each follower

@@ -56,9 +56,9 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 		case tandem:
 			e, err = bootTandem(ctx, g, c, addr, dir)
 		case pair:
-			e, err = bootProtected(ctx, g, c, addr, 1)
+			e, err = bootProtected(ctx, g, c, addr, 1, o.apart)
 		case trio:
-			e, err = bootProtected(ctx, g, c, addr, 2)
+			e, err = bootProtected(ctx, g, c, addr, 2, o.apart)
 		case qemu:
 			e, err = bootQEMU(ctx, g, c, addr, dir)
 		}
@@ -68,10 +68,10 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 		}
 		l.engines = append(l.engines, &column{engine: e, name: c.name})
 	}
-	if o.pin {
+	if o.apart {
 		if err := l.pinGuests(); err != nil {
 			l.close()
-			return nil, fmt.Errorf("--pin: %w", err)
+			return nil, fmt.Errorf("--apart: %w", err)
 		}
 	}
 	return l, syncDirectory(dir)

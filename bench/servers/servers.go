@@ -37,7 +37,7 @@ type options struct {
 	only, engines           []string
 	tandem, against, qemu   string
 	format                  string
-	pin                     bool
+	apart                   bool
 }
 
 // Run runs the benchmark and prints its tables, also those of a run that failed halfway.
@@ -80,7 +80,7 @@ func parse(args []string) (*options, error) {
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java gets three times as long")
-	f.BoolVar(&o.pin, "pin", false, "keep the first CPU for the thread that runs the guest, as if its backups and clients were on other hosts")
+	f.BoolVar(&o.apart, "apart", false, "as if on separate hosts: the guest's thread has the first CPU to itself, and backups only acknowledge its log")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
 	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")

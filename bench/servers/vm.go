@@ -141,7 +141,7 @@ type protectedVM struct {
 	backups int
 }
 
-func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int) (*protectedVM, error) {
+func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int, standIns bool) (*protectedVM, error) {
 	s, err := stage.New(ctx, stage.Options{
 		Tandem: c.program, Guest: g, Memory: guestMemory, VMs: []string{c.name},
 		Timeout: 3 * time.Second, // a busy host must not cause a failover
@@ -161,7 +161,12 @@ func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip
 	}
 	for add := s.Backup; err == nil && p.backups < backups; add = s.Additional {
 		p.backups++
-		if _, err = add(primary); err == nil {
+		if standIns {
+			err = s.StandIn(ctx, primary)
+		} else {
+			_, err = add(primary)
+		}
+		if err == nil {
 			err = child.Until(ctx, 2*time.Minute, "the backup is ready", func() bool { _, err := p.status(); return err == nil })
 		}
 	}
