@@ -32,7 +32,7 @@ var ofPCs = append([]mutant{
 	{"PC: translated code counts steps that it does not take", "machine/x86/jit/trace.go",
 		"steps, int32(t.iteration))", "steps, int32(t.iteration|1))", "./machine/x86/cpu", "TestLockstep$", ""},
 	{"PC: a jump out of a trace keeps the steps that it did not take", "machine/x86/jit/trace.go",
-		"\tt.refundSteps()\n\tt.link(off, Exit{", "\tt.link(off, Exit{", "./machine/x86/cpu", "TestLockstep$", ""},
+		"\tt.refundSteps()\n\tt.link(t.page, off, Exit{", "\tt.link(t.page, off, Exit{", "./machine/x86/cpu", "TestLockstep$", ""},
 	{"PC: an access that begins in the page before its register's is not looked for there", "machine/x86/jit/memory.go",
 		"\tcase !a.aligned && lo >= 0 && lo <= nearby:\n", "\tcase !a.aligned && lo <= nearby:\n", "./machine/x86/cpu", "TestBesideRegister", ""},
 	{"PC: a carry is lost when the TLB lacks a page", "machine/x86/jit/carrychain.go",

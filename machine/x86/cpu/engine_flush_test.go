@@ -6,7 +6,7 @@ import "testing"
 
 // A code cache is emptied when a guest has settled, and not again before it has done as much that is new.
 func TestFlushPolicy(t *testing.T) {
-	const booted, working, trickle = 400_000, 240_000, 20_000
+	const booted, working, trickle = 400_000, 240_000, 10_000
 	r := flushPolicy{threshold: minFlushInsts}
 	steps, insts, times := uint64(0), uint64(0), 0
 	second := func(translated uint64) {

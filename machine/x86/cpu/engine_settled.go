@@ -23,8 +23,9 @@ type kernelTrial struct {
 	fallbacks uint8
 }
 
-// kernelCredit is the net loss after which a trial ends, in steps as in package direct.
-const kernelCredit = 128 << 20
+// kernelCredit is the net loss after which a trial ends, in steps as in package direct. It covers a few
+// processes that start and end beside a server.
+const kernelCredit = 384 << 20
 
 // traceSteps counts the steps that traces have run.
 func (e *engine) traceSteps() uint64 { return e.jit.Stats.Steps - e.jit.Stats.Direct }

@@ -216,6 +216,18 @@ func TestPinnedTraceFollowsChanges(t *testing.T) {
 	}
 }
 
+// Two pages of a trace have different data at the same distance.
+func TestPinnedTraceKeepsDataApart(t *testing.T) {
+	p := newPinnedKernel(t, 0, true)
+	add := absolute(0x48, 0x03, 0x05)(lockData + 6*page - lockCode) // add rax, [rip+...]
+	p.both(func(g *fexGuest) {
+		g.bytes(lockCode, slices.Concat(add, add, absolute(0xe8)(page-19), []byte{0xeb, 0xeb}))
+		g.bytes(lockCode+page, slices.Concat(add, add, []byte{0xc3}))
+		g.r[isa.RSP] = upperStack + page
+	})
+	p.run(2000)
+}
+
 // The guest goes on when a windowless trace is retired, and the trace that jumps to it is not.
 func TestPinnedTraceOutlivesWindowless(t *testing.T) {
 	p := newPinnedKernel(t, 0, true)
