@@ -118,12 +118,19 @@ func (l *lab) measure(ctx context.Context, r *report) {
 }
 
 func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
-	l.inTurn(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
+	all := l.inTurn
+	if l.apart {
+		all = l.together
+	}
+	var mu sync.Mutex // of the report
+	all(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
 	for round := range l.rounds {
 		step := fmt.Sprintf("%s, round %d/%d", load.name, round+1, l.rounds)
-		l.inTurn(ctx, step, func(c *column) error {
+		all(ctx, step, func(c *column) error {
 			s, err := l.takeSample(c, load)
 			if err == nil {
+				mu.Lock()
+				defer mu.Unlock()
 				fmt.Fprintf(os.Stderr, "%s, %s: %.0f requests/s\n", step, c.name, s.Rate)
 				r.add(load.name, c.name, s)
 			}

@@ -176,8 +176,8 @@ func wrk(url string, connections int) generator {
 }
 
 func pgbench(flags ...string) generator {
-	const logPrefix = "/tmp/pgbench-log"
 	return func(ctx context.Context, t target, length time.Duration) (result, error) {
+		logPrefix := "/tmp/pgbench-" + t.host + "-log"
 		out, err := t.run(ctx, append([]string{"pgbench", "-h", "HOST", "-U", "postgres", "--no-vacuum", "--time", wholeSeconds(length),
 			"--dbname", "postgres", "--log", "--log-prefix", logPrefix}, flags...)...)
 		log, logErr := takeFiles(t.root.path(logPrefix) + ".*")

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pinGuests gives the first CPU to the threads that run guests, of which only one is under load at a time. All
-// other threads in the namespace get the other CPUs, and so do those that they start later.
+// pinGuests gives the first CPU to the threads that run guests, in equal shares. Under simultaneous loads
+// each of them is then what limits its server, and the host's changes of speed affect all alike. The other
+// threads in the namespace get the other CPUs, and so do those that they start later.
 func (l *lab) pinGuests() error {
 	var first, rest unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &rest); err != nil {
@@ -35,7 +36,8 @@ func (l *lab) pinGuests() error {
 	}
 	for _, c := range l.engines {
 		if guest, ok := c.engine.(interface{ threadID() int }); ok {
-			if err := unix.SchedSetaffinity(guest.threadID(), &first); err != nil {
+			id := guest.threadID()
+			if err := errors.Join(unix.SchedSetaffinity(id, &first), unix.Setpriority(unix.PRIO_PROCESS, id, 0)); err != nil {
 				return err
 			}
 		}

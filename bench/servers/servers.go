@@ -80,7 +80,7 @@ func parse(args []string) (*options, error) {
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java gets three times as long")
-	f.BoolVar(&o.apart, "apart", false, "as if on separate hosts: the guest's thread has the first CPU to itself, and backups only acknowledge its log")
+	f.BoolVar(&o.apart, "apart", false, "compare CPU times as if backups were on other hosts: they only acknowledge the log, and all guests work at once on the first CPU")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
 	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")

@@ -150,6 +150,9 @@ func (e *engine) beginRun(step event.Step) {
 	if e.direct != nil {
 		e.direct.BeginRun(uint64(step))
 	}
+	if e.jit != nil {
+		e.followWorkload()
+	}
 	if e.kernel.busy = 0; e.settled.retranslate {
 		e.retranslateKernel()
 	}

@@ -20,13 +20,13 @@ const (
 	minFlushInsts   = 1 << 17 // the fewest stale instructions that make a flush worthwhile
 )
 
-// due reports whether to flush now. It is called before each translation, with the total steps and translated
-// instructions so far.
+// isCalm reports whether few instructions were translated since the last check.
+func (r *flushPolicy) isCalm(insts uint64) bool { return insts-r.insts < calmInsts }
+
+// due makes a check, and reports whether to flush now. It takes the total steps and translated instructions so
+// far.
 func (r *flushPolicy) due(steps, insts uint64) bool {
-	if steps-r.steps < flushCheckSteps {
-		return false
-	}
-	calm := insts-r.insts < calmInsts
+	calm := r.isCalm(insts)
 	r.steps, r.insts = steps, insts
 	switch {
 	case !calm:
@@ -41,9 +41,22 @@ func (r *flushPolicy) due(steps, insts uint64) bool {
 // begin is called when the cache is flushed.
 func (r *flushPolicy) begin(insts uint64) { r.atLastFlush, r.threshold = insts, 0 }
 
-// makeRoom is called before each translation. It flushes the cache if that is full, or if the guest has settled.
+// followWorkload is called before each run. Once the guest has settled, it has the kernel translated again if
+// that is worth a try, and otherwise flushes the cache if that is due.
+func (e *engine) followWorkload() {
+	stats, r := &e.jit.Stats, &e.flush
+	if stats.Steps-r.steps < flushCheckSteps {
+		return
+	}
+	e.considerTrials(r.isCalm(stats.Insts), stats.Steps-r.steps)
+	if r.due(stats.Steps, stats.Insts) && !e.settled.retranslate {
+		e.flushCode()
+	}
+}
+
+// makeRoom is called before each translation.
 func (e *engine) makeRoom() {
-	if e.jit.Full() || e.flush.due(e.jit.Stats.Steps, e.jit.Stats.Insts) && !e.wantKernelRetranslated() {
+	if e.jit.Full() {
 		e.flushCode()
 	}
 }

@@ -11,6 +11,7 @@ import "tandem/machine/mem"
 // settledKernel is the engine's state for that.
 type settledKernel struct {
 	retranslate bool   // retranslateKernel is due before the next run
+	traceSteps  uint64 // at the last check of the workload
 	rights      rights // those of the contexts that the kernel's traces ran in, as far as they matter to the kernel
 }
 
@@ -45,13 +46,14 @@ func (t *kernelTrial) charge(cost int64, steps uint64) (ended bool) {
 	return true
 }
 
-// wantKernelRetranslated is called when the guest has settled. It reports whether a trial begins before the
-// next run, which flushes the code cache.
-func (e *engine) wantKernelRetranslated() bool {
-	if steps := e.traceSteps(); e.pins.isDue(steps) || e.kernel.mmu != nil && e.kernel.isDue(steps) {
-		e.settled.retranslate = true
+// considerTrials is called at each check of the workload, with the steps since the last one. A trial begins in a
+// calm guest that runs at least an eighth of its steps as traces. Others would never earn back its costs.
+func (e *engine) considerTrials(calm bool, steps uint64) {
+	s, now := &e.settled, e.traceSteps()
+	if calm && now-s.traceSteps >= steps/8 && (e.pins.isDue(now) || e.kernel.mmu != nil && e.kernel.isDue(now)) {
+		s.retranslate = true
 	}
-	return e.settled.retranslate
+	s.traceSteps = now
 }
 
 // retranslateKernel flushes the code cache, and begins the trials that are due.
