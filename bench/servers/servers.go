@@ -9,7 +9,8 @@
 //
 // All guests boot once and stay up. One server at a time is started on every engine and
 // warmed up, and then the engines take turns under each of its loads, so that a slow
-// minute of the host affects them all. A request that fails is an error, not a result.
+// minute of the host affects them all. With --apart they work at once instead: see pinGuests.
+// A request that fails is an error, not a result.
 //
 // Everything runs in namespaces of its own, without a route out, so the caller must be root.
 package servers

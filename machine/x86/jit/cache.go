@@ -99,7 +99,7 @@ func (c *Cache) Full() bool {
 	if !c.cold.fits() {
 		need += c.coldAreaSize()
 	}
-	return c.used > len(c.rw)-need
+	return c.used > len(c.rw)-need || len(c.pins) > maxPins
 }
 
 // Reset flushes the cache. None of its Pages may be used again.

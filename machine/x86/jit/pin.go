@@ -30,6 +30,9 @@ type Pin struct {
 	users    []user   // the traces that contain code of this page
 }
 
+// maxPins is how many Pins make a Cache full. Linux needs a few thousand.
+const maxPins = 1 << 15
+
 // user is a trace that contains code of a pinned page.
 type user struct {
 	page     *Page  // where it starts

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"testing"
+
+	"tandem/ft"
+	"tandem/machine"
+	"tandem/machine/event"
+	"tandem/machine/machinetest"
+	"tandem/replay"
+)
+
+// A guest with many outputs is hashed less often, for as long as it has them.
+func TestTalkativeGuestHasFewerHashes(t *testing.T) {
+	cfg := machinetest.Config(t, 1)
+	m, err := machine.New(cfg, make([]byte, cfg.RAM))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, last := &live{Replica: &Replica{cfg: DefaultConfig(), m: m}}, event.OutputID(0)
+	for _, c := range []struct {
+		outputs event.OutputID
+		wait    ft.Time
+	}{{talkativeOutputs - 1, 100 * ft.Millisecond}, {talkativeOutputs, 500 * ft.Millisecond}, {1, 100 * ft.Millisecond}} {
+		last += c.outputs
+		r.rec, r.now = replay.NewRecorder(m, 0, last, func(event.Entry) {}), r.nextHash
+		if r.recordHash(); r.nextHash-r.now != c.wait {
+			t.Errorf("after %d outputs the next hash is due in %d ns, want %d", c.outputs, r.nextHash-r.now, c.wait)
+		}
+	}
+}
