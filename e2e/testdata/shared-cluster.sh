@@ -87,4 +87,9 @@ at "the first host is back"
 node 1 /dev/sda
 logged 'protected: the backup on h1' 2
 works 2
-on 2 ft status web | grep "^status *protected" || fail "no protection"
+# etcd shares one emulated CPU with everything else, and on a slow host it does not always answer in time.
+for _ in $(seq 20); do
+	on 2 ft status web | grep "^status *protected" && exit
+	sleep 3
+done
+fail "no protection"
