@@ -31,7 +31,7 @@ var ofKernelMap = []mutant{
 	{"PC: pinned kernel: two pages of code share their RIP-relative data", "machine/x86/jit/path.go",
 		"\t\tt.forgetGlobals()\n", "", "./machine/x86/cpu", "TestPinned", ""},
 	{"PC: pinned kernel: a saved zone outlives its register's value", "machine/x86/jit/mapped.go",
-		"\t\t\tt.savedZones &^= 1 << base\n", "", "./machine/x86/cpu", "TestPinnedKernelLockstep", ""},
+		"\t\t\tt.savedZones &^= 1 << base\n", "", "./machine/x86/cpu", "TestMappedKernelStaysInside", ""},
 	{"PC: pinned kernel: an exit loses pushes and pops", "machine/x86/jit/stubs.go",
 		"\t\tt.applyStackDelta()\n", "", "./machine/x86/cpu", "TestPinnedKernelLockstep", ""},
 }

@@ -220,10 +220,12 @@ func TestMappedKernelStaysInside(t *testing.T) {
 		for _, body := range [...][]byte{
 			incrementAtRBX,
 			{0x48, 0x89, 0xe1, 0x48, 0x8b, 0x01, 0x48, 0x89, 0xd9, 0x48, 0xff, 0x01}, // mov rcx, rsp; mov rax, [rcx]; mov rcx, rbx; inc qword [rcx]
-			absolute(0x48, 0x8b, 0x83)(1 << 20),                                      // mov rax, [rbx+1M]
-			absolute(0x48, 0x89, 0x83)(1<<32 - 1<<20),                                // mov [rbx-1M], rax
-			absolute(0x48, 0x8b, 0x83)(1<<31 - 1),                                    // mov rax, [rbx+2G-1]
-			{0x48, 0x87, 0xdc, 0x50, 0x58, 0x48, 0x87, 0xdc},                         // xchg rsp, rbx; push rax; pop rax; xchg rsp, rbx
+			// mov rcx, rsp; loads by RCX, RSP and RCX, so that RCX's zone is saved; mov rcx, rbx; inc qword [rcx]
+			{0x48, 0x89, 0xe1, 0x48, 0x8b, 0x01, 0x48, 0x8b, 0x04, 0x24, 0x48, 0x8b, 0x01, 0x48, 0x89, 0xd9, 0x48, 0xff, 0x01},
+			absolute(0x48, 0x8b, 0x83)(1 << 20),              // mov rax, [rbx+1M]
+			absolute(0x48, 0x89, 0x83)(1<<32 - 1<<20),        // mov [rbx-1M], rax
+			absolute(0x48, 0x8b, 0x83)(1<<31 - 1),            // mov rax, [rbx+2G-1]
+			{0x48, 0x87, 0xdc, 0x50, 0x58, 0x48, 0x87, 0xdc}, // xchg rsp, rbx; push rax; pop rax; xchg rsp, rbx
 		} {
 			clear(p.b.sys.engine.kernel.excluded)
 			p.runKernelLoop(body, upperData+2*page, 100) // translates it
