@@ -171,7 +171,7 @@ func (r *Replayer) reach(e event.Entry, end event.Step) error {
 		case target < e.Step:
 			stop = r.m.RunNear(target)
 			enough = stop == event.StopLimit
-		case isMark && e.Step < e.Step+beyondMark:
+		case isMark && e.Step < e.Step+beyondMark: // the sum does not overflow
 			stop = r.m.Run(e.Step + beyondMark)
 		default:
 			stop = r.m.Run(target)

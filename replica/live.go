@@ -152,19 +152,19 @@ func (r *live) runsOn() bool {
 	return r.done == nil && r.isBusy()
 }
 
-// A guest with this many outputs between two hashes is hashed talkativeHashes times less often. Each of its
+// A guest with this many outputs between two hashes is hashed rarerHashes times less often. Each of its
 // outputs already shows that the backup is at the same step, whereas each hash write-protects pages that it uses
 // all the time.
 const (
-	talkativeOutputs = 100
-	talkativeHashes  = 5
+	manyOutputs = 100
+	rarerHashes = 5
 )
 
 func (r *live) recordHash() {
 	r.rec.RecordHash(true)
 	wait := r.cfg.HashEvery
-	if r.rec.LastOutput()-r.hashOutput >= talkativeOutputs {
-		wait *= talkativeHashes
+	if r.rec.LastOutput()-r.hashOutput >= manyOutputs {
+		wait *= rarerHashes
 	}
 	r.hashStep, r.hashOutput, r.nextHash = r.m.Step(), r.rec.LastOutput(), r.now+wait
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // A guest with many outputs is hashed less often, for as long as it has them.
-func TestTalkativeGuestHasFewerHashes(t *testing.T) {
+func TestManyOutputsMakeHashesRarer(t *testing.T) {
 	cfg := machinetest.Config(t, 1)
 	m, err := machine.New(cfg, make([]byte, cfg.RAM))
 	if err != nil {
@@ -23,7 +23,7 @@ func TestTalkativeGuestHasFewerHashes(t *testing.T) {
 	for _, c := range []struct {
 		outputs event.OutputID
 		wait    ft.Time
-	}{{talkativeOutputs - 1, 100 * ft.Millisecond}, {talkativeOutputs, 500 * ft.Millisecond}, {1, 100 * ft.Millisecond}} {
+	}{{manyOutputs - 1, 100 * ft.Millisecond}, {manyOutputs, 500 * ft.Millisecond}, {1, 100 * ft.Millisecond}} {
 		last += c.outputs
 		r.rec, r.now = replay.NewRecorder(m, 0, last, func(event.Entry) {}), r.nextHash
 		if r.recordHash(); r.nextHash-r.now != c.wait {

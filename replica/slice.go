@@ -46,8 +46,8 @@ func (s *slice) took(steps event.Step, t ft.Time) {
 }
 
 // execute lets run execute slices of the machine between two looks at the world, until one
-// is not done whole, and returns how long that took. Until due there is nothing else to do. What comes
-// from the world waits for least.
+// is not done whole, and returns how long that took. Until due there is nothing else to do. For the time
+// least, the slices continue even if an input has arrived.
 func (r *Replica) execute(least, due ft.Time, run func(steps event.Step) (whole bool)) (took ft.Time) {
 	began := r.clock()
 	r.now = began

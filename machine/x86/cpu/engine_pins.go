@@ -18,9 +18,9 @@ import (
 // pinnedKernel is the engine's state for that.
 type pinnedKernel struct {
 	kernelTrial
-	pages   []*codePage // those that are pinned, sorted by address
-	doubted bool        // they must be checked before a trace runs
-	retired uint64      // jit.Cache.Retired when the credit was last updated
+	pages      []*codePage // those that are pinned, sorted by address
+	mayBeStale bool        // they must be checked before a trace runs
+	retired    uint64      // jit.Cache.Retired when the credit was last updated
 
 	// The path that is being recorded for the next trace: the addresses of the instructions that the interpreter
 	// has executed, and of the next one.
@@ -83,7 +83,7 @@ func (e *engine) unpin(cp *codePage) {
 // checkPins unpins the pages that the kernel could no longer fetch from the same place without a side effect.
 func (e *engine) checkPins(c *CPU) {
 	p := &e.pins
-	p.doubted = false
+	p.mayBeStale = false
 	for i := len(p.pages) - 1; i >= 0; i-- {
 		cp := p.pages[i]
 		if off, _, ok := c.kernelWalk(cp.pinnedAt, fetch); !ok || mem.PFN(off>>mem.PageShift) != cp.pfn || c.sys.probe != nil {

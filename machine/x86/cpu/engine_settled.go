@@ -80,7 +80,7 @@ func (e *engine) checkKernelPages(c *CPU) {
 	} else if e.kernel.on && (c.breaks.data != 0 || c.sys.probe != nil) {
 		e.kernel.pages.Clear()
 	}
-	if c.sys.MirrorRoot(key.Root, topLevel); e.pins.doubted {
+	if c.sys.MirrorRoot(key.Root, topLevel); e.pins.mayBeStale {
 		e.checkPins(c)
 	}
 }
@@ -116,7 +116,7 @@ type kernelMirror struct{ *engine }
 
 func (m kernelMirror) Drop(vpage uint64) {
 	if _, pinned := m.pins.find(vpage &^ mem.PageMask); pinned {
-		m.pins.doubted = true
+		m.pins.mayBeStale = true
 	}
 	if m.kernel.on {
 		m.kernel.pages.Drop(vpage)
@@ -130,7 +130,7 @@ func (m kernelMirror) DropStores(vpage uint64) {
 }
 
 func (m kernelMirror) Clear() {
-	m.pins.doubted = len(m.pins.pages) > 0
+	m.pins.mayBeStale = len(m.pins.pages) > 0
 	if m.kernel.on {
 		m.kernel.pages.Clear()
 	}

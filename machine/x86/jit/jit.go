@@ -22,6 +22,8 @@
 // stubs (stubs.go). System calls and returns switch to the Frame of another privilege level without an exit
 // to Go (switch.go). The x87 state is loaded on demand (x87.go).
 //
+// A settled kernel has pinned traces instead, which follow calls and returns across pages (pin.go, path.go).
+//
 // The host's RSP points to where the Frame ends and the TLB starts, so both have short addresses. RBP, R10
 // and R11 are temps, and R15 counts the steps left. The guest's RSP and RBP are in R8 and R9. Its R8 to R11
 // and R15, which compilers use least, are spilled to Frame.Spilled.
