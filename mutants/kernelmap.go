@@ -7,7 +7,7 @@ var ofKernelMap = []mutant{
 	{"PC: mapped kernel: a page outlives its page table entry", "machine/tlb/watch.go",
 		"\t\tw.Kernel.Drop(vpage)\n", "\t\t_ = vpage\n", "./machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: a tracked page stays writable", "machine/tlb/watch.go",
-		"\t\t\t\tw.Kernel.DropStores(vpage)\n", "\t\t\t\t_ = vpage\n", "./machine/x86/cpu", "TestMappedKernel", ""},
+		"\t\tw.Kernel.DropStores(p)\n", "", "./machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: pages outlive a change of an upper table", "machine/tlb/watch.go",
 		"\tif upper {\n\t\tw.clearKernel()\n\t}\n", "", "./machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: pages serve an address space with another upper half", "machine/tlb/kernel.go",

@@ -12,7 +12,7 @@ import (
 // called before the store that outdates a translation is made.
 type KernelMirror interface {
 	Drop(vpage uint64)
-	DropStores(vpage uint64)
+	DropStores(p mem.PFN) // through all virtual pages
 	Clear()
 	Empty() bool
 }

@@ -294,6 +294,12 @@ func (w *Watch[C]) Flush() {
 
 // DropWrites implements mem.Watcher.
 func (w *Watch[C]) DropWrites() {
+	w.clearKernel()
+	w.clearWrites()
+}
+
+// clearWrites forgets the write entries of all TLBs. It leaves the KernelMirror alone, which is costly to fill again.
+func (w *Watch[C]) clearWrites() {
 	for _, s := range w.sets {
 		for i := range s.slots {
 			if c := &s.slots[i]; c.live {
@@ -302,7 +308,6 @@ func (w *Watch[C]) DropWrites() {
 		}
 		s.cpu.Resample()
 	}
-	w.clearKernel()
 	w.fillGen++
 }
 
@@ -329,17 +334,15 @@ func (w *Watch[C]) noteStores(p mem.PFN, vpage uint64) {
 
 // DropStores takes back the write entries of a page of RAM, which has got a note.
 func (w *Watch[C]) DropStores(p mem.PFN) {
+	if w.Kernel != nil {
+		w.Kernel.DropStores(p)
+	}
 	f := &w.fills[p]
 	switch {
 	case f.gen != w.fillGen:
 	case f.n > 2:
-		w.DropWrites()
+		w.clearWrites()
 	default:
-		for _, vpage := range f.vpages[:f.n] {
-			if w.Kernel != nil && int64(vpage) < 0 {
-				w.Kernel.DropStores(vpage)
-			}
-		}
 		for _, s := range w.sets {
 			for i := range s.slots {
 				if c := &s.slots[i]; c.live {

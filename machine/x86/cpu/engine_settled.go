@@ -123,9 +123,9 @@ func (m kernelMirror) Drop(vpage uint64) {
 	}
 }
 
-func (m kernelMirror) DropStores(vpage uint64) {
+func (m kernelMirror) DropStores(p mem.PFN) {
 	if m.kernel.on {
-		m.kernel.pages.DropStores(vpage)
+		m.kernel.pages.DropStores(p)
 	}
 }
 

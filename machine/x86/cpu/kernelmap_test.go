@@ -11,7 +11,9 @@ import (
 	"testing"
 
 	"tandem/machine/core"
+	"tandem/machine/mem"
 	"tandem/machine/x86/isa"
+	"tandem/machine/x86/kernelmap"
 )
 
 // The kernel of these tests sees its data and its stack a second time, in the upper half.
@@ -83,6 +85,8 @@ func disturbKernel(g *fexGuest, r *rand.Rand) {
 		g.changeMode()
 	case 6:
 		g.sys.DropWrites()
+	case 7: // one page of RAM at two addresses
+		g.store(leaf, g.load(g.leaf(upperData)+8*r.Uint64N(8)))
 	}
 }
 
@@ -114,6 +118,37 @@ func TestMappedKernelLockstep(t *testing.T) {
 	}
 	if least := 50 * uint64(*lockSeeds); mappings < least || faults < least {
 		t.Errorf("%d mappings changed and %d faults: the programs hardly used the host's MMU", mappings, faults)
+	}
+}
+
+// A page that has been written through more addresses than the TLB keeps track of loses its right to be written
+// at all of them. The kernel's other pages stay mapped, because mapping them again is slow.
+func TestMappedKernelSurvivesReusedPage(t *testing.T) {
+	const aliases, reused, other = 4, mem.PFN(200), mem.PFN(201)
+	p := newMappedKernel(t, 1, nil)
+	p.run(1000)
+	g := p.b
+	pages := g.sys.engine.kernel.pages
+	address := func(n uint64) uint64 { return upperData + (64+n)*page }
+	grant := func(n uint64, pfn mem.PFN) {
+		off := uint64(pfn) << mem.PageShift
+		g.sys.RAM.Touch(off, 1)
+		if pages.AddZone(address(n)); g.tlbs.MirrorStores(address(n), off) {
+			pages.Grant(address(n), off, kernelmap.ReadWrite)
+		}
+	}
+	for n := range uint64(aliases) {
+		grant(n, reused)
+	}
+	grant(aliases, other)
+	g.sys.DropStores(reused)
+	for n := range uint64(aliases) {
+		if r := pages.Rights(address(n)); r != kernelmap.Read {
+			t.Errorf("address %d of the reused page has the rights %d", n, r)
+		}
+	}
+	if r := pages.Rights(address(aliases)); r != kernelmap.ReadWrite {
+		t.Errorf("the other page has the rights %d", r)
 	}
 }
 

@@ -13,11 +13,12 @@
 // 48 to 63 of the guest address are not all set, those of the host address are not all clear. Linux gives a
 // process no such address unless it asks for one, so the access faults.
 //
-// A Map holds a subset of what the software TLB may hold, and loses its pages at the same moments.
+// A Map holds a subset of what the software TLB may hold, and loses a page as soon as that must.
 package kernelmap
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"tandem/machine/core"
 	"tandem/machine/mem"
@@ -57,11 +58,17 @@ type Map struct {
 	// Changes counts the calls to the host's MMU.
 	Changes uint64
 
-	mmu   core.MMU
-	table []byte
-	trap  uintptr // where all zones without a range of their own lead
-	zones []zone
-	pages map[uint64]Rights // by guest address
+	mmu      core.MMU
+	table    []byte
+	trap     uintptr // where all zones without a range of their own lead
+	zones    []zone
+	pages    map[uint64]page      // by guest address
+	writable map[mem.PFN][]uint64 // the guest addresses through which a page of RAM can be written
+}
+
+type page struct {
+	pfn    mem.PFN
+	rights Rights
 }
 
 // zone is the host's address range for 4 GiB of the guest's, without the guards.
@@ -77,7 +84,8 @@ func New(mmu core.MMU) *Map {
 	if trap == 0 {
 		return nil
 	}
-	m := &Map{mmu: mmu, trap: trap + guardSize, table: mmu.Low()[core.LowSize-core.KernelTableSize:], pages: map[uint64]Rights{}}
+	m := &Map{mmu: mmu, trap: trap + guardSize, table: mmu.Low()[core.LowSize-core.KernelTableSize:],
+		pages: map[uint64]page{}, writable: map[mem.PFN][]uint64{}}
 	for n := range uint64(numZones) {
 		m.enter(zone{upperBits | n<<zoneShift, m.trap})
 	}
@@ -127,11 +135,11 @@ func (m *Map) AddZone(va uint64) {
 }
 
 // Rights returns what the host allows for a page.
-func (m *Map) Rights(vpage uint64) Rights { return m.pages[vpage] }
+func (m *Map) Rights(vpage uint64) Rights { return m.pages[vpage].rights }
 
 // Grant maps a page of a zone to an offset in RAM, or widens its rights, as far as the host agrees.
 func (m *Map) Grant(vpage, off uint64, r Rights) {
-	had := m.pages[vpage]
+	had := m.Rights(vpage)
 	if r <= had {
 		return
 	}
@@ -144,14 +152,23 @@ func (m *Map) Grant(vpage, off uint64, r Rights) {
 	}
 	m.Changes++
 	if had == Read && m.mmu.Protect(host, mem.PageSize, true) || had == None && m.mmu.Map(host, mem.PageSize, off, r == ReadWrite) {
-		m.pages[vpage] = r
+		p := mem.PFN(off >> mem.PageShift)
+		if m.pages[vpage] = (page{p, r}); r == ReadWrite {
+			m.writable[p] = append(m.writable[p], vpage)
+		}
 	}
 }
 
 // Drop unmaps a page.
 func (m *Map) Drop(vpage uint64) {
-	if m.pages[vpage] == None {
+	p := m.pages[vpage]
+	if p.rights == None {
 		return
+	}
+	if others := slices.DeleteFunc(m.writable[p.pfn], func(v uint64) bool { return v == vpage }); len(others) > 0 {
+		m.writable[p.pfn] = others
+	} else {
+		delete(m.writable, p.pfn)
 	}
 	m.Changes++
 	if delete(m.pages, vpage); !m.mmu.Unmap(m.hostAddress(vpage), mem.PageSize) {
@@ -159,15 +176,16 @@ func (m *Map) Drop(vpage uint64) {
 	}
 }
 
-// DropStores makes a page read-only.
-func (m *Map) DropStores(vpage uint64) {
-	if m.pages[vpage] != ReadWrite {
-		return
+// DropStores makes a page of RAM read-only wherever it is mapped.
+func (m *Map) DropStores(p mem.PFN) {
+	for _, vpage := range m.writable[p] {
+		m.Changes++
+		if m.pages[vpage] = (page{p, Read}); !m.mmu.Protect(m.hostAddress(vpage), mem.PageSize, false) {
+			m.unmapAll()
+			return
+		}
 	}
-	m.Changes++
-	if m.pages[vpage] = Read; !m.mmu.Protect(m.hostAddress(vpage), mem.PageSize, false) {
-		m.unmapAll()
-	}
+	delete(m.writable, p)
 }
 
 // Clear unmaps all pages.
@@ -182,6 +200,7 @@ func (m *Map) Clear() {
 func (m *Map) unmapAll() {
 	m.Changes += uint64(len(m.pages))/4 + 1
 	clear(m.pages)
+	clear(m.writable)
 	kept := m.zones[:0]
 	for _, z := range m.zones {
 		if m.mmu.Unmap(z.host-guardSize, zoneSize) {
