@@ -120,7 +120,7 @@ func (l *lockstep) finish() {
 		for _, n := range s.Translated.Exits {
 			exits += n
 		}
-		if exits != s.Translated.Entries || s.Translated.Refills > s.Translated.Exits[core.Miss] || s.Single() > exits {
+		if exits != s.Translated.Entries || s.Translated.Refills > s.Translated.Exits[core.Miss] || core.Sum(m.Singles()) > exits {
 			l.Errorf("the counters contradict each other: %+v", s)
 		}
 	}

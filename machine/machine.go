@@ -227,6 +227,9 @@ func (m *Machine) Compute(rw []byte, rx uintptr) {
 // restored. Two copies of a VM differ in it: nothing that the guest sees may follow.
 func (m *Machine) Stats() *core.Stats { return m.board.Stats() }
 
+// Singles are the instructions that translated code left to the interpreter one at a time.
+func (m *Machine) Singles() []core.Count { return m.board.Singles() }
+
 // Observe makes o hear of translated code as it is made; call it after Translate.
 func (m *Machine) Observe(o core.Observer) { m.board.Observe(o) }
 

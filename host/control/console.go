@@ -18,9 +18,7 @@ const ConsoleProtocol = "tandem-console"
 
 // getConsole makes a request's connection one with the console.
 func (s *Server) getConsole(w http.ResponseWriter, req *http.Request) {
-	s.mu.Lock()
-	role := s.status.Role
-	s.mu.Unlock()
+	role := s.current().Role
 	if s.join == nil || role != "primary" {
 		answer(w, http.StatusConflict, errors.New("this copy has no console: ask the VM's primary"))
 		return

@@ -172,9 +172,6 @@ type Engine struct {
 	Refills        uint64 `json:"tlb_refills,omitempty"`
 }
 
-// refresh is how often the status is taken while the replica is busy.
-const refresh = 5 * time.Millisecond
-
 // Server is the socket.
 type Server struct {
 	spun atomic.Int64 // see SetSpun
@@ -188,13 +185,14 @@ type Server struct {
 	join  Join
 	under *command // begun, not yet answered; the loop's
 
-	mu     sync.Mutex
-	become func(Identity) error
-	screen JoinScreen
-	status Status
-	taken  time.Time
-	queue  []*command
-	ended  bool // nobody serves any more
+	mu      sync.Mutex
+	become  func(Identity) error
+	screen  JoinScreen
+	status  Status
+	taken   time.Time
+	renewed chan struct{} // closed when the status is next taken; nil unless somebody has asked
+	queue   []*command
+	ended   bool // nobody serves any more
 }
 
 // Join lets somebody join the VM's console, who is shown what was printed last if
@@ -246,10 +244,7 @@ func (s *Server) Close() error {
 }
 
 func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
-	s.wake()
-	s.mu.Lock()
-	st := s.status
-	s.mu.Unlock()
+	st := s.current()
 	st.Goroutines, st.Program, st.Spun = runtime.NumGoroutine(), Program, seconds(ft.Time(s.spun.Load()))
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(st)
@@ -269,9 +264,7 @@ func (s *Server) Serve(r *replica.Replica) {
 		return
 	}
 	s.mu.Lock()
-	if now := time.Now(); now.Sub(s.taken) >= refresh {
-		s.taken, s.status = now, take(r)
-	}
+	s.renew(r)
 	queue := s.queue
 	s.queue = nil
 	s.mu.Unlock()

@@ -30,9 +30,9 @@ func (s *Server) OnScreen(join JoinScreen) {
 }
 
 func (s *Server) getScreen(w http.ResponseWriter, req *http.Request) {
-	s.wake() // so that a viewer who tries again finds a newer status
+	status := s.current()
 	s.mu.Lock()
-	status, join := s.status, s.screen
+	join := s.screen
 	s.mu.Unlock()
 	switch {
 	case status.Role != "primary":

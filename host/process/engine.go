@@ -160,7 +160,7 @@ func (e *Engine) Close(to io.Writer) error {
 		return nil
 	}
 	if e.stats && e.used != nil {
-		printStats(to, e.used.Stats())
+		printStats(to, e.used.Stats(), e.used.Singles())
 		printPauses(to)
 	}
 	if e.perf == nil {

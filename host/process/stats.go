@@ -50,7 +50,7 @@ var exitNames = [...]struct {
 }
 
 // printStats prints what an engine did as a table.
-func printStats(to io.Writer, s *core.Stats) {
+func printStats(to io.Writer, s *core.Stats, singles []core.Count) {
 	t := &s.Translated
 	all := t.Steps + s.Interpreted + s.Interrupts
 	row := func(name string, n uint64) { fmt.Fprintf(to, "%-52s %15d\n", name, n) }
@@ -78,8 +78,8 @@ func printStats(to io.Writer, s *core.Stats) {
 		row("  "+x.name, t.Exits[x.reason])
 	}
 	row("    refilled and resumed at the same instruction", t.Refills)
-	row("instructions left to the interpreter one at a time", s.Single())
-	for _, c := range s.Singles[:min(mostSingles, len(s.Singles))] {
+	row("instructions left to the interpreter one at a time", core.Sum(singles))
+	for _, c := range singles[:min(mostSingles, len(singles))] {
 		row("  "+c.Name, c.N)
 	}
 }

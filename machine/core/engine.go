@@ -12,6 +12,9 @@ type Engine interface {
 	Translate(rw []byte, rx uintptr)
 	// Stats says what was executed, and how.
 	Stats() *Stats
+	// Singles are the instructions that translated code left to the interpreter one at
+	// a time, by operation, the most frequent first.
+	Singles() []Count
 	// Observe makes o hear of translated code as it is made; call it after Translate.
 	Observe(o Observer)
 	// Forget drops all that is cached, ForgetDecoded what is decoded only. Neither changes
@@ -29,10 +32,6 @@ type Stats struct {
 
 	Interpreted uint64 // steps of the interpreter, exceptions included
 	Interrupts  uint64 // taken: a step each
-
-	// Singles are the instructions that translated code left to the interpreter one at
-	// a time, by operation, the most frequent first.
-	Singles []Count
 }
 
 // Count is how often something named happened.
@@ -58,9 +57,9 @@ func Counts(n []uint64, name func(int) string) []Count {
 	return all
 }
 
-// Single is the sum of Singles.
-func (s *Stats) Single() (n uint64) {
-	for _, c := range s.Singles {
+// Sum adds counts up.
+func Sum(counts []Count) (n uint64) {
+	for _, c := range counts {
 		n += c.N
 	}
 	return n

@@ -17,12 +17,16 @@ type counts struct {
 // Stats says what was executed so far, and how.
 func (s *System) Stats() *core.Stats {
 	out := &core.Stats{Interpreted: s.counts.interpreted, Interrupts: s.counts.interrupts}
-	out.Singles = core.Counts(s.counts.singles[:], func(op int) string { return riscv.Op(op).String() })
 	if s.jit != nil {
 		out.Translated = s.jit.Stats
 		out.CodeUsed, out.CodeSize = s.jit.Used(), s.jit.Size()
 	}
 	return out
+}
+
+// Singles implements core.Engine.
+func (s *System) Singles() []core.Count {
+	return core.Counts(s.counts.singles[:], func(op int) string { return riscv.Op(op).String() })
 }
 
 // interpret is exec, counted.

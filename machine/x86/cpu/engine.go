@@ -135,13 +135,17 @@ func (s *System) Stats() *core.Stats {
 		out.Translated = e.jit.Stats
 		out.Interpreted -= out.Translated.Steps
 		out.CodeUsed, out.CodeSize = e.jit.Used(), e.jit.Size()
-		out.Singles = core.Counts(e.singles[:], func(op int) string { return isa.Op(op).String() })
 	}
 	if e.direct != nil {
 		out.CodeUsed += e.direct.Used()
 		out.CodeSize += e.direct.Size()
 	}
 	return &out
+}
+
+// Singles implements core.Engine.
+func (s *System) Singles() []core.Count {
+	return core.Counts(s.engine.singles[:], func(op int) string { return isa.Op(op).String() })
 }
 
 // beginRun is called before a vCPU runs, with the machine's step.

@@ -98,14 +98,14 @@ func TestKernelPathsStayTranslated(t *testing.T) {
 	for range 10 {
 		p.run(500)
 	}
-	singles, before := p.b.sys.engine.singles, p.b.sys.Stats()
+	singles, before := p.b.sys.Singles(), p.b.sys.Stats()
 	const runs = 100
 	for range runs {
 		p.run(500)
 	}
 	after := p.b.sys.Stats()
-	if singles != p.b.sys.engine.singles {
-		t.Errorf("left to the interpreter: %v, and before: %v", after.Singles, before.Singles)
+	if now := p.b.sys.Singles(); !slices.Equal(now, singles) {
+		t.Errorf("left to the interpreter: %v, and before: %v", now, singles)
 	}
 	// The end of a run and an interrupt are the only reasons to exit.
 	interrupts, exits := after.Interrupts-before.Interrupts, after.Translated.Entries-before.Translated.Entries
