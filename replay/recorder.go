@@ -19,6 +19,8 @@ type Recorder struct {
 	cursor
 	sink func(event.Entry)
 	open bool // the last entry did not end its group
+
+	marks event.Slab[event.Input, event.OutputMark]
 }
 
 // NewRecorder returns a Recorder of a machine whose log has come to entry last
@@ -83,7 +85,7 @@ func (r *Recorder) mark() error {
 	if !r.unmarked {
 		return nil
 	}
-	in := event.OutputMark{Last: r.output}
+	in := r.marks.Box(event.OutputMark{Last: r.output})
 	e := event.Entry{Seq: r.seq + 1, Step: r.m.Step(), GoLive: !r.open, Input: in}
 	if err := r.apply(e, in); err != nil {
 		return err
