@@ -51,6 +51,7 @@ type usage struct {
 	spun     time.Duration // the part of thread in which a primary waited without sleeping
 	lag      time.Duration // of a pair's backup, at this moment
 	heldBack time.Duration // for which the primary waited or slowed down for its backup
+	steps    uint64        // that a primary's guest has executed
 }
 
 // columnSpec says which engine a column shows.

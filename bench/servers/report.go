@@ -21,6 +21,7 @@ type sample struct {
 	SpinCPU    float64 `json:"thread_spin_us_per_request,omitempty"` // a part of ThreadCPU
 	TotalCPU   float64 `json:"total_cpu_us_per_request"`
 	Interrupts float64 `json:"device_interrupts_per_request"`
+	Steps      float64 `json:"guest_instructions_per_request,omitempty"`
 	Lag        float64 `json:"backup_lag_ms"`
 	HeldBack   float64 `json:"held_back_percent"`
 }
@@ -43,6 +44,7 @@ func newSample(r result, elapsed time.Duration, before, after usage, interrupts 
 		SpinCPU:    perRequest(after.spun - before.spun),
 		TotalCPU:   perRequest(total),
 		Interrupts: float64(interrupts) / float64(r.requests),
+		Steps:      float64(after.steps-before.steps) / float64(r.requests),
 		Lag:        float64(after.lag) / float64(time.Millisecond),
 		HeldBack:   100 * share(after.heldBack-before.heldBack),
 	}

@@ -43,9 +43,10 @@ var tables = []table{
 	{"CPU time per request of the thread that runs the guest (natively, of the server), µs",
 		threadCPU, allEngines, slices.Concat(ofProtection, ofAgainst)},
 	{"The same without the time in which a primary spins while it waits, µs",
-		func(s sample) float64 { return threadCPU(s) - s.SpinCPU }, []string{tandem, pair, trio}, []ratio{{pair, tandem}, {trio, pair}}},
+		func(s sample) float64 { return threadCPU(s) - s.SpinCPU }, []string{tandem, pair, againstPair, trio}, []ratio{{pair, tandem}, {trio, pair}}},
 	{"CPU time per request of all threads (for a pair, of the primary), µs", func(s sample) float64 { return s.TotalCPU }, guests, nil},
 	{"Device interrupts per request", func(s sample) float64 { return s.Interrupts }, guests, nil},
+	{"Guest instructions per request", func(s sample) float64 { return s.Steps }, pairs, nil},
 	{"The backup's lag at the end of a load, ms", func(s sample) float64 { return s.Lag }, pairs, nil},
 	{"Time for which the backup held the primary back, %", func(s sample) float64 { return s.HeldBack }, pairs, nil},
 }

@@ -196,6 +196,7 @@ func (p *protectedVM) usage() (usage, error) {
 	if err != nil {
 		return u, err
 	}
+	u.steps = status.Step
 	u.spun = time.Duration(status.Spun * float64(time.Second))
 	u.lag = time.Duration(status.LagSeconds * float64(time.Second))
 	u.heldBack = time.Duration((status.WaitTime + status.Slowed) * float64(time.Second))
