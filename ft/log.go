@@ -36,6 +36,7 @@ func Size(e event.Entry) int {
 //	executed ≤ acked ≤ sent ≤ last
 type window struct {
 	records               []record // of the entries executed+1 … last
+	memory                []record // of which records is a part
 	executed, acked, sent event.Seq
 	last                  event.Seq
 	group                 struct{ acked, sent, last event.Seq } // the last go-live entries up to these
@@ -60,6 +61,9 @@ func newWindow(last event.Seq) window {
 func (w *window) push(at Time, e event.Entry, by Time) {
 	w.by = min(w.by, by)
 	r := record{entry: e, size: Size(e), at: at}
+	if len(w.records) == cap(w.records) {
+		w.makeRoom()
+	}
 	w.records = append(w.records, r)
 	w.bytes += r.size
 	w.last = e.Seq
@@ -68,18 +72,30 @@ func (w *window) push(at Time, e event.Entry, by Time) {
 	}
 }
 
+// makeRoom moves the records to the start of their memory, or of a new one if that does not suit their number.
+// Memory that is used again is in the processor's caches.
+func (w *window) makeRoom() {
+	const least = 256
+	n := len(w.records)
+	if size := len(w.memory); size <= 2*n || size > max(least, 16*n) {
+		w.memory = make([]record, max(least, 4*n))
+	}
+	copy(w.memory, w.records)
+	clear(w.memory[n:])
+	w.records = w.memory[:n]
+}
+
 func (w *window) record(seq event.Seq) *record { return &w.records[seq-w.executed-1] }
 
 // next takes the entries of the next message: no more than batch bytes, if it is
 // more than one, and no more than a backup can take that keeps room bytes.
 func (w *window) next(batch, room int) []event.Entry {
-	var out []event.Entry
+	before := w.sent
 	for size := 0; w.sent < w.last; {
 		r := w.record(w.sent + 1)
-		if len(out) > 0 && size+r.size > batch || w.ahead > 0 && w.ahead+r.size > room {
+		if w.sent > before && size+r.size > batch || w.ahead > 0 && w.ahead+r.size > room {
 			break
 		}
-		out = append(out, r.entry)
 		size += r.size
 		w.ahead += r.size
 		w.sent++
@@ -89,6 +105,10 @@ func (w *window) next(batch, room int) []event.Entry {
 	}
 	if w.sent == w.last {
 		w.by = Never
+	}
+	out := make([]event.Entry, w.sent-before)
+	for i := range out {
+		out[i] = w.record(before + 1 + event.Seq(i)).entry
 	}
 	return out
 }

@@ -54,7 +54,7 @@ func (w *Waker) lookAround(clock world.Clock, until world.Time) bool {
 	if w.ring == nil || w.thrifty {
 		return false
 	}
-	for now := clock.Now(); w.state.Load() != woken; {
+	for now := clock.Now(); !w.bell.Rung(); {
 		before := now
 		if now = clock.Now(); now-before < preempted {
 			w.spun += now - before
@@ -66,6 +66,6 @@ func (w *Waker) lookAround(clock world.Clock, until world.Time) bool {
 			return false
 		}
 	}
-	w.state.Store(awake)
+	w.bell.Reset()
 	return true
 }

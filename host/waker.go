@@ -3,13 +3,11 @@
 package host
 
 import (
-	"encoding/binary"
-	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
+	"tandem/host/bell"
 	"tandem/host/confine"
 	"tandem/host/offload"
 	"tandem/host/ring"
@@ -19,13 +17,12 @@ import (
 // Waker is where a loop sleeps until others wake it, or one of its descriptors can be
 // read. It begins awake.
 type Waker struct {
-	state atomic.Uint32
-	event int           // an eventfd(2), by which others wake it
-	fds   []unix.PollFd // the loop's; that is the first
-	ring  *ring.Ring    // nil where the kernel has none
+	bell *bell.Bell
+	fds  []unix.PollFd // that are watched
+	ring *ring.Ring    // nil where the kernel has none
 
 	inputs  []*Input
-	polled  []unix.PollFd // of the last wait: fds, and then the inputs
+	polled  []unix.PollFd // of the last wait: the bell, fds, and then the inputs
 	offload *offload.Thread
 
 	thrifty bool       // see Thrifty
@@ -33,19 +30,15 @@ type Waker struct {
 	spun    world.Time // see Spun
 }
 
-const (
-	awake  = iota
-	asleep // or about to be
-	woken  // since the last wait began
-)
-
 // NewWaker returns a Waker. It lasts as long as the process.
-func NewWaker() (*Waker, error) {
-	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
-	if err != nil {
-		return nil, fmt.Errorf("create an eventfd: %w", err)
+func NewWaker() (w *Waker, err error) {
+	w = &Waker{}
+	if w.bell, err = bell.New(); err != nil {
+		return nil, err
 	}
-	w := &Waker{event: fd, fds: []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, offload: offload.New()}
+	if w.offload, err = offload.New(); err != nil {
+		return nil, err
+	}
 	w.ring, _ = ring.New()
 	return w, nil
 }
@@ -58,16 +51,11 @@ func (w *Waker) Needs() (n confine.Needs) {
 	return n
 }
 
-// Offload is the thread that makes system calls for the loop while its guest is under load.
+// Offload is the thread that makes system calls for the loop.
 func (w *Waker) Offload() *offload.Thread { return w.offload }
 
 // Wake never blocks. Wakes that come while one is pending are one.
-func (w *Waker) Wake() {
-	if w.state.Swap(woken) == asleep {
-		one := binary.NativeEndian.AppendUint64(nil, 1)
-		_, _ = unix.Write(w.event, one)
-	}
-}
+func (w *Waker) Wake() { w.bell.Ring() }
 
 // Watch ends each wait in which fd can be read, has ended or failed, until Unwatch. Both
 // are for the loop's own goroutine.
@@ -96,19 +84,15 @@ func (w *Waker) News(fd int, atOnce bool) (news, known bool) {
 }
 
 // heed begins a turn, which sees to all wakes so far.
-func (w *Waker) heed() {
-	if w.state.Load() == woken {
-		w.state.Store(awake)
-	}
-}
+func (w *Waker) heed() { w.bell.Reset() }
 
 // Quiet reports that there was no Wake since the turn began, and that no Input has got something;
 // and if hurried, that no descriptor that is watched may have something, as far as the kernel tells.
 func (w *Waker) Quiet(hurried bool) bool {
 	switch {
-	case w.state.Load() == woken:
+	case w.bell.Rung():
 		return false
-	case len(w.inputs) == 0 && (!hurried || len(w.fds) == 1):
+	case len(w.inputs) == 0 && (!hurried || len(w.fds) == 0):
 		return true
 	case w.ring == nil:
 		return false
@@ -120,20 +104,13 @@ func (w *Waker) Quiet(hurried bool) bool {
 // Wait returns once there was a Wake since it returned last, or a descriptor has something,
 // or after d, unless that is Never; and sometimes earlier.
 func (w *Waker) Wait(d world.Time) {
-	if w.state.CompareAndSwap(awake, asleep) {
-		var t *unix.Timespec
-		if d != Never {
-			span := unix.NsecToTimespec(int64(d))
-			t = &span
-		}
-		w.poll(t)
+	var timeout *unix.Timespec
+	if d != Never {
+		span := unix.NsecToTimespec(int64(d))
+		timeout = &span
 	}
-	w.state.Store(awake)
-}
-
-// poll sleeps in the kernel.
-func (w *Waker) poll(timeout *unix.Timespec) {
-	w.polled = append(w.polled[:0], w.fds...)
+	w.polled = append(append(w.polled[:0], unix.PollFd{}), w.fds...)
+	first := len(w.polled)
 	for _, in := range w.inputs {
 		p := unix.PollFd{Fd: int32(in.fd), Events: unix.POLLIN}
 		if in.ready {
@@ -141,14 +118,8 @@ func (w *Waker) poll(timeout *unix.Timespec) {
 		}
 		w.polled = append(w.polled, p)
 	}
-	if n, _ := unix.Ppoll(w.polled, timeout, nil); n <= 0 {
-		return
-	}
-	if w.polled[0].Revents != 0 {
-		var count [8]byte
-		_, _ = unix.Read(w.event, count[:])
-	}
+	w.bell.Wait(w.polled, timeout)
 	for i, in := range w.inputs {
-		in.ready = in.ready || w.polled[len(w.fds)+i].Revents != 0
+		in.ready = in.ready || w.polled[first+i].Revents != 0
 	}
 }

@@ -26,9 +26,10 @@ type backlog struct {
 	completions int
 	until       ft.Time // inputs wait no longer than this
 
-	periodEnd ft.Time
-	queued    int  // requests that had to queue behind others in this period
-	loaded    bool // the last period had many of those
+	periodEnd   ft.Time
+	queued      int  // requests that had to queue behind others in this period
+	loaded      bool // a recent period had many of those
+	loadedUntil ft.Time
 }
 
 const (
@@ -37,7 +38,8 @@ const (
 	logLinger      = 200 * ft.Microsecond // how long a held output's entries may wait for others
 
 	backlogPeriod = 10 * ft.Millisecond
-	loadRequests  = 16 // queued requests in a period that make a guest loaded
+	loadRequests  = 16                // queued requests in a period that make a guest loaded
+	loadLasts     = 3 * backlogPeriod // so that a short pause of the clients or the host does not end it
 )
 
 // received counts an input that the guest was given.
@@ -90,7 +92,10 @@ func (b *backlog) update(now ft.Time, idle bool) {
 	}
 	if now >= b.periodEnd {
 		b.flows &^= b.stale
-		b.loaded = b.queued >= loadRequests && now < b.periodEnd+backlogPeriod
+		if b.queued >= loadRequests {
+			b.loadedUntil = b.periodEnd + loadLasts
+		}
+		b.loaded = now < b.loadedUntil
 		b.periodEnd, b.queued, b.stale = now+backlogPeriod, 0, b.flows
 	}
 }

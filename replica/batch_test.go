@@ -81,7 +81,12 @@ func TestLoad(t *testing.T) {
 	if !b.loaded {
 		t.Fatalf("not loaded: %+v", b)
 	}
-	for end := now + 2*backlogPeriod; b.loaded; b.update(now, true) {
+	now += backlogPeriod
+	b.update(now, true)
+	if b.update(now+backlogPeriod, true); !b.loaded {
+		t.Fatalf("a period without requests has ended the load: %+v", b)
+	}
+	for end := now + loadLasts + backlogPeriod; b.loaded; b.update(now, true) {
 		if now = b.due(now); now > end {
 			t.Fatalf("still loaded at %d ns: %+v", now, b)
 		}

@@ -117,7 +117,7 @@ func (r *primary) sendClone() (still bool, due ft.Time) {
 	}
 	// The guest has saved as much as may be, or its log has no room: it waits until
 	// some of that has left.
-	if still = r.source.Saved() >= migrate.MaxSaved || r.ft.Status().Wait != ""; still && c.still == 0 {
+	if still = r.source.Saved() >= migrate.MaxSaved || r.ft.Wait() != ""; still && c.still == 0 {
 		c.still = r.now
 	}
 	if c.still != 0 {

@@ -280,7 +280,7 @@ func (r *Replica) heed(c event.Control) {
 }
 
 // share is what the machine may use of a CPU, in thousandths.
-func (r *Replica) share() int { return max(r.Status().Share*r.allowance()/ft.FullShare, 1) }
+func (r *Replica) share() int { return max(r.side.Share()*r.allowance()/ft.FullShare, 1) }
 
 // quiescing reports that the machine must not run, for the roles are to change: what is
 // outstanding comes to its end.

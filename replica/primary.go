@@ -73,7 +73,7 @@ func (r *primary) patience() ft.Time {
 // expects implements role. A primary spins while an output waits for its acknowledgement, if the round trip
 // is short. A loaded guest gains nothing by that.
 func (r *primary) expects() ft.Time {
-	if len(r.held) == 0 || r.backlog.loaded || r.ft.Status().Trip > soon {
+	if len(r.held) == 0 || r.backlog.loaded || r.ft.Trip() > soon {
 		return 0
 	}
 	return max(r.held[0].since+soon-r.now, 0)
@@ -178,7 +178,7 @@ func (r *primary) turn() (next ft.Time) {
 	switch {
 	case r.done != nil:
 		return r.now
-	case still || r.ft.Status().Wait != "":
+	case still || r.ft.Wait() != "":
 		return min(due, r.ft.Deadline()) // an acknowledgement wakes it
 	case r.failures.stopped: // until the operator has seen to a disk
 		r.drawScreen()
@@ -193,7 +193,7 @@ func (r *primary) turn() (next ft.Time) {
 	switch {
 	case r.quiescing(), r.starting.under: // completions and acknowledgements wake it
 		return min(due, r.now+ft.Millisecond)
-	case r.done == nil && !r.idle && r.ft.Status().Wait == "":
+	case r.done == nil && !r.idle && r.ft.Wait() == "":
 		until := min(due, r.ft.Deadline(), r.announcer.next, r.backlog.due(r.now))
 		if r.moreFrames || r.blocked != 0 || len(r.typed) > 0 {
 			until = r.now // the machine may make room
@@ -215,8 +215,8 @@ type wait struct {
 // countWait adds up the time in which the machine must wait for the backup.
 func (r *primary) countWait() {
 	why := ""
-	if s := r.ft.Status(); s.State == ft.Syncing || s.State == ft.Protected {
-		why = s.Wait
+	if s := r.ft.State(); s == ft.Syncing || s == ft.Protected {
+		why = r.ft.Wait()
 	}
 	if r.wait.why != "" {
 		if r.stats.Waited == nil {

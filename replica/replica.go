@@ -81,6 +81,9 @@ type World struct {
 	// Loaded, if set, is told whether requests keep queueing up in the guest. If they do, the world
 	// should keep its own work away from the guest's thread, even if that delays it a little.
 	Loaded func(bool)
+	// Several, if set, is told whether a primary has several backups. If it has, the world should serve their
+	// channels on another thread.
+	Several func(bool)
 	// RAM supplies zeroed guest memory, for a backup.
 	RAM func(size uint64) ([]byte, error)
 	// Engine, if set, chooses what executes a backup's machine.
@@ -163,6 +166,7 @@ type side interface {
 	Actions() []ft.Action
 	State() ft.State
 	Status() ft.Status
+	Share() int
 	Deadline() ft.Time
 	Fail(now ft.Time, why string)
 }

@@ -56,7 +56,7 @@ type Config struct {
 	Peers       *x509.CertPool  // the VM's CA
 	Log         *slog.Logger    // diagnostics; nil for none
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
-	Offload     *offload.Thread // sends and receives while it is active; nil for none
+	Offload     *offload.Thread // sends and receives while it relays; nil for none
 
 	// What a dialer says about itself: see world.Peer.
 	Name                string
@@ -114,6 +114,8 @@ type Link struct {
 	more      bool          // it may have another packet without news
 	offloaded bool          // the offload thread reads it
 	times                   // from born
+
+	hasNews atomic.Bool // news may not be empty
 
 	mu         sync.Mutex
 	news       []news
@@ -241,10 +243,10 @@ func (l *Link) Flush() {
 	l.followOffload()
 	switch {
 	case l.current == nil:
-	case l.cfg.Offload.Active():
-		l.current.out.handOver()
-	default:
+	case !l.offloaded:
 		l.current.out.flush()
+	case l.current.out.handOver():
+		l.cfg.Offload.Rouse()
 	}
 }
 
@@ -338,8 +340,12 @@ func (l *Link) feel(now time.Duration) (ev world.ChannelEvent, ok bool) {
 
 // learn returns what other goroutines announced.
 func (l *Link) learn() (ev world.ChannelEvent, ok bool) {
+	if !l.hasNews.Load() {
+		return ev, false
+	}
 	l.mu.Lock()
 	if len(l.news) == 0 {
+		l.hasNews.Store(false)
 		l.mu.Unlock()
 		return ev, false
 	}
@@ -368,7 +374,7 @@ func (l *Link) show(c *conn) {
 	l.current, l.key, l.beat, l.told = c, c.key, c.beat, true
 	l.heard, l.more, l.offloaded = time.Since(l.born), true, false
 	l.loop.Watch(c.socket.fd)
-	l.withdraw = l.cfg.Offload.Add(c.exchange)
+	l.withdraw = l.cfg.Offload.AddRelayed(c.exchange, c.awaited)
 }
 
 // drop takes the connection from the caller. Now a heartbeat is news.
@@ -388,6 +394,7 @@ func (l *Link) announce(n news) bool {
 		return false
 	}
 	l.news = append(l.news, n)
+	l.hasNews.Store(true)
 	l.loop.Wake()
 	return true
 }

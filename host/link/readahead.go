@@ -8,10 +8,12 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"golang.org/x/sys/cpu"
+
 	"tandem/host/offload"
 )
 
-// While the offload thread is active, it reads and decrypts a connection's packets, and Recv takes them from a
+// While the offload thread relays, it reads and decrypts a connection's packets, and Recv takes them from a
 // queue. So a busy guest's thread makes no system call for an acknowledgement, however many backups it has.
 
 // The limits of that queue. The packet that exceeds the bytes is the last.
@@ -23,10 +25,14 @@ const (
 // readAhead is a connection's part in that.
 type readAhead struct {
 	queue *offload.Queue[arrival]
-	bytes atomic.Int64 // in the queue
 
-	mu     sync.Mutex // held by whoever calls conn.next
-	failed bool       // the end of the connection is in the queue
+	_      cpu.CacheLinePad // the offload thread writes what follows in every round
+	bytes  atomic.Int64     // in the queue
+	mu     sync.Mutex       // held by whoever calls conn.next
+	failed bool             // the end of the connection is in the queue
+
+	drained bool // the last exchange has read all that there was; for the offload thread only
+	_       cpu.CacheLinePad
 }
 
 // arrival is a result of conn.next.
@@ -35,14 +41,19 @@ type arrival struct {
 	err    error
 }
 
+// hasRoom reports whether another packet may be read. mu is held.
+func (a *readAhead) hasRoom() bool {
+	return !a.failed && !a.queue.Full() && a.bytes.Load() < maxAheadBytes
+}
+
 // exchange is the connection's task on the offload thread.
 func (c *conn) exchange() (worked bool) {
 	worked = c.out.sendHandedOver()
 	a := &c.ahead
 	a.mu.Lock()
-	for !a.failed && !a.queue.Full() && a.bytes.Load() < maxAheadBytes {
+	for a.drained = false; a.hasRoom(); {
 		b, err := c.next()
-		if errors.Is(err, syscall.EAGAIN) {
+		if a.drained = errors.Is(err, syscall.EAGAIN); a.drained {
 			break
 		}
 		a.failed = err != nil
@@ -56,6 +67,9 @@ func (c *conn) exchange() (worked bool) {
 	c.link.loop.Wake()
 	return true
 }
+
+// awaited is the socket that the offload thread may wait for. There is none while more is waiting to be read.
+func (c *conn) awaited() (fd int, ok bool) { return c.socket.fd, c.ahead.drained }
 
 // receive returns the next packet, or EAGAIN. It reads the socket only if look is set, and never waits for the
 // offload thread.
@@ -77,7 +91,7 @@ func (c *conn) receive(look bool) ([]byte, error) {
 
 // followOffload has the loop watch the connection for as long as the loop is the one to read it.
 func (l *Link) followOffload() {
-	offloaded := l.cfg.Offload.Active()
+	offloaded := l.cfg.Offload.Relays()
 	if l.current == nil || offloaded == l.offloaded {
 		return
 	}

@@ -14,8 +14,13 @@ import (
 // Packets arrive once and in order while the offload thread starts and stops reading them, and the end of the
 // connection comes after the last one.
 func TestReadAheadKeepsOrder(t *testing.T) {
-	ca, thread := newCA(t), offload.New()
+	thread, err := offload.New()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca := newCA(t)
 	defer thread.Activate(false)
+	defer thread.Relay(false)
 	cfg := config(t, ca)
 	cfg.Offload = thread
 	listener := open(t, Listen, "127.0.0.1:0", cfg)
@@ -30,14 +35,17 @@ func TestReadAheadKeepsOrder(t *testing.T) {
 		}
 		for i := range burst {
 			if i%100 == 0 {
-				thread.Activate((round+i/100)%3 != 0)
+				mode := (round + i/100) % 4
+				thread.Activate(mode == 1)
+				thread.Relay(mode >= 2)
 			}
 			if got := listener.want(world.Packet).Data; string(got) != packet(round*burst+i) {
 				t.Fatalf("packet %d is %.10q", round*burst+i, got)
 			}
 		}
 	}
-	thread.Activate(true)
+	thread.Activate(false)
+	thread.Relay(true)
 	dialer.say("last")
 	dialer.Hangup()
 	if got := listener.want(world.Packet).Data; string(got) != "last" {

@@ -6,9 +6,11 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/cpu"
 	"golang.org/x/sys/unix"
 
 	"tandem/world"
@@ -31,17 +33,18 @@ const (
 // (socket), and what the kernel doesn't take at once is left to the writer, a
 // goroutine that may wait.
 type sender struct {
-	tls     *tls.Conn
-	socket  *socket
-	waiting atomic.Int64  // bytes from send to encryption, with heads
-	kick    chan struct{} // the writer has something to do
-	failed  atomic.Bool   // nothing leaves any more
-	handed  atomic.Bool   // the queue has something for the offload thread
-	gaveUp  func()        // called once it has
-
-	turn sync.Mutex // of who encrypts and writes; flush doesn't wait for it
+	tls    *tls.Conn
+	socket *socket
+	kick   chan struct{} // the writer has something to do
+	failed atomic.Bool   // nothing leaves any more
+	gaveUp func()        // called once it has
 
 	pending []byte // packets behind their lengths, sent and not flushed; the caller's
+
+	_       cpu.CacheLinePad // other threads write what follows
+	waiting atomic.Int64     // bytes from flush to encryption, with heads
+	handed  atomic.Bool      // the queue has something for the offload thread
+	turn    sync.Mutex       // of who encrypts and writes; flush doesn't wait for it
 
 	mu      sync.Mutex
 	queue   [][]byte // flushed; the first one may be encrypted right now
@@ -69,15 +72,17 @@ func (s *sender) append(head uint32, b []byte) {
 		return
 	}
 	s.pending = append(binary.BigEndian.AppendUint32(s.pending, head), b...)
-	s.waiting.Add(int64(len(b) + headSize))
 }
 
 func (s *sender) backlog() int {
 	if s.failed.Load() {
 		return 0
 	}
-	return int(s.waiting.Load() + s.socket.waiting.Load())
+	return len(s.pending) + s.flushed()
 }
+
+// flushed is the backlog without what is pending. Any goroutine may ask for it.
+func (s *sender) flushed() int { return int(s.waiting.Load() + s.socket.waiting.Load()) }
 
 func (s *sender) flush() {
 	if len(s.pending) == 0 {
@@ -87,16 +92,19 @@ func (s *sender) flush() {
 	s.sendNow()
 }
 
-// handOver is a flush that leaves the work to sendHandedOver, which the offload thread calls.
-func (s *sender) handOver() {
-	if len(s.pending) > 0 {
-		s.enqueue()
-		s.handed.Store(true)
+// handOver is a flush that leaves the work to sendHandedOver, which the offload thread calls. It reports
+// whether there is any.
+func (s *sender) handOver() bool {
+	if len(s.pending) == 0 {
+		return false
 	}
+	s.enqueue()
+	s.handed.Store(true)
+	return true
 }
 
 func (s *sender) sendHandedOver() (worked bool) {
-	if worked = s.handed.Swap(false); worked {
+	if worked = s.handed.Load() && s.handed.Swap(false); worked {
 		s.sendNow()
 	}
 	return worked
@@ -104,7 +112,7 @@ func (s *sender) sendHandedOver() (worked bool) {
 
 // sendNow encrypts and writes what is queued, or has the writer do it if it may take long.
 func (s *sender) sendNow() {
-	if s.backlog() > direct || !s.turn.TryLock() {
+	if s.flushed() > direct || !s.turn.TryLock() {
 		s.rouse()
 		return
 	}
@@ -125,6 +133,7 @@ func (s *sender) sendNow() {
 func (s *sender) enqueue() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.waiting.Add(int64(len(s.pending)))
 	if n := len(s.queue) - 1; n > 0 && len(s.queue[n])+len(s.pending) <= recordSize {
 		s.queue[n] = append(s.queue[n], s.pending...)
 		s.pending = s.pending[:0]
@@ -191,8 +200,7 @@ func (s *sender) took(n int) {
 	if s.taken += n; s.taken < len(b) {
 		return
 	}
-	s.queue[0] = nil
-	s.queue, s.taken = s.queue[1:], 0
+	s.queue, s.taken = slices.Delete(s.queue, 0, 1), 0
 	if cap(b) <= maxSpare && len(s.spare) < maxSpares {
 		s.spare = append(s.spare, b[:0])
 	}

@@ -7,15 +7,26 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"tandem/host/offload"
 )
 
-// Work that was left to an active thread is done, in order, even if the thread is stopped right afterwards.
-func TestNothingIsForgotten(t *testing.T) {
-	thread := offload.New()
+func newThread(t *testing.T) *offload.Thread {
+	t.Helper()
+	thread, err := offload.New()
+	if err != nil {
+		t.Fatal(err)
+	}
 	if thread == nil {
 		t.Skip("this host has one CPU")
 	}
+	return thread
+}
+
+// Work that was left to an active thread is done, in order, even if the thread is stopped right afterwards.
+func TestNothingIsForgotten(t *testing.T) {
+	thread := newThread(t)
 	queue, done := offload.NewQueue[int](4), make(chan int, 1)
 	defer thread.Add(func() bool {
 		v, ok := queue.Pop()
@@ -59,6 +70,49 @@ func TestQueue(t *testing.T) {
 				t.Fatalf("got %d, want %d", got, want)
 			}
 			want++
+		}
+	}
+}
+
+// A thread that only relays runs a task when it is roused and when the task's socket is readable. It leaves the
+// other tasks alone, whose descriptors the guest's thread reads itself then.
+func TestRelay(t *testing.T) {
+	thread := newThread(t)
+	var pipe [2]int
+	if err := unix.Pipe2(pipe[:], unix.O_NONBLOCK); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = unix.Close(pipe[0]), unix.Close(pipe[1]) })
+	queue, done := offload.NewQueue[byte](1), make(chan byte, 1)
+	defer thread.AddRelayed(func() bool {
+		var b [1]byte
+		if v, ok := queue.Pop(); ok {
+			done <- v
+		} else if n, _ := unix.Read(pipe[0], b[:]); n == 1 {
+			done <- b[0]
+		}
+		return false
+	}, func() (int, bool) { return pipe[0], true })()
+	thread.Relay(true)
+	defer thread.Relay(false)
+	defer thread.Add(func() bool {
+		t.Error("a task without a socket has run")
+		return false
+	})()
+	for i := range byte(200) {
+		if i%2 == 0 {
+			queue.Push(i)
+			thread.Rouse()
+		} else if _, err := unix.Write(pipe[1], []byte{i}); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case got := <-done:
+			if got != i {
+				t.Fatalf("got %d, want %d", got, i)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("value %d was not relayed", i)
 		}
 	}
 }

@@ -2,18 +2,22 @@
 
 package offload
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"golang.org/x/sys/cpu"
+)
 
 // Queue passes values from one producer to one consumer without a lock, so that neither ever waits
 // for the other.
 type Queue[T any] struct {
 	slots []T
 	// The counts have cache lines of their own, because different cores write them.
-	_      [64]byte
+	_      cpu.CacheLinePad
 	pushed atomic.Uint64
-	_      [64]byte
+	_      cpu.CacheLinePad
 	popped atomic.Uint64
-	_      [64]byte
+	_      cpu.CacheLinePad
 }
 
 // NewQueue returns a Queue that holds up to size values.

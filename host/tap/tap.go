@@ -27,6 +27,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/cpu"
 	"golang.org/x/sys/unix"
 
 	"tandem/host"
@@ -116,7 +117,8 @@ type Tap struct {
 
 	incoming, outgoing *offload.Queue[event.Frame]
 
-	mu    sync.Mutex // held by the thread that reads or writes the device
+	_     cpu.CacheLinePad // the offload thread writes what follows in every round
+	mu    sync.Mutex       // held by the thread that reads or writes the device
 	buf   []byte
 	arena event.Arena
 }
