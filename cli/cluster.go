@@ -179,7 +179,7 @@ func clusterEvacuate() *cobra.Command {
 			gaps, err := a.client().EvacuationGaps(ctx, list[0], force)
 			warnOfGaps(c.ErrOrStderr(), gaps, err) // the request itself reports other errors
 			if dry {
-				return wouldMove(ctx, c.OutOrStdout(), a, list[0])
+				return wouldMove(ctx, c.OutOrStdout(), a, list[0], force)
 			}
 			how := "evacuate"
 			if force {
@@ -217,6 +217,8 @@ func copiesOn(ctx context.Context, client *node.Client, host string) ([]copied, 
 	return list, err
 }
 
+const copyStays = "A copy stays until another host is suitable for it; --force moves it even if its VM loses its protection."
+
 // tellEvacuation says which copies are on their way, and which have nowhere to go.
 func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forced bool) error {
 	list, err := copiesOn(ctx, a.client(), host)
@@ -231,13 +233,13 @@ func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forc
 		case len(list) == 0:
 			fmt.Fprintf(w, "there is nothing on %s to move, and it will get no new copies\n", host)
 		case !forced:
-			fmt.Fprintf(w, "A copy stays until another host is suitable for it; --force moves it even if its VM loses its protection.\n")
+			fmt.Fprintln(w, copyStays)
 		}
 	})
 }
 
 // wouldMove lists the copies on a host.
-func wouldMove(ctx context.Context, w io.Writer, a *asks, host string) error {
+func wouldMove(ctx context.Context, w io.Writer, a *asks, host string, forced bool) error {
 	client := a.client()
 	if known := nodeNames(ctx, client); !slices.Contains(known, host) {
 		return api.Failf(http.StatusNotFound, "there is no node %s", host)
@@ -253,8 +255,11 @@ func wouldMove(ctx context.Context, w io.Writer, a *asks, host string) error {
 		for _, c := range list {
 			fmt.Fprintf(w, "would move %s\tof %s\n", c.Role, c.VM)
 		}
-		if len(list) == 0 {
+		switch {
+		case len(list) == 0:
 			fmt.Fprintf(w, "there is nothing on %s to move\n", host)
+		case !forced:
+			fmt.Fprintln(w, copyStays)
 		}
 	})
 }
