@@ -68,7 +68,7 @@ func (c *conn) exchange() (worked bool) {
 	return true
 }
 
-// awaited is the socket that the offload thread may wait for. There is none while more is waiting to be read.
+// awaited implements offload.Socket. Waiting for the socket makes no sense while it has more than the queue takes.
 func (c *conn) awaited() (fd int, ok bool) { return c.socket.fd, c.ahead.drained }
 
 // receive returns the next packet, or EAGAIN. It reads the socket only if look is set, and never waits for the
