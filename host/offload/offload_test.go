@@ -24,6 +24,19 @@ func newThread(t *testing.T) *offload.Thread {
 	return thread
 }
 
+// expect waits for the next value that a task has handled.
+func expect[T comparable](t *testing.T, done <-chan T, want T) {
+	t.Helper()
+	select {
+	case got := <-done:
+		if got != want {
+			t.Fatalf("got %v, want %v", got, want)
+		}
+	case <-time.After(time.Minute):
+		t.Fatalf("no task has handled the value %v", want)
+	}
+}
+
 // Work that was left to an active thread is done, in order, even if the thread is stopped right afterwards.
 func TestNothingIsForgotten(t *testing.T) {
 	thread := newThread(t)
@@ -39,14 +52,7 @@ func TestNothingIsForgotten(t *testing.T) {
 		thread.Activate(true)
 		queue.Push(i)
 		thread.Activate(false)
-		select {
-		case got := <-done:
-			if got != i {
-				t.Fatalf("got %d, want %d", got, i)
-			}
-		case <-time.After(time.Minute):
-			t.Fatalf("value %d was left in the queue", i)
-		}
+		expect(t, done, i)
 	}
 }
 
@@ -106,13 +112,6 @@ func TestRelay(t *testing.T) {
 		} else if _, err := unix.Write(pipe[1], []byte{i}); err != nil {
 			t.Fatal(err)
 		}
-		select {
-		case got := <-done:
-			if got != i {
-				t.Fatalf("got %d, want %d", got, i)
-			}
-		case <-time.After(time.Minute):
-			t.Fatalf("value %d was not relayed", i)
-		}
+		expect(t, done, i)
 	}
 }
