@@ -27,9 +27,9 @@ type backlog struct {
 	until       ft.Time // inputs wait no longer than this
 
 	periodEnd   ft.Time
-	queued      int  // requests that had to queue behind others in this period
-	loaded      bool // a recent period had many of those
-	loadedUntil ft.Time
+	queued      int     // requests that had to queue behind others in this period
+	loaded      bool    // a recent period had many of those
+	loadedUntil ft.Time // the first period that begins after this is not loaded, unless the load goes on
 }
 
 const (

@@ -13,7 +13,7 @@
 // 48 to 63 of the guest address are not all set, those of the host address are not all clear. Linux gives a
 // process no such address unless it asks for one, so the access faults.
 //
-// A Map holds a subset of what the software TLB may hold, and loses a page as soon as that must.
+// A Map holds only translations that the software TLB could hold too. It drops one as soon as it is outdated.
 package kernelmap
 
 import (
