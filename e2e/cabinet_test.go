@@ -121,10 +121,18 @@ const (
 	ext4NoLogFlush = 2
 )
 
-// powerOff cuts the power of machines. Their links go first, so that no connection is closed in
-// order, and their file systems drop what was not flushed.
+// powerOff cuts the power of machines. Their processes stop at once, because the rest can take
+// longer than a failover. Their links go next, so that no connection is closed in order, and their
+// file systems drop what was not flushed.
 func (c cabinet) powerOff(machines ...string) {
 	c.t.Helper()
+	var pids []int
+	for _, m := range machines {
+		pids = append(pids, c.pids(m)...)
+	}
+	for _, pid := range pids {
+		_ = unix.Kill(pid, unix.SIGSTOP) // it may have ended
+	}
 	for _, m := range machines {
 		c.ip("-n", c.ns(labWorld), "link", "set", "v-"+m, "down")
 	}

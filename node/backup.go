@@ -139,11 +139,10 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 
 // restoreReplicated gives a restored VM the newest copy of its replicated disks that the hosts have.
 func (n *Node) restoreReplicated(ctx context.Context, s *registry.Snapshot, v registry.VM, had int, start bool) (registry.VM, error) {
-	host := newestCopy(s, v, had)
-	if host == "" {
-		return v, refuse("the definition is restored, but the VM stays off: some hosts that had its replicated disks are missing, so the "+
-			"newest copy is unknown. Join those hosts, run 'tandem delete %s' and restore again; or choose a copy from "+
-			"'tandem disk list' with 'tandem start %s --from-stale HOST'; or restore a snapshot", v.Name, v.Name)
+	host, err := newestCopy(s, v, had)
+	if err != nil {
+		return v, refuse("the definition is restored, but the VM stays off: %w. Choose a copy from 'tandem disk list' with "+
+			"'tandem start %s --from-stale HOST', or restore a snapshot", err, v.Name)
 	}
 	if err := n.diskJobAt(ctx, s, host, v.Name, diskJob{Adopt: true}); err != nil {
 		return v, err

@@ -65,15 +65,20 @@ func TestNewestCopy(t *testing.T) {
 	for name, c := range map[string]struct {
 		marks map[string][]registry.Claim
 		want  string
+		why   string // if no copy is taken
 	}{
-		"both are current":      {map[string][]registry.Claim{"a": claims(5, "P"), "b": claims(5, "P")}, "a"},
-		"b went on alone":       {map[string][]registry.Claim{"a": claims(5, "P"), "b": claims(6, "B")}, "b"},
-		"a was being made":      {map[string][]registry.Claim{"a": nil, "b": claims(6, "B")}, "b"},
-		"both tried to claim":   {map[string][]registry.Claim{"a": claims(6, "P"), "b": claims(6, "B")}, ""},
-		"one host is not there": {map[string][]registry.Claim{"a": claims(5, "P")}, ""},
+		"both are current":      {map[string][]registry.Claim{"a": claims(5, "P"), "b": claims(5, "P")}, "a", ""},
+		"b went on alone":       {map[string][]registry.Claim{"a": claims(5, "P"), "b": claims(6, "B")}, "b", ""},
+		"a was being made":      {map[string][]registry.Claim{"a": nil, "b": claims(6, "B")}, "b", ""},
+		"c came after a tie":    {map[string][]registry.Claim{"a": claims(6, "P"), "b": claims(6, "B"), "c": claims(7, "C")}, "c", ""},
+		"both tried to claim":   {map[string][]registry.Claim{"a": claims(6, "P"), "b": claims(6, "B")}, "", "a and b both tried"},
+		"one host is not there": {map[string][]registry.Claim{"a": claims(5, "P")}, "", "are missing"},
+		"both were being made":  {map[string][]registry.Claim{"a": nil, "b": nil}, "", "no host has a complete set"},
 	} {
-		if s, v := withCopies(c.marks); newestCopy(s, v, 1) != c.want {
-			t.Errorf("%s: %q, want %q", name, newestCopy(s, v, 1), c.want)
+		s, v := withCopies(c.marks)
+		host, err := newestCopy(s, v, 1)
+		if host != c.want || (err == nil) != (c.why == "") || err != nil && !strings.Contains(err.Error(), c.why) {
+			t.Errorf("%s: %q, %v; want %q, %q", name, host, err, c.want, c.why)
 		}
 	}
 }

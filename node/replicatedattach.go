@@ -4,6 +4,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -158,10 +160,11 @@ func allReplicated(v registry.VM) []string {
 	return disks
 }
 
-// newestCopy finds the host whose copies of a VM's disks were current when its cluster was lost. It
-// finds none unless as many copies are there as the VM had: a missing one may be the newest.
-func newestCopy(s *registry.Snapshot, v registry.VM, had int) (host string) {
+// newestCopy finds the host whose copies of a VM's disks were current when its cluster was lost, or
+// says why that is unknown. It needs as many copies as the VM had: a missing one may be the newest.
+func newestCopy(s *registry.Snapshot, v registry.VM, had int) (host string, err error) {
 	var newest registry.Claim
+	rival := ""
 	copies, disks := 0, replicatedDisks(v.Spec)
 	for _, h := range s.Nodes {
 		files := s.Storage[h.Name].VMs[v.Name]
@@ -172,16 +175,22 @@ func newestCopy(s *registry.Snapshot, v registry.VM, had int) (host string) {
 		switch {
 		case len(files.Claims) == 0:
 		case files.Claims[0].Epoch > newest.Epoch:
-			newest, host = files.Claims[0], h.Name
+			newest, host, rival = files.Claims[0], h.Name, ""
 		case files.Claims[0].Epoch == newest.Epoch && files.Claims[0] != newest:
-			host = "" // both tried to claim that epoch, and only the lost etcd knew who won
+			rival = h.Name
 		}
 	}
 	if v.FT {
 		had = max(had, 2)
 	}
-	if copies < had || !s.Storage[host].VMs[v.Name].HasAll(disks) {
-		return ""
+	switch {
+	case copies < had:
+		return "", fmt.Errorf("some hosts that had its replicated disks are missing, so the newest copy is unknown "+
+			"(to use it, join those hosts, run 'tandem delete %s' and restore again)", v.Name)
+	case rival != "":
+		return "", fmt.Errorf("%s and %s both tried to continue it without the other, and only the lost cluster knew which of them did", host, rival)
+	case !s.Storage[host].VMs[v.Name].HasAll(disks):
+		return "", errors.New("no host has a complete set of its newest replicated disks")
 	}
-	return host
+	return host, nil
 }
