@@ -211,7 +211,7 @@ func (f *Follower) pump(now Time) {
 		return
 	}
 	for {
-		entries := f.log.next(f.cfg.Batch, f.room)
+		entries := f.nextBatch()
 		if len(entries) == 0 {
 			f.blocked = f.log.sent < f.log.last
 			return

@@ -140,6 +140,30 @@ func (p *Primary) protect(now Time) {
 	}
 }
 
+// Delays reports whether the oldest held output lacks this follower's acknowledgement.
+func (f *Follower) Delays() bool {
+	queue := f.p.out.queue
+	return len(queue) > 0 && f.holding && f.paired() && f.log.group.acked < queue[0].Mark
+}
+
+// nextBatch takes the entries of the next message. Followers that are sent the same entries get the same slice,
+// so that it can be encoded once. Only control entries differ between their logs.
+func (f *Follower) nextBatch() []event.Entry {
+	p, first := f.p, f.log.sent+1
+	n := f.log.take(f.cfg.Batch, f.room)
+	if n == 0 {
+		return nil
+	}
+	if len(p.batch) == n && p.batch[0].Seq == first {
+		return p.batch
+	}
+	entries := f.log.entries(first, n)
+	if p.batch = nil; len(p.followers) > 1 && first > p.lastControl {
+		p.batch = entries
+	}
+	return entries
+}
+
 // personal reports whether a control entry concerns one backup only.
 func personal(op event.ControlOp) bool {
 	switch op {

@@ -87,9 +87,9 @@ func (w *window) makeRoom() {
 
 func (w *window) record(seq event.Seq) *record { return &w.records[seq-w.executed-1] }
 
-// next takes the entries of the next message: no more than batch bytes, if it is
-// more than one, and no more than a backup can take that keeps room bytes.
-func (w *window) next(batch, room int) []event.Entry {
+// take counts the entries of the next message as sent, and returns their number: no more than
+// batch bytes, if it is more than one, and no more than a backup can take that keeps room bytes.
+func (w *window) take(batch, room int) int {
 	before := w.sent
 	for size := 0; w.sent < w.last; {
 		r := w.record(w.sent + 1)
@@ -106,9 +106,14 @@ func (w *window) next(batch, room int) []event.Entry {
 	if w.sent == w.last {
 		w.by = Never
 	}
-	out := make([]event.Entry, w.sent-before)
+	return int(w.sent - before)
+}
+
+// entries returns a copy of n entries, beginning with first.
+func (w *window) entries(first event.Seq, n int) []event.Entry {
+	out := make([]event.Entry, n)
 	for i := range out {
-		out[i] = w.record(before + 1 + event.Seq(i)).entry
+		out[i] = w.record(first + event.Seq(i)).entry
 	}
 	return out
 }

@@ -30,6 +30,9 @@ type Primary struct {
 		named []*Follower // a claim that is repeated must name the same backups
 		since Time
 	}
+	batch       []event.Entry // that one follower was sent last, if the others may share it: see nextBatch
+	lastControl event.Seq     // the last control entry
+
 	claims bool // even a dismissal ends with a claim: see ClaimToDismiss
 	hurry  Time // until then no entry waits for others: see Hurry
 	linger Time // how long the entries of a held output may wait for others: see Linger
@@ -140,6 +143,7 @@ func (p *Primary) control(now Time, e event.Entry, c event.Control) {
 	if c.Op == event.PowerOff {
 		p.out.push(Output{ID: p.out.last, Mark: e.Seq, Exit: true})
 	}
+	p.lastControl = e.Seq
 	to := p.addressee(e.Seq, c)
 	for _, f := range p.followers {
 		switch {
@@ -291,12 +295,16 @@ func (p *Primary) Linger(now, d Time) {
 }
 
 // Rests reports that the machine has nothing to do before a time, unless something comes in:
-// entries that would leave before that wait for company in vain.
+// entries that would leave before that wait for company in vain. What is stable is not worth a wake of its own, and
+// waits as long as a clock entry would.
 func (p *Primary) Rests(now, until Time) {
 	for _, f := range p.followers {
 		if f.log.waiting() > 0 && f.log.by <= until && !f.who.Passive {
 			f.log.by = min(f.log.by, now)
 			f.pump(now)
+		}
+		if !p.leaving {
+			f.told.by = max(f.told.by, f.stamp+p.cfg.ClockAfter)
 		}
 	}
 }

@@ -126,6 +126,7 @@ type Replica struct {
 	heard    ft.Time // a packet came
 	gap      ft.Time // between packets, on average
 	outgoing []byte  // where the next packet is made
+	sent     sentEntries
 	exit     *event.Exit
 	done     error // why the replica ended; nil while it runs
 	stats    Stats
@@ -290,6 +291,9 @@ func (r *Replica) Turn() (at world.Time, ended bool) {
 	}
 	if r.w.Channel != nil {
 		r.lookEvery(r.patience(next))
+		if next > r.now {
+			r.await()
+		}
 	}
 	return next, r.done != nil
 }

@@ -97,6 +97,8 @@ type Link struct {
 	shown  atomic.Bool // the branch has been announced
 	target atomic.Pointer[target]
 
+	unanswered *atomic.Int32 // how many connections of a trunk and its branches are awaited: see Await
+
 	listener *net.TCPListener // nil on the side of a dialer without an address
 	welcomes atomic.Bool      // peers are let in, and nobody is dialed
 	port     *net.UDPConn     // keeps our UDP port; nothing is read from it
@@ -207,7 +209,7 @@ func newLink(cfg Config, loop Loop) (*Link, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	l := &Link{cfg: cfg, loop: loop, born: time.Now(), wg: new(sync.WaitGroup)}
+	l := &Link{cfg: cfg, loop: loop, born: time.Now(), wg: new(sync.WaitGroup), unanswered: new(atomic.Int32)}
 	l.Identify(cfg.Certificate, cfg.Peers)
 	rand.Read(l.id[:])
 	l.ctx, l.stop = context.WithCancel(context.Background())
@@ -374,12 +376,13 @@ func (l *Link) show(c *conn) {
 	l.current, l.key, l.beat, l.told = c, c.key, c.beat, true
 	l.heard, l.more, l.offloaded = time.Since(l.born), true, false
 	l.loop.Watch(c.socket.fd)
-	l.withdraw = l.cfg.Offload.AddRelayed(c.exchange, c.awaited)
+	l.withdraw = l.cfg.Offload.AddRelayed(c.exchange, c.pollable)
 }
 
 // drop takes the connection from the caller. Now a heartbeat is news.
 func (l *Link) drop() {
 	l.withdraw()
+	l.Await(false)
 	l.current.out.sendHandedOver()
 	l.loop.Unwatch(l.current.socket.fd)
 	l.loop.Watch(l.beat.fd)

@@ -24,7 +24,8 @@ const (
 
 // readAhead is a connection's part in that.
 type readAhead struct {
-	queue *offload.Queue[arrival]
+	queue   *offload.Queue[arrival]
+	awaited atomic.Bool // it counts in Link.unanswered
 
 	_      cpu.CacheLinePad // the offload thread writes what follows in every round
 	bytes  atomic.Int64     // in the queue
@@ -50,8 +51,9 @@ func (a *readAhead) hasRoom() bool {
 func (c *conn) exchange() (worked bool) {
 	worked = c.out.sendHandedOver()
 	a := &c.ahead
+	arrived := 0
 	a.mu.Lock()
-	for a.drained = false; a.hasRoom(); {
+	for a.drained = false; a.hasRoom(); arrived++ {
 		b, err := c.next()
 		if a.drained = errors.Is(err, syscall.EAGAIN); a.drained {
 			break
@@ -64,12 +66,42 @@ func (c *conn) exchange() (worked bool) {
 	if a.queue.Len() == 0 {
 		return worked
 	}
-	c.link.loop.Wake()
+	// A queue that is full, or has the end of the connection, waits for no other peer.
+	if arrived > 0 && !c.answered() || !a.drained {
+		c.link.loop.Wake()
+	}
 	return true
 }
 
-// awaited implements offload.Socket. Waiting for the socket makes no sense while it has more than the queue takes.
-func (c *conn) awaited() (fd int, ok bool) { return c.socket.fd, c.ahead.drained }
+// Await implements world.Channel. An output needs the acknowledgements of all backups, so the loop would wake in
+// vain for each but the last.
+func (l *Link) Await(needed bool) {
+	c := l.current
+	if c == nil {
+		return
+	}
+	if needed = needed && l.offloaded; needed && !c.ahead.awaited.Load() {
+		l.unanswered.Add(1)
+		c.ahead.awaited.Store(true)
+	}
+	if !needed || c.ahead.queue.Len() > 0 {
+		c.answered()
+	}
+}
+
+// answered ends the wait for a connection, and reports whether there was one. The last to end wakes the loop.
+func (c *conn) answered() bool {
+	if a := &c.ahead.awaited; !a.Load() || !a.Swap(false) {
+		return false
+	}
+	if c.link.unanswered.Add(-1) == 0 {
+		c.link.loop.Wake()
+	}
+	return true
+}
+
+// pollable implements offload.Socket. Waiting for the socket makes no sense while it has more than the queue takes.
+func (c *conn) pollable() (fd int, ok bool) { return c.socket.fd, c.ahead.drained }
 
 // receive returns the next packet, or EAGAIN. It reads the socket only if look is set, and never waits for the
 // offload thread.
@@ -99,6 +131,7 @@ func (l *Link) followOffload() {
 		l.loop.Unwatch(l.current.socket.fd)
 		return
 	}
+	l.Await(false)
 	l.loop.Watch(l.current.socket.fd)
 	l.more = true // TLS may hold a packet
 	l.loop.Wake()
