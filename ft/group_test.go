@@ -213,3 +213,71 @@ func TestActivationWaitsForOutputs(t *testing.T) {
 		t.Errorf("it is %v after they have left", d.state())
 	}
 }
+
+// quietTrio returns the primary of two backups that have the whole log, and a function that logs and holds an output.
+func quietTrio(t *testing.T) (p *Primary, now Time, output func() []Entries) {
+	t.Helper()
+	w, copies := trio(t)
+	a := copies[0]
+	a.vm.chatty = false
+	w.advance(60*Millisecond, nil)
+	p, now = a.p, a.now()
+	p.Rests(now, Never)
+	p.Actions()
+	return p, now, func() (sent []Entries) {
+		id, seq := p.out.last+1, p.seq+1
+		mark := event.Entry{Seq: seq, Step: p.step, GoLive: true, Input: event.OutputMark{Last: id}}
+		if err := errors.Join(p.Append(now, mark), p.Hold(now, Output{ID: id, Mark: seq})); err != nil {
+			t.Fatal(err)
+		}
+		return sentOf[Entries](p)
+	}
+}
+
+// sentOf takes a primary's actions, and returns the messages of one type among them.
+func sentOf[M Message](p *Primary) (list []M) {
+	for _, action := range p.Actions() {
+		if s, ok := action.(Send); ok {
+			if m, ok := s.Message.(M); ok {
+				list = append(list, m)
+			}
+		}
+	}
+	return list
+}
+
+// Both backups are sent one slice of entries, and each delays the output until it has acknowledged them.
+func TestBackupsShareEntries(t *testing.T) {
+	p, now, output := quietTrio(t)
+	if sent := output(); len(sent) != 2 || &sent[0].Entries[0] != &sent[1].Entries[0] {
+		t.Errorf("the backups were sent %v, in slices of their own", sent)
+	}
+	for _, f := range p.followers {
+		if !f.Delays() || p.Status().Held != 1 {
+			t.Fatalf("the output does not wait for %s", f.who.Name)
+		}
+		if f.Receive(now, Ack{Received: p.seq, Progress: f.peer, Echo: now}); f.Delays() {
+			t.Errorf("the output still waits for %s", f.who.Name)
+		}
+	}
+}
+
+// A primary whose machine rests tells what is stable later than one whose machine runs, but does tell it.
+func TestStableWaitsDuringRest(t *testing.T) {
+	for _, rests := range []bool{false, true} {
+		p, now, output := quietTrio(t)
+		output()
+		for _, f := range p.followers {
+			f.Receive(now, Ack{Received: p.seq, Progress: f.peer, Echo: now})
+		}
+		if rests {
+			p.Rests(now, Never)
+		}
+		p.Tick(now + p.cfg.FlushAfter)
+		early := sentOf[Stable](p)
+		p.Tick(now + p.cfg.ClockAfter)
+		if late := sentOf[Stable](p); len(early)+len(late) != 2 || (len(early) == 0) != rests {
+			t.Errorf("rests %v: first it sent %v, and then %v", rests, early, late)
+		}
+	}
+}

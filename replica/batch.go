@@ -26,9 +26,13 @@ type backlog struct {
 	completions int
 	until       ft.Time // inputs wait no longer than this
 
+	updated ft.Time
+	working bool // the guest was not idle then
+
 	periodEnd   ft.Time
 	queued      int     // requests that had to queue behind others in this period
-	loaded      bool    // a recent period had many of those
+	worked      ft.Time // how long the guest has not been idle in it
+	loaded      bool    // a recent period had many queued requests, or had some and was mostly work
 	loadedUntil ft.Time // the first period that begins after this is not loaded, unless the load goes on
 }
 
@@ -38,7 +42,7 @@ const (
 	logLinger      = 200 * ft.Microsecond // how long a held output's entries may wait for others
 
 	backlogPeriod = 10 * ft.Millisecond
-	loadRequests  = 16                // queued requests in a period that make a guest loaded
+	loadRequests  = 16                // queued requests in a period that make any guest loaded
 	loadLasts     = 3 * backlogPeriod // so that a short pause of the clients or the host does not end it
 )
 
@@ -84,7 +88,10 @@ func (b *backlog) work() int { return max(bits.OnesCount64(b.flows), b.completio
 
 // update corrects the estimate before it is used.
 func (b *backlog) update(now ft.Time, idle bool) {
-	if idle {
+	if b.working {
+		b.worked += now - b.updated
+	}
+	if b.updated, b.working = now, !idle; idle {
 		b.flows = 0
 	}
 	if idle || now >= b.until {
@@ -92,11 +99,11 @@ func (b *backlog) update(now ft.Time, idle bool) {
 	}
 	if now >= b.periodEnd {
 		b.flows &^= b.stale
-		if b.queued >= loadRequests {
+		if b.queued >= loadRequests || b.queued > 0 && b.worked >= backlogPeriod/2 {
 			b.loadedUntil = b.periodEnd + loadLasts
 		}
 		b.loaded = now < b.loadedUntil
-		b.periodEnd, b.queued, b.stale = now+backlogPeriod, 0, b.flows
+		b.periodEnd, b.queued, b.worked, b.stale = now+backlogPeriod, 0, 0, b.flows
 	}
 }
 

@@ -92,3 +92,18 @@ func TestLoad(t *testing.T) {
 		}
 	}
 }
+
+// A few queued requests are a load if they keep the guest busy, and not if it has time to spare.
+func TestSlowRequests(t *testing.T) {
+	for work, want := range map[ft.Time]bool{backlogPeriod * 3 / 4: true, backlogPeriod / 4: false} {
+		var b backlog
+		for now := ft.Time(0); now < 5*backlogPeriod; now += backlogPeriod {
+			b.received(now, requests(2))
+			b.update(now, false)
+			b.update(now+work, true)
+		}
+		if b.loaded != want {
+			t.Errorf("with %d ns of work in each period: %+v", work, b)
+		}
+	}
+}

@@ -152,9 +152,9 @@ func (r *live) runsOn() bool {
 	return r.done == nil && r.isBusy()
 }
 
-// A guest with this many outputs between two hashes is hashed rarerHashes times less often. Each of its
-// outputs already shows that the backup is at the same step, whereas each hash write-protects pages that it uses
-// all the time.
+// A guest that is loaded, or has this many outputs between two hashes, is hashed rarerHashes times less often.
+// Each of its outputs already shows that the backup is at the same step, whereas each hash write-protects pages
+// that it uses all the time.
 const (
 	manyOutputs = 100
 	rarerHashes = 5
@@ -163,7 +163,7 @@ const (
 func (r *live) recordHash() {
 	r.rec.RecordHash(true)
 	wait := r.cfg.HashEvery
-	if r.rec.LastOutput()-r.hashOutput >= manyOutputs {
+	if r.backlog.loaded || r.rec.LastOutput()-r.hashOutput >= manyOutputs {
 		wait *= rarerHashes
 	}
 	r.hashStep, r.hashOutput, r.nextHash = r.m.Step(), r.rec.LastOutput(), r.now+wait

@@ -12,7 +12,7 @@ import (
 	"tandem/replay"
 )
 
-// A guest with many outputs is hashed less often, for as long as it has them.
+// A guest with many outputs or under load is hashed less often, for as long as that lasts.
 func TestManyOutputsMakeHashesRarer(t *testing.T) {
 	cfg := machinetest.Config(t, 1)
 	m, err := machine.New(cfg, make([]byte, cfg.RAM))
@@ -22,9 +22,14 @@ func TestManyOutputsMakeHashesRarer(t *testing.T) {
 	r, last := &live{Replica: &Replica{cfg: DefaultConfig(), m: m}}, event.OutputID(0)
 	for _, c := range []struct {
 		outputs event.OutputID
+		loaded  bool
 		wait    ft.Time
-	}{{manyOutputs - 1, 100 * ft.Millisecond}, {manyOutputs, 500 * ft.Millisecond}, {1, 100 * ft.Millisecond}} {
+	}{
+		{manyOutputs - 1, false, 100 * ft.Millisecond}, {manyOutputs, false, 500 * ft.Millisecond},
+		{1, true, 500 * ft.Millisecond}, {1, false, 100 * ft.Millisecond},
+	} {
 		last += c.outputs
+		r.backlog.loaded = c.loaded
 		r.rec, r.now = replay.NewRecorder(m, 0, last, func(event.Entry) {}), r.nextHash
 		if r.recordHash(); r.nextHash-r.now != c.wait {
 			t.Errorf("after %d outputs the next hash is due in %d ns, want %d", c.outputs, r.nextHash-r.now, c.wait)
