@@ -255,7 +255,8 @@ func (l *lab) fatalf(format string, args ...any) {
 		b, _ := exec.Command(binary(l.t), "replica", "ctl", socket, "status").CombinedOutput()
 		fmt.Fprintf(&out, "--- %s\n%s\n", strings.TrimPrefix(socket, l.dir), b)
 	}
-	l.t.Fatalf(format+"\n%s", append(args, out.String())...)
+	l.t.Logf("what the processes wrote:\n%s", &out)
+	l.t.Fatalf(format, args...) // last, so that it is beside the verdict
 }
 
 func (l *lab) vm(host, name string) (v node.VMInfo) {

@@ -26,13 +26,15 @@ type backlog struct {
 	completions int
 	until       ft.Time // inputs wait no longer than this
 
+	spareCores bool // see World.SpareCores
+
 	updated ft.Time
 	working bool // the guest was not idle then
 
 	periodEnd   ft.Time
 	queued      int     // requests that had to queue behind others in this period
 	worked      ft.Time // how long the guest has not been idle in it
-	loaded      bool    // a recent period had many queued requests, or had some and was mostly work
+	loaded      bool    // a recent period had many queued requests; or, with spare cores, some and was mostly work
 	loadedUntil ft.Time // the first period that begins after this is not loaded, unless the load goes on
 }
 
@@ -99,7 +101,7 @@ func (b *backlog) update(now ft.Time, idle bool) {
 	}
 	if now >= b.periodEnd {
 		b.flows &^= b.stale
-		if b.queued >= loadRequests || b.queued > 0 && b.worked >= backlogPeriod/2 {
+		if b.queued >= loadRequests || b.spareCores && b.queued > 0 && b.worked >= backlogPeriod/2 {
 			b.loadedUntil = b.periodEnd + loadLasts
 		}
 		b.loaded = now < b.loadedUntil

@@ -93,17 +93,21 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// A few queued requests are a load if they keep the guest busy, and not if it has time to spare.
+// A few queued requests are a load only if they keep the guest busy, and the host has spare cores.
 func TestSlowRequests(t *testing.T) {
-	for work, want := range map[ft.Time]bool{backlogPeriod * 3 / 4: true, backlogPeriod / 4: false} {
-		var b backlog
+	const much, little = backlogPeriod * 3 / 4, backlogPeriod / 4
+	for _, c := range []struct {
+		work               ft.Time
+		spareCores, loaded bool
+	}{{much, true, true}, {little, true, false}, {much, false, false}} {
+		b := backlog{spareCores: c.spareCores}
 		for now := ft.Time(0); now < 5*backlogPeriod; now += backlogPeriod {
 			b.received(now, requests(2))
 			b.update(now, false)
-			b.update(now+work, true)
+			b.update(now+c.work, true)
 		}
-		if b.loaded != want {
-			t.Errorf("with %d ns of work in each period: %+v", work, b)
+		if b.loaded != c.loaded {
+			t.Errorf("with %d ns of work in each period: %+v", c.work, b)
 		}
 	}
 }

@@ -38,7 +38,9 @@ type owner interface {
 	emitted(o event.Output, mark event.Seq)
 }
 
-func newLive(r *Replica, o owner) *live { return &live{Replica: r, owner: o} }
+func newLive(r *Replica, o owner) *live {
+	return &live{Replica: r, owner: o, backlog: backlog{spareCores: r.w.SpareCores}}
+}
 
 // append is the Recorder's sink.
 func (r *live) append(e event.Entry) { r.owner.logged(e) }

@@ -81,6 +81,9 @@ type World struct {
 	// Loaded, if set, is told whether requests keep queueing up in the guest. If they do, the world
 	// should keep its own work away from the guest's thread, even if that delays it a little.
 	Loaded func(bool)
+	// SpareCores says that the host is likely to have an idle core for that work. A guest then counts as
+	// loaded sooner.
+	SpareCores bool
 	// Several, if set, is told whether a primary has several backups. If it has, the world should serve their
 	// channels on another thread.
 	Several func(bool)

@@ -74,6 +74,10 @@ func New() (*Thread, error) {
 	return t, nil
 }
 
+// SpareCores reports whether the host is large enough that a Thread is likely to find an idle core. With two, it
+// would often take the one that another copy, a store or a client needs.
+func SpareCores() bool { return runtime.NumCPU() > 2 }
+
 // Add adds a task for the times when the thread is active. After remove has returned, the task is not running and
 // never runs again.
 func (t *Thread) Add(task Task) (remove func()) { return t.AddRelayed(task, nil) }

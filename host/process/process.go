@@ -34,6 +34,7 @@ import (
 	"tandem/host/etcd"
 	"tandem/host/heir"
 	"tandem/host/link"
+	"tandem/host/offload"
 	"tandem/host/ram"
 	"tandem/host/site"
 	"tandem/host/snapshot"
@@ -233,7 +234,7 @@ func (d *Copy) open() (c *running, err error) {
 	}
 	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
 	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate, Several: c.waker.Offload().Relay,
-		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
+		SpareCores: offload.SpareCores(), Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
 		Engine: func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
 		Starts: c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
 	if c.Control != "" {
