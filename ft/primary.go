@@ -295,8 +295,8 @@ func (p *Primary) Linger(now, d Time) {
 }
 
 // Rests reports that the machine has nothing to do before a time, unless something comes in:
-// entries that would leave before that wait for company in vain. What is stable is not worth a wake of its own, and
-// waits as long as a clock entry would.
+// entries that would leave before that wait for company in vain. A Stable message alone is not
+// worth waking up for, so it may then wait as long as a clock entry.
 func (p *Primary) Rests(now, until Time) {
 	for _, f := range p.followers {
 		if f.log.waiting() > 0 && f.log.by <= until && !f.who.Passive {

@@ -28,8 +28,8 @@ type backlog struct {
 
 	spareCores bool // see World.SpareCores
 
-	updated ft.Time
-	working bool // the guest was not idle then
+	updated ft.Time // the last call of update
+	working bool    // the guest was not idle then
 
 	periodEnd   ft.Time
 	queued      int     // requests that had to queue behind others in this period

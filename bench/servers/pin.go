@@ -11,7 +11,7 @@ import (
 )
 
 // pinGuests gives the first CPU to the threads that run guests, in equal shares. Under simultaneous loads
-// each of them is then what limits its server, and the host's changes of speed affect all alike. The other
+// the host's changes of speed then affect all of them alike. The other
 // threads in the namespace get the other CPUs, and so do those that they start later.
 func (l *lab) pinGuests() error {
 	var first, rest unix.CPUSet

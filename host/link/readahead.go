@@ -66,7 +66,8 @@ func (c *conn) exchange() (worked bool) {
 	if a.queue.Len() == 0 {
 		return worked
 	}
-	// A queue that is full, or has the end of the connection, waits for no other peer.
+	// An awaited packet leaves the wake to answered. Any other packet wakes the loop at once, and so does a
+	// queue that is full or holds the end of the connection.
 	if arrived > 0 && !c.answered() || !a.drained {
 		c.link.loop.Wake()
 	}
