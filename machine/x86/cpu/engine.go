@@ -89,6 +89,7 @@ func (e *engine) startDirect(mmu core.MMU) {
 		c.handover.direct = direct.Processor{
 			Regs: (*[16]uint64)(c.r[:]), Vectors: &c.v, Shared: &c.handover.shared.Shared, Aux: &c.msr.tscAux,
 			LoadX87: func() bool { return e.loadX87(c) }, Uppers: c.uppers,
+			SyscallThunk: func() uint64 { return e.syscallThunk(c) },
 		}
 	}
 }
@@ -202,7 +203,7 @@ func (e *engine) execute(c *CPU) {
 				e.translatePath()
 			}
 		} else if e.usesDirect(c) {
-			e.runDirect(c)
+			cold = e.runDirect(c)
 		} else if code := e.traceOrInterpret(c); code != 0 {
 			cold = e.runTraces(c, code)
 		}

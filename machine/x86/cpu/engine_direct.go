@@ -3,8 +3,6 @@
 package cpu
 
 import (
-	"bytes"
-
 	"tandem/machine/mem"
 	"tandem/machine/x86/direct"
 	"tandem/machine/x86/isa"
@@ -92,8 +90,9 @@ func (e *engine) usesDirect(c *CPU) bool {
 	return true
 }
 
-// runDirect executes at least one step of a program that runs as direct code, or ends the run.
-func (e *engine) runDirect(c *CPU) {
+// runDirect executes at least one step of a program that runs as direct code, or ends the run. It reports whether
+// the following code is known to be cold.
+func (e *engine) runDirect(c *CPU) (cold bool) {
 	switch {
 	case c.left < direct.Margin:
 		e.finishSteps(c)
@@ -104,9 +103,10 @@ func (e *engine) runDirect(c *CPU) {
 		c.interpretUncached(maxBlock)
 	case !e.isDirectEntry(c):
 		c.interpretUncached(maxBlock)
-	case e.enterDirect(c) && c.left > 0 && !e.runSyscall(c):
-		e.interpretOne(c)
+	default:
+		return e.enterDirect(c)
 	}
+	return false
 }
 
 // isDirectEntry reports whether direct code should be entered at rip. Interrupts and faults return to
@@ -116,40 +116,43 @@ func (e *engine) isDirectEntry(c *CPU) bool {
 	return cp == nil || cp.direct != nil && cp.direct.Has(c.rip) || e.hotness.isHot(cp.id|c.rip&mem.PageMask)
 }
 
-// enterDirect runs direct code, and reports whether another tier must execute the next instruction.
-func (e *engine) enterDirect(c *CPU) bool {
+// enterDirect runs direct code and the system calls that it makes, and handles the exit that ends them. It reports
+// whether the following code is known to be cold.
+func (e *engine) enterDirect(c *CPU) (cold bool) {
 	x, p := c.ctx, &c.handover.direct
 	space := x.space
 	p.RIP, p.FS, p.Flags, p.MXCSR, p.Control, p.Left = c.rip, c.r[bases+isa.FS], c.lazy.get(), c.mxcsr, uint16(c.x87.Control()), c.left
+	c.handover.shared.Control, c.handover.shared.Current = uint64(p.Control), 0
+	e.checkKernel(c)
 	e.preloadX87(c)
 	interpret := space.Execute(p)
 	if x.account.direct {
-		x.account.addGain(int64(c.left-p.Left) - space.Cost)
+		x.account.addGain(int64(c.left-p.Left-p.KernelSteps) - space.Cost)
 	}
-	c.rip, c.mxcsr, c.left, space.Cost = p.RIP, p.MXCSR, p.Left, 0
+	c.left, p.KernelSteps, space.Cost = p.Left, 0, 0
+	e.applyTraceEffects(c)
+	if p.InKernel {
+		return e.handleExits(c, p.KernelLeft)
+	}
+	c.rip, c.mxcsr = p.RIP, p.MXCSR
 	c.lazy.set(p.Flags)
 	e.unloadX87(c)
 	if p.Changed {
 		e.runChanged(c)
-		return false
+	} else if interpret && c.left > 0 {
+		e.interpretOne(c)
 	}
-	return interpret
+	return false
 }
 
-// runSyscall makes package jit execute a SYSCALL at rip and the kernel code after it. It returns false if
-// there is no SYSCALL, or no trace for it yet.
-func (e *engine) runSyscall(c *CPU) bool {
-	cp, off := c.ctx.code(c.rip), uint16(c.rip&mem.PageMask)
-	if cp == nil || c.resample || !bytes.HasPrefix(c.sys.RAM.Page(cp.pfn)[off:], []byte{0x0f, 0x05}) {
-		return false
+// syscallThunk implements direct.Processor.SyscallThunk. Whatever Go has done for the program since enterDirect
+// may have dropped contexts, or changed page tables that the kernel shares.
+func (e *engine) syscallThunk(c *CPU) uint64 {
+	s, p := &c.handover.shared, &e.pins
+	if c.resample || p.mayBeStale && len(p.pages) > 0 || s.SyscallFrame == 0 || s.Siblings[jit.User] == 0 {
+		return 0
 	}
-	code := cp.translation(off, c.variant())
-	if code == 0 {
-		e.translateIfHot(cp, c.rip, c.variant())
-		return false
-	}
-	e.runTraces(c, code)
-	return true
+	return e.jit.EnterSyscall()
 }
 
 // Ended implements tlb.Pairs.

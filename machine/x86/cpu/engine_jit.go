@@ -104,30 +104,39 @@ func (c *CPU) vectorsOn() bool {
 	return c.cr0&(cr0EM|cr0TS) == 0 && c.cr4&both == both && c.xcr0&c.sys.xcr0Known()&^1 == c.sys.xcr0Known()&^1
 }
 
-// runTraces runs traces, and handles their TLB and jump cache misses, until one exits for another reason. It
-// has the interpreter execute the instruction that caused the exit. It reports whether the following code is
-// known to be cold.
-func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
+// checkKernel must be called before traces run.
+func (e *engine) checkKernel(c *CPU) {
 	if e.kernel.on || len(e.pins.pages) > 0 {
 		e.checkKernelPages(c)
 	}
-	f, cache := &c.ctx.frame, e.jit
+}
+
+// runTraces runs the traces from an address on. It reports whether the code after them is known to be cold.
+func (e *engine) runTraces(c *CPU, code uintptr) (cold bool) {
+	e.checkKernel(c)
+	f := &c.ctx.frame
 	f.Flags, f.Page = emit.Pack(c.lazy.get()), c.rip&^mem.PageMask
 	f.FS, f.GS = c.r[bases+isa.FS], c.r[bases+isa.GS]
 	c.handover.shared.SegmentEnds = [2]uint64{c.seg[isa.FS].end(), c.seg[isa.GS].end()}
 	f.SetMXCSR(c.mxcsr)
 	e.preloadX87(c)
 	f.Target = uint64(code)
+	return e.handleExits(c, e.runCode(c))
+}
+
+// handleExits takes over from traces that have exited with some steps left. It handles their TLB and jump cache
+// misses and resumes them, until one exits for another reason. It has the interpreter execute the instruction that
+// caused that exit, and reports whether the following code is known to be cold.
+func (e *engine) handleExits(c *CPU, stepsLeft uint64) (cold bool) {
+	cache := e.jit
+	var f *jit.Frame
 	var exit jit.Exit
 	var resume, displacement uintptr
 	retries := retryLimit{}
 running:
-	for {
+	for ; ; stepsLeft = e.runCode(c) {
 		before := c.left
-		cache.Stats.Entries++
-		f.Upper, f.HasReturns = c.uppers(), true
-		c.left = e.runCode(c, cache.Enter())
-		f = &c.ctx.frame // translated code may have switched contexts
+		c.left, f = stepsLeft, &c.ctx.frame // translated code may have switched contexts
 		exit, resume, displacement = cache.ReadExit(f.ExitRecord)
 		flushes := cache.Flushes
 		left := uint64(exit.Unexecuted)

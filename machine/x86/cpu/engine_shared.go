@@ -5,6 +5,7 @@ package cpu
 import (
 	"tandem/machine/tlb"
 	"tandem/machine/x86/jit"
+	"tandem/machine/x86/x87"
 )
 
 // updateShared gives translated code the facts that stay the same until interrupts are next sampled: whether
@@ -70,6 +71,18 @@ func (e *engine) prepareSyscalls(c *CPU) {
 	cs, ss := flatSegments(sel+16, 3, attrLong)
 	ss.sel = (sel + 8) | 3
 	s.UserSegments = segmentWords(cs, ss)
+}
+
+// applyTraceEffects applies what traces have only recorded in Shared.
+func (e *engine) applyTraceEffects(c *CPU) {
+	s := &c.handover.shared
+	if s.Control != uint64(c.x87.Control()) {
+		c.x87.SetControl(x87.Control(s.Control))
+	}
+	e.reportAPICWrites(c)
+	if s.Current != 0 {
+		e.followContextSwitch(c)
+	}
 }
 
 // followContextSwitch makes the context that translated code has switched to the current one.

@@ -10,7 +10,6 @@ import (
 	"tandem/machine/x86/emit"
 	"tandem/machine/x86/isa"
 	"tandem/machine/x86/jit"
-	"tandem/machine/x86/x87"
 )
 
 // layout tells translated code where the arrays of a context are. Sound: they are offsets
@@ -61,24 +60,20 @@ func (x *context) prepare(c *CPU) {
 	x.forgetReturns()
 }
 
-// runCode runs traces in the current context. Sound: they write only to the registers of c, to the frame, and
+// runCode runs traces from the Target of the current context's frame. Sound: they write only to the registers of c, to the frame, and
 // to guest RAM through TLB entries, and they store no Go pointer.
-func (e *engine) runCode(c *CPU, code uintptr) (left uint64) {
+func (e *engine) runCode(c *CPU) (left uint64) {
 	if c.userVariant() != c.handover.variant { // the kernel has disabled or enabled vector instructions, or loaded another program's MXCSR
 		e.findSiblings(c)
 	}
-	control := uint64(c.x87.Control())
 	if c.handover.shared.Current = 0; c.handover.shared.X87Loaded == 0 {
-		c.handover.shared.Control = control
+		c.handover.shared.Control = uint64(c.x87.Control())
 	}
-	left = native.EnterCopied(code, c.ctx.frame.Stack(), c.left)
-	if c.handover.shared.Control != control {
-		c.x87.SetControl(x87.Control(c.handover.shared.Control))
-	}
-	e.reportAPICWrites(c)
-	if c.handover.shared.Current != 0 {
-		e.followContextSwitch(c)
-	}
+	f := &c.ctx.frame
+	f.Upper, f.HasReturns = c.uppers(), true
+	e.jit.Stats.Entries++
+	left = native.EnterCopied(e.jit.Enter(), f.Stack(), c.left)
+	e.applyTraceEffects(c)
 	return left
 }
 

@@ -20,6 +20,8 @@ type Processor struct {
 	LoadX87 func() bool    // puts the x87 state into Shared, and reports whether translated code may use it
 	Uppers  func() uint64
 
+	SyscallThunk func() uint64 // returns the value for emit.SystemCall.Enter
+
 	RIP, FS uint64
 	Flags   uint64 // the arithmetic flags
 	MXCSR   uint32
@@ -27,6 +29,13 @@ type Processor struct {
 	Left    uint64 // the steps left
 
 	Changed bool // Execute has returned because the code at RIP differs from its translation
+
+	// InKernel says that Execute has returned because a trace exited during a system call. Only Left is then up to
+	// date. It has the steps that were left before the SYSCALL, and KernelLeft those that the trace had left.
+	InKernel   bool
+	KernelLeft uint64
+	// KernelSteps counts the steps of the system calls that have returned. The owner reads and resets it.
+	KernelSteps uint64
 }
 
 // maxSteps is the most steps that run without an exit to Go. See maxStride for the reason.
@@ -35,14 +44,14 @@ const maxSteps = 1 << 20
 // Has reports whether the page has a translation that can be entered at an address.
 func (p *Page) Has(va uint64) bool { return p.has.has(int32(va % pageSize)) }
 
-// Execute runs the program until fewer than Margin steps are left, the Cache is Busy, or the interpreter must
-// execute the next instruction. It reports whether the last is the case. If the host has no room for the
-// Space, Execute closes it.
+// Execute runs the program until fewer than Margin steps are left, the Cache is Busy, a trace of the kernel
+// exits, or the interpreter must execute the next instruction. It reports whether the last is the case. If the
+// host has no room for the Space, Execute closes it.
 func (s *Space) Execute(p *Processor) (interpret bool) {
 	c := s.cache
 	s.lastRun = c.clock
 	c.allowUnmasked(p)
-	p.Changed = false
+	p.Changed, p.InKernel = false, false
 	var from *site
 	for p.Left >= Margin && !interpret && !c.Busy() {
 		l, ok := s.follow(from, p.RIP)
@@ -53,7 +62,9 @@ func (s *Space) Execute(p *Processor) (interpret bool) {
 			s.charge(exitCost)
 			break
 		}
-		from = s.run(p, l)
+		if from = s.run(p, l); p.InKernel {
+			break
+		}
 		if from.kind <= repeated {
 			s.handleFault()
 		}
@@ -75,7 +86,7 @@ func (s *Space) prepare(p *Processor) bool {
 	return s.update() && hasStack && hasLocal && !s.refused
 }
 
-// run enters the code at a label, and returns the site at which it exited.
+// run enters the code at a label, and returns the site at which it exited, or nil if a trace did.
 func (s *Space) run(p *Processor, l label) *site {
 	c, f := s.cache, s.frame
 	f.spilled = *p.Regs
@@ -85,23 +96,38 @@ func (s *Space) run(p *Processor, l label) *site {
 		}
 	}
 	f.target, f.flags, f.mxcsr = c.address(l.at), emit.Pack(p.Flags), p.MXCSR
-	f.vectors, f.upper, f.shared = addressOf(p.Vectors), p.Uppers(), addressOf(p.Shared)
+	f.regs, f.vectors, f.upper, f.shared = addressOf(p.Regs), addressOf(p.Vectors), p.Uppers(), addressOf(p.Shared)
+	call := &p.Shared.Call
+	if call.Enter, call.KernelSteps = 0, 0; p.Left <= maxStepsForCalls {
+		call.Enter = p.SyscallThunk()
+	}
 	f.x87InGo, f.control = 1-p.Shared.X87Loaded, uint64(p.Control)
 	given := min(p.Left, maxSteps) + stepsBias
 	f.end, f.aux = p.Shared.End-p.Left+given, *p.Aux
 	left := f.enter(uintptr(c.address(c.thunks.enter)), given+uint64(l.uncounted))
 
+	if p.InKernel = call.Return != 0; p.InKernel {
+		call.Return, p.KernelLeft = 0, left
+		s.count(p, p.Left-call.Left)
+		s.dropUnfinishedCall()
+		return nil
+	}
 	x := c.sites.find(int32(f.pc - c.address(0)))
 	s.restore(p, x)
-	done := given - left + uint64(x.uncounted)
+	s.count(p, given-left+uint64(x.uncounted))
+	c.stats.Leave(reasons[x.kind])
+	return x
+}
+
+// count records an entry that has run a number of steps, including those of the kernel.
+func (s *Space) count(p *Processor, done uint64) {
+	stats, kernel := s.cache.stats, p.Shared.Call.KernelSteps
 	p.Left -= done
-	stats := c.stats
+	p.KernelSteps += kernel
 	stats.Entries++
 	stats.Steps += done
-	stats.Direct += done
-	stats.Leave(reasons[x.kind])
+	stats.Direct += done - kernel
 	s.charge(exitCost)
-	return x
 }
 
 // reasons maps the kinds of sites to the exit reasons of the statistics.
@@ -131,8 +157,15 @@ func (s *Space) restore(p *Processor, x *site) {
 		p.Regs[isa.RDI] -= f.scratch[1]
 		f.host[t0], f.host[t1] = f.scratch[0], f.scratch[1] // handleFault looks for missing zones in the temps
 	}
+	s.dropUnfinishedCall()
+}
+
+// dropUnfinishedCall removes a single word from the host's call stack, whose entries have two. It empties the
+// stack if that is full.
+func (s *Space) dropUnfinishedCall() {
+	f := s.frame
 	calls := &f.host[amd64.RSP]
-	if *calls += *calls & 8; *calls == addressOf(&f.calls) { // drop a call that had pushed only its first word
+	if *calls += *calls & 8; *calls == addressOf(&f.calls) {
 		s.forgetCalls()
 	}
 }

@@ -24,17 +24,18 @@ type frameMemory struct {
 
 // registers holds the guest's registers and the state that the thunks exchange with Go.
 type registers struct {
-	host                   [16]uint64 // the host's registers, while Go runs
-	target                 uint64     // where the enter thunk jumps to
-	goRSP                  uint64     // Go's stack pointer
-	vectors, upper, shared uint64     // addresses and values from the Processor
-	flags                  uint64     // in the form of emit.Pack
-	gs                     uint64     // the offset of the stack's zone
-	end, aux               uint64     // Shared.End adjusted for the register steps, and Processor.Aux
-	mxcsr, goMXCSR         uint32
-	defined                [2][256]uint16 // a copy of definedByCount
-	vectorTemps            emit.Scratch
-	gather                 [3][4]uint64 // copies of the vector registers of a gather
+	host                  [16]uint64 // the host's registers, while Go runs
+	target                uint64     // where the enter thunk jumps to
+	goRSP                 uint64     // Go's stack pointer
+	regs, vectors, shared uint64     // addresses from the Processor
+	upper                 uint64     // the result of Processor.Uppers
+	flags                 uint64     // in the form of emit.Pack
+	gs                    uint64     // the offset of the stack's zone
+	end, aux              uint64     // Shared.End adjusted for the register steps, and Processor.Aux
+	mxcsr, goMXCSR        uint32
+	defined               [2][256]uint16 // a copy of definedByCount
+	vectorTemps           emit.Scratch
+	gather                [3][4]uint64 // copies of the vector registers of a gather
 
 	// The following fields are within reach of 8-bit displacements.
 	spilled    [16]uint64 // the guest registers that have no host register
@@ -75,6 +76,7 @@ const (
 	hostAt        = int32(unsafe.Offsetof(frameMemory{}.host)) - frameAt
 	targetAt      = int32(unsafe.Offsetof(frameMemory{}.target)) - frameAt
 	goRSPAt       = int32(unsafe.Offsetof(frameMemory{}.goRSP)) - frameAt
+	regsAt        = int32(unsafe.Offsetof(frameMemory{}.regs)) - frameAt
 	vectorsAt     = int32(unsafe.Offsetof(frameMemory{}.vectors)) - frameAt
 	upperAt       = int32(unsafe.Offsetof(frameMemory{}.upper)) - frameAt
 	sharedAt      = int32(unsafe.Offsetof(frameMemory{}.shared)) - frameAt

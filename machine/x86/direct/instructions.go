@@ -17,6 +17,8 @@ func (t *translator) isCopied(in *inst) bool {
 	switch in.Op {
 	case isa.FNSTCW, isa.FLDCW, isa.FWAIT, isa.LDMXCSR, isa.STMXCSR, isa.CLD, isa.RDTSC, isa.RDTSCP:
 		return true
+	case isa.SYSCALL:
+		return in.Len == emit.SyscallLen
 	}
 	if in.Op == isa.IDIV || in.Op == isa.CMPXCHG16B && memory || in.isSingleString() || in.isBitString() {
 		return true
@@ -69,6 +71,8 @@ func (t *translator) instruction(in *inst) {
 		t.call(in)
 	case in.Op == isa.RET:
 		t.ret(in)
+	case in.Op == isa.SYSCALL:
+		t.syscall(in)
 	case in.Op == isa.PUSH:
 		t.push(in)
 	case in.Op == isa.POP:

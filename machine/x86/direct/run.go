@@ -69,8 +69,10 @@ func (in *inst) isBranch() bool { return in.Op.Is(isa.Jcc) || in.Op == isa.JCXZ 
 
 func (in *inst) isJump() bool { return in.Op == isa.JMP && in.ModRM == 0 }
 
-// ends reports whether an instruction is a return or an indirect jump, which ends the run.
-func (in *inst) ends() bool { return in.Op == isa.RET || in.Op == isa.JMP && in.ModRM != 0 }
+// ends reports whether an instruction is a return, an indirect jump or a system call, which ends the run.
+func (in *inst) ends() bool {
+	return in.Op == isa.RET || in.Op == isa.SYSCALL || in.Op == isa.JMP && in.ModRM != 0
+}
 
 // translate translates the run at which a jump arrives, and returns the place that the jump is to go to.
 func (s *Space) translate(p *Page, code []byte, a arrival) int32 {

@@ -10,6 +10,8 @@ type thunks struct {
 	search       int32 // finds the code for the address in t1 when jumpTables.first is wrong
 	mispredicted int32 // handles a return to t1 that the last call did not push
 	bottom       int32 // handles a return to address 0 when the host's call stack is empty
+	syscall      int32 // passes the vCPU to the kernel's traces
+	sysret       int32 // takes it back
 	end          int32
 }
 
@@ -34,6 +36,10 @@ func (t *translator) writeThunks() {
 	k.bottom = t.here()
 	t.Lea(amd64.S64, amd64.RSP, at(bottomAt))
 	t.JmpNoBase(t.firstIndex())
+	k.sysret = t.here()
+	t.writeSysret()
+	k.syscall = t.here()
+	t.writeSyscall()
 	k.end = t.here()
 }
 

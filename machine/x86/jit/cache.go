@@ -234,7 +234,7 @@ func (c *Cache) Thunks() []core.Piece {
 	for i, p := range [...]struct {
 		name string
 		at   int
-	}{{"enter", t.enter}, {"leave", t.exit}, {"look into the TLB", t.slowLookup[0]}, {"look into the TLB", t.slowLookup[1]}, {"load from two pages", t.splitLoad[0]}, {"store to a page table", t.tableStore}, {"find a jump", t.probeWays}, {"change the context", t.switchContext}, {"", c.first}} {
+	}{{"enter", t.enter}, {"leave", t.exit}, {"look into the TLB", t.slowLookup[0]}, {"look into the TLB", t.slowLookup[1]}, {"load from two pages", t.splitLoad[0]}, {"store to a page table", t.tableStore}, {"find a jump", t.probeWays}, {"change the context", t.switchContext}, {"system call of direct code", t.leaveSyscall}, {"", c.first}} {
 		if i > 0 {
 			out[i-1].Size = p.at - int(out[i-1].At-c.base)
 		}

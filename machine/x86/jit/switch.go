@@ -95,6 +95,7 @@ func (t *translator) sysret(*isa.Inst) {
 	t.loadFlatSegments(userSegmentsAt, 3)
 	t.Load(amd64.S64, t2, amd64.At(t1, cpu.Shared+siblingsAt+8*User))
 	t.callThunk(t.thunks.switchContext)
+	t.returnToCaller()
 	t.Mov(amd64.S64, t0, amd64.RCX)
 	t.continueInNewContext()
 }
@@ -318,5 +319,6 @@ func (t *translator) writeSwitchContext(shared int32) {
 	t.Load(amd64.S64, t0, at(regsAt))
 	t.Store(amd64.S64, amd64.At(t0, shared+currentAt), t2)
 	t.Mov(amd64.S64, frame, t2)
-	t.JmpR(t1)
+	t.Push(t1) // a jump would leave the call in the host's return predictor
+	t.Ret()
 }

@@ -18,6 +18,8 @@ type thunks struct {
 	switchContext        int    // switches to a sibling context
 	noCode               int    // see NoCode
 	faulted, resumeFault int    // see writeFaultThunks
+
+	enterSyscall, leaveSyscall int // see syscall.go
 }
 
 // writeThunks writes all thunks at the start of the cache.
@@ -48,7 +50,12 @@ func (c *Cache) writeThunks() {
 	t.callThunk(t.thunks.exit)
 	t.writeExitRecord(Exit{Reason: core.AtOffset}, 0)
 	t.writeFaultThunks()
+	t.thunks.leaveSyscall = len(t.Code)
+	t.writeLeaveSyscall()
+	t.thunks.enterSyscall = len(t.Code)
+	t.writeEnterSyscall()
 	c.used = len(t.Code)
+	c.writeSyscallTrace()
 }
 
 // writeEnter writes the thunk that loads the guest's registers and jumps to Frame.Target. Go calls it with
@@ -61,6 +68,12 @@ func (t *translator) writeEnter(shared int32) {
 	t.LdMXCSR(at(mxcsrAt))
 	t.Load(amd64.S64, t0, at(regsAt))
 	t.LoadX87(amd64.At(t0, shared))
+	t.loadRegisters()
+	t.JmpM(at(targetAt))
+}
+
+// loadRegisters loads the guest's general registers from the vCPU, whose address is in t0.
+func (t *translator) loadRegisters() {
 	for guest, host := range registerMap {
 		if host&spilledBit != 0 {
 			t.Load(amd64.S64, t1, amd64.At(t0, int32(8*guest)))
@@ -69,14 +82,10 @@ func (t *translator) writeEnter(shared int32) {
 			t.Load(amd64.S64, host, amd64.At(t0, int32(8*guest)))
 		}
 	}
-	t.JmpM(at(targetAt))
 }
 
-// writeExit writes the thunk that stores the guest's registers and returns to Go. Traces call it, so its
-// return address is that of the exit record.
-func (t *translator) writeExit(shared int32) {
-	t.PopM(at(exitRecordAt))
-	t.Store(amd64.S64, at(addressAt), t0)
+// storeRegisters is the reverse of loadRegisters. It leaves the vCPU's address in t0.
+func (t *translator) storeRegisters() {
 	t.Load(amd64.S64, t0, at(regsAt))
 	for guest, host := range registerMap {
 		if host&spilledBit != 0 {
@@ -85,6 +94,14 @@ func (t *translator) writeExit(shared int32) {
 		}
 		t.Store(amd64.S64, amd64.At(t0, int32(8*guest)), host)
 	}
+}
+
+// writeExit writes the thunk that stores the guest's registers and returns to Go. Traces call it, so its
+// return address is that of the exit record.
+func (t *translator) writeExit(shared int32) {
+	t.PopM(at(exitRecordAt))
+	t.Store(amd64.S64, at(addressAt), t0)
+	t.storeRegisters()
 	t.StoreX87(amd64.At(t0, shared))
 	t.StMXCSR(at(mxcsrAt))
 	t.LdMXCSR(at(goMXCSRAt))
