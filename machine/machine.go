@@ -492,6 +492,8 @@ func (m *Machine) control(c event.Control) error {
 		}
 		m.cfg.Balloon = c.Arg
 		m.balloon.Want(balloonPages(c.Arg))
+	case event.Transmit:
+		return m.transmit(c.Arg)
 	case event.CPUShare, event.Activate, event.Switch, event.Dismiss, event.Snapshot, event.Frozen:
 	default:
 		return fmt.Errorf("%w: control operation %d", ErrInput, c.Op)

@@ -2,7 +2,13 @@
 
 package machine
 
-import "tandem/machine/event"
+import (
+	"fmt"
+	"slices"
+
+	"tandem/machine/event"
+	"tandem/machine/virtio/net"
+)
 
 // deferredDue is the first step at which a network card must raise an interrupt that it has deferred.
 func (m *Machine) deferredDue() event.Step {
@@ -29,4 +35,26 @@ func (m *Machine) raiseDeferred() {
 func (m *Machine) idle() bool {
 	_, runs := m.pickCPU()
 	return !runs
+}
+
+// CanMute reports whether event.Mute would have an effect on any network card.
+func (m *Machine) CanMute() bool { return slices.ContainsFunc(m.cards, (*net.Device).CanMute) }
+
+// Muted reports whether any network card waits for an event.Poll.
+func (m *Machine) Muted() bool { return slices.ContainsFunc(m.cards, (*net.Device).Muted) }
+
+// transmit applies an event.Transmit.
+func (m *Machine) transmit(how uint64) error {
+	if m.quirk.immediateTx || how > event.Mute {
+		return fmt.Errorf("%w: no network card can transmit in mode %d", ErrInput, how)
+	}
+	for _, d := range m.cards {
+		if how == event.Mute {
+			d.Mute()
+		} else if d.Muted() {
+			d.Poll()
+		}
+	}
+	m.raiseDeferred()
+	return nil
 }

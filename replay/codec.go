@@ -420,7 +420,7 @@ func check(e event.Entry) error {
 		}
 		return nil
 	case event.Control:
-		if (in.Op < event.PowerOff || in.Op > event.Frozen) && (in.Op < event.Link || in.Op > event.Balloon) {
+		if (in.Op < event.PowerOff || in.Op > event.Frozen) && (in.Op < event.Link || in.Op > event.Transmit) {
 			return fmt.Errorf("%w: unknown control operation %d", ErrInvalid, in.Op)
 		}
 		return nil

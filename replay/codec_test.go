@@ -41,7 +41,7 @@ func samples() []event.Entry {
 	for op := event.PowerOff; op <= event.Frozen; op++ {
 		in = append(in, event.Control{Op: op, Arg: uint64(op) << 40})
 	}
-	for op := event.Link; op <= event.Balloon; op++ {
+	for op := event.Link; op <= event.Transmit; op++ {
 		in = append(in, event.Control{Op: op, Arg: uint64(op) << 40})
 	}
 	var out []event.Entry

@@ -91,6 +91,7 @@ var controlNames = [...]string{
 	event.PowerButton: "PowerButton",
 	event.Resize:      "Resize",
 	event.Balloon:     "Balloon",
+	event.Transmit:    "Transmit",
 }
 
 func kindName(k event.Kind) string {

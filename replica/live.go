@@ -118,6 +118,9 @@ func (r *live) runSlice(due ft.Time) {
 	least := sliceTime
 	if r.isBusy() {
 		least = max(least, min(logLinger, due-r.now))
+		if r.m.CanMute() {
+			r.record(event.Control{Op: event.Transmit, Arg: event.Mute})
+		}
 	}
 	took := r.execute(least, due, func(steps event.Step) bool {
 		stop, err = r.rec.RunNear(r.m.Step() + steps)
@@ -128,6 +131,12 @@ func (r *live) runSlice(due ft.Time) {
 	if err != nil {
 		r.fail(fmt.Errorf("run the machine: %w", err))
 		return
+	}
+	if stop != event.StopExit && r.m.Muted() { // by this slice, or by a primary that died during its last one
+		r.record(event.Control{Op: event.Transmit, Arg: event.Poll})
+		if stop == event.StopIdle {
+			stop = event.StopLimit // the cards may have woken the guest
+		}
 	}
 	switch stop {
 	case event.StopIdle, event.StopExit:
@@ -145,7 +154,7 @@ func (r *live) runSlice(due ft.Time) {
 }
 
 // isBusy reports whether the guest has requests to work on while new ones are kept outside. Turns of the loop
-// can then be rarer.
+// can then be rarer, and the frames that the guest sends are collected at the end of the slice.
 func (r *live) isBusy() bool { return r.backlog.loaded && r.backlog.defers(r.now) }
 
 // runsOn takes an output, and reports whether the guest may continue without a turn of the loop.

@@ -192,6 +192,13 @@ const (
 	PowerButton ControlOp = 17 // the power button is pressed and let go; Arg is not used
 	Resize      ControlOp = 18 // a disk has become larger; Arg is ResizeArg
 	Balloon     ControlOp = 19 // the guest is to do without Arg bytes of its memory
+	Transmit    ControlOp = 20 // how the network cards learn of frames to send; Arg is Poll or Mute
+)
+
+// The values of Arg for a Transmit.
+const (
+	Poll = 0 // the cards send the frames that wait, and ask their drivers to notify them again
+	Mute = 1 // the cards ask their drivers to leave frames in the queue without a notification
 )
 
 // AfterCrash is the Arg of a Reset that the primary orders because the guest has crashed.

@@ -317,10 +317,29 @@ func (q *Queue) Arm() {
 		return
 	}
 	idx, ok := q.load16(q.driver + 2)
-	if !ok || !q.store16(q.device+4+8*uint64(q.num), idx) {
+	if !ok || !q.store16(q.availEvent(), idx) {
 		q.t.Fail()
 	}
 }
+
+// CanDisarm reports whether the driver can be asked not to kick, which needs EVENT_IDX.
+func (q *Queue) CanDisarm() bool { return q.live() && q.t.Has(RingEventIdx) }
+
+// Disarm asks for no kick until the next Arm, by naming a chain that the device has taken already.
+func (q *Queue) Disarm() {
+	if q.CanDisarm() && !q.store16(q.availEvent(), q.next-1) {
+		q.t.Fail()
+	}
+}
+
+// Disarmed reports whether Disarm is in force, for a queue that CanDisarm. It changes nothing.
+func (q *Queue) Disarmed() bool {
+	awaited, ok := q.load16(q.availEvent())
+	return ok && awaited == q.next-1
+}
+
+// availEvent is the address of the index for which the device wants a kick (§2.7.10).
+func (q *Queue) availEvent() uint64 { return q.device + 4 + 8*uint64(q.num) }
 
 // live reports whether the rings may be touched.
 func (q *Queue) live() bool { return q.ready && q.t.Running() }

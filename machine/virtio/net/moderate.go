@@ -15,6 +15,9 @@ import (
 // the guest is idle.
 const (
 	txDelay = 200_000 // steps: about a tenth of a millisecond
+	// Polls follow each other closely, and each lets the driver find the earlier buffers by itself. An interrupt
+	// that is due between two polls would cost an exact stop of the machine for nothing.
+	pollDelay = 5 * txDelay
 	// A kick that sends this much is bulk traffic. The sender's queue limits wait for its
 	// completion, and the interrupt is cheap in comparison.
 	bulkBytes = 32 << 10
@@ -44,19 +47,38 @@ func (d *Device) RaiseDeferred() {
 	d.deferred = deferred{}
 }
 
-// completeTransmitted shows the driver the chains of a kick that has sent a number of bytes.
-func (b backend) completeTransmitted(bytes int) {
+// completeTransmitted shows the driver the chains of a kick that has sent a number of bytes, and defers the
+// interrupt for them by up to delay.
+func (b backend) completeTransmitted(bytes int, delay event.Step) {
 	q := b.Queue(tx)
 	if b.cfg.Now == nil {
 		q.Flush()
 		return
 	}
 	if !q.Awaited(b.deferred.chains) { // the driver has found the earlier ones by itself
-		b.deferred = deferred{due: b.cfg.Now() + txDelay}
+		b.deferred = deferred{due: b.cfg.Now() + delay}
 	}
 	b.deferred.chains += q.Publish()
 	// A kick that sent nothing does not end the vCPU's turn, so the machine would miss the due step.
 	if bytes == 0 || bytes >= bulkBytes || int(b.deferred.chains) >= q.Size()/4 || !q.Awaited(b.deferred.chains) {
 		b.RaiseDeferred()
+	}
+}
+
+// CanMute reports whether Mute has an effect. It needs a card that moderates its interrupts.
+func (d *Device) CanMute() bool { return d.cfg.Now != nil && d.Queue(tx).CanDisarm() }
+
+// Muted reports whether Mute is in force. That is kept only in the guest's memory, so a saved machine has it too.
+func (d *Device) Muted() bool { return d.CanMute() && d.Queue(tx).Disarmed() }
+
+// Mute asks the driver not to kick for the frames that it transmits. They wait in the queue until Poll.
+func (d *Device) Mute() { d.Queue(tx).Disarm() }
+
+// Poll sends the frames that wait in the queue, and asks the driver to kick for the next one.
+func (d *Device) Poll() {
+	if q := d.Queue(tx); q.Available() > 0 {
+		backend{d}.transmitAll(pollDelay)
+	} else {
+		q.Arm()
 	}
 }

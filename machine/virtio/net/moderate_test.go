@@ -87,3 +87,46 @@ func TestInterruptsThatAreNotDeferred(t *testing.T) {
 		}
 	}
 }
+
+// A muted driver does not kick. A poll sends its frames, also in a restored machine, and then it kicks again.
+func TestMutedSenderIsPolled(t *testing.T) {
+	m := bootModerated(t, offload)
+	m.transmit(event.Offload{}, frame(100))
+	if m.Rings[tx].Collect(); m.dev.Muted() {
+		t.Fatal("the card is muted after a kick")
+	}
+	m.dev.Mute()
+	kicks := m.Rings[tx].Kicks
+	for range 3 {
+		m.transmit(event.Offload{}, frame(100))
+	}
+	if used := m.Rings[tx].Collect(); m.Rings[tx].Kicks != kicks || len(used) != 0 {
+		t.Fatalf("the muted driver has kicked, or %d frames have left", len(used))
+	}
+
+	restored := &moderated{}
+	if restored.Guest = m.Fork(restored.make); !restored.dev.Muted() {
+		t.Fatal("the restored card does not know that it is muted")
+	}
+	restored.dev.Poll()
+	if used := restored.Rings[tx].Collect(); len(used) != 3 || restored.dev.Muted() {
+		t.Fatalf("the poll has sent %d frames, or left the card muted", len(used))
+	}
+	if restored.transmit(event.Offload{}, frame(100)); len(restored.Rings[tx].Collect()) != 1 {
+		t.Error("a frame after the poll has not left at once")
+	}
+}
+
+// Only a card that moderates its interrupts, with a driver that has EVENT_IDX, can be muted.
+func TestCanMute(t *testing.T) {
+	plain := bootModerated(t, offload&^virtio.RingEventIdx)
+	if plain.dev.Mute(); plain.dev.CanMute() || plain.dev.Muted() {
+		t.Error("a driver without EVENT_IDX can be muted")
+	}
+	if boot(t, offload).dev.CanMute() {
+		t.Error("the card of an old machine can be muted")
+	}
+	if !bootModerated(t, offload).dev.CanMute() {
+		t.Error("a driver with EVENT_IDX cannot be muted")
+	}
+}

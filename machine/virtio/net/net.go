@@ -193,19 +193,23 @@ func (b backend) header() uint64 {
 
 // Kick transmits, or goes on with the frames that waited for buffers.
 func (b backend) Kick(queue int) {
-	q := b.Queue(queue)
-	if queue == rx {
-		b.deliver()
-		q.Flush()
+	if queue == tx {
+		b.transmitAll(txDelay)
 		return
 	}
+	b.deliver()
+	b.Queue(rx).Flush()
+}
+
+// transmitAll sends the frames in the queue, and defers the interrupt for them by up to delay.
+func (b backend) transmitAll(delay event.Step) {
 	bytes := 0
-	q.Drain(func(c virtio.Chain) bool {
+	b.Queue(tx).Drain(func(c virtio.Chain) bool {
 		sent, ok := b.transmit(c)
 		bytes += sent
 		return ok
 	})
-	b.completeTransmitted(bytes)
+	b.completeTransmitted(bytes, delay)
 }
 
 // transmit sends the frame in a chain and returns its length, or 0 if it was dropped.

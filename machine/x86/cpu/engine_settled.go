@@ -47,10 +47,12 @@ func (t *kernelTrial) charge(cost int64, steps uint64) (ended bool) {
 }
 
 // considerTrials is called at each check of the workload, with the steps since the last one. A trial begins in a
-// calm guest that runs at least an eighth of its steps as traces. Others would never earn back its costs.
+// calm guest that runs at least one in 32 of its steps as traces. Others would never earn back its costs.
+// The share is small because a kernel that runs between long stretches of a program finds the host's caches cold, and
+// so takes several times as long for each step.
 func (e *engine) considerTrials(calm bool, steps uint64) {
 	s, now := &e.settled, e.traceSteps()
-	if calm && now-s.traceSteps >= steps/8 && (e.pins.isDue(now) || e.kernel.mmu != nil && e.kernel.isDue(now)) {
+	if calm && now-s.traceSteps >= steps/32 && (e.pins.isDue(now) || e.kernel.mmu != nil && e.kernel.isDue(now)) {
 		s.retranslate = true
 	}
 	s.traceSteps = now
