@@ -70,6 +70,10 @@ func (r *recording) run(ctx context.Context) (flightRecorded, error) {
 			r.brief = 0
 		}
 		switch r.last.Why = end.Why; {
+		case r.last.File == "" && end.Remote && r.brief == 1:
+			// The VM's certificates may have been replaced while the recorder started.
+			r.tell("trying again: " + end.Why)
+			time.Sleep(r.pause)
 		case r.last.File == "" && end.Why != "":
 			return r.last, fmt.Errorf("nothing was recorded: %s", end.Why)
 		case r.last.File == "":

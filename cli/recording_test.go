@@ -67,7 +67,8 @@ func TestRecordingContinues(t *testing.T) {
 		"many failovers":          {scriptedCluster{streams: many, failsOver: true}, 6, "the VM was powered off", false},
 		"many failures":           {scriptedCluster{streams: many}, maxBrief, "5 recorders in a row have failed: gone", true},
 		"a first refusal":         {scriptedCluster{streams: []string{"", failed}}, 0, "no primary", true},
-		"no first snapshot":       {scriptedCluster{streams: []string{streamFailure, failed}}, 0, "nothing was recorded: gone", true},
+		"a first failure":         {scriptedCluster{streams: []string{streamFailure, streamSnapshot + streamOff}}, 1, "off", false},
+		"no first snapshot":       {scriptedCluster{streams: []string{streamFailure, streamFailure, failed}}, 0, "nothing was recorded: gone", true},
 		"a stream that is faulty": {scriptedCluster{streams: []string{streamSnapshot + streamSnapshot, failed}}, 1, "invalid data", true},
 	} {
 		path := filepath.Join(t.TempDir(), "flight")

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,13 +24,14 @@ type flight struct {
 	l    *lab
 	host string
 	file string
+	cmd  *exec.Cmd
 }
 
 // startFlight records a VM from a host, and waits until the recording has begun.
 func (l *lab) startFlight(host, vm string, flags ...string) flight {
 	l.t.Helper()
 	f := flight{l: l, host: host, file: l.path(host + ".recording")}
-	l.start(host, append([]string{"record", vm, "--out", f.file, "--run", l.path(host, "run")}, flags...)...)
+	f.cmd = l.start(host, append([]string{"record", vm, "--out", f.file, "--run", l.path(host, "run")}, flags...)...)
 	f.says("recording from step")
 	return f
 }
@@ -43,6 +45,15 @@ func (f flight) says(text string) {
 		}
 		return strings.Contains(said, text)
 	})
+}
+
+// interrupt ends the recording, as Ctrl-C does.
+func (f flight) interrupt() {
+	f.l.t.Helper()
+	if err := f.cmd.Process.Signal(os.Interrupt); err != nil {
+		f.l.t.Fatal(err)
+	}
+	f.says("the recording has ended")
 }
 
 // A protected VM is recorded from both of its hosts, and its kernel panics. The ring ends there, replays with

@@ -114,6 +114,7 @@ func TestCertificates(t *testing.T) {
 		t.Errorf("epoch %d became %d", epoch, now.Epoch)
 	}
 	protected()
+	l.startFlight(third, "web").interrupt() // A recorder needs the certificates that the primary has now.
 
 	l.ask(v.Primary.Node, "ft", "test-failover", "web", "--yes")
 	v = protected()

@@ -25,7 +25,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/host"
-	"tandem/host/certs"
 	"tandem/host/control"
 	"tandem/host/etcd"
 	"tandem/registry"
@@ -260,15 +259,10 @@ func (p *process) prepare(s registry.Secrets) error {
 	if err := p.forget(); err != nil {
 		return err
 	}
-	tls := p.file("tls")
-	if err := errors.Join(os.MkdirAll(tls, 0o700), os.MkdirAll(p.notes, 0o700)); err != nil {
+	if err := errors.Join(os.MkdirAll(p.file("tls"), 0o700), os.MkdirAll(p.notes, 0o700)); err != nil {
 		return err
 	}
-	return errors.Join(
-		os.WriteFile(filepath.Join(tls, "ca.pem"), s.CA, 0o600),
-		os.WriteFile(filepath.Join(tls, certs.Replica+".pem"), s.Cert, 0o600),
-		os.WriteFile(filepath.Join(tls, certs.Replica+".key"), s.Key, 0o600),
-		saveJSON(p.note(processFile), p))
+	return errors.Join(p.saveSecrets(s, nil), saveJSON(p.note(processFile), p))
 }
 
 // forget removes all of a process but its events in etcd.

@@ -447,6 +447,9 @@ func (n *Node) tendCopies(ctx context.Context, c *etcd.Client, s *registry.Snaps
 			err = identify(p, secrets)
 		}
 		if err == nil {
+			err = p.saveSecrets(secrets, n.account)
+		}
+		if err == nil {
 			n.mu.Lock()
 			p.Round = secrets.Round
 			n.mu.Unlock()
