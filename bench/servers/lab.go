@@ -226,7 +226,7 @@ func (l *lab) warm(c *column, load load) (err error) {
 func (l *lab) generate(c *column, load load, length time.Duration) (result, error) {
 	ctx, cancel := c.within(length + stepTimeout)
 	defer cancel()
-	r, err := load.run(ctx, target{l.root, c.host(), c.rate}, length)
+	r, err := load.run(ctx, target{l.root, c.host(), c.rate, l.connections}, length)
 	c.rate = r.rate
 	return r, err
 }

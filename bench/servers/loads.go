@@ -40,6 +40,8 @@ type target struct {
 	root chroot
 	host string
 	rate float64 // requests per second in the previous run of this load, or 0
+	// connections is how many the loads of Redis, nginx, Mosquitto and Tomcat open.
+	connections int
 }
 
 // result is what a load generator reports.
@@ -58,11 +60,11 @@ const (
 var servers = []server{
 	// redis-benchmark uses this one key, unless it is told to replace the placeholder.
 	{"redis", succeeds("redis-cli", "-e", "-h", "HOST", "SET", "key:__rand_int__", "xxx"), []load{
-		{"redis-set", 1, redisBenchmark("set", 20)},
-		{"redis-get", 1, redisBenchmark("get", 1)},
+		{"redis-set", 1, redisBenchmark("set")},
+		{"redis-get", 1, alone(redisBenchmark("get"))},
 	}},
 	{"nginx", answersHTTP(nginxURL), []load{
-		{"nginx", 1, wrk(nginxURL, 20)},
+		{"nginx", 1, wrk(nginxURL)},
 	}},
 	{"postgresql", succeeds("psql", "-h", "HOST", "-U", "postgres", "-c", "CREATE EXTENSION IF NOT EXISTS pg_prewarm;"+
 		"SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')"), []load{
@@ -76,11 +78,11 @@ var servers = []server{
 	}},
 	{"mosquitto", listens(mqttPort), []load{
 		{"mqtt", 1, func(ctx context.Context, t target, length time.Duration) (result, error) {
-			return runMQTT(ctx, net.JoinHostPort(t.host, mqttPort), 20, length)
+			return runMQTT(ctx, net.JoinHostPort(t.host, mqttPort), t.connections, length)
 		}},
 	}},
 	{"tomcat", answersHTTP(tomcatURL), []load{
-		{"java", 3, wrk(tomcatURL, 20)},
+		{"java", 3, wrk(tomcatURL)},
 	}},
 }
 
@@ -143,11 +145,19 @@ func answersHTTP(url string) func(context.Context, target) error {
 	}
 }
 
+// alone runs a load with one connection.
+func alone(run generator) generator {
+	return func(ctx context.Context, t target, length time.Duration) (result, error) {
+		t.connections = 1
+		return run(ctx, t, length)
+	}
+}
+
 // redisBenchmark takes a number of requests instead of a time, so the number follows from the previous rate.
-func redisBenchmark(test string, connections int) generator {
+func redisBenchmark(test string) generator {
 	const pilotRequests, fewestRequests = 2000, 100
 	run := func(ctx context.Context, t target, requests int) (result, error) {
-		out, err := t.run(ctx, "redis-benchmark", "--csv", "-h", "HOST", "-t", test, "-c", strconv.Itoa(connections), "-n", strconv.Itoa(requests))
+		out, err := t.run(ctx, "redis-benchmark", "--csv", "-h", "HOST", "-t", test, "-c", strconv.Itoa(t.connections), "-n", strconv.Itoa(requests))
 		if err != nil {
 			return result{}, err
 		}
@@ -165,9 +175,9 @@ func redisBenchmark(test string, connections int) generator {
 	}
 }
 
-func wrk(url string, connections int) generator {
+func wrk(url string) generator {
 	return func(ctx context.Context, t target, length time.Duration) (result, error) {
-		out, err := t.run(ctx, "wrk", "--latency", "--timeout", "20s", "-t", "1", "-c", strconv.Itoa(connections), "-d", wholeSeconds(length), url)
+		out, err := t.run(ctx, "wrk", "--latency", "--timeout", "20s", "-t", "1", "-c", strconv.Itoa(t.connections), "-d", wholeSeconds(length), url)
 		if err != nil {
 			return result{}, err
 		}

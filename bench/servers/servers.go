@@ -33,8 +33,12 @@ import (
 // Set is the value of --set that chooses this benchmark.
 const Set = "servers"
 
+// maxConnections is within the default limits of all the servers.
+const maxConnections = 500
+
 type options struct {
 	rounds, seconds, warmUp int
+	connections             int
 	only, engines           []string
 	tandem, against, qemu   string
 	format                  string
@@ -81,6 +85,7 @@ func parse(args []string) (*options, error) {
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java gets three times as long")
+	f.IntVar(&o.connections, "connections", 20, "connections of the rows redis-set, nginx, mqtt and java")
 	f.BoolVar(&o.apart, "apart", false, "compare CPU times as if backups were on other hosts: they only acknowledge the log, and all guests work at once on the first CPU")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
@@ -94,6 +99,8 @@ func parse(args []string) (*options, error) {
 		return nil, fmt.Errorf("%q is not a flag: choose rows with --only", f.Arg(0))
 	case min(o.rounds, o.seconds, o.warmUp) < 1:
 		return nil, errors.New("--rounds, --seconds and --warm-up must be at least 1")
+	case o.connections < 1 || o.connections > maxConnections:
+		return nil, fmt.Errorf("--connections %d: choose 1 to %d", o.connections, maxConnections)
 	case !slices.Contains([]string{"text", "markdown", "json"}, o.format):
 		return nil, fmt.Errorf("--format %s: choose text, markdown or json", o.format)
 	case len(o.engines) == 0:
