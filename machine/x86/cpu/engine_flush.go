@@ -6,18 +6,26 @@ package cpu
 // among everything else that ran at that time, much of which never runs again. So once a guest has settled
 // into a steady workload, the cache is flushed. The code that is still hot is translated again, with the current
 // branch directions and close together.
+//
+// A flush also drops the code that runs only now and then, such as that of a periodic job. When that code is
+// translated again, it looks like a new workload. So the pause between two flushes doubles each time.
 
 // flushPolicy decides when to flush. Its counts are those of core.Translated.
 type flushPolicy struct {
 	steps, insts uint64 // the steps and translated instructions at the last check
 	atLastFlush  uint64 // the translated instructions at the last flush
 	threshold    uint64 // the count of translated instructions from which a flush pays again, or 0 if not known yet
+	pause        uint64 // the steps between the last flush that was due and the next one, at least
+	notBefore    uint64 // the steps at which that pause ends
 }
 
 const (
 	flushCheckSteps = 1 << 29 // the steps between two checks: about half a second
 	calmInsts       = 1 << 14 // a guest is settled if fewer instructions were translated between two checks
 	minFlushInsts   = 1 << 17 // the fewest stale instructions that make a flush worthwhile
+
+	firstFlushPause = 16 * flushCheckSteps
+	maxFlushPause   = 2048 * flushCheckSteps
 )
 
 // isCalm reports whether few instructions were translated since the last check.
@@ -34,8 +42,12 @@ func (r *flushPolicy) due(steps, insts uint64) bool {
 	case r.threshold == 0: // the hot code is translated again by now; allow as much again before the next flush
 		r.threshold = insts + (insts - r.atLastFlush) + minFlushInsts
 		return false
+	case insts < r.threshold, steps < r.notBefore:
+		return false
 	}
-	return insts >= r.threshold
+	r.pause = min(max(2*r.pause, firstFlushPause), maxFlushPause)
+	r.notBefore = steps + r.pause
+	return true
 }
 
 // begin is called when the cache is flushed.

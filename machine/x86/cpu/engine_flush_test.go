@@ -39,3 +39,24 @@ func TestFlushPolicy(t *testing.T) {
 		t.Errorf("emptied %d times more while a guest always does something new", times-2)
 	}
 }
+
+// The code of a periodic job is translated again after each flush. That must not cause the next flush for ever.
+func TestFlushesOfPeriodicJobBecomeRare(t *testing.T) {
+	const hot, job, period, checks = 100_000, 300_000, 10, 20_000
+	r := flushPolicy{threshold: minFlushInsts}
+	insts, missing, jobIsCached := uint64(0), uint64(hot), false
+	var flushes []uint64
+	for check := uint64(1); check <= checks; check++ {
+		if insts, missing = insts+missing, 0; check%period == 0 && !jobIsCached {
+			insts, jobIsCached = insts+job, true
+		}
+		if r.due(check*flushCheckSteps, insts) {
+			r.begin(insts)
+			flushes, missing, jobIsCached = append(flushes, check), hot, false
+		}
+	}
+	const longest = maxFlushPause / flushCheckSteps
+	if n := len(flushes); n < 2 || n > 8+checks/longest || flushes[n-1]-flushes[n-2] > longest+period {
+		t.Errorf("%d flushes in %d checks, the first at %v", n, checks, flushes[:min(n, 20)])
+	}
+}
