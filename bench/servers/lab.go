@@ -215,10 +215,15 @@ func (c *column) stopServer() error {
 // warm runs a load without measuring it. A cold server may need a longer try to answer at all.
 func (l *lab) warm(c *column, load load) (err error) {
 	c.rate = 0
+	var r result
 	for _, factor := range []int{1, 4, 16} {
-		if _, err = l.generate(c, load, seconds(factor*load.warmUp*l.warmUp)); !errors.Is(err, errNoRequests) {
+		if r, err = l.generate(c, load, seconds(factor*l.warmUp)); !errors.Is(err, errNoRequests) {
 			break
 		}
+	}
+	for n, served := 1, r.requests; load.name == java && err == nil && served < javaWarmRequests && n < javaWarmUps; n++ {
+		r, err = l.generate(c, load, seconds(l.warmUp))
+		served += r.requests
 	}
 	return err
 }

@@ -27,9 +27,8 @@ type server struct {
 
 // A load is one row of the tables.
 type load struct {
-	name   string
-	warmUp int // as a multiple of --warm-up
-	run    generator
+	name string
+	run  generator
 }
 
 // A generator runs a load for about the given time.
@@ -57,32 +56,40 @@ const (
 	mqttPort  = "1883"
 )
 
+// A JVM compiles a method after a number of calls, not after a time. So its row is warmed up until it has served
+// javaWarmRequests, but for no more than javaWarmUps times --warm-up.
+const (
+	java             = "java"
+	javaWarmRequests = 400_000
+	javaWarmUps      = 18
+)
+
 var servers = []server{
 	// redis-benchmark uses this one key, unless it is told to replace the placeholder.
 	{"redis", succeeds("redis-cli", "-e", "-h", "HOST", "SET", "key:__rand_int__", "xxx"), []load{
-		{"redis-set", 1, redisBenchmark("set")},
-		{"redis-get", 1, alone(redisBenchmark("get"))},
+		{"redis-set", redisBenchmark("set")},
+		{"redis-get", alone(redisBenchmark("get"))},
 	}},
 	{"nginx", answersHTTP(nginxURL), []load{
-		{"nginx", 1, wrk(nginxURL)},
+		{"nginx", wrk(nginxURL)},
 	}},
 	{"postgresql", succeeds("psql", "-h", "HOST", "-U", "postgres", "-c", "CREATE EXTENSION IF NOT EXISTS pg_prewarm;"+
 		"SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')"), []load{
-		{"pg-select", 1, pgbench("--select-only", "--client=4")},
-		{"pg-connect", 1, pgbench("--select-only", "--client=1", "--connect")},
-		{"pg-tpcb", 1, pgbench("--client=4")}, // last, because it leaves dirty pages to be written
+		{"pg-select", pgbench("--select-only", "--client=4")},
+		{"pg-connect", pgbench("--select-only", "--client=1", "--connect")},
+		{"pg-tpcb", pgbench("--client=4")}, // last, because it leaves dirty pages to be written
 	}},
 	{"mariadb", succeeds("mariadb", "--no-defaults", "--skip-ssl", "-h", "HOST", "-u", "sbtest", "-e",
 		"SELECT SUM(LENGTH(c)) FROM sbtest.sbtest1"), []load{
-		{"mariadb", 1, sysbench("oltp_read_only", 4)},
+		{"mariadb", sysbench("oltp_read_only", 4)},
 	}},
 	{"mosquitto", listens(mqttPort), []load{
-		{"mqtt", 1, func(ctx context.Context, t target, length time.Duration) (result, error) {
+		{"mqtt", func(ctx context.Context, t target, length time.Duration) (result, error) {
 			return runMQTT(ctx, net.JoinHostPort(t.host, mqttPort), t.connections, length)
 		}},
 	}},
 	{"tomcat", answersHTTP(tomcatURL), []load{
-		{"java", 3, wrk(tomcatURL)},
+		{java, wrk(tomcatURL)},
 	}},
 }
 
