@@ -57,6 +57,7 @@ type report struct {
 	QEMU    string             `json:"qemu,omitempty"` // its version
 	Rounds  int                `json:"rounds"`
 	Seconds int                `json:"seconds"`
+	Apart   bool               `json:"apart"`
 	Engines []string           `json:"engines"`
 	Rows    []*row             `json:"rows"`
 	Mean    map[string]float64 `json:"geometric_mean_of_native"` // of the rates, by engine
@@ -68,7 +69,7 @@ type row struct {
 }
 
 func newReport(ctx context.Context, o *options, cpuModel string) *report {
-	r := &report{CPU: cpuModel, CPUs: runtime.NumCPU(), Rounds: o.rounds, Seconds: o.seconds}
+	r := &report{CPU: cpuModel, CPUs: runtime.NumCPU(), Rounds: o.rounds, Seconds: o.seconds, Apart: o.apart}
 	for _, c := range o.columns() {
 		r.Engines = append(r.Engines, c.name)
 	}
@@ -94,6 +95,10 @@ func (r *row) median(engine string, figure func(sample) float64) float64 {
 	for _, s := range r.Samples[engine] {
 		values = append(values, figure(s))
 	}
+	return median(values)
+}
+
+func median(values []float64) float64 {
 	n := len(values)
 	if n == 0 {
 		return math.NaN()
@@ -102,18 +107,28 @@ func (r *row) median(engine string, figure func(sample) float64) float64 {
 	return (values[(n-1)/2] + values[n/2]) / 2
 }
 
-// ratio is a column that divides one engine's medians by another's.
+// ratio is a column that divides one engine's figures by another's.
 type ratio struct{ over, under string }
 
-func (r *row) ratio(q ratio, figure func(sample) float64) float64 {
-	return r.median(q.over, figure) / r.median(q.under, figure)
+// ratio divides the medians. Engines that ran at the same time have met the same changes of the host's speed,
+// so for them it takes the median of each round's ratio instead.
+func (r *report) ratio(row *row, q ratio, figure func(sample) float64) float64 {
+	over, under := row.Samples[q.over], row.Samples[q.under]
+	if !r.Apart || len(over) != len(under) {
+		return row.median(q.over, figure) / row.median(q.under, figure)
+	}
+	var ratios []float64
+	for i := range over {
+		ratios = append(ratios, figure(over[i])/figure(under[i]))
+	}
+	return median(ratios)
 }
 
 // geometricMean is NaN if a row lacks the ratio, because a mean of fewer rows could not be compared.
 func (r *report) geometricMean(q ratio, figure func(sample) float64) float64 {
 	var sum float64
 	for _, row := range r.Rows {
-		sum += math.Log(row.ratio(q, figure))
+		sum += math.Log(r.ratio(row, q, figure))
 	}
 	return math.Exp(sum / float64(len(r.Rows)))
 }

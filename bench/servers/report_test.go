@@ -26,6 +26,21 @@ func TestSample(t *testing.T) {
 	}
 }
 
+// Engines that ran at the same time are compared round by round.
+func TestRatioOfRounds(t *testing.T) {
+	r := &report{Engines: []string{native, tandem}}
+	for _, rates := range [][2]float64{{100, 50}, {200, 20}, {400, 200}} {
+		r.add("nginx", native, sample{Rate: rates[0]})
+		r.add("nginx", tandem, sample{Rate: rates[1]})
+	}
+	for apart, want := range map[bool]float64{false: 0.25, true: 0.5} {
+		r.Apart = apart
+		if got := r.ratio(r.Rows[0], ratio{tandem, native}, func(s sample) float64 { return s.Rate }); got != want {
+			t.Errorf("apart %v: the ratio is %v, want %v", apart, got, want)
+		}
+	}
+}
+
 // The tables have medians and their ratios. An engine that lacks a row gets no mean.
 func TestTables(t *testing.T) {
 	r := &report{Rounds: 3, Engines: []string{native, tandem, qemu}}

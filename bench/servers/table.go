@@ -100,7 +100,7 @@ func (r *report) cells(t table) [][]string {
 			line = append(line, formatFigure(row.median(e, t.figure)))
 		}
 		for _, q := range ratios {
-			line = append(line, formatFigure(row.ratio(q, t.figure)))
+			line = append(line, formatFigure(r.ratio(row, q, t.figure)))
 		}
 		cells = append(cells, line)
 	}
