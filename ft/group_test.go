@@ -262,6 +262,23 @@ func TestBackupsShareEntries(t *testing.T) {
 	}
 }
 
+// The entries that mute and poll a network card wait for the output that follows them, and share its message.
+func TestTransmitEntriesWait(t *testing.T) {
+	p, now, output := quietTrio(t)
+	for _, arg := range []uint64{event.Mute, event.Poll} {
+		e := event.Entry{Seq: p.seq + 1, Step: p.step, Input: event.Control{Op: event.Transmit, Arg: arg}}
+		if err := p.Append(now, e); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if early := sentOf[Entries](p); len(early) > 0 {
+		t.Errorf("without an output it sent %v", early)
+	}
+	if sent := output(); len(sent) != 2 || len(sent[0].Entries) != 3 || &sent[0].Entries[0] != &sent[1].Entries[0] {
+		t.Errorf("the backups were sent %v, want one slice of three entries for both", sent)
+	}
+}
+
 // A primary whose machine rests tells what is stable later than one whose machine runs, but does tell it.
 func TestStableWaitsDuringRest(t *testing.T) {
 	for _, rests := range []bool{false, true} {

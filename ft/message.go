@@ -83,6 +83,13 @@ func tellsTime(in event.Input) bool {
 	return false
 }
 
+// operation returns the control entry that an input is, if the backups must get it at once. A busy guest has two
+// Transmit entries in each slice, and those travel like any other input.
+func operation(in event.Input) (event.Control, bool) {
+	c, ok := in.(event.Control)
+	return c, ok && c.Op != event.Transmit
+}
+
 // Ack acknowledges entries.
 type Ack struct {
 	Received event.Seq // in the backup's buffer, or executed

@@ -41,6 +41,7 @@ type backlog struct {
 const (
 	waitPerRequest = 100 * ft.Microsecond // how long inputs may wait for each unfinished request
 	maxInputWait   = ft.Millisecond
+	busyPerRequest = 20 * ft.Microsecond  // see busyTime
 	logLinger      = 200 * ft.Microsecond // how long a held output's entries may wait for others
 
 	backlogPeriod = 10 * ft.Millisecond
@@ -119,6 +120,10 @@ func (b *backlog) linger() ft.Time {
 	}
 	return 0
 }
+
+// busyTime is how long a loaded guest runs before its frames are collected. It is a part of the time that the
+// waiting requests take, so that the clients of the first answers can ask again before the guest runs out of work.
+func (b *backlog) busyTime() ft.Time { return max(logLinger, ft.Time(b.work())*busyPerRequest) }
 
 // due is when the replica must look at the estimate again.
 func (b *backlog) due(now ft.Time) ft.Time {

@@ -48,6 +48,16 @@ func TestLoneRequestFindsNoBacklog(t *testing.T) {
 	}
 }
 
+// A guest with many requests runs longer before its frames are collected.
+func TestBusyTime(t *testing.T) {
+	var few, many backlog
+	few.received(0, requests(2))
+	many.received(0, requests(20))
+	if f, m := few.busyTime(), many.busyTime(); f != logLinger || m <= f || !many.defers(m) {
+		t.Errorf("it runs %d ns with 2 requests, and %d ns with 20", f, m)
+	}
+}
+
 // Inputs wait until the guest has nearly answered those before them, is idle, or seems to owe no answer.
 func TestBacklogEnds(t *testing.T) {
 	for name, end := range map[string]func(*backlog){

@@ -106,8 +106,8 @@ func (r *live) answerEntropy() {
 }
 
 // runSlice lets the machine execute, and hashes it now and then. Until due there is nothing
-// else to do.
-func (r *live) runSlice(due ft.Time) {
+// else to do. It reports whether it has polled the network cards for the frames of the whole slice.
+func (r *live) runSlice(due ft.Time) (polled bool) {
 	due = min(due, r.pace.next(), r.nextHash)
 	if r.share() < ft.FullShare {
 		due = r.now // the machine rests
@@ -117,7 +117,7 @@ func (r *live) runSlice(due ft.Time) {
 	r.m.HoldAtReset(true)
 	least := sliceTime
 	if r.isBusy() {
-		least = max(least, min(logLinger, due-r.now))
+		least = max(least, min(r.backlog.busyTime(), due-r.now))
 		if r.m.CanMute() {
 			r.record(event.Control{Op: event.Transmit, Arg: event.Mute})
 		}
@@ -130,10 +130,11 @@ func (r *live) runSlice(due ft.Time) {
 	r.collect()
 	if err != nil {
 		r.fail(fmt.Errorf("run the machine: %w", err))
-		return
+		return false
 	}
 	if stop != event.StopExit && r.m.Muted() { // by this slice, or by a primary that died during its last one
 		r.record(event.Control{Op: event.Transmit, Arg: event.Poll})
+		polled = true
 		if stop == event.StopIdle {
 			stop = event.StopLimit // the cards may have woken the guest
 		}
@@ -151,6 +152,7 @@ func (r *live) runSlice(due ft.Time) {
 		r.recordHash()
 	}
 	r.rest(took)
+	return polled
 }
 
 // isBusy reports whether the guest has requests to work on while new ones are kept outside. Turns of the loop

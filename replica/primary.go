@@ -198,7 +198,9 @@ func (r *primary) turn() (next ft.Time) {
 		if r.moreFrames || r.blocked != 0 || len(r.typed) > 0 {
 			until = r.now // the machine may make room
 		}
-		r.runSlice(until)
+		if r.runSlice(until) {
+			r.ft.Linger(r.now, 0) // these frames have waited for each other already
+		}
 		r.reportCrash()
 		r.holdVariables()
 		r.followBacklog()
