@@ -126,6 +126,9 @@ func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
 	all(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
 	for round := range l.rounds {
 		step := fmt.Sprintf("%s, round %d/%d", load.name, round+1, l.rounds)
+		if l.apart && round > 0 {
+			l.swapSecondBackup(ctx, step, load)
+		}
 		all(ctx, step, func(c *column) error {
 			s, err := l.takeSample(c, load)
 			if err == nil {
@@ -137,6 +140,32 @@ func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
 			return err
 		})
 	}
+}
+
+// swapSecondBackup makes the pair a trio and the trio a pair. Two VMs that are started alike differ by more
+// than a second backup costs, and this cancels their difference over two rounds.
+func (l *lab) swapSecondBackup(ctx context.Context, step string, load load) {
+	two, three := l.working(pair), l.working(trio)
+	if two == nil || three == nil {
+		return
+	}
+	three.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).dropStandIn(ctx) })
+	two.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).addBackup(ctx) })
+	two.name, three.name = trio, pair
+	l.together(ctx, step, func(c *column) error { // the clone has write-protected the guest's memory
+		_, err := l.generate(c, load, time.Second)
+		return err
+	})
+}
+
+// working returns a column, or nil if it was not chosen or has failed.
+func (l *lab) working(name string) *column {
+	for _, c := range l.engines {
+		if c.name == name && c.err == nil {
+			return c
+		}
+	}
+	return nil
 }
 
 // inTurn does a step for one column after the other.

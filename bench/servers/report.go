@@ -111,15 +111,15 @@ func median(values []float64) float64 {
 type ratio struct{ over, under string }
 
 // ratio divides the medians. Engines that ran at the same time have met the same changes of the host's speed,
-// so for them it takes the median of each round's ratio instead.
+// so for them it takes the median of the ratios over two consecutive rounds instead (see swapSecondBackup).
 func (r *report) ratio(row *row, q ratio, figure func(sample) float64) float64 {
 	over, under := row.Samples[q.over], row.Samples[q.under]
-	if !r.Apart || len(over) != len(under) {
+	if !r.Apart || len(over) != len(under) || len(over) < 2 {
 		return row.median(q.over, figure) / row.median(q.under, figure)
 	}
 	var ratios []float64
-	for i := range over {
-		ratios = append(ratios, figure(over[i])/figure(under[i]))
+	for i := range len(over) - 1 {
+		ratios = append(ratios, math.Sqrt(figure(over[i])/figure(under[i])*figure(over[i+1])/figure(under[i+1])))
 	}
 	return median(ratios)
 }

@@ -26,14 +26,14 @@ func TestSample(t *testing.T) {
 	}
 }
 
-// Engines that ran at the same time are compared round by round.
+// Engines that ran at the same time are compared over two rounds at a time, which cancels an advantage that alternates.
 func TestRatioOfRounds(t *testing.T) {
 	r := &report{Engines: []string{native, tandem}}
-	for _, rates := range [][2]float64{{100, 50}, {200, 20}, {400, 200}} {
+	for _, rates := range [][2]float64{{100, 100}, {800, 200}, {200, 200}} {
 		r.add("nginx", native, sample{Rate: rates[0]})
 		r.add("nginx", tandem, sample{Rate: rates[1]})
 	}
-	for apart, want := range map[bool]float64{false: 0.25, true: 0.5} {
+	for apart, want := range map[bool]float64{false: 1, true: 0.5} {
 		r.Apart = apart
 		if got := r.ratio(r.Rows[0], ratio{tandem, native}, func(s sample) float64 { return s.Rate }); got != want {
 			t.Errorf("apart %v: the ratio is %v, want %v", apart, got, want)

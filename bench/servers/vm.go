@@ -9,12 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"time"
 
 	"tandem/bench/stage"
 	"tandem/host/child"
-	"tandem/host/control"
 )
 
 // vm is an engine that runs the servers in a guest, and controls them over ssh.
@@ -132,73 +129,4 @@ func (v *vm) interrupts(ctx context.Context) (uint64, error) {
 func (v *vm) close() {
 	v.shell.Close()
 	v.kill()
-}
-
-// protectedVM is a primary and its backups, with their disk on a store.
-type protectedVM struct {
-	vm
-	primary *stage.Copy
-	backups int
-}
-
-func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int, standIns bool) (*protectedVM, error) {
-	s, err := stage.New(ctx, stage.Options{
-		Tandem: c.program, Guest: g, Memory: guestMemory, VMs: []string{c.name},
-		Timeout: 3 * time.Second, // a busy host must not cause a failover
-		Bridge:  &stage.Bridge{Name: bridge, Addresses: map[string]netip.Prefix{c.name: addr}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	primary, err := s.Primary(c.name)
-	if err != nil {
-		s.Close()
-		return nil, err
-	}
-	p := &protectedVM{vm{address: addr, process: primary.Process, thread: primary.PID(), kill: s.Close, log: s.Diagnostics}, primary, 0}
-	if err := p.connect(ctx, g); err != nil {
-		return nil, err
-	}
-	for add := s.Backup; err == nil && p.backups < backups; add = s.Additional {
-		p.backups++
-		if standIns {
-			err = s.StandIn(ctx, primary)
-		} else {
-			_, err = add(primary)
-		}
-		if err == nil {
-			err = child.Until(ctx, 2*time.Minute, "the backup is ready", func() bool { _, err := p.status(); return err == nil })
-		}
-	}
-	if err != nil {
-		defer p.close()
-		return nil, fmt.Errorf("%w%s", err, s.Diagnostics())
-	}
-	return p, nil
-}
-
-// status fails unless all backups are protected, because the figures would be those of another engine.
-func (p *protectedVM) status() (control.Status, error) {
-	s, err := p.primary.Status()
-	ready := slices.DeleteFunc(slices.Clone(s.Backups), func(f control.Follower) bool { return f.State != "Protected" })
-	if err == nil && (s.State != "Protected" || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
-		err = fmt.Errorf("the VM is no longer protected by all backups, its state is %s%s", s.State, p.log())
-	}
-	return s, err
-}
-
-func (p *protectedVM) usage() (usage, error) {
-	u, err := p.vm.usage()
-	if err != nil {
-		return u, err
-	}
-	status, err := p.status()
-	if err != nil {
-		return u, err
-	}
-	u.steps = status.Step
-	u.spun = time.Duration(status.Spun * float64(time.Second))
-	u.lag = time.Duration(status.LagSeconds * float64(time.Second))
-	u.heldBack = time.Duration((status.WaitTime + status.Slowed) * float64(time.Second))
-	return u, nil
 }

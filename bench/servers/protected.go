@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package servers
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"tandem/bench/stage"
+	"tandem/host/child"
+	"tandem/host/control"
+)
+
+// protectedVM is a primary and its backups, with their disk on a store.
+type protectedVM struct {
+	vm
+	stage    *stage.Stage
+	primary  *stage.Copy
+	standIns bool // take the place of the backups
+	backups  int
+	endLast  context.CancelFunc // ends the stand-in that was added last
+}
+
+func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int, standIns bool) (*protectedVM, error) {
+	s, err := stage.New(ctx, stage.Options{
+		Tandem: c.program, Guest: g, Memory: guestMemory, VMs: []string{c.name},
+		Timeout: 3 * time.Second, // a busy host must not cause a failover
+		Bridge:  &stage.Bridge{Name: bridge, Addresses: map[string]netip.Prefix{c.name: addr}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	primary, err := s.Primary(c.name)
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	p := &protectedVM{stage: s, primary: primary, standIns: standIns,
+		vm: vm{address: addr, process: primary.Process, thread: primary.PID(), kill: s.Close, log: s.Diagnostics}}
+	if err := p.connect(ctx, g); err != nil {
+		return nil, err
+	}
+	for range backups {
+		if err := p.addBackup(ctx); err != nil {
+			defer p.close()
+			return nil, fmt.Errorf("%w%s", err, s.Diagnostics())
+		}
+	}
+	return p, nil
+}
+
+// addBackup adds a backup, or a stand-in that lasts as long as ctx, and waits until it is ready.
+func (p *protectedVM) addBackup(ctx context.Context) (err error) {
+	switch {
+	case p.standIns:
+		ctx, p.endLast = context.WithCancel(ctx)
+		err = p.stage.StandIn(ctx, p.primary)
+	case p.backups == 0:
+		_, err = p.stage.Backup(p.primary)
+	default:
+		_, err = p.stage.Additional(p.primary)
+	}
+	if err != nil {
+		return err
+	}
+	p.backups++
+	return p.awaitBackups(ctx)
+}
+
+// dropStandIn ends the stand-in that was added last, and waits until the primary has given it up.
+func (p *protectedVM) dropStandIn(ctx context.Context) error {
+	p.endLast()
+	p.backups--
+	return p.awaitBackups(ctx)
+}
+
+func (p *protectedVM) awaitBackups(ctx context.Context) error {
+	return child.Until(ctx, 2*time.Minute, "the backups are ready", func() bool {
+		s, err := p.status()
+		return err == nil && len(s.Backups) <= p.backups
+	})
+}
+
+// status fails unless all backups are protected, because the figures would be those of another engine.
+func (p *protectedVM) status() (control.Status, error) {
+	s, err := p.primary.Status()
+	ready := slices.DeleteFunc(slices.Clone(s.Backups), func(f control.Follower) bool { return f.State != "Protected" })
+	if err == nil && (s.State != "Protected" || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
+		err = fmt.Errorf("the VM is no longer protected by all backups, its state is %s%s", s.State, p.log())
+	}
+	return s, err
+}
+
+func (p *protectedVM) usage() (usage, error) {
+	u, err := p.vm.usage()
+	if err != nil {
+		return u, err
+	}
+	status, err := p.status()
+	if err != nil {
+		return u, err
+	}
+	u.steps = status.Step
+	u.spun = time.Duration(status.Spun * float64(time.Second))
+	u.lag = time.Duration(status.LagSeconds * float64(time.Second))
+	u.heldBack = time.Duration((status.WaitTime + status.Slowed) * float64(time.Second))
+	return u, nil
+}
