@@ -143,16 +143,17 @@ func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
 }
 
 // swapSecondBackup makes the pair a trio and the trio a pair. Two VMs that are started alike differ by more
-// than a second backup costs, and this cancels their difference over two rounds.
+// than a second backup costs, and this cancels their difference over two rounds. Both get new stand-ins, because
+// a clone slows the next seconds down.
 func (l *lab) swapSecondBackup(ctx context.Context, step string, load load) {
 	two, three := l.working(pair), l.working(trio)
 	if two == nil || three == nil {
 		return
 	}
-	three.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).dropStandIn(ctx) })
-	two.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).addBackup(ctx) })
+	three.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).replaceStandIns(ctx, 1) })
+	two.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).replaceStandIns(ctx, 2) })
 	two.name, three.name = trio, pair
-	l.together(ctx, step, func(c *column) error { // the clone has write-protected the guest's memory
+	l.together(ctx, step, func(c *column) error {
 		_, err := l.generate(c, load, time.Second)
 		return err
 	})

@@ -21,7 +21,8 @@ type protectedVM struct {
 	primary  *stage.Copy
 	standIns bool // take the place of the backups
 	backups  int
-	endLast  context.CancelFunc // ends the stand-in that was added last
+
+	endStandIns context.CancelFunc
 }
 
 func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int, standIns bool) (*protectedVM, error) {
@@ -43,45 +44,42 @@ func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip
 	if err := p.connect(ctx, g); err != nil {
 		return nil, err
 	}
-	for range backups {
-		if err := p.addBackup(ctx); err != nil {
-			defer p.close()
-			return nil, fmt.Errorf("%w%s", err, s.Diagnostics())
-		}
+	if err := p.addBackups(ctx, backups); err != nil {
+		defer p.close()
+		return nil, fmt.Errorf("%w%s", err, s.Diagnostics())
 	}
 	return p, nil
 }
 
-// addBackup adds a backup, or a stand-in that lasts as long as ctx, and waits until it is ready.
-func (p *protectedVM) addBackup(ctx context.Context) (err error) {
-	switch {
-	case p.standIns:
-		ctx, p.endLast = context.WithCancel(ctx)
-		err = p.stage.StandIn(ctx, p.primary)
-	case p.backups == 0:
-		_, err = p.stage.Backup(p.primary)
-	default:
-		_, err = p.stage.Additional(p.primary)
+// addBackups adds backups to a primary that has none, and waits until they are ready. Stand-ins last as long as ctx.
+func (p *protectedVM) addBackups(ctx context.Context, backups int) (err error) {
+	ctx, p.endStandIns = context.WithCancel(ctx)
+	p.backups = 0
+	for add := p.stage.Backup; err == nil && p.backups < backups; add = p.stage.Additional {
+		p.backups++
+		if p.standIns {
+			err = p.stage.StandIn(ctx, p.primary)
+		} else {
+			_, err = add(p.primary)
+		}
+		if err == nil {
+			err = child.Until(ctx, 2*time.Minute, "the backup is ready", func() bool { _, err := p.status(); return err == nil })
+		}
 	}
+	return err
+}
+
+// replaceStandIns ends all stand-ins, and adds a number of new ones.
+func (p *protectedVM) replaceStandIns(ctx context.Context, backups int) error {
+	p.endStandIns()
+	err := child.Until(ctx, time.Minute, "the stand-ins are gone", func() bool {
+		s, err := p.primary.Status()
+		return err == nil && len(s.Backups) == 0
+	})
 	if err != nil {
 		return err
 	}
-	p.backups++
-	return p.awaitBackups(ctx)
-}
-
-// dropStandIn ends the stand-in that was added last, and waits until the primary has given it up.
-func (p *protectedVM) dropStandIn(ctx context.Context) error {
-	p.endLast()
-	p.backups--
-	return p.awaitBackups(ctx)
-}
-
-func (p *protectedVM) awaitBackups(ctx context.Context) error {
-	return child.Until(ctx, 2*time.Minute, "the backups are ready", func() bool {
-		s, err := p.status()
-		return err == nil && len(s.Backups) <= p.backups
-	})
+	return p.addBackups(ctx, backups)
 }
 
 // status fails unless all backups are protected, because the figures would be those of another engine.
