@@ -161,9 +161,9 @@ func (f *Follower) append(now Time, e event.Entry) {
 		wait = f.cfg.ClockAfter
 	case control || now < f.p.hurry:
 		f.urgent = e.Seq
-	case e.Input.Kind() == event.KindFrames && now >= f.stamp+f.cfg.FlushAfter:
+	case e.Input.Kind() == event.KindFrames && now >= f.stamp+f.cfg.FlushAfter && f.p.linger == 0:
 		// After a silence this is likely a question: a backup that is awake acknowledges
-		// the answer in half the time.
+		// the answer in half the time. A guest with a backlog does not answer that soon.
 		f.urgent = e.Seq
 	}
 	f.log.push(f.flow.clock(now), e, now+wait)

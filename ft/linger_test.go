@@ -9,6 +9,24 @@ import (
 	"tandem/machine/event"
 )
 
+// Frames that end a silence are sent at once, to wake the backup, unless the guest has a backlog.
+func TestFramesAfterSilence(t *testing.T) {
+	for linger, want := range map[Time]int{0: 1, 200 * Microsecond: 0} {
+		_, a, _ := pair(t)
+		p, now := a.p, a.now()
+		p.Rests(now, Never)
+		p.Actions()
+		p.Linger(now, linger)
+		frames := event.Entry{Seq: p.seq + 1, Step: p.step, Input: event.Frames{Frames: []event.Frame{{Data: make([]byte, 60)}}}}
+		if err := p.Append(now+p.cfg.FlushAfter, frames); err != nil {
+			t.Fatal(err)
+		}
+		if sent := sentOf[Entries](p); len(sent) != want {
+			t.Errorf("with a linger of %d ns it sent %v, want %d messages", linger, sent, want)
+		}
+	}
+}
+
 // The marks of outputs that linger leave in one message: when their time is up, or when lingering ends.
 func TestLinger(t *testing.T) {
 	const linger = 200 * Microsecond

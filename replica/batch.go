@@ -64,6 +64,17 @@ func (b *backlog) received(now ft.Time, in event.Input) {
 		return
 	}
 	b.queued += max(b.work()-max(before, 1), 0)
+	b.deferInputs(now)
+}
+
+// polled notes that the devices were asked for inputs. If none came, a loaded guest still has its backlog.
+func (b *backlog) polled(now ft.Time) {
+	if b.loaded {
+		b.deferInputs(now)
+	}
+}
+
+func (b *backlog) deferInputs(now ft.Time) {
 	b.until = now + min(ft.Time(b.work())*waitPerRequest, maxInputWait)
 }
 
@@ -113,9 +124,10 @@ func (b *backlog) update(now ft.Time, idle bool) {
 // defers reports whether inputs are to be kept outside the guest for now.
 func (b *backlog) defers(now ft.Time) bool { return b.work() > 1 && now < b.until }
 
-// linger is how long the log entries of a held output may wait for more.
+// linger is how long the log entries of a held output may wait for more. A loaded guest that is not idle may
+// have more to send than the estimate says, because an answer can have several frames.
 func (b *backlog) linger() ft.Time {
-	if b.work() > 1 {
+	if b.work() > 1 || b.loaded && b.working {
 		return logLinger
 	}
 	return 0

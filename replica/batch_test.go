@@ -58,6 +58,28 @@ func TestBusyTime(t *testing.T) {
 	}
 }
 
+// A loaded guest stays busy for as long as it has requests, even if no new ones come. Its last answers
+// share a message, which leaves as soon as it is idle.
+func TestLoadedGuestKeepsBatching(t *testing.T) {
+	for _, loaded := range []bool{false, true} {
+		b := backlog{loaded: loaded, periodEnd: ft.Never}
+		b.received(0, requests(20))
+		b.update(maxInputWait, false)
+		if b.polled(maxInputWait); b.defers(maxInputWait) != loaded || b.defers(2*maxInputWait) {
+			t.Errorf("after a look that found nothing: %+v", b)
+		}
+		for client := range 20 {
+			b.emitted(answer(client))
+		}
+		if b.polled(maxInputWait); b.defers(maxInputWait) || (b.linger() != 0) != loaded {
+			t.Errorf("after the first frame of each answer: %+v", b)
+		}
+		if b.update(maxInputWait, true); b.linger() != 0 {
+			t.Errorf("the outputs of an idle guest linger: %+v", b)
+		}
+	}
+}
+
 // Inputs wait until the guest has nearly answered those before them, is idle, or seems to owe no answer.
 func TestBacklogEnds(t *testing.T) {
 	for name, end := range map[string]func(*backlog){
@@ -74,7 +96,7 @@ func TestBacklogEnds(t *testing.T) {
 		if b.update(1, false); !b.defers(1) || b.defers(maxInputWait) || b.due(1) != maxInputWait || b.linger() == 0 {
 			t.Fatalf("two requests are no backlog: %+v", b)
 		}
-		if end(&b); b.defers(1) || b.linger() != 0 {
+		if end(&b); b.defers(1) {
 			t.Errorf("%s: inputs still wait: %+v", name, b)
 		}
 	}

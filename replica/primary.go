@@ -292,6 +292,7 @@ func (r *primary) takeInputs() {
 	r.finished = nil
 	if r.unpolled = r.backlog.defers(r.now) && !r.moreFrames; !r.unpolled {
 		r.pollDevices()
+		r.backlog.polled(r.now)
 	}
 	r.takeTyped()
 	r.takeViewerInput()
