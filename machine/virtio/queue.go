@@ -313,7 +313,7 @@ func (q *Queue) wantsInterrupt(used, n uint16) (want, ok bool) {
 // than there are now. Without EVENT_IDX drivers always kick: a kick is no exit
 // to a host here, and the flag that stops them is never set.
 func (q *Queue) Arm() {
-	if !q.live() || !q.t.Has(RingEventIdx) {
+	if !q.CanDisarm() {
 		return
 	}
 	idx, ok := q.load16(q.driver + 2)

@@ -38,7 +38,8 @@ type Processor struct {
 	KernelSteps uint64
 }
 
-// maxSteps is the most steps that run without an exit to Go. See maxStride for the reason.
+// maxSteps is the most steps of a program that run without an exit to Go; those of its system calls may exceed it.
+// See maxStride for the reason.
 const maxSteps = 1 << 20
 
 // Has reports whether the page has a translation that can be entered at an address.
