@@ -99,6 +99,9 @@ func TestBacklogEnds(t *testing.T) {
 		if end(&b); b.defers(1) {
 			t.Errorf("%s: inputs still wait: %+v", name, b)
 		}
+		if b.loaded = false; b.linger() != 0 { // TestLoadedGuestKeepsBatching covers a loaded guest
+			t.Errorf("%s: log entries still wait: %+v", name, b)
+		}
 	}
 }
 
