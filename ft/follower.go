@@ -156,7 +156,7 @@ func (f *Follower) append(now Time, e event.Entry) {
 		return
 	}
 	wait := f.cfg.FlushAfter
-	switch _, control := operation(e.Input); {
+	switch _, control := urgentControl(e.Input); {
 	case f.who.Passive || tellsTime(e.Input) && now >= f.p.hurry:
 		wait = f.cfg.ClockAfter
 	case control || now < f.p.hurry:

@@ -83,9 +83,9 @@ func tellsTime(in event.Input) bool {
 	return false
 }
 
-// operation returns the control entry that an input is, if the backups must get it at once. A busy guest has two
-// Transmit entries in each slice, and those travel like any other input.
-func operation(in event.Input) (event.Control, bool) {
+// urgentControl returns the input as a control entry, if it is one that the backups must get at once.
+// A busy guest has two Transmit entries in each slice, and those travel like any other input.
+func urgentControl(in event.Input) (event.Control, bool) {
 	c, ok := in.(event.Control)
 	return c, ok && c.Op != event.Transmit
 }

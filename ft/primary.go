@@ -124,7 +124,7 @@ func (p *Primary) Append(now Time, entries ...event.Entry) error {
 			return err
 		}
 		p.seq, p.step = e.Seq, e.Step
-		if c, ok := operation(e.Input); ok {
+		if c, ok := urgentControl(e.Input); ok {
 			p.control(now, e, c)
 			continue
 		}
