@@ -5,6 +5,8 @@ package host
 import (
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"tandem/world"
 )
 
@@ -41,9 +43,26 @@ func (w *Waker) Thrifty(yes bool) { w.thrifty = yes }
 // It is for the loop's own goroutine.
 func (w *Waker) Expect(d world.Time) { w.expects = d }
 
-// Spun returns the CPU time that the loop has spent spinning instead of sleeping. It is for the loop's own
-// goroutine.
+// Spun returns the CPU time that the loop has spent spinning, or helping the offload thread, instead of sleeping.
+// It is for the loop's own goroutine.
 func (w *Waker) Spun() world.Time { return w.spun }
+
+// help begins a wait with a round of the offload thread's tasks. They wake the loop if they have received something.
+func (w *Waker) help() {
+	if w.thrifty || !w.offload.Active() {
+		return
+	}
+	began := threadTime()
+	w.offload.Help()
+	w.spun += threadTime() - began
+}
+
+// threadTime returns the CPU time of the calling thread.
+func threadTime() world.Time {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // every Linux has this clock
+	return world.Time(t.Nano())
+}
 
 // preempted is a time between two readings of the clock that shows that the thread did not run.
 const preempted = world.Time(10 * time.Microsecond)

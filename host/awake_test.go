@@ -3,7 +3,9 @@
 package host
 
 import (
+	"context"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -110,4 +112,35 @@ func TestQuiet(t *testing.T) {
 	quiet(false, "with a descriptor that has something")
 	w.ring = nil
 	quiet(false, "where only a system call could tell")
+}
+
+// A loop that has nothing to do runs the tasks of an active offload thread itself, unless it is thrifty.
+func TestIdleLoopHelps(t *testing.T) {
+	for _, c := range []struct{ active, thrifty, helps bool }{{true, false, true}, {false, false, false}, {true, true, false}} {
+		w, clock := newWaker(t), NewClock()
+		if w.offload == nil {
+			t.Skip("this host has one CPU")
+		}
+		var loop atomic.Int64
+		var helped atomic.Bool
+		remove := w.offload.Add(func() bool {
+			helped.CompareAndSwap(false, int64(unix.Gettid()) == loop.Load())
+			return false
+		})
+		w.offload.Activate(c.active)
+		w.Thrifty(c.thrifty)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		turns := 0
+		err := Run(ctx, clock, w, func() (world.Time, bool) {
+			loop.Store(int64(unix.Gettid()))
+			turns++
+			return clock.Now() + world.Time(time.Millisecond), helped.Load() || !c.helps && turns > 20
+		})
+		cancel()
+		remove()
+		w.offload.Activate(false)
+		if err != nil || helped.Load() != c.helps || (w.Spun() > 0) != c.helps {
+			t.Errorf("%+v: it has helped: %v, and counts %d ns for that; %v", c, helped.Load(), w.Spun(), err)
+		}
+	}
 }

@@ -47,6 +47,7 @@ func Run(ctx context.Context, clock world.Clock, w *Waker, turn func() (next wor
 		if next <= now {
 			continue
 		}
+		w.help()
 		spin := w.expects
 		if l.busy {
 			spin = awakeFor

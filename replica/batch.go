@@ -34,6 +34,7 @@ type backlog struct {
 	periodEnd   ft.Time
 	queued      int     // requests that had to queue behind others in this period
 	worked      ft.Time // how long the guest has not been idle in it
+	perRequest  ft.Time // how long it worked for each queued request, in the last period that had many
 	loaded      bool    // a recent period had many queued requests; or, with spare cores, some and was mostly work
 	loadedUntil ft.Time // the first period that begins after this is not loaded, unless the load goes on
 }
@@ -41,7 +42,7 @@ type backlog struct {
 const (
 	waitPerRequest = 100 * ft.Microsecond // how long inputs may wait for each unfinished request
 	maxInputWait   = ft.Millisecond
-	busyPerRequest = 20 * ft.Microsecond  // see busyTime
+	leastBusyTime  = 100 * ft.Microsecond // see busyTime
 	logLinger      = 200 * ft.Microsecond // how long a held output's entries may wait for others
 
 	backlogPeriod = 10 * ft.Millisecond
@@ -113,6 +114,9 @@ func (b *backlog) update(now ft.Time, idle bool) {
 	}
 	if now >= b.periodEnd {
 		b.flows &^= b.stale
+		if b.queued >= loadRequests {
+			b.perRequest = b.worked / ft.Time(b.queued)
+		}
 		if b.queued >= loadRequests || b.spareCores && b.queued > 0 && b.worked >= backlogPeriod/2 {
 			b.loadedUntil = b.periodEnd + loadLasts
 		}
@@ -133,9 +137,11 @@ func (b *backlog) linger() ft.Time {
 	return 0
 }
 
-// busyTime is how long a loaded guest runs before its frames are collected. It is a part of the time that the
+// busyTime is how long a loaded guest runs before its frames are collected. It is a quarter of the time that the
 // waiting requests take, so that the clients of the first answers can ask again before the guest runs out of work.
-func (b *backlog) busyTime() ft.Time { return max(logLinger, ft.Time(b.work())*busyPerRequest) }
+func (b *backlog) busyTime() ft.Time {
+	return min(max(ft.Time(b.work())*b.perRequest/4, leastBusyTime), maxInputWait)
+}
 
 // due is when the replica must look at the estimate again.
 func (b *backlog) due(now ft.Time) ft.Time {

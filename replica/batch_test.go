@@ -48,13 +48,22 @@ func TestLoneRequestFindsNoBacklog(t *testing.T) {
 	}
 }
 
-// A guest with many requests runs longer before its frames are collected.
+// A guest with many requests runs longer before its frames are collected, but not until it has answered them all,
+// however fast it is.
 func TestBusyTime(t *testing.T) {
-	var few, many backlog
-	few.received(0, requests(2))
-	many.received(0, requests(20))
-	if f, m := few.busyTime(), many.busyTime(); f != logLinger || m <= f || !many.defers(m) {
-		t.Errorf("it runs %d ns with 2 requests, and %d ns with 20", f, m)
+	for _, perRequest := range []ft.Time{25 * ft.Microsecond, 100 * ft.Microsecond} {
+		var many backlog
+		many.update(0, false)
+		many.received(0, requests(20))
+		many.update(20*perRequest, true)
+		many.update(backlogPeriod, true)
+		few := many
+		few.received(backlogPeriod, requests(2))
+		many.received(backlogPeriod, requests(20))
+		f, m := few.busyTime(), many.busyTime()
+		if f != leastBusyTime || m <= f || m > 10*perRequest || !many.defers(backlogPeriod+m) {
+			t.Errorf("at %d ns for each request, it runs %d ns with 2 requests, and %d ns with 20", perRequest, f, m)
+		}
 	}
 }
 

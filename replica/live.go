@@ -117,7 +117,8 @@ func (r *live) runSlice(due ft.Time) (polled bool) {
 	r.m.HoldAtReset(true)
 	least := sliceTime
 	if r.isBusy() {
-		least = max(least, min(r.backlog.busyTime(), due-r.now))
+		due = min(due, r.now+r.backlog.busyTime()) // even if no input comes: all clients may be waiting for answers
+		least = max(least, due-r.now)
 		if r.m.CanMute() {
 			r.record(event.Control{Op: event.Transmit, Arg: event.Mute})
 		}

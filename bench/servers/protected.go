@@ -86,7 +86,7 @@ func (p *protectedVM) replaceStandIns(ctx context.Context, backups int) error {
 func (p *protectedVM) status() (control.Status, error) {
 	s, err := p.primary.Status()
 	ready := slices.DeleteFunc(slices.Clone(s.Backups), func(f control.Follower) bool { return f.State != "Protected" })
-	if err == nil && (s.State != "Protected" || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
+	if err == nil && p.backups > 0 && (s.State != "Protected" || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
 		err = fmt.Errorf("the VM is no longer protected by all backups, its state is %s%s", s.State, p.log())
 	}
 	return s, err

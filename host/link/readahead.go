@@ -32,7 +32,7 @@ type readAhead struct {
 	mu     sync.Mutex       // held by whoever calls conn.next
 	failed bool             // the end of the connection is in the queue
 
-	drained bool // the last exchange has read all that there was; for the offload thread only
+	drained bool // the last exchange has read all that there was; for the offload thread's rounds only
 	_       cpu.CacheLinePad
 }
 

@@ -10,7 +10,8 @@
 //	guest's thread ◄── queue ◄── offload thread ◄── read(2)
 //
 // The offload thread is then active, and polls its queues. To wake it for each frame would cost the
-// guest's thread as much as the system call that it saves.
+// guest's thread as much as the system call that it saves. If the guest runs out of work meanwhile, its thread
+// does the next round itself, because the clients are waiting for what is in the queues.
 //
 // With several backups one wake saves several system calls. So the thread then relays the packets of
 // their channels without a load too, and sleeps until there is one.
@@ -136,6 +137,17 @@ func (t *Thread) set(mode *atomic.Bool, on bool) {
 func (t *Thread) Rouse() {
 	if t != nil && t.relaying.Load() && !t.active.Load() {
 		t.bell.Ring()
+	}
+}
+
+// Help runs a round on the calling thread, unless the Thread is in one or is not active.
+func (t *Thread) Help() {
+	if !t.Active() || !t.mu.TryLock() {
+		return
+	}
+	defer t.mu.Unlock()
+	for _, j := range t.jobs {
+		j.task()
 	}
 }
 
