@@ -31,7 +31,7 @@ type Primary struct {
 		since Time
 	}
 	batch       []event.Entry // that one follower was sent last, if the others may share it: see nextBatch
-	lastControl event.Seq     // the last control entry
+	lastControl event.Seq     // the last entry that urgentControl selects
 
 	claims bool // even a dismissal ends with a claim: see ClaimToDismiss
 	hurry  Time // until then no entry waits for others: see Hurry

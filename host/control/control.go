@@ -129,7 +129,7 @@ type Status struct {
 
 	Goroutines int `json:"goroutines"` // of this process
 
-	Spun float64 `json:"spin_seconds"` // CPU time in which the guest's thread waited for input without sleeping
+	Spun float64 `json:"spin_seconds"` // CPU time in which the guest's thread polled for input, or helped the offload thread, instead of sleeping
 }
 
 // Guest is what a guest has used since this copy became the VM.
