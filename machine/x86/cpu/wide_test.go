@@ -265,6 +265,7 @@ func TestWideAcrossPages(t *testing.T) {
 	for _, g := range [...]*fexGuest{a, b} {
 		g.bytes(lockCode, append(append([]byte{0xeb, 0}, code...), 0xcc)) // jmp on; code; int3
 		g.r[isa.RBX] = lockData + page
+		g.mxcsr |= 0x1f80                      // the random program may have unmasked exceptions, and traces then leave AVX-512 to the interpreter
 		g.bytes(g.r[isa.RSP]+16, []byte{2, 0}) // RFLAGS for the IRETQ
 		g.Run(0, 600)
 	}
