@@ -11,6 +11,9 @@ fail() {
 	exit 1
 }
 
+# now: the seconds since boot. Waits count them, because a round of a loop can take long on a busy processor.
+now() { cut -d. -f1 /proc/uptime; }
+
 # at TEXT: shows how far the test is
 at() { echo "$(cut -d' ' -f1 /proc/uptime): $*"; }
 
@@ -39,7 +42,8 @@ on() {
 # logged TEXT N: what the daemon of N has written at last. To ask it would take a second of the
 # processor that all hosts share.
 logged() {
-	for _ in $(seq 240); do
+	end=$(($(now) + 200))
+	while [ "$(now)" -lt $end ]; do
 		grep -q "$1" "h$2.log" && return
 		sleep 1
 	done
@@ -50,7 +54,8 @@ logged() {
 works() {
 	console=h$1/state/console/web.log
 	from=$(wc -l <"$console")
-	for _ in $(seq 120); do
+	end=$(($(now) + 120))
+	while [ "$(now)" -lt $end ]; do
 		[ "$(wc -l <"$console")" -gt $((from + 10)) ] && return
 		sleep 1
 	done
