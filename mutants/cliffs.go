@@ -38,6 +38,12 @@ var ofCliffs = []mutant{
 	{"PC: unmasked: a dot product traps while its temps are in use", "machine/x86/direct/exceptions.go",
 		" || t.Synthesizes(&in.Inst)", "", "./machine/x86/cpu", "TestUnmaskedSSE", "-seeds 30"},
 
+	{"PC: direct: POP to the stack uses RSP as it was before", "machine/x86/direct/stack.go",
+		"to.Disp += 8", "to.Disp += 0", "./machine/x86/cpu", "TestDirectDense", ""},
+	{"PC: direct: REP SCAS with a count of 0 keeps undefined flags", "machine/x86/direct/strings.go",
+		"\tt.clearUndefined() // a count", "\t// a count", "./machine/x86/cpu", "TestDirectRepeatedComparisons", ""},
+	{"PC: direct: REP SCAS faults in the middle of its string", "machine/x86/direct/strings.go",
+		"\tt.LoadZX(amd64.S8, t0, sum(t1, t0, -1))\n", "", "./machine/x86/cpu", "TestDirectRepeatedComparisons", ""},
 	{"PC: direct: MOVS without REP loads into RAX", "machine/x86/direct/strings.go",
 		"\t\tvalue = t.clobber(t1)\n", "", "./machine/x86/cpu", "TestDirectRareInstructions", ""},
 	{"PC: direct: a bit number reaches beyond the word whose zone was found", "machine/x86/direct/atomics.go",

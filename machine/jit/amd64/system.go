@@ -40,6 +40,20 @@ func (a *Asm) RepMovs(s Size) { a.bare(sized(pF3|0xa4, s), s, rexRR(s, 0, 0)) }
 // RepStos stores RAX to RCX elements of any size at RDI.
 func (a *Asm) RepStos(s Size) { a.bare(sized(pF3|0xaa, s), s, rexRR(s, 0, 0)) }
 
+// RepCmps compares up to RCX elements of any size at RSI and RDI. It goes on while they are equal, or while they differ.
+func (a *Asm) RepCmps(s Size, whileEqual bool) { a.repeatWhile(0xa6, s, whileEqual) }
+
+// RepScas is RepCmps for RAX and the elements at RDI.
+func (a *Asm) RepScas(s Size, whileEqual bool) { a.repeatWhile(0xae, s, whileEqual) }
+
+func (a *Asm) repeatWhile(opcode enc, s Size, equal bool) {
+	prefix := pF2
+	if equal {
+		prefix = pF3
+	}
+	a.bare(sized(prefix|opcode, s), s, rexRR(s, 0, 0))
+}
+
 // bare writes an instruction that has neither ModRM nor an immediate.
 func (a *Asm) bare(e enc, s Size, rex uint8) {
 	i := legacy(e, s, rex)

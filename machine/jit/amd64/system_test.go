@@ -49,6 +49,9 @@ func (s *sweep) relative() {
 		s.RepMovs(Size(size))
 		s.RepStos(Size(size))
 		s.is("rep movs%c; rep stos%[1]c", suffix)
+		s.RepCmps(Size(size), true)
+		s.RepScas(Size(size), false)
+		s.is("repe cmps%c; repne scas%[1]c", suffix)
 	}
 }
 

@@ -228,6 +228,21 @@ func TestDirectAtomics(t *testing.T) {
 	}
 }
 
+// REP CMPS and SCAS leave the same registers and flags in direct code, also if the count is 0, if an earlier instruction
+// has left flags undefined, and if a string reaches or crosses a page that is missing.
+func TestDirectRepeatedComparisons(t *testing.T) {
+	p := newPair(t, 4<<20, nil)
+	r := rand.New(rand.NewPCG(1, 17))
+	pointer := func() uint32 { return lockData + pick[uint32](r, 1, 2, 3, 3, 4, 5)*page - r.Uint32N(70) }
+	for range 2000 {
+		from, size := pointer(), pick(r, 1, 2, 4, 8)
+		compare := slices.Concat([]byte{pick[byte](r, 0xf2, 0xf3)}, sizePrefixes(size, 0, 0, 0), []byte{pick[byte](r, 0xa6, 0xae) | byte(min(size-1, 1))})
+		p.runAndCompare(slices.Concat(movImm(isa.RSI, from), movImm(isa.RDI, pick(r, from, pointer())), movImm(isa.RAX, pick(r, 0, r.Uint32())),
+			movImm(isa.RCX, pick(r, 0, 1, r.Uint32N(40), r.Uint32N(600), r.Uint32N(2*page))),
+			[]byte{0x48, 0x0f, 0xaf, 0xdb}, compare), r.Uint64()) // imul rbx, rbx
+	}
+}
+
 // An x87 instruction that is interpreted costs one exit, and no second one for the x87 state.
 func TestInterpretedX87ExitsOnce(t *testing.T) {
 	inBothTranslators(t, func(t *testing.T, p *pair) {
@@ -243,7 +258,8 @@ func TestInterpretedX87ExitsOnce(t *testing.T) {
 func TestDirectRareInstructions(t *testing.T) {
 	p := newPair(t, 4<<20, nil)
 	for _, c := range classes {
-		if slices.Contains([]string{"8-bit and 16-bit division", "LAHF and SAHF", "single string instructions", "MXCSR", "CMPXCHG16B", "bit string in memory"}, c.name) {
+		if slices.Contains([]string{"8-bit and 16-bit division", "LAHF and SAHF", "single string instructions", "MXCSR", "CMPXCHG16B", "bit string in memory",
+			"pop to memory", "REP CMPS", "REP SCAS"}, c.name) {
 			p.both(func(g *fexGuest) {
 				c.install(g)
 				g.rip = hosttest.CodeAt

@@ -210,6 +210,9 @@ func (m *denseMaker) stack() (code []byte) {
 		code = append(code, 0x40|r>>3, 0x50|r&7)
 	}
 	code = append(code, pick(m.Rand, nil, []byte{0x54}, []byte{0xff, 0x74, 0x24, 8})...) // push rsp; push [rsp+8]
+	if m.IntN(3) == 0 {
+		code = append(code, pick(m.Rand, []byte{0x8f, 0x04, 0x24}, []byte{0x8f, 0x44, 0x24, 8}, m.access([]byte{0x8f}, 0))...) // pop to [rsp], [rsp+8] or any address
+	}
 	for range m.IntN(2) * n {
 		r := m.register()
 		code = append(code, 0x40|r>>3, 0x58|r&7)
@@ -226,5 +229,6 @@ func (m *denseMaker) withImplied() []byte {
 		[]byte{0x55, 0x54, 0x5d, 0xc9},                  // push rbp; push rsp; pop rbp; leave
 		withRegisters(8, []byte{0xf7}, 4, m.register()), // mul
 		slices.Concat(movImm(isa.RSI, lockData), movImm(isa.RDI, lockData+4*page+512), movImm(isa.RCX, 9), []byte{0xf3, 0xa4}), // rep movsb
+		slices.Concat(movImm(isa.RSI, lockData), movImm(isa.RDI, lockData+4*page+512), movImm(isa.RCX, 9), []byte{0xf2, 0xa6}), // repne cmpsb
 	)
 }

@@ -20,7 +20,7 @@ func (t *translator) isCopied(in *inst) bool {
 	case isa.SYSCALL:
 		return in.Len == emit.SyscallLen
 	}
-	if in.Op == isa.IDIV || in.Op == isa.CMPXCHG16B && memory || in.isSingleString() || in.isBitString() {
+	if in.Op == isa.IDIV || in.Op == isa.CMPXCHG16B && memory || in.isSingleString() || in.isRepeatedComparison() || in.isBitString() {
 		return true
 	}
 	if in.Op.Is(isa.Gather) {
@@ -35,7 +35,7 @@ func (t *translator) isCopied(in *inst) bool {
 	case isa.MOVSXD:
 		return in.Size >= 4 // with a 16-bit destination, hosts differ in how much they load
 	case isa.POP:
-		return !memory && in.RM != isa.RSP
+		return memory && in.Addr == 8 && isWithin(in.Disp, maxDisp) || !memory && in.RM != isa.RSP
 	case isa.RET:
 		return in.Imm <= 120
 	case isa.JCXZ:
@@ -75,6 +75,8 @@ func (t *translator) instruction(in *inst) {
 		t.syscall(in)
 	case in.Op == isa.PUSH:
 		t.push(in)
+	case in.Op == isa.POP && in.Flags&isa.Mem != 0:
+		t.popToMemory(in)
 	case in.Op == isa.POP:
 		t.pop(in)
 	default:
@@ -108,6 +110,8 @@ func (t *translator) compute(in *inst) {
 		} else {
 			t.repeat(in)
 		}
+	case isa.CMPS, isa.SCAS:
+		t.repeatComparison(in)
 	case isa.BSF, isa.BSR:
 		t.scan(in)
 	case isa.PCMPESTRI, isa.PCMPISTRI:

@@ -43,6 +43,21 @@ func (t *translator) pop(in *inst) {
 	t.step()
 }
 
+// popToMemory translates POP with a memory operand, which a JVM uses to copy arguments and stack slots.
+func (t *translator) popToMemory(in *inst) {
+	t.applyRSPDelta()
+	t.addSite(access, in.off)
+	to := *in
+	if to.Base == isa.RSP { // the address uses RSP after the pop
+		to.Disp += 8
+	}
+	m := t.freeT0(t.operand(&to))
+	t.Load(amd64.S64, t.clobber(t0), t.prefixed(t.stackOperand(0)))
+	t.Store(amd64.S64, t.prefixed(m), t0)
+	t.rspDelta += 8
+	t.step()
+}
+
 // leaveFrame translates LEAVE: mov rsp, rbp; pop rbp.
 func (t *translator) leaveFrame(in *inst) {
 	t.reassign(0)

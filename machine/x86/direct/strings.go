@@ -3,6 +3,8 @@
 package direct
 
 import (
+	"math/bits"
+
 	"tandem/machine/jit/amd64"
 	"tandem/machine/x86/isa"
 )
@@ -19,24 +21,70 @@ func (t *translator) repeat(in *inst) {
 	if t.loadZoneOffset(t1, amd64.RDI); in.Op == isa.MOVS {
 		t.loadZoneOffset(t0, amd64.RSI)
 	}
-	pointers := [...]amd64.Reg{amd64.RSI, amd64.RDI}
-	for i, r := range pointers {
-		t.Store(amd64.S64, at(scratchAt+8*int32(i)), tempRegs[i])
-		t.Lea(amd64.S64, r, sum(r, tempRegs[i], 0))
-	}
-	t.readTo(t0, isa.RCX)
+	t.beginRepeat()
 	t.addSite(repeated, in.off)
 	if in.Op == isa.MOVS {
 		t.RepMovs(sizes[in.Width])
 	} else {
 		t.RepStos(sizes[in.Width])
 	}
+	t.endRepeat()
+}
+
+var stringPointers = [...]amd64.Reg{amd64.RSI, amd64.RDI}
+
+// beginRepeat gives the host's registers the operands of a string instruction. The offsets of the zones of RSI and RDI
+// are in t0 and t1. endRepeat turns the host's registers into the guest's again.
+func (t *translator) beginRepeat() {
+	for i, r := range stringPointers {
+		t.Store(amd64.S64, at(scratchAt+8*int32(i)), tempRegs[i])
+		t.Lea(amd64.S64, r, sum(r, tempRegs[i], 0))
+	}
+	t.readTo(t0, isa.RCX)
+}
+
+func (t *translator) endRepeat() {
 	t.write(isa.RCX, t0)
-	for i, r := range pointers {
+	for i, r := range stringPointers {
 		t.Load(amd64.S64, t0, at(scratchAt+8*int32(i)))
 		t.Unary(amd64.NOT, amd64.S64, t0)
 		t.Lea(amd64.S64, r, sum(r, t0, 1))
 	}
+}
+
+// isRepeatedComparison reports whether an instruction is CMPS or SCAS with REPE or REPNE and usual addresses.
+func (in *inst) isRepeatedComparison() bool {
+	return (in.Op == isa.CMPS || in.Op == isa.SCAS) && in.Flags&(isa.Rep|isa.Repne) != 0 && in.Flags&isa.SegOver == 0 && in.Addr == 8
+}
+
+// repeatComparison translates such an instruction for strings that are shorter than a page. A JVM searches the interfaces of a
+// class with it. Hosts differ in the flags that a fault in the middle leaves, so both ends of each string are read first.
+func (t *translator) repeatComparison(in *inst) {
+	t.clearUndefined() // a count of 0 leaves the flags as they are
+	t.reassign(0)
+	t.readTo(t0, isa.RCX)
+	t.exitUnlessBelow(uint8(pageShift-bits.TrailingZeros8(in.Width)), in.off)
+	t.addSite(access, in.off)
+	if in.Op == isa.CMPS {
+		t.probeString(amd64.RSI, in.Width)
+	}
+	t.probeString(amd64.RDI, in.Width)
+	repeat := t.RepScas
+	if in.Op == isa.CMPS {
+		t.loadZoneOffset(t0, amd64.RSI)
+		repeat = t.RepCmps
+	}
+	t.beginRepeat()
+	repeat(sizes[in.Width], in.Flags&isa.Repne == 0)
+	t.endRepeat()
+}
+
+// probeString reads the first and the last byte of RCX elements at a pointer, and leaves the offset of its zone in t1.
+func (t *translator) probeString(pointer amd64.Reg, width uint8) {
+	t.loadZoneOffset(t1, pointer)
+	t.LoadZX(amd64.S8, t0, sum(t1, pointer, 0))
+	t.Lea(amd64.S64, t0, amd64.Mem{Base: pointer, Index: t.hostRegister(isa.RCX), Scale: width})
+	t.LoadZX(amd64.S8, t0, sum(t1, t0, -1))
 }
 
 // isSingleString reports whether an instruction is MOVS, STOS or LODS with usual addresses and without REP.
