@@ -26,6 +26,7 @@ const (
 // processor.
 func LeanHeap() {
 	program()
+	runtime.MemProfileRate = 0 // nobody reads that profile, and each sample unwinds the stack of the guest's thread
 	debug.SetGCPercent(leanHeap)
 	followHeap(leanHeap, time.Now())
 }

@@ -27,10 +27,10 @@ const (
 	mostStretch = 4
 )
 
-// stretched is the next one, where nothing else is to be done for a while. An input waits an eighth of the time for which the guest
-// has neither answered nor rested.
-func (s *slice) stretched(while ft.Time) event.Step {
-	return s.steps * event.Step(min(max(min(s.computed/8, while)/sliceTime, 1), mostStretch))
+// stretched returns the steps of the next slice, if nothing is due for a while. An input waits an eighth of the time for which the guest
+// has neither answered nor rested, or for as long as inputs are deferred anyway.
+func (s *slice) stretched(while, deferred ft.Time) event.Step {
+	return s.steps * event.Step(min(max(min(s.computed/8, while), deferred, sliceTime)/sliceTime, mostStretch))
 }
 
 // took notes how long so many steps took in a slice that was not cut short. Where no time passes, as in
@@ -54,7 +54,7 @@ func (r *Replica) execute(least, due ft.Time, run func(steps event.Step) (whole 
 	due = min(due, began+quietTime)
 	for end := began + least; r.now < end || r.now < due && r.quiet(); {
 		before, from := r.now, r.m.Step()
-		whole := run(r.slice.stretched(due - r.now))
+		whole := run(r.slice.stretched(due-r.now, end-r.now))
 		if r.now = r.clock(); !whole {
 			r.slice.computed = 0
 		}

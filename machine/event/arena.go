@@ -3,7 +3,7 @@
 package event
 
 // arenaSize is how much an Arena allocates at a time. One frame that is kept holds on to all of it.
-const arenaSize = 32 << 10
+const arenaSize = 128 << 10
 
 // Arena hands out the memory of frames from larger blocks, so that a frame needs no allocation of
 // its own. The garbage collector frees a block when its last frame is gone.
