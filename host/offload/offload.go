@@ -140,9 +140,9 @@ func (t *Thread) Rouse() {
 	}
 }
 
-// Help runs a round on the calling thread, unless the Thread is in one or is not active.
+// Help runs a round of an active Thread on the calling thread, unless the Thread is in one.
 func (t *Thread) Help() {
-	if !t.Active() || !t.mu.TryLock() {
+	if !t.mu.TryLock() {
 		return
 	}
 	defer t.mu.Unlock()
@@ -157,15 +157,22 @@ func (t *Thread) run() {
 	for pause := shortPause; ; {
 		t.bell.Reset()
 		active := t.active.Load()
+		if !active {
+			t.mu.Lock()
+		} else if !t.mu.TryLock() { // the guest's thread is helping, and would have to wake this one
+			sleep(shortPause)
+			continue
+		}
 		worked, again := t.round(active || t.stopped.Swap(false))
+		t.mu.Unlock()
 		if pause = min(2*pause, longPause); worked {
 			pause = shortPause
 		}
-		span := unix.NsecToTimespec(int64(pause))
 		switch {
 		case active:
-			_ = unix.Nanosleep(&span, nil)
+			sleep(pause)
 		case again:
+			span := unix.NsecToTimespec(int64(pause))
 			t.bell.Wait(t.sockets, &span)
 		default:
 			t.bell.Wait(t.sockets, nil)
@@ -173,11 +180,15 @@ func (t *Thread) run() {
 	}
 }
 
+// sleep pauses the calling thread without Go's scheduler.
+func sleep(d time.Duration) {
+	span := unix.NsecToTimespec(int64(d))
+	_ = unix.Nanosleep(&span, nil)
+}
+
 // round runs all tasks, or those that are relayed, and collects the sockets to wait for. It reports whether
-// a task must be run again even if nothing happens.
+// a task must be run again even if nothing happens. The caller holds mu.
 func (t *Thread) round(all bool) (worked, again bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	relaying := t.relaying.Load()
 	t.sockets = append(t.sockets[:0], unix.PollFd{}) // the bell's
 	for _, j := range t.jobs {
