@@ -38,6 +38,17 @@ func TestLegacyInterrupts(t *testing.T) {
 	}
 }
 
+// An image gives shared memory huge pages, unless a later kernel argument says otherwise.
+func TestSharedHugePages(t *testing.T) {
+	t.Parallel()
+	for arguments, setting := range map[string]string{"quiet": "[within_size]", "transparent_hugepage_shmem=never": "[never]"} {
+		vm := start(t, "run", guestFor(t, image.AMD64), "--append", arguments)
+		vm.expect(ready)
+		vm.ask("cat /sys/kernel/mm/transparent_hugepage/shmem_enabled", setting)
+		vm.powerOff()
+	}
+}
+
 // A kernel without virtio-input shuts down through the ACPI power button.
 func TestACPIPowerButton(t *testing.T) {
 	t.Parallel()

@@ -83,8 +83,9 @@ type traits struct {
 // NoCipherTests spares a boot a sixth of its time: the kernel's tests of its ciphers. With fips=1 it makes them all the same.
 const NoCipherTests = "cryptomgr.notests"
 
-// PagesInRows has a PC's kernel give programs 16 pages at a time, if it uses huge pages at all: the host then maps these as one. Linux knows that from 6.12 on.
-const PagesInRows = "thp_anon=64K,2M:inherit"
+// PagesInRows makes an x86-64 kernel give programs contiguous memory, which the host can map in one piece: 16 pages at a time
+// of private memory (from Linux 6.12), and huge pages of shared memory (from 6.13, and through files/init before that).
+const PagesInRows = "thp_anon=64K,2M:inherit transparent_hugepage_shmem=within_size"
 
 // acpiButton is the power button of a kernel that has no virtio_input.
 var acpiButton = wantedModule{"button", false}
