@@ -130,7 +130,9 @@ func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
 	all(ctx, load.name+", warm-up", func(c *column) error { return l.warm(c, load) })
 	for round := range l.rounds {
 		step := fmt.Sprintf("%s, round %d/%d", load.name, round+1, l.rounds)
-		if l.apart && round > 0 {
+		if !l.apart {
+			l.together(ctx, step, (*column).awaitIdle)
+		} else if round > 0 {
 			l.swapSecondBackup(ctx, step, load)
 		}
 		all(ctx, step, func(c *column) error {
@@ -144,6 +146,26 @@ func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
 			return err
 		})
 	}
+}
+
+// awaitIdle waits until an engine uses less than a tenth of a CPU. A JVM goes on compiling after its load has ended, in QEMU
+// for minutes, and would take a core from the engine whose turn it is.
+func (c *column) awaitIdle() error {
+	const moment = 500 * time.Millisecond
+	before, err := c.usage()
+	for end := time.Now().Add(stepTimeout); err == nil && c.serving.Err() == nil; {
+		if time.Now().After(end) {
+			fmt.Fprintf(os.Stderr, "%s is still busy without a load, and may slow the others down\n", c.name)
+			break
+		}
+		time.Sleep(moment)
+		var now usage
+		if now, err = c.usage(); now.total-before.total < moment/10 {
+			break
+		}
+		before = now
+	}
+	return err
 }
 
 // swapSecondBackup makes the pair a trio and the trio a pair. Two VMs that are started alike differ by more
