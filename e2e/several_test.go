@@ -207,7 +207,7 @@ func TestChaosMoves(t *testing.T) {
 			}
 		}
 		<-killed
-		if st, err := added.Status(); victim == primary && (err != nil || st.State == "Receiving") {
+		if st, err := added.Status(); victim == primary && (err != nil || st.State == "" || st.State == "Receiving") {
 			added.Kill() // it would dial the dead primary for ever
 		}
 		p.settled()
