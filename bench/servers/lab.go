@@ -148,8 +148,8 @@ func (l *lab) measureLoad(ctx context.Context, load load, r *report) {
 	}
 }
 
-// awaitIdle waits until an engine uses less than a tenth of a CPU. A JVM goes on compiling after its load has ended, in QEMU
-// for minutes, and would take a core from the engine whose turn it is.
+// awaitIdle waits until an engine uses less than a tenth of a CPU. A JVM may go on compiling after its load has ended,
+// and would take a core from the engine whose turn it is.
 func (c *column) awaitIdle() error {
 	const moment = 500 * time.Millisecond
 	before, err := c.usage()
