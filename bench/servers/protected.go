@@ -55,10 +55,14 @@ func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip
 func (p *protectedVM) addBackups(ctx context.Context, backups int) (err error) {
 	ctx, p.endStandIns = context.WithCancel(ctx)
 	p.backups = 0
+	var standIns *stage.StandIns
+	if p.standIns {
+		standIns, err = p.primary.StandIns(ctx)
+	}
 	for add := p.stage.Backup; err == nil && p.backups < backups; add = p.stage.Additional {
 		p.backups++
 		if p.standIns {
-			err = p.stage.StandIn(ctx, p.primary)
+			err = standIns.Add()
 		} else {
 			_, err = add(p.primary)
 		}

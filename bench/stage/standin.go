@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"tandem/ft"
 	"tandem/host"
@@ -28,34 +30,64 @@ type standIn struct {
 
 var codec = ft.Codec{Append: replay.AppendBatch, Read: replay.ReadBatch}
 
-// StandIn adds a stand-in for a backup to a primary. It runs until ctx ends or it fails, which the primary's
-// status then shows.
-func (s *Stage) StandIn(ctx context.Context, of *Copy) error {
-	s.made++
-	cfg := link.Config{Name: fmt.Sprint("stand-in-", s.made), Address: "127.0.0.1:0", Additional: true}
+// StandIns take the place of a primary's backups. Backups on different hosts answer in parallel, so one thread
+// serves them all. With a thread each they would queue for a CPU, and two would answer later than one.
+type StandIns struct {
+	of    *Copy
+	waker *host.Waker
+
+	mu  sync.Mutex
+	all []*standIn
+}
+
+// StandIns returns an empty set. Its stand-ins run until ctx ends or they fail, which the primary's status then shows.
+func (c *Copy) StandIns(ctx context.Context) (*StandIns, error) {
 	waker, err := host.NewWaker()
-	if err == nil {
-		cfg.Certificate, cfg.Peers, err = certs.Load(s.path(of.VM+".tls"), certs.Replica)
+	if err != nil {
+		return nil, err
 	}
+	s := &StandIns{of: c, waker: waker}
+	go s.run(ctx)
+	return s, nil
+}
+
+// Add connects another stand-in to the primary.
+func (s *StandIns) Add() (err error) {
+	stage := s.of.stage
+	stage.made++
+	cfg := link.Config{Name: fmt.Sprint("stand-in-", stage.made), Address: "127.0.0.1:0", Additional: true}
+	if cfg.Certificate, cfg.Peers, err = certs.Load(stage.path(s.of.VM+".tls"), certs.Replica); err != nil {
+		return err
+	}
+	l, err := link.Dial(s.of.listen, cfg, s.waker)
 	if err != nil {
 		return err
 	}
-	l, err := link.Dial(of.listen, cfg, waker)
-	if err != nil {
-		return err
-	}
-	go func() {
-		defer l.Close()
-		b, clock := &standIn{link: l, name: cfg.Name}, host.NewClock()
-		for ctx.Err() == nil && b.turn(clock.Now()) == nil {
-			wait := 10 * ft.Millisecond
-			if b.ft != nil {
-				wait = min(wait, b.ft.Deadline()-clock.Now())
-			}
-			waker.Wait(max(wait, 0))
-		}
-	}()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all = append(s.all, &standIn{link: l, name: cfg.Name})
 	return nil
+}
+
+func (s *StandIns) run(ctx context.Context) {
+	for clock, ended := host.NewClock(), false; !ended; {
+		ended = ctx.Err() != nil
+		now := clock.Now()
+		next := now + 10*ft.Millisecond
+		s.mu.Lock()
+		s.all = slices.DeleteFunc(s.all, func(b *standIn) bool {
+			if ended || b.turn(now) != nil {
+				b.link.Close()
+				return true
+			}
+			if b.ft != nil {
+				next = min(next, b.ft.Deadline())
+			}
+			return false
+		})
+		s.mu.Unlock()
+		s.waker.Wait(max(next-clock.Now(), 0))
+	}
 }
 
 func (b *standIn) turn(now ft.Time) (err error) {
