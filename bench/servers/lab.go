@@ -180,7 +180,7 @@ func (l *lab) swapSecondBackup(ctx context.Context, step string, load load) {
 	two.try(ctx, step, func(c *column) error { return c.engine.(*protectedVM).replaceStandIns(ctx, 2) })
 	two.name, three.name = trio, pair
 	l.together(ctx, step, func(c *column) error {
-		_, err := l.generate(c, load, time.Second)
+		_, err := l.untilAnswered(c, load, time.Second)
 		return err
 	})
 }
@@ -268,20 +268,26 @@ func (c *column) stopServer() error {
 	}
 }
 
-// warm runs a load without measuring it. A cold server may need a longer try to answer at all.
-func (l *lab) warm(c *column, load load) (err error) {
+// warm runs a load without measuring it.
+func (l *lab) warm(c *column, load load) error {
 	c.rate = 0
-	var r result
-	for _, factor := range []int{1, 4, 16} {
-		if r, err = l.generate(c, load, seconds(factor*l.warmUp)); !errors.Is(err, errNoRequests) {
-			break
-		}
-	}
+	r, err := l.untilAnswered(c, load, seconds(l.warmUp))
 	for n, served := 1, r.requests; load.name == java && err == nil && served < javaWarmRequests && n < javaWarmUps; n++ {
 		r, err = l.generate(c, load, seconds(l.warmUp))
 		served += r.requests
 	}
 	return err
+}
+
+// untilAnswered runs a load that is not measured. A server that is cold, or whose VM has just been cloned, may
+// need a longer try to answer at all.
+func (l *lab) untilAnswered(c *column, load load, length time.Duration) (r result, err error) {
+	for _, factor := range []time.Duration{1, 4, 16} {
+		if r, err = l.generate(c, load, factor*length); !errors.Is(err, errNoRequests) {
+			break
+		}
+	}
+	return r, err
 }
 
 func (l *lab) generate(c *column, load load, length time.Duration) (result, error) {
