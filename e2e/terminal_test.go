@@ -18,6 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
+
+	hostterm "tandem/host/term"
 )
 
 // person sits at a terminal that tandem runs in.
@@ -86,7 +88,7 @@ func (p *person) expect(text string) {
 	p.t.Helper()
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		p.mu.Lock()
-		i := strings.Index(p.screen.String()[p.from:], text)
+		i := strings.Index(hostterm.JoinWords(p.screen.String())[p.from:], text)
 		if i >= 0 {
 			p.from += i + len(text)
 		}
@@ -98,7 +100,7 @@ func (p *person) expect(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := p.screen.String()
-	p.t.Fatalf("the terminal never showed %q:\n%s", text, s[max(0, len(s)-4000):])
+	p.t.Fatalf("the terminal showed:\n%s\nIt never showed %q.", s[max(0, len(s)-4000):], text)
 }
 
 // leaves waits for the end and checks its exit code, and the terminal's mode.

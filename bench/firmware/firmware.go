@@ -5,7 +5,6 @@
 package firmware
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,11 +13,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"tandem/host/term"
 	"tandem/image"
 )
 
@@ -26,7 +27,7 @@ import (
 const Set = "firmware"
 
 const (
-	menuTitle = "GNU" // SeaBIOS may put control codes between the words of "GNU GRUB"
+	menuTitle = "GNU"
 	patience  = 5 * time.Minute
 )
 
@@ -160,7 +161,7 @@ type console struct {
 }
 
 func (c *console) Write(b []byte) (int, error) {
-	if c.text = append(c.text, b...); c.menuAt.IsZero() && bytes.Contains(c.text, []byte(menuTitle)) {
+	if c.text = append(c.text, b...); c.menuAt.IsZero() && strings.Contains(term.JoinWords(string(c.text)), menuTitle) {
 		c.menuAt = time.Now()
 		c.stop()
 	}

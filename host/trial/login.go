@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"tandem/host/term"
 	"tandem/machine/mem"
 )
 
@@ -111,7 +112,7 @@ var (
 )
 
 func (c *console) text() string {
-	return escape.ReplaceAllString(cursorMove.ReplaceAllString(string(c.tail), "\n"), "")
+	return escape.ReplaceAllString(cursorMove.ReplaceAllString(term.JoinWords(string(c.tail)), "\n"), "")
 }
 
 func (c *console) lastLines() []string {

@@ -81,6 +81,16 @@ func TestLastLines(t *testing.T) {
 	}
 }
 
+// A message stays whole when SeaBIOS moves the cursor back and forth in the middle of it.
+func TestInterruptedLine(t *testing.T) {
+	var c console
+	c.add([]byte("No boota\x1b[05;08H"))
+	c.add([]byte("\x1b[05;09Hble device.\r\n"))
+	if lines := c.lastLines(); !slices.Equal(lines, []string{"No bootable device."}) {
+		t.Errorf("the lines are %q", lines)
+	}
+}
+
 // A silent card fails only if the guest has booted, and one with a fixed address shows it.
 func TestCards(t *testing.T) {
 	var c card
