@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,8 +24,9 @@ const (
 // lab has the running engines.
 type lab struct {
 	*options
-	root    chroot
-	engines []*column
+	root     chroot
+	engines  []*column
+	lockstep *lockstep // of the step that the engines are doing together, with --same-rate
 }
 
 // column is an engine and its progress. One that has failed takes no further part.
@@ -204,9 +206,16 @@ func (l *lab) inTurn(ctx context.Context, step string, do func(*column) error) {
 
 // together does a step for all columns at once.
 func (l *lab) together(ctx context.Context, step string, do func(*column) error) {
+	working := slices.DeleteFunc(slices.Clone(l.engines), func(c *column) bool { return c.err != nil })
+	if l.sameRate {
+		l.lockstep = newLockstep(len(working))
+	}
 	var wg sync.WaitGroup
-	for _, c := range l.engines {
-		wg.Go(func() { c.try(ctx, step, do) })
+	for _, c := range working {
+		wg.Go(func() {
+			defer l.lockstep.end()
+			c.try(ctx, step, do)
+		})
 	}
 	wg.Wait()
 }
@@ -293,7 +302,11 @@ func (l *lab) untilAnswered(c *column, load load, length time.Duration) (r resul
 func (l *lab) generate(c *column, load load, length time.Duration) (result, error) {
 	ctx, cancel := c.within(length + stepTimeout)
 	defer cancel()
-	r, err := load.run(ctx, target{l.root, c.host(), c.rate, l.connections}, length)
+	run := load.run
+	if l.sameRate {
+		run = load.builtIn.run
+	}
+	r, err := run(ctx, target{l.root, c.host(), c.rate, l.connections, l.lockstep}, length)
 	c.rate = r.rate
 	return r, err
 }
@@ -307,6 +320,7 @@ func (l *lab) takeSample(c *column, load load) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
+	l.lockstep.wait(wholeLoad)
 	before, err := c.usage()
 	if err != nil {
 		return sample{}, err

@@ -29,6 +29,8 @@ type server struct {
 type load struct {
 	name string
 	run  generator
+	// builtIn makes the same requests, and replaces run with --same-rate. Not every load has one.
+	builtIn *client
 }
 
 // A generator runs a load for about the given time.
@@ -41,6 +43,7 @@ type target struct {
 	rate float64 // requests per second in the previous run of this load, or 0
 	// connections is how many the loads of Redis, nginx, Mosquitto and Tomcat open.
 	connections int
+	lockstep    *lockstep // nil without --same-rate
 }
 
 // result is what a load generator reports.
@@ -67,29 +70,27 @@ const (
 var servers = []server{
 	// redis-benchmark uses this one key, unless it is told to replace the placeholder.
 	{"redis", succeeds("redis-cli", "-e", "-h", "HOST", "SET", "key:__rand_int__", "xxx"), []load{
-		{"redis-set", redisBenchmark("set")},
-		{"redis-get", alone(redisBenchmark("get"))},
+		{"redis-set", redisBenchmark("set"), redisSetClient},
+		{"redis-get", alone(redisBenchmark("get")), nil},
 	}},
 	{"nginx", answersHTTP(nginxURL), []load{
-		{"nginx", wrk(nginxURL)},
+		{"nginx", wrk(nginxURL), nginxClient},
 	}},
 	{"postgresql", succeeds("psql", "-h", "HOST", "-U", "postgres", "-c", "CREATE EXTENSION IF NOT EXISTS pg_prewarm;"+
 		"SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')"), []load{
-		{"pg-select", pgbench("--select-only", "--client=4")},
-		{"pg-connect", pgbench("--select-only", "--client=1", "--connect")},
-		{"pg-tpcb", pgbench("--client=4")}, // last, because it leaves dirty pages to be written
+		{"pg-select", pgbench("--select-only", "--client=4"), nil},
+		{"pg-connect", pgbench("--select-only", "--client=1", "--connect"), nil},
+		{"pg-tpcb", pgbench("--client=4"), nil}, // last, because it leaves dirty pages to be written
 	}},
 	{"mariadb", succeeds("mariadb", "--no-defaults", "--skip-ssl", "-h", "HOST", "-u", "sbtest", "-e",
 		"SELECT SUM(LENGTH(c)) FROM sbtest.sbtest1"), []load{
-		{"mariadb", sysbench("oltp_read_only", 4)},
+		{"mariadb", sysbench("oltp_read_only", 4), nil},
 	}},
 	{"mosquitto", listens(mqttPort), []load{
-		{"mqtt", func(ctx context.Context, t target, length time.Duration) (result, error) {
-			return runMQTT(ctx, net.JoinHostPort(t.host, mqttPort), t.connections, length)
-		}},
+		{"mqtt", mosquittoClient.run, mosquittoClient},
 	}},
 	{"tomcat", answersHTTP(tomcatURL), []load{
-		{java, wrk(tomcatURL)},
+		{java, wrk(tomcatURL), nil},
 	}},
 }
 

@@ -5,16 +5,12 @@ package servers
 import (
 	"bufio"
 	"bytes"
-	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"slices"
-	"sync"
-	"time"
 )
 
 // Debian has no load generator for MQTT, so this is one, for MQTT 3.1.1. Each client
@@ -36,32 +32,7 @@ const (
 
 const mqttPayloadSize = 64
 
-func runMQTT(ctx context.Context, addr string, connections int, length time.Duration) (result, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // closes the connections
-	clients := make([]*mqttClient, connections)
-	for i := range clients {
-		var err error
-		if clients[i], err = dialMQTT(ctx, addr, fmt.Sprint("bench", i)); err != nil {
-			return result{}, fmt.Errorf("MQTT: %w", err)
-		}
-	}
-	latencies, errs := make([][]time.Duration, connections), make([]error, connections)
-	var wg sync.WaitGroup
-	start := time.Now()
-	for i, c := range clients {
-		wg.Go(func() { latencies[i], errs[i] = c.publishUntil(start.Add(length)) })
-	}
-	wg.Wait()
-	elapsed := time.Since(start)
-	if err := cmp.Or(context.Cause(ctx), cmp.Or(errs...)); err != nil {
-		return result{}, fmt.Errorf("MQTT: %w", err)
-	}
-	all := slices.Concat(latencies...)
-	r := result{requests: len(all), rate: float64(len(all)) / elapsed.Seconds()}
-	r.median, r.p99 = percentiles(all)
-	return r, nil
-}
+var mosquittoClient = &client{mqttPort, openMQTT}
 
 // mqttConn reads and writes packets. What is queued is sent by the next flush.
 type mqttConn struct {
@@ -104,17 +75,15 @@ func mqttString(s string) []byte {
 
 type mqttClient struct {
 	mqttConn
-	topic []byte // encoded
+	topic     []byte // encoded
+	payload   []byte
+	published uint64
 }
 
-// dialMQTT connects and subscribes. The name is the client's ID and its topic. The connection ends with ctx.
-func dialMQTT(ctx context.Context, addr, name string) (*mqttClient, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	c := &mqttClient{mqttConn{conn: conn, in: bufio.NewReader(conn)}, mqttString(name)}
+// openMQTT connects and subscribes. It implements client.open.
+func openMQTT(conn net.Conn, number int) (request func() error, err error) {
+	name := fmt.Sprint("bench", number) // the client's ID and its topic
+	c := &mqttClient{mqttConn: mqttConn{conn: conn, in: bufio.NewReader(conn)}, topic: mqttString(name), payload: make([]byte, mqttPayloadSize)}
 	const version, cleanSession, qos = 4, 0x02, 1
 	noKeepAlive, id := []byte{0, 0}, []byte{0, 1}
 	c.queue(mqttConnect, mqttString("MQTT"), []byte{version, cleanSession}, noKeepAlive, mqttString(name))
@@ -125,7 +94,7 @@ func dialMQTT(ctx context.Context, addr, name string) (*mqttClient, error) {
 	if err := c.expect(mqttSubAck, append(id, qos)); err != nil {
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
-	return c, nil
+	return c.publish, nil
 }
 
 // expect sends what is queued and checks the answer.
@@ -140,24 +109,12 @@ func (c *mqttClient) expect(wantKind byte, wantBody []byte) error {
 	return err
 }
 
-// publishUntil makes at least one request, and returns the latency of each.
-func (c *mqttClient) publishUntil(end time.Time) (latencies []time.Duration, err error) {
-	payload := make([]byte, mqttPayloadSize)
-	for n, start := uint64(0), time.Now(); n == 0 || start.Before(end); n++ {
-		binary.BigEndian.PutUint64(payload, n)
-		id := binary.BigEndian.AppendUint16(nil, uint16(n%0xffff+1)) // 0 is not a valid ID
-		if err := c.publish(id, payload); err != nil {
-			return nil, err
-		}
-		now := time.Now()
-		latencies, start = append(latencies, now.Sub(start)), now
-	}
-	return latencies, nil
-}
-
 // publish sends a message, and waits until the broker has acknowledged and delivered it.
-func (c *mqttClient) publish(id, payload []byte) error {
-	c.queue(mqttPublish, c.topic, id, payload)
+func (c *mqttClient) publish() error {
+	binary.BigEndian.PutUint64(c.payload, c.published)
+	id := binary.BigEndian.AppendUint16(nil, uint16(c.published%0xffff+1)) // 0 is not a valid ID
+	c.published++
+	c.queue(mqttPublish, c.topic, id, c.payload)
 	if err := c.flush(); err != nil {
 		return err
 	}
@@ -170,7 +127,7 @@ func (c *mqttClient) publish(id, payload []byte) error {
 		switch {
 		case kind == mqttPubAck && bytes.Equal(body, id):
 			acknowledged = true
-		case kind == mqttPublish && ours && len(rest) >= 2 && bytes.Equal(rest[2:], payload):
+		case kind == mqttPublish && ours && len(rest) >= 2 && bytes.Equal(rest[2:], c.payload):
 			delivered = true
 			c.queue(mqttPubAck, rest[:2])
 		default:

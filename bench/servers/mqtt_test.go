@@ -15,10 +15,12 @@ import (
 // broker is just enough of an MQTT broker to return each message to its sender.
 type broker struct {
 	refuses, corrupts, hangsUp bool
+	delay                      time.Duration // of each answer to a message
 	published                  atomic.Int64
 }
 
-func (b *broker) listen(t *testing.T) string {
+// listen starts the broker, and returns a client for it.
+func (b *broker) listen(t *testing.T) client {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +31,8 @@ func (b *broker) listen(t *testing.T) string {
 			go b.serve(&mqttConn{conn: conn, in: bufio.NewReader(conn)})
 		}
 	}()
-	return l.Addr().String()
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	return client{port, openMQTT}
 }
 
 func (b *broker) serve(c *mqttConn) {
@@ -47,6 +50,7 @@ func (b *broker) serve(c *mqttConn) {
 			c.queue(mqttSubAck, body[:2], []byte{1})
 		case kind == mqttPublish:
 			b.published.Add(1)
+			time.Sleep(b.delay)
 			id := bytes.Clone(body[len(body)-mqttPayloadSize-2:][:2])
 			if b.corrupts {
 				body[len(body)-1]++
@@ -60,7 +64,7 @@ func (b *broker) serve(c *mqttConn) {
 // The MQTT load generator counts the messages that the broker has seen.
 func TestMQTT(t *testing.T) {
 	b := &broker{}
-	r, err := runMQTT(t.Context(), b.listen(t), 3, 20*time.Millisecond)
+	r, err := b.listen(t).run(t.Context(), target{host: "127.0.0.1", connections: 3}, 20*time.Millisecond)
 	if err != nil || r.requests < 3 || int64(r.requests) != b.published.Load() || r.median > r.p99 {
 		t.Errorf("got %+v, %v; the broker saw %d messages", r, err, b.published.Load())
 	}
@@ -69,7 +73,8 @@ func TestMQTT(t *testing.T) {
 // A refused connection, a changed message and a lost connection are errors.
 func TestMQTTFailures(t *testing.T) {
 	for want, b := range map[string]*broker{"refused": {refuses: true}, "does not match": {corrupts: true}, "EOF": {hangsUp: true}} {
-		if r, err := runMQTT(t.Context(), b.listen(t), 2, time.Millisecond); err == nil || !strings.Contains(err.Error(), want) {
+		r, err := b.listen(t).run(t.Context(), target{host: "127.0.0.1", connections: 2}, time.Millisecond)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %+v, %v; want an error with %q", r, err, want)
 		}
 	}

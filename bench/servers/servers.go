@@ -42,7 +42,7 @@ type options struct {
 	only, engines           []string
 	tandem, against, qemu   string
 	format                  string
-	apart                   bool
+	apart, sameRate         bool
 }
 
 // Run runs the benchmark and prints its tables, also those of a run that failed halfway.
@@ -87,6 +87,7 @@ func parse(args []string) (*options, error) {
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java repeats this until it has served enough requests")
 	f.IntVar(&o.connections, "connections", 20, "connections of the rows redis-set, nginx, mqtt and java")
 	f.BoolVar(&o.apart, "apart", false, "compare CPU times as if backups were on other hosts: they only acknowledge the log, and all guests work at once on the first CPU")
+	f.BoolVar(&o.sameRate, "same-rate", false, "with --apart, send the same requests to all guests at the same time; this measures only redis-set, nginx and mqtt")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
 	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")
@@ -103,6 +104,8 @@ func parse(args []string) (*options, error) {
 		return nil, fmt.Errorf("--connections %d: choose 1 to %d", o.connections, maxConnections)
 	case !slices.Contains([]string{"text", "markdown", "json"}, o.format):
 		return nil, fmt.Errorf("--format %s: choose text, markdown or json", o.format)
+	case o.sameRate && !o.apart:
+		return nil, errors.New("--same-rate needs --apart, under which the guests work at once")
 	case len(o.engines) == 0:
 		return nil, errors.New("--engines: give at least one")
 	case o.against != "" && !slices.Contains(o.engines, tandem) && !slices.Contains(o.engines, pair):
@@ -110,6 +113,9 @@ func parse(args []string) (*options, error) {
 	}
 	if err := checkChoices("--only", o.only, rowChoices()); err != nil {
 		return nil, err
+	}
+	if !slices.ContainsFunc(servers, func(s server) bool { return len(o.loadsOf(s)) > 0 }) {
+		return nil, errors.New("--same-rate cannot run these rows: choose redis-set, nginx or mqtt with --only")
 	}
 	return o, checkChoices("--engines", o.engines, engineChoices)
 }
@@ -146,7 +152,8 @@ func (o *options) checkHost() error {
 // loadsOf returns the chosen loads of a server.
 func (o *options) loadsOf(s server) []load {
 	return slices.DeleteFunc(slices.Clone(s.loads), func(l load) bool {
-		return len(o.only) > 0 && !slices.Contains(o.only, s.name) && !slices.Contains(o.only, l.name)
+		chosen := len(o.only) == 0 || slices.Contains(o.only, s.name) || slices.Contains(o.only, l.name)
+		return !chosen || o.sameRate && l.builtIn == nil
 	})
 }
 

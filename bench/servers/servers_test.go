@@ -30,13 +30,15 @@ func TestChoices(t *testing.T) {
 // Bad flags are refused with the remedy.
 func TestBadFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"--only apache":                  "choose from redis,redis-set",
-		"--engines kvm":                  "choose from native,tandem,pair,trio,qemu",
-		"--engines=":                     "at least one",
-		"--seconds 0":                    "at least 1",
-		"--format csv":                   "text, markdown or json",
-		"nginx":                          "--only",
-		"--engines native --against old": "needs tandem or pair",
+		"--only apache":                      "choose from redis,redis-set",
+		"--engines kvm":                      "choose from native,tandem,pair,trio,qemu",
+		"--engines=":                         "at least one",
+		"--seconds 0":                        "at least 1",
+		"--format csv":                       "text, markdown or json",
+		"--same-rate":                        "needs --apart",
+		"--apart --same-rate --only mariadb": "choose redis-set, nginx or mqtt",
+		"nginx":                              "--only",
+		"--engines native --against old":     "needs tandem or pair",
 	} {
 		if _, err := parse(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", args, err, want)

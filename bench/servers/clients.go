@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package servers
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A client is a load generator that is built into the benchmark. Unlike the others, it can run in lockstep.
+type client struct {
+	port string
+	// open prepares the connection with a number, and returns a function that makes one request on it.
+	open func(conn net.Conn, number int) (request func() error, err error)
+}
+
+// run implements generator.
+func (c client) run(ctx context.Context, t target, length time.Duration) (result, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // closes the connections
+	requests := make([]func() error, t.connections)
+	for i := range requests {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(t.host, c.port))
+		if err != nil {
+			return result{}, err
+		}
+		context.AfterFunc(ctx, func() { _ = conn.Close() })
+		if requests[i], err = c.open(conn, i); err != nil {
+			return result{}, err
+		}
+	}
+	t.lockstep.wait(wholeLoad)
+	latencies, errs := make([][]time.Duration, t.connections), make([]error, t.connections)
+	var wg sync.WaitGroup
+	start := time.Now()
+	for i, request := range requests {
+		wg.Go(func() {
+			defer t.lockstep.end()
+			latencies[i], errs[i] = repeat(request, func() bool { return time.Since(start) < length && t.lockstep.wait(i) })
+		})
+	}
+	wg.Wait()
+	elapsed := time.Since(start)
+	if err := cmp.Or(context.Cause(ctx), cmp.Or(errs...)); err != nil {
+		return result{}, err
+	}
+	all := slices.Concat(latencies...)
+	r := result{requests: len(all), rate: float64(len(all)) / elapsed.Seconds()}
+	r.median, r.p99 = percentiles(all)
+	return r, nil
+}
+
+// repeat makes at least one request, and returns the latency of each.
+func repeat(request func() error, again func() bool) (latencies []time.Duration, err error) {
+	for more := true; more; more = again() {
+		start := time.Now()
+		if err := request(); err != nil {
+			return nil, err
+		}
+		latencies = append(latencies, time.Since(start))
+	}
+	return latencies, nil
+}
+
+// asks returns a client that sends the same request each time.
+func asks(port, request string, readAnswer func(*bufio.Reader) error) *client {
+	message := []byte(request)
+	return &client{port, func(conn net.Conn, _ int) (func() error, error) {
+		in := bufio.NewReader(conn)
+		return func() error {
+			if _, err := conn.Write(message); err != nil {
+				return err
+			}
+			return readAnswer(in)
+		}, nil
+	}}
+}
+
+// These send what redis-benchmark and wrk send.
+var (
+	redisSetClient = asks("6379", "*3\r\n$3\r\nSET\r\n$16\r\nkey:__rand_int__\r\n$3\r\nxxx\r\n", readRedisOK)
+	nginxClient    = asks("80", "GET /index.html HTTP/1.1\r\nHost: guest\r\n\r\n", readPage)
+)
+
+func readRedisOK(in *bufio.Reader) error {
+	line, err := in.ReadSlice('\n')
+	if err == nil && string(line) != "+OK\r\n" {
+		return fmt.Errorf("the server answered %q", line)
+	}
+	return err
+}
+
+func readPage(in *bufio.Reader) error {
+	response, err := http.ReadResponse(in, nil)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("the server answered %s", response.Status)
+	}
+	_, err = io.Copy(io.Discard, response.Body)
+	return err
+}
