@@ -27,7 +27,7 @@ import (
 const Set = "firmware"
 
 const (
-	menuTitle = "GNU"
+	menuTitle = "GNU" // SeaBIOS may put control codes between the words of "GNU GRUB"
 	patience  = 5 * time.Minute
 )
 
@@ -161,7 +161,9 @@ type console struct {
 }
 
 func (c *console) Write(b []byte) (int, error) {
-	if c.text = append(c.text, b...); c.menuAt.IsZero() && strings.Contains(term.JoinWords(string(c.text)), menuTitle) {
+	const overlap = 64 // enough for the title, with cursor movements between its letters
+	from := max(len(c.text)-overlap, 0)
+	if c.text = append(c.text, b...); c.menuAt.IsZero() && strings.Contains(term.JoinWords(string(c.text[from:])), menuTitle) {
 		c.menuAt = time.Now()
 		c.stop()
 	}
