@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// A client is a load generator that is built into the benchmark. Unlike the others, it can run in lockstep.
+// A client is a load generator that is built into the benchmark. Unlike the others, it supports --same-rate.
 type client struct {
 	port string
 	// open prepares the connection with a number, and returns a function that makes one request on it.
@@ -37,14 +37,14 @@ func (c client) run(ctx context.Context, t target, length time.Duration) (result
 			return result{}, err
 		}
 	}
-	t.lockstep.wait(wholeLoad)
+	t.rendezvous.wait(wholeLoad)
 	latencies, errs := make([][]time.Duration, t.connections), make([]error, t.connections)
 	var wg sync.WaitGroup
 	start := time.Now()
 	for i, request := range requests {
 		wg.Go(func() {
-			defer t.lockstep.end()
-			latencies[i], errs[i] = repeat(request, func() bool { return time.Since(start) < length && t.lockstep.wait(i) })
+			defer t.rendezvous.end()
+			latencies[i], errs[i] = repeat(request, func() bool { return time.Since(start) < length && t.rendezvous.wait(i) })
 		})
 	}
 	wg.Wait()

@@ -24,9 +24,9 @@ const (
 // lab has the running engines.
 type lab struct {
 	*options
-	root     chroot
-	engines  []*column
-	lockstep *lockstep // of the step that the engines are doing together, with --same-rate
+	root       chroot
+	engines    []*column
+	rendezvous *rendezvous // of the step that the engines are doing together, with --same-rate
 }
 
 // column is an engine and its progress. One that has failed takes no further part.
@@ -208,12 +208,12 @@ func (l *lab) inTurn(ctx context.Context, step string, do func(*column) error) {
 func (l *lab) together(ctx context.Context, step string, do func(*column) error) {
 	working := slices.DeleteFunc(slices.Clone(l.engines), func(c *column) bool { return c.err != nil })
 	if l.sameRate {
-		l.lockstep = newLockstep(len(working))
+		l.rendezvous = newRendezvous(len(working))
 	}
 	var wg sync.WaitGroup
 	for _, c := range working {
 		wg.Go(func() {
-			defer l.lockstep.end()
+			defer l.rendezvous.end()
 			c.try(ctx, step, do)
 		})
 	}
@@ -306,7 +306,7 @@ func (l *lab) generate(c *column, load load, length time.Duration) (result, erro
 	if l.sameRate {
 		run = load.builtIn.run
 	}
-	r, err := run(ctx, target{l.root, c.host(), c.rate, l.connections, l.lockstep}, length)
+	r, err := run(ctx, target{l.root, c.host(), c.rate, l.connections, l.rendezvous}, length)
 	c.rate = r.rate
 	return r, err
 }
@@ -320,7 +320,7 @@ func (l *lab) takeSample(c *column, load load) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
-	l.lockstep.wait(wholeLoad)
+	l.rendezvous.wait(wholeLoad)
 	before, err := c.usage()
 	if err != nil {
 		return sample{}, err

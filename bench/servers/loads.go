@@ -43,7 +43,7 @@ type target struct {
 	rate float64 // requests per second in the previous run of this load, or 0
 	// connections is how many the loads of Redis, nginx, Mosquitto and Tomcat open.
 	connections int
-	lockstep    *lockstep // nil without --same-rate
+	rendezvous  *rendezvous // nil without --same-rate
 }
 
 // result is what a load generator reports.

@@ -24,7 +24,7 @@ func sameRateLab(ctx context.Context, names ...string) *lab {
 	return l
 }
 
-// In lockstep a fast server gets as many requests as a slow one. An engine that failed earlier is not waited for.
+// With --same-rate a fast server gets as many requests as a slow one. An engine that failed earlier is not waited for.
 func TestSameRate(t *testing.T) {
 	brokers := map[string]*broker{"fast": {}, "slow": {delay: 5 * time.Millisecond}}
 	l := sameRateLab(t.Context(), "fast", "slow", "failed")
