@@ -20,8 +20,6 @@ const (
 type flow struct {
 	share   int
 	stopped bool
-	since   Time // it stopped last
-	stood   Time // before that, in all
 	next    Time // the loop runs
 	low     Time // the least lag since it ran last
 	before  Time // and before that
@@ -32,9 +30,9 @@ type flow struct {
 func (f *flow) control(now, lag Time, catchingUp bool, cfg *Config) {
 	switch {
 	case !f.stopped && !catchingUp && lag >= cfg.LagStop:
-		f.stopped, f.since = true, now
+		f.stopped = true
 	case f.stopped && (catchingUp || lag < cfg.LagStop/2):
-		f.stopped, f.stood = false, f.stood+now-f.since
+		f.stopped = false
 	}
 	f.low = min(f.low, lag)
 	if now < f.next {
@@ -51,10 +49,27 @@ func (f *flow) control(now, lag Time, catchingUp bool, cfg *Config) {
 	f.before, f.low, f.next = f.low, Never, now+controlEvery
 }
 
-// clock stands while the primary does: in that time it gives the backup nothing to execute.
-func (f *flow) clock(now Time) Time {
-	if f.stopped {
-		now = f.since
+// pauses counts the time in which the machine is stopped because a backup lags.
+type pauses struct {
+	stopped bool
+	since   Time // when the last pause began
+	total   Time // of the pauses that have ended
+}
+
+func (p *pauses) set(now Time, stopped bool) {
+	switch {
+	case stopped && !p.stopped:
+		p.since = now
+	case p.stopped && !stopped:
+		p.total += now - p.since
 	}
-	return now - f.stood
+	p.stopped = stopped
+}
+
+// clock stands while the primary does: in that time it gives the backup nothing to execute.
+func (p *pauses) clock(now Time) Time {
+	if p.stopped {
+		now = p.since
+	}
+	return now - p.total
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Follower is what a Primary has for one reader of its log, a backup or a passive follower: the
-// channel, the entries that it has not executed, and its lease.
+// channel, its place in the log, and its lease.
 //
 //	primary                                        backup
 //	Attach: Syncing      ── Hello ──►              Connected
@@ -53,7 +53,6 @@ type Follower struct {
 	parting  bool      // it is being dismissed, for the reason why: see Detach
 	why      string
 	dismiss  event.Seq // the entry Dismiss, once it is recorded
-	urgent   event.Seq // this entry can't wait for company
 	blocked  bool      // it has no room for what waits
 	wanted   bool      // MayEmit lacked a younger echo
 
@@ -84,8 +83,11 @@ func (p *Primary) Attach(now Time, session uint64, who Peer) (*Follower, error) 
 
 func (p *Primary) add(now Time, who Peer, session uint64) *Follower {
 	f := &Follower{side: newSide(now, p.base, RolePrimary), p: p, who: who, flow: flow{share: FullShare}, progress: detector{last: now}}
-	f.to, f.session, f.state, f.told = f, session, Solo, told{epoch: p.owned, by: Never}
+	f.to, f.session, f.state, f.told = f, session, Solo, told{epoch: p.owned}
 	p.followers = append(p.followers, f)
+	if !who.Passive {
+		p.backups++
+	}
 	return f
 }
 
@@ -99,8 +101,8 @@ func (f *Follower) Peer() Peer { return f.who }
 
 // Status returns its state and the figures that concern it.
 func (f *Follower) Status() Status {
-	return Status{State: f.state, Epoch: f.p.owned, Share: f.flow.share, Lag: f.lag(), Trip: f.trip, LogBytes: f.log.bytes,
-		Last: f.p.seq, Sent: f.log.sent, Acked: f.log.acked, Backup: f.peer}
+	return Status{State: f.state, Epoch: f.p.owned, Share: f.flow.share, Lag: f.lag(), Trip: f.trip, LogBytes: f.log.bytes(),
+		Last: f.p.seq, Sent: f.log.sent.seq, Acked: f.log.acked.seq, Backup: f.peer}
 }
 
 // Begin is called with the machine at the step of the snapshot that the follower will
@@ -112,7 +114,10 @@ func (f *Follower) Begin(now Time, step event.Step) error {
 	}
 	f.begun, p.step = true, step
 	f.start.seq, f.start.step, f.start.output = p.seq, step, p.out.last
-	f.log = newWindow(p.seq)
+	if p.log == nil {
+		p.log = newJournal(p.seq)
+	}
+	f.log = newWindow(p.log)
 	f.progress = detector{last: now}
 	if f.up {
 		f.send(Begin{Seq: p.seq, Step: step})
@@ -149,36 +154,13 @@ func (f *Follower) HandOver(now Time) error {
 	return nil
 }
 
-// append adds an entry to its log. A passive follower that has fallen too far behind is dropped,
-// where a backup would stop the machine.
-func (f *Follower) append(now Time, e event.Entry) {
-	if !f.paired() || !f.begun {
-		return
-	}
-	wait := f.cfg.FlushAfter
-	switch _, control := urgentControl(e.Input); {
-	case f.who.Passive || tellsTime(e.Input) && now >= f.p.hurry:
-		wait = f.cfg.ClockAfter
-	case control || now < f.p.hurry:
-		f.urgent = e.Seq
-	case e.Input.Kind() == event.KindFrames && now >= f.stamp+f.cfg.FlushAfter && f.p.linger == 0:
-		// After a silence this is likely a question: a backup that is awake acknowledges
-		// the answer in half the time. A guest with a backlog does not answer that soon.
-		f.urgent = e.Seq
-	}
-	f.log.push(f.flow.clock(now), e, now+wait)
-	if f.who.Passive && f.log.bytes >= f.cfg.LogBuffer {
-		f.lost(now, fmt.Sprintf("it fell behind by %d MiB of log", f.log.bytes>>20))
-	}
-}
-
 // limit is the entry up to which this follower lets outputs leave now.
 func (f *Follower) limit(now Time) event.Seq {
 	switch {
 	case !f.holding:
 		return f.p.seq // it can't claim
 	case f.paired() && !f.p.leaving && now < f.lease:
-		return f.log.group.acked
+		return f.log.acked.group
 	}
 	return 0
 }
@@ -189,7 +171,7 @@ func (f *Follower) logged() event.Seq {
 	case !f.holding:
 		return f.p.seq
 	case f.paired():
-		return f.log.group.acked
+		return f.log.acked.group
 	}
 	return 0
 }
@@ -197,43 +179,12 @@ func (f *Follower) logged() event.Seq {
 // executes reports whether this is a backup that may be executing the log.
 func (f *Follower) executes() bool { return f.ready && !f.who.Passive }
 
-// pump sends what can't wait any longer: an output is held for it, or it is old,
-// or it is enough to fill a message.
-func (f *Follower) pump(now Time) {
-	if !f.paired() || !f.agreed {
-		return
-	}
-	p, bytes := f.p, f.log.waiting()
-	held := p.linger == 0 && len(p.out.queue) > 0 && p.out.mark > f.log.group.sent && !f.who.Passive
-	due := bytes > 0 && (held || f.urgent > f.log.sent || bytes >= f.cfg.Batch || now >= f.log.by)
-	f.tell(now, due)
-	if f.blocked = false; !due {
-		return
-	}
-	for {
-		entries := f.nextBatch()
-		if len(entries) == 0 {
-			f.blocked = f.log.sent < f.log.last
-			return
-		}
-		f.transmit(now, entries)
-	}
-}
-
-func (f *Follower) transmit(now Time, entries []event.Entry) {
-	if f.stamp = now; asks(entries) {
-		f.asked = now
-	}
-	f.opened = f.opened || f.activate != 0 && f.activate <= f.log.sent
-	f.send(Entries{Stamp: now, Entries: entries})
-}
-
 // stale reports whether outputs, or what MayEmit was asked for, wait for nothing but a younger
 // echo.
 func (f *Follower) stale(now Time) bool {
 	queue := f.p.out.queue
 	return f.paired() && f.agreed && f.holding && now >= f.lease &&
-		(f.wanted || len(queue) > 0 && queue[0].Mark <= f.log.group.acked)
+		(f.wanted || len(queue) > 0 && queue[0].Mark <= f.log.acked.group)
 }
 
 // ping asks for a younger echo, if none can be on its way. Of an idle guest there is nothing
@@ -351,10 +302,10 @@ func (f *Follower) greet(now Time, h Hello) error {
 	if rejoins {
 		f.become(Protected, fmt.Sprintf("it follows the new primary from entry %d", h.Seq))
 	}
-	if rejoins || resumed && f.log.waiting() == 0 {
+	if rejoins || resumed && f.log.unsent() == 0 {
 		f.transmit(now, nil) // its answer is the acknowledgement that was lost
 	}
-	f.pump(now)
+	f.drain(now)
 	return nil
 }
 
@@ -377,7 +328,10 @@ func (f *Follower) steer(now Time) {
 		return
 	}
 	p, lag := f.p, f.lag()
-	f.flow.control(now, lag, !f.holding, &f.cfg)
+	stopped := f.flow.stopped
+	if f.flow.control(now, lag, !f.holding, &f.cfg); f.flow.stopped != stopped {
+		p.pauses.set(now, p.stopped())
+	}
 	if !f.holding && lag < f.cfg.LagStop/2 && f.mayJoin() {
 		f.holding = true // from here on outputs wait
 		p.regroup()
@@ -390,7 +344,7 @@ func (f *Follower) lag() Time {
 	if f.told.limited {
 		return f.log.lag(piece, f.told.atAck, f.told.stable)
 	}
-	return f.log.lag(piece, f.log.last, f.log.last)
+	return f.log.lag(piece, f.p.seq, f.p.seq)
 }
 
 func (f *Follower) ack(now Time, a Ack) error {
@@ -403,6 +357,8 @@ func (f *Follower) ack(now Time, a Ack) error {
 	}
 	if moved {
 		f.progress.heard(now, f.cfg.MaxGap)
+		f.p.trim()
+		f.p.planStable(now, f)
 	}
 	f.peer, f.told.atAck = a.Progress, f.told.stable
 	if trip := now - a.Echo; a.Echo != 0 && a.Echo == f.asked {
@@ -413,7 +369,7 @@ func (f *Follower) ack(now Time, a Ack) error {
 	}
 	f.lease = max(f.lease, a.Echo+f.cfg.Lease)
 	f.wanted = f.wanted && now >= f.lease
-	if f.dismiss != 0 && f.log.group.acked >= f.dismiss {
+	if f.dismiss != 0 && f.log.acked.group >= f.dismiss {
 		f.leave(now, f.p.claims, "the backup is dismissed: "+f.why)
 		return nil
 	}
@@ -421,6 +377,9 @@ func (f *Follower) ack(now Time, a Ack) error {
 	f.p.release(now)
 	f.steer(now)
 	f.ping(now)
+	if f.blocked {
+		f.drain(now)
+	}
 	f.p.pump(now)
 	return nil
 }
@@ -432,7 +391,7 @@ func (f *Follower) watch(now Time) {
 	}
 	f.tick(now)
 	f.progress.run(now, f.cfg.MaxGap)
-	if !f.ready || len(f.log.records) == 0 || f.told.limited && f.log.executed >= f.told.stable {
+	if !f.ready || f.log.bytes() == 0 || f.told.limited && f.log.executed.seq >= f.told.stable {
 		f.progress.silence = 0 // nothing is asked of it
 	}
 	f.judge(now)
@@ -447,11 +406,8 @@ func (f *Follower) deadline() Time {
 		return f.life.last + f.cfg.BeatEvery
 	}
 	at := min(f.beats.next, f.pingAt(), f.doom(f.patience()))
-	if f.agreed {
-		at = min(at, f.told.by)
-	}
-	if f.agreed && !f.blocked && f.log.waiting() > 0 {
-		at = min(at, f.log.by)
+	if f.who.Passive && f.agreed && !f.blocked && f.log.unsent() > 0 {
+		at = min(at, f.stamp+f.cfg.ClockAfter)
 	}
 	return at
 }
@@ -499,13 +455,13 @@ func (f *Follower) lost(now Time, why string) {
 	}
 }
 
-// leave drops what is kept for the follower, but for how much of the log it has: the other backups
-// must not execute more until it is removed (rule 13).
+// leave drops what is kept for the follower. Until it is removed it counts as having none of the log, so the other
+// backups are not told to execute more (rule 13).
 func (f *Follower) leave(now Time, claim bool, why string) {
-	had := f.log.group.acked
-	f.log, f.peer, f.blocked, f.flow = window{}, Progress{}, false, flow{share: FullShare}
-	f.log.group.acked, f.log.executed = had, had
 	p := f.p
+	f.log, f.peer, f.blocked, f.flow = window{}, Progress{}, false, flow{share: FullShare}
+	p.trim()
+	p.pauses.set(now, p.stopped())
 	if claim {
 		f.become(Claiming, why)
 		p.settle(now, why)

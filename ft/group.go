@@ -107,14 +107,7 @@ func (p *Primary) any(s State) bool {
 }
 
 // Backups counts the followers that are not passive.
-func (p *Primary) Backups() (n int) {
-	for _, f := range p.followers {
-		if !f.who.Passive {
-			n++
-		}
-	}
-	return n
-}
+func (p *Primary) Backups() int { return p.backups }
 
 // mayJoin reports whether a backup may be activated now. One that has been silent would be lost at once.
 //
@@ -123,7 +116,7 @@ func (p *Primary) Backups() (n int) {
 // its log, so its own disks must have every flush by then; the replica waits for them at later flushes.
 func (f *Follower) mayJoin() bool {
 	p := f.p
-	behind := func(b *Follower) bool { return b.executes() && b.log.executed < f.readyAt }
+	behind := func(b *Follower) bool { return b.executes() && b.log.executed.seq < f.readyAt }
 	return !p.claim.open && !p.leaving && p.out.released >= f.start.output && f.life.silence < f.patient() &&
 		(p.Backups() == 1 || !slices.ContainsFunc(p.followers, behind))
 }
@@ -143,25 +136,7 @@ func (p *Primary) protect(now Time) {
 // Delays reports whether the oldest held output lacks this follower's acknowledgement.
 func (f *Follower) Delays() bool {
 	queue := f.p.out.queue
-	return len(queue) > 0 && f.holding && f.paired() && f.log.group.acked < queue[0].Mark
-}
-
-// nextBatch takes the entries of the next message. Followers that are sent the same entries get the same slice,
-// so that it can be encoded once. Only control entries differ between their logs.
-func (f *Follower) nextBatch() []event.Entry {
-	p, first := f.p, f.log.sent+1
-	n := f.log.take(f.cfg.Batch, f.room)
-	if n == 0 {
-		return nil
-	}
-	if len(p.batch) == n && p.batch[0].Seq == first {
-		return p.batch
-	}
-	entries := f.log.entries(first, n)
-	if p.batch = nil; len(p.followers) > 1 && first > p.lastControl {
-		p.batch = entries
-	}
-	return entries
+	return len(queue) > 0 && f.holding && f.paired() && f.log.acked.group < queue[0].Mark
 }
 
 // personal reports whether a control entry concerns one backup only.
@@ -192,19 +167,29 @@ type told struct {
 	limited bool        // it executes only what is stable
 	stable  event.Seq
 	atAck   event.Seq // what stable was at its last acknowledgement
-	by      Time      // when it must be told more at the latest
 }
 
 // regroup notes that the set of backups that could claim has changed.
 func (p *Primary) regroup() {
+	p.regrouped = true
 	for _, f := range p.followers {
 		f.told.members = false
 	}
 }
 
-// tell sends a backup what has changed about the others. That comes before any further entries. Stable
-// alone waits a moment for entries to travel with.
-func (f *Follower) tell(now Time, withEntries bool) {
+// planStable follows a backup's progress. Stable alone waits a moment for entries to travel with.
+func (p *Primary) planStable(now Time, f *Follower) {
+	switch {
+	case p.backups < 2 || !f.holding:
+	case now < p.hurry:
+		p.stableBy = now
+	default:
+		p.stableBy = min(p.stableBy, now+p.cfg.FlushAfter)
+	}
+}
+
+// tell sends a backup what has changed about the others. That comes before any further entries.
+func (f *Follower) tell() {
 	p, t := f.p, &f.told
 	if f.who.Passive || len(p.followers) == 1 && !t.ever && t.epoch == p.owned {
 		return
@@ -212,20 +197,9 @@ func (f *Follower) tell(now Time, withEntries bool) {
 	if !t.members || t.epoch != p.owned {
 		f.tellMembers()
 	}
-	stable := p.seq
-	for _, other := range p.followers {
-		if other != f && other.holding {
-			stable = min(stable, other.log.group.acked)
-		}
-	}
-	switch {
-	case !t.limited || stable <= t.stable:
-		t.by = Never
-	case withEntries || now >= t.by || now < p.hurry:
-		t.stable, t.by = stable, Never
+	if stable := p.Logged(); t.limited && stable > t.stable {
+		t.stable = stable
 		f.send(Stable{stable})
-	default:
-		t.by = min(t.by, now+f.cfg.FlushAfter)
 	}
 }
 
@@ -248,16 +222,20 @@ func (f *Follower) tellMembers() {
 // of the former primary's log that they may lack.
 func (p *Primary) inherit(now Time, former string, members []Member, rest []event.Entry) {
 	from := p.seq - event.Seq(len(rest))
+	p.log = newJournal(from)
+	start := newWindow(p.log)
+	for _, e := range rest {
+		p.log.push(record{entry: e, at: now}, now)
+	}
+	p.log.flush(now)
 	for _, m := range members {
 		f := p.add(now, Peer{Member: m, Groups: true}, uint64(p.owned))
 		f.takeover = &Takeover{Epoch: f.epoch, Session: f.session, Primary: p.cfg.Name, Former: former, From: from, To: p.seq}
 		f.begun, f.ready, f.holding, f.opened, f.told.ever = true, true, true, true, true
-		f.log = newWindow(from)
-		for _, e := range rest {
-			f.log.push(now, impersonal(e), now)
-		}
-		f.log.assumeSent()
+		f.log = start
+		f.log.sent = p.log.last // it may have got them from the former primary; resume finds out
 		f.become(Rejoining, "it was a backup of the former primary too")
 	}
+	p.trim()
 	p.settle(now, "the former primary's other backups can take over")
 }

@@ -30,148 +30,176 @@ func Size(e event.Entry) int {
 	return n
 }
 
-// window is the part of the log that the backup has not executed yet (paper
-// §3.2). Entries keep their payload until they are acknowledged.
-//
-//	executed ≤ acked ≤ sent ≤ last
-type window struct {
-	records               []record // of the entries executed+1 … last
-	memory                []record // of which records is a part
-	executed, acked, sent event.Seq
-	last                  event.Seq
-	group                 struct{ acked, sent, last event.Seq } // the last go-live entries up to these
-	bytes, ahead          int                                   // Size of records; of those up to sent
-	by                    Time                                  // when the others must leave at the latest
+// place is the end of an entry in the log.
+type place struct {
+	seq   event.Seq
+	group event.Seq // the last go-live entry up to here
+	bytes int       // the Size of all entries up to here; only differences have a meaning
+}
+
+// journal holds the entries that some follower has not executed yet (paper §3.2). There is one for all
+// followers, so the cost of an entry does not depend on their number.
+type journal struct {
+	records []record // of the entries after first, up to last
+	memory  []record // of which records is a part
+
+	first, last place
+	flushed     place // entries up to here wait only for room at a follower
+	by          Time  // when the others must be flushed at the latest
+	flushedAt   Time
 }
 
 type record struct {
+	place
 	entry event.Entry
-	size  int
-	at    Time // when it was written, by the clock of the primary's flow
+	at    Time      // when it was written, by a clock that stands while the primary is stopped
+	to    *Follower // the addressee of a personal entry
 }
 
-// newWindow begins a log after entry last, which the backup's snapshot contains.
-func newWindow(last event.Seq) window {
-	w := window{executed: last, acked: last, sent: last, last: last, by: Never}
-	w.group.acked, w.group.sent, w.group.last = last, last, last
-	return w
+// newJournal begins a log after entry last.
+func newJournal(last event.Seq) *journal {
+	at := place{seq: last, group: last}
+	return &journal{first: at, last: at, flushed: at, by: Never}
 }
 
-// push adds an entry that was written at a time and may wait for company until another.
-func (w *window) push(at Time, e event.Entry, by Time) {
-	w.by = min(w.by, by)
-	r := record{entry: e, size: Size(e), at: at}
-	if len(w.records) == cap(w.records) {
-		w.makeRoom()
+// push adds an entry that may wait for company until a time.
+func (j *journal) push(r record, by Time) {
+	j.by = min(j.by, by)
+	j.last.seq, j.last.bytes = r.entry.Seq, j.last.bytes+Size(r.entry)
+	if r.entry.GoLive {
+		j.last.group = r.entry.Seq
 	}
-	w.records = append(w.records, r)
-	w.bytes += r.size
-	w.last = e.Seq
-	if e.GoLive {
-		w.group.last = e.Seq
+	if len(j.records) == cap(j.records) {
+		j.makeRoom()
 	}
+	r.place = j.last
+	j.records = append(j.records, r)
 }
 
 // makeRoom moves the records to the start of their memory, or of a new one if that does not suit their number.
 // Memory that is used again is in the processor's caches.
-func (w *window) makeRoom() {
+func (j *journal) makeRoom() {
 	const least = 256
-	n := len(w.records)
-	if size := len(w.memory); size <= 2*n || size > max(least, 16*n) {
-		w.memory = make([]record, max(least, 4*n))
+	n := len(j.records)
+	if size := len(j.memory); size <= 2*n || size > max(least, 16*n) {
+		j.memory = make([]record, max(least, 4*n))
 	}
-	copy(w.memory, w.records)
-	clear(w.memory[n:])
-	w.records = w.memory[:n]
+	copy(j.memory, j.records)
+	clear(j.memory[n:])
+	j.records = j.memory[:n]
 }
 
-func (w *window) record(seq event.Seq) *record { return &w.records[seq-w.executed-1] }
+func (j *journal) record(seq event.Seq) *record { return &j.records[seq-j.first.seq-1] }
 
-// take counts the entries of the next message as sent, and returns their number: no more than
-// batch bytes, if it is more than one, and no more than a backup can take that keeps room bytes.
-func (w *window) take(batch, room int) int {
-	before := w.sent
-	for size := 0; w.sent < w.last; {
-		r := w.record(w.sent + 1)
-		if w.sent > before && size+r.size > batch || w.ahead > 0 && w.ahead+r.size > room {
-			break
-		}
-		size += r.size
-		w.ahead += r.size
-		w.sent++
-		if r.entry.GoLive {
-			w.group.sent = w.sent
-		}
+func (j *journal) bytes() int { return j.last.bytes - j.first.bytes }
+
+// waiting returns the bytes that have not been flushed.
+func (j *journal) waiting() int { return j.last.bytes - j.flushed.bytes }
+
+func (j *journal) flush(now Time) { j.flushed, j.by, j.flushedAt = j.last, Never, now }
+
+// forget drops the entries up to a place.
+func (j *journal) forget(upTo place) {
+	if upTo.seq <= j.first.seq {
+		return
 	}
-	if w.sent == w.last {
-		w.by = Never
-	}
-	return int(w.sent - before)
+	n := upTo.seq - j.first.seq
+	clear(j.records[:n])
+	j.records, j.first = j.records[n:], upTo
 }
 
-// entries returns a copy of n entries, beginning with first.
-func (w *window) entries(first event.Seq, n int) []event.Entry {
+// entries returns a copy of n entries, beginning with first, in the form that a follower gets.
+func (j *journal) entries(first event.Seq, n int, f *Follower) []event.Entry {
 	out := make([]event.Entry, n)
 	for i := range out {
-		out[i] = w.record(first + event.Seq(i)).entry
+		r := j.record(first + event.Seq(i))
+		if out[i] = r.entry; r.to != f {
+			out[i] = impersonal(r.entry)
+		}
 	}
 	return out
 }
 
-// assumeSent is for entries that the backup may have got from a former primary. resume finds out.
-func (w *window) assumeSent() {
-	w.sent, w.group.sent, w.ahead, w.by = w.last, w.group.last, w.bytes, Never
+// window is how far one follower has come in the journal. Without a journal, the follower gets no entries.
+//
+//	first ≤ executed ≤ acked ≤ sent ≤ last
+type window struct {
+	journal               *journal
+	executed, acked, sent place
 }
 
-// waiting returns the bytes that wait to be sent.
-func (w *window) waiting() int { return w.bytes - w.ahead }
+// newWindow begins after the journal's last entry, which the follower has already.
+func newWindow(j *journal) window {
+	at := j.last
+	at.group = at.seq
+	return window{j, at, at, at}
+}
+
+// advance moves one of the window's places forward to the end of an entry.
+func (w *window) advance(p *place, seq event.Seq) {
+	if seq > p.seq {
+		group := p.group
+		*p = w.journal.record(seq).place
+		p.group = max(p.group, group)
+	}
+}
+
+// bytes returns the Size of the entries that the follower has not executed.
+func (w *window) bytes() int {
+	if w.journal == nil {
+		return 0
+	}
+	return w.journal.last.bytes - w.executed.bytes
+}
+
+// unsent returns the Size of the entries that are flushed and have not been sent.
+func (w *window) unsent() int {
+	if w.journal == nil {
+		return 0
+	}
+	return max(w.journal.flushed.bytes-w.sent.bytes, 0)
+}
+
+// take counts the entries of the next message as sent, and returns their number: no more than
+// batch bytes, if it is more than one, and no more than a backup can take that keeps room bytes.
+func (w *window) take(batch, room int) int {
+	if w.unsent() == 0 {
+		return 0
+	}
+	j, before := w.journal, w.sent
+	most, last := min(before.bytes+batch, w.executed.bytes+room), j.flushed.seq
+	if j.flushed.bytes > most {
+		for last = before.seq; j.record(last+1).bytes <= most; {
+			last++
+		}
+	}
+	if last == before.seq && (before.seq == w.executed.seq || j.record(last+1).bytes <= w.executed.bytes+room) {
+		last++
+	}
+	w.advance(&w.sent, last)
+	return int(last - before.seq)
+}
 
 // ack notes what the backup has received and executed, and reports whether either
 // is news.
 func (w *window) ack(received, executed event.Seq) (progress bool, err error) {
-	if received > w.sent || executed > max(received, w.acked) {
+	if received > w.sent.seq || executed > max(received, w.acked.seq) {
 		return false, fmt.Errorf("the backup acknowledges entries up to %d and has executed %d, of %d that were sent",
-			received, executed, w.sent)
+			received, executed, w.sent.seq)
 	}
-	for w.acked < received {
-		progress = true
-		w.acked++
-		r := w.record(w.acked)
-		if r.entry.GoLive {
-			w.group.acked = w.acked
-		}
-		r.entry.Input = nil
-	}
-	for w.executed < executed {
-		progress = true
-		w.bytes -= w.records[0].size
-		w.ahead -= w.records[0].size
-		w.records = w.records[1:]
-		w.executed++
-	}
+	progress = received > w.acked.seq || executed > w.executed.seq
+	w.advance(&w.acked, received)
+	w.advance(&w.executed, executed)
 	return progress, nil
 }
 
 // resume goes back to the last entry that arrived before the channel broke.
 func (w *window) resume(received event.Seq) error {
-	if received < w.acked || received > w.sent {
-		return fmt.Errorf("the backup has entries up to %d; %d were acknowledged and %d sent", received, w.acked, w.sent)
+	if received < w.acked.seq || received > w.sent.seq {
+		return fmt.Errorf("the backup has entries up to %d; %d were acknowledged and %d sent", received, w.acked.seq, w.sent.seq)
 	}
-	w.sent, w.group.sent = w.acked, w.group.acked
-	w.ahead, w.by = 0, 0
-	for seq := w.executed + 1; seq <= received; seq++ {
-		r := w.record(seq)
-		w.ahead += r.size
-		if w.sent < seq {
-			w.sent = seq
-			if r.entry.GoLive {
-				w.group.sent = seq
-			}
-		}
-	}
-	if w.sent == w.last {
-		w.by = Never
-	}
+	w.sent = w.acked
+	w.advance(&w.sent, received)
 	return nil
 }
 
@@ -181,13 +209,16 @@ func (w *window) resume(received event.Seq) error {
 // that is older than pieces are long.
 // One of several backups was allowed to execute up to the entry then, and is up to the entry now.
 func (w *window) lag(piece Time, then, now event.Seq) Time {
-	return max(w.until(min(w.group.acked, then)), w.until(min(w.group.last, now))-piece)
+	if w.journal == nil {
+		return 0
+	}
+	return max(w.until(min(w.acked.group, then)), w.until(min(w.journal.last.group, now))-piece)
 }
 
 // until is the time from the first entry that was not executed to another.
 func (w *window) until(last event.Seq) Time {
-	if w.executed >= last {
+	if w.executed.seq >= last {
 		return 0
 	}
-	return w.record(last).at - w.records[0].at
+	return w.journal.record(last).at - w.journal.record(w.executed.seq+1).at
 }

@@ -21,8 +21,14 @@ type Primary struct {
 	seq  event.Seq // of the last entry
 	step event.Step
 	out  held
+	log  *journal // nil while no follower reads it
+
+	pauses pauses // of the machine, because a backup lags
 
 	followers []*Follower // oldest first
+	backups   int         // how many of them are not passive
+	regrouped bool        // the backups are yet to be told of a change among them
+	stableBy  Time        // when they must be told at the latest what all of them have
 	successor *Follower   // that is about to take over: see Follower.HandOver
 	leaving   bool        // there is one
 	claim     struct {    // that the arbiter has not decided yet
@@ -44,7 +50,7 @@ func NewPrimary(now Time, cfg Config, owned event.Epoch, seq event.Seq, step eve
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	p := &Primary{base: newBase(cfg, Solo, owned), seq: seq, step: step}
+	p := &Primary{base: newBase(cfg, Solo, owned), seq: seq, step: step, stableBy: Never}
 	p.out = held{last: last, mark: seq, released: last}
 	return p, nil
 }
@@ -83,9 +89,9 @@ func (p *Primary) Fail(now Time, why string) {
 // farewell is the last word to all followers. A passive one gets the end of the log first.
 func (p *Primary) farewell(now Time, b Bye) {
 	for _, f := range p.followers {
-		if f.who.Passive {
-			f.log.by = min(f.log.by, now)
-			f.pump(now)
+		if f.who.Passive && f.log.journal != nil {
+			p.log.flush(now)
+			f.drain(now)
 		}
 		f.bye(b)
 	}
@@ -107,7 +113,8 @@ func (p *Primary) end(to State, why string) {
 	for _, f := range p.followers {
 		f.state = Halted
 	}
-	p.followers, p.claim.open = nil, false
+	p.followers, p.backups, p.claim.open = nil, 0, false
+	p.log, p.stableBy = nil, Never
 	p.change(to, "%s", why)
 }
 
@@ -128,12 +135,10 @@ func (p *Primary) Append(now Time, entries ...event.Entry) error {
 			p.control(now, e, c)
 			continue
 		}
-		for _, f := range p.followers {
-			f.append(now, e)
-		}
+		p.write(now, e, nil)
 	}
 	p.pump(now)
-	p.release(now)
+	p.releaseNew(now)
 	return nil
 }
 
@@ -146,15 +151,11 @@ func (p *Primary) control(now Time, e event.Entry, c event.Control) {
 	p.lastControl = e.Seq
 	to := p.addressee(e.Seq, c)
 	for _, f := range p.followers {
-		switch {
-		case f == to || !personal(c.Op):
-			f.append(now, e)
-		case f.who.Groups:
-			f.append(now, impersonal(e))
-		default: // it was meant for a backup that is gone, and this one would not understand the other form
+		if f != to && personal(c.Op) && !f.who.Groups { // it was meant for a backup that is gone, and this one would not understand the other form
 			f.lost(now, "an entry for an earlier backup was recorded late")
 		}
 	}
+	p.write(now, e, to)
 }
 
 // addressee finds the backup for which a personal entry was recorded, if it is still there.
@@ -191,13 +192,11 @@ func (p *Primary) Hold(now Time, o Output) error {
 		return err
 	}
 	p.out.push(o)
-	for _, f := range p.followers {
-		if p.linger > 0 && f.log.waiting() > 0 && !f.who.Passive {
-			f.log.by = min(f.log.by, now+p.linger)
-		}
+	if p.linger > 0 {
+		p.flushBy(now + p.linger)
 	}
 	p.pump(now)
-	p.release(now)
+	p.releaseNew(now)
 	return nil
 }
 
@@ -252,6 +251,13 @@ func (p *Primary) Reads(d event.DeviceID) bool {
 // known, or one that was lost and may claim.
 func (p *Primary) Followed() bool { return slices.ContainsFunc(p.followers, (*Follower).executes) }
 
+// releaseNew releases an output that has just been added. If an older one is held, both wait for a follower.
+func (p *Primary) releaseNew(now Time) {
+	if len(p.out.queue) == 1 {
+		p.release(now)
+	}
+}
+
 func (p *Primary) release(now Time) {
 	if p.ended() {
 		return
@@ -275,40 +281,6 @@ func (p *Primary) notes() bool {
 	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.opened && f.paired() })
 }
 
-func (p *Primary) pump(now Time) {
-	for _, f := range p.followers {
-		f.pump(now)
-	}
-}
-
-// Hurry sends every entry at once until a time. It is for a guest that will soon wait for the backup
-// to execute what it has executed itself.
-func (p *Primary) Hurry(until Time) { p.hurry = until }
-
-// Linger lets the entries of a held output wait for up to d, so that the outputs of a busy guest share
-// one message and one acknowledgement. With 0, the default, they are sent at once.
-func (p *Primary) Linger(now, d Time) {
-	before := p.linger
-	if p.linger = d; d < before {
-		p.pump(now)
-	}
-}
-
-// Rests reports that the machine has nothing to do before a time, unless something comes in:
-// entries that would leave before that wait for company in vain. A Stable message alone is not
-// worth waking up for, so it may then wait as long as a clock entry.
-func (p *Primary) Rests(now, until Time) {
-	for _, f := range p.followers {
-		if f.log.waiting() > 0 && f.log.by <= until && !f.who.Passive {
-			f.log.by = min(f.log.by, now)
-			f.pump(now)
-		}
-		if !p.leaving {
-			f.told.by = max(f.told.by, f.stamp+p.cfg.ClockAfter)
-		}
-	}
-}
-
 // Tick is to be called at Deadline and, so that the detector runs, after the
 // sockets were drained.
 func (p *Primary) Tick(now Time) {
@@ -321,8 +293,11 @@ func (p *Primary) Tick(now Time) {
 	if p.out.count > 0 && now >= p.out.since+p.cfg.ReleasedAfter && p.notes() {
 		p.do(Record{[]event.Input{p.out.note()}})
 	}
+	p.pump(now)
 	for _, f := range p.followers {
-		f.pump(now)
+		if f.who.Passive {
+			f.pump(now)
+		}
 		f.ping(now)
 	}
 	p.release(now)
@@ -330,9 +305,12 @@ func (p *Primary) Tick(now Time) {
 
 // Deadline is when Tick must be called at the latest.
 func (p *Primary) Deadline() Time {
-	at := Never
+	at := p.stableBy
 	if p.claim.open {
-		at = p.retryAt
+		at = min(at, p.retryAt)
+	}
+	if p.log != nil {
+		at = min(at, p.log.by)
 	}
 	for _, f := range p.followers {
 		at = min(at, f.deadline())
@@ -406,7 +384,7 @@ const lostClaim = "this copy lost the claim: another copy continues as the VM"
 func (p *Primary) won(now Time) {
 	const why = "this copy won the claim"
 	p.owned++
-	p.claim.open = false
+	p.claim.open, p.regrouped = false, true
 	for _, f := range p.followers {
 		if f.state == Claiming && !slices.Contains(p.claim.named, f) {
 			p.remove(f, why)
@@ -422,6 +400,9 @@ func (p *Primary) remove(f *Follower, why string) {
 	f.bye(Bye{Why: Dismissed, Text: why})
 	f.become(Halted, why)
 	p.followers = slices.DeleteFunc(slices.Clone(p.followers), func(other *Follower) bool { return other == f })
+	if !f.who.Passive {
+		p.backups--
+	}
 	if f == p.successor {
 		p.successor, p.leaving = nil, false
 	}

@@ -2,7 +2,11 @@
 
 package ft
 
-import "tandem/machine/event"
+import (
+	"slices"
+
+	"tandem/machine/event"
+)
 
 // Status is what the replica must heed and people want to know. With several backups each figure
 // is that of the worst. Passive followers do not count.
@@ -32,12 +36,12 @@ func (p *Primary) Status() Status {
 		if f.who.Passive {
 			continue
 		}
-		s.Lag, s.LogBytes = max(s.Lag, f.lag()), max(s.LogBytes, f.log.bytes)
+		s.Lag, s.LogBytes = max(s.Lag, f.lag()), max(s.LogBytes, f.log.bytes())
 		switch {
 		case !counted:
-			s.Sent, s.Acked, s.Backup, counted = f.log.sent, f.log.acked, f.peer, f.executes()
+			s.Sent, s.Acked, s.Backup, counted = f.log.sent.seq, f.log.acked.seq, f.peer, f.executes()
 		case f.executes():
-			s.Sent, s.Acked, s.Backup = min(s.Sent, f.log.sent), min(s.Acked, f.log.acked), s.Backup.least(f.peer)
+			s.Sent, s.Acked, s.Backup = min(s.Sent, f.log.sent.seq), min(s.Acked, f.log.acked.seq), s.Backup.least(f.peer)
 		}
 	}
 	return s
@@ -45,25 +49,29 @@ func (p *Primary) Status() Status {
 
 // Wait says why the machine must not run now. It is empty if the machine may run.
 func (p *Primary) Wait() string {
-	full, stopped := false, false
-	for _, f := range p.followers {
-		if !f.who.Passive {
-			full, stopped = full || f.log.bytes >= p.cfg.LogBuffer, stopped || f.flow.stopped
-		}
-	}
 	switch {
 	case p.ended():
 		return "this copy has ended"
 	case p.leaving:
 		return "the backup takes over"
-	case full:
+	case p.full():
 		return "the log buffer is full"
 	case p.out.bytes >= p.cfg.OutputBuffer:
 		return "the buffer of held outputs is full"
-	case stopped:
+	case p.pauses.stopped:
 		return "the backup lags too far behind"
 	}
 	return ""
+}
+
+// full reports whether a backup's log buffer is full. A passive follower is dropped before it fills the journal.
+func (p *Primary) full() bool {
+	return p.log != nil && p.log.bytes() >= p.cfg.LogBuffer
+}
+
+// stopped reports whether a backup lags so far behind that the machine must stop.
+func (p *Primary) stopped() bool {
+	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.flow.stopped })
 }
 
 // Share is the part of the CPU that the machine may use, in thousandths.

@@ -9,9 +9,9 @@ import "slices"
 var mutants = append([]mutant{
 	// The Output Rule (paper §2.2).
 	{"an output leaves when its entry is sent", "ft/follower.go",
-		"now < f.lease:\n		return f.log.group.acked", "now < f.lease:\n		return f.log.group.sent", "./ft", "TestScenarios|TestRandom", ""},
+		"now < f.lease:\n		return f.log.acked.group", "now < f.lease:\n		return f.log.sent.group", "./ft", "TestScenarios|TestRandom", ""},
 	{"an output leaves on an ack that stops short of the group's end", "ft/follower.go",
-		"now < f.lease:\n		return f.log.group.acked", "now < f.lease:\n		return f.log.acked", "./ft", "TestScenarios|TestRandom", ""},
+		"now < f.lease:\n		return f.log.acked.group", "now < f.lease:\n		return f.log.acked.seq", "./ft", "TestScenarios|TestRandom", ""},
 	{"an output leaves on a stale ack after a pause", "ft/follower.go",
 		"!f.p.leaving && now < f.lease:", "!f.p.leaving:", "./ft", "TestScenarios|TestRandom", ""},
 	{"the same, seen by clusters", "ft/follower.go",
@@ -23,7 +23,7 @@ var mutants = append([]mutant{
 	{"outputs don't wait before the activation is acknowledged", "ft/follower.go",
 		"	case !f.holding:\n		return f.p.seq // it", "	case f.state != Protected && f.state != Claiming:\n		return f.p.seq // it", "./ft", "TestScenarios|TestRandom", ""},
 	{"what came in is forgotten while its group is on its way", "ft/follower.go",
-		"	case f.paired():\n		return f.log.group.acked", "	case f.paired():\n		return f.log.acked", "./ft", "TestLogged", ""},
+		"	case f.paired():\n		return f.log.acked.group", "	case f.paired():\n		return f.log.acked.seq", "./ft", "TestLogged", ""},
 	{"the backup is told that outputs left which are held", "ft/held.go",
 		"return event.Released{Last: h.released}", "return event.Released{Last: h.last}", "./ft", "TestScenarios|TestRandom", ""},
 
@@ -57,11 +57,11 @@ var mutants = append([]mutant{
 	{"heartbeats need no key", "ft/heartbeat.go",
 		"!hmac.Equal(mac, key.mac(body)) {", "!hmac.Equal(mac, key.mac(body)) && len(b) == 0 {", "./ft", "TestHeartbeatRefuses", ""},
 	{"a channel that was made again begins behind what was lost", "ft/log.go",
-		"		if w.sent < seq {", "		if w.sent = max(w.sent, w.last); w.sent < seq {", "./ft", "TestScenarios|TestRandom", ""},
+		"	w.sent = w.acked\n", "", "./ft", "TestScenarios|TestRandom", ""},
 	{"a backup that lags never stops the primary (§3.2)", "ft/flow.go",
 		"&& lag >= cfg.LagStop:", "&& lag >= 1000*cfg.LagStop:", "./ft", "TestScenarios|TestRandom", ""},
 	{"after a stop the backup seems to lag by as long as that was", "ft/flow.go",
-		"	return now - f.stood", "	return now", "./ft", "TestScenarios", ""},
+		"	return now - p.total", "	return now", "./ft", "TestScenarios", ""},
 
 	// Going live (§2.3, §3.4).
 	{"a disk request is not issued again", "replica/writes.go",
