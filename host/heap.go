@@ -5,6 +5,7 @@ package host
 import (
 	"runtime"
 	"runtime/debug"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,32 +28,65 @@ const (
 func LeanHeap() {
 	program()
 	runtime.MemProfileRate = 0 // nobody reads that profile, and each sample unwinds the stack of the guest's thread
-	debug.SetGCPercent(leanHeap)
-	followHeap(leanHeap, time.Now())
+	growth.mu.Lock()
+	defer growth.mu.Unlock()
+	growth.restart()
 }
 
-// followHeap looks at the time between this collection and the next one.
-func followHeap(percent int, last time.Time) {
-	runtime.AddCleanup(new([64]byte), func(last time.Time) {
-		now, next := time.Now(), percent
-		switch since := now.Sub(last); {
+// growth sets how much the heap of this process may grow.
+var growth heapGrowth
+
+type heapGrowth struct {
+	mu       sync.Mutex
+	percent  int // 0 until LeanHeap
+	restarts int // a follow that began before the last restart ends without effect
+}
+
+// restart makes the heap lean, and disregards all collections so far. The caller holds mu.
+func (g *heapGrowth) restart() {
+	g.restarts++
+	g.set(leanHeap)
+	g.follow()
+}
+
+// follow looks at the time from now until the next collection. The caller holds mu.
+func (g *heapGrowth) follow() {
+	last := time.Now()
+	runtime.AddCleanup(new([64]byte), func(restarts int) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		switch since := time.Since(last); {
+		case restarts != g.restarts:
+			return
 		case since < often:
-			next = fastHeap
+			g.set(fastHeap)
 		case since > seldom:
-			next = leanHeap
+			g.set(leanHeap)
 		}
-		if next != percent {
-			debug.SetGCPercent(next)
-		}
-		followHeap(next, now)
-	}, last)
+		g.follow()
+	}, g.restarts)
+}
+
+func (g *heapGrowth) set(percent int) {
+	if percent != g.percent { // a change stops all goroutines
+		g.percent = percent
+		debug.SetGCPercent(percent)
+	}
 }
 
 // ReturnMemory gives the host what a start or a clone has left behind: a kernel and
 // its copies, and code that only a start runs. It takes some milliseconds, beside what
 // else runs.
+//
+// The frequent collections of a clone say nothing about the guest's load. If they still counted, the heap
+// would grow to three times its size again, with a page fault of the guest's thread for each page.
 func ReturnMemory() {
+	growth.mu.Lock()
+	defer growth.mu.Unlock()
 	debug.FreeOSMemory()
+	if growth.percent != 0 {
+		growth.restart()
+	}
 	dropProgram()
 }
 

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -43,6 +44,25 @@ func TestLargeHeap(t *testing.T) {
 		}
 	}
 	t.Errorf("%#x is in no mapping", at)
+}
+
+// After ReturnMemory the heap is lean, even if collections were frequent before.
+func TestReturnMemoryMakesHeapLean(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
+	defer func() {
+		growth.mu.Lock()
+		defer growth.mu.Unlock()
+		growth.percent = 0
+		growth.restarts++
+	}()
+	growth.mu.Lock()
+	growth.set(fastHeap)
+	growth.follow()
+	growth.mu.Unlock()
+	ReturnMemory()
+	if percent := debug.SetGCPercent(100); percent != leanHeap {
+		t.Errorf("the heap may grow by %d %%, want %d %%", percent, leanHeap)
+	}
 }
 
 // A process that computes does not rest.
