@@ -28,8 +28,8 @@ type readAhead struct {
 	awaited atomic.Bool // it counts in Link.unanswered
 
 	_      cpu.CacheLinePad // the offload thread writes what follows in every round
-	bytes  atomic.Int64     // in the queue
 	mu     sync.Mutex       // held by whoever calls conn.next
+	bytes  int              // that were queued since the queue was last seen empty
 	failed bool             // the end of the connection is in the queue
 
 	drained bool // the last exchange has read all that there was; for the offload thread's rounds only
@@ -44,7 +44,10 @@ type arrival struct {
 
 // hasRoom reports whether another packet may be read. mu is held.
 func (a *readAhead) hasRoom() bool {
-	return !a.failed && !a.queue.Full() && a.bytes.Load() < maxAheadBytes
+	if a.queue.Len() == 0 {
+		a.bytes = 0
+	}
+	return !a.failed && !a.queue.Full() && a.bytes < maxAheadBytes
 }
 
 // exchange is the connection's task on the offload thread.
@@ -59,7 +62,7 @@ func (c *conn) exchange() (worked bool) {
 			break
 		}
 		a.failed = err != nil
-		a.bytes.Add(int64(len(b)))
+		a.bytes += len(b)
 		a.queue.Push(arrival{b, err})
 	}
 	a.mu.Unlock()
@@ -118,7 +121,6 @@ func (c *conn) receive(look bool) ([]byte, error) {
 	if !ok {
 		return nil, syscall.EAGAIN
 	}
-	a.bytes.Add(-int64(len(got.packet)))
 	return got.packet, got.err
 }
 

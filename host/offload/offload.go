@@ -14,7 +14,7 @@
 // does the next round itself, because the clients are waiting for what is in the queues.
 //
 // With several backups one wake saves several system calls. So the thread then relays the packets of
-// their channels without a load too, and sleeps until there is one.
+// their channels without a load too, and sleeps until there is one. The guest's thread never helps with those.
 package offload
 
 import (
@@ -43,11 +43,6 @@ type Task func() (worked bool)
 // run again after a pause.
 type Socket func() (fd int, ok bool)
 
-type job struct {
-	task   Task
-	socket Socket // nil if the task runs only while the thread is active
-}
-
 // Thread runs its tasks in rounds. A nil Thread is never active, and never relays. Its methods are for the
 // guest's thread, except Rouse.
 type Thread struct {
@@ -55,10 +50,9 @@ type Thread struct {
 	stopped          atomic.Bool // all tasks are owed a last round
 	bell             *bell.Bell
 
-	_       cpu.CacheLinePad // what follows is written in every round
-	mu      sync.Mutex       // held during a round
-	jobs    []*job
-	sockets []unix.PollFd // to wait for after a round
+	// The two groups have separate locks, so that the log can leave while the guest's thread writes frames.
+	channels, devices group
+	sockets           []unix.PollFd // to wait for after a round
 }
 
 // New returns an inactive Thread, or nil if the process has only one CPU. It lasts as long as the process.
@@ -79,26 +73,29 @@ func New() (*Thread, error) {
 // would often take the one that another copy, a store or a client needs.
 func SpareCores() bool { return runtime.NumCPU() > 2 }
 
-// Add adds a task for the times when the thread is active. After remove has returned, the task is not running and
-// never runs again.
+// Add adds a device's task, which runs while the thread is active. After remove has returned, the task is not
+// running and never runs again.
 func (t *Thread) Add(task Task) (remove func()) { return t.AddRelayed(task, nil) }
 
-// AddRelayed adds a task that also runs while the thread relays: after Rouse, and when its socket is readable.
+// AddRelayed adds a channel's task. It also runs while the thread relays: after Rouse, and when its socket is readable.
 func (t *Thread) AddRelayed(task Task, socket Socket) (remove func()) {
 	if t == nil {
 		return func() {}
 	}
-	j := &job{task, socket}
-	t.change(func() { t.jobs = append(t.jobs, j) })
+	g, j := &t.channels, &job{task, socket}
+	if socket == nil {
+		g = &t.devices
+	}
+	t.change(g, func() { g.jobs = append(g.jobs, j) })
 	return func() {
-		t.change(func() { t.jobs = slices.DeleteFunc(t.jobs, func(other *job) bool { return other == j }) })
+		t.change(g, func() { g.jobs = slices.DeleteFunc(g.jobs, func(other *job) bool { return other == j }) })
 	}
 }
 
-func (t *Thread) change(jobs func()) {
-	t.mu.Lock()
+func (t *Thread) change(g *group, jobs func()) {
+	g.mu.Lock()
 	jobs()
-	t.mu.Unlock()
+	g.mu.Unlock()
 	t.Rouse()
 }
 
@@ -140,15 +137,13 @@ func (t *Thread) Rouse() {
 	}
 }
 
-// Help runs a round of an active Thread on the calling thread, unless the Thread is in one.
+// Help runs the tasks of an active Thread on the calling thread, except those that the Thread is running.
+// It leaves the channels of several backups to the Thread, so that their cost does not fall on the guest's thread.
 func (t *Thread) Help() {
-	if !t.mu.TryLock() {
-		return
+	if !t.relaying.Load() {
+		t.channels.try()
 	}
-	defer t.mu.Unlock()
-	for _, j := range t.jobs {
-		j.task()
-	}
+	t.devices.try()
 }
 
 func (t *Thread) run() {
@@ -156,28 +151,26 @@ func (t *Thread) run() {
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // otherwise each pause is 50 µs longer
 	for pause := shortPause; ; {
 		t.bell.Reset()
-		active := t.active.Load()
-		if !active {
-			t.mu.Lock()
-		} else if !t.mu.TryLock() { // the guest's thread is helping, and would have to wake this one
-			sleep(shortPause)
+		if t.active.Load() {
+			sent := t.channels.try()
+			pause = nextPause(pause, t.devices.try() || sent)
+			sleep(pause)
 			continue
 		}
-		worked, again := t.round(active || t.stopped.Swap(false))
-		t.mu.Unlock()
-		if pause = min(2*pause, longPause); worked {
-			pause = shortPause
+		worked, again := t.relay()
+		var timeout *unix.Timespec
+		if pause = nextPause(pause, worked); again {
+			timeout = new(unix.NsecToTimespec(int64(pause)))
 		}
-		switch {
-		case active:
-			sleep(pause)
-		case again:
-			span := unix.NsecToTimespec(int64(pause))
-			t.bell.Wait(t.sockets, &span)
-		default:
-			t.bell.Wait(t.sockets, nil)
-		}
+		t.bell.Wait(t.sockets, timeout)
 	}
+}
+
+func nextPause(last time.Duration, worked bool) time.Duration {
+	if worked {
+		return shortPause
+	}
+	return min(2*last, longPause)
 }
 
 // sleep pauses the calling thread without Go's scheduler.
@@ -186,19 +179,25 @@ func sleep(d time.Duration) {
 	_ = unix.Nanosleep(&span, nil)
 }
 
-// round runs all tasks, or those that are relayed, and collects the sockets to wait for. It reports whether
-// a task must be run again even if nothing happens. The caller holds mu.
-func (t *Thread) round(all bool) (worked, again bool) {
-	relaying := t.relaying.Load()
+// relay is the round of a thread that is not active. It collects the sockets to wait for, and reports whether
+// a task must be run again even if nothing happens.
+func (t *Thread) relay() (worked, again bool) {
+	last, relaying := t.stopped.Swap(false), t.relaying.Load()
+	if last {
+		t.devices.mu.Lock()
+		worked = t.devices.run()
+		t.devices.mu.Unlock()
+	}
+	t.channels.mu.Lock()
+	defer t.channels.mu.Unlock()
+	if last || relaying {
+		worked = t.channels.run() || worked
+	}
 	t.sockets = append(t.sockets[:0], unix.PollFd{}) // the bell's
-	for _, j := range t.jobs {
-		relayed := relaying && j.socket != nil
-		if all || relayed {
-			worked = j.task() || worked
-		}
-		if !relayed {
-			continue
-		}
+	if !relaying {
+		return worked, false
+	}
+	for _, j := range t.channels.jobs {
 		if fd, ok := j.socket(); ok {
 			t.sockets = append(t.sockets, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 		} else {
@@ -206,4 +205,34 @@ func (t *Thread) round(all bool) (worked, again bool) {
 		}
 	}
 	return worked, again
+}
+
+// group is a list of tasks that one thread at a time runs.
+type group struct {
+	_    cpu.CacheLinePad // mu is written in every round
+	mu   sync.Mutex
+	jobs []*job
+}
+
+type job struct {
+	task   Task
+	socket Socket // nil for a device
+}
+
+// try runs the tasks unless another thread is running them, which counts as work. It does not wait, because
+// the other thread would have to wake this one.
+func (g *group) try() (worked bool) {
+	if !g.mu.TryLock() {
+		return true
+	}
+	defer g.mu.Unlock()
+	return g.run()
+}
+
+// run runs the tasks. The caller holds mu.
+func (g *group) run() (worked bool) {
+	for _, j := range g.jobs {
+		worked = j.task() || worked
+	}
+	return worked
 }

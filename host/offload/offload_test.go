@@ -115,3 +115,48 @@ func TestRelay(t *testing.T) {
 		expect(t, done, i)
 	}
 }
+
+// While the guest's thread helps with a device, the offload thread goes on serving the channels.
+func TestHelpDoesNotDelayChannels(t *testing.T) {
+	thread := newThread(t)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	guest, served, helped := unix.Gettid(), make(chan bool), false
+	defer thread.AddRelayed(func() bool {
+		if unix.Gettid() == guest {
+			t.Error("the guest's thread has served a channel of several backups")
+		}
+		select {
+		case served <- true:
+		default:
+		}
+		return false
+	}, func() (int, bool) { return -1, true })()
+	defer thread.Add(func() bool {
+		if unix.Gettid() == guest {
+			helped = true
+			expect(t, served, true)
+			expect(t, served, true) // from a round that began during the help
+		}
+		return false
+	})()
+	thread.Relay(true)
+	defer thread.Relay(false)
+	thread.Activate(true)
+	defer thread.Activate(false)
+	for !helped {
+		thread.Help()
+	}
+}
+
+// The guest's thread helps with the channel of an only backup, whose clients would otherwise wait for the next round.
+func TestHelpServesOneChannel(t *testing.T) {
+	thread := newThread(t)
+	helped := false
+	defer thread.AddRelayed(func() bool { helped = true; return true }, func() (int, bool) { return -1, true })()
+	for end := time.Now().Add(time.Minute); !helped; thread.Help() { // it fails while the idle thread has the lock
+		if time.Now().After(end) {
+			t.Fatal("the channel's task has not run")
+		}
+	}
+}
