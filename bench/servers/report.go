@@ -52,15 +52,16 @@ func newSample(r result, elapsed time.Duration, before, after usage, interrupts 
 
 // report is the result of a run. Its JSON form has every sample.
 type report struct {
-	CPU     string             `json:"cpu"`
-	CPUs    int                `json:"cpus"`
-	QEMU    string             `json:"qemu,omitempty"` // its version
-	Rounds  int                `json:"rounds"`
-	Seconds int                `json:"seconds"`
-	Apart   bool               `json:"apart"`
-	Engines []string           `json:"engines"`
-	Rows    []*row             `json:"rows"`
-	Mean    map[string]float64 `json:"geometric_mean_of_native"` // of the rates, by engine
+	CPU      string             `json:"cpu"`
+	CPUs     int                `json:"cpus"`
+	QEMU     string             `json:"qemu,omitempty"` // its version
+	Rounds   int                `json:"rounds"`
+	Seconds  int                `json:"seconds"`
+	Apart    bool               `json:"apart"`
+	SameRate bool               `json:"same_rate"`
+	Engines  []string           `json:"engines"`
+	Rows     []*row             `json:"rows"`
+	Mean     map[string]float64 `json:"geometric_mean_of_native"` // of the rates, by engine
 }
 
 type row struct {
@@ -69,7 +70,7 @@ type row struct {
 }
 
 func newReport(ctx context.Context, o *options, cpuModel string) *report {
-	r := &report{CPU: cpuModel, CPUs: runtime.NumCPU(), Rounds: o.rounds, Seconds: o.seconds, Apart: o.apart}
+	r := &report{CPU: cpuModel, CPUs: runtime.NumCPU(), Rounds: o.rounds, Seconds: o.seconds, Apart: o.apart, SameRate: o.sameRate}
 	for _, c := range o.columns() {
 		r.Engines = append(r.Engines, c.name)
 	}
