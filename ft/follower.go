@@ -192,7 +192,7 @@ func (f *Follower) stale(now Time) bool {
 // life.
 func (f *Follower) ping(now Time) {
 	if f.stale(now) && now >= f.stamp+f.cfg.BeatEvery || now >= f.pingAt() {
-		f.transmit(now, nil)
+		f.askForEcho(now)
 	}
 }
 
@@ -208,7 +208,7 @@ func (f *Follower) pingAt() Time {
 // gets its answer over the channel too.
 func (f *Follower) Heartbeat(now Time, h Heartbeat) {
 	if f.heartbeat(now, h) && f.agreed && f.ready {
-		f.transmit(now, nil)
+		f.askForEcho(now)
 	}
 }
 
@@ -267,7 +267,7 @@ func (f *Follower) Receive(now Time, m Message) {
 	case Ready:
 		err = f.loaded(now, m)
 	case Ack:
-		err = f.ack(now, m)
+		f.ReceiveAck(now, m)
 	case Bye:
 		if m.Why == Succeeded && f == f.p.successor {
 			f.p.halt(switched)
@@ -278,6 +278,17 @@ func (f *Follower) Receive(now Time, m Message) {
 		err = fmt.Errorf("it sent an unexpected %T", m)
 	}
 	if err != nil {
+		f.lost(now, err.Error())
+	}
+}
+
+// ReceiveAck is Receive for an Ack. It saves the allocation of a Message.
+func (f *Follower) ReceiveAck(now Time, a Ack) {
+	if !f.paired() || !f.up {
+		return
+	}
+	f.Heard(now)
+	if err := f.ack(now, a); err != nil {
 		f.lost(now, err.Error())
 	}
 }
@@ -303,7 +314,7 @@ func (f *Follower) greet(now Time, h Hello) error {
 		f.become(Protected, fmt.Sprintf("it follows the new primary from entry %d", h.Seq))
 	}
 	if rejoins || resumed && f.log.unsent() == 0 {
-		f.transmit(now, nil) // its answer is the acknowledgement that was lost
+		f.askForEcho(now) // its answer is the acknowledgement that was lost
 	}
 	f.drain(now)
 	return nil

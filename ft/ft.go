@@ -262,12 +262,12 @@ const (
 )
 
 // Action is something that the replica is to do; Actions returns them in order.
-// It is one of Send, Beat, Hangup, Dial, Follow, Record, Release, Apply, Claim, Fence,
+// It is one of *Send, Beat, Hangup, Dial, Follow, Record, Release, Apply, Claim, Fence,
 // GoLive, Changed and FollowerChanged. To says which of a primary's channels is meant; on a
 // backup it is nil.
 type Action interface{ action() }
 
-// Send sends a message on the channel. The channel keeps order.
+// Send sends a message on the channel. The channel keeps order. A later call of Actions reuses the memory of a Send.
 type Send struct {
 	Message Message
 	To      *Follower
@@ -344,7 +344,7 @@ type FollowerChanged struct {
 
 func (FollowerChanged) action() {}
 func (Follow) action()          {}
-func (Send) action()            {}
+func (*Send) action()           {}
 func (Beat) action()            {}
 func (Hangup) action()          {}
 func (Dial) action()            {}

@@ -199,7 +199,7 @@ func (f *Follower) tell() {
 	}
 	if stable := p.Logged(); t.limited && stable > t.stable {
 		t.stable = stable
-		f.send(Stable{stable})
+		f.send(p.stables.Box(Stable{stable}))
 	}
 }
 

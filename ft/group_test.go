@@ -225,19 +225,24 @@ func quietTrio(t *testing.T) (p *Primary, now Time, output func() []Entries) {
 	p.Rests(now, Never)
 	p.Actions()
 	return p, now, func() (sent []Entries) {
-		id, seq := p.out.last+1, p.seq+1
-		mark := event.Entry{Seq: seq, Step: p.step, GoLive: true, Input: event.OutputMark{Last: id}}
-		if err := errors.Join(p.Append(now, mark), p.Hold(now, Output{ID: id, Mark: seq})); err != nil {
-			t.Fatal(err)
-		}
+		holdOutput(t, p, now)
 		return sentOf[Entries](p)
+	}
+}
+
+// holdOutput logs the mark of the next output, and holds that output.
+func holdOutput(t *testing.T, p *Primary, now Time) {
+	id, seq := p.out.last+1, p.seq+1
+	mark := event.Entry{Seq: seq, Step: p.step, GoLive: true, Input: event.OutputMark{Last: id}}
+	if err := errors.Join(p.Append(now, mark), p.Hold(now, Output{ID: id, Mark: seq})); err != nil {
+		t.Fatal(err)
 	}
 }
 
 // sentOf takes a primary's actions, and returns the messages of one type among them.
 func sentOf[M Message](p *Primary) (list []M) {
 	for _, action := range p.Actions() {
-		if s, ok := action.(Send); ok {
+		if s, ok := action.(*Send); ok {
 			if m, ok := s.Message.(M); ok {
 				list = append(list, m)
 			}
@@ -259,6 +264,31 @@ func TestBackupsShareEntries(t *testing.T) {
 		if f.Receive(now, Ack{Received: p.seq, Progress: f.peer, Echo: now}); f.Delays() {
 			t.Errorf("the output still waits for %s", f.who.Name)
 		}
+	}
+}
+
+// Sending an output's entry and taking its acknowledgements allocates no more for two backups than for one.
+func TestSecondBackupAllocatesNothing(t *testing.T) {
+	allocations := func(backups int) float64 {
+		p, now, _ := quietTrio(t)
+		if backups == 1 {
+			p.followers[1].lost(now, "the test needs one backup")
+			p.Claimed(now, p.owned+1, Won)
+		}
+		n := testing.AllocsPerRun(1000, func() {
+			holdOutput(t, p, now)
+			for _, f := range p.followers {
+				f.ReceiveAck(now, Ack{Received: p.seq, Progress: Progress{Executed: p.seq - 1}, Echo: now})
+			}
+			p.Actions()
+		})
+		if s := p.Status(); p.Backups() != backups || s.State != Protected || s.Held > 0 {
+			t.Fatalf("%d of %d backups are left: %+v", p.Backups(), backups, s)
+		}
+		return n
+	}
+	if one, two := allocations(1), allocations(2); two > one {
+		t.Errorf("an output takes %v allocations with two backups, and %v with one", two, one)
 	}
 }
 

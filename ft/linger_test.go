@@ -52,7 +52,7 @@ func TestLinger(t *testing.T) {
 		end(p, now)
 		var sizes []int
 		for _, action := range p.Actions() {
-			if s, ok := action.(Send); ok {
+			if s, ok := action.(*Send); ok {
 				sizes = append(sizes, len(s.Message.(Entries).Entries))
 			}
 		}

@@ -36,8 +36,10 @@ type Primary struct {
 		named []*Follower // a claim that is repeated must name the same backups
 		since Time
 	}
-	batch       []event.Entry // that one follower was sent last, if the others may share it: see nextBatch
-	lastControl event.Seq     // the last entry that urgentControl selects
+	batch       batch     // the last one that was sent, which other followers may share
+	lastControl event.Seq // the last entry that urgentControl selects
+
+	stables event.Slab[Message, Stable] // so that a Stable message needs no allocation of its own
 
 	claims bool // even a dismissal ends with a claim: see ClaimToDismiss
 	hurry  Time // until then no entry waits for others: see Hurry

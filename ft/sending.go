@@ -60,7 +60,7 @@ func (p *Primary) trim() {
 		}
 	}
 	if least == nil {
-		p.log, p.batch = nil, nil
+		p.log, p.batch = nil, batch{}
 		return
 	}
 	p.log.forget(*least)
@@ -98,36 +98,48 @@ func (f *Follower) drain(now Time) {
 		return
 	}
 	f.tell()
-	for entries := f.nextBatch(); len(entries) > 0; entries = f.nextBatch() {
-		f.transmit(now, entries)
+	for {
+		first := f.log.sent.seq + 1
+		n := f.log.take(f.cfg.Batch, f.room)
+		if n == 0 {
+			break
+		}
+		f.transmit(now, f.batch(now, first, n))
 	}
 	f.blocked = f.log.unsent() > 0
 }
 
-// nextBatch takes the entries of the next message. Followers that are sent the same entries get the same slice,
-// so that it can be encoded once. Only control entries differ between them.
-func (f *Follower) nextBatch() []event.Entry {
-	p, first := f.p, f.log.sent.seq+1
-	n := f.log.take(f.cfg.Batch, f.room)
-	if n == 0 {
-		return nil
-	}
-	if len(p.batch) == n && p.batch[0].Seq == first {
-		return p.batch
-	}
-	entries := p.log.entries(first, n, f)
-	if p.batch = nil; len(p.followers) > 1 && first > p.lastControl {
-		p.batch = entries
-	}
-	return entries
+// batch is an Entries message, with the stamp and the range of entries that identify it.
+type batch struct {
+	message Message
+	stamp   Time
+	first   event.Seq
+	n       int
+	asks    bool // for an acknowledgement at once
 }
 
-func (f *Follower) transmit(now Time, entries []event.Entry) {
-	if f.stamp = now; asks(entries) {
+// batch returns the message with n entries, beginning with first. Followers that are sent the same entries at the
+// same time get the same message, so that it can be encoded once. Only control entries differ between them.
+func (f *Follower) batch(now Time, first event.Seq, n int) batch {
+	p := f.p
+	if b := &p.batch; b.stamp != now || b.first != first || b.n != n || first <= p.lastControl {
+		entries := p.log.entries(first, n, f)
+		*b = batch{Entries{Stamp: now, Entries: entries}, now, first, n, asks(entries)}
+	}
+	return p.batch
+}
+
+// askForEcho sends an Entries message without entries.
+func (f *Follower) askForEcho(now Time) {
+	f.transmit(now, batch{message: Entries{Stamp: now}, asks: true})
+}
+
+func (f *Follower) transmit(now Time, b batch) {
+	if f.stamp = now; b.asks {
 		f.asked = now
 	}
 	f.opened = f.opened || f.activate != 0 && f.activate <= f.log.sent.seq
-	f.send(Entries{Stamp: now, Entries: entries})
+	f.send(b.message)
 }
 
 // Hurry sends every entry at once until a time. It is for a guest that will soon wait for the backup

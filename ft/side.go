@@ -13,13 +13,24 @@ type base struct {
 	cfg     Config
 	state   State
 	owned   event.Epoch // the primary's; the next one is what all copies may claim
-	actions *event.Outbox[Action]
+	actions *outbox
 
 	retryAt, retryAfter Time // of a claim or fence
 }
 
 func newBase(cfg Config, state State, owned event.Epoch) base {
-	return base{cfg: cfg, state: state, owned: owned, actions: new(event.Outbox[Action])}
+	return base{cfg: cfg, state: state, owned: owned, actions: new(outbox)}
+}
+
+// outbox collects actions. Sends are the frequent ones, so they have memory that is used again.
+type outbox struct {
+	all   event.Outbox[Action]
+	sends event.Outbox[Send]
+}
+
+func (o *outbox) take() []Action {
+	o.sends.Take()
+	return o.all.Take()
 }
 
 // side is one end of a channel, with its signs of life: a Backup, or a primary's Follower.
@@ -49,7 +60,7 @@ func newSide(now Time, b base, role Role) side {
 // Actions takes the actions that came up since the last call, in order. It is to
 // be called after every other call, or after several that belong together.
 // A later call reuses the slice.
-func (s *base) Actions() []Action { return s.actions.Take() }
+func (s *base) Actions() []Action { return s.actions.take() }
 
 // State returns what the side is doing.
 func (s *base) State() State { return s.state }
@@ -67,8 +78,8 @@ func (s *side) paired() bool {
 	return false
 }
 
-func (s *base) do(a Action)    { s.actions.Add(a) }
-func (s *side) send(m Message) { s.do(Send{m, s.to}) }
+func (s *base) do(a Action)    { s.actions.all.Add(a) }
+func (s *side) send(m Message) { s.do(s.actions.sends.Add(Send{m, s.to})) }
 
 func (s *base) change(to State, why string, args ...any) {
 	c := Changed{From: s.state, To: to, Epoch: s.owned, Why: fmt.Sprintf(why, args...)}

@@ -126,7 +126,7 @@ func TestRefused(t *testing.T) {
 		f.Receive(0, toPrimary)
 		b.Receive(0, toBackup)
 		for _, actions := range [][]Action{p.Actions(), b.Actions()} {
-			bye, ok := actions[0].(Send)
+			bye, ok := actions[0].(*Send)
 			if !ok || bye.Message.(Bye).Why != Refused || !strings.HasPrefix(bye.Message.(Bye).Text, what+" differs: ") {
 				t.Errorf("%s: %+v", what, actions)
 			}
@@ -139,7 +139,7 @@ func TestRefused(t *testing.T) {
 
 func hello(actions []Action) Hello {
 	for _, a := range actions {
-		if s, ok := a.(Send); ok {
+		if s, ok := a.(*Send); ok {
 			return s.Message.(Hello)
 		}
 	}
@@ -312,7 +312,7 @@ func TestLateActivation(t *testing.T) {
 	w.advance(10*Millisecond, nil)
 	a.record(event.Control{Op: event.Activate, Arg: 2}, true)
 	for _, action := range a.p.Actions() {
-		if s, ok := action.(Send); ok {
+		if s, ok := action.(*Send); ok {
 			if _, ok := s.Message.(Entries); ok {
 				t.Errorf("sent %s", text(s.Message))
 			}
@@ -595,7 +595,7 @@ func TestTellingTime(t *testing.T) {
 		seq := b.b.received + 1
 		b.b.Receive(b.now(), Entries{Stamp: Never, Entries: []event.Entry{{Seq: seq, Step: 1 << 40, GoLive: goLive, Input: input}}})
 		for _, a := range b.b.Actions() {
-			if s, ok := a.(Send); ok && s.Message.(Ack).Received == seq {
+			if s, ok := a.(*Send); ok && s.Message.(Ack).Received == seq {
 				n++
 			}
 		}

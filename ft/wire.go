@@ -140,11 +140,7 @@ func DecodeMessage(b []byte, codec Codec) (Message, error) {
 	case wireEntries:
 		return r.entries(codec)
 	case wireAck:
-		m = Ack{
-			Received: event.Seq(r.uvarint()),
-			Progress: Progress{event.Seq(r.uvarint()), event.Step(r.uvarint()), event.OutputID(r.uvarint())},
-			Echo:     r.time(),
-		}
+		m = r.ack()
 	case wireMembers:
 		m = r.members()
 	case wireStable:
@@ -166,6 +162,16 @@ func DecodeMessage(b []byte, codec Codec) (Message, error) {
 	return m, nil
 }
 
+// DecodeAck returns the Ack in b without an allocation. If b is anything else, ok is false.
+func DecodeAck(b []byte) (a Ack, ok bool) {
+	r := reader{b: b}
+	if r.byte() != wireAck {
+		return a, false
+	}
+	a = r.ack()
+	return a, r.err == nil && len(r.b) == 0
+}
+
 // reader takes fields from the head of b until one is missing.
 type reader struct {
 	b   []byte
@@ -184,6 +190,14 @@ func (r *reader) hello() Message {
 	h.Epoch, h.Session, h.Timeout, h.Buffer = event.Epoch(r.uvarint()), r.uvarint(), r.time(), r.uvarint()
 	h.Seq, h.Step = event.Seq(r.uvarint()), event.Step(r.uvarint())
 	return h
+}
+
+func (r *reader) ack() Ack {
+	return Ack{
+		Received: event.Seq(r.uvarint()),
+		Progress: Progress{event.Seq(r.uvarint()), event.Step(r.uvarint()), event.OutputID(r.uvarint())},
+		Echo:     r.time(),
+	}
 }
 
 func (r *reader) members() Message {

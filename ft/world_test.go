@@ -512,7 +512,7 @@ func (r *proc) act() {
 func (r *proc) do(a Action) {
 	w := r.w
 	switch a := a.(type) {
-	case Send:
+	case *Send:
 		e := r.towards(a.To)
 		w.trace("%s sends %s%s", r.name, text(a.Message), r.to(e))
 		if e.channel != 0 {

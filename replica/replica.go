@@ -370,7 +370,7 @@ func (r *Replica) act() {
 
 func (r *Replica) do(a ft.Action) {
 	switch a := a.(type) {
-	case ft.Send:
+	case *ft.Send:
 		r.sendMessage(r.lineOf(a.To), a.Message)
 	case ft.Beat:
 		l := r.lineOf(a.To)

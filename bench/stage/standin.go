@@ -153,7 +153,7 @@ func (b *standIn) receive(now ft.Time, m ft.Message) (err error) {
 
 func (b *standIn) do(now ft.Time, a ft.Action) error {
 	switch a := a.(type) {
-	case ft.Send:
+	case *ft.Send:
 		packet, err := ft.AppendMessage([]byte{replica.PacketMessage}, a.Message, codec)
 		b.link.Send(packet)
 		return err

@@ -6,8 +6,11 @@ package event
 // that it stops allocating once they are large enough.
 type Outbox[T any] struct{ filling, taken []T }
 
-// Add appends a value.
-func (o *Outbox[T]) Add(v T) { o.filling = append(o.filling, v) }
+// Add appends a value. The result points to it for as long as the slice that Take returns it in is valid.
+func (o *Outbox[T]) Add(v T) *T {
+	o.filling = append(o.filling, v)
+	return &o.filling[len(o.filling)-1]
+}
 
 // Len is the number of values that have not been taken.
 func (o *Outbox[T]) Len() int { return len(o.filling) }
