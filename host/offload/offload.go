@@ -154,7 +154,7 @@ func (t *Thread) run() {
 		if t.active.Load() {
 			sent := t.channels.try()
 			pause = nextPause(pause, t.devices.try() || sent)
-			sleep(pause)
+			t.rest(pause)
 			continue
 		}
 		worked, again := t.relay()
@@ -171,6 +171,16 @@ func nextPause(last time.Duration, worked bool) time.Duration {
 		return shortPause
 	}
 	return min(2*last, longPause)
+}
+
+// rest is the pause of an active thread. The guest's thread does not help with the channels of several backups,
+// so they are polled during a long pause too.
+func (t *Thread) rest(pause time.Duration) {
+	for ; pause > shortPause && t.relaying.Load(); pause -= shortPause {
+		sleep(shortPause)
+		t.channels.try()
+	}
+	sleep(pause)
 }
 
 // sleep pauses the calling thread without Go's scheduler.
