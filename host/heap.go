@@ -39,7 +39,7 @@ var growth heapGrowth
 type heapGrowth struct {
 	mu       sync.Mutex
 	percent  int // 0 until LeanHeap
-	restarts int // a follow that began before the last restart ends without effect
+	restarts int // counts the calls of restart, so that follow can ignore an interval that began before one
 }
 
 // restart makes the heap lean, and disregards all collections so far. The caller holds mu.

@@ -14,7 +14,7 @@
 // does the next round itself, because the clients are waiting for what is in the queues.
 //
 // With several backups one wake saves several system calls. So the thread then relays the packets of
-// their channels without a load too, and sleeps until there is one. The guest's thread never helps with those.
+// their channels without a load too, and sleeps until there is one. The guest's thread never serves those channels.
 package offload
 
 import (

@@ -154,7 +154,7 @@ func TestHelpServesOneChannel(t *testing.T) {
 	thread := newThread(t)
 	helped := false
 	defer thread.AddRelayed(func() bool { helped = true; return true }, func() (int, bool) { return -1, true })()
-	for end := time.Now().Add(time.Minute); !helped; thread.Help() { // it fails while the idle thread has the lock
+	for end := time.Now().Add(time.Minute); !helped; thread.Help() { // Help does nothing while the idle thread holds the lock
 		if time.Now().After(end) {
 			t.Fatal("the channel's task has not run")
 		}

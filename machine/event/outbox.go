@@ -6,7 +6,7 @@ package event
 // that it stops allocating once they are large enough.
 type Outbox[T any] struct{ filling, taken []T }
 
-// Add appends a value. The result points to it for as long as the slice that Take returns it in is valid.
+// Add appends a value. It returns a pointer to the stored value, which is valid as long as the value's slice from Take.
 func (o *Outbox[T]) Add(v T) *T {
 	o.filling = append(o.filling, v)
 	return &o.filling[len(o.filling)-1]
