@@ -886,6 +886,17 @@ components:
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
         disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: each host's copies of the VM's replicated disks}
         detached: {type: array, items: {$ref: "#/components/schemas/DetachedDisk"}}
+        disk_changes: {type: array, items: {$ref: "#/components/schemas/DiskChange"}, description: "the latest changes, the oldest first"}
+    DiskChange:
+      type: object
+      description: A disk was attached, detached or moved. A restore finds the disks of a snapshot by these records.
+      required: [at, slot]
+      properties:
+        at: {type: string, format: date-time}
+        slot: {type: integer}
+        old: {type: string, description: the address before; absent if the disk was attached}
+        new: {type: string, description: the address afterwards; absent if the disk was detached}
+        returned: {type: boolean, description: the attached disk had been detached from this VM}
     DiskCopy:
       type: object
       description: The state of one host's copies of a VM's replicated disks.
@@ -958,7 +969,8 @@ components:
         node: {type: string, description: the node that fills the disks}
         size: {type: integer, format: int64, description: bytes}
         done: {type: integer, format: int64}
-        over: {type: string, description: why filling failed; the disks are then incomplete}
+        over: {type: string, description: why filling failed; the disks are then incomplete unless they are intact}
+        intact: {type: boolean, description: "a restore has overwritten nothing so far; if it has failed, the VM can run with its old data"}
     Schedule:
       type: object
       description: A schedule of automatic snapshots.
@@ -996,6 +1008,7 @@ components:
         stop: {type: boolean, description: power the VM off immediately if it is running}
         start: {type: boolean, description: "start the VM afterwards, even if it was off"}
         resume: {type: boolean, description: "start the VM with the snapshot's memory, so that it resumes its programs instead of booting"}
+        other_disks: {type: string, enum: [keep, overwrite], description: "what to do with a drive that no longer holds the snapshot's disk; without it, such a restore is refused"}
     Size:
       type: object
       description: The size that a running VM still has, if its spec was changed after it started.

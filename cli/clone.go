@@ -81,6 +81,8 @@ func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (nod
 		case err != nil: // for a moment
 		case f == nil:
 			return v, nil
+		case f.Over != "" && f.Intact:
+			return v, fmt.Errorf("the disks of %s are unchanged, because they could not be filled from %s: %s", vm, f.From, f.Over)
 		case f.Over != "":
 			return v, fmt.Errorf("the disks of %s could not be filled from %s: %s", vm, f.From, f.Over)
 		default:

@@ -55,11 +55,14 @@ func restoreSnapshotCommand() *cobra.Command {
 	c.Long = "Everything written since the snapshot is lost. The VM boots from the restored disks, as after a\n" +
 		"power cut at the moment of the snapshot. With --resume it instead continues the programs that were\n" +
 		"running, on a host that has the snapshot.\n\n" +
+		"Each disk is restored wherever it has moved since. If one is no longer attached, --other-disks must\n" +
+		"say what to do with the disk that is in its drive now.\n\n" +
 		"A running VM requires --yes: it is stopped first, and is protected again afterwards. To leave the VM\n" +
 		"unchanged, use tandem clone --snapshot instead."
 	c.Example = "  tandem snapshot restore web 20261217-174512.123 --yes\n  tandem snapshot restore web 20261217-174512.123 --yes --resume"
 	c.Flags().BoolVar(&q.Stop, "yes", false, "power off a running VM and start it again from the snapshot")
 	c.Flags().BoolVar(&q.Start, "start", false, "start the VM afterwards, even if it was off")
+	c.Flags().StringVar((*string)(&q.OtherDisks), "other-disks", "", "keep or overwrite a disk that has replaced one of the snapshot's disks in its drive")
 	c.Flags().BoolVar(&q.Resume, "resume", false, "resume from the snapshot's memory instead of booting")
 	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem info NAME shows the progress")
 	return c

@@ -124,7 +124,8 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 	if err := c.BeginAfter(r.Context(), s, old.Name, epoch, newToken()); err != nil {
 		return nil, err
 	}
-	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached, Variables: q.Variables}
+	v := registry.VM{Name: old.Name, Revision: 1, Asked: 1, Power: q.Start && old.Power, FT: old.FT, Made: old.Made, Spec: old.Spec, Detached: old.Detached,
+		DiskChanges: old.DiskChanges, Variables: q.Variables}
 	start, replicated := v.Power, len(replicatedDisks(v.Spec)) > 0
 	v.Power = start && !replicated // until it is known which copy of its disks counts
 	if err := n.enroll(r.Context(), c, s, v); err != nil {

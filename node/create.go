@@ -333,6 +333,9 @@ func (n *Node) deleteVM(r *http.Request) (any, error) {
 	case "delete":
 		doomed = allReplicated(v)
 	case "", "keep":
+		if err := withdrawDiscards(r.Context(), c, s, v); err != nil {
+			return nil, err
+		}
 	default:
 		return nil, refuse("disks=%s: choose keep or delete", choice)
 	}

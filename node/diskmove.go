@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"tandem/host/control"
 	"tandem/host/site"
@@ -28,6 +29,9 @@ type DiskMoveRequest struct {
 
 func (n *Node) postDiskMove(r *http.Request) (any, error) {
 	q, _, s, v, err := askedOf[DiskMoveRequest](n, r)
+	if err == nil {
+		err = notFilling(s, v)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +72,11 @@ func (n *Node) deleteDiskMove(r *http.Request) (any, error) {
 
 // getDiskMove tells how the newest move goes, wherever the primary is.
 func (n *Node) getDiskMove(r *http.Request) (any, error) {
-	vm := r.PathValue("name")
-	p, _, _, err := n.find(r.Context(), vm)
+	return n.diskMoveOf(r.Context(), r.PathValue("name"))
+}
+
+func (n *Node) diskMoveOf(ctx context.Context, vm string) (*control.DiskMove, error) {
+	p, _, _, err := n.find(ctx, vm)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +86,7 @@ func (n *Node) getDiskMove(r *http.Request) (any, error) {
 	by := n.peerClient(p.peer, orderTime)
 	defer by.CloseIdleConnections()
 	var m control.DiskMove
-	return &m, n.askPeer(r.Context(), by, p.peer, "GET", "vms/"+url.PathEscape(vm)+"/disk-move", nil, &m)
+	return &m, n.askPeer(ctx, by, p.peer, "GET", "vms/"+url.PathEscape(vm)+"/disk-move", nil, &m)
 }
 
 func (n *Node) getDiskMoveHere(r *http.Request) (any, error) {
@@ -130,7 +137,11 @@ func (n *Node) settleDisks(ctx context.Context) {
 }
 
 func (n *Node) settleDisk(ctx context.Context, vm string, c *control.Client, m *control.DiskMove) error {
-	_, err := n.rewrite(ctx, vm, func(s *registry.Spec) {
+	_, err := n.edit(ctx, vm, func(v *registry.VM) {
+		s := &v.Spec
+		if m.Slot < len(s.Disks) && addressOf(s.Disks[m.Slot]) != m.To {
+			v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: m.Slot, Old: addressOf(s.Disks[m.Slot]), New: m.To})
+		}
 		switch {
 		case m.Slot >= len(s.Disks):
 		case site.IsReplicated(m.To) || site.IsReplicated(s.Disks[m.Slot]): // the old options are those of another kind of disk

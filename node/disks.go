@@ -165,6 +165,18 @@ func vacate(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
 	return nil
 }
 
+// ownedBy reports whether a store says that a VM was the last one to use a disk.
+func ownedBy(ctx context.Context, s *registry.Snapshot, vm, disk string) bool {
+	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	defer cancel()
+	d, err := nbd.DialReader(ctx, disk, func() {})
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	return d.Owner().Realm == s.Identity.ID && d.Owner().VM == vm
+}
+
 // acquire lets a VM have disks that no other VM has.
 func acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...string) error {
 	err := vacant(ctx, s, vm, disks...)

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,16 @@ type filling struct {
 	Drop     bool   `json:"drop,omitempty"`     // the snapshot, afterwards
 	Resume   bool   `json:"resume,omitempty"`   // the VM goes on from the snapshot
 
-	Made []string       `json:"made,omitempty"` // disks that were made for the VM, if there are more than these
+	Made       []string   `json:"made,omitempty"`        // disks that were made for the VM, if there are more than these
+	OtherDisks OtherDisks `json:"other_disks,omitempty"` // of a restore
+
 	pins *registry.Pins // of the VM: which image is meant, and where its disk is
+	from map[int]int    // of a restore: the slot in the snapshot, by the VM's slot
+}
+
+// fillingBegun is the answer of the host that fills the disks.
+type fillingBegun struct {
+	Stops bool `json:"stops,omitempty"` // that host stops the VM when it is ready; an older daemon waits for the caller to do so
 }
 
 // new are the disks that a VM was made with, and that go with it if they can't be filled.
@@ -66,20 +75,25 @@ func (f filling) String() string {
 
 // begin has a host fill the disks of a VM, and returns once it is at it.
 func (n *Node) begin(ctx context.Context, s *registry.Snapshot, host, vm string, f filling) error {
+	_, err := n.askToFill(ctx, s, host, vm, f)
+	return err
+}
+
+func (n *Node) askToFill(ctx context.Context, s *registry.Snapshot, host, vm string, f filling) (begun fillingBegun, err error) {
 	if host == n.set.Name {
-		return n.fillHere(ctx, vm, f)
+		return fillingBegun{Stops: true}, n.fillHere(ctx, vm, f)
 	}
 	peer, known := s.Node(host)
 	if !known {
-		return api.Failf(http.StatusServiceUnavailable, "the host %s is unknown to the cluster", host)
+		return begun, api.Failf(http.StatusServiceUnavailable, "the host %s is unknown to the cluster", host)
 	}
 	by := n.peerClient(peer, orderTime)
 	defer by.CloseIdleConnections()
-	err := n.askPeer(ctx, by, peer, "POST", "vms/"+url.PathEscape(vm)+"/fill", f, nil)
+	err = n.askPeer(ctx, by, peer, "POST", "vms/"+url.PathEscape(vm)+"/fill", f, &begun)
 	if Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && unknownField.MatchString(err.Error()) {
-		return refuse("%s runs an older tandem, which does not support this operation: upgrade it first", host)
+		return begun, refuse("%s runs an older tandem, which does not support this operation: upgrade it first", host)
 	}
-	return err
+	return begun, err
 }
 
 func (n *Node) postFillHere(r *http.Request) (any, error) {
@@ -87,7 +101,7 @@ func (n *Node) postFillHere(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return struct{}{}, n.fillHere(r.Context(), r.PathValue("name"), f)
+	return fillingBegun{Stops: true}, n.fillHere(r.Context(), r.PathValue("name"), f)
 }
 
 // fillHere looks whether all is there, says that the disks are being filled, and has that done.
@@ -101,15 +115,17 @@ func (n *Node) fillHere(ctx context.Context, vm string, f filling) error {
 		return missing("VM", vm)
 	}
 	f.pins = v.Spec.Pins
-	if f.Of == vm {
-		if f.Slots, err = n.fits(v, f); err != nil {
+	if f.Of == vm && !f.Empty {
+		if err := cmp.Or(notFilling(s, v), n.planRestore(v, &f)); err != nil {
 			return err
 		}
 	}
 	if _, err := n.canFillHere(s, v, f); err != nil {
 		return err
 	}
-	now := registry.Filling{Made: v.Made, From: f.String(), Node: n.set.Name, Boot: n.boot, Start: f.Start}
+	now := registry.Filling{Made: v.Made, From: f.String(), Node: n.set.Name, Boot: n.boot, Start: f.Start,
+		Of: f.Of, Snapshot: f.Snapshot, Intact: !f.Empty && s.Filling(v) == nil, Ended: time.Now().Unix()}
+	var need uint64 // bytes on this host
 	for _, slot := range f.Slots {
 		if _, err := diskIn(v, slot); err != nil {
 			return err
@@ -119,7 +135,15 @@ func (n *Node) fillHere(ctx context.Context, vm string, f filling) error {
 			return refuse("disk %d: %w", slot, err)
 		}
 		now.Size += from.Size()
+		if site.IsReplicated(v.Spec.Disks[slot]) {
+			need += snapshot.SpaceFor(from)
+		}
 		from.Close()
+	}
+	if need > 0 {
+		if err := n.checkDiskRoom(need); err != nil {
+			return api.Fail(http.StatusInsufficientStorage, err)
+		}
 	}
 	now.New = f.new(v)
 	if f.Resume {
@@ -131,7 +155,7 @@ func (n *Node) fillHere(ctx context.Context, vm string, f filling) error {
 	if err := c.SaveFilling(ctx, s, vm, &now); err != nil {
 		return err
 	}
-	return n.later(ctx, func(ctx context.Context) { n.fill(ctx, v, f, now) })
+	return n.later(ctx, func(ctx context.Context) { n.fill(ctx, s, v, f, now) })
 }
 
 // later has something done that takes longer than a request.
@@ -165,6 +189,9 @@ func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot
 		if !etcd.ValidName(f.Of) || !snapshot.IsName(f.Snapshot) {
 			return nil, missing("snapshot", f.Snapshot)
 		}
+		if from, known := f.from[slot]; known {
+			slot = from
+		}
 		return snapshot.OpenDisk(filepath.Join(n.snapshotsOf(f.Of), f.Snapshot), event.DeviceID(slot))
 	}
 	v, is := s.VM(f.Of)
@@ -188,8 +215,11 @@ func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot
 }
 
 // fill does it, and says what came of it.
-func (n *Node) fill(ctx context.Context, v registry.VM, f filling, now registry.Filling) {
-	err := n.pour(ctx, v, f, &now)
+func (n *Node) fill(ctx context.Context, s *registry.Snapshot, v registry.VM, f filling, now registry.Filling) {
+	err := n.pour(ctx, s, v, f, &now)
+	if err != nil {
+		now.Start = on(s, v) // a VM whose disks are intact runs on
+	}
 	if f.Drop {
 		if err := n.dropSnapshot(ctx, f.Of, SnapshotInfo{Snapshot: snapshot.Snapshot{Name: f.Snapshot}}); err != nil {
 			n.opt.Log.Warn("could not delete the temporary snapshot of a clone", "err", err)
@@ -211,7 +241,7 @@ func (n *Node) filled(ctx context.Context, v registry.VM, now registry.Filling, 
 	text := "the disks were filled from " + now.From
 	switch {
 	case outcome != nil:
-		now.Over = outcome.Error()
+		now.Over, now.Whole, now.Resume, now.Epoch, now.Ended = outcome.Error(), now.Intact, "", 0, max(time.Now().Unix(), v.Told)
 		left, text = &now, state(&now)
 	case now.Resume != "":
 		now.Whole = true
@@ -227,8 +257,13 @@ func (n *Node) filled(ctx context.Context, v registry.VM, now registry.Filling, 
 		n.event(ctx, c, v.Name, "disks", s.Claims[v.Name].Epoch, "%s", text)
 		return nil
 	})
-	if err == nil && outcome == nil && now.Start {
-		_, err = n.change(ctx, v.Name, func(v *registry.VM) { v.Power, v.Asked = true, v.Revision })
+	if err == nil && now.Start && (outcome == nil || now.Intact && now.Stopped) {
+		_, err = n.change(ctx, v.Name, func(v *registry.VM) {
+			v.Power, v.Asked = !v.Deleted, v.Revision
+			if outcome != nil { // This is no order of an operator, so the failure stays on display.
+				v.Told = now.Ended
+			}
+		})
 	}
 	if err != nil && !errors.Is(err, errForgotten) {
 		n.opt.Log.Error("could not record the result of filling a VM's disks", "vm", v.Name, "outcome", text, "err", err)
@@ -277,8 +312,19 @@ func unfit(s *registry.Snapshot, v registry.VM) error {
 	}
 }
 
+// notFilling refuses a change of a VM's disks while they are being filled.
+func notFilling(s *registry.Snapshot, v registry.VM) error {
+	if f := s.Filling(v); f != nil && f.Over == "" {
+		return refuse("the disks of %s cannot be changed now, because %s; try again afterwards", v.Name, state(f))
+	}
+	return nil
+}
+
 // state tells how far it is.
 func state(f *registry.Filling) string {
+	if f.Over != "" && f.Intact {
+		return "its disks are unchanged, because they could not be filled from " + f.From + ": " + f.Over
+	}
 	if f.Over != "" {
 		return "its disks are incomplete, because they could not be filled from " + f.From + ": " + f.Over
 	}

@@ -95,7 +95,9 @@ type Filling struct {
 	Node string `json:"node"` // that does it
 	Size uint64 `json:"size"` // bytes
 	Done uint64 `json:"done"`
-	Over string `json:"over,omitempty"` // why it was given up: the disks are not whole
+	Over string `json:"over,omitempty"` // why it was given up: the disks are not whole, unless they are intact
+
+	Intact bool `json:"intact,omitempty"` // a restore has overwritten nothing so far
 }
 
 // Schedule has snapshots of a VM taken by themselves.
@@ -224,8 +226,8 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 	}
 	i.Detail = joined(i.Detail, lackingHosts(s, v.Name))
 	i.Template = s.Template(v)
-	if f := s.Filling(v); f != nil {
-		i.Filling = &Filling{f.From, f.Node, f.Size, f.Done, f.Over}
+	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
+		i.Filling = &Filling{f.From, f.Node, f.Size, f.Done, f.Over, f.Intact}
 		i.Detail = joined(i.Detail, state(f))
 	}
 	if r := s.Schedule(v); r != nil {

@@ -73,6 +73,9 @@ func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why er
 		if !told {
 			told = true
 			for _, disk := range disks {
+				if _, given := usedBy(ctx, s, v.Name, disk, func(registry.VM) bool { return true }); given {
+					continue // it was detached, and holds another VM's data by now
+				}
 				if site.IsReplicated(disk) {
 					_ = discard(ctx, c, s, disk) // otherwise tandem disk list shows it as unused
 				} else if err := removeDisk(ctx, disk); err != nil {

@@ -75,6 +75,9 @@ const orderTime = time.Minute
 
 func (n *Node) postResize(r *http.Request) (any, error) {
 	q, _, s, v, err := askedOf[ResizeRequest](n, r)
+	if err == nil {
+		err = notFilling(s, v)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -104,6 +107,9 @@ func (n *Node) postResize(r *http.Request) (any, error) {
 
 func (n *Node) postAttach(r *http.Request) (any, error) {
 	q, _, s, v, err := askedOf[AttachRequest](n, r)
+	if err == nil {
+		err = notFilling(s, v)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -130,6 +136,7 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 	case replicated:
 		return n.attachReplicated(r, s, v, slot, q)
 	}
+	returned := ownedBy(r.Context(), s, v.Name, q.Disk)
 	if err := acquire(r.Context(), s, v.Name, q.Disk); err != nil {
 		return nil, err
 	}
@@ -142,11 +149,17 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 			return nil, err
 		}
 	}
-	return n.rewrite(r.Context(), v.Name, func(s *registry.Spec) { putDisk(s, slot, q.Disk, size) })
+	return n.edit(r.Context(), v.Name, func(v *registry.VM) {
+		putDisk(&v.Spec, slot, q.Disk, size)
+		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: q.Disk, Returned: returned})
+	})
 }
 
 func (n *Node) postDetach(r *http.Request) (any, error) {
 	q, _, s, v, err := askedOf[DetachRequest](n, r)
+	if err == nil {
+		err = notFilling(s, v)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -166,6 +179,7 @@ func (n *Node) postDetach(r *http.Request) (any, error) {
 			now.Detached = append(slices.Clone(now.Detached), detached(s, v, q.Slot))
 		}
 		putDisk(&now.Spec, q.Slot, registry.EmptyDrive, 0)
+		now.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: q.Slot, Old: addressOf(v.Spec.Disks[q.Slot])})
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"tandem/cluster"
 	"tandem/host/control"
 	"tandem/host/etcd"
+	"tandem/host/nbd"
 	"tandem/host/site"
 	"tandem/host/snapshot"
 	"tandem/machine/event"
@@ -97,55 +99,43 @@ type arbiterOf struct {
 // ID is what package site asks for.
 func (a arbiterOf) ID() string { return a.id }
 
-// pour takes the next epoch of a VM, opens its disks in it and writes to them.
-func (n *Node) pour(ctx context.Context, v registry.VM, f filling, now *registry.Filling) error {
-	token := newToken()
-	s, err := n.take(ctx, v, token, func(s *registry.Snapshot) (bool, error) { return n.canFillHere(s, v, f) })
-	if err != nil {
+// pouring is one attempt to fill the disks of a VM.
+type pouring struct {
+	*Node
+	vm  registry.VM
+	job filling
+	now *registry.Filling
+
+	sources  map[int]snapshot.Source // by the VM's slot
+	staged   map[int]string          // the new files of replicated disks, by slot
+	reported time.Time
+	cancel   context.CancelCauseFunc
+}
+
+// pour fills the disks of a VM. Whatever needs space comes first, so that a lack of space leaves the
+// old data as it is: replicated disks are written to new files while the VM still runs, and stores
+// allocate their blocks before any is overwritten.
+func (n *Node) pour(ctx context.Context, s *registry.Snapshot, v registry.VM, f filling, now *registry.Filling) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	p := &pouring{Node: n, vm: v, job: f, now: now, sources: map[int]snapshot.Source{}, staged: map[int]string{}, reported: time.Now(), cancel: cancel}
+	defer p.cleanUp()
+	began := s.Claims[f.Of].Epoch
+	if err := p.stageDisks(ctx, s); err != nil {
 		return err
 	}
-	began, epoch := s.Claims[f.Of].Epoch, s.Claims[v.Name].Epoch
-	now.Epoch = epoch
-	woken, wake := wakeChannel()
-	slots := make([]site.Slot, len(v.Spec.Disks))
-	for _, slot := range f.Slots {
-		if !site.IsReplicated(v.Spec.Disks[slot]) {
-			slots[slot].Disk = addressOf(v.Spec.Disks[slot])
-		}
-	}
-	devices, err := site.New(site.Config{VM: v.Name, Owner: token, Arbiter: arbiterOf{id: s.Identity.ID}, Slots: slots, Wake: wake}).OpenNow(event.Epoch(epoch))
+	claim, devices, woken, err := p.takeDisks(ctx)
 	if err != nil {
 		return err
 	}
 	defer site.Close(devices)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	said := time.Now()
-	progress := func(b uint64) {
-		now.Done += b
-		if time.Since(said) > loadEvery {
-			said = time.Now()
-			cancelIf(cancel, n.tell(ctx, v, *now))
-		}
+	if err := p.reserve(ctx, s, devices.Disks[:], woken); err != nil {
+		return err
 	}
-	for _, slot := range f.Slots {
-		from, err := n.source(ctx, s, f, slot)
-		if err != nil {
-			return fmt.Errorf("disk %d: %w", slot, err)
-		}
-		if disk := v.Spec.Disks[slot]; site.IsReplicated(disk) {
-			err = n.writeReplicated(v.Name, addressOf(disk), v.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
-				return snapshot.Pour(ctx, to, woken, from, true, progress)
-			})
-		} else {
-			err = snapshot.Pour(ctx, devices.Disks[slot], woken, from, f.Empty, progress)
-		}
-		from.Close()
-		if err != nil {
-			return fmt.Errorf("disk %d: %w", slot, err)
-		}
+	if err := p.overwrite(ctx, devices.Disks[:], woken); err != nil {
+		return err
 	}
-	if err := n.fillVariables(ctx, v, f, epoch); err != nil {
+	if err := n.fillVariables(ctx, v, f, claim.Epoch); err != nil {
 		return err
 	}
 	if f.Of != "" && f.Snapshot == "" {
@@ -159,7 +149,160 @@ func (n *Node) pour(ctx context.Context, v registry.VM, f filling, now *registry
 	if err != nil {
 		return err
 	}
-	return n.finishReplicated(v, f, s.Claims[v.Name])
+	return n.finishReplicated(v, f, claim)
+}
+
+func (p *pouring) cleanUp() {
+	for _, from := range p.sources {
+		from.Close()
+	}
+	for _, path := range p.staged {
+		os.Remove(path)
+	}
+}
+
+// progress counts bytes that are done, and reports them now and then.
+func (p *pouring) progress(ctx context.Context, bytes uint64) {
+	p.now.Done += bytes
+	if time.Since(p.reported) > loadEvery {
+		p.reported, p.now.Ended = time.Now(), time.Now().Unix()
+		cancelIf(p.cancel, p.tell(ctx, p.vm, *p.now))
+	}
+}
+
+// stageDisks opens all sources, and writes the new files of the replicated disks.
+func (p *pouring) stageDisks(ctx context.Context, s *registry.Snapshot) error {
+	for _, slot := range p.job.Slots {
+		from, err := p.source(ctx, s, p.job, slot)
+		if err != nil {
+			return fmt.Errorf("disk %d: %w", slot, err)
+		}
+		p.sources[slot] = from
+	}
+	for _, slot := range p.job.Slots {
+		if !site.IsReplicated(p.vm.Spec.Disks[slot]) {
+			continue
+		}
+		path, err := p.stageReplicated(p.vm.Name, p.vm.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
+			return snapshot.Pour(ctx, to, woken, p.sources[slot], true, func(bytes uint64) {
+				if p.progress(ctx, bytes); bytes > 0 {
+					cancelIf(p.cancel, p.checkDiskRoom(0)) // Others write here too.
+				}
+			})
+		})
+		if err != nil {
+			return fmt.Errorf("disk %d: %w", slot, err)
+		}
+		p.staged[slot] = path
+	}
+	return nil
+}
+
+// takeDisks stops the VM, takes its next epoch, and opens its shared disks in that epoch.
+func (p *pouring) takeDisks(ctx context.Context) (claim registry.Claim, devices world.Devices, woken <-chan struct{}, err error) {
+	v, token := p.vm, newToken()
+	if !p.job.Empty {
+		if err := p.stopVM(ctx); err != nil {
+			return claim, devices, nil, err
+		}
+	}
+	s, err := p.take(ctx, v, token, func(s *registry.Snapshot) (bool, error) {
+		current, err := p.canFillHere(s, v, p.job)
+		if err == nil && !current && len(replicatedDisks(v.Spec)) > 0 { // The new epoch makes the other hosts' copies stale.
+			err = p.giveUpOldData(ctx)
+		}
+		return current, err
+	})
+	if err != nil {
+		return claim, devices, nil, err
+	}
+	claim = s.Claims[v.Name]
+	p.now.Epoch = claim.Epoch
+	woken, wake := wakeChannel()
+	slots := make([]site.Slot, len(v.Spec.Disks))
+	for _, slot := range p.job.Slots {
+		if !site.IsReplicated(v.Spec.Disks[slot]) {
+			slots[slot].Disk = addressOf(v.Spec.Disks[slot])
+		}
+	}
+	devices, err = site.New(site.Config{VM: v.Name, Owner: token, Arbiter: arbiterOf{id: s.Identity.ID}, Slots: slots, Wake: wake}).OpenNow(event.Epoch(claim.Epoch))
+	return claim, devices, woken, err
+}
+
+// stopVM powers off a VM that is to be restored, unless its disks are no longer those of the plan.
+func (p *pouring) stopVM(ctx context.Context) error {
+	return p.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		v, exists := s.VM(p.vm.Name)
+		switch {
+		case !exists || v.Deleted || !v.Made.Equal(p.vm.Made):
+			return errForgotten
+		case !slices.Equal(v.Spec.Disks, p.vm.Spec.Disks):
+			return refuse("a disk of %s was moved or replaced meanwhile: try again", v.Name)
+		}
+		v.Revision++
+		v.Power, p.now.Stopped = false, true
+		return c.SaveVM(ctx, s, v)
+	})
+}
+
+// reserve has the stores allocate the blocks that a restore will write. If one store has no space
+// for that, all of them get their space back.
+func (p *pouring) reserve(ctx context.Context, s *registry.Snapshot, disks []world.Disk, woken <-chan struct{}) (err error) {
+	for _, slot := range p.job.Slots {
+		if !p.now.Intact || !nbd.IsURL(p.vm.Spec.Disks[slot]) {
+			continue
+		}
+		old, failed := p.source(ctx, s, filling{Of: p.vm.Name}, slot)
+		if failed != nil {
+			return fmt.Errorf("disk %d: %w", slot, failed)
+		}
+		defer old.Close()
+		defer func() {
+			if err != nil {
+				_ = snapshot.Release(ctx, disks[slot], woken, old, p.sources[slot]) // the first error says more
+			}
+		}()
+		if err := snapshot.Allocate(ctx, disks[slot], woken, old, p.sources[slot]); err != nil {
+			return fmt.Errorf("allocate space for disk %d: %w", slot, err)
+		}
+	}
+	return nil
+}
+
+// giveUpOldData records that the VM must not start any more unless the filling succeeds.
+func (p *pouring) giveUpOldData(ctx context.Context) error {
+	if !p.now.Intact {
+		return nil
+	}
+	next := *p.now
+	next.Intact = false
+	err := p.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		if !stillFilling(s, p.vm, next) {
+			return errForgotten
+		}
+		return c.SaveFilling(ctx, s, p.vm.Name, &next)
+	})
+	p.now.Intact = err != nil
+	return err
+}
+
+// overwrite writes the shared disks, and puts the new files of the replicated disks into place.
+func (p *pouring) overwrite(ctx context.Context, disks []world.Disk, woken <-chan struct{}) error {
+	if err := p.giveUpOldData(ctx); err != nil {
+		return err
+	}
+	for _, slot := range p.job.Slots {
+		var err error
+		if path, replicated := p.staged[slot]; replicated {
+			err = p.diskDir(p.vm.Name).Install(path, addressOf(p.vm.Spec.Disks[slot]))
+		} else {
+			err = snapshot.Pour(ctx, disks[slot], woken, p.sources[slot], p.job.Empty, func(bytes uint64) { p.progress(ctx, bytes) })
+		}
+		if err != nil {
+			return fmt.Errorf("disk %d: %w", slot, err)
+		}
+	}
+	return nil
 }
 
 func cancelIf(cancel context.CancelCauseFunc, err error) {
@@ -176,10 +319,16 @@ func (n *Node) tell(ctx context.Context, v registry.VM, now registry.Filling) er
 	if err != nil {
 		return nil // etcd is silent for a moment
 	}
-	is, known := s.VM(v.Name)
-	if f := s.Filling(is); !known || f == nil || !is.Made.Equal(v.Made) || f.Node != now.Node || f.Boot != now.Boot {
+	if !stillFilling(s, v, now) {
 		return errForgotten
 	}
 	_ = c.SaveFilling(ctx, s, v.Name, &now) // the next one tells more
 	return nil
+}
+
+// stillFilling reports whether the VM exists, and its disks are still for this daemon to fill.
+func stillFilling(s *registry.Snapshot, v registry.VM, now registry.Filling) bool {
+	is, known := s.VM(v.Name)
+	f := s.Filling(is)
+	return known && f != nil && is.Made.Equal(v.Made) && f.Node == now.Node && f.Boot == now.Boot
 }

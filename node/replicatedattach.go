@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"tandem/host/etcd"
 	"tandem/host/site"
@@ -58,6 +59,7 @@ func (n *Node) attachReplicated(r *http.Request, s *registry.Snapshot, v registr
 	}
 	return n.edit(ctx, v.Name, func(v *registry.VM) {
 		putDisk(&v.Spec, slot, d.Disk, d.Size)
+		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: d.Disk, Returned: detached})
 		forgetDetached(v, d.Disk)
 	})
 }
@@ -134,6 +136,9 @@ func (n *Node) deleteDisk(r *http.Request) (any, error) {
 		if v, used := userOf(s, disk); used && !v.Deleted {
 			return refuse("%s is a disk of the VM %s: detach it first, or use tandem delete %s --delete-disks", disk, v.Name, v.Name)
 		}
+		if vm := n.movingTo(r.Context(), s, disk); vm != "" {
+			return refuse("a disk of %s is being moved to %s: cancel that first with tandem disk move %s --cancel", vm, disk, vm)
+		}
 		found := len(holdersOf(s, disk)) > 0
 		for _, v := range s.VMs {
 			if _, has := detachedDisk(v, disk); has {
@@ -149,6 +154,19 @@ func (n *Node) deleteDisk(r *http.Request) (any, error) {
 		}
 		return discard(r.Context(), c, s, disk)
 	})
+}
+
+// movingTo names the VM that is moving one of its disks to a replicated disk, if there is one.
+func (n *Node) movingTo(ctx context.Context, s *registry.Snapshot, disk string) string {
+	for _, v := range s.VMs {
+		if !v.Power || !s.Storage[s.Claims[v.Name].Node].VMs[v.Name].HasAll([]string{disk}) {
+			continue
+		}
+		if m, err := n.diskMoveOf(ctx, v.Name); err == nil && m.To == disk && m.Phase != "" {
+			return v.Name
+		}
+	}
+	return ""
 }
 
 // allReplicated are the replicated disks that belong to a VM, attached or not.

@@ -13,6 +13,7 @@ import (
 	"tandem/cluster"
 	"tandem/host/filedisk"
 	"tandem/host/site"
+	"tandem/host/snapshot"
 	"tandem/machine/event"
 	"tandem/registry"
 	"tandem/world"
@@ -52,26 +53,45 @@ func (n *Node) planNew(trial *registry.Snapshot, v registry.VM) (cluster.Decisio
 // writeReplicated makes this host's copy of a disk. fill, unless it is nil, writes to the empty
 // disk. An earlier copy is replaced only when the new one is whole.
 func (n *Node) writeReplicated(vm, address string, size uint64, fill func(world.Disk, <-chan struct{}) error) error {
-	if err := n.makeDiskDir(vm); err != nil {
-		return err
-	}
-	f, err := os.CreateTemp(filepath.Join(n.opt.State, disksDir), fillingPrefix)
+	path, err := n.stageReplicated(vm, size, fill)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
+	defer os.Remove(path)
+	return n.diskDir(vm).Install(path, address)
+}
+
+// stageReplicated writes a file that can become a copy of a disk. The caller installs or removes it.
+func (n *Node) stageReplicated(vm string, size uint64, fill func(world.Disk, <-chan struct{}) error) (path string, err error) {
+	if err := n.makeDiskDir(vm); err != nil {
+		return "", err
+	}
+	f, err := os.CreateTemp(filepath.Join(n.opt.State, disksDir), fillingPrefix)
+	if err != nil {
+		return "", err
+	}
+	defer func() {
+		if err != nil {
+			os.Remove(f.Name())
+		}
+	}()
 	if err := errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("create a file of %d MiB on %s: %w", size>>20, n.set.Name, err)
+		return "", fmt.Errorf("create a file of %d MiB on %s: %w", size>>20, n.set.Name, err)
 	}
 	if fill != nil {
 		if err := n.fillFile(f.Name(), fill); err != nil {
-			return err
+			return "", err
 		}
 	}
-	if err := n.account.giveOne(f.Name()); err != nil {
-		return err
+	return f.Name(), n.account.giveOne(f.Name())
+}
+
+// checkDiskRoom fails if this host has no room for more bytes of replicated disks.
+func (n *Node) checkDiskRoom(need uint64) error {
+	if err := snapshot.CheckRoom(filepath.Join(n.opt.State, disksDir), need, snapshot.SmallReserve); err != nil {
+		return fmt.Errorf("%s has no room for the new copy of the disks: %w", n.set.Name, err)
 	}
-	return n.diskDir(vm).Install(f.Name(), address)
+	return nil
 }
 
 func (n *Node) fillFile(path string, fill func(world.Disk, <-chan struct{}) error) error {

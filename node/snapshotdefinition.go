@@ -46,6 +46,15 @@ func (n *Node) recordDefinition(s *registry.Snapshot, id snapshotID) {
 	}
 }
 
+// definitionOf returns the definition that is stored with a snapshot, or nil if there is none.
+func (n *Node) definitionOf(vm, name string) *definition {
+	var d definition
+	if b, err := os.ReadFile(n.definitionPath(vm, name)); err != nil || json.Unmarshal(b, &d) != nil {
+		return nil
+	}
+	return &d
+}
+
 func (n *Node) saveDefinition(id snapshotID, b []byte) error {
 	path := n.definitionPath(id.vm, id.name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -61,8 +70,7 @@ func (n *Node) withSnapshotVMs(vms []registry.VM) []registry.VM {
 	all, _ := n.inventory()
 	for vm, names := range all {
 		for _, name := range names {
-			var d definition
-			if b, err := os.ReadFile(n.definitionPath(vm, name)); err == nil && json.Unmarshal(b, &d) == nil {
+			if d := n.definitionOf(vm, name); d != nil {
 				vms = append(vms, registry.VM{Name: vm, Spec: d.Spec})
 			}
 		}

@@ -147,6 +147,9 @@ func (n *Node) importSnapshot(r *http.Request, body io.Reader) (done Imported, e
 	if err != nil {
 		return done, err
 	}
+	if err := n.checkImportRoom(ctx, in.Header, plan, done); err != nil {
+		return done, err
+	}
 	if err := n.storeImport(ctx, in, d, &done); err != nil {
 		return done, err
 	}
@@ -159,6 +162,27 @@ func (n *Node) importSnapshot(r *http.Request, body io.Reader) (done Imported, e
 	}
 	done.Created, done.Network, done.MoreNetworks = true, plan.vm.Spec.Network, plan.vm.Spec.MoreNetworks
 	return done, nil
+}
+
+// checkImportRoom fails if the replicated disks of a new VM would not fit beside its snapshot.
+func (n *Node) checkImportRoom(ctx context.Context, h snapshot.Header, plan *importPlan, done Imported) error {
+	if _, err := n.findSnapshot(ctx, done.VM, done.Snapshot); plan == nil || err == nil {
+		return nil // the host that has the snapshot checks before it fills the disks
+	}
+	var need uint64
+	for _, slot := range plan.slots {
+		if isReplicated(plan.vm.Spec.Disks[slot]) {
+			need += h.DiskData(slot)
+		}
+	}
+	if need == 0 {
+		return nil
+	}
+	disks := filepath.Join(n.opt.State, disksDir)
+	if snapshot.SameFileSystem(disks, filepath.Join(n.opt.State, snapshotsDir)) {
+		need += h.Data()
+	}
+	return snapshot.CheckRoom(disks, need, snapshot.SmallReserve)
 }
 
 // storeImport reads the rest of a stream. It keeps the boot files, and the snapshot unless the

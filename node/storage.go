@@ -154,7 +154,7 @@ func (n *Node) pruneDisks(ctx context.Context, c *etcd.Client, s *registry.Snaps
 		}
 	}
 	for disk := range s.Discards {
-		if _, used := userOf(s, disk); !used && len(holdersOf(s, disk)) == 0 {
+		if _, used := userOf(s, disk); s.Kept(disk) || !used && len(holdersOf(s, disk)) == 0 {
 			_ = c.SaveDiscard(ctx, s, disk, nil) // any host may, at any time
 		}
 	}
@@ -167,10 +167,13 @@ func (n *Node) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 	_, discarded := s.Discards[disk]
 	v, used := userOf(s, disk)
 	current := currentHosts(s, v)
+	target := runs && p.status.DiskMove != nil && p.status.DiskMove.To == disk
 	switch {
-	case discarded && !used:
+	case target && p.status.DiskMove.Phase != "":
+		return "" // the VM's record names the disk only when the move ends
+	case discarded && !used && !s.Kept(disk):
 		return "an operator asked for it"
-	case runs && !used && p.status.DiskMove != nil && p.status.DiskMove.To == disk && p.status.DiskMove.Error != "":
+	case target && !used && !s.Kept(disk) && p.status.DiskMove.Error != "":
 		return "the move to this disk was abandoned"
 	case used && !runs && !slices.Contains(current, n.set.Name) && len(upHosts(s, current)) > max(v.Spec.Backups, 1) && v.FT:
 		return "two other hosts have current copies"
@@ -204,6 +207,20 @@ func holdersOf(s *registry.Snapshot, disk string) (hosts []string) {
 func discard(ctx context.Context, c *etcd.Client, s *registry.Snapshot, disks ...string) error {
 	for _, disk := range disks {
 		if err := c.SaveDiscard(ctx, s, disk, &registry.Discard{Asked: time.Now().UTC()}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withdrawDiscards ends the requests to delete disks that a VM keeps. An older daemon leaves such
+// a request behind when it gives the disk back to the VM.
+func withdrawDiscards(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
+	for disk := range s.Discards {
+		if !v.Keeps(disk) {
+			continue
+		}
+		if err := c.SaveDiscard(ctx, s, disk, nil); err != nil {
 			return err
 		}
 	}

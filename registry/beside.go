@@ -23,7 +23,15 @@ type Filling struct {
 	// The VM goes on from a snapshot that the node has, not from a boot, if it is started in the epoch after this one.
 	Resume string `json:"resume,omitempty"` // its name
 	Epoch  uint64 `json:"epoch,omitempty"`
-	Whole  bool   `json:"whole,omitempty"` // the disks are; the record is there for that start
+	Whole  bool   `json:"whole,omitempty"` // the disks are; the record is there for that start, or to report a failure
+
+	// The snapshot that is being read, which a schedule must not delete.
+	Of       string `json:"of,omitempty"`
+	Snapshot string `json:"snapshot,omitempty"`
+
+	Intact  bool  `json:"intact,omitempty"`  // a restore has overwritten nothing, so the VM can start if it fails
+	Stopped bool  `json:"stopped,omitempty"` // the restore has stopped the VM
+	Ended   int64 `json:"ended,omitempty"`   // Unix time of the failure, or else of the last progress
 }
 
 // Schedule has snapshots of a VM taken by themselves.
@@ -50,13 +58,29 @@ type Beside struct {
 
 // Filling returns how a VM's disks are being filled, nil if they are not.
 func (s *Snapshot) Filling(v VM) *Filling {
+	if f := s.lastFilling(v); f != nil && !f.Whole && (f.Over == "" || !f.Intact) {
+		return f
+	}
+	return nil
+}
+
+// FailedRestore returns a restore that has failed and left the VM's disks as they were, until the
+// VM is next started, stopped or changed. Otherwise it returns nil.
+func (s *Snapshot) FailedRestore(v VM) *Filling {
+	if f := s.lastFilling(v); f != nil && f.Over != "" && f.Intact && v.Told <= f.Ended {
+		return f
+	}
+	return nil
+}
+
+func (s *Snapshot) lastFilling(v VM) *Filling {
 	f, is := s.Fillings[v.Name]
-	if !is || !f.Made.Equal(v.Made) || f.Whole {
+	if !is || !f.Made.Equal(v.Made) {
 		return nil
 	}
 	node, member := s.Node(f.Node)
 	a, heard := s.Alive[f.Node]
-	if f.Over == "" && (!member || node.Dead != "" || heard && a.Boot != f.Boot) {
+	if f.Over == "" && !f.Whole && (!member || node.Dead != "" || heard && a.Boot != f.Boot) {
 		f.Over = "the daemon on " + f.Node + " stopped before it had finished"
 	}
 	return &f

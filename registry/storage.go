@@ -4,6 +4,7 @@ package registry
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -59,4 +60,15 @@ type DetachedDisk struct {
 // address until no host has one, so it also reaches hosts that are down now.
 type Discard struct {
 	Asked time.Time `json:"asked"`
+}
+
+// Keeps reports whether a disk, attached or detached, belongs to the VM, and the VM is not being deleted.
+func (v VM) Keeps(disk string) bool {
+	attached := slices.ContainsFunc(v.Spec.Disks, func(d string) bool { return strings.HasPrefix(d+",", disk+",") })
+	return !v.Deleted && (attached || slices.ContainsFunc(v.Detached, func(d DetachedDisk) bool { return d.Disk == disk }))
+}
+
+// Kept reports whether any VM keeps a disk. A Discard for such a disk is void.
+func (s *Snapshot) Kept(disk string) bool {
+	return slices.ContainsFunc(s.VMs, func(v VM) bool { return v.Keeps(disk) })
 }

@@ -17,7 +17,8 @@ type VM struct {
 	Move     *Move     `json:"move,omitempty"` // the newest that was asked for
 	Spec     Spec      `json:"spec"`
 
-	Detached []DetachedDisk `json:"detached,omitempty"`
+	Detached    []DetachedDisk `json:"detached,omitempty"`
+	DiskChanges []DiskChange   `json:"disk_changes,omitempty"` // the oldest first
 
 	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }

@@ -169,12 +169,13 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v registry.
 	if err := s.Free(v.Name); err != nil {
 		return err
 	}
-	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropEvents(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))
+	return c.swap(ctx, s, root+"vms/"+v.Name, v,
+		append(dropDiscards(s, v), dropEvents(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))...)
 }
 
 // SaveVM changes what is wanted.
 func (c *Client) SaveVM(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
-	return c.swap(ctx, s, root+"vms/"+v.Name, v)
+	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
 }
 
 // ForgetVM removes all of a VM but its claim and its events.

@@ -110,6 +110,9 @@ func Pour(ctx context.Context, to world.Disk, woken <-chan struct{}, from Source
 	var done, reported, next uint64
 	total := data.bytes()
 	for off, length := range data.blocks() {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		b := make([]byte, length)
 		if err := from.ReadAt(b, off); err != nil {
 			return fmt.Errorf("read at %d: %w", off, err)
@@ -129,6 +132,11 @@ func Pour(ctx context.Context, to world.Disk, woken <-chan struct{}, from Source
 		return err
 	}
 	progress(size - reported)
+	return p.flush()
+}
+
+// flush waits for all requests, and makes them durable.
+func (p *pourer) flush() error {
 	if err := p.finish(); err != nil {
 		return err
 	}
@@ -185,6 +193,14 @@ func (p *pourer) finish() error {
 	return nil
 }
 
+// drain waits for the requests that are left after a failure, so that the next pourer does not get their answers.
+func (p *pourer) drain() {
+	for before := -1; p.under > 0 && p.under != before; {
+		before = p.under
+		_ = p.await() // the first failure was reported
+	}
+}
+
 // await takes one answer.
 func (p *pourer) await() error {
 	timeout := time.NewTimer(pourTime)
@@ -193,6 +209,7 @@ func (p *pourer) await() error {
 		done, ok := p.to.Poll()
 		switch {
 		case ok && done.Status != event.DiskOK:
+			p.under--
 			return errors.New("a write failed: the disk's storage may be full; the store's log has the reason")
 		case ok:
 			p.under--

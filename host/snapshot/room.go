@@ -35,3 +35,9 @@ func CheckRoom(path string, need uint64, r Reserve) error {
 	}
 	return nil
 }
+
+// SameFileSystem reports whether two paths take their space from one file system.
+func SameFileSystem(a, b string) bool {
+	var x, y unix.Stat_t
+	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
+}

@@ -43,6 +43,12 @@ const (
 // Name is the name of the snapshot with a number: when it was asked for.
 func Name(number uint64) string { return time.UnixMilli(int64(number)).UTC().Format(nameForm) }
 
+// Time is when the snapshot with a name was requested. It is zero if the name is not valid.
+func Time(name string) time.Time {
+	taken, _ := time.Parse(nameForm, name)
+	return taken
+}
+
 // IsName reports what could be the name of a snapshot.
 func IsName(s string) bool {
 	taken, err := time.Parse(nameForm, s)

@@ -91,12 +91,15 @@ func (list extents) blocks() iter.Seq2[uint64, uint64] {
 }
 
 // runs yields each run of pages of b that are not all zeros, with its offset in b.
-func runs(b []byte) iter.Seq2[uint64, []byte] {
-	zero := func(at int) bool { return filedisk.IsZero(b[at:min(at+pageSize, len(b))]) }
+func runs(b []byte) iter.Seq2[uint64, []byte] { return runsOf(b, false) }
+
+// runsOf yields the runs of pages that are all zeros, or else those of the other pages.
+func runsOf(b []byte, zeros bool) iter.Seq2[uint64, []byte] {
+	wanted := func(at int) bool { return filedisk.IsZero(b[at:min(at+pageSize, len(b))]) == zeros }
 	return func(yield func(uint64, []byte) bool) {
 		for at := 0; at < len(b); at += pageSize {
 			start := at
-			for at < len(b) && !zero(at) {
+			for at < len(b) && wanted(at) {
 				at += pageSize
 			}
 			if at > start && !yield(uint64(start), b[start:min(at, len(b))]) {

@@ -84,6 +84,16 @@ func (h Header) Disks() map[int]uint64 {
 	return sizes
 }
 
+// DiskData is the most bytes of data that the stream holds of the disk in a slot.
+func (h Header) DiskData(slot int) uint64 {
+	for _, f := range h.Files {
+		if at, isDisk := slotOf(f.Name); isDisk && at == slot {
+			return f.Data
+		}
+	}
+	return 0
+}
+
 // Has reports whether the stream has a file of this name.
 func (h Header) Has(name string) bool {
 	return slices.ContainsFunc(h.Files, func(f File) bool { return f.Name == name })

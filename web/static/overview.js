@@ -31,7 +31,7 @@ export function pill(v) {
 export function filling(v) {
   const f = v.filling;
   if (!f) return null;
-  if (f.over) return h("p", { class: "note bad" }, `The disks are incomplete: ${f.over}`);
+  if (f.over) return h("p", { class: "note bad" }, `${f.intact ? "The restore failed, and the disks are unchanged" : "The disks are incomplete"}: ${f.over}`);
   const part = f.size ? f.done / f.size : 0;
   return h("div", { class: "moving" }, h("span", { class: "small" }, `filling the disks from ${f.from}: ${Math.floor(part * 100)} %`), h("progress", { value: part, max: 1, "aria-label": "written" }));
 }

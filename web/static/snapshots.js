@@ -58,8 +58,10 @@ export function snapshotsCard(name) {
     const running = v.power;
     if (await confirm({ title: `Restore the snapshot of ${when(new Date(s.taken))}?`, bad: true, yes: running ? "Stop the VM and restore" : "Restore",
       text: [`The disks of ${name} are rolled back. Everything written since the snapshot is lost, so take another snapshot first if you may need that data.`, running && "The VM is stopped immediately, and then started again from the restored disks."].filter(Boolean),
-      fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "resume", id: "ask-resume" }), "resume the programs that were running, instead of booting")],
-      act: (q) => ask("POST", vmPath(name, `/snapshots/${encodeURIComponent(s.name)}/restore`), { ...(running && { stop: true, start: true }), ...(q.resume && { resume: true }) }) })) look();
+      fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "resume", id: "ask-resume" }), "resume the programs that were running, instead of booting"),
+        h("label", {}, "If a disk of the snapshot was replaced by another", h("select", { name: "others", id: "ask-others" },
+          h("option", { value: "" }, "restore nothing"), h("option", { value: "keep" }, "keep the other disk"), h("option", { value: "overwrite" }, "overwrite the other disk")))],
+      act: (q) => ask("POST", vmPath(name, `/snapshots/${encodeURIComponent(s.name)}/restore`), { ...(running && { stop: true, start: true }), ...(q.resume && { resume: true }), ...(q.others && { other_disks: q.others }) }) })) look();
   }
 
   async function plan(v) {
