@@ -149,12 +149,12 @@ func (t *translator) copyWithEffects(in *isa.Inst, e isa.Effects) {
 		t.resolveMemory(in, access{size: in.Width, store: k.stores, aligned: k.aligned, masked: emit.IsMasked(in)})
 	}
 	changed := (e.Writes | e.Undefined) & isa.Arithmetic
-	if changed != 0 && changed != isa.Arithmetic {
-		if !t.flagsDead(t.current + 1) {
-			t.restoreFlags()
-		}
-	} else if reads := e.Reads & isa.Arithmetic; reads != 0 {
-		t.restoreFlagsFor(reads)
+	needed := e.Reads & isa.Arithmetic // RCL, RCR, ADCX and ADOX need their carry even if no flag is used afterwards
+	if changed != 0 && changed != isa.Arithmetic && !t.flagsDead(t.current+1) {
+		needed = isa.Arithmetic // the other flags pass through the instruction
+	}
+	if needed != 0 {
+		t.restoreFlagsFor(needed)
 	}
 	kept := changed == isa.Arithmetic && t.keepOperand(in)
 	t.writeOperation(in)
