@@ -53,6 +53,9 @@ type Route struct {
 	Role    Role   // that is needed
 	Do      func(*http.Request) (any, error)
 	Serve   http.HandlerFunc
+	// Inside says how a request would see or change the inside of a guest, or "" if it would not. It is
+	// optional. It may read the body of a request for Do, if it puts the body back.
+	Inside func(*http.Request) string
 }
 
 // Server serves routes.
@@ -88,9 +91,20 @@ func New(routes []Route, pages http.Handler, find func(id string) (Token, bool),
 func (s *Server) Routes() []Route { return s.routes }
 
 func (s *Server) handler(r Route) http.HandlerFunc {
-	do := r.Serve
-	if do == nil {
-		do = Answer(r.Do)
+	do := func(w http.ResponseWriter, q *http.Request) {
+		if err := r.keepOutside(q); err != nil {
+			Tell(w, err)
+			return
+		}
+		r.Serve(w, q)
+	}
+	if r.Serve == nil {
+		do = Answer(func(q *http.Request) (any, error) {
+			if err := r.keepOutside(q); err != nil {
+				return nil, err
+			}
+			return r.Do(q)
+		})
 	}
 	return func(w http.ResponseWriter, q *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")

@@ -124,10 +124,14 @@ func Need(r *http.Request, role Role) error {
 	return Failure{http.StatusForbidden, fmt.Errorf("this needs the role %s, and %s has %s; %s", role, g, g.Role, remedy), role}
 }
 
-// NeedConsole refuses who may not join consoles: on many of them a root is logged in.
-func NeedConsole(r *http.Request) error {
-	if g := Who(r); g.NoConsole && g.Role < Admin {
-		return Failure{http.StatusForbidden, fmt.Errorf("%s may not open consoles, because many guests offer a root shell there: log in with a token that was created without --no-console", g), Admin}
+// keepOutside refuses a request that reaches the inside of a guest, if its token has no console rights.
+func (r Route) keepOutside(q *http.Request) error {
+	g := Who(q)
+	if !g.NoConsole || g.Role >= Admin || r.Inside == nil {
+		return nil
+	}
+	if how := r.Inside(q); how != "" {
+		return Failure{http.StatusForbidden, fmt.Errorf("%s may not %s: log in with a token that was created without --no-console", g, how), Admin}
 	}
 	return nil
 }

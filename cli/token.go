@@ -92,7 +92,7 @@ func tokenCreate() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&role, "role", "", "view, operate or admin")
 	f.StringVar(&q.Name, "name", "", "label that says who the token is for; default: the role")
-	f.BoolVar(&q.NoConsole, "no-console", false, "let an operator manage VMs but not open their consoles or record them")
+	f.BoolVar(&q.NoConsole, "no-console", false, "let an operator manage VMs but not see or change the inside of a guest")
 	f.DurationVar(&expires, "expires", 0, "lifetime of the token, for example 24h; default: valid until revoked")
 	return c
 }

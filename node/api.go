@@ -132,7 +132,7 @@ func (n *Node) routes() []api.Route {
 // serveAPI opens the socket, in place of one that a daemon before us left, and the
 // address for others, if one was given.
 func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
-	s := api.New(n.routes(), web.Handler(), n.findToken, n.noteChange)
+	s := api.New(guardGuests(n.routes()), web.Handler(), n.findToken, n.noteChange)
 	path := filepath.Join(n.opt.Run, Socket)
 	os.Remove(path)
 	ln, err := net.Listen("unix", path)

@@ -207,10 +207,6 @@ func (n *Node) consoleHere(r *http.Request) (net.Conn, error) {
 
 // getConsole joins a client with the console of a VM.
 func (n *Node) getConsole(w http.ResponseWriter, r *http.Request) {
-	if err := api.NeedConsole(r); err != nil {
-		api.Tell(w, err)
-		return
-	}
 	n.join(w, r, func() (net.Conn, error) { return n.openStream(r, "console", n.consoleHere) })
 }
 

@@ -36,10 +36,6 @@ func CheckRing(ring time.Duration) error {
 
 // getRecording joins a client with a new recorder of a VM.
 func (n *Node) getRecording(w http.ResponseWriter, r *http.Request) {
-	if err := api.NeedConsole(r); err != nil {
-		api.Tell(w, err)
-		return
-	}
 	n.join(w, r, func() (net.Conn, error) {
 		if _, err := ringOf(r); err != nil {
 			return nil, err

@@ -17,19 +17,11 @@ import (
 
 // getScreen joins a client with the screen of a VM.
 func (n *Node) getScreen(w http.ResponseWriter, r *http.Request) {
-	if err := api.NeedConsole(r); err != nil {
-		api.Tell(w, err)
-		return
-	}
 	n.join(w, r, func() (net.Conn, error) { return n.openStream(r, "screen", n.screenHere) })
 }
 
 // getScreenshot answers with what a VM's screen shows, as a PNG.
 func (n *Node) getScreenshot(w http.ResponseWriter, r *http.Request) {
-	if err := api.NeedConsole(r); err != nil {
-		api.Tell(w, err)
-		return
-	}
 	p, err := viewer.Screenshot(r.Context(), func(context.Context) (net.Conn, error) { return n.openStream(r, "screen", n.screenHere) })
 	if err != nil {
 		api.Tell(w, err)

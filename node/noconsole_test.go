@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/api"
+	"tandem/vmspec"
+)
+
+// Every route, request field and setting that the role operate can use has been judged for whether
+// it reaches the inside of a guest. If this fails, judge the new one in noconsole.go.
+func TestGuestAccessIsClassified(t *testing.T) {
+	n, operate := &Node{}, map[string]bool{}
+	for _, r := range n.routes() {
+		operate[r.Pattern] = r.Role == api.Operate
+		switch {
+		case r.Role == api.Operate && guestAccesses[r.Pattern] == nil:
+			t.Errorf("%s is not in guestAccesses", r.Pattern)
+		case r.Role < api.Operate && !strings.HasPrefix(r.Pattern, "GET "):
+			t.Errorf("%s changes something with less than the role operate", r.Pattern)
+		}
+	}
+	for pattern := range guestAccesses {
+		if !operate[pattern] {
+			t.Errorf("%s is not a route of the role operate", pattern)
+		}
+	}
+	for _, s := range vmspec.Settings {
+		for _, name := range []string{s.JSON, s.More} {
+			if _, known := settingReachesGuest[name]; name != "" && s.In&vmspec.Set != 0 && !known {
+				t.Errorf("the setting %s is not in settingReachesGuest", name)
+			}
+		}
+	}
+	for request, judged := range map[reflect.Type]string{
+		reflect.TypeFor[AttachRequest]():   "bytes disk slot",
+		reflect.TypeFor[DetachRequest]():   "slot",
+		reflect.TypeFor[DiskMoveRequest](): "disk slot",
+		reflect.TypeFor[MemoryRequest]():   "bytes force",
+		reflect.TypeFor[MoveRequest]():     "from role to",
+		reflect.TypeFor[NodeChange]():      "cordoned dead evacuation",
+		reflect.TypeFor[ResizeRequest]():   "bytes slot",
+		reflect.TypeFor[VMChange]():        "cpus force ft memory power service_port settings",
+	} {
+		all := map[string]bool{}
+		fields(request, all)
+		if has := strings.Join(slices.Sorted(maps.Keys(all)), " "); has != judged {
+			t.Errorf("%v has the fields %q, but only %q were judged", request, has, judged)
+		}
+	}
+}
+
+// A token without console rights cannot reach a guest through a disk or the boot order, however
+// it spells the request. Its other requests, and all requests of other operators, arrive unchanged.
+func TestNoConsole(t *testing.T) {
+	routes := append((&Node{}).routes(), api.Route{Pattern: "POST /v1/vms/{name}/unjudged", Role: api.Operate})
+	for i := range routes {
+		routes[i].Serve, routes[i].Do = nil, func(r *http.Request) (any, error) {
+			b, err := io.ReadAll(r.Body)
+			return len(b), err
+		}
+	}
+	fullText, full := api.NewToken("full", api.Operate, time.Now(), 0)
+	outsideText, outside := api.NewToken("outside", api.Operate, time.Now(), 0)
+	outside.NoConsole = true
+	tokens := map[string]api.Token{full.ID: full, outside.ID: outside}
+	server := api.New(guardGuests(routes), http.NotFoundHandler(), func(id string) (api.Token, bool) { t, ok := tokens[id]; return t, ok }, nil).Remote()
+	for _, c := range []struct {
+		method, route, body string
+		allowed             bool
+	}{
+		{"POST", "/disk-move", `{"disk":"nbd://store/x"}`, false},
+		{"POST", "/disk-move", `{"disk":"replicated","DISK":"nbd://store/x"}`, false},
+		{"POST", "/disk-move", `{"disk":"replicated"}`, true},
+		{"POST", "/attach", `{"disk":"nbd://store/x"}`, false},
+		{"POST", "/attach", `{"disk":"nbd+unix:///x?socket=/x"}`, false},
+		{"POST", "/attach", `{"disk":"replicated","bytes":512}`, true},
+		{"POST", "/attach", `{"disk":"` + testDisk + `"}`, true},
+		{"PATCH", "", `{"settings":{"boot_order":"network"},"settings":{}}`, false},
+		{"PATCH", "", `{"power":true,"settings":{"on_crash":"reset"}}`, true},
+		{"POST", "/detach", `{"slot":1}`, true},
+		{"POST", "/unjudged", "", false},
+	} {
+		for token, allowed := range map[string]bool{fullText: true, outsideText: c.allowed} {
+			r, w := httptest.NewRequest(c.method, "/v1/vms/db"+c.route, strings.NewReader(c.body)), httptest.NewRecorder()
+			r.Header.Set("Authorization", "Bearer "+token)
+			server.ServeHTTP(w, r)
+			if allowed && w.Body.String() != fmt.Sprintln(len(c.body)) || !allowed && w.Code != http.StatusForbidden {
+				t.Errorf("%s %s %s, with consoles %v: %d %s", c.method, c.route, c.body, token == fullText, w.Code, w.Body)
+			}
+		}
+	}
+}
