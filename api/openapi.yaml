@@ -234,8 +234,18 @@ paths:
       x-role: admin
       parameters:
         - {name: revoke, in: query, schema: {type: string, enum: ["yes"]}, description: Remove the host even if it is online because its key was stolen}
+        - {name: force, in: query, schema: {type: string, enum: ["yes"]}, description: Remove the host even if it has the only copy of a disk or snapshot}
       responses:
         "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/nodes/{name}/only-copies:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [nodes]
+      summary: List the disks and snapshots that would be lost with a host
+      x-role: view
+      responses:
+        "200": {description: The data, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/OnlyCopy"}}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/nodes/{name}/evacuation-gaps:
     parameters: [{$ref: "#/components/parameters/name"}]
@@ -1212,6 +1222,15 @@ components:
         role: {type: string, enum: [primary, backup]}
         to: {type: string, description: a node}
         from: {type: string, description: "the host of the backup to move, if the VM has two"}
+    OnlyCopy:
+      type: object
+      description: Data that no other host that is up has.
+      required: [kind]
+      properties:
+        kind: {type: string, enum: [disk, detached disk, unused disk, snapshot, unknown snapshots]}
+        vm: {type: string}
+        name: {type: string, description: the address of the disk or the name of the snapshot}
+        stays: {type: string, description: why an evacuation does not copy it to another host}
     Gap:
       type: object
       description: A VM that a move would leave without a backup.

@@ -37,9 +37,11 @@ func certificatesCommand() *cobra.Command {
 			}
 			return settled(ctx, a.client())
 		})
+	var yes bool
 	revoke := asking("revoke NODE", "Remove a host whose key was stolen, even if it is still online, and replace the CA", 1, 1, "the name of a node",
-		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-			if err := a.client().Revoke(ctx, list[0]); err != nil {
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			force := func() error { return a.client().ForceRemoveNode(ctx, list[0], true) }
+			if err := confirmLoss(c.ErrOrStderr(), list[0], yes, a.client().Revoke(ctx, list[0]), force); err != nil {
 				return err
 			}
 			return settled(ctx, a.client())
@@ -47,6 +49,7 @@ func certificatesCommand() *cobra.Command {
 	revoke.Long = "The other daemons refuse the host immediately, and etcd refuses it when the command ends. The host\n" +
 		"must not run any copies of VMs: evacuate it first, or disconnect it and run tandem cluster dead. To\n" +
 		"add the host back, remove its state directory and join it again."
+	addAcceptLoss(revoke, &yes)
 	c.AddCommand(rotate, revoke)
 	return c
 }

@@ -14,11 +14,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"tandem/api"
+	"tandem/cluster"
 	"tandem/image"
 	"tandem/node"
+
+	"github.com/spf13/cobra"
 )
 
 // asks are the flags of commands that ask the local daemon.
@@ -108,10 +109,7 @@ func clusterCommand() *cobra.Command {
 				yes := true
 				return a.client().ChangeNode(ctx, list[0], node.NodeChange{Dead: &yes})
 			}),
-		asking("remove NODE", "Remove a host from the cluster permanently", 1, 1, "the name of a node",
-			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-				return a.client().RemoveNode(ctx, list[0])
-			}),
+		clusterRemove(),
 		asking("confirm", "Accept an etcd database that was wiped or restored from a backup", 0, 0, "no arguments",
 			func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 				return a.client().Confirm(ctx)
@@ -190,6 +188,9 @@ func clusterEvacuate() *cobra.Command {
 			}
 			return tellEvacuation(ctx, c.OutOrStdout(), a, list[0], force)
 		})
+	c.Long = "Running VMs move with their disks. The replicated disks of stopped VMs and templates, detached disks\n" +
+		"and snapshots are copied to other hosts in the background. The command lists what is still only on\n" +
+		"the host, and says what cannot be moved."
 	c.Flags().BoolVar(&force, "force", false, "proceed even if VMs lose their protection")
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list the copies that would move")
 	return c
@@ -199,40 +200,49 @@ func clusterEvacuate() *cobra.Command {
 type copied struct {
 	VM     string `json:"vm"`
 	Role   string `json:"role"`
+	Name   string `json:"name,omitempty"`   // of a disk or snapshot; Role is then its kind
 	Detail string `json:"detail,omitempty"` // what becomes of it
 }
 
-// copiesOn finds the copies on a host.
-func copiesOn(ctx context.Context, client *node.Client, host string) ([]copied, error) {
+// copiesOn finds the replicas that run on a host, and the data that only this host has.
+func copiesOn(ctx context.Context, client *node.Client, host string) (list, data []copied, err error) {
 	vms, err := client.VMs(ctx)
-	list := []copied{}
+	if err != nil {
+		return nil, nil, err
+	}
+	list = []copied{}
 	for _, v := range vms {
-		if v.Primary != nil && v.Primary.Node == host {
-			list = append(list, copied{v.Name, "primary", v.Detail})
+		if v.Primary != nil && v.Primary.Node == host && v.Primary.State != cluster.PoweredOff.String() && (v.Power || v.Primary.State != cluster.Dead.String()) {
+			list = append(list, copied{VM: v.Name, Role: "primary", Detail: v.Detail})
 		}
-		if slices.ContainsFunc(v.Backups(), func(c *node.CopyInfo) bool { return c.Node == host }) {
-			list = append(list, copied{v.Name, "backup", v.Detail})
+		if slices.ContainsFunc(v.Backups(), func(c *node.CopyInfo) bool { return c.Node == host && c.State != cluster.PoweredOff.String() }) {
+			list = append(list, copied{VM: v.Name, Role: "backup", Detail: v.Detail})
 		}
 	}
-	return list, err
+	data, err = dataOn(ctx, client, host, list)
+	return list, data, err
 }
 
 const copyStays = "A copy stays until another host is suitable for it; --force moves it even if its VM loses its protection."
 
 // tellEvacuation says which copies are on their way, and which have nowhere to go.
 func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forced bool) error {
-	list, err := copiesOn(ctx, a.client(), host)
+	list, data, err := copiesOn(ctx, a.client(), host)
 	if err != nil {
 		return fmt.Errorf("%s is being evacuated, but the progress could not be read: %w", host, err)
 	}
-	return a.print(w, list, func(w io.Writer) {
+	return a.print(w, append(list, data...), func(w io.Writer) {
 		for _, c := range list {
 			fmt.Fprintf(w, "%s of %s\t%s\n", c.Role, c.VM, orElse(c.Detail, "waiting for its turn"))
 		}
+		tellData(w, data, "is being copied to another host")
+		if len(data) > 0 {
+			fmt.Fprintf(w, "Run this command again to see what is still only on %s; tandem events VM shows why a copy fails.\n", host)
+		}
 		switch {
-		case len(list) == 0:
+		case len(list)+len(data) == 0:
 			fmt.Fprintf(w, "there is nothing on %s to move, and it will get no new copies\n", host)
-		case !forced:
+		case !forced && len(list) > 0:
 			fmt.Fprintln(w, copyStays)
 		}
 	})
@@ -244,21 +254,22 @@ func wouldMove(ctx context.Context, w io.Writer, a *asks, host string, forced bo
 	if known := nodeNames(ctx, client); !slices.Contains(known, host) {
 		return api.Failf(http.StatusNotFound, "there is no node %s", host)
 	}
-	list, err := copiesOn(ctx, client, host)
+	list, data, err := copiesOn(ctx, client, host)
 	if err != nil {
 		return err
 	}
 	for i := range list {
 		list[i].Detail = "" // of now, not of then
 	}
-	return a.print(w, list, func(w io.Writer) {
+	return a.print(w, append(list, data...), func(w io.Writer) {
 		for _, c := range list {
 			fmt.Fprintf(w, "would move %s\tof %s\n", c.Role, c.VM)
 		}
+		tellData(w, data, "would be copied to another host")
 		switch {
-		case len(list) == 0:
+		case len(list)+len(data) == 0:
 			fmt.Fprintf(w, "there is nothing on %s to move\n", host)
-		case !forced:
+		case !forced && len(list) > 0:
 			fmt.Fprintln(w, copyStays)
 		}
 	})

@@ -82,6 +82,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "PATCH /v1/nodes/{name}", Role: api.Operate, Do: n.patchNode},
 		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: n.deleteNode},
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: api.View, Do: n.getEvacuationGaps},
+		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: api.View, Do: n.getOnlyCopies},
 		{Pattern: "GET /v1/events", Role: api.View, Do: n.getClusterEvents},
 		{Pattern: "GET /v1/vms", Role: api.View, Do: n.getVMs},
 		{Pattern: "GET /v1/here/vms", Role: api.View, Do: n.getVMsHere},

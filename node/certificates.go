@@ -90,13 +90,21 @@ func (n *Node) deleteNode(r *http.Request) (any, error) {
 	case name == n.set.Name:
 		return nil, refuse("%s is this host, which cannot remove itself: run the command on another host", name)
 	}
-	if vm := runsOn(s, name); vm != "" {
+	vm := runsOn(s, name)
+	if vm != "" {
 		switch h, _ := s.Node(name); {
 		case up:
 			return nil, refuse("a copy of %s runs on %s: run tandem cluster evacuate %s --force and wait until it is empty, or switch that host off and run tandem cluster dead %s", vm, name, name, name)
 		case h.Dead == "":
 			return nil, refuse("a copy of %s may still run on %s: switch that host off, run tandem cluster dead %s, and try again", vm, name, name)
 		}
+	}
+	if r.URL.Query().Get("force") != "yes" {
+		if err := n.checkRemoval(r.Context(), name); err != nil {
+			return nil, err
+		}
+	}
+	if vm != "" {
 		if err := n.bury(r.Context(), c, s, name); err != nil {
 			return nil, err
 		}

@@ -210,6 +210,15 @@ func (c *Client) RemoveNode(ctx context.Context, name string) error {
 	return c.call(ctx, "DELETE", "/nodes/"+url.PathEscape(name), nil, nil)
 }
 
+// ForceRemoveNode is RemoveNode, or Revoke, for a host that has the only copy of some data.
+func (c *Client) ForceRemoveNode(ctx context.Context, name string, revoke bool) error {
+	query := url.Values{"force": {"yes"}}
+	if revoke {
+		query.Set("revoke", "yes")
+	}
+	return c.call(ctx, "DELETE", "/nodes/"+url.PathEscape(name)+"?"+query.Encode(), nil, nil)
+}
+
 // VMs lists the VMs.
 func (c *Client) VMs(ctx context.Context) (list []VMInfo, err error) {
 	return list, c.call(ctx, "GET", "/vms", nil, &list)

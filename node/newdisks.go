@@ -66,6 +66,7 @@ func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why er
 	defer cancel()
 	text := fmt.Sprintf("the VM was not created, because its disks could not be filled: %v", why)
 	told := false
+	var replicated []string
 	err := n.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		if is, there := s.VM(v.Name); !there || !is.Made.Equal(v.Made) {
 			return errForgotten
@@ -77,14 +78,19 @@ func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why er
 					continue // it was detached, and holds another VM's data by now
 				}
 				if site.IsReplicated(disk) {
-					_ = discard(ctx, c, s, disk) // otherwise tandem disk list shows it as unused
+					replicated = append(replicated, disk)
 				} else if err := removeDisk(ctx, disk); err != nil {
 					text += fmt.Sprintf("; %v: 'tandem store delete %s' removes it", err, disk)
 				}
 			}
 			n.event(ctx, c, v.Name, Unmade, 0, "%s", text)
 		}
-		return c.ForgetVM(ctx, s, v.Name)
+		if err := c.ForgetVM(ctx, s, v.Name); err != nil {
+			return err
+		}
+		// A request is void while the VM has the disk. If this one fails, tandem disk list shows the disk as unused.
+		_ = discard(ctx, c, s, replicated...)
+		return nil
 	})
 	if err != nil && !errors.Is(err, errForgotten) {
 		n.opt.Log.Error("could not remove a VM whose disks could not be filled", "vm", v.Name, "why", why, "err", err)

@@ -106,6 +106,7 @@ type Node struct {
 	hub  *api.Hub
 
 	renewing sync.Mutex // one goroutine at a time replaces our certificate and its key
+	starting sync.Mutex // held while replicas may be started, and while disks from another host are put into place
 
 	mu       sync.Mutex
 	set      *settings // nil: of no cluster yet
@@ -410,6 +411,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	}
 	n.follow(s)
 	n.publish(s, now)
+	n.starting.Lock()
 	for _, a := range d.Actions {
 		if a.By == n.set.Name && !n.waitsForBootFiles(ctx, s, a) {
 			n.execute(ctx, c, s, a)
@@ -417,6 +419,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	}
 	n.obey(ctx, c, s)
 	n.pruneDisks(ctx, c, s)
+	n.starting.Unlock()
 	n.endMoves(ctx, c, s, d, o)
 	n.keepSnapshots(ctx, c, s, now)
 	n.carryEvents(ctx, c)

@@ -61,6 +61,8 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 	}))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/fill", known(api.Answer(n.postFillHere)))
 	mux.HandleFunc("POST "+peerPath+"vms/{name}/disk-job", known(api.Answer(n.postDiskJobHere)))
+	mux.HandleFunc("POST "+peerPath+"vms/{name}/fetch-disks", known(api.Answer(n.postFetchDisks)))
+	mux.HandleFunc("GET "+peerPath+"vms/{name}/disks", known(n.getDiskStream))
 	mux.HandleFunc("GET "+peerPath+"samples", known(api.Answer(n.getSamplesHere)))
 }
 

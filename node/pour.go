@@ -294,7 +294,9 @@ func (p *pouring) overwrite(ctx context.Context, disks []world.Disk, woken <-cha
 	for _, slot := range p.job.Slots {
 		var err error
 		if path, replicated := p.staged[slot]; replicated {
+			p.starting.Lock() // so that a copy from an evacuated host cannot replace it
 			err = p.diskDir(p.vm.Name).Install(path, addressOf(p.vm.Spec.Disks[slot]))
+			p.starting.Unlock()
 		} else {
 			err = snapshot.Pour(ctx, disks[slot], woken, p.sources[slot], p.job.Empty, func(bytes uint64) { p.progress(ctx, bytes) })
 		}

@@ -160,7 +160,7 @@ func (n *Node) keepSnapshot(ctx context.Context, v registry.VM, number uint64) {
 				r.Next = again
 			}
 		}
-		r.Taken = n.thin(ctx, v.Name, r.Taken, r.Keep)
+		r.Taken = n.thin(ctx, c, s, v.Name, r.Taken, r.Keep)
 		return c.SaveSchedule(ctx, s, v.Name, r)
 	})
 	if c, lost := n.connected(); trouble != nil && err == nil && lost == nil {
@@ -168,40 +168,87 @@ func (n *Node) keepSnapshot(ctx context.Context, v registry.VM, number uint64) {
 	}
 }
 
-// thin deletes all but the newest snapshots of a schedule, and returns the names of those that are left.
-func (n *Node) thin(ctx context.Context, vm string, taken []string, keep int) []string {
+// thin deletes the snapshots of a schedule that newer ones have replaced, and returns the names of those that are left.
+func (n *Node) thin(ctx context.Context, c *etcd.Client, s *registry.Snapshot, vm string, taken []string, keep int) []string {
 	list, silent, err := n.snapshotsOfAll(ctx, vm)
 	if err != nil {
 		return taken
 	}
-	left, old := outdated(taken, list, silent, keep)
-	for _, s := range old {
-		if err := n.dropSnapshot(ctx, vm, s); err != nil {
-			n.opt.Log.Warn("an old snapshot can't be deleted", "vm", vm, "snapshot", s.Name, "err", err)
-			left = append(left, s.Name)
+	reported, err := c.Inventories(ctx)
+	if err != nil || !addSilentCopies(list, vm, silent, reported) {
+		return taken
+	}
+	left, old := outdated(taken, list, len(silent) > 0, keep)
+	for _, at := range old {
+		at.Hosts = slices.DeleteFunc(at.Hosts, func(host string) bool { // They remove their copies when they return.
+			return slices.ContainsFunc(silent, func(h registry.Node) bool { return h.Name == host })
+		})
+		if s.ReadsSnapshot(vm, at.Name) {
+			left = append(left, at.Name)
+		} else if err := n.dropSnapshot(ctx, vm, at); err != nil {
+			n.opt.Log.Warn("an old snapshot can't be deleted", "vm", vm, "snapshot", at.Name, "err", err)
+			left = append(left, at.Name)
 		}
 	}
 	slices.Sort(left)
 	return left
 }
 
-// outdated parts the snapshots that a schedule has taken. One that no host has was given up, or deleted
-// by somebody, unless a host is silent that may have it.
-func outdated(taken []string, there []SnapshotInfo, silent bool, keep int) (left []string, old []SnapshotInfo) {
-	for _, name := range slices.Backward(taken) {
-		i := slices.IndexFunc(there, func(s SnapshotInfo) bool { return s.Name == name && s.State != SnapshotFailed })
-		switch {
-		case i < 0 && !silent:
-		case i >= 0 && keep <= 0:
-			old = append(old, there[i])
-		default:
-			left = append(left, name)
-			if i >= 0 {
-				keep--
+// addSilentCopies adds the copies that silent hosts have last reported to a list of a VM's
+// snapshots. It reports false if the copies of a host that may return are unknown.
+func addSilentCopies(list []SnapshotInfo, vm string, silent []registry.Node, reported map[string]registry.Inventory) bool {
+	for _, h := range silent {
+		has, known := reported[h.Name]
+		if !known && h.Dead == "" {
+			return false
+		}
+		for i := range list {
+			if has.Has(vm, list[i].Name) {
+				list[i].Hosts = append(list[i].Hosts, h.Name)
 			}
 		}
 	}
+	return true
+}
+
+// outdated parts the snapshots that a schedule has taken. A snapshot is old once keep newer ones are
+// at least as safe: they are on two hosts, or on the only host that has it. One that no host has was
+// given up, or deleted by somebody, unless a host is silent that may have it.
+func outdated(taken []string, there []SnapshotInfo, silent bool, keep int) (left []string, old []SnapshotInfo) {
+	twice, once := 0, map[string]int{} // newer snapshots that stay: on two hosts, and by their only host
+	for _, name := range slices.Backward(taken) {
+		i := slices.IndexFunc(there, func(s SnapshotInfo) bool { return s.Name == name && s.State != SnapshotFailed })
+		if i < 0 || there[i].State != SnapshotWhole {
+			if i >= 0 || silent {
+				left = append(left, name)
+			}
+			continue
+		}
+		switch s, single := there[i], len(there[i].Hosts) < 2; {
+		case twice >= keep, single && twice+once[s.Host] >= keep:
+			old = append(old, s)
+		case single:
+			left = append(left, name)
+			once[s.Host]++
+		default:
+			left = append(left, name)
+			twice++
+		}
+	}
 	return left, old
+}
+
+// unschedule keeps a VM's schedule from deleting a snapshot.
+func (n *Node) unschedule(ctx context.Context, vm, name string) error {
+	return n.retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		v, _ := s.VM(vm)
+		r := s.Schedule(v)
+		if r == nil || !slices.Contains(r.Taken, name) {
+			return nil
+		}
+		r.Taken = slices.DeleteFunc(r.Taken, func(taken string) bool { return taken == name })
+		return c.SaveSchedule(ctx, s, vm, r)
+	})
 }
 
 // on reports whether a VM is to run: not one that has powered off by itself.

@@ -89,21 +89,23 @@ func (n *Node) allSnapshots(ctx context.Context, vm string) ([]SnapshotInfo, err
 	return list, err
 }
 
-// snapshotsOfAll also tells whether a host was silent, which may have more.
-func (n *Node) snapshotsOfAll(ctx context.Context, vm string) (list []SnapshotInfo, silent bool, err error) {
+// snapshotsOfAll also returns the hosts that were silent, which may have more.
+func (n *Node) snapshotsOfAll(ctx context.Context, vm string) (list []SnapshotInfo, silent []registry.Node, err error) {
 	if !etcd.ValidName(vm) {
-		return nil, false, missing("VM", vm)
+		return nil, nil, missing("VM", vm)
 	}
 	marks, err := n.readMarks(ctx, vm)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
-	all, err := n.snapshotsHere(vm)
+	all, err := n.snapshotsHere(ctx, vm)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	for _, a := range askEach[[]SnapshotInfo](ctx, n, marks.view, "vms/"+url.PathEscape(vm)+"/snapshots") {
-		all, silent = append(all, a.value...), silent || a.err != nil
+		if all = append(all, a.value...); a.err != nil {
+			silent = append(silent, a.peer)
+		}
 	}
 	list = []SnapshotInfo{}
 	for _, s := range mergeCopies(all) {
@@ -173,10 +175,10 @@ func askEach[T any](ctx context.Context, n *Node, s *registry.Snapshot, path str
 }
 
 func (n *Node) getSnapshotsHere(r *http.Request) (any, error) {
-	return n.snapshotsHere(r.PathValue("name"))
+	return n.snapshotsHere(r.Context(), r.PathValue("name"))
 }
 
-func (n *Node) snapshotsHere(vm string) ([]SnapshotInfo, error) {
+func (n *Node) snapshotsHere(ctx context.Context, vm string) ([]SnapshotInfo, error) {
 	if !etcd.ValidName(vm) {
 		return nil, missing("VM", vm)
 	}
@@ -184,6 +186,11 @@ func (n *Node) snapshotsHere(vm string) ([]SnapshotInfo, error) {
 	whole, err := snapshot.List(n.snapshotsOf(vm))
 	if err != nil {
 		return nil, err
+	}
+	if len(whole) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, peerTime/2)
+		defer cancel()
+		n.reportInventory(ctx) // so that a copy that somebody has seen is known if this host fails now
 	}
 	list := []SnapshotInfo{}
 	for _, s := range whole {

@@ -31,25 +31,24 @@ const (
 	rebootTime = 5 * time.Minute
 )
 
-// inventory has the names of a host's whole snapshots, by VM.
-type inventory map[string][]string
-
 // copier makes the second copies of this host's snapshots.
 type copier struct {
 	*Node
-	theirs map[string]inventory // by host
-	heard  map[string]time.Time // when each host last sent its inventory
-	seen   string               // the snapshots and hosts of the last comparison
-	due    time.Time            // of the next comparison
+	theirs map[string]registry.Inventory // by host
+	heard  map[string]time.Time          // when each host last sent its inventory
+	seen   string                        // the snapshots and hosts of the last comparison
+	due    time.Time                     // of the next comparison
 }
 
-// tendSnapshots starts the goroutines that copy and remove snapshots until ctx ends. It is called
-// before the daemon serves anybody.
+// tendSnapshots starts the goroutines that copy and remove snapshots, and evacuate disks, until ctx
+// ends. It is called before the daemon serves anybody.
 func (n *Node) tendSnapshots(ctx context.Context) {
 	n.clearStaging()
-	c := &copier{Node: n, theirs: map[string]inventory{}, heard: map[string]time.Time{}}
+	c := &copier{Node: n, theirs: map[string]registry.Inventory{}, heard: map[string]time.Time{}}
 	n.wg.Go(func() { n.repeat(ctx, readMarksEvery, n.sweepSnapshots) })
 	n.wg.Go(func() { n.repeat(ctx, scanEvery, c.scan) })
+	e := &evacuator{Node: n, failed: map[string]failedCopy{}}
+	n.wg.Go(func() { n.repeat(ctx, scanEvery, e.scan) })
 }
 
 // repeat does work on snapshots at intervals, while this host is in a cluster and is no witness.
@@ -74,9 +73,9 @@ func (n *Node) repeat(ctx context.Context, interval time.Duration, work func(con
 
 func (n *Node) getInventory(*http.Request) (any, error) { return n.inventory() }
 
-func (n *Node) inventory() (inventory, error) {
+func (n *Node) inventory() (registry.Inventory, error) {
 	dirs, err := os.ReadDir(filepath.Join(n.opt.State, snapshotsDir))
-	all := inventory{}
+	all := registry.Inventory{}
 	for _, dir := range dirs {
 		if vm := dir.Name(); etcd.ValidName(vm) {
 			if names := snapshot.Names(n.snapshotsOf(vm)); len(names) > 0 {
@@ -87,8 +86,25 @@ func (n *Node) inventory() (inventory, error) {
 	return all, err
 }
 
-// scan copies the snapshots that only this host has, the newest first.
+// reportInventory records this host's snapshots in etcd if they have changed, so that the other
+// hosts know them while this one is down. The next scan repeats a report that fails.
+func (n *Node) reportInventory(ctx context.Context) {
+	n.snaps.reporting.Lock()
+	defer n.snaps.reporting.Unlock()
+	c, lost := n.connected()
+	ours, err := n.inventory()
+	if lost != nil || err != nil || n.set.Witness {
+		return
+	}
+	now := fmt.Sprint(n.newest().Identity, ours) // an etcd that was wiped or restored has another identity
+	if now != n.snaps.reported && c.SaveInventory(ctx, n.set.Name, ours) == nil {
+		n.snaps.reported = now
+	}
+}
+
+// scan copies the snapshots that too few other hosts have, the newest first.
 func (c *copier) scan(ctx context.Context) error {
+	c.reportInventory(ctx)
 	ours, err := c.inventory()
 	if err != nil || len(ours) == 0 {
 		return err
@@ -106,7 +122,7 @@ func (c *copier) scan(ctx context.Context) error {
 	for vm, names := range ours {
 		for _, name := range names {
 			id := snapshotID{vm, name}
-			if deleted, temporary := marks.of(vm, name); !deleted && !temporary && !c.elsewhere(id) {
+			if deleted, temporary := marks.of(vm, name); !deleted && !temporary && c.lacksCopy(marks.view, id) {
 				alone = append(alone, id)
 			}
 			c.recordDefinition(marks.view, id)
@@ -118,23 +134,25 @@ func (c *copier) scan(ctx context.Context) error {
 		c.copyOut(ctx, marks, id, peers, reasons)
 	}
 	c.seen, c.due = now, time.Now().Add(retryEvery)
-	if len(peers) < len(c.peersUp(marks.view)) { // A daemon that has just started may not listen yet.
+	// A daemon that has just started may not listen yet, and an evacuation may need one more copy.
+	if len(peers) < len(c.peersUp(marks.view)) || len(alone) > 0 && evacuated(marks.view, c.set.Name) {
 		c.due = time.Now().Add(retryEvery / 5)
 	}
 	return nil
 }
 
-// peerStates returns a text that changes when another host starts, stops, leaves or is declared dead.
+// peerStates returns a text that changes when another host starts, stops, leaves or is declared
+// dead, and when any host is evacuated.
 func (c *copier) peerStates(s *registry.Snapshot) (text string) {
 	for _, peer := range c.snapshotPeers(s) {
-		text += fmt.Sprintln(peer.Name, s.Alive[peer.Name].Boot, peer.Dead)
+		text += fmt.Sprintln(peer.Name, s.Alive[peer.Name].Boot, peer.Dead, peer.Evacuation)
 	}
-	return text
+	return text + fmt.Sprint(evacuated(s, c.set.Name))
 }
 
 // askInventories returns the hosts that can take copies, and why the others cannot.
 func (c *copier) askInventories(ctx context.Context, s *registry.Snapshot) (peers []registry.Node, reasons []string) {
-	answers := askEach[inventory](ctx, c.Node, s, "snapshots")
+	answers := askEach[registry.Inventory](ctx, c.Node, s, "snapshots")
 	for _, a := range answers {
 		switch {
 		case a.err == nil:
@@ -157,19 +175,28 @@ func (c *copier) askInventories(ctx context.Context, s *registry.Snapshot) (peer
 	return peers, reasons
 }
 
-func (c *copier) elsewhere(id snapshotID) bool {
-	for _, has := range c.theirs {
-		if _, found := slices.BinarySearch(has[id.vm], id.name); found {
-			return true
+// lacksCopy reports whether another host should fetch a snapshot. A host that is being evacuated
+// counts neither its own copy nor those of other such hosts.
+func (c *copier) lacksCopy(s *registry.Snapshot, id snapshotID) bool {
+	leaving, copies, want := evacuated(s, c.set.Name), 0, 1
+	if leaving && len(staying(s, c.peersUp(s))) > 1 {
+		want = 2
+	}
+	for host, has := range c.theirs {
+		if has.Has(id.vm, id.name) && (!leaving || !evacuated(s, host)) {
+			copies++
 		}
 	}
-	return false
+	return copies < want
 }
 
 // copyOut has one of the peers fetch a snapshot, or records why none did.
 func (c *copier) copyOut(ctx context.Context, marks snapshotMarks, id snapshotID, peers []registry.Node, reasons []string) {
 	reasons = slices.Clone(reasons)
 	for _, peer := range bestForCopy(marks.view, id.vm, c.set.Name, peers) {
+		if c.theirs[peer.Name].Has(id.vm, id.name) {
+			continue
+		}
 		err := c.askToFetch(ctx, peer, id)
 		if err == nil || Missing(err) || errors.Is(err, context.Canceled) { // copied, or deleted meanwhile
 			c.snaps.setTrouble(id, "")
@@ -178,7 +205,8 @@ func (c *copier) copyOut(ctx context.Context, marks snapshotMarks, id snapshotID
 		reasons = append(reasons, fmt.Sprintf("%s: %v", peer.Name, err))
 	}
 	why := strings.Join(reasons, "; ")
-	if first := c.snaps.setTrouble(id, why); first && len(peers) > 0 { // A host that is down is reported elsewhere.
+	only := !slices.ContainsFunc(peers, func(h registry.Node) bool { return c.theirs[h.Name].Has(id.vm, id.name) })
+	if first := c.snaps.setTrouble(id, why); first && only && len(peers) > 0 { // A host that is down is reported elsewhere.
 		c.event(ctx, marks.client, id.vm, "trouble", 0, "the snapshot %s is only on %s, as it could not be copied: %s", id.name, c.set.Name, why)
 	}
 }

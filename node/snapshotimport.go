@@ -153,6 +153,9 @@ func (n *Node) importSnapshot(r *http.Request, body io.Reader) (done Imported, e
 	if err := n.storeImport(ctx, in, d, &done); err != nil {
 		return done, err
 	}
+	if err := n.unschedule(ctx, done.VM, done.Snapshot); err != nil {
+		return done, err
+	}
 	n.asked(r, c, done.VM, 0, "import the snapshot %s", done.Snapshot)
 	if plan == nil {
 		return done, nil

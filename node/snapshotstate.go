@@ -18,6 +18,9 @@ type snapshotState struct {
 	// marks until the marked snapshots are removed.
 	installing sync.Mutex
 
+	reporting sync.Mutex
+	reported  string // the inventory that etcd has
+
 	mu       sync.Mutex
 	fetches  map[snapshotID]snapshotFetch
 	sending  map[snapshotID]sending

@@ -52,7 +52,7 @@ func (n *Node) makeDiskDir(vm string) error {
 func (n *Node) removeUnfinished() {
 	files, _ := filepath.Glob(filepath.Join(n.opt.State, disksDir, fillingPrefix+"*"))
 	for _, path := range files {
-		os.Remove(path)
+		os.RemoveAll(path)
 	}
 }
 
@@ -220,7 +220,7 @@ func withdrawDiscards(ctx context.Context, c *etcd.Client, s *registry.Snapshot,
 		if !v.Keeps(disk) {
 			continue
 		}
-		if err := c.SaveDiscard(ctx, s, disk, nil); err != nil {
+		if err := c.SaveDiscard(ctx, s, disk, nil); err != nil && !errors.Is(err, etcd.ErrChanged) { // another host may be faster
 			return err
 		}
 	}

@@ -2,7 +2,10 @@
 
 package registry
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Of a VM there are records beside its own: a node of an older version writes a VM again without
 // the fields that it doesn't know, and leaves these alone. It leaves them behind, too, as it deletes
@@ -94,6 +97,15 @@ func (s *Snapshot) Resume(v VM) (name, node string) {
 		return "", ""
 	}
 	return f.Resume, f.Node
+}
+
+// ReadsSnapshot reports whether disks are being filled from a snapshot of a VM, or the VM is about to resume from it.
+func (s *Snapshot) ReadsSnapshot(vm, name string) bool {
+	return slices.ContainsFunc(s.VMs, func(v VM) bool {
+		resume, _ := s.Resume(v)
+		f := s.Filling(v)
+		return v.Name == vm && resume == name || f != nil && f.Of == vm && f.Snapshot == name
+	})
 }
 
 // Schedule returns when snapshots of a VM are taken, nil for never.

@@ -72,3 +72,12 @@ func (v VM) Keeps(disk string) bool {
 func (s *Snapshot) Kept(disk string) bool {
 	return slices.ContainsFunc(s.VMs, func(v VM) bool { return v.Keeps(disk) })
 }
+
+// Inventory has the names of a host's whole snapshots in order, by VM. The record stays while the host is down.
+type Inventory map[string][]string
+
+// Has reports whether the host has a snapshot of a VM.
+func (i Inventory) Has(vm, snapshot string) bool {
+	_, found := slices.BinarySearch(i[vm], snapshot)
+	return found
+}

@@ -159,7 +159,7 @@ func (c *Client) SaveNode(ctx context.Context, s *registry.Snapshot, n registry.
 func (c *Client) SaveTrust(ctx context.Context, s *registry.Snapshot, t registry.Trust, out ...string) error {
 	var more []clientv3.Op
 	for _, name := range out {
-		more = append(more, clientv3.OpDelete(root+"nodes/"+name))
+		more = append(more, clientv3.OpDelete(root+"nodes/"+name), clientv3.OpDelete(inventoriesKey+name))
 	}
 	return c.swap(ctx, s, root+"trust/ca", t, more...)
 }

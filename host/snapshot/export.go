@@ -57,6 +57,19 @@ func OpenExport(ctx context.Context, dir, name string, memory Memory) (*Export, 
 	return e, nil
 }
 
+// ExportDisks makes a stream of raw disk files alone. Their slots are their places in the list.
+func ExportDisks(paths []string) (*Export, error) {
+	e := &Export{Header: Header{Snapshot: Name(0)}}
+	e.add(File{Name: machineFile}, func(*encoder) error { return nil })
+	for slot, path := range paths {
+		if err := e.AddFile(diskPrefix+strconv.Itoa(slot), path); err != nil {
+			e.Close()
+			return nil, err
+		}
+	}
+	return e, nil
+}
+
 func (e *Export) addDisks(path string) error {
 	for slot := range maxDisks {
 		disk, err := OpenDisk(path, event.DeviceID(slot))

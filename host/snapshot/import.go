@@ -221,6 +221,11 @@ func (in *Import) count(n uint64) {
 	}
 }
 
+// UnpackedDisk is the file to which Unpack writes the disk in a slot.
+func UnpackedDisk(dir string, slot int) string {
+	return filepath.Join(dir, diskPrefix+strconv.Itoa(slot))
+}
+
 // Install moves the snapshot that Unpack wrote to the directory from into the directory dir, on
 // the same file system. The machine's file comes last, as it makes the snapshot whole.
 func (in *Import) Install(from, dir string) (err error) {

@@ -40,10 +40,13 @@ export function confirm({ title, text, yes, bad, fields = [], act }) {
   });
 }
 
+// mark ends the daemon's answer to a request that it wants confirmed.
+const mark = "; this must be confirmed";
+const pressAgain = (e) => new Error(e.message.slice(0, -mark.length) + ". Press the button again to confirm.");
+
 // confirming makes the act of a dialog whose request the daemon may want confirmed. The dialog shows the
 // warning, and submitting the same values again confirms them.
 export function confirming(method, path, bodyOf) {
-  const mark = "; this must be confirmed";
   let warned;
   return async (values) => {
     const body = bodyOf(values), text = JSON.stringify(body);
@@ -52,7 +55,7 @@ export function confirming(method, path, bodyOf) {
     } catch (e) {
       if (!e.message.endsWith(mark)) throw e;
       warned = text;
-      throw new Error(e.message.slice(0, -mark.length) + ". Press the button again to confirm.");
+      throw pressAgain(e);
     }
   };
 }
@@ -183,7 +186,8 @@ export function vmActions(v, clone) {
 
 async function evacuate(n) {
   const q = await confirm({ title: `Evacuate ${n.name}?`, yes: "Evacuate",
-    text: [`Its ${n.primaries} primaries and ${n.backups} backups move to other hosts, and the host gets no new copies until you restore it.`],
+    text: [`Its ${n.primaries} primaries and ${n.backups} backups move to other hosts, and the host gets no new copies until you restore it.`,
+      "The disks of stopped VMs and templates, and its snapshots, are copied to other hosts."],
     fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "even if VMs lose their protection as a result")] });
   if (q && await acceptsGaps(`/nodes/${encodeURIComponent(n.name)}/evacuation-gaps?force=${!!q.force}`)) run(`${n.name} is being evacuated`, "PATCH", "/nodes/" + encodeURIComponent(n.name), { evacuation: q.force ? "force" : "evacuate" });
 }
@@ -192,12 +196,18 @@ async function evacuate(n) {
 // host from one that is cut off, and copies on it may still run.
 async function bury(n) {
   const path = "/nodes/" + encodeURIComponent(n.name);
+  let warned = false;
   const q = await confirm({ title: `Remove ${n.name} from the cluster?`, bad: true, yes: "Remove the host",
     text: ["To come back, the host will have to join the cluster again. The other hosts get new certificates.", "Switch the host off first. If it is still running, its VMs could run twice (split brain)."],
     fields: [h("label", { class: "check" }, h("input", { type: "checkbox", name: "off", id: "ask-off", required: true }), `${n.name} is switched off and will stay off`)],
     act: async () => {
       if (!n.dead) await ask("PATCH", path, { dead: true });
-      await ask("DELETE", path);
+      try {
+        await ask("DELETE", warned ? path + "?force=yes" : path);
+      } catch (e) {
+        warned = e.message.endsWith(mark);
+        throw warned ? pressAgain(e) : e;
+      }
     } });
   if (q) toast(`${n.name} was removed`);
 }

@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"tandem/host/site"
+	"tandem/host/snapshot"
+	"tandem/registry"
+)
+
+// These tests run daemons, and show that commands keep the data that nobody asked them to destroy.
+
+// replicatedVM creates a VM on the host a whose replicated disk has a content, and which has an empty drive.
+func (d *disks) replicatedVM(name, content string, more ...string) {
+	d.t.Helper()
+	spec := registry.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]string{Replicated}, more, []string{registry.EmptyDrive}),
+		Sizes: slices.Repeat([]uint64{2 << 20}, 1+len(more))}
+	d.createOnItsHost(name, spec)
+}
+
+// createOnItsHost creates a VM once the host that it prefers can take it, and returns it with filled disks.
+func (d *disks) createOnItsHost(name string, spec registry.Spec) VMInfo {
+	d.t.Helper()
+	q := CreateRequest{Name: name, Spec: spec}
+	eventually(d.t, name+" would start on "+spec.Host, func() bool {
+		v, err := d.Try(d.t.Context(), q)
+		return err == nil && v.Primary != nil && v.Primary.Node == spec.Host
+	})
+	d.must(d.Create(d.t.Context(), q))
+	return d.filled(name)
+}
+
+func (d *disks) must(errs ...error) {
+	d.t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// filled waits until the filling of a VM's disks has ended in any way.
+func (d *disks) filled(vm string) (v VMInfo) {
+	d.t.Helper()
+	eventually(d.t, "the filling of "+vm+" ends", func() bool {
+		var err error
+		v, err = d.VM(d.t.Context(), vm)
+		return err == nil && (v.Filling == nil || v.Filling.Over != "")
+	})
+	return v
+}
+
+func (d *disks) snapshot(vm string, hosts ...string) string {
+	d.t.Helper()
+	_, err := d.TakeSnapshot(d.t.Context(), vm)
+	d.must(err)
+	return snapshotOn(d.t, d.Client, vm, hosts...).Name
+}
+
+// diskFile is the file of a replicated disk on the host with a state directory.
+func diskFile(state, vm, disk string) string {
+	return site.DiskDir(filepath.Join(state, disksDir, vm)).Resolve(disk)
+}
+
+func (d *disks) fileHolds(path, content string) {
+	d.t.Helper()
+	if b, err := os.ReadFile(path); err != nil || !bytes.Equal(b, whole(content, 2<<20)) {
+		d.t.Errorf("%s begins with %.20q, %v; want %q", path, b, err, content)
+	}
+}
+
+// A restore leaves a disk alone that has taken the drive of one of its own, and finds its own in another drive.
+func TestRestoreKeepsOtherDisk(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "root", d.at+"data")
+	data := filepath.Join(d.dir, "data.raw")
+	d.must(os.WriteFile(data, whole("then", 2<<20), 0o600))
+	name := d.snapshot("db", "a")
+	d.must(os.WriteFile(data, whole("later", 2<<20), 0o600),
+		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.Attach(ctx, "db", AttachRequest{Disk: Replicated, Bytes: 2 << 20}))
+	other := diskFile(d.state, "db", d.filled("db").Spec.Disks[1])
+	d.must(os.WriteFile(other, whole("other", 2<<20), 0o600))
+	d.refused(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}), "a different disk")
+
+	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{OtherDisks: KeepOtherDisks}))
+	d.filled("db")
+	d.fileHolds(data, "later")
+	d.fileHolds(other, "other")
+}
+
+// A restore that does not fit is refused, and one that fails half way leaves all disks as they were and the VM able to start.
+func TestFailedRestoreKeepsData(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "then", d.at+"data")
+	name := d.snapshot("db", "a")
+	root := diskFile(d.state, "db", d.filled("db").Spec.Disks[0])
+	d.must(os.WriteFile(root, whole("now", 2<<20), 0o600), os.Remove(filepath.Join(d.dir, "data.raw")))
+
+	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{Start: true}))
+	if v := d.filled("db"); v.Filling == nil || !v.Filling.Intact || v.Power {
+		t.Errorf("after a failure at the second disk: %+v, power %v", v.Filling, v.Power)
+	}
+	d.fileHolds(root, "now")
+	if left, _ := filepath.Glob(filepath.Join(d.state, disksDir, fillingPrefix+"*")); len(left) > 0 {
+		t.Errorf("left are %q", left)
+	}
+	d.must(d.SetTemplate(ctx, "db", true)) // like a start, this needs whole disks
+}
+
+// A restore and a clone are refused before they change anything if the host has no room for the disks.
+func TestNoRoom(t *testing.T) { // not parallel: it changes the reserve
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "then")
+	name := d.snapshot("db", "a")
+	before, reserve := d.filled("db"), snapshot.SmallReserve
+	snapshot.SmallReserve = snapshot.Reserve{Percent: 200, Limit: 1 << 62}
+	defer func() { snapshot.SmallReserve = reserve }()
+	d.refused(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}), "a has no room")
+	d.refused(d.Clone(ctx, "db", CloneRequest{Name: "shop"}), "a has no room")
+	if list, err := d.VMs(ctx); err != nil || len(list) != 1 || list[0].Filling != nil || list[0].Revision != before.Revision || list[0].Epoch != before.Epoch {
+		t.Errorf("%+v, %v", list, err)
+	}
+}
+
+// A request to delete a disk ends when a VM gets the disk back, so a later delete keeps the data.
+func TestRescuedDiskIsKept(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "data")
+	v, c := d.filled("db").VM, connect(t, d.state)
+	// A host that is down and has a copy keeps the request alive.
+	s, err := c.Load(ctx)
+	d.must(err)
+	files := registry.DiskFiles{Disks: map[string]registry.DiskFile{testDisk: {}}}
+	d.must(c.SaveNode(ctx, s, registry.Node{Name: "b"}), c.SaveStorage(ctx, s, "b", &registry.Storage{VMs: map[string]registry.DiskFiles{"db": files}}))
+	v.Detached = []registry.DetachedDisk{{Disk: testDisk, Hosts: []string{"b"}}}
+	rescued := v
+	rescued.Name, rescued.Spec.Disks, rescued.Detached = "restored", []string{testDisk}, nil
+	for name, rescue := range map[string]func() error{
+		"created": func() error { return c.CreateVM(ctx, s, rescued, registry.Secrets{}) },
+		"changed": func() error { return c.SaveVM(ctx, s, v) },
+	} {
+		d.must(discard(ctx, c, s, testDisk), rescue())
+		s, err = c.Load(ctx)
+		if err != nil || len(s.Discards) > 0 {
+			t.Fatalf("after the VM was %s: %v, %v", name, s.Discards, err)
+		}
+	}
+
+	d.must(discard(ctx, c, s, v.Spec.Disks[0]), d.Delete(ctx, "db")) // as an older daemon leaves it
+	if s, err = c.Load(ctx); err != nil || len(s.Discards) > 0 {
+		t.Errorf("after the VM was deleted without its disks: %v, %v", s.Discards, err)
+	}
+	d.fileHolds(diskFile(d.state, "db", v.Spec.Disks[0]), "data")
+}
+
+// A host that is down is not removed with the only copy of a template's disk, a detached disk or a
+// snapshot. An evacuation copies all three, and they are usable afterwards.
+func TestEvacuateStoppedVM(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	dir := filepath.Dir(filepath.Dir(d.state))
+	token, err := d.Token(ctx)
+	d.must(err)
+	b, stop := runDaemon(t, dir, "b")
+	d.must(b.Join(ctx, JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}))
+	spec := registry.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []string{Replicated, Replicated}, Sizes: []uint64{2 << 20, 2 << 20}}
+	addresses := d.createOnItsHost("db", spec).Spec.Disks
+	d.must(os.WriteFile(diskFile(filepath.Join(dir, "b", "s"), "db", addresses[1]), whole("detached", 2<<20), 0o600),
+		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.SetTemplate(ctx, "db", true))
+	name := d.snapshot("db", "a", "b")
+	stop()
+	d.must(snapshot.Delete(filepath.Join(d.state, snapshotsDir, "db"), name))
+
+	why, asks := Unconfirmed(d.Revoke(ctx, "b")) // unlike a removal, this need not wait until b counts as down
+	for _, lost := range []string{"the disk " + addresses[0], "the detached disk " + addresses[1], "the snapshot " + name} {
+		if !asks || !strings.Contains(why, lost) {
+			t.Fatalf("the answer %q does not name %s", why, lost)
+		}
+	}
+
+	runDaemon(t, dir, "b")
+	d.must(d.ChangeNode(ctx, "b", NodeChange{Evacuation: new(evacuate)}))
+	eventually(t, "nothing is only on b", func() bool { list, err := d.OnlyCopies(ctx, "b"); return err == nil && len(list) == 0 })
+	d.fileHolds(diskFile(d.state, "db", addresses[1]), "detached")
+	d.must(d.Clone(ctx, "db", CloneRequest{Name: "shop"}))
+	d.fileHolds(diskFile(d.state, "shop", d.filled("shop").Spec.Disks[0]), "template")
+}
+
+// A stale copy, or one on a host that is down, does not replace a current one. The disks of a deleted VM count too.
+func TestOnlyDisks(t *testing.T) {
+	s, _ := withCopies(map[string][]registry.Claim{"a": claims(5, "P"), "b": claims(5, "P"), "c": claims(4, "O")})
+	want := func(when, host string, kinds ...CopyKind) {
+		t.Helper()
+		if got := onlyDisks(s, host); !slices.EqualFunc(got, kinds, func(c OnlyCopy, k CopyKind) bool { return c.Kind == k }) {
+			t.Errorf("%s, %s has %v", when, host, got)
+		}
+	}
+	want("with two current copies", "a")
+	delete(s.Alive, "b")
+	want("while b is down", "a", AttachedDisk)
+	want("while b is down", "c")
+	s.VMs = nil
+	want("after the VM was deleted", "a", UnusedDisk)
+	s.Discards = map[string]registry.Discard{testDisk: {}}
+	want("after the disk was deleted", "a")
+}
