@@ -40,8 +40,6 @@ var ofSeveral = []mutant{
 		"if r.ft.Backups() < 2 || slices", "if r.ft.Backups() < 9 || slices", "./replica", "TestFlushWaitsForSeveral", ""},
 	{"several: changes are forgotten that a lost copy lacks", "replica/pairing.go",
 		"max(r.now+r.cfg.SettleEvery, r.pairing.awaited)", "r.now + r.cfg.SettleEvery", "./replica", "TestChangesAreKeptForLostCopy", ""},
-	{"several: a backup forgets changes, and keeps the pairing of a copy that has left", "replica/pairing.go",
-		"t.shared != 0 && t.shared < r.ft.Status().Epoch", "false", "./replica", "TestBackupThatMissesPairing", ""},
 	{"several: the backups get no common pairing", "replica/pairing.go",
-		"t.disk != nil && !t.failed {", "t.disk != nil && t.failed {", "./replica", "TestSeveralForgetChanges", ""},
+		"r.pairing.due && ready && len(backups) > 0", "r.pairing.due && ready && len(backups) < 0", "./replica", "TestSeveralForgetChanges", ""},
 }

@@ -28,6 +28,7 @@ type backup struct {
 
 	follower follower
 	resynced resynced // its own disks
+	verified verified
 
 	marking   world.Pending[bool] // its disks as current
 	markAgain ft.Time
@@ -101,7 +102,6 @@ func (r *backup) do(a ft.Action) {
 	case ft.Fence:
 		r.fence = pendingFence{a.Epoch, r.w.Site.Open(a.Epoch)}
 	case ft.Follow:
-		r.keepChanges()
 		r.w.Channel.Follow(a.Address)
 	case ft.GoLive:
 		r.goLive(a)
@@ -195,6 +195,7 @@ func (r *backup) turn() (next ft.Time) {
 		return r.deadline()
 	}
 	retry := r.beginOperations()
+	r.inspect()
 	_, exited := r.m.Exited()
 	if err := r.ft.Executed(r.now, r.progress(), exited); err != nil {
 		r.report(Event{Kind: Trouble, Text: err.Error()})
@@ -227,7 +228,6 @@ func (r *backup) keepOutputs() {
 		}
 		if q, ok := o.Body.(event.DiskRequest); ok {
 			r.follower.asked(q, o.ID)
-			r.watchFlush(q, o.ID)
 		}
 		if o.External() {
 			r.held = append(r.held, heldOutput{o, r.now})
@@ -257,9 +257,7 @@ func (r *backup) applied(e event.Entry) {
 	case event.DiskDone:
 		r.keepOutputs() // it may have been asked for in this very slice
 		r.follower.settled(in)
-		r.checkPairing(&r.tracked[in.Device])
 		r.tracked[in.Device].completed(in)
-		r.tracked[in.Device].confirm(r.rep.LastOutput()) // ready has waited for this copy's own flush
 	}
 }
 
@@ -302,6 +300,7 @@ func (r *backup) goLive(a ft.GoLive) {
 	side, err := r.ft.Primary(r.now)
 	if err == nil {
 		p = r.lead(side)
+		p.verifying.lastID = r.verified.lastID // its disks may still be busy with those
 		err = r.handTo(p, a)
 	}
 	if err != nil {

@@ -35,8 +35,9 @@ var codec = ft.Codec{Append: replay.AppendBatch, Read: replay.ReadBatch}
 // that is apart.
 type line struct {
 	world.Channel
-	key      *ft.Key
-	follower *ft.Follower // of a primary; nil while the line has none
+	key       *ft.Key
+	checksums bool         // ft.Peer.Checksums of whoever has connected
+	follower  *ft.Follower // of a primary; nil while the line has none
 }
 
 // lineOf returns the line that an action of the protocol means, nil if that follower has none.
@@ -147,7 +148,7 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 	case world.Joined:
 		r.lines = append(r.lines, &line{Channel: ev.Channel})
 	case world.Connected:
-		l.key = ft.NewKey(l.Key())
+		l.key, l.checksums = ft.NewKey(l.Key()), ev.Peer.Checksums
 		r.role.connected(l, ev.Peer)
 	case world.Packet:
 		r.gap, r.heard = (7*r.gap+min(r.now-r.heard, 2*unhurried))/8, r.now

@@ -167,6 +167,8 @@ func (r *backup) pollDisks() {
 				r.grown(done)
 			case forResync:
 				r.resyncDone(done)
+			case forVerify:
+				r.inspected(done)
 			default:
 				r.followed(done)
 			}
@@ -188,6 +190,9 @@ func (r *backup) followed(done event.DiskDone) {
 		if o.begun, o.retry = false, r.now+diskRetry; o.failed == 0 {
 			o.failed = r.now
 			r.stats.DiskRetries++
+			if disk := r.tracked[o.Device].disk; disk != nil && o.Op == event.DiskRead {
+				disk.Suspect(o.Offset, o.Length)
+			}
 			r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d failed to %s on this host: trying again", o.Device, o.what())})
 		}
 		if s := r.ft.State(); (s == ft.Receiving || s == ft.Replaying) && r.now >= o.failed+diskPatience {

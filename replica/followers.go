@@ -91,6 +91,7 @@ func (r *primary) followerChanged(c ft.FollowerChanged) {
 	}
 	if !who.Passive {
 		r.backupChanged(c)
+		r.endVerifying(errors.New("a backup was added or lost"))
 	}
 	if r.cloning != nil && r.cloning.follower == f && c.To != ft.Syncing {
 		r.endClone()

@@ -22,6 +22,9 @@ type heldOutput struct {
 // emitted implements owner: requests go to the world at once, external outputs are held.
 func (r *primary) emitted(o event.Output, mark event.Seq) {
 	q, disk := o.Body.(event.DiskRequest)
+	if disk {
+		r.verifying.guestAsked(q)
+	}
 	if disk && r.ft.Followed() {
 		r.watchFlush(q, o.ID)
 	}

@@ -164,6 +164,10 @@ func (p *pair) backup(c *copyOf, end *sim.End) {
 	if c.Replica, err = replica.NewBackup(p.config(c), p.world(c, end)); err != nil {
 		p.t.Fatal(err)
 	}
+	if p.managed {
+		p.introduce(end, c)
+		end.Self.Additional = false
+	}
 	c.p.Start()
 	p.link.Connect()
 }

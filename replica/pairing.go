@@ -16,9 +16,8 @@ import (
 // set of backups has changed and all of them are protected, the primary gives all copies one new pairing.
 //
 // That pairing stays true while every copy that has it does every flush, and with several backups a
-// flush waits for all of them (flushEverywhere). A backup leaves only with a claim, and the others learn
-// of the new epoch before they get any flush that was done without it. They then keep their changes
-// until the next pairing.
+// flush waits for all of them (flushEverywhere). When a backup leaves, the copies that remain keep their
+// changes until the next pairing.
 
 // awaitReturn is how long a primary keeps its changes for a copy that has left while another backup remains. If the
 // copy returns later, all of its data is compared. A primary without a backup keeps them without a limit.
@@ -37,7 +36,7 @@ type sharedPairing struct {
 }
 
 // keepChanges stops the tracked disks from shortening their lists of changes, until they have a new pairing.
-func (r *Replica) keepChanges() {
+func (r *primary) keepChanges() {
 	for i := range r.tracked {
 		r.tracked[i].due = ft.Never
 	}
@@ -67,27 +66,39 @@ func (r *primary) backupChanged(c ft.FollowerChanged) {
 	case c.From == ft.Syncing && c.To == ft.Protected:
 		r.pairing.awaited = 0 // it has returned, or was replaced
 	}
-	backups, _ := r.choose("")
-	unready := func(f *ft.Follower) bool { return f.State() != ft.Protected || r.lineOf(f) == nil }
-	if r.pairing.due && len(backups) > 0 && !slices.ContainsFunc(backups, unready) {
+	if backups, ready := r.readyBackups(); r.pairing.due && ready && len(backups) > 0 {
 		r.sharePairing(backups)
 	}
+}
+
+// readyBackups returns the backups, and reports whether all of them are protected and connected.
+func (r *primary) readyBackups() (backups []*ft.Follower, ready bool) {
+	backups, _ = r.choose("")
+	return backups, !slices.ContainsFunc(backups, func(f *ft.Follower) bool { return f.State() != ft.Protected || r.lineOf(f) == nil })
+}
+
+func (r *primary) allKnowChecksums(ready []*ft.Follower) bool {
+	return !slices.ContainsFunc(ready, func(f *ft.Follower) bool { return !r.lineOf(f).checksums })
 }
 
 // sharePairing gives the disks of all copies a new pairing.
 func (r *primary) sharePairing(backups []*ft.Follower) {
 	r.pairing.due, r.pairing.since = false, r.now
 	for slot := range r.tracked {
-		t := &r.tracked[slot]
-		if t.disk == nil || t.failed {
-			continue
+		if t := &r.tracked[slot]; t.disk != nil && !t.failed {
+			t.due = max(r.now+r.cfg.SettleEvery, r.pairing.awaited)
+			r.newPairing(event.DeviceID(slot), backups, r.ft.Status().Epoch)
 		}
-		pairing := r.session()
-		t.disk.Pair(pairing)
-		t.due = max(r.now+r.cfg.SettleEvery, r.pairing.awaited)
-		for _, f := range backups {
-			r.lineOf(f).Send(binary.LittleEndian.AppendUint64(resyncHead(resyncPairing, event.DeviceID(slot), pairing), uint64(r.ft.Status().Epoch)))
-		}
+	}
+}
+
+// newPairing gives one disk of all copies a new pairing. The epoch is 0 unless the set of copies has changed.
+func (r *primary) newPairing(slot event.DeviceID, backups []*ft.Follower, epoch event.Epoch) {
+	pairing := r.session()
+	r.tracked[slot].disk.Pair(pairing)
+	r.tracked[slot].pairedAt = r.ft.Status().Last
+	for _, f := range backups {
+		r.lineOf(f).Send(binary.LittleEndian.AppendUint64(resyncHead(resyncPairing, slot, pairing), uint64(epoch)))
 	}
 }
 
@@ -96,17 +107,11 @@ func (r *backup) takePairing(slot event.DeviceID, pairing uint64, epoch []byte) 
 	if len(epoch) != 8 || r.rep == nil {
 		return errors.New("a pairing that is malformed, or came before the VM's state")
 	}
-	r.pairing.since = r.now
 	if t := &r.tracked[slot]; t.disk != nil && !t.failed {
 		t.disk.Pair(pairing)
-		t.due, t.shared = r.now+r.cfg.SettleEvery, event.Epoch(binary.LittleEndian.Uint64(epoch))
+	}
+	if binary.LittleEndian.Uint64(epoch) != 0 {
+		r.pairing.since = r.now
 	}
 	return nil
-}
-
-// checkPairing keeps a backup's changes if a copy that has this disk's pairing may have left.
-func (r *backup) checkPairing(t *tracked) {
-	if t.shared != 0 && t.shared < r.ft.Status().Epoch {
-		t.due = ft.Never
-	}
 }

@@ -58,7 +58,7 @@ func TestSeveralForgetChanges(t *testing.T) {
 	}, managed)
 }
 
-// When one of three copies has left, the other two stay paired. The primary keeps its changes so that the
+// When one of three copies has left, the other two stay paired. They keep their changes so that the
 // third can return cheaply, unless that was the end of a move.
 func TestChangesAreKeptForLostCopy(t *testing.T) {
 	for _, role := range []ft.Role{ft.RolePrimary, ft.RoleBackup} {
@@ -71,7 +71,7 @@ func TestChangesAreKeptForLostCopy(t *testing.T) {
 				p.progress(1)
 				primary, gone := p.leaves(role, how != "killed")
 				got, awaited := p.forgets(primary, c), how != "moved"
-				if got[0] == awaited || !got[1] || paired(primary, gone) != awaited || !paired(primary, c) || paired(c, gone) {
+				if slices.Contains(got, awaited) || paired(primary, gone) != awaited || !paired(primary, c) || paired(c, gone) != awaited {
 					p.t.Errorf("the %v was %s: forgotten by the primary and the backup: %v, or the pairings are wrong", role, how, got)
 				}
 			}, managed)

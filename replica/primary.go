@@ -35,6 +35,7 @@ type primary struct {
 
 	gate     gate             // of disk requests
 	failures failures         // that the guest is not told of
+	damage   damage           // of tracked disks
 	strays   strays           // that this copy has begun as a backup
 	finished []event.DiskDone // the same: to be recorded
 
@@ -47,6 +48,7 @@ type primary struct {
 	variables variables
 	inserting drive
 	moving    moving // a disk
+	verifying verifying
 }
 
 // lead makes this copy the primary.
@@ -64,7 +66,7 @@ func (r *primary) patience() ft.Time {
 	switch {
 	case len(r.held) > 0:
 		return min(max(attentive, (r.now-r.held[0].since)/2), unhurried)
-	case r.ft.State() == ft.Protected && r.gate.open() && !r.op.Under && r.ft.Backups() == 1:
+	case r.ft.State() == ft.Protected && r.gate.open() && !r.op.Under && !r.verifying.Under && r.ft.Backups() == 1:
 		return aloof
 	}
 	return unhurried
@@ -138,9 +140,11 @@ func (r *primary) message(l *line, m ft.Message) error {
 }
 
 func (r *primary) packet(l *line, kind byte, b []byte) error {
-	switch {
+	switch op, _, id, rest, err := parseResync(b); {
 	case kind != packetDisk:
 		return unknownPacket(kind)
+	case err == nil && op == verifyReply:
+		return r.verifyReply(l, id, rest)
 	case l != r.cloning: // of a resynchronization that has ended
 		return nil
 	}
@@ -174,6 +178,8 @@ func (r *primary) turn() (next ft.Time) {
 	still, due := r.sendClone()
 	full, more := r.keepSnapshot()
 	still, due = still || full, min(due, more)
+	r.settleTracked()
+	due = min(due, r.verifyDisks(), r.handleDamage())
 	r.countWait()
 	switch {
 	case r.done != nil:
@@ -205,7 +211,7 @@ func (r *primary) turn() (next ft.Time) {
 		r.holdVariables()
 		r.followBacklog()
 	}
-	return min(due, r.nextTurn(), r.backlog.due(r.now))
+	return min(due, r.verifyDisks(), r.handleDamage(), r.nextTurn(), r.backlog.due(r.now))
 }
 
 // wait is why the machine waits for the backup, and since when that was counted.

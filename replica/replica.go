@@ -335,7 +335,6 @@ func (r *Replica) poll() {
 	r.role.poll()
 	r.pollNoting()
 	r.pollClaim()
-	r.settleTracked()
 }
 
 func (r *Replica) flush() {

@@ -42,6 +42,9 @@ const (
 	ResyncBegan     EventKind = "resync-began"
 	ResyncRound     EventKind = "resync"
 	ResyncEnded     EventKind = "resync-ended"
+	VerifyBegan     EventKind = "verify-began"
+	VerifyEnded     EventKind = "verify-ended"
+	DiskDamaged     EventKind = "disk-damaged" // a verification has ended, and has found damage
 )
 
 // Stats counts what went by, for metrics.

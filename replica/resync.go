@@ -12,6 +12,7 @@ import (
 	"tandem/ft"
 	"tandem/machine/event"
 	"tandem/world/changes"
+	"tandem/world/checksum"
 )
 
 // A new backup of a VM whose disks are replicated (paper §4.1) gets what its disk
@@ -54,7 +55,14 @@ const (
 	resyncOffer  = 5 // to the backup: slot, size, number of pairings, pairings, address
 	resyncScope  = 6 // slot, 1 if the copies share a pairing, a bit for each region
 
-	resyncPairing = 7 // to each of several backups: slot, pairing, epoch
+	resyncPairing = 7 // to each protected backup: slot, pairing, epoch
+
+	// Only between copies that have ft.Peer.Checksums.
+	resyncSettle  = 8  // to the backup: slot, pairing, floor
+	verifyInspect = 9  // to the backup: slot, offset, an inspectRequest
+	verifyReply   = 10 // slot, the request's ID, an inspectReply
+	repairWrite   = 11 // to the backup: slot, offset, bytes
+	repairSeal    = 12 // to the backup: slot, offset, checksums
 )
 
 // resyncing is what a primary does for the disks of a backup that is being made.
@@ -87,8 +95,8 @@ type resync struct {
 
 // resyncRead is a piece being read, to be compared or sent.
 type resyncRead struct {
-	id, first uint64
-	compare   bool
+	event.DiskRequest
+	compare bool
 }
 
 // newResyncs returns the copying of all disks that each copy has for itself.
@@ -256,33 +264,46 @@ func (c *resync) reading() (n int) {
 }
 
 func (r *primary) readPiece(c *resync, first, n uint64, compare bool) {
-	r.resyncing.lastID++
 	c.read += n
-	id := forResync.number(r.resyncing.lastID)
-	c.reads = append(c.reads, resyncRead{id: id, first: first, compare: compare})
 	off := first * diskBlock
-	r.devices.Disks[c.slot].Submit(event.DiskRequest{Device: c.slot, ID: id, Op: event.DiskRead,
-		Offset: off, Length: min(n*diskBlock, c.size-off), Mode: event.ReplicatedDisk})
+	r.submitRead(c, resyncRead{event.DiskRequest{Device: c.slot, Op: event.DiskRead,
+		Offset: off, Length: min(n*diskBlock, c.size-off), Mode: event.ReplicatedDisk}, compare})
+}
+
+func (r *primary) submitRead(c *resync, x resyncRead) {
+	r.resyncing.lastID++
+	x.ID = forResync.number(r.resyncing.lastID)
+	c.reads = append(c.reads, x)
+	r.devices.Disks[c.slot].Submit(x.DiskRequest)
 }
 
 // sendPiece sends the hashes or the blocks of a piece that was read.
 func (r *primary) sendPiece(c *resync, done event.DiskDone) {
 	for i, x := range c.reads {
-		if x.id != done.ID {
+		if x.ID != done.ID {
 			continue
 		}
 		c.reads = append(c.reads[:i], c.reads[i+1:]...)
 		switch {
+		case done.Status != event.DiskOK && x.Op == event.DiskRead && r.tracked[c.slot].disk != nil && r.cloning.checksums:
+			if x.compare {
+				c.asked--
+			}
+			x.Op, x.compare = event.DiskInspect, false
+			r.submitRead(c, x)
 		case done.Status != event.DiskOK:
-			r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be copied to the backup: reading at %d failed", c.slot, x.first*diskBlock))
+			r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be copied to the backup: reading at %d failed%s", c.slot, x.Offset, r.fault(c.slot)))
+		case x.Op == event.DiskInspect:
+			piece, _ := checksum.Decode(done.Data, x.Length) // our own disk has encoded it
+			r.salvage(c, x.DiskRequest, piece)
 		case x.compare:
-			b := resyncHead(resyncHashes, c.slot, x.first)
+			b := resyncHead(resyncHashes, c.slot, x.Offset/diskBlock)
 			for piece := done.Data; len(piece) > 0; piece = piece[min(diskBlock, len(piece)):] {
 				b = append(b, blockHash(piece[:min(diskBlock, len(piece))])...)
 			}
 			r.cloning.Send(b)
 		default:
-			r.sendBlocks(c, x.first, done.Data)
+			r.sendBlocks(c, x.Offset/diskBlock, done.Data)
 		}
 		return
 	}

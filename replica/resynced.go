@@ -31,24 +31,26 @@ type resyncedOp struct {
 
 // diskPart takes a part from the primary.
 func (r *backup) diskPart(b []byte) error {
-	if op, slot, pairing, rest, err := parseResync(b); err == nil && op == resyncPairing {
-		return r.takePairing(slot, pairing, rest)
-	}
-	if r.follower.told {
-		return errors.New("resync data arrived after the state transfer began")
-	}
-	if len(r.resynced.early)+len(r.resynced.under) > 8*(resyncOnWay+diskPiece+resyncAsked) {
+	op, slot, block, rest, err := parseResync(b)
+	switch {
+	case err != nil:
+		return err
+	case op == resyncPairing:
+		return r.takePairing(slot, block, rest)
+	case op == resyncSettle:
+		return r.takeSettle(slot, block, rest)
+	case op == verifyInspect:
+		return r.takeInspect(Place{slot, block}, rest)
+	case len(r.resynced.early)+len(r.resynced.under) > 8*(resyncOnWay+diskPiece+resyncAsked+maxRepairing):
 		return errors.New("more resync data arrived than was agreed")
-	}
-	if r.follower.opening != nil {
+	case op == repairWrite, op == repairSeal:
+		return r.takeRepair(op, Place{slot, block}, rest)
+	case r.follower.told:
+		return errors.New("resync data arrived after the state transfer began")
+	case r.follower.opening != nil:
 		r.resynced.early = append(r.resynced.early, b)
 		return nil
-	}
-	op, slot, block, rest, err := parseResync(b)
-	if err != nil {
-		return err
-	}
-	if op == resyncOffer {
+	case op == resyncOffer:
 		return r.accept(slot, block, rest)
 	}
 	d := r.devices.Disks[slot]
@@ -101,12 +103,14 @@ func (r *backup) resyncDone(done event.DiskDone) {
 			continue
 		}
 		x.under = append(x.under[:i], x.under[i+1:]...)
-		if done.Status != event.DiskOK {
+		if done.Status != event.DiskOK && o.Op != event.DiskRead {
 			r.fail(fmt.Errorf("the disk in slot %d failed at byte %d while it was being resynchronized: fix the disk, then start this backup again", o.Device, o.Offset))
 			return
 		}
 		block := o.Offset / diskBlock
 		switch {
+		case done.Status != event.DiskOK: // damaged data differs, and is overwritten
+			r.w.Channel.Send(append(resyncHead(resyncWanted, o.Device, block), bytes.Repeat([]byte{1}, len(o.hashes)/hashSize)...))
 		case o.Op == event.DiskRead:
 			r.w.Channel.Send(append(resyncHead(resyncWanted, o.Device, block), differing(done.Data, o.hashes)...))
 		case o.Changes():

@@ -3,7 +3,8 @@
 package replica
 
 import (
-	"fmt"
+	"encoding/binary"
+	"errors"
 
 	"tandem/ft"
 	"tandem/machine/event"
@@ -11,10 +12,15 @@ import (
 )
 
 // A tracked disk lists the blocks in which it may differ from the other copy (package changes).
-// Both copies shorten that list by the same rule, without a message for it: when a flush of the
-// guest has succeeded on both hosts, every write that was complete before the guest asked for the
-// flush is durable on both. The primary learns this from the backup's acknowledgement, and the
-// backup from the flush's completion in the log.
+// When a flush of the guest has succeeded on all hosts, every write that was complete before the guest
+// asked for the flush is durable on all. The primary learns this from the acknowledgements, and has all
+// copies shorten their lists in two steps that lie settleEvery apart:
+//
+//	1. It gives all copies a new pairing, which stands for the writes that are durable by then.
+//	2. All copies forget those writes, and every older pairing.
+//
+// So a copy whose files were rolled back to an earlier time has no pairing in common with a copy that has
+// forgotten a write which it lacks, and is compared in full.
 
 // settleEvery is how long a block stays on the list at least. A block that is written again within
 // that time does not have to wait for the write-intent bitmap.
@@ -25,14 +31,13 @@ const settleEvery = 5 * ft.Second
 type tracked struct {
 	disk world.TrackedDisk // nil if the slot has none
 
-	flush   watchedFlush
-	durable uint64 // floor of the requests that are durable on both hosts
-	ripe    uint64 // what durable was settleEvery ago
-	settled uint64 // what the disk was told last
-	due     ft.Time
-	failed  bool // a change has failed on the primary, so the copies may differ anywhere it wrote
-
-	shared event.Epoch // in which a backup got the pairing of several copies (pairing.go); 0 if it has none
+	flush    watchedFlush
+	durable  uint64 // floor of the requests that are durable on both hosts
+	ripe     uint64 // what durable was settleEvery ago
+	settled  uint64 // what the disk was told last
+	due      ft.Time
+	pairedAt event.Seq // a backup that has acknowledged a later entry has the newest pairing
+	failed   bool      // a change has failed on the primary, so the copies may differ anywhere it wrote
 }
 
 // watchedFlush is a flush of the guest that is not yet known to have succeeded on both hosts.
@@ -65,8 +70,8 @@ func (r *Replica) anyTracked() bool {
 	return false
 }
 
-// watchFlush sees a request that the machine of a pair has just emitted.
-func (r *Replica) watchFlush(q event.DiskRequest, output event.OutputID) {
+// watchFlush sees a request that the machine has just emitted while it has a backup.
+func (r *primary) watchFlush(q event.DiskRequest, output event.OutputID) {
 	t := &r.tracked[q.Device]
 	if q.Op != event.DiskFlush || t.disk == nil || t.flush.id != 0 {
 		return
@@ -98,17 +103,54 @@ func (t *tracked) confirm(backup event.OutputID) {
 }
 
 // settleTracked lets the disks forget changes that have been durable on both hosts for a while.
-func (r *Replica) settleTracked() {
-	for i := range r.tracked {
-		t := &r.tracked[i]
+func (r *primary) settleTracked() {
+	for slot := range r.tracked {
+		t := &r.tracked[slot]
 		if t.durable == t.settled || r.now < t.due {
 			continue
 		}
-		if t.ripe > t.settled {
-			t.disk.Settle(t.ripe)
+		t.due = r.now + r.cfg.SettleEvery
+		backups, ready := r.readyBackups()
+		if !ready || len(backups) == 0 || r.ft.Status().Acked <= t.pairedAt {
+			continue
 		}
-		t.settled, t.ripe, t.due = t.ripe, t.durable, r.now+r.cfg.SettleEvery
+		if !r.allKnowChecksums(backups) { // one of them settles by itself, and must keep its pairing
+			backups = nil
+		}
+		if t.ripe > t.settled {
+			r.settle(event.DeviceID(slot), backups)
+		}
+		if t.settled, t.ripe = t.ripe, t.durable; t.ripe > t.settled && backups != nil {
+			r.newPairing(event.DeviceID(slot), backups, 0)
+		}
 	}
+}
+
+// settle has this copy and some backups forget the changes that the newest pairing stands for.
+func (r *primary) settle(slot event.DeviceID, backups []*ft.Follower) {
+	t := &r.tracked[slot]
+	t.disk.Settle(t.ripe)
+	for _, pairing := range t.disk.Pairings() { // only the newest is left
+		for _, f := range backups {
+			r.lineOf(f).Send(binary.LittleEndian.AppendUint64(resyncHead(resyncSettle, slot, pairing), t.ripe-r.guestID(0)))
+		}
+	}
+}
+
+// takeSettle forgets changes as the primary has.
+func (r *backup) takeSettle(slot event.DeviceID, pairing uint64, floor []byte) error {
+	if len(floor) != 8 || r.rep == nil {
+		return errors.New("an order to settle a disk's changes is malformed, or came before the VM's state")
+	}
+	t := &r.tracked[slot]
+	if t.disk == nil || t.failed {
+		return nil
+	}
+	if have := t.disk.Pairings(); len(have) == 0 || have[len(have)-1] != pairing { // it was lost with a channel
+		t.disk.Pair(pairing)
+	}
+	t.disk.Settle(binary.LittleEndian.Uint64(floor))
+	return nil
 }
 
 // unpair makes the next resynchronization compare everything: this copy has diverged, and may have
@@ -156,15 +198,4 @@ func (r *backup) pollMarking() {
 	default:
 		r.marking = nil
 	}
-}
-
-// failsOver reports whether an error of a tracked disk ends this copy, so that the backup goes on
-// with its own disk. The guest never learns of the error: the backup does the request itself.
-func (r *primary) failsOver(done event.DiskDone) bool {
-	if done.Status != event.DiskIOError || r.tracked[done.Device].disk == nil || r.ft.State() != ft.Protected {
-		return false
-	}
-	r.fail(fmt.Errorf("this host's copy of disk %d has failed%s; the VM moves to the backup's host", done.Device, r.fault(done.Device)))
-	r.act()
-	return true
 }

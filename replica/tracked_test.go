@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"testing"
 
 	"tandem/ft"
@@ -127,6 +128,53 @@ func TestFailingDiskFailsOver(t *testing.T) {
 		}
 		p.check()
 	}, managed)
+}
+
+// When both disks fill up, the guest gets errors and goes on, whichever disk is full first.
+func TestBothDisksFill(t *testing.T) {
+	for _, later := range []world.Time{0, ms, 100 * ms} {
+		eachSeed(t, ownDisks(t, event.ReplicatedDisk), func(p *pair) {
+			p.protected()
+			p.progress(5)
+			p.b.site.Own.Full = true
+			p.w.Run(later)
+			p.a.site.Own.Full = true
+			p.await("an error for the guest", 20*sim.Second, func() bool { return p.a.saw(replica.DiskFailed, "passed to the guest") })
+			if p.a.Err() != nil {
+				p.t.Errorf("the primary has left the VM to a backup that can't write\n%s", p.describe())
+			}
+		}, managed)
+	}
+}
+
+// A copy whose files were rolled back to an earlier time lacks writes that the other has forgotten.
+// It gets them all the same.
+func TestRolledBackCopy(t *testing.T) {
+	for _, role := range []ft.Role{ft.RolePrimary, ft.RoleBackup} {
+		eachSeed(t, managedDisks(t), func(p *pair) {
+			p.protected()
+			p.progress(20)
+			lost, stays := p.b, p.a
+			if role == ft.RolePrimary {
+				lost, stays = p.a, p.b
+			}
+			rollBack := lost.site.Own.Image()
+			for _, c := range p.copies {
+				c.site.Own.Bytes[oldChange] = 1
+			}
+			if got := p.forgets(p.a, p.b); slices.Contains(got, false) {
+				p.t.Fatalf("forgotten: %v", got)
+			}
+			lost.p.PullPlug()
+			p.goesOn(stays)
+			rollBack()
+			back := p.returning(lost)
+			p.await("a protected VM", 10*sim.Second, func() bool { return stays.state() == ft.Protected })
+			if back.site.Own.Bytes[oldChange] != 1 {
+				p.t.Error("the copy is current without a write that was made after the time it was rolled back to")
+			}
+		}, managed)
+	}
 }
 
 // A backup that has diverged may have written anything, so its disk is compared in full.

@@ -140,6 +140,8 @@ func (r *primary) completed(done event.DiskDone) {
 		r.grown(done)
 	case forResync:
 		r.resyncing.done(done)
+	case forVerify:
+		r.inspected(done)
 	default:
 		if first := r.guestID(0); done.ID >= first && !r.strays.take(done) {
 			done.ID -= first
@@ -150,7 +152,7 @@ func (r *primary) completed(done event.DiskDone) {
 
 // answered takes a request of the guest's that a disk has done.
 func (r *primary) answered(done event.DiskDone) {
-	if !r.failsOver(done) && !r.keepsError(done) {
+	if !r.withholds(done) && !r.keepsError(done) {
 		r.finish(done)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"tandem/vswitch"
 	"tandem/world"
 	"tandem/world/changes"
+	"tandem/world/checksum"
 	"tandem/world/overlap"
 )
 
@@ -25,6 +26,7 @@ type Storage struct {
 	Torn    bool          // a failed write leaves something else there
 	Stall   int           // one operation in so many takes up to StallBy more
 	StallBy world.Time
+	Full    bool // every write fails, and changes nothing
 	Prompt  int  // one operation in so many is done before Submit returns, as if its caller had lost the CPU
 	Down    bool // nothing is done
 	// Readers lets backups read the disk, of whose reads one in FailReads fails.
@@ -32,6 +34,7 @@ type Storage struct {
 	FailReads int
 	Mark      world.DiskMark // of a disk that is one host's own
 	Changes   *changes.Set   // of one that a cluster manages; nil for others
+	Sums      checksum.Sums  // likewise
 	// Wrote, if set, sees each write and discard as it is submitted.
 	Wrote func(p *Process, epoch event.Epoch, q event.DiskRequest)
 
@@ -99,7 +102,7 @@ func (d *Disk) drain() {
 
 // tear does some sectors of an operation.
 func (s *Storage) tear(q event.DiskRequest) {
-	if q.Op == event.DiskGrow || q.Op == event.DiskFreeze {
+	if q.Op >= event.DiskGrow {
 		return
 	}
 	switch s.w.chance.IntN(3) {
@@ -135,6 +138,7 @@ func (s *Storage) PowerLoss() {
 		if at := i * sector; lost && s.w.chance.OneIn(2) {
 			s.w.Mark("a write that was not flushed is lost")
 			copy(s.Bytes[at:min(at+sector, len(s.Bytes))], s.stable[at:])
+			s.forgetSums(uint64(at), sector)
 		}
 	}
 	copy(s.stable, s.Bytes)
@@ -213,7 +217,10 @@ func (d *Disk) finish(q event.DiskRequest, again world.Time) {
 		} else {
 			d.s.tear(q)
 		}
-	} else {
+		if q.Changes() {
+			d.s.forgetSums(q.Offset, q.Length)
+		}
+	} else if !d.s.damaged(q) && (!d.s.Full || q.Op != event.DiskWrite) {
 		done.Status, done.Data = event.DiskOK, d.s.run(q)
 	}
 	d.done = append(d.done, done)
@@ -241,10 +248,19 @@ func (s *Storage) run(q event.DiskRequest) []byte {
 	switch q.Op {
 	case event.DiskRead:
 		return bytes.Clone(place)
+	case event.DiskInspect:
+		return slices.Concat(s.sums(q.Offset, q.Length), place)
+	case event.DiskSeal:
+		s.sums(q.Offset, q.Length).Merge(q.Data)
+		return nil
 	case event.DiskWrite:
 		copy(place, q.Data)
+		if s.Sums != nil {
+			copy(s.sums(q.Offset, q.Length), checksum.Compute(q.Data))
+		}
 	case event.DiskDiscard, event.DiskWriteZeroes:
 		clear(place)
+		s.forgetSums(q.Offset, q.Length)
 	}
 	for i := q.Offset / sector; i*sector < q.Offset+q.Length; i++ {
 		s.unsafe[i] = true
@@ -257,6 +273,9 @@ func (s *Storage) grow(size uint64) {
 	if old := uint64(len(s.Bytes)); size > old {
 		s.Bytes = append(s.Bytes, make([]byte, size-old)...)
 		s.stable = append(s.stable, make([]byte, size-old)...)
+		if s.Sums != nil {
+			s.Sums = append(s.Sums, checksum.Blank(size-old)...)
+		}
 		s.unsafe = append(s.unsafe, make([]bool, (size+sector-1)/sector-uint64(len(s.unsafe)))...)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"tandem/machine/event"
 	"tandem/world"
 	"tandem/world/changes"
+	"tandem/world/checksum"
 )
 
 // ReplicatedDisk is the address of a Site's own disk if a cluster manages it.
@@ -17,7 +18,7 @@ const ReplicatedDisk = world.ReplicatedPrefix + "sim"
 // ManagedDisk returns one host's copy of a replicated disk that a cluster manages.
 func (v *VM) ManagedDisk() *Storage {
 	s := v.OwnDisk()
-	s.Changes = &changes.Set{}
+	s.Changes, s.Sums = &changes.Set{}, checksum.Blank(uint64(len(s.Bytes)))
 	return s
 }
 
@@ -30,6 +31,35 @@ func (s *Storage) reload() {
 	}
 }
 
+func (s *Storage) sums(offset, length uint64) checksum.Sums {
+	return s.Sums[offset/sector*checksum.Size:][:length/sector*checksum.Size]
+}
+
+func (s *Storage) forgetSums(offset, length uint64) {
+	if s.Sums != nil {
+		clear(s.sums(offset, length))
+	}
+}
+
+// damaged reports whether a request reads data that does not match its checksums.
+func (s *Storage) damaged(q event.DiskRequest) bool {
+	return s.Sums != nil && q.Op == event.DiskRead &&
+		checksum.Piece{Sums: s.sums(q.Offset, q.Length), Data: s.Bytes[q.Offset:][:q.Length]}.FirstDamaged() >= 0
+}
+
+// Rot changes a byte behind everybody's back.
+func (s *Storage) Rot(offset uint64) {
+	s.Bytes[offset] ^= 0x55
+	s.stable[offset] = s.Bytes[offset]
+}
+
+// Image returns a function that rolls the disk and all that is kept beside it back to the present moment.
+func (s *Storage) Image() (restore func()) {
+	data, sums, mark := slices.Clone(s.Bytes), slices.Clone(s.Sums), s.Mark
+	set := changes.Load(s.Changes.Pairings(), s.Changes.Regions(uint64(len(data))))
+	return func() { s.Bytes, s.stable, s.Sums, s.Mark, s.Changes = data, slices.Clone(data), sums, mark, set }
+}
+
 // Stable returns what the disk held at its last flush.
 func (s *Storage) Stable() []byte { return s.stable }
 
@@ -39,6 +69,8 @@ type trackedDisk struct{ *Disk }
 func (d trackedDisk) Pairings() []uint64  { return d.s.Changes.Pairings() }
 func (d trackedDisk) Pair(pairing uint64) { d.s.Changes.Pair(pairing) }
 func (d trackedDisk) Unpair()             { d.s.Changes.Unpair() }
+
+func (d trackedDisk) Suspect(offset, length uint64) { d.s.Changes.Add(0, offset, length) }
 
 func (d trackedDisk) Settle(floor uint64) {
 	d.s.w.Mark("a disk forgets changes")

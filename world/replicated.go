@@ -16,12 +16,15 @@ func IsReplicated(address string) bool { return strings.HasPrefix(address, Repli
 
 // TrackedDisk is one host's copy of such a disk. It knows where it may differ from the other
 // host's copy, even after a power loss. Package changes explains the methods and their rules.
+// It also keeps checksums (package checksum), and a read of damaged data fails.
 type TrackedDisk interface {
 	Disk
 	Pairings() []uint64
 	Pair(pairing uint64)
 	Unpair()
 	Settle(floor uint64)
+	// Suspect adds a range that could not be read to the changes, so that a resynchronization rewrites it.
+	Suspect(offset, length uint64)
 	// Survey finds the blocks that a resynchronization must compare: the changed ones if the two
 	// copies share a pairing, and otherwise all that hold data.
 	Survey(paired bool) Pending[changes.Bitmap]

@@ -77,8 +77,10 @@ var orders = map[string]func(q url.Values) (order, error){
 	"cdrom-insert": func(q url.Values) (order, error) {
 		return func(r *replica.Replica) error { return r.InsertDisc(q.Get("disk")) }, nil
 	},
-	"cdrom-eject": plain((*replica.Replica).EjectDisc),
-	"disk-stay":   plain((*replica.Replica).CancelMove),
+	"cdrom-eject":      plain((*replica.Replica).EjectDisc),
+	"disk-stay":        plain((*replica.Replica).CancelMove),
+	"disk-verify":      verifyOrder,
+	"disk-verify-stop": plain((*replica.Replica).StopVerifying),
 	"snapshot": func(q url.Values) (order, error) {
 		n, err := number(q, "number", 61)
 		return func(r *replica.Replica) error { return r.TakeSnapshot(n) }, err

@@ -19,6 +19,7 @@
 //	POST /disk-attach?slot=N&disk=…  puts a disk into a drive; /disk-detach?slot=N takes it out
 //	POST /disk-resize?slot=N&bytes=… makes a disk larger
 //	POST /disk-move?slot=N&disk=…    moves a disk; /disk-settle?slot=N ends that, /disk-stay gives it up
+//	POST /disk-verify?bytes=N        compares and repairs replicated disks, at N bytes a second; /disk-verify-stop ends that
 //	POST /cdrom-insert?disk=FILE     puts an ISO image into the CD-ROM drive; /cdrom-eject takes it out
 //	POST /snapshot?number=N          keeps the VM as it is now
 //	POST /identity                   an Identity as JSON: other certificates for the channel
@@ -113,6 +114,8 @@ type Status struct {
 	MemoryGiven uint64 `json:"memory_given_bytes"` // that it does without
 
 	DiskMove *DiskMove `json:"disk_move,omitempty"` // the newest
+
+	Verification *Verification `json:"verification,omitempty"` // the newest
 
 	DiskTrouble string `json:"disk_trouble,omitempty"` // the error of a disk, for a minute after the last one
 
@@ -286,7 +289,7 @@ func take(r *replica.Replica) Status {
 		Waits: n.Waits, WaitTime: seconds(n.WaitTime), Slowed: seconds(n.Slowed), CPULimit: float64(r.CPUShare()) / ft.FullShare,
 	}
 	s.Guest = &Guest{seconds(n.Ran), n.Traffic.DiskRead, n.Traffic.DiskWritten, n.Traffic.Received, n.Traffic.Sent}
-	s.Crash = crashOf(r)
+	s.Crash, s.Verification = crashOf(r), verificationOf(r)
 	s.Backups, s.Passive = followersOf(r)
 	s.MoreBackups = r.HasRoom()
 	s.Memory, s.MemoryGiven = r.Memory()

@@ -38,6 +38,8 @@ type File struct {
 	changing sync.RWMutex // shared by each change
 	frozen   *Frozen      // or nil
 
+	sums *sums // of a Tracked disk, or nil
+
 	mu      sync.Mutex
 	syncErr error // the first failure of Sync, which stays
 }
@@ -53,6 +55,9 @@ type Options struct {
 	ReadOnly bool
 	Direct   bool // past the page cache of this host (O_DIRECT)
 	Raw      bool // also if it looks like another format (format.go)
+	// Replica is one copy of a replicated disk. It is compared with other copies, so nothing that an
+	// earlier process has left in the page cache is trusted.
+	Replica bool
 
 	// Shared is a block device that other hosts reach too, always with Direct. It is not
 	// locked, but still has one writer on each host.
@@ -147,6 +152,11 @@ func (f *File) prepare(o Options) error {
 			return err
 		}
 	}
+	if o.Replica {
+		if err := f.reread(); err != nil {
+			return err
+		}
+	}
 	if err := f.measure(); err != nil || o.Key == 0 {
 		return err
 	}
@@ -211,7 +221,7 @@ func (f *File) Grow(size uint64) error {
 		if err := retry(func() error { return unix.Ftruncate(int(f.f.Fd()), int64(size)) }); err != nil {
 			return err
 		}
-		if err := f.f.Sync(); err != nil {
+		if err := f.synced(f.f.Sync()); err != nil {
 			return err
 		}
 	}
@@ -226,7 +236,12 @@ func (f *File) ReadOnly() bool { return f.readOnly }
 func (f *File) Device() bool { return f.device }
 
 // Close releases the lock.
-func (f *File) Close() error { return f.f.Close() }
+func (f *File) Close() error {
+	if f.sums != nil {
+		f.sums.file.Close()
+	}
+	return f.f.Close()
+}
 
 // ReadAt fills b from byte off on.
 func (f *File) ReadAt(b []byte, off uint64) error {
@@ -237,7 +252,13 @@ func (f *File) ReadAt(b []byte, off uint64) error {
 	if err == io.EOF {
 		return fmt.Errorf("the file was truncated while in use: %w", io.ErrUnexpectedEOF)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if err := f.sums.check(b, off); err != nil {
+		return fmt.Errorf("read %s: %w", f.f.Name(), err)
+	}
+	return nil
 }
 
 // WriteAt stores b from byte off on; every reader of the file sees it.
@@ -249,7 +270,8 @@ func (f *File) WriteAt(b []byte, off uint64) error {
 		return err
 	}
 	return f.change(off, uint64(len(b)), func() error {
-		if _, err := f.data.WriteAt(b, int64(off)); err != nil {
+		_, err := f.data.WriteAt(b, int64(off))
+		if err := f.sums.written(b, off, err); err != nil {
 			return err
 		}
 		return f.checkKept()
@@ -266,13 +288,29 @@ func (f *File) Sync() error {
 	err := retry(func() error { return unix.Fdatasync(int(f.f.Fd())) })
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.syncErr == nil {
-		f.syncErr = err
-	}
-	if f.syncErr != nil {
-		return f.syncErr
+	if err := f.synced(err); err != nil {
+		return err
 	}
 	return f.checkKept()
+}
+
+// synced takes the outcome of any fsync of the file, with f.mu held, and returns the first failure.
+func (f *File) synced(err error) error {
+	if f.syncErr == nil && err != nil {
+		f.syncErr = err
+		dropCache(f.f)
+	}
+	return f.syncErr
+}
+
+// dropCache makes reads of a file return what its device holds. After a failed writeback Linux keeps the
+// pages that it could not write, and marks them as clean.
+func dropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) } // it fails only for pipes
+
+// reread writes back what an earlier process has left in the page cache, and drops the rest of the cache.
+func (f *File) reread() error {
+	defer dropCache(f.f)
+	return f.Sync()
 }
 
 // zeroModes are the ways in which the kernel may clear a range, best first.
@@ -287,7 +325,7 @@ func (f *File) Zero(off, n uint64, hole bool) error {
 	if err := f.check(off, n, true); err != nil || n == 0 {
 		return err
 	}
-	if err := f.change(off, n, func() error { return f.zero(off, n, hole) }); err != nil {
+	if err := f.change(off, n, func() error { return errors.Join(f.zero(off, n, hole), f.sums.forget(off, n)) }); err != nil {
 		return err
 	}
 	return f.checkKept()

@@ -124,7 +124,7 @@ func (d *Disk) Close() error {
 	d.running.Wait()
 	err := d.file.Sync()
 	if d.intents != nil {
-		err = errors.Join(err, d.intents.close())
+		err = errors.Join(err, d.intents.close(err == nil))
 	}
 	return errors.Join(err, d.file.Close())
 }
@@ -213,6 +213,10 @@ func (d *Disk) run(r task) (done event.DiskDone, err error) {
 		err = d.file.Grow(r.Length)
 	case event.DiskFreeze:
 		err = d.freeze(r.ID)
+	case event.DiskInspect:
+		done.Data, done.Offset, err = d.file.inspect(r.Offset, r.Length)
+	case event.DiskSeal:
+		err = d.file.seal(r.Data, r.Offset)
 	default:
 		err = unix.ENOTSUP
 	}

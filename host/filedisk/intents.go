@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -33,6 +34,9 @@ const (
 	// intentsAhead is how much is noted in advance of sequential writes, so that they seldom wait
 	// for the bitmap.
 	intentsAhead = 8 * changes.RegionSize
+
+	// openWithSums is the Modified of a disk that is open. Releases without checksums write 0 instead.
+	openWithSums = -1
 )
 
 // intentsHeader is stored in little-endian order and is followed by its CRC-32. It fits into one
@@ -40,7 +44,7 @@ const (
 type intentsHeader struct {
 	Magic    [len(intentsMagic)]byte
 	Inode    uint64 // of the disk's file: a copy of that file is another disk
-	Modified int64  // of the disk's file when it was closed, in nanoseconds; 0 while it is open
+	Modified int64  // of the disk's file when it was closed, in nanoseconds; not positive while it is open
 	Bytes    uint64 // of the bitmap
 	Count    uint64 // of Pairings
 	Pairings [changes.MaxPairings]uint64
@@ -51,10 +55,13 @@ type intents struct {
 	disk *File
 	file *os.File
 
-	saving sync.Mutex // held while the file is written
-	header intentsHeader
-	stored []byte // the bitmap as it was last written
-	unsure bool   // a write has failed, so the next one writes everything
+	unsynced atomic.Int32 // calls of Settle whose checksums are not durable yet; no bit is cleared meanwhile
+
+	saving     sync.Mutex // held while the file is written
+	header     intentsHeader
+	generation Generation
+	stored     []byte // the bitmap as it was last written
+	unsure     bool   // a write may have failed, so the next one writes everything
 
 	mu      sync.Mutex
 	set     *changes.Set
@@ -64,18 +71,22 @@ type intents struct {
 	run     uint64 // bytes that were written sequentially up to there
 }
 
+// openIntents opens the bitmap and the checksums of the disk at path.
 func openIntents(path string, disk *File) (*intents, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(path+IntentsSuffix, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	t := &intents{disk: disk, file: f, set: &changes.Set{}}
+	t := &intents{disk: disk, file: f, set: &changes.Set{}, generation: ReadGeneration(f), unsure: true}
 	if err = t.load(); err == nil && t.stored == nil {
 		err = f.Truncate(0)
 	}
 	if err == nil {
+		disk.sums, err = openSums(path+SumsSuffix, t)
+	}
+	if err == nil {
 		t.needed = t.set.Paired()
-		err = t.save(0)
+		err = t.save(openWithSums)
 	}
 	if err != nil {
 		f.Close()
@@ -100,7 +111,7 @@ func (t *intents) load() error {
 	}
 	whole := bytes.Equal(b, h.encode()) && string(h.Magic[:]) == intentsMagic &&
 		h.Count <= changes.MaxPairings && h.Bytes <= uint64(changes.RegionBytes(t.disk.Size()))
-	if !whole || h.Inode != inode || h.Modified != 0 && h.Modified != modified {
+	if !whole || h.Inode != inode || h.Modified > 0 && h.Modified != modified {
 		return nil
 	}
 	bits := make([]byte, h.Bytes)
@@ -160,7 +171,7 @@ func (t *intents) await(r event.DiskRequest) error {
 	if ready {
 		return nil
 	}
-	return t.save(0)
+	return t.save(openWithSums)
 }
 
 // isDurable is called with t.mu held.
@@ -180,6 +191,11 @@ func (t *intents) save(modified int64) error {
 	defer t.saving.Unlock()
 	t.mu.Lock()
 	bits, pairings := t.set.Regions(t.disk.Size()), t.set.Pairings()
+	if t.unsynced.Load() > 0 {
+		for i, old := range t.stored {
+			bits[i] |= old
+		}
+	}
 	for i := range t.durable {
 		t.durable[i] &= bits[i]
 	}
@@ -233,10 +249,12 @@ func (t *intents) writeBits(bits []byte) error {
 }
 
 func (t *intents) writeHeader(h intentsHeader) error {
-	if _, err := t.file.WriteAt(h.encode(), 0); err != nil {
+	b, next := make([]byte, generationOffset), t.generation.next()
+	copy(b, h.encode())
+	if _, err := t.file.WriteAt(append(b, next.encode()...), 0); err != nil {
 		return err
 	}
-	t.header = h
+	t.header, t.generation = h, next
 	return t.sync()
 }
 
@@ -245,9 +263,14 @@ func (t *intents) sync() error {
 }
 
 // close notes when the disk's file was last modified, so that a later change by another program
-// is noticed.
-func (t *intents) close() error {
+// is noticed. A disk that could not be synced is left as after a crash.
+func (t *intents) close(synced bool) error {
 	_, modified, err := t.identity()
+	if !synced {
+		modified = openWithSums
+	} else if err == nil {
+		err = t.disk.sums.finish(modified)
+	}
 	if err == nil {
 		err = t.save(modified)
 	}

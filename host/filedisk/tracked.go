@@ -19,15 +19,11 @@ type Tracked struct{ *Disk }
 
 // OpenTracked opens one copy of a replicated disk.
 func OpenTracked(path string, wake func()) (Tracked, error) {
-	d, err := Open(path, Options{Raw: true}, wake)
+	d, err := Open(path, Options{Raw: true, Replica: true}, wake)
 	if err != nil {
 		return Tracked{}, err
 	}
-	// A process that was killed may have left writes in the page cache that its bitmap does not list.
-	if err = d.file.Sync(); err == nil {
-		d.intents, err = openIntents(path+IntentsSuffix, d.file)
-	}
-	if err != nil {
+	if d.intents, err = openIntents(path, d.file); err != nil {
 		return Tracked{}, errors.Join(fmt.Errorf("disk %s: %w", path, err), d.Close())
 	}
 	return Tracked{d}, nil
@@ -79,13 +75,27 @@ func (t Tracked) Pair(pairing uint64) { t.change(func(s *changes.Set) { s.Pair(p
 func (t Tracked) Unpair() { t.change((*changes.Set).Unpair) }
 
 // Settle implements world.TrackedDisk.
-func (t Tracked) Settle(floor uint64) { t.change(func(s *changes.Set) { s.Settle(floor) }) }
+func (t Tracked) Settle(floor uint64) {
+	t.intents.unsynced.Add(1)
+	t.intents.with(func(s *changes.Set) { s.Settle(floor) })
+	t.running.Go(func() {
+		if t.file.sums.sync() == nil { // otherwise the file keeps its bits until the disk is opened again
+			t.intents.unsynced.Add(-1)
+		}
+		_ = t.intents.save(openWithSums)
+	})
+}
+
+// Suspect implements world.TrackedDisk.
+func (t Tracked) Suspect(offset, length uint64) {
+	t.change(func(s *changes.Set) { s.Add(0, offset, length) })
+}
 
 // change changes the set and saves it in the background. Until then the file describes an earlier
 // state that is still true, so a failure only makes the next resynchronization longer.
 func (t Tracked) change(do func(*changes.Set)) {
 	t.intents.with(do)
-	t.running.Go(func() { _ = t.intents.save(0) })
+	t.running.Go(func() { _ = t.intents.save(openWithSums) })
 }
 
 // Survey implements world.TrackedDisk.

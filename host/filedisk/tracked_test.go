@@ -47,21 +47,25 @@ func (f *trackedFile) open() {
 
 // crash closes the disk, and leaves its bitmap as it was before.
 func (f *trackedFile) crash() {
-	f.must(f.intents.save(0))
+	for f.intents.unsynced.Load() > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	f.must(f.intents.save(openWithSums))
 	open, err := os.ReadFile(f.path + IntentsSuffix)
 	f.must(errors.Join(err, f.Close(), os.WriteFile(f.path+IntentsSuffix, open, 0o600)))
 }
 
 func (f *trackedFile) write(id, offset uint64) {
-	f.Submit(event.DiskRequest{ID: id, Op: event.DiskWrite, Offset: offset, Length: 512, Data: slices.Repeat([]byte{1}, 512)})
-	for {
+	if f.do(event.DiskRequest{ID: id, Op: event.DiskWrite, Offset: offset, Length: 512, Data: slices.Repeat([]byte{1}, 512)}).Status != event.DiskOK {
+		f.t.Fatal(f.Fault())
+	}
+}
+
+func (f *trackedFile) do(r event.DiskRequest) event.DiskDone {
+	for f.Submit(r); ; <-f.woken {
 		if done, ok := f.Poll(); ok {
-			if done.Status != event.DiskOK {
-				f.t.Fatal(f.Fault())
-			}
-			return
+			return done
 		}
-		<-f.woken
 	}
 }
 
@@ -78,7 +82,7 @@ func (f *trackedFile) survey(paired bool) changes.Bitmap {
 func TestIntents(t *testing.T) {
 	f := newTrackedFile(t)
 	f.intents.with(func(s *changes.Set) { s.Pair(7) }) // Pair would save in the background, and so perhaps the writes too
-	f.must(f.intents.save(0))
+	f.must(f.intents.save(openWithSums))
 	f.write(1, 3<<20)
 	f.write(2, 40<<20)
 	stored, err := os.ReadFile(f.path + IntentsSuffix)

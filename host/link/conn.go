@@ -53,7 +53,12 @@ func newConn(l *Link, t *tls.Conn, s *socket) *conn {
 }
 
 // knowsGroups reports whether both sides can have several followers.
-func (c *conn) knowsGroups() bool { return c.tls.ConnectionState().NegotiatedProtocol == groupProtocol }
+func (c *conn) knowsGroups() bool { return c.tls.ConnectionState().NegotiatedProtocol != protocol }
+
+// knowsChecksums reports whether both sides can verify replicated disks.
+func (c *conn) knowsChecksums() bool {
+	return c.tls.ConnectionState().NegotiatedProtocol == checksumProtocol
+}
 
 // start announces the connection and lets it run.
 func (c *conn) start() error {

@@ -13,6 +13,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -140,7 +141,7 @@ func (l *Link) tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
 		Certificates:                []tls.Certificate{p.own},
-		NextProtos:                  []string{groupProtocol, protocol},
+		NextProtos:                  protocols,
 		ClientAuth:                  tls.RequireAnyClientCert,
 		InsecureSkipVerify:          true, // VerifyConnection does it
 		VerifyConnection:            p.verify,
@@ -165,7 +166,7 @@ func (p *papers) verify(state tls.ConnectionState) error {
 	if err != nil {
 		return &certificateError{leaf.Subject.String(), err}
 	}
-	if state.NegotiatedProtocol != protocol && state.NegotiatedProtocol != groupProtocol {
+	if !slices.Contains(protocols, state.NegotiatedProtocol) {
 		return errors.New("the peer is not a tandem replica: it negotiated another protocol over TLS")
 	}
 	return nil

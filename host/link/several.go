@@ -25,6 +25,12 @@ import (
 //	   1  length of the address at which the dialer listens, and the address
 const groupProtocol = "tandem-channel/2"
 
+// checksumProtocol is groupProtocol between peers that have world.Peer.Checksums.
+const checksumProtocol = "tandem-channel/3"
+
+// protocols are those that this release speaks, the preferred one first.
+var protocols = []string{checksumProtocol, groupProtocol, protocol}
+
 const (
 	flagAdditional = 1 << iota
 	flagPassive

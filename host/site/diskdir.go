@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 
+	hostfiles "tandem/host"
 	"tandem/host/filedisk"
 	"tandem/world"
 )
@@ -20,6 +21,7 @@ import (
 //
 //	ID.raw           the disk with the address replicated:ID, a sparse raw file
 //	ID.raw.changes   its write-intent bitmap (package filedisk)
+//	ID.raw.sums      its checksums
 //	disks.tandem     one mark for all of them (mark.go): they are current or stale together
 type DiskDir string
 
@@ -86,7 +88,8 @@ func (d DiskDir) forgetChanges(address string) error {
 	if !replicatedAddress.MatchString(address) {
 		return errNoAddress(address)
 	}
-	if err := removeIfThere(d.Resolve(address) + filedisk.IntentsSuffix); err != nil {
+	file := d.Resolve(address)
+	if err := errors.Join(removeIfThere(file+filedisk.IntentsSuffix), removeIfThere(file+filedisk.SumsSuffix)); err != nil {
 		return err
 	}
 	return d.sync()
@@ -122,4 +125,17 @@ func (d DiskDir) MarkCurrent(vm string, c world.DiskClaim) error {
 // MarkIncomplete notes that the disks are about to be overwritten.
 func (d DiskDir) MarkIncomplete(vm string) error {
 	return saveMark(d.MarkFile(), world.DiskMark{VM: vm, Copy: true})
+}
+
+// MarkStale notes that the disks are consistent, but not those of any claim.
+func (d DiskDir) MarkStale(vm string) error { return saveMark(d.MarkFile(), world.DiskMark{VM: vm}) }
+
+// Generation tells how far the copy of a disk has come. It is zero if that is not known.
+func (d DiskDir) Generation(address string) filedisk.Generation {
+	f, err := hostfiles.OpenPlain(d.Resolve(address) + filedisk.IntentsSuffix)
+	if err != nil {
+		return filedisk.Generation{}
+	}
+	defer f.Close()
+	return filedisk.ReadGeneration(f)
 }

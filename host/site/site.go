@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 
@@ -46,7 +47,7 @@ type Slot struct {
 }
 
 func (s Slot) options() filedisk.Options {
-	return filedisk.Options{ReadOnly: s.ReadOnly, Direct: s.Direct, Raw: s.Raw}
+	return filedisk.Options{ReadOnly: s.ReadOnly, Direct: s.Direct, Raw: s.Raw, Replica: s.Mode.Own()}
 }
 
 // Config is what a replica's site is made from.
@@ -212,7 +213,7 @@ func makeDisk(path string, size uint64) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Truncate(int64(size)), f.Close())
+	return errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close(), DiskDir(filepath.Dir(path)).sync())
 }
 
 // follow opens a replicated disk for a backup and marks it as a copy.

@@ -318,6 +318,11 @@ const (
 	// DiskFreeze has the disk keep what it holds now, Length bytes, for readers who know
 	// the request's ID; changes go on meanwhile. Nor does a machine ask for this one.
 	DiskFreeze
+	// DiskInspect reads a range of a world.TrackedDisk with its checksums, damaged or not: the Data of its
+	// completion encodes a checksum.Piece, and the Offset is where data or checksums may follow.
+	DiskInspect
+	// DiskSeal stores the known ones among the checksum.Sums in Data for a range of such a disk.
+	DiskSeal
 )
 
 // ConsoleOut is bytes printed at a console. Offset counts all bytes that this

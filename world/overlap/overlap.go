@@ -107,7 +107,7 @@ func Conflict(a, b event.DiskRequest) bool {
 
 func changes(op event.DiskOp) bool {
 	switch op {
-	case event.DiskWrite, event.DiskDiscard, event.DiskWriteZeroes, event.DiskGrow, event.DiskFreeze:
+	case event.DiskWrite, event.DiskDiscard, event.DiskWriteZeroes, event.DiskGrow, event.DiskFreeze, event.DiskSeal:
 		return true
 	}
 	return false
