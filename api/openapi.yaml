@@ -739,7 +739,7 @@ components:
         name: {type: string, description: the name of the token or the host}
         by: {type: string, enum: [socket, certificate, token]}
         expires: {type: string, format: date-time}
-        no_console: {type: boolean, description: the token may not open consoles}
+        no_console: {type: boolean, description: the token may not see or change the inside of a guest}
     Token:
       type: object
       required: [id, name, role, made]
@@ -749,7 +749,7 @@ components:
         role: {$ref: "#/components/schemas/Role"}
         made: {type: string, format: date-time}
         expires: {type: string, format: date-time}
-        no_console: {type: boolean, description: the token may not open consoles}
+        no_console: {type: boolean, description: the token may not see or change the inside of a guest}
     TokenRequest:
       type: object
       required: [role]
@@ -757,7 +757,7 @@ components:
         name: {type: string, description: a human-readable name; the default is the name of the role}
         role: {$ref: "#/components/schemas/Role"}
         expires_in_seconds: {type: integer, format: int64}
-        no_console: {type: boolean, description: "forbids an operator to open consoles, where many guests offer a root shell"}
+        no_console: {type: boolean, description: "forbids an operator to open consoles and screens, record VMs, attach disks from stores, move disks to stores and change the boot order"}
     MadeToken:
       type: object
       required: [id, name, role, made, token]

@@ -83,6 +83,8 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	data := filepath.Join(d.dir, "data.raw")
 	d.must(os.WriteFile(data, whole("then", 2<<20), 0o600))
 	name := d.snapshot("db", "a")
+	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{})) // so that the store knows whose disk it is
+	d.filled("db")
 	d.must(os.WriteFile(data, whole("later", 2<<20), 0o600),
 		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.Attach(ctx, "db", AttachRequest{Disk: Replicated, Bytes: 2 << 20}))
 	other := diskFile(d.state, "db", d.filled("db").Spec.Disks[1])
@@ -92,6 +94,10 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{OtherDisks: KeepOtherDisks}))
 	d.filled("db")
 	d.fileHolds(data, "later")
+
+	d.must(d.Attach(ctx, "db", AttachRequest{Disk: d.at + "data"}), d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}))
+	d.filled("db")
+	d.fileHolds(data, "then")
 	d.fileHolds(other, "other")
 }
 
