@@ -308,9 +308,12 @@ func (r *Reader) readRecord() (tag string, body []byte, err error) {
 	if binary.LittleEndian.Uint32(head[12:]) != checksum(head[:12]) {
 		return "", nil, fmt.Errorf("%w: the checksum of a record's header is wrong", ErrDamaged)
 	}
-	size := binary.LittleEndian.Uint32(head[4:])
-	if size > maxBatch {
-		return "", nil, fmt.Errorf("%w: a record of %d bytes, the limit is %d", ErrDamaged, size, maxBatch)
+	size, limit := binary.LittleEndian.Uint32(head[4:]), uint32(maxBatch)
+	if string(head[:4]) == tagDescription {
+		limit = MaxDescription
+	}
+	if size > limit {
+		return "", nil, fmt.Errorf("%w: a record of %d bytes, the limit is %d", ErrDamaged, size, limit)
 	}
 	if body, err = r.read(int(size)); err != nil {
 		return "", nil, err

@@ -322,3 +322,19 @@ func (d *fullDisk) Write(b []byte) (int, error) {
 	}
 	return d.Buffer.Write(b)
 }
+
+// A description that is larger than any batch is read back: a distribution's kernel and initrd make one.
+func TestLargeDescription(t *testing.T) {
+	var buf bytes.Buffer
+	description := bytes.Repeat([]byte{7}, maxBatch+1)
+	if _, err := NewWriter(&buf, description); err != nil {
+		t.Fatal(err)
+	}
+	r, err := NewReader(&buf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(r.Description(), description) {
+		t.Errorf("%d bytes were written, and %d others read", len(description), len(r.Description()))
+	}
+}
