@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -53,38 +54,63 @@ const (
 	enoughRoom = 0.9
 )
 
+// ErrCrowded is wrapped by the error of MakeRoom if the data that is in use fills etcd.
+var ErrCrowded = errors.New("look for keys that are not tandem's")
+
 // MakeRoom forgets all old revisions, gives the space that they had back, and ends the alarm. It is for
-// an etcd that is out of space: each member stands still for some time.
+// an etcd that is out of space: each member stands still for some time. Members that are down are left
+// out, and so are learners, which refuse the request. Their hosts call Server.Shrink.
 func (c *Client) MakeRoom(ctx context.Context, members []Member) error {
 	now, err := c.c.Get(ctx, identityKey)
 	if err != nil {
 		return failed(err)
 	}
-	if _, err := c.c.Compact(ctx, now.Header.Revision, clientv3.WithCompactPhysical()); err != nil && !strings.Contains(err.Error(), "has been compacted") {
+	if _, err := c.c.Compact(ctx, now.Header.Revision, clientv3.WithCompactPhysical()); err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 		return fmt.Errorf("etcd: compact: %w", err)
 	}
+	var failures error
 	for _, m := range members {
 		if err := c.defragment(ctx, m); err != nil {
-			return fmt.Errorf("etcd: defragment %s: %w", m.Name, err)
+			failures = errors.Join(failures, fmt.Errorf("etcd: defragment %s: %w", m.Name, err))
 		}
 	}
+	if errors.Is(failures, ErrCrowded) {
+		return failures
+	}
 	_, err = c.c.AlarmDisarm(ctx, &clientv3.AlarmMember{})
-	return err
+	return errors.Join(failures, err)
 }
 
 func (c *Client) defragment(ctx context.Context, m Member) error {
-	if m.Client == "" { // it has not started
+	at, _, _ := strings.Cut(m.Client, ",")
+	if m.Learner || at == "" || !c.answersAt(ctx, at) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, roomTime)
 	defer cancel()
-	at, _, _ := strings.Cut(m.Client, ",")
 	if _, err := c.c.Defragment(ctx, at); err != nil {
 		return err
 	}
 	is, err := c.c.Status(ctx, at)
 	if err == nil && float64(is.DbSize) > enoughRoom*float64(is.DbSizeQuota) {
-		err = fmt.Errorf("%d MiB of etcd's quota of %d MiB are in use: look for keys that are not tandem's", is.DbSize>>20, is.DbSizeQuota>>20)
+		err = fmt.Errorf("%d MiB of etcd's quota of %d MiB are in use: %w", is.DbSize>>20, is.DbSizeQuota>>20, ErrCrowded)
 	}
 	return err
+}
+
+func (c *Client) answersAt(ctx context.Context, endpoint string) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_, err := c.c.Status(ctx, endpoint)
+	return err == nil
+}
+
+// Shrink gives back the space of this member's old revisions if its file nearly fills the quota, and is
+// mostly unused. Any member whose file is too large raises the alarm again, a learner too.
+func (s *Server) Shrink() error {
+	b := s.e.Server.Backend()
+	if size := b.Size(); float64(size) < enoughRoom*float64(s.e.Config().QuotaBackendBytes) || b.SizeInUse() > size/2 {
+		return nil
+	}
+	return s.e.Server.Defragment()
 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"tandem/registry"
 
@@ -64,7 +66,7 @@ func TestFull(t *testing.T) {
 	for i := 0; c.Probe(ctx) == nil; i++ { // etcd counts what is committed: it takes more than its quota
 		_, _ = c.c.Put(ctx, fmt.Sprint("/others/", i), strings.Repeat("x", 1<<19))
 	}
-	if err := c.MakeRoom(ctx, members); err == nil || !strings.Contains(err.Error(), "in use") {
+	if err := c.MakeRoom(ctx, members); !errors.Is(err, ErrCrowded) {
 		t.Errorf("all of it is in use: %v", err)
 	}
 	if _, err := c.c.Delete(ctx, "/others/", clientv3.WithPrefix()); err != nil {
@@ -72,5 +74,48 @@ func TestFull(t *testing.T) {
 	}
 	if err := errors.Join(c.MakeRoom(ctx, members), c.Probe(ctx)); err != nil {
 		t.Errorf("after what filled it is gone: %v", err)
+	}
+}
+
+// A full etcd takes writes again although one voter is down and another member is a learner.
+func TestFullWithAbsentMembers(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	voters, _ := trio(t)
+	var restarted sync.WaitGroup
+	for _, p := range voters {
+		p.srv.Close()
+		p.cfg.Quota = 16 << 20
+		restarted.Go(func() { p.start(t) })
+	}
+	restarted.Wait()
+	c := found(t, voters[0])
+	spare := &place{dir: voters[0].dir, cfg: voters[0].cfg}
+	spare.cfg.Name, spare.cfg.Dir, spare.cfg.Client, spare.cfg.Peer, spare.cfg.Joins = "n4", spare.file("n4"), freePort(t), freePort(t), true
+	var err error
+	if spare.cfg.Members, err = c.AddMember(ctx, spare.cfg.Name, spare.cfg.Peer); err != nil {
+		t.Fatal(err)
+	}
+	spare.start(t)
+	for _, p := range []*place{voters[0], voters[1], spare} {
+		defer p.srv.Close()
+	}
+	members, err := c.Members(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for !errors.Is(c.Probe(ctx), ErrFull) {
+		_, _ = c.c.Put(ctx, "/other", strings.Repeat("x", 1<<19))
+	}
+	voters[2].srv.Close()
+	learner := spare.srv.e.Server.Backend()
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) { // the lost voter may have been the leader
+		err := errors.Join(c.MakeRoom(ctx, members), spare.srv.Shrink(), c.Probe(ctx))
+		if err == nil && learner.Size() < spare.cfg.Quota*9/10 {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatalf("%v; the learner's file has %d bytes", err, learner.Size())
+		}
 	}
 }
