@@ -141,6 +141,18 @@ func (f *Follower) Detach(now Time, why string) error {
 	return nil
 }
 
+// Drop gives the follower up without waiting for its answer, because it holds the primary back.
+// It halts if it hears of that in time, and otherwise the claim decides.
+func (f *Follower) Drop(now Time, why string) {
+	if f.paired() {
+		f.bye(Bye{Why: Dismissed, Text: why})
+		f.lost(now, why)
+	}
+}
+
+// Stops reports whether the machine must wait because this follower lags or has no room for the log.
+func (f *Follower) Stops() bool { return f.flow.stopped || f.blocked && f.holding }
+
 // HandOver makes a protected backup the primary: the machine stops, the backup
 // executes the rest of the log and claims. If it dies before it has claimed, this
 // side claims and goes on; otherwise this side loses and halts.

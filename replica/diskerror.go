@@ -111,14 +111,14 @@ func (r *primary) fault(slot event.DeviceID) string {
 	return ""
 }
 
-// DiskTrouble says what failed on a disk within the last minute; empty if nothing has.
+// DiskTrouble says what failed on a disk within the last minute, or which disk hangs; empty if all is well.
 func (r *Replica) DiskTrouble() string {
 	for _, t := range r.primary().failures.told {
 		if t.text != "" && r.now < t.last+troubleTime {
 			return t.text
 		}
 	}
-	return ""
+	return r.primary().hungDisk()
 }
 
 // before reports whether a request overlaps one of those that failed, from a place in

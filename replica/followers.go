@@ -150,7 +150,7 @@ func (r *primary) awaitFlush(q event.DiskRequest, o *operation) bool {
 		r.submit(q, r.m.LastOutput())
 		return true
 	}
-	r.gate.flushes = append(r.gate.flushes, flush{device: q.Device, id: q.ID, output: r.m.LastOutput(), done: o.done, result: o.outcome})
+	r.gate.flushes = append(r.gate.flushes, flush{device: q.Device, id: q.ID, output: r.m.LastOutput(), done: o.done, doneAt: r.now, result: o.outcome})
 	return true
 }
 

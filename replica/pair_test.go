@@ -4,6 +4,7 @@ package replica_test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -64,6 +65,7 @@ type pair struct {
 	own     bool    // each copy has a disk of its own
 	managed bool    // which a cluster manages
 	maxLag  ft.Time // of a backup, if it is not the default
+	hang    ft.Time // the HangTimeout, likewise
 	starts  func(machine.Config) world.Pending[replica.Start]
 	from    *pair // whose last snapshot it goes on from
 }
@@ -195,7 +197,7 @@ func (p *pair) config(c *copyOf) replica.Config {
 		cfg.FT = cfg.FT.WithLag(p.maxLag)
 	}
 	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Name = ft.VM{1}, machine.Version, c.p.Name
-	cfg.CloneRate = p.rate
+	cfg.CloneRate, cfg.HangTimeout = p.rate, cmp.Or(p.hang, cfg.HangTimeout)
 	cfg.StopOnDiskError, cfg.SettleEvery = p.stop, 10*ms
 	if p.reads {
 		cfg.Reads = cfg.Reads.With(machinetest.DiskSlot)

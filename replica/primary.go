@@ -39,6 +39,8 @@ type primary struct {
 	strays   strays           // that this copy has begun as a backup
 	finished []event.DiskDone // the same: to be recorded
 
+	stalls stalls
+
 	crashes uint64 // of the guest that have been seen
 
 	viewing   viewing
@@ -179,7 +181,7 @@ func (r *primary) turn() (next ft.Time) {
 	full, more := r.keepSnapshot()
 	still, due = still || full, min(due, more)
 	r.settleTracked()
-	due = min(due, r.verifyDisks(), r.handleDamage())
+	due = min(due, r.verifyDisks(), r.handleDamage(), r.watchStalls())
 	r.countWait()
 	switch {
 	case r.done != nil:

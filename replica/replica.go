@@ -49,6 +49,8 @@ type Config struct {
 	ResetOnCrash bool
 	// SettleEvery is how long a tracked disk remembers a change that is durable on both hosts.
 	SettleEvery ft.Time
+	// HangTimeout is how long a disk may hold the VM back before it fails over. A backup may do so for half as long.
+	HangTimeout ft.Time
 	// Sink, if set, is given each entry of the log: a recording.
 	Sink func(event.Entry) error
 	// Loaded, if set, is given the clone of a passive follower, which contains the entries up to seq.
@@ -63,7 +65,8 @@ type Config struct {
 
 // DefaultConfig returns the values of the product but for the identities in FT.
 func DefaultConfig() Config {
-	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: 100 * ft.Millisecond, HashSteps: 1_000_000, Console: event.UART, CloneShare: 500, SettleEvery: settleEvery}
+	return Config{FT: ft.Defaults(), Slice: 10_000, HashEvery: 100 * ft.Millisecond, HashSteps: 1_000_000, Console: event.UART, CloneShare: 500, SettleEvery: settleEvery,
+		HangTimeout: DefaultHangTimeout}
 }
 
 // World is what a replica runs against. Channel is nil for a VM without a backup.

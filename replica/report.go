@@ -42,6 +42,7 @@ const (
 	ResyncBegan     EventKind = "resync-began"
 	ResyncRound     EventKind = "resync"
 	ResyncEnded     EventKind = "resync-ended"
+	BackupDropped   EventKind = "backup-dropped" // because it held the primary back
 	VerifyBegan     EventKind = "verify-began"
 	VerifyEnded     EventKind = "verify-ended"
 	DiskDamaged     EventKind = "disk-damaged" // a verification has ended, and has found damage

@@ -48,6 +48,7 @@ type flush struct {
 	id     uint64
 	output event.OutputID
 	done   bool
+	doneAt ft.Time
 	result event.DiskDone
 }
 
@@ -162,7 +163,7 @@ func (r *primary) finish(done event.DiskDone) {
 	r.flushEverywhere(done)
 	for i := range r.gate.flushes {
 		if f := &r.gate.flushes[i]; f.device == done.Device && f.id == done.ID {
-			if f.done, f.result = true, done; !r.flushed(*f) {
+			if f.done, f.doneAt, f.result = true, r.now, done; !r.flushed(*f) {
 				return
 			}
 			r.endFlush(i)

@@ -37,6 +37,7 @@ var orders = map[string]func(q url.Values) (order, error){
 	"shutdown": plain((*replica.Replica).Shutdown),
 	"reset":    plain((*replica.Replica).Reset),
 	"switch":   naming("to", (*replica.Replica).SwitchTo),
+	"yield":    naming("why", (*replica.Replica).Yield),
 	"detach":   naming("backup", (*replica.Replica).DetachBackup),
 	"resume":   plain((*replica.Replica).Resume),
 	"report":   plain((*replica.Replica).ReportDiskErrors),

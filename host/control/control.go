@@ -14,6 +14,7 @@
 //	POST /memory?bytes=N             the guest is to run in so much memory
 //	POST /switch?to=OWNER            a backup becomes the primary, this copy halts; without to, the oldest
 //	POST /detach?backup=OWNER        that backup ends; without backup all do, and this copy goes on alone
+//	POST /yield?why=TEXT             this copy ends at once, because its host can't serve the VM
 //	POST /test-failover?confirm=yes  kills this process, so that the backup goes on
 //	POST /resume, /report            what a disk refused is tried again, or told to the guest
 //	POST /disk-attach?slot=N&disk=…  puts a disk into a drive; /disk-detach?slot=N takes it out
@@ -78,6 +79,8 @@ type Status struct {
 	Backups     []Follower `json:"backups,omitempty"`
 	Passive     []Follower `json:"passive,omitempty"`
 	MoreBackups bool       `json:"more_backups,omitempty"` // it would accept an additional backup
+
+	Laggard *Laggard `json:"laggard,omitempty"`
 
 	Guest *Guest `json:"guest,omitempty"` // copies of older versions don't tell
 	Crash *Crash `json:"crash,omitempty"` // likewise
@@ -291,7 +294,7 @@ func take(r *replica.Replica) Status {
 	s.Guest = &Guest{seconds(n.Ran), n.Traffic.DiskRead, n.Traffic.DiskWritten, n.Traffic.Received, n.Traffic.Sent}
 	s.Crash, s.Verification = crashOf(r), verificationOf(r)
 	s.Backups, s.Passive = followersOf(r)
-	s.MoreBackups = r.HasRoom()
+	s.MoreBackups, s.Laggard = r.HasRoom(), laggardOf(r)
 	s.Memory, s.MemoryGiven = r.Memory()
 	s.DiskTrouble, s.Machine = r.DiskTrouble(), r.MachineVersion()
 	if ip, ok := r.GuestAddress(); ok {

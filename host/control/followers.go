@@ -32,6 +32,22 @@ func followersOf(r *replica.Replica) (backups, passive []Follower) {
 	return backups, passive
 }
 
+// Laggard is the last backup that a primary has dropped because it held the VM back.
+type Laggard struct {
+	Owner string `json:"owner"`
+	Why   string `json:"why"`
+}
+
+func laggardOf(r *replica.Replica) *Laggard {
+	if l := r.Laggard(); l.Name != "" {
+		return &Laggard{l.Name, string(l.Why)}
+	}
+	return nil
+}
+
+// Yield has a protected primary end at once, so that a backup takes over.
+func (c *Client) Yield(why string) error { return c.Command("yield", url.Values{"why": {why}}) }
+
 // naming is a command that may name a follower in a parameter.
 func naming(parameter string, do func(*replica.Replica, string) error) func(url.Values) (order, error) {
 	return func(q url.Values) (order, error) {
