@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/host/filedisk"
+	"tandem/host/atomicfile"
 	"tandem/node"
 	"tandem/textfile"
 )
@@ -34,7 +34,7 @@ func clusterBackup() *cobra.Command {
 				_, err := c.OutOrStdout().Write(text)
 				return err
 			}
-			if err := filedisk.Replace(list[0], text); err != nil {
+			if err := atomicfile.Write(list[0], 0o600, text); err != nil {
 				return fmt.Errorf("backup %s: %w; name a file that can be written", list[0], why(err))
 			}
 			return a.print(c.OutOrStdout(), map[string]int{"vms": len(b.VMs), "tokens": len(b.Tokens)}, func(w io.Writer) {

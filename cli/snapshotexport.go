@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"tandem/host/atomicfile"
 	"tandem/host/snapshot"
 	"tandem/node"
 )
@@ -116,18 +117,11 @@ func writeWhole(path string, write func(io.Writer) error) (size int64, err error
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part")
-	if err != nil {
-		return 0, err
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	if err := write(f); err != nil {
-		return 0, err
-	}
-	size, err = f.Seek(0, io.SeekCurrent)
-	if err = errors.Join(err, f.Sync()); err != nil {
-		return 0, err
-	}
-	return size, os.Rename(f.Name(), path)
+	err = atomicfile.Fill(path, 0o600, func(f *os.File) (err error) {
+		if err = write(f); err == nil {
+			size, err = f.Seek(0, io.SeekCurrent)
+		}
+		return err
+	})
+	return size, err
 }

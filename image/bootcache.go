@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"tandem/host/atomicfile"
 )
 
 // BootCache is a directory of the files that VMs boot, each named by its SHA-256:
@@ -57,33 +59,19 @@ var ErrOtherContent = errors.New("its content does not match its hash")
 
 // Put stores what r holds, if it has the hash sum.
 func (c BootCache) Put(sum string, r io.Reader) error {
-	f, err := os.CreateTemp(c.Dir, leftover)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-	h := sha256.New()
-	n, err := io.Copy(io.MultiWriter(f, h), io.LimitReader(r, c.Limit+1))
-	switch {
-	case err != nil:
-		return err
-	case n > c.Limit:
-		return fmt.Errorf("it is larger than %s", Bytes(c.Limit))
-	case hex.EncodeToString(h.Sum(nil)) != sum:
-		return ErrOtherContent
-	}
-	if err := errors.Join(f.Chmod(0o644), f.Sync()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), c.Path(sum)); err != nil {
-		return err
-	}
-	dir, err := os.Open(c.Dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.Fill(c.Path(sum), 0o644, func(f *os.File) error {
+		h := sha256.New()
+		n, err := io.Copy(io.MultiWriter(f, h), io.LimitReader(r, c.Limit+1))
+		switch {
+		case err != nil:
+			return err
+		case n > c.Limit:
+			return fmt.Errorf("it is larger than %s", Bytes(c.Limit))
+		case hex.EncodeToString(h.Sum(nil)) != sum:
+			return ErrOtherContent
+		}
+		return nil
+	})
 }
 
 // Files returns the hashes of the boot files that a cached manifest lists, by file name.

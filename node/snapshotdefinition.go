@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"tandem/host/filedisk"
+	"tandem/host/atomicfile"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )
@@ -60,7 +60,7 @@ func (n *Node) saveDefinition(id snapshotID, b []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return filedisk.Replace(path, b)
+	return atomicfile.Write(path, 0o600, b)
 }
 
 // withSnapshotVMs adds the VMs that this host's snapshots were taken of, as they were then, so that

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"tandem/host/filedisk"
+	"tandem/host/atomicfile"
 	"tandem/host/nbd/wire"
 )
 
@@ -153,7 +153,7 @@ func (x *export) own(c *conn) error {
 
 func (x *export) setOwner(u wire.User) error {
 	u = wire.User{Realm: u.Realm, VM: u.VM}
-	keep := func() error { return filedisk.Replace(x.ownerFile, u.Append(nil)) }
+	keep := func() error { return atomicfile.Write(x.ownerFile, 0o600, u.Append(nil)) }
 	if !u.Known() {
 		keep = func() error { return os.RemoveAll(x.ownerFile) }
 	}

@@ -38,6 +38,7 @@ import (
 	"strconv"
 	"strings"
 
+	"tandem/host/atomicfile"
 	"tandem/host/confine"
 	"tandem/machine/event"
 	"tandem/world"
@@ -129,7 +130,7 @@ func (f *Folder) claim(want world.Record) (won bool, cur world.Record, err error
 	}
 	// The name must be on the disk before anyone acts on it, also when an
 	// earlier attempt made it and was cut off before its sync.
-	if err := syncDir(f.dir); err != nil {
+	if err := atomicfile.SyncDir(f.dir); err != nil {
 		return false, cur, err
 	}
 	f.prune(cur.Epoch)
@@ -207,7 +208,7 @@ func (f *Folder) prune(newest event.Epoch) {
 		old := ok && e+keep <= newest
 		if base, temp := strings.CutSuffix(strings.TrimSuffix(d.Name(), backupsSuffix), ".tmp"); strings.HasPrefix(base, ".") && (temp || base != d.Name()) {
 			base = strings.TrimSuffix(base, filepath.Ext(base))
-			e, ok = f.parseName(base[1:])
+			e, ok = f.parseName(strings.TrimSuffix(base[1:], variablesSuffix))
 			old = ok && e < newest
 		}
 		if old {
@@ -270,7 +271,7 @@ func (f *Folder) makeID() (string, error) {
 	if err != nil {
 		return "", errors.Join(linked, err)
 	}
-	return id, syncDir(f.dir)
+	return id, atomicfile.SyncDir(f.dir)
 }
 
 func readSmall(path string) ([]byte, error) {
@@ -289,12 +290,4 @@ func writeSynced(path string, b []byte) error {
 	}
 	_, err = file.Write(b)
 	return errors.Join(err, file.Sync(), file.Close())
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -3,7 +3,6 @@
 package claim
 
 import (
-	"crypto/rand"
 	"errors"
 	"io/fs"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/host/atomicfile"
 	"tandem/machine/event"
 )
 
@@ -32,12 +32,7 @@ func (f *Folder) SaveVariables(epoch event.Epoch, flash []byte) error {
 	if cur, err := f.Read(); err != nil || cur.Epoch > epoch {
 		return err
 	}
-	temp := filepath.Join(f.dir, "."+f.name(epoch)+"."+rand.Text()+".tmp") // prune removes it after a crash
-	defer os.Remove(temp)
-	if err := writeSynced(temp, flash); err != nil {
-		return err
-	}
-	if err := errors.Join(os.Rename(temp, f.variablesPath(epoch)), syncDir(f.dir)); err != nil {
+	if err := atomicfile.Write(f.variablesPath(epoch), 0o644, flash); err != nil {
 		return err
 	}
 	epochs, err := f.variableEpochs()

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"tandem/host"
+	"tandem/host/atomicfile"
 	"tandem/registry"
 )
 
@@ -136,22 +137,11 @@ func share(f *os.File, dir string, mode fs.FileMode) {
 // WriteFile replaces a file as a whole: a reader or a crash meets the old or the
 // new one. It belongs to the group of its folder.
 func WriteFile(path string, b []byte, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(b)
-	share(f, filepath.Dir(path), mode)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return atomicfile.Fill(path, 0o600, func(f *os.File) error {
+		share(f, filepath.Dir(path), mode)
+		if _, err := f.Write(b); err != nil {
+			return fmt.Errorf("write %s: %w", path, err)
+		}
+		return nil
+	})
 }

@@ -8,11 +8,12 @@ import (
 	"io"
 	"math"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"tandem/host/atomicfile"
 )
 
 // SectorSize divides the size of every disk (Virtio 1.2 §5.2).
@@ -237,9 +238,7 @@ func (f *File) Device() bool { return f.device }
 
 // Close releases the lock.
 func (f *File) Close() error {
-	if f.sums != nil {
-		f.sums.file.Close()
-	}
+	Checker{f.sums}.Close()
 	return f.f.Close()
 }
 
@@ -379,42 +378,16 @@ func (f *File) check(off, n uint64, change bool) error {
 	return nil
 }
 
-// Replace makes some bytes the contents of a file in one step and durably: a crash leaves
-// the old contents or the new.
-func Replace(path string, parts ...[]byte) error {
-	temp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(temp.Name())
-	for _, b := range parts {
-		if err == nil {
-			_, err = temp.Write(b)
-		}
-	}
-	if err = errors.Join(err, temp.Sync(), temp.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(temp.Name(), path); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
-
-// Overwrite is Replace for contents that fit into a sector and are always of one length.
+// Overwrite is atomicfile.Write for contents that fit into a sector and are always of one length.
 // A disk does that in one write, where a new file takes it several.
 func Overwrite(path string, b []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_DSYNC, 0)
 	if err != nil {
-		return Replace(path, b)
+		return atomicfile.Write(path, 0o600, b)
 	}
 	defer f.Close()
 	if is, err := f.Stat(); err != nil || is.Size() != int64(len(b)) {
-		return Replace(path, b)
+		return atomicfile.Write(path, 0o600, b)
 	}
 	_, err = f.WriteAt(b, 0)
 	return err

@@ -180,23 +180,37 @@ func (s *sums) finish(modified int64) error {
 	return s.sync()
 }
 
-// UseChecksums makes the reads of a file that was opened read-only fail with ErrDamaged where the data does
-// not match the checksums beside it. It does nothing unless the file is a Tracked disk that was closed in order.
-func (f *File) UseChecksums() {
+// Checker checks what is read from the file of a Tracked disk that no VM has open. Its zero value accepts everything.
+type Checker struct{ sums *sums }
+
+// NewChecker returns the Checker for an open file of some bytes, which is to be closed after use. It checks
+// nothing unless the file is a Tracked disk that was closed in order.
+func NewChecker(file *os.File, size uint64) Checker {
 	const flags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK // a process with fewer rights made these files
-	bitmap, err := os.OpenFile(f.f.Name()+IntentsSuffix, flags, 0)
+	bitmap, err := os.OpenFile(file.Name()+IntentsSuffix, flags, 0)
 	if err != nil {
-		return
+		return Checker{}
 	}
 	defer bitmap.Close()
-	t := &intents{disk: f, file: bitmap}
-	file, err := os.OpenFile(f.f.Name()+SumsSuffix, flags, 0)
+	t := &intents{disk: &File{f: file}, file: bitmap}
+	t.disk.size.Store(size)
+	stored, err := os.OpenFile(file.Name()+SumsSuffix, flags, 0)
 	if err != nil {
-		return
+		return Checker{}
 	}
-	if s := (&sums{file: file}); t.load() == nil && s.closedWith(t) {
-		f.sums = s
-		return
+	if s := (&sums{file: stored}); t.load() == nil && s.closedWith(t) {
+		return Checker{s}
 	}
-	file.Close()
+	stored.Close()
+	return Checker{}
+}
+
+// Check returns an error that wraps ErrDamaged if data from byte off on does not match its checksums.
+func (c Checker) Check(data []byte, off uint64) error { return c.sums.check(data, off) }
+
+// Close releases the file of the checksums.
+func (c Checker) Close() {
+	if c.sums != nil {
+		c.sums.file.Close()
+	}
 }

@@ -39,13 +39,14 @@ func TestDamageIsNotRead(t *testing.T) {
 		t.Errorf("the guest read damaged data, or a snapshot did: %v", err)
 	}
 	f.must(errors.Join(frozen.Close(), f.Close()))
-	closed, err := OpenFile(f.path, Options{ReadOnly: true, Raw: true})
+	closed, err := os.Open(f.path)
 	f.must(err)
-	closed.UseChecksums()
-	if err := closed.ReadAt(make([]byte, 4096), 0); !errors.Is(err, ErrDamaged) {
-		t.Errorf("reading the closed disk: %v", err)
+	defer closed.Close()
+	checker, data := NewChecker(closed, f.Size()), make([]byte, 4096)
+	defer checker.Close()
+	if _, err = closed.Read(data); err != nil || !errors.Is(checker.Check(data, 0), ErrDamaged) {
+		t.Errorf("the closed disk passes as sound: %v", err)
 	}
-	f.must(closed.Close())
 	f.open()
 	if f.write(2, 512); f.damaged(0) {
 		t.Error(f.Fault())

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/host/atomicfile"
 	"tandem/machine/event"
 	"tandem/world/changes"
 )
@@ -119,7 +120,7 @@ func TestIntentsDistrusted(t *testing.T) {
 		}, false},
 		"restored from a copy": {func(path string) error {
 			old, _ := os.Stat(path)
-			if err := Replace(path, make([]byte, old.Size())); err != nil {
+			if err := atomicfile.Write(path, 0o600, make([]byte, old.Size())); err != nil {
 				return err
 			}
 			return os.Chtimes(path, time.Time{}, old.ModTime())

@@ -3,7 +3,6 @@
 package netswitch
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"tandem/host/atomicfile"
 	"tandem/vswitch"
 )
 
@@ -86,16 +86,5 @@ func (b leaseBook) write(leases map[netip.Addr]lease) error {
 	if err := os.MkdirAll(filepath.Dir(b.path), 0o700); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(b.path), filepath.Base(b.path)+".")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(text, '\n'))
-	if err = cmp.Or(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), b.path)
-	}
-	if err != nil {
-		os.Remove(f.Name())
-	}
-	return err
+	return atomicfile.Write(b.path, 0o600, text, []byte("\n"))
 }

@@ -14,7 +14,7 @@ import (
 	"path/filepath"
 
 	"tandem/host"
-	"tandem/host/filedisk"
+	"tandem/host/atomicfile"
 	"tandem/machine/core"
 )
 
@@ -83,7 +83,7 @@ func (l *Loader) keep(s *Start) error {
 	}
 	head, err := json.Marshal(h)
 	if err == nil {
-		err = filedisk.Replace(path, head, []byte("\n"), s.Kernel, s.Initrd)
+		err = atomicfile.Write(path, 0o600, head, []byte("\n"), s.Kernel, s.Initrd)
 	}
 	if err != nil {
 		return fmt.Errorf("%s could not be saved as a fallback in case the disk becomes unreadable: %w", s.Name, host.Why(err))

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	hostfiles "tandem/host"
+	"tandem/host/atomicfile"
 	"tandem/host/filedisk"
 	"tandem/world"
 )
@@ -102,13 +103,7 @@ func removeIfThere(path string) error {
 	return nil
 }
 
-func (d DiskDir) sync() error {
-	dir, err := os.Open(string(d))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func (d DiskDir) sync() error { return atomicfile.SyncDir(string(d)) }
 
 // MarkFile is the path of the directory's mark.
 func (d DiskDir) MarkFile() string { return filepath.Join(string(d), dirMark) }

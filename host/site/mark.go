@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	hostfiles "tandem/host"
-	"tandem/host/filedisk"
+	"tandem/host/atomicfile"
 	"tandem/machine/event"
 	"tandem/world"
 )
@@ -68,7 +68,7 @@ func saveMark(path string, m world.DiskMark) error {
 	for _, c := range m.Current {
 		b = fmt.Appendf(b, "current %d %s\n", c.Epoch, c.Owner)
 	}
-	if err := filedisk.Replace(path, b); err != nil {
+	if err := atomicfile.Write(path, 0o600, b); err != nil {
 		return fmt.Errorf("save the disk's mark in %s: %w", path, err)
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"tandem/host/atomicfile"
 	"tandem/host/filedisk"
 )
 
@@ -236,8 +237,8 @@ func (in *Import) Install(from, dir string) (err error) {
 	for slot := range in.Header.Disks() {
 		err = errors.Join(err, os.Rename(filepath.Join(from, diskPrefix+strconv.Itoa(slot)), path+diskSuffix+strconv.Itoa(slot)))
 	}
-	if err = errors.Join(err, syncFolder(dir)); err == nil {
-		err = errors.Join(os.Rename(filepath.Join(from, packedFile), path+machineSuffix), syncFolder(dir))
+	if err = errors.Join(err, atomicfile.SyncDir(dir)); err == nil {
+		err = errors.Join(os.Rename(filepath.Join(from, packedFile), path+machineSuffix), atomicfile.SyncDir(dir))
 	}
 	if err != nil {
 		_ = Delete(dir, in.Header.Snapshot) // the first error says more

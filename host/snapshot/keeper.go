@@ -12,6 +12,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"tandem/host/atomicfile"
 	"tandem/host/filedisk"
 	"tandem/host/nbd"
 	"tandem/machine/event"
@@ -93,19 +94,11 @@ func (k *Keeper) finish(machine string) error {
 			return err
 		}
 	}
-	if err := syncFolder(k.dir); err != nil {
+	if err := atomicfile.SyncDir(k.dir); err != nil {
 		return err
 	}
 	k.whole = true
 	return nil
-}
-
-func syncFolder(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // make has a file written that has no name yet.

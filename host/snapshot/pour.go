@@ -25,11 +25,13 @@ type plain struct {
 	f    *os.File
 	size uint64
 	lock io.Closer // nil for none
+	sums filedisk.Checker
 }
 
 func (p plain) Size() uint64 { return p.size }
 
 func (p plain) Close() error {
+	p.sums.Close()
 	err := p.f.Close()
 	if p.lock != nil {
 		err = errors.Join(err, p.lock.Close())
@@ -38,8 +40,10 @@ func (p plain) Close() error {
 }
 
 func (p plain) ReadAt(b []byte, off uint64) error {
-	_, err := p.f.ReadAt(b, int64(off))
-	return err
+	if _, err := p.f.ReadAt(b, int64(off)); err != nil {
+		return err
+	}
+	return p.sums.Check(b, off)
 }
 
 // NextData implements sparse.
@@ -77,7 +81,7 @@ func openPlain(path string, lock io.Closer) (Source, error) {
 		f.Close()
 		return nil, err
 	}
-	return plain{f, uint64(st.Size()), lock}, nil
+	return plain{f, uint64(st.Size()), lock, filedisk.NewChecker(f, uint64(st.Size()))}, nil
 }
 
 const (
