@@ -525,6 +525,34 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/verify:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    post:
+      tags: [vms]
+      summary: Compare and repair the copies of a running VM's replicated disks
+      description: The VM's verification field shows the progress and the result. The field use needs the role admin.
+      x-role: operate
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VerifyRequest"}}}}
+      responses:
+        "200": {description: The state before this verification, content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [vms]
+      summary: Abort the verification that is in progress
+      x-role: operate
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/verify-schedule:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    put:
+      tags: [vms]
+      summary: Change how often a VM's replicated disks are verified
+      x-role: admin
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VerifyScheduleRequest"}}}}
+      responses:
+        "200": {description: The new schedule, content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/snapshots:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -897,6 +925,44 @@ components:
         disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: each host's copies of the VM's replicated disks}
         detached: {type: array, items: {$ref: "#/components/schemas/DetachedDisk"}}
         disk_changes: {type: array, items: {$ref: "#/components/schemas/DiskChange"}, description: "the latest changes, the oldest first"}
+        verification: {$ref: "#/components/schemas/Verification"}
+    VerifyRequest:
+      type: object
+      properties:
+        rate: {type: integer, format: int64, description: "bytes a second on each host; default: that of the schedule"}
+        use: {type: string, description: the host whose copy is right where the checksums can't tell}
+    VerifyScheduleRequest:
+      type: object
+      required: [every_seconds]
+      properties:
+        every_seconds: {type: integer, format: int64, description: 0 for never}
+        rate: {type: integer, format: int64, description: bytes a second on each host}
+    Verification:
+      type: object
+      required: [every_seconds, rate]
+      properties:
+        every_seconds: {type: integer, format: int64, description: 0 for never}
+        rate: {type: integer, format: int64, description: bytes a second on each host}
+        next: {type: string, format: date-time}
+        newest: {$ref: "#/components/schemas/VerifyRun"}
+        completed: {$ref: "#/components/schemas/VerifyRun"}
+    VerifyRun:
+      type: object
+      description: One comparison of all copies. A sector has 512 bytes.
+      required: [owner, number, done, total, copies]
+      properties:
+        owner: {type: string, description: the token of the primary that does it}
+        number: {type: integer, format: int64, description: counts the runs of that primary}
+        running: {type: boolean}
+        ended: {type: string, format: date-time}
+        error: {type: string, description: why it was aborted}
+        done: {type: integer, format: int64, description: bytes}
+        total: {type: integer, format: int64, description: bytes}
+        copies: {type: integer}
+        repaired_sectors: {type: object, additionalProperties: {type: integer, format: int64}, description: by host}
+        unresolved_sectors: {type: integer, format: int64, description: "damaged or different, and not repaired"}
+        first_unresolved_slot: {type: integer}
+        first_unresolved_byte: {type: integer, format: int64}
     DiskChange:
       type: object
       description: A disk was attached, detached or moved. A restore finds the disks of a snapshot by these records.
@@ -1076,6 +1142,7 @@ components:
         terminal: {type: string, enum: [uart, virtio]}
         engine: {type: string, enum: [interpreter, jit]}
         timeout: {type: string, description: detection timeout}
+        hang_timeout: {type: string, description: "how long the primary's disk may hang before the VM fails over, 2s to 1h"}
         max_lag: {type: string, description: "greatest execution lag, 20ms to 5s"}
         mmu: {type: string, enum: [sv39, sv48, sv57], description: Largest address translation mode of a RISC-V guest.}
         code_cache: {type: integer, format: int64, description: Bytes of memory for translated code.}

@@ -26,6 +26,9 @@ func describeHealth(w io.Writer, v node.VMInfo) {
 	for _, c := range v.DiskCopies {
 		fmt.Fprintf(w, "disk copy\t%s: %s\n", c.Host, copyState(c))
 	}
+	if v.Verification != nil {
+		fmt.Fprintf(w, "disk check\t%s\n", verificationLine(v.Verification))
+	}
 	for _, p := range v.SinglePoints {
 		fmt.Fprintf(w, "depends on\tone machine: %s\n", p)
 	}

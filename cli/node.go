@@ -7,14 +7,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"tandem/host"
+	"tandem/host/uplink"
 	"tandem/image"
 	"tandem/node"
 )
@@ -28,10 +32,14 @@ const (
 // hostReserve is memory that a host keeps for itself, if nothing else was said.
 const hostReserve = 1 << 30
 
+// leastLANTimeout lets one probe of the LAN be lost.
+const leastLANTimeout = 3 * time.Second
+
 func nodeCommand() *cobra.Command {
 	opt := node.Options{}
 	var memory string
 	var bounds confineFlag
+	var lanProbe []net.IP
 	c := &cobra.Command{
 		Use:   "node",
 		Short: "Run this host's daemon, which runs VMs and keeps them protected",
@@ -46,6 +54,15 @@ func nodeCommand() *cobra.Command {
 			if err := bounds.check(); err != nil {
 				return err
 			}
+			if opt.LAN.Timeout < leastLANTimeout {
+				return usageError{fmt.Errorf("--lan-timeout %v: choose at least %v", opt.LAN.Timeout, leastLANTimeout)}
+			}
+			for _, ip := range lanProbe {
+				if ip.To4() == nil {
+					return usageError{fmt.Errorf("--lan-probe %v: give an IPv4 address, because the probe uses ARP", ip)}
+				}
+				opt.LAN.Targets = append(opt.LAN.Targets, netip.AddrFrom4([4]byte(ip.To4())))
+			}
 			opt.NeedUser, opt.Confine = c.Flags().Changed("user"), string(bounds)
 			return runNode(c.Context(), opt)
 		},
@@ -58,6 +75,8 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&opt.APICert, "api-cert", "", "PEM file with a certificate for --api that browsers trust; default: the host's certificate from the cluster's CA")
 	f.StringVar(&opt.APIKey, "api-key", "", "PEM file with the private key for --api-cert")
 	f.DurationVar(&opt.CertificateLife, "certificate-life", node.DefaultCertificateLife, "validity period of the host certificates that this host issues")
+	f.IPSliceVar(&lanProbe, "lan-probe", nil, "IPv4 addresses on the VMs' LAN of which one must answer through the bridge; default: any machine on that LAN")
+	f.DurationVar(&opt.LAN.Timeout, "lan-timeout", uplink.DefaultTimeout, "how long the LAN may be silent before VMs move to a host that reaches it; at least 3s")
 	f.StringVar(&memory, "memory", "", "memory available to VMs; default: all but 1G")
 	f.StringVar(&opt.User, "user", node.DefaultUser, "user that VM processes run as, if the daemon runs as root and the user exists; empty for root")
 	bounds.add(f)

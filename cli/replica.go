@@ -162,6 +162,8 @@ func replicaConfig(s registry.Spec) replica.Config {
 	if s.OnDivergence == "continue" {
 		cfg.FT.OnDivergence = ft.ContinueOnDivergence
 	}
+	hang, _ := time.ParseDuration(s.HangTimeout)
+	cfg.HangTimeout = ft.Time(hang)
 	cfg.StopOnDiskError = s.DiskError == "stop"
 	cfg.ResetOnCrash = s.OnCrash == vmspec.OnCrashReset
 	if s.CloneRate > 0 {

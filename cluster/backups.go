@@ -97,7 +97,7 @@ func (p *planner) decideSeveral(v *vm) (level, bool) {
 	}
 	_, cause := p.leaver(v)
 	switch {
-	case len(v.live) > v.backupsWanted(), cause == Asked, cause == HostEvacuated, cause == LabelMissing:
+	case len(v.live) > v.backupsWanted(), cause == Asked, cause == HostEvacuated, cause == LabelMissing, cause == HostUnfit:
 		return v.need(evacuating, AddBackup, cause)
 	case cause != 0:
 		return v.need(repairing, AddBackup, cause)
@@ -170,7 +170,7 @@ func (p *planner) heir(v *vm, cause Cause) int {
 	found := none
 	for _, b := range v.live {
 		switch {
-		case !p.isUp(b.host):
+		case !p.isUp(b.host), p.unfit(v, b.host):
 		case cause == Asked:
 			if b.host == v.target {
 				return b.host

@@ -60,11 +60,13 @@
 //     of them is never put where there is no space for it.
 //  7. A move never removes a copy before its replacement is protected, unless no
 //     host can take one more copy or the VM can have only one backup (backups.go).
+//  8. No backup is put on a host that is unfit for the VM, and the VM is never handed
+//     over to one. So if all hosts are equally sick, nothing moves.
 //
 // # Only as far as needed
 //
 // Nothing moves for the sake of balance. A copy moves because its host is
-// evacuated or overfull, lacks a label, because it shares a failure domain or an
+// evacuated, overfull or unfit, lacks a label, because it shares a failure domain or an
 // anti-affinity group, or because an operator says where it shall be (VM.Move, which
 // holds for that one host); every such move ends the complaint that caused it, so
 // none is undone by the next. A host that joins or returns attracts what is
@@ -253,6 +255,11 @@ type Instance struct {
 	Replicated bool
 	Disks      []string
 	Stored     map[string]int64
+
+	// Unfit are the hosts that can't serve the VM now, because they lack its LAN, its store or working drives.
+	// Ailing says that the primary's host has been so for too long for it to be a fault that all are about to report.
+	Unfit  []string
+	Ailing bool
 
 	// Failures of actions since one succeeded, and a backup lost soon after its
 	// start, so that a VM that can't be protected isn't cloned for ever.

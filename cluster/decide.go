@@ -39,6 +39,8 @@ func (p *planner) decide(v *vm) (level, bool) {
 		return p.hold(v, Silent, in.Primary.Host)
 	case in.Primary.State == Starting:
 		return p.hold(v, InProgress, "")
+	case in.Ailing && p.findRefuge(v):
+		return v.need(ending, SwapRoles, HostUnfit)
 	case in.Next.present() && v.held[2]:
 		return p.hold(v, InProgress, "")
 	case v.several():
@@ -47,6 +49,17 @@ func (p *planner) decide(v *vm) (level, bool) {
 		return p.pair(v)
 	}
 	return p.single(v)
+}
+
+// findRefuge looks for a backup that could serve the clients of an ailing primary, and makes it the subject.
+func (p *planner) findRefuge(v *vm) bool {
+	for _, b := range v.live {
+		if b.State == Protected && p.isUp(b.host) && !p.unfit(v, b.host) && b.host != v.primary {
+			v.subject = b
+			return true
+		}
+	}
+	return false
 }
 
 // reachable reports a known host that is not down.
@@ -150,7 +163,7 @@ func (p *planner) pair(v *vm) (level, bool) {
 	if leave == 0 && !v.want.FT && v.conflict && !v.meets(v.backup, false) {
 		leave = GroupShared
 	}
-	here := v.moving() && v.backup == v.target // the primary's new place has the backup already
+	here := v.moving() && v.backup == v.target && !p.unfit(v, v.backup) // the primary's new place has the backup already
 	if here {
 		leave = Asked
 	}
@@ -163,6 +176,8 @@ func (p *planner) pair(v *vm) (level, bool) {
 		return p.hold(v, InProgress, "")
 	case v.backup == none || p.sites[v.backup].State != Up:
 		return 0, false // the primary hears it; for moves the cluster must, too
+	case !v.want.FT && p.unfit(v, v.backup):
+		return v.need(ending, StopBackup, HostUnfit)
 	case !v.want.FT:
 		return v.need(evacuating, SwapRoles, leave)
 	}
@@ -212,6 +227,8 @@ func (p *planner) mustLeave(v *vm, host int) Cause {
 		return HostEvacuated
 	case v.labels != nil && !v.labels.has(host):
 		return LabelMissing
+	case p.unfit(v, host) && (host != v.primary || v.in.Ailing && v.want.FT):
+		return HostUnfit
 	}
 	return 0
 }
@@ -225,6 +242,11 @@ func (p *planner) act(v *vm) {
 	case AddBackup:
 		p.actSeveral(v)
 		return
+	case SwapRoles:
+		if v.cause == HostUnfit { // clients are waiting: neither a backoff nor the next backup's place matters
+			p.emit(v, SwapRoles, v.subject.host)
+			return
+		}
 	}
 	if until := p.backoff(v.in); until > p.now {
 		v.status.Hold, v.status.Until = BackingOff, until

@@ -81,7 +81,8 @@ const (
 	scoreUnblamed
 	scoreDomain
 	scoreUnblamedOften // after some failures even a shared domain is better
-	scoreAll           = scoreUnblamedOften<<1 - 1
+	scoreFit           // a VM starts on an unfit host only if there is no other
+	scoreAll           = ^uint8(0)
 )
 
 // oftenFailed is the number of failures after which a blamed host comes last.
@@ -161,6 +162,8 @@ func (p *planner) check(a *ask, i int) Constraint {
 		return WrongVersion
 	case v.labels != nil && !v.labels.has(i):
 		return NoLabel
+	case a.beside != none && p.unfit(v, i):
+		return Unfit
 	case a.beside == none && v.disks != nil && !v.disks.has(i):
 		return NoDisk
 	case p.crowds(a, i) && (v.want.Spread == Require || a.repair == DomainShared):
@@ -205,7 +208,14 @@ func (p *planner) score(a *ask, i int) (score uint8) {
 	if !blamed || v.in.Failures < oftenFailed {
 		score |= scoreUnblamedOften
 	}
+	if !p.unfit(v, i) {
+		score |= scoreFit
+	}
 	return score
+}
+
+func (p *planner) unfit(v *vm, host int) bool {
+	return host != none && slices.Contains(v.in.Unfit, p.sites[host].Name)
 }
 
 // runs reports whether a host can run a version; 0 is any.

@@ -80,6 +80,7 @@ const (
 	HasCopy
 	WrongVersion
 	NoLabel
+	Unfit
 	NoDisk
 	SameDomain
 	SameGroup
@@ -100,6 +101,7 @@ var constraintNames = [constraints]string{
 	HasCopy:        "with a copy of the VM already",
 	WrongVersion:   "without the VM's machine version",
 	NoLabel:        "without a required label",
+	Unfit:          "without the VM's network or storage",
 	NoDisk:         "without a current copy of the VM's disks",
 	SameDomain:     "in the failure domain of the other copy",
 	SameGroup:      "with a primary from the same anti-affinity group",

@@ -136,6 +136,10 @@ func review(st registry.State, cl registry.Claim, p *process, copies map[string]
 		if b.Additional || len(st.More) > 0 {
 			state, while = reviewOneOfSeveral(&b, cl, p.status), reachTime+1
 		}
+		if l := p.status.Laggard; l != nil && l.Owner == b.Token && !b.Lagged {
+			blameLaggard(&st, &b, fmt.Sprintf("%.200s", l.Why), now)
+			text = joined(text, fmt.Sprintf("the backup on %s is lost: %s", b.Host, b.Over))
+		}
 		one := st
 		one.SetOrders([]registry.Backup{b})
 		one, said := judge(one, cl, state, while, copies[b.Host], now)
@@ -174,7 +178,7 @@ func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.S
 // to change a replicated disk. The copy's host may say so only after the loss has been counted as a failure.
 func wasDismissed(st registry.State, c registry.Copy) bool {
 	return !c.Alive && strings.Contains(c.Why, "dismissed by the primary") &&
-		slices.ContainsFunc(st.Orders(), func(b registry.Backup) bool { return b.Token == c.Token && b.Ready })
+		slices.ContainsFunc(st.Orders(), func(b registry.Backup) bool { return b.Token == c.Token && b.Ready && !b.Lagged })
 }
 
 func sameOrders(a, b registry.State) bool { return reflect.DeepEqual(a.Orders(), b.Orders()) }
@@ -220,14 +224,22 @@ func (n *Node) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapsho
 // handOver tells the primary to hand the VM over to the backup on a host.
 func (n *Node) handOver(s *registry.Snapshot, a cluster.Action, p *process) error {
 	standing := s.States[a.VM].Standing(s.Claims[a.VM])
+	handOver := p.client.Switch
 	switch b, _ := orderOn(s, a.VM, a.To); {
 	case len(standing) < 2 && len(p.status.Backups) < 2:
-		n.command(a, p.client.Switch)
-	case !allProtected(p, standing):
+	case !allProtected(p, standing) && a.Cause != cluster.HostUnfit:
 		return etcd.ErrChanged
 	default:
-		n.command(a, func() error { return p.client.SwitchTo(b.Token) })
+		handOver = func() error { return p.client.SwitchTo(b.Token) }
 	}
+	v, _ := s.VM(a.VM)
+	n.command(a, func() error {
+		err := handOver() // it waits for the disks, so it fails if they hang
+		if why := n.health.whyUnfit(v.Spec); err != nil && why != "" && a.Cause == cluster.HostUnfit {
+			return p.client.Yield("this host can't serve the VM: " + why)
+		}
+		return err
+	})
 	return nil
 }
 

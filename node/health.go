@@ -24,7 +24,7 @@ import (
 //     of each VM (healthvm.go). It reads only the registry, so all hosts come to the same result.
 //  3. Changes become events, once for the whole cluster (healthlog.go, healthwatch.go).
 //
-// Health only informs people. No failover or placement depends on it.
+// A host whose own checks fail is unfit for the VMs that need those things, and they move away (fitness.go).
 
 // Component is something that VMs depend on, and its state.
 type Component struct {
@@ -46,6 +46,7 @@ const (
 	KindSwitch  = "switch"
 	KindBridge  = "bridge"
 	KindDisk    = "disk"
+	KindDrive   = "drive" // the file system that holds a host's replicated disks
 
 	// These are checked, and reported as a host or witness and as a disk.
 	kindMember = "member"
@@ -152,6 +153,14 @@ func (y survey) judge(c Component, subject string) Component {
 	return c
 }
 
+// trouble is what the first host that fails a check says about it.
+func (y survey) trouble(subject string) (text string) {
+	for _, host := range slices.Sorted(maps.Keys(y.checks[subject])) {
+		text = cmp.Or(text, y.checks[subject][host].Trouble)
+	}
+	return text
+}
+
 // node is the state of a host or witness. A host is up while it renews its lease in etcd. A
 // witness has no lease, so the hosts ask its etcd member.
 func (y survey) node(h registry.Node) Component {
@@ -164,7 +173,7 @@ func (y survey) node(h registry.Node) Component {
 	case y.alive[h.Name]:
 		c.State, c.Since, c.Detail = Up, time.Time{}, ""
 	case c.Failed():
-		c.State, c.Detail = Down, noAnswer
+		c.State, c.Detail = Down, y.trouble(subject(kindMember, h.Name))
 	default:
 		c.State, c.Since, c.Detail = Down, time.Time{}, "its daemon has stopped reporting"
 	}

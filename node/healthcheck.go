@@ -18,6 +18,7 @@ import (
 
 	"tandem/host/nbd"
 	"tandem/host/netswitch"
+	"tandem/host/site"
 	"tandem/registry"
 )
 
@@ -31,10 +32,11 @@ const (
 	// keptRecoveries bounds the outages that a host remembers while etcd is unavailable.
 	keptRecoveries = 100
 
-	noAnswer = "it does not answer"
+	noAnswer    = "it does not answer"
+	stuckMember = "its etcd member stores nothing new: check the drive that holds its state directory"
 )
 
-// target is a store, switch or bridge to check.
+// target is a store, switch, bridge or drive to check.
 type target struct {
 	kind, name string
 	address    string   // as a VM has it, with the parameters for TLS
@@ -52,6 +54,9 @@ func targetsOf(vms []registry.VM) map[string]target {
 		for _, disk := range v.Spec.Disks {
 			if store, export, ok := storeOf(disk); ok {
 				add(KindStore, store, addressOf(disk), export)
+			}
+			if site.IsReplicated(disk) {
+				add(KindDrive, "", "")
 			}
 		}
 		for _, network := range networksOf(v.Spec) {
@@ -75,7 +80,7 @@ func (t target) subjects() []string {
 	return list
 }
 
-// check tries a target once. It returns the trouble by subject, empty for those that passed, and
+// check tries a store or a switch once. It returns the trouble by subject, empty for those that passed, and
 // when to check again.
 func (t target) check(ctx context.Context) (troubles map[string]string, again time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
@@ -84,10 +89,13 @@ func (t target) check(ctx context.Context) (troubles map[string]string, again ti
 	var err error
 	switch t.kind {
 	case KindStore:
-		var missing []string
-		if missing, err = nbd.Probe(ctx, t.address, t.exports); err == nil {
+		var missing, ailing []string
+		if missing, ailing, err = nbd.Probe(ctx, t.address, t.exports); err == nil {
 			for _, export := range t.exports {
 				troubles[subject(kindExport, t.name+"/"+export)] = ""
+			}
+			for _, export := range ailing {
+				troubles[subject(kindExport, t.name+"/"+export)] = fmt.Sprintf("the drive that holds it on the store %s hangs or fails", t.name)
 			}
 			for _, export := range missing {
 				troubles[subject(kindExport, t.name+"/"+export)] = fmt.Sprintf("the store %s does not serve the export %q", t.name, export)
@@ -98,22 +106,9 @@ func (t target) check(ctx context.Context) (troubles map[string]string, again ti
 		if logged, err = netswitch.Ping(ctx, t.address); logged {
 			again = oldSwitchEvery
 		}
-	case KindBridge:
-		err = checkBridge(t.name)
 	}
 	troubles[subject(t.kind, t.name)] = troubleOf(errors.Join(ctx.Err(), err), err != nil)
 	return troubles, again
-}
-
-func checkBridge(name string) error {
-	link, err := net.InterfaceByName(name)
-	switch {
-	case err != nil:
-		return errors.New("there is no such interface")
-	case link.Flags&net.FlagUp == 0:
-		return errors.New("the interface is down")
-	}
-	return nil
 }
 
 // troubleOf turns the error of a failed check into one short line. A server may have written part of it.
@@ -210,7 +205,7 @@ func (k *checker) takeRecoveries() (list []recovery) {
 	return list
 }
 
-// start begins the checks that are due, each in a goroutine of wg, so that a server that does not
+// start begins the checks of servers that are due, each in a goroutine of wg, so that a server that does not
 // answer delays no other check. It forgets what is no longer a target or a node.
 func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[string]target, nodes []registry.Node, now time.Time) {
 	k.mu.Lock()
@@ -226,7 +221,7 @@ func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[str
 		for _, s := range t.subjects() {
 			wanted[s] = true
 		}
-		if !k.running[key] && !now.Before(k.due[key]) {
+		if (t.kind == KindStore || t.kind == KindSwitch) && !k.running[key] && !now.Before(k.due[key]) {
 			k.running[key] = true
 			wg.Go(func() { k.run(ctx, key, t, now) })
 		}

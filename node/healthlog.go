@@ -44,9 +44,15 @@ func (v *healthView) outageSubjects() map[string]Component {
 	for _, c := range v.components {
 		all[c.Subject()] = c
 	}
+	for host, report := range v.reports { // VMs list a drive only while it is down
+		if report != nil && slices.ContainsFunc(report.Checks, func(c registry.Check) bool { return c.Subject == KindDrive && c.Trouble == "" }) {
+			c := Component{Kind: KindDrive, Name: "on " + host, State: Up}
+			all[c.Subject()] = c
+		}
+	}
 	for _, i := range v.vms {
 		for _, c := range i.Health {
-			if c.Kind != KindDisk && c.Kind != KindBridge {
+			if c.Kind != KindDisk && c.Kind != KindBridge && c.Kind != KindDrive {
 				continue
 			}
 			switch {

@@ -41,7 +41,7 @@ type vmFacts struct {
 // addHealth lists what a VM depends on, and corrects its status: a pair in lockstep is not
 // protected if its disk or network is gone.
 func (y survey) addHealth(i *VMInfo, f vmFacts) {
-	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.network(i, f), y.machines(i, f))
+	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.drives(i, f), y.network(i, f), y.machines(i, f))
 	i.SinglePoints = y.singlePoints(i, f)
 	if !i.Power {
 		return
@@ -73,7 +73,7 @@ func (i *VMInfo) hostIsDown(name string) bool {
 // stopsVM reports whether a VM that has this component, or its backup after a failover, is left
 // without a disk or a network.
 func (c Component) stopsVM() bool {
-	return c.State == Down && c.Cause == "" && slices.Contains([]string{KindStore, KindSwitch, KindBridge, KindDisk}, c.Kind)
+	return c.State == Down && c.Cause == "" && slices.Contains([]string{KindStore, KindSwitch, KindBridge, KindDisk, KindDrive}, c.Kind)
 }
 
 // hosts are those on which a copy of the VM runs or is about to.
@@ -127,28 +127,34 @@ func (y survey) storage(i *VMInfo, trouble string) []Component {
 	return append(disks, stores...)
 }
 
-// network lists a VM's switch, or the bridge on the host of each copy. While the VM lacks a backup
-// the hosts of its former copies count too, because a broken bridge keeps a backup from starting.
+// network lists a VM's switch, or the bridge on the host of each copy.
 func (y survey) network(i *VMInfo, f vmFacts) (list []Component) {
 	for _, address := range serversOf(i.Spec, switchOf) {
 		list = append(list, y.serverFor(i, KindSwitch, address))
 	}
 	for _, bridge := range serversOf(i.Spec, bridgeOf) {
-		hosts := i.hosts()
-		if i.Power && i.FT && len(hosts) < 2 {
-			hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
+		list = append(list, y.onEachHost(i, f, Component{Kind: KindBridge, Name: bridge})...)
+	}
+	return list
+}
+
+// onEachHost lists a part that every host has of its own, for the host of each copy. While the VM lacks a
+// backup the hosts of its former copies count too, because a broken part keeps a backup from starting.
+func (y survey) onEachHost(i *VMInfo, f vmFacts, part Component) (list []Component) {
+	hosts := i.hosts()
+	if i.Power && i.FT && len(hosts) < 2 {
+		hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
+	}
+	slices.Sort(hosts)
+	for _, host := range slices.Compact(hosts) {
+		c := Component{Kind: part.Kind, Name: strings.TrimSpace(part.Name + " on " + host), State: Unknown}
+		if k, checked := y.checks[part.Subject()][host]; checked {
+			c.State, c.Since, c.Detail = Up, k.Since, k.Trouble
 		}
-		slices.Sort(hosts)
-		for _, host := range slices.Compact(hosts) {
-			c := Component{Kind: KindBridge, Name: bridge + " on " + host, State: Unknown}
-			if k, checked := y.checks[subject(KindBridge, bridge)][host]; checked {
-				c.State, c.Since, c.Detail = Up, k.Since, k.Trouble
-			}
-			if c.Detail != "" {
-				c.State = Down
-			}
-			list = append(list, c)
+		if c.Detail != "" {
+			c.State = Down
 		}
+		list = append(list, c)
 	}
 	return list
 }

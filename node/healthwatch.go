@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/host/etcd"
+	"tandem/host/uplink"
 	"tandem/registry"
 )
 
@@ -49,10 +50,12 @@ func (h *health) report() *registry.Report {
 }
 
 // hear notes which etcd members answered when they were asked at a time.
-func (h *health) hear(members []etcd.Member, answered map[uint64]bool, at time.Time) {
+func (h *health) hear(members []etcd.Member, answered, stuck map[uint64]bool, at time.Time) {
 	for _, m := range members {
 		trouble := noAnswer
-		if answered[m.ID] {
+		if stuck[m.ID] {
+			trouble = stuckMember
+		} else if answered[m.ID] {
 			trouble = ""
 		}
 		if m.Name != "" {
@@ -137,9 +140,12 @@ func (n *Node) watchHealth(ctx context.Context) {
 	defer wg.Wait()
 	w := newOutageWriter(filepath.Join(n.opt.State, journalFile), &n.health)
 	wg.Go(func() { every(ctx, checkEvery, func() { n.recordOutages(ctx, w) }) })
+	local := &localChecks{lan: n.opt.LAN, disks: filepath.Join(n.opt.State, disksDir), bridges: map[string]*uplink.Watch{}}
+	defer local.close()
 	every(ctx, tick, func() {
 		if v := n.health.view.Load(); v != nil {
 			n.health.start(ctx, &wg, v.targets, v.nodes, time.Now())
+			local.run(&n.health.checker, v, time.Now())
 		}
 	})
 }

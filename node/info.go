@@ -62,7 +62,8 @@ type VMInfo struct {
 	Filling  *Filling  `json:"filling,omitempty"`  // of its disks, under way or given up
 	Schedule *Schedule `json:"schedule,omitempty"` // of its snapshots
 
-	DiskCopies []DiskCopy `json:"disk_copies,omitempty"` // of its replicated disks, by host
+	DiskCopies   []DiskCopy    `json:"disk_copies,omitempty"` // of its replicated disks, by host
+	Verification *Verification `json:"verification,omitempty"`
 
 	Health       []Component   `json:"health,omitempty"`        // what it depends on
 	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it
@@ -225,6 +226,9 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 		}
 	}
 	i.Detail = joined(i.Detail, lackingHosts(s, v.Name))
+	if v.Power && v.FT && !i.Protected {
+		i.Detail = joined(laggardDetail(s.States[v.Name]), i.Detail)
+	}
 	i.Template = s.Template(v)
 	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
 		i.Filling = &Filling{f.From, f.Node, f.Size, f.Done, f.Over, f.Intact}
@@ -258,12 +262,15 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 		}
 	}
 	addDiskCopies(&i, s)
+	i.Verification = verificationOf(s, v)
+	i.Detail = joined(i.Detail, i.Verification.damage(v.Name))
 	facts := n.factsOf(s, v.Name)
 	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
 		facts.startsOn = d.Actions[at].To
 	}
 	surveyOf(s, time.Now()).addHealth(&i, facts)
 	if c := copies[s.Claims[v.Name].Node]; c.Alive {
+		addServiceDown(&i, c.ServiceDown && c.Crash == "")
 		addCrash(&i, c.Crash)
 	}
 	return i

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -97,7 +98,7 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
 		out <- d
 	}
-	for _, d := range healthDescs {
+	for _, d := range slices.Concat(healthDescs, verifyDescs) {
 		out <- d
 	}
 }
@@ -116,6 +117,9 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge(followedDesc, n.client != nil && n.snap != nil && n.trouble == nil)
 	n.collectHealth(out)
+	if v := n.health.view.Load(); v != nil {
+		collectVerifications(out, v.vms)
+	}
 	voters, heard := n.votes.count()
 	out <- prometheus.MustNewConstMetric(votersDesc, prometheus.GaugeValue, float64(voters))
 	out <- prometheus.MustNewConstMetric(heardDesc, prometheus.GaugeValue, float64(heard))

@@ -40,6 +40,8 @@ var guestAccesses = map[string]guestAccess{
 	"POST /v1/vms/{name}/detach":        never,
 	"DELETE /v1/vms/{name}/cdrom":       never,
 	"DELETE /v1/vms/{name}/disk-move":   never,
+	"POST /v1/vms/{name}/verify":        never,
+	"DELETE /v1/vms/{name}/verify":      never,
 	"POST /v1/vms/{name}/snapshots":     never,
 	"POST /v1/vms/{name}/reset":         never,
 	"POST /v1/vms/{name}/test-failover": never,
@@ -52,7 +54,7 @@ var settingReachesGuest = map[string]bool{
 	"boot_order": true, // the guest could boot from the network, or from a rescue disc
 
 	"backups": false, "cdrom": false, "clone_rate": false, "code_cache": false, "cpus": false, "disk_error": false, "engine": false,
-	"host_mmu": false, "max_lag": false, "memory": false, "memory_target": false, "mmu": false, "more_networks": false,
+	"hang_timeout": false, "host_mmu": false, "max_lag": false, "memory": false, "memory_target": false, "mmu": false, "more_networks": false,
 	"network": false, "on_crash": false, "on_divergence": false, "service_port": false, "timeout": false, "uuid": false,
 }
 

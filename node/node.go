@@ -60,6 +60,7 @@ import (
 	"tandem/api"
 	"tandem/cluster"
 	"tandem/host/etcd"
+	"tandem/host/uplink"
 	"tandem/registry"
 )
 
@@ -85,6 +86,7 @@ type Options struct {
 	CertificateLife time.Duration // default: DefaultCertificateLife
 	// Calm is how long a new CA waits for members of etcd that are off.
 	Calm time.Duration // default: a minute
+	LAN  uplink.Config // how bridges are checked
 	Log  *slog.Logger
 }
 
@@ -167,6 +169,7 @@ func New(opt Options) (*Node, error) {
 	}
 	opt.CertificateLife = cmp.Or(opt.CertificateLife, DefaultCertificateLife)
 	opt.Calm = cmp.Or(opt.Calm, time.Minute)
+	opt.LAN.Timeout = cmp.Or(opt.LAN.Timeout, uplink.DefaultTimeout)
 	return &Node{opt: opt, wake: make(chan struct{}, 1), anew: make(chan struct{}, 1), procs: map[string]*process{}, mismatches: map[string]int{}, seen: map[string]hostSeen{},
 		series: map[string]*series{}, told: map[string]string{}, hub: api.NewHub(keptMessages),
 		doing: map[string]doing{}, answers: make(chan answered, 1000), jobs: make(chan func(context.Context)), resting: map[string]*SnapshotInfo{}, said: map[string]string{}, boot: bootID() + "." + fmt.Sprint(time.Now().UnixNano())}, nil
@@ -371,7 +374,8 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	moved = n.scanStorage(now) || moved
 	n.sample(now)
 	n.settleDisks(ctx)
-	if !n.set.Witness && now.Sub(n.beaten) >= beatEvery {
+	pressing := n.health.pressing(now)
+	if !n.set.Witness && (now.Sub(n.beaten) >= beatEvery || pressing && now.Sub(n.beaten) >= tick/2) {
 		if err := n.beat.Beat(ctx, n.alive()); err != nil && !errors.Is(err, etcd.ErrFull) { // of that a prober tells
 			n.lost(err)
 			return
@@ -382,7 +386,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	changed := n.changed
 	n.changed = false
 	n.mu.Unlock()
-	if !changed && !moved && now.Sub(n.loaded) < loadEvery {
+	if !changed && !moved && !pressing && now.Sub(n.loaded) < loadEvery {
 		return
 	}
 	s, err := c.Load(ctx)
@@ -422,6 +426,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	n.starting.Unlock()
 	n.endMoves(ctx, c, s, d, o)
 	n.keepSnapshots(ctx, c, s, now)
+	n.keepVerifying(ctx, c, s, now)
 	n.carryEvents(ctx, c)
 }
 

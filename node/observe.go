@@ -61,6 +61,7 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 			o.Hosts = append(o.Hosts, host)
 		}
 	}
+	y := surveyOf(s, now)
 	for _, v := range s.VMs {
 		vm := desiredOf(v)
 		if _, host := s.Resume(v); host != "" {
@@ -68,12 +69,13 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 		}
 		in := instanceOf(s, v)
 		observeDisks(s, v, &vm, &in)
+		y.observeFitness(v, &in)
 		d.VMs = append(d.VMs, vm)
 		in.Arbiter, in.Endangered = n.votes.enough(), n.votes.endangered(in)
 		if x, is := under[v.Name]; is && x.until.After(now) && in.Primary.State != cluster.Dead && in.Primary.State != cluster.PoweredOff {
 			in.Doing = x.kind
 		}
-		if in.Epoch > 0 || in.Primary.State != cluster.NoCopy || in.Failures > 0 || in.Replicated {
+		if in.Epoch > 0 || in.Primary.State != cluster.NoCopy || in.Failures > 0 || in.Replicated || len(in.Unfit) > 0 {
 			o.VMs = append(o.VMs, in)
 		}
 	}

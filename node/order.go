@@ -56,15 +56,23 @@ type order struct {
 	slot  int    // of a disk
 	bytes uint64 // of resize and memory; of a snapshot its number
 	disk  string // of attach and move
+
+	prefer, host string // of verify: the token of the copy that the operator has chosen, and its host
 }
+
+// Orders about the verification of disks. Bytes is its rate.
+const (
+	orderVerify        = "verify"
+	orderStopVerifying = "stop-verifying"
+)
 
 // orders are their names among daemons, and at the control socket.
 var orders = map[string]string{"resize": "disk-resize", "attach": "disk-attach", "detach": "disk-detach", "move": "disk-move", "stay": "disk-stay",
-	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject"}
+	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject", orderVerify: "disk-verify", orderStopVerifying: "disk-verify-stop"}
 
 func (o order) values() url.Values {
 	bytes := strconv.FormatUint(o.bytes, 10)
-	return url.Values{"slot": {strconv.Itoa(o.slot)}, "bytes": {bytes}, "number": {bytes}, "disk": {o.disk}}
+	return url.Values{"slot": {strconv.Itoa(o.slot)}, "bytes": {bytes}, "number": {bytes}, "disk": {o.disk}, "prefer": {o.prefer}}
 }
 
 // orderTime is how long another host's primary may take.
@@ -298,6 +306,13 @@ func (o order) String() string {
 		return "snapshot " + snapshot.Name(o.bytes)
 	case "insert", "eject":
 		return strings.TrimSpace(fmt.Sprintf("CD-ROM drive: %s %.12s", o.name, o.disk))
+	case orderVerify:
+		if o.host != "" {
+			return "verify the disks, and use the copy on " + o.host + " where in doubt"
+		}
+		return "verify the disks"
+	case orderStopVerifying:
+		return "stop verifying the disks"
 	case "resize":
 		return fmt.Sprintf("disk %d: %d bytes", o.slot, o.bytes)
 	}

@@ -14,15 +14,17 @@ const (
 	// proveEvery is how often a host writes to etcd to see that it could.
 	proveEvery = 5 * time.Second
 	// roomEvery is how long a full etcd is left in peace between two attempts to make room, in which
-	// its members stand still for seconds.
+	// its members stand still for seconds. roomAgain applies unless the data in use was too much: a member
+	// that had not shrunk yet may have raised the alarm again.
 	roomEvery = 10 * time.Minute
+	roomAgain = 15 * time.Second
 )
 
 // prober finds out whether a copy that must claim its VM could: etcd may answer and take no writes.
 type prober struct {
-	wrote  time.Time // or tried to
-	told   error
-	tidied time.Time
+	wrote    time.Time // or tried to
+	told     error
+	nextTidy time.Time
 }
 
 // ask says why etcd takes no writes; full is that a member has said so. An etcd that is silent is no
@@ -40,15 +42,23 @@ func (p *prober) ask(ctx context.Context, c *etcd.Client, full bool) error {
 	return p.told
 }
 
-// tidy makes room in a full etcd of ours. The node of its leader does that.
+// tidy makes room in a full etcd of ours. The node of its leader does that, and each node shrinks its own member.
 func (n *Node) tidy(ctx context.Context, c *etcd.Client, p *prober, members []etcd.Member) {
 	n.mu.Lock()
 	server := n.server
 	n.mu.Unlock()
-	if !errors.Is(p.told, etcd.ErrFull) || server == nil || !server.Leads() || time.Since(p.tidied) < roomEvery {
+	if server == nil {
 		return
 	}
-	p.tidied = time.Now()
+	if err := server.Shrink(); err != nil {
+		n.opt.Log.Warn("could not defragment this host's etcd member", "err", err)
+	}
+	if !errors.Is(p.told, etcd.ErrFull) || !server.Leads() || time.Now().Before(p.nextTidy) {
+		return
+	}
 	err := c.MakeRoom(ctx, members)
+	if p.nextTidy = time.Now().Add(roomAgain); errors.Is(err, etcd.ErrCrowded) {
+		p.nextTidy = time.Now().Add(roomEvery)
+	}
 	n.opt.Log.Warn("etcd ran out of space, so old revisions were compacted to free some", "err", err)
 }

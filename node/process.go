@@ -64,7 +64,8 @@ type process struct {
 	resynced, resyncLeft uint64 // bytes, as they were at progressAt
 	progressAt           time.Time
 
-	settling bool // the move of a disk is being ended
+	serviceDown bool
+	settling    bool // the move of a disk is being ended
 }
 
 // Roles of processes.
@@ -187,7 +188,8 @@ func (n *Node) inspect(p *process, moved *bool) {
 		if st.State != p.status.State {
 			p.since = time.Now()
 		}
-		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || crashOf(st).Down != crashOf(p.status).Down || !sameBackups(st, p.status)
+		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || crashOf(st).Down != crashOf(p.status).Down || !sameBackups(st, p.status) ||
+			!sameVerification(st, p.status)
 		p.status = st
 		*moved = p.noteResync() || *moved
 	}
@@ -212,7 +214,7 @@ func (p *process) copyRecord() registry.Copy {
 	c := registry.Copy{Token: p.Token, Role: p.Role, Epoch: p.Epoch, State: p.status.State, Address: p.Address, PID: p.PID, Alive: p.alive, Program: p.status.Program, Machine: p.status.Machine, Trouble: fmt.Sprintf("%.300s", p.status.DiskTrouble)}
 	c.Crash = fmt.Sprintf("%.100s", crashOf(p.status).Down)
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
-	c.Resynced, c.ResyncLeft = p.resynced, p.resyncLeft
+	c.Resynced, c.ResyncLeft, c.ServiceDown = p.resynced, p.resyncLeft, p.serviceDown
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
 	}
@@ -338,7 +340,8 @@ func (p *process) kill() error {
 const kindDiverged = "diverged"
 
 // told are the kinds of a replica's events that are worth keeping.
-var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "crash": true, "operation": true, "follower": true, "resync-began": true, "resync-ended": true, kindDiverged: true}
+var told = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "crash": true, "operation": true, "follower": true, "resync-began": true, "resync-ended": true, kindDiverged: true,
+	"verify-began": true, "verify-ended": true, "disk-damaged": true, "backup-dropped": true}
 
 // maxEvents are the bytes of a replica's events that are read at a time.
 const maxEvents = 1 << 20

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -19,11 +20,13 @@ import (
 // service is what is known of the port at which a VM is to answer. The host of its primary
 // looks now and then whether somebody takes a connection there, as create --wait-port does.
 type service struct {
+	owner   string // the token of the primary
 	port    uint16
 	asked   time.Time
 	under   bool  // a probe is
 	missed  int   // probes since the last answer
 	answers *bool // nil: not known
+	worked  bool  // it has answered at some time, so this host has a route to it
 }
 
 // found notes what a probe found. One that is missed among others says more of the
@@ -31,13 +34,29 @@ type service struct {
 func (s *service) found(yes bool) {
 	s.under = false
 	if yes {
-		s.missed = 0
+		s.missed, s.worked = 0, true
 	} else {
 		s.missed++
 	}
 	if yes || s.missed > 1 || s.answers == nil {
 		s.answers = &yes
 	}
+}
+
+// down reports a service that has stopped answering.
+func (s *service) down() bool { return s.worked && !*s.answers }
+
+// KindService is the kind of component that stands for a VM's service port. It is listed only while it is down.
+const KindService = "service"
+
+// addServiceDown corrects the status of a VM whose copies are in lockstep, but answer nobody.
+func addServiceDown(i *VMInfo, down bool) {
+	if !down || !i.Protected {
+		return
+	}
+	c := Component{Kind: KindService, Name: i.Name, State: Down, Detail: fmt.Sprintf("port %d no longer answers: check the service in the guest with tandem console %s", i.Spec.Service, i.Name)}
+	i.Health = append(i.Health, c)
+	i.Protected, i.Status, i.Detail = false, "not protected: service down", joined(c.String(), i.Detail)
 }
 
 const (
@@ -52,7 +71,11 @@ func (n *Node) probe(s *service, vm, address string, now time.Time) {
 	}
 	v, _ := n.snap.VM(vm)
 	if s.port != v.Spec.Service {
-		*s = service{port: v.Spec.Service}
+		*s = service{owner: s.owner, port: v.Spec.Service}
+	}
+	if s.port != 0 && n.health.lacksLAN(v.Spec) { // this host would still reach the guest, but no client does
+		s.answers = new(false)
+		return
 	}
 	if s.port == 0 || s.under || now.Sub(s.asked) < probeEvery {
 		return

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"tandem/host/atomicfile"
 	"tandem/host/etcd"
 	"tandem/host/site"
 	"tandem/registry"
@@ -41,11 +42,7 @@ func (n *Node) makeDiskDir(vm string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	parent, err := os.Open(filepath.Dir(dir))
-	if err != nil {
-		return err
-	}
-	return errors.Join(n.account.giveOne(dir), parent.Sync(), parent.Close())
+	return errors.Join(n.account.giveOne(dir), atomicfile.SyncDir(filepath.Dir(dir)))
 }
 
 // removeUnfinished deletes the files that an earlier daemon was filling when it ended.
@@ -87,6 +84,10 @@ func (n *Node) scanStorage(now time.Time) (changed bool) {
 			}
 			if p := n.procs[e.Name()]; p != nil && p.alive {
 				files.Written = time.Time{}
+				for address, d := range files.Disks {
+					d.Count = max(d.Count, 1) - 1 // the last increment may not be durable yet
+					files.Disks[address] = d
+				}
 			}
 			st.VMs[e.Name()] = files
 		}
@@ -105,7 +106,8 @@ func (n *Node) diskFiles(vm string) registry.DiskFiles {
 	list, _ := dir.List()
 	files := registry.DiskFiles{Disks: map[string]registry.DiskFile{}}
 	for address, info := range list {
-		files.Disks[address] = registry.DiskFile{Size: uint64(info.Size()), Used: usedBytes(info)}
+		g := dir.Generation(address)
+		files.Disks[address] = registry.DiskFile{Size: uint64(info.Size()), Used: usedBytes(info), Series: g.Series, Count: g.Count}
 		if written := info.ModTime().UTC().Truncate(time.Second); written.After(files.Written) {
 			files.Written = written
 		}
@@ -132,10 +134,34 @@ func sameDisks(a, b registry.Storage) bool {
 
 // reportStorage tells etcd what the last scan found. This host plans by the scan in any case.
 func (n *Node) reportStorage(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+	if !n.disownRolledBack(ctx, c, s) {
+		s.Storage[n.set.Name] = n.storage // the earlier report stays in etcd, as evidence for the next turn
+		return
+	}
 	if !reflect.DeepEqual(s.Storage[n.set.Name], n.storage) {
 		_ = c.SaveStorage(ctx, s, n.set.Name, &n.storage) // the next turn tries again
 		s.Storage[n.set.Name] = n.storage
 	}
+}
+
+// disownRolledBack marks the copies as stale that are older than this host has reported them to be. Their mark
+// was rolled back with them, and may still name the newest claim. It reports false if a mark could not be written.
+func (n *Node) disownRolledBack(ctx context.Context, c *etcd.Client, s *registry.Snapshot) (done bool) {
+	done = true
+	for vm, files := range n.storage.VMs {
+		reported := s.Storage[n.set.Name].VMs[vm]
+		if len(files.Claims) == 0 || !files.EarlierThan(reported) || n.hasReplica(vm) || !n.diskFiles(vm).EarlierThan(reported) {
+			continue
+		}
+		text := "the disks on " + n.set.Name + " are older than that host has reported before, so they are stale: was its file system rolled back?"
+		if err := errors.Join(n.diskDir(vm).MarkStale(vm), n.account.giveOne(n.diskDir(vm).MarkFile())); err != nil {
+			text, done = text+" "+err.Error(), false
+		}
+		n.complain(ctx, c, vm, text)
+		files.Claims = nil
+		n.storage.VMs[vm] = files
+	}
+	return done
 }
 
 // pruneDisks deletes the copies that this host need not keep.

@@ -131,7 +131,11 @@ func (n *Node) sample(now time.Time) {
 			continue
 		}
 		s.memory, s.protected = memoryOf(p.PID), new(n.protectedHere(p))
+		if s.service.owner != p.Token {
+			s.service = service{owner: p.Token}
+		}
 		n.probe(&s.service, vm, p.status.GuestAddress, now)
+		p.serviceDown = s.service.down()
 		s.add(n.set.Name, vm, p.status, now)
 	}
 	for vm, s := range n.series { // of a copy that has ended, too, until they are old

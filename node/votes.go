@@ -23,6 +23,7 @@ type votes struct {
 	up       map[string]bool
 	present  map[string]bool // members that are heard, spares too
 	answers  map[string]bool // members that answer, even if they have no leader
+	stuck    map[string]bool // members that answer, but store nothing new
 	refuses  error           // why etcd takes no writes, though it answers
 }
 
@@ -66,7 +67,7 @@ func (v votes) String() string {
 	}
 	var silent []string
 	for _, name := range slices.Sorted(maps.Keys(v.up)) {
-		if !v.up[name] && !v.answers[name] {
+		if !v.up[name] && !v.answers[name] || v.stuck[name] {
 			silent = append(silent, name)
 		}
 	}
@@ -74,7 +75,9 @@ func (v votes) String() string {
 	if len(silent) > 0 {
 		text += ", not " + strings.Join(silent, " and ")
 	}
-	switch {
+	switch at := slices.IndexFunc(silent, func(name string) bool { return v.stuck[name] }); {
+	case at >= 0:
+		text += ": the member on " + silent[at] + " stores nothing new, so check the drive that holds its state directory"
 	case len(silent) > 1:
 		text += ": bring them back"
 	case len(silent) > 0:
@@ -134,6 +137,7 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()
 	var members []etcd.Member
+	avoiding := false
 	b, p := &bench{silent: map[uint64]time.Time{}}, &prober{}
 	for {
 		if !embedded {
@@ -145,10 +149,15 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 			asked := time.Now()
 			heard := h.Ask(ctx, members)
 			if ctx.Err() == nil {
-				n.health.hear(members, h.Answered(), asked)
+				n.health.hear(members, h.Answered(), h.Stuck(), asked)
 			}
 			now := count(members, heard, p.ask(ctx, c, h.Full()))
 			now.answers = count(members, h.Answered(), nil).present
+			now.stuck = count(members, h.Stuck(), nil).present
+			if some := slices.Contains(slices.Collect(maps.Values(now.stuck)), true); some || avoiding {
+				avoiding = some
+				avoidStuck(c, members, now.stuck)
+			}
 			n.setVotes(ctx, now, members)
 			n.tidy(ctx, c, p, members)
 			n.preside(ctx, c, b, b.seats(members, heard, time.Now()))
@@ -158,6 +167,19 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 			return
 		case <-t.C:
 		}
+	}
+}
+
+// avoidStuck has a client ask only the voters that are not stuck, which would let each request time out.
+func avoidStuck(c *etcd.Client, members []etcd.Member, stuck map[string]bool) {
+	var urls []string
+	for _, m := range voters(members) {
+		if !stuck[m.Name] {
+			urls = append(urls, m.Client)
+		}
+	}
+	if len(urls) > 0 {
+		c.SetEndpoints(urls)
 	}
 }
 

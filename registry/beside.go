@@ -57,6 +57,8 @@ type Beside struct {
 	Fillings  map[string]Filling
 	Schedules map[string]Schedule
 	Templates map[string]Template
+
+	Verifications map[string]Verification
 }
 
 // Filling returns how a VM's disks are being filled, nil if they are not.

@@ -29,6 +29,20 @@ type DiskFiles struct {
 type DiskFile struct {
 	Size uint64 `json:"size"` // bytes
 	Used uint64 `json:"used"` // bytes that it takes in the file system
+
+	// Series and Count are its filedisk.Generation, as far as that is durable. Within a series the count never falls.
+	Series uint64 `json:"series,omitempty"`
+	Count  uint64 `json:"count,omitempty"`
+}
+
+// EarlierThan reports whether the files are an earlier state of others, as after their file system was rolled back.
+func (f DiskFiles) EarlierThan(reported DiskFiles) bool {
+	for address, d := range f.Disks {
+		if was := reported.Disks[address]; d.Series != 0 && d.Series == was.Series && d.Count < was.Count {
+			return true
+		}
+	}
+	return false
 }
 
 // HasAll reports whether there is a copy of each of some disks.

@@ -39,29 +39,30 @@ func (m Move) Ended() bool { return m.Done || m.Over != "" }
 // Spec is a VM's hardware and where it may run. Paths are the same on every node. Package vmspec
 // has the flags, defaults and limits of its fields.
 type Spec struct {
-	Image    string   `json:"image,omitempty"`
-	Arch     string   `json:"arch,omitempty"` // amd64, or empty for riscv64
-	AVX512   bool     `json:"avx512,omitempty"`
-	Kernel   string   `json:"kernel,omitempty"`
-	Initrd   string   `json:"initrd,omitempty"`
-	Append   string   `json:"append,omitempty"`
-	Firmware string   `json:"firmware,omitempty"`
-	Pins     *Pins    `json:"pins,omitempty"` // set by the daemon
-	CPUs     int      `json:"cpus"`
-	Memory   int64    `json:"memory"`                  // bytes
-	Target   int64    `json:"memory_target,omitempty"` // of these, which the guest is asked to run in; 0: all
-	Disks    []string `json:"disks,omitempty"`
-	Sizes    []uint64 `json:"disk_sizes,omitempty"` // bytes, as a protected disk tells them to its owner only
-	Network  string   `json:"network,omitempty"`
-	Service  uint16   `json:"service_port,omitempty"` // TCP port at which the guest is to answer; daemons look whether it does
-	Terminal string   `json:"terminal,omitempty"`
-	Engine   string   `json:"engine,omitempty"`
-	Timeout  string   `json:"timeout,omitempty"` // detection timeout
-	MaxLag   string   `json:"max_lag,omitempty"` // greatest execution lag
-	Host     string   `json:"host,omitempty"`    // preferred for its start
-	Labels   []string `json:"labels,omitempty"`
-	Groups   []string `json:"groups,omitempty"` // anti-affinity
-	Spread   string   `json:"spread,omitempty"` // prefer or require
+	Image       string   `json:"image,omitempty"`
+	Arch        string   `json:"arch,omitempty"` // amd64, or empty for riscv64
+	AVX512      bool     `json:"avx512,omitempty"`
+	Kernel      string   `json:"kernel,omitempty"`
+	Initrd      string   `json:"initrd,omitempty"`
+	Append      string   `json:"append,omitempty"`
+	Firmware    string   `json:"firmware,omitempty"`
+	Pins        *Pins    `json:"pins,omitempty"` // set by the daemon
+	CPUs        int      `json:"cpus"`
+	Memory      int64    `json:"memory"`                  // bytes
+	Target      int64    `json:"memory_target,omitempty"` // of these, which the guest is asked to run in; 0: all
+	Disks       []string `json:"disks,omitempty"`
+	Sizes       []uint64 `json:"disk_sizes,omitempty"` // bytes, as a protected disk tells them to its owner only
+	Network     string   `json:"network,omitempty"`
+	Service     uint16   `json:"service_port,omitempty"` // TCP port at which the guest is to answer; daemons look whether it does
+	Terminal    string   `json:"terminal,omitempty"`
+	Engine      string   `json:"engine,omitempty"`
+	Timeout     string   `json:"timeout,omitempty"` // detection timeout
+	MaxLag      string   `json:"max_lag,omitempty"` // greatest execution lag
+	HangTimeout string   `json:"hang_timeout,omitempty"`
+	Host        string   `json:"host,omitempty"` // preferred for its start
+	Labels      []string `json:"labels,omitempty"`
+	Groups      []string `json:"groups,omitempty"` // anti-affinity
+	Spread      string   `json:"spread,omitempty"` // prefer or require
 
 	MoreNetworks []string `json:"more_networks,omitempty"` // the cards after the first; see Networks
 
@@ -113,6 +114,7 @@ type State struct {
 	Failures int      `json:"failures,omitempty"`
 	FailedAt int64    `json:"failed_at,omitempty"` // Unix time
 	FailedOn string   `json:"failed_on,omitempty"`
+	Laggards int      `json:"laggards,omitempty"` // backups that were dropped lately because they held the primary back
 }
 
 // Backup is a host's order to run a backup. The owner of the epoch gives it.
@@ -129,25 +131,27 @@ type Backup struct {
 
 	Additional bool `json:"additional,omitempty"` // it joins beside the backups that are there
 	Reached    bool `json:"reached,omitempty"`    // a primary with several backups has listed it
+	Lagged     bool `json:"lagged,omitempty"`     // it is over because it held the primary back
 }
 
 // Copy is a replica's process, as its node sees it.
 type Copy struct {
-	Token    string `json:"token"`
-	Role     string `json:"role"`  // that it was started in
-	Epoch    uint64 `json:"epoch"` // that it claims, or would claim
-	State    string `json:"state"` // of package ft; empty: not known yet
-	Address  string `json:"address"`
-	PID      int    `json:"pid"`
-	Alive    bool   `json:"alive"`
-	End      string `json:"end,omitempty"` // off, halted, failed or killed
-	Why      string `json:"why,omitempty"`
-	Progress int    `json:"progress,omitempty"`        // of a clone that it sends, per mille
-	Guest    string `json:"guest,omitempty"`           // IPv4 address that the guest was seen to use
-	Program  string `json:"program,omitempty"`         // its version
-	Machine  uint32 `json:"machine_version,omitempty"` // that it runs
-	Trouble  string `json:"trouble,omitempty"`         // of a disk, now
-	Crash    string `json:"crash,omitempty"`           // why its guest is down
+	Token       string `json:"token"`
+	Role        string `json:"role"`  // that it was started in
+	Epoch       uint64 `json:"epoch"` // that it claims, or would claim
+	State       string `json:"state"` // of package ft; empty: not known yet
+	Address     string `json:"address"`
+	PID         int    `json:"pid"`
+	Alive       bool   `json:"alive"`
+	End         string `json:"end,omitempty"` // off, halted, failed or killed
+	Why         string `json:"why,omitempty"`
+	Progress    int    `json:"progress,omitempty"`        // of a clone that it sends, per mille
+	Guest       string `json:"guest,omitempty"`           // IPv4 address that the guest was seen to use
+	Program     string `json:"program,omitempty"`         // its version
+	Machine     uint32 `json:"machine_version,omitempty"` // that it runs
+	Trouble     string `json:"trouble,omitempty"`         // of a disk, now
+	Crash       string `json:"crash,omitempty"`           // why its guest is down
+	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its release supports more than one backup
 	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect

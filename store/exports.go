@@ -143,3 +143,10 @@ func (s *store) served() []*export {
 	defer s.mu.Unlock()
 	return slices.Clone(s.exports)
 }
+
+// ailing returns the exports whose directory takes no test write. Block devices are not tested.
+func (s *store) ailing() []*export {
+	return slices.DeleteFunc(s.served(), func(x *export) bool {
+		return x.device || x.readOnly || s.drives.Check(filepath.Dir(x.path), time.Now()) == nil
+	})
+}

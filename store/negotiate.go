@@ -88,7 +88,9 @@ func (c *conn) answer(o option) (entered bool, err error) {
 	case wire.OptExportName:
 		return true, c.exportName(string(o.data))
 	case wire.OptList:
-		return false, c.list(o)
+		return false, c.list(o, c.store.served())
+	case wire.OptAiling:
+		return false, c.list(o, c.store.ailing())
 	case wire.OptInfo, wire.OptGo:
 		return c.infoOrGo(o)
 	case wire.OptStructuredReply, wire.OptListMetaContext, wire.OptSetMetaContext:
@@ -125,11 +127,11 @@ func (c *conn) startTLS(o option) error {
 	return nil
 }
 
-func (c *conn) list(o option) error {
+func (c *conn) list(o option, exports []*export) error {
 	if len(o.data) > 0 {
 		return c.reply(o, wire.RepErrInvalid, []byte("a list takes no data"))
 	}
-	for _, x := range c.store.served() {
+	for _, x := range exports {
 		d := binary.BigEndian.AppendUint32(nil, uint32(len(x.name)))
 		if err := c.reply(o, wire.RepServer, append(d, x.name...)); err != nil {
 			return err

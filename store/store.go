@@ -50,6 +50,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/host/canary"
 	"tandem/host/deadpeer"
 	"tandem/host/filedisk"
 	"tandem/host/nbd/wire"
@@ -131,6 +132,7 @@ type store struct {
 	look    time.Duration // between two looks for disks
 	silence time.Duration // after which a VM's host counts as lost
 	clients sync.WaitGroup
+	drives  canary.Dirs
 
 	looking sync.Mutex         // held while exports are opened and retired; taken before mu
 	earlier map[string]*export // retired exports, by name, until their successors are open

@@ -138,6 +138,8 @@ var Settings = []Setting{
 		Help: "how long the other copy may be silent before it is considered failed"},
 	{Flag: "max-lag", JSON: "max_lag", In: pair, Unit: Duration, Default: "100ms", OnlyOff: true, Check: checkMaxLag,
 		Help: "how far the backup may fall behind, from 20ms to 5s; a larger value speeds up a busy VM, but a failover can take that long"},
+	{Flag: "hang-timeout", JSON: "hang_timeout", In: pair, Unit: Duration, Default: "10s", Check: checkHangTimeout,
+		Help: "how long the primary's disk may hang before the VM fails over, from 2s to 1h; a backup that holds the VM back for half as long is dropped"},
 	{Flag: "on-divergence", JSON: "on_divergence", In: pair, Default: "restart", Choices: []string{"restart", "continue"},
 		Help: "what a backup does if it has diverged from the log and the primary is lost: restart (boot the VM from its disk) or continue"},
 	{Flag: "disk-error", JSON: "disk_error", In: pair, Default: "report", Choices: []string{"report", "stop"},
@@ -215,6 +217,17 @@ func checkMaxLag(s *registry.Spec) error {
 	}
 	if replica.CheckLag(ft.Time(d)) != nil {
 		return errors.New("choose 20ms to 5s")
+	}
+	return nil
+}
+
+func checkHangTimeout(s *registry.Spec) error {
+	d, err := time.ParseDuration(s.HangTimeout)
+	if err != nil {
+		return errDuration
+	}
+	if d < 2*time.Second || d > time.Hour {
+		return errors.New("choose 2s to 1h")
 	}
 	return nil
 }

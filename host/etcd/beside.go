@@ -23,6 +23,11 @@ func (c *Client) SaveTemplate(ctx context.Context, s *registry.Snapshot, vm stri
 	return saveBeside(ctx, c, s, s.Templates, "templates/", vm, t)
 }
 
+// SaveVerification changes when a VM's disks are verified, and what came of it.
+func (c *Client) SaveVerification(ctx context.Context, s *registry.Snapshot, vm string, r *registry.Verification) error {
+	return saveBeside(ctx, c, s, s.Verifications, "verifications/", vm, r)
+}
+
 // saveBeside replaces a record that is still as in the snapshot, and follows there.
 func saveBeside[T any](ctx context.Context, c *Client, s *registry.Snapshot, all map[string]T, kind, vm string, v *T) error {
 	var record any

@@ -139,6 +139,11 @@ type hearing struct {
 	up       bool
 	answered bool // the last question, with or without a leader
 	full     bool // it has an alarm for want of space
+
+	committed, applied uint64    // its raft indices
+	owed               uint64    // an index that another member had committed
+	owedSince          time.Time // at that time
+	stuck              bool      // it answers, but has not applied that index in stuckTime
 }
 
 const (
@@ -146,6 +151,9 @@ const (
 	// deafTime is the silence after which a member counts as down. One that is only
 	// busy, or whose packet was lost, is heard again before.
 	deafTime = 2 * time.Second
+	// stuckTime is how long a member may take to apply an entry. One whose disk hangs still answers, and
+	// knows its leader, but gives no vote that could commit a claim.
+	stuckTime = 7 * time.Second
 )
 
 // Hearing returns a Hearing, to be closed after use.
@@ -180,11 +188,35 @@ func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
 		if !listed[id] {
 			m.close()
 			delete(h.members, id)
-			continue
 		}
-		up[id] = m.up
+	}
+	h.findStuck(time.Now())
+	for id, m := range h.members {
+		up[id] = m.up && !m.stuck
 	}
 	return up
+}
+
+func (h *Hearing) findStuck(now time.Time) {
+	var newest uint64
+	for _, m := range h.members {
+		newest = max(newest, m.committed)
+	}
+	for _, m := range h.members {
+		if !m.answered || m.applied >= m.owed {
+			m.owed, m.owedSince = newest, now
+		}
+		m.stuck = m.answered && now.Sub(m.owedSince) >= stuckTime
+	}
+}
+
+// Stuck returns which members answer, but store nothing new.
+func (h *Hearing) Stuck() map[uint64]bool {
+	stuck := map[uint64]bool{}
+	for id, m := range h.members {
+		stuck[id] = m.stuck
+	}
+	return stuck
 }
 
 // Answered returns which members answered the last Ask. Unlike Ask it counts a member that has no
@@ -210,6 +242,9 @@ func (h *hearing) ask(ctx context.Context, cfg Config, m Member) {
 	}
 	resp, err := pb.NewMaintenanceClient(h.client.c.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
 	h.answered, h.full = err == nil, err == nil && isFull(resp.Errors)
+	if err == nil {
+		h.committed, h.applied = resp.RaftIndex, resp.RaftAppliedIndex
+	}
 	switch {
 	case err == nil && resp.Leader != 0:
 		h.up, h.last = true, time.Now()

@@ -58,19 +58,19 @@ func List(ctx context.Context, url string) (names []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("store %s: %w", url, err)
 	}
-	s, err := reach(ctx, t, func(s *session) (err error) { names, err = s.list(); return err })
+	s, err := reach(ctx, t, func(s *session) (err error) { names, err = s.list(wire.OptList); return err })
 	if err != nil {
 		return nil, fmt.Errorf("store %s: %w", url, err)
 	}
 	return names, s.raw.Close()
 }
 
-func (s *session) list() (names []string, err error) {
-	if _, err := s.nc.Write(wire.AppendOption(nil, wire.OptList, nil)); err != nil {
+func (s *session) list(option uint32) (names []string, err error) {
+	if _, err := s.nc.Write(wire.AppendOption(nil, option, nil)); err != nil {
 		return nil, err
 	}
 	for range maxExports {
-		kind, data, err := s.readOptReply(wire.OptList)
+		kind, data, err := s.readOptReply(option)
 		switch {
 		case err != nil:
 			return nil, err

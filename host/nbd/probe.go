@@ -11,17 +11,18 @@ import (
 )
 
 // Probe checks that the server of url answers, and returns those of the given exports that it does
-// not serve. It opens no export, so it disturbs no VM and leaves no line in a healthy store's log.
-func Probe(ctx context.Context, url string, exports []string) (missing []string, err error) {
+// not serve, and all whose drives hang or fail. It opens no export, so it disturbs no VM and leaves no
+// line in a healthy store's log.
+func Probe(ctx context.Context, url string, exports []string) (missing, ailing []string, err error) {
 	t, err := parseURL(url)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	s, err := reach(ctx, t, func(s *session) error {
 		if s.old {
 			return nil // its greeting is all that we can ask for
 		}
-		listed, err := s.list()
+		listed, err := s.list(wire.OptList)
 		if no := (*refusedError)(nil); errors.As(err, &no) && no.kind != wire.RepErrTLS {
 			return nil // other servers may keep their list to themselves
 		}
@@ -33,11 +34,14 @@ func Probe(ctx context.Context, url string, exports []string) (missing []string,
 				missing = append(missing, name)
 			}
 		}
-		return nil
+		if ailing, err = s.list(wire.OptAiling); errors.As(err, new(*refusedError)) {
+			return nil // only tandem store knows this request
+		}
+		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	s.raw.Close()
-	return missing, nil
+	return missing, ailing, nil
 }

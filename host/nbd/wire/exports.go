@@ -5,6 +5,9 @@ package wire
 // OptExport has a store make, grow or remove an export: Change.
 const OptExport = 0x7468
 
+// OptAiling is answered like OptList, with the exports whose file system hangs or fails.
+const OptAiling = 0x7461
+
 // What a Change does.
 const (
 	MakeExport   = 1 // an empty disk of a size, in the store's folder

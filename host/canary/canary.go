@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package canary finds out whether a directory's file system still takes writes. A drive that hangs
+// reports no error, and an idle VM would not notice it before its next write.
+package canary
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// Limit is how long a test write may take.
+	Limit = 8 * time.Second
+	// every is the least time between two test writes.
+	every = 2 * time.Second
+)
+
+// ErrHung says that a test write has not finished within Limit.
+var ErrHung = fmt.Errorf("a write has not finished within %v", Limit)
+
+// Dirs tests directories. Its zero value is ready for use.
+type Dirs struct {
+	write func(dir string) error // nil for testWrite
+
+	mu    sync.Mutex
+	tests map[string]*test
+}
+
+// test is the newest test write in a directory.
+type test struct {
+	began   time.Time
+	running bool
+	err     error // of the last one that has ended
+}
+
+// Check returns what is wrong with a directory, and starts a test write if one is due. It never waits.
+// Nobody waits for that write either, because it may never end.
+func (d *Dirs) Check(dir string, now time.Time) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.tests == nil {
+		d.tests = map[string]*test{}
+	}
+	t := d.tests[dir]
+	if t == nil {
+		t = &test{}
+		d.tests[dir] = t
+	}
+	switch age := now.Sub(t.began); {
+	case t.running && age >= Limit:
+		return ErrHung
+	case !t.running && age >= every:
+		t.began, t.running = now, true
+		go d.run(dir, t)
+	}
+	return t.err
+}
+
+func (d *Dirs) run(dir string, t *test) {
+	write := d.write
+	if write == nil {
+		write = testWrite
+	}
+	err := write(dir)
+	if !errors.Is(err, unix.EIO) && !errors.Is(err, unix.EROFS) { // a lack of space or rights says nothing about the drive
+		err = nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t.running, t.err = false, err
+}
+
+// testWrite makes a block durable in a file without a name, which is not left open: that would keep the
+// file system from being unmounted.
+func testWrite(dir string) error {
+	f, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
+	if errors.Is(err, unix.EOPNOTSUPP) {
+		if f, err = os.CreateTemp(dir, ".canary-*"); err == nil {
+			defer os.Remove(f.Name())
+		}
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(make([]byte, 512))
+	return errors.Join(err, f.Sync(), f.Close())
+}

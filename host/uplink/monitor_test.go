@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package uplink
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+)
+
+// lan is a switch with two hosts that have no address on it, and other stations that answer requests.
+type lan struct {
+	now      time.Time
+	hosts    [2]*monitor
+	cut      [2]bool
+	inbox    [2][]packet
+	received [2]uint64
+	stations []station
+	local    *station // is behind the first host's bridge, and needs no uplink
+}
+
+var (
+	client  = station{MAC{2, 0, 0, 0, 0, 100}, netip.MustParseAddr("10.0.0.100")}
+	gateway = station{MAC{2, 0, 0, 0, 0, 254}, netip.MustParseAddr("10.0.0.254")}
+)
+
+func newLAN(stations ...station) *lan {
+	l := &lan{now: time.Unix(1e9, 0), stations: stations}
+	for i := range l.hosts {
+		l.hosts[i] = &monitor{self: station{MAC{2, 0, 0, 0, 0, byte(i)}, netip.IPv4Unspecified()}}
+	}
+	return l
+}
+
+func (l *lan) deliver(p packet) {
+	p = decode(p.encode())
+	for i, m := range l.hosts {
+		if !l.cut[i] && p.from.mac != m.self.mac && (p.to.mac == broadcast || p.to.mac == m.self.mac) {
+			l.inbox[i] = append(l.inbox[i], p)
+			l.received[i]++
+		}
+	}
+	for _, s := range l.stations {
+		if p.op == request && p.to.ip == s.ip {
+			l.deliver(packet{reply, s, p.from})
+		}
+	}
+}
+
+// run lets time pass, and returns which hosts have lost the LAN.
+func (l *lan) run(d time.Duration) (silent [2]bool) {
+	for end := l.now.Add(d); l.now.Before(end); l.now = l.now.Add(250 * time.Millisecond) {
+		for i, m := range l.hosts {
+			in := l.inbox[i]
+			l.inbox[i] = nil
+			for _, p := range m.step(l.now, in, l.received[i]) {
+				if i == 0 && l.local != nil && p.to.ip == l.local.ip {
+					l.inbox[i] = append(l.inbox[i], packet{reply, *l.local, p.from})
+				}
+				if !l.cut[i] {
+					l.deliver(p)
+				}
+			}
+			silent[i] = m.silent(l.now, DefaultTimeout)
+		}
+	}
+	return silent
+}
+
+// A host whose switch port is dead finds that out, and the other does not blame itself if it has seen a client.
+// Something that answers from behind the host's own bridge does not hide the fault.
+func TestDeadSwitchPort(t *testing.T) {
+	l := newLAN(client)
+	l.local = &station{MAC{2, 9, 9, 9, 9, 9}, netip.MustParseAddr("10.0.0.9")}
+	l.hosts[0].learn(*l.local)
+	l.deliver(packet{request, client, station{broadcast, netip.MustParseAddr("10.0.0.50")}})
+	for _, step := range []struct {
+		cut, want [2]bool
+		after     time.Duration
+	}{
+		{after: time.Minute},
+		{[2]bool{true, false}, [2]bool{}, DefaultTimeout - 2*askEvery},
+		{[2]bool{true, false}, [2]bool{true, false}, 3 * askEvery},
+		{[2]bool{true, true}, [2]bool{true, true}, time.Minute},
+		{after: 2 * askEvery},
+	} {
+		if l.cut = step.cut; l.run(step.after) != step.want {
+			t.Fatalf("%+v: silent are %v", step, l.run(time.Millisecond))
+		}
+	}
+}
+
+// Two hosts that are alone on a LAN hear each other. A host that has never heard anybody reports nothing, and
+// neither does one whose daemon stood still.
+func TestQuietLAN(t *testing.T) {
+	l := newLAN()
+	l.cut[0] = true
+	if silent := l.run(time.Minute); silent != [2]bool{} {
+		t.Errorf("before any answer: %v", silent)
+	}
+	l.cut[0] = false
+	l.run(time.Minute)
+	l.now = l.now.Add(time.Minute)
+	if silent := l.run(time.Millisecond); silent != [2]bool{} || l.hosts[0].heard.IsZero() {
+		t.Errorf("after a pause: %v", silent)
+	}
+}
+
+// With targets, a host that reaches only its neighbours has lost the LAN.
+func TestTargets(t *testing.T) {
+	l := newLAN(client, gateway)
+	l.hosts[0].seeds, l.hosts[0].onlySeeds = []netip.Addr{gateway.ip}, true
+	l.deliver(packet{request, client, station{broadcast, gateway.ip}})
+	l.run(time.Minute)
+	l.stations = l.stations[:1]
+	if silent := l.run(2 * DefaultTimeout); silent != [2]bool{true, false} {
+		t.Errorf("silent are %v", silent)
+	}
+}
