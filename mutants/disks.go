@@ -50,6 +50,12 @@ var ofDisks = []mutant{
 		"copies[right].sector(i)):\n			return NoCopy", "copies[right].sector(i)):\n			return right", "./replica", "TestVerifyAsksOperator", ""},
 	{"disks: a resynchronization spreads damage", "world/checksum/checksum.go",
 		"		if p.Damaged(i) {\n			damaged.Set", "		if i < 0 {\n			damaged.Set", "./replica", "TestResyncOfDamage", ""},
+	{"disks: files that were rolled back stay current", "registry/storage.go",
+		"d.Count < was.Count", "d.Count > was.Count", "./node", "TestRolledBackDisks", ""},
+	{"disks: a learner keeps a full etcd from recovering", "host/etcd/space.go",
+		"	return s.e.Server.Defragment()", "	return nil", "./host/etcd", "TestFullWithAbsentMembers", ""},
+	{"disks: a file is replaced although writing it failed", "host/atomicfile/atomicfile.go",
+		"errors.Join(err, f.Close()); err != nil", "errors.Join(f.Close()); err != nil", "./host/atomicfile", "TestFill", ""},
 	{"disks: failed claims push the true one out of the mark", "world/mark.go",
 		"old.Epoch+1 < c.Epoch,", "old.Epoch+1 < c.Epoch, len(current) == 2,", "./world", "TestMarkOutlivesFailedClaims", ""},
 }

@@ -9,6 +9,7 @@ import (
 
 	"tandem/ft"
 	"tandem/machine/event"
+	"tandem/replica"
 	"tandem/sim"
 	"tandem/world"
 )
@@ -215,6 +216,8 @@ var faults = []fault{
 	{"store away", false, false, func(c *cluster) { c.anyVM().Storage.Down = true; c.say("the store is away") }},
 	{"store out of reach", false, false, func(c *cluster) { h := c.anyHost(); h.noStore = true; c.changed(h) }},
 	{"switch out of reach", false, false, func(c *cluster) { h := c.anyHost(); h.noSwitch = true; c.changed(h) }},
+	{"a drive hangs", false, false, func(c *cluster) { c.ownDisk("hangs", func(s *sim.Storage) { s.Down = true }) }},
+	{"a drive is full", true, false, func(c *cluster) { c.ownDisk("is full", func(s *sim.Storage) { s.Full = true }) }},
 	{"slow claims", false, false, func(c *cluster) { h := c.anyHost(); h.lazy = c.upTo(400 * ms); c.changed(h) }},
 	{"second backup", false, false, func(c *cluster) {
 		if on := c.anyVM().primary(); on != nil {
@@ -262,6 +265,14 @@ func (v *vm) disks() []*sim.Storage {
 		return v.own
 	}
 	return []*sim.Storage{v.Storage}
+}
+
+// ownDisk does something to one host's copy of a replicated disk.
+func (c *cluster) ownDisk(what string, do func(*sim.Storage)) {
+	if v, h := c.anyVM(), c.anyHost(); v.own != nil {
+		c.say("the disk of %s on %s %s", v.Name, h.name, what)
+		do(v.own[h.id])
+	}
 }
 
 func (c *cluster) anyHost() *host { return c.hosts[c.chance().IntN(len(c.hosts))] }
@@ -357,6 +368,9 @@ func (c *cluster) heal() {
 	}
 	for _, v := range c.vms {
 		v.Arbiter.Down, v.Storage.Down = false, false
+		for _, s := range v.own {
+			s.Down, s.Full = false, false
+		}
 	}
 	if c.calm {
 		n := c.net
@@ -380,12 +394,16 @@ func (c *cluster) operate() {
 		return
 	}
 	var err error
-	what := []string{"switch", "detach", "CPU share", "reset", "power off"}[c.chance().IntN(5)]
+	what := []string{"switch", "detach", "CPU share", "reset", "power off", "yield", "verify"}[c.chance().IntN(7)]
 	switch what {
 	case "switch":
 		err = on.Switch()
 	case "detach":
 		err = on.Detach()
+	case "yield":
+		err = on.Yield("the cluster finds this host unfit")
+	case "verify":
+		err = on.Verify(replica.VerifyOptions{Rate: replica.DefaultVerifyRate})
 	case "CPU share":
 		err = on.SetCPUShare(100 + c.chance().IntN(ft.FullShare-100))
 	case "reset":

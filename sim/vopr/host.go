@@ -137,6 +137,9 @@ func (c *cluster) config(k *copyOf) replica.Config {
 	cfg.FT.Name = k.p.Name
 	cfg.Slice, cfg.CloneRate = 2000, c.plan.cloneRate
 	cfg.HashEvery, cfg.HashSteps, cfg.SettleEvery = c.plan.hashEvery, 0, c.plan.hashEvery
+	if c.plan.storms && !c.plan.long { // so that hangs are noticed within a round
+		cfg.HangTimeout = 2 * c.plan.timeout
+	}
 	cfg.Report = func(e replica.Event) { c.report(k, e) }
 	return cfg
 }
@@ -316,6 +319,9 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 	case replica.WentLive:
 		c.res.Failovers++
 		c.say("%s is live in epoch %d after entry %d", k.p.Name, e.Epoch, e.Seq)
+	case replica.BackupDropped:
+		c.res.Marks.Add("a backup is dropped because it holds its primary back")
+		c.say("%s: %s", k.p.Name, e.Text)
 	case replica.Trouble:
 		if contains(e.Text, "moves to the backup's host") {
 			c.res.Marks.Add("a failing disk moves its VM")

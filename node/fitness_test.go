@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"tandem/cluster"
+	"tandem/registry"
+)
+
+// A host is unfit at once, but its primary is given up only after a grace period, and only for a host that has
+// been well for a while.
+func TestFitness(t *testing.T) {
+	now := time.Now()
+	spec := registry.Spec{Disks: []string{"replicated:3f9c0a51d2e7"}, Network: "tap:db0,bridge=br0"}
+	failed := func(subject string, ago time.Duration) []registry.Check {
+		return []registry.Check{{Subject: subject, Trouble: "broken", Since: now.Add(-ago)}}
+	}
+	for name, c := range map[string]struct {
+		a, b   []registry.Check
+		hang   string
+		unfit  []string
+		ailing bool
+	}{
+		"just now":           {a: failed("bridge br0", time.Second), unfit: []string{"a"}},
+		"for a while":        {a: failed("bridge br0", 2*time.Second), unfit: []string{"a"}, ailing: true},
+		"another bridge":     {a: failed("bridge br1", time.Hour)},
+		"the backup's":       {b: failed("drive", time.Hour), unfit: []string{"b"}},
+		"a hung drive":       {a: failed("drive", 4*time.Second), unfit: []string{"a"}, ailing: true},
+		"a longer limit":     {a: failed("drive", 4*time.Second), hang: "1m", unfit: []string{"a"}},
+		"only just repaired": {a: failed("bridge br0", time.Hour), b: []registry.Check{{Subject: "bridge br0", Since: now.Add(-time.Second)}}, unfit: []string{"a", "b"}, ailing: true},
+	} {
+		spec.HangTimeout = c.hang
+		in := cluster.Instance{Primary: cluster.Copy{Host: "a"}}
+		alive := map[string]registry.Alive{"a": {Health: &registry.Report{Checks: c.a}}, "b": {Health: &registry.Report{Checks: c.b}}}
+		surveyOf(&registry.Snapshot{Alive: alive}, now).observeFitness(registry.VM{Spec: spec}, &in)
+		if !slices.Equal(in.Unfit, c.unfit) || in.Ailing != c.ailing {
+			t.Errorf("%s: unfit %v, ailing %v", name, in.Unfit, in.Ailing)
+		}
+	}
+}
+
+// Each further backup that holds the VM back doubles the wait twice, until none has for a long time.
+func TestLaggardsBackOff(t *testing.T) {
+	var st registry.State
+	now := time.Now()
+	for _, step := range []struct {
+		after    time.Duration
+		failures int
+	}{{0, 1}, {time.Minute, 3}, {time.Minute, 5}, {2 * laggardMemory, 1}} {
+		now = now.Add(step.after)
+		b := registry.Backup{Host: "b", Token: "t", Ready: true}
+		blameLaggard(&st, &b, "it is slow", now)
+		st.Backup = &b
+		if st.Failures != step.failures || wasDismissed(st, registry.Copy{Token: "t", Why: "dismissed by the primary"}) {
+			t.Errorf("after %v: %d failures, want %d that stand", step.after, st.Failures, step.failures)
+		}
+	}
+}
