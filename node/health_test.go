@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"tandem/host/netswitch"
+	"tandem/host/uplink"
 	"tandem/registry"
 	"tandem/store"
 )
@@ -236,8 +237,17 @@ func TestChecks(t *testing.T) {
 	go func() { ended <- netswitch.Serve(ctx, ports, netswitch.Config{}) }()
 	at := disks.Addr().String()
 	targets := targetsOf([]registry.VM{{Spec: registry.Spec{Disks: []string{"nbd://" + at + "/db", "nbd://" + at + "/gone"}, Network: "switch:" + ports.Addr().String()}},
-		{Spec: registry.Spec{Network: "tap:x,bridge=lo"}}, {Spec: registry.Spec{Network: "tap:x,bridge=tandem-none"}}})
+		{Spec: registry.Spec{Network: "tap:x,bridge=tandem-none"}}})
 	failing := func() (list []string) {
+		var local checker
+		for range failuresToReport {
+			(&localChecks{bridges: map[string]*uplink.Watch{}}).run(&local, &healthView{targets: targets}, time.Now())
+		}
+		for _, check := range local.checks() {
+			if check.Trouble != "" {
+				list = append(list, check.Subject)
+			}
+		}
 		for _, target := range targets {
 			troubles, again := target.check(t.Context())
 			for subject, trouble := range troubles {

@@ -26,7 +26,8 @@ const (
 	DefaultHangTimeout = 10 * ft.Second
 	// watchEvery is the time between two looks for stalls.
 	watchEvery = 20 * ft.Millisecond
-	// starvedShare is the CPU share, in thousandths, below which a guest counts as waiting for its backup.
+	// starvedShare is the mean CPU share, in thousandths, below which a guest counts as waiting for its backup.
+	// Above it the backup is only slow, and the guest is slowed down to its speed (paper §3.2).
 	starvedShare = 100
 )
 
@@ -55,7 +56,9 @@ type stalls struct {
 type backupWatch struct {
 	strain
 	follower *ft.Follower
-	starved  ft.Time // since when the guest has had next to no CPU time because of it
+	share    ft.Time // the guest's CPU share that it allows, in millionths, as a mean over about a second
+	starved  ft.Time // since when that has been below starvedShare
+	stopped  ft.Time // since when the guest has been paused for it
 	since    ft.Time // of the present wait
 }
 
@@ -88,7 +91,7 @@ func (r *primary) watchBackups() {
 	s.backups = slices.DeleteFunc(s.backups, func(w *backupWatch) bool { return !isBackup(w.follower) })
 	for _, f := range r.ft.Followers() {
 		if isBackup(f) && !slices.ContainsFunc(s.backups, func(w *backupWatch) bool { return w.follower == f }) {
-			s.backups = append(s.backups, &backupWatch{follower: f, starved: notWaiting, since: notWaiting})
+			s.backups = append(s.backups, &backupWatch{follower: f, share: 1000 * ft.FullShare, starved: notWaiting, stopped: notWaiting, since: notWaiting})
 		}
 	}
 	for _, w := range s.backups {
@@ -114,12 +117,18 @@ func isBackup(f *ft.Follower) bool {
 // waitingFor returns since when the guest, an output or a flush has been waiting for a backup.
 func (r *primary) waitingFor(w *backupWatch) ft.Time {
 	st := w.follower.Status()
-	if w.follower.Stops() || st.Share < starvedShare && !r.idle {
-		w.starved = min(w.starved, r.now)
-	} else {
-		w.starved = notWaiting
+	share := ft.Time(st.Share)
+	if w.follower.Stops() {
+		share = 0
+	} else if r.idle {
+		share = ft.FullShare
 	}
+	w.share += (1000*share - w.share) * min(r.now-w.seen, longWait) / ft.Second
+	w.starved, w.stopped = lasting(w.starved, w.share < 1000*starvedShare, r.now), lasting(w.stopped, share == 0, r.now)
 	since := w.starved
+	if w.stopped <= r.now-longWait { // shorter pauses are how a slow backup keeps up
+		since = min(since, w.stopped)
+	}
 	if w.follower.Delays() && len(r.held) > 0 {
 		since = min(since, r.held[0].since)
 	}
@@ -129,6 +138,14 @@ func (r *primary) waitingFor(w *backupWatch) ft.Time {
 		}
 	}
 	return since
+}
+
+// lasting returns since when something has held without a break.
+func lasting(since ft.Time, holds bool, now ft.Time) ft.Time {
+	if holds {
+		return min(since, now)
+	}
+	return notWaiting
 }
 
 func (r *primary) watchDisks() {

@@ -45,6 +45,12 @@ groups:
         annotations:
           summary: "{{ $labels.vm }} has failed over"
           description: "The VM is still running. Find out why its previous primary failed; tandem events {{ $labels.vm }} shows what happened."
+      - alert: TandemDiskDamaged
+        expr: max by (vm) (tandem_disk_unresolved_sectors) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The disks of {{ $labels.vm }} have damage that could not be repaired"
+          description: "No copy is known to be right there. tandem disk verify {{ $labels.vm }} names the place, and says how to choose a copy."
       - alert: TandemDiverged
         expr: sum by (vm) (increase(tandem_state_hash_mismatches_total[1h])) > 0
         labels: {severity: critical}

@@ -88,7 +88,16 @@ tests:
       - {series: 'tandem_cpu_share{vm="web", instance="a"}', values: 0.5x60}
       - {series: 'tandem_cpu_share{vm="web", instance="b"}', values: 1x60}
       - {series: 'tandem_state_hash_mismatches_total{vm="web", instance="b"}', values: 0x20 1x39}
+      - {series: 'tandem_disk_unresolved_sectors{vm="web", instance="b"}', values: 0x20 3x39}
     alert_rule_test:
+      - {eval_time: 9m, alertname: TandemDiskDamaged}
+      - eval_time: 12m
+        alertname: TandemDiskDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, vm: web}
+            exp_annotations:
+              summary: The disks of web have damage that could not be repaired
+              description: "No copy is known to be right there. tandem disk verify web names the place, and says how to choose a copy."
       - {eval_time: 9m, alertname: TandemDiverged}
       - eval_time: 12m
         alertname: TandemDiverged
