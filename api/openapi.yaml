@@ -147,6 +147,47 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/continue:
+    post:
+      tags: [cluster]
+      summary: Confirm that machines are off, so that this server continues without a quorum
+      x-role: admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                "off": {type: array, items: {type: string}, description: names of the machines that are off}
+                accept_risk: {type: boolean, description: without it the request is refused with a description of the risk}
+      responses:
+        "200":
+          description: An empty object means that this server is now etcd's only voter
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  quorum: {type: boolean, description: etcd needs no help and nothing was done}
+                  unconfirmed: {type: array, items: {type: string}, description: silent machines that must be confirmed within ten minutes}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/leave:
+    post:
+      tags: [cluster]
+      summary: Make this host forget its cluster, and keep its disks and snapshots
+      x-role: admin
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/here/accept-drive:
+    post:
+      tags: [nodes]
+      summary: Let this host keep replicated disks in their directory although its drive is no longer mounted
+      x-role: admin
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/backup:
     get:
       tags: [cluster]

@@ -104,12 +104,7 @@ func clusterCommand() *cobra.Command {
 	group(c)
 	c.AddCommand(clusterInit(), clusterJoin(), tokenCommand(), certificatesCommand(), clusterEvacuate(),
 		clusterBackup(), clusterRestore(), clusterEvents(),
-		asking("dead NODE", "Confirm that an unreachable host is off, so that its VMs restart elsewhere", 1, 1, "the name of a node",
-			func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
-				yes := true
-				return a.client().ChangeNode(ctx, list[0], node.NodeChange{Dead: &yes})
-			}),
-		clusterRemove(),
+		clusterDead(), clusterRemove(), clusterLeave(),
 		asking("confirm", "Accept an etcd database that was wiped or restored from a backup", 0, 0, "no arguments",
 			func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 				return a.client().Confirm(ctx)

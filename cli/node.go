@@ -163,11 +163,7 @@ func runNode(ctx context.Context, opt node.Options) (err error) {
 	if err := host.Prioritize(); err != nil {
 		opt.Log.Info("could not raise this daemon's priority: busy VMs and other processes may delay its etcd", "err", err)
 	}
-	n, err := node.New(opt)
-	if err != nil {
-		return err
-	}
-	return n.Run(ctx)
+	return node.Serve(ctx, opt)
 }
 
 // offered is the memory for VMs.

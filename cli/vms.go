@@ -38,7 +38,7 @@ func vmCommands() []*cobra.Command {
 			"a copy of an older release makes that impossible, the command prints a warning before it starts.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
-	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand())
+	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
 	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), snapshotCommand(),
 		startCommand(),
 		change("stop", "Power off a VM immediately, without shutting down the guest", node.VMChange{Power: &no}),

@@ -70,17 +70,21 @@ func follows(t registry.Trust, ours []byte) bool {
 }
 
 // meanwhile catches up until end is called. Hosts that start together answer only when they
-// are in the cluster, and our member may wait for what we have missed.
-func (n *Node) meanwhile(ctx context.Context, set *settings) (end func()) {
+// are in the cluster, and our member may wait for what we have missed. It may also wait because
+// our certificate was issued while the clock was wrong.
+func (n *Node) meanwhile(ctx context.Context, set *settings, told bool) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	n.wg.Go(func() {
 		defer close(done)
-		for told := false; !told; told, _ = n.catchUp(ctx, set) {
+		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(beatEvery):
+			}
+			if is, err := n.identity(); !told || err == nil && !n.good(is, registry.Trust{CA: is.ca}) {
+				told, _ = n.catchUp(ctx, set)
 			}
 		}
 	})

@@ -5,6 +5,7 @@ package node
 import (
 	"fmt"
 	"net/netip"
+	"path/filepath"
 	"time"
 
 	"tandem/host/canary"
@@ -37,6 +38,9 @@ func (l *localChecks) run(k *checker, v *healthView, now time.Time) {
 			hosts, guests := v.stations()
 			err = l.bridges[key].Look(now, hosts, guests)
 		case KindDrive:
+			if err = checkDriveMounted(filepath.Dir(l.disks)); err != nil {
+				break
+			}
 			if err = l.drives.Check(l.disks, now); err != nil {
 				err = fmt.Errorf("%s: %w: check the drives that hold it", l.disks, err)
 			}

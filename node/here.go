@@ -61,6 +61,9 @@ func (n *Node) infoHere(p *process) VMInfo {
 		i.Backup = c
 	}
 	n.addHealthHere(&i, p.status.DiskTrouble)
+	if p.waitsForClaim() {
+		c.State, i.Detail = strings.ToLower(p.status.State), joined(n.waitingDetail(p.VM), i.Detail)
+	}
 	addCrash(&i, crashOf(p.status).Down)
 	return i
 }

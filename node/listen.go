@@ -97,8 +97,8 @@ func (n *Node) awaitAddress(ctx context.Context, s *settings) error {
 			return fmt.Errorf("%w: free this port, because the other hosts connect to it", err)
 		}
 		err = fmt.Errorf("%w; the cluster knows this host by that address, so the daemon is waiting for it: restore the address or, if it has "+
-			"changed permanently, run tandem cluster remove %s on another host, remove %s here and join again",
-			err, s.Name, n.opt.State)
+			"changed permanently, run tandem cluster remove %s on another host, then 'tandem cluster leave --yes' here, and join again",
+			err, s.Name)
 		n.hinder(err)
 		if err.Error() != said {
 			said = err.Error()

@@ -11,7 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"tandem/cluster"
 	"tandem/host/etcd"
+	"tandem/registry"
 )
 
 // This host's member of the embedded etcd: how it begins, comes back and goes.
@@ -21,6 +23,9 @@ func (n *Node) comeBack(ctx context.Context, set *settings) error {
 	err := n.awaitAddress(ctx, set)
 	if err == nil {
 		err = n.enter(ctx, set)
+	}
+	if errors.Is(err, errRemoved) {
+		return n.stayOutside(ctx, err)
 	}
 	if err != nil || !set.Joining {
 		return err
@@ -41,13 +46,20 @@ const rosterTime = time.Minute
 // and has another number now.
 func (n *Node) startMember(ctx context.Context, set *settings) (server *etcd.Server, anew bool, err error) {
 	for end := time.Now().Add(rosterTime); ; {
+		if order := n.survivor.take(); order != nil {
+			server, err = n.serveAlone(ctx, set, order)
+			return server, anew, err
+		}
 		again, err := n.enlist(ctx, set)
 		if err != nil {
 			return nil, false, err
 		}
 		anew = anew || again
-		server, err = etcd.Serve(ctx, set.server(n.opt.State))
-		if !errors.Is(err, etcd.ErrRoster) || time.Now().After(end) || ctx.Err() != nil {
+		cfg := set.server(n.opt.State)
+		cfg.Started = n.survivor.started
+		server, err = etcd.Serve(ctx, cfg)
+		passes := errors.Is(err, etcd.ErrOut) || errors.Is(err, etcd.ErrRoster) && time.Now().Before(end)
+		if !passes || ctx.Err() != nil {
 			return server, anew, err
 		}
 		select {
@@ -57,14 +69,9 @@ func (n *Node) startMember(ctx context.Context, set *settings) (server *etcd.Ser
 	}
 }
 
-// enlist sees to it that etcd counts on this host's member, and makes it one anew if it was taken
-// out. If nobody can say, it starts as what it was.
+// enlist sees to it that etcd counts on this host's member, and replaces the member if it was removed
+// or has lost its log. If nobody can say, it starts as what it was.
 func (n *Node) enlist(ctx context.Context, set *settings) (anew bool, err error) {
-	dir := filepath.Join(n.opt.State, etcdDir)
-	begun := etcd.Begun(dir)
-	if !begun && !set.Joins {
-		return false, nil // the first member of all
-	}
 	c, err := n.others(set)
 	if c == nil {
 		return false, err
@@ -74,28 +81,74 @@ func (n *Node) enlist(ctx context.Context, set *settings) (anew bool, err error)
 	if err != nil {
 		return false, nil
 	}
+	dir := filepath.Join(n.opt.State, etcdDir)
 	members, listed := etcd.Roster(list, set.Name, set.peerURL())
+	ours := func(m etcd.Member) bool { return m.Name == set.Name }
+	known := slices.ContainsFunc(list, ours)
+	member := cluster.Returning{HasLog: etcd.Begun(dir), Failed: etcd.FailedToStart(dir), Known: known, Awaited: listed && !known}
+	others := slices.DeleteFunc(voters(list), ours)
 	switch {
-	case begun && slices.ContainsFunc(list, func(m etcd.Member) bool { return m.Name == set.Name }):
-		return false, nil
-	case !begun && listed:
+	case member.Replace():
+		return true, n.replaceMember(ctx, c, set, others)
+	case !member.HasLog:
 		set.Members = members
-		return false, nil
-	}
-	if s, err := c.Load(ctx); err == nil && !set.Joining {
-		if _, is := s.Node(set.Name); !is {
-			return false, fmt.Errorf("%w: to join again, remove %s and run tandem cluster join", etcd.ErrOut, n.opt.State)
+	case n.survivor.members() == nil: // the daemon has just started, perhaps from a backup
+		if err := c.ChangeLeader(ctx, others); err != nil {
+			n.opt.Log.Warn("could not change etcd's leader before this host's member starts", "err", err)
 		}
 	}
-	n.opt.Log.Warn("this host was removed from etcd while it was unreachable, and is rejoining")
-	if set.Members, err = c.AddMember(ctx, set.Name, set.peerURL()); err != nil {
-		return false, fmt.Errorf("rejoin etcd: %w", err)
+	return false, nil
+}
+
+// replaceMember adds this host to etcd again, as a member with no data.
+func (n *Node) replaceMember(ctx context.Context, c *etcd.Client, set *settings, others []etcd.Member) error {
+	primaries := n.livePrimaries() // before the claims are read, so that a copy which wins one meanwhile is not judged
+	if s, err := c.Load(ctx); err == nil && !set.Joining {
+		if _, is := s.Node(set.Name); !is {
+			return errRemoved
+		}
+		n.endUnclaimed(s, primaries)
 	}
-	set.Joins, set.URLs = true, othersOf(set) // ours can't be asked before it has a vote
-	if err := os.RemoveAll(dir); err != nil {
-		return false, err
+	n.opt.Log.Warn("this host's etcd member was removed or cannot use its data, and is rejoining")
+	ctx, cancel := context.WithTimeout(ctx, rosterTime)
+	defer cancel()
+	err := insist(ctx, func(error) bool { return true }, func() (err error) {
+		set.Members, err = c.AddMember(ctx, set.Name, set.peerURL())
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("rejoin etcd: %w", err)
 	}
-	return true, set.save(n.opt.State)
+	set.Joins, set.URLs = true, nil
+	for _, m := range others { // ours can't be asked before it has a vote
+		set.URLs = append(set.URLs, m.Client)
+	}
+	if err := set.save(n.opt.State); err != nil {
+		return err
+	}
+	return os.RemoveAll(filepath.Join(n.opt.State, etcdDir))
+}
+
+// livePrimaries lists the copies on this host that serve clients.
+func (n *Node) livePrimaries() (list []*process) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.procs {
+		if p.alive && p.status.Role == rolePrimary && p.status.State != "" {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// endUnclaimed ends the primaries that do not hold their VM's claim. Members that were declared dead may
+// have formed a quorum of their own, and its claims do not count, however high their epochs are.
+func (n *Node) endUnclaimed(s *registry.Snapshot, primaries []*process) {
+	for _, p := range primaries {
+		if s.Claims[p.VM].Owner != p.Token {
+			n.opt.Log.Warn("stopping a primary whose claim the cluster does not know", "vm", p.VM, "err", p.kill())
+		}
+	}
 }
 
 // othersOf are the addresses of etcd but our own member's.

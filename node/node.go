@@ -53,6 +53,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -133,6 +134,10 @@ type Node struct {
 
 	bootFiles bootFiles
 
+	survivor survivor
+	leaving  atomic.Bool        // the host leaves its cluster when this run ends
+	restart  context.CancelFunc // ends this run; set by Serve
+
 	// Of the loop.
 	seen       map[string]hostSeen
 	beat       *etcd.Heartbeat
@@ -185,6 +190,9 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	if err := n.finishLeaving(); err != nil {
+		return err
+	}
 	if n.set, err = loadSettings(n.opt.State); err != nil {
 		return err
 	}
@@ -221,7 +229,11 @@ func (n *Node) Run(ctx context.Context) error {
 		defer metrics.Close()
 	}
 	daemon.SdNotify(false, daemon.SdNotifyReady)
-	defer daemon.SdNotify(false, daemon.SdNotifyStopping)
+	defer func() {
+		if !n.leaving.Load() {
+			daemon.SdNotify(false, daemon.SdNotifyStopping)
+		}
+	}()
 	n.mu.Lock()
 	set := n.set
 	n.mu.Unlock()
@@ -300,10 +312,7 @@ func (n *Node) enter(ctx context.Context, set *settings) error {
 		return err
 	}
 	if set.Embedded && !set.NoMember {
-		end := func() {}
-		if !told {
-			end = n.meanwhile(ctx, set)
-		}
+		end := n.meanwhile(ctx, set, told)
 		server, anew, err = n.startMember(ctx, set)
 		end()
 		if err != nil {
@@ -335,7 +344,7 @@ func (n *Node) enter(ctx context.Context, set *settings) error {
 	}
 	n.mu.Unlock()
 	if anew { // its number is another one
-		return n.register(ctx)
+		return insist(ctx, silent, func() error { return n.register(ctx) })
 	}
 	return nil
 }
@@ -447,7 +456,7 @@ func (n *Node) lost(err error) {
 	defer n.mu.Unlock()
 	err = n.votes.explain(err)
 	if n.trouble == nil || errors.Is(err, etcd.ErrForgot) != errors.Is(n.trouble, etcd.ErrForgot) {
-		n.opt.Log.Warn("cannot read the cluster's state: VMs keep running and keep their backups, but no VM is started, moved or given a new backup", "err", err)
+		n.opt.Log.Warn("cannot read the cluster's state: no VM is started, moved or given a new backup, and a VM that loses a copy waits", "err", err)
 	}
 	n.trouble = err
 }

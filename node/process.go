@@ -288,7 +288,7 @@ func (p *process) run(n *Node, spec registry.Spec, more []string) error {
 	}
 	defer group.Close()
 	cmd.SysProcAttr = n.account.attributes(group, spec)
-	if err := errors.Join(n.account.give(p.dir), n.account.giveFile(n.consoleFile(p.VM)), n.shelve(p.VM), n.makeDiskDir(p.VM)); err != nil {
+	if err := errors.Join(n.account.give(p.dir), n.account.giveFile(n.consoleFile(p.VM)), n.shelve(p.VM), n.makeDiskDirFor(p.VM, spec)); err != nil {
 		return fmt.Errorf("start the %s: %w", p.Role, err)
 	}
 	if err := cmd.Start(); err != nil {

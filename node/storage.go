@@ -38,6 +38,21 @@ func (n *Node) diskDir(vm string) site.DiskDir {
 
 // makeDiskDir makes the directory for a VM's disks, in which its copies write.
 func (n *Node) makeDiskDir(vm string) error {
+	if err := checkDriveMounted(n.opt.State); err != nil {
+		return err
+	}
+	return n.makeEmptyDiskDir(vm)
+}
+
+// makeDiskDirFor is makeDiskDir for a copy that starts. One without replicated disks needs no drive.
+func (n *Node) makeDiskDirFor(vm string, spec registry.Spec) error {
+	if len(replicatedDisks(spec)) == 0 {
+		return n.makeEmptyDiskDir(vm)
+	}
+	return n.makeDiskDir(vm)
+}
+
+func (n *Node) makeEmptyDiskDir(vm string) error {
 	dir := string(n.diskDir(vm))
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -67,6 +82,7 @@ func (n *Node) scanStorage(now time.Time) (changed bool) {
 	if n.set.Witness {
 		return false
 	}
+	noteDrive(n.opt.State)
 	root, _ := filepath.Abs(filepath.Join(n.opt.State, disksDir))
 	st := registry.Storage{Dir: root}
 	var fsys syscall.Statfs_t

@@ -221,10 +221,11 @@ func (n *Node) identity() (i identity, err error) {
 	return i, err
 }
 
-// good reports that the certificate is of the CA that issues, and will be good for a while.
+// good reports that the certificate is of the CA that issues, is valid now, and will be for a while.
+// One that is not valid yet was issued while a clock was ahead.
 func (n *Node) good(i identity, t registry.Trust) bool {
 	cas, err := certs.Parse(t.CA)
-	return err == nil && i.leaf.CheckSignatureFrom(cas[0]) == nil && time.Until(i.leaf.NotAfter) > n.opt.CertificateLife/3
+	return err == nil && i.leaf.CheckSignatureFrom(cas[0]) == nil && !time.Now().Before(i.leaf.NotBefore) && time.Until(i.leaf.NotAfter) > n.opt.CertificateLife/3
 }
 
 func digest(b []byte) string {

@@ -113,9 +113,9 @@ func (v votes) explain(err error) error {
 	case !errors.Is(err, etcd.ErrSilent):
 		return err
 	case v.external:
-		return fmt.Errorf("%w: check that etcd is running and that this host can reach it; VMs keep running meanwhile", etcd.ErrSilent)
+		return fmt.Errorf("%w: check that etcd is running and that this host can reach it; meanwhile a VM that loses a copy answers nobody", etcd.ErrSilent)
 	}
-	return fmt.Errorf("%w: %s; VMs keep running meanwhile", etcd.ErrSilent, v)
+	return fmt.Errorf("%w: %s; meanwhile a VM that loses a copy answers nobody", etcd.ErrSilent, v)
 }
 
 // endangered reports a VM that could not go on if the host of one of its copies were

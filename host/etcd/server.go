@@ -48,6 +48,9 @@ type ServerConfig struct {
 	NoSync        bool   // for tests: a crash of the host loses what was acknowledged
 	Quota         int64  // bytes that it may use; 0: quota
 	Log           string // file for its diagnostics; empty: standard error, errors only
+
+	Alone   bool          // remove all other members, without asking them
+	Started func(*Server) // if not nil, gets the member before Serve waits for a quorum
 }
 
 // Server is a member of the embedded etcd.
@@ -94,6 +97,10 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	c.MaxLearners = MaxLearners
 	c.SnapshotCount, c.SnapshotCatchUpEntries = snapshotEvery, keepBehind
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger(cfg.Log))
+	c.ForceNewCluster = cfg.Alone
+	if err := markStarting(cfg.Dir); err != nil {
+		return nil, fmt.Errorf("start etcd: %w", err)
+	}
 	e, err := embed.StartEtcd(c)
 	if err != nil {
 		if strings.Contains(err.Error(), "error validating peerURLs") { // etcd has no type for it
@@ -102,12 +109,17 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 		return nil, fmt.Errorf("start etcd at %s: %w", cfg.Client, err)
 	}
 	s := &Server{cfg, e}
+	if cfg.Started != nil {
+		cfg.Started(s)
+	}
 	select {
 	case <-e.Server.ReadyNotify():
+		unmarkStarting(cfg.Dir)
 		return s, nil
 	case err = <-e.Err():
 	case <-e.Server.StoppingNotify():
 	case <-ctx.Done():
+		unmarkStarting(cfg.Dir)
 		e.Server.Stop()
 		e.Close()
 		return nil, ctx.Err()

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcd
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// What helps a member that has lost its quorum or a part of its log.
+
+// startingFile is in a member's directory from its start until it takes part. etcd reports a log
+// that it cannot use with a panic, so only the next process can learn of it.
+const startingFile = "starting"
+
+func markStarting(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, startingFile), nil, 0o600)
+}
+
+func unmarkStarting(dir string) { os.Remove(filepath.Join(dir, startingFile)) }
+
+// FailedToStart reports whether the last start of the member in a directory ended before the member took part.
+func FailedToStart(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, startingFile))
+	return err == nil
+}
+
+// Members lists the members as this one has last heard of them. It needs no quorum.
+func (s *Server) Members() (list []Member) {
+	for _, m := range s.e.Server.Cluster().Members() {
+		list = append(list, Member{ID: uint64(m.ID), Name: m.Name, Peer: strings.Join(m.PeerURLs, ","), Client: strings.Join(m.ClientURLs, ","), Learner: m.IsLearner})
+	}
+	return list
+}
+
+// Interrupt stops the member, so that Serve or Failed returns ErrOut.
+func (s *Server) Interrupt() { s.e.Server.HardStop() }
+
+// Listens reports whether a member accepts connections, as it does even while it waits for a quorum.
+func (m Member) Listens(ctx context.Context) bool {
+	return slices.ContainsFunc(strings.Split(m.Peer, ","), func(peer string) bool {
+		u, err := url.Parse(peer)
+		if err != nil {
+			return false
+		}
+		conn, err := (&net.Dialer{Timeout: hearTime}).DialContext(ctx, "tcp", u.Host)
+		if err == nil {
+			conn.Close()
+		}
+		return err == nil
+	})
+}
+
+// ChangeLeader has the leader hand over to another of some voters, if one answers.
+//
+// A leader remembers how much of the log each member has, and a member that has less than that, because
+// it was restored from a backup, panics at the first heartbeat. A new leader asks each member instead.
+// The handover also puts the whole log on two members, whatever the restored one had acknowledged.
+func (c *Client) ChangeLeader(ctx context.Context, voters []Member) error {
+	h := c.Hearing()
+	defer h.Close()
+	up := h.Ask(ctx, voters)
+	voters = slices.DeleteFunc(slices.Clone(voters), func(m Member) bool { return !up[m.ID] })
+	if len(voters) < 2 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for i, m := range voters {
+		member := h.members[m.ID].client
+		if member == nil {
+			continue
+		}
+		if st, err := member.c.Status(ctx, member.cfg.Endpoints[0]); err != nil || st.Leader != m.ID {
+			continue
+		}
+		if _, err := member.c.MoveLeader(ctx, voters[(i+1)%len(voters)].ID); err != nil {
+			return fmt.Errorf("etcd: move the leadership away from %s: %w", m.Name, err)
+		}
+		break
+	}
+	return nil
+}
