@@ -34,10 +34,7 @@ func (t *Tap) join() error {
 	if err != nil {
 		return err
 	}
-	mtu := t.cfg.MTU
-	if mtu == 0 && bridge != nil {
-		mtu = bridge.Attrs().MTU // a port with another one would change the bridge's
-	}
+	mtu := portMTU(t.cfg.MTU, a, bridge)
 	mac := hostMAC(t.cfg)
 	made := a.Flags&net.FlagUp == 0 && a.MasterIndex == 0 // by us just now, or by root for us to finish
 	steps := []struct {
@@ -62,6 +59,18 @@ func (t *Tap) join() error {
 		}
 	}
 	return t.allowVLAN(link, bridge)
+}
+
+// portMTU is the MTU that a device gets, or 0 to leave it. A bridge takes the smallest MTU of its
+// ports, so a smaller one than the bridge's is only told to the guest.
+func portMTU(asked int, device *netlink.LinkAttrs, bridge netlink.Link) int {
+	switch {
+	case device.MasterIndex != 0 && asked != 0:
+		return max(asked, device.MTU) // a port already, perhaps one that we may not change
+	case bridge != nil:
+		return max(asked, bridge.Attrs().MTU)
+	}
+	return asked
 }
 
 func explainStep(cfg Config, what string, err error) error {

@@ -40,7 +40,7 @@ import (
 type Config struct {
 	Name   string
 	Bridge string // to be a port of; empty for none, or for what it is already
-	MTU    int    // of the device, in bytes; 0 for the bridge's, or what it has
+	MTU    int    // of the guest, in bytes; 0 for the bridge's, or what the device has
 	// MAC is the guest's. The host's end of a new device gets one like it.
 	MAC vswitch.MAC
 	// VLAN is the tag of all frames that pass, or 0. The caller adds and removes it.

@@ -387,6 +387,24 @@ func TestMTU(t *testing.T) {
 	})
 }
 
+// A guest's smaller MTU does not reach the bridge, which would take it from its port and pass it on to the next device.
+func TestSmallMTUStaysInGuest(t *testing.T) {
+	isolated(t, func(t *testing.T) {
+		br := bridge(t, "br0", 0)
+		prepared := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: "prepared"}, Mode: netlink.TUNTAP_MODE_TAP}
+		must(t, netlink.LinkAdd(prepared))
+		must(t, netlink.LinkSetMaster(prepared, br))
+		for _, spec := range []string{"small,bridge=br0,mtu=1400", "prepared,mtu=1400"} {
+			if told := DeviceMTU(open(t, spec, macA).cfg); told != 1400 {
+				t.Errorf("%s: the guest is told %d", spec, told)
+			}
+			if next := DeviceMTU(Config{Name: "next", Bridge: "br0"}); next != 1500 {
+				t.Errorf("%s: the bridge has the MTU %d", spec, next)
+			}
+		}
+	})
+}
+
 // What can't work is told with a remedy.
 func TestErrors(t *testing.T) {
 	isolated(t, func(t *testing.T) {
