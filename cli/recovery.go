@@ -89,7 +89,9 @@ func clusterLeave() *cobra.Command {
 
 func acceptDriveCommand() *cobra.Command {
 	c := asking("accept-drive", "Confirm that this host's drive for replicated disks was replaced or removed", 0, 0, "no arguments",
-		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error { return a.client().AcceptDrive(ctx) })
+		func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
+			return a.client().AcceptDrive(ctx)
+		})
 	c.Long = "A host whose directory for replicated disks was a mount point writes no disks there while nothing is\n" +
 		"mounted. After this command it uses the file system that holds the directory now, and its copies\n" +
 		"are synchronized again. A new drive that is mounted at the same place needs no command."

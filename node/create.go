@@ -41,6 +41,10 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := measure(r.Context(), &q.Spec); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
+	adopted, err := n.planAdoption(r.Context(), &q.Spec)
+	if err != nil {
+		return nil, err
+	}
 	replicated, err := n.nameReplicated(&q.Spec)
 	if err != nil {
 		return nil, err
@@ -56,10 +60,10 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := checkBackups(s, v.Spec); err != nil {
 		return nil, err
 	}
-	if err := n.checkNewSize(s, v); err != nil {
+	if warnings, err = q.excuse(warnings, n.checkNewSize(s, v)); err != nil {
 		return nil, err
 	}
-	if _, err := n.imageSlots(v.Spec, replicated); err != nil {
+	if _, err := n.imageSlots(v.Spec, adopted.without(replicated)); err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
 	if q.DryRun {
@@ -68,9 +72,9 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err := s.Free(v.Name); err != nil {
 		return nil, err
 	}
-	host := n.set.Name
-	if len(replicated) > 0 {
-		if host, err = n.placeNew(s, v); err != nil {
+	host := cmp.Or(adopted.host, n.set.Name)
+	if len(replicated) > 0 && adopted.host == "" {
+		if host, err = n.placeDisks(s, v, q.startsLater()); err != nil {
 			return nil, err
 		}
 	}
@@ -78,7 +82,8 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	fill, err := n.firstFilling(v, slices.Concat(made.slots, replicated))
+	fill, err := n.firstFilling(v, slices.Concat(made.slots, adopted.without(replicated)))
+	adopted.addTo(&fill, v)
 	fills := len(fill.Slots) > 0 || len(replicated) > 0
 	v.Power = v.Power && !fills
 	if err == nil {
@@ -89,7 +94,7 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.asked(r, c, v.Name, 0, "created; FT %v, started %v", q.FT, q.Start)
-	n.warn(r.Context(), c, v.Name, warnings)
+	n.warn(r.Context(), c, v.Name, append(warnings, adopted.warnings()...))
 	if fills {
 		if err = n.begin(r.Context(), s, host, v.Name, fill); err != nil {
 			n.unmake(r.Context(), v, fill.Made, err)

@@ -41,6 +41,8 @@ type filling struct {
 	Made       []string   `json:"made,omitempty"`        // disks that were made for the VM, if there are more than these
 	OtherDisks OtherDisks `json:"other_disks,omitempty"` // of a restore
 
+	Adopt map[int]string `json:"adopt,omitempty"` // by slot: the unused replicated disk that becomes the VM's
+
 	pins *registry.Pins // of the VM: which image is meant, and where its disk is
 	from map[int]int    // of a restore: the slot in the snapshot, by the VM's slot
 }
@@ -65,6 +67,8 @@ func (f filling) String() string {
 	switch {
 	case f.Image != "":
 		return "the image " + f.Image
+	case len(f.Adopt) > 0:
+		return "the adopted disks"
 	case f.Of == "":
 		return "an empty disk"
 	case f.Snapshot != "" && !f.Drop:
@@ -227,6 +231,9 @@ func (n *Node) fill(ctx context.Context, s *registry.Snapshot, v registry.VM, f 
 	}
 	n.awaitReport(ctx, v.Name)
 	n.filled(ctx, v, now, err)
+	if err == nil {
+		n.dropLeftovers(ctx, v, f)
+	}
 }
 
 // filled writes down what came of it, and starts a VM that was to be started.

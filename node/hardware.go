@@ -56,7 +56,7 @@ func adoptHardware(q *CreateRequest, findings []finding) (warnings []string, err
 	if err := checkNew(*q); err != nil {
 		return nil, refuse("with the hardware of the image %s: %w", s.Image, err)
 	}
-	_, err = judgeCards(bootRequestOf(*s), findings)
+	_, err = q.excuse(judgeCards(bootRequestOf(*s), findings)) // prepareBoot has the warnings
 	return warnings, err
 }
 

@@ -169,7 +169,7 @@ func TestKernelIsKept(t *testing.T) {
 	if b, err := os.ReadFile(cached); string(b) != "first" {
 		t.Errorf("the cache has %q, %v", b, err)
 	}
-	d.refused(d.Create(ctx, CreateRequest{Name: "net", Spec: registry.Spec{Kernel: path, CPUs: 1, Memory: 64 << 20, Network: "tap:t0,bridge=no-such-br"}}), "there is no bridge no-such-br")
+	d.refused(d.Create(ctx, CreateRequest{Name: "net", Start: true, Spec: registry.Spec{Kernel: path, CPUs: 1, Memory: 64 << 20, Network: "tap:t0,bridge=no-such-br"}}), "there is no bridge no-such-br")
 }
 
 // A bridge that some hosts lack is a warning, and one that all lack is an error. A silent host may have it.

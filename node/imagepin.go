@@ -38,7 +38,7 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 		return nil, err
 	}
 	findings := n.survey(ctx, s, ask)
-	if warnings, err = judgeCards(ask, findings); err != nil {
+	if warnings, err = q.excuse(judgeCards(ask, findings)); err != nil {
 		return nil, err
 	}
 	older := olderHosts(findings)
@@ -107,7 +107,7 @@ func judgeBridge(findings []finding) (warnings []string, err error) {
 		}
 	}
 	if len(warnings) > 0 && len(warnings) == len(findings) {
-		return nil, refuse("no host can connect this VM to its bridge (docs/network.md shows how to create one); on %s: %s", findings[0].host, findings[0].Bridge)
+		return nil, refuse("%w (docs/network.md shows how to create one); on %s: %s", errNoBridge, findings[0].host, findings[0].Bridge)
 	}
 	return warnings, nil
 }

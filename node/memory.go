@@ -53,7 +53,9 @@ func (n *Node) checkNewSize(s *registry.Snapshot, v registry.VM) error {
 		return err
 	}
 	if hosts, silent := hostsOf(s); silent == "" { // else the VM may be meant for that host
-		return checkHostsFit(hosts, v.Spec)
+		if err := checkHostsFit(hosts, v.Spec); err != nil {
+			return noRoomError{err}
+		}
 	}
 	return nil
 }

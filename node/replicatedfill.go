@@ -144,7 +144,11 @@ func (n *Node) finishReplicated(v registry.VM, f filling, cl registry.Claim) err
 		return nil
 	}
 	for slot, disk := range v.Spec.Disks {
-		if site.IsReplicated(disk) && f.Empty && !slices.Contains(f.Slots, slot) {
+		if old, adopts := f.Adopt[slot]; adopts {
+			if err := n.linkLeftover(old, v.Name, addressOf(disk)); err != nil {
+				return fmt.Errorf("disk %d: %w", slot, err)
+			}
+		} else if site.IsReplicated(disk) && f.Empty && !slices.Contains(f.Slots, slot) {
 			if err := n.writeReplicated(v.Name, addressOf(disk), v.Spec.Sizes[slot], nil); err != nil {
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
