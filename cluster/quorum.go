@@ -2,6 +2,8 @@
 
 package cluster
 
+import "slices"
+
 // Decisions about the members of the embedded etcd that etcd cannot make itself.
 
 // Member is a member of etcd, as a host without a quorum sees it.
@@ -71,4 +73,42 @@ func (r Returning) Replace() bool {
 		return !r.Known || r.Failed
 	}
 	return !r.Awaited
+}
+
+// DoubtAfter is how long a host's vote must have been indispensable before it doubts the other voters.
+// In a power cut, the machines fail closer together than that.
+const DoubtAfter Tick = 3
+
+// Doubts are the voters that one host would leave without a quorum. If that host is lost, an operator may
+// tell one of them to continue alone. So when it returns and finds such a voter silent, the quorum that it
+// forms with other returning machines proves nothing: the voter may be running its VMs under a quorum of its own.
+type Doubts struct {
+	Hosts []string // sorted
+	since Tick     // since when the vote has been indispensable; 0 if it is not
+}
+
+// Note takes in one look at the members, by the host self. It reports whether Hosts has changed.
+// A doubt ends only when its host is heard in a quorum that could do without self.
+func (d *Doubts) Note(self string, members []Member, now Tick) (changed bool) {
+	voters, others := 0, []string{}
+	for _, m := range members {
+		if m.Votes {
+			voters++
+			if m.Answers && m.Name != self {
+				others = append(others, m.Name)
+			}
+		}
+	}
+	hosts := slices.Clone(d.Hosts)
+	switch {
+	case len(others) > voters/2:
+		d.since, hosts = 0, slices.DeleteFunc(hosts, func(h string) bool { return slices.Contains(others, h) })
+	case d.since == 0 || d.since > now:
+		d.since = now
+	case now-d.since >= DoubtAfter:
+		hosts = slices.Compact(slices.Sorted(slices.Values(append(hosts, others...))))
+	}
+	changed = !slices.Equal(hosts, d.Hosts)
+	d.Hosts = hosts
+	return changed
 }

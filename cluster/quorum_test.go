@@ -52,3 +52,29 @@ func TestReplaceMember(t *testing.T) {
 		}
 	}
 }
+
+// A host doubts the server that it would leave without a quorum, until all three are together again.
+// A power cut, in which the machines fail within seconds, leaves no doubt.
+func TestDoubts(t *testing.T) {
+	for _, c := range []struct{ heard, want string }{ // by b, once a second
+		{"aw aw aw aw aw aw", ""},
+		{"aw a a - - - -", ""},
+		{"aw a a a a", "a"},
+		{"aw a a a a - -", "a"},
+		{"aw a a a a - w", "a w"},
+		{"aw a a a a aw", ""},
+		{"a a aw a a aw", ""},
+	} {
+		var d Doubts
+		for i, heard := range strings.Fields(c.heard) {
+			var members []Member
+			for _, name := range []string{"a", "b", "w"} {
+				members = append(members, Member{Name: name, Votes: true, Answers: strings.Contains(heard+"b", name)})
+			}
+			d.Note("b", members, Tick(100+i))
+		}
+		if got := strings.Join(d.Hosts, " "); got != c.want {
+			t.Errorf("after %q: doubts about %q, want %q", c.heard, got, c.want)
+		}
+	}
+}

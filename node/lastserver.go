@@ -152,6 +152,10 @@ func (n *Node) postContinue(r *http.Request) (any, error) {
 	}
 	off := append(s.confirm(nil, time.Now()), q.Off...)
 	verdict, names := cluster.MayContinue(n.set.Name, hearMembers(r.Context(), list, off))
+	if verdict == cluster.AloneNeedless {
+		s.confirmed = nil
+		return Continued{Quorum: true}, nil
+	}
 	if err := aloneRefusal(verdict, names); err != nil {
 		s.confirmed = nil
 		return nil, err
@@ -191,8 +195,6 @@ func aloneRefusal(verdict cluster.Alone, names []string) error {
 	switch verdict {
 	case cluster.AloneAnswers:
 		return refuse("%s is still responding, so it cannot be declared dead", names[0])
-	case cluster.AloneNeedless:
-		return refuse("a majority of etcd's voters is reachable, but etcd does not answer: try again in a moment, or see their daemons' logs")
 	case cluster.AloneHasNoVote:
 		return refuse("this host has no vote in etcd, so it cannot continue alone: run this command on a server that has one, or bring one back")
 	}

@@ -72,6 +72,7 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 		y.observeFitness(v, &in)
 		d.VMs = append(d.VMs, vm)
 		in.Arbiter, in.Endangered = n.votes.enough(), n.votes.endangered(in)
+		in.Fence = in.Fence && n.votes.fences(in)
 		if x, is := under[v.Name]; is && x.until.After(now) && in.Primary.State != cluster.Dead && in.Primary.State != cluster.PoweredOff {
 			in.Doing = x.kind
 		}

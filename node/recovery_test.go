@@ -16,6 +16,7 @@ import (
 
 	"tandem/host/certs"
 	"tandem/host/control"
+	"tandem/host/etcd"
 	"tandem/registry"
 )
 
@@ -174,6 +175,22 @@ func TestWaitingStatus(t *testing.T) {
 		i := n.infoHere(&process{VM: "db", status: control.Status{Role: st[0], State: st[1]}})
 		if strings.Contains(i.Detail, "answers nobody") != waits || waits && i.Primary != nil && i.Primary.State == "running" {
 			t.Errorf("%v: %q, primary %+v", st, i.Detail, i.Primary)
+		}
+	}
+}
+
+// A VM whose other host may have continued alone is not restarted here on the strength of a claim.
+func TestDoubtedHostIsNotFenced(t *testing.T) {
+	n := &Node{set: &settings{Name: "b"}, opt: Options{State: t.TempDir()}}
+	if err := saveJSON(filepath.Join(n.opt.State, doubtsFile), []string{"a"}); err != nil {
+		t.Fatal(err)
+	}
+	s := &registry.Snapshot{VMs: []registry.VM{{Name: "db"}}, Claims: map[string]registry.Claim{"db": {Epoch: 3, Owner: "P", Node: "a"}}, States: map[string]registry.State{"db": {}}}
+	members, doubts := []etcd.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "w"}}, loadDoubts(n.opt.State)
+	for _, heard := range []bool{false, true} {
+		n.votes.mayBeAlone = n.noteDoubts(&doubts, members, map[uint64]bool{1: heard, 2: true, 3: true})
+		if _, o := n.observe(s, time.Now(), nil); o.VMs[0].Fence != heard {
+			t.Errorf("a is heard: %v, but a claim fences it: %v", heard, o.VMs[0].Fence)
 		}
 	}
 }

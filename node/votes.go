@@ -25,6 +25,8 @@ type votes struct {
 	answers  map[string]bool // members that answer, even if they have no leader
 	stuck    map[string]bool // members that answer, but store nothing new
 	refuses  error           // why etcd takes no writes, though it answers
+
+	mayBeAlone []string // silent hosts that may have been told to continue without this one
 }
 
 // arbiterVoters is how many members etcd needs to outlive any one host: with fewer,
@@ -138,6 +140,7 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 	defer t.Stop()
 	var members []etcd.Member
 	avoiding := false
+	doubts := loadDoubts(n.opt.State)
 	b, p := &bench{silent: map[uint64]time.Time{}}, &prober{}
 	for {
 		if !embedded {
@@ -154,6 +157,9 @@ func (n *Node) hearVotes(ctx context.Context, c *etcd.Client, embedded bool) {
 			now := count(members, heard, p.ask(ctx, c, h.Full()))
 			now.answers = count(members, h.Answered(), nil).present
 			now.stuck = count(members, h.Stuck(), nil).present
+			if ctx.Err() == nil {
+				now.mayBeAlone = n.noteDoubts(&doubts, members, heard)
+			}
 			if some := slices.Contains(slices.Collect(maps.Values(now.stuck)), true); some || avoiding {
 				avoiding = some
 				avoidStuck(c, members, now.stuck)
