@@ -2,9 +2,6 @@
 
 package machine
 
-// Forget drops the translations and the decoded instructions of all processors.
-func (m *Machine) Forget() { m.board.Forget() }
-
 // ForgetDecoded drops the decoded instructions alone.
 func (m *Machine) ForgetDecoded() { m.board.ForgetDecoded() }
 

@@ -58,6 +58,9 @@ func (e *engine) considerTrials(calm bool, steps uint64) {
 	s.traceSteps = now
 }
 
+// Settle makes the engine treat the guest as settled before its next run. It changes only the speed.
+func (s *System) Settle() { s.engine.settled.retranslate = s.engine.jit != nil }
+
 // retranslateKernel flushes the code cache, and begins the trials that are due.
 func (e *engine) retranslateKernel() {
 	e.settled.retranslate = false

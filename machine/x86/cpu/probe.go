@@ -94,6 +94,9 @@ func (c *CPU) Physical(va uint64) (pa uint64, ok bool) {
 	return w.walk32(c.tlbs.Key().Root)
 }
 
+// Mode says how the next instruction is decoded.
+func (c *CPU) Mode() isa.Mode { return c.mode }
+
 // Doing implements core.Debugged.
 func (c *CPU) Doing() string {
 	mode := map[isa.Mode]string{isa.Bits64: "64-bit", isa.Bits32: "32-bit", isa.Bits16: "16-bit"}[c.mode]
