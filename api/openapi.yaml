@@ -897,6 +897,7 @@ components:
         self: {type: boolean, description: this node answered the request}
         etcd: {type: string, enum: [voter, spare]}
         program: {type: string, description: version of its daemon}
+        links: {type: array, items: {type: string}, description: "HOST:PORT at which its daemon answers probes, on one network or two"}
         machine_versions: {type: array, items: {type: integer}, description: machine versions that the host can run}
         disk_size: {type: integer, format: int64, description: bytes of the file system for replicated disks}
         disk_free: {type: integer, format: int64}
@@ -1063,7 +1064,7 @@ components:
       description: Something that VMs depend on, and its state.
       required: [kind, name, state]
       properties:
-        kind: {type: string, enum: [host, witness, etcd, store, switch, bridge, disk, guest], description: a guest is listed only while it is down after a crash}
+        kind: {type: string, enum: [host, witness, etcd, store, switch, link, bridge, drive, disk, service, guest], description: a guest is listed only while it is down after a crash}
         name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, VM/SLOT of a disk, or a guest's VM; empty for etcd"}
         machine: {type: string, description: "the machine that runs a store or switch: a node's name, or else an address"}
         state: {type: string, enum: [up, degraded, down, unknown]}

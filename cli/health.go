@@ -120,7 +120,7 @@ func printSinglePoints(w io.Writer, v node.VMInfo) {
 }
 
 func nodesCommand() *cobra.Command {
-	return asking("nodes", "List the hosts and witnesses of the cluster, and the stores and switches that VMs use", 0, 0, "no arguments",
+	return asking("nodes", "List the hosts and witnesses of the cluster, its links, and the stores and switches that VMs use", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
 			list, err := a.client().Nodes(ctx)
 			info, _ := a.client().Info(ctx) // without it only the second table is missing
@@ -132,7 +132,7 @@ func nodesCommand() *cobra.Command {
 			}
 			var servers []node.Component
 			for _, c := range info.Health {
-				if c.Kind == node.KindStore || c.Kind == node.KindSwitch {
+				if c.Kind == node.KindStore || c.Kind == node.KindSwitch || c.Kind == node.KindLink {
 					servers = append(servers, c)
 				}
 			}

@@ -77,6 +77,7 @@ func nodeCommand() *cobra.Command {
 	f.DurationVar(&opt.CertificateLife, "certificate-life", node.DefaultCertificateLife, "validity period of the host certificates that this host issues")
 	f.IPSliceVar(&lanProbe, "lan-probe", nil, "IPv4 addresses on the VMs' LAN of which one must answer through the bridge; default: any machine on that LAN")
 	f.DurationVar(&opt.LAN.Timeout, "lan-timeout", uplink.DefaultTimeout, "how long the LAN may be silent before VMs move to a host that reaches it; at least 3s")
+	addSecondAddress(f, &opt)
 	f.StringVar(&memory, "memory", "", "memory available to VMs; default: all but 1G")
 	f.StringVar(&opt.User, "user", node.DefaultUser, "user that VM processes run as, if the daemon runs as root and the user exists; empty for root")
 	bounds.add(f)
@@ -125,7 +126,19 @@ func witnessCommand() *cobra.Command {
 	f.StringVar(&opt.Metrics, "metrics", "", "HOST:PORT on which to serve Prometheus metrics; default: none")
 	f.StringVar(&token, "token", "", "join token, for the first start; - reads it from standard input")
 	addMember(f, &join.Name, &join.Address, &join.Port, &join.Domain, &join.Labels)
+	addSecondAddress(f, &opt)
 	return c
+}
+
+func addSecondAddress(f *pflag.FlagSet, opt *node.Options) {
+	f.Func("second-address", "this machine's `IP` address on a second network between the cluster's machines, which is used when the first fails", func(text string) error {
+		ip, err := netip.ParseAddr(strings.TrimSpace(text))
+		if err != nil || ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != "" {
+			return errors.New("give one of this machine's IP addresses, without a port or a prefix length")
+		}
+		opt.SecondAddress = ip.Unmap()
+		return nil
+	})
 }
 
 // joinWitness joins, unless this host is a member already.

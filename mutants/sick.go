@@ -22,6 +22,12 @@ var ofSickHosts = []mutant{
 		" || slices.ContainsFunc(r.stalls.backups, stalling) {", " || slices.ContainsFunc(r.stalls.backups[:0], stalling) {", "./replica", "TestYield", ""},
 	{"sick: an answer from behind the bridge counts as the LAN's", "host/uplink/monitor.go",
 		"answered && now.Sub(m.arrived) < askEvery", "answered", "./host/uplink", "TestDeadSwitchPort", ""},
+	{"sick: traffic leaves the first network when a peer is only busy", "host/paths/choice.go",
+		"case leads(second, first):", "case leads(link{large: round}, first):", "./host/paths", "TestChoice", ""},
+	{"sick: traffic returns at once to a network that comes and goes", "host/paths/choice.go",
+		"c.failed = Second, round", "c.failed = Second, 0", "./host/paths", "TestChoice", ""},
+	{"sick: a machine that is down is reported as a broken link", "node/links.go",
+		" && len(y.checks[c.Subject()]) > 1:", ":", "./node", "TestLinks", ""},
 	{"sick: an etcd member that stores nothing counts as well", "host/etcd/members.go",
 		"!m.answered || m.applied >= m.owed", "!m.answered || m.applied <= m.owed", "./host/etcd", "TestStuckMember", ""},
 }

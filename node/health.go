@@ -46,6 +46,7 @@ const (
 	KindSwitch  = "switch"
 	KindBridge  = "bridge"
 	KindDisk    = "disk"
+	KindLink    = "link"  // a network between two machines
 	KindDrive   = "drive" // the file system that holds a host's replicated disks
 
 	// These are checked, and reported as a host or witness and as a disk.
@@ -197,7 +198,7 @@ func (y survey) server(kind, address string) Component {
 	return y.judge(c, c.Subject())
 }
 
-// cluster lists all nodes, then the stores and switches that the VMs use.
+// cluster lists all nodes, then the stores and switches that the VMs use, then links.
 func (y survey) cluster(vms []VMInfo) (list []Component) {
 	for _, h := range y.nodes {
 		list = append(list, y.node(h))
@@ -213,7 +214,8 @@ func (y survey) cluster(vms []VMInfo) (list []Component) {
 	for _, key := range slices.Sorted(maps.Keys(servers)) {
 		list = append(list, servers[key])
 	}
-	return list
+	_, links := y.links()
+	return append(list, links...)
 }
 
 // storeOf splits a disk into its store's HOST:PORT and its export; ok is false for other disks.

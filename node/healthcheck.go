@@ -217,6 +217,9 @@ func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[str
 	for _, h := range nodes {
 		wanted[subject(kindMember, h.Name)] = true
 	}
+	for _, s := range linkSubjects(nodes) {
+		wanted[s] = true
+	}
 	for key, t := range targets {
 		for _, s := range t.subjects() {
 			wanted[s] = true

@@ -33,6 +33,7 @@ type healthView struct {
 	vms        []VMInfo
 	facts      map[string]vmFacts   // by VM
 	components []Component          // nodes, stores and switches
+	links      []Component          // all, also those that components leaves out
 	space      map[string]diskSpace // by live host
 	targets    map[string]target
 	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
@@ -41,7 +42,7 @@ type healthView struct {
 // outageSubjects returns all components whose failure is an outage, by subject.
 func (v *healthView) outageSubjects() map[string]Component {
 	all := map[string]Component{}
-	for _, c := range v.components {
+	for _, c := range slices.Concat(v.components, v.links) {
 		all[c.Subject()] = c
 	}
 	for host, report := range v.reports { // VMs list a drive only while it is down

@@ -12,6 +12,7 @@ var (
 	witnessUpDesc   = prometheus.NewDesc("tandem_witness_up", "1 if all hosts reach the witness.", []string{"witness"}, nil)
 	storeUpDesc     = prometheus.NewDesc("tandem_store_up", "1 if all hosts reach the store.", []string{"store"}, nil)
 	switchUpDesc    = prometheus.NewDesc("tandem_switch_up", "1 if all hosts reach the switch.", []string{"switch"}, nil)
+	linkUpDesc      = prometheus.NewDesc("tandem_link_up", "1 if the network between two machines works.", []string{"link"}, nil)
 	bridgeUpDesc    = prometheus.NewDesc("tandem_bridge_up", "1 if the VM's bridge exists and is up on the host of one of its copies.", []string{"vm", "bridge", "host"}, nil)
 	diskUpDesc      = prometheus.NewDesc("tandem_disk_up", "1 if the VM can use the disk.", []string{"vm", "slot"}, nil)
 	singlePointDesc = prometheus.NewDesc("tandem_single_point_of_failure", "1 for each machine whose loss would stop the VM.", []string{"vm", "machine"}, nil)
@@ -21,7 +22,7 @@ var (
 	diskFreeDesc   = prometheus.NewDesc("tandem_host_disk_free_bytes", "Free space in the host's file system for replicated disks.", []string{"host"}, nil)
 	diskSizeDesc   = prometheus.NewDesc("tandem_host_disk_size_bytes", "Size of the host's file system for replicated disks.", []string{"host"}, nil)
 
-	healthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc,
+	healthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, linkUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc,
 		copyUsableDesc, resyncLeftDesc, diskFreeDesc, diskSizeDesc}
 )
 
@@ -37,7 +38,7 @@ func (n *Node) collectHealth(out chan<- prometheus.Metric) {
 			out <- m
 		}
 	}
-	descs := map[string]*prometheus.Desc{KindWitness: witnessUpDesc, KindStore: storeUpDesc, KindSwitch: switchUpDesc}
+	descs := map[string]*prometheus.Desc{KindWitness: witnessUpDesc, KindStore: storeUpDesc, KindSwitch: switchUpDesc, KindLink: linkUpDesc}
 	for _, c := range n.components() {
 		if d := descs[c.Kind]; d != nil && c.State != Unknown {
 			gauge(d, *part(new(c.State == Up)), c.Name)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"tandem/cluster"
+	"tandem/host/paths"
 	"tandem/host/site"
 	"tandem/registry"
 )
@@ -41,13 +42,13 @@ type vmFacts struct {
 // addHealth lists what a VM depends on, and corrects its status: a pair in lockstep is not
 // protected if its disk or network is gone.
 func (y survey) addHealth(i *VMInfo, f vmFacts) {
-	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.drives(i, f), y.network(i, f), y.machines(i, f))
+	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.drives(i, f), y.network(i, f), y.brokenLinks(i), y.machines(i, f))
 	i.SinglePoints = y.singlePoints(i, f)
 	if !i.Power {
 		return
 	}
-	if i.Status == cluster.IsStarting.String() && i.Backup != nil && i.Next == nil && i.hostIsDown(i.Backup.Node) {
-		// The backup was ordered before the host's lease expired, and will never start.
+	if i.Status == cluster.IsStarting.String() && i.Backup != nil && i.Next == nil && i.cannotReach(i.Backup.Node) {
+		// The backup was ordered before the failure was known, and will never start.
 		i.Status = cluster.NeedsBackup.String()
 		i.Detail = strings.TrimPrefix(strings.TrimPrefix(i.Detail, cluster.InProgress.String()), "; ")
 	}
@@ -66,8 +67,12 @@ func (y survey) addHealth(i *VMInfo, f vmFacts) {
 	}
 }
 
-func (i *VMInfo) hostIsDown(name string) bool {
-	return slices.ContainsFunc(i.Health, func(c Component) bool { return c.Kind == KindHost && c.Name == name && c.State == Down })
+// cannotReach reports whether a host is down, or cut off from the VM's primary.
+func (i *VMInfo) cannotReach(host string) bool {
+	return slices.ContainsFunc(i.Health, func(c Component) bool {
+		cut := c.Kind == KindLink && i.Primary != nil && c.Name == linkName(i.Primary.Node, host, paths.First)
+		return c.State == Down && (cut || c.Kind == KindHost && c.Name == host)
+	})
 }
 
 // stopsVM reports whether a VM that has this component, or its backup after a failover, is left

@@ -90,6 +90,7 @@ func (n *Node) factsOf(s *registry.Snapshot, vm string) vmFacts {
 func (n *Node) seeHealth(s *registry.Snapshot, vms []VMInfo, now time.Time) {
 	v := &healthView{revision: s.Revision, nodes: slices.Clone(s.Nodes), vms: vms, facts: map[string]vmFacts{},
 		components: surveyOf(s, now).cluster(vms), space: diskSpaceOf(s), targets: targetsOf(s.VMs), reports: map[string]*registry.Report{}}
+	v.links, _ = surveyOf(s, now).links()
 	for _, i := range vms {
 		v.facts[i.Name] = n.factsOf(s, i.Name)
 	}

@@ -49,6 +49,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -89,6 +90,8 @@ type Options struct {
 	Calm time.Duration // default: a minute
 	LAN  uplink.Config // how bridges are checked
 	Log  *slog.Logger
+
+	SecondAddress netip.Addr // of this host, on another network between the hosts
 }
 
 // notesDir is where the daemon keeps what it knows of processes, in RUN.
@@ -221,6 +224,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.wg.Go(func() { n.feed(ctx) })
 	n.wg.Go(func() { n.work(ctx) })
 	n.wg.Go(func() { n.watchHealth(ctx) })
+	n.wg.Go(func() { n.watchLinks(ctx) })
 	metrics, err := n.serveMetrics(ctx)
 	if err != nil {
 		return err
@@ -336,7 +340,10 @@ func (n *Node) enter(ctx context.Context, set *settings) error {
 	n.wg.Go(func() { n.hearVotes(watch, client, set.Embedded) })
 	n.wg.Go(func() { n.tend(watch, client, set, digest(trusted)) })
 	n.mu.Lock()
-	n.set, n.server, n.client, n.stopFunc = set, server, client, stop
+	if n.set != set { // once it is set, it is read without the lock
+		n.set = set
+	}
+	n.server, n.client, n.stopFunc = server, client, stop
 	n.beat = client.Heartbeat(set.Name)
 	n.beaten, n.loaded = time.Time{}, time.Time{}
 	if !set.Witness {

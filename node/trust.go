@@ -296,8 +296,8 @@ func (n *Node) tendOnce(ctx context.Context, c *etcd.Client, set *settings, trus
 		return err
 	}
 	show := registry.Certificate{Key: certs.KeyID(is.leaf), Issuer: issuer, Trusts: trusts, Until: is.leaf.NotAfter.Unix()}
-	if me.Certificate != show || me.Program != n.opt.Program {
-		return n.show(ctx, c, set.Name, show)
+	if me.Certificate != show || me.Program != n.opt.Program || !slices.Equal(me.Links, n.linkAddresses(set)) {
+		return n.show(ctx, c, set, show)
 	}
 	if cas, err := certs.Parse(t.CA); err != nil || len(cas) > 1 {
 		if len(n.behind(s, func(c registry.Certificate) bool { return c.Issuer != issuer })) > 0 {
@@ -331,16 +331,16 @@ func (n *Node) inherit(ctx context.Context, c *etcd.Client) error {
 }
 
 // show writes into this host's record what it shows to others.
-func (n *Node) show(ctx context.Context, c *etcd.Client, name string, cert registry.Certificate) error {
+func (n *Node) show(ctx context.Context, c *etcd.Client, set *settings, cert registry.Certificate) error {
 	s, err := c.Load(ctx)
 	if err != nil {
 		return err
 	}
-	h, ok := s.Node(name)
+	h, ok := s.Node(set.Name)
 	if !ok {
 		return nil
 	}
-	h.Certificate, h.Program = cert, n.opt.Program
+	h.Certificate, h.Program, h.Links = cert, n.opt.Program, n.linkAddresses(set)
 	return c.SaveNode(ctx, s, h)
 }
 

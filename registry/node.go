@@ -2,7 +2,10 @@
 
 package registry
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // Node is a member of the cluster.
 type Node struct {
@@ -20,6 +23,8 @@ type Node struct {
 
 	Certificate Certificate `json:"certificate"`
 	Program     string      `json:"program,omitempty"` // version of its daemon
+
+	Links []netip.AddrPort `json:"links,omitempty"` // where its daemon answers probes, on one network or two
 }
 
 // Certificate is what a node shows to the others.

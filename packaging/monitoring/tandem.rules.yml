@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "{{ $value }} of etcd's voting members are unreachable"
           description: "If etcd loses its quorum, no VM can fail over. tandem nodes shows which members are missing."
+      - alert: TandemLinkDown
+        expr: max by (link) (tandem_link_up) == 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} is down"
+          description: "tandem nodes says why, and whether another network is left."
       - alert: TandemStoreDown
         expr: max by (store) (tandem_store_up) == 0
         for: 30s

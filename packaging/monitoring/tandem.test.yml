@@ -129,6 +129,7 @@ tests:
       - {series: 'tandem_protection_wanted{vm="web", instance="a"}', values: 1x130}
       - {series: 'tandem_protection_wanted{vm="old", instance="a"}', values: 0x130}
       - {series: 'tandem_witness_up{witness="w", instance="a"}', values: 1x4 0x10 1x115}
+      - {series: 'tandem_link_up{link="between a and b", instance="a"}', values: 1x4 0x10 1x115}
       - {series: 'tandem_store_up{store="10.0.0.3:10809", instance="a"}', values: 1x4 0x10 1x115}
       - {series: 'tandem_switch_up{switch="10.0.0.3:7077", instance="a"}', values: 1x4 0x10 1x115}
       - {series: 'tandem_disk_up{vm="web", slot="0", instance="a"}', values: 1x4 0x10 1x115}
@@ -137,6 +138,13 @@ tests:
       - {series: 'tandem_single_point_of_failure{vm="web", machine="w", instance="a"}', values: 1x130}
       - {series: 'tandem_single_point_of_failure{vm="old", machine="w", instance="a"}', values: 1x130}
     alert_rule_test:
+      - eval_time: 5m
+        alertname: TandemLinkDown
+        exp_alerts:
+          - exp_labels: {severity: warning, link: "between a and b"}
+            exp_annotations:
+              summary: "The link between a and b is down"
+              description: "tandem nodes says why, and whether another network is left."
       - eval_time: 5m
         alertname: TandemStoreDown
         exp_alerts:

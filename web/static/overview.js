@@ -138,8 +138,8 @@ export function overview(root) {
   }
   const drawHosts = () => put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
   function drawHealth() {
-    const cards = componentCards("store", "switch");
-    put(servers, h("h2", {}, "Stores and switches"), h("div", { class: "grid" }, cards));
+    const cards = componentCards("store", "switch", "link");
+    put(servers, h("h2", {}, "Stores, switches and links"), h("div", { class: "grid" }, cards));
     put(outages, h("h2", {}, "Outages"), outageList(state.outages));
     servers.hidden = !cards.length;
     outages.hidden = !state.outages.length;
