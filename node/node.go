@@ -235,7 +235,7 @@ func (n *Node) Run(ctx context.Context) error {
 	daemon.SdNotify(false, daemon.SdNotifyReady)
 	defer func() {
 		if !n.leaving.Load() {
-			daemon.SdNotify(false, daemon.SdNotifyStopping)
+			_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping) // the daemon ends in any case
 		}
 	}()
 	n.mu.Lock()
