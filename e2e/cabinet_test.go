@@ -25,7 +25,8 @@ import (
 // system of its own, so that it can lose power together with all that it has not flushed.
 type cabinet struct {
 	*lab
-	network string // of its VMs
+	network string              // of its VMs
+	flags   map[string][]string // more flags for the daemon, by machine
 }
 
 const (
@@ -38,7 +39,15 @@ var cabinetMachines = []string{"a", "b", "w"}
 // newCabinet makes the machines, and a cluster of them.
 func newCabinet(t *testing.T, network string) cabinet {
 	t.Helper()
-	c := cabinet{newLab(t, cabinetMachines...), network}
+	c := newRack(t, network, nil)
+	c.found()
+	return c
+}
+
+// newRack makes the machines and starts their daemons, which are in no cluster yet.
+func newRack(t *testing.T, network string, flags map[string][]string) cabinet {
+	t.Helper()
+	c := cabinet{newLab(t, cabinetMachines...), network, flags}
 	if network != "none" {
 		c.allowTaps()
 	}
@@ -56,7 +65,6 @@ func newCabinet(t *testing.T, network string) cabinet {
 		c.must(os.Mkdir(c.path(m, "state"), 0o711))
 		c.powerOn(m)
 	}
-	c.found()
 	return c
 }
 
@@ -108,9 +116,9 @@ func (c cabinet) powerOn(machine string) {
 	c.run("mount", "-o", "loop,noinit_itable", c.path(machine+".ext4"), c.path(machine, "state"))
 	c.ip("-n", c.ns(labWorld), "link", "set", "v-"+machine, "up")
 	if machine == "w" {
-		c.start(machine, "witness", "--state", c.path(machine, "state"), "--run", c.path(machine, "run"))
+		c.start(machine, append([]string{"witness", "--state", c.path(machine, "state"), "--run", c.path(machine, "run")}, c.flags[machine]...)...)
 	} else {
-		c.node(machine)
+		c.node(machine, c.flags[machine]...)
 	}
 	c.until("the daemon of "+machine, time.Minute, func() bool { _, err := os.Stat(c.path(machine, "run", node.Socket)); return err == nil })
 }

@@ -206,9 +206,9 @@ func (l *lab) confinedProcess(host string, pid int) {
 	}
 }
 
-func (l *lab) node(host string) *exec.Cmd {
+func (l *lab) node(host string, more ...string) *exec.Cmd {
 	return l.start(host, append([]string{"node", "--user", replicaUser, "--state", l.path(host, "state"), "--run", l.path(host, "run"), "--memory", "1500M",
-		"--metrics", "127.0.0.1:9090", "--api", ":7380"}, l.nodeFlags...)...)
+		"--metrics", "127.0.0.1:9090", "--api", ":7380"}, slices.Concat(l.nodeFlags, more)...)...)
 }
 
 // ask asks a host's daemon, and fails the test if it refuses.

@@ -116,8 +116,11 @@ func (c *cage) write(file, value string) {
 }
 
 // limit bounds the process to a part of a CPU; 0 is no bound.
-func (c *cage) limit(cpu float64) {
-	period, quota := limitPeriod.Microseconds(), "-1"
+func (c *cage) limit(cpu float64) { c.limitIn(cpu, limitPeriod) }
+
+// limitIn is limit with another period. The kernel grants at least a millisecond in each.
+func (c *cage) limitIn(cpu float64, each time.Duration) {
+	period, quota := each.Microseconds(), "-1"
 	if c.v2 {
 		quota = "max"
 	}

@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"tandem/node"
+)
+
+// sickroom is two servers and a witness whose parts can fail one by one. The cluster has a network of its own
+// beside the LAN, and each server a drive of its own for replicated disks. A client writes to a protected Redis.
+type sickroom struct {
+	cabinet
+	con *console
+	w   *writer
+}
+
+// sickroomStore serves the VM's second disk. It runs on the witness.
+const sickroomStore = "10.98.0.13:10809"
+
+// sickroomParts are what a sickroom may have besides.
+type sickroomParts struct {
+	store  bool // serves a second disk
+	second bool // the cluster has two networks
+}
+
+func newSickroom(t *testing.T, with sickroomParts) *sickroom {
+	t.Helper()
+	flags := map[string][]string{}
+	for _, m := range cabinetMachines {
+		if with.second {
+			flags[m] = []string{"--second-address", labAddress(m, 97)}
+		}
+	}
+	c := &sickroom{cabinet: newRack(t, cabinetNetwork, flags)}
+	c.addNetwork("b", "eth1", 98)
+	if with.second {
+		c.addNetwork("s", "eth2", 97)
+	}
+	for _, m := range cabinetMachines[:2] {
+		c.mountDrive(m+"-disks", c.path(m, "state", "disks"))
+	}
+	token := strings.TrimSpace(c.ask("a", "cluster", "init", "--name", "a", "--address", labAddress("a", 98)))
+	for _, m := range cabinetMachines[1:] {
+		c.ask(m, "cluster", "join", token, "--name", m, "--address", labAddress(m, 98))
+	}
+	disks := []string{"--disk", "replicated"}
+	if with.store {
+		c.mountDrive("store", c.path("store"))
+		c.start("w", "store", "--listen", sickroomStore, "--dir", c.path("store"))
+		c.until("the store", time.Minute, func() bool { conn, err := c.dialFrom("a", sickroomStore); return err == nil && conn.Close() == nil })
+		disks = append(disks, "--disk", "nbd://"+sickroomStore+"/spare", "--disk-size", "1G")
+	}
+	c.create("db", guest(t), disks...)
+	c.con = c.login("a", "db")
+	c.w = startRestful(c.durable(), func(int) time.Duration { return 20 * time.Millisecond })
+	return c
+}
+
+func labAddress(machine string, network int) string {
+	return fmt.Sprintf("10.%d.0.%d", network, 11+slices.Index(cabinetMachines, machine))
+}
+
+// addNetwork connects all machines to a new switch, whose ports are named PREFIX-MACHINE.
+func (c *sickroom) addNetwork(prefix, device string, network int) {
+	world, bridge := []string{"-n", c.ns(labWorld), "link", "add"}, prefix+"-switch"
+	c.ip(append(world, bridge, "up", "type", "bridge")...)
+	for _, m := range cabinetMachines {
+		c.ip(append(world, prefix+"-"+m, "master", bridge, "up", "type", "veth", "peer", "name", device, "netns", c.ns(m))...)
+		c.ip("-n", c.ns(m), "addr", "add", labAddress(m, network)+"/24", "dev", device)
+		c.ip("-n", c.ns(m), "link", "set", device, "up")
+	}
+}
+
+func (c *sickroom) mountDrive(name, dir string) {
+	c.run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", c.path(name+".ext4"), "8G")
+	c.must(os.MkdirAll(dir, 0o711))
+	c.run("mount", "-o", "loop,noinit_itable", c.path(name+".ext4"), dir)
+}
+
+// well waits until the VM is protected, and has been for long enough that no host counts as recovering.
+func (c *sickroom) well() (v node.VMInfo) {
+	c.t.Helper()
+	c.ask1("a", "ft", "enable", "db") // as an operator ends the wait for the next backup
+	for epoch := uint64(0); ; epoch = v.Epoch {
+		if v = c.protected("db"); v.Epoch == epoch {
+			return v
+		}
+		time.Sleep(3 * time.Second)
+	}
+}
+
+// served waits until the client is answered steadily.
+func (c *sickroom) served(what string) {
+	c.t.Helper()
+	before := c.w.answers()
+	c.until(what+": the client is answered", 2*time.Minute, func() bool { return c.w.answers() > before+50 || c.w.failed() != nil })
+	if err := c.w.failed(); err != nil {
+		c.fatalf("%s: %v", what, err)
+	}
+}
+
+// components are the parts of the cluster, as a machine sees them.
+func (c *sickroom) components(machine string) []node.Component {
+	info, err := node.NewClient(c.path(machine, "run")).Info(c.t.Context())
+	c.must(err)
+	return info.Health
+}
+
+// diverted reports whether some machine sends traffic over the second network.
+func (c *sickroom) diverted() bool {
+	return slices.ContainsFunc(cabinetMachines, func(m string) bool {
+		routes, err := exec.Command("ip", "-n", c.ns(m), "route", "show", "proto", "116").Output()
+		return err != nil || len(routes) > 0
+	})
+}
+
+// waiting is how long the writer has had no answer.
+func (w *writer) waiting() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Since(w.last)
+}
+
+// once makes a cure safe to call twice, and calls it at the end of a test that fails.
+func (c *sickroom) once(cure func()) func() {
+	cure = sync.OnceFunc(cure)
+	c.t.Cleanup(cure)
+	return cure
+}
+
+// port changes a port of a switch, and returns the function that changes it back.
+func (c *sickroom) port(name, broken, repaired string) func() {
+	set := func(how string) {
+		c.ip(append([]string{"-n", c.ns(labWorld), "link", "set", name}, strings.Fields(how)...)...)
+	}
+	set(broken)
+	return c.once(func() { set(repaired) })
+}
+
+// cutServers keeps the servers from reaching each other, while both reach the witness.
+func (c *sickroom) cutServers(string) func() {
+	a, b := c.port("b-a", "type bridge_slave isolated on", "type bridge_slave isolated off"), c.port("b-b", "type bridge_slave isolated on", "type bridge_slave isolated off")
+	return func() { a(); b() }
+}
+
+// freeze makes a file system take no more writes, without an error. Two faults may freeze the same one.
+func (c *sickroom) freeze(dir string) func() {
+	_ = exec.Command("fsfreeze", "--freeze", dir).Run()
+	return c.once(func() { _ = exec.Command("fsfreeze", "--unfreeze", dir).Run() })
+}
+
+// repeat does something again and again, until the function that it returns is called.
+func (c *sickroom) repeat(do func()) func() {
+	stop, done := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			do()
+			select {
+			case <-stop:
+				return
+			case <-time.After(200 * time.Millisecond):
+			}
+		}
+	}()
+	return c.once(func() { close(stop); <-done })
+}
+
+func (c *sickroom) stutter(machine string) func() {
+	return c.repeat(func() {
+		defer c.freeze(c.path(machine, "state", "disks"))()
+		time.Sleep(4 * time.Second)
+	})
+}
+
+// starve leaves the copy on a machine one percent of a CPU.
+func (c *sickroom) starve(machine string) func() {
+	cage := newCage(c.t, c.pid(machine, "db"))
+	cage.limitIn(0.01, 100*time.Millisecond)
+	return c.once(func() { cage.limit(0) })
+}
+
+// loseLargePackets lowers the MTU of a machine's port in the cluster's network, while a second client sends
+// requests whose log entries need large packets.
+func (c *sickroom) loseLargePackets(machine string) func() {
+	echo := c.echo(8000)
+	cure, stop := c.port("b-"+machine, "mtu 1000", "mtu 1500"), c.repeat(echo)
+	return func() { cure(); stop() }
+}
+
+// echo returns a function that sends the database so many bytes on a connection of its own, and reads them back.
+// It reports nothing: the writer is the client that counts.
+func (c *sickroom) echo(bytes int) func() {
+	request := fmt.Sprintf("*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", bytes, strings.Repeat("x", bytes))
+	return func() {
+		conn, err := c.dial(cabinetGuest + ":6379")
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+		_, _ = io.WriteString(conn, request)
+		_, _ = io.CopyN(io.Discard, conn, int64(bytes))
+	}
+}
