@@ -177,6 +177,9 @@ func (n *Node) postDetach(r *http.Request) (any, error) {
 	case disk == registry.EmptyDrive:
 		return nil, refuse("drive %d of %s is empty", q.Slot, v.Name)
 	}
+	if err := checkDetach(s, v, addressOf(v.Spec.Disks[q.Slot])); err != nil {
+		return nil, err
+	}
 	if v.Power {
 		if err := n.give(r, order{name: "detach", slot: q.Slot}); err != nil {
 			return nil, err

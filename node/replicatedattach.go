@@ -94,6 +94,20 @@ func (n *Node) attachHost(ctx context.Context, s *registry.Snapshot, v registry.
 	return "", refuse("the current copy of %s is on %s: start %s and migrate it there first", d.Disk, strings.Join(d.Hosts, " and "), v.Name)
 }
 
+// checkDetach refuses to take a replicated disk out of a VM that is off while none of its copies is
+// current. Nobody could choose one afterwards, so the disk could never be attached again. A disk
+// that only dead hosts have may go, and so may any disk while the VM's disks are incomplete.
+func checkDetach(s *registry.Snapshot, v registry.VM, disk string) error {
+	holders := holdersOf(s, disk)
+	current := func(host string) bool { return s.Storage[host].VMs[v.Name].Current(s.Claims[v.Name], []string{disk}) }
+	mayReturn := func(host string) bool { h, _ := s.Node(host); return h.Dead == "" }
+	if there(instanceOf(s, v).Primary) || s.Filling(v) != nil || slices.ContainsFunc(holders, current) || !slices.ContainsFunc(holders, mayReturn) {
+		return nil
+	}
+	return refuse("%s could not be attached to %s again, because none of its copies is current: first choose a copy from 'tandem disk list' "+
+		"with 'tandem start %s --from-stale HOST', or restore a snapshot", disk, v.Name, v.Name)
+}
+
 // detached is a disk that is about to be taken out of a VM.
 func detached(s *registry.Snapshot, v registry.VM, slot int) registry.DetachedDisk {
 	d := registry.DetachedDisk{Disk: addressOf(v.Spec.Disks[slot]), Size: v.Spec.Sizes[slot], Hosts: []string{}}

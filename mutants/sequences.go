@@ -1,0 +1,10 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// ofSequences are the bugs that random sequences of commands have found.
+var ofSequences = []mutant{
+	{"sequences: a disk without a current copy is detached for good", "node/replicatedattach.go",
+		"slices.ContainsFunc(holders, current) || !slices.ContainsFunc(holders, mayReturn)", "slices.ContainsFunc(holders, current) || slices.ContainsFunc(holders, mayReturn)",
+		"./node", "TestDetachNeedsCurrentCopy", ""},
+}
