@@ -91,6 +91,12 @@ sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./sim/vopr -args -seed $(SEED) $(if $(LONG),-long) \
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
+.PHONY: sequences
+sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
+sequences: build ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
+	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -count=1 -timeout 0 -v -run TestSequences ./e2e/ \
+		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
+
 # Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.
 FUZZTIME ?= 10s
 fuzz: ## each fuzz target of the tree for FUZZTIME; FUZZ=words picks some
