@@ -54,7 +54,7 @@ func TestSequences(t *testing.T) {
 
 // sequence is the operator of one seed's cluster.
 type sequence struct {
-	*rack
+	*testbed
 	*model
 	seed    uint64
 	rng     *rand.Rand
@@ -84,7 +84,7 @@ const (
 )
 
 func newSequence(t *testing.T, seed uint64, program []byte) *sequence {
-	s := &sequence{rack: newRack(t, layouts[seed%uint64(len(layouts))]), model: newModel(), seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), clients: map[string]*node.Client{}, limit: commandTime, began: time.Now()}
+	s := &sequence{testbed: newTestbed(t, layouts[seed%uint64(len(layouts))]), model: newModel(), seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), clients: map[string]*node.Client{}, limit: commandTime, began: time.Now()}
 	s.must(os.WriteFile(s.path("guest"), program, 0o644))
 	for _, m := range s.machines {
 		s.clients[m] = node.NewClient(s.path(m, "run"))

@@ -124,8 +124,8 @@ func (s *sequence) readDetached(vm string) {
 				return nil
 			case s.vms[vm].disks[drives-1] != "":
 				s.change(vm, "disk detach %s %d --yes", vm, drives-1)
-			case s.change(vm, "disk attach %s %s --drive %d", vm, detached.Disk, drives-1) == refused && runs(v) && !slices.Contains(detached.Hosts, v.Primary.Node):
-				s.tandem("migrate %s --to %s", vm, pick(s.rng, s.servers))
+			case s.change(vm, "disk attach %s %s --drive %d", vm, detached.Disk, drives-1) == refused && runs(v):
+				s.tandem("migrate %s --to %s", vm, elsewhere(v.Primary.Node, s.servers))
 			}
 			return fmt.Errorf("the detached disk %s cannot be attached to %s again", detached.Disk, vm)
 		})

@@ -128,7 +128,7 @@ func (s *sequence) freeName() string {
 }
 
 // newExport returns an address in the store that was never used.
-func (s *sequence) newExport() string { return fmt.Sprint(rackStore, "disk", len(s.history)) }
+func (s *sequence) newExport() string { return fmt.Sprint(bedStore, "disk", len(s.history)) }
 
 func (s *sequence) create() bool {
 	vm := s.freeName()
@@ -458,7 +458,7 @@ func (s *sequence) remove() bool {
 		}
 	}
 	s.note("%s is replaced by an empty machine", s.down)
-	s.erase(s.down, rackVolumes...)
+	s.erase(s.down, bedVolumes...)
 	clear(s.paired)
 	s.check()
 	s.powerOn(s.down)
@@ -527,7 +527,7 @@ func (s *sequence) free() bool {
 	}
 	s.note("all servers have room")
 	for _, m := range s.servers {
-		s.leaveFree(m, rackRoom)
+		s.leaveFree(m, bedRoom)
 	}
 	s.full = false
 	return true

@@ -32,9 +32,9 @@ import (
 	"tandem/node"
 )
 
-// rack is a lab with a store and two or three machines. All its files are in memory. Each machine
+// testbed is a lab with a store and two or three machines. All its files are in memory. Each machine
 // has its disks and snapshots on file systems that can be shrunk.
-type rack struct {
+type testbed struct {
 	*lab
 	layout
 	servers []string
@@ -48,7 +48,7 @@ type layout struct {
 
 // layouts mostly have an external etcd of one member, with which a cluster needs far less CPU time.
 var layouts = []layout{
-	{[]string{"a", "b", rackWitness}, true},
+	{[]string{"a", "b", bedWitness}, true},
 	{[]string{"a", "b"}, false},
 	{[]string{"a", "b", "c"}, false},
 	{[]string{"a", "b"}, false},
@@ -61,120 +61,120 @@ var layouts = []layout{
 }
 
 const (
-	rackStore   = "nbd://10.99.0.1:10809/"
-	rackWitness = "w"
-	rackRoom    = 1 << 30 // bytes that are free on a file system that is not full
+	bedStore   = "nbd://10.99.0.1:10809/"
+	bedWitness = "w"
+	bedRoom    = 1 << 30 // bytes that are free on a file system that is not full
 )
 
-// rackVolumes are the directories of a machine's state that have a file system of their own.
-var rackVolumes = []string{"disks", "snapshots"}
+// bedVolumes are the directories of a machine's state that have a file system of their own.
+var bedVolumes = []string{"disks", "snapshots"}
 
 // frugal saves the CPU time that idle daemons spend on spinning threads and on collecting garbage.
 var frugal = []string{"GOMAXPROCS=1", "GOGC=400"}
 
-func newRack(t *testing.T, l layout) *rack {
-	r := &rack{layout: l, servers: slices.DeleteFunc(slices.Clone(l.machines), func(m string) bool { return m == rackWitness })}
-	r.lab = newLab(t, r.machines...)
-	r.mount(r.dir)
+func newTestbed(t *testing.T, l layout) *testbed {
+	b := &testbed{layout: l, servers: slices.DeleteFunc(slices.Clone(l.machines), func(m string) bool { return m == bedWitness })}
+	b.lab = newLab(t, b.machines...)
+	b.mount(b.dir)
 	t.Cleanup(func() {
-		for _, m := range append([]string{labWorld}, r.machines...) {
-			r.crash(m)
+		for _, m := range append([]string{labWorld}, b.machines...) {
+			b.crash(m)
 		}
-		if r.etcd != nil {
-			r.etcd.Close()
+		if b.etcd != nil {
+			b.etcd.Close()
 		}
-		_ = os.RemoveAll(r.dir) // This frees the memory even if other labs' processes have copies of the mounts.
-		r.must(unix.Unmount(r.dir, unix.MNT_DETACH))
+		_ = os.RemoveAll(b.dir) // This frees the memory even if other labs' processes have copies of the mounts.
+		b.must(unix.Unmount(b.dir, unix.MNT_DETACH))
 	})
-	r.must(os.Mkdir(r.path("store"), 0o755))
-	r.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--dir", r.path("store"))
-	for _, m := range r.machines {
-		for _, volume := range rackVolumes {
-			r.mount(r.path(m, "state", volume))
+	b.must(os.Mkdir(b.path("store"), 0o755))
+	b.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--dir", b.path("store"))
+	for _, m := range b.machines {
+		for _, volume := range bedVolumes {
+			b.mount(b.path(m, "state", volume))
 		}
-		r.powerOn(m)
+		b.powerOn(m)
 	}
-	return r
+	return b
 }
 
 // newEtcd starts an empty external etcd, if the layout has one, and returns the flags of cluster init for it.
-func (r *rack) newEtcd() string {
-	if r.embedded {
+func (b *testbed) newEtcd() string {
+	if b.embedded {
 		return ""
 	}
-	if r.etcd != nil {
-		r.etcd.Close()
+	if b.etcd != nil {
+		b.etcd.Close()
 	}
-	r.must(os.RemoveAll(r.path("etcd")))
+	b.must(os.RemoveAll(b.path("etcd")))
 	ca, err := certs.NewCA("etcd")
-	r.must(err)
-	r.must(errors.Join(ca.Save(r.path("etcd")), ca.SaveHost(r.path("etcd"), "etcd", net.IPv4(10, 99, 0, 1))))
-	c := etcd.ServerConfig{Name: "etcd", Dir: r.path("etcd", "data"), Client: "https://10.99.0.1:2379", Peer: "https://10.99.0.1:2380", Members: "etcd=https://10.99.0.1:2380",
-		CA: r.path("etcd", "ca.pem"), Cert: r.path("etcd", "etcd.pem"), Key: r.path("etcd", "etcd.key"), Log: r.path("etcd", "log")}
-	r.must(r.inside(labWorld, func() (err error) { r.etcd, err = etcd.Serve(r.t.Context(), c); return err }))
+	b.must(err)
+	b.must(errors.Join(ca.Save(b.path("etcd")), ca.SaveHost(b.path("etcd"), "etcd", net.IPv4(10, 99, 0, 1))))
+	c := etcd.ServerConfig{Name: "etcd", Dir: b.path("etcd", "data"), Client: "https://10.99.0.1:2379", Peer: "https://10.99.0.1:2380", Members: "etcd=https://10.99.0.1:2380",
+		CA: b.path("etcd", "ca.pem"), Cert: b.path("etcd", "etcd.pem"), Key: b.path("etcd", "etcd.key"), Log: b.path("etcd", "log")}
+	b.must(b.inside(labWorld, func() (err error) { b.etcd, err = etcd.Serve(b.t.Context(), c); return err }))
 	return fmt.Sprintf("--etcd %s --etcd-ca %s --etcd-cert %s --etcd-key %s", c.Client, c.CA, c.Cert, c.Key)
 }
 
-func (r *rack) must(err error) {
-	r.t.Helper()
+func (b *testbed) must(err error) {
+	b.t.Helper()
 	if err != nil {
-		r.t.Fatal(err)
+		b.t.Fatal(err)
 	}
 }
 
-func (r *rack) mount(dir string) {
-	r.must(os.MkdirAll(dir, 0o711))
-	r.must(unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprint("mode=711,size=", rackRoom)))
+func (b *testbed) mount(dir string) {
+	b.must(os.MkdirAll(dir, 0o711))
+	b.must(unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprint("mode=711,size=", bedRoom)))
 }
 
 // leaveFree resizes a machine's volumes, so that each has so many bytes free.
-func (r *rack) leaveFree(machine string, free uint64) {
-	for _, volume := range rackVolumes {
-		dir := r.path(machine, "state", volume)
-		r.until("resizing "+dir, patience, func() bool { // It fails if a file has grown meanwhile.
+func (b *testbed) leaveFree(machine string, free uint64) {
+	for _, volume := range bedVolumes {
+		dir := b.path(machine, "state", volume)
+		b.until("resizing "+dir, patience, func() bool { // It fails if a file has grown meanwhile.
 			var fsys unix.Statfs_t
-			r.must(unix.Statfs(dir, &fsys))
+			b.must(unix.Statfs(dir, &fsys))
 			size := max((fsys.Blocks-fsys.Bfree)*uint64(fsys.Bsize)+free, 1) // 0 would mean no limit
 			return unix.Mount("", dir, "", unix.MS_REMOUNT, fmt.Sprint("size=", size)) == nil
 		})
 	}
 }
 
-func (r *rack) address(machine string) string {
-	return fmt.Sprint("10.99.0.", 11+slices.Index(r.machines, machine))
+func (b *testbed) address(machine string) string {
+	return fmt.Sprint("10.99.0.", 11+slices.Index(b.machines, machine))
 }
 
-func (r *rack) powerOn(machine string) {
-	dirs := []string{"--state", r.path(machine, "state"), "--run", r.path(machine, "run")}
-	if machine == rackWitness {
-		r.startWith(frugal, machine, append([]string{"witness"}, dirs...)...)
+func (b *testbed) powerOn(machine string) {
+	dirs := []string{"--state", b.path(machine, "state"), "--run", b.path(machine, "run")}
+	if machine == bedWitness {
+		b.startWith(frugal, machine, append([]string{"witness"}, dirs...)...)
 	} else {
-		r.startWith(frugal, machine, append([]string{"node", "--user", replicaUser, "--memory", "4G"}, dirs...)...)
+		b.startWith(frugal, machine, append([]string{"node", "--user", replicaUser, "--memory", "4G"}, dirs...)...)
 	}
-	r.until("the daemon of "+machine, patience, func() bool { _, err := os.Stat(r.path(machine, "run", node.Socket)); return err == nil })
+	b.until("the daemon of "+machine, patience, func() bool { _, err := os.Stat(b.path(machine, "run", node.Socket)); return err == nil })
 }
 
 // powerOff stops all processes of machines before it kills any, so that none sees another end.
-func (r *rack) powerOff(machines ...string) {
+func (b *testbed) powerOff(machines ...string) {
 	for _, m := range machines {
-		for _, pid := range r.pids(m) {
+		for _, pid := range b.pids(m) {
 			_ = unix.Kill(pid, unix.SIGSTOP) // It may have ended.
 		}
 	}
 	for _, m := range machines {
-		r.crash(m)
-		r.must(os.RemoveAll(r.path(m, "run")))
+		b.crash(m)
+		b.must(os.RemoveAll(b.path(m, "run")))
 	}
 }
 
 // erase empties the state of a machine that is off, and its volumes too if they are named.
-func (r *rack) erase(machine string, volumes ...string) {
+func (b *testbed) erase(machine string, volumes ...string) {
 	for _, dir := range append([]string{""}, volumes...) {
-		entries, err := os.ReadDir(r.path(machine, "state", dir))
-		r.must(err)
+		entries, err := os.ReadDir(b.path(machine, "state", dir))
+		b.must(err)
 		for _, e := range entries {
-			if dir != "" || !slices.Contains(rackVolumes, e.Name()) {
-				r.must(os.RemoveAll(r.path(machine, "state", dir, e.Name())))
+			if dir != "" || !slices.Contains(bedVolumes, e.Name()) {
+				b.must(os.RemoveAll(b.path(machine, "state", dir, e.Name())))
 			}
 		}
 	}
@@ -187,13 +187,13 @@ type relay struct {
 	troubled atomic.Bool
 }
 
-// relay listens in the rack's directory for the daemon of a machine.
-func (r *rack) relay(machine string) *relay {
+// relay listens in the testbed's directory for the daemon of a machine.
+func (b *testbed) relay(machine string) *relay {
 	y := &relay{}
 	y.Handler = &httputil.ReverseProxy{
 		Rewrite: func(q *httputil.ProxyRequest) { q.Out.URL.Scheme, q.Out.URL.Host = "http", "node" },
 		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
-			return net.Dial("unix", r.path(machine, "run", node.Socket))
+			return net.Dial("unix", b.path(machine, "run", node.Socket))
 		}},
 		ModifyResponse: func(a *http.Response) error {
 			if a.StatusCode >= http.StatusInternalServerError {
@@ -207,39 +207,39 @@ func (r *rack) relay(machine string) *relay {
 		},
 		ErrorLog: log.New(io.Discard, "", 0),
 	}
-	_ = os.Remove(r.path(node.Socket)) // of the last command
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: r.path(node.Socket)})
-	r.must(err)
+	_ = os.Remove(b.path(node.Socket)) // of the last command
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: b.path(node.Socket)})
+	b.must(err)
 	listener.SetUnlinkOnClose(false)
 	go func() { _ = y.Serve(listener) }() // until Close
 	return y
 }
 
 // holdings reads the stamps in all files of disks and snapshots.
-func (r *rack) holdings() holdings {
+func (b *testbed) holdings() holdings {
 	h := holdings{disks: map[string]map[string]stamps{}, snapshots: map[snapshotOf]map[string][]*stamps{}}
 	addDisk := func(address, machine, path string) {
 		if s := stampsIn(path); s != nil {
 			entry(h.disks, address)[machine] = *s
 		}
 	}
-	exports, _ := filepath.Glob(r.path("store", "*.raw"))
+	exports, _ := filepath.Glob(b.path("store", "*.raw"))
 	for _, path := range exports {
-		addDisk(rackStore+strings.TrimSuffix(filepath.Base(path), ".raw"), labWorld, path)
+		addDisk(bedStore+strings.TrimSuffix(filepath.Base(path), ".raw"), labWorld, path)
 	}
-	for _, m := range r.servers {
-		for _, vm := range subdirectories(r.path(m, "state", "disks")) {
-			dir := site.DiskDir(r.path(m, "state", "disks", vm))
+	for _, m := range b.servers {
+		for _, vm := range subdirectories(b.path(m, "state", "disks")) {
+			dir := site.DiskDir(b.path(m, "state", "disks", vm))
 			files, _ := dir.List()
 			for address := range files {
 				addDisk(address, m, dir.Resolve(address))
 			}
 		}
-		for _, vm := range subdirectories(r.path(m, "state", "snapshots")) {
-			for _, name := range snapshot.Names(r.path(m, "state", "snapshots", vm)) {
+		for _, vm := range subdirectories(b.path(m, "state", "snapshots")) {
+			for _, name := range snapshot.Names(b.path(m, "state", "snapshots", vm)) {
 				copies := entry(h.snapshots, snapshotOf{vm, name})
 				for i := range drives {
-					copies[m] = append(copies[m], stampsIn(r.path(m, "state", "snapshots", vm, fmt.Sprint(name, ".disk", i))))
+					copies[m] = append(copies[m], stampsIn(b.path(m, "state", "snapshots", vm, fmt.Sprint(name, ".disk", i))))
 				}
 			}
 		}
