@@ -91,7 +91,10 @@ func (n *Node) attachHost(ctx context.Context, s *registry.Snapshot, v registry.
 			return h, nil
 		}
 	}
-	return "", refuse("the current copy of %s is on %s: start %s and migrate it there first", d.Disk, strings.Join(d.Hosts, " and "), v.Name)
+	if hosts = detachedHosts(s, d); len(hosts) == 0 { // A host in the record may have been removed, or replaced by an empty one.
+		return "", refuse("no host of the cluster has the current copy of %s, which was on %s: bring that host back with its disks, or restore a snapshot", d.Disk, strings.Join(d.Hosts, " and "))
+	}
+	return "", refuse("the current copy of %s is on %s: start %s and migrate it there first", d.Disk, strings.Join(hosts, " and "), v.Name)
 }
 
 // checkDetach refuses to take a replicated disk out of a VM that is off while none of its copies is
