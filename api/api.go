@@ -81,7 +81,7 @@ func New(routes []Route, pages http.Handler, find func(id string) (Token, bool),
 		s.mux.HandleFunc(r.Pattern, s.handler(r))
 	}
 	s.mux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		Tell(w, Failf(http.StatusNotFound, "there is no %s %s: /v1/openapi.yaml lists the routes", r.Method, r.URL.Path))
+		Tell(w, Failure{Code: http.StatusNotFound, Reason: NoSuch("route"), Err: fmt.Errorf("there is no %s %s: /v1/openapi.yaml lists the routes", r.Method, r.URL.Path)})
 	})
 	s.mux.Handle("/", pages)
 	return s
@@ -157,6 +157,8 @@ type Failure struct {
 	Code int
 	Err  error
 	Role Role // that is missing
+
+	Reason Reason // if empty, the status code's name is sent
 }
 
 func (f Failure) Error() string { return f.Err.Error() }
@@ -175,6 +177,7 @@ func Failf(code int, format string, args ...any) error {
 // problem is the body of an answer that is not good.
 type problem struct {
 	Error string `json:"error"`
+	Code  Reason `json:"code,omitempty"`
 	Role  *Role  `json:"role,omitempty"`
 }
 
@@ -182,7 +185,7 @@ type problem struct {
 func Tell(w http.ResponseWriter, err error) {
 	f := Failure{Code: http.StatusServiceUnavailable}
 	errors.As(err, &f)
-	p := problem{Error: err.Error()}
+	p := problem{Error: err.Error(), Code: f.reason()}
 	if f.Role != Public {
 		p.Role = &f.Role
 	}
@@ -200,7 +203,7 @@ func Problem(resp *http.Response) error {
 	if json.NewDecoder(io.LimitReader(resp.Body, MaxRequest)).Decode(&p) != nil || p.Error == "" {
 		p.Error = resp.Status
 	}
-	f := Failure{Code: resp.StatusCode, Err: errors.New(p.Error)}
+	f := Failure{Code: resp.StatusCode, Err: errors.New(p.Error), Reason: p.Code}
 	if p.Role != nil {
 		f.Role = *p.Role
 	}

@@ -172,6 +172,66 @@ paths:
                   quorum: {type: boolean, description: etcd needs no help and nothing was done}
                   unconfirmed: {type: array, items: {type: string}, description: silent machines that must be confirmed within ten minutes}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/notifications:
+    get:
+      tags: [cluster]
+      summary: List the targets of notifications, without their secrets
+      x-role: admin
+      responses:
+        "200":
+          description: The targets
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name: {type: string}
+                    address: {type: string}
+                    waiting: {type: integer, description: messages that are not delivered yet}
+                    trouble: {type: string, description: why the last attempt failed}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/notifications/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      tags: [cluster]
+      summary: Add or replace a target of notifications
+      x-role: admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                name: {type: string, description: ignored}
+                webhook: {type: string, description: an http or https URL}
+                smtp: {type: string, description: "smtp://[USER@]HOST[:PORT] or smtps://[USER@]HOST[:PORT]"}
+                password: {type: string}
+                from: {type: string}
+                to: {type: array, items: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [cluster]
+      summary: Remove a target of notifications
+      x-role: admin
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/notifications/{name}/test:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      tags: [cluster]
+      summary: Send a test message from this host
+      x-role: admin
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/leave:
     post:
       tags: [cluster]
@@ -798,6 +858,7 @@ components:
       required: [error]
       properties:
         error: {type: string, description: a human-readable message}
+        code: {type: string, description: "for programs: no-such-vm, no-such-node, no-such-route and the like, or else the name of the status, such as conflict"}
         role: {$ref: "#/components/schemas/Role"}
     Role: {type: string, enum: [view, operate, admin]}
     Grant:
@@ -1357,6 +1418,11 @@ components:
         text: {type: string}
         epoch: {type: integer, format: int64}
         subject: {type: string, description: "for an outage or a recovery: the kind and name of the component"}
+        from: {type: string, description: the state that a copy has left}
+        to: {type: string, description: the state that it has entered}
+        peer: {type: string, description: the host of the backup that an event of the kind follower is about}
+        cause: {type: string, description: "of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed"}
+        detail: {type: string, description: the part of the text that says why the state has changed}
     VMEvent:
       type: object
       required: [vm, time, node, kind, text]

@@ -119,9 +119,9 @@ func Need(r *http.Request, role Role) error {
 	case g.Role >= role:
 		return nil
 	case g.Role == Public:
-		return Failure{http.StatusUnauthorized, fmt.Errorf("this needs the role %s: log in with a token; %s", role, remedy), role}
+		return Failure{Code: http.StatusUnauthorized, Err: fmt.Errorf("this needs the role %s: log in with a token; %s", role, remedy), Role: role}
 	}
-	return Failure{http.StatusForbidden, fmt.Errorf("this needs the role %s, and %s has %s; %s", role, g, g.Role, remedy), role}
+	return Failure{Code: http.StatusForbidden, Err: fmt.Errorf("this needs the role %s, and %s has %s; %s", role, g, g.Role, remedy), Role: role}
 }
 
 // keepOutside refuses a request that reaches the inside of a guest, if its token has no console rights.
@@ -131,7 +131,7 @@ func (r Route) keepOutside(q *http.Request) error {
 		return nil
 	}
 	if how := r.Inside(q); how != "" {
-		return Failure{http.StatusForbidden, fmt.Errorf("%s may not %s: log in with a token that was created without --no-console", g, how), Admin}
+		return Failure{Code: http.StatusForbidden, Err: fmt.Errorf("%s may not %s: log in with a token that was created without --no-console", g, how), Role: Admin}
 	}
 	return nil
 }
@@ -200,7 +200,7 @@ func (s *Server) identify(r *http.Request) (Grant, error) {
 	}
 	g, ok := s.granted(text)
 	if !ok && (bearer || strings.HasPrefix(r.URL.Path, "/v1/") && r.URL.Path != sessionPath) {
-		return Grant{}, Failure{http.StatusUnauthorized, errToken, View}
+		return Grant{}, Failure{Code: http.StatusUnauthorized, Err: errToken, Role: View}
 	}
 	return g, nil
 }

@@ -86,7 +86,7 @@ func (s *Server) postSession(w http.ResponseWriter, r *http.Request) {
 		text := strings.TrimSpace(q.Token)
 		g, ok := s.granted(text)
 		if !ok {
-			return nil, Failure{http.StatusUnauthorized, errToken, View}
+			return nil, Failure{Code: http.StatusUnauthorized, Err: errToken, Role: View}
 		}
 		age := 0 // until the browser is closed
 		if !g.Expires.IsZero() {

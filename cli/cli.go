@@ -68,7 +68,7 @@ func newRoot() *cobra.Command {
 	root.SetFlagErrorFunc(flagError)
 	group(root)
 	root.AddCommand(runCommand(), recordCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
-		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand())
+		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand(), notifyCommand())
 	root.AddCommand(vmCommands()...)
 	root.AddCommand(doctorCommand(), bundleCommand(), manCommand())
 	root.InitDefaultCompletionCmd()

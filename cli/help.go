@@ -102,7 +102,7 @@ var groups = []struct {
 }{
 	{"Getting started:", []string{"demo", "doctor", "image", "run", "replay"}},
 	{"VMs of a cluster:", []string{"create", "set", "clone", "template", "start", "stop", "shutdown", "reset", "delete", "disk", "cdrom", "memory", "snapshot", "list", "top", "info", "console", "screen", "screenshot", "ssh", "record", "events", "migrate", "ft"}},
-	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "support-bundle"}},
+	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "notify", "support-bundle"}},
 	{"Shared storage and network:", []string{"store", "switch"}},
 }
 

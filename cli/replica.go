@@ -119,7 +119,8 @@ func (f *replicaFlags) end(err error) error {
 	case errors.As(err, &guest):
 		r.Why = "the guest ended with " + err.Error()
 	case errors.Is(err, replica.ErrHalted):
-		r = control.Result{End: control.EndHalted, Why: err.Error()}
+		halt, _ := errors.AsType[replica.HaltError](err)
+		r = control.Result{End: control.EndHalted, Why: err.Error(), Cause: string(halt.Cause)}
 	default:
 		r = control.Result{End: control.EndFailed, Why: err.Error()}
 	}

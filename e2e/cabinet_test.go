@@ -39,13 +39,13 @@ var cabinetMachines = []string{"a", "b", "w"}
 // newCabinet makes the machines, and a cluster of them.
 func newCabinet(t *testing.T, network string) cabinet {
 	t.Helper()
-	c := newRack(t, network, nil)
+	c := newUnjoined(t, network, nil)
 	c.found()
 	return c
 }
 
-// newRack makes the machines and starts their daemons, which are in no cluster yet.
-func newRack(t *testing.T, network string, flags map[string][]string) cabinet {
+// newUnjoined makes the machines and starts their daemons, which are in no cluster yet.
+func newUnjoined(t *testing.T, network string, flags map[string][]string) cabinet {
 	t.Helper()
 	c := cabinet{newLab(t, cabinetMachines...), network, flags}
 	if network != "none" {

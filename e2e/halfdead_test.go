@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -210,7 +211,9 @@ func TestHealthyLoad(t *testing.T) {
 	for _, m := range cabinetMachines[:2] {
 		defer c.repeat(func() {
 			c.run("dd", "if=/dev/zero", "of="+c.path(m, "state", "disks", "load"), "bs=1M", "count=64", "conv=fsync")
-			c.run("timeout", "--preserve-status", "-s", "INT", "2", "nice", "sh", "-c", "trap 'exit 0' INT; while :; do :; done")
+			for began := time.Now(); time.Since(began) < 2*time.Second; {
+				runtime.Gosched() // the host's CPUs are busy too
+			}
 		})()
 	}
 	checks, doubts := 0, 0

@@ -43,7 +43,7 @@ func newSickroom(t *testing.T, with sickroomParts) *sickroom {
 			flags[m] = []string{"--second-address", labAddress(m, 97)}
 		}
 	}
-	c := &sickroom{cabinet: newRack(t, cabinetNetwork, flags)}
+	c := &sickroom{cabinet: newUnjoined(t, cabinetNetwork, flags)}
 	c.addNetwork("b", "eth1", 98)
 	if with.second {
 		c.addNetwork("s", "eth2", 97)

@@ -209,6 +209,7 @@ func (b *Backup) entries(now Time, m Entries) error {
 	}
 	switch {
 	case last == event.Dismiss:
+		b.cause = LetGo
 		b.halt("dismissed by the primary")
 		return nil
 	case len(b.waiting) == 0:
@@ -217,6 +218,9 @@ func (b *Backup) entries(now Time, m Entries) error {
 		b.waiting = append(b.waiting, groups...)
 	}
 	b.hand()
+	if last == event.Switch {
+		b.cause = HandedOver
+	}
 	switch {
 	case last != event.Switch:
 	case b.grouped(): // the primary is told the outcome, so that it lets the other backups go
@@ -467,6 +471,9 @@ func (b *Backup) judge() {
 func (b *Backup) farewell(m Bye) {
 	switch m.Why {
 	case Dismissed, Refused:
+		if m.Why == Dismissed {
+			b.cause = LetGo
+		}
 		b.halt(fmt.Sprintf("%s by the primary: %s", m.Why, m.Text))
 	default:
 		if m.Why == Ended { // all backups have the end of the log
@@ -479,6 +486,9 @@ func (b *Backup) farewell(m Bye) {
 // lost leaves the primary behind for good: what is complete in the log is
 // executed, the rest never happened.
 func (b *Backup) lost(why string) {
+	if b.cause == "" {
+		b.cause = PrimaryLost
+	}
 	if !b.active && !(b.cfg.Passive && b.loaded) {
 		b.halt("primary lost before this copy was able to take over: " + why)
 		return

@@ -92,7 +92,11 @@ func (p *Primary) add(now Time, who Peer, session uint64) *Follower {
 }
 
 func (f *Follower) become(to State, why string) {
-	f.do(FollowerChanged{Follower: f, From: f.state, To: to, Why: why})
+	c := FollowerChanged{Follower: f, From: f.state, To: to, Why: why}
+	if to == Claiming {
+		c.Cause = BackupLost
+	}
+	f.do(c)
 	f.state = to
 }
 
@@ -487,6 +491,7 @@ func (f *Follower) leave(now Time, claim bool, why string) {
 	p.pauses.set(now, p.stopped())
 	if claim {
 		f.become(Claiming, why)
+		p.cause = BackupLost
 		p.settle(now, why)
 		return
 	}

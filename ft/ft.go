@@ -333,6 +333,7 @@ type Changed struct {
 	From, To State
 	Epoch    event.Epoch // the newest that this side knows itself or its peer to own
 	Why      string
+	Cause    Cause
 }
 
 // FollowerChanged says the same of one follower of a primary. After Halted its channel is not used again.
@@ -340,6 +341,7 @@ type FollowerChanged struct {
 	Follower *Follower
 	From, To State
 	Why      string
+	Cause    Cause
 }
 
 func (FollowerChanged) action() {}

@@ -28,6 +28,10 @@ var ofSickHosts = []mutant{
 		"c.failed = Second, round", "c.failed = Second, 0", "./host/paths", "TestChoice", ""},
 	{"sick: a machine that is down is reported as a broken link", "node/links.go",
 		" && len(y.checks[c.Subject()]) > 1:", ":", "./node", "TestLinks", ""},
+	{"sick: the all-clear does not wait for the VMs", "notify/ledger.go",
+		" && slices.ContainsFunc(l.Open, lacking)", " && slices.ContainsFunc(l.Open[:0], lacking)", "./notify", "TestMessages", ""},
+	{"sick: two hosts send the same notification", "notify/ledger.go",
+		"			d.Taken = now\n", "", "./notify", "TestDeliveryIsRetriedInOrder", ""},
 	{"sick: an etcd member that stores nothing counts as well", "host/etcd/members.go",
 		"!m.answered || m.applied >= m.owed", "!m.answered || m.applied <= m.owed", "./host/etcd", "TestStuckMember", ""},
 }

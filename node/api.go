@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -59,7 +60,7 @@ func refuse(format string, args ...any) error {
 }
 
 func missing(what, name string) error {
-	return api.Failf(http.StatusNotFound, "there is no %s %s", what, name)
+	return api.Failure{Code: http.StatusNotFound, Reason: api.NoSuch(what), Err: fmt.Errorf("there is no %s %s", what, name)}
 }
 
 // routes are all that a node can be asked for. docs/api.md and api/openapi.yaml describe them.
@@ -80,6 +81,10 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/tokens", Role: api.Admin, Do: n.getTokens},
 		{Pattern: "POST /v1/tokens", Role: api.Admin, Do: n.postAPIToken},
 		{Pattern: "DELETE /v1/tokens/{id}", Role: api.Admin, Do: n.deleteToken},
+		{Pattern: "GET /v1/notifications", Role: api.Admin, Do: n.getNotifications},
+		{Pattern: "PUT /v1/notifications/{name}", Role: api.Admin, Do: n.putNotification},
+		{Pattern: "DELETE /v1/notifications/{name}", Role: api.Admin, Do: n.deleteNotification},
+		{Pattern: "POST /v1/notifications/{name}/test", Role: api.Admin, Do: n.postNotificationTest},
 		{Pattern: "GET /v1/nodes", Role: api.View, Do: n.getNodes},
 		{Pattern: "PATCH /v1/nodes/{name}", Role: api.Operate, Do: n.patchNode},
 		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: n.deleteNode},

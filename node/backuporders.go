@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"tandem/cluster"
+	"tandem/ft"
 	"tandem/host/control"
 	"tandem/host/etcd"
 	"tandem/registry"
@@ -177,7 +179,7 @@ func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.S
 // wasDismissed reports whether a copy was a ready backup that its primary has ended on purpose, as it does
 // to change a replicated disk. The copy's host may say so only after the loss has been counted as a failure.
 func wasDismissed(st registry.State, c registry.Copy) bool {
-	return !c.Alive && strings.Contains(c.Why, "dismissed by the primary") &&
+	return !c.Alive && cmp.Or(ft.Cause(c.Cause), olderCause(c.Why)) == ft.LetGo &&
 		slices.ContainsFunc(st.Orders(), func(b registry.Backup) bool { return b.Token == c.Token && b.Ready && !b.Lagged })
 }
 

@@ -290,10 +290,11 @@ func (n *Node) patchVM(r *http.Request) (any, error) {
 			}
 		}
 		v.Power = *q.Power
+		cause := causePowerOff
 		if v.Power {
-			v.Asked = v.Revision
+			v.Asked, cause = v.Revision, causePowerOn
 		}
-		n.asked(r, c, v.Name, 0, "power %v", v.Power)
+		n.askedFor(r, c, v.Name, registry.Event{Cause: cause, Text: fmt.Sprintf("power %v", v.Power)})
 	}
 	if q.FT != nil {
 		v.FT = *q.FT

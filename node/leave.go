@@ -71,7 +71,7 @@ func (n *Node) finishLeaving() error {
 	if err := os.MkdirAll(filepath.Join(state, leftDir), 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{settingsFile, pkiDir, etcdDir, etcdFile, guardFile, doubtsFile} {
+	for _, name := range []string{settingsFile, pkiDir, etcdDir, etcdFile, guardFile, doubtsFile, peersFile, ownLedgerFile} {
 		from, to := filepath.Join(state, name), filepath.Join(state, leftDir, filepath.Base(name))
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -40,7 +40,7 @@ func (n *Node) postMove(r *http.Request) (any, error) {
 	if err := c.SaveVM(r.Context(), s, v); err != nil {
 		return nil, err
 	}
-	n.asked(r, c, v.Name, 0, "move the %s to %s", q.Role, q.To)
+	n.askedFor(r, c, v.Name, registry.Event{Cause: causeMove, Text: "move the " + q.Role + " to " + q.To})
 	return v, nil
 }
 

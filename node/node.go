@@ -137,6 +137,7 @@ type Node struct {
 
 	bootFiles bootFiles
 
+	news     newsQueue
 	survivor survivor
 	leaving  atomic.Bool        // the host leaves its cluster when this run ends
 	restart  context.CancelFunc // ends this run; set by Serve
@@ -225,6 +226,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.wg.Go(func() { n.work(ctx) })
 	n.wg.Go(func() { n.watchHealth(ctx) })
 	n.wg.Go(func() { n.watchLinks(ctx) })
+	n.wg.Go(func() { n.notify(ctx) })
 	metrics, err := n.serveMetrics(ctx)
 	if err != nil {
 		return err
@@ -512,9 +514,14 @@ func (n *Node) alive() registry.Alive {
 
 // event tells of something that happened to a VM.
 func (n *Node) event(ctx context.Context, c *etcd.Client, vm, kind string, epoch uint64, format string, args ...any) {
-	e := registry.Event{Time: time.Now().UTC(), Node: n.set.Name, Kind: kind, Epoch: epoch, Text: fmt.Sprintf(format, args...)}
-	n.opt.Log.Info(e.Text, "vm", vm, "kind", kind, "epoch", epoch)
-	if err := c.AddEvent(ctx, vm, e); err != nil {
+	n.recordEvent(ctx, c, vm, registry.Event{Kind: kind, Epoch: epoch, Text: fmt.Sprintf(format, args...)})
+}
+
+// recordEvent is event for one that has more fields.
+func (n *Node) recordEvent(ctx context.Context, c *etcd.Client, vm string, e registry.Event) {
+	e.Time, e.Node = time.Now().UTC(), n.set.Name
+	n.opt.Log.Info(e.Text, "vm", vm, "kind", e.Kind, "epoch", e.Epoch)
+	if err := n.addEvent(ctx, c, vm, e); err != nil {
 		n.opt.Log.Warn("could not record an event", "vm", vm, "err", err)
 	}
 }

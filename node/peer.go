@@ -142,7 +142,7 @@ func (n *Node) commandOf(r *http.Request, vm, command string) error {
 		err = n.askPeer(r.Context(), by, p.peer, "POST", "vms/"+url.PathEscape(vm)+"/"+command, nil, nil)
 	}
 	if err == nil {
-		n.asked(r, c, vm, s.Claims[vm].Epoch, "%s", command)
+		n.askedFor(r, c, vm, registry.Event{Epoch: s.Claims[vm].Epoch, Cause: command, Text: command})
 	}
 	return err
 }

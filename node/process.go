@@ -219,7 +219,7 @@ func (p *process) copyRecord() registry.Copy {
 		c.Guest = ip.String()
 	}
 	if !p.alive {
-		c.End, c.Why = p.result.End, p.result.Why
+		c.End, c.Why, c.Cause = p.result.End, p.result.Why, p.result.Cause
 	}
 	return c
 }
@@ -364,17 +364,7 @@ func (n *Node) carryEvents(ctx context.Context, c *etcd.Client) {
 			}
 			var r control.Record
 			if json.Unmarshal(line, &r) == nil && told[r.Kind] && !p.outlived(n.snap) {
-				text := r.Text
-				if r.Kind == "state" {
-					text = fmt.Sprintf("%s → %s: %s", r.From, r.To, withHost(n.snap, p.VM, r.Text))
-				}
-				if r.Kind == "follower" {
-					text = followerEvent(n.snap, p.VM, r)
-				}
-				if r.Kind == "live" {
-					text = fmt.Sprintf("the copy on %s is the VM now, from step %d", n.set.Name, r.Step)
-				}
-				if c.AddEvent(ctx, p.VM, registry.Event{Time: r.Time.UTC(), Node: n.set.Name, Kind: r.Kind, Text: text, Epoch: r.Epoch}) != nil {
+				if n.addEvent(ctx, c, p.VM, n.eventOf(p.VM, r)) != nil {
 					break
 				}
 			}

@@ -84,11 +84,16 @@ func (n *Node) noteChange(who api.Grant, r *http.Request) {
 
 // asked tells of a change that somebody wanted of a VM.
 func (n *Node) asked(r *http.Request, c *etcd.Client, vm string, epoch uint64, format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
+	n.askedFor(r, c, vm, registry.Event{Epoch: epoch, Text: fmt.Sprintf(format, args...)})
+}
+
+// askedFor is asked for a request that has a cause.
+func (n *Node) askedFor(r *http.Request, c *etcd.Client, vm string, e registry.Event) {
 	if who := api.Who(r); who.By != "" && who.By != api.BySocket {
-		text += " (by " + who.String() + ")"
+		e.Text += " (by " + who.String() + ")"
 	}
-	n.event(r.Context(), c, vm, "asked", epoch, "%s", text)
+	e.Kind = "asked"
+	n.recordEvent(r.Context(), c, vm, e)
 }
 
 // TokenRequest makes a token of the API.

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"sync"
@@ -164,7 +165,7 @@ func (n *Node) keepSnapshot(ctx context.Context, v registry.VM, number uint64) {
 		return c.SaveSchedule(ctx, s, v.Name, r)
 	})
 	if c, lost := n.connected(); trouble != nil && err == nil && lost == nil {
-		n.event(ctx, c, v.Name, "trouble", 0, "the scheduled snapshot %s: %v", snapshot.Name(number), trouble)
+		n.recordEvent(ctx, c, v.Name, registry.Event{Kind: "trouble", Cause: causeSnapshotFailed, Text: fmt.Sprintf("the scheduled snapshot %s: %v", snapshot.Name(number), trouble)})
 	}
 }
 

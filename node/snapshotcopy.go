@@ -207,7 +207,8 @@ func (c *copier) copyOut(ctx context.Context, marks snapshotMarks, id snapshotID
 	why := strings.Join(reasons, "; ")
 	only := !slices.ContainsFunc(peers, func(h registry.Node) bool { return c.theirs[h.Name].Has(id.vm, id.name) })
 	if first := c.snaps.setTrouble(id, why); first && only && len(peers) > 0 { // A host that is down is reported elsewhere.
-		c.event(ctx, marks.client, id.vm, "trouble", 0, "the snapshot %s is only on %s, as it could not be copied: %s", id.name, c.set.Name, why)
+		c.recordEvent(ctx, marks.client, id.vm, registry.Event{Kind: "trouble", Cause: causeSnapshotFailed,
+			Text: fmt.Sprintf("the snapshot %s is only on %s, as it could not be copied: %s", id.name, c.set.Name, why)})
 	}
 }
 

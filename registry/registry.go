@@ -82,6 +82,12 @@ type Event struct {
 	Epoch uint64    `json:"epoch,omitempty"`
 
 	Subject string `json:"subject,omitempty"` // of an outage or a recovery, such as "store 10.0.0.9:10809"
+
+	From   string `json:"from,omitempty"`   // the state that a copy has left
+	To     string `json:"to,omitempty"`     // and the one that it has entered
+	Peer   string `json:"peer,omitempty"`   // the host of the backup whose state that is
+	Cause  string `json:"cause,omitempty"`  // for programs; docs/api.md lists the causes
+	Detail string `json:"detail,omitempty"` // the part of Text that says why the state has changed
 }
 
 // APIToken is what is kept of a token of the HTTP API: no secret.

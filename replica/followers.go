@@ -87,7 +87,7 @@ func (r *primary) followerChanged(c ft.FollowerChanged) {
 		r.w.Several(r.ft.Backups() > 1)
 	}
 	if r.several || who.Passive {
-		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Epoch: r.ft.Status().Epoch, Text: who.Name + ": " + c.Why})
+		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: r.ft.Status().Epoch, Text: who.Name + ": " + c.Why})
 	}
 	if !who.Passive {
 		r.backupChanged(c)

@@ -391,13 +391,13 @@ func (r *Replica) do(a ft.Action) {
 }
 
 func (r *Replica) changed(c ft.Changed) {
-	r.report(Event{Kind: StateChanged, From: c.From, To: c.To, Epoch: c.Epoch, Text: c.Why})
+	r.report(Event{Kind: StateChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: c.Epoch, Text: c.Why})
 	r.role.changed(c)
 	switch c.To {
 	case ft.Off:
 		r.done = ErrEnded
 	case ft.Halted:
-		r.done = fmt.Errorf("%w: %s", ErrHalted, c.Why)
+		r.done = HaltError{c.Cause, c.Why}
 	}
 }
 

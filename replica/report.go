@@ -9,16 +9,26 @@ import (
 
 // Event is something that people want to know.
 type Event struct {
-	At   ft.Time
-	Kind EventKind
-	Text string
-	From ft.State // of StateChanged
-	To   ft.State
+	At    ft.Time
+	Kind  EventKind
+	Text  string
+	From  ft.State // of StateChanged
+	To    ft.State
+	Cause ft.Cause
 
 	Epoch event.Epoch
 	Seq   event.Seq
 	Step  event.Step
 }
+
+// HaltError is ErrHalted with its reason.
+type HaltError struct {
+	Cause ft.Cause
+	Why   string
+}
+
+func (e HaltError) Error() string { return ErrHalted.Error() + ": " + e.Why }
+func (e HaltError) Unwrap() error { return ErrHalted }
 
 // EventKind is the kind of an Event.
 type EventKind string

@@ -21,6 +21,7 @@ type Record struct {
 	Text  string    `json:"text,omitempty"`
 	From  string    `json:"from,omitempty"`
 	To    string    `json:"to,omitempty"`
+	Cause ft.Cause  `json:"cause,omitempty"`
 	Epoch uint64    `json:"epoch,omitempty"`
 	Entry uint64    `json:"entry,omitempty"`
 	Step  uint64    `json:"step"`
@@ -46,7 +47,7 @@ func OpenLog(path string) (*Log, error) {
 
 // Report appends an event.
 func (l *Log) Report(e replica.Event) {
-	b, _ := json.Marshal(Record{Time: time.Now(), Kind: string(e.Kind), Text: e.Text, From: name(e.From), To: name(e.To),
+	b, _ := json.Marshal(Record{Time: time.Now(), Kind: string(e.Kind), Text: e.Text, From: name(e.From), To: name(e.To), Cause: e.Cause,
 		Epoch: uint64(e.Epoch), Entry: uint64(e.Seq), Step: uint64(e.Step)})
 	l.w.Write(append(b, '\n'))
 }

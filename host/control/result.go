@@ -24,6 +24,8 @@ const maxResult = 64 << 10
 type Result struct {
 	End string `json:"end"`
 	Why string `json:"why,omitempty"`
+
+	Cause string `json:"cause,omitempty"` // an ft.Cause
 }
 
 // Save writes a Result.

@@ -19,20 +19,27 @@ const eventsPerTransaction = 100
 
 // Outages reads the cluster's log of outages. A damaged record is read as an empty one, so that
 // the next write replaces it: the events that it produced are stored separately.
-func (c *Client) Outages(ctx context.Context) (log registry.OutageLog, err error) {
+func (c *Client) Outages(ctx context.Context) (registry.OutageLog, error) {
+	log, revision, err := readRecord[registry.OutageLog](ctx, c, outagesKey)
+	log.Revision = revision
+	return log, err
+}
+
+// readRecord returns a record and the revision that wrote it. One that is missing or damaged is empty.
+func readRecord[T any](ctx context.Context, c *Client, key string) (record T, revision int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(outagesKey)}, nil)
+	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(key)}, nil)
 	if err != nil {
-		return log, err
+		return record, 0, err
 	}
 	for _, kv := range ranged(resp, 0).Kvs {
-		if json.Unmarshal(kv.Value, &log) != nil {
-			log = registry.OutageLog{}
+		if json.Unmarshal(kv.Value, &record) != nil {
+			record = *new(T)
 		}
-		log.Revision = kv.ModRevision
+		revision = kv.ModRevision
 	}
-	return log, nil
+	return record, revision, nil
 }
 
 // SaveOutages replaces the log of outages and, in the same transaction, moves its first unsent

@@ -3,11 +3,9 @@
 // protected, and what each change of hands took. One that somebody asked for is no failover.
 
 import { h, svg, put, seconds, when, ago } from "./dom.js";
+import { withFields } from "./older.js";
 
-const change = /^(\S+) → (\S+?): ?([^]*)$/;
-const handedOver = /it hands over$/; // as a backup says it that is to be the primary (package ft)
-const oneLost = /^(?:the backup on (\S+) is now Claiming|Claiming: \S+): (backup lost: [^]*)$/; // one of several
-const oneDropped = /^(?:the backup on \S+ is now )?Halted: /;
+const planned = new Set(["test-failover", "move", "power-off"]); // causes of requests
 const owning = new Set(["Solo", "Syncing", "Protected", "Live"]);
 
 // outagesOf pairs the events at the start and at the end of each outage: {from, to, open, subject, text}.
@@ -50,14 +48,13 @@ export function read(events, now) {
     if (last) last.to = t;
     reigns.push({ epoch: e.epoch, node: e.node, from: t, to: now });
   };
-  for (const e of events) {
-    const t = Date.parse(e.time);
-    if (e.kind === "asked" && /^(test-failover|move|power false)/.test(e.text)) asked = { t, text: e.text };
+  for (const e of events.map(withFields)) {
+    const t = Date.parse(e.time), { from, to, cause, detail: why } = e;
+    if (e.kind === "asked" && planned.has(cause)) asked = { t, cause, text: e.text };
     const hint = asked && t - asked.t < 60000 ? asked.text : "";
     if (e.kind === "state") {
-      const [, from, to, why] = change.exec(e.text) || [];
       if (!to) continue;
-      if ((from === "Replaying" && (to === "Draining" || to === "Claiming")) || (from === "Protected" && to === "Claiming")) lost.set(e.node, { t, why, from });
+      if ((from === "Replaying" && (to === "Draining" || to === "Claiming")) || (from === "Protected" && to === "Claiming")) lost.set(e.node, { t, why, from, cause });
       if (from === "Protected" && to !== "Protected") close(t);
       if (to === "Protected") open = open || t;
       const l = lost.get(e.node);
@@ -65,9 +62,8 @@ export function read(events, now) {
         incidents.push({ t, kind: "backup lost", epoch: e.epoch, node: e.node, took: (t - l.t) / 1000, why: l.why, hint });
       if (owning.has(to)) reign(e, t);
     } else if (e.kind === "follower") {
-      const [, backup, why] = oneLost.exec(e.text) || [];
-      if (why) dropping.push({ t, backup, why });
-      else if (oneDropped.test(e.text)) {
+      if (to === "Claiming" && cause === "backup-lost") dropping.push({ t, backup: e.peer, why });
+      else if (to === "Halted") {
         // If no backup remains, the primary's own change of state is the incident.
         if (open) incidents.push(...dropping.map((d) => ({ ...d, kind: "backup lost", remains: true, epoch: e.epoch, node: e.node, took: (t - d.t) / 1000, hint })));
         dropping = [];
@@ -79,7 +75,7 @@ export function read(events, now) {
       reign(e, t);
       const l = lost.get(e.node);
       const swift = l && t - l.t < 60000;
-      const kind = swift && handedOver.test(l.why) ? "moved" : /^test-failover/.test(hint) ? "tested" : swift || e.epoch > 1 ? "failover" : "start";
+      const kind = swift && l.cause === "handover" ? "moved" : hint && asked.cause === "test-failover" ? "tested" : swift || e.epoch > 1 ? "failover" : "start";
       incidents.push({ t, kind, epoch: e.epoch, node: e.node, took: swift ? (t - l.t) / 1000 : null, why: kind === "moved" ? "The primary handed over: nothing was lost." : swift ? l.why : e.text, hint });
       lost.delete(e.node);
     } else if (e.kind === "restarted" || e.kind === "diverged") {

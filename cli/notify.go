@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"tandem/notify"
+)
+
+const targetName = "the name of a target"
+
+func notifyCommand() *cobra.Command {
+	c := &cobra.Command{Use: "notify", Short: "Send mail or call webhooks when something fails",
+		Long: "The cluster reports failovers, lost and regained protection, outages, crashes, damaged disks and failed\n" +
+			"snapshots. What happens within 15 seconds becomes one message, and its end becomes one all-clear."}
+	group(c)
+	c.AddCommand(notifyAdd(), notifyList(), notifyTest(),
+		asking("remove NAME", "Stop sending notifications to a target", 1, 1, targetName, func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
+			return a.client().RemoveNotificationTarget(ctx, list[0])
+		}))
+	return c
+}
+
+func notifyAdd() *cobra.Command {
+	var t notify.Target
+	var passwordFile string
+	c := asking("add NAME", "Add a target of notifications, or replace the one of that name", 1, 1, targetName,
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
+			if t.Name = list[0]; passwordFile != "" {
+				if t.Password, err = readMailPassword(passwordFile, c.InOrStdin()); err != nil {
+					return err
+				}
+			}
+			if err := t.Check(); err != nil {
+				return usageError{err}
+			}
+			return a.client().SetNotificationTarget(ctx, t)
+		})
+	c.Example = "  tandem notify add ops --mail ops@example.org --smtp mail.example.org\n  tandem notify add chat --webhook https://chat.example.org/hooks/abc"
+	f := c.Flags()
+	f.StringVar(&t.Webhook, "webhook", "", "URL to which each message is posted as JSON")
+	f.StringArrayVar(&t.To, "mail", nil, "address of a recipient; repeat it for several")
+	f.StringVar(&t.SMTP, "smtp", "", "mail server: HOST[:PORT], smtp://USER@HOST[:PORT] with STARTTLS, or smtps://[USER@]HOST[:PORT]")
+	f.StringVar(&t.From, "from", "", "address of the sender; default: the first recipient")
+	f.StringVar(&passwordFile, "password-file", "", "file with the password for the mail server; - reads it from standard input")
+	return c
+}
+
+func readMailPassword(path string, stdin io.Reader) (string, error) {
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return "", fmt.Errorf("--password-file: %w", err)
+		}
+		defer f.Close()
+		stdin = f
+	}
+	b, err := io.ReadAll(io.LimitReader(stdin, 1<<16))
+	password := strings.TrimRight(strings.TrimPrefix(string(b), "\ufeff"), "\r\n")
+	if err != nil || password == "" || strings.ContainsAny(password, "\r\n\x00") {
+		return "", errors.New("--password-file: give a file with the password on one line, in UTF-8")
+	}
+	return password, nil
+}
+
+func notifyList() *cobra.Command {
+	return asking("list", "List the targets of notifications", 0, 0, "no arguments", func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
+		list, err := a.client().NotificationTargets(ctx)
+		if err != nil {
+			return err
+		}
+		return a.print(c.OutOrStdout(), list, func(w io.Writer) {
+			fmt.Fprintln(w, "NAME\tADDRESS\tWAITING\tTROUBLE\t")
+			for _, t := range list {
+				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t\n", t.Name, t.Address, t.Waiting, orElse(t.Trouble, "-"))
+			}
+		})
+	})
+}
+
+func notifyTest() *cobra.Command {
+	c := asking("test [NAME]", "Send a test message from this host", 0, 1, targetName, func(ctx context.Context, c *cobra.Command, a *asks, names []string) error {
+		if len(names) == 0 {
+			list, err := a.client().NotificationTargets(ctx)
+			if err != nil {
+				return err
+			}
+			for _, t := range list {
+				names = append(names, t.Name)
+			}
+		}
+		if len(names) == 0 {
+			return errors.New("the cluster has no target of notifications: add one with tandem notify add")
+		}
+		var failed error
+		for _, name := range names {
+			err := a.client().TestNotificationTarget(ctx, name)
+			if failed = errors.Join(failed, err); err == nil && a.format == "text" {
+				fmt.Fprintln(c.OutOrStdout(), "The test message was sent to "+name+".")
+			}
+		}
+		return failed
+	})
+	c.Long = "Without a name, the message goes to all targets. Any machine may have to send a notification, so run this on each."
+	return c
+}

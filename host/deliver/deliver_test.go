@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package deliver
+
+import (
+	"encoding/json"
+	"io"
+	"mime"
+	"mime/quotedprintable"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/mail"
+	"net/textproto"
+	"strings"
+	"testing"
+
+	"tandem/notify"
+)
+
+var sample = notify.Message{ID: "1.a", Host: "a", Status: notify.Alert, Title: "db → b\r\nBcc: x@example.org", Text: "one\n.\ntwo é\n"}
+
+func TestWebhook(t *testing.T) {
+	got := make(chan notify.Message, 2)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var m notify.Message
+		if r.URL.Path != "/hook" {
+			http.Redirect(w, r, "/hook", http.StatusTemporaryRedirect)
+		} else if json.NewDecoder(r.Body).Decode(&m) == nil {
+			got <- m
+		}
+	}))
+	if err := Send(t.Context(), notify.Target{Webhook: server.URL + "/hook"}, sample); err != nil || (<-got).Text != sample.Text {
+		t.Fatalf("the message has not arrived: %v", err)
+	}
+	if err := Send(t.Context(), notify.Target{Webhook: server.URL + "/secret"}, sample); err == nil || len(got) > 0 {
+		t.Error("a redirect was followed")
+	}
+	server.Close()
+	if err := Send(t.Context(), notify.Target{Webhook: server.URL + "/secret"}, sample); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("a server that is down: %v", err)
+	}
+}
+
+// serveMail takes one mail, and returns the commands and the data that it got.
+func serveMail(ln net.Listener) (commands, data string) {
+	conn, err := ln.Accept()
+	if err != nil {
+		return "", ""
+	}
+	defer conn.Close()
+	c := textproto.NewConn(conn)
+	answers := map[string]string{"EHLO": "250-hello\r\n250 AUTH PLAIN", "AUTH": "235 ok", "MAIL": "250 ok", "RCPT": "250 ok", "DATA": "354 go on", "QUIT": "221 bye"}
+	for answer := "220 ready"; c.PrintfLine("%s", answer) == nil; {
+		if answer == answers["DATA"] {
+			b, _ := c.ReadDotBytes()
+			data, answer = string(b), "250 ok"
+			continue
+		}
+		line, err := c.ReadLine()
+		if err != nil {
+			break
+		}
+		commands, answer = commands+line+"\n", answers[line[:4]]
+	}
+	return commands, data
+}
+
+func TestMail(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	sent := make(chan error, 1)
+	go func() {
+		sent <- Send(t.Context(), notify.Target{SMTP: "smtp://me@" + ln.Addr().String(), Password: "pw", To: []string{"Ops <ops@example.org>", "b@example.org"}}, sample)
+	}()
+	commands, data := serveMail(ln)
+	want := "EHLO a\nAUTH PLAIN AG1lAHB3\nMAIL FROM:<ops@example.org>\nRCPT TO:<ops@example.org>\nRCPT TO:<b@example.org>\nDATA\nQUIT\n"
+	if err := <-sent; err != nil || commands != want {
+		t.Fatalf("%v; the server got:\n%s", err, commands)
+	}
+	m, err := mail.ReadMessage(strings.NewReader(data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	title, _ := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
+	text, _ := io.ReadAll(quotedprintable.NewReader(m.Body))
+	if title != sample.Title || string(text) != sample.Text || m.Header.Get("Bcc") != "" {
+		t.Errorf("the mail has the title %q and the text %q:\n%s", title, text, data)
+	}
+}
