@@ -58,9 +58,25 @@ VULNDB ?= https://vuln.go.dev
 audit: ## known vulnerabilities of the functions that we call, by Go's database of them
 	$(GO) run $(GOVULNCHECK) -db $(VULNDB) ./...
 
-unit: ## tests of packages
-	$(GO) test -timeout 20m ./...
+# The packages whose own code starts goroutines.
+CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z]|\.Go.func|AfterFunc' . | sed 's|/[^/]*$$||' | sort -u)
+
+unit: race ## tests of packages
+	$(GO) test -timeout 20m $(filter-out $(CONCURRENT),$(patsubst tandem%,.%,$(shell $(GO) list ./...)))
 	$(MAKE) arm64
+
+# Only the race detector needs cgo.
+.PHONY: race race-e2e
+race: ## tests of the packages that start goroutines, under the race detector
+	CGO_ENABLED=1 $(GO) test -race -timeout 20m $(CONCURRENT)
+
+# A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
+TESTS ?= TestSequences|TestNotifications|TestHalfDead|TestTwoNetworks|TestPowerLoss
+race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the race detector: TESTS=regexp; as root
+	CGO_ENABLED=1 $(GO) build -race -o bin/tandem-race ./cmd/tandem
+	reports=$$(mktemp -d) && chmod 1777 $$reports && TANDEM=$(CURDIR)/bin/tandem-race GORACE=log_path=$$reports/race \
+		$(GO) test -tags e2e -count=1 -timeout 2h -v -run '$(TESTS)' ./e2e/; \
+		failed=$$?; cat $$reports/* 2>/dev/null; rmdir $$reports && exit $$failed
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
 ARM64 = GOARCH=arm64 $(GO) test -exec qemu-aarch64
@@ -191,6 +207,20 @@ suspicion: build ## stop replicas for up to 200 ms again and again on busy cores
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_SECONDS=15 $(GO) test -tags e2e -timeout 20m -v -run TestBusyPair/slow ./e2e/
 
+.PHONY: half-dead healthy-load divergence
+half-dead: N = 10
+half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -count=1 -timeout 24h -v -parallel 1 -run 'TestHalfDead|TestTwoNetworks' ./e2e/
+
+healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_MINUTES=$(MINUTES) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestHealthyLoad ./e2e/
+
+divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
+divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_DIVERGENCE=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
+		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
+		$(GO) test -tags e2e -count=1 -timeout 0 -v -run 'TestDivergence/($(GUEST))' ./e2e/
+
 bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86 mtools
 bench: tools build ## time programs here, in tandem and in QEMU; flags in BENCH, such as "--set servers" (as root)
 	$(GO) run ./bench --tandem $(CURDIR)/$(BIN) $(BENCH)
@@ -258,7 +288,7 @@ bin/debian.tar: | tools
 # Debian packages that the tests use beside Go: oracles and standard clients.
 TOOLS = qemu-user gcc-riscv64-linux-gnu libc6-dev-riscv64-cross binutils-riscv64-linux-gnu binutils \
 	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
-	prometheus gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu
+	prometheus gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu gcc libc6-dev
 tools: ## install what the tests (or the benchmark) need, as root; otherwise name it
 	@missing=$$(for p in $(TOOLS); do dpkg-query -W -f '$${Status}\n' $$p 2>/dev/null | grep -q 'install ok installed' || echo $$p; done); \
 	if [ -z "$$missing" ]; then exit 0; fi; \
