@@ -71,7 +71,7 @@ race: ## tests of the packages that start goroutines, under the race detector
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m $(CONCURRENT)
 
 # A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
-TESTS ?= TestSequences|TestNotifications|TestHalfDead|TestTwoNetworks|TestPowerLoss
+TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported
 race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the race detector: TESTS=regexp; as root
 	CGO_ENABLED=1 $(GO) build -race -o bin/tandem-race ./cmd/tandem
 	reports=$$(mktemp -d) && chmod 1777 $$reports && TANDEM=$(CURDIR)/bin/tandem-race GORACE=log_path=$$reports/race \

@@ -115,6 +115,11 @@ func (c cabinet) powerOn(machine string) {
 	c.t.Helper()
 	c.run("mount", "-o", "loop,noinit_itable", c.path(machine+".ext4"), c.path(machine, "state"))
 	c.ip("-n", c.ns(labWorld), "link", "set", "v-"+machine, "up")
+	c.startDaemon(machine)
+}
+
+func (c cabinet) startDaemon(machine string) {
+	c.t.Helper()
 	if machine == "w" {
 		c.start(machine, append([]string{"witness", "--state", c.path(machine, "state"), "--run", c.path(machine, "run")}, c.flags[machine]...)...)
 	} else {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -55,16 +56,28 @@ var ailments = []ailment{
 
 // Each fault is applied to each machine in turn, and then in random pairs, while a client writes over one
 // connection. The VM must serve that client if any copy can, and its status must be true. Without
-// TANDEM_CHAOS, which is the number of pairs, only a few faults are tried.
+// TANDEM_CHAOS, which is the number of pairs, only a few faults are tried. TANDEM_FAULT picks single faults by a regular expression.
 func TestHalfDead(t *testing.T) {
 	t.Parallel()
 	all := os.Getenv("TANDEM_CHAOS") != ""
 	c := newSickroom(t, sickroomParts{store: all})
-	only := os.Getenv("TANDEM_FAULT")
+	only := regexp.MustCompile(os.Getenv("TANDEM_FAULT"))
 	for _, a := range ailments {
 		for _, role := range []string{asPrimary, asBackup, asWitness} {
-			if _, applies := a.parts[role]; applies && (all || slices.Contains(a.quick, role)) && strings.Contains(a.name+" on the "+role, only) {
+			if _, applies := a.parts[role]; applies && (all || slices.Contains(a.quick, role)) && only.MatchString(a.name+" on the "+role) {
 				c.single(a, role)
+			}
+		}
+	}
+	for _, m := range mishaps {
+		for _, role := range m.roles {
+			if what := m.name + " on the " + role; all && only.MatchString(what) {
+				machine := roles(c.well())[role]
+				c.w.gap()
+				m.play(c, what, machine)
+				c.well()
+				c.served(what)
+				t.Logf("%s: the client waited %v", what, c.w.gap().Round(10*time.Millisecond))
 			}
 		}
 	}
@@ -76,6 +89,7 @@ func TestHalfDead(t *testing.T) {
 		c.fatalf("%v", err)
 	}
 	t.Logf("%d acknowledged writes, none lost, one connection", acked)
+	c.well()
 	c.ask("a", "disk", "verify", "db")
 }
 
