@@ -7,4 +7,6 @@ var ofSequences = []mutant{
 	{"sequences: a disk without a current copy is detached for good", "node/replicatedattach.go",
 		"slices.ContainsFunc(holders, current) || !slices.ContainsFunc(holders, mayReturn)", "slices.ContainsFunc(holders, current) || slices.ContainsFunc(holders, mayReturn)",
 		"./node", "TestDetachNeedsCurrentCopy", ""},
+	{"sequences: a backup that never started outlives its VM", "node/backuporders.go",
+		"(c.Epoch <= b.Epoch || c.Role == roleBackup)", "c.Epoch <= b.Epoch", "./node", "TestUnstartedBackupEndsWithVM", ""},
 }

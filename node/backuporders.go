@@ -85,7 +85,7 @@ func backupOf(cl registry.Claim, st registry.State, b registry.Backup, copies ma
 	switch ours := c.Token == b.Token; {
 	case ours && !c.Alive && c.End == control.EndOff:
 		out.State = cluster.PoweredOff
-	case !ours && !c.Alive && c.Epoch <= b.Epoch && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
+	case !ours && !c.Alive && (c.Epoch <= b.Epoch || c.Role == roleBackup) && b.Over == "" && p.Token == cl.Owner && !p.Alive && p.End == control.EndOff:
 		out.State = cluster.PoweredOff // the VM was stopped before its host had started it
 	case ours && !c.Alive:
 		out.State = cluster.Dead
