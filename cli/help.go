@@ -47,10 +47,18 @@ var examples = map[string]string{
 	"tandem cluster evacuate": "  tandem cluster evacuate a",
 	"tandem cluster restore":  "  tandem cluster restore a\n  tandem cluster restore --from cluster.json --start",
 	"tandem cluster backup":   "  tandem cluster backup cluster.json\n  tandem cluster backup - | ssh vault 'cat > cluster.json'",
-	"tandem cluster dead":     "  tandem cluster dead a",
+	"tandem cluster leave":    "  tandem cluster leave --yes",
 	"tandem cluster remove":   "  tandem cluster remove a",
 	"tandem cluster confirm":  "  tandem cluster confirm",
 	"tandem cluster events":   "  tandem cluster events",
+
+	"tandem cluster rebalance": "  tandem cluster rebalance --dry-run\n  tandem cluster rebalance",
+	"tandem disk accept-drive": "  tandem disk accept-drive",
+
+	"tandem notify":        "  tandem notify add ops --mail ops@example.org --smtp mail.example.org\n  tandem notify test",
+	"tandem notify list":   "  tandem notify list",
+	"tandem notify remove": "  tandem notify remove ops",
+	"tandem notify test":   "  tandem notify test\n  tandem notify test ops",
 
 	"tandem create": "  tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0\n" +
 		"  tandem create db --image db --disk replicated,size=20G --disk replicated,size=500G --ft --network tap:db0,bridge=br0\n" +

@@ -69,26 +69,20 @@ func TestHalfDead(t *testing.T) {
 			}
 		}
 	}
-	for _, m := range mishaps {
-		for _, role := range m.roles {
-			if what := m.name + " on the " + role; all && only.MatchString(what) {
-				machine := roles(c.well())[role]
-				c.w.gap()
-				m.play(c, what, machine)
-				c.well()
-				c.served(what)
-				t.Logf("%s: the client waited %v", what, c.w.gap().Round(10*time.Millisecond))
-			}
-		}
-	}
 	for range rounds(0) {
 		c.pair()
 	}
+	c.discharge()
+}
+
+// discharge ends the client, which must have lost nothing, and verifies the disks.
+func (c *sickroom) discharge() {
+	c.t.Helper()
 	acked, err := c.w.end()
 	if err != nil {
 		c.fatalf("%v", err)
 	}
-	t.Logf("%d acknowledged writes, none lost, one connection", acked)
+	c.t.Logf("%d acknowledged writes, none lost, one connection", acked)
 	c.well()
 	c.ask("a", "disk", "verify", "db")
 }

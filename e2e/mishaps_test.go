@@ -6,8 +6,10 @@ package e2e
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +17,7 @@ import (
 	"tandem/node"
 )
 
-// mishaps are the faults of TestHalfDead in which a machine goes down. Each ends with all machines running.
+// mishaps are faults in which a machine goes down. Each ends with all machines running.
 var mishaps = []struct {
 	name  string
 	roles []string
@@ -24,6 +26,28 @@ var mishaps = []struct {
 	{"state from an old backup", []string{asPrimary, asBackup, asWitness}, (*sickroom).restoreOldState},
 	{"data drive is not mounted", []string{asPrimary, asBackup}, (*sickroom).bootUnmounted},
 	{"last server", []string{asPrimary, asBackup}, (*sickroom).leaveLast},
+}
+
+// After each mishap the VM is protected again, and its client has lost neither a write nor its connection.
+func TestMishaps(t *testing.T) {
+	if os.Getenv("TANDEM_CHAOS") == "" {
+		t.Skip("make half-dead runs this test")
+	}
+	c := newSickroom(t, sickroomParts{})
+	only := regexp.MustCompile(os.Getenv("TANDEM_FAULT"))
+	for _, m := range mishaps {
+		for _, role := range m.roles {
+			if what := m.name + " on the " + role; only.MatchString(what) {
+				machine := roles(c.well())[role]
+				c.w.gap()
+				m.play(c, what, machine)
+				c.well()
+				c.served(what)
+				t.Logf("%s: the client waited %v", what, c.w.gap().Round(10*time.Millisecond))
+			}
+		}
+	}
+	c.discharge()
 }
 
 // halt ends all processes of a machine at once. Its file systems stay mounted.
