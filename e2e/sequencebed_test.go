@@ -8,7 +8,6 @@ import (
 	"bufio"
 	"context"
 	byteorder "encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -153,19 +152,6 @@ func (b *testbed) powerOn(machine string) {
 		b.startWith(frugal, machine, append([]string{"node", "--user", replicaUser, "--memory", "4G"}, dirs...)...)
 	}
 	b.until("the daemon of "+machine, patience, func() bool { _, err := os.Stat(b.path(machine, "run", node.Socket)); return err == nil })
-}
-
-// knowEachOther checks that each machine has saved the addresses of all members of etcd. A daemon
-// learns them some seconds after a join, and until then it depends on the earlier members.
-func (b *testbed) knowEachOther() error {
-	for _, m := range b.machines {
-		var settings struct{ Etcd []string }
-		text, _ := os.ReadFile(b.path(m, "state", "node.json"))
-		if json.Unmarshal(text, &settings) != nil || len(settings.Etcd) < len(b.machines) {
-			return fmt.Errorf("%s knows only the etcd members %v", m, settings.Etcd)
-		}
-	}
-	return nil
 }
 
 // powerOff stops all processes of machines before it kills any, so that none sees another end.

@@ -419,9 +419,6 @@ func (s *sequence) awaitServers() {
 				return fmt.Errorf("%s is %s, and its etcd member is %q", n.Name, n.State, n.Etcd)
 			}
 		}
-		if err == nil && s.embedded && s.down == "" {
-			err = s.knowEachOther()
-		}
 		return err
 	})
 }

@@ -53,6 +53,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -392,6 +393,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) {
 	moved = n.scanStorage(now) || moved
 	n.sample(now)
 	n.settleDisks(ctx)
+	n.recall(c)
 	pressing := n.health.pressing(now)
 	if !n.set.Witness && (now.Sub(n.beaten) >= beatEvery || pressing && now.Sub(n.beaten) >= tick/2) {
 		if err := n.beat.Beat(ctx, n.alive()); err != nil && !errors.Is(err, etcd.ErrFull) { // of that a prober tells
@@ -482,10 +484,31 @@ func (n *Node) remember(c *etcd.Client, now time.Time) {
 		}
 	}
 	n.mu.Lock()
-	var urls []string
-	for _, m := range voters(n.members) {
-		urls = append(urls, m.Client)
+	members := n.members
+	n.mu.Unlock()
+	n.useVoters(c, members, nil)
+}
+
+// recall adds the voters that this host's own member knows of. A daemon that has just joined may not have
+// learned of them, and the only ones that it knows may be the ones that are lost.
+func (n *Node) recall(c *etcd.Client) {
+	n.mu.Lock()
+	lost, known := n.trouble != nil, slices.Clone(n.set.URLs)
+	n.mu.Unlock()
+	members := n.survivor.members()
+	if lost && slices.ContainsFunc(voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
+		n.useVoters(c, members, known)
 	}
+}
+
+// useVoters makes the voters among some members, and more URLs, the ones at which this host asks etcd.
+func (n *Node) useVoters(c *etcd.Client, members []etcd.Member, urls []string) {
+	for _, m := range voters(members) {
+		if m.Client != "" && !slices.Contains(urls, m.Client) {
+			urls = append(urls, m.Client)
+		}
+	}
+	n.mu.Lock()
 	moved := len(urls) > 0 && n.set.learn(urls)
 	n.mu.Unlock()
 	if moved {
