@@ -20,7 +20,7 @@ import (
 
 // failoverPatience is how long a primary with a failed disk waits for that. A backup whose own disk fails
 // gives up sooner.
-const failoverPatience = 2 * diskPatience
+const failoverPatience = 10 * ft.Second
 
 // maxDamagedReads bounds the failed reads that a primary remembers.
 const maxDamagedReads = 256

@@ -23,7 +23,7 @@ import (
 
 const (
 	diskRetry    = 20 * ft.Millisecond
-	diskPatience = 5 * ft.Second // of a backup with its failing disk
+	diskPatience = 4 * ft.Second // of a backup with its failing disk; less than its primary's, so that it can say why
 )
 
 // follower is a backup's part in disks. What it has begun on a disk of its own outlives

@@ -344,7 +344,7 @@ func (d *Disk) wasWritten(a event.DiskDone) bool {
 		return false
 	case d.err != nil:
 	case a.Status != event.DiskOK:
-		d.GiveUp(fmt.Errorf("writing to the new disk failed: status %d", a.Status))
+		d.GiveUp(fmt.Errorf("writing to the new disk failed with status %d: check that it has room", a.Status))
 	case a.ID == d.flush:
 		d.flushed = true
 	}
