@@ -1434,6 +1434,11 @@ components:
         text: {type: string}
         epoch: {type: integer, format: int64}
         subject: {type: string, description: "for an outage or a recovery: the kind and name of the component"}
+        from: {type: string, description: the state that a copy has left}
+        to: {type: string, description: the state that it has entered}
+        peer: {type: string, description: the host of the backup that an event of the kind follower is about}
+        cause: {type: string, description: "of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed"}
+        detail: {type: string, description: the part of the text that says why the state has changed}
     Gone:
       type: object
       required: [kind, name]
