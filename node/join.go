@@ -475,7 +475,7 @@ func (n *Node) admission(ctx context.Context, q admissionRequest) (a admission, 
 	if a, err = n.issue(s.Trust, q.Request, q.Name, q.Address, q.Witness); err != nil {
 		return a, err
 	}
-	a.Cluster, a.Embedded, a.NoSync, a.URLs = n.set.Cluster, n.set.Embedded, n.set.NoSync, n.set.URLs
+	a.Cluster, a.Embedded, a.NoSync, a.URLs = n.set.Cluster, n.set.Embedded, n.set.NoSync, n.set.urls()
 	if !a.Embedded {
 		for _, f := range []struct {
 			path string
@@ -521,7 +521,7 @@ func (n *Node) outside() error {
 	case n.hindered != nil:
 		return n.hindered
 	case n.set != nil:
-		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: try again in a moment; if this persists, check that a majority of these hosts are up", strings.Join(n.set.URLs, ", "))
+		return fmt.Errorf("this host's daemon has not reached etcd yet, at %s: try again in a moment; if this persists, check that a majority of these hosts are up", strings.Join(n.set.urls(), ", "))
 	}
 	return errors.New("this host is not in a cluster: run tandem cluster init, or tandem cluster join with a token")
 }

@@ -119,10 +119,12 @@ func (n *Node) replaceMember(ctx context.Context, c *etcd.Client, set *settings,
 	if err != nil {
 		return fmt.Errorf("rejoin etcd: %w", err)
 	}
-	set.Joins, set.URLs = true, nil
+	var urls []string
 	for _, m := range others { // ours can't be asked before it has a vote
-		set.URLs = append(set.URLs, m.Client)
+		urls = append(urls, m.Client)
 	}
+	set.Joins = true
+	set.learn(urls)
 	if err := set.save(n.opt.State); err != nil {
 		return err
 	}
@@ -153,7 +155,7 @@ func (n *Node) endUnclaimed(s *registry.Snapshot, primaries []*process) {
 
 // othersOf are the addresses of etcd but our own member's.
 func othersOf(set *settings) []string {
-	return slices.DeleteFunc(slices.Clone(set.URLs), func(url string) bool { return url == set.clientURL() })
+	return slices.DeleteFunc(set.urls(), func(url string) bool { return url == set.clientURL() })
 }
 
 // others is a connection with the other members of etcd, nil if none is known.

@@ -493,7 +493,7 @@ func (n *Node) remember(c *etcd.Client, now time.Time) {
 // learned of them, and the only ones that it knows may be the ones that are lost.
 func (n *Node) recall(c *etcd.Client) {
 	n.mu.Lock()
-	lost, known := n.trouble != nil, slices.Clone(n.set.URLs)
+	lost, known := n.trouble != nil, n.set.urls()
 	n.mu.Unlock()
 	members := n.survivor.members()
 	if lost && slices.ContainsFunc(voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
@@ -508,10 +508,7 @@ func (n *Node) useVoters(c *etcd.Client, members []etcd.Member, urls []string) {
 			urls = append(urls, m.Client)
 		}
 	}
-	n.mu.Lock()
-	moved := len(urls) > 0 && n.set.learn(urls)
-	n.mu.Unlock()
-	if moved {
+	if len(urls) > 0 && n.set.learn(urls) {
 		cfg := n.set.etcd(n.opt.State)
 		c.SetEndpoints(cfg.Endpoints)
 		err := errors.Join(n.set.save(n.opt.State), n.share(n.set))

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"tandem/host/etcd"
@@ -62,6 +63,14 @@ type settings struct {
 	CA   string `json:"etcd_ca,omitempty"`
 	Cert string `json:"etcd_cert,omitempty"`
 	Key  string `json:"etcd_key,omitempty"`
+
+	urlsMu sync.Mutex // guards URLs, which change while the daemon runs
+}
+
+func (s *settings) urls() []string {
+	s.urlsMu.Lock()
+	defer s.urlsMu.Unlock()
+	return slices.Clone(s.URLs)
 }
 
 func loadSettings(state string) (*settings, error) {
@@ -81,6 +90,8 @@ func loadSettings(state string) (*settings, error) {
 }
 
 func (s *settings) save(state string) error {
+	s.urlsMu.Lock()
+	defer s.urlsMu.Unlock()
 	return saveJSON(filepath.Join(state, settingsFile), s)
 }
 
@@ -103,7 +114,7 @@ func (s *settings) joinAddr() string  { return s.at(2) }
 // peers are where other daemons serve each other, by etcd's addresses: all know no more
 // before etcd answers.
 func (s *settings) peers() (list []string) {
-	for _, url := range s.URLs {
+	for _, url := range s.urls() {
 		host, port, err := net.SplitHostPort(strings.TrimPrefix(url, "https://"))
 		if err != nil || url == s.clientURL() {
 			continue
@@ -121,6 +132,8 @@ func (s *settings) learn(urls []string) bool {
 	if i := slices.Index(urls, s.clientURL()); i > 0 {
 		urls[0], urls[i] = urls[i], urls[0]
 	}
+	s.urlsMu.Lock()
+	defer s.urlsMu.Unlock()
 	if slices.Equal(urls, s.URLs) {
 		return false
 	}
@@ -131,7 +144,7 @@ func (s *settings) learn(urls []string) bool {
 // etcd is how this node reaches etcd.
 func (s *settings) etcd(state string) etcd.Config {
 	pki := filepath.Join(state, pkiDir)
-	cfg := etcd.Config{Endpoints: s.URLs, Cluster: s.Cluster, Node: s.Name, Guard: filepath.Join(state, guardFile),
+	cfg := etcd.Config{Endpoints: s.urls(), Cluster: s.Cluster, Node: s.Name, Guard: filepath.Join(state, guardFile),
 		CA: s.CA, Cert: s.Cert, Key: s.Key}
 	if s.Embedded {
 		cfg.CA, cfg.Cert, cfg.Key = filepath.Join(pki, "ca.pem"), filepath.Join(pki, hostPair+".pem"), filepath.Join(pki, hostPair+".key")
