@@ -56,6 +56,9 @@ func (w *Watch) route() {
 			LinkIndex: w.sockets[Second].device, Protocol: protocol})
 		if err != nil {
 			w.troubles[Second] = fmt.Errorf("no route can be added (%w): run the daemon as root, and put the second addresses into one subnet", err)
+		} else if first := w.sockets[First]; first != nil {
+			// TCP does not repeat a packet that still waits for an ARP answer, which takes three seconds to fail.
+			_ = netlink.NeighDel(&netlink.Neigh{LinkIndex: first.device, IP: p.Host[First].Addr().AsSlice()})
 		}
 	}
 	for _, r := range surplus {
