@@ -74,6 +74,7 @@ func TestNotifications(t *testing.T) {
 	expect(notify.Alert, notify.Failover, notify.Outage, notify.Unprotected)
 	c.powerOn(v.Primary.Node)
 	expect(notify.AllClear, notify.Outage, notify.Unprotected)
+	time.Sleep(5 * time.Second) // and that all is clear
 
 	c.powerOff(v.Primary.Node, "w")
 	expect(notify.Alert, notify.Outage, notify.Unprotected)

@@ -71,6 +71,22 @@ func TestVerifyBusyDisks(t *testing.T) {
 	}, managed)
 }
 
+// The repair of a sector that the guest is writing must not bring its old data back.
+func TestVerifyRepairsBusyDisks(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.protected()
+		p.b.site.Own.Delay = [2]world.Time{0, 5 * ms}
+		for range 10 {
+			for sector := range 64 {
+				p.b.site.Own.Rot(uint64(sector) * 512)
+			}
+			if v := p.verify(p.a, ""); v.Unresolved > 0 {
+				p.t.Fatalf("%+v", v)
+			}
+		}
+	}, managed)
+}
+
 // Damage on any of three copies is repaired from the others, also on a copy that has no checksum there.
 func TestVerifyRepairs(t *testing.T) {
 	eachSeed(t, managedDisks(t), func(p *pair) {
