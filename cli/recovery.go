@@ -22,7 +22,7 @@ const mostDead = 16
 
 func clusterDead() *cobra.Command {
 	var yes bool
-	c := asking("dead NODE...", "Confirm that unreachable machines are off, so that their VMs continue elsewhere", 1, mostDead, "the name of a node",
+	c := asking("dead NODE [NODE...]", "Confirm that unreachable machines are off, so that their VMs continue elsewhere", 1, mostDead, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			answer, err := a.client().Continue(ctx, node.ContinueRequest{Off: list, AcceptRisk: yes})
 			if errors.Is(err, node.ErrOlder) || err == nil && answer.Quorum {
