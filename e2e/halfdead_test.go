@@ -29,7 +29,7 @@ const (
 type ailment struct {
 	name string
 	// parts has, for each role that the fault is applied to, a word that the status must then contain
-	// beside the machine's name. It is empty if the VM must stay protected.
+	// beside the machine's name. It is empty if the VM must stay protected, or become so again by itself.
 	parts map[string]string
 	moves bool     // the VM leaves a primary that has it
 	races bool     // either copy may win the claim
@@ -42,12 +42,13 @@ var ailments = []ailment{
 		apply: func(c *sickroom, m string) func() { return c.port("v-"+m, "down", "up") }},
 	{name: "LAN switch", parts: map[string]string{asPrimary: "LAN", asBackup: "LAN", asWitness: ""}, moves: true,
 		apply: func(c *sickroom, m string) func() { return c.port("v-"+m, "nomaster", "master br0") }},
+	{name: "guest's frames are filtered", parts: map[string]string{asPrimary: ""}, moves: true, apply: (*sickroom).filterGuest},
 	{name: "data drive hangs", parts: map[string]string{asPrimary: "drive", asBackup: "drive"}, moves: true, quick: []string{asPrimary},
 		apply: func(c *sickroom, m string) func() { return c.freeze(c.path(m, "state", "disks")) }},
 	{name: "data drive stalls", parts: map[string]string{asPrimary: "hang", asBackup: "hang"}, moves: true, apply: (*sickroom).stutter},
 	{name: "system drive hangs", parts: map[string]string{asPrimary: "drive", asBackup: "drive", asWitness: "drive"}, quick: []string{asWitness},
 		apply: func(c *sickroom, m string) func() { return c.freeze(c.path(m, "state")) }},
-	{name: "little CPU time", parts: map[string]string{asBackup: "held the VM back"}, apply: (*sickroom).starve},
+	{name: "little CPU time", parts: map[string]string{asPrimary: "", asBackup: "held the VM back"}, moves: true, apply: (*sickroom).starve},
 	{name: "large packets are lost", parts: map[string]string{asBackup: "MTU"}, apply: (*sickroom).loseLargePackets},
 	{name: "link is cut", parts: map[string]string{asBackup: "link between a and b is down"}, races: true, apply: (*sickroom).cutServers},
 	{name: "store's drive hangs", parts: map[string]string{asWitness: "hangs"},
@@ -107,7 +108,8 @@ func (c *sickroom) single(a ailment, role string) {
 	c.until(what+": the status names the machine and the part", 2*time.Minute, func() bool {
 		v = c.vm(asked, "db")
 		moved := v.Primary != nil && v.Primary.Node != before.Primary.Node
-		return part == "" && v.Protected || !v.Protected && strings.Contains(v.Detail, part) && names(v.Detail, sick) && (moved || !a.moves || role != asPrimary)
+		told := part == "" && v.Protected || part != "" && !v.Protected && strings.Contains(v.Detail, part) && names(v.Detail, sick)
+		return told && (moved || !a.moves || role != asPrimary)
 	})
 	named := time.Since(began)
 	c.served(what)
@@ -215,7 +217,7 @@ func TestHealthyLoad(t *testing.T) {
 	c := newSickroom(t, sickroomParts{})
 	before := c.well()
 	c.con.typeLine("(while sleep 1; do dd if=/dev/zero of=/load bs=1M count=32 conv=fsync; done) >/dev/null 2>&1 &")
-	defer c.repeat(c.echo(1 << 20))()
+	defer c.echoes(1 << 20)()
 	for _, m := range cabinetMachines[:2] {
 		defer c.repeat(func() {
 			c.run("dd", "if=/dev/zero", "of="+c.path(m, "state", "disks", "load"), "bs=1M", "count=64", "conv=fsync")

@@ -5,6 +5,10 @@
 package e2e
 
 import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"os"
 	"regexp"
 	"slices"
@@ -17,7 +21,7 @@ import (
 	"tandem/node"
 )
 
-// mishaps are faults in which a machine goes down. Each ends with all machines running.
+// mishaps are faults that take more than one step. Each ends with all machines running.
 var mishaps = []struct {
 	name  string
 	roles []string
@@ -25,6 +29,8 @@ var mishaps = []struct {
 }{
 	{"state from an old backup", []string{asPrimary, asBackup, asWitness}, (*sickroom).restoreOldState},
 	{"data drive is not mounted", []string{asPrimary, asBackup}, (*sickroom).bootUnmounted},
+	{"clock was ahead", []string{asPrimary, asBackup, asWitness}, (*sickroom).postdateCertificate},
+	{"another VM with a small MTU", []string{asPrimary}, (*sickroom).addSmallVM},
 	{"last server", []string{asPrimary, asBackup}, (*sickroom).leaveLast},
 }
 
@@ -83,6 +89,44 @@ func (c *sickroom) bootUnmounted(what, machine string) {
 		c.fatalf("%s: the root file system got %v (%v)", what, written, err)
 	}
 	c.run("mount", "-o", "loop,noinit_itable", c.path(machine+"-disks.ext4"), disks)
+}
+
+// postdateCertificate gives a machine the certificate that it would have got while a clock was months ahead.
+func (c *sickroom) postdateCertificate(_, machine string) {
+	c.halt(machine)
+	ca, err := tls.LoadX509KeyPair(c.path("a", "state", "pki", "ca.pem"), c.path("a", "state", "pki", "ca.key"))
+	c.must(err)
+	file := c.path(machine, "state", "pki", "node.pem")
+	own, err := tls.LoadX509KeyPair(file, c.path(machine, "state", "pki", "node.key"))
+	c.must(err)
+	own.Leaf.NotBefore, own.Leaf.NotAfter = own.Leaf.NotBefore.AddDate(0, 4, 0), own.Leaf.NotAfter.AddDate(0, 4, 0)
+	der, err := x509.CreateCertificate(rand.Reader, own.Leaf, ca.Leaf, own.Leaf.PublicKey, ca.PrivateKey)
+	c.must(err)
+	c.must(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	c.startDaemon(machine)
+	c.until("etcd has all its members again", 2*time.Minute, func() bool {
+		info, err := node.NewClient(c.path(machine, "run")).Info(c.t.Context())
+		return err == nil && info.Heard == len(cabinetMachines)
+	})
+}
+
+// addSmallVM starts a VM with a small MTU beside the database, and has the cluster move one of the two away.
+// The database must still get full frames after it has been on both servers.
+func (c *sickroom) addSmallVM(what, machine string) {
+	small := c.cabinet
+	small.network = "tap:small0,bridge=br0,mtu=1400"
+	small.create("small", guest(c.t), "--host", machine, "--disk", "replicated")
+	c.protected("small")
+	c.ask("a", "cluster", "rebalance")
+	if db, small := c.protected("db"), c.protected("small"); db.Primary.Node == small.Primary.Node {
+		c.fatalf("%s: both primaries are on %s after tandem cluster rebalance", what, db.Primary.Node)
+	}
+	for range 2 {
+		c.ask("a", "ft", "test-failover", "db", "--yes")
+		c.well()
+		c.must(c.echo(8000))
+	}
+	c.ask("a", "delete", "small", "--delete-disks")
 }
 
 // leaveLast takes the witness and then the other server away from a machine.

@@ -55,7 +55,7 @@ func newSickroom(t *testing.T, with sickroomParts) *sickroom {
 	for _, m := range cabinetMachines[1:] {
 		c.ask(m, "cluster", "join", token, "--name", m, "--address", labAddress(m, 98))
 	}
-	disks := []string{"--disk", "replicated"}
+	disks := []string{"--service-port", "6379", "--disk", "replicated"}
 	if with.store {
 		c.mountDrive("store", c.path("store"))
 		c.start("w", "store", "--listen", sickroomStore, "--dir", c.path("store"))
@@ -149,6 +149,15 @@ func (c *sickroom) port(name, broken, repaired string) func() {
 	return c.once(func() { set(repaired) })
 }
 
+// filterGuest has the LAN's switch accept only a machine's own MAC address from it, as port security does.
+// The backup's host must first have seen the service answer.
+func (c *sickroom) filterGuest(machine string) func() {
+	time.Sleep(7 * time.Second)
+	c.w.gap()
+	c.run("bridge", "-n", c.ns(labWorld), "fdb", "replace", "02:00:00:00:00:"+c.address(machine)[8:], "dev", "v-"+machine, "master", "static")
+	return c.port("v-"+machine, "type bridge_slave locked on learning off fdb_flush", "type bridge_slave locked off learning on")
+}
+
 // cutServers keeps the servers from reaching each other, while both reach the witness.
 func (c *sickroom) cutServers(string) func() {
 	a, b := c.port("b-a", "type bridge_slave isolated on", "type bridge_slave isolated off"), c.port("b-b", "type bridge_slave isolated on", "type bridge_slave isolated off")
@@ -195,23 +204,22 @@ func (c *sickroom) starve(machine string) func() {
 // loseLargePackets lowers the MTU of a machine's port in the cluster's network, while a second client sends
 // requests whose log entries need large packets.
 func (c *sickroom) loseLargePackets(machine string) func() {
-	echo := c.echo(8000)
-	cure, stop := c.port("b-"+machine, "mtu 1000", "mtu 1500"), c.repeat(echo)
+	cure, stop := c.port("b-"+machine, "mtu 1000", "mtu 1500"), c.echoes(8000)
 	return func() { cure(); stop() }
 }
 
-// echo returns a function that sends the database so many bytes on a connection of its own, and reads them back.
-// It reports nothing: the writer is the client that counts.
-func (c *sickroom) echo(bytes int) func() {
-	request := fmt.Sprintf("*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", bytes, strings.Repeat("x", bytes))
-	return func() {
-		conn, err := c.dial(cabinetGuest + ":6379")
-		if err != nil {
-			return
-		}
-		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
-		_, _ = io.WriteString(conn, request)
-		_, _ = io.CopyN(io.Discard, conn, int64(bytes))
+// echo sends the database so many bytes on a connection of its own, and reads them back.
+func (c *sickroom) echo(bytes int) error {
+	conn, err := c.dial(cabinetGuest + ":6379")
+	if err != nil {
+		return err
 	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_, _ = fmt.Fprintf(conn, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", bytes, strings.Repeat("x", bytes)) // the read fails too
+	_, err = io.CopyN(io.Discard, conn, int64(bytes))
+	return err
 }
+
+// echoes repeats echo as a load. It reports nothing: the writer is the client that counts.
+func (c *sickroom) echoes(bytes int) (stop func()) { return c.repeat(func() { _ = c.echo(bytes) }) }

@@ -14,6 +14,7 @@ import (
 	"tandem/cluster"
 	"tandem/ft"
 	"tandem/host/control"
+	"tandem/host/cpushare"
 	"tandem/host/etcd"
 	"tandem/registry"
 )
@@ -235,7 +236,11 @@ func (n *Node) handOver(s *registry.Snapshot, a cluster.Action, p *process) erro
 		handOver = func() error { return p.client.SwitchTo(b.Token) }
 	}
 	v, _ := s.VM(a.VM)
+	starved := cpushare.Supply(s.Copies[a.VM][n.set.Name].CPU) == cpushare.Starved
 	n.command(a, func() error {
+		if starved && a.Cause == cluster.HostUnfit { // a handover needs CPU time
+			return p.client.Yield("the primary on " + n.set.Name + " " + starvedText)
+		}
 		err := handOver() // it waits for the disks, so it fails if they hang
 		if why := n.health.whyUnfit(v.Spec); err != nil && why != "" && a.Cause == cluster.HostUnfit {
 			return p.client.Yield("this host can't serve the VM: " + why)

@@ -38,7 +38,9 @@ func (n *Node) report(ctx context.Context, c *etcd.Client, s *registry.Snapshot)
 		}
 		_, wanted := s.VM(vm)
 		buried := wanted && p.alive && !s.Copies[vm][n.set.Name].Alive // this host was taken for dead
+		n.mu.Lock()
 		now := p.copyRecord()
+		n.mu.Unlock()
 		now.Guest = cmp.Or(now.Guest, guestOf(s, vm, n.set.Name))
 		if now != p.written || buried {
 			if err := c.SaveCopy(ctx, vm, n.set.Name, now); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/cluster"
+	"tandem/host/cpushare"
 	"tandem/registry"
 )
 
@@ -241,6 +242,9 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 	copies := s.Copies[v.Name]
 	if c := copies[s.Claims[v.Name].Node]; c.Alive {
 		i.Detail = joined(i.Detail, c.Trouble)
+		if cpushare.Supply(c.CPU) == cpushare.Starved {
+			i.Detail = joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+starvedText)
+		}
 	}
 	show := func(c cluster.Copy) *CopyInfo {
 		if c.State == cluster.NoCopy {
@@ -270,7 +274,7 @@ func (n *Node) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o c
 	}
 	surveyOf(s, time.Now()).addHealth(&i, facts)
 	if c := copies[s.Claims[v.Name].Node]; c.Alive {
-		addServiceDown(&i, c.ServiceDown && c.Crash == "")
+		addServiceDown(&i, copies)
 		addCrash(&i, c.Crash)
 	}
 	return i

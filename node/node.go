@@ -226,6 +226,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.wg.Go(func() { n.feed(ctx) })
 	n.wg.Go(func() { n.work(ctx) })
 	n.wg.Go(func() { n.watchHealth(ctx) })
+	n.wg.Go(func() { n.watchCPUs(ctx) })
 	n.wg.Go(func() { n.watchLinks(ctx) })
 	n.wg.Go(func() { n.notify(ctx) })
 	metrics, err := n.serveMetrics(ctx)

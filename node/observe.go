@@ -70,6 +70,7 @@ func (n *Node) observe(s *registry.Snapshot, now time.Time, under map[string]doi
 		in := instanceOf(s, v)
 		observeDisks(s, v, &vm, &in)
 		y.observeFitness(v, &in)
+		observeCopies(s.Copies[v.Name], &in)
 		d.VMs = append(d.VMs, vm)
 		in.Arbiter, in.Endangered = n.votes.enough(), n.votes.endangered(in)
 		in.Fence = in.Fence && n.votes.fences(in)

@@ -26,6 +26,7 @@ import (
 
 	"tandem/host"
 	"tandem/host/control"
+	"tandem/host/cpushare"
 	"tandem/host/etcd"
 	"tandem/registry"
 )
@@ -64,8 +65,11 @@ type process struct {
 	resynced, resyncLeft uint64 // bytes, as they were at progressAt
 	progressAt           time.Time
 
-	serviceDown bool
-	settling    bool // the move of a disk is being ended
+	meter  cpushare.Meter
+	supply cpushare.Supply
+
+	service  service
+	settling bool // the move of a disk is being ended
 }
 
 // Roles of processes.
@@ -214,7 +218,8 @@ func (p *process) copyRecord() registry.Copy {
 	c := registry.Copy{Token: p.Token, Role: p.Role, Epoch: p.Epoch, State: p.status.State, Address: p.Address, PID: p.PID, Alive: p.alive, Program: p.status.Program, Machine: p.status.Machine, Trouble: fmt.Sprintf("%.300s", p.status.DiskTrouble)}
 	c.Crash = fmt.Sprintf("%.100s", crashOf(p.status).Down)
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
-	c.Resynced, c.ResyncLeft, c.ServiceDown = p.resynced, p.resyncLeft, p.serviceDown
+	c.Resynced, c.ResyncLeft, c.ServiceDown = p.resynced, p.resyncLeft, p.service.down()
+	c.CutOff, c.CPU = p.service.cutOff(), string(p.supply)
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
 	}

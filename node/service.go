@@ -3,22 +3,27 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"tandem/host/netswitch"
 	"tandem/host/ram"
+	"tandem/registry"
 	"tandem/vmspec"
 )
 
-// service is what is known of the port at which a VM is to answer. The host of its primary
+// service is what is known of the port at which a VM is to answer. The host of each copy
 // looks now and then whether somebody takes a connection there, as create --wait-port does.
+// A backup's host does so over the LAN, and so sees what a client sees.
 type service struct {
 	owner   string // the token of the primary
 	port    uint16
@@ -27,6 +32,7 @@ type service struct {
 	missed  int   // probes since the last answer
 	answers *bool // nil: not known
 	worked  bool  // it has answered at some time, so this host has a route to it
+	alone   int   // probes in a row that it answered while it did not answer a backup's host
 }
 
 // found notes what a probe found. One that is missed among others says more of the
@@ -36,7 +42,7 @@ func (s *service) found(yes bool) {
 	if yes {
 		s.missed, s.worked = 0, true
 	} else {
-		s.missed++
+		s.missed, s.alone = s.missed+1, 0
 	}
 	if yes || s.missed > 1 || s.answers == nil {
 		s.answers = &yes
@@ -46,49 +52,80 @@ func (s *service) found(yes bool) {
 // down reports a service that has stopped answering.
 func (s *service) down() bool { return s.worked && !*s.answers }
 
+// cutOff reports a service that answers only on its own host. After four probes, the other host would have noticed a recovery too.
+func (s *service) cutOff() bool { return s.alone >= 4 }
+
 // KindService is the kind of component that stands for a VM's service port. It is listed only while it is down.
 const KindService = "service"
 
 // addServiceDown corrects the status of a VM whose copies are in lockstep, but answer nobody.
-func addServiceDown(i *VMInfo, down bool) {
-	if !down || !i.Protected {
+func addServiceDown(i *VMInfo, copies map[string]registry.Copy) {
+	if !i.Protected || copies[i.Primary.Node].Crash != "" {
 		return
 	}
-	c := Component{Kind: KindService, Name: i.Name, State: Down, Detail: fmt.Sprintf("port %d no longer answers: check the service in the guest with tandem console %s", i.Spec.Service, i.Name)}
+	c := Component{Kind: KindService, Name: i.Name, State: Down}
+	switch seenBy := missedBy(copies, i.Primary.Node); {
+	case copies[i.Primary.Node].ServiceDown:
+		c.Detail = fmt.Sprintf("port %d no longer answers: check the service in the guest with tandem console %s", i.Spec.Service, i.Name)
+	case seenBy != "":
+		c.Detail = fmt.Sprintf("port %d no longer answers host %s over the LAN: check the guest, and the firewall and switch port of host %s", i.Spec.Service, seenBy, i.Primary.Node)
+	default:
+		return
+	}
 	i.Health = append(i.Health, c)
 	i.Protected, i.Status, i.Detail = false, "not protected: service down", joined(c.String(), i.Detail)
 }
 
+// missedBy names a host other than the primary's from which a VM's service no longer answers.
+func missedBy(copies map[string]registry.Copy, primary string) string {
+	for _, host := range slices.Sorted(maps.Keys(copies)) {
+		if c := copies[host]; host != primary && c.Alive && c.ServiceDown {
+			return host
+		}
+	}
+	return ""
+}
+
 const (
 	probeEvery = 5 * time.Second
-	probeTime  = 3 * time.Second
+	probeTime  = 2 * time.Second // also the distance between probes while some host gets no answer
 )
 
 // probe begins to look, if it is time to. n.mu is held.
-func (n *Node) probe(s *service, vm, address string, now time.Time) {
+func (n *Node) probe(p *process, now time.Time) {
 	if n.snap == nil {
 		return
 	}
-	v, _ := n.snap.VM(vm)
-	if s.port != v.Spec.Service {
-		*s = service{owner: s.owner, port: v.Spec.Service}
+	s, owner := &p.service, n.snap.Claims[p.VM].Owner
+	v, _ := n.snap.VM(p.VM)
+	if s.port != v.Spec.Service || s.owner != owner {
+		*s = service{owner: owner, port: v.Spec.Service}
 	}
-	if s.port != 0 && n.health.lacksLAN(v.Spec) { // this host would still reach the guest, but no client does
-		s.answers = new(false)
+	if s.port != 0 && n.health.lacksLAN(v.Spec) { // the primary's host would still reach the guest, but no client does
+		if s.answers = new(false); owner != p.Token {
+			*s = service{}
+		}
 		return
 	}
-	if s.port == 0 || s.under || now.Sub(s.asked) < probeEvery {
+	pause := probeEvery
+	if s.worked && s.missed > 0 || missedBy(n.snap.Copies[p.VM], n.set.Name) != "" {
+		pause = probeTime
+	}
+	if s.port == 0 || s.under || now.Sub(s.asked) < pause {
 		return
 	}
 	s.under, s.asked = true, now
-	port := s.port
+	port, address := s.port, cmp.Or(p.status.GuestAddress, guestOf(n.snap, p.VM, n.set.Name))
 	n.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), probeTime)
 		defer cancel()
 		yes := answers(ctx, vmspec.FirstNetwork(v.Spec), address, port)
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if s.port == port {
+		if s.port == port && s.owner == owner {
+			if s.alone++; owner != p.Token || missedBy(n.snap.Copies[p.VM], n.set.Name) == "" {
+				s.alone = 0
+			}
 			s.found(yes)
 		}
 	})

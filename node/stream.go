@@ -81,7 +81,7 @@ type series struct {
 	at   time.Time
 
 	memory    *float64 // that the copy takes
-	service   service
+	answers   *bool
 	protected *bool
 }
 
@@ -95,7 +95,7 @@ func (s *series) add(node, vm string, st control.Status, now time.Time) {
 			x.Outputs, x.Delay = outputs/d, max(0, st.OutputDelay-s.last.OutputDelay)/outputs
 		}
 		x.addGuest(st, s.last, d)
-		x.Memory, x.Answers, x.Protected = s.memory, s.service.answers, s.protected
+		x.Memory, x.Answers, x.Protected = s.memory, s.answers, s.protected
 		s.list = append(s.list, x)
 		s.list = s.list[max(0, len(s.list)-keptSamples):]
 	}
@@ -119,6 +119,9 @@ func (n *Node) sample(now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for vm, p := range n.procs {
+		if p.alive && p.status.State != "" {
+			n.probe(p, now)
+		}
 		if !p.alive || p.status.Role != rolePrimary {
 			continue
 		}
@@ -131,11 +134,9 @@ func (n *Node) sample(now time.Time) {
 			continue
 		}
 		s.memory, s.protected = memoryOf(p.PID), new(n.protectedHere(p))
-		if s.service.owner != p.Token {
-			s.service = service{owner: p.Token}
+		if s.answers = p.service.answers; n.snap != nil && missedBy(n.snap.Copies[vm], n.set.Name) != "" {
+			s.answers = new(false)
 		}
-		n.probe(&s.service, vm, p.status.GuestAddress, now)
-		p.serviceDown = s.service.down()
 		s.add(n.set.Name, vm, p.status, now)
 	}
 	for vm, s := range n.series { // of a copy that has ended, too, until they are old

@@ -153,6 +153,8 @@ type Copy struct {
 	Trouble     string `json:"trouble,omitempty"`         // of a disk, now
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
 	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
+	CutOff      bool   `json:"cut_off,omitempty"`         // as a primary: that service answers on this host, but not over the LAN
+	CPU         string `json:"cpu,omitempty"`             // short or starved, if it lacks CPU time
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its release supports more than one backup
 	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect

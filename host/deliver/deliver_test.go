@@ -3,6 +3,7 @@
 package deliver
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"io"
 	"mime"
@@ -43,7 +44,8 @@ func TestWebhook(t *testing.T) {
 }
 
 // serveMail takes one mail, and returns the commands and the data that it got.
-func serveMail(ln net.Listener) (commands, data string) {
+// With a configuration it offers STARTTLS.
+func serveMail(ln net.Listener, secure *tls.Config) (commands, data string) {
 	conn, err := ln.Accept()
 	if err != nil {
 		return "", ""
@@ -51,7 +53,13 @@ func serveMail(ln net.Listener) (commands, data string) {
 	defer conn.Close()
 	c := textproto.NewConn(conn)
 	answers := map[string]string{"EHLO": "250-hello\r\n250 AUTH PLAIN", "AUTH": "235 ok", "MAIL": "250 ok", "RCPT": "250 ok", "DATA": "354 go on", "QUIT": "221 bye"}
+	if secure != nil {
+		answers["EHLO"], answers["STAR"] = "250-hello\r\n250-STARTTLS\r\n250 AUTH PLAIN", "220 go ahead"
+	}
 	for answer := "220 ready"; c.PrintfLine("%s", answer) == nil; {
+		if answer == answers["STAR"] {
+			c = textproto.NewConn(tls.Server(conn, secure))
+		}
 		if answer == answers["DATA"] {
 			b, _ := c.ReadDotBytes()
 			data, answer = string(b), "250 ok"
@@ -76,7 +84,7 @@ func TestMail(t *testing.T) {
 	go func() {
 		sent <- Send(t.Context(), notify.Target{SMTP: "smtp://me@" + ln.Addr().String(), Password: "pw", To: []string{"Ops <ops@example.org>", "b@example.org"}}, sample)
 	}()
-	commands, data := serveMail(ln)
+	commands, data := serveMail(ln, nil)
 	want := "EHLO a\nAUTH PLAIN AG1lAHB3\nMAIL FROM:<ops@example.org>\nRCPT TO:<ops@example.org>\nRCPT TO:<b@example.org>\nDATA\nQUIT\n"
 	if err := <-sent; err != nil || commands != want {
 		t.Fatalf("%v; the server got:\n%s", err, commands)
@@ -89,5 +97,26 @@ func TestMail(t *testing.T) {
 	text, _ := io.ReadAll(quotedprintable.NewReader(m.Body))
 	if title != sample.Title || string(text) != sample.Text || m.Header.Get("Bcc") != "" {
 		t.Errorf("the mail has the title %q and the text %q:\n%s", title, text, data)
+	}
+}
+
+// Mail is encrypted if the server offers that, and a password goes only to a server whose certificate is trusted.
+func TestMailWithTLS(t *testing.T) {
+	untrusted := httptest.NewTLSServer(nil)
+	defer untrusted.Close()
+	for password, arrives := range map[string]bool{"": true, "pw": false} {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ln.Close()
+		sent := make(chan error, 1)
+		go func() {
+			sent <- Send(t.Context(), notify.Target{SMTP: "smtp://me@" + ln.Addr().String(), Password: password, To: []string{"ops@example.org"}}, sample)
+		}()
+		commands, data := serveMail(ln, untrusted.TLS)
+		if err := <-sent; (err == nil) != arrives || (data != "") != arrives || !strings.Contains(commands, "STARTTLS") || strings.Contains(commands, "AUTH") {
+			t.Errorf("with the password %q: %v; the server got:\n%s", password, err, commands)
+		}
 	}
 }

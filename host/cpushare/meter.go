@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cpushare
+
+import "time"
+
+// Supply says how well a thread is supplied with CPU time.
+type Supply string
+
+// A thread that is Short would be Starved if it had to do a little more. The gap between the two
+// keeps a VM from moving to a host that is hardly better.
+const (
+	Enough  Supply = ""
+	Short   Supply = "short"   // it wants to run for a quarter of the time or more, and gets less than 30 % of that
+	Starved Supply = "starved" // it wants to run for half of the time or more, and gets less than 10 % of that
+)
+
+const (
+	// memory is the time constant of the means.
+	memory = 2 * time.Second
+	// lasts is how long a thread must have been starved before that is reported, and how long it still counts as
+	// short after a shortage. So hosts that share a fault all report it before any VM moves, and until none can.
+	lasts = 5 * time.Second
+)
+
+// Meter judges the samples of one thread. It reads no clock, and its zero value is ready for use.
+type Meter struct {
+	last         Sample
+	wanted, used float64   // mean fractions of the time
+	fed          time.Time // the last moment at which it was not starved
+	short        time.Time // the last moment at which it was short
+}
+
+// Add takes the next sample, and returns the verdict.
+func (m *Meter) Add(s Sample) Supply {
+	passed, used := s.Time.Sub(m.last.Time), s.Used-m.last.Used
+	if m.last = s; passed > 0 && passed < lasts {
+		awake, weight := 0.0, float64(passed)/float64(passed+memory)
+		if s.Awake {
+			awake = 1
+		}
+		m.wanted += (awake - m.wanted) * weight
+		m.used += (float64(used)/float64(passed) - m.used) * weight
+	}
+	if passed >= lasts || m.wanted < 0.5 || m.used >= 0.1*m.wanted {
+		m.fed = s.Time
+	}
+	if m.wanted >= 0.25 && m.used < 0.3*m.wanted {
+		m.short = s.Time
+	}
+	switch {
+	case s.Time.Sub(m.fed) >= lasts:
+		return Starved
+	case s.Time.Sub(m.short) < lasts:
+		return Short
+	}
+	return Enough
+}
