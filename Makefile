@@ -210,7 +210,7 @@ slow-backup: build ## slow a backup by a control group: the lag, the CPU share a
 .PHONY: half-dead healthy-load divergence
 half-dead: N = 10
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
-	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -count=1 -timeout 24h -v -parallel 1 -run 'TestHalfDead|TestMishaps|TestTwoNetworks' ./e2e/
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -count=1 -timeout 24h -v -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks' ./e2e/
 
 healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_MINUTES=$(MINUTES) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestHealthyLoad ./e2e/

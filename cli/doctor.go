@@ -20,10 +20,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"tandem/etcd"
 	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/confine"
-	"tandem/host/etcd"
 	"tandem/host/mmu"
 	"tandem/image"
 	"tandem/machine/jit/native"

@@ -18,8 +18,8 @@ import (
 
 	"tandem/host/control"
 	"tandem/host/viewer"
-	"tandem/host/vnc"
 	"tandem/node"
+	"tandem/vnc"
 )
 
 const screenTargets = "Only a VM that boots through firmware (--firmware uefi or bios) has a screen. NAME is one of:\n" +

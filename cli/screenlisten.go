@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"tandem/host/vnc"
+	"tandem/vnc"
 )
 
 // The ports of VNC's displays 0 to 99.

@@ -23,8 +23,8 @@ import (
 	"tandem/host"
 	"tandem/host/certs"
 	"tandem/host/nbd"
-	"tandem/host/netswitch"
 	"tandem/host/site"
+	"tandem/netswitch"
 )
 
 // storePatience is how long a store may take to tell a disk's size.

@@ -19,9 +19,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/host/netswitch"
 	"tandem/host/site"
 	"tandem/image"
+	"tandem/netswitch"
 	"tandem/node"
 	"tandem/vmspec"
 )

@@ -16,7 +16,6 @@ import (
 
 	"tandem/host/filedisk"
 	"tandem/host/nbd"
-	"tandem/host/netswitch"
 	"tandem/host/process"
 	"tandem/host/site"
 	"tandem/image"
@@ -24,6 +23,7 @@ import (
 	"tandem/machine/core"
 	"tandem/machine/event"
 	"tandem/machine/loader"
+	"tandem/netswitch"
 	"tandem/registry"
 	"tandem/vmspec"
 	"tandem/world"

@@ -17,7 +17,7 @@ import (
 // changed to reset. The guest then boots again, and its watchdog notices that nobody feeds it.
 func TestGuestCrash(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	c.create("db", guestFor(t, image.AMD64), "--disk", "replicated")
 	shows := func(host, command, text string) {
 		t.Helper()

@@ -61,7 +61,7 @@ func (f flight) interrupt() {
 // primary dies, and both files replay too.
 func TestFlightRecorder(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	c.create("db", guestFor(t, image.AMD64), "--disk", "replicated", "--on-crash", "report")
 	con := c.login("a", "db")
 	vm := c.protected("db")

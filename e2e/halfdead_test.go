@@ -25,8 +25,8 @@ const (
 	asWitness = "witness"
 )
 
-// ailment is a fault that leaves its machine running.
-type ailment struct {
+// partialFault is a fault that leaves its machine running.
+type partialFault struct {
 	name string
 	// parts has, for each role that the fault is applied to, a word that the status must then contain
 	// beside the machine's name. It is empty if the VM must stay protected, or become so again by itself.
@@ -34,25 +34,25 @@ type ailment struct {
 	moves bool     // the VM leaves a primary that has it
 	races bool     // either copy may win the claim
 	quick []string // the roles that make test tries
-	apply func(c *sickroom, machine string) (cure func())
+	apply func(c *faultLab, machine string) (cure func())
 }
 
-var ailments = []ailment{
+var partialFaults = []partialFault{
 	{name: "LAN cable", parts: map[string]string{asPrimary: "no carrier", asBackup: "no carrier", asWitness: ""}, moves: true, quick: []string{asPrimary},
-		apply: func(c *sickroom, m string) func() { return c.port("v-"+m, "down", "up") }},
+		apply: func(c *faultLab, m string) func() { return c.port("v-"+m, "down", "up") }},
 	{name: "LAN switch", parts: map[string]string{asPrimary: "LAN", asBackup: "LAN", asWitness: ""}, moves: true,
-		apply: func(c *sickroom, m string) func() { return c.port("v-"+m, "nomaster", "master br0") }},
-	{name: "guest's frames are filtered", parts: map[string]string{asPrimary: ""}, moves: true, apply: (*sickroom).filterGuest},
+		apply: func(c *faultLab, m string) func() { return c.port("v-"+m, "nomaster", "master br0") }},
+	{name: "guest's frames are filtered", parts: map[string]string{asPrimary: ""}, moves: true, apply: (*faultLab).filterGuest},
 	{name: "data drive hangs", parts: map[string]string{asPrimary: "drive", asBackup: "drive"}, moves: true, quick: []string{asPrimary},
-		apply: func(c *sickroom, m string) func() { return c.freeze(c.path(m, "state", "disks")) }},
-	{name: "data drive stalls", parts: map[string]string{asPrimary: "hang", asBackup: "hang"}, moves: true, apply: (*sickroom).stutter},
+		apply: func(c *faultLab, m string) func() { return c.freeze(c.path(m, "state", "disks")) }},
+	{name: "data drive stalls", parts: map[string]string{asPrimary: "hang", asBackup: "hang"}, moves: true, apply: (*faultLab).stutter},
 	{name: "system drive hangs", parts: map[string]string{asPrimary: "drive", asBackup: "drive", asWitness: "drive"}, quick: []string{asWitness},
-		apply: func(c *sickroom, m string) func() { return c.freeze(c.path(m, "state")) }},
-	{name: "little CPU time", parts: map[string]string{asPrimary: "", asBackup: "held the VM back"}, moves: true, apply: (*sickroom).starve},
-	{name: "large packets are lost", parts: map[string]string{asBackup: "MTU"}, apply: (*sickroom).loseLargePackets},
-	{name: "link is cut", parts: map[string]string{asBackup: "link between a and b is down"}, races: true, apply: (*sickroom).cutServers},
+		apply: func(c *faultLab, m string) func() { return c.freeze(c.path(m, "state")) }},
+	{name: "little CPU time", parts: map[string]string{asPrimary: "", asBackup: "held the VM back"}, moves: true, apply: (*faultLab).starve},
+	{name: "large packets are lost", parts: map[string]string{asBackup: "MTU"}, apply: (*faultLab).loseLargePackets},
+	{name: "link is cut", parts: map[string]string{asBackup: "link between a and b is down"}, races: true, apply: (*faultLab).cutServers},
 	{name: "store's drive hangs", parts: map[string]string{asWitness: "hangs"},
-		apply: func(c *sickroom, _ string) func() { return c.freeze(c.path("store")) }},
+		apply: func(c *faultLab, _ string) func() { return c.freeze(c.path("store")) }},
 }
 
 // Each fault is applied to each machine in turn, and then in random pairs, while a client writes over one
@@ -61,9 +61,9 @@ var ailments = []ailment{
 func TestHalfDead(t *testing.T) {
 	t.Parallel()
 	all := os.Getenv("TANDEM_CHAOS") != ""
-	c := newSickroom(t, sickroomParts{store: all})
+	c := newFaultLab(t, faultLabParts{store: all})
 	only := regexp.MustCompile(os.Getenv("TANDEM_FAULT"))
-	for _, a := range ailments {
+	for _, a := range partialFaults {
 		for _, role := range []string{asPrimary, asBackup, asWitness} {
 			if _, applies := a.parts[role]; applies && (all || slices.Contains(a.quick, role)) && only.MatchString(a.name+" on the "+role) {
 				c.single(a, role)
@@ -73,11 +73,11 @@ func TestHalfDead(t *testing.T) {
 	for range rounds(0) {
 		c.pair()
 	}
-	c.discharge()
+	c.finish()
 }
 
-// discharge ends the client, which must have lost nothing, and verifies the disks.
-func (c *sickroom) discharge() {
+// finish ends the client, which must have lost nothing, and verifies the disks.
+func (c *faultLab) finish() {
 	c.t.Helper()
 	acked, err := c.w.end()
 	if err != nil {
@@ -93,7 +93,7 @@ func roles(v node.VMInfo) map[string]string {
 }
 
 // single applies one fault, and checks both rules while it lasts.
-func (c *sickroom) single(a ailment, role string) {
+func (c *faultLab) single(a partialFault, role string) {
 	c.t.Helper()
 	before := c.well()
 	sick, part := roles(before)[role], a.parts[role]
@@ -127,7 +127,7 @@ func names(text, machine string) bool {
 			return true
 		}
 	}
-	return machine == "w" && strings.Contains(text, sickroomStore)
+	return machine == "w" && strings.Contains(text, faultLabStore)
 }
 
 // pairTime is how long two faults last: long enough for every limit to pass.
@@ -135,14 +135,14 @@ const pairTime = 25 * time.Second
 
 // pair applies two different faults at once. The service may stop, but then the VM must not be called protected,
 // and it must not move back and forth.
-func (c *sickroom) pair() {
+func (c *faultLab) pair() {
 	c.t.Helper()
 	before := c.well()
 	var what []string
 	var cures []func()
 	c.w.gap()
-	for _, i := range rand.Perm(len(ailments))[:2] {
-		a, role := ailments[i], ""
+	for _, i := range rand.Perm(len(partialFaults))[:2] {
+		a, role := partialFaults[i], ""
 		for _, applies := a.parts[role]; !applies; _, applies = a.parts[role] {
 			role = []string{asPrimary, asBackup, asWitness}[rand.IntN(3)]
 		}
@@ -172,7 +172,7 @@ func (c *sickroom) pair() {
 // With two networks, the loss of either one costs no failover, no backup and no quorum, and is reported.
 func TestTwoNetworks(t *testing.T) {
 	t.Parallel()
-	c := newSickroom(t, sickroomParts{second: true})
+	c := newFaultLab(t, faultLabParts{second: true})
 	before := c.well()
 	up := func(list []node.Component) bool {
 		return len(slices.DeleteFunc(list, func(l node.Component) bool { return l.Kind != node.KindLink || l.State != node.Up })) == 6
@@ -191,7 +191,7 @@ func TestTwoNetworks(t *testing.T) {
 			return slices.ContainsFunc(c.components("a"), func(l node.Component) bool { return l.Name == f.link && l.State == node.Down })
 		})
 		c.served(what)
-		for _, m := range cabinetMachines {
+		for _, m := range threeMachines {
 			if v := c.vm(m, "db"); v.Epoch != before.Epoch || v.Backup == nil {
 				c.fatalf("%s: %s sees the epoch %d, not %d: %s: %s", what, m, v.Epoch, before.Epoch, v.Status, v.Detail)
 			}
@@ -214,11 +214,11 @@ func TestHealthyLoad(t *testing.T) {
 	if _, err := fmt.Sscan(os.Getenv("TANDEM_MINUTES"), &minutes); err != nil {
 		t.Skip("make healthy-load runs this test")
 	}
-	c := newSickroom(t, sickroomParts{})
+	c := newFaultLab(t, faultLabParts{})
 	before := c.well()
 	c.con.typeLine("(while sleep 1; do dd if=/dev/zero of=/load bs=1M count=32 conv=fsync; done) >/dev/null 2>&1 &")
 	defer c.echoes(1 << 20)()
-	for _, m := range cabinetMachines[:2] {
+	for _, m := range threeMachines[:2] {
 		defer c.repeat(func() {
 			c.run("dd", "if=/dev/zero", "of="+c.path(m, "state", "disks", "load"), "bs=1M", "count=64", "conv=fsync")
 			for began := time.Now(); time.Since(began) < 2*time.Second; {

@@ -41,7 +41,7 @@ func (in *inbox) all() []notify.Message {
 // An outage gives one message and one all-clear, with a quorum and without one.
 func TestNotifications(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	const address = "10.99.0.1:8080"
 	var ln net.Listener
 	c.must(c.inside(labWorld, func() (err error) { ln, err = net.Listen("tcp", address); return err }))

@@ -131,7 +131,7 @@ func TestVariablesInCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	c.run("install", "-D", firmware, c.path("a", "state", "downloads", "firmware", "uefi.zip")) // the hosts have no mirror
 	c.ask("a", "create", "vm", "--firmware", "uefi", "--disk", "replicated,size=8M", "--memory", "128M", "--timeout", "1s", "--ft", "--start")
 	shell := func(vm string) efiShell {
@@ -188,7 +188,7 @@ func TestVariablesInCluster(t *testing.T) {
 }
 
 // lastWord returns the newest value that a VM's stored variables have for the word. Old values stay in the flash.
-func (c cabinet) lastWord(vm string) string {
+func (c twoServers) lastWord(vm string) string {
 	c.t.Helper()
 	var backup node.Backup
 	os.Remove(c.path("cluster.json"))

@@ -17,9 +17,9 @@ import (
 )
 
 // durable connects to the guest's database, which then flushes each write before it answers.
-func (c cabinet) durable() *redis {
+func (c twoServers) durable() *redis {
 	c.t.Helper()
-	db := c.databaseAt(cabinetGuest + ":6379")
+	db := c.databaseAt(lanGuest + ":6379")
 	if s, err := db.ask("CONFIG SET appendfsync always"); err != nil || s != "+OK" {
 		c.fatalf("appendfsync: %q, %v", s, err)
 	}
@@ -28,7 +28,7 @@ func (c cabinet) durable() *redis {
 
 // holds checks that a database has the last writes of a writer that had some acknowledged. One
 // more write may have been under way.
-func (c cabinet) holds(db *redis, acked int) {
+func (c twoServers) holds(db *redis, acked int) {
 	c.t.Helper()
 	for i := max(acked-keys, 0); i < acked; i++ {
 		if _, err := fmt.Fprintf(db.c, "GET w%d\r\n", i%keys); err != nil {
@@ -45,7 +45,7 @@ func (c cabinet) holds(db *redis, acked int) {
 // are equal in the end.
 func TestPowerLoss(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, cabinetNetwork)
+	c := newTwoServers(t, lanNetwork)
 	c.create("db", guest(t), "--disk", "replicated", "--disk", "replicated,size=256M")
 	con := c.login("a", "db")
 	// Writes that nobody flushes keep the disks apart, and give each resynchronization work.
@@ -102,7 +102,7 @@ func TestPowerLoss(t *testing.T) {
 // been told what that loses and accepts it.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, cabinetNetwork)
+	c := newTwoServers(t, lanNetwork)
 	c.create("db", guest(t), "--disk", "replicated")
 	c.login("a", "db")
 	primary := c.protected("db").Primary.Node
@@ -123,7 +123,7 @@ func TestPowerCut(t *testing.T) {
 		acked, _ = w.end()
 		return acked
 	}
-	acked := write(cabinetMachines...)
+	acked := write(threeMachines...)
 	c.powerOn(backup)
 	c.powerOn("w")
 	c.login(backup, "db")

@@ -22,7 +22,7 @@ import (
 // connection. A primary whose server runs out of space leaves the VM to the other server.
 func TestReplicatedLive(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, cabinetNetwork)
+	c := newTwoServers(t, lanNetwork)
 	img := guest(t)
 	c.refused("a", "create x --image "+img+" --disk nbd://10.99.0.1/x,mode=replicated --disk-size 1G --dry-run", "--disk replicated")
 	c.refused("a", "create x --image "+img+" --disk replicated --disk replicated --dry-run", "needs a size")
@@ -93,7 +93,7 @@ func TestReplicatedLive(t *testing.T) {
 // cluster backup, and is deleted with or without its data.
 func TestReplicatedCopies(t *testing.T) {
 	t.Parallel()
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	c.create("db", guest(t), "--disk", "replicated,size=2G")
 	says := func(vm, want, next string) {
 		t.Helper()
@@ -125,8 +125,8 @@ func TestReplicatedCopies(t *testing.T) {
 
 	// The cluster's records are lost, and the disks are not.
 	c.ask("a", "cluster", "backup", c.path("cluster.json"))
-	c.powerOff(cabinetMachines...)
-	for _, m := range cabinetMachines {
+	c.powerOff(threeMachines...)
+	for _, m := range threeMachines {
 		c.run("mount", "-o", "loop", c.path(m+".ext4"), c.path(m, "state"))
 		c.run("find", c.path(m, "state"), "-mindepth", "1", "-maxdepth", "1", "!", "-name", "disks", "-exec", "rm", "-r", "{}", "+")
 		c.run("umount", c.path(m, "state"))

@@ -41,7 +41,7 @@ func median[T float64 | time.Duration](list []T) T {
 // pgbench runs in two protected guests in turn: one on a replicated disk, and one on a store.
 func TestMeasureReplicatedPostgres(t *testing.T) {
 	img := measured(t, postgresGuest)
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	c.start("w", "store", "--listen", c.address("w")+":10809", "--folder", c.path("w", "state"))
 	disks := map[string]string{"replicated": "replicated", "store": "nbd://" + c.address("w") + "/pg,size=2G"}
 	consoles := map[string]*console{}
@@ -73,7 +73,7 @@ func TestMeasureReplicatedPostgres(t *testing.T) {
 // A server misses 100 MB of writes to a disk of 100 GB that holds 2 GB of data, and comes back.
 func TestMeasureReplicatedReturn(t *testing.T) {
 	img := measured(t, fioGuest)
-	c := newCabinet(t, "none")
+	c := newTwoServers(t, "none")
 	c.create("db", img, "--disk", "replicated", "--disk", "replicated,size=100G")
 	con, jobs := c.login("a", "db"), 0
 	fio := func(options string) {

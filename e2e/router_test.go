@@ -26,7 +26,7 @@ import (
 //	w 10.99.0.13 ── LAN ── 10.99.0.50 router 10.20.0.1 ── VLAN 20 ── 10.20.0.2 far
 func TestRouter(t *testing.T) {
 	const mac = "52:54:00:00:20:01"
-	c := newCabinet(t, cabinetNetwork)
+	c := newTwoServers(t, lanNetwork)
 	var announced atomic.Bool
 	c.joinVLAN20("far", "10.20.0.2/24", func(frame []byte) {
 		if net.HardwareAddr(frame[6:12]).String() == mac && string(frame[12:14]) == "\x80\x35" { // RARP
@@ -34,7 +34,7 @@ func TestRouter(t *testing.T) {
 		}
 	})
 	c.ip("-n", c.ns("far"), "route", "add", "default", "via", "10.20.0.1")
-	c.ip("-n", c.ns("w"), "route", "add", "10.20.0.0/24", "via", cabinetGuest)
+	c.ip("-n", c.ns("w"), "route", "add", "10.20.0.0/24", "via", lanGuest)
 	var ln net.Listener
 	c.must(c.inside("far", func() (err error) { ln, err = net.Listen("tcp", "10.20.0.2:7"); return err }))
 	defer ln.Close()
@@ -85,7 +85,7 @@ func TestRouter(t *testing.T) {
 
 // joinVLAN20 adds a machine to VLAN 20 of the lab's LAN, and shows seen each frame that it receives. The
 // test adds and removes the tags itself, because not every kernel has VLAN devices.
-func (c cabinet) joinVLAN20(host, address string, seen func(frame []byte)) {
+func (c twoServers) joinVLAN20(host, address string, seen func(frame []byte)) {
 	tag := []byte{0x81, 0, 0, 20}
 	c.remove(host)
 	c.ip("netns", "add", c.ns(host))
@@ -113,7 +113,7 @@ func (c cabinet) joinVLAN20(host, address string, seen func(frame []byte)) {
 }
 
 // tap makes a tap device on a host, and brings it up.
-func (c cabinet) tap(host, name string) (f *os.File) {
+func (c twoServers) tap(host, name string) (f *os.File) {
 	c.must(c.inside(host, func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 		if err != nil {

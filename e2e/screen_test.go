@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"tandem/host/vnc/vnctest"
 	"tandem/image"
 	"tandem/node"
+	"tandem/vnc/vnctest"
 )
 
 // typewriter returns a directory with a disk, whose boot sector clears the screen and then prints

@@ -25,8 +25,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/etcd"
 	"tandem/host/certs"
-	"tandem/host/etcd"
 	"tandem/host/site"
 	"tandem/host/snapshot"
 	"tandem/node"

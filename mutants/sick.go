@@ -40,6 +40,6 @@ var ofSickHosts = []mutant{
 		"append(hosts, others...)", "append(hosts, others[:0]...)", "./cluster", "TestRandomQuorums", ""},
 	{"sick: a member votes again after it has lost its log", "cluster/quorum.go",
 		"	return !r.Awaited\n", "	return !r.Known\n", "./cluster", "TestRandomQuorums", ""},
-	{"sick: an etcd member that stores nothing counts as well", "host/etcd/members.go",
-		"!m.answered || m.applied >= m.owed", "!m.answered || m.applied <= m.owed", "./host/etcd", "TestStuckMember", ""},
+	{"sick: an etcd member that stores nothing counts as well", "etcd/members.go",
+		"!m.answered || m.applied >= m.owed", "!m.answered || m.applied <= m.owed", "./etcd", "TestStuckMember", ""},
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/registry"
 	"tandem/vmspec"
 	"tandem/web"

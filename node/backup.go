@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/nbd"
 	"tandem/registry"
 )

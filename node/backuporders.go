@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/ft"
 	"tandem/host/control"
 	"tandem/host/cpushare"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"tandem/etcd"
 	"tandem/host/certs"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"time"
 
+	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

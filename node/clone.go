@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/nbd"
 	"tandem/host/site"
 	"tandem/host/snapshot"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/registry"
 )
 

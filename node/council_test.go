@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 // seatsOf reads members: V a voter, v one that is silent, D one that is silent for long,

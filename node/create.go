@@ -16,7 +16,7 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/site"
 	"tandem/image"
 	"tandem/registry"

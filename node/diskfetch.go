@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/site"
 	"tandem/host/snapshot"
 	"tandem/registry"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 // doubtsFile is in STATE. It keeps cluster.Doubts, which matter most after this host has lost power.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 // The directory for replicated disks often has a drive of its own. If that drive is not mounted, the

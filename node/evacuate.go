@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/registry"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/machine/event"
 	"tandem/registry"
 )

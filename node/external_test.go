@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/child"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/filedisk"
 	"tandem/host/site"
 	"tandem/host/snapshot"

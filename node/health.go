@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"tandem/host/nbd"
-	"tandem/host/netswitch"
+	"tandem/netswitch"
 	"tandem/registry"
 )
 

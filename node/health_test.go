@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"tandem/host/netswitch"
 	"tandem/host/uplink"
+	"tandem/netswitch"
 	"tandem/registry"
 	"tandem/store"
 )

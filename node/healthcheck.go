@@ -17,8 +17,8 @@ import (
 	"unicode"
 
 	"tandem/host/nbd"
-	"tandem/host/netswitch"
 	"tandem/host/site"
+	"tandem/netswitch"
 	"tandem/registry"
 )
 

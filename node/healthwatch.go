@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/uplink"
 	"tandem/registry"
 )

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/image"
 	"tandem/registry"
 	"tandem/vmspec"

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"testing"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 // A host that joins asks again while etcd is silent, and nobody else.

@@ -23,8 +23,8 @@ import (
 	"strings"
 	"time"
 
+	"tandem/etcd"
 	"tandem/host/certs"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/ft"
-	"tandem/host/etcd"
 )
 
 // A server that has lost etcd's majority continues alone once an operator confirms that the other

@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"tandem/etcd"
 	"tandem/host/atomicfile"
-	"tandem/host/etcd"
 )
 
 // A host leaves its cluster by setting aside the files that make it a member. Its disks and snapshots

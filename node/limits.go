@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 // limits are the control groups of this host's replicas, one for each VM, beside that of

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
+	"tandem/etcd"
 	"tandem/host/certs"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/nbd"
 	"tandem/host/nbd/wire"
 	"tandem/host/site"

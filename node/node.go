@@ -62,7 +62,7 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/uplink"
 	"tandem/registry"
 )

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

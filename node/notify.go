@@ -15,9 +15,9 @@ import (
 	"sync"
 	"time"
 
+	"tandem/etcd"
 	"tandem/ft"
 	"tandem/host/deliver"
-	"tandem/host/etcd"
 	"tandem/notify"
 	"tandem/registry"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"tandem/api"
+	"tandem/etcd"
 	"tandem/host/deliver"
-	"tandem/host/etcd"
 	"tandem/notify"
 )
 

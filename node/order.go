@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/nbd"
 	"tandem/host/site"
 	"tandem/host/snapshot"

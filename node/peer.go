@@ -19,8 +19,8 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 const (

@@ -24,10 +24,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/etcd"
 	"tandem/host"
 	"tandem/host/control"
 	"tandem/host/cpushare"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

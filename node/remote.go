@@ -19,9 +19,9 @@ import (
 	"golang.org/x/net/netutil"
 
 	"tandem/api"
+	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/deadpeer"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

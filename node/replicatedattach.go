@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/site"
 	"tandem/registry"
 	"tandem/world"

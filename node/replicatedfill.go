@@ -20,7 +20,7 @@ import (
 )
 
 // Replicated disks get their first contents on one host, which takes an epoch of the VM for that
-// (pour.go) and so has the only current copy. The second copy comes with the first backup.
+// (fillwriter.go) and so has the only current copy. The second copy comes with the first backup.
 
 // placeNew chooses the host for the first copy of a new VM's replicated disks: the one on which the
 // VM would start.

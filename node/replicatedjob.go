@@ -11,7 +11,7 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/site"
 	"tandem/registry"
 )

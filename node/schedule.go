@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"tandem/host/netswitch"
 	"tandem/host/ram"
+	"tandem/netswitch"
 	"tandem/registry"
 	"tandem/vmspec"
 )

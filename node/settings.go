@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/registry"
 )
 

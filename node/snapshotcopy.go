@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )

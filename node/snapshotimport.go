@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"tandem/api"
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )

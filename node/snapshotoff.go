@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/machine/event"
 	"tandem/registry"

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"tandem/etcd"
 	"tandem/host/atomicfile"
-	"tandem/host/etcd"
 	"tandem/host/site"
 	"tandem/registry"
 	"tandem/world"

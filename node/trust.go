@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"tandem/api"
+	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"tandem/etcd"
 	"tandem/host/certs"
-	"tandem/host/etcd"
 	"tandem/registry"
 )
 

@@ -6,7 +6,7 @@ import (
 	"context"
 	"path/filepath"
 
-	"tandem/host/etcd"
+	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/registry"
 )

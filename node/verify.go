@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"tandem/api"
+	"tandem/etcd"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/registry"
 	"tandem/replica"
 )

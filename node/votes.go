@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"tandem/cluster"
-	"tandem/host/etcd"
+	"tandem/etcd"
 )
 
 // votes are the members of the embedded etcd that have a vote, by the names of their

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/host/netswitch"
 	"tandem/host/tap"
+	"tandem/netswitch"
 )
 
 // firstGuest is the address that a user network gives to its one guest.

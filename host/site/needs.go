@@ -9,7 +9,7 @@ import (
 	"tandem/host/confine"
 	"tandem/host/filedisk"
 	"tandem/host/nbd"
-	"tandem/host/netswitch"
+	"tandem/netswitch"
 	"tandem/world"
 )
 

@@ -19,10 +19,10 @@ import (
 
 	"tandem/host/filedisk"
 	"tandem/host/nbd/wire"
-	"tandem/host/netswitch"
 	"tandem/host/snapshot"
 	"tandem/host/tap"
 	"tandem/machine/event"
+	"tandem/netswitch"
 	"tandem/vswitch"
 	"tandem/world"
 	"tandem/world/mirror"

@@ -3,7 +3,7 @@
 // Package viewer carries a VM's screen from its primary to the people who watch it, and their keys
 // and mouse back.
 //
-//	replica ─ Hub ═══ stream ═══ Session ─ host/vnc, or a PNG
+//	replica ─ Hub ═══ stream ═══ Session ─ vnc, or a PNG
 //	               ╚═ stream ═══ the dashboard (web/static/display.js)
 //
 // The stream has no state that outlives a connection, so a viewer follows a failover by connecting

@@ -22,8 +22,8 @@ import (
 
 	"tandem/host/viewer"
 	"tandem/host/viewer/viewertest"
-	"tandem/host/vnc/vnctest"
 	"tandem/machine/event"
+	"tandem/vnc/vnctest"
 )
 
 var down, up, pattern = viewertest.Down, viewertest.Up, viewertest.Pattern

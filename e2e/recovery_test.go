@@ -21,27 +21,27 @@ import (
 	"tandem/node"
 )
 
-// mishaps are faults that take more than one step. Each ends with all machines running.
-var mishaps = []struct {
+// recoveries are faults that take more than one step. Each ends with all machines running.
+var recoveries = []struct {
 	name  string
 	roles []string
-	play  func(c *sickroom, what, machine string)
+	play  func(c *faultLab, what, machine string)
 }{
-	{"state from an old backup", []string{asPrimary, asBackup, asWitness}, (*sickroom).restoreOldState},
-	{"data drive is not mounted", []string{asPrimary, asBackup}, (*sickroom).bootUnmounted},
-	{"clock was ahead", []string{asPrimary, asBackup, asWitness}, (*sickroom).postdateCertificate},
-	{"another VM with a small MTU", []string{asPrimary}, (*sickroom).addSmallVM},
-	{"last server", []string{asPrimary, asBackup}, (*sickroom).leaveLast},
+	{"state from an old backup", []string{asPrimary, asBackup, asWitness}, (*faultLab).restoreOldState},
+	{"data drive is not mounted", []string{asPrimary, asBackup}, (*faultLab).bootUnmounted},
+	{"clock was ahead", []string{asPrimary, asBackup, asWitness}, (*faultLab).postdateCertificate},
+	{"another VM with a small MTU", []string{asPrimary}, (*faultLab).addSmallVM},
+	{"last server", []string{asPrimary, asBackup}, (*faultLab).leaveLast},
 }
 
-// After each mishap the VM is protected again, and its client has lost neither a write nor its connection.
-func TestMishaps(t *testing.T) {
+// After each of these faults the VM is protected again, and its client has lost neither a write nor its connection.
+func TestRecoveries(t *testing.T) {
 	if os.Getenv("TANDEM_CHAOS") == "" {
 		t.Skip("make half-dead runs this test")
 	}
-	c := newSickroom(t, sickroomParts{})
+	c := newFaultLab(t, faultLabParts{})
 	only := regexp.MustCompile(os.Getenv("TANDEM_FAULT"))
-	for _, m := range mishaps {
+	for _, m := range recoveries {
 		for _, role := range m.roles {
 			if what := m.name + " on the " + role; only.MatchString(what) {
 				machine := roles(c.well())[role]
@@ -53,11 +53,11 @@ func TestMishaps(t *testing.T) {
 			}
 		}
 	}
-	c.discharge()
+	c.finish()
 }
 
 // halt ends all processes of a machine at once. Its file systems stay mounted.
-func (c *sickroom) halt(machine string) {
+func (c *faultLab) halt(machine string) {
 	for _, pid := range c.pids(machine) {
 		_ = unix.Kill(pid, unix.SIGSTOP) // it may have ended
 	}
@@ -66,7 +66,7 @@ func (c *sickroom) halt(machine string) {
 }
 
 // restoreOldState saves a machine's state without its disks, lets the cluster move on, and puts that state back.
-func (c *sickroom) restoreOldState(_, machine string) {
+func (c *faultLab) restoreOldState(_, machine string) {
 	state, archive := c.path(machine, "state"), c.path("state.tar")
 	c.halt(machine)
 	c.run("tar", "-C", state, "--exclude", "./disks", "--sparse", "-cf", archive, ".")
@@ -78,8 +78,8 @@ func (c *sickroom) restoreOldState(_, machine string) {
 	c.startDaemon(machine)
 }
 
-func (c *sickroom) bootUnmounted(what, machine string) {
-	disks, other := c.path(machine, "state", "disks"), elsewhere(machine, cabinetMachines[:2])
+func (c *faultLab) bootUnmounted(what, machine string) {
+	disks, other := c.path(machine, "state", "disks"), elsewhere(machine, threeMachines[:2])
 	c.halt(machine)
 	c.until("the drive is unmounted", time.Minute, func() bool { return unix.Unmount(disks, 0) == nil })
 	c.startDaemon(machine)
@@ -92,7 +92,7 @@ func (c *sickroom) bootUnmounted(what, machine string) {
 }
 
 // postdateCertificate gives a machine the certificate that it would have got while a clock was months ahead.
-func (c *sickroom) postdateCertificate(_, machine string) {
+func (c *faultLab) postdateCertificate(_, machine string) {
 	c.halt(machine)
 	ca, err := tls.LoadX509KeyPair(c.path("a", "state", "pki", "ca.pem"), c.path("a", "state", "pki", "ca.key"))
 	c.must(err)
@@ -106,14 +106,14 @@ func (c *sickroom) postdateCertificate(_, machine string) {
 	c.startDaemon(machine)
 	c.until("etcd has all its members again", 2*time.Minute, func() bool {
 		info, err := node.NewClient(c.path(machine, "run")).Info(c.t.Context())
-		return err == nil && info.Heard == len(cabinetMachines)
+		return err == nil && info.Heard == len(threeMachines)
 	})
 }
 
 // addSmallVM starts a VM with a small MTU beside the database, and has the cluster move one of the two away.
 // The database must still get full frames after it has been on both servers.
-func (c *sickroom) addSmallVM(what, machine string) {
-	small := c.cabinet
+func (c *faultLab) addSmallVM(what, machine string) {
+	small := c.twoServers
 	small.network = "tap:small0,bridge=br0,mtu=1400"
 	small.create("small", guest(c.t), "--host", machine, "--disk", "replicated")
 	c.protected("small")
@@ -130,8 +130,8 @@ func (c *sickroom) addSmallVM(what, machine string) {
 }
 
 // leaveLast takes the witness and then the other server away from a machine.
-func (c *sickroom) leaveLast(what, machine string) {
-	other := elsewhere(machine, cabinetMachines[:2])
+func (c *faultLab) leaveLast(what, machine string) {
+	other := elsewhere(machine, threeMachines[:2])
 	c.halt("w")
 	c.awaitStatus(what, machine, "witness w is down")
 	c.halt(other)
@@ -145,7 +145,7 @@ func (c *sickroom) leaveLast(what, machine string) {
 	c.startDaemon("w")
 }
 
-func (c *sickroom) awaitStatus(what, asked, part string) {
+func (c *faultLab) awaitStatus(what, asked, part string) {
 	c.t.Helper()
 	c.until(what+": the status says "+part, 2*time.Minute, func() bool { v := c.vm(asked, "db"); return !v.Protected && strings.Contains(v.Detail, part) })
 }

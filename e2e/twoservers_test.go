@@ -21,23 +21,23 @@ import (
 	"tandem/node"
 )
 
-// cabinet is a lab with two servers, a and b, and a witness, w. Each has a bridge and a file
+// twoServers is a lab with two servers, a and b, and a witness, w. Each has a bridge and a file
 // system of its own, so that it can lose power together with all that it has not flushed.
-type cabinet struct {
+type twoServers struct {
 	*lab
 	network string              // of its VMs
 	flags   map[string][]string // more flags for the daemon, by machine
 }
 
 const (
-	cabinetGuest   = "10.99.0.50"
-	cabinetNetwork = "tap:db0,bridge=br0"
+	lanGuest   = "10.99.0.50"
+	lanNetwork = "tap:db0,bridge=br0"
 )
 
-var cabinetMachines = []string{"a", "b", "w"}
+var threeMachines = []string{"a", "b", "w"}
 
-// newCabinet makes the machines, and a cluster of them.
-func newCabinet(t *testing.T, network string) cabinet {
+// newTwoServers makes the machines, and a cluster of them.
+func newTwoServers(t *testing.T, network string) twoServers {
 	t.Helper()
 	c := newUnjoined(t, network, nil)
 	c.found()
@@ -45,21 +45,21 @@ func newCabinet(t *testing.T, network string) cabinet {
 }
 
 // newUnjoined makes the machines and starts their daemons, which are in no cluster yet.
-func newUnjoined(t *testing.T, network string, flags map[string][]string) cabinet {
+func newUnjoined(t *testing.T, network string, flags map[string][]string) twoServers {
 	t.Helper()
-	c := cabinet{newLab(t, cabinetMachines...), network, flags}
+	c := twoServers{newLab(t, threeMachines...), network, flags}
 	if network != "none" {
 		c.allowTaps()
 	}
 	// Processes in network namespaces have copies of the mounts, which must follow ours.
 	c.run("mount", "--bind", "--make-shared", c.dir, c.dir)
 	t.Cleanup(func() {
-		for _, m := range cabinetMachines {
+		for _, m := range threeMachines {
 			c.crash(m)
 		}
 		c.must(unix.Unmount(c.dir, unix.MNT_DETACH))
 	})
-	for _, m := range cabinetMachines {
+	for _, m := range threeMachines {
 		c.addBridge(m, c.address(m))
 		c.run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", c.path(m+".ext4"), "16G")
 		c.must(os.Mkdir(c.path(m, "state"), 0o711))
@@ -85,40 +85,40 @@ func (l *lab) addBridge(host, address string) {
 }
 
 // found makes a cluster of the three machines.
-func (c cabinet) found() {
+func (c twoServers) found() {
 	c.t.Helper()
 	token := strings.TrimSpace(c.ask("a", "cluster", "init", "--name", "a", "--address", c.address("a")))
-	for _, m := range cabinetMachines[1:] {
+	for _, m := range threeMachines[1:] {
 		c.ask(m, "cluster", "join", token, "--name", m, "--address", c.address(m))
 	}
 }
 
-func (c cabinet) address(machine string) string {
-	return fmt.Sprint("10.99.0.", 11+slices.Index(cabinetMachines, machine))
+func (c twoServers) address(machine string) string {
+	return fmt.Sprint("10.99.0.", 11+slices.Index(threeMachines, machine))
 }
 
-func (c cabinet) must(err error) {
+func (c twoServers) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c cabinet) run(command ...string) {
+func (c twoServers) run(command ...string) {
 	c.t.Helper()
 	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
 		c.t.Fatalf("%s: %v: %s", strings.Join(command, " "), err, out)
 	}
 }
 
-func (c cabinet) powerOn(machine string) {
+func (c twoServers) powerOn(machine string) {
 	c.t.Helper()
 	c.run("mount", "-o", "loop,noinit_itable", c.path(machine+".ext4"), c.path(machine, "state"))
 	c.ip("-n", c.ns(labWorld), "link", "set", "v-"+machine, "up")
 	c.startDaemon(machine)
 }
 
-func (c cabinet) startDaemon(machine string) {
+func (c twoServers) startDaemon(machine string) {
 	c.t.Helper()
 	if machine == "w" {
 		c.start(machine, append([]string{"witness", "--state", c.path(machine, "state"), "--run", c.path(machine, "run")}, c.flags[machine]...)...)
@@ -137,7 +137,7 @@ const (
 // powerOff cuts the power of machines. Their processes stop at once, because the rest can take
 // longer than a failover. Their links go next, so that no connection is closed in order, and their
 // file systems drop what was not flushed.
-func (c cabinet) powerOff(machines ...string) {
+func (c twoServers) powerOff(machines ...string) {
 	c.t.Helper()
 	var pids []int
 	for _, m := range machines {
@@ -166,7 +166,7 @@ func (c cabinet) powerOff(machines ...string) {
 
 // releaseImage makes sure that the next mount of an image reads it anew. A process with a private
 // copy of our mounts keeps the stopped file system alive, and mount would find it by its file.
-func (c cabinet) releaseImage(image string) {
+func (c twoServers) releaseImage(image string) {
 	c.t.Helper()
 	if loops, err := exec.Command("losetup", "--associated", image).Output(); err != nil || len(loops) > 0 {
 		c.run("cp", "--sparse=always", image, image+".new")
@@ -175,7 +175,7 @@ func (c cabinet) releaseImage(image string) {
 }
 
 // create makes a VM with the first disk replicated. The timeout is for a busy test machine.
-func (c cabinet) create(vm, img string, more ...string) {
+func (c twoServers) create(vm, img string, more ...string) {
 	c.t.Helper()
 	timeout := "1s"
 	if os.Getenv("TANDEM_CHAOS") != "" {
@@ -185,7 +185,7 @@ func (c cabinet) create(vm, img string, more ...string) {
 }
 
 // protected waits until a VM is protected and both servers have reported current disks.
-func (c cabinet) protected(vm string) (v node.VMInfo) {
+func (c twoServers) protected(vm string) (v node.VMInfo) {
 	c.t.Helper()
 	c.until(vm+" is protected", 3*time.Minute, func() bool {
 		v = c.vm("w", vm)
@@ -194,8 +194,8 @@ func (c cabinet) protected(vm string) (v node.VMInfo) {
 	return v
 }
 
-// login waits until a guest has booted again and has a shell, and gives it the cabinet's address.
-func (c cabinet) login(host, vm string) *console {
+// login waits until a guest has booted again and has a shell, and gives it the address lanGuest.
+func (c twoServers) login(host, vm string) *console {
 	c.t.Helper()
 	c.until(vm+" runs", 3*time.Minute, func() bool {
 		v := c.vm(host, vm)
@@ -204,26 +204,26 @@ func (c cabinet) login(host, vm string) *console {
 	con := c.console(host, vm)
 	con.expect(ready)
 	if c.network != "none" {
-		con.ask("ip addr add "+cabinetGuest+"/24 dev eth0; echo address=$?", "address=0")
+		con.ask("ip addr add "+lanGuest+"/24 dev eth0; echo address=$?", "address=0")
 	}
 	return con
 }
 
 // isRunning reports whether a host has a copy of a VM that answers. For some seconds after a power
 // cut the records still show the copies of before.
-func (c cabinet) isRunning(host, vm string) bool {
+func (c twoServers) isRunning(host, vm string) bool {
 	status, err := control.NewClient(c.path(host, "run", "vms", vm, "control.sock")).Status()
 	return err == nil && status.Role == "primary"
 }
 
-func (c cabinet) disks(host string) (files []node.ReplicatedFile) {
+func (c twoServers) disks(host string) (files []node.ReplicatedFile) {
 	c.t.Helper()
 	c.must(json.Unmarshal([]byte(c.ask(host, "disk", "list", "--format", "json")), &files))
 	return files
 }
 
 // sameDisks shuts a VM down and checks that both servers' files are equal, byte for byte.
-func (c cabinet) sameDisks(vm string) {
+func (c twoServers) sameDisks(vm string) {
 	c.t.Helper()
 	c.protected(vm)
 	c.ask("a", "shutdown", vm, "--timeout", "5m")
@@ -241,7 +241,7 @@ func (c cabinet) sameDisks(vm string) {
 }
 
 // refused checks that a command fails and says all of some things.
-func (c cabinet) refused(host, command string, says ...string) {
+func (c twoServers) refused(host, command string, says ...string) {
 	c.t.Helper()
 	_, diag, code := c.try(host, strings.Fields(command)...)
 	for _, text := range says {
@@ -251,4 +251,4 @@ func (c cabinet) refused(host, command string, says ...string) {
 	}
 }
 
-func otherServer(host string) string { return elsewhere(host, cabinetMachines[:2]) }
+func otherServer(host string) string { return elsewhere(host, threeMachines[:2]) }

@@ -12,8 +12,8 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
+	"tandem/etcd"
 	"tandem/host/control"
-	"tandem/host/etcd"
 	"tandem/host/nbd"
 	"tandem/host/site"
 	"tandem/host/snapshot"

@@ -18,49 +18,49 @@ import (
 	"tandem/node"
 )
 
-// sickroom is two servers and a witness whose parts can fail one by one. The cluster has a network of its own
+// faultLab is two servers and a witness whose parts can fail one by one. The cluster has a network of its own
 // beside the LAN, and each server a drive of its own for replicated disks. A client writes to a protected Redis.
-type sickroom struct {
-	cabinet
+type faultLab struct {
+	twoServers
 	con *console
 	w   *writer
 }
 
-// sickroomStore serves the VM's second disk. It runs on the witness.
-const sickroomStore = "10.98.0.13:10809"
+// faultLabStore serves the VM's second disk. It runs on the witness.
+const faultLabStore = "10.98.0.13:10809"
 
-// sickroomParts are what a sickroom may have besides.
-type sickroomParts struct {
+// faultLabParts are what a faultLab may have besides.
+type faultLabParts struct {
 	store  bool // serves a second disk
 	second bool // the cluster has two networks
 }
 
-func newSickroom(t *testing.T, with sickroomParts) *sickroom {
+func newFaultLab(t *testing.T, with faultLabParts) *faultLab {
 	t.Helper()
 	flags := map[string][]string{}
-	for _, m := range cabinetMachines {
+	for _, m := range threeMachines {
 		if with.second {
 			flags[m] = []string{"--second-address", labAddress(m, 97)}
 		}
 	}
-	c := &sickroom{cabinet: newUnjoined(t, cabinetNetwork, flags)}
+	c := &faultLab{twoServers: newUnjoined(t, lanNetwork, flags)}
 	c.addNetwork("b", "eth1", 98)
 	if with.second {
 		c.addNetwork("s", "eth2", 97)
 	}
-	for _, m := range cabinetMachines[:2] {
+	for _, m := range threeMachines[:2] {
 		c.mountDrive(m+"-disks", c.path(m, "state", "disks"))
 	}
 	token := strings.TrimSpace(c.ask("a", "cluster", "init", "--name", "a", "--address", labAddress("a", 98)))
-	for _, m := range cabinetMachines[1:] {
+	for _, m := range threeMachines[1:] {
 		c.ask(m, "cluster", "join", token, "--name", m, "--address", labAddress(m, 98))
 	}
 	disks := []string{"--service-port", "6379", "--disk", "replicated"}
 	if with.store {
 		c.mountDrive("store", c.path("store"))
-		c.start("w", "store", "--listen", sickroomStore, "--dir", c.path("store"))
-		c.until("the store", time.Minute, func() bool { conn, err := c.dialFrom("a", sickroomStore); return err == nil && conn.Close() == nil })
-		disks = append(disks, "--disk", "nbd://"+sickroomStore+"/spare", "--disk-size", "1G")
+		c.start("w", "store", "--listen", faultLabStore, "--dir", c.path("store"))
+		c.until("the store", time.Minute, func() bool { conn, err := c.dialFrom("a", faultLabStore); return err == nil && conn.Close() == nil })
+		disks = append(disks, "--disk", "nbd://"+faultLabStore+"/spare", "--disk-size", "1G")
 	}
 	c.create("db", guest(t), disks...)
 	c.con = c.login("a", "db")
@@ -69,28 +69,28 @@ func newSickroom(t *testing.T, with sickroomParts) *sickroom {
 }
 
 func labAddress(machine string, network int) string {
-	return fmt.Sprintf("10.%d.0.%d", network, 11+slices.Index(cabinetMachines, machine))
+	return fmt.Sprintf("10.%d.0.%d", network, 11+slices.Index(threeMachines, machine))
 }
 
 // addNetwork connects all machines to a new switch, whose ports are named PREFIX-MACHINE.
-func (c *sickroom) addNetwork(prefix, device string, network int) {
+func (c *faultLab) addNetwork(prefix, device string, network int) {
 	world, bridge := []string{"-n", c.ns(labWorld), "link", "add"}, prefix+"-switch"
 	c.ip(append(world, bridge, "up", "type", "bridge")...)
-	for _, m := range cabinetMachines {
+	for _, m := range threeMachines {
 		c.ip(append(world, prefix+"-"+m, "master", bridge, "up", "type", "veth", "peer", "name", device, "netns", c.ns(m))...)
 		c.ip("-n", c.ns(m), "addr", "add", labAddress(m, network)+"/24", "dev", device)
 		c.ip("-n", c.ns(m), "link", "set", device, "up")
 	}
 }
 
-func (c *sickroom) mountDrive(name, dir string) {
+func (c *faultLab) mountDrive(name, dir string) {
 	c.run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", c.path(name+".ext4"), "8G")
 	c.must(os.MkdirAll(dir, 0o711))
 	c.run("mount", "-o", "loop,noinit_itable", c.path(name+".ext4"), dir)
 }
 
 // well waits until the VM is protected, and has been for long enough that no host counts as recovering.
-func (c *sickroom) well() (v node.VMInfo) {
+func (c *faultLab) well() (v node.VMInfo) {
 	c.t.Helper()
 	c.ask1("a", "ft", "enable", "db") // as an operator ends the wait for the next backup
 	for epoch := uint64(0); ; epoch = v.Epoch {
@@ -102,7 +102,7 @@ func (c *sickroom) well() (v node.VMInfo) {
 }
 
 // served waits until the client is answered steadily.
-func (c *sickroom) served(what string) {
+func (c *faultLab) served(what string) {
 	c.t.Helper()
 	before := c.w.answers()
 	c.until(what+": the client is answered", 2*time.Minute, func() bool { return c.w.answers() > before+50 || c.w.failed() != nil })
@@ -112,15 +112,15 @@ func (c *sickroom) served(what string) {
 }
 
 // components are the parts of the cluster, as a machine sees them.
-func (c *sickroom) components(machine string) []node.Component {
+func (c *faultLab) components(machine string) []node.Component {
 	info, err := node.NewClient(c.path(machine, "run")).Info(c.t.Context())
 	c.must(err)
 	return info.Health
 }
 
 // diverted reports whether some machine sends traffic over the second network.
-func (c *sickroom) diverted() bool {
-	return slices.ContainsFunc(cabinetMachines, func(m string) bool {
+func (c *faultLab) diverted() bool {
+	return slices.ContainsFunc(threeMachines, func(m string) bool {
 		routes, err := exec.Command("ip", "-n", c.ns(m), "route", "show", "proto", "116").Output()
 		return err != nil || len(routes) > 0
 	})
@@ -134,14 +134,14 @@ func (w *writer) waiting() time.Duration {
 }
 
 // once makes a cure safe to call twice, and calls it at the end of a test that fails.
-func (c *sickroom) once(cure func()) func() {
+func (c *faultLab) once(cure func()) func() {
 	cure = sync.OnceFunc(cure)
 	c.t.Cleanup(cure)
 	return cure
 }
 
 // port changes a port of a switch, and returns the function that changes it back.
-func (c *sickroom) port(name, broken, repaired string) func() {
+func (c *faultLab) port(name, broken, repaired string) func() {
 	set := func(how string) {
 		c.ip(append([]string{"-n", c.ns(labWorld), "link", "set", name}, strings.Fields(how)...)...)
 	}
@@ -151,7 +151,7 @@ func (c *sickroom) port(name, broken, repaired string) func() {
 
 // filterGuest has the LAN's switch accept only a machine's own MAC address from it, as port security does.
 // The backup's host must first have seen the service answer.
-func (c *sickroom) filterGuest(machine string) func() {
+func (c *faultLab) filterGuest(machine string) func() {
 	time.Sleep(7 * time.Second)
 	c.w.gap()
 	c.run("bridge", "-n", c.ns(labWorld), "fdb", "replace", "02:00:00:00:00:"+c.address(machine)[8:], "dev", "v-"+machine, "master", "static")
@@ -159,19 +159,19 @@ func (c *sickroom) filterGuest(machine string) func() {
 }
 
 // cutServers keeps the servers from reaching each other, while both reach the witness.
-func (c *sickroom) cutServers(string) func() {
+func (c *faultLab) cutServers(string) func() {
 	a, b := c.port("b-a", "type bridge_slave isolated on", "type bridge_slave isolated off"), c.port("b-b", "type bridge_slave isolated on", "type bridge_slave isolated off")
 	return func() { a(); b() }
 }
 
 // freeze makes a file system take no more writes, without an error. Two faults may freeze the same one.
-func (c *sickroom) freeze(dir string) func() {
+func (c *faultLab) freeze(dir string) func() {
 	_ = exec.Command("fsfreeze", "--freeze", dir).Run()
 	return c.once(func() { _ = exec.Command("fsfreeze", "--unfreeze", dir).Run() })
 }
 
 // repeat does something again and again, until the function that it returns is called.
-func (c *sickroom) repeat(do func()) func() {
+func (c *faultLab) repeat(do func()) func() {
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -187,7 +187,7 @@ func (c *sickroom) repeat(do func()) func() {
 	return c.once(func() { close(stop); <-done })
 }
 
-func (c *sickroom) stutter(machine string) func() {
+func (c *faultLab) stutter(machine string) func() {
 	return c.repeat(func() {
 		defer c.freeze(c.path(machine, "state", "disks"))()
 		time.Sleep(4 * time.Second)
@@ -195,7 +195,7 @@ func (c *sickroom) stutter(machine string) func() {
 }
 
 // starve leaves the copy on a machine one percent of a CPU.
-func (c *sickroom) starve(machine string) func() {
+func (c *faultLab) starve(machine string) func() {
 	cage := newCage(c.t, c.pid(machine, "db"))
 	cage.limitIn(0.01, 100*time.Millisecond)
 	return c.once(func() { cage.limit(0) })
@@ -203,14 +203,14 @@ func (c *sickroom) starve(machine string) func() {
 
 // loseLargePackets lowers the MTU of a machine's port in the cluster's network, while a second client sends
 // requests whose log entries need large packets.
-func (c *sickroom) loseLargePackets(machine string) func() {
+func (c *faultLab) loseLargePackets(machine string) func() {
 	cure, stop := c.port("b-"+machine, "mtu 1000", "mtu 1500"), c.echoes(8000)
 	return func() { cure(); stop() }
 }
 
 // echo sends the database so many bytes on a connection of its own, and reads them back.
-func (c *sickroom) echo(bytes int) error {
-	conn, err := c.dial(cabinetGuest + ":6379")
+func (c *faultLab) echo(bytes int) error {
+	conn, err := c.dial(lanGuest + ":6379")
 	if err != nil {
 		return err
 	}
@@ -222,4 +222,4 @@ func (c *sickroom) echo(bytes int) error {
 }
 
 // echoes repeats echo as a load. It reports nothing: the writer is the client that counts.
-func (c *sickroom) echoes(bytes int) (stop func()) { return c.repeat(func() { _ = c.echo(bytes) }) }
+func (c *faultLab) echoes(bytes int) (stop func()) { return c.repeat(func() { _ = c.echo(bytes) }) }
