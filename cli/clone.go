@@ -13,14 +13,17 @@ import (
 
 	"tandem/host/snapshot"
 	"tandem/node"
+	"tandem/registry"
 )
 
 func cloneCommand() *cobra.Command {
 	var q node.CloneRequest
 	var ft, leave bool
+	var disks []string
 	c := asking("clone NAME NEW", "Create a new VM from an existing one, with its own disks", 2, 2, "the name of a VM and one for its clone",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q.Name = list[1]
+			q.Disks = registry.Disks(disks)
 			if c.Flags().Changed("ft") {
 				q.FT = &ft
 			}
@@ -41,7 +44,7 @@ func cloneCommand() *cobra.Command {
 		"these before both VMs are on the same network."
 	c.Example = "  tandem clone web shop --start\n  tandem clone web test --snapshot 20261217-174512.123 --ft=false\n  tandem clone web shop --disk nbd://10.0.0.6/shop"
 	f := c.Flags()
-	f.StringArrayVar(&q.Disks, "disk", nil, "nbd:// address of a disk to create; give one for each copied disk, in order")
+	f.StringArrayVar(&disks, "disk", nil, "nbd:// address of a disk to create; give one for each copied disk, in order")
 	f.StringVar(&q.Snapshot, "snapshot", "", "copy the disks from this snapshot of the VM")
 	f.BoolVar(&q.Start, "start", false, "start the clone when its disks have been copied")
 	f.BoolVar(&ft, "ft", false, "protect the clone with a backup; default: the same as the original VM")

@@ -73,7 +73,7 @@ func (v *vmFlags) adopt(img *image.Image, f *pflag.FlagSet) error {
 	if img == nil {
 		return nil
 	}
-	v.spec.Disks = slices.Concat(img.MoreDisks, v.spec.Disks)
+	v.spec.Disks = slices.Concat(registry.Disks(img.MoreDisks), v.spec.Disks)
 	vmspec.Adopt(&v.spec, img.Manifest.Hardware, leftToImage(f))
 	if err := vmspec.Check(v.spec, v.in); err != nil {
 		return usageError{fmt.Errorf("with the hardware of the image %s: %w", img.Dir, err)}

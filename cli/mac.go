@@ -91,7 +91,7 @@ func (v *vmFlags) place(img *image.Image) string {
 	case img != nil:
 		path = img.Dir
 	case len(v.spec.Disks) > 0:
-		path = v.spec.Disks[0]
+		path = string(v.spec.Disks[0])
 	default:
 		path = cmp.Or(v.spec.Kernel, v.spec.Firmware)
 	}

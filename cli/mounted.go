@@ -23,7 +23,7 @@ func needed(ctx context.Context, client *node.Client, v node.VMInfo, slot int) s
 	if !v.Power || slot < 0 || slot >= len(v.Spec.Disks) {
 		return ""
 	}
-	disk, _, _ := strings.Cut(v.Spec.Disks[slot], ",")
+	disk := v.Spec.Disks[slot].Address()
 	switch root := fmt.Sprintf("root=/dev/vd%c", 'a'+slot); {
 	case !nbd.IsURL(disk) && !site.IsReplicated(disk):
 		return ""

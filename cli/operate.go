@@ -103,7 +103,7 @@ func attachCommand() *cobra.Command {
 	slot := -1
 	c := asking("attach NAME DISK", "Attach a disk to an empty drive of a VM", 2, 2, "the name of a VM, and replicated,size=SIZE or an nbd:// address",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			spec := registry.Spec{Disks: list[1:]}
+			spec := registry.Spec{Disks: registry.Disks(list[1:])}
 			if err := takeSizes(&spec, ""); err != nil {
 				return err
 			}
@@ -118,7 +118,7 @@ func attachCommand() *cobra.Command {
 			if err := a.client().Attach(ctx, list[0], q); err != nil {
 				return err
 			}
-			if strings.HasPrefix(q.Disk, node.Replicated) {
+			if strings.HasPrefix(q.Disk.Address(), node.Replicated) {
 				tellNewBackup(c.ErrOrStderr(), before)
 			}
 			warnOfSinglePoints(ctx, c, a, list[0])
@@ -180,7 +180,7 @@ func moveDiskCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			before, _ := client.VM(ctx, list[0])
-			if err := client.MoveDisk(ctx, list[0], node.DiskMoveRequest{Slot: slot, Disk: list[2]}); err != nil || leave {
+			if err := client.MoveDisk(ctx, list[0], node.DiskMoveRequest{Slot: slot, Disk: registry.Disk(list[2])}); err != nil || leave {
 				return err
 			}
 			if err := awaitDiskMove(ctx, c.ErrOrStderr(), client, list[0], slot, list[2]); err != nil {

@@ -8,12 +8,12 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"tandem/host/site"
 	"tandem/node"
+	"tandem/registry"
 )
 
 // The commands that list and delete replicated disks, and what other commands say about them.
@@ -86,13 +86,13 @@ func deleteCommand() *cobra.Command {
 func tellFateOfDisks(w io.Writer, v node.VMInfo, deleted bool) {
 	disks := slices.Clone(v.Spec.Disks)
 	for _, d := range v.Detached {
-		disks = append(disks, d.Disk)
+		disks = append(disks, registry.Disk(d.Disk))
 	}
 	for _, disk := range disks {
-		switch address, _, _ := strings.Cut(disk, ","); {
-		case site.IsReplicated(disk) && deleted:
+		switch address := disk.Address(); {
+		case site.IsReplicated(disk.Address()) && deleted:
 			fmt.Fprintf(w, "The data on %s is deleted on all hosts.\n", address)
-		case site.IsReplicated(disk):
+		case site.IsReplicated(disk.Address()):
 			tellKept(w, address)
 		case site.IsShared(address):
 			fmt.Fprintf(w, "The data on %s is kept.\n", address)
@@ -101,18 +101,18 @@ func tellFateOfDisks(w io.Writer, v node.VMInfo, deleted bool) {
 }
 
 // tellKept says that a replicated disk still takes space although no VM uses it.
-func tellKept(w io.Writer, disk string) {
-	if address, _, _ := strings.Cut(disk, ","); site.IsReplicated(address) {
+func tellKept(w io.Writer, address string) {
+	if site.IsReplicated(address) {
 		fmt.Fprintf(w, "The data on %s is kept on the hosts: 'tandem disk list' shows the files, and 'tandem disk delete %s --yes' deletes them.\n", address, address)
 	}
 }
 
-// diskOf is the disk in a slot of a VM; empty if there is none.
+// diskOf is the address of the disk in a slot of a VM; empty if there is none.
 func diskOf(v node.VMInfo, slot int) string {
 	if slot < 0 || slot >= len(v.Spec.Disks) {
 		return ""
 	}
-	return v.Spec.Disks[slot]
+	return v.Spec.Disks[slot].Address()
 }
 
 // tellNewBackup says that a change of a replicated disk has cost a VM its backup for a moment.

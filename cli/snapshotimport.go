@@ -16,13 +16,16 @@ import (
 
 	"tandem/host/snapshot"
 	"tandem/node"
+	"tandem/registry"
 )
 
 func importSnapshotCommand() *cobra.Command {
 	var q node.ImportRequest
 	var ft, verifyOnly bool
+	var disks []string
 	c := asking("import [FILE]", "Store an exported snapshot, and create its VM if that does not exist", 0, 1, "a file, or none for standard input",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			q.Disks = registry.Disks(disks)
 			if c.Flags().Changed("ft") {
 				q.FT = &ft
 			}
@@ -57,7 +60,7 @@ func importSnapshotCommand() *cobra.Command {
 		"  tandem snapshot import web.snapshot --verify"
 	f := c.Flags()
 	f.StringVar(&q.Name, "name", "", "name of the VM; default: the name it had")
-	f.StringArrayVar(&q.Disks, "disk", nil, "'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
+	f.StringArrayVar(&disks, "disk", nil, "'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
 	f.StringArrayVar(&q.Networks, "network", nil, "network of the new VM, as for tandem create; may be repeated; default: those it had")
 	f.BoolVar(&ft, "ft", false, "protect the new VM with a backup; default: the setting it had")
 	f.BoolVar(&q.Start, "start", false, "start the new VM once its disks are filled")

@@ -102,10 +102,10 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 	}
 	if img != nil {
 		if img.Disk != "" {
-			disks = append([]string{img.Disk}, disks...)
+			disks = append([]registry.Disk{registry.Disk(img.Disk)}, disks...)
 		}
 		if img.Seed != "" {
-			disks = append(disks, img.Seed)
+			disks = append(disks, registry.Disk(img.Seed))
 		}
 	}
 	if !pcFirmware {
@@ -127,7 +127,7 @@ func (v *vmFlags) build(img *image.Image) (vm, error) {
 		if i < len(v.spec.Sizes) { // a cluster's record has them, and its VMs do not use the disk of an image
 			size = cmp.Or(v.spec.Sizes[i], size)
 		}
-		if err := out.addDisk(d, fmt.Sprintf("tandem-%d", i), size); err != nil {
+		if err := out.addDisk(string(d), fmt.Sprintf("tandem-%d", i), size); err != nil {
 			return out, err
 		}
 	}

@@ -157,10 +157,8 @@ func takeSizes(s *registry.Spec, all string) (err error) {
 	sizes, given := make([]uint64, len(s.Disks)), all != ""
 	for i, disk := range s.Disks {
 		text := all
-		if before, behind, has := strings.Cut(disk, ",size="); has {
-			own, more, _ := strings.Cut(behind, ",")
-			text, given = own, true
-			s.Disks[i] = strings.TrimSuffix(before+","+more, ",")
+		if rest, own, has := disk.CutOption("size"); has {
+			s.Disks[i], text, given = rest, own, true
 		}
 		if text == "" || s.Disks[i] == registry.EmptyDrive {
 			continue

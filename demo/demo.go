@@ -267,7 +267,7 @@ func (s *story) pairTime() time.Duration {
 func (s *story) startPair(ctx context.Context) error {
 	err := s.until(ctx, s.pairTime(), "the pair is protected", func() bool {
 		st, err := s.control(s.now).Status()
-		return err == nil && st.State == "Protected"
+		return err == nil && st.State == control.Protected
 	})
 	if err != nil {
 		return err
@@ -424,7 +424,7 @@ func (s *story) wakePrimary(ctx context.Context) error {
 		return err
 	}
 	for _, e := range control.ReadRecords(s.path("primary.events")) {
-		if e.To == "Halted" {
+		if e.To == control.Halted {
 			s.say("            the old primary: %s → Halted: %s", e.From, e.Text)
 		}
 	}
@@ -472,7 +472,7 @@ func (s *story) protectUnderLoad(ctx context.Context, c *client) error {
 		if err := c.write(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
-		if st, err := s.control(s.now).Status(); err == nil && st.State == "Protected" {
+		if st, err := s.control(s.now).Status(); err == nil && st.State == control.Protected {
 			return nil
 		}
 		if p := s.proc(s.next); p.Ended() || time.Now().After(end) {

@@ -140,7 +140,7 @@ func TestReplicatedCopies(t *testing.T) {
 	says("db", "fourth", "fifth")
 	c.sameDisks("db")
 
-	c.refused("a", "disk delete "+c.vm("a", "db").Spec.Disks[0]+" --yes", "detach it first")
+	c.refused("a", "disk delete "+c.vm("a", "db").Spec.Disks[0].Address()+" --yes", "detach it first")
 	c.ask("a", "delete", "db", "--delete-disks")
 	c.until("only the disk that was kept is left", time.Minute, func() bool { return len(c.disks("a")) == 1 })
 	kept := c.disks("a")[0]

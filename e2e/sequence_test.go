@@ -224,7 +224,7 @@ func (s *sequence) look() {
 		d := definition{on: v.Power, template: v.Template, incomplete: v.Filling != nil && v.Filling.Over != "" && !v.Filling.Intact}
 		for i, disk := range v.Spec.Disks {
 			if disk != registry.EmptyDrive {
-				d.disks[i], _, _ = strings.Cut(disk, ",")
+				d.disks[i] = disk.Address()
 			}
 		}
 		now[v.Name] = d

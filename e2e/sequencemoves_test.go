@@ -345,7 +345,9 @@ func (s *sequence) revive() bool {
 }
 
 // anyFile reports whether a VM's first disk is left anywhere.
-func (s *sequence) anyFile(v registry.VM) bool { return len(s.holdings().disks[v.Spec.Disks[0]]) > 0 }
+func (s *sequence) anyFile(v registry.VM) bool {
+	return len(s.holdings().disks[v.Spec.Disks[0].Address()]) > 0
+}
 
 func (s *sequence) restoreCluster() {
 	out, o := s.tandem("cluster restore --from cluster.json --start --force --format json")

@@ -110,7 +110,7 @@ func (n *Node) postRestore(r *http.Request) (any, error) {
 	}
 	epoch := min(q.Epoch, maxEpoch) + failovers
 	for _, d := range old.Spec.Disks {
-		newest, err := inherit(r.Context(), q.Cluster, old.Name, d, q.Force)
+		newest, err := inherit(r.Context(), q.Cluster, old.Name, d.Address(), q.Force)
 		if err != nil {
 			return nil, err
 		}
@@ -170,7 +170,7 @@ const (
 // inherit frees a disk that a store keeps for the same VM of the cluster that was, and returns
 // the newest epoch that the disk has seen.
 func inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch uint64, err error) {
-	if disk = addressOf(disk); !nbd.IsURL(disk) {
+	if !nbd.IsURL(disk) {
 		return 0, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)

@@ -71,7 +71,7 @@ func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
 
 // mayClaim reports the states of a backup that has been activated and is not the primary yet.
 func mayClaim(state string) bool {
-	return slices.Contains([]string{"Replaying", "Draining", "Claiming", "Rejoining", "Fencing"}, state)
+	return slices.Contains([]string{control.Replaying, control.Draining, control.Claiming, control.Rejoining, control.Fencing}, state)
 }
 
 // backupOf is the copy that an order stands for. It is NoCopy if the order was given by a former
@@ -94,9 +94,9 @@ func backupOf(cl registry.Claim, st registry.State, b registry.Backup, copies ma
 		out.State = cluster.Lost
 	case ours && mayClaim(c.State) && b.Additional && !b.Ready && !named:
 		out.State = cluster.Syncing // until the primary says that the other backups know it
-	case ours && mayClaim(c.State) && (c.State != "Claiming" || named || len(st.More) > 0):
+	case ours && mayClaim(c.State) && (c.State != control.Claiming || named || len(st.More) > 0):
 		out.State = cluster.Protected // or its primary is lost, and it goes on or knows better
-	case b.Reached, p.Token == cl.Owner && p.State == "Syncing":
+	case b.Reached, p.Token == cl.Owner && p.State == control.Syncing:
 		out.State = cluster.Syncing
 	}
 	return out
@@ -114,7 +114,7 @@ func followerState(primary control.Status, token string) string {
 
 // regrouping reports a primary that is dropping one of its backups, or waits for one to reconnect.
 func regrouping(primary control.Status) bool {
-	return slices.ContainsFunc(primary.Backups, func(f control.Follower) bool { return f.State == "Claiming" || f.State == "Rejoining" })
+	return slices.ContainsFunc(primary.Backups, func(f control.Follower) bool { return f.State == control.Claiming || f.State == control.Rejoining })
 }
 
 func sameBackups(a, b control.Status) bool {
@@ -167,14 +167,14 @@ const stateDropped = "Dropped"
 func reviewOneOfSeveral(b *registry.Backup, cl registry.Claim, primary control.Status) string {
 	switch state := followerState(primary, b.Token); {
 	case primary.Role != rolePrimary || primary.Epoch != cl.Epoch || regrouping(primary):
-		return "Claiming"
+		return control.Claiming
 	case state != "":
 		b.Reached = true
 		return state
 	case b.Reached && !cl.Names(b.Token):
 		return stateDropped
 	}
-	return "Solo"
+	return control.Solo
 }
 
 // wasDismissed reports whether a copy was a ready backup that its primary has ended on purpose, as it does
@@ -216,7 +216,7 @@ func (n *Node) withdraw(ctx context.Context, c *etcd.Client, s *registry.Snapsho
 	switch err := c.SaveState(ctx, s, a.VM, st); {
 	case err != nil:
 		return err
-	case len(rest) == 0 && (p.status.State == "Protected" || p.status.State == "Syncing"):
+	case len(rest) == 0 && (p.status.State == control.Protected || p.status.State == control.Syncing):
 		n.command(a, p.client.Detach)
 	case len(rest) > 0 && followerState(p.status, b.Token) != "":
 		n.command(a, func() error { return p.client.DetachBackup(b.Token) })
@@ -251,7 +251,7 @@ func (n *Node) handOver(s *registry.Snapshot, a cluster.Action, p *process) erro
 }
 
 func allProtected(primary *process, orders []registry.Backup) bool {
-	return !slices.ContainsFunc(orders, func(b registry.Backup) bool { return followerState(primary.status, b.Token) != "Protected" })
+	return !slices.ContainsFunc(orders, func(b registry.Backup) bool { return followerState(primary.status, b.Token) != control.Protected })
 }
 
 // orderOn returns the order that stands for a host.

@@ -33,12 +33,12 @@ func TestCloneGetsNewCards(t *testing.T) {
 
 // One replicated disk stands for all disks of an imported machine, but a disk on a store does not.
 func TestAddImageDisks(t *testing.T) {
-	s := registry.Spec{Disks: []string{"replicated,flush=one", registry.EmptyDrive}, Sizes: []uint64{1 << 30, 0}}
+	s := registry.Spec{Disks: []registry.Disk{"replicated,flush=one", registry.EmptyDrive}, Sizes: []uint64{1 << 30, 0}}
 	err := addImageDisks(&s, 3)
-	if want := append(slices.Repeat([]string{"replicated,flush=one"}, 3), registry.EmptyDrive); err != nil || !slices.Equal(s.Disks, want) || !slices.Equal(s.Sizes, []uint64{1 << 30, 0, 0, 0}) {
+	if want := append(slices.Repeat([]string{"replicated,flush=one"}, 3), registry.EmptyDrive); err != nil || !slices.Equal(s.Disks, registry.Disks(want)) || !slices.Equal(s.Sizes, []uint64{1 << 30, 0, 0, 0}) {
 		t.Errorf("got %q of %d bytes, %v", s.Disks, s.Sizes, err)
 	}
-	s = registry.Spec{Disks: []string{"nbd://store/db"}}
+	s = registry.Spec{Disks: []registry.Disk{"nbd://store/db"}}
 	if err := addImageDisks(&s, 2); err == nil || !strings.Contains(err.Error(), "one --disk for each") {
 		t.Errorf("a missing disk: %v", err)
 	}

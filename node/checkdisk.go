@@ -21,15 +21,15 @@ var (
 )
 
 // checkDisk validates a disk of a VM's record, so that no VM is made that could never start.
-func checkDisk(disk string) error {
-	address := addressOf(disk)
+func checkDisk(disk registry.Disk) error {
+	address := disk.Address()
 	device, isDevice := site.Device(address)
 	switch {
 	case disk == registry.EmptyDrive:
 		return nil
 	case isReplicated(disk):
 		return checkOptions(disk, replicatedOptions)
-	case strings.HasPrefix(disk, "nbd://"), strings.HasPrefix(disk, "nbds://"):
+	case strings.HasPrefix(address, "nbd://"), strings.HasPrefix(address, "nbds://"):
 		if err := nbd.CheckURL(address); err != nil {
 			return err
 		}
@@ -44,8 +44,8 @@ func checkDisk(disk string) error {
 	return checkOptions(disk, deviceOptions)
 }
 
-func checkOptions(disk string, allowed []string) error {
-	for _, option := range strings.Split(disk, ",")[1:] {
+func checkOptions(disk registry.Disk, allowed []string) error {
+	for _, option := range disk.Options() {
 		switch {
 		case slices.Contains(allowed, option), strings.HasPrefix(option, "size=") && !isReplicated(disk):
 		case (option == "mode=replicated" || option == "flush=both") && !isReplicated(disk):

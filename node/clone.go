@@ -23,11 +23,11 @@ import (
 // CloneRequest makes a VM like another one, with disks of its own that hold the same. Its MAC addresses
 // follow from its name.
 type CloneRequest struct {
-	Name     string   `json:"name"`               // of the new VM
-	Disks    []string `json:"disks,omitempty"`    // that it gets, in their order, to be made; default: in the same stores
-	Snapshot string   `json:"snapshot,omitempty"` // of the VM, whose disks it gets; default: as they are now
-	Start    bool     `json:"start,omitempty"`    // when its disks are whole
-	FT       *bool    `json:"ft,omitempty"`       // default: as the VM
+	Name     string          `json:"name"`               // of the new VM
+	Disks    []registry.Disk `json:"disks,omitempty"`    // that it gets, in their order, to be made; default: in the same stores
+	Snapshot string          `json:"snapshot,omitempty"` // of the VM, whose disks it gets; default: as they are now
+	Start    bool            `json:"start,omitempty"`    // when its disks are whole
+	FT       *bool           `json:"ft,omitempty"`       // default: as the VM
 }
 
 func (n *Node) postClone(r *http.Request) (any, error) {
@@ -97,7 +97,7 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest
 		if disk == registry.EmptyDrive {
 			continue
 		}
-		address, options, _ := strings.Cut(disk, ",")
+		address := disk.Address()
 		switch {
 		case site.IsReplicated(address):
 			s.Sizes[i] = sizes[i]
@@ -114,24 +114,24 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q CloneRequest
 		}
 		switch {
 		case len(given) > 0 && given[0] == Replicated:
-			address, options, given = site.NewReplicated(), "", given[1:]
+			disk, given = registry.Disk(site.NewReplicated()), given[1:]
 		case len(given) > 0:
-			if site.IsReplicated(address) {
-				options = ""
-			}
-			address, given = given[0], given[1:]
-			if err := checkPlace(address); err != nil {
+			if err := checkPlace(given[0]); err != nil {
 				return nil, err
 			}
+			if disk = disk.At(given[0].Address()); site.IsReplicated(address) {
+				disk = given[0]
+			}
+			given = given[1:]
 		case site.IsReplicated(address):
-			address = site.NewReplicated()
+			disk = disk.At(site.NewReplicated())
 		case !nbd.IsURL(address):
 			return nil, fmt.Errorf("disk %d, %s, is a block device: use --disk to give the clone a replicated disk or an nbd:// disk instead", i, address)
 		default:
-			address = besideDisk(address, of, q.Name, len(slots))
+			disk = disk.At(besideDisk(address, of, q.Name, len(slots)))
 		}
 		slots = append(slots, i)
-		s.Disks[i] = strings.TrimSuffix(address+","+options, ",")
+		s.Disks[i] = disk
 	}
 	if len(given) > 0 {
 		return nil, fmt.Errorf("disk %s is one too many: the number of disks to clone from %s is %d", given[0], of, len(slots))
@@ -166,7 +166,7 @@ func makeAll(ctx context.Context, s registry.Spec, slots []int) (made newDisks, 
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
 	for _, i := range slots {
-		disk := addressOf(s.Disks[i])
+		disk := s.Disks[i].Address()
 		if site.IsReplicated(disk) { // the host that fills it makes it
 			continue
 		}

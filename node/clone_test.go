@@ -99,7 +99,7 @@ func TestDisks(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
 	create := func(name string, size uint64) error {
-		return d.Create(ctx, CreateRequest{Name: name, Spec: registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []string{d.at + name, registry.EmptyDrive}, Sizes: []uint64{size}}})
+		return d.Create(ctx, CreateRequest{Name: name, Spec: registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + name), registry.EmptyDrive}, Sizes: []uint64{size}}})
 	}
 	d.refused(create("web", 0), "--disk-size")
 	d.refused(create("web", 512<<10), "too small")
@@ -136,8 +136,8 @@ func TestDisks(t *testing.T) {
 	}
 	d.holds("shop", "image")
 	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "shop"}), "already")
-	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "new", Disks: []string{d.at + "shop"}}), "already")
-	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "new", Disks: []string{d.at + "new", d.at + "more"}}), "one too many")
+	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "new", Disks: []registry.Disk{registry.Disk(d.at + "shop")}}), "already")
+	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "new", Disks: []registry.Disk{registry.Disk(d.at + "new"), registry.Disk(d.at + "more")}}), "one too many")
 
 	if err := d.SetTemplate(ctx, "web", true); err != nil {
 		t.Fatal(err)
@@ -173,7 +173,7 @@ func TestRestoreCluster(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
 	for _, name := range []string{"web", "debian"} {
-		spec := registry.Spec{Image: d.image(name), CPUs: 2, Memory: 64 << 20, Disks: []string{d.at + name}, Sizes: []uint64{2 << 20}}
+		spec := registry.Spec{Image: d.image(name), CPUs: 2, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + name)}, Sizes: []uint64{2 << 20}}
 		if err := d.Create(ctx, CreateRequest{Name: name, Spec: spec}); err != nil {
 			t.Fatal(err)
 		}
@@ -219,7 +219,7 @@ func TestUnmade(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
 	image := d.image("image")
-	spec := registry.Spec{Image: image, CPUs: 1, Memory: 64 << 20, Disks: []string{d.at + "web", d.at + "data"}, Sizes: []uint64{2 << 20, 2 << 20}}
+	spec := registry.Spec{Image: image, CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + "web"), registry.Disk(d.at + "data")}, Sizes: []uint64{2 << 20, 2 << 20}}
 	gone := func(vm, why string) {
 		t.Helper()
 		eventually(t, vm+" is gone", func() bool { _, err := d.VM(ctx, vm); return Missing(err) })

@@ -107,7 +107,7 @@ func (n *Node) postVM(r *http.Request) (any, error) {
 func (n *Node) firstFilling(v registry.VM, made []int) (filling, error) {
 	f := filling{Empty: true, Start: v.Power}
 	for _, slot := range made {
-		f.Made = append(f.Made, addressOf(v.Spec.Disks[slot]))
+		f.Made = append(f.Made, v.Spec.Disks[slot].Address())
 	}
 	slots, err := n.imageSlots(v.Spec, made)
 	if err != nil {
@@ -188,13 +188,13 @@ func measure(ctx context.Context, s *registry.Spec) error {
 			continue
 		}
 		var err error
-		if device, is := site.Device(addressOf(url)); is {
+		if device, is := site.Device(url.Address()); is {
 			if s.Sizes[i], err = sizeOf(device); err != nil {
 				return fmt.Errorf("disk %s: %w; every host must have the device under this path", url, err)
 			}
 			continue
 		}
-		if s.Sizes[i], err = sizeAt(ctx, addressOf(url)); err != nil {
+		if s.Sizes[i], err = sizeAt(ctx, url.Address()); err != nil {
 			return fmt.Errorf("%w; or give --disk-size to create the disks that are missing", err)
 		}
 	}
@@ -258,7 +258,7 @@ func checkClustered(q CreateRequest) error {
 		if err := checkDisk(d); err != nil {
 			return err
 		}
-		if d != registry.EmptyDrive && !isNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e string) bool { return placeOf(e) == placeOf(d) }) {
+		if d != registry.EmptyDrive && !isNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e registry.Disk) bool { return placeOf(e) == placeOf(d) }) {
 			return fmt.Errorf("disk %s is given twice: give each disk once", d)
 		}
 	}

@@ -117,7 +117,7 @@ func (n *Node) getDiskStream(w http.ResponseWriter, r *http.Request) {
 			api.Tell(w, refuse("%.64q is not a replicated disk of a VM", disk))
 			return
 		}
-		paths[i] = n.diskDir(vm).Resolve(addressOf(disk))
+		paths[i] = n.diskDir(vm).Resolve(disk)
 	}
 	e, err := snapshot.ExportDisks(paths)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"tandem/host/control"
@@ -23,8 +22,8 @@ import (
 
 // DiskMoveRequest moves a disk of a VM.
 type DiskMoveRequest struct {
-	Slot int    `json:"slot"`
-	Disk string `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost, or replicated
+	Slot int           `json:"slot"`
+	Disk registry.Disk `json:"disk"` // nbd://HOST:PORT/EXPORT, whose contents are lost, or replicated
 }
 
 func (n *Node) postDiskMove(r *http.Request) (any, error) {
@@ -46,10 +45,11 @@ func (n *Node) postDiskMove(r *http.Request) (any, error) {
 	case !v.Power:
 		return nil, refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
 	case q.Disk == Replicated:
-		if q.Disk, err = n.newMoveTarget(r.Context(), v, q.Slot); err != nil {
+		target, err := n.newMoveTarget(r.Context(), v, q.Slot)
+		if err != nil {
 			return nil, err
 		}
-		return struct{}{}, n.give(r, order{name: "move", slot: q.Slot, disk: q.Disk})
+		return struct{}{}, n.give(r, order{name: "move", slot: q.Slot, disk: target})
 	}
 	for i, d := range v.Spec.Disks {
 		if placeOf(d) == placeOf(q.Disk) {
@@ -59,10 +59,10 @@ func (n *Node) postDiskMove(r *http.Request) (any, error) {
 	if err := acquire(r.Context(), s, v.Name, q.Disk); err != nil {
 		return nil, err
 	}
-	if _, err := sizeAt(r.Context(), q.Disk); err != nil {
+	if _, err := sizeAt(r.Context(), string(q.Disk)); err != nil {
 		return nil, err
 	}
-	return struct{}{}, n.give(r, order{name: "move", slot: q.Slot, disk: q.Disk})
+	return struct{}{}, n.give(r, order{name: "move", slot: q.Slot, disk: string(q.Disk)})
 }
 
 // deleteDiskMove gives a move up.
@@ -108,12 +108,6 @@ func (n *Node) diskMoveHere(vm string) (*control.DiskMove, error) {
 	return s.DiskMove, nil
 }
 
-// addressOf is a disk of a VM's record without its options.
-func addressOf(disk string) string {
-	disk, _, _ = strings.Cut(disk, ",")
-	return disk
-}
-
 // settleDisks ends the moves of disks of primaries here that have been copied.
 func (n *Node) settleDisks(ctx context.Context) {
 	n.mu.Lock()
@@ -139,15 +133,15 @@ func (n *Node) settleDisks(ctx context.Context) {
 func (n *Node) settleDisk(ctx context.Context, vm string, c *control.Client, m *control.DiskMove) error {
 	_, err := n.edit(ctx, vm, func(v *registry.VM) {
 		s := &v.Spec
-		if m.Slot < len(s.Disks) && addressOf(s.Disks[m.Slot]) != m.To {
-			v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: m.Slot, Old: addressOf(s.Disks[m.Slot]), New: m.To})
+		if m.Slot < len(s.Disks) && s.Disks[m.Slot].Address() != m.To {
+			v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: m.Slot, Old: s.Disks[m.Slot].Address(), New: m.To})
 		}
 		switch {
 		case m.Slot >= len(s.Disks):
-		case site.IsReplicated(m.To) || site.IsReplicated(s.Disks[m.Slot]): // the old options are those of another kind of disk
-			putDisk(s, m.Slot, m.To, m.Size)
+		case site.IsReplicated(m.To) || site.IsReplicated(s.Disks[m.Slot].Address()): // the old options are those of another kind of disk
+			putDisk(s, m.Slot, registry.Disk(m.To), m.Size)
 		default:
-			s.Disks[m.Slot] = m.To + strings.TrimPrefix(s.Disks[m.Slot], addressOf(s.Disks[m.Slot]))
+			s.Disks[m.Slot] = s.Disks[m.Slot].At(m.To)
 		}
 	})
 	if err != nil {

@@ -28,8 +28,8 @@ type location struct {
 	disk       string // its export, or a device
 }
 
-func placeOf(disk string) location {
-	disk = addressOf(disk)
+func placeOf(d registry.Disk) location {
+	disk := d.Address()
 	if device, is := site.Device(disk); is {
 		if real, err := filepath.EvalSymlinks(device); err == nil {
 			device = real
@@ -73,12 +73,12 @@ func (p location) is(ctx context.Context, q location) bool {
 }
 
 // manyWriters is the option by which VMs share a disk on purpose.
-const manyWriters = ",writers=many"
+const manyWriters = "writers=many"
 
-func sharesDisk(disk string) bool { return strings.Contains(disk+",", manyWriters+",") }
+func sharesDisk(disk registry.Disk) bool { return disk.Has(manyWriters) }
 
 // usedBy finds another VM that has a disk, among those that count.
-func usedBy(ctx context.Context, s *registry.Snapshot, vm, disk string, counts func(registry.VM) bool) (by registry.VM, found bool) {
+func usedBy(ctx context.Context, s *registry.Snapshot, vm string, disk registry.Disk, counts func(registry.VM) bool) (by registry.VM, found bool) {
 	if disk == registry.EmptyDrive {
 		return by, false
 	}
@@ -100,16 +100,16 @@ func usedBy(ctx context.Context, s *registry.Snapshot, vm, disk string, counts f
 var errLeaving = errors.New("which is being deleted: try again in a moment")
 
 // vacant refuses disks that another VM of the records has.
-func vacant(ctx context.Context, s *registry.Snapshot, vm string, disks ...string) error {
+func vacant(ctx context.Context, s *registry.Snapshot, vm string, disks ...registry.Disk) error {
 	for _, d := range disks {
 		by, used := usedBy(ctx, s, vm, d, func(registry.VM) bool { return true })
 		switch {
-		case !used || readOnlyDisk(ctx, addressOf(d)):
+		case !used || readOnlyDisk(ctx, d.Address()):
 		case by.Deleted:
 			return refuse("disk %s is in use by the VM %s, %w", d, by.Name, errLeaving)
 		default:
 			return refuse("disk %s belongs to the VM %s, and two VMs that write to one disk would corrupt it. Use another disk, or detach it from "+
-				"%s first with tandem disk detach. To share a cluster file system, create both VMs with --disk %s%s", addressOf(d), by.Name, by.Name, addressOf(d), manyWriters)
+				"%s first with tandem disk detach. To share a cluster file system, create both VMs with --disk %s,%s", d.Address(), by.Name, by.Name, d.Address(), manyWriters)
 		}
 	}
 	return nil
@@ -137,7 +137,7 @@ const storeTime = 5 * time.Second
 // it may be kept for one that was deleted, or from which it was taken. Of VMs that the
 // records never knew an operator decides.
 func vacate(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
-	if disk = addressOf(disk); !nbd.IsURL(disk) {
+	if !nbd.IsURL(disk) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
@@ -156,7 +156,7 @@ func vacate(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
 	case owner.Realm != s.Identity.ID:
 		return refuse("disk %s belongs to the VM %s, which is not in this cluster: if that VM no longer exists, run 'tandem store free %s' and try again", disk, owner.VM, disk)
 	}
-	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e string) bool { return placeOf(e).disk == placeOf(disk).disk }) {
+	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e registry.Disk) bool { return placeOf(e).disk == placeOf(registry.Disk(disk)).disk }) {
 		return refuse("disk %s belongs to the VM %s, which uses it under another address", disk, owner.VM)
 	}
 	if err := nbd.Free(ctx, disk, owner.User); err != nil {
@@ -178,10 +178,10 @@ func ownedBy(ctx context.Context, s *registry.Snapshot, vm, disk string) bool {
 }
 
 // acquire lets a VM have disks that no other VM has.
-func acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...string) error {
+func acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...registry.Disk) error {
 	err := vacant(ctx, s, vm, disks...)
 	for i := 0; i < len(disks) && err == nil; i++ {
-		err = vacate(ctx, s, vm, disks[i])
+		err = vacate(ctx, s, vm, disks[i].Address())
 	}
 	return err
 }
@@ -190,8 +190,8 @@ func acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...stri
 func startable(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
 	for _, d := range v.Spec.Disks {
 		by, used := usedBy(ctx, s, v.Name, d, func(o registry.VM) bool { return o.Power })
-		if used && !readOnlyDisk(ctx, addressOf(d)) {
-			return refuse("disk %s of %s is in use by the VM %s: stop that VM first, or give each VM its own disk", addressOf(d), v.Name, by.Name)
+		if used && !readOnlyDisk(ctx, d.Address()) {
+			return refuse("disk %s of %s is in use by the VM %s: stop that VM first, or give each VM its own disk", d.Address(), v.Name, by.Name)
 		}
 	}
 	return nil

@@ -35,11 +35,11 @@ func TestPlaceOf(t *testing.T) {
 		{"block:" + dir + "/sda", "block:" + dir + "/./sda", "block:" + link},
 	} {
 		for _, d := range same {
-			if placeOf(d) != placeOf(same[0]) {
-				t.Errorf("%s is %+v, and %s is %+v", d, placeOf(d), same[0], placeOf(same[0]))
+			if placeOf(registry.Disk(d)) != placeOf(registry.Disk(same[0])) {
+				t.Errorf("%s is %+v, and %s is %+v", d, placeOf(registry.Disk(d)), same[0], placeOf(registry.Disk(same[0])))
 			}
 		}
-		if same[0] != "nbd://store/web" && placeOf(same[0]) == placeOf("nbd://store/web") {
+		if same[0] != "nbd://store/web" && placeOf(registry.Disk(same[0])) == placeOf("nbd://store/web") {
 			t.Errorf("%s is taken for another disk", same[0])
 		}
 	}
@@ -52,11 +52,11 @@ func TestPlaceOf(t *testing.T) {
 // and VMs that take turns, are not refused.
 func TestVacant(t *testing.T) {
 	vm := func(name string, power bool, disks ...string) registry.VM {
-		return registry.VM{Name: name, Power: power, Spec: registry.Spec{Disks: disks}}
+		return registry.VM{Name: name, Power: power, Spec: registry.Spec{Disks: registry.Disks(disks)}}
 	}
 	s := &registry.Snapshot{VMs: []registry.VM{
 		vm("web", true, "nbd://127.0.0.1:1/web", registry.EmptyDrive), vm("off", false, "block:/dev/none"),
-		vm("many", true, "nbd://127.0.0.1:1/many,writers=many"), {Name: "gone", Deleted: true, Spec: registry.Spec{Disks: []string{"nbd://127.0.0.1:1/gone"}}},
+		vm("many", true, "nbd://127.0.0.1:1/many,writers=many"), {Name: "gone", Deleted: true, Spec: registry.Spec{Disks: []registry.Disk{"nbd://127.0.0.1:1/gone"}}},
 	}}
 	for disk, by := range map[string]string{
 		"nbd://127.0.0.1:1/web,reads=backup":  "web",
@@ -67,7 +67,7 @@ func TestVacant(t *testing.T) {
 		"nbd://127.0.0.1:1/free":              "",
 		registry.EmptyDrive:                   "",
 	} {
-		err := vacant(t.Context(), s, "new", disk)
+		err := vacant(t.Context(), s, "new", registry.Disk(disk))
 		if (err != nil) != (by != "") || by != "" && !strings.Contains(err.Error(), "the VM "+by) {
 			t.Errorf("%s: %v, it belongs to %q", disk, err, by)
 		}
@@ -116,7 +116,7 @@ func TestVacate(t *testing.T) {
 	}
 	s := &registry.Snapshot{Identity: registry.Identity{ID: "here"}}
 	use("here", "old")
-	s.VMs = []registry.VM{{Name: "old", Spec: registry.Spec{Disks: []string{"nbd://another-name/disk"}}}}
+	s.VMs = []registry.VM{{Name: "old", Spec: registry.Spec{Disks: []registry.Disk{"nbd://another-name/disk"}}}}
 	if err := vacate(ctx, s, "new", disk); err == nil || !strings.Contains(err.Error(), "another address") {
 		t.Errorf("the disk of a VM that has it by another address: %v", err)
 	}

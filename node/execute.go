@@ -163,10 +163,10 @@ func judge(st registry.State, cl registry.Claim, primary string, while time.Dura
 		b.Over = "its process has exited: " + c.End + " " + c.Why
 	case primary == stateDropped:
 		b.Over = "the primary has dropped it"
-	case primary == "Protected" && ours && c.State == "Replaying" && !b.Ready:
+	case primary == control.Protected && ours && c.State == control.Replaying && !b.Ready:
 		b.Ready, st.Failures = true, 0
 		return st, fmt.Sprintf("protected: the backup on %s is ready to take over, %d s after it was requested", b.Host, int(age.Seconds()))
-	case primary == "Solo" && min(age, while) > reachTime && !b.Ready:
+	case primary == control.Solo && min(age, while) > reachTime && !b.Ready:
 		b.Over = fmt.Sprintf("it did not reach the primary within %v", reachTime)
 	default:
 		return st, ""
@@ -422,5 +422,5 @@ func useless(s *registry.Snapshot, p *process) bool {
 	primary := s.Copies[p.VM][cl.Node]
 	_, heard := s.Alive[cl.Node]
 	gone := !heard || primary.Token == cl.Owner && !primary.Alive
-	return gone && (p.status.State == "" || p.status.State == "Receiving")
+	return gone && (p.status.State == "" || p.status.State == control.Receiving)
 }

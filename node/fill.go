@@ -58,7 +58,7 @@ func (f filling) new(v registry.VM) (disks []string) {
 		return f.Made
 	}
 	for _, slot := range f.Slots {
-		disks = append(disks, addressOf(v.Spec.Disks[slot]))
+		disks = append(disks, v.Spec.Disks[slot].Address())
 	}
 	return disks
 }
@@ -139,7 +139,7 @@ func (n *Node) fillHere(ctx context.Context, vm string, f filling) error {
 			return refuse("disk %d: %w", slot, err)
 		}
 		now.Size += from.Size()
-		if site.IsReplicated(v.Spec.Disks[slot]) {
+		if site.IsReplicated(v.Spec.Disks[slot].Address()) {
 			need += snapshot.SpaceFor(from)
 		}
 		from.Close()
@@ -206,16 +206,16 @@ func (n *Node) source(ctx context.Context, s *registry.Snapshot, f filling, slot
 	if err != nil {
 		return nil, err
 	}
-	if site.IsReplicated(disk) {
+	if site.IsReplicated(disk.Address()) {
 		if !n.diskFiles(v.Name).Current(s.Claims[v.Name], replicatedDisks(v.Spec)) {
 			return nil, fmt.Errorf("the copy on %s is not current", n.set.Name)
 		}
-		return snapshot.OpenImage(n.diskDir(v.Name).Resolve(addressOf(disk)))
+		return snapshot.OpenImage(n.diskDir(v.Name).Resolve(disk.Address()))
 	}
-	if device, is := site.Device(addressOf(disk)); is {
+	if device, is := site.Device(disk.Address()); is {
 		return filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})
 	}
-	return snapshot.Look(ctx, addressOf(disk))
+	return snapshot.Look(ctx, disk.Address())
 }
 
 // fill does it, and says what came of it.

@@ -180,7 +180,7 @@ func (p *pouring) stageDisks(ctx context.Context, s *registry.Snapshot) error {
 		p.sources[slot] = from
 	}
 	for _, slot := range p.job.Slots {
-		if !site.IsReplicated(p.vm.Spec.Disks[slot]) {
+		if !site.IsReplicated(p.vm.Spec.Disks[slot].Address()) {
 			continue
 		}
 		path, err := p.stageReplicated(p.vm.Name, p.vm.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
@@ -221,8 +221,8 @@ func (p *pouring) takeDisks(ctx context.Context) (claim registry.Claim, devices 
 	woken, wake := wakeChannel()
 	slots := make([]site.Slot, len(v.Spec.Disks))
 	for _, slot := range p.job.Slots {
-		if !site.IsReplicated(v.Spec.Disks[slot]) {
-			slots[slot].Disk = addressOf(v.Spec.Disks[slot])
+		if !site.IsReplicated(v.Spec.Disks[slot].Address()) {
+			slots[slot].Disk = v.Spec.Disks[slot].Address()
 		}
 	}
 	devices, err = site.New(site.Config{VM: v.Name, Owner: token, Arbiter: arbiterOf{id: s.Identity.ID}, Slots: slots, Wake: wake}).OpenNow(event.Epoch(claim.Epoch))
@@ -249,7 +249,7 @@ func (p *pouring) stopVM(ctx context.Context) error {
 // for that, all of them get their space back.
 func (p *pouring) reserve(ctx context.Context, s *registry.Snapshot, disks []world.Disk, woken <-chan struct{}) (err error) {
 	for _, slot := range p.job.Slots {
-		if !p.now.Intact || !nbd.IsURL(p.vm.Spec.Disks[slot]) {
+		if !p.now.Intact || !nbd.IsURL(p.vm.Spec.Disks[slot].Address()) {
 			continue
 		}
 		old, failed := p.source(ctx, s, filling{Of: p.vm.Name}, slot)
@@ -295,7 +295,7 @@ func (p *pouring) overwrite(ctx context.Context, disks []world.Disk, woken <-cha
 		var err error
 		if path, replicated := p.staged[slot]; replicated {
 			p.starting.Lock() // so that a copy from an evacuated host cannot replace it
-			err = p.diskDir(p.vm.Name).Install(path, addressOf(p.vm.Spec.Disks[slot]))
+			err = p.diskDir(p.vm.Name).Install(path, p.vm.Spec.Disks[slot].Address())
 			p.starting.Unlock()
 		} else {
 			err = snapshot.Pour(ctx, disks[slot], woken, p.sources[slot], p.job.Empty, func(bytes uint64) { p.progress(ctx, bytes) })

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"tandem/cluster"
-	"tandem/host/site"
 	"tandem/registry"
 	"tandem/replica"
 	"tandem/vmspec"
@@ -87,7 +86,7 @@ func (h *health) pressing(now time.Time) bool {
 
 // drives lists the drives of the hosts that run a copy of a VM with replicated disks.
 func (y survey) drives(i *VMInfo, f vmFacts) (list []Component) {
-	if !slices.ContainsFunc(i.Spec.Disks, site.IsReplicated) {
+	if !slices.ContainsFunc(i.Spec.Disks, hasReplicatedAddress) {
 		return nil
 	}
 	for _, c := range y.onEachHost(i, f, Component{Kind: KindDrive}) {

@@ -15,7 +15,7 @@ import (
 // been well for a while.
 func TestFitness(t *testing.T) {
 	now := time.Now()
-	spec := registry.Spec{Disks: []string{"replicated:3f9c0a51d2e7"}, Network: "tap:db0,bridge=br0"}
+	spec := registry.Spec{Disks: []registry.Disk{"replicated:3f9c0a51d2e7"}, Network: "tap:db0,bridge=br0"}
 	failed := func(subject string, ago time.Duration) []registry.Check {
 		return []registry.Check{{Subject: subject, Trouble: "broken", Since: now.Add(-ago)}}
 	}

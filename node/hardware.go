@@ -70,7 +70,7 @@ func addImageDisks(s *registry.Spec, want int) error {
 	if !isNewReplicated(last) {
 		return refuse("the image %s has %d disks: give one --disk for each, or end the list with --disk replicated", s.Image, want)
 	}
-	s.Disks = slices.Insert(slices.Clone(s.Disks), given, slices.Repeat([]string{last}, want-given)...)
+	s.Disks = slices.Insert(slices.Clone(s.Disks), given, slices.Repeat([]registry.Disk{last}, want-given)...)
 	if len(s.Sizes) > given {
 		s.Sizes = slices.Insert(slices.Clone(s.Sizes), given, make([]uint64, want-given)...)
 	}

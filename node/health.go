@@ -219,8 +219,8 @@ func (y survey) cluster(vms []VMInfo) (list []Component) {
 }
 
 // storeOf splits a disk into its store's HOST:PORT and its export; ok is false for other disks.
-func storeOf(disk string) (store, export string, ok bool) {
-	if !nbd.IsURL(addressOf(disk)) {
+func storeOf(disk registry.Disk) (store, export string, ok bool) {
+	if !nbd.IsURL(disk.Address()) {
 		return "", "", false
 	}
 	p := placeOf(disk)

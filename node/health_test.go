@@ -63,7 +63,7 @@ func (h healthCase) view() *healthView {
 			s.Alive[host], v.reports[host] = registry.Alive{Health: report}, report
 		}
 	}
-	spec := registry.Spec{Disks: []string{"nbd://127.0.0.3/db,reads=backup", registry.EmptyDrive}, Network: "switch:127.0.0.3:7077?tls-certificates=/pki"}
+	spec := registry.Spec{Disks: []registry.Disk{"nbd://127.0.0.3/db,reads=backup", registry.EmptyDrive}, Network: "switch:127.0.0.3:7077?tls-certificates=/pki"}
 	if h.network != "" {
 		spec.Network = h.network
 	}
@@ -120,7 +120,7 @@ func TestSinglePoints(t *testing.T) {
 	if got, want := fmt.Sprint(healthCase{}.view().vms[0].SinglePoints), "[w, which has the "+testStore+" and the "+testSwitch+"]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	i := VMInfo{VM: registry.VM{FT: true, Spec: registry.Spec{Disks: []string{"block:/dev/sdz", "nbd://[::1]/x"}}}}
+	i := VMInfo{VM: registry.VM{FT: true, Spec: registry.Spec{Disks: []registry.Disk{"block:/dev/sdz", "nbd://[::1]/x"}}}}
 	survey{}.addHealth(&i, vmFacts{voters: []string{"a"}})
 	want := "[::1, which has the store [::1]:10809 the storage behind /dev/sdz, which has disk 0 a, which has a vote that etcd needs for its quorum]"
 	if got := fmt.Sprint(i.SinglePoints); got != want {
@@ -236,7 +236,7 @@ func TestChecks(t *testing.T) {
 	go func() { ended <- store.Serve(ctx, disks, store.Config{Folder: dir}) }()
 	go func() { ended <- netswitch.Serve(ctx, ports, netswitch.Config{}) }()
 	at := disks.Addr().String()
-	targets := targetsOf([]registry.VM{{Spec: registry.Spec{Disks: []string{"nbd://" + at + "/db", "nbd://" + at + "/gone"}, Network: "switch:" + ports.Addr().String()}},
+	targets := targetsOf([]registry.VM{{Spec: registry.Spec{Disks: []registry.Disk{registry.Disk("nbd://" + at + "/db"), registry.Disk("nbd://" + at + "/gone")}, Network: "switch:" + ports.Addr().String()}},
 		{Spec: registry.Spec{Network: "tap:x,bridge=tandem-none"}}})
 	failing := func() (list []string) {
 		var local checker
@@ -295,7 +295,7 @@ func TestHealthOfReplicatedDisks(t *testing.T) {
 		"new":            {true, nil, "unknown"},
 		"new without FT": {false, nil, "unknown, b"},
 	} {
-		i := VMInfo{VM: registry.VM{Power: true, FT: c.ft, Spec: registry.Spec{Disks: []string{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
+		i := VMInfo{VM: registry.VM{Power: true, FT: c.ft, Spec: registry.Spec{Disks: []registry.Disk{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
 		y := survey{nodes: []registry.Node{{Name: "a"}, {Name: "b"}}}
 		y.addHealth(&i, vmFacts{startsOn: "b"})
 		got := i.Health[0].State

@@ -53,9 +53,9 @@ func targetsOf(vms []registry.VM) map[string]target {
 	for _, v := range vms {
 		for _, disk := range v.Spec.Disks {
 			if store, export, ok := storeOf(disk); ok {
-				add(KindStore, store, addressOf(disk), export)
+				add(KindStore, store, disk.Address(), export)
 			}
-			if site.IsReplicated(disk) {
+			if site.IsReplicated(disk.Address()) {
 				add(KindDrive, "", "")
 			}
 		}

@@ -5,9 +5,7 @@ package node
 import (
 	"cmp"
 	"slices"
-	"strings"
 
-	"tandem/host/site"
 	"tandem/registry"
 )
 
@@ -51,7 +49,6 @@ func (y survey) onlyCopy(i *VMInfo, startsOn string) (p SinglePoint, ok bool) {
 		}
 	}
 	p = SinglePoint{Roles: []string{"the only current copy of its replicated disks"}, Temporary: i.FT && hosts > 1}
-	isReplicated := func(disk string) bool { return strings.HasPrefix(disk+",", Replicated+",") || site.IsReplicated(disk) }
 	switch usable := i.usableCopies(); {
 	case !slices.ContainsFunc(i.Spec.Disks, isReplicated), len(usable) > 1:
 		return p, false

@@ -119,7 +119,7 @@ func (y survey) storage(i *VMInfo, trouble string) []Component {
 			if store.State == Down {
 				c.State, c.Since, c.Detail, c.Cause = Down, store.Since, "its store is down", store.Subject()
 			}
-		} else if site.IsReplicated(disk) && len(i.DiskCopies) > 0 {
+		} else if site.IsReplicated(disk.Address()) && len(i.DiskCopies) > 0 {
 			c = replicatedDisk(c, i)
 		} else if i.Primary != nil && i.Primary.State == cluster.Running.String() {
 			c.State = Up // the primary has opened it, and reports its errors
@@ -197,7 +197,7 @@ func (y survey) singlePoints(i *VMInfo, f vmFacts) (list []SinglePoint) {
 		}
 	}
 	for slot, disk := range i.Spec.Disks {
-		if device, ok := site.Device(addressOf(disk)); ok {
+		if device, ok := site.Device(disk.Address()); ok {
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/etcd"
+	"tandem/host/control"
 	"tandem/host/uplink"
 	"tandem/registry"
 )
@@ -129,7 +130,7 @@ func (n *Node) addHealthHere(i *VMInfo, diskTrouble string) {
 // protectedHere reports whether a VM whose primary is on this host is protected. n.mu is held.
 func (n *Node) protectedHere(p *process) bool {
 	i, _ := n.health.vm(p.VM)
-	return p.status.State == "Protected" && i.Protected && n.trouble == nil && n.votes.enough() && n.votes.outlive(i.hosts()...)
+	return p.status.State == control.Protected && i.Protected && n.trouble == nil && n.votes.enough() && n.votes.outlive(i.hosts()...)
 }
 
 // watchHealth runs this host's checks and records outages until ctx ends. A witness does neither.

@@ -11,6 +11,7 @@ import (
 
 	"tandem/api"
 	"tandem/cluster"
+	"tandem/host/control"
 	"tandem/registry"
 )
 
@@ -49,10 +50,10 @@ func (n *Node) infoHere(p *process) VMInfo {
 	if p.status.Role == rolePrimary {
 		c.State = cluster.Running.String()
 		i.Primary = c
-		if p.status.State == "Protected" && n.snap != nil { // by the primary's word
+		if p.status.State == control.Protected && n.snap != nil { // by the primary's word
 			orders := n.snap.States[p.VM].Orders()
 			for _, b := range orders {
-				if len(orders) == 1 || followerState(p.status, b.Token) == "Protected" {
+				if len(orders) == 1 || followerState(p.status, b.Token) == control.Protected {
 					i.addBackup(&CopyInfo{Node: b.Host, State: cluster.Protected.String()})
 				}
 			}

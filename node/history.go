@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/history"
+	"tandem/host/control"
 	"tandem/registry"
 )
 
@@ -46,7 +47,7 @@ var figures = []figure{
 	{"guest_network_received_bytes_per_second", func(s Sample) *float64 { return s.Received }},
 	{"guest_network_sent_bytes_per_second", func(s Sample) *float64 { return s.Sent }},
 	{"service_answers", func(s Sample) *float64 { return part(s.Answers) }},
-	{"protected", func(s Sample) *float64 { return part(cmp.Or(s.Protected, new(s.State == "Protected"))) }},
+	{"protected", func(s Sample) *float64 { return part(cmp.Or(s.Protected, new(s.State == control.Protected))) }},
 }
 
 // part counts a yes as 1, so that a mean is the part of the time.

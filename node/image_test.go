@@ -97,7 +97,7 @@ func TestImagesTravel(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	b, c := joinImageHost(d, "b"), joinImageHost(d, "c")
 	create := func(on *Client, vm string) error {
-		return on.Create(ctx, CreateRequest{Name: vm, Spec: registry.Spec{Image: "db", CPUs: 1, Memory: 64 << 20, Disks: []string{d.at + vm}, Sizes: []uint64{4 << 20}}})
+		return on.Create(ctx, CreateRequest{Name: vm, Spec: registry.Spec{Image: "db", CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + vm)}, Sizes: []uint64{4 << 20}}})
 	}
 	bothBoot := func(vm, version string) {
 		t.Helper()
@@ -201,7 +201,7 @@ func TestLackingHostIsAvoided(t *testing.T) {
 // The seed takes the place of an empty drive if the machine is full, and never that of a disk.
 func TestRoomForSeed(t *testing.T) {
 	spec := func(last string) *registry.Spec {
-		return &registry.Spec{Network: "tap:t0", Disks: []string{"1", "2", "3", "4", "5", last}, Pins: &registry.Pins{Seed: sumOf("seed")}}
+		return &registry.Spec{Network: "tap:t0", Disks: []registry.Disk{"1", "2", "3", "4", "5", registry.Disk(last)}, Pins: &registry.Pins{Seed: sumOf("seed")}}
 	}
 	if s := spec(registry.EmptyDrive); makeRoomForSeed(s) != nil || len(s.Disks) != 5 {
 		t.Errorf("disks %v", s.Disks)

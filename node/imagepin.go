@@ -57,7 +57,7 @@ func (n *Node) prepareBoot(ctx context.Context, q *CreateRequest) (warnings []st
 	if err := makeRoomForSeed(&q.Spec); err != nil {
 		return nil, err
 	}
-	if q.Spec.Pins.DiskSize > 0 && !slices.ContainsFunc(q.Spec.Disks, func(d string) bool { return d != registry.EmptyDrive }) {
+	if q.Spec.Pins.DiskSize > 0 && !slices.ContainsFunc(q.Spec.Disks, func(d registry.Disk) bool { return d != registry.EmptyDrive }) {
 		warnings = append(warnings, q.Name+" has no disk, so the image's disk is not used: create it with --disk replicated to get a copy")
 	}
 	if !q.DryRun {

@@ -21,7 +21,7 @@ import (
 // replicatedVM creates a VM on the host a whose replicated disk has a content, and which has an empty drive.
 func (d *disks) replicatedVM(name, content string, more ...string) {
 	d.t.Helper()
-	spec := registry.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]string{Replicated}, more, []string{registry.EmptyDrive}),
+	spec := registry.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]registry.Disk{Replicated}, registry.Disks(more), []registry.Disk{registry.EmptyDrive}),
 		Sizes: slices.Repeat([]uint64{2 << 20}, 1+len(more))}
 	d.createOnItsHost(name, spec)
 }
@@ -87,7 +87,7 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	d.filled("db")
 	d.must(os.WriteFile(data, whole("later", 2<<20), 0o600),
 		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.Attach(ctx, "db", AttachRequest{Disk: Replicated, Bytes: 2 << 20}))
-	other := diskFile(d.state, "db", d.filled("db").Spec.Disks[1])
+	other := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[1]))
 	d.must(os.WriteFile(other, whole("other", 2<<20), 0o600))
 	d.refused(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}), "a different disk")
 
@@ -95,7 +95,7 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	d.filled("db")
 	d.fileHolds(data, "later")
 
-	d.must(d.Attach(ctx, "db", AttachRequest{Disk: d.at + "data"}), d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}))
+	d.must(d.Attach(ctx, "db", AttachRequest{Disk: registry.Disk(d.at + "data")}), d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}))
 	d.filled("db")
 	d.fileHolds(data, "then")
 	d.fileHolds(other, "other")
@@ -107,7 +107,7 @@ func TestFailedRestoreKeepsData(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("db", "then", d.at+"data")
 	name := d.snapshot("db", "a")
-	root := diskFile(d.state, "db", d.filled("db").Spec.Disks[0])
+	root := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[0]))
 	d.must(os.WriteFile(root, whole("now", 2<<20), 0o600), os.Remove(filepath.Join(d.dir, "data.raw")))
 
 	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{Start: true}))
@@ -149,7 +149,7 @@ func TestRescuedDiskIsKept(t *testing.T) {
 	d.must(c.SaveNode(ctx, s, registry.Node{Name: "b"}), c.SaveStorage(ctx, s, "b", &registry.Storage{VMs: map[string]registry.DiskFiles{"db": files}}))
 	v.Detached = []registry.DetachedDisk{{Disk: testDisk, Hosts: []string{"b"}}}
 	rescued := v
-	rescued.Name, rescued.Spec.Disks, rescued.Detached = "restored", []string{testDisk}, nil
+	rescued.Name, rescued.Spec.Disks, rescued.Detached = "restored", []registry.Disk{testDisk}, nil
 	for name, rescue := range map[string]func() error{
 		"created": func() error { return c.CreateVM(ctx, s, rescued, registry.Secrets{}) },
 		"changed": func() error { return c.SaveVM(ctx, s, v) },
@@ -161,11 +161,11 @@ func TestRescuedDiskIsKept(t *testing.T) {
 		}
 	}
 
-	d.must(discard(ctx, c, s, v.Spec.Disks[0]), d.Delete(ctx, "db")) // as an older daemon leaves it
+	d.must(discard(ctx, c, s, string(v.Spec.Disks[0])), d.Delete(ctx, "db")) // as an older daemon leaves it
 	if s, err = c.Load(ctx); err != nil || len(s.Discards) > 0 {
 		t.Errorf("after the VM was deleted without its disks: %v, %v", s.Discards, err)
 	}
-	d.fileHolds(diskFile(d.state, "db", v.Spec.Disks[0]), "data")
+	d.fileHolds(diskFile(d.state, "db", string(v.Spec.Disks[0])), "data")
 }
 
 // A host that is down is not removed with the only copy of a template's disk, a detached disk or a
@@ -178,16 +178,16 @@ func TestEvacuateStoppedVM(t *testing.T) {
 	d.must(err)
 	b, stop := runDaemon(t, dir, "b")
 	d.must(b.Join(ctx, JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}))
-	spec := registry.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []string{Replicated, Replicated}, Sizes: []uint64{2 << 20, 2 << 20}}
+	spec := registry.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []registry.Disk{Replicated, Replicated}, Sizes: []uint64{2 << 20, 2 << 20}}
 	addresses := d.createOnItsHost("db", spec).Spec.Disks
-	d.must(os.WriteFile(diskFile(filepath.Join(dir, "b", "s"), "db", addresses[1]), whole("detached", 2<<20), 0o600),
+	d.must(os.WriteFile(diskFile(filepath.Join(dir, "b", "s"), "db", string(addresses[1])), whole("detached", 2<<20), 0o600),
 		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.SetTemplate(ctx, "db", true))
 	name := d.snapshot("db", "a", "b")
 	stop()
 	d.must(snapshot.Delete(filepath.Join(d.state, snapshotsDir, "db"), name))
 
 	why, asks := Unconfirmed(d.Revoke(ctx, "b")) // unlike a removal, this need not wait until b counts as down
-	for _, lost := range []string{"the disk " + addresses[0], "the detached disk " + addresses[1], "the snapshot " + name} {
+	for _, lost := range []string{string("the disk " + addresses[0]), string("the detached disk " + addresses[1]), "the snapshot " + name} {
 		if !asks || !strings.Contains(why, lost) {
 			t.Fatalf("the answer %q does not name %s", why, lost)
 		}
@@ -196,9 +196,9 @@ func TestEvacuateStoppedVM(t *testing.T) {
 	runDaemon(t, dir, "b")
 	d.must(d.ChangeNode(ctx, "b", NodeChange{Evacuation: new(evacuate)}))
 	eventually(t, "nothing is only on b", func() bool { list, err := d.OnlyCopies(ctx, "b"); return err == nil && len(list) == 0 })
-	d.fileHolds(diskFile(d.state, "db", addresses[1]), "detached")
+	d.fileHolds(diskFile(d.state, "db", string(addresses[1])), "detached")
 	d.must(d.Clone(ctx, "db", CloneRequest{Name: "shop"}))
-	d.fileHolds(diskFile(d.state, "shop", d.filled("shop").Spec.Disks[0]), "template")
+	d.fileHolds(diskFile(d.state, "shop", string(d.filled("shop").Spec.Disks[0])), "template")
 }
 
 // A stale copy, or one on a host that is down, does not replace a current one. The disks of a deleted VM count too.

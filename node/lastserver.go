@@ -15,7 +15,7 @@ import (
 	"tandem/api"
 	"tandem/cluster"
 	"tandem/etcd"
-	"tandem/ft"
+	"tandem/host/control"
 )
 
 // A server that has lost etcd's majority continues alone once an operator confirms that the other
@@ -246,7 +246,7 @@ func (n *Node) recordAlone(ctx context.Context, set *settings, off []string) err
 
 // waitsForClaim reports whether a copy has lost its peer, and may send nothing until etcd answers.
 func (p *process) waitsForClaim() bool {
-	return p.status.State == ft.Claiming.String() || p.status.State == ft.Draining.String()
+	return p.status.State == control.Claiming || p.status.State == control.Draining
 }
 
 // waitingDetail describes a VM that waits for a claim, and the remedy. n.mu is held.

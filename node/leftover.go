@@ -38,7 +38,7 @@ type adoption struct {
 // planAdoption finds the existing replicated disks that a new VM names, and replaces them in its
 // definition by new ones of the same size.
 func (n *Node) planAdoption(ctx context.Context, spec *registry.Spec) (a adoption, err error) {
-	if !slices.ContainsFunc(spec.Disks, site.IsReplicated) {
+	if !slices.ContainsFunc(spec.Disks, hasReplicatedAddress) {
 		return a, nil
 	}
 	_, s, err := n.look(ctx)
@@ -59,10 +59,10 @@ func (n *Node) planAdoption(ctx context.Context, spec *registry.Spec) (a adoptio
 	}
 	a.disks, spec.Disks = map[int]string{}, slices.Clone(spec.Disks)
 	for slot, disk := range spec.Disks {
-		if site.IsReplicated(disk) {
-			address := addressOf(disk)
+		if site.IsReplicated(disk.Address()) {
+			address := disk.Address()
 			a.disks[slot], spec.Sizes[slot] = address, a.files.Disks[address].Size
-			spec.Disks[slot] = Replicated + strings.TrimPrefix(disk, address)
+			spec.Disks[slot] = disk.At(Replicated)
 		}
 	}
 	return a, nil
@@ -136,7 +136,7 @@ func (a adoption) without(slots []int) []int {
 func (a adoption) addTo(f *filling, v registry.VM) {
 	f.Adopt = a.disks
 	for _, slot := range slices.Sorted(maps.Keys(a.disks)) {
-		f.Made = append(f.Made, addressOf(v.Spec.Disks[slot]))
+		f.Made = append(f.Made, v.Spec.Disks[slot].Address())
 	}
 }
 

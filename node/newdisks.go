@@ -26,8 +26,9 @@ type newDisks struct {
 func makeDisks(ctx context.Context, s *registry.Spec) (made newDisks, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
-	for i, disk := range s.Disks[:min(len(s.Sizes), len(s.Disks))] {
-		if disk = addressOf(disk); !nbd.IsURL(disk) || s.Sizes[i] == 0 {
+	for i := range min(len(s.Sizes), len(s.Disks)) {
+		disk := s.Disks[i].Address()
+		if !nbd.IsURL(disk) || s.Sizes[i] == 0 {
 			continue
 		}
 		switch d, err := nbd.DialReader(ctx, disk, func() {}); {
@@ -74,7 +75,7 @@ func (n *Node) unmake(ctx context.Context, v registry.VM, disks []string, why er
 		if !told {
 			told = true
 			for _, disk := range disks {
-				if _, given := usedBy(ctx, s, v.Name, disk, func(registry.VM) bool { return true }); given {
+				if _, given := usedBy(ctx, s, v.Name, registry.Disk(disk), func(registry.VM) bool { return true }); given {
 					continue // it was detached, and holds another VM's data by now
 				}
 				if site.IsReplicated(disk) {

@@ -339,7 +339,7 @@ func TestLonely(t *testing.T) {
 
 // What an operator gives for a VM is refused with the remedy if it can't work.
 func TestCheck(t *testing.T) {
-	good := CreateRequest{Name: "vm", Spec: registry.Spec{CPUs: 1, Memory: 1 << 29, Kernel: "/boot/Image", Disks: []string{"nbd://h:1/x", "block:/dev/disk/by-id/x"}, Network: "none"}}
+	good := CreateRequest{Name: "vm", Spec: registry.Spec{CPUs: 1, Memory: 1 << 29, Kernel: "/boot/Image", Disks: []registry.Disk{"nbd://h:1/x", "block:/dev/disk/by-id/x"}, Network: "none"}}
 	if err := checkNew(good); err != nil {
 		t.Fatal(err)
 	}
@@ -349,11 +349,11 @@ func TestCheck(t *testing.T) {
 		"memory":            func(q *CreateRequest) { q.Spec.Memory = 5 },
 		"boot":              func(q *CreateRequest) { q.Spec.Kernel = "" },
 		"absolute path":     func(q *CreateRequest) { q.Spec.Kernel = "Image" },
-		"tandem store":      func(q *CreateRequest) { q.Spec.Disks = []string{"/disk.raw"} },
-		"device's absolute": func(q *CreateRequest) { q.Spec.Disks = []string{"block:sda"} },
+		"tandem store":      func(q *CreateRequest) { q.Spec.Disks = []registry.Disk{"/disk.raw"} },
+		"device's absolute": func(q *CreateRequest) { q.Spec.Disks = []registry.Disk{"block:sda"} },
 		"switch:ADDRESS":    func(q *CreateRequest) { q.Spec.Network = "user" },
 		"choose":            func(q *CreateRequest) { q.Spec.Network = "swich:h:1" },
-		"twice":             func(q *CreateRequest) { q.Spec.Disks = []string{"nbd://h/x", "nbd://H:10809/x"} },
+		"twice":             func(q *CreateRequest) { q.Spec.Disks = []registry.Disk{"nbd://h/x", "nbd://H:10809/x"} },
 		"timeout":           func(q *CreateRequest) { q.Spec.Timeout = "soon" },
 		"max-lag":           func(q *CreateRequest) { q.Spec.MaxLag = "short" },
 		"20ms to 5s":        func(q *CreateRequest) { q.Spec.MaxLag = "1ms" },

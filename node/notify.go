@@ -17,6 +17,7 @@ import (
 
 	"tandem/etcd"
 	"tandem/ft"
+	"tandem/host/control"
 	"tandem/host/deliver"
 	"tandem/notify"
 	"tandem/registry"
@@ -71,7 +72,7 @@ func newsOf(vm string, e registry.Event) (notify.Item, bool) {
 		kind = ""
 	case e.Cause == causeSnapshotFailed:
 		kind = notify.SnapshotFailed
-	case e.To == ft.Live.String() && e.Cause != string(ft.HandedOver):
+	case e.To == control.Live && e.Cause != string(ft.HandedOver):
 		kind, text = notify.Failover, fmt.Sprintf("%s has failed over to %s, and continues there", vm, e.Node)
 	}
 	return itemOf(kind, vm, text, e.Time), kind != ""

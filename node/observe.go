@@ -187,7 +187,7 @@ func primaryState(cl registry.Claim, c registry.Copy) cluster.CopyState {
 		return cluster.PoweredOff
 	case !c.Alive:
 		return cluster.Dead
-	case c.State == "Solo" || c.State == "Syncing" || c.State == "Protected" || c.State == "Claiming" || c.State == "Live":
+	case c.State == control.Solo || c.State == control.Syncing || c.State == control.Protected || c.State == control.Claiming || c.State == control.Live:
 		return cluster.Running
 	}
 	return cluster.Starting

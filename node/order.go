@@ -33,9 +33,9 @@ type ResizeRequest struct {
 
 // AttachRequest puts a disk into an empty drive of a VM.
 type AttachRequest struct {
-	Disk  string `json:"disk"`            // nbd://HOST:PORT/EXPORT, replicated for a new disk, or replicated:ID of a detached one
-	Bytes uint64 `json:"bytes,omitempty"` // of a new replicated disk
-	Slot  *int   `json:"slot,omitempty"`  // default: the first empty drive
+	Disk  registry.Disk `json:"disk"`            // nbd://HOST:PORT/EXPORT, replicated for a new disk, or replicated:ID of a detached one
+	Bytes uint64        `json:"bytes,omitempty"` // of a new replicated disk
+	Slot  *int          `json:"slot,omitempty"`  // default: the first empty drive
 }
 
 // DetachRequest takes a disk out of a VM; its data stay where they are.
@@ -92,12 +92,12 @@ func (n *Node) postResize(r *http.Request) (any, error) {
 	disk, err := diskIn(v, q.Slot)
 	switch off := !on(s, v) && !there(instanceOf(s, v).Primary); {
 	case err != nil:
-	case site.IsReplicated(disk) && q.Bytes < v.Spec.Sizes[q.Slot]:
+	case site.IsReplicated(disk.Address()) && q.Bytes < v.Spec.Sizes[q.Slot]:
 		err = refuse("disk %d of %s has %d MiB and cannot shrink, because the guest may have data beyond %d MiB", q.Slot, v.Name, v.Spec.Sizes[q.Slot]>>20, q.Bytes>>20)
-	case site.IsReplicated(disk) && (off || checkReplicatedSize(q.Bytes) != nil): // each copy grows when it is opened
+	case site.IsReplicated(disk.Address()) && (off || checkReplicatedSize(q.Bytes) != nil): // each copy grows when it is opened
 		err = checkReplicatedSize(q.Bytes)
-	case off && nbd.IsURL(disk):
-		if err = nbd.Grow(r.Context(), addressOf(disk), q.Bytes); err != nil {
+	case off && nbd.IsURL(disk.Address()):
+		if err = nbd.Grow(r.Context(), disk.Address(), q.Bytes); err != nil {
 			err = refuse("%w", err)
 		}
 	default:
@@ -121,7 +121,7 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	replicated := isReplicated(q.Disk) && q.Disk == addressOf(q.Disk)
+	replicated := isReplicated(q.Disk) && len(q.Disk.Options()) == 0
 	if err := checkPlace(q.Disk); err != nil && !replicated {
 		return nil, err
 	}
@@ -139,27 +139,27 @@ func (n *Node) postAttach(r *http.Request) (any, error) {
 		return nil, err
 	case old != registry.EmptyDrive:
 		return nil, refuse("disk %d of %s is %s: detach that disk first, or choose an empty drive", slot, v.Name, old)
-	case slices.ContainsFunc(v.Spec.Disks, func(d string) bool { return placeOf(d) == placeOf(q.Disk) }):
+	case slices.ContainsFunc(v.Spec.Disks, func(d registry.Disk) bool { return placeOf(d) == placeOf(q.Disk) }):
 		return nil, refuse("%s has the disk %s already", v.Name, q.Disk)
 	case replicated:
 		return n.attachReplicated(r, s, v, slot, q)
 	}
-	returned := ownedBy(r.Context(), s, v.Name, q.Disk)
+	returned := ownedBy(r.Context(), s, v.Name, string(q.Disk))
 	if err := acquire(r.Context(), s, v.Name, q.Disk); err != nil {
 		return nil, err
 	}
-	size, err := sizeAt(r.Context(), q.Disk)
+	size, err := sizeAt(r.Context(), string(q.Disk))
 	if err != nil {
 		return nil, err
 	}
 	if v.Power {
-		if err := n.give(r, order{name: "attach", slot: slot, disk: q.Disk}); err != nil {
+		if err := n.give(r, order{name: "attach", slot: slot, disk: string(q.Disk)}); err != nil {
 			return nil, err
 		}
 	}
 	return n.edit(r.Context(), v.Name, func(v *registry.VM) {
 		putDisk(&v.Spec, slot, q.Disk, size)
-		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: q.Disk, Returned: returned})
+		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: string(q.Disk), Returned: returned})
 	})
 }
 
@@ -177,7 +177,7 @@ func (n *Node) postDetach(r *http.Request) (any, error) {
 	case disk == registry.EmptyDrive:
 		return nil, refuse("drive %d of %s is empty", q.Slot, v.Name)
 	}
-	if err := checkDetach(s, v, addressOf(v.Spec.Disks[q.Slot])); err != nil {
+	if err := checkDetach(s, v, v.Spec.Disks[q.Slot].Address()); err != nil {
 		return nil, err
 	}
 	if v.Power {
@@ -186,11 +186,11 @@ func (n *Node) postDetach(r *http.Request) (any, error) {
 		}
 	}
 	return n.edit(r.Context(), v.Name, func(now *registry.VM) {
-		if site.IsReplicated(v.Spec.Disks[q.Slot]) {
+		if site.IsReplicated(v.Spec.Disks[q.Slot].Address()) {
 			now.Detached = append(slices.Clone(now.Detached), detached(s, v, q.Slot))
 		}
 		putDisk(&now.Spec, q.Slot, registry.EmptyDrive, 0)
-		now.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: q.Slot, Old: addressOf(v.Spec.Disks[q.Slot])})
+		now.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: q.Slot, Old: v.Spec.Disks[q.Slot].Address()})
 	})
 }
 
@@ -224,14 +224,14 @@ func sizeOf(device string) (uint64, error) {
 	return uint64(size), err
 }
 
-func diskIn(v registry.VM, slot int) (string, error) {
+func diskIn(v registry.VM, slot int) (registry.Disk, error) {
 	if slot < 0 || slot >= len(v.Spec.Disks) {
 		return "", refuse("%s has no disk %d: it has %d, numbered from 0", v.Name, slot, len(v.Spec.Disks))
 	}
 	return v.Spec.Disks[slot], nil
 }
 
-func putDisk(s *registry.Spec, slot int, disk string, size uint64) {
+func putDisk(s *registry.Spec, slot int, disk registry.Disk, size uint64) {
 	s.Disks[slot] = disk
 	if slot < len(s.Sizes) {
 		s.Sizes[slot] = size
@@ -240,8 +240,8 @@ func putDisk(s *registry.Spec, slot int, disk string, size uint64) {
 }
 
 // checkPlace validates the address of a disk alone.
-func checkPlace(disk string) error {
-	if !nbd.IsURL(disk) || strings.ContainsRune(disk, ',') {
+func checkPlace(disk registry.Disk) error {
+	if !nbd.IsURL(disk.Address()) || len(disk.Options()) > 0 {
 		return refuse("disk %s: give replicated, or the nbd:// address of an export of a tandem store, without options", disk)
 	}
 	return nil

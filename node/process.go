@@ -203,7 +203,7 @@ func (n *Node) inspect(p *process, moved *bool) {
 // write to etcd. It reports whether there was a change.
 func (p *process) noteResync() bool {
 	done, left := p.status.ResyncDone, p.status.ResyncLeft
-	if p.status.State != "Syncing" && !slices.ContainsFunc(p.status.Backups, func(f control.Follower) bool { return f.State == "Syncing" }) {
+	if p.status.State != control.Syncing && !slices.ContainsFunc(p.status.Backups, func(f control.Follower) bool { return f.State == control.Syncing }) {
 		done, left = 0, 0
 	}
 	if done == p.resynced && left == p.resyncLeft || time.Since(p.progressAt) < beatEvery {

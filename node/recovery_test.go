@@ -229,7 +229,7 @@ func TestUnmountedDrive(t *testing.T) {
 	if err := errors.Join(checkDriveMounted(n.opt.State), os.Remove(dir), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	replicated := registry.Spec{Disks: []string{"replicated:0123456789ab"}}
+	replicated := registry.Spec{Disks: []registry.Disk{"replicated:0123456789ab"}}
 	if err := n.makeDiskDirFor("db", replicated); err == nil || !strings.Contains(err.Error(), "not mounted") {
 		t.Errorf("without the drive: %v", err)
 	}
@@ -249,17 +249,17 @@ func TestAdoptDisk(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("old", "data")
 	disk := d.filled("old").Spec.Disks[0]
-	q := CreateRequest{Name: "new", Spec: registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []string{disk, Replicated}, Sizes: []uint64{0, 2 << 20}}}
+	q := CreateRequest{Name: "new", Spec: registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{disk, Replicated}, Sizes: []uint64{0, 2 << 20}}}
 	d.refused(d.Create(ctx, q), "belongs to the VM old")
 	d.must(d.call(ctx, "DELETE", "/vms/old", nil, nil))
 	eventually(t, "old is gone", func() bool { _, err := d.VM(ctx, "old"); return Missing(err) })
 	d.must(d.Create(ctx, q))
 	v := d.filled("new")
-	d.fileHolds(diskFile(d.state, "new", v.Spec.Disks[0]), "data")
+	d.fileHolds(diskFile(d.state, "new", string(v.Spec.Disks[0])), "data")
 	if len(v.DiskCopies) != 1 || v.DiskCopies[0].State != DiskCurrent {
 		t.Errorf("its copies: %+v", v.DiskCopies)
 	}
-	eventually(t, "the old name is gone", func() bool { _, err := os.Stat(diskFile(d.state, "old", disk)); return err != nil })
+	eventually(t, "the old name is gone", func() bool { _, err := os.Stat(diskFile(d.state, "old", string(disk))); return err != nil })
 }
 
 // The newest whole copy is adopted, and no older one while the newest is out of reach.
@@ -295,7 +295,7 @@ func TestCreateForLater(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("first", "root")
 	for name, spec := range map[string]registry.Spec{"bridge": {Memory: 64 << 20, Network: "tap:t0,bridge=no-such-br"}, "memory": {Memory: 64 << 30}} {
-		spec.Image, spec.CPUs, spec.Disks, spec.Sizes = d.image("root"), 1, []string{Replicated}, []uint64{2 << 20}
+		spec.Image, spec.CPUs, spec.Disks, spec.Sizes = d.image("root"), 1, []registry.Disk{Replicated}, []uint64{2 << 20}
 		d.refused(d.Create(ctx, CreateRequest{Name: name, Spec: spec, Start: true}), name)
 		d.must(d.Create(ctx, CreateRequest{Name: name, Spec: spec}))
 		d.filled(name)

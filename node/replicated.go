@@ -27,18 +27,22 @@ const Replicated = "replicated"
 const replicatedLabel = "replicated disks"
 
 // flushOne is the option by which a flush does not wait for the backup's disk.
-const flushOne = ",flush=one"
+const flushOne = "flush=one"
 
-func isNewReplicated(disk string) bool { return addressOf(disk) == Replicated }
+func isNewReplicated(disk registry.Disk) bool { return disk.Address() == Replicated }
+
+func hasReplicatedAddress(disk registry.Disk) bool { return site.IsReplicated(disk.Address()) }
 
 // isReplicated reports a replicated disk, whether it has its address yet or not.
-func isReplicated(disk string) bool { return isNewReplicated(disk) || site.IsReplicated(disk) }
+func isReplicated(disk registry.Disk) bool {
+	return isNewReplicated(disk) || site.IsReplicated(disk.Address())
+}
 
 // replicatedDisks are the addresses of a VM's replicated disks.
 func replicatedDisks(s registry.Spec) (list []string) {
 	for _, disk := range s.Disks {
-		if site.IsReplicated(disk) {
-			list = append(list, addressOf(disk))
+		if site.IsReplicated(disk.Address()) {
+			list = append(list, disk.Address())
 		}
 	}
 	return list
@@ -67,8 +71,8 @@ func checkReplicatedSize(size uint64) error {
 func (n *Node) nameReplicated(s *registry.Spec) (slots []int, err error) {
 	s.Disks = slices.Clone(s.Disks)
 	for i, disk := range s.Disks {
-		if site.IsReplicated(disk) {
-			return nil, refuse("disk %s exists already, and can't be given to a new VM: write --disk replicated for a new one, or clone the VM that has it", addressOf(disk))
+		if site.IsReplicated(disk.Address()) {
+			return nil, refuse("disk %s exists already, and can't be given to a new VM: write --disk replicated for a new one, or clone the VM that has it", disk.Address())
 		}
 		if !isNewReplicated(disk) {
 			continue
@@ -81,7 +85,7 @@ func (n *Node) nameReplicated(s *registry.Spec) (slots []int, err error) {
 		if err := checkReplicatedSize(s.Sizes[i]); err != nil {
 			return nil, err
 		}
-		s.Disks[i], slots = site.NewReplicated()+strings.TrimPrefix(disk, Replicated), append(slots, i)
+		s.Disks[i], slots = disk.At(site.NewReplicated()), append(slots, i)
 	}
 	needReplicated(s)
 	return slots, nil

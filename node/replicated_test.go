@@ -15,7 +15,7 @@ const testDisk = "replicated:0123456789ab"
 // withCopies is a cluster of hosts a, b and c in which a owns epoch 5 of the VM db. Each host with
 // an entry has a copy of its disk, whose mark names those claims.
 func withCopies(marks map[string][]registry.Claim) (*registry.Snapshot, registry.VM) {
-	v := registry.VM{Name: "db", FT: true, Spec: registry.Spec{Disks: []string{testDisk}, Sizes: []uint64{1 << 30}}}
+	v := registry.VM{Name: "db", FT: true, Spec: registry.Spec{Disks: []registry.Disk{testDisk}, Sizes: []uint64{1 << 30}}}
 	s := &registry.Snapshot{VMs: []registry.VM{v}, Claims: map[string]registry.Claim{"db": {Epoch: 5, Owner: "P", Node: "a"}},
 		Alive: map[string]registry.Alive{}, Storage: map[string]registry.Storage{}}
 	for _, h := range []string{"a", "b", "c"} {
@@ -109,7 +109,7 @@ func TestCheckDisk(t *testing.T) {
 		"block:/dev/sdb,writers=many": "not an option", "replicated,reads=everything": "not an option", "nbd:///x": "host is missing",
 		"nbd://h/x@3": "epoch", "replicated:../../x": "cannot use a local file", "/srv/x.raw,mode=replicated": "give replicated",
 	} {
-		if err := checkDisk(disk); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		if err := checkDisk(registry.Disk(disk)); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v, want %q", disk, err, says)
 		}
 	}

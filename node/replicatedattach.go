@@ -33,7 +33,7 @@ func forgetDetached(v *registry.VM, disk string) {
 // attachReplicated puts a new replicated disk, or one that was detached, into an empty drive.
 func (n *Node) attachReplicated(r *http.Request, s *registry.Snapshot, v registry.VM, slot int, q AttachRequest) (any, error) {
 	ctx, runs := r.Context(), on(s, v) || there(instanceOf(s, v).Primary)
-	d, detached := detachedDisk(v, q.Disk)
+	d, detached := detachedDisk(v, string(q.Disk))
 	job := diskJob{Adopt: !runs}
 	switch {
 	case q.Disk == Replicated:
@@ -58,7 +58,7 @@ func (n *Node) attachReplicated(r *http.Request, s *registry.Snapshot, v registr
 		return nil, err
 	}
 	return n.edit(ctx, v.Name, func(v *registry.VM) {
-		putDisk(&v.Spec, slot, d.Disk, d.Size)
+		putDisk(&v.Spec, slot, registry.Disk(d.Disk), d.Size)
 		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: d.Disk, Returned: detached})
 		forgetDetached(v, d.Disk)
 	})
@@ -113,7 +113,7 @@ func checkDetach(s *registry.Snapshot, v registry.VM, disk string) error {
 
 // detached is a disk that is about to be taken out of a VM.
 func detached(s *registry.Snapshot, v registry.VM, slot int) registry.DetachedDisk {
-	d := registry.DetachedDisk{Disk: addressOf(v.Spec.Disks[slot]), Size: v.Spec.Sizes[slot], Hosts: []string{}}
+	d := registry.DetachedDisk{Disk: v.Spec.Disks[slot].Address(), Size: v.Spec.Sizes[slot], Hosts: []string{}}
 	for _, h := range s.Nodes {
 		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{d.Disk}) {
 			d.Hosts = append(d.Hosts, h.Name)
@@ -129,7 +129,7 @@ func detached(s *registry.Snapshot, v registry.VM, slot int) registry.DetachedDi
 func (n *Node) newMoveTarget(ctx context.Context, v registry.VM, slot int) (string, error) {
 	old := v.Spec.Disks[slot]
 	switch {
-	case site.IsReplicated(old):
+	case site.IsReplicated(old.Address()):
 		return "", refuse("disk %d of %s is replicated already: to move a copy to another host, use tandem migrate or tandem ft migrate-backup", slot, v.Name)
 	case sharesDisk(old):
 		return "", refuse("disk %d of %s is shared with other VMs, which could not reach a replicated disk: leave it in its store", slot, v.Name)

@@ -23,7 +23,7 @@ func TestDetachNeedsCurrentCopy(t *testing.T) {
 	s, err := connect(t, d.state).Load(ctx)
 	d.must(err)
 	s.Nodes[0].Dead = "confirmed"
-	d.must(checkDetach(s, v, v.Spec.Disks[1]))
+	d.must(checkDetach(s, v, string(v.Spec.Disks[1])))
 }
 
 // A refusal to attach a disk sends the operator only to hosts that still have it.

@@ -42,7 +42,7 @@ func (n *Node) planNew(trial *registry.Snapshot, v registry.VM) (cluster.Decisio
 		observed.VMs = slices.DeleteFunc(observed.VMs, func(in cluster.Instance) bool { return in.VM == v.Name })
 		i := slices.IndexFunc(desired.VMs, func(d cluster.VM) bool { return d.Name == v.Name })
 		desired.VMs[i].Space = 1
-		if pins := v.Spec.Pins; pins != nil && site.IsReplicated(v.Spec.Disks[0]) {
+		if pins := v.Spec.Pins; pins != nil && site.IsReplicated(v.Spec.Disks[0].Address()) {
 			desired.VMs[i].Space += bounded(pins.DiskUsed)
 		}
 	}
@@ -120,8 +120,8 @@ func wakeChannel() (<-chan struct{}, func()) {
 // keptReplicated lists the replicated disks of a VM that a filling leaves as they are.
 func (f filling) keptReplicated(v registry.VM) (disks []string) {
 	for slot, disk := range v.Spec.Disks {
-		if site.IsReplicated(disk) && !f.Empty && !slices.Contains(f.Slots, slot) {
-			disks = append(disks, addressOf(disk))
+		if site.IsReplicated(disk.Address()) && !f.Empty && !slices.Contains(f.Slots, slot) {
+			disks = append(disks, disk.Address())
 		}
 	}
 	return disks
@@ -145,11 +145,11 @@ func (n *Node) finishReplicated(v registry.VM, f filling, cl registry.Claim) err
 	}
 	for slot, disk := range v.Spec.Disks {
 		if old, adopts := f.Adopt[slot]; adopts {
-			if err := n.linkLeftover(old, v.Name, addressOf(disk)); err != nil {
+			if err := n.linkLeftover(old, v.Name, disk.Address()); err != nil {
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
-		} else if site.IsReplicated(disk) && f.Empty && !slices.Contains(f.Slots, slot) {
-			if err := n.writeReplicated(v.Name, addressOf(disk), v.Spec.Sizes[slot], nil); err != nil {
+		} else if site.IsReplicated(disk.Address()) && f.Empty && !slices.Contains(f.Slots, slot) {
+			if err := n.writeReplicated(v.Name, disk.Address(), v.Spec.Sizes[slot], nil); err != nil {
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
 		}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"tandem/cluster"
@@ -42,7 +41,7 @@ func diskCopies(s *registry.Snapshot, v registry.VM) (list []DiskCopy) {
 	if len(disks) == 0 {
 		return nil
 	}
-	waits := !slices.ContainsFunc(v.Spec.Disks, func(d string) bool { return strings.Contains(d, flushOne) })
+	waits := !slices.ContainsFunc(v.Spec.Disks, func(d registry.Disk) bool { return d.Has(flushOne) })
 	for _, h := range s.Nodes {
 		files := s.Storage[h.Name].VMs[v.Name]
 		_, up := s.Alive[h.Name]
@@ -122,7 +121,7 @@ func useOf(s *registry.Snapshot, f ReplicatedFile) (state string, slot *int) {
 		return "deleting", nil
 	}
 	v, _ := s.VM(f.VM)
-	if i := slices.IndexFunc(v.Spec.Disks, func(d string) bool { return addressOf(d) == f.Disk }); i >= 0 {
+	if i := slices.IndexFunc(v.Spec.Disks, func(d registry.Disk) bool { return d.Address() == f.Disk }); i >= 0 {
 		copies := diskCopies(s, v)
 		return copies[slices.IndexFunc(copies, func(c DiskCopy) bool { return c.Host == f.Host })].State, &i
 	}

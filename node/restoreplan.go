@@ -33,7 +33,7 @@ func (n *Node) planRestore(v registry.VM, f *filling) error {
 		sizes[slot] = disk.Size()
 		disk.Close()
 	}
-	var had []string
+	var had []registry.Disk
 	if d := n.definitionOf(f.Of, f.Snapshot); d != nil {
 		had = d.Spec.Disks
 	}
@@ -42,7 +42,7 @@ func (n *Node) planRestore(v registry.VM, f *filling) error {
 
 // matchDisks is planRestore for a snapshot with disks of some sizes, by slot. had lists the disks
 // in the snapshot's definition, if it has one.
-func (f *filling) matchDisks(v registry.VM, sizes map[int]uint64, had []string) error {
+func (f *filling) matchDisks(v registry.VM, sizes map[int]uint64, had []registry.Disk) error {
 	now := slotsNow(v, snapshot.Time(f.Snapshot), had)
 	allowed, taken := f.Slots, map[int]bool{}
 	for from := range sizes {
@@ -79,7 +79,7 @@ func (f *filling) matchDisks(v registry.VM, sizes map[int]uint64, had []string) 
 
 // slotsNow maps the slots that a VM's disks had in a snapshot to the slots that they have now. The
 // VM's history knows of moves, and the snapshot's definition exposes what an older daemon has changed.
-func slotsNow(v registry.VM, taken time.Time, had []string) map[int]int {
+func slotsNow(v registry.VM, taken time.Time, had []registry.Disk) map[int]int {
 	byHistory, byAddress := map[int]int{}, map[int]int{}
 	for slot, disk := range v.Spec.Disks {
 		was, address, attached := v.DiskAt(slot, taken)
@@ -87,7 +87,7 @@ func slotsNow(v registry.VM, taken time.Time, had []string) map[int]int {
 			continue
 		}
 		byHistory[was] = slot
-		if i := slices.IndexFunc(had, func(d string) bool { return placeOf(d) == placeOf(address) }); i >= 0 {
+		if i := slices.IndexFunc(had, func(d registry.Disk) bool { return placeOf(d) == placeOf(registry.Disk(address)) }); i >= 0 {
 			byAddress[i] = slot
 		} else if was < len(had) && placeOf(had[was]) == placeOf(disk) { // the definition was saved after a move
 			byAddress[was] = slot
@@ -101,13 +101,13 @@ func slotsNow(v registry.VM, taken time.Time, had []string) map[int]int {
 
 // diskIsGone refuses a snapshot whose disk in a slot is not attached. If that drive is taken, it
 // holds another of the snapshot's disks.
-func diskIsGone(v registry.VM, slot int, had []string, taken bool) error {
+func diskIsGone(v registry.VM, slot int, had []registry.Disk, taken bool) error {
 	name := fmt.Sprintf("disk %d", slot)
-	if slot < len(had) && had[slot] != addressOf(v.Spec.Disks[slot]) {
-		name += " (" + addressOf(had[slot]) + ")"
+	if slot < len(had) && had[slot].Address() != v.Spec.Disks[slot].Address() {
+		name += " (" + had[slot].Address() + ")"
 	}
 	const keep = "give --other-disks keep to restore only the remaining disks"
-	switch disk := addressOf(v.Spec.Disks[slot]); {
+	switch disk := v.Spec.Disks[slot].Address(); {
 	case disk == registry.EmptyDrive:
 		return refuse("the snapshot has %s of %s, but that drive is now empty: attach a disk first with tandem disk attach, or %s", name, v.Name, keep)
 	case taken:

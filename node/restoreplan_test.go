@@ -40,7 +40,7 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 		"imported":                    {disks: []string{testDisk, other, empty}, later: true, want: "map[0:0 1:1]"},
 		"imported, then replaced":     {disks: []string{testDisk, other, empty}, changes: []change{{Slot: 1, Old: "nbd://s/x"}, attach}, later: true, want: "a different disk"},
 	} {
-		v := registry.VM{Name: "db", Made: taken.Add(-time.Hour), Spec: registry.Spec{Disks: c.disks}}
+		v := registry.VM{Name: "db", Made: taken.Add(-time.Hour), Spec: registry.Spec{Disks: registry.Disks(c.disks)}}
 		if c.later {
 			v.Made = taken.Add(time.Second)
 		}
@@ -54,7 +54,7 @@ func TestRestoreFindsItsDisks(t *testing.T) {
 		}
 		f := c.job
 		f.Slots, f.Snapshot = []int{0, 1, 2}, snapshot.Name(uint64(taken.UnixMilli()))
-		err := f.matchDisks(v, map[int]uint64{0: 512, 1: 512}, had)
+		err := f.matchDisks(v, map[int]uint64{0: 512, 1: 512}, registry.Disks(had))
 		if err == nil && fmt.Sprint(f.from) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, %v; want %s", name, f.from, err, c.want)
 		}

@@ -65,7 +65,7 @@ func (n *Node) postRestoreSnapshot(r *http.Request) (any, error) {
 		}
 		_, _, attached := v.DiskAt(i, snapshot.Time(name))
 		allowed := attached || q.OtherDisks == OverwriteOtherDisks // an older daemon overwrites every slot that it is given
-		if disk != registry.EmptyDrive && allowed && !readOnlyDisk(r.Context(), addressOf(disk)) {
+		if disk != registry.EmptyDrive && allowed && !readOnlyDisk(r.Context(), disk.Address()) {
 			f.Slots = append(f.Slots, i)
 		}
 	}

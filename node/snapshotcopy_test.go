@@ -42,7 +42,7 @@ func TestSnapshotCopies(t *testing.T) {
 	if err := b.Join(ctx, JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
 		t.Fatal(err)
 	}
-	spec := registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []string{d.at + "web"}, Sizes: []uint64{2 << 20}}
+	spec := registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + "web")}, Sizes: []uint64{2 << 20}}
 	if err := d.Create(ctx, CreateRequest{Name: "web", Spec: spec}); err != nil {
 		t.Fatal(err)
 	}

@@ -26,15 +26,18 @@ import (
 
 // ImportRequest says what to make of an exported snapshot. It is sent as the query of the URL.
 type ImportRequest struct {
-	Name     string   // of the VM; default: as in the stream
-	Disks    []string // to be made for a new VM, in order; default: replicated disks
-	Networks []string // of the cards of a new VM; default: as in the stream
-	FT       *bool    // of a new VM; default: as in the stream
-	Start    bool     // a new VM, once its disks are filled
+	Name     string          // of the VM; default: as in the stream
+	Disks    []registry.Disk // to be made for a new VM, in order; default: replicated disks
+	Networks []string        // of the cards of a new VM; default: as in the stream
+	FT       *bool           // of a new VM; default: as in the stream
+	Start    bool            // a new VM, once its disks are filled
 }
 
 func (q ImportRequest) query() url.Values {
-	v := url.Values{"disk": q.Disks, "network": q.Networks}
+	v := url.Values{"network": q.Networks}
+	for _, disk := range q.Disks {
+		v.Add("disk", string(disk))
+	}
 	if q.Name != "" {
 		v.Set("name", q.Name)
 	}
@@ -56,7 +59,7 @@ func importRequestOf(v url.Values) (q ImportRequest, err error) {
 			return q, refuse("%s=%.20q: choose yes or no", key, value)
 		}
 	}
-	q = ImportRequest{Name: v.Get("name"), Disks: v["disk"], Start: v.Get("start") == "yes"}
+	q = ImportRequest{Name: v.Get("name"), Disks: registry.Disks(v["disk"]), Start: v.Get("start") == "yes"}
 	if v.Get("network") != "" {
 		q.Networks = v["network"]
 	}

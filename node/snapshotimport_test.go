@@ -22,7 +22,7 @@ func TestExportImport(t *testing.T) {
 	t.Parallel()
 	from, ctx := newDisksTest(t), t.Context()
 	image := from.image("content")
-	spec := registry.Spec{Image: image, CPUs: 2, Memory: 64 << 20, Disks: []string{from.at + "web", registry.EmptyDrive}, Sizes: []uint64{2 << 20}}
+	spec := registry.Spec{Image: image, CPUs: 2, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(from.at + "web"), registry.EmptyDrive}, Sizes: []uint64{2 << 20}}
 	if err := from.Create(ctx, CreateRequest{Name: "web", Spec: spec}); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestExportImport(t *testing.T) {
 	}
 
 	to := newDisksTest(t)
-	q := ImportRequest{Disks: []string{to.at + "web"}}
+	q := ImportRequest{Disks: []registry.Disk{registry.Disk(to.at + "web")}}
 	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream[:len(stream)-1]), q)
 	to.refused(err, "ends too early")
 	_, err = to.ImportSnapshot(ctx, bytes.NewReader(bytes.Replace(stream, []byte("content"), []byte("changed"), 1)), q)
@@ -84,7 +84,7 @@ func TestExportImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the replicated disk is filled", func() bool { v, err = to.VM(ctx, "other"); return err == nil && v.Filling == nil })
-	disk := (&Node{opt: Options{State: to.state}}).diskDir("other").Resolve(v.Spec.Disks[0])
+	disk := (&Node{opt: Options{State: to.state}}).diskDir("other").Resolve(string(v.Spec.Disks[0]))
 	if b, err := os.ReadFile(disk); err != nil || !bytes.Equal(b, whole("content", 2<<20)) {
 		t.Errorf("by default a disk is replicated, but %s has %.20q, %v", disk, b, err)
 	}
@@ -104,13 +104,13 @@ func TestHostileDefinition(t *testing.T) {
 		{Kernel: "/secret"},
 		{Kernel: "/kernel", Initrd: "/secret", Pins: &registry.Pins{Kernel: sum}},
 		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: "../../secret"}},
-		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: sum}, Disks: make([]string, 1000)},
+		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: sum}, Disks: make([]registry.Disk, 1000)},
 	} {
 		if _, err := imported(s); !errors.Is(err, snapshot.ErrStream) {
 			t.Errorf("%.100v: %v", s, err)
 		}
 	}
-	d, err := imported(registry.Spec{Kernel: "/secret", Pins: &registry.Pins{Kernel: sum}, Disks: []string{"block:/dev/theirs", "nbd://store/theirs"}})
+	d, err := imported(registry.Spec{Kernel: "/secret", Pins: &registry.Pins{Kernel: sum}, Disks: []registry.Disk{"block:/dev/theirs", "nbd://store/theirs"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,10 +110,10 @@ func (n *Node) planImport(ctx context.Context, s *registry.Snapshot, q ImportReq
 }
 
 // chooseDisks gives the VM a new disk for each disk of the snapshot, and empty drives for its others.
-func (p *importPlan) chooseDisks(given []string, sizes map[int]uint64) (warnings []string, err error) {
+func (p *importPlan) chooseDisks(given []registry.Disk, sizes map[int]uint64) (warnings []string, err error) {
 	spec := &p.vm.Spec
 	had := spec.Disks
-	spec.Disks, spec.Sizes = make([]string, len(had)), make([]uint64, len(had))
+	spec.Disks, spec.Sizes = make([]registry.Disk, len(had)), make([]uint64, len(had))
 	for i := range had {
 		switch {
 		case sizes[i] == 0 && had[i] != registry.EmptyDrive:
@@ -136,11 +136,11 @@ func (p *importPlan) chooseDisks(given []string, sizes map[int]uint64) (warnings
 }
 
 // checkNewDisk refuses a disk that an import won't be able to make.
-func checkNewDisk(ctx context.Context, disk string) error {
+func checkNewDisk(ctx context.Context, disk registry.Disk) error {
 	if isNewReplicated(disk) {
 		return nil
 	}
-	address := addressOf(disk)
+	address := disk.Address()
 	if !nbd.IsURL(address) {
 		return fmt.Errorf("--disk %s: give 'replicated', or the nbd:// address of a new disk in a store", disk)
 	}

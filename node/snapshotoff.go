@@ -60,7 +60,7 @@ func (n *Node) keepDisks(ctx context.Context, s *registry.Snapshot, v registry.V
 	began := s.Claims[v.Name].Epoch
 	var slots []event.DeviceID
 	for i, disk := range v.Spec.Disks {
-		if disk != registry.EmptyDrive && !readOnlyDisk(ctx, addressOf(disk)) {
+		if disk != registry.EmptyDrive && !readOnlyDisk(ctx, disk.Address()) {
 			slots = append(slots, event.DeviceID(i))
 		}
 	}

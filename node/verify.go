@@ -149,7 +149,7 @@ func (n *Node) keepVerifying(ctx context.Context, c *etcd.Client, s *registry.Sn
 		if plan == nil || p == nil || !p.alive || p.Token != s.Claims[v.Name].Owner {
 			continue
 		}
-		ready := !busy && (p.status.State == "Protected" || p.status.State == "Solo" && !v.FT)
+		ready := !busy && (p.status.State == control.Protected || p.status.State == control.Solo && !v.FT)
 		next, due := nextVerification(s.Verification(v), plan, runOf(s, p), ready, now.UTC())
 		if reflect.DeepEqual(next, s.Verification(v)) || c.SaveVerification(ctx, s, v.Name, &next) != nil || !due {
 			continue // after an error the next look knows better

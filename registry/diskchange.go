@@ -4,7 +4,6 @@ package registry
 
 import (
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -37,7 +36,7 @@ func (v *VM) NoteDiskChange(c DiskChange) {
 // DiskAt returns the slot and the address that the disk in a slot had at an earlier time. It
 // reports false if the drive is empty, or if the disk was not attached at that time.
 func (v VM) DiskAt(slot int, t time.Time) (was int, address string, attached bool) {
-	address, _, _ = strings.Cut(v.Spec.Disks[slot], ",")
+	address = v.Spec.Disks[slot].Address()
 	attached = address != EmptyDrive
 	for _, c := range slices.Backward(v.DiskChanges) {
 		switch {

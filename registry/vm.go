@@ -50,7 +50,7 @@ type Spec struct {
 	CPUs        int      `json:"cpus"`
 	Memory      int64    `json:"memory"`                  // bytes
 	Target      int64    `json:"memory_target,omitempty"` // of these, which the guest is asked to run in; 0: all
-	Disks       []string `json:"disks,omitempty"`
+	Disks       []Disk   `json:"disks,omitempty"`
 	Sizes       []uint64 `json:"disk_sizes,omitempty"` // bytes, as a protected disk tells them to its owner only
 	Network     string   `json:"network,omitempty"`
 	Service     uint16   `json:"service_port,omitempty"` // TCP port at which the guest is to answer; daemons look whether it does

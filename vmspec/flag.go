@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -109,6 +110,8 @@ func (v value) Set(text string) (err error) {
 		}
 	case *[]string:
 		*p = append(*p, text)
+	case *[]registry.Disk:
+		*p = append(*p, registry.Disk(text))
 	case *bool:
 		*p, err = strconv.ParseBool(text)
 	case **bool: // its default is true, so false must be told from empty
@@ -153,7 +156,7 @@ func (v value) Type() string {
 		return "duration"
 	case v.Unit == Bytes:
 		return "string"
-	case name == "[]string":
+	case f.Kind() == reflect.Slice:
 		return "stringArray"
 	default:
 		return strings.TrimPrefix(name, "*")

@@ -38,6 +38,7 @@ import (
 
 	"tandem/bench/stage"
 	"tandem/host/child"
+	"tandem/host/control"
 	"tandem/image"
 )
 
@@ -354,7 +355,7 @@ func (w *world) sample(vm *stage.Copy) (s sample, err error) {
 	}
 	s = sample{at: time.Now(), step: st.Step, log: st.LogSentBytes, primary: vm.CPUTime(), lag: st.LagSeconds, waited: st.WaitTime + st.Slowed}
 	if w.backup != nil {
-		if st.State != "Protected" {
+		if st.State != control.Protected {
 			return s, fmt.Errorf("the VM is not protected any more: %s", st.State)
 		}
 		s.backup = w.backup.CPUTime()

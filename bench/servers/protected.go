@@ -89,8 +89,8 @@ func (p *protectedVM) replaceStandIns(ctx context.Context, backups int) error {
 // status fails unless all backups are protected, because the figures would be those of another engine.
 func (p *protectedVM) status() (control.Status, error) {
 	s, err := p.primary.Status()
-	ready := slices.DeleteFunc(slices.Clone(s.Backups), func(f control.Follower) bool { return f.State != "Protected" })
-	if err == nil && p.backups > 0 && (s.State != "Protected" || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
+	ready := slices.DeleteFunc(slices.Clone(s.Backups), func(f control.Follower) bool { return f.State != control.Protected })
+	if err == nil && p.backups > 0 && (s.State != control.Protected || p.backups > 1 && len(ready) < p.backups) { // an older tandem lists no backups
 		err = fmt.Errorf("the VM is no longer protected by all backups, its state is %s%s", s.State, p.log())
 	}
 	return s, err

@@ -206,7 +206,7 @@ func (c *Copy) Status() (control.Status, error) {
 // Protected says whether the copy is a primary whose backup could go on.
 func (c *Copy) Protected() bool {
 	st, err := c.Status()
-	return err == nil && st.Role == "primary" && st.State == "Protected"
+	return err == nil && st.Role == "primary" && st.State == control.Protected
 }
 
 // ChannelBytes is what the copy has sent to the peer that has dialled it, as its kernel

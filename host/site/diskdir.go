@@ -40,11 +40,8 @@ func NewReplicated() string {
 	return world.ReplicatedPrefix + hex.EncodeToString(id[:])
 }
 
-// IsReplicated reports whether a disk, with or without options, has a valid address of a replicated disk.
-func IsReplicated(disk string) bool {
-	address, _, _ := strings.Cut(disk, ",")
-	return replicatedAddress.MatchString(address)
-}
+// IsReplicated reports whether an address is a valid one of a replicated disk.
+func IsReplicated(address string) bool { return replicatedAddress.MatchString(address) }
 
 // Resolve returns the file of a replicated disk. Any other address is returned as it is.
 func (d DiskDir) Resolve(address string) string {

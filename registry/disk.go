@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import (
+	"slices"
+	"strings"
+)
+
+// Disk is one of a VM's disks as --disk gives it: an address, and then options such as reads=backup, each
+// after a comma. The addresses of a cluster contain no commas. For a local path, which may, see vmspec.ParseDisk.
+type Disk string
+
+// Address returns the disk without its options.
+func (d Disk) Address() string {
+	address, _, _ := strings.Cut(string(d), ",")
+	return address
+}
+
+// Options returns all that follows the address.
+func (d Disk) Options() []string { return strings.Split(string(d), ",")[1:] }
+
+// Has reports whether the disk has an option, such as writers=many.
+func (d Disk) Has(option string) bool { return slices.Contains(d.Options(), option) }
+
+// At returns a disk with the same options at another address.
+func (d Disk) At(address string) Disk { return Disk(address) + d[len(d.Address()):] }
+
+// CutOption returns the disk without the option that has a name, and that option's value.
+func (d Disk) CutOption(name string) (rest Disk, value string, found bool) {
+	before, after, found := strings.Cut(string(d), ","+name+"=")
+	value = Disk(after).Address()
+	return Disk(before + after[len(value):]), value, found
+}
+
+// Disks converts a list of texts.
+func Disks(texts []string) (list []Disk) {
+	for _, text := range texts {
+		list = append(list, Disk(text))
+	}
+	return list
+}

@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import "testing"
+
+// A disk is taken apart at its commas, and keeps its other options when one part changes.
+func TestDisk(t *testing.T) {
+	const d Disk = "nbd://store/a,size=1G,writers=many"
+	if d.Address() != "nbd://store/a" || !d.Has("writers=many") || d.Has("writers") || Disk("a").Has("a") || d.At("b") != "b,size=1G,writers=many" {
+		t.Errorf("the address is %q, and the options are %q", d.Address(), d.Options())
+	}
+	for disk, want := range map[Disk]Disk{d: "nbd://store/a,writers=many", "a,size=1G": "a", "a,flush=one": "a,flush=one"} {
+		if rest, size, found := disk.CutOption("size"); rest != want || found != (size == "1G") || found == (disk == want) {
+			t.Errorf("%s: %q and the size %q", disk, rest, size)
+		}
+	}
+}
