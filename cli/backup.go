@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/host/atomicfile"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/textfile"
 )
 
@@ -71,7 +71,7 @@ func clusterRestore() *cobra.Command {
 				return usageError{errors.New("--force applies only to a cluster backup: give it with --from")}
 			}
 			stay, no := "", false
-			return a.client().ChangeNode(ctx, list[0], node.NodeChange{Evacuation: &stay, Cordoned: &no})
+			return a.client().ChangeNode(ctx, list[0], nodeapi.NodeChange{Evacuation: &stay, Cordoned: &no})
 		})
 	c.Long = "With NODE, lets a host that was evacuated run copies of VMs again.\n\n" +
 		"With --from, recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
@@ -90,9 +90,9 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 	if err != nil {
 		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, why(err))
 	}
-	var b node.Backup
+	var b nodeapi.Backup
 	switch err := textfile.JSON(text, &b); {
-	case b.Version > node.BackupVersion:
+	case b.Version > nodeapi.BackupVersion:
 		return fmt.Errorf("--from %s: a newer tandem wrote this file: restore it with that version", path)
 	case err != nil:
 		return fmt.Errorf("--from %s: %w; this is not a valid cluster backup: correct it, or give a file that tandem cluster backup wrote", path, err)
@@ -113,18 +113,18 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 		list = append(list, r)
 	}
 	for _, v := range b.VMs {
-		if slices.ContainsFunc(there, func(o node.VMInfo) bool { return o.Name == v.Name }) {
+		if slices.ContainsFunc(there, func(o nodeapi.VMInfo) bool { return o.Name == v.Name }) {
 			list = append(list, restored{Kind: "vm", Name: v.Name, Kept: true})
 			continue
 		}
-		q := node.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name], Variables: b.Variables[v.Name]}
+		q := nodeapi.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name], Variables: b.Variables[v.Name]}
 		if r, has := b.Schedules[v.Name]; has {
 			q.Schedule = &r
 		}
 		note("vm", v.Name, client.Restore(ctx, q))
 	}
 	for _, t := range b.Tokens {
-		note("token", t.Name, client.Restore(ctx, node.RestoreRequest{Cluster: b.Cluster, Token: &t}))
+		note("token", t.Name, client.Restore(ctx, nodeapi.RestoreRequest{Cluster: b.Cluster, Token: &t}))
 	}
 	err = a.print(w, list, func(w io.Writer) {
 		for _, r := range list {

@@ -25,7 +25,7 @@ import (
 
 	"tandem/host/control"
 	"tandem/image"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/support"
 )
 
@@ -72,7 +72,7 @@ func bundleCommand() *cobra.Command {
 	f.StringVarP(&file, "output", "o", "", "file to write, or - for standard output; default: tandem-support-HOST-TIME.tar.gz in the current directory")
 	f.StringVar(&g.doctor.state, "state", stateFolder, "state directory of the daemon")
 	f.StringVar(&g.doctor.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
-	f.IntVar(&g.doctor.port, "port", node.DefaultPort, "first of the daemon's three TCP ports")
+	f.IntVar(&g.doctor.port, "port", nodeapi.DefaultPort, "first of the daemon's three TCP ports")
 	f.StringVar(&g.etc, "etc", "/etc/tandem", "configuration directory")
 	f.BoolVar(&g.services, "journal", true, "include the latest entries of tandem's services in the system journal")
 	o.add(c)
@@ -203,7 +203,7 @@ const bundlePatience = 10 * time.Second
 func (g *bundler) ask(ctx context.Context, name, path string) (text []byte, ok bool) {
 	ctx, stop := context.WithTimeout(ctx, bundlePatience)
 	defer stop()
-	text, err := node.NewClient(g.doctor.run).Raw(ctx, path)
+	text, err := nodeapi.NewClient(g.doctor.run).Raw(ctx, path)
 	if err != nil {
 		g.Lack(name, err)
 		return nil, false

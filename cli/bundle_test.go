@@ -16,14 +16,14 @@ import (
 	"testing"
 	"time"
 
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // What a daemon answers is in the bundle, without the secrets that are planted there. An
 // answer that can't be had is named, and does not keep the others out.
 func TestBundleAsks(t *testing.T) {
 	dir := t.TempDir()
-	ln, err := net.Listen("unix", filepath.Join(dir, node.Socket))
+	ln, err := net.Listen("unix", filepath.Join(dir, nodeapi.Socket))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 	"tandem/host/site"
 	"tandem/machine"
 	"tandem/machine/event"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/vmspec"
 	"tandem/world"
@@ -152,7 +152,7 @@ func cdromCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.client().InsertDisc(ctx, list[0], node.InsertRequest{File: path})
+			return a.client().InsertDisc(ctx, list[0], nodeapi.InsertRequest{File: path})
 		})
 	insert.Long = "The image replaces the one that is in the drive. In a cluster, only one host needs to have the file. The\n" +
 		"command copies it to the hosts of the VM first, which takes a while for a large image.\n\n" + vmHelp

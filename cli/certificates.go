@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // certificatesCommand is about what hosts know each other by.
@@ -59,10 +59,10 @@ const rotationTime = 5 * time.Minute
 
 // settled waits until no host that is heard goes by an old CA. A daemon that enters the
 // cluster anew can't say.
-func settled(ctx context.Context, c *node.Client) error {
+func settled(ctx context.Context, c *nodeapi.Client) error {
 	for end := time.Now().Add(rotationTime); time.Now().Before(end); {
 		list, err := c.Certificates(ctx)
-		if err == nil && !slices.ContainsFunc(list, func(i node.CertificateInfo) bool { return i.Under }) {
+		if err == nil && !slices.ContainsFunc(list, func(i nodeapi.CertificateInfo) bool { return i.Under }) {
 			return nil
 		}
 		select {

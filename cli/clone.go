@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/host/snapshot"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
 func cloneCommand() *cobra.Command {
-	var q node.CloneRequest
+	var q nodeapi.CloneRequest
 	var ft, leave bool
 	var disks []string
 	c := asking("clone NAME NEW", "Create a new VM from an existing one, with its own disks", 2, 2, "the name of a VM and one for its clone",
@@ -73,13 +73,13 @@ func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, vm string) error
 }
 
 // awaitFilled waits until the disks of a VM are filled, and shows how far they are.
-func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (node.VMInfo, error) {
+func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (nodeapi.VMInfo, error) {
 	client := a.client()
 	lines := percentLines{w: c.ErrOrStderr()}
 	for {
 		v, err := client.VM(ctx, vm)
 		switch f := v.Filling; {
-		case node.Missing(err):
+		case nodeapi.Missing(err):
 			return v, cmp.Or(unmade(ctx, client, vm), err)
 		case err != nil: // for a moment
 		case f == nil:
@@ -100,9 +100,9 @@ func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (nod
 }
 
 // unmade says why a VM is gone whose disks were being filled.
-func unmade(ctx context.Context, client *node.Client, vm string) error {
+func unmade(ctx context.Context, client *nodeapi.Client, vm string) error {
 	events, _ := client.Events(ctx, vm)
-	if n := len(events); n > 0 && events[n-1].Kind == node.Unmade {
+	if n := len(events); n > 0 && events[n-1].Kind == nodeapi.Unmade {
 		return fmt.Errorf("%s: %s", vm, events[n-1].Text)
 	}
 	return nil

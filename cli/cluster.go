@@ -14,12 +14,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"tandem/api"
 	"tandem/cluster"
 	"tandem/image"
-	"tandem/node"
-
-	"github.com/spf13/cobra"
+	"tandem/nodeapi"
 )
 
 // asks are the flags of commands that ask the local daemon.
@@ -39,7 +39,7 @@ func (a *asks) addRun(c *cobra.Command) {
 
 func defaultRun() string { return orElse(os.Getenv("TANDEM_RUN"), runFolder) }
 
-func (a *asks) client() *node.Client { return node.NewClient(a.run) }
+func (a *asks) client() *nodeapi.Client { return nodeapi.NewClient(a.run) }
 
 // asking makes a command that asks the daemon.
 func asking(use, short string, min, max int, what string, run func(context.Context, *cobra.Command, *asks, []string) error) *cobra.Command {
@@ -58,7 +58,7 @@ func asking(use, short string, min, max int, what string, run func(context.Conte
 // lookups are the names that the daemon may miss, as it says so, and where they are.
 var lookups = []struct {
 	prefix, list string
-	names        func(context.Context, *node.Client) []string
+	names        func(context.Context, *nodeapi.Client) []string
 }{
 	{"there is no VM ", "tandem list", vmNames},
 	{"there is no node ", "tandem nodes", nodeNames},
@@ -66,7 +66,7 @@ var lookups = []struct {
 
 // explain adds to a name that the cluster doesn't know which was perhaps meant.
 func (a *asks) explain(ctx context.Context, err error) error {
-	if !node.Missing(err) {
+	if !nodeapi.Missing(err) {
 		return err
 	}
 	for _, l := range lookups {
@@ -120,7 +120,7 @@ func tellToken(w io.Writer, a *asks, token string, err error) error {
 }
 
 func clusterInit() *cobra.Command {
-	var q node.InitRequest
+	var q nodeapi.InitRequest
 	var urls string
 	c := asking("init", "Create a cluster with this host as its first member, and print a join token", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) error {
@@ -146,7 +146,7 @@ func clusterInit() *cobra.Command {
 }
 
 func clusterJoin() *cobra.Command {
-	var q node.JoinRequest
+	var q nodeapi.JoinRequest
 	c := asking("join TOKEN", "Join this host to a cluster; - reads the token from standard input", 1, 1, "a token",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if q.Address == "" {
@@ -178,7 +178,7 @@ func clusterEvacuate() *cobra.Command {
 			if force {
 				how = "force"
 			}
-			if err := a.client().ChangeNode(ctx, list[0], node.NodeChange{Evacuation: &how}); err != nil {
+			if err := a.client().ChangeNode(ctx, list[0], nodeapi.NodeChange{Evacuation: &how}); err != nil {
 				return err
 			}
 			return tellEvacuation(ctx, c.OutOrStdout(), a, list[0], force)
@@ -200,7 +200,7 @@ type copied struct {
 }
 
 // copiesOn finds the replicas that run on a host, and the data that only this host has.
-func copiesOn(ctx context.Context, client *node.Client, host string) (list, data []copied, err error) {
+func copiesOn(ctx context.Context, client *nodeapi.Client, host string) (list, data []copied, err error) {
 	vms, err := client.VMs(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -210,7 +210,7 @@ func copiesOn(ctx context.Context, client *node.Client, host string) (list, data
 		if v.Primary != nil && v.Primary.Node == host && v.Primary.State != cluster.PoweredOff.String() && (v.Power || v.Primary.State != cluster.Dead.String()) {
 			list = append(list, copied{VM: v.Name, Role: "primary", Detail: v.Detail})
 		}
-		if slices.ContainsFunc(v.Backups(), func(c *node.CopyInfo) bool { return c.Node == host && c.State != cluster.PoweredOff.String() }) {
+		if slices.ContainsFunc(v.Backups(), func(c *nodeapi.CopyInfo) bool { return c.Node == host && c.State != cluster.PoweredOff.String() }) {
 			list = append(list, copied{VM: v.Name, Role: "backup", Detail: v.Detail})
 		}
 	}

@@ -27,7 +27,7 @@ import (
 	"tandem/host/mmu"
 	"tandem/image"
 	"tandem/machine/jit/native"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // Grades of a finding. A warning is what some uses of tandem can do without.
@@ -108,7 +108,7 @@ func doctorCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&d.state, "state", stateFolder, "state directory of the daemon")
 	f.StringVar(&d.run, "run", runFolder, "runtime directory of the daemon")
-	f.IntVar(&d.port, "port", node.DefaultPort, "first of the daemon's three TCP ports")
+	f.IntVar(&d.port, "port", nodeapi.DefaultPort, "first of the daemon's three TCP ports")
 	f.StringVar(&d.bridge, "bridge", "", "bridge that VMs will use; default: the bridges of the cluster's VMs, or else all bridges")
 	f.StringVar(&d.mirror, "mirror", "", "Debian mirror; default: $TANDEM_MIRROR, or else the host's apt configuration")
 	f.BoolVar(&d.offline, "offline", false, "do not contact the Debian mirror")
@@ -302,13 +302,13 @@ func (d *doctor) folders(context.Context) (grade, found, remedy string) {
 const doctorPatience = 5 * time.Second
 
 // info asks the daemon, if one runs.
-func (d *doctor) info(ctx context.Context) (i node.Info, running bool, err error) {
+func (d *doctor) info(ctx context.Context) (i nodeapi.Info, running bool, err error) {
 	if _, err := os.Stat(filepath.Join(d.run, "node.sock")); err != nil {
 		return i, false, nil
 	}
 	ctx, stop := context.WithTimeout(ctx, doctorPatience)
 	defer stop()
-	i, err = node.NewClient(d.run).Info(ctx)
+	i, err = nodeapi.NewClient(d.run).Info(ctx)
 	return i, err == nil, err
 }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"tandem/host/tap"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/vmspec"
 )
 
@@ -69,9 +69,9 @@ func (d *doctor) wantedBridges(ctx context.Context) map[string]int {
 	}
 	ctx, stop := context.WithTimeout(ctx, doctorPatience)
 	defer stop()
-	client := node.NewClient(d.run)
+	client := nodeapi.NewClient(d.run)
 	hosts, _ := client.Nodes(ctx) // the check of the daemon reports why it does not answer
-	if !slices.ContainsFunc(hosts, func(h node.NodeInfo) bool { return h.Self && !h.Witness }) {
+	if !slices.ContainsFunc(hosts, func(h nodeapi.NodeInfo) bool { return h.Self && !h.Witness }) {
 		return wanted
 	}
 	vms, _ := client.VMs(ctx)

@@ -11,14 +11,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // describeHealth prints one line for each thing that a VM depends on, and its single points of failure.
-func describeHealth(w io.Writer, v node.VMInfo) {
+func describeHealth(w io.Writer, v nodeapi.VMInfo) {
 	for _, c := range v.Health {
 		title := c.Title()
-		if c.Kind == node.KindDisk {
+		if c.Kind == nodeapi.KindDisk {
 			title = strings.TrimSuffix(title, " of "+v.Name)
 		}
 		fmt.Fprintf(w, "health\t%s: %s\n", title, componentState(c))
@@ -35,12 +35,12 @@ func describeHealth(w io.Writer, v node.VMInfo) {
 }
 
 // copyState describes one host's copy of a VM's replicated disks.
-func copyState(c node.DiskCopy) string {
+func copyState(c nodeapi.DiskCopy) string {
 	parts := []string{c.State}
-	if c.State == node.DiskSynchronizing && c.Total > 0 {
+	if c.State == nodeapi.DiskSynchronizing && c.Total > 0 {
 		parts[0] += fmt.Sprintf(" %s %d %%", progressBar(c), percentDone(c))
 	}
-	if c.State == node.DiskStale && !c.Written.IsZero() {
+	if c.State == nodeapi.DiskStale && !c.Written.IsZero() {
 		parts = append(parts, "last written "+c.Written.Local().Format(time.DateTime))
 	}
 	if c.HostDown {
@@ -52,15 +52,15 @@ func copyState(c node.DiskCopy) string {
 	return strings.Join(parts, ", ")
 }
 
-func percentDone(c node.DiskCopy) int { return int(min(c.Done, c.Total) * 100 / max(c.Total, 1)) }
+func percentDone(c nodeapi.DiskCopy) int { return int(min(c.Done, c.Total) * 100 / max(c.Total, 1)) }
 
-func progressBar(c node.DiskCopy) string {
+func progressBar(c nodeapi.DiskCopy) string {
 	const width = 20
 	return fmt.Sprintf("[%-*s]", width, strings.Repeat("#", percentDone(c)*width/100))
 }
 
 // componentState is a component's state, and if it has failed, since when and why.
-func componentState(c node.Component) string {
+func componentState(c nodeapi.Component) string {
 	text := c.State
 	if c.Failed() && !c.Since.IsZero() {
 		text += " since " + c.Since.Local().Format(time.DateTime)
@@ -73,17 +73,17 @@ func componentState(c node.Component) string {
 
 // healthSummary is the HEALTH column of tandem list: what has failed, and the machines that the
 // VM cannot do without.
-func healthSummary(v node.VMInfo) string {
+func healthSummary(v nodeapi.VMInfo) string {
 	var failed, machines []string
 	known := false
 	for _, c := range v.DiskCopies {
-		if c.State == node.DiskSynchronizing {
+		if c.State == nodeapi.DiskSynchronizing {
 			failed = append(failed, fmt.Sprintf("resynchronizing %s %d %%", c.Host, percentDone(c)))
 		}
 	}
 	for _, c := range v.Health {
-		known = known || c.State != node.Unknown
-		if oneCopy := c.Kind == node.KindDisk && c.State == node.Degraded && len(v.DiskCopies) > 0; c.Failed() && c.Cause == "" && !oneCopy {
+		known = known || c.State != nodeapi.Unknown
+		if oneCopy := c.Kind == nodeapi.KindDisk && c.State == nodeapi.Degraded && len(v.DiskCopies) > 0; c.Failed() && c.Cause == "" && !oneCopy {
 			failed = append(failed, c.Subject()+" "+c.State)
 		}
 	}
@@ -110,7 +110,7 @@ func warnOfSinglePoints(ctx context.Context, c *cobra.Command, a *asks, vm strin
 	}
 }
 
-func printSinglePoints(w io.Writer, v node.VMInfo) {
+func printSinglePoints(w io.Writer, v nodeapi.VMInfo) {
 	for _, p := range v.SinglePoints {
 		if p.Temporary {
 			continue
@@ -130,9 +130,9 @@ func nodesCommand() *cobra.Command {
 				}
 				return err
 			}
-			var servers []node.Component
+			var servers []nodeapi.Component
 			for _, c := range info.Health {
-				if c.Kind == node.KindStore || c.Kind == node.KindSwitch || c.Kind == node.KindLink {
+				if c.Kind == nodeapi.KindStore || c.Kind == nodeapi.KindSwitch || c.Kind == nodeapi.KindLink {
 					servers = append(servers, c)
 				}
 			}
@@ -143,7 +143,7 @@ func nodesCommand() *cobra.Command {
 		})
 }
 
-func printNodes(w io.Writer, list []node.NodeInfo) {
+func printNodes(w io.Writer, list []nodeapi.NodeInfo) {
 	fmt.Fprintln(w, "NAME\tSTATE\tADDRESS\tDOMAIN\tCPUS\tMEMORY\tLEFT\tPRIMARIES\tBACKUPS\tETCD\tVERSION\tDISK FREE\t")
 	for _, n := range list {
 		state := n.State
@@ -162,7 +162,7 @@ func printNodes(w io.Writer, list []node.NodeInfo) {
 }
 
 // printComponents prints a table after a separator, or nothing for an empty list.
-func printComponents(w io.Writer, list []node.Component, separator string) {
+func printComponents(w io.Writer, list []nodeapi.Component, separator string) {
 	if len(list) > 0 {
 		fmt.Fprintln(w, separator+"KIND\tNAME\tMACHINE\tSTATE")
 	}

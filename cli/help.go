@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/image"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/vmspec"
 )
 
@@ -170,7 +170,7 @@ func finish(c *cobra.Command) {
 }
 
 // completeFrom completes one argument from what the daemon knows, if it answers soon.
-func completeFrom(names func(context.Context, *node.Client) []string) cobra.CompletionFunc {
+func completeFrom(names func(context.Context, *nodeapi.Client) []string) cobra.CompletionFunc {
 	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
 		f := c.Flags().Lookup("run")
 		if len(a) > 0 || f == nil {
@@ -178,11 +178,11 @@ func completeFrom(names func(context.Context, *node.Client) []string) cobra.Comp
 		}
 		ctx, stop := context.WithTimeout(context.Background(), time.Second)
 		defer stop()
-		return names(ctx, node.NewClient(f.Value.String())), cobra.ShellCompDirectiveNoFileComp
+		return names(ctx, nodeapi.NewClient(f.Value.String())), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-func vmNames(ctx context.Context, c *node.Client) (names []string) {
+func vmNames(ctx context.Context, c *nodeapi.Client) (names []string) {
 	list, _ := c.VMs(ctx) // none, if nobody answers
 	for _, v := range list {
 		names = append(names, v.Name)
@@ -191,7 +191,7 @@ func vmNames(ctx context.Context, c *node.Client) (names []string) {
 }
 
 // guestNames are what tandem ssh finds.
-func guestNames(ctx context.Context, c *node.Client) []string {
+func guestNames(ctx context.Context, c *nodeapi.Client) []string {
 	s, err := image.DefaultStore()
 	if err != nil {
 		return vmNames(ctx, c)
@@ -199,7 +199,7 @@ func guestNames(ctx context.Context, c *node.Client) []string {
 	return append(vmNames(ctx, c), s.Names()...)
 }
 
-func nodeNames(ctx context.Context, c *node.Client) (names []string) {
+func nodeNames(ctx context.Context, c *nodeapi.Client) (names []string) {
 	list, _ := c.Nodes(ctx)
 	for _, n := range list {
 		names = append(names, n.Name)

@@ -15,7 +15,7 @@ import (
 
 	"tandem/host/filedisk"
 	"tandem/image"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -57,7 +57,7 @@ func neededBy(ctx context.Context, arg string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, daemonPatience)
 	defer cancel()
-	daemon := node.NewClient(defaultRun())
+	daemon := nodeapi.NewClient(defaultRun())
 	if info, err := daemon.Info(ctx); err != nil || info.Cluster == "" {
 		return nil
 	}

@@ -15,11 +15,11 @@ import (
 	"tandem/host/snapshot"
 	"tandem/image/ext4"
 	"tandem/image/part"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // needed says why a guest that runs can't do without a disk; empty if nothing speaks for that.
-func needed(ctx context.Context, client *node.Client, v node.VMInfo, slot int) string {
+func needed(ctx context.Context, client *nodeapi.Client, v nodeapi.VMInfo, slot int) string {
 	if !v.Power || slot < 0 || slot >= len(v.Spec.Disks) {
 		return ""
 	}
@@ -46,11 +46,11 @@ func needed(ctx context.Context, client *node.Client, v node.VMInfo, slot int) s
 }
 
 // neededReplicated looks at this host's copy of a replicated disk.
-func neededReplicated(ctx context.Context, client *node.Client, disk string, slot int) string {
+func neededReplicated(ctx context.Context, client *nodeapi.Client, disk string, slot int) string {
 	here, _ := client.Info(ctx)
 	files, _ := client.Disks(ctx)
 	for _, f := range files {
-		if f.Disk != disk || f.Host != here.Name || f.State != node.DiskCurrent && f.State != node.DiskFollowing {
+		if f.Disk != disk || f.Host != here.Name || f.State != nodeapi.DiskCurrent && f.State != nodeapi.DiskFollowing {
 			continue
 		}
 		file, err := host.OpenPlain(f.Path)

@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 	"testing"
 
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -57,7 +57,7 @@ func TestMounted(t *testing.T) {
 
 // The disk that a guest runs from is known without a look, while it runs.
 func TestNeeded(t *testing.T) {
-	v := node.VMInfo{VM: registry.VM{Name: "web", Power: true, Spec: registry.Spec{Image: "debian", Disks: []registry.Disk{"nbd://127.0.0.1:1/a", "nbd://127.0.0.1:1/b", registry.EmptyDrive}}}}
+	v := nodeapi.VMInfo{VM: registry.VM{Name: "web", Power: true, Spec: registry.Spec{Image: "debian", Disks: []registry.Disk{"nbd://127.0.0.1:1/a", "nbd://127.0.0.1:1/b", registry.EmptyDrive}}}}
 	if needed(t.Context(), nil, v, 0) == "" {
 		t.Error("an image's disk is let go")
 	}

@@ -21,6 +21,8 @@ import (
 	"tandem/host/uplink"
 	"tandem/image"
 	"tandem/node"
+	"tandem/node/local"
+	"tandem/nodeapi"
 )
 
 // Folders of the daemon.
@@ -36,7 +38,7 @@ const hostReserve = 1 << 30
 const leastLANTimeout = 3 * time.Second
 
 func nodeCommand() *cobra.Command {
-	opt := node.Options{}
+	opt := local.Options{}
 	var memory string
 	var bounds confineFlag
 	var lanProbe []net.IP
@@ -74,21 +76,21 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&opt.API, "api", "", "HOST:PORT on which to serve the HTTP API and the dashboard with TLS; default: the Unix socket only")
 	f.StringVar(&opt.APICert, "api-cert", "", "PEM file with a certificate for --api that browsers trust; default: the host's certificate from the cluster's CA")
 	f.StringVar(&opt.APIKey, "api-key", "", "PEM file with the private key for --api-cert")
-	f.DurationVar(&opt.CertificateLife, "certificate-life", node.DefaultCertificateLife, "validity period of the host certificates that this host issues")
+	f.DurationVar(&opt.CertificateLife, "certificate-life", local.DefaultCertificateLife, "validity period of the host certificates that this host issues")
 	f.IPSliceVar(&lanProbe, "lan-probe", nil, "IPv4 addresses on the VMs' LAN of which one must answer through the bridge; default: any machine on that LAN")
 	f.DurationVar(&opt.LAN.Timeout, "lan-timeout", uplink.DefaultTimeout, "how long the LAN may be silent before VMs move to a host that reaches it; at least 3s")
 	addSecondAddress(f, &opt)
 	f.StringVar(&memory, "memory", "", "memory available to VMs; default: all but 1G")
-	f.StringVar(&opt.User, "user", node.DefaultUser, "user that VM processes run as, if the daemon runs as root and the user exists; empty for root")
+	f.StringVar(&opt.User, "user", local.DefaultUser, "user that VM processes run as, if the daemon runs as root and the user exists; empty for root")
 	bounds.add(f)
 	f.Lookup("confine").Usage = "sandbox VM processes (see docs/SECURITY.md): auto (as far as the kernel allows), on (refuse to run otherwise) or off"
 	return c
 }
 
 func witnessCommand() *cobra.Command {
-	opt := node.Options{Witness: true}
+	opt := local.Options{Witness: true}
 	var token string
-	var join node.JoinRequest
+	var join nodeapi.JoinRequest
 	c := &cobra.Command{
 		Use:   "witness",
 		Short: "Run a witness, the third vote for the quorum of a two-host cluster",
@@ -130,7 +132,7 @@ func witnessCommand() *cobra.Command {
 	return c
 }
 
-func addSecondAddress(f *pflag.FlagSet, opt *node.Options) {
+func addSecondAddress(f *pflag.FlagSet, opt *local.Options) {
 	f.Func("second-address", "this machine's `IP` address on a second network between the cluster's machines, which is used when the first fails", func(text string) error {
 		ip, err := netip.ParseAddr(strings.TrimSpace(text))
 		if err != nil || ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != "" {
@@ -142,11 +144,11 @@ func addSecondAddress(f *pflag.FlagSet, opt *node.Options) {
 }
 
 // joinWitness joins, unless this host is a member already.
-func joinWitness(ctx context.Context, run, token string, join node.JoinRequest) (err error) {
+func joinWitness(ctx context.Context, run, token string, join nodeapi.JoinRequest) (err error) {
 	if join.Token, err = tokenOf(token); err != nil {
 		return err
 	}
-	client := node.NewClient(run)
+	client := nodeapi.NewClient(run)
 	for {
 		i, err := client.Info(ctx)
 		if err == nil && i.Name != "" {
@@ -163,7 +165,7 @@ func joinWitness(ctx context.Context, run, token string, join node.JoinRequest) 
 	}
 }
 
-func runNode(ctx context.Context, opt node.Options) (err error) {
+func runNode(ctx context.Context, opt local.Options) (err error) {
 	if opt.Executable, err = os.Executable(); err != nil {
 		return err
 	}
@@ -205,7 +207,7 @@ func addMember(f *pflag.FlagSet, name, address *string, port *int, domain *strin
 	host, _ := os.Hostname()
 	f.StringVar(name, "name", host, "this host's name in the cluster")
 	f.StringVar(address, "address", "", "IP address at which the other hosts reach this host")
-	f.IntVar(port, "port", node.DefaultPort, "first of three TCP ports: for etcd clients, for etcd peers and for joining")
+	f.IntVar(port, "port", nodeapi.DefaultPort, "first of three TCP ports: for etcd clients, for etcd peers and for joining")
 	f.StringVar(domain, "domain", "", "failure domain; give the same name to hosts that can fail together, such as those in one rack")
 	f.StringArrayVar(labels, "label", nil, "label that VMs can require of their hosts; may be repeated")
 }

@@ -18,8 +18,9 @@ import (
 	"tandem/cluster"
 	"tandem/host/site"
 	"tandem/host/term"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // The commands about a VM that runs.
@@ -56,7 +57,7 @@ func shutdownCommand() *cobra.Command {
 }
 
 // awaitPowerOff waits until a VM that was asked to shut down has no copy that runs.
-func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *node.Client, before node.VMInfo, timeout time.Duration) error {
+func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client, before nodeapi.VMInfo, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	began := time.Now()
@@ -90,7 +91,7 @@ func resizeCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.client().Resize(ctx, list[0], node.ResizeRequest{Slot: slot, Bytes: size})
+			return a.client().Resize(ctx, list[0], nodeapi.ResizeRequest{Slot: slot, Bytes: size})
 		})
 	c.Long = "Grows the disk in its store or on both hosts, and then notifies the guest, at the same instruction\n" +
 		"on both copies. SLOT is the number of the disk, starting at 0. Grow the file systems with the\n" +
@@ -107,7 +108,7 @@ func attachCommand() *cobra.Command {
 			if err := takeSizes(&spec, ""); err != nil {
 				return err
 			}
-			q := node.AttachRequest{Disk: spec.Disks[0]}
+			q := nodeapi.AttachRequest{Disk: spec.Disks[0]}
 			if len(spec.Sizes) > 0 {
 				q.Bytes = spec.Sizes[0]
 			}
@@ -118,7 +119,7 @@ func attachCommand() *cobra.Command {
 			if err := a.client().Attach(ctx, list[0], q); err != nil {
 				return err
 			}
-			if strings.HasPrefix(q.Disk.Address(), node.Replicated) {
+			if strings.HasPrefix(q.Disk.Address(), vmspec.Replicated) {
 				tellNewBackup(c.ErrOrStderr(), before)
 			}
 			warnOfSinglePoints(ctx, c, a, list[0])
@@ -149,7 +150,7 @@ func detachCommand() *cobra.Command {
 					return usageError{fmt.Errorf("disk %d of %s %s: programs would lose their files, and unwritten data would be lost. Unmount the disk in the guest or stop the VM first, or add --yes", slot, v.Name, why)}
 				}
 			}
-			if err := client.Detach(ctx, list[0], node.DetachRequest{Slot: slot}); err != nil {
+			if err := client.Detach(ctx, list[0], nodeapi.DetachRequest{Slot: slot}); err != nil {
 				return err
 			}
 			if disk := diskOf(v, slot); site.IsReplicated(disk) {
@@ -180,17 +181,17 @@ func moveDiskCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			before, _ := client.VM(ctx, list[0])
-			if err := client.MoveDisk(ctx, list[0], node.DiskMoveRequest{Slot: slot, Disk: registry.Disk(list[2])}); err != nil || leave {
+			if err := client.MoveDisk(ctx, list[0], nodeapi.DiskMoveRequest{Slot: slot, Disk: registry.Disk(list[2])}); err != nil || leave {
 				return err
 			}
 			if err := awaitDiskMove(ctx, c.ErrOrStderr(), client, list[0], slot, list[2]); err != nil {
 				return err
 			}
-			if old := diskOf(before, slot); site.IsReplicated(old) || list[2] == node.Replicated {
+			if old := diskOf(before, slot); site.IsReplicated(old) || list[2] == vmspec.Replicated {
 				tellKept(c.ErrOrStderr(), old)
 				tellNewBackup(c.ErrOrStderr(), before)
 			}
-			if list[2] != node.Replicated {
+			if list[2] != vmspec.Replicated {
 				warnOfSinglePoints(ctx, c, a, list[0])
 			}
 			return nil
@@ -209,17 +210,17 @@ func moveDiskCommand() *cobra.Command {
 
 // awaitDiskMove shows how a disk is copied, until it has moved or stays. A primary that
 // went live meanwhile knows of no move, unless the disk had been copied.
-func awaitDiskMove(ctx context.Context, w io.Writer, c *node.Client, vm string, slot int, to string) error {
+func awaitDiskMove(ctx context.Context, w io.Writer, c *nodeapi.Client, vm string, slot int, to string) error {
 	for said := -1; ; {
 		m, err2 := c.DiskMove(ctx, vm) // first, so that a move that has ended shows in the VM
 		v, err := c.VM(ctx, vm)
-		if to == node.Replicated && err2 == nil && m.Slot == slot && site.IsReplicated(m.To) {
+		if to == vmspec.Replicated && err2 == nil && m.Slot == slot && site.IsReplicated(m.To) {
 			to = m.To // the address that it was given
 		}
 		moved := err == nil && strings.HasPrefix(diskOf(v, slot)+",", to+",")
 		known := err2 == nil && m.Slot == slot && m.To == to
 		switch {
-		case err != nil || err2 != nil && !node.Missing(err2): // for a moment
+		case err != nil || err2 != nil && !nodeapi.Missing(err2): // for a moment
 		case moved && (!known || m.Phase == ""):
 			fmt.Fprintf(w, "disk %d of %s is %s now\n", slot, vm, to)
 			return nil
@@ -250,7 +251,7 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 		if to == "" {
 			return usageError{fmt.Errorf("--to is missing: name the host; tandem nodes lists them")}
 		}
-		client, q := a.client(), node.MoveRequest{Role: role, To: to, From: from}
+		client, q := a.client(), nodeapi.MoveRequest{Role: role, To: to, From: from}
 		if dry {
 			return tryMove(ctx, c.OutOrStdout(), a, list[0], q)
 		}
@@ -273,7 +274,7 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 
 // awaitMove waits until a move was made or given up. A daemon that does not answer for a
 // moment is asked again.
-func awaitMove(ctx context.Context, w io.Writer, a *asks, c *node.Client, vm string, q node.MoveRequest) error {
+func awaitMove(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client, vm string, q nodeapi.MoveRequest) error {
 	for {
 		v, err := c.VM(ctx, vm)
 		switch {
@@ -318,7 +319,7 @@ func testFailover() *cobra.Command {
 }
 
 // awaitFailover waits until a VM is protected in a newer epoch.
-func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *node.Client, before node.VMInfo) error {
+func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client, before nodeapi.VMInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, failoverTime)
 	defer cancel()
 	began, v := time.Now(), before
@@ -374,7 +375,7 @@ func consoleCommand() *cobra.Command {
 // session is somebody at a console.
 type session struct {
 	vm     string
-	client *node.Client
+	client *nodeapi.Client
 	term   *term.Terminal
 	woken  <-chan struct{}
 	offset uint64 // of what was printed here

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/cluster"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 func clusterRebalance() *cobra.Command {
@@ -55,7 +55,7 @@ func clusterRebalance() *cobra.Command {
 }
 
 func shift(ctx context.Context, progress io.Writer, a *asks, s cluster.Shift) error {
-	client, q := a.client(), node.MoveRequest{Role: "primary", To: s.To}
+	client, q := a.client(), nodeapi.MoveRequest{Role: "primary", To: s.To}
 	fmt.Fprintf(progress, "moving %s to %s\n", s.VM, s.To)
 	gaps, err := client.MoveGaps(ctx, s.VM, q)
 	warnOfGaps(progress, gaps, err) // Move reports other errors
@@ -66,7 +66,7 @@ func shift(ctx context.Context, progress io.Writer, a *asks, s cluster.Shift) er
 }
 
 // placedVMs lists the running VMs. A protected one may move to a backup's host, or to another that has room.
-func placedVMs(vms []node.VMInfo, hosts []node.NodeInfo) (list []cluster.Placed) {
+func placedVMs(vms []nodeapi.VMInfo, hosts []nodeapi.NodeInfo) (list []cluster.Placed) {
 	for _, v := range vms {
 		if !v.Power || v.Primary == nil {
 			continue
@@ -74,8 +74,8 @@ func placedVMs(vms []node.VMInfo, hosts []node.NodeInfo) (list []cluster.Placed)
 		p := cluster.Placed{VM: v.Name, CPUs: max(v.Spec.CPUs, 1), Primary: v.Primary.Node}
 		for _, h := range hosts {
 			switch {
-			case !v.Protected || h.State != node.Up || h.Cordoned || h.Evacuation != "":
-			case slices.ContainsFunc(v.Backups(), func(b *node.CopyInfo) bool { return b.Node == h.Name }):
+			case !v.Protected || h.State != nodeapi.Up || h.Cordoned || h.Evacuation != "":
+			case slices.ContainsFunc(v.Backups(), func(b *nodeapi.CopyInfo) bool { return b.Node == h.Name }):
 				p.Targets = slices.Insert(p.Targets, 0, h.Name)
 			case h.Left >= v.Spec.Memory:
 				p.Targets = append(p.Targets, h.Name)

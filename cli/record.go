@@ -15,7 +15,7 @@ import (
 
 	"tandem/host/confine"
 	"tandem/host/process"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 func recordCommand() *cobra.Command {
@@ -26,7 +26,7 @@ func recordCommand() *cobra.Command {
 			if path == "" || path == "-" {
 				return usageError{errors.New("give the file for the recording, for instance --out crash.log")}
 			}
-			if err := node.CheckRing(ring); err != nil {
+			if err := nodeapi.CheckRing(ring); err != nil {
 				return usageError{fmt.Errorf("--ring %v: %w", ring, err)}
 			}
 			r := recording{cluster: a.client(), vm: list[0], path: path, ring: ring, pause: time.Second, news: c.ErrOrStderr()}

@@ -12,7 +12,7 @@ import (
 
 	"tandem/host/process"
 	"tandem/machine/event"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // Each recorder slows the guest while it copies the memory, and leaves a file. So tandem record gives up when
@@ -24,7 +24,7 @@ const (
 
 // recordedCluster is what a recording needs of a daemon.
 type recordedCluster interface {
-	VM(ctx context.Context, name string) (node.VMInfo, error)
+	VM(ctx context.Context, name string) (nodeapi.VMInfo, error)
 	Record(ctx context.Context, name string, ring time.Duration) (net.Conn, error)
 }
 
@@ -135,7 +135,7 @@ func (r *recording) connect(ctx context.Context) (conn net.Conn, err error) {
 		}
 		v, err := r.cluster.VM(ctx, r.vm)
 		switch {
-		case node.Missing(err):
+		case nodeapi.Missing(err):
 			return nil, err
 		case err == nil && !v.Power:
 			return nil, errRecordedOff

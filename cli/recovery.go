@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // The commands for a cluster that has lost machines, and for a machine that has lost its cluster.
@@ -24,8 +24,8 @@ func clusterDead() *cobra.Command {
 	var yes bool
 	c := asking("dead NODE [NODE...]", "Confirm that unreachable machines are off, so that their VMs continue elsewhere", 1, mostDead, "the name of a node",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			answer, err := a.client().Continue(ctx, node.ContinueRequest{Off: list, AcceptRisk: yes})
-			if errors.Is(err, node.ErrOlder) || err == nil && answer.Quorum {
+			answer, err := a.client().Continue(ctx, nodeapi.ContinueRequest{Off: list, AcceptRisk: yes})
+			if errors.Is(err, nodeapi.ErrOlder) || err == nil && answer.Quorum {
 				return declareDead(ctx, a.client(), list)
 			}
 			if err != nil {
@@ -50,9 +50,9 @@ func clusterDead() *cobra.Command {
 	return c
 }
 
-func declareDead(ctx context.Context, client *node.Client, hosts []string) error {
+func declareDead(ctx context.Context, client *nodeapi.Client, hosts []string) error {
 	for _, host := range hosts {
-		if err := client.ChangeNode(ctx, host, node.NodeChange{Dead: new(true)}); err != nil {
+		if err := client.ChangeNode(ctx, host, nodeapi.NodeChange{Dead: new(true)}); err != nil {
 			return err
 		}
 	}

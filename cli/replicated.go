@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/host/site"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -26,7 +26,7 @@ func listDisksCommand() *cobra.Command {
 				return err
 			}
 			if len(list) == 1 {
-				files = slices.DeleteFunc(files, func(f node.ReplicatedFile) bool { return f.VM != list[0] })
+				files = slices.DeleteFunc(files, func(f nodeapi.ReplicatedFile) bool { return f.VM != list[0] })
 			}
 			return a.print(c.OutOrStdout(), files, func(w io.Writer) {
 				fmt.Fprintln(w, "VM\tSLOT\tDISK\tHOST\tSTATE\tSIZE\tUSED\tFILE")
@@ -83,7 +83,7 @@ func deleteCommand() *cobra.Command {
 }
 
 // tellFateOfDisks says what has become of the data of a VM that was deleted.
-func tellFateOfDisks(w io.Writer, v node.VMInfo, deleted bool) {
+func tellFateOfDisks(w io.Writer, v nodeapi.VMInfo, deleted bool) {
 	disks := slices.Clone(v.Spec.Disks)
 	for _, d := range v.Detached {
 		disks = append(disks, registry.Disk(d.Disk))
@@ -108,7 +108,7 @@ func tellKept(w io.Writer, address string) {
 }
 
 // diskOf is the address of the disk in a slot of a VM; empty if there is none.
-func diskOf(v node.VMInfo, slot int) string {
+func diskOf(v nodeapi.VMInfo, slot int) string {
 	if slot < 0 || slot >= len(v.Spec.Disks) {
 		return ""
 	}
@@ -116,14 +116,14 @@ func diskOf(v node.VMInfo, slot int) string {
 }
 
 // tellNewBackup says that a change of a replicated disk has cost a VM its backup for a moment.
-func tellNewBackup(w io.Writer, v node.VMInfo) {
+func tellNewBackup(w io.Writer, v nodeapi.VMInfo) {
 	if v.Backup != nil && v.Protected {
 		fmt.Fprintf(w, "%s gets a new backup for this change, and is not protected until then: 'tandem ft status %s --wait 1h' waits for it.\n", v.Name, v.Name)
 	}
 }
 
 // staleStart is the flags of tandem start that choose a stale copy of the VM's disks.
-type staleStart struct{ node.StaleStartRequest }
+type staleStart struct{ nodeapi.StaleStartRequest }
 
 func (s *staleStart) add(c *cobra.Command) {
 	c.Flags().StringVar(&s.Host, "from-stale", "", "host whose stale copy of the replicated disks the VM starts from, if the current copy is lost")
@@ -131,10 +131,10 @@ func (s *staleStart) add(c *cobra.Command) {
 }
 
 // start starts a VM, from a stale copy if the flags say so.
-func (s *staleStart) start(ctx context.Context, w io.Writer, client *node.Client, vm string) error {
+func (s *staleStart) start(ctx context.Context, w io.Writer, client *nodeapi.Client, vm string) error {
 	if s.Host == "" {
 		yes := true
-		return client.ChangeVM(ctx, vm, node.VMChange{Power: &yes})
+		return client.ChangeVM(ctx, vm, nodeapi.VMChange{Power: &yes})
 	}
 	answer, err := client.StartStale(ctx, vm, s.StaleStartRequest)
 	if err == nil {

@@ -18,7 +18,7 @@ import (
 
 	"tandem/host/control"
 	"tandem/host/viewer"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/vnc"
 )
 
@@ -49,7 +49,7 @@ func screenUser(name, short string, use func(*cobra.Command, screenTarget) error
 	return c
 }
 
-func findScreen(list []string, daemon *node.Client) (screenTarget, error) {
+func findScreen(list []string, daemon *nodeapi.Client) (screenTarget, error) {
 	if len(list) == 0 {
 		return onlyRun()
 	}

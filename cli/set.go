@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/vmspec"
 )
@@ -23,7 +23,7 @@ func setCommand() *cobra.Command {
 			if err := absoluteDisc(&s); err != nil {
 				return err
 			}
-			q := node.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
+			q := nodeapi.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
 			if len(q.Settings) == 0 {
 				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}
 			}
@@ -102,7 +102,7 @@ func memoryCommand() *cobra.Command {
 				return err
 			}
 			return confirmed(yes, func(force bool) error {
-				return a.client().SetMemory(ctx, list[0], node.MemoryRequest{Bytes: int64(n), Force: force})
+				return a.client().SetMemory(ctx, list[0], nodeapi.MemoryRequest{Bytes: int64(n), Force: force})
 			})
 		})
 	c.Long = "The guest's balloon driver returns as much memory as the guest can spare, down to SIZE. It takes\n" +
@@ -119,7 +119,7 @@ func memoryCommand() *cobra.Command {
 // set. An older daemon never asks, and so never sees the field that it does not know.
 func confirmed(yes bool, request func(force bool) error) error {
 	err := request(false)
-	switch why, asks := node.Unconfirmed(err); {
+	switch why, asks := nodeapi.Unconfirmed(err); {
 	case !asks:
 		return err
 	case yes:

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -43,7 +43,7 @@ func takeSnapshotCommand() *cobra.Command {
 }
 
 func restoreSnapshotCommand() *cobra.Command {
-	var q node.RestoreSnapshotRequest
+	var q nodeapi.RestoreSnapshotRequest
 	var leave bool
 	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and of its snapshot",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -82,7 +82,7 @@ func scheduleCommand() *cobra.Command {
 			case off:
 				return client.Unschedule(ctx, list[0])
 			case set("every"):
-				q := node.ScheduleRequest{Every: int64(every / time.Second), Keep: keep}
+				q := nodeapi.ScheduleRequest{Every: int64(every / time.Second), Keep: keep}
 				if set("at") {
 					first, err := nextClock(at, time.Now())
 					if err != nil {
@@ -126,7 +126,7 @@ func nextClock(text string, now time.Time) (time.Time, error) {
 	return next, nil
 }
 
-func describeSchedule(w io.Writer, v node.VMInfo) {
+func describeSchedule(w io.Writer, v nodeapi.VMInfo) {
 	r := v.Schedule
 	if r == nil {
 		fmt.Fprintf(w, "%s has no schedule: give it one with --every\n", v.Name)
@@ -152,9 +152,9 @@ func awaitSnapshot(ctx context.Context, c *cobra.Command, a *asks, vm, name stri
 			switch {
 			case s.Name != name:
 				continue
-			case s.State == node.SnapshotWhole:
+			case s.State == nodeapi.SnapshotWhole:
 				return a.print(c.OutOrStdout(), s, func(w io.Writer) { fmt.Fprintf(w, "%s on %s: %s\n", s.Name, s.Host, s.Path) })
-			case s.State == node.SnapshotFailed:
+			case s.State == nodeapi.SnapshotFailed:
 				return fmt.Errorf("the snapshot failed: %s", s.Error)
 			}
 			known = true

@@ -16,7 +16,7 @@ import (
 
 	"tandem/host/atomicfile"
 	"tandem/host/snapshot"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // latestSnapshot stands for the newest whole snapshot of a VM.
@@ -75,13 +75,13 @@ func isTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-func newestSnapshot(ctx context.Context, client *node.Client, vm string) (string, error) {
+func newestSnapshot(ctx context.Context, client *nodeapi.Client, vm string) (string, error) {
 	list, err := client.Snapshots(ctx, vm)
 	if err != nil {
 		return "", err
 	}
 	for _, s := range slices.Backward(list) {
-		if s.State == node.SnapshotWhole && !s.Temporary {
+		if s.State == nodeapi.SnapshotWhole && !s.Temporary {
 			return s.Name, nil
 		}
 	}

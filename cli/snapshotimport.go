@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/host/snapshot"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
 func importSnapshotCommand() *cobra.Command {
-	var q node.ImportRequest
+	var q nodeapi.ImportRequest
 	var ft, verifyOnly bool
 	var disks []string
 	c := asking("import [FILE]", "Store an exported snapshot, and create its VM if that does not exist", 0, 1, "a file, or none for standard input",
@@ -96,11 +96,11 @@ func verifyStream(c *cobra.Command, a *asks, stream io.Reader) error {
 }
 
 // sendStream sends a stream to the daemon. It reads the header itself to show the progress.
-func sendStream(ctx context.Context, c *cobra.Command, a *asks, stream io.Reader, q node.ImportRequest) (node.Imported, error) {
+func sendStream(ctx context.Context, c *cobra.Command, a *asks, stream io.Reader, q nodeapi.ImportRequest) (nodeapi.Imported, error) {
 	var start bytes.Buffer
 	in, err := snapshot.OpenImport(io.TeeReader(stream, &start))
 	if err != nil {
-		return node.Imported{}, err
+		return nodeapi.Imported{}, err
 	}
 	sent := &sentBytes{lines: &percentLines{w: c.ErrOrStderr()}, now: snapshot.Progress{Total: in.Header.Data()}}
 	defer sent.end()
@@ -130,7 +130,7 @@ func (s *sentBytes) end() {
 	s.lines = nil
 }
 
-func describeImport(w io.Writer, done node.Imported, started bool) {
+func describeImport(w io.Writer, done nodeapi.Imported, started bool) {
 	if done.Existed {
 		fmt.Fprintf(w, "the snapshot %s of %s was on %s already\n", done.Snapshot, done.VM, done.Host)
 	} else {

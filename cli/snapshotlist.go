@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 func listSnapshotsCommand() *cobra.Command {
@@ -31,7 +31,7 @@ func listSnapshotsCommand() *cobra.Command {
 		})
 }
 
-func printSnapshots(w io.Writer, all []node.SnapshotInfo) {
+func printSnapshots(w io.Writer, all []nodeapi.SnapshotInfo) {
 	fmt.Fprintln(w, "NAME\tHOSTS\tSTATE\tMIB\tPATH\tNOTE")
 	for _, s := range all {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", s.Name, cmp.Or(strings.Join(s.Hosts, ","), s.Host), s.State, s.Bytes>>20, cmp.Or(s.Path, "-"), snapshotNote(s))
@@ -39,11 +39,11 @@ func printSnapshots(w io.Writer, all []node.SnapshotInfo) {
 }
 
 // snapshotNote says what is under way for a snapshot, or what is wrong with it.
-func snapshotNote(s node.SnapshotInfo) string {
+func snapshotNote(s nodeapi.SnapshotInfo) string {
 	switch {
-	case s.State == node.SnapshotTaking && s.Total > 0:
+	case s.State == nodeapi.SnapshotTaking && s.Total > 0:
 		return share(s.Progress)
-	case s.State != node.SnapshotWhole:
+	case s.State != nodeapi.SnapshotWhole:
 		return s.Error
 	case s.Temporary:
 		return "temporary, for a clone"

@@ -22,7 +22,7 @@ import (
 	"tandem/host/site"
 	"tandem/image"
 	"tandem/netswitch"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/vmspec"
 )
 
@@ -157,7 +157,7 @@ func (s *shell) find(ctx context.Context, name string) (*guest, error) {
 	switch {
 	case none == nil:
 		return g, nil
-	case node.Missing(err):
+	case nodeapi.Missing(err):
 		return nil, err
 	}
 	return nil, fmt.Errorf("%w; and the cluster could not be asked: %w", none, err)
@@ -187,7 +187,7 @@ func (s *shell) local(name string) (*guest, error) {
 }
 
 // remote is a VM of the cluster: its record has the network, its copies saw the address.
-func (s *shell) remote(v node.VMInfo) (*guest, error) {
+func (s *shell) remote(v nodeapi.VMInfo) (*guest, error) {
 	if v.Primary == nil {
 		return nil, fmt.Errorf("%s is not running (%s): run tandem start %s", v.Name, v.Status, v.Name)
 	}

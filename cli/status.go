@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -41,8 +41,8 @@ func listCommand() *cobra.Command {
 }
 
 // vmOf asks for a VM. If the cluster can't say, a copy on this host is shown, and lost says why no more.
-func vmOf(ctx context.Context, c *node.Client, name string) (v node.VMInfo, lost, err error) {
-	if v, err = c.VM(ctx, name); err == nil || node.Missing(err) {
+func vmOf(ctx context.Context, c *nodeapi.Client, name string) (v nodeapi.VMInfo, lost, err error) {
+	if v, err = c.VM(ctx, name); err == nil || nodeapi.Missing(err) {
 		return v, nil, err
 	}
 	here, _ := c.Here(ctx)
@@ -55,21 +55,21 @@ func vmOf(ctx context.Context, c *node.Client, name string) (v node.VMInfo, lost
 	return v, nil, err
 }
 
-func where(c *node.CopyInfo) string {
+func where(c *nodeapi.CopyInfo) string {
 	if c == nil {
 		return "-"
 	}
 	return c.Node + " (" + c.State + ")"
 }
 
-func statusOf(v node.VMInfo) string {
+func statusOf(v nodeapi.VMInfo) string {
 	if v.Template {
 		return "template"
 	}
 	return v.Status
 }
 
-func describeVM(w io.Writer, v node.VMInfo) {
+func describeVM(w io.Writer, v nodeapi.VMInfo) {
 	fmt.Fprintf(w, "status\t%s\n", statusOf(v))
 	if v.Detail != "" {
 		fmt.Fprintf(w, "detail\t%s\n", v.Detail)
@@ -176,7 +176,7 @@ func ftStatus() *cobra.Command {
 }
 
 // awaitProtection asks for a VM until it is protected, or the time is over.
-func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration) (node.VMInfo, error) {
+func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration) (nodeapi.VMInfo, error) {
 	for end := time.Now().Add(most); ; {
 		v, _, err := vmOf(ctx, a.client(), vm)
 		if err != nil || v.Protected || !time.Now().Before(end) {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/api"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // tokenCommand is about tokens of both kinds: those that let hosts join, and those of the
@@ -65,7 +65,7 @@ func minute(t time.Time) string {
 
 func tokenCreate() *cobra.Command {
 	var role string
-	var q node.TokenRequest
+	var q nodeapi.TokenRequest
 	var expires time.Duration
 	c := asking("create --role ROLE", "Create a token for the HTTP API and the dashboard", 0, 0, "no arguments",
 		func(ctx context.Context, c *cobra.Command, a *asks, _ []string) (err error) {

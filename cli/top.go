@@ -19,17 +19,17 @@ import (
 	"golang.org/x/term"
 
 	"tandem/api"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // view is what tandem top knows of a cluster.
 type view struct {
-	info    node.Info
-	nodes   []node.NodeInfo
-	vms     []node.VMInfo
-	samples map[string][]node.Sample // the newest, by VM
-	events  []node.VMEvent           // the newest
-	lost    error                    // why nothing is heard
+	info    nodeapi.Info
+	nodes   []nodeapi.NodeInfo
+	vms     []nodeapi.VMInfo
+	samples map[string][]nodeapi.Sample // the newest, by VM
+	events  []nodeapi.VMEvent           // the newest
+	lost    error                       // why nothing is heard
 }
 
 const (
@@ -39,7 +39,7 @@ const (
 )
 
 // load asks for all at once.
-func (v *view) load(ctx context.Context, c *node.Client) (err error) {
+func (v *view) load(ctx context.Context, c *nodeapi.Client) (err error) {
 	if v.info, err = c.Info(ctx); err != nil {
 		return err
 	}
@@ -49,14 +49,14 @@ func (v *view) load(ctx context.Context, c *node.Client) (err error) {
 	if v.vms, err = c.VMs(ctx); err != nil {
 		return err
 	}
-	v.samples, v.events = map[string][]node.Sample{}, nil
+	v.samples, v.events = map[string][]nodeapi.Sample{}, nil
 	for _, m := range v.vms {
 		events, err := c.Events(ctx, m.Name)
 		if err != nil {
 			return err
 		}
 		for _, e := range events {
-			v.events = append(v.events, node.VMEvent{VM: m.Name, Event: e})
+			v.events = append(v.events, nodeapi.VMEvent{VM: m.Name, Event: e})
 		}
 		if m.Primary == nil {
 			continue
@@ -70,7 +70,7 @@ func (v *view) load(ctx context.Context, c *node.Client) (err error) {
 }
 
 func (v *view) trim() {
-	slices.SortStableFunc(v.events, func(a, b node.VMEvent) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(v.events, func(a, b nodeapi.VMEvent) int { return a.Time.Compare(b.Time) })
 	v.events = v.events[max(0, len(v.events)-topEvents):]
 }
 
@@ -78,25 +78,25 @@ func (v *view) trim() {
 func (v *view) take(kind string, data []byte) (err error) {
 	switch kind {
 	case "info":
-		v.info = node.Info{}
+		v.info = nodeapi.Info{}
 		err = json.Unmarshal(data, &v.info)
 	case "node":
-		err = replace(&v.nodes, data, func(n node.NodeInfo) string { return n.Name })
+		err = replace(&v.nodes, data, func(n nodeapi.NodeInfo) string { return n.Name })
 	case "vm":
-		err = replace(&v.vms, data, func(m node.VMInfo) string { return m.Name })
+		err = replace(&v.vms, data, func(m nodeapi.VMInfo) string { return m.Name })
 	case "gone":
-		var g node.Gone
+		var g nodeapi.Gone
 		err = json.Unmarshal(data, &g)
-		v.nodes = slices.DeleteFunc(v.nodes, func(n node.NodeInfo) bool { return g.Kind == "node" && n.Name == g.Name })
-		v.vms = slices.DeleteFunc(v.vms, func(m node.VMInfo) bool { return g.Kind == "vm" && m.Name == g.Name })
+		v.nodes = slices.DeleteFunc(v.nodes, func(n nodeapi.NodeInfo) bool { return g.Kind == "node" && n.Name == g.Name })
+		v.vms = slices.DeleteFunc(v.vms, func(m nodeapi.VMInfo) bool { return g.Kind == "vm" && m.Name == g.Name })
 	case "event":
-		var e node.VMEvent
+		var e nodeapi.VMEvent
 		if err = json.Unmarshal(data, &e); e.VM != "" { // outages of the cluster are shown at the top
 			v.events = append(v.events, e)
 		}
 		v.trim()
 	case "tick":
-		var t node.Tick
+		var t nodeapi.Tick
 		err = json.Unmarshal(data, &t)
 		for _, s := range t.Samples {
 			list := v.samples[s.VM]
@@ -139,7 +139,7 @@ const (
 type row struct{ look, text string }
 
 // need says how much a VM needs somebody: the less the more, with the look of its line.
-func need(m node.VMInfo) (int, string) {
+func need(m nodeapi.VMInfo) (int, string) {
 	switch {
 	case m.Protected:
 		return 2, good
@@ -185,7 +185,7 @@ func (v *view) screen(now time.Time, width, height int) []row {
 	}
 	out = append(out, row{}, row{faint, fmt.Sprintf("%-16s %-28s %-10s %-10s %5s %9s %12s %9s %5s  %s", "VM", "STATUS", "PRIMARY", "BACKUP", "EPOCH", "LAG", "LOG", "DELAY", "CPU", "LAG, LAST MINUTE")})
 	vms := slices.Clone(v.vms)
-	slices.SortStableFunc(vms, func(a, b node.VMInfo) int {
+	slices.SortStableFunc(vms, func(a, b nodeapi.VMInfo) int {
 		x, _ := need(a)
 		y, _ := need(b)
 		return cmp.Or(cmp.Compare(x, y), strings.Compare(a.Name, b.Name))
@@ -197,7 +197,7 @@ func (v *view) screen(now time.Time, width, height int) []row {
 	out = append(out, row{}, row{faint, fmt.Sprintf("%-16s %-10s %9s %9s %9s %8s", "HOST", "STATE", "PRIMARIES", "BACKUPS", "LEFT", "ETCD")})
 	for _, n := range v.nodes {
 		look := plain
-		if n.State == "down" || n.Health == node.Down {
+		if n.State == "down" || n.Health == nodeapi.Down {
 			look = bad
 		}
 		out = append(out, row{look, fmt.Sprintf("%-16s %-10s %9d %9d %9s %8s %s", n.Name, n.State, n.Primaries, n.Backups, size(n.Left), orElse(n.Etcd, "-"), n.Evacuation)})
@@ -234,8 +234,8 @@ func clip(s string, width int) string {
 }
 
 // line is a VM's line.
-func (v *view) line(m node.VMInfo, now time.Time) string {
-	host := func(c *node.CopyInfo) string {
+func (v *view) line(m nodeapi.VMInfo, now time.Time) string {
+	host := func(c *nodeapi.CopyInfo) string {
 		if c == nil {
 			return "-"
 		}
@@ -277,7 +277,7 @@ func bits(bytes float64) string {
 }
 
 // bars draws lags in eighths of a line; 100 ms, where the primary stops, fill it.
-func bars(list []node.Sample) string {
+func bars(list []nodeapi.Sample) string {
 	levels := []rune("▁▂▃▄▅▆▇█")
 	out := make([]rune, len(list))
 	for i, s := range list {
@@ -294,7 +294,7 @@ func topCommand() *cobra.Command {
 			if len(list) == 1 {
 				return p.print(ctx, c.OutOrStdout(), a, list[0])
 			}
-			v := &view{samples: map[string][]node.Sample{}}
+			v := &view{samples: map[string][]nodeapi.Sample{}}
 			out, terminal := c.OutOrStdout().(*os.File)
 			if once || !terminal || !term.IsTerminal(int(out.Fd())) {
 				if err := v.load(ctx, a.client()); err != nil {
@@ -320,7 +320,7 @@ func topCommand() *cobra.Command {
 }
 
 // watch draws until q is pressed.
-func watch(ctx context.Context, c *node.Client, v *view, out *os.File) error {
+func watch(ctx context.Context, c *nodeapi.Client, v *view, out *os.File) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if in := int(os.Stdin.Fd()); term.IsTerminal(in) {

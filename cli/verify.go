@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/vmspec"
 )
@@ -35,13 +35,13 @@ func verifyDiskCommand() *cobra.Command {
 			case cancel:
 				return client.StopVerifying(ctx, vm)
 			case scheduling:
-				v, err := client.ScheduleVerifying(ctx, vm, node.VerifyScheduleRequest{Every: int64((every + time.Second - 1) / time.Second), Rate: bytes})
+				v, err := client.ScheduleVerifying(ctx, vm, nodeapi.VerifyScheduleRequest{Every: int64((every + time.Second - 1) / time.Second), Rate: bytes})
 				if err != nil {
 					return err
 				}
 				return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, verificationLine(&v)) })
 			}
-			before, err := client.Verify(ctx, vm, node.VerifyRequest{Rate: bytes, Use: use})
+			before, err := client.Verify(ctx, vm, nodeapi.VerifyRequest{Rate: bytes, Use: use})
 			if err != nil || leave {
 				return err
 			}
@@ -78,7 +78,7 @@ func parseRate(text string) (uint64, error) {
 const verifyStartTime = 30 * time.Second
 
 // awaitVerification shows the progress of the first run after an earlier one, until it has ended.
-func awaitVerification(ctx context.Context, w io.Writer, client *node.Client, vm string, earlier *registry.VerifyRun) (*registry.VerifyRun, error) {
+func awaitVerification(ctx context.Context, w io.Writer, client *nodeapi.Client, vm string, earlier *registry.VerifyRun) (*registry.VerifyRun, error) {
 	told := time.Now()
 	for began := told; ; time.Sleep(200 * time.Millisecond) {
 		v, err := client.VM(ctx, vm)
@@ -131,7 +131,7 @@ func unresolvedError(vm string, run *registry.VerifyRun) error {
 }
 
 // verificationLine describes the last verification of a VM and the next one.
-func verificationLine(v *node.Verification) string {
+func verificationLine(v *nodeapi.Verification) string {
 	parts := []string{"never verified"}
 	if last := v.Completed; last != nil {
 		var repaired uint64

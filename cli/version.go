@@ -16,7 +16,7 @@ import (
 	"tandem/machine"
 	"tandem/machine/core"
 	"tandem/machine/jit/native"
-	"tandem/node"
+	"tandem/node/observe"
 )
 
 // What the Makefile says of the source, since the go command does not always see its
@@ -79,7 +79,7 @@ func translatedGuests() (list []string) {
 		list = append(list, core.AMD64.String())
 	}
 	if len(native.LacksAVX512()) == 0 {
-		list = append(list, core.AMD64.String()+node.WithAVX512)
+		list = append(list, core.AMD64.String()+observe.WithAVX512)
 	}
 	return list
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/image"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/vmspec"
 )
@@ -23,7 +23,7 @@ import (
 // vmCommands are those about the VMs of a cluster.
 func vmCommands() []*cobra.Command {
 	yes, no := true, false
-	change := func(use, short string, q node.VMChange) *cobra.Command {
+	change := func(use, short string, q nodeapi.VMChange) *cobra.Command {
 		return asking(use+" NAME", short, 1, 1, "the name of a VM", func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			return a.client().ChangeVM(ctx, list[0], q)
 		})
@@ -31,8 +31,8 @@ func vmCommands() []*cobra.Command {
 	ft := &cobra.Command{Use: "ft", Short: "Manage a VM's fault tolerance (FT)"}
 	group(ft)
 	ft.AddCommand(
-		change("enable", "Protect a VM with a backup that can take over at any moment", node.VMChange{FT: &yes}),
-		change("disable", "Stop a VM's backup and run the VM unprotected", node.VMChange{FT: &no}),
+		change("enable", "Protect a VM with a backup that can take over at any moment", nodeapi.VMChange{FT: &yes}),
+		change("disable", "Stop a VM's backup and run the VM unprotected", nodeapi.VMChange{FT: &no}),
 		ftStatus(), testFailover(),
 		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If a daemon or\n"+
 			"a copy of an older release makes that impossible, the command prints a warning before it starts.", "backup"))
@@ -41,7 +41,7 @@ func vmCommands() []*cobra.Command {
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
 	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), snapshotCommand(),
 		startCommand(),
-		change("stop", "Power off a VM immediately, without shutting down the guest", node.VMChange{Power: &no}),
+		change("stop", "Power off a VM immediately, without shutting down the guest", nodeapi.VMChange{Power: &no}),
 		deleteCommand(),
 		moveCommand("migrate", "Move a running VM to another host (live migration)", "The VM is copied to the target host, unless it has a backup there, and that copy takes over. Network\n"+
 			"connections stay open.\n\n"+
@@ -54,7 +54,7 @@ func vmCommands() []*cobra.Command {
 }
 
 func createCommand() *cobra.Command {
-	q := node.CreateRequest{}
+	q := nodeapi.CreateRequest{}
 	s := &q.Spec
 	var diskSize string
 	var drives uint8
@@ -111,11 +111,11 @@ func createCommand() *cobra.Command {
 			q.Start, s.Service = q.Start || wait.port != 0, cmp.Or(s.Service, wait.port)
 			began := time.Now()
 			err := a.client().Create(ctx, q)
-			if errors.Is(err, node.ErrOlder) && len(q.FromImage) > 0 { // such a daemon knows no image's hardware
+			if errors.Is(err, nodeapi.ErrOlder) && len(q.FromImage) > 0 { // such a daemon knows no image's hardware
 				q.FromImage = nil
 				err = a.client().Create(ctx, q)
 			}
-			if errors.Is(err, node.ErrOlder) && s.Service != 0 && !c.Flags().Changed("service-port") {
+			if errors.Is(err, nodeapi.ErrOlder) && s.Service != 0 && !c.Flags().Changed("service-port") {
 				s.Service = 0 // we look for the service ourselves; the dashboard won't
 				err = a.client().Create(ctx, q)
 			}
@@ -181,9 +181,9 @@ func cpusOf(n int) string {
 }
 
 // try says what would come of a VM.
-func try(ctx context.Context, w io.Writer, a *asks, q node.CreateRequest) error {
+func try(ctx context.Context, w io.Writer, a *asks, q nodeapi.CreateRequest) error {
 	v, err := a.client().Try(ctx, q)
-	if errors.Is(err, node.ErrOlder) && len(q.FromImage) > 0 {
+	if errors.Is(err, nodeapi.ErrOlder) && len(q.FromImage) > 0 {
 		q.FromImage = nil
 		v, err = a.client().Try(ctx, q)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/vmspec"
 )
 
@@ -64,7 +64,7 @@ func (p *portWait) await(ctx context.Context, w io.Writer, a *asks, vm string) e
 	}
 }
 
-func (p *portWait) reach(ctx context.Context, a *asks, v node.VMInfo) error {
+func (p *portWait) reach(ctx context.Context, a *asks, v nodeapi.VMInfo) error {
 	g, err := (&shell{port: p.port, ask: a}).remote(v)
 	if err != nil {
 		return err

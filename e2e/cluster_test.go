@@ -25,7 +25,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/host/control"
-	"tandem/node"
+	"tandem/nodeapi"
 )
 
 // lab is a network of hosts that are namespaces: a bridge, with the store and the
@@ -259,7 +259,7 @@ func (l *lab) fatalf(format string, args ...any) {
 	l.t.Fatalf(format, args...) // last, so that it is beside the verdict
 }
 
-func (l *lab) vm(host, name string) (v node.VMInfo) {
+func (l *lab) vm(host, name string) (v nodeapi.VMInfo) {
 	out, _, _ := l.try(host, "info", name, "--format", "json")
 	json.Unmarshal([]byte(out), &v)
 	return v
@@ -340,7 +340,7 @@ func (l *lab) formCluster(hosts ...string) map[string]*exec.Cmd {
 	daemons := map[string]*exec.Cmd{}
 	for _, h := range hosts {
 		daemons[h] = l.node(h)
-		l.until("the daemon of "+h, time.Minute, func() bool { _, err := os.Stat(l.path(h, "run", node.Socket)); return err == nil })
+		l.until("the daemon of "+h, time.Minute, func() bool { _, err := os.Stat(l.path(h, "run", nodeapi.Socket)); return err == nil })
 	}
 	token := strings.TrimSpace(l.ask(hosts[0], "cluster", "init", "--name", hosts[0], "--address", "10.99.0.11"))
 	for i, h := range hosts[1:] {
@@ -451,7 +451,7 @@ func TestCluster(t *testing.T) {
 	t.Logf("%s is dead; the backup is live after %v, the client's longest wait is %v", victim, l.live(before.Backup.Node, "web").Sub(killed), longest)
 	// A new backup is made without a hand; but of three votes two are left, which
 	// don't outlive another host, and the status says so.
-	var after node.VMInfo
+	var after nodeapi.VMInfo
 	l.until("a backup again", time.Minute, func() bool {
 		write(200 * time.Millisecond)
 		after = l.vm(third, "web")
@@ -641,7 +641,7 @@ func TestWitness(t *testing.T) {
 	l.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--export", "vm="+filepath.Join(img, "disk.raw"), "--state", l.dir)
 	for _, h := range []string{"n1", "n2"} {
 		l.node(h)
-		l.until("the daemon of "+h, time.Minute, func() bool { _, err := os.Stat(l.path(h, "run", node.Socket)); return err == nil })
+		l.until("the daemon of "+h, time.Minute, func() bool { _, err := os.Stat(l.path(h, "run", nodeapi.Socket)); return err == nil })
 	}
 	token := strings.TrimSpace(l.ask("n1", "cluster", "init", "--name", "n1", "--address", "10.99.0.11"))
 	l.ask("n2", "cluster", "join", token, "--name", "n2", "--address", "10.99.0.12")

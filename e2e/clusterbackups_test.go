@@ -17,7 +17,8 @@ import (
 	"time"
 
 	"tandem/cluster"
-	"tandem/node"
+	"tandem/nodeapi"
+	"tandem/vmspec"
 )
 
 // newWebCluster makes a cluster of hosts with the protected VM web on the first one, and a client that writes to it.
@@ -25,7 +26,7 @@ func newWebCluster(t *testing.T, disk string, hosts ...string) (*lab, *writer) {
 	t.Helper()
 	img := guest(t)
 	l, _ := newCluster(t, img, hosts...)
-	if disk == node.Replicated {
+	if disk == vmspec.Replicated {
 		img = guest(t) // the store holds the first one open
 	}
 	l.ask(hosts[0], "create", "web", "--image", img, "--memory", "256M", "--ft", "--start", "--host", hosts[0],
@@ -35,7 +36,7 @@ func newWebCluster(t *testing.T, disk string, hosts ...string) (*lab, *writer) {
 }
 
 // awaitBackups waits until web has exactly n backups, and all of them could take over.
-func (l *lab) awaitBackups(n int) (v node.VMInfo) {
+func (l *lab) awaitBackups(n int) (v nodeapi.VMInfo) {
 	l.t.Helper()
 	l.until(fmt.Sprint(n, " backups"), 5*time.Minute, func() bool {
 		v = l.vm("n1", "web")
@@ -46,14 +47,14 @@ func (l *lab) awaitBackups(n int) (v node.VMInfo) {
 
 // staysProtected runs a command, and checks that web has a backup that could take over at every look meanwhile.
 // On a busy machine a vote of etcd may be missed for a moment, which is no fault of the command.
-func (l *lab) staysProtected(backups int, command ...string) node.VMInfo {
+func (l *lab) staysProtected(backups int, command ...string) nodeapi.VMInfo {
 	l.t.Helper()
 	ctx, stop := context.WithCancel(l.t.Context())
 	defer stop()
 	gap := make(chan string, 1)
 	go func() {
 		defer close(gap)
-		for client := node.NewClient(l.path("n1", "run")); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		for client := nodeapi.NewClient(l.path("n1", "run")); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 			if v, err := client.VM(ctx, "web"); err == nil && (v.BackupsReady == 0 || !v.Protected && v.Status != cluster.NoArbiter.String()) {
 				gap <- fmt.Sprintf("%s (%s); primary %+v, backup %+v", v.Status, v.Detail, v.Primary, v.Backup)
 				return
@@ -153,12 +154,12 @@ func TestChaosClusterMoves(t *testing.T) {
 }
 
 // randomMove returns a command that moves the primary or a backup.
-func randomMove(v node.VMInfo, hosts []string) []string {
+func randomMove(v nodeapi.VMInfo, hosts []string) []string {
 	for {
 		to := hosts[rand.IntN(len(hosts))]
 		switch {
 		case to == v.Primary.Node:
-		case rand.IntN(2) == 0 || slices.ContainsFunc(v.Backups(), func(c *node.CopyInfo) bool { return c.Node == to }):
+		case rand.IntN(2) == 0 || slices.ContainsFunc(v.Backups(), func(c *nodeapi.CopyInfo) bool { return c.Node == to }):
 			return []string{"migrate", "web", "--to", to}
 		default:
 			return []string{"ft", "migrate-backup", "web", "--to", to}

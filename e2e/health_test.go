@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -35,7 +35,7 @@ func (l *healthLab) powerOn(host string) {
 	l.ip("-n", l.ns(labWorld), "link", "set", "v-"+host, "up")
 	if host != "w" {
 		l.node(host)
-		l.until("the daemon of "+host, time.Minute, func() bool { _, err := os.Stat(l.path(host, "run", node.Socket)); return err == nil })
+		l.until("the daemon of "+host, time.Minute, func() bool { _, err := os.Stat(l.path(host, "run", nodeapi.Socket)); return err == nil })
 		return
 	}
 	l.start("w", "store", "--listen", healthStore, "--folder", l.path("w", "disks"), "--state", l.path("w"))

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"tandem/image"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/vnc/vnctest"
 )
 
@@ -144,7 +144,7 @@ func TestScreenFollowsVM(t *testing.T) {
 	l, _ := newCluster(t, typewriter(t), hosts...)
 	l.giveBIOS("n1")
 	l.ask("n1", "create", "web", "--firmware", "bios", "--memory", "64M", "--ft", "--start", "--disk", "nbd://10.99.0.1:10809/web")
-	var vm node.VMInfo
+	var vm nodeapi.VMInfo
 	protectedAgain := func() {
 		before := vm.Epoch
 		l.until("protected", 3*time.Minute, func() bool { vm = l.vm("n1", "web"); return vm.Protected && vm.Epoch > before })

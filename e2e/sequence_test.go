@@ -20,7 +20,7 @@ import (
 
 	"tandem/cluster"
 	"tandem/machine/machinetest"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -58,8 +58,8 @@ type sequence struct {
 	*model
 	seed    uint64
 	rng     *rand.Rand
-	clients map[string]*node.Client
-	infos   map[string]node.VMInfo // of the last look
+	clients map[string]*nodeapi.Client
+	infos   map[string]nodeapi.VMInfo // of the last look
 
 	down   string // the machine that is off; with two off there would be no quorum
 	victim string // the machine that loses power during the next command
@@ -84,10 +84,10 @@ const (
 )
 
 func newSequence(t *testing.T, seed uint64, program []byte) *sequence {
-	s := &sequence{testbed: newTestbed(t, layouts[seed%uint64(len(layouts))]), model: newModel(), seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), clients: map[string]*node.Client{}, limit: commandTime, began: time.Now()}
+	s := &sequence{testbed: newTestbed(t, layouts[seed%uint64(len(layouts))]), model: newModel(), seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), clients: map[string]*nodeapi.Client{}, limit: commandTime, began: time.Now()}
 	s.must(os.WriteFile(s.path("guest"), program, 0o644))
 	for _, m := range s.machines {
-		s.clients[m] = node.NewClient(s.path(m, "run"))
+		s.clients[m] = nodeapi.NewClient(s.path(m, "run"))
 	}
 	t.Cleanup(func() {
 		if t.Failed() || *seedCount == 1 {
@@ -155,7 +155,7 @@ func (s *sequence) up() []string {
 	return slices.DeleteFunc(slices.Clone(s.servers), func(m string) bool { return m == s.down })
 }
 
-func (s *sequence) client() *node.Client { return s.clients[s.up()[0]] }
+func (s *sequence) client() *nodeapi.Client { return s.clients[s.up()[0]] }
 
 // tandem types a command on any server that is on.
 func (s *sequence) tandem(format string, args ...any) (string, outcome) {
@@ -213,9 +213,9 @@ func (s *sequence) change(vm, format string, args ...any) outcome {
 
 // look has the model follow the cluster's definitions.
 func (s *sequence) look() {
-	var list []node.VMInfo
+	var list []nodeapi.VMInfo
 	s.await(recoveryTime, func() (err error) { list, err = s.client().VMs(s.t.Context()); return err })
-	s.infos = map[string]node.VMInfo{}
+	s.infos = map[string]nodeapi.VMInfo{}
 	now := map[string]definition{}
 	for _, v := range list {
 		if s.infos[v.Name] = v; v.Deleted {
@@ -234,7 +234,7 @@ func (s *sequence) look() {
 	}
 }
 
-func runs(v node.VMInfo) bool {
+func runs(v nodeapi.VMInfo) bool {
 	return v.Power && (v.Filling == nil || v.Filling.Over != "") && v.Primary != nil && v.Primary.State == cluster.Running.String()
 }
 

@@ -16,8 +16,9 @@ import (
 
 	"tandem/host/filedisk"
 	"tandem/host/site"
-	"tandem/node"
+	"tandem/nodeapi"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // The kinds of steps of TestSequences.
@@ -200,7 +201,7 @@ func (s *sequence) detach() bool {
 }
 
 func (s *sequence) moveDisk() bool {
-	drive, to := s.rng.IntN(drives), node.Replicated
+	drive, to := s.rng.IntN(drives), vmspec.Replicated
 	if !runs(s.infos[s.vm]) || s.vms[s.vm].disks[drive] == "" {
 		return false
 	}
@@ -239,7 +240,7 @@ func (s *sequence) snapshot() bool {
 		return false
 	}
 	if out, o := s.tandem("snapshot create %s --format json", s.vm); o == done {
-		var taken node.SnapshotInfo
+		var taken nodeapi.SnapshotInfo
 		s.must(json.Unmarshal([]byte(out), &taken))
 		s.snapshotTaken(s.vm, taken.Name)
 	}
@@ -255,7 +256,9 @@ func (s *sequence) schedule() bool {
 	s.tandem("snapshot schedule %s --every 1h --keep 1", s.vm)
 	_ = retry(settleTime, func() error { // The sequence goes on in any case.
 		list, _ := s.client().Snapshots(s.t.Context(), s.vm)
-		if !slices.ContainsFunc(list, func(i node.SnapshotInfo) bool { return i.Taken.After(began) && (len(i.Hosts) > 1 || i.CopyError != "") }) {
+		if !slices.ContainsFunc(list, func(i nodeapi.SnapshotInfo) bool {
+			return i.Taken.After(began) && (len(i.Hosts) > 1 || i.CopyError != "")
+		}) {
 			return errors.New("the snapshot is not copied yet")
 		}
 		return nil
@@ -335,7 +338,7 @@ func (s *sequence) backUp() bool {
 
 // revive restores the VMs of the last cluster backup that were deleted since.
 func (s *sequence) revive() bool {
-	var b node.Backup
+	var b nodeapi.Backup
 	text, _ := os.ReadFile(s.path("cluster.json"))
 	if json.Unmarshal(text, &b) != nil || !slices.ContainsFunc(b.VMs, func(v registry.VM) bool { return s.vms[v.Name] == nil && s.anyFile(v) }) {
 		return false
@@ -405,7 +408,7 @@ func (s *sequence) join(machine string) {
 	s.await(recoveryTime, func() error { // A token is void if the cluster has got a new CA meanwhile.
 		token, err := s.client().Token(s.t.Context())
 		if err == nil {
-			err = s.clients[machine].Join(s.t.Context(), node.JoinRequest{Token: token, Name: machine, Address: s.address(machine), Port: node.DefaultPort})
+			err = s.clients[machine].Join(s.t.Context(), nodeapi.JoinRequest{Token: token, Name: machine, Address: s.address(machine), Port: nodeapi.DefaultPort})
 		}
 		s.note("%s joins: %v", machine, err)
 		return err
@@ -432,7 +435,7 @@ func (s *sequence) evacuate() bool {
 
 func (s *sequence) admit() bool {
 	nodes, _ := s.client().Nodes(s.t.Context())
-	i := slices.IndexFunc(nodes, func(n node.NodeInfo) bool { return n.Evacuation != "" })
+	i := slices.IndexFunc(nodes, func(n nodeapi.NodeInfo) bool { return n.Evacuation != "" })
 	if i >= 0 {
 		s.tandem("cluster restore %s", nodes[i].Name)
 	}
@@ -450,9 +453,9 @@ func (s *sequence) remove() bool {
 	s.tandem("cluster dead %s", s.down)
 	for { // The command waits until etcd can spare the member, and must be repeated if it is cut off.
 		_, o := s.tandemOn(s.up()[0], recoveryTime, "cluster remove "+s.down)
-		var nodes []node.NodeInfo
+		var nodes []nodeapi.NodeInfo
 		s.await(recoveryTime, func() (err error) { nodes, err = s.client().Nodes(s.t.Context()); return err })
-		if slices.ContainsFunc(nodes, func(n node.NodeInfo) bool { return n.Name == s.down }) {
+		if slices.ContainsFunc(nodes, func(n nodeapi.NodeInfo) bool { return n.Name == s.down }) {
 			return true
 		}
 		if o != unknown {

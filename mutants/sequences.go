@@ -4,9 +4,9 @@ package main
 
 // ofSequences are the bugs that random sequences of commands have found.
 var ofSequences = []mutant{
-	{"sequences: a disk without a current copy is detached for good", "node/replicatedattach.go",
+	{"sequences: a disk without a current copy is detached for good", "node/disks/attach.go",
 		"slices.ContainsFunc(holders, current) || !slices.ContainsFunc(holders, mayReturn)", "slices.ContainsFunc(holders, current) || slices.ContainsFunc(holders, mayReturn)",
 		"./node", "TestDetachNeedsCurrentCopy", ""},
-	{"sequences: a backup that never started outlives its VM", "node/backuporders.go",
-		"(c.Epoch <= b.Epoch || c.Role == roleBackup)", "c.Epoch <= b.Epoch", "./node", "TestUnstartedBackupEndsWithVM", ""},
+	{"sequences: a backup that never started outlives its VM", "node/observe/backups.go",
+		"(c.Epoch <= b.Epoch || c.Role == RoleBackup)", "c.Epoch <= b.Epoch", "./node/observe", "TestUnstartedBackupEndsWithVM", ""},
 }

@@ -167,6 +167,6 @@ var mutants = append([]mutant{
 		"	return reader{at: n + 1}", "	return reader{at: n}", "./api", "TestStream", ""},
 	{"API: a reader that was too slow is not told", "api/stream.go",
 		"	if r.at < first || r.at > h.next || r.at == 0 {", "	if r.at = max(r.at, first); r.at > h.next {", "./api", "TestStream|TestSlowReader", ""},
-	{"API: who may operate may vouch that a host is dead", "node/api.go",
+	{"API: who may operate may vouch that a host is dead", "node/hosts/hosts.go",
 		"		if err := api.Need(r, api.Admin); err != nil {", "		if err := api.Need(r, api.Operate); err != nil {", "./node", "TestRemote", ""},
 }, slices.Concat(ofPCs, ofDisks, ofSeveral, ofCommands, ofSickHosts, ofRecovery, ofSequences, ofFlags)...)

@@ -9,143 +9,104 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"tandem/api"
-	"tandem/etcd"
-	"tandem/registry"
-	"tandem/vmspec"
+	"tandem/node/access"
+	"tandem/node/local"
+	"tandem/node/metrics"
+	"tandem/node/peers"
+	"tandem/nodeapi"
 	"tandem/web"
 )
-
-// Socket is the name of the API's socket in the run folder. Who may open it may do
-// everything; its folder is the owner's only.
-const Socket = "node.sock"
-
-// CreateRequest makes a VM.
-type CreateRequest struct {
-	Name   string        `json:"name"`
-	FT     bool          `json:"ft"`
-	Start  bool          `json:"start"`
-	DryRun bool          `json:"dry_run,omitempty"` // make none, but say where it would start
-	Spec   registry.Spec `json:"spec"`
-
-	// FromImage lists those of cpus and memory that are only defaults, which the image's hardware replaces.
-	FromImage []string `json:"from_image,omitempty"`
-}
-
-// VMChange changes what is wanted of a VM; nil leaves a thing.
-type VMChange struct {
-	Power  *bool  `json:"power,omitempty"`
-	FT     *bool  `json:"ft,omitempty"`
-	CPUs   *int   `json:"cpus,omitempty"`   // from the next start on
-	Memory *int64 `json:"memory,omitempty"` // bytes, from the next start on
-	Force  bool   `json:"force,omitempty"`  // accept a size that may starve the guest or leave it without a backup
-
-	Service *uint16 `json:"service_port,omitempty"` // TCP port at which the guest is to answer; 0: none
-
-	Settings vmspec.Changes `json:"settings,omitempty"` // the other settings that tandem set can change
-}
-
-// NodeChange changes what is wanted of a node; nil leaves a thing.
-type NodeChange struct {
-	Evacuation *string `json:"evacuation,omitempty"` // "", evacuate, force
-	Cordoned   *bool   `json:"cordoned,omitempty"`
-	Dead       *bool   `json:"dead,omitempty"` // an operator vouches that it has ended
-}
-
-func refuse(format string, args ...any) error {
-	return api.Failf(http.StatusBadRequest, format, args...)
-}
-
-func missing(what, name string) error {
-	return api.Failure{Code: http.StatusNotFound, Reason: api.NoSuch(what), Err: fmt.Errorf("there is no %s %s", what, name)}
-}
 
 // routes are all that a node can be asked for. docs/api.md and api/openapi.yaml describe them.
 func (n *Node) routes() []api.Route {
 	return []api.Route{
-		{Pattern: "GET /v1/info", Role: api.View, Do: n.getInfo},
-		{Pattern: "POST /v1/cluster/init", Role: api.Admin, Do: n.postInit},
-		{Pattern: "POST /v1/cluster/join", Role: api.Admin, Do: n.postJoin},
-		{Pattern: "POST /v1/cluster/token", Role: api.Admin, Do: n.postToken},
-		{Pattern: "DELETE /v1/cluster/token", Role: api.Admin, Do: n.deleteTokens},
-		{Pattern: "POST /v1/cluster/confirm", Role: api.Admin, Do: n.postConfirm},
-		{Pattern: "POST /v1/cluster/continue", Role: api.Admin, Do: n.postContinue},
+		{Pattern: "GET /v1/info", Role: api.View, Do: n.reporter.GetInfo},
+		{Pattern: "POST /v1/cluster/init", Role: api.Admin, Do: n.member.PostInit},
+		{Pattern: "POST /v1/cluster/join", Role: api.Admin, Do: n.member.PostJoin},
+		{Pattern: "POST /v1/cluster/token", Role: api.Admin, Do: n.admitter.PostToken},
+		{Pattern: "DELETE /v1/cluster/token", Role: api.Admin, Do: n.admitter.DeleteTokens},
+		{Pattern: "POST /v1/cluster/confirm", Role: api.Admin, Do: n.member.PostConfirm},
+		{Pattern: "POST /v1/cluster/continue", Role: api.Admin, Do: n.member.PostContinue},
 		{Pattern: "POST /v1/cluster/leave", Role: api.Admin, Do: n.postLeave},
-		{Pattern: "GET /v1/cluster/backup", Role: api.Admin, Do: n.getBackup},
-		{Pattern: "POST /v1/cluster/restore", Role: api.Admin, Do: n.postRestore},
-		{Pattern: "GET /v1/certificates", Role: api.View, Do: n.getCertificates},
-		{Pattern: "POST /v1/certificates/rotate", Role: api.Admin, Do: n.postRotate},
-		{Pattern: "GET /v1/tokens", Role: api.Admin, Do: n.getTokens},
-		{Pattern: "POST /v1/tokens", Role: api.Admin, Do: n.postAPIToken},
-		{Pattern: "DELETE /v1/tokens/{id}", Role: api.Admin, Do: n.deleteToken},
-		{Pattern: "GET /v1/notifications", Role: api.Admin, Do: n.getNotifications},
-		{Pattern: "PUT /v1/notifications/{name}", Role: api.Admin, Do: n.putNotification},
-		{Pattern: "DELETE /v1/notifications/{name}", Role: api.Admin, Do: n.deleteNotification},
-		{Pattern: "POST /v1/notifications/{name}/test", Role: api.Admin, Do: n.postNotificationTest},
-		{Pattern: "GET /v1/nodes", Role: api.View, Do: n.getNodes},
-		{Pattern: "PATCH /v1/nodes/{name}", Role: api.Operate, Do: n.patchNode},
-		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: n.deleteNode},
-		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: api.View, Do: n.getEvacuationGaps},
-		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: api.View, Do: n.getOnlyCopies},
-		{Pattern: "GET /v1/events", Role: api.View, Do: n.getClusterEvents},
-		{Pattern: "GET /v1/vms", Role: api.View, Do: n.getVMs},
-		{Pattern: "GET /v1/here/vms", Role: api.View, Do: n.getVMsHere},
-		{Pattern: "POST /v1/here/accept-drive", Role: api.Admin, Do: n.postAcceptDrive},
-		{Pattern: "POST /v1/vms", Role: api.Admin, Do: n.postVM},
-		{Pattern: "GET /v1/vms/{name}", Role: api.View, Do: n.getVM},
-		{Pattern: "PATCH /v1/vms/{name}", Role: api.Operate, Do: n.patchVM},
-		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: n.deleteVM},
-		{Pattern: "GET /v1/vms/{name}/events", Role: api.View, Do: n.getEvents},
-		{Pattern: "GET /v1/vms/{name}/samples", Role: api.View, Do: n.getSamples},
-		{Pattern: "GET /v1/vms/{name}/history", Role: api.View, Do: n.getHistory},
-		{Pattern: "GET /v1/vms/{name}/console", Role: api.Operate, Serve: n.getConsole},
-		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: n.getScreen},
-		{Pattern: "GET /v1/vms/{name}/screenshot", Role: api.Operate, Serve: n.getScreenshot},
-		{Pattern: "GET /v1/vms/{name}/recording", Role: api.Operate, Serve: n.getRecording},
-		{Pattern: "POST /v1/vms/{name}/move", Role: api.Operate, Do: n.postMove},
-		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: api.View, Do: n.getMoveGaps},
-		{Pattern: "POST /v1/vms/{name}/resize", Role: api.Operate, Do: n.postResize},
-		{Pattern: "POST /v1/vms/{name}/memory", Role: api.Operate, Do: n.postMemory},
-		{Pattern: "POST /v1/vms/{name}/attach", Role: api.Operate, Do: n.postAttach},
-		{Pattern: "POST /v1/vms/{name}/detach", Role: api.Operate, Do: n.postDetach},
-		{Pattern: "PUT /v1/vms/{name}/cdrom", Role: api.Admin, Do: n.putCDROM},
-		{Pattern: "DELETE /v1/vms/{name}/cdrom", Role: api.Operate, Do: n.deleteCDROM},
-		{Pattern: "POST /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.postDiskMove},
-		{Pattern: "GET /v1/vms/{name}/disk-move", Role: api.View, Do: n.getDiskMove},
-		{Pattern: "DELETE /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.deleteDiskMove},
-		{Pattern: "POST /v1/vms/{name}/verify", Role: api.Operate, Do: n.postVerify},
-		{Pattern: "DELETE /v1/vms/{name}/verify", Role: api.Operate, Do: n.deleteVerify},
-		{Pattern: "PUT /v1/vms/{name}/verify-schedule", Role: api.Admin, Do: n.putVerifySchedule},
-		{Pattern: "POST /v1/vms/{name}/snapshots", Role: api.Operate, Do: n.postSnapshot},
-		{Pattern: "GET /v1/vms/{name}/snapshots", Role: api.View, Do: n.getSnapshots},
-		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: api.Admin, Do: n.deleteSnapshot},
-		{Pattern: "POST /v1/vms/{name}/snapshots/{snapshot}/restore", Role: api.Admin, Do: n.postRestoreSnapshot},
-		{Pattern: "GET /v1/vms/{name}/snapshots/{snapshot}/export", Role: api.Admin, Serve: n.getExport},
-		{Pattern: "POST /v1/snapshots/import", Role: api.Admin, Serve: n.postImport},
-		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.postClone},
-		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: n.postPin},
-		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: n.putSchedule},
-		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: api.Admin, Do: n.deleteSchedule},
-		{Pattern: "PUT /v1/vms/{name}/template", Role: api.Admin, Do: n.putTemplate},
-		{Pattern: "POST /v1/vms/{name}/reset", Role: api.Operate, Do: n.postCommand("reset")},
-		{Pattern: "POST /v1/vms/{name}/test-failover", Role: api.Operate, Do: n.postCommand("test-failover")},
-		{Pattern: "POST /v1/vms/{name}/shutdown", Role: api.Operate, Do: n.postCommand("shutdown")},
-		{Pattern: "POST /v1/vms/{name}/start-stale", Role: api.Admin, Do: n.postStaleStart},
-		{Pattern: "GET /v1/disks", Role: api.View, Do: n.getDisks},
-		{Pattern: "DELETE /v1/disks/{disk}", Role: api.Admin, Do: n.deleteDisk},
+		{Pattern: "GET /v1/cluster/backup", Role: api.Admin, Do: n.creator.GetBackup},
+		{Pattern: "POST /v1/cluster/restore", Role: api.Admin, Do: n.creator.PostRestore},
+		{Pattern: "GET /v1/certificates", Role: api.View, Do: n.rotation.GetCertificates},
+		{Pattern: "POST /v1/certificates/rotate", Role: api.Admin, Do: n.rotation.PostRotate},
+		{Pattern: "GET /v1/tokens", Role: api.Admin, Do: n.gate.GetTokens},
+		{Pattern: "POST /v1/tokens", Role: api.Admin, Do: n.gate.PostAPIToken},
+		{Pattern: "DELETE /v1/tokens/{id}", Role: api.Admin, Do: n.gate.DeleteToken},
+		{Pattern: "GET /v1/notifications", Role: api.Admin, Do: n.notifier.GetNotifications},
+		{Pattern: "PUT /v1/notifications/{name}", Role: api.Admin, Do: n.notifier.PutNotification},
+		{Pattern: "DELETE /v1/notifications/{name}", Role: api.Admin, Do: n.notifier.DeleteNotification},
+		{Pattern: "POST /v1/notifications/{name}/test", Role: api.Admin, Do: n.notifier.PostNotificationTest},
+		{Pattern: "GET /v1/nodes", Role: api.View, Do: n.reporter.GetNodes},
+		{Pattern: "PATCH /v1/nodes/{name}", Role: api.Operate, Do: n.hosts.PatchNode},
+		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: n.hosts.DeleteNode},
+		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: api.View, Do: n.planner.GetEvacuationGaps},
+		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: api.View, Do: n.hosts.GetOnlyCopies},
+		{Pattern: "GET /v1/events", Role: api.View, Do: n.records.GetClusterEvents},
+		{Pattern: "GET /v1/vms", Role: api.View, Do: n.reporter.GetVMs},
+		{Pattern: "GET /v1/here/vms", Role: api.View, Do: n.reporter.GetVMsHere},
+		{Pattern: "POST /v1/here/accept-drive", Role: api.Admin, Do: n.local.PostAcceptDrive},
+		{Pattern: "POST /v1/vms", Role: api.Admin, Do: n.creator.PostVM},
+		{Pattern: "GET /v1/vms/{name}", Role: api.View, Do: n.reporter.GetVM},
+		{Pattern: "PATCH /v1/vms/{name}", Role: api.Operate, Do: n.editor.PatchVM},
+		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: n.editor.DeleteVM},
+		{Pattern: "GET /v1/vms/{name}/events", Role: api.View, Do: n.records.GetEvents},
+		{Pattern: "GET /v1/vms/{name}/samples", Role: api.View, Do: n.sampler.GetSamples},
+		{Pattern: "GET /v1/vms/{name}/history", Role: api.View, Do: n.sampler.GetHistory},
+		{Pattern: "GET /v1/vms/{name}/console", Role: api.Operate, Serve: n.relay.GetConsole},
+		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: n.relay.GetScreen},
+		{Pattern: "GET /v1/vms/{name}/screenshot", Role: api.Operate, Serve: n.relay.GetScreenshot},
+		{Pattern: "GET /v1/vms/{name}/recording", Role: api.Operate, Serve: n.relay.GetRecording},
+		{Pattern: "POST /v1/vms/{name}/move", Role: api.Operate, Do: n.planner.PostMove},
+		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: api.View, Do: n.planner.GetMoveGaps},
+		{Pattern: "POST /v1/vms/{name}/resize", Role: api.Operate, Do: n.drives.PostResize},
+		{Pattern: "POST /v1/vms/{name}/memory", Role: api.Operate, Do: n.editor.PostMemory},
+		{Pattern: "POST /v1/vms/{name}/attach", Role: api.Operate, Do: n.drives.PostAttach},
+		{Pattern: "POST /v1/vms/{name}/detach", Role: api.Operate, Do: n.drives.PostDetach},
+		{Pattern: "PUT /v1/vms/{name}/cdrom", Role: api.Admin, Do: n.editor.PutCDROM},
+		{Pattern: "DELETE /v1/vms/{name}/cdrom", Role: api.Operate, Do: n.editor.DeleteCDROM},
+		{Pattern: "POST /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.drives.PostDiskMove},
+		{Pattern: "GET /v1/vms/{name}/disk-move", Role: api.View, Do: n.relay.GetDiskMove},
+		{Pattern: "DELETE /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.relay.DeleteDiskMove},
+		{Pattern: "POST /v1/vms/{name}/verify", Role: api.Operate, Do: n.verifier.PostVerify},
+		{Pattern: "DELETE /v1/vms/{name}/verify", Role: api.Operate, Do: n.verifier.DeleteVerify},
+		{Pattern: "PUT /v1/vms/{name}/verify-schedule", Role: api.Admin, Do: n.verifier.PutVerifySchedule},
+		{Pattern: "POST /v1/vms/{name}/snapshots", Role: api.Operate, Do: n.filler.PostSnapshot},
+		{Pattern: "GET /v1/vms/{name}/snapshots", Role: api.View, Do: n.catalog.GetSnapshots},
+		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: api.Admin, Do: n.catalog.DeleteSnapshot},
+		{Pattern: "POST /v1/vms/{name}/snapshots/{snapshot}/restore", Role: api.Admin, Do: n.filler.PostRestoreSnapshot},
+		{Pattern: "GET /v1/vms/{name}/snapshots/{snapshot}/export", Role: api.Admin, Serve: n.transfer.GetExport},
+		{Pattern: "POST /v1/snapshots/import", Role: api.Admin, Serve: n.creator.PostImport},
+		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.creator.PostClone},
+		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: n.editor.PostPin},
+		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: n.scheduler.PutSchedule},
+		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: api.Admin, Do: n.scheduler.DeleteSchedule},
+		{Pattern: "PUT /v1/vms/{name}/template", Role: api.Admin, Do: n.editor.PutTemplate},
+		{Pattern: "POST /v1/vms/{name}/reset", Role: api.Operate, Do: n.relay.PostCommand("reset")},
+		{Pattern: "POST /v1/vms/{name}/test-failover", Role: api.Operate, Do: n.relay.PostCommand("test-failover")},
+		{Pattern: "POST /v1/vms/{name}/shutdown", Role: api.Operate, Do: n.relay.PostCommand("shutdown")},
+		{Pattern: "POST /v1/vms/{name}/start-stale", Role: api.Admin, Do: n.drives.PostStaleStart},
+		{Pattern: "GET /v1/disks", Role: api.View, Do: n.storage.GetDisks},
+		{Pattern: "DELETE /v1/disks/{disk}", Role: api.Admin, Do: n.drives.DeleteDisk},
 		{Pattern: "GET /v1/metrics", Role: api.View, Serve: n.metricsHandler().ServeHTTP},
-		{Pattern: "GET /v1/stream", Role: api.View, Serve: n.hub.Serve},
+		{Pattern: "GET /v1/stream", Role: api.View, Serve: n.reporter.Hub.Serve},
 	}
 }
 
 // serveAPI opens the socket, in place of one that a daemon before us left, and the
 // address for others, if one was given.
 func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
-	s := api.New(guardGuests(n.routes()), web.Handler(), n.findToken, n.noteChange)
-	path := filepath.Join(n.opt.Run, Socket)
+	s := api.New(access.GuardGuests(n.routes()), web.Handler(), n.gate.FindToken, n.gate.NoteChange)
+	path := filepath.Join(n.local.Run, nodeapi.Socket)
 	os.Remove(path)
 	ln, err := net.Listen("unix", path)
 	if err == nil {
@@ -155,136 +116,83 @@ func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 		return nil, err
 	}
 	local := &http.Server{Handler: s.Local(), ReadHeaderTimeout: 5 * time.Second}
-	remote, err := n.serveRemote(ctx, s.Remote())
+	remote, err := n.gate.ServeRemote(ctx, s.Remote())
 	if err != nil {
 		ln.Close()
 		return nil, err
 	}
-	n.wg.Go(func() { local.Serve(ln) })
+	n.local.Go(func() { local.Serve(ln) })
 	return func() { local.Close(); remote.Close() }, nil
 }
 
-// joinTime bounds the making of a member, an etcd's start included.
-const joinTime = 3 * time.Minute
-
-func (n *Node) postInit(r *http.Request) (any, error) {
-	q, err := api.Read[InitRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), joinTime)
-	defer cancel()
-	token, err := n.Init(ctx, q)
-	if err != nil {
-		return nil, api.Fail(http.StatusBadRequest, err)
-	}
-	return map[string]string{"token": token}, nil
+// serveImages adds the routes by which hosts get boot files and image disks from each other.
+func (n *Node) serveImages(mux *http.ServeMux) {
+	mux.HandleFunc("POST "+peers.PeerPath+"images/find", n.peers.Known(api.Answer(n.finder.PostFindHere)))
+	mux.HandleFunc("POST "+peers.PeerPath+"images/fetch", n.peers.Known(api.Answer(n.cache.PostFetchHere)))
+	mux.HandleFunc("POST "+peers.PeerPath+"images/disc", n.peers.Known(api.Answer(n.cache.PostDiscHere)))
+	mux.HandleFunc("GET "+peers.PeerPath+"images/files/{sum}", n.peers.Known(n.cache.GetBootFile))
+	mux.HandleFunc("GET "+peers.PeerPath+"images/disk", n.peers.Known(n.finder.GetImageDisk))
+	mux.HandleFunc("GET "+peers.PeerPath+"images/disk-ranges", n.peers.Known(api.Answer(n.finder.GetImageRanges)))
 }
 
-func (n *Node) postJoin(r *http.Request) (any, error) {
-	q, err := api.Read[JoinRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), joinTime)
-	defer cancel()
-	if err := n.Join(ctx, q); err != nil {
-		return nil, api.Fail(http.StatusBadRequest, err)
-	}
-	return struct{}{}, nil
+// metricsHandler answers with all metrics, as Prometheus reads them.
+func (n *Node) metricsHandler() http.Handler {
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(metrics.NewCollector(n.records, n.health, n.table), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
 }
 
-func (n *Node) postToken(r *http.Request) (any, error) {
-	token, err := n.NewToken(r.Context())
-	return map[string]string{"token": token}, err
+// serveMetrics serves Prometheus, if an address was given.
+func (n *Node) serveMetrics(ctx context.Context) (*http.Server, error) {
+	if n.local.Metrics == "" {
+		return nil, nil
+	}
+	ln, err := local.Listen(ctx, n.local.Metrics)
+	if err != nil {
+		return nil, fmt.Errorf("--metrics %s: %w; choose an address of this host and a free port", n.local.Metrics, err)
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", n.metricsHandler())
+	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	n.local.Go(func() { srv.Serve(ln) })
+	return srv, nil
 }
 
-func (n *Node) deleteTokens(r *http.Request) (any, error) {
-	c, err := n.connected()
-	if err != nil {
-		return nil, err
-	}
-	return struct{}{}, c.DropTokens(r.Context())
+// servePeers adds what other daemons ask.
+func (n *Node) servePeers(mux *http.ServeMux) {
+	known := n.peers.Known
+	n.serveImages(mux)
+	mux.HandleFunc("GET "+peers.PeerPath+"trust", known(api.Answer(n.keys.GetTrust)))
+	mux.HandleFunc("POST "+peers.PeerPath+"certificate", known(api.Answer(n.keys.PostCertificate)))
+	mux.HandleFunc("POST "+peers.PeerPath+"vms/{name}/{command}", known(api.Answer(func(r *http.Request) (any, error) {
+		return struct{}{}, n.relay.CommandHere(r.PathValue("name"), r.PathValue("command"))
+	})))
+	mux.HandleFunc("POST "+peers.PeerPath+"vms/{name}/order/{order}", known(api.Answer(n.relay.FollowPeer)))
+	mux.HandleFunc("GET "+peers.PeerPath+"vms/{name}/disk-move", known(api.Answer(n.relay.GetDiskMoveHere)))
+	mux.HandleFunc("GET "+peers.PeerPath+"vms/{name}/snapshots", known(api.Answer(n.catalog.GetSnapshotsHere)))
+	mux.HandleFunc("DELETE "+peers.PeerPath+"vms/{name}/snapshots/{snapshot}", known(api.Answer(n.catalog.DeleteSnapshotHere)))
+	n.serveSnapshots(mux)
+	mux.HandleFunc("GET "+peers.PeerPath+"vms/{name}/console", known(func(w http.ResponseWriter, r *http.Request) {
+		n.relay.Join(w, r, func() (net.Conn, error) { return n.table.ConsoleHere(r) })
+	}))
+	mux.HandleFunc("GET "+peers.PeerPath+"vms/{name}/screen", known(func(w http.ResponseWriter, r *http.Request) {
+		n.relay.Join(w, r, func() (net.Conn, error) { return n.table.ScreenHere(r) })
+	}))
+	mux.HandleFunc("GET "+peers.PeerPath+"vms/{name}/recording", known(func(w http.ResponseWriter, r *http.Request) {
+		n.relay.Join(w, r, func() (net.Conn, error) { return n.table.RecordingHere(r) })
+	}))
+	mux.HandleFunc("POST "+peers.PeerPath+"vms/{name}/fill", known(api.Answer(n.filler.PostFillHere)))
+	mux.HandleFunc("POST "+peers.PeerPath+"vms/{name}/disk-job", known(api.Answer(n.filler.PostDiskJobHere)))
+	mux.HandleFunc("POST "+peers.PeerPath+"vms/{name}/fetch-disks", known(api.Answer(n.storage.PostFetchDisks)))
+	mux.HandleFunc("GET "+peers.PeerPath+"vms/{name}/disks", known(n.storage.GetDiskStream))
+	mux.HandleFunc("GET "+peers.PeerPath+"samples", known(api.Answer(n.sampler.GetSamplesHere)))
 }
 
-func (n *Node) postConfirm(r *http.Request) (any, error) {
-	c, err := n.connected()
-	if err != nil {
-		return nil, err
-	}
-	return struct{}{}, c.Confirm(r.Context())
-}
-
-// look loads the registry for a request.
-func (n *Node) look(ctx context.Context) (*etcd.Client, *registry.Snapshot, error) {
-	c, err := n.connected()
-	if err != nil {
-		return nil, nil, err
-	}
-	s, err := c.Load(ctx)
-	if err != nil {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		err = n.votes.explain(err)
-	}
-	return c, s, err
-}
-
-// lookVM is look for a request about a VM.
-func (n *Node) lookVM(r *http.Request) (c *etcd.Client, s *registry.Snapshot, v registry.VM, err error) {
-	if c, s, err = n.look(r.Context()); err != nil {
-		return c, s, v, err
-	}
-	name := r.PathValue("name")
-	v, ok := s.VM(name)
-	if !ok {
-		err = missing("VM", name)
-	}
-	return c, s, v, err
-}
-
-// askedOf reads what is asked of the VM that a request names.
-func askedOf[T any](n *Node, r *http.Request) (q T, c *etcd.Client, s *registry.Snapshot, v registry.VM, err error) {
-	if q, err = api.Read[T](r); err == nil {
-		c, s, v, err = n.lookVM(r)
-	}
-	return q, c, s, v, err
-}
-
-func (n *Node) patchNode(r *http.Request) (any, error) {
-	q, err := api.Read[NodeChange](r)
-	if err != nil {
-		return nil, err
-	}
-	c, s, err := n.look(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	name := r.PathValue("name")
-	h, ok := s.Node(name)
-	if !ok {
-		return nil, missing("node", name)
-	}
-	if q.Evacuation != nil {
-		if !slices.Contains([]string{"", evacuate, forceEvacuate}, *q.Evacuation) {
-			return nil, refuse("evacuation %q: choose evacuate, force or an empty string", *q.Evacuation)
-		}
-		h.Evacuation = *q.Evacuation
-	}
-	if q.Cordoned != nil {
-		h.Cordoned = *q.Cordoned
-	}
-	if q.Dead != nil {
-		if err := api.Need(r, api.Admin); err != nil {
-			return nil, err
-		}
-		h.Dead = ""
-		if _, up := s.Alive[name]; *q.Dead && up {
-			return nil, refuse("%s is still responding, so it cannot be declared dead", name)
-		}
-		if *q.Dead {
-			h.Dead = "confirmed at " + time.Now().UTC().Format(time.RFC3339)
-		}
-	}
-	return h, c.SaveNode(r.Context(), s, h)
+// serveSnapshots adds what other daemons ask about copies of snapshots.
+func (n *Node) serveSnapshots(mux *http.ServeMux) {
+	const one = peers.PeerPath + "vms/{name}/snapshots/{snapshot}"
+	mux.HandleFunc("GET "+peers.PeerPath+"snapshots", n.peers.Known(api.Answer(n.catalog.GetInventory)))
+	mux.HandleFunc("GET "+one+"/stream", n.peers.Known(n.transfer.GetSnapshotStream))
+	mux.HandleFunc("GET "+one+"/export", n.peers.Known(n.transfer.GetExportHere))
+	mux.HandleFunc("POST "+one+"/fetch", n.peers.Known(api.Answer(n.transfer.PostFetch)))
 }

@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/image"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/vmspec"
 )
@@ -40,7 +43,7 @@ func TestDiscIsPinned(t *testing.T) {
 	}
 	set := func(vm, file string) error {
 		value, _ := json.Marshal(file)
-		return d.ChangeVM(ctx, vm, VMChange{Settings: vmspec.Changes{"cdrom": value}})
+		return d.ChangeVM(ctx, vm, nodeapi.VMChange{Settings: vmspec.Changes{"cdrom": value}})
 	}
 	var firmware bytes.Buffer
 	z := zip.NewWriter(&firmware)
@@ -49,29 +52,30 @@ func TestDiscIsPinned(t *testing.T) {
 	must(z.Close())
 	first, second, text := write("first", iso("first")), write("second", iso("second")), write("text", "text")
 	spec := registry.Spec{Firmware: write("firmware", firmware.String()), CDROM: first, CPUs: 1, Memory: 64 << 20}
-	must(d.Create(ctx, CreateRequest{Name: "vm", Spec: spec}))
-	holds(first, sumOf(iso("first")))
+	must(d.Create(ctx, nodeapi.CreateRequest{Name: "vm", Spec: spec}))
+	holds(first, recordstest.SumOf(iso("first")))
 
-	must(other.InsertDisc(ctx, "vm", InsertRequest{File: second}))
+	must(other.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: second}))
 	must(os.Remove(second))
-	must(d.PinVM(ctx, "vm", PinRequest{}))
-	holds(second, sumOf(iso("second")))
-	must(os.Remove(other.node.discCache().Path(sumOf(iso("second")))))
-	eventually(t, "b fetches the image from a", func() bool { return other.node.discCache().Has(sumOf(iso("second"))) })
+	must(d.PinVM(ctx, "vm", nodeapi.PinRequest{}))
+	holds(second, recordstest.SumOf(iso("second")))
+	discs := image.BootCache{Dir: filepath.Join(other.node.local.State, "discs")}
+	must(os.Remove(discs.Path(recordstest.SumOf(iso("second")))))
+	recordstest.Eventually(t, "b fetches the image from a", func() bool { return discs.Has(recordstest.SumOf(iso("second"))) })
 
-	d.refused(d.InsertDisc(ctx, "vm", InsertRequest{File: text}), "not an ISO image")
-	d.refused(d.InsertDisc(ctx, "vm", InsertRequest{File: second}), "no host that runs VMs has the ISO image")
-	d.refused(d.InsertDisc(ctx, "vm", InsertRequest{File: "first"}), "absolute")
+	d.refused(d.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: text}), "not an ISO image")
+	d.refused(d.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: second}), "no host that runs VMs has the ISO image")
+	d.refused(d.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: "first"}), "absolute")
 	must(d.EjectDisc(ctx, "vm"))
 	holds(registry.EmptyDrive, "")
 	must(set("vm", ""))
 	d.refused(d.EjectDisc(ctx, "vm"), "has no CD-ROM drive")
 	must(set("vm", first))
-	holds(first, sumOf(iso("first")))
+	holds(first, recordstest.SumOf(iso("first")))
 
 	spec.Firmware, spec.Kernel = "", text
-	d.refused(d.Create(ctx, CreateRequest{Name: "direct", Spec: spec}), "--firmware uefi")
+	d.refused(d.Create(ctx, nodeapi.CreateRequest{Name: "direct", Spec: spec}), "--firmware uefi")
 	spec.CDROM = ""
-	must(d.Create(ctx, CreateRequest{Name: "direct", Spec: spec}))
+	must(d.Create(ctx, nodeapi.CreateRequest{Name: "direct", Spec: spec}))
 	d.refused(set("direct", first), "does not boot through UEFI or BIOS")
 }

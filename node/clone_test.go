@@ -17,27 +17,30 @@ import (
 	"time"
 
 	"tandem/host/snapshot"
+	"tandem/node/local"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/store"
 )
 
-// disks is a cluster of one host, and a store with a folder.
-type disks struct {
-	*Client
+// storeBed is a cluster of one host, and a store with a folder.
+type storeBed struct {
+	*nodeapi.Client
 	t     *testing.T
 	state string // of the host
 	dir   string // of the store
 	at    string // the store
 }
 
-func newDisksTest(t *testing.T) *disks {
+func newDisksTest(t *testing.T) *storeBed {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "tdm")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	d := &disks{t: t, state: filepath.Join(dir, "a", "s"), dir: t.TempDir()}
+	d := &storeBed{t: t, state: filepath.Join(dir, "a", "s"), dir: t.TempDir()}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -48,14 +51,14 @@ func newDisksTest(t *testing.T) *disks {
 	go func() { _ = store.Serve(ctx, ln, store.Config{Folder: d.dir}); close(ended) }()
 	t.Cleanup(func() { stop(); <-ended })
 	d.Client, _ = runDaemon(t, dir, "a")
-	if _, err := d.Init(t.Context(), InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
+	if _, err := d.Init(t.Context(), nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
 // image makes one whose disk has a content.
-func (d *disks) image(content string) (path string) {
+func (d *storeBed) image(content string) (path string) {
 	d.t.Helper()
 	path = d.t.TempDir()
 	manifest := fmt.Sprintf(`{"format": 1, "architecture": "riscv64", "append": "", "disk_size": %d, "sha256": {"kernel": "%x"}}`, 1<<20, sha256.Sum256(nil))
@@ -72,9 +75,9 @@ func whole(content string, size int) []byte {
 }
 
 // holds waits until the disk of a VM is whole, and checks it.
-func (d *disks) holds(vm, content string) {
+func (d *storeBed) holds(vm, content string) {
 	d.t.Helper()
-	eventually(d.t, "the disk of "+vm+" is whole", func() bool {
+	recordstest.Eventually(d.t, "the disk of "+vm+" is whole", func() bool {
 		v, err := d.VM(d.t.Context(), vm)
 		if v.Filling != nil && v.Filling.Over != "" {
 			d.t.Fatal(v.Filling.Over)
@@ -86,7 +89,7 @@ func (d *disks) holds(vm, content string) {
 	}
 }
 
-func (d *disks) refused(err error, why string) {
+func (d *storeBed) refused(err error, why string) {
 	d.t.Helper()
 	if err == nil || !strings.Contains(err.Error(), why) {
 		d.t.Errorf("%v; want %q", err, why)
@@ -99,7 +102,7 @@ func TestDisks(t *testing.T) {
 	t.Parallel()
 	d, ctx := newDisksTest(t), t.Context()
 	create := func(name string, size uint64) error {
-		return d.Create(ctx, CreateRequest{Name: name, Spec: registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + name), registry.EmptyDrive}, Sizes: []uint64{size}}})
+		return d.Create(ctx, nodeapi.CreateRequest{Name: name, Spec: registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + name), registry.EmptyDrive}, Sizes: []uint64{size}}})
 	}
 	d.refused(create("web", 0), "--disk-size")
 	d.refused(create("web", 512<<10), "too small")
@@ -110,8 +113,8 @@ func TestDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.holds("web", "image")
-	d.refused(d.Resize(ctx, "web", ResizeRequest{Bytes: 1 << 20}), "cannot shrink")
-	if err := d.Resize(ctx, "web", ResizeRequest{Bytes: 3 << 20}); err != nil {
+	d.refused(d.Resize(ctx, "web", nodeapi.ResizeRequest{Bytes: 1 << 20}), "cannot shrink")
+	if err := d.Resize(ctx, "web", nodeapi.ResizeRequest{Bytes: 3 << 20}); err != nil {
 		t.Errorf("a disk of a VM that is off: %v", err)
 	}
 
@@ -119,38 +122,38 @@ func TestDisks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a snapshot of a VM that is off", func() bool {
+	recordstest.Eventually(t, "a snapshot of a VM that is off", func() bool {
 		list, err := d.Snapshots(ctx, "web")
-		return err == nil && len(list) == 1 && list[0].Name == off.Name && list[0].State == SnapshotWhole
+		return err == nil && len(list) == 1 && list[0].Name == off.Name && list[0].State == nodeapi.SnapshotWhole
 	})
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "old", Snapshot: off.Name}); err != nil {
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "old", Snapshot: off.Name}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("old", "image")
-	if _, err := snapshot.Open(filepath.Join(d.state, snapshotsDir, "web", off.Name)); !errors.Is(err, snapshot.ErrOff) {
+	if _, err := snapshot.Open(filepath.Join(d.state, local.SnapshotsDir, "web", off.Name)); !errors.Is(err, snapshot.ErrOff) {
 		t.Errorf("its machine: %v", err)
 	}
 
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "shop"}); err != nil {
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "shop"}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("shop", "image")
-	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "shop"}), "already")
-	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "new", Disks: []registry.Disk{registry.Disk(d.at + "shop")}}), "already")
-	d.refused(d.Clone(ctx, "web", CloneRequest{Name: "new", Disks: []registry.Disk{registry.Disk(d.at + "new"), registry.Disk(d.at + "more")}}), "one too many")
+	d.refused(d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "shop"}), "already")
+	d.refused(d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "new", Disks: []registry.Disk{registry.Disk(d.at + "shop")}}), "already")
+	d.refused(d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "new", Disks: []registry.Disk{registry.Disk(d.at + "new"), registry.Disk(d.at + "more")}}), "one too many")
 
 	if err := d.SetTemplate(ctx, "web", true); err != nil {
 		t.Fatal(err)
 	}
 	yes := true
-	d.refused(d.ChangeVM(ctx, "web", VMChange{Power: &yes}), "is a template")
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "third"}); err != nil {
+	d.refused(d.ChangeVM(ctx, "web", nodeapi.VMChange{Power: &yes}), "is a template")
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "third"}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("third", "image")
 
 	const name = "20260102-030405.678"
-	folder := filepath.Join(d.state, snapshotsDir, "shop")
+	folder := filepath.Join(d.state, local.SnapshotsDir, "shop")
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -159,9 +162,9 @@ func TestDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d.refused(d.RestoreSnapshot(ctx, "shop", "20260102-030405.000", RestoreSnapshotRequest{}), "there is no snapshot")
-	d.refused(d.RestoreSnapshot(ctx, "shop", name, RestoreSnapshotRequest{Resume: true}), "while the VM was off")
-	if err := d.RestoreSnapshot(ctx, "shop", name, RestoreSnapshotRequest{}); err != nil {
+	d.refused(d.RestoreSnapshot(ctx, "shop", "20260102-030405.000", nodeapi.RestoreSnapshotRequest{}), "there is no snapshot")
+	d.refused(d.RestoreSnapshot(ctx, "shop", name, nodeapi.RestoreSnapshotRequest{Resume: true}), "while the VM was off")
+	if err := d.RestoreSnapshot(ctx, "shop", name, nodeapi.RestoreSnapshotRequest{}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("shop", "snapshot")
@@ -174,12 +177,12 @@ func TestRestoreCluster(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	for _, name := range []string{"web", "debian"} {
 		spec := registry.Spec{Image: d.image(name), CPUs: 2, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + name)}, Sizes: []uint64{2 << 20}}
-		if err := d.Create(ctx, CreateRequest{Name: name, Spec: spec}); err != nil {
+		if err := d.Create(ctx, nodeapi.CreateRequest{Name: name, Spec: spec}); err != nil {
 			t.Fatal(err)
 		}
 		d.holds(name, name)
 	}
-	if err := errors.Join(d.Schedule(ctx, "web", ScheduleRequest{Every: 3600, Keep: 3}), d.SetTemplate(ctx, "debian", true), d.Resize(ctx, "web", ResizeRequest{Bytes: 3 << 20})); err != nil {
+	if err := errors.Join(d.Schedule(ctx, "web", nodeapi.ScheduleRequest{Every: 3600, Keep: 3}), d.SetTemplate(ctx, "debian", true), d.Resize(ctx, "web", nodeapi.ResizeRequest{Bytes: 3 << 20})); err != nil {
 		t.Fatal(err)
 	}
 	backup, err := d.Backup(ctx)
@@ -188,11 +191,11 @@ func TestRestoreCluster(t *testing.T) {
 	}
 
 	other, _ := runDaemon(t, filepath.Dir(filepath.Dir(d.state)), "b")
-	if _, err := other.Init(ctx, InitRequest{Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
+	if _, err := other.Init(ctx, nodeapi.InitRequest{Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
 		t.Fatal(err)
 	}
 	for _, v := range backup.VMs {
-		q := RestoreRequest{Cluster: backup.Cluster, Epoch: backup.Epochs[v.Name], VM: &v, Template: slices.Contains(backup.Templates, v.Name)}
+		q := nodeapi.RestoreRequest{Cluster: backup.Cluster, Epoch: backup.Epochs[v.Name], VM: &v, Template: slices.Contains(backup.Templates, v.Name)}
 		if r, is := backup.Schedules[v.Name]; is {
 			q.Schedule = &r
 		}
@@ -208,7 +211,7 @@ func TestRestoreCluster(t *testing.T) {
 		t.Errorf("debian is %+v, %v", v, err)
 	}
 	d.Client = other
-	if err := other.Clone(ctx, "debian", CloneRequest{Name: "shop"}); err != nil {
+	if err := other.Clone(ctx, "debian", nodeapi.CloneRequest{Name: "shop"}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("shop", "debian")
@@ -222,21 +225,21 @@ func TestUnmade(t *testing.T) {
 	spec := registry.Spec{Image: image, CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + "web"), registry.Disk(d.at + "data")}, Sizes: []uint64{2 << 20, 2 << 20}}
 	gone := func(vm, why string) {
 		t.Helper()
-		eventually(t, vm+" is gone", func() bool { _, err := d.VM(ctx, vm); return Missing(err) })
+		recordstest.Eventually(t, vm+" is gone", func() bool { _, err := d.VM(ctx, vm); return nodeapi.Missing(err) })
 		events, err := d.Events(ctx, vm)
-		if err != nil || len(events) == 0 || events[len(events)-1].Kind != Unmade || !strings.Contains(events[len(events)-1].Text, why) {
+		if err != nil || len(events) == 0 || events[len(events)-1].Kind != nodeapi.Unmade || !strings.Contains(events[len(events)-1].Text, why) {
 			t.Errorf("%s: %+v, %v; want %q", vm, events, err, why)
 		}
 	}
-	if err := d.Create(ctx, CreateRequest{Name: "web", Spec: spec}); err != nil {
+	if err := d.Create(ctx, nodeapi.CreateRequest{Name: "web", Spec: spec}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("web", "image")
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "shop", Snapshot: "20260102-030405.678"}); !Missing(err) {
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "shop", Snapshot: "20260102-030405.678"}); !nodeapi.Missing(err) {
 		t.Errorf("a clone of a snapshot that is none: %v", err)
 	}
 	const name = "20260102-030405.678"
-	folder := filepath.Join(d.state, snapshotsDir, "web")
+	folder := filepath.Join(d.state, local.SnapshotsDir, "web")
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -245,31 +248,17 @@ func TestUnmade(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "shop", Snapshot: name}); err != nil {
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "shop", Snapshot: name}); err != nil {
 		t.Fatal(err)
 	}
 	gone("shop", "disk 0")
 	if left, err := filepath.Glob(d.dir + "/shop*"); err != nil || len(left) > 0 {
 		t.Errorf("left is %v, %v", left, err)
 	}
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "shop"}); err != nil {
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "shop"}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("shop", "image")
-}
-
-// A daemon of an older version is told of in plain words.
-func TestOlder(t *testing.T) {
-	for said, want := range map[string]string{
-		`the request is no JSON of the kind wanted: json: unknown field "service_port"`: `doesn't know "service_port"`,
-		"there is no POST /v1/vms/web/clone: /v1/openapi.yaml lists what there is":      "doesn't know /vms/web/clone",
-		"there is no VM web": "",
-	} {
-		err := older("POST", errors.New(said))
-		if errors.Is(err, ErrOlder) != (want != "") || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", said, err)
-		}
-	}
 }
 
 // A VM goes on from a snapshot in the one epoch behind that in which its disks were filled: later they hold
@@ -300,15 +289,15 @@ func TestSchedule(t *testing.T) {
 	d, ctx := newDisksTest(t), t.Context()
 	make := func() {
 		t.Helper()
-		if err := d.Create(ctx, CreateRequest{Name: "web", Spec: registry.Spec{Kernel: "/kernel", CPUs: 1, Memory: 64 << 20}}); err != nil {
+		if err := d.Create(ctx, nodeapi.CreateRequest{Name: "web", Spec: registry.Spec{Kernel: "/kernel", CPUs: 1, Memory: 64 << 20}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	make()
-	d.refused(d.Schedule(ctx, "web", ScheduleRequest{Every: 1, Keep: 1}), "choose 1m0s")
-	d.refused(d.Schedule(ctx, "web", ScheduleRequest{Every: 3600}), "choose 1 to")
+	d.refused(d.Schedule(ctx, "web", nodeapi.ScheduleRequest{Every: 1, Keep: 1}), "choose 1m0s")
+	d.refused(d.Schedule(ctx, "web", nodeapi.ScheduleRequest{Every: 3600}), "choose 1 to")
 	d.refused(d.Unschedule(ctx, "web"), "there is no snapshot schedule")
-	if err := d.Schedule(ctx, "web", ScheduleRequest{Every: 3600, Keep: 3}); err != nil {
+	if err := d.Schedule(ctx, "web", nodeapi.ScheduleRequest{Every: 3600, Keep: 3}); err != nil {
 		t.Fatal(err)
 	}
 	if v, err := d.VM(ctx, "web"); err != nil || v.Schedule == nil || v.Schedule.Keep != 3 || len(v.Schedule.Taken) > 0 {
@@ -332,23 +321,5 @@ func TestSchedule(t *testing.T) {
 	}
 	if v, err := d.VM(ctx, "web"); err != nil || v.Schedule != nil {
 		t.Errorf("another VM's schedule: %+v, %v", v.Schedule, err)
-	}
-}
-
-// The disks of a clone have names like those of its VM.
-func TestBesideDisk(t *testing.T) {
-	for _, c := range []struct {
-		disk   string
-		number int
-		want   string
-	}{
-		{"nbd://s/web", 0, "nbd://s/shop"},
-		{"nbd://s:1/web-data", 1, "nbd://s:1/shop-data"},
-		{"nbds://s/root?tls-certificates=/etc/x", 0, "nbds://s/shop?tls-certificates=/etc/x"},
-		{"nbd://s/data", 1, "nbd://s/shop-1"},
-	} {
-		if got := besideDisk(c.disk, "web", "shop", c.number); got != c.want {
-			t.Errorf("%s: %s, want %s", c.disk, got, c.want)
-		}
 	}
 }

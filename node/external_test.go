@@ -21,6 +21,11 @@ import (
 	"tandem/etcd"
 	"tandem/host/certs"
 	"tandem/host/child"
+	"tandem/host/control"
+	"tandem/node/local"
+	"tandem/node/records"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -54,9 +59,9 @@ var allotted struct {
 }
 
 // runDaemon runs a node in a folder until the test ends, or stop is called.
-func runDaemon(t *testing.T, dir, name string) (c *Client, stop func()) {
+func runDaemon(t *testing.T, dir, name string) (c *nodeapi.Client, stop func()) {
 	t.Helper()
-	n, err := New(Options{State: filepath.Join(dir, name, "s"), Run: filepath.Join(dir, name, "r"), Memory: 1 << 30, Versions: []uint32{1}, Calm: 5 * time.Second, Log: slog.New(slog.DiscardHandler)})
+	n, err := New(local.Options{State: filepath.Join(dir, name, "s"), Run: filepath.Join(dir, name, "r"), Memory: 1 << 30, Versions: []uint32{1}, Calm: 5 * time.Second, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,18 +76,9 @@ func runDaemon(t *testing.T, dir, name string) (c *Client, stop func()) {
 		done <- nil
 	}
 	t.Cleanup(stop)
-	c = NewClient(filepath.Join(dir, name, "r"))
-	eventually(t, "the daemon answers", func() bool { _, err := c.Info(t.Context()); return err == nil })
+	c = nodeapi.NewClient(filepath.Join(dir, name, "r"))
+	recordstest.Eventually(t, "the daemon answers", func() bool { _, err := c.Info(t.Context()); return err == nil })
 	return c, stop
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
 }
 
 // Two nodes share an etcd that is not theirs: the first founds the cluster there, the
@@ -121,7 +117,7 @@ func TestExternal(t *testing.T) {
 		}
 	}()
 	ctx := t.Context()
-	init := InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3), Etcd: []string{url(0)}, EtcdCA: file("ca.pem"), EtcdCert: file("etcd.pem"), EtcdKey: file("etcd.key")}
+	init := nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3), Etcd: []string{url(0)}, EtcdCA: file("ca.pem"), EtcdCert: file("etcd.pem"), EtcdKey: file("etcd.key")}
 	a, stopA := runDaemon(t, dir, "a")
 	token, err := a.Init(ctx, init)
 	if err != nil {
@@ -134,9 +130,9 @@ func TestExternal(t *testing.T) {
 	if _, err := b.Init(ctx, init); err == nil || !strings.Contains(err.Error(), "another tandem cluster") {
 		t.Errorf("init on an etcd that is taken: %v", err)
 	}
-	tok, _ := ParseToken(token)
+	tok, _ := nodeapi.ParseToken(token)
 	tok.Secret = "guessed"
-	join := JoinRequest{Token: tok.String(), Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}
+	join := nodeapi.JoinRequest{Token: tok.String(), Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}
 	if err := b.Join(ctx, join); err == nil || !strings.Contains(err.Error(), "token is unknown") {
 		t.Errorf("a guessed secret: %v", err)
 	}
@@ -148,7 +144,7 @@ func TestExternal(t *testing.T) {
 	if err := b.Join(ctx, join); err != nil {
 		t.Fatal(err)
 	}
-	up := func(c *Client, want int) func() bool {
+	up := func(c *nodeapi.Client, want int) func() bool {
 		return func() bool {
 			list, err := c.Nodes(ctx)
 			n := 0
@@ -160,11 +156,11 @@ func TestExternal(t *testing.T) {
 			return err == nil && n == want
 		}
 	}
-	eventually(t, "both are up", up(a, 2))
+	recordstest.Eventually(t, "both are up", up(a, 2))
 	stopA()
-	eventually(t, "one is down", up(b, 1))
+	recordstest.Eventually(t, "one is down", up(b, 1))
 	a, _ = runDaemon(t, dir, "a")
-	eventually(t, "both are up again", up(b, 2))
+	recordstest.Eventually(t, "both are up again", up(b, 2))
 
 	// A new CA makes new certificates for both, the second's by the first, which has its key.
 	keys := func() (list []string) { // of a and b
@@ -183,9 +179,9 @@ func TestExternal(t *testing.T) {
 	}
 	forgotten := func() bool {
 		list, err := b.Certificates(ctx)
-		return err == nil && !slices.ContainsFunc(list, func(i CertificateInfo) bool { return i.Under })
+		return err == nil && !slices.ContainsFunc(list, func(i nodeapi.CertificateInfo) bool { return i.Under })
 	}
-	eventually(t, "the CA before is forgotten", forgotten)
+	recordstest.Eventually(t, "the CA before is forgotten", forgotten)
 	if now := keys(); now[0] == before[0] || now[1] == before[1] {
 		t.Errorf("keys %v became %v", before, now)
 	}
@@ -194,24 +190,24 @@ func TestExternal(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, _ := runDaemon(t, dir, "c")
-	if err := c.Join(ctx, JoinRequest{Token: token, Name: "c", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
+	if err := c.Join(ctx, nodeapi.JoinRequest{Token: token, Name: "c", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
 		t.Errorf("a host does not join by the new CA: %v", err)
 	}
-	eventually(t, "three are up", up(a, 3))
+	recordstest.Eventually(t, "three are up", up(a, 3))
 	before = keys()
 	if err := a.Revoke(ctx, "c"); err != nil { // though it is heard
 		t.Error(err)
 	}
-	eventually(t, "the CA before is forgotten again", forgotten)
+	recordstest.Eventually(t, "the CA before is forgotten again", forgotten)
 	if now := keys(); now[0] == before[0] || now[1] == before[1] {
 		t.Errorf("keys %v became %v", before, now)
 	}
 
 	// What is wanted is shared, and events are kept.
-	if err := b.Create(ctx, CreateRequest{Name: "vm", FT: true, Spec: registry.Spec{Kernel: "/Image", CPUs: 1, Memory: 1 << 28}}); err != nil {
+	if err := b.Create(ctx, nodeapi.CreateRequest{Name: "vm", FT: true, Spec: registry.Spec{Kernel: "/Image", CPUs: 1, Memory: 1 << 28}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the VM is planned for", func() bool {
+	recordstest.Eventually(t, "the VM is planned for", func() bool {
 		v, err := a.VM(ctx, "vm")
 		return err == nil && v.Status == cluster.NotRunning.String() && v.FT
 	})
@@ -219,20 +215,20 @@ func TestExternal(t *testing.T) {
 		t.Errorf("events %v, %v", list, err)
 	}
 	cpus, memory := 2, int64(1<<29)
-	if err := a.ChangeVM(ctx, "vm", VMChange{CPUs: &cpus, Memory: &memory}); err != nil {
+	if err := a.ChangeVM(ctx, "vm", nodeapi.VMChange{CPUs: &cpus, Memory: &memory}); err != nil {
 		t.Error(err)
 	}
 	if v, err := b.VM(ctx, "vm"); err != nil || v.Spec.CPUs != cpus || v.Spec.Memory != memory || v.Running != nil {
 		t.Errorf("with another size: %+v, %v", v, err)
 	}
-	if cpus = 1000; a.ChangeVM(ctx, "vm", VMChange{CPUs: &cpus}) == nil {
+	if cpus = 1000; a.ChangeVM(ctx, "vm", nodeapi.VMChange{CPUs: &cpus}) == nil {
 		t.Error("a machine of 1000 CPUs")
 	}
 	backup, err := b.Backup(ctx)
 	if err != nil || len(backup.VMs) != 1 {
 		t.Fatalf("a backup of %d VMs, %v", len(backup.VMs), err)
 	}
-	again := RestoreRequest{Cluster: backup.Cluster, Start: true, VM: &backup.VMs[0]}
+	again := nodeapi.RestoreRequest{Cluster: backup.Cluster, Start: true, VM: &backup.VMs[0]}
 	if err := a.Restore(ctx, again); err == nil || !strings.Contains(err.Error(), "already") {
 		t.Errorf("a VM that is there is restored: %v", err)
 	}
@@ -253,13 +249,13 @@ func TestExternal(t *testing.T) {
 		t.Errorf("VMs %v, %v", list, err)
 	}
 	fillUp(t, filepath.Join(dir, "b", "s"))
-	eventually(t, "it is told that no claim could be entered", func() bool {
+	recordstest.Eventually(t, "it is told that no claim could be entered", func() bool {
 		i, err := b.Info(ctx)
 		return err == nil && strings.Contains(i.Trouble, "out of space") && strings.Contains(i.Trouble, "alarm disarm")
 	})
 	closed = true
 	srv.Close()
-	eventually(t, "the trouble is told", func() bool { i, err := b.Info(ctx); return err == nil && i.Trouble != "" })
+	recordstest.Eventually(t, "the trouble is told", func() bool { i, err := b.Info(ctx); return err == nil && i.Trouble != "" })
 	if _, err := b.VMs(ctx); err == nil {
 		t.Error("VMs are listed without etcd")
 	}
@@ -281,18 +277,21 @@ func fillUp(t *testing.T, state string) {
 // Prometheus gets the numbers of the newest look.
 func TestMetrics(t *testing.T) {
 	addr := (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: ports(t, 1)}).String()
-	n := &Node{opt: Options{Metrics: addr}, votes: votes{up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, procs: map[string]*process{"web": {VM: "web", Token: "P", alive: true}},
-		snap: &registry.Snapshot{Claims: map[string]registry.Claim{"web": {Owner: "P", Node: "e"}}, Nodes: []registry.Node{{Name: "a"}}, Alive: map[string]registry.Alive{"a": {}}}}
-	n.set = &settings{Name: "a"}
-	n.health.view.Store(&healthView{vms: []VMInfo{{VM: registry.VM{Name: "web"}, Protected: true}}})
-	n.mismatches = map[string]int{"web": 2}
-	n.procs["web"].status.State = "Protected"
-	n.procs["web"].status.LagSeconds = 0.5
+	n, err := New(local.Options{State: t.TempDir(), Run: t.TempDir(), Metrics: addr, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &registry.Snapshot{Claims: map[string]registry.Claim{"web": {Owner: "P", Node: "e"}}, Nodes: []registry.Node{{Name: "a"}}, Alive: map[string]registry.Alive{"a": {}}}
+	n.records.Belong(&local.Settings{Name: "a"})
+	n.records.SetVotes(t.Context(), records.Votes{Up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, nil)
+	n.records.Follow(s)
+	n.health.SeeHealth(s, []nodeapi.VMInfo{{VM: registry.VM{Name: "web"}, Protected: true}}, time.Now())
+	fakeCopy(t, n, control.Status{State: control.Protected, LagSeconds: 0.5})
 	srv, err := n.serveMetrics(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer n.wg.Wait()
+	defer n.local.Wait()
 	defer srv.Close()
 	resp, err := http.Get("http://" + addr + "/metrics")
 	if err != nil {
@@ -302,9 +301,19 @@ func TestMetrics(t *testing.T) {
 	b, _ := io.ReadAll(resp.Body)
 	for _, want := range []string{`tandem_protected{vm="web"} 1`, `tandem_execution_lag_seconds{vm="web"} 0.5`, `tandem_host_up{host="a"} 1`,
 		"tandem_etcd_voters 4", "tandem_etcd_voters_heard 3", "tandem_cluster_followed 0", `tandem_log_sent_bytes_total{vm="web"} 0`, `tandem_failovers_total{vm="web"} 0`,
-		`tandem_output_delay_seconds{vm="web"} 0`, `tandem_state_hash_mismatches_total{vm="web"} 2`} {
+		`tandem_output_delay_seconds{vm="web"} 0`, `tandem_state_hash_mismatches_total{vm="web"} 0`} {
 		if !strings.Contains(string(b), want+"\n") {
 			t.Errorf("no %s in\n%s", want, b)
 		}
 	}
+}
+
+// unstarted returns a daemon that does not run.
+func unstarted(t *testing.T) *Node {
+	t.Helper()
+	n, err := New(local.Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
 }

@@ -13,24 +13,30 @@ import (
 
 	"tandem/host/site"
 	"tandem/host/snapshot"
+	"tandem/node/disks"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // These tests run daemons, and show that commands keep the data that nobody asked them to destroy.
 
 // replicatedVM creates a VM on the host a whose replicated disk has a content, and which has an empty drive.
-func (d *disks) replicatedVM(name, content string, more ...string) {
+func (d *storeBed) replicatedVM(name, content string, more ...string) {
 	d.t.Helper()
-	spec := registry.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]registry.Disk{Replicated}, registry.Disks(more), []registry.Disk{registry.EmptyDrive}),
+	spec := registry.Spec{Image: d.image(content), CPUs: 1, Memory: 64 << 20, Host: "a", Disks: slices.Concat([]registry.Disk{vmspec.Replicated}, registry.Disks(more), []registry.Disk{registry.EmptyDrive}),
 		Sizes: slices.Repeat([]uint64{2 << 20}, 1+len(more))}
 	d.createOnItsHost(name, spec)
 }
 
 // createOnItsHost creates a VM once the host that it prefers can take it, and returns it with filled disks.
-func (d *disks) createOnItsHost(name string, spec registry.Spec) VMInfo {
+func (d *storeBed) createOnItsHost(name string, spec registry.Spec) nodeapi.VMInfo {
 	d.t.Helper()
-	q := CreateRequest{Name: name, Spec: spec}
-	eventually(d.t, name+" would start on "+spec.Host, func() bool {
+	q := nodeapi.CreateRequest{Name: name, Spec: spec}
+	recordstest.Eventually(d.t, name+" would start on "+spec.Host, func() bool {
 		v, err := d.Try(d.t.Context(), q)
 		return err == nil && v.Primary != nil && v.Primary.Node == spec.Host
 	})
@@ -38,7 +44,7 @@ func (d *disks) createOnItsHost(name string, spec registry.Spec) VMInfo {
 	return d.filled(name)
 }
 
-func (d *disks) must(errs ...error) {
+func (d *storeBed) must(errs ...error) {
 	d.t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		d.t.Fatal(err)
@@ -46,9 +52,9 @@ func (d *disks) must(errs ...error) {
 }
 
 // filled waits until the filling of a VM's disks has ended in any way.
-func (d *disks) filled(vm string) (v VMInfo) {
+func (d *storeBed) filled(vm string) (v nodeapi.VMInfo) {
 	d.t.Helper()
-	eventually(d.t, "the filling of "+vm+" ends", func() bool {
+	recordstest.Eventually(d.t, "the filling of "+vm+" ends", func() bool {
 		var err error
 		v, err = d.VM(d.t.Context(), vm)
 		return err == nil && (v.Filling == nil || v.Filling.Over != "")
@@ -56,7 +62,7 @@ func (d *disks) filled(vm string) (v VMInfo) {
 	return v
 }
 
-func (d *disks) snapshot(vm string, hosts ...string) string {
+func (d *storeBed) snapshot(vm string, hosts ...string) string {
 	d.t.Helper()
 	_, err := d.TakeSnapshot(d.t.Context(), vm)
 	d.must(err)
@@ -65,10 +71,10 @@ func (d *disks) snapshot(vm string, hosts ...string) string {
 
 // diskFile is the file of a replicated disk on the host with a state directory.
 func diskFile(state, vm, disk string) string {
-	return site.DiskDir(filepath.Join(state, disksDir, vm)).Resolve(disk)
+	return site.DiskDir(filepath.Join(state, local.DisksDir, vm)).Resolve(disk)
 }
 
-func (d *disks) fileHolds(path, content string) {
+func (d *storeBed) fileHolds(path, content string) {
 	d.t.Helper()
 	if b, err := os.ReadFile(path); err != nil || !bytes.Equal(b, whole(content, 2<<20)) {
 		d.t.Errorf("%s begins with %.20q, %v; want %q", path, b, err, content)
@@ -83,19 +89,19 @@ func TestRestoreKeepsOtherDisk(t *testing.T) {
 	data := filepath.Join(d.dir, "data.raw")
 	d.must(os.WriteFile(data, whole("then", 2<<20), 0o600))
 	name := d.snapshot("db", "a")
-	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{})) // so that the store knows whose disk it is
+	d.must(d.RestoreSnapshot(ctx, "db", name, nodeapi.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
 	d.filled("db")
 	d.must(os.WriteFile(data, whole("later", 2<<20), 0o600),
-		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.Attach(ctx, "db", AttachRequest{Disk: Replicated, Bytes: 2 << 20}))
+		d.Detach(ctx, "db", nodeapi.DetachRequest{Slot: 1}), d.Attach(ctx, "db", nodeapi.AttachRequest{Disk: vmspec.Replicated, Bytes: 2 << 20}))
 	other := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[1]))
 	d.must(os.WriteFile(other, whole("other", 2<<20), 0o600))
-	d.refused(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}), "a different disk")
+	d.refused(d.RestoreSnapshot(ctx, "db", name, nodeapi.RestoreSnapshotRequest{}), "a different disk")
 
-	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{OtherDisks: KeepOtherDisks}))
+	d.must(d.RestoreSnapshot(ctx, "db", name, nodeapi.RestoreSnapshotRequest{OtherDisks: nodeapi.KeepOtherDisks}))
 	d.filled("db")
 	d.fileHolds(data, "later")
 
-	d.must(d.Attach(ctx, "db", AttachRequest{Disk: registry.Disk(d.at + "data")}), d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}))
+	d.must(d.Attach(ctx, "db", nodeapi.AttachRequest{Disk: registry.Disk(d.at + "data")}), d.RestoreSnapshot(ctx, "db", name, nodeapi.RestoreSnapshotRequest{}))
 	d.filled("db")
 	d.fileHolds(data, "then")
 	d.fileHolds(other, "other")
@@ -110,12 +116,12 @@ func TestFailedRestoreKeepsData(t *testing.T) {
 	root := diskFile(d.state, "db", string(d.filled("db").Spec.Disks[0]))
 	d.must(os.WriteFile(root, whole("now", 2<<20), 0o600), os.Remove(filepath.Join(d.dir, "data.raw")))
 
-	d.must(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{Start: true}))
+	d.must(d.RestoreSnapshot(ctx, "db", name, nodeapi.RestoreSnapshotRequest{Start: true}))
 	if v := d.filled("db"); v.Filling == nil || !v.Filling.Intact || v.Power {
 		t.Errorf("after a failure at the second disk: %+v, power %v", v.Filling, v.Power)
 	}
 	d.fileHolds(root, "now")
-	if left, _ := filepath.Glob(filepath.Join(d.state, disksDir, fillingPrefix+"*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(d.state, local.DisksDir, local.FillingPrefix+"*")); len(left) > 0 {
 		t.Errorf("left are %q", left)
 	}
 	d.must(d.SetTemplate(ctx, "db", true)) // like a start, this needs whole disks
@@ -129,8 +135,8 @@ func TestNoRoom(t *testing.T) { // not parallel: it changes the reserve
 	before, reserve := d.filled("db"), snapshot.SmallReserve
 	snapshot.SmallReserve = snapshot.Reserve{Percent: 200, Limit: 1 << 62}
 	defer func() { snapshot.SmallReserve = reserve }()
-	d.refused(d.RestoreSnapshot(ctx, "db", name, RestoreSnapshotRequest{}), "a has no room")
-	d.refused(d.Clone(ctx, "db", CloneRequest{Name: "shop"}), "a has no room")
+	d.refused(d.RestoreSnapshot(ctx, "db", name, nodeapi.RestoreSnapshotRequest{}), "a has no room")
+	d.refused(d.Clone(ctx, "db", nodeapi.CloneRequest{Name: "shop"}), "a has no room")
 	if list, err := d.VMs(ctx); err != nil || len(list) != 1 || list[0].Filling != nil || list[0].Revision != before.Revision || list[0].Epoch != before.Epoch {
 		t.Errorf("%+v, %v", list, err)
 	}
@@ -145,23 +151,23 @@ func TestRescuedDiskIsKept(t *testing.T) {
 	// A host that is down and has a copy keeps the request alive.
 	s, err := c.Load(ctx)
 	d.must(err)
-	files := registry.DiskFiles{Disks: map[string]registry.DiskFile{testDisk: {}}}
+	files := registry.DiskFiles{Disks: map[string]registry.DiskFile{recordstest.Disk: {}}}
 	d.must(c.SaveNode(ctx, s, registry.Node{Name: "b"}), c.SaveStorage(ctx, s, "b", &registry.Storage{VMs: map[string]registry.DiskFiles{"db": files}}))
-	v.Detached = []registry.DetachedDisk{{Disk: testDisk, Hosts: []string{"b"}}}
+	v.Detached = []registry.DetachedDisk{{Disk: recordstest.Disk, Hosts: []string{"b"}}}
 	rescued := v
-	rescued.Name, rescued.Spec.Disks, rescued.Detached = "restored", []registry.Disk{testDisk}, nil
+	rescued.Name, rescued.Spec.Disks, rescued.Detached = "restored", []registry.Disk{recordstest.Disk}, nil
 	for name, rescue := range map[string]func() error{
 		"created": func() error { return c.CreateVM(ctx, s, rescued, registry.Secrets{}) },
 		"changed": func() error { return c.SaveVM(ctx, s, v) },
 	} {
-		d.must(discard(ctx, c, s, testDisk), rescue())
+		d.must(disks.Discard(ctx, c, s, recordstest.Disk), rescue())
 		s, err = c.Load(ctx)
 		if err != nil || len(s.Discards) > 0 {
 			t.Fatalf("after the VM was %s: %v, %v", name, s.Discards, err)
 		}
 	}
 
-	d.must(discard(ctx, c, s, string(v.Spec.Disks[0])), d.Delete(ctx, "db")) // as an older daemon leaves it
+	d.must(disks.Discard(ctx, c, s, string(v.Spec.Disks[0])), d.Delete(ctx, "db")) // as an older daemon leaves it
 	if s, err = c.Load(ctx); err != nil || len(s.Discards) > 0 {
 		t.Errorf("after the VM was deleted without its disks: %v, %v", s.Discards, err)
 	}
@@ -177,16 +183,16 @@ func TestEvacuateStoppedVM(t *testing.T) {
 	token, err := d.Token(ctx)
 	d.must(err)
 	b, stop := runDaemon(t, dir, "b")
-	d.must(b.Join(ctx, JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}))
-	spec := registry.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []registry.Disk{Replicated, Replicated}, Sizes: []uint64{2 << 20, 2 << 20}}
+	d.must(b.Join(ctx, nodeapi.JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}))
+	spec := registry.Spec{Image: d.image("template"), CPUs: 1, Memory: 64 << 20, Host: "b", Disks: []registry.Disk{vmspec.Replicated, vmspec.Replicated}, Sizes: []uint64{2 << 20, 2 << 20}}
 	addresses := d.createOnItsHost("db", spec).Spec.Disks
 	d.must(os.WriteFile(diskFile(filepath.Join(dir, "b", "s"), "db", string(addresses[1])), whole("detached", 2<<20), 0o600),
-		d.Detach(ctx, "db", DetachRequest{Slot: 1}), d.SetTemplate(ctx, "db", true))
+		d.Detach(ctx, "db", nodeapi.DetachRequest{Slot: 1}), d.SetTemplate(ctx, "db", true))
 	name := d.snapshot("db", "a", "b")
 	stop()
-	d.must(snapshot.Delete(filepath.Join(d.state, snapshotsDir, "db"), name))
+	d.must(snapshot.Delete(filepath.Join(d.state, local.SnapshotsDir, "db"), name))
 
-	why, asks := Unconfirmed(d.Revoke(ctx, "b")) // unlike a removal, this need not wait until b counts as down
+	why, asks := nodeapi.Unconfirmed(d.Revoke(ctx, "b")) // unlike a removal, this need not wait until b counts as down
 	for _, lost := range []string{string("the disk " + addresses[0]), string("the detached disk " + addresses[1]), "the snapshot " + name} {
 		if !asks || !strings.Contains(why, lost) {
 			t.Fatalf("the answer %q does not name %s", why, lost)
@@ -194,28 +200,22 @@ func TestEvacuateStoppedVM(t *testing.T) {
 	}
 
 	runDaemon(t, dir, "b")
-	d.must(d.ChangeNode(ctx, "b", NodeChange{Evacuation: new(evacuate)}))
-	eventually(t, "nothing is only on b", func() bool { list, err := d.OnlyCopies(ctx, "b"); return err == nil && len(list) == 0 })
+	d.must(d.ChangeNode(ctx, "b", nodeapi.NodeChange{Evacuation: new(observe.Evacuate)}))
+	recordstest.Eventually(t, "nothing is only on b", func() bool { list, err := d.OnlyCopies(ctx, "b"); return err == nil && len(list) == 0 })
 	d.fileHolds(diskFile(d.state, "db", string(addresses[1])), "detached")
-	d.must(d.Clone(ctx, "db", CloneRequest{Name: "shop"}))
+	d.must(d.Clone(ctx, "db", nodeapi.CloneRequest{Name: "shop"}))
 	d.fileHolds(diskFile(d.state, "shop", string(d.filled("shop").Spec.Disks[0])), "template")
 }
 
-// A stale copy, or one on a host that is down, does not replace a current one. The disks of a deleted VM count too.
-func TestOnlyDisks(t *testing.T) {
-	s, _ := withCopies(map[string][]registry.Claim{"a": claims(5, "P"), "b": claims(5, "P"), "c": claims(4, "O")})
-	want := func(when, host string, kinds ...CopyKind) {
-		t.Helper()
-		if got := onlyDisks(s, host); !slices.EqualFunc(got, kinds, func(c OnlyCopy, k CopyKind) bool { return c.Kind == k }) {
-			t.Errorf("%s, %s has %v", when, host, got)
-		}
-	}
-	want("with two current copies", "a")
-	delete(s.Alive, "b")
-	want("while b is down", "a", AttachedDisk)
-	want("while b is down", "c")
-	s.VMs = nil
-	want("after the VM was deleted", "a", UnusedDisk)
-	s.Discards = map[string]registry.Discard{testDisk: {}}
-	want("after the disk was deleted", "a")
+// A disk is not detached while no copy of it is current, as after a cluster restore that misses a
+// host. A disk that only a dead host has may be given up.
+func TestDetachNeedsCurrentCopy(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "root", vmspec.Replicated)
+	v := d.filled("db").VM
+	d.must(d.Delete(ctx, "db"))
+	recordstest.Eventually(t, "db is deleted", func() bool { _, err := d.VM(ctx, "db"); return nodeapi.Missing(err) })
+	d.refused(d.Restore(ctx, nodeapi.RestoreRequest{VM: &v, Copies: 2}), "the newest copy is unknown")
+	d.refused(d.Detach(ctx, "db", nodeapi.DetachRequest{Slot: 1}), "--from-stale")
 }

@@ -3,7 +3,11 @@
 package node
 
 import (
+	"bytes"
+	"crypto/tls"
+	"encoding/json"
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +16,10 @@ import (
 
 	"tandem/etcd"
 	"tandem/host/certs"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -26,11 +34,11 @@ func TestJoinAtOnce(t *testing.T) {
 	defer os.RemoveAll(dir)
 	ctx, port := t.Context(), ports(t, 3)
 	a, _ := runDaemon(t, dir, "a")
-	token, err := a.Init(ctx, InitRequest{Name: "a", Address: "127.0.0.1", Port: port})
+	token, err := a.Init(ctx, nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: port})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tok, err := ParseToken(token)
+	tok, err := nodeapi.ParseToken(token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,8 +46,8 @@ func TestJoinAtOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lost := &settings{Name: "lost", Address: "127.0.0.9", Port: port}
-	if _, err := ask(ctx, tok, admissionRequest{tok.Secret, lost.Name, lost.Address, lost.peerURL(), false, request}); err != nil {
+	lost := &local.Settings{Name: "lost", Address: "127.0.0.9", Port: port}
+	if err := askToJoin(tok, lost, request); err != nil {
 		t.Fatal(err)
 	}
 	stops := map[string]func(){}
@@ -48,7 +56,7 @@ func TestJoinAtOnce(t *testing.T) {
 		d, stop := runDaemon(t, dir, name)
 		stops[name] = stop
 		joins.Go(func() {
-			if err := d.Join(ctx, JoinRequest{Token: token, Name: name, Address: address, Port: port}); err != nil {
+			if err := d.Join(ctx, nodeapi.JoinRequest{Token: token, Name: name, Address: address, Port: port}); err != nil {
 				t.Errorf("%s does not join: %v", name, err)
 			}
 		})
@@ -57,7 +65,7 @@ func TestJoinAtOnce(t *testing.T) {
 	voters := func(want int) func() bool {
 		return func() bool { i, err := a.Info(ctx); return err == nil && i.Voters == want && i.Heard == want }
 	}
-	eventually(t, "three vote", voters(3))
+	recordstest.Eventually(t, "three vote", voters(3))
 	stops["c"]() // its member makes way while it is off, and it comes back
 	c := connect(t, filepath.Join(dir, "a", "s"))
 	list, err := c.Members(ctx)
@@ -66,61 +74,35 @@ func TestJoinAtOnce(t *testing.T) {
 	}
 	for _, m := range list {
 		if m.Name == "c" {
-			eventually(t, "c is out", func() bool { return c.RemoveMember(ctx, m.ID) == nil })
+			recordstest.Eventually(t, "c is out", func() bool { return c.RemoveMember(ctx, m.ID) == nil })
 		}
 	}
 	runDaemon(t, dir, "c")
-	eventually(t, "three vote again", voters(3))
+	recordstest.Eventually(t, "three vote again", voters(3))
 	lost.Address = "127.0.0.2"
-	if _, err := ask(ctx, tok, admissionRequest{tok.Secret, lost.Name, lost.Address, lost.peerURL(), false, request}); err == nil || !strings.Contains(err.Error(), "address of node b") {
+	if err := askToJoin(tok, lost, request); err == nil || !strings.Contains(err.Error(), "address of node b") {
 		t.Errorf("a host in the place of another: %v", err)
 	}
 	d, _ := runDaemon(t, dir, "lost")
-	if err := d.Join(ctx, JoinRequest{Token: token, Name: "lost", Address: "127.0.0.9", Port: port}); err != nil {
+	if err := d.Join(ctx, nodeapi.JoinRequest{Token: token, Name: "lost", Address: "127.0.0.9", Port: port}); err != nil {
 		t.Errorf("the one that never came does not join: %v", err)
 	}
-	eventually(t, "three vote still", voters(3))
+	recordstest.Eventually(t, "three vote still", voters(3))
 }
 
 // connect reaches the etcd of a daemon's cluster, by its files.
 func connect(t *testing.T, state string) *etcd.Client {
 	t.Helper()
-	set, err := loadSettings(state)
+	set, err := local.LoadSettings(state)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := etcd.Dial(set.etcd(state))
+	c, err := etcd.Dial(set.EtcdConfig(state))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	return c
-}
-
-// A member of etcd without a host is removed after a while; one of a host that is only away stays.
-func TestStranger(t *testing.T) {
-	s := &registry.Snapshot{Nodes: []registry.Node{{Name: "a"}, {Name: "away"}}}
-	seats := []seat{{Member: etcd.Member{ID: 1, Name: "a"}, up: true}, {Member: etcd.Member{ID: 2, Name: "away"}, gone: true},
-		{Member: etcd.Member{ID: 3}}, {Member: etcd.Member{ID: 4, Name: "joins"}, up: true}}
-	if is := stranger(seats, s); is.ID != 0 {
-		t.Errorf("%+v", is)
-	}
-	seats[2].gone = true
-	if is := stranger(seats, s); is.ID != 3 {
-		t.Errorf("%+v", is)
-	}
-	if is := stranger(seats, nil); is.ID != 0 {
-		t.Errorf("%+v, though nothing is known", is)
-	}
-}
-
-// An address that this host lacks is said to be just that, and no port is blamed.
-func TestLacks(t *testing.T) {
-	n := &Node{}
-	err := n.free(t.Context(), &settings{Address: "192.0.2.1", Port: 1, Embedded: true})
-	if err == nil || !strings.Contains(err.Error(), "--address") || strings.Contains(err.Error(), "port") {
-		t.Error(err)
-	}
 }
 
 // A host that died with a copy on it is removed once an operator has vouched that it is off, and
@@ -134,10 +116,10 @@ func TestRemoveDead(t *testing.T) {
 	defer os.RemoveAll(dir)
 	ctx := t.Context()
 	a, _ := runDaemon(t, dir, "a")
-	if _, err := a.Init(ctx, InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
+	if _, err := a.Init(ctx, nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.Create(ctx, CreateRequest{Name: "vm", FT: true, Spec: registry.Spec{Kernel: "/Image", CPUs: 1, Memory: 1 << 28}}); err != nil {
+	if err := a.Create(ctx, nodeapi.CreateRequest{Name: "vm", FT: true, Spec: registry.Spec{Kernel: "/Image", CPUs: 1, Memory: 1 << 28}}); err != nil {
 		t.Fatal(err)
 	}
 	c := connect(t, filepath.Join(dir, "a", "s"))
@@ -146,14 +128,14 @@ func TestRemoveDead(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := errors.Join(c.SaveNode(ctx, s, registry.Node{Name: "b", Address: "127.0.0.2"}),
-		c.SaveCopy(ctx, "vm", "b", registry.Copy{Token: "B", Role: roleBackup, Epoch: 2, Alive: true})); err != nil {
+		c.SaveCopy(ctx, "vm", "b", registry.Copy{Token: "B", Role: observe.RoleBackup, Epoch: 2, Alive: true})); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.RemoveNode(ctx, "b"); err == nil || !strings.Contains(err.Error(), "tandem cluster dead b") {
 		t.Errorf("a host that may still run a copy: %v", err)
 	}
 	yes := true
-	if err := a.ChangeNode(ctx, "b", NodeChange{Dead: &yes}); err != nil {
+	if err := a.ChangeNode(ctx, "b", nodeapi.NodeChange{Dead: &yes}); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.RemoveNode(ctx, "b"); err != nil {
@@ -165,4 +147,20 @@ func TestRemoveDead(t *testing.T) {
 	if _, is := s.Node("b"); is || s.Copies["vm"]["b"].Alive {
 		t.Errorf("the host is there: %v; its copy is %+v", is, s.Copies["vm"]["b"])
 	}
+}
+
+// askToJoin takes only the first step of a join: it has a host admitted.
+func askToJoin(tok nodeapi.Token, h *local.Settings, request []byte) error {
+	body, _ := json.Marshal(map[string]any{"secret": tok.Secret, "name": h.Name, "address": h.Address, "peer": h.PeerURL(), "request": request})
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	resp, err := client.Post("https://"+tok.Join[0]+"/v1/join", "application/json", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	var answer struct{ Error string }
+	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.Error == "" {
+		return err
+	}
+	return errors.New(answer.Error)
 }

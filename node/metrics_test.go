@@ -10,13 +10,15 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"tandem/node/metrics"
 )
 
 // What is shipped to watch tandem with, and the documents, name metrics that the node
 // exports, and the documents name all of them.
 func TestMetricNames(t *testing.T) {
 	descs := make(chan *prometheus.Desc, 100)
-	collector{}.Describe(descs)
+	metrics.Collector{}.Describe(descs)
 	close(descs)
 	exported := map[string]bool{}
 	for d := range descs {

@@ -15,43 +15,46 @@ import (
 	"time"
 
 	"tandem/api"
+	"tandem/node/access"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/vmspec"
 )
 
 // Every route, request field and setting that the role operate can use has been judged for whether
 // it reaches the inside of a guest. If this fails, judge the new one in noconsole.go.
 func TestGuestAccessIsClassified(t *testing.T) {
-	n, operate := &Node{}, map[string]bool{}
+	n, operate := unstarted(t), map[string]bool{}
 	for _, r := range n.routes() {
 		operate[r.Pattern] = r.Role == api.Operate
 		switch {
-		case r.Role == api.Operate && guestAccesses[r.Pattern] == nil:
-			t.Errorf("%s is not in guestAccesses", r.Pattern)
+		case r.Role == api.Operate && access.GuestAccesses[r.Pattern] == nil:
+			t.Errorf("%s is not in GuestAccesses", r.Pattern)
 		case r.Role < api.Operate && !strings.HasPrefix(r.Pattern, "GET "):
 			t.Errorf("%s changes something with less than the role operate", r.Pattern)
 		}
 	}
-	for pattern := range guestAccesses {
+	for pattern := range access.GuestAccesses {
 		if !operate[pattern] {
 			t.Errorf("%s is not a route of the role operate", pattern)
 		}
 	}
 	for _, s := range vmspec.Settings {
 		for _, name := range []string{s.JSON, s.More} {
-			if _, known := settingReachesGuest[name]; name != "" && s.In&vmspec.Set != 0 && !known {
-				t.Errorf("the setting %s is not in settingReachesGuest", name)
+			if _, known := access.SettingReachesGuest[name]; name != "" && s.In&vmspec.Set != 0 && !known {
+				t.Errorf("the setting %s is not in SettingReachesGuest", name)
 			}
 		}
 	}
 	for request, judged := range map[reflect.Type]string{
-		reflect.TypeFor[AttachRequest]():   "bytes disk slot",
-		reflect.TypeFor[DetachRequest]():   "slot",
-		reflect.TypeFor[DiskMoveRequest](): "disk slot",
-		reflect.TypeFor[MemoryRequest]():   "bytes force",
-		reflect.TypeFor[MoveRequest]():     "from role to",
-		reflect.TypeFor[NodeChange]():      "cordoned dead evacuation",
-		reflect.TypeFor[ResizeRequest]():   "bytes slot",
-		reflect.TypeFor[VMChange]():        "cpus force ft memory power service_port settings",
+		reflect.TypeFor[nodeapi.AttachRequest]():   "bytes disk slot",
+		reflect.TypeFor[nodeapi.DetachRequest]():   "slot",
+		reflect.TypeFor[nodeapi.DiskMoveRequest](): "disk slot",
+		reflect.TypeFor[nodeapi.MemoryRequest]():   "bytes force",
+		reflect.TypeFor[nodeapi.MoveRequest]():     "from role to",
+		reflect.TypeFor[nodeapi.NodeChange]():      "cordoned dead evacuation",
+		reflect.TypeFor[nodeapi.ResizeRequest]():   "bytes slot",
+		reflect.TypeFor[nodeapi.VMChange]():        "cpus force ft memory power service_port settings",
 	} {
 		all := map[string]bool{}
 		fields(request, all)
@@ -64,7 +67,7 @@ func TestGuestAccessIsClassified(t *testing.T) {
 // A token without console rights cannot reach a guest through a disk or the boot order, however
 // it spells the request. Its other requests, and all requests of other operators, arrive unchanged.
 func TestNoConsole(t *testing.T) {
-	routes := append((&Node{}).routes(), api.Route{Pattern: "POST /v1/vms/{name}/unjudged", Role: api.Operate})
+	routes := append(unstarted(t).routes(), api.Route{Pattern: "POST /v1/vms/{name}/unjudged", Role: api.Operate})
 	for i := range routes {
 		routes[i].Serve, routes[i].Do = nil, func(r *http.Request) (any, error) {
 			b, err := io.ReadAll(r.Body)
@@ -75,7 +78,7 @@ func TestNoConsole(t *testing.T) {
 	outsideText, outside := api.NewToken("outside", api.Operate, time.Now(), 0)
 	outside.NoConsole = true
 	tokens := map[string]api.Token{full.ID: full, outside.ID: outside}
-	server := api.New(guardGuests(routes), http.NotFoundHandler(), func(id string) (api.Token, bool) { t, ok := tokens[id]; return t, ok }, nil).Remote()
+	server := api.New(access.GuardGuests(routes), http.NotFoundHandler(), func(id string) (api.Token, bool) { t, ok := tokens[id]; return t, ok }, nil).Remote()
 	for _, c := range []struct {
 		method, route, body string
 		allowed             bool
@@ -86,7 +89,7 @@ func TestNoConsole(t *testing.T) {
 		{"POST", "/attach", `{"disk":"nbd://store/x"}`, false},
 		{"POST", "/attach", `{"disk":"nbd+unix:///x?socket=/x"}`, false},
 		{"POST", "/attach", `{"disk":"replicated","bytes":512}`, true},
-		{"POST", "/attach", `{"disk":"` + testDisk + `"}`, true},
+		{"POST", "/attach", `{"disk":"` + recordstest.Disk + `"}`, true},
 		{"PATCH", "", `{"settings":{"boot_order":"network"},"settings":{}}`, false},
 		{"PATCH", "", `{"power":true,"settings":{"on_crash":"reset"}}`, true},
 		{"POST", "/detach", `{"slot":1}`, true},

@@ -20,7 +20,7 @@
 //   - CloneBackup: the owner writes an order (registry.Backup) with the token of the
 //     process to be. The other node obeys: it starts `tandem replica backup`, which
 //     dials the primary. An order is obeyed once.
-//   - AddBackup: the same, beside the orders that stand (backuporders.go).
+//   - AddBackup: the same, beside the orders that stand (package processes).
 //   - StopBackup: the order is withdrawn and the primary told to detach; the node that
 //     obeyed ends what is left.
 //   - MigrateBackup: the backup is stopped; the next plan clones a new one elsewhere.
@@ -44,178 +44,133 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"log/slog"
-	"net/netip"
-	"os"
-	"path/filepath"
-	"runtime"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"tandem/api"
-	"tandem/cluster"
 	"tandem/etcd"
-	"tandem/host/uplink"
+	"tandem/node/access"
+	"tandem/node/bootfiles"
+	"tandem/node/disks"
+	"tandem/node/health"
+	"tandem/node/hosts"
+	"tandem/node/local"
+	"tandem/node/member"
+	"tandem/node/notifications"
+	"tandem/node/peers"
+	"tandem/node/planner"
+	"tandem/node/processes"
+	"tandem/node/records"
+	"tandem/node/relay"
+	"tandem/node/samples"
+	"tandem/node/snapshots"
+	"tandem/node/status"
+	"tandem/node/vms"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
-// Options say how a node runs.
-type Options struct {
-	State      string // folder that outlives the boot
-	Run        string // folder that does not
-	Executable string // the tandem binary, for replicas
-	Images     string // folder of the images that VMs name without a slash
-	Witness    bool   // an etcd member only
-	Metrics    string // HOST:PORT for Prometheus; empty: none
-	API        string // HOST:PORT of the API and the dashboard, with TLS; empty: the socket only
-	APICert    string // files of a certificate for that; empty: the host's, of the cluster's CA
-	APIKey     string
-	Memory     int64    // bytes offered to VMs
-	User       string   // that replicas run as, if the daemon is root's; empty: its own
-	NeedUser   bool     // the user must exist
-	Confine    string   // of replicas: auto, on or off
-	Versions   []uint32 // of machines that copies here can run, the newest last
-	Guests     []string // architectures of guests whose code this host translates
-	Program    string   // version of this program
-	// CertificateLife is of this host's certificates, and of those that it makes for others.
-	CertificateLife time.Duration // default: DefaultCertificateLife
-	// Calm is how long a new CA waits for members of etcd that are off.
-	Calm time.Duration // default: a minute
-	LAN  uplink.Config // how bridges are checked
-	Log  *slog.Logger
-
-	SecondAddress netip.Addr // of this host, on another network between the hosts
-}
-
-// notesDir is where the daemon keeps what it knows of processes, in RUN.
-const notesDir = "notes"
-
-const (
-	tick      = 250 * time.Millisecond
-	loadEvery = 2 * time.Second // without a change
-	beatEvery = time.Second
-)
-
-// Node is a running daemon.
+// Node is a running daemon. It connects the parts, and runs the loop.
 type Node struct {
-	opt  Options
-	boot string
-	wake chan struct{}
-	anew chan struct{} // this host shall leave the cluster for a moment and enter it again
-	hub  *api.Hub
+	local     *local.Host
+	records   *records.Records
+	peers     *peers.Peers
+	health    *health.Monitor
+	cache     *bootfiles.Cache
+	finder    *bootfiles.Finder
+	table     *processes.Table
+	executor  *processes.Executor
+	planner   *planner.Planner
+	reporter  *status.Reporter
+	sampler   *samples.Sampler
+	relay     *relay.Relay
+	keys      *member.Keys
+	admitter  *member.Admitter
+	rotation  *member.Rotation
+	member    *member.Member
+	catalog   *snapshots.Catalog
+	transfer  *snapshots.Transfer
+	scheduler *snapshots.Scheduler
+	storage   *disks.Storage
+	filler    *disks.Filler
+	drives    *disks.Drives
+	verifier  *disks.Verifier
+	creator   *vms.Creator
+	editor    *vms.Editor
+	hosts     *hosts.Hosts
+	gate      *access.Gate
+	notifier  *notifications.Notifier
+	hub       *api.Hub
 
-	renewing sync.Mutex // one goroutine at a time replaces our certificate and its key
-	starting sync.Mutex // held while replicas may be started, and while disks from another host are put into place
-
-	mu       sync.Mutex
-	set      *settings // nil: of no cluster yet
-	server   *etcd.Server
-	client   *etcd.Client
-	snap     *registry.Snapshot // newest
-	trouble  error              // why etcd is not followed
-	hindered error              // why this host can't take part yet
-	becoming bool               // a member is being made of this host
-	votes    votes
-	members  []etcd.Member // of the embedded etcd
-	procs    map[string]*process
-	// mismatches counts, by VM, copies here that were found to differ from the log.
-	mismatches map[string]int
-	series     map[string]*series // of copies here, by VM
-
-	snaps snapshotState
-
-	limits  limits
-	account *account
-	health  health
-
-	bootFiles bootFiles
-
-	news     newsQueue
-	survivor survivor
-	leaving  atomic.Bool        // the host leaves its cluster when this run ends
-	restart  context.CancelFunc // ends this run; set by Serve
-
-	// Of the loop.
-	seen       map[string]hostSeen
-	beat       *etcd.Heartbeat
-	beaten     time.Time
-	loaded     time.Time
-	changed    bool
-	remembered time.Time
-	storage    registry.Storage // of this host, as it was last scanned
-	measured   time.Time
-	doing      map[string]doing
-	answers    chan answered
-	jobs       chan func(context.Context) // for work
-	keeping    busy
-	resting    map[string]*SnapshotInfo // that are taken here of VMs that are off, or failed last
-	said       map[string]string        // last trouble told of each VM
-	told       map[string]string        // last told on the stream, by what it is of
-	stopFunc   context.CancelFunc
-	wg         sync.WaitGroup
+	leaving atomic.Bool        // the host leaves its cluster when this run ends
+	restart context.CancelFunc // ends this run; set by Serve
+	loaded  time.Time          // when the loop last read the records
 }
 
-// doing is an action under way that no copy shows.
-type doing struct {
-	kind  cluster.Kind
-	until time.Time
-}
-
-// New returns a Node and makes its folders.
-func New(opt Options) (*Node, error) {
-	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, snapshotsDir), filepath.Join(opt.State, disksDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
-		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, notesDir)} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, fmt.Errorf("create the node's directories: %w; run as root, or choose other directories with --state and --run", err)
-		}
+// New returns a Node and makes its folders. Each part uses only those before it.
+func New(opt local.Options) (*Node, error) {
+	lh, err := local.NewHost(opt)
+	if err != nil {
+		return nil, err
 	}
-	opt.CertificateLife = cmp.Or(opt.CertificateLife, DefaultCertificateLife)
-	opt.Calm = cmp.Or(opt.Calm, time.Minute)
-	opt.LAN.Timeout = cmp.Or(opt.LAN.Timeout, uplink.DefaultTimeout)
-	return &Node{opt: opt, wake: make(chan struct{}, 1), anew: make(chan struct{}, 1), procs: map[string]*process{}, mismatches: map[string]int{}, seen: map[string]hostSeen{},
-		series: map[string]*series{}, told: map[string]string{}, hub: api.NewHub(keptMessages),
-		doing: map[string]doing{}, answers: make(chan answered, 1000), jobs: make(chan func(context.Context)), resting: map[string]*SnapshotInfo{}, said: map[string]string{}, boot: bootID() + "." + fmt.Sprint(time.Now().UnixNano())}, nil
+	rc := records.NewRecords(lh)
+	ps := peers.NewPeers(lh, rc)
+	n := &Node{local: lh, records: rc, peers: ps, hub: api.NewHub(samples.KeptMessages)}
+	n.health = health.NewMonitor(lh, rc)
+	n.cache = bootfiles.NewCache(lh, rc, ps)
+	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
+	n.table = processes.NewTable(lh, rc, n.cache, n.health)
+	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table)
+	n.planner = planner.NewPlanner(lh, rc)
+	n.keys = member.NewKeys(lh, rc, ps)
+	n.admitter = member.NewAdmitter(lh, rc, ps, n.keys, n.servePeers)
+	n.rotation = member.NewRotation(lh, rc, ps, n.keys, n.table)
+	n.member = member.NewMember(lh, rc, ps, n.keys, n.admitter, n.rotation, n.table, n.health, func(vm string, e registry.Event) { n.hub.Publish("event", nodeapi.VMEvent{VM: vm, Event: e}) })
+	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub, n.member.KnownMembers)
+	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub)
+	n.relay = relay.NewRelay(lh, rc, ps, n.table, n.reporter)
+	n.catalog = snapshots.NewCatalog(lh, rc, ps, n.table, n.relay)
+	n.transfer = snapshots.NewTransfer(lh, rc, ps, n.cache, n.finder, n.catalog)
+	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog)
+	n.storage = disks.NewStorage(lh, rc, ps, n.table, n.transfer)
+	n.filler = disks.NewFiller(lh, rc, ps, n.finder, n.table, n.relay, n.catalog, n.transfer, n.storage)
+	n.drives = disks.NewDrives(rc, n.relay, n.filler)
+	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay)
+	n.creator = vms.NewCreator(lh, rc, n.cache, n.finder, n.reporter, n.relay, n.catalog, n.transfer, n.scheduler, n.filler)
+	n.editor = vms.NewEditor(lh, rc, n.cache, n.finder, n.sampler, n.relay, n.filler)
+	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog)
+	n.gate = access.NewGate(lh, rc, ps)
+	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
+	return n, nil
 }
 
 // Run serves until ctx ends. VMs run on after it.
 func (n *Node) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer n.wg.Wait()
+	defer n.local.Wait()
 	defer cancel()
-	release, err := n.alone(ctx)
+	release, err := n.local.Alone(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if err := n.finishLeaving(); err != nil {
+	if err := n.local.FinishLeaving(); err != nil {
 		return err
 	}
-	if n.set, err = loadSettings(n.opt.State); err != nil {
+	set, err := local.LoadSettings(n.local.State)
+	if err != nil {
 		return err
 	}
-	if !n.opt.Witness {
-		if n.account, err = findAccount(n.opt.User, n.opt.NeedUser); err != nil {
+	n.records.Belong(set)
+	if !n.local.Witness {
+		if err := n.local.UseAccount(); err != nil {
 			return err
 		}
-		if err := n.account.folders(n.opt.State, n.opt.Run); err != nil {
-			return err
-		}
-		if n.account == nil && os.Geteuid() == 0 {
-			n.opt.Log.Info("replicas run as root, restricted only by the sandbox: create a user for them with useradd --system " + DefaultUser)
-		}
-		if n.limits, err = findLimits("/proc/self/cgroup", cgroupMount); err != nil {
-			n.opt.Log.Info("the memory of replicas has no limit", "err", err)
-		}
-		n.removeUnfinished()
-		n.adopt()
+		n.storage.RemoveUnfinished()
+		n.table.TakeOver()
 	}
 	n.tendSnapshots(ctx)
 	endAPI, err := n.serveAPI(ctx)
@@ -223,12 +178,12 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	defer endAPI()
-	n.wg.Go(func() { n.feed(ctx) })
-	n.wg.Go(func() { n.work(ctx) })
-	n.wg.Go(func() { n.watchHealth(ctx) })
-	n.wg.Go(func() { n.watchCPUs(ctx) })
-	n.wg.Go(func() { n.watchLinks(ctx) })
-	n.wg.Go(func() { n.notify(ctx) })
+	n.local.Go(func() { n.sampler.Feed(ctx) })
+	n.local.Go(func() { n.local.Work(ctx) })
+	n.local.Go(func() { n.health.WatchHealth(ctx) })
+	n.local.Go(func() { n.table.WatchCPUs(ctx) })
+	n.local.Go(func() { n.health.WatchLinks(ctx) })
+	n.local.Go(func() { n.notifier.Notify(ctx) })
 	metrics, err := n.serveMetrics(ctx)
 	if err != nil {
 		return err
@@ -242,21 +197,18 @@ func (n *Node) Run(ctx context.Context) error {
 			_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping) // the daemon ends in any case
 		}
 	}()
-	n.mu.Lock()
-	set := n.set
-	n.mu.Unlock()
-	defer n.leave()
+	defer n.member.Leave()
 	entered := make(chan error, 1)
 	if set != nil { // a member waits for the others, and the daemon answers meanwhile
-		n.wg.Go(func() { entered <- n.comeBack(ctx, set) })
+		n.local.Go(func() { entered <- n.member.ComeBack(ctx, set) })
 	} else {
-		n.opt.Log.Info("this host is not in a cluster yet: run tandem cluster init or tandem cluster join")
+		n.local.Log.Info("this host is not in a cluster yet: run tandem cluster init or tandem cluster join")
 	}
 	return n.loop(ctx, entered)
 }
 
 func (n *Node) loop(ctx context.Context, entered chan error) error {
-	t := time.NewTicker(tick)
+	t := time.NewTicker(local.Tick)
 	defer t.Stop()
 	for {
 		select {
@@ -267,299 +219,106 @@ func (n *Node) loop(ctx context.Context, entered chan error) error {
 				return err
 			}
 		case <-t.C:
-		case <-n.wake:
+		case <-n.local.Woken():
 		}
 		daemon.SdNotify(false, daemon.SdNotifyWatchdog)
-		n.mu.Lock()
-		server, client, becoming := n.server, n.client, n.becoming
-		n.mu.Unlock()
-		select {
-		case <-n.anew:
-			if client != nil && !becoming {
-				n.opt.Log.Info("reconnecting to the cluster, trusting only the new CA")
-				n.leave()
-				n.wg.Go(func() { entered <- n.comeBack(ctx, n.set) })
-				continue
-			}
-		default:
-		}
-		if server != nil {
-			switch err := server.Failed(); {
-			case errors.Is(err, etcd.ErrOut):
-				n.opt.Log.Warn("the embedded etcd has stopped, and is being restarted")
-				n.leave()
-				n.wg.Go(func() { entered <- n.comeBack(ctx, n.set) })
-				continue
-			case err != nil:
-				return err
-			}
-		}
-		switch {
+		switch client, left, err := n.member.Supervise(); {
+		case err != nil:
+			return err
+		case left:
+			n.local.Go(func() { entered <- n.member.ComeBack(ctx, n.records.Settings()) })
 		case client == nil:
-			n.poll() // what is here can be seen
-		case !becoming:
-			n.turn(ctx, client)
+			n.table.Poll() // what is here can be seen
+		default:
+			if err := n.turn(ctx, client); err != nil {
+				n.records.Lose(err)
+				n.reporter.PublishInfo()
+			}
 		}
 	}
 }
 
-// enter takes part in the cluster of the settings: the etcd member starts, and the
-// connection is made.
-func (n *Node) enter(ctx context.Context, set *settings) error {
-	var server *etcd.Server
-	anew := false // our member was taken out meanwhile
-	if err := n.resume(set); err != nil {
-		return err
-	}
-	told, err := n.catchUp(ctx, set)
-	if err != nil {
-		n.opt.Log.Warn("certificates", "err", err)
-	}
-	trusted, err := os.ReadFile(n.pki("ca.pem"))
-	if err != nil {
-		return err
-	}
-	if set.Embedded && !set.NoMember {
-		end := n.meanwhile(ctx, set, told)
-		server, anew, err = n.startMember(ctx, set)
-		end()
-		if err != nil {
+// turn looks at everything once and does what there is to do. It fails if etcd cannot be followed.
+func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
+	now := time.Now()
+	moved := n.table.Poll()
+	moved = n.storage.ScanStorage(now) || moved
+	n.table.ProbeServices(now)
+	n.sampler.Sample(now)
+	n.executor.SettleDisks(ctx)
+	n.member.Recall(c)
+	pressing := n.health.Pressing(now)
+	if !n.records.Settings().Witness {
+		if err := n.executor.Heartbeat(ctx, c, now, pressing); err != nil {
 			return err
 		}
 	}
-	cfg := set.etcd(n.opt.State)
-	client, err := etcd.Dial(cfg)
-	if err == nil {
-		err = set.share(n.opt.State)
-	}
-	if err != nil {
-		if server != nil {
-			server.Close()
-		}
-		return err
-	}
-	watch, stop := context.WithCancel(context.WithoutCancel(ctx))
-	n.wg.Go(func() { client.Watch(watch, n.kick) })
-	n.wg.Go(func() { client.WatchEvents(watch, n.publishEvent) })
-	n.wg.Go(func() { n.hearVotes(watch, client, set.Embedded) })
-	n.wg.Go(func() { n.tend(watch, client, set, digest(trusted)) })
-	n.mu.Lock()
-	if n.set != set { // once it is set, it is read without the lock
-		n.set = set
-	}
-	n.server, n.client, n.stopFunc = server, client, stop
-	n.beat = client.Heartbeat(set.Name)
-	n.beaten, n.loaded = time.Time{}, time.Time{}
-	if !set.Witness {
-		n.serveJoins(watch)
-	}
-	n.mu.Unlock()
-	if anew { // its number is another one
-		return insist(ctx, silent, func() error { return n.register(ctx) })
-	}
-	return nil
-}
-
-// leave ends what enter began.
-func (n *Node) leave() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.client == nil {
-		return
-	}
-	n.stopFunc()
-	n.client.Close()
-	if n.server != nil {
-		n.server.Close()
-	}
-	n.client, n.server, n.beat = nil, nil, nil
-	n.votes, n.members = votes{}, nil
-}
-
-// kick makes the loop turn and look at etcd.
-func (n *Node) kick() {
-	n.mu.Lock()
-	n.changed = true
-	n.mu.Unlock()
-	select {
-	case n.wake <- struct{}{}:
-	default:
-	}
-}
-
-// turn looks at everything once and does what there is to do.
-func (n *Node) turn(ctx context.Context, c *etcd.Client) {
-	now := time.Now()
-	moved := n.poll()
-	moved = n.scanStorage(now) || moved
-	n.sample(now)
-	n.settleDisks(ctx)
-	n.recall(c)
-	pressing := n.health.pressing(now)
-	if !n.set.Witness && (now.Sub(n.beaten) >= beatEvery || pressing && now.Sub(n.beaten) >= tick/2) {
-		if err := n.beat.Beat(ctx, n.alive()); err != nil && !errors.Is(err, etcd.ErrFull) { // of that a prober tells
-			n.lost(err)
-			return
-		}
-		n.beaten = now
-	}
-	n.mu.Lock()
-	changed := n.changed
-	n.changed = false
-	n.mu.Unlock()
-	if !changed && !moved && !pressing && now.Sub(n.loaded) < loadEvery {
-		return
+	if !n.local.Kicked() && !moved && !pressing && now.Sub(n.loaded) < local.LoadEvery {
+		return nil
 	}
 	s, err := c.Load(ctx)
 	if err != nil {
-		n.lost(err)
-		return
+		return err
 	}
 	n.loaded = now
-	n.remember(c, now)
-	if n.set.Witness {
-		n.follow(s)
-		n.publish(s, now)
-		return
+	n.member.Remember(c, now)
+	if n.records.Settings().Witness {
+		n.records.Follow(s)
+		n.reporter.Publish(s, now)
+		return nil
 	}
-	n.hear(ctx, c)
-	n.revive(ctx, c, s)
-	n.reportStorage(ctx, c, s)
-	n.report(ctx, c, s)
-	n.settle(ctx, c, s)
-	n.seeHosts(s, now)
-	n.tendBootFiles(ctx, s, now)
-	d, o, err := n.plan(s, now, n.doing)
+	n.executor.Hear(ctx, c)
+	n.executor.Revive(ctx, c, s)
+	n.storage.ReportStorage(ctx, c, s)
+	n.executor.Report(ctx, c, s)
+	n.executor.Settle(ctx, c, s)
+	n.planner.SeeHosts(s, now)
+	n.cache.TendBootFiles(ctx, s, now, n.catalog.WithSnapshotVMs)
+	d, o, err := n.planner.Plan(s, now, n.executor.Doing)
 	if err != nil {
-		n.lost(err)
-		return
+		return err
 	}
-	n.follow(s)
-	n.publish(s, now)
-	n.starting.Lock()
+	n.records.Follow(s)
+	n.reporter.Publish(s, now)
+	n.table.Starting.Lock()
 	for _, a := range d.Actions {
-		if a.By == n.set.Name && !n.waitsForBootFiles(ctx, s, a) {
-			n.execute(ctx, c, s, a)
+		if a.By == n.records.Self() && !n.cache.WaitsForBootFiles(ctx, s, a) {
+			n.executor.Execute(ctx, c, s, a)
 		}
 	}
-	n.obey(ctx, c, s)
-	n.pruneDisks(ctx, c, s)
-	n.starting.Unlock()
-	n.endMoves(ctx, c, s, d, o)
-	n.keepSnapshots(ctx, c, s, now)
-	n.keepVerifying(ctx, c, s, now)
-	n.carryEvents(ctx, c)
+	n.executor.Obey(ctx, c, s)
+	n.storage.PruneDisks(ctx, c, s)
+	n.table.Starting.Unlock()
+	n.planner.EndMoves(ctx, c, s, d, o)
+	n.scheduler.KeepSnapshots(ctx, c, s, now)
+	n.verifier.KeepVerifying(ctx, c, s, now)
+	n.table.CarryEvents(ctx, c)
+	return nil
 }
 
-// follow makes a look the newest one.
-func (n *Node) follow(s *registry.Snapshot) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.trouble != nil {
-		n.opt.Log.Info("etcd answers again")
-	}
-	n.snap, n.trouble = s, nil
+// tendSnapshots starts the goroutines that copy and remove snapshots, and evacuate disks, until ctx
+// ends. It is called before the daemon serves anybody.
+func (n *Node) tendSnapshots(ctx context.Context) {
+	n.transfer.ClearStaging()
+	n.local.Go(func() { n.repeat(ctx, snapshots.ReadMarksEvery, n.catalog.SweepSnapshots) })
+	n.local.Go(func() { n.repeat(ctx, snapshots.ScanEvery, n.transfer.NewCopier()) })
+	n.local.Go(func() { n.repeat(ctx, snapshots.ScanEvery, n.storage.NewEvacuator()) })
 }
 
-// lost says that etcd is not followed now. VMs run on.
-func (n *Node) lost(err error) {
-	defer n.publishInfo()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	err = n.votes.explain(err)
-	if n.trouble == nil || errors.Is(err, etcd.ErrForgot) != errors.Is(n.trouble, etcd.ErrForgot) {
-		n.opt.Log.Warn("cannot read the cluster's state: no VM is started, moved or given a new backup, and a VM that loses a copy waits", "err", err)
-	}
-	n.trouble = err
-}
-
-// remember writes down how far etcd has come, and where it is.
-func (n *Node) remember(c *etcd.Client, now time.Time) {
-	if now.Sub(n.remembered) < beatEvery {
-		return
-	}
-	n.remembered = now
-	if s := n.snap; s != nil {
-		if err := c.Remember(s.Revision); err != nil {
-			n.opt.Log.Warn("could not save etcd's latest revision", "err", err)
+// repeat does work on snapshots at intervals, while this host is in a cluster and is no witness.
+func (n *Node) repeat(ctx context.Context, interval time.Duration, work func(context.Context) error) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(interval):
+		}
+		ready := n.records.Seen() != nil && n.records.Trouble() == nil && n.records.Settings() != nil && !n.records.Settings().Witness
+		if !ready {
+			continue
+		}
+		if err := work(ctx); err != nil {
+			n.local.Log.Debug("work on snapshots is postponed", "err", err)
 		}
 	}
-	n.mu.Lock()
-	members := n.members
-	n.mu.Unlock()
-	n.useVoters(c, members, nil)
-}
-
-// recall adds the voters that this host's own member knows of. A daemon that has just joined may not have
-// learned of them, and the only ones that it knows may be the ones that are lost.
-func (n *Node) recall(c *etcd.Client) {
-	n.mu.Lock()
-	lost, known := n.trouble != nil, n.set.urls()
-	n.mu.Unlock()
-	members := n.survivor.members()
-	if lost && slices.ContainsFunc(voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
-		n.useVoters(c, members, known)
-	}
-}
-
-// useVoters makes the voters among some members, and more URLs, the ones at which this host asks etcd.
-func (n *Node) useVoters(c *etcd.Client, members []etcd.Member, urls []string) {
-	for _, m := range voters(members) {
-		if m.Client != "" && !slices.Contains(urls, m.Client) {
-			urls = append(urls, m.Client)
-		}
-	}
-	if len(urls) > 0 && n.set.learn(urls) {
-		cfg := n.set.etcd(n.opt.State)
-		c.SetEndpoints(cfg.Endpoints)
-		err := errors.Join(n.set.save(n.opt.State), n.share(n.set))
-		if err != nil {
-			n.opt.Log.Warn("could not save etcd's addresses", "err", err)
-		}
-	}
-}
-
-// alive is what this host offers.
-func (n *Node) alive() registry.Alive {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	free := n.opt.Memory
-	for vm, p := range n.procs {
-		if p.alive && n.snap != nil {
-			free -= n.snap.States[vm].Memory + cluster.DefaultPolicy().Overhead
-		}
-	}
-	return registry.Alive{Boot: n.boot, CPUs: runtime.NumCPU(), Memory: n.opt.Memory, Free: max(0, free), Versions: n.opt.Versions, Guests: n.opt.Guests, Health: n.health.report(),
-		Lacks: n.bootFiles.lacking(), SeveralBackups: true}
-}
-
-// event tells of something that happened to a VM.
-func (n *Node) event(ctx context.Context, c *etcd.Client, vm, kind string, epoch uint64, format string, args ...any) {
-	n.recordEvent(ctx, c, vm, registry.Event{Kind: kind, Epoch: epoch, Text: fmt.Sprintf(format, args...)})
-}
-
-// recordEvent is event for one that has more fields.
-func (n *Node) recordEvent(ctx context.Context, c *etcd.Client, vm string, e registry.Event) {
-	e.Time, e.Node = time.Now().UTC(), n.set.Name
-	n.opt.Log.Info(e.Text, "vm", vm, "kind", e.Kind, "epoch", e.Epoch)
-	if err := n.addEvent(ctx, c, vm, e); err != nil {
-		n.opt.Log.Warn("could not record an event", "vm", vm, "err", err)
-	}
-}
-
-// complain tells of trouble once, until it is another one.
-func (n *Node) complain(ctx context.Context, c *etcd.Client, vm, text string) {
-	if n.said[vm] != text {
-		n.said[vm] = text
-		n.event(ctx, c, vm, "trouble", 0, "%s", text)
-	}
-}
-
-// bootID tells boots of the kernel apart.
-func bootID() string {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil || len(b) < 36 {
-		return "unknown"
-	}
-	return string(b[:36])
 }

@@ -22,7 +22,9 @@ import (
 
 	"tandem/api"
 	"tandem/host/certs"
-	"tandem/host/control"
+	"tandem/node/local"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -64,10 +66,7 @@ func readDocument(t *testing.T) (d document) {
 
 // The OpenAPI document and the routes are equal, both ways, roles included.
 func TestDocument(t *testing.T) {
-	n, err := New(Options{State: t.TempDir(), Run: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := unstarted(t)
 	told, served := map[string]string{}, map[string]string{}
 	for path, methods := range readDocument(t).Paths {
 		for method, op := range methods {
@@ -114,12 +113,12 @@ func TestSchemas(t *testing.T) {
 	asked := []string{"CreateRequest", "InitRequest", "JoinRequest", "MoveRequest", "NodeChange", "TokenRequest", "VMChange", "RestoreRequest",
 		"CloneRequest", "RestoreSnapshotRequest", "ScheduleRequest", "TemplateRequest"}
 	for name, v := range map[string]any{
-		"Info": Info{}, "Node": NodeInfo{}, "VM": VMInfo{}, "Copy": CopyInfo{}, "Size": Size{}, "Spec": registry.Spec{}, "Move": registry.Move{}, "Event": registry.Event{},
-		"VMEvent": VMEvent{}, "Gone": Gone{}, "Tick": Tick{}, "Sample": Sample{}, "Token": api.Token{}, "MadeToken": MadeToken{}, "Grant": api.Grant{},
-		"CreateRequest": CreateRequest{}, "InitRequest": InitRequest{}, "JoinRequest": JoinRequest{}, "MoveRequest": MoveRequest{},
-		"NodeChange": NodeChange{}, "TokenRequest": TokenRequest{}, "VMChange": VMChange{}, "Backup": Backup{}, "RestoreRequest": RestoreRequest{},
-		"Component": Component{}, "SinglePoint": SinglePoint{}, "Filling": Filling{}, "Schedule": Schedule{}, "CloneRequest": CloneRequest{}, "RestoreSnapshotRequest": RestoreSnapshotRequest{},
-		"ScheduleRequest": ScheduleRequest{}, "TemplateRequest": TemplateRequest{},
+		"Info": nodeapi.Info{}, "Node": nodeapi.NodeInfo{}, "VM": nodeapi.VMInfo{}, "Copy": nodeapi.CopyInfo{}, "Size": nodeapi.Size{}, "Spec": registry.Spec{}, "Move": registry.Move{}, "Event": registry.Event{},
+		"VMEvent": nodeapi.VMEvent{}, "Gone": nodeapi.Gone{}, "Tick": nodeapi.Tick{}, "Sample": nodeapi.Sample{}, "Token": api.Token{}, "MadeToken": nodeapi.MadeToken{}, "Grant": api.Grant{},
+		"CreateRequest": nodeapi.CreateRequest{}, "InitRequest": nodeapi.InitRequest{}, "JoinRequest": nodeapi.JoinRequest{}, "MoveRequest": nodeapi.MoveRequest{},
+		"NodeChange": nodeapi.NodeChange{}, "TokenRequest": nodeapi.TokenRequest{}, "VMChange": nodeapi.VMChange{}, "Backup": nodeapi.Backup{}, "RestoreRequest": nodeapi.RestoreRequest{},
+		"Component": nodeapi.Component{}, "SinglePoint": nodeapi.SinglePoint{}, "Filling": nodeapi.Filling{}, "Schedule": nodeapi.Schedule{}, "CloneRequest": nodeapi.CloneRequest{}, "RestoreSnapshotRequest": nodeapi.RestoreSnapshotRequest{},
+		"ScheduleRequest": nodeapi.ScheduleRequest{}, "TemplateRequest": nodeapi.TemplateRequest{},
 	} {
 		schema := doc.Components.Schemas[name]
 		ours := map[string]bool{}
@@ -133,34 +132,6 @@ func TestSchemas(t *testing.T) {
 				t.Errorf("%s.%s: always there: %v; the document says otherwise", name, f, always)
 			}
 		}
-	}
-}
-
-// A sample is what was counted since the status before it; a counter that began anew gives
-// none.
-func TestSeries(t *testing.T) {
-	s, now := series{}, time.Unix(1000, 0)
-	for _, st := range []control.Status{
-		{LogSentBytes: 1000, OutputDelay: 1, Outputs: 10},
-		{LogSentBytes: 3000, OutputDelay: 1.5, Outputs: 20, LagSeconds: 0.25, CPUShare: 1, Epoch: 2, State: "Protected"},
-		{LogSentBytes: 3000, OutputDelay: 1.5, Outputs: 20},
-		{LogSentBytes: 10},
-	} {
-		s.add("a", "web", st, now)
-		now = now.Add(2 * time.Second)
-	}
-	want := []Sample{
-		{Time: time.Unix(1002, 0).UTC(), VM: "web", Node: "a", Epoch: 2, State: "Protected", Lag: 0.25, LogRate: 1000, Delay: 0.05, Outputs: 5, Share: 1},
-		{Time: time.Unix(1004, 0).UTC(), VM: "web", Node: "a"},
-	}
-	if !slices.Equal(s.list, want) {
-		t.Errorf("%+v", s.list)
-	}
-	for i := range uint64(2 * keptSamples) {
-		s.add("a", "web", control.Status{Outputs: i}, now.Add(time.Duration(i)*time.Second))
-	}
-	if len(s.list) != keptSamples {
-		t.Errorf("%d samples are kept", len(s.list))
 	}
 }
 
@@ -204,7 +175,7 @@ func TestRemote(t *testing.T) {
 	port := ports(t, 4)
 	addr := (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + 3}).String()
 	var diagnostics strings.Builder
-	n, err := New(Options{State: filepath.Join(dir, "s"), Run: filepath.Join(dir, "r"), API: addr, Memory: 1 << 30, Versions: []uint32{1}, Log: slog.New(slog.NewTextHandler(&diagnostics, nil))})
+	n, err := New(local.Options{State: filepath.Join(dir, "s"), Run: filepath.Join(dir, "r"), API: addr, Memory: 1 << 30, Versions: []uint32{1}, Log: slog.New(slog.NewTextHandler(&diagnostics, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,18 +188,18 @@ func TestRemote(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	c := NewClient(filepath.Join(dir, "r"))
-	eventually(t, "the daemon answers", func() bool { _, err := c.Info(ctx); return err == nil })
+	c := nodeapi.NewClient(filepath.Join(dir, "r"))
+	recordstest.Eventually(t, "the daemon answers", func() bool { _, err := c.Info(ctx); return err == nil })
 	conf := &tls.Config{InsecureSkipVerify: true}
 	if conn, err := tls.Dial("tcp", addr, conf); err == nil {
 		conn.Close()
 		t.Error("a host of no cluster shakes hands")
 	}
-	if _, err := c.Init(ctx, InitRequest{Name: "a", Address: "127.0.0.1", Port: port}); err != nil {
+	if _, err := c.Init(ctx, nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: port}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "etcd is followed", func() bool { _, err := c.VMs(ctx); return err == nil })
-	pair, pool, err := certs.Load(filepath.Join(dir, "s", pkiDir), hostPair)
+	recordstest.Eventually(t, "etcd is followed", func() bool { _, err := c.VMs(ctx); return err == nil })
+	pair, pool, err := certs.Load(filepath.Join(dir, "s", local.PKIDir), local.HostPair)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,9 +228,9 @@ func TestRemote(t *testing.T) {
 		}
 	}
 
-	made := map[string]MadeToken{}
+	made := map[string]nodeapi.MadeToken{}
 	for r := api.View; r <= api.Admin; r++ {
-		k, err := c.CreateToken(ctx, TokenRequest{Role: r, Seconds: 3600})
+		k, err := c.CreateToken(ctx, nodeapi.TokenRequest{Role: r, Seconds: 3600})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -288,7 +259,7 @@ func TestRemote(t *testing.T) {
 	c.Stream(stream, func(kind string, data []byte) error {
 		heard[kind] = true
 		if kind == "reset" {
-			q := CreateRequest{Name: "vm", Spec: registry.Spec{Kernel: "/Image", CPUs: 1, Memory: 1 << 28}}
+			q := nodeapi.CreateRequest{Name: "vm", Spec: registry.Spec{Kernel: "/Image", CPUs: 1, Memory: 1 << 28}}
 			if err := c.Create(ctx, q); err != nil {
 				t.Error(err)
 			}
@@ -308,7 +279,7 @@ func TestRemote(t *testing.T) {
 			t.Errorf("the stream does not tell of a VM that comes and goes by %s", kind)
 		}
 	}
-	for _, q := range []TokenRequest{{}, {Role: api.View, Name: "a b"}, {Role: api.View, Seconds: -1}, {Role: api.View, NoConsole: true}, {Role: api.View, Seconds: 1 << 60}} {
+	for _, q := range []nodeapi.TokenRequest{{}, {Role: api.View, Name: "a b"}, {Role: api.View, Seconds: -1}, {Role: api.View, NoConsole: true}, {Role: api.View, Seconds: 1 << 60}} {
 		if _, err := c.CreateToken(ctx, q); err == nil {
 			t.Errorf("%+v is taken", q)
 		}
@@ -317,7 +288,7 @@ func TestRemote(t *testing.T) {
 	if err != nil || len(list) != 3 || list[0].Role != api.View || list[0].Hash != "" {
 		t.Errorf("tokens %+v, %v", list, err)
 	}
-	outside, err := c.CreateToken(ctx, TokenRequest{Role: api.Operate, NoConsole: true})
+	outside, err := c.CreateToken(ctx, nodeapi.TokenRequest{Role: api.Operate, NoConsole: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,7 +311,7 @@ func TestRemote(t *testing.T) {
 	if code, _ := anybody.ask("GET", "/v1/vms", made["view"].Text, ""); code != 401 {
 		t.Errorf("a revoked token: %d", code)
 	}
-	_, s, err := n.look(ctx)
+	_, s, err := n.records.Look(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -362,5 +333,17 @@ func TestRemote(t *testing.T) {
 	}
 	if !strings.Contains(diagnostics.String(), "token operate") {
 		t.Error("the diagnostics don't say who asked for changes")
+	}
+}
+
+// The document describes a history as it is answered.
+func TestHistorySchemas(t *testing.T) {
+	doc := readDocument(t)
+	for name, v := range map[string]any{"History": nodeapi.History{}, "Past": nodeapi.Past{}} {
+		ours := map[string]bool{}
+		fields(reflect.TypeOf(v), ours)
+		if theirs := doc.Components.Schemas[name]; len(theirs.Properties) != len(ours) || len(theirs.Required) != len(ours) {
+			t.Errorf("%s: the document has %v, we have %v", name, theirs.Properties, ours)
+		}
 	}
 }

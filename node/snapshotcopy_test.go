@@ -8,16 +8,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"tandem/host/snapshot"
+	"tandem/node/local"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
 // snapshotOn waits until a VM's only snapshot is whole on exactly these hosts.
-func snapshotOn(t *testing.T, c *Client, vm string, hosts ...string) (s SnapshotInfo) {
+func snapshotOn(t *testing.T, c *nodeapi.Client, vm string, hosts ...string) (s nodeapi.SnapshotInfo) {
 	t.Helper()
-	eventually(t, "the snapshot of "+vm+" is on "+strings.Join(hosts, " and "), func() bool {
+	recordstest.Eventually(t, "the snapshot of "+vm+" is on "+strings.Join(hosts, " and "), func() bool {
 		list, err := c.Snapshots(t.Context(), vm)
 		if err != nil || len(list) != 1 {
 			return false
@@ -39,11 +41,11 @@ func TestSnapshotCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	b, stop := runDaemon(t, dir, "b")
-	if err := b.Join(ctx, JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
+	if err := b.Join(ctx, nodeapi.JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {
 		t.Fatal(err)
 	}
 	spec := registry.Spec{Image: d.image("image"), CPUs: 1, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(d.at + "web")}, Sizes: []uint64{2 << 20}}
-	if err := d.Create(ctx, CreateRequest{Name: "web", Spec: spec}); err != nil {
+	if err := d.Create(ctx, nodeapi.CreateRequest{Name: "web", Spec: spec}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("web", "image")
@@ -52,7 +54,7 @@ func TestSnapshotCopies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the list says why there is one copy", func() bool {
+	recordstest.Eventually(t, "the list says why there is one copy", func() bool {
 		return snapshotOn(t, d.Client, "web", "a").CopyError == "b does not answer"
 	})
 	_, stop = runDaemon(t, dir, "b")
@@ -60,11 +62,11 @@ func TestSnapshotCopies(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 
-	ofA, ofB := filepath.Join(d.state, snapshotsDir, "web"), filepath.Join(dir, "b", "s", snapshotsDir, "web")
+	ofA, ofB := filepath.Join(d.state, local.SnapshotsDir, "web"), filepath.Join(dir, "b", "s", local.SnapshotsDir, "web")
 	if err := snapshot.Delete(ofA, begun.Name); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.Clone(ctx, "web", CloneRequest{Name: "shop", Snapshot: begun.Name}); err != nil {
+	if err := d.Clone(ctx, "web", nodeapi.CloneRequest{Name: "shop", Snapshot: begun.Name}); err != nil {
 		t.Fatal(err)
 	}
 	d.holds("shop", "image")
@@ -78,57 +80,16 @@ func TestSnapshotCopies(t *testing.T) {
 	}
 	runDaemon(t, dir, "b")
 	etcd := connect(t, d.state)
-	eventually(t, "the mark is gone", func() bool {
+	recordstest.Eventually(t, "the mark is gone", func() bool {
 		if list, _ := d.Snapshots(ctx, "web"); len(list) > 0 {
 			t.Fatalf("the deleted snapshot is back: %+v", list)
 		}
 		marks, err := etcd.SnapshotMarks(ctx, "")
 		return err == nil && len(marks) == 0
 	})
-	for _, dir := range []string{ofA, ofB, filepath.Join(ofB, "..", definitionsDir, "web")} {
+	for _, dir := range []string{ofA, ofB, filepath.Join(ofB, "..", "@definitions", "web")} {
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 			t.Errorf("%s has %v, %v", dir, left, err)
 		}
-	}
-}
-
-// The snapshot for a clone is temporary while that clone's disks are being filled, and deleted afterwards.
-func TestTemporarySnapshot(t *testing.T) {
-	made := time.Now()
-	filling := registry.Filling{Made: made, Node: "a"}
-	failed := filling
-	failed.Over = "no room"
-	for _, c := range []struct {
-		name      string
-		made      time.Time
-		fillings  map[string]registry.Filling
-		temporary bool
-	}{
-		{"being filled", made, map[string]registry.Filling{"shop": filling}, true},
-		{"filled", made, nil, false},
-		{"failed", made, map[string]registry.Filling{"shop": failed}, false},
-		{"a later VM of that name", made.Add(-time.Hour), map[string]registry.Filling{"shop": filling}, false},
-	} {
-		view := &registry.Snapshot{Nodes: []registry.Node{{Name: "a"}}, VMs: []registry.VM{{Name: "shop", Made: made}}}
-		view.Fillings = c.fillings
-		marks := snapshotMarks{view: view, list: []registry.SnapshotMark{{VM: "web", Snapshot: "1", Clone: "shop", CloneMade: c.made}}}
-		if deleted, temporary := marks.of("web", "1"); temporary != c.temporary || deleted == temporary {
-			t.Errorf("%s: deleted %v, temporary %v", c.name, deleted, temporary)
-		}
-	}
-}
-
-// A copy goes to another failure domain if there is one, and last of all to a host that is being emptied.
-func TestBestForCopy(t *testing.T) {
-	s := &registry.Snapshot{
-		Nodes:  []registry.Node{{Name: "a", Domain: "x"}, {Name: "leaving", Evacuation: evacuate}, {Name: "near", Domain: "x"}, {Name: "far"}, {Name: "runs it"}},
-		Copies: map[string]map[string]registry.Copy{"web": {"runs it": {Alive: true}, "near": {Alive: true}}},
-	}
-	var got []string
-	for _, h := range bestForCopy(s, "web", "a", s.Nodes[1:]) {
-		got = append(got, h.Name)
-	}
-	if want := []string{"runs it", "far", "near", "leaving"}; !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -4,7 +4,6 @@ package node
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -12,7 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"tandem/host/snapshot"
+	"tandem/node/local"
+	"tandem/node/recordstest"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -23,7 +24,7 @@ func TestExportImport(t *testing.T) {
 	from, ctx := newDisksTest(t), t.Context()
 	image := from.image("content")
 	spec := registry.Spec{Image: image, CPUs: 2, Memory: 64 << 20, Disks: []registry.Disk{registry.Disk(from.at + "web"), registry.EmptyDrive}, Sizes: []uint64{2 << 20}}
-	if err := from.Create(ctx, CreateRequest{Name: "web", Spec: spec}); err != nil {
+	if err := from.Create(ctx, nodeapi.CreateRequest{Name: "web", Spec: spec}); err != nil {
 		t.Fatal(err)
 	}
 	from.holds("web", "content")
@@ -45,12 +46,12 @@ func TestExportImport(t *testing.T) {
 	}
 
 	to := newDisksTest(t)
-	q := ImportRequest{Disks: []registry.Disk{registry.Disk(to.at + "web")}}
+	q := nodeapi.ImportRequest{Disks: []registry.Disk{registry.Disk(to.at + "web")}}
 	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream[:len(stream)-1]), q)
 	to.refused(err, "ends too early")
 	_, err = to.ImportSnapshot(ctx, bytes.NewReader(bytes.Replace(stream, []byte("content"), []byte("changed"), 1)), q)
 	to.refused(err, "checksum of disk0")
-	if left, _ := filepath.Glob(filepath.Join(to.state, snapshotsDir, "*", "*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(to.state, local.SnapshotsDir, "*", "*")); len(left) > 0 {
 		t.Errorf("damaged streams left %q", left)
 	}
 	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), q); err != nil || !done.Created || done.Snapshot != name {
@@ -65,63 +66,27 @@ func TestExportImport(t *testing.T) {
 		t.Errorf("it boots %s: %v", v.Spec.Image, err)
 	}
 
-	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{Name: "other", Disks: q.Disks})
+	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream), nodeapi.ImportRequest{Name: "other", Disks: q.Disks})
 	to.refused(err, "never overwrites")
 	_, err = to.ImportSnapshot(ctx, bytes.NewReader(stream), q)
 	to.refused(err, "give --name")
-	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{}); err != nil || done.Created || !done.Existed {
+	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), nodeapi.ImportRequest{}); err != nil || done.Created || !done.Existed {
 		t.Errorf("a second import: %+v, %v", done, err)
 	}
 	if err := to.DeleteSnapshot(ctx, "web", name); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{}); err != nil || done.Existed {
+	if done, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), nodeapi.ImportRequest{}); err != nil || done.Existed {
 		t.Errorf("an import of what was just deleted: %+v, %v", done, err)
 	}
 	snapshotOn(t, to.Client, "web", "a")
 
-	if _, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), ImportRequest{Name: "other"}); err != nil {
+	if _, err := to.ImportSnapshot(ctx, bytes.NewReader(stream), nodeapi.ImportRequest{Name: "other"}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the replicated disk is filled", func() bool { v, err = to.VM(ctx, "other"); return err == nil && v.Filling == nil })
-	disk := (&Node{opt: Options{State: to.state}}).diskDir("other").Resolve(string(v.Spec.Disks[0]))
+	recordstest.Eventually(t, "the replicated disk is filled", func() bool { v, err = to.VM(ctx, "other"); return err == nil && v.Filling == nil })
+	disk := (&local.Host{Options: local.Options{State: to.state}}).DiskDir("other").Resolve(string(v.Spec.Disks[0]))
 	if b, err := os.ReadFile(disk); err != nil || !bytes.Equal(b, whole("content", 2<<20)) {
 		t.Errorf("by default a disk is replicated, but %s has %.20q, %v", disk, b, err)
-	}
-}
-
-// A stream can't make a VM boot a file of the host, or use a disk that exists.
-func TestHostileDefinition(t *testing.T) {
-	n, sum := &Node{opt: Options{State: "/state"}}, strings.Repeat("a", 64)
-	imported := func(s registry.Spec) (*definition, error) {
-		b, err := json.Marshal(definition{Spec: s})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n.importedDefinition(snapshot.Header{Definition: b})
-	}
-	for _, s := range []registry.Spec{
-		{Kernel: "/secret"},
-		{Kernel: "/kernel", Initrd: "/secret", Pins: &registry.Pins{Kernel: sum}},
-		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: "../../secret"}},
-		{Kernel: "/kernel", Pins: &registry.Pins{Kernel: sum}, Disks: make([]registry.Disk, 1000)},
-	} {
-		if _, err := imported(s); !errors.Is(err, snapshot.ErrStream) {
-			t.Errorf("%.100v: %v", s, err)
-		}
-	}
-	d, err := imported(registry.Spec{Kernel: "/secret", Pins: &registry.Pins{Kernel: sum}, Disks: []registry.Disk{"block:/dev/theirs", "nbd://store/theirs"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := importPlan{vm: registry.VM{Spec: d.Spec}}
-	if _, err := p.chooseDisks(nil, map[int]uint64{0: 512}); err != nil {
-		t.Fatal(err)
-	}
-	if b, _ := json.Marshal(p.vm); bytes.Contains(b, []byte("secret")) || bytes.Contains(b, []byte("theirs")) {
-		t.Errorf("the VM is %s", b)
-	}
-	if err := n.importBootFiles(*d.Spec.Pins, t.TempDir()); !errors.Is(err, snapshot.ErrStream) {
-		t.Errorf("a boot file that is not in the stream: %v", err)
 	}
 }

@@ -5,6 +5,7 @@ package node
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,6 +15,8 @@ import (
 
 	"tandem/etcd"
 	"tandem/host/certs"
+	"tandem/node/local"
+	"tandem/nodeapi"
 	"tandem/registry"
 )
 
@@ -29,14 +32,14 @@ func TestRotation(t *testing.T) {
 	defer os.RemoveAll(dir)
 	ctx, port := t.Context(), ports(t, 9)
 	a, stopA := runDaemon(t, dir, "a")
-	token, err := a.Init(ctx, InitRequest{Name: "a", Address: "127.0.0.1", Port: port})
+	token, err := a.Init(ctx, nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: port})
 	if err != nil {
 		t.Fatal(err)
 	}
 	b, stopB := runDaemon(t, dir, "b")
 	c, stop := runDaemon(t, dir, "c")
-	for i, d := range []*Client{b, c} {
-		if err := d.Join(ctx, JoinRequest{Token: token, Name: []string{"b", "c"}[i], Address: "127.0.0.1", Port: port + 3*(i+1)}); err != nil {
+	for i, d := range []*nodeapi.Client{b, c} {
+		if err := d.Join(ctx, nodeapi.JoinRequest{Token: token, Name: []string{"b", "c"}[i], Address: "127.0.0.1", Port: port + 3*(i+1)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,16 +52,16 @@ func TestRotation(t *testing.T) {
 					n++
 				}
 			}
-			return err == nil && n == want && !slices.ContainsFunc(list, func(i CertificateInfo) bool { return i.Under })
+			return err == nil && n == want && !slices.ContainsFunc(list, func(i nodeapi.CertificateInfo) bool { return i.Under })
 		}
 	}
 	patiently(t, "all have certificates", good(4)) // the CA's is one
-	old, _, err := certs.Load(filepath.Join(dir, "c", "s", pkiDir), hostPair)
+	old, _, err := certs.Load(filepath.Join(dir, "c", "s", local.PKIDir), local.HostPair)
 	if err != nil {
 		t.Fatal(err)
 	}
 	opens := func() bool {
-		conn, err := tls.Dial("tcp", (&settings{Address: "127.0.0.1", Port: port}).at(0), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"},
+		conn, err := tls.Dial("tcp", fmt.Sprint("127.0.0.1:", port), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"},
 			Certificates: []tls.Certificate{old}})
 		if err != nil {
 			return false
@@ -103,21 +106,21 @@ func TestInherit(t *testing.T) {
 	defer os.RemoveAll(dir)
 	ctx, port := t.Context(), ports(t, 6)
 	a, stop := runDaemon(t, dir, "a")
-	if _, err := a.Init(ctx, InitRequest{Name: "a", Address: "127.0.0.1", Port: port}); err != nil {
+	if _, err := a.Init(ctx, nodeapi.InitRequest{Name: "a", Address: "127.0.0.1", Port: port}); err != nil {
 		t.Fatal(err)
 	}
 	good := func() bool {
 		list, err := a.Certificates(ctx)
-		return err == nil && !slices.ContainsFunc(list, func(i CertificateInfo) bool { return i.State != "good" })
+		return err == nil && !slices.ContainsFunc(list, func(i nodeapi.CertificateInfo) bool { return i.State != "good" })
 	}
 	patiently(t, "there is a certificate", good)
 
 	state := filepath.Join(dir, "a", "s")
-	set, err := loadSettings(state)
+	set, err := local.LoadSettings(state)
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole, err := os.ReadFile(filepath.Join(state, pkiDir, caKeyFile))
+	whole, err := os.ReadFile(filepath.Join(state, local.PKIDir, local.CAKeyFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +128,7 @@ func TestInherit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := etcd.Dial(set.etcd(state))
+	c, err := etcd.Dial(set.EtcdConfig(state))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +148,7 @@ func TestInherit(t *testing.T) {
 			}
 		}
 	}
-	if err := os.WriteFile(filepath.Join(state, pkiDir, caKeyFile), ca.KeyPEM, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(state, local.PKIDir, local.CAKeyFile), ca.KeyPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	trust(registry.Trust{})
@@ -155,12 +158,12 @@ func TestInherit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := ca.Sign(request, DefaultCertificateLife, "a", net.IPv4(127, 0, 0, 1))
+	cert, err := ca.Sign(request, local.DefaultCertificateLife, "a", net.IPv4(127, 0, 0, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(saveJSON(filepath.Join(state, pkiDir, keptFile), kept{admission{CA: ca.CertPEM, Cert: cert}, key}),
-		os.WriteFile(filepath.Join(state, pkiDir, hostPair+".key"), key, 0o600)); err != nil {
+	if err := errors.Join(local.SaveJSON(filepath.Join(state, local.PKIDir, local.KeptFile), map[string]any{"admission": map[string][]byte{"ca": ca.CertPEM, "cert": cert}, "key": key}),
+		os.WriteFile(filepath.Join(state, local.PKIDir, local.HostPair+".key"), key, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	a, _ = runDaemon(t, dir, "a")
@@ -170,7 +173,7 @@ func TestInherit(t *testing.T) {
 		t.Fatal(err)
 	}
 	b, _ := runDaemon(t, dir, "b")
-	if err := b.Join(ctx, JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: port + 3}); err != nil {
+	if err := b.Join(ctx, nodeapi.JoinRequest{Token: token, Name: "b", Address: "127.0.0.1", Port: port + 3}); err != nil {
 		t.Fatal(err)
 	}
 	patiently(t, "both have certificates", good)
@@ -191,45 +194,6 @@ func TestInherit(t *testing.T) {
 		t.Fatal(err)
 	}
 	patiently(t, "both have certificates of a newer CA", good)
-}
-
-// A host that catches up goes by newer CAs only, whoever answers first.
-func TestFollows(t *testing.T) {
-	var cas [3]*certs.CA
-	var vouched [3][]byte // as Trust has it
-	for i := range cas {
-		var err error
-		if cas[i], err = certs.NewCA("hosts"); err != nil {
-			t.Fatal(err)
-		}
-		if i > 0 {
-			v, err := cas[i-1].Vouch(cas[i])
-			if err != nil {
-				t.Fatal(err)
-			}
-			vouched[i] = append(v, vouched[i-1]...)
-		}
-	}
-	pem := func(list ...int) (b []byte) {
-		for _, i := range list {
-			b = append(b, cas[i].CertPEM...)
-		}
-		return b
-	}
-	for _, c := range []struct {
-		theirs, ours []int
-		want         bool
-	}{
-		{[]int{0}, []int{0}, true}, {[]int{1, 0}, []int{0}, true}, {[]int{2}, []int{0}, true}, {[]int{1}, []int{1, 0}, true},
-		{[]int{0}, []int{1}, false}, {[]int{0}, []int{1, 0}, false}, {[]int{1}, []int{2}, false}, {[]int{1, 0}, []int{1}, false},
-	} {
-		if is := follows(registry.Trust{CA: pem(c.theirs...), Vouched: vouched[c.theirs[0]]}, pem(c.ours...)); is != c.want {
-			t.Errorf("%v follows %v: %v", c.theirs, c.ours, is)
-		}
-	}
-	if follows(registry.Trust{}, pem(0)) {
-		t.Error("nothing is followed")
-	}
 }
 
 // patiently waits for what members of etcd do one after another.

@@ -5,9 +5,11 @@ package vmspec
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 
 	"github.com/google/uuid"
 
+	"tandem/image"
 	"tandem/registry"
 )
 
@@ -27,4 +29,12 @@ func checkUUID(s *registry.Spec) error {
 		return errors.New("give a UUID as uuidgen prints it, such as 4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4")
 	}
 	return nil
+}
+
+// WithUUID returns a VM's spec with the UUID that its guest sees. A clone is made at another time, so it gets another one.
+func WithUUID(v registry.VM) registry.Spec {
+	if v.Spec.Arch == string(image.AMD64) {
+		v.Spec.UUID = UUID(v.Spec, fmt.Sprint(v.Name, " ", v.Made.UnixNano())).String()
+	}
+	return v.Spec
 }

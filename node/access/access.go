@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package access serves the API to other machines, keeps its tokens, and decides which requests reach the inside of a guest.
+package access
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/host/certs"
+	"tandem/host/deadpeer"
+	"tandem/node/local"
+	"tandem/node/peers"
+	"tandem/node/records"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// Gate serves the API to other machines, and keeps its tokens.
+type Gate struct {
+	local   *local.Host
+	records *records.Records
+	peers   *peers.Peers
+}
+
+// NewGate connects a Gate to the parts that it uses.
+func NewGate(lh *local.Host, rc *records.Records, ps *peers.Peers) *Gate {
+	return &Gate{local: lh, records: rc, peers: ps}
+}
+
+// maxClients bounds the connections from afar.
+const maxClients = 256
+
+// ServeRemote serves the API and the dashboard over TLS, if an address was given. Until
+// this host is in a cluster nobody gets further than the handshake.
+func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (io.Closer, error) {
+	if gt.local.API == "" {
+		return io.NopCloser(nil), nil
+	}
+	if (gt.local.APICert == "") != (gt.local.APIKey == "") {
+		return nil, errors.New("--api-cert and --api-key belong together: give both or neither")
+	}
+	if gt.local.APICert != "" {
+		if _, err := tls.LoadX509KeyPair(gt.local.APICert, gt.local.APIKey); err != nil {
+			return nil, fmt.Errorf("--api-cert %s, --api-key %s: %w; give PEM files of a certificate and its key", gt.local.APICert, gt.local.APIKey, err)
+		}
+	}
+	ln, err := local.Listen(ctx, gt.local.API)
+	if err != nil {
+		return nil, fmt.Errorf("--api %s: %w; choose an address of this host and a free port", gt.local.API, err)
+	}
+	srv := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
+		ErrorLog: log.New(io.Discard, "", 0), // of handshakes, which anybody can make fail
+		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			return gt.remoteTLS()
+		}}}
+	gt.local.Go(func() {
+		_ = srv.ServeTLS(netutil.LimitListener(deadpeer.Listener(ln, 2*time.Minute), maxClients), "", "")
+	})
+	gt.local.Log.Info("serving the API and the dashboard", "url", "https://"+ln.Addr().String()+"/")
+	return srv, nil
+}
+
+// remoteTLS reads the certificates for each handshake, so that new ones need no restart.
+func (gt *Gate) remoteTLS() (*tls.Config, error) {
+	pair, pool, err := certs.Load(filepath.Join(gt.local.State, local.PKIDir), local.HostPair)
+	if err == nil && gt.local.APICert != "" {
+		pair, err = tls.LoadX509KeyPair(gt.local.APICert, gt.local.APIKey)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"},
+		ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven, VerifyConnection: func(s tls.ConnectionState) error {
+			if len(s.PeerCertificates) == 0 {
+				return nil
+			}
+			_, err := gt.peers.Admitted(&s) // it may have been revoked
+			return err
+		}}, nil
+}
+
+// NoteChange writes who asked for a change from afar.
+func (gt *Gate) NoteChange(who api.Grant, r *http.Request) {
+	gt.local.Log.Info("remote API request", "by", who.String(), "role", who.Role.String(), "method", r.Method, "path", r.URL.Path, "from", r.RemoteAddr)
+}
+
+const (
+	maxTokens    = 1000
+	maxTokenLife = 10 * 365 * 24 * time.Hour
+)
+
+func TokenOf(t registry.APIToken) (api.Token, bool) {
+	role, err := api.ParseRole(t.Role)
+	return api.Token{ID: t.ID, Name: t.Name, Role: role, Hash: t.Hash, Made: t.Made, Expires: t.Expires, NoConsole: t.NoConsole}, err == nil
+}
+
+// FindToken looks a token up in the newest look at etcd. While etcd does not answer,
+// tokens are good as they were.
+func (gt *Gate) FindToken(id string) (api.Token, bool) {
+	t, ok := gt.records.Newest().Tokens[id]
+	if !ok {
+		return api.Token{}, false
+	}
+	return TokenOf(t)
+}
+
+func (gt *Gate) GetTokens(r *http.Request) (any, error) {
+	_, s, err := gt.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	list := []api.Token{}
+	for _, id := range slices.Sorted(maps.Keys(s.Tokens)) {
+		if t, ok := TokenOf(s.Tokens[id]); ok {
+			list = append(list, t)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b api.Token) int { return a.Made.Compare(b.Made) })
+	return list, nil
+}
+
+func (gt *Gate) PostAPIToken(r *http.Request) (any, error) {
+	q, err := api.Read[nodeapi.TokenRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	name, life := cmp.Or(q.Name, q.Role.String()), time.Duration(q.Seconds)*time.Second
+	switch {
+	case q.Role == api.Public:
+		return nil, api.Refuse("the token needs a role: choose view, operate or admin")
+	case q.NoConsole && q.Role != api.Operate:
+		return nil, api.Refuse("no_console applies only to the role operate: view cannot open consoles, and admin always can")
+	case !etcd.ValidName(name):
+		return nil, api.Refuse("%q is not a valid token name: use at most 63 letters, digits, '-', '_' and '.'", name)
+	case q.Seconds < 0 || q.Seconds > int64(maxTokenLife/time.Second):
+		return nil, api.Refuse("a lifetime of %d seconds: give 1 second to ten years, or omit it for a token that does not expire", q.Seconds)
+	}
+	c, s, err := gt.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if len(s.Tokens) >= maxTokens {
+		return nil, api.Refuse("there are already %d tokens, which is the limit: revoke some first", len(s.Tokens))
+	}
+	text, t := api.NewToken(name, q.Role, time.Now(), life)
+	t.NoConsole = q.NoConsole
+	if err := c.PutAPIToken(r.Context(), registry.APIToken{ID: t.ID, Name: t.Name, Role: t.Role.String(), Hash: t.Hash, Made: t.Made, Expires: t.Expires, NoConsole: t.NoConsole}); err != nil {
+		return nil, err
+	}
+	gt.awaitToken(r.Context(), t.ID, true)
+	return nodeapi.MadeToken{Token: t, Text: text}, nil
+}
+
+func (gt *Gate) DeleteToken(r *http.Request) (any, error) {
+	c, err := gt.records.Connected()
+	if err != nil {
+		return nil, err
+	}
+	id := r.PathValue("id")
+	switch was, err := c.DropAPIToken(r.Context(), id); {
+	case err != nil:
+		return nil, err
+	case !was:
+		return nil, api.NotFound("token", id)
+	}
+	gt.awaitToken(r.Context(), id, false)
+	return struct{}{}, nil
+}
+
+// awaitToken waits until this host's newest look knows of a change, so that whoever made
+// it finds it made. Other hosts follow in a moment.
+func (gt *Gate) awaitToken(ctx context.Context, id string, there bool) {
+	gt.local.Kick()
+	for end := time.Now().Add(2 * time.Second); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(local.LookTime) {
+		if _, is := gt.FindToken(id); is == there {
+			return
+		}
+	}
+}

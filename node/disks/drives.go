@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disks
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/host/nbd"
+	"tandem/host/site"
+	"tandem/node/observe"
+	"tandem/node/records"
+	"tandem/node/relay"
+	"tandem/node/specs"
+	"tandem/node/stores"
+	"tandem/nodeapi"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// Drives attaches, detaches, resizes and moves a VM's disks.
+type Drives struct {
+	records *records.Records
+	relay   *relay.Relay
+	filler  *Filler
+}
+
+// NewDrives connects a Drives to the parts that it uses.
+func NewDrives(rc *records.Records, rl *relay.Relay, filler *Filler) *Drives {
+	return &Drives{records: rc, relay: rl, filler: filler}
+}
+
+// A disk of a VM moves to another place. The primary copies it; when both disks are
+// complete, and the backup knows, the daemon on its host writes the new place into the
+// VM's record, and only then the old one is left behind (package replica, move.go). A
+// daemon that ends in between goes on with it when it is back, and so does that of the
+// host where the VM goes live meanwhile.
+
+func (dr *Drives) PostDiskMove(r *http.Request) (any, error) {
+	q, _, s, v, err := records.AskedOf[nodeapi.DiskMoveRequest](dr.records, r)
+	if err == nil {
+		err = observe.NotFilling(s, v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := specs.CheckPlace(q.Disk); err != nil && q.Disk != vmspec.Replicated {
+		return nil, err
+	}
+	switch old, err := specs.DiskIn(v, q.Slot); {
+	case err != nil:
+		return nil, err
+	case old == registry.EmptyDrive:
+		return nil, api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
+	case !v.Power:
+		return nil, api.Refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
+	case q.Disk == vmspec.Replicated:
+		target, err := dr.newMoveTarget(r.Context(), v, q.Slot)
+		if err != nil {
+			return nil, err
+		}
+		return struct{}{}, dr.relay.Give(r, relay.Order{Name: "move", Slot: q.Slot, Disk: target})
+	}
+	for i, d := range v.Spec.Disks {
+		if specs.PlaceOf(d) == specs.PlaceOf(q.Disk) {
+			return nil, api.Refuse("%s is disk %d of %s already", q.Disk, i, v.Name)
+		}
+	}
+	if err := stores.Acquire(r.Context(), s, v.Name, q.Disk); err != nil {
+		return nil, err
+	}
+	if _, err := stores.SizeAt(r.Context(), string(q.Disk)); err != nil {
+		return nil, err
+	}
+	return struct{}{}, dr.relay.Give(r, relay.Order{Name: "move", Slot: q.Slot, Disk: string(q.Disk)})
+}
+
+// A VM is changed where its primary is, and then in its record, for whoever starts it the
+// next time. Of a VM that is to be off only the record changes.
+
+func (dr *Drives) PostResize(r *http.Request) (any, error) {
+	q, _, s, v, err := records.AskedOf[nodeapi.ResizeRequest](dr.records, r)
+	if err == nil {
+		err = observe.NotFilling(s, v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	disk, err := specs.DiskIn(v, q.Slot)
+	switch off := !observe.IsOn(s, v) && !observe.IsThere(observe.InstanceOf(s, v).Primary); {
+	case err != nil:
+	case site.IsReplicated(disk.Address()) && q.Bytes < v.Spec.Sizes[q.Slot]:
+		err = api.Refuse("disk %d of %s has %d MiB and cannot shrink, because the guest may have data beyond %d MiB", q.Slot, v.Name, v.Spec.Sizes[q.Slot]>>20, q.Bytes>>20)
+	case site.IsReplicated(disk.Address()) && (off || specs.CheckReplicatedSize(q.Bytes) != nil): // each copy grows when it is opened
+		err = specs.CheckReplicatedSize(q.Bytes)
+	case off && nbd.IsURL(disk.Address()):
+		if err = nbd.Grow(r.Context(), disk.Address(), q.Bytes); err != nil {
+			err = api.Refuse("%w", err)
+		}
+	default:
+		err = dr.relay.Give(r, relay.Order{Name: "resize", Slot: q.Slot, Bytes: q.Bytes})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return dr.records.Rewrite(r.Context(), v.Name, func(s *registry.Spec) {
+		if q.Slot < len(s.Sizes) { // else its size is asked for at each start
+			s.Sizes[q.Slot] = max(s.Sizes[q.Slot], q.Bytes)
+		}
+	})
+}
+
+func (dr *Drives) PostAttach(r *http.Request) (any, error) {
+	q, _, s, v, err := records.AskedOf[nodeapi.AttachRequest](dr.records, r)
+	if err == nil {
+		err = observe.NotFilling(s, v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	replicated := vmspec.IsReplicated(q.Disk) && len(q.Disk.Options()) == 0
+	if err := specs.CheckPlace(q.Disk); err != nil && !replicated {
+		return nil, err
+	}
+	if q.Bytes != 0 && q.Disk != vmspec.Replicated {
+		return nil, api.Refuse("disk %s already has a size: omit the size", q.Disk)
+	}
+	slot := slices.Index(v.Spec.Disks, registry.EmptyDrive)
+	if q.Slot != nil {
+		slot = *q.Slot
+	}
+	switch old, err := specs.DiskIn(v, slot); {
+	case q.Slot == nil && slot < 0:
+		return nil, api.Refuse("%s has no empty drive: detach a disk, or create the VM again with more --drives", v.Name)
+	case err != nil:
+		return nil, err
+	case old != registry.EmptyDrive:
+		return nil, api.Refuse("disk %d of %s is %s: detach that disk first, or choose an empty drive", slot, v.Name, old)
+	case slices.ContainsFunc(v.Spec.Disks, func(d registry.Disk) bool { return specs.PlaceOf(d) == specs.PlaceOf(q.Disk) }):
+		return nil, api.Refuse("%s has the disk %s already", v.Name, q.Disk)
+	case replicated:
+		return dr.attachReplicated(r, s, v, slot, q)
+	}
+	returned := stores.OwnedBy(r.Context(), s, v.Name, string(q.Disk))
+	if err := stores.Acquire(r.Context(), s, v.Name, q.Disk); err != nil {
+		return nil, err
+	}
+	size, err := stores.SizeAt(r.Context(), string(q.Disk))
+	if err != nil {
+		return nil, err
+	}
+	if v.Power {
+		if err := dr.relay.Give(r, relay.Order{Name: "attach", Slot: slot, Disk: string(q.Disk)}); err != nil {
+			return nil, err
+		}
+	}
+	return dr.records.Edit(r.Context(), v.Name, func(v *registry.VM) {
+		specs.PutDisk(&v.Spec, slot, q.Disk, size)
+		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: string(q.Disk), Returned: returned})
+	})
+}
+
+func (dr *Drives) PostDetach(r *http.Request) (any, error) {
+	q, _, s, v, err := records.AskedOf[nodeapi.DetachRequest](dr.records, r)
+	if err == nil {
+		err = observe.NotFilling(s, v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch disk, err := specs.DiskIn(v, q.Slot); {
+	case err != nil:
+		return nil, err
+	case disk == registry.EmptyDrive:
+		return nil, api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
+	}
+	if err := checkDetach(s, v, v.Spec.Disks[q.Slot].Address()); err != nil {
+		return nil, err
+	}
+	if v.Power {
+		if err := dr.relay.Give(r, relay.Order{Name: "detach", Slot: q.Slot}); err != nil {
+			return nil, err
+		}
+	}
+	return dr.records.Edit(r.Context(), v.Name, func(now *registry.VM) {
+		if site.IsReplicated(v.Spec.Disks[q.Slot].Address()) {
+			now.Detached = append(slices.Clone(now.Detached), detached(s, v, q.Slot))
+		}
+		specs.PutDisk(&now.Spec, q.Slot, registry.EmptyDrive, 0)
+		now.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: q.Slot, Old: v.Spec.Disks[q.Slot].Address()})
+	})
+}

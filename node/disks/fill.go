@@ -1,0 +1,320 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/host/filedisk"
+	"tandem/host/site"
+	"tandem/host/snapshot"
+	"tandem/machine/event"
+	"tandem/node/bootfiles"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/peers"
+	"tandem/node/processes"
+	"tandem/node/records"
+	"tandem/node/relay"
+	"tandem/node/snapshots"
+	"tandem/node/specs"
+	"tandem/node/stores"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// A VM's disks get what an image, another VM or a snapshot has. The host that has that does it, as
+// if it were a copy of the VM that runs there: in an epoch of its own, for which the disks shut out
+// all older copies. registry.Filling tells everybody how far it is, and keeps the VM from being
+// started meanwhile. A daemon that ends leaves disks that are not whole: then it says so, too.
+
+// Filler writes whole disks: it fills them, and copies those of a VM that is off.
+type Filler struct {
+	local    *local.Host
+	records  *records.Records
+	peers    *peers.Peers
+	finder   *bootfiles.Finder
+	table    *processes.Table
+	relay    *relay.Relay
+	catalog  *snapshots.Catalog
+	transfer *snapshots.Transfer
+	storage  *Storage
+}
+
+// NewFiller connects a Filler to the parts that it uses.
+func NewFiller(lh *local.Host, rc *records.Records, ps *peers.Peers, finder *bootfiles.Finder, table *processes.Table, rl *relay.Relay, catalog *snapshots.Catalog, transfer *snapshots.Transfer, storage *Storage) *Filler {
+	return &Filler{local: lh, records: rc, peers: ps, finder: finder, table: table, relay: rl, catalog: catalog, transfer: transfer, storage: storage}
+}
+
+// Filling is what a host is asked for.
+type Filling struct {
+	Slots    []int  `json:"slots"`              // of the VM's disks that are filled
+	Image    string `json:"image,omitempty"`    // from its disk
+	Of       string `json:"of,omitempty"`       // or from those of this VM, in the same slots
+	Snapshot string `json:"snapshot,omitempty"` // as they were in this one of its snapshots; else as they are
+	Empty    bool   `json:"empty,omitempty"`    // they are new
+	Start    bool   `json:"start,omitempty"`    // the VM, afterwards
+	Drop     bool   `json:"drop,omitempty"`     // the snapshot, afterwards
+	Resume   bool   `json:"resume,omitempty"`   // the VM goes on from the snapshot
+
+	Made       []string           `json:"made,omitempty"`        // disks that were made for the VM, if there are more than these
+	OtherDisks nodeapi.OtherDisks `json:"other_disks,omitempty"` // of a restore
+
+	Adopt map[int]string `json:"adopt,omitempty"` // by slot: the unused replicated disk that becomes the VM's
+
+	pins *registry.Pins // of the VM: which image is meant, and where its disk is
+	from map[int]int    // of a restore: the slot in the snapshot, by the VM's slot
+}
+
+// fillingBegun is the answer of the host that fills the disks.
+type fillingBegun struct {
+	Stops bool `json:"stops,omitempty"` // that host stops the VM when it is ready; an older daemon waits for the caller to do so
+}
+
+// New are the disks that a VM was made with, and that go with it if they can't be filled.
+func (f Filling) New(v registry.VM) (disks []string) {
+	if !f.Empty || f.Made != nil {
+		return f.Made
+	}
+	for _, slot := range f.Slots {
+		disks = append(disks, v.Spec.Disks[slot].Address())
+	}
+	return disks
+}
+
+func (f Filling) String() string {
+	switch {
+	case f.Image != "":
+		return "the image " + f.Image
+	case len(f.Adopt) > 0:
+		return "the adopted disks"
+	case f.Of == "":
+		return "an empty disk"
+	case f.Snapshot != "" && !f.Drop:
+		return "the snapshot " + f.Snapshot + " of " + f.Of
+	}
+	return "the disks of " + f.Of
+}
+
+// Begin has a host fill the disks of a VM, and returns once it is at it.
+func (fl *Filler) Begin(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) error {
+	_, err := fl.askToFill(ctx, s, host, vm, f)
+	return err
+}
+
+func (fl *Filler) askToFill(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) (begun fillingBegun, err error) {
+	if host == fl.records.Self() {
+		return fillingBegun{Stops: true}, fl.fillHere(ctx, vm, f)
+	}
+	peer, known := s.Node(host)
+	if !known {
+		return begun, api.Failf(http.StatusServiceUnavailable, "the host %s is unknown to the cluster", host)
+	}
+	err = fl.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/fill", f, &begun)
+	if nodeapi.Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && nodeapi.UnknownField.MatchString(err.Error()) {
+		return begun, api.Refuse("%s runs an older tandem, which does not support this operation: upgrade it first", host)
+	}
+	return begun, err
+}
+
+func (fl *Filler) PostFillHere(r *http.Request) (any, error) {
+	f, err := api.Read[Filling](r)
+	if err != nil {
+		return nil, err
+	}
+	return fillingBegun{Stops: true}, fl.fillHere(r.Context(), r.PathValue("name"), f)
+}
+
+// fillHere looks whether all is there, says that the disks are being filled, and has that done.
+func (fl *Filler) fillHere(ctx context.Context, vm string, f Filling) error {
+	c, s, err := fl.records.Look(ctx)
+	if err != nil {
+		return err
+	}
+	v, is := s.VM(vm)
+	if !is {
+		return api.NotFound("VM", vm)
+	}
+	f.pins = v.Spec.Pins
+	if f.Of == vm && !f.Empty {
+		if err := cmp.Or(observe.NotFilling(s, v), fl.planRestore(v, &f)); err != nil {
+			return err
+		}
+	}
+	if _, err := fl.canFillHere(s, v, f); err != nil {
+		return err
+	}
+	now := registry.Filling{Made: v.Made, From: f.String(), Node: fl.records.Self(), Boot: fl.local.Boot, Start: f.Start,
+		Of: f.Of, Snapshot: f.Snapshot, Intact: !f.Empty && s.Filling(v) == nil, Ended: time.Now().Unix()}
+	var need uint64 // bytes on this host
+	for _, slot := range f.Slots {
+		if _, err := specs.DiskIn(v, slot); err != nil {
+			return err
+		}
+		from, err := fl.source(ctx, s, f, slot)
+		if err != nil {
+			return api.Refuse("disk %d: %w", slot, err)
+		}
+		now.Size += from.Size()
+		if site.IsReplicated(v.Spec.Disks[slot].Address()) {
+			need += snapshot.SpaceFor(from)
+		}
+		from.Close()
+	}
+	if need > 0 {
+		if err := fl.storage.checkDiskRoom(need); err != nil {
+			return api.Fail(http.StatusInsufficientStorage, err)
+		}
+	}
+	now.New = f.New(v)
+	if f.Resume {
+		if err := resumable(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot)); err != nil {
+			return err
+		}
+		now.Resume = f.Snapshot
+	}
+	if err := c.SaveFilling(ctx, s, vm, &now); err != nil {
+		return err
+	}
+	return fl.local.Later(ctx, func(ctx context.Context) { fl.fill(ctx, s, v, f, now) })
+}
+
+// source opens what a disk is filled from.
+func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, slot int) (snapshot.Source, error) {
+	if f.Image != "" {
+		return fl.finder.ImageSource(ctx, s, f.Image, f.pins, slot)
+	}
+	if f.Snapshot != "" {
+		if !etcd.ValidName(f.Of) || !snapshot.IsName(f.Snapshot) {
+			return nil, api.NotFound("snapshot", f.Snapshot)
+		}
+		if from, known := f.from[slot]; known {
+			slot = from
+		}
+		return snapshot.OpenDisk(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot), event.DeviceID(slot))
+	}
+	v, is := s.VM(f.Of)
+	if !is {
+		return nil, api.NotFound("VM", f.Of)
+	}
+	disk, err := specs.DiskIn(v, slot)
+	if err != nil {
+		return nil, err
+	}
+	if site.IsReplicated(disk.Address()) {
+		if !fl.storage.diskFiles(v.Name).Current(s.Claims[v.Name], specs.ReplicatedDisks(v.Spec)) {
+			return nil, fmt.Errorf("the copy on %s is not current", fl.records.Self())
+		}
+		return snapshot.OpenImage(fl.local.DiskDir(v.Name).Resolve(disk.Address()))
+	}
+	if device, is := site.Device(disk.Address()); is {
+		return filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})
+	}
+	return snapshot.Look(ctx, disk.Address())
+}
+
+// fill does it, and says what came of it.
+func (fl *Filler) fill(ctx context.Context, s *registry.Snapshot, v registry.VM, f Filling, now registry.Filling) {
+	err := fl.pour(ctx, s, v, f, &now)
+	if err != nil {
+		now.Start = observe.IsOn(s, v) // a VM whose disks are intact runs on
+	}
+	if f.Drop {
+		if err := fl.catalog.DropSnapshot(ctx, f.Of, nodeapi.SnapshotInfo{Snapshot: snapshot.Snapshot{Name: f.Snapshot}}); err != nil {
+			fl.local.Log.Warn("could not delete the temporary snapshot of a clone", "err", err)
+		}
+	}
+	fl.storage.awaitReport(ctx, v.Name)
+	fl.filled(ctx, v, now, err)
+	if err == nil {
+		fl.storage.dropLeftovers(ctx, v, f)
+	}
+}
+
+// filled writes down what came of it, and starts a VM that was to be started.
+func (fl *Filler) filled(ctx context.Context, v registry.VM, now registry.Filling, outcome error) {
+	if outcome != nil && len(now.New) > 0 {
+		fl.Unmake(ctx, v, now.New, outcome)
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peers.OrderTime)
+	defer cancel()
+	var left *registry.Filling
+	text := "the disks were filled from " + now.From
+	switch {
+	case outcome != nil:
+		now.Over, now.Whole, now.Resume, now.Epoch, now.Ended = outcome.Error(), now.Intact, "", 0, max(time.Now().Unix(), v.Told)
+		left, text = &now, observe.FillingState(&now)
+	case now.Resume != "":
+		now.Whole = true
+		left = &now
+	}
+	err := fl.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		if is, there := s.VM(v.Name); !there || !is.Made.Equal(v.Made) {
+			return records.ErrForgotten
+		}
+		if err := c.SaveFilling(ctx, s, v.Name, left); err != nil {
+			return err
+		}
+		fl.records.Event(ctx, c, v.Name, "disks", s.Claims[v.Name].Epoch, "%s", text)
+		return nil
+	})
+	if err == nil && now.Start && (outcome == nil || now.Intact && now.Stopped) {
+		_, err = fl.records.Change(ctx, v.Name, func(v *registry.VM) {
+			v.Power, v.Asked = !v.Deleted, v.Revision
+			if outcome != nil { // This is no order of an operator, so the failure stays on display.
+				v.Told = now.Ended
+			}
+		})
+	}
+	if err != nil && !errors.Is(err, records.ErrForgotten) {
+		fl.local.Log.Error("could not record the result of filling a VM's disks", "vm", v.Name, "outcome", text, "err", err)
+	}
+}
+
+// Unmake deletes the disks that were made for a new VM and could not be filled, and forgets it. An event tells why.
+func (fl *Filler) Unmake(ctx context.Context, v registry.VM, disks []string, why error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peers.OrderTime)
+	defer cancel()
+	text := fmt.Sprintf("the VM was not created, because its disks could not be filled: %v", why)
+	told := false
+	var replicated []string
+	err := fl.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		if is, there := s.VM(v.Name); !there || !is.Made.Equal(v.Made) {
+			return records.ErrForgotten
+		}
+		if !told {
+			told = true
+			for _, disk := range disks {
+				if _, given := stores.UsedBy(ctx, s, v.Name, registry.Disk(disk), func(registry.VM) bool { return true }); given {
+					continue // it was detached, and holds another VM's data by now
+				}
+				if site.IsReplicated(disk) {
+					replicated = append(replicated, disk)
+				} else if err := stores.RemoveDisk(ctx, disk); err != nil {
+					text += fmt.Sprintf("; %v: 'tandem store delete %s' removes it", err, disk)
+				}
+			}
+			fl.records.Event(ctx, c, v.Name, nodeapi.Unmade, 0, "%s", text)
+		}
+		if err := c.ForgetVM(ctx, s, v.Name); err != nil {
+			return err
+		}
+		// A request is void while the VM has the disk. If this one fails, tandem disk list shows the disk as unused.
+		_ = Discard(ctx, c, s, replicated...)
+		return nil
+	})
+	if err != nil && !errors.Is(err, records.ErrForgotten) {
+		fl.local.Log.Error("could not remove a VM whose disks could not be filled", "vm", v.Name, "why", why, "err", err)
+	}
+}

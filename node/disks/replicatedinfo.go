@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disks
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"path/filepath"
+	"slices"
+
+	"tandem/host/site"
+	"tandem/node/observe"
+	"tandem/node/specs"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// GetDisks lists the copies of all replicated disks, including those that no VM uses.
+func (sg *Storage) GetDisks(r *http.Request) (any, error) {
+	_, s, err := sg.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	list := []nodeapi.ReplicatedFile{}
+	for _, h := range s.Nodes {
+		st := s.Storage[h.Name]
+		for vm, files := range st.VMs {
+			for _, disk := range slices.Sorted(maps.Keys(files.Disks)) {
+				f := nodeapi.ReplicatedFile{Disk: disk, VM: vm, Host: h.Name, Size: files.Disks[disk].Size, Used: files.Disks[disk].Used,
+					Path: site.DiskDir(filepath.Join(st.Dir, vm)).Resolve(disk)}
+				f.State, f.Slot = useOf(s, f)
+				list = append(list, f)
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b nodeapi.ReplicatedFile) int {
+		return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Disk, b.Disk), cmp.Compare(a.Host, b.Host))
+	})
+	return list, nil
+}
+
+func useOf(s *registry.Snapshot, f nodeapi.ReplicatedFile) (state string, slot *int) {
+	if _, discarded := s.Discards[f.Disk]; discarded {
+		return "deleting", nil
+	}
+	v, _ := s.VM(f.VM)
+	if i := slices.IndexFunc(v.Spec.Disks, func(d registry.Disk) bool { return d.Address() == f.Disk }); i >= 0 {
+		copies := observe.DiskCopies(s, v)
+		return copies[slices.IndexFunc(copies, func(c nodeapi.DiskCopy) bool { return c.Host == f.Host })].State, &i
+	}
+	switch d, detached := specs.DetachedDisk(v, f.Disk); {
+	case detached && slices.Contains(d.Hosts, f.Host):
+		return "detached", nil
+	case detached:
+		return nodeapi.DiskStale, nil
+	}
+	return "unused", nil
+}

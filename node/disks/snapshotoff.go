@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disks
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/host/snapshot"
+	"tandem/machine/event"
+	"tandem/node/observe"
+	"tandem/node/relay"
+	"tandem/node/stores"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// A VM that is off has no copy that could take its snapshot: a host that can read its disks copies them.
+
+// snapshotOff begins one.
+func (fl *Filler) snapshotOff(ctx context.Context, s *registry.Snapshot, v registry.VM, number uint64) error {
+	if f := s.Filling(v); f != nil {
+		return api.Refuse("%s: %s", v.Name, observe.FillingState(f))
+	}
+	switch host, err := fl.records.DiskHost(s, v); {
+	case err != nil:
+		return err
+	case host != fl.records.Self():
+		return fl.DiskJobAt(ctx, s, host, v.Name, DiskJob{Snapshot: number})
+	}
+	if !fl.catalog.Keeping.Begin(v.Name) {
+		return api.Refuse("a snapshot of %s is already being taken: wait until it is complete", v.Name)
+	}
+	if err := fl.local.Shelve(v.Name); err != nil {
+		fl.catalog.Keeping.End(v.Name)
+		return err
+	}
+	now := &nodeapi.SnapshotInfo{Snapshot: snapshot.Snapshot{Name: snapshot.Name(number), Taken: time.UnixMilli(int64(number)).UTC()}, Host: fl.records.Self(), State: nodeapi.SnapshotTaking}
+	fl.catalog.Note(v.Name, now)
+	err := fl.local.Later(ctx, func(ctx context.Context) {
+		defer fl.catalog.Keeping.End(v.Name)
+		if err := fl.keepDisks(ctx, s, v, number); err != nil {
+			fl.catalog.Note(v.Name, &nodeapi.SnapshotInfo{Snapshot: now.Snapshot, Host: now.Host, State: nodeapi.SnapshotFailed, Error: err.Error()})
+			return
+		}
+		fl.catalog.Note(v.Name, nil)
+	})
+	if err != nil {
+		fl.catalog.Note(v.Name, nil)
+		fl.catalog.Keeping.End(v.Name)
+	}
+	return err
+}
+
+func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v registry.VM, number uint64) error {
+	began := s.Claims[v.Name].Epoch
+	var slots []event.DeviceID
+	for i, disk := range v.Spec.Disks {
+		if disk != registry.EmptyDrive && !stores.ReadOnlyDisk(ctx, disk.Address()) {
+			slots = append(slots, event.DeviceID(i))
+		}
+	}
+	flash, err := fl.records.StoredFlash(ctx, v.Name)
+	if err != nil {
+		return err
+	}
+	if flash != nil {
+		slots = append(slots, snapshot.VariablesSlot)
+	}
+	open := func(slot event.DeviceID) (snapshot.Source, error) {
+		if slot == snapshot.VariablesSlot {
+			return snapshot.FlashSource(flash), nil
+		}
+		return fl.source(ctx, s, Filling{Of: v.Name}, int(slot))
+	}
+	return snapshot.KeepDisks(fl.local.SnapshotsOf(v.Name), number, slots, open, func() error {
+		return fl.records.Retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
+			if s.Claims[v.Name].Epoch != began {
+				return api.Refuse("%s was started while its disks were being copied: try again", v.Name)
+			}
+			return nil
+		})
+	})
+}
+
+func (fl *Filler) PostSnapshot(r *http.Request) (any, error) {
+	number := uint64(time.Now().UnixMilli())
+	begun := nodeapi.SnapshotBegun{Name: snapshot.Name(number)}
+	c, s, v, err := fl.records.LookVM(r)
+	if err != nil || v.Deleted || observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary) {
+		return begun, fl.relay.Give(r, relay.Order{Name: "snapshot", Bytes: number})
+	}
+	if err := fl.snapshotOff(r.Context(), s, v, number); err != nil {
+		return nil, err
+	}
+	fl.records.Asked(r, c, v.Name, s.Claims[v.Name].Epoch, "snapshot %s", begun.Name)
+	return begun, nil
+}

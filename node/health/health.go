@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package health checks what VMs depend on, and records outages.
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// Health is found out in three steps:
+//
+//  1. Every host checks the stores, switches, bridges and etcd members that VMs depend on, and
+//     publishes the results in its Alive record (check.go).
+//  2. A survey combines the results of all hosts into the state of each component (this file) and
+//     of each VM (vm.go). It reads only the registry, so all hosts come to the same result.
+//  3. Changes become events, once for the whole cluster (log.go, monitor.go).
+//
+// A host whose own checks fail is unfit for the VMs that need those things, and they move away (fitness.go).
+
+// survey holds the checks of all hosts at one moment.
+type survey struct {
+	nodes  []registry.Node
+	alive  map[string]bool
+	checks map[string]map[string]registry.Check // by subject and checking host
+	now    time.Time
+}
+
+// joinGrace is how long a node that has just joined may be silent without counting as down.
+const joinGrace = 15 * time.Second
+
+func SurveyOf(s *registry.Snapshot, now time.Time) survey {
+	y := survey{nodes: s.Nodes, alive: map[string]bool{}, checks: map[string]map[string]registry.Check{}, now: now}
+	for host, a := range s.Alive {
+		y.alive[host] = true
+		if a.Health != nil {
+			y.add(host, a.Health.Checks)
+		}
+	}
+	return y
+}
+
+// SurveyAlone is the survey of a host that cannot read etcd and has only its own checks.
+func SurveyAlone(self string, nodes []registry.Node, checks []registry.Check, now time.Time) survey {
+	y := survey{nodes: nodes, checks: map[string]map[string]registry.Check{}, now: now}
+	y.add(self, checks)
+	y.add(self, []registry.Check{{Subject: nodeapi.Subject(nodeapi.KindMember, self)}})
+	return y
+}
+
+func (y survey) add(host string, checks []registry.Check) {
+	for _, c := range checks {
+		if y.checks[c.Subject] == nil {
+			y.checks[c.Subject] = map[string]registry.Check{}
+		}
+		y.checks[c.Subject][host] = c
+	}
+}
+
+// judge sets a component's state from the checks of a subject: up if all pass, down if all fail.
+func (y survey) judge(c nodeapi.Component, subject string) nodeapi.Component {
+	checks := y.checks[subject]
+	var failing []string
+	var failed, recovered time.Time
+	for _, host := range slices.Sorted(maps.Keys(checks)) {
+		switch k := checks[host]; {
+		case k.Trouble != "":
+			failing, c.Detail = append(failing, host), cmp.Or(c.Detail, k.Trouble)
+			if failed.IsZero() || k.Since.Before(failed) {
+				failed = k.Since
+			}
+		case k.Since.After(recovered):
+			recovered = k.Since
+		}
+	}
+	switch {
+	case len(checks) == 0:
+		c.State = nodeapi.Unknown
+	case len(failing) == 0:
+		c.State, c.Since = nodeapi.Up, recovered
+	case len(failing) == len(checks):
+		c.State, c.Since = nodeapi.Down, failed
+	default:
+		c.State, c.Since, c.Detail = nodeapi.Degraded, failed, fmt.Sprintf("%s cannot reach it (%s)", strings.Join(failing, " and "), c.Detail)
+	}
+	return c
+}
+
+// trouble is what the first host that fails a check says about it.
+func (y survey) trouble(subject string) (text string) {
+	for _, host := range slices.Sorted(maps.Keys(y.checks[subject])) {
+		text = cmp.Or(text, y.checks[subject][host].Trouble)
+	}
+	return text
+}
+
+// Node is the state of a host or witness. A host is up while it renews its lease in etcd. A
+// witness has no lease, so the hosts ask its etcd member.
+func (y survey) Node(h registry.Node) nodeapi.Component {
+	c := y.judge(nodeapi.Component{Kind: nodeapi.KindHost, Name: h.Name}, nodeapi.Subject(nodeapi.KindMember, h.Name))
+	switch {
+	case h.Witness:
+		c.Kind = nodeapi.KindWitness
+	case y.alive == nil: // etcd is unavailable: the check of its member is all that we know
+	case y.alive[h.Name] && c.State == nodeapi.Up:
+	case y.alive[h.Name]:
+		c.State, c.Since, c.Detail = nodeapi.Up, time.Time{}, ""
+	case c.Failed():
+		c.State, c.Detail = nodeapi.Down, y.trouble(nodeapi.Subject(nodeapi.KindMember, h.Name))
+	default:
+		c.State, c.Since, c.Detail = nodeapi.Down, time.Time{}, "its daemon has stopped reporting"
+	}
+	if starting := c.Since.Sub(h.Joined) < checkTime; c.Failed() && starting && y.now.Sub(h.Joined) < joinGrace {
+		c.State, c.Since, c.Detail = nodeapi.Unknown, time.Time{}, ""
+	}
+	return c
+}
+
+// server is the state of a store or switch, as all hosts see it.
+func (y survey) server(kind, address string) nodeapi.Component {
+	c := nodeapi.Component{Kind: kind, Name: address}
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		c.Machine = host
+		for _, h := range y.nodes {
+			if h.Address == host {
+				c.Machine = h.Name
+			}
+		}
+	}
+	return y.judge(c, c.Subject())
+}
+
+// cluster lists all nodes, then the stores and switches that the VMs use, then links.
+func (y survey) cluster(vms []nodeapi.VMInfo) (list []nodeapi.Component) {
+	for _, h := range y.nodes {
+		list = append(list, y.Node(h))
+	}
+	servers := map[string]nodeapi.Component{}
+	for _, v := range vms {
+		for _, c := range v.Health {
+			if c.Kind == nodeapi.KindStore || c.Kind == nodeapi.KindSwitch {
+				servers[c.Subject()] = y.server(c.Kind, c.Name)
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(servers)) {
+		list = append(list, servers[key])
+	}
+	_, links := y.links()
+	return append(list, links...)
+}

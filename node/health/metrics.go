@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"tandem/nodeapi"
+)
+
+var (
+	witnessUpDesc   = prometheus.NewDesc("tandem_witness_up", "1 if all hosts reach the witness.", []string{"witness"}, nil)
+	storeUpDesc     = prometheus.NewDesc("tandem_store_up", "1 if all hosts reach the store.", []string{"store"}, nil)
+	switchUpDesc    = prometheus.NewDesc("tandem_switch_up", "1 if all hosts reach the switch.", []string{"switch"}, nil)
+	linkUpDesc      = prometheus.NewDesc("tandem_link_up", "1 if the network between two machines works.", []string{"link"}, nil)
+	bridgeUpDesc    = prometheus.NewDesc("tandem_bridge_up", "1 if the VM's bridge exists and is up on the host of one of its copies.", []string{"vm", "bridge", "host"}, nil)
+	diskUpDesc      = prometheus.NewDesc("tandem_disk_up", "1 if the VM can use the disk.", []string{"vm", "slot"}, nil)
+	singlePointDesc = prometheus.NewDesc("tandem_single_point_of_failure", "1 for each machine whose loss would stop the VM.", []string{"vm", "machine"}, nil)
+
+	copyUsableDesc = prometheus.NewDesc("tandem_disk_copy_usable", "1 if the VM could run from this host's copy of its replicated disks.", []string{"vm", "host"}, nil)
+	resyncLeftDesc = prometheus.NewDesc("tandem_disk_resync_remaining_bytes", "Bytes that are still to be compared or sent to resynchronize this host's copy of the VM's replicated disks.", []string{"vm", "host"}, nil)
+	diskFreeDesc   = prometheus.NewDesc("tandem_host_disk_free_bytes", "Free space in the host's file system for replicated disks.", []string{"host"}, nil)
+	diskSizeDesc   = prometheus.NewDesc("tandem_host_disk_size_bytes", "Size of the host's file system for replicated disks.", []string{"host"}, nil)
+
+	HealthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, linkUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc,
+		copyUsableDesc, resyncLeftDesc, diskFreeDesc, diskSizeDesc}
+)
+
+// CollectHealth exports the health of components. One that no host has checked is left out.
+func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
+	view := hm.View.Load()
+	if view == nil {
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		if m, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil {
+			out <- m
+		}
+	}
+	descs := map[string]*prometheus.Desc{nodeapi.KindWitness: witnessUpDesc, nodeapi.KindStore: storeUpDesc, nodeapi.KindSwitch: switchUpDesc, nodeapi.KindLink: linkUpDesc}
+	for _, c := range hm.Components() {
+		if d := descs[c.Kind]; d != nil && c.State != nodeapi.Unknown {
+			gauge(d, *Part(new(c.State == nodeapi.Up)), c.Name)
+		}
+	}
+	if hm.records.Trouble() != nil {
+		return // the view is out of date
+	}
+	for host, space := range view.space {
+		gauge(diskFreeDesc, float64(space.free), host)
+		gauge(diskSizeDesc, float64(space.size), host)
+	}
+	for _, i := range view.VMs {
+		for _, c := range i.DiskCopies {
+			gauge(copyUsableDesc, *Part(new(c.Usable())), i.Name, c.Host)
+			if c.State == nodeapi.DiskSynchronizing {
+				gauge(resyncLeftDesc, float64(c.Total-min(c.Done, c.Total)), i.Name, c.Host)
+			}
+		}
+		for _, c := range i.Health {
+			works := *Part(new(c.State != nodeapi.Down))
+			switch {
+			case c.State == nodeapi.Unknown:
+			case c.Kind == nodeapi.KindDisk:
+				gauge(diskUpDesc, works, i.Name, strings.TrimPrefix(c.Name, i.Name+"/"))
+			case c.Kind == nodeapi.KindBridge:
+				bridge, host, _ := strings.Cut(c.Name, " on ")
+				gauge(bridgeUpDesc, works, i.Name, bridge, host)
+			}
+		}
+		for _, p := range i.SinglePoints {
+			gauge(singlePointDesc, 1, i.Name, p.Machine)
+		}
+	}
+}
+
+// Part counts a yes as 1, so that a mean is the part of the time.
+func Part(yes *bool) *float64 {
+	switch {
+	case yes == nil:
+		return nil
+	case *yes:
+		return new(1.0)
+	}
+	return new(0.0)
+}

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"tandem/registry"
+)
+
+// A host writes no replicated disk while the drive that it had is not mounted, until an operator accepts that.
+func TestUnmountedDrive(t *testing.T) {
+	lh := &Host{Options: Options{State: t.TempDir()}}
+	dir := filepath.Join(lh.State, DisksDir)
+	if err := os.Symlink("/proc", dir); err != nil { // another mount, which is only looked at
+		t.Fatal(err)
+	}
+	NoteDrive(lh.State)
+	if err := errors.Join(CheckDriveMounted(lh.State), os.Remove(dir), os.Mkdir(dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	replicated := registry.Spec{Disks: []registry.Disk{"replicated:0123456789ab"}}
+	if err := lh.MakeDiskDirFor("db", replicated); err == nil || !strings.Contains(err.Error(), "not mounted") {
+		t.Errorf("without the drive: %v", err)
+	}
+	if err := lh.MakeDiskDirFor("diskless", registry.Spec{}); err != nil {
+		t.Error(err)
+	}
+	_, err := lh.PostAcceptDrive(nil)
+	NoteDrive(lh.State)
+	if err := errors.Join(err, lh.MakeDiskDirFor("db", replicated)); err != nil {
+		t.Errorf("after the operator's word: %v", err)
+	}
+}

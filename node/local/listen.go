@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+)
+
+// ports are those that a host of the cluster listens at, but for its copies'. The first one is any.
+func (s *Settings) ports() []string {
+	list := []string{net.JoinHostPort(s.Address, "0")}
+	if s.Embedded && !s.NoMember {
+		list = append(list, s.at(0), s.at(1))
+		if !s.Witness {
+			list = append(list, s.JoinAddr())
+		}
+	}
+	return list
+}
+
+// ErrLacks is that this host has not got an address.
+var ErrLacks = errors.New("is not an address of this host")
+
+// Free waits until the ports can be opened.
+func (s *Settings) Free(ctx context.Context) error {
+	for _, addr := range s.ports() {
+		l, err := Listen(ctx, addr)
+		if errors.Is(err, syscall.EADDRNOTAVAIL) {
+			return Lacks(s.Address)
+		}
+		if err != nil {
+			return err
+		}
+		l.Close()
+	}
+	return nil
+}
+
+func Lacks(address string) error {
+	return fmt.Errorf("%s %w, which has %s", address, ErrLacks, strings.Join(addresses(), ", "))
+}
+
+// addresses are those of this host that others may reach, or the loopback ones.
+func addresses() (list []string) {
+	all, _ := net.InterfaceAddrs()
+	var loop []string
+	for _, a := range all {
+		switch n, ok := a.(*net.IPNet); {
+		case !ok || n.IP.IsLinkLocalUnicast():
+		case n.IP.IsLoopback():
+			loop = append(loop, n.IP.String())
+		default:
+			list = append(list, n.IP.String())
+		}
+	}
+	if len(list) == 0 {
+		list = append(loop, "no other address")
+	}
+	return list
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"tandem/host/atomicfile"
+	"tandem/host/site"
+	"tandem/image"
+	"tandem/node/specs"
+	"tandem/registry"
+)
+
+func (lh *Host) ImageStore() image.Store { return image.Store{Dir: lh.Images} }
+
+func (lh *Host) Folder(vm string) string { return filepath.Join(lh.Run, "vms", vm) }
+
+func (lh *Host) ConsoleFile(vm string) string { return filepath.Join(lh.State, "console", vm+".log") }
+
+func (lh *Host) PKI(name string) string { return filepath.Join(lh.State, PKIDir, name) }
+
+const SnapshotsDir = "snapshots"
+
+func (lh *Host) SnapshotsOf(vm string) string { return filepath.Join(lh.State, SnapshotsDir, vm) }
+
+// Shelve makes the folder of a VM's snapshots, unless there is one: its copies write there,
+// and what they left is not given to anybody.
+func (lh *Host) Shelve(vm string) error {
+	err := os.Mkdir(lh.SnapshotsOf(vm), 0o700)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return errors.Join(err, lh.Account.Give(lh.SnapshotsOf(vm)))
+}
+
+const (
+	// DisksDir is in STATE. It has a site.DiskDir for each VM, and files that are being filled.
+	DisksDir = "disks"
+	// FillingPrefix begins the name of such a file. No VM's name begins with a dot.
+	FillingPrefix = ".filling-"
+	// MeasureEvery is how often sizes that change all the time are reported.
+	MeasureEvery = 10 * time.Second
+)
+
+func (lh *Host) DiskDir(vm string) site.DiskDir {
+	return site.DiskDir(filepath.Join(lh.State, DisksDir, vm))
+}
+
+// MakeDiskDir makes the directory for a VM's disks, in which its copies write.
+func (lh *Host) MakeDiskDir(vm string) error {
+	if err := CheckDriveMounted(lh.State); err != nil {
+		return err
+	}
+	return lh.makeEmptyDiskDir(vm)
+}
+
+// MakeDiskDirFor is makeDiskDir for a copy that starts. One without replicated disks needs no drive.
+func (lh *Host) MakeDiskDirFor(vm string, spec registry.Spec) error {
+	if len(specs.ReplicatedDisks(spec)) == 0 {
+		return lh.makeEmptyDiskDir(vm)
+	}
+	return lh.MakeDiskDir(vm)
+}
+
+func (lh *Host) makeEmptyDiskDir(vm string) error {
+	dir := string(lh.DiskDir(vm))
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return errors.Join(lh.Account.GiveOne(dir), atomicfile.SyncDir(filepath.Dir(dir)))
+}
+
+// UsedBytes is the space that a sparse file takes.
+func UsedBytes(info fs.FileInfo) uint64 { return uint64(info.Sys().(*syscall.Stat_t).Blocks) * 512 }
+
+// NotesDir is where the daemon keeps what it knows of processes, in RUN.
+const NotesDir = "notes"
+
+// Predates reports whether a file was last written before a VM was created. A new VM may have the name of
+// a deleted one, and must not inherit its past. That is not left to the deletion, which a host may miss.
+func Predates(path string, v registry.VM) bool {
+	st, err := os.Lstat(path)
+	return err == nil && st.ModTime().Before(v.Made)
+}
+
+// RetireConsole moves the console log of a deleted VM out of the way of a new one's.
+func (lh *Host) RetireConsole(v registry.VM) {
+	if path := lh.ConsoleFile(v.Name); Predates(path, v) {
+		if err := os.Rename(path, path+".old"); err != nil {
+			lh.Log.Warn("the console log still contains the output of a deleted VM with the same name", "vm", v.Name, "err", err)
+		}
+	}
+}

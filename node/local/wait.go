@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package local
+
+import (
+	"context"
+	"net"
+	"syscall"
+	"time"
+)
+
+// Last returns at most the last n items of a list.
+func Last[T any](list []T, n int) []T { return list[max(0, len(list)-n):] }
+
+func Every(ctx context.Context, period time.Duration, do func()) {
+	t := time.NewTicker(period)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+			do()
+		}
+	}
+}
+
+// Insist repeats f while its error is one that passes, until ctx ends.
+func Insist(ctx context.Context, passes func(error) bool, f func() error) error {
+	for {
+		err := f()
+		if err == nil || !passes(err) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(Tick):
+		}
+	}
+}
+
+// Listen opens a port, once the daemon before us has left it.
+func Listen(ctx context.Context, addr string) (l net.Listener, err error) {
+	ctx, cancel := context.WithTimeout(ctx, goneTime)
+	defer cancel()
+	err = await(ctx, syscall.EADDRINUSE, func() (err error) { l, err = net.Listen("tcp", addr); return err })
+	return l, err
+}
+
+// FindTime is how long a VM is waited for that is about to run: after a change of roles its
+// new host says so in a moment.
+const FindTime = 5 * time.Second
+
+const (
+	Tick      = 250 * time.Millisecond
+	LoadEvery = 2 * time.Second // without a change
+	BeatEvery = time.Second
+)

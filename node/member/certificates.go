@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package member
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/host/certs"
+	"tandem/node/records"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+func (ro *Rotation) GetCertificates(r *http.Request) (any, error) {
+	_, s, err := ro.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return ro.certificateInfos(s)
+}
+
+// certificateInfos describes the certificates by one look.
+func (ro *Rotation) certificateInfos(s *registry.Snapshot) ([]nodeapi.CertificateInfo, error) {
+	cas, err := certs.Parse(s.Trust.CA)
+	if err != nil {
+		return nil, fmt.Errorf("the cluster's CA: %w", err)
+	}
+	ca := nodeapi.CertificateInfo{Until: cas[0].NotAfter.UTC(), State: "good"}
+	if ca.Under = len(cas) > 1; ca.Under {
+		ca.State = "new; the previous CA is trusted until all hosts have new certificates"
+	}
+	list := []nodeapi.CertificateInfo{ca}
+	issuer, _ := certs.Fingerprint(s.Trust.CA)
+	heard := ro.records.Behind(s, func(registry.Certificate) bool { return true })
+	for _, h := range s.Nodes {
+		i := nodeapi.CertificateInfo{Name: h.Name, Until: time.Unix(h.Certificate.Until, 0).UTC(), State: "good"}
+		switch {
+		case !slices.Contains(heard, h.Name):
+			i.State = "unreachable; the host is updated when it returns"
+		case h.Certificate.Issuer == "":
+			i.State, i.Under = "unknown; the daemon has just joined, or runs an older version", true
+		case h.Certificate.Issuer != issuer:
+			i.State, i.Under = "issued by the previous CA", true
+		case h.Certificate.Trusts != records.Digest(s.Trust.CA):
+			i.State, i.Under = "good; the host's etcd is restarting to drop the previous CA", true
+		}
+		list = append(list, i)
+	}
+	return list, nil
+}
+
+func (ro *Rotation) PostRotate(r *http.Request) (any, error) {
+	c, s, err := ro.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return struct{}{}, ro.Rotate(r.Context(), c, s)
+}

@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package notifications is a daemon's part in telling the operator of failovers and outages.
+package notifications
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"tandem/etcd"
+	"tandem/host/deliver"
+	"tandem/node/health"
+	"tandem/node/local"
+	"tandem/node/records"
+	"tandem/node/status"
+	"tandem/nodeapi"
+	"tandem/notify"
+	"tandem/registry"
+)
+
+// Every daemon feeds the cluster's ledger of notifications and delivers from it (package notify), so a host
+// that has lost its LAN leaves the sending to the others. A daemon that cannot use etcd has a ledger of its own.
+
+// Notifier sends notifications, and keeps their targets.
+type Notifier struct {
+	local    *local.Host
+	records  *records.Records
+	health   *health.Monitor
+	reporter *status.Reporter
+}
+
+// NewNotifier connects a Notifier to the parts that it uses.
+func NewNotifier(lh *local.Host, rc *records.Records, hm *health.Monitor, reporter *status.Reporter) *Notifier {
+	return &Notifier{local: lh, records: rc, health: hm, reporter: reporter}
+}
+
+const (
+	notifyEvery = 2 * time.Second
+	resendEvery = 30 * time.Second
+)
+
+// notifier is one daemon's part in the notifications.
+type notifier struct {
+	*Notifier
+	writer, ownWriter notify.Writer
+	own               ownLedger
+	failed            map[string]time.Time // by target: when this host last failed to reach it
+}
+
+// ownLedger has the cluster's targets and open troubles as this host last read them.
+type ownLedger struct {
+	notify.Ledger
+	Alone bool `json:"alone,omitempty"` // it has told of an outage of etcd, which the cluster's ledger lacks
+}
+
+func (nt *Notifier) Notify(ctx context.Context) {
+	path := filepath.Join(nt.local.State, local.OwnLedgerFile)
+	t := &notifier{Notifier: nt, failed: map[string]time.Time{}}
+	saved, err := os.ReadFile(path)
+	if err != nil || json.Unmarshal(saved, &t.own) != nil {
+		t.own = ownLedger{}
+	}
+	local.Every(ctx, notifyEvery, func() {
+		name := nt.reporter.DaemonInfo().Name
+		if name == "" {
+			return
+		}
+		t.writer.Host, t.ownWriter.Host = name, name
+		if err := t.share(ctx); err == nil {
+			t.ownWriter = notify.Writer{}
+		} else if !errors.Is(err, etcd.ErrChanged) && ctx.Err() == nil {
+			t.writer = notify.Writer{}
+			t.alone(ctx, err)
+		}
+		if now, _ := json.Marshal(t.own); !bytes.Equal(now, saved) && etcd.WriteFile(path, now, 0o600) == nil {
+			saved = now
+		}
+	})
+}
+
+// share brings the cluster's ledger up to date, and delivers one message from it.
+func (t *notifier) share(ctx context.Context) error {
+	c, err := t.records.Connected()
+	if err != nil {
+		return err
+	}
+	var own ownLedger
+	var m notify.Message
+	var to []notify.Target
+	news := t.records.News.Take()
+	err = c.EditLedger(ctx, func(l *notify.Ledger) error {
+		view, now := t.health.View.Load(), time.Now()
+		if len(l.Targets) == 0 {
+			return nil
+		}
+		log, err := c.Outages(ctx)
+		if err != nil {
+			return err
+		}
+		if l.AddNews(news); t.own.Alone {
+			l.AddOpen(t.own.Open)
+		}
+		if view != nil && view.Revision >= log.Revision {
+			t.writer.Step(l, view.Troubles(l, log.Outages, now), now)
+		}
+		m, to = l.Take(t.wants, now)
+		own.Targets, own.Open = l.Targets, l.Open
+		return nil
+	})
+	if err != nil {
+		t.records.News.Add(news...)
+		return err
+	}
+	if t.own = own; to == nil {
+		return nil
+	}
+	troubles := t.send(ctx, m, to)
+	return t.editLedger(ctx, func(l *notify.Ledger) error { l.Sent(m.ID, troubles); return nil })
+}
+
+// alone tells once that this host cannot use etcd, and what else it sees.
+func (t *notifier) alone(ctx context.Context, why error) {
+	now, l := time.Now(), &t.own.Ledger
+	if info := t.reporter.DaemonInfo(); !t.own.Alone && len(l.Targets) > 0 && t.speaks(info.Name) {
+		troubles := append(slices.Clone(l.Open), records.ItemOf(notify.Outage, nodeapi.KindEtcd, info.Name+" cannot use etcd, so it takes part in no failover: "+why.Error(), now))
+		for _, c := range info.Health {
+			if c.State == nodeapi.Down && c.Kind != nodeapi.KindEtcd {
+				troubles = append(troubles, records.ItemOf(notify.Outage, c.Subject(), c.String(), now))
+			}
+		}
+		for _, i := range t.reporter.VmsHere() {
+			troubles = append(troubles, health.UnprotectedItem(i, now))
+		}
+		t.ownWriter.Step(l, troubles, now)
+		t.own.Alone = len(l.Outbox) > 0
+	}
+	if m, to := l.Take(t.wants, now); to != nil {
+		l.Sent(m.ID, t.send(ctx, m, to))
+	}
+}
+
+// speaks reports whether this machine is the first of those that still reach each other. Servers come before witnesses.
+func (t *notifier) speaks(self string) bool {
+	v := t.health.View.Load()
+	if v == nil {
+		return true
+	}
+	y := health.SurveyAlone(self, v.Nodes, t.health.Checks(), time.Now())
+	me := registry.Node{Name: self, Links: make([]netip.AddrPort, 2)}
+	return !slices.ContainsFunc(v.Nodes, func(h registry.Node) bool {
+		before := h.Name < self
+		if h.Witness != t.local.Witness {
+			before = t.local.Witness
+		}
+		return before && slices.ContainsFunc(y.LinksBetween(me, h), func(c nodeapi.Component) bool { return c.State == nodeapi.Up })
+	})
+}
+
+func (t *notifier) wants(target string) bool { return time.Since(t.failed[target]) >= resendEvery }
+
+// send tries some targets at once, and returns the trouble with each.
+func (t *notifier) send(ctx context.Context, m notify.Message, to []notify.Target) map[string]string {
+	errs := make([]error, len(to))
+	var wg sync.WaitGroup
+	for i, target := range to {
+		wg.Go(func() { errs[i] = deliver.Send(ctx, target, m) })
+	}
+	wg.Wait()
+	troubles := map[string]string{}
+	for i, target := range to {
+		if troubles[target.Name] = health.TroubleOf(errs[i], errs[i] != nil); errs[i] != nil {
+			t.failed[target.Name] = time.Now()
+			t.local.Log.Warn("a notification could not be sent, and is tried again", "target", target.Name, "err", troubles[target.Name])
+		}
+	}
+	return troubles
+}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/node/observe"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// GetMoveGaps says whether a move would interrupt a VM's protection. It changes nothing.
+func (pl *Planner) GetMoveGaps(r *http.Request) (any, error) {
+	_, s, v, err := pl.records.LookVM(r)
+	if err != nil {
+		return nil, err
+	}
+	query := r.URL.Query()
+	q := nodeapi.MoveRequest{Role: query.Get("role"), To: query.Get("to"), From: query.Get("from")}
+	if err := pl.movable(s, v, q); err != nil {
+		return nil, err
+	}
+	trial := *s
+	trial.VMs = slices.Clone(s.VMs)
+	trial.VMs[slices.IndexFunc(s.VMs, func(w registry.VM) bool { return w.Name == v.Name })].Move = &registry.Move{Role: q.Role, To: q.To, From: q.From}
+	return pl.gaps(&trial, func(in cluster.Instance) bool { return in.VM == v.Name })
+}
+
+// GetEvacuationGaps lists the VMs whose protection an evacuation would interrupt. It changes nothing.
+func (pl *Planner) GetEvacuationGaps(r *http.Request) (any, error) {
+	_, s, err := pl.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	host := r.PathValue("name")
+	at := slices.IndexFunc(s.Nodes, func(h registry.Node) bool { return h.Name == host })
+	if at < 0 {
+		return nil, api.NotFound("node", host)
+	}
+	trial := *s
+	trial.Nodes = slices.Clone(s.Nodes)
+	switch force := r.URL.Query().Get("force"); force {
+	case "true":
+		trial.Nodes[at].Evacuation = observe.ForceEvacuate
+	case "false", "":
+		trial.Nodes[at].Evacuation = observe.Evacuate
+	default:
+		return nil, api.Refuse("force=%.20q: give true or false", force)
+	}
+	return pl.gaps(&trial, func(in cluster.Instance) bool { return in.Primary.Host == host || in.BackupOn(host) != cluster.NoCopy })
+}
+
+// gaps plans for a changed copy of the records, and lists the affected VMs that would lose their only backup.
+func (pl *Planner) gaps(trial *registry.Snapshot, affected func(cluster.Instance) bool) ([]nodeapi.Gap, error) {
+	desired, observed := pl.observe(trial, time.Now(), nil)
+	desired.Policy.ClonesPerHost = cluster.MaxItems // a VM that would wait for its turn counts too
+	desired.Policy.Backoff = 0
+	d, err := cluster.Plan(desired, observed)
+	list := []nodeapi.Gap{}
+	for _, in := range observed.VMs {
+		v, _ := trial.VM(in.VM)
+		removes := slices.ContainsFunc(d.Actions, func(a cluster.Action) bool {
+			return a.VM == in.VM && (a.Kind == cluster.SwapRoles || a.Kind == cluster.StopBackup || a.Kind == cluster.MigrateBackup)
+		})
+		if !removes || !v.FT || !affected(in) || in.Count(cluster.Protected) != 1 {
+			continue
+		}
+		reason := "no other host can take one more copy"
+		if host := observe.OlderServer(trial); host != "" {
+			reason = "the daemon on " + host + " runs a release that supports only one backup"
+		} else if !in.Several {
+			reason = "one of its copies runs a release that supports only one backup"
+		}
+		list = append(list, nodeapi.Gap{VM: in.VM, Reason: reason})
+	}
+	return list, err
+}

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package processes
+
+import (
+	"context"
+	"time"
+
+	"tandem/host/control"
+	"tandem/host/site"
+	"tandem/node/observe"
+	"tandem/node/specs"
+	"tandem/registry"
+	"tandem/replica"
+)
+
+// SettleDisks ends the moves of disks of primaries here that have been copied.
+func (ex *Executor) SettleDisks(ctx context.Context) {
+	ex.table.mu.Lock()
+	defer ex.table.mu.Unlock()
+	for vm, p := range ex.table.procs {
+		m := p.status.DiskMove
+		if !p.alive || p.status.Role != observe.RolePrimary || m == nil || m.Phase != replica.BothDisks || p.settling {
+			continue
+		}
+		p.settling = true
+		ex.local.Go(func() {
+			err := ex.settleDisk(ctx, vm, p.client, m)
+			if err != nil {
+				ex.local.Log.Warn("a disk has been copied, but both the old and the new disk are still in use", "vm", vm, "disk", m.To, "err", err)
+			}
+			ex.table.mu.Lock()
+			p.settling = false
+			ex.table.mu.Unlock()
+		})
+	}
+}
+
+func (ex *Executor) settleDisk(ctx context.Context, vm string, c *control.Client, m *control.DiskMove) error {
+	_, err := ex.records.Edit(ctx, vm, func(v *registry.VM) {
+		s := &v.Spec
+		if m.Slot < len(s.Disks) && s.Disks[m.Slot].Address() != m.To {
+			v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: m.Slot, Old: s.Disks[m.Slot].Address(), New: m.To})
+		}
+		switch {
+		case m.Slot >= len(s.Disks):
+		case site.IsReplicated(m.To) || site.IsReplicated(s.Disks[m.Slot].Address()): // the old options are those of another kind of disk
+			specs.PutDisk(s, m.Slot, registry.Disk(m.To), m.Size)
+		default:
+			s.Disks[m.Slot] = s.Disks[m.Slot].At(m.To)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return c.SettleDisk(m.Slot)
+}

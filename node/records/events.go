@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package records
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/ft"
+	"tandem/host/control"
+	"tandem/node/local"
+	"tandem/nodeapi"
+	"tandem/notify"
+	"tandem/registry"
+)
+
+// GetClusterEvents answers with the events that belong to the whole cluster: its outages.
+func (rc *Records) GetClusterEvents(r *http.Request) (any, error) {
+	c, err := rc.Connected()
+	if err != nil {
+		return nil, err
+	}
+	list, err := c.Events(r.Context(), "")
+	return append([]registry.Event{}, list...), err
+}
+
+// Warn records warnings as events of a VM.
+func (rc *Records) Warn(ctx context.Context, c *etcd.Client, vm string, warnings []string) {
+	for _, text := range warnings {
+		rc.Event(ctx, c, vm, nodeapi.Warning, 0, "%s", text)
+	}
+}
+
+// KindDiverged is replica.Diverged.
+const KindDiverged = "diverged"
+
+// Causes of the daemon's own events. Those of a copy's events are ft.Cause.
+const (
+	CauseMove           = "move"
+	CausePowerOn        = "power-on"
+	CausePowerOff       = "power-off"
+	CauseSnapshotFailed = "snapshot-failed"
+)
+
+func (rc *Records) GetEvents(r *http.Request) (any, error) {
+	c, err := rc.Connected()
+	if err != nil {
+		return nil, err
+	}
+	list, err := c.Events(r.Context(), r.PathValue("name"))
+	if list == nil {
+		list = []registry.Event{}
+	}
+	return list, err
+}
+
+// Asked tells of a change that somebody wanted of a VM.
+func (rc *Records) Asked(r *http.Request, c *etcd.Client, vm string, epoch uint64, format string, args ...any) {
+	rc.AskedFor(r, c, vm, registry.Event{Epoch: epoch, Text: fmt.Sprintf(format, args...)})
+}
+
+// AskedFor is asked for a request that has a cause.
+func (rc *Records) AskedFor(r *http.Request, c *etcd.Client, vm string, e registry.Event) {
+	if who := api.Who(r); who.By != "" && who.By != api.BySocket {
+		e.Text += " (by " + who.String() + ")"
+	}
+	e.Kind = "asked"
+	rc.RecordEvent(r.Context(), c, vm, e)
+}
+
+// longestItem bounds the text of an item, which may quote a guest.
+const longestItem = 500
+
+// newsQueue holds what has happened on this host until it is in the ledger.
+type newsQueue struct {
+	mu    sync.Mutex
+	items []notify.Item
+}
+
+func (q *newsQueue) Add(items ...notify.Item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.items = local.Last(append(q.items, items...), notify.MaxNews)
+}
+
+func (q *newsQueue) Take() (items []notify.Item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	items, q.items = q.items, nil
+	return items
+}
+
+// AddEvent records an event of a VM, and has the operator notified if it deserves that.
+func (rc *Records) AddEvent(ctx context.Context, c *etcd.Client, vm string, e registry.Event) error {
+	err := c.AddEvent(ctx, vm, e)
+	if item, is := newsOf(vm, e); is && err == nil {
+		rc.News.Add(item)
+	}
+	return err
+}
+
+var newsKinds = map[string]notify.Kind{"restarted": notify.Restarted, KindDiverged: notify.Diverged, "crash": notify.Crashed, "disk-damaged": notify.DiskDamaged}
+
+func newsOf(vm string, e registry.Event) (notify.Item, bool) {
+	kind, text := newsKinds[e.Kind], vm+" on "+e.Node+": "+e.Text
+	switch {
+	case kind == notify.Restarted && e.Epoch == 0: // the guest has rebooted into another kernel
+		kind = ""
+	case e.Cause == CauseSnapshotFailed:
+		kind = notify.SnapshotFailed
+	case e.To == control.Live && e.Cause != string(ft.HandedOver):
+		kind, text = notify.Failover, fmt.Sprintf("%s has failed over to %s, and continues there", vm, e.Node)
+	}
+	return ItemOf(kind, vm, text, e.Time), kind != ""
+}
+
+func ItemOf(kind notify.Kind, subject, text string, since time.Time) notify.Item {
+	return notify.Item{Kind: kind, Subject: subject, Text: fmt.Sprintf("%.*s", longestItem, text), Time: since}
+}
+
+// Event tells of something that happened to a VM.
+func (rc *Records) Event(ctx context.Context, c *etcd.Client, vm, kind string, epoch uint64, format string, args ...any) {
+	rc.RecordEvent(ctx, c, vm, registry.Event{Kind: kind, Epoch: epoch, Text: fmt.Sprintf(format, args...)})
+}
+
+// RecordEvent is event for one that has more fields.
+func (rc *Records) RecordEvent(ctx context.Context, c *etcd.Client, vm string, e registry.Event) {
+	e.Time, e.Node = time.Now().UTC(), rc.Self()
+	rc.local.Log.Info(e.Text, "vm", vm, "kind", e.Kind, "epoch", e.Epoch)
+	if err := rc.AddEvent(ctx, c, vm, e); err != nil {
+		rc.local.Log.Warn("could not record an event", "vm", vm, "err", err)
+	}
+}
+
+// Complain tells of trouble once, until it is another one.
+func (rc *Records) Complain(ctx context.Context, c *etcd.Client, vm, text string) {
+	if rc.Said[vm] != text {
+		rc.Said[vm] = text
+		rc.Event(ctx, c, vm, "trouble", 0, "%s", text)
+	}
+}

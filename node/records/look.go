@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/specs"
+	"tandem/registry"
+)
+
+// VMHosts lists the members that are not witnesses, this host first.
+func (rc *Records) VMHosts(s *registry.Snapshot) (hosts []registry.Node) {
+	for _, h := range s.Nodes {
+		switch {
+		case h.Witness:
+		case h.Name == rc.Self():
+			hosts = slices.Insert(hosts, 0, h)
+		default:
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
+}
+
+// PeersUp lists the other hosts that run VMs and have a heartbeat.
+func (rc *Records) PeersUp(s *registry.Snapshot) []registry.Node {
+	return slices.DeleteFunc(rc.VMHosts(s), func(h registry.Node) bool {
+		_, up := s.Alive[h.Name]
+		return !up || h.Name == rc.Self()
+	})
+}
+
+func Silent(err error) bool { return errors.Is(err, etcd.ErrSilent) }
+
+// Rewrite changes the hardware in the record of a VM.
+func (rc *Records) Rewrite(ctx context.Context, vm string, change func(*registry.Spec)) (any, error) {
+	return rc.Edit(ctx, vm, func(v *registry.VM) { change(&v.Spec) })
+}
+
+// Edit changes the record of a VM that may be changed by others, too.
+func (rc *Records) Edit(ctx context.Context, vm string, change func(*registry.VM)) (any, error) {
+	c, err := rc.Connected()
+	for err == nil {
+		var s *registry.Snapshot
+		if s, err = c.Load(ctx); err != nil {
+			break
+		}
+		v, ok := s.VM(vm)
+		if !ok {
+			return nil, api.NotFound("VM", vm)
+		}
+		v.Revision++
+		v.Spec.Disks, v.Spec.Sizes = slices.Clone(v.Spec.Disks), slices.Clone(v.Spec.Sizes)
+		change(&v)
+		if err = c.SaveVM(ctx, s, v); err == nil {
+			return v, nil
+		}
+		if errors.Is(err, etcd.ErrChanged) {
+			err = nil
+		}
+	}
+	return nil, fmt.Errorf("the running VM was changed, but the change could not be saved for its next start: %w", err)
+}
+
+// SnapshotPeers are the other hosts that can hold snapshots.
+func (rc *Records) SnapshotPeers(s *registry.Snapshot) []registry.Node {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(h registry.Node) bool { return h.Name == rc.Self() || h.Witness })
+}
+
+// Retry does something by a fresh look, until it succeeds or makes no sense any more.
+func (rc *Records) Retry(ctx context.Context, do func(*etcd.Client, *registry.Snapshot) error) error {
+	for {
+		c, s, err := rc.Look(ctx)
+		if err == nil {
+			err = do(c, s)
+		}
+		if err == nil || errors.Is(err, ErrForgotten) || errors.As(err, new(api.Failure)) || ctx.Err() != nil {
+			return err
+		}
+		time.Sleep(local.LookTime)
+	}
+}
+
+// Change changes the record of a VM that may be changed by others, too.
+func (rc *Records) Change(ctx context.Context, vm string, do func(*registry.VM)) (v registry.VM, err error) {
+	return v, rc.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		var is bool
+		if v, is = s.VM(vm); !is {
+			return api.NotFound("VM", vm)
+		}
+		v.Revision++
+		v.Told = time.Now().Unix()
+		do(&v)
+		return c.SaveVM(ctx, s, v)
+	})
+}
+
+var ErrForgotten = errors.New("the VM was deleted, or another operation is filling its disks")
+
+// Tell says how far it is. Only what makes it senseless is an error.
+func (rc *Records) Tell(ctx context.Context, v registry.VM, now registry.Filling) error {
+	c, s, err := rc.Look(ctx)
+	if err != nil {
+		return nil // etcd is silent for a moment
+	}
+	if !observe.StillFilling(s, v, now) {
+		return ErrForgotten
+	}
+	_ = c.SaveFilling(ctx, s, v.Name, &now) // the next one tells more
+	return nil
+}
+
+// StoredFlash returns the flash of a VM that is off, or nil if it has none.
+func (rc *Records) StoredFlash(ctx context.Context, vm string) ([]byte, error) {
+	c, err := rc.Connected()
+	if err != nil {
+		return nil, err
+	}
+	packed, err := c.Variables(ctx, vm)
+	if err != nil {
+		return nil, err
+	}
+	return packed.Flash()
+}
+
+// DiskHost is a host that can read all disks of a VM that is off: this one if it can.
+func (rc *Records) DiskHost(s *registry.Snapshot, v registry.VM) (string, error) {
+	hosts := observe.UpHosts(s, observe.CurrentHosts(s, v))
+	switch {
+	case len(specs.ReplicatedDisks(v.Spec)) == 0 || slices.Contains(hosts, rc.Self()):
+		return rc.Self(), nil
+	case len(hosts) == 0:
+		return "", api.Refuse("%s: %s", v.Name, observe.WhereDisksAre(s, v))
+	}
+	return hosts[0], nil
+}
+
+// Look loads the registry for a request.
+func (rc *Records) Look(ctx context.Context) (*etcd.Client, *registry.Snapshot, error) {
+	c, err := rc.Connected()
+	if err != nil {
+		return nil, nil, err
+	}
+	s, err := c.Load(ctx)
+	if err != nil {
+		rc.mu.Lock()
+		defer rc.mu.Unlock()
+		err = rc.votes.Explain(err)
+	}
+	return c, s, err
+}
+
+// LookVM is look for a request about a VM.
+func (rc *Records) LookVM(r *http.Request) (c *etcd.Client, s *registry.Snapshot, v registry.VM, err error) {
+	if c, s, err = rc.Look(r.Context()); err != nil {
+		return c, s, v, err
+	}
+	name := r.PathValue("name")
+	v, ok := s.VM(name)
+	if !ok {
+		err = api.NotFound("VM", name)
+	}
+	return c, s, v, err
+}
+
+// AskedOf reads what is asked of the VM that a request names.
+func AskedOf[T any](rc *Records, r *http.Request) (q T, c *etcd.Client, s *registry.Snapshot, v registry.VM, err error) {
+	if q, err = api.Read[T](r); err == nil {
+		c, s, v, err = rc.LookVM(r)
+	}
+	return q, c, s, v, err
+}

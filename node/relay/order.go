@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package relay
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/host/control"
+	"tandem/host/snapshot"
+	"tandem/node/local"
+	"tandem/node/peers"
+	"tandem/registry"
+	"tandem/replica"
+)
+
+// Order is what a VM's primary is told to do to it. Its arguments are read by whoever does it,
+// the replica's control socket (package control).
+type Order struct {
+	Name  string // one of orders
+	Slot  int    // of a disk
+	Bytes uint64 // of resize and memory; of a snapshot its number
+	Disk  string // of attach and move
+
+	Prefer, Host string // of verify: the token of the copy that the operator has chosen, and its host
+}
+
+// Orders about the verification of disks. Bytes is its rate.
+const (
+	OrderVerify        = "verify"
+	OrderStopVerifying = "stop-verifying"
+)
+
+// orders are their names among daemons, and at the control socket.
+var orders = map[string]string{"resize": "disk-resize", "attach": "disk-attach", "detach": "disk-detach", "move": "disk-move", "stay": "disk-stay",
+	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject", OrderVerify: "disk-verify", OrderStopVerifying: "disk-verify-stop"}
+
+func (o Order) Values() url.Values {
+	bytes := strconv.FormatUint(o.Bytes, 10)
+	return url.Values{"slot": {strconv.Itoa(o.Slot)}, "bytes": {bytes}, "number": {bytes}, "disk": {o.Disk}, "prefer": {o.Prefer}}
+}
+
+// Give has the VM's primary do it, and tells who wanted it.
+func (rl *Relay) Give(r *http.Request, o Order) error {
+	vm := r.PathValue("name")
+	c, epoch, err := rl.OrderOf(r.Context(), vm, o)
+	if err == nil {
+		rl.records.Asked(r, c, vm, epoch, "%s", o)
+	}
+	return err
+}
+
+// OrderOf has a VM's primary do something, wherever that is.
+func (rl *Relay) OrderOf(ctx context.Context, vm string, o Order) (c *etcd.Client, epoch uint64, err error) {
+	p, s, c, err := rl.Find(ctx, vm)
+	if err != nil {
+		return c, 0, err
+	}
+	if p.here {
+		err = rl.OrderHere(vm, o.Name, o.Values())
+	} else {
+		err = rl.peers.AskPeer(ctx, p.Peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/order/"+o.Name+"?"+o.Values().Encode(), nil, nil)
+	}
+	return c, s.Claims[vm].Epoch, err
+}
+
+func (o Order) String() string {
+	switch o.Name {
+	case "memory":
+		return fmt.Sprintf("memory: %d bytes", o.Bytes)
+	case "snapshot":
+		return "snapshot " + snapshot.Name(o.Bytes)
+	case "insert", "eject":
+		return strings.TrimSpace(fmt.Sprintf("CD-ROM drive: %s %.12s", o.Name, o.Disk))
+	case OrderVerify:
+		if o.Host != "" {
+			return "verify the disks, and use the copy on " + o.Host + " where in doubt"
+		}
+		return "verify the disks"
+	case OrderStopVerifying:
+		return "stop verifying the disks"
+	case "resize":
+		return fmt.Sprintf("disk %d: %d bytes", o.Slot, o.Bytes)
+	}
+	return strings.TrimSpace(fmt.Sprintf("%s disk %d %s", o.Name, o.Slot, o.Disk))
+}
+
+// FollowPeer is the same where the primary is.
+func (rl *Relay) FollowPeer(r *http.Request) (any, error) {
+	q := r.URL.Query()
+	if !q.Has("number") { // of an earlier daemon
+		q.Set("number", q.Get("bytes"))
+	}
+	return struct{}{}, rl.OrderHere(r.PathValue("name"), r.PathValue("order"), q)
+}
+
+func (rl *Relay) OrderHere(vm, name string, arguments url.Values) error {
+	p, err := rl.table.PrimaryHere(vm)
+	if err != nil {
+		return err
+	}
+	command, known := orders[name]
+	if !known {
+		return api.NotFound("order", name)
+	}
+	if err := whenIdle(func() error { return p.Client.Command(command, arguments) }); err != nil {
+		return api.Fail(http.StatusConflict, err)
+	}
+	return nil
+}
+
+// idlePatience is how long a disk may take to be idle, which was unmounted a moment ago.
+const idlePatience = 3 * time.Second
+
+// whenIdle asks again while a disk is in use.
+func whenIdle(do func() error) error {
+	for end := time.Now().Add(idlePatience); ; time.Sleep(local.LookTime) {
+		err := do()
+		if err == nil || !strings.Contains(err.Error(), replica.InUse) || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+// DeleteDiskMove gives a move up.
+func (rl *Relay) DeleteDiskMove(r *http.Request) (any, error) {
+	return struct{}{}, rl.Give(r, Order{Name: "stay"})
+}
+
+// GetDiskMove tells how the newest move goes, wherever the primary is.
+func (rl *Relay) GetDiskMove(r *http.Request) (any, error) {
+	return rl.diskMoveOf(r.Context(), r.PathValue("name"))
+}
+
+func (rl *Relay) diskMoveOf(ctx context.Context, vm string) (*control.DiskMove, error) {
+	p, _, _, err := rl.Find(ctx, vm)
+	if err != nil {
+		return nil, err
+	}
+	if p.here {
+		return rl.diskMoveHere(vm)
+	}
+	var m control.DiskMove
+	return &m, rl.peers.AskPeer(ctx, p.Peer, peers.OrderTime, "GET", "vms/"+url.PathEscape(vm)+"/disk-move", nil, &m)
+}
+
+func (rl *Relay) GetDiskMoveHere(r *http.Request) (any, error) {
+	return rl.diskMoveHere(r.PathValue("name"))
+}
+
+func (rl *Relay) diskMoveHere(vm string) (*control.DiskMove, error) {
+	p, err := rl.table.PrimaryHere(vm)
+	if err != nil {
+		return nil, err
+	}
+	s, err := p.Client.Status()
+	if err != nil {
+		return nil, err
+	}
+	if s.DiskMove == nil {
+		return nil, api.NotFound("disk move for", vm)
+	}
+	return s.DiskMove, nil
+}
+
+// MovingTo names the VM that is moving one of its disks to a replicated disk, if there is one.
+func (rl *Relay) MovingTo(ctx context.Context, s *registry.Snapshot, disk string) string {
+	for _, v := range s.VMs {
+		if !v.Power || !s.Storage[s.Claims[v.Name].Node].VMs[v.Name].HasAll([]string{disk}) {
+			continue
+		}
+		if m, err := rl.diskMoveOf(ctx, v.Name); err == nil && m.To == disk && m.Phase != "" {
+			return v.Name
+		}
+	}
+	return ""
+}

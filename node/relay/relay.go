@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package relay takes commands, orders, consoles and screens to a VM's primary, on whichever host that runs.
+package relay
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/etcd"
+	"tandem/host/control"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/peers"
+	"tandem/node/processes"
+	"tandem/node/records"
+	"tandem/node/status"
+	"tandem/registry"
+)
+
+// What only the host of a VM's primary can do is done there: any daemon takes the
+// request and passes it on to that one, at the port where hosts join, once, and both
+// know each other by the cluster's CA.
+
+// Relay takes requests about a running VM to its primary.
+type Relay struct {
+	local    *local.Host
+	records  *records.Records
+	peers    *peers.Peers
+	table    *processes.Table
+	reporter *status.Reporter
+}
+
+// NewRelay connects a Relay to the parts that it uses.
+func NewRelay(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, reporter *status.Reporter) *Relay {
+	return &Relay{local: lh, records: rc, peers: ps, table: table, reporter: reporter}
+}
+
+// commands are what operators ask of a running VM.
+var commands = map[string]func(c *control.Client) error{
+	"shutdown":      (*control.Client).Shutdown,
+	"reset":         (*control.Client).Reset,
+	"test-failover": (*control.Client).TestFailover,
+}
+
+// place is where a request about a running VM goes.
+type place struct {
+	here bool
+	Peer registry.Node
+}
+
+// Find looks for the host of a VM's primary.
+func (rl *Relay) Find(ctx context.Context, vm string) (p place, s *registry.Snapshot, c *etcd.Client, err error) {
+	var in cluster.Instance
+	for end := time.Now().Add(local.FindTime); ; {
+		if c, s, err = rl.records.Look(ctx); err != nil {
+			return p, s, c, err
+		}
+		v, ok := s.VM(vm)
+		if !ok {
+			return p, s, c, api.NotFound("VM", vm)
+		}
+		in = observe.InstanceOf(s, v)
+		if in.Primary.State != cluster.Starting || time.Now().After(end) || ctx.Err() != nil {
+			break
+		}
+		time.Sleep(local.Tick)
+	}
+	if in.Primary.State != cluster.Running {
+		return p, s, c, api.Refuse("%s is not running: start it, or wait until it has started; tandem info %s shows its state", vm, vm)
+	}
+	p.here = in.Primary.Host == rl.records.Self()
+	var known bool
+	p.Peer, known = s.Node(in.Primary.Host)
+	if !known || p.Peer.Join == "" {
+		return p, s, c, api.Fail(http.StatusServiceUnavailable, fmt.Errorf("%s runs on %s, which is unknown to the cluster", vm, in.Primary.Host))
+	}
+	return p, s, c, nil
+}
+
+// PostCommand does a command at the primary, wherever that is.
+func (rl *Relay) PostCommand(command string) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) { return struct{}{}, rl.commandOf(r, r.PathValue("name"), command) }
+}
+
+func (rl *Relay) commandOf(r *http.Request, vm, command string) error {
+	p, s, c, err := rl.Find(r.Context(), vm)
+	if command != "test-failover" && rl.reporter.AloneWith(vm, err) {
+		return rl.CommandHere(vm, command)
+	}
+	if err != nil {
+		return err
+	}
+	if command == "test-failover" {
+		if err := rl.reporter.Testable(r.Context(), s, vm); err != nil {
+			return err
+		}
+	}
+	if p.here {
+		err = rl.CommandHere(vm, command)
+	} else {
+		err = rl.peers.AskPeer(r.Context(), p.Peer, time.Minute, "POST", "vms/"+url.PathEscape(vm)+"/"+command, nil, nil)
+	}
+	if err == nil {
+		rl.records.AskedFor(r, c, vm, registry.Event{Epoch: s.Claims[vm].Epoch, Cause: command, Text: command})
+	}
+	return err
+}
+
+func (rl *Relay) CommandHere(vm, command string) error {
+	do := commands[command]
+	if do == nil {
+		return api.NotFound("command", command)
+	}
+	p, err := rl.table.PrimaryHere(vm)
+	if err != nil {
+		return err
+	}
+	if err := do(p.Client); err != nil {
+		return api.Fail(http.StatusConflict, err)
+	}
+	return nil
+}
+
+// GetConsole joins a client with the console of a VM.
+func (rl *Relay) GetConsole(w http.ResponseWriter, r *http.Request) {
+	rl.Join(w, r, func() (net.Conn, error) { return rl.openStream(r, "console", rl.table.ConsoleHere) })
+}
+
+// openStream opens the console or the screen of the VM that a request names, on whichever host its primary runs.
+func (rl *Relay) openStream(r *http.Request, stream string, here func(*http.Request) (net.Conn, error)) (net.Conn, error) {
+	vm := r.PathValue("name")
+	p, _, _, err := rl.Find(r.Context(), vm)
+	switch {
+	case rl.reporter.AloneWith(vm, err):
+		return here(r)
+	case err != nil:
+		return nil, err
+	case p.here:
+		return here(r)
+	}
+	conn, err := rl.peers.DialPeer(r.Context(), p.Peer)
+	if err != nil {
+		return nil, err
+	}
+	return control.Upgrade(conn, peers.PeerPath+"vms/"+url.PathEscape(vm)+"/"+stream+"?"+r.URL.RawQuery)
+}
+
+// Join joins a request's connection with another one, for as long as who asks may be
+// there. A browser's is a WebSocket.
+func (rl *Relay) Join(w http.ResponseWriter, r *http.Request, open func() (net.Conn, error)) {
+	if !api.IsSocket(r) && r.Header.Get("Upgrade") != control.ConsoleProtocol {
+		api.Tell(w, api.Failf(http.StatusUpgradeRequired, "a console or screen requires a connection upgrade to websocket or %s", control.ConsoleProtocol))
+		return
+	}
+	ctx, cancel := api.While(r)
+	defer cancel()
+	far, err := open()
+	if err != nil {
+		api.Tell(w, err)
+		return
+	}
+	var near io.ReadWriteCloser
+	if api.IsSocket(r) {
+		near, err = api.Socket(w, r)
+	} else {
+		near, err = control.Hijack(w)
+	}
+	if err != nil {
+		far.Close()
+		return
+	}
+	defer context.AfterFunc(ctx, func() { far.Close() })()
+	control.Splice(near, far)
+}

@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package samples
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"math"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"tandem/api"
+	"tandem/history"
+	"tandem/host/control"
+	"tandem/node/health"
+	"tandem/node/local"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// Every daemon keeps the history of all VMs, from the samples of all hosts: so the loss of
+// a host takes no VM's past with it, and any host can be asked. A VM's is a file of a fixed
+// size (package history), which is removed with the VM.
+
+const historyDir = "history"
+
+// figure is a number of a Sample that is kept.
+type figure struct {
+	name string // as in a Sample
+	of   func(nodeapi.Sample) *float64
+}
+
+// figures are the columns of a history, which files have in this order: new ones come last.
+var figures = []figure{
+	{"execution_lag_seconds", func(s nodeapi.Sample) *float64 { return &s.Lag }},
+	{"log_bytes_per_second", func(s nodeapi.Sample) *float64 { return &s.LogRate }},
+	{"output_delay_seconds", func(s nodeapi.Sample) *float64 { return &s.Delay }},
+	{"outputs_per_second", func(s nodeapi.Sample) *float64 { return &s.Outputs }},
+	{"slowed", func(s nodeapi.Sample) *float64 { return new(1 - s.Share) }},
+	{"guest_cpu", func(s nodeapi.Sample) *float64 { return s.CPU }},
+	{"guest_memory_bytes", func(s nodeapi.Sample) *float64 { return s.Memory }},
+	{"guest_disk_read_bytes_per_second", func(s nodeapi.Sample) *float64 { return s.DiskRead }},
+	{"guest_disk_written_bytes_per_second", func(s nodeapi.Sample) *float64 { return s.DiskWritten }},
+	{"guest_network_received_bytes_per_second", func(s nodeapi.Sample) *float64 { return s.Received }},
+	{"guest_network_sent_bytes_per_second", func(s nodeapi.Sample) *float64 { return s.Sent }},
+	{"service_answers", func(s nodeapi.Sample) *float64 { return health.Part(s.Answers) }},
+	{"protected", func(s nodeapi.Sample) *float64 {
+		return health.Part(cmp.Or(s.Protected, new(s.State == control.Protected)))
+	}},
+}
+
+// keeper writes the history of VMs. Only one goroutine uses it.
+type keeper struct {
+	dir  string
+	log  *slog.Logger
+	done time.Time // minutes until then are kept
+	said bool      // that something can't be written
+}
+
+// late is how long after its end a minute is complete: samples of all hosts are there.
+const late = 5 * time.Second
+
+// due reports that a minute is complete.
+func (k *keeper) due(now time.Time) bool {
+	return now.Add(-late).Truncate(time.Minute).After(k.done)
+}
+
+// keep enters the whole minutes of some samples, which are in order. What is known of a
+// minute already stays.
+func (k *keeper) keep(list []nodeapi.Sample, now time.Time) {
+	k.done = now.Add(-late).Truncate(time.Minute)
+	if len(list) == 0 {
+		return
+	}
+	first := now.Add(-keptSamples * sampleEvery).Truncate(time.Minute).Add(time.Minute) // of the one before some is missing
+	vms := map[string][]nodeapi.Sample{}
+	for _, s := range list {
+		if !s.Time.Before(first) && s.Time.Before(k.done) {
+			vms[s.VM] = append(vms[s.VM], s)
+		}
+	}
+	for vm, list := range vms {
+		if err := k.write(vm, list); err != nil && !k.said {
+			k.said = true
+			k.log.Warn("could not save the history of a VM", "vm", vm, "err", err)
+		}
+	}
+}
+
+func (k *keeper) write(vm string, list []nodeapi.Sample) error {
+	if err := os.MkdirAll(k.dir, 0o700); err != nil {
+		return err
+	}
+	h, err := history.Open(filepath.Join(k.dir, vm))
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	for len(list) > 0 {
+		minute, n := list[0].Time.Truncate(time.Minute), 1
+		for n < len(list) && list[n].Time.Before(minute.Add(time.Minute)) {
+			n++
+		}
+		if err := h.Add(pointOf(minute, list[:n])); err != nil {
+			return err
+		}
+		list = list[n:]
+	}
+	return nil
+}
+
+// pointOf is what samples say of their minute.
+func pointOf(minute time.Time, list []nodeapi.Sample) history.Point {
+	p := history.Blank(minute)
+	p.Covered = min(time.Duration(len(list))*sampleEvery, time.Minute)
+	for i, f := range figures {
+		var sum, most, known float64
+		for _, s := range list {
+			if v := f.of(s); v != nil {
+				sum, most, known = sum+*v, max(most, *v), known+1
+			}
+		}
+		if known > 0 {
+			p.Mean[i], p.Most[i] = float32(sum/known), float32(most)
+		}
+	}
+	return p
+}
+
+// forget removes the history of VMs that are no more.
+func (k *keeper) forget(s *registry.Snapshot) {
+	list, _ := os.ReadDir(k.dir)
+	for _, f := range list {
+		if v, is := s.VM(f.Name()); !is || local.Predates(filepath.Join(k.dir, f.Name()), v) {
+			os.Remove(filepath.Join(k.dir, f.Name()))
+		}
+	}
+}
+
+// Bounds of the points that one may ask for.
+const (
+	usualPoints = 300
+	mostPoints  = 1500 // a day's minutes
+)
+
+// GetHistory answers with what this daemon knows of a VM's past.
+func (sp *Sampler) GetHistory(r *http.Request) (any, error) {
+	_, _, v, err := sp.records.LookVM(r)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	since, err := parseSince(r)
+	if err != nil {
+		return nil, err
+	}
+	if since.IsZero() {
+		since = now.Add(-24 * time.Hour)
+	}
+	points := usualPoints
+	if text := r.URL.Query().Get("points"); text != "" {
+		if points, err = strconv.Atoi(text); err != nil || points < 1 || points > mostPoints {
+			return nil, api.Refuse("points=%s: give a number from 1 to %d", text, mostPoints)
+		}
+	}
+	path := filepath.Join(sp.local.State, historyDir, v.Name)
+	if local.Predates(path, v) {
+		return nodeapi.History{Step: 60, Points: []nodeapi.Past{}}, nil
+	}
+	h, err := history.Look(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nodeapi.History{Step: 60, Points: []nodeapi.Past{}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer h.Close()
+	step, list, err := h.Read(since, now, points)
+	if err != nil {
+		return nil, err
+	}
+	out := nodeapi.History{Step: step.Seconds(), Points: make([]nodeapi.Past, len(list))}
+	for i, p := range list {
+		out.Points[i] = nodeapi.Past{Time: p.Time, Covered: p.Covered.Seconds(), Mean: named(p.Mean), Most: named(p.Most)}
+	}
+	return out, nil
+}
+
+// named are the figures that are known.
+func named(list [history.Columns]float32) map[string]float64 {
+	out := map[string]float64{}
+	for i, f := range figures {
+		if v := float64(list[i]); !math.IsNaN(v) && !math.IsInf(v, 0) {
+			out[f.name] = v
+		}
+	}
+	return out
+}

@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package specs checks and edits the specification of a cluster's VM.
+package specs
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"tandem/etcd"
+	"tandem/image"
+	"tandem/machine"
+	"tandem/nodeapi"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// FirmwareLabel is among the labels of each VM that boots through UEFI or BIOS firmware, and each host that can
+// run such a VM has it. A daemon of an older release gives it to no host, so it never starts such a VM.
+const FirmwareLabel = "x86-64 firmware"
+
+func BootsPCFirmware(s registry.Spec) bool { return slices.Contains(s.Labels, FirmwareLabel) }
+
+// FirmwareLabels returns the label of a host that runs these machine versions, if it has one.
+func FirmwareLabels(versions []uint32) []string {
+	if slices.ContainsFunc(versions, func(v uint32) bool { return v >= machine.FirmwareVersion }) {
+		return []string{FirmwareLabel}
+	}
+	return nil
+}
+
+// VersionFor returns the machine version that a VM boots with, when most hosts run the version common.
+func VersionFor(s registry.Spec, common uint32) uint32 {
+	if BootsPCFirmware(s) {
+		return max(common, machine.FirmwareVersion)
+	}
+	return common
+}
+
+// PutDisc records what a VM's CD-ROM drive holds. Other copies of the record keep their pins.
+func PutDisc(s *registry.Spec, file, sum string) {
+	if s.CDROM = file; s.Pins != nil {
+		pins := *s.Pins
+		pins.CDROM, s.Pins = sum, &pins
+	}
+}
+
+// DropDisc empties the CD-ROM drive of a spec, if it has one.
+func DropDisc(s *registry.Spec) {
+	if s.CDROM != "" {
+		PutDisc(s, registry.EmptyDrive, "")
+	}
+}
+
+// CheckNew validates a VM that an operator creates or changes. Each host finds out the rest when it
+// starts a copy.
+func CheckNew(q nodeapi.CreateRequest) error {
+	if err := vmspec.Check(vmspec.WithDefaults(q.Spec), vmspec.Create); err != nil {
+		return err
+	}
+	if q.Spec.MMU != "" && q.Spec.Arch == string(image.AMD64) {
+		return fmt.Errorf("--mmu %s is only for RISC-V guests, and this guest is for amd64: leave out the flag", q.Spec.MMU)
+	}
+	return checkClustered(q)
+}
+
+// CheckStored validates a VM that was stored, such as in a backup. Older daemons stored any value in a few
+// settings. Such a VM is accepted, and its replica names the bad value when it starts.
+func CheckStored(q nodeapi.CreateRequest) error {
+	q.Spec.Engine, q.Spec.Terminal, q.Spec.Timeout, q.Spec.Target = "", "", "", 0
+	return CheckNew(q)
+}
+
+// checkClustered applies the rules that hold only for the VMs of a cluster.
+func checkClustered(q nodeapi.CreateRequest) error {
+	s := q.Spec
+	switch {
+	case !etcd.ValidName(q.Name):
+		return fmt.Errorf("%q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
+	case s.Image == "" && s.Kernel == "" && s.Firmware == "":
+		return errors.New("nothing to boot: give an image, a kernel or firmware")
+	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):
+		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
+	case len(s.MoreNetworks) > 0 && s.Network == "":
+		return errors.New("more_networks lists the cards after the first: give the first one as network")
+	case (len(s.MoreNetworks) > 0 || s.CDROM != "") && vmspec.FreeSlots(s) < 0:
+		return vmspec.TooManyDevices(-vmspec.FreeSlots(s))
+	case slices.Contains(NetworksOf(s), "user"):
+		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
+	}
+	paths := []string{s.Kernel, s.Initrd, vmspec.Disc(s)}
+	if !image.IsFirmwareKind(s.Firmware) {
+		paths = append(paths, s.Firmware)
+	}
+	if image.IsFirmwareKind(s.Firmware) || BootsPCFirmware(s) {
+		if err := vmspec.CheckPCFirmware(s); err != nil {
+			return err
+		}
+	}
+	if strings.ContainsRune(s.Image, '/') { // not a name
+		paths = append(paths, s.Image)
+	}
+	for _, path := range paths {
+		if path != "" && !filepath.IsAbs(path) {
+			return fmt.Errorf("%s is a relative path: give an absolute path", path)
+		}
+	}
+	for i, d := range s.Disks {
+		if err := vmspec.CheckDisk(d); err != nil {
+			return err
+		}
+		if d != registry.EmptyDrive && !vmspec.IsNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e registry.Disk) bool { return PlaceOf(e) == PlaceOf(d) }) {
+			return fmt.Errorf("disk %s is given twice: give each disk once", d)
+		}
+	}
+	return nil
+}
+
+// AsItRuns is a VM of the size with which it was started, for one more copy.
+func AsItRuns(v registry.VM, st registry.State) registry.VM {
+	if st.Memory > 0 {
+		v.Spec.CPUs, v.Spec.Memory = st.CPUs, st.Memory
+		v.Spec.Target = min(v.Spec.Target, st.Memory)
+	}
+	return v
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package status
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/host/control"
+	"tandem/node/health"
+	"tandem/node/observe"
+	"tandem/node/processes"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// A host whose etcd is silent knows its own copies still. What can be done with them alone is done:
+// they are shown, and a primary takes commands and has a console.
+
+// GetVMsHere describes the VMs of which there is a copy on this host, by what this daemon sees.
+func (rp *Reporter) GetVMsHere(*http.Request) (any, error) { return rp.VmsHere(), nil }
+
+func (rp *Reporter) VmsHere() []nodeapi.VMInfo {
+	list := []nodeapi.VMInfo{}
+	if rp.records.Settings() == nil {
+		return list
+	}
+	for _, p := range rp.table.Replicas() {
+		list = append(list, rp.infoHere(p))
+	}
+	return list
+}
+
+// infoHere describes a VM by its copy here. Without etcd it is not protected: a copy that had to
+// claim would wait.
+func (rp *Reporter) infoHere(p processes.Replica) nodeapi.VMInfo {
+	i := nodeapi.VMInfo{VM: registry.VM{Name: p.VM}, Status: cluster.NoArbiter.String(), Epoch: p.Status.Epoch, Address: p.Status.GuestAddress}
+	i.Detail = p.Status.DiskTrouble
+	s := rp.records.Newest()
+	if v, is := s.VM(p.VM); is {
+		i.VM = v
+	}
+	c := &nodeapi.CopyInfo{Node: rp.records.Self(), State: strings.ToLower(p.Status.State), Address: p.Address, Program: p.Status.Program, Machine: p.Status.Machine}
+	if p.Status.Role == observe.RolePrimary {
+		c.State = cluster.Running.String()
+		i.Primary = c
+		if p.Status.State == control.Protected { // by the primary's word
+			orders := s.States[p.VM].Orders()
+			for _, b := range orders {
+				if len(orders) == 1 || observe.FollowerState(p.Status, b.Token) == control.Protected {
+					addBackup(&i, &nodeapi.CopyInfo{Node: b.Host, State: cluster.Protected.String()})
+				}
+			}
+		}
+	} else {
+		i.Backup = c
+	}
+	rp.health.AddHealthHere(&i, p.Status.DiskTrouble)
+	if waitsForClaim(p.Status) {
+		c.State, i.Detail = strings.ToLower(p.Status.State), nodeapi.Joined(rp.waitingDetail(p.VM), i.Detail)
+	}
+	health.AddCrash(&i, processes.CrashOf(p.Status).Down)
+	return i
+}
+
+// AloneWith reports that a VM could not be looked for, since etcd does not answer or is not to be
+// trusted, and that its primary is here.
+func (rp *Reporter) AloneWith(vm string, err error) bool {
+	if err == nil || errors.As(err, new(api.Failure)) {
+		return false
+	}
+	_, err = rp.table.PrimaryHere(vm)
+	return err == nil
+}
+
+// waitsForClaim reports whether a copy has lost its peer, and may send nothing until etcd answers.
+func waitsForClaim(status control.Status) bool {
+	return status.State == control.Claiming || status.State == control.Draining
+}
+
+// waitingDetail describes a VM that waits for a claim, and the remedy.
+func (rp *Reporter) waitingDetail(vm string) string {
+	text := vm + " answers nobody: it has lost its other copy, and is waiting for etcd's permission to continue"
+	var lost []string
+	for _, m := range rp.members() {
+		if m.Name != "" && m.Name != rp.records.Self() && !rp.records.Votes().Answers[m.Name] {
+			lost = append(lost, m.Name)
+		}
+	}
+	if len(lost) == 0 {
+		return text
+	}
+	slices.Sort(lost)
+	return fmt.Sprintf("%s. Bring back %s; if that is impossible, make sure that they are off and run 'tandem cluster dead %s --yes' here",
+		text, strings.Join(lost, " or "), strings.Join(lost, " "))
+}

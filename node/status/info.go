@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package status describes the VMs and the hosts for people.
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/etcd"
+	"tandem/host/cpushare"
+	"tandem/node/health"
+	"tandem/node/observe"
+	"tandem/node/planner"
+	"tandem/node/processes"
+	"tandem/node/records"
+	"tandem/node/specs"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// Reporter describes the VMs and hosts, and tells the stream what has changed.
+type Reporter struct {
+	records *records.Records
+	planner *planner.Planner
+	table   *processes.Table
+	health  *health.Monitor
+	Hub     *api.Hub
+	members func() []etcd.Member
+
+	told map[string]string // last told on the stream, by what it is of
+}
+
+// NewReporter connects a Reporter to the parts that it uses.
+func NewReporter(rc *records.Records, pl *planner.Planner, table *processes.Table, hm *health.Monitor, hub *api.Hub, members func() []etcd.Member) *Reporter {
+	return &Reporter{records: rc, planner: pl, table: table, health: hm, Hub: hub, members: members, told: map[string]string{}}
+}
+
+func addBackup(i *nodeapi.VMInfo, c *nodeapi.CopyInfo) {
+	if i.Backup == nil {
+		i.Backup = c
+	} else {
+		i.MoreBackups = append(i.MoreBackups, c)
+	}
+}
+
+func (rp *Reporter) GetInfo(*http.Request) (any, error) { return rp.DaemonInfo(), nil }
+
+func (rp *Reporter) DaemonInfo() nodeapi.Info {
+	var i nodeapi.Info
+	if rp.records.Settings() != nil {
+		i.Name, i.Cluster = rp.records.Self(), rp.records.Settings().Cluster
+		i.Voters, i.Heard = rp.records.Votes().Count()
+		i.Health = rp.health.Components()
+		_, outside := rp.records.Connected()
+		if err := cmp.Or(rp.records.Trouble(), outside, rp.records.Votes().Trouble()); err != nil {
+			i.Trouble = err.Error()
+		}
+	}
+	return i
+}
+
+func (rp *Reporter) GetNodes(r *http.Request) (any, error) {
+	_, s, err := rp.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	d, _, err := rp.planner.Plan(s, time.Now(), nil)
+	if err != nil {
+		return nil, err
+	}
+	return rp.nodeInfos(s, d), nil
+}
+
+// nodeInfos describes the nodes by one look.
+func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []nodeapi.NodeInfo {
+	list := []nodeapi.NodeInfo{}
+	y := health.SurveyOf(s, time.Now())
+	for _, h := range s.Nodes {
+		a, up := s.Alive[h.Name]
+		i := nodeapi.NodeInfo{Node: h, State: "down", CPUs: a.CPUs, Memory: a.Memory, Versions: a.Versions, Self: h.Name == rp.records.Self()}
+		switch {
+		case h.Witness:
+			i.State = "witness"
+		case up:
+			i.State = "up"
+		case h.Dead != "":
+			i.State = "dead"
+		}
+		for _, st := range d.Hosts {
+			if st.Host == h.Name {
+				i.Left, i.Primaries, i.Backups = st.Memory, st.Primaries, st.Backups
+			}
+		}
+		i.Etcd, i.Health = rp.records.SeatOf(h.Name), y.Node(h).State
+		i.DiskSize, i.DiskFree = s.Storage[h.Name].Size, s.Storage[h.Name].Free
+		list = append(list, i)
+	}
+	return list
+}
+
+// info describes a VM by one look: a plan of an older one would say protected of a
+// pair that is none any more.
+func (rp *Reporter) info(s *registry.Snapshot, v registry.VM, d cluster.Decision, o cluster.Observed) nodeapi.VMInfo {
+	i := nodeapi.VMInfo{VM: v, Status: cluster.NotRunning.String(), Epoch: s.Claims[v.Name].Epoch}
+	for _, st := range d.VMs {
+		if st.VM == v.Name {
+			i.Protected, i.Status = st.Word == cluster.IsProtected, st.Word.String()
+			i.BackupsReady, i.BackupsWanted = st.Backups, st.Wanted
+			i.Detail = strings.TrimPrefix(strings.TrimPrefix(st.String(), i.Status), "; ")
+			if st.Word == cluster.NoArbiter {
+				i.Detail = rp.records.Voice()
+			}
+			if st.Until != 0 {
+				i.Detail += " at " + observe.TimeOf(st.Until).Format(time.TimeOnly)
+			}
+			if st.Hold == cluster.BackingOff {
+				i.Detail += "; tandem events " + v.Name + " shows why"
+			}
+			if st.Word == cluster.IsProtected && st.Backups > 1 && st.Wanted > 1 {
+				i.Detail = nodeapi.Joined(i.Detail, rp.records.TooFewVoters())
+			}
+			if v.Spec.AVX512 && st.Fit[cluster.NoLabel] > 0 {
+				i.Detail = nodeapi.Joined(i.Detail, "the VM has AVX-512, so its hosts need it too: tandem doctor shows whether a host has it")
+			}
+		}
+	}
+	i.Detail = nodeapi.Joined(i.Detail, lackingHosts(s, v.Name))
+	if v.Power && v.FT && !i.Protected {
+		i.Detail = nodeapi.Joined(laggardDetail(s.States[v.Name]), i.Detail)
+	}
+	i.Template = s.Template(v)
+	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
+		i.Filling = &nodeapi.Filling{From: f.From, Node: f.Node, Size: f.Size, Done: f.Done, Over: f.Over, Intact: f.Intact}
+		i.Detail = nodeapi.Joined(i.Detail, observe.FillingState(f))
+	}
+	if r := s.Schedule(v); r != nil {
+		told := observe.ScheduleOf(*r)
+		i.Schedule = &told
+	}
+	copies := s.Copies[v.Name]
+	if c := copies[s.Claims[v.Name].Node]; c.Alive {
+		i.Detail = nodeapi.Joined(i.Detail, c.Trouble)
+		if cpushare.Supply(c.CPU) == cpushare.Starved {
+			i.Detail = nodeapi.Joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+health.StarvedText)
+		}
+	}
+	show := func(c cluster.Copy) *nodeapi.CopyInfo {
+		if c.State == cluster.NoCopy {
+			return nil
+		}
+		i.Address = cmp.Or(i.Address, copies[c.Host].Guest) // a new copy may not have seen it yet
+		return &nodeapi.CopyInfo{Node: c.Host, State: c.State.String(), Address: copies[c.Host].Address, Program: copies[c.Host].Program, Machine: copies[c.Host].Machine}
+	}
+	for _, in := range o.VMs {
+		if in.VM == v.Name {
+			i.Primary = show(in.Primary)
+			for _, c := range in.Backups() {
+				addBackup(&i, show(c))
+			}
+			i.Next, i.Failures = show(in.Next), in.Failures
+			if size := (nodeapi.Size{CPUs: in.Size.CPUs, Memory: in.Size.Memory}); in.Primary.State == cluster.Running && size != (nodeapi.Size{CPUs: v.Spec.CPUs, Memory: v.Spec.Memory}) {
+				i.Running = &size
+			}
+		}
+	}
+	addDiskCopies(&i, s)
+	i.Verification = observe.VerificationOf(s, v)
+	i.Detail = nodeapi.Joined(i.Detail, verificationDamage(i.Verification, v.Name))
+	facts := rp.health.FactsOf(s, v.Name)
+	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
+		facts.StartsOn = d.Actions[at].To
+	}
+	health.SurveyOf(s, time.Now()).AddHealth(&i, facts)
+	if c := copies[s.Claims[v.Name].Node]; c.Alive {
+		health.AddServiceDown(&i, copies)
+		health.AddCrash(&i, c.Crash)
+	}
+	return i
+}
+
+func (rp *Reporter) GetVMs(r *http.Request) (any, error) {
+	_, s, err := rp.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	d, o, err := rp.planner.Plan(s, time.Now(), nil)
+	if err != nil {
+		return nil, err
+	}
+	return rp.vmInfos(s, d, o), nil
+}
+
+// vmInfos describes the VMs by one look.
+func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed) []nodeapi.VMInfo {
+	list := []nodeapi.VMInfo{}
+	for _, v := range s.VMs {
+		list = append(list, rp.info(s, v, d, o))
+	}
+	return list
+}
+
+func (rp *Reporter) GetVM(r *http.Request) (any, error) {
+	_, s, v, err := rp.records.LookVM(r)
+	if err != nil {
+		return nil, err
+	}
+	d, o, err := rp.planner.Plan(s, time.Now(), nil)
+	if err != nil {
+		return nil, err
+	}
+	return rp.info(s, v, d, o), nil
+}
+
+// laggardDetail says why a VM has lost a backup that was too slow, until another is ordered.
+func laggardDetail(st registry.State) string {
+	if b := st.Backup; b != nil && b.Lagged {
+		return "the backup on " + b.Host + " was dropped: " + b.Over
+	}
+	return ""
+}
+
+// lackingHosts says which hosts can't run a VM and why, or returns "".
+func lackingHosts(s *registry.Snapshot, vm string) (text string) {
+	for _, h := range s.Nodes {
+		if why := s.Alive[h.Name].Lacks[vm]; why != "" {
+			text = nodeapi.Joined(text, h.Name+" can't run it: "+why)
+		}
+	}
+	return text
+}
+
+// addDiskCopies completes the description of a VM with its replicated disks.
+func addDiskCopies(i *nodeapi.VMInfo, s *registry.Snapshot) {
+	i.DiskCopies = observe.DiskCopies(s, i.VM)
+	reachable := slices.ContainsFunc(i.DiskCopies, func(c nodeapi.DiskCopy) bool { return c.State == nodeapi.DiskCurrent && !c.HostDown })
+	if len(specs.ReplicatedDisks(i.Spec)) > 0 && !reachable && i.Filling == nil && i.Epoch > 0 && !i.Deleted {
+		i.Detail = nodeapi.Joined(i.Detail, observe.WhereDisksAre(s, i.VM))
+	}
+}
+
+// verificationDamage says what the last verification could not repair; empty if there is nothing.
+func verificationDamage(v *nodeapi.Verification, vm string) string {
+	if v == nil || v.Completed == nil || v.Completed.Unresolved == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d sectors of its disks are damaged or differ between the hosts: tandem disk verify %s shows how to resolve that", v.Completed.Unresolved, vm)
+}

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package status
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/node/local"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// Testable refuses to kill a primary that would be missed. One that is about to be protected, or is so again in a moment, is
+// waited for.
+func (rp *Reporter) Testable(ctx context.Context, s *registry.Snapshot, vm string) error {
+	for end := time.Now().Add(local.FindTime); ; time.Sleep(local.Tick) {
+		d, o, err := rp.planner.Plan(s, time.Now(), nil)
+		if err != nil {
+			return err
+		}
+		v, _ := s.VM(vm)
+		i := rp.info(s, v, d, o)
+		if i.Protected {
+			return nil
+		}
+		if i.Status != cluster.IsStarting.String() || time.Now().After(end) || ctx.Err() != nil {
+			return api.Refuse("%s is %s: a failover can be tested only while the VM is protected", vm, nodeapi.Joined(i.Status, i.Detail))
+		}
+		if _, s, err = rp.records.Look(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// placeNew chooses the host for the first copy of a new VM's replicated disks: the one on which the
+// VM would start.
+func (rp *Reporter) placeNew(s *registry.Snapshot, v registry.VM) (string, error) {
+	i, err := rp.TryVM(s, v)
+	switch {
+	case err != nil:
+		return "", err
+	case i.Primary != nil:
+		return i.Primary.Node, nil
+	}
+	return "", api.Refuse("no host can take the replicated disks of %s now (%s): see tandem nodes", v.Name, i.Detail)
+}
+
+// TryVM says what would come of a new VM's start now.
+func (rp *Reporter) TryVM(s *registry.Snapshot, v registry.VM) (nodeapi.VMInfo, error) {
+	if err := s.Free(v.Name); err != nil {
+		return nodeapi.VMInfo{}, err
+	}
+	v.Power = true
+	trial := *s
+	trial.VMs = append(slices.Clone(s.VMs), v)
+	d, o, err := rp.planner.PlanNew(&trial, v)
+	if err != nil {
+		return nodeapi.VMInfo{}, err
+	}
+	i := rp.info(&trial, v, d, o)
+	for _, a := range d.Actions {
+		if a.VM == v.Name {
+			i.Primary = &nodeapi.CopyInfo{Node: a.To, State: cluster.Starting.String()}
+		}
+	}
+	return i, nil
+}
+
+// PlaceDisks chooses the host for a new VM's replicated disks. If the VM starts later, and no host could
+// run it now, that host needs only the space for them.
+func (rp *Reporter) PlaceDisks(s *registry.Snapshot, v registry.VM, later bool) (string, error) {
+	host, err := rp.placeNew(s, v)
+	if err == nil || !later {
+		return host, err
+	}
+	v.Spec.CPUs, v.Spec.Memory = 1, 1<<20
+	v.Spec.SetNetworks(nil)
+	return rp.placeNew(s, v)
+}

@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package stores makes and frees the disks in stores, and keeps two VMs from using one disk.
+package stores
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/host/nbd"
+	"tandem/host/site"
+	"tandem/node/specs"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// Two VMs that write to one disk ruin it. The records tell whose a disk is, whether that VM
+// runs or not; a store tells it of VMs that the records don't know (package store, owner.go),
+// and keeps the second out if two were let in here at one moment.
+
+// UsedBy finds another VM that has a disk, among those that count.
+func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk registry.Disk, counts func(registry.VM) bool) (by registry.VM, found bool) {
+	if disk == registry.EmptyDrive {
+		return by, false
+	}
+	at := specs.PlaceOf(disk)
+	for _, v := range s.VMs {
+		if v.Name == vm || !counts(v) {
+			continue
+		}
+		for _, d := range v.Spec.Disks {
+			if d != registry.EmptyDrive && !(specs.SharesDisk(d) && specs.SharesDisk(disk)) && specs.PlaceOf(d).Is(ctx, at) {
+				return v, true
+			}
+		}
+	}
+	return by, false
+}
+
+// ErrLeaving is of a disk whose VM is being deleted.
+var ErrLeaving = errors.New("which is being deleted: try again in a moment")
+
+// Vacant refuses disks that another VM of the records has.
+func Vacant(ctx context.Context, s *registry.Snapshot, vm string, disks ...registry.Disk) error {
+	for _, d := range disks {
+		by, used := UsedBy(ctx, s, vm, d, func(registry.VM) bool { return true })
+		switch {
+		case !used || ReadOnlyDisk(ctx, d.Address()):
+		case by.Deleted:
+			return api.Refuse("disk %s is in use by the VM %s, %w", d, by.Name, ErrLeaving)
+		default:
+			return api.Refuse("disk %s belongs to the VM %s, and two VMs that write to one disk would corrupt it. Use another disk, or detach it from "+
+				"%s first with tandem disk detach. To share a cluster file system, create both VMs with --disk %s,%s", d.Address(), by.Name, by.Name, d.Address(), specs.ManyWriters)
+		}
+	}
+	return nil
+}
+
+// ReadOnlyDisk reports an export that nobody can write to, an installation image say.
+func ReadOnlyDisk(ctx context.Context, disk string) bool {
+	if !nbd.IsURL(disk) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	defer cancel()
+	d, err := nbd.Dial(ctx, disk, 0, func() {})
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	return d.ReadOnly()
+}
+
+// storeTime is how long a store may take to tell of a disk.
+const storeTime = 5 * time.Second
+
+// vacate sees to it that a store lets a VM have a disk that no other VM of the records has:
+// it may be kept for one that was deleted, or from which it was taken. Of VMs that the
+// records never knew an operator decides.
+func vacate(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
+	if !nbd.IsURL(disk) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	defer cancel()
+	d, err := nbd.DialReader(ctx, disk, func() {})
+	if err != nil {
+		return nil // an unknown server, or none: who asks for the size tells
+	}
+	owner := d.Owner()
+	d.Close()
+	switch {
+	case owner.Realm == s.Identity.ID && owner.VM == vm, !owner.Known() && owner.Epoch <= s.Claims[vm].Epoch+1:
+		return nil
+	case !owner.Known():
+		return api.Refuse("disk %s was used by a protected VM, in epoch %d: if that VM no longer exists, run 'tandem store free %s' and try again", disk, owner.Epoch, disk)
+	case owner.Realm != s.Identity.ID:
+		return api.Refuse("disk %s belongs to the VM %s, which is not in this cluster: if that VM no longer exists, run 'tandem store free %s' and try again", disk, owner.VM, disk)
+	}
+	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e registry.Disk) bool { return specs.PlaceOf(e).Disk == specs.PlaceOf(registry.Disk(disk)).Disk }) {
+		return api.Refuse("disk %s belongs to the VM %s, which uses it under another address", disk, owner.VM)
+	}
+	if err := nbd.Free(ctx, disk, owner.User); err != nil {
+		return api.Refuse("%w", err)
+	}
+	return nil
+}
+
+// OwnedBy reports whether a store says that a VM was the last one to use a disk.
+func OwnedBy(ctx context.Context, s *registry.Snapshot, vm, disk string) bool {
+	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	defer cancel()
+	d, err := nbd.DialReader(ctx, disk, func() {})
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	return d.Owner().Realm == s.Identity.ID && d.Owner().VM == vm
+}
+
+// Acquire lets a VM have disks that no other VM has.
+func Acquire(ctx context.Context, s *registry.Snapshot, vm string, disks ...registry.Disk) error {
+	err := Vacant(ctx, s, vm, disks...)
+	for i := 0; i < len(disks) && err == nil; i++ {
+		err = vacate(ctx, s, vm, disks[i].Address())
+	}
+	return err
+}
+
+// Startable refuses a VM whose disk another one uses.
+func Startable(ctx context.Context, s *registry.Snapshot, v registry.VM) error {
+	for _, d := range v.Spec.Disks {
+		by, used := UsedBy(ctx, s, v.Name, d, func(o registry.VM) bool { return o.Power })
+		if used && !ReadOnlyDisk(ctx, d.Address()) {
+			return api.Refuse("disk %s of %s is in use by the VM %s: stop that VM first, or give each VM its own disk", d.Address(), v.Name, by.Name)
+		}
+	}
+	return nil
+}
+
+// SizeAt asks a server how large a disk is, in bytes, whoever has it.
+func SizeAt(ctx context.Context, disk string) (uint64, error) {
+	d, err := nbd.DialReader(ctx, disk, func() {})
+	if errors.Is(err, nbd.ErrUnfenced) {
+		d, err = nbd.Dial(ctx, disk, 0, func() {})
+	}
+	if err != nil {
+		return 0, api.Refuse("%w; check that tandem store is reachable and serves this disk", err)
+	}
+	defer d.Close()
+	return d.Size(), nil
+}
+
+// SizeOf is how large a block device of this host is, in bytes.
+func SizeOf(device string) (uint64, error) {
+	f, err := os.Open(device)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	size, err := f.Seek(0, io.SeekEnd)
+	return uint64(size), err
+}
+
+// Measure asks for the sizes of disks: once a VM is protected, its disks answer to
+// the owner of its epoch only.
+func Measure(ctx context.Context, s *registry.Spec) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	s.Sizes = slices.Concat(s.Sizes, make([]uint64, max(0, len(s.Disks)-len(s.Sizes))))
+	for i, url := range s.Disks {
+		if url == registry.EmptyDrive || vmspec.IsReplicated(url) || s.Sizes[i] > 0 {
+			continue
+		}
+		var err error
+		if device, is := site.Device(url.Address()); is {
+			if s.Sizes[i], err = SizeOf(device); err != nil {
+				return fmt.Errorf("disk %s: %w; every host must have the device under this path", url, err)
+			}
+			continue
+		}
+		if s.Sizes[i], err = SizeAt(ctx, url.Address()); err != nil {
+			return fmt.Errorf("%w; or give --disk-size to create the disks that are missing", err)
+		}
+	}
+	return nil
+}
+
+// Inherit frees a disk that a store keeps for the same VM of the cluster that was, and returns
+// the newest epoch that the disk has seen.
+func Inherit(ctx context.Context, cluster, vm, disk string, force bool) (epoch uint64, err error) {
+	if !nbd.IsURL(disk) {
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	defer cancel()
+	d, err := nbd.DialReader(ctx, disk, func() {})
+	if err != nil {
+		return 0, api.Refuse("%w; a VM can be restored only while its disks are reachable", err)
+	}
+	owner := d.Owner()
+	d.Close()
+	if !owner.Known() || owner.Realm != cluster || owner.VM != vm {
+		return 0, nil // acquire judges
+	}
+	free := nbd.Free
+	if force {
+		free = nbd.Evict
+	}
+	if err := free(ctx, disk, owner.User); nbd.InUse(err) {
+		return 0, api.Refuse("%w: if the VM still runs in the old cluster, stop it there first. If its host is lost, try again in 10 seconds, or give --force", err)
+	} else if err != nil {
+		return 0, api.Refuse("%w", err)
+	}
+	return owner.Epoch, nil
+}

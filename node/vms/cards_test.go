@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vms
+
+import (
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"tandem/registry"
+)
+
+// One replicated disk stands for all disks of an imported machine, but a disk on a store does not.
+func TestAddImageDisks(t *testing.T) {
+	s := registry.Spec{Disks: []registry.Disk{"replicated,flush=one", registry.EmptyDrive}, Sizes: []uint64{1 << 30, 0}}
+	err := addImageDisks(&s, 3)
+	if want := append(slices.Repeat([]string{"replicated,flush=one"}, 3), registry.EmptyDrive); err != nil || !slices.Equal(s.Disks, registry.Disks(want)) || !slices.Equal(s.Sizes, []uint64{1 << 30, 0, 0, 0}) {
+		t.Errorf("got %q of %d bytes, %v", s.Disks, s.Sizes, err)
+	}
+	s = registry.Spec{Disks: []registry.Disk{"nbd://store/db"}}
+	if err := addImageDisks(&s, 2); err == nil || !strings.Contains(err.Error(), "one --disk for each") {
+		t.Errorf("a missing disk: %v", err)
+	}
+}
+
+// Only an administrator may connect a VM to another network.
+func TestChangingCardsNeedsAdmin(t *testing.T) {
+	v := registry.VM{Name: "web", Spec: registry.Spec{Network: "tap:web,bridge=management"}}
+	err := new(Editor).checkChangedCards(httptest.NewRequest("PATCH", "/v1/vms/web", nil), nil, v, registry.Spec{Network: "none"})
+	if err == nil || !strings.Contains(err.Error(), "role admin") {
+		t.Errorf("got %v", err)
+	}
+}

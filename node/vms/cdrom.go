@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vms
+
+import (
+	"net/http"
+	"path/filepath"
+
+	"tandem/api"
+	"tandem/node/bootfiles"
+	"tandem/node/observe"
+	"tandem/node/records"
+	"tandem/node/relay"
+	"tandem/node/specs"
+	"tandem/nodeapi"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+func (ed *Editor) PutCDROM(r *http.Request) (any, error) {
+	q, _, s, v, err := records.AskedOf[nodeapi.InsertRequest](ed.records, r)
+	if err != nil {
+		return nil, err
+	}
+	if !filepath.IsAbs(q.File) {
+		return nil, api.Refuse("%.200q is not an absolute path: give the path of an ISO image on one of the hosts", q.File)
+	}
+	return ed.changeDisc(r, s, v, q.File)
+}
+
+func (ed *Editor) DeleteCDROM(r *http.Request) (any, error) {
+	_, s, v, err := ed.records.LookVM(r)
+	if err != nil {
+		return nil, err
+	}
+	return ed.changeDisc(r, s, v, registry.EmptyDrive)
+}
+
+// changeDisc changes the disc in the running VM, and then in its record.
+func (ed *Editor) changeDisc(r *http.Request, s *registry.Snapshot, v registry.VM, file string) (any, error) {
+	if v.Spec.CDROM == "" {
+		return nil, api.Refuse("%s has no CD-ROM drive: shut it down, and add one with 'tandem set %s --cdrom empty'", v.Name, v.Name)
+	}
+	v.Spec.CDROM = file
+	sum, err := ed.finder.PinDisc(r.Context(), s, v.Spec)
+	if err == nil && sum != "" {
+		err = ed.cache.SpreadDisc(r.Context(), s, v.Name, bootfiles.DiscSpec(file, sum))
+	}
+	if err == nil { // the copying may have taken long
+		_, s, v, err = ed.records.LookVM(r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if observe.IsThere(observe.InstanceOf(s, v).Primary) {
+		o := relay.Order{Name: "insert", Disk: sum}
+		if sum == "" {
+			o.Name = "eject"
+		}
+		if err := ed.relay.Give(r, o); err != nil {
+			return nil, err
+		}
+	}
+	return ed.records.Rewrite(r.Context(), v.Name, func(s *registry.Spec) { specs.PutDisc(s, file, sum) })
+}
+
+// setDisc checks what tandem set has done to the CD-ROM drive and the boot order, and pins a new image.
+func (ed *Editor) setDisc(r *http.Request, s *registry.Snapshot, v *registry.VM, was registry.Spec) error {
+	if err := vmspec.CheckWithoutPCFirmware(v.Spec); err != nil && !specs.BootsPCFirmware(v.Spec) {
+		return api.Refuse("%s does not boot through UEFI or BIOS firmware, so it has no CD-ROM drive and no boot order: create the VM with --firmware uefi or bios", v.Name)
+	}
+	if v.Spec.CDROM == was.CDROM {
+		return nil
+	}
+	if vmspec.Disc(v.Spec) != "" {
+		if err := api.Need(r, api.Admin); err != nil { // the guest gets to read a file of a host
+			return err
+		}
+	}
+	sum, err := ed.finder.PinDisc(r.Context(), s, v.Spec)
+	specs.PutDisc(&v.Spec, v.Spec.CDROM, sum)
+	return err
+}

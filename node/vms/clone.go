@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vms
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"tandem/api"
+	"tandem/host/nbd"
+	"tandem/host/site"
+	"tandem/node/disks"
+	"tandem/node/observe"
+	"tandem/node/records"
+	"tandem/node/specs"
+	"tandem/node/stores"
+	"tandem/nodeapi"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+func (cr *Creator) PostClone(r *http.Request) (any, error) {
+	q, c, s, old, err := records.AskedOf[nodeapi.CloneRequest](cr.records, r)
+	if err != nil {
+		return nil, err
+	}
+	if f := s.Filling(old); f != nil && q.Snapshot == "" {
+		return nil, api.Refuse("the disks of %s are not completely written: wait, or see tandem info %s", old.Name, old.Name)
+	}
+	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, FT: old.FT, Made: time.Now().UTC(), Spec: old.Spec}
+	v.Spec.UUID = ""
+	if q.FT != nil {
+		v.FT = *q.FT
+	}
+	specs.RenewCards(&v)
+	slots, err := cloneDisks(r.Context(), &v.Spec, old.Name, q)
+	if err == nil {
+		err = specs.CheckStored(nodeapi.CreateRequest{Name: v.Name, Spec: v.Spec})
+	}
+	if err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
+	if err := s.Free(v.Name); err != nil {
+		return nil, api.Fail(http.StatusConflict, err)
+	}
+	host, f := cr.records.Self(), disks.Filling{Slots: slots, Of: old.Name, Snapshot: q.Snapshot, Empty: true, Start: q.Start}
+	runs := observe.IsThere(observe.InstanceOf(s, old).Primary)
+	switch {
+	case q.Snapshot != "":
+		var at nodeapi.SnapshotInfo
+		at, err = cr.catalog.FindSnapshot(r.Context(), old.Name, q.Snapshot)
+		host = at.Host
+	case !runs:
+		host, err = cr.records.DiskHost(s, old)
+	}
+	if err != nil {
+		return nil, err
+	}
+	made, err := stores.MakeAll(r.Context(), v.Spec, slots)
+	if err != nil {
+		return nil, err
+	}
+	if err := cr.enroll(r.Context(), c, s, v); err != nil {
+		made.Drop()
+		return nil, err
+	}
+	cr.records.Asked(r, c, v.Name, 0, "cloned from %s", old.Name)
+	if q.Snapshot == "" && runs {
+		err = cr.filler.CloneRunning(r.Context(), c, s, v, old, f)
+	} else {
+		err = cr.filler.Begin(r.Context(), s, host, v.Name, f)
+	}
+	if err != nil {
+		cr.filler.Unmake(r.Context(), v, f.New(v), err)
+	}
+	return v, err
+}
+
+// cloneDisks gives a clone disks of its own, and returns the slots of those that are to be filled:
+// all but drives, and what nobody writes to, or several VMs do on purpose.
+func cloneDisks(ctx context.Context, s *registry.Spec, of string, q nodeapi.CloneRequest) (slots []int, err error) {
+	sizes := s.Sizes
+	s.Disks, s.Sizes = slices.Clone(s.Disks), make([]uint64, len(s.Disks))
+	given := q.Disks
+	for i, disk := range s.Disks {
+		if disk == registry.EmptyDrive {
+			continue
+		}
+		address := disk.Address()
+		switch {
+		case site.IsReplicated(address):
+			s.Sizes[i] = sizes[i]
+		case nbd.IsURL(address):
+			s.Sizes[i], err = stores.SizeAt(ctx, address)
+		default:
+			s.Sizes[i], err = stores.SizeOf(strings.TrimPrefix(address, "block:"))
+		}
+		if err != nil {
+			return nil, err
+		}
+		if specs.SharesDisk(disk) || stores.ReadOnlyDisk(ctx, address) {
+			continue
+		}
+		switch {
+		case len(given) > 0 && given[0] == vmspec.Replicated:
+			disk, given = registry.Disk(site.NewReplicated()), given[1:]
+		case len(given) > 0:
+			if err := specs.CheckPlace(given[0]); err != nil {
+				return nil, err
+			}
+			if disk = disk.At(given[0].Address()); site.IsReplicated(address) {
+				disk = given[0]
+			}
+			given = given[1:]
+		case site.IsReplicated(address):
+			disk = disk.At(site.NewReplicated())
+		case !nbd.IsURL(address):
+			return nil, fmt.Errorf("disk %d, %s, is a block device: use --disk to give the clone a replicated disk or an nbd:// disk instead", i, address)
+		default:
+			disk = disk.At(besideDisk(address, of, q.Name, len(slots)))
+		}
+		slots = append(slots, i)
+		s.Disks[i] = disk
+	}
+	if len(given) > 0 {
+		return nil, fmt.Errorf("disk %s is one too many: the number of disks to clone from %s is %d", given[0], of, len(slots))
+	}
+	specs.NeedReplicated(s)
+	return slots, nil
+}
+
+// besideDisk is the address of a clone's disk in the store that the old one is in: web-data of web
+// becomes shop-data of shop.
+func besideDisk(disk, of, name string, number int) string {
+	u, err := url.Parse(disk)
+	if err != nil {
+		return disk
+	}
+	export := strings.TrimPrefix(u.Path, "/")
+	rest, named := strings.CutPrefix(export, of)
+	switch {
+	case named:
+		export = name + rest
+	case number == 0:
+		export = name
+	default:
+		export = fmt.Sprintf("%s-%d", name, number)
+	}
+	u.Path = "/" + export
+	return u.String()
+}

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package vms creates, changes and deletes VMs.
+package vms
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/etcd"
+	"tandem/host/site"
+	"tandem/node/bootfiles"
+	"tandem/node/disks"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/records"
+	"tandem/node/relay"
+	"tandem/node/snapshots"
+	"tandem/node/specs"
+	"tandem/node/status"
+	"tandem/node/stores"
+	"tandem/nodeapi"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// Creator makes VMs: new ones, clones, and those of an export or a backup.
+type Creator struct {
+	local     *local.Host
+	records   *records.Records
+	cache     *bootfiles.Cache
+	finder    *bootfiles.Finder
+	reporter  *status.Reporter
+	relay     *relay.Relay
+	catalog   *snapshots.Catalog
+	transfer  *snapshots.Transfer
+	scheduler *snapshots.Scheduler
+	filler    *disks.Filler
+}
+
+// NewCreator connects a Creator to the parts that it uses.
+func NewCreator(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, finder *bootfiles.Finder, reporter *status.Reporter, rl *relay.Relay, catalog *snapshots.Catalog, transfer *snapshots.Transfer, scheduler *snapshots.Scheduler, filler *disks.Filler) *Creator {
+	return &Creator{local: lh, records: rc, cache: cache, finder: finder, reporter: reporter, relay: rl, catalog: catalog, transfer: transfer, scheduler: scheduler, filler: filler}
+}
+
+func (cr *Creator) PostVM(r *http.Request) (any, error) {
+	q, err := api.Read[nodeapi.CreateRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	if err := specs.CheckNew(q); err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
+	q.Spec.OnCrash = cmp.Or(q.Spec.OnCrash, vmspec.OnCrashReset)
+	warnings, err := cr.prepareBoot(r.Context(), &q)
+	if err != nil {
+		return nil, err
+	}
+	if err := stores.Measure(r.Context(), &q.Spec); err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
+	adopted, err := cr.planAdoption(r.Context(), &q.Spec)
+	if err != nil {
+		return nil, err
+	}
+	replicated, err := cr.nameReplicated(&q.Spec)
+	if err != nil {
+		return nil, err
+	}
+	c, s, err := cr.lookVacant(r.Context(), q)
+	if err != nil {
+		return nil, err
+	}
+	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, Power: q.Start, FT: q.FT, Made: time.Now().UTC(), Spec: q.Spec}
+	if err := specs.CheckMACs(s, v); err != nil {
+		return nil, err
+	}
+	if err := observe.CheckBackups(s, v.Spec); err != nil {
+		return nil, err
+	}
+	if warnings, err = excuse(q, warnings, cr.checkNewSize(s, v)); err != nil {
+		return nil, err
+	}
+	if _, err := cr.finder.ImageSlots(v.Spec, adopted.without(replicated)); err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
+	if q.DryRun {
+		return cr.reporter.TryVM(s, v)
+	}
+	if err := s.Free(v.Name); err != nil {
+		return nil, err
+	}
+	host := cmp.Or(adopted.host, cr.records.Self())
+	if len(replicated) > 0 && adopted.host == "" {
+		if host, err = cr.reporter.PlaceDisks(s, v, startsLater(q)); err != nil {
+			return nil, err
+		}
+	}
+	made, err := stores.MakeDisks(r.Context(), &v.Spec)
+	if err != nil {
+		return nil, err
+	}
+	fill, err := cr.firstFilling(v, slices.Concat(made.Slots, adopted.without(replicated)))
+	adopted.addTo(&fill, v)
+	fills := len(fill.Slots) > 0 || len(replicated) > 0
+	v.Power = v.Power && !fills
+	if err == nil {
+		err = cr.enroll(r.Context(), c, s, v)
+	}
+	if err != nil {
+		made.Drop()
+		return nil, err
+	}
+	cr.records.Asked(r, c, v.Name, 0, "created; FT %v, started %v", q.FT, q.Start)
+	cr.records.Warn(r.Context(), c, v.Name, append(warnings, adopted.warnings()...))
+	if fills {
+		if err = cr.filler.Begin(r.Context(), s, host, v.Name, fill); err != nil {
+			cr.filler.Unmake(r.Context(), v, fill.Made, err)
+		}
+	}
+	return v, err
+}
+
+// firstFilling is what the disks get that were made for a new VM: the first ones have the image's data.
+func (cr *Creator) firstFilling(v registry.VM, made []int) (disks.Filling, error) {
+	f := disks.Filling{Empty: true, Start: v.Power}
+	for _, slot := range made {
+		f.Made = append(f.Made, v.Spec.Disks[slot].Address())
+	}
+	slots, err := cr.finder.ImageSlots(v.Spec, made)
+	if err != nil {
+		return f, api.Fail(http.StatusBadRequest, err)
+	}
+	if len(slots) > 0 {
+		f.Image, f.Slots = v.Spec.Image, slots
+	}
+	return f, nil
+}
+
+// enroll makes a VM, which gets its disks and certificates.
+func (cr *Creator) enroll(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v registry.VM) error {
+	if err := stores.Acquire(ctx, s, v.Name, v.Spec.Disks...); err != nil {
+		return err
+	}
+	round := 0 // to be replaced at its start
+	if cr.records.Settled(s) {
+		round = s.Trust.Round
+	}
+	secrets, err := records.NewSecrets(v.Name, round)
+	if err != nil {
+		return err
+	}
+	return c.CreateVM(ctx, s, v, secrets)
+}
+
+// leaveTime is how long a VM may take to be deleted whose disk the next one gets.
+const leaveTime = 10 * time.Second
+
+// lookVacant loads the registry once no other VM has the new one's disks.
+func (cr *Creator) lookVacant(ctx context.Context, q nodeapi.CreateRequest) (*etcd.Client, *registry.Snapshot, error) {
+	for end := time.Now().Add(leaveTime); ; {
+		c, s, err := cr.records.Look(ctx)
+		if err == nil {
+			err = stores.Vacant(ctx, s, q.Name, q.Spec.Disks...)
+		}
+		if !errors.Is(err, stores.ErrLeaving) || time.Now().After(end) {
+			return c, s, err
+		}
+		select {
+		case <-ctx.Done():
+			return c, s, err
+		case <-time.After(local.LookTime):
+		}
+	}
+}
+
+// nameReplicated gives each replicated disk that a new VM asks for its address and its size, and
+// returns their slots. A disk is as large as the image's in that slot unless a size is given.
+func (cr *Creator) nameReplicated(s *registry.Spec) (slots []int, err error) {
+	s.Disks = slices.Clone(s.Disks)
+	for i, disk := range s.Disks {
+		if site.IsReplicated(disk.Address()) {
+			return nil, api.Refuse("disk %s exists already, and can't be given to a new VM: write --disk replicated for a new one, or clone the VM that has it", disk.Address())
+		}
+		if !vmspec.IsNewReplicated(disk) {
+			continue
+		}
+		if s.Sizes[i] == 0 {
+			if s.Sizes[i], err = cr.finder.ImageDisk(*s, i); err != nil {
+				return nil, api.Refuse("%w", err)
+			}
+		}
+		if err := specs.CheckReplicatedSize(s.Sizes[i]); err != nil {
+			return nil, err
+		}
+		s.Disks[i], slots = disk.At(site.NewReplicated()), append(slots, i)
+	}
+	specs.NeedReplicated(s)
+	return slots, nil
+}

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vms
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/node/bootfiles"
+	"tandem/node/disks"
+	"tandem/node/local"
+	"tandem/node/observe"
+	"tandem/node/records"
+	"tandem/node/relay"
+	"tandem/node/samples"
+	"tandem/node/specs"
+	"tandem/node/stores"
+	"tandem/nodeapi"
+	"tandem/registry"
+)
+
+// A VM's size is that of its record when it starts, and stays until it has ended: the board of
+// a machine does not change.
+
+// Editor changes and deletes VMs.
+type Editor struct {
+	local   *local.Host
+	records *records.Records
+	cache   *bootfiles.Cache
+	finder  *bootfiles.Finder
+	sampler *samples.Sampler
+	relay   *relay.Relay
+	filler  *disks.Filler
+}
+
+// NewEditor connects an Editor to the parts that it uses.
+func NewEditor(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, finder *bootfiles.Finder, sampler *samples.Sampler, rl *relay.Relay, filler *disks.Filler) *Editor {
+	return &Editor{local: lh, records: rc, cache: cache, finder: finder, sampler: sampler, relay: rl, filler: filler}
+}
+
+// changeSpec changes the record, unless a setting or the size is refused (memory.go).
+func (ed *Editor) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.VM, q nodeapi.VMChange) error {
+	was := v.Spec
+	if q.CPUs != nil {
+		v.Spec.CPUs = *q.CPUs
+	}
+	if q.Memory != nil {
+		v.Spec.Memory, v.Spec.Target = *q.Memory, 0
+	}
+	stored, _ := s.VM(v.Name)
+	primary := observe.InstanceOf(s, stored).Primary
+	off := !observe.IsThere(primary) && (!stored.Power || primary.State == cluster.PoweredOff)
+	if err := q.Settings.Apply(&v.Spec, off); err != nil {
+		return api.Fail(http.StatusBadRequest, err)
+	}
+	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM {
+		specs.DropDrives(&v.Spec)
+	}
+	if err := specs.CheckNew(nodeapi.CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
+		return api.Fail(http.StatusBadRequest, err)
+	}
+	if err := observe.CheckBackups(s, v.Spec); err != nil && v.Spec.Backups != was.Backups {
+		return err
+	}
+	if err := ed.setDisc(r, s, v, was); err != nil {
+		return err
+	}
+	if err := ed.checkChangedCards(r, s, *v, was); err != nil {
+		return err
+	}
+	return ed.checkChangedSize(r.Context(), s, *v, was, q.Force)
+}
+
+// askGuest ends an earlier request to give back memory, which changeSpec has dropped from the
+// record. The guest has all the memory that it was started with until it starts again.
+func (ed *Editor) askGuest(r *http.Request, s *registry.Snapshot, v registry.VM) {
+	running := s.States[v.Name].Memory
+	if was, _ := s.VM(v.Name); !v.Power || running == 0 || was.Spec.Target == 0 {
+		return
+	}
+	if err := ed.relay.Give(r, relay.Order{Name: "memory", Bytes: uint64(running)}); err != nil {
+		ed.local.Log.Info("cannot return memory to the running guest; it gets its new size at the next start", "vm", v.Name, "err", err)
+	}
+}
+
+// checkChangedCards checks the cards that tandem set gives a VM.
+func (ed *Editor) checkChangedCards(r *http.Request, s *registry.Snapshot, v registry.VM, was registry.Spec) error {
+	if slices.Equal(v.Spec.Networks(), was.Networks()) {
+		return nil
+	}
+	if err := api.Need(r, api.Admin); err != nil { // the guest could be connected to any bridge of a host
+		return err
+	}
+	if err := specs.CheckMACs(s, v); err != nil {
+		return err
+	}
+	_, err := ed.finder.SurveyCards(r.Context(), s, v.Spec)
+	return err
+}
+
+func (ed *Editor) PatchVM(r *http.Request) (any, error) {
+	q, c, s, v, err := records.AskedOf[nodeapi.VMChange](ed.records, r)
+	if err != nil {
+		return nil, err
+	}
+	if v.Deleted {
+		return nil, api.Refuse("%s is being deleted, and can no longer be changed", v.Name)
+	}
+	v.Revision++
+	v.Told = time.Now().Unix()
+	if q.Power != nil {
+		if *q.Power && !observe.IsThere(observe.InstanceOf(s, v).Primary) && s.Filling(v) == nil {
+			if _, err := ed.records.DiskHost(s, v); err != nil {
+				return nil, err
+			}
+		}
+		if *q.Power && !v.Power {
+			if err := observe.CheckStartable(s, v); err != nil {
+				return nil, err
+			}
+			if err := stores.Startable(r.Context(), s, v); err != nil {
+				return nil, err
+			}
+		}
+		v.Power = *q.Power
+		cause := records.CausePowerOff
+		if v.Power {
+			v.Asked, cause = v.Revision, records.CausePowerOn
+		}
+		ed.records.AskedFor(r, c, v.Name, registry.Event{Cause: cause, Text: fmt.Sprintf("power %v", v.Power)})
+	}
+	if q.FT != nil {
+		v.FT = *q.FT
+		ed.records.Asked(r, c, v.Name, 0, "FT %v", v.FT)
+	}
+	if q.Service != nil {
+		v.Spec.Service = *q.Service
+	}
+	resized := q.CPUs != nil || q.Memory != nil
+	if resized || len(q.Settings) > 0 {
+		if err := ed.changeSpec(r, s, &v, q); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.SaveVM(r.Context(), s, v); err != nil {
+		return nil, err
+	}
+	if resized {
+		ed.records.Asked(r, c, v.Name, 0, "%d CPUs and %d MiB, from its next start on", v.Spec.CPUs, v.Spec.Memory>>20)
+	}
+	if len(q.Settings) > 0 {
+		changes, _ := json.Marshal(q.Settings) // it was decoded from JSON
+		ed.records.Asked(r, c, v.Name, 0, "change the settings %s", changes)
+	}
+	if q.Memory != nil {
+		ed.askGuest(r, s, v)
+	}
+	return v, nil
+}
+
+func (ed *Editor) DeleteVM(r *http.Request) (any, error) {
+	c, s, v, err := ed.records.LookVM(r)
+	if err != nil {
+		return nil, err
+	}
+	if f := s.Filling(v); f != nil && f.Over != "" && len(f.New) > 0 {
+		ed.filler.Unmake(r.Context(), v, f.New, errors.New(f.Over))
+		return struct{}{}, nil
+	}
+	var doomed []string
+	switch choice := r.URL.Query().Get("disks"); choice {
+	case "delete":
+		doomed = specs.AllReplicated(v)
+	case "", "keep":
+		if err := disks.WithdrawDiscards(r.Context(), c, s, v); err != nil {
+			return nil, err
+		}
+	default:
+		return nil, api.Refuse("disks=%s: choose keep or delete", choice)
+	}
+	if _, begun := s.States[v.Name]; begun {
+		v.Revision++
+		v.Deleted, v.Power = true, false
+		ed.records.Asked(r, c, v.Name, 0, "delete")
+		err = c.SaveVM(r.Context(), s, v)
+	} else {
+		err = c.ForgetVM(r.Context(), s, v.Name) // it never ran
+	}
+	if err != nil {
+		return nil, err
+	}
+	return struct{}{}, disks.Discard(r.Context(), c, s, doomed...)
+}
