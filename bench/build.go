@@ -20,6 +20,7 @@ import (
 
 	"tandem/image"
 	"tandem/image/cpio"
+	"tandem/image/debian"
 )
 
 //go:embed programs
@@ -78,7 +79,7 @@ func stockKernel(ctx context.Context, arch image.Arch, dir string) (string, erro
 	}
 	img, err := image.Open(dir)
 	if err != nil {
-		img, err = image.Build(ctx, image.Options{Dir: dir, Arch: arch, Progress: image.NewProgress(os.Stderr)})
+		img, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: arch, Progress: image.NewProgress(os.Stderr)})
 	}
 	if err != nil {
 		return "", err

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/host"
 	"tandem/host/atomicfile"
 	"tandem/nodeapi"
 	"tandem/textfile"
@@ -35,7 +37,7 @@ func clusterBackup() *cobra.Command {
 				return err
 			}
 			if err := atomicfile.Write(list[0], 0o600, text); err != nil {
-				return fmt.Errorf("backup %s: %w; name a file that can be written", list[0], why(err))
+				return fmt.Errorf("backup %s: %w; name a file that can be written", list[0], host.Why(err))
 			}
 			return a.print(c.OutOrStdout(), map[string]int{"vms": len(b.VMs), "tokens": len(b.Tokens)}, func(w io.Writer) {
 				fmt.Fprintf(w, "VMs: %d, API tokens: %d, saved in %s\n", len(b.VMs), len(b.Tokens), list[0])
@@ -88,7 +90,7 @@ func clusterRestore() *cobra.Command {
 func restore(ctx context.Context, w io.Writer, a *asks, path string, start, force bool) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, why(err))
+		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, host.Why(err))
 	}
 	var b nodeapi.Backup
 	switch err := textfile.JSON(text, &b); {
@@ -132,7 +134,7 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 			if r.Kept {
 				outcome = "already exists, and was not changed"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\n", r.Kind, r.Name, orElse(r.Error, outcome))
+			fmt.Fprintf(w, "%s\t%s\t%s\n", r.Kind, r.Name, cmp.Or(r.Error, outcome))
 		}
 	})
 	if err == nil && failed > 0 {

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,8 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
+	"tandem/doctor"
+	"tandem/host"
 	"tandem/host/control"
 	"tandem/image"
 	"tandem/nodeapi"
@@ -31,7 +34,7 @@ import (
 
 // bundler gathers a support bundle.
 type bundler struct {
-	doctor   doctor
+	doctor   doctor.Doctor
 	etc      string // folder of configuration
 	services bool   // their journal
 	*support.Bundle
@@ -64,15 +67,15 @@ func bundleCommand() *cobra.Command {
 			if err := o.check(); err != nil {
 				return err
 			}
-			g.doctor.now, g.doctor.offline = time.Now(), true
+			g.doctor.Now, g.doctor.Offline = time.Now(), true
 			return g.run(c, file, o)
 		},
 	}
 	f := c.Flags()
 	f.StringVarP(&file, "output", "o", "", "file to write, or - for standard output; default: tandem-support-HOST-TIME.tar.gz in the current directory")
-	f.StringVar(&g.doctor.state, "state", stateFolder, "state directory of the daemon")
-	f.StringVar(&g.doctor.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
-	f.IntVar(&g.doctor.port, "port", nodeapi.DefaultPort, "first of the daemon's three TCP ports")
+	f.StringVar(&g.doctor.State, "state", stateFolder, "state directory of the daemon")
+	f.StringVar(&g.doctor.Run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
+	f.IntVar(&g.doctor.Port, "port", nodeapi.DefaultPort, "first of the daemon's three TCP ports")
 	f.StringVar(&g.etc, "etc", "/etc/tandem", "configuration directory")
 	f.BoolVar(&g.services, "journal", true, "include the latest entries of tandem's services in the system journal")
 	o.add(c)
@@ -89,17 +92,17 @@ type bundled struct {
 
 func (g *bundler) run(c *cobra.Command, file string, o output) error {
 	name, _ := os.Hostname()
-	folder := fmt.Sprintf("tandem-support-%s-%s", orElse(name, "host"), g.doctor.now.UTC().Format("20060102T150405Z"))
+	folder := fmt.Sprintf("tandem-support-%s-%s", cmp.Or(name, "host"), g.doctor.Now.UTC().Format("20060102T150405Z"))
 	tell, out := c.OutOrStdout(), os.Stdout
 	if file == "-" {
 		if tell = c.ErrOrStderr(); term.IsTerminal(int(out.Fd())) {
 			return usageError{errors.New("-o -: the archive is binary and standard output is a terminal: redirect it to a file or a pipe")}
 		}
 	} else {
-		file = orElse(file, folder+".tar.gz")
+		file = cmp.Or(file, folder+".tar.gz")
 		var err error
 		if out, err = os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
-			return fmt.Errorf("-o %s: %w; name a new file in a writable directory", file, why(err))
+			return fmt.Errorf("-o %s: %w; name a new file in a writable directory", file, host.Why(err))
 		}
 	}
 	told, err := g.gather(c.Context(), out, folder)
@@ -112,7 +115,7 @@ func (g *bundler) run(c *cobra.Command, file string, o output) error {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted: no bundle was made")
 	case err != nil:
-		return fmt.Errorf("-o %s: %w; name a file on a disk with enough free space", file, why(err))
+		return fmt.Errorf("-o %s: %w; name a file on a disk with enough free space", file, host.Why(err))
 	}
 	told.File = file
 	return o.print(tell, told, func(w io.Writer) {
@@ -137,7 +140,7 @@ func (c *counter) Write(b []byte) (int, error) {
 
 func (g *bundler) gather(ctx context.Context, out io.Writer, folder string) (bundled, error) {
 	to := &counter{Writer: out}
-	g.Bundle = support.New(to, folder, g.doctor.now)
+	g.Bundle = support.New(to, folder, g.doctor.Now)
 	for _, part := range bundleParts {
 		part(g, ctx)
 	}
@@ -148,7 +151,7 @@ func (g *bundler) gather(ctx context.Context, out io.Writer, folder string) (bun
 // about says what program this is, and what doctor finds.
 func (g *bundler) about(ctx context.Context) {
 	g.AddJSON("version.json", readBuild())
-	list := g.doctor.examine(ctx)
+	list := g.doctor.Examine(ctx)
 	g.AddJSON("doctor.json", list)
 }
 
@@ -165,14 +168,14 @@ func (g *bundler) host(context.Context) {
 		name := "host" + path
 		real, err := filepath.EvalSymlinks(path)
 		if err != nil {
-			g.Lack(name, why(err))
+			g.Lack(name, host.Why(err))
 			continue
 		}
 		g.AddFile(name, real)
 	}
 	g.Add("host/interfaces", interfaces())
 	var b bytes.Buffer
-	for _, dir := range []string{g.doctor.state, g.doctor.run, os.TempDir()} {
+	for _, dir := range []string{g.doctor.State, g.doctor.Run, os.TempDir()} {
 		var st unix.Statfs_t
 		if err := unix.Statfs(dir, &st); err != nil {
 			fmt.Fprintf(&b, "%s: %v\n", dir, err)
@@ -203,7 +206,7 @@ const bundlePatience = 10 * time.Second
 func (g *bundler) ask(ctx context.Context, name, path string) (text []byte, ok bool) {
 	ctx, stop := context.WithTimeout(ctx, bundlePatience)
 	defer stop()
-	text, err := nodeapi.NewClient(g.doctor.run).Raw(ctx, path)
+	text, err := nodeapi.NewClient(g.doctor.Run).Raw(ctx, path)
 	if err != nil {
 		g.Lack(name, err)
 		return nil, false
@@ -241,7 +244,7 @@ func (g *bundler) cluster(ctx context.Context) {
 // config adds the daemon's settings, and those of services.
 func (g *bundler) config(context.Context) {
 	for _, name := range []string{"node.json", "arbiter/etcd.json"} {
-		if path := filepath.Join(g.doctor.state, name); there(path) {
+		if path := filepath.Join(g.doctor.State, name); there(path) {
 			g.AddFile("config/"+name, path)
 		}
 	}
@@ -251,7 +254,7 @@ func (g *bundler) config(context.Context) {
 			g.AddFile("config/etc/"+filepath.Base(path), path)
 		}
 	}
-	if path := filepath.Join(g.doctor.state, "etcd.log"); there(path) {
+	if path := filepath.Join(g.doctor.State, "etcd.log"); there(path) {
 		g.AddFile("log/etcd.log", path)
 	}
 }
@@ -273,7 +276,7 @@ func there(path string) bool {
 // replicas adds what the copies on this host left behind. A copy may write its folder: of
 // what is in there, files of these names are read, and no links.
 func (g *bundler) replicas(context.Context) {
-	dirs, _ := filepath.Glob(filepath.Join(g.doctor.run, "vms", "*"))
+	dirs, _ := filepath.Glob(filepath.Join(g.doctor.Run, "vms", "*"))
 	for _, dir := range dirs {
 		vm := filepath.Base(dir)
 		to := "replicas/" + vm + "/"
@@ -295,7 +298,7 @@ func (g *bundler) replicas(context.Context) {
 
 // process adds what the kernel knows of a copy's process.
 func (g *bundler) process(to, vm string) {
-	path := filepath.Join(g.doctor.run, "notes", vm, "process.json")
+	path := filepath.Join(g.doctor.Run, "notes", vm, "process.json")
 	if !there(path) {
 		return
 	}
@@ -318,13 +321,13 @@ const maxListed = 5000
 func (g *bundler) folders(context.Context) {
 	var b bytes.Buffer
 	n := 0
-	for _, dir := range []string{g.doctor.state, g.doctor.run} {
+	for _, dir := range []string{g.doctor.State, g.doctor.Run} {
 		filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if n++; n > maxListed {
 				return fs.SkipAll
 			}
 			if err != nil {
-				fmt.Fprintf(&b, "%s: %v\n", path, why(err))
+				fmt.Fprintf(&b, "%s: %v\n", path, host.Why(err))
 				return nil
 			}
 			if st, err := d.Info(); err == nil {

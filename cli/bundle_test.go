@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/doctor"
 	"tandem/nodeapi"
 )
 
@@ -47,7 +48,7 @@ func TestBundleAsks(t *testing.T) {
 	go srv.Serve(ln)
 	defer srv.Close()
 	var out bytes.Buffer
-	g := bundler{doctor: doctor{state: dir, run: dir, port: 47370, offline: true, now: time.Now()}, etc: dir}
+	g := bundler{doctor: doctor.Doctor{State: dir, Run: dir, Port: 47370, Offline: true, Now: time.Now()}, etc: dir}
 	told, err := g.gather(t.Context(), &out, "b")
 	if err != nil || told.Bytes != int64(out.Len()) {
 		t.Fatal(told, err)

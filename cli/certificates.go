@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ func certificatesCommand() *cobra.Command {
 			return a.print(c.OutOrStdout(), list, func(w io.Writer) {
 				fmt.Fprintln(w, "OF\tEXPIRES\tSTATE\t")
 				for _, i := range list {
-					fmt.Fprintf(w, "%s\t%s\t%s\t\n", orElse(i.Name, "(CA)"), minute(i.Until), i.State)
+					fmt.Fprintf(w, "%s\t%s\t%s\t\n", cmp.Or(i.Name, "(CA)"), minute(i.Until), i.State)
 				}
 			})
 		})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/assemble"
 	"tandem/host/control"
 )
 
@@ -26,6 +27,8 @@ func (e exitError) Error() string { return fmt.Sprintf("exit status %d", int(e))
 
 // usageError is wrong usage: exit code 2.
 type usageError struct{ error }
+
+func isUsage(err error) bool { return errors.As(err, new(usageError)) || assemble.IsUsage(err) }
 
 // Main runs the command and returns its exit code.
 func Main(args []string) int {
@@ -40,13 +43,12 @@ func Main(args []string) int {
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	var exit exitError
-	var usage usageError
 	switch {
 	case err == nil:
 		return 0
 	case errors.As(err, &exit):
 		return int(exit)
-	case errors.As(err, &usage):
+	case isUsage(err):
 		fmt.Fprintf(os.Stderr, "tandem: %v\n", err)
 		return 2
 	}

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -21,6 +20,7 @@ import (
 	"tandem/host/codemem"
 	"tandem/host/perfmap"
 	"tandem/machine/riscv/jit"
+	"tandem/vmspec"
 )
 
 // command runs a command in this process.
@@ -201,7 +201,7 @@ func TestErrors(t *testing.T) {
 				t.Errorf("tandem %s: %q is missing in: %s", name, w, got)
 			}
 		}
-		if is := errors.As(err, new(usageError)); is != c.usage {
+		if is := isUsage(err); is != c.usage {
 			t.Errorf("tandem %s: usage is %v, want %v: %s", name, is, c.usage, got)
 		}
 		if strings.Contains(got, "\n") || strings.Contains(got, "goroutine") || out != "" {
@@ -316,7 +316,7 @@ func TestParseSize(t *testing.T) {
 		{"2G", 2 << 30}, {"2gb", 2 << 30}, {"1T", 1 << 40}, {"8388607T", 8388607 << 40},
 		{"", 0}, {"M", 0}, {"-1", 0}, {"1.5G", 0}, {"8388608T", 0}, {"99999999999999999999", 0}, {"0x10", 0}, {"1 G", 0},
 	} {
-		got, err := parseSize(c.in)
+		got, err := vmspec.ParseSize(c.in)
 		if got != c.want || (err == nil) != (c.want != 0) {
 			t.Errorf("%q is %d, %v; want %d", c.in, got, err, c.want)
 		}

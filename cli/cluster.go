@@ -4,6 +4,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ func (a *asks) addRun(c *cobra.Command) {
 	c.Flags().StringVar(&a.run, "run", defaultRun(), "runtime directory of the daemon; TANDEM_RUN sets the default")
 }
 
-func defaultRun() string { return orElse(os.Getenv("TANDEM_RUN"), runFolder) }
+func defaultRun() string { return cmp.Or(os.Getenv("TANDEM_RUN"), runFolder) }
 
 func (a *asks) client() *nodeapi.Client { return nodeapi.NewClient(a.run) }
 
@@ -228,7 +229,7 @@ func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forc
 	}
 	return a.print(w, append(list, data...), func(w io.Writer) {
 		for _, c := range list {
-			fmt.Fprintf(w, "%s of %s\t%s\n", c.Role, c.VM, orElse(c.Detail, "waiting for its turn"))
+			fmt.Fprintf(w, "%s of %s\t%s\n", c.Role, c.VM, cmp.Or(c.Detail, "waiting for its turn"))
 		}
 		tellData(w, data, "is being copied to another host")
 		if len(data) > 0 {

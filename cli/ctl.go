@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/host/control"
+	"tandem/vmspec"
 )
 
 // controls are what a replica's control socket can be asked for.
@@ -31,7 +33,7 @@ var controls = []struct {
 		return c.SetCPUShare(n)
 	}},
 	{"memory", "a size", func(c *control.Client, arg string) error {
-		n, err := parseSize(arg)
+		n, err := vmspec.ParseSize(arg)
 		if err != nil {
 			return usageError{fmt.Errorf("memory %s: %w", arg, err)}
 		}
@@ -40,7 +42,7 @@ var controls = []struct {
 	{"disk-resize", "N:SIZE", func(c *control.Client, arg string) error {
 		slot, size, _ := strings.Cut(arg, ":")
 		n, err := strconv.Atoi(slot)
-		bytes, err2 := parseSize(size)
+		bytes, err2 := vmspec.ParseSize(size)
 		if err != nil || err2 != nil {
 			return usageError{fmt.Errorf("disk-resize %s: give the disk's number and its new size, for instance 0:20G", arg)}
 		}
@@ -139,7 +141,7 @@ func ctlCommand() *cobra.Command {
 				switch {
 				case k.name != a[1]:
 				case (k.argument != "") != (len(a) == 3):
-					return usageError{fmt.Errorf("%s takes %s", k.name, orElse(k.argument, "no argument"))}
+					return usageError{fmt.Errorf("%s takes %s", k.name, cmp.Or(k.argument, "no argument"))}
 				case k.name == "test-failover" && !yes:
 					return usageError{fmt.Errorf("test-failover kills this copy of the VM: add --yes to confirm")}
 				default:

@@ -13,6 +13,7 @@ import (
 
 	"tandem/demo"
 	"tandem/image"
+	"tandem/vmspec"
 )
 
 // demoMemory is enough for Debian and its database.
@@ -38,7 +39,7 @@ func demoCommand() *cobra.Command {
 			if err := checkArch(o.Arch); err != nil {
 				return err
 			}
-			if n, err := parseSize(o.Memory); err != nil || n < demoMemory {
+			if n, err := vmspec.ParseSize(o.Memory); err != nil || n < demoMemory {
 				return usageError{fmt.Errorf("--memory %s: give the guest at least %dM", o.Memory, demoMemory>>20)}
 			}
 			if reads != "log" && reads != "backup" {

@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"tandem/assemble"
 	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/process"
 	"tandem/host/ram"
 	"tandem/machine"
-	"tandem/registry"
 	"tandem/vmspec"
 )
 
@@ -28,33 +28,30 @@ func defaultEngine() string { return vmspec.DefaultEngine() }
 
 // engineFlags choose what executes a guest, and what is told of it.
 type engineFlags struct {
-	spec    registry.Spec   // the VM's settings
-	in      vmspec.Commands // the command, which decides which of the settings it has
+	assemble.Settings
 	stats   bool
 	perf    bool
 	symbols []string
 
 	listCode string
-
-	files *host.Shelf // what its machines boot; see shelf
 }
 
 // shelf is where files that a machine boots are kept: nil if there is none.
 func (v *engineFlags) shelf() *host.Shelf {
-	if v.files == nil {
+	if v.Files == nil {
 		var err error
-		if v.files, err = host.NewShelf(); err != nil {
+		if v.Files, err = host.NewShelf(); err != nil {
 			diagnostics().Info("cannot use a temporary file for the boot files, so they stay in memory", "err", err)
 		}
 	}
-	return v.files
+	return v.Files
 }
 
 func (v *engineFlags) add(f *pflag.FlagSet) { v.addFor(f, vmspec.Replay) }
 
 func (v *engineFlags) addFor(f *pflag.FlagSet, in vmspec.Commands) {
-	v.in = in
-	vmspec.AddFlags(f, &v.spec, in)
+	v.In = in
+	vmspec.AddFlags(f, &v.Spec, in)
 	f.BoolVar(&v.stats, "stats", false, "print the engine's statistics to standard error on exit")
 	f.BoolVar(&v.perf, "perf", false, "write /tmp/perf-PID.map, so that perf can name the guest's translated code")
 	f.StringVar(&v.listCode, "list-code", "", "print on stderr the host code generated for the x86-64 guest instruction at this hexadecimal `address`")
@@ -73,8 +70,8 @@ func (v *engineFlags) open() (*engine, error) {
 }
 
 func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
-	jit := v.spec.Engine == engineJIT
-	switch err := vmspec.Check(v.spec, v.in); {
+	jit := v.Spec.Engine == engineJIT
+	switch err := vmspec.Check(v.Spec, v.In); {
 	case err != nil:
 		return cfg, usageError{err}
 	case v.perf && !jit:
@@ -84,9 +81,9 @@ func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
 	case jit && !codemem.Supported():
 		return cfg, errors.New("--engine jit: there is no JIT for this host's CPU; use --engine interpreter")
 	}
-	cfg = process.EngineConfig{MMU: v.spec.HostMMU == nil || *v.spec.HostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols}
+	cfg = process.EngineConfig{MMU: v.Spec.HostMMU == nil || *v.Spec.HostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols}
 	if jit {
-		cfg.Cache = int(v.spec.CodeCache)
+		cfg.Cache = int(v.Spec.CodeCache)
 	}
 	cfg.ListAt, err = v.listAddress()
 	return cfg, err

@@ -62,21 +62,3 @@ func (h *hardwareFlags) parse(f *pflag.FlagSet) (out image.Hardware, err error) 
 	}
 	return out, nil
 }
-
-// leftToImage returns the settings whose defaults an imported machine's values replace.
-func leftToImage(f *pflag.FlagSet) []string {
-	return slices.DeleteFunc([]string{"cpus", "memory"}, f.Changed)
-}
-
-// adopt gives a VM of tandem run the hardware of the machine that its image was imported from.
-func (v *vmFlags) adopt(img *image.Image, f *pflag.FlagSet) error {
-	if img == nil {
-		return nil
-	}
-	v.spec.Disks = slices.Concat(registry.Disks(img.MoreDisks), v.spec.Disks)
-	vmspec.Adopt(&v.spec, img.Manifest.Hardware, leftToImage(f))
-	if err := vmspec.Check(v.spec, v.in); err != nil {
-		return usageError{fmt.Errorf("with the hardware of the image %s: %w", img.Dir, err)}
-	}
-	return nil
-}

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -157,7 +158,7 @@ func printNodes(w io.Writer, list []nodeapi.NodeInfo) {
 		if n.DiskSize > 0 {
 			free = size(int64(n.DiskFree)) + " of " + size(int64(n.DiskSize))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t\n", n.Name, state, n.Address, n.Domain, n.CPUs, size(n.Memory), size(n.Left), n.Primaries, n.Backups, orElse(n.Etcd, "-"), orElse(n.Program, "-"), free)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t\n", n.Name, state, n.Address, n.Domain, n.CPUs, size(n.Memory), size(n.Left), n.Primaries, n.Backups, cmp.Or(n.Etcd, "-"), cmp.Or(n.Program, "-"), free)
 	}
 }
 
@@ -167,6 +168,6 @@ func printComponents(w io.Writer, list []nodeapi.Component, separator string) {
 		fmt.Fprintln(w, separator+"KIND\tNAME\tMACHINE\tSTATE")
 	}
 	for _, c := range list {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Kind, orElse(c.Name, "-"), orElse(c.Machine, "-"), componentState(c))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Kind, cmp.Or(c.Name, "-"), cmp.Or(c.Machine, "-"), componentState(c))
 	}
 }

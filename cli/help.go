@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
+	"tandem/host"
 	"tandem/image"
 	"tandem/nodeapi"
 	"tandem/vmspec"
@@ -247,7 +248,7 @@ func manCommand() *cobra.Command {
 		},
 		RunE: func(c *cobra.Command, a []string) error {
 			if err := os.MkdirAll(a[0], 0o755); err != nil {
-				return fmt.Errorf("directory %s: %w; choose one that you can create and write to", a[0], why(err))
+				return fmt.Errorf("directory %s: %w; choose one that you can create and write to", a[0], host.Why(err))
 			}
 			b := readBuild()
 			date := b.Date
@@ -255,7 +256,7 @@ func manCommand() *cobra.Command {
 			root := c.Root()
 			root.DisableAutoGenTag = true
 			if err := doc.GenManTree(root, &h, a[0]); err != nil {
-				return fmt.Errorf("directory %s: %w; choose one that you can create and write to", a[0], why(err))
+				return fmt.Errorf("directory %s: %w; choose one that you can create and write to", a[0], host.Why(err))
 			}
 			pages, err := filepath.Glob(filepath.Join(a[0], "tandem*.1"))
 			fmt.Fprintf(c.OutOrStdout(), "%d pages in %s\n", len(pages), a[0])

@@ -13,7 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"tandem/assemble"
 	"tandem/image"
+	"tandem/image/container"
+	"tandem/image/debian"
+	"tandem/image/importer"
 )
 
 func imageCommand() *cobra.Command {
@@ -29,15 +33,6 @@ func imageCommand() *cobra.Command {
 	group(c)
 	c.AddCommand(imageBuildCommand(), imageImportCommand(), imagePullCommand(), imageCheckCommand(), imageListCommand(), imagePinCommand(), imageDeleteCommand(), imagePruneCommand())
 	return c
-}
-
-// openImage opens an image by name or path.
-func openImage(arg string) (*image.Image, error) {
-	s, err := image.StoreOf(arg)
-	if err != nil {
-		return nil, err
-	}
-	return s.Open(arg)
 }
 
 // imageNames completes the names of images, and folders.
@@ -106,7 +101,7 @@ func made(c *cobra.Command, o *output, arg string, img *image.Image, err error) 
 }
 
 // archFlags choose the guest's processor and kernel.
-func archFlags(c *cobra.Command, o *image.Options) {
+func archFlags(c *cobra.Command, o *debian.Options) {
 	archFlag(c.Flags(), &o.Arch)
 	c.Flags().StringVar(&o.Kernel, "kernel", "", "kernel package; default: linux-image-cloud-amd64 or linux-image-riscv64")
 	_ = c.RegisterFlagCompletionFunc("arch", cobra.FixedCompletions([]string{string(image.RISCV64), string(image.AMD64)}, cobra.ShellCompDirectiveNoFileComp))
@@ -125,7 +120,7 @@ func checkArch(a image.Arch) error {
 }
 
 // archiveFlags say where Debian's packages come from.
-func archiveFlags(f *pflag.FlagSet, o *image.Options) {
+func archiveFlags(f *pflag.FlagSet, o *debian.Options) {
 	f.StringVar(&o.Mirror, "mirror", "", "Debian mirror; default: $TANDEM_MIRROR, or else the host's apt configuration")
 	f.StringVar(&o.Keyring, "keyring", "", "file with the archive's public keys; default: Debian's keys, which are built in")
 	f.StringVar(&o.CacheDir, "cache", "", "directory for downloads; default: tandem in the user's cache directory")
@@ -140,7 +135,7 @@ func readKeyFiles(keys []string) (lines []string, err error) {
 			lines = append(lines, k)
 			continue
 		}
-		b, err := readFile("ssh key", k, nil)
+		b, err := assemble.ReadFile("ssh key", k, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -154,7 +149,7 @@ func readKeyFiles(keys []string) (lines []string, err error) {
 }
 
 func imageBuildCommand() *cobra.Command {
-	o := image.Options{}
+	o := debian.Options{}
 	var out output
 	var size string
 	var keys []string
@@ -186,7 +181,7 @@ func imageBuildCommand() *cobra.Command {
 			if !unpackOnly {
 				o.Machine = runJob
 			}
-			img, err := image.Build(c.Context(), o)
+			img, err := debian.Build(c.Context(), o)
 			return made(c, &out, a[0], img, err)
 		},
 	}
@@ -206,7 +201,7 @@ func imageBuildCommand() *cobra.Command {
 }
 
 func imageImportCommand() *cobra.Command {
-	var o image.ImportOptions
+	var o importer.ImportOptions
 	var out output
 	var size, userData string
 	var keys []string
@@ -242,7 +237,7 @@ func imageImportCommand() *cobra.Command {
 				return err
 			}
 			switch o.Boot {
-			case image.BootAuto, image.BootKernel, image.BootUEFI, image.BootBIOS:
+			case importer.BootAuto, importer.BootKernel, importer.BootUEFI, importer.BootBIOS:
 			default:
 				return usageError{fmt.Errorf("--boot %s: choose auto, kernel, uefi or bios", o.Boot)}
 			}
@@ -263,12 +258,12 @@ func imageImportCommand() *cobra.Command {
 				return err
 			}
 			o.Archive.Progress = image.NewProgress(os.Stderr)
-			img, err := image.Import(c.Context(), o)
+			img, err := importer.Import(c.Context(), o)
 			return made(c, &out, a[1], img, err)
 		},
 	}
 	f := c.Flags()
-	f.StringVar((*string)(&o.Boot), "boot", string(image.BootAuto), "how to boot: kernel (the one found on the disk), uefi (UEFI firmware; for RISC-V, OpenSBI and U-Boot), bios, or auto (kernel if tandem is sure of it, otherwise firmware)")
+	f.StringVar((*string)(&o.Boot), "boot", string(importer.BootAuto), "how to boot: kernel (the one found on the disk), uefi (UEFI firmware; for RISC-V, OpenSBI and U-Boot), bios, or auto (kernel if tandem is sure of it, otherwise firmware)")
 	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: like --boot, but take the disk for x86-64 even if nothing on it shows that")
 	f.StringVar(&size, "size", "", "grow the first disk to this size; default: keep its size")
 	f.StringArrayVar(&o.Disks, "disk", nil, "another disk of the machine; with a description, each of its disks in order, the boot disk first; may be repeated")
@@ -287,7 +282,7 @@ func imageImportCommand() *cobra.Command {
 }
 
 func imagePullCommand() *cobra.Command {
-	var o image.PullOptions
+	var o container.PullOptions
 	var out output
 	var size string
 	c := &cobra.Command{
@@ -320,7 +315,7 @@ func imagePullCommand() *cobra.Command {
 				return err
 			}
 			o.Archive.Progress = image.NewProgress(os.Stderr)
-			img, err := image.Pull(c.Context(), o)
+			img, err := container.Pull(c.Context(), o)
 			return made(c, &out, a[1], img, err)
 		},
 	}
@@ -456,10 +451,10 @@ func imagePruneCommand() *cobra.Command {
 	return c
 }
 
-func prune(ctx context.Context, cache string, all, dry bool) (image.Pruned, error) {
+func prune(ctx context.Context, cache string, all, dry bool) (debian.Pruned, error) {
 	s, err := image.DefaultStore()
 	if err != nil {
-		return image.Pruned{}, err
+		return debian.Pruned{}, err
 	}
-	return image.Prune(ctx, s, cache, all, dry, image.NewProgress(os.Stderr))
+	return debian.Prune(ctx, s, cache, all, dry, image.NewProgress(os.Stderr))
 }

@@ -15,10 +15,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"tandem/assemble"
+	"tandem/host"
 	"tandem/host/ram"
 	"tandem/host/trial"
 	"tandem/host/viewer"
 	"tandem/image"
+	"tandem/image/importer"
 	"tandem/machine"
 	"tandem/machine/event"
 	"tandem/machine/screen"
@@ -83,25 +86,25 @@ func imageCheckCommand() *cobra.Command {
 }
 
 // describe returns the machine that a new VM of the image would be. It writes nothing into the image.
-func (k *imageCheck) describe(img *image.Image, flags *pflag.FlagSet) (vm, error) {
+func (k *imageCheck) describe(img *image.Image, flags *pflag.FlagSet) (assemble.VM, error) {
 	if img.Manifest.Kind == image.KindOCI {
-		return vm{}, errors.New("this image is made from a container, and has no login to wait for: try it with tandem run")
+		return assemble.VM{}, errors.New("this image is made from a container, and has no login to wait for: try it with tandem run")
 	}
-	if err := k.vm.adopt(img, flags); err != nil {
-		return vm{}, err
+	if err := k.vm.Adopt(img, flags); err != nil {
+		return assemble.VM{}, err
 	}
-	built, err := k.vm.build(img)
+	built, err := k.vm.Build(img)
 	if err != nil {
 		return built, err
 	}
-	p := built.described()
-	if built.loader != nil {
+	p := built.Described()
+	if built.Loader != nil {
 		if _, err := p.SwitchOn(); err != nil {
 			fmt.Fprintf(os.Stderr, "tandem: %v\n", err)
 		}
 	}
 	err = p.LoadVariables(nil, "")
-	built.config = p.Machine
+	built.Config = p.Machine
 	return built, err
 }
 
@@ -111,7 +114,7 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 		return r, err
 	}
 	defer func() { err = errors.Join(err, e.close(c.ErrOrStderr())) }()
-	img, err := openImage(name)
+	img, err := assemble.OpenImage(name)
 	if err != nil {
 		return r, err
 	}
@@ -120,7 +123,7 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 		return r, err
 	}
 	disks := map[event.DeviceID]*trial.Overlay{}
-	for i, s := range built.slots {
+	for i, s := range built.Slots {
 		if s.Disk == "" {
 			continue
 		}
@@ -131,12 +134,12 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 		defer func() { _ = disk.Close() }()
 		disks[event.DeviceID(i)] = disk
 	}
-	memory, err := ram.New(built.config.RAM)
+	memory, err := ram.New(built.Config.RAM)
 	if err != nil {
 		return r, err
 	}
 	defer func() { _ = memory.Close() }()
-	m, err := machine.New(built.config, memory.Bytes())
+	m, err := machine.New(built.Config, memory.Bytes())
 	if err != nil {
 		return r, err
 	}
@@ -144,7 +147,7 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 		return r, usageError{errors.New("--screenshot: this image boots without firmware, and so has no screen: leave out the flag, or give --firmware")}
 	}
 	boot := trial.New(m, disks)
-	boot.ExpectCards(img.ConfiguredCards)
+	boot.ExpectCards(func(macs []string) []bool { return importer.ConfiguredCards(img, macs) })
 	file := cmp.Or(k.screenshot, filepath.Base(img.Dir)+"-check.png")
 	needs := e.Needs()
 	if m.HasScreen() {
@@ -159,7 +162,7 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 	}
 	if m.HasScreen() && (!r.OK || k.screenshot != "") {
 		if err := saveScreen(m, file); err != nil {
-			fmt.Fprintf(c.ErrOrStderr(), "tandem: write %s: %v; name another file with --screenshot\n", file, why(err))
+			fmt.Fprintf(c.ErrOrStderr(), "tandem: write %s: %v; name another file with --screenshot\n", file, host.Why(err))
 		} else {
 			r.Screenshot = file
 		}

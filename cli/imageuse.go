@@ -15,12 +15,13 @@ import (
 
 	"tandem/host/filedisk"
 	"tandem/image"
+	"tandem/image/debian"
 	"tandem/nodeapi"
 	"tandem/registry"
 )
 
 // replaceFlags are those of the commands that make an image, which keep what guests wrote.
-func replaceFlags(f *pflag.FlagSet, o *image.Options) {
+func replaceFlags(f *pflag.FlagSet, o *debian.Options) {
 	o.Hold = holdDisk
 	f.BoolVar(&o.Replace, "replace", false, "replace an existing image of this name even if a guest has written to its disk; that data is lost")
 }

@@ -11,7 +11,7 @@ import (
 
 	"tandem/host/codemem"
 	"tandem/host/ram"
-	"tandem/image"
+	"tandem/image/debian"
 	"tandem/machine"
 	"tandem/machine/event"
 	"tandem/machine/loader"
@@ -34,7 +34,7 @@ const (
 // Guest time is a count of steps, and where the guest waits it jumps to the next timer. So
 // a job takes what its instructions take, on an idle host or a busy one, and what the guest
 // does follows from its inputs alone; only the entropy is real, for keys may be made of it.
-func runJob(ctx context.Context, j image.Job) (code int, err error) {
+func runJob(ctx context.Context, j debian.Job) (code int, err error) {
 	size := uint64(jobMemory)
 	r, err := ram.New(size)
 	for ; err != nil && size > jobLeast; r, err = ram.New(size) {
@@ -70,7 +70,7 @@ func runJob(ctx context.Context, j image.Job) (code int, err error) {
 // jobWorld is all that the guest meets.
 type jobWorld struct {
 	m   *machine.Machine
-	job image.Job
+	job debian.Job
 }
 
 func (w *jobWorld) run(ctx context.Context) (int, error) {

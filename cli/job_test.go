@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"tandem/image"
+	"tandem/image/debian"
 )
 
 // kernelOf is a Linux Image of some instructions.
@@ -49,7 +49,7 @@ func TestJob(t *testing.T) {
 		if c.what == "spin" {
 			cancel()
 		}
-		code, err := runJob(ctx, image.Job{Kernel: c.kernel, Disk: memoryDisk{}, Size: 1 << 20, Date: time.Unix(1700000000, 0), Console: io.Discard})
+		code, err := runJob(ctx, debian.Job{Kernel: c.kernel, Disk: memoryDisk{}, Size: 1 << 20, Date: time.Unix(1700000000, 0), Console: io.Discard})
 		cancel()
 		if code != c.code || (err == nil) != (c.err == "") || err != nil && c.what != "no kernel" && !strings.Contains(err.Error(), c.err) {
 			t.Errorf("%s: code %d, %v; want %d, %q", c.what, code, err, c.code, c.err)

@@ -15,7 +15,7 @@ func (v *engineFlags) listAddress() (*uint64, error) {
 	if v.listCode == "" {
 		return nil, nil
 	}
-	if v.spec.Engine != engineJIT {
+	if v.Spec.Engine != engineJIT {
 		return nil, usageError{errors.New("--list-code prints translated code: give it with --engine jit")}
 	}
 	va, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(v.listCode), "0x"), 16, 64)

@@ -5,6 +5,7 @@ package cli
 import (
 	"testing"
 
+	"tandem/assemble"
 	"tandem/registry"
 )
 
@@ -12,16 +13,16 @@ import (
 func TestListAddress(t *testing.T) {
 	jit := registry.Spec{Engine: engineJIT}
 	for _, text := range []string{"ffffffff8100abc0", "0xffffffff8100abc0", "0XFFFFFFFF8100ABC0"} {
-		if va, err := (&engineFlags{spec: jit, listCode: text}).listAddress(); err != nil || *va != 0xffffffff8100abc0 {
+		if va, err := (&engineFlags{Settings: assemble.Settings{Spec: jit}, listCode: text}).listAddress(); err != nil || *va != 0xffffffff8100abc0 {
 			t.Errorf("%s: %v, %v", text, va, err)
 		}
 	}
 	for _, flags := range []engineFlags{
-		{spec: jit, listCode: "vfs_read"}, {spec: jit, listCode: "0x"},
-		{spec: jit, listCode: "1ffffffff8100abc0"}, {spec: registry.Spec{Engine: engineInterpreter}, listCode: "1000"},
+		{Settings: assemble.Settings{Spec: jit}, listCode: "vfs_read"}, {Settings: assemble.Settings{Spec: jit}, listCode: "0x"},
+		{Settings: assemble.Settings{Spec: jit}, listCode: "1ffffffff8100abc0"}, {Settings: assemble.Settings{Spec: registry.Spec{Engine: engineInterpreter}}, listCode: "1000"},
 	} {
 		if _, err := flags.listAddress(); err == nil {
-			t.Errorf("--engine %s --list-code %s was accepted", flags.spec.Engine, flags.listCode)
+			t.Errorf("--engine %s --list-code %s was accepted", flags.Spec.Engine, flags.listCode)
 		}
 	}
 }

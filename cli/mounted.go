@@ -9,6 +9,7 @@ import (
 	"io"
 	"strings"
 
+	"tandem/assemble"
 	"tandem/host"
 	"tandem/host/nbd"
 	"tandem/host/site"
@@ -32,7 +33,7 @@ func needed(ctx context.Context, client *nodeapi.Client, v nodeapi.VMInfo, slot 
 	case site.IsReplicated(disk):
 		return neededReplicated(ctx, client, disk, slot)
 	}
-	ctx, cancel := context.WithTimeout(ctx, storePatience)
+	ctx, cancel := context.WithTimeout(ctx, assemble.StorePatience)
 	defer cancel()
 	d, err := snapshot.Look(ctx, disk)
 	if err != nil {

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func notifyList() *cobra.Command {
 		return a.print(c.OutOrStdout(), list, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tADDRESS\tWAITING\tTROUBLE\t")
 			for _, t := range list {
-				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t\n", t.Name, t.Address, t.Waiting, orElse(t.Trouble, "-"))
+				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t\n", t.Name, t.Address, t.Waiting, cmp.Or(t.Trouble, "-"))
 			}
 		})
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/host"
 	"tandem/host/process"
 	"tandem/host/ram"
 	"tandem/machine"
@@ -137,7 +138,7 @@ func replayFile(path string, use *engine, console io.Writer, stride event.Step) 
 func openRecording(path string) (*os.File, int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w; make one with tandem run --record", why(err))
+		return nil, 0, fmt.Errorf("%w; make one with tandem run --record", host.Why(err))
 	}
 	st, err := f.Stat()
 	if err == nil && st.IsDir() {

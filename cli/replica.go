@@ -14,7 +14,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"tandem/assemble"
 	"tandem/ft"
+	"tandem/host"
 	"tandem/host/control"
 	"tandem/host/process"
 	"tandem/host/site"
@@ -91,7 +93,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	f.vm.add(fs, vmspec.Replica)
 	fs.Lookup("disk").Usage = "nbd://HOST:PORT/EXPORT on a tandem store, or nbds:// for TLS (with ',reads=backup' the backup reads the disk itself instead of the log); block:DEVICE, a shared block device with persistent reservations; or FILE,mode=replicated, a separate disk for each copy (with ',flush=both' a flush waits for both); may be repeated"
 	fs.StringVar(&f.specFile, "spec", "", "JSON file with all of the VM's settings, like the spec in the API, instead of flags such as --cpus")
-	fs.StringVar(&f.seed, "seed", "", seedUsage)
+	fs.StringVar(&f.seed, "seed", "", assemble.SeedUsage)
 	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, for when the server cannot be asked for it")
 	fs.StringVar(&f.tls, "tls", "", "directory with ca.pem, replica.pem and replica.key")
 	fs.StringVar(&f.arbiter, "arbiter", "", "arbiter that prevents split brain: a directory on shared storage, or etcd:FILE with a file that tandem node maintains")
@@ -135,7 +137,7 @@ func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
 	if f.specFile == "" {
 		return nil
 	}
-	if len(vmspec.Given(flags, &f.vm.spec)) > 0 {
+	if len(vmspec.Given(flags, &f.vm.Spec)) > 0 {
 		return usageError{errors.New("--spec replaces the flags for a VM's settings, such as --cpus: give either the file or the flags")}
 	}
 	var s registry.Spec
@@ -147,9 +149,9 @@ func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
 		err = d.Decode(&s)
 	}
 	if err != nil {
-		return fmt.Errorf("--spec %s: %w; give a JSON file with a VM's spec, as in tandem info --format json", f.specFile, why(err))
+		return fmt.Errorf("--spec %s: %w; give a JSON file with a VM's spec, as in tandem info --format json", f.specFile, host.Why(err))
 	}
-	f.vm.spec = vmspec.WithDefaults(s)
+	f.vm.Spec = vmspec.WithDefaults(s)
 	return nil
 }
 
@@ -207,40 +209,40 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	}
 	vm, err := f.build()
 	if err == nil {
-		err = vm.addSeed(f.seed)
+		err = vm.AddSeed(f.seed)
 	}
 	if err != nil {
 		return c, err
 	}
-	if vm.loader != nil {
-		vm.loader.Keep, vm.loader.Disks = f.keep, site.DiskDir(f.disks)
+	if vm.Loader != nil {
+		vm.Loader.Keep, vm.Loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
-	c = process.Copy{VM: vm.described(), Engine: e.Engine, Replica: replicaConfig(f.vm.spec), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
+	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
 	return c, nil
 }
 
 // build lays out the machine. The disk of an image is not used: a protected VM's
 // is shared.
-func (f *replicaFlags) build() (vm, error) {
+func (f *replicaFlags) build() (assemble.VM, error) {
 	if f.diskSize != "" {
 		n, err := sizeOf("disk-size", f.diskSize)
 		if err != nil {
-			return vm{}, err
+			return assemble.VM{}, err
 		}
-		f.vm.capacity = n
+		f.vm.Capacity = n
 	}
-	if f.vm.spec.Image == "" {
-		return f.vm.build(nil)
+	if f.vm.Spec.Image == "" {
+		return f.vm.Build(nil)
 	}
-	s, err := image.StoreOf(f.vm.spec.Image)
+	s, err := image.StoreOf(f.vm.Spec.Image)
 	if err != nil {
-		return vm{}, err
+		return assemble.VM{}, err
 	}
-	img, err := s.OpenBoot(f.vm.spec.Image)
+	img, err := s.OpenBoot(f.vm.Spec.Image)
 	if err != nil {
-		return vm{}, err
+		return assemble.VM{}, err
 	}
 	img.Seed = ""
-	return f.vm.build(img)
+	return f.vm.Build(img)
 }

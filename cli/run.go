@@ -13,9 +13,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"tandem/assemble"
+	"tandem/host"
 	"tandem/host/process"
 	"tandem/host/ram"
-	"tandem/image"
 	"tandem/machine"
 	"tandem/vmspec"
 )
@@ -38,10 +39,10 @@ func runCommand() *cobra.Command {
 			"  tandem run ./web --record boot.log && tandem replay boot.log",
 		Args: args(0, 1, "at most one image"),
 		RunE: func(c *cobra.Command, a []string) error {
-			if signature != "" && v.elf == "" {
+			if signature != "" && v.ELF == "" {
 				return usageError{errors.New("--signature works only with a test program: give one with --elf")}
 			}
-			if from == "" && c.Flags().Changed(keepClockFlag) {
+			if from == "" && c.Flags().Changed(assemble.KeepClockFlag) {
 				return usageError{errors.New("--keep-clock works only with a snapshot: give one with --snapshot")}
 			}
 			if err := confine.check(); err != nil {
@@ -51,73 +52,40 @@ func runCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var vm vm
+			var vm assemble.VM
 			var m *machine.Machine
 			var memory *ram.RAM
 			if from != "" {
-				vm, m, memory, err = v.resume(from, len(a) == 1, c.Flags())
+				vm, m, memory, err = v.Resume(from, len(a) == 1, c.Flags())
 			} else {
-				vm, m, memory, err = v.start(a, c.Flags())
+				vm, m, memory, err = v.Start(a, c.Flags())
 			}
 			if err != nil {
 				return err
 			}
 			defer memory.Close()
-			vm.resetOnCrash = v.spec.OnCrash == vmspec.OnCrashReset
+			vm.ResetOnCrash = v.Spec.OnCrash == vmspec.OnCrashReset
 			return errors.Join(run(c.Context(), vm, m, memory, e, confine, record, signature), e.close(c.ErrOrStderr()))
 		},
 	}
 	v.add(c.Flags(), vmspec.Run)
 	confine.add(c.Flags())
-	c.Flags().StringVar(&v.variables, "variables", "", variablesUsage)
+	c.Flags().StringVar(&v.Variables, "variables", "", variablesUsage)
 	c.Flags().StringVar(&record, "record", "", "record this run to a file, for tandem replay")
-	c.Flags().Bool(keepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
+	c.Flags().Bool(assemble.KeepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
 	c.Flags().StringVar(&from, "snapshot", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; each --disk names a new file to copy one of its disks to")
 	c.Flags().StringVar(&signature, "signature", "", "with --elf: write the memory from begin_signature to end_signature to this file, as hexadecimal words")
 	return c
 }
 
-// start makes the machine that the flags describe, of an image if one is given.
-func (v *vmFlags) start(images []string, flags *pflag.FlagSet) (vm vm, m *machine.Machine, memory *ram.RAM, err error) {
-	var img *image.Image
-	if len(images) == 1 {
-		if img, err = openImage(images[0]); err != nil {
-			return vm, nil, nil, err
-		}
-	}
-	if err := v.adopt(img, flags); err != nil {
-		return vm, nil, nil, err
-	}
-	named := flags.Changed("name")
-	v.chooseMAC(img, named)
-	if !named {
-		v.identity = v.place(img)
-	}
-	if vm, err = v.build(img); err != nil {
-		return vm, nil, nil, err
-	}
-	vm.openSSH(img)
-	vm.switchOn(img)
-	if err = vm.loadVariables(v.variables); err != nil {
-		return vm, nil, nil, err
-	}
-	if memory, err = ram.New(vm.config.RAM); err != nil {
-		return vm, nil, nil, err
-	}
-	if m, err = machine.New(vm.config, memory.Bytes()); err != nil {
-		memory.Close()
-	}
-	return vm, m, memory, err
-}
-
 // run runs an unprotected VM until it ends.
-func run(ctx context.Context, vm vm, m *machine.Machine, memory *ram.RAM, e *engine, bounds confineFlag, record, signature string) error {
-	for _, s := range vm.slots {
+func run(ctx context.Context, vm assemble.VM, m *machine.Machine, memory *ram.RAM, e *engine, bounds confineFlag, record, signature string) error {
+	for _, s := range vm.Slots {
 		if s.Reads || s.Mode.Own() {
 			return usageError{fmt.Errorf("--disk %s: reads=backup, mode=replicated and flush=both work only for a pair of a primary and a backup: leave them out", s.Disk)}
 		}
 	}
-	alone := process.Alone{VM: vm.described(), Engine: e.Engine, Record: record, Variables: vm.variables, ResetOnCrash: vm.resetOnCrash, Confine: bounds.enter,
+	alone := process.Alone{VM: vm.Described(), Engine: e.Engine, Record: record, Variables: vm.Variables, ResetOnCrash: vm.ResetOnCrash, Confine: bounds.enter,
 		Ended: func(code int) error { return ended(m, vm, signature, code) }}
 	if signature != "" {
 		alone.Writes = []string{filepath.Dir(signature)}
@@ -131,13 +99,13 @@ func run(ctx context.Context, vm vm, m *machine.Machine, memory *ram.RAM, e *eng
 }
 
 // ended turns the guest's exit code into the command's.
-func ended(m *machine.Machine, vm vm, signature string, code int) error {
+func ended(m *machine.Machine, vm assemble.VM, signature string, code int) error {
 	if signature != "" {
 		if err := writeSignature(m, vm, signature); err != nil {
 			return err
 		}
 	}
-	if code != 0 && vm.config.Boot.ToHost != 0 {
+	if code != 0 && vm.Config.Boot.ToHost != 0 {
 		fmt.Fprintf(os.Stderr, "tandem: test %d failed\n", code)
 		return exitError(min(code, maxTestStatus))
 	}
@@ -160,9 +128,9 @@ func exitStatus(code int) error {
 }
 
 // writeSignature dumps what the architecture tests compare: 4-byte words in hex.
-func writeSignature(m *machine.Machine, vm vm, path string) error {
-	p := vm.program
-	if p.SignatureEnd <= p.SignatureBegin || p.SignatureEnd-p.SignatureBegin > vm.config.RAM {
+func writeSignature(m *machine.Machine, vm assemble.VM, path string) error {
+	p := vm.Program
+	if p.SignatureEnd <= p.SignatureBegin || p.SignatureEnd-p.SignatureBegin > vm.Config.RAM {
 		return errors.New("the program has no symbols begin_signature and end_signature: build it for the architecture tests")
 	}
 	b := make([]byte, (p.SignatureEnd-p.SignatureBegin+3)&^3)
@@ -174,7 +142,24 @@ func writeSignature(m *machine.Machine, vm vm, path string) error {
 		fmt.Fprintf(&out, "%02x%02x%02x%02x\n", b[3], b[2], b[1], b[0])
 	}
 	if err := os.WriteFile(path, out.Bytes(), 0o644); err != nil {
-		return fmt.Errorf("--signature %s: %w; name a file that can be written", path, why(err))
+		return fmt.Errorf("--signature %s: %w; name a file that can be written", path, host.Why(err))
 	}
 	return nil
 }
+
+// vmFlags describe a virtual machine on the command line.
+type vmFlags struct{ engineFlags }
+
+// add defines the flags of a command that runs a VM: its settings, and flags that make no sense in a cluster.
+func (v *vmFlags) add(f *pflag.FlagSet, in vmspec.Commands) {
+	v.addFor(f, in)
+	f.Uint32Var((*uint32)(&v.Version), "machine-version", 0, versionUsage)
+	f.StringVar(&v.ELF, "elf", "", "bare-metal RISC-V ELF program to run in M-mode")
+	f.StringArrayVar(&v.Forwards, "forward", nil, "forward a TCP port of the host to the guest, as HOST:PORT:GUESTPORT; may be repeated")
+	f.StringVar(&v.DiscDir, "cdrom-dir", "", discDirUsage)
+	f.StringVar(&v.Name, "name", "vm", "name of the VM, from which its MAC address is derived")
+}
+
+const variablesUsage = "with --firmware uefi: file that keeps the UEFI variables between runs; default: the first disk's path with .variables appended"
+
+const versionUsage = "version of the virtual hardware, for a VM whose copies may run on an older tandem; 0 means the newest"

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"tandem/host"
 	"tandem/host/control"
 	"tandem/host/viewer"
 	"tandem/nodeapi"
@@ -168,9 +170,9 @@ func screenshotCommand() *cobra.Command {
 		if err := viewer.WritePNG(&png, p); err != nil {
 			return err
 		}
-		file := orElse(path, strings.ReplaceAll(t.name, ":", "-")+time.Now().Format("-20060102-150405.000")+".png")
+		file := cmp.Or(path, strings.ReplaceAll(t.name, ":", "-")+time.Now().Format("-20060102-150405.000")+".png")
 		if err := os.WriteFile(file, png.Bytes(), 0o600); err != nil {
-			return fmt.Errorf("write %s: %w; name another file with --output", file, why(err))
+			return fmt.Errorf("write %s: %w; name another file with --output", file, host.Why(err))
 		}
 		fmt.Fprintln(c.OutOrStdout(), file)
 		return nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"tandem/host"
 	"tandem/vnc"
 )
 
@@ -45,7 +46,7 @@ func (l *vncListener) password() (string, error) {
 		b, err = io.ReadAll(io.LimitReader(f, 1<<10))
 	}
 	if err != nil {
-		return "", fmt.Errorf("--password-file %s: %w; name a file that contains the password", l.passwordFile, why(err))
+		return "", fmt.Errorf("--password-file %s: %w; name a file that contains the password", l.passwordFile, host.Why(err))
 	}
 	password := strings.TrimRight(strings.TrimPrefix(string(b), "\ufeff"), "\r\n")
 	if password == "" || len(password) > vnc.MaxPassword || strings.ContainsFunc(password, func(r rune) bool { return r < ' ' || r > '~' }) {

@@ -4,7 +4,6 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,40 +14,16 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/coreos/go-systemd/v22/journal"
 	"github.com/spf13/cobra"
 
+	"tandem/assemble"
 	"tandem/host"
 	"tandem/host/certs"
-	"tandem/host/nbd"
 	"tandem/host/site"
 	"tandem/netswitch"
 )
-
-// storePatience is how long a store may take to tell a disk's size.
-const storePatience = 5 * time.Second
-
-// nbdSize asks a server for the size of an export.
-func nbdSize(url string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), storePatience)
-	defer cancel()
-	d, err := nbd.Dial(ctx, url, 0, func() {})
-	if errors.Is(err, nbd.ErrFenced) { // a protected VM has it: who only reads may look
-		d, err = nbd.DialReader(ctx, url, func() {})
-	}
-	switch {
-	case ctx.Err() != nil:
-		return 0, fmt.Errorf("disk %s: no NBD server answered there for %v; check that tandem store is running and reachable", url, storePatience)
-	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT):
-		return 0, fmt.Errorf("%w; start tandem store, or correct the address", err)
-	case err != nil:
-		return 0, err
-	}
-	defer d.Close()
-	return d.Size(), nil
-}
 
 // listen opens HOST:PORT or the path of a Unix socket.
 func listen(addr string) (net.Listener, error) {
@@ -171,7 +146,7 @@ func leaseFile(state, addr string) (string, error) {
 	name := "switch-" + strings.NewReplacer("/", "-", ":", "-").Replace(addr) + ".leases"
 	if state != "" {
 		if err := os.MkdirAll(state, 0o700); err != nil {
-			return "", fmt.Errorf("--state %s: %w; name a writable directory", state, why(err))
+			return "", fmt.Errorf("--state %s: %w; name a writable directory", state, host.Why(err))
 		}
 		return filepath.Join(state, name), nil
 	}
@@ -181,25 +156,10 @@ func leaseFile(state, addr string) (string, error) {
 	if strings.HasPrefix(addr, "/") || strings.HasPrefix(addr, "unix:") {
 		return strings.TrimPrefix(addr, "unix:") + ".leases", nil
 	}
-	if dir := stateOf("tandem-switch"); dir != "" {
+	if dir := host.StateOf("tandem-switch"); dir != "" {
 		return filepath.Join(dir, name), nil
 	}
 	return "", nil
-}
-
-// stateOf is the folder for what a program of this user keeps; empty if there can't be one.
-func stateOf(program string) string {
-	if dir := os.Getenv("XDG_STATE_HOME"); dir != "" {
-		return filepath.Join(dir, program)
-	}
-	if os.Geteuid() == 0 {
-		return filepath.Join("/var/lib", program)
-	}
-	home, err := os.UserHomeDir()
-	if err != nil {
-		return ""
-	}
-	return filepath.Join(home, ".local", "state", program)
 }
 
 func switchConfig(subnet string, leases, forwards []string) (cfg netswitch.Config, err error) {
@@ -212,7 +172,7 @@ func switchConfig(subnet string, leases, forwards []string) (cfg netswitch.Confi
 		if err != nil {
 			return cfg, fmt.Errorf("--lease %s: give VM=ADDRESS, for instance web=10.77.0.2", l)
 		}
-		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: site.MAC(name, networkIndex), IP: addr})
+		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: site.MAC(name, assemble.NetworkIndex), IP: addr})
 	}
 	for _, f := range forwards {
 		parts := strings.Split(f, ":")

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"tandem/host"
 	"tandem/host/atomicfile"
 	"tandem/host/snapshot"
 	"tandem/nodeapi"
@@ -54,7 +55,7 @@ func exportSnapshotCommand() *cobra.Command {
 				return write(c.OutOrStdout())
 			}
 			if out.Bytes, err = writeWhole(out.File, write); err != nil {
-				return fmt.Errorf("export to %s: %w", out.File, why(err))
+				return fmt.Errorf("export to %s: %w", out.File, host.Why(err))
 			}
 			return a.print(c.OutOrStdout(), out, func(w io.Writer) {
 				fmt.Fprintf(w, "the snapshot %s of %s is in %s\n", out.Snapshot, out.VM, out.File)

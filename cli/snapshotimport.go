@@ -4,6 +4,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/host"
 	"tandem/host/snapshot"
 	"tandem/nodeapi"
 	"tandem/registry"
@@ -77,7 +79,7 @@ func openStream(c *cobra.Command, path string) (io.ReadCloser, error) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; name a file that 'tandem snapshot export' wrote", path, why(err))
+		return nil, fmt.Errorf("%s: %w; name a file that 'tandem snapshot export' wrote", path, host.Why(err))
 	}
 	return f, nil
 }
@@ -136,7 +138,7 @@ func describeImport(w io.Writer, done nodeapi.Imported, started bool) {
 	} else {
 		fmt.Fprintf(w, "the snapshot %s of %s is on %s\n", done.Snapshot, done.VM, done.Host)
 	}
-	switch network := strings.Join(append([]string{orElse(done.Network, "none")}, done.MoreNetworks...), " and "); {
+	switch network := strings.Join(append([]string{cmp.Or(done.Network, "none")}, done.MoreNetworks...), " and "); {
 	case !done.Created:
 		fmt.Fprintf(w, "to restore it: tandem snapshot restore %s %s\n", done.VM, done.Snapshot)
 	case started:

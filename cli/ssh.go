@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,15 +20,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"tandem/host/site"
+	"tandem/assemble"
+	"tandem/host"
 	"tandem/image"
 	"tandem/netswitch"
 	"tandem/nodeapi"
 	"tandem/vmspec"
 )
-
-// sshPort is where a guest's ssh server listens.
-const sshPort = 22
 
 // bannerTime is how long the ssh server may take to say what it is (RFC 4253 §4.2).
 const bannerTime = 10 * time.Second
@@ -56,7 +55,7 @@ func sshCommand() *cobra.Command {
 	f.SetInterspersed(false) // what follows the VM is the guest's
 	f.StringVarP(&s.user, "user", "l", "root", "user to log in as")
 	f.StringVarP(&s.identity, "identity", "i", "", "private key file; default: chosen by ssh")
-	f.Uint16VarP(&s.port, "port", "p", sshPort, "port of the guest's SSH server")
+	f.Uint16VarP(&s.port, "port", "p", assemble.SshPort, "port of the guest's SSH server")
 	f.StringVar(&s.address, "address", "", "IPv4 address of the guest; default: the address that it was seen using")
 	f.BoolVar(&s.stdio, "stdio", false, "only connect standard input and output to the port, for use as ssh's ProxyCommand")
 	f.BoolVar(&s.dry, "dry-run", false, "print the ssh command that would be run")
@@ -76,7 +75,7 @@ func (s *shell) run(ctx context.Context, vm string, command []string) error {
 	if err != nil {
 		return err
 	}
-	if g.hosts != "" && (s.port != sshPort || s.address != "") {
+	if g.hosts != "" && (s.port != assemble.SshPort || s.address != "") {
 		return usageError{fmt.Errorf("%s is an image that runs on this host: --port and --address apply only to VMs of a cluster", vm)}
 	}
 	if s.stdio {
@@ -163,24 +162,20 @@ func (s *shell) find(ctx context.Context, name string) (*guest, error) {
 	return nil, fmt.Errorf("%w; and the cluster could not be asked: %w", none, err)
 }
 
-// socketName is the Unix socket in an image's folder that leads to the ssh server of its
-// guest while tandem run runs it.
-const socketName = "ssh.sock"
-
 // local is an image that tandem run runs.
 func (s *shell) local(name string) (*guest, error) {
-	img, err := openImage(name)
+	img, err := assemble.OpenImage(name)
 	if err != nil {
 		return nil, err
 	}
 	return &guest{name: name, alias: "guest.tandem", hosts: filepath.Join(img.Dir, image.KnownHosts), dial: func(ctx context.Context) (net.Conn, error) {
 		var d net.Dialer
-		c, err := d.DialContext(ctx, "unix", filepath.Join(img.Dir, socketName))
+		c, err := d.DialContext(ctx, "unix", filepath.Join(img.Dir, assemble.SocketName))
 		switch {
 		case errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED):
 			return nil, fmt.Errorf("%s is not running on this host: start it with tandem run %s --network user", name, name)
 		case err != nil:
-			return nil, fmt.Errorf("%s: %w: run this command as the user who started the VM", name, why(err))
+			return nil, fmt.Errorf("%s: %w: run this command as the user who started the VM", name, host.Why(err))
 		}
 		return c, nil
 	}}, nil
@@ -197,7 +192,7 @@ func (s *shell) remote(v nodeapi.VMInfo) (*guest, error) {
 	if !isSwitch && !strings.HasPrefix(network, "tap:") {
 		return nil, fmt.Errorf("%s has no network: use tandem console %s, or create the VM again with --network", v.Name, v.Name)
 	}
-	text := orElse(s.address, v.Address)
+	text := cmp.Or(s.address, v.Address)
 	if text == "" {
 		return nil, fmt.Errorf("no IPv4 address of %s is known yet: if the guest has booted, check its network with tandem console %s, or give --address", v.Name, v.Name)
 	}
@@ -246,28 +241,4 @@ func relay(conn net.Conn) error {
 	}()
 	_, err := io.Copy(os.Stdout, conn)
 	return err
-}
-
-// openSSH lets tandem ssh in to an image's guest on a user network, by a socket in the
-// image's folder. Without one the VM runs all the same.
-func (o *vm) openSSH(img *image.Image) {
-	if img == nil {
-		return
-	}
-	path := filepath.Join(img.Dir, socketName)
-	if c, err := net.Dial("unix", path); err == nil {
-		c.Close() // it runs already, and its disk will say so
-		return
-	}
-	os.Remove(path)
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		return // no room for a socket's name, or a folder that is not ours
-	}
-	l.Close()
-	for i := range o.slots {
-		if s := &o.slots[i]; s.Network == "user" {
-			s.Forwards = append(s.Forwards, netswitch.Forward{Host: path, Guest: netip.AddrPortFrom(site.GuestAddress(), sshPort)})
-		}
-	}
 }

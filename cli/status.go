@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ func listCommand() *cobra.Command {
 			err := a.print(c.OutOrStdout(), list, func(w io.Writer) {
 				fmt.Fprintln(w, "NAME\tSTATUS\tPRIMARY\tBACKUP\tCPUS\tMEMORY\tADDRESS\tHEALTH\t")
 				for _, v := range list {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), backupsOf(v, where), v.Spec.CPUs, size(v.Spec.Memory), orElse(v.Address, "-"), healthSummary(v))
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t\n", v.Name, statusOf(v), where(v.Primary), backupsOf(v, where), v.Spec.CPUs, size(v.Spec.Memory), cmp.Or(v.Address, "-"), healthSummary(v))
 				}
 			})
 			return errors.Join(lost, err)
@@ -100,7 +101,7 @@ func infoCommand() *cobra.Command {
 				}
 				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel)
 				printCards(w, v.Name, v.Spec)
-				fmt.Fprintf(w, "address\t%s\n", orElse(v.Address, "-"))
+				fmt.Fprintf(w, "address\t%s\n", cmp.Or(v.Address, "-"))
 				if r := v.Running; r != nil {
 					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
 				}

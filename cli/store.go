@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/assemble"
 	"tandem/host/certs"
 	"tandem/host/nbd"
 	"tandem/store"
@@ -151,7 +152,7 @@ func storeFreeCommand() *cobra.Command {
 			if !nbd.IsURL(args[0]) {
 				return usageError{fmt.Errorf("disk %s: give its nbd:// address", args[0])}
 			}
-			ctx, cancel := context.WithTimeout(c.Context(), storePatience)
+			ctx, cancel := context.WithTimeout(c.Context(), assemble.StorePatience)
 			defer cancel()
 			d, err := nbd.DialReader(ctx, args[0], func() {})
 			if err != nil {

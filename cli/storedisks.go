@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/assemble"
 	"tandem/host/nbd"
 )
 
@@ -34,7 +36,7 @@ func aboutDisk(use, short, long, example string, min, max int, what string, run 
 			if !nbd.IsURL(list[0]) {
 				return usageError{fmt.Errorf("%s: give an nbd:// address", list[0])}
 			}
-			ctx, cancel := context.WithTimeout(c.Context(), storePatience)
+			ctx, cancel := context.WithTimeout(c.Context(), assemble.StorePatience)
 			defer cancel()
 			return run(ctx, c, o, list)
 		}}
@@ -140,7 +142,7 @@ func storeListCommand() *cobra.Command {
 			return o.print(c.OutOrStdout(), list, func(w io.Writer) {
 				fmt.Fprintln(w, "NAME\tSIZE\tVM\tDISK")
 				for _, d := range list {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Name, size(int64(d.Bytes)), orElse(d.VM, "-"), strings.TrimSpace(d.Disk+" "+d.Error))
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", d.Name, size(int64(d.Bytes)), cmp.Or(d.VM, "-"), strings.TrimSpace(d.Disk+" "+d.Error))
 				}
 			})
 		})

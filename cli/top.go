@@ -200,7 +200,7 @@ func (v *view) screen(now time.Time, width, height int) []row {
 		if n.State == "down" || n.Health == nodeapi.Down {
 			look = bad
 		}
-		out = append(out, row{look, fmt.Sprintf("%-16s %-10s %9d %9d %9s %8s %s", n.Name, n.State, n.Primaries, n.Backups, size(n.Left), orElse(n.Etcd, "-"), n.Evacuation)})
+		out = append(out, row{look, fmt.Sprintf("%-16s %-10s %9d %9d %9s %8s %s", n.Name, n.State, n.Primaries, n.Backups, size(n.Left), cmp.Or(n.Etcd, "-"), n.Evacuation)})
 	}
 	out = append(out, row{}, row{faint, "EVENTS"})
 	for _, e := range v.events[max(0, len(v.events)-max(3, height-len(out)-1)):] {

@@ -10,17 +10,19 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"tandem/image"
+	"tandem/assemble"
+	"tandem/image/debian"
+	"tandem/image/importer"
 	"tandem/textfile"
 )
 
 // readUserData reads a file for cloud-init, and tells notes what it has changed in it.
 func readUserData(path string, notes io.Writer) ([]byte, error) {
-	file, err := readFile("user data", path, nil)
+	file, err := assemble.ReadFile("user data", path, nil)
 	if err != nil {
 		return nil, err
 	}
-	data, changes, err := image.CleanUserData(file)
+	data, changes, err := importer.CleanUserData(file)
 	if err != nil {
 		return nil, fmt.Errorf("user data %s: %w", path, err)
 	}
@@ -49,7 +51,7 @@ func keysOfFile(path string, file []byte) (keys []string, err error) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
-		if err := image.CheckSSHKey(line); err != nil {
+		if err := debian.CheckSSHKey(line); err != nil {
 			return nil, fmt.Errorf("%s, line %d: %w", path, i+1, err)
 		}
 		keys = append(keys, line)

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"runtime"
@@ -39,10 +40,10 @@ func readBuild() build {
 	b := build{Version: "unknown", Machine: uint64(machine.Version), Commit: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	info, ok := debug.ReadBuildInfo()
 	if ok {
-		b.Version = orElse(info.Main.Version, b.Version)
+		b.Version = cmp.Or(info.Main.Version, b.Version)
 		b.settings(info.Settings)
 	}
-	b.Version, b.Commit = orElse(version, b.Version), orElse(commit, b.Commit)
+	b.Version, b.Commit = cmp.Or(version, b.Version), cmp.Or(commit, b.Commit)
 	if t, err := time.Parse(time.RFC3339, date); err == nil {
 		b.Date = t.UTC()
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 
+	"tandem/assemble"
 	"tandem/host/snapshot"
 	"tandem/machine"
 	"tandem/machine/event"
@@ -20,7 +21,7 @@ import (
 //	tandem replica primary --firmware GUEST --memory 2M --network none …; tandem replica ctl … snapshot
 func TestVersion6(t *testing.T) {
 	for _, name := range []string{engineInterpreter, defaultEngine()} {
-		flags := engineFlags{spec: registry.Spec{Engine: name, CodeCache: 16 << 20}}
+		flags := engineFlags{Settings: assemble.Settings{Spec: registry.Spec{Engine: name, CodeCache: 16 << 20}}}
 		e, err := flags.open()
 		if err != nil {
 			t.Fatal(err)

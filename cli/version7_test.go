@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 
+	"tandem/assemble"
 	"tandem/registry"
 )
 
@@ -15,7 +16,7 @@ import (
 //	tandem run --kernel GUEST --cpus 2 --memory 2M --disk FILE --record version7.log
 func TestVersion7(t *testing.T) {
 	for _, name := range []string{engineInterpreter, defaultEngine()} {
-		flags := engineFlags{spec: registry.Spec{Engine: name, CodeCache: 16 << 20}}
+		flags := engineFlags{Settings: assemble.Settings{Spec: registry.Spec{Engine: name, CodeCache: 16 << 20}}}
 		e, err := flags.open()
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"tandem/assemble"
+	"tandem/host/site"
 	"tandem/image"
 	"tandem/nodeapi"
 	"tandem/registry"
@@ -84,11 +86,11 @@ func createCommand() *cobra.Command {
 			if err := absoluteDisc(s); err != nil {
 				return err
 			}
-			s.Arch = guestArch(s)
+			s.Arch = assemble.GuestArch(s)
 			if s.AVX512 || image.IsFirmwareKind(s.Firmware) { // wherever image and kernel are
 				s.Arch = string(image.AMD64)
 			}
-			free := max(0, maxDisks-len(s.Disks))
+			free := max(0, assemble.MaxDisks-len(s.Disks))
 			if s.Terminal == vmspec.TerminalVirtio {
 				free = max(0, free-1)
 			}
@@ -103,7 +105,7 @@ func createCommand() *cobra.Command {
 				return err
 			}
 			if s.Image != "" {
-				q.FromImage = leftToImage(c.Flags())
+				q.FromImage = assemble.LeftToImage(c.Flags())
 			}
 			if dry {
 				return try(ctx, c.OutOrStdout(), a, q)
@@ -191,10 +193,41 @@ func try(ctx context.Context, w io.Writer, a *asks, q nodeapi.CreateRequest) err
 		return err
 	}
 	if v.Primary == nil {
-		return fmt.Errorf("%s would not start now: %s", v.Name, orElse(v.Detail, v.Status))
+		return fmt.Errorf("%s would not start now: %s", v.Name, cmp.Or(v.Detail, v.Status))
 	}
 	return a.print(w, v, func(w io.Writer) {
 		fmt.Fprintf(w, "%s would start on %s\n", v.Name, v.Primary.Node)
 		printSinglePoints(w, v)
 	})
+}
+
+// sizeOf reads what a flag gives as a size.
+func sizeOf(flag, text string) (uint64, error) {
+	n, err := vmspec.ParseSize(text)
+	if err != nil {
+		return 0, usageError{fmt.Errorf("--%s %s: %w", flag, text, err)}
+	}
+	return n, nil
+}
+
+// printCards prints a line for each network card of a cluster's VM, and then their MAC addresses.
+func printCards(w io.Writer, name string, s registry.Spec) {
+	cards := site.WithMACs(vmspec.Cards(s), site.MAC(name, assemble.NetworkIndex))
+	if len(cards) == 0 {
+		fmt.Fprintf(w, "network\t%s\n", s.Network)
+	}
+	for _, network := range s.Networks() {
+		fmt.Fprintf(w, "network\t%s\n", network)
+	}
+	for _, c := range cards {
+		fmt.Fprintf(w, "MAC address\t%v\n", c.MAC)
+	}
+}
+
+// absoluteDisc makes the path of --cdrom absolute, for a daemon.
+func absoluteDisc(s *registry.Spec) (err error) {
+	if vmspec.Disc(*s) != "" {
+		s.CDROM, err = filepath.Abs(s.CDROM)
+	}
+	return err
 }

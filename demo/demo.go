@@ -26,6 +26,7 @@ import (
 	"tandem/host/child"
 	"tandem/host/control"
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 // Options say how to run the demo.
@@ -145,12 +146,12 @@ func (s *story) makeImage(ctx context.Context) error {
 		name += "-" + string(arch)
 	}
 	dir := filepath.Join(cache, "tandem", "images", name)
-	if s.image, err = image.Open(dir); err == nil && s.image.Current() {
+	if s.image, err = image.Open(dir); err == nil && debian.Current(s.image) {
 		s.say("guest       %s (cached)", s.image)
 		return nil
 	}
 	s.say("guest       building the image from the Debian archive")
-	s.image, err = image.Build(ctx, image.Options{Dir: dir, Arch: arch, Packages: []string{"redis-server"}, Mirror: s.Mirror, Progress: s.Progress})
+	s.image, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: arch, Packages: []string{"redis-server"}, Mirror: s.Mirror, Progress: s.Progress})
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ import (
 	"tandem/demo"
 	"tandem/host/codemem"
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 // patience bounds one command; it is no measure of anything.
@@ -69,7 +70,7 @@ func cachedImage(arch image.Arch, name, packages string) (string, error) {
 		return "", err
 	}
 	dir := filepath.Join(cache, "tandem", "images", name)
-	if img, err := image.Open(dir); err == nil && img.Current() {
+	if img, err := image.Open(dir); err == nil && debian.Current(img) {
 		return dir, nil
 	}
 	cmd := exec.Command(os.Getenv("TANDEM"), "image", "build", dir, "--arch", string(arch), "--packages", packages)

@@ -19,6 +19,7 @@ import (
 
 	"tandem/image"
 	"tandem/image/cpio"
+	"tandem/image/debian"
 )
 
 // installTime bounds one stage of the installation; it is no measure of anything.
@@ -102,7 +103,7 @@ func (l installation) await(text string) {
 	l.until(text, installTime, func() bool {
 		switch {
 		case l.consolesHave("trial", "net-retriever: error"):
-			l.fatalf("the installer has refused the files of the Debian mirror: name another one with %s", image.MirrorVar)
+			l.fatalf("the installer has refused the files of the Debian mirror: name another one with %s", debian.MirrorVar)
 		case l.consolesHave("trial", "\ninstall: error"):
 			l.fatalf("the script on the live disc has failed")
 		}
@@ -132,7 +133,7 @@ func (l *lab) installerISO() string {
 // serveMirror offers the host's Debian mirror at an address in the lab, which has no route out.
 func (l *lab) serveMirror(address string) {
 	l.t.Helper()
-	uri, err := image.Reach(l.t.Context(), "", "trixie")
+	uri, err := debian.Reach(l.t.Context(), "", "trixie")
 	if err != nil {
 		l.t.Fatal(err)
 	}

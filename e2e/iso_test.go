@@ -14,12 +14,13 @@ import (
 	"testing"
 
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 // debianFiles returns the files of Debian's packages whose paths match a pattern, by their base names.
 func debianFiles(t *testing.T, packages []string, patterns ...string) map[string][]byte {
 	t.Helper()
-	found, err := image.PackageFiles(t.Context(), image.Options{Arch: image.AMD64, Packages: packages}, func(name string) bool {
+	found, err := debian.PackageFiles(t.Context(), debian.Options{Arch: image.AMD64, Packages: packages}, func(name string) bool {
 		return slices.ContainsFunc(patterns, func(p string) bool { ok, _ := path.Match(p, name); return ok })
 	})
 	if err != nil {
@@ -93,7 +94,7 @@ func fileContent(t *testing.T, name string) []byte {
 // firmwareFor returns a firmware file that the hosts of a lab can read. They have no route to a mirror.
 func (l *lab) firmwareFor(kind string) string {
 	l.t.Helper()
-	cached, err := image.FetchFirmware(l.t.Context(), kind, image.Options{})
+	cached, err := debian.FetchFirmware(l.t.Context(), kind, debian.Options{})
 	if err != nil {
 		l.t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 // loaderDisk builds a small disk for firmware to boot, from Debian 13's boot loaders. It has one FAT
@@ -34,7 +35,7 @@ func newLoaderDisk(t *testing.T, name, table string, packages ...string) *loader
 	t.Helper()
 	d := &loaderDisk{t: t, dir: t.TempDir()}
 	d.path = filepath.Join(d.dir, name+".raw")
-	files, err := image.PackageFiles(context.Background(), image.Options{Arch: image.AMD64, Packages: packages},
+	files, err := debian.PackageFiles(context.Background(), debian.Options{Arch: image.AMD64, Packages: packages},
 		func(path string) bool { return !strings.HasPrefix(path, "usr/share/") })
 	d.must(err)
 	for path, content := range files {

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"tandem/image"
+	"tandem/image/debian"
 )
 
 // machines are hosts of a lab that are whole systems: Debian, each with a systemd of its
@@ -59,7 +59,7 @@ func newMachines(t *testing.T, system string, hosts ...string) *machines {
 // serveMirror passes on requests from the lab to the mirror that this host uses.
 func (m *machines) serveMirror() {
 	m.t.Helper()
-	uri, err := image.Reach(m.t.Context(), "", "trixie")
+	uri, err := debian.Reach(m.t.Context(), "", "trixie")
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"tandem/image"
+	"tandem/image/debian"
 	"tandem/nodeapi"
 )
 
@@ -127,7 +128,7 @@ func TestVariablesOfRun(t *testing.T) {
 // variables survive that, a migration and the loss of both hosts, and go with its snapshots and clones.
 func TestVariablesInCluster(t *testing.T) {
 	t.Parallel()
-	firmware, err := image.FetchFirmware(context.Background(), image.UEFI, image.Options{})
+	firmware, err := debian.FetchFirmware(context.Background(), image.UEFI, debian.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

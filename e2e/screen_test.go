@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"tandem/image"
+	"tandem/image/debian"
 	"tandem/nodeapi"
 	"tandem/vnc/vnctest"
 )
@@ -127,7 +128,7 @@ func TestScreenOfRun(t *testing.T) {
 
 // giveBIOS puts the firmware into a daemon's cache of downloads, because a lab has no route to a mirror.
 func (l *lab) giveBIOS(host string) {
-	file, err := image.FetchFirmware(l.t.Context(), image.BIOS, image.Options{})
+	file, err := debian.FetchFirmware(l.t.Context(), image.BIOS, debian.Options{})
 	if err == nil {
 		err = exec.Command("install", "-D", file, l.path(host, "state", "downloads", "firmware", "bios.zip")).Run()
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"tandem/machine/jit/native"
+	"tandem/unpack"
 )
 
 // Arch is a guest's processor, as Debian and containers call it.
@@ -33,20 +34,6 @@ func DefaultArch() Arch {
 	return RISCV64
 }
 
-// archs are the processors that the options allow, the best first. A kernel's name tells one too.
-func (o *Options) archs() []Arch {
-	if o.Arch != "" {
-		return []Arch{o.Arch}
-	}
-	for _, a := range Archs {
-		if strings.Contains(o.Kernel, string(a)) {
-			return []Arch{a}
-		}
-	}
-	best := DefaultArch()
-	return append([]Arch{best}, slices.DeleteFunc(slices.Clone(Archs), func(a Arch) bool { return a == best })...)
-}
-
 // ParseArch reads the name of a processor; none is the default.
 func ParseArch(name string) (Arch, error) {
 	if name == "" {
@@ -65,19 +52,19 @@ func ParseArch(name string) (Arch, error) {
 // otherNames are what others call them.
 var otherNames = map[string]Arch{"x86_64": AMD64, "x86-64": AMD64, "x64": AMD64, "intel": AMD64, "riscv": RISCV64, "rv64": RISCV64, "rv64gc": RISCV64}
 
-// wantedModule is a kernel module to load if the kernel has not got it built in.
-type wantedModule struct {
-	name     string
-	required bool
+// WantedModule is a kernel module to load if the kernel has not got it built in.
+type WantedModule struct {
+	Name     string
+	Required bool
 }
 
-// traits are what differs between guests of one processor and the other.
-type traits struct {
-	kernel  string                            // the package that names the newest kernel
-	modules []wantedModule                    // in the order to load them
-	exit    string                            // address of the device that ends the machine with a code
-	append  string                            // kernel command line
-	raw     func(file []byte) ([]byte, error) // the kernel as the machine starts it, or why it can't
+// Traits are what differs between guests of one processor and the other.
+type Traits struct {
+	Kernel  string                            // the package that names the newest kernel
+	Modules []WantedModule                    // in the order to load them
+	Exit    string                            // address of the device that ends the machine with a code
+	Append  string                            // kernel command line
+	Raw     func(file []byte) ([]byte, error) // the kernel as the machine starts it, or why it can't
 }
 
 // NoCipherTests spares a boot a sixth of its time: the kernel's tests of its ciphers. With fips=1 it makes them all the same.
@@ -88,24 +75,24 @@ const NoCipherTests = "cryptomgr.notests"
 const PagesInRows = "thp_anon=64K,2M:inherit transparent_hugepage_shmem=within_size"
 
 // acpiButton is the power button of a kernel that has no virtio_input.
-var acpiButton = wantedModule{"button", false}
+var acpiButton = WantedModule{"button", false}
 
-var traitsOf = map[Arch]traits{
+var TraitsOf = map[Arch]Traits{
 	// OpenJDK refuses page tables of five levels.
 	RISCV64: {"linux-image-riscv64", devicesOn("virtio_mmio", "sunxi_wdt"), "0x100000", "root=/dev/vda rw console=ttyS0 no5lvl " + NoCipherTests, rawImage},
-	AMD64:   {"linux-image-cloud-amd64", append(devicesOn("virtio_pci", "pvpanic_mmio", "wdat_wdt"), acpiButton), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, bzImage},
+	AMD64:   {"linux-image-cloud-amd64", append(devicesOn("virtio_pci", "pvpanic_mmio", "wdat_wdt"), acpiButton), "0xfed10000", "root=/dev/vda rw console=ttyS0 " + NoCipherTests + " " + PagesInRows, BzImage},
 }
 
 // devicesOn are the modules that the machine's devices and the root file system
 // need, in the order to load them. What the kernel has built in is left out;
 // what a module depends on is put before it. The crash drivers come early, so that a failing boot is noticed. They are
 // not first, because the kernel names the first unsigned module, and log monitors look for the word "panic".
-func devicesOn(transport string, crashDrivers ...string) []wantedModule {
-	list := []wantedModule{{transport, true}, {"virtio_blk", true}}
+func devicesOn(transport string, crashDrivers ...string) []WantedModule {
+	list := []WantedModule{{transport, true}, {"virtio_blk", true}}
 	for _, name := range crashDrivers {
-		list = append(list, wantedModule{name, false})
+		list = append(list, WantedModule{name, false})
 	}
-	return append(list, []wantedModule{
+	return append(list, []WantedModule{
 		{"virtio_net", true},
 		{"virtio_console", false},
 		{"virtio_rng", false},
@@ -117,8 +104,8 @@ func devicesOn(transport string, crashDrivers ...string) []wantedModule {
 	}...)
 }
 
-// bzImageVersion is the version that a kernel tells of itself, or "".
-func bzImageVersion(b []byte) string {
+// BzImageVersion is the version that a kernel tells of itself, or "".
+func BzImageVersion(b []byte) string {
 	if at := 0x200 + int(binary.LittleEndian.Uint16(b[0x20e:])); at > 0x200 && at+64 < len(b) {
 		text, _, _ := strings.Cut(string(b[at:at+64]), " ")
 		return strings.TrimRight(text, "\x00")
@@ -126,9 +113,9 @@ func bzImageVersion(b []byte) string {
 	return ""
 }
 
-// bzImage checks that a PC's kernel has an entry for 64-bit loaders
+// BzImage checks that a PC's kernel has an entry for 64-bit loaders
 // (Documentation/arch/x86/boot.rst: xloadflags since protocol 2.12).
-func bzImage(b []byte) ([]byte, error) {
+func BzImage(b []byte) ([]byte, error) {
 	const entry64 = 1
 	switch {
 	case len(b) < 0x264 || string(b[0x202:0x206]) != "HdrS":
@@ -139,4 +126,23 @@ func bzImage(b []byte) ([]byte, error) {
 		return nil, errors.New("it is an i386 kernel: use one for amd64")
 	}
 	return b, nil
+}
+
+// The magic of a kernel's header (Documentation/arch/riscv/boot-image-header.rst).
+const (
+	imageMagicAt = 56
+	imageMagic   = "RSC\x05"
+)
+
+// rawImage returns the Image that a boot loader would have unpacked.
+func rawImage(b []byte) ([]byte, error) {
+	b, err := unpack.Kernel(b, unpack.Gzip)
+	if err == nil && !isImage(b) {
+		return nil, errors.New("not a RISC-V Linux Image, gzip or EFI zboot")
+	}
+	return b, err
+}
+
+func isImage(b []byte) bool {
+	return len(b) >= 64 && string(b[imageMagicAt:imageMagicAt+4]) == imageMagic
 }

@@ -3,121 +3,36 @@
 package image
 
 import (
-	"archive/tar"
-	"context"
+	"bytes"
+	"compress/gzip"
 	"encoding/binary"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
+
+	"tandem/image/internal/imagetest"
 )
 
-// fakePC has what marks a PC's kernel of some protocol, and whether 64-bit loaders can start it.
-func fakePC(protocol, flags uint16) []byte {
-	b := make([]byte, 4096)
-	copy(b[0x202:], "HdrS")
-	binary.LittleEndian.PutUint16(b[0x206:], protocol)
-	binary.LittleEndian.PutUint16(b[0x236:], flags)
-	return b
-}
-
-// forPC are the standard packages for amd64, with a kernel of each flavour.
-func forPC(kernel []byte) (list []pkg) {
-	for _, p := range standard() {
-		if !strings.HasPrefix(p.name, "linux-image-") {
-			p.arch = "amd64"
-			list = append(list, p)
+// Kernels come raw, packed with gzip, or in the EFI zboot wrapper.
+func TestRawImage(t *testing.T) {
+	raw := imagetest.FakeImage()
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	w.Write(raw)
+	w.Close()
+	zboot := imagetest.ZbootOf("gzip", b.Bytes())
+	for name, k := range map[string][]byte{"raw": raw, "gzip": b.Bytes(), "zboot": zboot} {
+		if got, err := rawImage(k); err != nil || !bytes.Equal(got, raw) {
+			t.Errorf("%s: %d bytes, %v", name, len(got), err)
 		}
 	}
-	const builtin = "kernel/drivers/virtio/virtio_pci.ko\nkernel/fs/ext4/ext4.ko\nkernel/drivers/net/virtio_net.ko\nkernel/drivers/block/virtio_blk.ko\n"
-	for _, flavour := range []string{"cloud-amd64", "amd64"} {
-		version := "6.1-" + flavour
-		list = append(list, pkg{name: "linux-image-" + flavour, fields: "Depends: linux-image-" + version + " (= 1.0)\n", arch: "amd64"},
-			pkg{name: "linux-image-" + version, arch: "amd64", files: []tar.Header{
-				file("./boot/vmlinuz-"+version, string(kernel)), file("./usr/lib/modules/"+version+"/modules.builtin", builtin)}})
-	}
-	return list
-}
-
-// Images of both processors come from one archive and one cache and are not mixed up; each has the kernel of
-// its kind.
-func TestArchitectures(t *testing.T) {
-	a := newArchive(t, append(standard(), forPC(fakePC(0x20f, 1))...))
-	build := func(arch Arch, kernel string) (*Image, error) {
-		return Build(context.Background(), Options{Dir: filepath.Join(t.TempDir(), "image"), Arch: arch, Kernel: kernel, Mirror: a.mirror, Keyring: a.keyring,
-			CacheDir: a.cache, Size: 64 << 20})
-	}
-	for _, c := range []struct {
-		arch                   Arch
-		kernel, version, words string
-		dpkg                   string
-	}{
-		{"", "linux-image-riscv64", "6.1-riscv64", "no5lvl", "riscv64"},
-		{"", "linux-image-6.1-amd64", "6.1-amd64", "root=/dev/vda", "amd64"},
-		{AMD64, "", "6.1-cloud-amd64", "root=/dev/vda", "amd64"},
-		{AMD64, "linux-image-amd64", "6.1-amd64", "root=/dev/vda", "amd64"},
-		{AMD64, "linux-image-6.1-amd64", "6.1-amd64", "root=/dev/vda", "amd64"},
-		{RISCV64, "", "6.1-riscv64", "no5lvl", "riscv64"},
-	} {
-		i, err := build(c.arch, c.kernel)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if m := i.Manifest; m.Architecture != c.dpkg || m.KernelVersion != c.version || !strings.Contains(m.Append, c.words) || !i.Current() {
-			t.Errorf("%s: manifest %+v", c.arch, m)
-		}
-		if out := debugfs(t, i.Disk, "cat /var/lib/dpkg/status"); !strings.Contains(out, "Architecture: "+c.dpkg+"\n") {
-			t.Errorf("%s: packages of another architecture:\n%s", c.arch, out)
+	liar := bytes.Clone(zboot)
+	binary.LittleEndian.PutUint32(liar[12:], 1<<31)
+	for name, k := range map[string][]byte{"empty": nil, "elf": []byte("\x7fELF" + strings.Repeat("x", 100)), "zboot that lies": liar, "cut gzip": b.Bytes()[:20]} {
+		if _, err := rawImage(k); err == nil {
+			t.Errorf("%s was taken for a kernel", name)
 		}
 	}
-	if i, err := build("", ""); err != nil || i.Manifest.Arch() != DefaultArch() {
-		t.Errorf("no processor is named: %v, %v", i, err)
-	}
-	if _, err := build(AMD64, "linux-image-riscv64"); err == nil || !strings.Contains(err.Error(), "not in the archive for amd64: check its name, for example linux-image-cloud-amd64") {
-		t.Errorf("a kernel for others: %v", err)
-	}
-}
-
-// What can't be started is refused while the image is built.
-func TestArchitectureRefusals(t *testing.T) {
-	for _, c := range []struct {
-		arch   Arch
-		kernel []byte
-		want   string
-	}{
-		{AMD64, fakePC(0x20b, 1), "too old to have a 64-bit entry point"},
-		{AMD64, fakePC(0x20f, 0), "an i386 kernel"},
-		{AMD64, fakeImage(), "not an x86 Linux kernel"},
-		{"x86_64", nil, `the architecture "x86_64" is not supported: choose riscv64 or amd64; Debian calls it amd64`},
-		{"i386", nil, `the architecture "i386" is not supported: choose riscv64 or amd64`},
-	} {
-		a := newArchive(t, forPC(c.kernel))
-		_, err := Build(context.Background(), Options{Dir: filepath.Join(t.TempDir(), "image"), Arch: c.arch, Mirror: a.mirror, Keyring: a.keyring, CacheDir: a.cache, Size: 64 << 20})
-		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %q", c.arch, err, c.want)
-		}
-	}
-	a := newArchive(t, standard())
-	_, err := Build(context.Background(), Options{Dir: filepath.Join(t.TempDir(), "image"), Arch: AMD64, Mirror: a.mirror, Keyring: a.keyring, CacheDir: a.cache})
-	if err == nil || !strings.Contains(err.Error(), "name a mirror that carries amd64") {
-		t.Errorf("a mirror without it: %v", err)
-	}
-}
-
-// Where nobody names a processor, a guest has one that there are packages for: a mirror, or a cache, need not have all
-// that the release lists.
-func TestArchitectureByPackages(t *testing.T) {
-	a := newArchive(t, append(standard(), forPC(fakePC(0x20f, 1))...))
-	other := Archs[(slices.Index(Archs, DefaultArch())+1)%len(Archs)]
-	delete(a.files, "dists/trixie/"+indexOf(DefaultArch())+".xz")
-	for _, offline := range []bool{false, true} {
-		o := Options{Dir: filepath.Join(t.TempDir(), "image"), Mirror: a.mirror, Keyring: a.keyring, CacheDir: a.cache, Size: 64 << 20, Offline: offline}
-		if i, err := Build(context.Background(), o); err != nil || i.Manifest.Arch() != other {
-			t.Errorf("offline %v: %v, %v", offline, i, err)
-		}
-		o.Arch = DefaultArch()
-		if _, err := Build(context.Background(), o); err == nil {
-			t.Errorf("offline %v: an image of packages that are not there", offline)
-		}
+	if _, err := rawImage(imagetest.ZbootOf("xzkern", imagetest.GreedyXZ)); err == nil || !strings.Contains(err.Error(), "a dictionary of 4294967295 bytes") {
+		t.Errorf("zboot that wants 4 GiB: %v", err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"tandem/host/atomicfile"
+	"tandem/image/internal/fileio"
 )
 
 // BootCache is a directory of the files that VMs boot, each named by its SHA-256:
@@ -50,7 +51,7 @@ func (c BootCache) Has(sum string) bool {
 		return false
 	}
 	defer f.Close()
-	is, _, err := hashFile(f)
+	is, _, err := fileio.HashFile(f)
 	return err == nil && is == sum
 }
 
@@ -76,22 +77,22 @@ func (c BootCache) Put(sum string, r io.Reader) error {
 
 // Files returns the hashes of the boot files that a cached manifest lists, by file name.
 func (c BootCache) Files(manifest string) (map[string]string, error) {
-	text, err := readLimited(c.Path(manifest), 16<<20)
+	text, err := fileio.ReadLimited(c.Path(manifest), 16<<20)
 	if err != nil {
 		return nil, err
 	}
 	var m Manifest
 	if err := json.Unmarshal(text, &m); err != nil {
-		return nil, fmt.Errorf("%s: %w", manifestName, err)
+		return nil, fmt.Errorf("%s: %w", ManifestName, err)
 	}
 	files := map[string]string{}
-	for _, name := range hashed {
+	for _, name := range HashedFiles {
 		sum, listed := m.SHA256[name]
 		if !listed {
 			continue
 		}
 		if !IsSum(sum) {
-			return nil, fmt.Errorf("%s gives no SHA256 of the %s", manifestName, name)
+			return nil, fmt.Errorf("%s gives no SHA256 of the %s", ManifestName, name)
 		}
 		files[name] = sum
 	}
@@ -104,7 +105,7 @@ func (c BootCache) Link(manifest string) error {
 	if err != nil {
 		return err
 	}
-	files[manifestName] = manifest
+	files[ManifestName] = manifest
 	dir := c.ImageDir(manifest)
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755)); err != nil {
 		return err
@@ -130,16 +131,16 @@ func (c BootCache) Sweep(keep func(sum string) bool) error {
 }
 
 // ManifestPath returns the path of the manifest of the image in dir.
-func ManifestPath(dir string) string { return filepath.Join(dir, manifestName) }
+func ManifestPath(dir string) string { return filepath.Join(dir, ManifestName) }
 
 // ManifestSum returns the SHA-256 of the manifest of the image in dir, which identifies all its boot files.
 func ManifestSum(dir string) (string, error) {
-	text, err := readLimited(ManifestPath(dir), 16<<20)
+	text, err := fileio.ReadLimited(ManifestPath(dir), 16<<20)
 	return fmt.Sprintf("%x", sha256.Sum256(text)), err
 }
 
 // SeedSum returns the SHA-256 of the image's cloud-init seed, or "" if it has none.
-func (m *Manifest) SeedSum() string { return m.SHA256[seedName] }
+func (m *Manifest) SeedSum() string { return m.SHA256[SeedName] }
 
 // DiskPath returns the path of the disk of the image in dir.
-func DiskPath(dir string) string { return filepath.Join(dir, diskName) }
+func DiskPath(dir string) string { return filepath.Join(dir, DiskName) }

@@ -44,7 +44,7 @@ func SendDisk(w io.Writer, disk *os.File, from, size uint64) error {
 	}
 	block, zeros := make([]byte, maxExtent), make([]byte, maxExtent)
 	silent := 0
-	for off := nextData(disk, from, size); off < size; {
+	for off := NextData(disk, from, size); off < size; {
 		b := block[:min(maxExtent, size-off)]
 		if _, err := disk.ReadAt(b, int64(off)); err != nil {
 			return err
@@ -59,13 +59,13 @@ func SendDisk(w io.Writer, disk *os.File, from, size uint64) error {
 			}
 			silent = 0
 		}
-		off = nextData(disk, off+uint64(len(b)), size)
+		off = NextData(disk, off+uint64(len(b)), size)
 	}
 	return send(size, nil)
 }
 
-// nextData returns the first offset from off on that is not in a hole of the file.
-func nextData(f *os.File, off, size uint64) uint64 {
+// NextData returns the first offset from off on that is not in a hole of the file.
+func NextData(f *os.File, off, size uint64) uint64 {
 	at, err := f.Seek(int64(off), unix.SEEK_DATA)
 	switch {
 	case errors.Is(err, unix.ENXIO):
@@ -151,13 +151,13 @@ func (d *DiskReceiver) receive() error {
 // MiB. If there are more than limit, the last one reaches to the end of the disk.
 func DataRanges(disk *os.File, size uint64, limit int) (ranges [][2]uint64) {
 	const unit = 1 << 20
-	for off := nextData(disk, 0, size); off < size; {
+	for off := NextData(disk, 0, size); off < size; {
 		end := size
 		if hole, err := disk.Seek(int64(off), unix.SEEK_HOLE); err == nil && len(ranges) < limit-1 {
 			end = min(size, (max(uint64(hole), off+1)+unit-1)/unit*unit)
 		}
 		ranges = append(ranges, [2]uint64{off / unit * unit, end})
-		off = nextData(disk, end, size)
+		off = NextData(disk, end, size)
 	}
 	return ranges
 }

@@ -103,13 +103,13 @@ func (t *line) Done() {
 	t.l.Note(fmt.Sprintf("%s in %.1f s", t.text, time.Since(t.start).Seconds()))
 }
 
-// quiet is the Progress of a caller that gave none.
-type quiet struct{}
+// Quiet is the Progress of a caller that gave none.
+type Quiet struct{}
 
-func (quiet) Note(string)              {}
-func (quiet) Start(string, int64) Task { return quiet{} }
-func (quiet) Add(int64)                {}
-func (quiet) Done()                    {}
+func (Quiet) Note(string)              {}
+func (Quiet) Start(string, int64) Task { return Quiet{} }
+func (Quiet) Add(int64)                {}
+func (Quiet) Done()                    {}
 
 // Bytes prints bytes for people, in powers of 1024.
 func Bytes(n int64) string {

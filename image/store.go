@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"tandem/image/internal/fileio"
 )
 
 // Store is the folder of the images that have a name: one folder each.
@@ -95,7 +97,7 @@ func (s Store) has(name string) error {
 	if !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	if _, err := os.Stat(filepath.Join(name, manifestName)); err == nil {
+	if _, err := os.Stat(filepath.Join(name, ManifestName)); err == nil {
 		return fmt.Errorf("no image is called %s, but there is a directory with that name: write ./%s", name, name)
 	}
 	names := s.Names()
@@ -140,14 +142,14 @@ func (s Store) List() ([]Entry, error) {
 	list := []Entry{}
 	for _, name := range s.Names() {
 		e := Entry{Name: name, Dir: filepath.Join(s.Dir, name)}
-		e.Used, _ = folderUse(e.Dir)
-		m, err := readManifest(e.Dir)
+		e.Used, _ = FolderUse(e.Dir)
+		m, err := ReadManifest(e.Dir)
 		if err != nil {
 			e.Problem = err.Error()
 		} else {
 			e.Kind, e.Arch, e.Source, e.Disk = m.Kind, m.Arch(), m.describe(), m.DiskSize
 		}
-		if st, err := os.Stat(filepath.Join(e.Dir, manifestName)); err == nil {
+		if st, err := os.Stat(filepath.Join(e.Dir, ManifestName)); err == nil {
 			e.Made = st.ModTime()
 		}
 		list = append(list, e)
@@ -155,15 +157,15 @@ func (s Store) List() ([]Entry, error) {
 	return list, nil
 }
 
-// folderUse is the number of bytes that a folder's files take on the disk, and
+// FolderUse is the number of bytes that a folder's files take on the disk, and
 // the files.
-func folderUse(dir string) (used int64, files int) {
+func FolderUse(dir string) (used int64, files int) {
 	filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // gone meanwhile, or not for this user
 		}
 		if st, err := d.Info(); err == nil {
-			used += diskUse(st)
+			used += fileio.DiskUse(st)
 			files++
 		}
 		return nil
@@ -182,10 +184,10 @@ func (s Store) Delete(arg string, hold Hold) (int64, error) {
 		if err := s.has(arg); err != nil {
 			return 0, err
 		}
-	} else if _, err := os.Stat(filepath.Join(dir, manifestName)); err != nil {
-		return 0, fmt.Errorf("%s is not an image (it has no %s), so it is left alone: name an image", dir, manifestName)
+	} else if _, err := os.Stat(filepath.Join(dir, ManifestName)); err != nil {
+		return 0, fmt.Errorf("%s is not an image (it has no %s), so it is left alone: name an image", dir, ManifestName)
 	}
-	if disk := filepath.Join(dir, diskName); hold != nil {
+	if disk := filepath.Join(dir, DiskName); hold != nil {
 		if _, err := os.Stat(disk); err == nil {
 			release, err := hold(disk)
 			if err != nil {
@@ -194,30 +196,17 @@ func (s Store) Delete(arg string, hold Hold) (int64, error) {
 			defer func() { _ = release() }()
 		}
 	}
-	used, _ := folderUse(dir)
+	used, _ := FolderUse(dir)
 	// A folder on its way out has no image's name, also if we are interrupted.
-	gone := filepath.Join(filepath.Dir(dir), leftover+"delete-"+filepath.Base(dir))
+	gone := filepath.Join(filepath.Dir(dir), Leftover+"delete-"+filepath.Base(dir))
 	if err := os.Rename(dir, gone); err != nil {
-		return 0, fmt.Errorf("image %s: %w: run the command as the user who created the image", arg, why(err))
+		return 0, fmt.Errorf("image %s: %w: run the command as the user who created the image", arg, fileio.Why(err))
 	}
 	return used, os.RemoveAll(gone)
 }
 
-// leftover begins the names of folders that an interrupted command leaves.
-const leftover = ".tandem-"
-
-// why is an error without the operation and paths that a caller names better.
-func why(err error) error {
-	var link *os.LinkError
-	var path *fs.PathError
-	switch {
-	case errors.As(err, &link):
-		return link.Err
-	case errors.As(err, &path):
-		return path.Err
-	}
-	return err
-}
+// Leftover begins the names of folders that an interrupted command leaves.
+const Leftover = ".tandem-"
 
 // Nearest is the name that name was perhaps meant to be, or "".
 func Nearest(name string, names []string) string {
@@ -260,17 +249,17 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// readManifest reads image.json of a folder.
-func readManifest(dir string) (m Manifest, err error) {
-	text, err := readLimited(filepath.Join(dir, manifestName), 16<<20)
+// ReadManifest reads image.json of a folder.
+func ReadManifest(dir string) (m Manifest, err error) {
+	text, err := fileio.ReadLimited(filepath.Join(dir, ManifestName), 16<<20)
 	if errors.Is(err, os.ErrNotExist) {
-		return m, fmt.Errorf("%s is not an image (it has no %s): make one with tandem image build", dir, manifestName)
+		return m, fmt.Errorf("%s is not an image (it has no %s): make one with tandem image build", dir, ManifestName)
 	}
 	if err != nil {
 		return m, err
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
-		return m, fmt.Errorf("image %s: %s: %w: create the image again", dir, manifestName, err)
+		return m, fmt.Errorf("image %s: %s: %w: create the image again", dir, ManifestName, err)
 	}
 	if m.Format != manifestFormat {
 		return m, fmt.Errorf("image %s has format %d, and this tandem reads format %d: create the image again", dir, m.Format, manifestFormat)

@@ -7,7 +7,7 @@ var ofCommands = []mutant{
 	{"commands: a restore goes by the drive, not by the disk", "node/disks/restoreplan.go",
 		"\treturn byAddress\n", "\treturn byHistory\n", "./node/disks", "TestRestoreFindsItsDisks", ""},
 	{"commands: a new disk at an old address passes for the old one", "registry/diskchange.go",
-		"c.New == address && !c.Returned:", "c.New == address && c.Slot < 0:", "./node", "TestRestoreFindsItsDisks", ""},
+		"c.New == address && !c.Returned:", "c.New == address && c.Slot < 0:", "./node/disks", "TestRestoreFindsItsDisks", ""},
 	{"commands: a schedule counts a snapshot on one host like one on two", "node/snapshots/schedule.go",
 		"case twice >= keep, single && twice+once[s.Host] >= keep:", "case twice+once[s.Host] >= keep:", "./node/snapshots", "TestOutdatedKeepsSecondCopies", ""},
 	{"commands: a request to delete a disk outlives its rescue", "etcd/storage.go",

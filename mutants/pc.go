@@ -125,7 +125,7 @@ var ofPCs = append([]mutant{
 
 	// Images, and hosts that can't run them.
 	{"PC: an image gets an i386 kernel", "image/arch.go",
-		"&entry64 == 0:", "&entry64 > entry64:", "./image", "TestArchitectureRefusals", ""},
+		"&entry64 == 0:", "&entry64 > entry64:", "./image/debian", "TestArchitectureRefusals", ""},
 	{"PC: a VM is placed on a host that does not translate its code", "node/observe/observe.go",
 		"slices.Clone(out.Labels), guestLabel(arch))", "slices.Clone(out.Labels))", "./node/planner", "TestGuestsOfAHost", ""},
 }, slices.Concat(ofKernelPaths, ofKernelMap, ofDirect, ofCliffs)...)

@@ -21,6 +21,7 @@ import (
 
 	"tandem/host/term"
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 // Set is the value of --set that chooses this benchmark.
@@ -92,7 +93,7 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 
 // prepare writes a row's firmware and disk into dir.
 func prepare(ctx context.Context, dir, kind string, packages []string, script string) error {
-	path, err := image.FetchFirmware(ctx, kind, image.Options{})
+	path, err := debian.FetchFirmware(ctx, kind, debian.Options{})
 	if err != nil {
 		return err
 	}
@@ -100,7 +101,7 @@ func prepare(ctx context.Context, dir, kind string, packages []string, script st
 	if err != nil {
 		return err
 	}
-	files, err := image.PackageFiles(ctx, image.Options{Arch: image.AMD64, Packages: packages}, func(string) bool { return true })
+	files, err := debian.PackageFiles(ctx, debian.Options{Arch: image.AMD64, Packages: packages}, func(string) bool { return true })
 	if err != nil {
 		return err
 	}

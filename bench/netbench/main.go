@@ -39,6 +39,7 @@ import (
 	"tandem/host/certs"
 	"tandem/host/child"
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 type options struct {
@@ -209,10 +210,10 @@ func guest(ctx context.Context) (*image.Image, error) {
 		return nil, err
 	}
 	dir := filepath.Join(cache, "tandem", "images", "netbench")
-	if img, err := image.Open(dir); err == nil && img.Current() {
+	if img, err := image.Open(dir); err == nil && debian.Current(img) {
 		return img, nil
 	}
-	return image.Build(ctx, image.Options{Dir: dir, Packages: []string{"iperf3"}, Progress: image.NewProgress(os.Stderr)})
+	return debian.Build(ctx, debian.Options{Dir: dir, Packages: []string{"iperf3"}, Progress: image.NewProgress(os.Stderr)})
 }
 
 func bootArgs(addr string) string { return fmt.Sprintf("tandem.ip=%s/24,%s", addr, hostAddr) }

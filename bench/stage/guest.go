@@ -16,6 +16,7 @@ import (
 
 	"tandem/host/child"
 	"tandem/image"
+	"tandem/image/debian"
 )
 
 // Recipe says how a guest is made.
@@ -79,7 +80,7 @@ func (r Recipe) stamp() []byte {
 // open takes the guest from the cache, if it is there and made by this recipe.
 func (r Recipe) open(dir string) *Guest {
 	img, err := image.Open(dir)
-	if err != nil || !img.Current() {
+	if err != nil || !debian.Current(img) {
 		return nil
 	}
 	if b, err := os.ReadFile(filepath.Join(dir, stampName)); err != nil || string(b) != string(r.stamp()) {
@@ -109,7 +110,7 @@ func (r Recipe) build(ctx context.Context, dir, tandem string, p image.Progress)
 	if err != nil {
 		return err
 	}
-	_, err = image.Build(ctx, image.Options{Dir: dir, Arch: r.Arch, Packages: r.Packages, Size: r.Size, Progress: p,
+	_, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: r.Arch, Packages: r.Packages, Size: r.Size, Progress: p,
 		SSHKeys: []string{string(ssh.MarshalAuthorizedKey(key.PublicKey()))}})
 	if err != nil {
 		return err

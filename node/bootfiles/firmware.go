@@ -15,6 +15,7 @@ import (
 
 	"tandem/api"
 	"tandem/image"
+	"tandem/image/debian"
 	"tandem/node/specs"
 	"tandem/registry"
 	"tandem/vmspec"
@@ -71,7 +72,7 @@ func (bf *Finder) FetchFirmware(ctx context.Context, s *registry.Snapshot, q *bo
 func (bf *Finder) firmwareFile(ctx context.Context, kind string, fetch bool) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, downloadTime)
 	defer cancel()
-	return image.FetchFirmware(ctx, kind, image.Options{CacheDir: filepath.Join(bf.local.State, downloadsDir), Offline: !fetch})
+	return debian.FetchFirmware(ctx, kind, debian.Options{CacheDir: filepath.Join(bf.local.State, downloadsDir), Offline: !fetch})
 }
 
 // findFirmware describes the firmware that a request names.
