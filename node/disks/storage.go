@@ -71,6 +71,19 @@ func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 	if sg.records.Settings().Witness {
 		return false
 	}
+	var st registry.Storage
+	if sg.local.OnDrive(func() error { st = sg.scan(); return nil }) != nil {
+		return false // the last scan stands, and the health checks report the drive
+	}
+	if sameDisks(st, sg.storage) && now.Sub(sg.measured) < local.MeasureEvery {
+		return false
+	}
+	changed = !reflect.DeepEqual(st, sg.storage)
+	sg.storage, sg.measured = st, now
+	return changed
+}
+
+func (sg *Storage) scan() registry.Storage {
 	local.NoteDrive(sg.local.State)
 	root, _ := filepath.Abs(filepath.Join(sg.local.State, local.DisksDir))
 	st := registry.Storage{Dir: root}
@@ -97,12 +110,7 @@ func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 			st.VMs[e.Name()] = files
 		}
 	}
-	if sameDisks(st, sg.storage) && now.Sub(sg.measured) < local.MeasureEvery {
-		return false
-	}
-	changed = !reflect.DeepEqual(st, sg.storage)
-	sg.storage, sg.measured = st, now
-	return changed
+	return st
 }
 
 // diskFiles describes this host's copies of a VM's disks. Copies with a damaged mark are stale.
@@ -136,6 +144,9 @@ func sameDisks(a, b registry.Storage) bool {
 
 // ReportStorage tells etcd what the last scan found. This host plans by the scan in any case.
 func (sg *Storage) ReportStorage(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+	if sg.measured.IsZero() {
+		return // the drive has not answered yet
+	}
 	if !sg.disownRolledBack(ctx, c, s) {
 		s.Storage[sg.records.Self()] = sg.storage // the earlier report stays in etcd, as evidence for the next turn
 		return
@@ -156,7 +167,8 @@ func (sg *Storage) disownRolledBack(ctx context.Context, c *etcd.Client, s *regi
 			continue
 		}
 		text := "the disks on " + sg.records.Self() + " are older than that host has reported before, so they are stale: was its file system rolled back?"
-		if err := errors.Join(sg.local.DiskDir(vm).MarkStale(vm), sg.local.Account.GiveOne(sg.local.DiskDir(vm).MarkFile())); err != nil {
+		dir := sg.local.DiskDir(vm)
+		if err := sg.local.OnDrive(func() error { return errors.Join(dir.MarkStale(vm), sg.local.Account.GiveOne(dir.MarkFile())) }); err != nil {
 			text, done = text+" "+err.Error(), false
 		}
 		sg.records.Complain(ctx, c, vm, text)
@@ -174,7 +186,9 @@ func (sg *Storage) PruneDisks(ctx context.Context, c *etcd.Client, s *registry.S
 			if why == "" {
 				continue
 			}
-			if err := sg.local.DiskDir(vm).Remove(disk); err != nil {
+			if err := sg.local.OnDrive(func() error { return sg.local.DiskDir(vm).Remove(disk) }); errors.Is(err, local.ErrDriveHangs) {
+				return // a large file may take that long
+			} else if err != nil {
 				sg.records.Complain(ctx, c, vm, "the copy of "+disk+" on "+sg.records.Self()+" can't be deleted: "+err.Error())
 				continue
 			}

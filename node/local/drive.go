@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -60,4 +61,31 @@ func (lh *Host) PostAcceptDrive(*http.Request) (any, error) {
 		return nil, err
 	}
 	return struct{}{}, nil
+}
+
+// ErrDriveHangs is the result of OnDrive for work that has not ended in time, or was not begun.
+var ErrDriveHangs = errors.New("the drive for replicated disks does not respond: check the drives that hold it")
+
+// driveTimeout is well below the time after which the other hosts take a silent daemon for down.
+const driveTimeout = 2 * time.Second
+
+// OnDrive does work on the drive for replicated disks for a caller that must not hang with it, such as the daemon's
+// loop. Work that takes too long continues in the background, and no other work begins until it has ended.
+func (lh *Host) OnDrive(work func() error) error {
+	if lh.overdue.Load() > 0 {
+		return ErrDriveHangs
+	}
+	done := make(chan error, 1)
+	go func() { done <- work() }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(driveTimeout):
+	}
+	lh.overdue.Add(1)
+	go func() {
+		<-done
+		lh.overdue.Add(-1)
+	}()
+	return ErrDriveHangs
 }

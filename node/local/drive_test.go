@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"tandem/registry"
 )
@@ -35,4 +36,30 @@ func TestUnmountedDrive(t *testing.T) {
 	if err := errors.Join(err, lh.MakeDiskDirFor("db", replicated)); err != nil {
 		t.Errorf("after the operator's word: %v", err)
 	}
+}
+
+// Work on a drive that hangs holds its caller up once, and nothing else touches the drive until that work has ended.
+func TestHangingDrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lh := &Host{Options: Options{State: t.TempDir()}}
+		if err := os.Mkdir(filepath.Join(lh.State, DisksDir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		thaw := make(chan struct{})
+		if err := lh.OnDrive(func() error { <-thaw; return nil }); !errors.Is(err, ErrDriveHangs) {
+			t.Errorf("work that hangs: %v", err)
+		}
+		replicated := registry.Spec{Disks: []registry.Disk{"replicated:0123456789ab"}}
+		if err := lh.MakeDiskDirFor("db", replicated); !errors.Is(err, ErrDriveHangs) {
+			t.Errorf("a copy with replicated disks: %v", err)
+		}
+		if err := lh.MakeDiskDirFor("diskless", registry.Spec{}); err != nil {
+			t.Errorf("a copy that needs no drive: %v", err)
+		}
+		close(thaw)
+		synctest.Wait()
+		if err := lh.MakeDiskDirFor("db", replicated); err != nil {
+			t.Errorf("after the drive has recovered: %v", err)
+		}
+	})
 }

@@ -60,17 +60,22 @@ func (lh *Host) MakeDiskDir(vm string) error {
 	return lh.makeEmptyDiskDir(vm)
 }
 
-// MakeDiskDirFor is makeDiskDir for a copy that starts. One without replicated disks needs no drive.
+// MakeDiskDirFor is MakeDiskDir for a copy that starts, and never hangs. A copy without replicated disks needs no drive.
 func (lh *Host) MakeDiskDirFor(vm string, spec registry.Spec) error {
-	if len(specs.ReplicatedDisks(spec)) == 0 {
-		return lh.makeEmptyDiskDir(vm)
+	if len(specs.ReplicatedDisks(spec)) > 0 {
+		return lh.OnDrive(func() error { return lh.MakeDiskDir(vm) })
 	}
-	return lh.MakeDiskDir(vm)
+	if err := lh.OnDrive(func() error { return lh.makeEmptyDiskDir(vm) }); !errors.Is(err, ErrDriveHangs) {
+		return err
+	}
+	return nil
 }
 
 func (lh *Host) makeEmptyDiskDir(vm string) error {
 	dir := string(lh.DiskDir(vm))
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) {
+		return lh.Account.GiveOne(dir)
+	} else if err != nil {
 		return err
 	}
 	return errors.Join(lh.Account.GiveOne(dir), atomicfile.SyncDir(filepath.Dir(dir)))
