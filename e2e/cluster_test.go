@@ -48,19 +48,17 @@ const labWorld = "world"
 // ns names a host's namespace.
 func (l *lab) ns(host string) string { return l.name + "-" + host }
 
-// labs has a place for each lab that may be there at once. TANDEM_LAB tells those of several
+// labs has the numbers of the labs that are there. TANDEM_LAB tells those of several
 // processes apart.
-var labs [8]sync.Mutex
+var labs sync.Map
 
 func nameLab(t *testing.T) string {
-	for n := range labs {
-		if labs[n].TryLock() {
-			t.Cleanup(labs[n].Unlock)
+	for n := 0; ; n++ {
+		if _, taken := labs.LoadOrStore(n, true); !taken {
+			t.Cleanup(func() { labs.Delete(n) })
 			return fmt.Sprint(cmp.Or(os.Getenv("TANDEM_LAB"), "tdm"), n)
 		}
 	}
-	t.Fatal("too many labs")
-	return ""
 }
 
 func newLab(t *testing.T, hosts ...string) *lab {
