@@ -56,7 +56,12 @@ func TestReplicatedLive(t *testing.T) {
 	writes("10000", "two")
 	c.refused("a", "disk detach db 0", "root disk")
 	step("disk detach db 1 --yes")
-	step("disk attach db " + c.vm("a", "db").Detached[0].Disk)
+	c.refused("a", "disk attach db replicated,size=16M,flush=never", "flush=one")
+	again := c.vm("a", "db").Detached[0].Disk + ",flush=one"
+	step("disk attach db " + again)
+	if disks := c.vm("a", "db").Spec.Disks; string(disks[1]) != again {
+		c.fatalf("the VM has the disks %v after %s was attached", disks, again)
+	}
 	reads(2, "10000", "two")
 
 	c.run("ip", "netns", "exec", c.ns(labWorld), binary(t), "store", "create", "nbd://10.99.0.1:10809/data", "64M")

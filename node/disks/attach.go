@@ -27,10 +27,10 @@ import (
 // attachReplicated puts a new replicated disk, or one that was detached, into an empty drive.
 func (dr *Drives) attachReplicated(r *http.Request, s *registry.Snapshot, v registry.VM, slot int, q nodeapi.AttachRequest) (any, error) {
 	ctx, runs := r.Context(), observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary)
-	d, detached := specs.DetachedDisk(v, string(q.Disk))
+	d, detached := specs.DetachedDisk(v, q.Disk.Address())
 	job := DiskJob{Adopt: !runs}
 	switch {
-	case q.Disk == vmspec.Replicated:
+	case q.Disk.Address() == vmspec.Replicated:
 		d = registry.DetachedDisk{Disk: site.NewReplicated(), Size: q.Bytes}
 		job.Create, job.Bytes = d.Disk, d.Size
 		if err := specs.CheckReplicatedSize(d.Size); err != nil {
@@ -52,7 +52,7 @@ func (dr *Drives) attachReplicated(r *http.Request, s *registry.Snapshot, v regi
 		return nil, err
 	}
 	return dr.records.Edit(ctx, v.Name, func(v *registry.VM) {
-		specs.PutDisk(&v.Spec, slot, registry.Disk(d.Disk), d.Size)
+		specs.PutDisk(&v.Spec, slot, q.Disk.At(d.Disk), d.Size)
 		v.NoteDiskChange(registry.DiskChange{At: time.Now().UTC(), Slot: slot, New: d.Disk, Returned: detached})
 		specs.ForgetDetached(v, d.Disk)
 	})

@@ -120,11 +120,15 @@ func (dr *Drives) PostAttach(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	replicated := vmspec.IsReplicated(q.Disk) && len(q.Disk.Options()) == 0
-	if err := specs.CheckPlace(q.Disk); err != nil && !replicated {
+	replicated := vmspec.IsReplicated(q.Disk)
+	if replicated {
+		if err := vmspec.CheckDisk(q.Disk); err != nil {
+			return nil, api.Refuse("%w", err)
+		}
+	} else if err := specs.CheckPlace(q.Disk); err != nil {
 		return nil, err
 	}
-	if q.Bytes != 0 && q.Disk != vmspec.Replicated {
+	if q.Bytes != 0 && q.Disk.Address() != vmspec.Replicated {
 		return nil, api.Refuse("disk %s already has a size: omit the size", q.Disk)
 	}
 	slot := slices.Index(v.Spec.Disks, registry.EmptyDrive)

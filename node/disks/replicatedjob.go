@@ -155,6 +155,9 @@ func staleStartable(s *registry.Snapshot, v registry.VM, host string) error {
 func lossOf(s *registry.Snapshot, v registry.VM, host string) string {
 	files := s.Storage[host].VMs[v.Name]
 	written := files.Written.Local().Format(time.DateTime + " MST")
+	if files.Written.IsZero() { // a replica had the files open when the host last reported them
+		written = "an unknown time"
+	}
 	text := "The copy on " + host + " was last written at " + written + ": everything that " + v.Name + " wrote after that is lost"
 	if files.Incomplete {
 		text = "The copy on " + host + " was still being resynchronized at " + written + ": it mixes old and new blocks, so its file systems may be damaged and any data may be lost"
