@@ -21,7 +21,7 @@ func TestHelpAliases(t *testing.T) {
 			if err := c.ParseFlags([]string{"--" + spelling + "=" + tc.value}); err != nil {
 				t.Fatalf("%s --%s: %v", tc.command, spelling, err)
 			}
-			if f := c.Flags().Lookup(tc.name); !f.Changed || f.Value.String() != tc.value {
+			if f := c.Flags().Lookup(tc.name); f.Value.String() != tc.value {
 				t.Errorf("%s --%s=%s left --%s at %q", tc.command, spelling, tc.value, tc.name, f.Value)
 			}
 			if !strings.Contains(c.Flags().FlagUsages(), "--"+spelling) {

@@ -38,7 +38,7 @@ func cloneCommand() *cobra.Command {
 		})
 	c.Long = "Creates the VM NEW with copies of the disks of NAME. A running VM keeps running: its clone boots\n" +
 		"from the disks as they were at one instant, as after a power cut. Disks in a store are copied within\n" +
-		"the same store, under the new name; the store must run with --dir (--folder) for that.\n\n" +
+		"the same store, under the new name; the store must run with --dir for that.\n\n" +
 		"The clone has its own MAC address, so DHCP gives it a different IP address. Everything on the disks\n" +
 		"is the same, including the host name, SSH host keys, /etc/machine-id and static addresses. Change\n" +
 		"these before both VMs are on the same network."

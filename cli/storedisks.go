@@ -67,7 +67,7 @@ func told(ctx context.Context, c *cobra.Command, o *output, disk, what string) e
 
 func storeCreateCommand() *cobra.Command {
 	return aboutDisk("create DISK SIZE", "Create an empty disk in a running store",
-		"Creates NAME.raw in the store's --dir (--folder) and serves it immediately.\nThe file takes up space only as it is written.\n"+
+		"Creates NAME.raw in the store's --dir and serves it immediately.\nThe file takes up space only as it is written.\n"+
 			"tandem create NAME --disk DISK --disk-size SIZE does the same for a new VM.",
 		"  tandem store create nbd://10.0.0.5/data 20G\n  tandem disk attach web nbd://10.0.0.5/data", 2, 2, "the nbd:// address of the new disk, and its size",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
@@ -101,7 +101,7 @@ func storeResizeCommand() *cobra.Command {
 func storeDeleteCommand() *cobra.Command {
 	var yes bool
 	c := aboutDisk("delete DISK", "Delete a disk and all its data from a store",
-		"Deletes an unused disk from the store's --dir (--folder). If the disk belongs to a protected VM,\n"+
+		"Deletes an unused disk from the store's --dir. If the disk belongs to a protected VM,\n"+
 			"even one that is off, --yes is required.",
 		"  tandem store delete nbd://10.0.0.5/data", 1, 1, "the nbd:// address of a disk",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
