@@ -8,8 +8,8 @@ BIN = bin/tandem
 
 .PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-cluster-moves chaos-power bench-replicated failovers chaos-postgres chaos-double chaos-moves chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
 
-# What the program says of its source. A source without git says nothing.
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null)
+# What the program says of its source. A source without git has no commit or date.
+VERSION ?= $(shell sed -n 's/^var version = "\(.*\)"/\1/p' cli/version.go)
 COMMIT ?= $(shell git rev-parse HEAD 2>/dev/null)
 DATE ?= $(shell TZ=UTC git log -1 --format=%cd --date=format-local:%Y-%m-%dT%H:%M:%SZ 2>/dev/null)
 LDFLAGS = -X tandem/cli.version=$(VERSION) -X tandem/cli.commit=$(COMMIT) -X tandem/cli.date=$(DATE)
@@ -240,8 +240,8 @@ netbench: tools build ## iperf3 and pings with and without a backup, as root; fl
 NFPM = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.0
 ARCHES ?= amd64 arm64 riscv64
 DIST ?= dist
-PACKAGE_VERSION ?= $(shell git describe --tags --match 'v[0-9]*' 2>/dev/null | sed 's/^v//' | grep . || \
-	echo 0.0.0~git$(shell TZ=UTC git log -1 --format=%cd --date=format-local:%Y%m%d%H%M%S 2>/dev/null).$(shell git rev-parse --short=12 HEAD 2>/dev/null))
+# A version in development sorts before its release, and after those of earlier commits.
+PACKAGE_VERSION ?= $(subst -dev,~git$(shell echo $(DATE) | tr -cd 0-9).$(shell echo $(COMMIT) | cut -c-12),$(VERSION))
 packages: build ## .deb and .rpm, for each of ARCHES, in DIST: the same source gives the same bytes
 	rm -rf $(DIST) && mkdir -p $(DIST)/man $(DIST)/completion
 	for a in $(ARCHES); do \

@@ -8,7 +8,6 @@ import (
 	"io"
 	"runtime"
 	"runtime/debug"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,9 +19,12 @@ import (
 	"tandem/node/observe"
 )
 
+// version is the number of this release, with -dev while it is in development. The Makefile reads it here.
+var version = "0.4.0-dev"
+
 // What the Makefile says of the source, since the go command does not always see its
 // repository.
-var version, commit, date string
+var commit, date string
 
 // build is what the program knows of itself.
 type build struct {
@@ -37,13 +39,11 @@ type build struct {
 
 // readBuild reads what the go command put into the program.
 func readBuild() build {
-	b := build{Version: "unknown", Machine: uint64(machine.Version), Commit: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	info, ok := debug.ReadBuildInfo()
-	if ok {
-		b.Version = cmp.Or(info.Main.Version, b.Version)
+	b := build{Version: version, Machine: uint64(machine.Version), Commit: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	if info, ok := debug.ReadBuildInfo(); ok {
 		b.settings(info.Settings)
 	}
-	b.Version, b.Commit = cmp.Or(version, b.Version), cmp.Or(commit, b.Commit)
+	b.Commit = cmp.Or(commit, b.Commit)
 	if t, err := time.Parse(time.RFC3339, date); err == nil {
 		b.Date = t.UTC()
 	}
@@ -52,7 +52,7 @@ func readBuild() build {
 
 // String is a build in few words: its version and the beginning of its commit.
 func (b build) String() string {
-	if b.Commit == "unknown" || strings.Contains(b.Version, b.Commit[:min(7, len(b.Commit))]) {
+	if b.Commit == "unknown" {
 		return b.Version
 	}
 	return fmt.Sprintf("%s (%.7s)", b.Version, b.Commit)
