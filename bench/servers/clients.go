@@ -37,8 +37,13 @@ func (c client) run(ctx context.Context, t target, length time.Duration) (result
 			return result{}, err
 		}
 	}
+	return timeRequests(ctx, t, length, requests)
+}
+
+// timeRequests repeats each of the requests in a goroutine of its own.
+func timeRequests(ctx context.Context, t target, length time.Duration, requests []func() error) (result, error) {
 	t.rendezvous.wait(wholeLoad)
-	latencies, errs := make([][]time.Duration, t.connections), make([]error, t.connections)
+	latencies, errs := make([][]time.Duration, len(requests)), make([]error, len(requests))
 	var wg sync.WaitGroup
 	start := time.Now()
 	for i, request := range requests {

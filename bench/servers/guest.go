@@ -29,7 +29,8 @@ func makeGuest(ctx context.Context, tandem string) (*stage.Guest, error) {
 	return stage.Recipe{
 		Name: "bench-servers", Arch: image.AMD64, Size: 4 << 30,
 		Packages: []string{"redis-server", "nginx", "postgresql", "mariadb-server-core", "mariadb-client-core", "mosquitto",
-			"openjdk-21-jdk-headless", "libtomcat11-embed-java", "libtomcat11-java", "wrk", "sysbench", "util-linux", "sed", "grep", "hostname"},
+			"openjdk-21-jdk-headless", "libtomcat11-embed-java", "libtomcat11-java", "bind9", "etcd-server",
+			"wrk", "sysbench", "dnsperf", "util-linux", "sed", "grep", "hostname"},
 		Prepare: "mkdir /bench && cat >/bench/Service.java <<'END'\n" + javaSource + "END\n" + prepareScript,
 	}.Make(ctx, tandem, image.NewProgress(os.Stderr))
 }

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // A server is a program that guest/serve.sh starts.
@@ -41,7 +43,7 @@ type target struct {
 	root chroot
 	host string
 	rate float64 // requests per second in the previous run of this load, or 0
-	// connections is how many the loads of Redis, nginx, Mosquitto and Tomcat open.
+	// connections is how many requests are outstanding at once in the loads that are not of SQL databases.
 	connections int
 	rendezvous  *rendezvous // nil without --same-rate
 }
@@ -57,6 +59,8 @@ const (
 	nginxURL  = "http://HOST/index.html"
 	tomcatURL = "http://HOST:8080/orders?count=20"
 	mqttPort  = "1883"
+	dnsPort   = "5300"
+	etcdPort  = "2379"
 )
 
 // A JVM compiles a method after a number of calls, not after a time. So its row is warmed up until it has served
@@ -88,6 +92,12 @@ var servers = []server{
 	}},
 	{"mosquitto", listens(mqttPort), []load{
 		{"mqtt", mosquittoClient.run, mosquittoClient},
+	}},
+	{"bind", listens(dnsPort), []load{
+		{"bind", dnsperf, nil},
+	}},
+	{"etcd", answersHTTP("http://HOST:" + etcdPort + "/health"), []load{
+		{"etcd-put", etcdPuts, nil},
 	}},
 	{"tomcat", answersHTTP(tomcatURL), []load{
 		{java, wrk(tomcatURL), nil},
@@ -226,6 +236,34 @@ func sysbench(test string, threads int) generator {
 		}
 		return parseSysbench(out)
 	}
+}
+
+// dnsperf keeps many queries outstanding on one socket.
+func dnsperf(ctx context.Context, t target, length time.Duration) (result, error) {
+	queries := "/tmp/queries-" + t.host
+	if err := os.WriteFile(t.root.path(queries), []byte("www.example A\n"), 0o644); err != nil {
+		return result{}, err
+	}
+	out, err := t.run(ctx, "dnsperf", "-s", "HOST", "-p", dnsPort, "-d", queries, "-q", strconv.Itoa(t.connections),
+		"-l", wholeSeconds(length), "-O", "latency-histogram")
+	if err != nil {
+		return result{}, err
+	}
+	return parseDnsperf(out)
+}
+
+// etcdPuts has many clients share one connection, as the goroutines of a program that uses etcd do.
+func etcdPuts(ctx context.Context, t target, length time.Duration) (result, error) {
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{net.JoinHostPort(t.host, etcdPort)}, Context: ctx})
+	if err != nil {
+		return result{}, err
+	}
+	defer c.Close()
+	put := func() error {
+		_, err := c.Put(ctx, "key", "value")
+		return err
+	}
+	return timeRequests(ctx, t, length, slices.Repeat([]func() error{put}, t.connections))
 }
 
 func wholeSeconds(d time.Duration) string { return strconv.Itoa(int(d.Seconds())) }

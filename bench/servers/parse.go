@@ -130,9 +130,6 @@ func parsePgbench(text, log string) (result, error) {
 	return o.finish(r)
 }
 
-// histogramLine matches a latency in milliseconds, a bar and a count.
-var histogramLine = regexp.MustCompile(`(?m)^ *([\d.]+) \|[* ]* (\d+)$`)
-
 func parseSysbench(text string) (result, error) {
 	o := output{program: "sysbench", text: text}
 	o.refuse(`FATAL|ignored errors: +[1-9]|reconnects: +[1-9]`)
@@ -140,17 +137,34 @@ func parseSysbench(text string) (result, error) {
 		requests: int(o.number("the number of transactions", `^ *transactions: +(\d+)`)),
 		rate:     o.number("the rate", `^ *transactions: +\d+ +\(([\d.]+) per sec`),
 	}
-	var latencies []time.Duration
-	for _, bucket := range histogramLine.FindAllStringSubmatch(text, -1) {
-		count, _ := strconv.Atoi(bucket[2]) // the pattern allows only digits
-		latencies = append(latencies, slices.Repeat([]time.Duration{o.duration(bucket[1] + "ms")}, count)...)
-	}
-	if len(latencies) != r.requests {
-		o.fail("its histogram has %d of %d transactions", len(latencies), r.requests)
-	} else if r.requests > 0 {
-		r.median, r.p99 = percentiles(latencies)
-	}
+	r.median, r.p99 = o.histogram(`^ *([\d.]+) \|[* ]* (\d+)$`, "ms", r.requests)
 	return o.finish(r)
+}
+
+func parseDnsperf(text string) (result, error) {
+	o := output{program: "dnsperf", text: text}
+	o.refuse(`Queries lost: +[1-9]|SERVFAIL|REFUSED|NXDOMAIN`)
+	r := result{
+		requests: int(o.number("the number of queries", `^ *Queries completed: +(\d+)`)),
+		rate:     o.number("the rate", `^ *Queries per second: +([\d.]+)`),
+	}
+	r.median, r.p99 = o.histogram(`^ *[\d.]+ - ([\d.]+): +(\d+)$`, "s", r.requests)
+	return o.finish(r)
+}
+
+// histogram reads the lines that match a pattern, whose groups are a latency in some unit and a count.
+func (o *output) histogram(pattern, unit string, requests int) (median, p99 time.Duration) {
+	var latencies []time.Duration
+	for _, bucket := range regexp.MustCompile("(?m)"+pattern).FindAllStringSubmatch(o.text, -1) {
+		count, _ := strconv.Atoi(bucket[2]) // the pattern allows only digits
+		latencies = append(latencies, slices.Repeat([]time.Duration{o.duration(bucket[1] + unit)}, count)...)
+	}
+	if len(latencies) != requests {
+		o.fail("its histogram has %d of %d requests", len(latencies), requests)
+	} else if requests > 0 {
+		return percentiles(latencies)
+	}
+	return 0, 0
 }
 
 // percentiles sorts at least one latency, and returns the median and the 99th percentile by nearest rank.

@@ -37,6 +37,19 @@ mosquitto)
 	printf '%s\n' 'listener 1883 0.0.0.0' 'allow_anonymous true' 'set_tcp_nodelay true' 'connection_messages false' >/tmp/mosquitto.conf
 	exec $nobody mosquitto -c /tmp/mosquitto.conf
 	;;
+bind)
+	printf '%s\n' '$TTL 3600' '@ SOA ns admin 1 3600 600 86400 60' '@ NS ns' 'ns A 192.0.2.1' 'www A 192.0.2.2' >/tmp/example.zone
+	cat >/tmp/named.conf <<-END
+		options { directory "/tmp"; pid-file none; session-keyfile none; listen-on port 5300 { any; }; listen-on-v6 { none; };
+			recursion no; notify no; dnssec-validation no; };
+		controls {};
+		zone "example" { type primary; file "example.zone"; };
+	END
+	exec $nobody named -f -n 1 -c /tmp/named.conf
+	;;
+etcd)
+	exec $nobody etcd --data-dir etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379 --log-level error
+	;;
 tomcat)
 	# The heap and the collector are named because the JVM would choose them by the size of the machine.
 	exec $nobody java -Xms256m -Xmx256m -XX:+UseSerialGC -cp 'java:java/*' Service
