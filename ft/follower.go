@@ -283,7 +283,7 @@ func (f *Follower) Receive(now Time, m Message) {
 	case Ready:
 		err = f.loaded(now, m)
 	case Ack:
-		f.ReceiveAck(now, m)
+		err = f.ack(now, m)
 	case Bye:
 		if m.Why == Succeeded && f == f.p.successor {
 			f.p.halt(switched)
@@ -294,17 +294,6 @@ func (f *Follower) Receive(now Time, m Message) {
 		err = fmt.Errorf("it sent an unexpected %T", m)
 	}
 	if err != nil {
-		f.lost(now, err.Error())
-	}
-}
-
-// ReceiveAck is Receive for an Ack. It saves the allocation of a Message.
-func (f *Follower) ReceiveAck(now Time, a Ack) {
-	if !f.paired() || !f.up {
-		return
-	}
-	f.Heard(now)
-	if err := f.ack(now, a); err != nil {
 		f.lost(now, err.Error())
 	}
 }

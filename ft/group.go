@@ -200,7 +200,7 @@ func (f *Follower) tell() {
 	}
 	if stable := p.Logged(); t.limited && stable > t.stable {
 		t.stable = stable
-		f.send(p.stables.Box(Stable{stable}))
+		f.send(Stable{stable})
 	}
 }
 

@@ -267,31 +267,6 @@ func TestBackupsShareEntries(t *testing.T) {
 	}
 }
 
-// Sending an output's entry and taking its acknowledgements allocates no more for two backups than for one.
-func TestSecondBackupAllocatesNothing(t *testing.T) {
-	allocations := func(backups int) float64 {
-		p, now, _ := quietTrio(t)
-		if backups == 1 {
-			p.followers[1].lost(now, "the test needs one backup")
-			p.Claimed(now, p.owned+1, Won)
-		}
-		n := testing.AllocsPerRun(1000, func() {
-			holdOutput(t, p, now)
-			for _, f := range p.followers {
-				f.ReceiveAck(now, Ack{Received: p.seq, Progress: Progress{Executed: p.seq - 1}, Echo: now})
-			}
-			p.Actions()
-		})
-		if s := p.Status(); p.Backups() != backups || s.State != Protected || s.Held > 0 {
-			t.Fatalf("%d of %d backups are left: %+v", p.Backups(), backups, s)
-		}
-		return n
-	}
-	if one, two := allocations(1), allocations(2); two > one {
-		t.Errorf("an output takes %v allocations with two backups, and %v with one", two, one)
-	}
-}
-
 // The entries that mute and poll a network card wait for the output that follows them, and share its message.
 func TestTransmitEntriesWait(t *testing.T) {
 	p, now, output := quietTrio(t)

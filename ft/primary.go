@@ -39,8 +39,6 @@ type Primary struct {
 	batch       batch     // the last one that was sent, which other followers may share
 	lastControl event.Seq // the last entry that urgentControl selects
 
-	stables event.Slab[Message, Stable] // so that a Stable message needs no allocation of its own
-
 	claims bool // even a dismissal ends with a claim: see ClaimToDismiss
 	hurry  Time // until then no entry waits for others: see Hurry
 	linger Time // how long the entries of a held output may wait for others: see Linger

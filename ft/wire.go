@@ -162,16 +162,6 @@ func DecodeMessage(b []byte, codec Codec) (Message, error) {
 	return m, nil
 }
 
-// DecodeAck returns the Ack in b without an allocation. If b is anything else, ok is false.
-func DecodeAck(b []byte) (a Ack, ok bool) {
-	r := reader{b: b}
-	if r.byte() != wireAck {
-		return a, false
-	}
-	a = r.ack()
-	return a, r.err == nil && len(r.b) == 0
-}
-
 // reader takes fields from the head of b until one is missing.
 type reader struct {
 	b   []byte

@@ -119,10 +119,6 @@ func FuzzMessage(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := DecodeMessage(b, toyCodec)
-		_, isAck := m.(Ack)
-		if a, ok := DecodeAck(b); ok != isAck || ok && m != a {
-			t.Fatalf("DecodeAck returns %#v, %v, but DecodeMessage %#v, %v", a, ok, m, err)
-		}
 		if err != nil {
 			return
 		}

@@ -20,7 +20,6 @@ type Recorder struct {
 	sink func(event.Entry)
 	open bool // the last entry did not end its group
 
-	marks event.Slab[event.Input, event.OutputMark]
 }
 
 // NewRecorder returns a Recorder of a machine whose log has come to entry last
@@ -85,7 +84,7 @@ func (r *Recorder) mark() error {
 	if !r.unmarked {
 		return nil
 	}
-	in := r.marks.Box(event.OutputMark{Last: r.output})
+	var in event.Input = event.OutputMark{Last: r.output}
 	e := event.Entry{Seq: r.seq + 1, Step: r.m.Step(), GoLive: !r.open, Input: in}
 	if err := r.apply(e, in); err != nil {
 		return err

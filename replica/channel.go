@@ -203,10 +203,6 @@ func (r *Replica) packet(l *line, b []byte) {
 	case len(b) == 0:
 		err = errors.New("an empty packet")
 	case b[0] == packetMessage:
-		if a, ok := ft.DecodeAck(b[1:]); ok && l.follower != nil {
-			l.follower.ReceiveAck(r.now, a)
-			return
-		}
 		var m ft.Message
 		if m, err = ft.DecodeMessage(b[1:], codec); err == nil {
 			err = r.role.message(l, m)

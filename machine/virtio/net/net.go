@@ -92,10 +92,9 @@ type Device struct {
 	stats        Stats
 	deferred     deferred
 
-	arena   event.Arena // of transmitted frames
-	outputs event.Slab[event.OutputBody, event.FrameOut]
-	chains  []virtio.Chain // of the frame being received; only the memory is reused
-	head    [headerSize]byte
+	arena  event.Arena    // of transmitted frames
+	chains []virtio.Chain // of the frame being received; only the memory is reused
+	head   [headerSize]byte
 }
 
 // New returns the device for a slot of the board; its link is up.
@@ -220,7 +219,7 @@ func (b backend) transmit(c virtio.Chain) (sent int, ok bool) {
 		return 0, false
 	}
 	if f, ok := b.gather(c, n); ok {
-		b.emit(b.outputs.Box(event.FrameOut{Device: b.slot, Frame: f}))
+		b.emit(event.FrameOut{Device: b.slot, Frame: f})
 		sent = len(f.Data)
 	} else {
 		b.stats.TxDropped++
