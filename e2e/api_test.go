@@ -109,6 +109,7 @@ func (c *apiClient) follow(id string, limit time.Duration, stop func(kind string
 // tells of it when it is read again; samples of both hosts are there, a WebSocket joins
 // the console, and ends with its token.
 func TestAPI(t *testing.T) {
+	t.Parallel()
 	img := guest(t)
 	hosts := []string{"n1", "n2", "n3"}
 	l, _ := newCluster(t, img, hosts...)

@@ -319,6 +319,7 @@ func check(t *testing.T, s demo.Summary) {
 
 // Killing both loses nothing that was acknowledged: redis flushed it first.
 func TestKillBoth(t *testing.T) {
+	t.Parallel()
 	if s := runDemo(t, "--kill", "both", "--before", "3s", "--after", "2s"); s.Acknowledged == 0 || s.Lost != 0 {
 		t.Errorf("%d writes acknowledged, %d lost", s.Acknowledged, s.Lost)
 	}
@@ -328,6 +329,7 @@ func TestKillBoth(t *testing.T) {
 // a fraction of what the guest has read. A primary that is stopped until then halts when
 // it wakes.
 func TestReadsByBackup(t *testing.T) {
+	t.Parallel()
 	sum := runDemo(t, "--reads", "backup", "--kill", "stopped")
 	check(t, sum)
 	if sum.BootLogBytes > 4<<20 {
@@ -338,18 +340,21 @@ func TestReadsByBackup(t *testing.T) {
 // Each copy has a disk of its own: the survivor's has all that was acknowledged, and so
 // has that of the backup that is made anew.
 func TestReplicatedDisks(t *testing.T) {
+	t.Parallel()
 	check(t, runDemo(t, "--disks", "replicated", "--reads", "backup", "--again", "--before", "2s", "--after", "2s"))
 }
 
 // Roles change three times under load, each time with a new backup: nothing is lost,
 // and the client keeps its one connection.
 func TestSwitchRoles(t *testing.T) {
+	t.Parallel()
 	check(t, runDemo(t, "--kill", "switch", "--before", "2s", "--after", "2s", "--engine", "jit"))
 }
 
 // Killing either copy at random moments of a load loses no acknowledged write and opens no
 // second connection; nor does killing the survivor, when it has a new backup.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	rounds := 2
 	if s := os.Getenv("TANDEM_CHAOS"); s != "" {
 		fmt.Sscan(s, &rounds)

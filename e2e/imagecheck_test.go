@@ -20,6 +20,7 @@ import (
 // A trial boot passes a sound image without changing it, finds a file system that is on no disk, and
 // takes a screenshot of a machine that does not boot.
 func TestImageCheck(t *testing.T) {
+	t.Parallel()
 	img, dir := guestFor(t, image.AMD64), t.TempDir()
 	disk := filepath.Join(img, "disk.raw")
 	check := func(want string, args ...string) trial.Report {

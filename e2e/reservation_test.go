@@ -24,7 +24,7 @@ import (
 
 // sharedDiskModules are what a guest needs to serve a SCSI disk and to use it, in the order
 // to load them.
-var sharedDiskModules = []string{"crc32c_generic", "libcrc32c", "configfs", "scsi_common", "scsi_mod", "sd_mod",
+var sharedDiskModules = []string{"libcrc32c", "configfs", "scsi_common", "scsi_mod", "sd_mod",
 	"target_core_mod", "target_core_file", "iscsi_target_mod", "scsi_transport_iscsi", "libiscsi", "libiscsi_tcp", "iscsi_tcp",
 	"llc", "stp", "bridge", "veth"}
 
@@ -33,7 +33,7 @@ var sharedDiskModules = []string{"crc32c_generic", "libcrc32c", "configfs", "scs
 // alone; then the next primary is stopped, and wakes too late. No test may count on such a
 // disk on this host, so a guest makes one, with Debian's kernel, and runs it all.
 func TestReservations(t *testing.T) {
-	onSharedDisk(t,
+	onSharedDisk(t, image.RISCV64, // which also shows that tandem runs on such a host
 		"export TMPDIR=/mnt TANDEM_SHARED_DISK='/dev/sda /dev/sdb'; /tests/filedisk.test -test.v -test.run Reservation",
 		"/tests/filedisk.test -test.v -test.run ConfinedTakeover",
 		"sg_persist --out --register-ignore --param-sark=1 /dev/sda && sg_persist --out --clear --param-rk=1 /dev/sda", // as docs/storage.md says
@@ -41,19 +41,23 @@ func TestReservations(t *testing.T) {
 }
 
 // So does a cluster of two hosts and a witness: the host of its primary dies, and comes back.
-func TestSharedCluster(t *testing.T) { onSharedDisk(t, "sh /tests/shared-cluster.sh") }
-
-// sanImage builds the guest that makes the disk, once.
-var sanImage = sync.OnceValues(func() (string, error) { return cachedImage(image.RISCV64, "san", "open-iscsi,sg3-utils,iproute2") })
+func TestSharedCluster(t *testing.T) {
+	onSharedDisk(t, image.DefaultArch(), "sh /tests/shared-cluster.sh")
+}
 
 // onSharedDisk runs commands in a guest that has made the disk, beside other tests.
-func onSharedDisk(t *testing.T, commands ...string) {
+func onSharedDisk(t *testing.T, arch image.Arch, commands ...string) {
 	t.Helper()
 	t.Parallel()
 	binary(t)
-	from := must(sanImage())
+	building.Lock()
+	from, err := cachedImage(arch, "san-"+string(arch), "open-iscsi,sg3-utils,iproute2")
+	building.Unlock()
+	if err != nil {
+		t.Fatal(err)
+	}
 	img, disk := copyImage(t, from), filepath.Join(t.TempDir(), "tests.raw")
-	if b, err := exec.Command("mke2fs", "-q", "-t", "ext4", "-d", sharedDiskTests(t, from), disk, "128M").CombinedOutput(); err != nil {
+	if b, err := exec.Command("mke2fs", "-q", "-t", "ext4", "-d", sharedDiskTests(t, arch, from), disk, "128M").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, b)
 	}
 	vm := start(t, "run", "--kernel", img+"/kernel", "--initrd", img+"/initrd", "--append", "root=/dev/vda rw console=ttyS0 quiet",
@@ -70,11 +74,11 @@ func onSharedDisk(t *testing.T, commands ...string) {
 	vm.powerOff()
 }
 
-// building keeps tests that run beside each other from compiling the same twice.
+// building keeps tests that run beside each other from building the same twice.
 var building sync.Mutex
 
 // sharedDiskTests makes the folder with all that the guest runs.
-func sharedDiskTests(t *testing.T, image string) (dir string) {
+func sharedDiskTests(t *testing.T, arch image.Arch, from string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	for _, args := range [][]string{
@@ -82,7 +86,7 @@ func sharedDiskTests(t *testing.T, image string) (dir string) {
 		{"build", "-ldflags", "-s -w", "-o", dir, "tandem/cmd/tandem"},
 	} {
 		cmd := exec.Command("go", args...)
-		cmd.Env = append(os.Environ(), "GOARCH=riscv64", "CGO_ENABLED=0")
+		cmd.Env = append(os.Environ(), "GOARCH="+string(arch), "CGO_ENABLED=0")
 		building.Lock()
 		b, err := cmd.CombinedOutput()
 		building.Unlock()
@@ -90,9 +94,13 @@ func sharedDiskTests(t *testing.T, image string) (dir string) {
 			t.Fatalf("%v: %s", err, b)
 		}
 	}
-	unpackModules(t, image, dir)
+	modules := sharedDiskModules
+	if arch == image.RISCV64 { // the other kernel has it built in
+		modules = append([]string{"crc32c_generic"}, modules...)
+	}
+	unpackModules(t, from, dir, modules)
 	files := map[string][]byte{
-		"order": []byte(strings.Join(sharedDiskModules, "\n") + "\n"),
+		"order": []byte(strings.Join(modules, "\n") + "\n"),
 		"guest": machinetest.Program(t, "guest.c", "-DSECTORS=100000"),
 		// It writes four times a second: its copies share one virtual CPU with three daemons.
 		"calm-guest": machinetest.Program(t, "guest.c", "-DSECTORS=100000", "-DTICK=2500000")}
@@ -111,7 +119,7 @@ func sharedDiskTests(t *testing.T, image string) (dir string) {
 }
 
 // unpackModules takes them out of the kernel's package, which the image's build has fetched.
-func unpackModules(t *testing.T, from, dir string) {
+func unpackModules(t *testing.T, from, dir string, modules []string) {
 	t.Helper()
 	packages := must(image.Open(from)).Manifest.Packages
 	kernel := packages[len(packages)-1]
@@ -120,7 +128,7 @@ func unpackModules(t *testing.T, from, dir string) {
 	data := must(deb.Data(f, must(f.Stat()).Size()))
 	defer data.Close()
 	missing := map[string]bool{}
-	for _, m := range sharedDiskModules {
+	for _, m := range modules {
 		missing[m] = true
 	}
 	err := deb.Entries(data, func(e deb.Entry, r io.Reader) error {

@@ -25,6 +25,7 @@ import (
 //
 //	w 10.99.0.13 ── LAN ── 10.99.0.50 router 10.20.0.1 ── VLAN 20 ── 10.20.0.2 far
 func TestRouter(t *testing.T) {
+	t.Parallel()
 	const mac = "52:54:00:00:20:01"
 	c := newTwoServers(t, lanNetwork)
 	var announced atomic.Bool

@@ -39,6 +39,7 @@ var (
 //
 // A seed fixes the choices, but the cluster's timing can still lead a second run another way.
 func TestSequences(t *testing.T) {
+	t.Parallel()
 	program := machinetest.Program(t, "stamp.c", fmt.Sprint("-DDRIVES=", drives), fmt.Sprint("-DPLACES=", places))
 	var running sync.WaitGroup
 	slots := make(chan struct{}, *seedsAtOnce) // Seeds mostly wait, so -parallel is too small for them.

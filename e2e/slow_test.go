@@ -93,9 +93,9 @@ type cage struct {
 
 func newCage(t *testing.T, pid int) *cage {
 	t.Helper()
-	c := &cage{t: t, dir: "/sys/fs/cgroup/cpu/tandem-e2e"}
+	c := &cage{t: t, dir: fmt.Sprint("/sys/fs/cgroup/cpu/tandem-e2e-", pid)}
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil {
-		c.dir, c.v2 = "/sys/fs/cgroup/tandem-e2e", true
+		c.dir, c.v2 = fmt.Sprint("/sys/fs/cgroup/tandem-e2e-", pid), true
 	}
 	if err := os.Mkdir(c.dir, 0o755); err != nil && !os.IsExist(err) {
 		t.Skipf("no control group can be made: %v", err)

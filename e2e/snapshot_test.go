@@ -38,6 +38,7 @@ func database(t *testing.T, addr string) *redis {
 // pair stays together and the client goes on. From the snapshot the guest goes on by itself:
 // its database has what was acknowledged before, and nothing of later; its disk is sound.
 func TestSnapshot(t *testing.T) {
+	t.Parallel()
 	img, err := image.Open(guest(t))
 	if err != nil {
 		t.Fatal(err)

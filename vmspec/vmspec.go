@@ -100,7 +100,7 @@ var Settings = []Setting{
 		Help: "ask the guest to use only this much of its memory, and to return as much of the rest as it can"},
 	// The machine version chooses the default.
 	{Flag: "mmu", JSON: "mmu", In: anyVM | Set, OnlyOff: true, Choices: []string{"sv39", "sv48", "sv57"},
-		Help: "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48, or sv57 with --machine-version 6",
+		Help:        "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48, or sv57 with --machine-version 6",
 		ClusterHelp: "largest address translation mode of a RISC-V guest: sv39, sv48 or sv57. Without this flag a VM gets sv48"},
 	{Flag: "uuid", JSON: "uuid", In: anyVM | Set, OnlyOff: true, Check: checkUUID,
 		Help: "UUID that an x86-64 guest finds in its SMBIOS tables; default: one that is unique to the VM and never changes"},

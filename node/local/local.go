@@ -104,7 +104,7 @@ type Host struct {
 
 	wake    chan struct{}
 	changed atomic.Bool
-	overdue atomic.Int32 // calls of OnDrive whose work has not ended in time
+	overdue atomic.Int32               // calls of OnDrive whose work has not ended in time
 	jobs    chan func(context.Context) // for work
 }
 
