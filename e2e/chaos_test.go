@@ -268,13 +268,13 @@ func (s *storm) round(n int) {
 		s.await("the next epoch", witness, 3*time.Minute, func(v nodeapi.VMInfo) bool { return v.Epoch > before.Epoch && v.Primary.State == "running" })
 		gap = s.w.gap()
 	}
-	v := s.await("a backup again", witness, 3*time.Minute, func(v nodeapi.VMInfo) bool {
+	s.await("a backup again", witness, 3*time.Minute, func(v nodeapi.VMInfo) bool {
 		return v.Primary != nil && v.Backup != nil && v.Backup.State == "protected" && (v.Epoch > before.Epoch || role == "bystander") &&
 			v.Primary.Node != v.Backup.Node && (role == "bystander" || v.Primary.Node != victim)
 	})
 	backup := time.Since(killed)
 	<-back
-	v = s.await("protected again", witness, 3*time.Minute, func(v nodeapi.VMInfo) bool {
+	v := s.await("protected again", witness, 3*time.Minute, func(v nodeapi.VMInfo) bool {
 		_, err := s.info(victim) // it follows the cluster again
 		return err == nil && v.Protected
 	})

@@ -38,7 +38,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
 			Verifications: map[string]registry.Verification{}}}
-	json.Unmarshal(resp.Responses[0].GetResponseRange().Kvs[0].Value, &s.Identity)
+	_ = json.Unmarshal(resp.Responses[0].GetResponseRange().Kvs[0].Value, &s.Identity)
 	for i := range prefixes {
 		for _, kv := range ranged(resp, i).Kvs {
 			if err := take(s, kv); err != nil {
@@ -340,7 +340,7 @@ func (h *Heartbeat) End(ctx context.Context) {
 	if h.lease != 0 {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		h.c.c.Revoke(ctx, h.lease)
+		_, _ = h.c.c.Revoke(ctx, h.lease)
 		h.lease, h.last = 0, ""
 	}
 }

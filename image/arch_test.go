@@ -17,7 +17,7 @@ func TestRawImage(t *testing.T) {
 	raw := imagetest.FakeImage()
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
-	w.Write(raw)
+	_, _ = w.Write(raw)
 	w.Close()
 	zboot := imagetest.ZbootOf("gzip", b.Bytes())
 	for name, k := range map[string][]byte{"raw": raw, "gzip": b.Bytes(), "zboot": zboot} {

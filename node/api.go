@@ -121,7 +121,7 @@ func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 		ln.Close()
 		return nil, err
 	}
-	n.local.Go(func() { local.Serve(ln) })
+	n.local.Go(func() { _ = local.Serve(ln) })
 	return func() { local.Close(); remote.Close() }, nil
 }
 
@@ -154,7 +154,7 @@ func (n *Node) serveMetrics(ctx context.Context) (*http.Server, error) {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", n.metricsHandler())
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
-	n.local.Go(func() { srv.Serve(ln) })
+	n.local.Go(func() { _ = srv.Serve(ln) })
 	return srv, nil
 }
 

@@ -48,12 +48,12 @@ func fakeCopy(t *testing.T, n *Node, status control.Status) (resets func() int) 
 	mux.HandleFunc("GET /console", func(w http.ResponseWriter, r *http.Request) {
 		conn, err := control.Hijack(w)
 		if err == nil {
-			io.Copy(conn, conn)
+			_, _ = io.Copy(conn, conn)
 			conn.Close()
 		}
 	})
 	srv := &http.Server{Handler: mux}
-	go srv.Serve(ln)
+	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() { srv.Close() })
 	n.table.TakeOver()
 	n.table.Poll()

@@ -72,7 +72,7 @@ func Pull(ctx context.Context, o PullOptions) (*image.Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the guest's kernel: %w", err)
 	}
-	defer unlock()
+	defer func() { _ = unlock() }()
 	b := &debian.Builder{Opt: &o.Archive, Archive: a}
 	if b.Kernel, err = b.KernelPackage(); err != nil {
 		return nil, err

@@ -157,7 +157,7 @@ func Build(ctx context.Context, o Options) (*image.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer func() { _ = unlock() }()
 	b := &Builder{Opt: &o, Archive: a}
 	if err := b.choose(); err != nil {
 		return nil, err
@@ -191,7 +191,7 @@ func (o *Options) OpenArchive(ctx context.Context) (a *archive, unlock func() er
 	}
 	archs := o.Archs()
 	if err := openArchive(ctx, a, o.Suite, archs); err != nil {
-		unlock()
+		_ = unlock()
 		return nil, nil, err
 	}
 	if o.Arch = a.arch; o.Arch != archs[0] {

@@ -48,5 +48,5 @@ func TestLock(t *testing.T) {
 	if unlock, err = lock(context.Background(), cache, image.Quiet{}); err != nil {
 		t.Fatal(err)
 	}
-	unlock()
+	_ = unlock()
 }

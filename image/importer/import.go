@@ -302,7 +302,7 @@ func (o *ImportOptions) firmware(ctx context.Context, tmp string) error {
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer func() { _ = unlock() }()
 	for _, f := range firmwareFiles {
 		p := a.Index.Package(f.pkg)
 		if p == nil {

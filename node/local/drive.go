@@ -75,10 +75,14 @@ func (lh *Host) OnDrive(work func() error) error {
 	if lh.overdue.Load() > 0 {
 		return ErrDriveHangs
 	}
-	done := make(chan error, 1)
-	go func() { done <- work() }()
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		err = work()
+	}()
 	select {
-	case err := <-done:
+	case <-done:
 		return err
 	case <-time.After(driveTimeout):
 	}

@@ -93,7 +93,7 @@ func (ad *Admitter) ServeJoins(ctx context.Context) {
 			ad.local.Log.Warn("no host can join through this node", "err", err)
 			return
 		}
-		srv.ServeTLS(ln, "", "")
+		_ = srv.ServeTLS(ln, "", "")
 	})
 	context.AfterFunc(ctx, func() { srv.Close() })
 }
@@ -119,7 +119,7 @@ func (ad *Admitter) admit(w http.ResponseWriter, r *http.Request) {
 		a = admission{Error: err.Error()}
 	}
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(a)
+	_ = json.NewEncoder(w).Encode(a)
 }
 
 func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admission, err error) {

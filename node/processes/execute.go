@@ -367,7 +367,7 @@ func (ex *Executor) Obey(ctx context.Context, c *etcd.Client, s *registry.Snapsh
 	for vm, p := range ex.table.procs {
 		ex.endStale(s, p)
 		if _, wanted := s.VM(vm); !wanted && !p.alive && time.Since(p.ended) > lastWords {
-			p.forget()
+			_ = p.forget()
 			ex.table.mu.Lock()
 			delete(ex.table.procs, vm)
 			ex.table.mu.Unlock()

@@ -127,7 +127,7 @@ func TestStartTime(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	cmd.Wait()
+	_ = cmd.Wait()
 	if _, ok := startTime(0); ok {
 		t.Error("process 0")
 	}

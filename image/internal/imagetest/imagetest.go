@@ -104,7 +104,7 @@ func TarOf(t *testing.T, headers []tar.Header) []byte {
 		if err := w.WriteHeader(&h); err != nil {
 			t.Fatal(err)
 		}
-		w.Write([]byte(body))
+		_, _ = w.Write([]byte(body))
 	}
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func xzOf(t *testing.T, b []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Write(b)
+	_, _ = w.Write(b)
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func (a *Archive) Publish(packages []Package, version string, key *openpgp.Entit
 	if err != nil {
 		a.T.Fatal(err)
 	}
-	w.Write([]byte(release))
+	_, _ = w.Write([]byte(release))
 	w.Close()
 	files["dists/trixie/InRelease"] = signed.Bytes()
 	a.mu.Lock()
@@ -262,7 +262,7 @@ func (a *Archive) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if from > 0 {
 			w.WriteHeader(http.StatusPartialContent)
 		}
-		w.Write(b[from:cut[0]])
+		_, _ = w.Write(b[from:cut[0]])
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	}
