@@ -63,10 +63,12 @@ func TestFull(t *testing.T) {
 	if err := errors.Join(c.MakeRoom(ctx, members), c.Probe(ctx)); err != nil || alarm() {
 		t.Errorf("room for old revisions only: %v; alarm %v", err, alarm())
 	}
-	for i := 0; c.Probe(ctx) == nil; i++ { // etcd counts what is committed: it takes more than its quota
-		_, _ = c.c.Put(ctx, fmt.Sprint("/others/", i), strings.Repeat("x", 1<<19))
+	for i := 0; err == nil && i < 1000; err = c.MakeRoom(ctx, members) { // free pages count too, so room may be found once more
+		for ; c.Probe(ctx) == nil; i++ {
+			_, _ = c.c.Put(ctx, fmt.Sprint("/others/", i), strings.Repeat("x", 1<<19))
+		}
 	}
-	if err := c.MakeRoom(ctx, members); !errors.Is(err, ErrCrowded) {
+	if !errors.Is(err, ErrCrowded) {
 		t.Errorf("all of it is in use: %v", err)
 	}
 	if _, err := c.c.Delete(ctx, "/others/", clientv3.WithPrefix()); err != nil {

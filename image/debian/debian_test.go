@@ -288,21 +288,21 @@ func TestChangedPackage(t *testing.T) {
 	good := a.Files[name]
 	bad := bytes.Clone(good)
 	bad[len(bad)/2] ^= 1
-	a.Tamper = func(path string) []byte {
+	a.Tamper(func(path string) []byte {
 		if path == name {
 			return bad
 		}
 		return nil
-	}
+	})
 	wantError(a, "redis-tools 1.0 has changed", fmt.Sprintf("expected SHA256 %x, found %x", sha256.Sum256(good), sha256.Sum256(bad)), "--mirror")
-	a.Tamper = func(path string) []byte {
+	a.Tamper(func(path string) []byte {
 		if path == name {
 			return append(bytes.Clone(good), 0)
 		}
 		return nil
-	}
+	})
 	wantError(a, "redis-tools 1.0 has changed", fmt.Sprintf("expected %d bytes", len(good)))
-	a.Tamper = nil
+	a.Tamper(nil)
 	mustBuild(a, "redis-server")
 	cached := filepath.Join(a.Cache, "deb", fmt.Sprintf("%x.deb", sha256.Sum256(good)))
 	if err := os.WriteFile(cached, bad, 0o600); err != nil {
@@ -334,7 +334,7 @@ func TestResume(t *testing.T) {
 	}
 
 	a = imagetest.NewArchive(t, imagetest.Standard()) // answers that break off in this very build, and bring it further
-	a.Cut[name] = []int{200, 210, 220, 230, 240, 250}
+	a.Cut(name, []int{200, 210, 220, 230, 240, 250})
 	f := fetcher{client: http.DefaultClient, mirror: a.Mirror, retry: time.Millisecond}
 	out := filepath.Join(t.TempDir(), "x")
 	good = a.Files[name]
@@ -352,11 +352,11 @@ func TestResume(t *testing.T) {
 	if sum.n != int64(len(good)) {
 		t.Errorf("progress says %d of %d bytes", sum.n, len(good))
 	}
-	a.Cut[name] = slices.Repeat([]int{100}, tries+1) // and that stay where they were
+	a.Cut(name, slices.Repeat([]int{100}, tries+1)) // and that stay where they were
 	if err := f.fetch(context.Background(), "x", name, out+"3", fileio.Digest{Sha256: fmt.Sprintf("%x", sha256.Sum256(good)), Size: int64(len(good))}, &counter{}); !errors.Is(err, errNetwork) {
 		t.Errorf("a mirror that brings it no further: %v", err)
 	}
-	a.Cut[name] = nil
+	a.Cut(name, nil)
 
 	if err := os.WriteFile(out+"2.part", bytes.Repeat([]byte("x"), 300), 0o600); err != nil {
 		t.Fatal(err)

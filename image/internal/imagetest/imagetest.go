@@ -76,8 +76,8 @@ type Archive struct {
 	mu     sync.Mutex // guards what follows, which the server reads
 	Files  map[string][]byte
 	Asked  []string                 // "path range"
-	Tamper func(path string) []byte // instead of a file, if not nil
-	Cut    map[string][]int         // places in a file where answers break off, each once
+	tamper func(path string) []byte // instead of a file, if not nil
+	cut    map[string][]int         // places in a file where answers break off, each once
 }
 
 // Package is one package: control fields beside name and version, and its files.
@@ -190,7 +190,7 @@ func NewKey(t *testing.T) *openpgp.Entity {
 
 func NewArchive(t *testing.T, packages []Package) *Archive {
 	t.Helper()
-	a := &Archive{T: t, Key: NewKey(t), Cache: t.TempDir(), Cut: map[string][]int{}}
+	a := &Archive{T: t, Key: NewKey(t), Cache: t.TempDir(), cut: map[string][]int{}}
 	a.Keyring = filepath.Join(t.TempDir(), "keys.gpg")
 	var keys bytes.Buffer
 	if err := a.Key.Serialize(&keys); err != nil {
@@ -237,14 +237,28 @@ func (a *Archive) Publish(packages []Package, version string, key *openpgp.Entit
 	a.mu.Unlock()
 }
 
+// Tamper has what f returns served instead of a file, unless that is nil. Requests of a failed build may still be arriving.
+func (a *Archive) Tamper(f func(path string) []byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.tamper = f
+}
+
+// Cut has the next answers for a file break off at some places.
+func (a *Archive) Cut(path string, places []int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.cut[path] = places
+}
+
 func (a *Archive) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	path := strings.TrimPrefix(r.URL.Path, "/debian/")
 	a.Asked = append(a.Asked, strings.TrimSpace(path+" "+r.Header.Get("Range")))
 	b, ok := a.Files[path]
-	if a.Tamper != nil {
-		if changed := a.Tamper(path); changed != nil {
+	if a.tamper != nil {
+		if changed := a.tamper(path); changed != nil {
 			b, ok = changed, true
 		}
 	}
@@ -252,8 +266,8 @@ func (a *Archive) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	if cut := a.Cut[path]; len(cut) > 0 {
-		a.Cut[path] = cut[1:]
+	if cut := a.cut[path]; len(cut) > 0 {
+		a.cut[path] = cut[1:]
 		from := 0
 		if n, _ := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); n == 1 {
 			w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, len(b)-1, len(b)))
