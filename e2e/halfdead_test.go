@@ -106,8 +106,10 @@ func (c *faultLab) single(a partialFault, role string) {
 		time.Sleep(10 * time.Second)
 	}
 	c.until(what+": the status names the machine and the part", 2*time.Minute, func() bool {
-		v = c.vm(asked, "db")
-		moved := v.Primary != nil && v.Primary.Node != before.Primary.Node
+		if v = c.vm(asked, "db"); v.Primary == nil { // a backup's host does not know it while etcd elects a leader
+			return false
+		}
+		moved := v.Primary.Node != before.Primary.Node
 		told := part == "" && v.Protected || part != "" && !v.Protected && strings.Contains(v.Detail, part) && names(v.Detail, sick)
 		return told && (moved || !a.moves || role != asPrimary)
 	})
