@@ -30,12 +30,33 @@ demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing
 picture: build ## docs/demo.svg: the demo's output, as it came
 	$(BIN) demo $(DEMO) | $(GO) run ./demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/demo.svg
 
-test: tools vet lint unit e2e ## all tests
+.PHONY: help quick test-waiting test-computing unit-plain
+help: ## list the targets
+	@sed -n 's/^\([a-z0-9-]*\):.* ## /\1\t/p' Makefile | awk -F '\t' '{ printf "%-20s %s\n", $$1, $$2 }'
+
+# Tests that wait for clocks and other processes leave much CPU time, which the others use at a low priority.
+test: tools build ## all tests
+	@$(MAKE) --no-print-directory -j2 test-waiting test-computing
+
+test-waiting:
+	MAKEFLAGS= $(MAKE) race e2e
+
+test-computing:
+	MAKEFLAGS= nice $(MAKE) vet unit-plain arm64 lint
+
+CORE = . ./api ./cluster ./ft ./registry ./replay ./vmspec ./world/... $(filter ./node/%,$(PACKAGES))
+CHANGED = $(filter $(PACKAGES),$(addprefix ./,$(patsubst %/,%,$(dir $(shell git diff --name-only HEAD; git ls-files --others --exclude-standard)))))
+quick: build ## a first verdict: vet, the tests of the core and of packages with uncommitted changes, and one real failover
+	$(GOFMT)
+	$(GO) vet ./...
+	$(GO) test -short $(sort $(CORE) $(CHANGED))
+	$(BIN) demo --before 1s --after 1s $(DEMO)
 
 check: vet lint ## what "make vet" does, and golangci-lint on what is new
 
+GOFMT = @wrong=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$wrong" || { echo "run gofmt on:" $$wrong; exit 1; }
 vet: ## formatting, vet, a host without a translator, known vulnerabilities
-	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "run gofmt on:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
+	$(GOFMT)
 	$(GO) vet ./... && $(GO) vet -tags e2e ./e2e
 	GOARCH=riscv64 $(GO) build ./machine/... ./host/codemem ./host/confine ./host/heir
 	@if curl -fsSo /dev/null --max-time 10 $(VULNDB)/index/db.json 2>/dev/null; then $(MAKE) audit; \
@@ -61,14 +82,17 @@ audit: ## known vulnerabilities of the functions that we call, by Go's database 
 # The packages whose own code starts goroutines.
 CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z]|\.Go.func|AfterFunc' . | sed 's|/[^/]*$$||' | sort -u)
 
-unit: race ## tests of packages
-	$(GO) test -timeout 20m $(filter-out $(CONCURRENT),$(patsubst tandem%,.%,$(shell $(GO) list ./...)))
-	$(MAKE) arm64
+PACKAGES = $(patsubst tandem%,.%,$(shell $(GO) list ./...))
+
+unit: race unit-plain arm64 ## tests of packages
+
+unit-plain:
+	$(GO) test -timeout 60m $(filter-out $(CONCURRENT) ./web,$(PACKAGES))
 
 # Only the race detector needs cgo.
 .PHONY: race race-e2e
-race: ## tests of the packages that start goroutines, under the race detector
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m $(CONCURRENT)
+race: ## tests of the packages that start goroutines, under the race detector, and of the dashboard
+	CGO_ENABLED=1 $(GO) test -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./web
 
 # A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
 TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported
@@ -80,7 +104,7 @@ race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the r
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
 ARM64 = GOARCH=arm64 $(GO) test -exec qemu-aarch64
-arm64:
+arm64: ## the tests that differ on an ARM64 host, under QEMU
 	$(ARM64) ./machine/jit/native
 	$(ARM64) -skip 'TestViews/NewAnonymous|TestAnonymousName' ./host/codemem # which this QEMU can't map twice
 	$(ARM64) -short -run 'Lockstep[^D]|Translated' ./machine ./machine/riscv/oracle
@@ -91,8 +115,10 @@ arm64:
 		done; \
 	done
 
-e2e: build ## the whole system on this machine: a real kernel, a real socket, a real kill
-	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 60m -v ./e2e/
+# Tests of clusters mostly wait, so two of them share a CPU.
+PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 8 ? 2 * n : 16)))
+e2e: build ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
+	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 60m -parallel $(PARALLEL) -v ./e2e/
 
 N ?= 100
 chaos: build ## kill a replica at N random moments of a load
