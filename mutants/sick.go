@@ -15,7 +15,7 @@ var ofSickHosts = []mutant{
 	{"sick: a hung disk fails over although the backup's hangs too", "replica/stall.go",
 		" && r.ft.Status().Backup.Disk >= w.output {", " {", "./replica", "TestEquallySickHostsStay", ""},
 	{"sick: stalls are forgotten between two of them", "replica/strain.go",
-		"	s.level -= passed\n", "	if s.level -= passed; since == notWaiting {\n		s.level = 0\n	}\n", "./replica", "TestLaggardIsDropped|TestHungDiskFailsOver", ""},
+		"	s.level -= passed\n", "	if s.level -= passed; since == notWaiting {\n		s.level = 0\n	}\n", "./replica", "TestStallsAddUp", ""},
 	{"sick: stalls are never forgiven", "replica/strain.go",
 		"	s.level -= passed\n", "", "./replica", "TestBusyDisksAreTolerated", ""},
 	{"sick: a primary yields to a backup that stalls", "replica/stall.go",
