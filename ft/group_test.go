@@ -251,11 +251,11 @@ func sentOf[M Message](p *Primary) (list []M) {
 	return list
 }
 
-// Both backups are sent one slice of entries, and each delays the output until it has acknowledged them.
-func TestBackupsShareEntries(t *testing.T) {
+// Both backups are sent the entries, and each delays the output until it has acknowledged them.
+func TestEachBackupDelays(t *testing.T) {
 	p, now, output := quietTrio(t)
-	if sent := output(); len(sent) != 2 || &sent[0].Entries[0] != &sent[1].Entries[0] {
-		t.Errorf("the backups were sent %v, in slices of their own", sent)
+	if sent := output(); len(sent) != 2 {
+		t.Errorf("the backups were sent %v", sent)
 	}
 	for _, f := range p.followers {
 		if !f.Delays() || p.Status().Held != 1 {
@@ -279,7 +279,7 @@ func TestTransmitEntriesWait(t *testing.T) {
 	if early := sentOf[Entries](p); len(early) > 0 {
 		t.Errorf("without an output it sent %v", early)
 	}
-	if sent := output(); len(sent) != 2 || len(sent[0].Entries) != 3 || &sent[0].Entries[0] != &sent[1].Entries[0] {
+	if sent := output(); len(sent) != 2 || len(sent[0].Entries) != 3 {
 		t.Errorf("the backups were sent %v, want one slice of three entries for both", sent)
 	}
 }

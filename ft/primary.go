@@ -36,12 +36,8 @@ type Primary struct {
 		named []*Follower // a claim that is repeated must name the same backups
 		since Time
 	}
-	batch       batch     // the last one that was sent, which other followers may share
-	lastControl event.Seq // the last entry that urgentControl selects
-
 	claims bool // even a dismissal ends with a claim: see ClaimToDismiss
 	hurry  Time // until then no entry waits for others: see Hurry
-	linger Time // how long the entries of a held output may wait for others: see Linger
 }
 
 // NewPrimary returns the Solo owner of an epoch, whose log has come to entry seq
@@ -148,7 +144,6 @@ func (p *Primary) control(now Time, e event.Entry, c event.Control) {
 	if c.Op == event.PowerOff {
 		p.out.push(Output{ID: p.out.last, Mark: e.Seq, Exit: true})
 	}
-	p.lastControl = e.Seq
 	to := p.addressee(e.Seq, c)
 	for _, f := range p.followers {
 		if f != to && personal(c.Op) && !f.who.Groups { // it was meant for a backup that is gone, and this one would not understand the other form
@@ -192,9 +187,6 @@ func (p *Primary) Hold(now Time, o Output) error {
 		return err
 	}
 	p.out.push(o)
-	if p.linger > 0 {
-		p.flushBy(now + p.linger)
-	}
 	p.pump(now)
 	p.releaseNew(now)
 	return nil

@@ -36,9 +36,9 @@ func (p *Primary) mayWait(now Time, in event.Input) Time {
 		return p.cfg.ClockAfter
 	case control || now < p.hurry:
 		return 0
-	case in.Kind() == event.KindFrames && now >= p.log.flushedAt+p.cfg.FlushAfter && p.linger == 0:
+	case in.Kind() == event.KindFrames && now >= p.log.flushedAt+p.cfg.FlushAfter:
 		// After a silence this is likely a question: a backup that is awake acknowledges
-		// the answer in half the time. A guest with a backlog does not answer that soon.
+		// the answer in half the time.
 		return 0
 	}
 	return p.cfg.FlushAfter
@@ -60,7 +60,7 @@ func (p *Primary) trim() {
 		}
 	}
 	if least == nil {
-		p.log, p.batch = nil, batch{}
+		p.log = nil
 		return
 	}
 	p.log.forget(*least)
@@ -72,7 +72,7 @@ func (p *Primary) pump(now Time) {
 	j := p.log
 	due := false
 	if j != nil && j.waiting() > 0 {
-		held := p.linger == 0 && len(p.out.queue) > 0 && p.out.mark > j.flushed.group && p.backups > 0
+		held := len(p.out.queue) > 0 && p.out.mark > j.flushed.group && p.backups > 0
 		if due = held || j.waiting() >= p.cfg.Batch || now >= j.by; due {
 			j.flush(now)
 		}
@@ -104,56 +104,29 @@ func (f *Follower) drain(now Time) {
 		if n == 0 {
 			break
 		}
-		f.transmit(now, f.batch(now, first, n))
+		entries := f.p.log.entries(first, n, f)
+		f.transmit(now, entries, asks(entries))
 	}
 	f.blocked = f.log.unsent() > 0
 }
 
-// batch is an Entries message, with the stamp and the range of entries that identify it.
-type batch struct {
-	message Message
-	stamp   Time
-	first   event.Seq
-	n       int
-	asks    bool // for an acknowledgement at once
-}
-
-// batch returns the message with n entries, beginning with first. Followers that are sent the same entries at the
-// same time get the same message, so that it can be encoded once. Only control entries differ between them.
-func (f *Follower) batch(now Time, first event.Seq, n int) batch {
-	p := f.p
-	if b := &p.batch; b.stamp != now || b.first != first || b.n != n || first <= p.lastControl {
-		entries := p.log.entries(first, n, f)
-		*b = batch{Entries{Stamp: now, Entries: entries}, now, first, n, asks(entries)}
-	}
-	return p.batch
-}
-
 // askForEcho sends an Entries message without entries.
 func (f *Follower) askForEcho(now Time) {
-	f.transmit(now, batch{message: Entries{Stamp: now}, asks: true})
+	f.transmit(now, nil, true)
 }
 
-func (f *Follower) transmit(now Time, b batch) {
-	if f.stamp = now; b.asks {
+// transmit sends entries. If asks is set, the follower acknowledges them at once.
+func (f *Follower) transmit(now Time, entries []event.Entry, asks bool) {
+	if f.stamp = now; asks {
 		f.asked = now
 	}
 	f.opened = f.opened || f.activate != 0 && f.activate <= f.log.sent.seq
-	f.send(b.message)
+	f.send(Entries{Stamp: now, Entries: entries})
 }
 
 // Hurry sends every entry at once until a time. It is for a guest that will soon wait for the backup
 // to execute what it has executed itself.
 func (p *Primary) Hurry(until Time) { p.hurry = until }
-
-// Linger lets the entries of a held output wait for up to d, so that the outputs of a busy guest share
-// one message and one acknowledgement. With 0, the default, they are sent at once.
-func (p *Primary) Linger(now, d Time) {
-	before := p.linger
-	if p.linger = d; d < before {
-		p.pump(now)
-	}
-}
 
 // Rests reports that the machine has nothing to do before a time, unless something comes in:
 // entries that would leave before that wait for company in vain. A Stable message alone is not

@@ -29,7 +29,7 @@ type Status struct {
 
 // Status returns the present state. Wait, Share and Trip return parts of it, and are cheap enough for every turn.
 func (p *Primary) Status() Status {
-	s := Status{State: p.state, Epoch: p.owned, Wait: p.Wait(), Share: p.Share(), Trip: p.Trip(),
+	s := Status{State: p.state, Epoch: p.owned, Wait: p.Wait(), Share: p.Share(), Trip: p.trip(),
 		Last: p.seq, Held: len(p.out.queue), Released: p.out.released}
 	counted := false
 	for _, f := range p.followers {
@@ -86,8 +86,8 @@ func (p *Primary) Share() int {
 // Share is always FullShare: nothing slows a backup down.
 func (b *Backup) Share() int { return FullShare }
 
-// Trip is the smoothed round trip to the slowest backup.
-func (p *Primary) Trip() (trip Time) {
+// trip is the smoothed round trip to the slowest backup.
+func (p *Primary) trip() (trip Time) {
 	for _, f := range p.followers {
 		if !f.who.Passive {
 			trip = max(trip, f.trip)

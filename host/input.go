@@ -26,7 +26,7 @@ func (w *Waker) Input(fd int) *Input {
 
 // Ready reports whether there may be something to read. It makes no system call.
 func (in *Input) Ready() bool {
-	news, known := in.w.News(in.fd, true)
+	news, known := in.w.News(in.fd)
 	in.ready = in.ready || news || !known
 	return in.ready
 }

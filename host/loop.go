@@ -33,7 +33,6 @@ func Run(ctx context.Context, clock world.Clock, w *Waker, turn func() (next wor
 	defer runtime.UnlockOSThread()
 	unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // sleeps are exact: a guest's timers are among them
 	defer context.AfterFunc(ctx, w.Wake)()
-	l := load{began: clock.Now()}
 	for {
 		w.heed() // before ctx is looked at, whose end is a wake too
 		if ctx.Err() != nil {
@@ -43,19 +42,10 @@ func Run(ctx context.Context, clock world.Clock, w *Waker, turn func() (next wor
 		if done {
 			return nil
 		}
-		now := clock.Now()
-		if next <= now {
-			continue
-		}
-		w.help()
-		spin := w.expects
-		if l.busy {
-			spin = awakeFor
-		}
-		if spin == 0 || !w.lookAround(clock, min(next, now+spin)) {
+		if next > clock.Now() {
+			w.offload.Help()
 			w.sleep(clock, next)
 		}
-		l.waited(now, clock.Now())
 	}
 }
 

@@ -24,19 +24,12 @@ type Waker struct {
 	inputs  []*Input
 	polled  []unix.PollFd // of the last wait: the bell, fds, and then the inputs
 	offload *offload.Thread
-
-	thrifty bool       // see Thrifty
-	expects world.Time // see Expect
-	spun    world.Time // see Spun
 }
 
 // NewWaker returns a Waker. It lasts as long as the process.
 func NewWaker() (w *Waker, err error) {
-	w = &Waker{}
+	w = &Waker{offload: offload.New()}
 	if w.bell, err = bell.New(); err != nil {
-		return nil, err
-	}
-	if w.offload, err = offload.New(); err != nil {
 		return nil, err
 	}
 	w.ring, _ = ring.New()
@@ -75,12 +68,12 @@ func (w *Waker) Unwatch(fd int) {
 }
 
 // News reports, without a system call, whether anything has come to a watched descriptor
-// since it said so last, at once or some milliseconds late, if the kernel tells.
-func (w *Waker) News(fd int, atOnce bool) (news, known bool) {
+// since it said so last, if the kernel tells.
+func (w *Waker) News(fd int) (news, known bool) {
 	if w.ring == nil {
 		return false, false
 	}
-	return w.ring.News(fd, atOnce)
+	return w.ring.News(fd)
 }
 
 // heed begins a turn, which sees to all wakes so far.

@@ -41,17 +41,6 @@ type backup struct {
 // Role implements role.
 func (r *backup) Role() ft.Role { return ft.RoleBackup }
 
-func (r *backup) patience() ft.Time { return obliging }
-
-// expects implements role. A backup spins while packets arrive in quick succession, because each may need an
-// acknowledgement that a client is waiting for.
-func (r *backup) expects() ft.Time {
-	if r.gap > 2*soon {
-		return 0
-	}
-	return max(r.heard+2*soon-r.now, 0)
-}
-
 // pendingFence is one that the world is busy with.
 type pendingFence struct {
 	epoch event.Epoch

@@ -58,59 +58,14 @@ func (r *Replica) releaseLine(l *line) {
 	}
 }
 
-func (r *Replica) lookEvery(d ft.Time) {
-	for _, l := range r.lines {
-		l.LookEvery(d)
-	}
-}
-
-// await tells several lines which of them the next output waits for.
-func (r *Replica) await() {
-	if len(r.lines) == 1 {
-		return
-	}
-	for _, l := range r.lines {
-		l.Await(l.follower != nil && l.follower.Delays())
-	}
-}
-
-// sentEntries is the last message of entries with its packet, which the next follower is likely to be sent too.
-type sentEntries struct {
-	ft.Entries
-	packet []byte
-}
-
-// is reports whether e is that very message.
-func (s *sentEntries) is(e ft.Entries) bool {
-	list := s.Entries.Entries
-	return e.Stamp == s.Stamp && len(list) > 0 && len(e.Entries) == len(list) && &e.Entries[0] == &list[0]
-}
-
 func (r *Replica) sendMessage(l *line, m ft.Message) {
-	e, isEntries := m.(ft.Entries)
-	var err error
-	switch {
-	case !isEntries:
-		r.outgoing, err = encode(r.outgoing, m)
-	case !r.sent.is(e):
-		r.sent.Entries = e
-		r.sent.packet, err = encode(r.sent.packet, m)
-	}
+	b, err := ft.AppendMessage(append(r.outgoing[:0], packetMessage), m, codec)
 	if err != nil {
 		r.fail(fmt.Errorf("encode a message for the peer: %w", err))
 		return
 	}
-	packet := r.outgoing
-	if isEntries {
-		packet = r.sent.packet
-	}
-	r.stats.LogBytes += uint64(len(packet))
-	l.Send(packet)
-}
-
-// encode makes the packet of a message in a buffer.
-func encode(buffer []byte, m ft.Message) ([]byte, error) {
-	return ft.AppendMessage(append(buffer[:0], packetMessage), m, codec)
+	r.stats.LogBytes += uint64(len(b))
+	r.send(l, b)
 }
 
 // send sends a packet that was made in outgoing, and keeps that unless it has grown much.
@@ -151,7 +106,6 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 		l.key, l.checksums = ft.NewKey(l.Key()), ev.Peer.Checksums
 		r.role.connected(l, ev.Peer)
 	case world.Packet:
-		r.gap, r.heard = (7*r.gap+min(r.now-r.heard, 2*unhurried))/8, r.now
 		r.packet(l, ev.Data)
 		return len(ev.Data) > 0 && ev.Data[0] == packetPart && r.Role() == ft.RoleBackup
 	case world.Disconnected:

@@ -83,9 +83,6 @@ func (r *primary) turnAway(l *line, last *ft.Bye) {
 func (r *primary) followerChanged(c ft.FollowerChanged) {
 	f, who := c.Follower, c.Follower.Peer()
 	r.several = r.several || r.ft.Backups() > 1 || c.To == ft.Rejoining
-	if r.w.Several != nil {
-		r.w.Several(r.ft.Backups() > 1)
-	}
 	if r.several || who.Passive {
 		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: r.ft.Status().Epoch, Text: who.Name + ": " + c.Why})
 	}

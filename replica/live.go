@@ -8,6 +8,7 @@ import (
 	"tandem/ft"
 	"tandem/machine/event"
 	"tandem/replay"
+	"tandem/replica/batching"
 )
 
 // live runs a machine that no log tells what to do: a primary's, and that of a backup at the
@@ -18,16 +19,15 @@ type live struct {
 	rec     *replay.Recorder
 	idle    bool // the machine waits for an input or its timer
 	entropy []event.EntropyRequest
-	backlog backlog
+	batches batching.Controller
 
 	starting starting // after a reset
 
-	nextHash   ft.Time
-	hashStep   event.Step
-	hashOutput event.OutputID
-	resumeAt   ft.Time // the CPU share is used up until then
-	owed       ft.Time // what the machine will rest, once that is worth it
-	usual      ft.Time // that a turn of the machine takes
+	nextHash ft.Time
+	hashStep event.Step
+	resumeAt ft.Time // the CPU share is used up until then
+	owed     ft.Time // what the machine will rest, once that is worth it
+	usual    ft.Time // that a turn of the machine takes
 }
 
 // owner answers for what a live machine does.
@@ -38,9 +38,7 @@ type owner interface {
 	emitted(o event.Output, mark event.Seq)
 }
 
-func newLive(r *Replica, o owner) *live {
-	return &live{Replica: r, owner: o, backlog: backlog{spareCores: r.w.SpareCores}}
-}
+func newLive(r *Replica, o owner) *live { return &live{Replica: r, owner: o} }
 
 // append is the Recorder's sink.
 func (r *live) append(e event.Entry) { r.owner.logged(e) }
@@ -70,7 +68,7 @@ func (r *live) record(in event.Input) {
 		return
 	}
 	r.stats.Traffic.in(in)
-	r.backlog.received(r.now, in)
+	r.batches.Received(r.now, in)
 	r.collect()
 }
 
@@ -106,8 +104,8 @@ func (r *live) answerEntropy() {
 }
 
 // runSlice lets the machine execute, and hashes it now and then. Until due there is nothing
-// else to do. It reports whether it has polled the network cards for the frames of the whole slice.
-func (r *live) runSlice(due ft.Time) (polled bool) {
+// else to do.
+func (r *live) runSlice(due ft.Time) {
 	due = min(due, r.pace.next(), r.nextHash)
 	if r.share() < ft.FullShare {
 		due = r.now // the machine rests
@@ -116,8 +114,8 @@ func (r *live) runSlice(due ft.Time) (polled bool) {
 	var err error
 	r.m.HoldAtReset(true)
 	least := sliceTime
-	if r.isBusy() {
-		due = min(due, r.now+r.backlog.busyTime()) // even if no input comes: all clients may be waiting for answers
+	if r.plan().Mute {
+		due = min(due, r.now+batching.CollectEvery) // even if no input comes: all clients may be waiting for answers
 		least = max(least, due-r.now)
 		if r.m.CanMute() {
 			r.record(event.Control{Op: event.Transmit, Arg: event.Mute})
@@ -131,11 +129,10 @@ func (r *live) runSlice(due ft.Time) (polled bool) {
 	r.collect()
 	if err != nil {
 		r.fail(fmt.Errorf("run the machine: %w", err))
-		return false
+		return
 	}
 	if stop != event.StopExit && r.m.Muted() { // by this slice, or by a primary that died during its last one
 		r.record(event.Control{Op: event.Transmit, Arg: event.Poll})
-		polled = true
 		if stop == event.StopIdle {
 			stop = event.StopLimit // the cards may have woken the guest
 		}
@@ -153,34 +150,20 @@ func (r *live) runSlice(due ft.Time) (polled bool) {
 		r.recordHash()
 	}
 	r.rest(took)
-	return polled
 }
 
-// isBusy reports whether the guest has requests to work on while new ones are kept outside. Turns of the loop
-// can then be rarer, and the frames that the guest sends are collected at the end of the slice.
-func (r *live) isBusy() bool { return r.backlog.loaded && r.backlog.defers(r.now) }
+// plan says how requests are batched now.
+func (r *live) plan() batching.Plan { return r.batches.Plan(r.now, r.idle) }
 
 // runsOn takes an output, and reports whether the guest may continue without a turn of the loop.
 func (r *live) runsOn() bool {
 	r.collect()
-	return r.done == nil && r.isBusy()
+	return r.done == nil && r.plan().Mute
 }
-
-// A guest that is loaded, or has this many outputs between two hashes, is hashed rarerHashes times less often.
-// Each of its outputs already shows that the backup is at the same step, whereas each hash write-protects pages
-// that it uses all the time.
-const (
-	manyOutputs = 100
-	rarerHashes = 5
-)
 
 func (r *live) recordHash() {
 	r.rec.RecordHash(true)
-	wait := r.cfg.HashEvery
-	if r.backlog.loaded || r.rec.LastOutput()-r.hashOutput >= manyOutputs {
-		wait *= rarerHashes
-	}
-	r.hashStep, r.hashOutput, r.nextHash = r.m.Step(), r.rec.LastOutput(), r.now+wait
+	r.hashStep, r.nextHash = r.m.Step(), r.now+r.cfg.HashEvery
 }
 
 // idleHashes is how many times rarer the hashes of a machine are that does next to nothing:
@@ -221,7 +204,7 @@ func (r *live) collect() {
 	for _, o := range r.rec.Outputs() {
 		r.stats.Outputs++
 		r.stats.Traffic.out(o.Body)
-		r.backlog.emitted(o.Body)
+		r.batches.Emitted(o.Body)
 		if q, ok := o.Body.(event.EntropyRequest); ok {
 			r.entropy = append(r.entropy, q)
 			continue

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"slices"
 	"testing"
 
 	"tandem/ft"
@@ -10,33 +11,9 @@ import (
 	"tandem/machine/event"
 	"tandem/machine/machinetest"
 	"tandem/replay"
+	"tandem/replica/batching"
 	"tandem/world"
 )
-
-// A guest with many outputs or under load is hashed less often, for as long as that lasts.
-func TestManyOutputsMakeHashesRarer(t *testing.T) {
-	cfg := machinetest.Config(t, 1)
-	m, err := machine.New(cfg, make([]byte, cfg.RAM))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, last := &live{Replica: &Replica{cfg: DefaultConfig(), m: m}}, event.OutputID(0)
-	for _, c := range []struct {
-		outputs event.OutputID
-		loaded  bool
-		wait    ft.Time
-	}{
-		{manyOutputs - 1, false, 100 * ft.Millisecond}, {manyOutputs, false, 500 * ft.Millisecond},
-		{1, true, 500 * ft.Millisecond}, {1, false, 100 * ft.Millisecond},
-	} {
-		last += c.outputs
-		r.backlog.loaded = c.loaded
-		r.rec, r.now = replay.NewRecorder(m, 0, last, func(event.Entry) {}), r.nextHash
-		if r.recordHash(); r.nextHash-r.now != c.wait {
-			t.Errorf("after %d outputs the next hash is due in %d ns, want %d", c.outputs, r.nextHash-r.now, c.wait)
-		}
-	}
-}
 
 // stepClock is the clock of a host that takes 10 ns for each step of a machine.
 type stepClock struct {
@@ -56,6 +33,8 @@ func (deafOwner) emitted(event.Output, event.Seq) {}
 // Any other guest keeps running.
 func TestBusySliceEndsWithoutInput(t *testing.T) {
 	cfg := machinetest.Config(t, 1, "-DWORK=100000000")
+	datagram := make([]byte, 60)
+	datagram[12], datagram[14], datagram[23] = 8, 0x45, 17 // UDP over IPv4
 	for _, loaded := range []bool{false, true} {
 		m, err := machine.New(cfg, make([]byte, cfg.RAM))
 		if err != nil {
@@ -70,15 +49,18 @@ func TestBusySliceEndsWithoutInput(t *testing.T) {
 		r.rec = replay.NewRecorder(m, 0, 0, r.append)
 		r.pace.start(m, r.now)
 		var longest ft.Time
-		for range 200 {
+		for r.now < 30*ft.Millisecond {
 			r.record(r.pace.tick(m, r.now))
-			r.backlog.loaded = loaded
-			r.backlog.received(r.now, requests(20))
+			if loaded {
+				r.batches.Received(r.now, event.Frames{Frames: slices.Repeat([]event.Frame{{Data: datagram}}, 20)})
+			}
 			began := r.now
 			r.runSlice(ft.Never)
-			longest = max(longest, r.now-began)
+			if began > 20*ft.Millisecond { // a load is noticed after a while
+				longest = max(longest, r.now-began)
+			}
 		}
-		if longest < leastBusyTime || (longest < quietTime/2) != loaded {
+		if longest < batching.CollectEvery || (longest < 2*batching.CollectEvery) != loaded {
 			t.Errorf("loaded is %v, and the guest ran for up to %d ns at a time", loaded, longest)
 		}
 	}

@@ -64,25 +64,6 @@ func (r *Replica) lead(side *ft.Primary) *primary {
 // Role implements role.
 func (r *primary) Role() ft.Role { return ft.RolePrimary }
 
-func (r *primary) patience() ft.Time {
-	switch {
-	case len(r.held) > 0:
-		return min(max(attentive, (r.now-r.held[0].since)/2), unhurried)
-	case r.ft.State() == ft.Protected && r.gate.open() && !r.op.Under && !r.verifying.Under && r.ft.Backups() == 1:
-		return aloof
-	}
-	return unhurried
-}
-
-// expects implements role. A primary spins while an output waits for its acknowledgement, if the round trip
-// is short. A loaded guest gains nothing by that.
-func (r *primary) expects() ft.Time {
-	if len(r.held) == 0 || r.backlog.loaded || r.ft.Trip() > soon {
-		return 0
-	}
-	return max(r.held[0].since+soon-r.now, 0)
-}
-
 // poll implements role.
 func (r *primary) poll() {
 	r.pollInserting()
@@ -158,7 +139,7 @@ const maxConsoleBytes = 4096
 
 // turn runs the protocol, takes inputs and runs the machine.
 func (r *primary) turn() (next ft.Time) {
-	r.followBacklog()
+	r.offload()
 	r.ft.Tick(r.now)
 	r.act()
 	if r.done != nil {
@@ -195,25 +176,29 @@ func (r *primary) turn() (next ft.Time) {
 		return min(due, r.resumeAt, r.ft.Deadline())
 	}
 	r.takeInputs()
-	r.followBacklog()
 	r.act()
 	r.flush() // what was asked of the guest, so that the backup is awake when it answers
 	switch {
 	case r.quiescing(), r.starting.under: // completions and acknowledgements wake it
 		return min(due, r.now+ft.Millisecond)
 	case r.done == nil && !r.idle && r.ft.Wait() == "":
-		until := min(due, r.ft.Deadline(), r.announcer.next, r.backlog.due(r.now))
+		until := min(due, r.ft.Deadline(), r.announcer.next, r.plan().Until)
 		if r.moreFrames || r.blocked != 0 || len(r.typed) > 0 {
 			until = r.now // the machine may make room
 		}
-		if r.runSlice(until) {
-			r.ft.Linger(r.now, 0) // these frames have waited for each other already
-		}
+		r.runSlice(until)
 		r.reportCrash()
 		r.holdVariables()
-		r.followBacklog()
 	}
-	return min(due, r.verifyDisks(), r.handleDamage(), r.nextTurn(), r.backlog.due(r.now))
+	r.offload()
+	return min(due, r.verifyDisks(), r.handleDamage(), r.nextTurn(), r.plan().Until)
+}
+
+// offload tells the world whether to keep its system calls away from the guest's thread.
+func (r *primary) offload() {
+	if r.w.Loaded != nil {
+		r.w.Loaded(r.plan().Offload)
+	}
 }
 
 // wait is why the machine waits for the backup, and since when that was counted.
@@ -298,9 +283,8 @@ func (r *primary) takeInputs() {
 		}
 	}
 	r.finished = nil
-	if r.unpolled = r.backlog.defers(r.now) && !r.moreFrames; !r.unpolled {
+	if r.unpolled = r.plan().Hold && !r.moreFrames; !r.unpolled {
 		r.pollDevices()
-		r.backlog.polled(r.now)
 	}
 	r.takeTyped()
 	r.takeViewerInput()

@@ -84,12 +84,6 @@ type World struct {
 	// Loaded, if set, is told whether requests keep queueing up in the guest. If they do, the world
 	// should keep its own work away from the guest's thread, even if that delays it a little.
 	Loaded func(bool)
-	// SpareCores says that the host is likely to have an idle core for that work. A guest then counts as
-	// loaded sooner.
-	SpareCores bool
-	// Several, if set, is told whether a primary has several backups. If it has, the world should serve their
-	// channels on another thread.
-	Several func(bool)
 	// RAM supplies zeroed guest memory, for a backup.
 	RAM func(size uint64) ([]byte, error)
 	// Engine, if set, chooses what executes a backup's machine.
@@ -129,10 +123,7 @@ type Replica struct {
 	claim    pendingClaim
 	acting   bool    // act is under way
 	lines    []*line // the first is World.Channel
-	heard    ft.Time // a packet came
-	gap      ft.Time // between packets, on average
 	outgoing []byte  // where the next packet is made
-	sent     sentEntries
 	exit     *event.Exit
 	done     error // why the replica ended; nil while it runs
 	stats    Stats
@@ -147,10 +138,6 @@ type role interface {
 	turn() (next ft.Time)
 	// flush hands on what is to leave now.
 	flush()
-	// patience is how long the channel need not be looked at while the machine is busy.
-	patience() ft.Time
-	// expects implements Expects.
-	expects() ft.Time
 	// do carries out what the protocol asks of this role alone.
 	do(ft.Action)
 	// changed follows the protocol's state.
@@ -281,9 +268,6 @@ func (r *Replica) Stats() Stats { return r.stats }
 func (r *Replica) Turn() (at world.Time, ended bool) {
 	var next ft.Time
 	r.now = r.clock()
-	if r.Role() == ft.RolePrimary && r.w.Channel != nil && r.now >= r.side.Deadline() {
-		r.lookEvery(0) // it will send something, and so is in the kernel anyway
-	}
 	more := r.drainChannel()
 	r.poll()
 	r.role.flush() // what that gave rise to, acknowledgements and released outputs, does not wait for a slice
@@ -295,43 +279,8 @@ func (r *Replica) Turn() (at world.Time, ended bool) {
 	if more {
 		next = r.now
 	}
-	if r.w.Channel != nil {
-		r.lookEvery(r.patience(next))
-		if next > r.now {
-			r.await()
-		}
-	}
 	return next, r.done != nil
 }
-
-// How long a busy machine leaves the channel alone. A look is a system call, after which the
-// guest finds the host's TLB empty: it costs ten times what it takes.
-const (
-	aloof     = 20 * ft.Millisecond // a primary for which nothing waits, beside when it sends
-	unhurried = 2 * ft.Millisecond  // one that something waits for, but no output
-	attentive = 50 * ft.Microsecond // one that has held an output for no longer; then half that time
-	obliging  = ft.Millisecond      // a backup, whose primary may
-)
-
-// patience is how long the next turns need not look at the channel: less where packets come
-// closer to each other.
-func (r *Replica) patience(next ft.Time) ft.Time {
-	if next > r.now { // it will wait
-		return 0
-	}
-	most := r.role.patience()
-	if most == aloof {
-		return most
-	}
-	return min(r.gap/2, most)
-}
-
-// soon is the longest round trip to the peer for which spinning is worth more than the CPU time that it takes.
-const soon = 250 * ft.Microsecond
-
-// Expects returns how long the loop should spin before it sleeps. That is 0 unless a client is waiting
-// for a packet that is about to arrive from the peer.
-func (r *Replica) Expects() ft.Time { return r.role.expects() }
 
 // poll takes what the world has answered.
 func (r *Replica) poll() {

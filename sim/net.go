@@ -232,12 +232,6 @@ func (e *End) refuse(c *conn) {
 // Backlog implements world.Channel.
 func (e *End) Backlog() int { return e.flight }
 
-// LookEvery implements world.Channel: a look costs nothing here.
-func (e *End) LookEvery(world.Time) {}
-
-// Await implements world.Channel: a wake costs nothing here.
-func (e *End) Await(bool) {}
-
 // Recv implements world.Channel.
 func (e *End) Recv() (ev world.ChannelEvent, ok bool) {
 	e.owner.touch()

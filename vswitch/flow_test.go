@@ -14,9 +14,9 @@ func TestFlow(t *testing.T) {
 	} {
 		f := s.build()
 		b, tcp := append(f.Data, 0, 0, 0, 0, 0, 0), int(f.Offload.CsumStart) // with Ethernet's padding
-		hash, ok := Flow(b)
-		if ok != counts {
-			t.Errorf("%+v: counts %v", s, ok)
+		hash, c := Flow(b)
+		if (c == Stream) != counts {
+			t.Errorf("%+v: carrier %d", s, c)
 		}
 		size := 4
 		if s.v6 {

@@ -264,7 +264,7 @@ func FuzzSegment(f *testing.F) {
 
 func hostile(t *testing.T, data []byte, flags, gsoType uint8, gsoSize, csumStart, csumOffset uint16) {
 	f := event.Frame{Data: data, Offload: event.Offload{Flags: flags, GSOType: gsoType, GSOSize: gsoSize, CsumStart: csumStart, CsumOffset: csumOffset}}
-	if _, ok := Flow(data); !ok && len(data) >= headerLen && len(data) < 54 {
+	if _, c := Flow(data); c == NoData && len(data) >= headerLen && len(data) < 54 {
 		t.Fatalf("%d bytes count as a TCP acknowledgement", len(data))
 	}
 	n := 0

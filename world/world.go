@@ -42,12 +42,6 @@ type Channel interface {
 	Backlog() int
 	// Recv returns the next event, ok false if there is none now.
 	Recv() (ev ChannelEvent, ok bool)
-	// LookEvery says how often Recv has to look for packets: each look costs something. With
-	// 0 it looks each time; so it must before a wait.
-	LookEvery(d Time)
-	// Await says, before a wait, whether the next output needs an answer from this peer. Of several
-	// channels that are awaited, only the last one to receive a packet has to wake the replica.
-	Await(needed bool)
 	// Beat sends a heartbeat datagram; the payload is authenticated by the caller.
 	Beat(b []byte)
 	// Key is a secret that both ends of the present connection derived from it.

@@ -26,6 +26,7 @@ var (
 const (
 	against     = "against"
 	againstPair = "against-pair"
+	againstTrio = "against-trio"
 )
 
 // An engine runs one server at a time.
@@ -48,7 +49,6 @@ type usage struct {
 	thread time.Duration // CPU time of the thread that runs the guest; natively, of the whole server
 	total  time.Duration // CPU time of all threads; for a pair, of the primary's
 
-	spun     time.Duration // the part of thread in which a primary waited without sleeping
 	lag      time.Duration // of a pair's backup, at this moment
 	heldBack time.Duration // for which the primary waited or slowed down for its backup
 	steps    uint64        // that a primary's guest has executed
@@ -70,6 +70,7 @@ func (o *options) columns() []columnSpec {
 		{pair, pair, o.tandem},
 		{againstPair, pair, o.against},
 		{trio, trio, o.tandem},
+		{againstTrio, trio, o.against},
 		{qemu, qemu, o.qemu},
 	}, func(c columnSpec) bool { return c.program == "" || !slices.Contains(o.engines, c.kind) })
 }

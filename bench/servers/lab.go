@@ -56,7 +56,7 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 		case native:
 			e = &nativeEngine{root: root, dir: dir}
 		case tandem:
-			if o.apart { // a primary without a backup has the same disk as the others, and reports its spinning too
+			if o.apart { // a primary without a backup has the same disk as the others
 				e, err = bootProtected(ctx, g, c, addr, 0, true)
 			} else {
 				e, err = bootTandem(ctx, g, c, addr, dir)

@@ -30,6 +30,7 @@ func parsers(t *testing.T) map[string]func(string) (result, error) {
 		"pgbench":         func(s string) (result, error) { return parsePgbench(s, recorded(t, "pgbench-log.txt")) },
 		"pgbench-connect": func(s string) (result, error) { return parsePgbench(s, recorded(t, "pgbench-connect-log.txt")) },
 		"sysbench":        parseSysbench,
+		"dnsperf":         parseDnsperf,
 	}
 }
 
@@ -41,6 +42,7 @@ func TestParse(t *testing.T) {
 		"pgbench":         {6, 56.082628, 16062 * us, 71093 * us},
 		"pgbench-connect": {4, 56.527515, 15515 * us, 24920 * us}, // with the time to connect
 		"sysbench":        {10, 68.51, 49213 * us, 62193 * us},
+		"dnsperf":         {566233, 23592.759537, 639 * us, 2111 * us},
 	} {
 		parse, text := parsers(t)[name], recorded(t, name+".txt")
 		if got, err := parse(text); err != nil || got != want {

@@ -106,7 +106,6 @@ func (p *protectedVM) usage() (usage, error) {
 		return u, err
 	}
 	u.steps = status.Step
-	u.spun = time.Duration(status.Spun * float64(time.Second))
 	u.lag = time.Duration(status.LagSeconds * float64(time.Second))
 	u.heldBack = time.Duration((status.WaitTime + status.Slowed) * float64(time.Second))
 	return u, nil

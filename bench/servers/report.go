@@ -17,8 +17,7 @@ type sample struct {
 	Rate       float64 `json:"requests_per_second"`
 	Median     float64 `json:"median_latency_us"`
 	P99        float64 `json:"p99_latency_us"`
-	ThreadCPU  float64 `json:"thread_cpu_us_per_request,omitempty"`  // 0 if unknown
-	SpinCPU    float64 `json:"thread_spin_us_per_request,omitempty"` // a part of ThreadCPU
+	ThreadCPU  float64 `json:"thread_cpu_us_per_request,omitempty"` // 0 if unknown
 	TotalCPU   float64 `json:"total_cpu_us_per_request"`
 	Interrupts float64 `json:"device_interrupts_per_request"`
 	Steps      float64 `json:"guest_instructions_per_request,omitempty"`
@@ -41,7 +40,6 @@ func newSample(r result, elapsed time.Duration, before, after usage, interrupts 
 		Median:     float64(r.median) / float64(time.Microsecond),
 		P99:        float64(r.p99) / float64(time.Microsecond),
 		ThreadCPU:  perRequest(thread),
-		SpinCPU:    perRequest(after.spun - before.spun),
 		TotalCPU:   perRequest(total),
 		Interrupts: float64(interrupts) / float64(r.requests),
 		Steps:      float64(after.steps-before.steps) / float64(r.requests),

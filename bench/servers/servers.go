@@ -90,7 +90,7 @@ func parse(args []string) (*options, error) {
 	f.BoolVar(&o.sameRate, "same-rate", false, "with --apart, send the same requests to all guests at the same time; this measures only redis-set, nginx and mqtt")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
 	f.StringVar(&o.tandem, "tandem", "bin/tandem", "the tandem to measure")
-	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem and pair")
+	f.StringVar(&o.against, "against", "", "another tandem, which gets its own columns beside tandem, pair and trio")
 	f.StringVar(&o.qemu, "qemu", "qemu-system-x86_64", "the QEMU to measure")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -108,8 +108,8 @@ func parse(args []string) (*options, error) {
 		return nil, errors.New("--same-rate needs --apart, under which the guests work at once")
 	case len(o.engines) == 0:
 		return nil, errors.New("--engines: give at least one")
-	case o.against != "" && !slices.Contains(o.engines, tandem) && !slices.Contains(o.engines, pair):
-		return nil, errors.New("--against needs tandem or pair in --engines")
+	case o.against != "" && !slices.ContainsFunc(o.engines, func(e string) bool { return e != native && e != qemu }):
+		return nil, errors.New("--against needs tandem, pair or trio in --engines")
 	}
 	if err := checkChoices("--only", o.only, rowChoices()); err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ func TestBadFlags(t *testing.T) {
 		"--same-rate":                        "needs --apart",
 		"--apart --same-rate --only mariadb": "choose redis-set, nginx or mqtt",
 		"nginx":                              "--only",
-		"--engines native --against old":     "needs tandem or pair",
+		"--engines native --against old":     "needs tandem, pair or trio",
 	} {
 		if _, err := parse(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", args, err, want)

@@ -23,12 +23,12 @@ type table struct {
 }
 
 var (
-	pairs      = []string{pair, againstPair, trio}
-	guests     = []string{tandem, against, pair, againstPair, trio, qemu}
+	pairs      = []string{pair, againstPair, trio, againstTrio}
+	guests     = []string{tandem, against, pair, againstPair, trio, againstTrio, qemu}
 	allEngines = append([]string{native}, guests...)
 
 	ofNative     = []ratio{{tandem, native}, {against, native}, {pair, native}, {againstPair, native}, {qemu, native}}
-	ofAgainst    = []ratio{{tandem, against}, {pair, againstPair}}
+	ofAgainst    = []ratio{{tandem, against}, {pair, againstPair}, {trio, againstTrio}}
 	ofProtection = []ratio{{pair, tandem}, {againstPair, against}, {trio, pair}}
 )
 
@@ -42,8 +42,6 @@ var tables = []table{
 	{"99th-percentile latency, µs", func(s sample) float64 { return s.P99 }, allEngines, nil},
 	{"CPU time per request of the thread that runs the guest (natively, of the server), µs",
 		threadCPU, allEngines, slices.Concat(ofProtection, ofAgainst)},
-	{"The same without the time in which a primary spins while it waits, µs",
-		func(s sample) float64 { return threadCPU(s) - s.SpinCPU }, []string{tandem, pair, againstPair, trio}, []ratio{{pair, tandem}, {trio, pair}}},
 	{"CPU time per request of all threads (for a pair, of the primary), µs", func(s sample) float64 { return s.TotalCPU }, guests, nil},
 	{"Device interrupts per request", func(s sample) float64 { return s.Interrupts }, guests, nil},
 	{"Guest instructions per request", func(s sample) float64 { return s.Steps }, pairs, nil},

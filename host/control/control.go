@@ -42,7 +42,6 @@ import (
 	"os"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"tandem/ft"
@@ -135,7 +134,7 @@ type Status struct {
 
 	Goroutines int `json:"goroutines"` // of this process
 
-	Spun float64 `json:"spin_seconds"` // CPU time in which the guest's thread polled for input, or helped the offload thread, instead of sleeping
+	Spun float64 `json:"spin_seconds"` // always 0, because no thread spins; scripts may read it
 }
 
 // Guest is what a guest has used since this copy became the VM.
@@ -180,8 +179,6 @@ type Engine struct {
 
 // Server is the socket.
 type Server struct {
-	spun atomic.Int64 // see SetSpun
-
 	http http.Server
 	ln   net.Listener
 	done chan struct{}
@@ -251,16 +248,9 @@ func (s *Server) Close() error {
 
 func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 	st := s.current()
-	st.Goroutines, st.Program, st.Spun = runtime.NumGoroutine(), Program, seconds(ft.Time(s.spun.Load()))
+	st.Goroutines, st.Program = runtime.NumGoroutine(), Program
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(st)
-}
-
-// SetSpun sets Status.Spun. A nil Server does nothing.
-func (s *Server) SetSpun(t ft.Time) {
-	if s != nil {
-		s.spun.Store(int64(t))
-	}
 }
 
 // Serve does what was asked for; the replica's loop calls it between turns. A nil

@@ -113,10 +113,7 @@ var errGivenUp = errors.New("the connection accepts no more data, or the peer ha
 // is heard.
 func (c *conn) expire(d time.Duration) {
 	if c.until.CompareAndSwap(0, int64(time.Since(c.link.born)+d)) {
-		time.AfterFunc(d, func() {
-			c.link.loop.Wake()
-			c.link.cfg.Offload.Rouse()
-		})
+		time.AfterFunc(d, c.link.loop.Wake)
 	}
 }
 

@@ -56,7 +56,7 @@ type Config struct {
 	Peers       *x509.CertPool  // the VM's CA
 	Log         *slog.Logger    // diagnostics; nil for none
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
-	Offload     *offload.Thread // sends and receives while it relays; nil for none
+	Offload     *offload.Thread // sends and receives while it is active; nil for none
 
 	// What a dialer says about itself: see world.Peer.
 	Name                string
@@ -77,8 +77,8 @@ type Loop interface {
 	Watch(fd int)
 	Unwatch(fd int)
 	// News reports whether anything has come to a watched descriptor since it said so last,
-	// if that is known without a system call: at once, or milliseconds late.
-	News(fd int, atOnce bool) (news, known bool)
+	// if that is known without a system call.
+	News(fd int) (news, known bool)
 }
 
 // Link is a world.Channel. Its methods belong to one goroutine. That one reads from the
@@ -97,8 +97,6 @@ type Link struct {
 	shown  atomic.Bool // the branch has been announced
 	target atomic.Pointer[target]
 
-	unanswered *atomic.Int32 // how many connections of a trunk and its branches are awaited: see Await
-
 	listener *net.TCPListener // nil on the side of a dialer without an address
 	welcomes atomic.Bool      // peers are let in, and nobody is dialed
 	port     *net.UDPConn     // keeps our UDP port; nothing is read from it
@@ -111,11 +109,9 @@ type Link struct {
 	withdraw  func() // removes its task from the offload thread
 	key       [32]byte
 	beat      *beat
-	every     time.Duration // Recv looks at the connection
-	told      bool          // the connection has news
-	more      bool          // it may have another packet without news
-	offloaded bool          // the offload thread reads it
-	times                   // from born
+	more      bool // it may have another packet without news
+	offloaded bool // the offload thread reads it
+	times          // from born
 
 	hasNews atomic.Bool // news may not be empty
 
@@ -209,7 +205,7 @@ func newLink(cfg Config, loop Loop) (*Link, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	l := &Link{cfg: cfg, loop: loop, born: time.Now(), wg: new(sync.WaitGroup), unanswered: new(atomic.Int32)}
+	l := &Link{cfg: cfg, loop: loop, born: time.Now(), wg: new(sync.WaitGroup)}
 	l.Identify(cfg.Certificate, cfg.Peers)
 	rand.Read(l.id[:])
 	l.ctx, l.stop = context.WithCancel(context.Background())
@@ -247,8 +243,8 @@ func (l *Link) Flush() {
 	case l.current == nil:
 	case !l.offloaded:
 		l.current.out.flush()
-	case l.current.out.handOver():
-		l.cfg.Offload.Rouse()
+	default:
+		l.current.out.handOver()
 	}
 }
 
@@ -259,11 +255,6 @@ func (l *Link) Backlog() int {
 	}
 	return l.current.out.backlog()
 }
-
-// LookEvery says how soon after its last look Recv looks at the connection again, at once if
-// it is 0: each look is a system call. Where the loop knows of news it looks no sooner than
-// there is some.
-func (l *Link) LookEvery(d world.Time) { l.every = time.Duration(d) }
 
 // How often Recv looks for heartbeats, and how many it takes at a time. Those wake nobody
 // while there is a connection.
@@ -278,7 +269,7 @@ func (l *Link) Recv() (ev world.ChannelEvent, ok bool) {
 	now := time.Since(l.born)
 	l.followOffload()
 	if c := l.current; c != nil && (l.offloaded || l.more || c.ahead.queue.Len() > 0 || l.due(now)) {
-		l.looked, l.told = now, false
+		l.looked = now
 		b, err := c.receive(!l.offloaded)
 		l.more = err == nil
 		switch {
@@ -301,26 +292,19 @@ func (l *Link) Recv() (ev world.ChannelEvent, ok bool) {
 	return l.learn()
 }
 
-// hurry is the interval between looks up to which news must not come milliseconds late.
-const hurry = time.Millisecond
-
 // anyhow is how long Recv goes without a look though there is no news.
 const anyhow = 200 * time.Millisecond
 
 // due reports whether to look at the connection. Where news is known the connection may
 // still have to end by itself, which next sees to.
 func (l *Link) due(now time.Duration) bool {
-	waited := now-l.looked >= l.every
-	if news, known := l.loop.News(l.current.socket.fd, waited && l.every <= hurry); known {
-		l.told = l.told || news
-		return waited && l.told || now-l.looked >= anyhow || l.current.until.Load() != 0
-	}
-	return waited
+	news, known := l.loop.News(l.current.socket.fd)
+	return news || !known || now-l.looked >= anyhow || l.current.until.Load() != 0
 }
 
 // feel looks for heartbeats.
 func (l *Link) feel(now time.Duration) (ev world.ChannelEvent, ok bool) {
-	if now-l.felt >= feelEvery || l.current == nil && l.every == 0 && l.datagrams < 0 {
+	if now-l.felt >= feelEvery || l.current == nil && l.datagrams < 0 {
 		l.felt, l.datagrams = now, 0
 	}
 	if l.beat == nil || l.datagrams < 0 || l.datagrams == maxDatagrams {
@@ -373,16 +357,15 @@ func (l *Link) show(c *conn) {
 			l.beat.close()
 		}
 	}
-	l.current, l.key, l.beat, l.told = c, c.key, c.beat, true
+	l.current, l.key, l.beat = c, c.key, c.beat
 	l.heard, l.more, l.offloaded = time.Since(l.born), true, false
 	l.loop.Watch(c.socket.fd)
-	l.withdraw = l.cfg.Offload.AddRelayed(c.exchange, c.pollable)
+	l.withdraw = l.cfg.Offload.Add(c.exchange)
 }
 
 // drop takes the connection from the caller. Now a heartbeat is news.
 func (l *Link) drop() {
 	l.withdraw()
-	l.Await(false)
 	l.current.out.sendHandedOver()
 	l.loop.Unwatch(l.current.socket.fd)
 	l.loop.Watch(l.beat.fd)

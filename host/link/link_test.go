@@ -229,12 +229,11 @@ func TestNeverWaits(t *testing.T) {
 	}
 }
 
-// A caller who is busy finds packets though he looks less often; once he waits he is woken
+// A caller who is busy finds packets without waiting; once he waits he is woken
 // by what has come meanwhile.
 func TestBusyCaller(t *testing.T) {
 	listener, dialer := pair(t, "127.0.0.1:0")
 	for range 100 {
-		listener.LookEvery(250_000)
 		dialer.say("found")
 		for late := time.Now().Add(patience); ; {
 			if ev, ok := listener.Recv(); ok && string(ev.Data) == "found" {
@@ -244,7 +243,6 @@ func TestBusyCaller(t *testing.T) {
 			}
 		}
 		dialer.say("told")
-		listener.LookEvery(0)
 		listener.hear("told")
 	}
 }
@@ -274,9 +272,6 @@ func testOrder(t *testing.T, restless bool) (listener, dialer *end) {
 				if sent++; sent%3 == 0 || sent == count {
 					e.Flush()
 				}
-			}
-			if restless {
-				e.LookEvery(world.Time(got%5) * 50_000)
 			}
 			ev, ok := e.Recv()
 			if !ok && restless {

@@ -92,15 +92,12 @@ func (s *sender) flush() {
 	s.sendNow()
 }
 
-// handOver is a flush that leaves the work to sendHandedOver, which the offload thread calls. It reports
-// whether there is any.
-func (s *sender) handOver() bool {
-	if len(s.pending) == 0 {
-		return false
+// handOver is a flush that leaves the work to sendHandedOver, which the offload thread calls.
+func (s *sender) handOver() {
+	if len(s.pending) > 0 {
+		s.enqueue()
+		s.handed.Store(true)
 	}
-	s.enqueue()
-	s.handed.Store(true)
-	return true
 }
 
 func (s *sender) sendHandedOver() (worked bool) {

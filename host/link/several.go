@@ -114,7 +114,7 @@ func (l *Link) branch(c *conn) (*Link, error) {
 	if len(l.branches) == maxBranches {
 		return nil, errBusy
 	}
-	b := &Link{cfg: l.cfg, id: c.peer, loop: l.loop, born: l.born, wg: l.wg, unanswered: l.unanswered, trunk: l}
+	b := &Link{cfg: l.cfg, id: c.peer, loop: l.loop, born: l.born, wg: l.wg, trunk: l}
 	b.ctx, b.stop = context.WithCancel(l.ctx)
 	b.welcomes.Store(true)
 	l.branches = append(l.branches, b)

@@ -10,7 +10,6 @@ import (
 
 	"tandem/host"
 	"tandem/host/confine"
-	"tandem/host/offload"
 	"tandem/host/ram"
 	"tandem/host/site"
 	"tandem/host/term"
@@ -85,7 +84,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		}
 	}
 	saver := startSaver(a.Variables, func(text string) { console.Tell("tandem: " + text) })
-	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate, SpareCores: offload.SpareCores(),
+	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate,
 		Entropy: host.Entropy{}, Site: s, Terminal: console, Viewers: viewers,
 		Starts: a.restarts(s, a.Engine, waker.Wake), KeepVariables: saver.keep}, m, 1, devices)
 	if err != nil {

@@ -34,7 +34,6 @@ import (
 	"tandem/host/control"
 	"tandem/host/heir"
 	"tandem/host/link"
-	"tandem/host/offload"
 	"tandem/host/ram"
 	"tandem/host/site"
 	"tandem/host/snapshot"
@@ -233,8 +232,8 @@ func (d *Copy) open() (c *running, err error) {
 		}
 	}
 	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
-	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate, Several: c.waker.Offload().Relay,
-		SpareCores: offload.SpareCores(), Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
+	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate,
+		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
 		Engine: func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
 		Starts: c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
 	if c.Control != "" {
@@ -443,11 +442,7 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	err = host.Run(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
 		defer c.control.Settle(r)
-		c.control.SetSpun(c.waker.Spun())
-		c.waker.Thrifty(r.CPUShare() < ft.FullShare)
-		next, ended := r.Turn()
-		c.waker.Expect(r.Expects())
-		return next, ended
+		return r.Turn()
 	})
 	c.saver.close(r, reachedEnd(r))
 	if err != nil {

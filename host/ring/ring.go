@@ -128,13 +128,12 @@ func (r *Ring) poll() {
 }
 
 // News reports whether anything has come to a watched descriptor since it said so last, if
-// the kernel watches it. It tells when the thread is in it anyway, for its timer if for
-// nothing else: some milliseconds late. At once, News also heeds that something has come to
-// any of them, and is then likely to repeat itself. Who is told must read until there is no
-// more.
-func (r *Ring) News(fd int, atOnce bool) (news, known bool) {
+// the kernel watches it. The kernel tells that only when the thread is in it anyway. So News
+// also heeds that something has come to any of them, and is then likely to repeat itself. Who is told
+// must read until there is no more.
+func (r *Ring) News(fd int) (news, known bool) {
 	r.complete()
-	hint := atOnce && r.queue.flags.Load()&queueTaskrun != 0
+	hint := r.queue.flags.Load()&queueTaskrun != 0
 	for i := range r.watched {
 		if w := &r.watched[i]; w.fd == fd && r.polling {
 			news, w.news = w.news || hint, false

@@ -11,7 +11,7 @@ import (
 )
 
 func news(r *Ring, fd int) bool {
-	news, known := r.News(fd, true)
+	news, known := r.News(fd)
 	return news || !known
 }
 
@@ -121,13 +121,13 @@ func TestUnknown(t *testing.T) {
 		t.Fatal(err)
 	}
 	here, _ := pair(t)
-	if _, known := r.News(here, true); known {
+	if _, known := r.News(here); known {
 		t.Error("news of a descriptor that nobody watches")
 	}
 	const closed = 1 << 20
 	r.Watch(closed)
 	for end := time.Now().Add(10 * time.Second); ; {
-		if _, known := r.News(closed, true); !known {
+		if _, known := r.News(closed); !known {
 			return
 		}
 		if time.Now().After(end) {
