@@ -163,7 +163,11 @@ func (r *live) runsOn() bool {
 
 func (r *live) recordHash() {
 	r.rec.RecordHash(true)
-	r.hashStep, r.nextHash = r.m.Step(), r.now+r.cfg.HashEvery
+	wait := r.cfg.HashEvery
+	if r.plan().Loaded {
+		wait *= batching.RarerHashes
+	}
+	r.hashStep, r.nextHash = r.m.Step(), r.now+wait
 }
 
 // idleHashes is how many times rarer the hashes of a machine are that does next to nothing:

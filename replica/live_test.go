@@ -30,7 +30,7 @@ func (deafOwner) logged(event.Entry)              {}
 func (deafOwner) emitted(event.Output, event.Seq) {}
 
 // A busy guest's frames are collected on time even if no input arrives, because all its clients may be waiting.
-// Any other guest keeps running.
+// Any other guest keeps running, and is hashed more often.
 func TestBusySliceEndsWithoutInput(t *testing.T) {
 	cfg := machinetest.Config(t, 1, "-DWORK=100000000")
 	datagram := make([]byte, 60)
@@ -62,6 +62,9 @@ func TestBusySliceEndsWithoutInput(t *testing.T) {
 		}
 		if longest < batching.CollectEvery || (longest < 2*batching.CollectEvery) != loaded {
 			t.Errorf("loaded is %v, and the guest ran for up to %d ns at a time", loaded, longest)
+		}
+		if r.recordHash(); (r.nextHash-r.now > r.cfg.HashEvery) != loaded {
+			t.Errorf("loaded is %v, and the next hash is due in %d ns", loaded, r.nextHash-r.now)
 		}
 	}
 }

@@ -197,7 +197,7 @@ func (r *primary) turn() (next ft.Time) {
 // offload tells the world whether to keep its system calls away from the guest's thread.
 func (r *primary) offload() {
 	if r.w.Loaded != nil {
-		r.w.Loaded(r.plan().Offload)
+		r.w.Loaded(r.plan().Loaded)
 	}
 }
 

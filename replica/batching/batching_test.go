@@ -108,11 +108,11 @@ func TestLoad(t *testing.T) {
 			c.Received(now, requests(5, frame))
 			p = c.Plan(now, false)
 		}
-		if !p.Hold || !p.Mute || !p.Offload {
+		if !p.Hold || !p.Mute || !p.Loaded {
 			t.Fatalf("%s: under load: %+v", protocol, p)
 		}
 		c.Plan(now, true)
-		if p = c.Plan(now+period, true); p != (Plan{Offload: true, Until: now + loadLasts}) {
+		if p = c.Plan(now+period, true); p != (Plan{Loaded: true, Until: now + loadLasts}) {
 			t.Fatalf("%s: after a period without requests: %+v", protocol, p)
 		}
 		if p = c.Plan(p.Until, true); p != atOnce {
