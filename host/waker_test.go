@@ -50,7 +50,7 @@ func TestQuiet(t *testing.T) {
 
 	peer := watched(t, w)
 	quiet(true, "with a descriptor that has nothing")
-	unix.Write(peer, []byte{1})
+	_, _ = unix.Write(peer, []byte{1})
 	quiet(false, "with a descriptor that has something")
 	w.ring = nil
 	quiet(false, "where only a system call could tell")

@@ -30,11 +30,6 @@ type gate struct {
 	inherited event.Seq // unless 0, nothing begins until the backups have this entry: see inherit
 }
 
-// open reports that nothing waits for the backup's disk.
-func (g *gate) open() bool {
-	return len(g.readings)+len(g.parked)+len(g.flushes) == 0 && g.inherited == 0
-}
-
 // parkedRequest is one that may leave but for a reading that it would overwrite, or a
 // parked one before it.
 type parkedRequest struct {

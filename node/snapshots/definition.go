@@ -46,6 +46,9 @@ func (ct *Catalog) recordDefinition(s *registry.Snapshot, id snapshotID) {
 	if err != nil {
 		ct.local.Log.Warn("the definition of a VM can't be saved with its snapshot", "vm", id.vm, "snapshot", id.name, "err", err)
 	}
+	if !slices.Contains(snapshot.Names(ct.local.SnapshotsOf(id.vm)), id.name) { // it was deleted since the caller saw it
+		os.Remove(ct.definitionPath(id.vm, id.name))
+	}
 }
 
 // DefinitionOf returns the definition that is stored with a snapshot, or nil if there is none.
