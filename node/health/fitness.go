@@ -24,6 +24,9 @@ const (
 	// given up only after its fault has lasted for a while, and only for a host that has been well for a while.
 	bridgeGrace = 1500 * time.Millisecond
 	otherGrace  = 3 * time.Second
+	// A fault dates from the first check that it failed. If a store or a switch falls silent, the checks must time
+	// out before any host reports it, and the other hosts may have begun theirs later.
+	remoteGrace = failuresToReport*(checkTime+checkEvery) + otherGrace
 )
 
 // need is something that a VM's hosts must be able to use.
@@ -34,16 +37,18 @@ type need struct {
 
 func needsOf(s registry.Spec) (list []need) {
 	hang, _ := time.ParseDuration(s.HangTimeout)
-	diskGrace := otherGrace + max(hang-time.Duration(replica.DefaultHangTimeout), 0)
+	longer := max(hang-time.Duration(replica.DefaultHangTimeout), 0)
 	for key, t := range targetsOf([]registry.VM{{Spec: s}}) {
 		switch t.kind {
 		case nodeapi.KindBridge:
 			list = append(list, need{key, bridgeGrace})
 		case nodeapi.KindSwitch:
-			list = append(list, need{key, otherGrace})
+			list = append(list, need{key, remoteGrace})
+		case nodeapi.KindDrive:
+			list = append(list, need{key, otherGrace + longer})
 		default:
 			for _, subject := range t.subjects() {
-				list = append(list, need{subject, diskGrace})
+				list = append(list, need{subject, remoteGrace + longer})
 			}
 		}
 	}
@@ -86,7 +91,7 @@ func (hm *Monitor) LacksLAN(s registry.Spec) bool {
 
 // Pressing reports whether one of this host's checks has changed so recently that a move may be about to become due.
 func (hm *Monitor) Pressing(now time.Time) bool {
-	return slices.ContainsFunc(hm.Checks(), func(c registry.Check) bool { return now.Sub(c.Since).Abs() < 2*otherGrace })
+	return slices.ContainsFunc(hm.Checks(), func(c registry.Check) bool { return now.Sub(c.Since).Abs() < remoteGrace+otherGrace })
 }
 
 // drives lists the drives of the hosts that run a copy of a VM with replicated disks.

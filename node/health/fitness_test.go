@@ -15,7 +15,7 @@ import (
 // been well for a while.
 func TestFitness(t *testing.T) {
 	now := time.Now()
-	spec := registry.Spec{Disks: []registry.Disk{"replicated:3f9c0a51d2e7"}, Network: "tap:db0,bridge=br0"}
+	spec := registry.Spec{Disks: []registry.Disk{"replicated:3f9c0a51d2e7", "nbd://10.0.0.9:10809/db"}, Network: "tap:db0,bridge=br0"}
 	failed := func(subject string, ago time.Duration) []registry.Check {
 		return []registry.Check{{Subject: subject, Trouble: "broken", Since: now.Add(-ago)}}
 	}
@@ -25,13 +25,15 @@ func TestFitness(t *testing.T) {
 		unfit  []string
 		ailing bool
 	}{
-		"just now":           {a: failed("bridge br0", time.Second), unfit: []string{"a"}},
-		"for a while":        {a: failed("bridge br0", 2*time.Second), unfit: []string{"a"}, ailing: true},
-		"another bridge":     {a: failed("bridge br1", time.Hour)},
-		"the backup's":       {b: failed("drive", time.Hour), unfit: []string{"b"}},
-		"a hung drive":       {a: failed("drive", 4*time.Second), unfit: []string{"a"}, ailing: true},
-		"a longer limit":     {a: failed("drive", 4*time.Second), hang: "1m", unfit: []string{"a"}},
-		"only just repaired": {a: failed("bridge br0", time.Hour), b: []registry.Check{{Subject: "bridge br0", Since: now.Add(-time.Second)}}, unfit: []string{"a", "b"}, ailing: true},
+		"just now":       {a: failed("bridge br0", time.Second), unfit: []string{"a"}},
+		"for a while":    {a: failed("bridge br0", 2*time.Second), unfit: []string{"a"}, ailing: true},
+		"another bridge": {a: failed("bridge br1", time.Hour)},
+		"the backup's":   {b: failed("drive", time.Hour), unfit: []string{"b"}},
+		"a hung drive":   {a: failed("drive", 4*time.Second), unfit: []string{"a"}, ailing: true},
+		"a silent store, which b has yet to report": {a: failed("store 10.0.0.9:10809", 2*checkTime+2*checkEvery), unfit: []string{"a"}},
+		"a store that only a lacks":                 {a: failed("store 10.0.0.9:10809", 10*time.Second), unfit: []string{"a"}, ailing: true},
+		"a longer limit":                            {a: failed("drive", 4*time.Second), hang: "1m", unfit: []string{"a"}},
+		"only just repaired":                        {a: failed("bridge br0", time.Hour), b: []registry.Check{{Subject: "bridge br0", Since: now.Add(-time.Second)}}, unfit: []string{"a", "b"}, ailing: true},
 	} {
 		spec.HangTimeout = c.hang
 		in := cluster.Instance{Primary: cluster.Copy{Host: "a"}}

@@ -134,7 +134,7 @@ func (tf *Transfer) ClearStaging() {
 	}
 }
 
-// installSnapshot makes what was unpacked a snapshot of a VM. n.snaps.installing is held.
+// installSnapshot makes what was unpacked a snapshot of a VM. snapshotState.installing is held.
 func (tf *Transfer) installSnapshot(in *snapshot.Import, staging, vm string) error {
 	files, err := os.ReadDir(staging)
 	for _, f := range files { // The directory stays ours, so that no replica can put links into it.
