@@ -115,8 +115,8 @@ arm64: ## the tests that differ on an ARM64 host, under QEMU
 		done; \
 	done
 
-# Tests of clusters mostly wait, so two of them share a CPU.
-PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 8 ? 2 * n : 16)))
+# Tests of clusters often wait, so three of them share two CPUs.
+PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 11 ? (3 * n + 1) / 2 : 16)))
 e2e: build ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
 	TANDEM=$(CURDIR)/$(BIN) $(GO) test -tags e2e -timeout 60m -parallel $(PARALLEL) -v ./e2e/
 

@@ -213,6 +213,12 @@ func (l *lab) node(host string, more ...string) *exec.Cmd {
 func (l *lab) ask(host string, args ...string) string {
 	l.t.Helper()
 	out, diag, code := l.try(host, args...)
+	// All labs share one drive. While another test's guest flushes its new disk, etcd may miss its deadline.
+	for tries := 1; code == 1 && tries < 5 && strings.Contains(diag, "etcd does not answer"); tries++ {
+		l.t.Logf("tandem %s on %s is tried again: %s", strings.Join(args, " "), host, diag)
+		time.Sleep(2 * time.Second)
+		out, diag, code = l.try(host, args...)
+	}
 	if code != 0 {
 		l.fatalf("tandem %s on %s: exit %d: %s%s", strings.Join(args, " "), host, code, out, diag)
 	}
