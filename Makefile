@@ -129,8 +129,8 @@ chaos: build ## kill a replica at N random moments of a load
 # faults; otherwise for seconds, among many. The garbage collector may take its time.
 SEED ?= 0
 SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
-sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups
-	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./sim/vopr -args -seed $(SEED) $(if $(LONG),-long) \
+sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups; CHECKPOINTS=1 without replay
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./sim/vopr -args -seed $(SEED) $(if $(LONG),-long) $(if $(CHECKPOINTS),-checkpoints) \
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 .PHONY: sequences

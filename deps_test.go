@@ -138,7 +138,7 @@ func TestArchitecture(t *testing.T) {
 
 // pure says whether a package must depend on nothing but its arguments.
 func pure(name string) bool {
-	for _, root := range []string{"machine", "replay", "ft", "migrate", "vswitch", "cluster", "world", "replica/batching", "sim", "unpack"} {
+	for _, root := range []string{"machine", "replay", "checkpoint", "ft", "migrate", "vswitch", "cluster", "world", "replica/batching", "sim", "unpack"} {
 		if name == root || strings.HasPrefix(name, root+"/") {
 			return !strings.HasSuffix(name, "test")
 		}

@@ -22,6 +22,8 @@ func Size(e event.Entry) int {
 		}
 	case event.DiskDone:
 		n += len(in.Data)
+	case event.Checkpoint:
+		n += len(in.Data)
 	case event.ConsoleIn:
 		n += len(in.Data)
 	case event.Entropy:
@@ -215,10 +217,15 @@ func (w *window) lag(piece Time, then, now event.Seq) Time {
 	return max(w.until(min(w.acked.group, then)), w.until(min(w.journal.last.group, now))-piece)
 }
 
-// until is the time from the first entry that was not executed to another.
+// until is the time from the end of the first group that was not executed to the end of another. A backup can't
+// begin a group earlier.
 func (w *window) until(last event.Seq) Time {
 	if w.executed.seq >= last {
 		return 0
 	}
-	return w.journal.record(last).at - w.journal.record(w.executed.seq+1).at
+	first := w.executed.seq + 1
+	for first < last && !w.journal.record(first).entry.GoLive {
+		first++
+	}
+	return w.journal.record(last).at - w.journal.record(first).at
 }

@@ -18,7 +18,7 @@ func (p *Primary) write(now Time, e event.Entry, to *Follower) {
 	if j == nil {
 		return
 	}
-	j.push(record{entry: e, at: p.pauses.clock(now), to: to}, now+p.mayWait(now, e.Input))
+	j.push(record{entry: e, at: p.pauses.clock(now), to: to}, now+p.mayWait(now, e))
 	if !p.full() {
 		return
 	}
@@ -30,11 +30,12 @@ func (p *Primary) write(now Time, e event.Entry, to *Follower) {
 }
 
 // mayWait is how long a new entry may wait for others.
-func (p *Primary) mayWait(now Time, in event.Input) Time {
+func (p *Primary) mayWait(now Time, e event.Entry) Time {
+	in := e.Input
 	switch _, control := urgentControl(in); {
-	case p.backups == 0 || tellsTime(in) && now >= p.hurry:
+	case p.backups == 0 || !e.GoLive || tellsTime(in) && now >= p.hurry:
 		return p.cfg.ClockAfter
-	case control || now < p.hurry:
+	case control || in.Kind() == event.KindCheckpoint || now < p.hurry:
 		return 0
 	case in.Kind() == event.KindFrames && now >= p.log.flushedAt+p.cfg.FlushAfter:
 		// After a silence this is likely a question: a backup that is awake acknowledges
@@ -72,7 +73,7 @@ func (p *Primary) pump(now Time) {
 	j := p.log
 	due := false
 	if j != nil && j.waiting() > 0 {
-		held := len(p.out.queue) > 0 && p.out.mark > j.flushed.group && p.backups > 0
+		held := len(p.out.queue) > 0 && p.out.mark > j.flushed.group && j.last.group > j.flushed.group && p.backups > 0
 		if due = held || j.waiting() >= p.cfg.Batch || now >= j.by; due {
 			j.flush(now)
 		}

@@ -3,6 +3,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"tandem/machine/event"
 	"tandem/machine/mem"
 	"tandem/machine/state"
+	"tandem/machine/x86/cpumodel"
 	"tandem/machine/x86/pc"
 )
 
@@ -39,6 +41,11 @@ type Config struct {
 	// first. Machine versions before 13 have neither.
 	UUID      [16]byte
 	BootOrder []event.DeviceID
+
+	// Checkpoints says that the machine's backups get checkpoints, and do not replay it. CPU, if it exists, is the
+	// processor of a PC that runs on the host's own, which needs checkpoints. Machine versions before 14 have neither.
+	Checkpoints bool
+	CPU         cpumodel.Model
 }
 
 // DeviceKind is the kind of a virtio device.
@@ -126,7 +133,7 @@ func (c *Config) check(ram uint64) error {
 	case len(c.Devices) > core.Slots:
 		return fmt.Errorf("%d virtio devices: a machine has %d slots", len(c.Devices), core.Slots)
 	}
-	if err := c.CheckRAM(); err != nil {
+	if err := cmp.Or(c.CheckRAM(), c.checkNative()); err != nil {
 		return err
 	}
 	if c.Boot.Mode.PCFirmware() {
@@ -228,6 +235,10 @@ func (c *Config) State(s *state.Coder) {
 	if version := c.choose().Version; c.Arch == core.AMD64 && Runs(version) && !quirks[version].minimalPC {
 		s.Fixed(c.UUID[:])
 		state.List(s, &c.BootOrder, core.Slots, func(slot *event.DeviceID) { state.U8(s, slot) })
+	}
+	if chosen.Version >= NativeVersion {
+		s.Bool(&c.Checkpoints)
+		c.CPU.State(s)
 	}
 }
 

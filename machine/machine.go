@@ -91,6 +91,7 @@ type Machine struct {
 	monitor *crash.Monitor
 	outputs event.Outbox[event.Output]
 	probe   *core.Probe // of a debugger, or nil
+	native  *Native     // nil if the processors are emulated
 }
 
 // New builds the board around ram, whose bytes must be zero, and powers it on.
@@ -113,6 +114,7 @@ func build(cfg Config, ram []byte) (*Machine, error) {
 	m.turn = m.wholeTurn()
 	m.board = m.newBoard(ram)
 	m.cpus, m.ram = m.board.CPUs(), m.board.RAM()
+	m.prepareCheckpoints()
 	if err := m.cfg.checkBoot(m.ram); err != nil {
 		return nil, err
 	}
@@ -126,9 +128,9 @@ func build(cfg Config, ram []byte) (*Machine, error) {
 		m.slots[i] = m.newDevice(event.DeviceID(i), d)
 		m.board.Plug(core.Slot0+core.Place(i), fmt.Sprintf("virtio%d", i), m.slots[i])
 	}
-	m.button = input.New(m.ram, m.board.Line(core.Button), input.Config{Quirks: m.quirk.virtio})
+	m.button = input.New(m.deviceMemory(), m.board.Line(core.Button), input.Config{Quirks: m.quirk.virtio})
 	m.board.Plug(core.Button, "button", m.button)
-	m.balloon = balloon.New(m.ram, m.board.Line(core.Balloon), balloon.Config{Quirks: m.quirk.virtio, Wanted: balloonPages(cfg.Balloon), Release: m.ram.Release})
+	m.balloon = balloon.New(m.deviceMemory(), m.board.Line(core.Balloon), balloon.Config{Quirks: m.quirk.virtio, Wanted: balloonPages(cfg.Balloon), Release: m.ram.Release})
 	m.board.Plug(core.Balloon, "balloon", m.balloon)
 	m.watchForCrashes()
 	return m, nil
@@ -143,7 +145,7 @@ func (m *Machine) newBoard(ram []byte) core.Board {
 	if m.cfg.Arch == core.AMD64 {
 		return pc.New(pc.Config{
 			Processors: m.cfg.Harts, Wall: m.cfg.Wall, Seed: m.cfg.Seed, Append: &m.cfg.Append, Boot: &m.cfg.Boot,
-			Quirks: m.quirk.pc, AVX512: m.cfg.AVX512, PackedKernel: m.quirk.packedKernel,
+			Quirks: m.quirk.pc, AVX512: m.cfg.AVX512, Native: m.cfg.CPU.Exists(), PackedKernel: m.quirk.packedKernel,
 			Minimal: m.quirk.minimalPC, UUID: m.cfg.UUID, BootOrder: m.cfg.BootOrder,
 		}, own, ram)
 	}
@@ -160,24 +162,24 @@ func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
 	line, older := m.board.Line(core.Slot0+core.Place(slot)), m.quirk.virtio
 	switch d.Kind {
 	case DiskDevice:
-		return blk.New(slot, m.ram, line, m.emit, blk.Config{
+		return blk.New(slot, m.deviceMemory(), line, m.emit, blk.Config{
 			Quirks: older, SizeMax: m.quirk.diskSizeMax, Volatile: m.quirk.diskVolatile,
-			Capacity: d.Capacity, ReadOnly: d.ReadOnly, Serial: d.Serial, Mode: d.Disk,
+			Capacity: d.Capacity, ReadOnly: d.ReadOnly, Serial: d.Serial, Mode: d.Disk, InFlight: m.diskInFlight(),
 		})
 	case NetDevice:
 		cfg := net.Config{Quirks: older, MAC: d.MAC, MTU: d.MTU}
-		if !m.quirk.immediateTx {
+		if !m.quirk.immediateTx && m.native == nil { // moderation counts steps
 			cfg.Now = m.Step
 		}
-		card := net.New(slot, m.ram, line, m.emit, cfg)
+		card := net.New(slot, m.deviceMemory(), line, m.emit, cfg)
 		m.cards = append(m.cards, card)
 		return card
 	case CDROMDevice:
 		return m.newCDROM(slot, d)
 	case RNGDevice:
-		return rng.New(slot, m.ram, line, m.emit, rng.Config{Quirks: older})
+		return rng.New(slot, m.deviceMemory(), line, m.emit, rng.Config{Quirks: older})
 	case ConsoleDevice:
-		return console.New(slot, m.ram, line, m.emit, console.Config{Quirks: older, Start: m.cfg.Console})
+		return console.New(slot, m.deviceMemory(), line, m.emit, console.Config{Quirks: older, Start: m.cfg.Console})
 	}
 	return virtio.Empty{Quirks: older}
 }
@@ -399,6 +401,9 @@ func (m *Machine) NextTimer() (t event.Ticks, ok bool) {
 	for _, h := range m.cpus {
 		t = min(t, h.NextTimer())
 	}
+	if m.native != nil {
+		t = m.native.lookAt
+	}
 	if due, armed := m.nextAlarm(); armed {
 		t = min(t, due)
 	}
@@ -471,7 +476,7 @@ func (m *Machine) control(c event.Control) error {
 		m.exited = true
 	case event.Reset:
 		m.uart.Flush()
-		m.fresh = true
+		m.reset, m.fresh = false, true
 		m.powerOn()
 	case event.Link:
 		d, ok := m.device(event.DeviceID(c.Arg >> 1)).(*net.Device)

@@ -22,6 +22,7 @@ const (
 	MaxDisk    = 8 << 20
 	MaxConsole = 64 << 10
 	MaxEntropy = 64 << 10
+	MaxPart    = 15 << 20 // of a checkpoint
 )
 
 // ErrInvalid is wrapped by the errors of entries that have no encoding, and of
@@ -38,6 +39,7 @@ const (
 	headStatus   = 4    // DiskDone: shift of the status
 	headFromDisk = 0x40 // DiskDone
 	headDown     = 0x10 // Key
+	headPart     = 4    // Checkpoint: shift of the part
 )
 
 // context is what an entry is encoded against. Both sides advance it alike.
@@ -121,6 +123,8 @@ func (c *Encoder) head(e event.Entry) byte {
 		if in.Down {
 			head |= headDown
 		}
+	case event.Checkpoint:
+		head |= byte(in.Part) << headPart
 	}
 	return head
 }
@@ -175,6 +179,8 @@ func (c *Encoder) body(dst []byte, e event.Entry) []byte {
 		dst = binary.AppendUvarint(dst, uint64(in.X))
 		dst = binary.AppendUvarint(dst, uint64(in.Y))
 		dst = append(dst, in.Buttons, byte(in.Wheel))
+	case event.Checkpoint:
+		dst = appendBytes(dst, in.Data)
 	}
 	return dst
 }
@@ -245,7 +251,7 @@ func (c *Decoder) Read(b []byte) (e event.Entry, rest []byte, err error) {
 
 func (c *Decoder) input(s *scanner, head byte, step event.Step) event.Input {
 	kind, byKind := event.Kind(head&headKind), head&headByKind
-	if byKind != 0 && kind != event.KindClock && kind != event.KindDiskDone && (kind != event.KindKey || byKind != headDown) {
+	if byKind != 0 && kind != event.KindClock && kind != event.KindDiskDone && kind != event.KindCheckpoint && (kind != event.KindKey || byKind != headDown) {
 		s.fail("head %#02x has unknown flags", head)
 		return nil
 	}
@@ -274,6 +280,8 @@ func (c *Decoder) input(s *scanner, head byte, step event.Step) event.Input {
 		return event.Key{Code: s.uint16(), Down: byKind == headDown}
 	case event.KindPointer:
 		return event.Pointer{X: s.uint16(), Y: s.uint16(), Buttons: s.byte(), Wheel: int8(s.byte())}
+	case event.KindCheckpoint:
+		return event.Checkpoint{Part: event.Part(byKind >> headPart), Data: s.bytes(MaxPart)}
 	}
 	s.fail("unknown kind %d", kind)
 	return nil
@@ -419,6 +427,11 @@ func check(e event.Entry) error {
 			return fmt.Errorf("%w: unknown mouse buttons %#x", ErrInvalid, in.Buttons)
 		}
 		return nil
+	case event.Checkpoint:
+		if in.Part > event.StatePart {
+			return fmt.Errorf("%w: unknown part %d of a checkpoint", ErrInvalid, in.Part)
+		}
+		return checkPayload(0, len(in.Data), MaxPart)
 	case event.Control:
 		if (in.Op < event.PowerOff || in.Op > event.Frozen) && (in.Op < event.Link || in.Op > event.Transmit) {
 			return fmt.Errorf("%w: unknown control operation %d", ErrInvalid, in.Op)

@@ -76,6 +76,7 @@ var kindNames = [...]string{
 	event.KindMedium:     "Medium",
 	event.KindKey:        "Key",
 	event.KindPointer:    "Pointer",
+	event.KindCheckpoint: "Checkpoint",
 }
 
 var controlNames = [...]string{
@@ -152,6 +153,8 @@ func inputText(in event.Input) string {
 		return fmt.Sprintf("down %t", in.Down)
 	case event.Pointer:
 		return fmt.Sprintf("x %d y %d buttons %d wheel %d", in.X, in.Y, in.Buttons, in.Wheel)
+	case event.Checkpoint:
+		return fmt.Sprintf("%v bytes %d", in.Part, len(in.Data))
 	}
 	return "?"
 }

@@ -67,6 +67,8 @@
 //	12 Pointer   x, y    uvarint  at most 65535 each
 //	             buttons 1 byte   0–7
 //	             wheel   1 byte   signed
+//	13 Checkpoint head bits 4–5: Part (3 is refused)
+//	             data    bytes    at most 15 MiB
 //
 // "Before" is counted from the start of the batch, where all is zero: a clock
 // of base, rate and window 0 stands before the first. An entry is at most 16 MiB.

@@ -147,7 +147,8 @@ func (r *Replayer) advance(e event.Entry, end event.Step) (wait Wait, done bool,
 	if r.Applied != nil {
 		r.Applied(e)
 	}
-	return WaitBudget, true, nil
+	part, isPart := e.Input.(event.Checkpoint)
+	return WaitBudget, !isPart || part.Part != event.PagesPart, nil // pages take time, although they take no steps
 }
 
 // beyondMark is how far past an OutputMark a machine may run. It stops at the mark by itself, because it emits

@@ -43,7 +43,8 @@ func (a *ahead) emitted(o event.Output, _ event.Seq) {
 
 // mayRunAhead reports whether the log has come to its end, and this copy may be the VM.
 func (r *backup) mayRunAhead() bool {
-	return !r.gone() && r.ft != nil && !r.spoiled && (r.ft.State() == ft.Claiming || r.ft.State() == ft.Fencing) && r.ft.Alone()
+	return !r.gone() && r.ft != nil && !r.spoiled && (r.ft.State() == ft.Claiming || r.ft.State() == ft.Fencing) && r.ft.Alone() &&
+		!r.m.Config().Checkpoints
 }
 
 // runAhead gives the machine a turn past the end of the log.
@@ -65,9 +66,9 @@ func (r *backup) runAhead() (next ft.Time) {
 	}
 	a.rouse(a.timerDue())
 	a.answerEntropy()
-	a.tellTime()
+	a.engine.tellTime()
 	if r.done == nil && !a.idle {
-		a.runSlice(r.deadline())
+		a.engine.run(r.deadline())
 	}
 	if next = r.deadline(); !a.idle {
 		return r.now

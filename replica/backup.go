@@ -213,6 +213,9 @@ func (r *backup) keepOutputs() {
 			continue
 		}
 		if f, ok := o.Body.(event.FrameOut); ok {
+			if len(f.Frame.Data) == 0 { // a checkpoint has left it out
+				continue
+			}
 			r.announcer.learn(f)
 		}
 		if q, ok := o.Body.(event.DiskRequest); ok {
@@ -237,6 +240,10 @@ func (r *backup) applied(e event.Entry) {
 		r.held = r.held[n:]
 	case event.Clock:
 		r.pace.follow(r.m, r.clock())
+	case event.Checkpoint:
+		if in.Part == event.StatePart {
+			r.pace.follow(r.m, r.clock())
+		}
 	case event.Control:
 		r.follow(in)
 	case event.Key:
@@ -315,15 +322,20 @@ func (r *backup) goLive(a ft.GoLive) {
 
 // handTo gives the machine to the primary that this copy is now, with what it has done ahead.
 func (r *backup) handTo(p *primary, a ft.GoLive) error {
+	end := r.rep.GoLive
 	switch {
 	case a.Restart:
 		return r.boot(p, a)
 	case a.Diverged:
 		r.report(Event{Kind: Trouble, Epoch: a.Epoch, Seq: a.Seq, Text: "this copy has diverged but continues anyway (on-divergence=continue): " +
 			"check the VM's data, which may differ from what clients have seen"})
-		return p.leaveLog(r.rep.Abandon)
+		end = r.rep.Abandon
+	}
+	switch {
+	case r.m.Config().Checkpoints:
+		return p.continueCheckpoint(end)
 	case r.ahead == nil:
-		return p.leaveLog(r.rep.GoLive)
+		return p.leaveLog(end)
 	}
 	p.live, r.ahead.owner = r.ahead.live, p
 	for _, e := range r.ahead.log {
@@ -349,13 +361,18 @@ func (r *backup) boot(p *primary, a ft.GoLive) error {
 	if err == nil && r.w.Engine != nil {
 		err = r.w.Engine(m)
 	}
+	if err == nil {
+		err = r.prepare(m)
+	}
 	if err != nil {
 		return fmt.Errorf("boot the VM again: %w", err)
 	}
 	r.m, r.held, r.announcer.known = m, nil, nil
 	r.boots++
-	p.rec = replay.NewRecorder(m, a.Seq, 0, p.append)
 	r.pace.start(m, r.now)
+	if err := p.startEngine(a.Seq); err != nil {
+		return err
+	}
 	if r.w.Starts != nil {
 		p.starting.await(r.now)
 	}
@@ -380,7 +397,7 @@ func blank(b []byte) {
 func (r *primary) repeat(released event.OutputID) {
 	held := r.held
 	r.held = nil
-	mark, _ := r.rec.Executed()
+	mark, _ := r.engine.Executed()
 	for _, o := range held {
 		if _, disk := o.Body.(event.DiskRequest); !disk && o.ID > released {
 			r.held = append(r.held, o)

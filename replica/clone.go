@@ -60,13 +60,16 @@ func (r *primary) attach(l *line, who ft.Peer) {
 func (r *primary) beginClone() error {
 	began := r.now
 	r.giveUpSnapshot("a new backup is being created")
+	if err := r.engine.follow(cloneBegins); err != nil {
+		return err
+	}
 	source, err := migrate.NewSource(r.m)
 	if err != nil {
 		return err
 	}
 	r.source, r.clone = source, clone{began: began}
 	r.stats.ClonePause, r.stats.CloneTime, r.stats.CloneBytes = 0, 0, 0
-	seq, _ := r.rec.Executed()
+	seq, _ := r.engine.Executed()
 	r.report(Event{Kind: CloneBegan, Seq: seq, Text: fmt.Sprintf("%d MiB of memory", r.m.Config().RAM>>20)})
 	r.stood(began)
 	return nil
@@ -134,12 +137,17 @@ func (r *primary) sendClone() (still bool, due ft.Time) {
 // kept from here on.
 func (r *primary) freeze() error {
 	began := r.clock()
+	if err := r.engine.follow(cloneFreezes); err != nil {
+		return err
+	}
+	r.collectOutputs()
 	if err := r.source.Freeze(); err != nil {
 		return err
 	}
 	r.resyncing.freeze()
-	r.clone.seq, _ = r.rec.Executed()
-	if err := r.cloning.follower.Begin(r.now, r.m.Step()); err != nil {
+	var step event.Step
+	r.clone.seq, step = r.engine.Executed()
+	if err := r.cloning.follower.Begin(r.now, step); err != nil {
 		return err
 	}
 	if r.limit < ft.FullShare { // a clone knows only what its log tells
@@ -209,6 +217,7 @@ func (r *primary) noteProgress() {
 func (r *primary) endClone() {
 	r.resyncing.disks, r.cloning = nil, nil
 	if r.source != nil {
+		_ = r.engine.follow(cloneEnds) // it does not fail
 		r.source.Close()
 		r.source, r.stats.CloneLeft = nil, 0
 	}

@@ -50,6 +50,10 @@ func (r *primary) connected(l *line, who ft.Peer) {
 		r.turnAway(l, &ft.Bye{Why: ft.Dismissed, Text: "this backup has been dropped"})
 		return
 	}
+	if who.Passive && r.m.Config().Checkpoints {
+		r.turnAway(l, &ft.Bye{Why: ft.Refused, Text: NeedsReplay})
+		return
+	}
 	if c := r.cloning; c != nil && c.follower.Peer().Passive && !who.Passive && (who.Additional || r.ft.Backups() == 0) {
 		r.giveUpBackup("a passive follower is dropped, because a new backup needs a clone first")
 	}
@@ -129,7 +133,7 @@ func (r *primary) pollDetach() {
 // inherit prepares a copy that goes live with backups of the former primary. They may lack the end
 // of the log, so no disk request begins until they have it: it could be one that they would never make.
 func (r *primary) inherit() {
-	r.gate.inherited, _ = r.rec.Executed()
+	r.gate.inherited, _ = r.engine.Executed()
 	r.ft.ClaimToDismiss(r.anyTracked() || r.ft.Backups() > 1 && r.anyOwn())
 	r.copyLeft(r.pairing.handedOver)
 	if r.moving.Phase == BothDisks {

@@ -52,7 +52,7 @@ func (r *primary) takeFrames(slot event.DeviceID, n world.Network) {
 		frames = frames[n:]
 	}
 	if size > 0 {
-		seq, _ := r.rec.Executed()
+		seq, _ := r.engine.Executed()
 		r.received = append(r.received, received{slot, mark, seq})
 	}
 }

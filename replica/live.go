@@ -16,18 +16,14 @@ import (
 type live struct {
 	*Replica
 	owner   owner
-	rec     *replay.Recorder
+	engine  engine
 	idle    bool // the machine waits for an input or its timer
 	entropy []event.EntropyRequest
 	batches batching.Controller
 
 	starting starting // after a reset
 
-	nextHash ft.Time
-	hashStep event.Step
 	resumeAt ft.Time // the CPU share is used up until then
-	owed     ft.Time // what the machine will rest, once that is worth it
-	usual    ft.Time // that a turn of the machine takes
 }
 
 // owner answers for what a live machine does.
@@ -45,10 +41,12 @@ func (r *live) append(e event.Entry) { r.owner.logged(e) }
 
 // leaveLog makes the machine its own master where a Replayer has come to: it is told the
 // time, and goes on.
-func (r *live) leaveLog(end func(sink func(event.Entry)) (*replay.Recorder, error)) (err error) {
-	if r.rec, err = end(r.append); err != nil {
+func (r *live) leaveLog(end func(sink func(event.Entry)) (*replay.Recorder, error)) error {
+	rec, err := end(r.append)
+	if err != nil {
 		return err
 	}
+	r.engine = &replaying{live: r, Recorder: rec}
 	r.pace.resume(r.m, r.now)
 	r.entropy = r.m.PendingEntropy()
 	_, ended := r.m.Exited()
@@ -63,12 +61,11 @@ func (r *live) record(in event.Input) {
 	if r.done != nil {
 		return
 	}
-	if err := r.rec.Record(in, true); err != nil {
+	if err := r.engine.apply(in); err != nil {
 		r.fail(fmt.Errorf("record %T: %w", in, err))
 		return
 	}
 	r.stats.Traffic.in(in)
-	r.batches.Received(r.now, in)
 	r.collect()
 }
 
@@ -85,14 +82,6 @@ func (r *live) rouse(due bool) {
 	}
 }
 
-// tellTime writes the entry that keeps a busy guest's clock, and so the backup,
-// going: at least every 2 ms.
-func (r *live) tellTime() {
-	if !r.idle && r.now >= r.pace.next() {
-		r.record(r.pace.tick(r.m, r.now))
-	}
-}
-
 func (r *live) answerEntropy() {
 	for _, q := range r.entropy {
 		b := make([]byte, q.Length)
@@ -103,109 +92,19 @@ func (r *live) answerEntropy() {
 	r.entropy = nil
 }
 
-// runSlice lets the machine execute, and hashes it now and then. Until due there is nothing
-// else to do.
-func (r *live) runSlice(due ft.Time) {
-	due = min(due, r.pace.next(), r.nextHash)
-	if r.share() < ft.FullShare {
-		due = r.now // the machine rests
-	}
-	var stop event.Stop
-	var err error
-	r.m.HoldAtReset(true)
-	least := sliceTime
-	if r.plan().Mute {
-		due = min(due, r.now+batching.CollectEvery) // even if no input comes: all clients may be waiting for answers
-		least = max(least, due-r.now)
-		if r.m.CanMute() {
-			r.record(event.Control{Op: event.Transmit, Arg: event.Mute})
-		}
-	}
-	took := r.execute(least, due, func(steps event.Step) bool {
-		stop, err = r.rec.RunNear(r.m.Step() + steps)
-		return err == nil && (stop == event.StopLimit || stop == event.StopOutput && r.runsOn())
-	})
-	r.stats.Ran += took
-	r.collect()
-	if err != nil {
-		r.fail(fmt.Errorf("run the machine: %w", err))
-		return
-	}
-	if stop != event.StopExit && r.m.Muted() { // by this slice, or by a primary that died during its last one
-		r.record(event.Control{Op: event.Transmit, Arg: event.Poll})
-		if stop == event.StopIdle {
-			stop = event.StopLimit // the cards may have woken the guest
-		}
-	}
-	switch stop {
-	case event.StopIdle, event.StopExit:
-		r.idle = true
-	case event.StopReset:
-		r.idle = true
-		r.starting.await(r.now)
-	case event.StopClock:
-		r.record(r.pace.tick(r.m, r.now))
-	}
-	if r.hashDue() {
-		r.recordHash()
-	}
-	r.rest(took)
-}
-
 // plan says how requests are batched now.
 func (r *live) plan() batching.Plan { return r.batches.Plan(r.now, r.idle) }
 
-// runsOn takes an output, and reports whether the guest may continue without a turn of the loop.
-func (r *live) runsOn() bool {
-	r.collect()
-	return r.done == nil && r.plan().Mute
-}
-
-func (r *live) recordHash() {
-	r.rec.RecordHash(true)
-	wait := r.cfg.HashEvery
-	if r.plan().Loaded {
-		wait *= batching.RarerHashes
-	}
-	r.hashStep, r.nextHash = r.m.Step(), r.now+wait
-}
-
-// idleHashes is how many times rarer the hashes of a machine are that does next to nothing:
-// they would cost as much as its timers.
-const idleHashes = 10
-
-func (r *live) hashDue() bool {
-	steps, late := r.m.Step()-r.hashStep, r.now-r.nextHash
-	return steps > 0 && late >= 0 && (steps >= r.cfg.HashSteps || late >= (idleHashes-1)*r.cfg.HashEvery)
-}
-
-// leastRest is how long a machine rests at least that may not have all of its CPU: to
-// sleep between any two slices would cost more than they do.
-const leastRest = ft.Millisecond
-
-// rest lets the machine rest after it ran, as long as its CPU share asks for. A turn that seems
-// to be far longer than others is one in which its process stood still, stopped or without a
-// processor, and so had its rest.
-func (r *live) rest(ran ft.Time) {
-	ran = min(ran, 4*max(r.usual, sliceTime))
-	r.usual += (ran - r.usual) / 8
-	if share := ft.Time(r.share()); r.idle || share == ft.FullShare {
-		r.owed = 0
-	} else {
-		r.owed += ran * (ft.FullShare - share) / share
-	}
-	if r.owed >= leastRest {
-		if r.Status().Share < ft.FullShare {
-			r.stats.Slowed += r.owed
-		}
-		r.resumeAt, r.owed = r.now+r.owed, 0
-	}
-}
-
 // collect takes what the machine emitted.
 func (r *live) collect() {
-	seq, _ := r.rec.Executed()
-	for _, o := range r.rec.Outputs() {
+	r.collectOutputs()
+	r.act()
+}
+
+// collectOutputs leaves what follows from that to the next act.
+func (r *live) collectOutputs() {
+	seq, _ := r.engine.Executed()
+	for _, o := range r.engine.Outputs() {
 		r.stats.Outputs++
 		r.stats.Traffic.out(o.Body)
 		r.batches.Emitted(o.Body)
@@ -215,5 +114,4 @@ func (r *live) collect() {
 		}
 		r.owner.emitted(o, seq)
 	}
-	r.act()
 }

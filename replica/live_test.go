@@ -41,12 +41,12 @@ func TestBusySliceEndsWithoutInput(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := World{Clock: stepClock{m: m}, Quiet: func(bool) bool { return true }}
-		r := newLive(newReplica(DefaultConfig(), w), deafOwner{})
+		r := &replaying{live: newLive(newReplica(DefaultConfig(), w), deafOwner{})}
 		r.m, r.nextHash, r.cfg.FT.VM = m, ft.Never, [16]byte{1}
 		if r.side, err = ft.NewPrimary(0, r.cfg.FT, 1, 0, 0, 0); err != nil {
 			t.Fatal(err)
 		}
-		r.rec = replay.NewRecorder(m, 0, 0, r.append)
+		r.Recorder, r.engine = replay.NewRecorder(m, 0, 0, r.append), r
 		r.pace.start(m, r.now)
 		var longest ft.Time
 		for r.now < 30*ft.Millisecond {
@@ -55,7 +55,7 @@ func TestBusySliceEndsWithoutInput(t *testing.T) {
 				r.batches.Received(r.now, event.Frames{Frames: slices.Repeat([]event.Frame{{Data: datagram}}, 20)})
 			}
 			began := r.now
-			r.runSlice(ft.Never)
+			r.run(ft.Never)
 			if began > 20*ft.Millisecond { // a load is noticed after a while
 				longest = max(longest, r.now-began)
 			}

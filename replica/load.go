@@ -128,8 +128,11 @@ func (r *backup) cloneLast(seq event.Seq, part []byte) error {
 			return err
 		}
 	}
+	if err := r.prepare(m); err != nil {
+		return err
+	}
 	r.m, r.target = m, nil
-	r.rep = replay.NewReplayer(m, seq, m.LastOutput())
+	r.rep = replay.NewReplayer(replayed(m), seq, m.LastOutput())
 	if r.passive() {
 		r.observe()
 		return nil

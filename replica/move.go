@@ -233,7 +233,7 @@ func (r *primary) openMoving() {
 func (r *primary) recordMove(mirror string) {
 	m := event.Medium{Device: r.moving.Slot, Capacity: r.m.Config().Devices[r.moving.Slot].Capacity, Source: r.moving.Source, Mirror: mirror}
 	r.record(m)
-	r.moving.entry, _ = r.rec.Executed()
+	r.moving.entry, _ = r.engine.Executed()
 	r.act()
 	r.noteMedium(m)
 }

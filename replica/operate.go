@@ -262,7 +262,7 @@ func (r *Replica) heed(c event.Control) {
 		r.limit = int(min(max(c.Arg, LeastCPUShare), ft.FullShare))
 		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the machine may use %d thousandths of a CPU", r.limit)})
 	case event.Reset:
-		if c.Arg != event.AfterCrash { // the event of the crash has announced that reset
+		if c.Arg == 0 { // the event of a crash has announced that reset
 			r.report(Event{Kind: Operated, Text: "the reset button was pressed"})
 		}
 	case event.PowerOff:

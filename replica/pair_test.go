@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/checkpoint"
 	"tandem/ft"
 	"tandem/machine"
 	"tandem/machine/event"
@@ -21,9 +22,10 @@ import (
 )
 
 var (
-	seeds   = flag.Uint64("seeds", 3, "seeds of each scenario")
-	first   = flag.Uint64("seed", 0, "the first seed")
-	verbose = flag.Bool("trace", false, "log what happens in the simulated world")
+	seeds       = flag.Uint64("seeds", 3, "seeds of each scenario")
+	first       = flag.Uint64("seed", 0, "the first seed")
+	checkpoints = flag.Bool("checkpoints", false, "backups get checkpoints, and do not replay")
+	verbose     = flag.Bool("trace", false, "log what happens in the simulated world")
 )
 
 const ms = sim.Millisecond
@@ -68,6 +70,9 @@ type pair struct {
 	hang    ft.Time // the HangTimeout, likewise
 	starts  func(machine.Config) world.Pending[replica.Start]
 	from    *pair // whose last snapshot it goes on from
+
+	checkpoints bool
+	maxDelay    ft.Time
 }
 
 // eachSeed runs a scenario in many worlds.
@@ -82,7 +87,8 @@ func eachSeed(t *testing.T, cfg machine.Config, scenario func(p *pair), options 
 }
 
 func newPair(t testing.TB, seed uint64, cfg machine.Config, options ...func(p *pair)) *pair {
-	p := &pair{t: t, w: sim.New(seed)}
+	cfg.Checkpoints = cfg.Checkpoints || *checkpoints
+	p := &pair{t: t, w: sim.New(seed), checkpoints: cfg.Checkpoints}
 	for _, o := range options {
 		o(p)
 	}
@@ -176,7 +182,7 @@ func (p *pair) backup(c *copyOf, end *sim.End) {
 
 // spent is the time that the machine's steps in this turn have taken.
 func (c *copyOf) spent() world.Time {
-	if c.Replica == nil || c.Machine() == nil || c.Machine() != c.ran {
+	if c.Replica == nil || c.Machine() == nil || c.Machine() != c.ran || c.Role() == ft.RoleBackup && c.ran.Config().Checkpoints {
 		return 0
 	}
 	return world.Time(c.ran.Step()-c.steps) * max(c.stepCost, 100)
@@ -203,6 +209,9 @@ func (p *pair) config(c *copyOf) replica.Config {
 		cfg.Reads = cfg.Reads.With(machinetest.DiskSlot)
 	}
 	cfg.Slice, cfg.HashEvery, cfg.HashSteps = 2000, 5*ft.Millisecond, 0
+	if p.checkpoints {
+		cfg = cfg.WithCheckpoints(checkpoint.Config{MaxDelay: p.maxDelay, CompareEvery: 20 * ms})
+	}
 	cfg.Report = func(e replica.Event) {
 		c.events = append(c.events, e)
 		p.w.Trace("%s: %s %v→%v %s", c.p.Name, e.Kind, e.From, e.To, e.Text)

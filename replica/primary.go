@@ -137,8 +137,11 @@ func (r *primary) packet(l *line, kind byte, b []byte) error {
 // maxConsoleBytes bounds what is typed in one entry.
 const maxConsoleBytes = 4096
 
-// turn runs the protocol, takes inputs and runs the machine.
-func (r *primary) turn() (next ft.Time) {
+// turn implements role.
+func (r *primary) turn() (next ft.Time) { return r.engine.turn(r.work) }
+
+// work runs the protocol, takes inputs and runs the machine.
+func (r *primary) work() (next ft.Time) {
 	r.offload()
 	r.ft.Tick(r.now)
 	r.act()
@@ -186,7 +189,7 @@ func (r *primary) turn() (next ft.Time) {
 		if r.moreFrames || r.blocked != 0 || len(r.typed) > 0 {
 			until = r.now // the machine may make room
 		}
-		r.runSlice(until)
+		r.engine.run(until)
 		r.reportCrash()
 		r.holdVariables()
 	}
@@ -228,7 +231,7 @@ func (r *primary) countWait() {
 // nextTurn is when there is something to do again if nothing arrives. Before a rest the log
 // goes out.
 func (r *primary) nextTurn() ft.Time {
-	if !r.idle || r.starting.under || r.typable() > 0 || r.moreFrames || r.unpolled || r.unblocked() {
+	if r.engine.busy() || r.starting.under || r.typable() > 0 || r.moreFrames || r.unpolled || r.unblocked() {
 		return max(r.now, r.resumeAt)
 	}
 	next := ft.Never
@@ -293,7 +296,7 @@ func (r *primary) takeInputs() {
 	r.pressAgain()
 	r.handleCrash()
 	r.holdVariables()
-	r.tellTime()
+	r.engine.tellTime()
 }
 
 // pollDevices records the completions of disks and the frames of networks.

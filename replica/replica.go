@@ -20,10 +20,10 @@ import (
 	"errors"
 	"fmt"
 
+	"tandem/checkpoint"
 	"tandem/ft"
 	"tandem/machine"
 	"tandem/machine/event"
-	"tandem/replay"
 	"tandem/world"
 )
 
@@ -51,6 +51,9 @@ type Config struct {
 	SettleEvery ft.Time
 	// HangTimeout is how long a disk may hold the VM back before it fails over. A backup may do so for half as long.
 	HangTimeout ft.Time
+	// Checkpoints is for a machine that has them: see WithCheckpoints.
+	Checkpoints checkpoint.Config
+
 	// Sink, if set, is given each entry of the log: a recording.
 	Sink func(event.Entry) error
 	// Loaded, if set, is given the clone of a passive follower, which contains the entries up to seq.
@@ -88,6 +91,8 @@ type World struct {
 	RAM func(size uint64) ([]byte, error)
 	// Engine, if set, chooses what executes a backup's machine.
 	Engine func(*machine.Machine) error
+	// Hardware, if set, returns what runs a machine on the host's processors.
+	Hardware func(*machine.Machine) (checkpoint.Hardware, error)
 	// Starts, if set, reads from the VM's disk what a machine starts that was reset.
 	Starts func(machine.Config) world.Pending[Start]
 	// KeepVariables, if set, is given the flash with the UEFI variables after it has changed. It must not block.
@@ -102,7 +107,8 @@ type Replica struct {
 	role role // what only a backup has, or a primary
 	side side // in the protocol; nil while no primary has spoken
 
-	m         *machine.Machine // nil while a backup has none
+	m         *machine.Machine    // nil while a backup has none
+	hardware  checkpoint.Hardware // of a machine with checkpoints
 	pace      pace
 	slice     slice
 	devices   world.Devices
@@ -192,14 +198,18 @@ func NewPrimary(cfg Config, w World, m *machine.Machine, owned event.Epoch, devi
 	r := newReplica(cfg, w)
 	r.m, r.devices = m, devices
 	r.findTracked()
-	side, err := ft.NewPrimary(r.now, cfg.FT, owned, 0, m.Step(), m.LastOutput())
+	if err := r.prepare(m); err != nil {
+		return nil, err
+	}
+	side, err := ft.NewPrimary(r.now, cfg.FT, owned, 0, replayed(m).Step(), m.LastOutput())
 	if err != nil {
 		return nil, err
 	}
 	p := r.lead(side)
-	p.live = newLive(r, p)
-	p.rec = replay.NewRecorder(m, 0, m.LastOutput(), p.append)
 	r.pace.start(m, r.now)
+	if err := p.startEngine(0); err != nil {
+		return nil, err
+	}
 	p.reissue(&follower{})
 	return r, nil
 }

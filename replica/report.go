@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"tandem/checkpoint"
 	"tandem/ft"
 	"tandem/machine/event"
 )
@@ -68,6 +69,8 @@ type Stats struct {
 	Failovers uint64
 	Ran       ft.Time // that the machine was executed since this copy became the VM
 	Traffic   Traffic
+
+	Checkpoints checkpoint.Stats
 
 	ReadWaits   uint64 // writes that waited for a read of the backup
 	DiskRetries uint64 // requests of a backup that failed at first

@@ -125,7 +125,7 @@ func (r *primary) drawScreen() {
 	r.m.Screen(v.wanted)
 	v.nextDraw = began + min(drawShare*(r.clock()-began), maxDrawPause)
 	v.wanted = nil
-	v.held, _ = r.rec.Executed()
+	v.held, _ = r.engine.Executed()
 	r.showScreen()
 }
 
@@ -136,11 +136,7 @@ func (r *primary) markStep() {
 	if _, ended := r.m.Exited(); ended {
 		return // the mark of its exit is at this step
 	}
-	if r.idle {
-		r.rouse(true)
-	} else {
-		r.record(r.pace.tick(r.m, r.now))
-	}
+	r.engine.mark()
 }
 
 // showScreen releases the drawn picture as soon as the Output Rule allows.

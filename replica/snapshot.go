@@ -49,6 +49,7 @@ type taking struct {
 	disks  bool    // they are being copied
 	ended  bool    // there is no more to hand on
 	rest   ft.Time // until then the machine runs: what is handed on takes a fifth of its time
+	paused bool    // it does not run before its memory is saved
 	began  ft.Time
 }
 
@@ -85,6 +86,7 @@ func (r *Replica) TakeSnapshot(number uint64) error {
 	p.control(event.Snapshot, number)
 	if alone {
 		p.beginTaking(number)
+		p.taking.paused = p.m.Config().Checkpoints
 	}
 	p.freezeDisks(number, func(own bool) bool { return alone || !own })
 	return nil
@@ -213,7 +215,9 @@ func (r *Replica) keepSnapshot() (still bool, due ft.Time) {
 			t.memory = nil
 		}
 		r.now = r.clock()
-		t.rest = r.now + 4*(r.now-began)
+		if t.rest = r.now; !t.paused {
+			t.rest += 4 * (r.now - began)
+		}
 		due = t.rest
 	}
 	if t.memory == nil && t.disks && !t.ended {

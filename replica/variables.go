@@ -29,13 +29,9 @@ func (r *primary) holdVariables() {
 	if exited || digest == v.digest && epoch == v.epoch {
 		return
 	}
-	if r.idle {
-		r.rouse(true)
-	} else {
-		r.record(r.pace.tick(r.m, r.now))
-	}
+	r.engine.mark()
 	*v = variables{digest: digest, epoch: epoch, held: r.m.Variables()}
-	v.mark, _ = r.rec.Executed()
+	v.mark, _ = r.engine.Executed()
 	r.releaseVariables()
 }
 

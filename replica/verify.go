@@ -213,7 +213,7 @@ func (r *primary) beginRound(whole bool) {
 	for _, q := range r.m.PendingDisk() {
 		v.guestAsked(q)
 	}
-	seq, _ := r.rec.Executed()
+	seq, _ := r.engine.Executed()
 	q := inspectRequest{ID: v.round.id, Length: length, Whole: whole, Seq: seq, Output: r.m.LastOutput()}
 	packet, _ := binary.Append(resyncHead(verifyInspect, v.at.Slot, v.at.Offset), binary.LittleEndian, q) // it has a fixed size
 	for _, f := range v.backups {

@@ -42,6 +42,16 @@ type Memory interface {
 	Write(pa uint64, b []byte) bool
 }
 
+// SharedMemory is Memory that vCPUs access while a device does, as under KVM. The words by which a driver and its
+// device hand buffers to each other must then be accessed whole, and in order.
+type SharedMemory interface {
+	Memory
+	// Load16 reads two aligned bytes at once.
+	Load16(pa uint64) (uint16, bool)
+	// Store16 writes two aligned bytes at once, and is a full memory barrier.
+	Store16(pa uint64, v uint16) bool
+}
+
 // Region places a device on the bus.
 type Region struct {
 	Name   string

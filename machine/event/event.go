@@ -56,7 +56,7 @@ type Entry struct {
 }
 
 // Input is what an entry carries: one of Clock, Frames, DiskDone, ConsoleIn,
-// Entropy, OutputMark, Released, Control, Hash, Medium, Key and Pointer.
+// Entropy, OutputMark, Released, Control, Hash, Medium, Key, Pointer and Checkpoint.
 type Input interface{ Kind() Kind }
 
 // Kind is the number of an input in the log's encoding; it never changes its meaning.
@@ -75,6 +75,7 @@ const (
 	KindMedium
 	KindKey
 	KindPointer
+	KindCheckpoint
 )
 
 // Clock says what the time CSR is from this step on: at step s it reads
@@ -178,7 +179,7 @@ type ControlOp uint8
 
 const (
 	PowerOff ControlOp = iota + 1 // the plug is pulled; Arg is not used
-	Reset                         // the reset button; Arg is AfterCrash, or 0 if an operator pressed it
+	Reset                         // the reset button; Arg is AfterCrash or ByGuest, or 0 if an operator pressed it
 	CPUShare                      // the machine gets at most Arg thousandths of one host CPU
 	Activate                      // the backup may claim epoch Arg from here on
 	Switch                        // the peers change roles; the backup is the primary of epoch Arg
@@ -203,6 +204,9 @@ const (
 
 // AfterCrash is the Arg of a Reset that the primary orders because the guest has crashed.
 const AfterCrash = 1
+
+// ByGuest is the Arg of a Reset that the guest has asked for. Only a log of checkpoints has it.
+const ByGuest = 2
 
 // LinkArg is what a Link says: twice the slot, and 1 if the link is up.
 func LinkArg(d DeviceID, up bool) uint64 {

@@ -80,6 +80,8 @@ type RAM struct {
 	copy  *Copy // under way, or nil
 
 	release func(off, n uint64) // or nil: see OnRelease
+
+	checkpointed bool // see ForCheckpoints
 }
 
 // New wraps b, which is zeros in whole pages, as the RAM of QEMU's virt
@@ -246,7 +248,9 @@ func (r *RAM) Release(pa uint64) bool {
 		r.release(off, PageSize)
 	}
 	p := PFN(off >> PageShift)
-	r.notes[p] |= Untouched
+	if !r.checkpointed {
+		r.notes[p] |= Untouched
+	}
 	r.watcher.DropStores(p)
 	return true
 }
@@ -275,6 +279,9 @@ func (r *RAM) State(c *state.Coder) {
 	size := r.Size()
 	if state.U64(c, &size); size != r.Size() {
 		c.Fail("RAM is %d bytes, this machine has %d", size, r.Size())
+		return
+	}
+	if r.checkpointed {
 		return
 	}
 	state.U32(c, &r.scrub)

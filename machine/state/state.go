@@ -34,6 +34,8 @@ type Coder struct {
 	hash *xxhash.Digest
 	buf  [8]byte
 	err  error
+
+	payload Payloads // nil unless the Coder is Incremental
 }
 
 // Saver returns a Coder that writes fields to w.

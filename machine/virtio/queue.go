@@ -104,14 +104,27 @@ func (c *Chain) State(co *state.Coder) {
 // Drain hands each chain that is available now to handle, until that returns
 // false; after the last one it asks the driver to kick for the next. The number
 // is fixed at the start: rings laid over each other can't make it go on forever.
+// A driver that runs meanwhile may add more, but gets no chain back before the next Flush. So a queue's worth is all
+// that an honest one can have.
 func (q *Queue) Drain(handle func(Chain) (more bool)) {
-	for n := q.Available(); n > 0; n-- {
-		c, ok := q.Pop()
-		if !ok || !handle(c) {
+	for left, n := q.Size(), q.Available(); ; n = q.Available() {
+		for range min(n, left) {
+			c, ok := q.Pop()
+			if !ok || !handle(c) {
+				return
+			}
+		}
+		if left -= n; !q.ArmAfter(0) || left <= 0 {
 			return
 		}
 	}
+}
+
+// ArmAfter is Arm for a device that has seen so many chains available. It reports whether a driver that runs
+// meanwhile has added more, for which it may not kick.
+func (q *Queue) ArmAfter(seen int) (more bool) {
 	q.Arm()
+	return q.t.shared != nil && q.Available() > seen
 }
 
 // Life tells drivers apart: it counts how often the queue was made ready.
@@ -282,6 +295,9 @@ func (q *Queue) publish() (n uint16, want bool) {
 		q.t.Fail()
 		return 0, false
 	}
+	if q.t.shared != nil { // a driver that runs meanwhile may have asked since, and not seen the index
+		want, _ = q.wantsInterrupt(q.used, n)
+	}
 	q.told = q.used
 	return n, want
 }
@@ -348,11 +364,17 @@ func (q *Queue) live() bool { return q.ready && q.t.Running() }
 func (q *Queue) holds(c Chain) bool { return q.live() && c.life == q.life }
 
 func (q *Queue) load16(pa uint64) (uint16, bool) {
+	if q.t.shared != nil {
+		return q.t.shared.Load16(pa)
+	}
 	ok := q.t.mem.Read(pa, q.buf[:2])
 	return binary.LittleEndian.Uint16(q.buf[:2]), ok
 }
 
 func (q *Queue) store16(pa uint64, v uint16) bool {
+	if q.t.shared != nil {
+		return q.t.shared.Store16(pa, v)
+	}
 	binary.LittleEndian.PutUint16(q.buf[:2], v)
 	return q.t.mem.Write(pa, q.buf[:2])
 }

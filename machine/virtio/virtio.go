@@ -129,6 +129,7 @@ type Transport struct {
 	quirks  Quirks
 	backend Backend
 	mem     bus.Memory
+	shared  bus.SharedMemory // the same, if the driver runs while the device does; else nil
 	line    bus.Line
 	queues  []Queue
 
@@ -149,6 +150,7 @@ type Transport struct {
 // most descriptors it may have, a power of two up to MaxQueue.
 func New(b Backend, mem bus.Memory, line bus.Line, older Quirks, sizes ...uint16) *Transport {
 	t := &Transport{quirks: older, backend: b, mem: mem, line: line, queues: make([]Queue, len(sizes))}
+	t.shared, _ = mem.(bus.SharedMemory)
 	for i, n := range sizes {
 		t.queues[i] = Queue{t: t, max: min(n, MaxQueue)}
 	}

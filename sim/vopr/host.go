@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/checkpoint"
 	"tandem/ft"
 	"tandem/machine"
 	"tandem/machine/event"
@@ -109,6 +110,9 @@ func (k *copyOf) spent() world.Time {
 	if k.Replica == nil || k.Machine() == nil || k.Machine() != k.ran {
 		return 0
 	}
+	if k.Role() == ft.RoleBackup && k.ran.Config().Checkpoints { // it executes none of them
+		return 0
+	}
 	return world.Time(k.ran.Step()-k.steps) * 100 * k.host.slow
 }
 
@@ -139,6 +143,9 @@ func (c *cluster) config(k *copyOf) replica.Config {
 	cfg.HashEvery, cfg.HashSteps, cfg.SettleEvery = c.plan.hashEvery, 0, c.plan.hashEvery
 	if c.plan.storms && !c.plan.long { // so that hangs are noticed within a round
 		cfg.HangTimeout = 2 * c.plan.timeout
+	}
+	if c.guest.Checkpoints {
+		cfg = cfg.WithCheckpoints(checkpoint.Config{MaxDelay: c.plan.think / 16, CompareEvery: 4 * c.plan.hashEvery})
 	}
 	cfg.Report = func(e replica.Event) { c.report(k, e) }
 	return cfg

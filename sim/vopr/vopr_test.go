@@ -20,12 +20,13 @@ import (
 )
 
 var (
-	first      = flag.Uint64("seed", 0, "the first seed")
-	seeds      = flag.Int("seeds", usualSeeds, "how many seeds to run")
-	hours      = flag.Float64("hours", 0, "run seeds until so many hours were simulated")
-	long       = flag.Bool("long", false, "clusters that are watched for hours, among few faults")
-	trace      = flag.Bool("trace", false, "print the whole story")
-	storyLines = flag.Int("story", 80, "lines of a failed seed's story")
+	first       = flag.Uint64("seed", 0, "the first seed")
+	seeds       = flag.Int("seeds", usualSeeds, "how many seeds to run")
+	hours       = flag.Float64("hours", 0, "run seeds until so many hours were simulated")
+	long        = flag.Bool("long", false, "clusters that are watched for hours, among few faults")
+	checkpoints = flag.Bool("checkpoints", false, "backups get checkpoints, and do not replay")
+	trace       = flag.Bool("trace", false, "print the whole story")
+	storyLines  = flag.Int("story", 80, "lines of a failed seed's story")
 )
 
 const usualSeeds = 100
@@ -35,7 +36,7 @@ const enough = 1000
 
 // Whole clusters among faults never break a rule, come to rest when the faults end, and
 // reach the rare paths together. A failing seed prints its story.
-func TestSeeds(t *testing.T) { runSeeds(t, *seeds, false) }
+func TestSeeds(t *testing.T) { runSeeds(t, *seeds, false, *checkpoints) }
 
 // The same with several backups, passive followers and planned moves.
 func TestSeveral(t *testing.T) {
@@ -43,10 +44,16 @@ func TestSeveral(t *testing.T) {
 	if n == usualSeeds {
 		n /= 4
 	}
-	runSeeds(t, n, true)
+	runSeeds(t, n, true, *checkpoints)
 }
 
-func runSeeds(t *testing.T, seeds int, several bool) {
+// The same with checkpoints instead of replay.
+func TestCheckpoints(t *testing.T) {
+	runSeeds(t, usualSeeds/4, false, true)
+	runSeeds(t, usualSeeds/8, true, true)
+}
+
+func runSeeds(t *testing.T, seeds int, several, checkpoints bool) {
 	guest := machinetest.Service(t, 2)
 	mode, sometimes := "", vopr.Sometimes
 	if several {
@@ -55,6 +62,9 @@ func runSeeds(t *testing.T, seeds int, several bool) {
 	if *long {
 		mode += " LONG=1"
 		guest = machinetest.Service(t, 2, "-DTICK=600000000") // a minute
+	}
+	if checkpoints {
+		mode += " CHECKPOINTS=1"
 	}
 	began := time.Now()
 	var marks vopr.Marks
@@ -68,6 +78,9 @@ func runSeeds(t *testing.T, seeds int, several bool) {
 		o := vopr.Options{Guest: guest, Long: *long, Several: several}
 		o.Guest.Harts = 1 + int(seed%4/3)
 		o.Guest.Version = machine.Oldest + uint32(seed/4%2)
+		if checkpoints {
+			o.Guest.Version, o.Guest.Checkpoints = machine.Version, true
+		}
 		if *trace {
 			o.Trace = func(line string) { fmt.Fprintln(os.Stderr, line) }
 		}

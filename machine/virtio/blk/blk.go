@@ -26,6 +26,7 @@
 package blk
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -90,6 +91,7 @@ type Config struct {
 	ReadOnly bool
 	Mode     event.DiskMode
 	Serial   string // up to 20 bytes, Linux shows it as the disk's serial
+	InFlight uint64 // a lower bound than the usual on the payload in flight, or 0
 
 	// What disks of older machines do.
 	SizeMax  bool // SIZE_MAX is offered, which FreeBSD refuses
@@ -273,7 +275,7 @@ func (b backend) Kick(int) {
 }
 
 func (b backend) room() bool {
-	return len(b.inFlight) < maxInFlight && b.payload < maxInFlightBytes
+	return len(b.inFlight) < maxInFlight && b.payload < cmp.Or(b.cfg.InFlight, maxInFlightBytes)
 }
 
 // take starts one request, or finishes it at once where the world isn't needed.
@@ -436,7 +438,7 @@ func (b backend) state(c *state.Coder, r *request) {
 	state.U8(c, &r.Op)
 	state.U64(c, &r.Offset)
 	state.U64(c, &r.Length)
-	c.Bytes(&r.Data, MaxData)
+	c.Payload(uint8(b.slot), r.ID, &r.Data, MaxData)
 	r.chain.State(c)
 	state.U64(c, &r.start)
 	state.U64(c, &r.end)

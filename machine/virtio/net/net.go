@@ -279,17 +279,21 @@ func (b backend) put(f event.Frame) (done bool) {
 		b.stats.RxDropped++
 		return true
 	}
-	chains, ok := b.claim(b.header() + uint64(len(f.Data)))
-	if chains == nil {
-		if ok {
-			b.Queue(rx).Arm()
+	q := b.Queue(rx)
+	for range q.Size() + 1 { // each further try has at least one more buffer
+		avail := q.Available()
+		switch chains, later := b.claim(b.header()+uint64(len(f.Data)), avail); {
+		case chains != nil:
+			b.fill(chains, f)
+			return true
+		case !later:
+			b.stats.RxDropped++
+			return true
+		case !q.ArmAfter(avail):
 			return false
 		}
-		b.stats.RxDropped++
-		return true
 	}
-	b.fill(chains, f)
-	return true
+	return false
 }
 
 // prepare fits a frame to what the driver agreed to receive.
@@ -309,9 +313,9 @@ func (b backend) prepare(f event.Frame) (event.Frame, bool) {
 
 // claim pops chains with room for n bytes: one, or with MRG_RXBUF as many as it
 // takes (§5.1.6.3.1). None and true: there may be room later.
-func (b backend) claim(n uint64) ([]virtio.Chain, bool) {
+func (b backend) claim(n uint64, avail int) ([]virtio.Chain, bool) {
 	q := b.Queue(rx)
-	avail, limit := q.Available(), 1
+	limit := 1
 	if b.Has(FeatureMrgRxBuf) {
 		limit = q.Size()
 	}
@@ -356,7 +360,7 @@ func (b backend) State(c *state.Coder) {
 	c.Bool(&b.link)
 	state.U64(c, &b.stats.RxDropped)
 	state.U64(c, &b.stats.TxDropped)
-	state.List(c, &b.backlog, maxBacklog, func(f *event.Frame) { frameState(c, f) })
+	state.List(c, &b.backlog, maxBacklog, func(f *event.Frame) { FrameState(c, f) })
 	if b.cfg.Now != nil {
 		b.deferred.state(c)
 	}
@@ -372,7 +376,8 @@ func (b backend) State(c *state.Coder) {
 	}
 }
 
-func frameState(c *state.Coder, f *event.Frame) {
+// FrameState visits a frame.
+func FrameState(c *state.Coder, f *event.Frame) {
 	o := &f.Offload
 	state.U8(c, &o.Flags)
 	state.U8(c, &o.GSOType)

@@ -14,7 +14,10 @@
 // Source: Intel SDM volume 3, chapter "Advanced Programmable Interrupt Controller (APIC)".
 package apic
 
-import "tandem/machine/event"
+import (
+	"tandem/machine/event"
+	"tandem/machine/state"
+)
 
 // Processor is what a Local tells its processor.
 type Processor interface {
@@ -58,6 +61,8 @@ type System struct {
 	Locals []*Local
 	// OnEOI, if set, hears of the end of each level-triggered interrupt.
 	OnEOI func(vector uint8)
+	// Elsewhere, if set, gets all messages, because the local APICs that count are the host's.
+	Elsewhere func(Message)
 }
 
 // New returns the local APICs of a machine with n processors; now is guest time at
@@ -74,6 +79,10 @@ func New(n int, now func() event.Ticks) *System {
 
 // Send delivers a message.
 func (s *System) Send(m Message) {
+	if s.Elsewhere != nil {
+		s.Elsewhere(m)
+		return
+	}
 	for _, l := range s.Locals {
 		if !l.matches(m.Dest, m.Logical) {
 			continue
@@ -94,4 +103,25 @@ func (s *System) MSI(addr uint64, data uint32) {
 		Dest: wide(uint8(addr >> 12)), Logical: addr>>2&1 != 0,
 		Mode: Mode(data >> 8 & 7), Vector: uint8(data), Level: data>>15&1 != 0,
 	})
+}
+
+// MSI is the store by which a device would send the message.
+func (m Message) MSI() (addr, data uint32) {
+	addr, data = Base|m.Dest&0xff<<12, uint32(m.Mode)<<8|uint32(m.Vector)
+	if m.Logical {
+		addr |= 1 << 2
+	}
+	if m.Level {
+		data |= 3 << 14
+	}
+	return addr, data
+}
+
+// State visits a message that is on its way.
+func (m *Message) State(c *state.Coder) {
+	state.U32(c, &m.Dest)
+	c.Bool(&m.Logical)
+	state.U8(c, &m.Mode)
+	state.U8(c, &m.Vector)
+	c.Bool(&m.Level)
 }

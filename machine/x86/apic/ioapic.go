@@ -98,10 +98,13 @@ func (a *IOAPIC) send(pin int) {
 	if level {
 		*e |= pinRemoteIRR
 	}
-	a.system.Send(Message{
-		Dest: wide(uint8(*e >> 56)), Logical: *e&pinLogical != 0,
-		Mode: Mode(*e & pinMode >> 8), Vector: uint8(*e), Level: level,
-	})
+	a.system.Send(a.Message(pin))
+}
+
+// Message is what a pin sends.
+func (a *IOAPIC) Message(pin int) Message {
+	e := a.pins[pin]
+	return Message{Dest: wide(uint8(e >> 56)), Logical: e&pinLogical != 0, Mode: Mode(e & pinMode >> 8), Vector: uint8(e), Level: e&pinLevel != 0}
 }
 
 // resend asks again for a pin whose wire is still high.

@@ -59,6 +59,8 @@ type Device struct {
 	status  uint8
 	content []byte
 	digest  uint64 // the sum of weight over all bytes
+
+	written [Size / BlockSize]bool // since the last incremental save
 }
 
 // New returns a flash that holds a copy of content, followed by erased bytes.
@@ -136,7 +138,7 @@ func (d *Device) finish(errors uint8) { d.mode, d.status = readStatus, d.status|
 
 func (d *Device) set(off uint64, b uint8) {
 	d.digest += weight(off, b) - weight(off, d.content[off])
-	d.content[off] = b
+	d.content[off], d.written[off/BlockSize] = b, true
 }
 
 func (d *Device) recompute() {
@@ -168,6 +170,10 @@ func (d *Device) State(c *state.Coder) {
 		state.U64(c, &d.digest)
 		return
 	}
+	if c.Incremental() {
+		d.changes(c)
+		return
+	}
 	for block := range slices.Chunk(d.content, BlockSize) {
 		used := !bytes.Equal(block, erasedBlock)
 		if c.Bool(&used); used {
@@ -179,4 +185,27 @@ func (d *Device) State(c *state.Coder) {
 	if c.Loading() {
 		d.recompute()
 	}
+}
+
+// changes visits the blocks that were written since its last call.
+func (d *Device) changes(c *state.Coder) {
+	var blocks []uint8
+	for i, written := range d.written {
+		if written {
+			blocks = append(blocks, uint8(i))
+		}
+	}
+	state.List(c, &blocks, len(d.written), func(i *uint8) {
+		if state.U8(c, i); int(*i) >= len(d.written) {
+			c.Fail("flash block %d", *i)
+			return
+		}
+		first := uint64(*i) * BlockSize
+		block := slices.Clone(d.content[first:][:BlockSize])
+		c.Fixed(block)
+		for off, b := range block {
+			d.set(first+uint64(off), b)
+		}
+	})
+	clear(d.written[:])
 }

@@ -44,6 +44,7 @@ type Config struct {
 	Boot       *core.Boot
 	Quirks     Quirks
 	AVX512     bool // the processors have it, and so must the host
+	Native     bool // the processors are the host's: see Native
 
 	PackedKernel bool // the kernel unpacks itself, as in older machines
 	Minimal      bool // there is no chipset, as in older machines
@@ -72,6 +73,8 @@ type Board struct {
 	io     *apic.IOAPIC
 	pci    *pci.Bus
 
+	native *Native // nil if the processors are emulated
+
 	// Only on a board with a chipset.
 	wires  *wires
 	pm     *pm.Device
@@ -98,7 +101,11 @@ func New(cfg Config, m core.Machine, ram []byte) *Board {
 		Bus: &b.memory, Ports: &b.ports, Clock: m.Clock, Break: m.Break, Local: b.apic.Locals,
 		Wall: func() uint64 { return cfg.Wall }, Shutdown: m.Reset, Quirks: cfg.Quirks, AVX512: cfg.AVX512,
 	})
-	b.ram = mem.NewAt(mem.Layout{Low: low, High: highRAM}, ram, b.System)
+	var watcher mem.Watcher = b.System
+	if cfg.Native {
+		b.native, watcher = newNative(b), mem.Unwatched{}
+	}
+	b.ram = mem.NewAt(mem.Layout{Low: low, High: highRAM}, ram, watcher)
 	b.SetRAM(b.ram)
 	for i, c := range b.System.CPUs {
 		b.apic.Locals[i].Attach(c)
@@ -162,19 +169,25 @@ func (b *Board) PowerOn() {
 	}
 	if b.cfg.Boot.Mode.PCFirmware() {
 		b.startFirmware()
+		b.native.powerOn(0)
 		return
 	}
 	s := b.load()
 	b.prepare(s)
+	b.native.powerOn(s.entry)
 	b.System.CPUs[0].Start64(s.entry, BootParams, pageTables)
 }
 
 // State implements core.Board.
 func (b *Board) State(c *state.Coder) {
 	b.ram.State(c)
-	for i, l := range b.apic.Locals {
-		l.State(c)
-		b.cpus[i].State(c)
+	if b.native != nil {
+		b.native.state(c)
+	} else {
+		for i, l := range b.apic.Locals {
+			l.State(c)
+			b.cpus[i].State(c)
+		}
 	}
 	if !b.cfg.Minimal {
 		state.U64(c, &b.boots)

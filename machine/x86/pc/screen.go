@@ -29,7 +29,7 @@ type display struct {
 func (b *Board) addScreen() {
 	d := &display{
 		card:   vga.New(b.ram, b.video.FirstPage(), b.m.Now),
-		tablet: input.NewTablet(b.ram, unconnected{}),
+		tablet: input.NewTablet(b.DeviceMemory(), unconnected{}),
 		ps2: ps2.New(ps2.Config{
 			KeyboardLine: b.wires.line(ps2.KeyboardIRQ), MouseLine: b.wires.line(ps2.MouseIRQ), Now: b.m.Now, Reset: b.m.Reset,
 		}),

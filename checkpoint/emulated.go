@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package checkpoint
+
+import (
+	"tandem/machine"
+	"tandem/machine/event"
+)
+
+// Emulated is Hardware for a machine whose processors are emulated. It lets the simulator and the benchmarks use
+// checkpoints without KVM. The guest executes at the end of each turn, and a little more when it is paused, so its
+// outputs come at the same awkward moments as they do from real threads.
+type Emulated struct {
+	m       *machine.Machine
+	steps   event.Step
+	running bool
+}
+
+// Emulate returns the Hardware of a machine that is to execute so many steps in a turn.
+func Emulate(m *machine.Machine, steps event.Step) *Emulated { return &Emulated{m: m, steps: steps} }
+
+// Tick implements Hardware. In between, the guest's clock runs slower than any host executes it.
+func (e *Emulated) Tick(now event.Ticks) error {
+	const rate, window = 1 << event.RateShift / 1000, 1 << 40
+	if _, ended := e.m.Exited(); ended || now <= e.m.Time() {
+		return nil
+	}
+	return e.m.Apply(event.Clock{Base: now, Rate: rate, Limit: e.m.Step() + window})
+}
+
+// Run implements Hardware.
+func (e *Emulated) Run() (busy bool, err error) {
+	e.running = true
+	stop := e.m.RunNear(e.m.Step() + e.steps)
+	return stop != event.StopIdle && stop != event.StopExit, nil
+}
+
+// Pause implements Hardware.
+func (e *Emulated) Pause() error {
+	const stopping = 64 // steps
+	if e.running {
+		e.m.Run(e.m.Step() + stopping)
+	}
+	e.running = false
+	return nil
+}
+
+// Resume implements Hardware.
+func (e *Emulated) Resume() { e.running = true }
+
+// Stalled implements Hardware.
+func (e *Emulated) Stalled() bool { return false }
+
+// Track implements Hardware. The emulator always notes its stores.
+func (e *Emulated) Track(bool) error { return nil }
+
+// Share implements Hardware.
+func (e *Emulated) Share(parts int, work func(part int)) {
+	for i := range parts {
+		work(i)
+	}
+}
