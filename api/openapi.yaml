@@ -1243,7 +1243,9 @@ components:
         more_networks: {type: array, items: {type: string}, description: "The further network cards, written like network."}
         service_port: {type: integer, description: TCP port of the guest to monitor; samples report whether it accepts connections}
         terminal: {type: string, enum: [uart, virtio]}
-        engine: {type: string, enum: [interpreter, jit]}
+        engine: {type: string, enum: [interpreter, jit, kvm], description: A change from or to kvm needs the VM to be off.}
+        cpu_model: {type: string, description: "On KVM, the processor that the guest sees. The default is what the hosts share when the VM boots."}
+        max_delay: {type: string, description: "On KVM, how long an output may wait for others to share its checkpoint, 0s to 1s."}
         timeout: {type: string, description: detection timeout}
         hang_timeout: {type: string, description: "how long the primary's disk may hang before the VM fails over, 2s to 1h"}
         max_lag: {type: string, description: "greatest execution lag, 20ms to 5s"}
@@ -1466,7 +1468,15 @@ components:
         outputs_per_second: {type: number}
         cpu_share: {type: number, description: share of one CPU that flow control allows the guest}
         protected: {type: boolean, description: whether tandem ft status would report the VM as protected}
-        guest_cpu: {type: number, description: share of one host CPU that the guest used; all its vCPUs share that CPU}
+        guest_cpu: {type: number, description: share of one host CPU that the guest used; all its vCPUs share that CPU. On KVM it is the mean of its vCPUs}
+        checkpoints:
+          type: object
+          description: The checkpoints of a VM on KVM, with their mean pause and compressed size.
+          required: [per_second, pause_seconds, bytes]
+          properties:
+            per_second: {type: number}
+            pause_seconds: {type: number}
+            bytes: {type: number}
         guest_memory_bytes: {type: number, description: host memory that the primary uses}
         guest_disk_read_bytes_per_second: {type: number}
         guest_disk_written_bytes_per_second: {type: number}

@@ -27,6 +27,7 @@ import (
 	"tandem/machine/core"
 	"tandem/machine/event"
 	"tandem/machine/loader"
+	"tandem/machine/x86/cpumodel"
 	"tandem/netswitch"
 	"tandem/registry"
 	"tandem/vmspec"
@@ -47,6 +48,8 @@ type Settings struct {
 	identity  string  // from which the UUID is derived, if not from the name
 	Capacity  uint64  // of disks that may not be asked, or 0
 	mac       [6]byte // of the network device, if it does not follow from the name
+
+	CPU cpumodel.Model // of this host, if the engine is KVM
 
 	Files *host.Shelf // where the files that it boots are kept; may be nil
 }
@@ -122,6 +125,9 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	}
 	if v.Spec.AVX512 && out.Config.Arch != core.AMD64 {
 		return out, usageError{fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %v: leave out the flag", out.Config.Arch)}
+	}
+	if err := v.chooseCPU(&out.Config); err != nil {
+		return out, err
 	}
 	if n := len(disks); n > MaxDisks {
 		return out, usageError{fmt.Errorf("%d disks are too many: give at most %d", n, MaxDisks)}

@@ -59,6 +59,8 @@ type Hardware interface {
 	Stalled() bool
 	// Track turns the tracking of written pages on or off, while the vCPUs are paused.
 	Track(on bool) error
+	// CPUTime is what the vCPUs have used beside the loop.
+	CPUTime() ft.Time
 	// Share calls work for each part from 0 to parts-1, on the processors that the paused vCPUs leave idle.
 	Share(parts int, work func(part int))
 }

@@ -3,6 +3,7 @@
 package checkpoint
 
 import (
+	"tandem/ft"
 	"tandem/machine"
 	"tandem/machine/event"
 )
@@ -53,6 +54,9 @@ func (e *Emulated) Stalled() bool { return false }
 
 // Track implements Hardware. The emulator always notes its stores.
 func (e *Emulated) Track(bool) error { return nil }
+
+// CPUTime implements Hardware. The guest executes in the loop.
+func (e *Emulated) CPUTime() ft.Time { return 0 }
 
 // Share implements Hardware.
 func (e *Emulated) Share(parts int, work func(part int)) {

@@ -66,14 +66,20 @@ func (v *engineFlags) open() (*engine, error) {
 	}
 	cfg.Shelf = v.shelf()
 	e, err := process.NewEngine(cfg)
-	return &engine{e}, err
+	if err != nil {
+		return nil, err
+	}
+	v.CPU = e.CPU()
+	return &engine{e}, nil
 }
 
 func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
-	jit := v.Spec.Engine == engineJIT
+	jit, kvm := v.Spec.Engine == engineJIT, v.Spec.Engine == vmspec.EngineKVM
 	switch err := vmspec.Check(v.Spec, v.In); {
 	case err != nil:
 		return cfg, usageError{err}
+	case kvm && v.In == vmspec.Replay:
+		return cfg, usageError{errors.New("--engine kvm can't replay, because it does not execute deterministically: choose jit or interpreter")}
 	case v.perf && !jit:
 		return cfg, usageError{errors.New("--perf needs translated code: use it with --engine jit")}
 	case len(v.symbols) > 0 && !v.perf:
@@ -81,7 +87,7 @@ func (v *engineFlags) config() (cfg process.EngineConfig, err error) {
 	case jit && !codemem.Supported():
 		return cfg, errors.New("--engine jit: there is no JIT for this host's CPU; use --engine interpreter")
 	}
-	cfg = process.EngineConfig{MMU: v.Spec.HostMMU == nil || *v.Spec.HostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols}
+	cfg = process.EngineConfig{KVM: kvm, MMU: v.Spec.HostMMU == nil || *v.Spec.HostMMU, Stats: v.stats, Perf: v.perf, Symbols: v.symbols}
 	if jit {
 		cfg.Cache = int(v.Spec.CodeCache)
 	}

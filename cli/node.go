@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/host"
+	"tandem/host/kvm"
 	"tandem/host/uplink"
 	"tandem/image"
 	"tandem/node"
@@ -175,6 +176,11 @@ func runNode(ctx context.Context, opt local.Options) (err error) {
 	}
 	opt.Images, opt.Versions, opt.Program, opt.Log = images.Dir, machineVersions(), readBuild().String(), diagnostics()
 	opt.Guests = translatedGuests()
+	if has, err := kvm.Probe(); err == nil {
+		opt.CPUModel, opt.ScalesTSC = has.String(), has.ScalesTSC
+	} else if kvm.HasHardware() {
+		opt.Log.Info("this host runs no VMs with --engine kvm", "err", err)
+	}
 	if err := host.Prioritize(); err != nil {
 		opt.Log.Info("could not raise this daemon's priority: busy VMs and other processes may delay its etcd", "err", err)
 	}

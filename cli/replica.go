@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/assemble"
+	"tandem/checkpoint"
 	"tandem/ft"
 	"tandem/host"
 	"tandem/host/control"
@@ -49,6 +50,9 @@ type replicaFlags struct {
 	keep       string // folder for snapshots
 	disks      string // directory of replicated disks
 	confine    confineFlag
+
+	checkpoints bool // although the guest is emulated
+	compare     time.Duration
 }
 
 func replicaCommand() *cobra.Command {
@@ -104,6 +108,8 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.Uint64Var(&f.epoch, "epoch", 0, "epoch that a primary must claim, or else exit; default: whichever epoch is next")
 	fs.StringVar(&f.keep, "snapshots", "", "directory for this VM's snapshots, which the backup takes if there is one; give it to both copies")
 	fs.StringVar(&f.disks, "disk-dir", "", "directory of the disks that are given as replicated:ID, which tandem node keeps")
+	fs.BoolVar(&f.checkpoints, "checkpoints", false, "protect an emulated guest by checkpoints, as on KVM; for tests and benchmarks, and for all copies alike")
+	fs.DurationVar(&f.compare, "compare-memory", 0, "with checkpoints: pause the guest this often to hash all its memory, which the backups compare; for tests")
 	f.confine.add(fs)
 	fs.StringVar(&f.result, "result", "", "file in which this copy records how it ended")
 	return c, f
@@ -219,6 +225,10 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	}
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
+	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
+		delay, _ := time.ParseDuration(f.vm.Spec.MaxDelay)
+		c.Replica = c.Replica.WithCheckpoints(checkpoint.Config{MaxDelay: ft.Time(delay), CompareEvery: ft.Time(f.compare)})
+	}
 	return c, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"tandem/host/process"
 	"tandem/host/ram"
 	"tandem/machine"
+	"tandem/replica"
 	"tandem/vmspec"
 )
 
@@ -44,6 +45,9 @@ func runCommand() *cobra.Command {
 			}
 			if from == "" && c.Flags().Changed(assemble.KeepClockFlag) {
 				return usageError{errors.New("--keep-clock works only with a snapshot: give one with --snapshot")}
+			}
+			if record != "" && v.Spec.Engine == vmspec.EngineKVM {
+				return usageError{errors.New("--record: " + replica.NeedsReplay)}
 			}
 			if err := confine.check(); err != nil {
 				return err

@@ -65,6 +65,7 @@ var checks = []struct {
 	{"translated code", (*Doctor).code},
 	{"amd64 guests", (*Doctor).copied},
 	{"host's MMU", (*Doctor).mapped},
+	{"KVM", (*Doctor).kvm},
 	{"confinement", (*Doctor).confinement},
 	{"open files", (*Doctor).files},
 	{"clock", (*Doctor).clock},

@@ -51,6 +51,9 @@ func (m *Machine) visit(c *state.Coder) {
 		return
 	}
 	m.current, m.exitCode = int(current), int(code)
+	if m.cfg.Checkpoints {
+		c.Bool(&m.fresh)
+	}
 	m.board.State(c)
 	if !m.quirk.noCrashDevices {
 		m.monitor.State(c)

@@ -42,13 +42,30 @@ type Sample struct {
 	Protected *bool `json:"protected,omitempty"`
 
 	// Of the guest; what a copy of an older version does not tell is left out.
-	CPU         *float64 `json:"guest_cpu,omitempty"`          // part of one CPU of the host, which all of the guest's share
+	CPU         *float64 `json:"guest_cpu,omitempty"`          // part of one CPU of the host, which all of the guest's share; on KVM, of its vCPUs
 	Memory      *float64 `json:"guest_memory_bytes,omitempty"` // that its process takes of the host's
 	DiskRead    *float64 `json:"guest_disk_read_bytes_per_second,omitempty"`
 	DiskWritten *float64 `json:"guest_disk_written_bytes_per_second,omitempty"`
 	Received    *float64 `json:"guest_network_received_bytes_per_second,omitempty"`
 	Sent        *float64 `json:"guest_network_sent_bytes_per_second,omitempty"`
 	Answers     *bool    `json:"service_answers,omitempty"` // somebody does at the VM's service port
+
+	Checkpoints *CheckpointSample `json:"checkpoints,omitempty"` // of a VM on KVM, if it has taken some
+}
+
+// CheckpointSample describes the checkpoints of a Sample.
+type CheckpointSample struct {
+	Rate  float64 `json:"per_second"`
+	Pause float64 `json:"pause_seconds"` // mean
+	Size  float64 `json:"bytes"`         // mean, compressed
+}
+
+// AddCheckpoints adds the checkpoints that were taken meanwhile.
+func (x *Sample) AddCheckpoints(st, last control.Status, seconds float64) {
+	if now, was := st.Checkpoints, last.Checkpoints; now != nil && was != nil && now.Count > was.Count {
+		n := float64(now.Count - was.Count)
+		x.Checkpoints = &CheckpointSample{Rate: n / seconds, Pause: (now.Paused - was.Paused) / n, Size: float64(now.Bytes-was.Bytes) / n}
+	}
 }
 
 // Tick is what the stream says about every second.
@@ -63,7 +80,11 @@ func (x *Sample) AddGuest(st, last control.Status, seconds float64) {
 	}
 	now, was := st.Guest, last.Guest
 	rate := func(now, was uint64) *float64 { return new(float64(now-min(was, now)) / seconds) }
-	x.CPU = new(min(1, (now.Busy-was.Busy)/seconds))
+	threads := 1
+	if st.Checkpoints != nil {
+		threads = max(st.Checkpoints.Threads, 1)
+	}
+	x.CPU = new(min(1, (now.Busy-was.Busy)/seconds/float64(threads)))
 	x.DiskRead, x.DiskWritten = rate(now.DiskRead, was.DiskRead), rate(now.DiskWritten, was.DiskWritten)
 	x.Received, x.Sent = rate(now.Received, was.Received), rate(now.Sent, was.Sent)
 }

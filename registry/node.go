@@ -53,6 +53,9 @@ type Alive struct {
 	Versions []uint32 `json:"versions"`         // of machines that it can run
 	Guests   []string `json:"guests,omitempty"` // architectures whose code it translates
 
+	CPUModel  string `json:"cpu_model,omitempty"` // that its KVM provides; empty: it has none
+	ScalesTSC bool   `json:"scales_tsc,omitempty"`
+
 	SeveralBackups bool `json:"several_backups,omitempty"` // its daemon supports VMs with more than one backup
 
 	Health *Report           `json:"health,omitempty"` // older daemons report none

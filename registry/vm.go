@@ -78,6 +78,9 @@ type Spec struct {
 	DiskError    string `json:"disk_error,omitempty"`
 	OnCrash      string `json:"on_crash,omitempty"`   // empty means report
 	CloneRate    int64  `json:"clone_rate,omitempty"` // bytes per second
+
+	CPUModel string `json:"cpu_model,omitempty"` // on KVM; empty: what the hosts share
+	MaxDelay string `json:"max_delay,omitempty"`
 }
 
 // EmptyDrive stands among Spec.Disks for a drive that a disk can be put into while the VM
@@ -109,6 +112,7 @@ type State struct {
 	Version  uint32   `json:"version"`  // of the machine that was booted
 	CPUs     int      `json:"cpus"`
 	Memory   int64    `json:"memory"`
+	CPUModel string   `json:"cpu_model,omitempty"` // that it was booted with, on KVM
 	Backup   *Backup  `json:"backup,omitempty"`
 	More     []Backup `json:"more_backups,omitempty"` // the orders after Backup; see Orders
 	Failures int      `json:"failures,omitempty"`

@@ -271,7 +271,13 @@ func (r *Replica) Status() ft.Status {
 func (r *Replica) Role() ft.Role { return r.role.Role() }
 
 // Stats returns the counts so far.
-func (r *Replica) Stats() Stats { return r.stats }
+func (r *Replica) Stats() Stats {
+	s := r.stats
+	if r.hardware != nil {
+		s.Ran += r.hardware.CPUTime()
+	}
+	return s
+}
 
 // Turn does what there is to do now and returns when it wants to be called again
 // at the latest, at once if that is not in the future.

@@ -130,7 +130,7 @@ func (r *primary) waitingFor(w *backupWatch) ft.Time {
 		since = min(since, w.stopped)
 	}
 	if w.follower.Delays() && len(r.held) > 0 {
-		since = min(since, r.held[0].since)
+		since = min(since, r.held[0].since+r.cfg.Checkpoints.MaxDelay)
 	}
 	for _, f := range r.gate.flushes {
 		if f.done && f.output > st.Backup.Disk {

@@ -43,7 +43,7 @@ func Check(s registry.Spec, in Commands) error {
 			return fmt.Errorf("--%s %s: %s", t.Flag, text, strings.TrimPrefix(err.Error(), text+": "))
 		}
 	}
-	return nil
+	return checkKVM(s)
 }
 
 // Changes are new values of settings, by the names of their JSON fields. Null restores the default.
@@ -63,7 +63,9 @@ func (c Changes) Apply(s *registry.Spec, off bool) error {
 		if json.Unmarshal(c[name], next.Interface()) != nil {
 			return fmt.Errorf("the value of %s has the wrong type: see the schema Spec in /v1/openapi.yaml", name)
 		}
-		if t.OnlyOff && !off && !reflect.DeepEqual(f.Interface(), next.Elem().Interface()) {
+		was, now := f.Interface(), next.Elem().Interface()
+		onlyOff := t.OnlyOff || t.OnlyOffFor != "" && (was == t.OnlyOffFor || now == t.OnlyOffFor)
+		if onlyOff && !off && !reflect.DeepEqual(was, now) {
 			return fmt.Errorf("--%s can be changed only while the VM is off: run tandem shutdown first", t.Flag)
 		}
 		f.Set(next.Elem())

@@ -40,6 +40,7 @@ const (
 const (
 	EngineInterpreter = "interpreter"
 	EngineJIT         = "jit"
+	EngineKVM         = "kvm"
 
 	TerminalUART   = "uart"
 	TerminalVirtio = "virtio"
@@ -70,6 +71,8 @@ type Setting struct {
 	// OnlyOff says that the setting can be changed only while the VM is off, because a new backup must
 	// have the same value as the running primary.
 	OnlyOff bool
+	// OnlyOffFor says the same of a change from or to this value.
+	OnlyOffFor string
 
 	Choices []string
 	Check   func(*registry.Spec) error // its error gives the remedy; the flag and the value are added
@@ -120,9 +123,12 @@ var Settings = []Setting{
 		ClusterHelp: "guest console to connect to and log: uart (ttyS0, the default) or virtio (hvc0)"},
 
 	// The engine that executes it.
-	{Flag: "engine", JSON: "engine", In: engine, Default: DefaultEngine(), Choices: []string{EngineJIT, EngineInterpreter},
-		Help:        "execution engine: jit (compiles frequently executed guest code) or interpreter",
-		ClusterHelp: "execution engine: jit (the default on hosts that have one) or interpreter"},
+	{Flag: "engine", JSON: "engine", In: engine, Default: DefaultEngine(), Choices: []string{EngineJIT, EngineInterpreter, EngineKVM}, OnlyOffFor: EngineKVM,
+		Help:        "execution engine: jit (compiles frequently executed guest code), interpreter, or kvm (experimental; runs an x86-64 guest on the host's processors)",
+		ClusterHelp: "execution engine: jit (the default on hosts that have one), interpreter, or kvm (experimental; runs an x86-64 guest on the hosts' processors)"},
+	{Flag: "cpu-model", JSON: "cpu_model", In: anyVM | Set, OnlyOff: true, Check: checkCPUModel,
+		Help:        "with --engine kvm: the processor that the guest sees, as tandem doctor prints it; default: this host's",
+		ClusterHelp: "with --engine kvm: the processor that the guest sees, as tandem doctor prints it; default: what the cluster's hosts share when the VM boots"},
 	{Flag: "code-cache", JSON: "code_cache", In: engine, Unit: Bytes, Default: FormatSize(min(256<<20, jit.MaxCache)), Check: checkCodeCache,
 		Help: "memory for translated code, in bytes or with K or M; the cache is flushed when it is full"},
 	{Flag: "host-mmu", JSON: "host_mmu", In: engine, Default: "true",
@@ -137,6 +143,8 @@ var Settings = []Setting{
 		Help: "how long the other copy may be silent before it is considered failed"},
 	{Flag: "max-lag", JSON: "max_lag", In: pair, Unit: Duration, Default: "100ms", OnlyOff: true, Check: checkMaxLag,
 		Help: "how far the backup may fall behind, from 20ms to 5s; a larger value speeds up a busy VM, but a failover can take that long"},
+	{Flag: "max-delay", JSON: "max_delay", In: pair, Unit: Duration, Default: "0s", Check: checkMaxDelay,
+		Help: "with --engine kvm: how long an output may wait for others to share its checkpoint, up to 1s; a larger value gives a busy VM more throughput"},
 	{Flag: "hang-timeout", JSON: "hang_timeout", In: pair, Unit: Duration, Default: "10s", Check: checkHangTimeout,
 		Help: "how long the primary's disk may hang before the VM fails over, from 2s to 1h; a backup that holds the VM back for half as long is dropped"},
 	{Flag: "on-divergence", JSON: "on_divergence", In: pair, Default: "restart", Choices: []string{"restart", "continue"},

@@ -31,7 +31,7 @@ import (
 	"tandem/host/control"
 )
 
-// Options describe a stage. All but Reads, Timeout, MaxLag, Bridge and Replicated are required.
+// Options describe a stage. All but Reads, Timeout, MaxLag, Bridge, Replicated and Flags are required.
 type Options struct {
 	Tandem  string // the binary
 	Guest   *Guest
@@ -43,7 +43,8 @@ type Options struct {
 	MaxLag  time.Duration     // of a backup; tandem's own if 0
 	Bridge  *Bridge           // that the guests are on, instead of the switch
 
-	Replicated bool // each copy has a disk of its own, instead of the one in the store
+	Replicated bool     // each copy has a disk of its own, instead of the one in the store
+	Flags      []string // more, for each copy
 }
 
 // Bridge is a Linux bridge on which each copy gets a tap.
@@ -188,7 +189,7 @@ func (s *Stage) copy(vm, role string, more ...string) (*Copy, error) {
 	if s.MaxLag != 0 {
 		args = append(args, "--max-lag", s.MaxLag.String())
 	}
-	p, err := s.start(name, args...)
+	p, err := s.start(name, append(args, s.Flags...)...)
 	return &Copy{p, vm, s, ports[0]}, err
 }
 

@@ -129,6 +129,8 @@ type Status struct {
 
 	Engine Engine `json:"engine"`
 
+	Checkpoints *Checkpoints `json:"checkpoints,omitempty"` // only of a VM that has them
+
 	Program string `json:"program,omitempty"`         // version of this process
 	Machine uint32 `json:"machine_version,omitempty"` // that it runs
 
@@ -139,7 +141,7 @@ type Status struct {
 
 // Guest is what a guest has used since this copy became the VM.
 type Guest struct {
-	Busy        float64 `json:"cpu_seconds"` // of one CPU of the host, which all of the guest's share
+	Busy        float64 `json:"cpu_seconds"` // of one CPU of the host, which all of the guest's share; on KVM, of all vCPUs
 	DiskRead    uint64  `json:"disk_read_bytes"`
 	DiskWritten uint64  `json:"disk_written_bytes"`
 	Received    uint64  `json:"network_received_bytes"`
@@ -319,7 +321,7 @@ func take(r *replica.Replica) Status {
 	}
 	if m := r.Machine(); m != nil {
 		s.Step, s.GuestSeconds = uint64(m.Step()), float64(m.Time())/1e7
-		s.Screen = m.HasScreen()
+		s.Screen, s.Checkpoints = m.HasScreen(), checkpointsOf(r)
 		n := m.Stats()
 		s.Engine = Engine{
 			Translated: n.Translated.Steps, Direct: n.Translated.Direct, Interpreted: n.Interpreted, Interrupts: n.Interrupts,

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"os"
 
+	"tandem/checkpoint"
 	"tandem/host"
 	"tandem/host/confine"
 	"tandem/host/ram"
@@ -72,6 +73,9 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	cfg := replica.DefaultConfig()
 	cfg.FT.VM = [16]byte{'r', 'u', 'n'}
 	cfg.Console, cfg.ResetOnCrash = a.Console, a.ResetOnCrash
+	if m.Config().Checkpoints {
+		cfg = cfg.WithCheckpoints(checkpoint.Config{})
+	}
 	if rec != nil {
 		cfg.Sink, rec.tell = rec.append, console.Tell
 	}
@@ -85,7 +89,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	}
 	saver := startSaver(a.Variables, func(text string) { console.Tell("tandem: " + text) })
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate,
-		Entropy: host.Entropy{}, Site: s, Terminal: console, Viewers: viewers,
+		Entropy: host.Entropy{}, Site: s, Terminal: console, Viewers: viewers, Hardware: a.Engine.hardware(waker.Wake),
 		Starts: a.restarts(s, a.Engine, waker.Wake), KeepVariables: saver.keep}, m, 1, devices)
 	if err != nil {
 		return err
@@ -112,7 +116,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		case <-ctx.Done():
 		}
 	}()
-	err = host.Run(ctx, clock, waker, rec.during(func() (world.Time, bool) {
+	err = a.Engine.loop(ctx, clock, waker, rec.during(func() (world.Time, bool) {
 		socket.Serve(r)
 		defer socket.Settle(r)
 		return r.Turn()

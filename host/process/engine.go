@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/confine"
+	"tandem/host/kvm"
 	"tandem/host/mmu"
 	"tandem/host/perfmap"
 	"tandem/host/ram"
@@ -30,11 +32,16 @@ type Engine struct {
 	lacks func() []string // of AVX-512, the host
 
 	listAt *uint64 // see EngineConfig
+
+	kvm     *kvm.System // nil unless that is the engine
+	devices sync.Mutex  // held during a turn, and by a vCPU's thread while it uses the machine
+	vm      *kvm.VM
 }
 
 // EngineConfig chooses what executes a guest, and what is told of it.
 type EngineConfig struct {
 	Cache   int  // bytes for translated code, 0 for the interpreter
+	KVM     bool // the host's processors execute the guest
 	MMU     bool // the host's finds the pages of programs, where it can
 	Stats   bool // Close prints what it did
 	Perf    bool // translated code has names for Linux' perf
@@ -47,6 +54,11 @@ type EngineConfig struct {
 func NewEngine(cfg EngineConfig) (e *Engine, err error) {
 	host.LargeHeap()
 	e = &Engine{cache: cfg.Cache, stats: cfg.Stats, shelf: cfg.Shelf, lacks: native.LacksAVX512, listAt: cfg.ListAt}
+	if cfg.KVM {
+		if e.kvm, err = kvm.Open(); err != nil {
+			return nil, fmt.Errorf("--engine kvm: %w", err)
+		}
+	}
 	if e.mmu = cfg.MMU && cfg.Cache >= leastForMMU && mmu.Check() == nil; e.mmu {
 		mmu.KeepSecret()
 	}
@@ -56,8 +68,14 @@ func NewEngine(cfg EngineConfig) (e *Engine, err error) {
 	return e, nil
 }
 
-// Needs are what Close may yet open.
-func (e *Engine) Needs() confine.Needs { return confine.Needs{Perf: e.perf != nil} }
+// Needs are what the engine may yet use.
+func (e *Engine) Needs() confine.Needs {
+	n := confine.Needs{Perf: e.perf != nil}
+	if e.kvm != nil {
+		n.Also(e.kvm.Needs())
+	}
+	return n
+}
 
 func (e *Engine) openPerf(files []string) (err error) {
 	var s perfmap.Symbols
@@ -76,9 +94,15 @@ func (e *Engine) openPerf(files []string) (err error) {
 // Use gives a machine memory for translated code, for the life of the process, and the
 // host what the guest gives back of its memory and the memory of what it boots.
 func (e *Engine) Use(m *machine.Machine, memory *ram.RAM) error {
+	if err := e.checkKind(m); err != nil {
+		return err
+	}
 	e.used = m
 	m.OnRelease(func(off, n uint64) { _ = memory.Release(off, n) }) // refused on hosts with larger pages
 	m.KeepBoot(e.shelf.Keep)
+	if e.kvm != nil {
+		return nil
+	}
 	if err := e.checkAVX512(m); err != nil || e.cache == 0 {
 		return err
 	}

@@ -234,8 +234,9 @@ func (d *Copy) open() (c *running, err error) {
 	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
 	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate,
 		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
-		Engine: func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
-		Starts: c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
+		Engine:   func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
+		Hardware: c.Engine.hardware(c.waker.Wake),
+		Starts:   c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
 	if c.Control != "" {
 		if c.control, err = control.Listen(c.Control, c.waker.Wake, hub.Join); err != nil {
 			return nil, err
@@ -439,7 +440,7 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
 	defer stop()
-	err = host.Run(ctx, c.clock, c.waker, func() (world.Time, bool) {
+	err = c.Engine.loop(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
 		defer c.control.Settle(r)
 		return r.Turn()

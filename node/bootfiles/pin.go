@@ -10,6 +10,7 @@ import (
 
 	"tandem/api"
 	"tandem/image"
+	"tandem/node/specs"
 	"tandem/nodeapi"
 	"tandem/registry"
 )
@@ -93,7 +94,10 @@ func Pin(s *registry.Spec, findings []Finding, self string) error {
 		s.Arch = arch
 	}
 	s.Pins = &pins
-	return markFirmware(s, pcFirmware, arch)
+	if err := markFirmware(s, pcFirmware, arch); err != nil {
+		return err
+	}
+	return specs.CheckEngine(*s)
 }
 
 // choose decides which host's file a name means: that of the host that was asked, or else the

@@ -16,8 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/host"
+	"tandem/host/kvm"
 	"tandem/node/specs"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // Account is the user that replicas run as, nil for the daemon's own. What it must reach:
@@ -163,6 +165,9 @@ func (a *Account) Attributes(group *os.File, spec registry.Spec) *syscall.SysPro
 		return s
 	}
 	s.Credential = &syscall.Credential{Uid: a.Uid, Gid: a.Gid, Groups: a.groups}
+	if spec.Engine == vmspec.EngineKVM {
+		s.Credential.Groups = slices.Concat(a.groups, kvm.Groups())
+	}
 	lend := []uintptr{unix.CAP_SYS_NICE} // host.LeanScheduler
 	if specs.HasTap(spec) {
 		lend = append(lend, unix.CAP_NET_ADMIN)

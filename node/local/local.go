@@ -84,7 +84,9 @@ type Options struct {
 	Confine    string   // of replicas: auto, on or off
 	Versions   []uint32 // of machines that copies here can run, the newest last
 	Guests     []string // architectures of guests whose code this host translates
-	Program    string   // version of this program
+	CPUModel   string   // that its KVM provides; empty if it has none
+	ScalesTSC  bool
+	Program    string // version of this program
 	// CertificateLife is of this host's certificates, and of those that it makes for others.
 	CertificateLife time.Duration // default: DefaultCertificateLife
 	// Calm is how long a new CA waits for members of etcd that are off.

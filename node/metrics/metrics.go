@@ -4,6 +4,7 @@
 package metrics
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -35,6 +36,11 @@ func guest(s control.Status) control.Guest {
 		return control.Guest{}
 	}
 	return *s.Guest
+}
+
+// checkpoints is the same for its checkpoints.
+func checkpoints(s control.Status) control.Checkpoints {
+	return *cmp.Or(s.Checkpoints, &control.Checkpoints{})
 }
 
 var metrics = []metric{
@@ -70,6 +76,14 @@ var metrics = []metric{
 		func(s control.Status) float64 { return *health.Part(new(processes.CrashOf(s).Down != "")) }),
 	newMetric("tandem_clone_pause_seconds", "How long the guest was paused when it was last copied to a new backup.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return s.ClonePause }),
+	newMetric("tandem_checkpoints_total", "Checkpoints that the primary of a VM on KVM has taken.", prometheus.CounterValue,
+		func(s control.Status) float64 { return float64(checkpoints(s).Count) }),
+	newMetric("tandem_checkpoint_pause_seconds_total", "Time for which the vCPUs were paused for checkpoints.", prometheus.CounterValue,
+		func(s control.Status) float64 { return checkpoints(s).Paused }),
+	newMetric("tandem_checkpoint_bytes_total", "Compressed size of all checkpoints.", prometheus.CounterValue,
+		func(s control.Status) float64 { return float64(checkpoints(s).Bytes) }),
+	newMetric("tandem_checkpoint_pages_total", "Changed pages in all checkpoints.", prometheus.CounterValue,
+		func(s control.Status) float64 { return float64(checkpoints(s).Changed) }),
 }
 
 var (

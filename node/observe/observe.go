@@ -17,6 +17,7 @@ import (
 	"tandem/node/specs"
 	"tandem/nodeapi"
 	"tandem/registry"
+	"tandem/vmspec"
 )
 
 // Roles of processes.
@@ -68,6 +69,9 @@ func HostOf(h registry.Node, alive map[string]registry.Alive, seen HostSeen) clu
 	for _, arch := range a.Guests {
 		out.Labels = append(out.Labels, guestLabel(arch))
 	}
+	if _, ok := kvmOf(a); ok {
+		out.Labels = append(out.Labels, KVMLabel)
+	}
 	for _, v := range a.Versions {
 		out.Versions = append(out.Versions, cluster.Version(v))
 	}
@@ -96,7 +100,9 @@ func DesiredOf(v registry.VM) cluster.VM {
 	if v.Spec.AVX512 { // only PCs have it
 		arch = string(image.AMD64) + WithAVX512
 	}
-	if arch != "" {
+	if v.Spec.Engine == vmspec.EngineKVM {
+		out.Labels = append(slices.Clone(out.Labels), KVMLabel)
+	} else if arch != "" {
 		out.Labels = append(slices.Clone(out.Labels), guestLabel(arch))
 	}
 	if m := v.Move; m != nil && !m.Ended() {

@@ -78,6 +78,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 		}
 		in := observe.InstanceOf(s, v)
 		observe.ObserveDisks(s, v, &vm, &in)
+		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)
 		y.ObserveFitness(v, &in)
 		health.ObserveCopies(s.Copies[v.Name], &in)
 		d.VMs = append(d.VMs, vm)

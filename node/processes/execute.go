@@ -298,7 +298,8 @@ func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registr
 	}
 	st := s.States[v.Name]
 	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), specs.VersionFor(v.Spec, uint32(a.Version))
-	st.CPUs, st.Memory = v.Spec.CPUs, v.Spec.Memory
+	v.Spec.CPUModel = observe.CPUModelFor(s, v, ex.records.Self())
+	st.CPUs, st.Memory, st.CPUModel = v.Spec.CPUs, v.Spec.Memory, v.Spec.CPUModel
 	st.SetOrders(nil)
 	if err := c.SaveState(ctx, s, v.Name, st); err != nil {
 		return err
@@ -465,5 +466,5 @@ func (ex *Executor) alive() registry.Alive {
 		}
 	}
 	return registry.Alive{Boot: ex.local.Boot, CPUs: runtime.NumCPU(), Memory: ex.local.Memory, Free: max(0, free), Versions: ex.local.Versions, Guests: ex.local.Guests, Health: ex.health.Report(),
-		Lacks: ex.cache.Lacking(), SeveralBackups: true}
+		Lacks: ex.cache.Lacking(), SeveralBackups: true, CPUModel: ex.local.CPUModel, ScalesTSC: ex.local.ScalesTSC}
 }

@@ -18,6 +18,7 @@ import (
 	"tandem/host"
 	"tandem/nodeapi"
 	"tandem/registry"
+	"tandem/replica"
 )
 
 // A recording takes the same way from host to host as the console, and needs the same rights. The passive
@@ -40,6 +41,9 @@ func (tb *Table) RecordingHere(r *http.Request) (net.Conn, error) {
 	p, err := tb.PrimaryHere(r.PathValue("name"))
 	if err != nil {
 		return nil, err
+	}
+	if p.Status.Checkpoints != nil {
+		return nil, api.Refuse("%s", replica.NeedsReplay)
 	}
 	memory, err := tb.roomForRecorder(p)
 	if err != nil {

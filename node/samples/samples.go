@@ -80,6 +80,7 @@ func (s *series) add(node, vm string, st control.Status, now time.Time) {
 			x.Outputs, x.Delay = outputs/d, max(0, st.OutputDelay-s.last.OutputDelay)/outputs
 		}
 		x.AddGuest(st, s.last, d)
+		x.AddCheckpoints(st, s.last, d)
 		x.Memory, x.Answers, x.Protected = s.memory, s.answers, s.protected
 		s.list = append(s.list, x)
 		s.list = s.list[max(0, len(s.list)-keptSamples):]

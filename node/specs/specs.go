@@ -34,6 +34,9 @@ func FirmwareLabels(versions []uint32) []string {
 
 // VersionFor returns the machine version that a VM boots with, when most hosts run the version common.
 func VersionFor(s registry.Spec, common uint32) uint32 {
+	if s.Engine == vmspec.EngineKVM {
+		return max(common, machine.NativeVersion)
+	}
 	if BootsPCFirmware(s) {
 		return max(common, machine.FirmwareVersion)
 	}
@@ -74,6 +77,14 @@ func CheckStored(q nodeapi.CreateRequest) error {
 	return CheckNew(q)
 }
 
+// CheckEngine refuses KVM for a guest of another architecture, once the VM's boot files have told that.
+func CheckEngine(s registry.Spec) error {
+	if s.Engine == vmspec.EngineKVM && s.Pins != nil && s.Arch != string(image.AMD64) {
+		return errors.New("--engine kvm runs only amd64 guests, and this guest is for riscv64: use --engine jit")
+	}
+	return nil
+}
+
 // checkClustered applies the rules that hold only for the VMs of a cluster.
 func checkClustered(q nodeapi.CreateRequest) error {
 	s := q.Spec
@@ -82,6 +93,8 @@ func checkClustered(q nodeapi.CreateRequest) error {
 		return fmt.Errorf("%q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
 	case s.Image == "" && s.Kernel == "" && s.Firmware == "":
 		return errors.New("nothing to boot: give an image, a kernel or firmware")
+	case CheckEngine(s) != nil:
+		return CheckEngine(s)
 	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):
 		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case len(s.MoreNetworks) > 0 && s.Network == "":

@@ -126,6 +126,9 @@ func (rp *Reporter) info(s *registry.Snapshot, v registry.VM, d cluster.Decision
 			if st.Word == cluster.IsProtected && st.Backups > 1 && st.Wanted > 1 {
 				i.Detail = nodeapi.Joined(i.Detail, rp.records.TooFewVoters())
 			}
+			if st.Fit[cluster.NoLabel] > 0 {
+				i.Detail = nodeapi.Joined(i.Detail, observe.WhyNoKVM(s, v))
+			}
 			if v.Spec.AVX512 && st.Fit[cluster.NoLabel] > 0 {
 				i.Detail = nodeapi.Joined(i.Detail, "the VM has AVX-512, so its hosts need it too: tandem doctor shows whether a host has it")
 			}

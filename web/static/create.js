@@ -64,6 +64,7 @@ async function create() {
           size("new-size", "Size in GiB, for a new disk", "existing disk"), singlePointNote("store")],
         ["none", "none"]]),
       cards(),
+      h("label", {}, "Engine", h("select", { name: "engine", id: "new-engine" }, h("option", { value: "" }, "emulator, with replay"), h("option", { value: "kvm" }, "KVM, with checkpoints (experimental)"))),
       number("CPUs", "cpus", { min: 1, max: 64, value: 1 }),
       number("Memory in MiB", "memory", { min: 16, value: 1024 }),
       h("label", {}, "TCP port to monitor", h("input", { type: "number", name: "port", id: "new-port", min: 1, max: 65535, placeholder: "none" })),
@@ -101,6 +102,7 @@ function specOf(q) {
   if (q.firmware) Object.assign(s, { arch: "amd64", firmware: q.firmware, cdrom: q.cdrom });
   if (q.on_crash !== "reset") s.on_crash = q.on_crash;
   if (q.ft && q.backups !== "1") s.backups = Number(q.backups);
+  if (q.engine) s.engine = q.engine;
   if (q.port) s.service_port = Number(q.port);
   return s;
 }

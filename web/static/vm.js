@@ -27,8 +27,12 @@ function channel(v) {
   const x = newest(v.name), on = v.backup && ["protected", "syncing", "cloning"].includes(v.backup.state);
   return h("div", { class: "channel" + (on ? " on" : "") + (look(v)[0] === "good" ? " good" : "") },
     h("span", { class: "wire", "aria-hidden": "true" }),
-    on ? h("span", {}, x ? `lag ${seconds(x.execution_lag_seconds)} · log ${rate(x.log_bytes_per_second)}` : "logging channel") : h("span", { class: "muted" }, "no channel"));
+    on ? h("span", {}, x ? `${following(x)} · log ${rate(x.log_bytes_per_second)}` : "logging channel") : h("span", { class: "muted" }, "no channel"));
 }
+
+// following says how closely the backup follows: by the checkpoints of a VM on KVM, or else by its lag.
+const following = ({ checkpoints: c, execution_lag_seconds: lag }) =>
+  c ? `${Math.round(c.per_second)} checkpoints/s of ${bytes(c.bytes)} · pause ${seconds(c.pause_seconds)}` : `lag ${seconds(lag)}`;
 
 function moving(v) {
   if (!v.move) return null;
@@ -42,7 +46,7 @@ const next = (v, what, text) => text(v.spec[what]) + (v.running && v.running[wha
 
 function hardware(v) {
   const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Boot order", hasPCFirmware(v) && bootOrder(s)], ["Network", s.network || "none"], ...networksOf(s).slice(1).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
-    ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["On a crash", s.on_crash || "report"], ["Engine", s.engine], ["Detection timeout", s.timeout],
+    ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["On a crash", s.on_crash || "report"], ["Engine", s.engine === "kvm" ? "kvm (experimental)" : s.engine], ["Maximum delay", s.max_delay], ["Detection timeout", s.timeout],
     ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }

@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package e2e
+
+import (
+	"bufio"
+	"cmp"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"tandem/host/atomicfile"
+	"tandem/host/kvm"
+	"tandem/image"
+	"tandem/image/debian"
+)
+
+// The test bed gives KVM to a host without hardware virtualization. It is a Debian guest of QEMU's software emulation,
+// which emulates AMD-V. This test program, tandem and the guests' files are copied into it, and the test runs there.
+// Its speeds mean nothing.
+
+// bedVariable is set inside the test bed. On a host, "icount" in it makes the bed's time count its instructions.
+const bedVariable = "TANDEM_TEST_BED"
+
+const (
+	bedCache = "/root/.cache/tandem"
+	bedEnd   = "test bed: exit status "
+)
+
+// onKVM reports whether the calling test can go on, because this host has KVM. Otherwise it runs the test in the
+// test bed, and returns false. The test may use the demo's x86-64 guest, and the kinds of firmware that are named.
+func onKVM(t *testing.T, firmware ...string) bool {
+	t.Helper()
+	switch {
+	case kvm.HasHardware():
+		return true
+	case os.Getenv(bedVariable) == "inside":
+		t.Fatal("the test bed's processor has no AMD-V")
+	case runtime.GOARCH != "amd64":
+		t.Skip("the KVM engine needs an x86-64 host")
+	}
+	img := guestFor(t, image.AMD64)
+	files := map[string]string{"/bed/tandem": binary(t), "/bed/test": os.Args[0], "/bed/init": bedScript(t)}
+	from, _ := imageDirs[image.AMD64]()
+	for _, name := range []string{"kernel", "initrd", "image.json", "disk.raw"} {
+		files[bedCache+"/images/demo-amd64/"+name] = filepath.Join(from, name)
+	}
+	for _, kind := range firmware {
+		path, err := debian.FetchFirmware(t.Context(), kind, debian.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[bedCache+"/firmware/"+kind+".zip"] = path
+	}
+	addKVMModules(t, img, files)
+	addFiles(t, filepath.Join(img, "disk.raw"), files)
+	runBed(t, img)
+	return false
+}
+
+// addKVMModules fetches those of the image's kernel, which its disk does not have.
+func addKVMModules(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	img, err := image.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	kernel := "linux-image-" + img.Manifest.KernelVersion
+	kept := filepath.Join(cache, "tandem", "testbed", kernel)
+	for _, name := range kvmModules {
+		files["/bed/"+name] = filepath.Join(kept, name)
+	}
+	if _, err := os.Stat(filepath.Join(kept, kvmModules[len(kvmModules)-1])); err == nil {
+		return
+	}
+	found, err := debian.PackageFiles(t.Context(), debian.Options{Arch: image.AMD64, Packages: []string{kernel}}, func(p string) bool {
+		return slices.Contains(kvmModules, path.Base(p))
+	})
+	if err = cmp.Or(err, os.MkdirAll(kept, 0o755)); err != nil {
+		t.Fatalf("%v; if Debian has replaced this kernel, remove the image demo-amd64 from the cache", err)
+	}
+	for _, name := range kvmModules {
+		for p, content := range found {
+			if path.Base(p) == name {
+				err = cmp.Or(err, atomicfile.Write(filepath.Join(kept, name), content, 0o644))
+			}
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+var kvmModules = []string{"irqbypass.ko.xz", "kvm.ko.xz", "kvm-amd.ko.xz"}
+
+// bedScript writes the bed's first process, which runs the calling test with the same subtests and settings.
+func bedScript(t *testing.T) string {
+	t.Helper()
+	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+	pattern := "^" + t.Name() + "$"
+	if _, subtests, ok := strings.Cut(flag.Lookup("test.run").Value.String(), "/"); ok {
+		pattern += "/" + subtests
+	}
+	script := `#!/bin/busybox sh
+b=/bin/busybox
+export PATH=/usr/sbin:/usr/bin HOME=/root TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
+$b mount -t proc proc /proc; $b mount -t sysfs sys /sys; $b mount -t tmpfs tmp /tmp; $b mount -t tmpfs run /run
+$b ip link set lo up
+for m in ` + strings.Join(kvmModules, " ") + `; do $b insmod /bed/$m; done
+/bed/test -test.v -test.timeout 0 -test.run ` + quote(pattern) + `
+echo "` + bedEnd + `$?"
+$b poweroff -f
+`
+	file := filepath.Join(t.TempDir(), "init")
+	if err := os.WriteFile(file, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// addFiles copies files of the host into an ext4 image, with their modes and holes.
+func addFiles(t *testing.T, disk string, files map[string]string) {
+	t.Helper()
+	var script strings.Builder
+	made := map[string]bool{"/root": true}
+	for _, to := range slices.Sorted(maps.Keys(files)) {
+		for i := 1; i < len(to); i++ {
+			if dir := to[:i]; to[i] == '/' && !made[dir] {
+				made[dir] = true
+				fmt.Fprintf(&script, "mkdir %s\n", dir)
+			}
+		}
+		fmt.Fprintf(&script, "write %q %s\n", files[to], to)
+	}
+	cmd := exec.CommandContext(t.Context(), "debugfs", "-w", "-f", "-", disk)
+	cmd.Stdin = strings.NewReader(script.String())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("debugfs, of the package e2fsprogs: %v: %s", err, out)
+	}
+}
+
+// runBed boots the bed, logs what the test in it prints, and fails if that does.
+func runBed(t *testing.T, img string) {
+	t.Helper()
+	machine, kHz := []string{"-smp", "2"}, hostTSCKHz(t)
+	if os.Getenv(bedVariable) == "icount" { // a nanosecond is an instruction
+		machine, kHz = []string{"-smp", "1", "-icount", "shift=0,sleep=off"}, 1_000_000
+	}
+	cmd := exec.CommandContext(t.Context(), "qemu-system-x86_64", append(machine, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off", "-m", "6G",
+		"-nic", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
+		"-kernel", filepath.Join(img, "kernel"), "-initrd", filepath.Join(img, "initrd"),
+		"-drive", "format=raw,if=virtio,cache=unsafe,file="+filepath.Join(img, "disk.raw"),
+		"-append", fmt.Sprintf("root=/dev/vda rw init=/bed/init console=ttyS0 quiet panic=-1 cryptomgr.notests mitigations=off "+
+			"tsc=reliable tsc_early_khz=%d no_timer_check nosoftlockup rcupdate.rcu_cpu_stall_suppress=1", kHz))...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := cmd.StdoutPipe()
+	if cmd.Stderr = cmd.Stdout; err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatalf("%v; apt install qemu-system-x86", err)
+	}
+	status, passed := "none", false
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		line := strings.TrimRight(lines.Text(), "\r")
+		t.Log("| " + line)
+		passed = passed || strings.HasPrefix(line, "--- PASS: "+t.Name()+" ")
+		if s, ok := strings.CutPrefix(line, bedEnd); ok {
+			status = s
+		}
+	}
+	if err := cmd.Wait(); err != nil || status != "0" || !passed {
+		t.Fatalf("the test in the test bed has the exit status %s; QEMU: %v", status, err)
+	}
+}
+
+// hostTSCKHz is the rate of the counter that QEMU passes on. On a busy host the bed's kernel would measure it wrongly.
+func hostTSCKHz(t *testing.T) int {
+	t.Helper()
+	info, _ := os.ReadFile("/proc/cpuinfo")
+	m := regexp.MustCompile(`bogomips\s*: ([0-9.]+)`).FindSubmatch(info)
+	if m == nil {
+		t.Fatal("/proc/cpuinfo has no BogoMIPS")
+	}
+	twiceMHz, _ := strconv.ParseFloat(string(m[1]), 64)
+	return int(twiceMHz * 500)
+}

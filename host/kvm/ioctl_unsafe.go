@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kvm
+
+import (
+	"fmt"
+	"runtime"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// call makes a request whose argument is a structure. Sound: Syscall keeps the pointer alive and in place, the
+// structure has the size that the request says, and it holds no Go pointers.
+func call[T any](fd int, r request, argument *T) (int, error) {
+	for {
+		n, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), uintptr(r.number), uintptr(unsafe.Pointer(argument)))
+		if errno != unix.EINTR {
+			return int(n), r.failed(errno)
+		}
+	}
+}
+
+// do is call for a request without a result.
+func do[T any](fd int, r request, argument *T) error {
+	_, err := call(fd, r, argument)
+	return err
+}
+
+// withValue makes a request whose argument is a number.
+func (r request) withValue(fd int, argument uintptr) (int, error) {
+	for {
+		n, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), uintptr(r.number), argument)
+		if errno != unix.EINTR {
+			return int(n), r.failed(errno)
+		}
+	}
+}
+
+func (r request) failed(errno unix.Errno) error {
+	if errno == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", r.name, errno)
+}
+
+// tscOffset gets or sets what a vCPU adds to the host's time-stamp counter. Sound: the value is pinned while the
+// kernel has its address.
+func tscOffset(fd int, r request, offset *uint64) error {
+	var pin runtime.Pinner
+	pin.Pin(offset)
+	defer pin.Unpin()
+	return do(fd, r, &[3]uint64{2: uint64(uintptr(unsafe.Pointer(offset)))})
+}
+
+// view returns memory as values of a type. Sound: the memory is mapped outside Go's heap at a page boundary, and the
+// type holds no pointers.
+func view[T any](b []byte) []T {
+	var v T
+	return unsafe.Slice((*T)(unsafe.Pointer(&b[0])), uintptr(len(b))/unsafe.Sizeof(v))
+}
+
+// bytes returns the memory of a state. Sound: it holds only integers, so any content is valid.
+func (s *vcpuState) bytes() []byte {
+	return unsafe.Slice((*byte)(unsafe.Pointer(s)), unsafe.Sizeof(*s))
+}

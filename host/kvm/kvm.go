@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package kvm runs a machine's vCPUs on the host's processors, through Linux's /dev/kvm. It implements
+// checkpoint.Hardware.
+//
+//	the replica's loop ── Run, Pause ──► a thread for each vCPU ── KVM_RUN ──► the guest
+//	         │ during a turn                      │ at each exit
+//	         └───────────► the lock of the devices ◄┘
+//
+// KVM has the vCPUs and their local APICs. All other devices are the machine's own, so they and their saved state are
+// the same as under the emulator. Written pages come from KVM's dirty ring (ring.go).
+//
+// Source: Linux, Documentation/virt/kvm/api.rst.
+package kvm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"runtime"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/host/confine"
+	"tandem/machine/x86/cpumodel"
+)
+
+const device = "/dev/kvm"
+
+// System is the host's KVM. It stays open for the life of the process.
+type System struct {
+	fd     int
+	leaves cpumodel.Leaves // that it supports
+	host   cpumodel.Host
+
+	decodeConfig uint64 // the value of that MSR, or 0
+}
+
+// Capabilities that KVM is asked for.
+const (
+	capScaleTSC       = 60
+	capDeadlineTimer  = 72
+	capSplitIRQChip   = 121
+	capVCPUAttributes = 127
+	capImmediateExit  = 136
+	capEnforcePV      = 190
+	capDirtyRing      = 192
+)
+
+// ErrNoHardware is the error of Open on a host whose processor can't run guests.
+var ErrNoHardware = errors.New("this host has no hardware virtualization for x86-64: enable VT-x or AMD-V in its firmware " +
+	"(or nested virtualization, if it is a VM), or use --engine jit")
+
+var virtualizes = regexp.MustCompile(`(?m)^flags\s*:.* (vmx|svm)( |$)`)
+
+// HasHardware reports whether the host's processor can run guests. A host without it may still have a /dev/kvm, which
+// runs only guests that were made for it.
+func HasHardware() bool {
+	info, _ := os.ReadFile("/proc/cpuinfo")
+	first, _, _ := bytes.Cut(info, []byte("\n\n"))
+	return runtime.GOARCH == "amd64" && virtualizes.Match(first)
+}
+
+// Open opens KVM, and finds out what it can provide.
+func Open() (s *System, err error) {
+	if !HasHardware() {
+		return nil, ErrNoHardware
+	}
+	fd, err := unix.Open(device, unix.O_RDWR|unix.O_CLOEXEC, 0)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return nil, fmt.Errorf("%s does not exist: load the module kvm_intel or kvm_amd, and in a container pass the device in", device)
+	case errors.Is(err, os.ErrPermission):
+		return nil, fmt.Errorf("%s: permission denied: add this user to the group that owns the device, usually kvm", device)
+	case err != nil:
+		return nil, fmt.Errorf("open %s: %w; end other hypervisors, and see the kernel's log", device, err)
+	}
+	s = &System{fd: fd}
+	if err := s.probe(); err != nil {
+		_ = unix.Close(fd)
+		return nil, err
+	}
+	return s, nil
+}
+
+// Probe returns what this host can provide, and leaves nothing open.
+func Probe() (cpumodel.Host, error) {
+	s, err := Open()
+	if err != nil {
+		return cpumodel.Host{}, err
+	}
+	return s.host, unix.Close(s.fd)
+}
+
+// Groups returns the group that a user needs in order to open KVM, unless that is root's.
+func Groups() []uint32 {
+	var st unix.Stat_t
+	if unix.Stat(device, &st) != nil || st.Gid == 0 {
+		return nil
+	}
+	return []uint32{st.Gid}
+}
+
+// Host returns what this host can provide.
+func (s *System) Host() cpumodel.Host { return s.host }
+
+// Needs is what a confined process needs in order to run guests.
+func (s *System) Needs() confine.Needs {
+	var n confine.Needs
+	for _, r := range confinedRequests {
+		n.Ioctls = append(n.Ioctls, r.number)
+	}
+	return n
+}
+
+func (s *System) has(capability uintptr) bool {
+	n, _ := checkExtension.withValue(s.fd, capability)
+	return n > 0
+}
+
+func (s *System) probe() error {
+	for _, c := range []uintptr{capSplitIRQChip, capVCPUAttributes, capImmediateExit, capEnforcePV, capDirtyRing} {
+		if !s.has(c) {
+			return fmt.Errorf("this kernel's KVM lacks capability %d: use Linux 5.16 or later", c)
+		}
+	}
+	list := &cpuidList{count: maxLeaves}
+	if _, err := call(s.fd, supportedCPUID, list); err != nil {
+		return err
+	}
+	for _, l := range list.leaves[:list.count] {
+		if l.function == 1 && s.has(capDeadlineTimer) { // older kernels announce it only as a capability
+			l.registers[cpumodel.ECX] |= 1 << 24
+		}
+		s.leaves = append(s.leaves, cpumodel.Leaf{Number: l.function, Sub: l.index, Indexed: l.flags&leafIndexed != 0, R: l.registers})
+	}
+	s.decodeConfig = s.featureMSR(msrDecodeConfig)
+	kHz, err := s.tscKHz()
+	s.host = cpumodel.Host{Model: cpumodel.Of(s.leaves, s.featureMSR(msrArchCapabilities), kHz), ScalesTSC: s.has(capScaleTSC)}
+	return err
+}
+
+// featureMSR returns what KVM can show a guest in an MSR that describes the processor, or 0.
+func (s *System) featureMSR(index uint32) uint64 {
+	list := &msrList{count: 1}
+	list.entries[0].index = index
+	_, _ = call(s.fd, getMSRs, list)
+	return list.entries[0].value
+}
+
+// tscKHz asks a new vCPU for the rate of the host's time-stamp counter.
+func (s *System) tscKHz() (uint32, error) {
+	vm, err := createVM.withValue(s.fd, 0)
+	if err != nil {
+		return 0, fmt.Errorf("%w; end other hypervisors, and see the kernel's log", err)
+	}
+	defer closeAll(vm)
+	vcpu, err := createVCPU.withValue(vm, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer closeAll(vcpu)
+	kHz, err := getTSCKHz.withValue(vcpu, 0)
+	return uint32(kHz), err
+}
+
+func closeAll(fds ...int) {
+	for _, fd := range fds {
+		_ = unix.Close(fd) // nothing was written to them
+	}
+}

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kvm
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/ft"
+	"tandem/machine"
+	"tandem/machine/event"
+	"tandem/machine/mem"
+	"tandem/machine/x86/apic"
+	"tandem/machine/x86/cpumodel"
+)
+
+// VM is a machine on KVM. Its methods are called with the lock of the devices held.
+type VM struct {
+	system *System
+	m      *machine.Machine
+	native *machine.Native
+	model  cpumodel.Model
+	fd     int
+	pid    int
+	vcpus  []*vcpu
+	wake   func() // the loop
+
+	origin   atomic.Int64 // guest time, in nanoseconds, at began
+	began    time.Time
+	stop     atomic.Bool // the vCPUs are to stop
+	external atomic.Bool // the 8259s ask for an interrupt
+
+	threads, stopping, saving sync.WaitGroup
+
+	devices *sync.Mutex
+	running bool   // from Resume to Pause, even if the vCPUs have stopped by themselves
+	boots   uint64 // the machine's count when the vCPUs got their state, or 0
+	tracks  bool
+	regions []mem.Region // as KVM has them
+	scratch []mem.Region
+	levels  [apic.Pins]apic.Message // likewise
+	err     error
+}
+
+// Where KVM keeps the tables with which older Intel processors run real mode. No device or firmware is there.
+const (
+	identityMapAddress = 0xfeff_c000
+	tssAddress         = 0xfeff_d000
+)
+
+// NewVM prepares the vCPUs of a machine. They take devices whenever they touch the machine, and call wake when
+// the loop has something to do.
+func (s *System) NewVM(m *machine.Machine, devices *sync.Mutex, wake func()) (v *VM, err error) {
+	v = &VM{system: s, m: m, native: m.Native(), model: m.Config().CPU, pid: os.Getpid(), devices: devices, wake: wake, began: time.Now()}
+	if lacks := s.host.Lacks(v.model); len(lacks) > 0 {
+		return nil, fmt.Errorf("the guest's CPU model needs what this host lacks: %s; use another host, or boot the VM with a --cpu-model that all its hosts have",
+			strings.Join(lacks, ", "))
+	}
+	if v.fd, err = createVM.withValue(s.fd, 0); err != nil {
+		return nil, err
+	}
+	if err := v.create(); err != nil {
+		v.Close()
+		return nil, fmt.Errorf("create the VM: %w", err)
+	}
+	return v, nil
+}
+
+func (v *VM) create() error {
+	identityMap := uint64(identityMapAddress)
+	_, err := setTSSAddress.withValue(v.fd, tssAddress)
+	err = cmp.Or(err, do(v.fd, setIdentityMap, &identityMap),
+		do(v.fd, enableCapability, &capability{number: capSplitIRQChip, argument: apic.Pins}),
+		do(v.fd, enableCapability, &capability{number: capDirtyRing, argument: uint64(v.ringBytes())}))
+	if err != nil {
+		return err
+	}
+	if err := v.mapMemory(false); err != nil {
+		return err
+	}
+	for id := range v.m.Config().Harts {
+		if err := v.addVCPU(id); err != nil {
+			return err
+		}
+	}
+	return v.loadVCPUs() // so that a backup finds out now if KVM refuses them
+}
+
+func (v *VM) ringBytes() int { return 16 * ringEntries(v.m.Config().Harts) }
+
+// Close ends the vCPUs.
+func (v *VM) Close() {
+	_ = v.Pause() // its error has been reported, or no longer matters
+	for _, c := range v.vcpus {
+		close(c.start)
+	}
+	v.threads.Wait()
+	for _, c := range v.vcpus {
+		c.close()
+	}
+	closeAll(v.fd)
+}
+
+const nanosPerTick = 1_000_000_000 / event.TicksPerSecond
+
+func (v *VM) now() event.Ticks {
+	return event.Ticks(v.origin.Load()+int64(time.Since(v.began))) / nanosPerTick
+}
+
+// Tick implements checkpoint.Hardware.
+func (v *VM) Tick(now event.Ticks) error {
+	v.origin.Store(int64(now*nanosPerTick) - int64(time.Since(v.began)))
+	v.native.Tick(now)
+	return v.err
+}
+
+// Run implements checkpoint.Hardware.
+func (v *VM) Run() (busy bool, err error) {
+	if !v.running && v.boots != v.native.Boots() {
+		v.fail(v.begin())
+	}
+	v.fail(v.deliver())
+	v.Resume()
+	return false, v.err
+}
+
+// Resume implements checkpoint.Hardware.
+func (v *VM) Resume() {
+	if v.running || v.err != nil || v.boots != v.native.Boots() || v.native.MustStop() {
+		return
+	}
+	v.running = true
+	v.stop.Store(false)
+	v.stopping.Add(len(v.vcpus))
+	v.saving.Add(len(v.vcpus))
+	for _, c := range v.vcpus {
+		c.start <- struct{}{}
+	}
+}
+
+// Pause implements checkpoint.Hardware.
+func (v *VM) Pause() error {
+	if !v.running {
+		return v.err
+	}
+	v.stopVCPUs()
+	v.devices.Unlock()
+	v.saving.Wait()
+	v.devices.Lock()
+	v.running = false
+	var now clock
+	v.fail(do(v.fd, getClock, &now))
+	for i, c := range v.vcpus {
+		c.state.clock = now.nanoseconds
+		v.native.VCPUs[i] = append(v.native.VCPUs[i][:0], c.state.bytes()...)
+	}
+	if v.tracks {
+		v.fail(v.harvest(false))
+	}
+	return v.err
+}
+
+// Stalled implements checkpoint.Hardware.
+func (v *VM) Stalled() bool { return v.running && v.stop.Load() }
+
+// Track implements checkpoint.Hardware.
+func (v *VM) Track(on bool) error {
+	v.tracks = on
+	return cmp.Or(v.harvest(true), v.mapMemory(true))
+}
+
+// CPUTime implements checkpoint.Hardware.
+func (v *VM) CPUTime() (sum ft.Time) {
+	const threadClock = 6 // with the thread's ID above it, inverted
+	for _, c := range v.vcpus {
+		var t unix.Timespec
+		if unix.ClockGettime(^int32(c.thread)<<3|threadClock, &t) == nil {
+			sum += ft.Time(t.Nano())
+		}
+	}
+	return sum
+}
+
+// Share implements checkpoint.Hardware.
+func (v *VM) Share(parts int, work func(part int)) {
+	var others sync.WaitGroup
+	for part := 1; part < parts; part++ {
+		others.Go(func() { work(part) })
+	}
+	work(0)
+	others.Wait()
+}
+
+func (v *VM) stopVCPUs() {
+	if !v.stop.Swap(true) {
+		for _, c := range v.vcpus {
+			c.kick()
+		}
+	}
+}
+
+// stall stops the vCPUs until the loop has seen to what they need.
+func (v *VM) stall() {
+	v.stopVCPUs()
+	v.wake()
+}
+
+// fail stops the vCPUs for good, unless err is nil.
+func (v *VM) fail(err error) {
+	if err != nil && v.err == nil {
+		v.err = err
+		v.stall()
+	}
+}
+
+// withDevices lets a vCPU's thread use the machine.
+func (v *VM) withDevices(use func()) {
+	v.devices.Lock()
+	defer v.devices.Unlock()
+	v.native.Tick(v.now())
+	use()
+	v.fail(v.deliver())
+	if v.native.MustStop() {
+		v.stall()
+	}
+}
