@@ -99,7 +99,7 @@ func addKVMModules(t *testing.T, dir string, files map[string]string) {
 	for _, name := range kvmModules {
 		for p, content := range found {
 			if path.Base(p) == name {
-				err = cmp.Or(err, atomicfile.Write(filepath.Join(kept, name), content, 0o644))
+				err = cmp.Or(err, atomicfile.Write(filepath.Join(kept, name), 0o644, content))
 			}
 		}
 	}
