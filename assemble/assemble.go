@@ -129,8 +129,8 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	if err := v.chooseCPU(&out.Config); err != nil {
 		return out, err
 	}
-	if n := len(disks); n > MaxDisks {
-		return out, usageError{fmt.Errorf("%d disks are too many: give at most %d", n, MaxDisks)}
+	if n, most := len(disks), out.Config.Slots()-otherSlots; n > most {
+		return out, usageError{fmt.Errorf("%d disks are too many: give at most %d", n, most)}
 	}
 	for i, d := range disks {
 		size := v.Capacity
@@ -151,8 +151,11 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	if err := v.addCDROM(&out); err != nil {
 		return out, err
 	}
-	if excess := len(out.Slots) - core.Slots; excess > 0 {
+	if excess := len(out.Slots) - out.Config.Slots(); excess > 0 {
 		return out, usageError{vmspec.TooManyDevices(excess)}
+	}
+	if err := out.Config.CheckHardware(); err != nil {
+		return out, usageError{err}
 	}
 	return out, nil
 }
@@ -176,6 +179,7 @@ type disk struct {
 	direct bool // past the page cache
 	raw    bool // whatever its first bytes look like
 	many   bool // VMs may write to it
+	bus    machine.Model
 
 	flushOne bool // a flush does not wait for the backup, which is the default unless a cluster manages the disk
 }
@@ -210,6 +214,10 @@ func parseDisk(s string) (d disk, err error) {
 			set(&d)
 		case name == "reads" || name == "mode" || name == "flush" || name == "io" || name == "format" || name == "writers":
 			return d, fmt.Errorf("--disk %s: choose reads=log or backup, mode=shared or replicated, flush=one or both, io=cached or direct, format=raw, writers=one or many", s)
+		case name == "bus":
+			if d.bus, err = vmspec.Bus(value); err != nil {
+				return d, fmt.Errorf("--disk %s: %w", s, err)
+			}
 		case name == "size":
 			if d.size, err = vmspec.ParseSize(value); err != nil {
 				return d, fmt.Errorf("--disk %s: %w", s, err)
@@ -228,7 +236,7 @@ func (o *VM) addDisk(s, serial string, size uint64) error {
 	}
 	url := d.url
 	if url == registry.EmptyDrive {
-		o.add(machine.Device{Kind: machine.DiskDevice, Serial: serial}, site.Slot{Drive: true})
+		o.add(machine.Device{Kind: machine.DiskDevice, Serial: serial, Model: d.bus}, site.Slot{Drive: true})
 		return nil
 	}
 	if d.size > 0 {
@@ -255,7 +263,7 @@ func (o *VM) addDisk(s, serial string, size uint64) error {
 	if d.mode.Own() {
 		slot.Size = size
 	}
-	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: d.mode}, slot)
+	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: d.mode, Model: d.bus}, slot)
 	return nil
 }
 
@@ -268,7 +276,7 @@ func (o *VM) addReplicated(d disk, serial string, size uint64) error {
 	if d.flushOne {
 		mode = event.ReplicatedDisk
 	}
-	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: mode}, site.Slot{Disk: d.url, Reads: d.reads, Size: size})
+	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: mode, Model: d.bus}, site.Slot{Disk: d.url, Reads: d.reads, Size: size})
 	return nil
 }
 
@@ -281,8 +289,11 @@ func (v *Settings) addConsole(o *VM) {
 	}
 }
 
-// MaxDisks leaves slots for the network and the random numbers.
-const MaxDisks = core.Slots - 2
+// otherSlots are those that disks leave for the network and the random numbers.
+const otherSlots = 2
+
+// MaxDisks is how many disks a VM of any architecture and machine version can have.
+const MaxDisks = core.Slots - otherSlots
 
 // diskSize asks a disk for its size.
 func diskSize(url string, raw bool) (uint64, error) {

@@ -42,7 +42,8 @@ func (v *Settings) addNetwork(o *VM) error {
 				slot.Forwards = append(slot.Forwards, fw)
 			}
 		}
-		o.add(machine.Device{Kind: machine.NetDevice, MAC: c.MAC, MTU: uint16(mtuOf(c))}, slot)
+		model, _ := machine.ModelNamed(machine.NetDevice, c.Model)
+		o.add(machine.Device{Kind: machine.NetDevice, MAC: c.MAC, MTU: uint16(mtuOf(c)), Model: model, Unplugged: c.Down}, slot)
 	}
 	return nil
 }
@@ -74,6 +75,9 @@ func (v *Settings) reconnect(devices []machine.Device) ([]site.Slot, error) {
 		if i := len(slots); i < len(given) {
 			if c := given[i]; c.MAC != [6]byte{} && c.MAC != d.MAC {
 				return nil, usageError{fmt.Errorf("--network %v: a resumed card keeps its MAC address: leave out mac=", c)}
+			}
+			if c := net.Config.Devices[i]; given[i].Model != "" && c.Model != d.Model || c.Unplugged && !d.Unplugged {
+				return nil, usageError{fmt.Errorf("--network %v: a resumed card keeps its model and the state of its link: leave out model= and link=", given[i])}
 			}
 			slot = net.Slots[i]
 			holdMAC(site.Card{Network: slot.Network, MAC: d.MAC})

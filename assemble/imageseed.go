@@ -8,7 +8,6 @@ import (
 
 	"tandem/host/site"
 	"tandem/machine"
-	"tandem/machine/core"
 )
 
 const SeedUsage = "cloud-init seed: a file with the same content on both hosts, attached read-only as the last device"
@@ -19,7 +18,7 @@ func (o *VM) AddSeed(path string) error {
 	if path == "" {
 		return nil
 	}
-	if len(o.Slots) >= core.Slots {
+	if len(o.Slots) >= o.Config.Slots() {
 		return usageError{fmt.Errorf("--seed %s: the machine has no slot left for it: leave out a disk", path)}
 	}
 	path, err := filepath.Abs(path)

@@ -53,10 +53,10 @@ type Ready struct {
 }
 
 // Slots is a set of virtio slots, a bit each.
-type Slots uint8
+type Slots uint32
 
 // Has reports whether a device is in the set.
-func (s Slots) Has(d event.DeviceID) bool { return d < 8 && s&(1<<d) != 0 }
+func (s Slots) Has(d event.DeviceID) bool { return d < event.MaxSlots && s&(1<<d) != 0 }
 
 // With returns the set with a device in it.
 func (s Slots) With(d event.DeviceID) Slots { return s | 1<<d }

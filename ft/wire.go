@@ -200,7 +200,7 @@ func (r *reader) members() Message {
 
 func (r *reader) ready() Message {
 	slots := r.uvarint()
-	if slots > 0xff {
+	if slots >= 1<<event.MaxSlots {
 		r.fail("slots %#x", slots)
 	}
 	return Ready{Reads: Slots(slots)}

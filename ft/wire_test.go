@@ -85,7 +85,7 @@ func TestWire(t *testing.T) {
 
 // TestWireRefuses shows bytes that are no message.
 func TestWireRefuses(t *testing.T) {
-	for _, h := range []string{"", "00", "07", "06", "0601", "02", "020000", "02ff02", "01", "010502", "03", "0401", "04050403020100",
+	for _, h := range []string{"", "00", "07", "06", "0601", "02", "020000", "0280808008", "01", "010502", "03", "0401", "04050403020100",
 		"03ffffffffffffffffff01", "03ffffffffffffffffffff01", "030109", "05"} {
 		b, _ := hex.DecodeString(h)
 		if m, err := DecodeMessage(b, toyCodec); !errors.Is(err, ErrMessage) {

@@ -24,8 +24,8 @@ type Hardware struct {
 // What a VM has room for. A test in package vmspec compares these with the machine's limits.
 const (
 	MaxCPUs    = 64
-	MaxDisks   = 6
-	MaxDevices = 7 // disks and network cards together
+	MaxDisks   = 22
+	MaxDevices = 23 // disks and network cards together
 )
 
 // DiskFile names the file of an image's disk by its position, from 0.

@@ -7,11 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"tandem/machine/bus"
 	"tandem/machine/cdrom"
-	"tandem/machine/core"
 	"tandem/machine/event"
-	"tandem/machine/x86/pc"
 )
 
 // drive is a device that asks the world for disk requests.
@@ -20,36 +17,40 @@ type drive interface {
 	Pending() []event.DiskRequest
 }
 
-// CDROM returns the slot of the machine's CD-ROM drive, if it has one.
-func (c Config) CDROM() (slot event.DeviceID, ok bool) {
-	i := slices.IndexFunc(c.Devices, isCDROM)
-	return event.DeviceID(max(i, 0)), i >= 0
+// MaxCDROMs is the most CD-ROM drives of a machine. Machine versions before 14 have one at most.
+const MaxCDROMs = 2
+
+// CDROMs returns the slots of the machine's CD-ROM drives.
+func (c Config) CDROMs() (slots []event.DeviceID) {
+	for i, d := range c.Devices {
+		if d.Kind == CDROMDevice {
+			slots = append(slots, event.DeviceID(i))
+		}
+	}
+	return slots
 }
 
-func isCDROM(d Device) bool { return d.Kind == CDROMDevice }
+// CDROM returns the slot of the machine's first CD-ROM drive, if it has one.
+func (c Config) CDROM() (slot event.DeviceID, ok bool) {
+	if slots := c.CDROMs(); len(slots) > 0 {
+		return slots[0], true
+	}
+	return 0, false
+}
 
 // checkCDROM refuses a CD-ROM drive that no board has.
 func (c *Config) checkCDROM() error {
-	slot, ok := c.CDROM()
-	if !ok {
-		return nil
-	}
-	switch d := c.Devices[slot]; {
-	case !c.Boot.Mode.PCFirmware():
-		return errors.New("only an x86-64 guest that boots through UEFI or BIOS firmware can have a CD-ROM drive")
-	case slices.ContainsFunc(c.Devices[slot+1:], isCDROM):
-		return errors.New("a machine can have only one CD-ROM drive")
-	case !cdrom.Fits(d.Capacity) || d.Disk.Own():
-		return fmt.Errorf("slot %d: a CD-ROM drive can't hold a disc of %d bytes in mode %d", slot, d.Capacity, d.Disk)
+	for i, slot := range c.CDROMs() {
+		switch d := c.Devices[slot]; {
+		case !c.Boot.Mode.PCFirmware():
+			return errors.New("only an x86-64 guest that boots through UEFI or BIOS firmware can have a CD-ROM drive")
+		case i >= MaxCDROMs:
+			return fmt.Errorf("a machine can have only %d CD-ROM drives", MaxCDROMs)
+		case !cdrom.Fits(d.Capacity) || d.Disk.Own():
+			return fmt.Errorf("slot %d: a CD-ROM drive can't hold a disc of %d bytes in mode %d", slot, d.Capacity, d.Disk)
+		}
 	}
 	return nil
-}
-
-// newCDROM puts a drive on the board, which checkCDROM has found to be a PC.
-func (m *Machine) newCDROM(slot event.DeviceID, d Device) *cdrom.Device {
-	return m.board.(*pc.Board).PlugCDROM(core.Slot0+core.Place(slot), func(line bus.Line) *cdrom.Device {
-		return cdrom.New(slot, m.ram, line, m.emit, d.Capacity)
-	})
 }
 
 // changeDisc replaces the disc in the CD-ROM drive, or takes it out.
@@ -62,12 +63,15 @@ func (m *Machine) changeDisc(d *cdrom.Device, in event.Medium) error {
 	return nil
 }
 
-// LoadDisc gives a restored machine the disc that its VM has now, unless it has that one already.
+// LoadDisc gives a restored machine the discs that its VM has now, unless it has those already.
 // No entry tells of it, so nobody may be following this machine's log.
 func (m *Machine) LoadDisc(now Config) error {
-	slot, ok := now.CDROM()
-	if own, has := m.cfg.CDROM(); !ok || !has || own != slot || now.Devices[slot] == m.cfg.Devices[slot] {
-		return nil
+	for _, slot := range now.CDROMs() {
+		if d := now.Devices[slot]; slices.Contains(m.cfg.CDROMs(), slot) && d != m.cfg.Devices[slot] {
+			if err := m.Apply(event.Medium{Device: slot, Capacity: d.Capacity, Source: d.Medium}); err != nil {
+				return err
+			}
+		}
 	}
-	return m.Apply(event.Medium{Device: slot, Capacity: now.Devices[slot].Capacity, Source: now.Devices[slot].Medium})
+	return nil
 }

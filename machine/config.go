@@ -42,6 +42,11 @@ type Config struct {
 	UUID      [16]byte
 	BootOrder []event.DeviceID
 
+	// ClockOffset is how many seconds a PC's CMOS clock is ahead of UTC at power-on, and Serial is its serial number in
+	// SMBIOS. Machine versions before 14 have neither.
+	ClockOffset int32
+	Serial      string
+
 	// Checkpoints says that the machine's backups get checkpoints, and do not replay it. CPU, if it exists, is the
 	// processor of a PC that runs on the host's own, which needs checkpoints. Machine versions before 14 have neither.
 	Checkpoints bool
@@ -71,6 +76,10 @@ type Device struct {
 	Mirror   string // event.Medium's
 	MAC      [6]byte
 	MTU      uint16
+
+	// Machine versions before 14 have neither of these.
+	Model     Model
+	Unplugged bool // an operator holds the link of a network card down
 }
 
 // What a machine starts from is its board's matter.
@@ -128,12 +137,12 @@ func (c *Config) check(ram uint64) error {
 		return fmt.Errorf("this firmware or program is not for a guest of the architecture %v", c.Arch)
 	case c.Boot.Mode.PCFirmware() && quirks[c.Version].minimalPC:
 		return fmt.Errorf("machine version %d cannot boot through UEFI or BIOS: use version %d", c.Version, Version)
-	case len(c.BootOrder) > core.Slots || slices.ContainsFunc(c.BootOrder, func(slot event.DeviceID) bool { return int(slot) >= len(c.Devices) }):
+	case len(c.BootOrder) > c.Slots() || slices.ContainsFunc(c.BootOrder, func(slot event.DeviceID) bool { return int(slot) >= len(c.Devices) }):
 		return errors.New("the boot order names a device that the machine does not have")
-	case len(c.Devices) > core.Slots:
-		return fmt.Errorf("%d virtio devices: a machine has %d slots", len(c.Devices), core.Slots)
+	case len(c.Devices) > c.Slots():
+		return fmt.Errorf("%d virtio devices: a machine has %d slots", len(c.Devices), c.Slots())
 	}
-	if err := cmp.Or(c.CheckRAM(), c.checkNative()); err != nil {
+	if err := cmp.Or(c.CheckRAM(), c.checkNative(), c.CheckHardware()); err != nil {
 		return err
 	}
 	if c.Boot.Mode.PCFirmware() {
@@ -220,7 +229,7 @@ func (c *Config) State(s *state.Coder) {
 	str(s, &c.Append, 64<<10)
 	state.U64(s, &c.Console)
 	state.U64(s, &c.Balloon)
-	state.List(s, &c.Devices, core.Slots, func(d *Device) {
+	state.List(s, &c.Devices, event.MaxSlots, func(d *Device) {
 		state.U8(s, &d.Kind)
 		state.U64(s, &d.Capacity)
 		s.Bool(&d.ReadOnly)
@@ -234,11 +243,14 @@ func (c *Config) State(s *state.Coder) {
 	c.Boot.State(s)
 	if version := c.choose().Version; c.Arch == core.AMD64 && Runs(version) && !quirks[version].minimalPC {
 		s.Fixed(c.UUID[:])
-		state.List(s, &c.BootOrder, core.Slots, func(slot *event.DeviceID) { state.U8(s, slot) })
+		state.List(s, &c.BootOrder, event.MaxSlots, func(slot *event.DeviceID) { state.U8(s, slot) })
 	}
 	if chosen.Version >= NativeVersion {
 		s.Bool(&c.Checkpoints)
 		c.CPU.State(s)
+	}
+	if chosen.Version >= HardwareVersion {
+		c.hardwareState(s)
 	}
 }
 

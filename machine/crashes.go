@@ -5,7 +5,6 @@ package machine
 import (
 	"tandem/machine/crash"
 	"tandem/machine/event"
-	"tandem/machine/virtio/blk"
 )
 
 // Crashes returns the history of the guest's crashes. It stays empty in older machine versions.
@@ -30,12 +29,9 @@ func (m *Machine) endRun() {
 // driverStarts is a number that grows whenever a driver starts a disk or a network card.
 func (m *Machine) driverStarts() (n uint64) {
 	for _, s := range m.slots {
-		if d, ok := s.(*blk.Device); ok {
-			n += d.Queue(0).Life()
+		if d, ok := s.(interface{ Starts() uint64 }); ok {
+			n += d.Starts()
 		}
-	}
-	for _, card := range m.cards {
-		n += card.Queue(0).Life()
 	}
 	return n
 }

@@ -78,20 +78,21 @@ type Machine struct {
 	fresh    bool // nothing was executed since a reset
 	holds    bool // see HoldAtReset
 
-	board   core.Board
-	cpus    []core.CPU // of the board
-	running core.CPU   // the one inside Run, nil between steps
-	stop    bool       // its turn ends after the instruction at hand
-	ram     *mem.RAM
-	uart    *uart.UART
-	slots   [core.Slots]bus.Device
-	cards   []*net.Device // the network cards among the slots
-	button  *input.Device
-	balloon *balloon.Device
-	monitor *crash.Monitor
-	outputs event.Outbox[event.Output]
-	probe   *core.Probe // of a debugger, or nil
-	native  *Native     // nil if the processors are emulated
+	board     core.Board
+	cpus      []core.CPU // of the board
+	running   core.CPU   // the one inside Run, nil between steps
+	stop      bool       // its turn ends after the instruction at hand
+	ram       *mem.RAM
+	uart      *uart.UART
+	slots     []bus.Device
+	cards     []card        // the network cards among the slots
+	moderated []*net.Device // the virtio cards among those
+	button    *input.Device
+	balloon   *balloon.Device
+	monitor   *crash.Monitor
+	outputs   event.Outbox[event.Output]
+	probe     *core.Probe // of a debugger, or nil
+	native    *Native     // nil if the processors are emulated
 }
 
 // New builds the board around ram, whose bytes must be zero, and powers it on.
@@ -120,13 +121,15 @@ func build(cfg Config, ram []byte) (*Machine, error) {
 	}
 	m.uart = uart.New(m.board.Line(core.Serial), m.emit, uart.Config{Quirks: m.quirk.uart, Start: cfg.Console})
 	m.board.Plug(core.Serial, "uart", m.uart)
+	m.slots = make([]bus.Device, max(core.Slots, len(cfg.Devices)))
 	for i := range m.slots {
 		var d Device
 		if i < len(cfg.Devices) {
 			d = cfg.Devices[i]
 		}
 		m.slots[i] = m.newDevice(event.DeviceID(i), d)
-		m.board.Plug(core.Slot0+core.Place(i), fmt.Sprintf("virtio%d", i), m.slots[i])
+		m.board.Plug(core.PlaceOf(event.DeviceID(i)), fmt.Sprintf("virtio%d", i), m.slots[i])
+		m.noteCard(m.slots[i], d)
 	}
 	m.button = input.New(m.deviceMemory(), m.board.Line(core.Button), input.Config{Quirks: m.quirk.virtio})
 	m.board.Plug(core.Button, "button", m.button)
@@ -147,6 +150,7 @@ func (m *Machine) newBoard(ram []byte) core.Board {
 			Processors: m.cfg.Harts, Wall: m.cfg.Wall, Seed: m.cfg.Seed, Append: &m.cfg.Append, Boot: &m.cfg.Boot,
 			Quirks: m.quirk.pc, AVX512: m.cfg.AVX512, Native: m.cfg.CPU.Exists(), PackedKernel: m.quirk.packedKernel,
 			Minimal: m.quirk.minimalPC, UUID: m.cfg.UUID, BootOrder: m.cfg.BootOrder,
+			Express: !m.quirk.virtioOnly, ClockOffset: m.cfg.ClockOffset, Serial: m.cfg.Serial,
 		}, own, ram)
 	}
 	return virt.New(virt.Config{
@@ -157,9 +161,12 @@ func (m *Machine) newBoard(ram []byte) core.Board {
 
 func balloonPages(bytes uint64) uint32 { return uint32(bytes / balloon.PageSize) }
 
-// newDevice makes the virtio device of a slot.
+// newDevice makes the device of a slot.
 func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
-	line, older := m.board.Line(core.Slot0+core.Place(slot)), m.quirk.virtio
+	if d.Model != Virtio {
+		return m.newModel(slot, d)
+	}
+	line, older := m.board.Line(core.PlaceOf(slot)), m.quirk.virtio
 	switch d.Kind {
 	case DiskDevice:
 		return blk.New(slot, m.deviceMemory(), line, m.emit, blk.Config{
@@ -171,11 +178,9 @@ func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
 		if !m.quirk.immediateTx && m.native == nil { // moderation counts steps
 			cfg.Now = m.Step
 		}
-		card := net.New(slot, m.deviceMemory(), line, m.emit, cfg)
-		m.cards = append(m.cards, card)
-		return card
+		return net.New(slot, m.deviceMemory(), line, m.emit, cfg)
 	case CDROMDevice:
-		return m.newCDROM(slot, d)
+		return cdrom.New(slot, m.deviceMemory(), m.emit, d.Capacity)
 	case RNGDevice:
 		return rng.New(slot, m.deviceMemory(), line, m.emit, rng.Config{Quirks: older})
 	case ConsoleDevice:
@@ -427,7 +432,7 @@ func (m *Machine) apply(in event.Input) error {
 	case event.Clock:
 		return m.setClock(in)
 	case event.Frames:
-		if d, ok := m.device(in.Device).(*net.Device); ok {
+		if d, ok := m.device(in.Device).(card); ok {
 			return d.Receive(in)
 		}
 	case event.DiskDone:
@@ -478,12 +483,8 @@ func (m *Machine) control(c event.Control) error {
 		m.uart.Flush()
 		m.reset, m.fresh = false, true
 		m.powerOn()
-	case event.Link:
-		d, ok := m.device(event.DeviceID(c.Arg >> 1)).(*net.Device)
-		if !ok || c.Arg >= 2*core.Slots {
-			return fmt.Errorf("%w: no network device for link %d", ErrInput, c.Arg)
-		}
-		d.SetLink(c.Arg&1 != 0)
+	case event.Link, event.Cable:
+		return m.link(c)
 	case event.PowerButton:
 		m.button.Press()
 		if b, ok := m.board.(*pc.Board); ok {
@@ -548,8 +549,8 @@ func (m *Machine) SetDiskMode(slot event.DeviceID, mode event.DiskMode) {
 }
 
 // disk is the disk in a slot, nil if there is none, and its description.
-func (m *Machine) disk(slot event.DeviceID) (*blk.Device, Device) {
-	if d, ok := m.device(slot).(*blk.Device); ok && int(slot) < len(m.cfg.Devices) {
+func (m *Machine) disk(slot event.DeviceID) (hardDisk, Device) {
+	if d, ok := m.device(slot).(hardDisk); ok && int(slot) < len(m.cfg.Devices) {
 		return d, m.cfg.Devices[slot]
 	}
 	return nil, Device{}
@@ -597,7 +598,7 @@ func (m *Machine) ConsoleRoom(id event.DeviceID) int {
 
 // Offloads tells what the driver of a network device takes.
 func (m *Machine) Offloads(id event.DeviceID) net.Offloads {
-	if d, ok := m.device(id).(*net.Device); ok {
+	if d, ok := m.device(id).(card); ok {
 		return d.Offloads()
 	}
 	return net.Offloads{}
@@ -605,7 +606,7 @@ func (m *Machine) Offloads(id event.DeviceID) net.Offloads {
 
 // LinkUp tells whether the cable of a network device is plugged in.
 func (m *Machine) LinkUp(id event.DeviceID) bool {
-	d, ok := m.device(id).(*net.Device)
+	d, ok := m.device(id).(card)
 	return ok && d.Link()
 }
 
@@ -631,13 +632,13 @@ func (m *Machine) OnRelease(f func(off, n uint64)) { m.ram.OnRelease(f) }
 
 // FramesWait tells whether a network device has frames that its driver has no room for.
 func (m *Machine) FramesWait(id event.DeviceID) bool {
-	d, ok := m.device(id).(*net.Device)
+	d, ok := m.device(id).(card)
 	return ok && d.Waiting()
 }
 
 // NetStats counts the frames that a network device has dropped.
 func (m *Machine) NetStats(id event.DeviceID) net.Stats {
-	if d, ok := m.device(id).(*net.Device); ok {
+	if d, ok := m.device(id).(card); ok {
 		return d.Stats()
 	}
 	return net.Stats{}

@@ -9,7 +9,6 @@ import (
 	"tandem/machine/bus"
 	"tandem/machine/core"
 	"tandem/machine/event"
-	"tandem/machine/virtio/net"
 	"tandem/machine/x86/pc"
 )
 
@@ -53,7 +52,7 @@ func (n *Native) Tick(now event.Ticks) {
 // Access is that of the board. It reports whether the machine's owner must look at the machine or at its NextTimer.
 func (n *Native) Access(port bool, at uint64, data []byte, store bool) (attention bool) {
 	m := n.m
-	blocked := slices.ContainsFunc(m.cards, (*net.Device).Waiting)
+	blocked := slices.ContainsFunc(m.cards, card.Waiting)
 	n.Native.Access(port, at, data, store)
 	attention, m.stop = m.stop || blocked || n.lookAt == event.Never, false
 	n.lookAt = min(n.lookAt, m.Time()+lookDelay)

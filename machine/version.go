@@ -48,6 +48,8 @@ type quirk struct {
 	minimalPC bool
 	// noCrashDevices: the board has neither a panic notifier nor a watchdog.
 	noCrashDevices bool
+	// virtioOnly: a PC has eight slots for virtio devices and one CD-ROM drive, and nothing says that its bus is PCI Express.
+	virtioOnly bool
 }
 
 var quirks = func() (all [Version + 1]quirk) {
@@ -60,7 +62,8 @@ var quirks = func() (all [Version + 1]quirk) {
 			packedKernel: v < 10,
 			shortPCTurns: v < 12,
 			immediateTx:  v < 13, minimalPC: v < 13, noCrashDevices: v < 13,
-			pc: pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13},
+			virtioOnly: v < HardwareVersion,
+			pc:         pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13},
 		}
 	}
 	return all

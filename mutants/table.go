@@ -68,7 +68,7 @@ var mutants = append([]mutant{
 		"		default:\n			r.submit(q, 0)", "		case q.ID%2 == 0:\n			r.submit(q, 0)", "./sim/vopr", "TestSeeds", "-seeds 300"},
 	{"what a disk does in the turn in which a backup goes live is lost", "replica/backup.go",
 		"	if r.gone() { // what", "	if r.gone() && r.done != nil { // what", "./replica", "TestStalledDisk|TestSnapshot", "-seeds 10"},
-	{"disk requests are issued again in another order", "machine/virtio/blk/blk.go",
+	{"disk requests are issued again in another order", "machine/disk/disk.go",
 		"		list = append(list, r.DiskRequest)", "		list = append([]event.DiskRequest{r.DiskRequest}, list...)", "./sim/vopr", "TestSeeds", "-seeds 1000"},
 	{"an output that may not have left is not sent again", "replica/backup.go",
 		"!disk && o.ID > released {", "!disk && o.ID > released+1 {", "./sim/vopr", "TestSeeds", "-seeds 300"},

@@ -20,5 +20,5 @@ type Pins struct {
 	DiskUsed uint64 `json:"disk_used,omitempty"` // bytes that are not holes
 
 	// The sizes of the image's further disks in bytes, or 0. DiskUsed includes them. An array keeps Pins comparable.
-	MoreDisks [5]uint64 `json:"more_disks,omitzero"`
+	MoreDisks [21]uint64 `json:"more_disks,omitzero"`
 }

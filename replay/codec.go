@@ -433,7 +433,7 @@ func check(e event.Entry) error {
 		}
 		return checkPayload(0, len(in.Data), MaxPart)
 	case event.Control:
-		if (in.Op < event.PowerOff || in.Op > event.Frozen) && (in.Op < event.Link || in.Op > event.Transmit) {
+		if (in.Op < event.PowerOff || in.Op > event.Frozen) && (in.Op < event.Link || in.Op > event.Cable) {
 			return fmt.Errorf("%w: unknown control operation %d", ErrInvalid, in.Op)
 		}
 		return nil
@@ -442,7 +442,7 @@ func check(e event.Entry) error {
 }
 
 func checkPayload(d event.DeviceID, n, limit int) error {
-	if d > 7 && d != event.UART {
+	if d >= event.MaxSlots && d != event.UART {
 		return fmt.Errorf("%w: unknown device %d", ErrInvalid, d)
 	}
 	if n > limit {

@@ -120,7 +120,7 @@ func TestReadRefuses(t *testing.T) {
 		{"960000", "unknown flags"},
 		{"c1000002", "unknown flags"},
 		{"8100000000", "repeats the rate"},
-		{"82000800", "unknown device 8"},
+		{"82001800", "unknown device 24"},
 		{"82000181080101", "1025 frames"},
 		{"82000103", "3 frames"},
 		{"820001010100000000000000", "empty offload"},
@@ -135,7 +135,7 @@ func TestReadRefuses(t *testing.T) {
 		{"88000900", "control operation 9"},
 		{"890001", "1 are left"},
 		{"8a000300818001", "the limit is 4096"},
-		{"8a0008000000", "unknown device 8"},
+		{"8a0018000000", "unknown device 24"},
 	} {
 		b, err := hex.DecodeString(tt.hex)
 		if err != nil {
@@ -189,10 +189,10 @@ func TestAppendRefuses(t *testing.T) {
 		{"status", event.Entry{Seq: 5, Step: 10, Input: event.DiskDone{Status: 3}}},
 		{"console", event.Entry{Seq: 5, Step: 10, Input: event.ConsoleIn{Data: make([]byte, MaxConsole+1)}}},
 		{"entropy", event.Entry{Seq: 5, Step: 10, Input: event.Entropy{Data: make([]byte, MaxEntropy+1)}}},
-		{"device", event.Entry{Seq: 5, Step: 10, Input: event.ConsoleIn{Device: 8}}},
+		{"device", event.Entry{Seq: 5, Step: 10, Input: event.ConsoleIn{Device: event.MaxSlots}}},
 		{"control", event.Entry{Seq: 5, Step: 10, Input: event.Control{}}},
 		{"control between", event.Entry{Seq: 5, Step: 10, Input: event.Control{Op: event.Frozen + 1}}},
-		{"control beyond", event.Entry{Seq: 5, Step: 10, Input: event.Control{Op: event.Transmit + 1}}},
+		{"control beyond", event.Entry{Seq: 5, Step: 10, Input: event.Control{Op: event.Cable + 1}}},
 	} {
 		var c Encoder
 		c.Begin(nil, 5, 10)

@@ -89,6 +89,7 @@ var controlNames = [...]string{
 	event.Snapshot:    "Snapshot",
 	event.Frozen:      "Frozen",
 	event.Link:        "Link",
+	event.Cable:       "Cable",
 	event.PowerButton: "PowerButton",
 	event.Resize:      "Resize",
 	event.Balloon:     "Balloon",

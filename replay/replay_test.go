@@ -214,7 +214,7 @@ func TestRecordRefused(t *testing.T) {
 	rec := NewRecorder(m, 0, 0, func(event.Entry) { logged++ })
 	for _, in := range []event.Input{
 		nil, event.DiskDone{}, event.Entropy{}, event.OutputMark{}, event.Hash{}, event.Released{Last: 1},
-		event.ConsoleIn{Device: 9}, event.ConsoleIn{Data: make([]byte, MaxConsole+1)},
+		event.ConsoleIn{Device: event.MaxSlots}, event.ConsoleIn{Data: make([]byte, MaxConsole+1)},
 	} {
 		if err := rec.Record(in, true); err == nil {
 			t.Errorf("%v is recorded", in)

@@ -19,7 +19,7 @@ const (
 
 // followLink tells the guest that the cable was plugged in or pulled.
 func (r *primary) followLink(slot event.DeviceID, n world.Network) {
-	if up := n.Up(); up != r.m.LinkUp(slot) {
+	if up := n.Up() && !r.m.Unplugged(slot); up != r.m.LinkUp(slot) {
 		r.rouse(true)
 		r.record(event.Control{Op: event.Link, Arg: event.LinkArg(slot, up)})
 	}

@@ -22,7 +22,7 @@ type primary struct {
 	unpolled   bool          // the devices were left alone in this turn, because the guest had a backlog
 	arriving   []event.Frame // the buffer in which takeFrames collects them
 	received   []received    // frames not known to be in the backup's log, in order
-	blocked    uint8         // slots whose networks may hold frames, which the drivers had no room for
+	blocked    uint32        // slots whose networks may hold frames, which the drivers had no room for
 	sinkErr    error
 	wait       wait // of the machine for the backup
 

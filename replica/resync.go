@@ -379,7 +379,7 @@ func (r *primary) resyncReply(b []byte) error {
 }
 
 func parseResync(b []byte) (op byte, slot event.DeviceID, block uint64, rest []byte, err error) {
-	if len(b) < 10 || b[1] >= 8 {
+	if len(b) < 10 || b[1] >= event.MaxSlots {
 		return 0, 0, 0, nil, errors.New("malformed resync data")
 	}
 	return b[0], event.DeviceID(b[1]), binary.LittleEndian.Uint64(b[2:]), b[10:], nil

@@ -6,11 +6,14 @@ import (
 	"fmt"
 
 	"tandem/host/site"
+	"tandem/image"
+	"tandem/machine"
 	"tandem/machine/core"
+	"tandem/machine/event"
 	"tandem/registry"
 )
 
-const cardsHelp = "; append ',mac=ADDRESS' or ',vlan=ID' to choose these; repeat the flag for more network cards"
+const cardsHelp = "; append ',mac=ADDRESS' or ',vlan=ID' to choose these, ',model=e1000e' for an x86-64 guest without virtio drivers, or ',link=down'; repeat the flag for more network cards"
 
 // Cards returns the network cards of a Spec that was checked.
 func Cards(s registry.Spec) []site.Card { return site.Cards(s.Networks()) }
@@ -23,9 +26,17 @@ func FirstNetwork(s registry.Spec) string {
 	return "none"
 }
 
+// Slots returns how many devices a cluster's VM can have. One whose architecture is not known yet counts as a PC.
+func Slots(s registry.Spec) int {
+	if s.Arch != string(image.AMD64) && s.Pins != nil {
+		return core.Slots
+	}
+	return event.MaxSlots
+}
+
 // FreeSlots returns how many more devices the VM can have. It is negative if the VM has too many.
 func FreeSlots(s registry.Spec) int {
-	free := core.Slots - len(s.Disks) - len(s.Networks()) - 1 // the entropy source
+	free := Slots(s) - len(s.Disks) - len(s.Networks()) - 1 // the entropy source
 	if s.Terminal == TerminalVirtio {
 		free--
 	}
@@ -40,7 +51,8 @@ func FreeSlots(s registry.Spec) int {
 
 // TooManyDevices is the error for a VM that has some devices more than a machine has slots.
 func TooManyDevices(excess int) error {
-	return fmt.Errorf("too many devices: a VM has room for %d disks, drives, network cards and virtio consoles together; leave out %d", core.Slots-1, excess)
+	return fmt.Errorf("too many devices: a VM has room for %d disks, drives, network cards and virtio consoles together, "+
+		"or %d if it is for riscv64 or its machine version is before %d; leave out %d", event.MaxSlots-1, core.Slots-1, machine.HardwareVersion, excess)
 }
 
 func checkNetwork(s *registry.Spec) error {

@@ -187,6 +187,6 @@ type Snapshot interface {
 // Devices are the other ends of a machine's virtio devices, by slot; nil where a
 // slot has none.
 type Devices struct {
-	Disks    [8]Disk
-	Networks [8]Network
+	Disks    [event.MaxSlots]Disk
+	Networks [event.MaxSlots]Network
 }

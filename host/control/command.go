@@ -59,21 +59,21 @@ var orders = map[string]func(q url.Values) (order, error){
 		return func(r *replica.Replica) error { return r.SetMemory(n) }, err
 	},
 	"disk-resize": func(q url.Values) (order, error) {
-		slot, err := number(q, "slot", 3)
+		slot, err := slotOf(q)
 		n, err2 := number(q, "bytes", 64)
-		return func(r *replica.Replica) error { return r.ResizeDisk(event.DeviceID(slot), n) }, errors.Join(err, err2)
+		return func(r *replica.Replica) error { return r.ResizeDisk(slot, n) }, errors.Join(err, err2)
 	},
 	"disk-attach": func(q url.Values) (order, error) {
-		slot, err := number(q, "slot", 3)
-		return func(r *replica.Replica) error { return r.InsertDisk(event.DeviceID(slot), q.Get("disk")) }, err
+		slot, err := slotOf(q)
+		return func(r *replica.Replica) error { return r.InsertDisk(slot, q.Get("disk")) }, err
 	},
 	"disk-move": func(q url.Values) (order, error) {
-		slot, err := number(q, "slot", 3)
-		return func(r *replica.Replica) error { return r.MoveDisk(event.DeviceID(slot), q.Get("disk")) }, err
+		slot, err := slotOf(q)
+		return func(r *replica.Replica) error { return r.MoveDisk(slot, q.Get("disk")) }, err
 	},
 	"disk-settle": func(q url.Values) (order, error) {
-		slot, err := number(q, "slot", 3)
-		return func(r *replica.Replica) error { return r.SettleDisk(event.DeviceID(slot)) }, err
+		slot, err := slotOf(q)
+		return func(r *replica.Replica) error { return r.SettleDisk(slot) }, err
 	},
 	"cdrom-insert": func(q url.Values) (order, error) {
 		return func(r *replica.Replica) error { return r.InsertDisc(q.Get("disk")) }, nil
@@ -87,8 +87,8 @@ var orders = map[string]func(q url.Values) (order, error){
 		return func(r *replica.Replica) error { return r.TakeSnapshot(n) }, err
 	},
 	"disk-detach": func(q url.Values) (order, error) {
-		slot, err := number(q, "slot", 3)
-		return func(r *replica.Replica) error { return r.EjectDisk(event.DeviceID(slot)) }, err
+		slot, err := slotOf(q)
+		return func(r *replica.Replica) error { return r.EjectDisk(slot) }, err
 	},
 }
 
@@ -103,6 +103,14 @@ func number(q url.Values, name string, bits int) (uint64, error) {
 		return 0, fmt.Errorf("this command needs %s=N, from 0 to %d", name, uint64(1)<<bits-1)
 	}
 	return n, nil
+}
+
+func slotOf(q url.Values) (event.DeviceID, error) {
+	n, err := strconv.ParseUint(q.Get("slot"), 10, 8)
+	if err != nil || n >= event.MaxSlots {
+		return 0, fmt.Errorf("this command needs slot=N, from 0 to %d", event.MaxSlots-1)
+	}
+	return event.DeviceID(n), nil
 }
 
 // command is one that waits for its answer.

@@ -378,7 +378,7 @@ func (c *running) resume() (*machine.Machine, error) {
 // sameHardware refuses a machine whose devices have other ends by now.
 func sameHardware(was, is machine.Config) error {
 	same := func(a, b machine.Device) bool {
-		return a.Kind == b.Kind && (a.Capacity == b.Capacity || a.Kind == machine.CDROMDevice) && a.MAC == b.MAC && a.Disk == b.Disk
+		return a.Kind == b.Kind && a.Model == b.Model && (a.Capacity == b.Capacity || a.Kind == machine.CDROMDevice) && a.MAC == b.MAC && a.Disk == b.Disk
 	}
 	switch {
 	case was.Arch != is.Arch || was.Harts != is.Harts || was.RAM != is.RAM:

@@ -16,11 +16,13 @@ import (
 	"tandem/world"
 )
 
-// Card is a network card as --network describes it: NETWORK[,mac=ADDRESS][,vlan=ID].
+// Card is a network card as --network describes it: NETWORK[,mac=ADDRESS][,vlan=ID][,model=NAME][,link=down].
 type Card struct {
-	Network string      // without the two options; none for a card without a cable
+	Network string      // without those options; none for a card without a cable
 	MAC     vswitch.MAC // zero if it is derived from the VM's name
 	VLAN    uint16      // 0 if frames pass unchanged
+	Model   string      // virtio or e1000e; empty means virtio
+	Down    bool        // the guest sees no link
 }
 
 // ParseCards reads and checks the --network values of one VM. An error begins with the bad value.
@@ -58,6 +60,10 @@ func ParseCard(text string) (c Card, err error) {
 			c.MAC, bad = ParseMAC(value)
 		case "vlan":
 			c.VLAN, bad = parseVLAN(value)
+		case "model":
+			c.Model, bad = value, checkChoice(key, value, "virtio", "e1000e")
+		case "link":
+			c.Down, bad = value == "down", checkChoice(key, value, "up", "down")
 		default: // an option of a tap, or a comma in a socket's path
 			c.Network += "," + option
 		}
@@ -86,6 +92,13 @@ func ParseMAC(text string) (vswitch.MAC, error) {
 		return vswitch.MAC{}, fmt.Errorf("no card can have the address %v: give another, such as 52:54:00:12:34:56", b)
 	}
 	return vswitch.MAC(b), nil
+}
+
+func checkChoice(key, value, usual, other string) error {
+	if value != usual && value != other {
+		return fmt.Errorf("a network card can't have %s=%.40s: choose %s or %s", key, value, usual, other)
+	}
+	return nil
 }
 
 func parseVLAN(text string) (uint16, error) {
@@ -119,6 +132,12 @@ func (c Card) String() string {
 	}
 	if c.VLAN != 0 {
 		text += ",vlan=" + strconv.Itoa(int(c.VLAN))
+	}
+	if c.Model != "" {
+		text += ",model=" + c.Model
+	}
+	if c.Down {
+		text += ",link=down"
 	}
 	return text
 }

@@ -68,11 +68,11 @@ type Config struct {
 // Site implements world.Site.
 type Site struct {
 	cfg  Config
-	user wire.User   // what stores know the VM by
-	taps [8]*tap.Tap // of a backup: silent, for the day it goes live
+	user wire.User                // what stores know the VM by
+	taps [event.MaxSlots]*tap.Tap // of a backup: silent, for the day it goes live
 
 	mu  sync.Mutex
-	own [8]*filedisk.Disk // replicated disks, open for the life of the process
+	own [event.MaxSlots]*filedisk.Disk // replicated disks, open for the life of the process
 
 	marking    sync.Mutex                  // held while the mark in Disks is changed
 	claimed    bool                        // an epoch has been claimed, or is being claimed

@@ -29,6 +29,14 @@ type Device interface {
 // Line is one interrupt wire; the device drives its level.
 type Line interface{ Set(level bool) }
 
+// Interrupts are those of a PCI function. Its pin is silent while the driver uses MSI-X.
+type Interrupts interface {
+	Line
+	UsesMSIX() bool
+	// Interrupt sends the message of an MSI-X vector.
+	Interrupt(vector uint16)
+}
+
 // Emit hands an output to the machine, which gives it its number and step.
 type Emit func(body event.OutputBody)
 
@@ -50,6 +58,42 @@ type SharedMemory interface {
 	Load16(pa uint64) (uint16, bool)
 	// Store16 writes two aligned bytes at once, and is a full memory barrier.
 	Store16(pa uint64, v uint16) bool
+}
+
+// Publish writes a record that a driver polls for. The aligned 16 bits at the offset flag say that the record is
+// valid, and a driver that runs meanwhile sees them last.
+func Publish(mem Memory, pa uint64, record []byte, flag int) bool {
+	shared, ok := mem.(SharedMemory)
+	if !ok {
+		return mem.Write(pa, record)
+	}
+	at := pa + uint64(flag)
+	return mem.Write(pa, record[:flag]) && (flag+2 == len(record) || mem.Write(at+2, record[flag+2:])) &&
+		shared.Store16(at, uint16(record[flag])|uint16(record[flag+1])<<8)
+}
+
+// Load32 is Device.Load for a device whose registers have 32 bits.
+func Load32(off uint64, size int, register func(off uint64) uint32) (uint64, bool) {
+	if size == 8 {
+		return uint64(register(off)) | uint64(register(off+4))<<32, true
+	}
+	return uint64(register(off&^3)>>(off%4*8)) & (1<<(8*size) - 1), true
+}
+
+// Store32 is Device.Store for such a device. Drivers write whole registers, and narrower stores are ignored.
+func Store32(off uint64, size int, v uint64, set func(off uint64, v uint32)) bool {
+	for i := range uint64(size / 4) {
+		set(off+4*i, uint32(v>>(32*i)))
+	}
+	return true
+}
+
+// Bit returns mask if set is true, and otherwise zero.
+func Bit[T ~uint8 | ~uint16 | ~uint32](set bool, mask T) T {
+	if set {
+		return mask
+	}
+	return 0
 }
 
 // Region places a device on the bus.

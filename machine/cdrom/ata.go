@@ -2,41 +2,12 @@
 
 package cdrom
 
-import "fmt"
-
-// fis is a frame from the drive to the controller: a Register FIS or a PIO Setup FIS (SATA 3.0 §10.3).
-type fis [20]byte
-
-// The types of FIS, and their fields.
-const (
-	fisCommand  = 0x27
-	fisRegister = 0x34
-	fisPIOSetup = 0x5f
-
-	fisToHost     = 1 << 5 // in byte 1
-	fisInterrupt  = 1 << 6
-	fisHasCommand = 1 << 7
-
-	fisStatus    = 2 // in the other direction, the command
-	fisError     = 3
-	fisLBA       = 4
-	fisCount     = 12
-	fisEndStatus = 15 // in the other direction, the control register
-	fisBytes     = 16
+import (
+	"tandem/machine/ahci"
+	"tandem/machine/bus"
 )
 
-// Bits of the ATA registers.
-const (
-	statusError  = 0x01
-	statusData   = 0x08
-	statusReady  = 0x50
-	statusBusy   = 0x80
-	errorAborted = 0x04
-	selfTestOK   = 0x01 // the error register after a reset
-	controlReset = 0x04
-	packetDone   = 0x03 // the count register at the end of a PACKET command
-	powerActive  = 0xff
-)
+const packetDone = 0x03 // the count register at the end of a PACKET command
 
 // ATA commands.
 const (
@@ -52,64 +23,54 @@ const (
 	ataSetFeatures    = 0xef
 )
 
-// execute carries out the FIS that the driver has sent. p is the SCSI command of a PACKET command.
-func (d *Device) execute(command []byte, p packet) {
-	if command[0] == fisCommand && command[1]&fisHasCommand == 0 { // the two halves of a software reset
-		if command[fisEndStatus]&controlReset == 0 {
-			d.resetDrive()
-		}
-		d.port.issued &^= 1 << d.current.slot
-		return
-	}
-	switch command[fisStatus] {
+// ata is the side of the Device that its controller sees.
+type ata struct{ *Device }
+
+func (d ata) Ready() bool { return d.pending.length == 0 }
+
+func (d ata) Abandon() { d.left = extent{} }
+
+// Restart leaves a tray open that the guest has opened, so that a system does not boot the disc again that its
+// installer has ejected.
+func (d ata) Restart() { d.drive.locked, d.drive.sense = false, good }
+
+func (d ata) Execute(command ahci.FIS, p []byte) {
+	switch command.Command() {
 	case ataPacket:
-		d.startPacket(p)
+		d.startPacket(packet(p))
 	case ataIdentifyPacket:
-		if _, ok := d.scatter(identity()); ok {
-			d.finish(fis{fisPIOSetup, fisInterrupt | fisToHost, statusReady | statusData, fisEndStatus: statusReady, fisBytes + 1: identitySize >> 8})
-		}
+		d.SendSector(identity())
 	case ataDeviceReset, ataDiagnostic:
-		d.finish(signed(fisInterrupt, statusReady, selfTestOK))
+		d.Finish(d.Signed(ahci.StatusReady, ahci.SelfTestOK))
 	case ataCheckPower:
-		d.finish(fis{fisRegister, fisInterrupt, statusReady, fisCount: powerActive})
+		d.Finish(ahci.Answer(ahci.StatusReady, 0, ahci.PowerActive))
 	case ataSetFeatures, ataStandby, ataIdle, ataSleep, ataFlush:
-		d.finish(fis{fisRegister, fisInterrupt, statusReady})
+		d.Finish(ahci.Answer(ahci.StatusReady, 0, 0))
 	default: // a driver that sends IDENTIFY DEVICE recognizes an ATAPI drive by this answer
-		d.finish(signed(fisInterrupt, statusReady|statusError, errorAborted))
+		d.Finish(d.Signed(ahci.StatusReady|ahci.StatusError, ahci.ErrorAborted))
 	}
-}
-
-// signed is a Register FIS with the signature of an ATAPI drive.
-func signed(flags, status, err byte) fis {
-	return fis{fisRegister, flags, status, err, fisLBA: signature >> 8 & 0xff, signature >> 16 & 0xff, signature >> 24, fisCount: signature & 0xff}
-}
-
-func (d *Device) resetDrive() {
-	d.drive.locked, d.drive.sense = false, good
-	d.deliver(signed(0, statusReady, selfTestOK))
 }
 
 func (d *Device) startPacket(p packet) {
 	r := d.drive.execute(p)
 	if r.read.length > 0 {
-		d.current.left, d.port.taskFile = r.read, statusBusy
+		d.left = r.read
+		d.SetBusy()
 		d.readPiece()
-	} else if _, ok := d.scatter(r.data); ok {
+	} else if _, ok := d.Scatter(&d.Current, r.data); ok {
 		d.endPacket(r.sense)
 	}
 }
 
 // endPacket completes a PACKET command. The driver fetches the details of an error with REQUEST SENSE.
 func (d *Device) endPacket(s sense) {
-	d.drive.sense = s
-	d.finish(fis{fisRegister, fisInterrupt, statusReady | bit[byte](s != good, statusError), s.key() << 4, fisCount: packetDone})
+	d.drive.sense, d.left = s, extent{}
+	d.Finish(ahci.Answer(ahci.StatusReady|bus.Bit[byte](s != good, ahci.StatusError), s.key()<<4, packetDone))
 }
-
-const identitySize = 512
 
 // identity is the answer to IDENTIFY PACKET DEVICE (ATA8-ACS §7.17).
 func identity() []byte {
-	words := [identitySize / 2]uint16{
+	words := ahci.Identity{
 		0:  0x85c0,                         // a removable ATAPI CD-ROM drive with commands of 12 bytes
 		49: 0x0f00,                         // IORDY, LBA and DMA
 		53: 0x0006,                         // words 64 to 70 and 88 are valid
@@ -122,13 +83,5 @@ func identity() []byte {
 		85: 0x0218, 87: 0x4000, // the same are enabled
 		88: 0x203f, // Ultra DMA modes 0 to 5, and 5 is selected
 	}
-	b := make([]byte, 0, identitySize)
-	for _, w := range words {
-		b = le.AppendUint16(b, w)
-	}
-	text := fmt.Sprintf("%-20s\x00\x00\x00\x00\x00\x00%-8s%-40s", "tandem-cdrom", revision, vendor+" "+product) // words 10 to 46
-	for i := range len(text) {
-		b[20+(i^1)] = text[i] // the first character of a word is its high byte
-	}
-	return b
+	return words.Sector("tandem-cdrom", revision, vendor+" "+product)
 }

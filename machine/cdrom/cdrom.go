@@ -2,19 +2,20 @@
 
 // Package cdrom is a PC's CD-ROM drive: an AHCI controller with one port, and an ATAPI drive on that port.
 //
-//	registers (ahci.go) ─► ATA command (ata.go) ─► SCSI command (drive.go) ─────────► event.DiskRequest
+//	package ahci ─► ATA command (ata.go) ─► SCSI command (drive.go) ──────────────► event.DiskRequest
 //	interrupt ◄─────────── status, and data copied to the guest's buffers ◄────────── event.DiskDone
 //
 // Every command but a read completes within the store that issues it. A read is done in pieces, with one
 // DiskRequest in flight at a time, and later commands wait for it. If the driver resets the port meanwhile,
 // the request stays pending, and its completion touches nothing in the guest.
 //
-// Sources: Serial ATA AHCI 1.3.1, ATA8-ACS, and SCSI Multi-Media Commands (MMC-5).
+// Sources: ATA8-ACS and SCSI Multi-Media Commands (MMC-5).
 package cdrom
 
 import (
 	"fmt"
 
+	"tandem/machine/ahci"
 	"tandem/machine/bus"
 	"tandem/machine/event"
 	"tandem/machine/state"
@@ -32,19 +33,14 @@ const (
 // Fits reports whether a disc can have a size, in bytes. An empty drive has 0.
 func Fits(capacity uint64) bool { return capacity%SectorSize == 0 && capacity <= MaxCapacity }
 
-// Device is the controller with its drive. Its registers are those behind the PCI function's BAR 5.
+// Device is the controller with its drive.
 type Device struct {
-	slot event.DeviceID
-	mem  bus.Memory
-	line bus.Line
-	emit bus.Emit
+	*ahci.Controller
+	slot  event.DeviceID
+	emit  bus.Emit
+	drive drive
 
-	interrupts bool // GHC.IE
-	flagged    bool // the port's bit in IS
-	port       port
-	drive      drive
-
-	current transfer
+	left    extent // of the read that is being executed
 	lastID  uint64 // of the newest DiskRequest
 	pending extent // what that request reads; empty once it is done
 }
@@ -53,19 +49,23 @@ type Device struct {
 type extent struct{ offset, length uint64 }
 
 // New returns the drive for a slot of the machine, with a disc of capacity bytes, or empty.
-func New(slot event.DeviceID, mem bus.Memory, line bus.Line, emit bus.Emit, capacity uint64) *Device {
-	return &Device{slot: slot, mem: mem, line: line, emit: emit, drive: drive{sectors: uint32(capacity / SectorSize)}}
+func New(slot event.DeviceID, mem bus.Memory, emit bus.Emit, capacity uint64) *Device {
+	d := &Device{slot: slot, emit: emit, drive: drive{sectors: uint32(capacity / SectorSize)}}
+	d.Controller = ahci.New(mem, ata{d}, true)
+	return d
 }
+
+func (d *Device) reading() bool { return d.left.length > 0 }
 
 // Change puts a disc of capacity bytes into the drive, or empties it, even if the guest has locked the tray.
 // A read in progress fails, and its DiskRequest must not be answered.
 func (d *Device) Change(capacity uint64) {
 	d.drive.change(uint32(capacity / SectorSize))
 	d.pending = extent{}
-	if d.current.reading() {
+	if d.reading() {
 		d.endPacket(d.drive.check())
 	}
-	d.run()
+	d.Run()
 }
 
 // Pending lists the request that has no completion, if there is one.
@@ -83,7 +83,7 @@ func (d *Device) request() event.DiskRequest {
 // readPiece asks for the next piece of the current read.
 func (d *Device) readPiece() {
 	d.lastID++
-	d.pending = extent{d.current.left.offset, min(d.current.left.length, maxPiece)}
+	d.pending = extent{d.left.offset, min(d.left.length, maxPiece)}
 	d.emit(d.request())
 }
 
@@ -100,10 +100,10 @@ func (d *Device) Done(in event.DiskDone) error {
 		return fmt.Errorf("CD-ROM drive in slot %d: request %d has status %d and %d bytes instead of %d", d.slot, in.ID, in.Status, len(in.Data), want)
 	}
 	d.pending = extent{}
-	if d.current.reading() {
+	if d.reading() {
 		d.receive(in)
 	}
-	d.run()
+	d.Run()
 	return nil
 }
 
@@ -113,8 +113,8 @@ func (d *Device) receive(in event.DiskDone) {
 		d.endPacket(readError)
 		return
 	}
-	all, ok := d.scatter(in.Data)
-	left := &d.current.left
+	all, ok := d.Scatter(&d.Current, in.Data)
+	left := &d.left
 	left.offset, left.length = left.offset+uint64(len(in.Data)), left.length-uint64(len(in.Data))
 	switch {
 	case !ok:
@@ -127,24 +127,16 @@ func (d *Device) receive(in event.DiskDone) {
 	}
 }
 
-// Reset returns to the state at power-on. A tray that the guest has opened stays open, so that a
-// system does not boot the disc again that its installer has ejected.
-func (d *Device) Reset() {
-	d.port = port{}
-	d.resetController()
-}
-
 // State visits all of the device's state.
 func (d *Device) State(c *state.Coder) {
-	c.Bool(&d.interrupts)
-	c.Bool(&d.flagged)
-	d.port.state(c)
+	d.Controller.State(c)
 	d.drive.state(c)
-	d.current.state(c)
+	d.Current.State(c)
+	d.left.state(c)
 	state.U64(c, &d.lastID)
 	d.pending.state(c)
-	if c.Loading() && (d.pending.length > maxPiece || d.current.reading() && (d.pending.length == 0 || d.pending.length > d.current.left.length)) {
-		c.Fail("CD-ROM drive in slot %d: a request of %d bytes for a read of %d bytes", d.slot, d.pending.length, d.current.left.length)
+	if c.Loading() && (d.pending.length > maxPiece || d.reading() && (d.pending.length == 0 || d.pending.length > d.left.length)) {
+		c.Fail("CD-ROM drive in slot %d: a request of %d bytes for a read of %d bytes", d.slot, d.pending.length, d.left.length)
 	}
 }
 

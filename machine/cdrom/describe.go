@@ -5,6 +5,8 @@ package cdrom
 import (
 	"fmt"
 	"slices"
+
+	"tandem/machine/bus"
 )
 
 // The SCSI commands that describe the drive and its disc. A disc has one session with one data track.
@@ -83,16 +85,16 @@ func (d *drive) readTOC(p packet) reply {
 func (d *drive) getConfiguration(p packet) reply {
 	const onlyCurrent, onlyOne, current, persistent = 1, 2, 0x01, 0x03
 	cd, dvd := d.loaded() && d.sectors <= largestCD, d.loaded() && d.sectors > largestCD
-	data := []byte{7: bit[byte](cd, profileCD) | bit[byte](dvd, profileDVD)}
+	data := []byte{7: bus.Bit[byte](cd, profileCD) | bus.Bit[byte](dvd, profileDVD)}
 	which, first := p[1]&3, number(p[2:4])
 	for _, feature := range [][]byte{
-		{0, 0x00, persistent, 8, 0, profileDVD, bit[byte](dvd, current), 0, 0, profileCD, bit[byte](cd, current), 0},
-		{0, 0x01, persistent, 4, 0, 0, 0, 7},                                              // core: Serial ATAPI
-		{0, 0x02, persistent, 4, 0, 0, 0, 0},                                              // morphing: events are polled
-		{0, 0x03, persistent, 4, trayLoader, 0, 0, 0},                                     // removable medium
-		{0, 0x10, bit[byte](cd || dvd, current), 8, 0, 0, SectorSize >> 8, 0, 0, 1, 0, 0}, // random readable
-		{0, 0x1e, bit[byte](cd, current), 4, 0, 0, 0, 0},                                  // CD read
-		{0, 0x1f, bit[byte](dvd, current), 0},                                             // DVD read
+		{0, 0x00, persistent, 8, 0, profileDVD, bus.Bit[byte](dvd, current), 0, 0, profileCD, bus.Bit[byte](cd, current), 0},
+		{0, 0x01, persistent, 4, 0, 0, 0, 7},                                                  // core: Serial ATAPI
+		{0, 0x02, persistent, 4, 0, 0, 0, 0},                                                  // morphing: events are polled
+		{0, 0x03, persistent, 4, trayLoader, 0, 0, 0},                                         // removable medium
+		{0, 0x10, bus.Bit[byte](cd || dvd, current), 8, 0, 0, SectorSize >> 8, 0, 0, 1, 0, 0}, // random readable
+		{0, 0x1e, bus.Bit[byte](cd, current), 4, 0, 0, 0, 0},                                  // CD read
+		{0, 0x1f, bus.Bit[byte](dvd, current), 0},                                             // DVD read
 	} {
 		code := number(feature[:2])
 		if code >= first && (which != onlyOne || code == first) && (which != onlyCurrent || feature[2]&current != 0) {
@@ -128,7 +130,7 @@ func (d *drive) modeSense(p packet) reply {
 	data, page := make([]byte, 8), p[2]&allPages
 	for _, b := range [][]byte{
 		{0x01, 10, 11: 0},
-		{0x2a, 20, readsDVD, 6: trayLoader | bit[byte](d.locked, 2), 8: speed >> 8, speed & 0xff, 14: speed >> 8, speed & 0xff, 21: 0},
+		{0x2a, 20, readsDVD, 6: trayLoader | bus.Bit[byte](d.locked, 2), 8: speed >> 8, speed & 0xff, 14: speed >> 8, speed & 0xff, 21: 0},
 	} {
 		if p[2]>>6 == changeable {
 			clear(b[2:])
@@ -145,5 +147,5 @@ func (d *drive) modeSense(p packet) reply {
 
 func (d *drive) mechanismStatus(packet) reply {
 	const doorOpen = 0x10
-	return reply{data: []byte{1: bit[byte](d.open, doorOpen), 7: 0}}
+	return reply{data: []byte{1: bus.Bit[byte](d.open, doorOpen), 7: 0}}
 }

@@ -5,6 +5,7 @@ package cdrom
 import (
 	"encoding/binary"
 
+	"tandem/machine/bus"
 	"tandem/machine/state"
 )
 
@@ -179,7 +180,7 @@ func (d *drive) getEventStatus(p packet) reply {
 	case p[4]&(1<<media) == 0:
 		return reply{data: []byte{0, 2, noEvent, 1 << media}}
 	}
-	data := []byte{0, 6, media, 1 << media, d.event, bit[byte](d.open, 1) | bit[byte](d.loaded(), 2), 0, 0}
+	data := []byte{0, 6, media, 1 << media, d.event, bus.Bit[byte](d.open, 1) | bus.Bit[byte](d.loaded(), 2), 0, 0}
 	if number(p[7:9]) > 4 { // a driver that asks for the header alone has not seen the event
 		d.event = eventNone
 	}

@@ -47,8 +47,16 @@ const (
 	Tablet = Balloon + 1 // only on a PC with a screen, which plugs it in by itself
 )
 
-// Slots is the number of virtio devices that a machine may have beside those.
+// Slots is the number of virtio devices that a machine may have beside those. Newer PCs have event.MaxSlots.
 const Slots = 8
+
+// PlaceOf returns the place of a slot. The further slots of a PC come after all other places.
+func PlaceOf(slot event.DeviceID) Place {
+	if slot < Slots {
+		return Slot0 + Place(slot)
+	}
+	return Tablet + 1 + Place(slot-Slots)
+}
 
 // Machine is what a board knows of the machine that it is in.
 type Machine struct {

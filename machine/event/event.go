@@ -36,11 +36,13 @@ type Ticks uint64
 // TicksPerSecond is the timebase-frequency of the board.
 const TicksPerSecond = 10_000_000
 
-// DeviceID names a device of one machine: its index among the virtio-mmio slots
-// (0 to 7), or UART.
+// DeviceID names a device of one machine: its slot, or UART.
 type DeviceID uint8
 
-// UART is the 16550 on the board; virtio devices are 0 to 7 by slot.
+// MaxSlots is the most slots that a machine has.
+const MaxSlots = 24
+
+// UART is the 16550 on the board.
 const UART DeviceID = 255
 
 // Entry is one record of the log: an input, or a note for the peer, and the
@@ -194,6 +196,7 @@ const (
 	Resize      ControlOp = 18 // a disk has become larger; Arg is ResizeArg
 	Balloon     ControlOp = 19 // the guest is to do without Arg bytes of its memory
 	Transmit    ControlOp = 20 // how the network cards learn of frames to send; Arg is Poll or Mute
+	Cable       ControlOp = 21 // an operator holds the link of a network card down, or releases it; Arg is LinkArg
 )
 
 // The values of Arg for a Transmit.
@@ -217,11 +220,17 @@ func LinkArg(d DeviceID, up bool) uint64 {
 }
 
 // ResizeArg is what a Resize says: eight times the capacity in sectors of 512 bytes, and
-// the slot.
-func ResizeArg(d DeviceID, capacity uint64) uint64 { return capacity/512<<3 | uint64(d) }
+// the slot's low three bits. Its other bits stand above the capacity.
+func ResizeArg(d DeviceID, capacity uint64) uint64 {
+	return uint64(d>>3)<<highSlotShift | capacity/512<<3 | uint64(d&7)
+}
+
+const highSlotShift = 59
 
 // Resized reads a ResizeArg.
-func Resized(arg uint64) (d DeviceID, capacity uint64) { return DeviceID(arg & 7), arg >> 3 * 512 }
+func Resized(arg uint64) (d DeviceID, capacity uint64) {
+	return DeviceID(arg>>highSlotShift<<3 | arg&7), arg >> 3 * 512
+}
 
 // LeastMemory is the least that a guest is asked to run in, in bytes.
 const LeastMemory = 64 << 20

@@ -15,7 +15,7 @@ import (
 	"tandem/etcd"
 	"tandem/host/snapshot"
 	"tandem/image"
-	"tandem/machine/core"
+	"tandem/machine/event"
 	"tandem/node/bootfiles"
 	"tandem/node/disks"
 	"tandem/node/snapshots"
@@ -48,7 +48,7 @@ func (cr *Creator) importedDefinition(h snapshot.Header) (*snapshots.Definition,
 	if pins == nil || slices.ContainsFunc(bootfiles.BootItems(d.Spec, pins), func(b bootfiles.BootItem) bool { return *b.Pin == "" }) {
 		return nil, invalid("it names a boot file without its hash")
 	}
-	if len(d.Spec.Disks) > core.Slots {
+	if len(d.Spec.Disks) > event.MaxSlots {
 		return nil, invalid(fmt.Sprintf("it has %d disks", len(d.Spec.Disks)))
 	}
 	pins.DiskHost, pins.DiskSize = "", 0

@@ -26,13 +26,11 @@
 package blk
 
 import (
-	"cmp"
 	"encoding/binary"
-	"fmt"
 	"math"
-	"slices"
 
 	"tandem/machine/bus"
+	"tandem/machine/disk"
 	"tandem/machine/event"
 	"tandem/machine/state"
 	"tandem/machine/virtio"
@@ -61,26 +59,19 @@ const (
 
 // Limits told to the driver.
 const (
-	sectorSize = 512
+	sectorSize = disk.SectorSize
 	queueSize  = 256
 	headerSize = 16
 	idSize     = 20
 
 	segMax                = queueSize - 2 // without header and status
 	sizeMax               = 16 << 10
-	maxDiscardSectors     = 2 << 30 / sectorSize
+	maxDiscardSectors     = disk.MaxDiscard / sectorSize
 	maxWriteZeroesSectors = 64 << 20 / sectorSize
 	discardAlignment      = 4096 / sectorSize
 
 	// MaxData is the most bytes that one DiskRequest reads or writes.
-	MaxData = 4 << 20
-)
-
-// Bounds of what is in flight: requests, and the payload of reads and writes.
-// The last request may exceed the latter by its own.
-const (
-	maxInFlight      = queueSize
-	maxInFlightBytes = 64 << 20
+	MaxData = disk.MaxData
 )
 
 // Config describes a disk.
@@ -101,28 +92,26 @@ type Config struct {
 // Device is a virtio-blk device.
 type Device struct {
 	*virtio.Transport
-	slot event.DeviceID
-	emit bus.Emit
 	cfg  Config
-
-	sectors  uint64
-	lastID   uint64    // of the DiskRequest emitted last
-	inFlight []request // in the order they were emitted
-	payload  uint64    // sum of their weights, derived
+	disk *disk.Disk[command]
 }
 
-// request is a DiskRequest with the chain that waits for it; the last writable
-// byte of that is the status. The DiskRequest is a piece of what the driver asked
-// for: bytes start to end of the disk.
-type request struct {
-	event.DiskRequest
+// command is what the driver asked for: bytes start to end of the disk, of which a request may be a piece.
+// The last writable byte of the chain is the status.
+type command struct {
 	chain      virtio.Chain
 	start, end uint64
 }
 
+// request is a DiskRequest with the command that waits for it.
+type request struct {
+	event.DiskRequest
+	command
+}
+
 // New returns the device for a slot of the board.
 func New(slot event.DeviceID, mem bus.Memory, line bus.Line, emit bus.Emit, cfg Config) *Device {
-	d := &Device{slot: slot, emit: emit, cfg: cfg, sectors: cfg.Capacity / sectorSize}
+	d := &Device{cfg: cfg, disk: disk.New[command](slot, emit, disk.Config{Capacity: cfg.Capacity, Mode: cfg.Mode, InFlight: cfg.InFlight})}
 	d.Transport = virtio.New(backend{d}, mem, line, cfg.Quirks, queueSize)
 	return d
 }
@@ -130,19 +119,16 @@ func New(slot event.DeviceID, mem bus.Memory, line bus.Line, emit bus.Emit, cfg 
 // Done applies the completion of a request. An error means that this machine
 // never asked for it: the log is not this machine's.
 func (d *Device) Done(in event.DiskDone) error {
-	i, err := d.match(in)
+	done, err := d.disk.Complete(in)
 	if err != nil {
-		return fmt.Errorf("virtio-blk in slot %d: completion of request %d: %w", d.slot, in.ID, err)
+		return err
 	}
-	r := d.inFlight[i]
-	d.inFlight = slices.Delete(d.inFlight, i, i+1)
-	d.payload -= r.weight()
-	b := backend{d}
+	r, b := request{done.DiskRequest, done.Command}, backend{d}
 	switch {
 	case r.Offset+r.Length < r.end && in.Status == event.DiskOK:
 		b.goOn(r, in.Data)
 	case r.Changes() && in.Status == event.DiskOK && b.mustFlush(r.chain):
-		b.submit(request{DiskRequest: event.DiskRequest{Op: event.DiskFlush}, chain: r.chain})
+		b.submit(request{event.DiskRequest{Op: event.DiskFlush}, command{chain: r.chain}})
 	default:
 		b.finish(r.chain, r.written(), in.Data, in.Status)
 	}
@@ -152,58 +138,20 @@ func (d *Device) Done(in event.DiskDone) error {
 
 // Pending lists the requests without a completion, in the order they were
 // emitted. Payloads are shared, not copied: they never change.
-func (d *Device) Pending() []event.DiskRequest {
-	var list []event.DiskRequest
-	for _, r := range d.inFlight {
-		list = append(list, r.DiskRequest)
-	}
-	return list
-}
+func (d *Device) Pending() []event.DiskRequest { return d.disk.Pending() }
+
+// Starts counts how often a driver has started the device.
+func (d *Device) Starts() uint64 { return d.Queue(0).Life() }
 
 // Resize gives the disk a new capacity in bytes, none if its drive is empty now, and tells
 // the driver.
 func (d *Device) Resize(capacity uint64) {
-	d.sectors = capacity / sectorSize
+	d.disk.SetCapacity(capacity)
 	d.ConfigChanged()
 }
 
 // SetMode changes the mode of the disk and of its requests in flight. The driver does not see it.
-func (d *Device) SetMode(mode event.DiskMode) {
-	d.cfg.Mode = mode
-	for i := range d.inFlight {
-		d.inFlight[i].Mode = mode
-	}
-}
-
-// match finds the request that a completion answers, and checks that it can.
-func (d *Device) match(in event.DiskDone) (int, error) {
-	if in.Device != d.slot {
-		return 0, fmt.Errorf("it is meant for slot %d", in.Device)
-	}
-	i := slices.IndexFunc(d.inFlight, func(r request) bool { return r.ID == in.ID })
-	if i < 0 {
-		return 0, fmt.Errorf("not in flight, the last request was %d", d.lastID)
-	}
-	want := uint64(0)
-	if d.inFlight[i].Op == event.DiskRead && in.Status == event.DiskOK {
-		want = d.inFlight[i].Length
-	}
-	switch {
-	case in.Status > event.DiskUnsupported:
-		return 0, fmt.Errorf("unknown status %d", in.Status)
-	case uint64(len(in.Data)) != want:
-		return 0, fmt.Errorf("it carries %d bytes instead of %d", len(in.Data), want)
-	}
-	return i, nil
-}
-
-// weight is what the request holds in memory, here or when its data comes back.
-func (r request) weight() uint64 {
-	if r.Op == event.DiskRead || r.Op == event.DiskWrite {
-		return r.Length
-	}
-	return 0
-}
+func (d *Device) SetMode(mode event.DiskMode) { d.disk.SetMode(mode) }
 
 // limit is the most bytes that a request of this kind may be of; one that has no
 // payload is as long as the driver made it.
@@ -244,7 +192,7 @@ func (b backend) Features() uint64 {
 func (b backend) Config() []byte {
 	c := make([]byte, 60)
 	le := binary.LittleEndian
-	le.PutUint64(c[0:], b.sectors)
+	le.PutUint64(c[0:], b.disk.Sectors())
 	if b.cfg.SizeMax {
 		le.PutUint32(c[8:], sizeMax)
 	}
@@ -268,14 +216,10 @@ func (b backend) Reset() {}
 // Kick takes requests until the ring is empty or there is no room.
 func (b backend) Kick(int) {
 	q := b.Queue(0)
-	if b.room() {
+	if b.disk.HasRoom() {
 		q.Drain(b.take)
 	}
 	q.Flush()
-}
-
-func (b backend) room() bool {
-	return len(b.inFlight) < maxInFlight && b.payload < cmp.Or(b.cfg.InFlight, maxInFlightBytes)
 }
 
 // take starts one request, or finishes it at once where the world isn't needed.
@@ -294,7 +238,7 @@ func (b backend) take(c virtio.Chain) bool {
 	case kind == typeGetID:
 		b.finish(c, 0, b.id(c.Writable.Len()-1), event.DiskOK)
 		return true
-	case kind == typeFlush && b.sectors == 0: // an empty drive asks nobody
+	case kind == typeFlush && b.disk.Sectors() == 0: // an empty drive asks nobody
 		b.finish(c, 0, nil, event.DiskOK)
 		return true
 	}
@@ -303,7 +247,7 @@ func (b backend) take(c virtio.Chain) bool {
 		b.finish(c, 0, nil, status)
 		return true
 	}
-	return b.submit(request{r, c, r.Offset, r.Offset + r.Length}) && b.room()
+	return b.submit(request{r, command{c, r.Offset, r.Offset + r.Length}}) && b.disk.HasRoom()
 }
 
 // submit emits a request, or as much of it as one may carry, and holds its chain
@@ -321,11 +265,7 @@ func (b backend) submit(r request) bool {
 		r.chain.Readable = nil // all of it is here
 	}
 	r.chain = r.chain.Keep()
-	b.lastID++
-	r.Device, r.ID, r.Mode = b.slot, b.lastID, b.cfg.Mode
-	b.inFlight = append(b.inFlight, r)
-	b.payload += r.weight()
-	b.emit(r.DiskRequest)
+	b.disk.Submit(r.DiskRequest, r.command)
 	return true
 }
 
@@ -365,7 +305,7 @@ func (b backend) decode(kind uint32, sector uint64, c virtio.Chain) (event.DiskR
 // transfer checks a read or a write of length bytes.
 func (b backend) transfer(op event.DiskOp, sector, length uint64) (event.DiskRequest, event.DiskStatus) {
 	if length == 0 || length%sectorSize != 0 ||
-		op == event.DiskWrite && b.cfg.ReadOnly || !b.within(sector, length/sectorSize) {
+		op == event.DiskWrite && b.cfg.ReadOnly || !b.disk.Within(sector, length/sectorSize) {
 		return event.DiskRequest{}, event.DiskIOError
 	}
 	return event.DiskRequest{Op: op, Offset: sector * sectorSize, Length: length}, event.DiskOK
@@ -387,14 +327,10 @@ func (b backend) erase(op event.DiskOp, limit, flags uint32, c virtio.Chain) (ev
 	if binary.LittleEndian.Uint32(s[12:])&^flags != 0 {
 		return event.DiskRequest{}, event.DiskUnsupported
 	}
-	if n == 0 || n > limit || !b.within(sector, uint64(n)) {
+	if n == 0 || n > limit || !b.disk.Within(sector, uint64(n)) {
 		return event.DiskRequest{}, event.DiskIOError
 	}
 	return event.DiskRequest{Op: op, Offset: sector * sectorSize, Length: uint64(n) * sectorSize}, event.DiskOK
-}
-
-func (b backend) within(sector, n uint64) bool {
-	return sector <= b.sectors && n <= b.sectors-sector
 }
 
 // id is the answer to GET_ID: the serial, padded with zeros to 20 bytes (§5.2.6).
@@ -421,41 +357,18 @@ func (b backend) finish(c virtio.Chain, off uint64, data []byte, status event.Di
 
 // State visits capacity and what is in flight, payloads included.
 func (b backend) State(c *state.Coder) {
-	state.U64(c, &b.sectors)
-	state.U64(c, &b.lastID)
-	state.List(c, &b.inFlight, maxInFlight, func(r *request) { b.state(c, r) })
-	if c.Loading() {
-		b.payload = 0
-		for _, r := range b.inFlight {
-			b.payload += r.weight()
+	b.disk.State(c, func(q *disk.Request[command]) {
+		q.Command.chain.State(c)
+		state.U64(c, &q.Command.start)
+		state.U64(c, &q.Command.end)
+		if c.Loading() && !(request{q.DiskRequest, q.Command}).valid() {
+			c.Fail("virtio-blk in slot %d: request %d can't be: op %d, %d bytes", q.Device, q.ID, q.Op, q.Length)
 		}
-	}
-}
-
-func (b backend) state(c *state.Coder, r *request) {
-	r.Device, r.Mode = b.slot, b.cfg.Mode
-	state.U64(c, &r.ID)
-	state.U8(c, &r.Op)
-	state.U64(c, &r.Offset)
-	state.U64(c, &r.Length)
-	c.Payload(uint8(b.slot), r.ID, &r.Data, MaxData)
-	r.chain.State(c)
-	state.U64(c, &r.start)
-	state.U64(c, &r.end)
-	if c.Loading() && !r.valid() {
-		c.Fail("virtio-blk in slot %d: request %d can't be: op %d, %d bytes, payload of %d",
-			b.slot, r.ID, r.Op, r.Length, len(r.Data))
-	}
+	})
 }
 
 // valid reports whether a loaded request is one that take could have made.
-func (r *request) valid() bool {
-	data := uint64(0)
-	if r.Op == event.DiskWrite {
-		data = r.Length
-	}
-	return r.Op >= event.DiskRead && r.Op <= event.DiskWriteZeroes &&
-		r.Length <= r.limit() && uint64(len(r.Data)) == data && r.chain.Writable.Len() > 0 &&
-		r.start <= r.Offset && r.Offset <= r.end && r.Length <= r.end-r.Offset &&
+func (r request) valid() bool {
+	return r.chain.Writable.Len() > 0 && r.start <= r.Offset && r.Offset <= r.end && r.Length <= r.end-r.Offset &&
 		(r.Offset+r.Length == r.end || r.Length == MaxData)
 }

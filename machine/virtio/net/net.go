@@ -51,9 +51,6 @@ const (
 	minFrame = 14       // an Ethernet header
 	overhead = 14 + 4   // Ethernet header with a VLAN tag
 	maxFrame = 65 << 10 // 64 KiB of IP and its headers
-
-	maxBacklog      = 256
-	maxBacklogBytes = 1 << 20
 )
 
 // Config describes a network card.
@@ -86,11 +83,10 @@ type Device struct {
 	emit bus.Emit
 	cfg  Config
 
-	link         bool
-	backlog      []event.Frame // received, in order
-	backlogBytes int           // derived
-	stats        Stats
-	deferred     deferred
+	link     bool
+	backlog  Backlog
+	stats    Stats
+	deferred deferred
 
 	arena  event.Arena    // of transmitted frames
 	chains []virtio.Chain // of the frame being received; only the memory is reused
@@ -131,7 +127,7 @@ func (d *Device) Offloads() Offloads {
 
 // Waiting tells whether received frames wait for buffers of the driver. More would
 // wait behind them, or be dropped: they are better kept where they come from.
-func (d *Device) Waiting() bool { return len(d.backlog) > 0 }
+func (d *Device) Waiting() bool { return d.backlog.Waiting() }
 
 // SetLink plugs the cable in or pulls it, and tells the driver.
 func (d *Device) SetLink(up bool) {
@@ -143,6 +139,9 @@ func (d *Device) SetLink(up bool) {
 
 // Link tells whether the cable is plugged in.
 func (d *Device) Link() bool { return d.link }
+
+// Starts counts how often a driver has started the device.
+func (d *Device) Starts() uint64 { return d.Queue(rx).Life() }
 
 // Stats returns the counts since the machine was made.
 func (d *Device) Stats() Stats { return d.stats }
@@ -179,7 +178,7 @@ func (b backend) Config() []byte {
 func (b backend) StoreConfig(uint64, []byte) {}
 
 // Reset forgets the frames meant for the old driver.
-func (b backend) Reset() { b.backlog, b.backlogBytes, b.deferred = nil, 0, deferred{} }
+func (b backend) Reset() { b.backlog, b.deferred = Backlog{}, deferred{} }
 
 // header is the length of struct virtio_net_hdr: a driver that knows neither VERSION_1 nor
 // MRG_RXBUF has no num_buffers in it (§5.1.6.1).
@@ -196,7 +195,7 @@ func (b backend) Kick(queue int) {
 		b.transmitAll(txDelay)
 		return
 	}
-	b.deliver()
+	b.backlog.Deliver(b.put)
 	b.Queue(rx).Flush()
 }
 
@@ -246,28 +245,8 @@ func (b backend) gather(c virtio.Chain, n uint64) (f event.Frame, ok bool) {
 
 // receive delivers a frame at once, or behind those that wait already.
 func (b backend) receive(f event.Frame) {
-	if !b.Running() || !b.link || len(f.Data) < minFrame || len(f.Data) > maxFrame {
+	if !b.Running() || !b.link || len(f.Data) < minFrame || len(f.Data) > maxFrame || !b.backlog.Offer(f, b.put) {
 		b.stats.RxDropped++
-		return
-	}
-	if len(b.backlog) == 0 && b.put(f) {
-		return
-	}
-	if len(b.backlog) == maxBacklog || b.backlogBytes+len(f.Data) > maxBacklogBytes {
-		b.stats.RxDropped++
-		return
-	}
-	f.Data = append([]byte(nil), f.Data...) // it came within a larger batch
-	b.backlog = append(b.backlog, f)
-	b.backlogBytes += len(f.Data)
-}
-
-// deliver puts waiting frames into buffers until one finds none.
-func (b backend) deliver() {
-	for len(b.backlog) > 0 && b.put(b.backlog[0]) {
-		b.backlogBytes -= len(b.backlog[0].Data)
-		b.backlog[0] = event.Frame{}
-		b.backlog = b.backlog[1:]
 	}
 }
 
@@ -360,19 +339,9 @@ func (b backend) State(c *state.Coder) {
 	c.Bool(&b.link)
 	state.U64(c, &b.stats.RxDropped)
 	state.U64(c, &b.stats.TxDropped)
-	state.List(c, &b.backlog, maxBacklog, func(f *event.Frame) { FrameState(c, f) })
+	b.backlog.State(c)
 	if b.cfg.Now != nil {
 		b.deferred.state(c)
-	}
-	if !c.Loading() {
-		return
-	}
-	b.backlogBytes = 0
-	for _, f := range b.backlog {
-		b.backlogBytes += len(f.Data)
-	}
-	if b.backlogBytes > maxBacklogBytes {
-		c.Fail("virtio-net in slot %d: %d bytes of frames wait, at most %d are possible", b.slot, b.backlogBytes, maxBacklogBytes)
 	}
 }
 

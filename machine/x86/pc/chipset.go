@@ -87,7 +87,7 @@ func (b *Board) addTimers() {
 	}
 	events := hpet.New(b.m.Now, routes)
 	interval := pit.New(b.m.Now, replaceable{b.wires.line(timerLine), events.Replacing})
-	clock := cmos.New(b.m.Now, replaceable{b.wires.line(clockLine), events.Replacing}, b.pm.ClockAlarm, b.cfg.Wall)
+	clock := cmos.New(b.m.Now, replaceable{b.wires.line(clockLine), events.Replacing}, b.pm.ClockAlarm, uint64(max(0, int64(b.cfg.Wall)+int64(b.cfg.ClockOffset)*1e9)))
 	b.keep(events, interval, clock)
 	b.alarms = append(b.alarms, events, clock, whileHeard{interval, func() bool { return !events.Replacing() && b.wires.heard(timerLine) }})
 	b.mapMemory("hpet", hpet.Base, hpet.Size, timed{b, events})

@@ -124,7 +124,7 @@ func (b *Board) firmwareFiles() []fwcfg.File {
 }
 
 func (b *Board) identity() smbios.Machine {
-	return smbios.Machine{UUID: b.cfg.UUID, Processors: b.cfg.Processors, Memory: b.ram.Size(), OwnBIOS: b.rom != nil}
+	return smbios.Machine{UUID: b.cfg.UUID, Serial: b.cfg.Serial, Processors: b.cfg.Processors, Memory: b.ram.Size(), OwnBIOS: b.rom != nil}
 }
 
 // firmwareMemory lists the RAM. Firmware finds the holes by itself.
@@ -140,7 +140,7 @@ func (b *Board) firmwareMemory() []byte {
 // bootOrder lists the devices to boot from, as Open Firmware paths.
 func (b *Board) bootOrder() (lines string) {
 	for _, slot := range b.cfg.BootOrder {
-		if path := b.bootPaths[slot]; path != "" {
+		if path := b.bootPaths[core.PlaceOf(slot)]; path != "" {
 			lines += "/pci@i0cf8/" + path + "\n"
 		}
 	}

@@ -49,8 +49,12 @@ type Config struct {
 	PackedKernel bool // the kernel unpacks itself, as in older machines
 	Minimal      bool // there is no chipset, as in older machines
 
-	UUID      [16]byte
-	BootOrder []event.DeviceID // slots
+	Express bool // the virtio devices are PCI Express functions, as in newer machines
+
+	ClockOffset int32  // seconds by which the CMOS clock is ahead of UTC
+	Serial      string // the serial number in SMBIOS, or empty
+	UUID        [16]byte
+	BootOrder   []event.DeviceID // slots
 }
 
 // ComputeSize is how much memory for code System.Compute takes.
@@ -88,14 +92,15 @@ type Board struct {
 	flash      *flash.Device // nil without UEFI
 	videoAt    uint64        // see moveVideo
 	display    *display
-	bootPaths  [core.Slots]string
+	bootPaths  map[core.Place]string
+	hasCDROM   bool
 	files      []fwcfg.File // derived
 }
 
 // New builds the board around ram.
 func New(cfg Config, m core.Machine, ram []byte) *Board {
 	low, ecam, window := addressMap(cfg.Boot.Mode)
-	b := &Board{cfg: cfg, m: m, apic: apic.New(cfg.Processors, m.Now), pci: pci.New(window.Base, window.Size)}
+	b := &Board{cfg: cfg, m: m, apic: apic.New(cfg.Processors, m.Now), pci: pci.New(window.Base, window.Size), bootPaths: map[core.Place]string{}}
 	b.tables = acpi.Machine{Processors: cfg.Processors, ECAM: ecam, Window: window}
 	b.System = cpu.New(cfg.Processors, cpu.Config{
 		Bus: &b.memory, Ports: &b.ports, Clock: m.Clock, Break: m.Break, Local: b.apic.Locals,
@@ -146,8 +151,11 @@ func (b *Board) Plug(p core.Place, name string, d bus.Device) {
 		b.ports.Add(bus.Region{Name: name, Base: acpi.UARTPort, Size: acpi.UARTPorts, Device: d})
 		return
 	}
-	if v, ok := d.(virtioDevice); ok {
-		b.plugVirtio(p, v)
+	switch d := d.(type) {
+	case virtioDevice:
+		b.plugVirtio(p, d)
+	case function:
+		b.plugFunction(p, d)
 	}
 }
 

@@ -28,12 +28,12 @@ const (
 // and the legacy interface if its kind has one.
 func (b *Board) plugVirtio(p core.Place, d virtioDevice) {
 	var f *pci.Function
-	device, registers := 1+int(p), d.OverPCI(func(vector uint16) { f.Interrupt(vector) })
+	device, registers := pciDevice(p), d.OverPCI(func(vector uint16) { f.Interrupt(vector) })
 	kind := registers.Kind()
 	cfg := pci.Config{
 		Vendor: virtio.PCIVendor, Device: virtio.PCIDevice + kind, Revision: virtio.PCIRevision,
 		SubVendor: virtio.PCIVendor, Subsystem: virtio.PCISubsystem, Class: class(kind),
-		Vectors: registers.Vectors(), Send: b.apic.MSI, Behind: registers,
+		Vectors: registers.Vectors(), Send: b.apic.MSI, Behind: registers, Express: b.cfg.Express,
 	}
 	if !b.cfg.Minimal {
 		cfg.Pin = b.pciPin(device)

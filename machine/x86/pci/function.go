@@ -64,6 +64,8 @@ type Config struct {
 	// Capabilities are whole, from their ID on; the byte after it is filled in.
 	Capabilities [][]byte
 	BARs         []BAR
+	// Express adds the capability of PCI Express, and Power that of power management, after all others.
+	Express, Power bool
 	// Vectors is how many interrupts the function has; their table is a BAR behind the others.
 	Vectors int
 	// Send is where these go: a store of data to an address.
@@ -122,6 +124,12 @@ func NewFunction(cfg Config) *Function {
 			f.space[regBAR+4*i] = barPrefetchable
 		}
 	}
+	if cfg.Power {
+		list = append(slices.Clip(list), powerCapability[:])
+	}
+	if cfg.Express {
+		list = append(slices.Clip(list), expressCapability[:])
+	}
 	f.list(list)
 	return f
 }
@@ -138,6 +146,10 @@ func (f *Function) list(capabilities [][]byte) {
 		case c[0] == msixID:
 			f.msix.control = f.space[at+2 : at+4]
 			f.writable[at+3] = msixWritable >> 8
+		case c[0] == powerID:
+			f.writable[at+powerControl] = powerStates
+		case c[0] == expressID:
+			binary.LittleEndian.PutUint16(f.writable[at+expressControl:], expressWritable)
 		case len(c) == accessSize && c[0] == vendorID && c[3] == accessKind:
 			f.access = uint64(at)
 			f.writable[at+accessBAR] = 0xff

@@ -15,6 +15,7 @@ import (
 // Machine is what the tables describe.
 type Machine struct {
 	UUID       [16]byte // in the order in which it is written as text
+	Serial     string   // printable ASCII, or empty for none
 	Processors int
 	Memory     uint64 // bytes
 	// OwnBIOS is set where firmware adds the structure that describes itself.
@@ -39,7 +40,7 @@ func Build(m Machine, addr uint32) (entry, structures []byte) {
 	if !m.OwnBIOS {
 		t.bios()
 	}
-	t.system(m.UUID)
+	t.system(m.UUID, m.Serial)
 	t.add(3, []byte{1, other, 0, 0, 0, safe, safe, safe, unknown, 0, 0, 0, 0, 0, 0, 0, 0, 0}, vendor) // the enclosure
 	t.processor(uint8(m.Processors))
 	t.memory(m.Memory)
@@ -82,7 +83,7 @@ func (t *tables) bios() {
 	t.add(0, body, vendor, "1", "01/01/2026") // Linux disables features of machines with an old date
 }
 
-func (t *tables) system(uuid [16]byte) {
+func (t *tables) system(uuid [16]byte, serial string) {
 	s, body := fields(0x1b)
 	s[0x04], s[0x05] = 1, 2
 	slices.Reverse(uuid[0:4]) // the first three fields are little-endian
@@ -90,7 +91,11 @@ func (t *tables) system(uuid [16]byte) {
 	slices.Reverse(uuid[6:8])
 	copy(s[0x08:], uuid[:])
 	s[0x18] = 6 // woken by the power switch
-	t.add(1, body, vendor, product)
+	texts := []string{vendor, product}
+	if serial != "" {
+		s[0x07], texts = 3, append(texts, serial)
+	}
+	t.add(1, body, texts...)
 }
 
 func (t *tables) processor(cores uint8) {

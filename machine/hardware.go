@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machine
+
+import (
+	"fmt"
+	"strings"
+
+	"tandem/machine/bus"
+	"tandem/machine/core"
+	"tandem/machine/disk"
+	"tandem/machine/e1000e"
+	"tandem/machine/event"
+	"tandem/machine/nvme"
+	"tandem/machine/sata"
+	"tandem/machine/state"
+	"tandem/machine/virtio/net"
+)
+
+// HardwareVersion is the first machine version in which a PC has more than core.Slots slots, and devices for
+// guests without virtio drivers.
+const HardwareVersion = 14
+
+// MaxSerial is the length of the longest serial number, in bytes.
+const MaxSerial = 64
+
+// Model says what a disk or a network card looks like to the guest. All models have the same inputs and outputs.
+type Model uint8
+
+// The numbers of the models are stored.
+const (
+	Virtio Model = iota
+	NVMe
+	SATA
+	E1000E
+)
+
+var models = [...]struct {
+	name string
+	kind DeviceKind
+}{Virtio: {name: "virtio"}, NVMe: {"nvme", DiskDevice}, SATA: {"sata", DiskDevice}, E1000E: {"e1000e", NetDevice}}
+
+// ModelNamed finds a model of a kind of device. The empty name means Virtio.
+func ModelNamed(kind DeviceKind, name string) (m Model, ok bool) {
+	for i, model := range models {
+		if model.name == name && model.kind == kind {
+			return Model(i), true
+		}
+	}
+	return Virtio, name == "" || name == Virtio.String()
+}
+
+func (m Model) String() string {
+	if int(m) < len(models) {
+		return models[m].name
+	}
+	return fmt.Sprintf("model %d", uint8(m))
+}
+
+// hardDisk is a disk of any model.
+type hardDisk interface {
+	drive
+	// Resize sets the capacity in bytes, which is 0 if the drive is empty now.
+	Resize(capacity uint64)
+	SetMode(event.DiskMode)
+}
+
+// card is a network card of any model.
+type card interface {
+	Receive(event.Frames) error
+	Offloads() net.Offloads
+	Waiting() bool
+	SetLink(up bool)
+	Link() bool
+	Stats() net.Stats
+}
+
+// Slots is how many devices the machine can have.
+func (c Config) Slots() int {
+	if c.Arch == core.AMD64 && c.choose().Version >= HardwareVersion {
+		return event.MaxSlots
+	}
+	return core.Slots
+}
+
+// ValidSerial reports whether SMBIOS can hold a serial number.
+func ValidSerial(s string) bool {
+	return len(s) <= MaxSerial && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
+}
+
+// CheckHardware refuses hardware that the machine's architecture or version does not have.
+func (c *Config) CheckHardware() error {
+	const day = 24 * 60 * 60
+	if c.ClockOffset < -day || c.ClockOffset > day || !ValidSerial(c.Serial) {
+		return fmt.Errorf("no machine has the serial number %.80q and a clock that is %d seconds ahead", c.Serial, c.ClockOffset)
+	}
+	for i, d := range c.Devices {
+		if d.Model != Virtio && (int(d.Model) >= len(models) || models[d.Model].kind != d.Kind || d.ReadOnly) || d.Unplugged && d.Kind != NetDevice {
+			return fmt.Errorf("slot %d: no device of kind %d and %v has these settings", i, d.Kind, d.Model)
+		}
+	}
+	switch what, needsPC := c.newerHardware(); {
+	case what == "":
+	case needsPC && c.Arch != core.AMD64:
+		return fmt.Errorf("only an amd64 guest can have %s, and this guest is for %v: leave that out", what, c.Arch)
+	case c.choose().Version < HardwareVersion:
+		return fmt.Errorf("machine version %d can't have %s: use version %d or later", c.Version, what, HardwareVersion)
+	}
+	return nil
+}
+
+// newerHardware names something of the machine that needs HardwareVersion, if there is anything.
+func (c *Config) newerHardware() (what string, needsPC bool) {
+	switch {
+	case c.ClockOffset != 0:
+		return "a hardware clock in local time", true
+	case c.Serial != "":
+		return "a serial number", true
+	case len(c.CDROMs()) > 1:
+		return "a second CD-ROM drive", true
+	}
+	for _, d := range c.Devices {
+		if d.Model != Virtio {
+			return d.Model.String() + " devices", true
+		}
+		if d.Unplugged {
+			what = "a network card with link=down"
+		}
+	}
+	return what, false
+}
+
+func (c *Config) hardwareState(s *state.Coder) {
+	for i := range c.Devices {
+		state.U8(s, &c.Devices[i].Model)
+		s.Bool(&c.Devices[i].Unplugged)
+	}
+	offset := uint32(c.ClockOffset)
+	state.U32(s, &offset)
+	c.ClockOffset = int32(offset)
+	str(s, &c.Serial, MaxSerial)
+}
+
+// newModel makes a disk or a network card that is not a virtio device.
+func (m *Machine) newModel(slot event.DeviceID, d Device) bus.Device {
+	cfg := disk.Config{Capacity: d.Capacity, Mode: d.Disk, InFlight: m.diskInFlight()}
+	switch d.Model {
+	case NVMe:
+		id := m.cfg.UUID
+		id[len(id)-1] ^= byte(slot) + 1
+		return nvme.New(slot, m.deviceMemory(), m.emit, nvme.Config{Config: cfg, Serial: d.Serial, UUID: id})
+	case SATA:
+		return sata.New(slot, m.deviceMemory(), m.emit, sata.Config{Config: cfg, Serial: d.Serial})
+	}
+	return e1000e.New(slot, m.deviceMemory(), m.emit, d.MAC)
+}
+
+// noteCard lists a new device if it is a network card.
+func (m *Machine) noteCard(made bus.Device, d Device) {
+	if c, ok := made.(*net.Device); ok {
+		m.moderated = append(m.moderated, c)
+	}
+	if c, ok := made.(card); ok {
+		m.cards = append(m.cards, c)
+		c.SetLink(!d.Unplugged)
+	}
+}
+
+// link applies an event.Link or an event.Cable. A link that an operator releases stays down until a Link says
+// that the network is there.
+func (m *Machine) link(c event.Control) error {
+	slot, up := event.DeviceID(c.Arg>>1), c.Arg&1 != 0
+	d, ok := m.device(slot).(card)
+	if !ok || c.Arg >= 2*event.MaxSlots || c.Op == event.Cable && m.quirk.virtioOnly {
+		return fmt.Errorf("%w: no network device for link %d", ErrInput, c.Arg)
+	}
+	if cfg := m.cfg.Devices[slot]; c.Op == event.Cable {
+		cfg.Unplugged, up = !up, up && d.Link()
+		m.describe(slot, cfg)
+	}
+	d.SetLink(up)
+	return nil
+}
+
+// Unplugged reports whether an operator holds the link of a network card down.
+func (m *Machine) Unplugged(slot event.DeviceID) bool {
+	return int(slot) < len(m.cfg.Devices) && m.cfg.Devices[slot].Unplugged
+}
