@@ -245,11 +245,11 @@ func (c *Config) State(s *state.Coder) {
 		s.Fixed(c.UUID[:])
 		state.List(s, &c.BootOrder, event.MaxSlots, func(slot *event.DeviceID) { state.U8(s, slot) })
 	}
-	if chosen.Version >= NativeVersion {
+	if c.choose().Version >= NativeVersion {
 		s.Bool(&c.Checkpoints)
 		c.CPU.State(s)
 	}
-	if chosen.Version >= HardwareVersion {
+	if c.choose().Version >= HardwareVersion {
 		c.hardwareState(s)
 	}
 }
