@@ -38,6 +38,9 @@ func load(t *testing.T) map[string]*pkg {
 			if name := d.Name(); path != "." && (strings.HasPrefix(name, ".") || name == "testdata") {
 				return fs.SkipDir
 			}
+			if _, err := os.Stat(filepath.Join(path, "go.mod")); path != "." && err == nil {
+				return fs.SkipDir // another module
+			}
 			return nil
 		}
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -18,6 +18,8 @@
 //	operate   start, stop, move, evacuate; and use consoles, unless the token says no
 //	view      look
 //
+// A token may also be limited to some VMs (Scope). It can then use only the routes that have a ScopeRule.
+//
 // A browser keeps its token in a cookie that scripts can't read and other sites can't
 // send. Beside that, changes asked for by another site's page are refused, also on the
 // socket, which people forward to a port of their own host; there a name that resolves
@@ -56,6 +58,8 @@ type Route struct {
 	// Inside says how a request would see or change the inside of a guest, or "" if it would not. It is
 	// optional. It may read the body of a request for Do, if it puts the body back.
 	Inside func(*http.Request) string
+	// Scoped opens the route to tokens that are limited to some VMs. Without it they are refused.
+	Scoped *ScopeRule
 }
 
 // Server serves routes.
@@ -73,7 +77,7 @@ func New(routes []Route, pages http.Handler, find func(id string) (Token, bool),
 	s := &Server{mux: http.NewServeMux(), guard: http.NewCrossOriginProtection(), find: find, note: note}
 	s.routes = append([]Route{
 		{Pattern: "GET /v1/openapi.yaml", Serve: getDocument},
-		{Pattern: "GET /v1/session", Role: View, Do: getSession},
+		{Pattern: "GET /v1/session", Role: View, Do: getSession, Scoped: &ScopeRule{}},
 		{Pattern: "POST /v1/session", Serve: s.postSession},
 		{Pattern: "DELETE /v1/session", Serve: deleteSession},
 	}, routes...)
@@ -92,7 +96,7 @@ func (s *Server) Routes() []Route { return s.routes }
 
 func (s *Server) handler(r Route) http.HandlerFunc {
 	do := func(w http.ResponseWriter, q *http.Request) {
-		if err := r.keepOutside(q); err != nil {
+		if err := r.admit(q); err != nil {
 			Tell(w, err)
 			return
 		}
@@ -100,10 +104,14 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 	}
 	if r.Serve == nil {
 		do = Answer(func(q *http.Request) (any, error) {
-			if err := r.keepOutside(q); err != nil {
+			if err := r.admit(q); err != nil {
 				return nil, err
 			}
-			return r.Do(q)
+			answer, err := r.Do(q)
+			if err != nil {
+				return nil, err
+			}
+			return r.narrow(q, answer), nil
 		})
 	}
 	return func(w http.ResponseWriter, q *http.Request) {
@@ -118,6 +126,14 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 		}
 		do(w, q)
 	}
+}
+
+// admit applies the limits that a token has besides its role.
+func (r Route) admit(q *http.Request) error {
+	if err := r.keepInScope(q); err != nil {
+		return err
+	}
+	return r.keepOutside(q)
 }
 
 // Answer makes a handler that answers with JSON.
@@ -150,6 +166,18 @@ func Read[T any](r *http.Request) (v T, err error) {
 		return v, Failf(http.StatusBadRequest, "the request body is not the JSON that this route expects: %w", err)
 	}
 	return v, nil
+}
+
+// Body returns the body of a request for Do, and leaves it to be read again.
+func Body(r *http.Request) []byte {
+	b, _ := io.ReadAll(r.Body) // Answer has it in memory
+	r.Body = io.NopCloser(bytes.NewReader(b))
+	return b
+}
+
+// Peek decodes the body of a request for Do as Read will, and leaves it to be read again.
+func Peek[T any](r *http.Request) (T, error) {
+	return Read[T](&http.Request{Body: io.NopCloser(bytes.NewReader(Body(r)))})
 }
 
 // Failure is an error with its status code.

@@ -7,7 +7,8 @@ info:
     /run/tandem/node.sock has full access. Over TLS (`tandem node --api`), a request needs the role that the
     operation's x-role names: `view`, `operate` or `admin`. Each role includes those before it, and `public` operations
     need none. Authenticate with a bearer token, with the cookie that POST /v1/session sets, or with a client
-    certificate from the cluster's CA, which grants `admin`.
+    certificate from the cluster's CA, which grants `admin`. A token with `vms` sees and changes only those VMs; anything else
+    gets 403 with the code out-of-scope.
 
     An error is {"error": text}, with a human-readable text; 401 and 403 also name the missing role. 400 means that the
     request is invalid, 404 that the object does not exist, 409 that the request conflicts with the current state, and
@@ -191,6 +192,10 @@ paths:
                     address: {type: string}
                     waiting: {type: integer, description: messages that are not delivered yet}
                     trouble: {type: string, description: why the last attempt failed}
+                    smtp: {type: string}
+                    from: {type: string}
+                    to: {type: array, items: {type: string}}
+                    digest: {type: string, description: "changes with any field of the target, its secrets included"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/notifications/{name}:
     parameters:
@@ -370,6 +375,7 @@ paths:
     post:
       tags: [vms]
       summary: Create a VM
+      parameters: [{$ref: "#/components/parameters/key"}]
       description: |
         This needs the role admin, because the spec names files on the hosts, which the daemons read as root. A disk that
         belongs to another VM is refused, unless both VMs name it with the option `,writers=many`. The same check applies
@@ -412,6 +418,27 @@ paths:
       parameters: [{name: disks, in: query, schema: {type: string, enum: [keep, delete]}, description: delete removes its replicated disks from all hosts}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/wait:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [vms]
+      summary: Wait until a VM is in a state
+      description: After the timeout the answer is 409 with the code not-yet. It is 409 with filling-failed if the VM's disks could not be filled.
+      x-role: view
+      parameters:
+        - {name: for, in: query, required: true, schema: {type: string, enum: [filled, running, protected, "off", gone]}}
+        - {name: timeout, in: query, schema: {type: string, default: 30s}, description: at most 10m}
+      responses:
+        "200": {description: "The VM, or an empty object if it is gone", content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/VM"}, {type: object}]}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/images:
+    get:
+      tags: [nodes]
+      summary: List the named images of each host that answers
+      x-role: view
+      responses:
+        "200": {description: The images, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Image"}}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/events:
     get:
@@ -560,6 +587,7 @@ paths:
   /v1/vms/{name}/attach:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
+      parameters: [{$ref: "#/components/parameters/key"}]
       tags: [vms]
       summary: Attach a disk to an empty drive of a VM, running or not
       description: Returns when the guest has been notified. The disk stays attached after a failover.
@@ -571,6 +599,7 @@ paths:
   /v1/vms/{name}/detach:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
+      parameters: [{$ref: "#/components/parameters/key"}]
       tags: [vms]
       summary: Detach a disk from a VM, running or not
       description: The data on the disk is kept. The guest must have unmounted the disk.
@@ -735,6 +764,7 @@ paths:
   /v1/vms/{name}/clone:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
+      parameters: [{$ref: "#/components/parameters/key"}]
       tags: [vms]
       summary: Create a new VM from this one, with its own disks
       description: Returns when copying has started. The new VM's `filling` shows the progress, and is absent once the disks are complete.
@@ -846,6 +876,7 @@ components:
     certificate: {type: mutualTLS}
   parameters:
     name: {name: name, in: path, required: true, schema: {type: string}}
+    key: {name: Idempotency-Key, in: header, schema: {type: string, maxLength: 255}, description: "A unique text. If the same request has succeeded with the same key, nothing is done again."}
   responses:
     Done: {description: Done, content: {application/json: {schema: {type: object}}}}
     JoinToken:
@@ -858,7 +889,7 @@ components:
       required: [error]
       properties:
         error: {type: string, description: a human-readable message}
-        code: {type: string, description: "for programs: no-such-vm, no-such-node, no-such-route and the like, or else the name of the status, such as conflict"}
+        code: {type: string, description: "for programs: no-such-vm, no-such-node, no-such-route and the like, out-of-scope, vm-exists, needs-confirmation, not-yet, filling-failed, or else the name of the status, such as conflict"}
         role: {$ref: "#/components/schemas/Role"}
     Role: {type: string, enum: [view, operate, admin]}
     Grant:
@@ -870,6 +901,20 @@ components:
         by: {type: string, enum: [socket, certificate, token]}
         expires: {type: string, format: date-time}
         no_console: {type: boolean, description: the token may not see or change the inside of a guest}
+        vms: {$ref: "#/components/schemas/ScopeVMs"}
+        images: {$ref: "#/components/schemas/ScopeImages"}
+    ScopeVMs: {type: array, items: {type: string}, description: "limits the token to the VMs whose names match a pattern, in which * stands for any characters"}
+    ScopeImages: {type: array, items: {type: string}, description: "patterns of the images from which a limited token may create VMs, besides those that match vms"}
+    Image:
+      type: object
+      required: [name, host, disk_size]
+      properties:
+        name: {type: string}
+        host: {type: string}
+        architecture: {type: string}
+        source: {type: string, description: what it was made of}
+        disk_size: {type: integer, format: int64, description: in bytes}
+        problem: {type: string, description: why it cannot be used}
     Token:
       type: object
       required: [id, name, role, made]
@@ -880,6 +925,8 @@ components:
         made: {type: string, format: date-time}
         expires: {type: string, format: date-time}
         no_console: {type: boolean, description: the token may not see or change the inside of a guest}
+        vms: {$ref: "#/components/schemas/ScopeVMs"}
+        images: {$ref: "#/components/schemas/ScopeImages"}
     TokenRequest:
       type: object
       required: [role]
@@ -888,6 +935,8 @@ components:
         role: {$ref: "#/components/schemas/Role"}
         expires_in_seconds: {type: integer, format: int64}
         no_console: {type: boolean, description: "forbids an operator to open consoles and screens, record VMs, attach disks from stores, move disks to stores and change the boot order"}
+        vms: {$ref: "#/components/schemas/ScopeVMs"}
+        images: {$ref: "#/components/schemas/ScopeImages"}
     MadeToken:
       type: object
       required: [id, name, role, made, token]
@@ -898,6 +947,8 @@ components:
         made: {type: string, format: date-time}
         expires: {type: string, format: date-time}
         no_console: {type: boolean}
+        vms: {$ref: "#/components/schemas/ScopeVMs"}
+        images: {$ref: "#/components/schemas/ScopeImages"}
         token: {type: string, description: "the token itself, which is shown only once"}
     Info:
       type: object
@@ -1001,6 +1052,7 @@ components:
         revision: {type: integer, format: int64}
         power: {type: boolean, description: the VM should run}
         asked: {type: integer, format: int64}
+        requests: {type: array, items: {type: string}, description: digests of the latest requests that had an Idempotency-Key}
         told: {type: integer, format: int64, description: Unix time of the last request to start or protect the VM}
         deleted: {type: boolean, description: the VM is being deleted}
         ft: {type: boolean, description: the VM should have a backup}

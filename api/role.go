@@ -65,7 +65,8 @@ type Grant struct {
 	Expires time.Time `json:"expires,omitzero"`
 	// NoConsole is of a Token.
 	NoConsole bool `json:"no_console,omitempty"`
-	holds     func() bool
+	Scope
+	holds func() bool
 }
 
 // Holds reports that a Grant has not ended: what lasts is to ask again and again.
@@ -211,6 +212,6 @@ func (s *Server) granted(text string) (Grant, bool) {
 	if !ok {
 		return Grant{}, false
 	}
-	return Grant{Role: t.Role, Name: t.Name, By: ByToken, Expires: t.Expires, NoConsole: t.NoConsole,
+	return Grant{Role: t.Role, Name: t.Name, By: ByToken, Expires: t.Expires, NoConsole: t.NoConsole, Scope: t.Scope,
 		holds: func() bool { _, ok := s.check(text); return ok }}, true
 }

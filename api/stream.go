@@ -22,6 +22,9 @@ import (
 // A tick is worth its newest value only: it has no number, and one that comes before the
 // last was read replaces it.
 type Hub struct {
+	// Filter is set before anybody reads. Without it, a token that is limited to some VMs gets no messages.
+	Filter Filter
+
 	boot  string
 	keep  int
 	stuck time.Duration // that a reader may take for what is written to it
@@ -34,6 +37,9 @@ type Hub struct {
 	readers int
 	changed chan struct{} // closed at the next message
 }
+
+// Filter returns the part of a message that a token with a Scope may see, or nil for none of it.
+type Filter func(s Scope, kind string, data []byte) []byte
 
 type message struct {
 	kind string
@@ -114,6 +120,7 @@ func (h *Hub) leave() {
 type reader struct {
 	at    uint64 // number of the message to come; 0: none is of use
 	ticks uint64
+	scope Scope
 }
 
 // resume finds the place after an id.
@@ -129,22 +136,44 @@ func (h *Hub) resume(id string) reader {
 // take is what a reader has not had yet, as it is written. The channel is closed when
 // there is more.
 func (h *Hub) take(r *reader) (text []byte, more <-chan struct{}) {
+	text, unread, tick, more := h.advance(r)
+	first := r.at - uint64(len(unread))
+	for i, m := range unread {
+		if data := h.visible(r.scope, m); data != nil {
+			text = fmt.Appendf(text, "id: %s-%d\nevent: %s\ndata: %s\n\n", h.boot, first+uint64(i), m.kind, data)
+		}
+	}
+	if data := h.visible(r.scope, message{"tick", tick}); data != nil {
+		text = fmt.Appendf(text, "event: tick\ndata: %s\n\n", data)
+	}
+	return text, more
+}
+
+// advance moves a reader to the end of the ring, and returns what it has passed. Messages are never
+// overwritten, so they can be filtered without the lock.
+func (h *Hub) advance(r *reader) (reset []byte, unread []message, tick []byte, more <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	first := h.next - uint64(len(h.ring))
 	if r.at < first || r.at > h.next || r.at == 0 {
 		r.at = h.next
-		text = fmt.Appendf(text, "id: %s-%d\nevent: reset\ndata: {}\n\n", h.boot, h.next-1)
+		reset = fmt.Appendf(nil, "id: %s-%d\nevent: reset\ndata: {}\n\n", h.boot, h.next-1)
 	}
-	for ; r.at < h.next; r.at++ {
-		m := h.ring[r.at-first]
-		text = fmt.Appendf(text, "id: %s-%d\nevent: %s\ndata: %s\n\n", h.boot, r.at, m.kind, m.data)
-	}
+	unread, r.at = h.ring[r.at-first:], h.next
 	if r.ticks != h.ticks {
-		r.ticks = h.ticks
-		text = fmt.Appendf(text, "event: tick\ndata: %s\n\n", h.tick)
+		r.ticks, tick = h.ticks, h.tick
 	}
-	return text, h.changed
+	return reset, unread, tick, h.changed
+}
+
+func (h *Hub) visible(s Scope, m message) []byte {
+	switch {
+	case !s.Limited():
+		return m.data
+	case h.Filter == nil:
+		return nil
+	}
+	return h.Filter(s, m.kind, m.data)
 }
 
 // Serve writes the stream until the reader leaves, may not read any more, or takes too
@@ -164,6 +193,7 @@ func (h *Hub) Serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Accel-Buffering", "no")
 	w.Header().Set("Cache-Control", "no-store, no-transform")
 	place := h.resume(r.Header.Get("Last-Event-ID"))
+	place.scope = Who(r).Scope
 	text := fmt.Appendf(nil, "retry: %d\n\n", retryTime.Milliseconds())
 	alive := time.NewTicker(aliveEvery)
 	defer alive.Stop()

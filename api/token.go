@@ -23,6 +23,7 @@ type Token struct {
 	Expires time.Time `json:"expires,omitzero"`
 	// NoConsole keeps an operator out of guests.
 	NoConsole bool `json:"no_console,omitempty"`
+	Scope
 }
 
 // tokenPrefix tells tokens of the API from those that let hosts join, for people and for

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +24,8 @@ func setCommand() *cobra.Command {
 			if err := absoluteDisc(&s); err != nil {
 				return err
 			}
+			empty := func(name string) bool { return name == "" }
+			s.Labels, s.Groups = slices.DeleteFunc(s.Labels, empty), slices.DeleteFunc(s.Groups, empty)
 			q := nodeapi.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
 			if len(q.Settings) == 0 {
 				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}
@@ -54,8 +57,9 @@ func setCommand() *cobra.Command {
 				if c.Flags().Changed("network") {
 					printCards(w, v.Name, v.Spec)
 				}
-				delete(q.Settings, "on_crash") // it applies at once
-				delete(q.Settings, "backups")  // likewise
+				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread"} {
+					delete(q.Settings, atOnce)
+				}
 				if v.Power && len(q.Settings) > 0 {
 					fmt.Fprintln(w, "Copies that are running keep their settings. New copies get these, after tandem migrate or the next start.")
 				}
@@ -64,7 +68,8 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
-		"--backups and --on-crash apply at once.\n\n" +
+		"--backups and --on-crash apply at once. So do --host, --label, --group and --spread, for the cluster's\n" +
+		"next choice of a host. --label and --group replace the whole list, and an empty value clears it.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on --network, --mmu, --memory-target, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards.\n\n" +
@@ -87,7 +92,7 @@ func take[T any](changes vmspec.Changes, name string, value *T) *T {
 
 // printSettings prints the settings that differ from their defaults, except for the VM's size and network.
 func printSettings(w io.Writer, s registry.Spec) {
-	s.CPUs, s.Memory, s.Target, s.Network = 0, 0, 0, ""
+	s.CPUs, s.Memory, s.Target, s.Network, s.Labels = 0, 0, 0, "", s.OperatorLabels()
 	for _, setting := range vmspec.Describe(s) {
 		fmt.Fprintf(w, "%s\t%s\n", setting[0], setting[1])
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,10 +51,17 @@ func tokenCommand() *cobra.Command {
 }
 
 func roleOf(t api.Token) string {
+	text := t.Role.String()
 	if t.NoConsole {
-		return t.Role.String() + ", no consoles"
+		text += ", no consoles"
 	}
-	return t.Role.String()
+	if t.Limited() {
+		text += ", VMs " + strings.Join(t.VMs, " ")
+	}
+	if len(t.Images) > 0 {
+		text += ", images " + strings.Join(t.Images, " ")
+	}
+	return text
 }
 
 func minute(t time.Time) string {
@@ -78,6 +86,9 @@ func tokenCreate() *cobra.Command {
 			if c.Flags().Changed("expires") && expires < time.Second {
 				return usageError{fmt.Errorf("--expires %v: give at least 1s", expires)}
 			}
+			if err := q.Check(); err != nil {
+				return usageError{err}
+			}
 			q.Seconds = int64(expires / time.Second)
 			t, err := a.client().CreateToken(ctx, q)
 			if err != nil {
@@ -88,11 +99,16 @@ func tokenCreate() *cobra.Command {
 	c.Long = "The view role has read-only access. The operate role can also start, stop and migrate VMs, evacuate\n" +
 		"hosts and, unless --no-console is given, open consoles, where many guests offer a root shell. The\n" +
 		"admin role can also create and delete VMs, hosts and tokens.\n\n" +
+		"With --vm the token sees and changes only the VMs whose names match, and nothing that belongs to\n" +
+		"the whole cluster. As an admin it creates VMs only with replicated disks, and only from images\n" +
+		"whose names match --vm or --image. Hosts with an older tandem refuse such a token.\n\n" +
 		"The token is printed only once. The cluster stores only its hash."
 	f := c.Flags()
 	f.StringVar(&role, "role", "", "view, operate or admin")
 	f.StringVar(&q.Name, "name", "", "label that says who the token is for; default: the role")
 	f.BoolVar(&q.NoConsole, "no-console", false, "let an operator manage VMs but not see or change the inside of a guest")
+	f.StringArrayVar(&q.VMs, "vm", nil, "limit the token to the VMs whose names match this pattern, in which * stands for any characters; may be repeated")
+	f.StringArrayVar(&q.Images, "image", nil, "with --vm: also let it create VMs from the images whose names match this pattern; may be repeated")
 	f.DurationVar(&expires, "expires", 0, "lifetime of the token, for example 24h; default: valid until revoked")
 	return c
 }

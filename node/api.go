@@ -55,10 +55,11 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms", Role: api.View, Do: n.reporter.GetVMs},
 		{Pattern: "GET /v1/here/vms", Role: api.View, Do: n.reporter.GetVMsHere},
 		{Pattern: "POST /v1/here/accept-drive", Role: api.Admin, Do: n.local.PostAcceptDrive},
-		{Pattern: "POST /v1/vms", Role: api.Admin, Do: n.creator.PostVM},
+		{Pattern: "POST /v1/vms", Role: api.Admin, Do: n.records.Once(n.creator.PostVM)},
 		{Pattern: "GET /v1/vms/{name}", Role: api.View, Do: n.reporter.GetVM},
 		{Pattern: "PATCH /v1/vms/{name}", Role: api.Operate, Do: n.editor.PatchVM},
 		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: n.editor.DeleteVM},
+		{Pattern: "GET /v1/vms/{name}/wait", Role: api.View, Do: n.reporter.GetWait},
 		{Pattern: "GET /v1/vms/{name}/events", Role: api.View, Do: n.records.GetEvents},
 		{Pattern: "GET /v1/vms/{name}/samples", Role: api.View, Do: n.sampler.GetSamples},
 		{Pattern: "GET /v1/vms/{name}/history", Role: api.View, Do: n.sampler.GetHistory},
@@ -70,8 +71,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: api.View, Do: n.planner.GetMoveGaps},
 		{Pattern: "POST /v1/vms/{name}/resize", Role: api.Operate, Do: n.drives.PostResize},
 		{Pattern: "POST /v1/vms/{name}/memory", Role: api.Operate, Do: n.editor.PostMemory},
-		{Pattern: "POST /v1/vms/{name}/attach", Role: api.Operate, Do: n.drives.PostAttach},
-		{Pattern: "POST /v1/vms/{name}/detach", Role: api.Operate, Do: n.drives.PostDetach},
+		{Pattern: "POST /v1/vms/{name}/attach", Role: api.Operate, Do: n.records.Once(n.drives.PostAttach)},
+		{Pattern: "POST /v1/vms/{name}/detach", Role: api.Operate, Do: n.records.Once(n.drives.PostDetach)},
 		{Pattern: "PUT /v1/vms/{name}/cdrom", Role: api.Admin, Do: n.editor.PutCDROM},
 		{Pattern: "DELETE /v1/vms/{name}/cdrom", Role: api.Operate, Do: n.editor.DeleteCDROM},
 		{Pattern: "POST /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.drives.PostDiskMove},
@@ -86,7 +87,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/snapshots/{snapshot}/restore", Role: api.Admin, Do: n.filler.PostRestoreSnapshot},
 		{Pattern: "GET /v1/vms/{name}/snapshots/{snapshot}/export", Role: api.Admin, Serve: n.transfer.GetExport},
 		{Pattern: "POST /v1/snapshots/import", Role: api.Admin, Serve: n.creator.PostImport},
-		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.creator.PostClone},
+		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.records.Once(n.creator.PostClone)},
 		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: n.editor.PostPin},
 		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: n.scheduler.PutSchedule},
 		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: api.Admin, Do: n.scheduler.DeleteSchedule},
@@ -95,6 +96,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/test-failover", Role: api.Operate, Do: n.relay.PostCommand("test-failover")},
 		{Pattern: "POST /v1/vms/{name}/shutdown", Role: api.Operate, Do: n.relay.PostCommand("shutdown")},
 		{Pattern: "POST /v1/vms/{name}/start-stale", Role: api.Admin, Do: n.drives.PostStaleStart},
+		{Pattern: "GET /v1/images", Role: api.View, Do: n.finder.GetImages},
 		{Pattern: "GET /v1/disks", Role: api.View, Do: n.storage.GetDisks},
 		{Pattern: "DELETE /v1/disks/{disk}", Role: api.Admin, Do: n.drives.DeleteDisk},
 		{Pattern: "GET /v1/metrics", Role: api.View, Serve: n.metricsHandler().ServeHTTP},
@@ -102,10 +104,15 @@ func (n *Node) routes() []api.Route {
 	}
 }
 
+// apiServer serves the routes within the limits of each token.
+func (n *Node) apiServer() *api.Server {
+	return api.New(access.GuardScopes(access.GuardGuests(n.routes()), n.records), web.Handler(), n.gate.FindToken, n.gate.NoteChange)
+}
+
 // serveAPI opens the socket, in place of one that a daemon before us left, and the
 // address for others, if one was given.
 func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
-	s := api.New(access.GuardGuests(n.routes()), web.Handler(), n.gate.FindToken, n.gate.NoteChange)
+	s := n.apiServer()
 	path := filepath.Join(n.local.Run, nodeapi.Socket)
 	os.Remove(path)
 	ln, err := net.Listen("unix", path)
@@ -127,6 +134,7 @@ func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 
 // serveImages adds the routes by which hosts get boot files and image disks from each other.
 func (n *Node) serveImages(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+peers.PeerPath+"images", n.peers.Known(api.Answer(n.finder.GetImagesHere)))
 	mux.HandleFunc("POST "+peers.PeerPath+"images/find", n.peers.Known(api.Answer(n.finder.PostFindHere)))
 	mux.HandleFunc("POST "+peers.PeerPath+"images/fetch", n.peers.Known(api.Answer(n.cache.PostFetchHere)))
 	mux.HandleFunc("POST "+peers.PeerPath+"images/disc", n.peers.Known(api.Answer(n.cache.PostDiscHere)))
@@ -135,11 +143,13 @@ func (n *Node) serveImages(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+peers.PeerPath+"images/disk-ranges", n.peers.Known(api.Answer(n.finder.GetImageRanges)))
 }
 
-// metricsHandler answers with all metrics, as Prometheus reads them.
+// metricsHandler answers with the metrics that the caller may see, as Prometheus reads them.
 func (n *Node) metricsHandler() http.Handler {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(metrics.NewCollector(n.records, n.health, n.table), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		promhttp.HandlerFor(metrics.Within(api.Who(r).Scope, reg), promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	})
 }
 
 // serveMetrics serves Prometheus, if an address was given.

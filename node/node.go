@@ -119,6 +119,7 @@ func New(opt local.Options) (*Node, error) {
 	rc := records.NewRecords(lh)
 	ps := peers.NewPeers(lh, rc)
 	n := &Node{local: lh, records: rc, peers: ps, hub: api.NewHub(samples.KeptMessages)}
+	n.hub.Filter = access.NarrowMessage
 	n.health = health.NewMonitor(lh, rc)
 	n.cache = bootfiles.NewCache(lh, rc, ps)
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)

@@ -40,6 +40,12 @@ func NewClient(run string) *Client {
 	return c
 }
 
+// NewClientOver returns a Client whose transport chooses the daemon and authenticates. It can't open consoles.
+func NewClientOver(t http.RoundTripper) *Client { return &Client{http: http.Client{Transport: t}} }
+
+// IdempotencyKey is the header that makes it safe to repeat a request that creates or clones a VM, or attaches or detaches a disk.
+const IdempotencyKey = "Idempotency-Key"
+
 func (c *Client) call(ctx context.Context, method, path string, in, out any) error {
 	var body bytes.Buffer
 	if in != nil {
@@ -382,7 +388,7 @@ func Missing(err error) bool {
 const unconfirmedText = "; this must be confirmed"
 
 func NeedsConfirmation(format string, args ...any) error {
-	return api.Failf(http.StatusConflict, format+unconfirmedText, args...)
+	return api.Failure{Code: http.StatusConflict, Reason: api.NeedsConfirmation, Err: fmt.Errorf(format+unconfirmedText, args...)}
 }
 
 // Unconfirmed reports whether a request was refused only for want of "force", and why that is needed.

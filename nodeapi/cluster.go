@@ -227,6 +227,8 @@ type TokenRequest struct {
 	Seconds int64    `json:"expires_in_seconds,omitempty"` // 0: never
 
 	NoConsole bool `json:"no_console,omitempty"` // an operator may not join consoles; an admin may in any case
+
+	api.Scope
 }
 
 // MadeToken is a token that was made; its text is told this once.

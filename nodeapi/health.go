@@ -112,6 +112,11 @@ type NotificationTarget struct {
 	Address string `json:"address"`
 	Waiting int    `json:"waiting"`           // messages that it has not taken yet
 	Trouble string `json:"trouble,omitempty"` // why the last attempt failed
+
+	SMTP   string   `json:"smtp,omitempty"`
+	From   string   `json:"from,omitempty"`
+	To     []string `json:"to,omitempty"`
+	Digest string   `json:"digest,omitempty"` // notify.Target.Digest
 }
 
 func notificationPath(name string) string { return "/notifications/" + url.PathEscape(name) }

@@ -3,6 +3,7 @@
 package notify
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/mail"
@@ -77,6 +78,11 @@ func (t Target) Mailboxes() (from *mail.Address, to []*mail.Address, err error) 
 		return nil, nil, fmt.Errorf("the sender %.200q is not valid: write it as NAME@DOMAIN", t.From)
 	}
 	return from, to, nil
+}
+
+// Digest changes with any field. So whoever knows the secrets can tell that the target still has them.
+func (t Target) Digest() string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", append([]string{t.Name, t.Webhook, t.SMTP, t.Password, t.From}, t.To...))))
 }
 
 // String leaves out the password, and the path of a webhook, which often is a secret.

@@ -100,4 +100,8 @@ type APIToken struct {
 	Expires time.Time `json:"expires,omitzero"`
 
 	NoConsole bool `json:"no_console,omitempty"` // it may not join consoles
+
+	// A token that is limited to some VMs has patterns of names, and a Role that older daemons don't know.
+	VMs    []string `json:"vms,omitempty"`
+	Images []string `json:"images,omitempty"`
 }

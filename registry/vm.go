@@ -19,6 +19,7 @@ type VM struct {
 
 	Detached    []DetachedDisk `json:"detached,omitempty"`
 	DiskChanges []DiskChange   `json:"disk_changes,omitempty"` // the oldest first
+	Requests    []string       `json:"requests,omitempty"`     // digests of the latest ones that had an idempotency key
 
 	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }

@@ -142,6 +142,8 @@ func (v value) String() string {
 	switch p := v.pointer().(type) {
 	case *int64:
 		return FormatSize(*p)
+	case *[]string:
+		return strings.Join(*p, ", ")
 	case **bool:
 		return strconv.FormatBool(*p == nil || **p)
 	}

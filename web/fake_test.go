@@ -48,7 +48,7 @@ func newFake(t *testing.T) *fake {
 		f.tokens[r], f.known[k.ID] = text, k
 	}
 	f.state()
-	s := api.New(f.routes(), Handler(), func(id string) (api.Token, bool) {
+	s := api.New(openToLimited(f.routes()), Handler(), func(id string) (api.Token, bool) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		k, ok := f.known[id]

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package access serves the API to other machines, keeps its tokens, and decides which requests reach the inside of a guest.
+// Package access serves the API to other machines, keeps its tokens, and decides which requests reach the inside of a guest,
+// or anything outside a token's scope.
 package access
 
 import (
@@ -27,7 +28,6 @@ import (
 	"tandem/node/peers"
 	"tandem/node/records"
 	"tandem/nodeapi"
-	"tandem/registry"
 )
 
 // Gate serves the API to other machines, and keeps its tokens.
@@ -104,11 +104,6 @@ const (
 	maxTokenLife = 10 * 365 * 24 * time.Hour
 )
 
-func TokenOf(t registry.APIToken) (api.Token, bool) {
-	role, err := api.ParseRole(t.Role)
-	return api.Token{ID: t.ID, Name: t.Name, Role: role, Hash: t.Hash, Made: t.Made, Expires: t.Expires, NoConsole: t.NoConsole}, err == nil
-}
-
 // FindToken looks a token up in the newest look at etcd. While etcd does not answer,
 // tokens are good as they were.
 func (gt *Gate) FindToken(id string) (api.Token, bool) {
@@ -150,6 +145,9 @@ func (gt *Gate) PostAPIToken(r *http.Request) (any, error) {
 	case q.Seconds < 0 || q.Seconds > int64(maxTokenLife/time.Second):
 		return nil, api.Refuse("a lifetime of %d seconds: give 1 second to ten years, or omit it for a token that does not expire", q.Seconds)
 	}
+	if err := q.Check(); err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
 	c, s, err := gt.records.Look(r.Context())
 	if err != nil {
 		return nil, err
@@ -158,8 +156,8 @@ func (gt *Gate) PostAPIToken(r *http.Request) (any, error) {
 		return nil, api.Refuse("there are already %d tokens, which is the limit: revoke some first", len(s.Tokens))
 	}
 	text, t := api.NewToken(name, q.Role, time.Now(), life)
-	t.NoConsole = q.NoConsole
-	if err := c.PutAPIToken(r.Context(), registry.APIToken{ID: t.ID, Name: t.Name, Role: t.Role.String(), Hash: t.Hash, Made: t.Made, Expires: t.Expires, NoConsole: t.NoConsole}); err != nil {
+	t.NoConsole, t.Scope = q.NoConsole, q.Scope
+	if err := c.PutAPIToken(r.Context(), recordOf(t)); err != nil {
 		return nil, err
 	}
 	gt.awaitToken(r.Context(), t.ID, true)

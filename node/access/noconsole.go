@@ -3,9 +3,7 @@
 package access
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -59,6 +57,7 @@ var SettingReachesGuest = map[string]bool{
 	"backups": false, "cdrom": false, "clone_rate": false, "code_cache": false, "cpus": false, "disk_error": false, "engine": false,
 	"hang_timeout": false, "host_mmu": false, "max_lag": false, "memory": false, "memory_target": false, "mmu": false, "more_networks": false,
 	"network": false, "on_crash": false, "on_divergence": false, "service_port": false, "timeout": false, "uuid": false,
+	"cpu_model": false, "groups": false, "host": false, "labels": false, "max_delay": false, "spread": false,
 }
 
 func settingsAccess(q nodeapi.VMChange) string {
@@ -84,10 +83,7 @@ func unless(harmless bool, how string) string {
 // byRequest judges a body as the route will decode it, and leaves it for the route to read.
 func byRequest[T any](judge func(T) string) guestAccess {
 	return func(r *http.Request) string {
-		body, _ := io.ReadAll(r.Body) // api.Answer has it in memory
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		q, err := api.Read[T](r)
-		r.Body = io.NopCloser(bytes.NewReader(body))
+		q, err := api.Peek[T](r)
 		if err != nil {
 			return "" // the route refuses it
 		}

@@ -34,7 +34,7 @@ func (nt *Notifier) GetNotifications(r *http.Request) (any, error) {
 	list := []nodeapi.NotificationTarget{}
 	err := nt.editLedger(r.Context(), func(l *notify.Ledger) error {
 		for _, t := range l.Targets {
-			info := nodeapi.NotificationTarget{Name: t.Name, Address: t.String()}
+			info := nodeapi.NotificationTarget{Name: t.Name, Address: t.String(), SMTP: t.SMTP, From: t.From, To: t.To, Digest: t.Digest()}
 			for _, d := range l.Outbox {
 				if trouble, waits := d.Troubles[t.Name]; waits {
 					info.Waiting, info.Trouble = info.Waiting+1, cmp.Or(info.Trouble, trouble)

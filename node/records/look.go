@@ -62,6 +62,7 @@ func (rc *Records) Edit(ctx context.Context, vm string, change func(*registry.VM
 		v.Revision++
 		v.Spec.Disks, v.Spec.Sizes = slices.Clone(v.Spec.Disks), slices.Clone(v.Spec.Sizes)
 		change(&v)
+		v.NoteRequest(RequestOf(ctx))
 		if err = c.SaveVM(ctx, s, v); err == nil {
 			return v, nil
 		}

@@ -128,7 +128,7 @@ func AllReplicated(v registry.VM) []string {
 
 // ReplicatedLabel is among the labels of each VM that has had a replicated disk, and each host that
 // can keep such disks has it. So a daemon of an older version never starts such a VM.
-const ReplicatedLabel = "replicated disks"
+const ReplicatedLabel = registry.ReplicatedLabel
 
 // FlushOne is the option by which a flush does not wait for the backup's disk.
 const FlushOne = "flush=one"

@@ -20,7 +20,7 @@ import (
 
 // FirmwareLabel is among the labels of each VM that boots through UEFI or BIOS firmware, and each host that can
 // run such a VM has it. A daemon of an older release gives it to no host, so it never starts such a VM.
-const FirmwareLabel = "x86-64 firmware"
+const FirmwareLabel = registry.FirmwareLabel
 
 func BootsPCFirmware(s registry.Spec) bool { return slices.Contains(s.Labels, FirmwareLabel) }
 

@@ -10,6 +10,7 @@ import (
 	"tandem/api"
 	"tandem/cluster"
 	"tandem/node/local"
+	"tandem/node/observe"
 	"tandem/nodeapi"
 	"tandem/registry"
 )
@@ -51,7 +52,7 @@ func (rp *Reporter) placeNew(s *registry.Snapshot, v registry.VM) (string, error
 
 // TryVM says what would come of a new VM's start now.
 func (rp *Reporter) TryVM(s *registry.Snapshot, v registry.VM) (nodeapi.VMInfo, error) {
-	if err := s.Free(v.Name); err != nil {
+	if err := observe.CheckFree(s, v.Name); err != nil {
 		return nodeapi.VMInfo{}, err
 	}
 	v.Power = true

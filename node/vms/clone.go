@@ -45,8 +45,8 @@ func (cr *Creator) PostClone(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, api.Fail(http.StatusBadRequest, err)
 	}
-	if err := s.Free(v.Name); err != nil {
-		return nil, api.Fail(http.StatusConflict, err)
+	if err := observe.CheckFree(s, v.Name); err != nil {
+		return nil, err
 	}
 	host, f := cr.records.Self(), disks.Filling{Slots: slots, Of: old.Name, Snapshot: q.Snapshot, Empty: true, Start: q.Start}
 	runs := observe.IsThere(observe.InstanceOf(s, old).Primary)

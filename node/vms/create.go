@@ -92,7 +92,7 @@ func (cr *Creator) PostVM(r *http.Request) (any, error) {
 	if q.DryRun {
 		return cr.reporter.TryVM(s, v)
 	}
-	if err := s.Free(v.Name); err != nil {
+	if err := observe.CheckFree(s, v.Name); err != nil {
 		return nil, err
 	}
 	host := cmp.Or(adopted.host, cr.records.Self())
@@ -155,6 +155,7 @@ func (cr *Creator) enroll(ctx context.Context, c *etcd.Client, s *registry.Snaps
 	if err != nil {
 		return err
 	}
+	v.NoteRequest(records.RequestOf(ctx))
 	return c.CreateVM(ctx, s, v, secrets)
 }
 

@@ -59,6 +59,9 @@ func (ed *Editor) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.
 	if err := q.Settings.Apply(&v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	if q.Settings["labels"] != nil {
+		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
+	}
 	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM {
 		specs.DropDrives(&v.Spec)
 	}

@@ -2,7 +2,7 @@
 // The cluster at a glance.
 
 import { h, put, seconds, rate, flow, bytes, percent } from "./dom.js";
-import { state, newest, loadSamples } from "./store.js";
+import { state, limited, newest, loadSamples } from "./store.js";
 import { nodeActions } from "./actions.js";
 import { createButton } from "./create.js";
 import { spark } from "./plot.js";
@@ -95,13 +95,13 @@ function host(n) {
     c && failed(c) && h("p", { class: "bad-text small" }, trouble(c)),
     h("p", { class: "muted small" }, [n.address, n.domain && "domain " + n.domain, n.etcd && "etcd " + n.etcd, n.evacuation && "evacuated", n.cordoned && "cordoned", n.program && "tandem " + n.program].filter(Boolean).join(" · ")),
     !n.witness && [
-      h("p", {}, `${n.primaries} primar${n.primaries === 1 ? "y" : "ies"}, ${n.backups} backup${n.backups === 1 ? "" : "s"} · ${n.cpus} CPUs`),
+      h("p", {}, limited() ? `${n.cpus} CPUs` : `${n.primaries} primar${n.primaries === 1 ? "y" : "ies"}, ${n.backups} backup${n.backups === 1 ? "" : "s"} · ${n.cpus} CPUs`),
       h("meter", { min: 0, max: 1, value: part.toFixed(3), "aria-label": "memory used" }),
       h("p", { class: "muted small" }, n.memory ? `${bytes(n.memory_left)} of ${bytes(n.memory)} memory left` : "memory unknown"),
       n.disk_size > 0 && [h("meter", { min: 0, max: 1, high: 0.9, optimum: 0, value: (1 - (n.disk_free || 0) / n.disk_size).toFixed(3), "aria-label": "disk space used" }),
         h("p", { class: "muted small" }, `${bytes(n.disk_free || 0)} of ${bytes(n.disk_size)} free for disks`)],
     ],
-    h("div", { class: "actions" }, nodeActions(n)));
+    !limited() && h("div", { class: "actions" }, nodeActions(n)));
 }
 
 // What needs somebody comes first.

@@ -16,6 +16,9 @@ const changed = (what, name) => listeners.forEach((f) => f(what, name));
 
 export const may = (role) => !!state.me && roles.indexOf(state.me.role) >= roles.indexOf(role);
 
+// limited says that the token is for some VMs only, so that it cannot change hosts or see the outages of the cluster.
+export const limited = () => !!state.me?.vms;
+
 export class Problem extends Error {
   constructor(status, text) {
     super(text);
@@ -128,7 +131,7 @@ async function reload(s) {
     const known = [...state.events.keys()].filter((name) => state.vms.has(name));
     state.events.clear();
     await Promise.all([...new Set([...known, ...state.vms.keys()].slice(0, 100))].map(loadEvents));
-    state.outages = await ask("GET", "/events");
+    state.outages = limited() ? [] : await ask("GET", "/events");
     await Promise.all([...state.samples.keys()].map((name) => loadSamples(name)));
   } catch (e) {
     if (e.status === 503) await loadWithoutEtcd().catch(() => {});

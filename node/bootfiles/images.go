@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bootfiles
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+
+	"tandem/node/peers"
+	"tandem/nodeapi"
+)
+
+// GetImages lists the named images of the hosts that run VMs. It leaves out hosts that do not answer.
+func (bf *Finder) GetImages(r *http.Request) (any, error) {
+	_, s, err := bf.records.Look(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	list, err := bf.imagesHere()
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range peers.AskEach[[]nodeapi.ImageInfo](r.Context(), bf.peers, s, "images") {
+		list = append(list, a.Value...)
+	}
+	slices.SortFunc(list, func(a, b nodeapi.ImageInfo) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host))
+	})
+	return list, nil
+}
+
+// GetImagesHere answers another host's GetImages.
+func (bf *Finder) GetImagesHere(*http.Request) (any, error) { return bf.imagesHere() }
+
+func (bf *Finder) imagesHere() ([]nodeapi.ImageInfo, error) {
+	list := []nodeapi.ImageInfo{}
+	if bf.local.Witness {
+		return list, nil
+	}
+	entries, err := bf.local.ImageStore().List()
+	for _, e := range entries {
+		list = append(list, nodeapi.ImageInfo{Name: e.Name, Host: bf.records.Self(), Arch: string(e.Arch), Source: e.Source, DiskSize: e.Disk, Problem: e.Problem})
+	}
+	return list, err
+}

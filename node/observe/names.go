@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package observe
+
+import (
+	"net/http"
+
+	"tandem/api"
+	"tandem/registry"
+)
+
+// CheckFree refuses a name that a VM has.
+func CheckFree(s *registry.Snapshot, name string) error {
+	if err := s.Free(name); err != nil {
+		return api.Failure{Code: http.StatusConflict, Reason: api.VMExists, Err: err}
+	}
+	return nil
+}

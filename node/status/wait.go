@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"time"
+
+	"tandem/api"
+	"tandem/cluster"
+	"tandem/node/local"
+	"tandem/nodeapi"
+)
+
+// How long one request waits.
+const (
+	defaultWait = 30 * time.Second
+	longestWait = 10 * time.Minute
+)
+
+// conditions are what a client can wait for. A VM that does not exist meets only nodeapi.UntilGone.
+var conditions = map[nodeapi.Condition]func(nodeapi.VMInfo) bool{
+	nodeapi.UntilFilled: func(v nodeapi.VMInfo) bool { return v.Filling == nil },
+	nodeapi.UntilRunning: func(v nodeapi.VMInfo) bool {
+		return v.Power && v.Primary != nil && v.Primary.State == cluster.Running.String()
+	},
+	nodeapi.UntilProtected: func(v nodeapi.VMInfo) bool { return v.Power && v.Protected && v.BackupsReady >= v.BackupsWanted },
+	nodeapi.UntilOff:       nodeapi.VMInfo.Off,
+	nodeapi.UntilGone:      func(nodeapi.VMInfo) bool { return false },
+}
+
+// GetWait answers like GetVM as soon as the VM meets a condition. It keeps waiting while etcd is silent.
+func (rp *Reporter) GetWait(r *http.Request) (any, error) {
+	until := nodeapi.Condition(r.URL.Query().Get("for"))
+	if conditions[until] == nil {
+		return nil, api.Refuse("for=%.40s: choose filled, running, protected, off or gone", until)
+	}
+	text := cmp.Or(r.URL.Query().Get("timeout"), defaultWait.String())
+	limit, err := time.ParseDuration(text)
+	if err != nil || limit < 0 || limit > longestWait {
+		return nil, api.Refuse("timeout=%.40s: give a duration from 0s to %v", text, longestWait)
+	}
+	ctx, cancel := api.While(r)
+	defer cancel()
+	for end := time.Now().Add(limit); ; {
+		answer, final, err := rp.check(r, until)
+		if final || !time.Now().Before(end) {
+			return answer, err
+		}
+		select {
+		case <-ctx.Done():
+			return answer, err
+		case <-time.After(local.Tick):
+		}
+	}
+}
+
+// check returns what GetWait would answer now, and whether there is no point in waiting longer.
+func (rp *Reporter) check(r *http.Request, until nodeapi.Condition) (answer any, final bool, err error) {
+	answer, err = rp.GetVM(r)
+	v, _ := answer.(nodeapi.VMInfo)
+	switch {
+	case nodeapi.Missing(err) && until == nodeapi.UntilGone:
+		return struct{}{}, true, nil
+	case err != nil:
+		return nil, nodeapi.Missing(err), err
+	case conditions[until](v):
+		return v, true, nil
+	case v.Filling != nil && v.Filling.Over != "" && !v.Filling.Intact && until != nodeapi.UntilGone,
+		v.Filling != nil && v.Filling.Over != "" && until == nodeapi.UntilFilled:
+		return nil, true, api.Failure{Code: http.StatusConflict, Reason: api.FillingFailed, Err: fmt.Errorf("%s: %s", v.Name, v.Detail)}
+	}
+	err = fmt.Errorf("%s is not %s yet (%s): tandem events %s shows what has happened", v.Name, until, nodeapi.Joined(v.Status, v.Detail), v.Name)
+	return nil, false, api.Failure{Code: http.StatusConflict, Reason: api.NotYet, Err: err}
+}
