@@ -104,8 +104,14 @@ func sameScreenshot(t *testing.T, v *vnctest.Client, args ...string) {
 // tandem run says how to see its screen, and that command works.
 func TestScreenOfRun(t *testing.T) {
 	t.Parallel()
+	typesOnScreen(t)
+}
+
+func typesOnScreen(t *testing.T, flags ...string) {
+	t.Helper()
 	dir := typewriter(t)
-	vm := exec.CommandContext(t.Context(), binary(t), "run", "--firmware", "bios", "--memory", "64M", "--network", "none", "--disk", filepath.Join(dir, "disk.raw"))
+	vm := exec.CommandContext(t.Context(), binary(t), append([]string{"run", "--firmware", "bios", "--memory", "64M", "--network", "none",
+		"--disk", filepath.Join(dir, "disk.raw")}, flags...)...)
 	stderr, _ := vm.StderrPipe()
 	if err := vm.Start(); err != nil {
 		t.Fatal(err)

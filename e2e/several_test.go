@@ -5,6 +5,7 @@
 package e2e
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -29,7 +30,8 @@ type troop struct {
 
 // newTroop boots a VM. With TANDEM_DISK=replicated each copy has a disk of its own.
 func newTroop(t *testing.T, o stage.Options) *troop {
-	o.Tandem, o.Memory, o.VMs, o.Replicated = binary(t), "384M", []string{siegeVM}, os.Getenv("TANDEM_DISK") == "replicated"
+	o.Tandem, o.Memory, o.VMs = binary(t), cmp.Or(o.Memory, "384M"), []string{siegeVM}
+	o.Replicated = o.Replicated || os.Getenv("TANDEM_DISK") == "replicated"
 	s, err := stage.New(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -142,9 +144,7 @@ func TestTwoOfThree(t *testing.T) {
 
 // besiegeTroop repeats a round under PostgreSQL, and then checks every acknowledged commit.
 func besiegeTroop(t *testing.T, round func(p *troop)) {
-	if os.Getenv("TANDEM_CHAOS") == "" {
-		t.Skip("a long trial: see make help")
-	}
+	skipTrial(t)
 	g, err := postgresGuest.Make(t.Context(), binary(t), image.NewProgress(os.Stderr))
 	if err != nil {
 		t.Fatal(err)

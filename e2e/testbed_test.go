@@ -7,7 +7,6 @@ package e2e
 import (
 	"bufio"
 	"cmp"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -40,33 +39,59 @@ const (
 	bedEnd   = "test bed: exit status "
 )
 
-// onKVM reports whether the calling test can go on, because this host has KVM. Otherwise it runs the test in the
-// test bed, and returns false. The test may use the demo's x86-64 guest, and the kinds of firmware that are named.
-func onKVM(t *testing.T, firmware ...string) bool {
+// testBed collects the files that a test needs beside the demo's x86-64 guest.
+type testBed struct {
+	t     *testing.T
+	files map[string]string // the host's, by their paths in the bed
+}
+
+func newTestBed(t *testing.T) testBed {
+	t.Helper()
+	if runtime.GOARCH != "amd64" {
+		t.Skip("the KVM engine needs an x86-64 host")
+	}
+	return testBed{t, map[string]string{}}
+}
+
+func inTestBed() bool { return os.Getenv(bedVariable) == "inside" }
+
+// file returns the path of a file that build makes with the host's tools.
+func (b testBed) file(name string, build func() string) string {
+	if inTestBed() {
+		return "/bed/" + name
+	}
+	b.files["/bed/"+name] = build()
+	return b.files["/bed/"+name]
+}
+
+func (b testBed) firmware(kind string) {
+	b.t.Helper()
+	path, err := debian.FetchFirmware(b.t.Context(), kind, debian.Options{})
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.files[bedCache+"/firmware/"+kind+".zip"] = path
+}
+
+// hasKVM reports whether the calling test can go on. If this host has no KVM, it runs the test in the test bed and
+// returns false.
+func (b testBed) hasKVM() bool {
+	t := b.t
 	t.Helper()
 	switch {
 	case kvm.HasHardware():
 		return true
-	case os.Getenv(bedVariable) == "inside":
+	case inTestBed():
 		t.Fatal("the test bed's processor has no AMD-V")
-	case runtime.GOARCH != "amd64":
-		t.Skip("the KVM engine needs an x86-64 host")
 	}
 	img := guestFor(t, image.AMD64)
-	files := map[string]string{"/bed/tandem": binary(t), "/bed/test": os.Args[0], "/bed/init": bedScript(t)}
+	b.files["/bed/tandem"], b.files["/bed/test"], b.files["/bed/init"] = binary(t), os.Args[0], bedScript(t)
 	from, _ := imageDirs[image.AMD64]()
 	for _, name := range []string{"kernel", "initrd", "image.json", "disk.raw"} {
-		files[bedCache+"/images/demo-amd64/"+name] = filepath.Join(from, name)
+		b.files[bedCache+"/images/demo-amd64/"+name] = filepath.Join(from, name)
 	}
-	for _, kind := range firmware {
-		path, err := debian.FetchFirmware(t.Context(), kind, debian.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		files[bedCache+"/firmware/"+kind+".zip"] = path
-	}
-	addKVMModules(t, img, files)
-	addFiles(t, filepath.Join(img, "disk.raw"), files)
+	addKVMModules(t, img, b.files)
+	addFiles(t, filepath.Join(img, "disk.raw"), b.files)
 	runBed(t, img)
 	return false
 }
@@ -110,14 +135,11 @@ func addKVMModules(t *testing.T, dir string, files map[string]string) {
 
 var kvmModules = []string{"irqbypass.ko.xz", "kvm.ko.xz", "kvm-amd.ko.xz"}
 
-// bedScript writes the bed's first process, which runs the calling test with the same subtests and settings.
+// bedScript writes the bed's first process, which runs the calling test with the same settings.
 func bedScript(t *testing.T) string {
 	t.Helper()
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
-	pattern := "^" + t.Name() + "$"
-	if _, subtests, ok := strings.Cut(flag.Lookup("test.run").Value.String(), "/"); ok {
-		pattern += "/" + subtests
-	}
+	pattern := "^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$"
 	script := `#!/bin/busybox sh
 b=/bin/busybox
 export PATH=/usr/sbin:/usr/bin HOME=/root TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
@@ -181,7 +203,7 @@ func runBed(t *testing.T, img string) {
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		line := strings.TrimRight(lines.Text(), "\r")
 		t.Log("| " + line)
-		passed = passed || strings.HasPrefix(line, "--- PASS: "+t.Name()+" ")
+		passed = passed || strings.Contains(line, "--- PASS: "+t.Name()+" ")
 		if s, ok := strings.CutPrefix(line, bedEnd); ok {
 			status = s
 		}
