@@ -142,7 +142,7 @@ func bedScript(t *testing.T) string {
 	pattern := "^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$"
 	script := `#!/bin/busybox sh
 b=/bin/busybox
-export PATH=/usr/sbin:/usr/bin HOME=/root TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
+export PATH=/usr/sbin:/usr/bin HOME=/root GODEBUG=cpu.pclmulqdq=off TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
 $b mount -t proc proc /proc; $b mount -t sysfs sys /sys; $b mount -t tmpfs tmp /tmp; $b mount -t tmpfs run /run
 $b ip link set lo up
 for m in ` + strings.Join(kvmModules, " ") + `; do $b insmod /bed/$m; done

@@ -169,4 +169,4 @@ var mutants = append([]mutant{
 		"	if r.at < first || r.at > h.next || r.at == 0 {", "	if r.at = max(r.at, first); r.at > h.next {", "./api", "TestStream|TestSlowReader", ""},
 	{"API: who may operate may vouch that a host is dead", "node/hosts/hosts.go",
 		"		if err := api.Need(r, api.Admin); err != nil {", "		if err := api.Need(r, api.Operate); err != nil {", "./node", "TestRemote", ""},
-}, slices.Concat(ofPCs, ofDisks, ofSeveral, ofCommands, ofSickHosts, ofRecovery, ofSequences, ofFlags)...)
+}, slices.Concat(ofPCs, ofDisks, ofSeveral, ofCommands, ofSickHosts, ofRecovery, ofSequences, ofFlags, ofCheckpoints)...)

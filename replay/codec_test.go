@@ -35,6 +35,7 @@ func samples() []event.Entry {
 		event.Released{Last: 499}, event.Released{},
 		event.Hash{State: 1, Memory: math.MaxUint64},
 		event.Medium{Device: 7, Capacity: math.MaxUint64, Source: "nbd://host/export", Mirror: "nbd://host/old"}, event.Medium{},
+		event.Checkpoint{Part: event.PagesPart, Data: []byte("part")},
 		event.Key{Code: 1}, event.Key{Code: 0xe07f, Down: true},
 		event.Pointer{}, event.Pointer{X: math.MaxUint16, Y: math.MaxUint16, Buttons: 7, Wheel: math.MinInt8},
 	}
@@ -92,6 +93,7 @@ func TestEncodingBytes(t *testing.T) {
 		{event.Medium{Device: 3, Capacity: 512, Source: "s", Mirror: "m"}, "8a64 03 8004 01 73 01 6d"},
 		{event.Key{Code: 0x1e, Down: true}, "9b64 1e"},
 		{event.Pointer{X: 128, Y: 2, Buttons: event.ButtonRight, Wheel: -1}, "8c64 8001 02 04 ff"},
+		{event.Checkpoint{Part: event.StatePart, Data: []byte("s")}, "ad64 01 73"},
 	} {
 		e := event.Entry{Seq: event.Seq(5 + i), Step: event.Step(step + 100*i), GoLive: true, Input: tt.in}
 		b, err := c.Append(nil, e)

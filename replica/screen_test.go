@@ -106,7 +106,7 @@ func TestFailoverReleasesKeys(t *testing.T) {
 	p.protected()
 	watch(p.a).inputs = []event.Input{event.Key{Code: 0x1d, Down: true}, event.Key{Code: 0x1e, Down: true}, event.Pointer{X: 1}, event.Key{Code: 0x1e}}
 	p.a.p.Wake()
-	p.w.Run(50 * ms)
+	p.w.Run(150 * ms)
 	p.a.p.Kill()
 	w := watch(p.b)
 	w.ask()

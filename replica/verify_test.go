@@ -75,6 +75,7 @@ func TestVerifyBusyDisks(t *testing.T) {
 func TestVerifyRepairsBusyDisks(t *testing.T) {
 	eachSeed(t, managedDisks(t), func(p *pair) {
 		p.protected()
+		p.w.Run(sim.Second) // until the guest has written all those sectors, so that they have checksums
 		p.b.site.Own.Delay = [2]world.Time{0, 5 * ms}
 		for range 10 {
 			for sector := range 64 {
