@@ -72,7 +72,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(runCommand(), recordCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
 		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand(), notifyCommand())
 	root.AddCommand(vmCommands()...)
-	root.AddCommand(doctorCommand(), bundleCommand(), manCommand())
+	root.AddCommand(doctorCommand(), benchCommand(), bundleCommand(), manCommand())
 	root.InitDefaultCompletionCmd()
 	arrange(root)
 	finish(root)

@@ -177,6 +177,8 @@ func TestErrors(t *testing.T) {
 		{usage, []string{"--max-lag 1h", "20ms to 5s"}, []string{"replica", "primary", "--tls", none, "--arbiter", none, "--listen", "a:1", "--max-lag", "1h"}},
 		{usage, []string{"--disk-error x", "stop"}, []string{"replica", "primary", "--tls", none, "--arbiter", none, "--listen", "a:1", "--disk-error", "x"}},
 		{usage, []string{"--clone-rate x"}, []string{"replica", "primary", "--tls", none, "--arbiter", none, "--listen", "a:1", "--clone-rate", "x"}},
+		{usage, []string{"--engine x", "kvm"}, []string{"bench", "--engine", "x"}},
+		{usage, []string{"--cpus 0", "16"}, []string{"bench", "--cpus", "0"}},
 		{usage, []string{"--kill x", "primary"}, []string{"demo", "--kill", "x"}},
 		{usage, []string{"--format x", "json"}, []string{"demo", "--format", "x"}},
 		{usage, []string{"--reads x", "backup"}, []string{"demo", "--reads", "x"}},

@@ -26,6 +26,7 @@ type Recipe struct {
 	Size     int64  // of the disk in bytes
 	Prepare  string // a script for the guest's shell, as root
 	Arch     image.Arch
+	Mirror   string // see debian.Options
 }
 
 // Guest is an image that was booted once to be prepared.
@@ -110,7 +111,7 @@ func (r Recipe) build(ctx context.Context, dir, tandem string, p image.Progress)
 	if err != nil {
 		return err
 	}
-	_, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: r.Arch, Packages: r.Packages, Size: r.Size, Progress: p,
+	_, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: r.Arch, Packages: r.Packages, Size: r.Size, Mirror: r.Mirror, Progress: p,
 		SSHKeys: []string{string(ssh.MarshalAuthorizedKey(key.PublicKey()))}})
 	if err != nil {
 		return err
