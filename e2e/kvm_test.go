@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,7 +26,8 @@ import (
 // kvmTroop is Redis on two vCPUs of KVM, and a client that writes to it on one connection.
 type kvmTroop struct {
 	*troop
-	client *writer
+	client  *writer
+	cloning *atomic.Bool
 }
 
 // newKVMTroop allows for the test bed, in which everything takes about 30 times as long as on real processors.
@@ -40,9 +42,23 @@ func newKVMTroop(t *testing.T, replicated bool, flags ...string) kvmTroop {
 		Flags: append(flags, "--engine", "kvm", "--cpus", "2", "--append", "quiet", "--hang-timeout", "10m", "--confine", "on")})
 	var db *redis
 	p.await("the database answers", func() bool { db = greet(net.Dial("tcp", p.s.Addr(siegeVM, redisPort))); return db != nil })
-	client := startWriter(db)
-	p.done, p.failed = client.answers, client.failed
-	return kvmTroop{p, client}
+	k := kvmTroop{troop: p, cloning: new(atomic.Bool)}
+	k.client = startRestful(db, func(int) time.Duration {
+		if k.cloning.Load() {
+			return time.Second
+		}
+		return 0
+	})
+	p.done, p.failed = k.client.answers, k.client.failed
+	return k
+}
+
+// grow slows the client down meanwhile, which leaves the test bed's processors to the clone.
+func (p kvmTroop) grow(n int) (*stage.Copy, control.Status) {
+	p.t.Helper()
+	p.cloning.Store(true)
+	defer p.cloning.Store(false)
+	return p.troop.grow(n)
 }
 
 // end stops the client, and reads every key again.
@@ -85,7 +101,7 @@ func TestKVMChaos(t *testing.T) {
 	if !newTestBed(t).hasKVM() {
 		return
 	}
-	p := newKVMTroop(t, true, "--compare-memory", "3s")
+	p := newKVMTroop(t, true, "--compare-memory", "5s")
 	for n := range rounds(1) {
 		primary, _ := p.grow(2)
 		p.goesOn()

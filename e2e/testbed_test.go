@@ -140,12 +140,17 @@ func bedScript(t *testing.T) string {
 	t.Helper()
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 	pattern := "^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$"
+	goDebug := "cpu.all=off" // QEMU's vector instructions are slower than plain code
+	if os.Getenv(bedVariable) == "icount" {
+		goDebug = ""
+	}
 	script := `#!/bin/busybox sh
 b=/bin/busybox
-export PATH=/usr/sbin:/usr/bin HOME=/root GODEBUG=cpu.pclmulqdq=off TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
+export PATH=/usr/sbin:/usr/bin HOME=/root GODEBUG=` + goDebug + ` TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
 $b mount -t proc proc /proc; $b mount -t sysfs sys /sys; $b mount -t tmpfs tmp /tmp; $b mount -t tmpfs run /run
 $b ip link set lo up
 for m in ` + strings.Join(kvmModules, " ") + `; do $b insmod /bed/$m; done
+echo 0 >/sys/module/kvm/parameters/halt_poll_ns
 /bed/test -test.v -test.timeout 0 -test.run ` + quote(pattern) + `
 echo "` + bedEnd + `$?"
 $b poweroff -f
@@ -185,7 +190,7 @@ func runBed(t *testing.T, img string) {
 	if os.Getenv(bedVariable) == "icount" { // a nanosecond is an instruction
 		machine, kHz = []string{"-smp", "1", "-icount", "shift=0,sleep=off"}, 1_000_000
 	}
-	cmd := exec.CommandContext(t.Context(), "qemu-system-x86_64", append(machine, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off", "-m", "6G",
+	cmd := exec.CommandContext(t.Context(), "qemu-system-x86_64", append(machine, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
 		"-nic", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
 		"-kernel", filepath.Join(img, "kernel"), "-initrd", filepath.Join(img, "initrd"),
 		"-drive", "format=raw,if=virtio,cache=unsafe,file="+filepath.Join(img, "disk.raw"),
