@@ -6,6 +6,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"tandem/host/control"
 )
 
 // The values of --engines.
@@ -15,10 +17,12 @@ const (
 	pair   = "pair"
 	trio   = "trio" // a primary with two backups
 	qemu   = "qemu"
+	// checkpoints is a pair whose backup gets checkpoints, as on KVM. The JIT stands in for the processors.
+	checkpoints = "checkpoints"
 )
 
 var (
-	engineChoices  = []string{native, tandem, pair, trio, qemu}
+	engineChoices  = []string{native, tandem, pair, trio, checkpoints, qemu}
 	defaultEngines = []string{native, tandem, pair, qemu}
 )
 
@@ -52,6 +56,8 @@ type usage struct {
 	lag      time.Duration // of a pair's backup, at this moment
 	heldBack time.Duration // for which the primary waited or slowed down for its backup
 	steps    uint64        // that a primary's guest has executed
+
+	checkpoints control.Checkpoints
 }
 
 // columnSpec says which engine a column shows.
@@ -71,6 +77,7 @@ func (o *options) columns() []columnSpec {
 		{againstPair, pair, o.against},
 		{trio, trio, o.tandem},
 		{againstTrio, trio, o.against},
+		{checkpoints, checkpoints, o.tandem},
 		{qemu, qemu, o.qemu},
 	}, func(c columnSpec) bool { return c.program == "" || !slices.Contains(o.engines, c.kind) })
 }

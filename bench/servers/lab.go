@@ -65,6 +65,8 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 			e, err = bootProtected(ctx, g, c, addr, 1, o.apart)
 		case trio:
 			e, err = bootProtected(ctx, g, c, addr, 2, o.apart)
+		case checkpoints:
+			e, err = bootProtected(ctx, g, c, addr, 1, false)
 		case qemu:
 			e, err = bootQEMU(ctx, g, c, addr, dir)
 		}

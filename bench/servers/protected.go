@@ -26,8 +26,12 @@ type protectedVM struct {
 }
 
 func bootProtected(ctx context.Context, g *stage.Guest, c columnSpec, addr netip.Prefix, backups int, standIns bool) (*protectedVM, error) {
+	var flags []string
+	if c.kind == checkpoints {
+		flags = []string{"--checkpoints"}
+	}
 	s, err := stage.New(ctx, stage.Options{
-		Tandem: c.program, Guest: g, Memory: guestMemory, VMs: []string{c.name},
+		Tandem: c.program, Guest: g, Memory: guestMemory, VMs: []string{c.name}, Flags: flags,
 		Timeout: 3 * time.Second, // a busy host must not cause a failover
 		Bridge:  &stage.Bridge{Name: bridge, Addresses: map[string]netip.Prefix{c.name: addr}},
 	})
@@ -104,6 +108,9 @@ func (p *protectedVM) usage() (usage, error) {
 	status, err := p.status()
 	if err != nil {
 		return u, err
+	}
+	if status.Checkpoints != nil {
+		u.checkpoints = *status.Checkpoints
 	}
 	u.steps = status.Step
 	u.lag = time.Duration(status.LagSeconds * float64(time.Second))

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"tandem/host/control"
 )
 
 // sample is one measurement of one load on one engine.
@@ -23,6 +25,27 @@ type sample struct {
 	Steps      float64 `json:"guest_instructions_per_request,omitempty"`
 	Lag        float64 `json:"backup_lag_ms"`
 	HeldBack   float64 `json:"held_back_percent"`
+
+	Checkpoints checkpointSample `json:"checkpoints,omitzero"`
+}
+
+// checkpointSample describes the checkpoints of a sample.
+type checkpointSample struct {
+	Pages     float64 `json:"changed_pages"` // of one checkpoint
+	PagePause float64 `json:"pause_us_per_changed_page"`
+	Saving    float64 `json:"written_bytes_per_sent_byte"`
+}
+
+func newCheckpointSample(before, after control.Checkpoints) checkpointSample {
+	changed := float64(after.Changed - before.Changed)
+	if changed == 0 {
+		return checkpointSample{}
+	}
+	return checkpointSample{
+		Pages:     changed / float64(after.Count-before.Count),
+		PagePause: 1e6 * (after.Paused - before.Paused) / changed,
+		Saving:    4096 * float64(after.Compared-before.Compared) / float64(after.Bytes-before.Bytes),
+	}
 }
 
 // newSample relates an engine's usage during elapsed to a load generator's result.
@@ -45,6 +68,8 @@ func newSample(r result, elapsed time.Duration, before, after usage, interrupts 
 		Steps:      float64(after.steps-before.steps) / float64(r.requests),
 		Lag:        float64(after.lag) / float64(time.Millisecond),
 		HeldBack:   100 * share(after.heldBack-before.heldBack),
+
+		Checkpoints: newCheckpointSample(before.checkpoints, after.checkpoints),
 	}
 }
 

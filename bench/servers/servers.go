@@ -81,7 +81,7 @@ func parse(args []string) (*options, error) {
 	f.SortFlags = false
 	f.String("set", Set, "what to run")
 	f.StringSliceVar(&o.only, "only", nil, "rows or servers to measure, of "+strings.Join(rowChoices(), ",")+"; default all")
-	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+trio+" is a VM with two backups")
+	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+trio+" is a VM with two backups, and "+checkpoints+" one that is protected as on KVM")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java repeats this until it has served enough requests")

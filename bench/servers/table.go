@@ -24,7 +24,7 @@ type table struct {
 
 var (
 	pairs      = []string{pair, againstPair, trio, againstTrio}
-	guests     = []string{tandem, against, pair, againstPair, trio, againstTrio, qemu}
+	guests     = []string{tandem, against, pair, againstPair, trio, againstTrio, checkpoints, qemu}
 	allEngines = append([]string{native}, guests...)
 
 	ofNative     = []ratio{{tandem, native}, {against, native}, {pair, native}, {againstPair, native}, {qemu, native}}
@@ -47,6 +47,9 @@ var tables = []table{
 	{"Guest instructions per request", func(s sample) float64 { return s.Steps }, pairs, nil},
 	{"The backup's lag at the end of a load, ms", func(s sample) float64 { return s.Lag }, pairs, nil},
 	{"Time for which the backup held the primary back, %", func(s sample) float64 { return s.HeldBack }, pairs, nil},
+	{"Changed pages in a checkpoint", func(s sample) float64 { return s.Checkpoints.Pages }, []string{checkpoints}, nil},
+	{"The pause for each changed page, µs", func(s sample) float64 { return s.Checkpoints.PagePause }, []string{checkpoints}, nil},
+	{"Bytes of written pages for each byte of a checkpoint", func(s sample) float64 { return s.Checkpoints.Saving }, []string{checkpoints}, nil},
 }
 
 func (r *report) print(w io.Writer, format string) error {
