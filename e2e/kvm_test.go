@@ -5,6 +5,8 @@
 package e2e
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -17,10 +19,12 @@ import (
 	"testing"
 	"time"
 
+	"tandem/bench/engines"
 	"tandem/bench/stage"
 	"tandem/host/child"
 	"tandem/host/control"
 	"tandem/image"
+	"tandem/nodeapi"
 )
 
 // kvmTroop is Redis on two vCPUs of KVM, and a client that writes to it on one connection.
@@ -198,5 +202,73 @@ func TestKVMScreen(t *testing.T) {
 	bed := newTestBed(t)
 	if bed.firmware("bios"); bed.hasKVM() {
 		typesOnScreen(t, "--engine", "kvm")
+	}
+}
+
+// A stopped VM changes its engine. The cluster then runs it on KVM, in the sandbox and as the replicas' user, and
+// protects it again after it has lost a host.
+func TestKVMCluster(t *testing.T) {
+	skipTrial(t)
+	if !newTestBed(t).hasKVM() {
+		return
+	}
+	if inTestBed() { // as a distribution has it
+		if err := errors.Join(os.Chown("/dev/kvm", 0, 108), os.Chmod("/dev/kvm", 0o660)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	img := guestFor(t, image.AMD64)
+	l, _ := newCluster(t, img, "n1", "n2", "n3")
+	l.ask("n1", "create", "web", "--image", img, "--memory", "192M", "--cpus", "2", "--ft", "--append", "quiet", "--timeout", "9s", "--max-lag", "5s",
+		"--hang-timeout", "10m", "--disk", "nbd://10.99.0.1:10809/web", "--network", "switch:10.99.0.1:7077")
+	l.ask("n1", "set", "web", "--engine", "kvm")
+	l.ask("n1", "start", "web")
+	var vm nodeapi.VMInfo
+	protected := func(host string) {
+		l.until("protected", bootTime, func() bool { time.Sleep(2 * time.Second); vm = l.vm(host, "web"); return vm.Protected })
+	}
+	protected("n1")
+	primary, backup := vm.Primary.Node, vm.Backup.Node
+	l.confined(primary, "web")
+	for _, refused := range [][]string{{"record", "web", l.path("web.log")}, {"set", "web", "--engine", "jit"}} {
+		if _, diag, code := l.try(primary, refused...); code == 0 || !strings.Contains(strings.ToLower(diag), "kvm") {
+			t.Errorf("tandem %v: exit code %d: %s", refused, code, diag)
+		}
+	}
+	db := l.database()
+	if _, err := db.swap("key", "before"); err != nil {
+		l.fatalf("%v", err)
+	}
+	l.crash(primary)
+	if v, err := db.swap("key", "after"); v != "before" || err != nil {
+		l.fatalf("the value on the same connection is %q, %v", v, err)
+	}
+	l.until("the cluster has noticed", patience, func() bool { vm = l.vm(backup, "web"); return vm.Primary != nil && vm.Primary.Node == backup })
+	protected(backup)
+	t.Log(l.ask(backup, "info", "web"))
+}
+
+// tandem bench has a figure for each engine and load. In the test bed they mean nothing.
+func TestKVMBench(t *testing.T) {
+	skipTrial(t)
+	bed := newTestBed(t)
+	guest, err := engines.Guest.Make(t.Context(), binary(t), image.NewProgress(os.Stderr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bed.image(guest.Image.Dir, filepath.Base(guest.Image.Dir)); !bed.hasKVM() {
+		return
+	}
+	out, diag, code := tandem(t, "bench", "--engine", "kvm", "--duration", "10ms", "--format", "json")
+	var results []engines.Result
+	if err := json.Unmarshal([]byte(out), &results); code != 0 || err != nil || len(results) != 3 || !results[2].Protected {
+		t.Fatalf("exit code %d, %v: %s%s", code, err, out, diag)
+	}
+	for _, r := range results {
+		for _, l := range engines.Loads {
+			if r.Rates[l.Name] <= 0 {
+				t.Errorf("%+v has no figure for %s", r, l.Name)
+			}
+		}
 	}
 }

@@ -18,9 +18,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
+	"tandem/bench/stage"
 	"tandem/host/atomicfile"
 	"tandem/host/kvm"
 	"tandem/image"
@@ -84,44 +86,55 @@ func (b testBed) hasKVM() bool {
 	case inTestBed():
 		t.Fatal("the test bed's processor has no AMD-V")
 	}
-	img := guestFor(t, image.AMD64)
 	b.files["/bed/tandem"], b.files["/bed/test"], b.files["/bed/init"] = binary(t), os.Args[0], bedScript(t)
-	from, _ := imageDirs[image.AMD64]()
-	for _, name := range []string{"kernel", "initrd", "image.json", "disk.raw"} {
-		b.files[bedCache+"/images/demo-amd64/"+name] = filepath.Join(from, name)
+	b.image(guestFor(t, image.AMD64), "demo-amd64")
+	dir, err := bedImage()
+	if err != nil {
+		t.Fatal(err)
 	}
-	addKVMModules(t, img, b.files)
-	addFiles(t, filepath.Join(img, "disk.raw"), b.files)
+	img, err := image.Open(copyImage(t, dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	addModules(t, img, b.files)
+	addFiles(t, img.Disk, b.files)
 	runBed(t, img)
 	return false
 }
 
-// addKVMModules fetches those of the image's kernel, which its disk does not have.
-func addKVMModules(t *testing.T, dir string, files map[string]string) {
-	t.Helper()
-	img, err := image.Open(dir)
-	if err != nil {
-		t.Fatal(err)
+// image puts the files of a directory among the bed's cached images.
+func (b testBed) image(dir, name string) {
+	files, _ := filepath.Glob(filepath.Join(dir, "*"))
+	for _, file := range files {
+		b.files[bedCache+"/images/"+name+"/"+filepath.Base(file)] = file
 	}
+}
+
+// bedImage is the bed's system. It also supplies QEMU, because versions before 8.1 crash guests that patch their own code.
+var bedImage = sync.OnceValues(func() (string, error) { return cachedImage(image.AMD64, "testbed-amd64", "qemu-system-x86,iproute2") })
+
+// addModules fetches those of the image's kernel, which its disk does not have.
+func addModules(t *testing.T, img *image.Image, files map[string]string) {
+	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
 	}
 	kernel := "linux-image-" + img.Manifest.KernelVersion
 	kept := filepath.Join(cache, "tandem", "testbed", kernel)
-	for _, name := range kvmModules {
+	for _, name := range bedModules {
 		files["/bed/"+name] = filepath.Join(kept, name)
 	}
-	if _, err := os.Stat(filepath.Join(kept, kvmModules[len(kvmModules)-1])); err == nil {
+	if _, err := os.Stat(filepath.Join(kept, bedModules[len(bedModules)-1])); err == nil {
 		return
 	}
 	found, err := debian.PackageFiles(t.Context(), debian.Options{Arch: image.AMD64, Packages: []string{kernel}}, func(p string) bool {
-		return slices.Contains(kvmModules, path.Base(p))
+		return slices.Contains(bedModules, path.Base(p))
 	})
 	if err = cmp.Or(err, os.MkdirAll(kept, 0o755)); err != nil {
-		t.Fatalf("%v; if Debian has replaced this kernel, remove the image demo-amd64 from the cache", err)
+		t.Fatalf("%v; if Debian has replaced this kernel, remove the image testbed-amd64 from the cache", err)
 	}
-	for _, name := range kvmModules {
+	for _, name := range bedModules {
 		for p, content := range found {
 			if path.Base(p) == name {
 				err = cmp.Or(err, atomicfile.Write(filepath.Join(kept, name), 0o644, content))
@@ -133,7 +146,7 @@ func addKVMModules(t *testing.T, dir string, files map[string]string) {
 	}
 }
 
-var kvmModules = []string{"irqbypass.ko.xz", "kvm.ko.xz", "kvm-amd.ko.xz"}
+var bedModules = []string{"irqbypass.ko.xz", "kvm.ko.xz", "kvm-amd.ko.xz", "llc.ko.xz", "stp.ko.xz", "bridge.ko.xz", "veth.ko.xz"}
 
 // bedScript writes the bed's first process, which runs the calling test with the same settings.
 func bedScript(t *testing.T) string {
@@ -148,8 +161,8 @@ func bedScript(t *testing.T) string {
 b=/bin/busybox
 export PATH=/usr/sbin:/usr/bin HOME=/root GODEBUG=` + goDebug + ` TANDEM=/bed/tandem ` + bedVariable + `=inside TANDEM_CHAOS=` + quote(os.Getenv("TANDEM_CHAOS")) + `
 $b mount -t proc proc /proc; $b mount -t sysfs sys /sys; $b mount -t tmpfs tmp /tmp; $b mount -t tmpfs run /run
-$b ip link set lo up
-for m in ` + strings.Join(kvmModules, " ") + `; do $b insmod /bed/$m; done
+$b ip link set lo up; $b chmod 755 /root
+for m in ` + strings.Join(bedModules, " ") + `; do $b insmod /bed/$m; done
 echo 0 >/sys/module/kvm/parameters/halt_poll_ns
 /bed/test -test.v -test.timeout 0 -test.run ` + quote(pattern) + `
 echo "` + bedEnd + `$?"
@@ -184,16 +197,22 @@ func addFiles(t *testing.T, disk string, files map[string]string) {
 }
 
 // runBed boots the bed, logs what the test in it prints, and fails if that does.
-func runBed(t *testing.T, img string) {
+func runBed(t *testing.T, img *image.Image) {
 	t.Helper()
+	programs := t.TempDir()
+	qemu, err := stage.Unpack(img, programs, "/usr/bin/qemu-system-x86_64",
+		"/usr/share/seabios/bios-256k.bin", "/usr/share/qemu/kvmvapic.bin", "/usr/share/qemu/linuxboot_dma.bin")
+	if err != nil {
+		t.Fatal(err)
+	}
 	machine, kHz := []string{"-smp", "2"}, hostTSCKHz(t)
 	if os.Getenv(bedVariable) == "icount" { // a nanosecond is an instruction
 		machine, kHz = []string{"-smp", "1", "-icount", "shift=0,sleep=off"}, 1_000_000
 	}
-	cmd := exec.CommandContext(t.Context(), "qemu-system-x86_64", append(machine, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
+	cmd := exec.CommandContext(t.Context(), qemu[0], append(slices.Concat(qemu[1:], machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
 		"-nic", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
-		"-kernel", filepath.Join(img, "kernel"), "-initrd", filepath.Join(img, "initrd"),
-		"-drive", "format=raw,if=virtio,cache=unsafe,file="+filepath.Join(img, "disk.raw"),
+		"-kernel", filepath.Join(img.Dir, "kernel"), "-initrd", filepath.Join(img.Dir, "initrd"),
+		"-drive", "format=raw,if=virtio,cache=unsafe,file="+img.Disk,
 		"-append", fmt.Sprintf("root=/dev/vda rw init=/bed/init console=ttyS0 quiet panic=-1 cryptomgr.notests mitigations=off "+
 			"tsc=reliable tsc_early_khz=%d no_timer_check nosoftlockup rcupdate.rcu_cpu_stall_suppress=1", kHz))...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -202,7 +221,7 @@ func runBed(t *testing.T, img string) {
 		err = cmd.Start()
 	}
 	if err != nil {
-		t.Fatalf("%v; apt install qemu-system-x86", err)
+		t.Fatal(err)
 	}
 	status, passed := "none", false
 	for lines := bufio.NewScanner(out); lines.Scan(); {
