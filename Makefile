@@ -241,6 +241,15 @@ half-dead: build ## each fault of a half-dead server on each machine, then N ran
 healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_MINUTES=$(MINUTES) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestHealthyLoad ./e2e/
 
+# Without hardware virtualization these run in a test bed: see e2e/testbed_test.go.
+.PHONY: kvm-chaos kvm-trial
+kvm-chaos: N = 30
+kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memory and disks stay equal
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestKVMChaos ./e2e/
+
+kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 $(GO) test -tags e2e -count=1 -timeout 24h -v -run 'TestKVM(Boots|Screen|Moves|Cluster|Bench)' ./e2e/
+
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_DIVERGENCE=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
