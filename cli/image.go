@@ -209,9 +209,9 @@ func imageImportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import FILE IMAGE",
 		Short: "Create an image from an existing machine, its disk or a cloud image",
-		Long: "Copies a machine into a new image. FILE is a disk, an OVA, or the machine's description with its disks\n" +
-			"in the same directory: an OVF file, a .vmx file, libvirt's domain XML or a Proxmox configuration.\n" +
-			"VMDK, VHDX and VDI disks need qemu-img to be installed.\n\n" +
+		Long: "Copies a machine into a new image. FILE is a disk, an OVA, a Proxmox backup (.vma), or the machine's\n" +
+			"description with its disks in the same directory: an OVF file, a .vmx file, libvirt's domain XML or\n" +
+			"a Proxmox configuration. Overlays and VMDK, VHDX and VDI disks need qemu-img to be installed.\n\n" +
 			"The image keeps the disks, the MAC addresses, the UUID, the number of CPUs and the memory size for\n" +
 			"tandem run and tandem create. For a bare disk, give these as flags. The command lists what is not\n" +
 			"carried over, what the guest lacks to run under tandem, and which checks it could not make.\n\n" +
@@ -267,6 +267,7 @@ func imageImportCommand() *cobra.Command {
 	f.StringVar(&o.Firmware, "firmware", "", "uefi or bios: like --boot, but take the disk for x86-64 even if nothing on it shows that")
 	f.StringVar(&size, "size", "", "grow the first disk to this size; default: keep its size")
 	f.StringArrayVar(&o.Disks, "disk", nil, "another disk of the machine; with a description, each of its disks in order, the boot disk first; may be repeated")
+	f.StringVar(&o.Machine, "vm", "", "name of the machine to import, if an OVA or OVF file has several")
 	hardware.add(f)
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
 	f.BoolVar(&o.Fix, "fix", false, "add what an amd64 guest lacks at boot (disk drivers, the old names of its disks and network cards) without changing the disk")

@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"crypto/sha256"
@@ -12,7 +13,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"math"
 	"regexp"
 	"strings"
 
@@ -38,7 +38,9 @@ func (in *importing) readChecksums(r io.Reader) error {
 	}
 	in.checksums = checksums{}
 	for _, m := range checksumLine.FindAllStringSubmatch(string(text), maxMembers) {
-		in.checksums[baseName(m[2])] = checksum{strings.ToUpper(m[1]), strings.ToLower(m[3])}
+		sum, base := checksum{strings.ToUpper(m[1]), strings.ToLower(m[3])}, baseName(m[2])
+		in.checksums[slashed(m[2])] = sum
+		in.checksums[base] = cmp.Or(in.checksums[base], sum)
 	}
 	return nil
 }
@@ -48,13 +50,13 @@ func (in *importing) verify(ctx context.Context, name string, f io.ReaderAt) err
 	if in.checksums == nil {
 		return nil
 	}
-	want := in.checksums[baseName(name)]
+	want := cmp.Or(in.checksums[name], in.checksums[baseName(name)])
 	newHash := algorithms[want.algorithm]
 	if newHash == nil {
 		in.Archive.Progress.Note(fmt.Sprintf("not checked: whether %.200q is intact, because the manifest has no SHA-1, SHA-256 or SHA-512 checksum for it", baseName(name)))
 		return nil
 	}
-	h, r := newHash(), io.NewSectionReader(f, 0, math.MaxInt64)
+	h, r := newHash(), whole(f)
 	for ctx.Err() == nil {
 		switch _, err := io.CopyN(h, r, 4<<20); {
 		case err == nil:

@@ -4,15 +4,14 @@ package importer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 
 	"tandem/image"
@@ -44,38 +43,65 @@ func (e *formatError) Error() string {
 // errOVA is a whole machine in a tar archive.
 var errOVA = errors.New("it is a tar archive, but not an OVA with a disk: unpack it with tar -xf, and import the disk in it")
 
-// plain opens a disk of any format that is known. What we don't read ourselves qemu-img makes
-// into a raw disk, in a folder that done removes.
-func (o *ImportOptions) plain(ctx context.Context, f *os.File) (d disk, done func(), err error) {
-	d, err = openDisk(f)
+// errBackup is a whole machine too.
+var errBackup = errors.New("it is a Proxmox backup of a whole machine: import it by itself")
+
+// formatOf returns qemu-img's name for the format of a file.
+func formatOf(head []byte) string {
+	if bytes.HasPrefix(head, []byte(qcow2.Magic)) {
+		return "qcow2"
+	}
+	if other := otherDisk(head); other != nil {
+		return cmp.Or(other.format, other.kind)
+	}
+	return "raw"
+}
+
+// otherDisk recognizes the formats that tandem does not read itself, and returns nil for others.
+func otherDisk(head []byte) *formatError {
+	for _, o := range otherDisks {
+		if len(head) > o.at && bytes.HasPrefix(head[o.at:], []byte(o.magic)) {
+			return &formatError{kind: o.kind, format: o.format}
+		}
+	}
+	return nil
+}
+
+// plain opens a disk of any format that is known. What we don't read ourselves qemu-img makes into a raw disk. With
+// overlay, the file must name a base.
+func (in *importing) plain(ctx context.Context, s *source, overlay bool) (disk, error) {
+	d, err := openDisk(s.File)
 	var other *formatError
 	switch {
 	case errors.Is(err, qcow2.ErrBacking):
-		if other = (&formatError{"a qcow2 disk with a backing file", "qcow2", f.Name()}); !converts() {
-			return nil, nil, other
-		}
-	case errors.As(err, &other) && other.format != "" && converts():
+		other = &formatError{"a qcow2 disk with a backing file", "qcow2", s.Name()}
+	case errors.As(err, &other) && other.format != "":
+	case err == nil && overlay:
+		return nil, errNoBase
 	default:
-		return d, func() {}, err
+		return d, err
 	}
-	tmp, err := o.scratch()
+	dir, err := in.temporary()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	raw, err := o.convert(ctx, other, tmp)
-	if err != nil {
-		return nil, nil, errors.Join(err, os.RemoveAll(tmp))
+	top, err := (&staging{importing: in, dir: dir}).stack(ctx, s, other.format, 0)
+	switch {
+	case err != nil:
+		return nil, err
+	case overlay && top.Base == nil:
+		return nil, errNoBase
+	case !converts():
+		return nil, other
 	}
-	done = func() { _ = errors.Join(raw.Close(), os.RemoveAll(tmp)) }
-	if d, err = openDisk(raw); err != nil {
-		done()
-	}
-	return d, done, err
+	return in.convert(ctx, top, other.kind, dir)
 }
 
-// scratch makes a temporary directory beside the image. Prune finds it if the import is interrupted.
-func (o *ImportOptions) scratch() (string, error) {
-	beside := filepath.Dir(o.Dir)
+var errNoBase = errors.New("it is described as the changes to another disk, but its file names no base: export the machine without snapshots or linked clones")
+
+// temporary makes a directory beside the image that lasts as long as the import. Prune finds it if the import is interrupted.
+func (in *importing) temporary() (string, error) {
+	beside := filepath.Dir(in.Dir)
 	if err := os.MkdirAll(beside, 0o755); err != nil {
 		return "", debian.BadDir(err)
 	}
@@ -83,6 +109,7 @@ func (o *ImportOptions) scratch() (string, error) {
 	if err != nil {
 		return "", debian.BadDir(err)
 	}
+	in.undo = append(in.undo, func() { _ = os.RemoveAll(tmp) })
 	return tmp, nil
 }
 
@@ -91,112 +118,22 @@ func converts() bool {
 	return err == nil
 }
 
-// convert makes a raw disk of a file.
-func (o *ImportOptions) convert(ctx context.Context, from *formatError, tmp string) (*os.File, error) {
-	if err := checkNeighbours(from.file, 0, false); err != nil {
-		return nil, err
-	}
-	o.Archive.Progress.Note("converting with qemu-img: it is " + from.kind)
-	raw := filepath.Join(tmp, "disk")
-	source, err := filepath.Abs(from.file) // no name is an option or a URL then
-	if err != nil {
-		return nil, err
-	}
-	out, err := exec.CommandContext(ctx, "qemu-img", "convert", "-f", from.format, "-O", "raw", source, raw).CombinedOutput()
-	if err != nil {
+// convert makes a raw disk of the files in a directory.
+func (in *importing) convert(ctx context.Context, top *layer, kind, dir string) (disk, error) {
+	in.Archive.Progress.Note("converting with qemu-img: it is " + kind)
+	name, _ := json.Marshal(top) // it has only strings
+	c := exec.CommandContext(ctx, "qemu-img", "convert", "-O", "raw", "json:"+string(name), "disk")
+	c.Dir = dir
+	if out, err := c.CombinedOutput(); err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-		return nil, fmt.Errorf("it is %s that qemu-img can't read (%s): check that it is complete, or fetch or export it again", from.kind, lines[len(lines)-1])
+		lines := strings.Split(strings.TrimSpace(strings.ReplaceAll(string(out), "json:"+string(name), "the disk")), "\n")
+		return nil, fmt.Errorf("it is %s that qemu-img can't read (%s): check that it is complete, or fetch or export it again", kind, lines[len(lines)-1])
 	}
-	return os.Open(raw)
-}
-
-const maxNeighbours = 16 // disks that build on each other
-
-// maxDescriptor is how much of a VMDK's descriptor qemu-img reads, in bytes.
-const maxDescriptor = 1 << 20
-
-// These find every name that qemu-img would take from a descriptor, which is lenient about the spaces.
-var (
-	vmdkExtent = regexp.MustCompile(`(?:RW|RDONLY|NOACCESS)[\s\v+\d][^"=]*"([^"\r\n]*)`)
-	vmdkParent = regexp.MustCompile(`parentFileNameHint(?:\s*=\s*"|(?s:..))([^"]*)`)
-	vmdkText   = regexp.MustCompile(`^\s*(?:#|version=)`)
-)
-
-// checkNeighbours sees that a disk takes what it lacks from files of its own folder. One that strangers
-// made could otherwise bring any file of this host into the guest. With strict, these files must be regular ones.
-func checkNeighbours(file string, depth int, strict bool) error {
-	names, err := neighbours(file)
+	raw, err := in.openFile(filepath.Join(dir, "disk"))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, name := range names {
-		dir, base := filepath.Split(name)
-		next := filepath.Join(filepath.Dir(file), base)
-		st, err := os.Lstat(next)
-		if dir != "" && (filepath.Clean(dir) != filepath.Clean(filepath.Dir(file)) || slices.Contains(strings.Split(dir, "/"), "..")) ||
-			strings.Contains(base, ":") || depth > maxNeighbours || strict && err == nil && !st.Mode().IsRegular() {
-			return fmt.Errorf("it needs %.200q, which is not in the same directory: if you trust the disk, make a plain copy: qemu-img convert -O raw FILE DISK", name)
-		}
-		if next != filepath.Clean(file) {
-			if err := checkNeighbours(next, depth+1, strict); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// neighbours returns the names of the other files that a disk refers to.
-func neighbours(file string) (names []string, err error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, fmt.Errorf("it needs another file: %w", err)
-	}
-	defer f.Close()
-	read := func(at int64, size int) []byte {
-		b := make([]byte, size)
-		n, _ := f.ReadAt(b, at) // a short one is as good
-		return b[:n]
-	}
-	find := func(text []byte, patterns ...*regexp.Regexp) {
-		text, _, _ = bytes.Cut(text, []byte{0})
-		for _, p := range patterns {
-			for _, m := range p.FindAllSubmatch(text, -1) {
-				if len(m[1]) > 0 {
-					names = append(names, string(m[1]))
-				}
-			}
-		}
-	}
-	switch head := read(0, maxDescriptor); {
-	case bytes.HasPrefix(head, []byte(qcow2.Magic)) && len(head) > 104:
-		const otherData = 1 << 2
-		if binary.BigEndian.Uint32(head[4:]) > 2 && binary.BigEndian.Uint64(head[72:])&otherData != 0 {
-			return nil, errors.New("its data is in another file: make a plain copy: qemu-img convert -O raw FILE DISK")
-		}
-		at, size := binary.BigEndian.Uint64(head[8:]), uint64(binary.BigEndian.Uint32(head[16:]))
-		if n := uint64(len(head)); at != 0 && at < n && size < n-at {
-			names = append(names, string(head[at:at+size]))
-		} else if at != 0 {
-			return nil, errors.New("its header is damaged: fetch it again")
-		}
-	case bytes.HasPrefix(head, []byte("KDMV")) && len(head) > 44:
-		descriptor := read(int64(binary.LittleEndian.Uint64(head[28:])<<9), maxDescriptor)
-		if capacity := binary.LittleEndian.Uint64(head[12:]); capacity == 0 { // then its data is elsewhere
-			find(descriptor, vmdkExtent)
-		}
-		find(descriptor, vmdkParent)
-		find(read(512, maxDescriptor), vmdkParent) // where qemu-img looks, whatever the header says
-	case bytes.HasPrefix(head, []byte("COWD")):
-		find(read(512, maxDescriptor), vmdkParent)
-	case bytes.HasPrefix(head, []byte("QED\x00")):
-		return nil, errors.New("it is or needs a QED disk: make a plain copy: qemu-img convert -O raw FILE DISK")
-	case vmdkText.Match(head):
-		find(head, vmdkExtent, vmdkParent)
-	}
-	slices.Sort(names)
-	return slices.Compact(names), nil
+	return openRaw(raw)
 }

@@ -27,6 +27,12 @@ func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image
 	if strings.Trim(h.UUID, "0-") == "" || strings.Trim(h.UUID, "f-") == "" { // how SMBIOS says that there is none
 		h.UUID = ""
 	}
+	if def.LocalTime {
+		omit("that the hardware clock shows local time")
+	}
+	if def.Serial != "" {
+		omit("the serial number %.100q", def.Serial)
+	}
 	for _, d := range disks[1:] {
 		h.MoreDisks = append(h.MoreDisks, d.Size())
 	}
@@ -34,6 +40,9 @@ func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image
 		if c.MAC != "" && (!usableMAC(c.MAC) || slices.Contains(h.MACs, c.MAC)) {
 			omit("the MAC address %s of network card %d, which is a multicast address or another card's", c.MAC, i+1)
 			c.MAC = ""
+		}
+		if c.LinkDown {
+			omit("that the link of network card %d is down", i+1)
 		}
 		if h.MACs = append(h.MACs, c.MAC); c.Network != "" {
 			omit("the connection of network card %d to %s: choose one with --network", i+1, c.Network)

@@ -23,6 +23,7 @@ import (
 	"tandem/image/internal/fileio"
 	"tandem/image/part"
 	"tandem/image/qcow2"
+	"tandem/image/vma"
 	"tandem/unpack"
 )
 
@@ -42,7 +43,8 @@ var Boots = []Boot{BootAuto, BootKernel, BootUEFI, BootBIOS}
 // ImportOptions say what to import. Dir and File are required.
 type ImportOptions struct {
 	Dir      string // of the image
-	File     string // a disk, an OVA, or a machine's description with its disks beside it
+	File     string // a disk, an OVA, a Proxmox backup, or a machine's description with its disks beside it
+	Machine  string // which of the machines in an OVF file
 	Boot     Boot   // BootAuto
 	Firmware string // UEFI or BIOS, to boot an x86-64 disk through it, whatever it seems to hold
 	Size     int64  // of the disk, if it shall grow
@@ -75,7 +77,7 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := &importing{ImportOptions: &o}
+	in := &importing{ImportOptions: &o, oldNames: map[string]string{}}
 	defer in.close()
 	if err := in.open(ctx); err != nil {
 		return nil, err
@@ -131,17 +133,19 @@ func openDisk(f *os.File) (disk, error) {
 		return nil, fileio.Why(err)
 	}
 	head = head[:n]
+	if vma.Is(whole(f)) {
+		return nil, errBackup
+	}
 	switch format := unpack.Detect(head); format {
-	case unpack.Gzip, unpack.XZ, unpack.Zstd, unpack.Bzip2, unpack.LZ4:
+	case unpack.Gzip, unpack.XZ, unpack.Zstd, unpack.Bzip2, unpack.LZ4, unpack.LZO:
 		return nil, fmt.Errorf("it is compressed with %s: unpack it first, with %s", format, format.Command())
 	case unpack.Zip, unpack.SevenZip, unpack.RAR:
 		return nil, fmt.Errorf("it is a %s archive: unpack it first, with %s", format, format.Command())
 	default: // no disk is distributed in the other formats
 	}
-	for _, o := range otherDisks {
-		if len(head) > o.at && bytes.HasPrefix(head[o.at:], []byte(o.magic)) {
-			return nil, &formatError{o.kind, o.format, f.Name()}
-		}
+	if other := otherDisk(head); other != nil {
+		other.file = f.Name()
+		return nil, other
 	}
 	if len(head) > 262 && string(head[257:262]) == "ustar" {
 		return nil, errOVA

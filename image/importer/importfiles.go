@@ -3,7 +3,6 @@
 package importer
 
 import (
-	"archive/tar"
 	"cmp"
 	"compress/gzip"
 	"context"
@@ -23,9 +22,8 @@ import (
 	"tandem/image/vmdef"
 )
 
-// What is imported is a bare disk, a machine's description with its disks beside it, or an OVA: a tar archive of
-// both. The names in a description or an archive are hostile. A disk is looked up only inside the description's
-// directory, and a member of an archive is unpacked only under a name of our own.
+// What is imported is a bare disk, a machine's description with its disks beside it, a Proxmox backup, or an OVA: a tar
+// archive of a description and disks. A member of an archive is unpacked only under a name of our own.
 
 // importedDisk is a disk to import, with its name for people.
 type importedDisk struct {
@@ -48,7 +46,8 @@ type importing struct {
 	disks []importedDisk
 	undo  []func()
 
-	checksums checksums // nil without a manifest
+	checksums checksums         // nil without a manifest
+	oldNames  map[string]string // under which the files were found, by what container.identify returns
 }
 
 func (in *importing) close() {
@@ -65,19 +64,19 @@ func (in *importing) open(ctx context.Context) error {
 	}
 	head := make([]byte, 64<<10)
 	n, _ := f.ReadAt(head, 0) // openDisk reports what is wrong with the file
-	var find func(vmdef.Disk) (*os.File, error)
 	switch _, err = openDisk(f); {
+	case errors.Is(err, errBackup):
+		err = in.openBackup(ctx, f)
 	case errors.Is(err, errOVA):
-		find, err = in.readOVA(ctx, f)
+		err = in.openOVA(ctx, f)
 	case vmdef.Is(head[:n]):
-		find, err = in.findBeside, cmp.Or(in.readDescription(io.NewSectionReader(f, 0, math.MaxInt64)), in.readChecksumsBeside())
+		if err = cmp.Or(in.readDescription(whole(f)), in.readChecksumsBeside(ctx)); err == nil {
+			err = in.openDescribed(ctx, directory{name: filepath.Dir(in.File)})
+		}
+	case in.Machine != "":
+		err = errors.New("it is a disk, and has no machines to choose from: leave out --vm")
 	default:
 		return in.openGiven(ctx, append([]string{in.File}, in.Disks...))
-	}
-	if err == nil && len(in.Disks) > 0 {
-		err = in.openGiven(ctx, in.Disks)
-	} else if err == nil {
-		err = in.openDescribed(ctx, find)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", in.File, err)
@@ -85,6 +84,9 @@ func (in *importing) open(ctx context.Context) error {
 	in.bootDiskFirst()
 	return nil
 }
+
+// whole reads a file from its beginning.
+func whole(f io.ReaderAt) io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 
 func (in *importing) openFile(name string) (*os.File, error) {
 	f, err := os.Open(name)
@@ -99,7 +101,10 @@ func (in *importing) readDescription(r io.Reader) error {
 	if err != nil {
 		return fileio.Why(err)
 	}
-	def, err := vmdef.Parse(b)
+	def, err := vmdef.Parse(b, in.Machine)
+	if errors.As(err, new(*vmdef.ChoiceError)) {
+		return fmt.Errorf("%w: choose one with --vm", err)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: correct the description, or import the machine's disks without it", err)
 	}
@@ -108,15 +113,17 @@ func (in *importing) readDescription(r io.Reader) error {
 }
 
 // readChecksumsBeside reads the manifest of an OVF file that is not in an archive.
-func (in *importing) readChecksumsBeside() error {
+func (in *importing) readChecksumsBeside(ctx context.Context) error {
 	ext := filepath.Ext(in.File)
 	if !strings.EqualFold(ext, ".ovf") {
 		return nil
 	}
-	if f, err := in.findBeside(vmdef.Disk{Name: strings.TrimSuffix(filepath.Base(in.File), ext) + ".mf"}); err == nil {
-		return in.readChecksums(f)
+	name := strings.TrimSuffix(filepath.Base(in.File), ext) + ".mf"
+	s, err := in.find(ctx, directory{name: filepath.Dir(in.File)}, []string{name}, name)
+	if s == nil {
+		return err
 	}
-	return nil
+	return in.readChecksums(s)
 }
 
 func checkDiskCount(n int) error {
@@ -137,150 +144,80 @@ func (in *importing) openGiven(ctx context.Context, names []string) error {
 	if n := len(in.def.Disks); n > len(names) {
 		in.def.Omitted = append(in.def.Omitted, fmt.Sprintf("%d of its %d disks, because --disk replaces them all", n-len(names), n))
 	}
-	in.def.Disks = []vmdef.Disk{{Boot: true}}
-	for _, name := range names {
-		f, err := in.openFile(name)
-		if err == nil {
-			err = in.add(ctx, f, filepath.Base(name))
-		}
-		if err != nil {
+	var bus vmdef.Bus
+	if len(in.def.Disks) > 0 {
+		bus = in.def.Disks[0].Bus
+	}
+	in.def.Disks, in.checksums = nil, nil
+	for i, name := range names {
+		in.def.Disks = append(in.def.Disks, vmdef.Disk{Bus: bus, Boot: i == 0})
+		if err := in.addGiven(ctx, name); err != nil {
 			return fmt.Errorf("disk %s: %w", name, fileio.Why(err))
 		}
 	}
 	return nil
 }
 
-func (in *importing) openDescribed(ctx context.Context, find func(vmdef.Disk) (*os.File, error)) error {
+func (in *importing) addGiven(ctx context.Context, name string) error {
+	full, err := filepath.Abs(name)
+	if err != nil {
+		return err
+	}
+	dir, base := directory{filepath.Dir(full), true}, filepath.Base(full)
+	f, err := in.openFile(name)
+	if err != nil {
+		return err
+	}
+	in.oldNames[dir.identify(base)] = full
+	d, err := in.plain(ctx, &source{f, dir, base, full}, false)
+	in.disks = append(in.disks, importedDisk{d, base})
+	return err
+}
+
+// openDescribed opens the disks of a description, unless the user has named others.
+func (in *importing) openDescribed(ctx context.Context, c container) error {
+	if len(in.Disks) > 0 {
+		return in.openGiven(ctx, in.Disks)
+	}
 	if err := checkDiskCount(len(in.def.Disks)); err != nil {
 		return err
 	}
 	for _, d := range in.def.Disks {
-		if err := in.addDescribed(ctx, d, find); err != nil {
+		if err := in.addDescribed(ctx, c, d); err != nil {
 			return fmt.Errorf("disk %.200q: %w", d.Name, err)
 		}
 	}
 	return nil
 }
 
-func (in *importing) addDescribed(ctx context.Context, d vmdef.Disk, find func(vmdef.Disk) (*os.File, error)) error {
+func (in *importing) addDescribed(ctx context.Context, c container, d vmdef.Disk) error {
 	if d.Name == "" {
 		in.disks = append(in.disks, importedDisk{blankDisk(d.Size), "a blank disk"})
 		return checkDiskSize(d.Size)
 	}
-	f, err := find(d)
-	if err == nil {
-		err = in.verify(ctx, d.Name, f)
+	ambiguous := slices.ContainsFunc(in.def.Disks, func(e vmdef.Disk) bool { return e.Name != d.Name && baseName(e.Name) == baseName(d.Name) })
+	var names []string
+	for _, p := range places(".", d.Name, ambiguous) {
+		names = append(names, p, p+".raw", p+".qcow2") // a volume may get an extension when it is copied to a file
+	}
+	s, err := in.find(ctx, c, names, slashed(d.Name))
+	if s == nil && err == nil {
+		err = c.lacks(baseName(d.Name))
 	}
 	if err == nil && d.Gzip {
-		f, err = in.gunzip(ctx, f, d.Size)
+		s.File, err = in.gunzip(ctx, s.File, d.Size)
 	}
 	if err != nil {
 		return err
 	}
-	name := fmt.Sprintf("%.200q", baseName(d.Name))
-	if d.Raw && path.Ext(f.Name()) != ".qcow2" { // its guest may have written any format's header
-		size, err := f.Seek(0, io.SeekEnd)
-		in.disks = append(in.disks, importedDisk{newRawDisk(f, size), name})
-		return cmp.Or(err, checkDiskSize(size))
+	found := importedDisk{name: fmt.Sprintf("%.200q", s.path)}
+	if d.Raw && !d.Overlay && path.Ext(s.path) != ".qcow2" {
+		found.disk, err = openRaw(s.File)
+	} else {
+		found.disk, err = in.plain(ctx, s, d.Overlay)
 	}
-	if err := checkNeighbours(f.Name(), 0, true); err != nil {
-		return err
-	}
-	return in.add(ctx, f, name)
-}
-
-// add adds a disk of any format.
-func (in *importing) add(ctx context.Context, f *os.File, name string) error {
-	d, done, err := in.plain(ctx, f)
-	if err == nil {
-		in.disks, in.undo = append(in.disks, importedDisk{d, name}), append(in.undo, done)
-	}
+	in.disks = append(in.disks, found)
 	return err
-}
-
-// baseName returns the last element of a path from any operating system.
-func baseName(name string) string { return path.Base(strings.ReplaceAll(name, `\`, "/")) }
-
-// findBeside opens a disk in the description's directory: under its relative path, under its file name, or
-// under that name with the extension that a volume gets when it is copied to a file.
-func (in *importing) findBeside(d vmdef.Disk) (*os.File, error) {
-	dir, base := filepath.Dir(in.File), baseName(d.Name)
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return nil, fileio.Why(err)
-	}
-	defer root.Close()
-	for _, name := range []string{strings.ReplaceAll(d.Name, `\`, "/"), base, base + ".raw", base + ".qcow2"} {
-		if st, err := root.Stat(name); err == nil && st.Mode().IsRegular() && filepath.IsLocal(name) && path.Clean(name) == name {
-			return in.openFile(filepath.Join(dir, name))
-		}
-	}
-	return nil, fmt.Errorf("there is no file %.200q in %s, and a description may not lead elsewhere: copy the disk there, or give each of the machine's disks with --disk", base, dir)
-}
-
-// maxMembers bounds the files in an OVA.
-const maxMembers = 1000
-
-// readOVA reads an archive's descriptor, and returns a function that unpacks a disk. If the archive has no
-// descriptor that lists disks, its machine has all files that are named like disks.
-func (in *importing) readOVA(ctx context.Context, f *os.File) (func(vmdef.Disk) (*os.File, error), error) {
-	members, names, err := tarMembers(f)
-	if err != nil {
-		return nil, err
-	}
-	for _, file := range []struct {
-		ext  string
-		read func(io.Reader) error
-	}{{".ovf", in.readDescription}, {".mf", in.readChecksums}} {
-		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(path.Ext(n), file.ext) }); i >= 0 {
-			if err := file.read(members[names[i]]); err != nil {
-				return nil, fmt.Errorf("%.200q: %w", names[i], err)
-			}
-		}
-	}
-	if len(in.def.Disks) == 0 {
-		for _, name := range slices.DeleteFunc(names, func(n string) bool { return !vmdef.IsDiskName(n) }) {
-			in.def.Disks = append(in.def.Disks, vmdef.Disk{Name: name})
-		}
-	}
-	if len(in.def.Disks) == 0 {
-		return nil, errOVA
-	}
-	return func(d vmdef.Disk) (*os.File, error) {
-		m := cmp.Or(members[path.Clean(d.Name)], members[baseName(d.Name)])
-		if m == nil {
-			return nil, errors.New("the archive does not have this file: export the machine again")
-		}
-		return in.unpack(ctx, io.NewSectionReader(m, 0, m.Size()), m.Size())
-	}, nil
-}
-
-// tarMembers returns the regular files of an archive, by their paths and by their file names, and lists the paths.
-func tarMembers(f *os.File) (members map[string]*io.SectionReader, names []string, err error) {
-	st, err := f.Stat()
-	if err != nil {
-		return nil, nil, fileio.Why(err)
-	}
-	all := io.NewSectionReader(f, 0, st.Size())
-	members = map[string]*io.SectionReader{}
-	for t, count := tar.NewReader(all), 0; count <= maxMembers; count++ {
-		h, err := t.Next()
-		if err == io.EOF {
-			return members, names, nil
-		}
-		if err != nil {
-			return nil, nil, fmt.Errorf("it is a damaged tar archive (%w): fetch it again", err)
-		}
-		if h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"]+h.PAXRecords["GNU.sparse.size"] != "" {
-			return nil, nil, errors.New("it is a tar archive with sparse files, which an OVA may not have: unpack it with tar -xf, and import the description or the disk in it")
-		}
-		if name := path.Clean(h.Name); h.Typeflag == tar.TypeReg && !strings.HasPrefix(path.Base(name), "._") { // macOS adds those
-			at, _ := all.Seek(0, io.SeekCurrent)
-			members[name], names = io.NewSectionReader(f, at, h.Size), append(names, name)
-			members[path.Base(name)] = cmp.Or(members[path.Base(name)], members[name])
-		}
-	}
-	return nil, nil, fmt.Errorf("it is a tar archive with more than %d files, and so no OVA: unpack it with tar -xf, and import the disk in it", maxMembers)
 }
 
 // gunzip unpacks a disk's file, which may be a little larger than the disk's capacity.
@@ -295,11 +232,10 @@ func (in *importing) gunzip(ctx context.Context, f *os.File, capacity int64) (*o
 
 // unpack writes at most limit bytes to a temporary file that has a directory to itself.
 func (in *importing) unpack(ctx context.Context, r io.Reader, limit int64) (*os.File, error) {
-	dir, err := in.scratch()
+	dir, err := in.temporary()
 	if err != nil {
 		return nil, err
 	}
-	in.undo = append(in.undo, func() { _ = os.RemoveAll(dir) }) // prune finds it otherwise
 	name := filepath.Join(dir, "unpacked")
 	err = fileio.WriteTo(name, func(w io.Writer) error {
 		for size := int64(0); size <= limit; {
@@ -331,6 +267,8 @@ func (in *importing) bootDiskFirst() {
 	if i > 0 {
 		d := in.disks[i]
 		in.Hardware.BootDisk = i
+		described := in.def.Disks[i]
+		in.def.Disks = slices.Insert(slices.Delete(in.def.Disks, i, i+1), 0, described)
 		in.disks = slices.Insert(slices.Delete(in.disks, i, i+1), 0, d)
 		in.Archive.Progress.Note(fmt.Sprintf("the machine boots from its disk number %d, %s, which becomes the first", i+1, d.name))
 	}

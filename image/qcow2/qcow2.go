@@ -112,8 +112,12 @@ func Open(file io.ReaderAt, fileSize int64) (*Disk, error) {
 // ErrBacking says that a disk has a backing file.
 var ErrBacking = errors.New("it is an overlay on a backing file")
 
+const convert = "make a plain copy: qemu-img convert -O raw FILE DISK"
+
+var errEncrypted = errors.New("it is encrypted: make a plain copy with its passphrase: " +
+	"qemu-img convert --object secret,id=key,file=PASSPHRASE --image-opts file.filename=FILE,encrypt.key-secret=key -O raw DISK")
+
 func (d *Disk) check(version uint32, features, backing uint64, crypt uint32) error {
-	const convert = "make a plain copy: qemu-img convert -O raw FILE DISK"
 	known := uint64(featureDirty | featureCompression)
 	switch {
 	case version != 2 && version != 3:
@@ -121,7 +125,7 @@ func (d *Disk) check(version uint32, features, backing uint64, crypt uint32) err
 	case backing != 0:
 		return fmt.Errorf("%w: %s", ErrBacking, convert)
 	case crypt != 0:
-		return fmt.Errorf("it is encrypted: %s", convert)
+		return errEncrypted
 	case features&featureCorrupt != 0:
 		return fmt.Errorf("%w: it is marked corrupt: repair it with qemu-img check -r all FILE", ErrFormat)
 	case features&featureExternal != 0:

@@ -9,11 +9,27 @@ import (
 	"strings"
 )
 
-// libvirtOmitted names the devices that are not carried over. The others are, or every tandem VM has their like.
-var libvirtOmitted = map[string]string{
-	"hostdev": hostDevices, "redirdev": usbDevices, "sound": soundCard, "tpm": tpm, "smartcard": "the smart card reader",
-	"filesystem": "directories shared with the host", "channel": "channels to the host, such as the guest agent's",
-	"vsock": "the vsock device", "shmem": "memory shared with the host", "parallel": "the parallel port", "memory": "hot-plugged memory",
+var libvirtRules = []rule{
+	{`name|title|description|metadata|uuid|hwuuid|memory|currentmemory|maxmemory|vcpus?|resource|seclabel|pm|iothreads|on_(poweroff|reboot|crash|lockfailure)`, harmless},
+	{`os(=$|@firmware|/(type|loader|nvram|boot|bootmenu|bios|kernel))|os/smbios@mode=(sysinfo|emulate)|os/firmware/feature`, harmless},
+	{`features(=$|/(acpi|apic|pae|vmport|smm|hap|privnet|pvspinlock))|clock(=$|/timer|@offset=(utc|localtime)|@basis|@adjustment=(0|reset)$)`, harmless},
+	{`cpu(=$|@mode=(host-.*|maximum)|@check|@migratable|@match|/topology|/cache)|sysinfo(@type=smbios|/system/entry)`, harmless},
+	{`devices(=$|/(emulator|controller|input|graphics|video|memballoon|rng|panic|audio|hub))|devices/\w+/(address|alias|boot)`, harmless},
+	{`devices/(serial|console)(=$|@type=pty|@tty|/source|/log|/target(@port=0|@type|/model))`, harmless},
+	{`devices/disk(@(type|device|snapshot|model)|/(driver|target|backingstore|auth|encryption|readonly|shareable))`, harmless},
+	{`devices/disk/source(=$|@\w+|/(host|auth|encryption|seclabel|privatedata))`, harmless},
+	{`devices/interface(=$|@type|/(mac|source|target|model|driver|link|rom|vlan/tag))`, harmless},
+	{`devices/interface/filterref`, "the network filters"},
+	{`devices/disk/(serial|wwn)`, diskSerials},
+	{`devices/disk/blockio`, "the sector sizes of disks"},
+	{`devices/(serial|console)`, serialPorts},
+	{`devices/hostdev`, hostDevices}, {`devices/redirdev`, usbDevices}, {`devices/sound`, soundCard}, {`devices/tpm`, tpm},
+	{`devices/smartcard`, "the smart card reader"}, {`devices/filesystem`, sharedDirs}, {`devices/parallel`, parallelPort},
+	{`devices/channel`, "channels to the host, such as the guest agent's"}, {`devices/vsock`, "the vsock device"},
+	{`devices/shmem`, "memory shared with the host"}, {`devices/memory`, "hot-plugged memory"},
+	{`features/hyperv`, "the Hyper-V enlightenments"}, {`cpu/numa`, "the NUMA nodes"}, {`cpu`, cpuModel}, {`genid`, generationID},
+	{`cputune|memtune|numatune|blkiotune|memorybacking|devices/disk/iotune|devices/interface/bandwidth`, tuning},
+	{`clock`, clockOffset}, {`sysinfo|os/smbios`, smbiosStrings}, {`commandline`, qemuArguments},
 }
 
 func (m *Machine) readLibvirt(domain *element) (err error) {
@@ -32,26 +48,34 @@ func (m *Machine) readLibvirt(domain *element) (err error) {
 		}
 	}
 	devices := domain.child("devices")
-	m.libvirtDisks(devices.all("disk"))
+	m.libvirtDisks(devices)
 	for _, card := range devices.all("interface") {
 		source := card.child("source")
 		network := cmp.Or(source.attr("network"), source.attr("bridge"), source.attr("dev"))
-		if err := m.addCard(card.child("mac").attr("address"), network, card.child("vlan", "tag").attr("id")); err != nil {
+		c := Card{MAC: card.child("mac").attr("address"), Network: network, Model: card.child("model").attr("type"), LinkDown: card.child("link").attr("state") == "down"}
+		if err := m.addCard(c, card.child("vlan", "tag").attr("id")); err != nil {
 			return err
 		}
-		if card.child("filterref") != nil {
-			m.omit("the network filters")
-		}
 	}
-	for _, d := range devices.all() {
-		if what, ok := libvirtOmitted[d.name]; ok {
-			m.omit("%s", what)
-		}
-	}
-	if domain.child("commandline") != nil {
-		m.omit("the extra arguments for QEMU")
-	}
+	m.libvirtPlatform(domain)
+	m.audit(libvirtRules).children(domain)
 	return nil
+}
+
+// libvirtPlatform reads the guest's system, its clock and its serial number.
+func (m *Machine) libvirtPlatform(domain *element) {
+	clock := domain.child("clock")
+	m.LocalTime = clock.attr("offset") == "localtime" || clock.attr("offset") == "timezone" || clock.attr("basis") == "localtime"
+	m.Windows = strings.Contains(domain.child("metadata", "libosinfo", "os").attr("id"), "microsoft.com/win") || domain.child("features", "hyperv") != nil
+	for _, info := range domain.all("sysinfo") {
+		for _, entry := range info.child("system").all("entry") {
+			if name := entry.attr("name"); name == "serial" {
+				m.Serial = entry.text()
+			} else if name != "uuid" {
+				m.omit(smbiosStrings)
+			}
+		}
+	}
 }
 
 // libvirtUnit returns the bytes in a unit: k and KiB are 1024, and KB is 1000.
@@ -77,7 +101,7 @@ func (m *Machine) libvirtFirmware(os *element) error {
 	if loader.attr("type") == "pflash" || strings.Contains(strings.ToLower(loader.text()), "ovmf") {
 		name = UEFI
 	}
-	if yes(loader.attr("secure")) {
+	if yes(loader.attr("secure")) || yes(withAttr(os.child("firmware").all("feature"), "name", "secure-boot").attr("enabled")) {
 		m.omit(secureBoot)
 	}
 	if kernel := os.child("kernel").text(); kernel != "" {
@@ -86,7 +110,8 @@ func (m *Machine) libvirtFirmware(os *element) error {
 	return m.setFirmware(name)
 }
 
-func (m *Machine) libvirtDisks(disks []*element) {
+func (m *Machine) libvirtDisks(devices *element) {
+	disks := devices.all("disk")
 	target := func(d *element) string { return d.child("target").attr("dev") }
 	slices.SortStableFunc(disks, func(a, b *element) int {
 		return cmp.Or(cmp.Compare(len(target(a)), len(target(b))), cmp.Compare(target(a), target(b)))
@@ -104,6 +129,9 @@ func (m *Machine) libvirtDisks(disks []*element) {
 		}
 		source := d.child("source")
 		name := cmp.Or(source.attr("file"), source.attr("dev"), source.attr("volume"), source.attr("name"))
+		if pool := source.attr("pool"); pool != "" && name != "" {
+			name = pool + ":" + name
+		}
 		if name == "" || d.attr("type") == "dir" {
 			m.omit("the disk %.20q, which is neither a file nor a volume", target(d))
 			continue
@@ -114,11 +142,23 @@ func (m *Machine) libvirtDisks(disks []*element) {
 		if order, _ := number("", d.child("boot").attr("order")); order > 0 && (boot < 0 || order < best) {
 			boot, best = len(m.Disks), order
 		}
-		m.Disks = append(m.Disks, Disk{Name: name, Raw: d.child("driver").attr("type") == "raw"})
+		if len(d.find("encryption")) > 0 {
+			m.omit("the host's decryption of the disk %.20q: unless you have decrypted its file, the guest sees encrypted data", target(d))
+		}
+		m.Disks = append(m.Disks, Disk{Name: name, Bus: libvirtBus(d.child("target"), devices), Raw: d.child("driver").attr("type") == "raw"})
 		slots = append(slots, target(d))
 	}
 	m.setBuses(slots, func(slot string) string { return slot[:min(len(slot), 1)] })
 	if boot >= 0 {
 		m.Disks[boot].Boot = true
 	}
+}
+
+// libvirtBus returns the bus of a disk's target, which follows from the device's name if it is not given.
+func libvirtBus(target, devices *element) Bus {
+	bus := cmp.Or(Bus(target.attr("bus")), map[string]Bus{"vd": Virtio, "sd": SCSI, "hd": IDE}[fmt.Sprintf("%.2s", target.attr("dev"))])
+	if bus == SCSI && strings.HasPrefix(withAttr(devices.all("controller"), "type", "scsi").attr("model"), "virtio") {
+		return VirtioSCSI
+	}
+	return bus
 }

@@ -4,11 +4,8 @@ package vmdef
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
-	"net/url"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -17,182 +14,266 @@ import (
 
 // Resource types of CIM_ResourceAllocationSettingData.
 const (
-	resourceCPU         = "3"
-	resourceMemory      = "4"
-	resourceEthernet    = "10"
-	resourceDisk        = "17"
-	resourceLogicalDisk = "31"
+	resourceCPU          = "3"
+	resourceMemory       = "4"
+	resourceIDE          = "5"
+	resourceSCSI         = "6"
+	resourceEthernet     = "10"
+	resourceDisk         = "17"
+	resourceOtherStorage = "20"
+	resourceLogicalDisk  = "31"
 )
 
-var ovfOmitted = map[string]string{"14": floppyDrive, "15": cdDrive, "16": cdDrive, "22": "the parallel port", "23": usbDevices, "35": soundCard}
+// ovfDeviceRules are for the other devices, which are written as TYPE/SUBTYPE. oVirt has a kind of its own in place of the subtype.
+var ovfDeviceRules = []rule{
+	{`\d*/vmware\.vtpm|\d*/tpm`, tpm}, {`\d*/vmware\.pci|\d*/hostdev`, hostDevices}, {`35|\d*/(vmware\.soundcard|sound)`, soundCard},
+	{`20/vmware\.nvdimm`, "persistent memory"}, {`\d*/channel`, "channels to the host, such as the guest agent's"},
+	{`5|6|20|24|1/vmware\.vmci|\d*/(video|graphics|controller|balloon|rng|console)`, harmless},
+	{`14`, floppyDrive}, {`15|16`, cdDrive}, {`21`, serialPorts}, {`22`, parallelPort}, {`23|\d*/redir`, usbDevices},
+}
+
+// ovfRules are for the sections of the envelope, of a collection and of the machine.
+var ovfRules = slices.Concat([]rule{
+	{`references|strings|info|name|(disk|network|deploymentoption|operatingsystem|annotation|eula|product)section`, harmless},
+	{`virtualhardwaresection(=$|@\w+|/(info|system|config|extraconfig))`, harmless},
+	{`virtualhardwaresection/\w*item(=$|@\w+|/(instanceid|resource(sub)?type|otherresourcetype|caption|description|elementname|parent|address|addressonparent|busnumber))`, harmless},
+	{`virtualhardwaresection/\w*item/(hostresource|connection|automatic(de)?allocation|allocationunits|virtualquantity(units)?|corespersocket|config|weight|reservation=0|limit=-1)`, harmless},
+	{`virtualhardwaresection/\w*item/(reservation|limit)|resourceallocationsection`, tuning},
+	{`startupsection`, "the order in which the machines start"}, {`bootordersection`, "the boot order"},
+	{`ipassignmentsection`, ovfProperties},
+}, ovirtRules, virtualBoxRules)
+
+const ovfProperties = "the appliance's properties (the OVF environment)"
+
+// ChoiceError says that a file has several machines and none was chosen, or that it lacks the chosen one.
+type ChoiceError struct {
+	Chosen string
+	Names  []string
+}
+
+func (e *ChoiceError) Error() string {
+	if e.Chosen != "" {
+		return fmt.Sprintf("it has no machine %q, only %s", e.Chosen, quoted(e.Names))
+	}
+	return fmt.Sprintf("it describes %d machines, %s, and an image holds one", len(e.Names), quoted(e.Names))
+}
+
+// ovf reads one machine of an envelope.
+type ovf struct {
+	*Machine
+	envelope, system, hardware *element
+
+	alone         bool   // the envelope has no other machine
+	configuration string // the ID of the default deployment option (DSP0243 §9.8)
+	devices       audit
+}
 
 func (m *Machine) readOVF(envelope *element) error {
-	systems := envelope.find("virtualsystem")
-	if len(systems) > 1 {
-		return fmt.Errorf("it describes %d machines, and an image holds one", len(systems))
+	nameByType(envelope)
+	o := ovf{Machine: m, envelope: envelope, devices: m.audit(ovfDeviceRules)}
+	if err := o.chooseSystem(); err != nil {
+		return err
 	}
-	system := cmp.Or(first(systems), envelope.child("content"))
-	hardware := first(system.find("virtualhardwaresection"))
-	items := ovfItems(envelope, hardware)
-	if max(len(items), len(envelope.find("file")), len(envelope.child("disksection").all("disk"))) > maxDevices {
+	o.hardware = first(o.system.find("virtualhardwaresection"))
+	o.chooseConfiguration()
+	if max(len(o.hardware.all("item", "storageitem", "ethernetportitem")), len(envelope.find("file")), len(envelope.find("disk"))) > 4*maxDevices {
 		return errDevices
 	}
-	var disks []*element
-	adapters := slices.DeleteFunc(system.child("machine", "hardware", "network").all("adapter"), func(a *element) bool { return !yes(a.attr("enabled")) })
+	items := o.items()
+	var drives []*element
 	for _, item := range items {
-		var err error
-		switch kind, count := item.child("resourcetype").text(), item.child("virtualquantity").text(); kind {
-		case resourceCPU:
-			err = m.setCPUs(count)
-		case resourceMemory:
-			m.Memory, err = ovfQuantity("the memory", count, cmp.Or(item.child("allocationunits").text(), "MB"))
-		case resourceEthernet:
-			mac := item.child("address").text()
-			if i := len(m.Cards); mac == "" && i < len(adapters) { // VirtualBox has it in a section of its own
-				mac = adapters[i].attr("macaddress")
-			}
-			err = m.addCard(mac, item.child("connection").text(), "")
-		case resourceDisk, resourceLogicalDisk:
-			disks = append(disks, item)
-		default:
-			if what, ok := ovfOmitted[kind]; ok {
-				m.omit("%s", what)
-			} else if strings.HasSuffix(item.child("resourcesubtype").text(), "vtpm") {
-				m.omit(tpm)
-			}
-		}
-		if err != nil {
+		if kind := item.child("resourcetype").text(); no(item.child("isplugged").text()) {
+			m.omit("the device %.60q, which is unplugged", itemName(item))
+		} else if kind == resourceDisk || kind == resourceLogicalDisk {
+			drives = append(drives, item)
+		} else if err := o.addDevice(item); err != nil {
 			return err
 		}
 	}
-	if len(system.find("property")) > 0 {
-		m.omit("the appliance's properties (the OVF environment)")
-	}
-	return cmp.Or(m.ovfPlatform(system, hardware), m.ovfDisks(envelope, m.sortOnBuses(disks, items)))
-}
-
-// ovfItems returns the devices of the default configuration (DSP0243 §9.8), without the ends of ranges.
-func ovfItems(envelope, hardware *element) []*element {
-	options := envelope.child("deploymentoptionsection").all("configuration")
-	chosen := first(options)
-	if i := slices.IndexFunc(options, func(c *element) bool { return yes(c.attr("default")) }); i >= 0 {
-		chosen = options[i]
-	}
-	id := chosen.attr("id")
-	return slices.DeleteFunc(hardware.all("item", "storageitem", "ethernetportitem"), func(item *element) bool {
-		only, bound := strings.Fields(item.attr("configuration")), item.attr("bound")
-		return bound == "min" || bound == "max" || len(only) > 0 && !slices.Contains(only, id)
-	})
-}
-
-// sortOnBuses sorts disks by the kind and number of their controllers, and then by their addresses there.
-func (m *Machine) sortOnBuses(disks, items []*element) []*element {
-	value := func(e *element, name string) int64 { n, _ := number("", e.child(name).text()); return n }
-	controllers, places := map[string]*element{}, map[*element][]int64{}
-	for _, item := range items {
-		controllers[item.child("instanceid").text()] = item
-	}
-	delete(controllers, "")
-	for _, d := range disks {
-		c := controllers[d.child("parent").text()]
-		places[d] = []int64{value(c, "resourcetype"), value(c, "address"), value(d, "addressonparent")}
-	}
-	slices.SortStableFunc(disks, func(a, b *element) int { return slices.Compare(places[a], places[b]) })
-	m.MixedBuses = len(disks) > 0 && places[disks[0]][0] != places[disks[len(disks)-1]][0]
-	return disks
-}
-
-// ovfPlatform reads the firmware and the UUID, which only the extensions of VMware and VirtualBox have.
-func (m *Machine) ovfPlatform(system, hardware *element) error {
-	if system == nil {
-		return nil
-	}
-	config := settings{}
-	for _, c := range hardware.all("config", "extraconfig") {
-		config[strings.ToLower(c.attr("key"))] = c.attr("value")
-	}
-	vbox := system.child("machine")
-	err := m.vmwareFirmware(cmp.Or(config["firmware"], vbox.child("hardware", "firmware").attr("type")),
-		cmp.Or(config["bootoptions.efisecurebootenabled"], config["uefi.secureboot.enabled"]))
-	if err != nil {
+	if err := cmp.Or(o.platform(), o.disks(drives, items)); err != nil {
 		return err
 	}
-	if vbox != nil {
-		return m.setUUID(cmp.Or(vbox.child("hardware").attr("uuid"), vbox.attr("uuid")), false)
-	}
-	return m.setUUID(cmp.Or(config["uuid"], config["uuid.bios"]), vmwareSwapsUUID(hardware.child("system", "virtualsystemtype").text()))
-}
-
-// ovfDisks follows each drive to its disk, and each disk to its file. Without drives it takes all disks, and
-// without those all files that are named like disks.
-func (m *Machine) ovfDisks(envelope *element, drives []*element) error {
-	files, disks := envelope.child("references").all("file"), envelope.child("disksection").all("disk")
-	byID := func(list []*element, attr, id string) *element {
-		return first(slices.DeleteFunc(slices.Clone(list), func(e *element) bool { return id == "" || e.attr(attr) != id }))
-	}
-	add := func(disk, file *element) error {
-		if ref := disk.attr("fileref"); ref != "" {
-			if file = byID(files, "id", ref); file == nil {
-				return fmt.Errorf("a disk refers to the file %.40q, which <References> does not list", ref)
-			}
-		}
-		return m.addOVFDisk(disk, file)
-	}
-	var err error
-	for _, drive := range drives {
-		resource := drive.child("hostresource").text()
-		disk, file := byID(disks, "diskid", path.Base(resource)), byID(files, "id", path.Base(resource))
-		if disk == nil && file == nil {
-			return fmt.Errorf("a drive refers to %.60q, which <DiskSection> does not list", resource)
-		} else if disk != nil {
-			file = nil
-		}
-		err = cmp.Or(err, add(disk, file))
-	}
-	if len(drives) > 0 {
-		return err
-	}
-	for _, disk := range disks {
-		err = cmp.Or(err, add(disk, nil))
-	}
-	for _, file := range files {
-		if len(disks) == 0 && IsDiskName(file.attr("href")) {
-			err = cmp.Or(err, add(nil, file))
-		}
-	}
-	return err
-}
-
-// IsDiskName reports whether a file's name ends like that of a disk.
-func IsDiskName(name string) bool {
-	return slices.Contains([]string{".vmdk", ".vhd", ".vhdx", ".vdi", ".qcow2", ".raw", ".img"}, strings.ToLower(path.Ext(name)))
-}
-
-func (m *Machine) addOVFDisk(disk, file *element) error {
-	d := Disk{Name: file.attr("href"), Gzip: strings.EqualFold(file.attr("compression"), "gzip")}
-	if name, err := url.PathUnescape(d.Name); err == nil {
-		d.Name = name
-	}
-	size, err := ovfQuantity("the capacity of a disk", disk.attr("capacity"), cmp.Or(disk.attr("capacityallocationunits"), "byte"))
-	switch {
-	case file.attr("chunksize") != "":
-		return fmt.Errorf("the disk %.100q is split into chunks", d.Name)
-	case disk.attr("parentref") != "":
-		return fmt.Errorf("the disk %.100q holds only the changes to another disk", d.Name)
-	case err == nil:
-		d.Size = size
-	case d.Name == "": // a file has its own size
-		return err
-	}
-	if d.Name == "" && d.Size == 0 {
-		return errors.New("a disk has neither a file nor a capacity")
-	}
-	m.Disks = append(m.Disks, d)
+	o.auditSections(m.audit(ovfRules), envelope)
 	return nil
 }
 
+// nameByType turns OVF 0.9's <Section xsi:type="ovf:DiskSection_Type"> into <DiskSection>, and <Content> likewise.
+func nameByType(e *element) {
+	if kind := strings.ToLower(e.attr("type")); kind != "" && (e.name == "section" || e.name == "content") {
+		e.name = strings.TrimSuffix(kind[strings.LastIndexByte(kind, ':')+1:], "_type")
+	}
+	for _, c := range e.children {
+		nameByType(c)
+	}
+}
+
+func (o *ovf) chooseSystem() error {
+	systems := o.envelope.find("virtualsystem")
+	if len(systems) > maxDevices {
+		return fmt.Errorf("it describes more than %d machines", maxDevices)
+	}
+	o.alone = len(systems) <= 1
+	if o.system = cmp.Or(first(systems), o.envelope.child("content")); o.alone && o.choice == "" {
+		return nil
+	}
+	o.system = withAttr(systems, "id", o.choice)
+	var names []string
+	for _, s := range systems {
+		name := s.child("name").text()
+		if name == "" || slices.Contains(names, name) {
+			name = s.attr("id")
+		}
+		if names = append(names, name); o.system == nil && name != "" && name == o.choice {
+			o.system = s
+		}
+	}
+	if o.system == nil {
+		return &ChoiceError{o.choice, names}
+	}
+	o.choice = ""
+	return nil
+}
+
+func (o *ovf) chooseConfiguration() {
+	options := o.envelope.child("deploymentoptionsection").all("configuration")
+	o.configuration = first(options).attr("id")
+	if i := slices.IndexFunc(options, func(c *element) bool { return yes(c.attr("default")) }); i >= 0 {
+		o.configuration = options[i].attr("id")
+	}
+	if len(options) > 1 {
+		o.omit("the appliance's other sizes (deployment options) besides %.60q", o.configuration)
+	}
+}
+
+// applies reports whether an element is part of the default configuration.
+func (o *ovf) applies(e *element) bool {
+	only := strings.Fields(e.attr("configuration"))
+	return len(only) == 0 || slices.Contains(only, o.configuration)
+}
+
+// items returns the devices of the default configuration, without the ends of ranges. An item for that configuration
+// changes an earlier one with its ID (DSP0243 §9.8).
+func (o *ovf) items() (list []*element) {
+	for _, item := range o.hardware.all("item", "storageitem", "ethernetportitem") {
+		if bound := item.attr("bound"); bound == "min" || bound == "max" || !o.applies(item) {
+			continue
+		}
+		id, kind := item.child("instanceid").text(), item.child("resourcetype").text()
+		i := slices.IndexFunc(list, func(e *element) bool {
+			return e.child("instanceid").text() == id && (kind == "" || kind == e.child("resourcetype").text())
+		})
+		if i >= 0 && id != "" && item.attr("configuration") != "" {
+			list[i] = &element{children: slices.Concat(item.children, list[i].children)}
+		} else {
+			list = append(list, item)
+		}
+	}
+	return list
+}
+
+func itemName(item *element) string {
+	return cmp.Or(item.child("elementname").text(), item.child("caption").text(), item.child("description").text(), item.child("resourcesubtype").text())
+}
+
+// addDevice reads an item that is no disk drive.
+func (o *ovf) addDevice(item *element) (err error) {
+	field := func(name string) string { return item.child(name).text() }
+	switch kind := field("resourcetype"); {
+	case kind == resourceCPU && field("num_of_sockets") != "": // oVirt
+		return o.setCPUs(field("num_of_sockets"), field("cpu_per_socket"), field("threads_per_cpu"))
+	case kind == resourceCPU:
+		return o.setCPUs(o.expand(field("virtualquantity")))
+	case kind == resourceMemory:
+		o.Memory, err = ovfQuantity("the memory", o.expand(field("virtualquantity")), cmp.Or(field("allocationunits"), field("virtualquantityunits"), "MB"))
+		return err
+	case kind == resourceEthernet:
+		c := Card{MAC: field("macaddress"), Network: field("connection"), Model: cmp.Or(ovirtModels[field("resourcesubtype")], field("resourcesubtype")),
+			LinkDown: no(field("automaticallocation")) || no(field("linked"))}
+		if c.MAC == "" && !strings.HasPrefix(field("address"), "{") { // oVirt has the PCI address there
+			c.MAC = o.expand(field("address"))
+		}
+		return o.addCard(o.virtualBoxCard(c), field("vlanid"))
+	case !o.devices.knows(fmt.Sprintf("%.20s/%.60s", kind, cmp.Or(field("type"), field("resourcesubtype"))), ""):
+		o.omit("the device %.60q, of resource type %.20q", itemName(item), kind)
+	}
+	return nil
+}
+
+// expand replaces a reference such as ${size} by the default value of that property (DSP0243 §9.5). The machine's own
+// properties come before those of its collection, which they may refer to.
+func (o *ovf) expand(text string) string {
+	if !strings.HasPrefix(text, "${") {
+		return text
+	}
+	sections := slices.Concat(o.system.find("productsection"), collectionSections(o.envelope))
+	for _, section := range sections {
+		for _, p := range section.all("property") {
+			key := p.attr("key")
+			full := strings.Trim(section.attr("class")+"."+key+"."+section.attr("instance"), ".")
+			if text != "${"+key+"}" && text != "${"+full+"}" {
+				continue
+			}
+			value := cmp.Or(p.attr("value"), p.attr("defaultvalue"))
+			for _, v := range p.all("value") {
+				if o.applies(v) {
+					value = v.attr("value")
+				}
+			}
+			text = cmp.Or(value, text)
+		}
+	}
+	return text
+}
+
+// collectionSections returns the product sections of the collections below an element, the inner ones first.
+func collectionSections(e *element) (list []*element) {
+	for _, c := range e.all("virtualsystemcollection") {
+		list = append(list, collectionSections(c)...)
+	}
+	return append(list, e.all("productsection")...)
+}
+
+// platform reads what only the extensions of VMware, VirtualBox and oVirt have, such as the firmware and the UUID.
+func (o *ovf) platform() error {
+	if o.system == nil {
+		return nil
+	}
+	config := settings{}
+	for _, c := range slices.Concat(o.hardware.find("config"), o.hardware.find("extraconfig")) {
+		config[strings.ToLower(c.attr("key"))] = c.attr("value")
+	}
+	system := o.system.child("operatingsystemsection")
+	if strings.HasPrefix(strings.ToLower(system.attr("ostype")), "arm") {
+		return checkArch("aarch64")
+	}
+	o.vmwarePlatform(config, system.attr("ostype")+" "+system.child("description").text()+" "+system.child("ostype").text())
+	o.audit(vmwareRules).settings(config)
+	if len(o.system.find("property")) > 0 || len(o.envelope.child("virtualsystemcollection", "productsection").all("property")) > 0 {
+		o.omit(ovfProperties)
+	}
+	if vbox := o.system.child("machine"); vbox != nil {
+		return o.virtualBoxPlatform(vbox)
+	}
+	if o.system.child("biostype") != nil || o.system.child("templateid") != nil {
+		return o.ovirtPlatform()
+	}
+	return cmp.Or(o.vmwareFirmware(config["firmware"], cmp.Or(config["bootoptions.efisecurebootenabled"], config["uefi.secureboot.enabled"])),
+		o.setUUID(cmp.Or(config["uuid"], config["uuid.bios"]), vmwareSwapsUUID(o.hardware.child("system", "virtualsystemtype").text())))
+}
+
+// auditSections audits the chosen machine, and the envelope and the collections around it.
+func (o *ovf) auditSections(a audit, parent *element) {
+	for _, e := range parent.all() {
+		if e == o.system || e.name == "virtualsystemcollection" {
+			o.auditSections(a, e)
+		} else if e.name != "virtualsystem" {
+			a.element(e, "")
+		}
+	}
+}
+
 var (
-	ovfPower = regexp.MustCompile(`^bytes?(?:\*(\d{1,10})(?:\^(\d{1,2}))?)?$`)
+	ovfPower = regexp.MustCompile(`^bytes?(?:\*\d{1,10}(?:\^\d{1,2})?){0,4}$`)
 	ovfNamed = regexp.MustCompile(`^([kmgt])(?:i?b|(?:ilo|ega|iga|era)bytes?)$`)
 )
 
@@ -202,11 +283,15 @@ func ovfQuantity(what, text, units string) (int64, error) {
 	if m := ovfNamed.FindStringSubmatch(name); m != nil {
 		return quantity(what, text, 1<<(10*(strings.Index("kmgt", m[1])+1)))
 	}
-	m := ovfPower.FindStringSubmatch(name)
-	if m == nil {
+	if !ovfPower.MatchString(name) {
 		return 0, fmt.Errorf("%s has the unknown unit %.40q", what, units)
 	}
-	base, _ := strconv.ParseFloat(cmp.Or(m[1], "1"), 64)
-	power, _ := strconv.ParseFloat(cmp.Or(m[2], "1"), 64)
-	return quantity(what, text, uint64(min(math.Pow(base, power), 1<<62)))
+	unit := 1.0
+	for _, factor := range strings.Split(name, "*")[1:] {
+		digits, exponent, _ := strings.Cut(factor, "^")
+		base, _ := strconv.ParseFloat(digits, 64)
+		power, _ := strconv.ParseFloat(cmp.Or(exponent, "1"), 64)
+		unit *= min(math.Pow(base, power), 1<<62)
+	}
+	return quantity(what, text, uint64(min(unit, 1<<62)))
 }

@@ -4,16 +4,33 @@ package vmdef
 
 import (
 	"cmp"
+	"encoding/base64"
 	"path"
 	"slices"
 	"strings"
 )
 
-var proxmoxOmitted = []struct{ key, what string }{
-	{`tpmstate\d+`, tpm}, {`hostpci\d+`, hostDevices}, {`usb\d+`, usbDevices}, {`audio\d+`, soundCard},
-	{`virtiofs\d+`, "directories shared with the host"}, {`unused\d+`, "the unused disks"}, {`args`, "the extra arguments for QEMU"},
-	{`hookscript`, "the hook script"}, {`parent`, "the snapshots"}, {`agent`, "the guest agent's channel"},
-	{`ipconfig\d+|ciuser|cicustom|sshkeys`, "the settings for cloud-init"},
+// Patterns for the keys of Proxmox's drives, and for its models of network cards.
+const (
+	proxmoxDrive = `(ide|sata|scsi|virtio)\d+`
+	proxmoxModel = `virtio|e1000[\w-]*|vmxnet3|rtl8139|ne2k_\w+|pcnet|i825\w+`
+)
+
+// proxmoxRules see each property of a drive, a card or SMBIOS as a setting of its own, such as net0/rate.
+var proxmoxRules = []rule{
+	{`name|description|tags|meta|digest|lock|template|protection|memory|balloon|cores|sockets|vcpus|arch|bios|efidisk0|ostype|localtime`, harmless},
+	{`boot|bootdisk|scsihw|machine|hotplug|kvm|tablet|keyboard|vga|rng0|serial0=socket|vmstatestorage|migrate_\w+|(acpi|reboot)=1`, harmless},
+	{`(numa|onboot|agent|vmgenid|freeze)=0$|cpu=(cputype=)?(host|max|kvm64|qemu64|x86-64-v[123](-aes)?)$|smbios1/(uuid|serial|base64)`, harmless},
+	{proxmoxDrive + `/(|file|volume|format|size|media|cache|aio|iothread|queues|discard|ssd|backup|replicate|detect_zeroes|(ro|shared|snapshot)=0)`, harmless},
+	{`net\d+/(|model|macaddr|bridge|tag|queues|link_down|firewall=0|` + proxmoxModel + `)`, harmless},
+	{proxmoxDrive + `/(serial|wwn)`, diskSerials}, {proxmoxDrive + `/(ro|shared)`, diskSharing},
+	{proxmoxDrive + `/(m?bps|iops)\w*|net\d+/rate|cpulimit|cpuunits|affinity|shares|hugepages|keephugepages`, tuning},
+	{`numa`, "the NUMA nodes"}, {`net\d+/mtu`, "the MTU of network cards"}, {`net\d+/firewall`, Firewall}, {`smbios1`, smbiosStrings}, {`cpu`, cpuModel}, {`vmgenid`, generationID}, {`startdate`, clockOffset},
+	{`tpmstate\d+`, tpm}, {`hostpci\d+`, hostDevices}, {`usb\d+`, usbDevices}, {`audio\d+`, soundCard}, {`serial\d+`, serialPorts},
+	{`virtiofs\d+`, sharedDirs}, {`unused\d+`, "the unused disks"}, {`args`, qemuArguments}, {`parallel\d+`, parallelPort},
+	{`hookscript`, "the hook script"}, {`parent`, snapshots}, {`vmstate`, savedMemory}, {`agent`, "the guest agent's channel"},
+	{`ipconfig\d+|ci(user|password|custom|type|upgrade)|sshkeys|nameserver|searchdomain`, cloudInit},
+	{`onboot|startup`, "that the machine starts with its host"},
 }
 
 func (m *Machine) readProxmox(text string) (err error) {
@@ -33,40 +50,56 @@ func (m *Machine) readProxmox(text string) (err error) {
 	m.proxmoxDisks(s)
 	for _, key := range s.keys(`net\d+`) {
 		p := properties(s[key])
-		for _, model := range p.keys(`virtio|e1000.*|vmxnet3|rtl8139|ne2k_.*|pcnet|i825.*`) {
-			p["macaddr"] = cmp.Or(p["macaddr"], p[model])
+		c := Card{MAC: p["macaddr"], Network: p["bridge"], Model: cmp.Or(p["model"], p[""]), LinkDown: yes(p["link_down"])}
+		for _, model := range p.keys(proxmoxModel) {
+			c.MAC, c.Model = cmp.Or(c.MAC, p[model]), model
 		}
-		if err := m.addCard(p["macaddr"], p["bridge"], p["tag"]); err != nil {
+		if err := m.addCard(c, p["tag"]); err != nil {
 			return err
 		}
-		if yes(p["firewall"]) {
-			m.omit("the rules of the host's firewall")
-		}
 	}
-	for _, o := range proxmoxOmitted {
-		if len(s.keys(o.key)) > 0 {
-			m.omit("%s", o.what)
+	m.proxmoxPlatform(s)
+	for _, key := range s.keys(proxmoxDrive + `|net\d+|smbios1`) {
+		for name, value := range properties(s[key]) {
+			s[key+"/"+name] = value
 		}
+		delete(s, key)
 	}
+	m.audit(proxmoxRules).settings(s)
 	return nil
+}
+
+// proxmoxPlatform reads the guest's system, its clock and its serial number.
+func (m *Machine) proxmoxPlatform(s settings) {
+	m.Windows = strings.HasPrefix(s["ostype"], "w")
+	m.LocalTime = yes(s["localtime"]) || m.Windows && s["localtime"] == ""
+	smbios := properties(s["smbios1"])
+	m.Serial = smbios["serial"]
+	if plain, err := base64.StdEncoding.DecodeString(m.Serial); err == nil && yes(smbios["base64"]) {
+		m.Serial = string(plain)
+	}
+	if yes(properties(s["efidisk0"])["pre-enrolled-keys"]) && m.Firmware == UEFI {
+		m.omit(secureBoot)
+	}
 }
 
 func (m *Machine) proxmoxDisks(s settings) {
 	var slots []string
-	for _, key := range s.keys(`(ide|sata|scsi|virtio)\d+`) {
+	for _, key := range s.keys(proxmoxDrive) {
 		p := properties(s[key])
 		name := cmp.Or(p[""], p["file"], p["volume"])
-		if storage, volume, ok := strings.Cut(name, ":"); ok && !strings.Contains(storage, "/") {
-			name = volume
-		}
 		switch ext := path.Ext(name); {
 		case strings.HasSuffix(strings.TrimSuffix(name, ext), "cloudinit"):
-			m.omit("the settings for cloud-init")
+			m.omit(cloudInit)
 		case p["media"] == "cdrom" || name == "cdrom" || name == "none" || name == "":
 			m.omit(cdDrive)
 		default:
 			raw := p["format"] == "raw" || p["format"] == "" && ext != ".qcow2" && ext != ".vmdk"
-			m.Disks, slots = append(m.Disks, Disk{Name: name, Raw: raw}), append(slots, key)
+			bus := Bus(withoutNumbers(key))
+			if bus == SCSI && strings.HasPrefix(s["scsihw"], "virtio") {
+				bus = VirtioSCSI
+			}
+			m.Disks, slots = append(m.Disks, Disk{Name: name, Slot: key, Bus: bus, Raw: raw}), append(slots, key)
 		}
 	}
 	m.setBuses(slots, withoutNumbers)

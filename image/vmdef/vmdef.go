@@ -23,7 +23,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/htmlindex"
 
 	"tandem/textfile"
 )
@@ -46,27 +48,52 @@ type Machine struct {
 	Memory   int64 // bytes
 	Firmware string
 	UUID     string // as the guest's Linux shows it
+	Serial   string // the system's serial number in SMBIOS
 	Disks    []Disk // in the order of their buses
 	Cards    []Card
 	Omitted  []string // what else the machine has, for people
 
+	Windows   bool // the guest is said to be Windows
+	LocalTime bool // the hardware clock shows local time, and not UTC
+
 	// MixedBuses says that the disks are on buses of several kinds, so that the guest may count them in another order.
 	MixedBuses bool
+
+	choice  string   // which of several machines to read
+	unknown []string // the settings that no rule matches
 }
 
 // Disk is a hard disk.
 type Disk struct {
-	Name string // of its file or volume, as the definition writes it; empty for a blank disk
-	Size int64  // in bytes, if the definition gives it
-	Raw  bool   // the file is a raw disk, whatever its first bytes look like
-	Gzip bool   // the file is compressed
-	Boot bool   // the definition boots from this disk before the others
+	Name    string // of its file or volume, as the definition writes it; empty for a blank disk
+	Slot    string // Proxmox's name for its drive, such as scsi0
+	Bus     Bus
+	Size    int64 // in bytes, if the definition gives it
+	Raw     bool  // the file is a raw disk, whatever its first bytes look like
+	Gzip    bool  // the file is compressed
+	Boot    bool  // the definition boots from this disk before the others
+	Overlay bool  // the file holds only the changes to another disk
 }
+
+// Bus is the kind of a disk's controller. It is empty if the definition does not say.
+type Bus string
+
+// The buses.
+const (
+	Virtio     Bus = "virtio"
+	VirtioSCSI Bus = "virtio-scsi"
+	SCSI       Bus = "scsi"
+	NVMe       Bus = "nvme"
+	SATA       Bus = "sata"
+	IDE        Bus = "ide"
+)
 
 // Card is a network card.
 type Card struct {
-	MAC     string // in lower case with colons; empty if the hypervisor chooses it
-	Network string // what it was connected to, for people
+	MAC      string // in lower case with colons; empty if the hypervisor chooses it
+	Network  string // what it was connected to, for people
+	Model    string // in lower case, such as virtio or vmxnet3; empty if the definition does not say
+	LinkDown bool
 }
 
 var (
@@ -92,16 +119,32 @@ func parserOf(text []byte) func(*Machine, string) error {
 	return nil
 }
 
-// decode returns a file as UTF-8. VMware on Windows writes code page 1252.
+var declaredEncoding = regexp.MustCompile(`(?i)encoding\s*=\s*["']?([\w-]{1,20})`)
+
 func decode(b []byte) []byte {
-	if b = textfile.Text(b); !utf8.Valid(b) {
-		b, _ = charmap.Windows1252.NewDecoder().Bytes(b) // every byte has a meaning
+	b = textfile.Text(b)
+	return Decode(b, b)
+}
+
+// Decode returns a part of a file as UTF-8. VMware on Windows writes the system's code page, and declares it in the file.
+// Code page 1252 is assumed if the file declares none.
+func Decode(part, file []byte) []byte {
+	if utf8.Valid(part) {
+		return part
 	}
+	var from encoding.Encoding = charmap.Windows1252
+	if m := declaredEncoding.FindSubmatch(file); m != nil && !bytes.HasPrefix(bytes.ToLower(m[1]), []byte("utf")) {
+		if e, err := htmlindex.Get(strings.TrimSuffix(string(m[1]), "-2000")); err == nil { // as in windows-949-2000
+			from = e
+		}
+	}
+	b, _ := from.NewDecoder().Bytes(part) // bytes without a meaning are replaced
 	return b
 }
 
-// Parse reads a definition of any of the formats.
-func Parse(b []byte) (*Machine, error) {
+// Parse reads a definition of any of the formats. If an OVF file has several machines, name chooses one by its
+// name or ID; without a name, the error is a *ChoiceError.
+func Parse(b []byte, name string) (*Machine, error) {
 	if len(b) > MaxSize {
 		return nil, fmt.Errorf("it is larger than %d MiB, the limit for a machine's description", MaxSize>>20)
 	}
@@ -110,13 +153,17 @@ func Parse(b []byte) (*Machine, error) {
 	if parse == nil {
 		return nil, errors.New("it is not an OVF file, a .vmx file, libvirt's domain XML or a Proxmox configuration")
 	}
-	m := &Machine{}
+	m := &Machine{choice: name}
 	if err := parse(m, string(text)); err != nil {
 		return nil, err
 	}
 	if max(len(m.Disks), len(m.Cards), len(m.Omitted)) > maxDevices {
 		return nil, errDevices
 	}
+	if m.choice != "" {
+		return nil, errors.New("only an OVF file has machines to choose from")
+	}
+	m.listUnknown()
 	return m, nil
 }
 
@@ -152,6 +199,9 @@ func (m *Machine) omit(format string, args ...any) {
 	}
 }
 
+// Firewall is the entry in Omitted for a machine whose host filters its traffic.
+const Firewall = "the rules of the host's firewall"
+
 // Things that several formats can have.
 const (
 	uefiVariables = "the UEFI variables, such as boot entries"
@@ -162,6 +212,20 @@ const (
 	usbDevices    = "USB devices"
 	soundCard     = "the sound card"
 	hostDevices   = "devices of the host (passthrough)"
+	parallelPort  = "the parallel port"
+	serialPorts   = "the connections of serial ports"
+	sharedDirs    = "directories shared with the host"
+	qemuArguments = "the extra arguments for QEMU"
+	cloudInit     = "the settings for cloud-init"
+	snapshots     = "the snapshots"
+	savedMemory   = "the memory of the suspended machine"
+	diskSerials   = "the serial numbers of disks, which are part of the names in /dev/disk/by-id"
+	diskSharing   = "that a disk is read-only or shared: the VM gets a copy of its own"
+	smbiosStrings = "the names of the manufacturer and the product, and other strings in SMBIOS"
+	cpuModel      = "the model and the features of the CPU"
+	generationID  = "the VM generation ID"
+	tuning        = "limits, reservations and placement on the host, such as pinned CPUs and huge pages"
+	clockOffset   = "the time zone or offset of the hardware clock"
 )
 
 // checkArch refuses a machine for a processor that tandem lacks.
@@ -193,6 +257,9 @@ func number(what, text string) (int64, error) {
 		return 0, nil
 	}
 	n, err := strconv.ParseUint(text, 10, 63)
+	if err != nil && strings.HasPrefix(text, "${") {
+		return 0, fmt.Errorf("%s is the property %.40q, which has no default value", what, text)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("%s is %.40q, which is not a whole number", what, text)
 	}
@@ -227,18 +294,21 @@ func yes(text string) bool {
 	return slices.Contains([]string{"true", "yes", "on", "1"}, strings.ToLower(text))
 }
 
-// addCard adds a network card. Its address may have colons, hyphens or no separators.
-func (m *Machine) addCard(mac, network, vlan string) error {
-	c := Card{}
-	if mac != "" {
+// no reports whether a truth value is given, and false.
+func no(text string) bool { return text != "" && !yes(text) }
+
+// addCard adds a network card as a definition writes it. Its address may have colons, hyphens or no separators.
+func (m *Machine) addCard(c Card, vlan string) error {
+	c.Model = strings.ToLower(c.Model)
+	if mac := c.MAC; mac != "" {
 		b, err := hex.DecodeString(strings.NewReplacer(":", "", "-", "", ".", "").Replace(mac))
 		if err != nil || len(b) != 6 {
 			return fmt.Errorf("the MAC address of network card %d is %.40q, which is not six bytes in hexadecimal", len(m.Cards)+1, mac)
 		}
 		c.MAC = net.HardwareAddr(b).String()
 	}
-	if network != "" {
-		c.Network = fmt.Sprintf("%.60q", network)
+	if c.Network != "" {
+		c.Network = fmt.Sprintf("%.60q", c.Network)
 	}
 	if id, err := strconv.ParseUint(vlan, 10, 12); err == nil && id != 0 {
 		c.Network = fmt.Sprintf("%s with vlan=%d", cmp.Or(c.Network, "a network"), id)

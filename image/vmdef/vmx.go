@@ -5,14 +5,36 @@ package vmdef
 import (
 	"cmp"
 	"encoding/hex"
+	"errors"
+	"maps"
 	"regexp"
 	"strconv"
 	"strings"
 )
 
-var vmxOmitted = []struct{ device, what string }{
-	{`floppy\d+`, floppyDrive}, {`usb|ehci|usb_xhci`, usbDevices}, {`sound`, soundCard}, {`vtpm`, tpm},
-	{`pcipassthru\d+`, hostDevices}, {`parallel\d+`, "the parallel port"}, {`sharedfolder\d+`, "directories shared with the host"},
+const vmxDrive = `(ide|nvme|sata|scsi)\d+:\d+`
+
+// vmwareRules are for .vmx files, and for the same settings in VMware's OVF, where some have other names.
+var vmwareRules = []rule{
+	{`\.encoding|config|virtualhw|displayname|annotation|guestos|guestosaltname|guestinfo\.detailed|nvram|firmware|extendedconfigfile|uuid|vc|serialnumber=.*$`, harmless},
+	{`memsize|numvcpus|cpuid\.corespersocket|numa\.autosize|(mem|vcpu)\.hotadd|(cpu|memory)hot(add|remove)enabled|simultaneousthreads|motherboardlayout`, harmless},
+	{`tools|toolscripts|toolsinstallmanager|vmware\.tools|time\.synchronize|isolation|powertype|poweropinfo|softpoweroff|cleanshutdown|gui|unity|msg|log|logging`, harmless},
+	{`migrate|vmotion|replay|monitor\.phys_bits_used|vmxstats|vm\.createdate|vm\.lastpowerrequesttimestamp|filesearchpath|workingdir|snapshot|(host|guest|user)cpuid|evccompatibilitymode`, harmless},
+	{`svga|mks|remotedisplay|videoramsizeinkb|graphicsmemorysizeinkb|numdisplays|use3drenderer|useautodetect|keyboard|mouse|hgfs|sharedfolder\.maxnum`, harmless},
+	{`chipset|pcibridge\d+|hpet\d+|vmci\d*|slotinfo|connectable|autoconnectdevices|wakeonlanenabled|bios\.(bootorder|hddorder|bootdelay)|cdrom|checkpoint\.vmstate=$`, harmless},
+	{`sched\.(swap|cpu\.units|.*(shares=normal|affinity=all|min=0|minsize=0|throughputcap=off|latencysensitivity=normal))|shareslevel=normal|rtc\.difffromutc=0$`, harmless},
+	{`(ide|nvme|sata|scsi)\d+\.(present|virtualdev|pcislotnumber|saswwid|subnqnuuid|sharedbus=none)|ctkenabled|backing\.(writethrough|exclusive)`, harmless},
+	{vmxDrive + `\.(present|filename|devicetype|redo|startconnected|autodetect|clientdevice|allowguestconnectioncontrol|ctkenabled|writethrough|virtualssd|mode=(independent-)?persistent)`, harmless},
+	{`ethernet\d+\.(present|virtualdev|address|addresstype|generatedaddress|generatedaddressoffset|networkname|vnet|connectiontype|startconnected|displayname)`, harmless},
+	{`ethernet\d+\.(pcislotnumber|wakeonpcktrcv|uptcompatibility|allowguestconnectioncontrol|linkstatepropagation|dvs|shares|bsdname)`, harmless},
+	{`.*(enabled?|present|support|readonly|communication|reflecthost)=false|(uefi\.secureboot|bootoptions\.efisecurebootenabled)`, harmless},
+	{`floppy\d+`, floppyDrive}, {`usb|ehci|ehcienabled|usb_xhci|usb(_xhci)?:\d+|ehci:\d+`, usbDevices}, {`sound`, soundCard}, {`vtpm`, tpm},
+	{`pcipassthru\d+`, hostDevices}, {`parallel\d+`, parallelPort}, {`serial\d+`, serialPorts}, {`sharedfolder\d+`, sharedDirs},
+	{`disk\.enableuuid=true`, diskSerials}, {`disk\.enableuuid`, harmless}, {vmxDrive + `\.sharing|\w+\.sharedbus|guestreadonly`, diskSharing},
+	{`encryption|encryptedvm|vmx\.encryptiontype`, "the host's encryption of the machine's files"}, {`checkpoint\.vmstate`, savedMemory},
+	{`guestinfo`, "the guestinfo variables, from which cloud-init and appliances read their settings"},
+	{`vm\.genidx?|vmgencounter`, generationID}, {`smbios|hw\.model|board-id|serialnumber`, smbiosStrings}, {`cpuid|featmask`, cpuModel},
+	{`sched|(cpu|memory|storageio)allocation|shareslevel`, tuning}, {`rtc`, clockOffset}, {`vhv|nestedhvenabled`, "nested virtualization"},
 }
 
 func (m *Machine) readVMX(text string) (err error) {
@@ -27,9 +49,13 @@ func (m *Machine) readVMX(text string) (err error) {
 	if err := m.vmwareFirmware(s["firmware"], s["uefi.secureboot.enabled"]); err != nil {
 		return err
 	}
+	if s["encryption.data"] != "" && s["memsize"] == "" {
+		return errors.New("it is encrypted, and only VMware can decrypt the machine")
+	}
+	m.vmwarePlatform(s, s["guestos"])
 	boot, _, _ := strings.Cut(strings.ToLower(s["bios.hddorder"]), ",")
 	var slots []string
-	for _, slot := range s.present(`(ide|nvme|sata|scsi)\d+:\d+`) {
+	for _, slot := range s.present(vmxDrive) {
 		controller, _, _ := strings.Cut(slot, ":")
 		kind, name := strings.ToLower(s[slot+".devicetype"]), s[slot+".filename"]
 		switch on, said := s[controller+".present"]; {
@@ -39,7 +65,7 @@ func (m *Machine) readVMX(text string) (err error) {
 		case strings.Contains(kind, "passthru") || name == "":
 			m.omit(hostDevices)
 		default:
-			m.Disks, slots = append(m.Disks, Disk{Name: name, Boot: slot == strings.TrimSpace(boot)}), append(slots, slot)
+			m.Disks, slots = append(m.Disks, Disk{Name: name, Bus: Bus(withoutNumbers(controller)), Boot: slot == strings.TrimSpace(boot)}), append(slots, slot)
 		}
 	}
 	m.setBuses(slots, withoutNumbers)
@@ -48,17 +74,39 @@ func (m *Machine) readVMX(text string) (err error) {
 		if kind := strings.ToLower(s[card+".addresstype"]); kind != "generated" && kind != "vpx" {
 			mac = cmp.Or(s[card+".address"], mac)
 		}
-		if err := m.addCard(mac, cmp.Or(s[card+".networkname"], s[card+".vnet"], s[card+".connectiontype"]), ""); err != nil {
+		c := Card{MAC: mac, Network: cmp.Or(s[card+".networkname"], s[card+".vnet"], s[card+".connectiontype"]),
+			Model: cmp.Or(s[card+".virtualdev"], "vlance"), LinkDown: no(s[card+".startconnected"])}
+		if err := m.addCard(c, ""); err != nil {
 			return err
 		}
 	}
-	for _, o := range vmxOmitted {
-		if len(s.present(o.device)) > 0 {
-			m.omit("%s", o.what)
-		}
-	}
+	m.audit(vmwareRules).settings(s.withoutAbsent())
 	return nil
 }
+
+// vmwarePlatform reads the guest's system, its clock and its serial number. VMware keeps the clock's offset in a file of
+// its own, so the clock is taken to be what the system expects.
+func (m *Machine) vmwarePlatform(s settings, system string) {
+	system = strings.ToLower(system)
+	m.Windows = strings.HasPrefix(system, "win") || strings.HasPrefix(system, "longhorn") || strings.Contains(system, "windows")
+	m.LocalTime = m.Windows && s["rtc.difffromutc"] != "0"
+	if m.Serial = s["serialnumber"]; m.Serial == "" && s["uuid.bios"] != "" {
+		m.Serial = "VMware-" + s["uuid.bios"]
+	}
+}
+
+// withoutAbsent returns the settings of a .vmx file without those of devices that are switched off.
+func (s settings) withoutAbsent() settings {
+	rest := maps.Clone(s)
+	maps.DeleteFunc(rest, func(key, _ string) bool {
+		device, _, _ := strings.Cut(key, ".")
+		return no(s[device+".present"]) || s[device+".present"] == "" && vmxDevice.MatchString(device)
+	})
+	return rest
+}
+
+// vmxDevice matches the devices that a machine has only if they are said to be present.
+var vmxDevice = regexp.MustCompile(`^(` + vmxDrive + `|(ethernet|serial|parallel|sharedfolder|pcipassthru)\d+|sound|usb)$`)
 
 // vmxEscape is how a value holds a quotation mark or another special byte.
 var vmxEscape = regexp.MustCompile(`\|[0-9A-Fa-f]{2}`)

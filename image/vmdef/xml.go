@@ -44,7 +44,7 @@ func parseXML(text string) (*element, error) {
 			if count++; count > maxElements || len(open) > maxDepth {
 				return nil, fmt.Errorf("it has more than %d XML elements, or more than %d levels of them", maxElements, maxDepth)
 			}
-			e := &element{name: strings.ToLower(t.Name.Local), attributes: t.Attr}
+			e := &element{name: strings.ToLower(t.Name.Local), attributes: slices.DeleteFunc(t.Attr, isNamespace)}
 			parent.children, open = append(parent.children, e), append(open, e)
 		case xml.CharData:
 			parent.content = append(parent.content, t...)
@@ -56,6 +56,8 @@ func parseXML(text string) (*element, error) {
 	}
 }
 
+func isNamespace(a xml.Attr) bool { return a.Name.Space == "xmlns" || a.Name.Local == "xmlns" }
+
 func (e *element) text() string {
 	if e == nil {
 		return ""
@@ -66,7 +68,7 @@ func (e *element) text() string {
 func (e *element) attr(name string) string {
 	if e != nil {
 		for _, a := range e.attributes {
-			if strings.EqualFold(a.Name.Local, name) && a.Name.Space != "xmlns" {
+			if strings.EqualFold(a.Name.Local, name) {
 				return strings.TrimSpace(a.Value)
 			}
 		}
@@ -104,6 +106,14 @@ func (e *element) find(name string) (list []*element) {
 		}
 	}
 	return list
+}
+
+// withAttr returns the first element of a list whose attribute has a value, which is not empty.
+func withAttr(list []*element, name, value string) *element {
+	if i := slices.IndexFunc(list, func(e *element) bool { return e.attr(name) == value }); i >= 0 && value != "" {
+		return list[i]
+	}
+	return nil
 }
 
 func first(list []*element) *element {
