@@ -4,6 +4,7 @@ package machine
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"tandem/machine/bus"
@@ -116,6 +117,8 @@ func (c *Config) newerHardware() (what string, needsPC bool) {
 		return "a hardware clock in local time", true
 	case c.Serial != "":
 		return "a serial number", true
+	case c.IgnoreMSRs:
+		return "--ignore-msrs", true
 	case len(c.CDROMs()) > 1:
 		return "a second CD-ROM drive", true
 	}
@@ -139,6 +142,30 @@ func (c *Config) hardwareState(s *state.Coder) {
 	state.U32(s, &offset)
 	c.ClockOffset = int32(offset)
 	str(s, &c.Serial, MaxSerial)
+	s.Bool(&c.IgnoreMSRs)
+}
+
+// bootOrder is the configured order, followed by the disks that it leaves out. OVMF deletes the boot entries for
+// devices that are not in the list, so one start from a rescue disc would cost a machine its own entries.
+func (m *Machine) bootOrder() []event.DeviceID {
+	order := slices.Clone(m.cfg.BootOrder)
+	if len(order) == 0 || m.quirk.listedBootOnly {
+		return order
+	}
+	for i, d := range m.cfg.Devices {
+		if slot := event.DeviceID(i); d.Kind == DiskDevice && !slices.Contains(order, slot) {
+			order = append(order, slot)
+		}
+	}
+	return order
+}
+
+// UnknownMSRs lists the first MSRs that the guest has accessed on this host and that its processors lack. The list only grows.
+func (m *Machine) UnknownMSRs() []uint32 {
+	if b, ok := m.board.(interface{ UnknownMSRs() []uint32 }); ok {
+		return b.UnknownMSRs()
+	}
+	return nil
 }
 
 // newModel makes a disk or a network card that is not a virtio device.

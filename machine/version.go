@@ -50,6 +50,8 @@ type quirk struct {
 	noCrashDevices bool
 	// virtioOnly: a PC has eight slots for virtio devices and one CD-ROM drive, and nothing says that its bus is PCI Express.
 	virtioOnly bool
+	// listedBootOnly: a PC's firmware is not told of the disks if its boot order leaves them out.
+	listedBootOnly bool
 }
 
 var quirks = func() (all [Version + 1]quirk) {
@@ -62,8 +64,8 @@ var quirks = func() (all [Version + 1]quirk) {
 			packedKernel: v < 10,
 			shortPCTurns: v < 12,
 			immediateTx:  v < 13, minimalPC: v < 13, noCrashDevices: v < 13,
-			virtioOnly: v < HardwareVersion,
-			pc:         pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13},
+			virtioOnly: v < HardwareVersion, listedBootOnly: v < 14,
+			pc: pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13, ConstantChecks: v < 14},
 		}
 	}
 	return all

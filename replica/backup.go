@@ -369,6 +369,7 @@ func (r *backup) boot(p *primary, a ft.GoLive) error {
 	}
 	r.m, r.held, r.announcer.known = m, nil, nil
 	r.boots++
+	r.msrs = 0
 	r.pace.start(m, r.now)
 	if err := p.startEngine(a.Seq); err != nil {
 		return err

@@ -295,6 +295,7 @@ func (r *primary) takeInputs() {
 	r.answerEntropy()
 	r.pressAgain()
 	r.handleCrash()
+	r.reportMSRs()
 	r.holdVariables()
 	r.engine.tellTime()
 }

@@ -124,6 +124,7 @@ type Replica struct {
 	freezing freezing // disks, for one
 	noting   []world.Pending[bool]
 	boots    uint64 // of the VM in place of a copy that had diverged
+	msrs     int    // how many of the machine's unknown MSRs have been reported
 	grows    uint64 // DiskGrow requests
 
 	claim    pendingClaim

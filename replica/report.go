@@ -49,6 +49,7 @@ const (
 	Operated        EventKind = "operation"
 	GuestExit       EventKind = "exit"
 	Crashed         EventKind = "crash"
+	UnknownMSR      EventKind = "unknown-msr"
 	DiskFailed      EventKind = "disk-error"
 	ResyncBegan     EventKind = "resync-began"
 	ResyncRound     EventKind = "resync"

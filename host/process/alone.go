@@ -80,7 +80,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		cfg.Sink, rec.tell = rec.append, console.Tell
 	}
 	cfg.Report = func(e replica.Event) {
-		if e.Kind == replica.DiskFailed || e.Kind == replica.Crashed || a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
+		if e.Kind == replica.DiskFailed || e.Kind == replica.Crashed || e.Kind == replica.UnknownMSR || a.Loader != nil && (e.Kind == replica.Restarted || e.Kind == replica.Trouble) {
 			console.Tell("tandem: " + e.Text)
 		}
 		if e.Kind == replica.Restarted && rec != nil {

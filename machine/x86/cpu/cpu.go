@@ -49,6 +49,8 @@ type Config struct {
 	Break  *bool
 	Quirks Quirks
 	AVX512 bool // the vCPUs have AVX-512, which the host must have too
+	// IgnoreMSRs makes the MSRs that the vCPUs lack read as zero and ignore writes, instead of raising #GP.
+	IgnoreMSRs bool
 }
 
 // Quirks are the ways in which the vCPUs of older machine versions differ.
@@ -59,6 +61,8 @@ type Quirks struct {
 	// LinuxOnly leaves out what a 64-bit Linux that is booted directly does not need: all of platform.go, the
 	// rate of the TSC in CPUID, a valid GDTR in Start64, call gates, task switches and virtual 8086 mode.
 	LinuxOnly bool
+	// ConstantChecks makes IA32_MISC_ENABLE and the addresses in machine-check banks constant, and lets the banks accept any value.
+	ConstantChecks bool
 }
 
 // System is the processors of one machine with the caches they share.
@@ -74,6 +78,8 @@ type System struct {
 	stats core.Stats  // without the counts of the translators
 	probe *core.Probe // of a debugger, or nil
 	host  *wide.Code  // executes AVX-512
+
+	unknownMSRs []uint32 // that the guest has accessed; for people, and so not part of the state
 
 	engine engine
 }

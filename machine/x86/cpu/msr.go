@@ -4,6 +4,7 @@ package cpu
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"tandem/machine/x86/apic"
 	"tandem/machine/x86/isa"
@@ -78,8 +79,9 @@ func isAPIC(n uint32) bool {
 }
 
 func rdmsr(c *CPU, _ *inst) next {
-	v, ok := c.readMSR(uint32(c.r[isa.RCX]))
-	if !ok {
+	n := uint32(c.r[isa.RCX])
+	v, ok := c.readMSR(n)
+	if !ok && !c.ignores(n) {
 		return c.fault0(vectorGP)
 	}
 	c.r[isa.RAX], c.r[isa.RDX] = v&0xffff_ffff, v>>32
@@ -93,7 +95,7 @@ func (c *CPU) readMSR(n uint32) (v uint64, ok bool) {
 	if r, _ := c.msr.plain(n); r != nil {
 		return *r, true
 	}
-	if v, ok := c.platform.read(n); ok && !c.sys.Quirks.LinuxOnly {
+	if v, ok := c.platform.read(n, c.sys.Quirks); ok && !c.sys.Quirks.LinuxOnly {
 		return v, true
 	}
 	switch n {
@@ -117,7 +119,7 @@ func (c *CPU) readMSR(n uint32) (v uint64, ok bool) {
 
 func wrmsr(c *CPU, _ *inst) next {
 	c.resample = true
-	if !c.writeMSR(uint32(c.r[isa.RCX]), c.r[isa.RAX]&0xffff_ffff|c.r[isa.RDX]<<32) {
+	if n := uint32(c.r[isa.RCX]); !c.writeMSR(n, c.r[isa.RAX]&0xffff_ffff|c.r[isa.RDX]<<32) && !c.ignores(n) {
 		return c.fault0(vectorGP)
 	}
 	return goOn
@@ -150,10 +152,31 @@ func (c *CPU) writeMSR(n uint32, v uint64) (ok bool) {
 		}
 		c.r[bases+isa.FS+uint8(n-msrFSBase)] = v
 	default:
-		return !c.sys.Quirks.LinuxOnly && c.platform.write(n, v)
+		return !c.sys.Quirks.LinuxOnly && c.platform.write(n, v, c.sys.Quirks)
 	}
 	return true
 }
+
+// maxUnknownMSRs bounds the list of UnknownMSRs.
+const maxUnknownMSRs = 64
+
+// ignores reports whether an access that an MSR has refused is to succeed, because the MSR does not exist. It
+// notes such an MSR in either case.
+func (c *CPU) ignores(n uint32) bool {
+	if isAPIC(n) {
+		return false
+	}
+	if _, exists := c.readMSR(n); exists {
+		return false
+	}
+	if s := c.sys; len(s.unknownMSRs) < maxUnknownMSRs && !slices.Contains(s.unknownMSRs, n) {
+		s.unknownMSRs = append(s.unknownMSRs, n)
+	}
+	return c.sys.IgnoreMSRs
+}
+
+// UnknownMSRs lists the first MSRs that the guest has accessed and the vCPUs lack, each once. The list only grows.
+func (s *System) UnknownMSRs() []uint32 { return s.unknownMSRs }
 
 func validPAT(v uint64) bool {
 	for ; v != 0; v >>= 8 {

@@ -20,12 +20,17 @@ type platform struct {
 	checkEnable uint64                    // MCG_CTL
 	banks       [checkBanks]uint64        // MCi_CTL
 
+	// These are constant with Quirks.ConstantChecks.
+	details     [2 * checkBanks]uint64 // MCi_ADDR and MCi_MISC
+	miscChanged uint64                 // the bits in which IA32_MISC_ENABLE differs from fastStrings
+
 	firmware bool // the processor began at the reset vector, and INIT sends it there again
 }
 
 // Memory type range registers (SDM vol. 3, 12.11) and machine checks (16.3).
 const (
 	msrMTRRCap      = 0xfe
+	msrMiscEnable   = 0x1a0
 	msrMTRRVariable = 0x200
 	msrMTRRDefault  = 0x2ff
 	msrMCGControl   = 0x17b
@@ -37,6 +42,8 @@ const (
 	mtrrFixedOn = 1 << 10 // in the default type
 	mtrrOn      = 1 << 11 // in the default type and in a mask
 	writeBack   = 6
+
+	fastStrings = 1 // in IA32_MISC_ENABLE
 )
 
 var fixedMTRRs = [...]uint32{0x250, 0x258, 0x259, 0x268, 0x269, 0x26a, 0x26b, 0x26c, 0x26d, 0x26e, 0x26f}
@@ -53,7 +60,7 @@ var constantMSRs = [...]struct {
 	{0x79, 0x79, 0},   // IA32_BIOS_UPDT_TRIG
 	{0xc1, 0xc2, 0},   // IA32_PMC0 and 1
 	{0x186, 0x187, 0}, // IA32_PERFEVTSEL0 and 1
-	{0x1a0, 0x1a0, 1}, // IA32_MISC_ENABLE: fast strings
+	{msrMiscEnable, msrMiscEnable, fastStrings},
 	{0x1d9, 0x1d9, 0}, // IA32_DEBUGCTL
 	{0x1db, 0x1de, 0}, // the last branch and the last exception
 
@@ -81,7 +88,7 @@ func constantMSR(n uint32) (v uint64, ok bool) {
 
 // stored finds a register that keeps its value. It also returns the bits that may be set, and how many of the
 // low bytes are memory types.
-func (p *platform) stored(n uint32) (r *uint64, valid uint64, types int) {
+func (p *platform) stored(n uint32, q Quirks) (r *uint64, valid uint64, types int) {
 	const page = 1<<PhysicalBits - 1<<12
 	switch i := slices.Index(fixedMTRRs[:], n); {
 	case i >= 0:
@@ -96,14 +103,18 @@ func (p *platform) stored(n uint32) (r *uint64, valid uint64, types int) {
 		return &p.checkEnable, ^uint64(0), 0
 	case n-msrBanks < 4*checkBanks && n%4 == 0:
 		return &p.banks[(n-msrBanks)/4], ^uint64(0), 0
+	case n-msrBanks < 4*checkBanks && n%4 >= 2 && !q.ConstantChecks:
+		return &p.details[(n-msrBanks)/4*2+n%2], ^uint64(0), 0
 	}
 	return nil, 0, 0
 }
 
-func (p *platform) read(n uint32) (v uint64, ok bool) {
-	switch r, _, _ := p.stored(n); {
+func (p *platform) read(n uint32, q Quirks) (v uint64, ok bool) {
+	switch r, _, _ := p.stored(n, q); {
 	case r != nil:
 		return *r, true
+	case n == msrMiscEnable:
+		return fastStrings ^ p.miscChanged, true
 	case n == msrMTRRCap:
 		return variableMTRRs | 1<<8 | 1<<10, true // fixed ranges and write combining
 	case n == msrMCGCap:
@@ -112,8 +123,16 @@ func (p *platform) read(n uint32) (v uint64, ok bool) {
 	return constantMSR(n)
 }
 
-func (p *platform) write(n uint32, v uint64) (ok bool) {
-	r, valid, types := p.stored(n)
+func (p *platform) write(n uint32, v uint64, q Quirks) (ok bool) {
+	switch {
+	case q.ConstantChecks:
+	case n == msrMiscEnable: // no bit has an effect
+		p.miscChanged = v ^ fastStrings
+		return true
+	case n-msrBanks < 4*checkBanks && !validInBank(n, v):
+		return false
+	}
+	r, valid, types := p.stored(n, q)
 	if r == nil {
 		_, ok = constantMSR(n)
 		return ok
@@ -130,7 +149,14 @@ func (p *platform) write(n uint32, v uint64) (ok bool) {
 	return true
 }
 
-func (p *platform) state(s *state.Coder) {
+// validInBank reports whether a register of a machine-check bank accepts a value. MCi_STATUS can only be cleared. MCi_CTL
+// takes all ones too, apart from two bits that systems clear to work around errata.
+func validInBank(n uint32, v uint64) bool {
+	const errata = 1<<10 | 1
+	return v == 0 || n%4 >= 2 || n%4 == 0 && v|errata == ^uint64(0)
+}
+
+func (p *platform) state(s *state.Coder, q Quirks) {
 	state.U64(s, &p.defaultType)
 	state.U64(s, &p.checkEnable)
 	for _, list := range [...][]uint64{p.fixed[:], p.variable[:], p.banks[:]} {
@@ -139,4 +165,10 @@ func (p *platform) state(s *state.Coder) {
 		}
 	}
 	s.Bool(&p.firmware)
+	if !q.ConstantChecks {
+		state.U64(s, &p.miscChanged)
+		for i := range p.details {
+			state.U64(s, &p.details[i])
+		}
+	}
 }

@@ -3,6 +3,7 @@
 package cpu
 
 import (
+	"slices"
 	"testing"
 
 	"tandem/machine/x86/isa"
@@ -26,7 +27,12 @@ func TestPlatformMSRs(t *testing.T) {
 		{"mask beyond physical addresses", 0x201, 1 << PhysicalBits, 0, false},
 		{"MTRR capabilities", 0xfe, 0, 0x508, false},
 		{"bank control", 0x40c, ^uint64(0), ^uint64(0), true},
-		{"bank status", 0x40d, 1, 0, true},
+		{"partial bank control", 0x40c, 0xff, 0, false},
+		{"cleared bank status", 0x40d, 0, 0, true},
+		{"bank status", 0x40d, 1, 0, false},
+		{"bank address", 0x40e, 5, 5, true},
+		{"last bank register", 0x40f, 5, 5, true},
+		{"miscellaneous features", 0x1a0, 8, 8, true},
 		{"TSC adjustment", 0x3b, 5, 0, true},
 		{"feature control", 0x3a, 5, 1, true},
 	} {
@@ -38,6 +44,18 @@ func TestPlatformMSRs(t *testing.T) {
 		g.sys.Quirks.LinuxOnly = true
 		if _, ok := g.readMSR(test.msr); ok || g.writeMSR(test.msr, test.write) {
 			t.Errorf("%s: an older machine has it", test.name)
+		}
+	}
+}
+
+// Version 13 accepts any value in a machine-check bank, and keeps only that of its control register.
+func TestConstantChecks(t *testing.T) {
+	g := newGuest(t)
+	g.sys.Quirks.ConstantChecks = true
+	for msr, want := range map[uint32]uint64{0x400: 6, 0x401: 0, 0x402: 0, 0x403: 0, 0x1a0: 1} {
+		accepted := g.writeMSR(msr, 6)
+		if v, _ := g.readMSR(msr); !accepted || v != want {
+			t.Errorf("%#x: accepted %v, then read %#x", msr, accepted, v)
 		}
 	}
 }
@@ -76,5 +94,23 @@ func TestResetVector(t *testing.T) {
 	}
 	if g.Startup(0x9f); g.PC() != 0x9_f000 || g.Waiting() != Running {
 		t.Errorf("after the startup message: %s", g.Describe())
+	}
+}
+
+// An MSR that does not exist is noted once, and can be ignored. A value that an existing MSR refuses faults in either case.
+func TestUnknownMSRs(t *testing.T) {
+	const unknown = 0x1234
+	read, write := []byte{0x0f, 0x32}, []byte{0x0f, 0x30}
+	for ignore, want := range map[bool]uint8{false: vectorGP, true: noFault} {
+		g := newGuest(t)
+		g.sys.IgnoreMSRs = ignore
+		g.r[isa.RCX], g.r[isa.RAX] = unknown, 2
+		if w, r := g.try(t, write), g.try(t, read); w != want || r != want || ignore && g.r[isa.RAX] != 0 {
+			t.Errorf("ignored %v: exceptions %d and %d, and RAX is %d", ignore, w, r, g.r[isa.RAX])
+		}
+		g.r[isa.RCX], g.r[isa.RAX] = msrMTRRDefault, 2
+		if got := g.try(t, write); got != vectorGP || !slices.Equal(g.sys.UnknownMSRs(), []uint32{unknown}) {
+			t.Errorf("ignored %v: a reserved memory type gives exception %d, and the list is %x", ignore, got, g.sys.UnknownMSRs())
+		}
 	}
 }

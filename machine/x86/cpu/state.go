@@ -53,7 +53,7 @@ func (c *CPU) State(s *state.Coder) {
 		s.Bool(b)
 	}
 	if !c.sys.Quirks.LinuxOnly {
-		c.platform.state(s)
+		c.platform.state(s, c.sys.Quirks)
 	}
 	if c.sys.AVX512 {
 		c.wide.state(s)

@@ -81,6 +81,7 @@ var kvmArgs = map[string]string{"kvmclock_test": "100000"}
 
 // kvmLacks are tests of what a PC lacks. Others see in CPUID that there is nothing for them.
 var kvmLacks = map[string]string{
+	"apic":             "there is no hypercall for IPIs, and the local APIC cannot be moved",
 	"hpet_read_test":   "there is no HPET",
 	"init":             "needs firmware that starts again after INIT",
 	"intel-iommu":      "there is no IOMMU",

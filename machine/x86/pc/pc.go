@@ -45,6 +45,7 @@ type Config struct {
 	Quirks     Quirks
 	AVX512     bool // the processors have it, and so must the host
 	Native     bool // the processors are the host's: see Native
+	IgnoreMSRs bool // see cpu.Config
 
 	PackedKernel bool // the kernel unpacks itself, as in older machines
 	Minimal      bool // there is no chipset, as in older machines
@@ -104,7 +105,7 @@ func New(cfg Config, m core.Machine, ram []byte) *Board {
 	b.tables = acpi.Machine{Processors: cfg.Processors, ECAM: ecam, Window: window}
 	b.System = cpu.New(cfg.Processors, cpu.Config{
 		Bus: &b.memory, Ports: &b.ports, Clock: m.Clock, Break: m.Break, Local: b.apic.Locals,
-		Wall: func() uint64 { return cfg.Wall }, Shutdown: m.Reset, Quirks: cfg.Quirks, AVX512: cfg.AVX512,
+		Wall: func() uint64 { return cfg.Wall }, Shutdown: m.Reset, Quirks: cfg.Quirks, AVX512: cfg.AVX512, IgnoreMSRs: cfg.IgnoreMSRs,
 	})
 	var watcher mem.Watcher = b.System
 	if cfg.Native {
