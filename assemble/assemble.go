@@ -109,7 +109,7 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	}
 	if img != nil {
 		if img.Disk != "" {
-			disks = append([]registry.Disk{registry.Disk(img.Disk)}, disks...)
+			disks = vmspec.OnBuses(append([]registry.Disk{registry.Disk(img.Disk)}, disks...), img.Manifest.Hardware)
 		}
 		if img.Seed != "" {
 			disks = append(disks, registry.Disk(img.Seed))

@@ -10,6 +10,7 @@ import (
 
 	"tandem/host/site"
 	"tandem/image"
+	"tandem/image/importer"
 	"tandem/registry"
 	"tandem/vmspec"
 )
@@ -61,4 +62,14 @@ func (h *hardwareFlags) parse(f *pflag.FlagSet) (out image.Hardware, err error) 
 		out.MACs = append(out.MACs, mac.String())
 	}
 	return out, nil
+}
+
+func checkImportModels(o importer.ImportOptions) error {
+	if o.Bus != "" && !slices.Contains(image.Buses, o.Bus) {
+		return fmt.Errorf("--bus %s: choose virtio, nvme or sata", o.Bus)
+	}
+	if o.Model != "" && !slices.Contains(image.CardModels, o.Model) {
+		return fmt.Errorf("--model %s: choose virtio or e1000e", o.Model)
+	}
+	return nil
 }

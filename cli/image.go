@@ -241,7 +241,7 @@ func imageImportCommand() *cobra.Command {
 			default:
 				return usageError{fmt.Errorf("--boot %s: choose auto, kernel, uefi or bios", o.Boot)}
 			}
-			if err := checkImportFirmware(o); err != nil {
+			if err := cmp.Or(checkImportFirmware(o), checkImportModels(o)); err != nil {
 				return usageError{err}
 			}
 			if o.Hardware, err = hardware.parse(c.Flags()); err != nil {
@@ -268,6 +268,8 @@ func imageImportCommand() *cobra.Command {
 	f.StringVar(&size, "size", "", "grow the first disk to this size; default: keep its size")
 	f.StringArrayVar(&o.Disks, "disk", nil, "another disk of the machine; with a description, each of its disks in order, the boot disk first; may be repeated")
 	f.StringVar(&o.Machine, "vm", "", "name of the machine to import, if an OVA or OVF file has several")
+	f.StringVar((*string)(&o.Bus), "bus", "", "bus of an amd64 machine's disks: virtio, nvme or sata; default: virtio, unless the guest lacks its drivers")
+	f.StringVar((*string)(&o.Model), "model", "", "model of an amd64 machine's network cards: virtio or e1000e; default: virtio, unless the guest lacks its drivers")
 	hardware.add(f)
 	f.StringVar(&o.Append, "append", "", "extra arguments for the kernel command line")
 	f.BoolVar(&o.Fix, "fix", false, "add what an amd64 guest lacks at boot (disk drivers, the old names of its disks and network cards) without changing the disk")

@@ -19,6 +19,12 @@ type Hardware struct {
 	MoreDisks  []int64  `json:"more_disks,omitempty"`  // bytes of each disk after the first
 	BootDisk   int      `json:"boot_disk,omitempty"`   // the position that the first disk had in the old machine, from 0
 	MixedBuses bool     `json:"mixed_buses,omitempty"` // the guest may have counted its disks in another order
+
+	Buses     []Model `json:"buses,omitempty"`      // one for each disk, unless all are virtio
+	Models    []Model `json:"models,omitempty"`     // one for each network card, unless all are virtio
+	LinksDown []int   `json:"links_down,omitempty"` // the positions of the cards whose links are down, from 0
+	LocalTime bool    `json:"local_time,omitempty"` // of the hardware clock
+	Serial    string  `json:"serial,omitempty"`     // the serial number in SMBIOS
 }
 
 // What a VM has room for. A test in package vmspec compares these with the machine's limits.

@@ -5,6 +5,7 @@ package vmspec
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"tandem/host/site"
 	"tandem/image"
@@ -12,7 +13,7 @@ import (
 )
 
 // Adopt gives a new VM the hardware of the machine that its image was imported from, except for the disks.
-// It replaces cpus and memory only if open lists them, and the UUID and MAC addresses only where none is
+// It replaces cpus and memory only if open lists them, and its other settings only where none is
 // given. A card of the machine that has no --network has no cable. The caller must check the result.
 func Adopt(s *registry.Spec, h image.Hardware, open []string) {
 	if slices.Contains(open, "cpus") {
@@ -22,17 +23,34 @@ func Adopt(s *registry.Spec, h image.Hardware, open []string) {
 		s.Memory = cmp.Or(h.Memory, s.Memory)
 	}
 	s.UUID = cmp.Or(s.UUID, h.UUID)
-	if len(h.MACs) == 0 {
-		return
-	}
 	list := s.Networks()
-	for i, mac := range h.MACs {
-		if i == len(list) {
-			list = append(list, "none")
+	for len(list) < len(h.MACs) {
+		list = append(list, "none")
+	}
+	for i := range list {
+		c, _ := site.ParseCard(list[i])
+		if i < len(h.MACs) && h.MACs[i] != "" && c.MAC == [6]byte{} {
+			list[i] += ",mac=" + h.MACs[i]
 		}
-		if c, _ := site.ParseCard(list[i]); mac != "" && c.MAC == [6]byte{} {
-			list[i] += ",mac=" + mac
+		if model := h.Card(i); model != image.Virtio && c.Model == "" {
+			list[i] += ",model=" + string(model)
+		}
+		if slices.Contains(h.LinksDown, i) && !strings.Contains(list[i], ",link=") {
+			list[i] += ",link=down"
 		}
 	}
-	s.SetNetworks(list)
+	if len(list) > 0 {
+		s.SetNetworks(list)
+	}
+}
+
+// OnBuses returns a VM's disks with the buses of its image wherever none is given.
+func OnBuses(disks []registry.Disk, h image.Hardware) []registry.Disk {
+	disks = slices.Clone(disks)
+	for i, d := range disks {
+		if _, _, given := d.CutOption("bus"); !given && d != registry.EmptyDrive && h.Bus(i) != image.Virtio {
+			disks[i] += registry.Disk(",bus=" + h.Bus(i))
+		}
+	}
+	return disks
 }

@@ -26,6 +26,20 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
+// Disks and cards get the image's models and links unless they name their own. Further ones are like the last.
+func TestAdoptModels(t *testing.T) {
+	h := image.Hardware{MACs: []string{"", ""}, Models: []image.Model{image.E1000E, image.E1000E}, LinksDown: []int{0, 1}, Buses: []image.Model{image.Virtio, image.SATA}}
+	s, _ := parse(t, Run, "--network", "user", "--network", "tap:a,model=virtio,link=up", "--network", "tap:b")
+	Adopt(&s, h, nil)
+	if want := []string{"user,model=e1000e,link=down", "tap:a,model=virtio,link=up", "tap:b,model=e1000e"}; Check(s, Run) != nil || !slices.Equal(s.Networks(), want) {
+		t.Errorf("got %q, want %q", s.Networks(), want)
+	}
+	got := OnBuses([]registry.Disk{"a", "b", "c,bus=nvme", "d", registry.EmptyDrive}, h)
+	if want := []registry.Disk{"a", "b,bus=sata", "c,bus=nvme", "d,bus=sata", registry.EmptyDrive}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // What an import keeps fits into a VM and its record.
 func TestImportLimits(t *testing.T) {
 	if image.MaxCPUs != machine.MaxHarts || image.MaxDevices != FreeSlots(registry.Spec{}) || image.MaxDisks != 1+len(registry.Pins{}.MoreDisks) {

@@ -3,6 +3,7 @@
 package boot
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 )
@@ -14,7 +15,7 @@ var disks = regexp.MustCompile(`^(root|resume)=/dev/(?:[shv]da|xvda|nvme0n1p?|mm
 // the serial port as the last console, which is the guest's.
 func (e *Entry) CommandLine() string {
 	var out []string
-	console := ""
+	console, disk := "", cmp.Or(e.Disk, "vda")
 	for _, w := range strings.Fields(e.Args) {
 		key, value, _ := strings.Cut(w, "=")
 		switch key {
@@ -23,10 +24,21 @@ func (e *Entry) CommandLine() string {
 		case "console":
 			console, _, _ = strings.Cut(value, ",")
 		}
-		out = append(out, disks.ReplaceAllString(w, "$1=/dev/vda$2"))
+		if m := disks.FindStringSubmatch(w); m != nil {
+			w = key + "=/dev/" + PartitionName(disk, m[2])
+		}
+		out = append(out, w)
 	}
 	if console != "ttyS0" {
 		out = append(out, "console=ttyS0")
 	}
 	return strings.Join(out, " ")
+}
+
+// PartitionName returns what Linux calls a partition of a disk, or the disk itself if the number is empty.
+func PartitionName(disk, number string) string {
+	if number != "" && strings.TrimRight(disk, "0123456789") != disk {
+		return disk + "p" + number
+	}
+	return disk + number
 }

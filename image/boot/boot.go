@@ -33,6 +33,8 @@ type Entry struct {
 	Args   string // kernel command line, as the disk has it
 	Root   *Root  // of the system that starts; nil if it can't be read
 	Doubt  string // why the disk's own boot loader might start something else; empty if there is no reason
+
+	Disk string // what Linux calls the first disk in tandem's machine; empty means vda
 }
 
 // ErrNone says that a disk has no boot loader that is known, or no entry in it.

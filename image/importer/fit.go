@@ -146,7 +146,7 @@ func (f *fitting) addCarrier() {
 		script += fmt.Sprintf("mkdir -p /run/%s && cat /tandem/run/%s >/run/%[2]s\n", path.Dir(name), name)
 	}
 	f.add("tandem/carry", script)
-	f.add("etc/udev/rules.d/00-tandem.rules", `KERNEL=="vda", RUN+="/bin/sh /tandem/carry"`+"\n")
+	f.add("etc/udev/rules.d/00-tandem.rules", fmt.Sprintf(`KERNEL==%q, RUN+="/bin/sh /tandem/carry"`+"\n", diskName(f.hardware, 0, "")))
 	f.words = append(f.words, diskFixesWord)
 }
 

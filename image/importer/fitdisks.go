@@ -105,18 +105,18 @@ func (u diskPath) position(all []diskPath, h image.Hardware) (n int, known bool)
 // diskNames sees that the disks will be found under the paths that they had. The fix is a rule for udev that makes links.
 func (f *fitting) diskNames() {
 	const do = "name it by UUID there before exporting the machine"
-	uses, rules := f.namedDisks(), ""
+	uses, rules, ours := f.namedDisks(), "", "/dev/"+diskPrefix(f.hardware)
 	for _, u := range uses {
 		n, known := u.position(uses, f.hardware)
-		here := fmt.Sprintf("vd%c%s", 'a'+n, u.partition)
+		here := diskName(f.hardware, n, u.partition)
 		switch {
 		case u.harmless:
 		case known && f.disks > 0 && n >= f.disks:
 			f.lack(fmt.Sprintf("%s names %s, but the machine has no disk number %d", u.where, u.path, n+1), false, "import that disk too, with --disk")
 		case known && u.path == "/dev/"+here:
-		case !known && strings.HasPrefix(u.path, "/dev/vd"):
+		case !known && strings.HasPrefix(u.path, ours):
 			f.lack(fmt.Sprintf("%s names %s, which may be another disk under tandem", u.where, u.path), false, do)
-		case strings.HasPrefix(u.path, "/dev/vd"): // a link can't replace another disk's name
+		case strings.HasPrefix(u.path, ours): // a link can't replace another disk's name
 			f.lack(fmt.Sprintf("%s names %s, which is /dev/%s under tandem, because the boot disk comes first", u.where, u.path, here), false, do)
 		case !known || u.erased && n > 0:
 			f.lack(fmt.Sprintf("%s names %s, which does not exist under tandem", u.where, u.path), false, do)
@@ -170,6 +170,6 @@ func (f *fitting) lvm() {
 		f.lack("LVM knows its disks by serial numbers that they do not have under tandem", fixable, "delete "+lvmDevices+" before exporting the machine")
 	}
 	if text, _ := f.Root.ReadFile("/etc/lvm/lvm.conf", maxList); oldFilter.Match(text) {
-		f.lack("the filter in /etc/lvm/lvm.conf accepts its disks only under their old names", false, "make it accept /dev/vd* too before exporting the machine")
+		f.lack("the filter in /etc/lvm/lvm.conf accepts its disks only under their old names", false, "make it accept /dev/"+diskPrefix(f.hardware)+"* too before exporting the machine")
 	}
 }

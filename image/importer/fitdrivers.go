@@ -17,38 +17,70 @@ import (
 	"tandem/image/internal/fileio"
 )
 
-// firstDrivers are those without which the root can't be mounted.
-var firstDrivers = []string{"virtio_pci", "virtio_blk"}
+// diskDrivers are the drivers without which the root can't be mounted, for each bus.
+var diskDrivers = map[image.Model][]string{image.Virtio: {"virtio_pci", "virtio_blk"}, image.NVMe: {"nvme"}, image.SATA: {"ahci", "sd_mod"}}
 
-// drivers sees that the kernel can use virtio disks and network cards.
+// cardDrivers are the drivers of each model of network card. The last one is the card's own.
+var cardDrivers = map[image.Model][]string{image.Virtio: {"virtio_pci", "virtio_net"}, image.E1000E: {"e1000e"}}
+
+// cardDriver returns the driver of the machine's network cards.
+func (f *fitting) cardDriver() string {
+	list := cardDrivers[f.hardware.Card(0)]
+	return list[len(list)-1]
+}
+
+// drivers sees that the kernel can use the machine's disks and network cards.
 func (f *fitting) drivers() {
+	bus := f.hardware.Bus(0)
 	unchecked := func(why string) {
-		f.unchecked("whether it has virtio drivers", why, "if the guest does not find its disk, "+addDrivers(firstDrivers))
+		f.unchecked("whether it has "+bus.Title()+" drivers", why, "if the guest does not find its disk, "+addDrivers(diskDrivers[bus]))
 	}
 	if f.Kernel == nil {
 		unchecked("tandem cannot read its kernel")
 		return
 	}
-	var err error
-	if f.initrd, err = boot.InitrdFiles(f.Initrd); err != nil {
+	if err := f.readDrivers(); err != nil {
 		unchecked(fmt.Sprintf("its initrd can't be inspected (%v)", err))
 		return
 	}
-	f.version = image.BzImageVersion(f.Kernel)
-	f.builtin = f.builtinModules()
-	missing := slices.DeleteFunc(slices.Clone(firstDrivers), f.has)
+	missing := f.missing(bus)
+	noDriver := fmt.Sprintf("no driver for tandem's %s disk (%s)", bus.Title(), strings.Join(missing, ", "))
 	switch {
 	case len(missing) == 0:
 	case f.builtin == nil:
 		unchecked("the list of its kernel's built-in drivers was not found")
 	case len(f.Initrd) == 0:
-		f.lack("it has no initrd, and its kernel has no driver for tandem's virtio disk ("+strings.Join(missing, ", ")+")", false, "install a kernel that has them, or an initrd")
+		f.lack("it has no initrd, and its kernel has "+noDriver, false, "install a kernel that has them, or an initrd")
 	default:
-		f.lack("its initrd has no driver for tandem's virtio disk ("+strings.Join(missing, ", ")+")", f.addModules(missing...), addDrivers(missing))
+		f.lack("its initrd has "+noDriver, f.addModules(missing...), addDrivers(missing))
 	}
-	if list := f.moduleList(); list != nil && f.builtin != nil && !f.has("virtio_net") && !modulesIn(list)["virtio_net"] {
-		f.lack("its kernel has no driver for tandem's network cards (virtio_net)", false, "install a kernel that has it")
+	if f.moduleList() != nil && f.builtin != nil && !f.canLoad(f.cardDriver()) {
+		f.lack("its kernel has no driver for tandem's network cards ("+f.cardDriver()+")", false, "install a kernel that has it")
 	}
+}
+
+// readDrivers lists what the kernel and its initrd have.
+func (f *fitting) readDrivers() (err error) {
+	if f.initrd, err = boot.InitrdFiles(f.Initrd); err == nil {
+		f.version = image.BzImageVersion(f.Kernel)
+		f.builtin = f.builtinModules()
+	}
+	return err
+}
+
+// missing returns the drivers for a bus that neither the kernel nor its initrd is known to have.
+func (f *fitting) missing(bus image.Model) []string {
+	return slices.DeleteFunc(slices.Clone(diskDrivers[bus]), f.has)
+}
+
+// canLoad reports whether the booted system has a driver.
+func (f *fitting) canLoad(module string) bool {
+	for line := range strings.Lines(string(f.moduleList())) {
+		if file, _, _ := strings.Cut(line, ":"); debian.ModuleName(file) == module && f.Root.Exists(path.Join(f.moduleDir(), file)) {
+			return true
+		}
+	}
+	return f.has(module)
 }
 
 func addDrivers(names []string) string {

@@ -52,7 +52,7 @@ func (f *fitting) network() {
 	fixable := len(links) == 0 || f.hasUdev() && f.loadCards(max(len(names), len(f.hardware.MACs)))
 	for _, i := range links {
 		if fixable {
-			f.add(linkFile(cards[i].card), fmt.Sprintf("[Match]\nDriver=virtio_net\nOriginalName=eth%d\n\n[Link]\nName=%s\n", cards[i].card, names[i]))
+			f.add(linkFile(cards[i].card), fmt.Sprintf("[Match]\nDriver=%s\nOriginalName=eth%d\n\n[Link]\nName=%s\n", f.cardDriver(), cards[i].card, names[i]))
 		}
 	}
 	f.lack(fmt.Sprintf("its network is configured for %s, and its cards have other names under tandem (such as %s)", strings.Join(names, " and "), here[0]),
@@ -62,7 +62,7 @@ func (f *fitting) network() {
 // loadCards sees that the initrd finds the cards. Several must all be there before udev renames the first, or
 // the kernel would give its number to the next one.
 func (f *fitting) loadCards(n int) bool {
-	return n == 1 && (f.builtin == nil || f.has("virtio_net")) || f.addModules("virtio_pci", "virtio_net")
+	return n == 1 && (f.builtin == nil || f.has(f.cardDriver())) || f.addModules(cardDrivers[f.hardware.Card(0)]...)
 }
 
 // matches reports whether a pattern is that of all names.

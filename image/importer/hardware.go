@@ -11,6 +11,7 @@ import (
 	"tandem/image"
 	"tandem/image/boot"
 	"tandem/image/vmdef"
+	"tandem/machine"
 )
 
 // hardware decides what the image records. Flags come first, then the machine's description, and then the
@@ -18,7 +19,8 @@ import (
 func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image.Hardware {
 	given := o.Hardware
 	h := image.Hardware{CPUs: cmp.Or(given.CPUs, def.CPUs), Memory: cmp.Or(given.Memory, (def.Memory+4095)&^4095),
-		Firmware: cmp.Or(o.Firmware, def.Firmware), UUID: cmp.Or(given.UUID, def.UUID), BootDisk: given.BootDisk, MixedBuses: def.MixedBuses}
+		Firmware: cmp.Or(o.Firmware, def.Firmware), UUID: cmp.Or(given.UUID, def.UUID), BootDisk: given.BootDisk, MixedBuses: def.MixedBuses,
+		LocalTime: def.LocalTime, Serial: def.Serial}
 	omit := func(format string, args ...any) { def.Omitted = append(def.Omitted, fmt.Sprintf(format, args...)) }
 	if h.CPUs > image.MaxCPUs {
 		omit("%d of its %d CPUs, because a VM has at most %d", h.CPUs-image.MaxCPUs, h.CPUs, image.MaxCPUs)
@@ -27,11 +29,9 @@ func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image
 	if strings.Trim(h.UUID, "0-") == "" || strings.Trim(h.UUID, "f-") == "" { // how SMBIOS says that there is none
 		h.UUID = ""
 	}
-	if def.LocalTime {
-		omit("that the hardware clock shows local time")
-	}
-	if def.Serial != "" {
-		omit("the serial number %.100q", def.Serial)
+	if !machine.ValidSerial(h.Serial) {
+		omit("the serial number %.100q, because a VM's has at most %d characters of ASCII", h.Serial, machine.MaxSerial)
+		h.Serial = ""
 	}
 	for _, d := range disks[1:] {
 		h.MoreDisks = append(h.MoreDisks, d.Size())
@@ -42,7 +42,7 @@ func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image
 			c.MAC = ""
 		}
 		if c.LinkDown {
-			omit("that the link of network card %d is down", i+1)
+			h.LinksDown = append(h.LinksDown, i)
 		}
 		if h.MACs = append(h.MACs, c.MAC); c.Network != "" {
 			omit("the connection of network card %d to %s: choose one with --network", i+1, c.Network)
@@ -60,7 +60,21 @@ func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image
 		omit("the network cards from number %d on, because a VM has room for %d disks and cards together", room+1, image.MaxDevices)
 		h.MACs = h.MACs[:room]
 	}
+	h.LinksDown = slices.DeleteFunc(h.LinksDown, func(card int) bool { return card >= len(h.MACs) })
 	return h
+}
+
+// dropPCHardware takes what only an x86-64 machine has from the manifest of another.
+func (o *ImportOptions) dropPCHardware(m *image.Manifest) error {
+	if cmp.Or(o.Bus, image.Virtio) != image.Virtio || cmp.Or(o.Model, image.Virtio) != image.Virtio {
+		return fmt.Errorf("disk %s: it is for %s, which has only virtio devices: leave out --bus and --model", o.File, riscv)
+	}
+	h := &m.Hardware
+	if h.LocalTime || h.Serial != "" {
+		m.Omitted = append(m.Omitted, "the serial number and the hardware clock's time zone, which only an x86-64 VM has")
+	}
+	h.Firmware, h.UUID, h.Serial, h.LocalTime = "", "", "", false
+	return nil
 }
 
 // report tells the user what the image has of the machine, and what it lacks.
@@ -72,7 +86,11 @@ func report(m *image.Manifest, p image.Progress, disks []importedDisk) {
 		}
 	}
 	for i, mac := range h.MACs {
-		p.Note(fmt.Sprintf("network card %d: %s", i+1, cmp.Or(mac, "a new MAC address")))
+		line := fmt.Sprintf("network card %d: %s", i+1, cmp.Or(mac, "a new MAC address"))
+		if slices.Contains(h.LinksDown, i) {
+			line += ", with its link down as in the description; --network …,link=up brings it up"
+		}
+		p.Note(line)
 	}
 	var facts []string
 	if h.CPUs > 0 {
@@ -86,6 +104,12 @@ func report(m *image.Manifest, p image.Progress, disks []importedDisk) {
 	}
 	if h.UUID != "" {
 		facts = append(facts, "UUID: "+h.UUID)
+	}
+	if h.Serial != "" {
+		facts = append(facts, "serial number: "+h.Serial)
+	}
+	if h.LocalTime {
+		facts = append(facts, "hardware clock: local time")
 	}
 	if len(facts) > 0 {
 		p.Note(strings.Join(facts, ", "))

@@ -24,6 +24,7 @@ import (
 	"tandem/image/part"
 	"tandem/image/qcow2"
 	"tandem/image/vma"
+	"tandem/image/vmdef"
 	"tandem/unpack"
 )
 
@@ -51,6 +52,8 @@ type ImportOptions struct {
 	Append   string // more words for the kernel
 	Fix      bool   // supply what an amd64 machine lacks under tandem, as far as possible
 	Seed     Seed   // for cloud-init; empty for none
+
+	Bus, Model image.Model // of all disks and of all network cards; empty to choose them by the guest's drivers
 
 	Disks    []string       // further disks after a bare one; for a description, all its disks
 	Hardware image.Hardware // what is not zero replaces what the description says
@@ -93,11 +96,13 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 	m.Hardware = o.hardware(&in.def, in.disks)
 	m.Omitted = in.def.Omitted
 	return o.Archive.Install(m, func(tmp string) error {
-		if err := o.chooseBoot(ctx, tmp, d, m); err != nil {
+		if err := o.chooseBoot(ctx, tmp, d, &in.def, m); err != nil {
 			return fmt.Errorf("disk %s: %w", o.File, err)
 		}
 		if o.Archive.Arch != image.AMD64 {
-			m.Hardware.Firmware, m.Hardware.UUID = "", ""
+			if err := o.dropPCHardware(m); err != nil {
+				return err
+			}
 		}
 		report(m, o.Archive.Progress, in.disks)
 		for i, more := range in.disks[1:] {
@@ -210,7 +215,7 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p image.Prog
 }
 
 // chooseBoot puts what starts the disk beside it.
-func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, m *image.Manifest) error {
+func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, def *vmdef.Machine, m *image.Manifest) error {
 	how := cmp.Or(o.Boot, BootAuto)
 	if !slices.Contains(Boots, how) {
 		return fmt.Errorf("unknown boot method %q: choose auto, kernel, uefi or bios", how)
@@ -219,7 +224,7 @@ func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, m *i
 	if onlyPC := o.Firmware != "" || how == BootBIOS; found == nil || how == BootUEFI || onlyPC {
 		owner := cmp.Or(ownerOf(d), asForeign(err))
 		if pc := examinePC(d, m.Hardware.Firmware); onlyPC || pc.isPC(owner) {
-			return o.bootPC(ctx, tmp, pc, m)
+			return o.bootPC(ctx, tmp, pc, def, m)
 		}
 		if owner != nil && owner.machine != riscv {
 			return owner
@@ -247,6 +252,9 @@ func Starts(m *image.Manifest, disk io.ReaderAt, size int64) (*boot.Entry, error
 	e, err := loaded(disk, size)
 	if m.Loader == newestKernel {
 		e, err = orNewest(disk, size, e, err)
+	}
+	if err == nil {
+		e.Disk = diskName(m.Hardware, 0, "")
 	}
 	if err == nil && m.Mended {
 		(&fitting{Entry: e, hardware: m.Hardware, oldFixes: !strings.Contains(m.Append, diskFixesWord)}).check().fix()

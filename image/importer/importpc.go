@@ -18,6 +18,7 @@ import (
 	"tandem/image/debian"
 	"tandem/image/internal/fileio"
 	"tandem/image/part"
+	"tandem/image/vmdef"
 )
 
 // An x86-64 disk boots directly where tandem is sure which kernel its boot loader would start. That is faster, and
@@ -101,7 +102,7 @@ func (p *pcDisk) doubt() string {
 }
 
 // bootPC chooses how an x86-64 disk starts, and says why.
-func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, m *image.Manifest) error {
+func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, def *vmdef.Machine, m *image.Manifest) error {
 	o.Archive.Arch = image.AMD64
 	how, note := cmp.Or(Boot(o.Firmware), o.Boot, BootAuto), o.Archive.Progress.Note
 	mayChoose := how == BootAuto && p.firmware != ""
@@ -119,6 +120,7 @@ func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, m *im
 	case p.entry.Doubt != "":
 		note(fmt.Sprintf("tandem boots %s directly, but the machine's own boot loader might choose otherwise, because %s", Linux(p.entry.Kernel), p.entry.Doubt))
 	}
+	o.chooseDevices(p, def, &m.Hardware)
 	if o.Firmware == "" {
 		return o.bootDirectly(tmp, p.entry, m)
 	}
@@ -143,9 +145,10 @@ func (p *pcDisk) lacksWithFirmware(m *image.Manifest) []Lack {
 	if e == nil {
 		e = &boot.Entry{Root: boot.FindRoot(p, p.Size())}
 	}
-	if e.Kernel == nil && e.Root == nil && p.hasWindows() {
-		return []Lack{{What: "whether it has virtio drivers, because it seems to be Windows, which is not tested under tandem", Unchecked: true,
-			Do: "install viostor and NetKVM from virtio-win before exporting the machine"}}
+	if bus := m.Hardware.Bus(0); e.Kernel == nil && e.Root == nil && p.hasWindows() {
+		driver := map[image.Model]string{image.Virtio: "viostor from virtio-win", image.NVMe: "stornvme", image.SATA: "storahci"}[bus]
+		return []Lack{{What: "whether it starts from its " + bus.Title() + " disk, because it seems to be Windows, which is not tested under tandem", Unchecked: true,
+			Do: "if it does not, make the driver " + driver + " start at boot before exporting the machine"}}
 	}
 	return (&fitting{Entry: e, firmware: true, hardware: m.Hardware, disks: 1 + len(m.Hardware.MoreDisks)}).check().lacks
 }
@@ -158,6 +161,7 @@ func (o *ImportOptions) noteLacks(lacks []Lack) {
 
 // bootDirectly takes over what a boot loader chose.
 func (o *ImportOptions) bootDirectly(tmp string, e *boot.Entry, m *image.Manifest) error {
+	e.Disk = diskName(m.Hardware, 0, "")
 	f := (&fitting{Entry: e, hardware: m.Hardware, disks: 1 + len(m.Hardware.MoreDisks)}).check()
 	if o.Fix {
 		f.fix()

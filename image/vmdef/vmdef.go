@@ -157,7 +157,7 @@ func Parse(b []byte, name string) (*Machine, error) {
 	if err := parse(m, string(text)); err != nil {
 		return nil, err
 	}
-	if max(len(m.Disks), len(m.Cards), len(m.Omitted)) > maxDevices {
+	if max(len(m.Disks), len(m.Omitted)) > maxDevices {
 		return nil, errDevices
 	}
 	if m.choice != "" {
@@ -299,6 +299,9 @@ func no(text string) bool { return text != "" && !yes(text) }
 
 // addCard adds a network card as a definition writes it. Its address may have colons, hyphens or no separators.
 func (m *Machine) addCard(c Card, vlan string) error {
+	if len(m.Cards) == maxDevices {
+		return errDevices
+	}
 	c.Model = strings.ToLower(c.Model)
 	if mac := c.MAC; mac != "" {
 		b, err := hex.DecodeString(strings.NewReplacer(":", "", "-", "", ".", "").Replace(mac))

@@ -89,6 +89,7 @@ func adoptHardware(q *nodeapi.CreateRequest, findings []bootfiles.Finding) (warn
 	if err := addImageDisks(s, 1+len(h.MoreDisks)); err != nil {
 		return nil, err
 	}
+	s.Disks = vmspec.OnBuses(s.Disks, h)
 	if len(h.MACs)+len(h.MoreDisks) > 0 {
 		if specs.DropDrives(s); vmspec.FreeSlots(*s) < 0 {
 			return nil, api.Refuse("with the hardware of the image %s: %w", s.Image, vmspec.TooManyDevices(-vmspec.FreeSlots(*s)))
