@@ -206,6 +206,20 @@ bin/server: | tools
 		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
 		trixie $@.part $(TANDEM_MIRROR) && mv $@.part $@
 
+.PHONY: appliance-trial
+appliance-trial bin/appliance: TOOLS = mmdebstrap qemu-utils iproute2 e2fsprogs
+appliance-trial: tools build bin/appliance ## a Debian without virtio drivers comes from VMware, and fails over while it writes to SATA and NVMe; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_APPLIANCE=$(CURDIR)/bin/appliance $(GO) test -tags e2e -count=1 -timeout 2h -v -run '^TestBringAppliance$$' ./e2e/
+
+# It has an initrd for each kind of disk, named after the driver.
+bin/appliance: | tools
+	rm -rf $@.part && mmdebstrap --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+		$(foreach part,*virtio* sound/* drivers/gpu/* drivers/media/* drivers/net/wireless/*,--dpkgopt='path-exclude=/usr/lib/modules/*/kernel/$(part)') \
+		--include=linux-image-amd64,zstd,systemd-sysv,udev,login,redis-server \
+		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
+		--customize-hook='for m in ahci nvme; do printf "%s\n" $$m sd_mod ext4 >$$1/etc/initramfs-tools/modules && chroot $$1 mkinitramfs -o /boot/initrd.$$m $$(ls $$1/lib/modules) || exit; done' \
+		trixie $@.part $(TANDEM_MIRROR) && mv $@.part $@
+
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SIEGE = TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(GO) test -tags e2e -timeout 24h -v
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
