@@ -1281,6 +1281,7 @@ components:
         cdrom: {type: string, description: "absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive"}
         boot_order: {type: string, description: "disk, cdrom and network, separated by commas, in the order that the firmware tries them. The default is disk,cdrom"}
         avx512: {type: boolean, description: gives an x86-64 guest AVX-512; hosts without AVX-512 are not chosen}
+        ignore_msrs: {type: boolean, description: an x86-64 guest reads zeros from MSRs that its vCPUs lack and its writes to them are ignored}
         kernel: {type: string}
         initrd: {type: string}
         append: {type: string}

@@ -39,11 +39,11 @@ func TestEverySettingReachesTheReplica(t *testing.T) {
 	kernel[100]++
 	samples := map[string]string{
 		"image": filepath.Join(dir, "none"), "kernel": file("other", kernel), "initrd": file("initrd", []byte("x")), "append": "quiet",
-		"firmware": file("firmware", []byte("text")), "cpus": "2", "memory": "64M", "memory-target": "256M", "mmu": "sv39", "avx512": "true",
+		"firmware": file("firmware", []byte("text")), "cpus": "2", "memory": "64M", "memory-target": "256M", "mmu": "sv39", "avx512": "true", "ignore-msrs": "true",
 		"disk": "empty", "network": "switch:127.0.0.1:7077", "terminal": "virtio", "engine": "interpreter", "code-cache": "32M", "host-mmu": "false",
 		"uuid": "4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4", "cdrom": "empty", "boot-order": "cdrom", "timeout": "2s", "max-lag": "1s", "hang-timeout": "30s", "on-divergence": "continue", "disk-error": "stop", "on-crash": "reset", "clone-rate": "10M",
 	}
-	refusals := map[string]string{"image": "none", "avx512": "only for amd64", "cdrom": "--firmware uefi", "boot-order": "--firmware uefi"} // these samples have that effect
+	refusals := map[string]string{"image": "none", "avx512": "only for amd64", "ignore-msrs": "only an amd64 guest", "cdrom": "--firmware uefi", "boot-order": "--firmware uefi"} // these samples have that effect
 	plain := replicaSetup(t, base...)
 	if text, failed := plain.(string); failed {
 		t.Fatal(text)

@@ -43,6 +43,7 @@ type Spec struct {
 	Image       string   `json:"image,omitempty"`
 	Arch        string   `json:"arch,omitempty"` // amd64, or empty for riscv64
 	AVX512      bool     `json:"avx512,omitempty"`
+	IgnoreMSRs  bool     `json:"ignore_msrs,omitempty"`
 	Kernel      string   `json:"kernel,omitempty"`
 	Initrd      string   `json:"initrd,omitempty"`
 	Append      string   `json:"append,omitempty"`

@@ -109,6 +109,8 @@ var Settings = []Setting{
 		Help: "UUID that an x86-64 guest finds in its SMBIOS tables; default: one that is unique to the VM and never changes"},
 	{Flag: "avx512", JSON: "avx512", In: anyVM,
 		Help: "give an x86-64 guest AVX-512, for faster cryptography and mathematics on hosts that support it"},
+	{Flag: "ignore-msrs", JSON: "ignore_msrs", In: anyVM | Set, OnlyOff: true,
+		Help: "let an x86-64 guest read zeros from model-specific registers that its vCPUs lack, and ignore its writes to them, instead of raising a fault"},
 	{Flag: "disk", JSON: "disks", In: anyVM,
 		Help: "FILE, nbd://HOST:PORT/EXPORT (nbds:// for TLS), or empty for a drive to attach a disk to later; may be repeated",
 		ClusterHelp: "replicated, for a copy on each of the VM's hosts (with ',flush=one' a flush does not wait for the backup's copy); " +
