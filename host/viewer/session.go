@@ -27,6 +27,8 @@ const (
 	redialEvery = 100 * time.Millisecond
 	// firstPicture is how long Screenshot waits for the picture.
 	firstPicture = 20 * time.Second
+	// keyTime is how much longer it waits for each key event that it has sent.
+	keyTime = 20 * time.Millisecond
 	// flushTime is how long a Session that is being closed waits for its inputs to be sent.
 	flushTime = 5 * time.Second
 )
@@ -50,16 +52,32 @@ func (dial Dial) Patient(patience time.Duration) Dial {
 
 // Screenshot returns what the screen shows now.
 func Screenshot(ctx context.Context, dial Dial) (*screen.Picture, error) {
+	return pictureAfter(ctx, dial, nil)
+}
+
+// SendKeys returns once the primary has queued some keys for its guest. After an error, it may have got some of them.
+func SendKeys(ctx context.Context, dial Dial, keys []event.Key) error {
+	_, err := pictureAfter(ctx, dial, keys)
+	return err
+}
+
+// pictureAfter sends keys, and then asks for a picture. The Hub reads that request only when it has taken the keys.
+func pictureAfter(ctx context.Context, dial Dial, keys []event.Key) (*screen.Picture, error) {
 	conn, err := dial(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(firstPicture))
+	_ = conn.SetDeadline(time.Now().Add(firstPicture + time.Duration(len(keys))*keyTime))
+	var messages []byte
+	for _, k := range keys {
+		m := inputMessage(k)
+		messages = append(messages, m[:]...)
+	}
 	ask := message{askMessage}
 	var update []byte
-	if _, err = conn.Write(ask[:]); err == nil {
+	if _, err = conn.Write(append(messages, ask[:]...)); err == nil {
 		update, err = readFrame(conn)
 	}
 	switch {
