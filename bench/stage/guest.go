@@ -27,6 +27,10 @@ type Recipe struct {
 	Prepare  string // a script for the guest's shell, as root
 	Arch     image.Arch
 	Mirror   string // see debian.Options
+
+	// The package of another kernel, and further modules for the initrd. A change of these needs a new Name.
+	Kernel  string
+	Modules []string
 }
 
 // Guest is an image that was booted once to be prepared.
@@ -112,6 +116,7 @@ func (r Recipe) build(ctx context.Context, dir, tandem string, p image.Progress)
 		return err
 	}
 	_, err = debian.Build(ctx, debian.Options{Dir: dir, Arch: r.Arch, Packages: r.Packages, Size: r.Size, Mirror: r.Mirror, Progress: p,
+		Kernel: r.Kernel, Modules: r.Modules,
 		SSHKeys: []string{string(ssh.MarshalAuthorizedKey(key.PublicKey()))}})
 	if err != nil {
 		return err

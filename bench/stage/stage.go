@@ -31,7 +31,7 @@ import (
 	"tandem/host/control"
 )
 
-// Options describe a stage. All but Reads, Timeout, MaxLag, Bridge, Replicated and Flags are required.
+// Options describe a stage. Tandem, Guest, Memory and VMs are required.
 type Options struct {
 	Tandem  string // the binary
 	Guest   *Guest
@@ -45,6 +45,8 @@ type Options struct {
 
 	Replicated bool     // each copy has a disk of its own, instead of the one in the store
 	Flags      []string // more, for each copy
+
+	DiskOptions, CardOptions string // appended to --disk and --network
 }
 
 // Bridge is a Linux bridge on which each copy gets a tap.
@@ -180,7 +182,7 @@ func (s *Stage) copy(vm, role string, more ...string) (*Copy, error) {
 		more = append(more, "--append", "tandem.ip="+s.Bridge.Addresses[vm].String())
 	}
 	args := append([]string{"replica", role, "--name", vm, "--listen", ports[0], "--image", s.Guest.Image.Dir, "--memory", s.Memory,
-		"--disk", disk, "--disk-size", fmt.Sprint(s.Guest.Image.Manifest.DiskSize), "--network", network,
+		"--disk", disk + s.DiskOptions, "--disk-size", fmt.Sprint(s.Guest.Image.Manifest.DiskSize), "--network", network + s.CardOptions,
 		"--tls", s.path(vm + ".tls"), "--arbiter", s.path(vm + ".arbiter"), "--console", s.path(name + ".console"),
 		"--events", s.path(name + ".events"), "--control", s.path(name + ".sock"), "--snapshots", s.Snapshots(vm)}, more...)
 	if s.Timeout != 0 {

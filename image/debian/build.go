@@ -176,7 +176,13 @@ func (s source) read(t image.Task, fn func(io.Reader) error) error {
 	return err
 }
 
-func (b *Builder) Traits() image.Traits { return image.TraitsOf[b.Opt.Arch] }
+func (b *Builder) Traits() image.Traits {
+	t := image.TraitsOf[b.Opt.Arch]
+	for _, name := range b.Opt.Modules {
+		t.Modules = append(slices.Clip(t.Modules), image.WantedModule{Name: name, Required: true})
+	}
+	return t
+}
 
 func (b *Builder) Boot() (boot *bootFiles, err error) {
 	err = b.starts.read(image.Quiet{}, func(r io.Reader) error {

@@ -54,6 +54,7 @@ type Options struct {
 	Packages  []string   // beside the base, e.g. "redis-server"
 	Arch      image.Arch // else as DefaultArch says, if there are packages for it
 	Kernel    string     // package of the kernel, or one that names it; else the usual of the architecture
+	Modules   []string   // that the initrd loads after the usual ones
 	Suite     string     // "trixie"
 	Size      int64      // of the disk in bytes; 1 GiB
 	Hostname  string     // "tandem"
