@@ -90,16 +90,15 @@ func createCommand() *cobra.Command {
 			if s.AVX512 || image.IsFirmwareKind(s.Firmware) { // wherever image and kernel are
 				s.Arch = string(image.AMD64)
 			}
-			free := max(0, assemble.MaxDisks-len(s.Disks))
-			if s.Terminal == vmspec.TerminalVirtio {
-				free = max(0, free-1)
+			free := max(0, vmspec.FreeSlots(*s))
+			if !c.Flags().Changed("drives") {
+				free = min(free, vmspec.DefaultDrives(*s))
 			}
-			free = max(0, min(free, vmspec.FreeSlots(*s)))
 			if c.Flags().Changed("drives") && int(drives) > free {
 				return usageError{fmt.Errorf("--drives %d is too many for a VM with %d disks: give at most %d", drives, len(s.Disks), free)}
 			}
 			for range min(int(drives), free) {
-				s.Disks = append(s.Disks, registry.EmptyDrive)
+				s.Disks = append(s.Disks, vmspec.NewDrive(*s))
 			}
 			if err := wait.check(vmspec.FirstNetwork(*s)); err != nil {
 				return err
@@ -162,7 +161,7 @@ func takeSizes(s *registry.Spec, all string) (err error) {
 		if rest, own, has := disk.CutOption("size"); has {
 			s.Disks[i], text, given = rest, own, true
 		}
-		if text == "" || s.Disks[i] == registry.EmptyDrive {
+		if text == "" || s.Disks[i].IsEmpty() {
 			continue
 		}
 		if sizes[i], err = sizeOf("disk-size", text); err != nil {

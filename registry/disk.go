@@ -23,6 +23,23 @@ func (d Disk) Options() []string { return strings.Split(string(d), ",")[1:] }
 // Has reports whether the disk has an option, such as writers=many.
 func (d Disk) Has(option string) bool { return slices.Contains(d.Options(), option) }
 
+// IsEmpty reports whether this is a drive without a disk.
+func (d Disk) IsEmpty() bool { return d.Address() == EmptyDrive }
+
+// Bus returns the value of the option bus, or "" if there is none.
+func (d Disk) Bus() string {
+	_, bus, _ := d.CutOption("bus")
+	return bus
+}
+
+// InPlaceOf returns the disk on the bus of another, unless it names its own.
+func (d Disk) InPlaceOf(old Disk) Disk {
+	if d.Bus() != "" || old.Bus() == "" {
+		return d
+	}
+	return d + Disk(",bus="+old.Bus())
+}
+
 // At returns a disk with the same options at another address.
 func (d Disk) At(address string) Disk { return Disk(address) + d[len(d.Address()):] }
 

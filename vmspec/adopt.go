@@ -48,7 +48,7 @@ func Adopt(s *registry.Spec, h image.Hardware, open []string) {
 func OnBuses(disks []registry.Disk, h image.Hardware) []registry.Disk {
 	disks = slices.Clone(disks)
 	for i, d := range disks {
-		if _, _, given := d.CutOption("bus"); !given && d != registry.EmptyDrive && h.Bus(i) != image.Virtio {
+		if d.Bus() == "" && h.Bus(i) != image.Virtio {
 			disks[i] += registry.Disk(",bus=" + h.Bus(i))
 		}
 	}

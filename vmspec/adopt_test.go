@@ -35,7 +35,7 @@ func TestAdoptModels(t *testing.T) {
 		t.Errorf("got %q, want %q", s.Networks(), want)
 	}
 	got := OnBuses([]registry.Disk{"a", "b", "c,bus=nvme", "d", registry.EmptyDrive}, h)
-	if want := []registry.Disk{"a", "b,bus=sata", "c,bus=nvme", "d,bus=sata", registry.EmptyDrive}; !slices.Equal(got, want) {
+	if want := []registry.Disk{"a", "b,bus=sata", "c,bus=nvme", "d,bus=sata", "empty,bus=sata"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

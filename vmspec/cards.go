@@ -49,6 +49,24 @@ func FreeSlots(s registry.Spec) int {
 	return free
 }
 
+// DefaultDrives returns the most empty drives that a VM gets without asking. They never make it need more than the
+// slots of every machine, and they leave one for a network card.
+func DefaultDrives(s registry.Spec) int {
+	if len(s.Networks()) == 0 {
+		s.Network = "user"
+	}
+	return max(0, FreeSlots(s)-Slots(s)+core.Slots)
+}
+
+// NewDrive returns an empty drive on the bus of a VM's last disk.
+func NewDrive(s registry.Spec) registry.Disk {
+	drive := registry.Disk(registry.EmptyDrive)
+	if len(s.Disks) == 0 {
+		return drive
+	}
+	return drive.InPlaceOf(s.Disks[len(s.Disks)-1])
+}
+
 // TooManyDevices is the error for a VM that has some devices more than a machine has slots.
 func TooManyDevices(excess int) error {
 	return fmt.Errorf("too many devices: a VM has room for %d disks, drives, network cards and virtio consoles together, "+

@@ -25,8 +25,8 @@ func CheckDisk(disk registry.Disk) error {
 	address := disk.Address()
 	device, isDevice := site.Device(address)
 	switch {
-	case disk == registry.EmptyDrive:
-		return nil
+	case disk.IsEmpty():
+		return checkOptions(disk, nil)
 	case IsReplicated(disk):
 		return checkOptions(disk, replicatedOptions)
 	case strings.HasPrefix(address, "nbd://"), strings.HasPrefix(address, "nbds://"):
@@ -46,12 +46,18 @@ func CheckDisk(disk registry.Disk) error {
 
 func checkOptions(disk registry.Disk, allowed []string) error {
 	for _, option := range disk.Options() {
-		switch {
+		switch bus, isBus := strings.CutPrefix(option, "bus="); {
+		case isBus:
+			if _, err := Bus(bus); err != nil {
+				return fmt.Errorf("disk %s: %w", disk, err)
+			}
+		case disk.IsEmpty():
+			return fmt.Errorf("disk %s: an empty drive has no option but bus=: leave out %s", disk, option)
 		case slices.Contains(allowed, option), strings.HasPrefix(option, "size=") && !IsReplicated(disk):
 		case (option == "mode=replicated" || option == "flush=both") && !IsReplicated(disk):
 			return fmt.Errorf("disk %s: %s does not apply to a shared disk: leave it out, or write --disk %s for a copy on each host", disk, option, Replicated)
 		default:
-			return fmt.Errorf("disk %s: %q is not an option for this kind of disk: choose from size=SIZE, %s", disk, option, strings.Join(allowed, ", "))
+			return fmt.Errorf("disk %s: %q is not an option for this kind of disk: choose from size=SIZE, bus=BUS, %s", disk, option, strings.Join(allowed, ", "))
 		}
 	}
 	return nil

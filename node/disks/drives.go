@@ -52,7 +52,7 @@ func (dr *Drives) PostDiskMove(r *http.Request) (any, error) {
 	switch old, err := specs.DiskIn(v, q.Slot); {
 	case err != nil:
 		return nil, err
-	case old == registry.EmptyDrive:
+	case old.IsEmpty():
 		return nil, api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
 	case !v.Power:
 		return nil, api.Refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
@@ -120,6 +120,9 @@ func (dr *Drives) PostAttach(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if q.Disk.Bus() != "" {
+		return nil, api.Refuse("disk %s: an attached disk gets the bus of its drive: leave out bus=", q.Disk)
+	}
 	replicated := vmspec.IsReplicated(q.Disk)
 	if replicated {
 		if err := vmspec.CheckDisk(q.Disk); err != nil {
@@ -131,7 +134,7 @@ func (dr *Drives) PostAttach(r *http.Request) (any, error) {
 	if q.Bytes != 0 && q.Disk.Address() != vmspec.Replicated {
 		return nil, api.Refuse("disk %s already has a size: omit the size", q.Disk)
 	}
-	slot := slices.Index(v.Spec.Disks, registry.EmptyDrive)
+	slot := slices.IndexFunc(v.Spec.Disks, registry.Disk.IsEmpty)
 	if q.Slot != nil {
 		slot = *q.Slot
 	}
@@ -140,7 +143,7 @@ func (dr *Drives) PostAttach(r *http.Request) (any, error) {
 		return nil, api.Refuse("%s has no empty drive: detach a disk, or create the VM again with more --drives", v.Name)
 	case err != nil:
 		return nil, err
-	case old != registry.EmptyDrive:
+	case !old.IsEmpty():
 		return nil, api.Refuse("disk %d of %s is %s: detach that disk first, or choose an empty drive", slot, v.Name, old)
 	case slices.ContainsFunc(v.Spec.Disks, func(d registry.Disk) bool { return specs.PlaceOf(d) == specs.PlaceOf(q.Disk) }):
 		return nil, api.Refuse("%s has the disk %s already", v.Name, q.Disk)
@@ -177,7 +180,7 @@ func (dr *Drives) PostDetach(r *http.Request) (any, error) {
 	switch disk, err := specs.DiskIn(v, q.Slot); {
 	case err != nil:
 		return nil, err
-	case disk == registry.EmptyDrive:
+	case disk.IsEmpty():
 		return nil, api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
 	}
 	if err := checkDetach(s, v, v.Spec.Disks[q.Slot].Address()); err != nil {

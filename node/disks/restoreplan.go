@@ -62,7 +62,7 @@ func (f *Filling) matchDisks(v registry.VM, sizes map[int]uint64, had []registry
 		case found:
 		case f.OtherDisks == nodeapi.KeepOtherDisks:
 			continue
-		case f.OtherDisks == nodeapi.OverwriteOtherDisks && v.Spec.Disks[from] != registry.EmptyDrive && !taken[from]:
+		case f.OtherDisks == nodeapi.OverwriteOtherDisks && !v.Spec.Disks[from].IsEmpty() && !taken[from]:
 			to = from
 		default:
 			return diskIsGone(v, from, had, taken[from])

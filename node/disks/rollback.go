@@ -51,7 +51,7 @@ func (fl *Filler) PostRestoreSnapshot(r *http.Request) (any, error) {
 		}
 		_, _, attached := v.DiskAt(i, snapshot.Time(name))
 		allowed := attached || q.OtherDisks == nodeapi.OverwriteOtherDisks // an older daemon overwrites every slot that it is given
-		if disk != registry.EmptyDrive && allowed && !stores.ReadOnlyDisk(r.Context(), disk.Address()) {
+		if !disk.IsEmpty() && allowed && !stores.ReadOnlyDisk(r.Context(), disk.Address()) {
 			f.Slots = append(f.Slots, i)
 		}
 	}

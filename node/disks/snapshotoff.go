@@ -59,7 +59,7 @@ func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v registr
 	began := s.Claims[v.Name].Epoch
 	var slots []event.DeviceID
 	for i, disk := range v.Spec.Disks {
-		if disk != registry.EmptyDrive && !stores.ReadOnlyDisk(ctx, disk.Address()) {
+		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk.Address()) {
 			slots = append(slots, event.DeviceID(i))
 		}
 	}

@@ -94,7 +94,7 @@ func (y survey) serverFor(i *nodeapi.VMInfo, kind, address string) nodeapi.Compo
 func (y survey) storage(i *nodeapi.VMInfo, trouble string) []nodeapi.Component {
 	var disks, stores []nodeapi.Component
 	for slot, disk := range i.Spec.Disks {
-		if disk == registry.EmptyDrive {
+		if disk.IsEmpty() {
 			continue
 		}
 		c := nodeapi.Component{Kind: nodeapi.KindDisk, Name: i.Name + "/" + strconv.Itoa(slot), State: nodeapi.Unknown}

@@ -13,6 +13,7 @@ import (
 	"tandem/cluster"
 	"tandem/host/control"
 	"tandem/image"
+	"tandem/machine"
 	"tandem/machine/event"
 	"tandem/node/specs"
 	"tandem/nodeapi"
@@ -72,6 +73,9 @@ func HostOf(h registry.Node, alive map[string]registry.Alive, seen HostSeen) clu
 	if _, ok := kvmOf(a); ok {
 		out.Labels = append(out.Labels, KVMLabel)
 	}
+	if slices.ContainsFunc(a.Versions, func(v uint32) bool { return v >= machine.HardwareVersion }) {
+		out.Labels = append(out.Labels, hardwareLabel)
+	}
 	for _, v := range a.Versions {
 		out.Versions = append(out.Versions, cluster.Version(v))
 	}
@@ -87,6 +91,9 @@ const (
 
 // WithAVX512 is behind the architecture of guests that have that.
 const WithAVX512 = " with AVX-512"
+
+// hardwareLabel is that of the hosts which run machine.HardwareVersion, and of the VMs which need that.
+const hardwareLabel = "machine version 14"
 
 // guestLabel is one that hosts have by themselves: they translate such guests. Those for
 // riscv64 run anywhere, as they always have.
@@ -104,6 +111,9 @@ func DesiredOf(v registry.VM) cluster.VM {
 		out.Labels = append(slices.Clone(out.Labels), KVMLabel)
 	} else if arch != "" {
 		out.Labels = append(slices.Clone(out.Labels), guestLabel(arch))
+	}
+	if needs, _ := vmspec.NeedsHardware(v.Spec); needs {
+		out.Labels = append(slices.Clone(out.Labels), hardwareLabel)
 	}
 	if m := v.Move; m != nil && !m.Ended() {
 		out.Move, out.To, out.From = Roles[m.Role], m.To, m.From

@@ -94,7 +94,7 @@ func RenewCards(v *registry.VM) {
 
 // DropDrives gives up empty drives at the end of a VM's disks while it has too many devices.
 func DropDrives(s *registry.Spec) {
-	for last := len(s.Disks) - 1; last >= 0 && vmspec.FreeSlots(*s) < 0 && s.Disks[last] == registry.EmptyDrive; last-- {
+	for last := len(s.Disks) - 1; last >= 0 && vmspec.FreeSlots(*s) < 0 && s.Disks[last].IsEmpty(); last-- {
 		s.Disks, s.Sizes = slices.Clone(s.Disks[:last]), s.Sizes[:min(last, len(s.Sizes))]
 	}
 }

@@ -90,8 +90,9 @@ func DiskIn(v registry.VM, slot int) (registry.Disk, error) {
 	return v.Spec.Disks[slot], nil
 }
 
+// PutDisk records what a drive holds. The drive keeps its bus.
 func PutDisk(s *registry.Spec, slot int, disk registry.Disk, size uint64) {
-	s.Disks[slot] = disk
+	s.Disks[slot] = disk.InPlaceOf(s.Disks[slot])
 	if slot < len(s.Sizes) {
 		s.Sizes[slot] = size
 	}

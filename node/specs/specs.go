@@ -13,6 +13,7 @@ import (
 	"tandem/etcd"
 	"tandem/image"
 	"tandem/machine"
+	"tandem/machine/core"
 	"tandem/nodeapi"
 	"tandem/registry"
 	"tandem/vmspec"
@@ -36,6 +37,9 @@ func FirmwareLabels(versions []uint32) []string {
 func VersionFor(s registry.Spec, common uint32) uint32 {
 	if s.Engine == vmspec.EngineKVM {
 		return max(common, machine.NativeVersion)
+	}
+	if needs, _ := vmspec.NeedsHardware(s); needs {
+		return max(common, machine.HardwareVersion)
 	}
 	if BootsPCFirmware(s) {
 		return max(common, machine.FirmwareVersion)
@@ -85,6 +89,17 @@ func CheckEngine(s registry.Spec) error {
 	return nil
 }
 
+// CheckHardware refuses what a guest's architecture does not have, once the VM's boot files have told that.
+func CheckHardware(s registry.Spec) error {
+	if _, pcOnly := vmspec.NeedsHardware(s); pcOnly && s.Pins != nil && s.Arch != string(image.AMD64) {
+		return errors.New("this guest is for riscv64, which has only virtio devices and none of a PC's settings: leave out bus=, model= and the flags for x86-64 guests")
+	}
+	if (len(s.MoreNetworks) > 0 || s.CDROM != "" || len(s.Disks) > core.Slots-2) && vmspec.FreeSlots(s) < 0 {
+		return vmspec.TooManyDevices(-vmspec.FreeSlots(s))
+	}
+	return nil
+}
+
 // checkClustered applies the rules that hold only for the VMs of a cluster.
 func checkClustered(q nodeapi.CreateRequest) error {
 	s := q.Spec
@@ -101,8 +116,8 @@ func checkClustered(q nodeapi.CreateRequest) error {
 		return fmt.Errorf("--ignore-msrs is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case len(s.MoreNetworks) > 0 && s.Network == "":
 		return errors.New("more_networks lists the cards after the first: give the first one as network")
-	case (len(s.MoreNetworks) > 0 || s.CDROM != "") && vmspec.FreeSlots(s) < 0:
-		return vmspec.TooManyDevices(-vmspec.FreeSlots(s))
+	case CheckHardware(s) != nil:
+		return CheckHardware(s)
 	case slices.Contains(NetworksOf(s), "user"):
 		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
 	}
@@ -127,7 +142,7 @@ func checkClustered(q nodeapi.CreateRequest) error {
 		if err := vmspec.CheckDisk(d); err != nil {
 			return err
 		}
-		if d != registry.EmptyDrive && !vmspec.IsNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e registry.Disk) bool { return PlaceOf(e) == PlaceOf(d) }) {
+		if !d.IsEmpty() && !vmspec.IsNewReplicated(d) && slices.ContainsFunc(s.Disks[:i], func(e registry.Disk) bool { return PlaceOf(e) == PlaceOf(d) }) {
 			return fmt.Errorf("disk %s is given twice: give each disk once", d)
 		}
 	}

@@ -26,7 +26,7 @@ import (
 
 // UsedBy finds another VM that has a disk, among those that count.
 func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk registry.Disk, counts func(registry.VM) bool) (by registry.VM, found bool) {
-	if disk == registry.EmptyDrive {
+	if disk.IsEmpty() {
 		return by, false
 	}
 	at := specs.PlaceOf(disk)
@@ -35,7 +35,7 @@ func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk registry.
 			continue
 		}
 		for _, d := range v.Spec.Disks {
-			if d != registry.EmptyDrive && !(specs.SharesDisk(d) && specs.SharesDisk(disk)) && specs.PlaceOf(d).Is(ctx, at) {
+			if !d.IsEmpty() && !(specs.SharesDisk(d) && specs.SharesDisk(disk)) && specs.PlaceOf(d).Is(ctx, at) {
 				return v, true
 			}
 		}
@@ -175,7 +175,7 @@ func Measure(ctx context.Context, s *registry.Spec) error {
 	defer cancel()
 	s.Sizes = slices.Concat(s.Sizes, make([]uint64, max(0, len(s.Disks)-len(s.Sizes))))
 	for i, url := range s.Disks {
-		if url == registry.EmptyDrive || vmspec.IsReplicated(url) || s.Sizes[i] > 0 {
+		if url.IsEmpty() || vmspec.IsReplicated(url) || s.Sizes[i] > 0 {
 			continue
 		}
 		var err error

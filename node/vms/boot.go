@@ -51,7 +51,10 @@ func (cr *Creator) prepareBoot(ctx context.Context, q *nodeapi.CreateRequest) (w
 	if err := makeRoomForSeed(&q.Spec); err != nil {
 		return nil, err
 	}
-	if q.Spec.Pins.DiskSize > 0 && !slices.ContainsFunc(q.Spec.Disks, func(d registry.Disk) bool { return d != registry.EmptyDrive }) {
+	if err := specs.CheckHardware(q.Spec); err != nil {
+		return nil, api.Refuse("%w", err)
+	}
+	if q.Spec.Pins.DiskSize > 0 && !slices.ContainsFunc(q.Spec.Disks, func(d registry.Disk) bool { return !d.IsEmpty() }) {
 		warnings = append(warnings, q.Name+" has no disk, so the image's disk is not used: create it with --disk replicated to get a copy")
 	}
 	if !q.DryRun {
@@ -105,7 +108,7 @@ func adoptHardware(q *nodeapi.CreateRequest, findings []bootfiles.Finding) (warn
 
 // addImageDisks sees that a VM has a disk for each of its image's. A last disk that is replicated is repeated.
 func addImageDisks(s *registry.Spec, want int) error {
-	given := slices.Index(append(slices.Clone(s.Disks), registry.EmptyDrive), registry.EmptyDrive)
+	given := slices.IndexFunc(append(slices.Clone(s.Disks), registry.EmptyDrive), registry.Disk.IsEmpty)
 	if given == 0 || given >= want {
 		return nil
 	}

@@ -88,7 +88,7 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q nodeapi.Clon
 	s.Disks, s.Sizes = slices.Clone(s.Disks), make([]uint64, len(s.Disks))
 	given := q.Disks
 	for i, disk := range s.Disks {
-		if disk == registry.EmptyDrive {
+		if disk.IsEmpty() {
 			continue
 		}
 		address := disk.Address()
@@ -125,7 +125,7 @@ func cloneDisks(ctx context.Context, s *registry.Spec, of string, q nodeapi.Clon
 			disk = disk.At(besideDisk(address, of, q.Name, len(slots)))
 		}
 		slots = append(slots, i)
-		s.Disks[i] = disk
+		s.Disks[i] = disk.InPlaceOf(s.Disks[i])
 	}
 	if len(given) > 0 {
 		return nil, fmt.Errorf("disk %s is one too many: the number of disks to clone from %s is %d", given[0], of, len(slots))

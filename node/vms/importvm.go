@@ -122,17 +122,18 @@ func (p *importPlan) chooseDisks(given []registry.Disk, sizes map[int]uint64) (w
 	spec.Disks, spec.Sizes = make([]registry.Disk, len(had)), make([]uint64, len(had))
 	for i := range had {
 		switch {
-		case sizes[i] == 0 && had[i] != registry.EmptyDrive:
+		case sizes[i] == 0 && !had[i].IsEmpty():
 			warnings = append(warnings, fmt.Sprintf("disk %d is not in the snapshot, so its drive is empty", i))
 			fallthrough
 		case sizes[i] == 0:
-			spec.Disks[i] = registry.EmptyDrive
+			spec.Disks[i] = registry.Disk(registry.EmptyDrive).InPlaceOf(had[i])
 			continue
 		case len(p.slots) < len(given):
 			spec.Disks[i] = given[len(p.slots)]
 		default:
 			spec.Disks[i] = vmspec.Replicated
 		}
+		spec.Disks[i] = spec.Disks[i].InPlaceOf(had[i])
 		spec.Sizes[i], p.slots = sizes[i], append(p.slots, i)
 	}
 	if len(given) > len(p.slots) {

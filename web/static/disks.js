@@ -7,7 +7,7 @@ import { confirm, confirming, run, button, isReplicated } from "./actions.js";
 import { choice, singlePointNote } from "./choice.js";
 import { cdromRow } from "./hardware.js";
 
-const empty = "empty";
+const isEmpty = (disk) => /^empty(,|$)/.test(disk);
 const gib = 2 ** 30, mib = 2 ** 20;
 const place = (d) => d.split(",")[0]; // without options
 
@@ -87,10 +87,10 @@ export function disksCard(name) {
 
   function row(v, d, i) {
     const running = v.primary?.state === "running", size = v.spec.disk_sizes?.[i];
-    const acts = going?.slot === i ? [] : d === empty ? [button("attach-" + i, "Attach …", "operate", () => attach(v, i))]
+    const acts = going?.slot === i ? [] : isEmpty(d) ? [button("attach-" + i, "Attach …", "operate", () => attach(v, i))]
       : [running && button("resize-" + i, "Resize …", "operate", () => resize(v, i)), running && !going && button("move-" + i, "Move …", "operate", () => move(v, i, follow)),
          button("detach-" + i, "Detach", "operate", () => detach(v, i), { class: "hurts" })];
-    return h("li", {}, h("span", { class: "slot" }, "Disk " + i), h("span", { class: "place" }, d === empty ? h("span", { class: "muted" }, "empty drive") : h("code", {}, d), size > 0 && h("small", {}, " " + bytes(size))),
+    return h("li", {}, h("span", { class: "slot" }, "Disk " + i), h("span", { class: "place" }, isEmpty(d) ? h("span", { class: "muted" }, "empty drive") : h("code", {}, d), size > 0 && h("small", {}, " " + bytes(size))),
       h("span", { class: "actions" }, acts), moving(i));
   }
 
