@@ -42,7 +42,7 @@ test-waiting:
 	MAKEFLAGS= $(MAKE) race e2e
 
 test-computing:
-	MAKEFLAGS= nice $(MAKE) vet unit-plain arm64 lint
+	MAKEFLAGS= nice $(MAKE) vet unit-plain arm64 lint provider-check
 
 CORE = . ./api ./cluster ./ft ./registry ./replay ./vmspec ./world/... $(filter ./node/%,$(PACKAGES))
 CHANGED = $(filter $(PACKAGES),$(addprefix ./,$(patsubst %/,%,$(dir $(shell git diff --name-only HEAD; git ls-files --others --exclude-standard)))))
@@ -72,7 +72,7 @@ lint: ## golangci-lint on what is new since LINT_SINCE, tests too
 	@if ! git cat-file -e '$(LINT_SINCE)^{commit}' 2>/dev/null; then \
 		echo "NOT DONE: make lint. This clone has no commit $(LINT_SINCE), so nobody knows what is new"; exit 0; fi; \
 	{ $(GO) version -m $(LINTER) 2>/dev/null | grep -qF '$(GOLANGCI_SUM)' || GOBIN=$(dir $(LINTER)) $(GO) install $(GOLANGCI); } && \
-		$(LINT) ./... && GOARCH=arm64 $(LINT) ./machine/riscv/jit/... ./host/...
+		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/riscv/jit/... ./host/...
 
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.9.0
 VULNDB ?= https://vuln.go.dev
@@ -80,7 +80,7 @@ audit: ## known vulnerabilities of the functions that we call, by Go's database 
 	$(GO) run $(GOVULNCHECK) -db $(VULNDB) ./...
 
 # The packages whose own code starts goroutines.
-CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z]|\.Go.func|AfterFunc' . | sed 's|/[^/]*$$||' | sort -u)
+CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir=provider '^\s*go [a-zA-Z]|\.Go.func|AfterFunc' . | sed 's|/[^/]*$$||' | sort -u)
 
 PACKAGES = $(patsubst tandem%,.%,$(shell $(GO) list ./...))
 
@@ -325,6 +325,41 @@ packages-test: tools packages bin/debian.tar bin/debian-network.tar ## the tutor
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN=$(CURDIR)/bin/debian.tar \
 		TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar \
 		$(GO) test -tags e2e -timeout 2h -v -run 'TestPackages|TestBridgeRecipes|TestInstalled' ./e2e/
+
+# The provider is a module of its own. OpenTofu and Terraform find it below PLUGINS.
+.PHONY: provider provider-install provider-check provider-test ansible-test
+PROVIDER = bin/terraform-provider-tandem
+PLUGINS ?= $(HOME)/.terraform.d
+provider: ## the provider for OpenTofu and Terraform
+	$(GO) -C provider build -o ../$(PROVIDER) .
+
+provider-install: provider ## install the provider for this user
+	install -D $(PROVIDER) -t '$(PLUGINS)/plugins/tandem.internal/tandem/tandem/$(firstword $(subst -, ,$(VERSION)))/$(shell $(GO) env GOOS)_$(shell $(GO) env GOARCH)'
+
+provider-check: ## vet and the provider's quick tests
+	cd provider && $(GO) vet . && $(GO) test .
+
+TOFU ?= $(or $(shell command -v tofu),$(HOME)/.cache/tandem/tools/opentofu/bin/tofu)
+provider-test: TOOLS = iproute2 e2fsprogs
+provider-test: PLUGINS = $(CURDIR)/bin/terraform.d
+provider-test: tools build provider-install ## the example of docs/automation.md and each kind of change, with OpenTofu (or TOFU=program); as root
+	@command -v $(TOFU) >/dev/null || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/opentofu -c conda-forge opentofu; } || \
+		{ echo "OpenTofu is needed: put tofu into the PATH, or install micromamba, which gets it from conda-forge"; exit 1; }
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_TOFU=$(TOFU) TANDEM_PLUGINS=$(PLUGINS) $(GO) test -tags e2e -count=1 -timeout 1h -v -run TestProvider ./e2e/
+
+LAST_RELEASE = 01f6d3c
+ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
+ansible-test: ARCHES = $(shell $(GO) env GOARCH)
+ansible-test: tools packages bin/debian-ssh.tar bin/packages-$(LAST_RELEASE) ## the playbooks on empty Debian machines, and the upgrade from the last release; as root
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_RELEASE_PACKAGES=$(CURDIR)/bin/packages-$(LAST_RELEASE) \
+		TANDEM_DEBIAN_SSH=$(CURDIR)/bin/debian-ssh.tar $(GO) test -tags e2e -count=1 -timeout 2h -v -run TestAnsible ./e2e/
+
+bin/packages-$(LAST_RELEASE):
+	source=$$(mktemp -d) && trap 'rm -rf $$source' EXIT && git clone -q --no-checkout . $$source && git -C $$source checkout -q $(LAST_RELEASE) && \
+		MAKEFLAGS= $(MAKE) -C $$source packages ARCHES=$(shell $(GO) env GOARCH) && mkdir -p bin && mv $$source/dist $@
+
+bin/debian-ssh.tar: | tools
+	mmdebstrap --variant=minbase --include=systemd-sysv,dbus,openssh-server trixie $@.part.tar $(TANDEM_MIRROR) && mv $@.part.tar $@
 
 # With all the programs for which docs/network.md has a recipe.
 bin/debian-network.tar: | tools

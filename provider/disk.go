@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/hashicorp/terraform-plugin-framework/attr"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema/stringdefault"
+	"github.com/hashicorp/terraform-plugin-framework/types"
+
+	"tandem/host/nbd"
+	"tandem/machine/core"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// The disks are a map by drive number. In a list, removing one disk would seem to change all that follow it.
+var disksAttribute = schema.MapNestedAttribute{Optional: true,
+	Description: "The disks by the number of their drive, from 0. The first ones are filled from the image. A disk that is removed here is detached, and keeps its data.",
+	NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
+		"source": schema.StringAttribute{Optional: true, Computed: true, Default: stringdefault.StaticString(vmspec.Replicated),
+			Description: "As tandem create --disk, with its options: replicated (the default), replicated:ID of a disk that was kept, nbd://HOST:PORT/EXPORT or block:DEVICE."},
+		"size":    schema.StringAttribute{Optional: true, Computed: true, Description: "Such as 20G. It can only grow. Default: the size of the image's disk, or of the existing disk."},
+		"address": schema.StringAttribute{Computed: true, Description: "Where the disk is, as tandem disk list shows it."},
+	}}}
+
+var diskType = disksAttribute.NestedObject.Type().(types.ObjectType)
+
+// maxDrives leaves slots for a network card and the entropy source.
+const maxDrives = core.Slots - 2
+
+// disk is an element of the attribute disks.
+type disk struct{ source, size, address types.String }
+
+// disks are those of one VM, by slot.
+type disks map[int]disk
+
+// disksOf reads and checks the attribute. It leaves out a disk of which nothing is known yet.
+func disksOf(v values) (disks, error) {
+	all := disks{}
+	for key, element := range v["disks"].(types.Map).Elements() {
+		slot, err := strconv.Atoi(key)
+		if err != nil || slot < 0 || slot >= maxDrives || key != strconv.Itoa(slot) {
+			return nil, fmt.Errorf("disks has the key %.20q: give the number of a drive, from 0 to %d", key, maxDrives-1)
+		}
+		if element.IsNull() {
+			return nil, fmt.Errorf("disk %d is null: write {} for a replicated disk, or leave it out", slot)
+		}
+		if a := element.(types.Object).Attributes(); len(a) > 0 {
+			all[slot] = disk{a["source"].(types.String), a["size"].(types.String), a["address"].(types.String)}
+			if err := all[slot].check(); err != nil {
+				return nil, fmt.Errorf("disk %d: %w", slot, err)
+			}
+		}
+	}
+	return all, nil
+}
+
+func (all disks) slots() []int { return slices.Sorted(maps.Keys(all)) }
+
+func (all disks) value() types.Map {
+	elements := map[string]attr.Value{}
+	for slot, d := range all {
+		elements[strconv.Itoa(slot)] = types.ObjectValueMust(diskType.AttrTypes, values{"source": d.source, "size": d.size, "address": d.address})
+	}
+	return types.MapValueMust(diskType, elements)
+}
+
+// addTo gives a new VM the disks, and at most spare empty drives after them.
+func (all disks) addTo(spec *registry.Spec, spare int) {
+	for _, slot := range all.slots() {
+		for len(spec.Disks) < slot {
+			spec.Disks, spec.Sizes = append(spec.Disks, registry.EmptyDrive), append(spec.Sizes, 0)
+		}
+		spec.Disks, spec.Sizes = append(spec.Disks, all[slot].spec()), append(spec.Sizes, all[slot].bytes())
+	}
+	for range min(spare, maxDrives-len(spec.Disks), vmspec.FreeSlots(*spec)) {
+		spec.Disks = append(spec.Disks, registry.EmptyDrive)
+	}
+}
+
+// disksIn returns the disks that a VM has. Those that agree with what was recorded keep their spelling.
+func disksIn(spec registry.Spec, recorded disks) disks {
+	all := disks{}
+	for slot, has := range spec.Disks {
+		if has == registry.EmptyDrive {
+			continue
+		}
+		d := disk{source: textValue(string(has)), address: textValue(has.Address())}
+		if vmspec.IsReplicated(has) {
+			d.source = textValue(string(has.At(vmspec.Replicated)))
+		}
+		if slot < len(spec.Sizes) && spec.Sizes[slot] > 0 {
+			d.size = textValue(vmspec.FormatSize(int64(spec.Sizes[slot])))
+		}
+		was := recorded[slot]
+		if was.address.Equal(d.address) && was.sameOptions(d) {
+			d.source = was.source
+		}
+		if was.bytes() > 0 && was.bytes() == d.bytes() {
+			d.size = was.size
+		}
+		all[slot] = d
+	}
+	return all
+}
+
+func (d disk) spec() registry.Disk { return registry.Disk(d.source.ValueString()) }
+
+// bytes is 0 if the size is null or unknown.
+func (d disk) bytes() uint64 {
+	n, _ := vmspec.ParseSize(d.size.ValueString()) // check has reported the error
+	return n
+}
+
+func (d disk) check() error {
+	_, _, sized := d.spec().CutOption("size")
+	switch {
+	case !d.size.IsNull() && !d.size.IsUnknown() && d.bytes() == 0:
+		return fmt.Errorf("size = %.40q: %w", d.size.ValueString(), vmspec.ErrSize)
+	case d.source.IsNull() || d.source.IsUnknown():
+		return nil
+	case sized:
+		return errors.New("its source has the option size=: use the attribute size instead")
+	case d.spec() == registry.EmptyDrive:
+		return errors.New("an empty drive is not a disk: leave it out, and see spare_drives")
+	}
+	return vmspec.CheckDisk(d.spec())
+}
+
+func (d disk) sameOptions(other disk) bool {
+	return slices.Equal(slices.Sorted(slices.Values(d.spec().Options())), slices.Sorted(slices.Values(other.spec().Options())))
+}
+
+// moves reports whether the disk's data must go to another place to become the planned disk.
+func (d disk) moves(to disk) bool {
+	place := to.spec().Address()
+	return place != d.spec().Address() && place != d.address.ValueString() && (place != vmspec.Replicated || !vmspec.IsReplicated(d.spec()))
+}
+
+// checkChange refuses what tandem can't do to a disk in place. The provider never replaces a disk instead.
+func (d disk) checkChange(to disk, power bool) error {
+	switch {
+	case to.bytes() > 0 && to.bytes() < d.bytes():
+		return fmt.Errorf("it has %s and cannot shrink: give at least that size", d.size.ValueString())
+	case to.source.IsUnknown():
+		return nil
+	case d.moves(to) && (vmspec.IsReplicated(d.spec()) || vmspec.IsReplicated(to.spec())) && len(to.spec().Options()) > 0:
+		return errors.New("it loses its options when it moves to another kind of storage: leave them out")
+	case !d.sameOptions(to) && (!d.moves(to) || !vmspec.IsReplicated(d.spec()) && !vmspec.IsReplicated(to.spec())):
+		return fmt.Errorf("its options cannot be changed in place: write source = %s, or remove the disk, apply, and add it again", d.source)
+	case d.moves(to) && !vmspec.IsNewReplicated(to.spec()) && !nbd.IsURL(to.spec().Address()):
+		return fmt.Errorf("it cannot move to %s: to use that disk instead, remove this one, apply, and add the other", to.spec())
+	case d.moves(to) && !power:
+		return errors.New("it can move only while the VM runs: set power = true")
+	}
+	return nil
+}

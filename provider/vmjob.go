@@ -1,0 +1,283 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/terraform-plugin-framework/diag"
+
+	"tandem/api"
+	"tandem/nodeapi"
+	"tandem/registry"
+	"tandem/vmspec"
+)
+
+// vmJob makes the requests that bring a VM to its planned state.
+type vmJob struct {
+	client *nodeapi.Client
+	vm
+	warnings *diag.Diagnostics
+}
+
+// oneWait is short enough for the proxies that may be in between.
+const oneWait = 30 * time.Second
+
+func (j vmJob) create(ctx context.Context) error {
+	q := j.createRequest()
+	if err := j.checkImage(ctx, q); err != nil {
+		return err
+	}
+	err := j.client.Create(ctx, q)
+	if api.VMExists.Is(err) {
+		return fmt.Errorf("the cluster already has a VM %s: import it by its name, or choose another name", j.name)
+	}
+	return err
+}
+
+// checkImage refuses an imported machine whose disks and cards are not all configured. The next plan would take them away.
+func (j vmJob) checkImage(ctx context.Context, q nodeapi.CreateRequest) error {
+	if q.Spec.Image == "" {
+		return nil
+	}
+	trial, err := j.client.Try(ctx, q)
+	has := disksIn(trial.Spec, nil)
+	switch {
+	case err != nil: // a VM that stays off needs no room yet, and creating it reports anything else
+	case len(has) > len(j.disks):
+		return fmt.Errorf("the image %s has %d disks: list each of them in disks, such as 1 = {}", q.Spec.Image, len(has))
+	case !slices.Equal(trial.Spec.Networks(), q.Spec.Networks()):
+		return fmt.Errorf("the image %s has its own network cards: write networks = %s", q.Spec.Image, listValue(trial.Spec.Networks()))
+	}
+	for _, slot := range has.slots() {
+		if !has[slot].sameOptions(j.disks[slot]) {
+			return fmt.Errorf("the image %s chooses options for disk %d: write source = %q", q.Spec.Image, slot, has[slot].spec().At(j.disks[slot].spec().Address()))
+		}
+	}
+	return nil
+}
+
+func (j vmJob) finishCreating(ctx context.Context) error {
+	err := j.wait(ctx, nodeapi.UntilFilled, j.waitTimeout)
+	events, _ := j.client.Events(ctx, j.name) // they only add to what is reported
+	for _, e := range events {
+		switch e.Kind {
+		case nodeapi.Unmade:
+			return errors.New(e.Text)
+		case nodeapi.Warning:
+			j.warnings.AddWarning("A warning about "+j.name, e.Text)
+		}
+	}
+	if err == nil && j.schedule != (nodeapi.ScheduleRequest{}) {
+		err = j.setSchedule(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return j.waitReady(ctx)
+}
+
+func (j vmJob) update(ctx context.Context, c change) error {
+	steps := []func(context.Context, change) error{j.changeDisks, j.changeSettings, j.moveDisks}
+	for _, step := range steps {
+		if err := step(ctx, c); err != nil {
+			return err
+		}
+	}
+	if c.from.schedule != j.schedule {
+		return j.setSchedule(ctx)
+	}
+	return nil
+}
+
+// changeDisks detaches, attaches and resizes.
+func (j vmJob) changeDisks(ctx context.Context, c change) error {
+	for _, slot := range c.from.disks.slots() {
+		if _, stays := j.disks[slot]; !stays {
+			if err := j.client.Detach(ctx, j.name, nodeapi.DetachRequest{Slot: slot}); err != nil {
+				return fmt.Errorf("detach disk %d: %w", slot, err)
+			}
+		}
+	}
+	for _, slot := range j.disks.slots() {
+		d := j.disks[slot]
+		was, exists := c.from.disks[slot]
+		if !exists {
+			var err error
+			if was, err = j.attach(ctx, slot); err != nil {
+				return fmt.Errorf("attach disk %d: %w", slot, err)
+			}
+		}
+		if d.bytes() > was.bytes() {
+			if err := j.client.Resize(ctx, j.name, nodeapi.ResizeRequest{Slot: slot, Bytes: d.bytes()}); err != nil {
+				return fmt.Errorf("resize disk %d: %w", slot, err)
+			}
+		}
+	}
+	return nil
+}
+
+// attach returns the disk as the VM has it afterwards.
+func (j vmJob) attach(ctx context.Context, slot int) (disk, error) {
+	q := nodeapi.AttachRequest{Disk: j.disks[slot].spec(), Slot: &slot}
+	if vmspec.IsNewReplicated(q.Disk) {
+		q.Bytes = j.disks[slot].bytes()
+	}
+	if err := j.client.Attach(ctx, j.name, q); err != nil {
+		return disk{}, err
+	}
+	is, err := j.client.VM(ctx, j.name)
+	return disksIn(is.Spec, nil)[slot], err
+}
+
+// changeSettings changes the settings, the protection and the power.
+func (j vmJob) changeSettings(ctx context.Context, c change) error {
+	runs := c.keepsRunning() && !c.restarts()
+	if c.from.is("power") && !runs {
+		if err := j.shutDown(ctx); err != nil {
+			return err
+		}
+	}
+	q := nodeapi.VMChange{Force: j.is("force"), Settings: c.fields(func(s setting) bool { return !runs || !c.live(s) })}
+	if c.from.is("ft") != j.is("ft") {
+		q.FT = new(j.is("ft"))
+	}
+	if c.from.spec.Target != 0 && j.spec.Target == 0 {
+		q.Memory = &j.spec.Memory // this gives a running guest its memory back
+	}
+	var err error
+	if q.FT != nil || q.Memory != nil || len(q.Settings) > 0 {
+		err = j.client.ChangeVM(ctx, j.name, q)
+	}
+	if runs && err == nil {
+		err = j.changeLive(ctx, c)
+	}
+	if api.NeedsConfirmation.Is(err) {
+		err = fmt.Errorf("%w with force = true", err)
+	}
+	starts := j.is("power") && !runs && (err == nil || c.from.is("power")) // a refused change must not leave the VM off
+	if starts {
+		err = errors.Join(err, j.client.ChangeVM(ctx, j.name, nodeapi.VMChange{Power: new(true)}))
+	}
+	if err == nil && (starts || q.FT != nil || c.from.spec.Backups != j.spec.Backups) {
+		return j.waitReady(ctx)
+	}
+	return err
+}
+
+// changeLive changes the settings that have routes of their own.
+func (j vmJob) changeLive(ctx context.Context, c change) (err error) {
+	switch disc := j.spec.CDROM; {
+	case disc == c.from.spec.CDROM:
+	case disc == registry.EmptyDrive:
+		err = j.client.EjectDisc(ctx, j.name)
+	default:
+		err = j.client.InsertDisc(ctx, j.name, nodeapi.InsertRequest{File: disc})
+	}
+	if err != nil || j.spec.Target == c.from.spec.Target || j.spec.Target == 0 {
+		return err
+	}
+	return j.client.SetMemory(ctx, j.name, nodeapi.MemoryRequest{Bytes: j.spec.Target, Force: j.is("force")})
+}
+
+func (j vmJob) moveDisks(ctx context.Context, c change) error {
+	for _, slot := range j.disks.slots() {
+		if was, exists := c.from.disks[slot]; exists && was.moves(j.disks[slot]) {
+			if err := j.moveDisk(ctx, slot, was); err != nil {
+				return fmt.Errorf("move disk %d: %w", slot, err)
+			}
+		}
+	}
+	return nil
+}
+
+// moveDisk starts a move and follows its progress.
+func (j vmJob) moveDisk(ctx context.Context, slot int, was disk) error {
+	if err := j.client.MoveDisk(ctx, j.name, nodeapi.DiskMoveRequest{Slot: slot, Disk: registry.Disk(j.disks[slot].spec().Address())}); err != nil {
+		return err
+	}
+	for end := time.Now().Add(j.waitTimeout); time.Now().Before(end); time.Sleep(retryPause) {
+		m, err := j.client.DiskMove(ctx, j.name)
+		if err != nil && !nodeapi.Missing(err) { // a backup that has taken over knows of no move
+			return err
+		}
+		if m.Phase != "" {
+			continue
+		}
+		is, err := j.client.VM(ctx, j.name)
+		switch {
+		case err != nil:
+			return err
+		case disksIn(is.Spec, nil)[slot].address.Equal(was.address):
+			return fmt.Errorf("it stays where it is: %s", cmp.Or(m.Error, "the primary was lost during the copy; apply again"))
+		}
+		return j.waitReady(ctx)
+	}
+	return fmt.Errorf("it is still being copied after %v: apply again when it has ended", j.waitTimeout)
+}
+
+func (j vmJob) setSchedule(ctx context.Context) error {
+	if j.values["snapshots"].IsNull() {
+		return j.client.Unschedule(ctx, j.name)
+	}
+	return j.client.Schedule(ctx, j.name, j.schedule)
+}
+
+func (j vmJob) destroy(ctx context.Context) error {
+	remove := j.client.DeleteWithDisks
+	if !j.is("delete_disks") {
+		remove = j.client.Delete
+		if err := j.shutDown(ctx); err != nil { // so that the disks are clean
+			return err
+		}
+	}
+	if err := remove(ctx, j.name); err != nil {
+		return err
+	}
+	return j.wait(ctx, nodeapi.UntilGone, j.waitTimeout)
+}
+
+// shutDown presses the power button, and cuts the power if the guest has not ended in time.
+func (j vmJob) shutDown(ctx context.Context) error {
+	is, err := j.client.VM(ctx, j.name)
+	if err != nil || is.Deleted {
+		return err
+	}
+	if !is.Off() && is.Primary != nil {
+		if err = j.client.Command(ctx, j.name, "shutdown"); err == nil {
+			err = j.wait(ctx, nodeapi.UntilOff, j.shutdownTimeout)
+		}
+		if err != nil && ctx.Err() == nil {
+			j.warnings.AddWarning("The power of "+j.name+" is cut, because the guest did not shut down", err.Error())
+		}
+	}
+	if err := j.client.ChangeVM(ctx, j.name, nodeapi.VMChange{Power: new(false)}); err != nil {
+		return err
+	}
+	return j.wait(ctx, nodeapi.UntilOff, j.waitTimeout)
+}
+
+// waitReady waits until the VM runs and is protected, as far as it should be.
+func (j vmJob) waitReady(ctx context.Context) error {
+	switch {
+	case !j.is("power"):
+		return nil
+	case j.is("ft"):
+		return j.wait(ctx, nodeapi.UntilProtected, j.waitTimeout)
+	}
+	return j.wait(ctx, nodeapi.UntilRunning, j.waitTimeout)
+}
+
+func (j vmJob) wait(ctx context.Context, until nodeapi.Condition, limit time.Duration) error {
+	for end := time.Now().Add(limit); ; {
+		_, err := j.client.Wait(ctx, j.name, until, min(oneWait, max(0, time.Until(end))))
+		if !api.NotYet.Is(err) || !time.Now().Before(end) {
+			return err
+		}
+	}
+}
