@@ -226,8 +226,11 @@ func (p *project) replaceAndDestroy() {
 	p.check(p.vm("w", plantDB).Name == "" && has(second), "the VM is gone, and its disk is not")
 
 	p.edit("0 = {}", fmt.Sprintf("0 = { source = %q }", old), "power = false", "delete_disks = true")
-	last := p.apply("a VM with a disk that was kept", "1 to add")
-	p.check(last.Protected, "it is protected")
+	p.edit(`size = "1536M"`, `size = "1536M", source = "replicated,bus=nvme"`, `source = "replicated" }`, `source = "replicated,bus=sata" }`, "vlan=7", "model=e1000e,link=down")
+	last := p.apply("a VM with a disk that was kept, and other devices", "1 to add")
+	p.check(last.Protected && last.Spec.Disks[1].Bus() == "nvme", "it is protected, and has an NVMe disk")
+	p.edit("1 = {", "3 = { size = \"8M\", source = \"replicated,bus=sata\" }\n1 = {")
+	p.check(p.apply("a disk in a SATA drive", inPlace).Spec.Sizes[3] == 8<<20, "it is attached")
 	p.tofu("tofu destroy", 0, "will be DELETED")
 	p.until("the disk is deleted", time.Minute, func() bool { return !has(last.Spec.Disks[0].Address()) })
 }

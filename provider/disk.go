@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"tandem/host/nbd"
-	"tandem/machine/core"
+	"tandem/machine/event"
 	"tandem/registry"
 	"tandem/vmspec"
 )
@@ -33,7 +33,10 @@ var disksAttribute = schema.MapNestedAttribute{Optional: true,
 var diskType = disksAttribute.NestedObject.Type().(types.ObjectType)
 
 // maxDrives leaves slots for a network card and the entropy source.
-const maxDrives = core.Slots - 2
+const maxDrives = event.MaxSlots - 2
+
+// defaultSpare is how many empty drives a VM gets if they fit into every machine.
+const defaultSpare = 2
 
 // disk is an element of the attribute disks.
 type disk struct{ source, size, address types.String }
@@ -76,12 +79,15 @@ func (all disks) value() types.Map {
 func (all disks) addTo(spec *registry.Spec, spare int) {
 	for _, slot := range all.slots() {
 		for len(spec.Disks) < slot {
-			spec.Disks, spec.Sizes = append(spec.Disks, registry.EmptyDrive), append(spec.Sizes, 0)
+			spec.Disks, spec.Sizes = append(spec.Disks, vmspec.NewDrive(*spec)), append(spec.Sizes, 0)
 		}
 		spec.Disks, spec.Sizes = append(spec.Disks, all[slot].spec()), append(spec.Sizes, all[slot].bytes())
 	}
+	if spare <= defaultSpare {
+		spare = min(spare, vmspec.DefaultDrives(*spec))
+	}
 	for range min(spare, maxDrives-len(spec.Disks), vmspec.FreeSlots(*spec)) {
-		spec.Disks = append(spec.Disks, registry.EmptyDrive)
+		spec.Disks = append(spec.Disks, vmspec.NewDrive(*spec))
 	}
 }
 
@@ -89,7 +95,7 @@ func (all disks) addTo(spec *registry.Spec, spare int) {
 func disksIn(spec registry.Spec, recorded disks) disks {
 	all := disks{}
 	for slot, has := range spec.Disks {
-		if has == registry.EmptyDrive {
+		if has.IsEmpty() {
 			continue
 		}
 		d := disk{source: textValue(string(has)), address: textValue(has.Address())}
@@ -100,7 +106,7 @@ func disksIn(spec registry.Spec, recorded disks) disks {
 			d.size = textValue(vmspec.FormatSize(int64(spec.Sizes[slot])))
 		}
 		was := recorded[slot]
-		if was.address.Equal(d.address) && was.sameOptions(d) {
+		if was.address.Equal(d.address) && sameOptions(was.spec(), d.spec()) {
 			d.source = was.source
 		}
 		if was.bytes() > 0 && was.bytes() == d.bytes() {
@@ -128,14 +134,23 @@ func (d disk) check() error {
 		return nil
 	case sized:
 		return errors.New("its source has the option size=: use the attribute size instead")
-	case d.spec() == registry.EmptyDrive:
+	case d.spec().IsEmpty():
 		return errors.New("an empty drive is not a disk: leave it out, and see spare_drives")
 	}
 	return vmspec.CheckDisk(d.spec())
 }
 
-func (d disk) sameOptions(other disk) bool {
-	return slices.Equal(slices.Sorted(slices.Values(d.spec().Options())), slices.Sorted(slices.Values(other.spec().Options())))
+func sameOptions(a, b registry.Disk) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a.Options())), slices.Sorted(slices.Values(b.Options())))
+}
+
+// at returns the disk with the options that it has in the planned disk's place. In another kind of storage it keeps only its bus.
+func (d disk) at(to disk) registry.Disk {
+	place := to.spec().Address()
+	if d.moves(to) && (vmspec.IsReplicated(d.spec()) || vmspec.IsReplicated(to.spec())) {
+		return registry.Disk(place).InPlaceOf(d.spec())
+	}
+	return d.spec().At(place)
 }
 
 // moves reports whether the disk's data must go to another place to become the planned disk.
@@ -151,10 +166,8 @@ func (d disk) checkChange(to disk, power bool) error {
 		return fmt.Errorf("it has %s and cannot shrink: give at least that size", d.size.ValueString())
 	case to.source.IsUnknown():
 		return nil
-	case d.moves(to) && (vmspec.IsReplicated(d.spec()) || vmspec.IsReplicated(to.spec())) && len(to.spec().Options()) > 0:
-		return errors.New("it loses its options when it moves to another kind of storage: leave them out")
-	case !d.sameOptions(to) && (!d.moves(to) || !vmspec.IsReplicated(d.spec()) && !vmspec.IsReplicated(to.spec())):
-		return fmt.Errorf("its options cannot be changed in place: write source = %s, or remove the disk, apply, and add it again", d.source)
+	case !sameOptions(d.at(to), to.spec()):
+		return fmt.Errorf("its options cannot be changed in place: write source = %q", d.at(to))
 	case d.moves(to) && !vmspec.IsNewReplicated(to.spec()) && !nbd.IsURL(to.spec().Address()):
 		return fmt.Errorf("it cannot move to %s: to use that disk instead, remove this one, apply, and add the other", to.spec())
 	case d.moves(to) && !power:

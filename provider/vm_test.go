@@ -67,6 +67,7 @@ func plan(t *testing.T, server tfprotov6.ProviderServer, state, config *tfprotov
 // A plan changes nothing, changes the VM in place, replaces it or fails, and says what the guest will lose.
 func TestPlan(t *testing.T) {
 	server, kind := providerserver.NewProtocol6(newProvider())(), schema.Schema{Attributes: vmAttributes()}.Type().TerraformType(t.Context())
+	const sata = `"disks": {"0": {"source": "replicated,flush=one,bus=sata", "size": "8G", "address": "replicated:aaaaaaaaaaaa"}}`
 	for _, c := range []struct{ state, config, outcome, says string }{
 		{``, ``, "nothing", ""},
 		{``, `"memory": "1024M"`, "nothing", ""},
@@ -85,6 +86,8 @@ func TestPlan(t *testing.T) {
 		{``, `"disks": {"0": {}, "1": {"source": "nbd://store/x"}}`, "update", "contents are overwritten"},
 		{``, `"disks": {"0": {}, "1": {"source": "replicated:cccccccccccc"}}`, "error", "cannot move to replicated:cccccccccccc"},
 		{``, `"disks": {"0": {}, "1": {"source": "replicated,flush=one"}}`, "error", "options cannot be changed"},
+		{sata, `"disks": {"0": {"source": "nbd://store/x,bus=sata"}}`, "update", "will be moved"},
+		{sata, `"disks": {"0": {"source": "nbd://store/x"}}`, "error", `write source = "nbd://store/x,bus=sata"`},
 		{``, `"disks": {"0": {"size": "1G"}, "1": {}}`, "error", "cannot shrink"},
 		{``, `"disks": {"root": {}}`, "error", "give the number of a drive"},
 		{``, `"memory": "much"`, "error", `memory = "much": give a number of bytes`},

@@ -55,7 +55,7 @@ func (j vmJob) checkImage(ctx context.Context, q nodeapi.CreateRequest) error {
 		return fmt.Errorf("the image %s has its own network cards: write networks = %s", q.Spec.Image, listValue(trial.Spec.Networks()))
 	}
 	for _, slot := range has.slots() {
-		if !has[slot].sameOptions(j.disks[slot]) {
+		if !sameOptions(has[slot].spec(), j.disks[slot].spec()) {
 			return fmt.Errorf("the image %s chooses options for disk %d: write source = %q", q.Spec.Image, slot, has[slot].spec().At(j.disks[slot].spec().Address()))
 		}
 	}
@@ -124,14 +124,24 @@ func (j vmJob) changeDisks(ctx context.Context, c change) error {
 
 // attach returns the disk as the VM has it afterwards.
 func (j vmJob) attach(ctx context.Context, slot int) (disk, error) {
-	q := nodeapi.AttachRequest{Disk: j.disks[slot].spec(), Slot: &slot}
+	source, bus, _ := j.disks[slot].spec().CutOption("bus")
+	is, err := j.client.VM(ctx, j.name)
+	switch drives := is.Spec.Disks; {
+	case err != nil:
+		return disk{}, err
+	case slot >= len(drives):
+		return disk{}, fmt.Errorf("the VM has only %d drives, numbered from 0: choose an empty one, or replace the VM", len(drives))
+	case drives[slot].Bus() != bus:
+		return disk{}, fmt.Errorf("a disk gets the bus of its drive: write source = %q", source.InPlaceOf(drives[slot]))
+	}
+	q := nodeapi.AttachRequest{Disk: source, Slot: &slot}
 	if vmspec.IsNewReplicated(q.Disk) {
 		q.Bytes = j.disks[slot].bytes()
 	}
 	if err := j.client.Attach(ctx, j.name, q); err != nil {
 		return disk{}, err
 	}
-	is, err := j.client.VM(ctx, j.name)
+	is, err = j.client.VM(ctx, j.name)
 	return disksIn(is.Spec, nil)[slot], err
 }
 
