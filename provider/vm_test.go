@@ -192,6 +192,15 @@ func TestRefusedChangeLeavesVMRunning(t *testing.T) {
 	}
 }
 
+// The disc of a running VM is changed through its own route, without a restart.
+func TestDiscChangesWhileRunning(t *testing.T) {
+	d := &daemon{answer: func(string) (any, error) { return nodeapi.VMInfo{}, nil }}
+	text := d.apply(t, object(t, baseState, `"cdrom": "empty"`), object(t, baseConfig, `"cdrom": "/disc.iso"`))
+	if want := []string{`PUT /v1/vms/db/cdrom {"file":"/disc.iso"}`}; !slices.Equal(d.changes, want) || text != "" {
+		t.Errorf("the requests are %q, and the provider says %q", d.changes, text)
+	}
+}
+
 // No VM is made from an imported machine that has more disks or cards than the configuration.
 func TestImportedMachineMustBeDescribed(t *testing.T) {
 	for says, spec := range map[string]registry.Spec{
@@ -199,6 +208,7 @@ func TestImportedMachineMustBeDescribed(t *testing.T) {
 		`source = "replicated,bus=sata"`:            {Disks: []registry.Disk{"replicated:aaaaaaaaaaaa,bus=sata"}},
 		`networks = ["none,mac=52:54:00:00:00:01"]`: {Network: "none,mac=52:54:00:00:00:01"},
 	} {
+		spec.Image, spec.OnCrash = "db", vmspec.OnCrashReset
 		d := &daemon{answer: func(string) (any, error) { return registry.VM{Spec: spec}, nil }}
 		if text := d.apply(t, absent, object(t, baseConfig, "")); !strings.Contains(text, says) || len(d.changes) != 1 || !strings.Contains(d.changes[0], `"dry_run":true`) {
 			t.Errorf("the requests are %q, and the provider says %q", d.changes, text)

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
@@ -40,19 +39,23 @@ func (j vmJob) create(ctx context.Context) error {
 	return err
 }
 
-// checkImage refuses an imported machine whose disks and cards are not all configured. The next plan would take them away.
+// checkImage refuses an imported machine whose hardware is not all configured. The next plan would take it away.
 func (j vmJob) checkImage(ctx context.Context, q nodeapi.CreateRequest) error {
 	if q.Spec.Image == "" {
 		return nil
 	}
 	trial, err := j.client.Try(ctx, q)
+	if err != nil {
+		return nil // a VM that stays off needs no room yet, and creating it reports anything else
+	}
 	has := disksIn(trial.Spec, nil)
-	switch {
-	case err != nil: // a VM that stays off needs no room yet, and creating it reports anything else
-	case len(has) > len(j.disks):
+	if len(has) > len(j.disks) {
 		return fmt.Errorf("the image %s has %d disks: list each of them in disks, such as 1 = {}", q.Spec.Image, len(has))
-	case !slices.Equal(trial.Spec.Networks(), q.Spec.Networks()):
-		return fmt.Errorf("the image %s has its own network cards: write networks = %s", q.Spec.Image, listValue(trial.Spec.Networks()))
+	}
+	for _, s := range settings {
+		if !s.fromImage() && s.differs(trial.Spec, q.Spec) {
+			return fmt.Errorf("the image %s brings its own hardware: write %s = %s", q.Spec.Image, s.name, s.value(trial.Spec))
+		}
 	}
 	for _, slot := range has.slots() {
 		if !sameOptions(has[slot].spec(), j.disks[slot].spec()) {
