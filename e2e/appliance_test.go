@@ -55,6 +55,7 @@ func (l *lab) writeThroughFailover() {
 	const writes = 200
 	db := l.database()
 	primary, crashed := l.protectedOn("a", "db"), make(chan struct{})
+	backup := l.vm("a", "db").Backup.Node
 	expect := func(command, want string) {
 		l.t.Helper()
 		if got, err := db.ask(command); got != want || err != nil {
@@ -77,7 +78,7 @@ func (l *lab) writeThroughFailover() {
 	}
 	expect("DEBUG LOADAOF", "+OK") // The guest drops its page cache all the time, so this reads the disk.
 	write()
-	if events := l.ask(map[bool]string{true: "b", false: "a"}[primary == "a"], "events", "db"); strings.Contains(events, "MSR") {
+	if events := l.ask(backup, "events", "db"); strings.Contains(events, "MSR") {
 		l.t.Errorf("an MSR is reported that Linux only looks for:\n%s", events)
 	}
 }
