@@ -37,7 +37,7 @@ func TestBringAppliance(t *testing.T) {
 			l := newLab(t, "a", "b", "c")
 			run(t, "sh", "testdata/appliance-disk.sh", tree, l.dir, kind.driver, kind.root)
 			writeIn(t, l.dir, "db.vmx", fmt.Appendf(nil, applianceVMX, kind.controller))
-			l.start(labWorld, "switch", "--listen", "10.99.0.1:7077", "--lease", "db=10.77.0.2", "--forward", "127.0.0.1:6379:10.77.0.2:6379")
+			l.start(labWorld, "switch", "--listen", "10.99.0.1:7077", "--forward", "127.0.0.1:6379:10.77.0.2:6379")
 			printed := l.followBring("db.xml db --fix", "db.vmx db", "tap:db0,bridge=br0", "switch:10.99.0.1:7077",
 				"--network tap:db1,bridge=br0,vlan=20", "", "--ft ", "--ft --timeout 5s ")
 			if t.Log(printed); strings.Contains(printed, "may not run") || strings.Contains(printed, "not checked") ||

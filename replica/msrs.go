@@ -11,7 +11,7 @@ import (
 var probedMSRs = []uint32{
 	0x4e, 0xc001_02f0, // the processor's inventory number, of Intel and of AMD
 	0x34, 0xe7, 0xe8, // counters of SMIs and of cycles
-	0x606, 0x611, 0x619, 0x639, 0x641, 0x64d, 0xc001_0299, 0xc001_029a, 0xc001_029b, // energy meters
+	0, 0x606, 0x611, 0x619, 0x639, 0x641, 0x64d, 0xc001_0299, 0xc001_029a, 0xc001_029b, // energy meters, and 0 for a gap in their table
 }
 
 // reportMSRs reports each MSR that the guest has asked for in vain, once.

@@ -112,8 +112,6 @@ func checkClustered(q nodeapi.CreateRequest) error {
 		return CheckEngine(s)
 	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):
 		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
-	case s.IgnoreMSRs && s.Arch != "" && s.Arch != string(image.AMD64):
-		return fmt.Errorf("--ignore-msrs is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case len(s.MoreNetworks) > 0 && s.Network == "":
 		return errors.New("more_networks lists the cards after the first: give the first one as network")
 	case CheckHardware(s) != nil:
