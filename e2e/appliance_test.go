@@ -76,7 +76,8 @@ func (l *lab) writeThroughFailover() {
 		default:
 		}
 	}
-	expect("DEBUG LOADAOF", "+OK") // The guest drops its page cache all the time, so this reads the disk.
+	expect("DEBUG SLEEP 3", "+OK") // The guest drops its page cache every second, so the log is then read from the disk.
+	expect("DEBUG LOADAOF", "+OK")
 	write()
 	if events := l.ask(backup, "events", "db"); strings.Contains(events, "MSR") {
 		l.t.Errorf("an MSR is reported that Linux only looks for:\n%s", events)
