@@ -174,6 +174,13 @@ chaos-power: build ## cut the power of two servers and a witness in turn, N time
 bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and the return of a host; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 TANDEM_MEASURE=1 $(GO) test -tags e2e -timeout 2h -v -run TestMeasureReplicated ./e2e/
 
+.PHONY: hardware-trial bench-models
+hardware-trial: build ## NVMe, SATA and e1000e in all combinations: Linux, both firmwares, iPXE and failovers
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 $(GO) test -tags e2e -count=1 -timeout 1h -v -run 'OnAllModels' ./e2e/
+
+bench-models: build ## the throughput of NVMe, SATA and e1000e beside that of virtio, with and without a backup
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_MEASURE=1 TANDEM_SECONDS=10 $(GO) test -tags e2e -count=1 -timeout 1h -v -run TestMeasureModels ./e2e/
+
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -timeout 24h -v -run TestFailovers ./e2e/
 
