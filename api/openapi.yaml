@@ -1071,6 +1071,7 @@ components:
         next: {$ref: "#/components/schemas/Copy"}
         failures: {type: integer}
         guest_address: {type: string, format: ipv4, description: the address that the guest was seen to use; absent until the guest has sent a packet}
+        agent: {$ref: "#/components/schemas/GuestInfo"}
         running: {$ref: "#/components/schemas/Size"}
         template: {type: boolean, description: the VM stays off and serves as the source of clones}
         filling: {$ref: "#/components/schemas/Filling"}
@@ -1240,6 +1241,23 @@ components:
         start: {type: boolean, description: "start the VM afterwards, even if it was off"}
         resume: {type: boolean, description: "start the VM with the snapshot's memory, so that it resumes its programs instead of booting"}
         other_disks: {type: string, enum: [keep, overwrite], description: "what to do with a drive that no longer holds the snapshot's disk; without it, such a restore is refused"}
+    GuestInfo:
+      type: object
+      description: What the guest agent says, up to half a minute ago. A guest can say anything here.
+      properties:
+        host_name: {type: string}
+        system: {type: string}
+        kernel: {type: string}
+        addresses: {type: array, items: {type: string}, description: IPv4 and IPv6 with their prefix lengths}
+        file_systems: {type: array, items: {$ref: "#/components/schemas/GuestFileSystem"}}
+    GuestFileSystem:
+      type: object
+      required: [mount_point, type, total_bytes, free_bytes]
+      properties:
+        mount_point: {type: string}
+        type: {type: string}
+        total_bytes: {type: integer, format: int64}
+        free_bytes: {type: integer, format: int64}
     Size:
       type: object
       description: The size that a running VM still has, if its spec was changed after it started.
@@ -1304,6 +1322,7 @@ components:
         max_lag: {type: string, description: "greatest execution lag, 20ms to 5s"}
         mmu: {type: string, enum: [sv39, sv48, sv57], description: Largest address translation mode of a RISC-V guest.}
         code_cache: {type: integer, format: int64, description: Bytes of memory for translated code.}
+        guest_agent: {type: boolean, description: Whether the VM has a port for QEMU's guest agent. The default is true.}
         host_mmu: {type: boolean, description: Whether an x86-64 guest may use the host's MMU. The default is true.}
         on_divergence: {type: string, enum: [restart, continue], description: What a diverged backup does if the primary is lost.}
         on_crash: {type: string, enum: [report, reset], description: "What happens if the guest's kernel panics or its watchdog expires. A new VM gets reset; in an existing one, none means report."}

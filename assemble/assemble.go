@@ -90,6 +90,7 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 	rand.Read(seed)
 	out.Config = machine.Config{Version: uint32(v.Version), AVX512: v.Spec.AVX512, IgnoreMSRs: v.Spec.IgnoreMSRs, Harts: v.Spec.CPUs, RAM: uint64(v.Spec.Memory),
 		Levels: pageTableLevels[v.Spec.MMU], Wall: uint64(time.Now().UnixNano()), Seed: seed, Append: v.Spec.Append}
+	out.Config.Agent = (v.Spec.GuestAgent == nil || *v.Spec.GuestAgent) && (v.Version == 0 || v.Version >= machine.HardwareVersion)
 	if v.Spec.Target > 0 {
 		out.Config.Balloon = uint64(v.Spec.Memory - v.Spec.Target)
 	}

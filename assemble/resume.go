@@ -27,7 +27,7 @@ import (
 )
 
 // fixed are the flags whose matter a snapshot has decided.
-var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "ignore-msrs", "cpu-model", "kernel", "initrd", "append", "firmware", "boot-order", "uuid", "elf", "record", "signature"}
+var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "ignore-msrs", "guest-agent", "cpu-model", "kernel", "initrd", "append", "firmware", "boot-order", "uuid", "elf", "record", "signature"}
 
 // KeepClockFlag names the flag that leaves a resumed guest at the date of its snapshot.
 const KeepClockFlag = "keep-clock"

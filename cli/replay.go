@@ -218,7 +218,7 @@ func (s *replayed) replay(in *replay.Reader, m replay.Machine, last event.Output
 			return err
 		}
 		for _, o := range r.Outputs() {
-			if p, ok := o.Body.(event.ConsoleOut); ok {
+			if p, ok := o.Body.(event.ConsoleOut); ok && p.Device != event.Agent {
 				console.Write(p.Data)
 			}
 		}

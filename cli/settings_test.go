@@ -39,7 +39,7 @@ func TestEverySettingReachesTheReplica(t *testing.T) {
 	kernel[100]++
 	samples := map[string]string{
 		"image": filepath.Join(dir, "none"), "kernel": file("other", kernel), "initrd": file("initrd", []byte("x")), "append": "quiet",
-		"firmware": file("firmware", []byte("text")), "cpus": "2", "memory": "64M", "memory-target": "256M", "mmu": "sv39", "avx512": "true", "ignore-msrs": "true",
+		"firmware": file("firmware", []byte("text")), "cpus": "2", "memory": "64M", "memory-target": "256M", "mmu": "sv39", "avx512": "true", "ignore-msrs": "true", "guest-agent": "false",
 		"disk": "empty", "network": "switch:127.0.0.1:7077", "terminal": "virtio", "engine": "interpreter", "code-cache": "32M", "host-mmu": "false",
 		"uuid": "4f9e1c52-7b0d-4a6e-9c31-d2a85e07b6f4", "cdrom": "empty", "boot-order": "cdrom", "timeout": "2s", "max-lag": "1s", "hang-timeout": "30s", "on-divergence": "continue", "disk-error": "stop", "on-crash": "reset", "clone-rate": "10M",
 	}

@@ -102,6 +102,7 @@ func infoCommand() *cobra.Command {
 				fmt.Fprintf(w, "CPUs\t%d\nmemory\t%s\nimage\t%s\nkernel\t%s\n", v.Spec.CPUs, memory, v.Spec.Image, v.Spec.Kernel)
 				printCards(w, v.Name, v.Spec)
 				fmt.Fprintf(w, "address\t%s\n", cmp.Or(v.Address, "-"))
+				printGuestInfo(w, v.Agent)
 				if r := v.Running; r != nil {
 					fmt.Fprintf(w, "until it starts again\t%s, %s\n", cpusOf(r.CPUs), size(r.Memory))
 				}
@@ -123,6 +124,17 @@ func infoCommand() *cobra.Command {
 			})
 			return errors.Join(lost, err)
 		})
+}
+
+func printGuestInfo(w io.Writer, g *registry.GuestInfo) {
+	if g == nil {
+		return
+	}
+	fmt.Fprintf(w, "guest's name\t%s\nguest's system\t%s\nguest's kernel\t%s\nguest's addresses\t%s\n",
+		cmp.Or(g.HostName, "-"), cmp.Or(g.System, "-"), cmp.Or(g.Kernel, "-"), cmp.Or(strings.Join(g.Addresses, ", "), "-"))
+	for _, f := range g.FileSystems {
+		fmt.Fprintf(w, "file system\t%s (%s): %d of %d MiB free\n", f.MountPoint, f.Type, f.Free>>20, f.Total>>20)
+	}
 }
 
 func eventsCommand() *cobra.Command {

@@ -48,6 +48,8 @@ type Config struct {
 	Serial      string
 	// IgnoreMSRs makes the MSRs that a PC's processors lack read as zero and ignore writes, since machine version 14.
 	IgnoreMSRs bool
+	// Agent adds a serial port for QEMU's guest agent, since machine version 14.
+	Agent bool
 
 	// Checkpoints says that the machine's backups get checkpoints, and do not replay it. CPU, if it exists, is the
 	// processor of a PC that runs on the host's own, which needs checkpoints. Machine versions before 14 have neither.

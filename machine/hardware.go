@@ -122,6 +122,9 @@ func (c *Config) newerHardware() (what string, needsPC bool) {
 	case len(c.CDROMs()) > 1:
 		return "a second CD-ROM drive", true
 	}
+	if c.Agent {
+		what = "a port for the guest agent"
+	}
 	for _, d := range c.Devices {
 		if d.Model != Virtio {
 			return d.Model.String() + " devices", true
@@ -143,6 +146,7 @@ func (c *Config) hardwareState(s *state.Coder) {
 	c.ClockOffset = int32(offset)
 	str(s, &c.Serial, MaxSerial)
 	s.Bool(&c.IgnoreMSRs)
+	s.Bool(&c.Agent)
 }
 
 // bootOrder is the configured order, followed by the disks that it leaves out. OVMF deletes the boot entries for

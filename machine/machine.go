@@ -89,6 +89,7 @@ type Machine struct {
 	moderated []*net.Device // the virtio cards among those
 	button    *input.Device
 	balloon   *balloon.Device
+	agent     *console.Port // or nil
 	monitor   *crash.Monitor
 	outputs   event.Outbox[event.Output]
 	probe     *core.Probe // of a debugger, or nil
@@ -135,6 +136,7 @@ func build(cfg Config, ram []byte) (*Machine, error) {
 	m.board.Plug(core.Button, "button", m.button)
 	m.balloon = balloon.New(m.deviceMemory(), m.board.Line(core.Balloon), balloon.Config{Quirks: m.quirk.virtio, Wanted: balloonPages(cfg.Balloon), Release: m.ram.Release})
 	m.board.Plug(core.Balloon, "balloon", m.balloon)
+	m.plugAgent()
 	m.watchForCrashes()
 	return m, nil
 }
@@ -469,6 +471,9 @@ func (m *Machine) apply(in event.Input) error {
 func (m *Machine) device(id event.DeviceID) bus.Device {
 	if int(id) < len(m.slots) {
 		return m.slots[id]
+	}
+	if id == event.Agent && m.agent != nil {
+		return m.agent.Device
 	}
 	return nil
 }

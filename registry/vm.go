@@ -74,8 +74,9 @@ type Spec struct {
 	BootOrder    string `json:"boot_order,omitempty"`
 	UUID         string `json:"uuid,omitempty"` // in SMBIOS; empty: derived from the VM's name and when it was made
 	MMU          string `json:"mmu,omitempty"`
-	CodeCache    int64  `json:"code_cache,omitempty"` // bytes
-	HostMMU      *bool  `json:"host_mmu,omitempty"`   // nil means true
+	CodeCache    int64  `json:"code_cache,omitempty"`  // bytes
+	HostMMU      *bool  `json:"host_mmu,omitempty"`    // nil means true
+	GuestAgent   *bool  `json:"guest_agent,omitempty"` // likewise
 	OnDivergence string `json:"on_divergence,omitempty"`
 	DiskError    string `json:"disk_error,omitempty"`
 	OnCrash      string `json:"on_crash,omitempty"`   // empty means report
@@ -161,6 +162,8 @@ type Copy struct {
 	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
 	CutOff      bool   `json:"cut_off,omitempty"`         // as a primary: that service answers on this host, but not over the LAN
 	CPU         string `json:"cpu,omitempty"`             // short or starved, if it lacks CPU time
+
+	Agent *GuestInfo `json:"agent,omitempty"` // never changed in place, so that copies can be compared
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its release supports more than one backup
 	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect

@@ -442,7 +442,7 @@ func check(e event.Entry) error {
 }
 
 func checkPayload(d event.DeviceID, n, limit int) error {
-	if d >= event.MaxSlots && d != event.UART {
+	if d >= event.MaxSlots && d != event.UART && d != event.Agent {
 		return fmt.Errorf("%w: unknown device %d", ErrInvalid, d)
 	}
 	if n > limit {

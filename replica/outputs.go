@@ -71,6 +71,8 @@ func (r *primary) emit(o event.Output) {
 	case event.ConsoleOut:
 		if body.Device == r.cfg.Console {
 			r.w.Terminal.Write(body.Offset, body.Data)
+		} else if body.Device == event.Agent && r.w.Agent != nil {
+			r.w.Agent.Write(body.Data)
 		}
 	case event.Exit:
 		r.exit = &body

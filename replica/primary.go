@@ -41,7 +41,8 @@ type primary struct {
 
 	stalls stalls
 
-	crashes uint64 // of the guest that have been seen
+	crashes      uint64 // of the guest that have been seen
+	agentSession uint64 // that World.Agent knows of
 
 	viewing   viewing
 	stuckKeys keysDown // were down when this copy went live, and are yet to be released
@@ -290,6 +291,7 @@ func (r *primary) takeInputs() {
 		r.pollDevices()
 	}
 	r.takeTyped()
+	r.takeAgentRequest()
 	r.takeViewerInput()
 	r.drawScreen()
 	r.answerEntropy()

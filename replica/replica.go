@@ -79,6 +79,8 @@ type World struct {
 	Channel  world.Channel
 	Site     world.Site
 	Terminal world.Terminal
+	// Agent, if set, talks to the guest agent.
+	Agent world.Agent
 	// Viewers, if set, watch the screen of a machine that has one.
 	Viewers Viewers
 	// Quiet, if set, reports that nothing has come from this world since the turn began: on the

@@ -131,6 +131,16 @@ type Terminal interface {
 	Read() []byte
 }
 
+// Agent is the other end of the port of a guest's agent.
+type Agent interface {
+	// Connect says that a program has opened the port, or with 0 that it is closed. Each opening has its own number.
+	Connect(session uint64)
+	// Write takes what the guest has sent. After a failover, the first bytes may be answers to the former primary.
+	Write(b []byte)
+	// Read returns a short request for the guest, or nothing.
+	Read() []byte
+}
+
 // Pending is the outcome of something begun: nil until it is there.
 type Pending[T any] interface {
 	// Poll returns the outcome; ok is false until there is one.

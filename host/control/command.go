@@ -136,7 +136,7 @@ func (s *Server) post(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	c := &command{do: do, reply: make(chan error, 1)}
-	if err := s.await(req.Context(), c); err != nil {
+	if err := s.awaitWithAgent(req.Context(), name, c); err != nil {
 		answer(w, http.StatusConflict, err)
 		return
 	}
@@ -228,7 +228,7 @@ func killSelf() { syscall.Kill(os.Getpid(), syscall.SIGKILL) }
 // PowerOff pulls the plug on the VM: both copies end.
 func (c *Client) PowerOff() error { return c.ask(&c.http, "poweroff", nil, nil) }
 
-// Shutdown presses the VM's power button, which asks the guest to shut down; it does not
+// Shutdown asks the guest to shut down, through its agent or its power button; it does not
 // wait for that.
 func (c *Client) Shutdown() error { return c.Command("shutdown", nil) }
 

@@ -7,7 +7,7 @@
 //	GET  /console?recent=no          becomes a connection with the VM's console (Upgrade)
 //	GET  /screen                     becomes a stream of the VM's screen (Upgrade; package viewer)
 //	POST /poweroff                   pulls the plug: both copies of the VM end
-//	POST /shutdown                   presses the power button: the guest is asked to end
+//	POST /shutdown                   asks the guest to end, through its agent or else the power button
 //	POST /reset                      presses the reset button
 //	POST /on-crash-reset             this copy resets a guest that has crashed; /on-crash-report: it does not
 //	POST /cpu-share?thousandths=N    bounds what the VM uses of one CPU
@@ -22,7 +22,7 @@
 //	POST /disk-move?slot=N&disk=…    moves a disk; /disk-settle?slot=N ends that, /disk-stay gives it up
 //	POST /disk-verify?bytes=N        compares and repairs replicated disks, at N bytes a second; /disk-verify-stop ends that
 //	POST /cdrom-insert?disk=FILE     puts an ISO image into the CD-ROM drive; /cdrom-eject takes it out
-//	POST /snapshot?number=N          keeps the VM as it is now
+//	POST /snapshot?number=N          keeps the VM as it is now, with its file systems frozen if it has an agent
 //	POST /identity                   an Identity as JSON: other certificates for the channel
 //
 // A command is answered when it is done: 202, or 409 and {"error": why} if it is not
@@ -42,9 +42,12 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"tandem/ft"
+	"tandem/host/agent"
+	"tandem/registry"
 	"tandem/replica"
 )
 
@@ -111,6 +114,8 @@ type Status struct {
 	Screen bool `json:"screen,omitempty"` // the machine has one
 
 	GuestAddress string `json:"guest_address,omitempty"` // IPv4, as the guest was seen to use it
+
+	Agent *registry.GuestInfo `json:"agent,omitempty"` // while the guest agent answers
 
 	Memory      uint64 `json:"memory_bytes"`       // that the guest is to run in
 	MemoryGiven uint64 `json:"memory_given_bytes"` // that it does without
@@ -188,6 +193,7 @@ type Server struct {
 	wake  func()
 	kill  func() // this process
 	join  Join
+	agent atomic.Pointer[agent.Client]
 	under *command // begun, not yet answered; the loop's
 
 	mu      sync.Mutex
@@ -251,6 +257,9 @@ func (s *Server) Close() error {
 func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 	st := s.current()
 	st.Goroutines, st.Program = runtime.NumGoroutine(), Program
+	if a := s.agent.Load(); a != nil {
+		st.Agent = a.Info()
+	}
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(st)
 }

@@ -10,6 +10,7 @@ import (
 
 	"tandem/checkpoint"
 	"tandem/host"
+	"tandem/host/agent"
 	"tandem/host/confine"
 	"tandem/host/ram"
 	"tandem/host/site"
@@ -88,8 +89,13 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		}
 	}
 	saver := startSaver(a.Variables, func(text string) { console.Tell("tandem: " + text) })
+	guestAgent := agent.New(waker.Wake, func(text string) { console.Tell("tandem: " + text) })
+	defer guestAgent.Close()
+	if m.Time() > 0 { // it is resumed
+		guestAgent.SetClock()
+	}
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate,
-		Entropy: host.Entropy{}, Site: s, Terminal: console, Viewers: viewers, Hardware: a.Engine.hardware(waker.Wake),
+		Entropy: host.Entropy{}, Site: s, Terminal: console, Agent: guestAgent, Viewers: viewers, Hardware: a.Engine.hardware(waker.Wake),
 		Starts: a.restarts(s, a.Engine, waker.Wake), KeepVariables: saver.keep}, m, 1, devices)
 	if err != nil {
 		return err

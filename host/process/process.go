@@ -28,6 +28,7 @@ import (
 	"tandem/etcd"
 	"tandem/ft"
 	"tandem/host"
+	"tandem/host/agent"
 	"tandem/host/certs"
 	"tandem/host/claim"
 	"tandem/host/confine"
@@ -170,6 +171,7 @@ type running struct {
 	saver   *variableSaver
 	world   replica.World
 	control *control.Server
+	agent   *agent.Client
 	tls     link.Config
 	closers []io.Closer
 	memory  *ram.RAM // the guest's, once it is there
@@ -215,7 +217,8 @@ func (d *Copy) open() (c *running, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c.closers = append(c.closers, events)
+	c.agent = agent.New(c.waker.Wake, func(text string) { events.Report(replica.Event{Kind: replica.Operated, Text: text}) })
+	c.closers = append(c.closers, c.agent, events)
 	store, _, err := openArbiter(c.Arbiter, c.Name) // a second one, so that no claim waits for a save
 	if err != nil {
 		return nil, err
@@ -233,7 +236,7 @@ func (d *Copy) open() (c *running, err error) {
 	}
 	hub, viewers := term.NewHub(console, c.waker.Wake), viewer.NewHub(c.waker.Wake)
 	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate,
-		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Viewers: viewers, RAM: c.newRAM,
+		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Agent: c.agent, Viewers: viewers, RAM: c.newRAM,
 		Engine:   func(m *machine.Machine) error { return c.Engine.Use(m, c.memory) },
 		Hardware: c.Engine.hardware(c.waker.Wake),
 		Starts:   c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
@@ -242,6 +245,7 @@ func (d *Copy) open() (c *running, err error) {
 			return nil, err
 		}
 		c.control.OnScreen(viewers.Join)
+		c.control.UseAgent(c.agent)
 		c.closers = append(c.closers, c.control)
 	}
 	return c, c.Replica.FT.Validate()
@@ -333,6 +337,7 @@ func (c *running) begin() (*machine.Machine, error) {
 	if c.Resume != "" {
 		m, err := c.resume()
 		if err == nil {
+			c.agent.SetClock()
 			c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM resumes from the snapshot " + filepath.Base(c.Resume)})
 			return m, nil
 		}

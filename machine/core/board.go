@@ -45,12 +45,14 @@ const (
 	Balloon = Button + 1
 
 	Tablet = Balloon + 1 // only on a PC with a screen, which plugs it in by itself
+	// Agent is the serial port of the guest agent, if the machine has one.
+	Agent = Tablet + 1 + event.MaxSlots - Slots
 )
 
 // Slots is the number of virtio devices that a machine may have beside those. Newer PCs have event.MaxSlots.
 const Slots = 8
 
-// PlaceOf returns the place of a slot. The further slots of a PC come after all other places.
+// PlaceOf returns the place of a slot. The further slots of a PC come after the tablet.
 func PlaceOf(slot event.DeviceID) Place {
 	if slot < Slots {
 		return Slot0 + Place(slot)

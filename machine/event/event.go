@@ -36,7 +36,7 @@ type Ticks uint64
 // TicksPerSecond is the timebase-frequency of the board.
 const TicksPerSecond = 10_000_000
 
-// DeviceID names a device of one machine: its slot, or UART.
+// DeviceID names a device of one machine: its slot, UART or Agent.
 type DeviceID uint8
 
 // MaxSlots is the most slots that a machine has.
@@ -44,6 +44,9 @@ const MaxSlots = 24
 
 // UART is the 16550 on the board.
 const UART DeviceID = 255
+
+// Agent is the serial port of the guest agent. It has the inputs and outputs of a console.
+const Agent DeviceID = 254
 
 // Entry is one record of the log: an input, or a note for the peer, and the
 // step at which it happened.

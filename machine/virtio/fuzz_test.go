@@ -104,6 +104,19 @@ var kinds = []struct {
 		false,
 	},
 	{
+		"port", []uint16{64, 64, 64, 64, 64, 64},
+		func(mem bus.Memory, line bus.Line, emit bus.Emit) bus.Device {
+			return console.NewPort(fuzzSlot, "name", mem, line, emit)
+		},
+		func(dev bus.Device, s *script) {
+			s.must(dev.(*console.Port).In(event.ConsoleIn{Device: fuzzSlot, Data: s.bytes()}))
+		},
+		func(dev bus.Device, s *script) {
+			s.must(dev.(*console.Port).In(event.ConsoleIn{Device: fuzzSlot, Data: make([]byte, s.u16())}))
+		},
+		false,
+	},
+	{
 		"input", []uint16{64, 64},
 		func(mem bus.Memory, line bus.Line, _ bus.Emit) bus.Device {
 			return input.New(mem, line, input.Config{})

@@ -38,7 +38,7 @@ var SettingReachesHost = map[string]bool{
 	"image": false, "firmware": false, "cdrom": false, "disks": false, "network": false, "more_networks": false, "groups": false, // see checkSpec
 
 	"append": false, "arch": false, "avx512": false, "backups": false, "boot_order": false, "clone_rate": false, "code_cache": false,
-	"cpus": false, "disk_error": false, "disk_sizes": false, "engine": false, "hang_timeout": false, "host": false, "host_mmu": false,
+	"cpus": false, "disk_error": false, "disk_sizes": false, "engine": false, "guest_agent": false, "hang_timeout": false, "host": false, "host_mmu": false,
 	"labels": false, "max_lag": false, "memory": false, "memory_target": false, "mmu": false, "on_crash": false, "on_divergence": false,
 	"service_port": false, "spread": false, "terminal": false, "timeout": false, "uuid": false, "cpu_model": false, "max_delay": false,
 }

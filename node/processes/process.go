@@ -16,6 +16,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -191,6 +192,11 @@ func (tb *Table) inspect(p *process, moved *bool) {
 		}
 		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || CrashOf(st).Down != CrashOf(p.status).Down || !sameBackups(st, p.status) ||
 			!sameVerification(st, p.status)
+		if st.Agent = st.Agent.Safe(); reflect.DeepEqual(st.Agent, p.status.Agent) {
+			st.Agent = p.status.Agent
+		} else {
+			*moved = true
+		}
 		p.status = st
 		*moved = p.noteResync() || *moved
 	}
@@ -216,7 +222,7 @@ func (p *process) copyRecord() registry.Copy {
 	c.Crash = fmt.Sprintf("%.100s", CrashOf(p.status).Down)
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.ServiceDown = p.resynced, p.resyncLeft, p.service.down()
-	c.CutOff, c.CPU = p.service.cutOff(), string(p.supply)
+	c.CutOff, c.CPU, c.Agent = p.service.cutOff(), string(p.supply), p.status.Agent
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
 	}

@@ -39,7 +39,7 @@ func (rp *Reporter) VmsHere() []nodeapi.VMInfo {
 // infoHere describes a VM by its copy here. Without etcd it is not protected: a copy that had to
 // claim would wait.
 func (rp *Reporter) infoHere(p processes.Replica) nodeapi.VMInfo {
-	i := nodeapi.VMInfo{VM: registry.VM{Name: p.VM}, Status: cluster.NoArbiter.String(), Epoch: p.Status.Epoch, Address: p.Status.GuestAddress}
+	i := nodeapi.VMInfo{VM: registry.VM{Name: p.VM}, Status: cluster.NoArbiter.String(), Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
 	i.Detail = p.Status.DiskTrouble
 	s := rp.records.Newest()
 	if v, is := s.VM(p.VM); is {

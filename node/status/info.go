@@ -149,7 +149,7 @@ func (rp *Reporter) info(s *registry.Snapshot, v registry.VM, d cluster.Decision
 	}
 	copies := s.Copies[v.Name]
 	if c := copies[s.Claims[v.Name].Node]; c.Alive {
-		i.Detail = nodeapi.Joined(i.Detail, c.Trouble)
+		i.Detail, i.Agent = nodeapi.Joined(i.Detail, c.Trouble), c.Agent
 		if cpushare.Supply(c.CPU) == cpushare.Starved {
 			i.Detail = nodeapi.Joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+health.StarvedText)
 		}

@@ -35,7 +35,7 @@ func (c *Console) add(outputs []event.Output) {
 		}
 		c.next = o.ID + 1
 		p, ok := o.Body.(event.ConsoleOut)
-		if ok && c.Heard != nil {
+		if ok = ok && p.Device != event.Agent; ok && c.Heard != nil {
 			c.Heard(p.Data)
 		}
 		if ok && len(c.text) < maxConsole {

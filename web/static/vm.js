@@ -44,10 +44,14 @@ function moving(v) {
 // next is a size of a VM, and the one that it has until it starts again.
 const next = (v, what, text) => text(v.spec[what]) + (v.running && v.running[what] !== v.spec[what] ? ` from the next start (now ${text(v.running[what])})` : "");
 
+// guestFacts are what the guest agent says, if it answers.
+const guestFacts = (g) => !g ? [] : [["Guest's name", g.host_name], ["Guest's system", g.system], ["Guest's kernel", g.kernel], ["Guest's addresses", g.addresses?.join(", ")],
+  ...(g.file_systems || []).map((f) => [`Free on ${f.mount_point}`, `${bytes(f.free_bytes)} of ${bytes(f.total_bytes)}`])];
+
 function hardware(v) {
   const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Boot order", hasPCFirmware(v) && bootOrder(s)], ["Network", s.network || "none"], ...networksOf(s).slice(1).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
     ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["On a crash", s.on_crash || "report"], ["Engine", s.engine === "kvm" ? "kvm (experimental)" : s.engine], ["Maximum delay", s.max_delay], ["Detection timeout", s.timeout],
-    ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
+    ...guestFacts(v.agent), ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
 

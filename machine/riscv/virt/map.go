@@ -15,6 +15,7 @@ const (
 	buttonBase   = 0x1000_9000 // the power button, behind the last slot; QEMU has nothing there
 	// balloonBase is that of the memory balloon; nor there.
 	balloonBase = 0x1000_a000
+	agentBase   = 0x1000_b000
 	ramBase     = 0x8000_0000
 
 	romSize    = 0xf000
@@ -28,6 +29,7 @@ const (
 	uartIRQ    = 10
 	rtcIRQ     = 11
 	balloonIRQ = 12
+	agentIRQ   = 13
 )
 
 const (

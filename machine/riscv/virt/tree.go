@@ -36,7 +36,7 @@ type treeConfig struct {
 	InitrdStart, InitrdEnd uint64 // physical addresses; none if equal
 	RNGSeed                []byte // none if empty
 	KASLRSeed              uint64 // none if 0
-	Watchdog               bool
+	Watchdog, Agent        bool
 }
 
 // newTree returns the tree of the board, as QEMU builds it for virt less what we lack.
@@ -160,6 +160,9 @@ func (v *tree) soc() {
 	}
 	v.interrupt(device(soc, "virtio_mmio", buttonBase, virtioSize, "virtio,mmio"), buttonIRQ)
 	v.interrupt(device(soc, "virtio_mmio", balloonBase, virtioSize, "virtio,mmio"), balloonIRQ)
+	if v.cfg.Agent {
+		v.interrupt(device(soc, "virtio_mmio", agentBase, virtioSize, "virtio,mmio"), agentIRQ)
+	}
 	if v.cfg.Watchdog {
 		device(soc, "watchdog", watchdogBase, crash.AllwinnerSize, "allwinner,sun6i-a31-wdt")
 	}

@@ -58,6 +58,7 @@ type Board struct {
 	host   hostInterface
 
 	watchdog bool // the board has one
+	agent    bool // and a port for the guest agent
 }
 
 // New builds the board around ram.
@@ -138,6 +139,8 @@ func where(p core.Place) (base, size uint64, irq int) {
 		return buttonBase, virtioSize, buttonIRQ
 	case core.Balloon:
 		return balloonBase, virtioSize, balloonIRQ
+	case core.Agent:
+		return agentBase, virtioSize, agentIRQ
 	}
 	return virtioBase + uint64(p)*virtioSize, virtioSize, virtioIRQ + int(p)
 }
@@ -151,6 +154,7 @@ func (b *Board) Line(p core.Place) bus.Line {
 // Plug implements core.Board.
 func (b *Board) Plug(p core.Place, name string, d bus.Device) {
 	base, size, irq := where(p)
+	b.agent = b.agent || p == core.Agent
 	if u, ok := d.(*uart.UART); ok {
 		b.uart = u
 		b.plic.OnClaim(irq, u.Claimed)
@@ -230,7 +234,7 @@ func (b *Board) deviceTree() []byte {
 		Harts: b.cfg.Harts, RAM: b.ram.Size(), ISA: isaString, Extensions: isaExtensions,
 		MMU:      [...]string{3: "sv39", 4: "sv48", 5: "sv57"}[b.cfg.Levels],
 		Bootargs: b.cfg.Append, InitrdStart: b.cfg.Boot.InitrdStart, InitrdEnd: b.cfg.Boot.InitrdEnd,
-		RNGSeed: b.cfg.Seed, Watchdog: b.watchdog,
+		RNGSeed: b.cfg.Seed, Watchdog: b.watchdog, Agent: b.agent,
 	}).Marshal()
 }
 

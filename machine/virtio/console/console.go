@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package console is the virtio console device with one port (Virtio 1.2 §5.3).
+// Package console is the virtio console device (Virtio 1.2 §5.3), with one port: a terminal, or a named Port.
 //
 // What the guest prints leaves as event.ConsoleOut at the kick, with its place
 // in all that this console has ever printed: when a backup goes live and repeats
@@ -53,6 +53,8 @@ type Device struct {
 	emit bus.Emit
 	cfg  Config
 
+	first int // the index of the port's first queue
+
 	printed uint64 // number of the next byte printed
 	backlog []byte // typed, not yet taken by the driver
 	dropped uint64 // bytes typed that found no room
@@ -73,7 +75,7 @@ func (d *Device) In(in event.ConsoleIn) error {
 	n := min(len(in.Data), maxBacklog-len(d.backlog))
 	d.backlog = append(d.backlog, in.Data[:n]...)
 	d.dropped += uint64(len(in.Data) - n)
-	backend{d}.Kick(rx)
+	backend{d}.Kick(d.first + rx)
 	return nil
 }
 
@@ -120,7 +122,7 @@ func (b backend) Reset() { b.backlog = nil }
 func (b backend) Kick(queue int) {
 	q := b.Queue(queue)
 	switch {
-	case queue == tx:
+	case queue == b.first+tx:
 		q.Drain(b.transmit)
 	case len(b.backlog) > 0:
 		q.Drain(b.receive)
@@ -135,11 +137,11 @@ func (b backend) transmit(c virtio.Chain) bool {
 		return false
 	}
 	data := make([]byte, n)
-	if !b.Queue(tx).Gather(c, 0, data) {
+	if !b.Queue(b.first+tx).Gather(c, 0, data) {
 		return false
 	}
 	b.print(data)
-	b.Queue(tx).Push(c, 0)
+	b.Queue(b.first+tx).Push(c, 0)
 	return true
 }
 
@@ -154,10 +156,10 @@ func (b backend) print(data []byte) {
 // receive fills one buffer of the driver from the backlog.
 func (b backend) receive(c virtio.Chain) bool {
 	n := min(c.Writable.Len(), uint64(len(b.backlog)))
-	if !b.Queue(rx).Scatter(c, 0, b.backlog[:n]) {
+	if !b.Queue(b.first+rx).Scatter(c, 0, b.backlog[:n]) {
 		return false
 	}
-	b.Queue(rx).Push(c, uint32(n))
+	b.Queue(b.first+rx).Push(c, uint32(n))
 	b.backlog = b.backlog[n:]
 	return len(b.backlog) > 0
 }

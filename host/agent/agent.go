@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package agent talks to QEMU's guest agent, through the serial port that a machine has for it.
+//
+//	control socket ── Freeze, Shutdown ──► Client's goroutine ── line ──► the replica's loop ──► the guest
+//
+// Requests are inputs of the machine and answers are outputs, so the backup's guest has seen the same. A Client that
+// goes live knows nothing of what the former primary has asked. So each conversation begins by synchronizing, and by
+// thawing the guest if it is frozen. That also covers a snapshot that was taken while it was frozen, and a freeze that
+// took longer than anybody waited.
+//
+// The answers are hostile: their size and their time are bounded, and their text is made safe.
+//
+// Source: QEMU, "QEMU Guest Agent Protocol Reference".
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"tandem/registry"
+)
+
+const (
+	// pollEvery is how often the agent is asked about the guest.
+	pollEvery = 30 * time.Second
+	// answerTime is how long a request may take. Freezing flushes the guest's caches, and may need all of it.
+	answerTime = 15 * time.Second
+	// refusalTime is how long a shutdown is given to fail. One that succeeds has no answer.
+	refusalTime = 2 * time.Second
+	// retryTime is the wait after a failed conversation.
+	retryTime = time.Second
+)
+
+// ErrAbsent is the error of a request to a guest whose agent does not run, or does not answer.
+var ErrAbsent = errors.New("the guest agent does not answer")
+
+// Client implements world.Agent.
+type Client struct {
+	line
+	report func(text string)
+	jobs   chan func(context.Context) error // an error ends the conversation
+	info   atomic.Pointer[registry.GuestInfo]
+	stale  atomic.Bool // the guest's clock must be set
+	stop   context.CancelFunc
+	done   chan struct{}
+}
+
+// New returns a Client. It calls wake when it has a request, and report for what an operator should know.
+func New(wake func(), report func(text string)) *Client {
+	c := &Client{line: newLine(wake), report: report, jobs: make(chan func(context.Context) error), done: make(chan struct{})}
+	var ctx context.Context
+	ctx, c.stop = context.WithCancel(context.Background())
+	go c.run(ctx)
+	return c
+}
+
+// Close ends the Client's goroutine.
+func (c *Client) Close() error {
+	c.stop()
+	<-c.done
+	return nil
+}
+
+// Info returns what the agent has said last, or nil if it does not answer.
+func (c *Client) Info() *registry.GuestInfo { return c.info.Load() }
+
+// SetClock has the guest's clock set as soon as its agent answers.
+func (c *Client) SetClock() { c.stale.Store(true) }
+
+func (c *Client) run(ctx context.Context) {
+	defer close(c.done)
+	for ctx.Err() == nil {
+		session, end := c.awaitOpen(ctx)
+		_ = c.converse(session) // whatever has failed, the next conversation starts afresh
+		c.info.Store(nil)
+		end()
+		select {
+		case <-time.After(retryTime):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *Client) converse(ctx context.Context) error {
+	if err := c.begin(ctx); err != nil {
+		return err
+	}
+	poll := time.NewTicker(pollEvery)
+	defer poll.Stop()
+	for job := c.describe; ; {
+		if err := job(ctx); err != nil {
+			return err
+		}
+		select {
+		case job = <-c.jobs:
+		case <-poll.C:
+			job = c.describe
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (c *Client) begin(ctx context.Context) error {
+	if err := c.synchronize(ctx); err != nil {
+		return err
+	}
+	var status string
+	if err := c.call(ctx, answerTime, "guest-fsfreeze-status", nil, &status); broken(err) {
+		return err
+	}
+	if status == "frozen" {
+		if err := c.thaw(ctx); err != nil {
+			return err
+		}
+		c.report("the guest's file systems were still frozen, and are thawed now")
+	}
+	if !c.stale.Load() {
+		return nil
+	}
+	err := c.call(ctx, answerTime, "guest-set-time", map[string]int64{"time": time.Now().UnixNano()}, nil)
+	if broken(err) {
+		return err
+	}
+	c.stale.Store(false)
+	if err != nil {
+		c.report("the guest's clock may not have been set: " + err.Error())
+	}
+	return nil
+}
+
+func (c *Client) thaw(ctx context.Context) error {
+	return c.call(ctx, answerTime, "guest-fsfreeze-thaw", nil, nil)
+}
+
+// submit hands a job to the goroutine, and returns the job's verdict.
+func (c *Client) submit(job func(ctx context.Context, verdict chan<- error) error) error {
+	if c.Info() == nil {
+		return ErrAbsent
+	}
+	verdict := make(chan error, 1)
+	select {
+	case c.jobs <- func(ctx context.Context) error { return job(ctx, verdict) }:
+		return <-verdict
+	case <-time.After(refusalTime):
+		return ErrAbsent
+	}
+}
+
+// WhileFrozen calls work while the guest's file systems are frozen, if they can be, and otherwise without that.
+func (c *Client) WhileFrozen(work func()) {
+	worked := make(chan struct{})
+	defer close(worked)
+	var frozen uint8
+	err := c.submit(func(ctx context.Context, verdict chan<- error) error {
+		var n float64
+		err := c.call(ctx, answerTime, "guest-fsfreeze-freeze", nil, &n)
+		frozen = uint8(min(max(n, 0), 255))
+		if verdict <- err; err != nil {
+			return err // some may be frozen, now or later
+		}
+		<-worked
+		return c.thaw(ctx)
+	})
+	switch {
+	case err == nil:
+		c.report(fmt.Sprintf("the guest agent has frozen %d file systems for the snapshot", frozen))
+	case !errors.Is(err, ErrAbsent):
+		c.report("the snapshot is taken without freezing the guest's file systems: " + err.Error())
+	}
+	work()
+}
+
+// Shutdown asks the agent to power the guest off, and does not wait for that.
+func (c *Client) Shutdown() error {
+	return c.submit(func(ctx context.Context, verdict chan<- error) error {
+		if err := c.call(ctx, answerTime, "guest-ping", nil, nil); broken(err) {
+			verdict <- err
+			return err
+		}
+		err := c.call(ctx, refusalTime, "guest-shutdown", map[string]string{"mode": "powerdown"}, nil)
+		if broken(err) {
+			verdict <- nil
+		} else {
+			verdict <- err
+		}
+		return err
+	})
+}
