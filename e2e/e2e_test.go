@@ -64,7 +64,7 @@ var imageDirs = map[image.Arch]func() (string, error){
 }
 
 // cachedImage builds a guest in the user's cache, unless it is there.
-func cachedImage(arch image.Arch, name, packages string) (string, error) {
+func cachedImage(arch image.Arch, name, packages string, flags ...string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
@@ -73,7 +73,7 @@ func cachedImage(arch image.Arch, name, packages string) (string, error) {
 	if img, err := image.Open(dir); err == nil && debian.Current(img) {
 		return dir, nil
 	}
-	cmd := exec.Command(os.Getenv("TANDEM"), "image", "build", dir, "--arch", string(arch), "--packages", packages)
+	cmd := exec.Command(os.Getenv("TANDEM"), append([]string{"image", "build", dir, "--arch", string(arch), "--packages", packages}, flags...)...)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	return dir, cmd.Run()
 }

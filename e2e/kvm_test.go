@@ -37,7 +37,7 @@ type kvmTroop struct {
 // newKVMTroop allows for the test bed, in which everything takes about 30 times as long as on real processors.
 func newKVMTroop(t *testing.T, replicated bool, flags ...string) kvmTroop {
 	t.Helper()
-	img, err := image.Open(guestFor(t, image.AMD64))
+	img, err := image.Open(kvmGuest(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func (p kvmTroop) grow(n int) (*stage.Copy, control.Status) {
 	return p.troop.grow(n)
 }
 
-// end stops the client, and reads every key again.
+// end stops the client, and checks its keys.
 func (p kvmTroop) end() {
 	p.t.Helper()
 	acked, err := p.client.end()
@@ -106,26 +106,28 @@ func TestKVMChaos(t *testing.T) {
 		return
 	}
 	p := newKVMTroop(t, true, "--compare-memory", "5s")
+	primary, _ := p.grow(2)
 	for n := range rounds(1) {
-		primary, _ := p.grow(2)
 		p.goesOn()
-		time.Sleep(rand.N(6 * time.Second))
+		time.Sleep(rand.N(4 * time.Second))
 		_, st := p.settled()
-		if len(p.copies) != 2 || st.Failovers != min(1, uint64(n)) {
+		if len(p.copies) != 2 || st.Epoch != uint64(n+1) {
 			t.Fatalf("a copy has ended by itself%s", p.s.Diagnostics())
 		}
 		primary.Kill()
-		p.settled()
+		survivor, _ := p.settled()
 		p.goesOn()
-		t.Logf("round %d: %d checkpoints; the client waited %v at most; %d writes", n, st.Checkpoints.Count, p.client.gap().Round(time.Millisecond), p.done())
+		t.Logf("round %d: %d checkpoints, %d with all memory; %d writes", n, st.Checkpoints.Count, st.Checkpoints.WholeMemory, p.done())
+		returned, err := p.s.Return(primary, survivor)
+		p.must(err)
+		p.copies = append(p.copies, returned)
+		primary, _ = p.grow(2)
 	}
-	primary, _ := p.grow(2)
 	p.end()
 	last := slices.Clone(p.copies)
 	p.must(control.NewClient(primary.Control()).Shutdown())
 	p.must(child.Until(t.Context(), patience, "the guest's poweroff ends both copies", func() bool { return last[0].Ended() && last[1].Ended() }))
-	disk := func(c *stage.Copy) string { return filepath.Join(p.s.Dir, c.Name+".raw") }
-	if out, err := exec.CommandContext(t.Context(), "cmp", disk(last[0]), disk(last[1])).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "cmp", last[0].Disk(), last[1].Disk()).CombinedOutput(); err != nil {
 		t.Fatalf("the disks differ: %v: %s", err, out)
 	}
 }
@@ -176,7 +178,7 @@ func TestKVMBoots(t *testing.T) {
 	skipTrial(t)
 	for firmware, build := range map[string]func(*testing.T, string) string{"none": nil, "uefi": systemdBootDisk, "bios": biosLinuxDisk} {
 		t.Run(firmware, func(t *testing.T) {
-			bed, root := newTestBed(t), guestFor(t, image.AMD64)
+			bed, root := newTestBed(t), kvmGuest(t)
 			args := []string{root, "--append", "quiet"}
 			if build != nil {
 				bed.firmware(firmware)
@@ -217,7 +219,7 @@ func TestKVMCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	img := guestFor(t, image.AMD64)
+	img := kvmGuest(t)
 	l, _ := newCluster(t, img, "n1", "n2", "n3")
 	l.ask("n1", "create", "web", "--image", img, "--memory", "192M", "--cpus", "2", "--ft", "--append", "quiet", "--timeout", "9s", "--max-lag", "5s",
 		"--hang-timeout", "10m", "--disk", "nbd://10.99.0.1:10809/web", "--network", "switch:10.99.0.1:7077")

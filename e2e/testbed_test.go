@@ -41,7 +41,7 @@ const (
 	bedEnd   = "test bed: exit status "
 )
 
-// testBed collects the files that a test needs beside the demo's x86-64 guest.
+// testBed collects the files that a test needs beside kvmGuest.
 type testBed struct {
 	t     *testing.T
 	files map[string]string // the host's, by their paths in the bed
@@ -87,7 +87,7 @@ func (b testBed) hasKVM() bool {
 		t.Fatal("the test bed's processor has no AMD-V")
 	}
 	b.files["/bed/tandem"], b.files["/bed/test"], b.files["/bed/init"] = binary(t), os.Args[0], bedScript(t)
-	b.image(guestFor(t, image.AMD64), "demo-amd64")
+	b.image(kvmGuest(t), smallGuest)
 	dir, err := bedImage()
 	if err != nil {
 		t.Fatal(err)
@@ -108,6 +108,21 @@ func (b testBed) image(dir, name string) {
 	for _, file := range files {
 		b.files[bedCache+"/images/"+name+"/"+filepath.Base(file)] = file
 	}
+}
+
+const smallGuest = "redis-small-amd64"
+
+var smallImage = sync.OnceValues(func() (string, error) { return cachedImage(image.AMD64, smallGuest, "redis-server", "--size", "112M") })
+
+// kvmGuest returns a copy of a guest with Redis. Its disk is small, because the bed takes minutes to compare a gigabyte.
+func kvmGuest(t *testing.T) string {
+	t.Helper()
+	binary(t)
+	dir, err := smallImage()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return copyImage(t, dir)
 }
 
 // bedImage is the bed's system. It also supplies QEMU, because versions before 8.1 crash guests that patch their own code.
@@ -210,7 +225,7 @@ func runBed(t *testing.T, img *image.Image) {
 		machine, kHz = []string{"-smp", "1", "-icount", "shift=0,sleep=off"}, 1_000_000
 	}
 	cmd := exec.CommandContext(t.Context(), qemu[0], append(slices.Concat(qemu[1:], machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
-		"-nic", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
+		"-nic", "none", "-audio", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
 		"-kernel", filepath.Join(img.Dir, "kernel"), "-initrd", filepath.Join(img.Dir, "initrd"),
 		"-drive", "format=raw,if=virtio,cache=unsafe,file="+img.Disk,
 		"-append", fmt.Sprintf("root=/dev/vda rw init=/bed/init console=ttyS0 quiet panic=-1 cryptomgr.notests mitigations=off "+

@@ -157,6 +157,17 @@ func (s *Stage) Additional(of *Copy) (*Copy, error) {
 	return s.copy(of.VM, "backup", "--dial", of.listen, "--additional")
 }
 
+// Return starts a backup with the replicated disk of a copy that has ended, as a host does that comes back.
+func (s *Stage) Return(ended, of *Copy) (*Copy, error) {
+	if err := os.Rename(ended.Disk(), s.path(fmt.Sprintf("%s-%d.raw", of.VM, s.made+1))); err != nil {
+		return nil, err
+	}
+	return s.Backup(of)
+}
+
+// Disk is the path of a copy's replicated disk.
+func (c *Copy) Disk() string { return c.stage.path(c.Name + ".raw") }
+
 func (s *Stage) copy(vm, role string, more ...string) (*Copy, error) {
 	ports, err := child.FreeAddrs(1)
 	if err != nil {
