@@ -70,6 +70,7 @@ type VM struct {
 	Loader  *process.Loader // if the disk says what starts
 
 	ResetOnCrash bool                  // under tandem run
+	SetClock     bool                  // the guest is resumed, and is to have the present date
 	Variables    process.VariableStore // under tandem run; nil if they are not kept
 }
 

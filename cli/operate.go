@@ -49,9 +49,10 @@ func shutdownCommand() *cobra.Command {
 			}
 			return awaitPowerOff(ctx, c.OutOrStdout(), a, client, before, timeout)
 		})
-	c.Long = "Presses the VM's power button. The guest decides how to react: systemd, and the init in images that\n" +
-		"tandem builds, stop all programs and power off. The VM then stays off until you start it again. If\n" +
-		"the guest ignores the button, it keeps running and the exit status is 1."
+	c.Long = "Asks the guest agent to power off, or presses the VM's power button if no agent does. The guest decides\n" +
+		"how to react to that: systemd, and the init in images that tandem builds, stop all programs and power off.\n" +
+		"The VM then stays off until you start it again. If the guest ignores the request, it keeps running and the\n" +
+		"exit status is 1."
 	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long to wait for the guest to power off")
 	return c
 }
@@ -71,7 +72,7 @@ func awaitPowerOff(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client,
 		select {
 		case <-ctx.Done():
 			if context.Cause(ctx) != context.DeadlineExceeded {
-				return fmt.Errorf("interrupted: the power button was pressed; tandem info %s shows whether the guest powers off", before.Name)
+				return fmt.Errorf("interrupted: the guest was asked to shut down; tandem info %s shows whether the guest powers off", before.Name)
 			}
 			return fmt.Errorf("%s has not powered off within %v: the guest is still shutting down, or ignores the power button; tandem stop %s powers it off immediately",
 				before.Name, timeout, before.Name)

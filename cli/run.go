@@ -26,6 +26,7 @@ func runCommand() *cobra.Command {
 	var v vmFlags
 	var record, signature, from string
 	var confine confineFlag
+	var keepClock bool
 	c := &cobra.Command{
 		Use:   "run [IMAGE]",
 		Short: "Run one VM in the terminal",
@@ -68,6 +69,7 @@ func runCommand() *cobra.Command {
 				return err
 			}
 			defer memory.Close()
+			vm.SetClock = from != "" && !keepClock
 			vm.ResetOnCrash = v.Spec.OnCrash == vmspec.OnCrashReset
 			return errors.Join(run(c.Context(), vm, m, memory, e, confine, record, signature), e.close(c.ErrOrStderr()))
 		},
@@ -76,7 +78,7 @@ func runCommand() *cobra.Command {
 	confine.add(c.Flags())
 	c.Flags().StringVar(&v.Variables, "variables", "", variablesUsage)
 	c.Flags().StringVar(&record, "record", "", "record this run to a file, for tandem replay")
-	c.Flags().Bool(assemble.KeepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
+	c.Flags().BoolVar(&keepClock, assemble.KeepClockFlag, false, "with --snapshot: continue the guest's clock from the time of the snapshot, so that none of its timers expire")
 	c.Flags().StringVar(&from, "snapshot", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; each --disk names a new file to copy one of its disks to")
 	c.Flags().StringVar(&signature, "signature", "", "with --elf: write the memory from begin_signature to end_signature to this file, as hexadecimal words")
 	return c
@@ -90,7 +92,7 @@ func run(ctx context.Context, vm assemble.VM, m *machine.Machine, memory *ram.RA
 		}
 	}
 	alone := process.Alone{VM: vm.Described(), Engine: e.Engine, Record: record, Variables: vm.Variables, ResetOnCrash: vm.ResetOnCrash, Confine: bounds.enter,
-		Ended: func(code int) error { return ended(m, vm, signature, code) }}
+		SetClock: vm.SetClock, Ended: func(code int) error { return ended(m, vm, signature, code) }}
 	if signature != "" {
 		alone.Writes = []string{filepath.Dir(signature)}
 	}

@@ -35,7 +35,7 @@
 //	             base    zigzag   what the clock before reads at this step, subtracted from Base
 //	             rate    zigzag   Rate minus the one before; absent with bit 4
 //	             window  zigzag   (Limit − step) minus the one before; absent with bit 4
-//	2 Frames     device  1 byte   0–7, or 255 for the UART, here and below
+//	2 Frames     device  1 byte   a slot, 254 for the guest agent or 255 for the UART, here and below
 //	             count   uvarint  at most 1024, then per frame:
 //	             size    uvarint  length of data times 2, plus 1 if an offload follows
 //	             offload          flags 1 byte, GSO type 1 byte, then HdrLen,

@@ -183,11 +183,12 @@ func (c *Client) Shutdown() error {
 			return err
 		}
 		err := c.call(ctx, refusalTime, "guest-shutdown", map[string]string{"mode": "powerdown"}, nil)
-		if broken(err) {
-			verdict <- nil
-		} else {
+		if err != nil && !broken(err) {
 			verdict <- err
+			return nil
 		}
+		c.report("the guest agent was asked to shut the guest down")
+		verdict <- nil
 		return err
 	})
 }

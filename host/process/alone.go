@@ -30,6 +30,8 @@ type Alone struct {
 	Variables VariableStore
 	// ResetOnCrash resets a guest that has crashed.
 	ResetOnCrash bool
+	// SetClock has the guest agent set the clock of a guest that is resumed.
+	SetClock bool
 	// Ended makes what Run returns of the guest's exit code.
 	Ended func(code int) error
 	// Confine takes from the process what it will not need again.
@@ -91,7 +93,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	saver := startSaver(a.Variables, func(text string) { console.Tell("tandem: " + text) })
 	guestAgent := agent.New(waker.Wake, func(text string) { console.Tell("tandem: " + text) })
 	defer guestAgent.Close()
-	if m.Time() > 0 { // it is resumed
+	if a.SetClock {
 		guestAgent.SetClock()
 	}
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate,

@@ -43,6 +43,8 @@ var (
 	postgresReady string
 	//go:embed files/ssh
 	sshService string
+	//go:embed files/guest-agent
+	agentService string
 )
 
 // excluded are the files that a small guest does without; dpkg in the guest is
@@ -112,6 +114,7 @@ var services = []struct {
 	{"valkey-server", "valkey", &redisService, &redisReady},
 	{"postgresql-common", "postgresql", &postgresService, &postgresReady},
 	{sshServer, "ssh", &sshService, nil},
+	{"qemu-guest-agent", "guest-agent", &agentService, nil},
 }
 
 // applets are commands that busybox stands in for, last in the shell's PATH.
