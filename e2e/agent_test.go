@@ -80,7 +80,7 @@ func TestGuestAgent(t *testing.T) {
 	con = l.console(backup, "web")
 	con.ask("echo thawed >/root/file; echo written=$?", "written=0")
 
-	answers(backup)
+	l.until("the agent answers the new primary", time.Minute, func() bool { return l.vm(backup, "web").Agent != nil })
 	if out := l.ask(backup, "shutdown", "web"); !strings.Contains(out, "web has powered off") {
 		t.Errorf("shutdown says %q", out)
 	}

@@ -182,12 +182,13 @@ func (c *Client) Shutdown() error {
 			verdict <- err
 			return err
 		}
+		c.report("the guest agent was asked to shut the guest down") // now, because the guest may be off before the wait ends
 		err := c.call(ctx, refusalTime, "guest-shutdown", map[string]string{"mode": "powerdown"}, nil)
 		if err != nil && !broken(err) {
+			c.report(err.Error())
 			verdict <- err
 			return nil
 		}
-		c.report("the guest agent was asked to shut the guest down")
 		verdict <- nil
 		return err
 	})
