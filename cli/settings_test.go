@@ -53,6 +53,9 @@ func TestEverySettingReachesTheReplica(t *testing.T) {
 			continue
 		}
 		t.Run(setting.Flag, func(t *testing.T) {
+			if setting.Flag == "cpu-model" || setting.Flag == "max-delay" {
+				t.Skip("it needs KVM: see TestKVMMoves and TestKVMCluster")
+			}
 			if samples[setting.Flag] == "" {
 				t.Fatal("it has no sample")
 			}

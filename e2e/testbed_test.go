@@ -220,11 +220,13 @@ func runBed(t *testing.T, img *image.Image) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	machine, kHz := []string{"-smp", "2"}, hostTSCKHz(t)
+	// The bed has one processor. QEMU delivers an injected interrupt twice if another processor stops this one just then,
+	// which crashes a nested guest every few minutes.
+	machine, kHz := []string{"-smp", "1"}, hostTSCKHz(t)
 	if os.Getenv(bedVariable) == "icount" { // a nanosecond is an instruction
-		machine, kHz = []string{"-smp", "1", "-icount", "shift=0,sleep=off"}, 1_000_000
+		machine, kHz = append(machine, "-icount", "shift=0,sleep=off"), 1_000_000
 	}
-	cmd := exec.CommandContext(t.Context(), qemu[0], append(slices.Concat(qemu[1:], machine), "-L", programs, "-accel", "tcg,thread=single", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
+	cmd := exec.CommandContext(t.Context(), qemu[0], append(slices.Concat(qemu[1:], machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
 		"-nic", "none", "-audio", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
 		"-kernel", filepath.Join(img.Dir, "kernel"), "-initrd", filepath.Join(img.Dir, "initrd"),
 		"-drive", "format=raw,if=virtio,cache=unsafe,file="+img.Disk,
