@@ -27,7 +27,7 @@ const (
 // ovfDeviceRules are for the other devices, which are written as TYPE/SUBTYPE. oVirt has a kind of its own in place of the subtype.
 var ovfDeviceRules = []rule{
 	{`\d*/vmware\.vtpm|\d*/tpm`, tpm}, {`\d*/vmware\.pci|\d*/hostdev`, hostDevices}, {`35|\d*/(vmware\.soundcard|sound)`, soundCard},
-	{`20/vmware\.nvdimm`, "persistent memory"}, {`\d*/channel`, "channels to the host, such as the guest agent's"},
+	{`20/vmware\.nvdimm`, "persistent memory"}, {`\d*/channel`, channels},
 	{`5|6|20|24|1/vmware\.vmci|\d*/(video|graphics|controller|balloon|rng|console)`, harmless},
 	{`14`, floppyDrive}, {`15|16`, cdDrive}, {`21`, serialPorts}, {`22`, parallelPort}, {`23|\d*/redir`, usbDevices},
 }

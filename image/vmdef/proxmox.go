@@ -20,7 +20,7 @@ const (
 var proxmoxRules = []rule{
 	{`name|description|tags|meta|digest|lock|template|protection|memory|balloon|cores|sockets|vcpus|arch|bios|efidisk0|ostype|localtime`, harmless},
 	{`boot|bootdisk|scsihw|machine|hotplug|kvm|tablet|keyboard|vga|rng0|serial0=socket|vmstatestorage|migrate_\w+|(acpi|reboot)=1`, harmless},
-	{`(numa|onboot|agent|vmgenid|freeze)=0$|cpu=(cputype=)?(host|max|kvm64|qemu64|x86-64-v[123](-aes)?)$|smbios1/(uuid|serial|base64)`, harmless},
+	{`agent|(numa|onboot|vmgenid|freeze)=0$|cpu=(cputype=)?(host|max|kvm64|qemu64|x86-64-v[123](-aes)?)$|smbios1/(uuid|serial|base64)`, harmless},
 	{proxmoxDrive + `/(|file|volume|format|size|media|cache|aio|iothread|queues|discard|ssd|backup|replicate|detect_zeroes|(ro|shared|snapshot)=0)`, harmless},
 	{`net\d+/(|model|macaddr|bridge|tag|queues|link_down|firewall=0|` + proxmoxModel + `)`, harmless},
 	{proxmoxDrive + `/(serial|wwn)`, diskSerials}, {proxmoxDrive + `/(ro|shared)`, diskSharing},
@@ -28,7 +28,7 @@ var proxmoxRules = []rule{
 	{`numa`, "the NUMA nodes"}, {`net\d+/mtu`, "the MTU of network cards"}, {`net\d+/firewall`, Firewall}, {`smbios1`, smbiosStrings}, {`cpu`, cpuModel}, {`vmgenid`, generationID}, {`startdate`, clockOffset},
 	{`tpmstate\d+`, tpm}, {`hostpci\d+`, hostDevices}, {`usb\d+`, usbDevices}, {`audio\d+`, soundCard}, {`serial\d+`, serialPorts},
 	{`virtiofs\d+`, sharedDirs}, {`unused\d+`, "the unused disks"}, {`args`, qemuArguments}, {`parallel\d+`, parallelPort},
-	{`hookscript`, "the hook script"}, {`parent`, snapshots}, {`vmstate`, savedMemory}, {`agent`, "the guest agent's channel"},
+	{`hookscript`, "the hook script"}, {`parent`, snapshots}, {`vmstate`, savedMemory},
 	{`ipconfig\d+|ci(user|password|custom|type|upgrade)|sshkeys|nameserver|searchdomain`, cloudInit},
 	{`onboot|startup`, "that the machine starts with its host"},
 }

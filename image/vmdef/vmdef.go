@@ -212,6 +212,7 @@ const (
 	usbDevices    = "USB devices"
 	soundCard     = "the sound card"
 	hostDevices   = "devices of the host (passthrough)"
+	channels      = "channels to the host, other than that of QEMU's guest agent"
 	parallelPort  = "the parallel port"
 	serialPorts   = "the connections of serial ports"
 	sharedDirs    = "directories shared with the host"

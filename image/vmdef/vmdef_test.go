@@ -111,6 +111,8 @@ func TestNothingIsLostInSilence(t *testing.T) {
 		"<domain><devices><disk odd='secret'><source file='a'/></disk></devices></domain>":                                                                                       `other settings: "devices/disk@odd"`,
 		"<domain><devices><disk><source file='a'><encryption/></source></disk></devices></domain>":                                                                               "the host's decryption",
 		"<domain><devices><disk><source file='a'/><serial>1</serial></disk></devices></domain>":                                                                                  diskSerials,
+		"<domain><devices><channel><target name='org.qemu.guest_agent.0'/></channel><vsock/></devices></domain>":                                                                 "the vsock device",
+		"<domain><devices><channel type='spicevmc'><target name='com.redhat.spice.0'/></channel></devices></domain>":                                                             channels,
 		"<domain><clock offset='variable' adjustment='3600'/></domain>":                                                                                                          clockOffset,
 		"memory: 1\nnew: secret\nscsi0: a,discard=on,odd=1\n":                                                                                                                    `other settings: "new", "scsi0/odd"`,
 		"memsize = 1\nnew.key = secret\nserial0.present = FALSE\nserial0.odd = 1\n":                                                                                              `other settings: "new.key"`,
