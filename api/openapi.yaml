@@ -608,6 +608,17 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/link:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    put:
+      tags: [vms]
+      summary: Take the link of a network card down, or bring it up
+      description: The VM may be running or off. Its spec has the option link=down for as long as the link is down.
+      x-role: operate
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LinkRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/cdrom:
     parameters: [{$ref: "#/components/parameters/name"}]
     put:
@@ -623,6 +634,7 @@ paths:
       tags: [vms]
       summary: Empty the CD-ROM drive of a VM, running or not
       description: The image is taken out even if the guest has locked the drive.
+      parameters: [{name: drive, in: query, schema: {type: integer}, description: "0, which is the default, or 1 for the second drive"}]
       x-role: operate
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -1290,6 +1302,7 @@ components:
             initrd: {type: string}
             firmware: {type: string}
             cdrom: {type: string, description: hash of the ISO image in the CD-ROM drive}
+            second_cdrom: {type: string, description: the same for the second drive}
             seed: {type: string, description: hash of the cloud-init seed disk}
             disk_host: {type: string, description: the host that had the image's disk}
             disk_size: {type: integer, format: int64, description: bytes}
@@ -1297,6 +1310,9 @@ components:
             more_disks: {type: array, items: {type: integer, format: int64}, description: bytes of the image's further disks; 0 for none}
         arch: {type: string, enum: ["", amd64], description: the guest's architecture; empty for riscv64. Hosts that cannot translate it are not chosen}
         cdrom: {type: string, description: "absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive"}
+        second_cdrom: {type: string, description: "like cdrom, for a second drive"}
+        rtc: {type: string, description: "time zone of an x86-64 guest's hardware clock: utc, which is the default, local for that of the host on which it starts, or a name such as Europe/Berlin"}
+        serial_number: {type: string, maxLength: 64, description: serial number in an x86-64 guest's SMBIOS tables}
         boot_order: {type: string, description: "disk, cdrom and network, separated by commas, in the order that the firmware tries them. The default is disk,cdrom"}
         avx512: {type: boolean, description: gives an x86-64 guest AVX-512; hosts without AVX-512 are not chosen}
         ignore_msrs: {type: boolean, description: an x86-64 guest reads zeros from MSRs that its vCPUs lack and its writes to them are ignored}
@@ -1449,11 +1465,17 @@ components:
         network: {type: string, description: The network of the VM that was created.}
         more_networks: {type: array, items: {type: string}, description: Its further network cards.}
         warnings: {type: array, items: {type: string}}
+    LinkRequest:
+      type: object
+      properties:
+        card: {type: integer, description: "the network card, numbered from 0"}
+        down: {type: boolean}
     InsertRequest:
       type: object
       required: [file]
       properties:
         file: {type: string, description: absolute path of an ISO image that one of the hosts has}
+        drive: {type: integer, description: "0, which is the default, or 1 for the second drive"}
     DetachRequest:
       type: object
       required: [slot]

@@ -96,6 +96,12 @@ func (v *Settings) Build(img *image.Image) (VM, error) {
 		out.Config.Balloon = uint64(v.Spec.Memory - v.Spec.Target)
 	}
 	out.Config.UUID = vmspec.UUID(v.Spec, cmp.Or(v.identity, v.Name))
+	zone, err := vmspec.Zone(v.Spec)
+	if err != nil {
+		return out, usageError{fmt.Errorf("--rtc %s: %w", v.Spec.RTC, err)}
+	}
+	_, offset := time.Now().In(zone).Zone()
+	out.Config.ClockOffset, out.Config.Serial = int32(offset), v.Spec.SerialNumber
 	pcFirmware, err := v.bootPCFirmware(&out, img)
 	if err != nil {
 		return out, err
@@ -293,9 +299,6 @@ func (v *Settings) addConsole(o *VM) {
 
 // otherSlots are those that disks leave for the network and the random numbers.
 const otherSlots = 2
-
-// MaxDisks is how many disks a VM of any architecture and machine version can have.
-const MaxDisks = core.Slots - otherSlots
 
 // diskSize asks a disk for its size.
 func diskSize(url string, raw bool) (uint64, error) {

@@ -15,7 +15,7 @@ import (
 	"tandem/world"
 )
 
-// addCDROM adds the CD-ROM drive, if the VM has one, and sets the boot order. It comes after the other devices.
+// addCDROM adds the CD-ROM drives, if the VM has any, and sets the boot order. They come after the other devices.
 func (v *Settings) addCDROM(o *VM) error {
 	if !o.Config.Boot.Mode.PCFirmware() {
 		if err := vmspec.CheckWithoutPCFirmware(v.Spec); err != nil {
@@ -23,8 +23,11 @@ func (v *Settings) addCDROM(o *VM) error {
 		}
 		return nil
 	}
-	if v.Spec.CDROM != "" {
-		d, slot, err := v.cdrom(vmspec.Disc(v.Spec))
+	for drive, given := range v.Spec.CDROMs() {
+		if *given == "" {
+			continue
+		}
+		d, slot, err := v.cdrom(drive, vmspec.Disc(v.Spec, drive))
 		if err != nil {
 			return err
 		}
@@ -34,8 +37,11 @@ func (v *Settings) addCDROM(o *VM) error {
 	return nil
 }
 
+// cdromFlags are the flags of the drives.
+var cdromFlags = [machine.MaxCDROMs]string{"--cdrom", "--second-cdrom"}
+
 // cdrom describes a drive with the image at a path, or an empty drive.
-func (v *Settings) cdrom(path string) (d machine.Device, slot site.Slot, err error) {
+func (v *Settings) cdrom(drive int, path string) (d machine.Device, slot site.Slot, err error) {
 	d.Kind, slot.Discs = machine.CDROMDevice, &site.Discs{}
 	if v.DiscDir != "" {
 		if st, err := os.Stat(v.DiscDir); err != nil || !st.IsDir() {
@@ -47,7 +53,7 @@ func (v *Settings) cdrom(path string) (d machine.Device, slot site.Slot, err err
 	}
 	if path != "" {
 		if path, d.Capacity, err = FindDisc(path); err != nil {
-			return d, slot, fmt.Errorf("--cdrom %w", err)
+			return d, slot, fmt.Errorf("%s %w", cdromFlags[drive], err)
 		}
 		slot.Discs.Files, d.Medium = []string{path}, slot.Discs.Address(path)
 		slot.Disk = d.Medium
@@ -69,18 +75,18 @@ func FindDisc(path string) (string, uint64, error) {
 	return path, size, err
 }
 
-// resumedCDROM describes the drive of a snapshot. It holds the image of --cdrom, or else the one that it held then.
-func (v *Settings) resumedCDROM(was machine.Device) (machine.Device, site.Slot, error) {
+// resumedCDROM describes a drive of a snapshot. It holds the image of its flag, or else the one that it held then.
+func (v *Settings) resumedCDROM(drive int, was machine.Device) (machine.Device, site.Slot, error) {
 	name, _ := world.Disc(was.Medium)
 	switch {
-	case v.Spec.CDROM != "":
-		return v.cdrom(vmspec.Disc(v.Spec))
+	case *v.Spec.CDROMs()[drive] != "":
+		return v.cdrom(drive, vmspec.Disc(v.Spec, drive))
 	case name != "" && !filepath.IsAbs(name):
 		name = filepath.Join(v.DiscDir, name)
 	}
-	d, slot, err := v.cdrom(name)
+	d, slot, err := v.cdrom(drive, name)
 	if err != nil {
-		err = usageError{fmt.Errorf("its CD-ROM drive held %s, which can't be read here: give --cdrom FILE or --cdrom empty", name)}
+		err = usageError{fmt.Errorf("its CD-ROM drive held %s, which can't be read here: give %s FILE or %[2]s empty", name, cdromFlags[drive])}
 	}
 	return d, slot, err
 }

@@ -27,7 +27,7 @@ import (
 )
 
 // fixed are the flags whose matter a snapshot has decided.
-var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "ignore-msrs", "guest-agent", "cpu-model", "kernel", "initrd", "append", "firmware", "boot-order", "uuid", "elf", "record", "signature"}
+var fixed = []string{"cpus", "memory", "memory-target", "mmu", "machine-version", "avx512", "ignore-msrs", "guest-agent", "cpu-model", "kernel", "initrd", "append", "firmware", "boot-order", "uuid", "serial-number", "rtc", "elf", "record", "signature"}
 
 // KeepClockFlag names the flag that leaves a resumed guest at the date of its snapshot.
 const KeepClockFlag = "keep-clock"
@@ -64,7 +64,7 @@ func (v *Settings) Resume(path string, image bool, flags *pflag.FlagSet) (out VM
 		err = out.openVariables(v.Variables)
 	}
 	if err == nil {
-		err = m.LoadDisc(out.Config)
+		err = m.Reconnect(out.Config)
 	}
 	if keep, _ := flags.GetBool(KeepClockFlag); err == nil && !keep {
 		err = m.CatchUp(uint64(time.Now().UnixNano()))
@@ -86,8 +86,9 @@ func (v *Settings) rewire(path string, cfg machine.Config) (out VM, err error) {
 		return out, err
 	}
 	out.Config.Devices = slices.Clone(cfg.Devices)
-	if _, has := cfg.CDROM(); !has && v.Spec.CDROM != "" {
-		return out, usageError{errors.New("the saved machine has no CD-ROM drive: leave out --cdrom")}
+	drives := cfg.CDROMs()
+	if n := len(drives); n < machine.MaxCDROMs && *v.Spec.CDROMs()[n] != "" {
+		return out, usageError{fmt.Errorf("the saved machine has no CD-ROM drive for %s: leave out the flag", cdromFlags[n])}
 	}
 	disks := v.Spec.Disks
 	var made []string
@@ -115,7 +116,7 @@ func (v *Settings) rewire(path string, cfg machine.Config) (out VM, err error) {
 			}
 			made, disks = append(made, string(disks[0])), disks[1:]
 		case d.Kind == machine.CDROMDevice:
-			if out.Config.Devices[i], slot, err = v.resumedCDROM(d); err != nil {
+			if out.Config.Devices[i], slot, err = v.resumedCDROM(slices.Index(drives, event.DeviceID(i)), d); err != nil {
 				return out, err
 			}
 		case d.Kind == machine.NetDevice:

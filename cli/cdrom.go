@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -18,6 +19,8 @@ import (
 )
 
 const discDirUsage = "directory of the ISO images that may be inserted while the VM runs; default: the .iso files next to that of --cdrom, or in the working directory"
+
+const vmHelp = "VM is the name of a VM in the cluster, which may be running or off, or run:PID for a tandem run,\nor the path of the --control socket of tandem replica."
 
 // ownControl returns a client of the process that a name stands for, or nil for a VM of the cluster.
 func ownControl(name string) *control.Client {
@@ -40,7 +43,7 @@ func withoutURL(err error) error {
 }
 
 func cdromCommand() *cobra.Command {
-	const vmHelp = "VM is the name of a VM in the cluster, which may be running or off, or run:PID for a tandem run,\nor the path of the --control socket of tandem replica."
+	var drive uint8
 	insert := asking("insert VM FILE", "Put an ISO image into a VM's CD-ROM drive", 2, 2, "a VM and an ISO image",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			if own := ownControl(list[0]); own != nil {
@@ -48,13 +51,13 @@ func cdromCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return withoutURL(own.Command("cdrom-insert", url.Values{"disk": {path}}))
+				return withoutURL(own.Command("cdrom-insert", url.Values{"disk": {path}, "drive": {fmt.Sprint(drive)}}))
 			}
 			path, err := filepath.Abs(list[1])
 			if err != nil {
 				return err
 			}
-			return a.client().InsertDisc(ctx, list[0], nodeapi.InsertRequest{File: path})
+			return a.client().InsertDisc(ctx, list[0], nodeapi.InsertRequest{File: path, Drive: int(drive)})
 		})
 	insert.Long = "The image replaces the one that is in the drive. In a cluster, only one host needs to have the file. The\n" +
 		"command copies it to the hosts of the VM first, which takes a while for a large image.\n\n" + vmHelp
@@ -62,12 +65,15 @@ func cdromCommand() *cobra.Command {
 	eject := asking("eject VM", "Take the ISO image out of a VM's CD-ROM drive", 1, 1, "a VM",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			if own := ownControl(list[0]); own != nil {
-				return withoutURL(own.Command("cdrom-eject", nil))
+				return withoutURL(own.Command("cdrom-eject", url.Values{"drive": {fmt.Sprint(drive)}}))
 			}
-			return a.client().EjectDisc(ctx, list[0])
+			return a.client().EjectDisc(ctx, list[0], int(drive))
 		})
 	eject.Long = "The image is taken out even if the guest has locked the drive, so unmount it in the guest first.\n\n" + vmHelp
 	eject.Example = "  tandem cdrom eject db"
+	for _, c := range []*cobra.Command{insert, eject} {
+		c.Flags().Uint8Var(&drive, "drive", 0, "the drive: 0 for that of --cdrom, or 1 for that of --second-cdrom")
+	}
 	c := &cobra.Command{Use: "cdrom", Short: "Change the disc in a VM's CD-ROM drive", Example: "  tandem cdrom insert db rescue.iso"}
 	group(c)
 	c.AddCommand(insert, eject)

@@ -41,7 +41,7 @@ func vmCommands() []*cobra.Command {
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
-	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), snapshotCommand(),
+	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), linkCommand(), snapshotCommand(),
 		startCommand(),
 		change("stop", "Power off a VM immediately, without shutting down the guest", nodeapi.VMChange{Power: &no}),
 		deleteCommand(),
@@ -223,10 +223,12 @@ func printCards(w io.Writer, name string, s registry.Spec) {
 	}
 }
 
-// absoluteDisc makes the path of --cdrom absolute, for a daemon.
+// absoluteDisc makes the paths of --cdrom and --second-cdrom absolute, for a daemon.
 func absoluteDisc(s *registry.Spec) (err error) {
-	if vmspec.Disc(*s) != "" {
-		s.CDROM, err = filepath.Abs(s.CDROM)
+	for drive, path := range s.CDROMs() {
+		if err == nil && vmspec.Disc(*s, drive) != "" {
+			*path, err = filepath.Abs(*path)
+		}
 	}
 	return err
 }

@@ -165,3 +165,68 @@ func TestFailoverOnAllModels(t *testing.T) {
 		})
 	}
 }
+
+// A guest finds its serial number, its clock in local time and a second CD-ROM drive. It sees its link go up and down.
+// The run replays.
+func TestPCSettings(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	root, modules := discs(t, dir)
+	log := filepath.Join(dir, "log")
+	c := start(t, "run", "--firmware", "bios", "--disk", root, "--disk", modules, "--cdrom", filepath.Join(dir, "boot.iso"), "--second-cdrom", "empty",
+		"--cdrom-dir", dir, "--network", "user,link=down", "--rtc", "Asia/Tokyo", "--serial-number", "VMware-56 4d", "--record", log)
+	c.expect(ready)
+	c.ask("echo serial=$(cat /sys/class/dmi/id/product_serial).", "serial=VMware-56 4d.")
+	c.ask(fmt.Sprintf("echo ahead=$(( ($(cat /sys/class/rtc/rtc0/since_epoch) - %d + 1800) / 3600 ))h", time.Now().Unix()), "ahead=9h")
+	name := fmt.Sprint("run:", c.cmd.Process.Pid)
+	c.carrier(0)
+	runTool(t, binary(t), "link", name, "up")
+	c.carrier(1)
+	runTool(t, binary(t), "link", name, "down")
+	c.carrier(0)
+	runTool(t, binary(t), "cdrom", "insert", name, filepath.Join(dir, "data.iso"), "--drive", "1")
+	c.ask("cd /tmp; busybox tar xf /dev/vdb; for m in "+cdromModules+"; do busybox insmod $m.ko*; done; echo drives=$(ls /dev/sr? | wc -l)", "drives=2")
+	c.ask("for d in /dev/sr?; do mount -r $d /mnt; echo name=$(cat /mnt/name); umount /mnt; done", "name=second")
+	if code := c.powerOff(); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	replays(t, log)
+}
+
+// carrier waits until the guest sees a state of its link.
+func (c *console) carrier(want int) {
+	c.t.Helper()
+	mark := time.Now().UnixNano()
+	c.ask(fmt.Sprintf("sleep 0.2; echo %d=$(cat /sys/class/net/eth0/carrier)", mark), fmt.Sprintf("%d=%d", mark, want))
+}
+
+// In a cluster, a disk is attached to an empty drive of either bus in a running guest, and a link stays down through
+// a failover.
+func TestClusterOnAllModels(t *testing.T) {
+	trialOnly(t, true)
+	hosts := []string{"n1", "n2", "n3"}
+	l := newLab(t, hosts...)
+	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077")
+	l.formCluster(hosts...)
+	l.ask("n1", "create", "vm", "--image", copyImage(t, hardwareGuest(t).Image.Dir), "--memory", "256M", "--ft", "--start", "--timeout", "5s", "--drives", "0",
+		"--append", "quiet root="+diskNames["nvme"], "--disk", "replicated,bus=nvme", "--disk", "empty,bus=sata", "--disk", "empty,bus=nvme",
+		"--network", "switch:10.99.0.1:7077,model=e1000e")
+	l.protectedOn("n1", "vm")
+	l.until(ready, bootTime, func() bool { return l.consolesHave("vm", ready) })
+	c := l.console("n1", "vm")
+	c.carrier(1)
+	for _, name := range []string{"sda", "nvme1n1"} {
+		l.ask("n2", "disk", "attach", "vm", "replicated,size=8M")
+		c.ask(fmt.Sprintf("echo %s=$(cat /sys/block/%[1]s/size)", name), name+"=16384")
+		l.protectedOn("n1", "vm")
+	}
+	l.ask("n3", "link", "vm", "down")
+	l.ask("n1", "ft", "test-failover", "vm", "--yes")
+	l.protectedOn("n1", "vm")
+	c.carrier(0)
+	if got := l.vm("n1", "vm").Spec.Network; !strings.HasSuffix(got, ",model=e1000e,link=down") {
+		t.Errorf("the record has the network %q", got)
+	}
+	l.ask("n3", "link", "vm", "up")
+	c.carrier(1)
+}

@@ -5,7 +5,6 @@ package machine
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"tandem/machine/cdrom"
 	"tandem/machine/event"
@@ -21,21 +20,16 @@ type drive interface {
 const MaxCDROMs = 2
 
 // CDROMs returns the slots of the machine's CD-ROM drives.
-func (c Config) CDROMs() (slots []event.DeviceID) {
+func (c Config) CDROMs() []event.DeviceID { return c.SlotsOf(CDROMDevice) }
+
+// SlotsOf returns the slots of the machine's devices of a kind.
+func (c Config) SlotsOf(kind DeviceKind) (slots []event.DeviceID) {
 	for i, d := range c.Devices {
-		if d.Kind == CDROMDevice {
+		if d.Kind == kind {
 			slots = append(slots, event.DeviceID(i))
 		}
 	}
 	return slots
-}
-
-// CDROM returns the slot of the machine's first CD-ROM drive, if it has one.
-func (c Config) CDROM() (slot event.DeviceID, ok bool) {
-	if slots := c.CDROMs(); len(slots) > 0 {
-		return slots[0], true
-	}
-	return 0, false
 }
 
 // checkCDROM refuses a CD-ROM drive that no board has.
@@ -63,15 +57,17 @@ func (m *Machine) changeDisc(d *cdrom.Device, in event.Medium) error {
 	return nil
 }
 
-// LoadDisc gives a restored machine the discs that its VM has now, unless it has those already.
+// Reconnect gives a restored machine the discs that its VM has now, and the links that its operator has set.
 // No entry tells of it, so nobody may be following this machine's log.
-func (m *Machine) LoadDisc(now Config) error {
-	for _, slot := range now.CDROMs() {
-		if d := now.Devices[slot]; slices.Contains(m.cfg.CDROMs(), slot) && d != m.cfg.Devices[slot] {
-			if err := m.Apply(event.Medium{Device: slot, Capacity: d.Capacity, Source: d.Medium}); err != nil {
-				return err
-			}
+func (m *Machine) Reconnect(now Config) (err error) {
+	for i := 0; err == nil && i < min(len(now.Devices), len(m.cfg.Devices)); i++ {
+		switch slot, d, was := event.DeviceID(i), now.Devices[i], m.cfg.Devices[i]; {
+		case d.Kind != was.Kind:
+		case d.Kind == CDROMDevice && d != was:
+			err = m.Apply(event.Medium{Device: slot, Capacity: d.Capacity, Source: d.Medium})
+		case d.Unplugged != was.Unplugged:
+			err = m.Apply(event.Control{Op: event.Cable, Arg: event.LinkArg(slot, !d.Unplugged)})
 		}
 	}
-	return nil
+	return err
 }

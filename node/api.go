@@ -75,6 +75,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/detach", Role: api.Operate, Do: n.records.Once(n.drives.PostDetach)},
 		{Pattern: "PUT /v1/vms/{name}/cdrom", Role: api.Admin, Do: n.editor.PutCDROM},
 		{Pattern: "DELETE /v1/vms/{name}/cdrom", Role: api.Operate, Do: n.editor.DeleteCDROM},
+		{Pattern: "PUT /v1/vms/{name}/link", Role: api.Operate, Do: n.editor.PutLink},
 		{Pattern: "POST /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.drives.PostDiskMove},
 		{Pattern: "GET /v1/vms/{name}/disk-move", Role: api.View, Do: n.relay.GetDiskMove},
 		{Pattern: "DELETE /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.relay.DeleteDiskMove},

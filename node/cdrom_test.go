@@ -66,14 +66,23 @@ func TestDiscIsPinned(t *testing.T) {
 	d.refused(d.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: text}), "not an ISO image")
 	d.refused(d.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: second}), "no host that runs VMs has the ISO image")
 	d.refused(d.InsertDisc(ctx, "vm", nodeapi.InsertRequest{File: "first"}), "absolute")
-	must(d.EjectDisc(ctx, "vm"))
+	must(d.EjectDisc(ctx, "vm", 0))
 	holds(registry.EmptyDrive, "")
 	must(set("vm", ""))
-	d.refused(d.EjectDisc(ctx, "vm"), "has no CD-ROM drive")
+	d.refused(d.EjectDisc(ctx, "vm", 0), "has no CD-ROM drive")
 	must(set("vm", first))
 	holds(first, recordstest.SumOf(iso("first")))
 
-	spec.Firmware, spec.Kernel = "", text
+	d.refused(d.EjectDisc(ctx, "vm", 1), "needs --second-cdrom")
+	spec.SecondCDROM = write("drivers", iso("drivers"))
+	must(d.Create(ctx, nodeapi.CreateRequest{Name: "two", Spec: spec}))
+	recordstest.Eventually(t, "b has the second image", func() bool { return discs.Has(recordstest.SumOf(iso("drivers"))) })
+	must(d.EjectDisc(ctx, "two", 0))
+	if v, err := d.VM(ctx, "two"); err != nil || v.Spec.Pins.CDROM != "" || v.Spec.Pins.SecondCDROM != recordstest.SumOf(iso("drivers")) {
+		t.Errorf("the pins of two drives are %+v; %v", v.Spec.Pins, err)
+	}
+
+	spec.Firmware, spec.Kernel, spec.SecondCDROM = "", text, ""
 	d.refused(d.Create(ctx, nodeapi.CreateRequest{Name: "direct", Spec: spec}), "--firmware uefi")
 	spec.CDROM = ""
 	must(d.Create(ctx, nodeapi.CreateRequest{Name: "direct", Spec: spec}))

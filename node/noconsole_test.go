@@ -50,6 +50,7 @@ func TestGuestAccessIsClassified(t *testing.T) {
 		reflect.TypeFor[nodeapi.AttachRequest]():   "bytes disk slot",
 		reflect.TypeFor[nodeapi.DetachRequest]():   "slot",
 		reflect.TypeFor[nodeapi.DiskMoveRequest](): "disk slot",
+		reflect.TypeFor[nodeapi.LinkRequest]():     "card down",
 		reflect.TypeFor[nodeapi.MemoryRequest]():   "bytes force",
 		reflect.TypeFor[nodeapi.MoveRequest]():     "from role to",
 		reflect.TypeFor[nodeapi.NodeChange]():      "cordoned dead evacuation",

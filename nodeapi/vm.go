@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,7 +27,8 @@ func (v VMInfo) UUID() string { return vmspec.WithUUID(v.VM).UUID }
 
 // InsertRequest puts an ISO image into a VM's CD-ROM drive.
 type InsertRequest struct {
-	File string `json:"file"` // an absolute path; one host must have it
+	File  string `json:"file"`            // an absolute path; one host must have it
+	Drive int    `json:"drive,omitempty"` // 0, or 1 for the second one
 }
 
 // InsertDisc asks for that.
@@ -35,8 +37,19 @@ func (c *Client) InsertDisc(ctx context.Context, vm string, q InsertRequest) err
 }
 
 // EjectDisc empties a VM's CD-ROM drive.
-func (c *Client) EjectDisc(ctx context.Context, vm string) error {
-	return c.call(ctx, "DELETE", "/vms/"+url.PathEscape(vm)+"/cdrom", nil, nil)
+func (c *Client) EjectDisc(ctx context.Context, vm string, drive int) error {
+	return c.call(ctx, "DELETE", "/vms/"+url.PathEscape(vm)+"/cdrom?drive="+strconv.Itoa(drive), nil, nil)
+}
+
+// LinkRequest takes the link of a VM's network card down, or brings it up.
+type LinkRequest struct {
+	Card int  `json:"card,omitempty"` // from 0
+	Down bool `json:"down"`
+}
+
+// SetLink asks for that.
+func (c *Client) SetLink(ctx context.Context, vm string, q LinkRequest) error {
+	return c.call(ctx, "PUT", "/vms/"+url.PathEscape(vm)+"/link", q, nil)
 }
 
 // CheckRing refuses a period that a ring cannot have. Zero stands for no ring.

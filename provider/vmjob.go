@@ -188,7 +188,7 @@ func (j vmJob) changeLive(ctx context.Context, c change) (err error) {
 	switch disc := j.spec.CDROM; {
 	case disc == c.from.spec.CDROM:
 	case disc == registry.EmptyDrive:
-		err = j.client.EjectDisc(ctx, j.name)
+		err = j.client.EjectDisc(ctx, j.name, 0)
 	default:
 		err = j.client.InsertDisc(ctx, j.name, nodeapi.InsertRequest{File: disc})
 	}

@@ -6,12 +6,13 @@ package registry
 // these files, whatever it has under the names in the Spec. A VM without Pins boots what each
 // host has under those names.
 type Pins struct {
-	Image    string `json:"image,omitempty"` // of image.json, which lists the hashes of the image's boot files
-	Kernel   string `json:"kernel,omitempty"`
-	Initrd   string `json:"initrd,omitempty"`
-	Firmware string `json:"firmware,omitempty"`
-	CDROM    string `json:"cdrom,omitempty"`
-	Seed     string `json:"seed,omitempty"` // cloud-init's disk, which becomes the VM's last device
+	Image       string `json:"image,omitempty"` // of image.json, which lists the hashes of the image's boot files
+	Kernel      string `json:"kernel,omitempty"`
+	Initrd      string `json:"initrd,omitempty"`
+	Firmware    string `json:"firmware,omitempty"`
+	CDROM       string `json:"cdrom,omitempty"`
+	SecondCDROM string `json:"second_cdrom,omitempty"`
+	Seed        string `json:"seed,omitempty"` // cloud-init's disk, which becomes the VM's last device
 
 	// The image's disk has no hash, because tandem run writes to it. It is read once, on the host
 	// where it was found, to fill the VM's first disk.

@@ -70,7 +70,10 @@ type Spec struct {
 
 	Backups int `json:"backups,omitempty"` // that it should have with FT; 0 means 1
 
-	CDROM        string `json:"cdrom,omitempty"` // an ISO image, or EmptyDrive; empty: the VM has no CD-ROM drive
+	CDROM        string `json:"cdrom,omitempty"`         // an ISO image, or EmptyDrive; empty: the VM has no CD-ROM drive
+	SecondCDROM  string `json:"second_cdrom,omitempty"`  // likewise
+	RTC          string `json:"rtc,omitempty"`           // the time zone of the hardware clock; empty means UTC
+	SerialNumber string `json:"serial_number,omitempty"` // in SMBIOS
 	BootOrder    string `json:"boot_order,omitempty"`
 	UUID         string `json:"uuid,omitempty"` // in SMBIOS; empty: derived from the VM's name and when it was made
 	MMU          string `json:"mmu,omitempty"`

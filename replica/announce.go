@@ -177,7 +177,9 @@ func (r *primary) announce() {
 		if n == nil {
 			continue
 		}
-		a.of(slot).announceCard(n, r.m.Config().Devices[slot].MAC)
+		if d := r.m.Config().Devices[slot]; !d.Unplugged {
+			a.of(slot).announceCard(n, d.MAC)
+		}
 		if q, ok := n.(*asking); ok {
 			q.announce()
 			if len(a.left) == 0 {

@@ -10,10 +10,10 @@ import (
 // A disc is changed as a disk is attached (medium.go), with one Medium entry. The CD-ROM drive need
 // not be empty or idle for that: the machine gives up the read that it has in flight.
 
-// InsertDisc puts an ISO image into the CD-ROM drive, in place of the one that is there. Operation
-// tells what came of it.
-func (r *Replica) InsertDisc(name string) error {
-	p, slot, err := r.cdrom()
+// InsertDisc puts an ISO image into a CD-ROM drive, in place of the one that is there. The drives are numbered
+// from 0. Operation tells what came of it.
+func (r *Replica) InsertDisc(drive int, name string) error {
+	p, slot, err := r.cdrom(drive)
 	switch source := world.DiscPrefix + name; {
 	case err != nil:
 		return err
@@ -24,9 +24,9 @@ func (r *Replica) InsertDisc(name string) error {
 	}
 }
 
-// EjectDisc empties the CD-ROM drive, even if the guest has locked it.
-func (r *Replica) EjectDisc() error {
-	p, slot, err := r.cdrom()
+// EjectDisc empties a CD-ROM drive, even if the guest has locked it.
+func (r *Replica) EjectDisc(drive int) error {
+	p, slot, err := r.cdrom(drive)
 	if err == nil && p.m.Config().Devices[slot].Capacity > 0 {
 		p.rouse(true)
 		p.eject(slot)
@@ -34,20 +34,24 @@ func (r *Replica) EjectDisc() error {
 	return err
 }
 
-// cdrom finds the CD-ROM drive of a VM whose disc can be changed now.
-func (r *Replica) cdrom() (*primary, event.DeviceID, error) {
+// cdrom finds a CD-ROM drive of a VM whose disc can be changed now.
+func (r *Replica) cdrom(drive int) (*primary, event.DeviceID, error) {
 	p, err := r.running()
 	if err != nil {
 		return nil, 0, err
 	}
-	slot, ok := p.m.Config().CDROM()
+	slots := p.m.Config().CDROMs()
 	switch {
-	case !ok:
+	case len(slots) == 0:
 		err = refused("the VM has no CD-ROM drive: start it with --cdrom FILE or --cdrom empty")
+	case drive < 0 || drive >= len(slots):
+		err = refused("the VM has no CD-ROM drive %d: drive 0 is that of --cdrom, and drive 1 needs --second-cdrom", drive)
 	case p.ft.Cloning():
 		err = refused("a new backup is being created: try again when it is ready")
 	case p.failures.stopped:
 		err = refused("the VM is paused at a disk error: continue it first, with 'resume' or 'report'")
+	default:
+		return p, slots[drive], nil
 	}
-	return p, slot, err
+	return nil, 0, err
 }

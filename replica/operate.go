@@ -270,6 +270,8 @@ func (r *Replica) heed(c event.Control) {
 	case event.Resize:
 		slot, size := event.Resized(c.Arg)
 		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d has %d bytes now", slot, size)})
+	case event.Cable:
+		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the link of the network card in slot %d was set %s", c.Arg>>1, [...]string{"down", "up"}[c.Arg&1])})
 	case event.Balloon:
 		r.report(Event{Kind: Operated, Text: fmt.Sprintf("the guest is asked to give up %d bytes of its memory", c.Arg)})
 	case event.PowerButton:

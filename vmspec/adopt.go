@@ -22,7 +22,10 @@ func Adopt(s *registry.Spec, h image.Hardware, open []string) {
 	if slices.Contains(open, "memory") {
 		s.Memory = cmp.Or(h.Memory, s.Memory)
 	}
-	s.UUID = cmp.Or(s.UUID, h.UUID)
+	s.UUID, s.SerialNumber = cmp.Or(s.UUID, h.UUID), cmp.Or(s.SerialNumber, h.Serial)
+	if h.LocalTime {
+		s.RTC = cmp.Or(s.RTC, RTCLocal)
+	}
 	list := s.Networks()
 	for len(list) < len(h.MACs) {
 		list = append(list, "none")

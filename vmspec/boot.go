@@ -26,12 +26,12 @@ func BootOrder(s registry.Spec) []string {
 	return strings.Split(s.BootOrder, ",")
 }
 
-// Disc returns the path of the ISO image in a VM's CD-ROM drive, or "" if there is none.
-func Disc(s registry.Spec) string {
-	if s.CDROM == registry.EmptyDrive {
-		return ""
+// Disc returns the path of the ISO image in one of a VM's CD-ROM drives, or "" if there is none.
+func Disc(s registry.Spec, drive int) string {
+	if path := *s.CDROMs()[drive]; path != registry.EmptyDrive {
+		return path
 	}
-	return s.CDROM
+	return ""
 }
 
 // CheckWithoutPCFirmware refuses the settings that only a VM with UEFI or BIOS firmware can have.

@@ -40,8 +40,10 @@ func FreeSlots(s registry.Spec) int {
 	if s.Terminal == TerminalVirtio {
 		free--
 	}
-	if s.CDROM != "" {
-		free--
+	for _, drive := range s.CDROMs() {
+		if *drive != "" {
+			free--
+		}
 	}
 	if s.Pins != nil && s.Pins.Seed != "" {
 		free--

@@ -3,13 +3,57 @@
 package vmspec
 
 import (
+	"errors"
 	"fmt"
+	"time"
 
 	"tandem/image"
 	"tandem/machine"
 	"tandem/machine/core"
 	"tandem/registry"
 )
+
+const busHelp = "; append ',bus=nvme' or ',bus=sata' for an x86-64 guest without virtio drivers"
+
+// Values of the setting rtc, beside the names of time zones.
+const (
+	RTCUTC   = "utc"
+	RTCLocal = "local"
+)
+
+// Zone returns the time zone of a VM's hardware clock.
+func Zone(s registry.Spec) (*time.Location, error) {
+	switch s.RTC {
+	case "", RTCUTC:
+		return time.UTC, nil
+	case RTCLocal:
+		return time.Local, nil
+	}
+	zone, err := time.LoadLocation(s.RTC)
+	if err != nil {
+		return nil, errors.New("this host knows no such time zone: give utc, local or a name from /usr/share/zoneinfo, such as Europe/Berlin")
+	}
+	return zone, nil
+}
+
+func checkRTC(s *registry.Spec) error {
+	_, err := Zone(*s)
+	return err
+}
+
+func checkSerialNumber(s *registry.Spec) error {
+	if !machine.ValidSerial(s.SerialNumber) {
+		return fmt.Errorf("give at most %d printable ASCII characters", machine.MaxSerial)
+	}
+	return nil
+}
+
+func checkSecondCDROM(s *registry.Spec) error {
+	if s.CDROM == "" {
+		return errors.New("the VM has no first drive: give --cdrom too")
+	}
+	return nil
+}
 
 // Bus returns the model of disk that a value of bus= stands for.
 func Bus(name string) (machine.Model, error) {
@@ -23,7 +67,8 @@ func Bus(name string) (machine.Model, error) {
 // NeedsHardware reports whether a VM has something that machine versions before machine.HardwareVersion lack. pcOnly
 // says that a RISC-V guest can't have it either.
 func NeedsHardware(s registry.Spec) (needs, pcOnly bool) {
-	pcOnly = s.IgnoreMSRs || s.Arch == string(image.AMD64) && Slots(s)-FreeSlots(s) > core.Slots
+	pcOnly = s.IgnoreMSRs || s.SecondCDROM != "" || s.SerialNumber != "" || s.RTC != "" && s.RTC != RTCUTC ||
+		s.Arch == string(image.AMD64) && Slots(s)-FreeSlots(s) > core.Slots
 	for _, d := range s.Disks {
 		model, _ := Bus(d.Bus())
 		pcOnly = pcOnly || model != machine.Virtio

@@ -76,9 +76,15 @@ var orders = map[string]func(q url.Values) (order, error){
 		return func(r *replica.Replica) error { return r.SettleDisk(slot) }, err
 	},
 	"cdrom-insert": func(q url.Values) (order, error) {
-		return func(r *replica.Replica) error { return r.InsertDisc(q.Get("disk")) }, nil
+		drive, err := optional(q, "drive")
+		return func(r *replica.Replica) error { return r.InsertDisc(drive, q.Get("disk")) }, err
 	},
-	"cdrom-eject":      plain((*replica.Replica).EjectDisc),
+	"cdrom-eject": func(q url.Values) (order, error) {
+		drive, err := optional(q, "drive")
+		return func(r *replica.Replica) error { return r.EjectDisc(drive) }, err
+	},
+	"link-up":          link(true),
+	"link-down":        link(false),
 	"disk-stay":        plain((*replica.Replica).CancelMove),
 	"disk-verify":      verifyOrder,
 	"disk-verify-stop": plain((*replica.Replica).StopVerifying),
@@ -103,6 +109,22 @@ func number(q url.Values, name string, bits int) (uint64, error) {
 		return 0, fmt.Errorf("this command needs %s=N, from 0 to %d", name, uint64(1)<<bits-1)
 	}
 	return n, nil
+}
+
+// optional reads the number of a drive or a card, which is 0 unless it is given.
+func optional(q url.Values, name string) (int, error) {
+	if !q.Has(name) {
+		return 0, nil
+	}
+	n, err := number(q, name, 8)
+	return int(n), err
+}
+
+func link(up bool) func(url.Values) (order, error) {
+	return func(q url.Values) (order, error) {
+		card, err := optional(q, "card")
+		return func(r *replica.Replica) error { return r.SetLink(card, up) }, err
+	}
 }
 
 func slotOf(q url.Values) (event.DeviceID, error) {

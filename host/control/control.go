@@ -21,7 +21,8 @@
 //	POST /disk-resize?slot=N&bytes=… makes a disk larger
 //	POST /disk-move?slot=N&disk=…    moves a disk; /disk-settle?slot=N ends that, /disk-stay gives it up
 //	POST /disk-verify?bytes=N        compares and repairs replicated disks, at N bytes a second; /disk-verify-stop ends that
-//	POST /cdrom-insert?disk=FILE     puts an ISO image into the CD-ROM drive; /cdrom-eject takes it out
+//	POST /cdrom-insert?disk=FILE     puts an ISO image into the CD-ROM drive; /cdrom-eject takes it out; both take drive=1
+//	POST /link-down?card=N           holds the link of a network card down; /link-up releases it
 //	POST /snapshot?number=N          keeps the VM as it is now, with its file systems frozen if it has an agent
 //	POST /identity                   an Identity as JSON: other certificates for the channel
 //

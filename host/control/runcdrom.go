@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// postCDROM serves the only commands that a VM of tandem run accepts.
-func (s *Server) postCDROM(w http.ResponseWriter, req *http.Request) {
-	if !strings.HasPrefix(req.PathValue("command"), "cdrom-") {
+// postOfRun serves the only commands that a VM of tandem run accepts.
+func (s *Server) postOfRun(w http.ResponseWriter, req *http.Request) {
+	if name := req.PathValue("command"); !strings.HasPrefix(name, "cdrom-") && !strings.HasPrefix(name, "link-") {
 		http.NotFound(w, req)
 		return
 	}

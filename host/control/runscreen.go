@@ -30,7 +30,7 @@ func ListenRun(join JoinScreen, wake func()) (*Server, error) {
 	s := &Server{ln: ownListener{ln}, wake: wake, done: make(chan struct{})}
 	mux := http.NewServeMux()
 	mux.Handle("GET /screen", join)
-	mux.HandleFunc("POST /{command}", s.postCDROM)
+	mux.HandleFunc("POST /{command}", s.postOfRun)
 	s.start(mux)
 	return s, nil
 }

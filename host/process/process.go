@@ -361,7 +361,7 @@ func (c *running) resume() (*machine.Machine, error) {
 		err = sameHardware(m.Config(), c.Machine)
 	}
 	if err == nil {
-		err = m.LoadDisc(c.Machine)
+		err = m.Reconnect(c.Machine)
 	}
 	if err == nil {
 		err = m.CatchUp(c.clock.Wall())

@@ -114,8 +114,10 @@ type disc struct {
 // must not keep a backup from going live.
 func (s *Site) openDisc(name string) (*disc, error) {
 	var discs *Discs
-	if i := slices.IndexFunc(s.cfg.Slots, func(slot Slot) bool { return slot.Discs != nil }); i >= 0 {
-		discs = s.cfg.Slots[i].Discs
+	for _, slot := range s.cfg.Slots { // an image of one drive may go into the other
+		if _, err := discs.path(name); err != nil && slot.Discs != nil {
+			discs = slot.Discs
+		}
 	}
 	d := &disc{wake: s.cfg.Wake}
 	path, err := discs.path(name)

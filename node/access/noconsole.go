@@ -40,6 +40,7 @@ var GuestAccesses = map[string]guestAccess{
 	"POST /v1/vms/{name}/memory":        never,
 	"POST /v1/vms/{name}/detach":        never,
 	"DELETE /v1/vms/{name}/cdrom":       never,
+	"PUT /v1/vms/{name}/link":           never,
 	"DELETE /v1/vms/{name}/disk-move":   never,
 	"POST /v1/vms/{name}/verify":        never,
 	"DELETE /v1/vms/{name}/verify":      never,
@@ -52,11 +53,13 @@ var GuestAccesses = map[string]guestAccess{
 // SettingReachesGuest classifies the settings of tandem set by their JSON names. An image for the
 // CD-ROM drive and another network need the role admin in any case.
 var SettingReachesGuest = map[string]bool{
-	"boot_order": true, // the guest could boot from the network, or from a rescue disc
+	"boot_order":    true, // the guest could boot from the network, or from a rescue disc
+	"serial_number": true, // cloud-init takes the address of its configuration from there
 
 	"backups": false, "cdrom": false, "clone_rate": false, "code_cache": false, "cpus": false, "disk_error": false, "engine": false,
 	"hang_timeout": false, "host_mmu": false, "max_lag": false, "memory": false, "memory_target": false, "mmu": false, "more_networks": false,
 	"network": false, "on_crash": false, "on_divergence": false, "service_port": false, "timeout": false, "uuid": false,
+	"rtc": false, "second_cdrom": false,
 	"cpu_model": false, "groups": false, "guest_agent": false, "host": false, "ignore_msrs": false, "labels": false, "max_delay": false, "spread": false,
 }
 

@@ -36,10 +36,12 @@ var SettingReachesHost = map[string]bool{
 	"kernel": true, "initrd": true, "pins": true,
 
 	"image": false, "firmware": false, "cdrom": false, "disks": false, "network": false, "more_networks": false, "groups": false, // see checkSpec
+	"second_cdrom": false,
 
 	"append": false, "arch": false, "avx512": false, "backups": false, "boot_order": false, "clone_rate": false, "code_cache": false,
 	"cpus": false, "disk_error": false, "disk_sizes": false, "engine": false, "guest_agent": false, "hang_timeout": false, "host": false, "host_mmu": false,
 	"labels": false, "max_lag": false, "memory": false, "memory_target": false, "mmu": false, "on_crash": false, "on_divergence": false,
+	"rtc": false, "serial_number": false,
 	"service_port": false, "spread": false, "terminal": false, "timeout": false, "uuid": false, "cpu_model": false, "max_delay": false,
 }
 
@@ -92,13 +94,13 @@ func (t tenant) checkSpec(v registry.VM, was registry.Spec) error {
 		}
 	}
 	s := v.Spec
-	files := []string{s.Firmware, s.CDROM}
+	files := []string{s.Firmware, s.CDROM, s.SecondCDROM}
 	if image.IsFirmwareKind(s.Firmware) {
 		files = files[1:]
 	}
 	return cmp.Or(
 		each([]string{s.Image}, []string{"", was.Image}, t.checkImage),
-		each(files, []string{"", was.Firmware, was.CDROM}, t.checkFile),
+		each(files, []string{"", was.Firmware, was.CDROM, was.SecondCDROM}, t.checkFile),
 		each(s.Disks, was.Disks, t.checkDisk),
 		each(s.Groups, was.Groups, t.checkGroup),
 		each(specs.NetworksOf(s), specs.NetworksOf(was), t.checkNetwork),
@@ -142,7 +144,7 @@ func (t tenant) checkFile(path string) error {
 // checkDisk allows new replicated disks, and those that only VMs of the scope have or had.
 func (t tenant) checkDisk(disk registry.Disk) error {
 	switch {
-	case disk == registry.EmptyDrive || vmspec.IsNewReplicated(disk):
+	case disk.IsEmpty() || vmspec.IsNewReplicated(disk):
 		return nil
 	case !vmspec.IsReplicated(disk):
 		return t.Refuse("use the disk %.80q, which could hold another VM's data: use replicated disks", disk)

@@ -166,7 +166,7 @@ func (bc *Cache) CacheBootFiles(spec registry.Spec, download func(sum string, pu
 				path := image.ManifestPath(cache.ImageDir(*item.Pin))
 				verified[path], err = os.Stat(path)
 			}
-		case item.kind == kindDisc:
+		case item.kind == kindDisc || item.kind == kindSecondDisc:
 			err = getInto(bc.discCache(), item.String(), *item.Pin, item.name, bc.local.Account.Open)
 		default:
 			err = get(item.String(), *item.Pin, item.name, bc.local.Account.Open)
@@ -271,7 +271,7 @@ func (bc *Cache) sweep(cache image.BootCache, vms []registry.VM) error {
 		}
 		pinned[*p] = true
 		files, _ := cache.Files(p.Image) // none if the manifest is not here yet
-		for _, sum := range slices.AppendSeq([]string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.CDROM, p.Seed}, maps.Values(files)) {
+		for _, sum := range slices.AppendSeq([]string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.CDROM, p.SecondCDROM, p.Seed}, maps.Values(files)) {
 			needed[sum] = true
 		}
 	}
@@ -306,8 +306,10 @@ func (bc *Cache) PinnedSpec(s registry.Spec) registry.Spec {
 	if s.Pins.Image != "" {
 		s.Image = cache.ImageDir(s.Pins.Image)
 	}
-	if s.Pins.CDROM != "" {
-		s.CDROM = bc.discCache().Path(s.Pins.CDROM)
+	for drive, sum := range s.Pins.CDROMs() {
+		if *sum != "" {
+			*s.CDROMs()[drive] = bc.discCache().Path(*sum)
+		}
 	}
 	for path, sum := range map[*string]string{&s.Kernel: s.Pins.Kernel, &s.Initrd: s.Pins.Initrd, &s.Firmware: s.Pins.Firmware} {
 		if sum != "" {

@@ -19,7 +19,6 @@ import (
 	"tandem/image"
 	"tandem/machine/cdrom"
 	"tandem/registry"
-	"tandem/vmspec"
 )
 
 // An ISO image is found, pinned and fetched as a kernel is (pin.go). It has a cache of its own,
@@ -27,8 +26,9 @@ import (
 // the cloud-init seeds of other VMs.
 
 const (
-	kindDisc = "ISO image"
-	discDir  = "discs"
+	kindDisc       = "ISO image"
+	kindSecondDisc = "second ISO image"
+	discDir        = "discs"
 
 	discTime = 30 * time.Minute // that a host may take to hash and copy an image
 )
@@ -38,10 +38,9 @@ func DiscSpec(file, sum string) registry.Spec {
 	return registry.Spec{CDROM: file, Pins: &registry.Pins{CDROM: sum}}
 }
 
-// PinDisc finds the image in a VM's spec on any host, and returns its hash. That is empty if there is no image.
-func (bf *Finder) PinDisc(ctx context.Context, s *registry.Snapshot, spec registry.Spec) (string, error) {
-	file := vmspec.Disc(spec)
-	if file == "" {
+// PinDisc finds what a drive is to hold on any host, and returns its hash. That is empty if there is no image.
+func (bf *Finder) PinDisc(ctx context.Context, s *registry.Snapshot, file string) (string, error) {
+	if file == "" || file == registry.EmptyDrive {
 		return "", nil
 	}
 	f, err := choose(BootItem{kind: kindDisc, name: file}, bf.Survey(ctx, s, bootRequest{CDROM: file, Keep: true}), bf.records.Self())

@@ -63,7 +63,7 @@ func (b BootItem) String() string { return b.kind + " " + b.name }
 // BootItems lists what a spec names.
 func BootItems(s registry.Spec, p *registry.Pins) []BootItem {
 	all := []BootItem{{KindImage, s.Image, &p.Image}, {kindKernel, s.Kernel, &p.Kernel}, {kindInitrd, s.Initrd, &p.Initrd}, {kindFirmware, s.Firmware, &p.Firmware},
-		{kindDisc, vmspec.Disc(s), &p.CDROM}}
+		{kindDisc, vmspec.Disc(s, 0), &p.CDROM}, {kindSecondDisc, vmspec.Disc(s, 1), &p.SecondCDROM}}
 	return slices.DeleteFunc(all, func(b BootItem) bool { return b.name == "" })
 }
 
@@ -74,6 +74,7 @@ type bootRequest struct {
 	Initrd   string         `json:"initrd,omitempty"`
 	Firmware string         `json:"firmware,omitempty"`
 	CDROM    string         `json:"cdrom,omitempty"`
+	Second   string         `json:"second_cdrom,omitempty"`
 	Network  string         `json:"network,omitempty"`
 	Cards    []string       `json:"cards,omitempty"` // all cards, unless Network says everything; older daemons refuse the field
 	Pins     *registry.Pins `json:"pins,omitempty"`
@@ -82,11 +83,12 @@ type bootRequest struct {
 }
 
 func BootRequestOf(s registry.Spec) bootRequest {
-	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: vmspec.Disc(s), Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
+	return bootRequest{Image: s.Image, Kernel: s.Kernel, Initrd: s.Initrd, Firmware: s.Firmware, CDROM: vmspec.Disc(s, 0), Second: vmspec.Disc(s, 1),
+		Network: s.Network, Cards: newerCards(s), Pins: s.Pins}
 }
 
 func (q bootRequest) spec() registry.Spec {
-	return registry.Spec{Image: q.Image, Kernel: q.Kernel, Initrd: q.Initrd, Firmware: q.Firmware, CDROM: q.CDROM, Network: q.Network, Pins: q.Pins}
+	return registry.Spec{Image: q.Image, Kernel: q.Kernel, Initrd: q.Initrd, Firmware: q.Firmware, CDROM: q.CDROM, SecondCDROM: q.Second, Network: q.Network, Pins: q.Pins}
 }
 
 // found is what a host has under one name.
@@ -121,7 +123,7 @@ const surveyTime = 20 * time.Second
 func (bf *Finder) Survey(ctx context.Context, s *registry.Snapshot, q bootRequest) []Finding {
 	hosts := bf.records.VMHosts(s)
 	list, patience := make([]Finding, len(hosts)), surveyTime
-	if q.CDROM != "" {
+	if q.CDROM != "" || q.Second != "" {
 		patience = discTime
 	}
 	var asking sync.WaitGroup
@@ -158,7 +160,7 @@ func (bf *Finder) findHere(q bootRequest) Finding {
 		switch item.kind {
 		case KindImage:
 			find = bf.findImage
-		case kindDisc:
+		case kindDisc, kindSecondDisc:
 			find = bf.findDisc
 		case kindFirmware:
 			find = func(string, bool) (found, error) { return bf.findFirmware(q) }

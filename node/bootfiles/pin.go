@@ -140,7 +140,7 @@ func CheckPins(p *registry.Pins) error {
 	if p == nil {
 		return nil
 	}
-	for _, sum := range []string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.CDROM, p.Seed} {
+	for _, sum := range []string{p.Image, p.Kernel, p.Initrd, p.Firmware, p.CDROM, p.SecondCDROM, p.Seed} {
 		if sum != "" && !image.IsSum(sum) {
 			return fmt.Errorf("pins: %.80q is not a SHA-256 in hex", sum)
 		}

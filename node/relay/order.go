@@ -25,7 +25,7 @@ import (
 // the replica's control socket (package control).
 type Order struct {
 	Name  string // one of orders
-	Slot  int    // of a disk
+	Slot  int    // of a disk; or the number of a CD-ROM drive or a network card
 	Bytes uint64 // of resize and memory; of a snapshot its number
 	Disk  string // of attach and move
 
@@ -38,13 +38,20 @@ const (
 	OrderStopVerifying = "stop-verifying"
 )
 
+// Orders about the link of a network card.
+const (
+	OrderLinkUp   = "link-up"
+	OrderLinkDown = "link-down"
+)
+
 // orders are their names among daemons, and at the control socket.
 var orders = map[string]string{"resize": "disk-resize", "attach": "disk-attach", "detach": "disk-detach", "move": "disk-move", "stay": "disk-stay",
-	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject", OrderVerify: "disk-verify", OrderStopVerifying: "disk-verify-stop"}
+	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject", OrderVerify: "disk-verify", OrderStopVerifying: "disk-verify-stop",
+	OrderLinkUp: "link-up", OrderLinkDown: "link-down"}
 
 func (o Order) Values() url.Values {
-	bytes := strconv.FormatUint(o.Bytes, 10)
-	return url.Values{"slot": {strconv.Itoa(o.Slot)}, "bytes": {bytes}, "number": {bytes}, "disk": {o.Disk}, "prefer": {o.Prefer}}
+	slot, bytes := strconv.Itoa(o.Slot), strconv.FormatUint(o.Bytes, 10)
+	return url.Values{"slot": {slot}, "drive": {slot}, "card": {slot}, "bytes": {bytes}, "number": {bytes}, "disk": {o.Disk}, "prefer": {o.Prefer}}
 }
 
 // Give has the VM's primary do it, and tells who wanted it.
@@ -78,7 +85,9 @@ func (o Order) String() string {
 	case "snapshot":
 		return "snapshot " + snapshot.Name(o.Bytes)
 	case "insert", "eject":
-		return strings.TrimSpace(fmt.Sprintf("CD-ROM drive: %s %.12s", o.Name, o.Disk))
+		return strings.TrimSpace(fmt.Sprintf("CD-ROM drive %d: %s %.12s", o.Slot, o.Name, o.Disk))
+	case OrderLinkUp, OrderLinkDown:
+		return fmt.Sprintf("network card %d: %s", o.Slot, o.Name)
 	case OrderVerify:
 		if o.Host != "" {
 			return "verify the disks, and use the copy on " + o.Host + " where in doubt"

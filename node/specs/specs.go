@@ -47,18 +47,20 @@ func VersionFor(s registry.Spec, common uint32) uint32 {
 	return common
 }
 
-// PutDisc records what a VM's CD-ROM drive holds. Other copies of the record keep their pins.
-func PutDisc(s *registry.Spec, file, sum string) {
-	if s.CDROM = file; s.Pins != nil {
+// PutDisc records what one of a VM's CD-ROM drives holds. Other copies of the record keep their pins.
+func PutDisc(s *registry.Spec, drive int, file, sum string) {
+	if *s.CDROMs()[drive] = file; s.Pins != nil {
 		pins := *s.Pins
-		pins.CDROM, s.Pins = sum, &pins
+		*pins.CDROMs()[drive], s.Pins = sum, &pins
 	}
 }
 
-// DropDisc empties the CD-ROM drive of a spec, if it has one.
+// DropDisc empties the CD-ROM drives of a spec.
 func DropDisc(s *registry.Spec) {
-	if s.CDROM != "" {
-		PutDisc(s, registry.EmptyDrive, "")
+	for drive, file := range s.CDROMs() {
+		if *file != "" {
+			PutDisc(s, drive, registry.EmptyDrive, "")
+		}
 	}
 }
 
@@ -119,7 +121,7 @@ func checkClustered(q nodeapi.CreateRequest) error {
 	case slices.Contains(NetworksOf(s), "user"):
 		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
 	}
-	paths := []string{s.Kernel, s.Initrd, vmspec.Disc(s)}
+	paths := []string{s.Kernel, s.Initrd, vmspec.Disc(s, 0), vmspec.Disc(s, 1)}
 	if !image.IsFirmwareKind(s.Firmware) {
 		paths = append(paths, s.Firmware)
 	}

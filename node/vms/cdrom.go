@@ -3,8 +3,10 @@
 package vms
 
 import (
+	"cmp"
 	"net/http"
 	"path/filepath"
+	"strconv"
 
 	"tandem/api"
 	"tandem/node/bootfiles"
@@ -25,7 +27,7 @@ func (ed *Editor) PutCDROM(r *http.Request) (any, error) {
 	if !filepath.IsAbs(q.File) {
 		return nil, api.Refuse("%.200q is not an absolute path: give the path of an ISO image on one of the hosts", q.File)
 	}
-	return ed.changeDisc(r, s, v, q.File)
+	return ed.changeDisc(r, s, v, q.Drive, q.File)
 }
 
 func (ed *Editor) DeleteCDROM(r *http.Request) (any, error) {
@@ -33,16 +35,22 @@ func (ed *Editor) DeleteCDROM(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ed.changeDisc(r, s, v, registry.EmptyDrive)
+	drive, err := strconv.Atoi(cmp.Or(r.URL.Query().Get("drive"), "0"))
+	if err != nil {
+		return nil, api.Refuse("drive is not a number: give 0 or 1")
+	}
+	return ed.changeDisc(r, s, v, drive, registry.EmptyDrive)
 }
 
 // changeDisc changes the disc in the running VM, and then in its record.
-func (ed *Editor) changeDisc(r *http.Request, s *registry.Snapshot, v registry.VM, file string) (any, error) {
+func (ed *Editor) changeDisc(r *http.Request, s *registry.Snapshot, v registry.VM, drive int, file string) (any, error) {
 	if v.Spec.CDROM == "" {
 		return nil, api.Refuse("%s has no CD-ROM drive: shut it down, and add one with 'tandem set %s --cdrom empty'", v.Name, v.Name)
 	}
-	v.Spec.CDROM = file
-	sum, err := ed.finder.PinDisc(r.Context(), s, v.Spec)
+	if drives := v.Spec.CDROMs(); drive < 0 || drive >= len(drives) || *drives[drive] == "" {
+		return nil, api.Refuse("%s has no CD-ROM drive %d: drive 0 is that of --cdrom, and drive 1 needs --second-cdrom", v.Name, drive)
+	}
+	sum, err := ed.finder.PinDisc(r.Context(), s, file)
 	if err == nil && sum != "" {
 		err = ed.cache.SpreadDisc(r.Context(), s, v.Name, bootfiles.DiscSpec(file, sum))
 	}
@@ -53,7 +61,7 @@ func (ed *Editor) changeDisc(r *http.Request, s *registry.Snapshot, v registry.V
 		return nil, err
 	}
 	if observe.IsThere(observe.InstanceOf(s, v).Primary) {
-		o := relay.Order{Name: "insert", Disk: sum}
+		o := relay.Order{Name: "insert", Slot: drive, Disk: sum}
 		if sum == "" {
 			o.Name = "eject"
 		}
@@ -61,23 +69,28 @@ func (ed *Editor) changeDisc(r *http.Request, s *registry.Snapshot, v registry.V
 			return nil, err
 		}
 	}
-	return ed.records.Rewrite(r.Context(), v.Name, func(s *registry.Spec) { specs.PutDisc(s, file, sum) })
+	return ed.records.Rewrite(r.Context(), v.Name, func(s *registry.Spec) { specs.PutDisc(s, drive, file, sum) })
 }
 
-// setDisc checks what tandem set has done to the CD-ROM drive and the boot order, and pins a new image.
+// setDisc checks what tandem set has done to the CD-ROM drives and the boot order, and pins a new image.
 func (ed *Editor) setDisc(r *http.Request, s *registry.Snapshot, v *registry.VM, was registry.Spec) error {
 	if err := vmspec.CheckWithoutPCFirmware(v.Spec); err != nil && !specs.BootsPCFirmware(v.Spec) {
 		return api.Refuse("%s does not boot through UEFI or BIOS firmware, so it has no CD-ROM drive and no boot order: create the VM with --firmware uefi or bios", v.Name)
 	}
-	if v.Spec.CDROM == was.CDROM {
-		return nil
-	}
-	if vmspec.Disc(v.Spec) != "" {
-		if err := api.Need(r, api.Admin); err != nil { // the guest gets to read a file of a host
+	for drive, file := range v.Spec.CDROMs() {
+		if *file == *was.CDROMs()[drive] {
+			continue
+		}
+		if vmspec.Disc(v.Spec, drive) != "" {
+			if err := api.Need(r, api.Admin); err != nil { // the guest gets to read a file of a host
+				return err
+			}
+		}
+		sum, err := ed.finder.PinDisc(r.Context(), s, *file)
+		if err != nil {
 			return err
 		}
+		specs.PutDisc(&v.Spec, drive, *file, sum)
 	}
-	sum, err := ed.finder.PinDisc(r.Context(), s, v.Spec)
-	specs.PutDisc(&v.Spec, v.Spec.CDROM, sum)
-	return err
+	return nil
 }

@@ -33,7 +33,7 @@ func (cr *Creator) PostClone(r *http.Request) (any, error) {
 		return nil, api.Refuse("the disks of %s are not completely written: wait, or see tandem info %s", old.Name, old.Name)
 	}
 	v := registry.VM{Name: q.Name, Revision: 1, Asked: 1, FT: old.FT, Made: time.Now().UTC(), Spec: old.Spec}
-	v.Spec.UUID = ""
+	v.Spec.UUID, v.Spec.SerialNumber = "", ""
 	if q.FT != nil {
 		v.FT = *q.FT
 	}

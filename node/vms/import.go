@@ -106,7 +106,7 @@ func (cr *Creator) importSnapshot(r *http.Request, body io.Reader) (done nodeapi
 		return done, err
 	}
 	if d != nil && done.VM != in.Header.VM { // Under another name it is another machine.
-		d.Spec.UUID = ""
+		d.Spec.UUID, d.Spec.SerialNumber = "", ""
 	}
 	plan, err := cr.planImport(ctx, s, q, &done, d, in.Header.Disks()) // before the data, to refuse early
 	if err != nil {

@@ -39,7 +39,9 @@ func (ed *Editor) PostPin(r *http.Request) (any, error) {
 	if err := bootfiles.Pin(&v.Spec, findings, ed.records.Self()); err != nil {
 		return nil, api.Refuse("%w", err)
 	}
-	specs.PutDisc(&v.Spec, was.CDROM, cmp.Or(was.Pins, &registry.Pins{}).CDROM)
+	for drive, sum := range cmp.Or(was.Pins, &registry.Pins{}).CDROMs() {
+		specs.PutDisc(&v.Spec, drive, *was.CDROMs()[drive], *sum)
+	}
 	if v.Spec.Arch != was.Arch && (was.Arch != "" || was.Pins != nil) {
 		return nil, api.Refuse("%s is a guest for %s, and these files are for %s: choose an image for the same processor", v.Name, cmp.Or(was.Arch, "riscv64"), cmp.Or(v.Spec.Arch, "riscv64"))
 	}

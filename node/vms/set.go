@@ -62,7 +62,7 @@ func (ed *Editor) changeSpec(r *http.Request, s *registry.Snapshot, v *registry.
 	if q.Settings["labels"] != nil {
 		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
 	}
-	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM {
+	if !slices.Equal(v.Spec.Networks(), was.Networks()) || v.Spec.CDROM != was.CDROM || v.Spec.SecondCDROM != was.SecondCDROM {
 		specs.DropDrives(&v.Spec)
 	}
 	if err := specs.CheckNew(nodeapi.CreateRequest{Name: v.Name, Spec: v.Spec}); err != nil {
