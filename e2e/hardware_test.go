@@ -112,7 +112,7 @@ func TestFirmwareOnAllModels(t *testing.T) {
 	for firmware, disk := range map[string]string{"bios": bios.finish(), "uefi": uefi.finish()} {
 		for _, buses := range [][2]string{{"sata", "nvme"}, {"nvme", "sata"}} {
 			t.Run(firmware+" from "+buses[0], func(t *testing.T) {
-				trialOnly(t, (firmware == "uefi") != (buses[0] == "nvme"))
+				trialOnly(t, firmware != "uefi" || buses[0] != "nvme")
 				log := filepath.Join(t.TempDir(), "log")
 				p := sit(t, "run", "--firmware", firmware, "--memory", "128M", "--network", "user,model=e1000e", "--record", log,
 					"--disk", disk+",bus="+buses[0], "--disk", emptyDisk(t, 1<<20)+",bus="+buses[1])
