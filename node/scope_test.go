@@ -132,7 +132,7 @@ func (b *tenantBed) requestsStayInScope() {
 	} {
 		b.expect(c[0], c[1], http.StatusForbidden, "out-of-scope")
 	}
-	b.expect("POST /vms", createBody("plant-2", `"disks": ["replicated"], "network": "tap:mine,bridge=nowhere0"`), http.StatusOK, "plant-2")
+	b.expect("POST /vms", createBody("plant-2", `"disks": ["replicated", "empty,bus=virtio"], "network": "tap:mine,bridge=nowhere0"`), http.StatusOK, "plant-2")
 	b.expect("POST /vms/plant-1/clone", `{"name": "plant-3"}`, http.StatusOK, "plant-3")
 	b.expect("GET /vms/plant-3/wait?for=filled", "", http.StatusOK, "plant-3")
 	b.expect("PATCH /vms/plant-3", `{"settings": {"labels": ["ssd"]}}`, http.StatusOK, `"labels":["ssd","replicated disks"]`)
