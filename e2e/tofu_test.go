@@ -227,10 +227,13 @@ func (p *project) replaceAndDestroy() {
 
 	p.edit("0 = {}", fmt.Sprintf("0 = { source = %q }", old), "power = false", "delete_disks = true")
 	p.edit(`size = "1536M"`, `size = "1536M", source = "replicated,bus=nvme"`, `source = "replicated" }`, `source = "replicated,bus=sata" }`, "vlan=7", "model=e1000e,link=down")
+	p.add(`rtc = "local"`, `serial_number = "A-1"`)
 	last := p.apply("a VM with a disk that was kept, and other devices", "1 to add")
 	p.check(last.Protected && last.Spec.Disks[1].Bus() == "nvme", "it is protected, and has an NVMe disk")
 	p.edit("1 = {", "3 = { size = \"8M\", source = \"replicated,bus=sata\" }\n1 = {")
 	p.check(p.apply("a disk in a SATA drive", inPlace).Spec.Sizes[3] == 8<<20, "it is attached")
+	p.edit("link=down", "link=up")
+	p.check(!strings.Contains(p.apply("a link comes up", inPlace).Spec.Networks()[1], "link=down"), "the link is up")
 	p.tofu("tofu destroy", 0, "will be DELETED")
 	p.until("the disk is deleted", time.Minute, func() bool { return !has(last.Spec.Disks[0].Address()) })
 }

@@ -6,11 +6,14 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
+	"tandem/host/site"
+	"tandem/nodeapi"
 	"tandem/vmspec"
 )
 
@@ -42,7 +45,30 @@ func (c change) replacing() []string {
 
 // live reports whether a route of its own changes the setting while the VM runs.
 func (c change) live(s setting) bool {
-	return s.JSON == "memory_target" || s.JSON == "cdrom" && c.from.spec.CDROM != "" && c.to.spec.CDROM != ""
+	from, to := c.from.spec, c.to.spec
+	switch s.JSON {
+	case "cdrom":
+		return from.CDROM != "" && to.CDROM != ""
+	case "second_cdrom":
+		return from.SecondCDROM != "" && to.SecondCDROM != ""
+	case "network":
+		return known(c.to.values[s.name]) && slices.EqualFunc(vmspec.Cards(from), vmspec.Cards(to), func(a, b site.Card) bool {
+			a.Down = b.Down
+			return a == b
+		})
+	}
+	return s.JSON == "memory_target"
+}
+
+// changedLinks lists the cards whose links go down or come up.
+func (c change) changedLinks() (links []nodeapi.LinkRequest) {
+	was := vmspec.Cards(c.from.spec)
+	for i, card := range vmspec.Cards(c.to.spec) {
+		if i < len(was) && card.Down != was[i].Down {
+			links = append(links, nodeapi.LinkRequest{Card: i, Down: card.Down})
+		}
+	}
+	return links
 }
 
 // needsOff lists the changed settings that the daemon refuses while the VM runs.
@@ -122,6 +148,11 @@ func (c change) explain(diags *diag.Diagnostics) {
 		diags.AddError(name+" must be off for this change", "tandem can change "+off+" only while the VM is off: set allow_restart = true, or power = false.")
 	case c.keepsRunning() && later != "":
 		diags.AddWarning(name+" keeps running as it is", "The change of "+later+" takes effect at its next start. With allow_restart = true it would be restarted now.")
+	}
+	for _, card := range c.changedLinks() {
+		if card.Down && c.keepsRunning() {
+			diags.AddWarning(fmt.Sprintf("The link of card %d of %s will be taken down", card.Card, name), "To the guest this looks like a pulled cable.")
+		}
 	}
 	if !c.disksKnown() && len(c.from.disks) > 0 {
 		diags.AddError("The disks of "+name+" are not known yet", "The plan could not say what happens to them: first apply what they depend on, with -target.")

@@ -127,7 +127,11 @@ func (s setting) differs(a, b registry.Spec) bool {
 
 // effective returns a spec in which equal settings are written alike.
 func effective(spec registry.Spec) registry.Spec {
-	spec.SetNetworks(spec.Networks())
+	var cards []string
+	for _, card := range vmspec.Cards(spec) {
+		cards = append(cards, card.String())
+	}
+	spec.SetNetworks(cards)
 	spec.Labels = spec.OperatorLabels()
 	return vmspec.WithDefaults(spec)
 }

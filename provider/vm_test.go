@@ -192,11 +192,13 @@ func TestRefusedChangeLeavesVMRunning(t *testing.T) {
 	}
 }
 
-// The disc of a running VM is changed through its own route, without a restart.
-func TestDiscChangesWhileRunning(t *testing.T) {
+// The discs and links of a running VM are changed through their own routes, without a restart.
+func TestDiscsAndLinksChangeWhileRunning(t *testing.T) {
 	d := &daemon{answer: func(string) (any, error) { return nodeapi.VMInfo{}, nil }}
-	text := d.apply(t, object(t, baseState, `"cdrom": "empty"`), object(t, baseConfig, `"cdrom": "/disc.iso"`))
-	if want := []string{`PUT /v1/vms/db/cdrom {"file":"/disc.iso"}`}; !slices.Equal(d.changes, want) || text != "" {
+	text := d.apply(t, object(t, baseState, `"cdrom": "empty", "second_cdrom": "/old.iso", "networks": ["tap:a,vlan=7"]`),
+		object(t, baseConfig, `"cdrom": "/disc.iso", "second_cdrom": "empty", "networks": ["tap:a,link=down,vlan=7"]`))
+	want := []string{`PUT /v1/vms/db/cdrom {"file":"/disc.iso"}`, "DELETE /v1/vms/db/cdrom", `PUT /v1/vms/db/link {"down":true}`}
+	if !slices.Equal(d.changes, want) || text != "" {
 		t.Errorf("the requests are %q, and the provider says %q", d.changes, text)
 	}
 }

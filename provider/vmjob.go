@@ -185,12 +185,17 @@ func (j vmJob) changeSettings(ctx context.Context, c change) error {
 
 // changeLive changes the settings that have routes of their own.
 func (j vmJob) changeLive(ctx context.Context, c change) (err error) {
-	switch disc := j.spec.CDROM; {
-	case disc == c.from.spec.CDROM:
-	case disc == registry.EmptyDrive:
-		err = j.client.EjectDisc(ctx, j.name, 0)
-	default:
-		err = j.client.InsertDisc(ctx, j.name, nodeapi.InsertRequest{File: disc})
+	for drive, disc := range j.spec.CDROMs() {
+		switch *disc {
+		case *c.from.spec.CDROMs()[drive]:
+		case registry.EmptyDrive:
+			err = errors.Join(err, j.client.EjectDisc(ctx, j.name, drive))
+		default:
+			err = errors.Join(err, j.client.InsertDisc(ctx, j.name, nodeapi.InsertRequest{File: *disc, Drive: drive}))
+		}
+	}
+	for _, link := range c.changedLinks() {
+		err = errors.Join(err, j.client.SetLink(ctx, j.name, link))
 	}
 	if err != nil || j.spec.Target == c.from.spec.Target || j.spec.Target == 0 {
 		return err
