@@ -199,6 +199,24 @@ func TestKVMBoots(t *testing.T) {
 	}
 }
 
+// Linux on KVM boots from an NVMe disk, verifies a SATA disk, and gets an address through an e1000e card.
+func TestKVMModels(t *testing.T) {
+	skipTrial(t)
+	bed, dir := newTestBed(t), hardwareGuest(t).Image.Dir
+	if bed.image(dir, filepath.Base(dir)); !bed.hasKVM() {
+		return
+	}
+	dir = copyImage(t, dir)
+	c := start(t, "run", "--kernel", filepath.Join(dir, "kernel"), "--initrd", filepath.Join(dir, "initrd"), "--engine", "kvm", "--cpus", "2",
+		"--append", "console=ttyS0 quiet rw root="+diskNames["nvme"], "--disk", image.DiskPath(dir)+",bus=nvme", "--disk", emptyDisk(t, 8<<20)+",bus=sata",
+		"--network", "user,model=e1000e")
+	c.expect(ready)
+	c.succeeds("until ip route | grep -q default; do sleep 1; done; busybox ping -c 1 -W 30 10.77.0.1")
+	for _, file := range []string{"/var/tmp/v", diskNames["sata"]} {
+		c.succeeds(fioVerify + "--size=4m --filename=" + file)
+	}
+}
+
 func TestKVMScreen(t *testing.T) {
 	skipTrial(t)
 	bed := newTestBed(t)
