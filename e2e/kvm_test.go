@@ -167,7 +167,7 @@ func TestKVMMoves(t *testing.T) {
 	}
 	ports, err := child.FreeAddrs(1)
 	p.must(err)
-	start(t, "run", "--snapshot", snapshot, "--disk", filepath.Join(t.TempDir(), "disk"), "--forward", fmt.Sprint(ports[0], ":", redisPort))
+	start(t, "run", "--engine", "kvm", "--snapshot", snapshot, "--disk", filepath.Join(t.TempDir(), "disk"), "--forward", fmt.Sprint(ports[0], ":", redisPort))
 	if v, err := database(t, ports[0]).swap("w1", "x"); err != nil || !strings.HasPrefix(v, "v") {
 		t.Errorf("the resumed guest has the value %q, %v", v, err)
 	}
