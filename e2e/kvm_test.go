@@ -92,6 +92,26 @@ func TestKVMFailover(t *testing.T) {
 	p.end()
 }
 
+// TestMeasureKVMPause prints the pause of the checkpoints for a lone client. With TANDEM_TEST_BED=icount, a nanosecond is an instruction.
+func TestMeasureKVMPause(t *testing.T) {
+	skipTrial(t)
+	if !newTestBed(t).hasKVM() {
+		return
+	}
+	p := newKVMTroop(t, false)
+	p.grow(2)
+	for range 3 {
+		_, before := p.settled()
+		writes := p.done()
+		p.await("20 writes", func() bool { return p.done() >= writes+20 })
+		_, after := p.settled()
+		was, is := before.Checkpoints, after.Checkpoints
+		n := is.Count - was.Count
+		t.Logf("%d checkpoints: each has a pause of %.0f ns, %d compared and %d changed pages, and %d bytes",
+			n, 1e9*(is.Paused-was.Paused)/float64(n), (is.Compared-was.Compared)/n, (is.Changed-was.Changed)/n, (is.Bytes-was.Bytes)/n)
+	}
+}
+
 func skipTrial(t *testing.T) {
 	t.Helper()
 	if os.Getenv("TANDEM_CHAOS") == "" {
