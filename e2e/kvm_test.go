@@ -204,6 +204,9 @@ func TestKVMBoots(t *testing.T) {
 				bed.firmware(firmware)
 				args = []string{"--firmware", firmware, "--disk", bed.file("boot.raw", func() string { return build(t, root) }), "--disk", image.DiskPath(root)}
 			}
+			if firmware == "uefi" && !inTestBed() { // QEMU aborts if OVMF writes CR8 while its next timer interrupt waits
+				t.Setenv(bedVariable, "icount")
+			}
 			if !bed.hasKVM() {
 				return
 			}

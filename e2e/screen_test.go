@@ -112,6 +112,7 @@ func typesOnScreen(t *testing.T, flags ...string) {
 	dir := typewriter(t)
 	vm := exec.CommandContext(t.Context(), binary(t), append([]string{"run", "--firmware", "bios", "--memory", "64M", "--network", "none",
 		"--disk", filepath.Join(dir, "disk.raw")}, flags...)...)
+	stdout, _ := vm.StdoutPipe()
 	stderr, _ := vm.StderrPipe()
 	if err := vm.Start(); err != nil {
 		t.Fatal(err)
@@ -124,6 +125,9 @@ func typesOnScreen(t *testing.T, flags ...string) {
 	}
 	if name == "" {
 		t.Fatal("tandem run has not said how to see its screen")
+	}
+	if _, err := bufio.NewReader(stdout).ReadString('>'); err != nil { // the firmware's cursor has the same shape
+		t.Fatal(err)
 	}
 	v := view(t, filepath.Join(dir, "vnc"), name)
 	sees(t, v, "0")
