@@ -21,6 +21,7 @@ import (
 
 	"tandem/bench/engines"
 	"tandem/bench/stage"
+	"tandem/cluster"
 	"tandem/host/child"
 	"tandem/host/control"
 	"tandem/image"
@@ -267,14 +268,18 @@ func TestKVMCluster(t *testing.T) {
 	l.ask("n1", "set", "web", "--engine", "kvm")
 	l.ask("n1", "start", "web")
 	var vm nodeapi.VMInfo
-	protected := func(host string) {
-		l.until("protected", bootTime, func() bool { time.Sleep(2 * time.Second); vm = l.vm(host, "web"); return vm.Protected })
+	hasBackup := func(host, without string) {
+		l.until("a protected backup", bootTime, func() bool {
+			time.Sleep(15 * time.Second) // a command keeps the test bed busy for seconds
+			vm = l.vm(host, "web")
+			return vm.Backup != nil && vm.Backup.State == cluster.Protected.String() && vm.Primary.Node != without
+		})
 	}
-	protected("n1")
+	hasBackup("n1", "")
 	primary, backup := vm.Primary.Node, vm.Backup.Node
 	l.confined(primary, "web")
-	for _, refused := range [][]string{{"record", "web", l.path("web.log")}, {"set", "web", "--engine", "jit"}} {
-		if _, diag, code := l.try(primary, refused...); code == 0 || !strings.Contains(strings.ToLower(diag), "kvm") {
+	for why, refused := range map[string][]string{"KVM": {"record", "web", "--out", l.path("web.log")}, "while the VM is off": {"set", "web", "--engine", "jit"}} {
+		if _, diag, code := l.try(primary, refused...); code != 1 || !strings.Contains(diag, why) {
 			t.Errorf("tandem %v: exit code %d: %s", refused, code, diag)
 		}
 	}
@@ -286,9 +291,8 @@ func TestKVMCluster(t *testing.T) {
 	if v, err := db.swap("key", "after"); v != "before" || err != nil {
 		l.fatalf("the value on the same connection is %q, %v", v, err)
 	}
-	l.until("the cluster has noticed", patience, func() bool { vm = l.vm(backup, "web"); return vm.Primary != nil && vm.Primary.Node == backup })
-	protected(backup)
-	t.Log(l.ask(backup, "info", "web"))
+	t.Log("the connection has survived")
+	hasBackup(backup, primary)
 }
 
 // tandem bench has a figure for each engine and load. In the test bed they mean nothing.
