@@ -33,6 +33,9 @@ type Config struct {
 	Batch      int  // bytes at which they no longer wait
 	AckEvery   Time // between acknowledgements that only report execution
 
+	// LongGroups is for a log of checkpoints. The start of a group is of no use to a backup, so it is sent in no hurry.
+	LongGroups bool
+
 	LogBuffer    int // bytes of entries that wait for the backup, on each side
 	OutputBuffer int // bytes of outputs held
 

@@ -33,7 +33,7 @@ func (p *Primary) write(now Time, e event.Entry, to *Follower) {
 func (p *Primary) mayWait(now Time, e event.Entry) Time {
 	in := e.Input
 	switch _, control := urgentControl(in); {
-	case p.backups == 0 || !e.GoLive || tellsTime(in) && now >= p.hurry:
+	case p.backups == 0 || p.cfg.LongGroups && !e.GoLive || tellsTime(in) && now >= p.hurry:
 		return p.cfg.ClockAfter
 	case control || in.Kind() == event.KindCheckpoint || now < p.hurry:
 		return 0
@@ -73,7 +73,7 @@ func (p *Primary) pump(now Time) {
 	j := p.log
 	due := false
 	if j != nil && j.waiting() > 0 {
-		held := len(p.out.queue) > 0 && p.out.mark > j.flushed.group && j.last.group > j.flushed.group && p.backups > 0
+		held := len(p.out.queue) > 0 && p.out.mark > j.flushed.group && (!p.cfg.LongGroups || j.last.group > j.flushed.group) && p.backups > 0
 		if due = held || j.waiting() >= p.cfg.Batch || now >= j.by; due {
 			j.flush(now)
 		}

@@ -73,7 +73,7 @@ func (r *Replica) prepare(m *machine.Machine) (err error) {
 
 // WithCheckpoints returns the Config for a VM that has checkpoints.
 func (c Config) WithCheckpoints(when checkpoint.Config) Config {
-	c.Checkpoints, c.FT.LogBuffer = when, checkpoint.LogBuffer
+	c.Checkpoints, c.FT.LogBuffer, c.FT.LongGroups = when, checkpoint.LogBuffer, true
 	return c
 }
 
