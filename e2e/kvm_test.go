@@ -76,8 +76,8 @@ func (p kvmTroop) end() {
 }
 
 // A guest with two vCPUs gets a backup while a client writes, and loses its primary. The client notices nothing.
+// It is not parallel, because the test bed needs most of a processor to keep its deadlines.
 func TestKVMFailover(t *testing.T) {
-	t.Parallel()
 	if !newTestBed(t).hasKVM() {
 		return
 	}
