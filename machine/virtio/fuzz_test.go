@@ -294,7 +294,7 @@ func TestDevicesSurvive(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for kind, k := range kinds {
 		outputs, failed := 0, 0
-		for range 100 {
+		for range 100 * max(1, len(k.queues)/2) { // an attack is spread over the queues
 			input := make([]byte, 100+r.IntN(900))
 			for i := range input {
 				input[i] = byte(r.Uint32())
