@@ -263,7 +263,10 @@ healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_MINUTES=$(MINUTES) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestHealthyLoad ./e2e/
 
 # Without hardware virtualization these run in a test bed: see e2e/testbed_test.go.
-.PHONY: kvm-chaos kvm-trial
+.PHONY: kvm-chaos kvm-trial bench-kvm-pause
+bench-kvm-pause: build ## the pause of a checkpoint on KVM; in the test bed, a nanosecond is an instruction
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 TANDEM_TEST_BED=icount $(GO) test -tags e2e -count=1 -timeout 1h -v -run TestMeasureKVMPause ./e2e/
+
 kvm-chaos: N = 30
 kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memory and disks stay equal
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestKVMChaos ./e2e/

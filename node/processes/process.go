@@ -124,7 +124,7 @@ func peerOf(path string) int {
 		return 0
 	}
 	pid := 0
-	raw.Control(func(fd uintptr) {
+	_ = raw.Control(func(fd uintptr) {
 		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			pid = int(cred.Pid)
 		}
@@ -308,7 +308,7 @@ func (p *process) run(tb *Table, spec registry.Spec, more []string) error {
 	p.client = control.NewClient(p.file("control.sock"))
 	tb.mu.Unlock()
 	go func() { // the parent takes its exit status, or it stays a zombie
-		cmd.Wait()
+		_ = cmd.Wait()
 		tb.local.Kick()
 	}()
 	return local.SaveJSON(p.note(processFile), p)
@@ -359,7 +359,7 @@ func (tb *Table) CarryEvents(ctx context.Context, c *etcd.Client) {
 		if err != nil {
 			continue
 		}
-		f.Seek(p.offset, 0)
+		_, _ = f.Seek(p.offset, 0)
 		in := bufio.NewReader(io.LimitReader(f, maxEvents))
 		before := p.offset
 		for range 50 { // the rest next time
@@ -382,7 +382,7 @@ func (tb *Table) CarryEvents(ctx context.Context, c *etcd.Client) {
 		}
 		f.Close()
 		if p.offset != before {
-			os.WriteFile(p.note(offsetFile), strconv.AppendInt(nil, p.offset, 10), 0o600)
+			_ = os.WriteFile(p.note(offsetFile), strconv.AppendInt(nil, p.offset, 10), 0o600)
 		}
 	}
 }
