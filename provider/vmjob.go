@@ -260,7 +260,7 @@ func (j vmJob) destroy(ctx context.Context) error {
 	return j.wait(ctx, nodeapi.UntilGone, j.waitTimeout)
 }
 
-// shutDown presses the power button, and cuts the power if the guest has not ended in time.
+// shutDown asks the guest to power off, and cuts the power if it has not ended in time.
 func (j vmJob) shutDown(ctx context.Context) error {
 	is, err := j.client.VM(ctx, j.name)
 	if err != nil || is.Deleted {
