@@ -72,7 +72,7 @@ lint: ## golangci-lint on what is new since LINT_SINCE, tests too
 	@if ! git cat-file -e '$(LINT_SINCE)^{commit}' 2>/dev/null; then \
 		echo "NOT DONE: make lint. This clone has no commit $(LINT_SINCE), so nobody knows what is new"; exit 0; fi; \
 	{ $(GO) version -m $(LINTER) 2>/dev/null | grep -qF '$(GOLANGCI_SUM)' || GOBIN=$(dir $(LINTER)) $(GO) install $(GOLANGCI); } && \
-		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/riscv/jit/... ./host/...
+		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/jit/... ./machine/riscv/jit/... ./host/...
 
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.9.0
 VULNDB ?= https://vuln.go.dev

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/host/codemem"
+	. "tandem/machine/jit/arm64"
 )
 
 // The fixed registers, as translated code names them.
