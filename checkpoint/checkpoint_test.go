@@ -98,6 +98,26 @@ func TestStandbyFollows(t *testing.T) {
 	}
 }
 
+// A second backup gets a page as it is for a moment between two checkpoints, which both have the same content for it.
+func TestCloneWithLatePage(t *testing.T) {
+	p := newPair(t, machinetest.Config(t, 1))
+	store := func(m *machine.Machine, value byte) {
+		last := m.RAM().Pages() - 1
+		m.RAM().Touch(uint64(last)<<mem.PageShift, 1)
+		m.RAM().Page(last)[100] = value
+	}
+	store(p.m, 1)
+	p.must(errors.Join(p.BeginClone(), p.FreezeClone()))
+	p.standby = p.clone()
+	store(p.standby.m, 2)
+	store(p.m, 1)
+	p.EndClone()
+	p.round()
+	if p.must(p.err); p.m.HashAll() != p.standby.m.HashAll() {
+		t.Error("the first checkpoint has not corrected the page")
+	}
+}
+
 func TestSweepFindsMissedPage(t *testing.T) {
 	p := newPair(t, machinetest.Config(t, 1))
 	ram := p.m.RAM()

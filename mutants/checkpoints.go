@@ -14,7 +14,7 @@ var ofCheckpoints = []mutant{
 		"if r.Collect(); r.pages == nil {", "if r.pages == nil {", "./sim/vopr", "TestCheckpoints", ""},
 	{"checkpoints: a new backup gets changes to pages that it never had", "checkpoint/recorder.go",
 		"	r.pages, r.lastState, r.cloning = newPageEncoder(r.m.RAM(), r.m.Config().Harts), nil, true\n",
-		"	if r.lastState, r.cloning = nil, true; r.pages == nil {\n		r.pages = newPageEncoder(r.m.RAM(), 1)\n	}\n", "./sim/vopr", "TestCheckpoints", ""},
+		"	if r.lastState, r.cloning = nil, true; r.pages == nil {\n		r.pages = newPageEncoder(r.m.RAM(), 1)\n	}\n", "./checkpoint", "TestCloneWithLatePage", ""},
 	{"checkpoints: the cache outlives a reset", "checkpoint/recorder.go",
 		"r.pages.cache.Forget(written)", "r.pages.cache.Forget(written[:0])", "./checkpoint", "TestStandbyFollows", ""},
 	{"checkpoints: nothing bounds their size", "checkpoint/recorder.go",
