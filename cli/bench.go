@@ -67,13 +67,14 @@ func checkBench(o *engines.Options, chosen bool) error {
 			return usageError{fmt.Errorf("--engine %s: choose jit or kvm", e)}
 		}
 	}
+	if err := vmspec.CheckMaxDelay(o.MaxDelay.String()); err != nil {
+		return usageError{fmt.Errorf("--max-delay %v: %w", o.MaxDelay, err)}
+	}
 	switch {
 	case o.CPUs < 1 || o.CPUs > machine.MaxNativeCPUs:
 		return usageError{fmt.Errorf("--cpus %d: give a number from 1 to %d", o.CPUs, machine.MaxNativeCPUs)}
 	case o.Duration < 10*time.Millisecond || o.Duration > time.Minute:
 		return usageError{fmt.Errorf("--duration %v: give a time from 10ms to 1m", o.Duration)}
-	case o.MaxDelay < 0 || o.MaxDelay > time.Second:
-		return usageError{fmt.Errorf("--max-delay %v: give a time up to 1s", o.MaxDelay)}
 	case runtime.GOARCH != "amd64":
 		return errors.New("the benchmark compares an x86-64 guest with its host: run it on an x86-64 host")
 	case !slices.Contains(o.Engines, vmspec.EngineKVM):

@@ -34,8 +34,11 @@ func checkCPUModel(s *registry.Spec) error {
 	return err
 }
 
-func checkMaxDelay(s *registry.Spec) error {
-	if d, err := time.ParseDuration(s.MaxDelay); err != nil || d < 0 || d > time.Second {
+func checkMaxDelay(s *registry.Spec) error { return CheckMaxDelay(s.MaxDelay) }
+
+// CheckMaxDelay checks a value of --max-delay.
+func CheckMaxDelay(text string) error {
+	if d, err := time.ParseDuration(text); err != nil || d < 0 || d > time.Second {
 		return errors.New("choose 0s to 1s, such as 5ms")
 	}
 	return nil

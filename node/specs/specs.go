@@ -4,6 +4,7 @@
 package specs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -110,16 +111,15 @@ func checkClustered(q nodeapi.CreateRequest) error {
 		return fmt.Errorf("%q is not a valid VM name: use at most 63 letters, digits, '-', '_' and '.'", q.Name)
 	case s.Image == "" && s.Kernel == "" && s.Firmware == "":
 		return errors.New("nothing to boot: give an image, a kernel or firmware")
-	case CheckEngine(s) != nil:
-		return CheckEngine(s)
 	case s.AVX512 && s.Arch != "" && s.Arch != string(image.AMD64):
 		return fmt.Errorf("--avx512 is only for amd64 guests, and this guest is for %s: leave out the flag", s.Arch)
 	case len(s.MoreNetworks) > 0 && s.Network == "":
 		return errors.New("more_networks lists the cards after the first: give the first one as network")
-	case CheckHardware(s) != nil:
-		return CheckHardware(s)
 	case slices.Contains(NetworksOf(s), "user"):
 		return errors.New("--network user would not survive a failover: give a cluster's VM switch:ADDRESS, tap:NAME or none")
+	}
+	if err := cmp.Or(CheckEngine(s), CheckHardware(s)); err != nil {
+		return err
 	}
 	paths := []string{s.Kernel, s.Initrd, vmspec.Disc(s, 0), vmspec.Disc(s, 1)}
 	if !image.IsFirmwareKind(s.Firmware) {
