@@ -5,8 +5,12 @@ package devicetest
 
 import (
 	"bytes"
+	"reflect"
 	"slices"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"tandem/machine/bus"
 	"tandem/machine/event"
@@ -96,17 +100,22 @@ func (g *Guest) Put(pairs ...uint64) {
 	}
 }
 
-// MoveTo replaces the device by a new one that gets its state, as after a failover.
-func (g *Guest) MoveTo(twin Device) {
+// MoveTo replaces the device by a new one that gets its state, as after a failover. The two must then have equal
+// fields, apart from their links to other objects and the fields that are named as unsaved.
+func (g *Guest) MoveTo(twin Device, unsaved ...string) {
 	g.T.Helper()
-	var saved, again bytes.Buffer
+	var saved bytes.Buffer
 	g.device.State(state.Saver(&saved))
 	loader := state.Loader(bytes.NewReader(saved.Bytes()))
 	twin.Connect(g)
 	twin.State(loader)
-	twin.State(state.Saver(&again))
-	if loader.Err() != nil || !bytes.Equal(saved.Bytes(), again.Bytes()) {
-		g.T.Fatalf("the restored device differs; its error is %v", loader.Err())
+	ignored := func(p cmp.Path) bool {
+		f, ok := p.Last().(cmp.StructField)
+		return ok && (f.Type().Kind() == reflect.Interface || f.Type().Kind() == reflect.Func || slices.Contains(unsaved, f.Name()))
+	}
+	diff := cmp.Diff(g.device, twin, cmp.Exporter(func(reflect.Type) bool { return true }), cmp.FilterPath(ignored, cmp.Ignore()), cmpopts.EquateEmpty())
+	if loader.Err() != nil || diff != "" {
+		g.T.Fatalf("the restored device has the error %v, and these differences:\n%s", loader.Err(), diff)
 	}
 	g.device = twin
 }

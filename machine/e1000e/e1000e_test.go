@@ -44,7 +44,7 @@ func newRig(t *testing.T, receive uint64) *rig {
 
 func (r *rig) restore() {
 	r.Device = New(slot, r.Guest, r.Emit, mac)
-	r.MoveTo(r.Device)
+	r.MoveTo(r.Device, "arena", "descriptors", "received", "scratch")
 }
 
 func (r *rig) arrive(frames ...[]byte) {

@@ -50,7 +50,7 @@ func (r *rig) enable() {
 
 func (r *rig) restore() {
 	r.Device = newDevice(r.Guest)
-	r.MoveTo(r.Device)
+	r.MoveTo(r.Device, "entry", "list")
 }
 
 // submit sends a command for namespace 1, with the words from 10 on.
