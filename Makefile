@@ -272,7 +272,7 @@ kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memo
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=$(N) $(GO) test -tags e2e -count=1 -timeout 24h -v -run TestKVMChaos ./e2e/
 
 kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root
-	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 $(GO) test -tags e2e -count=1 -timeout 24h -v -run 'TestKVM(Boots|Screen|Models|Moves|Cluster|Bench)' ./e2e/
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_CHAOS=1 $(GO) test -tags e2e -count=1 -timeout 24h -v -run 'TestKVM(Boots|Processor|Screen|Models|Moves|Cluster|Bench)' ./e2e/
 
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir

@@ -56,7 +56,7 @@ func TestEverySettingReachesTheReplica(t *testing.T) {
 		}
 		t.Run(setting.Flag, func(t *testing.T) {
 			if setting.Flag == "cpu-model" || setting.Flag == "max-delay" {
-				t.Skip("it needs KVM: see TestKVMMoves and TestKVMCluster")
+				t.Skip("it needs KVM: see TestKVMProcessor and TestKVMMoves")
 			}
 			if samples[setting.Flag] == "" {
 				t.Fatal("it has no sample")

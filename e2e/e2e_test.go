@@ -117,7 +117,13 @@ type console struct {
 
 func start(t *testing.T, args ...string) *console {
 	t.Helper()
-	c := &console{t: t, cmd: exec.Command(binary(t), args...), lines: make(chan string, 10_000)}
+	return startCommand(t, exec.Command(binary(t), args...))
+}
+
+// startCommand reads the standard output of any command as a console.
+func startCommand(t *testing.T, cmd *exec.Cmd) *console {
+	t.Helper()
+	c := &console{t: t, cmd: cmd, lines: make(chan string, 10_000)}
 	var err error
 	if c.in, err = c.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)

@@ -24,6 +24,7 @@ import (
 	"tandem/cluster"
 	"tandem/host/child"
 	"tandem/host/control"
+	"tandem/host/kvm"
 	"tandem/image"
 	"tandem/nodeapi"
 )
@@ -239,6 +240,52 @@ func TestKVMModels(t *testing.T) {
 	for _, file := range []string{"/var/tmp/v", diskNames["sata"]} {
 		c.succeeds(fioVerify + "--size=4m --filename=" + file)
 	}
+}
+
+// A boot sector sees the features of --cpu-model. An MSR that its vCPU lacks is reported, and --ignore-msrs makes it read as zero.
+func TestKVMProcessor(t *testing.T) {
+	skipTrial(t)
+	bed := newTestBed(t)
+	if bed.firmware("bios"); !bed.hasKVM() {
+		return
+	}
+	host, err := kvm.Probe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	older, foreign := host.Model, host.Model
+	older.Features[0] &^= 1 << 25
+	copy(foreign.Vendor[:], "CentaurHauls")
+	run := []string{"run", "--engine", "kvm", "--firmware", "bios", "--memory", "64M", "--disk"}
+
+	c := startCommand(t, exec.CommandContext(t.Context(), "sh", slices.Concat([]string{"-c", `exec "$@" 2>&1`, "sh", binary(t)}, run, []string{processorProbe(t)})...))
+	c.expect("aes=1")
+	c.expect("MSR 0x12345678, which its vCPUs lack: it gets #GP")
+	_ = c.cmd.Process.Kill() // the BIOS returns to the instruction, which faults for ever
+	c = start(t, append(run, processorProbe(t), "--cpu-model", older.String(), "--ignore-msrs")...)
+	c.expect("aes=0")
+	c.expect("msr=0")
+	if _, diag, code := tandem(t, append(run, processorProbe(t), "--cpu-model", foreign.String())...); code != 1 || !strings.Contains(diag, "a processor from CentaurHauls") {
+		t.Errorf("a model of another vendor: exit code %d: %s", code, diag)
+	}
+}
+
+// processorProbe writes a disk whose boot sector prints CPUID's bit for AES, and then the value of MSR 0x12345678.
+func processorProbe(t *testing.T) string {
+	t.Helper()
+	printCL := func(label string) string {
+		code := "\xba\xf8\x03" // mov dx, 0x3f8
+		for _, c := range label {
+			code += "\xb0" + string(c) + "\xee" // mov al, c; out dx, al
+		}
+		return code + "\x88\xc8\x04\x30\xee\xb0\n\xee" // mov al, cl; add al, '0'; out dx, al; and a newline
+	}
+	code := "\x66\xb8\x01\x00\x00\x00\x0f\xa2" + // mov eax, 1; cpuid
+		"\x66\xc1\xe9\x19\x80\xe1\x01" + printCL("aes=") + // shr ecx, 25; and cl, 1
+		"\x66\xb9\x78\x56\x34\x12\x0f\x32" + // mov ecx, 0x12345678; rdmsr
+		"\x88\xc1" + printCL("msr=") + // mov cl, al
+		"\xf4\xeb\xfd" // hlt, for ever
+	return filepath.Join(bootSectorDisk(t, []byte(code)), "disk.raw")
 }
 
 func TestKVMScreen(t *testing.T) {

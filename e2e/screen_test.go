@@ -27,8 +27,7 @@ import (
 // typewriter returns a directory with a disk, whose boot sector clears the screen and then prints
 // ">" and every character that is typed.
 func typewriter(t *testing.T) string {
-	disk := make([]byte, 1<<20)
-	copy(disk, []byte{
+	return bootSectorDisk(t, []byte{
 		0xb8, 0x03, 0x00, 0xcd, 0x10, // text mode
 		0xb4, 0x01, 0xb9, 0x00, 0x20, 0xcd, 0x10, // no cursor
 		0xb0, '>',
@@ -36,6 +35,13 @@ func typewriter(t *testing.T) string {
 		0xb4, 0x00, 0xcd, 0x16, // wait for a key
 		0xeb, 0xf4, // back to printing
 	})
+}
+
+// bootSectorDisk returns a directory with disk.raw, whose boot sector has the code.
+func bootSectorDisk(t *testing.T, code []byte) string {
+	t.Helper()
+	disk := make([]byte, 1<<20)
+	copy(disk, code)
 	copy(disk[510:], []byte{0x55, 0xaa})
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "disk.raw"), disk, 0o644); err != nil {

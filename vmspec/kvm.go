@@ -21,8 +21,6 @@ func checkKVM(s registry.Spec) error {
 		return fmt.Errorf("--cpus %d: a VM on KVM has at most %d vCPUs", s.CPUs, machine.MaxNativeCPUs)
 	case s.AVX512:
 		return errors.New("--avx512 is for the emulated engines: leave it out, because a VM on KVM has AVX-512 if all its hosts have it")
-	case s.IgnoreMSRs:
-		return errors.New("--ignore-msrs is for the emulated engines: leave it out, and set the parameter ignore_msrs of the kernel module kvm on all hosts")
 	case slices.ContainsFunc(s.Disks, func(d registry.Disk) bool { return slices.Contains(d.Options(), "reads=backup") }):
 		return errors.New("reads=backup needs a backup that executes the guest, and one on KVM does not: leave out the option, or use --engine jit")
 	}

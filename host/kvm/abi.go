@@ -194,6 +194,8 @@ const (
 	exitShutdown = 8
 	exitInternal = 17
 	exitEndOfIRQ = 26
+	exitReadMSR  = 29
+	exitWriteMSR = 30
 	exitRingFull = 31
 )
 

@@ -45,6 +45,7 @@ const (
 	capSplitIRQChip   = 121
 	capVCPUAttributes = 127
 	capImmediateExit  = 136
+	capMSRExits       = 188
 	capEnforcePV      = 190
 	capDirtyRing      = 192
 )
@@ -121,7 +122,7 @@ func (s *System) has(capability uintptr) bool {
 }
 
 func (s *System) probe() error {
-	for _, c := range []uintptr{capSplitIRQChip, capVCPUAttributes, capImmediateExit, capEnforcePV, capDirtyRing} {
+	for _, c := range []uintptr{capSplitIRQChip, capVCPUAttributes, capImmediateExit, capMSRExits, capEnforcePV, capDirtyRing} {
 		if !s.has(c) {
 			return fmt.Errorf("this kernel's KVM lacks capability %d: use Linux 5.16 or later", c)
 		}

@@ -166,6 +166,8 @@ func (c *vcpu) exited() {
 		attention = v.native.Access(false, le.Uint64(exit), exit[8:][:le.Uint32(exit[16:])], exit[20] != 0)
 	case reason == exitEndOfIRQ:
 		v.native.EndOfInterrupt(exit[0])
+	case reason == exitReadMSR, reason == exitWriteMSR:
+		c.answerUnknownMSR(exit)
 	case reason == exitWindow:
 		c.injectExternal()
 	case reason == exitShutdown:
@@ -179,6 +181,15 @@ func (c *vcpu) exited() {
 	if attention {
 		v.wake()
 	}
+}
+
+// answerUnknownMSR lets an access fail with #GP, or lets it succeed and read as zero.
+func (c *vcpu) answerUnknownMSR(exit []byte) {
+	failed, index, value := &exit[0], binary.LittleEndian.Uint32(exit[12:]), exit[16:24]
+	if *failed = 1; c.vm.native.AccessUnknownMSR(index) {
+		*failed = 0
+	}
+	clear(value)
 }
 
 // injectExternal hands the vCPU an interrupt of the 8259s. It does not use KVM_INTERRUPT, because KVM would then keep

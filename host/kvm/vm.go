@@ -74,10 +74,12 @@ func (s *System) NewVM(m *machine.Machine, devices *sync.Mutex, wake func()) (v 
 }
 
 func (v *VM) create() error {
+	const onlyUnknownMSRs = 1 << 1
 	identityMap := uint64(identityMapAddress)
 	_, err := setTSSAddress.withValue(v.fd, tssAddress)
 	err = cmp.Or(err, do(v.fd, setIdentityMap, &identityMap),
 		do(v.fd, enableCapability, &capability{number: capSplitIRQChip, argument: apic.Pins}),
+		do(v.fd, enableCapability, &capability{number: capMSRExits, argument: onlyUnknownMSRs}),
 		do(v.fd, enableCapability, &capability{number: capDirtyRing, argument: uint64(v.ringBytes())}))
 	if err != nil {
 		return err
@@ -145,7 +147,8 @@ func (v *VM) Resume() {
 	}
 }
 
-// Pause implements checkpoint.Hardware.
+// Pause implements checkpoint.Hardware. It has no time limit: a vCPU that is stuck in the host's kernel stops the
+// replica's heartbeats too, and so the backup takes over.
 func (v *VM) Pause() error {
 	if !v.running {
 		return v.err

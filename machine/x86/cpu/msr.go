@@ -160,19 +160,21 @@ func (c *CPU) writeMSR(n uint32, v uint64) (ok bool) {
 // maxUnknownMSRs bounds the list of UnknownMSRs.
 const maxUnknownMSRs = 64
 
-// ignores reports whether an access that an MSR has refused is to succeed, because the MSR does not exist. It
-// notes such an MSR in either case.
+// ignores reports whether an access that an MSR has refused is to succeed, because the MSR does not exist.
 func (c *CPU) ignores(n uint32) bool {
 	if isAPIC(n) {
 		return false
 	}
-	if _, exists := c.readMSR(n); exists {
-		return false
-	}
-	if s := c.sys; len(s.unknownMSRs) < maxUnknownMSRs && !slices.Contains(s.unknownMSRs, n) {
+	_, exists := c.readMSR(n)
+	return !exists && c.sys.AccessUnknownMSR(n)
+}
+
+// AccessUnknownMSR notes an access to an MSR that the vCPUs lack, and reports whether the access is to succeed.
+func (s *System) AccessUnknownMSR(n uint32) bool {
+	if len(s.unknownMSRs) < maxUnknownMSRs && !slices.Contains(s.unknownMSRs, n) {
 		s.unknownMSRs = append(s.unknownMSRs, n)
 	}
-	return c.sys.IgnoreMSRs
+	return s.IgnoreMSRs
 }
 
 // UnknownMSRs lists the first MSRs that the guest has accessed and the vCPUs lack, each once. The list only grows.

@@ -57,6 +57,9 @@ func (n *Native) Start() (s Start, kernel bool) {
 	return Start{RIP: n.entry, RSI: BootParams, CR3: pageTables, GDT: descriptors}, n.entry != 0
 }
 
+// AccessUnknownMSR notes an access to an MSR that the processors lack, and reports whether the access is to succeed.
+func (n *Native) AccessUnknownMSR(index uint32) bool { return n.b.AccessUnknownMSR(index) }
+
 // Access carries out a load or a store of up to 8 bytes, at a port or at an address that is not RAM.
 func (n *Native) Access(port bool, at uint64, data []byte, store bool) {
 	size, where := len(data), &n.b.memory
