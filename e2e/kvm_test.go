@@ -206,8 +206,8 @@ func TestKVMBoots(t *testing.T) {
 				bed.firmware(firmware)
 				args = []string{"--firmware", firmware, "--disk", bed.file("boot.raw", func() string { return build(t, root) }), "--disk", image.DiskPath(root)}
 			}
-			if firmware == "uefi" && !inTestBed() { // QEMU aborts if OVMF writes CR8 while its next timer interrupt waits
-				t.Setenv(bedVariable, "icount")
+			if firmware == "uefi" { // QEMU aborts if OVMF writes CR8 while its next timer interrupt waits
+				bed.countInstructions()
 			}
 			if !bed.hasKVM() {
 				return
@@ -297,10 +297,11 @@ func TestKVMScreen(t *testing.T) {
 }
 
 // A stopped VM changes its engine. The cluster then runs it on KVM, in the sandbox and as the replicas' user, and
-// protects it again after it has lost a host.
+// gives it a new backup after it has lost a host.
 func TestKVMCluster(t *testing.T) {
 	skipTrial(t)
-	if !newTestBed(t).hasKVM() {
+	bed := newTestBed(t)
+	if bed.countInstructions(); !bed.hasKVM() { // in real time, three daemons would leave the guest nothing of the bed's processor
 		return
 	}
 	if inTestBed() { // as a distribution has it
@@ -317,8 +318,9 @@ func TestKVMCluster(t *testing.T) {
 	var vm nodeapi.VMInfo
 	hasBackup := func(host, without string) {
 		l.until("a protected backup", bootTime, func() bool {
-			time.Sleep(15 * time.Second) // a command keeps the test bed busy for seconds
+			time.Sleep(2 * time.Second) // a command is expensive in the test bed
 			vm = l.vm(host, "web")
+			t.Logf("%s: %s %s", time.Now().Format(time.TimeOnly), vm.Status, vm.Detail)
 			return vm.Backup != nil && vm.Backup.State == cluster.Protected.String() && vm.Primary.Node != without
 		})
 	}
@@ -334,6 +336,7 @@ func TestKVMCluster(t *testing.T) {
 	if _, err := db.swap("key", "before"); err != nil {
 		l.fatalf("%v", err)
 	}
+	t.Log("the database answers")
 	l.crash(primary)
 	if v, err := db.swap("key", "after"); v != "before" || err != nil {
 		l.fatalf("the value on the same connection is %q, %v", v, err)

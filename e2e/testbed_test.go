@@ -57,6 +57,13 @@ func newTestBed(t *testing.T) testBed {
 
 func inTestBed() bool { return os.Getenv(bedVariable) == "inside" }
 
+// countInstructions makes the bed's time count its instructions, so that its slowness causes no timeouts.
+func (b testBed) countInstructions() {
+	if !inTestBed() {
+		b.t.Setenv(bedVariable, "icount")
+	}
+}
+
 // file returns the path of a file that build makes with the host's tools.
 func (b testBed) file(name string, build func() string) string {
 	if inTestBed() {
