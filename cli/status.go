@@ -41,21 +41,6 @@ func listCommand() *cobra.Command {
 		})
 }
 
-// vmOf asks for a VM. If the cluster can't say, a copy on this host is shown, and lost says why no more.
-func vmOf(ctx context.Context, c *nodeapi.Client, name string) (v nodeapi.VMInfo, lost, err error) {
-	if v, err = c.VM(ctx, name); err == nil || nodeapi.Missing(err) {
-		return v, nil, err
-	}
-	here, _ := c.Here(ctx)
-	for _, v := range here {
-		if v.Name == name {
-			v.Detail = strings.TrimPrefix(v.Detail+"; "+err.Error(), "; ")
-			return v, fmt.Errorf("only the copy on this host is shown: %w", err), nil
-		}
-	}
-	return v, nil, err
-}
-
 func where(c *nodeapi.CopyInfo) string {
 	if c == nil {
 		return "-"
@@ -88,7 +73,7 @@ func describeVM(w io.Writer, v nodeapi.VMInfo) {
 func infoCommand() *cobra.Command {
 	return asking("info NAME", "Show a VM's settings and status", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			v, lost, err := vmOf(ctx, a.client(), list[0])
+			v, lost, err := a.client().VMOrCopy(ctx, list[0])
 			if err != nil {
 				return err
 			}
@@ -191,7 +176,7 @@ func ftStatus() *cobra.Command {
 // awaitProtection asks for a VM until it is protected, or the time is over.
 func awaitProtection(ctx context.Context, a *asks, vm string, most time.Duration) (nodeapi.VMInfo, error) {
 	for end := time.Now().Add(most); ; {
-		v, _, err := vmOf(ctx, a.client(), vm)
+		v, _, err := a.client().VMOrCopy(ctx, vm)
 		if err != nil || v.Protected || !time.Now().Before(end) {
 			return v, err
 		}

@@ -241,6 +241,21 @@ func (c *Client) VM(ctx context.Context, name string) (i VMInfo, err error) {
 	return i, c.call(ctx, "GET", "/vms/"+url.PathEscape(name), nil, &i)
 }
 
+// VMOrCopy asks for a VM. If the cluster does not answer, it returns the copy on the daemon's host, and lost is the reason.
+func (c *Client) VMOrCopy(ctx context.Context, name string) (v VMInfo, lost, err error) {
+	if v, err = c.VM(ctx, name); err == nil || Missing(err) {
+		return v, nil, err
+	}
+	here, _ := c.Here(ctx)
+	for _, v := range here {
+		if v.Name == name {
+			v.Detail = strings.TrimPrefix(v.Detail+"; "+err.Error(), "; ")
+			return v, fmt.Errorf("only the copy on this host is shown: %w", err), nil
+		}
+	}
+	return v, nil, err
+}
+
 // Create makes a VM.
 func (c *Client) Create(ctx context.Context, q CreateRequest) error {
 	return c.call(ctx, "POST", "/vms", q, nil)
