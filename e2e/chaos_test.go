@@ -38,6 +38,11 @@ const keys = 5000 // that a writer goes round
 
 func startWriter(c *redis) *writer { return startRestful(c, nil) }
 
+// startCalm starts a writer for a test that needs a live connection, but no load.
+func startCalm(c *redis) *writer {
+	return startRestful(c, func(int) time.Duration { return 5 * time.Millisecond })
+}
+
 // startRestful starts a writer that rests before each write.
 func startRestful(c *redis, rest func(i int) time.Duration) *writer {
 	w := &writer{c: c, rest: rest, stop: make(chan struct{}), done: make(chan error, 1), last: time.Now()}

@@ -8,6 +8,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -24,6 +25,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/etcd"
 	"tandem/host/control"
 	"tandem/nodeapi"
 )
@@ -41,6 +43,8 @@ type lab struct {
 
 	tls       string   // the folder of certificates of its store and switch, if they use TLS
 	nodeFlags []string // more of them
+
+	clients sync.Map // of the hosts' daemons
 }
 
 const labWorld = "world"
@@ -214,7 +218,7 @@ func (l *lab) ask(host string, args ...string) string {
 	l.t.Helper()
 	out, diag, code := l.try(host, args...)
 	// All labs share one drive. While another test's guest flushes its new disk, etcd may miss its deadline.
-	for tries := 1; code == 1 && tries < 5 && strings.Contains(diag, "etcd does not answer"); tries++ {
+	for tries := 1; code == 1 && tries < 5 && strings.Contains(diag, etcd.ErrSilent.Error()); tries++ {
 		l.t.Logf("tandem %s on %s is tried again: %s", strings.Join(args, " "), host, diag)
 		time.Sleep(2 * time.Second)
 		out, diag, code = l.try(host, args...)
@@ -263,9 +267,12 @@ func (l *lab) fatalf(format string, args ...any) {
 	l.t.Fatalf(format, args...) // last, so that it is beside the verdict
 }
 
+// vm returns what tandem info shows. Tests poll it, so it starts no process.
 func (l *lab) vm(host, name string) (v nodeapi.VMInfo) {
-	out, _, _ := l.try(host, "info", name, "--format", "json")
-	json.Unmarshal([]byte(out), &v)
+	client, _ := l.clients.LoadOrStore(host, nodeapi.NewClient(l.path(host, "run")))
+	ctx, cancel := context.WithTimeout(l.t.Context(), 30*time.Second)
+	defer cancel()
+	v, _, _ = client.(*nodeapi.Client).VMOrCopy(ctx, name)
 	return v
 }
 
@@ -578,7 +585,7 @@ func TestSpare(t *testing.T) {
 	l.ask("n2", "create", "web", "--image", img, "--memory", "256M", "--engine", "jit", "--ft", "--start", "--host", "n1",
 		"--disk", "nbd://10.99.0.1:10809/web", "--network", "switch:10.99.0.1:7077")
 	l.until("protected", 2*time.Minute, func() bool { return l.vm("n2", "web").Protected })
-	w := startWriter(l.database())
+	w := startCalm(l.database())
 	v := l.vm("n2", "web")
 	victim, asked := v.Primary.Node, v.Backup.Node
 	l.until("etcd's leader is on a host without a copy", time.Minute, func() bool {

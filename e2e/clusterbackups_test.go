@@ -32,7 +32,7 @@ func newWebCluster(t *testing.T, disk string, hosts ...string) (*lab, *writer) {
 	l.ask(hosts[0], "create", "web", "--image", img, "--memory", "256M", "--ft", "--start", "--host", hosts[0],
 		"--disk", disk, "--network", "switch:10.99.0.1:7077", "--timeout", "2s")
 	l.awaitBackups(1)
-	return l, startWriter(l.database())
+	return l, startCalm(l.database())
 }
 
 // awaitBackups waits until web has exactly n backups, and all of them could take over.

@@ -109,7 +109,7 @@ func (m *machines) follow(steps []step) (client *writer) {
 		case strings.HasPrefix(s.line, "tandem ft status"):
 			database := m.databaseAt(guestAddress + ":6379")
 			m.t.Logf("the VM is protected and its database answers %.0f s after the tutorial's first command", time.Since(began).Seconds())
-			client = startRestful(database, func(int) time.Duration { return 5 * time.Millisecond })
+			client = startCalm(database)
 		case s.line == "tandem list" && !strings.Contains(out, guestAddress):
 			m.until("the guest's address in tandem list", time.Minute, func() bool {
 				out, _ := m.on(s.host, s.line)

@@ -31,7 +31,7 @@ func TestReplicatedLive(t *testing.T) {
 	c.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--folder", c.path("store"))
 	c.create("db", img, "--disk", "replicated")
 	con := c.login("a", "db")
-	w := startRestful(c.durable(), func(int) time.Duration { return 5 * time.Millisecond })
+	w := startCalm(c.durable())
 	// Each step ends with a change of roles, so what the guest reads next is from the other server.
 	step := func(command string) {
 		t.Helper()

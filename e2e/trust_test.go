@@ -83,7 +83,7 @@ func TestCertificates(t *testing.T) {
 		l.until("protected", 3*time.Minute, func() bool { v = l.vm("n1", "web"); return v.Protected })
 		return v
 	}
-	w := startWriter(l.database())
+	w := startCalm(l.database())
 	v := protected()
 	if events := l.ask("n1", "events", "web"); strings.Contains(events, "refused") {
 		t.Errorf("the first backup, of a cluster that was just made, is not known to its primary:\n%s", events)
@@ -128,7 +128,7 @@ func TestCertificates(t *testing.T) {
 	})
 	etcd = map[string]string{"n1": "10.99.0.11:7370", "n2": "10.99.0.12:7370", "n3": "10.99.0.13:7370"}[v.Primary.Node]
 	begin = time.Now()
-	l.ask(v.Primary.Node, "cluster", "certificates", "revoke", out)
+	l.ask1(v.Primary.Node, "cluster", "certificates", "revoke", out) // refused until the dismissed backup has ended
 	t.Logf("%s was revoked within %v; the client waited %v", out, time.Since(begin).Round(time.Second), w.gap().Round(time.Millisecond))
 	if l.shows(l.path(out, "state", "pki"), out, etcd) {
 		t.Errorf("%s was revoked, and is let in", out)
