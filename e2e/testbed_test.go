@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path"
@@ -21,6 +22,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"tandem/bench/stage"
 	"tandem/host/atomicfile"
@@ -233,7 +236,9 @@ func runBed(t *testing.T, img *image.Image) {
 	if os.Getenv(bedVariable) == "icount" { // a nanosecond is an instruction
 		machine, kHz = append(machine, "-icount", "shift=0,sleep=off"), 1_000_000
 	}
-	cmd := exec.CommandContext(t.Context(), qemu[0], append(slices.Concat(qemu[1:], machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
+	// QEMU 10.0 changes its pending interrupts without a lock when it enters or leaves a nested guest. If its timer thread
+	// runs at that instant, the bed's timer interrupt is lost and the bed hangs. So all its threads share one CPU.
+	cmd := exec.CommandContext(t.Context(), "taskset", append(slices.Concat([]string{"-c", anyCPU(t)}, qemu, machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
 		"-nic", "none", "-audio", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
 		"-kernel", filepath.Join(img.Dir, "kernel"), "-initrd", filepath.Join(img.Dir, "initrd"),
 		"-drive", "format=raw,if=virtio,cache=unsafe,file="+img.Disk,
@@ -258,6 +263,20 @@ func runBed(t *testing.T, img *image.Image) {
 	}
 	if err := cmd.Wait(); err != nil || status != "0" || !passed {
 		t.Fatalf("the test in the test bed has the exit status %s; QEMU: %v", status, err)
+	}
+}
+
+// anyCPU returns the number of a random CPU among those that this process may use.
+func anyCPU(t *testing.T) string {
+	t.Helper()
+	var allowed unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		if cpu := rand.IntN(1024); allowed.IsSet(cpu) {
+			return strconv.Itoa(cpu)
+		}
 	}
 }
 
