@@ -442,7 +442,28 @@ func (g *fexGuest) store(pa, v uint64) {
 func newProgram(t testing.TB, seed uint64) *fexGuest { return newFEX(t).program(t, seed) }
 
 func (g *fexGuest) program(t testing.TB, seed uint64) *fexGuest {
+	if seed == 1 {
+		return g.programOf(t, seed, maker.cachedBlock)
+	}
 	return g.programOf(t, seed, maker.block)
+}
+
+// drawnBlocks has the blocks of seed 1, around which hundreds of tests place their code, by the state of the generator before each.
+var drawnBlocks = map[rand.PCG]drawnBlock{}
+
+type drawnBlock struct {
+	code  []byte
+	after rand.PCG
+}
+
+func (m maker) cachedBlock(i uint64) []byte {
+	before := *m.source
+	if _, ok := drawnBlocks[before]; !ok {
+		code := m.block(i)
+		drawnBlocks[before] = drawnBlock{code, *m.source}
+	}
+	*m.source = drawnBlocks[before].after
+	return drawnBlocks[before].code
 }
 
 // programOf is program with the blocks of code that a function makes.
@@ -482,8 +503,9 @@ func (g *fexGuest) programOf(t testing.TB, seed uint64, block func(maker, uint64
 		gate := le.AppendUint64(nil, at&0xffff|0x10<<16|stack<<32|0xee<<40|at>>16&0xffff<<48)
 		g.bytes(fexIDT+16*v, le.AppendUint64(gate, at>>32))
 	}
-	r := rand.New(rand.NewPCG(seed, 3))
-	m := maker{Rand: r, kernel: kernel}
+	source := rand.NewPCG(seed, 3)
+	r := rand.New(source)
+	m := maker{Rand: r, source: source, kernel: kernel}
 	for i := range uint64(blocks) {
 		g.bytes(lockCode+i*blockSize, block(m, i))
 	}
@@ -563,6 +585,7 @@ func absolute(code ...byte) func(v uint32) []byte {
 // maker writes random programs.
 type maker struct {
 	*rand.Rand
+	source *rand.PCG // of Rand
 	kernel bool
 	upper  uint32 // added to most pointers, to move them into the upper half
 }
