@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"tandem/api"
+	"tandem/registry"
 )
 
 // visitWithFirmware gives the VM web UEFI and a disc, and opens the page of a VM.
@@ -24,8 +25,8 @@ func (f *fake) visitWithFirmware(b *browser, role api.Role, vm string) {
 	b.click("#login")
 }
 
-// hardware changes a VM's disc, crash policy, boot order and network cards, and creates a router from
-// an installer's ISO image.
+// hardware changes a VM's disc, crash policy, boot order and network cards, reads what its guest agent reports,
+// and creates a router from an installer's ISO image.
 func hardware(t *testing.T, b *browser) {
 	f := newFake(t)
 	f.visitWithFirmware(b, api.Admin, "web")
@@ -46,8 +47,14 @@ func hardware(t *testing.T, b *browser) {
 	b.shot("hardware")
 	f.mu.Lock()
 	f.vms[0]["power"] = false
+	f.vms[0]["agent"] = registry.GuestInfo{HostName: "<b>web</b>", System: "Debian GNU/Linux 13", Addresses: []string{"10.0.0.7/24"},
+		FileSystems: []registry.GuestFileSystem{{MountPoint: "/var", Total: 8 << 30, Free: 3 << 30}}}
 	f.hub.Publish("vm", f.vms[0])
 	f.mu.Unlock()
+	for _, fact := range []string{"<b>web</b>", "10.0.0.7/24", "Free on /var"} {
+		b.shows("body", fact)
+	}
+	b.shot("agent")
 	b.click("#do-boot")
 	submit("boot_order", "cdrom,disk")
 	b.click("#do-cards")
@@ -59,11 +66,12 @@ func hardware(t *testing.T, b *browser) {
 	b.until("document.querySelector('#new-replicated-size').required")
 	b.click("#new-card")
 	b.shot("create-iso")
-	submit("name", "fw", "cdrom", "/srv/iso/router.iso", "firmware", "bios", "size", "4", "vlan2", "20", "on_crash", "report")
+	submit("name", "fw", "bus", "nvme", "cdrom", "/srv/iso/router.iso", "firmware", "bios", "size", "4", "vlan2", "20", "on_crash", "report")
 	if want := []string{`DELETE /v1/vms/web/cdrom `, `PUT /v1/vms/web/cdrom {"file":"/srv/iso/rescue.iso"}`, `PATCH /v1/vms/web {"settings":{"on_crash":"reset"}}`,
 		`PATCH /v1/vms/web {"settings":{"boot_order":"cdrom,disk"}}`, `PATCH /v1/vms/web {"settings":{"network":"tap:a","more_networks":["tap:b,vlan=7"]}}`,
-		`POST /v1/vms {"name":"fw","ft":true,"start":true,"spec":{"cpus":1,"memory":1073741824,"disks":["replicated","empty","empty"],"disk_sizes":[4294967296],` +
-			`"network":"tap:vm-fw-0,bridge=br0","more_networks":["tap:vm-fw-1,bridge=br0,vlan=20"],"arch":"amd64","firmware":"bios","cdrom":"/srv/iso/router.iso","on_crash":"report"}}`,
+		`POST /v1/vms {"name":"fw","ft":true,"start":true,"spec":{"cpus":1,"memory":1073741824,"disks":["replicated,bus=nvme","empty","empty"],"disk_sizes":[4294967296],` +
+			`"network":"tap:vm-fw-0,bridge=br0,model=e1000e","more_networks":["tap:vm-fw-1,bridge=br0,vlan=20,model=e1000e"],` +
+			`"arch":"amd64","firmware":"bios","cdrom":"/srv/iso/router.iso","on_crash":"report"}}`,
 	}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}

@@ -46,11 +46,13 @@ async function create() {
   const size = (id, label, placeholder) => h("label", {}, label, h("input", { type: "number", name: "size", id, min: 0.01, step: "any", placeholder }));
   const replicatedSize = size("new-replicated-size", "Size in GiB", "image's size");
   const firmware = () => h("label", {}, "Firmware", h("select", { name: "firmware" }, h("option", { value: "uefi" }, "UEFI"), h("option", { value: "bios" }, "BIOS")));
+  const devices = () => h("label", {}, "Devices", h("select", { name: "bus" }, h("option", { value: "" }, "virtio"),
+    h("option", { value: "nvme" }, "NVMe and e1000e"), h("option", { value: "sata" }, "SATA and e1000e")));
   const source = choice("Start from", "new-source", "source", [
     ["image", "an image", field("Image", "image", { required: true, placeholder: "debian" }, images),
       h("label", {}, "Boot", h("select", { name: "firmware", id: "new-firmware" }, h("option", { value: "" }, "its kernel directly"), h("option", { value: "uefi" }, "through UEFI"), h("option", { value: "bios" }, "through BIOS")))],
-    ["iso", "an installer's ISO image", isoField({ required: true }), firmware()],
-    ["disk", "a shared disk that holds a system", firmware()]]);
+    ["iso", "an installer's ISO image", isoField({ required: true }), firmware(), devices()],
+    ["disk", "a shared disk that holds a system", firmware(), devices()]]);
   source[0].lastChild.addEventListener("change", (e) => { // without an image, a new disk has no size of its own
     const required = e.target.value !== "image";
     Object.assign(replicatedSize.lastChild, { required, placeholder: required ? "" : "image's size" });
@@ -87,13 +89,13 @@ function cardsOf(q) {
   const taps = new Set(inUse(/^tap:([^,]+)/));
   return Object.keys(q).filter((key) => key.startsWith("link") && q[key] !== "none").map((key) => {
     const n = key.slice("link".length), vlan = q["vlan" + n] ? ",vlan=" + q["vlan" + n] : "";
-    return (q[key] === "bridge" ? `tap:${tapName(q.name.trim(), taps)},bridge=${q["bridge" + n]}` : "switch:" + q["switch" + n].trim()) + vlan;
+    return (q[key] === "bridge" ? `tap:${tapName(q.name.trim(), taps)},bridge=${q["bridge" + n]}` : "switch:" + q["switch" + n].trim()) + vlan + (q.bus ? ",model=e1000e" : "");
   });
 }
 
 function specOf(q) {
   const s = { image: q.image?.trim(), cpus: Number(q.cpus), memory: Math.round(q.memory * mib) }, networks = cardsOf(q);
-  const disks = { replicated: ["replicated"], shared: [q.disk?.trim()] }[q.storage] || [];
+  const bus = q.bus ? ",bus=" + q.bus : "", disks = { replicated: ["replicated" + bus], shared: [q.disk?.trim() + bus] }[q.storage] || [];
   const free = slots - disks.length - networks.length - (q.cdrom ? 1 : 0);
   s.disks = [...disks, ...["empty", "empty"].slice(0, Math.max(0, free))]; // drives for later, as tandem create adds them
   if (q.size) s.disk_sizes = [diskBytes(q.size)];
