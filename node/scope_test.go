@@ -190,8 +190,16 @@ func (b *tenantBed) leftoversKeepTheirOwners() {
 	}
 	b.expect("DELETE /disks/"+b.disks["secret"], "", http.StatusForbidden, "out-of-scope")
 	b.expect("POST /vms", createBody("plant-4", fmt.Sprintf(`"disks": [%q]`, b.disks["secret"])), http.StatusForbidden, "out-of-scope")
-	b.expect("POST /vms", createBody("plant-4", fmt.Sprintf(`"disks": [%q]`, b.disks["plant-1"])), http.StatusOK, "plant-4")
-	b.filled("plant-4")
+	for range 2 { // the retry names a disk that no longer exists
+		if code, answer := b.ask(b.t.Context(), "POST /vms", createBody("plant-4", fmt.Sprintf(`"disks": [%q]`, b.disks["plant-1"])), "key"); code != http.StatusOK {
+			b.t.Errorf("adopting its own disk: %d %s", code, answer)
+		}
+		b.filled("plant-4")
+		recordstest.Eventually(b.t, "the host has renamed the disk", func() bool {
+			_, list := b.ask(b.t.Context(), "GET /disks", "", "")
+			return !strings.Contains(list, b.disks["plant-1"])
+		})
+	}
 }
 
 // A request with an idempotency key is carried out once, and a wait says why it has ended.

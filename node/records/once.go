@@ -30,12 +30,14 @@ func (rc *Records) Once(do func(*http.Request) (any, error)) func(*http.Request)
 		case len(key) > maxKey:
 			return nil, api.Refuse("the header %s has %d bytes: give at most %d, such as a UUID", nodeapi.IdempotencyKey, len(key), maxKey)
 		}
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", key, r.URL.Path, api.Body(r)))
-		digest := fmt.Sprintf("%x", sum[:12])
-		if v, done, err := rc.changedBy(r.Context(), digest); done || err != nil {
-			return v, err
+		_, s, err := rc.Look(r.Context())
+		if err != nil {
+			return nil, err
 		}
-		return do(r.WithContext(context.WithValue(r.Context(), digestKey{}, digest)))
+		if v, done := ChangedBy(s, r); done {
+			return v, nil
+		}
+		return do(r.WithContext(context.WithValue(r.Context(), digestKey{}, digestOf(r))))
 	}
 }
 
@@ -45,16 +47,18 @@ func RequestOf(ctx context.Context) string {
 	return digest
 }
 
-// changedBy finds the VM that a request has created or changed.
-func (rc *Records) changedBy(ctx context.Context, digest string) (v registry.VM, found bool, err error) {
-	_, s, err := rc.Look(ctx)
-	if err != nil {
-		return v, false, err
-	}
+// ChangedBy finds the VM that an earlier try of a request has created or changed.
+func ChangedBy(s *registry.Snapshot, r *http.Request) (v registry.VM, found bool) {
+	digest := digestOf(r)
 	for _, v := range s.VMs {
 		if !v.Deleted && slices.Contains(v.Requests, digest) {
-			return v, true, nil
+			return v, true
 		}
 	}
-	return v, false, nil
+	return v, false
+}
+
+func digestOf(r *http.Request) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", r.Header.Get(nodeapi.IdempotencyKey), r.URL.Path, api.Body(r)))
+	return fmt.Sprintf("%x", sum[:12])
 }
