@@ -132,7 +132,7 @@ func switchCommand() *cobra.Command {
 	f.StringVar(&secure, "tls", "", serverFolder)
 	f.StringVar(&state, "state", "", "directory that keeps the guests' addresses across restarts; default: $STATE_DIRECTORY, the Unix socket's directory, or a per-user directory")
 	f.StringVar(&subnet, "subnet", "10.77.0.0/24", "IP subnet of the guests")
-	f.StringArrayVar(&leases, "lease", nil, "VM=ADDRESS, a fixed address for a VM's first network device; may be repeated")
+	f.StringArrayVar(&leases, "lease", nil, "VM=ADDRESS, a fixed address for a VM's first network device, or MAC=ADDRESS for a card with its own MAC address; may be repeated")
 	f.StringArrayVar(&forwards, "forward", nil, "forward a TCP port of the host to a guest, as HOST:PORT:ADDRESS:PORT; may be repeated")
 	return c
 }
@@ -172,7 +172,11 @@ func switchConfig(subnet string, leases, forwards []string) (cfg netswitch.Confi
 		if err != nil {
 			return cfg, fmt.Errorf("--lease %s: give VM=ADDRESS, for instance web=10.77.0.2", l)
 		}
-		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: site.MAC(name, assemble.NetworkIndex), IP: addr})
+		mac, notMAC := site.ParseMAC(name)
+		if notMAC != nil || !strings.Contains(name, ":") { // with hyphens or dots it could be a VM's name
+			mac = site.MAC(name, assemble.NetworkIndex)
+		}
+		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: mac, IP: addr})
 	}
 	for _, f := range forwards {
 		parts := strings.Split(f, ":")

@@ -34,3 +34,11 @@ func TestListenAgain(t *testing.T) {
 		t.Error("a file is taken for a socket")
 	}
 }
+
+// A lease is for the first card of a VM, or for a MAC address.
+func TestLeases(t *testing.T) {
+	cfg, err := switchConfig("10.77.0.0/24", []string{"web=10.77.0.2", "52:54:00:12:34:56=10.77.0.3"}, nil)
+	if err != nil || cfg.Leases[0].MAC.String() != "02:74:0b:ca:52:4b" || cfg.Leases[1].MAC.String() != "52:54:00:12:34:56" {
+		t.Errorf("the leases are %v: %v", cfg.Leases, err)
+	}
+}
