@@ -7,6 +7,8 @@ package e2e
 import (
 	"bufio"
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -22,6 +24,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -221,6 +224,8 @@ func addFiles(t *testing.T, disk string, files map[string]string) {
 	}
 }
 
+var errBedStuck = errors.New("it was stopped after 15 minutes; if it passes on a second run, QEMU had delivered an interrupt twice")
+
 // runBed boots the bed, logs what the test in it prints, and fails if that does.
 func runBed(t *testing.T, img *image.Image) {
 	t.Helper()
@@ -230,15 +235,18 @@ func runBed(t *testing.T, img *image.Image) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The bed has one processor. QEMU delivers an injected interrupt twice if another processor stops this one just then,
-	// which crashes a nested guest every few minutes.
-	machine, kHz := []string{"-smp", "1"}, hostTSCKHz(t)
+	// QEMU delivers an injected interrupt twice if it stops the processor just then, which crashes or deadlocks a nested guest.
+	// A second processor would cause that every few minutes, so the bed has one. Counting instructions causes it rarely.
+	ctx, machine, kHz := t.Context(), []string{"-smp", "1"}, hostTSCKHz(t)
 	if os.Getenv(bedVariable) == "icount" { // a nanosecond is an instruction
 		machine, kHz = append(machine, "-icount", "shift=0,sleep=off"), 1_000_000
+		var cancel func()
+		ctx, cancel = context.WithTimeoutCause(ctx, 15*time.Minute, errBedStuck) // the bed's own timeouts would take hours
+		defer cancel()
 	}
 	// QEMU 10.0 changes its pending interrupts without a lock when it enters or leaves a nested guest. If its timer thread
 	// runs at that instant, the bed's timer interrupt is lost and the bed hangs. So all its threads share one CPU.
-	cmd := exec.CommandContext(t.Context(), "taskset", append(slices.Concat([]string{"-c", anyCPU(t)}, qemu, machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
+	cmd := exec.CommandContext(ctx, "taskset", append(slices.Concat([]string{"-c", anyCPU(t)}, qemu, machine), "-L", programs, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-m", "6G",
 		"-nic", "none", "-audio", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot",
 		"-kernel", filepath.Join(img.Dir, "kernel"), "-initrd", filepath.Join(img.Dir, "initrd"),
 		"-drive", "format=raw,if=virtio,cache=unsafe,file="+img.Disk,
@@ -262,7 +270,7 @@ func runBed(t *testing.T, img *image.Image) {
 		}
 	}
 	if err := cmd.Wait(); err != nil || status != "0" || !passed {
-		t.Fatalf("the test in the test bed has the exit status %s; QEMU: %v", status, err)
+		t.Fatalf("the test in the test bed has the exit status %s; QEMU: %v", status, cmp.Or(context.Cause(ctx), err))
 	}
 }
 
