@@ -91,8 +91,9 @@ func ReturnMemory() {
 }
 
 // Rests watches this process for a moment, and reports whether it had little to do.
-func Rests() bool {
-	const moment = 500 * time.Millisecond
+func Rests() bool { return restsBy(busy, 500*time.Millisecond) }
+
+func restsBy(busy func() time.Duration, moment time.Duration) bool {
 	before := busy()
 	time.Sleep(moment)
 	return busy()-before < moment/5

@@ -9,8 +9,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // What is allocated after LargeHeap lies in memory for which huge pages are asked.
@@ -67,19 +67,14 @@ func TestReturnMemoryMakesHeapLean(t *testing.T) {
 
 // A process that computes does not rest.
 func TestRests(t *testing.T) {
-	var stop atomic.Bool
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for !stop.Load() {
+	const moment = time.Millisecond
+	for used, want := range map[time.Duration]bool{0: true, moment / 10: true, moment / 2: false, moment: false} {
+		var sum time.Duration
+		if got := restsBy(func() time.Duration { sum += used; return sum }, moment); got != want {
+			t.Errorf("with %v of %v on a processor, it rests: %v", used, moment, got)
 		}
-	}()
-	if Rests() {
-		t.Error("it rests while a loop runs")
 	}
-	stop.Store(true)
-	<-ended
-	if !Rests() {
-		t.Error("it has nothing to do, and does not rest")
+	if before := busy(); before <= 0 || busy() < before {
+		t.Errorf("this process has used %v of processor time", before)
 	}
 }
