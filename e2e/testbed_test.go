@@ -224,7 +224,7 @@ func addFiles(t *testing.T, disk string, files map[string]string) {
 	}
 }
 
-var errBedStuck = errors.New("it was stopped after 15 minutes; if it passes on a second run, QEMU had delivered an interrupt twice")
+var errBedStuck = errors.New("it was stopped after 15 minutes; run the test again, and see \"How it was tested\" in docs/kvm.md")
 
 // runBed boots the bed, logs what the test in it prints, and fails if that does.
 func runBed(t *testing.T, img *image.Image) {
