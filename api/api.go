@@ -104,7 +104,11 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 	}
 	if r.Serve == nil {
 		do = Answer(func(q *http.Request) (any, error) {
-			if err := r.admit(q); err != nil {
+			err := r.admit(q)
+			if done, ok := errors.AsType[DoneError](err); ok {
+				return r.narrow(q, done.Answer), nil
+			}
+			if err != nil {
 				return nil, err
 			}
 			answer, err := r.Do(q)

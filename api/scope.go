@@ -88,6 +88,11 @@ func (r Route) keepInScope(q *http.Request) error {
 	return r.Scoped.Admit(s, q)
 }
 
+// DoneError is what Admit returns for a request that has been carried out before. The caller gets Answer, and the route is not called.
+type DoneError struct{ Answer any }
+
+func (DoneError) Error() string { return "this request has already been carried out" }
+
 // narrow returns the part of an answer that the caller may see.
 func (r Route) narrow(q *http.Request, answer any) any {
 	if s := Who(q).Scope; s.Limited() && r.Scoped != nil && r.Scoped.Narrow != nil {

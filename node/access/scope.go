@@ -94,8 +94,8 @@ func judge[T any](rc *records.Records, method func(tenant, T) error) admission {
 		if err != nil {
 			return err
 		}
-		if v, done := records.ChangedBy(cluster, r); done { // a retry changes nothing, and may name a disk that the first try has renamed
-			return useVM(s, v.Name)
+		if v, done := records.ChangedBy(cluster, r); done && s.HasVM(v.Name) { // it may name a disk that the first try has renamed
+			return api.DoneError{Answer: v}
 		}
 		return method(tenant{s, cluster, r}, q)
 	}
