@@ -20,6 +20,7 @@ import (
 	"tandem/node/local"
 	"tandem/node/metrics"
 	"tandem/node/peers"
+	"tandem/node/records"
 	"tandem/nodeapi"
 	"tandem/web"
 )
@@ -38,7 +39,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/cluster/backup", Role: api.Admin, Do: n.creator.GetBackup},
 		{Pattern: "POST /v1/cluster/restore", Role: api.Admin, Do: n.creator.PostRestore},
 		{Pattern: "GET /v1/certificates", Role: api.View, Do: n.rotation.GetCertificates},
-		{Pattern: "POST /v1/certificates/rotate", Role: api.Admin, Do: n.rotation.PostRotate},
+		{Pattern: "POST /v1/certificates/rotate", Role: api.Admin, Do: records.RetryConflicts(n.rotation.PostRotate)},
 		{Pattern: "GET /v1/tokens", Role: api.Admin, Do: n.gate.GetTokens},
 		{Pattern: "POST /v1/tokens", Role: api.Admin, Do: n.gate.PostAPIToken},
 		{Pattern: "DELETE /v1/tokens/{id}", Role: api.Admin, Do: n.gate.DeleteToken},
@@ -47,8 +48,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "DELETE /v1/notifications/{name}", Role: api.Admin, Do: n.notifier.DeleteNotification},
 		{Pattern: "POST /v1/notifications/{name}/test", Role: api.Admin, Do: n.notifier.PostNotificationTest},
 		{Pattern: "GET /v1/nodes", Role: api.View, Do: n.reporter.GetNodes},
-		{Pattern: "PATCH /v1/nodes/{name}", Role: api.Operate, Do: n.hosts.PatchNode},
-		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: n.hosts.DeleteNode},
+		{Pattern: "PATCH /v1/nodes/{name}", Role: api.Operate, Do: records.RetryConflicts(n.hosts.PatchNode)},
+		{Pattern: "DELETE /v1/nodes/{name}", Role: api.Admin, Do: records.RetryConflicts(n.hosts.DeleteNode)},
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: api.View, Do: n.planner.GetEvacuationGaps},
 		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: api.View, Do: n.hosts.GetOnlyCopies},
 		{Pattern: "GET /v1/events", Role: api.View, Do: n.records.GetClusterEvents},
@@ -57,8 +58,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/here/accept-drive", Role: api.Admin, Do: n.local.PostAcceptDrive},
 		{Pattern: "POST /v1/vms", Role: api.Admin, Do: n.records.Once(n.creator.PostVM)},
 		{Pattern: "GET /v1/vms/{name}", Role: api.View, Do: n.reporter.GetVM},
-		{Pattern: "PATCH /v1/vms/{name}", Role: api.Operate, Do: n.editor.PatchVM},
-		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: n.editor.DeleteVM},
+		{Pattern: "PATCH /v1/vms/{name}", Role: api.Operate, Do: records.RetryConflicts(n.editor.PatchVM)},
+		{Pattern: "DELETE /v1/vms/{name}", Role: api.Admin, Do: records.RetryConflicts(n.editor.DeleteVM)},
 		{Pattern: "GET /v1/vms/{name}/wait", Role: api.View, Do: n.reporter.GetWait},
 		{Pattern: "GET /v1/vms/{name}/events", Role: api.View, Do: n.records.GetEvents},
 		{Pattern: "GET /v1/vms/{name}/samples", Role: api.View, Do: n.sampler.GetSamples},
@@ -67,7 +68,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/screen", Role: api.Operate, Serve: n.relay.GetScreen},
 		{Pattern: "GET /v1/vms/{name}/screenshot", Role: api.Operate, Serve: n.relay.GetScreenshot},
 		{Pattern: "GET /v1/vms/{name}/recording", Role: api.Operate, Serve: n.relay.GetRecording},
-		{Pattern: "POST /v1/vms/{name}/move", Role: api.Operate, Do: n.planner.PostMove},
+		{Pattern: "POST /v1/vms/{name}/move", Role: api.Operate, Do: records.RetryConflicts(n.planner.PostMove)},
 		{Pattern: "GET /v1/vms/{name}/move-gaps", Role: api.View, Do: n.planner.GetMoveGaps},
 		{Pattern: "POST /v1/vms/{name}/resize", Role: api.Operate, Do: n.drives.PostResize},
 		{Pattern: "POST /v1/vms/{name}/memory", Role: api.Operate, Do: n.editor.PostMemory},
@@ -81,7 +82,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "DELETE /v1/vms/{name}/disk-move", Role: api.Operate, Do: n.relay.DeleteDiskMove},
 		{Pattern: "POST /v1/vms/{name}/verify", Role: api.Operate, Do: n.verifier.PostVerify},
 		{Pattern: "DELETE /v1/vms/{name}/verify", Role: api.Operate, Do: n.verifier.DeleteVerify},
-		{Pattern: "PUT /v1/vms/{name}/verify-schedule", Role: api.Admin, Do: n.verifier.PutVerifySchedule},
+		{Pattern: "PUT /v1/vms/{name}/verify-schedule", Role: api.Admin, Do: records.RetryConflicts(n.verifier.PutVerifySchedule)},
 		{Pattern: "POST /v1/vms/{name}/snapshots", Role: api.Operate, Do: n.filler.PostSnapshot},
 		{Pattern: "GET /v1/vms/{name}/snapshots", Role: api.View, Do: n.catalog.GetSnapshots},
 		{Pattern: "DELETE /v1/vms/{name}/snapshots/{snapshot}", Role: api.Admin, Do: n.catalog.DeleteSnapshot},
@@ -89,10 +90,10 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/snapshots/{snapshot}/export", Role: api.Admin, Serve: n.transfer.GetExport},
 		{Pattern: "POST /v1/snapshots/import", Role: api.Admin, Serve: n.creator.PostImport},
 		{Pattern: "POST /v1/vms/{name}/clone", Role: api.Admin, Do: n.records.Once(n.creator.PostClone)},
-		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: n.editor.PostPin},
-		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: n.scheduler.PutSchedule},
-		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: api.Admin, Do: n.scheduler.DeleteSchedule},
-		{Pattern: "PUT /v1/vms/{name}/template", Role: api.Admin, Do: n.editor.PutTemplate},
+		{Pattern: "POST /v1/vms/{name}/pin", Role: api.Admin, Do: records.RetryConflicts(n.editor.PostPin)},
+		{Pattern: "PUT /v1/vms/{name}/schedule", Role: api.Admin, Do: records.RetryConflicts(n.scheduler.PutSchedule)},
+		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: api.Admin, Do: records.RetryConflicts(n.scheduler.DeleteSchedule)},
+		{Pattern: "PUT /v1/vms/{name}/template", Role: api.Admin, Do: records.RetryConflicts(n.editor.PutTemplate)},
 		{Pattern: "POST /v1/vms/{name}/reset", Role: api.Operate, Do: n.relay.PostCommand("reset")},
 		{Pattern: "POST /v1/vms/{name}/test-failover", Role: api.Operate, Do: n.relay.PostCommand("test-failover")},
 		{Pattern: "POST /v1/vms/{name}/shutdown", Role: api.Operate, Do: n.relay.PostCommand("shutdown")},
