@@ -98,6 +98,8 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	c.SnapshotCount, c.SnapshotCatchUpEntries = snapshotEvery, keepBehind
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger(cfg.Log))
 	c.ForceNewCluster = cfg.Alone
+	var guard removalGuard
+	c.GRPCAdditionalServerOptions = guard.options()
 	if err := markStarting(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("start etcd: %w", err)
 	}
@@ -108,6 +110,7 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 		}
 		return nil, fmt.Errorf("start etcd at %s: %w", cfg.Client, err)
 	}
+	guard.member.Store(e.Server)
 	s := &Server{cfg, e}
 	if cfg.Started != nil {
 		cfg.Started(s)

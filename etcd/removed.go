@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcd
+
+import (
+	"context"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/server/v3/etcdserver"
+	"google.golang.org/grpc"
+)
+
+// removalGuard keeps the daemon alive while its member is removed. A member serves for up to a second
+// after its removal, and etcd panics if a request looks the member up in that time.
+type removalGuard struct {
+	member atomic.Pointer[etcdserver.EtcdServer]
+}
+
+// removed reports whether the member has applied its own removal.
+func (g *removalGuard) removed() bool {
+	m := g.member.Load()
+	return m != nil && !m.IsMemberExist(m.MemberID())
+}
+
+// catch is deferred. It turns a removed member's panic into the answer of a member that has stopped.
+func (g *removalGuard) catch(err *error) {
+	if g.removed() && recover() != nil {
+		*err = rpctypes.ErrGRPCStopped
+	}
+}
+
+// options put the guard around etcd's own interceptors.
+func (g *removalGuard) options() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.UnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (_ any, err error) {
+			defer g.catch(&err)
+			return handle(ctx, request)
+		}),
+		grpc.StreamInterceptor(func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
+			defer g.catch(&err)
+			return handle(server, stream)
+		}),
+	}
+}

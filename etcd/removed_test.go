@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcd
+
+import (
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Other hosts ask a member for its status also between its removal and its end. The process survives that.
+func TestStatusOfRemovedMember(t *testing.T) {
+	p := serve(t)
+	asked := pb.NewMaintenanceClient(found(t, p).c.ActiveConnection())
+	if _, err := asked.Status(t.Context(), &pb.StatusRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	member := p.srv.e.Server
+	member.Cluster().(*membership.RaftCluster).RemoveMember(member.MemberID(), membership.ApplyBoth) // as etcd applies a removal
+	if _, err := asked.Status(t.Context(), &pb.StatusRequest{}); status.Code(err) != codes.Unavailable {
+		t.Errorf("the status of a removed member: %v", err)
+	}
+}
