@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -36,7 +37,7 @@ func holdDisk(disk string) (release func() error, err error) {
 	switch {
 	case err == nil:
 		return f.Close, nil
-	case errors.Is(err, os.ErrPermission) || strings.Contains(err.Error(), "in use"):
+	case errors.Is(err, os.ErrPermission), errors.Is(err, filedisk.ErrInUse), errors.Is(err, syscall.EBUSY):
 		return nil, err
 	}
 	return func() error { return nil }, nil // damaged: it may go

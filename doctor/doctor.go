@@ -19,7 +19,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"tandem/etcd"
 	"tandem/host"
 	"tandem/host/codemem"
 	"tandem/host/confine"
@@ -275,7 +274,7 @@ func (d *Doctor) daemon(ctx context.Context) (grade, found, remedy string) {
 		return gradeOK, "not running; only clusters need the daemon", ""
 	case i.Name == "":
 		return gradeWarning, "running, but not in a cluster", "tandem cluster init --address ADDRESS on the first host, tandem cluster join TOKEN on others"
-	case strings.HasPrefix(i.Trouble, etcd.ErrSilent.Error()):
+	case i.Trouble != "" && i.Heard < i.Voters:
 		return GradeFailure, i.Trouble, "check that the other hosts of the cluster are up and reachable"
 	case i.Trouble != "":
 		return GradeFailure, i.Trouble, "follow the advice in that message; tandem events and journalctl -u tandem-node may show more"

@@ -164,6 +164,9 @@ func (f *File) prepare(o Options) error {
 	return reserve(f.f, o.Key)
 }
 
+// ErrInUse says that another process has locked the file.
+var ErrInUse = errors.New("it is in use by another VM or store; stop that one first, or give each VM its own disk")
+
 func (f *File) lock() error {
 	how := unix.LOCK_EX
 	if f.readOnly {
@@ -172,7 +175,7 @@ func (f *File) lock() error {
 	err := unix.Flock(int(f.f.Fd()), how|unix.LOCK_NB)
 	switch {
 	case errors.Is(err, unix.EWOULDBLOCK):
-		return errors.New("it is in use by another VM or store; stop that one first, or give each VM its own disk")
+		return ErrInUse
 	case err != nil:
 		return fmt.Errorf("lock: %w", err)
 	}
