@@ -421,7 +421,10 @@ func TestCluster(t *testing.T) {
 	if _, _, code := l.try("n3", "ft", "status", "web"); code != 0 {
 		t.Errorf("ft status of a protected VM: exit %d, want 0", code)
 	}
-	before := l.vm("n2", "web")
+	var before nodeapi.VMInfo
+	if err := json.Unmarshal([]byte(l.ask("n2", "info", "web", "--format", "json")), &before); err != nil {
+		t.Fatal(err)
+	}
 	t.Logf("protected: primary on %s, backup on %s", before.Primary.Node, before.Backup.Node)
 	l.confined(before.Primary.Node, "web")
 	l.confined(before.Backup.Node, "web")

@@ -149,9 +149,7 @@ func TestKVMChaos(t *testing.T) {
 	last := slices.Clone(p.copies)
 	p.must(control.NewClient(primary.Control()).Shutdown())
 	p.must(child.Until(t.Context(), patience, "the guest's poweroff ends both copies", func() bool { return last[0].Ended() && last[1].Ended() }))
-	if out, err := exec.CommandContext(t.Context(), "cmp", last[0].Disk(), last[1].Disk()).CombinedOutput(); err != nil {
-		t.Fatalf("the disks differ: %v: %s", err, out)
-	}
+	p.must(compareDisks(last[0].Disk(), last[1].Disk()))
 }
 
 // A VM with two backups is moved, loses its primary, and is resumed from the snapshot that a backup took.

@@ -5,6 +5,7 @@
 package e2e
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/host/control"
+	"tandem/image"
 	"tandem/nodeapi"
 )
 
@@ -231,13 +233,34 @@ func (c twoServers) sameDisks(vm string) {
 	compared := 0
 	for _, f := range c.disks("a") {
 		if f.VM == vm && f.Host == "a" && f.Slot != nil {
-			c.run("cmp", f.Path, c.path("b", "state", "disks", vm, filepath.Base(f.Path)))
+			c.must(compareDisks(f.Path, c.path("b", "state", "disks", vm, filepath.Base(f.Path))))
 			compared++
 		}
 	}
 	if compared == 0 {
 		c.fatalf("%s has no replicated disk on a", vm)
 	}
+}
+
+// compareDisks checks that two files are equal. It does not read what is a hole in both.
+func compareDisks(pathA, pathB string) error {
+	a, b := must(os.Open(pathA)), must(os.Open(pathB))
+	defer func() { _, _ = a.Close(), b.Close() }()
+	size, sizeB := uint64(must(a.Stat()).Size()), uint64(must(b.Stat()).Size())
+	if size != sizeB {
+		return fmt.Errorf("%s has %d bytes, and %s has %d", pathA, size, pathB, sizeB)
+	}
+	inA, inB := make([]byte, 1<<20), make([]byte, 1<<20)
+	for at := uint64(0); at < size; at = min(image.NextData(a, at, size), image.NextData(b, at, size)) {
+		n := min(uint64(len(inA)), size-at)
+		must(a.ReadAt(inA[:n], int64(at)))
+		must(b.ReadAt(inB[:n], int64(at)))
+		if !bytes.Equal(inA[:n], inB[:n]) {
+			return fmt.Errorf("%s and %s differ in the %d bytes from %d on", pathA, pathB, n, at)
+		}
+		at += n
+	}
+	return nil
 }
 
 // refused checks that a command fails and says all of some things.
