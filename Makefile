@@ -89,10 +89,12 @@ unit: race unit-plain arm64 ## tests of packages
 unit-plain:
 	$(GO) test -timeout 60m $(filter-out $(CONCURRENT) ./web,$(PACKAGES))
 
-# Only the race detector needs cgo.
+# Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
+# All these tests get it, or the etcd of the package beside them would starve.
+SAME_PRIORITY = $(if $(filter 0,$(shell id -u)),nice -n -10)
 .PHONY: race race-e2e
 race: ## tests of the packages that start goroutines, under the race detector, and of the dashboard
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./web
+	CGO_ENABLED=1 $(SAME_PRIORITY) $(GO) test -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./web
 
 # A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
 TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported

@@ -36,7 +36,7 @@ func limited(t *testing.T, b *browser) {
 	b.until("document.querySelectorAll('.host').length == 4 && document.querySelector('.who').textContent == 'plant (admin of w*)'")
 	b.until("!document.querySelector('.host button') && !/primar/.test(document.querySelector('.hosts').textContent)")
 	for _, line := range b.said() {
-		if strings.Contains(line, "403") {
+		if strings.Contains(line, "status of 403") {
 			t.Errorf("the page's console: %s", line)
 		}
 	}

@@ -219,7 +219,7 @@ func dashboard(t *testing.T, b *browser) {
 	b.eval("fetch('/v1/vms')")
 	b.until("!!document.querySelector('#token')")
 	for _, line := range b.said() {
-		if !strings.Contains(line, "401") && !strings.HasPrefix(line, "verbose") { // Chromium tells of each answer, and gives advice
+		if !strings.Contains(line, "status of 401") && !strings.HasPrefix(line, "verbose") { // Chromium tells of each answer, and gives advice
 			t.Errorf("the page's console: %s", line)
 		}
 	}
