@@ -3,7 +3,7 @@
 version: "2"
 run:
   build-tags: [e2e]
-  timeout: 20m
+  timeout: 60m # in make test, it gets only the CPU time that the guests leave
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
   settings:

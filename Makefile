@@ -90,11 +90,11 @@ unit-plain:
 	$(GO) test -timeout 60m $(filter-out $(CONCURRENT) ./web,$(PACKAGES))
 
 # Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
-# All these tests get it, or the etcd of the package beside them would starve.
-SAME_PRIORITY = $(if $(filter 0,$(shell id -u)),nice -n -10)
+# The other tests get nearly as much, or their etcd would starve; with all of it, TestPrioritize would prove nothing.
+HIGH_PRIORITY = $(if $(filter 0,$(shell id -u)),nice -n -9)
 .PHONY: race race-e2e
 race: ## tests of the packages that start goroutines, under the race detector, and of the dashboard
-	CGO_ENABLED=1 $(SAME_PRIORITY) $(GO) test -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./web
+	CGO_ENABLED=1 $(HIGH_PRIORITY) $(GO) test -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./web
 
 # A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
 TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported
@@ -105,7 +105,7 @@ race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the r
 		failed=$$?; cat $$reports/* 2>/dev/null; rmdir $$reports && exit $$failed
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
-ARM64 = GOARCH=arm64 $(GO) test -exec qemu-aarch64
+ARM64 = GOARCH=arm64 $(GO) test -timeout 60m -exec qemu-aarch64
 arm64: ## the tests that differ on an ARM64 host, under QEMU
 	$(ARM64) ./machine/jit/native
 	$(ARM64) -skip 'TestViews/NewAnonymous|TestAnonymousName' ./host/codemem # which this QEMU can't map twice

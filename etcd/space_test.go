@@ -47,6 +47,7 @@ func TestFull(t *testing.T) {
 			if _, err := c.c.Put(ctx, key, strings.Repeat("x", 1<<19)); err != nil {
 				return
 			}
+			_ = h.Beat(ctx, registry.Alive{}) // on a busy host the lease would run out, and a full etcd grants no new one
 		}
 		t.Fatal("it is never full")
 	}

@@ -114,7 +114,7 @@ func inherited(t *testing.T) (pages int, stood bool) {
 // of a process's threads may lack some while others begin.
 func heirOf(t *testing.T, parent int) (pid int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
 		list, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent))
 		for _, path := range list {
 			b, _ := os.ReadFile(path)

@@ -28,7 +28,7 @@ func pair(t *testing.T) (here, there int) {
 // quiet waits until a descriptor has no news any more.
 func quiet(t *testing.T, r *Ring, fd int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); news(r, fd); unix.Getppid() { // any call: the kernel tidies up
+	for end := time.Now().Add(time.Minute); news(r, fd); unix.Getppid() { // any call: the kernel tidies up
 		if time.Now().After(end) {
 			t.Fatal("it has news again and again")
 		}
@@ -37,7 +37,7 @@ func quiet(t *testing.T, r *Ring, fd int) {
 
 func await(t *testing.T, r *Ring, fd int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !news(r, fd); {
+	for end := time.Now().Add(time.Minute); !news(r, fd); {
 		if time.Now().After(end) {
 			t.Fatal("the news never came")
 		}
@@ -126,7 +126,7 @@ func TestUnknown(t *testing.T) {
 	}
 	const closed = 1 << 20
 	r.Watch(closed)
-	for end := time.Now().Add(10 * time.Second); ; {
+	for end := time.Now().Add(time.Minute); ; {
 		if _, known := r.News(closed); !known {
 			return
 		}
@@ -145,7 +145,7 @@ func TestRestricted(t *testing.T) {
 	const opNop = 0
 	r.submit(submission{op: opNop, user: 1 << 40})
 	q := &r.queue
-	for end := time.Now().Add(10 * time.Second); q.completedHead.Load() == q.completedTail.Load(); unix.Getppid() {
+	for end := time.Now().Add(time.Minute); q.completedHead.Load() == q.completedTail.Load(); unix.Getppid() {
 		if time.Now().After(end) {
 			t.Fatal("no completion")
 		}
