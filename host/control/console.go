@@ -74,7 +74,7 @@ func Upgrade(conn net.Conn, path string) (net.Conn, error) {
 	if err == nil && resp.StatusCode != http.StatusSwitchingProtocols {
 		f := failure{resp.Status}
 		json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&f)
-		err = errors.New(f.Error)
+		err = UpgradeError{resp.StatusCode, f.Error}
 	}
 	if err != nil {
 		conn.Close()
@@ -83,6 +83,14 @@ func Upgrade(conn net.Conn, path string) (net.Conn, error) {
 	conn.SetDeadline(time.Time{})
 	return &upgraded{conn, in}, nil
 }
+
+// UpgradeError is an answer that refuses an upgrade.
+type UpgradeError struct {
+	Status int // of HTTP
+	Text   string
+}
+
+func (e UpgradeError) Error() string { return e.Text }
 
 // Splice joins two connections until one ends, and closes both.
 func Splice(a, b io.ReadWriteCloser) {

@@ -5,6 +5,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -68,7 +69,8 @@ func (rl *Relay) Find(ctx context.Context, vm string) (p place, s *registry.Snap
 			return p, s, c, api.NotFound("VM", vm)
 		}
 		in = observe.InstanceOf(s, v)
-		if in.Primary.State != cluster.Starting || time.Now().After(end) || ctx.Err() != nil {
+		failsOver := in.Primary.State == cluster.Dead && in.Count(cluster.Protected) > 0
+		if in.Primary.State != cluster.Starting && !failsOver || time.Now().After(end) || ctx.Err() != nil {
 			break
 		}
 		time.Sleep(local.Tick)
@@ -135,22 +137,39 @@ func (rl *Relay) GetConsole(w http.ResponseWriter, r *http.Request) {
 }
 
 // openStream opens the console or the screen of the VM that a request names, on whichever host its primary runs.
+// The records lag behind a failover or a move, so it looks again if the primary has just left.
 func (rl *Relay) openStream(r *http.Request, stream string, here func(*http.Request) (net.Conn, error)) (net.Conn, error) {
 	vm := r.PathValue("name")
-	p, _, _, err := rl.Find(r.Context(), vm)
-	switch {
-	case rl.reporter.AloneWith(vm, err):
-		return here(r)
-	case err != nil:
-		return nil, err
-	case p.here:
-		return here(r)
+	for end := time.Now().Add(local.FindTime); ; time.Sleep(local.Tick) {
+		var conn net.Conn
+		p, _, _, err := rl.Find(r.Context(), vm)
+		switch {
+		case rl.reporter.AloneWith(vm, err):
+			return here(r)
+		case err != nil:
+			return nil, err
+		case p.here:
+			conn, err = here(r)
+		default:
+			if conn, err = rl.peers.DialPeer(r.Context(), p.Peer); err == nil {
+				conn, err = control.Upgrade(conn, peers.PeerPath+"vms/"+url.PathEscape(vm)+"/"+stream+"?"+r.URL.RawQuery)
+			}
+		}
+		if !mayPass(err) || time.Now().After(end) || r.Context().Err() != nil {
+			return conn, err
+		}
 	}
-	conn, err := rl.peers.DialPeer(r.Context(), p.Peer)
-	if err != nil {
-		return nil, err
+}
+
+// mayPass reports an error in opening a stream that is not a refusal of the request itself.
+func mayPass(err error) bool {
+	if f, is := errors.AsType[api.Failure](err); is {
+		return f.Code == http.StatusServiceUnavailable
 	}
-	return control.Upgrade(conn, peers.PeerPath+"vms/"+url.PathEscape(vm)+"/"+stream+"?"+r.URL.RawQuery)
+	if e, is := errors.AsType[control.UpgradeError](err); is {
+		return e.Status == http.StatusServiceUnavailable
+	}
+	return err != nil
 }
 
 // Join joins a request's connection with another one, for as long as who asks may be

@@ -4,11 +4,12 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
-	"strings"
 
 	"tandem/api"
+	"tandem/host/control"
 	"tandem/host/viewer"
 	"tandem/node/processes"
 )
@@ -39,7 +40,7 @@ func (rl *Relay) GetRecording(w http.ResponseWriter, r *http.Request) {
 			return nil, err
 		}
 		conn, err := rl.openStream(r, "recording", rl.table.RecordingHere)
-		if err != nil && strings.HasPrefix(err.Error(), "404") { // the status line of a daemon that lacks the route
+		if refusal, is := errors.AsType[control.UpgradeError](err); is && refusal.Status == http.StatusNotFound { // that daemon lacks the route
 			return nil, api.Failf(http.StatusConflict, "the primary's host runs a release of tandem that cannot record: upgrade that host, or move the VM")
 		}
 		if err != nil {

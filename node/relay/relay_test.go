@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package relay
+
+import (
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"tandem/api"
+	"tandem/host/control"
+	"tandem/node/processes"
+	"tandem/node/recordstest"
+)
+
+// A stream is opened again if the primary has left, and not if the request was refused, on this host and on a peer alike.
+func TestMayPass(t *testing.T) {
+	lh, rc := recordstest.Host(t, "a")
+	_, left := processes.NewTable(lh, rc, nil, nil).PrimaryHere("web")
+	for err, want := range map[error]bool{left: true, api.Fail(http.StatusConflict, control.ErrNoScreen): false} {
+		peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { api.Tell(w, err) }))
+		defer peer.Close()
+		conn, dialErr := new(net.Dialer).DialContext(t.Context(), "tcp", peer.Listener.Addr().String())
+		if dialErr != nil {
+			t.Fatal(dialErr)
+		}
+		_, told := control.Upgrade(conn, "/console")
+		if mayPass(err) != want || mayPass(told) != want || told.Error() != err.Error() {
+			t.Errorf("%v: may pass %v here, and %v as %q from a peer", err, mayPass(err), mayPass(told), told)
+		}
+	}
+}
