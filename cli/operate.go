@@ -320,7 +320,8 @@ func testFailover() *cobra.Command {
 	return c
 }
 
-// awaitFailover waits until a VM is protected in a newer epoch.
+// awaitFailover waits until a VM is protected with another primary. A newer epoch alone proves nothing:
+// the old primary may have claimed it before it was killed.
 func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client, before nodeapi.VMInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, failoverTime)
 	defer cancel()
@@ -329,7 +330,7 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client,
 		if now, err := c.VM(ctx, before.Name); err == nil {
 			v = now
 		}
-		if v.Epoch > before.Epoch && v.Protected {
+		if v.Protected && v.Epoch > before.Epoch && !samePrimary(v, before) {
 			return a.print(w, v, func(w io.Writer) {
 				fmt.Fprintf(w, "again protected after\t%v\n", time.Since(began).Round(100*time.Millisecond))
 				describeVM(w, v)
@@ -342,6 +343,10 @@ func awaitFailover(ctx context.Context, w io.Writer, a *asks, c *nodeapi.Client,
 		case <-after():
 		}
 	}
+}
+
+func samePrimary(a, b nodeapi.VMInfo) bool {
+	return a.Primary != nil && b.Primary != nil && a.Primary.Node == b.Primary.Node && a.Primary.Address == b.Primary.Address
 }
 
 // consoleTime is how long the console of a VM that has lost its primary is asked for.
