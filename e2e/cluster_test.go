@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -44,7 +45,8 @@ type lab struct {
 	tls       string   // the folder of certificates of its store and switch, if they use TLS
 	nodeFlags []string // more of them
 
-	clients sync.Map // of the hosts' daemons
+	clients sync.Map    // of the hosts' daemons
+	shown   atomic.Bool // the logs have been shown
 }
 
 const labWorld = "world"
@@ -83,6 +85,9 @@ func newLab(t *testing.T, hosts ...string) *lab {
 		l.remove(h) // of a run that was cut off
 	}
 	t.Cleanup(func() {
+		if t.Failed() {
+			l.showLogs()
+		}
 		for _, h := range append(hosts, labWorld) {
 			l.remove(h)
 		}
@@ -250,6 +255,16 @@ func (l *lab) until(what string, limit time.Duration, ok func() bool) {
 // fatalf ends the test with what the processes wrote.
 func (l *lab) fatalf(format string, args ...any) {
 	l.t.Helper()
+	l.showLogs()
+	l.t.Fatalf(format, args...) // last, so that it is beside the verdict
+}
+
+// showLogs logs what the processes wrote, unless that has been done.
+func (l *lab) showLogs() {
+	l.t.Helper()
+	if l.shown.Swap(true) {
+		return
+	}
 	var out strings.Builder
 	for _, pattern := range []string{"*.log", "*/run/vms/*/log", "*/run/vms/*/events.jsonl", "*/state/etcd.log", "*/state/console/*"} {
 		list, _ := filepath.Glob(l.path(pattern))
@@ -264,7 +279,6 @@ func (l *lab) fatalf(format string, args ...any) {
 		fmt.Fprintf(&out, "--- %s\n%s\n", strings.TrimPrefix(socket, l.dir), b)
 	}
 	l.t.Logf("what the processes wrote:\n%s", &out)
-	l.t.Fatalf(format, args...) // last, so that it is beside the verdict
 }
 
 // vm returns what tandem info shows. Tests poll it, so it starts no process.
