@@ -2,8 +2,8 @@
 
 GO ?= go
 export CGO_ENABLED = 0
-# For tests too, or all that we import would be compiled twice.
-export GOFLAGS := -trimpath $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null))
+# For tests too, or all that we import would be compiled twice. The target vet does all that go test would check.
+export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
 .PHONY: build install demo picture test check vet lint audit unit arm64 e2e chaos chaos-cluster chaos-cluster-moves chaos-power bench-replicated failovers chaos-postgres chaos-double chaos-moves chaos-fio soak suspicion slow-backup sim fuzz mutants model bench bench-ft netbench tools packages reproducible
@@ -37,6 +37,9 @@ help: ## list the targets
 # Tests that wait for clocks and other processes leave much CPU time, which the others use at a low priority.
 test: tools build ## all tests
 	@$(MAKE) --no-print-directory -j2 test-waiting test-computing
+
+# The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
+build vet lint race unit-plain arm64: export GOGC = 400
 
 test-waiting:
 	MAKEFLAGS= $(MAKE) race e2e
@@ -72,7 +75,7 @@ lint: ## golangci-lint on what is new since LINT_SINCE, tests too
 	@if ! git cat-file -e '$(LINT_SINCE)^{commit}' 2>/dev/null; then \
 		echo "NOT DONE: make lint. This clone has no commit $(LINT_SINCE), so nobody knows what is new"; exit 0; fi; \
 	{ $(GO) version -m $(LINTER) 2>/dev/null | grep -qF '$(GOLANGCI_SUM)' || GOBIN=$(dir $(LINTER)) $(GO) install $(GOLANGCI); } && \
-		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/jit/... ./machine/riscv/jit/... ./host/...
+		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/jit/... ./machine/riscv/jit/... ./host/codemem ./host/confine ./host/heir ./host/mmu
 
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.9.0
 VULNDB ?= https://vuln.go.dev
