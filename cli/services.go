@@ -173,10 +173,7 @@ func switchConfig(subnet string, leases, forwards []string) (cfg netswitch.Confi
 			return cfg, fmt.Errorf("--lease %s: give VM=ADDRESS, for instance web=10.77.0.2", l)
 		}
 		mac, notMAC := site.ParseMAC(name)
-		switch colons := strings.Count(name, ":"); {
-		case notMAC != nil && colons >= 4: // a mistyped address
-			return cfg, fmt.Errorf("--lease %s: %w", l, notMAC)
-		case notMAC != nil || colons == 0: // with hyphens or dots it could be a VM's name
+		if notMAC != nil || !strings.Contains(name, ":") { // with hyphens or dots it could be a VM's name
 			mac = site.MAC(name, assemble.NetworkIndex)
 		}
 		cfg.Leases = append(cfg.Leases, netswitch.Lease{MAC: mac, IP: addr})

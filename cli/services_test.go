@@ -41,9 +41,4 @@ func TestLeases(t *testing.T) {
 	if err != nil || cfg.Leases[0].MAC.String() != "02:74:0b:ca:52:4b" || cfg.Leases[1].MAC.String() != "52:54:00:12:34:56" {
 		t.Errorf("the leases are %v: %v", cfg.Leases, err)
 	}
-	for _, mistyped := range []string{"52:54:00:12:34", "52:54:00:12:34:5g"} {
-		if _, err := switchConfig("10.77.0.0/24", []string{mistyped + "=10.77.0.3"}, nil); err == nil {
-			t.Errorf("%s is taken for a VM's name", mistyped)
-		}
-	}
 }
