@@ -2,7 +2,7 @@
 
 GO ?= go
 export CGO_ENABLED = 0
-# For tests too, or all that we import would be compiled twice. The target vet does all that go test would check.
+# For tests too, or all that we import would be compiled twice. The target vet makes the checks that go test would repeat.
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
@@ -75,7 +75,7 @@ lint: ## golangci-lint on what is new since LINT_SINCE, tests too
 	@if ! git cat-file -e '$(LINT_SINCE)^{commit}' 2>/dev/null; then \
 		echo "NOT DONE: make lint. This clone has no commit $(LINT_SINCE), so nobody knows what is new"; exit 0; fi; \
 	{ $(GO) version -m $(LINTER) 2>/dev/null | grep -qF '$(GOLANGCI_SUM)' || GOBIN=$(dir $(LINTER)) $(GO) install $(GOLANGCI); } && \
-		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/jit/... ./machine/riscv/jit/... ./host/codemem ./host/confine ./host/heir ./host/mmu
+		$(LINT) ./... && (cd provider && $(LINT) .) && GOARCH=arm64 $(LINT) ./machine/jit/... ./machine/riscv/jit/... ./host/...
 
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.9.0
 VULNDB ?= https://vuln.go.dev
@@ -108,7 +108,8 @@ race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the r
 		failed=$$?; cat $$reports/* 2>/dev/null; rmdir $$reports && exit $$failed
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
-ARM64 = GOARCH=arm64 $(GO) test -timeout 60m -exec qemu-aarch64
+# The empty -vet turns the checks of go test on again, because the target vet does not see the files for arm64.
+ARM64 = GOARCH=arm64 $(GO) test -vet= -timeout 60m -exec qemu-aarch64
 arm64: ## the tests that differ on an ARM64 host, under QEMU
 	$(ARM64) ./machine/jit/native
 	$(ARM64) -skip 'TestViews/NewAnonymous|TestAnonymousName' ./host/codemem # which this QEMU can't map twice
