@@ -263,6 +263,26 @@ func compareDisks(pathA, pathB string) error {
 	return nil
 }
 
+// One byte that differs is found, also where the other file has a hole.
+func TestCompareDisks(t *testing.T) {
+	const size = 8 << 20
+	disk := func(ones ...int64) string {
+		f := must(os.Create(filepath.Join(t.TempDir(), "disk")))
+		defer f.Close()
+		must(f.WriteAt([]byte{0}, size-1))
+		for _, at := range ones {
+			must(f.WriteAt([]byte{1}, at))
+		}
+		return f.Name()
+	}
+	for _, at := range []int64{0, 5<<20 + 1, size - 1} {
+		same, holeInB, holeInA := compareDisks(disk(at), disk(at)), compareDisks(disk(at), disk()), compareDisks(disk(), disk(at))
+		if same != nil || holeInA == nil || holeInB == nil {
+			t.Errorf("a byte at %d: in both %v, only in the first %v, only in the second %v", at, same, holeInB, holeInA)
+		}
+	}
+}
+
 // refused checks that a command fails and says all of some things.
 func (c twoServers) refused(host, command string, says ...string) {
 	c.t.Helper()
