@@ -155,14 +155,14 @@ func (rl *Relay) openStream(r *http.Request, stream string, here func(*http.Requ
 				conn, err = control.Upgrade(conn, peers.PeerPath+"vms/"+url.PathEscape(vm)+"/"+stream+"?"+r.URL.RawQuery)
 			}
 		}
-		if !mayPass(err) || time.Now().After(end) || r.Context().Err() != nil {
+		if !isTransient(err) || time.Now().After(end) || r.Context().Err() != nil {
 			return conn, err
 		}
 	}
 }
 
-// mayPass reports an error in opening a stream that is not a refusal of the request itself.
-func mayPass(err error) bool {
+// isTransient reports whether another try at opening a stream may succeed. A refusal of the request itself is final.
+func isTransient(err error) bool {
 	if f, is := errors.AsType[api.Failure](err); is {
 		return f.Code == http.StatusServiceUnavailable
 	}

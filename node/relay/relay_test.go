@@ -15,7 +15,7 @@ import (
 )
 
 // A stream is opened again if the primary has left, and not if the request was refused, on this host and on a peer alike.
-func TestMayPass(t *testing.T) {
+func TestIsTransient(t *testing.T) {
 	lh, rc := recordstest.Host(t, "a")
 	_, left := processes.NewTable(lh, rc, nil, nil).PrimaryHere("web")
 	for err, want := range map[error]bool{left: true, api.Fail(http.StatusConflict, control.ErrNoScreen): false} {
@@ -26,8 +26,8 @@ func TestMayPass(t *testing.T) {
 			t.Fatal(dialErr)
 		}
 		_, told := control.Upgrade(conn, "/console")
-		if mayPass(err) != want || mayPass(told) != want || told.Error() != err.Error() {
-			t.Errorf("%v: may pass %v here, and %v as %q from a peer", err, mayPass(err), mayPass(told), told)
+		if isTransient(err) != want || isTransient(told) != want || told.Error() != err.Error() {
+			t.Errorf("%v: transient is %v here, and %v as %q from a peer", err, isTransient(err), isTransient(told), told)
 		}
 	}
 }
