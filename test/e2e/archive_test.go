@@ -97,7 +97,7 @@ func (l *lab) archived(host, vm string, t time.Time) {
 func (l *lab) nextBase(vm string) (took time.Duration) {
 	l.t.Helper()
 	began := time.Now()
-	l.ask1("w", "set", vm, "--start-order", fmt.Sprint(1+l.vm("w", vm).Spec.StartOrder)) // just after a power cut, a request may still go to the dead member of etcd
+	l.ask("w", "set", vm, "--start-order", fmt.Sprint(1+l.vm("w", vm).Spec.StartOrder))
 	l.until("a base", 10*time.Minute, func() bool { a := l.vm("w", vm).Archive; return a != nil && a.Base.After(began) })
 	return time.Since(began).Round(100 * time.Millisecond)
 }

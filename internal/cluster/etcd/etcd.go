@@ -128,8 +128,12 @@ func (c *Client) Close() error { return c.c.Close() }
 // ID tells clusters apart.
 func (c *Client) ID() string { return c.cfg.Cluster }
 
-// SetEndpoints tells of members that came or went.
-func (c *Client) SetEndpoints(list []string) { c.c.SetEndpoints(list...) }
+// SetEndpoints says which members to ask from now on. An empty list changes nothing.
+func (c *Client) SetEndpoints(list []string) {
+	if len(list) > 0 && !slices.Equal(list, c.c.Endpoints()) {
+		c.c.SetEndpoints(list...)
+	}
+}
 
 func loadTLS(cfg Config) (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}

@@ -222,6 +222,30 @@ func (h *Hearing) Stuck() map[uint64]bool {
 	return stuck
 }
 
+// Serving returns the members that answer a read, among those that answered the last Ask. A read needs a leader and
+// a working drive, so this shows in a second what Ask finds only after stuckTime. But it costs a round of raft.
+func (h *Hearing) Serving(ctx context.Context) map[uint64]bool {
+	ctx, cancel := context.WithTimeout(ctx, hearTime)
+	defer cancel()
+	serving := map[uint64]bool{}
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	for id, m := range h.members {
+		if !m.answered {
+			continue
+		}
+		asked.Go(func() {
+			if _, err := m.client.c.Get(ctx, identityKey); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				serving[id] = true
+			}
+		})
+	}
+	asked.Wait()
+	return serving
+}
+
 // Answered returns which members answered the last Ask. Unlike Ask it counts a member that has no
 // leader, because that member's machine is up.
 func (h *Hearing) Answered() map[uint64]bool {

@@ -54,6 +54,7 @@ func TestMemberWithLockedDatabase(t *testing.T) {
 		t.Fatalf("%s: %+v", what, h.members[id])
 	}
 	askUntil("a healthy member has no status", func(m *hearing) bool { return m.hasStatus })
+	askUntil("a healthy member serves no reads", func(*hearing) bool { return h.Serving(t.Context())[id] })
 
 	database, ok := p.srv.e.Server.Backend().ReadTx().(sync.Locker)
 	if !ok {
@@ -63,6 +64,9 @@ func TestMemberWithLockedDatabase(t *testing.T) {
 	unlock := sync.OnceFunc(database.Unlock)
 	defer unlock()
 	askUntil("a locked member does not count as answering", func(m *hearing) bool { return m.answered && !m.hasStatus })
+	if h.Serving(t.Context())[id] {
+		t.Error("a locked member counts as serving reads")
+	}
 	h.members[id].owed = h.members[id].applied + 1 // as if the others had committed an entry
 	if h.findStuck(time.Now().Add(stuckTime)); !h.Stuck()[id] {
 		t.Error("a locked member is not stuck")

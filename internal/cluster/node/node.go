@@ -187,6 +187,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.storage.RemoveUnfinished()
 		n.table.TakeOver()
+		n.local.Go(func() { n.table.WatchCPUs(ctx) })
 	}
 	n.startSnapshotWork(ctx)
 	endAPI, err := n.serveAPI(ctx)
@@ -197,7 +198,6 @@ func (n *Node) Run(ctx context.Context) error {
 	n.local.Go(func() { n.sampler.Feed(ctx) })
 	n.local.Go(func() { n.local.Work(ctx) })
 	n.local.Go(func() { n.health.WatchHealth(ctx) })
-	n.local.Go(func() { n.table.WatchCPUs(ctx) })
 	n.local.Go(func() { n.health.WatchLinks(ctx) })
 	n.local.Go(func() { n.evidence.Reflect(ctx) })
 	n.local.Go(func() { n.notifier.Notify(ctx) })

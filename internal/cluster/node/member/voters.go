@@ -4,8 +4,6 @@ package member
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"tandem/internal/cluster/etcd"
@@ -13,12 +11,15 @@ import (
 	"tandem/internal/cluster/node/records"
 )
 
+// retestTime is how long each member is tested with reads after a request has failed. By then, one whose drive hangs is known to be stuck.
+const retestTime = 15 * time.Second
+
 // watchVoters keeps the list of voters up to date until ctx ends.
 func (mb *Member) watchVoters(ctx context.Context, c *etcd.Client, embedded bool) {
 	h := c.Hearing()
 	defer h.Close()
 	var members []etcd.Member
-	avoiding := false
+	var failed time.Time // when a request for them last failed
 	doubts := loadDoubts(mb.local.State)
 	b, p := &bench{silent: map[uint64]time.Time{}}, &prober{}
 	for {
@@ -27,21 +28,20 @@ func (mb *Member) watchVoters(ctx context.Context, c *etcd.Client, embedded bool
 		} else {
 			if list, err := c.Members(ctx); err == nil {
 				members = list
+			} else {
+				failed = time.Now()
 			}
 			asked := time.Now()
 			heard := h.Ask(ctx, members)
 			if ctx.Err() == nil {
 				mb.health.Hear(members, h.Answered(), h.Stuck(), asked)
 			}
+			mb.chooseEndpoints(ctx, c, h, members, heard, time.Since(failed) < retestTime)
 			now := records.Count(members, heard, p.whyNoWrites(ctx, c, h.Full()))
 			now.Answers = records.Count(members, h.Answered(), nil).Present
 			now.Stuck = records.Count(members, h.Stuck(), nil).Present
 			if ctx.Err() == nil {
 				now.MayBeAlone = mb.noteDoubts(&doubts, members, heard)
-			}
-			if some := slices.Contains(slices.Collect(maps.Values(now.Stuck)), true); some || avoiding {
-				avoiding = some
-				avoidStuck(c, members, now.Stuck)
 			}
 			mb.records.SetVotes(ctx, now, members)
 			mb.reclaimSpace(ctx, c, p, members)
@@ -52,18 +52,5 @@ func (mb *Member) watchVoters(ctx context.Context, c *etcd.Client, embedded bool
 			return
 		case <-local.Next(local.BeatEvery):
 		}
-	}
-}
-
-// avoidStuck has a client ask only the voters that are not stuck, which would let each request time out.
-func avoidStuck(c *etcd.Client, members []etcd.Member, stuck map[string]bool) {
-	var urls []string
-	for _, m := range records.Voters(members) {
-		if !stuck[m.Name] {
-			urls = append(urls, m.Client)
-		}
-	}
-	if len(urls) > 0 {
-		c.SetEndpoints(urls)
 	}
 }
