@@ -66,7 +66,7 @@ test: tools build $(GOTESTSUM) ## all tests; they end with a list of what was sk
 		cat $(RESULTS)/not-done 2>/dev/null; exit $$status
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
-build vet lint race unit-plain arm64: export GOGC = 400
+build vet lint race unit-plain arm64 provider-check: export GOGC = 400
 
 test-waiting:
 	MAKEFLAGS= $(MAKE) race e2e
@@ -90,7 +90,7 @@ GOFMT = @wrong=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$wrong" || { echo
 vet: ## formatting, vet, a host without a translator, known vulnerabilities
 	$(GOFMT)
 	$(GO) vet ./... && $(GO) vet -tags e2e ./test/e2e
-	GOARCH=riscv64 $(GO) build ./internal/machine/... $(NATIVE)
+	GOARCH=riscv64 $(GO) build -gcflags='all=-N -l -dwarf=false' ./internal/machine/... $(NATIVE)
 	@if curl -fsSo /dev/null --max-time 10 $(VULNDB)/index/db.json 2>/dev/null; then $(MAKE) audit; \
 		else $(call NOT_DONE,make audit. $(VULNDB) is out of reach and so nobody looked for known vulnerabilities); fi
 

@@ -79,9 +79,17 @@ hardware-trial: build ## NVMe, SATA and e1000e in all combinations: Linux, both 
 bench-models: build ## the throughput of NVMe, SATA and e1000e beside that of virtio, with and without a backup
 	TANDEM_MEASURE=1 TANDEM_SECONDS=10 $(E2E) -run TestMeasureModels
 
-shared-disk: build ## a pair on a disk with SCSI reservations, on a RISC-V host in a VM
-	TANDEM_CHAOS=1 $(E2E) -run TestReservations
-	@echo "The disk was fenced from a killed and from a stopped primary." | $(FOUND)
+shared-disk: build ## a pair on a RISC-V host and a cluster, on a disk with SCSI reservations, each inside a VM
+	TANDEM_CHAOS=1 $(E2E) -parallel 1 -run 'TestReservations|TestSharedCluster'
+	@echo "The disk was fenced from a killed and from a stopped primary, and the cluster survived the loss of a host." | $(FOUND)
+
+firmware-trial: tools build ## all boot loaders replay under OVMF and SeaBIOS, and Linux boots with each kind of OpenSBI
+	TANDEM_CHAOS=1 $(E2E) -run 'TestFirmwareReplay|TestOpenSBI'
+	@echo "Each run replayed with equal hashes, and Linux booted with each kind of OpenSBI." | $(FOUND)
+
+spare: build ## a cluster of four hosts loses one for good; as root
+	TANDEM_CHAOS=1 $(E2E) -run 'TestSpare$$'
+	@echo "The VM got a new backup, and the spare member of etcd got the lost vote." | $(FOUND)
 
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
 	TANDEM_CHAOS=1 $(E2E) -run TestSizeBusyGuest

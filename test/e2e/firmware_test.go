@@ -40,6 +40,7 @@ func TestOpenSBI(t *testing.T) {
 		{"fw_dynamic.bin", "1"}, {"fw_dynamic.bin", "2"}, {"fw_dynamic.bin", "4"}, {"fw_dynamic.elf", "2"}, {"fw_jump.bin", "2"},
 	} {
 		t.Run(c.file+" "+c.harts, func(t *testing.T) {
+			trialOnly(t, c.file != "fw_dynamic.bin" || c.harts == "4")
 			for tries := 3; !bootsByOpenSBI(t, c.file, c.harts); tries-- {
 				if tries == 1 {
 					t.Fatal("no try came through")

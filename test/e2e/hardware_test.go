@@ -41,8 +41,8 @@ var diskNames = map[string]string{"virtio": "/dev/vda", "nvme": "/dev/nvme0n1", 
 // trialOnly skips the further cases of a test, which make test has no time for.
 func trialOnly(t *testing.T, further bool) {
 	t.Helper()
-	if further && os.Getenv("TANDEM_CHAOS") == "" {
-		t.Skip("make trial T=hardware-trial")
+	if further {
+		skipTrial(t)
 	}
 }
 
@@ -203,7 +203,7 @@ func (c *console) carrier(want int) {
 // In a cluster, a disk is attached to an empty drive of either bus in a running guest, and a link stays down through
 // a failover.
 func TestClusterOnAllModels(t *testing.T) {
-	trialOnly(t, true)
+	skipTrial(t)
 	hosts := []string{"n1", "n2", "n3"}
 	l := newLab(t, hosts...)
 	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077")

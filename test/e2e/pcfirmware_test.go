@@ -42,6 +42,7 @@ func TestFirmwareReplay(t *testing.T) {
 		{"syslinux and memtest86+", memtestDisk, "--firmware bios --cpus 2 --memory 64M", []string{"SYSLINUX", "Memtest86+", "2 Threads", "Address test", "Errors: 0"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			trialOnly(t, c.name == "shim and GRUB")
 			t.Parallel()
 			log := filepath.Join(t.TempDir(), "boot.log")
 			p := sit(t, append([]string{"run", "--disk", c.disk(t), "--record", log}, strings.Fields(c.flags)...)...)

@@ -43,6 +43,7 @@ func TestReservations(t *testing.T) {
 
 // So does a cluster of two hosts and a witness: the host of its primary dies, and comes back.
 func TestSharedCluster(t *testing.T) {
+	skipTrial(t)
 	onSharedDisk(t, image.DefaultArch(), 1e9, "sh /tests/shared-cluster.sh")
 }
 

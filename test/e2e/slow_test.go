@@ -183,9 +183,9 @@ func (f phase) String() string {
 // not fall behind, the client is answered all the time, and when the backup is fast again the
 // primary gets its share back. TANDEM_SECONDS says how long each speed is watched.
 func (p *pair) slowBackup() {
-	seconds := 5
-	if s := os.Getenv("TANDEM_SECONDS"); s != "" {
-		_, _ = fmt.Sscan(s, &seconds)
+	seconds, err := strconv.Atoi(os.Getenv("TANDEM_SECONDS"))
+	if err != nil {
+		p.t.Skip("make trial T=slow-backup")
 	}
 	long := time.Duration(seconds) * time.Second
 	c := newCage(p.t, p.pid(p.backup, "web"))

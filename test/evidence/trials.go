@@ -26,7 +26,7 @@ var root = needs{root: true}
 var trials = []trial{
 	{"kvm-beds", "Debian 12 and 13 on [KVM](../guide/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD", emulating, needs{}},
 	{"kvm-chaos N=3", "the primary of a guest with two vCPUs on KVM", emulating, needs{}},
-	{"shared-disk", "primaries on a disk with SCSI reservations, on a RISC-V host", emulating, needs{}},
+	{"shared-disk", "primaries on a disk with SCSI reservations, on a RISC-V host and in a cluster", emulating, needs{}},
 
 	{"mutants", "tandem's own code, with [planted bugs](#planted-bugs)", computing, needs{}},
 	{"sim", "[simulated clusters](#simulation), with constant faults", computing, needs{}},
@@ -39,6 +39,7 @@ var trials = []trial{
 
 	{"failovers N=10", "the primary's process [in a cluster](#hosts-of-a-cluster)", alone, root},
 	{"chaos-cluster N=12", "the hosts of that cluster", waiting, root},
+	{"spare", "one of four hosts, for good", waiting, root},
 	{"chaos-cluster-moves N=6", "a random copy, during each planned move in a cluster", waiting, root},
 	{"chaos-power N=9", "the power of [two servers and a witness](#two-servers-and-a-witness)", waiting, root},
 	{"chaos-postgres N=12", "primaries [under PostgreSQL](#databases-and-files-under-kills)", waiting, needs{}},
@@ -51,6 +52,7 @@ var trials = []trial{
 	{"lan", "the primary of a guest with keepalived, a container and a VLAN trunk", waiting, root},
 	{"archive N=6", "servers, primaries and the line to an [archive](../guide/archive.md) under PostgreSQL, and then all three machines", waiting,
 		needs{root: true, oneOf: []string{"weed", "micromamba"}}},
+	{"firmware-trial", "nothing, but boot loaders are recorded and replayed on the interpreter", waiting, needs{}},
 	{"slow-backup", "[a backup's supply of CPU time](#a-slow-backup)", waiting, root},
 	{"suspicion MINUTES=1", "[either copy, for moments](#no-needless-failovers)", waiting, root},
 	{"healthy-load MINUTES=2", "nothing, but disks, network and CPUs are busy", waiting, root},
