@@ -144,6 +144,7 @@ func (l *lab) powerOn(host string) {
 		l.run("mount", "-o", "loop,noinit_itable", image, l.path(host, "state"))
 	}
 	l.ip("-n", l.ns(labWorld), "link", "set", "v-"+host, "up")
+	l.ip("-n", l.ns(host), "neigh", "flush", "all") // a kernel that has just booted has no unanswered ARP requests
 	l.startDaemon(host)
 }
 
