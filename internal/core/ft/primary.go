@@ -249,6 +249,11 @@ func (p *Primary) AwaitsFlushes() bool {
 	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.executes() && (f.holding || p.Backups() > 1) })
 }
 
+// Outpaced reports whether a backup is still catching up although the guest is down to the least CPU share.
+func (p *Primary) Outpaced() bool {
+	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.executes() && !f.holding && f.flow.share <= leastShare })
+}
+
 // releaseNew releases an output that has just been added. If an older one is held, both wait for a follower.
 func (p *Primary) releaseNew(now Time) {
 	if len(p.out.queue) == 1 {

@@ -70,3 +70,12 @@ func (x *resyncing) backlog() int {
 func (x *resyncing) diskSent(bytes int) { x.owed = min(x.owed+memoryWeight*bytes, cloneBacklog) }
 
 func (x *resyncing) memorySent(bytes int) { x.owed = max(x.owed-bytes, 0) }
+
+// flushPace is how far the guest and the backup's disks had come when the last flush ended. Less CPU time does not slow down a guest
+// that waits for its disk, so a new backup with a slower disk would fall behind for ever. Then it is the flushes that are slowed down.
+type flushPace struct{ guest, backup event.OutputID }
+
+// allows reports whether the backup has come twice as far as the guest since then.
+func (p flushPace) allows(guest, backup event.OutputID) bool {
+	return backup+2*p.guest >= p.backup+2*guest
+}

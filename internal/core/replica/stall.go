@@ -133,7 +133,8 @@ func (r *primary) waitingFor(w *backupWatch) ft.Time {
 		since = min(since, r.held[0].since+r.cfg.Checkpoints.MaxDelay)
 	}
 	for _, f := range r.gate.flushes {
-		if f.done && f.output > st.Backup.Disk {
+		paced := !r.ft.AwaitsFlushes() && r.now-f.doneAt < longWait // short waits are how a new backup catches up
+		if f.done && f.output > st.Backup.Disk && !paced {
 			since = min(since, f.doneAt)
 		}
 	}

@@ -125,6 +125,34 @@ func TestFlushesPassNewBackup(t *testing.T) {
 	}, managed)
 }
 
+// fallBehind gives a new backup a much slower disk than the primary's, and waits until it lags.
+func (p *pair) fallBehind() {
+	a, b := p.a.site.Own, p.b.site.Own
+	a.Delay, a.Prompt = [2]world.Time{5 * ms, 5 * ms}, 0
+	b.Delay, b.Prompt = [2]world.Time{100 * ms, 100 * ms}, 0
+	p.await("a backup that is behind", 20*sim.Second, func() bool { s := p.a.Status(); return s.Backup.Executed > 0 && s.Lag > 500*ms })
+}
+
+// A guest that mostly waits for its disk does not get slower with less CPU time. A new backup with a slower disk catches up all the same.
+func TestNewBackupWithSlowerDisk(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.fallBehind()
+		p.await("a protected VM", 120*sim.Second, func() bool { return p.a.state() == ft.Protected })
+		p.check()
+	}, impatient)
+}
+
+// A new backup whose disk stalls again and again would never catch up, so it is dropped.
+func TestNewBackupThatStallsIsDropped(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.fallBehind()
+		if !p.stutter(hang*2/5, 120*ms, 10*hang, func() bool { return p.a.Laggard().Why == replica.StallHost }, p.b) {
+			p.t.Fatalf("it was not dropped\n%s", p.describe())
+		}
+		p.goesOn(p.a)
+	}, impatient)
+}
+
 // If flushes don't wait for the backup, its disk is never marked as current.
 func TestUnflushedBackupIsStale(t *testing.T) {
 	eachSeed(t, ownDisks(t, event.ReplicatedDisk), func(p *pair) {

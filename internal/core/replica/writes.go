@@ -26,6 +26,7 @@ type gate struct {
 	parked   []parkedRequest     // released, but for those
 	flushes  []flush             // that wait for both disks
 	doubtful []event.DiskRequest // writes to our own disk that failed
+	pace     flushPace
 
 	inherited event.Seq // unless 0, nothing begins until the backups have this entry: see inherit
 }
@@ -174,10 +175,11 @@ func (r *primary) finish(done event.DiskDone) {
 // hurryAfterFlush is how long the backup is kept close behind after a flush of both disks.
 const hurryAfterFlush = 30 * ft.Millisecond
 
-// endFlush forgets a flush that both copies have done. A database will soon ask for the next one,
+// endFlush forgets a flush that the guest may be told of. A database will soon ask for the next one,
 // which waits until the backup has executed that far. So the log is sent in small pieces for a while,
 // and the backup executes a transaction beside the primary instead of after it.
 func (r *primary) endFlush(i int) {
+	r.gate.pace = flushPace{r.gate.flushes[i].output, r.ft.Status().Backup.Disk}
 	r.gate.flushes = slices.Delete(r.gate.flushes, i, i+1)
 	if r.ft.Followed() {
 		r.pace.hurry = r.now + hurryAfterFlush
@@ -186,9 +188,10 @@ func (r *primary) endFlush(i int) {
 }
 
 // flushed reports whether a completed flush may be recorded: the backup has done it
-// too, or none could take over without it.
+// too, or none could take over without it and a new one is gaining on the guest.
 func (r *primary) flushed(f flush) bool {
-	return !r.ft.AwaitsFlushes() || f.output <= r.ft.Status().Backup.Disk
+	done := r.ft.Status().Backup.Disk
+	return f.output <= done || !r.ft.AwaitsFlushes() && (!r.ft.Outpaced() || r.gate.pace.allows(f.output, done))
 }
 
 // complete records the completion of a request. The data of a reading stay here.
