@@ -100,12 +100,16 @@ func (hs *Hosts) Remove(ctx context.Context, name string, query url.Values) (str
 }
 
 // awaitLease waits while a machine counts as online although its daemon does not answer, as it does for some seconds after a stop.
+// The stop may also silence etcd for a while, if another member has only just returned.
 func (hs *Hosts) awaitLease(ctx context.Context, name string) {
 	const limit, every = 15 * time.Second, 500 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(every) {
 		_, s, err := hs.records.Load(ctx)
+		if records.Silent(err) {
+			continue
+		}
 		if err != nil {
 			return
 		}
