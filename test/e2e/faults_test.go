@@ -177,9 +177,10 @@ func (c *faultLab) starve(machine string) func() {
 }
 
 // loseLargePackets lowers the MTU of a machine's port in the cluster's network, while a second client sends
-// requests whose log entries need large packets.
+// requests whose log entries need large packets. Each fits into one packet, because Linux passes a longer write
+// through a bridge in one piece, whatever the MTU.
 func (c *faultLab) loseLargePackets(machine string) func() {
-	cure, stop := c.port("b-"+machine, "mtu 1000", "mtu 1500"), c.echoes(8000)
+	cure, stop := c.port("b-"+machine, "mtu 1000", "mtu 1500"), c.echoes(1200)
 	return func() { cure(); stop() }
 }
 
