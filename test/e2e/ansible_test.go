@@ -124,7 +124,7 @@ func TestAnsibleCluster(t *testing.T) {
 }
 
 // The upgrade from the last release replaces all daemons and copies, and keeps a client's connection. Halfway through,
-// a host of that release refuses a token for some VMs.
+// hosts of both versions refuse a token that is limited to other VMs.
 func TestAnsibleUpgrade(t *testing.T) {
 	c, packages := newController(t), os.Getenv("TANDEM_PACKAGES")
 	c.play("cluster.yml", os.Getenv("TANDEM_RELEASE_PACKAGES"), "")
@@ -138,9 +138,9 @@ func TestAnsibleUpgrade(t *testing.T) {
 	const ask = `curl -s --cacert ca.pem -H "Authorization: Bearer $TOKEN" -w %{http_code} -o /dev/null https://$HOST:7380/v1/vms/db`
 	later := strings.TrimSpace(c.must("a", "tandem cluster token create --role view"))
 	c.until("b knows of the tokens", time.Minute, func() bool { return c.run(ask, "TOKEN="+later, "HOST=10.0.0.2") == "200" })
-	for host, want := range map[string]string{"10.0.0.1": "403", "10.0.0.2": "401"} {
-		if status := c.run(ask, "TOKEN="+token, "HOST="+host); status != want {
-			t.Errorf("%s answers a token for other VMs with %s, want %s", host, status, want)
+	for _, host := range []string{"10.0.0.1", "10.0.0.2"} {
+		if status := c.run(ask, "TOKEN="+token, "HOST="+host); status != "403" {
+			t.Errorf("%s answers a token for other VMs with %s, want 403", host, status)
 		}
 	}
 	if now := c.copies(); !slices.Equal(now, before) {
