@@ -48,6 +48,9 @@ func (m *Machine) LoadChanges(r io.Reader, payloads state.Payloads) error {
 	return c.Err()
 }
 
+// FlushConsole emits an unfinished line of the serial console, as Native.Tick does after a while.
+func (m *Machine) FlushConsole() { m.uart.Flush() }
+
 // WantsReset reports that a guest on the host's processors has asked for a reset, and waits for that input.
 func (m *Machine) WantsReset() bool { return m.reset }
 

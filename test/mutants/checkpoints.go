@@ -29,6 +29,8 @@ var ofCheckpoints = []mutant{
 		"l.doubtful || interrupted || n != marked", "l.doubtful || interrupted", "./internal/host/kvm", "TestLogMissesNoPage", ""},
 	{"checkpoints: an interrupted reset of the dirty rings is trusted", "internal/host/kvm/dirty.go",
 		"l.doubtful || interrupted || n != marked", "l.doubtful || interrupted && n != marked || n != marked", "./internal/host/kvm", "TestLogMissesNoPage", ""},
+	{"checkpoints: a new primary's first output is not logged", "internal/core/replica/checkpoints.go",
+		"if r.useCheckpoints(last); r.logIsRead() {", "if r.startCheckpoints(last) == nil && r.logIsRead() {", "./internal/core/replica", "TestFailoverInMiddleOfLine", ""},
 	{"checkpoints: the sweep keeps a page that was written", "internal/core/checkpoint/recorder.go",
 		"r.sweeper.correct(written)", "r.sweeper.correct(nil)", "./internal/core/checkpoint", "TestSweepFollowsWrites", ""},
 	{"checkpoints: a running driver's kick is lost", "internal/machine/virtio/queue.go",

@@ -44,7 +44,7 @@ import (
 // Hardware executes a guest's vCPUs beside the loop that calls it. The vCPUs touch the machine's devices only between
 // two turns of that loop, while Pause waits for them, and during Unlocked.
 type Hardware interface {
-	// Tick tells the machine the guest time.
+	// Tick tells the machine the guest time. That may emit an output.
 	Tick(now event.Ticks) error
 	// Run hands the vCPUs their interrupts, and lets them run until Pause. If busy is set, they make progress only as
 	// long as Run is called.

@@ -15,15 +15,23 @@ type Emulated struct {
 	m       *machine.Machine
 	steps   event.Step
 	running bool
+	flushAt event.Ticks
 	scratch []byte
 }
 
 // Emulate returns the Hardware of a machine that is to execute so many steps in a turn.
 func Emulate(m *machine.Machine, steps event.Step) *Emulated { return &Emulated{m: m, steps: steps} }
 
+// flushEvery is how often Tick emits an unfinished line of the console, as it does on KVM.
+const flushEvery = event.TicksPerSecond / 200
+
 // Tick implements Hardware. In between, the guest's clock runs slower than any host executes it.
 func (e *Emulated) Tick(now event.Ticks) error {
 	const rate, window = 1 << event.RateShift / 1000, 1 << 40
+	if now >= e.flushAt {
+		e.m.FlushConsole()
+		e.flushAt = now + flushEvery
+	}
 	if _, ended := e.m.Exited(); ended || now <= e.m.Time() {
 		return nil
 	}

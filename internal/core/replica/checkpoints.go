@@ -25,23 +25,30 @@ type checkpoints struct {
 const sharePeriod = 20 * ft.Millisecond
 
 func (r *primary) startCheckpoints(last event.Seq) error {
-	rec := checkpoint.NewRecorder(r.cfg.Checkpoints, r.m, r.hardware, last, r.clock, r.append)
-	r.engine = &checkpoints{Recorder: rec, p: r, since: r.now}
-	r.m.HoldAtReset(true)
+	r.useCheckpoints(last)
 	return r.hardware.Tick(r.pace.ticks(r.now))
 }
 
-// continueCheckpoint makes a backup's machine live, where the Replayer has brought it.
+func (r *primary) useCheckpoints(last event.Seq) {
+	rec := checkpoint.NewRecorder(r.cfg.Checkpoints, r.m, r.hardware, last, r.clock, r.append)
+	r.engine = &checkpoints{Recorder: rec, p: r, since: r.now}
+	r.m.HoldAtReset(true)
+}
+
+// continueCheckpoint makes a backup's machine live, where the Replayer has brought it. Those who read the log have the
+// machine as it is there, so checkpoints must begin before anything changes it, even the time.
 func (r *primary) continueCheckpoint(end func(sink func(event.Entry)) (*replay.Recorder, error)) error {
 	log, err := end(r.append)
 	if err != nil {
 		return err
 	}
 	last, _ := log.Executed()
-	if err := r.startCheckpoints(last); err != nil || !r.logIsRead() {
-		return err
+	if r.useCheckpoints(last); r.logIsRead() {
+		if err := r.engine.follow(backupsInherited); err != nil {
+			return err
+		}
 	}
-	return r.engine.follow(backupsInherited)
+	return r.hardware.Tick(r.pace.ticks(r.now))
 }
 
 // logIsRead reports whether anybody needs checkpoints.

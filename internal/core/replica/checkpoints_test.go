@@ -41,3 +41,18 @@ func TestMaxDelayKeepsBackup(t *testing.T) {
 		t.Errorf("%d checkpoints in 6 s\n%s", n, p.describe())
 	}
 }
+
+// A checkpoint may hold an unfinished line of the console, which the new primary emits as soon as it tells the machine
+// the time. That output must be in the log, or the other backup and the archive could not follow.
+func TestFailoverInMiddleOfLine(t *testing.T) {
+	cfg := machinetest.Config(t, 1, "-DONLY_PRINTS", "-DWORK=1")
+	cfg.Checkpoints = true
+	eachSeed(t, cfg, func(p *pair) {
+		c := p.third()
+		p.a.p.Kill()
+		p.await("protection", sim.Second, func() bool { return p.b.protectedBy() == 1 })
+		p.progress(3)
+		p.b.p.PullPlug()
+		p.goesOn(c)
+	}, func(p *pair) { p.maxDelay = 3 * ms })
+}

@@ -14,7 +14,7 @@
 //
 // HOST_IN_FRAME puts tohost where only the network card writes. ROUNDS ends it by itself, 0 never; WORK is how much it computes in a round;
 // TICK is the time between timer interrupts; PAUSE is how many it waits for; SECTORS
-// is how many it writes to, round and round.
+// is how many it writes to, round and round. With ONLY_PRINTS it computes and prints long lines of dots, and uses no other device.
 
 #ifndef ROUNDS
 #define ROUNDS 0
@@ -121,6 +121,12 @@ void enter(u64 hart)
 	if (hart)
 		helper();
 	put("boot\n");
+#ifdef ONLY_PRINTS
+	for (u64 i = 1;; i++) {
+		work();
+		put(i % 256 ? "." : "\n");
+	}
+#endif
 	ALARMS();
 	int has_disk = probe(0, 2), has_net = probe(1, 1);
 	if (has_net) {
