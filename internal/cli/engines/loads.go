@@ -126,14 +126,14 @@ func setDurable(ctx context.Context, db *redis.Client, durable bool) error {
 	})
 }
 
-// run returns the requests per second of one round.
+// run returns the requests per second of one round. Each client sends at least one, however late it starts.
 func (l Load) run(ctx context.Context, servers []*redis.Client, d time.Duration) (float64, error) {
 	var done atomic.Int64
 	var clients sync.WaitGroup
 	failed, began := make([]error, l.clients(len(servers))), time.Now()
 	for i := range failed {
 		clients.Go(func() {
-			for failed[i] == nil && time.Since(began) < d {
+			for more := true; more; more = failed[i] == nil && time.Since(began) < d {
 				failed[i] = l.request(ctx, servers[i%len(servers)], len(servers))
 				done.Add(1)
 			}
