@@ -261,7 +261,11 @@ func TestKVMArchive(t *testing.T) {
 	mark()
 	l.ask("a", "ft", "enable", "tiny")
 	primary := l.protected("tiny").Primary.Node
-	l.archived("w", "tiny", time.Now()) // the backup has only the log from its own start on
+	protected := time.Now()
+	l.until("the log from before the backup's start is uploaded", 5*time.Minute, func() bool { // a new base may overtake it
+		list := l.timeline("w", "tiny").Stretches
+		return len(list) == 1 && list[0].Until.After(protected)
+	})
 	l.crash(primary)
 	mark()
 	host := otherServer(primary)
