@@ -112,3 +112,11 @@ func (i Item) relief() string {
 	}
 	return "the outage of " + i.Subject + " is over"
 }
+
+// longestItem bounds the text of an item, which may quote a guest.
+const longestItem = 500
+
+// ItemOf makes an item, and shortens its text.
+func ItemOf(kind Kind, subject, text string, since time.Time) Item {
+	return Item{Kind: kind, Subject: subject, Text: fmt.Sprintf("%.*s", longestItem, text), Time: since}
+}

@@ -37,3 +37,7 @@ type Alive struct {
 	Health *Report           `json:"health,omitempty"` // older daemons report none
 	Lacks  map[string]string `json:"lacks,omitempty"`  // by VM: why it can't run a copy, such as a missing boot file or bridge
 }
+
+// ArbiterVoters is how many members etcd needs to outlive any one host: with fewer,
+// the loss of one may silence the arbiter together with a copy.
+const ArbiterVoters = 3

@@ -17,73 +17,22 @@ import (
 	"unicode"
 
 	"tandem/client"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
-	"tandem/internal/host/site"
 	"tandem/internal/services/netswitch"
 )
 
 const (
-	checkEvery = time.Second
-	checkTime  = 2 * time.Second
 	// oldSwitchEvery spares the log of a switch that writes a line for each check.
 	oldSwitchEvery = 10 * time.Second
-	// failuresToReport is how many checks in a row must fail. A single failure may be a lost packet.
-	failuresToReport = 2
 	// keptRecoveries bounds the outages that a host remembers while etcd is unavailable.
 	keptRecoveries = 100
 
 	noAnswer    = "it does not answer"
 	stuckMember = "its etcd member stores nothing new: check the drive that holds its state directory"
 )
-
-// target is a store, switch, bridge or drive to check.
-type target struct {
-	kind, name string
-	address    string   // as a VM has it, with the parameters for TLS
-	exports    []string // of a store, that VMs use
-}
-
-// targetsOf lists what the VMs use, by subject.
-func targetsOf(vms []client.VM) map[string]target {
-	all := map[string]target{}
-	add := func(kind, name, address string, exports ...string) {
-		key := client.Subject(kind, name)
-		all[key] = target{kind, name, address, append(all[key].exports, exports...)}
-	}
-	for _, v := range vms {
-		for _, disk := range v.Spec.Disks {
-			if store, export, ok := specs.StoreOf(disk); ok {
-				add(client.KindStore, store, disk.Address(), export)
-			}
-			if site.IsReplicated(disk.Address()) {
-				add(client.KindDrive, "", "")
-			}
-		}
-		for _, card := range vmspec.Cards(v.Spec) {
-			if server, ok := card.SwitchServer(); ok {
-				address, _ := card.Switch()
-				add(client.KindSwitch, server, address)
-			}
-			if bridge, ok := card.Bridge(); ok {
-				add(client.KindBridge, bridge, "")
-			}
-		}
-	}
-	return all
-}
-
-// subjects are those of the checks that a target produces.
-func (t target) subjects() []string {
-	list := []string{client.Subject(t.kind, t.name)}
-	for _, export := range t.exports {
-		list = append(list, client.Subject(client.KindExport, t.name+"/"+export))
-	}
-	return list
-}
 
 // outcome is what one check of a store or a switch has found.
 type outcome struct {
@@ -93,33 +42,33 @@ type outcome struct {
 }
 
 // check tries a store or a switch once.
-func (t target) check(ctx context.Context) outcome {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
+func check(ctx context.Context, t judge.Target) outcome {
+	ctx, cancel := context.WithTimeout(ctx, judge.CheckTime)
 	defer cancel()
-	troubles, space, again := map[string]string{}, registry.Space{}, checkEvery
+	troubles, space, again := map[string]string{}, registry.Space{}, judge.CheckEvery
 	var err error
-	switch t.kind {
+	switch t.Kind {
 	case client.KindStore:
 		var found nbd.Condition
-		if found, err = nbd.Probe(ctx, t.address, t.exports); err == nil {
+		if found, err = nbd.Probe(ctx, t.Address, t.Exports); err == nil {
 			space = roughly(found.Space.Free, found.Space.Size)
-			for _, export := range t.exports {
-				troubles[client.Subject(client.KindExport, t.name+"/"+export)] = ""
+			for _, export := range t.Exports {
+				troubles[client.Subject(client.KindExport, t.Name+"/"+export)] = ""
 			}
 			for _, export := range found.Ailing {
-				troubles[client.Subject(client.KindExport, t.name+"/"+export)] = fmt.Sprintf("the drive that holds it on the store %s hangs or fails", t.name)
+				troubles[client.Subject(client.KindExport, t.Name+"/"+export)] = fmt.Sprintf("the drive that holds it on the store %s hangs or fails", t.Name)
 			}
 			for _, export := range found.Missing {
-				troubles[client.Subject(client.KindExport, t.name+"/"+export)] = fmt.Sprintf("the store %s does not serve the export %q", t.name, export)
+				troubles[client.Subject(client.KindExport, t.Name+"/"+export)] = fmt.Sprintf("the store %s does not serve the export %q", t.Name, export)
 			}
 		}
 	case client.KindSwitch:
 		var logged bool
-		if logged, err = netswitch.Ping(ctx, t.address); logged {
+		if logged, err = netswitch.Ping(ctx, t.Address); logged {
 			again = oldSwitchEvery
 		}
 	}
-	troubles[client.Subject(t.kind, t.name)] = TroubleOf(errors.Join(ctx.Err(), err), err != nil)
+	troubles[client.Subject(t.Kind, t.Name)] = TroubleOf(errors.Join(ctx.Err(), err), err != nil)
 	return outcome{troubles, space, again}
 }
 
@@ -149,7 +98,7 @@ type checker struct {
 	due        map[string]time.Time      // of each target's next check
 	running    map[string]bool           // targets that are being checked
 	space      map[string]registry.Space // by a store's address
-	recoveries []recovery                // since takeRecoveries
+	recoveries []judge.Recovery          // since takeRecoveries
 }
 
 // result is a check, and the failures that have not changed it yet.
@@ -158,13 +107,6 @@ type result struct {
 	known    bool
 	failures int       // in a row
 	first    time.Time // of these failures
-}
-
-// recovery is an outage that this host saw from its start to its end.
-type recovery struct {
-	Subject string `json:"subject"` // of the check
-	Trouble string `json:"trouble"`
-	registry.Span
 }
 
 // note enters the result of a check that began at a time.
@@ -182,7 +124,7 @@ func (k *checker) note(subject, trouble string, at time.Time) {
 	at = at.UTC()
 	if trouble == "" {
 		if r.Trouble != "" {
-			k.recoveries = local.Last(append(k.recoveries, recovery{subject, r.Trouble, registry.Span{From: r.Since, To: at}}), keptRecoveries)
+			k.recoveries = local.Last(append(k.recoveries, judge.Recovery{Subject: subject, Trouble: r.Trouble, Span: registry.Span{From: r.Since, To: at}}), keptRecoveries)
 			r.Trouble, r.Since = "", at
 		}
 		r.known, r.failures = true, 0
@@ -191,7 +133,7 @@ func (k *checker) note(subject, trouble string, at time.Time) {
 	if r.failures++; r.failures == 1 {
 		r.first = at
 	}
-	if r.failures >= failuresToReport { // the cause may change while the outage lasts
+	if r.failures >= judge.FailuresToReport { // the cause may change while the outage lasts
 		r.known, r.Trouble, r.Since = true, trouble, r.first
 	}
 }
@@ -214,7 +156,7 @@ func (k *checker) storeSpace() map[string]registry.Space {
 	return maps.Clone(k.space)
 }
 
-func (k *checker) takeRecoveries() (list []recovery) {
+func (k *checker) takeRecoveries() (list []judge.Recovery) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	list, k.recoveries = k.recoveries, nil
@@ -223,7 +165,7 @@ func (k *checker) takeRecoveries() (list []recovery) {
 
 // start begins the checks of servers that are due, each in a goroutine of wg, so that a server that does not
 // answer delays no other check. It forgets what is no longer a target or a node.
-func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[string]target, nodes []client.Node, now time.Time) {
+func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[string]judge.Target, nodes []client.Node, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.due == nil {
@@ -233,14 +175,14 @@ func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[str
 	for _, h := range nodes {
 		wanted[client.Subject(client.KindMember, h.Name)] = true
 	}
-	for _, s := range linkSubjects(nodes) {
+	for _, s := range judge.LinkSubjects(nodes) {
 		wanted[s] = true
 	}
 	for key, t := range targets {
-		for _, s := range t.subjects() {
+		for _, s := range t.Subjects() {
 			wanted[s] = true
 		}
-		if (t.kind == client.KindStore || t.kind == client.KindSwitch) && !k.running[key] && !now.Before(k.due[key]) {
+		if (t.Kind == client.KindStore || t.Kind == client.KindSwitch) && !k.running[key] && !now.Before(k.due[key]) {
 			k.running[key] = true
 			wg.Go(func() { k.run(ctx, key, t, now) })
 		}
@@ -250,8 +192,8 @@ func (k *checker) start(ctx context.Context, wg *sync.WaitGroup, targets map[str
 	maps.DeleteFunc(k.space, func(address string, _ registry.Space) bool { return !wanted[client.Subject(client.KindStore, address)] })
 }
 
-func (k *checker) run(ctx context.Context, key string, t target, began time.Time) {
-	found := t.check(ctx)
+func (k *checker) run(ctx context.Context, key string, t judge.Target, began time.Time) {
+	found := check(ctx, t)
 	for subject, trouble := range found.troubles {
 		if ctx.Err() == nil {
 			k.note(subject, trouble, began)
@@ -262,8 +204,13 @@ func (k *checker) run(ctx context.Context, key string, t target, began time.Time
 	delete(k.running, key)
 	k.due[key] = began.Add(found.again)
 	if found.space.Size > 0 {
-		k.space[t.name] = found.space
-	} else if t.kind == client.KindStore {
-		delete(k.space, t.name)
+		k.space[t.Name] = found.space
+	} else if t.Kind == client.KindStore {
+		delete(k.space, t.Name)
 	}
+}
+
+// roughly rounds the free space down to a thousandth of the size, so that a host's record does not change with every write.
+func roughly(free, size uint64) registry.Space {
+	return registry.Space{Free: free - free%max(size/1000, 1), Size: size}
 }

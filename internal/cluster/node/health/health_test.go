@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/uplink"
@@ -22,158 +23,17 @@ import (
 	"tandem/internal/services/store"
 )
 
-// Nothing connects to these addresses: the tests give the results of the checks.
-const (
-	testStore  = "store 127.0.0.3:10809"
-	testSwitch = "switch 127.0.0.3:7077"
-	testExport = "export 127.0.0.3:10809/db"
-)
+const testStore = "store 127.0.0.3:10809"
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
 func second(n int) time.Time { return noon.Add(time.Duration(n) * time.Second) }
 
-// healthCase is a cluster of the hosts a, b and c and the witness w, whose machine also runs a store
-// and a switch. The VM db has its copies on a and b.
-type healthCase struct {
-	failing map[string]string // the hosts whose check fails, by subject
-	lost    string            // a host without a lease
-	old     string            // a host whose daemon reports no checks
-	network string
-	trouble string // of the primary's disk
-	status  string // that the planner gives, if it is not protected
-	gaps    map[string]registry.Span
-}
-
-func (h healthCase) view() *healthView {
-	s := &registry.Snapshot{Alive: map[string]registry.Alive{},
-		Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "c"}, {Name: "w", Address: "127.0.0.3", Witness: true}}}
-	v := &healthView{reports: map[string]*registry.Report{}}
-	for _, host := range []string{"a", "b", "c"} {
-		report := &registry.Report{Gap: h.gaps[host]}
-		for _, subject := range []string{testStore, testSwitch, testExport, "bridge br0", "member w"} {
-			check := registry.Check{Subject: subject}
-			if strings.Contains(h.failing[subject], host) {
-				check.Trouble, check.Since = "broken", noon
-			}
-			report.Checks = append(report.Checks, check)
-		}
-		if strings.Contains(h.old, host) {
-			report = nil
-		}
-		if host != h.lost {
-			s.Alive[host], v.reports[host] = registry.Alive{Health: report}, report
-		}
-	}
-	spec := client.Spec{Disks: []client.Disk{"nbd://127.0.0.3/db,reads=backup", client.EmptyDrive}, Network: "switch:127.0.0.3:7077?tls-certificates=/pki"}
-	if h.network != "" {
-		spec.Network = h.network
-	}
-	i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true, Spec: spec}, Protected: true, Status: "protected",
-		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}, Detail: h.trouble}
-	if h.status != "" {
-		i.Protected, i.Status = false, h.status
-	}
-	if strings.HasSuffix(h.status, "needs backup") {
-		i.Backup = nil
-	}
-	y := SurveyOf(s, noon)
-	y.AddHealth(&i, vmFacts{copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, diskTrouble: h.trouble})
-	v.VMs = []client.VMInfo{i}
-	v.components = y.cluster(v.VMs)
-	return v
-}
-
-// A VM is not protected if the host of either copy lacks its disk or network, and its status names
-// the cause. What other hosts see does not matter.
-func TestStatusNamesTheCause(t *testing.T) {
-	type failing = map[string]string
-	const noArbiter = "not protected: no arbiter"
-	for name, c := range map[string]struct {
-		healthCase
-		status, detail string
-	}{
-		"healthy":                 {healthCase{}, "protected", ""},
-		"old daemons":             {healthCase{old: "abc"}, "protected", ""},
-		"store":                   {healthCase{failing: failing{testStore: "abc"}}, "not protected: store down", testStore + " on w is down: broken"},
-		"store, old daemons":      {healthCase{failing: failing{testStore: "c"}, old: "ab"}, "not protected: store down", testStore + " on w is down: broken"},
-		"store from backup":       {healthCase{failing: failing{testStore: "b"}}, "not protected: store down", testStore + " on w is down: b cannot reach it (broken)"},
-		"store from the rest":     {healthCase{failing: failing{testStore: "c"}}, "protected", ""},
-		"switch":                  {healthCase{failing: failing{testSwitch: "abc"}}, "not protected: switch down", testSwitch + " on w is down: broken"},
-		"export":                  {healthCase{failing: failing{testExport: "abc"}}, "not protected: disk down", "disk 0 of db is down: broken"},
-		"I/O error":               {healthCase{trouble: "the disk in slot 0 failed to write"}, "not protected: disk down", "the disk in slot 0 failed to write"},
-		"backup's bridge":         {healthCase{failing: failing{"bridge br0": "b"}, network: "tap:db0,bridge=br0,mtu=1400"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
-		"another bridge":          {healthCase{failing: failing{"bridge br0": "c"}, network: "tap:db0,bridge=br0"}, "protected", ""},
-		"witness":                 {healthCase{failing: failing{"member w": "abc"}, status: noArbiter}, noArbiter, "witness w is down: broken"},
-		"host":                    {healthCase{lost: "b", status: noArbiter}, noArbiter, "host b is down: its daemon has stopped reporting"},
-		"clone to a lost host":    {healthCase{lost: "b", status: "not protected: starting"}, "not protected: needs backup", "host b is down: its daemon has stopped reporting"},
-		"bridge without a backup": {healthCase{failing: failing{"bridge br0": "bc"}, network: "tap:db0,bridge=br0", status: "not protected: needs backup"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
-		"unrelated host":          {healthCase{lost: "c"}, "protected", ""},
-	} {
-		i := c.view().VMs[0]
-		if i.Status != c.status || i.Detail != c.detail || i.Protected != (c.status == "protected") {
-			t.Errorf("%s: protected %v, %q, %q; want %q, %q", name, i.Protected, i.Status, i.Detail, c.status, c.detail)
-		}
-	}
-}
-
-// Single points of failure are named by machine.
-func TestSinglePoints(t *testing.T) {
-	if got, want := fmt.Sprint(healthCase{}.view().VMs[0].SinglePoints), "[w, which has the "+testStore+" and the "+testSwitch+"]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-	i := client.VMInfo{VM: client.VM{FT: true, Spec: client.Spec{Disks: []client.Disk{"block:/dev/sdz", "nbd://[::1]/x"}}}}
-	Survey{}.AddHealth(&i, vmFacts{voters: []string{"a"}})
-	want := "[::1, which has the store [::1]:10809 the storage behind /dev/sdz, which has disk 0 a, which has a vote that etcd needs for its quorum]"
-	if got := fmt.Sprint(i.SinglePoints); got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-}
-
-// takeEvents empties the log's queue, and describes the events that were in it.
-func takeEvents(log *registry.OutageLog) (list []string) {
-	for _, e := range log.Unsent {
-		list = append(list, strings.TrimSpace(fmt.Sprintf("%s %s %s @%.0f", e.VM, e.Kind, e.Subject, e.Time.Sub(noon).Seconds())))
-	}
-	log.Unsent = nil
-	return list
-}
-
-// An outage is one event at its start and one at its end, although every host records. What only
-// one host sees must last before it counts.
-func TestOutageIsOnePairOfEvents(t *testing.T) {
-	var log registry.OutageLog
-	recorders := []*recorder{{node: "a"}, {node: "b"}, {node: "c"}}
-	down, partly := healthCase{failing: map[string]string{testStore: "abc"}}, healthCase{failing: map[string]string{testStore: "c"}}
-	hostLost := healthCase{lost: "b", status: "not protected: no arbiter"}
-	for _, step := range []struct {
-		at   int
-		is   healthCase
-		want []string
-	}{
-		{0, healthCase{}, nil},
-		{1, partly, nil},
-		{2, healthCase{}, nil},
-		{7, partly, nil},
-		{8, down, []string{"outage " + testStore + " @0", "db outage " + testStore + " @0"}},
-		{9, down, nil},
-		{10, healthCase{old: "abc"}, nil}, // nobody knows
-		{11, partly, nil},
-		{12, healthCase{}, []string{"recovered " + testStore + " @12", "db recovered " + testStore + " @12"}},
-		{20, hostLost, []string{"outage host b @20", "db outage host b @20"}},
-		{21, healthCase{lost: "b"}, nil}, // the VM is protected again without b
-		{26, healthCase{lost: "b"}, []string{"db recovered host b @26"}},
-		{30, healthCase{}, []string{"recovered host b @30"}},
-		{40, partly, nil},
-		{45, partly, []string{"outage " + testStore + " @12"}}, // not before the last one ended
-	} {
-		for _, r := range recorders {
-			r.update(&log, step.is.view(), second(step.at))
-		}
-		if got := takeEvents(&log); !slices.Equal(got, step.want) {
-			t.Errorf("at %d s: got %q, want %q", step.at, got, step.want)
-		}
-	}
+// viewWith is a view of a VM on a store, with the reports of the hosts b and c.
+func viewWith(reports []*registry.Report) *judge.View {
+	s := &registry.Snapshot{Alive: map[string]registry.Alive{"b": {Health: reports[0]}, "c": {Health: reports[1]}}}
+	db := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true}, Health: []client.Component{{Kind: client.KindStore, Name: "127.0.0.3:10809"}}}
+	return judge.SurveyOf(s, noon).View([]client.VMInfo{db}, nil)
 }
 
 // What a host saw while etcd had no quorum is recorded afterwards, once, even if its daemon was
@@ -183,21 +43,21 @@ func TestOutagesAreRecordedAfterwards(t *testing.T) {
 	late := []string{"outage etcd @1", "recovered etcd @60", "db outage etcd @1", "db recovered etcd @60",
 		"outage " + testStore + " @10", "recovered " + testStore + " @20", "db outage " + testStore + " @10", "db recovered " + testStore + " @20"}
 	for name, c := range map[string]struct {
-		others healthCase
+		others []*registry.Report
 		want   []string
 	}{
-		"no quorum":           {healthCase{gaps: map[string]registry.Span{"b": gap, "c": {From: second(0), To: second(61)}}}, late},
-		"cut off":             {healthCase{}, nil},
-		"one after the other": {healthCase{gaps: map[string]registry.Span{"b": gap, "c": {From: second(61), To: second(66)}}}, nil},
-		"old daemon":          {healthCase{gaps: map[string]registry.Span{"b": gap}, old: "c"}, nil},
+		"no quorum":           {[]*registry.Report{{Gap: gap}, {Gap: registry.Span{From: second(0), To: second(61)}}}, late},
+		"cut off":             {[]*registry.Report{{}, {}}, nil},
+		"one after the other": {[]*registry.Report{{Gap: gap}, {Gap: registry.Span{From: second(61), To: second(66)}}}, nil},
+		"old daemon":          {[]*registry.Report{{Gap: gap}, nil}, nil},
 	} {
 		var log registry.OutageLog
 		save := func(next registry.OutageLog) error { log = next; return nil }
 		for range 2 { // the second host saw the same
 			h, path := &Monitor{}, filepath.Join(t.TempDir(), journalFile)
-			h.View.Store(c.others.view())
+			h.View.Store(viewWith(c.others))
 			w := newOutageWriter(path, h)
-			w.node = "a"
+			w.Node = "a"
 			if err := w.step(log, second(1), save); err != nil {
 				t.Fatal(err)
 			}
@@ -206,14 +66,18 @@ func TestOutagesAreRecordedAfterwards(t *testing.T) {
 			h.note(testStore, "", second(20))
 			w.collect()
 			w = newOutageWriter(path, h)
-			w.node = "a"
+			w.Node = "a"
 			for at := 60; at < 75; at++ {
 				if err := w.step(log, second(at), save); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		if got := takeEvents(&log); !slices.Equal(got, c.want) {
+		var got []string
+		for _, e := range log.Unsent {
+			got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s %s @%.0f", e.VM, e.Kind, e.Subject, e.Time.Sub(noon).Seconds())))
+		}
+		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -238,22 +102,22 @@ func TestChecks(t *testing.T) {
 	go func() { ended <- store.Serve(ctx, disks, store.Config{Folder: dir}) }()
 	go func() { ended <- netswitch.Serve(ctx, ports, netswitch.Config{}) }()
 	at := disks.Addr().String()
-	targets := targetsOf([]client.VM{{Spec: client.Spec{Disks: []client.Disk{client.Disk("nbd://" + at + "/db"), client.Disk("nbd://" + at + "/gone")}, Network: "switch:" + ports.Addr().String()}},
+	targets := judge.TargetsOf([]client.VM{{Spec: client.Spec{Disks: []client.Disk{client.Disk("nbd://" + at + "/db"), client.Disk("nbd://" + at + "/gone")}, Network: "switch:" + ports.Addr().String()}},
 		{Spec: client.Spec{Network: "tap:x,bridge=tandem-none"}}})
 	failing := func() (list []string) {
 		var local checker
-		for range failuresToReport {
-			(&localChecks{bridges: map[string]*uplink.Watch{}}).run(&local, &healthView{targets: targets}, time.Now())
+		for range judge.FailuresToReport {
+			(&localChecks{bridges: map[string]*uplink.Watch{}}).run(&local, &judge.View{Targets: targets}, time.Now())
 		}
 		for _, check := range local.Checks() {
 			if check.Trouble != "" {
 				list = append(list, check.Subject)
 			}
 		}
-		for _, target := range targets {
-			found := target.check(t.Context())
+		for _, each := range targets {
+			found := check(t.Context(), each)
 			for subject, trouble := range found.troubles {
-				if trouble != "" || found.again != checkEvery {
+				if trouble != "" || found.again != judge.CheckEvery {
 					list = append(list, subject)
 				}
 			}
@@ -262,7 +126,7 @@ func TestChecks(t *testing.T) {
 		return list
 	}
 	recordstest.Eventually(t, "only what is missing fails", func() bool { return slices.Equal(failing(), []string{"bridge tandem-none", "export " + at + "/gone"}) })
-	recordstest.Eventually(t, "the store tells its space", func() bool { return targets["store "+at].check(t.Context()).space.Size > 0 })
+	recordstest.Eventually(t, "the store tells its space", func() bool { return check(t.Context(), targets["store "+at]).space.Size > 0 })
 	stop()
 	if err := errors.Join(<-ended, <-ended); err != nil {
 		t.Fatal(err)
@@ -272,37 +136,13 @@ func TestChecks(t *testing.T) {
 	}
 }
 
-// A replicated disk is as healthy as its copies, and a single current copy is a single point of failure.
-func TestHealthOfReplicatedDisks(t *testing.T) {
-	current, lost := client.DiskCopy{Host: "a", State: client.DiskCurrent}, client.DiskCopy{Host: "a", State: client.DiskCurrent, HostDown: true}
-	onB := func(state, trouble string) client.DiskCopy {
-		return client.DiskCopy{Host: "b", State: state, Trouble: trouble}
+// An outage keeps its start, and shows its present cause.
+func TestCauseOfOutageChanges(t *testing.T) {
+	var k checker
+	for i, trouble := range []string{"read-only", "read-only", "not mounted"} {
+		k.note("drive", trouble, noon.Add(time.Duration(i)*time.Second))
 	}
-	for name, c := range map[string]struct {
-		ft     bool
-		copies []client.DiskCopy
-		want   string // the disk's state, and the single point of failure
-	}{
-		"two copies":     {true, []client.DiskCopy{current, onB(client.DiskCurrent, "")}, "up"},
-		"flush=one":      {true, []client.DiskCopy{current, onB(client.DiskFollowing, "")}, "up"},
-		"resync":         {true, []client.DiskCopy{current, onB(client.DiskSynchronizing, "")}, "degraded, a for now"},
-		"failing copy":   {true, []client.DiskCopy{current, onB(client.DiskCurrent, "no space")}, "degraded, a for now"},
-		"without FT":     {false, []client.DiskCopy{current}, "up, a"},
-		"current lost":   {true, []client.DiskCopy{lost, onB(client.DiskStale, "")}, "down"},
-		"new":            {true, nil, "unknown"},
-		"new without FT": {false, nil, "unknown, b"},
-	} {
-		i := client.VMInfo{VM: client.VM{Power: true, FT: c.ft, Spec: client.Spec{Disks: []client.Disk{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
-		y := Survey{nodes: []client.Node{{Name: "a"}, {Name: "b"}}}
-		y.AddHealth(&i, vmFacts{StartsOn: "b"})
-		got := i.Health[0].State
-		for _, p := range i.SinglePoints {
-			if got += ", " + p.Machine; p.Temporary {
-				got += " for now"
-			}
-		}
-		if got != c.want {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
-		}
+	if c := k.Checks()[0]; c.Trouble != "not mounted" || !c.Since.Equal(noon) {
+		t.Errorf("%+v", c)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/canary"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/uplink"
@@ -24,21 +25,21 @@ type localChecks struct {
 }
 
 // run checks what the VMs of a view use.
-func (l *localChecks) run(k *checker, v *healthView, now time.Time) {
+func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
 	for key, w := range l.bridges {
-		if _, used := v.targets[key]; !used {
+		if _, used := v.Targets[key]; !used {
 			w.Close()
 			delete(l.bridges, key)
 		}
 	}
-	for key, t := range v.targets {
+	for key, t := range v.Targets {
 		var err error
-		switch t.kind {
+		switch t.Kind {
 		case client.KindBridge:
 			if l.bridges[key] == nil {
-				l.bridges[key] = uplink.New(t.name, l.lan)
+				l.bridges[key] = uplink.New(t.Name, l.lan)
 			}
-			hosts, guests := v.stations()
+			hosts, guests := stationsOf(v)
 			err = l.bridges[key].Look(now, hosts, guests)
 		case client.KindDrive:
 			if err = local.CheckDriveMounted(filepath.Dir(l.disks)); err != nil {
@@ -60,8 +61,8 @@ func (l *localChecks) close() {
 	}
 }
 
-// stations returns the addresses of the cluster's machines, and those of its guests' cards.
-func (v *healthView) stations() (hosts []netip.Addr, guests []uplink.MAC) {
+// stationsOf returns the addresses of the cluster's machines, and those of its guests' cards.
+func stationsOf(v *judge.View) (hosts []netip.Addr, guests []uplink.MAC) {
 	for _, h := range v.Nodes {
 		if ip, err := netip.ParseAddr(h.Address); err == nil {
 			hosts = append(hosts, ip)

@@ -56,13 +56,13 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 	if hm.records.Trouble() != nil {
 		return // the view is out of date
 	}
-	for host, space := range view.space {
-		gauge(diskFreeDesc, float64(space.free), host)
-		gauge(diskSizeDesc, float64(space.size), host)
+	for host, space := range view.Space {
+		gauge(diskFreeDesc, float64(space.Free), host)
+		gauge(diskSizeDesc, float64(space.Size), host)
 	}
-	for store, space := range view.storeSpace {
-		gauge(storeFreeDesc, float64(space.free), store)
-		gauge(storeSizeDesc, float64(space.size), store)
+	for store, space := range view.StoreSpace {
+		gauge(storeFreeDesc, float64(space.Free), store)
+		gauge(storeSizeDesc, float64(space.Size), store)
 	}
 	for _, i := range view.VMs {
 		for _, c := range i.DiskCopies {

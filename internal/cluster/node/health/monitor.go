@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package health makes a daemon's checks of what VMs depend on, and records outages. Package judge draws the conclusions.
 package health
 
 import (
@@ -17,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
@@ -25,12 +27,6 @@ import (
 )
 
 const (
-	// shortestGap is how long etcd must be unreadable to count as down. An election takes less.
-	shortestGap = 4 * time.Second
-	// settleTime is how long a host waits after a gap before it records anything. By then the
-	// other hosts have published their own gaps, or their leases have expired.
-	settleTime = 8 * time.Second
-
 	// journalFile holds the outages that are not recorded in etcd yet. Its modification time is
 	// when this host last read etcd, so that a power cut of all hosts is recorded too.
 	journalFile = "outages.json"
@@ -42,7 +38,7 @@ type Monitor struct {
 	records *records.Records
 
 	checker
-	View atomic.Pointer[healthView]    // the newest
+	View atomic.Pointer[judge.View]    // the newest
 	gap  atomic.Pointer[registry.Span] // the last period in which this host could not read etcd
 	read atomic.Pointer[time.Time]     // when it last could
 	own  atomic.Pointer[Own]
@@ -91,30 +87,8 @@ func (hm *Monitor) VM(name string) (client.VMInfo, bool) {
 	return client.VMInfo{}, false
 }
 
-// FactsOf collects what a VM's health depends on.
-func (hm *Monitor) FactsOf(s *registry.Snapshot, vm string) vmFacts {
-	f := vmFacts{copies: maps.Clone(s.Copies[vm]), voters: slices.Sorted(maps.Keys(hm.records.Votes().Up))}
-	if c := f.copies[s.Claims[vm].Node]; c.Alive {
-		f.diskTrouble, f.crash = c.Trouble, c.Crash
-	}
-	return f
-}
-
-// SeeHealth makes a snapshot the newest view. The view shares no map with the snapshot, which the
-// daemon's loop goes on to modify.
-func (hm *Monitor) SeeHealth(s *registry.Snapshot, vms []client.VMInfo, now time.Time) {
-	y := SurveyOf(s, now)
-	v := &healthView{Revision: s.Revision, Nodes: slices.Clone(s.Nodes), VMs: vms, facts: map[string]vmFacts{},
-		components: y.cluster(vms), space: diskSpaceOf(s), storeSpace: storeSpaceOf(s), targets: targetsOf(s.VMs), reports: map[string]*registry.Report{}}
-	v.links, _ = y.links()
-	for _, i := range vms {
-		v.facts[i.Name] = hm.FactsOf(s, i.Name)
-	}
-	for host, a := range s.Alive {
-		v.reports[host] = a.Health
-	}
-	hm.View.Store(v)
-}
+// Voters lists the machines that have a vote in the embedded etcd.
+func (hm *Monitor) Voters() []string { return slices.Sorted(maps.Keys(hm.records.Votes().Up)) }
 
 // Components lists the nodes, stores and switches. While etcd is unavailable they are shown as this
 // host alone sees them.
@@ -124,13 +98,13 @@ func (hm *Monitor) Components() []client.Component {
 	case v == nil:
 		return nil
 	case hm.records.Trouble() == nil && hm.records.Client() != nil:
-		return v.components
+		return v.Components
 	}
 	down := client.Component{Kind: client.KindEtcd, State: client.Down, Detail: "this host cannot use it"}
 	if read := hm.read.Load(); read != nil {
 		down.Since = *read
 	}
-	return append(SurveyAlone(hm.records.Self(), v.Nodes, hm.Checks(), time.Now()).cluster(v.VMs), down)
+	return append(judge.SurveyAlone(hm.records.Self(), v.Nodes, hm.Report(), time.Now()).Components(v.VMs), down)
 }
 
 // CopyHere is what a VM's copy on this host says of itself.
@@ -142,18 +116,16 @@ type CopyHere struct {
 
 // AddHealthHere is AddHealth for a host that cannot read etcd.
 func (hm *Monitor) AddHealthHere(i *client.VMInfo, here CopyHere) {
-	v := cmp.Or(hm.View.Load(), &healthView{})
-	f, self := v.facts[i.Name], hm.records.Self()
-	f.diskTrouble, f.crash, f.waits = here.DiskTrouble, here.Crash, here.Waits
-	y := SurveyAlone(self, v.Nodes, hm.Checks(), time.Now())
-	y.reports = map[string]*registry.Report{self: hm.Report()}
-	y.AddHealth(i, f)
+	v := cmp.Or(hm.View.Load(), &judge.View{})
+	f, self := v.Facts[i.Name], hm.records.Self()
+	f.DiskTrouble, f.Crash, f.Waits = here.DiskTrouble, here.Crash, here.Waits
+	judge.SurveyAlone(self, v.Nodes, hm.Report(), time.Now()).AddHealth(i, f)
 }
 
 // ProtectedHere reports whether a VM whose primary is on this host is protected.
 func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 	i, _ := hm.VM(vm)
-	return status.State == control.Protected && i.Protected && hm.records.Trouble() == nil && hm.records.Votes().Enough() && hm.records.Votes().Survives(hostsOfCopies(&i)...)
+	return status.State == control.Protected && i.Protected && hm.records.Trouble() == nil && hm.records.Votes().Enough() && hm.records.Votes().Survives(judge.HostsOfCopies(&i)...)
 }
 
 // WatchHealth runs this host's checks and records outages until ctx ends. A witness does neither.
@@ -164,12 +136,12 @@ func (hm *Monitor) WatchHealth(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	w := newOutageWriter(filepath.Join(hm.local.State, journalFile), hm)
-	wg.Go(func() { local.Every(ctx, checkEvery, func() { hm.recordOutages(ctx, w) }) })
+	wg.Go(func() { local.Every(ctx, judge.CheckEvery, func() { hm.recordOutages(ctx, w) }) })
 	own := &localChecks{lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]*uplink.Watch{}}
 	defer own.close()
 	local.Every(ctx, local.Tick, func() {
 		if v := hm.View.Load(); v != nil {
-			hm.start(ctx, &wg, v.targets, v.Nodes, time.Now())
+			hm.start(ctx, &wg, v.Targets, v.Nodes, time.Now())
 			own.run(&hm.checker, v, time.Now())
 		}
 	})
@@ -180,7 +152,7 @@ func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) {
 	if c == nil {
 		return
 	}
-	w.node = set.Name
+	w.Node = set.Name
 	log, err := c.Outages(ctx)
 	if err != nil {
 		w.collect()
@@ -202,7 +174,7 @@ func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) {
 
 // outageWriter feeds a recorder, and keeps on disk what it cannot record yet.
 type outageWriter struct {
-	recorder
+	judge.Recorder
 	health  *Monitor
 	path    string
 	read    time.Time // when etcd was last read
@@ -211,8 +183,8 @@ type outageWriter struct {
 
 // journal is what a host saw and has not recorded.
 type journal struct {
-	Gap        registry.Span `json:"gap,omitzero"`
-	Recoveries []recovery    `json:"recoveries,omitempty"`
+	Gap        registry.Span    `json:"gap,omitzero"`
+	Recoveries []judge.Recovery `json:"recoveries,omitempty"`
 }
 
 func newOutageWriter(path string, h *Monitor) *outageWriter {
@@ -246,12 +218,12 @@ func (w *outageWriter) step(log registry.OutageLog, now time.Time, save func(reg
 	w.noteRead(now)
 	w.collect()
 	view, gap := w.health.View.Load(), w.journal.Gap
-	if view == nil || view.Revision < log.Revision || now.Sub(gap.To) < settleTime {
+	if view == nil || view.Revision < log.Revision || now.Sub(gap.To) < judge.SettleTime {
 		return nil
 	}
-	w.update(&log, view, now)
+	w.Update(&log, view, now)
 	if !gap.To.IsZero() {
-		w.catchUp(&log, view, gap, w.journal.Recoveries)
+		w.CatchUp(&log, view, gap, w.journal.Recoveries)
 	}
 	if len(log.Unsent) > 0 {
 		if err := save(log); err != nil {
@@ -270,7 +242,7 @@ func (w *outageWriter) noteRead(now time.Time) {
 	before := w.read
 	w.read = now
 	w.health.read.Store(&now)
-	if !before.IsZero() && now.Sub(before) >= shortestGap {
+	if !before.IsZero() && now.Sub(before) >= judge.ShortestGap {
 		if w.journal.Gap.From.IsZero() {
 			w.journal.Gap.From = before
 		}
@@ -292,6 +264,6 @@ func (hm *Monitor) GuestIsUp(vm string) bool {
 // IsWhole reports whether all machines are up, and every VM that should be protected is.
 func (hm *Monitor) IsWhole() bool {
 	v := hm.View.Load()
-	return v != nil && !slices.ContainsFunc(v.components, client.Component.Failed) &&
+	return v != nil && !slices.ContainsFunc(v.Components, client.Component.Failed) &&
 		!slices.ContainsFunc(v.VMs, func(i client.VMInfo) bool { return i.Power && i.FT && !i.Protected && !i.Off() })
 }

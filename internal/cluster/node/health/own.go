@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/registry"
 )
 
@@ -59,5 +60,13 @@ func (hm *Monitor) LacksLAN() bool {
 // JustLostEtcd reports whether etcd answered so lately that this host may not have noticed yet that it has lost its LAN too.
 func (hm *Monitor) JustLostEtcd(now time.Time) bool {
 	read := hm.read.Load()
-	return read != nil && now.Sub(*read) < hm.local.LAN.Timeout+otherGrace
+	return read != nil && now.Sub(*read) < hm.local.LAN.Timeout+judge.OtherGrace
 }
+
+// Pressing reports whether one of this host's checks has changed so recently that a move may be about to become due.
+func (hm *Monitor) Pressing(now time.Time) bool {
+	return slices.ContainsFunc(hm.Checks(), func(c registry.Check) bool { return now.Sub(c.Since).Abs() < judge.RemoteGrace+judge.OtherGrace })
+}
+
+// WhyUnfit says what this host lacks for a VM; it is empty if it lacks nothing.
+func (hm *Monitor) WhyUnfit(s client.Spec) string { return judge.WhyUnfit(s, hm.Checks()) }

@@ -19,6 +19,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
@@ -143,7 +144,7 @@ func (t *notifier) share(ctx context.Context) error {
 	return t.editLedger(ctx, func(l *notify.Ledger) error { l.Sent(m.ID, attempts); return nil })
 }
 
-func (t *notifier) plans(now time.Time) health.Plans {
+func (t *notifier) plans(now time.Time) judge.Plans {
 	return t.health.View.Load().Plans(t.records.Newest().Shutdown, now)
 }
 
@@ -153,7 +154,7 @@ func stopping(ctx context.Context, c *etcd.Client, vms []client.VMInfo, told []n
 		untold := func(kind notify.Kind) bool {
 			return !slices.ContainsFunc(told, func(o notify.Item) bool { return o.Kind == kind && o.Subject == i.Name })
 		}
-		if excusable := health.IsDown(&i) && untold(notify.Down) || health.IsStarting(&i) && untold(notify.Unprotected); !excusable {
+		if excusable := judge.IsDown(&i) && untold(notify.Down) || judge.IsStarting(&i) && untold(notify.Unprotected); !excusable {
 			continue
 		}
 		events, err := c.Events(ctx, i.Name)
@@ -181,7 +182,7 @@ func (t *notifier) alone(ctx context.Context, why error) {
 
 func (t *notifier) troublesAlone(self string, components []client.Component, why error, now time.Time) []notify.Item {
 	plans := t.plans(now)
-	quorum := records.ItemOf(notify.Outage, client.KindEtcd, self+" cannot use etcd, so it takes part in no failover: "+why.Error(), t.lost)
+	quorum := notify.ItemOf(notify.Outage, client.KindEtcd, self+" cannot use etcd, so it takes part in no failover: "+why.Error(), t.lost)
 	quorum.Excuse = plans.OfQuorum(components)
 	troubles := []notify.Item{quorum}
 	for _, c := range components {
@@ -191,7 +192,7 @@ func (t *notifier) troublesAlone(self string, components []client.Component, why
 	}
 	for _, i := range t.reporter.VMsHere() {
 		switch {
-		case health.IsDown(&i):
+		case judge.IsDown(&i):
 			troubles = append(troubles, plans.DownItem(&i))
 		case status.IsWaiting(&i):
 			troubles = append(troubles, plans.WaitingItem(&i, self))
@@ -214,7 +215,7 @@ func (t *notifier) speaks(self string) bool {
 	if v == nil {
 		return true
 	}
-	y := health.SurveyAlone(self, v.Nodes, t.health.Checks(), time.Now())
+	y := judge.SurveyAlone(self, v.Nodes, t.health.Report(), time.Now())
 	me := client.Node{Name: self, Links: make([]netip.AddrPort, 2)}
 	return !slices.ContainsFunc(v.Nodes, func(h client.Node) bool {
 		before := h.Name < self

@@ -10,7 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
@@ -70,7 +70,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 			o.Hosts = append(o.Hosts, host)
 		}
 	}
-	y := health.SurveyOf(s, now)
+	y := judge.SurveyOf(s, now)
 	for _, v := range s.VMs {
 		vm := observe.DesiredOf(v)
 		if _, host := s.Resume(v); host != "" {
@@ -80,7 +80,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 		observe.ObserveDisks(s, v, &vm, &in)
 		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)
 		y.ObserveFitness(v, &in)
-		health.ObserveCopies(s.Copies[v.Name], &in)
+		judge.ObserveCopies(s.Copies[v.Name], &in)
 		d.VMs = append(d.VMs, vm)
 		in.Arbiter, in.Endangered = votes.Enough(), votes.Endangered(in)
 		in.Fence = in.Fence && votes.Fences(in)

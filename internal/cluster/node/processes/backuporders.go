@@ -15,7 +15,7 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/ft"
@@ -152,7 +152,7 @@ func (ex *Executor) handOver(s *registry.Snapshot, a cluster.Action, p *process)
 	starved := cpushare.Supply(s.Copies[a.VM][ex.records.Self()].CPU) == cpushare.Starved
 	ex.command(a, func() error {
 		if starved && a.Cause == cluster.HostUnfit { // a handover needs CPU time
-			return p.client.Yield("the primary on " + ex.records.Self() + " " + health.StarvedText)
+			return p.client.Yield("the primary on " + ex.records.Self() + " " + judge.StarvedText)
 		}
 		err := handOver() // it waits for the disks, so it fails if they hang
 		if why := ex.health.WhyUnfit(v.Spec); err != nil && why != "" && a.Cause == cluster.HostUnfit {

@@ -15,9 +15,6 @@ import (
 	"tandem/internal/host/control"
 )
 
-// longestItem bounds the text of an item, which may quote a guest.
-const longestItem = 500
-
 // newsQueue holds what has happened on this host until it is in the ledger.
 type newsQueue struct {
 	mu    sync.Mutex
@@ -52,11 +49,7 @@ func newsOf(vm string, e client.Event) (notify.Item, bool) {
 	case e.To == control.Live && e.Cause != string(ft.HandedOver):
 		kind, text = notify.Failover, fmt.Sprintf("%s has failed over to %s, and continues there", vm, e.Node)
 	}
-	return ItemOf(kind, vm, text, e.Time), kind != ""
-}
-
-func ItemOf(kind notify.Kind, subject, text string, since time.Time) notify.Item {
-	return notify.Item{Kind: kind, Subject: subject, Text: fmt.Sprintf("%.*s", longestItem, text), Time: since}
+	return notify.ItemOf(kind, vm, text, e.Time), kind != ""
 }
 
 // stopTime is how long a guest may take to shut down, or to boot after a reset or a reboot, without counting as down.

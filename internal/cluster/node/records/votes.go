@@ -12,6 +12,7 @@ import (
 
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/registry"
 )
 
 // Votes are the members of the embedded etcd that have a vote, by the names of their
@@ -28,13 +29,9 @@ type Votes struct {
 	MayBeAlone []string // silent hosts that may have been told to continue without this one
 }
 
-// ArbiterVoters is how many members etcd needs to outlive any one host: with fewer,
-// the loss of one may silence the arbiter together with a copy.
-const ArbiterVoters = 3
-
 // Enough reports whether etcd can take a claim now, and has enough voters to survive the loss of a host.
 func (v Votes) Enough() bool {
-	return v.Refuses == nil && (v.External || len(v.Up) >= ArbiterVoters)
+	return v.Refuses == nil && (v.External || len(v.Up) >= registry.ArbiterVoters)
 }
 
 // Survives reports whether a majority of voters would still answer without any one of some hosts. With three voters of which
@@ -82,7 +79,7 @@ func (v Votes) String() string {
 		text += ": bring them back"
 	case len(silent) > 0:
 		text += ": bring that host back, or replace it"
-	case len(v.Up) < ArbiterVoters:
+	case len(v.Up) < registry.ArbiterVoters:
 		text += ": add a host or a witness"
 	}
 	return text

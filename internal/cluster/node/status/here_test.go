@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
@@ -23,7 +24,7 @@ func TestWaitingStatus(t *testing.T) {
 		if strings.Contains(i.Detail, "answers nobody") != waits || waits && i.Primary != nil && i.Primary.State == "running" {
 			t.Errorf("%v: %q, primary %+v", st, i.Detail, i.Primary)
 		}
-		if i.Power = true; IsWaiting(&i) != waits || health.IsDown(&i) {
+		if i.Power = true; IsWaiting(&i) != waits || judge.IsDown(&i) {
 			t.Errorf("%v: it waits: %v; its guest answers: %+v", st, IsWaiting(&i), i.GuestAnswers)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/planner"
@@ -83,7 +84,7 @@ func (rp *Reporter) Nodes(ctx context.Context) ([]client.NodeInfo, error) {
 // nodeInfos describes the nodes in the records.
 func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client.NodeInfo {
 	list := []client.NodeInfo{}
-	y := health.SurveyOf(s, time.Now())
+	y := judge.SurveyOf(s, time.Now())
 	for _, h := range s.Nodes {
 		a, up := s.Alive[h.Name]
 		i := client.NodeInfo{Node: h, State: "down", CPUs: a.CPUs, Memory: a.Memory, Versions: a.Versions, Self: h.Name == rp.records.Self()}
@@ -108,7 +109,7 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 }
 
 // info describes a VM. The plan must be made from the same records, or it could call a pair protected that no longer exists.
-func (rp *Reporter) info(s *registry.Snapshot, y health.Survey, v client.VM, d cluster.Decision, o cluster.Observed) client.VMInfo {
+func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cluster.Decision, o cluster.Observed) client.VMInfo {
 	i := client.VMInfo{VM: v, Status: cluster.NotRunning.String(), Epoch: s.Claims[v.Name].Epoch}
 	for _, st := range d.VMs {
 		if st.VM == v.Name {
@@ -152,7 +153,7 @@ func (rp *Reporter) info(s *registry.Snapshot, y health.Survey, v client.VM, d c
 	if c := copies[s.Claims[v.Name].Node]; c.Alive {
 		i.Detail, i.Agent = client.Joined(i.Detail, c.Trouble), c.Agent
 		if cpushare.Supply(c.CPU) == cpushare.Starved {
-			i.Detail = client.Joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+health.StarvedText)
+			i.Detail = client.Joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+judge.StarvedText)
 		}
 	}
 	show := func(c cluster.Copy) *client.CopyInfo {
@@ -178,7 +179,7 @@ func (rp *Reporter) info(s *registry.Snapshot, y health.Survey, v client.VM, d c
 	i.Verification = observe.VerificationOf(s, v)
 	i.Detail = client.Joined(i.Detail, verificationDamage(i.Verification, v.Name))
 	i.Archive = observe.ArchiveOf(s, v, time.Now())
-	facts := rp.health.FactsOf(s, v.Name)
+	facts := judge.FactsOf(s, v.Name, rp.health.Voters())
 	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
 		facts.StartsOn = d.Actions[at].To
 	}
@@ -204,7 +205,7 @@ func (rp *Reporter) VMs(ctx context.Context) ([]client.VMInfo, error) {
 
 // vmInfos describes the VMs in the records.
 func (rp *Reporter) vmInfos(s *registry.Snapshot, d cluster.Decision, o cluster.Observed) []client.VMInfo {
-	list, y := []client.VMInfo{}, health.SurveyOf(s, time.Now())
+	list, y := []client.VMInfo{}, judge.SurveyOf(s, time.Now())
 	for _, v := range s.VMs {
 		list = append(list, rp.info(s, y, v, d, o))
 	}
@@ -221,7 +222,7 @@ func (rp *Reporter) VM(ctx context.Context, name string) (client.VMInfo, error) 
 	if err != nil {
 		return client.VMInfo{}, err
 	}
-	return rp.info(s, health.SurveyOf(s, time.Now()), v, d, o), nil
+	return rp.info(s, judge.SurveyOf(s, time.Now()), v, d, o), nil
 }
 
 // laggardDetail says why a VM has lost a backup that was too slow, until another is ordered.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/registry"
 )
 
@@ -27,7 +28,7 @@ func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) {
 		tell("node", i.Name, i)
 	}
 	vms := rp.vmInfos(s, d, o)
-	rp.health.SeeHealth(s, vms, now)
+	rp.health.View.Store(judge.SurveyOf(s, now).View(vms, rp.health.Voters()))
 	for _, i := range vms {
 		tell("vm", i.Name, i)
 	}

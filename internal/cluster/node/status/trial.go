@@ -10,7 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/registry"
@@ -24,7 +24,7 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 			return err
 		}
 		v, _ := s.VM(vm)
-		i := rp.info(s, health.SurveyOf(s, time.Now()), v, d, o)
+		i := rp.info(s, judge.SurveyOf(s, time.Now()), v, d, o)
 		if i.Protected {
 			return nil
 		}
@@ -62,7 +62,7 @@ func (rp *Reporter) TryVM(s *registry.Snapshot, v client.VM) (client.VMInfo, err
 	if err != nil {
 		return client.VMInfo{}, err
 	}
-	i := rp.info(&trial, health.SurveyOf(&trial, time.Now()), v, d, o)
+	i := rp.info(&trial, judge.SurveyOf(&trial, time.Now()), v, d, o)
 	for _, a := range d.Actions {
 		if a.VM == v.Name {
 			i.Primary = &client.CopyInfo{Node: a.To, State: cluster.Starting.String()}

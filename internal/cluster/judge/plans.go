@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"slices"
@@ -20,16 +20,16 @@ const startTime = time.Minute
 type Plans struct {
 	Stopping []string // the VMs that have just been asked to shut down or reset, or whose guests have just rebooted
 
-	view     *healthView
+	view     *View
 	shutdown *registry.Shutdown
 	machines map[string]notify.Excuse // by the subjects of machines and of their links
 	now      time.Time
 }
 
 // Plans finds the planned reboots and evacuations. shutdown is that of the whole cluster, if there is one. The view may be nil.
-func (v *healthView) Plans(shutdown *registry.Shutdown, now time.Time) Plans {
+func (v *View) Plans(shutdown *registry.Shutdown, now time.Time) Plans {
 	if v == nil {
-		v = &healthView{}
+		v = &View{}
 	}
 	p := Plans{view: v, shutdown: shutdown, machines: map[string]notify.Excuse{}, now: now}
 	for _, h := range v.Nodes {
@@ -42,7 +42,7 @@ func (v *healthView) Plans(shutdown *registry.Shutdown, now time.Time) Plans {
 	eachPair(v.Nodes, func(a, b client.Node) {
 		for _, network := range []int{paths.First, paths.Second} {
 			if a.Excused(now) || b.Excused(now) || shutdown != nil { // an evacuated host is up, and its links should work
-				p.machines[client.Subject(client.KindLink, linkName(a.Name, b.Name, network))] = notify.Expected
+				p.machines[client.Subject(client.KindLink, LinkName(a.Name, b.Name, network))] = notify.Expected
 			}
 		}
 	})

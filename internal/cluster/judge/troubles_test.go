@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"slices"
@@ -16,7 +16,7 @@ import (
 
 // scene is two hosts and a witness, and the protected VM db on b.
 type scene struct {
-	healthView
+	View
 	db       *client.VMInfo
 	outages  []registry.Outage
 	shutdown *registry.Shutdown
@@ -25,7 +25,7 @@ type scene struct {
 
 func newScene() *scene {
 	yes := client.Answer{Verdict: client.Yes}
-	s := &scene{healthView: healthView{Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}},
+	s := &scene{View: View{Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}},
 		VMs: []client.VMInfo{{VM: client.VM{Name: "db", Power: true, FT: true}, Protected: true, GuestAnswers: yes, FailoverWorks: yes,
 			Primary: &client.CopyInfo{Node: "b", State: cluster.Running.String()}}}}}
 	s.db = &s.VMs[0]
@@ -34,7 +34,7 @@ func newScene() *scene {
 
 func (s *scene) fail(kind, name string) {
 	c := client.Component{Kind: kind, Name: name, State: client.Down}
-	s.components, s.db.Health, s.outages = append(s.components, c), append(s.db.Health, c), append(s.outages, registry.Outage{Subject: c.Subject()})
+	s.Components, s.db.Health, s.outages = append(s.Components, c), append(s.db.Health, c), append(s.outages, registry.Outage{Subject: c.Subject()})
 }
 
 func (s *scene) lack(w cluster.Word) {
@@ -110,11 +110,11 @@ func TestTroubles(t *testing.T) {
 // A file system that hovers around the limit gives one message, and a host or store that is down gives no all-clear.
 func TestLowSpace(t *testing.T) {
 	for subject, set := range map[string]func(*scene, diskSpace){
-		"host a":          func(s *scene, d diskSpace) { s.space = map[string]diskSpace{"a": d} },
-		"store nas:10809": func(s *scene, d diskSpace) { s.storeSpace = map[string]diskSpace{"nas:10809": d} },
+		"host a":          func(s *scene, d diskSpace) { s.Space = map[string]diskSpace{"a": d} },
+		"store nas:10809": func(s *scene, d diskSpace) { s.StoreSpace = map[string]diskSpace{"nas:10809": d} },
 	} {
 		s, l, w, now := newScene(), notify.Ledger{Targets: []client.NotifyTarget{{Name: "ops"}}}, notify.Writer{}, noon
-		s.targets = targetsOf([]client.VM{{Spec: client.Spec{Disks: []client.Disk{"nbd://nas:10809/db"}}}})
+		s.Targets = TargetsOf([]client.VM{{Spec: client.Spec{Disks: []client.Disk{"nbd://nas:10809/db"}}}})
 		var told []uint64
 		for _, free := range []uint64{50, 11, 9, 11, 8, 0, 14, 16, 12} {
 			if set(s, diskSpace{}); free > 0 {

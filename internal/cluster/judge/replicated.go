@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"cmp"
@@ -53,14 +53,14 @@ func (y Survey) onlyCopy(i *client.VMInfo, startsOn string) (p client.SinglePoin
 		p.Machine = usable[0]
 	case i.Filling != nil:
 		p.Machine = i.Filling.Node
-	case len(i.DiskCopies) == 0 && len(hostsOfCopies(i)) == 0 && !p.Temporary: // it is about to be created
+	case len(i.DiskCopies) == 0 && len(HostsOfCopies(i)) == 0 && !p.Temporary: // it is about to be created
 		p.Machine = cmp.Or(startsOn, "its host")
 	}
 	return p, p.Machine != ""
 }
 
 // diskSpace is the file system that holds a host's replicated disks or a store's disks, in bytes.
-type diskSpace struct{ free, size uint64 }
+type diskSpace struct{ Free, Size uint64 }
 
 func diskSpaceOf(s *registry.Snapshot) map[string]diskSpace {
 	all := map[string]diskSpace{}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"net/netip"
@@ -59,7 +59,7 @@ func (p pair) judge() (client.VMInfo, cluster.Instance) {
 		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
 	in := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.Running}, Backup: cluster.Copy{Host: "b", State: cluster.Protected}}
 	y := SurveyOf(p.Snapshot, noon.Add(time.Second))
-	y.AddHealth(&i, vmFacts{})
+	y.AddHealth(&i, Facts{})
 	y.ObserveFitness(i.VM, &in)
 	return i, in
 }
@@ -123,9 +123,8 @@ func TestWaitingCopyKnowsNoAnswer(t *testing.T) {
 	p.set("a", client.Failed, client.TestAddress, client.TestPing)
 	for waits, want := range map[bool]client.Verdict{false: client.No, true: client.NotKnown} {
 		i := client.VMInfo{VM: p.VMs[0], Status: cluster.NoArbiter.String(), Primary: &client.CopyInfo{Node: "a", State: "running"}}
-		y := SurveyAlone("a", p.Nodes, nil, noon)
-		y.reports = map[string]*registry.Report{"a": p.Alive["a"].Health}
-		y.AddHealth(&i, vmFacts{waits: waits})
+		y := SurveyAlone("a", p.Nodes, p.Alive["a"].Health, noon)
+		y.AddHealth(&i, Facts{Waits: waits})
 		silent := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Kind == client.KindService })
 		if i.GuestAnswers.Verdict != want || silent == waits || len(i.GuestAnswers.Evidence) == 0 {
 			t.Errorf("it waits: %v: %+v; %s", waits, i.GuestAnswers, i.Detail)

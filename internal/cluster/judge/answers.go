@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"cmp"
@@ -118,7 +118,7 @@ func (t findings) failoverAnswer(i *client.VMInfo) (a client.Answer, pending boo
 			a = slices.MinFunc(answers, func(a, b client.Answer) int { return slices.Index(order, a.Verdict) - slices.Index(order, b.Verdict) })
 		}
 	}
-	for _, host := range hostsOfCopies(i) {
+	for _, host := range HostsOfCopies(i) {
 		a.Evidence = append(a.Evidence, t.rehearsals(host)...)
 	}
 	return a, pending

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"net/netip"
@@ -35,7 +35,7 @@ func TestLinks(t *testing.T) {
 			report := &registry.Report{}
 			for network, trouble := range says {
 				if trouble != mute {
-					report.Checks = append(report.Checks, registry.Check{Subject: client.Subject(client.KindLink, linkName("b", "a", network)), Trouble: trouble})
+					report.Checks = append(report.Checks, registry.Check{Subject: client.Subject(client.KindLink, LinkName("b", "a", network)), Trouble: trouble})
 				}
 			}
 			s.Nodes = append(s.Nodes, client.Node{Name: host, Links: make([]netip.AddrPort, len(says))})
@@ -48,8 +48,8 @@ func TestLinks(t *testing.T) {
 			states = append(states, link.State)
 		}
 		i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true}, Status: cluster.IsStarting.String(), Primary: &client.CopyInfo{Node: "a"}, Backup: &client.CopyInfo{Node: "b"}}
-		y.AddHealth(&i, vmFacts{})
-		named := strings.Contains(i.Detail, linkName("a", "b", paths.First)+" is down")
+		y.AddHealth(&i, Facts{})
+		named := strings.Contains(i.Detail, LinkName("a", "b", paths.First)+" is down")
 		if got := strings.Join(states, " "); got != c.states || i.Status != c.status.String() || named != (c.status == cluster.NeedsBackup) {
 			t.Errorf("%s: the links are %q, and the VM is %q (%s); want %q and %q", c.what, got, i.Status, i.Detail, c.states, c.status)
 		}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"cmp"
@@ -22,10 +22,10 @@ const (
 	// Hosts notice a fault that they all have at different moments, and the end of it too. So a primary is
 	// given up only after its fault has lasted for a while, and only for a host that has been well for a while.
 	bridgeGrace = 1500 * time.Millisecond
-	otherGrace  = 3 * time.Second
+	OtherGrace  = 3 * time.Second
 	// A fault dates from the first check that it failed. If a store or a switch falls silent, the checks must time
 	// out before any host reports it, and the other hosts may have begun theirs later.
-	remoteGrace = failuresToReport*(checkTime+checkEvery) + otherGrace
+	RemoteGrace = FailuresToReport*(CheckTime+CheckEvery) + OtherGrace
 )
 
 // need is something that a VM's hosts must be able to use.
@@ -37,17 +37,17 @@ type need struct {
 func needsOf(s client.Spec) (list []need) {
 	hang, _ := time.ParseDuration(s.HangTimeout)
 	longer := max(hang-time.Duration(replica.DefaultHangTimeout), 0)
-	for key, t := range targetsOf([]client.VM{{Spec: s}}) {
-		switch t.kind {
+	for key, t := range TargetsOf([]client.VM{{Spec: s}}) {
+		switch t.Kind {
 		case client.KindBridge:
 			list = append(list, need{key, bridgeGrace})
 		case client.KindSwitch:
-			list = append(list, need{key, remoteGrace})
+			list = append(list, need{key, RemoteGrace})
 		case client.KindDrive:
-			list = append(list, need{key, otherGrace + longer})
+			list = append(list, need{key, OtherGrace + longer})
 		default:
-			for _, subject := range t.subjects() {
-				list = append(list, need{subject, remoteGrace + longer})
+			for _, subject := range t.Subjects() {
+				list = append(list, need{subject, RemoteGrace + longer})
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func (y Survey) ObserveFitness(v client.VM, in *cluster.Instance) {
 		}
 		for host, check := range y.checks[n.subject] {
 			age, primary := y.now.Sub(check.Since), host == in.Primary.Host
-			recovering := !primary && age >= 0 && age < otherGrace
+			recovering := !primary && age >= 0 && age < OtherGrace
 			if check.Trouble != "" || recovering {
 				in.Unfit = append(in.Unfit, host)
 			}
@@ -102,24 +102,8 @@ func (t findings) observe(in *cluster.Instance) {
 	}
 }
 
-// WhyUnfit says what this host lacks for a VM; it is empty if it lacks nothing.
-func (hm *Monitor) WhyUnfit(s client.Spec) (why string) {
-	needs := needsOf(s)
-	for _, check := range hm.Checks() {
-		if check.Trouble != "" && slices.ContainsFunc(needs, func(n need) bool { return n.subject == check.Subject }) {
-			why = cmp.Or(why, check.Subject+": "+check.Trouble)
-		}
-	}
-	return why
-}
-
-// Pressing reports whether one of this host's checks has changed so recently that a move may be about to become due.
-func (hm *Monitor) Pressing(now time.Time) bool {
-	return slices.ContainsFunc(hm.Checks(), func(c registry.Check) bool { return now.Sub(c.Since).Abs() < remoteGrace+otherGrace })
-}
-
 // drives lists the drives of the hosts that run a copy of a VM with replicated disks.
-func (y Survey) drives(i *client.VMInfo, f vmFacts) (list []client.Component) {
+func (y Survey) drives(i *client.VMInfo, f Facts) (list []client.Component) {
 	if !slices.ContainsFunc(i.Spec.Disks, vmspec.HasReplicatedAddress) {
 		return nil
 	}
@@ -149,4 +133,15 @@ func ObserveCopies(copies map[string]registry.Copy, in *cluster.Instance) {
 		}
 	}
 	in.Unfit, in.Ailing = slices.Compact(slices.Sorted(slices.Values(in.Unfit))), true
+}
+
+// WhyUnfit says which of a host's checks fails for something that a VM needs; it is empty if none does.
+func WhyUnfit(s client.Spec, checks []registry.Check) (why string) {
+	needs := needsOf(s)
+	for _, check := range checks {
+		if check.Trouble != "" && slices.ContainsFunc(needs, func(n need) bool { return n.subject == check.Subject }) {
+			why = cmp.Or(why, check.Subject+": "+check.Trouble)
+		}
+	}
+	return why
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"fmt"
@@ -19,71 +19,28 @@ const (
 	steadyTime = 5 * time.Second
 	// keptOutages is how many ended outages the log keeps, to recognize late reports of them.
 	keptOutages = 100
+	// ShortestGap is how long etcd must be unreadable to count as down. An election takes less.
+	ShortestGap = 4 * time.Second
+	// SettleTime is how long a host waits after a gap before it records anything. By then the
+	// other hosts have published their own gaps, or their leases have expired.
+	SettleTime = 8 * time.Second
 )
 
-// healthView is the health of the cluster at one revision of etcd. It is never modified.
-type healthView struct {
-	Revision   int64
-	Nodes      []client.Node
-	VMs        []client.VMInfo
-	facts      map[string]vmFacts   // by VM
-	components []client.Component   // nodes, stores and switches
-	links      []client.Component   // all, also those that components leaves out
-	space      map[string]diskSpace // by live host
-	storeSpace map[string]diskSpace // by address
-	targets    map[string]target
-	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
-}
-
-// outageSubjects returns all components whose failure is an outage, by subject.
-func (v *healthView) outageSubjects() map[string]client.Component {
-	all := map[string]client.Component{}
-	for _, c := range slices.Concat(v.components, v.links) {
-		all[c.Subject()] = c
-	}
-	for host, report := range v.reports { // VMs list a drive only while it is down
-		if report != nil && slices.ContainsFunc(report.Checks, func(c registry.Check) bool { return c.Subject == client.KindDrive && c.Trouble == "" }) {
-			c := client.Component{Kind: client.KindDrive, Name: "on " + host, State: client.Up}
-			all[c.Subject()] = c
-		}
-	}
-	for _, i := range v.VMs {
-		for _, c := range i.Health {
-			if c.Kind != client.KindDisk && c.Kind != client.KindBridge && c.Kind != client.KindDrive && !listedWhileFailed(c.Kind) {
-				continue
-			}
-			switch {
-			case listedWhileFailed(c.Kind):
-			case c.Cause != "":
-				c.State = client.Unknown // the outage is that of the cause
-			case c.State == client.Degraded:
-				c.State = client.Up // a replicated disk that has one current copy works
-			}
-			all[c.Subject()] = c
-		}
-	}
-	return all
-}
-
-func listedWhileFailed(kind string) bool {
-	return kind == client.KindTap || kind == client.KindService || kind == client.KindAddress
-}
-
-// recorder turns changes of health into entries of the outage log and their events. Every host has
+// Recorder turns changes of health into entries of the outage log and their events. Every host has
 // one, and the first to write the log wins. It touches neither etcd nor the clock.
-type recorder struct {
-	node     string
+type Recorder struct {
+	Node     string
 	doubtful map[string]time.Time // since when each doubtful change has been seen
 
 	// Of the current call of update.
 	log  *registry.OutageLog
-	view *healthView
+	view *View
 	now  time.Time
 	seen map[string]bool // keys of doubtful
 }
 
-// update brings the log up to date with a view, and reports whether it has to be written.
-func (r *recorder) update(log *registry.OutageLog, view *healthView, now time.Time) bool {
+// Update brings the log up to date with a view, and reports whether it has to be written.
+func (r *Recorder) Update(log *registry.OutageLog, view *View, now time.Time) bool {
 	r.log, r.view, r.now, r.seen = log, view, now.UTC(), map[string]bool{}
 	components := view.outageSubjects()
 	for at := range log.Outages {
@@ -104,7 +61,7 @@ func (r *recorder) update(log *registry.OutageLog, view *healthView, now time.Ti
 }
 
 // steady reports whether a change has been seen in every update for steadyTime.
-func (r *recorder) steady(key string) bool {
+func (r *Recorder) steady(key string) bool {
 	if r.doubtful == nil {
 		r.doubtful = map[string]time.Time{}
 	}
@@ -116,7 +73,7 @@ func (r *recorder) steady(key string) bool {
 }
 
 // open starts an outage at the time of the first failed check.
-func (r *recorder) open(c client.Component) {
+func (r *Recorder) open(c client.Component) {
 	o := registry.Outage{Subject: c.Subject(), Span: registry.Span{From: r.now}}
 	if !c.Since.IsZero() && c.Since.Before(r.now) {
 		o.From = c.Since
@@ -137,7 +94,7 @@ func (r *recorder) open(c client.Component) {
 }
 
 // follow ends an open outage, or else updates the list of the VMs that it affects.
-func (r *recorder) follow(o *registry.Outage, c client.Component, used bool) {
+func (r *Recorder) follow(o *registry.Outage, c client.Component, used bool) {
 	switch {
 	case !used && listedWhileFailed(client.KindOf(o.Subject)):
 		r.close(o, r.now, fmt.Sprintf("the trouble with %s is over after %v", o.Subject, r.now.Sub(o.From).Round(time.Second)))
@@ -154,7 +111,7 @@ func (r *recorder) follow(o *registry.Outage, c client.Component, used bool) {
 	}
 }
 
-func (r *recorder) followVMs(o *registry.Outage, c client.Component) {
+func (r *Recorder) followVMs(o *registry.Outage, c client.Component) {
 	var affected []string
 	for _, i := range r.view.VMs {
 		was, is := slices.Contains(o.VMs, i.Name), affectedBy(&i, o.Subject)
@@ -172,7 +129,7 @@ func (r *recorder) followVMs(o *registry.Outage, c client.Component) {
 	o.VMs = affected
 }
 
-func (r *recorder) close(o *registry.Outage, end time.Time, text string) {
+func (r *Recorder) close(o *registry.Outage, end time.Time, text string) {
 	o.To = later(end, o.From.Add(time.Millisecond))
 	r.emit("", client.EventRecovered, o.Subject, o.To, text)
 	for _, i := range r.view.VMs {
@@ -187,18 +144,18 @@ func recoveredText(title string, s registry.Span) string {
 	return fmt.Sprintf("%s is up again after %v", title, max(time.Second, s.To.Sub(s.From).Round(time.Second)))
 }
 
-func (r *recorder) emit(vm, kind, subject string, at time.Time, text string) {
-	r.log.Unsent = append(r.log.Unsent, registry.QueuedEvent{VM: vm, Event: client.Event{Time: at, Node: r.node, Kind: kind, Subject: subject, Text: text}})
+func (r *Recorder) emit(vm, kind, subject string, at time.Time, text string) {
+	r.log.Unsent = append(r.log.Unsent, registry.QueuedEvent{VM: vm, Event: client.Event{Time: at, Node: r.Node, Kind: kind, Subject: subject, Text: text}})
 }
 
-// catchUp records what this host saw during a gap in which it could not read etcd.
+// CatchUp records what this host saw during a gap in which it could not read etcd.
 //
 // A host that is cut off sees everything else fail. So its observations count only for the part of
 // the gap in which no other host could read etcd either.
-func (r *recorder) catchUp(log *registry.OutageLog, view *healthView, gap registry.Span, seen []recovery) {
+func (r *Recorder) CatchUp(log *registry.OutageLog, view *View, gap registry.Span, seen []Recovery) {
 	r.log, r.view = log, view
 	for host, report := range view.reports {
-		if host == r.node {
+		if host == r.Node {
 			continue
 		}
 		if report == nil || report.Gap.To.IsZero() || !report.Gap.Overlaps(gap) {
@@ -209,7 +166,7 @@ func (r *recorder) catchUp(log *registry.OutageLog, view *healthView, gap regist
 			gap.To = report.Gap.To
 		}
 	}
-	if gap.To.Sub(gap.From) < shortestGap {
+	if gap.To.Sub(gap.From) < ShortestGap {
 		return
 	}
 	r.addLate(client.Component{Kind: client.KindEtcd, Detail: "no host could reach a quorum, so no VM could fail over"}, gap)
@@ -222,7 +179,7 @@ func (r *recorder) catchUp(log *registry.OutageLog, view *healthView, gap regist
 				key = client.Subject(client.KindWitness, name)
 			}
 		}
-		if c, known := components[key]; known && x.Overlaps(registry.Span{From: gap.From, To: gap.To.Add(settleTime)}) {
+		if c, known := components[key]; known && x.Overlaps(registry.Span{From: gap.From, To: gap.To.Add(SettleTime)}) {
 			c.Detail = x.Trouble
 			r.addLate(c, x.Span)
 		}
@@ -230,7 +187,7 @@ func (r *recorder) catchUp(log *registry.OutageLog, view *healthView, gap regist
 }
 
 // addLate records an outage that has ended, unless the log has it already.
-func (r *recorder) addLate(c client.Component, span registry.Span) {
+func (r *Recorder) addLate(c client.Component, span registry.Span) {
 	c.State = client.Down
 	key := c.Subject()
 	if slices.ContainsFunc(r.log.Outages, func(o registry.Outage) bool { return o.Subject == key && o.Overlaps(span) }) {
@@ -244,7 +201,7 @@ func (r *recorder) addLate(c client.Component, span registry.Span) {
 		}
 	}
 	for _, vm := range vms {
-		r.emit(vm, client.EventOutage, key, span.From, fmt.Sprintf("%s (seen from %s, recorded afterwards)", c, r.node))
+		r.emit(vm, client.EventOutage, key, span.From, fmt.Sprintf("%s (seen from %s, recorded afterwards)", c, r.Node))
 		r.emit(vm, client.EventRecovered, key, span.To, recoveredText(c.Title(), span))
 	}
 }
@@ -266,4 +223,11 @@ func later(a, b time.Time) time.Time {
 		return a
 	}
 	return b
+}
+
+// Recovery is an outage that this host saw from its start to its end.
+type Recovery struct {
+	Subject string `json:"subject"` // of the check
+	Trouble string `json:"trouble"`
+	registry.Span
 }

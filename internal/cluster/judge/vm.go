@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"cmp"
@@ -12,35 +12,43 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 )
 
-// vmFacts are what a VM's health depends on, apart from its VMInfo and the checks.
-type vmFacts struct {
+// Facts are what a VM's health depends on, apart from its VMInfo and the checks.
+type Facts struct {
 	copies      map[string]registry.Copy // by host
 	voters      []string                 // hosts that have a vote in the embedded etcd
-	diskTrouble string                   // that its primary reports
-	crash       string                   // why its guest is down
-	waits       bool                     // the only copy that this host knows of waits for a claim
+	DiskTrouble string                   // that its primary reports
+	Crash       string                   // why its guest is down
+	Waits       bool                     // the only copy that this host knows of waits for a claim
 	StartsOn    string                   // the host on which it is about to start
+}
+
+// FactsOf collects the facts of a VM.
+func FactsOf(s *registry.Snapshot, vm string, voters []string) Facts {
+	f := Facts{copies: maps.Clone(s.Copies[vm]), voters: voters}
+	if c := f.copies[s.Claims[vm].Node]; c.Alive {
+		f.DiskTrouble, f.Crash = c.Trouble, c.Crash
+	}
+	return f
 }
 
 const waitsHere = "the copy on this host is waiting for etcd's permission to continue, and the other copy may or may not be serving"
 
 // AddHealth lists what a VM depends on, gives the two answers, and corrects its status: a pair in
 // lockstep is not protected if its disk or network is gone, or if it answers nobody.
-func (y Survey) AddHealth(i *client.VMInfo, f vmFacts) {
+func (y Survey) AddHealth(i *client.VMInfo, f Facts) {
 	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node)
-	i.Health = slices.Concat(y.storage(i, f.diskTrouble), y.drives(i, f), y.network(i, f), t.components(i.Name), y.conflicts[i.Name], y.brokenLinks(i), y.machines(i, f))
+	i.Health = slices.Concat(y.storage(i, f.DiskTrouble), y.drives(i, f), y.network(i, f), t.components(i.Name), y.conflicts[i.Name], y.brokenLinks(i), y.machines(i, f))
 	i.SinglePoints = y.singlePoints(i, f)
 	silence := t.silence(i)
 	var pending bool
-	i.GuestAnswers = t.guestAnswer(i, f.crash, silence)
-	if f.waits { // the other copy may have won the claim, and serve clients that this host can't see
+	i.GuestAnswers = t.guestAnswer(i, f.Crash, silence)
+	if f.Waits { // the other copy may have won the claim, and serve clients that this host can't see
 		silence, i.GuestAnswers = "", client.Answer{Verdict: client.NotKnown, Detail: waitsHere, Evidence: i.GuestAnswers.Evidence}
 	}
 	i.FailoverWorks, pending = t.failoverAnswer(i)
@@ -48,8 +56,8 @@ func (y Survey) AddHealth(i *client.VMInfo, f vmFacts) {
 		explainStatus(i, f)
 	}
 	switch {
-	case f.crash != "":
-		addCrash(i, f.crash)
+	case f.Crash != "":
+		addCrash(i, f.Crash)
 	case silence != "" && i.Power && i.Status != cluster.NotRunning.String():
 		addSilence(i, silence)
 	case pending && i.Protected:
@@ -58,7 +66,7 @@ func (y Survey) AddHealth(i *client.VMInfo, f vmFacts) {
 }
 
 // explainStatus names the components that have failed, and corrects the status by them.
-func explainStatus(i *client.VMInfo, f vmFacts) {
+func explainStatus(i *client.VMInfo, f Facts) {
 	if i.Status == cluster.IsStarting.String() && i.Backup != nil && i.Next == nil && cannotReach(i, i.Backup.Node) {
 		// The backup was ordered before the failure was known, and will never start.
 		i.Status = cluster.NeedsBackup.String()
@@ -69,7 +77,7 @@ func explainStatus(i *client.VMInfo, f vmFacts) {
 		if c.Kind == client.KindAddress {
 			reasons = append(reasons, c.String())
 		}
-		if c.State != client.Down || c.Cause != "" || c.Kind == client.KindDisk && c.Detail == f.diskTrouble {
+		if c.State != client.Down || c.Cause != "" || c.Kind == client.KindDisk && c.Detail == f.DiskTrouble {
 			continue // Detail has the disk's trouble already
 		}
 		if !i.Protected || stopsVM(c) {
@@ -96,7 +104,7 @@ func statusWithout(kind string) string {
 // cannotReach reports whether a host is down, or cut off from the VM's primary.
 func cannotReach(i *client.VMInfo, host string) bool {
 	return slices.ContainsFunc(i.Health, func(c client.Component) bool {
-		cut := c.Kind == client.KindLink && i.Primary != nil && c.Name == linkName(i.Primary.Node, host, paths.First)
+		cut := c.Kind == client.KindLink && i.Primary != nil && c.Name == LinkName(i.Primary.Node, host, paths.First)
 		return c.State == client.Down && (cut || c.Kind == client.KindHost && c.Name == host)
 	})
 }
@@ -108,8 +116,8 @@ func stopsVM(c client.Component) bool {
 	return c.State == client.Down && c.Cause == "" && slices.Contains(kinds, c.Kind)
 }
 
-// hostsOfCopies are those on which a copy of the VM runs or is about to.
-func hostsOfCopies(i *client.VMInfo) (list []string) {
+// HostsOfCopies are those on which a copy of the VM runs or is about to.
+func HostsOfCopies(i *client.VMInfo) (list []string) {
 	for _, c := range i.Copies() {
 		ended := c == nil || c.State == cluster.Dead.String() || c.State == cluster.Lost.String() || c.State == cluster.PoweredOff.String()
 		if !ended && !slices.Contains(list, c.Node) {
@@ -123,7 +131,7 @@ func hostsOfCopies(i *client.VMInfo) (list []string) {
 // cannot reach it; other hosts do not matter.
 func (y Survey) serverFor(i *client.VMInfo, kind, address string) client.Component {
 	c := y.server(kind, address)
-	if c.State == client.Degraded && slices.ContainsFunc(hostsOfCopies(i), func(h string) bool { return y.checks[c.Subject()][h].Trouble != "" }) {
+	if c.State == client.Degraded && slices.ContainsFunc(HostsOfCopies(i), func(h string) bool { return y.checks[c.Subject()][h].Trouble != "" }) {
 		c.State = client.Down
 	}
 	return c
@@ -160,7 +168,7 @@ func (y Survey) storage(i *client.VMInfo, trouble string) []client.Component {
 }
 
 // network lists a VM's switch, or the bridge on the host of each copy.
-func (y Survey) network(i *client.VMInfo, f vmFacts) (list []client.Component) {
+func (y Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
 	for _, address := range specs.ServersOf(i.Spec, site.Card.SwitchServer) {
 		list = append(list, y.serverFor(i, client.KindSwitch, address))
 	}
@@ -172,8 +180,8 @@ func (y Survey) network(i *client.VMInfo, f vmFacts) (list []client.Component) {
 
 // onEachHost lists a part that every host has of its own, for the host of each copy. While the VM lacks a
 // backup the hosts of its former copies count too, because a broken part keeps a backup from starting.
-func (y Survey) onEachHost(i *client.VMInfo, f vmFacts, part client.Component) (list []client.Component) {
-	hosts := hostsOfCopies(i)
+func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (list []client.Component) {
+	hosts := HostsOfCopies(i)
 	if i.Power && i.FT && len(hosts) < 2 {
 		hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
 	}
@@ -193,13 +201,13 @@ func (y Survey) onEachHost(i *client.VMInfo, f vmFacts, part client.Component) (
 
 // machines lists the hosts of a VM's copies and the witnesses. While the VM lacks protection, it
 // also lists the lost hosts that had a copy or a vote.
-func (y Survey) machines(i *client.VMInfo, f vmFacts) (list []client.Component) {
+func (y Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
 	lacking := i.Power && !i.Protected && (i.FT || i.Status == cluster.NotRunning.String())
 	for _, h := range y.nodes {
 		c := y.Node(h)
 		votes := i.FT && slices.Contains(f.voters, h.Name)
 		missed := lacking && c.State == client.Down && (f.copies[h.Name].Alive || votes || slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.Host == h.Name }))
-		if missed || slices.Contains(hostsOfCopies(i), h.Name) || h.Witness && votes {
+		if missed || slices.Contains(HostsOfCopies(i), h.Name) || h.Witness && votes {
 			list = append(list, c)
 		}
 	}
@@ -207,7 +215,7 @@ func (y Survey) machines(i *client.VMInfo, f vmFacts) (list []client.Component) 
 }
 
 // singlePoints finds the machines that a VM cannot do without.
-func (y Survey) singlePoints(i *client.VMInfo, f vmFacts) (list []client.SinglePoint) {
+func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoint) {
 	if p, ok := y.onlyCopy(i, f.StartsOn); ok {
 		list = append(list, p)
 	}
@@ -228,7 +236,7 @@ func (y Survey) singlePoints(i *client.VMInfo, f vmFacts) (list []client.SingleP
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}
-	if i.FT && len(y.nodes) < records.ArbiterVoters { // a third node gets its vote in a moment
+	if i.FT && len(y.nodes) < registry.ArbiterVoters { // a third node gets its vote in a moment
 		for _, voter := range f.voters {
 			add(voter, "a vote that etcd needs for its quorum")
 		}

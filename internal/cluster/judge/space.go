@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"fmt"
@@ -9,18 +9,12 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/registry"
 )
 
 // A file system is short of space below the first of these percentages, until it is back at the second.
 const lowSpace, enoughSpace = 10, 15
-
-// roughly rounds the free space down to a thousandth of the size, so that a host's record does not change with every write.
-func roughly(free, size uint64) registry.Space {
-	return registry.Space{Free: free - free%max(size/1000, 1), Size: size}
-}
 
 // storeSpaceOf returns the space of each store by its address, as the first live host that knows it reports it.
 func storeSpaceOf(s *registry.Snapshot) map[string]diskSpace {
@@ -36,7 +30,7 @@ func storeSpaceOf(s *registry.Snapshot) map[string]diskSpace {
 }
 
 // shortOfSpace lists the hosts and stores whose file system for disks is filling up. One that is down stays as it was told.
-func (v *healthView) shortOfSpace(open []notify.Item, now time.Time) (list []notify.Item) {
+func (v *View) shortOfSpace(open []notify.Item, now time.Time) (list []notify.Item) {
 	const gib = 1 << 30
 	weigh := func(subject string, space diskSpace, use string) {
 		limit := float64(lowSpace)
@@ -44,19 +38,19 @@ func (v *healthView) shortOfSpace(open []notify.Item, now time.Time) (list []not
 		if told >= 0 {
 			limit = enoughSpace
 		}
-		if free, size := float64(space.free), float64(space.size); 100*free < limit*size {
-			list = append(list, records.ItemOf(notify.LowSpace, subject, fmt.Sprintf("%s has %.1f of %.1f GiB (%d %%) free for %s: "+
+		if free, size := float64(space.Free), float64(space.Size); 100*free < limit*size {
+			list = append(list, notify.ItemOf(notify.LowSpace, subject, fmt.Sprintf("%s has %.1f of %.1f GiB (%d %%) free for %s: "+
 				"delete snapshots or old disks, or enlarge the file system", subject, free/gib, size/gib, int(100*free/size), use), now))
-		} else if space.size == 0 && told >= 0 {
+		} else if space.Size == 0 && told >= 0 {
 			list = append(list, open[told])
 		}
 	}
 	for _, h := range v.Nodes {
-		weigh(client.Subject(client.KindHost, h.Name), v.space[h.Name], "replicated disks")
+		weigh(client.Subject(client.KindHost, h.Name), v.Space[h.Name], "replicated disks")
 	}
-	for _, subject := range slices.Sorted(maps.Keys(v.targets)) {
-		if t := v.targets[subject]; t.kind == client.KindStore {
-			weigh(subject, v.storeSpace[t.name], "its disks")
+	for _, subject := range slices.Sorted(maps.Keys(v.Targets)) {
+		if t := v.Targets[subject]; t.Kind == client.KindStore {
+			weigh(subject, v.StoreSpace[t.Name], "its disks")
 		}
 	}
 	return list

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"slices"
@@ -31,7 +31,7 @@ func TestFitness(t *testing.T) {
 		"another bridge": {a: failed("bridge br1", time.Hour)},
 		"the backup's":   {b: failed("drive", time.Hour), unfit: []string{"b"}},
 		"a hung drive":   {a: failed("drive", 4*time.Second), unfit: []string{"a"}, ailing: true},
-		"a silent store, which b has yet to report": {a: failed("store 10.0.0.9:10809", 2*checkTime+2*checkEvery), unfit: []string{"a"}},
+		"a silent store, which b has yet to report": {a: failed("store 10.0.0.9:10809", 2*CheckTime+2*CheckEvery), unfit: []string{"a"}},
 		"a store that only a lacks":                 {a: failed("store 10.0.0.9:10809", 10*time.Second), unfit: []string{"a"}, ailing: true},
 		"a longer limit":                            {a: failed("drive", 4*time.Second), hang: "1m", unfit: []string{"a"}},
 		"only just repaired":                        {a: failed("bridge br0", time.Hour), b: []registry.Check{{Subject: "bridge br0", Since: now.Add(-time.Second)}}, unfit: []string{"a", "b"}, ailing: true},
@@ -63,16 +63,5 @@ func TestAilingCopies(t *testing.T) {
 		if !slices.Equal(in.Unfit, c.unfit) || in.Ailing != (c.unfit != nil) {
 			t.Errorf("%s: unfit %v, ailing %v", name, in.Unfit, in.Ailing)
 		}
-	}
-}
-
-// An outage keeps its start, and shows its present cause.
-func TestCauseOfOutageChanges(t *testing.T) {
-	var k checker
-	for i, trouble := range []string{"read-only", "read-only", "not mounted"} {
-		k.note("drive", trouble, noon.Add(time.Duration(i)*time.Second))
-	}
-	if c := k.Checks()[0]; c.Trouble != "not mounted" || !c.Since.Equal(noon) {
-		t.Errorf("%+v", c)
 	}
 }

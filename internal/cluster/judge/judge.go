@@ -1,7 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health checks what VMs depend on, and records outages.
-package health
+// Package judge draws the conclusions from what the hosts have observed. It reads no clock and touches nothing, so
+// all hosts come to the same result, and the simulator in test/sim/truth can compare that with the truth.
+//
+//	checks, findings ──┐            ┌─► the status and the two answers (vm.go, answers.go)
+//	                   ├─► Survey ──┼─► the hosts that are unfit, for the planner (fitness.go)
+//	stored proofs ─────┘            ├─► the proofs to store (memory.go)
+//	                                └─► View ─► outages (log.go) and messages (troubles.go)
+package judge
 
 import (
 	"cmp"
@@ -15,17 +21,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
-
-// Health is found out in three steps:
-//
-//  1. Every host checks the stores, switches, bridges and etcd members that VMs depend on, and
-//     publishes the results in its Alive record (check.go).
-//  2. A survey combines the results of all hosts into the state of each component (this file) and
-//     of each VM (vm.go). It reads only the registry, so all hosts come to the same result.
-//     It also weighs the evidence that hosts have of each VM (findings.go), and gives the two answers (answers.go).
-//  3. Changes become events, once for the whole cluster (log.go, monitor.go).
-//
-// A host whose own checks fail is unfit for the VMs that need those things, and they move away (fitness.go).
 
 // Survey holds the checks of all hosts at one moment.
 type Survey struct {
@@ -42,6 +37,7 @@ type Survey struct {
 // joinGrace is how long a node that has just joined may be silent without counting as down.
 const joinGrace = 15 * time.Second
 
+// SurveyOf combines the reports in the records.
 func SurveyOf(s *registry.Snapshot, now time.Time) Survey {
 	y := Survey{nodes: s.Nodes, alive: map[string]bool{}, checks: map[string]map[string]registry.Check{}, now: now,
 		reports: map[string]*registry.Report{}, snapshot: s}
@@ -57,9 +53,9 @@ func SurveyOf(s *registry.Snapshot, now time.Time) Survey {
 }
 
 // SurveyAlone is the survey of a host that cannot read etcd and has only its own checks.
-func SurveyAlone(self string, nodes []client.Node, checks []registry.Check, now time.Time) Survey {
-	y := Survey{nodes: nodes, checks: map[string]map[string]registry.Check{}, now: now}
-	y.add(self, checks)
+func SurveyAlone(self string, nodes []client.Node, own *registry.Report, now time.Time) Survey {
+	y := Survey{nodes: nodes, reports: map[string]*registry.Report{self: own}, checks: map[string]map[string]registry.Check{}, now: now}
+	y.add(self, own.Checks)
 	y.add(self, []registry.Check{{Subject: client.Subject(client.KindMember, self)}})
 	return y
 }
@@ -126,7 +122,7 @@ func (y Survey) Node(h client.Node) client.Component {
 	default:
 		c.State, c.Since, c.Detail = client.Down, time.Time{}, "its daemon has stopped reporting"
 	}
-	if starting := c.Since.Sub(h.Joined) < checkTime; c.Failed() && starting && y.now.Sub(h.Joined) < joinGrace {
+	if starting := c.Since.Sub(h.Joined) < CheckTime; c.Failed() && starting && y.now.Sub(h.Joined) < joinGrace {
 		c.State, c.Since, c.Detail = client.Unknown, time.Time{}, ""
 	}
 	return c
@@ -146,8 +142,8 @@ func (y Survey) server(kind, address string) client.Component {
 	return y.judge(c, c.Subject())
 }
 
-// cluster lists all nodes, then the stores and switches that the VMs use, then links.
-func (y Survey) cluster(vms []client.VMInfo) (list []client.Component) {
+// Components lists all nodes, then the stores and switches that the VMs use, then links.
+func (y Survey) Components(vms []client.VMInfo) (list []client.Component) {
 	for _, h := range y.nodes {
 		list = append(list, y.Node(h))
 	}

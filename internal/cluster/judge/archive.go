@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"fmt"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/notify"
 )
 
@@ -20,14 +19,14 @@ func archiveTroubles(vms []client.VMInfo, now time.Time) (list []notify.Item) {
 			continue
 		}
 		if a.Behind {
-			list = append(list, records.ItemOf(notify.ArchiveBehind, i.Name, client.Joined("the archive of "+i.Name+" is behind: "+a.Loss(now), a.Trouble), now))
+			list = append(list, notify.ItemOf(notify.ArchiveBehind, i.Name, client.Joined("the archive of "+i.Name+" is behind: "+a.Loss(now), a.Trouble), now))
 		}
 		if a.VerifyError != "" {
-			list = append(list, records.ItemOf(notify.ArchiveUnproven, i.Name, fmt.Sprintf("the rehearsal of a restore of %s failed: %s", i.Name, a.VerifyError), now))
+			list = append(list, notify.ItemOf(notify.ArchiveUnproven, i.Name, fmt.Sprintf("the rehearsal of a restore of %s failed: %s", i.Name, a.VerifyError), now))
 		}
 		if !a.KeyConfirmed && !unconfirmed[a.Name] {
 			unconfirmed[a.Name] = true
-			list = append(list, records.ItemOf(notify.ArchiveKey, a.Name, fmt.Sprintf("nothing can be restored from the archive %s without its key, and "+
+			list = append(list, notify.ItemOf(notify.ArchiveKey, a.Name, fmt.Sprintf("nothing can be restored from the archive %s without its key, and "+
 				"only the cluster is known to have that: keep it elsewhere, and run tandem archive confirm %[1]s", a.Name), now))
 		}
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package health
+package judge
 
 import (
 	"slices"
@@ -8,14 +8,13 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/registry"
 )
 
 // Troubles lists what is wrong, for notifications, and keeps the ledger's list of guarded VMs. A VM that has not been
 // protected since it was started has lost no protection.
-func (v *healthView) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (list []notify.Item) {
+func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (list []notify.Item) {
 	components := v.outageSubjects()
 	for _, o := range outages {
 		if c, known := components[o.Subject]; known && o.To.IsZero() {
@@ -52,7 +51,7 @@ func notRunning(i *client.VMInfo) bool { return i.Status == cluster.NotRunning.S
 
 // OutageItem describes a component that has failed.
 func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
-	item := records.ItemOf(notify.Outage, c.Subject(), c.String(), since)
+	item := notify.ItemOf(notify.Outage, c.Subject(), c.String(), since)
 	item.Excuse, item.Repeats = p.ofComponent(c), c.Kind == client.KindService // its VM is down
 	if c.Kind == client.KindAddress {
 		item.Title = "two VMs use the " + c.Subject()
@@ -62,7 +61,7 @@ func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
 
 // PastOutageItem describes an outage of which only the record is left.
 func (p Plans) PastOutageItem(o registry.Outage) notify.Item {
-	item := records.ItemOf(notify.Outage, o.Subject, o.Subject+" was down", o.From)
+	item := notify.ItemOf(notify.Outage, o.Subject, o.Subject+" was down", o.From)
 	item.Excuse, item.Repeats = p.machines[o.Subject], client.KindOf(o.Subject) == client.KindService
 	return item
 }
@@ -117,7 +116,7 @@ func (p Plans) UnprotectedItem(i *client.VMInfo) notify.Item {
 }
 
 func (p Plans) vmItem(kind notify.Kind, i *client.VMInfo, text string) notify.Item {
-	item := records.ItemOf(kind, i.Name, text, p.now)
+	item := notify.ItemOf(kind, i.Name, text, p.now)
 	item.GuestAnswers, item.FailoverWorks = string(i.GuestAnswers.Verdict), string(i.FailoverWorks.Verdict)
 	return item
 }

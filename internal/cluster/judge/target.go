@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/site"
+)
+
+// How the hosts check their targets.
+const (
+	CheckEvery = time.Second
+	CheckTime  = 2 * time.Second
+	// FailuresToReport is how many checks in a row must fail. A single failure may be a lost packet.
+	FailuresToReport = 2
+)
+
+// Target is a store, switch, bridge or drive to check.
+type Target struct {
+	Kind, Name string
+	Address    string   // as a VM has it, with the parameters for TLS
+	Exports    []string // of a store, that VMs use
+}
+
+// TargetsOf lists what the VMs use, by subject.
+func TargetsOf(vms []client.VM) map[string]Target {
+	all := map[string]Target{}
+	add := func(kind, name, address string, exports ...string) {
+		key := client.Subject(kind, name)
+		all[key] = Target{kind, name, address, append(all[key].Exports, exports...)}
+	}
+	for _, v := range vms {
+		for _, disk := range v.Spec.Disks {
+			if store, export, ok := specs.StoreOf(disk); ok {
+				add(client.KindStore, store, disk.Address(), export)
+			}
+			if site.IsReplicated(disk.Address()) {
+				add(client.KindDrive, "", "")
+			}
+		}
+		for _, card := range vmspec.Cards(v.Spec) {
+			if server, ok := card.SwitchServer(); ok {
+				address, _ := card.Switch()
+				add(client.KindSwitch, server, address)
+			}
+			if bridge, ok := card.Bridge(); ok {
+				add(client.KindBridge, bridge, "")
+			}
+		}
+	}
+	return all
+}
+
+// Subjects are those of the checks that a target produces.
+func (t Target) Subjects() []string {
+	list := []string{client.Subject(t.Kind, t.Name)}
+	for _, export := range t.Exports {
+		list = append(list, client.Subject(client.KindExport, t.Name+"/"+export))
+	}
+	return list
+}

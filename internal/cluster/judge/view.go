@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+)
+
+// View is the health of the cluster at one revision of etcd. It is never modified.
+type View struct {
+	Revision   int64
+	Nodes      []client.Node
+	VMs        []client.VMInfo
+	Facts      map[string]Facts     // by VM
+	Components []client.Component   // nodes, stores and switches
+	links      []client.Component   // all, also those that components leaves out
+	Space      map[string]diskSpace // by live host
+	StoreSpace map[string]diskSpace // by address
+	Targets    map[string]Target
+	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
+}
+
+// View makes a view of the survey's records and the VMs that it has described. The view shares no map with the
+// records, which the daemon's loop goes on to modify.
+func (y Survey) View(vms []client.VMInfo, voters []string) *View {
+	s := y.snapshot
+	v := &View{Revision: s.Revision, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
+		Components: y.Components(vms), Space: diskSpaceOf(s), StoreSpace: storeSpaceOf(s), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
+	v.links, _ = y.links()
+	for _, i := range vms {
+		v.Facts[i.Name] = FactsOf(s, i.Name, voters)
+	}
+	for host, a := range s.Alive {
+		v.reports[host] = a.Health
+	}
+	return v
+}
+
+// outageSubjects returns all components whose failure is an outage, by subject.
+func (v *View) outageSubjects() map[string]client.Component {
+	all := map[string]client.Component{}
+	for _, c := range slices.Concat(v.Components, v.links) {
+		all[c.Subject()] = c
+	}
+	for host, report := range v.reports { // VMs list a drive only while it is down
+		if report != nil && slices.ContainsFunc(report.Checks, func(c registry.Check) bool { return c.Subject == client.KindDrive && c.Trouble == "" }) {
+			c := client.Component{Kind: client.KindDrive, Name: "on " + host, State: client.Up}
+			all[c.Subject()] = c
+		}
+	}
+	for _, i := range v.VMs {
+		for _, c := range i.Health {
+			if c.Kind != client.KindDisk && c.Kind != client.KindBridge && c.Kind != client.KindDrive && !listedWhileFailed(c.Kind) {
+				continue
+			}
+			switch {
+			case listedWhileFailed(c.Kind):
+			case c.Cause != "":
+				c.State = client.Unknown // the outage is that of the cause
+			case c.State == client.Degraded:
+				c.State = client.Up // a replicated disk that has one current copy works
+			}
+			all[c.Subject()] = c
+		}
+	}
+	return all
+}
+
+func listedWhileFailed(kind string) bool {
+	return kind == client.KindTap || kind == client.KindService || kind == client.KindAddress
+}
