@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/client"
+	"tandem/internal/base/proxy"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node"
 	"tandem/internal/cluster/node/local"
@@ -173,6 +174,9 @@ func joinWitness(ctx context.Context, run, token string, join client.JoinRequest
 }
 
 func runNode(ctx context.Context, opt local.Options) (err error) {
+	if err := proxy.Confine(); err != nil {
+		return err
+	}
 	if opt.Executable, err = os.Executable(); err != nil {
 		return err
 	}
