@@ -19,6 +19,18 @@ type ArchiveRequest struct {
 	SecretKey  string `json:"secret_key,omitempty"`
 	Key        string `json:"key,omitempty"`         // that encrypts it; default: a new one
 	AppendOnly bool   `json:"append_only,omitempty"` // the cluster never deletes from it
+
+	ArchiveSettings           // those that are nil stay as they are
+	CA              *string   `json:"ca,omitempty"`   // certificates in PEM, which are trusted beside the system's
+	AsOf            time.Time `json:"as_of,omitzero"` // without a name: check the key against the bucket as it was then
+}
+
+// ArchiveSettings say how the servers use the line to an archive.
+type ArchiveSettings struct {
+	Proxy        *string `json:"proxy,omitempty"`            // a URL, or none; empty: that of each daemon's environment
+	UploadRate   *uint64 `json:"upload_rate,omitempty"`      // bytes a second of each server; 0: no limit
+	DownloadRate *uint64 `json:"download_rate,omitempty"`    // bytes a second of each restore or verification
+	Interval     *int64  `json:"interval_seconds,omitempty"` // between two uploads of a busy VM's log; default: 1
 }
 
 // Archive is a place in which a cluster keeps the history of VMs.
@@ -29,6 +41,9 @@ type Archive struct {
 	KeyConfirmed bool     `json:"key_confirmed"` // an operator has shown that the key is kept elsewhere
 	VMs          []string `json:"vms,omitempty"` // of this cluster, that write to it
 	Key          string   `json:"key,omitempty"` // only in the answer to a request that has made it, until it is confirmed
+
+	ArchiveSettings      // without the proxy's password
+	PrivateCA       bool `json:"private_ca,omitempty"`
 }
 
 // ArchiveKey is a key, as proof that somebody keeps it.
@@ -48,6 +63,41 @@ type ArchiveStatus struct {
 	KeyConfirmed bool      `json:"key_confirmed"`
 	Verified     time.Time `json:"verified,omitzero"`      // when a restore was last rehearsed
 	VerifyError  string    `json:"verify_error,omitempty"` // why that failed
+
+	Proven  time.Time      `json:"proven,omitzero"` // when the primary's host last read back what a restore would find
+	Risks   []ArchiveRisk  `json:"risks,omitempty"`
+	Traffic ArchiveTraffic `json:"traffic,omitzero"`
+}
+
+// ArchiveRisk is something about a VM's archive that needs attention.
+type ArchiveRisk struct {
+	Kind RiskKind `json:"kind"`
+	Text string   `json:"text"`
+}
+
+// RiskKind says what an ArchiveRisk is about.
+type RiskKind string
+
+// The kinds of risk.
+const (
+	RiskDamage       RiskKind = "damage"        // the latest moment can't be restored
+	RiskSecondWriter RiskKind = "second-writer" // another VM writes under the same name
+	RiskClock        RiskKind = "wrong-clock"   // of the primary's host, or of the storage
+	RiskUnreadyHost  RiskKind = "unready-host"  // a server could not continue the history
+	RiskLostMoments  RiskKind = "lost-moments"  // older ones can't be restored
+)
+
+// RiskKinds lists them all.
+var RiskKinds = []RiskKind{RiskDamage, RiskSecondWriter, RiskClock, RiskUnreadyHost, RiskLostMoments}
+
+// ArchiveTraffic counts what the primary's host has asked of the storage for a VM, apart from restores and verifications.
+type ArchiveTraffic struct {
+	Since      time.Time `json:"since"`
+	Puts       uint64    `json:"puts"`
+	Gets       uint64    `json:"gets"`
+	Lists      uint64    `json:"lists"`
+	Uploaded   uint64    `json:"uploaded_bytes"`
+	Downloaded uint64    `json:"downloaded_bytes"`
 }
 
 // Loss says what would be lost with the cluster at a time.
@@ -62,7 +112,19 @@ func (a ArchiveStatus) Loss(now time.Time) string {
 type Timeline struct {
 	VM        string    `json:"vm"`
 	Archive   string    `json:"archive"`
-	Stretches []Stretch `json:"stretches"` // the oldest first, with a gap between any two
+	Stretches []Stretch `json:"stretches"` // the oldest first, with a gap between any two of a branch
+	Branches  []Branch  `json:"branches,omitempty"`
+	Objects   int64     `json:"objects,omitempty"`
+	Bytes     int64     `json:"bytes,omitempty"` // that they take, without old versions
+}
+
+// Branch is the part of a history that one VM of one cluster has written. Release 0.5.0 did not record which.
+type Branch struct {
+	ID      string    `json:"id"`
+	Own     bool      `json:"own,omitempty"` // it is of the VM that this cluster has now
+	Cluster string    `json:"cluster,omitempty"`
+	Hosts   []string  `json:"hosts,omitempty"`
+	Created time.Time `json:"created,omitzero"` // the VM
 }
 
 // Stretch is a span of time of which every moment can be restored.
@@ -70,12 +132,17 @@ type Stretch struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
 	Bases int       `json:"bases"`
+
+	Branch    string `json:"branch,omitempty"`
+	Continues Moment `json:"continues,omitzero"` // after a rewind or a restore
 }
 
 // Moment names a time in a VM's history.
 type Moment struct {
 	Archive string    `json:"archive,omitempty"` // default: the VM's, or the only one
 	Time    time.Time `json:"time,omitzero"`     // default: the latest
+	Branch  string    `json:"branch,omitempty"`  // needed where several have the time
+	AsOf    time.Time `json:"as_of,omitzero"`    // read the bucket as it was then
 }
 
 func (m Moment) query() url.Values {
@@ -85,6 +152,12 @@ func (m Moment) query() url.Values {
 	}
 	if !m.Time.IsZero() {
 		v.Set("time", m.Time.Format(time.RFC3339Nano))
+	}
+	if m.Branch != "" {
+		v.Set("branch", m.Branch)
+	}
+	if !m.AsOf.IsZero() {
+		v.Set("as_of", m.AsOf.Format(time.RFC3339Nano))
 	}
 	return v
 }
@@ -103,6 +176,8 @@ type RewindRequest struct {
 	Networks   []string   `json:"networks,omitempty"`    // of a new VM
 	FT         *bool      `json:"ft,omitempty"`          // of a new VM
 	OtherDisks OtherDisks `json:"other_disks,omitempty"` // of the VM itself
+
+	DiscardPresent bool `json:"discard_present,omitempty"` // rewind the VM itself although its archive lacks its present state
 }
 
 // ArchiveJob is a rewind or a verification. Only the daemon that does it knows of it.
@@ -159,12 +234,26 @@ func (c *Client) RemoveArchive(ctx context.Context, name string) error {
 
 // ArchivedVMs lists the VMs of which an archive has a history.
 func (c *Client) ArchivedVMs(ctx context.Context, name string) (vms []string, err error) {
-	return vms, c.call(ctx, "GET", "/archives/"+url.PathEscape(name)+"/vms", nil, &vms)
+	return c.ArchivedVMsAsOf(ctx, name, time.Time{})
+}
+
+// ArchivedVMsAsOf is ArchivedVMs for the bucket as it was at a time.
+func (c *Client) ArchivedVMsAsOf(ctx context.Context, name string, asOf time.Time) (vms []string, err error) {
+	return vms, c.call(ctx, "GET", "/archives/"+url.PathEscape(name)+"/vms?"+Moment{AsOf: asOf}.query().Encode(), nil, &vms)
 }
 
 // Timeline returns what an archive has of a VM. The archive's name may be empty.
 func (c *Client) Timeline(ctx context.Context, vm, archive string) (t Timeline, err error) {
-	return t, c.call(ctx, "GET", archivePath(vm, "?"+Moment{Archive: archive}.query().Encode()), nil, &t)
+	return c.TimelineIn(ctx, vm, Moment{Archive: archive}, false)
+}
+
+// TimelineIn is Timeline with the Archive and the AsOf of a moment. With refresh, the daemon lists all objects again.
+func (c *Client) TimelineIn(ctx context.Context, vm string, in Moment, refresh bool) (t Timeline, err error) {
+	v := in.query()
+	if refresh {
+		v.Set("refresh", "true")
+	}
+	return t, c.call(ctx, "GET", archivePath(vm, "?"+v.Encode()), nil, &t)
 }
 
 // Rewind begins a rewind.

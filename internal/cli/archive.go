@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,13 +30,20 @@ func archiveCommand() *cobra.Command {
 
 func addArchiveCommand() *cobra.Command {
 	var place placeFlags
-	c := asking("add NAME ADDRESS", "Create an archive, or change its credentials", 2, 2, "a name, and s3://BUCKET/PREFIX or a directory",
+	c := asking("add NAME ADDRESS", "Create an archive, or change its credentials and settings", 2, 2, "a name, and s3://BUCKET/PREFIX or a directory",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			q, err := place.request(c, list[1], false)
 			if err != nil {
 				return err
 			}
-			q.Name = list[0]
+			known, err := a.client().Archives(ctx)
+			if err != nil {
+				return err
+			}
+			if q.Name = list[0]; !c.Flags().Changed("append-only") && slices.ContainsFunc(known, func(x client.Archive) bool { return x.Name == q.Name && x.AppendOnly }) {
+				q.AppendOnly = true
+				fmt.Fprintln(c.ErrOrStderr(), "the archive stays append-only; to let the cluster prune it, add --append-only=false")
+			}
 			added, err := a.client().AddArchive(ctx, q)
 			if err != nil {
 				return err
@@ -49,7 +57,7 @@ func addArchiveCommand() *cobra.Command {
 			})
 		})
 	c.Long = addressHelp + "\n\nA new archive gets a new key, which is printed. For an archive that exists, give its key with --key-file. To change the\n" +
-		"credentials or --append-only, repeat the command. A directory must be the same shared one on all servers."
+		"credentials or a setting, repeat the command; the other settings stay. A directory must be the same shared one on all servers."
 	c.Example = "  tandem archive add offsite s3://bucket/plant\n  tandem archive add offsite 's3://bucket/plant?endpoint=https://s3.example.org' --append-only\n" +
 		"  tandem archive add nas /mnt/nas/tandem"
 	place.addAll(c)
@@ -86,10 +94,10 @@ func listArchivesCommand() *cobra.Command {
 				return err
 			}
 			return a.print(c.OutOrStdout(), all, func(w io.Writer) {
-				fmt.Fprintln(w, "NAME\tADDRESS\tVMS\tKEY\tPRUNED\t")
+				fmt.Fprintln(w, "NAME\tADDRESS\tVMS\tKEY\tPRUNED\tSETTINGS\t")
 				for _, x := range all {
-					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t\n", x.Name, x.Address, cmp.Or(strings.Join(x.VMs, ","), "-"),
-						map[bool]string{true: "confirmed", false: "not confirmed"}[x.KeyConfirmed], map[bool]string{true: "by hand", false: "by the cluster"}[x.AppendOnly])
+					fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t\n", x.Name, x.Address, cmp.Or(strings.Join(x.VMs, ","), "-"),
+						map[bool]string{true: "confirmed", false: "not confirmed"}[x.KeyConfirmed], map[bool]string{true: "by hand", false: "by the cluster"}[x.AppendOnly], lineOf(x))
 				}
 			})
 		})
@@ -104,46 +112,6 @@ func removeArchiveCommand() *cobra.Command {
 		})
 	c.Example = "  tandem archive remove offsite"
 	return c
-}
-
-func historyCommand() *cobra.Command {
-	var name string
-	c := asking("history NAME", "Show the times to which a VM can be rewound, and the gaps", 1, 1, "the name of a VM",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			t, err := a.client().Timeline(ctx, list[0], name)
-			if err != nil {
-				return err
-			}
-			if len(t.Stretches) == 0 && a.format == "text" {
-				return fmt.Errorf("the archive %s has no history of %s: check the name, or wait for its first base", t.Archive, t.VM)
-			}
-			return a.print(c.OutOrStdout(), t, func(w io.Writer) { printTimeline(w, t.Stretches) })
-		})
-	c.Long = "Every moment of a stretch can be restored. The VM was off during a gap, or its archive was interrupted, or pruning has\nkept only one moment of each day."
-	c.Example = "  tandem archive history db"
-	archiveNameFlag(c, &name)
-	return c
-}
-
-func archiveNameFlag(c *cobra.Command, name *string) {
-	c.Flags().StringVar(name, "archive", "", "name of the archive; default: the VM's, or the only one")
-}
-
-func printTimeline(w io.Writer, list []client.Stretch) {
-	fmt.Fprintln(w, "FROM\tUNTIL\tLENGTH\tHAS\t")
-	row := func(from, until time.Time, has string) {
-		fmt.Fprintf(w, "%s\t%s\t%v\t%s\t\n", exactTime(from), exactTime(until), until.Sub(from).Round(100*time.Millisecond), has)
-	}
-	for i, s := range list {
-		if i > 0 {
-			row(list[i-1].Until, s.From, "gap")
-		}
-		if s.From.Equal(s.Until) {
-			row(s.From, s.Until, "one moment")
-		} else {
-			row(s.From, s.Until, "every second")
-		}
-	}
 }
 
 // exactTime writes a time so that it can be typed again.
@@ -181,6 +149,9 @@ func archiveLine(a *client.ArchiveStatus, runs bool, now time.Time) string {
 	if a.Copied > 0 {
 		parts = append(parts, fmt.Sprintf("a base is being taken (%d MiB so far)", a.Copied>>20))
 	}
+	for _, risk := range a.Risks {
+		parts = append(parts, risk.Text)
+	}
 	switch parts = append(parts, a.Trouble); {
 	case a.VerifyError != "":
 		parts = append(parts, "the last rehearsal failed: "+a.VerifyError)
@@ -201,6 +172,8 @@ func archiveProblem(a *client.ArchiveStatus) string {
 		return "archive behind"
 	case a.VerifyError != "":
 		return "archive unproven"
+	case len(a.Risks) > 0:
+		return "archive: " + strings.ReplaceAll(string(a.Risks[0].Kind), "-", " ")
 	case !a.KeyConfirmed:
 		return "archive key not confirmed"
 	}

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/moment"
+	"tandem/internal/cluster/node/archives"
 	"tandem/internal/host"
 	"tandem/internal/services/archive"
 )
@@ -30,11 +32,14 @@ const addressHelp = "ADDRESS is a directory, or s3://BUCKET/PREFIX. For a server
 type placeFlags struct {
 	keyFile    string
 	appendOnly bool
+	line       lineFlags
 }
 
 // addAll is add for a command that makes the archive known to a cluster.
 func (f *placeFlags) addAll(c *cobra.Command) {
 	f.add(c)
+	f.line.add(c)
+	f.line.addUploads(c)
 	c.Flags().BoolVar(&f.appendOnly, "append-only", false, "never delete from the archive, because the credentials can't; use tandem archive prune on another machine")
 }
 
@@ -53,11 +58,7 @@ func (f *placeFlags) key(c *cobra.Command, needed bool) (string, error) {
 	case f.keyFile == "" && !needed:
 		return "", nil
 	case cmp.Or(f.keyFile, "-") != "-":
-		var file *os.File
-		if file, err = os.Open(f.keyFile); err == nil {
-			defer file.Close()
-			text, err = io.ReadAll(io.LimitReader(file, maxKeyFile))
-		}
+		text, err = readStart(f.keyFile, maxKeyFile)
 	case isTerminal(in):
 		fmt.Fprint(c.ErrOrStderr(), "the archive's key: ")
 		text, err = bufio.NewReader(in).ReadBytes('\n')
@@ -85,25 +86,46 @@ func (f *placeFlags) request(c *cobra.Command, address string, needsKey bool) (q
 		}
 		q.AccessKey, q.SecretKey = strings.TrimSpace(found.AccessKeyID), strings.TrimSpace(found.SecretAccessKey)
 	}
+	if err := f.line.apply(c, &q); err != nil {
+		return q, err
+	}
 	q.AppendOnly = f.appendOnly
 	q.Key, err = f.key(c, needsKey)
 	return q, err
 }
 
-// open opens the archive at an address in this process.
-func (f *placeFlags) open(c *cobra.Command, address string) (*archive.Archive, error) {
-	q, err := f.request(c, address, true)
+// know returns the name of the cluster's archive at an address. It adds the archive if necessary, and gives it the flags' settings.
+func (f *placeFlags) know(c *cobra.Command, a *asks, address string, asOf time.Time) (string, error) {
+	known, err := a.client().Archives(c.Context())
 	if err != nil {
+		return "", err
+	}
+	full, _ := fullAddress(address) // request reports what is wrong with it
+	i := slices.IndexFunc(known, func(x client.Archive) bool { return x.Name == address || x.Address == full && f.keyFile == "" })
+	var q client.ArchiveRequest
+	switch {
+	case i < 0:
+		q, err = f.request(c, address, true)
+	case f.line == lineFlags{} && (!f.appendOnly || known[i].AppendOnly):
+		return known[i].Name, nil
+	default:
+		q = client.ArchiveRequest{Address: known[i].Address, AppendOnly: f.appendOnly}
+		err = f.line.apply(c, &q)
+	}
+	if q.AsOf = asOf; err != nil {
+		return "", err
+	}
+	added, err := a.client().AddArchive(c.Context(), q)
+	return added.Name, err
+}
+
+// open opens the archive at an address in this process.
+func (f *placeFlags) open(c *cobra.Command, address string, asOf time.Time) (*archives.Direct, error) {
+	q, err := f.request(c, address, true)
+	if q.AsOf = asOf; err != nil {
 		return nil, err
 	}
-	a, err := archive.At(q.Address, archive.Credentials{ID: q.AccessKey, Secret: q.SecretKey}, q.Key)
-	if err == nil {
-		_, err = a.Open(c.Context())
-	}
-	if errors.Is(err, archive.ErrNone) || errors.Is(err, archive.ErrWrongKey) {
-		err = fmt.Errorf("%w: check the address and the key", err)
-	}
-	return a, err
+	return archives.OpenDirect(c.Context(), q)
 }
 
 // fullAddress makes an address independent of this shell, and gives it one spelling.
@@ -129,11 +151,26 @@ func fullAddress(address string) (string, error) {
 }
 
 // momentFlags name a moment of a VM's history.
-type momentFlags struct{ flag, time, archive string }
+type momentFlags struct{ flag, time, archive, branch, asOf string }
 
 func (f *momentFlags) add(c *cobra.Command, flag, help string) {
 	f.addTime(c, flag, help)
-	archiveNameFlag(c, &f.archive)
+	f.addView(c)
+	f.addArchive(c)
+}
+
+func (f *momentFlags) addArchive(c *cobra.Command) {
+	c.Flags().StringVar(&f.archive, "archive", "", "name of the archive; default: the VM's, or the only one")
+}
+
+// addView adds the flags that choose among what an archive has for one time.
+func (f *momentFlags) addView(c *cobra.Command) {
+	c.Flags().StringVar(&f.branch, "branch", "", "branch of the history, from tandem archive history; needed where several have the time")
+	f.addAsOf(c)
+}
+
+func (f *momentFlags) addAsOf(c *cobra.Command) {
+	c.Flags().StringVar(&f.asOf, "as-of", "", "read the bucket as it was at this time, before objects were forged, overwritten or deleted")
 }
 
 func (f *momentFlags) addTime(c *cobra.Command, flag, help string) {
@@ -147,7 +184,11 @@ func (f *momentFlags) moment() (client.Moment, error) {
 	if err != nil {
 		return client.Moment{}, usageError{fmt.Errorf("--%s %w", f.flag, err)}
 	}
-	return client.Moment{Archive: f.archive, Time: t}, nil
+	asOf, err := moment.Parse(cmp.Or(f.asOf, "latest"), time.Now())
+	if err != nil {
+		return client.Moment{}, usageError{fmt.Errorf("--as-of %w", err)}
+	}
+	return client.Moment{Archive: f.archive, Time: t, Branch: strings.ToLower(strings.TrimSpace(f.branch)), AsOf: asOf}, nil
 }
 
 // required is moment for a flag that must be given.

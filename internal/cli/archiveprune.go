@@ -3,59 +3,110 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"tandem/internal/cluster/node/archives"
+	"tandem/internal/image"
 	"tandem/internal/services/archive"
 )
 
 func pruneCommand() *cobra.Command {
 	var place placeFlags
-	var r archive.Retention
+	var what archive.Pruning
+	var out output
+	var daily typedValue
 	c := &cobra.Command{Use: "prune ADDRESS [NAME...]", Short: "Delete old history from an archive, without a cluster", Args: args(1, 1<<20, "the address of an archive"),
 		Long: "For an archive with --append-only: run this on a machine outside the cluster, with credentials that may delete. Without\n" +
-			"NAME, it prunes the history of all VMs. The newest base of each VM and its log always stay.\n\n" + addressHelp,
-		Example: "  tandem archive prune s3://bucket/plant --key-file offsite.key --keep 7d --daily 30d",
+			"NAME, it prunes the history of all VMs. The newest base of each branch and its log always stay. Nothing that was added\n" +
+			"to the archive within --keep can make it delete more. Try it with --dry-run first.\n\n" + addressHelp,
+		Example: "  tandem archive prune s3://bucket/plant --key-file offsite.key --keep 7d --daily 30d --dry-run",
 		RunE: func(c *cobra.Command, list []string) error {
-			if !c.Flags().Changed("keep") || !c.Flags().Changed("daily") || r.Keep < 0 || r.Daily < 0 {
+			switch months, err := strconv.Atoi(strings.TrimSuffix(daily.text, "m")); {
+			case !c.Flags().Changed("keep") || !c.Flags().Changed("daily") || what.Keep < 0 || what.Daily < 0:
 				return usageError{errors.New("say what stays, for instance with --keep 7d --daily 30d")}
+			case err == nil && months > 0 && what.Daily < 24*time.Hour:
+				return usageError{fmt.Errorf("--daily %s means minutes: for months write %dd, or 0 for none", daily.text, 31*months)}
+			case what.Drop != "" && len(list) != 2:
+				return usageError{errors.New("--drop-branch is for one VM: give its name after the address")}
+			case out.check() != nil:
+				return out.check()
 			}
-			a, err := place.open(c, list[0])
+			a, err := place.open(c, list[0], time.Time{})
 			if err != nil {
 				return err
 			}
-			return pruneArchive(c, a, list[1:], r)
+			done, err := pruneArchive(c.Context(), a, list[1:], what)
+			return errors.Join(out.print(c.OutOrStdout(), done, func(w io.Writer) { printPruned(w, done, what) }), err)
 		}}
 	place.add(c)
-	c.Flags().DurationVar(&r.Keep, "keep", 0, "how long every second stays")
-	c.Flags().DurationVar(&r.Daily, "daily", 0, "how long one moment of each day stays")
+	place.line.add(c)
+	out.add(c)
+	f := c.Flags()
+	f.DurationVar(&what.Keep, "keep", 0, "how long every second stays, such as 12h or 7d")
+	f.DurationVar(&what.Daily, "daily", 0, "how long one moment of each day stays, such as 30d or 26w")
+	daily.Value, f.Lookup("daily").Value = f.Lookup("daily").Value, &daily
+	f.BoolVar(&what.DryRun, "dry-run", false, "only show what would be deleted")
+	f.StringVar(&what.Drop, "drop-branch", "", "also delete this whole branch, from tandem archive history")
 	return c
 }
 
-func pruneArchive(c *cobra.Command, a *archive.Archive, vms []string, r archive.Retention) error {
-	held, err := a.VMs(c.Context())
+// typedValue is the value of a flag that remembers how it was typed.
+type typedValue struct {
+	pflag.Value
+	text string
+}
+
+// Set implements pflag.Value.
+func (v *typedValue) Set(text string) error { v.text = text; return v.Value.Set(text) }
+
+// pruneArchive returns what was deleted, by VM. It goes on after an error.
+func pruneArchive(ctx context.Context, a *archives.Direct, vms []string, what archive.Pruning) (map[string]archive.Pruned, error) {
+	all := map[string]archive.Pruned{}
+	held, err := a.VMs(ctx)
 	if err != nil {
-		return err
+		return all, err
 	}
 	if len(vms) == 0 {
 		vms = held
 	}
 	var failed []error
 	for _, vm := range vms {
-		done, err := a.Of(vm).Prune(c.Context(), r, time.Now())
-		switch {
-		case !slices.Contains(held, vm):
+		if !slices.Contains(held, vm) {
 			failed = append(failed, fmt.Errorf("the archive has no history of %.80q, but of: %s", vm, strings.Join(held, ", ")))
-		case err != nil:
-			failed = append(failed, fmt.Errorf("prune %s: %w", vm, err))
+			continue
+		}
+		switch done, err := a.Of(vm).Prune(ctx, what, time.Now()); {
+		case err == nil:
+			all[vm] = done
+		case archive.IsDamage(err):
+			all[vm], failed = done, append(failed, fmt.Errorf("%s has a damaged base, so its neighbours stay too: %w; check who can write to the archive", vm, err))
 		default:
-			fmt.Fprintf(c.OutOrStdout(), "%s: deleted %d bases, %d segments of the log and %d packs\n", vm, done.Bases, done.Segments, done.Packs)
+			failed = append(failed, fmt.Errorf("prune %s: %w", vm, err))
 		}
 	}
-	return errors.Join(failed...)
+	return all, errors.Join(failed...)
+}
+
+func printPruned(w io.Writer, all map[string]archive.Pruned, what archive.Pruning) {
+	verb := "deleted"
+	if what.DryRun {
+		verb = "would delete"
+		since := func(d time.Duration) string { return time.Now().Add(-d).Format("2006-01-02 15:04 MST") }
+		fmt.Fprintf(w, "every second since %s would stay, and a moment of each day since %s\n", since(what.Keep), since(max(what.Keep, what.Daily)))
+	}
+	for _, vm := range slices.Sorted(maps.Keys(all)) {
+		done := all[vm]
+		fmt.Fprintf(w, "%s: %s %d bases, %d segments of the log and %d packs (%s); bases that stay: %d\n", vm, verb, done.Bases, done.Segments, done.Packs, image.Bytes(done.Bytes), done.Kept)
+	}
 }

@@ -29,6 +29,9 @@ func describeHealth(w io.Writer, v client.VMInfo) {
 	}
 	if v.Archive != nil {
 		fmt.Fprintf(w, "history\t%s\n", archiveLine(v.Archive, v.Power && !v.Off(), time.Now()))
+		if t := v.Archive.Traffic; t.Puts > 0 {
+			fmt.Fprintf(w, "requests\t%s\n", trafficLine(t, time.Now()))
+		}
 	}
 	if v.Verification != nil {
 		fmt.Fprintf(w, "disk check\t%s\n", verificationLine(v.Verification))

@@ -80,6 +80,7 @@ func rewindCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&r.As, "as", "", "name of a second VM to create; default: rewind the VM itself")
 	f.BoolVar(&r.Yes, "yes", false, "confirm that the VM itself is to be rewound")
+	f.BoolVar(&r.DiscardPresent, "discard-present", false, "rewind the VM itself even if its archive lacks its present state, which is then lost")
 	f.BoolVar(&r.Start, "start", true, "start a new VM")
 	f.StringVar((*string)(&r.OtherDisks), "other-disks", "", "keep or overwrite, if a drive no longer holds the disk that it had then; as for tandem snapshot restore")
 	return c
@@ -93,11 +94,11 @@ func restoreArchiveCommand() *cobra.Command {
 			if r.Moment, err = r.to.moment(); err != nil {
 				return err
 			}
-			if r.Archive, err = knowArchive(ctx, c, a, &place, list[0]); err != nil {
+			if r.Archive, err = place.know(c, a, list[0], r.AsOf); err != nil {
 				return err
 			}
 			if len(list) == 1 {
-				vms, err := a.client().ArchivedVMs(ctx, r.Archive)
+				vms, err := a.client().ArchivedVMsAsOf(ctx, r.Archive, r.AsOf)
 				return cmp.Or[error](err, usageError{fmt.Errorf("name the VM to restore; the archive has: %s", cmp.Or(strings.Join(vms, ", "), "none"))})
 			}
 			r.As = cmp.Or(r.As, list[1])
@@ -108,32 +109,13 @@ func restoreArchiveCommand() *cobra.Command {
 	c.Example = "  tandem archive restore s3://bucket/plant db --start\n  tandem archive restore /mnt/nas/tandem db --key-file nas.key --to 'yesterday 23:10' --boot"
 	r.to.addTime(c, "to", "moment to restore; default: the latest")
 	r.add(c)
+	r.to.addView(c)
 	place.addAll(c)
 	f := c.Flags()
 	f.StringVar(&r.As, "as", "", "another name for the VM, which then has no network, backup or archive")
 	f.BoolVar(&r.Start, "start", false, "start the VM")
 	f.BoolVar(&r.Yes, "yes", false, "start it even if the original is still writing to the archive")
 	return c
-}
-
-// knowArchive returns the name of the cluster's archive at an address, which it adds if necessary.
-func knowArchive(ctx context.Context, c *cobra.Command, a *asks, place *placeFlags, address string) (string, error) {
-	known, err := a.client().Archives(ctx)
-	if err != nil {
-		return "", err
-	}
-	full, _ := fullAddress(address) // request reports what is wrong with it
-	for _, x := range known {
-		if x.Name == address || x.Address == full && place.keyFile == "" {
-			return x.Name, nil
-		}
-	}
-	q, err := place.request(c, address, true)
-	if err != nil {
-		return "", err
-	}
-	added, err := a.client().AddArchive(ctx, q)
-	return added.Name, err
 }
 
 // rewinderCommand is the process that a daemon starts to replay the log of an archive: see package rewind.

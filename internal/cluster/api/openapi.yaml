@@ -859,6 +859,8 @@ paths:
       tags: [archives]
       summary: List the VMs of which an archive has a history
       x-role: view
+      parameters:
+        - {$ref: "#/components/parameters/asOf"}
       responses:
         "200": {description: Their names, content: {application/json: {schema: {type: array, items: {type: string}}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -871,6 +873,8 @@ paths:
       x-role: view
       parameters:
         - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/asOf"}
+        - {name: refresh, in: query, description: "List all objects again, and not only the new ones.", schema: {type: boolean}}
       responses:
         "200": {description: The history, content: {application/json: {schema: {$ref: "#/components/schemas/Timeline"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -905,6 +909,8 @@ paths:
       x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
         - {name: path, in: query, required: true, schema: {type: string}}
         - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
         - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
@@ -919,6 +925,8 @@ paths:
       x-role: admin
       parameters:
         - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
         - {name: time, in: query, required: true, schema: {type: string, format: date-time}}
         - {name: until, in: query, required: true, schema: {type: string, format: date-time}}
       responses:
@@ -1051,6 +1059,8 @@ components:
   parameters:
     name: {name: name, in: path, required: true, schema: {type: string}}
     archive: {name: archive, in: query, schema: {type: string}, description: "The default is the VM's archive, or else the only one."}
+    branch: {name: branch, in: query, schema: {type: string}, description: "It is needed where several branches have the time."}
+    asOf: {name: as_of, in: query, schema: {type: string, format: date-time}, description: "Read the bucket as it was then."}
     key: {name: Idempotency-Key, in: header, schema: {type: string, maxLength: 255}, description: "A unique text. If the same request has succeeded with the same key, nothing is done again."}
   responses:
     Done: {description: Done, content: {application/json: {schema: {type: object}}}}
@@ -1464,6 +1474,12 @@ components:
         secret_key: {type: string}
         key: {type: string, description: "that encrypts the archive; giving it confirms it. The default is a new one"}
         append_only: {type: boolean, description: the cluster never deletes from it}
+        proxy: {type: string, description: "a URL, or none; empty for that of each daemon's environment. If this or one of the next four is absent, it stays as it is"}
+        ca: {type: string, description: "certificates in PEM, which are trusted beside the system's"}
+        upload_rate: {type: integer, format: int64, description: "bytes a second of each server; 0 is no limit"}
+        download_rate: {type: integer, format: int64, description: "bytes a second of each restore or verification; 0 is no limit"}
+        interval_seconds: {type: integer, format: int64, description: "between two uploads of a busy VM's log, from 1 to 60"}
+        as_of: {type: string, format: date-time, description: "without a name: check the key against the bucket as it was then"}
     Archive:
       type: object
       required: [name, key_confirmed]
@@ -1474,6 +1490,11 @@ components:
         key_confirmed: {type: boolean}
         vms: {type: array, items: {type: string}, description: that write to it}
         key: {type: string}
+        proxy: {type: string, description: "without its password; not shown to a limited token"}
+        private_ca: {type: boolean}
+        upload_rate: {type: integer, format: int64}
+        download_rate: {type: integer, format: int64}
+        interval_seconds: {type: integer, format: int64}
     ArchiveStatus:
       type: object
       required: [name, key_confirmed]
@@ -1487,13 +1508,46 @@ components:
         key_confirmed: {type: boolean}
         verified: {type: string, format: date-time, description: when a restore was last rehearsed}
         verify_error: {type: string, description: why that failed}
+        proven: {type: string, format: date-time, description: "when the primary's host last read back what a restore would find"}
+        risks: {type: array, items: {$ref: "#/components/schemas/ArchiveRisk"}}
+        traffic: {$ref: "#/components/schemas/ArchiveTraffic"}
+    ArchiveRisk:
+      type: object
+      required: [kind, text]
+      properties:
+        kind: {type: string, enum: [damage, second-writer, wrong-clock, unready-host, lost-moments]}
+        text: {type: string}
+    ArchiveTraffic:
+      type: object
+      description: What the primary's host has asked of the storage for a VM, apart from restores and verifications.
+      required: [since, puts, gets, lists, uploaded_bytes, downloaded_bytes]
+      properties:
+        since: {type: string, format: date-time}
+        puts: {type: integer, format: int64}
+        gets: {type: integer, format: int64}
+        lists: {type: integer, format: int64}
+        uploaded_bytes: {type: integer, format: int64}
+        downloaded_bytes: {type: integer, format: int64}
     Timeline:
       type: object
       required: [vm, archive, stretches]
       properties:
         vm: {type: string}
         archive: {type: string}
-        stretches: {type: array, items: {$ref: "#/components/schemas/Stretch"}, description: "the oldest first, with a gap between any two"}
+        stretches: {type: array, items: {$ref: "#/components/schemas/Stretch"}, description: "the oldest first, with a gap between any two of a branch"}
+        branches: {type: array, items: {$ref: "#/components/schemas/Branch"}}
+        objects: {type: integer, format: int64}
+        bytes: {type: integer, format: int64, description: "that the objects take, without old versions"}
+    Branch:
+      type: object
+      description: The part of a history that one VM of one cluster has written. Release 0.5.0 did not record which.
+      required: [id]
+      properties:
+        id: {type: string}
+        own: {type: boolean, description: it is of the VM that this cluster has now}
+        cluster: {type: string}
+        hosts: {type: array, items: {type: string}}
+        created: {type: string, format: date-time, description: when the VM was created}
     Stretch:
       type: object
       description: Every moment of it can be restored.
@@ -1502,16 +1556,22 @@ components:
         from: {type: string, format: date-time}
         until: {type: string, format: date-time}
         bases: {type: integer}
+        branch: {type: string}
+        continues: {$ref: "#/components/schemas/Moment"}
     Moment:
       type: object
       properties:
         archive: {type: string, description: "the default is the VM's archive, or else the only one"}
         time: {type: string, format: date-time, description: the default is the latest}
+        branch: {type: string, description: needed where several branches have the time}
+        as_of: {type: string, format: date-time, description: read the bucket as it was then}
     RewindRequest:
       type: object
       properties:
         archive: {type: string, description: "the default is the VM's archive, or else the only one"}
         time: {type: string, format: date-time, description: the default is the latest}
+        branch: {type: string, description: needed where several branches have the time}
+        as_of: {type: string, format: date-time, description: read the bucket as it was then}
         as: {type: string, description: "the name of a new VM. Under its old name it gets its old definition; under another it has no network, backup or archive. Without it, the VM itself is rewound"}
         "yes": {type: boolean, description: "to rewind the VM itself, or to start one whose original still writes to the archive"}
         boot: {type: boolean, description: "from its disks, instead of continuing with its memory"}
@@ -1520,6 +1580,7 @@ components:
         networks: {type: array, items: {type: string}, description: of a new VM}
         ft: {type: boolean, description: of a new VM}
         other_disks: {type: string, enum: [keep, overwrite], description: "for the VM itself, as in RestoreSnapshotRequest"}
+        discard_present: {type: boolean, description: rewind the VM itself although its archive lacks its present state}
     ArchiveJob:
       type: object
       required: [id, vm, time, phase, checks]

@@ -101,7 +101,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/archives", Role: client.Admin, Do: retrying(api.WithBody(n.archives.Add))},
 		{Pattern: "DELETE /v1/archives/{name}", Role: client.Admin, Do: retrying(api.Named(n.archives.Remove))},
 		{Pattern: "POST /v1/archives/{name}/confirm", Role: client.Admin, Do: retrying(api.NamedWithBody(n.archives.Confirm))},
-		{Pattern: "GET /v1/archives/{name}/vms", Role: client.View, Scoped: access.OwnNames, Do: api.Named(n.archives.VMs)},
+		{Pattern: "GET /v1/archives/{name}/vms", Role: client.View, Scoped: access.OwnNames, Do: api.NamedWithQuery(n.archives.VMs)},
 		{Pattern: "GET /v1/vms/{name}/archive", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.archives.Timeline)},
 		{Pattern: "POST /v1/vms/{name}/archive/verify", Role: client.Operate, Scoped: own, Inside: never, Do: api.NamedWithBody(n.rewinder.Verify)},
 		{Pattern: "GET /v1/vms/{name}/archive/jobs/{id}", Role: client.View, Scoped: own, Do: n.archiveJob},

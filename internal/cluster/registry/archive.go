@@ -17,9 +17,18 @@ type Archive struct {
 	Key        string `json:"key"`
 	AppendOnly bool   `json:"append_only,omitempty"`
 	Confirmed  bool   `json:"confirmed,omitempty"` // an operator has shown that the key is kept elsewhere
+
+	Proxy        string `json:"proxy,omitempty"`
+	CA           string `json:"ca,omitempty"`
+	UploadRate   uint64 `json:"upload_rate,omitempty"`
+	DownloadRate uint64 `json:"download_rate,omitempty"`
+	Interval     int64  `json:"interval_seconds,omitempty"`
 }
 
-// Archived is what the host of a VM's primary reports about the VM's archive.
+// UploadEvery returns the time between two uploads of a busy VM's log.
+func (a Archive) UploadEvery() time.Duration { return time.Duration(max(a.Interval, 1)) * time.Second }
+
+// Archived is what the host of a VM's primary reports about the VM's archive. Any other server reports only Unready.
 type Archived struct {
 	Archive string    `json:"archive"` // its ID
 	Run     uint64    `json:"run"`
@@ -29,6 +38,13 @@ type Archived struct {
 	Copied  uint64    `json:"copied,omitempty"`
 	Trouble string    `json:"trouble,omitempty"`
 	Since   time.Time `json:"since,omitzero"` // of the trouble
+
+	Proven  time.Time             `json:"proven,omitzero"`
+	Damage  string                `json:"damage,omitempty"`
+	Clock   string                `json:"clock,omitempty"`
+	Rival   time.Time             `json:"rival,omitzero"` // when another VM last wrote to the history
+	Traffic client.ArchiveTraffic `json:"traffic,omitzero"`
+	Unready string                `json:"unready,omitempty"` // why this host could not continue the history
 }
 
 // ArchiveCheck is kept beside a VM (beside.go): when a restore from its archive is rehearsed, and what came of it.
@@ -38,6 +54,7 @@ type ArchiveCheck struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	Error   string    `json:"error,omitempty"`
 	Damaged time.Time `json:"damaged,omitzero"` // when damage was last found; no base builds on one from before
+	Lacks   string    `json:"lacks,omitempty"`  // which older moments can't be restored, and why
 }
 
 // ArchiveCheck returns a VM's record, or an empty one.

@@ -86,7 +86,7 @@ func (j *Job) explain(ctx context.Context, r Result, err error) error {
 	}
 	switch pack := (*archive.PackError)(nil); {
 	case errors.As(err, &pack):
-		return archive.NewLoss(err, j.History.LatestWithout(ctx, pack))
+		return archive.NewLoss(err, j.History.LatestWithout(ctx, j.Moment.Branch, pack))
 	case errors.As(err, new(*archive.DamageError)):
 		return archive.NewLoss(err, good)
 	case err != nil:

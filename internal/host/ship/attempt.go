@@ -160,7 +160,7 @@ func (a *attempt) finish(ctx context.Context, todo []history.Extent, at logState
 		return err
 	}
 	a.builder.Keep(keep)
-	c.base.Run, c.base.Definition = a.Run, definition
+	c.base.Run, c.base.Definition, c.base.Follows = a.Run, definition, a.link(c.base.Last)
 	base, err := a.builder.Commit(ctx, c.base)
 	if err == nil {
 		a.committed(base, c.pages, at.cost)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/internal/core/history"
+	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
 
@@ -34,12 +35,13 @@ type bases struct {
 // keepBases takes bases when they are due, until ctx ends.
 func (w *Writer) keepBases(ctx context.Context) {
 	const shortest, longest = 250 * time.Millisecond, 30 * time.Second
+	backlog := w.Spool.state().added // load must find that in the archive
 	for pause := shortest; sleep(ctx, pause); {
 		w.mu.Lock()
 		begun := w.log.begun
 		w.mu.Unlock()
 		spool := w.Spool.state()
-		if !begun || spool.full || spool.trouble.err != nil || !w.bases.loaded && spool.waiting > 1 {
+		if !begun || spool.full || spool.trouble.err != nil || spool.added-spool.waiting < backlog {
 			continue
 		}
 		err := w.keepBase(ctx)
@@ -54,19 +56,22 @@ func (w *Writer) keepBases(ctx context.Context) {
 
 func (w *Writer) keepBase(ctx context.Context) error {
 	if !w.bases.loaded {
-		if err := w.load(ctx); err != nil {
+		if err := w.load(archive.RetryFor(ctx, archive.ShortRetry)); err != nil {
 			return err
 		}
 	}
 	policy := w.VM.Policy()
-	if parent := w.bases.parent; parent != nil && parent.Origin < policy.Damaged {
+	w.mu.Lock()
+	damaged := max(policy.Damaged, w.proof.damaged)
+	w.mu.Unlock()
+	if parent := w.bases.parent; parent != nil && parent.Origin < damaged {
 		w.startOver()
 	}
 	if due, err := w.baseIsDue(ctx, policy); err != nil || !due {
 		return err
 	}
 	err := w.takeBase(ctx)
-	if errors.As(err, new(*archive.DamageError)) || errors.Is(err, archive.ErrParentGone) {
+	if archive.IsDamage(err) {
 		w.startOver()
 	}
 	return err
@@ -80,12 +85,15 @@ func (w *Writer) load(ctx context.Context) error {
 	if _, err := w.History.Open(ctx); err != nil {
 		return err
 	}
+	if err := w.History.Sign(ctx); err != nil {
+		return err
+	}
 	parent, err := w.History.Newest(ctx)
 	if err != nil {
 		return err
 	}
 	newest, err := w.History.Find(ctx, archive.Forever, archive.Forever)
-	if errors.As(err, new(*archive.GapError)) || errors.As(err, new(*archive.LossError)) {
+	if lacksBase(err) || archive.IsDamage(err) || err == nil && newest.Branch != w.Branch {
 		w.bases = bases{loaded: true, parent: parent, whole: true}
 		return nil
 	} else if err != nil {
@@ -104,7 +112,7 @@ func (w *Writer) load(ctx context.Context) error {
 			return true, nil
 		})
 	}
-	if err != nil && !errors.As(err, new(*archive.DamageError)) {
+	if err != nil && !archive.IsDamage(err) {
 		return err
 	}
 	w.mu.Lock()
@@ -121,12 +129,31 @@ func (w *Writer) load(ctx context.Context) error {
 	return nil
 }
 
+// lacksBase reports whether the search for the latest moment has failed because the VM's own branch has no base.
+func lacksBase(err error) bool {
+	return errors.As(err, new(*archive.GapError)) || errors.As(err, new(*archive.ChoiceError))
+}
+
+// inFuture reports whether the clock has been set back since it showed a time.
+func inFuture(t history.Millis) bool { return t > archive.Now()+60_000 }
+
+// link describes the log that was uploaded between the newest base and the next, which has the entries up to last.
+func (w *Writer) link(last event.Seq) archive.Link {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.base == nil || w.base.Run != w.Run {
+		return archive.Link{}
+	}
+	return archive.Link{Base: w.base.Time, After: w.base.Last, Last: min(archive.ChainOf(w.base.BaseName, w.chain).Last, last)}
+}
+
 func (w *Writer) baseIsDue(ctx context.Context, policy Policy) (bool, error) {
 	w.mu.Lock()
 	base, lost, cost, segments := w.base, w.log.lost, w.log.cost, len(w.chain)
+	broken := base == w.proof.replace || slices.ContainsFunc(w.chain, func(s archive.Segment) bool { return s.Run == w.Run && inFuture(s.Until) })
 	w.mu.Unlock()
 	switch b := &w.bases; {
-	case base == nil || b.parent == nil || base.Run != w.Run || lost > base.Last || base.Time < policy.Doubted || base.Time > archive.Now()+60_000: // or the clock was set back
+	case base == nil || b.parent == nil || base.Run != w.Run || lost > base.Last || base.Time < policy.Doubted || inFuture(base.Time) || broken:
 		return true, nil
 	case cost.busy >= maxBusy || cost.bytes >= maxLog+w.Memory || segments >= maxSegments:
 		return true, nil
@@ -148,5 +175,7 @@ func (w *Writer) committed(base *archive.Base, pages pageHashes, before cost) {
 	l := &w.log
 	l.changed, l.cost = history.Extents{}, cost{l.cost.busy - before.busy, l.cost.bytes - before.bytes}
 	l.changed.Add(l.round.Take()...)
-	w.base, w.chain = base, slices.DeleteFunc(w.chain, func(s archive.Segment) bool { return s.Run != base.Run || s.Last < base.Last || s.Until < base.Time })
+	w.base, w.chain = base, slices.DeleteFunc(w.chain, func(s archive.Segment) bool {
+		return s.Run != base.Run || s.Last < base.Last || s.Until < base.Time || inFuture(s.Until)
+	})
 }

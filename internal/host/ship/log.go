@@ -12,12 +12,17 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// A segment ends after busyEvery if the guest has done anything that its users would miss, and otherwise after idleEvery.
+// A segment ends after the Interval if the guest has done anything that its users would miss, and otherwise after idleEvery.
 // That keeps an idle VM at 8,640 uploads a day.
 const (
-	busyEvery  history.Millis = 1000
 	idleEvery  history.Millis = 10_000
 	maxSegment                = 8 << 20 // bytes, before the last chunk
+)
+
+// The limits of the Interval. Readers look for a segment only within five minutes of its beginning.
+const (
+	MinInterval = time.Second
+	MaxInterval = time.Minute
 )
 
 // logState is what a Writer knows of the log that it has received.
@@ -92,7 +97,9 @@ func (w *Writer) takeChunk(s *segmenter, k *history.Chunk, encoded []byte) {
 	l.begun, l.last = true, k.Last
 	l.add(k)
 	w.mu.Unlock()
-	if gap || k.Broken() || len(s.chunks) > 0 && k.Time > s.From+2*idleEvery {
+	busy := history.Millis(max(w.Interval, MinInterval).Milliseconds())
+	idle := max(busy, idleEvery)
+	if gap || k.Broken() || len(s.chunks) > 0 && k.Time > s.From+2*idle {
 		w.spool(s)
 	}
 	if k.Broken() {
@@ -102,7 +109,7 @@ func (w *Writer) takeChunk(s *segmenter, k *history.Chunk, encoded []byte) {
 		s.Segment = archive.Segment{From: k.Time, Run: w.Run, After: k.After}
 	}
 	s.chunks, s.Until, s.Last, s.urgent = append(s.chunks, encoded...), max(s.Until, k.Time), k.Last, s.urgent || k.Urgent
-	if k.Time >= s.cut+idleEvery || s.urgent && k.Time >= s.cut+busyEvery || k.Time < s.cut || len(s.chunks) >= maxSegment {
+	if k.Time >= s.cut+idle || s.urgent && k.Time >= s.cut+busy || k.Time < s.cut || len(s.chunks) >= maxSegment {
 		w.spool(s)
 	}
 }

@@ -6,13 +6,15 @@
 //	        ── blocks and pages ──► stage (a temporary file) ──► archive.Builder ──┘
 //
 // Both files take what the replica sends at once, so it never waits for the line. If the spool is full, the log is dropped
-// until the spool is empty again, and a new base follows.
+// until the spool is empty again, and a new base follows. The Progress rests on what is read back from the archive (proof.go).
 package ship
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -24,12 +26,14 @@ import (
 
 // Config is what a Writer needs.
 type Config struct {
-	History *archive.History
-	Spool   *Spool
-	Run     archive.Run
-	Dir     string // for temporary files
-	Memory  uint64 // of the guest, in bytes
-	VM      VM
+	History  *archive.History
+	Spool    *Spool
+	Branch   archive.Branch
+	Run      archive.Run
+	Interval time.Duration // between two uploads of a busy guest's log
+	Dir      string        // for temporary files
+	Memory   uint64        // of the guest, in bytes
+	VM       VM
 }
 
 // VM is what a Writer asks about its VM.
@@ -40,17 +44,17 @@ type VM interface {
 	Definition(context.Context) (json.RawMessage, map[string]string, error)
 	// Data calls each, in order, for the ranges of bytes of a disk that may hold data.
 	Data(ctx context.Context, slot event.DeviceID, each func(start, end uint64)) error
-	// PruneFailed is told why old history could not be deleted.
-	PruneFailed(error)
+	// Notice is told of trouble that may be over before anybody looks at the Progress.
+	Notice(error)
 }
 
 // Policy is what can change while a Writer runs.
 type Policy struct {
-	Revision  string // changes when the definition may have
-	Retention archive.Retention
-	Prune     bool
-	Doubted   history.Millis // a base from before is followed by another
-	Damaged   history.Millis // a base whose origin is earlier can't be built on
+	Revision string // changes when the definition may have
+	Pruning  archive.Pruning
+	Prune    bool
+	Doubted  history.Millis // a base from before is followed by another
+	Damaged  history.Millis // a base whose origin is earlier can't be built on
 }
 
 // Progress is how far the archive has come.
@@ -61,6 +65,7 @@ type Progress struct {
 	Base    history.Millis // of the newest one
 	Copied  uint64         // bytes of the base that is being taken
 
+	Findings
 	Trouble error
 	Since   time.Time // of the trouble
 }
@@ -77,6 +82,7 @@ type Writer struct {
 	attempt *attempt          // that is under way
 	copied  uint64
 	trouble trouble
+	proof   proof
 
 	bases bases // only its goroutine uses it
 }
@@ -104,50 +110,67 @@ func (w *Writer) Ship(ctx context.Context) error {
 	defer helpers.Wait()
 	defer cancel()
 	context.AfterFunc(ctx, func() { w.conn.Close() })
-	w.Spool.OnUpload(func(s archive.Segment) {
+	w.Spool.OnUpload(func(s archive.Segment, arrived bool) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.chain = append(w.chain, s)
+		if arrived {
+			w.chain = append(w.chain, s)
+		} else if s.Run == w.Run {
+			w.log.lost = max(w.log.lost, s.Last)
+		}
 	})
 	defer w.Spool.OnUpload(nil)
-	if err := w.conn.Send(history.Message{Kind: history.Follow}); err != nil {
+	if err := cmp.Or(w.Spool.adopt(), w.conn.Send(history.Message{Kind: history.Follow})); err != nil {
 		return err
 	}
 	helpers.Go(func() { w.keepBases(ctx) })
+	helpers.Go(func() { w.keepProving(ctx) })
 	helpers.Go(func() { w.keepPruning(ctx) })
 	return w.receive(ctx)
 }
 
 // Progress returns how far the archive has come.
 func (w *Writer) Progress() Progress {
-	t := w.Spool.state().trouble
+	spool := w.Spool.state()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if t.err == nil {
-		t = w.trouble
-	}
-	p := Progress{Copied: w.copied, Trouble: t.err, Since: t.since}
-	if w.base != nil {
-		chain := archive.ChainOf(w.base.BaseName, w.chain)
-		p.Saved, p.Base = chain.Until, w.base.Time
-		if p.Current = w.base.Run == w.Run && w.log.lost <= w.base.Last; p.Current {
-			p.Last = chain.Last
+	p := Progress{Copied: w.copied, Findings: w.proof.Findings}
+	for _, t := range []trouble{spool.backlog(), w.proof.trouble, w.trouble, spool.trouble} { // the last one is nearest to the cause
+		if t.err != nil {
+			p.Trouble, p.Since = t.err, t.since
 		}
+	}
+	if w.base == nil {
+		return p
+	}
+	chain := archive.ChainOf(w.base.BaseName, w.chain)
+	if w.proof.holdsFor(w.base) {
+		w.proof.saved = chain.Until
+	}
+	p.Saved, p.Base = w.proof.saved, w.base.Time
+	if p.Current = p.Saved != 0 && p.Damage == nil && w.base.Run == w.Run && w.proof.base.Run == w.Run && w.log.lost <= w.base.Last; p.Current {
+		p.Last = chain.Last
 	}
 	return p
 }
 
-// keepPruning deletes old history now and then.
+// keepPruning deletes old history now and then. The first time is early, because a VM may never run for long.
 func (w *Writer) keepPruning(ctx context.Context) {
-	for last := time.Now(); sleep(ctx, time.Second); {
+	for last, longest := time.Now(), 30*time.Minute; sleep(ctx, time.Second); {
 		p := w.VM.Policy()
-		if !p.Prune || time.Since(last) < min(max(p.Retention.Keep/8, 10*time.Second), 6*time.Hour) || w.Progress().Trouble != nil {
+		if !p.Prune || time.Since(last) < min(max(p.Pruning.Keep/8, 10*time.Second), longest) || w.Progress().Trouble != nil {
 			continue
 		}
-		if _, err := w.History.Prune(ctx, p.Retention, time.Now()); err != nil && !errors.Is(err, context.Canceled) {
-			w.VM.PruneFailed(err)
+		switch _, err := w.History.Prune(ctx, p.Pruning, time.Now()); {
+		case err == nil || ctx.Err() != nil:
+		case archive.IsDamage(err):
+			w.VM.Notice(fmt.Errorf("pruning has found a damaged base, and keeps what may stand in for it: %w", err))
+		case errors.As(err, new(archive.ClockError)):
+			w.VM.Notice(fmt.Errorf("old history was not deleted from the archive, because %w", err))
+		default:
+			w.VM.Notice(fmt.Errorf("old history was not deleted from the archive: %w; if its credentials can't delete, add it again with --append-only", err))
 		}
-		last = time.Now()
+		last, longest = time.Now(), 24*time.Hour
 	}
 }
 

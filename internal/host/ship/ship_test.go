@@ -35,8 +35,8 @@ type primary struct {
 	reads int // blocks
 }
 
-func (*primary) Policy() Policy    { return Policy{} }
-func (*primary) PruneFailed(error) {}
+func (*primary) Policy() Policy { return Policy{} }
+func (*primary) Notice(error)   {}
 
 func (*primary) Definition(context.Context) (json.RawMessage, map[string]string, error) {
 	return []byte("{}"), nil, nil
@@ -116,7 +116,7 @@ func (r *rig) must(err error) {
 // newRig has a spool with room for about ten seconds.
 func newRig(t *testing.T) *rig {
 	r := &rig{T: t, primary: &primary{disk: map[uint64][]byte{}, now: archive.Now() - 3600_000}}
-	bucket, err := archive.OpenBucket(t.TempDir(), archive.Credentials{})
+	bucket, err := archive.OpenBucket(archive.Place{Address: t.TempDir()})
 	r.must(err)
 	r.line = &line{Bucket: bucket}
 	a := archive.New(r.line, archive.NewKey())
@@ -167,10 +167,10 @@ func (r *rig) saved(blocks ...uint64) (stretches, bases int) {
 	r.await("the archive catches up", func(p Progress) bool { return p.Current && p.Last == r.last && p.Trouble == nil })
 	list, err := r.cfg.History.Timeline(r.Context())
 	r.must(err)
-	for _, s := range list {
+	for _, s := range list.Stretches {
 		bases += s.Bases
 	}
-	return len(list), bases
+	return len(list.Stretches), bases
 }
 
 func (r *rig) newestBaseHasDisk() {

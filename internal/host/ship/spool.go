@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"tandem/internal/core/history"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/services/archive"
 )
@@ -18,24 +19,36 @@ import (
 // SpoolLimit is how many bytes of one VM's log wait for the line at most.
 const SpoolLimit = 1 << 30
 
+const (
+	// maxJoined is how much time segments may span that are uploaded as one.
+	maxJoined history.Millis = 120_000
+	// backlogTime is how long a segment may wait before that counts as trouble.
+	backlogTime = 20 * time.Second
+	// maxRefusals is how often a segment is uploaded that can't be read back.
+	maxRefusals = 10
+)
+
 // Spool is a directory of segments that wait for their upload. It outlives the replica and the daemon.
 type Spool struct {
-	history *archive.History
-	dir     string
-	limit   int
-	added   chan struct{}
+	history  *archive.History
+	dir      string
+	limit    int
+	added    chan struct{}
+	refusals int // of the first segment; only Upload uses it
 
 	mu       sync.Mutex
 	queue    []spooled
 	bytes    int
+	gone     int  // segments that have left the queue
 	full     bool // until it is empty again, because a log with holes is of no use
 	trouble  trouble
-	uploaded func(archive.Segment)
+	uploaded func(s archive.Segment, arrived bool)
 }
 
 type spooled struct {
 	archive.Segment
-	size int
+	size  int
+	since time.Time
 }
 
 // OpenSpool takes over a directory, which it creates if necessary.
@@ -44,33 +57,57 @@ func OpenSpool(h *archive.History, dir string, limit int) (*Spool, error) {
 		return nil, err
 	}
 	s := &Spool{history: h, dir: dir, limit: limit, added: make(chan struct{}, 1)}
-	files, err := os.ReadDir(dir)
-	for _, f := range files {
-		segment, ok := archive.ParseSegment(f.Name())
-		if info, err := f.Info(); ok && err == nil {
-			s.queue, s.bytes = append(s.queue, spooled{segment, int(info.Size())}), s.bytes+int(info.Size())
-		}
-	}
-	return s, err
+	return s, s.adopt()
 }
 
-// OnUpload says who is told of each upload.
-func (s *Spool) OnUpload(f func(archive.Segment)) {
+// adopt queues the files that are not queued yet. The Writer of an earlier Spool leaves its last one after this Spool was opened.
+func (s *Spool) adopt() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	queued := map[archive.Segment]bool{}
+	for _, f := range s.queue {
+		queued[f.Segment] = true
+	}
+	files, err := os.ReadDir(s.dir)
+	for _, f := range files {
+		segment, ok := archive.ParseSegment(f.Name())
+		if info, err := f.Info(); ok && err == nil && !queued[segment] {
+			s.queue, s.bytes = append(s.queue, spooled{segment, int(info.Size()), info.ModTime()}), s.bytes+int(info.Size())
+		}
+	}
+	s.wake()
+	return err
+}
+
+// OnUpload says who is told of each segment that was uploaded and read back, or given up.
+func (s *Spool) OnUpload(f func(s archive.Segment, arrived bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.uploaded = f
 }
 
 type spoolState struct {
-	waiting int // segments
-	full    bool
-	trouble trouble
+	added, waiting int       // segments
+	oldest         time.Time // since when the first one waits
+	full           bool
+	trouble        trouble
 }
 
 func (s *Spool) state() spoolState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return spoolState{len(s.queue), s.full, s.trouble}
+	state := spoolState{added: s.gone + len(s.queue), waiting: len(s.queue), full: s.full, trouble: s.trouble}
+	if len(s.queue) > 0 {
+		state.oldest = s.queue[0].since
+	}
+	return state
+}
+
+func (s spoolState) backlog() trouble {
+	if s.waiting == 0 || time.Since(s.oldest) < backlogTime {
+		return trouble{}
+	}
+	return trouble{errors.New("the log waits for its upload, because the line is slow or was down"), s.oldest}
 }
 
 // add queues a segment, unless there is no room. The file is not synced: one that a power cut damages is a gap.
@@ -93,13 +130,17 @@ func (s *Spool) add(segment archive.Segment, chunks []byte) error {
 		return fmt.Errorf("buffer the log: %w", err)
 	}
 	s.mu.Lock()
-	s.queue, s.bytes = append(s.queue, spooled{segment, len(sealed)}), s.bytes+len(sealed)
+	s.queue, s.bytes = append(s.queue, spooled{segment, len(sealed), time.Now()}), s.bytes+len(sealed)
 	s.mu.Unlock()
+	s.wake()
+	return nil
+}
+
+func (s *Spool) wake() {
 	select {
 	case s.added <- struct{}{}:
 	default:
 	}
-	return nil
 }
 
 // Upload sends the segments in order, until ctx ends.
@@ -113,29 +154,67 @@ func (s *Spool) Upload(ctx context.Context) {
 			case <-ctx.Done():
 			case <-s.added:
 			}
-		} else if !s.upload(ctx, queue[0]) {
+		} else if !s.upload(archive.RetryFor(ctx, archive.ShortRetry), queue) {
 			sleep(ctx, 2*time.Second)
 		}
 	}
 }
 
-func (s *Spool) upload(ctx context.Context, first spooled) (done bool) {
-	path := filepath.Join(s.dir, first.Name())
-	sealed, _ := os.ReadFile(path) // what can't be read counts as damaged
-	err := s.history.PutSegment(ctx, first.Segment, sealed)
-	done = err == nil || errors.As(err, new(*archive.DamageError))
-	if done {
-		os.Remove(path)
+// upload sends the beginning of the queue, and reports whether that has left it.
+func (s *Spool) upload(ctx context.Context, queue []spooled) bool {
+	segment, sealed, count := s.join(queue)
+	if count == 0 {
+		s.remove(queue[:1], segment, false)
+		return true
+	}
+	err := s.history.PutSegment(ctx, segment, sealed)
+	if archive.IsDamage(err) {
+		s.refusals++
+	}
+	if err == nil || s.refusals >= maxRefusals {
+		s.remove(queue[:count], segment, err == nil)
+		return true
 	}
 	s.mu.Lock()
-	if s.trouble.set(err); done {
-		s.queue, s.bytes, s.trouble = s.queue[1:], s.bytes-first.size, trouble{}
-		s.full = s.full && len(s.queue) > 0
+	defer s.mu.Unlock()
+	s.trouble.set(err)
+	return false
+}
+
+// join makes one segment of the first ones, so that a backlog shrinks however long a request takes. The count is 0 if the
+// first one is damaged.
+func (s *Spool) join(queue []spooled) (joined archive.Segment, sealed []byte, count int) {
+	var all []byte
+	joined = queue[0].Segment
+	for _, next := range queue {
+		if count > 0 && (next.Run != joined.Run || next.After != joined.Last || next.From < joined.Until || next.Until > joined.From+maxJoined) {
+			break
+		}
+		file, _ := os.ReadFile(filepath.Join(s.dir, next.Name())) // what can't be read counts as damaged
+		chunks, err := s.history.OpenSegment(next.Segment, file)
+		if err != nil || count > 0 && len(all)+len(chunks) > maxSegment {
+			break
+		}
+		all, sealed, joined.Until, joined.Last, count = append(all, chunks...), file, next.Until, next.Last, count+1
 	}
+	if count > 1 {
+		sealed = s.history.SealSegment(joined, all)
+	}
+	return joined, sealed, count
+}
+
+func (s *Spool) remove(first []spooled, joined archive.Segment, arrived bool) {
+	bytes := 0
+	for _, f := range first {
+		os.Remove(filepath.Join(s.dir, f.Name()))
+		bytes += f.size
+	}
+	s.mu.Lock()
+	s.queue, s.bytes, s.gone, s.trouble, s.refusals = s.queue[len(first):], s.bytes-bytes, s.gone+len(first), trouble{}, 0
+	s.full = s.full && len(s.queue) > 0
 	tell := s.uploaded
 	s.mu.Unlock()
-	if err == nil && tell != nil {
-		tell(first.Segment)
+	if tell != nil {
+		tell(joined, arrived)
 	}
-	return done
 }

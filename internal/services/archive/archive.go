@@ -8,6 +8,8 @@
 //	VM/partial/TIME               the part of a base that is uploaded, so that it can be continued
 //	VM/packs/ID                   blocks of images, and the nodes of their trees
 //	VM/log/HOUR/FROM-UNTIL-RUN-AFTER-LAST  a segment of the log
+//	VM/runs/RUN-BRANCH            who wrote a run (tree.go)
+//	VM/runs/rewind-TIME-BRANCH    which moment a branch continues from then on
 //
 // An object is written once and never changed, and a base is written after all that it refers to. So a writer needs no
 // right to delete, and a crash leaves nothing that a reader would use. Everything is compressed, encrypted and
@@ -22,6 +24,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -46,6 +49,7 @@ const (
 var (
 	ErrNone     = errors.New("there is no archive at this address")
 	ErrWrongKey = errors.New("the key does not open this archive")
+	errNewer    = errors.New("upgrade tandem")
 )
 
 // DamageError is an object that is missing, or is not what was written.
@@ -55,6 +59,14 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string { return "the archive's object " + e.Object + " " + e.Why }
+
+// IsDamage reports whether an error is a DamageError, and so will not pass by itself.
+func IsDamage(err error) bool { return errors.As(err, new(*DamageError)) }
+
+// IsSpoiled reports whether an error of Open is one that an overwritten or deleted object would cause.
+func IsSpoiled(err error) bool {
+	return IsDamage(err) || errors.Is(err, ErrNone) || errors.Is(err, ErrWrongKey) || errors.Is(err, errNewer)
+}
 
 // Archive is an open archive. It can be used by several goroutines.
 type Archive struct {
@@ -70,13 +82,13 @@ func New(b Bucket, key Key) *Archive {
 	return &Archive{bucket: b, aead: aead, sumKey: key.derive("sums"), nameKey: key.derive("names")}
 }
 
-// At is New for an address of OpenBucket and the text of a key.
-func At(address string, c Credentials, key string) (*Archive, error) {
+// At is New for a place and the text of a key.
+func At(p Place, key string) (*Archive, error) {
 	parsed, err := ParseKey([]byte(key))
 	if err != nil {
 		return nil, err
 	}
-	bucket, err := OpenBucket(address, c)
+	bucket, err := OpenBucket(p)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +114,7 @@ func (a *Archive) Open(ctx context.Context) (name string, err error) {
 	if errors.Is(err, ErrMissing) {
 		return "", ErrNone
 	} else if err != nil {
-		return "", err
+		return "", asDamage(configName, err)
 	}
 	line, sealed, _ := bytes.Cut(b, []byte("\n"))
 	number, ours := strings.CutPrefix(string(line), configMagic)
@@ -110,7 +122,7 @@ func (a *Archive) Open(ctx context.Context) (name string, err error) {
 	case !ours || err != nil:
 		return "", &DamageError{configName, "is not the beginning of a tandem archive"}
 	case version != Version:
-		return "", fmt.Errorf("the archive has version %d, and this tandem reads version %d: upgrade tandem", version, Version)
+		return "", fmt.Errorf("the archive has version %d, and this tandem reads version %d: %w", version, Version, errNewer)
 	}
 	plain, err := a.unseal(sealed, []byte(configName), 256)
 	if err != nil {
@@ -119,9 +131,28 @@ func (a *Archive) Open(ctx context.Context) (name string, err error) {
 	return string(plain), nil
 }
 
-// Check reports whether the archive accepts a new object.
+// Check reports whether the archive accepts uploads.
 func (a *Archive) Check(ctx context.Context) error {
-	return a.bucket.Put(ctx, "checks/"+rand.Text(), nil)
+	return a.bucket.Put(ctx, "checks/write", nil)
+}
+
+const appendOnlyName = "append-only"
+
+// MarkAppendOnly tells the clusters that will restore from the archive whether they must not prune it.
+func (a *Archive) MarkAppendOnly(ctx context.Context, on bool) error {
+	if on {
+		return a.bucket.Put(ctx, appendOnlyName, nil)
+	}
+	return a.bucket.Delete(ctx, appendOnlyName)
+}
+
+// IsAppendOnly reports whether the archive has that mark.
+func (a *Archive) IsAppendOnly(ctx context.Context) (bool, error) {
+	_, err := a.bucket.Get(ctx, appendOnlyName, 0, 0)
+	if errors.Is(err, ErrMissing) {
+		return false, nil
+	}
+	return true, err
 }
 
 // VMs returns the names of the VMs that have a base. One whose bases are all damaged is left out.
@@ -135,10 +166,10 @@ func (a *Archive) VMs(ctx context.Context) (names []string, err error) {
 		}
 		for i := len(bases) - 1; i >= 0; i-- {
 			b, err := h.Base(ctx, bases[i])
-			if err == nil {
+			if err == nil && a.Of(b.VM).dir == h.dir {
 				names = append(names, b.VM)
 				break
-			} else if !errors.As(err, new(*DamageError)) {
+			} else if err != nil && !IsDamage(err) {
 				return nil, err
 			}
 		}
@@ -151,6 +182,9 @@ type History struct {
 	*Archive
 	vm  string
 	dir string // ends with a slash
+
+	own    Author // see As
+	choice string // see On
 }
 
 // Of returns the history of a VM, which may be empty.
@@ -168,6 +202,26 @@ func (h *History) get(ctx context.Context, name string) ([]byte, error) {
 		return nil, &DamageError{h.dir + name, "is damaged"}
 	}
 	return b, nil
+}
+
+// getJSON reads an object that putJSON wrote.
+func (h *History) getJSON(ctx context.Context, name string, v any) error {
+	text, err := h.get(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(text, v); err != nil {
+		return &DamageError{h.dir + name, fmt.Sprintf("is invalid: %.200v", err)}
+	}
+	return nil
+}
+
+func (h *History) putJSON(ctx context.Context, name string, v any) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return h.bucket.Put(ctx, h.dir+name, h.seal(nil, text, []byte(h.dir+name)))
 }
 
 func asDamage(object string, err error) error {

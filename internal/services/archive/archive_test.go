@@ -4,6 +4,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -21,14 +22,12 @@ import (
 	"tandem/internal/machine/event"
 )
 
-const (
-	day = 24 * hour
-)
-
 // flaky is a bucket that counts its requests, and fails all changes from one on, as if the writer had crashed.
 type flaky struct {
 	Bucket
 	changesLeft, bytes, gets atomic.Int64
+	dir                      string
+	now                      history.Millis // of the storage
 }
 
 var errCrash = errors.New("the writer has crashed")
@@ -38,8 +37,10 @@ func (f *flaky) Put(ctx context.Context, name string, data []byte) error {
 		return errCrash
 	}
 	f.bytes.Add(int64(len(data)))
-	return f.Bucket.Put(ctx, name, data)
+	return cmp.Or(f.Bucket.Put(ctx, name, data), os.Chtimes(filepath.Join(f.dir, name), time.Time{}, TimeOf(f.now)))
 }
+
+func (f *flaky) Now(context.Context) (time.Time, error) { return TimeOf(f.now), nil }
 
 func (f *flaky) Delete(ctx context.Context, name string) error {
 	if f.changesLeft.Add(-1) < 0 {
@@ -71,7 +72,7 @@ func openRig(t *testing.T, dir string) *rig {
 	for i := range key {
 		key[i] = byte(i + 1)
 	}
-	line := &flaky{Bucket: directory(dir)}
+	line := &flaky{Bucket: directory{root: dir}, dir: dir}
 	line.changesLeft.Store(1 << 60)
 	r := &rig{t, New(line, key).Of("db"), dir, line, rand.New(rand.NewPCG(1, 2)), map[uint64][]byte{}, map[history.Millis]map[uint64][]byte{}}
 	r.must(r.Create(t.Context(), "offsite"))
@@ -85,6 +86,7 @@ func (r *rig) fork() *rig {
 	dir := r.TempDir()
 	r.must(os.CopyFS(dir, os.DirFS(r.dir)))
 	other := openRig(r.T, dir)
+	r.must(r.bucket.List(r.Context(), "", "", func(o Object) bool { return os.Chtimes(filepath.Join(dir, o.Name), time.Time{}, o.Uploaded) == nil }))
 	other.disk, other.wants = maps.Clone(r.disk), maps.Clone(r.wants)
 	return other
 }
@@ -107,6 +109,7 @@ func (r *rig) block() []byte {
 // write takes a base in which some blocks have changed. A negative number erases its block.
 func (r *rig) write(at history.Millis, blocks ...int) error {
 	ctx := r.Context()
+	r.line.now = at
 	parent, err := r.Newest(ctx)
 	r.must(err)
 	b, disk := r.NewBuilder(parent, at), maps.Clone(r.disk)
@@ -133,6 +136,7 @@ func (r *rig) log(from, until history.Millis) {
 	for t := from + 1000; t <= until; t += 1000 {
 		k := history.Chunk{After: event.Seq(t/1000 - 1), Last: event.Seq(t / 1000), Time: t, Batch: []byte("entry")}
 		s := Segment{From: t, Until: t, Run: 1, After: k.After, Last: k.Last}
+		r.line.now = t
 		r.must(r.PutSegment(r.Context(), s, r.SealSegment(s, k.Append(nil))))
 	}
 }
@@ -231,7 +235,7 @@ func TestCrashAtAnyPoint(t *testing.T) {
 				return err
 			}
 		}
-		_, err := r.Prune(t.Context(), retention, TimeOf(now))
+		_, err := r.Prune(t.Context(), Pruning{Retention: retention}, TimeOf(now))
 		return err
 	}
 	for changes, crashed := int64(0), true; crashed; changes++ {
@@ -261,7 +265,8 @@ func TestPruningFreesOldPacks(t *testing.T) {
 	first := r.objects()
 	r.must(r.write(start+hour, upTo(39)...))
 	r.must(r.write(start+2*day, 0))
-	_, err := r.Prune(t.Context(), Retention{Keep: time.Hour}, TimeOf(start+3*day))
+	r.line.now = start + 3*day
+	_, err := r.Prune(t.Context(), Pruning{Retention: Retention{Keep: time.Hour}}, TimeOf(start+3*day))
 	r.must(errors.Join(err, r.restore(Forever)))
 	if left := r.objects(); slices.ContainsFunc(first, func(name string) bool { return slices.Contains(left, name) }) {
 		t.Errorf("of %v, this is left: %v", first, left)
@@ -302,7 +307,7 @@ func TestDamage(t *testing.T) {
 				case errors.As(err, &loss):
 					good = loss.Good
 				case errors.As(err, &pack):
-					good = r.LatestWithout(t.Context(), pack)
+					good = r.LatestWithout(t.Context(), 0, pack)
 				case !errors.As(err, new(*DamageError)):
 					t.Errorf("%s, %s: %v", name, how, err)
 				}
@@ -327,7 +332,8 @@ func TestTimelineShowsGaps(t *testing.T) {
 	r.log(start+6000, start+9000) // after a segment that is missing
 	r.log(start+2*hour, start+2*hour+1000)
 	list, err := r.Timeline(t.Context())
-	if want := []Stretch{{start, start + 5000, 2}, {start + hour, start + hour, 1}, {start + 2*hour, start + 2*hour + 1000, 1}}; err != nil || !slices.Equal(list, want) {
+	if want := []Stretch{{From: start, Until: start + 5000, Bases: 2}, {From: start + hour, Until: start + hour, Bases: 1},
+		{From: start + 2*hour, Until: start + 2*hour + 1000, Bases: 1}}; err != nil || !slices.Equal(list.Stretches, want) {
 		t.Errorf("the stretches are %v, %v; want %v", list, err, want)
 	}
 	var gap *GapError
@@ -372,7 +378,7 @@ func TestMissingMount(t *testing.T) {
 
 func TestBadAddresses(t *testing.T) {
 	for _, address := range []string{"", "vault", "s3://", "s3://id:secret@bucket/x", "s3://bucket?endpoint=ftp://host", "s3://bucket?endpoint=https://id:secret@host", "s3://bucket?colour=red", "/a\nb"} {
-		if _, err := OpenBucket(address, Credentials{"id", "secret"}); err == nil || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "\n") {
+		if _, err := OpenBucket(Place{Address: address, Credentials: Credentials{"id", "secret"}}); err == nil || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%q: %v", address, err)
 		}
 	}

@@ -5,11 +5,10 @@ package archive
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"tandem/internal/core/history"
 	"tandem/internal/machine/event"
@@ -31,12 +30,15 @@ type BaseName struct {
 	Last   event.Seq      `json:"last"`   // the log continues after this entry
 	Parent history.Millis `json:"parent"` // the time of the base with which it shares blocks, or 0
 
-	uploaded time.Time
+	stored
 }
 
 const baseForm = "%014d-%016x-%d-%d"
 
 func (n BaseName) name() string { return fmt.Sprintf(baseForm, n.Time, n.Run, n.Last, n.Parent) }
+
+// Postdated reports that the base's time was still in the future at its upload.
+func (n BaseName) Postdated() bool { return n.credible(n.Time) != n.Time }
 
 // Base is a whole VM at one moment.
 type Base struct {
@@ -48,8 +50,23 @@ type Base struct {
 	Images     map[string]Image `json:"images"`
 	Origin     history.Millis   `json:"origin"`    // when the work began on its oldest ancestor
 	Compacted  history.Millis   `json:"compacted"` // see Builder.Compact
+	Wrote      Written          `json:"wrote,omitzero"`
+	Follows    Link             `json:"follows,omitzero"`
 
 	partial bool
+}
+
+// Written describes the packs that a base needs beside those of its parent, so that an audit can do without its trees.
+type Written struct {
+	Began history.Millis `json:"began"` // the time in their IDs
+	Bytes int64          `json:"bytes"`
+}
+
+// Link says that the log of a run was uploaded without a gap, from its previous base up to an entry.
+type Link struct {
+	Base  history.Millis `json:"base"`
+	After event.Seq      `json:"after"`
+	Last  event.Seq      `json:"last"`
 }
 
 // The names of a base's images. The first three make a machine's snapshot.
@@ -104,10 +121,12 @@ func (b *Base) DiskSize(slot int) uint64 { return b.Images[diskPrefix+strconv.It
 func (b *Base) Partial() bool { return b.partial }
 
 // Bases lists the bases, the oldest first.
-func (h *History) Bases(ctx context.Context) (list []BaseName, err error) {
-	err = h.bucket.List(ctx, h.dir+basesDir, "", func(o Object) bool {
-		n := BaseName{uploaded: o.Uploaded}
-		if _, err := fmt.Sscanf(o.Name, "%d-%x-%d-%d", &n.Time, &n.Run, &n.Last, &n.Parent); err == nil && n.name() == o.Name {
+func (h *History) Bases(ctx context.Context) ([]BaseName, error) { return h.basesSince(ctx, 0) }
+
+func (h *History) basesSince(ctx context.Context, t history.Millis) (list []BaseName, err error) {
+	err = h.bucket.List(ctx, h.dir+basesDir, stamp(t), func(o Object) bool {
+		n := BaseName{stored: o.stored()}
+		if _, err := fmt.Sscanf(o.Name, "%d-%x-%d-%d", &n.Time, &n.Run, &n.Last, &n.Parent); err == nil && n.name() == o.Name && n.Time <= lastStamp {
 			list = append(list, n)
 		}
 		return true
@@ -125,56 +144,66 @@ func (h *History) Base(ctx context.Context, n BaseName) (*Base, error) {
 }
 
 func (h *History) readBase(ctx context.Context, name string) (*Base, error) {
-	text, err := h.get(ctx, name)
-	if err != nil {
+	b := new(Base)
+	if err := h.getJSON(ctx, name, b); err != nil {
 		return nil, err
 	}
-	b := new(Base)
-	if err = json.Unmarshal(text, b); err == nil {
-		err = b.check()
-	}
-	if err != nil {
+	if err := b.check(); err != nil {
 		return nil, &DamageError{h.dir + name, fmt.Sprintf("is invalid: %v", err)}
 	}
 	return b, nil
 }
 
-// Newest returns the newest base, or nil if there is none or it is damaged. That may be a partial one.
+// Newest returns the base on which the next one can build, or nil. It may be a partial one. It is one of another branch only if
+// the author's own has none, and nothing that it needs is missing or was overwritten.
 func (h *History) Newest(ctx context.Context) (b *Base, err error) {
-	bases, err := h.Bases(ctx)
+	t, err := h.readTree(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var newest BaseName
-	if len(bases) > 0 {
-		newest = bases[len(bases)-1]
+	t.bases = slices.DeleteFunc(t.bases, BaseName.Postdated)
+	own := t.byBranch()[h.own.Branch]
+	if b, err = h.newestPartial(ctx, t, lastOf(own).Time); b == nil && err == nil && len(own) > 0 {
+		b, err = h.Base(ctx, lastOf(own))
+	} else if b == nil && err == nil && len(t.bases) > 0 {
+		b, err = h.untouched(ctx, lastOf(t.bases))
 	}
-	partial := ""
-	if err := h.bucket.List(ctx, h.dir+partialDir, stamp(newest.Time), func(o Object) bool { partial = o.Name; return true }); err != nil {
-		return nil, err
-	}
-	switch {
-	case partial != "":
-		if b, err = h.readBase(ctx, partialDir+partial); err == nil {
-			b.partial = true
-		}
-	case len(bases) > 0:
-		b, err = h.Base(ctx, newest)
-	}
-	if errors.As(err, new(*DamageError)) {
+	if IsDamage(err) {
 		return nil, nil
 	}
 	return b, err
 }
 
+// newestPartial returns the newest partial base after a time if it is the author's, or nil. Release 0.5.0 gave those no run.
+func (h *History) newestPartial(ctx context.Context, t *tree, after history.Millis) (*Base, error) {
+	name := ""
+	err := h.bucket.List(ctx, h.dir+partialDir, stamp(after), func(o Object) bool {
+		if o.Name <= stamp(o.stored().uploaded+slack) {
+			name = o.Name
+		}
+		return true
+	})
+	if err != nil || name == "" {
+		return nil, err
+	}
+	b, err := h.readBase(ctx, partialDir+name)
+	if err != nil || b.Run != 0 && t.branchOf(b.Run) != h.own.Branch {
+		return nil, err
+	}
+	b.partial = true
+	return b, nil
+}
+
+// lastOf returns the last element of a list, or the zero value.
+func lastOf[T any](list []T) (last T) {
+	if len(list) > 0 {
+		last = list[len(list)-1]
+	}
+	return last
+}
+
+// lastStamp is the latest time that fits into a name.
+const lastStamp = 1e14 - 1
+
 // stamp is how a time begins a name.
 func stamp(t history.Millis) string { return fmt.Sprintf("%014d", t) }
-
-// Now returns the present time.
-func Now() history.Millis { return MillisOf(time.Now()) }
-
-// MillisOf converts a time. One before 1970 gives 0.
-func MillisOf(t time.Time) history.Millis { return history.Millis(max(t.UnixMilli(), 0)) }
-
-// TimeOf converts it back.
-func TimeOf(t history.Millis) time.Time { return time.UnixMilli(int64(t)).UTC() }

@@ -5,8 +5,7 @@ package archive
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -20,6 +19,9 @@ type Builder struct {
 	packer
 	base  Base
 	trees map[string]*node // of the images that are being changed
+
+	parent  string // the name of its object, if there is one
+	resumed bool   // the parent is partial
 
 	known  map[sum]Ref     // blobs that it has come across
 	sparse map[packID]bool // packs that it no longer refers to
@@ -41,11 +43,12 @@ type Change struct {
 
 // NewBuilder begins a base. The parent may be nil.
 func (h *History) NewBuilder(parent *Base, now history.Millis) *Builder {
-	b := &Builder{base: Base{VM: h.vm, Images: map[string]Image{}, Origin: now, Compacted: now}, trees: map[string]*node{}, known: map[sum]Ref{}}
+	b := &Builder{base: Base{BaseName: BaseName{Run: h.own.Run}, VM: h.vm, Images: map[string]Image{}, Origin: now, Compacted: now}, trees: map[string]*node{}, known: map[sum]Ref{}}
 	if parent != nil {
 		b.base.Parent, b.base.Origin, b.base.Compacted, now = parent.Time, parent.Origin, parent.Compacted, max(now, parent.Time+1)
+		b.parent = basesDir + parent.name()
 		if maps.Copy(b.base.Images, parent.Images); parent.partial {
-			b.base.Parent = parent.Parent
+			b.base.Parent, b.parent, b.resumed = parent.Parent, partialDir+stamp(parent.Time), true
 		}
 	}
 	b.packer = packer{History: h, began: now}
@@ -225,14 +228,18 @@ func (b *Builder) write(ctx context.Context, name string) error {
 		b.base.Images[image] = img
 	}
 	clear(b.trees)
-	text, err := json.Marshal(b.base)
-	if err == nil {
-		err = b.flush(ctx)
-	}
-	if err != nil {
+	if err := b.flush(ctx); err != nil {
 		return err
 	}
-	return b.bucket.Put(ctx, b.dir+name, b.seal(nil, text, []byte(b.dir+name)))
+	if !b.resumed {
+		b.base.Wrote = Written{b.began, b.bytes}
+	}
+	if b.parent != "" { // pruning deletes a base before its packs
+		if _, err := b.get(ctx, b.parent); err != nil {
+			return fmt.Errorf("the base that the new one builds on: %w", err)
+		}
+	}
+	return b.putJSON(ctx, name, b.base)
 }
 
 // Checkpoint saves the work so far as a partial base, from which another Builder can continue.
@@ -244,26 +251,12 @@ func (b *Builder) Checkpoint(ctx context.Context, now history.Millis) (*Base, er
 	return &partial, err
 }
 
-// ErrParentGone says that a base can't be completed, because its parent has been pruned.
-var ErrParentGone = errors.New("the base that the new one builds on has been deleted")
-
-// Commit completes the base. It takes the Time, Run, Seq, Last, Step and Definition of at.
+// Commit completes the base. It takes the Time, Run, Seq, Last, Step, Follows and Definition of at.
 func (b *Builder) Commit(ctx context.Context, at Base) (*Base, error) {
 	at.VM, at.Parent, at.Images, at.Origin, at.Compacted = b.base.VM, b.base.Parent, b.base.Images, b.base.Origin, b.base.Compacted
 	b.base = at
 	if err := at.check(); err != nil {
 		return nil, err
 	}
-	found := at.Parent == 0
-	err := b.bucket.List(ctx, b.dir+basesDir, stamp(at.Parent), func(o Object) bool {
-		found = found || len(o.Name) > 14 && o.Name[:14] == stamp(at.Parent)
-		return false
-	})
-	if err == nil && !found {
-		err = ErrParentGone
-	}
-	if err == nil {
-		err = b.write(ctx, basesDir+at.name())
-	}
-	return &at, err
+	return &at, b.write(ctx, basesDir+at.name())
 }

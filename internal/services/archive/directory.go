@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,25 +13,32 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"tandem/internal/base/atomicfile"
 )
 
 // directory is a Bucket in a file system.
-type directory string
+type directory struct {
+	root     string
+	asOf     time.Time // later files are not listed, if it is set
+	up, down pace
+}
 
-func (d directory) path(name string) string { return filepath.Join(string(d), name) }
+func (d directory) path(name string) string { return filepath.Join(d.root, name) }
 
-func (d directory) Put(_ context.Context, name string, data []byte) error {
+func (d directory) Put(ctx context.Context, name string, data []byte) error {
 	// A mount that is missing must not be replaced by a directory on the host's own disk.
 	if _, err := os.Stat(d.path(configName)); err != nil && name != configName {
-		return fmt.Errorf("%s has no archive on this host: check that it is mounted", d)
+		return fmt.Errorf("%s has no archive on this host: check that it is mounted", d.root)
 	}
 	path := d.path(name)
 	if _, err := os.Lstat(path); err == nil {
-		return nil
+		return os.NewSyscallError("write to "+d.root, unix.Access(filepath.Dir(path), unix.W_OK))
 	}
-	if err := makeDirectory(filepath.Dir(path)); err != nil {
+	if err := cmp.Or(d.up.wait(ctx, len(data)), makeDirectory(filepath.Dir(path))); err != nil {
 		return err
 	}
 	return atomicfile.Write(path, 0o600, data)
@@ -50,7 +58,7 @@ func makeDirectory(path string) error {
 	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
-func (d directory) Get(_ context.Context, name string, offset, length int64) ([]byte, error) {
+func (d directory) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	f, err := os.OpenFile(d.path(name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would make it wait
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrMissing
@@ -70,12 +78,12 @@ func (d directory) Get(_ context.Context, name string, offset, length int64) ([]
 	}
 	b := make([]byte, length)
 	_, err = io.ReadFull(io.NewSectionReader(f, offset, length), b)
-	return b, err
+	return b, cmp.Or(err, d.down.wait(ctx, len(b)))
 }
 
 func (d directory) List(ctx context.Context, dir, after string, each func(Object) bool) error {
 	if _, err := os.Stat(d.path(configName)); err != nil {
-		return fmt.Errorf("%s has no archive on this host: check that it is mounted", d)
+		return fmt.Errorf("%s has no archive on this host: check that it is mounted", d.root)
 	}
 	return fs.WalkDir(os.DirFS(d.path(dir)), ".", func(name string, e fs.DirEntry, err error) error {
 		switch {
@@ -85,10 +93,15 @@ func (d directory) List(ctx context.Context, dir, after string, each func(Object
 			return err
 		case e.IsDir() && name != "." && name+"/" < after && !strings.HasPrefix(after, name+"/"):
 			return fs.SkipDir
-		case !e.Type().IsRegular() || name <= after:
+		case e.IsDir() || name <= after:
 			return ctx.Err()
 		}
-		if info, err := e.Info(); err == nil && !each(Object{name, info.Size(), info.ModTime()}) {
+		switch info, err := os.Stat(d.path(dir + name)); {
+		case errors.Is(err, fs.ErrNotExist) && e.Type().IsRegular(): // it was deleted just now
+		case err != nil: // pruning would delete the packs of a base that is left out
+			return err
+		case !info.Mode().IsRegular(), !d.asOf.IsZero() && info.ModTime().After(d.asOf):
+		case !each(Object{name, info.Size(), info.ModTime()}):
 			return fs.SkipAll
 		}
 		return nil
@@ -96,7 +109,7 @@ func (d directory) List(ctx context.Context, dir, after string, each func(Object
 }
 
 func (d directory) Directories(context.Context) (names []string, err error) {
-	entries, err := os.ReadDir(string(d))
+	entries, err := os.ReadDir(d.root)
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") && e.Name() != "lost+found" {
 			names = append(names, e.Name())
@@ -113,4 +126,16 @@ func (d directory) Delete(_ context.Context, name string) error {
 		_ = os.Remove(filepath.Dir(d.path(name))) // if that hour is empty now
 	}
 	return nil
+}
+
+// Now has the file server stamp the directory, which works on a full drive too. If it refuses, ours is the only clock.
+func (d directory) Now(context.Context) (time.Time, error) {
+	if unix.Utimes(d.root, nil) != nil {
+		return time.Now(), nil
+	}
+	info, err := os.Stat(d.root)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime(), nil
 }

@@ -90,6 +90,7 @@ type packer struct {
 	began history.Millis
 	id    packID
 	data  []byte
+	bytes int64 // of the packs so far
 }
 
 func (p *packer) add(ctx context.Context, plain []byte, s sum) (Ref, error) {
@@ -110,7 +111,7 @@ func (p *packer) flush(ctx context.Context) error {
 		return nil
 	}
 	data := p.data
-	p.data = nil
+	p.data, p.bytes = nil, p.bytes+int64(len(data))
 	return p.bucket.Put(ctx, p.dir+p.id.name(), data)
 }
 
@@ -159,7 +160,7 @@ func (h *History) fetchRun(ctx context.Context, first Ref, end int64, refs []Ref
 	if end <= 2*packSize && ctx.Err() == nil {
 		data, err = h.bucket.Get(ctx, name, int64(first.offset), end-int64(first.offset))
 	}
-	if err = asDamage(name, err); errors.As(err, new(*DamageError)) {
+	if err = asDamage(name, err); IsDamage(err) {
 		return &PackError{err, first.pack.time()}
 	} else if err != nil {
 		return err

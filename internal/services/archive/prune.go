@@ -3,8 +3,12 @@
 package archive
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,116 +16,195 @@ import (
 	"tandem/internal/core/history"
 )
 
-// Retention says what pruning keeps: every moment for a while, and a base of each day for a longer while.
-// The newest base and its log always stay.
-type Retention struct {
-	Keep  time.Duration
-	Daily time.Duration
+// Pruning says what to delete.
+type Pruning struct {
+	Retention
+	// Of returns the retention of the VM that wrote a base. If it is set, the branch of another author keeps that too.
+	Of     func(*Base) Retention
+	Drop   string // the Text of a branch of which nothing stays
+	DryRun bool
 }
 
 // Pruned counts what was deleted.
-type Pruned struct{ Bases, Segments, Packs int }
+type Pruned struct {
+	Bases    int   `json:"bases"`
+	Segments int   `json:"segments"`
+	Packs    int   `json:"packs"`
+	Bytes    int64 `json:"bytes"`
+	Kept     int   `json:"kept_bases"`
+}
 
-// Prune deletes what a retention does not need. It can be interrupted at any point, and can run beside a writer.
-func (h *History) Prune(ctx context.Context, r Retention, now time.Time) (done Pruned, err error) {
-	bases, err := h.Bases(ctx)
-	if err != nil {
+// ErrNoBranch is the error for a Drop that names nothing.
+var ErrNoBranch = errors.New("the history has no such branch: tandem archive history lists them")
+
+// pruner is the state of one Prune.
+type pruner struct {
+	*checker
+	Pruning
+	retained
+	tree *tree
+	log  []Segment
+
+	verdicts map[BaseName]error
+	failure  error          // of the bucket
+	damage   error          // of a base that stays
+	shield   history.Millis // a damaged base may need any pack up to here
+}
+
+// Prune deletes what is not to be kept. It can be interrupted at any point, and can run beside writers. If a base that stays is
+// damaged, it prunes all the same, and then returns that damage.
+func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done Pruned, err error) {
+	p := &pruner{Pruning: what, verdicts: map[BaseName]error{}}
+	p.retained = retained{bases: map[BaseName]bool{}, logFrom: map[Run]history.Millis{}, intact: func(b BaseName) bool { return p.mark(ctx, b) }}
+	if p.now, err = h.CheckClock(ctx, now); err != nil {
 		return done, err
 	}
-	recent := slices.IndexFunc(bases, func(b BaseName) bool { return b.Time > MillisOf(now.Add(-r.Keep)) })
-	if recent < 0 {
-		recent = len(bases)
-	}
-	if recent == 0 {
-		return done, nil
-	}
-	anchor := bases[recent-1] // the first moment to keep is replayed from it
-	roots := append(dailyOf(bases[:recent-1], MillisOf(now.Add(-r.Daily))), anchor)
-	var old []string
-	for _, b := range bases[:recent-1] {
-		if !slices.Contains(roots, b) {
-			old = append(old, basesDir+b.name())
-		}
-	}
-	// A later base has only packs of its parent, and packs that are newer than that parent.
-	roots = append(roots, slices.DeleteFunc(slices.Clone(bases[recent:]), func(b BaseName) bool { return b.Parent >= anchor.Time })...)
-	packs, err := h.unusedPacks(ctx, roots, anchor.Time)
-	if err != nil {
+	if p.tree, err = h.readTree(ctx); err != nil {
 		return done, err
 	}
-	log, err := h.listSegments(ctx, 0, anchor.Time-min(anchor.Time, slack))
-	if err != nil {
+	if p.log, err = h.wholeLog(ctx); err != nil {
 		return done, err
 	}
-	var segments, partial []string
-	for _, s := range log {
-		segments = append(segments, s.object())
+	if p.checker, err = h.newChecker(ctx); err != nil {
+		return done, err
 	}
-	err = h.bucket.List(ctx, h.dir+partialDir, "", func(o Object) bool {
-		if o.Name < stamp(anchor.Time) {
-			partial = append(partial, partialDir+o.Name)
-		}
-		return true
-	})
-	for _, names := range [][]string{old, partial, segments, packs} { // no base is left that lacks a pack
-		if err == nil {
+	p.retain(ctx)
+	p.markKept(ctx)
+	partial := p.markPartial(ctx)
+	if p.failure != nil {
+		return done, p.failure
+	}
+	steps, done := p.unneeded()
+	for _, names := range append([][]string{partial}, steps...) {
+		if err == nil && !p.DryRun {
 			err = h.deleteAll(ctx, names)
 		}
 	}
-	return Pruned{len(old), len(segments), len(packs)}, err
+	return done, cmp.Or(err, p.damage)
 }
 
-// dailyOf returns a base for each day after a time: the one that was uploaded first, so that no forged one can replace it.
-func dailyOf(bases []BaseName, after history.Millis) (list []BaseName) {
-	const day = 24 * hour
-	for _, b := range bases {
-		switch last := len(list) - 1; {
-		case b.Time <= after:
-		case last < 0 || list[last].Time/day != b.Time/day:
-			list = append(list, b)
-		case b.uploaded.Before(list[last].uploaded):
-			list[last] = b
-		}
+// retain decides for each branch. A run whose record is not settled is judged alone, because that record may be forged.
+func (p *pruner) retain(ctx context.Context) {
+	type group struct {
+		branch Branch
+		alone  Run
 	}
-	return list
+	cutoff, branches, groups := p.ago(p.Keep), p.tree.byBranch(), map[group][]listedRun{}
+	bases, log := p.tree.byRun(), groupBy(p.log, func(s Segment) Run { return s.Run })
+	for run := range log {
+		bases[run] = slices.Clip(bases[run]) // also for a run without a base
+	}
+	for run := range bases {
+		g := group{branch: p.tree.branchOf(run)}
+		if p.tree.runs[run].uploaded > cutoff {
+			g.alone = run
+		}
+		groups[g] = append(groups[g], listedRun{run, bases[run], log[run]})
+	}
+	all := len(groups)
+	if maps.DeleteFunc(groups, func(g group, _ []listedRun) bool { return g.branch.Text() == p.Drop }); p.Drop != "" && len(groups) == all {
+		p.failure = ErrNoBranch
+	}
+	p.horizon = cutoff
+	for g, runs := range groups {
+		p.branch(runs, p.retentionOf(ctx, g.branch, branches[g.branch]))
+	}
 }
 
-// unusedPacks lists the packs from before a time that none of some bases refers to.
-func (h *History) unusedPacks(ctx context.Context, bases []BaseName, before history.Millis) (names []string, err error) {
-	used, seen, r := map[packID]bool{}, map[Ref]bool{}, h.NewReader()
-	mark := visitor{
-		node: func(p placed) bool {
-			fresh := !seen[p.Ref]
-			used[p.pack], seen[p.Ref] = true, true
-			return fresh
-		},
-		blocks: func(list []placed) error {
-			for _, p := range list {
-				used[p.pack] = true
-			}
-			return nil
-		},
-	}
-	for _, name := range bases {
-		b, err := h.Base(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		for _, img := range b.Images {
-			img.Size = span(topLevel+1) * img.BlockSize // a node that is skipped later must have been seen whole
-			if err := r.walk(ctx, img, 0, img.Blocks(), mark); err != nil {
-				return nil, err
-			}
+func (p *pruner) retentionOf(ctx context.Context, branch Branch, bases []BaseName) Retention {
+	for i := len(bases) - 1; i >= 0 && p.Of != nil && branch != p.own.Branch && p.failure == nil; i-- {
+		b, err := p.Base(ctx, bases[i])
+		if p.notice(err); err == nil {
+			theirs := p.Of(b)
+			return Retention{max(p.Keep, theirs.Keep), max(p.Daily, theirs.Daily)}
 		}
 	}
-	err = h.bucket.List(ctx, h.dir+packsDir, "", func(o Object) bool {
-		id, ok := parsePackID(o.Name)
-		if ok && id.time() < before && !used[id] {
-			names = append(names, id.name())
+	return p.Retention
+}
+
+func (p *pruner) notice(err error) {
+	if !IsDamage(err) {
+		p.failure = cmp.Or(p.failure, err)
+	}
+}
+
+// mark keeps the packs of a base, and reports whether it has them all.
+func (p *pruner) mark(ctx context.Context, b BaseName) bool {
+	err, done := p.verdicts[b]
+	if !done && p.failure == nil {
+		err = p.checkObject(ctx, basesDir+b.name())
+		p.verdicts[b] = err
+	}
+	if p.notice(err); IsDamage(err) {
+		p.damage, p.shield = cmp.Or(p.damage, err), max(p.shield, b.credible(b.Time))
+	}
+	return err == nil
+}
+
+// markKept marks the bases that stay. It spares most of them, because a base needs only packs of its parent and packs that are
+// newer than that parent.
+func (p *pruner) markKept(ctx context.Context) {
+	byTime := groupBy(p.tree.bases, func(b BaseName) history.Millis { return b.Time })
+	for _, b := range p.tree.bases {
+		parents := byTime[b.Parent]
+		doubtful := func(parent BaseName) bool {
+			return !p.bases[parent] || p.verdicts[parent] != nil || parent.uploaded > b.uploaded
 		}
-		return !ok || id.time() < before
-	})
-	return names, err
+		if p.bases[b] && (b.Parent < p.horizon || b.Parent >= b.Time || parents == nil || slices.ContainsFunc(parents, doubtful)) {
+			p.mark(ctx, b)
+		}
+	}
+}
+
+// markPartial marks the partial bases that a writer may continue, and returns the others.
+func (p *pruner) markPartial(ctx context.Context) (old []string) {
+	var recent []string
+	p.notice(p.bucket.List(ctx, p.dir+partialDir, "", func(o Object) bool {
+		t, err := strconv.ParseUint(o.Name, 10, 64)
+		if err == nil && max(history.Millis(t), o.stored().uploaded) < p.horizon {
+			old = append(old, partialDir+o.Name)
+		} else if err == nil {
+			recent = append(recent, partialDir+o.Name)
+		}
+		return true
+	}))
+	for i := 0; i < len(recent) && p.failure == nil; i++ {
+		p.notice(p.checkObject(ctx, recent[i]))
+	}
+	return old
+}
+
+// unneeded returns the objects to delete, in steps after each of which no base lacks anything.
+func (p *pruner) unneeded() (steps [][]string, done Pruned) {
+	var bases, segments, packs, notes []string
+	hasBase := map[Run]bool{}
+	for _, b := range p.tree.bases {
+		if hasBase[b.Run] = hasBase[b.Run] || p.bases[b]; !p.bases[b] {
+			bases, done.Bytes = append(bases, basesDir+b.name()), done.Bytes+b.size
+		}
+	}
+	for _, s := range p.log {
+		if from, has := p.logFrom[s.Run]; !has || s.From < from {
+			segments, done.Bytes = append(segments, s.object()), done.Bytes+s.size
+		}
+	}
+	for id, pack := range p.packs {
+		if _, used := p.used[id]; !used && id.time() > p.shield && max(id.time(), pack.uploaded) < p.horizon {
+			packs, done.Bytes = append(packs, id.name()), done.Bytes+pack.size
+		}
+	}
+	for run, n := range p.tree.runs {
+		if _, hasLog := p.logFrom[run]; !hasLog && !hasBase[run] && n.uploaded < p.horizon {
+			notes = append(notes, n.name)
+		}
+	}
+	for _, n := range p.tree.rewinds {
+		if n.uploaded < min(p.horizon, p.ago(p.Daily)) {
+			notes = append(notes, n.name)
+		}
+	}
+	done.Bases, done.Segments, done.Packs, done.Kept = len(bases), len(segments), len(packs), len(p.bases)
+	return [][]string{bases, segments, packs, notes}, done
 }
 
 func (h *History) deleteAll(ctx context.Context, names []string) error {

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -16,15 +15,7 @@ import (
 	"tandem/internal/machine/event"
 )
 
-const (
-	logDir = "log/"
-	hour   = history.Millis(3600 * 1000)
-
-	// Forever is later than any time.
-	Forever = history.Millis(math.MaxInt64 / 2)
-	// slack is how far the name of a segment may be from a time that it matters for, also because clocks differ.
-	slack = history.Millis(5 * 60 * 1000)
-)
+const logDir = "log/"
 
 // Segment is what a listing says about a piece of the log, which has the entries after After, up to Last.
 // Segments may overlap.
@@ -32,6 +23,8 @@ type Segment struct {
 	From, Until history.Millis // the times of its first and its last chunk
 	Run         Run
 	After, Last event.Seq
+
+	stored
 }
 
 // Name returns a name that is in the order of time.
@@ -42,7 +35,7 @@ func (s Segment) Name() string {
 // ParseSegment reads what Name wrote.
 func ParseSegment(name string) (s Segment, ok bool) {
 	_, err := fmt.Sscanf(name, "%d-%d-%x-%d-%d", &s.From, &s.Until, &s.Run, &s.After, &s.Last)
-	return s, err == nil && s.Name() == name && s.After <= s.Last
+	return s, err == nil && s.Name() == name && s.After <= s.Last && s.From <= lastStamp && s.Until <= lastStamp
 }
 
 func hourOf(t history.Millis) string { return fmt.Sprintf("%08d/", t/hour) }
@@ -54,29 +47,47 @@ func (h *History) SealSegment(s Segment, chunks []byte) []byte {
 	return h.seal(nil, chunks, []byte(h.dir+s.object()))
 }
 
-// PutSegment uploads what SealSegment returned. It returns a *DamageError if that has been damaged since.
+// OpenSegment is the inverse of SealSegment.
+func (h *History) OpenSegment(s Segment, sealed []byte) (chunks []byte, err error) {
+	return h.unseal(sealed, []byte(h.dir+s.object()), maxObject)
+}
+
+// PutSegment uploads what SealSegment returned, and reads back its end, which has the authentication tag.
 func (h *History) PutSegment(ctx context.Context, s Segment, sealed []byte) error {
-	if _, err := h.unseal(sealed, []byte(h.dir+s.object()), maxObject); err != nil {
-		return &DamageError{h.dir + s.object(), "was damaged before its upload"}
+	if err := h.bucket.Put(ctx, h.dir+s.object(), sealed); err != nil {
+		return err
 	}
-	return h.bucket.Put(ctx, h.dir+s.object(), sealed)
+	tag := max(len(sealed)-h.aead.Overhead(), 0)
+	if end, err := h.bucket.Get(ctx, h.dir+s.object(), int64(tag), int64(len(sealed)-tag)); err == nil && bytes.Equal(end, sealed[tag:]) {
+		return nil
+	}
+	_, err := h.get(ctx, s.object()) // another host may have uploaded the same entries
+	return err
+}
+
+// walkLog calls each for the segments that begin at a time or later, in order, until it returns false.
+func (h *History) walkLog(ctx context.Context, from history.Millis, each func(Segment) bool) error {
+	return h.bucket.List(ctx, h.dir+logDir, hourOf(from)+stamp(from), func(o Object) bool {
+		s, ok := ParseSegment(o.Name[min(len(o.Name), len(hourOf(0))):])
+		s.stored = o.stored()
+		return !ok || logDir+o.Name != s.object() || each(s)
+	})
 }
 
 // listSegments lists those that begin in a span of time, in order.
-func (h *History) listSegments(ctx context.Context, from, before history.Millis) (list []Segment, err error) {
-	err = h.bucket.List(ctx, h.dir+logDir, hourOf(from)+stamp(from), func(o Object) bool {
-		s, ok := ParseSegment(o.Name[min(len(o.Name), len(hourOf(0))):])
-		if ok = ok && logDir+o.Name == s.object(); ok && s.From < before {
+func (h *History) listSegments(ctx context.Context, from, end history.Millis) (list []Segment, err error) {
+	err = h.walkLog(ctx, from, func(s Segment) bool {
+		if s.From < end {
 			list = append(list, s)
 		}
-		return !ok || s.From < before
+		return s.From < end
 	})
 	return list, err
 }
 
 // Segments lists the segments that may matter between two times, in the order of their names.
 func (h *History) Segments(ctx context.Context, from, until history.Millis) ([]Segment, error) {
-	from, until = from-min(from, slack), until+slack
+	from, until = before(from, slack), until+slack
 	known := max(min(until, Now()), from) - from
 	parts := make([][]Segment, min(known/(6*hour)+1, 2*parallel)) // a busy week has 600,000
 	group, ctx := errgroup.WithContext(ctx)
@@ -102,7 +113,7 @@ type Chain struct {
 // ChainOf finds the log that follows a base.
 func ChainOf(b BaseName, all []Segment) Chain {
 	all = slices.DeleteFunc(slices.Clone(all), func(s Segment) bool { return s.Run != b.Run || s.Last < b.Last })
-	slices.SortFunc(all, func(x, y Segment) int { return cmp.Or(cmp.Compare(x.After, y.After), cmp.Compare(y.Last, x.Last)) })
+	slices.SortFunc(all, byEntries)
 	c := Chain{Last: b.Last, Until: b.Time}
 	for _, s := range all {
 		if c.Gap = s.After > c.Last; c.Gap {
@@ -116,6 +127,10 @@ func ChainOf(b BaseName, all []Segment) Chain {
 		}
 	}
 	return c
+}
+
+func byEntries(x, y Segment) int {
+	return cmp.Or(cmp.Compare(x.After, y.After), cmp.Compare(y.Last, x.Last))
 }
 
 // ReadBaseLog calls each for the chunks that a base has itself.

@@ -5,114 +5,87 @@ package archive
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"tandem/internal/core/history"
 )
 
+// Timeline is what an archive has of a VM.
+type Timeline struct {
+	Stretches []Stretch         // in the order of their beginnings
+	Authors   map[Branch]Author // empty for a branch without a readable record
+	Usage
+}
+
 // Stretch is a span of time of which every moment can be restored. That of a base without a log is one moment.
 type Stretch struct {
 	From, Until history.Millis
 	Bases       int
+	Branch      Branch
+	Continues   Rewind // if it is the first after one
 }
 
-// Timeline returns the stretches of the history, the oldest first.
-func (h *History) Timeline(ctx context.Context) (list []Stretch, err error) {
-	bases, err := h.Bases(ctx)
-	if err != nil || len(bases) == 0 {
-		return nil, err
-	}
-	all, err := h.Segments(ctx, bases[0].Time, Forever)
-	if err != nil {
-		return nil, err
-	}
-	at := func(t history.Millis) int {
-		i, _ := slices.BinarySearchFunc(all, t, func(s Segment, t history.Millis) int { return cmp.Compare(s.From, t) })
-		return i
-	}
-	for i, b := range bases {
-		next := Forever
-		if i+1 < len(bases) {
-			next = bases[i+1].Time
-		}
-		until := min(ChainOf(b, all[at(b.Time-min(b.Time, slack)):at(next+slack)]).Until, next)
-		if last := len(list) - 1; last >= 0 && list[last].Until >= b.Time {
-			list[last].Until, list[last].Bases = until, list[last].Bases+1
-		} else {
-			list = append(list, Stretch{b.Time, until, 1})
-		}
-	}
-	return list, nil
+// Usage is what some objects take.
+type Usage struct{ Objects, Bytes int64 }
+
+func (u *Usage) add(s stored) { u.Objects, u.Bytes = u.Objects+1, u.Bytes+s.size }
+
+// Timeline lists the whole history.
+func (h *History) Timeline(ctx context.Context) (Timeline, error) {
+	return new(Index).Timeline(ctx, h, Now())
 }
 
-// Moment is what it takes to restore a VM at a time.
-type Moment struct {
-	Time history.Millis
-	Base *Base
-	Log  []Segment // it may have later entries too
-	Cut  bool      // it is the latest moment only because the log has a gap there
+// Timeline brings the index up to date, and describes the history.
+func (x *Index) Timeline(ctx context.Context, h *History, now history.Millis) (Timeline, error) {
+	if err := x.update(ctx, h, now); err != nil {
+		return Timeline{}, err
+	}
+	t := Timeline{Stretches: x.stretches(), Authors: map[Branch]Author{}, Usage: x.usage()}
+	for branch, bases := range x.tree.byBranch() {
+		var err error
+		if t.Authors[branch], err = readNote(ctx, h, x.authors, x.tree.runs[lastOf(bases).Run]); err != nil {
+			return t, err
+		}
+	}
+	for _, n := range x.tree.rewinds {
+		if i := slices.IndexFunc(t.Stretches, func(s Stretch) bool { return s.Branch == n.branch && s.From >= n.time }); i >= 0 {
+			var err error
+			if t.Stretches[i].Continues, err = readNote(ctx, h, x.rewinds, n); err != nil {
+				return t, err
+			}
+		}
+	}
+	return t, nil
 }
 
-// GapError is a time for which the archive has nothing. It has the nearest moments that it does have, or 0.
-type GapError struct{ Before, After history.Millis }
-
-func (*GapError) Error() string { return "the archive does not have this moment" }
-
-// Find returns the moment at a time, or the latest one if that is Forever. The log is taken up to until, which may be later.
-func (h *History) Find(ctx context.Context, t, until history.Millis) (Moment, error) {
-	bases, err := h.Bases(ctx)
-	if err != nil {
-		return Moment{}, err
-	}
-	n, _ := slices.BinarySearchFunc(bases, t+1, func(b BaseName, t history.Millis) int { return cmp.Compare(b.Time, t) })
-	var gap GapError
-	if n < len(bases) {
-		gap.After = bases[n].Time
-	}
-	var damage error // of a later base, for which an earlier one and its log may stand in
-	for _, name := range slices.Backward(bases[:n]) {
-		all, err := h.Segments(ctx, name.Time, until)
-		if err != nil {
-			return Moment{}, err
+// readNote reads a note once. No restore needs it, so one that is damaged counts as empty.
+func readNote[T any](ctx context.Context, h *History, known map[string]T, n note) (T, error) {
+	v, has := known[n.name]
+	if !has && n.name != "" {
+		if err := h.getJSON(ctx, n.name, &v); err != nil && !IsDamage(err) {
+			return v, err
 		}
-		chain := ChainOf(name, all)
-		if t == Forever {
-			t, until = chain.Until, chain.Until
-		}
-		if gap.Before = chain.Until; chain.Until < until {
-			break
-		}
-		base, err := h.Base(ctx, name)
-		if !errors.As(err, new(*DamageError)) {
-			return Moment{t, base, chain.Segments, chain.Gap && t == chain.Until}, err
-		}
-		damage, gap.Before = cmp.Or(damage, err), 0
+		known[n.name] = v
 	}
-	if damage != nil {
-		return Moment{}, &LossError{damage, gap.Before}
-	}
-	return Moment{}, &gap
+	return v, nil
 }
 
-// LossError is damage that keeps a moment from being restored. Good is the latest earlier moment that it does not affect, or 0.
-type LossError struct {
-	error
-	Good history.Millis
-}
-
-// NewLoss returns a LossError.
-func NewLoss(damage error, good history.Millis) *LossError { return &LossError{damage, good} }
-
-func (e *LossError) Unwrap() error { return e.error }
-
-// LatestWithout returns the latest moment whose base is older than a pack, or 0.
-func (h *History) LatestWithout(ctx context.Context, damaged *PackError) history.Millis {
-	bases, _ := h.Bases(ctx) // without them no moment is known
-	n, _ := slices.BinarySearchFunc(bases, damaged.Time, func(b BaseName, t history.Millis) int { return cmp.Compare(b.Time, t) })
-	if n == 0 || n == len(bases) {
-		return 0
+func (x *Index) stretches() (all []Stretch) {
+	for run, bases := range x.tree.byRun() {
+		var list []Stretch
+		for i, b := range bases {
+			until := ChainOf(b, x.spans[run]).Until
+			if i+1 < len(bases) {
+				until = min(until, bases[i+1].Time)
+			}
+			if last := len(list) - 1; last >= 0 && list[last].Until >= b.Time {
+				list[last].Until, list[last].Bases = until, list[last].Bases+1
+			} else {
+				list = append(list, Stretch{From: b.Time, Until: until, Bases: 1, Branch: x.tree.branchOf(run)})
+			}
+		}
+		all = append(all, list...)
 	}
-	all, _ := h.Segments(ctx, bases[n-1].Time, bases[n].Time)
-	return min(ChainOf(bases[n-1], all).Until, bases[n].Time-1)
+	slices.SortFunc(all, func(a, b Stretch) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Branch, b.Branch)) })
+	return all
 }

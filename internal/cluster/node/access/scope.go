@@ -127,7 +127,7 @@ func narrowNodes(_ client.Scope, v any) any {
 func narrowArchives(s client.Scope, v any) any {
 	list := []client.Archive{}
 	for _, a := range v.([]client.Archive) {
-		a.Address, a.VMs = "", slices.DeleteFunc(slices.Clone(a.VMs), func(vm string) bool { return !s.HasVM(vm) })
+		a.Address, a.Proxy, a.VMs = "", nil, slices.DeleteFunc(slices.Clone(a.VMs), func(vm string) bool { return !s.HasVM(vm) })
 		list = append(list, a)
 	}
 	return list

@@ -14,8 +14,10 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
@@ -23,59 +25,39 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/ship"
 	"tandem/internal/services/archive"
 )
 
 const maxArchives = 32
 
 // Catalog adds, lists and removes a cluster's archives.
-type Catalog struct{ records *records.Records }
-
-// NewCatalog connects a Catalog to the records.
-func NewCatalog(rc *records.Records) *Catalog { return &Catalog{rc} }
-
-// open returns the archive of a record, without looking at it.
-func open(r registry.Archive) (*archive.Archive, error) {
-	return archive.At(r.Address, archive.Credentials{ID: r.AccessKey, Secret: r.SecretKey}, r.Key)
+type Catalog struct {
+	records *records.Records
+	indexes indexes
 }
 
-// Add makes an archive known, or changes its credentials. It creates the archive if there is none at the address.
+// NewCatalog connects a Catalog to the records.
+func NewCatalog(rc *records.Records) *Catalog { return &Catalog{records: rc} }
+
+// answerTime is how long requests to a bucket are repeated while somebody waits for an answer.
+const answerTime = 30 * time.Second
+
+// open returns the archive of a record, without looking at it. asOf may be zero.
+func open(r registry.Archive, asOf time.Time) (*archive.Archive, error) {
+	return archive.At(archive.Place{Address: r.Address, Credentials: archive.Credentials{ID: r.AccessKey, Secret: r.SecretKey},
+		Proxy: r.Proxy, CA: r.CA, UploadRate: r.UploadRate, DownloadRate: r.DownloadRate, AsOf: asOf}, r.Key)
+}
+
+// Add makes an archive known, or changes its credentials and settings. It creates the archive if there is none at the address.
 func (ct *Catalog) Add(ctx context.Context, q client.ArchiveRequest) (client.Archive, error) {
 	c, s, err := ct.records.Load(ctx)
 	if err != nil {
 		return client.Archive{}, err
 	}
-	r, name, err := recordFor(s, q)
+	r, name, err := prepare(archive.RetryFor(ctx, answerTime), s, q)
 	if err != nil {
-		return client.Archive{}, err
-	}
-	a, err := open(r)
-	if err != nil {
-		return client.Archive{}, api.Fail(http.StatusBadRequest, err)
-	}
-	if name == "" {
-		name, err = a.Open(ctx)
-	}
-	if err == nil {
-		err = checkName(s, name, r)
-	}
-	if err == nil {
-		err = a.Create(ctx, name)
-	}
-	if err == nil && q.Name != "" { // a restore needs only to read
-		err = a.Check(ctx)
-	}
-	switch {
-	case errors.Is(err, archive.ErrWrongKey) && q.Key == "":
-		return client.Archive{}, api.Refuse("there is already an archive at %s: give its key with --key-file, or choose another address", q.Address)
-	case errors.Is(err, archive.ErrWrongKey):
-		return client.Archive{}, api.Refuse("%w: give the key that was printed when it was created", err)
-	case errors.Is(err, archive.ErrNone):
-		return client.Archive{}, api.Refuse("there is no archive at %s: check the address, with its prefix", q.Address)
-	case errors.As(err, new(client.Failure)):
-		return client.Archive{}, err
-	case err != nil:
-		return client.Archive{}, api.Failf(http.StatusBadGateway, "%w; check the address and the credentials", err)
+		return client.Archive{}, explainOpening(q, err)
 	}
 	if err := c.SaveArchive(ctx, s, name, &r); err != nil {
 		return client.Archive{}, err
@@ -85,6 +67,51 @@ func (ct *Catalog) Add(ctx context.Context, q client.ArchiveRequest) (client.Arc
 		added.Key = r.Key
 	}
 	return added, nil
+}
+
+// prepare returns the record that a request asks for, once it has been seen to work. A request without a name is for a restore,
+// which needs only to read.
+func prepare(ctx context.Context, s *registry.Snapshot, q client.ArchiveRequest) (r registry.Archive, name string, err error) {
+	if r, name, err = recordFor(s, q); err != nil {
+		return r, "", err
+	}
+	a, err := open(r, q.AsOf)
+	if err != nil {
+		return r, "", api.Fail(http.StatusBadRequest, err)
+	}
+	if q.Name == "" {
+		created, err := a.Open(ctx)
+		if err == nil && name == "" && !r.AppendOnly {
+			r.AppendOnly, err = a.IsAppendOnly(ctx)
+		}
+		name = cmp.Or(name, created)
+		return r, name, cmp.Or(err, checkName(s, name, r))
+	}
+	if err = checkName(s, name, r); err == nil {
+		err = a.Create(ctx, name)
+	}
+	if err == nil {
+		err = a.Check(ctx)
+	}
+	if err == nil && (r.AppendOnly || s.Archives[name].AppendOnly) {
+		_ = a.MarkAppendOnly(ctx, r.AppendOnly) // uploads work, and a mark that can't be deleted is right
+	}
+	return r, name, err
+}
+
+// explainOpening gives its remedy to the error of a request that could not open its archive.
+func explainOpening(q client.ArchiveRequest, err error) error {
+	switch {
+	case errors.Is(err, archive.ErrWrongKey) && q.Key == "":
+		return api.Refuse("there is already an archive at %s: give its key with --key-file, or choose another address", q.Address)
+	case errors.Is(err, archive.ErrWrongKey):
+		return api.Refuse("%w: give the key that was printed when it was created; %s", err, earlierVersions)
+	case errors.Is(err, archive.ErrNone):
+		return api.Refuse("there is no archive at %s: check the address, with its prefix; %s", q.Address, earlierVersions)
+	case errors.As(err, new(client.Failure)), archive.IsSpoiled(err), errors.Is(err, archive.ErrUntrusted):
+		return explain(err)
+	}
+	return api.Failf(http.StatusBadGateway, "%w; check the address and the credentials", err)
 }
 
 // recordFor returns the record that a request asks for, and its name if that is known yet.
@@ -107,7 +134,33 @@ func recordFor(s *registry.Snapshot, q client.ArchiveRequest) (r registry.Archiv
 	}
 	id := sha256.Sum256([]byte(r.Key + r.Address))
 	r.ID, r.AppendOnly = hex.EncodeToString(id[:8]), q.AppendOnly || q.Name == "" && r.AppendOnly
-	return r, name, nil
+	if q.Name != "" && !q.AsOf.IsZero() {
+		return r, "", api.Refuse("an archive can only be read as of an earlier time: leave out as_of, or the name")
+	}
+	return r, name, applySettings(&r, q)
+}
+
+// Limits of an archive's settings. Every daemon loads them with the records, several times a second.
+const (
+	MaxCA     = 32 << 10
+	maxProxy  = 2 << 10
+	leastRate = 16 << 10
+)
+
+func applySettings(r *registry.Archive, q client.ArchiveRequest) error {
+	r.Proxy, r.CA, r.Interval = *cmp.Or(q.Proxy, &r.Proxy), *cmp.Or(q.CA, &r.CA), *cmp.Or(q.Interval, &r.Interval)
+	r.UploadRate, r.DownloadRate = *cmp.Or(q.UploadRate, &r.UploadRate), *cmp.Or(q.DownloadRate, &r.DownloadRate)
+	switch {
+	case r.Interval < 0 || r.Interval > int64(ship.MaxInterval.Seconds()):
+		return api.Refuse("the interval is out of range: choose 1s to 1m")
+	case min(cmp.Or(r.UploadRate, leastRate), cmp.Or(r.DownloadRate, leastRate)) < leastRate:
+		return api.Refuse("the rate is too low: give at least 16K bytes a second, or 0 for no limit")
+	case len(r.CA) > MaxCA:
+		return api.Refuse("the CA has more than %d KiB: give only the certificate that has signed the server's", MaxCA>>10)
+	case len(r.Proxy) > maxProxy:
+		return api.Refuse("the proxy's address is too long: give http://HOST:PORT")
+	}
+	return nil
 }
 
 func checkName(s *registry.Snapshot, name string, r registry.Archive) error {
@@ -129,13 +182,25 @@ func checkName(s *registry.Snapshot, name string, r registry.Archive) error {
 
 func describe(s *registry.Snapshot, name string) client.Archive {
 	r := s.Archives[name]
-	a := client.Archive{Name: name, Address: r.Address, AppendOnly: r.AppendOnly, KeyConfirmed: r.Confirmed}
+	a := client.Archive{Name: name, Address: r.Address, AppendOnly: r.AppendOnly, KeyConfirmed: r.Confirmed, PrivateCA: r.CA != ""}
+	a.UploadRate, a.DownloadRate, a.Interval = ifSet(r.UploadRate), ifSet(r.DownloadRate), ifSet(r.Interval)
+	if proxy, err := url.Parse(r.Proxy); err == nil {
+		proxy.User = nil
+		a.Proxy = ifSet(proxy.String())
+	}
 	for _, v := range s.VMs {
 		if vmspec.ArchivingOf(v.Spec).Name == name && !v.Deleted {
 			a.VMs = append(a.VMs, v.Name)
 		}
 	}
 	return a
+}
+
+func ifSet[T comparable](v T) *T {
+	if v == *new(T) {
+		return nil
+	}
+	return &v
 }
 
 // List describes the archives, without their secrets.
@@ -188,7 +253,7 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	if vms := describe(s, name).VMs; len(vms) > 0 {
 		return struct{}{}, api.Failf(http.StatusConflict, "%s still writes to %s: first run tandem set %s --archive none", strings.Join(vms, ", "), name, vms[0])
 	}
-	if held, err := ct.VMs(ctx, name); !r.Confirmed && err == nil && len(held) > 0 {
+	if held, err := ct.VMs(ctx, name, nil); !r.Confirmed && err == nil && len(held) > 0 {
 		return struct{}{}, api.Failf(http.StatusConflict, "the cluster may have the only copy of the key of %s, and its history would be lost: "+
 			"repeat 'tandem archive add' to see the key, and run 'tandem archive confirm %s' first", name, name)
 	}
@@ -196,16 +261,25 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 }
 
 // VMs lists the VMs of which an archive has a history.
-func (ct *Catalog) VMs(ctx context.Context, name string) ([]string, error) {
+func (ct *Catalog) VMs(ctx context.Context, name string, query url.Values) ([]string, error) {
 	_, _, r, err := ct.load(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	a, err := open(r)
+	in, err := momentOf(query)
 	if err != nil {
 		return nil, err
 	}
+	a, err := open(r, in.AsOf)
+	if err != nil {
+		return nil, err
+	}
+	return vmsOf(archive.RetryFor(ctx, answerTime), a)
+}
+
+func vmsOf(ctx context.Context, a *archive.Archive) ([]string, error) {
 	vms, err := a.VMs(ctx)
+	vms = slices.DeleteFunc(vms, func(vm string) bool { return !etcd.ValidName(vm) })
 	slices.Sort(vms)
 	return append([]string{}, vms...), explain(err)
 }

@@ -3,6 +3,7 @@
 package archives
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -82,14 +83,15 @@ func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, do func(ctx co
 
 func (rw *Rewinder) extract(ctx context.Context, vm string, query url.Values, do func(context.Context, *rewind.Job, time.Time) error) (output *os.File, err error) {
 	from, until, err := timesOf(query)
-	if err != nil {
+	in, invalid := momentOf(query)
+	if err = cmp.Or(err, invalid); err != nil {
 		return nil, err
 	}
 	_, s, err := rw.Records.Load(ctx)
 	if err != nil {
 		return nil, err
 	}
-	src, err := sourceOf(ctx, s, vm, query.Get("archive"))
+	src, err := sourceOf(ctx, s, vm, in)
 	if err != nil {
 		return nil, err
 	}

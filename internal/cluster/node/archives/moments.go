@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"tandem/client"
@@ -27,16 +28,19 @@ import (
 type source struct {
 	*archive.History
 	vm, archive string
+	branch      string        // that was asked for
+	interval    time.Duration // of the uploads
 }
 
-// sourceOf opens the history of a VM in the archive with a name, or else in the VM's own, or in the only one.
-func sourceOf(ctx context.Context, s *registry.Snapshot, vm, name string) (source, error) {
+// sourceOf opens the history of a VM in a moment's archive, or else in the VM's own, or in the only one.
+func sourceOf(ctx context.Context, s *registry.Snapshot, vm string, in client.Moment) (source, error) {
 	if !etcd.ValidName(vm) {
 		return source{}, api.NotFound("VM", vm)
 	}
 	v, _ := s.VM(vm)
 	all := slices.Sorted(maps.Keys(s.Archives))
-	if name = cmp.Or(name, vmspec.ArchivingOf(v.Spec).Name); name == "" && len(all) == 1 {
+	name := cmp.Or(in.Archive, vmspec.ArchivingOf(v.Spec).Name)
+	if name == "" && len(all) == 1 {
 		name = all[0]
 	}
 	r, exists := s.Archives[name]
@@ -48,17 +52,28 @@ func sourceOf(ctx context.Context, s *registry.Snapshot, vm, name string) (sourc
 	case !exists:
 		return source{}, api.Failf(http.StatusNotFound, "there is no archive %.80q: tandem archive list shows the archives", name)
 	}
-	a, err := open(r)
+	a, err := open(r, in.AsOf)
 	if err == nil {
 		_, err = a.Open(ctx)
 	}
 	if err != nil {
-		return source{}, api.Failf(http.StatusBadGateway, "the archive %s can't be opened: %w", name, err)
+		return source{}, explain(fmt.Errorf("the archive %s %w: %w", name, errUnopened, err))
 	}
-	return source{a.Of(vm), vm, name}, nil
+	return source{a.Of(vm).As(authorOf(s, v)).On(in.Branch), vm, name, in.Branch, r.UploadEvery()}, nil
 }
 
-// uploadTime is how long a request waits for a moment that is probably on its way to the archive.
+var errUnopened = errors.New("can't be opened")
+
+// momentOf reads the archive, the branch and as_of of a query.
+func momentOf(query url.Values) (m client.Moment, err error) {
+	m = client.Moment{Archive: query.Get("archive"), Branch: query.Get("branch")}
+	if query.Has("as_of") && m.AsOf.UnmarshalText([]byte(query.Get("as_of"))) != nil {
+		err = api.Refuse("as_of=%.40q: give a time such as 2026-12-17T14:02:07Z", query.Get("as_of"))
+	}
+	return m, err
+}
+
+// uploadTime is how long a request waits for a moment that is probably on its way to the archive, beside the interval.
 const uploadTime = 15 * time.Second
 
 // find returns the moment at a time, with the log up to another. A zero time is the latest.
@@ -73,16 +88,36 @@ func (src source) find(ctx context.Context, t, until time.Time) (archive.Moment,
 	for {
 		m, err := src.Find(ctx, from, to)
 		var gap *archive.GapError
+		var choice *archive.ChoiceError
 		switch {
+		case errors.As(err, &choice):
+			return m, api.Failf(http.StatusConflict, "several VMs have run as %s side by side, and each has its own branch of the history: "+
+				"choose one with --branch %.400s; tandem archive history describes them", src.vm, strings.Join(choice.Choices, " or --branch "))
 		case !errors.As(err, &gap):
 			return m, explain(err)
+		case gap.Before == 0 && gap.After == 0 && src.branch != "":
+			return m, api.Failf(http.StatusNotFound, "the history of %s has no branch %.40q: tandem archive history lists the branches", src.vm, src.branch)
 		case gap.Before == 0 && gap.After == 0:
 			return m, api.Failf(http.StatusNotFound, "the archive %s has no history of %s: check the name, or wait for its first base", src.archive, src.vm)
-		case gap.After != 0 || time.Since(archive.TimeOf(to)) > uploadTime || ctx.Err() != nil:
+		case gap.After != 0 || time.Since(archive.TimeOf(to)) > uploadTime+src.interval || ctx.Err() != nil:
 			return m, api.Failf(http.StatusNotFound, "the archive has no history of %s for %s: %s", src.vm, text(to), nearest(gap))
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
+}
+
+// warnings says in which ways a moment may not be the one that was meant.
+func (src source) warnings(m archive.Moment) (list []string) {
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			list = append(list, fmt.Sprintf(format, args...))
+		}
+	}
+	add(m.Cut, "the archive has later entries of %s, but some are missing after %s", src.vm, text(m.Time))
+	add(m.Later != 0, "the latest moment is %s, although %s ran at least until %s: that run has no base yet, or is on another branch", text(m.Time), src.vm, text(m.Later))
+	add(m.Foreign && src.branch == "", "this moment is on the branch %s, which another VM with this name wrote: see tandem archive history", m.Branch.Text())
+	add(m.Base.Postdated(), "the base of this moment was uploaded before its own time, so a clock was wrong or it is forged: --as-of can leave it out")
+	return list
 }
 
 func nearest(gap *archive.GapError) string {
@@ -98,6 +133,8 @@ func nearest(gap *archive.GapError) string {
 // text writes a time so that it can be typed again.
 func text(t history.Millis) string { return archive.TimeOf(t).Format("2006-01-02T15:04:05.999Z") }
 
+const earlierVersions = "if objects were overwritten or deleted, use --as-of TIME for a bucket with versioning, or an earlier copy of a directory"
+
 // explain gives an error of an archive or a replay its remedy.
 func explain(err error) error {
 	var loss *archive.LossError
@@ -105,29 +142,13 @@ func explain(err error) error {
 	case err == nil || errors.As(err, new(client.Failure)):
 		return err
 	case errors.As(err, &loss) && loss.Good != 0:
-		return api.Failf(http.StatusBadGateway, "%w; the latest good moment before that is %s", err, text(loss.Good))
+		return api.Failf(http.StatusBadGateway, "%w; the latest good moment before that is %s; %s", err, text(loss.Good), earlierVersions)
 	case errors.As(err, &loss):
-		return api.Failf(http.StatusBadGateway, "%w; no earlier moment does without it, but a later one may: see tandem archive history", err)
+		return api.Failf(http.StatusBadGateway, "%w; no earlier moment does without it, but a later one may: see tandem archive history; %s", err, earlierVersions)
+	case archive.IsSpoiled(err):
+		return api.Failf(http.StatusBadGateway, "%w; %s", err, earlierVersions)
 	case errors.As(err, new(rewind.GuestError)):
 		return api.Fail(http.StatusUnprocessableEntity, err)
 	}
 	return api.Fail(http.StatusBadGateway, err)
-}
-
-// Timeline lists what an archive has of a VM.
-func (ct *Catalog) Timeline(ctx context.Context, vm string, query url.Values) (client.Timeline, error) {
-	_, s, err := ct.records.Load(ctx)
-	if err != nil {
-		return client.Timeline{}, err
-	}
-	src, err := sourceOf(ctx, s, vm, query.Get("archive"))
-	if err != nil {
-		return client.Timeline{}, err
-	}
-	list, err := src.Timeline(ctx)
-	t := client.Timeline{VM: vm, Archive: src.archive, Stretches: []client.Stretch{}}
-	for _, x := range list {
-		t.Stretches = append(t.Stretches, client.Stretch{From: archive.TimeOf(x.From), Until: archive.TimeOf(x.Until), Bases: x.Bases})
-	}
-	return t, explain(err)
 }

@@ -48,7 +48,7 @@ func (rw *Rewinder) Rewind(ctx context.Context, vm string, q client.RewindReques
 		return client.ArchiveJob{}, err
 	}
 	r := &rewinding{Rewinder: rw, job: &job{of: vm}, request: q, began: time.Now()}
-	if r.source, err = sourceOf(ctx, s, vm, q.Archive); err != nil {
+	if r.source, err = sourceOf(ctx, s, vm, q.Moment); err != nil {
 		return client.ArchiveJob{}, err
 	}
 	if r.moment, err = r.source.find(ctx, q.Time, time.Time{}); err != nil {
@@ -58,9 +58,7 @@ func (rw *Rewinder) Rewind(ctx context.Context, vm string, q client.RewindReques
 	if err := r.plan(ctx); err != nil {
 		return client.ArchiveJob{}, err
 	}
-	if r.moment.Cut {
-		r.warn("the archive has later entries of %s, but some are missing after %s", vm, text(r.moment.Time))
-	}
+	r.state.Warnings = r.source.warnings(r.moment)
 	begun, err := rw.start(ctx, r.job, r.run)
 	if err == nil {
 		rw.Records.RecordRequest(ctx, c, vm, 0, "rewind to %s as %s", text(r.moment.Time), begun.VM)
@@ -140,12 +138,20 @@ func (r *rewinding) run(ctx context.Context) error {
 		return err
 	}
 	defer r.dropSnapshot(ctx, done)
+	if err == nil && r.request.As == "" && !r.request.DiscardPresent {
+		err = awaitPresent(ctx, r.Records, done.VM)
+	}
 	if err == nil && r.request.As == "" {
 		q := client.RestoreSnapshotRequest{Stop: true, Start: r.request.Start, Resume: r.rebuild.Resume, OtherDisks: r.request.OtherDisks}
 		_, err = r.Filler.RestoreSnapshot(ctx, done.VM, done.Snapshot, q)
 	}
 	if err == nil {
 		err = r.awaitVM(ctx, done.VM)
+	}
+	if err == nil && done.VM == r.source.vm {
+		if err := r.source.noteRewind(ctx, r.Records.Newest(), r.moment, r.began); err != nil {
+			r.warn("the archive's listing will not say which moment the VM continues: %v", err)
+		}
 	}
 	if err == nil && r.request.As != "" {
 		if err := r.restoreSchedules(ctx, done.VM, r.definition); err != nil {
@@ -161,10 +167,10 @@ const aliveTime = 2 * time.Minute
 // checkOriginal warns if the VM that wrote the history may still run. If it certainly does, the new one is not started unasked.
 func (r *rewinding) checkOriginal(ctx context.Context) {
 	vm := r.source.vm
-	latest, err := r.source.Find(ctx, archive.Forever, archive.Forever)
-	switch age := time.Since(archive.TimeOf(latest.Time)); {
+	latest, err := r.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-2*aliveTime)))
+	switch age := time.Since(archive.TimeOf(latest)); {
 	case err != nil || age > aliveTime:
-	case latest.Time > archive.MillisOf(r.began) && !r.request.Yes:
+	case latest > archive.MillisOf(r.began) && !r.request.Yes:
 		r.rebuild.Request.Start = false
 		r.warn("the original %s is still running, because it has written to the archive during this restore, so the new one is not started: "+
 			"switch the original off, and then run tandem start %s", vm, vm)

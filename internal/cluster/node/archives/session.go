@@ -29,12 +29,14 @@ type session struct {
 	*Shipper
 	wish
 	vm      string
+	author  archive.Author
 	replica processes.Replica
 
 	end     context.CancelFunc
 	done    chan struct{}
 	retired atomic.Bool // its replica has ended
 
+	outlet  atomic.Pointer[outlet]
 	writer  atomic.Pointer[ship.Writer]
 	failure atomic.Pointer[ship.Progress] // why there is no writer
 }
@@ -71,12 +73,14 @@ func (s *session) connect(ctx context.Context) error {
 	case !s.leads:
 		return s.follow(ctx, conn)
 	}
-	h, spool, err := s.target.spool(s.vm)
+	o, err := s.target.outlet(s.vm)
 	if err != nil {
 		return err
 	}
 	memory := uint64(s.records.Newest().States[s.vm].Memory)
-	w := ship.NewWriter(ship.Config{History: h, Spool: spool, Run: s.wish.run, Dir: s.target.dir, Memory: memory, VM: s}, conn)
+	w := ship.NewWriter(ship.Config{History: o.history.As(s.author), Spool: o.spool, Branch: s.author.Branch, Run: s.wish.run, Interval: s.target.UploadEvery(),
+		Dir: s.target.dir, Memory: memory, VM: s}, conn)
+	s.outlet.Store(o)
 	s.writer.Store(w)
 	return w.Ship(ctx)
 }
@@ -106,14 +110,26 @@ func (s *session) report() registry.Archived {
 	} else if failure := s.failure.Load(); failure != nil {
 		p = *failure
 	}
-	r := registry.Archived{Archive: s.target.ID, Run: uint64(s.wish.run), Last: uint64(p.Last), Copied: p.Copied}
+	r := registry.Archived{Archive: s.target.ID, Run: uint64(s.wish.run), Last: uint64(p.Last), Copied: p.Copied,
+		Trouble: brief(p.Trouble), Since: p.Since.UTC(), Proven: p.Proven.UTC(), Damage: brief(p.Damage), Clock: brief(p.Clock)}
 	if p.Saved != 0 {
 		r.Saved, r.Base = archive.TimeOf(p.Saved), archive.TimeOf(p.Base)
 	}
-	if p.Trouble != nil {
-		r.Trouble, r.Since = fmt.Sprintf("%.400s", p.Trouble), p.Since.UTC()
+	if p.Rival != 0 {
+		r.Rival = archive.TimeOf(p.Rival)
+	}
+	if o := s.outlet.Load(); o != nil {
+		r.Traffic = o.traffic()
 	}
 	return r
+}
+
+// brief returns the beginning of an error's text, or nothing.
+func brief(err error) string {
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.400s", err)
 }
 
 func (s *session) record() (*registry.Snapshot, client.VM) {
@@ -128,7 +144,7 @@ func (s *session) Policy() ship.Policy {
 	settings, check := vmspec.ArchivingOf(v.Spec), now.ArchiveCheck(v)
 	revision, _ := json.Marshal(definitionOf(now, v)) // it has nothing that could fail
 	r := now.Archives[settings.Name]
-	p := ship.Policy{Revision: string(revision), Retention: archive.Retention{Keep: settings.Keep, Daily: settings.Daily},
+	p := ship.Policy{Revision: string(revision), Pruning: archive.Pruning{Retention: archive.Retention{Keep: settings.Keep, Daily: settings.Daily}, Of: retentionOf},
 		Prune: r.ID == s.target.ID && !r.AppendOnly, Damaged: archive.MillisOf(check.Damaged)}
 	if check.Error != "" {
 		p.Doubted = archive.MillisOf(check.Ended)
@@ -164,7 +180,5 @@ func (s *session) Data(ctx context.Context, slot event.DeviceID, each func(start
 	return snapshot.DataAt(ctx, address, each)
 }
 
-// PruneFailed implements ship.VM.
-func (s *session) PruneFailed(err error) {
-	s.records.EventSoon(s.target.ctx, s.vm, "trouble", fmt.Sprintf("old history was not deleted from the archive: %v; if its credentials can't delete, add it again with --append-only", err))
-}
+// Notice implements ship.VM.
+func (s *session) Notice(err error) { s.records.EventSoon(s.target.ctx, s.vm, "trouble", err.Error()) }

@@ -4,12 +4,10 @@ package archives
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
@@ -42,7 +40,7 @@ func NewShipper(lh *local.Host, rc *records.Records, table *processes.Table, tf 
 	return &Shipper{local: lh, records: rc, table: table, transfer: tf, targets: map[string]*target{}, sessions: map[string]*session{}}
 }
 
-// target is an archive with its spools. It lasts as long as its address, its key and its credentials stay the same.
+// target is an archive with its spools. It lasts as long as its address, its key, its credentials and its settings stay the same.
 type target struct {
 	registry.Archive
 	host *local.Host
@@ -50,34 +48,49 @@ type target struct {
 	ctx  context.Context
 	end  context.CancelFunc
 
-	mu     sync.Mutex
-	spools map[string]*ship.Spool // by VM
+	opened  *archive.Archive // for all VMs, which so share its rate
+	invalid error            // why there is none
+	standby standby
+
+	mu      sync.Mutex
+	outlets map[string]*outlet // by VM
 }
 
-// spool returns the spool of a VM, whose upload it starts at the first call.
-func (t *target) spool(vm string) (*archive.History, *ship.Spool, error) {
-	a, err := open(t.Archive)
-	if err != nil {
-		return nil, nil, err
-	}
+// outlet is the way of one VM's history into a target.
+type outlet struct {
+	history *archive.History
+	spool   *ship.Spool
+	meter   archive.Meter
+	since   time.Time
+}
+
+func (o *outlet) traffic() client.ArchiveTraffic {
+	m := &o.meter
+	return client.ArchiveTraffic{Since: o.since, Puts: m.Puts.Load(), Gets: m.Gets.Load(), Lists: m.Lists.Load(), Uploaded: m.Uploaded.Load(), Downloaded: m.Downloaded.Load()}
+}
+
+// outlet returns the outlet of a VM, whose upload it starts at the first call.
+func (t *target) outlet(vm string) (o *outlet, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.spools[vm] == nil {
-		s, err := ship.OpenSpool(a.Of(vm), filepath.Join(t.dir, vm), ship.SpoolLimit)
-		if err != nil {
-			return nil, nil, err
-		}
-		t.spools[vm] = s
-		t.host.Go(func() { s.Upload(t.ctx) })
+	if t.outlets[vm] != nil || t.invalid != nil {
+		return t.outlets[vm], t.invalid
 	}
-	return a.Of(vm), t.spools[vm], nil
+	o = &outlet{since: time.Now().UTC()}
+	o.history = t.opened.Of(vm).Metered(&o.meter)
+	if o.spool, err = ship.OpenSpool(o.history, filepath.Join(t.dir, vm), ship.SpoolLimit); err != nil {
+		return nil, err
+	}
+	t.outlets[vm] = o
+	t.host.Go(func() { o.spool.Upload(t.ctx) })
+	return o, nil
 }
 
 // resume uploads what an earlier daemon has left. After the loss of a host, that can close a gap.
 func (t *target) resume() {
 	vms, _ := os.ReadDir(t.dir)
 	for _, vm := range vms {
-		if _, _, err := t.spool(vm.Name()); err != nil {
+		if _, err := t.outlet(vm.Name()); err != nil {
 			t.host.Log.Warn("cannot upload the log that is buffered for an archive", "vm", vm.Name(), "err", err)
 		}
 	}
@@ -99,7 +112,7 @@ func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
 		if !known || old != nil && old.wish == want || old == nil && v.Spec.Archive == "" {
 			continue
 		}
-		next := &session{Shipper: sh, wish: want, vm: p.VM, replica: p, done: make(chan struct{})}
+		next := &session{Shipper: sh, wish: want, vm: p.VM, author: authorOf(s, v), replica: p, done: make(chan struct{})}
 		within, end := context.WithCancel(ctx)
 		next.end, sh.sessions[p.VM] = end, next
 		sh.local.Go(func() { next.run(within, old) })
@@ -109,7 +122,7 @@ func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
 func (sh *Shipper) keepTargets(ctx context.Context, s *registry.Snapshot) {
 	for name, t := range sh.targets {
 		r := s.Archives[name]
-		if r.ID == t.ID && r.AccessKey == t.AccessKey && r.SecretKey == t.SecretKey {
+		if r.AppendOnly, r.Confirmed = t.AppendOnly, t.Confirmed; r == t.Archive {
 			continue
 		}
 		t.end()
@@ -119,9 +132,12 @@ func (sh *Shipper) keepTargets(ctx context.Context, s *registry.Snapshot) {
 	}
 	for name, r := range s.Archives {
 		if sh.targets[name] == nil {
-			t := &target{Archive: r, host: sh.local, dir: filepath.Join(sh.local.State, spoolDir, filepath.Base(r.ID)), spools: map[string]*ship.Spool{}}
+			t := &target{Archive: r, host: sh.local, dir: filepath.Join(sh.local.State, spoolDir, filepath.Base(r.ID)), outlets: map[string]*outlet{}}
 			t.ctx, t.end = context.WithCancel(ctx)
 			sh.targets[name] = t
+			if t.opened, t.invalid = open(r, time.Time{}); t.invalid == nil && !sh.local.Witness {
+				sh.local.Go(func() { t.standby.keep(t.ctx, sh.records, t.ID, t.opened) })
+			}
 			sh.local.Go(t.resume)
 		}
 	}
@@ -138,14 +154,18 @@ type wish struct {
 // wish returns what a replica needs. That is unknown for a primary that does not have the VM's claim.
 func (sh *Shipper) wish(s *registry.Snapshot, v client.VM, p processes.Replica) (w wish, known bool) {
 	claim, began := s.Claims[v.Name], s.States[v.Name].Epoch
-	run := sha256.Sum256(fmt.Appendf(nil, "%s %d %d %d", s.Identity.ID, s.Identity.Generation, v.Made.UnixNano(), began))
-	w = wish{p.Token, sh.targets[vmspec.ArchivingOf(v.Spec).Name], archive.Run(binary.LittleEndian.Uint64(run[:])), p.Status.Role == observe.RolePrimary}
+	w = wish{p.Token, sh.targets[vmspec.ArchivingOf(v.Spec).Name], runOf(s, v, began), p.Status.Role == observe.RolePrimary}
 	return w, p.Status.Role != "" && (!w.leads || claim.Owner == p.Token && claim.Epoch >= began)
 }
 
-// Reports says how far the archives of this host's primaries have come.
+// Reports says how far the archives of this host's primaries have come, and which others it could not continue.
 func (sh *Shipper) Reports() map[string]registry.Archived {
 	reports := map[string]registry.Archived{}
+	for _, t := range sh.targets {
+		for vm, why := range t.standby.failures() {
+			reports[vm] = registry.Archived{Archive: t.ID, Unready: why}
+		}
+	}
 	for vm, s := range sh.sessions {
 		if s.leads && s.target != nil {
 			reports[vm] = s.report()

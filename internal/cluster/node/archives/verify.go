@@ -22,21 +22,37 @@ const verifyAgain = time.Hour
 
 // Verify begins to rehearse a restore: it reads all of a base, and replays the log up to a moment.
 func (rw *Rewinder) Verify(ctx context.Context, vm string, q client.Moment) (client.ArchiveJob, error) {
+	return rw.beginVerify(ctx, vm, q, false)
+}
+
+// beginVerify is Verify, which with old also restores an earlier moment.
+func (rw *Rewinder) beginVerify(ctx context.Context, vm string, q client.Moment, old bool) (client.ArchiveJob, error) {
 	_, s, err := rw.Records.Load(ctx)
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
-	src, err := sourceOf(ctx, s, vm, q.Archive)
+	v, _ := s.VM(vm)
+	counts := isLatestOf(v, q) // for the VM's status
+	src, err := sourceOf(ctx, s, vm, q)
+	if counts && errors.Is(err, errUnopened) {
+		rw.recordCheck(ctx, v, "", err)
+	}
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
-	v, _ := s.VM(vm)
-	counts := q.Time.IsZero() && vmspec.ArchivingOf(v.Spec).Name == src.archive // for the VM's status
 	j := &job{of: vm, state: client.ArchiveJob{VM: vm, Time: q.Time}}
 	return rw.start(ctx, j, func(ctx context.Context) error {
-		err := rw.verify(ctx, j, src, q.Time)
+		lacks, err := "", rw.verify(ctx, j, src, q.Time)
+		if counts && err == nil {
+			lacks, err = src.review(ctx, vmspec.ArchivingOf(v.Spec).Keep, old, func(m archive.Moment) error {
+				return rw.replay(ctx, j, src, m, func(r *rewind.Job) error { _, err := r.Verify(ctx); return err })
+			})
+		}
+		if lacks != "" {
+			j.warn("%s", lacks)
+		}
 		if counts && ctx.Err() == nil {
-			rw.recordCheck(ctx, v, err)
+			rw.recordCheck(ctx, v, lacks, err)
 		}
 		return err
 	})
@@ -49,7 +65,9 @@ func (rw *Rewinder) verify(ctx context.Context, j *job, src source, t time.Time)
 	}
 	var result rewind.Result
 	err = rw.replay(ctx, j, src, m, func(r *rewind.Job) (err error) { result, err = r.Verify(ctx); return err })
-	j.change(func(s *client.ArchiveJob) { s.Time, s.Checks = archive.TimeOf(m.Time), result.Checks })
+	j.change(func(s *client.ArchiveJob) {
+		s.Time, s.Checks, s.Warnings = archive.TimeOf(m.Time), result.Checks, src.warnings(m)
+	})
 	if err == nil && m.Cut && t.IsZero() {
 		return archive.NewLoss(errors.New("a part of the newest log is missing"), m.Time)
 	}
@@ -57,7 +75,7 @@ func (rw *Rewinder) verify(ctx context.Context, j *job, src source, t time.Time)
 }
 
 // recordCheck records the outcome of a verification. After a failure the VM gets a new base (session.Policy).
-func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, outcome error) {
+func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, lacks string, outcome error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	_ = rw.Records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error { // without a record, it is repeated
@@ -69,6 +87,8 @@ func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, outcome error)
 		if outcome != nil {
 			r.Error = fmt.Sprintf("%.400s", explain(outcome))
 			text = "the rehearsal of a restore from the archive failed: " + r.Error
+		} else {
+			r.Lacks = lacks
 		}
 		if errors.As(outcome, new(*archive.PackError)) || errors.Is(outcome, rewind.ErrDiverged) {
 			r.Damaged = r.Ended
@@ -91,7 +111,7 @@ func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		}
 		if r.Began = now.UTC(); c.SaveArchiveCheck(ctx, s, vm, &r) == nil {
 			rw.Local.Go(func() {
-				if _, err := rw.Verify(ctx, vm, client.Moment{}); err != nil {
+				if _, err := rw.beginVerify(ctx, vm, client.Moment{}, oldIsDue()); err != nil {
 					rw.Local.Log.Warn("the rehearsal of a restore could not begin", "vm", vm, "err", err)
 				}
 			})

@@ -13,6 +13,9 @@ import (
 // behindTime is how far an archive may lag, and how long it may have trouble, before it counts as behind.
 const behindTime = time.Minute
 
+// rivalTime is how long a second writer is reported after its last upload.
+const rivalTime = 15 * time.Minute
+
 // ArchiveOf says how far a VM's archive has come, or returns nil if it has none. One that is working on its first base since
 // the VM has started is not behind.
 func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.ArchiveStatus {
@@ -32,7 +35,30 @@ func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.Archive
 		a.Trouble, a.Behind = host+" runs an older tandem, which can't archive: upgrade it", true
 	case r.Archive == record.ID:
 		a.Saved, a.Base, a.Copied, a.Trouble = r.Saved, r.Base, r.Copied, r.Trouble
-		a.Behind = r.Trouble != "" && now.Sub(r.Since) > behindTime || r.Last != 0 && now.Sub(r.Saved) > behindTime
+		a.Behind = r.Trouble != "" && now.Sub(r.Since) > behindTime || r.Last != 0 && now.Sub(r.Saved) > behindTime+record.UploadEvery()
+		a.Proven, a.Traffic, a.Risks = r.Proven, r.Traffic, risksOf(s, v.Name, r, now)
+		a.Behind = a.Behind || r.Damage != "" && now.Sub(r.Proven) > behindTime+record.UploadEvery()
+	}
+	if check.Lacks != "" {
+		a.Risks = append(a.Risks, client.ArchiveRisk{Kind: client.RiskLostMoments, Text: check.Lacks})
 	}
 	return a
+}
+
+// risksOf lists what the rehearsals of the primary's host and of the other servers have found.
+func risksOf(s *registry.Snapshot, vm string, r registry.Archived, now time.Time) (list []client.ArchiveRisk) {
+	add := func(applies bool, kind client.RiskKind, text string) {
+		if applies {
+			list = append(list, client.ArchiveRisk{Kind: kind, Text: text})
+		}
+	}
+	add(r.Damage != "", client.RiskDamage, "the latest moment can't be restored: "+r.Damage)
+	add(now.Sub(r.Rival) < rivalTime, client.RiskSecondWriter, "another VM with this name has written to the archive too: make sure that only one runs, and see tandem archive history "+vm)
+	add(r.Clock != "", client.RiskClock, r.Clock)
+	for _, host := range s.Nodes {
+		other := s.Alive[host.Name].Archived[vm]
+		add(other.Archive == r.Archive && other.Unready != "" && r.Trouble == "" && r.Damage == "", client.RiskUnreadyHost,
+			host.Name+" could not continue the history after a failover: "+other.Unready)
+	}
+	return list
 }

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archives
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/services/archive"
+)
+
+// ownEpochs is how many of a VM's last epochs are searched for runs that an older release wrote without a record.
+const ownEpochs = 1000
+
+// authorOf describes a VM as the writer of a branch. A cluster that was restored or recovered begins new branches, because its
+// former self may still run somewhere.
+func authorOf(s *registry.Snapshot, v client.VM) archive.Author {
+	if v.Name == "" {
+		return archive.Author{}
+	}
+	last := s.States[v.Name].Epoch
+	a := archive.Author{Cluster: s.Identity.ID, Created: v.Made, Branch: max(archive.Branch(runOf(s, v, 0)), 1), Run: runOf(s, v, last), Runs: map[archive.Run]bool{}}
+	for back := range min(last, ownEpochs) + 1 {
+		a.Runs[runOf(s, v, last-back)] = true
+	}
+	for _, host := range s.Nodes {
+		if !host.Witness {
+			a.Hosts = append(a.Hosts, host.Name)
+		}
+	}
+	return a
+}
+
+// runOf returns the run that begins with the start of a VM in an epoch.
+func runOf(s *registry.Snapshot, v client.VM, epoch uint64) archive.Run {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d %d", s.Identity.ID, s.Identity.Generation, v.Made.UnixNano(), epoch))
+	return archive.Run(binary.LittleEndian.Uint64(sum[:]))
+}
+
+// noteRewind records that the VM continues from a moment, after a rewind that began at a time.
+func (src source) noteRewind(ctx context.Context, s *registry.Snapshot, m archive.Moment, began time.Time) error {
+	v, _ := s.VM(src.vm)
+	return src.As(authorOf(s, v)).NoteRewind(archive.RetryFor(ctx, answerTime), archive.MillisOf(began), m)
+}
+
+// retentionOf returns the retention of the VM that wrote a base.
+func retentionOf(b *archive.Base) archive.Retention {
+	var d definition
+	_ = json.Unmarshal(b.Definition, &d) // the defaults stand in
+	settings := vmspec.ArchivingOf(d.Spec)
+	return archive.Retention{Keep: settings.Keep, Daily: settings.Daily}
+}

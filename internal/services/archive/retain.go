@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"tandem/internal/core/history"
+)
+
+// Whoever can add objects can give them any name and, with the key, any content. So an object is a reason to delete another only
+// once it is settled: both its name and its upload are older than the time for which every moment is kept. Until then it can only
+// make pruning keep more.
+
+// Retention says what pruning keeps: every moment for a while, and a base of each day for a longer while.
+// The newest base of each branch and its log always stay.
+type Retention struct {
+	Keep  time.Duration
+	Daily time.Duration
+}
+
+// retained decides which bases and which log stay.
+type retained struct {
+	now    history.Millis
+	intact func(BaseName) bool
+
+	bases   map[BaseName]bool
+	logFrom map[Run]history.Millis // a run without an entry keeps no log
+	horizon history.Millis         // a base that is not complete yet may need any pack from here on
+}
+
+// listedRun is the objects of a run, in the order of their names.
+type listedRun struct {
+	id    Run
+	bases []BaseName
+	log   []Segment
+}
+
+// touched returns the latest time that the run's objects claim, or at which one was uploaded.
+func (r listedRun) touched() (t history.Millis) {
+	for _, b := range r.bases {
+		t = max(t, b.Time, b.uploaded)
+	}
+	for _, s := range r.log {
+		t = max(t, s.Until, s.uploaded)
+	}
+	return t
+}
+
+func (k *retained) ago(d time.Duration) history.Millis {
+	return before(k.now, history.Millis(d.Milliseconds()))
+}
+
+// branch applies a retention to the runs of a branch.
+func (k *retained) branch(runs []listedRun, r Retention) {
+	cutoff := k.ago(r.Keep)
+	var settled []BaseName
+	for i, run := range sortedBy(runs, listedRun.touched) {
+		old := slices.DeleteFunc(slices.Clone(run.bases), func(b BaseName) bool { return max(b.Time, b.uploaded) > cutoff })
+		if settled = append(settled, old...); run.touched() > cutoff || i == len(runs)-1 {
+			k.openRun(run, old, cutoff)
+		}
+	}
+	settled = sortedBy(settled, func(b BaseName) history.Millis { return b.Time })
+	byUpload := sortedBy(settled, func(b BaseName) history.Millis { return b.uploaded })
+	k.firstSound(slices.Backward(settled), k.withLog)
+	k.firstSound(slices.Backward(byUpload), k.withLog) // the newest one, if its writer's clock was behind
+	byUpload = slices.DeleteFunc(byUpload, func(b BaseName) bool { return b.Time <= k.ago(r.Daily) })
+	for _, ofDay := range groupBy(byUpload, func(b BaseName) history.Millis { return b.Time / day }) {
+		k.firstSound(slices.All(ofDay), func(b BaseName) { k.bases[b] = true })
+	}
+}
+
+// openRun keeps all moments of a run after the cutoff, and what its writer may be working on.
+func (k *retained) openRun(run listedRun, settled []BaseName, cutoff history.Millis) {
+	parents := map[history.Millis]bool{} // a recent base vouches for the one before it, whatever lies between them
+	for _, b := range slices.Backward(run.bases) {
+		recent := max(b.Time, b.uploaded) > cutoff
+		if parents[b.Parent] = parents[b.Parent] || recent; recent || parents[b.Time] {
+			k.withLog(b)
+		}
+	}
+	working := k.firstSound(slices.Backward(settled), k.withLog).Time
+	if working == 0 {
+		if k.logFrom[run.id], working = 0, cutoff; len(run.log) > 0 {
+			working = before(run.log[0].uploaded, slack)
+		}
+	}
+	if run.touched()+day > k.now {
+		k.horizon = min(k.horizon, working)
+	}
+}
+
+// firstSound keeps bases up to the first that can be relied on, and returns that one.
+func (k *retained) firstSound(bases iter.Seq2[int, BaseName], keep func(BaseName)) BaseName {
+	for _, b := range bases {
+		if keep(b); !b.Postdated() && k.intact(b) {
+			return b
+		}
+	}
+	return BaseName{}
+}
+
+func (k *retained) withLog(b BaseName) {
+	k.bases[b] = true
+	if from, has := k.logFrom[b.Run]; !has || before(b.Time, slack) < from {
+		k.logFrom[b.Run] = before(b.Time, slack)
+	}
+}
