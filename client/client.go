@@ -66,6 +66,9 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader) (*
 	if err != nil {
 		return nil, err
 	}
+	if id, chosen := ctx.Value(taskIDKey{}).(string); chosen {
+		req.Header.Set(TaskHeader, id)
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.unreached(err)

@@ -156,6 +156,7 @@ type Info struct {
 	Heard   int    `json:"etcd_voters_heard"`
 
 	Health []Component `json:"health,omitempty"` // of the nodes, stores and switches
+	Tasks  []Task      `json:"tasks,omitempty"`  // that have not ended
 }
 
 // BackupVersion is of the file. New fields are optional.

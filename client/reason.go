@@ -17,6 +17,8 @@ const (
 	OutOfScope        Reason = "out-of-scope"       // the token is limited to other VMs
 	VMExists          Reason = "vm-exists"          // the name is taken
 	NeedsConfirmation Reason = "needs-confirmation" // the request is carried out only with force
+	TaskConflict      Reason = "task-conflict"      // another task is using the VM
+	DeletionProtected Reason = "deletion-protected" // the VM has deletion protection
 	NotYet            Reason = "not-yet"            // a wait has timed out
 	FillingFailed     Reason = "filling-failed"     // a wait is pointless, because the VM's disks are incomplete
 )

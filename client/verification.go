@@ -3,6 +3,8 @@
 package client
 
 import (
+	"fmt"
+	"net/http"
 	"time"
 )
 
@@ -26,4 +28,19 @@ type VerifyRun struct {
 // Same reports whether both describe the same run, perhaps at different times. Either may be nil.
 func (r *VerifyRun) Same(other *VerifyRun) bool {
 	return r == other || r != nil && other != nil && r.Owner == other.Owner && r.Number == other.Number
+}
+
+// Err says why a run of a VM was aborted, or what it could not repair. It is nil while the run goes on.
+func (r *VerifyRun) Err(vm string) error {
+	var err error
+	switch {
+	case r.Error != "":
+		err = fmt.Errorf("the verification was aborted: %s; run the command again", r.Error)
+	case r.Running || r.Unresolved == 0:
+		return nil
+	default:
+		err = fmt.Errorf("%d sectors are damaged or differ, the first at byte %d of disk %d, and no copy is known to be right there: "+
+			"choose one with 'tandem disk verify %s --use HOST', or restore a snapshot", r.Unresolved, r.FirstByte, r.FirstSlot, vm)
+	}
+	return Failure{Code: http.StatusConflict, Err: err}
 }

@@ -74,6 +74,8 @@ type Spec struct {
 
 	StartOrder int `json:"start_order,omitempty"` // after a shutdown of the cluster, lower numbers start first
 
+	DeletionProtection bool `json:"deletion_protection,omitempty"` // it is not deleted, nor rewound or restored in place
+
 	CDROM        string `json:"cdrom,omitempty"`         // an ISO image, or EmptyDrive; empty: the VM has no CD-ROM drive
 	SecondCDROM  string `json:"second_cdrom,omitempty"`  // likewise
 	RTC          string `json:"rtc,omitempty"`           // the time zone of the hardware clock; empty means UTC

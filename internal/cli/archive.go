@@ -5,7 +5,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -125,8 +124,8 @@ func verifyArchiveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			job, err := a.client().VerifyArchive(ctx, list[0], m)
-			if job, err = awaitJob(ctx, c, a, list[0], job, err); err != nil {
+			job, err := runArchiveJob(ctx, c, a, list[0], false, func(ctx context.Context) (client.ArchiveJob, error) { return a.client().VerifyArchive(ctx, list[0], m) })
+			if err != nil {
 				return err
 			}
 			return a.print(c.OutOrStdout(), job, func(w io.Writer) {
@@ -178,29 +177,4 @@ func archiveProblem(a *client.ArchiveStatus) string {
 		return "archive key not confirmed"
 	}
 	return ""
-}
-
-// awaitJob shows the progress of a job for the history of a VM until it has ended, unless it could not begin.
-func awaitJob(ctx context.Context, c *cobra.Command, a *asks, vm string, job client.ArchiveJob, err error) (client.ArchiveJob, error) {
-	phases := map[client.JobPhase]string{client.JobReading: "reading the base", client.JobFilling: "filling the disks"}
-	lines := percentLines{w: c.ErrOrStderr()}
-	for began, told := time.Now(), false; err == nil && job.Phase != client.JobDone && job.Phase != client.JobFailed; {
-		if what := phases[job.Phase]; what != "" && job.Total > 0 {
-			lines.report(what, job.Progress)
-		} else if job.Phase == client.JobReplaying && !told && time.Since(began) > 2*time.Second {
-			told = true
-			fmt.Fprintln(c.ErrOrStderr(), "replaying the log")
-		}
-		time.Sleep(100 * time.Millisecond)
-		if job, err = a.client().ArchiveJob(ctx, vm, job.ID); ctx.Err() != nil {
-			return job, fmt.Errorf("interrupted, but the daemon continues: see tandem events %s", vm)
-		}
-	}
-	for _, text := range job.Warnings {
-		fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text)
-	}
-	if err == nil && job.Error != "" {
-		err = errors.New(job.Error)
-	}
-	return job, err
 }

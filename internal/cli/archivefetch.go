@@ -27,7 +27,12 @@ func fetchCommand() *cobra.Command {
 			if err = cmp.Or(err, checkNewFile(out)); err != nil {
 				return err
 			}
-			body, directory, err := a.client().ArchivedFile(ctx, list[0], m, list[1], disk)
+			var body io.ReadCloser
+			var directory bool
+			err = a.download(ctx, c.ErrOrStderr(), func(ctx context.Context) (err error) {
+				body, directory, err = a.client().ArchivedFile(ctx, list[0], m, list[1], disk)
+				return err
+			})
 			if err != nil {
 				return err
 			}
@@ -69,7 +74,11 @@ func archivedRecordingCommand() *cobra.Command {
 			case last.Time.IsZero():
 				last.Time = time.Now()
 			}
-			body, err := a.client().ArchivedRecording(ctx, list[0], first, last.Time)
+			var body io.ReadCloser
+			err = a.download(ctx, c.ErrOrStderr(), func(ctx context.Context) (err error) {
+				body, err = a.client().ArchivedRecording(ctx, list[0], first, last.Time)
+				return err
+			})
 			if err != nil {
 				return err
 			}

@@ -3,9 +3,7 @@
 package cli
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -32,15 +30,13 @@ func cloneCommand() *cobra.Command {
 				q.Append = &line
 			}
 			began := time.Now()
-			if err := a.client().Clone(ctx, list[0], q); err != nil {
+			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &q.Name))
+			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().Clone(ctx, list[0], q) }); err != nil {
 				return err
 			}
 			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
 			warnOfSinglePoints(ctx, c, a, q.Name)
-			if leave {
-				return nil
-			}
-			return awaitDisks(ctx, c, a, q.Name)
+			return awaitDisks(ctx, c, a, task, leave, q.Name)
 		})
 	c.Long = "Creates the VM NEW with copies of the disks of NAME. A running VM keeps running: its clone boots\n" +
 		"from the disks as they were at one instant, as after a power cut. Disks in a store are copied within\n" +
@@ -73,47 +69,14 @@ func templateCommand() *cobra.Command {
 	return c
 }
 
-// awaitDisks is awaitFilled for a command that has nothing else to print.
-func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, vm string) error {
-	v, err := awaitFilled(ctx, c, a, vm)
+// awaitDisks waits for the task that fills the disks of a VM, and prints that VM.
+func awaitDisks(ctx context.Context, c *cobra.Command, a *asks, task *waiter, leave bool, vm string) error {
+	if err := task.waitUnless(ctx, leave, nil); err != nil || leave {
+		return err
+	}
+	v, err := task.vm(ctx, vm)
 	if err != nil {
 		return err
 	}
 	return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "the disks of %s are ready\n", vm) })
-}
-
-// awaitFilled waits until the disks of a VM are filled, and shows how far they are.
-func awaitFilled(ctx context.Context, c *cobra.Command, a *asks, vm string) (client.VMInfo, error) {
-	daemon := a.client()
-	lines := percentLines{w: c.ErrOrStderr()}
-	for {
-		v, err := daemon.VM(ctx, vm)
-		switch f := v.Filling; {
-		case client.Missing(err):
-			return v, cmp.Or(unmade(ctx, daemon, vm), err)
-		case err != nil: // for a moment
-		case f == nil:
-			return v, nil
-		case f.Over != "" && f.Intact:
-			return v, fmt.Errorf("the disks of %s are unchanged, because they could not be filled from %s: %s", vm, f.From, f.Over)
-		case f.Over != "":
-			return v, fmt.Errorf("the disks of %s could not be filled from %s: %s", vm, f.From, f.Over)
-		default:
-			lines.report("copying "+f.From, client.Progress{Done: f.Done, Total: f.Size})
-		}
-		select {
-		case <-ctx.Done():
-			return v, errors.New("interrupted: the disks are still being filled; tandem info " + vm + " shows the progress")
-		case <-after():
-		}
-	}
-}
-
-// unmade says why a VM is gone whose disks were being filled.
-func unmade(ctx context.Context, daemon *client.Client, vm string) error {
-	events, _ := daemon.Events(ctx, vm)
-	if n := len(events); n > 0 && events[n-1].Kind == client.Unmade {
-		return fmt.Errorf("%s: %s", vm, events[n-1].Text)
-	}
-	return nil
 }

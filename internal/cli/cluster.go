@@ -186,7 +186,9 @@ func clusterEvacuate() *cobra.Command {
 			}
 			var late error
 			if wait > 0 {
-				late = awaitEvacuation(ctx, a.client(), list[0], wait)
+				if late = awaitEvacuation(ctx, c.ErrOrStderr(), a.client(), list[0], wait); ctx.Err() != nil {
+					return late
+				}
 			}
 			return errors.Join(tellEvacuation(ctx, c.OutOrStdout(), a, list[0], force), late)
 		})
@@ -221,11 +223,21 @@ func clusterRestore() *cobra.Command {
 	return c
 }
 
-func awaitEvacuation(ctx context.Context, daemon *client.Client, host string, most time.Duration) error {
-	for end := time.Now().Add(most); ctx.Err() == nil && time.Now().Before(end); <-after() {
-		if running, _, err := copiesOn(ctx, daemon, host); err == nil && len(running) == 0 {
-			return nil
-		}
+// awaitEvacuation waits only for the VMs, and not for the rest of the task.
+func awaitEvacuation(ctx context.Context, stderr io.Writer, daemon *client.Client, host string, most time.Duration) error {
+	waiting, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	w := waiter{daemon: daemon, stderr: stderr, older: func(ctx context.Context) (client.Task, error) {
+		running, _, err := copiesOn(ctx, daemon, host)
+		t := taskOf(len(running) == 0, nil, nil)
+		t.Doing = fmt.Sprintf("moving the VMs: %d left on %s", len(running), host)
+		return t, err
+	}}
+	switch _, err := w.wait(waiting); {
+	case ctx.Err() != nil:
+		return fmt.Errorf("interrupted, but the evacuation continues: 'tandem cluster restore %s' cancels it", host)
+	case waiting.Err() == nil:
+		return err
 	}
 	return fmt.Errorf("%s still runs copies of VMs after %v: the list says why, and the evacuation continues", host, most)
 }

@@ -183,11 +183,15 @@ func moveDiskCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			before, _ := daemon.VM(ctx, list[0])
-			if err := daemon.MoveDisk(ctx, list[0], client.DiskMoveRequest{Slot: slot, Disk: client.Disk(list[2])}); err != nil || leave {
+			task := a.waiter(c.ErrOrStderr(), olderDiskMove(daemon, before, slot))
+			err = task.run(ctx, leave, nil, func(ctx context.Context) error {
+				return daemon.MoveDisk(ctx, list[0], client.DiskMoveRequest{Slot: slot, Disk: client.Disk(list[2])})
+			})
+			if err != nil || leave {
 				return err
 			}
-			if err := awaitDiskMove(ctx, c.ErrOrStderr(), daemon, list[0], slot, list[2]); err != nil {
-				return err
+			if v, err := task.vm(ctx, list[0]); err == nil {
+				fmt.Fprintf(c.ErrOrStderr(), "disk %d of %s is %s now\n", slot, v.Name, diskOf(v, slot))
 			}
 			if old := diskOf(before, slot); site.IsReplicated(old) || list[2] == vmspec.Replicated {
 				tellKept(c.ErrOrStderr(), old)
@@ -210,41 +214,6 @@ func moveDiskCommand() *cobra.Command {
 	return c
 }
 
-// awaitDiskMove shows how a disk is copied, until it has moved or stays. A primary that
-// went live meanwhile knows of no move, unless the disk had been copied.
-func awaitDiskMove(ctx context.Context, w io.Writer, c *client.Client, vm string, slot int, to string) error {
-	for said := -1; ; {
-		m, err2 := c.DiskMove(ctx, vm) // first, so that a move that has ended shows in the VM
-		v, err := c.VM(ctx, vm)
-		if to == vmspec.Replicated && err2 == nil && m.Slot == slot && site.IsReplicated(m.To) {
-			to = m.To // the address that it was given
-		}
-		moved := err == nil && strings.HasPrefix(diskOf(v, slot)+",", to+",")
-		known := err2 == nil && m.Slot == slot && m.To == to
-		switch {
-		case err != nil || err2 != nil && !client.Missing(err2): // for a moment
-		case moved && (!known || m.Phase == ""):
-			fmt.Fprintf(w, "disk %d of %s is %s now\n", slot, vm, to)
-			return nil
-		case moved:
-		case !known:
-			return fmt.Errorf("disk %d of %s stays where it is: the primary was lost during the copy; try again", slot, vm)
-		case m.Phase == "":
-			return fmt.Errorf("disk %d of %s stays where it is: %s", slot, vm, m.Error)
-		case m.Size > 0:
-			if tenth := int(m.Copied * 10 / m.Size); tenth != said {
-				said = tenth
-				fmt.Fprintf(w, "%3d %% of %d MiB copied\n", 10*tenth, m.Size>>20)
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return errors.New("interrupted: the move continues; tandem events shows the result, and --cancel cancels it")
-		case <-after():
-		}
-	}
-}
-
 // moveCommand moves a copy, and waits until it is there.
 func moveCommand(use, short, long, role string) *cobra.Command {
 	var to, from string
@@ -253,16 +222,15 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 		if to == "" {
 			return usageError{fmt.Errorf("--to is missing: name the host; tandem nodes lists them")}
 		}
-		daemon, q := a.client(), client.MoveRequest{Role: role, To: to, From: from}
+		q := client.MoveRequest{Role: role, To: to, From: from}
 		if dry {
 			return tryMove(ctx, c.OutOrStdout(), a, list[0], q)
 		}
-		gaps, err := daemon.MoveGaps(ctx, list[0], q)
-		warnOfGaps(c.ErrOrStderr(), gaps, err) // Move reports other errors
-		if err := daemon.Move(ctx, list[0], q); err != nil || leave {
+		v, err := moveCopy(ctx, c.ErrOrStderr(), a, list[0], q, leave)
+		if err != nil || leave {
 			return err
 		}
-		return awaitMove(ctx, c.OutOrStdout(), a, daemon, list[0], q)
+		return a.print(c.OutOrStdout(), v, func(w io.Writer) { describeVM(w, v) })
 	})
 	c.Long = long
 	c.Flags().StringVar(&to, "to", "", "host to move the "+role+" to")
@@ -274,25 +242,16 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 	return c
 }
 
-// awaitMove waits until a move was made or given up. A daemon that does not answer for a
-// moment is asked again.
-func awaitMove(ctx context.Context, w io.Writer, a *asks, c *client.Client, vm string, q client.MoveRequest) error {
-	for {
-		v, err := c.VM(ctx, vm)
-		switch {
-		case err == nil && v.Move != nil && (v.Move.Role != q.Role || v.Move.To != q.To):
-			return fmt.Errorf("this move was replaced by a newer one: the %s of %s is moving to %s", v.Move.Role, vm, v.Move.To)
-		case err == nil && v.Move != nil && v.Move.Over != "":
-			return fmt.Errorf("%s stays where it is: %s", vm, v.Move.Over)
-		case err == nil && v.Move != nil && v.Move.Done:
-			return a.print(w, v, func(w io.Writer) { describeVM(w, v) })
-		}
-		select {
-		case <-ctx.Done():
-			return errors.New("interrupted: the move continues; tandem events shows the result")
-		case <-after():
-		}
+// moveCopy moves a copy of a VM, and returns the VM as it is then.
+func moveCopy(ctx context.Context, stderr io.Writer, a *asks, vm string, q client.MoveRequest, leave bool) (client.VMInfo, error) {
+	daemon := a.client()
+	gaps, err := daemon.MoveGaps(ctx, vm, q)
+	warnOfGaps(stderr, gaps, err) // Move reports other errors
+	task := a.waiter(stderr, olderMove(daemon, vm, q))
+	if err := task.run(ctx, leave, nil, func(ctx context.Context) error { return daemon.Move(ctx, vm, q) }); err != nil || leave {
+		return client.VMInfo{}, err
 	}
+	return task.vm(ctx, vm)
 }
 
 // failoverTime is how long a new primary, and then a new backup, are waited for.

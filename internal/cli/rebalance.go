@@ -32,7 +32,10 @@ func clusterRebalance() *cobra.Command {
 		for _, s := range cluster.Rebalance(placedVMs(vms, hosts)) {
 			if !dry {
 				verb = "has moved"
-				if err := shift(ctx, c.ErrOrStderr(), a, s); err != nil {
+				fmt.Fprintf(c.ErrOrStderr(), "moving %s to %s\n", s.VM, s.To)
+				if _, err := moveCopy(ctx, c.ErrOrStderr(), a, s.VM, client.MoveRequest{Role: "primary", To: s.To}, false); ctx.Err() != nil {
+					return err
+				} else if err != nil {
 					failed = errors.Join(failed, err)
 					continue
 				}
@@ -52,17 +55,6 @@ func clusterRebalance() *cobra.Command {
 		"CPUs. Connections stay open. Unprotected VMs stay where they are, and no VM moves to a cordoned host."
 	c.Flags().BoolVar(&dry, "dry-run", false, "move nothing; only show the moves")
 	return c
-}
-
-func shift(ctx context.Context, progress io.Writer, a *asks, s cluster.Shift) error {
-	daemon, q := a.client(), client.MoveRequest{Role: "primary", To: s.To}
-	fmt.Fprintf(progress, "moving %s to %s\n", s.VM, s.To)
-	gaps, err := daemon.MoveGaps(ctx, s.VM, q)
-	warnOfGaps(progress, gaps, err) // Move reports other errors
-	if err := daemon.Move(ctx, s.VM, q); err != nil {
-		return err
-	}
-	return awaitMove(ctx, io.Discard, a, daemon, s.VM, q)
 }
 
 // placedVMs lists the running VMs. A protected one may move to a backup's host, or to another that has room.

@@ -28,10 +28,12 @@ type rewindFlags struct {
 	to    momentFlags
 	disks []string
 	ft    bool
+	leave bool
 }
 
 func (r *rewindFlags) add(c *cobra.Command) {
 	f := c.Flags()
+	f.BoolVar(&r.leave, "no-wait", false, "return without waiting; tandem task list shows the progress")
 	f.BoolVar(&r.Boot, "boot", false, "boot from the disks, as after a power cut, instead of continuing with the memory")
 	f.StringArrayVar(&r.disks, "disk", nil, "for a new VM: 'replicated' (the default) or the nbd:// address of a disk to create, for each disk in order; may be repeated")
 	f.StringArrayVar(&r.Networks, "network", nil, "for a new VM: its network, as for tandem create; may be repeated; default: none under another name, else those it had")
@@ -43,8 +45,10 @@ func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm str
 	if r.Disks = registry.Disks(r.disks); c.Flags().Changed("ft") {
 		r.FT = &r.ft
 	}
-	job, err := a.client().Rewind(ctx, vm, r.RewindRequest)
-	if job, err = awaitJob(ctx, c, a, vm, job, err); err != nil {
+	job, err := runArchiveJob(ctx, c, a, vm, r.leave, func(ctx context.Context) (client.ArchiveJob, error) {
+		return a.client().Rewind(ctx, vm, r.RewindRequest)
+	})
+	if err != nil || r.leave {
 		return err
 	}
 	return a.print(c.OutOrStdout(), job, func(w io.Writer) {
@@ -57,6 +61,15 @@ func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm str
 			fmt.Fprintf(w, "it runs without a network: tandem console %s\n", job.VM)
 		}
 	})
+}
+
+// runArchiveJob begins a task for the history of a VM, waits for it, and returns it as the routes of archives do.
+func runArchiveJob(ctx context.Context, c *cobra.Command, a *asks, vm string, leave bool, begin func(context.Context) (client.ArchiveJob, error)) (job client.ArchiveJob, err error) {
+	task := a.waiter(c.ErrOrStderr(), olderJob(a.client(), vm, &job))
+	if err := task.run(ctx, leave, nil, func(ctx context.Context) (err error) { job, err = begin(ctx); return err }); err != nil {
+		return job, err
+	}
+	return a.client().ArchiveJob(ctx, vm, cmp.Or(job.ID, task.id))
 }
 
 func rewindCommand() *cobra.Command {

@@ -56,7 +56,7 @@ func setCommand() *cobra.Command {
 				if c.Flags().Changed("network") {
 					printCards(w, v.Name, v.Spec)
 				}
-				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order"} {
+				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection"} {
 					delete(q.Settings, atOnce)
 				}
 				if v.Power && len(q.Settings) > 0 {
@@ -67,9 +67,9 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
-		"--backups, --on-crash and --start-order apply at once. So do --host, --label, --group and --spread, for\n" +
-		"the cluster's next choice of a host. --label and --group replace the whole list, and an empty value\n" +
-		"clears it.\n\n" +
+		"--backups, --on-crash, --start-order and --deletion-protection apply at once. So do --host, --label,\n" +
+		"--group and --spread, for the cluster's next choice of a host. --label and --group replace the whole\n" +
+		"list, and an empty value clears it.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on the virtual hardware, --append, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards,\n" +

@@ -26,19 +26,26 @@ func snapshotCommand() *cobra.Command {
 }
 
 func takeSnapshotCommand() *cobra.Command {
+	var leave bool
 	c := asking("create NAME", "Take a snapshot of a VM's memory and disks", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			s, err := a.client().TakeSnapshot(ctx, list[0])
-			if err != nil {
+			var begun client.SnapshotBegun
+			var s client.SnapshotInfo
+			err := a.waiter(c.ErrOrStderr(), olderSnapshot(a.client(), list[0], &begun)).run(ctx, leave, &s, func(ctx context.Context) (err error) {
+				begun, err = a.client().TakeSnapshot(ctx, list[0])
+				return err
+			})
+			if err != nil || leave {
 				return err
 			}
-			return awaitSnapshot(ctx, c, a, list[0], s.Name)
+			return a.print(c.OutOrStdout(), s, func(w io.Writer) { fmt.Fprintf(w, "%s on %s: %s\n", s.Name, s.Host, s.Path) })
 		})
 	c.Long = "The VM's backup takes the snapshot while the VM keeps running; a VM without a backup pauses briefly.\n" +
 		"If the VM is off, the host on which you run the command copies its disks. The snapshot is then\n" +
 		"copied to a second host in the background, and 'tandem snapshot list' shows which hosts have it. A\n" +
 		"snapshot needs neither the VM nor its store: on a host that has it, 'tandem run --snapshot PATH\n" +
 		"--disk NEWFILE' resumes it."
+	c.Flags().BoolVar(&leave, "no-wait", false, "return without waiting; tandem task list shows the progress")
 	return c
 }
 
@@ -47,10 +54,11 @@ func restoreSnapshotCommand() *cobra.Command {
 	var leave bool
 	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and of its snapshot",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			if err := a.client().RestoreSnapshot(ctx, list[0], list[1], q); err != nil || leave {
+			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &list[0]))
+			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().RestoreSnapshot(ctx, list[0], list[1], q) }); err != nil {
 				return err
 			}
-			return awaitDisks(ctx, c, a, list[0])
+			return awaitDisks(ctx, c, a, task, leave, list[0])
 		})
 	c.Long = "Everything written since the snapshot is lost. The VM boots from the restored disks, as after a\n" +
 		"power cut at the moment of the snapshot. With --resume it instead continues the programs that were\n" +
@@ -136,38 +144,4 @@ func describeSchedule(w io.Writer, v client.VMInfo) {
 	if r.Trouble != "" {
 		fmt.Fprintf(w, "trouble\t%s\n", r.Trouble)
 	}
-}
-
-// unseen is how often the hosts are asked for a snapshot of which none knows: the copy that
-// takes it may be behind, and its daemon looks now and then.
-const unseen = 300
-
-// awaitSnapshot waits until a snapshot is whole, and says where.
-func awaitSnapshot(ctx context.Context, c *cobra.Command, a *asks, vm, name string) error {
-	lines := percentLines{w: c.ErrOrStderr()}
-	for misses := 0; misses < unseen; {
-		list, err := a.client().Snapshots(ctx, vm)
-		known := false
-		for _, s := range list {
-			switch {
-			case s.Name != name:
-				continue
-			case s.State == client.SnapshotWhole:
-				return a.print(c.OutOrStdout(), s, func(w io.Writer) { fmt.Fprintf(w, "%s on %s: %s\n", s.Name, s.Host, s.Path) })
-			case s.State == client.SnapshotFailed:
-				return fmt.Errorf("the snapshot failed: %s", s.Error)
-			}
-			known = true
-			lines.report("copying the disks", s.Progress)
-		}
-		if err == nil && !known {
-			misses++
-		}
-		select {
-		case <-ctx.Done():
-			return errors.New("interrupted: the snapshot is still being taken; tandem snapshot list shows the progress")
-		case <-after():
-		}
-	}
-	return fmt.Errorf("no host has the snapshot %s, because the copy that was taking it was lost: see tandem events %s, and try again", name, vm)
 }

@@ -39,15 +39,16 @@ func importSnapshotCommand() *cobra.Command {
 			if verifyOnly {
 				return verifyStream(c, a, stream)
 			}
-			done, err := sendStream(ctx, c, a, stream, q)
-			if err != nil {
+			var done client.Imported
+			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &done.VM))
+			if done, err = sendStream(client.WithTaskID(ctx, task.id), c, a, stream, q); err != nil {
 				return err
 			}
 			for _, text := range done.Warnings {
 				fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text)
 			}
 			if done.Created {
-				if _, err := awaitFilled(ctx, c, a, done.VM); err != nil {
+				if err := task.waitUnless(ctx, false, nil); err != nil {
 					return err
 				}
 			}

@@ -40,15 +40,16 @@ func verifyDiskCommand() *cobra.Command {
 				}
 				return a.print(c.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, verificationLine(&v)) })
 			}
-			before, err := daemon.Verify(ctx, vm, client.VerifyRequest{Rate: bytes, Use: use})
-			if err != nil || leave {
+			var before client.Verification
+			var run *client.VerifyRun
+			err = a.waiter(c.ErrOrStderr(), olderVerification(daemon, vm, &before)).run(ctx, leave, &run, func(ctx context.Context) (err error) {
+				before, err = daemon.Verify(ctx, vm, client.VerifyRequest{Rate: bytes, Use: use})
+				return err
+			})
+			if run == nil || run.Running || run.Error != "" {
 				return err
 			}
-			run, err := awaitVerification(ctx, c.ErrOrStderr(), daemon, vm, before.Newest)
-			if err != nil {
-				return err
-			}
-			return errors.Join(a.print(c.OutOrStdout(), run, func(w io.Writer) { tellVerified(w, run) }), unresolvedError(vm, run))
+			return errors.Join(a.print(c.OutOrStdout(), run, func(w io.Writer) { tellVerified(w, run) }), err)
 		})
 	c.Long = "Each host reads its copy while the guest runs, and checks it against its own checksums and the other copies. Damaged\n" +
 		"sectors are rewritten from a copy that is right. Where the checksums can't tell which one that is, nothing is changed,\n" +
@@ -73,36 +74,6 @@ func parseRate(text string) (uint64, error) {
 	return n, nil
 }
 
-// verifyStartTime is how long a verification that the primary has begun may take to show in the cluster's records.
-const verifyStartTime = 30 * time.Second
-
-// awaitVerification shows the progress of the first run after an earlier one, until it has ended.
-func awaitVerification(ctx context.Context, w io.Writer, daemon *client.Client, vm string, earlier *client.VerifyRun) (*client.VerifyRun, error) {
-	told := time.Now()
-	for began := told; ; time.Sleep(200 * time.Millisecond) {
-		v, err := daemon.VM(ctx, vm)
-		if err != nil {
-			return nil, err
-		}
-		var run *client.VerifyRun
-		if v.Verification != nil && !v.Verification.Newest.Same(earlier) {
-			run = v.Verification.Newest
-		}
-		switch {
-		case run == nil && time.Since(began) > verifyStartTime:
-			return nil, fmt.Errorf("the primary of %s does not report on the verification: see tandem events %s, and try again", vm, vm)
-		case run == nil:
-		case run.Error != "":
-			return nil, fmt.Errorf("the verification was aborted: %s; run the command again", run.Error)
-		case !run.Running:
-			return run, nil
-		case time.Since(told) >= 5*time.Second:
-			told = time.Now()
-			fmt.Fprintln(w, verifyProgress(run))
-		}
-	}
-}
-
 func verifyProgress(run *client.VerifyRun) string {
 	return fmt.Sprintf("verified %s of %s (%d %%)", size(int64(run.Done)), size(int64(run.Total)), 100*run.Done/max(run.Total, 1))
 }
@@ -119,14 +90,6 @@ func tellVerified(w io.Writer, run *client.VerifyRun) {
 	for _, host := range slices.Sorted(maps.Keys(run.Repaired)) {
 		fmt.Fprintf(w, "Damaged sectors on %s: %d, all repaired. Check that host's drives.\n", host, run.Repaired[host])
 	}
-}
-
-func unresolvedError(vm string, run *client.VerifyRun) error {
-	if run.Unresolved == 0 {
-		return nil
-	}
-	return fmt.Errorf("%d sectors are damaged or differ, the first at byte %d of disk %d, and no copy is known to be right there: "+
-		"choose one with 'tandem disk verify %s --use HOST', or restore a snapshot", run.Unresolved, run.FirstByte, run.FirstSlot, vm)
 }
 
 // verificationLine describes the last verification of a VM and the next one.

@@ -40,7 +40,7 @@ func vmCommands() []*cobra.Command {
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
 	group(disk)
 	disk.AddCommand(attachCommand(), detachCommand(), moveDiskCommand(), resizeCommand(), verifyDiskCommand(), listDisksCommand(), deleteDiskCommand(), acceptDriveCommand())
-	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), linkCommand(), snapshotCommand(), archiveCommand(), rewindCommand(),
+	return []*cobra.Command{createCommand(), setCommand(), cloneCommand(), templateCommand(), disk, cdromCommand(), linkCommand(), snapshotCommand(), archiveCommand(), rewindCommand(), taskCommand(),
 		startCommand(),
 		change("stop", "Power off a VM immediately, without shutting down the guest", client.VMChange{Power: &no}),
 		deleteCommand(),
@@ -110,7 +110,9 @@ func createCommand() *cobra.Command {
 			}
 			q.Start, s.Service = q.Start || wait.port != 0, cmp.Or(s.Service, wait.port)
 			began := time.Now()
-			err := a.client().Create(ctx, q)
+			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &q.Name))
+			create := func(ctx context.Context) error { return a.client().Create(ctx, q) }
+			err := task.ask(ctx, create)
 			if errors.Is(err, client.ErrOlder) && len(q.FromImage) > 0 { // such a daemon knows no image's hardware
 				q.FromImage = nil
 				err = a.client().Create(ctx, q)
@@ -124,8 +126,9 @@ func createCommand() *cobra.Command {
 			}
 			warnOfSinglePoints(ctx, c, a, q.Name)
 			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
-			if v, err := a.client().VM(ctx, q.Name); err == nil && v.Filling != nil {
-				if err := awaitDisks(ctx, c, a, q.Name); err != nil {
+			_, untracked := task.task(ctx)
+			if v, _ := a.client().VM(ctx, q.Name); v.Filling != nil || !isUnknown(untracked) {
+				if err := awaitDisks(ctx, c, a, task, false, q.Name); err != nil {
 					return err
 				}
 			}

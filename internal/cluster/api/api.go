@@ -127,7 +127,7 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 		if g := Who(q.Context()); s.note != nil && r.Role > client.Public && g.By != BySocket && q.Method != http.MethodGet {
 			s.note(g, q)
 		}
-		do(w, q)
+		do(w, withTaskHeaders(w, q))
 	}
 }
 

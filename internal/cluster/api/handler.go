@@ -3,12 +3,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"tandem/client"
 )
@@ -67,4 +69,15 @@ func NamedWithBody[Q, R any](do func(context.Context, string, Q) (R, error)) Han
 func Digest(r *http.Request) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", r.Header.Get(client.IdempotencyKey), r.URL.Path, Body(r)))
 	return fmt.Sprintf("%x", sum[:12])
+}
+
+// WaitTime returns how long a request is willing to wait.
+func WaitTime(query url.Values) (time.Duration, error) {
+	const longest = 10 * time.Minute
+	text := cmp.Or(query.Get("timeout"), "30s")
+	limit, err := time.ParseDuration(text)
+	if err != nil || limit < 0 || limit > longest {
+		return 0, Refuse("timeout=%.40s: give a duration from 0s to %v", text, longest)
+	}
+	return limit, nil
 }

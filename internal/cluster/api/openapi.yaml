@@ -13,6 +13,9 @@ info:
     An error is {"error": text}, with a human-readable text; 401 and 403 also name the missing role. 400 means that the
     request is invalid, 404 that the object does not exist, 409 that the request conflicts with the current state, and
     503 that you should retry. A request with unknown fields is refused.
+
+    The answer to a request that begins long work has the ID of its task in the header Tandem-Task. The request may
+    have that header too, to choose the ID: 8 to 36 lower-case letters, digits and '-'.
 servers:
   - url: https://NODE:7380
     description: the address given with --api
@@ -23,6 +26,7 @@ security:
 tags:
   - {name: vms, description: Virtual machines and their copies}
   - {name: archives, description: "The history of VMs, outside the cluster"}
+  - {name: tasks, description: Long work}
   - {name: nodes, description: Hosts}
   - {name: cluster, description: The cluster as a whole}
   - {name: stream, description: Live updates}
@@ -471,6 +475,47 @@ paths:
       x-role: view
       responses:
         "200": {description: The images, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Image"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/tasks:
+    get:
+      tags: [tasks]
+      summary: List the running tasks and those of the last seven days, the oldest first
+      x-role: view
+      parameters:
+        - {name: vm, in: query, schema: {type: string}, description: only the tasks of this VM}
+      responses:
+        "200": {description: The tasks, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Task"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/tasks/{id}:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}}]
+    get:
+      tags: [tasks]
+      summary: Show a task
+      x-role: view
+      responses:
+        "200": {description: The task, content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/tasks/{id}/wait:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}}]
+    get:
+      tags: [tasks]
+      summary: Wait until a task has ended
+      description: Its state then says how. After the timeout the answer is 409 with the code not-yet.
+      x-role: view
+      parameters:
+        - {name: timeout, in: query, schema: {type: string, default: 30s}, description: at most 10m}
+      responses:
+        "200": {description: The task, content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/tasks/{id}/cancel:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}}]
+    post:
+      tags: [tasks]
+      summary: Have a task undone
+      description: This needs the role that the task names, and does not wait. The answer is 409 if the task has committed or ended.
+      x-role: operate
+      responses:
+        "200": {description: The task, content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/events:
     get:
@@ -1074,7 +1119,7 @@ components:
       required: [error]
       properties:
         error: {type: string, description: a human-readable message}
-        code: {type: string, description: "for programs: no-such-vm, no-such-node, no-such-route and the like, out-of-scope, vm-exists, needs-confirmation, not-yet, filling-failed, or else the name of the status, such as conflict"}
+        code: {type: string, description: "for programs: no-such-vm, no-such-node, no-such-route and the like, out-of-scope, vm-exists, needs-confirmation, not-yet, filling-failed, task-conflict, deletion-protected, or else the name of the status, such as conflict"}
         role: {$ref: "#/components/schemas/Role"}
     Role: {type: string, enum: [view, operate, admin]}
     Grant:
@@ -1135,12 +1180,38 @@ components:
         vms: {$ref: "#/components/schemas/ScopeVMs"}
         images: {$ref: "#/components/schemas/ScopeImages"}
         token: {type: string, description: "the token itself, which is shown only once"}
+    Task:
+      type: object
+      required: [id, kind, text, host, role, began, state]
+      properties:
+        id: {type: string}
+        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, rewind, archive-verify or archive-fetch; more may be added"}
+        vm: {type: string}
+        of: {type: string, description: the VM that it is made from}
+        text: {type: string, description: "what was asked for, for people"}
+        host: {type: string, description: whose daemon does it}
+        by: {type: string, description: who asked; absent if the cluster began it by itself}
+        role: {type: string, enum: [operate, admin], description: that is needed to cancel it}
+        began: {type: string, format: date-time}
+        state: {type: string, enum: [running, undoing, done, failed, cancelled]}
+        phase: {type: string, description: "the present phase, or the last one"}
+        doing: {type: string, description: "the phase, for people"}
+        done_bytes: {type: integer, format: int64, description: of the phase}
+        total_bytes: {type: integer, format: int64}
+        seconds_left: {type: integer, description: "of the phase, estimated"}
+        committed: {type: boolean, description: it can no longer be cancelled}
+        cancelled_by: {type: string}
+        ended: {type: string, format: date-time}
+        error: {type: string}
+        warnings: {type: array, items: {type: string}}
+        result: {type: object, description: "the snapshot, the run of a disk-verify, or the time, checks, resumes and started of a rewind or an archive-verify"}
     Info:
       type: object
       required: [name, cluster, etcd_voters, etcd_voters_heard]
       properties:
         name: {type: string, description: the host's name; empty if the host is not in a cluster yet}
         cluster: {type: string}
+        tasks: {type: array, items: {$ref: "#/components/schemas/Task"}, description: those that have not ended}
         trouble: {type: string, description: why the daemon cannot read the cluster's state}
         etcd_voters: {type: integer, description: 0 for an external etcd}
         etcd_voters_heard: {type: integer}
@@ -1700,6 +1771,7 @@ components:
         disk_error: {type: string, enum: [report, stop], description: What happens if a disk fails or is full.}
         clone_rate: {type: integer, format: int64, description: Limit in bytes per second for copying the VM to a new backup.}
         backups: {type: integer, minimum: 1, maximum: 2, description: Number of backups of a VM with FT. The default is 1.}
+        deletion_protection: {type: boolean, description: "The VM and its detached disks are not deleted, and it is not rewound or restored in place. Changing this needs the role admin."}
         start_order: {type: integer, minimum: -1000, maximum: 1000, description: "After a shutdown of the cluster, VMs with lower numbers start first."}
         host: {type: string, description: the host on which the VM should preferably start}
         labels: {type: array, items: {type: string}}

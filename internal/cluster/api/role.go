@@ -146,7 +146,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, g Grant) {
 		Tell(w, Failf(http.StatusForbidden, "requests from pages of other sites are refused (%w)", err))
 		return
 	}
-	s.mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grantKey{}, g)))
+	s.mux.ServeHTTP(w, r.WithContext(WithGrant(r.Context(), g)))
 }
 
 // errToken is told of tokens that are of no use any more, and of wrong ones.
@@ -182,4 +182,9 @@ func (s *Server) granted(text string) (Grant, bool) {
 	}
 	return Grant{Role: t.Role, Name: t.Name, By: ByToken, Expires: t.Expires, NoConsole: t.NoConsole, Scope: t.Scope,
 		holds: func() bool { _, ok := s.check(text); return ok }}, true
+}
+
+// WithGrant returns a context in which somebody asks.
+func WithGrant(ctx context.Context, g Grant) context.Context {
+	return context.WithValue(ctx, grantKey{}, g)
 }

@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-const prefixes = 18
+const prefixes = 19
 
 // Load reads everything.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -27,7 +27,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 	defer cancel()
 	var gets []clientv3.Op
 	for _, p := range [prefixes]string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/",
-		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/"} {
+		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/"} {
 		gets = append(gets, clientv3.OpGet(root+p, clientv3.WithPrefix()))
 	}
 	resp, err := c.transact(ctx, nil, gets, nil)
@@ -81,6 +81,10 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 		return decodeInto(s.Archives, name, kv.Value)
 	case kind == "archive-checks":
 		return decodeInto(s.ArchiveChecks, name, kv.Value)
+	case kind == "tasks":
+		t, err := decodeTask(kv)
+		s.Tasks = append(s.Tasks, t)
+		return err
 	case kind == "power":
 		return json.Unmarshal(kv.Value, &s.Shutdown)
 	case kind == "storage":

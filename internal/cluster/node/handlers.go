@@ -34,7 +34,7 @@ func (n *Node) restoreSnapshot(r *http.Request) (any, error) {
 }
 
 func (n *Node) archiveJob(r *http.Request) (any, error) {
-	return n.rewinder.Job(r.PathValue("name"), r.PathValue("id"))
+	return n.rewinder.Job(r.Context(), r.PathValue("name"), r.PathValue("id"))
 }
 
 // command serves a route that has the primary do something.

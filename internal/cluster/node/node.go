@@ -72,6 +72,7 @@ import (
 	"tandem/internal/cluster/node/samples"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/status"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/node/vms"
 )
 
@@ -111,6 +112,8 @@ type Node struct {
 	notifier  *notifications.Notifier
 	power     *power.Manager
 	hub       *api.Hub
+	tasks     *tasks.Runner
+	mover     *planner.Mover
 
 	leaving atomic.Bool        // the host leaves its cluster when this run ends
 	restart context.CancelFunc // ends this run; set by Serve
@@ -127,6 +130,7 @@ func New(opt local.Options) (*Node, error) {
 	ps := peers.NewPeers(lh, rc)
 	n := &Node{local: lh, records: rc, peers: ps, hub: api.NewHub(samples.KeptMessages)}
 	n.hub.Filter = access.NarrowMessage
+	n.tasks = tasks.NewRunner(lh, rc, ps)
 	n.health = health.NewMonitor(lh, rc)
 	n.cache = bootfiles.NewCache(lh, rc, ps)
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
@@ -134,6 +138,7 @@ func New(opt local.Options) (*Node, error) {
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
 	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table)
 	n.planner = planner.NewPlanner(lh, rc)
+	n.mover = planner.NewMover(n.planner, n.tasks)
 	n.keys = member.NewKeys(lh, rc, ps)
 	n.admitter = member.NewAdmitter(lh, rc, ps, n.keys, n.servePeers)
 	n.rotation = member.NewRotation(lh, rc, ps, n.keys, n.table)
@@ -143,25 +148,28 @@ func New(opt local.Options) (*Node, error) {
 	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub)
 	n.relay = relay.NewRelay(lh, rc, ps, n.table, n.reporter)
 	n.catalog = snapshots.NewCatalog(lh, rc, ps, n.table, n.relay)
-	n.transfer = snapshots.NewTransfer(lh, rc, ps, n.cache, n.finder, n.catalog)
-	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog)
-	n.storage = disks.NewStorage(lh, rc, ps, n.table, n.transfer)
+	n.transfer = snapshots.NewTransfer(lh, rc, ps, n.cache, n.finder, n.catalog, n.tasks)
+	n.storage = disks.NewStorage(lh, rc, ps, n.table, n.transfer, n.tasks)
 	n.filler = disks.NewFiller(disks.Parts{Local: lh, Records: rc, Peers: ps, Finder: n.finder, Table: n.table, Relay: n.relay,
-		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage})
+		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage, Tasks: n.tasks})
+	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
 	n.drives = disks.NewDrives(rc, n.relay, n.filler)
-	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay)
+	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.tasks)
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
 	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
-	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler,
+	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
 		Filler: n.filler, Verifier: n.verifier, Creator: n.creator})
-	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog)
+	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog, n.tasks)
 	n.gate = access.NewGate(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
 	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay)
 	return n, nil
 }
+
+// TaskKinds lists the kinds of task that the parts have registered.
+func (n *Node) TaskKinds() []client.TaskKind { return n.tasks.Kinds() }
 
 // Run serves until ctx ends. VMs run on after it.
 func (n *Node) Run(ctx context.Context) error {
@@ -282,6 +290,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 	if n.records.Settings().Witness {
 		n.records.SetNewest(s)
 		n.reporter.Publish(s, now)
+		n.tasks.Keep(ctx, s, now)
 		return nil
 	}
 	n.executor.CollectResults(ctx, c)
@@ -309,6 +318,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 		n.storage.PruneDisks(ctx, c, s)
 	})
 	n.planner.EndMoves(ctx, c, s, d, o)
+	n.tasks.Keep(ctx, s, now)
 	n.scheduler.KeepSnapshots(ctx, c, s, now)
 	n.verifier.KeepVerifying(ctx, c, s, now)
 	n.shipper.Keep(ctx, s)

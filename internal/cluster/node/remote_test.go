@@ -112,7 +112,7 @@ func TestSchemas(t *testing.T) {
 	asked := []string{"CreateRequest", "InitRequest", "JoinRequest", "MoveRequest", "NodeChange", "TokenRequest", "VMChange", "RestoreRequest",
 		"CloneRequest", "RestoreSnapshotRequest", "ScheduleRequest", "TemplateRequest", "ArchiveRequest", "RewindRequest"}
 	for name, v := range map[string]any{
-		"Info": client.Info{}, "Node": client.NodeInfo{}, "VM": client.VMInfo{}, "Copy": client.CopyInfo{}, "Size": client.Size{}, "Spec": client.Spec{}, "Move": client.Move{}, "Event": client.Event{},
+		"Task": client.Task{}, "Info": client.Info{}, "Node": client.NodeInfo{}, "VM": client.VMInfo{}, "Copy": client.CopyInfo{}, "Size": client.Size{}, "Spec": client.Spec{}, "Move": client.Move{}, "Event": client.Event{},
 		"VMEvent": client.VMEvent{}, "Gone": client.Gone{}, "Tick": client.Tick{}, "Sample": client.Sample{}, "Token": client.Token{}, "MadeToken": client.MadeToken{}, "Grant": api.Grant{},
 		"CreateRequest": client.CreateRequest{}, "InitRequest": client.InitRequest{}, "JoinRequest": client.JoinRequest{}, "MoveRequest": client.MoveRequest{},
 		"NodeChange": client.NodeChange{}, "TokenRequest": client.TokenRequest{}, "VMChange": client.VMChange{}, "Backup": client.Backup{}, "RestoreRequest": client.RestoreRequest{},

@@ -94,10 +94,14 @@ func TestLimitedToken(t *testing.T) {
 }
 
 func (b *tenantBed) otherRoutesAreClosed() {
-	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /archives", "GET /archives/secret/vms"}
+	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /archives", "GET /archives/secret/vms"}
 	for _, r := range unstarted(b.t).routes() {
 		request := strings.NewReplacer("/v1", "", "{name}", "secret", "{disk}", b.disks["secret"]).Replace(r.Pattern)
-		if !slices.Contains(open, request) {
+		if strings.Contains(request, "/tasks/") {
+			theirs, err := b.Tasks(b.t.Context(), "secret")
+			b.must(err)
+			b.expect(strings.Replace(request, "{id}", theirs[0].ID, 1), "", http.StatusNotFound, "no-such-task")
+		} else if !slices.Contains(open, request) {
 			b.expect(request, "", http.StatusForbidden, "out-of-scope")
 		}
 	}
@@ -140,6 +144,7 @@ func (b *tenantBed) requestsStayInScope() {
 }
 
 func (b *tenantBed) listsAreNarrowed() {
+	b.expect("GET /tasks", "", http.StatusOK, "create plant-1")
 	_, err := b.AddArchive(b.t.Context(), client.ArchiveRequest{Name: "offsite", Address: filepath.Join(b.t.TempDir(), "secret")})
 	b.must(err)
 	b.expect("GET /archives", "", http.StatusOK, `[{"name":"offsite","key_confirmed":false}]`)

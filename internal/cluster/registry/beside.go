@@ -15,10 +15,11 @@ import (
 
 // Filling is how the disks of a VM get what they shall hold.
 type Filling struct {
-	Made  time.Time `json:"made"` // VM.Made
-	From  string    `json:"from"` // for people
-	Node  string    `json:"node"` // whose daemon does it
-	Boot  string    `json:"boot"` // Alive.Boot of that: another one knows nothing of it
+	Made  time.Time `json:"made"`           // VM.Made
+	From  string    `json:"from"`           // for people
+	Node  string    `json:"node"`           // whose daemon does it
+	Boot  string    `json:"boot"`           // Alive.Boot of that: another one knows nothing of it
+	Task  string    `json:"task,omitempty"` // of which this is a view; it outlives the daemon
 	Start bool      `json:"start,omitempty"`
 	Size  uint64    `json:"size"` // bytes
 	Done  uint64    `json:"done"`
@@ -87,9 +88,12 @@ func (s *Snapshot) lastFilling(v client.VM) *Filling {
 	if !is || !f.Made.Equal(v.Made) {
 		return nil
 	}
+	if _, runs := s.Task(f.Task); runs {
+		return &f
+	}
 	node, member := s.Node(f.Node)
 	a, heard := s.Alive[f.Node]
-	if f.Over == "" && !f.Whole && (!member || node.Dead != "" || heard && a.Boot != f.Boot) {
+	if f.Over == "" && !f.Whole && (f.Task != "" || !member || node.Dead != "" || heard && a.Boot != f.Boot) {
 		f.Over = "the daemon on " + f.Node + " stopped before it had finished"
 	}
 	return &f

@@ -30,6 +30,7 @@ type Alive struct {
 	ScalesTSC bool   `json:"scales_tsc,omitempty"`
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its daemon supports VMs with more than one backup
+	Tasks          bool `json:"tasks,omitempty"`           // its daemon runs tasks, and honours deletion protection
 
 	CanArchive bool                `json:"can_archive,omitempty"`
 	Archived   map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries

@@ -10,6 +10,7 @@
 //	Filling, Schedule, …    what is noted of a VM beside that (beside.go)
 //	Storage, Discard        which replicated disks a host has, and which are to go (storage.go)
 //	Claim, State, Copy      who has it, what was done, what is seen of its processes (vm.go)
+//	Task                    long work, and how far it has come (task.go)
 //	Backup                  an order to run a backup, and how long it stands (backups.go)
 //	Event, APIToken, Trust  what happened; who may ask; who is believed
 package registry
@@ -45,6 +46,7 @@ type Snapshot struct {
 	Storage  map[string]Storage // by node
 	Discards map[string]Discard // by the address of a disk
 	Archives map[string]Archive // by name
+	Tasks    []Task             // that have not ended
 	Shutdown *Shutdown          // of all guests, for a power cut
 	Mods     map[string]int64   // by key: the revision in which each record was written, so that none is changed unseen
 }

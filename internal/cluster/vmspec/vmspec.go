@@ -210,6 +210,8 @@ var Settings = []Setting{
 		Help: "whether the copies run in different failure domains: prefer or require"},
 	{Flag: "start-order", JSON: "start_order", In: Create | Set, Topic: Placement, Reach: Harmless, Default: "0", Check: checkStartOrder,
 		Help: "position in tandem cluster shutdown and the start after it: VMs with lower numbers start first and are shut down last"},
+	{Flag: "deletion-protection", JSON: "deletion_protection", In: Create | Set, Topic: Placement, Reach: Harmless,
+		Help: "refuse to delete the VM or its detached disks, and to rewind it or restore a snapshot in place"},
 	{Flag: "service-port", JSON: "service_port", In: Create | Set, Topic: Placement, Reach: Harmless,
 		Help: "TCP port of the guest's service, which the hosts check; the VM moves if it answers only on its own host; 0 for none"},
 

@@ -124,6 +124,9 @@ func (k *Keeper) writeMachine(f *os.File) error {
 		if b == nil {
 			return errors.Join(zip.Close(), f.Sync())
 		}
+		if err := checkWrite(f, uint64(len(b))); err != nil {
+			return err
+		}
 		if _, err := zip.Write(b); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ var ErrOff = errors.New("it was taken while the VM was off, so it has disks but 
 
 // KeepDisks makes a snapshot of a VM that is off, in its folder: the machine's file has nothing in it. Open opens
 // what a disk holds; last is asked whether all is as it was, before the snapshot counts.
-func KeepDisks(dir string, number uint64, slots []event.DeviceID, open func(event.DeviceID) (Source, error), last func() error) (err error) {
+func KeepDisks(ctx context.Context, dir string, number uint64, slots []event.DeviceID, open func(event.DeviceID) (Source, error), last func() error) (err error) {
 	k := &Keeper{dir: dir, name: Name(number)}
 	machine := filepath.Join(dir, k.name+machineSuffix)
 	progress := newMeter(dir, k.name)
@@ -35,7 +35,7 @@ func KeepDisks(dir string, number uint64, slots []event.DeviceID, open func(even
 		}
 		path := diskPath(filepath.Join(dir, k.name), slot)
 		k.files = append(k.files, path)
-		err = k.make(path, func(f *os.File) error { return copyDisk(context.Background(), f, from, progress) })
+		err = k.make(path, func(f *os.File) error { return copyDisk(ctx, f, from, progress) })
 		from.Close()
 		if err != nil {
 			return err

@@ -3,7 +3,9 @@
 package snapshot
 
 import (
+	"errors"
 	"fmt"
+	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,4 +42,13 @@ func CheckRoom(path string, need uint64, r Reserve) error {
 func SameFileSystem(a, b string) bool {
 	var x, y unix.Stat_t
 	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
+}
+
+// checkWrite fails if a file of a snapshot has no room to grow, or if Delete has removed it.
+func checkWrite(f *os.File, bytes uint64) error {
+	err := CheckRoom(f.Name(), bytes, SmallReserve)
+	if errors.Is(err, unix.ENOENT) {
+		return errCancelled
+	}
+	return err
 }

@@ -100,7 +100,7 @@ func Names(dir string) (names []string) {
 // ErrMissing is wrapped by the error about a snapshot that is not in its directory.
 var ErrMissing = errors.New("there is no snapshot")
 
-// Delete removes the snapshot with a name.
+// Delete removes the snapshot with a name. One that is still being taken then fails.
 func Delete(dir, name string) error {
 	if !IsName(name) {
 		return fmt.Errorf("%q is not a valid snapshot name", name)
@@ -109,8 +109,11 @@ func Delete(dir, name string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w %s in %s", ErrMissing, name, dir) // an interrupted Delete may have left disks
 	}
-	disks, _ := filepath.Glob(filepath.Join(dir, name+diskSuffix+"*"))
-	for _, path := range disks {
+	rest, _ := filepath.Glob(filepath.Join(dir, name+".*"))
+	for _, path := range rest {
+		if !strings.HasPrefix(filepath.Base(path), name+diskSuffix) && !strings.HasSuffix(path, partSuffix) {
+			continue
+		}
 		err = errors.Join(err, os.Remove(path))
 	}
 	return err

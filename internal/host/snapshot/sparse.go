@@ -149,7 +149,7 @@ func copyDisk(ctx context.Context, to *os.File, from Source, progress *meter) er
 	progress.add(client.Progress{Total: data.bytes()})
 	b := make([]byte, copyBlock)
 	for off, length := range data.blocks() {
-		if err := errors.Join(ctx.Err(), CheckRoom(to.Name(), length, SmallReserve)); err != nil {
+		if err := errors.Join(ctx.Err(), checkWrite(to, length)); err != nil {
 			return err
 		}
 		if err := from.ReadAt(b[:length], off); err != nil {

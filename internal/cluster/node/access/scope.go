@@ -20,7 +20,7 @@ var (
 	// FilteredByRoute is for a route that leaves other VMs out by itself.
 	FilteredByRoute = &api.ScopeRule{}
 
-	OwnInfo     = &api.ScopeRule{Narrow: func(_ client.Scope, v any) any { return narrowInfo(v.(client.Info)) }}
+	OwnInfo     = &api.ScopeRule{Narrow: func(s client.Scope, v any) any { return narrowInfo(s, v.(client.Info)) }}
 	OwnNodes    = &api.ScopeRule{Narrow: narrowNodes}
 	OwnVMs      = listOf(func(s client.Scope, v client.VMInfo) bool { return s.HasVM(v.Name) })
 	OwnDisks    = listOf(func(s client.Scope, f client.ReplicatedFile) bool { return s.HasVM(f.VM) })
@@ -103,8 +103,9 @@ func listOf[T any](visible func(client.Scope, T) bool) *api.ScopeRule {
 	}}
 }
 
-// narrowInfo leaves out the cluster's health, which lists the stores and switches of all VMs. Each VM has its own.
-func narrowInfo(i client.Info) client.Info {
+// narrowInfo leaves out the tasks of other VMs, and the cluster's health, which lists the stores and switches of all VMs. Each VM has its own.
+func narrowInfo(s client.Scope, i client.Info) client.Info {
+	i.Tasks = slices.DeleteFunc(slices.Clone(i.Tasks), func(t client.Task) bool { return !t.Within(s) })
 	i.Health = nil
 	return i
 }
@@ -137,7 +138,7 @@ func narrowArchives(s client.Scope, v any) any {
 func NarrowMessage(s client.Scope, kind string, data []byte) []byte {
 	switch kind {
 	case "info":
-		return recode(data, func(i client.Info) (any, bool) { return narrowInfo(i), true })
+		return recode(data, func(i client.Info) (any, bool) { return narrowInfo(s, i), true })
 	case "node":
 		return recode(data, func(n client.NodeInfo) (any, bool) { return narrowNode(n), true })
 	case "vm":

@@ -3,18 +3,21 @@
 package archives
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
 )
@@ -30,12 +33,9 @@ func (rw *Rewinder) ServeFile(w http.ResponseWriter, r *http.Request) {
 		api.Tell(w, api.Refuse("give the path of a file in the guest, and if you want the number of its disk"))
 		return
 	}
-	rw.serve(w, r, func(ctx context.Context, j *rewind.Job, _ time.Time) error {
+	rw.serve(w, r, "a file", func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
 		result, err := j.File(ctx, query.Get("path"), disk)
-		if result.Directory {
-			w.Header().Set(client.DirectoryHeader, "yes")
-		}
-		return err
+		return result.Directory, err
 	})
 }
 
@@ -45,9 +45,9 @@ func (rw *Rewinder) ServeRecording(w http.ResponseWriter, r *http.Request) {
 		api.Tell(w, api.Refuse("a recording needs the times of its beginning and of its end"))
 		return
 	}
-	rw.serve(w, r, func(ctx context.Context, j *rewind.Job, until time.Time) error {
+	rw.serve(w, r, "a recording", func(ctx context.Context, j *rewind.Job, until time.Time) (bool, error) {
 		_, err := j.Recording(ctx, archive.MillisOf(until))
-		return err
+		return false, err
 	})
 }
 
@@ -65,45 +65,85 @@ func timesOf(query url.Values) (from, until time.Time, err error) {
 	return from, until, err
 }
 
+// extractor makes the output of a replay, and reports whether that lists a directory.
+type extractor func(ctx context.Context, j *rewind.Job, until time.Time) (directory bool, err error)
+
 // serve answers with the output of a replay.
-func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, do func(ctx context.Context, j *rewind.Job, until time.Time) error) {
-	output, err := rw.extract(r.Context(), r.PathValue("name"), r.URL.Query(), do)
+func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what string, do extractor) {
+	x := &extracting{reading: reading{rw: rw, Of: r.PathValue("name")}, request: r.Context(), do: do}
+	output, err := x.run(what, r.URL.Query())
 	if err != nil {
-		api.Tell(w, explain(err))
+		api.Tell(w, err)
 		return
 	}
-	defer output.Close()
+	if output.directory {
+		w.Header().Set(client.DirectoryHeader, "yes")
+	}
 	if info, err := output.Stat(); err == nil {
 		w.Header().Set("Content-Length", fmt.Sprint(info.Size()))
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", "attachment")
-	_, _ = io.Copy(w, output) // the client notices an answer that is too short
+	_, _ = io.Copy(w, output.File) // the client notices an answer that is too short
 }
 
-func (rw *Rewinder) extract(ctx context.Context, vm string, query url.Values, do func(context.Context, *rewind.Job, time.Time) error) (output *os.File, err error) {
-	from, until, err := timesOf(query)
-	in, invalid := momentOf(query)
-	if err = cmp.Or(err, invalid); err != nil {
+// extracting is the work of a task whose output is the answer to a request. It ends with that request.
+type extracting struct {
+	reading
+	request context.Context // nil after a restart of the daemon
+	do      extractor
+	made    atomic.Pointer[extract]
+}
+
+// extract is that output, or why there is none.
+type extract struct {
+	*os.File
+	directory bool
+	err       error
+}
+
+func (w *extracting) run(what string, query url.Values) (_ *extract, err error) {
+	if w.At, err = momentOf(query); err != nil {
 		return nil, err
 	}
-	_, s, err := rw.Records.Load(ctx)
+	if w.At.Time, w.Until, err = timesOf(query); err == nil {
+		err = w.find(w.request)
+	}
 	if err != nil {
 		return nil, err
 	}
-	src, err := sourceOf(ctx, s, vm, in)
-	if err != nil {
-		return nil, err
+	err = w.rw.Tasks.Do(w.request, tasks.Request{Kind: client.TaskArchiveFetch, VM: w.Of, Text: fmt.Sprintf("fetch %s of %s from %s", what, w.Of, text(w.moment.Time)),
+		Work: w, Accept: func(ctx context.Context, r *tasks.Run) error { return w.claim(ctx, r, registry.Need{}) }})
+	if x := w.made.Load(); x != nil {
+		return x, x.err
 	}
-	m, err := src.find(ctx, from, until)
-	if err != nil {
-		return nil, err
+	return nil, err
+}
+
+func (w *extracting) Phases() []tasks.Phase { return []tasks.Phase{readPhase(w.extract)} }
+
+const errUnwanted = tasks.Cancelled("the request for it has ended")
+
+func (w *extracting) extract(ctx context.Context, r *tasks.Run) error {
+	if w.request == nil {
+		return errUnwanted
 	}
-	err = rw.replay(ctx, &job{}, src, m, func(j *rewind.Job) (err error) {
-		if err = do(ctx, j, until); err == nil {
-			output, err = os.Open(j.OutputFile())
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.request, cancel)()
+	x := &extract{}
+	x.err = explain(w.replay(ctx, r, *w.moment, func(j *rewind.Job) (err error) {
+		if x.directory, err = w.do(ctx, j, w.Until); err == nil {
+			x.File, err = os.Open(j.OutputFile())
 		}
 		return err
-	})
-	return output, err
+	}))
+	context.AfterFunc(w.request, func() { _ = x.Close() })
+	if ctx.Err() != nil {
+		return errUnwanted
+	}
+	if w.made.Store(x); errors.As(x.err, new(rewind.GuestError)) { // those who may only view tasks learn nothing of the guest
+		return errors.New("it could not be read from the guest")
+	}
+	return x.err
 }

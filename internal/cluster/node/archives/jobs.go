@@ -3,153 +3,166 @@
 package archives
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"fmt"
+	"encoding/json"
 	"net/http"
-	"os"
 	"os/exec"
-	"slices"
-	"sync"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/node/vms"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
 )
 
-const (
-	// maxReplays is how many replays a host runs at a time.
-	maxReplays = 2
-	// maxJobs is how many jobs it remembers, and how many may wait.
-	maxJobs = 64
-)
+// maxReplays is how many replays a host runs at a time.
+const maxReplays = 2
 
 // Parts are the parts of the daemon that a Rewinder uses.
 type Parts struct {
 	Local     *local.Host
 	Records   *records.Records
-	Table     *processes.Table
+	Tasks     *tasks.Runner
+	Table     Replayer
 	Snapshots *snapshots.Catalog
-	Transfer  *snapshots.Transfer
 	Scheduler *snapshots.Scheduler
 	Filler    *disks.Filler
 	Verifier  *disks.Verifier
 	Creator   *vms.Creator
 }
 
+// Replayer runs the process of a rewind.Job, whose guest has some bytes of memory.
+type Replayer interface {
+	RunReplay(ctx context.Context, cmd *exec.Cmd, task string, memory int64) error
+}
+
 // Rewinder makes VMs, files and recordings from archives, and rehearses that.
 type Rewinder struct {
 	Parts
 	replays chan struct{} // has a value for each that runs
-
-	mu   sync.Mutex
-	jobs []*job // the oldest first
 }
 
 // NewRewinder connects a Rewinder to the parts that it uses.
 func NewRewinder(p Parts) *Rewinder {
-	return &Rewinder{Parts: p, replays: make(chan struct{}, maxReplays)}
+	rw := &Rewinder{Parts: p, replays: make(chan struct{}, maxReplays)}
+	base := reading{rw: rw}
+	p.Tasks.Register(client.TaskRewind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &rewinding{reading: base, Fill: p.Filler.NewFill()} }})
+	p.Tasks.Register(client.TaskArchiveVerify, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &verifying{reading: base} }})
+	p.Tasks.Register(client.TaskArchiveFetch, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &extracting{reading: base} }})
+	return rw
 }
 
-// job is work that outlasts its request.
-type job struct {
-	of string // the VM whose history it reads
+// The phases of a task that are also those of a client.ArchiveJob.
+const (
+	phaseWait   = "wait"
+	phaseRead   = "read"
+	phaseReplay = "replay"
+)
 
-	mu    sync.Mutex
-	state client.ArchiveJob
-}
-
-func (j *job) change(f func(*client.ArchiveJob)) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	f(&j.state)
-}
-
-func (j *job) now() (state client.ArchiveJob) {
-	j.change(func(s *client.ArchiveJob) { state = *s })
-	return state
-}
-
-func (j *job) ended() bool {
-	return slices.Contains([]client.JobPhase{client.JobDone, client.JobFailed}, j.now().Phase)
-}
-
-func (j *job) warn(format string, args ...any) {
-	j.change(func(s *client.ArchiveJob) { s.Warnings = append(s.Warnings, fmt.Sprintf(format, args...)) })
-}
-
-// start begins a job that makes or verifies a VM.
-func (rw *Rewinder) start(ctx context.Context, j *job, work func(context.Context) error) (client.ArchiveJob, error) {
-	j.state.ID, j.state.Phase = rand.Text(), client.JobWaiting
-	rw.mu.Lock()
-	defer rw.mu.Unlock()
-	if slices.ContainsFunc(rw.jobs, func(other *job) bool { return !other.ended() && other.now().VM == j.state.VM }) {
-		return client.ArchiveJob{}, api.Failf(http.StatusConflict, "%s is being rewound or verified on this host: wait until that has ended", j.state.VM)
+// Job returns a rewind or a verification of the history of a VM.
+func (rw *Rewinder) Job(ctx context.Context, vm, id string) (client.ArchiveJob, error) {
+	t, err := rw.Tasks.Get(ctx, id)
+	if client.Missing(err) || err == nil && (cmp.Or(t.Of, t.VM) != vm || t.Kind != client.TaskRewind && t.Kind != client.TaskArchiveVerify) {
+		return client.ArchiveJob{}, api.Failf(http.StatusNotFound, "there is no such job: tandem task list %.80s shows the tasks", vm)
 	}
-	if len(rw.jobs) >= maxJobs {
-		oldest := slices.IndexFunc(rw.jobs, (*job).ended)
-		if oldest < 0 {
-			return client.ArchiveJob{}, api.Failf(http.StatusTooManyRequests, "%d rewinds and verifications are waiting on this host: try again later", maxJobs)
-		}
-		rw.jobs = slices.Delete(rw.jobs, oldest, oldest+1)
+	return jobOf(t), err
+}
+
+// jobOf shows a task as the routes of archives do.
+func jobOf(t client.Task) (j client.ArchiveJob) {
+	_ = json.Unmarshal(t.Result, &j) // it may have none yet
+	j.ID, j.VM, j.Progress, j.Warnings = t.ID, t.VM, t.Progress, t.Warnings
+	j.Phase = cmp.Or(map[string]client.JobPhase{"": client.JobWaiting, phaseWait: client.JobWaiting, phaseRead: client.JobReading, phaseReplay: client.JobReplaying}[t.Phase], client.JobFilling)
+	if t.State == client.TaskDone {
+		j.Phase = client.JobDone
+	} else if t.Over() {
+		j.Phase, j.Error = client.JobFailed, t.Error
 	}
-	err := rw.Local.Later(ctx, func(ctx context.Context) {
-		err := explain(work(ctx))
-		j.change(func(s *client.ArchiveJob) {
-			if s.Phase = client.JobDone; err != nil {
-				s.Phase, s.Error = client.JobFailed, err.Error()
-			}
-		})
-	})
+	return j
+}
+
+// reading is the part of a task's work that replays a moment.
+type reading struct {
+	rw     *Rewinder
+	source source          // once it has been opened
+	moment *archive.Moment // once it has been found
+
+	Of    string        `json:"of"` // the VM whose history it reads
+	At    client.Moment `json:"at"`
+	Until time.Time     `json:"until,omitzero"` // of a recording
+}
+
+func readPhase(do func(context.Context, *tasks.Run) error) tasks.Phase {
+	return tasks.Phase{Name: phaseRead, Doing: "reading the base", Do: do}
+}
+
+// open opens the history, unless this daemon has done so.
+func (w *reading) open(ctx context.Context) error {
+	if w.source.History != nil {
+		return nil
+	}
+	_, s, err := w.rw.Records.Load(ctx)
 	if err == nil {
-		rw.jobs = append(rw.jobs, j)
+		w.source, err = sourceOf(ctx, s, w.Of, w.At)
 	}
-	return j.now(), err
+	return err
 }
 
-// Job returns how far a job for the history of a VM is.
-func (rw *Rewinder) Job(vm, id string) (client.ArchiveJob, error) {
-	rw.mu.Lock()
-	defer rw.mu.Unlock()
-	for _, j := range rw.jobs {
-		if state := j.now(); j.of == vm && state.ID == id {
-			return state, nil
-		}
+// find finds the moment likewise.
+func (w *reading) find(ctx context.Context) error {
+	if err := w.open(ctx); err != nil || w.moment != nil {
+		return err
 	}
-	return client.ArchiveJob{}, api.Failf(http.StatusNotFound, "this host knows no such job, perhaps because its daemon was restarted: see tandem events %s, and try again", vm)
+	m, err := w.source.find(ctx, w.At.Time, w.Until)
+	if err == nil {
+		w.moment = &m
+	}
+	return err
 }
 
-// replay waits for its turn, and then calls use with a rewind.Job in a temporary directory.
-func (rw *Rewinder) replay(ctx context.Context, j *job, src source, m archive.Moment, use func(*rewind.Job) error) error {
-	if rw.Local.Witness {
-		return api.Refuse("%s is a witness, which runs no guests: ask a server", rw.Records.Self())
+// logSpace is claimed for what the guest writes during a replay, which only the replay finds out.
+const logSpace = 16 << 20
+
+// claim claims what any replay needs on this host, and some more space.
+func (w *reading) claim(ctx context.Context, r *tasks.Run, n registry.Need) error {
+	if n.Host = w.rw.Records.Self(); w.rw.Local.Witness {
+		return api.Refuse("%s is a witness, which runs no guests: ask a server", n.Host)
+	}
+	n.Snapshots, n.Memory = n.Snapshots+logSpace, w.moment.Base.Images[archive.MemoryImage].Size
+	return r.Claim(ctx, n)
+}
+
+// replay waits for its turn, and then calls use with a rewind.Job in the task's directory.
+func (w *reading) replay(ctx context.Context, r *tasks.Run, m archive.Moment, use func(*rewind.Job) error) error {
+	if len(w.rw.replays) == maxReplays {
+		r.Show(ctx, phaseWait, "waiting for other replays")
 	}
 	select {
-	case rw.replays <- struct{}{}:
-		defer func() { <-rw.replays }()
+	case w.rw.replays <- struct{}{}:
+		defer func() { <-w.rw.replays }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	dir, err := rw.Transfer.Stage()
+	r.Show(ctx, phaseRead, "reading the base")
+	dir, err := r.EmptyDir(local.SnapshotsDir)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	j.change(func(s *client.ArchiveJob) { s.Phase = client.JobReading })
-	memory := int64(m.Base.Images[archive.MemoryImage].Size)
-	return use(&rewind.Job{History: src.History, Moment: m, Dir: dir,
-		Progress: func(done, total uint64) {
-			j.change(func(s *client.ArchiveJob) { s.Progress = client.Progress{Done: done, Total: total} })
-		},
+	return use(&rewind.Job{History: w.source.History, Moment: m, Dir: dir,
+		Progress: func(done, total uint64) { r.Progress(client.Progress{Done: done, Total: total}) },
 		Run: func(ctx context.Context, cmd *exec.Cmd, task string) error {
-			j.change(func(s *client.ArchiveJob) { s.Phase, s.Progress = client.JobReplaying, client.Progress{} })
-			return rw.Table.RunReplay(ctx, cmd, task, memory)
+			r.Show(ctx, phaseReplay, "replaying the log")
+			return w.rw.Table.RunReplay(ctx, cmd, task, int64(m.Base.Images[archive.MemoryImage].Size))
 		}})
 }
+
+// Undo has nothing to do for a task that only reads.
+func (w *reading) Undo(context.Context, *tasks.Run) error { return nil }

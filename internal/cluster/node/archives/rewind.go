@@ -7,67 +7,70 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/node/vms"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
 
-// A rewind makes a snapshot of the moment. That is then restored or imported like any other, and deleted.
-
-// rewinding is one rewind.
+// rewinding is the work of a rewind. It makes a snapshot of the moment, which is then restored or imported like any other, and deleted.
 type rewinding struct {
-	*Rewinder
-	*job
-	request    client.RewindRequest
-	source     source
-	moment     archive.Moment
-	definition definition
-	rebuild    vms.Rebuild
-	began      time.Time
+	reading
+
+	Request    client.RewindRequest `json:"request"`
+	Definition definition           `json:"definition"`
+	Header     snapshot.Header      `json:"header"`
+	Result     client.ArchiveJob    `json:"result"`
+	Fill       *disks.Fill          `json:"fill"`
 }
 
 // Rewind begins to make a VM as it was at a moment.
 func (rw *Rewinder) Rewind(ctx context.Context, vm string, q client.RewindRequest) (client.ArchiveJob, error) {
 	c, s, err := rw.Records.Load(ctx)
+	w := &rewinding{reading: reading{rw: rw, Of: vm, At: q.Moment}, Request: q, Fill: rw.Filler.NewFill()}
 	if err == nil {
 		err = checkRewind(s, vm, q)
+	}
+	if err == nil {
+		err = w.plan(ctx, s)
 	}
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
-	r := &rewinding{Rewinder: rw, job: &job{of: vm}, request: q, began: time.Now()}
-	if r.source, err = sourceOf(ctx, s, vm, q.Moment); err != nil {
-		return client.ArchiveJob{}, err
+	made, when := w.Result.VM, text(w.moment.Time)
+	v, _ := s.VM(made)
+	what := fmt.Sprintf("rewind %s to %s", vm, when)
+	if q.As != "" {
+		what += " as " + q.As
 	}
-	if r.moment, err = r.source.find(ctx, q.Time, time.Time{}); err != nil {
-		return client.ArchiveJob{}, err
-	}
-	r.state = client.ArchiveJob{VM: cmp.Or(q.As, vm), Time: archive.TimeOf(r.moment.Time)}
-	if err := r.plan(ctx); err != nil {
-		return client.ArchiveJob{}, err
-	}
-	r.state.Warnings = r.source.warnings(r.moment)
-	begun, err := rw.start(ctx, r.job, r.run)
+	t, err := rw.Tasks.Begin(ctx, tasks.Request{Kind: client.TaskRewind, VM: made, Of: vm, Made: v.Made, Text: what, Locks: registry.Locks{Changes: made}, Work: w, Accept: w.accept})
 	if err == nil {
-		rw.Records.RecordRequest(ctx, c, vm, 0, "rewind to %s as %s", text(r.moment.Time), begun.VM)
+		rw.Records.RecordRequest(ctx, c, vm, 0, "rewind to %s as %s", when, made)
 	}
-	return begun, err
+	return jobOf(t), err
 }
 
 func checkRewind(s *registry.Snapshot, vm string, q client.RewindRequest) error {
-	switch _, exists := s.VM(vm); {
+	v, exists := s.VM(vm)
+	switch {
 	case q.As != "" && q.OtherDisks != "":
 		return api.Refuse("--other-disks is only for rewinding the VM itself: leave it out, or --as")
 	case q.As != "":
@@ -76,164 +79,229 @@ func checkRewind(s *registry.Snapshot, vm string, q client.RewindRequest) error 
 		return api.Failf(http.StatusNotFound, "there is no VM %.80s: to bring back one that was deleted, add --as %.80s", vm, vm)
 	case len(q.Disks) > 0 || len(q.Networks) > 0 || q.FT != nil:
 		return api.Refuse("--disk, --network and --ft are for a new VM: add --as NAME, or leave them out")
-	case !q.Yes:
+	case !q.Yes && !v.Spec.DeletionProtection:
 		return api.Failf(http.StatusConflict, "this would stop %s and take back everything that it has done since then: add --yes, or use --as NAME for a second VM", vm)
 	}
-	return nil
+	return cmp.Or(disks.CheckOtherDisks(q.OtherDisks), disks.CheckRestorable(s, v))
 }
 
 // plan describes the snapshot and the new VM, and refuses early what can't be done.
-func (r *rewinding) plan(ctx context.Context) error {
-	q, vm, d := r.request, r.source.vm, &r.definition
-	if err := json.Unmarshal(r.moment.Base.Definition, d); err != nil {
+func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
+	if err := w.find(ctx); err != nil {
+		return err
+	}
+	w.At.Archive, w.At.Branch, w.At.Time = w.source.archive, w.moment.Base.Run.Text(), archive.TimeOf(w.moment.Time) // a later daemon finds the same
+	q, vm, d := &w.Request, w.Of, &w.Definition
+	if err := json.Unmarshal(w.moment.Base.Definition, d); err != nil {
 		return api.Failf(http.StatusBadGateway, "the archive has an invalid definition of %s: choose another moment", vm)
 	}
-	d.Spec.Archive = r.source.archive
-	r.rebuild = vms.Rebuild{Request: client.ImportRequest{Name: cmp.Or(q.As, vm), Disks: q.Disks, Networks: q.Networks, FT: q.FT, Start: q.Start}, Create: q.As != ""}
+	d.Spec.Archive = w.source.archive
 	if q.As != "" && q.As != vm {
 		if cards := len(vmspec.Cards(d.Spec)); !q.Boot && len(q.Networks) > cards {
 			return api.Refuse("%s had %d network cards, and its memory knows no others: give fewer --network, or add --boot", vm, cards)
 		}
-		r.rebuild.Request.Networks = specs.SecondCards(client.VM{Name: vm, Spec: d.Spec}, q.Networks, !q.Boot)
+		q.Networks = specs.SecondCards(client.VM{Name: vm, Spec: d.Spec}, q.Networks, !q.Boot)
 		d.FT, d.Snapshots, d.Verifying, d.Spec.Archive = false, nil, nil, ""
 	}
 	sizes := map[int]uint64{}
 	for slot := range d.Spec.Disks {
-		if size := r.moment.Base.DiskSize(slot); size > 0 {
+		if size := w.moment.Base.DiskSize(slot); size > 0 {
 			sizes[slot] = size
 		}
 	}
-	if err := r.describe(snapshot.HeaderOf(sizes)); err != nil {
+	w.Header, w.Result = snapshot.HeaderOf(sizes), client.ArchiveJob{VM: cmp.Or(q.As, vm), Time: archive.TimeOf(w.moment.Time)}
+	w.Fill.Job.Empty = q.As != ""
+	return w.rw.Creator.CheckRebuild(ctx, s, w.rebuild())
+}
+
+func (w *rewinding) rebuild() vms.Rebuild {
+	q, h := w.Request, w.Header
+	h.VM = w.Of
+	h.Definition, _ = json.Marshal(w.Definition.Definition) // it was decoded from JSON
+	return vms.Rebuild{Header: h, Create: q.As != "", Request: client.ImportRequest{Name: w.Result.VM, Disks: q.Disks, Networks: q.Networks, FT: q.FT, Start: q.Start}}
+}
+
+func (w *rewinding) accept(ctx context.Context, r *tasks.Run) error {
+	r.SetResult(w.Result)
+	r.Warnings(w.source.warnings(*w.moment))
+	need, err := w.space(ctx)
+	if err != nil {
+		return explain(err)
+	}
+	return w.claim(ctx, r, need)
+}
+
+// space is what the snapshot takes, and the replicated disks that are filled from it.
+func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
+	data, reader := map[string]uint64{}, w.source.NewReader()
+	for name, img := range w.moment.Base.Images {
+		data[name], err = reader.Data(ctx, img)
+		if errors.As(err, new(*archive.PackError)) {
+			return n, nil // the replay fails on that too, and names the latest good moment
+		}
+		if err != nil {
+			return n, err
+		}
+		n.Snapshots += data[name]
+	}
+	for i, slot := range slices.Sorted(maps.Keys(w.Header.Disks())) {
+		if q := w.Request; q.As == "" && vmspec.IsReplicated(w.Definition.Spec.Disks[slot]) || q.As != "" && (i >= len(q.Disks) || vmspec.IsReplicated(q.Disks[i])) {
+			n.Disks += data[archive.DiskImage(event.DeviceID(slot))]
+		}
+	}
+	return n, nil
+}
+
+func (w *rewinding) Phases() []tasks.Phase {
+	return slices.Concat([]tasks.Phase{readPhase(w.makeSnapshot), {Name: "prepare", Doing: "preparing the disks", Do: w.prepare}},
+		w.Fill.Phases(), []tasks.Phase{{Name: "start", Doing: "starting the VM", Do: w.start}})
+}
+
+// makeSnapshot records the snapshot's name before it stores it, so that a later daemon finds it.
+func (w *rewinding) makeSnapshot(ctx context.Context, r *tasks.Run) error {
+	vm := w.Result.VM
+	if slices.Contains(snapshot.Names(w.rw.Local.SnapshotsOf(vm)), w.Header.Snapshot) {
+		return nil
+	}
+	if err := w.find(ctx); err != nil {
 		return err
 	}
-	return r.Creator.CheckRebuild(ctx, r.rebuild)
-}
-
-func (r *rewinding) describe(h snapshot.Header) (err error) {
-	h.VM, h.Snapshot = r.source.vm, snapshot.Name(uint64(r.moment.Time))
-	h.Definition, err = json.Marshal(r.definition.Definition)
-	r.rebuild.Header = h
-	return err
-}
-
-func (r *rewinding) run(ctx context.Context) error {
-	defer r.Snapshots.Withhold(r.rebuild.Request.Name)()
-	var done client.Imported
-	err := r.replay(ctx, r.job, r.source, r.moment, func(j *rewind.Job) error {
+	return w.replay(ctx, r, *w.moment, func(j *rewind.Job) error {
 		h, result, err := j.Snapshot(ctx)
-		if err = cmp.Or(err, r.describe(h)); err != nil {
+		if err != nil {
+			return explain(err)
+		}
+		if w.Request.As == w.Of && (!result.Off || !w.Request.Time.IsZero()) {
+			w.checkOriginal(ctx, r)
+		}
+		w.Result.Checks, w.Result.Resumes, w.Result.Started = result.Checks, !w.Request.Boot && !result.Off, w.Request.Start
+		r.SetResult(w.Result)
+		err = local.RetryWhile(ctx, records.Silent, func() (err error) {
+			h.Snapshot, err = w.rw.Creator.FreeSnapshotName(ctx, vm, snapshot.Name(uint64(w.moment.Time)))
+			return err
+		})
+		w.Header = h
+		if err = cmp.Or(err, r.Save(ctx)); err != nil {
 			return err
 		}
-		r.rebuild.Dir, r.rebuild.Resume = j.Dir, !r.request.Boot && !result.Off
-		if r.request.As == r.source.vm && (!result.Off || !r.request.Time.IsZero()) {
-			r.checkOriginal(ctx)
-		}
-		r.change(func(s *client.ArchiveJob) {
-			s.Phase, s.Checks, s.Resumes, s.Started = client.JobFilling, result.Checks, r.rebuild.Resume, r.rebuild.Request.Start
-		})
-		done, err = r.Creator.Rebuild(ctx, r.rebuild)
-		return err
+		return w.rw.Creator.KeepRebuilt(ctx, w.rebuild(), j.Dir)
 	})
-	if r.change(func(s *client.ArchiveJob) { s.Warnings = append(s.Warnings, done.Warnings...) }); done.Snapshot == "" {
-		return err
-	}
-	defer r.dropSnapshot(ctx, done)
-	if err == nil && r.request.As == "" && !r.request.DiscardPresent {
-		err = awaitPresent(ctx, r.Records, done.VM)
-	}
-	if err == nil && r.request.As == "" {
-		q := client.RestoreSnapshotRequest{Stop: true, Start: r.request.Start, Resume: r.rebuild.Resume, OtherDisks: r.request.OtherDisks}
-		_, err = r.Filler.RestoreSnapshot(ctx, done.VM, done.Snapshot, q)
-	}
-	if err == nil {
-		err = r.awaitVM(ctx, done.VM)
-	}
-	if err == nil && done.VM == r.source.vm {
-		if err := r.source.noteRewind(ctx, r.Records.Newest(), r.moment, r.began); err != nil {
-			r.warn("the archive's listing will not say which moment the VM continues: %v", err)
-		}
-	}
-	if err == nil && r.request.As != "" {
-		if err := r.restoreSchedules(ctx, done.VM, r.definition); err != nil {
-			r.warn("the VM's schedules were not restored: %v", err)
-		}
-	}
-	return err
 }
 
 // aliveTime is how old the end of a history must be for its VM to count as gone. An idle one writes every 10 s.
 const aliveTime = 2 * time.Minute
 
 // checkOriginal warns if the VM that wrote the history may still run. If it certainly does, the new one is not started unasked.
-func (r *rewinding) checkOriginal(ctx context.Context) {
-	vm := r.source.vm
-	latest, err := r.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-2*aliveTime)))
+func (w *rewinding) checkOriginal(ctx context.Context, r *tasks.Run) {
+	vm := w.source.vm
+	latest, err := w.source.LastWritten(ctx, archive.MillisOf(time.Now().Add(-2*aliveTime)))
 	switch age := time.Since(archive.TimeOf(latest)); {
 	case err != nil || age > aliveTime:
-	case latest > archive.MillisOf(r.began) && !r.request.Yes:
-		r.rebuild.Request.Start = false
-		r.warn("the original %s is still running, because it has written to the archive during this restore, so the new one is not started: "+
+	case latest > archive.MillisOf(r.Task().Began) && !w.Request.Yes:
+		w.Request.Start = false
+		r.Warn("the original %s is still running, because it has written to the archive during this restore, so the new one is not started: "+
 			"switch the original off, and then run tandem start %s", vm, vm)
 	default:
-		r.warn("the original %s may still be running, because it wrote to the archive %v ago: make sure that it is off, or clients will reach two VMs",
+		r.Warn("the original %s may still be running, because it wrote to the archive %v ago: make sure that it is off, or clients will reach two VMs",
 			vm, max(age, 0).Round(time.Second))
 	}
 }
 
-const (
-	// startTime is how long a rewound VM may take to start.
-	startTime = 2 * time.Minute
-	// stuckTime is how long the filling of its disks may stand still, for example while a host or etcd is away.
-	stuckTime = 30 * time.Minute
-)
-
-// awaitVM waits until a VM's disks are filled, and until it runs if it is to.
-func (r *rewinding) awaitVM(ctx context.Context, vm string) error {
-	pending := errors.New("it has not started yet")
-	var filled time.Time
-	progressed := time.Now()
-	return local.RetryWhile(ctx, func(err error) bool { return !errors.As(err, new(client.Failure)) }, func() error {
-		if time.Since(progressed) > stuckTime {
-			return api.Refuse("the disks of %s have not been filled any further for %v: see tandem info %s", vm, stuckTime, vm)
+// prepare plans the filling from the snapshot, and creates the VM if it is a new one.
+func (w *rewinding) prepare(ctx context.Context, r *tasks.Run) (err error) {
+	if w.Request.As == "" && !w.Request.DiscardPresent {
+		if err := awaitPresent(ctx, w.rw.Records, w.Of); err != nil {
+			return err
 		}
-		_, s, err := r.Records.Load(ctx)
+	}
+	host := w.rw.Records.Self()
+	if w.Request.As == "" {
+		q := client.RestoreSnapshotRequest{Stop: true, Start: w.Request.Start, Resume: w.Result.Resumes, OtherDisks: w.Request.OtherDisks}
+		host, err = w.Fill.PlanRestore(ctx, w.Of, w.Header.Snapshot, q)
+	} else {
+		err = w.create(ctx, r)
+	}
+	if err != nil {
+		return err
+	}
+	return w.Fill.Prepare(ctx, r, host)
+}
+
+func (w *rewinding) create(ctx context.Context, r *tasks.Run) error {
+	if w.Fill.VM.Name == "" {
+		v, f, warnings, err := w.rw.Creator.PlanRebuilt(ctx, w.rebuild())
 		if err != nil {
 			return err
 		}
-		v, exists := s.VM(vm)
-		switch f := cmp.Or(s.Filling(v), s.FailedRestore(v)); {
-		case !exists:
-			return api.Refuse("%s was not created, because its disks could not be filled: see tandem events %s", vm, vm)
-		case f != nil && f.Over != "":
-			return api.Refuse("%s: %s", vm, observe.FillingState(f))
-		case f != nil:
-			if f.Done != r.now().Progress.Done {
-				progressed = time.Now()
-			}
-			r.change(func(s *client.ArchiveJob) { s.Progress = client.Progress{Done: f.Done, Total: f.Size} })
-			return pending
-		case !r.now().Started || observe.InstanceOf(s, v).Primary.State == cluster.Running && !s.Fillings[vm].Whole:
-			return nil
-		}
-		if filled = cmp.Or(filled, time.Now()); time.Since(filled) > startTime {
-			return api.Refuse("%s is rewound, but has not started yet: see tandem info %s", vm, vm)
-		}
-		return pending
-	})
+		r.Warnings(warnings)
+		f.Resume = w.Result.Resumes
+		w.Fill.VM, w.Fill.Job = v, f
+	}
+	if err := r.Save(ctx); err != nil {
+		return err
+	}
+	return w.rw.Creator.EnterImported(ctx, w.Fill.VM, w.Fill.Job)
 }
 
-// dropSnapshot deletes the snapshot of the moment, unless the VM is yet to resume from it.
-func (r *rewinding) dropSnapshot(ctx context.Context, done client.Imported) {
-	_, s, err := r.Records.Load(ctx)
-	if err == nil && s.ReadsSnapshot(done.VM, done.Snapshot) {
-		r.warn("the snapshot %s has the VM's memory until its first start: you can delete it afterwards", done.Snapshot)
-		return
+// startTime is how long a rewound VM may take to start.
+const startTime = 2 * time.Minute
+
+// start waits until the VM runs, if it is to, and then no longer needs the snapshot.
+func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
+	vm, began := w.Result.VM, time.Now()
+	if w.Request.As != "" {
+		if err := w.rw.restoreSchedules(ctx, vm, w.Definition); err != nil {
+			r.Warn("the VM's schedules were not restored: %v", err)
+		}
 	}
-	var at client.SnapshotInfo
-	if at, err = r.Snapshots.FindSnapshot(ctx, done.VM, done.Snapshot); err == nil {
-		err = r.Snapshots.DropSnapshot(ctx, done.VM, at)
+	err := r.Follow(ctx, func(s *registry.Snapshot) (bool, error) {
+		if time.Since(began) > startTime {
+			return false, api.Refuse("%s is rewound, but has not started yet: see tandem info %s", vm, vm)
+		}
+		v, _ := s.VM(vm)
+		resumes, _ := s.Resume(v)
+		stopped := !observe.IsOn(s, v) && !w.Fill.Older
+		return !w.Fill.Job.Start || stopped || observe.InstanceOf(s, v).Primary.State == cluster.Running && resumes == "", nil
+	})
+	if err != nil {
+		return err
 	}
-	if err != nil && !client.Missing(err) {
-		r.warn("the temporary snapshot %s was not deleted: %v", done.Snapshot, err)
+	if err := w.noteRewind(ctx, r); err != nil {
+		r.Warn("the archive's listing will not say which moment the VM continues: %v", err)
 	}
+	return w.dropSnapshot(ctx, r)
+}
+
+func (w *rewinding) noteRewind(ctx context.Context, r *tasks.Run) error {
+	if w.Result.VM != w.Of {
+		return nil
+	}
+	_, s, err := w.rw.Records.Load(ctx)
+	if err = cmp.Or(err, w.find(ctx)); err != nil {
+		return err
+	}
+	return w.source.noteRewind(ctx, s, *w.moment, r.Task().Began)
+}
+
+func (w *rewinding) Undo(ctx context.Context, r *tasks.Run) error {
+	if err := w.Fill.Undo(ctx, r); err != nil || w.Header.Snapshot == "" {
+		return err
+	}
+	return w.dropSnapshot(ctx, r)
+}
+
+// dropSnapshot deletes the snapshot of the moment, unless the VM is yet to resume from it, or has incomplete disks.
+func (w *rewinding) dropSnapshot(ctx context.Context, r *tasks.Run) error {
+	vm, name := w.Result.VM, w.Header.Snapshot
+	switch _, s, err := w.rw.Records.Load(ctx); {
+	case err != nil:
+		return err
+	case !s.ReadsSnapshot(vm, name):
+		return w.rw.Snapshots.DropByName(ctx, vm, name)
+	case s.Fillings[vm].Whole:
+		r.Warn("the snapshot %s has the VM's memory until its first start: you can delete it afterwards", name)
+	default:
+		r.Warn("the moment is kept as a snapshot: 'tandem snapshot restore %s %s' tries again", vm, name)
+	}
+	return nil
 }

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/rewind"
@@ -20,58 +22,89 @@ import (
 // verifyAgain is how soon a verification is repeated that has failed or was interrupted.
 const verifyAgain = time.Hour
 
+// verifying is the work of a task that rehearses a restore.
+type verifying struct {
+	reading
+
+	Old    bool          `json:"old,omitempty"`   // it also restores an earlier moment
+	Counts time.Time     `json:"counts,omitzero"` // VM.Made, if the outcome counts for the VM's status
+	Keep   time.Duration `json:"keep,omitempty"`  // the VM's retention then
+}
+
 // Verify begins to rehearse a restore: it reads all of a base, and replays the log up to a moment.
 func (rw *Rewinder) Verify(ctx context.Context, vm string, q client.Moment) (client.ArchiveJob, error) {
 	return rw.beginVerify(ctx, vm, q, false)
 }
 
-// beginVerify is Verify, which with old also restores an earlier moment.
 func (rw *Rewinder) beginVerify(ctx context.Context, vm string, q client.Moment, old bool) (client.ArchiveJob, error) {
 	_, s, err := rw.Records.Load(ctx)
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
-	v, _ := s.VM(vm)
-	counts := isLatestOf(v, q) // for the VM's status
-	src, err := sourceOf(ctx, s, vm, q)
-	if counts && errors.Is(err, errUnopened) {
-		rw.recordCheck(ctx, v, "", err)
+	w := &verifying{reading: reading{rw: rw, Of: vm, At: q}, Old: old}
+	if v, _ := s.VM(vm); isLatestOf(v, q) {
+		w.Counts, w.Keep = v.Made, vmspec.ArchivingOf(v.Spec).Keep
+	}
+	if err = w.open(ctx); errors.Is(err, errUnopened) {
+		w.record(ctx, "", err)
 	}
 	if err != nil {
 		return client.ArchiveJob{}, err
 	}
-	j := &job{of: vm, state: client.ArchiveJob{VM: vm, Time: q.Time}}
-	return rw.start(ctx, j, func(ctx context.Context) error {
-		lacks, err := "", rw.verify(ctx, j, src, q.Time)
-		if counts && err == nil {
-			lacks, err = src.review(ctx, vmspec.ArchivingOf(v.Spec).Keep, old, func(m archive.Moment) error {
-				return rw.replay(ctx, j, src, m, func(r *rewind.Job) error { _, err := r.Verify(ctx); return err })
-			})
-		}
-		if lacks != "" {
-			j.warn("%s", lacks)
-		}
-		if counts && ctx.Err() == nil {
-			rw.recordCheck(ctx, v, lacks, err)
-		}
-		return err
-	})
+	t, err := rw.Tasks.Begin(ctx, tasks.Request{Kind: client.TaskArchiveVerify, VM: vm, Text: "rehearse a restore of " + vm + " from " + w.source.archive,
+		Locks: registry.Locks{Changes: vm + "/rehearsal"}, Work: w, Accept: w.accept})
+	return jobOf(t), err
 }
 
-func (rw *Rewinder) verify(ctx context.Context, j *job, src source, t time.Time) error {
-	m, err := src.find(ctx, t, time.Time{})
-	if err != nil {
+func (w *verifying) accept(ctx context.Context, r *tasks.Run) error {
+	r.SetResult(client.ArchiveJob{VM: w.Of, Time: w.At.Time})
+	if w.find(ctx) != nil {
+		return nil // that is the outcome, which the phase records
+	}
+	err := w.claim(ctx, r, registry.Need{})
+	if err != nil && r.Task().By == "" {
+		w.record(ctx, "", err) // nobody else would hear of it
+	}
+	return err
+}
+
+func (w *verifying) Phases() []tasks.Phase { return []tasks.Phase{readPhase(w.rehearse)} }
+
+func (w *verifying) rehearse(ctx context.Context, r *tasks.Run) error {
+	lacks, err := "", w.verify(ctx, r)
+	if !w.Counts.IsZero() && err == nil {
+		lacks, err = w.source.review(ctx, w.Keep, w.Old, func(m archive.Moment) error {
+			return w.replay(ctx, r, m, func(j *rewind.Job) error { _, err := j.Verify(ctx); return err })
+		})
+	}
+	if lacks != "" {
+		r.Warn("%s", lacks)
+	}
+	if w.record(ctx, lacks, err); err != nil {
+		return api.Refuse("%v", explain(err)) // as the outcome, which is not tried again
+	}
+	return nil
+}
+
+func (w *verifying) verify(ctx context.Context, r *tasks.Run) error {
+	if err := w.find(ctx); err != nil {
 		return err
 	}
+	m := *w.moment
 	var result rewind.Result
-	err = rw.replay(ctx, j, src, m, func(r *rewind.Job) (err error) { result, err = r.Verify(ctx); return err })
-	j.change(func(s *client.ArchiveJob) {
-		s.Time, s.Checks, s.Warnings = archive.TimeOf(m.Time), result.Checks, src.warnings(m)
-	})
-	if err == nil && m.Cut && t.IsZero() {
+	err := w.replay(ctx, r, m, func(j *rewind.Job) (err error) { result, err = j.Verify(ctx); return err })
+	r.SetResult(client.ArchiveJob{VM: w.Of, Time: archive.TimeOf(m.Time), Checks: result.Checks})
+	r.Warnings(w.source.warnings(m))
+	if err == nil && m.Cut && w.At.Time.IsZero() {
 		return archive.NewLoss(errors.New("a part of the newest log is missing"), m.Time)
 	}
 	return err
+}
+
+func (w *verifying) record(ctx context.Context, lacks string, outcome error) {
+	if !w.Counts.IsZero() && ctx.Err() == nil {
+		w.rw.recordCheck(ctx, client.VM{Name: w.Of, Made: w.Counts}, lacks, outcome)
+	}
 }
 
 // recordCheck records the outcome of a verification. After a failure the VM gets a new base (session.Policy).

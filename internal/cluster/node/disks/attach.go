@@ -14,7 +14,6 @@ import (
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/specs"
-	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/world"
@@ -118,27 +117,6 @@ func detached(s *registry.Snapshot, v client.VM, slot int) client.DetachedDisk {
 	return d
 }
 
-// newMoveTarget makes the replicated disk that a shared one is converted to, on the primary's host.
-func (dr *Drives) newMoveTarget(ctx context.Context, v client.VM, slot int) (string, error) {
-	old := v.Spec.Disks[slot]
-	switch {
-	case site.IsReplicated(old.Address()):
-		return "", api.Refuse("disk %d of %s is replicated already: to move a copy to another host, use tandem migrate or tandem ft migrate-backup", slot, v.Name)
-	case vmspec.SharesDisk(old):
-		return "", api.Refuse("disk %d of %s is shared with other VMs, which could not reach a replicated disk: leave it in its store", slot, v.Name)
-	}
-	spec := v.Spec
-	if err := stores.Measure(ctx, &spec); err != nil {
-		return "", api.Refuse("%w", err)
-	}
-	p, s, _, err := dr.relay.Find(ctx, v.Name)
-	if err != nil {
-		return "", err
-	}
-	job := DiskJob{Create: site.NewReplicated(), Bytes: spec.Sizes[slot]}
-	return job.Create, dr.filler.DiskJobAt(ctx, s, p.Peer.Name, v.Name, job)
-}
-
 // Delete deletes all copies of a replicated disk that is in no drive.
 func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 	disk := world.ReplicatedPrefix + strings.TrimPrefix(id, world.ReplicatedPrefix)
@@ -152,6 +130,9 @@ func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 		found := len(observe.HoldersOf(s, disk)) > 0
 		for _, v := range s.VMs {
 			if _, has := specs.DetachedDisk(v, disk); has {
+				if err := observe.CheckDeletable(v); err != nil {
+					return err
+				}
 				found = true
 				specs.ForgetDetached(&v, disk)
 				if err := c.SaveVM(ctx, s, v); err != nil {

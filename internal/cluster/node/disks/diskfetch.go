@@ -3,61 +3,89 @@
 package disks
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 )
 
-// FetchDisks copies idle disks from another host. Nothing writes to a VM's disks without a new
-// epoch, so the copy is current if the VM's claim is still the same when the copy is complete.
+// FetchDisks copies idle disks from another host, and returns when the task for that has ended.
 func (sg *Storage) FetchDisks(ctx context.Context, name string, set diskSet) (struct{}, error) {
 	_, s, v, err := sg.records.LoadVM(ctx, name)
 	if err != nil {
 		return struct{}{}, api.Refuse("%v", err) // "not found" would stand for an older daemon
 	}
-	disks, hosts := set.idle(s, v)
+	disks, _ := set.idle(s, v)
+	need := registry.Need{Host: sg.records.Self(), Disks: s.Storage[set.From].VMs[name].Used(disks)}
+	return struct{}{}, sg.tasks.Do(ctx, tasks.Request{Kind: client.TaskDiskCopy, VM: name, Made: v.Made, Work: &diskCopying{sg, name, set},
+		Text:   fmt.Sprintf("copy %s of %s from %s to %s", cmp.Or(set.Detached, "the disks"), name, set.From, need.Host),
+		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Claim(ctx, need) }})
+}
+
+// diskCopying is the work of that task. Nothing writes to a VM's disks without a new epoch, so the copy is current if the
+// VM's claim is still the same when the copy is complete.
+type diskCopying struct {
+	storage *Storage
+
+	VM  string  `json:"vm"`
+	Set diskSet `json:"set"`
+}
+
+func (w *diskCopying) Phases() []tasks.Phase {
+	return []tasks.Phase{{Name: "copy", Doing: "copying the disks", Do: w.fetch}}
+}
+
+// Undo has nothing to do, because an incomplete copy is in the task's directory.
+func (w *diskCopying) Undo(context.Context, *tasks.Run) error { return nil }
+
+func (w *diskCopying) fetch(ctx context.Context, r *tasks.Run) error {
+	sg := w.storage
+	_, s, v, err := sg.records.LoadVM(ctx, w.VM)
+	if err != nil {
+		return err
+	}
+	disks, hosts := w.Set.idle(s, v)
 	if slices.Contains(hosts, sg.records.Self()) {
-		return struct{}{}, nil
+		return nil
 	}
 	if len(disks) == 0 {
-		return struct{}{}, errDisksChanged
+		return errDisksChanged
 	}
-	staging, err := os.MkdirTemp(filepath.Join(sg.local.State, local.DisksDir), local.FillingPrefix)
+	staging, err := r.EmptyDir(local.DisksDir)
 	if err != nil {
-		return struct{}{}, err
+		return err
 	}
-	defer os.RemoveAll(staging)
-	from, _ := s.Node(set.From)
-	if err := sg.receiveDisks(ctx, from, v.Name, disks, staging); err != nil {
-		return struct{}{}, api.Refuse("%v", err)
+	from, _ := s.Node(w.Set.From)
+	if err := sg.receiveDisks(ctx, r, from, v.Name, disks, staging); err != nil {
+		return err
 	}
-	if sg.table.Exclusively(func() { err = sg.installDisks(ctx, s, v, set, staging) }); err != nil {
-		return struct{}{}, err
+	if sg.table.Exclusively(func() { err = sg.installDisks(ctx, s, v, w.Set, staging) }); err == nil {
+		sg.awaitReport(ctx, v.Name)
 	}
-	sg.awaitReport(ctx, v.Name)
-	return struct{}{}, nil
+	return err
 }
 
 var errDisksChanged = api.Refuse("the VM was started or changed meanwhile")
 
-func (sg *Storage) receiveDisks(ctx context.Context, from client.Node, vm string, disks []string, staging string) error {
+func (sg *Storage) receiveDisks(ctx context.Context, r *tasks.Run, from client.Node, vm string, disks []string, staging string) error {
 	stream, err := sg.peers.OpenPeerStream(ctx, from, "vms/"+url.PathEscape(vm)+"/disks?"+url.Values{"disk": disks}.Encode())
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	in, err := snapshot.OpenImport(stream)
+	in, err := snapshots.OpenWithProgress(stream, r)
 	if err == nil {
 		err = in.Unpack(staging, snapshot.SmallReserve, func(snapshot.File) bool { return true })
 	}

@@ -14,6 +14,7 @@ import (
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
@@ -28,51 +29,9 @@ type Drives struct {
 
 // NewDrives connects a Drives to the parts that it uses.
 func NewDrives(rc *records.Records, rl *relay.Relay, filler *Filler) *Drives {
-	return &Drives{records: rc, relay: rl, filler: filler}
-}
-
-// The primary copies a disk that is moved. When both disks are complete and the backup knows that, the daemon on the primary's
-// host writes the new address into the VM's record. Only then is the old disk released (package replica, move.go). After a
-// restart of that daemon or a failover, the daemon of the current primary continues.
-
-// Move begins to move a disk of a running VM.
-func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveRequest) (struct{}, error) {
-	_, s, v, err := dr.records.LoadVM(ctx, name)
-	if err == nil {
-		err = observe.NotFilling(s, v)
-	}
-	if err != nil {
-		return struct{}{}, err
-	}
-	if err := specs.CheckPlace(q.Disk); err != nil && q.Disk != vmspec.Replicated {
-		return struct{}{}, err
-	}
-	switch old, err := specs.DiskIn(v, q.Slot); {
-	case err != nil:
-		return struct{}{}, err
-	case old.IsEmpty():
-		return struct{}{}, api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
-	case !v.Power:
-		return struct{}{}, api.Refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
-	case q.Disk == vmspec.Replicated:
-		target, err := dr.newMoveTarget(ctx, v, q.Slot)
-		if err != nil {
-			return struct{}{}, err
-		}
-		return struct{}{}, dr.relay.Request(ctx, name, relay.Order{Name: "move", Slot: q.Slot, Disk: target})
-	}
-	for i, d := range v.Spec.Disks {
-		if specs.PlaceOf(d) == specs.PlaceOf(q.Disk) {
-			return struct{}{}, api.Refuse("%s is disk %d of %s already", q.Disk, i, v.Name)
-		}
-	}
-	if err := stores.Acquire(ctx, s, v.Name, q.Disk); err != nil {
-		return struct{}{}, err
-	}
-	if _, err := stores.SizeAt(ctx, string(q.Disk)); err != nil {
-		return struct{}{}, err
-	}
-	return struct{}{}, dr.relay.Request(ctx, name, relay.Order{Name: "move", Slot: q.Slot, Disk: string(q.Disk)})
+	dr := &Drives{records: rc, relay: rl, filler: filler}
+	filler.tasks.Register(client.TaskDiskMove, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &diskMoving{drives: dr} }})
+	return dr
 }
 
 // A running VM is changed in its primary first, and then in its record for the next start. For a VM that is off, only the

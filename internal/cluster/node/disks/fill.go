@@ -3,30 +3,25 @@
 package disks
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"path/filepath"
-	"strings"
-	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/specs"
-	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
@@ -34,8 +29,7 @@ import (
 )
 
 // A VM's disks are filled from an image, another VM or a snapshot, on the host that has the source. That host takes an epoch
-// of its own, as a copy of the VM would, so the disks fence all older copies. registry.Filling shows the progress, and keeps
-// the VM from starting meanwhile. A daemon that ends in the middle leaves incomplete disks, and records that.
+// of its own, as a copy of the VM would, so the disks fence all older copies. A filling is a task (filltask.go).
 
 // Filler writes whole disks: it fills them, and copies those of a VM that is off.
 type Filler struct {
@@ -48,6 +42,7 @@ type Filler struct {
 	catalog  *snapshots.Catalog
 	transfer *snapshots.Transfer
 	storage  *Storage
+	tasks    *tasks.Runner
 }
 
 // Parts are the parts of the daemon that a Filler uses.
@@ -61,11 +56,17 @@ type Parts struct {
 	Catalog  *snapshots.Catalog
 	Transfer *snapshots.Transfer
 	Storage  *Storage
+	Tasks    *tasks.Runner
 }
 
 // NewFiller connects a Filler to the parts that it uses.
 func NewFiller(p Parts) *Filler {
-	return &Filler{local: p.Local, records: p.Records, peers: p.Peers, finder: p.Finder, table: p.Table, relay: p.Relay, catalog: p.Catalog, transfer: p.Transfer, storage: p.Storage}
+	fl := &Filler{local: p.Local, records: p.Records, peers: p.Peers, finder: p.Finder, table: p.Table, relay: p.Relay, catalog: p.Catalog, transfer: p.Transfer, storage: p.Storage, tasks: p.Tasks}
+	for _, kind := range []client.TaskKind{client.TaskCreate, client.TaskClone, client.TaskRestore} {
+		p.Tasks.Register(kind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return fl.NewFill() }})
+	}
+	p.Tasks.Register(client.TaskSnapshot, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &snapshotting{filler: fl} }})
+	return fl
 }
 
 // Filling is the request to a host to fill a VM's disks.
@@ -86,11 +87,6 @@ type Filling struct {
 
 	pins *client.Pins // of the VM: which image is meant, and where its disk is
 	from map[int]int  // of a restore: the slot in the snapshot, by the VM's slot
-}
-
-// fillingBegun is the answer of the host that fills the disks.
-type fillingBegun struct {
-	Stops bool `json:"stops,omitempty"` // that host stops the VM when it is ready; an older daemon waits for the caller to do so
 }
 
 // New are the disks that were created for a new VM. They are deleted with it if they cannot be filled.
@@ -118,84 +114,60 @@ func (f Filling) String() string {
 	return "the disks of " + f.Of
 }
 
-// Begin asks a host to fill the disks of a VM, and returns once that has begun.
-func (fl *Filler) Begin(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) error {
-	_, err := fl.askToFill(ctx, s, host, vm, f)
-	return err
+// Begin starts the task that has a host fill the disks of a VM. enter runs once the task is recorded, and may create that VM.
+func (fl *Filler) Begin(ctx context.Context, v client.VM, host string, f Filling, enter func(context.Context) error) error {
+	w := &Fill{filler: fl, VM: v, Job: f}
+	return w.begin(ctx, enter, func(ctx context.Context, r *tasks.Run) error { return w.Prepare(ctx, r, host) })
 }
 
-func (fl *Filler) askToFill(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) (begun fillingBegun, err error) {
+// fillPlan is what the host that is to fill some disks has found out about their sources.
+type fillPlan struct {
+	Slots []int       `json:"slots"`
+	From  map[int]int `json:"from,omitempty"` // see Filling.from
+	Size  uint64      `json:"size"`           // of the disks
+	Need  uint64      `json:"need"`           // bytes on that host
+}
+
+func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) (p fillPlan, err error) {
 	if host == fl.records.Self() {
-		return fillingBegun{Stops: true}, fl.fillHere(ctx, vm, f)
+		return fl.Plan(ctx, vm, f)
 	}
-	peer, known := s.Node(host)
-	if !known {
-		return begun, api.Failf(http.StatusServiceUnavailable, "the host %s is unknown to the cluster", host)
-	}
-	err = fl.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/fill", f, &begun)
-	if client.Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && client.UnknownField.MatchString(err.Error()) {
-		return begun, api.Refuse("%s runs an older tandem, which does not support this operation: upgrade it first", host)
-	}
-	return begun, err
+	peer, _ := s.Node(host)
+	err = fl.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/fill-plan", f, &p)
+	return p, err
 }
 
-// FillForPeer begins a filling that another host has asked for.
-func (fl *Filler) FillForPeer(ctx context.Context, name string, f Filling) (fillingBegun, error) {
-	return fillingBegun{Stops: true}, fl.fillHere(ctx, name, f)
-}
-
-// fillHere checks that the sources exist, records that the disks are being filled, and queues the work.
-func (fl *Filler) fillHere(ctx context.Context, vm string, f Filling) error {
-	c, s, err := fl.records.Load(ctx)
+// Plan checks that this host can do a filling, and measures its sources. It changes nothing.
+func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (p fillPlan, err error) {
+	_, s, v, err := fl.records.LoadVM(ctx, vm)
+	if f.pins = v.Spec.Pins; err == nil && f.Of == vm && !f.Empty {
+		err = fl.planRestore(v, &f)
+	}
+	if err == nil {
+		_, err = fl.canFillHere(s, v, f)
+	}
 	if err != nil {
-		return err
+		return p, err
 	}
-	v, is := s.VM(vm)
-	if !is {
-		return api.NotFound("VM", vm)
-	}
-	f.pins = v.Spec.Pins
-	if f.Of == vm && !f.Empty {
-		if err := cmp.Or(observe.NotFilling(s, v), fl.planRestore(v, &f)); err != nil {
-			return err
-		}
-	}
-	if _, err := fl.canFillHere(s, v, f); err != nil {
-		return err
-	}
-	now := registry.Filling{Made: v.Made, From: f.String(), Node: fl.records.Self(), Boot: fl.local.Boot, Start: f.Start,
-		Of: f.Of, Snapshot: f.Snapshot, Intact: !f.Empty && s.Filling(v) == nil, Ended: time.Now().Unix()}
-	var need uint64 // bytes on this host
+	p.Slots, p.From = f.Slots, f.from
 	for _, slot := range f.Slots {
 		if _, err := specs.DiskIn(v, slot); err != nil {
-			return err
+			return p, err
 		}
 		from, err := fl.source(ctx, s, f, slot)
 		if err != nil {
-			return api.Refuse("disk %d: %w", slot, err)
+			return p, api.Refuse("disk %d: %w", slot, err)
 		}
-		now.Size += from.Size()
+		p.Size += from.Size()
 		if site.IsReplicated(v.Spec.Disks[slot].Address()) {
-			need += snapshot.SpaceFor(from)
+			p.Need += snapshot.SpaceFor(from)
 		}
 		from.Close()
 	}
-	if need > 0 {
-		if err := fl.storage.checkDiskRoom(need); err != nil {
-			return api.Fail(http.StatusInsufficientStorage, err)
-		}
-	}
-	now.New = f.New(v)
 	if f.Resume {
-		if err := resumable(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot)); err != nil {
-			return err
-		}
-		now.Resume = f.Snapshot
+		err = resumable(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot))
 	}
-	if err := c.SaveFilling(ctx, s, vm, &now); err != nil {
-		return err
-	}
-	return fl.local.Later(ctx, func(ctx context.Context) { fl.fill(ctx, s, v, f, now) })
+	return p, err
 }
 
 // source opens what a disk is filled from.
@@ -232,98 +204,18 @@ func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, s
 	return snapshot.Look(ctx, disk.Address())
 }
 
-// fill fills the disks, and records the outcome.
-func (fl *Filler) fill(ctx context.Context, s *registry.Snapshot, v client.VM, f Filling, now registry.Filling) {
-	err := fl.writeDisks(ctx, s, v, f, &now)
+// dataOn estimates the space that a copy of a VM's disk takes. It is 0 if that is unknown.
+func (fl *Filler) dataOn(ctx context.Context, s *registry.Snapshot, v client.VM, slot int) (bytes uint64) {
+	switch disk := v.Spec.Disks[slot].Address(); {
+	case site.IsReplicated(disk):
+		return s.Storage[s.Claims[v.Name].Node].VMs[v.Name].Used([]string{disk})
+	case !nbd.IsURL(disk):
+		return 0
+	}
+	from, err := fl.source(ctx, s, Filling{Of: v.Name}, slot)
 	if err != nil {
-		now.Start = observe.IsOn(s, v) // a VM whose disks are intact runs on
+		return 0
 	}
-	if f.Drop {
-		if err := fl.catalog.DropSnapshot(ctx, f.Of, client.SnapshotInfo{Snapshot: client.Snapshot{Name: f.Snapshot}}); err != nil {
-			fl.local.Log.Warn("could not delete the temporary snapshot of a clone", "err", err)
-		}
-	}
-	fl.storage.awaitReport(ctx, v.Name)
-	fl.recordOutcome(ctx, v, now, err)
-	if err == nil {
-		fl.storage.dropLeftovers(ctx, v, f)
-	}
-}
-
-// recordOutcome records how a filling has ended, and starts the VM if that was asked for.
-func (fl *Filler) recordOutcome(ctx context.Context, v client.VM, now registry.Filling, outcome error) {
-	if outcome != nil && len(now.New) > 0 {
-		fl.UndoCreation(ctx, v, now.New, outcome)
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peers.OrderTime)
-	defer cancel()
-	var left *registry.Filling
-	text := "the disks were filled from " + now.From
-	switch {
-	case outcome != nil:
-		now.Over, now.Whole, now.Resume, now.Epoch, now.Ended = outcome.Error(), now.Intact, "", 0, max(time.Now().Unix(), v.Told)
-		left, text = &now, observe.FillingState(&now)
-	case now.Resume != "":
-		now.Whole = true
-		left = &now
-	}
-	err := fl.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		if is, there := s.VM(v.Name); !there || !is.Made.Equal(v.Made) {
-			return records.ErrForgotten
-		}
-		if err := c.SaveFilling(ctx, s, v.Name, left); err != nil {
-			return err
-		}
-		fl.records.Event(ctx, c, v.Name, "disks", s.Claims[v.Name].Epoch, "%s", text)
-		return nil
-	})
-	if err == nil && now.Start && (outcome == nil || now.Intact && now.Stopped) {
-		_, err = fl.records.Change(ctx, v.Name, func(v *client.VM) {
-			v.Power, v.Asked = !v.Deleted, v.Revision
-			if outcome != nil { // This is no order of an operator, so the failure stays on display.
-				v.Told = now.Ended
-			}
-		})
-	}
-	if err != nil && !errors.Is(err, records.ErrForgotten) {
-		fl.local.Log.Error("could not record the result of filling a VM's disks", "vm", v.Name, "outcome", text, "err", err)
-	}
-}
-
-// UndoCreation deletes a new VM whose disks could not be filled, and those disks. An event gives the reason.
-func (fl *Filler) UndoCreation(ctx context.Context, v client.VM, disks []string, why error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peers.OrderTime)
-	defer cancel()
-	text := fmt.Sprintf("the VM was not created, because its disks could not be filled: %v", why)
-	told := false
-	var replicated []string
-	err := fl.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		if is, there := s.VM(v.Name); !there || !is.Made.Equal(v.Made) {
-			return records.ErrForgotten
-		}
-		if !told {
-			told = true
-			for _, disk := range disks {
-				if _, given := stores.UsedBy(ctx, s, v.Name, client.Disk(disk), func(client.VM) bool { return true }); given {
-					continue // it was detached, and holds another VM's data by now
-				}
-				if site.IsReplicated(disk) {
-					replicated = append(replicated, disk)
-				} else if err := stores.RemoveDisk(ctx, disk); err != nil {
-					text += fmt.Sprintf("; %v: 'tandem store delete %s' removes it", err, disk)
-				}
-			}
-			fl.records.Event(ctx, c, v.Name, client.Unmade, 0, "%s", text)
-		}
-		if err := c.ForgetVM(ctx, s, v.Name); err != nil {
-			return err
-		}
-		// A request is void while the VM has the disk. If this one fails, tandem disk list shows the disk as unused.
-		_ = Discard(ctx, c, s, replicated...)
-		return nil
-	})
-	if err != nil && !errors.Is(err, records.ErrForgotten) {
-		fl.local.Log.Error("could not remove a VM whose disks could not be filled", "vm", v.Name, "why", why, "err", err)
-	}
+	defer from.Close()
+	return snapshot.SpaceFor(from)
 }

@@ -3,21 +3,24 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/atomicfile"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/world"
 	"tandem/internal/host/control"
@@ -83,32 +86,89 @@ type arbiterOf struct {
 // ID is what package site asks for.
 func (a arbiterOf) ID() string { return a.id }
 
-// fillAttempt is one attempt to fill the disks of a VM.
+// fillAttempt is one attempt at a phase that copies data.
 type fillAttempt struct {
-	*Filler
-	vm  client.VM
-	job Filling
-	now *registry.Filling
-
+	*Fill
+	run      *tasks.Run
 	sources  map[int]snapshot.Source // by the VM's slot
-	staged   map[int]string          // the new files of replicated disks, by slot
 	reported time.Time
-	cancel   context.CancelCauseFunc
 }
 
-// writeDisks fills the disks of a VM. Whatever needs space comes first, so that a lack of space leaves the old data as it is:
-// replicated disks are written to new files while the VM still runs, and stores allocate their blocks before any is
-// overwritten.
-func (fl *Filler) writeDisks(ctx context.Context, s *registry.Snapshot, v client.VM, f Filling, now *registry.Filling) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	p := &fillAttempt{Filler: fl, vm: v, job: f, now: now, sources: map[int]snapshot.Source{}, staged: map[int]string{}, reported: time.Now(), cancel: cancel}
-	defer p.cleanUp()
-	began := s.Claims[f.Of].Epoch
-	if err := p.stageDisks(ctx, s); err != nil {
+// attempt makes a phase that has all sources open.
+func (w *Fill) attempt(do func(*fillAttempt, context.Context, *registry.Snapshot) error) func(context.Context, *tasks.Run) error {
+	return func(ctx context.Context, r *tasks.Run) error {
+		_, s, err := w.filler.records.Load(ctx)
+		if err = cmp.Or(err, w.publish(ctx)); err != nil {
+			return err
+		}
+		w.Job.pins, w.Job.from = w.VM.Spec.Pins, w.From
+		p := &fillAttempt{Fill: w, run: r, sources: map[int]snapshot.Source{}, reported: time.Now()}
+		for _, slot := range w.Job.Slots {
+			from, err := w.filler.source(ctx, s, w.Job, slot)
+			if err != nil {
+				return fmt.Errorf("disk %d: %w", slot, err)
+			}
+			defer from.Close()
+			p.sources[slot] = from
+		}
+		return do(p, ctx, s)
+	}
+}
+
+// staged returns the path of the new file of a replicated disk, or "" for a shared disk.
+func (p *fillAttempt) staged(slot int) string {
+	if !site.IsReplicated(p.VM.Spec.Disks[slot].Address()) {
+		return ""
+	}
+	return filepath.Join(p.run.Dir(local.DisksDir), strconv.Itoa(slot))
+}
+
+// meter returns the function that counts the bytes of the replicated disks, or those of the shared ones, which follow them.
+func (p *fillAttempt) meter(ctx context.Context, replicated bool) func(bytes uint64) {
+	var now client.Progress
+	for slot, from := range p.sources {
+		if replicated == (p.staged(slot) != "") {
+			now.Total += from.Size()
+		}
+	}
+	if p.View.Done = 0; !replicated {
+		p.View.Done = p.View.Size - now.Total
+	}
+	return func(bytes uint64) {
+		now.Done, p.View.Done = now.Done+bytes, p.View.Done+bytes
+		if p.run.Progress(now); time.Since(p.reported) > local.LoadEvery {
+			_ = p.publish(ctx) // the next phase finds out if the VM is gone
+			p.reported = time.Now()
+		}
+	}
+}
+
+// stageDisks writes the new files of the replicated disks.
+func (p *fillAttempt) stageDisks(ctx context.Context, _ *registry.Snapshot) error {
+	slots := slices.DeleteFunc(slices.Clone(p.Job.Slots), func(slot int) bool { return p.staged(slot) == "" })
+	if len(slots) == 0 {
+		return nil
+	}
+	dir, err := p.run.EmptyDir(local.DisksDir)
+	if err = cmp.Or(local.CheckDriveMounted(p.filler.local.State), err); err != nil {
 		return err
 	}
-	claim, devices, woken, err := p.takeDisks(ctx)
+	count := p.meter(ctx, true)
+	for _, slot := range slots {
+		err := p.filler.storage.fillFile(p.staged(slot), p.VM.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
+			return snapshot.Pour(ctx, to, woken, p.sources[slot], true, count)
+		})
+		if err != nil {
+			return fmt.Errorf("disk %d: %w", slot, err)
+		}
+	}
+	p.run.Release()
+	return atomicfile.SyncDir(dir)
+}
+
+// writeDisks gives the VM its new data, in an epoch of its own.
+func (p *fillAttempt) writeDisks(ctx context.Context, s *registry.Snapshot) error {
+	claim, devices, woken, err := p.takeDisks(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -119,79 +179,38 @@ func (fl *Filler) writeDisks(ctx context.Context, s *registry.Snapshot, v client
 	if err := p.overwrite(ctx, devices.Disks[:], woken); err != nil {
 		return err
 	}
-	if err := fl.fillVariables(ctx, v, f, claim.Epoch); err != nil {
+	if err := p.filler.fillVariables(ctx, p.VM, p.Job, claim.Epoch); err != nil {
 		return err
 	}
-	if f.Of != "" && f.Snapshot == "" {
-		err = fl.records.Retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
-			if s.Claims[f.Of].Epoch != began {
-				return api.Refuse("%s was started while its disks were being copied: try again", f.Of)
-			}
-			return nil
-		})
-	}
-	if err != nil {
-		return err
-	}
-	return fl.finishReplicated(v, f, claim)
-}
-
-func (p *fillAttempt) cleanUp() {
-	for _, from := range p.sources {
-		from.Close()
-	}
-	for _, path := range p.staged {
-		os.Remove(path)
-	}
-}
-
-// progress counts bytes that are done, and reports them now and then.
-func (p *fillAttempt) progress(ctx context.Context, bytes uint64) {
-	p.now.Done += bytes
-	if time.Since(p.reported) > local.LoadEvery {
-		p.reported, p.now.Ended = time.Now(), time.Now().Unix()
-		cancelIf(p.cancel, p.records.ReportFilling(ctx, p.vm, *p.now))
-	}
-}
-
-// stageDisks opens all sources, and writes the new files of the replicated disks.
-func (p *fillAttempt) stageDisks(ctx context.Context, s *registry.Snapshot) error {
-	for _, slot := range p.job.Slots {
-		from, err := p.source(ctx, s, p.job, slot)
-		if err != nil {
-			return fmt.Errorf("disk %d: %w", slot, err)
-		}
-		p.sources[slot] = from
-	}
-	for _, slot := range p.job.Slots {
-		if !site.IsReplicated(p.vm.Spec.Disks[slot].Address()) {
-			continue
-		}
-		path, err := p.storage.stageReplicated(p.vm.Name, p.vm.Spec.Sizes[slot], func(to world.Disk, woken <-chan struct{}) error {
-			return snapshot.Pour(ctx, to, woken, p.sources[slot], true, func(bytes uint64) {
-				if p.progress(ctx, bytes); bytes > 0 {
-					cancelIf(p.cancel, p.storage.checkDiskRoom(0)) // Others write here too.
-				}
-			})
-		})
-		if err != nil {
-			return fmt.Errorf("disk %d: %w", slot, err)
-		}
-		p.staged[slot] = path
-	}
-	return nil
-}
-
-// takeDisks stops the VM, takes its next epoch, and opens its shared disks in that epoch.
-func (p *fillAttempt) takeDisks(ctx context.Context) (claim registry.Claim, devices world.Devices, woken <-chan struct{}, err error) {
-	v, token := p.vm, processes.NewToken()
-	if !p.job.Empty {
-		if err := p.stopVM(ctx); err != nil {
-			return claim, devices, nil, err
+	if p.Job.Of != "" && p.Job.Snapshot == "" {
+		if err := p.filler.checkStillOff(ctx, p.Job.Of, p.SourceEpoch); err != nil {
+			return err
 		}
 	}
-	s, err := p.takeEpoch(ctx, v, token, func(s *registry.Snapshot) (bool, error) {
-		current, err := p.canFillHere(s, v, p.job)
+	return p.filler.finishReplicated(p.VM, p.Job, claim)
+}
+
+// checkStillOff fails if a VM has run since an epoch.
+func (fl *Filler) checkStillOff(ctx context.Context, vm string, epoch uint64) error {
+	return fl.records.Retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
+		if s.Claims[vm].Epoch != epoch {
+			return api.Refuse("%s was started while its disks were being copied: try again", vm)
+		}
+		return nil
+	})
+}
+
+// takeDisks takes the VM's next epoch, and opens its shared disks in that. A later attempt takes another, which fences this one.
+func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (claim registry.Claim, devices world.Devices, woken <-chan struct{}, err error) {
+	if p.Token == "" || s.Claims[p.VM.Name].Owner == p.Token {
+		p.Token = processes.NewToken()
+	}
+	if err := p.run.Save(ctx); err != nil {
+		return claim, devices, nil, err
+	}
+	v, token := p.VM, p.Token
+	s, err = p.filler.takeEpoch(ctx, v, token, func(s *registry.Snapshot) (bool, error) {
+		current, err := p.filler.canFillHere(s, v, p.Job)
 		if err == nil && !current && len(specs.ReplicatedDisks(v.Spec)) > 0 { // The new epoch makes the other hosts' copies stale.
 			err = p.giveUpOldData(ctx)
 		}
@@ -201,10 +220,10 @@ func (p *fillAttempt) takeDisks(ctx context.Context) (claim registry.Claim, devi
 		return claim, devices, nil, err
 	}
 	claim = s.Claims[v.Name]
-	p.now.Epoch = claim.Epoch
+	p.View.Epoch = claim.Epoch
 	woken, wake := wakeChannel()
 	slots := make([]site.Slot, len(v.Spec.Disks))
-	for _, slot := range p.job.Slots {
+	for _, slot := range p.Job.Slots {
 		if !site.IsReplicated(v.Spec.Disks[slot].Address()) {
 			slots[slot].Disk = v.Spec.Disks[slot].Address()
 		}
@@ -213,30 +232,14 @@ func (p *fillAttempt) takeDisks(ctx context.Context) (claim registry.Claim, devi
 	return claim, devices, woken, err
 }
 
-// stopVM powers off a VM that is to be restored, unless its disks are no longer those of the plan.
-func (p *fillAttempt) stopVM(ctx context.Context) error {
-	return p.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		v, exists := s.VM(p.vm.Name)
-		switch {
-		case !exists || v.Deleted || !v.Made.Equal(p.vm.Made):
-			return records.ErrForgotten
-		case !slices.Equal(v.Spec.Disks, p.vm.Spec.Disks):
-			return api.Refuse("a disk of %s was moved or replaced meanwhile: try again", v.Name)
-		}
-		v.Revision++
-		v.Power, p.now.Stopped = false, true
-		return c.SaveVM(ctx, s, v)
-	})
-}
-
 // reserve has the stores allocate the blocks that a restore will write. If one store has no space
 // for that, all of them get their space back.
 func (p *fillAttempt) reserve(ctx context.Context, s *registry.Snapshot, disks []world.Disk, woken <-chan struct{}) (err error) {
-	for _, slot := range p.job.Slots {
-		if !p.now.Intact || !nbd.IsURL(p.vm.Spec.Disks[slot].Address()) {
+	for _, slot := range p.Job.Slots {
+		if !p.View.Intact || !nbd.IsURL(p.VM.Spec.Disks[slot].Address()) {
 			continue
 		}
-		old, failed := p.source(ctx, s, Filling{Of: p.vm.Name}, slot)
+		old, failed := p.filler.source(ctx, s, Filling{Of: p.VM.Name}, slot)
 		if failed != nil {
 			return fmt.Errorf("disk %d: %w", slot, failed)
 		}
@@ -255,19 +258,11 @@ func (p *fillAttempt) reserve(ctx context.Context, s *registry.Snapshot, disks [
 
 // giveUpOldData records that the VM must not start any more unless the filling succeeds.
 func (p *fillAttempt) giveUpOldData(ctx context.Context) error {
-	if !p.now.Intact {
+	if !p.View.Intact {
 		return nil
 	}
-	next := *p.now
-	next.Intact = false
-	err := p.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		if !observe.StillFilling(s, p.vm, next) {
-			return records.ErrForgotten
-		}
-		return c.SaveFilling(ctx, s, p.vm.Name, &next)
-	})
-	p.now.Intact = err != nil
-	return err
+	p.View.Intact = false
+	return cmp.Or(p.run.Save(ctx), p.publish(ctx))
 }
 
 // overwrite writes the shared disks, and puts the new files of the replicated disks into place.
@@ -275,24 +270,17 @@ func (p *fillAttempt) overwrite(ctx context.Context, disks []world.Disk, woken <
 	if err := p.giveUpOldData(ctx); err != nil {
 		return err
 	}
-	for _, slot := range p.job.Slots {
+	count := p.meter(ctx, false)
+	for _, slot := range p.Job.Slots {
 		var err error
-		if path, replicated := p.staged[slot]; replicated {
-			p.table.Exclusively(func() { // so that a copy from an evacuated host cannot replace it
-				err = p.local.DiskDir(p.vm.Name).Install(path, p.vm.Spec.Disks[slot].Address())
-			})
+		if path := p.staged(slot); path != "" {
+			err = p.filler.storage.installLink(path, p.VM.Name, p.VM.Spec.Disks[slot].Address())
 		} else {
-			err = snapshot.Pour(ctx, disks[slot], woken, p.sources[slot], p.job.Empty, func(bytes uint64) { p.progress(ctx, bytes) })
+			err = snapshot.Pour(ctx, disks[slot], woken, p.sources[slot], p.Job.Empty, count)
 		}
 		if err != nil {
 			return fmt.Errorf("disk %d: %w", slot, err)
 		}
 	}
 	return nil
-}
-
-func cancelIf(cancel context.CancelCauseFunc, err error) {
-	if err != nil {
-		cancel(err)
-	}
 }

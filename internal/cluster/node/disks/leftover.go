@@ -5,7 +5,6 @@ package disks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -54,12 +53,10 @@ func (sg *Storage) linkLeftover(old, vm, address string) error {
 	if err != nil {
 		return err
 	}
-	path, err := sg.stageReplicated(vm, 0, nil) // for its name
-	if err != nil {
-		return err
-	}
+	path := sg.temporaryPath()
 	defer os.Remove(path)
-	if err := errors.Join(os.Remove(path), os.Link(dir.Resolve(old), path)); err != nil {
+	// An earlier attempt may have given the file its second name.
+	if err := cmp.Or(sg.local.MakeDiskDir(vm), sg.local.DiskDir(vm).Remove(address), os.Link(dir.Resolve(old), path)); err != nil {
 		return err
 	}
 	if st, err := os.Lstat(path); err != nil || !st.Mode().IsRegular() || st.Sys().(*syscall.Stat_t).Nlink != 2 {

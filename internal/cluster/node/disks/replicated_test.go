@@ -10,6 +10,7 @@ import (
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 )
 
@@ -31,7 +32,7 @@ func TestStaleStart(t *testing.T) {
 // A copy is deleted without being asked only when two other hosts have current ones.
 func TestPruning(t *testing.T) {
 	lh, rc := recordstest.Host(t, "c")
-	sg := NewStorage(lh, rc, nil, processes.NewTable(lh, rc, nil, nil), nil)
+	sg := NewStorage(lh, rc, nil, processes.NewTable(lh, rc, nil, nil), nil, tasks.NewRunner(lh, rc, nil))
 	s, _ := recordstest.WithCopies(map[string][]registry.Claim{"a": recordstest.Claims(5, "P"), "b": recordstest.Claims(4, "O"), "c": recordstest.Claims(3, "N")})
 	s.Discards = map[string]registry.Discard{recordstest.Disk: {}}
 	if why := sg.whyUnneeded(s, "db", recordstest.Disk); why != "" {

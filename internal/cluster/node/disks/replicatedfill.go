@@ -3,6 +3,8 @@
 package disks
 
 import (
+	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -16,7 +18,6 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/world"
 	"tandem/internal/host/site"
-	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/filedisk"
 )
@@ -24,51 +25,48 @@ import (
 // Replicated disks get their first contents on one host, which takes an epoch of the VM for that
 // (fillwriter.go) and so has the only current copy. The second copy comes with the first backup.
 
-// writeReplicated makes this host's copy of a disk. fill, unless it is nil, writes to the empty
-// disk. An earlier copy is replaced only when the new one is whole.
-func (sg *Storage) writeReplicated(vm, address string, size uint64, fill func(world.Disk, <-chan struct{}) error) error {
-	path, err := sg.stageReplicated(vm, size, fill)
-	if err != nil {
+// writeReplicated makes this host's copy of an empty disk.
+func (sg *Storage) writeReplicated(vm, address string, size uint64) error {
+	path := sg.temporaryPath()
+	defer os.Remove(path)
+	if err := cmp.Or(sg.local.MakeDiskDir(vm), sg.makeFile(path, size)); err != nil {
 		return err
 	}
-	defer os.Remove(path)
 	return sg.local.DiskDir(vm).Install(path, address)
 }
 
-// stageReplicated writes a file that can become a copy of a disk. The caller installs or removes it.
-func (sg *Storage) stageReplicated(vm string, size uint64, fill func(world.Disk, <-chan struct{}) error) (path string, err error) {
-	if err := sg.local.MakeDiskDir(vm); err != nil {
-		return "", err
+// temporaryPath names a file that RemoveUnfinished deletes after a crash.
+func (sg *Storage) temporaryPath() string {
+	return filepath.Join(sg.local.State, local.DisksDir, local.FillingPrefix+rand.Text())
+}
+
+// installLink makes a file the copy of a disk. The file keeps its old name too, so that this can be repeated.
+func (sg *Storage) installLink(file, vm, address string) (err error) {
+	link := sg.temporaryPath()
+	defer os.Remove(link)
+	if err := cmp.Or(sg.local.MakeDiskDir(vm), os.Link(file, link)); err != nil {
+		return err
 	}
-	f, err := os.CreateTemp(filepath.Join(sg.local.State, local.DisksDir), local.FillingPrefix)
+	sg.table.Exclusively(func() { err = sg.local.DiskDir(vm).Install(link, address) }) // so that a copy from an evacuated host cannot replace it
+	return err
+}
+
+func (sg *Storage) makeFile(path string, size uint64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return "", err
+		return err
 	}
-	defer func() {
-		if err != nil {
-			os.Remove(f.Name())
-		}
-	}()
 	if err := errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close()); err != nil {
-		return "", fmt.Errorf("create a file of %d MiB on %s: %w", size>>20, sg.records.Self(), err)
+		return fmt.Errorf("create a file of %d MiB on %s: %w", size>>20, sg.records.Self(), err)
 	}
-	if fill != nil {
-		if err := sg.fillFile(f.Name(), fill); err != nil {
-			return "", err
-		}
-	}
-	return f.Name(), sg.local.Account.GiveOne(f.Name())
+	return sg.local.Account.GiveOne(path)
 }
 
-// checkDiskRoom fails if this host has no room for more bytes of replicated disks.
-func (sg *Storage) checkDiskRoom(need uint64) error {
-	if err := snapshot.CheckRoom(filepath.Join(sg.local.State, local.DisksDir), need, snapshot.SmallReserve); err != nil {
-		return fmt.Errorf("%s has no room for the new copy of the disks: %w", sg.records.Self(), err)
+// fillFile writes a new file that can become a copy of a disk.
+func (sg *Storage) fillFile(path string, size uint64, fill func(world.Disk, <-chan struct{}) error) error {
+	if err := sg.makeFile(path, size); err != nil {
+		return err
 	}
-	return nil
-}
-
-func (sg *Storage) fillFile(path string, fill func(world.Disk, <-chan struct{}) error) error {
 	woken, wake := wakeChannel()
 	d, err := filedisk.Open(path, filedisk.Options{Raw: true}, wake)
 	if err != nil {
@@ -123,7 +121,7 @@ func (fl *Filler) finishReplicated(v client.VM, f Filling, cl registry.Claim) er
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
 		} else if site.IsReplicated(disk.Address()) && f.Empty && !slices.Contains(f.Slots, slot) {
-			if err := fl.storage.writeReplicated(v.Name, disk.Address(), v.Spec.Sizes[slot], nil); err != nil {
+			if err := fl.storage.writeReplicated(v.Name, disk.Address(), v.Spec.Sizes[slot]); err != nil {
 				return fmt.Errorf("disk %d: %w", slot, err)
 			}
 		}

@@ -67,7 +67,7 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 		if err := specs.CheckReplicatedSize(job.Bytes); err != nil {
 			return err
 		}
-		if err := fl.storage.writeReplicated(vm, job.Create, job.Bytes, nil); err != nil {
+		if err := fl.storage.writeReplicated(vm, job.Create, job.Bytes); err != nil {
 			return err
 		}
 	}
@@ -80,7 +80,8 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 		}
 	}
 	if job.Snapshot != 0 {
-		return fl.snapshotOff(ctx, s, v, job.Snapshot)
+		_, err := fl.tasks.Begin(ctx, fl.snapshotRequest(vm, job.Snapshot))
+		return err
 	}
 	fl.storage.awaitReport(ctx, vm)
 	return nil

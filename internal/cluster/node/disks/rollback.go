@@ -3,6 +3,7 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"path/filepath"
@@ -20,48 +21,66 @@ import (
 // RestoreSnapshot fills a VM's disks from a snapshot, on the host that has it. The VM boots from
 // them, as after a power cut, or goes on from the snapshot's machine, which starts on that host.
 func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (client.VM, error) {
-	c, s, v, err := fl.records.LoadVM(ctx, vm)
-	if err != nil {
-		return client.VM{}, err
+	w := fl.NewFill()
+	host, err := w.PlanRestore(ctx, vm, name, q)
+	if err == nil {
+		err = fl.Begin(ctx, w.VM, host, w.Job, func(context.Context) error { return nil })
 	}
-	switch f := s.Filling(v); {
-	case !slices.Contains([]client.OtherDisks{"", client.KeepOtherDisks, client.OverwriteOtherDisks}, q.OtherDisks):
-		return client.VM{}, api.Refuse("--other-disks %.20q: choose keep or overwrite", q.OtherDisks)
+	if c, lost := fl.records.Connected(); err == nil && lost == nil {
+		fl.records.RecordRequest(ctx, c, vm, 0, "restore the snapshot %s", name)
+	}
+	return w.VM, err
+}
+
+// CheckRestorable refuses a VM whose disks must not be replaced. Tasks that fill them keep others out by their locks.
+func CheckRestorable(s *registry.Snapshot, v client.VM) error {
+	f, shared := s.Filling(v), slices.IndexFunc(v.Spec.Disks, vmspec.SharesDisk)
+	switch {
 	case v.Deleted:
-		return client.VM{}, api.Refuse("%s is being deleted", v.Name)
-	case s.Template(v):
-		return client.VM{}, observe.CheckStartable(s, v)
-	case f != nil && f.Over == "":
-		return client.VM{}, observe.CheckStartable(s, v)
+		return api.Refuse("%s is being deleted", v.Name)
+	case s.Template(v), f != nil && f.Over == "" && f.Task == "":
+		return observe.CheckStartable(s, v)
+	case shared >= 0:
+		return api.Refuse("disk %d of %s is shared with other VMs, which would lose their data on it: detach it first", shared, v.Name)
 	}
-	at, err := fl.catalog.FindSnapshot(ctx, v.Name, name)
+	return observe.CheckDeletable(v)
+}
+
+// CheckOtherDisks refuses a choice that does not exist.
+func CheckOtherDisks(choice client.OtherDisks) error {
+	if !slices.Contains([]client.OtherDisks{"", client.KeepOtherDisks, client.OverwriteOtherDisks}, choice) {
+		return api.Refuse("--other-disks %.20q: choose keep or overwrite", choice)
+	}
+	return nil
+}
+
+// PlanRestore makes the Fill a restore of a snapshot, and returns the host for it.
+func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.RestoreSnapshotRequest) (host string, err error) {
+	_, s, v, err := w.filler.records.LoadVM(ctx, vm)
+	if err == nil {
+		err = cmp.Or(CheckOtherDisks(q.OtherDisks), CheckRestorable(s, v))
+	}
 	if err != nil {
-		return client.VM{}, err
+		return "", err
+	}
+	at, err := w.filler.catalog.FindSnapshot(ctx, v.Name, name)
+	if err != nil {
+		return "", err
 	}
 	runs := observe.IsOn(s, v)
 	if runs && !q.Stop {
-		return client.VM{}, api.Failf(http.StatusConflict, "%s is running, and everything that it has written since the snapshot would be lost: stop it first, or add --yes to have it stopped", v.Name)
+		return "", api.Failf(http.StatusConflict, "%s is running, and everything that it has written since the snapshot would be lost: stop it first, or add --yes to have it stopped", v.Name)
 	}
-	f := Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks}
+	w.VM, w.Job = v, Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks}
 	for i, disk := range v.Spec.Disks {
-		if vmspec.SharesDisk(disk) {
-			return client.VM{}, api.Refuse("disk %d of %s is shared with other VMs, which would lose their data on it: detach it first", i, v.Name)
-		}
 		_, _, attached := v.DiskAt(i, snapshot.Time(name))
 		allowed := attached || q.OtherDisks == client.OverwriteOtherDisks // an older daemon overwrites every slot that it is given
 		if !disk.IsEmpty() && allowed && !stores.ReadOnlyDisk(ctx, disk.Address()) {
-			f.Slots = append(f.Slots, i)
+			w.Job.Slots = append(w.Job.Slots, i)
 		}
 	}
-	begun, err := fl.askToFill(ctx, s, fl.restoreHost(ctx, s, v, at), v.Name, f)
-	if err != nil {
-		return client.VM{}, err
-	}
-	fl.records.RecordRequest(ctx, c, v.Name, s.Claims[v.Name].Epoch, "restore the snapshot %s", name)
-	if begun.Stops {
-		return v, nil
-	}
-	return fl.records.Change(ctx, v.Name, func(v *client.VM) { v.Power = false })
+	host = w.filler.restoreHost(api.WithoutTask(ctx), s, v, at)
+	return host, ctx.Err()
 }
 
 // resumable refuses a snapshot without a machine.

@@ -4,59 +4,51 @@ package disks
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
 )
 
-// snapshotForClone takes the temporary snapshot of a running VM from which a clone's disks are
-// filled. Its mark keeps hosts from copying it, and has them remove it once the clone's filling has
-// ended in any way. Meanwhile that filling shows the progress of the snapshot.
-func (fl *Filler) snapshotForClone(ctx context.Context, of string, clone client.VM, filling registry.Filling) (client.SnapshotInfo, error) {
+// CloneRunning is Begin for the clone of a running VM. It takes a temporary snapshot, so that all disks are from one moment.
+// The snapshot's mark keeps hosts from copying it, and has them remove it once the clone's filling has ended in any way.
+func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling, enter func(context.Context) error) error {
 	number := uint64(time.Now().UnixMilli())
-	c, err := fl.records.Connected()
-	if err == nil {
-		err = c.SaveSnapshotMark(ctx, registry.SnapshotMark{VM: of, Snapshot: snapshot.Name(number), Clone: clone.Name, CloneMade: clone.Made})
-	}
-	if err != nil {
-		return client.SnapshotInfo{}, err
-	}
-	filling.From = "the disks of " + of + ", first to a temporary snapshot"
-	var reported time.Time
-	return fl.catalog.TakeSnapshot(ctx, of, number, func(p client.Progress) {
-		if p.Total > 0 && time.Since(reported) >= time.Second {
-			reported, filling.Done, filling.Size = time.Now(), p.Done, p.Total
-			_ = fl.records.ReportFilling(ctx, clone, filling) // If the clone was deleted, the next step finds that out.
+	f.Snapshot, f.Drop = snapshot.Name(number), true
+	w := &Fill{filler: fl, VM: v, Job: f, Live: true}
+	return w.begin(ctx, enter, func(ctx context.Context, r *tasks.Run) error {
+		c, s, err := fl.records.Load(ctx)
+		if err != nil {
+			return err
 		}
+		need, size := fl.snapshotNeed(ctx, s, old), uint64(0)
+		for _, slot := range f.Slots {
+			if size += v.Spec.Sizes[slot]; vmspec.IsReplicated(v.Spec.Disks[slot]) {
+				need.Disks += fl.dataOn(ctx, s, old, slot)
+			}
+		}
+		if err := w.claim(ctx, r, s, size, need); err != nil {
+			return err
+		}
+		if err := c.SaveSnapshotMark(ctx, registry.SnapshotMark{VM: old.Name, Snapshot: f.Snapshot, Clone: v.Name, CloneMade: v.Made}); err != nil {
+			return err
+		}
+		_, _, err = fl.relay.Send(ctx, old.Name, relay.Order{Name: "snapshot", Bytes: number})
+		return err
 	})
 }
 
-// CloneRunning takes a snapshot of a running VM and fills the clone's disks from it, so that all of them are from one moment.
-func (fl *Filler) CloneRunning(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v, old client.VM, f Filling) error {
-	now := registry.Filling{Made: v.Made, From: "the disks of " + old.Name, Node: fl.records.Self(), Boot: fl.local.Boot, Start: f.Start, New: f.New(v)}
-	for _, i := range f.Slots {
-		now.Size += v.Spec.Sizes[i]
-	}
-	if err := c.SaveFilling(ctx, s, v.Name, &now); err != nil {
+func (w *Fill) awaitSnapshot(ctx context.Context, r *tasks.Run) error {
+	if err := w.publish(ctx); err != nil {
 		return err
 	}
-	return fl.local.Later(ctx, func(ctx context.Context) {
-		at, err := fl.snapshotForClone(ctx, old.Name, v, now)
-		if err == nil {
-			f.Snapshot, f.Drop = at.Name, true
-			if _, s, err = fl.records.Load(ctx); err == nil {
-				err = fl.Begin(ctx, s, at.Host, v.Name, f)
-			}
-			if err != nil {
-				err = errors.Join(err, fl.catalog.DropSnapshot(ctx, old.Name, at))
-			}
-		}
-		if err != nil {
-			fl.recordOutcome(ctx, v, now, err)
-		}
-	})
+	at, err := w.filler.catalog.AwaitSnapshot(ctx, w.Job.Of, w.Job.Snapshot, r.Progress)
+	if err != nil {
+		return err
+	}
+	return w.Prepare(ctx, r, at.Host)
 }

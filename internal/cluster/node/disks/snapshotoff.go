@@ -3,15 +3,14 @@
 package disks
 
 import (
+	"cmp"
 	"context"
-	"time"
+	"slices"
 
 	"tandem/client"
-	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
@@ -19,43 +18,29 @@ import (
 
 // A VM that is off has no replica to take its snapshot, so a host that can read its disks copies them.
 
-// snapshotOff begins the snapshot of a VM that is off.
-func (fl *Filler) snapshotOff(ctx context.Context, s *registry.Snapshot, v client.VM, number uint64) error {
-	if f := s.Filling(v); f != nil {
-		return api.Refuse("%s: %s", v.Name, observe.FillingState(f))
-	}
-	switch host, err := fl.records.DiskHost(s, v); {
-	case err != nil:
-		return err
-	case host != fl.records.Self():
-		return fl.DiskJobAt(ctx, s, host, v.Name, DiskJob{Snapshot: number})
-	}
-	if !fl.catalog.Keeping.Begin(v.Name) {
-		return api.Refuse("a snapshot of %s is already being taken: wait until it is complete", v.Name)
-	}
-	if err := fl.local.MakeSnapshotDir(v.Name); err != nil {
-		fl.catalog.Keeping.End(v.Name)
+// snapshotOff takes the snapshot of a VM that is off, unless an earlier attempt has completed it.
+func (fl *Filler) snapshotOff(ctx context.Context, r *tasks.Run, vm string, number, epoch uint64) error {
+	dir, name := fl.local.SnapshotsOf(vm), snapshot.Name(number)
+	_, s, v, err := fl.records.LoadVM(ctx, vm)
+	if err = cmp.Or(err, fl.local.MakeSnapshotDir(vm)); err != nil || slices.Contains(snapshot.Names(dir), name) {
 		return err
 	}
-	now := &client.SnapshotInfo{Snapshot: client.Snapshot{Name: snapshot.Name(number), Taken: time.UnixMilli(int64(number)).UTC()}, Host: fl.records.Self(), State: client.SnapshotTaking}
-	fl.catalog.NoteProgress(v.Name, now)
-	err := fl.local.Later(ctx, func(ctx context.Context) {
-		defer fl.catalog.Keeping.End(v.Name)
-		if err := fl.keepDisks(ctx, s, v, number); err != nil {
-			fl.catalog.NoteProgress(v.Name, &client.SnapshotInfo{Snapshot: now.Snapshot, Host: now.Host, State: client.SnapshotFailed, Error: err.Error()})
-			return
-		}
-		fl.catalog.NoteProgress(v.Name, nil)
-	})
-	if err != nil {
-		fl.catalog.NoteProgress(v.Name, nil)
-		fl.catalog.Keeping.End(v.Name)
+	_ = snapshot.Delete(dir, name) // if a part of that attempt stays, KeepDisks says so
+	listed := client.SnapshotInfo{Snapshot: client.Snapshot{Name: name, Taken: snapshot.Time(name)}, Host: fl.records.Self(), State: client.SnapshotTaking}
+	fl.catalog.NoteProgress(vm, new(listed))
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	fl.local.Go(func() { local.Every(ctx, local.Tick, func() { r.Progress(snapshot.ProgressOf(dir, name)) }) })
+	if err = fl.keepDisks(ctx, s, v, number, epoch); err != nil && ctx.Err() == nil {
+		listed.State, listed.Error = client.SnapshotFailed, err.Error()
+		fl.catalog.NoteProgress(vm, &listed)
+		return nil // the task finds it in the list, as it does the failure of a replica
 	}
+	fl.catalog.NoteProgress(vm, nil)
 	return err
 }
 
-func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.VM, number uint64) error {
-	began := s.Claims[v.Name].Epoch
+func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.VM, number, epoch uint64) error {
 	var slots []event.DeviceID
 	for i, disk := range v.Spec.Disks {
 		if !disk.IsEmpty() && !stores.ReadOnlyDisk(ctx, disk.Address()) {
@@ -75,27 +60,5 @@ func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.
 		}
 		return fl.source(ctx, s, Filling{Of: v.Name}, int(slot))
 	}
-	return snapshot.KeepDisks(fl.local.SnapshotsOf(v.Name), number, slots, open, func() error {
-		return fl.records.Retry(ctx, func(_ *etcd.Client, s *registry.Snapshot) error {
-			if s.Claims[v.Name].Epoch != began {
-				return api.Refuse("%s was started while its disks were being copied: try again", v.Name)
-			}
-			return nil
-		})
-	})
-}
-
-// TakeSnapshot begins a snapshot of a VM, whether it runs or not.
-func (fl *Filler) TakeSnapshot(ctx context.Context, name string) (client.SnapshotBegun, error) {
-	number := uint64(time.Now().UnixMilli())
-	begun := client.SnapshotBegun{Name: snapshot.Name(number)}
-	c, s, v, err := fl.records.LoadVM(ctx, name)
-	if err != nil || v.Deleted || observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary) {
-		return begun, fl.relay.Request(ctx, name, relay.Order{Name: "snapshot", Bytes: number})
-	}
-	if err := fl.snapshotOff(ctx, s, v, number); err != nil {
-		return client.SnapshotBegun{}, err
-	}
-	fl.records.RecordRequest(ctx, c, v.Name, s.Claims[v.Name].Epoch, "snapshot %s", begun.Name)
-	return begun, nil
+	return snapshot.KeepDisks(ctx, fl.local.SnapshotsOf(v.Name), number, slots, open, func() error { return fl.checkStillOff(ctx, v.Name, epoch) })
 }

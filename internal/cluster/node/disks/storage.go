@@ -28,6 +28,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/world"
 )
@@ -39,6 +40,7 @@ type Storage struct {
 	peers    *peers.Peers
 	table    *processes.Table
 	transfer *snapshots.Transfer
+	tasks    *tasks.Runner
 
 	// Of the loop.
 	storage  registry.Storage // of this host, as it was last scanned
@@ -46,8 +48,10 @@ type Storage struct {
 }
 
 // NewStorage connects a Storage to the parts that it uses.
-func NewStorage(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, transfer *snapshots.Transfer) *Storage {
-	return &Storage{local: lh, records: rc, peers: ps, table: table, transfer: transfer}
+func NewStorage(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, transfer *snapshots.Transfer, rn *tasks.Runner) *Storage {
+	sg := &Storage{local: lh, records: rc, peers: ps, table: table, transfer: transfer, tasks: rn}
+	rn.Register(client.TaskDiskCopy, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &diskCopying{storage: sg} }})
+	return sg
 }
 
 // RemoveUnfinished deletes the files that an earlier daemon was filling when it ended.

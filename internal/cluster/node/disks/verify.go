@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replica"
 	"tandem/internal/host/control"
@@ -33,11 +34,14 @@ type Verifier struct {
 	records *records.Records
 	table   *processes.Table
 	relay   *relay.Relay
+	tasks   *tasks.Runner
 }
 
 // NewVerifier connects a Verifier to the parts that it uses.
-func NewVerifier(lh *local.Host, rc *records.Records, table *processes.Table, rl *relay.Relay) *Verifier {
-	return &Verifier{local: lh, records: rc, table: table, relay: rl}
+func NewVerifier(lh *local.Host, rc *records.Records, table *processes.Table, rl *relay.Relay, rn *tasks.Runner) *Verifier {
+	vf := &Verifier{local: lh, records: rc, table: table, relay: rl, tasks: rn}
+	rn.Register(client.TaskDiskVerify, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &verifying{verifier: vf} }})
+	return vf
 }
 
 func checkVerifiable(v client.VM, rate uint64) error {
@@ -71,11 +75,14 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 		}
 		o.Prefer, o.Host = c.Token, q.Use
 	}
-	return before, vf.relay.Request(ctx, name, o)
+	return before, vf.begin(ctx, v, before.Newest, o.Prefer != "", func(ctx context.Context) error { return vf.relay.Request(ctx, name, o) })
 }
 
-// Stop aborts a verification.
+// Stop aborts a verification. One that an older daemon has begun has no task.
 func (vf *Verifier) Stop(ctx context.Context, name string) (struct{}, error) {
+	if found, err := vf.tasks.CancelOf(ctx, name, client.TaskDiskVerify); found || err != nil {
+		return struct{}{}, err
+	}
 	return struct{}{}, vf.relay.Request(ctx, name, relay.Order{Name: relay.OrderStopVerifying})
 }
 
@@ -118,7 +125,8 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		if plan == nil || !runs || p.Token != s.Claims[v.Name].Owner {
 			continue
 		}
-		ready := !busy && (p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT)
+		_, waits := tasks.InTheWay(s, registry.Locks{Reads: v.Name})
+		ready := !busy && !waits && (p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT)
 		next, due := nextVerification(s.Verification(v), plan, runOf(s, p), ready, now.UTC())
 		if reflect.DeepEqual(next, s.Verification(v)) || c.SaveVerification(ctx, s, v.Name, &next) != nil || !due {
 			continue // after an error the next look knows better
@@ -126,7 +134,8 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		busy = true
 		o := relay.Order{Name: relay.OrderVerify, Bytes: plan.Rate}
 		vf.local.Go(func() {
-			if err := vf.relay.OrderHere(v.Name, o.Name, o.Values()); err != nil {
+			order := func(context.Context) error { return vf.relay.OrderHere(v.Name, o.Name, o.Values()) }
+			if err := vf.begin(ctx, v, next.Newest, false, order); err != nil {
 				vf.records.Event(ctx, c, v.Name, "trouble", 0, "the scheduled verification of the disks could not start, and is tried again in an hour: %v", err)
 			}
 		})

@@ -21,6 +21,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
@@ -31,11 +32,14 @@ type Hosts struct {
 	peers    *peers.Peers
 	rotation *member.Rotation
 	catalog  *snapshots.Catalog
+	tasks    *tasks.Runner
 }
 
 // NewHosts connects a Hosts to the parts that it uses.
-func NewHosts(rc *records.Records, ps *peers.Peers, rotation *member.Rotation, catalog *snapshots.Catalog) *Hosts {
-	return &Hosts{records: rc, peers: ps, rotation: rotation, catalog: catalog}
+func NewHosts(rc *records.Records, ps *peers.Peers, rotation *member.Rotation, catalog *snapshots.Catalog, rn *tasks.Runner) *Hosts {
+	hs := &Hosts{records: rc, peers: ps, rotation: rotation, catalog: catalog, tasks: rn}
+	rn.Register(client.TaskEvacuate, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &evacuating{hosts: hs} }})
+	return hs
 }
 
 // Remove takes a machine out of the cluster for good. Other daemons refuse its certificate at once, and etcd does once it has
@@ -203,5 +207,11 @@ func (hs *Hosts) Change(ctx context.Context, name string, q client.NodeChange) (
 			h.Dead = "confirmed at " + time.Now().UTC().Format(time.RFC3339)
 		}
 	}
-	return h, c.SaveNode(ctx, s, h)
+	w := &evacuating{hs, name}
+	if q.Evacuation == nil || h.Evacuation == "" || tasks.Repeats(ctx, s, client.TaskEvacuate, w) {
+		return h, c.SaveNode(ctx, s, h)
+	}
+	_, err = hs.tasks.Begin(ctx, tasks.Request{Kind: client.TaskEvacuate, Text: "evacuate " + name, Work: w,
+		Accept: func(ctx context.Context, _ *tasks.Run) error { return c.SaveNode(ctx, s, h) }})
+	return h, err
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -89,12 +90,24 @@ func CheckStartable(s *registry.Snapshot, v client.VM) error {
 	}
 }
 
-// NotFilling refuses a change of a VM's disks while they are being filled.
+// NotFilling refuses a change of a VM's disks while they are being filled, or a rewind is about to fill them.
 func NotFilling(s *registry.Snapshot, v client.VM) error {
 	if f := s.Filling(v); f != nil && f.Over == "" {
 		return api.Refuse("the disks of %s cannot be changed now, because %s; try again afterwards", v.Name, FillingState(f))
 	}
+	if t, runs := s.TaskOf(v.Name, client.TaskRewind); runs && !t.Committed {
+		return api.Refuse("the disks of %s cannot be changed while it is being rewound: wait for the task %s, or cancel it", v.Name, t.ID)
+	}
 	return nil
+}
+
+// CheckDeletable refuses to destroy the data of a VM that has deletion protection.
+func CheckDeletable(v client.VM) error {
+	if !v.Spec.DeletionProtection {
+		return nil
+	}
+	return client.Failure{Code: http.StatusConflict, Reason: client.DeletionProtected,
+		Err: fmt.Errorf("%s has deletion protection, and this would destroy its data: if you mean that, first run 'tandem set %s --deletion-protection=false'", v.Name, v.Name)}
 }
 
 // FillingState describes the progress of a filling.
@@ -106,13 +119,6 @@ func FillingState(f *registry.Filling) string {
 		return "its disks are incomplete, because they could not be filled from " + f.From + ": " + f.Over
 	}
 	return fmt.Sprintf("its disks are being filled from %s: %d %% of %d MiB", f.From, f.Done*100/max(f.Size, 1), f.Size>>20)
-}
-
-// StillFilling reports whether the VM exists, and its disks are still for this daemon to fill.
-func StillFilling(s *registry.Snapshot, v client.VM, now registry.Filling) bool {
-	is, known := s.VM(v.Name)
-	f := s.Filling(is)
-	return known && f != nil && is.Made.Equal(v.Made) && f.Node == now.Node && f.Boot == now.Boot
 }
 
 // DetachedHosts are the hosts that have a current copy of a detached disk.

@@ -12,31 +12,12 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 )
 
 // moveTime is how long a move may take before it is given up: a clone of a large guest
 // over a slow network, tried again after a failure.
 const moveTime = 15 * time.Minute
-
-// RequestMove records that a copy should move. The planner works on it until the primary's host ends it.
-func (pl *Planner) RequestMove(ctx context.Context, name string, q client.MoveRequest) (client.VM, error) {
-	c, s, v, err := pl.records.LoadVM(ctx, name)
-	if err != nil {
-		return client.VM{}, err
-	}
-	if err := pl.checkMove(s, v, q); err != nil {
-		return client.VM{}, err
-	}
-	v.Revision++
-	v.Move = &client.Move{Role: q.Role, To: q.To, From: q.From, Since: time.Now().Unix()}
-	if err := c.SaveVM(ctx, s, v); err != nil {
-		return client.VM{}, err
-	}
-	pl.records.RecordRequestFor(ctx, c, v.Name, client.Event{Cause: records.CauseMove, Text: "move the " + q.Role + " to " + q.To})
-	return v, nil
-}
 
 // checkMove refuses a move that cannot be made now.
 func (pl *Planner) checkMove(s *registry.Snapshot, v client.VM, q client.MoveRequest) error {

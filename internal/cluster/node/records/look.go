@@ -122,19 +122,6 @@ func (rc *Records) DropPendingStart(ctx context.Context, vm string) error {
 
 var ErrForgotten = errors.New("the VM was deleted, or another operation is filling its disks")
 
-// ReportFilling saves the progress of a filling. It fails only if the filling should stop.
-func (rc *Records) ReportFilling(ctx context.Context, v client.VM, now registry.Filling) error {
-	c, s, err := rc.Load(ctx)
-	if err != nil {
-		return nil // etcd is silent for a moment
-	}
-	if !observe.StillFilling(s, v, now) {
-		return ErrForgotten
-	}
-	_ = c.SaveFilling(ctx, s, v.Name, &now) // the next one tells more
-	return nil
-}
-
 // StoredFlash returns the flash of a VM that is off, or nil if it has none.
 func (rc *Records) StoredFlash(ctx context.Context, vm string) ([]byte, error) {
 	c, err := rc.Connected()

@@ -135,11 +135,6 @@ func whenIdle(do func() error) error {
 	}
 }
 
-// CancelDiskMove cancels the move of a disk.
-func (rl *Relay) CancelDiskMove(ctx context.Context, name string) (struct{}, error) {
-	return struct{}{}, rl.Request(ctx, name, Order{Name: "stay"})
-}
-
 // DiskMove returns the progress of a VM's latest move of a disk.
 func (rl *Relay) DiskMove(ctx context.Context, name string) (*client.DiskMove, error) {
 	return rl.diskMoveOf(ctx, name)

@@ -101,7 +101,7 @@ func (c *copier) scan(ctx context.Context) error {
 	peers, reasons := c.askInventories(ctx, marks.View)
 	var alone []snapshotID
 	for vm, names := range ours {
-		_, withheld := c.catalog.snaps.rewinding.Load(vm)
+		_, withheld := marks.View.TaskOf(vm, client.TaskRewind) // it has a snapshot that it is about to delete
 		for _, name := range names {
 			id := snapshotID{vm, name}
 			if deleted, temporary := marks.Of(vm, name); !deleted && !temporary && !withheld && c.lacksCopy(marks.View, id) {

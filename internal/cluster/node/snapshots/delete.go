@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )
@@ -30,6 +31,15 @@ func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error
 	at, err := ct.FindSnapshot(ctx, vm, name)
 	if err != nil {
 		return struct{}{}, err
+	}
+	_, s, err := ct.records.Load(ctx)
+	if err != nil {
+		return struct{}{}, err
+	}
+	for _, f := range s.Fillings {
+		if t, runs := s.Task(f.Task); runs && f.Of == vm && f.Snapshot == name && !f.Whole && f.Over == "" {
+			return struct{}{}, tasks.Conflict(ctx, t) // it opens the snapshot again in each phase
+		}
 	}
 	return struct{}{}, ct.DropSnapshot(ctx, vm, at)
 }
@@ -52,6 +62,13 @@ func (ct *Catalog) DropSnapshot(ctx context.Context, vm string, at client.Snapsh
 		}
 	}
 	return ct.removeSnapshot(vm, at.Name)
+}
+
+// DropByName is DropSnapshot for a snapshot that may be incomplete, or not exist.
+func (ct *Catalog) DropByName(ctx context.Context, vm, name string) error {
+	at, _ := ct.FindSnapshot(ctx, vm, name) // without its hosts, they remove it a moment later
+	at.Name = name
+	return ct.DropSnapshot(ctx, vm, at)
 }
 
 // DeleteHere marks the snapshot too, because an older daemon knows of one copy only.

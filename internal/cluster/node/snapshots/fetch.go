@@ -17,6 +17,8 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )
 
@@ -28,11 +30,14 @@ type Transfer struct {
 	cache   *bootfiles.Cache
 	finder  *bootfiles.Finder
 	catalog *Catalog
+	tasks   *tasks.Runner
 }
 
 // NewTransfer connects a Transfer to the parts that it uses.
-func NewTransfer(lh *local.Host, rc *records.Records, ps *peers.Peers, cache *bootfiles.Cache, finder *bootfiles.Finder, catalog *Catalog) *Transfer {
-	return &Transfer{local: lh, records: rc, peers: ps, cache: cache, finder: finder, catalog: catalog}
+func NewTransfer(lh *local.Host, rc *records.Records, ps *peers.Peers, cache *bootfiles.Cache, finder *bootfiles.Finder, catalog *Catalog, rn *tasks.Runner) *Transfer {
+	tf := &Transfer{local: lh, records: rc, peers: ps, cache: cache, finder: finder, catalog: catalog, tasks: rn}
+	rn.Register(client.TaskSnapshotCopy, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &copying{transfer: tf} }})
+	return tf
 }
 
 // incomingDir holds what is being received, among the VMs' directories of snapshots so that it is
@@ -62,8 +67,46 @@ func (tf *Transfer) FetchForPeer(ctx context.Context, vm, name string) (struct{}
 	return struct{}{}, tf.fetchLeaving(ctx, snapshotID{vm, name}, snapshot.LargeReserve)
 }
 
+// copying is the work of a task that gives its host a copy of a snapshot.
+type copying struct {
+	transfer *Transfer
+
+	VM      string           `json:"vm"`
+	Name    string           `json:"name"`
+	Reserve snapshot.Reserve `json:"reserve"`
+}
+
 // fetchLeaving is FetchSnapshot with the space that must stay free.
 func (tf *Transfer) fetchLeaving(ctx context.Context, id snapshotID, reserve snapshot.Reserve) error {
+	self := tf.records.Self()
+	at, err := tf.catalog.FindSnapshot(ctx, id.vm, id.name)
+	if err != nil || at.Host == self {
+		return err
+	}
+	if err := snapshot.CheckRoom(filepath.Join(tf.local.State, local.SnapshotsDir), uint64(at.Bytes), reserve); err != nil {
+		return err
+	}
+	err = tf.tasks.Do(ctx, tasks.Request{Kind: client.TaskSnapshotCopy, VM: id.vm, Text: fmt.Sprintf("copy the snapshot %s of %s to %s", id.name, id.vm, self),
+		Work: &copying{tf, id.vm, id.name, reserve},
+		Accept: func(ctx context.Context, r *tasks.Run) error {
+			return r.Claim(ctx, registry.Need{Host: self, Snapshots: uint64(at.Bytes)})
+		}})
+	if err != nil {
+		_, deleted := tf.catalog.FindSnapshot(ctx, id.vm, id.name)
+		return cmp.Or(deleted, err)
+	}
+	return nil
+}
+
+func (w *copying) Phases() []tasks.Phase {
+	return []tasks.Phase{{Name: "copy", Doing: "copying the snapshot", Do: w.fetch}}
+}
+
+// Undo has nothing to do, because an incomplete copy is in the task's directory.
+func (w *copying) Undo(context.Context, *tasks.Run) error { return nil }
+
+func (w *copying) fetch(ctx context.Context, r *tasks.Run) error {
+	tf, id := w.transfer, snapshotID{w.VM, w.Name}
 	// The fetch is registered before the marks are read: a later deletion then cancels it.
 	ctx, end, err := tf.catalog.snaps.beginFetch(ctx, id)
 	if err != nil {
@@ -80,31 +123,30 @@ func (tf *Transfer) fetchLeaving(ctx context.Context, id snapshotID, reserve sna
 	}
 	for _, host := range at.Hosts {
 		peer, _ := s.Node(host)
-		if err = tf.fetchFrom(ctx, peer, id, reserve); err == nil {
+		if err = tf.fetchFrom(ctx, r, peer, id, w.Reserve); err == nil {
 			return nil
 		}
 	}
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-func (tf *Transfer) fetchFrom(ctx context.Context, peer client.Node, id snapshotID, reserve snapshot.Reserve) error {
+func (tf *Transfer) fetchFrom(ctx context.Context, r *tasks.Run, peer client.Node, id snapshotID, reserve snapshot.Reserve) error {
 	stream, err := tf.peers.OpenPeerStream(ctx, peer, client.SnapshotPath(id.vm, id.name)+"/stream")
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	in, err := snapshot.OpenImport(stream)
+	in, err := OpenWithProgress(stream, r)
 	if err != nil {
 		return err
 	}
 	if in.Header.VM != id.vm || in.Header.Snapshot != id.name {
 		return fmt.Errorf("%s sent the wrong snapshot", peer.Name)
 	}
-	staging, err := tf.Stage()
+	staging, err := r.EmptyDir(local.SnapshotsDir)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(staging)
 	if err := in.Unpack(staging, reserve, func(snapshot.File) bool { return true }); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )
@@ -29,11 +30,13 @@ type Scheduler struct {
 	local   *local.Host
 	records *records.Records
 	catalog *Catalog
+	take    func(ctx context.Context, vm string, number uint64) error
+	keeping busy
 }
 
 // NewScheduler connects a Scheduler to the parts that it uses.
-func NewScheduler(lh *local.Host, rc *records.Records, catalog *Catalog) *Scheduler {
-	return &Scheduler{local: lh, records: rc, catalog: catalog}
+func NewScheduler(lh *local.Host, rc *records.Records, catalog *Catalog, take func(ctx context.Context, vm string, number uint64) error) *Scheduler {
+	return &Scheduler{local: lh, records: rc, catalog: catalog, take: take}
 }
 
 const (
@@ -91,18 +94,19 @@ func (sc *Scheduler) Remove(ctx context.Context, name string) (struct{}, error) 
 func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
 	for _, v := range s.VMs {
 		r, in := s.Schedule(v), observe.InstanceOf(s, v)
-		if r == nil || now.Before(r.Next) || v.Deleted || in.Primary != (cluster.Copy{Host: sc.records.Self(), State: cluster.Running}) || in.Count(cluster.Cloning, cluster.Syncing) > 0 || !sc.catalog.Keeping.Begin(v.Name) {
+		_, waits := tasks.InTheWay(s, Locks(v.Name))
+		if r == nil || waits || now.Before(r.Next) || v.Deleted || in.Primary != (cluster.Copy{Host: sc.records.Self(), State: cluster.Running}) || in.Count(cluster.Cloning, cluster.Syncing) > 0 || !sc.keeping.Begin(v.Name) {
 			continue
 		}
 		number := uint64(now.UnixMilli())
 		r.Next = nextDue(r.Next, time.Duration(r.Every)*time.Second, now)
 		r.Taken = append(slices.Clone(r.Taken), snapshot.Name(number))
 		if c.SaveSchedule(ctx, s, v.Name, r) != nil {
-			sc.catalog.Keeping.End(v.Name) // the next look knows better
+			sc.keeping.End(v.Name) // the next look knows better
 			continue
 		}
 		sc.local.Go(func() {
-			defer sc.catalog.Keeping.End(v.Name)
+			defer sc.keeping.End(v.Name)
 			sc.takeScheduled(ctx, v, number)
 		})
 	}
@@ -150,7 +154,7 @@ func (sc *Scheduler) takeScheduled(ctx context.Context, v client.VM, number uint
 		}
 		time.Sleep(local.Tick)
 	}
-	_, trouble := sc.catalog.TakeSnapshot(ctx, v.Name, number, func(client.Progress) {})
+	trouble := sc.take(ctx, v.Name, number)
 	if trouble == nil { // Older snapshots are on two hosts, and are not given up for one that is not yet.
 		sc.catalog.awaitCopy(ctx, v.Name, snapshot.Name(number))
 	}

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -23,6 +22,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )
 
@@ -37,8 +37,7 @@ type Catalog struct {
 	table   *processes.Table
 	relay   *relay.Relay
 
-	snaps   snapshotState
-	Keeping busy
+	snaps snapshotState
 
 	mu      sync.Mutex
 	resting map[string]*client.SnapshotInfo // that are taken here of VMs that are off, or failed last
@@ -194,12 +193,11 @@ func (ct *Catalog) FindSnapshot(ctx context.Context, vm, name string) (client.Sn
 // keepTime is how long no host may know of a snapshot that was asked for.
 const keepTime = time.Minute
 
-// TakeSnapshot takes the snapshot with a number of a running VM, and waits until it is whole.
-func (ct *Catalog) TakeSnapshot(ctx context.Context, vm string, number uint64, progress func(client.Progress)) (client.SnapshotInfo, error) {
-	if _, _, err := ct.relay.Send(ctx, vm, relay.Order{Name: "snapshot", Bytes: number}); err != nil {
-		return client.SnapshotInfo{}, err
-	}
-	name := snapshot.Name(number)
+// Locks are those of a task that takes a snapshot of a VM. A second snapshot would end the first.
+func Locks(vm string) registry.Locks { return registry.Locks{Changes: vm + "/snapshot", Reads: vm} }
+
+// AwaitSnapshot waits until a snapshot that was begun is whole.
+func (ct *Catalog) AwaitSnapshot(ctx context.Context, vm, name string, progress func(client.Progress)) (client.SnapshotInfo, error) {
 	for known := time.Now(); time.Since(known) < keepTime; {
 		list, _ := ct.allSnapshots(ctx, vm)
 		for _, s := range list {
@@ -209,7 +207,7 @@ func (ct *Catalog) TakeSnapshot(ctx context.Context, vm string, number uint64, p
 			case s.State == client.SnapshotWhole:
 				return s, nil
 			case s.State == client.SnapshotFailed:
-				return s, fmt.Errorf("the snapshot failed: %s", s.Error)
+				return s, api.Refuse("the snapshot failed: %s", s.Error)
 			}
 			known = time.Now()
 			progress(s.Progress)

@@ -27,13 +27,6 @@ type snapshotState struct {
 	sending  map[snapshotID]sending
 	troubles map[snapshotID]string // why a snapshot has no second copy
 
-	rewinding sync.Map // the names of VMs whose snapshots are not copied just now
-}
-
-// Withhold keeps the snapshots of a VM from being copied to other hosts, while a rewind has one that it is about to delete.
-func (ct *Catalog) Withhold(vm string) (release func()) {
-	ct.snaps.rewinding.Store(vm, true)
-	return func() { ct.snaps.rewinding.Delete(vm) }
 }
 
 // snapshotFetch is a snapshot that this host receives.

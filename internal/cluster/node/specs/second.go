@@ -18,7 +18,7 @@ import (
 // MakeSecond changes the definition of a VM that is made from another one, so that both can run side by side.
 // Networks, if there are any, replace its cards. The warnings say what it has lost.
 func MakeSecond(v *client.VM, first string, networks []string) (warnings []string) {
-	v.Spec.UUID, v.Spec.SerialNumber = "", ""
+	v.Spec.UUID, v.Spec.SerialNumber, v.Spec.DeletionProtection = "", "", false
 	if len(networks) > 0 {
 		v.Spec.SetNetworks(networks)
 	} else {

@@ -60,6 +60,7 @@ func (rp *Reporter) DaemonInfo() client.Info {
 		i.Name, i.Cluster = rp.records.Self(), rp.records.Settings().Cluster
 		i.Voters, i.Heard = rp.records.Votes().Count()
 		i.Health = rp.health.Components()
+		i.Tasks = rp.records.Newest().RunningTasks()
 		_, outside := rp.records.Connected()
 		if err := cmp.Or(rp.records.Trouble(), outside, rp.records.Votes().Trouble()); err != nil {
 			i.Trouble = err.Error()

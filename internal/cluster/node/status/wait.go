@@ -3,7 +3,6 @@
 package status
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -14,12 +13,6 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/local"
-)
-
-// How long one request waits.
-const (
-	defaultWait = 30 * time.Second
-	longestWait = 10 * time.Minute
 )
 
 // conditions are what a client can wait for. A VM that does not exist meets only client.UntilGone.
@@ -39,10 +32,9 @@ func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (a
 	if conditions[until] == nil {
 		return nil, api.Refuse("for=%.40s: choose filled, running, protected, off or gone", until)
 	}
-	text := cmp.Or(query.Get("timeout"), defaultWait.String())
-	limit, err := time.ParseDuration(text)
-	if err != nil || limit < 0 || limit > longestWait {
-		return nil, api.Refuse("timeout=%.40s: give a duration from 0s to %v", text, longestWait)
+	limit, err := api.WaitTime(query)
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := api.While(ctx)
 	defer cancel()

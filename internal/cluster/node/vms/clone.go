@@ -77,19 +77,14 @@ func (cr *Creator) Clone(ctx context.Context, name string, q client.CloneRequest
 	if err != nil {
 		return client.VM{}, err
 	}
-	if err := cr.register(ctx, c, s, v); err != nil {
-		made.Drop()
-		return client.VM{}, err
-	}
-	cr.records.RecordRequest(ctx, c, v.Name, 0, "cloned from %s", old.Name)
-	cr.records.Warn(ctx, c, v.Name, warnings)
+	enter := func(ctx context.Context) error { return cr.enter(ctx, c, s, v, "cloned from "+old.Name, warnings) }
 	if q.Snapshot == "" && runs {
-		err = cr.filler.CloneRunning(ctx, c, s, v, old, f)
+		err = cr.filler.CloneRunning(ctx, v, old, f, enter)
 	} else {
-		err = cr.filler.Begin(ctx, s, host, v.Name, f)
+		err = cr.filler.Begin(ctx, v, host, f, enter)
 	}
 	if err != nil {
-		cr.filler.UndoCreation(ctx, v, f.New(v), err)
+		made.Drop()
 	}
 	return v, err
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -93,7 +94,7 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err := specs.CheckMACs(s, v); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkChangedArchive(ctx, s, v.Spec, client.Spec{})); err != nil {
+	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, s, v.Spec, client.Spec{})); err != nil {
 		return nil, err
 	}
 	if warnings, err = excuse(q, warnings, cr.checkNewSize(s, v)); err != nil {
@@ -122,21 +123,28 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	adopted.addTo(&fill, v)
 	fills := len(fill.Slots) > 0 || len(replicated) > 0
 	v.Power = v.Power && !fills
-	if err == nil {
-		err = cr.register(ctx, c, s, v)
+	enter := func(ctx context.Context) error {
+		return cr.enter(ctx, c, s, v, fmt.Sprintf("created; FT %v, started %v", q.FT, q.Start), append(warnings, adopted.warnings()...))
+	}
+	if err == nil && fills {
+		err = cr.filler.Begin(ctx, v, host, fill, enter)
+	} else if err == nil {
+		err = enter(ctx)
 	}
 	if err != nil {
 		made.Drop()
-		return nil, err
-	}
-	cr.records.RecordRequest(ctx, c, v.Name, 0, "created; FT %v, started %v", q.FT, q.Start)
-	cr.records.Warn(ctx, c, v.Name, append(warnings, adopted.warnings()...))
-	if fills {
-		if err = cr.filler.Begin(ctx, s, host, v.Name, fill); err != nil {
-			cr.filler.UndoCreation(ctx, v, fill.Made, err)
-		}
 	}
 	return v, err
+}
+
+// enter registers a new VM, and records its first events.
+func (cr *Creator) enter(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, how string, warnings []string) error {
+	if err := cr.register(ctx, c, s, v); err != nil {
+		return err
+	}
+	cr.records.RecordRequest(ctx, c, v.Name, 0, "%s", how)
+	cr.records.Warn(ctx, c, v.Name, warnings)
+	return nil
 }
 
 // firstFilling says how the new disks of a new VM are filled: the first ones get the image's data.

@@ -67,10 +67,9 @@ func (cr *Creator) importedDefinition(h snapshot.Header, vm string) (*snapshots.
 
 // importPlan is a VM that an import will create.
 type importPlan struct {
-	vm     client.VM
-	slots  []int // of the disks that are filled from the snapshot
-	start  bool
-	resume bool // with the snapshot's memory
+	vm    client.VM
+	slots []int // of the disks that are filled from the snapshot
+	start bool
 }
 
 // planImport decides which VM an import creates, or returns nil if it only stores the snapshot.
@@ -168,32 +167,35 @@ func fitPlacement(s *registry.Snapshot, spec *client.Spec) (warnings []string) {
 
 // createImported creates the VM of a plan, and begins to fill its disks from the stored snapshot.
 func (cr *Creator) createImported(ctx context.Context, p importPlan, from client.Imported) error {
-	v := p.vm
-	c, s, err := cr.records.Load(ctx)
+	f := p.filling(from.Snapshot)
+	if len(p.slots) == 0 {
+		p.vm.Power = p.start
+		return cr.EnterImported(ctx, p.vm, f)
+	}
+	return cr.filler.Begin(ctx, p.vm, from.Host, f, func(ctx context.Context) error { return cr.EnterImported(ctx, p.vm, f) })
+}
+
+func (p importPlan) filling(snapshot string) disks.Filling {
+	return disks.Filling{Slots: p.slots, Of: p.vm.Name, Snapshot: snapshot, Empty: true, Start: p.start}
+}
+
+// EnterImported creates a VM with the empty disks that a filling needs, unless that has been done.
+func (cr *Creator) EnterImported(ctx context.Context, v client.VM, f disks.Filling) error {
+	c, s, now, err := cr.records.LoadVM(ctx, v.Name)
+	if err == nil && !now.Made.Equal(v.Made) {
+		return api.Fail(http.StatusConflict, s.Free(v.Name))
+	}
+	if !client.Missing(err) {
+		return err
+	}
+	made, err := stores.MakeAll(ctx, v.Spec, f.Slots)
 	if err != nil {
 		return err
 	}
-	if err := s.Free(v.Name); err != nil {
-		return api.Fail(http.StatusConflict, err)
-	}
-	made, err := stores.MakeAll(ctx, v.Spec, p.slots)
-	if err != nil {
-		return err
-	}
-	fills := len(p.slots) > 0 || p.resume
-	v.Power = p.start && !fills
-	if err := cr.register(ctx, c, s, v); err != nil {
+	if err := cr.enter(ctx, c, s, v, "created from the imported snapshot "+f.Snapshot, nil); err != nil {
 		made.Drop()
 		return err
 	}
-	cr.records.RecordRequest(ctx, c, v.Name, 0, "created from the imported snapshot %s", from.Snapshot)
 	cr.cache.Spread(ctx, s, v.Spec)
-	if !fills {
-		return nil
-	}
-	f := disks.Filling{Slots: p.slots, Of: v.Name, Snapshot: from.Snapshot, Empty: true, Start: p.start, Resume: p.resume}
-	if err = cr.filler.Begin(ctx, s, from.Host, v.Name, f); err != nil {
-		cr.filler.UndoCreation(ctx, v, f.New(v), err)
-	}
-	return err
+	return nil
 }

@@ -4,16 +4,20 @@ package vms
 
 import (
 	"context"
-	"fmt"
+	"net/http"
 	"time"
+
+	"tandem/internal/cluster"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )
 
@@ -21,15 +25,20 @@ import (
 type Rebuild struct {
 	Request client.ImportRequest
 	Header  snapshot.Header
-	Dir     string // in which it lies unpacked
-	Create  bool   // the VM; otherwise the snapshot is only stored
-	Resume  bool   // the new VM gets the snapshot's memory
+	Create  bool // the VM; otherwise the snapshot is only stored
 }
 
-// CheckRebuild refuses what Rebuild would, before the snapshot is there.
-func (cr *Creator) CheckRebuild(ctx context.Context, r Rebuild) error {
-	_, _, err := cr.planRebuild(ctx, r, &client.Imported{VM: r.Request.Name})
-	return err
+// CheckRebuild refuses what the other steps would, before the snapshot is there, and a new VM that could not start.
+func (cr *Creator) CheckRebuild(ctx context.Context, s *registry.Snapshot, r Rebuild) error {
+	_, plan, err := cr.planRebuild(ctx, r, &client.Imported{VM: r.Request.Name})
+	if err != nil || plan == nil || !plan.start {
+		return err
+	}
+	need, self := plan.vm.Spec.Memory+cluster.DefaultPolicy().Overhead, cr.records.Self()
+	if a, heard := s.Alive[self]; heard && a.Free < need {
+		return api.Failf(http.StatusConflict, "%s needs %d MiB of memory, and the VMs on %s leave %d MiB: ask another host, or add --start=false", plan.vm.Name, need>>20, self, a.Free>>20)
+	}
+	return nil
 }
 
 func (cr *Creator) planRebuild(ctx context.Context, r Rebuild, done *client.Imported) (*snapshots.Definition, *importPlan, error) {
@@ -51,46 +60,29 @@ func (cr *Creator) planRebuild(ctx context.Context, r Rebuild, done *client.Impo
 	return d, plan, err
 }
 
-// Rebuild stores the snapshot under a name that is free, and creates its VM if that is asked for. The answer names the
-// snapshot once it is stored.
-func (cr *Creator) Rebuild(ctx context.Context, r Rebuild) (client.Imported, error) {
-	done := client.Imported{VM: r.Request.Name, Host: cr.records.Self()}
-	var plan *importPlan
-	err := despiteSilence(ctx, func() (err error) { plan, err = cr.keepRebuilt(ctx, r, &done); return err })
-	if err != nil || plan == nil {
-		return done, err
+// KeepRebuilt stores the snapshot, which lies unpacked in a directory.
+func (cr *Creator) KeepRebuilt(ctx context.Context, r Rebuild, dir string) error {
+	d, err := cr.importedDefinition(r.Header, r.Request.Name)
+	if err != nil {
+		return err
 	}
-	plan.resume = r.Resume
-	if err := despiteSilence(ctx, func() error { return cr.createImported(ctx, *plan, done) }); err != nil {
-		return done, fmt.Errorf("%s was not created: %w", done.VM, err)
-	}
-	return done, nil
+	return local.RetryWhile(ctx, records.Silent, func() error { // the work before it may have taken hours
+		return cr.transfer.KeepUnpacked(ctx, &snapshot.Import{Header: r.Header}, dir, d, &client.Imported{VM: r.Request.Name, Snapshot: r.Header.Snapshot})
+	})
 }
 
-// despiteSilence repeats a step for a minute while etcd does not answer, because the work before it may have taken hours.
-func despiteSilence(ctx context.Context, step func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	return local.RetryWhile(ctx, records.Silent, step)
+// PlanRebuilt returns the new VM and its filling, for EnterImported.
+func (cr *Creator) PlanRebuilt(ctx context.Context, r Rebuild) (v client.VM, f disks.Filling, warnings []string, err error) {
+	done := client.Imported{VM: r.Request.Name}
+	_, plan, err := cr.planRebuild(ctx, r, &done)
+	if err != nil {
+		return v, f, nil, err
+	}
+	return plan.vm, plan.filling(r.Header.Snapshot), done.Warnings, nil
 }
 
-func (cr *Creator) keepRebuilt(ctx context.Context, r Rebuild, done *client.Imported) (*importPlan, error) {
-	kept := *done
-	d, plan, err := cr.planRebuild(ctx, r, &kept)
-	if err == nil {
-		kept.Snapshot, err = cr.freeSnapshotName(ctx, kept.VM, r.Header.Snapshot)
-	}
-	if r.Header.Snapshot = kept.Snapshot; err == nil {
-		err = cr.transfer.KeepUnpacked(ctx, &snapshot.Import{Header: r.Header}, r.Dir, d, &kept)
-	}
-	if err == nil {
-		*done = kept
-	}
-	return plan, err
-}
-
-// freeSnapshotName returns the first name from one on that no host has, not even as a snapshot that it is yet to delete.
-func (cr *Creator) freeSnapshotName(ctx context.Context, vm, name string) (string, error) {
+// FreeSnapshotName returns the first name from one on that no host has, not even as a snapshot that it is yet to delete.
+func (cr *Creator) FreeSnapshotName(ctx context.Context, vm, name string) (string, error) {
 	marks, err := cr.catalog.ReadMarks(ctx, vm)
 	if err != nil {
 		return "", err

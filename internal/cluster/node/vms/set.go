@@ -3,6 +3,7 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -74,7 +75,7 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := observe.CheckBackups(s, v.Spec); err != nil && v.Spec.Backups != was.Backups {
 		return err
 	}
-	if err := checkChangedArchive(ctx, s, v.Spec, was); err != nil {
+	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, was), checkChangedProtection(ctx, s, v.Spec, was)); err != nil {
 		return err
 	}
 	if err := ed.setDisc(ctx, s, v, was); err != nil {
@@ -113,6 +114,19 @@ func checkChangedArchive(ctx context.Context, s *registry.Snapshot, now, was cli
 		}
 	}
 	return api.Need(ctx, client.Admin) // a shorter retention deletes history
+}
+
+// checkChangedProtection checks who changes a VM's deletion protection, and that all servers honour it.
+func checkChangedProtection(ctx context.Context, s *registry.Snapshot, now, was client.Spec) error {
+	if now.DeletionProtection == was.DeletionProtection {
+		return nil
+	}
+	for _, h := range s.Nodes {
+		if now.DeletionProtection && s.LacksTasks(h.Name) {
+			return api.Refuse("--deletion-protection: %s runs a release that would ignore it: upgrade it first", h.Name)
+		}
+	}
+	return api.Need(ctx, client.Admin)
 }
 
 // checkChangedCards checks the cards that tandem set gives a VM.
@@ -198,8 +212,10 @@ func (ed *Editor) Delete(ctx context.Context, name string, query url.Values) (st
 		return struct{}{}, err
 	}
 	if f := s.Filling(v); f != nil && f.Over != "" && len(f.New) > 0 {
-		ed.filler.UndoCreation(ctx, v, f.New, errors.New(f.Over))
-		return struct{}{}, nil
+		return struct{}{}, ed.filler.UndoCreation(ctx, v, f.New, errors.New(f.Over))
+	}
+	if err := observe.CheckDeletable(v); err != nil {
+		return struct{}{}, err
 	}
 	var doomed []string
 	switch choice := query.Get("disks"); choice {

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"sync"
+	"time"
+
+	"tandem/client"
+)
+
+// taskView returns a task as it is now.
+type taskView func(context.Context) (client.Task, error)
+
+// waiter follows one task, and shows its progress. Every command that waits for long work does so with a waiter.
+type waiter struct {
+	daemon *client.Client
+	stderr io.Writer
+	id     string   // empty once it is known that there is no such task
+	older  taskView // stands in for the task then, if it is not nil
+}
+
+func (a *asks) waiter(stderr io.Writer, older taskView) *waiter {
+	return &waiter{daemon: a.client(), stderr: stderr, id: client.NewTaskID(), older: older}
+}
+
+// ask makes the request that begins the task. The request has succeeded if the task exists, even if its answer was lost.
+func (w *waiter) ask(ctx context.Context, request func(context.Context) error) error {
+	err := request(client.WithTaskID(ctx, w.id))
+	if !answerLost(err) {
+		return err
+	}
+	if ctx.Err() != nil {
+		return w.interrupted(ctx)
+	}
+	if _, unknown := w.look(ctx, w.task); unknown != nil {
+		return fmt.Errorf("the daemon stopped before it answered: try again (%w)", err)
+	}
+	return nil
+}
+
+func answerLost(err error) bool { return errors.As(err, new(*url.Error)) }
+
+// run is ask and wait. With leave it only names the task.
+func (w *waiter) run(ctx context.Context, leave bool, result any, request func(context.Context) error) error {
+	if err := w.ask(ctx, request); err != nil {
+		return err
+	}
+	return w.waitUnless(ctx, leave, result)
+}
+
+// waitUnless waits for the task, and decodes its result unless that is nil.
+func (w *waiter) waitUnless(ctx context.Context, leave bool, result any) error {
+	if leave {
+		if _, err := w.task(ctx); err == nil {
+			fmt.Fprintf(w.stderr, "started the task %s: 'tandem task wait %s' follows it\n", w.id, w.id)
+		}
+		return nil
+	}
+	t, err := w.wait(ctx)
+	if result != nil && t.Result != nil {
+		err = cmp.Or(err, json.Unmarshal(t.Result, result))
+	}
+	return cmp.Or(err, t.Err())
+}
+
+// wait returns the task once it has ended in any way.
+func (w *waiter) wait(ctx context.Context) (client.Task, error) {
+	lines := taskLines{w: w.stderr}
+	for ; ; <-after() {
+		switch t, err := w.look(ctx, w.view); {
+		case ctx.Err() != nil:
+			return t, w.interrupted(ctx)
+		case err != nil || t.Over():
+			for _, text := range t.Warnings {
+				fmt.Fprintf(w.stderr, "tandem: warning: %s\n", text)
+			}
+			return t, err
+		default:
+			lines.report(t, time.Now())
+		}
+	}
+}
+
+func (w *waiter) task(ctx context.Context) (client.Task, error) { return w.daemon.Task(ctx, w.id) }
+
+func (w *waiter) view(ctx context.Context) (client.Task, error) {
+	if w.id != "" {
+		if t, err := w.task(ctx); w.older == nil || !isUnknown(err) {
+			return t, err
+		}
+		w.id = ""
+	}
+	return w.older(ctx)
+}
+
+// vm returns a VM as the task has left it, with the same patience.
+func (w *waiter) vm(ctx context.Context, name string) (v client.VMInfo, err error) {
+	_, err = w.look(ctx, func(ctx context.Context) (_ client.Task, err error) {
+		v, err = w.daemon.VM(ctx, name)
+		return client.Task{}, err
+	})
+	return v, err
+}
+
+func isUnknown(err error) bool { return client.Missing(err) || errors.Is(err, client.ErrOlder) }
+
+// restartPatience is how long a command waits for a daemon that restarts, or that cannot reach etcd.
+const restartPatience = 5 * time.Minute
+
+// look calls view until the daemon answers.
+func (w *waiter) look(ctx context.Context, view taskView) (client.Task, error) {
+	for began, told := time.Now(), false; ; <-after() {
+		switch t, err := view(ctx); {
+		case err == nil || isUnknown(err) || ctx.Err() != nil:
+			return t, err
+		case time.Since(began) > restartPatience:
+			return t, fmt.Errorf("%w; tandem task list then shows what became of the task", err)
+		case !told && time.Since(began) > time.Second:
+			told = true
+			fmt.Fprintln(w.stderr, "waiting for the daemon to answer again")
+		}
+	}
+}
+
+// interrupted says what becomes of the task when its command no longer waits.
+func (w *waiter) interrupted(ctx context.Context) error {
+	why := "interrupted"
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		why = "the time is up"
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	switch t, err := w.task(ctx); {
+	case w.id == "" || errors.Is(err, client.ErrOlder):
+		return fmt.Errorf("%s, but the work continues: tandem events shows its result", why)
+	case client.Missing(err):
+		return fmt.Errorf("%s before a task began: if 'tandem task list' shows one after all, 'tandem task cancel %s' cancels it", why, w.id)
+	case t.Committed || t.Over() || t.State == client.TaskUndoing:
+		return fmt.Errorf("%s, and it is too late to cancel the task: 'tandem task wait %s' shows how it ends", why, w.id)
+	}
+	return fmt.Errorf("%s, but the task continues: 'tandem task cancel %s' cancels it, and 'tandem task wait %s' follows it", why, w.id, w.id)
+}
+
+// download makes a request that is answered only when its task has ended, and shows that task meanwhile. The task ends with
+// the request, so the request is repeated if the daemon restarts.
+func (a *asks) download(ctx context.Context, stderr io.Writer, request func(context.Context) error) error {
+	for {
+		w := a.waiter(stderr, nil)
+		showing, stop := context.WithCancel(ctx)
+		var shown sync.WaitGroup
+		shown.Go(func() {
+			for _, err := w.wait(showing); client.Missing(err); _, err = w.wait(showing) {
+				<-after()
+			}
+		})
+		err := request(client.WithTaskID(ctx, w.id))
+		stop()
+		shown.Wait()
+		if ctx.Err() != nil {
+			return errors.New("interrupted, and the task is cancelled")
+		}
+		if !answerLost(err) {
+			return err
+		}
+		if _, unknown := w.look(ctx, w.task); unknown != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"tandem/internal/cluster/registry"
+)
+
+const (
+	tasksKey = root + "tasks/"
+	endedKey = root + "ended-tasks/" // these are not part of Load
+)
+
+func decodeTask(kv *mvccpb.KeyValue) (t registry.Task, err error) {
+	t.Revision = kv.ModRevision
+	err = json.Unmarshal(kv.Value, &t)
+	return t, err
+}
+
+// Tasks returns all tasks, including those that have ended.
+func (c *Client) Tasks(ctx context.Context) ([]registry.Task, error) {
+	return c.readTasks(ctx, "", clientv3.WithPrefix())
+}
+
+// Task returns one of them.
+func (c *Client) Task(ctx context.Context, id string) (t registry.Task, found bool, err error) {
+	list, err := c.readTasks(ctx, id)
+	if len(list) == 0 {
+		return t, false, err
+	}
+	return list[0], true, nil
+}
+
+func (c *Client) readTasks(ctx context.Context, id string, how ...clientv3.OpOption) (list []registry.Task, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(tasksKey+id, how...), clientv3.OpGet(endedKey+id, how...)}, nil)
+	if err != nil {
+		return nil, err
+	}
+	for _, kv := range slices.Concat(ranged(resp, 0).Kvs, ranged(resp, 1).Kvs) {
+		t, err := decodeTask(kv)
+		if err != nil {
+			return nil, fmt.Errorf("etcd: record %s is damaged: %w", kv.Key, err)
+		}
+		list = append(list, t)
+	}
+	return list, nil
+}
+
+// AddTask enters a task, unless another was entered since the snapshot.
+func (c *Client) AddTask(ctx context.Context, s *registry.Snapshot, t registry.Task) error {
+	noNewer := clientv3.Compare(clientv3.CreateRevision(tasksKey), "<", s.Revision+1).WithPrefix()
+	return c.writeIf(ctx, noNewer, clientv3.OpPut(tasksKey+t.ID, encode(t)))
+}
+
+// SaveTask changes a task that is still as it was read.
+func (c *Client) SaveTask(ctx context.Context, t registry.Task) error {
+	key := tasksKey + t.ID
+	if t.Over() {
+		return c.writeIf(ctx, unchanged(key, t.Revision), clientv3.OpDelete(key), clientv3.OpPut(endedKey+t.ID, encode(t.Task)))
+	}
+	return c.writeIf(ctx, unchanged(key, t.Revision), clientv3.OpPut(key, encode(t)))
+}
+
+// DropTask forgets a task.
+func (c *Client) DropTask(ctx context.Context, id string) error {
+	return c.writeIf(ctx, c.ours(), clientv3.OpDelete(tasksKey+id), clientv3.OpDelete(endedKey+id))
+}
+
+func (c *Client) writeIf(ctx context.Context, when clientv3.Cmp, ops ...clientv3.Op) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), when}, ops, nil)
+	if err == nil && !resp.Succeeded {
+		return ErrChanged
+	}
+	return err
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disks
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
+)
+
+// Daemons up to 0.5 have no tasks. They ask each other to fill disks, and report in registry.Filling.
+
+// fillingBegun is the answer of the host that fills the disks.
+type fillingBegun struct {
+	Stops bool `json:"stops,omitempty"` // that host stops the VM when it is ready; an older daemon waits for the caller to do so
+}
+
+// FillForPeer begins a filling that such a daemon has asked for.
+func (fl *Filler) FillForPeer(ctx context.Context, name string, f Filling) (fillingBegun, error) {
+	_, _, v, err := fl.records.LoadVM(ctx, name)
+	if err == nil {
+		ctx = api.WithGrant(ctx, api.Grant{By: "an older daemon"})
+		err = fl.Begin(ctx, v, fl.records.Self(), f, func(context.Context) error { return nil })
+	}
+	return fillingBegun{Stops: true}, err
+}
+
+// askOlder leaves the filling to such a daemon.
+func (w *Fill) askOlder(ctx context.Context, r *tasks.Run, peer client.Node) error {
+	var begun fillingBegun
+	r.Release()
+	err := w.filler.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(w.VM.Name)+"/fill", w.Job, &begun)
+	if client.Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && client.UnknownField.MatchString(err.Error()) {
+		return api.Refuse("%s runs an older tandem, which does not support this operation: upgrade it first", peer.Name)
+	}
+	if w.Older = err == nil; w.Older && !begun.Stops && !w.Job.Empty {
+		_, err = w.filler.records.Change(ctx, w.VM.Name, func(v *client.VM) { v.Power = false })
+	}
+	return err
+}
+
+func (w *Fill) followOlder(ctx context.Context, r *tasks.Run) error {
+	return r.Follow(ctx, func(s *registry.Snapshot) (bool, error) {
+		v, exists := s.VM(w.VM.Name)
+		switch f := cmp.Or(s.Filling(v), s.FailedRestore(v)); {
+		case !exists:
+			return false, api.Refuse("%s is gone, and its disks were not filled: see tandem events %s", w.VM.Name, w.VM.Name)
+		case f == nil:
+			return true, nil
+		case f.Over != "":
+			return false, api.Refuse("%s: %s", v.Name, observe.FillingState(f))
+		default:
+			r.Progress(client.Progress{Done: f.Done, Total: f.Size})
+			return false, nil
+		}
+	})
+}

@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/site"
+)
+
+// The primary copies a disk that is moved. When both disks are complete and the backup knows that, the daemon on the primary's
+// host writes the new address into the VM's record. Only then is the old disk released (package replica, move.go). After a
+// restart of that daemon or a failover, the daemon of the current primary continues.
+
+// diskMoving is the work of the task that follows such a move.
+type diskMoving struct {
+	drives *Drives
+
+	VM   string `json:"vm"`
+	Slot int    `json:"slot"`
+	To   string `json:"to"`
+}
+
+// Move begins to move a disk of a running VM.
+func (dr *Drives) Move(ctx context.Context, name string, q client.DiskMoveRequest) (struct{}, error) {
+	_, s, v, err := dr.records.LoadVM(ctx, name)
+	if err == nil {
+		err = cmp.Or(observe.NotFilling(s, v), checkDiskMove(v, q))
+	}
+	if err != nil {
+		return struct{}{}, err
+	}
+	w := &diskMoving{dr, name, q.Slot, string(q.Disk)}
+	if q.Disk == vmspec.Replicated {
+		w.To = site.NewReplicated()
+	}
+	if tasks.Repeats(ctx, s, client.TaskDiskMove, w) {
+		return struct{}{}, nil
+	}
+	_, err = dr.filler.tasks.Begin(ctx, tasks.Request{Kind: client.TaskDiskMove, VM: name, Made: v.Made, Locks: registry.Locks{Changes: name}, Work: w,
+		Text: fmt.Sprintf("move disk %d of %s to %s", q.Slot, name, w.To), Accept: w.accept})
+	return struct{}{}, err
+}
+
+// CancelMove cancels that. A move that an older daemon has begun has no task.
+func (dr *Drives) CancelMove(ctx context.Context, name string) (struct{}, error) {
+	if found, err := dr.filler.tasks.CancelOf(ctx, name, client.TaskDiskMove); found || err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, dr.relay.Request(ctx, name, relay.Order{Name: "stay"})
+}
+
+func checkDiskMove(v client.VM, q client.DiskMoveRequest) error {
+	converts := q.Disk == vmspec.Replicated
+	if err := specs.CheckPlace(q.Disk); err != nil && !converts {
+		return err
+	}
+	same := slices.IndexFunc(v.Spec.Disks, func(d client.Disk) bool { return specs.PlaceOf(d) == specs.PlaceOf(q.Disk) })
+	switch old, err := specs.DiskIn(v, q.Slot); {
+	case err != nil:
+		return err
+	case old.IsEmpty():
+		return api.Refuse("drive %d of %s is empty", q.Slot, v.Name)
+	case !v.Power:
+		return api.Refuse("%s is off: start it first, or copy it to other disks with tandem clone --disk", v.Name)
+	case converts && site.IsReplicated(old.Address()):
+		return api.Refuse("disk %d of %s is replicated already: to move a copy to another host, use tandem migrate or tandem ft migrate-backup", q.Slot, v.Name)
+	case converts && vmspec.SharesDisk(old):
+		return api.Refuse("disk %d of %s is shared with other VMs, which could not reach a replicated disk: leave it in its store", q.Slot, v.Name)
+	case !converts && same >= 0:
+		return api.Refuse("%s is disk %d of %s already", q.Disk, same, v.Name)
+	}
+	return nil
+}
+
+func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
+	p, s, c, err := w.drives.relay.Find(ctx, w.VM)
+	if err != nil {
+		return err
+	}
+	if site.IsReplicated(w.To) {
+		err = w.makeTarget(ctx, r, s, p.Peer.Name)
+	} else if err = stores.Acquire(ctx, s, w.VM, client.Disk(w.To)); err == nil {
+		_, err = stores.SizeAt(ctx, w.To)
+	}
+	if err == nil {
+		err = w.drives.relay.Request(ctx, w.VM, relay.Order{Name: "move", Slot: w.Slot, Disk: w.To})
+	}
+	if errors.As(err, new(client.Failure)) {
+		return errors.Join(err, w.dropTarget(ctx, c, s))
+	}
+	return err
+}
+
+// makeTarget makes the replicated disk that a shared one is converted to, on the primary's host.
+func (w *diskMoving) makeTarget(ctx context.Context, r *tasks.Run, s *registry.Snapshot, host string) error {
+	v, _ := s.VM(w.VM)
+	if _, err := specs.DiskIn(v, w.Slot); err != nil {
+		return err
+	}
+	if err := stores.Measure(ctx, &v.Spec); err != nil {
+		return api.Refuse("%w", err)
+	}
+	if err := r.Claim(ctx, registry.Need{Host: host, Disks: max(w.drives.filler.dataOn(ctx, s, v, w.Slot), 1)}); err != nil {
+		return err
+	}
+	return w.drives.filler.DiskJobAt(ctx, s, host, v.Name, DiskJob{Create: w.To, Bytes: v.Spec.Sizes[w.Slot]})
+}
+
+func (w *diskMoving) dropTarget(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
+	if !site.IsReplicated(w.To) {
+		return nil
+	}
+	return Discard(ctx, c, s, w.To)
+}
+
+// look returns the move as the primary has it, and whether the VM's record names the new disk. It fails while nobody can tell.
+func (w *diskMoving) look(ctx context.Context) (m client.DiskMove, moved bool, err error) {
+	told, unknown := w.drives.relay.DiskMove(ctx, w.VM) // first, so that a move that has ended shows in the record
+	_, s, err := w.drives.records.Load(ctx)
+	if err != nil {
+		return m, false, err
+	}
+	v, _ := s.VM(w.VM)
+	disk, _ := specs.DiskIn(v, w.Slot)
+	switch {
+	case unknown == nil && told.Slot == w.Slot && told.To == w.To:
+		m = *told
+	case unknown == nil || client.Missing(unknown):
+		m.Error = "the primary was lost during the copy; try again"
+	case observe.HasEnded(s, v, "", ""):
+		m.Error = "the VM has stopped"
+	default:
+		err = errMoving
+	}
+	return m, disk.Address() == client.Disk(w.To).Address(), err
+}
+
+var errMoving = errors.New("the move of the disk has not ended yet")
+
+func (w *diskMoving) Phases() []tasks.Phase {
+	return []tasks.Phase{{Name: "copy", Doing: "copying the disk", Do: w.follow}}
+}
+
+func (w *diskMoving) follow(ctx context.Context, r *tasks.Run) error {
+	return tasks.Poll(ctx, func() (bool, error) {
+		switch m, moved, err := w.look(ctx); {
+		case err != nil:
+		case m.Phase != "":
+			r.Progress(client.Progress{Done: m.Copied, Total: m.Size})
+		case moved:
+			return true, nil
+		default:
+			return false, api.Refuse("disk %d of %s stays where it is: %s", w.Slot, w.VM, m.Error)
+		}
+		return false, nil
+	})
+}
+
+func (w *diskMoving) Undo(ctx context.Context, _ *tasks.Run) error {
+	switch m, moved, err := w.look(ctx); {
+	case moved:
+		return tasks.ErrTooLate
+	case err != nil:
+		return err
+	case m.Phase != "":
+		_, _, _ = w.drives.relay.Send(ctx, w.VM, relay.Order{Name: "stay"}) // the next look shows whether it came in time
+		return errMoving
+	}
+	c, s, v, err := w.drives.records.LoadVM(ctx, w.VM)
+	if client.Missing(err) || v.Deleted {
+		return nil // the disk may have become the VM's just before
+	}
+	if err != nil {
+		return err
+	}
+	return w.dropTarget(ctx, c, s)
+}

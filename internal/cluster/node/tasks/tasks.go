@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package tasks runs the cluster's long work, so that it can be watched and cancelled, and survives a crash.
+//
+//	request ─► Begin ─► phase ─► phase ─► a phase that commits ─► … ─► done
+//	             │        └─ error, cancellation ─┴─ error ─► Undo ──► failed, cancelled
+//	          refused
+//
+// A task is a record in etcd (registry.Task), which is written before anything else is changed. It names the host that does the
+// work and the phase that is due. That host enters a phase only by a compare-and-swap of the record, so it never passes a
+// cancellation, or a host that has taken the task over. The parts of the daemon register the kinds of task.
+package tasks
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
+)
+
+// Work is what one task does. Its exported fields are kept in the task's record as JSON, at the end of each phase and by Run.Save.
+type Work interface {
+	// Phases returns the same phases each time.
+	Phases() []Phase
+	// Undo takes back whatever part of the work has been done. It may be repeated, also on another host.
+	// It is tried again until it succeeds, returns ErrTooLate, or is refused with a client.Failure.
+	Undo(ctx context.Context, r *Run) error
+}
+
+// Phase is a step of a Work. After a crash it begins again, so it must cope with what it has already done.
+type Phase struct {
+	Name  string
+	Doing string // for people
+	Do    func(ctx context.Context, r *Run) error
+	// Commits says that the task cannot be cancelled from this phase on.
+	Commits bool
+}
+
+// Kind describes the tasks of one kind.
+type Kind struct {
+	Role client.Role // that its operation needs
+	New  func() Work // makes the value into which a record is decoded
+	// Portable says that the task keeps nothing on its host, so another one continues it if that host is down.
+	Portable bool
+}
+
+// ErrTooLate is the answer of an Undo to a cancellation that the work has overtaken. The task then continues.
+var ErrTooLate = errors.New("it is too late to cancel the task")
+
+// Cancelled is an error that ends a task as cancelled instead of failed.
+type Cancelled string
+
+func (c Cancelled) Error() string { return string(c) }
+
+// Runner runs the tasks of one host.
+type Runner struct {
+	local   *local.Host
+	records *records.Records
+	Room    *Room
+	kinds   map[client.TaskKind]Kind
+	runs    sync.Map // *Run by ID
+	swept   sync.Once
+	started time.Time
+}
+
+// NewRunner connects a Runner to the parts that it uses.
+func NewRunner(lh *local.Host, rc *records.Records, ps *peers.Peers) *Runner {
+	return &Runner{local: lh, records: rc, Room: &Room{local: lh, records: rc, peers: ps}, kinds: map[client.TaskKind]Kind{}, started: time.Now()}
+}
+
+// Register adds a kind, before the daemon runs.
+func (rn *Runner) Register(name client.TaskKind, k Kind) { rn.kinds[name] = k }
+
+// Kinds lists the kinds that are registered.
+func (rn *Runner) Kinds() []client.TaskKind { return slices.Sorted(maps.Keys(rn.kinds)) }
