@@ -34,6 +34,9 @@ sequences: build ## random commands on real clusters while hosts go down and dis
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
 	@echo "$(SEEDS) seeds lost no data." | $(FOUND)
 
+tasks: build ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
+	TANDEM_TASKS=1 $(E2E) -run 'TestTasksTrial/$(CASES)'
+
 # Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.
 # Go's fuzzer sometimes takes the end of its time for a failure, so a target that fails without such an input runs once more.
 FUZZTIME ?= 10s

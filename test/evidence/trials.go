@@ -49,6 +49,7 @@ var trials = []trial{
 	{"half-dead N=2", "[one part of a machine](#servers-that-are-half-dead) at a time, and then random pairs", waiting, root},
 	{"admin N=12", "hosts with systemd, by [routine work](#routine-work-on-hosts)", waiting, root},
 	{"sequences SEEDS=6", "hosts and free space, during [random commands](#commands-that-handle-data)", waiting, root},
+	{"tasks", "daemons and servers, at every phase of every kind of [task](../guide/tasks.md)", waiting, root},
 	{"lan", "the primary of a guest with keepalived, a container and a VLAN trunk", waiting, root},
 	{"archive N=6", "servers, primaries and the line to an [archive](../guide/archive.md) under PostgreSQL, and then all three machines", waiting,
 		needs{root: true, oneOf: []string{"weed", "micromamba"}}},

@@ -22,6 +22,7 @@ import (
 	"tandem/internal/base/child"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
@@ -285,7 +286,7 @@ func TestMetrics(t *testing.T) {
 	n.records.SetSettings(&local.Settings{Name: "a"})
 	n.records.SetVotes(t.Context(), records.Votes{Up: map[string]bool{"a": true, "b": true, "c": true, "d": false}}, nil)
 	n.records.SetNewest(s)
-	n.health.SeeHealth(s, []client.VMInfo{{VM: client.VM{Name: "web"}, Protected: true}}, time.Now())
+	n.health.View.Store(judge.SurveyOf(s, time.Now()).View([]client.VMInfo{{VM: client.VM{Name: "web"}, Protected: true}}, n.health.Voters()))
 	fakeCopy(t, n, control.Status{State: control.Protected, LagSeconds: 0.5})
 	srv, err := n.serveMetrics(t.Context())
 	if err != nil {

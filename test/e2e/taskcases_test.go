@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package e2e
+
+import (
+	"cmp"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/node"
+	"tandem/internal/cluster/node/local"
+)
+
+// taskCase begins one task on a taskBed. Whatever happens, db must hold its present afterwards, and nothing may be left.
+type taskCase struct {
+	kind client.TaskKind
+	name string
+	// begin prepares the bed, and returns the command for the server a.
+	begin func(*taskBed) string
+	// check checks a task that is done or undone, and takes back what begin and a task that is done have made.
+	check func(b *taskBed, done bool)
+}
+
+func always(command string) func(*taskBed) string {
+	return func(b *taskBed) string {
+		return strings.NewReplacer("IMAGE", b.image, "SNAPSHOT", b.snapshot, "MOMENT", b.moment).Replace(command)
+	}
+}
+
+// withIdleVM first makes the VM new, which is off and has its only disk on b.
+func withIdleVM(command string) func(*taskBed) string {
+	return func(b *taskBed) string {
+		b.ask("a", "create", "new", "--image", b.image, "--memory", "256M", "--disk", "replicated", "--host", "b")
+		return command
+	}
+}
+
+func makesVM(holds int) func(*taskBed, bool) {
+	return func(b *taskBed, done bool) {
+		if done {
+			b.holds("new", holds)
+			b.destroy("new")
+		}
+	}
+}
+
+func goesBack(b *taskBed, done bool) {
+	if done {
+		b.holds("db", past)
+		b.hold(2)
+	}
+}
+
+func changesNothing(*taskBed, bool) {}
+
+func (b *taskBed) asTold(done, is bool, what string) {
+	b.t.Helper()
+	if is != done {
+		b.fatalf("the task is done: %v; but %s: %v", done, what, is)
+	}
+}
+
+// hasImage checks that the VM new has the image's disk on a host, or on any.
+func (b *taskBed) hasImage(host string) {
+	b.until("a current copy of the disk", time.Minute, func() bool {
+		return slices.ContainsFunc(b.disks("w"), func(f client.ReplicatedFile) bool {
+			return f.VM == "new" && f.Host == cmp.Or(host, f.Host) && f.State == client.DiskCurrent && compareDisks(f.Path, filepath.Join(b.image, "disk.raw")) == nil
+		})
+	})
+}
+
+var taskCases = []taskCase{
+	{client.TaskCreate, "image", always("create new --image IMAGE --memory 256M --disk replicated --disk " + taskStore + "new,size=16M --host b"), func(b *taskBed, done bool) {
+		if done {
+			b.hasImage("")
+			b.destroy("new")
+		}
+	}},
+	{client.TaskClone, "running", always("clone db new --start --ft=false"), makesVM(bootedPresent)},
+	{client.TaskRestore, "resume", always("snapshot restore db SNAPSHOT --yes --resume"), goesBack},
+	{client.TaskRewind, "itself", always("rewind db --to MOMENT --yes"), goesBack},
+	{client.TaskRewind, "second", always("rewind db --to MOMENT --as new"), makesVM(past)},
+	{client.TaskArchiveVerify, "moment", always("archive verify db --at MOMENT"), changesNothing},
+	{client.TaskArchiveFetch, "file", always("archive fetch db /digit --at MOMENT"), changesNothing},
+	{client.TaskDiskVerify, "slowly", always("disk verify db --rate 100M"), changesNothing},
+	{client.TaskSnapshot, "running", always("snapshot create db"), func(b *taskBed, done bool) { b.asTold(done, b.dropSnapshots("db") == 1, "there is a snapshot") }},
+	{client.TaskSnapshot, "off", withIdleVM("snapshot create new"), func(b *taskBed, done bool) {
+		b.asTold(done, b.dropSnapshots("new") == 1, "there is a snapshot")
+		b.destroy("new")
+	}},
+	{client.TaskSnapshotCopy, "second", always("snapshot create db"), func(b *taskBed, _ bool) {
+		b.until("the cluster has made the copy in any case", 2*time.Minute, func() bool { return len(must(filepath.Glob(b.path("?/state/snapshots/db/*.machine")))) == 4 })
+		b.dropSnapshots("db")
+	}},
+	{client.TaskMove, "primary", func(b *taskBed) string { return "migrate db --to " + b.protected("db").Backup.Node }, func(b *taskBed, done bool) {
+		v := b.protected("db")
+		b.asTold(done, v.Move.Done, "the move is")
+	}},
+	{client.TaskDiskMove, "convert", always("disk move db 1 replicated"), func(b *taskBed, done bool) {
+		disk := b.protected("db").Spec.Disks[1].Address()
+		if b.asTold(done, disk != taskStore+"db", "the disk has moved"); done {
+			b.holds("db", present)
+			b.protected("db")
+			b.ask("a", "disk", "move", "db", "1", taskStore+"db")
+			b.ask("a", "disk", "delete", disk, "--yes")
+		}
+	}},
+	{client.TaskEvacuate, "force", always("cluster evacuate b --force"), func(b *taskBed, done bool) {
+		b.asTold(done, must(b.daemon().Nodes(b.t.Context()))[1].Evacuation != "", "b is evacuated")
+		b.ask("a", "cluster", "restore", "b")
+	}},
+	{client.TaskDiskCopy, "idle", withIdleVM("cluster evacuate b"), func(b *taskBed, _ bool) {
+		b.hasImage("a") // the cluster tries again
+		b.ask("a", "cluster", "restore", "b")
+		b.destroy("new")
+	}},
+}
+
+// Every kind of task that the daemon has is in the trial.
+func TestTaskCasesAreComplete(t *testing.T) {
+	for _, kind := range must(node.New(local.Options{State: t.TempDir(), Run: t.TempDir()})).TaskKinds() {
+		if !slices.ContainsFunc(taskCases, func(c taskCase) bool { return c.kind == kind }) {
+			t.Errorf("add a command that begins a task of the kind %s to taskCases", kind)
+		}
+	}
+}
