@@ -223,7 +223,7 @@ provider-check:
 TOOLS = qemu-user gcc-riscv64-linux-gnu libc6-dev-riscv64-cross binutils-riscv64-linux-gnu binutils \
 	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
 	prometheus gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu gcc libc6-dev \
-	gdb-multiarch acpica-tools xz-utils iproute2 mmdebstrap systemd-container
+	gdb-multiarch acpica-tools xz-utils iproute2 nftables mmdebstrap systemd-container
 tools: ## install what the tests (or the benchmark) need, as root; otherwise name it
 	@missing=$$(for p in $(TOOLS); do dpkg-query -W -f '$${Status}\n' $$p 2>/dev/null | grep -q 'install ok installed' || echo $$p; done); \
 	if [ -z "$$missing" ]; then exit 0; fi; \

@@ -3,6 +3,9 @@
 package client
 
 import (
+	"context"
+	"net/url"
+	"slices"
 	"time"
 )
 
@@ -12,6 +15,57 @@ type Answer struct {
 	Detail   string        `json:"detail,omitempty"`
 	Checked  time.Time     `json:"checked,omitzero"` // of a yes: the time of the oldest evidence that it rests on
 	Evidence []Observation `json:"evidence,omitempty"`
+
+	// Of an unknown.
+	Doubt    Doubt `json:"doubt,omitempty"`
+	Accepted bool  `json:"accepted,omitempty"` // by an operator
+
+	// Served says of a failover when the guest was last reached while it ran on each backup's host. A host is missing if it never was.
+	Served map[string]time.Time `json:"served,omitempty"`
+}
+
+// Doubt says why an answer is unknown.
+type Doubt string
+
+// These doubts end by themselves.
+const (
+	DoubtStarting Doubt = "starting" // the guest has not answered since its start, and still has time
+	DoubtPending  Doubt = "pending"  // a test has just begun, or its result has just changed
+	DoubtGuest    Doubt = "guest"    // of a failover: it is sound, but the guest itself is not known to work
+)
+
+// With these doubts a test can't be made.
+const (
+	DoubtUnasked     Doubt = "unasked"     // no host has a way to ask the guest
+	DoubtNoAddress   Doubt = "no-address"  // the guest has never answered at an address that clients could use
+	DoubtUnrehearsed Doubt = "unrehearsed" // a backup's rehearsals are missing, or have no other end
+)
+
+// With these doubts a test fails, and clients may or may not be affected.
+const (
+	DoubtPort      Doubt = "port"      // the service port is silent, perhaps only for the hosts
+	DoubtAddress   Doubt = "address"   // the guest has given up an address
+	DoubtDuplicate Doubt = "duplicate" // another machine uses one of its addresses
+	DoubtPath      Doubt = "path"      // the primary's host may be cut off from the guest's LAN
+	DoubtTakeover  Doubt = "takeover"  // or the backup's host may be
+)
+
+// Serious reports whether a test fails. Such a doubt costs a VM the status protected, unless it is accepted.
+func (d Doubt) Serious() bool {
+	return slices.Contains([]Doubt{DoubtPort, DoubtAddress, DoubtDuplicate, DoubtPath, DoubtTakeover}, d)
+}
+
+// Lasting reports whether a doubt stays until somebody does something.
+func (d Doubt) Lasting() bool {
+	return d.Serious() || d == DoubtUnasked || d == DoubtNoAddress || d == DoubtUnrehearsed
+}
+
+// NeedsAttention reports whether the answer stays unknown, and no operator has accepted that.
+func (a Answer) NeedsAttention() bool { return a.Doubt.Lasting() && !a.Accepted }
+
+// AcceptUnknown accepts the answers of a VM that are unknown now, and returns them.
+func (c *Client) AcceptUnknown(ctx context.Context, name string) (list []Answer, err error) {
+	return list, c.call(ctx, "POST", "/vms/"+url.PathEscape(name)+"/accept", nil, &list)
 }
 
 // Verdict is yes, no or unknown.
@@ -29,6 +83,7 @@ type Observation struct {
 	Test   Test      `json:"test"`
 	Host   string    `json:"host"`
 	Card   int       `json:"card,omitempty"`
+	VLAN   uint16    `json:"vlan,omitempty"` // that the guest tags its frames with
 	Result Result    `json:"result"`
 	Detail string    `json:"detail,omitempty"`
 	Passed time.Time `json:"passed,omitzero"` // last

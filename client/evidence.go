@@ -14,8 +14,18 @@ const (
 	TestLink    Test = "link"    // full-sized packets between the hosts of two copies
 	TestAddress Test = "address" // ARP, or IPv6 neighbour discovery
 	TestPing    Test = "ping"
-	TestPort    Test = "port" // a TCP connection to --service-port
+	TestPort    Test = "port"   // a TCP connection to --service-port
+	TestUnique  Test = "unique" // no other machine uses an address of the guest
+
+	// A neighbour is a third party in the guest's VLAN, such as a router or a client.
+	TestNeighbour  Test = "neighbour"  // it answers the host's ARP request
+	TestFullSize   Test = "full-size"  // and one that is padded to the guest's MTU
+	TestGuestMAC   Test = "guest-mac"  // and one that the primary sends from the guest's MAC address
+	TestBroadcasts Test = "broadcasts" // its broadcasts arrive
 )
+
+// AsksGuest reports whether the guest itself answers the test.
+func (t Test) AsksGuest() bool { return t == TestAddress || t == TestPing || t == TestPort }
 
 // IsRehearsal reports whether a copy does the test.
 func (t Test) IsRehearsal() bool { return t == TestFrames || t == TestDisk || t == TestArbiter }

@@ -15,6 +15,7 @@ type Component struct {
 	Kind    string    `json:"kind"`
 	Name    string    `json:"name"`              // of a host, HOST:PORT of a store or switch, VM/SLOT of a disk
 	Machine string    `json:"machine,omitempty"` // that runs a store or switch: a node's name, or else an address
+	Host    string    `json:"host,omitempty"`    // that has it, if every host has one of its own
 	State   string    `json:"state"`
 	Since   time.Time `json:"since,omitzero"`   // when it failed or recovered, if that is known
 	Detail  string    `json:"detail,omitempty"` // what is wrong
@@ -106,7 +107,7 @@ func (c *Client) ClusterEvents(ctx context.Context) (list []Event, err error) {
 const (
 	KindService = "service" // a guest as its clients see it
 	KindTap     = "tap"     // the path from one copy's tap device to the LAN
-	KindAddress = "address" // one that two guests use
+	KindAddress = "address" // of a guest, that another machine uses too
 )
 
 // KindGuest is the kind of component that stands for a VM's operating system. It is listed only while

@@ -176,6 +176,12 @@ suspicion: build ## stop replicas for up to 200 ms again and again on busy cores
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	TANDEM_SECONDS=15 $(E2E) -run TestBusyPair/slow
 
+truth: ## the status and tandem's own moves on a simulated LAN, in all scenarios; SAMPLE=n runs fewer, and SCENARIO='text' traces one
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRules ./test/truth -args -sample $(or $(SAMPLE),0) -scenario '$(SCENARIO)'
+
+truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
+	TANDEM_CHAOS=1 TANDEM_SCENARIO='$(SCENARIO)' $(E2E) -parallel 3 -run TestTruth
+
 half-dead: N = 10
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
 	TANDEM_CHAOS=$(N) $(E2E) -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'

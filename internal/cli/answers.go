@@ -3,11 +3,14 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"tandem/client"
 )
@@ -18,10 +21,20 @@ func describeAnswers(w io.Writer, v client.VMInfo, now time.Time) {
 		return
 	}
 	fmt.Fprintf(w, "answers\t%s\nfailover\t%s\n", answerLine(v.GuestAnswers, now), answerLine(v.FailoverWorks, now))
+	for _, b := range v.Backups() {
+		if at, has := v.FailoverWorks.Served[b.Node]; has {
+			fmt.Fprintf(w, "served\tfrom %s until %s\n", b.Node, at.Local().Format(time.DateTime))
+		} else if v.GuestAnswers.Verdict == client.Yes {
+			fmt.Fprintf(w, "served\tnever from %s: only tandem migrate %s --to %[1]s shows that its switch port passes the guest\n", b.Node, v.Name)
+		}
+	}
 }
 
 func answerLine(a client.Answer, now time.Time) string {
 	text := string(a.Verdict)
+	if a.Accepted {
+		text += ", accepted"
+	}
 	if !a.Checked.IsZero() {
 		text += ", " + ago(a.Checked, now)
 	}
@@ -48,6 +61,9 @@ func observationText(o client.Observation, now time.Time) string {
 	if o.Card > 0 {
 		name += fmt.Sprintf(" (card %d)", o.Card)
 	}
+	if o.VLAN > 0 {
+		name += fmt.Sprintf(" (VLAN %d)", o.VLAN)
+	}
 	switch {
 	case o.Result == client.Passed:
 		return name + " " + ago(o.Passed, now)
@@ -55,4 +71,22 @@ func observationText(o client.Observation, now time.Time) string {
 		return name + " " + string(o.Result)
 	}
 	return fmt.Sprintf("%s %s (passed %s)", name, o.Result, ago(o.Passed, now))
+}
+
+func acceptCommand() *cobra.Command {
+	c := asking("accept NAME", "Accept that an answer about a VM stays unknown", 1, 1, "the name of a VM",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			accepted, err := a.client().AcceptUnknown(ctx, list[0])
+			if err != nil {
+				return err
+			}
+			return a.print(c.OutOrStdout(), accepted, func(w io.Writer) {
+				for _, answer := range accepted {
+					fmt.Fprintf(w, "Accepted: %s.\n", answer.Detail)
+				}
+			})
+		})
+	c.Long = c.Short + ".\n\nThe doubt that tandem ft status shows is no longer reported, and no longer keeps the VM from being\nprotected. Any other doubt is reported as usual. If the guest has changed its address, the new one counts from now on."
+	c.Example = "  tandem ft accept web"
+	return c
 }

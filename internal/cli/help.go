@@ -112,7 +112,7 @@ var groups = []struct {
 	commands []string
 }{
 	{"Getting started:", []string{"demo", "doctor", "bench", "image", "run", "replay"}},
-	{"VMs of a cluster:", []string{"create", "set", "clone", "template", "start", "stop", "shutdown", "reset", "delete", "disk", "cdrom", "link", "memory", "snapshot", "archive", "rewind", "list", "top", "info", "console", "screen", "screenshot", "send-keys", "ssh", "record", "events", "task", "migrate", "ft"}},
+	{"VMs of a cluster:", []string{"create", "set", "clone", "template", "start", "stop", "shutdown", "reset", "delete", "disk", "cdrom", "link", "memory", "snapshot", "archive", "rewind", "status", "list", "top", "info", "console", "screen", "screenshot", "send-keys", "ssh", "record", "events", "task", "migrate", "ft"}},
 	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "notify", "support-bundle"}},
 	{"Shared storage and network:", []string{"store", "switch"}},
 }

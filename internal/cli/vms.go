@@ -34,7 +34,7 @@ func vmCommands() []*cobra.Command {
 	ft.AddCommand(
 		change("enable", "Protect a VM with a backup that can take over at any moment", client.VMChange{FT: &yes}),
 		change("disable", "Stop a VM's backup and run the VM unprotected", client.VMChange{FT: &no}),
-		ftStatus(), testFailover(),
+		ftStatus(), acceptCommand(), testFailover(),
 		moveCommand("migrate-backup", "Move a VM's backup to another host", "The old backup stops only when the new one can take over, so the VM stays protected. If a daemon or\n"+
 			"a copy of an older release makes that impossible, the command prints a warning before it starts.", "backup"))
 	disk := &cobra.Command{Use: "disk", Short: "Manage the disks of VMs"}
@@ -51,7 +51,7 @@ func vmCommands() []*cobra.Command {
 			"until it has a new backup.", "primary"),
 		atOnce("reset", "Reset a VM immediately, like pressing its reset button"),
 		shutdownCommand(), memoryCommand(),
-		consoleCommand(), screenCommand(), screenshotCommand(), sendKeysCommand(), sshCommand(), listCommand(), infoCommand(), eventsCommand(), ft}
+		consoleCommand(), screenCommand(), screenshotCommand(), sendKeysCommand(), sshCommand(), statusCommand(), listCommand(), infoCommand(), eventsCommand(), ft}
 }
 
 func createCommand() *cobra.Command {

@@ -260,6 +260,8 @@ type Instance struct {
 	// Ailing says that the primary's host has been so for too long for it to be a fault that all are about to report.
 	Unfit  []string
 	Ailing bool
+	// Retreats says that the guest has been cut off ever since it came to its host, so it leaves even without FT.
+	Retreats bool
 
 	// Failures of actions since one succeeded, and a backup lost soon after its
 	// start, so that a VM that can't be protected isn't cloned for ever.

@@ -228,7 +228,7 @@ func (p *planner) mustLeave(v *vm, host int) Cause {
 		return HostEvacuated
 	case v.labels != nil && !v.labels.has(host):
 		return LabelMissing
-	case p.unfit(v, host) && (host != v.primary || v.in.Ailing && v.want.FT):
+	case p.unfit(v, host) && (host != v.primary || v.in.Ailing && (v.want.FT || v.in.Retreats)):
 		return HostUnfit
 	}
 	return 0

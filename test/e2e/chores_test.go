@@ -55,7 +55,7 @@ var chores = []chore{
 	{name: "reload the firewall", witness: true, do: openFirewall + "; systemctl reload nftables"},
 	{name: "close the firewall", witness: true, do: serverFirewall, undo: openFirewall},
 	{name: "filter the bridge", do: `nft 'add table bridge f; add chain bridge f forward { type filter hook forward priority 0; policy drop; }'`, undo: "nft flush ruleset"},
-	{name: "install Docker", quick: asBackup, run: (*office).installDocker},
+	{name: "install Docker", run: (*office).installDocker},
 
 	{name: "lower the card's MTU", witness: true, do: "ip link set eth0 mtu 1280", undo: "ip link set eth0 mtu 1500"},
 	{name: "raise the bridge's MTU", do: "ip link set br0 mtu 9000", undo: "ip link set br0 mtu 1500"},

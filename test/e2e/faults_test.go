@@ -124,15 +124,6 @@ func (c *faultLab) port(name, broken, repaired string) func() {
 	return c.once(func() { set(repaired) })
 }
 
-// filterGuest has the LAN's switch accept only a machine's own MAC address from it, as port security does.
-// The backup's host must first have seen the service answer.
-func (c *faultLab) filterGuest(machine string) func() {
-	time.Sleep(7 * time.Second)
-	c.w.gap()
-	c.run("bridge", "-n", c.ns(labWorld), "fdb", "replace", "02:00:00:00:00:"+c.address(machine)[8:], "dev", "v-"+machine, "master", "static")
-	return c.port("v-"+machine, "type bridge_slave locked on learning off fdb_flush", "type bridge_slave locked off learning on")
-}
-
 // cutServers keeps the servers from reaching each other, while both reach the witness.
 func (c *faultLab) cutServers(string) func() {
 	a, b := c.port("b-a", "type bridge_slave isolated on", "type bridge_slave isolated off"), c.port("b-b", "type bridge_slave isolated on", "type bridge_slave isolated off")

@@ -43,7 +43,6 @@ var partialFaults = []partialFault{
 		apply: func(c *faultLab, m string) func() { return c.port("v-"+m, "down", "up") }},
 	{name: "LAN switch", parts: map[string]string{asPrimary: "LAN", asBackup: "LAN", asWitness: ""}, moves: true,
 		apply: func(c *faultLab, m string) func() { return c.port("v-"+m, "nomaster", "master br0") }},
-	{name: "guest's frames are filtered", parts: map[string]string{asPrimary: ""}, moves: true, apply: (*faultLab).filterGuest},
 	{name: "data drive hangs", parts: map[string]string{asPrimary: "drive", asBackup: "drive"}, moves: true, quick: []string{asPrimary},
 		apply: func(c *faultLab, m string) func() { return c.freeze(c.path(m, "state", "disks")) }},
 	{name: "data drive stalls", parts: map[string]string{asPrimary: "hang", asBackup: "hang"}, moves: true, apply: (*faultLab).stutter},

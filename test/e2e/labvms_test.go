@@ -29,6 +29,9 @@ func (l *lab) create(vm, img string, more ...string) {
 	if os.Getenv("TANDEM_CHAOS") != "" {
 		timeout = "300ms" // the default: these runs have the machine to themselves
 	}
+	if l.network == lanNetwork && !slices.Contains(more, "--append") { // a guest that lacks its address after a boot is down
+		more = append(more, "--append", "tandem.ip="+lanGuest+"/24")
+	}
 	l.ask("a", append([]string{"create", vm, "--image", img, "--memory", "256M", "--timeout", timeout, "--ft", "--start", "--network", l.network}, more...)...)
 }
 
@@ -52,7 +55,7 @@ func (l *lab) login(host, vm string) *console {
 	con := l.console(host, vm)
 	con.expect(ready)
 	if l.network != "none" {
-		con.ask("ip addr add "+lanGuest+"/24 dev eth0; echo address=$?", "address=0")
+		con.ask("ip addr replace "+lanGuest+"/24 dev eth0; echo address=$?", "address=0")
 	}
 	return con
 }

@@ -1040,6 +1040,16 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/accept:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    post:
+      tags: [vms]
+      summary: Accept the answers of a VM that stay unknown
+      description: They are no longer reported, and no longer cost the VM its status. The request is refused if there are none.
+      x-role: operate
+      responses:
+        "200": {description: The answers that were accepted., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Answer"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/start-stale:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -1460,6 +1470,7 @@ components:
         kind: {type: string, enum: [host, witness, etcd, store, switch, link, bridge, drive, disk, service, guest, tap, address], description: the last four are listed only while they have failed}
         name: {type: string, description: "a node's name, HOST:PORT of a store or switch, BRIDGE on HOST, VM/SLOT of a disk, or a guest's VM; empty for etcd"}
         machine: {type: string, description: "the machine that runs a store or switch: a node's name, or else an address"}
+        host: {type: string, description: "the host that has it, if every host has one of its own"}
         state: {type: string, enum: [up, degraded, down, unknown]}
         since: {type: string, format: date-time, description: "when it failed or recovered, if that is known"}
         detail: {type: string, description: what is wrong}
@@ -1473,16 +1484,20 @@ components:
         detail: {type: string}
         checked: {type: string, format: date-time, description: "of a yes: the time of the oldest evidence that it rests on"}
         evidence: {type: array, items: {$ref: "#/components/schemas/Observation"}}
+        doubt: {type: string, enum: [starting, pending, guest, unasked, no-address, unrehearsed, port, address, duplicate, path, takeover], description: why it is unknown; the first three end by themselves}
+        accepted: {type: boolean, description: an operator has accepted the doubt}
+        served: {type: object, additionalProperties: {type: string, format: date-time}, description: "of a failover: when the guest was last reached while it ran on each backup's host"}
     Observation:
       type: object
       description: The current result of one test on one host.
       required: [test, host, result]
       properties:
-        test: {type: string, enum: [frames, disk, arbiter, link, address, ping, port]}
+        test: {type: string, enum: [frames, disk, arbiter, link, address, ping, port, unique, neighbour, full-size, guest-mac, broadcasts]}
+        vlan: {type: integer, description: that the guest tags its frames with}
         host: {type: string}
         card: {type: integer, description: the number of the VM's network card}
         result: {type: string, enum: [pending, passed, failed, ignored], description: a test that has never been answered is ignored}
-        detail: {type: string, description: why it fails}
+        detail: {type: string, description: "why it fails, or the other machine that has answered"}
         passed: {type: string, format: date-time, description: when it last passed}
     SinglePoint:
       type: object

@@ -30,6 +30,11 @@ func (c *Client) SaveVerification(ctx context.Context, s *registry.Snapshot, vm 
 	return saveBeside(ctx, c, s, s.Verifications, "verifications/", vm, r)
 }
 
+// SaveProof changes what tests have shown of a VM.
+func (c *Client) SaveProof(ctx context.Context, s *registry.Snapshot, vm string, p *registry.Proof) error {
+	return saveBeside(ctx, c, s, s.Proofs, "proofs/", vm, p)
+}
+
 // SaveArchiveCheck changes when a restore of a VM was rehearsed, and what came of it.
 func (c *Client) SaveArchiveCheck(ctx context.Context, s *registry.Snapshot, vm string, r *registry.ArchiveCheck) error {
 	return saveBeside(ctx, c, s, s.ArchiveChecks, "archive-checks/", vm, r)

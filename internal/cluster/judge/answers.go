@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
@@ -15,143 +16,174 @@ import (
 
 func no(why string) client.Answer { return client.Answer{Verdict: client.No, Detail: why} }
 
-func notKnown(why string) client.Answer {
-	return client.Answer{Verdict: client.NotKnown, Detail: why}
+func yes(how string, checked time.Time) client.Answer {
+	return client.Answer{Verdict: client.Yes, Detail: how, Checked: checked}
 }
 
-func observation(host string, f registry.Finding) client.Observation {
-	return client.Observation{Test: f.Test, Host: host, Card: f.Card, Result: f.Result, Detail: f.Detail, Passed: f.At}
+func unknown(d client.Doubt, why string) client.Answer {
+	return client.Answer{Verdict: client.NotKnown, Doubt: d, Detail: why}
 }
 
-// guestAnswer says whether the guest answers. silence is why it does not, if it has stopped.
-func (t findings) guestAnswer(i *client.VMInfo, crash, silence string) client.Answer {
-	all := t.sightings()
-	a := t.bestSighting(i, all)
-	switch blocked := t.blocked(i, all); {
-	case i.Status == cluster.NotRunning.String():
-		return no("the VM is not running")
-	case crash != "":
-		a = no("the guest has crashed: " + crash)
-	case blocked != "" || silence != "":
-		a = no(cmp.Or(blocked, silence))
+// badness orders answers, from 0 for a yes.
+func badness(a client.Answer) int {
+	switch {
+	case a.Verdict == client.Yes:
+		return 0
+	case a.Verdict == client.No:
+		return 5
+	case a.Accepted:
+		return 1
+	case a.Doubt.Serious():
+		return 4
+	case a.Doubt.Lasting():
+		return 2
 	}
-	for _, s := range all {
-		a.Evidence = append(a.Evidence, observation(s.host, s.Finding))
+	return 3
+}
+
+// worse returns the worse of two answers, or else the first. A doubt that is accepted must not hide another.
+func (t *findings) worse(a, b client.Answer) client.Answer {
+	a.Accepted, b.Accepted = a.Accepted || slices.Contains(t.proof.Accepted, a.Doubt), slices.Contains(t.proof.Accepted, b.Doubt)
+	if badness(b) > badness(a) {
+		return b
 	}
 	return a
 }
 
-// bestSighting returns the best evidence that the guest answers: that of its service port if it has one, and from another host if possible.
-func (t findings) bestSighting(i *client.VMInfo, all []sighting) client.Answer {
-	asked := slices.DeleteFunc(slices.Clone(all), func(s sighting) bool { return i.Spec.Service != 0 && s.Test != client.TestPort })
-	passed := slices.DeleteFunc(slices.Clone(asked), func(s sighting) bool { return s.Result != client.Passed })
-	remote := slices.IndexFunc(passed, func(s sighting) bool { return s.host != t.primary })
-	switch {
-	case remote >= 0:
-		return client.Answer{Verdict: client.Yes, Detail: "it answers host " + passed[remote].host, Checked: passed[remote].At}
-	case len(passed) > 0:
-		return client.Answer{Verdict: client.Yes, Detail: "it has answered only its own host, " + t.primary, Checked: passed[0].At}
-	case i.Spec.Service != 0:
-		return notKnown(fmt.Sprintf("port %d has not answered yet", i.Spec.Service))
-	case len(asked) > 0:
-		return notKnown("it has answered neither ARP nor ping")
+func observation(host string, f registry.Finding) client.Observation {
+	o := client.Observation{Test: f.Test, Host: host, Card: f.Card, VLAN: f.VLAN, Result: f.Result, Detail: f.Detail, Passed: f.At}
+	if f.Station.IP.IsValid() {
+		o.Detail = fmt.Sprintf("%s at %s", f.Station.IP, f.Station.MAC)
 	}
-	return notKnown("no host can ask it: that needs an address on a bridge, or --service-port")
+	return o
 }
 
-// blocked says what is known to be down between the guest and its clients.
-func (t findings) blocked(i *client.VMInfo, all []sighting) string {
-	heard := slices.ContainsFunc(all, func(s sighting) bool { return s.host != t.primary && s.Result == client.Passed })
+// guestAnswer says whether the guest works and is reached. silence is why it is not, unless a component names the cause.
+func (t *findings) guestAnswer(i *client.VMInfo, crash string) (a client.Answer, silence string) {
+	if notRunning(i) {
+		return no("the VM is not running"), ""
+	}
+	guest, r := t.guest(), t.reach()
+	if a = t.worse(guest, r.Answer); a.Verdict == client.Yes && r.proven {
+		if a.Detail = cmp.Or(r.Detail, a.Detail); !r.Checked.IsZero() && r.Checked.Before(a.Checked) {
+			a.Checked = r.Checked
+		}
+	}
+	tapIsDown := func(c client.Component) bool { return c.Kind == client.KindTap && c.Host == t.primary.name }
+	if a.Verdict == client.No && (guest.Verdict == client.No || !slices.ContainsFunc(i.Health, tapIsDown)) {
+		silence = a.Detail
+	}
+	if crash != "" {
+		a = no("the guest has crashed: " + crash)
+	} else if blocked := t.blocked(i, r); blocked != "" {
+		a = no(blocked)
+	}
+	for _, o := range t.hosts {
+		for f := range o.asked.All {
+			if !f.Test.IsRehearsal() && (f.Test.AsksGuest() || slices.Contains(t.segments, f.Segment())) {
+				a.Evidence = append(a.Evidence, observation(o.name, f))
+			}
+		}
+	}
+	return a, silence
+}
+
+// blocked says which bridge or switch is known to be down between the guest and its clients.
+func (t *findings) blocked(i *client.VMInfo, r reach) string {
 	for _, c := range i.Health {
-		here := strings.HasSuffix(c.Name, " on "+t.primary)
-		if c.State == client.Down && (c.Kind == client.KindTap && here || c.Kind == client.KindBridge && here && !heard ||
-			c.Kind == client.KindSwitch && t.checks[c.Subject()][t.primary].Trouble != "") {
+		if c.State == client.Down && (c.Kind == client.KindBridge && c.Host == t.primary.name && !r.proven ||
+			c.Kind == client.KindSwitch && t.checks[c.Subject()][t.primary.name].Trouble != "") {
 			return c.String()
 		}
 	}
 	return ""
 }
 
-// silence says why a guest that has answered before no longer does. Pings alone show nothing, because a firewall in the guest may drop them.
-func (t findings) silence(i *client.VMInfo) string {
-	all := t.sightings()
-	overLAN := func(what, host string) string {
-		return fmt.Sprintf("%s no longer answers host %s over the LAN: check the guest, and the firewall and switch port of host %s", what, host, t.primary)
-	}
-	port, why := fmt.Sprintf("port %d", i.Spec.Service), ""
-	for _, s := range all {
-		switch {
-		case s.Test != client.TestPort || s.Result != client.Failed || s.Earlier && !s.Steady:
-		case s.host == t.primary:
-			return port + " no longer answers: check the service in the guest with tandem console " + i.Name
-		default:
-			why = cmp.Or(why, overLAN(port, s.host))
+// failoverAnswer says whether clients would be served after a failover. It takes a VM whose status is still the planner's.
+func (t *findings) failoverAnswer(i *client.VMInfo, crashed bool) client.Answer {
+	a := no(strings.TrimPrefix(i.Status, "not protected: "))
+	var answers []client.Answer
+	served := map[string]time.Time{}
+	for _, b := range i.Backups() {
+		if i.Protected && b.State == cluster.Protected.String() {
+			answers = append(answers, t.takeover(i, t.host(b.Node)))
+		}
+		if at, has := t.proof.Served[b.Node]; has {
+			served[b.Node] = at
 		}
 	}
-	if s, is := t.cutOff(); is {
-		why = cmp.Or(why, overLAN("the guest", s.host))
+	if len(answers) > 0 {
+		a = slices.MinFunc(answers, func(a, b client.Answer) int { return badness(a) - badness(b) })
 	}
-	gone := slices.ContainsFunc(all, func(s sighting) bool {
-		return s.Test == client.TestAddress && s.Result == client.Failed && s.Steady
-	})
-	if gone && !slices.ContainsFunc(all, func(s sighting) bool { return s.Result == client.Passed }) {
-		why = cmp.Or(why, "the guest no longer answers at any of its addresses: check it with tandem console "+i.Name)
-	}
-	return why
-}
-
-// failoverAnswer says whether a backup could take over and serve. It takes a VM whose status is still the planner's.
-// pending reports that no backup has finished its first rehearsal.
-func (t findings) failoverAnswer(i *client.VMInfo) (a client.Answer, pending bool) {
-	a = no(strings.TrimPrefix(i.Status, "not protected: "))
-	if i.Protected {
-		var answers []client.Answer
-		pending = true
-		for _, b := range i.Backups() {
-			if b.State == cluster.Protected.String() {
-				answers = append(answers, t.takeover(i, b.Node))
-				pending = pending && slices.ContainsFunc(t.rehearsed[b.Node].Findings, func(f registry.Finding) bool { return f.Test.IsRehearsal() && f.Result == client.Pending })
-			}
-		}
-		if pending = pending && len(answers) > 0; len(answers) > 0 {
-			order := []client.Verdict{client.Yes, client.NotKnown, client.No}
-			a = slices.MinFunc(answers, func(a, b client.Answer) int { return slices.Index(order, a.Verdict) - slices.Index(order, b.Verdict) })
-		}
+	g := t.guest()
+	if works := g.Verdict == client.Yes || g.Doubt == client.DoubtUnasked || slices.Contains(t.proof.Accepted, g.Doubt); a.Verdict == client.Yes && (crashed || !works) {
+		a = unknown(client.DoubtGuest, a.Detail+", but the guest is not known to answer")
 	}
 	for _, host := range HostsOfCopies(i) {
 		a.Evidence = append(a.Evidence, t.rehearsals(host)...)
 	}
-	return a, pending
-}
-
-// takeover says whether the backup on one host could take over.
-func (t findings) takeover(i *client.VMInfo, host string) client.Answer {
-	for _, c := range i.Health {
-		ofHost := c.Kind == client.KindBridge || c.Kind == client.KindTap || c.Kind == client.KindDrive || c.Kind == client.KindEtcd
-		if stopsVM(c) && (!ofHost || strings.HasSuffix(" "+c.Name, " on "+host)) {
-			return no(c.String())
-		}
-	}
-	if _, reported := t.rehearsed[host]; !reported {
-		return notKnown("host " + host + " reports no rehearsals: its daemon is stopped, or its copy is of an older release")
-	}
-	a := client.Answer{Verdict: client.Yes, Detail: "the backup on " + host + " passes its rehearsals", Checked: t.now}
-	for _, o := range t.rehearsals(host) {
-		switch {
-		case o.Result == client.Pending:
-			return notKnown("the backup on " + host + " has not finished its first rehearsal")
-		case o.Result != client.Passed:
-			return notKnown("on " + host + ", " + o.Detail)
-		case o.Passed.Before(a.Checked):
-			a.Checked = o.Passed
-		}
+	if len(served) > 0 {
+		a.Served = served
 	}
 	return a
 }
 
+// takeover says whether the backup on one host could take over.
+func (t *findings) takeover(i *client.VMInfo, o *observer) client.Answer {
+	for _, c := range i.Health {
+		if stopsVM(c) && (c.Host == "" || c.Host == o.name) {
+			return no(c.String())
+		}
+	}
+	a := yes("the backup on "+o.name+" passes its rehearsals", t.now)
+	if !o.rehearses {
+		return t.worse(a, unknown(client.DoubtUnrehearsed, "host "+o.name+" reports no rehearsals: its daemon is stopped, or its copy is of an older release"))
+	}
+	weigh := func(b client.Answer) {
+		if a = t.worse(a, b); a.Verdict == client.Yes && b.Checked.Before(a.Checked) {
+			a.Checked = b.Checked
+		}
+	}
+	for _, r := range t.rehearsals(o.name) {
+		switch {
+		case r.Test == client.TestFrames:
+		case r.Result == client.Pending:
+			return unrehearsed(o)
+		case r.Result != client.Passed:
+			weigh(unknown(client.DoubtUnrehearsed, "on "+o.name+", "+r.Detail))
+		default:
+			weigh(yes("", r.Passed))
+		}
+	}
+	for _, in := range t.segments {
+		weigh(t.takeoverIn(o, in))
+	}
+	return a
+}
+
+func unrehearsed(o *observer) client.Answer {
+	return unknown(client.DoubtStarting, "the backup on "+o.name+" has not finished its first rehearsal")
+}
+
+// takeoverIn says whether the guest would be reached in a segment if it ran on a host.
+func (t *findings) takeoverIn(o *observer, in registry.Segment) client.Answer {
+	a := t.attachment(o, in)
+	_, seen := t.sighting(in)
+	switch {
+	case a.Doubt == client.DoubtPending && (o.find(client.TestFrames, in).At.IsZero() || slices.Contains(t.proof.Suspects, o.name)):
+		return unrehearsed(o)
+	case a.Doubt == client.DoubtPath:
+		a.Doubt = client.DoubtTakeover
+	case a.Verdict == client.Yes && seen && t.primary.find(client.TestAddress, in).Proven() && o.find(client.TestAddress, in).Unsuccessful():
+		a = unknown(client.DoubtTakeover, "the guest is not heard, although others hear it: check the MAC filters of that host's switch port")
+	}
+	a.Detail = "on " + o.name + ", " + a.Detail
+	return a
+}
+
 // rehearsals lists the tests of one host's copy, and for a backup that of the network to its primary.
-func (t findings) rehearsals(host string) (list []client.Observation) {
-	for _, f := range t.rehearsed[host].Findings {
+func (t *findings) rehearsals(host string) (list []client.Observation) {
+	for f := range t.host(host).rehearsed.All {
 		if f.Test.IsRehearsal() {
 			list = append(list, observation(host, f))
 		}
@@ -162,10 +194,10 @@ func (t findings) rehearsals(host string) (list []client.Observation) {
 		}
 		return h
 	}
-	if host == t.primary || len(list) == 0 {
+	if host == t.primary.name || len(list) == 0 {
 		return list
 	}
-	links := t.LinksBetween(node(host), node(t.primary))
+	links := t.LinksBetween(node(host), node(t.primary.name))
 	if slices.ContainsFunc(links, func(c client.Component) bool { return c.State == client.Up }) {
 		return append(list, client.Observation{Test: client.TestLink, Host: host, Result: client.Passed, Passed: t.reports[host].Checked})
 	}

@@ -19,6 +19,8 @@ type pair struct {
 	*registry.Snapshot
 }
 
+var guestIP = netip.MustParseAddr("10.0.0.50")
+
 func newPair() pair {
 	s := &registry.Snapshot{
 		Nodes:  []client.Node{{Name: "a"}, {Name: "b"}},
@@ -32,9 +34,11 @@ func newPair() pair {
 		for _, test := range []client.Test{client.TestFrames, client.TestDisk, client.TestArbiter, client.TestAddress, client.TestPing} {
 			e.Findings = append(e.Findings, registry.Finding{Test: test, Result: client.Passed, Steady: true, At: noon})
 		}
+		e.Findings[3].Answering = []netip.Addr{guestIP}
 		s.Copies["db"][host] = registry.Copy{Token: host, Alive: true, Rehearses: true}
 		s.Alive[host] = registry.Alive{Health: &registry.Report{Reflects: true, Checks: []registry.Check{{Subject: "bridge br0"}}, Evidence: map[string]registry.Evidence{"db": e}}}
 	}
+	s.Proofs = map[string]registry.Proof{"db": {Networks: s.VMs[0].Spec.Networks(), Addresses: []registry.GuestAddress{{IP: guestIP}}}}
 	return pair{s}
 }
 
@@ -44,7 +48,7 @@ func (p pair) set(hosts string, r client.Result, tests ...client.Test) (changed 
 		list := p.Alive[host].Health.Evidence["db"].Findings
 		for at := range list {
 			if f := &list[at]; slices.Contains(tests, f.Test) {
-				f.Result, f.Detail, changed = r, "it is "+string(r), append(changed, f)
+				f.Result, f.Answering, f.Detail, changed = r, nil, "it is "+string(r), append(changed, f)
 				if f.Test == client.TestFrames && r == client.Failed {
 					f.Responders = []string{map[string]string{"a": "b", "b": "a"}[host]}
 				}
@@ -59,7 +63,7 @@ func (p pair) judge() (client.VMInfo, cluster.Instance) {
 		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
 	in := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.Running}, Backup: cluster.Copy{Host: "b", State: cluster.Protected}}
 	y := SurveyOf(p.Snapshot, noon.Add(time.Second))
-	y.AddHealth(&i, Facts{})
+	y.AddHealth(&i, Facts{proof: p.Proof(i.VM)})
 	y.ObserveFitness(i.VM, &in)
 	return i, in
 }
@@ -74,11 +78,11 @@ func TestAnswers(t *testing.T) {
 	}{
 		"all is well":              {func(pair) {}, "protected, yes, yes, "},
 		"the primary's tap":        {func(p pair) { p.set("a", failed, frames) }, "bridge down, no, yes, a moves"},
-		"the backup's tap":         {func(p pair) { p.set("b", failed, frames, address, ping) }, "bridge down, yes, no, b"},
-		"a new backup's tap":       {func(p pair) { p.set("b", ignored, frames, address, ping) }, "bridge down, yes, no, b"},
-		"both taps":                {func(p pair) { p.set("a b", failed, frames) }, "bridge down, no, no, "},
+		"the backup's tap":         {func(p pair) { p.set("b", failed, frames, address, ping) }, "bridge down, unknown, no, b"},
+		"a new backup's tap":       {func(p pair) { p.set("b", ignored, frames, address, ping) }, "bridge down, unknown, no, b"},
+		"both taps":                {func(p pair) { p.set("a b", failed, frames) }, "bridge down, no, no, b"},
 		"only for a moment":        {func(p pair) { p.set("b", failed, frames)[0].Steady = false }, "protected, yes, unknown, "},
-		"nobody has ever answered": {func(p pair) { p.set("a b", ignored, frames) }, "protected, yes, unknown, "},
+		"nobody has ever answered": {func(p pair) { p.set("a b", ignored, frames) }, "unproven, unknown, unknown, "},
 		"b's daemon is stopped":    {func(p pair) { p.set("a", failed, frames); delete(p.Alive, "b") }, "protected, yes, unknown, "},
 		"b sends no frames back":   {func(p pair) { p.set("a", ignored, frames); p.Alive["b"].Health.Reflects = false }, "protected, yes, yes, "},
 		"b has lost its LAN": {func(p pair) {
@@ -95,11 +99,10 @@ func TestAnswers(t *testing.T) {
 		"the primary can't claim":    {func(p pair) { p.set("a", failed, arbiter) }, "no arbiter, yes, yes, "},
 		"a new backup":               {func(p pair) { p.Copies["db"]["b"] = registry.Copy{Token: "new", Alive: true, Rehearses: true} }, "starting, yes, unknown, "},
 		"an older backup":            {func(p pair) { p.Copies["db"]["b"] = registry.Copy{Token: "b", Alive: true} }, "protected, yes, unknown, "},
-		"the guest is silent":        {func(p pair) { p.set("a b", failed, address, ping) }, "service down, no, yes, "},
+		"the guest is silent":        {func(p pair) { p.set("a b", failed, address, ping) }, "service down, no, unknown, "},
 		"the guest drops pings":      {func(p pair) { p.set("a b", failed, ping) }, "protected, yes, yes, "},
-		"the guest ignores the test": {func(p pair) { p.set("a b", ignored, address, ping) }, "protected, unknown, yes, "},
+		"the guest ignores the test": {func(p pair) { p.set("a b", ignored, address, ping); clear(p.Proofs) }, "protected, unknown, unknown, "},
 		"the guest is cut off":       {func(p pair) { p.set("b", failed, ping) }, "service down, no, yes, a moves"},
-		"and a move did not help":    {func(p pair) { p.set("b", failed, ping)[0].Earlier = true }, "service down, no, yes, "},
 		"an older daemon misses it": {func(p pair) {
 			p.Alive["b"].Health.Evidence, p.Copies["db"]["b"] = nil, registry.Copy{Alive: true, ServiceDown: true}
 		}, "service down, no, unknown, "},
@@ -124,7 +127,7 @@ func TestWaitingCopyKnowsNoAnswer(t *testing.T) {
 	for waits, want := range map[bool]client.Verdict{false: client.No, true: client.NotKnown} {
 		i := client.VMInfo{VM: p.VMs[0], Status: cluster.NoArbiter.String(), Primary: &client.CopyInfo{Node: "a", State: "running"}}
 		y := SurveyAlone("a", p.Nodes, p.Alive["a"].Health, noon)
-		y.AddHealth(&i, Facts{Waits: waits})
+		y.AddHealth(&i, Facts{Waits: waits, proof: p.Proof(i.VM)})
 		silent := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Kind == client.KindService })
 		if i.GuestAnswers.Verdict != want || silent == waits || len(i.GuestAnswers.Evidence) == 0 {
 			t.Errorf("it waits: %v: %+v; %s", waits, i.GuestAnswers, i.Detail)

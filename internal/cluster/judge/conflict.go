@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/registry"
 )
 
 // usedAddress is an address on one LAN.
@@ -30,12 +31,12 @@ func (y Survey) usedAddresses(v client.VM) (list []usedAddress) {
 	e := y.reports[host].Evidence[v.Name]
 	for card, spec := range specs.CardsOf(v) {
 		segment := spec.Segment()
-		f, asked := e.Find(client.TestAddress, card)
+		asked := slices.ContainsFunc(e.Findings, func(f registry.Finding) bool { return f.Test == client.TestAddress && f.Card == card })
 		if ip, err := netip.ParseAddr(c.Guest); err == nil && card == 0 && !asked && segment != "" && !spec.Down {
 			list = append(list, usedAddress{segment, spec.VLAN, ip})
 		}
 		for _, a := range e.Addresses {
-			if a.Card == card && proven(f) && slices.Contains(f.Answering, a.IP) {
+			if f := e.Find(client.TestAddress, a.Segment()); a.Card == card && f.Proven() && slices.Contains(f.Answering, a.IP) {
 				list = append(list, usedAddress{segment, cmp.Or(spec.VLAN, a.VLAN), a.IP})
 			}
 		}

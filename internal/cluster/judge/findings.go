@@ -3,7 +3,9 @@
 package judge
 
 import (
+	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"tandem/client"
@@ -17,144 +19,181 @@ import (
 // A test that fails has two ends. It counts against a host only if the other end is known to work.
 type findings struct {
 	Survey
-	cards   []site.Card
-	primary string // its host
-
-	// By host.
-	rehearsed map[string]registry.Evidence
-	former    map[string]registry.Evidence // of copies that have ended
-	asked     map[string]registry.Evidence // of the guest
+	vm       client.VM
+	proof    registry.Proof
+	cards    []site.Card
+	segments []registry.Segment // that the guest uses
+	hosts    []*observer        // that report, in the order of their names
+	primary  *observer
 }
 
-func (y Survey) findingsOf(v client.VM, primary string) findings {
-	t := findings{Survey: y, cards: vmspec.Cards(v.Spec), primary: primary,
-		rehearsed: map[string]registry.Evidence{}, former: map[string]registry.Evidence{}, asked: map[string]registry.Evidence{}}
-	for host, report := range y.reports {
-		e, reported := report.Evidence[v.Name]
-		if y.snapshot == nil { // the evidence is this host's own
-			t.rehearsed[host], t.asked[host] = e, e
-			continue
-		}
-		switch c := y.snapshot.Copies[v.Name][host]; {
-		case c.Alive && c.Rehearses && e.Token == c.Token && !e.Former:
-			t.rehearsed[host] = e
-		case c.Alive && c.Rehearses:
-			t.rehearsed[host] = registry.Evidence{Findings: []registry.Finding{{Test: client.TestArbiter, Result: client.Pending}}}
-		case e.Former:
-			t.former[host] = e
-		}
-		switch c := y.snapshot.Copies[v.Name][host]; {
-		case reported && e.Owner == y.snapshot.Claims[v.Name].Owner:
-			t.asked[host] = e
-		case !reported && c.Alive && c.ServiceDown: // all that an older daemon tells
-			t.asked[host] = registry.Evidence{Findings: []registry.Finding{{Test: client.TestPort, Result: client.Failed}}}
-		}
+// observer is a host and its evidence of the VM.
+type observer struct {
+	name      string
+	rehearses bool
+	rehearsed registry.Evidence
+	former    registry.Evidence // of a copy that has ended
+	asked     registry.Evidence // of the guest and its neighbours
+}
+
+func (o *observer) find(test client.Test, in registry.Segment) registry.Finding {
+	if test.IsRehearsal() {
+		return o.rehearsed.Find(test, in)
 	}
+	return o.asked.Find(test, in)
+}
+
+func (y Survey) findingsOf(v client.VM, primary string, proof registry.Proof) *findings {
+	t := &findings{Survey: y, vm: v, proof: proof, cards: vmspec.Cards(v.Spec)}
+	for _, host := range slices.Sorted(maps.Keys(y.reports)) {
+		t.hosts = append(t.hosts, y.observerOf(v.Name, host))
+	}
+	t.primary = t.host(primary)
+	t.segments = t.usedSegments()
 	return t
 }
 
-func hostsOf(all map[string]registry.Evidence) []string { return slices.Sorted(maps.Keys(all)) }
+func (y Survey) observerOf(vm, host string) *observer {
+	e, reported := y.reports[host].Evidence[vm]
+	if y.snapshot == nil { // the evidence is this host's own
+		return &observer{name: host, rehearses: true, rehearsed: e, asked: e}
+	}
+	c := y.snapshot.Copies[vm][host]
+	o := &observer{name: host, rehearses: c.Alive && c.Rehearses}
+	switch {
+	case o.rehearses && e.Token == c.Token && !e.Former:
+		o.rehearsed = e
+	case o.rehearses:
+		o.rehearsed.Add(registry.Finding{Test: client.TestArbiter, Result: client.Pending})
+	case e.Former:
+		o.former = e
+	}
+	switch {
+	case reported && e.Owner == y.snapshot.Claims[vm].Owner:
+		o.asked = e
+	case !reported && c.Alive && c.ServiceDown: // all that an older daemon tells
+		o.asked.Add(registry.Finding{Test: client.TestPort, Result: client.Failed, Refused: true})
+	}
+	return o
+}
 
-func proven(f registry.Finding) bool { return f.Result == client.Passed && f.Steady }
+// host returns the evidence of a host, which is empty if it reports none.
+func (t *findings) host(name string) *observer {
+	if at := slices.IndexFunc(t.hosts, func(o *observer) bool { return o.name == name }); at >= 0 {
+		return t.hosts[at]
+	}
+	return &observer{name: name}
+}
 
-// faults returns the rehearsals of a host's copy that have failed for a reason on that host.
-func (t findings) faults(host string) (list []registry.Finding) {
-	for _, f := range t.rehearsed[host].Findings {
-		if f.Test == client.TestFrames && t.tapIsBroken(host, f) || f.Test != client.TestFrames && f.Test.IsRehearsal() && f.Result == client.Failed {
+// besides returns the first host other than o that meets a condition, or nil.
+func (t *findings) besides(o *observer, meets func(*observer) bool) *observer {
+	for _, other := range t.hosts {
+		if other != o && meets(other) {
+			return other
+		}
+	}
+	return nil
+}
+
+// provenBesides reports whether a host other than o has been passing a test.
+func (t *findings) provenBesides(o *observer, test client.Test, in registry.Segment) bool {
+	return t.besides(o, func(other *observer) bool { return other.find(test, in).Proven() }) != nil
+}
+
+// usedSegments lists where the guest has an address that clients could use. For a card without one, it is where the
+// guest has sent anything with a tag, or else the card's own segment.
+func (t *findings) usedSegments() (list []registry.Segment) {
+	answering := slices.DeleteFunc(slices.Clone(t.primary.asked.Addresses), func(a registry.GuestAddress) bool {
+		return !usable(a.IP) || !slices.Contains(t.primary.find(client.TestAddress, a.Segment()).Answering, a.IP)
+	})
+	tagged := slices.DeleteFunc(slices.Clone(t.primary.asked.Addresses), func(a registry.GuestAddress) bool { return a.VLAN == 0 })
+	for card, c := range t.cards {
+		if _, isTap := c.Tap(); !isTap || c.Down {
+			continue
+		}
+		before := len(list)
+		for _, addresses := range [][]registry.GuestAddress{slices.Concat(t.proof.Addresses, answering), tagged, {{Card: card}}} {
+			for _, a := range addresses {
+				if a.Card == card && !slices.Contains(list, a.Segment()) {
+					list = append(list, a.Segment())
+				}
+			}
+			if len(list) > before {
+				break
+			}
+		}
+	}
+	return list
+}
+
+// usable reports whether clients could use an address. A guest that gets none from DHCP still has link-local ones.
+func usable(ip netip.Addr) bool { return ip.IsGlobalUnicast() }
+
+// lacksBridge reports whether a host's own check of a card's bridge fails.
+func (t *findings) lacksBridge(host string, card int) bool {
+	bridge, has := t.cards[card].Bridge()
+	return has && t.checks[client.Subject(client.KindBridge, bridge)][host].Trouble != ""
+}
+
+// faults returns the rehearsals of the disk and of the arbiter that a host's copy fails.
+func (o *observer) faults() (list []registry.Finding) {
+	for _, test := range []client.Test{client.TestDisk, client.TestArbiter} {
+		if f := o.find(test, registry.Segment{}); f.Result == client.Failed {
 			list = append(list, f)
 		}
 	}
 	return list
 }
 
-// tapIsBroken reports whether test frames are lost although some machine would send them back.
-func (t findings) tapIsBroken(host string, f registry.Finding) bool {
-	switch {
-	case f.Card < 0 || f.Card >= len(t.cards):
-		return false
-	case f.Result == client.Failed && len(f.Responders) == 0: // the device is gone
-		return true
-	case !f.Unsuccessful():
-		return false
-	}
-	witness := func(name string) bool {
-		return slices.ContainsFunc(t.nodes, func(h client.Node) bool { return h.Name == name && h.Witness && t.Node(h).State == client.Up })
-	}
-	reflects := func(name string) bool {
-		return t.reports[name] != nil && t.reports[name].Reflects && !t.lacksBridge(name, f.Card)
-	}
-	return slices.ContainsFunc(t.provenOn(f, host), reflects) ||
-		f.Result == client.Failed && (slices.ContainsFunc(f.Responders, reflects) || slices.ContainsFunc(f.Responders, witness))
-}
-
-// provenOn lists the hosts, apart from one, whose copies pass the same rehearsal.
-func (t findings) provenOn(f registry.Finding, except string) []string {
-	return slices.DeleteFunc(hostsOf(t.rehearsed), func(host string) bool {
-		same, _ := t.rehearsed[host].Find(f.Test, f.Card)
-		return host == except || !proven(same)
-	})
-}
-
-// lacksBridge reports whether a host's own check of a card's bridge fails.
-func (t findings) lacksBridge(host string, card int) bool {
-	if card < 0 || card >= len(t.cards) {
-		return false
-	}
-	bridge, has := t.cards[card].Bridge()
-	return has && t.checks[client.Subject(client.KindBridge, bridge)][host].Trouble != ""
-}
-
-// sighting is a finding about a guest, and the host that has made it.
-type sighting struct {
-	host string
-	registry.Finding
-}
-
-// sightings lists what the hosts have found of the guest. A host that can't reach the LAN itself is no witness.
-func (t findings) sightings() (list []sighting) {
-	for _, host := range hostsOf(t.asked) {
-		for _, f := range t.asked[host].Findings {
-			frames, _ := t.rehearsed[host].Find(client.TestFrames, f.Card)
-			blind := host != t.primary && f.Result != client.Passed && (t.lacksBridge(host, f.Card) || t.tapIsBroken(host, frames))
-			if !f.Test.IsRehearsal() && !blind {
-				list = append(list, sighting{host, f})
+// components lists what the tests have shown to be down.
+func (t *findings) components() (list []client.Component) {
+	for _, o := range t.hosts {
+		for card := range t.cards {
+			if c := t.tap(o, card); o.rehearses && c.State == client.Down && !t.lacksBridge(o.name, card) { // or the host's own check names the cause
+				list = append(list, c)
 			}
 		}
+		for _, f := range o.faults() {
+			c := client.Component{Kind: client.KindEtcd, Name: "for " + t.vm.Name + " on " + o.name, Host: o.name, State: client.Down, Since: f.At, Detail: f.Detail}
+			if f.Test == client.TestDisk {
+				c.Kind, c.Name = client.KindDrive, "on "+o.name
+			}
+			if f.Test != client.TestDisk || t.checks[client.KindDrive][o.name].Trouble == "" {
+				list = append(list, c)
+			}
+		}
+	}
+	if rival := t.rival(); rival.MAC != "" && len(t.conflicts[t.vm.Name]) == 0 {
+		list = append(list, client.Component{Kind: client.KindAddress, Name: rival.IP.String(), State: client.Degraded,
+			Detail: fmt.Sprintf("%s and the machine %s both use it: give one of them another address", t.vm.Name, rival.MAC)})
 	}
 	return list
 }
 
-// cutOff finds a question that the guest answers on its primary's host, but no longer over the LAN.
-func (t findings) cutOff() (sighting, bool) {
-	all := t.sightings()
-	for _, s := range all {
-		local, _ := t.asked[t.primary].Find(s.Test, s.Card)
-		heard := func(o sighting) bool {
-			return o.host != t.primary && o.Test == s.Test && o.Card == s.Card && o.Result == client.Passed
+// tap is the state of the path from a card's tap on one host to the LAN.
+func (t *findings) tap(o *observer, card int) client.Component {
+	cfg, _ := t.cards[card].Tap()
+	c := client.Component{Kind: client.KindTap, Name: cfg.Name + " on " + o.name, Host: o.name, State: client.Up}
+	for _, in := range t.segments {
+		if in.Card != card {
+			continue
 		}
-		if s.host != t.primary && s.Result == client.Failed && s.Steady && proven(local) && !slices.ContainsFunc(all, heard) {
-			return s, true
-		}
-	}
-	return sighting{}, false
-}
-
-// components lists what the rehearsals have shown to be down.
-func (t findings) components(vm string) (list []client.Component) {
-	for _, host := range hostsOf(t.rehearsed) {
-		for _, f := range t.faults(host) {
-			c := client.Component{Kind: client.KindEtcd, Name: "for " + vm + " on " + host, State: client.Down, Since: f.At, Detail: f.Detail}
-			switch {
-			case f.Test == client.TestDisk && t.checks[client.KindDrive][host].Trouble != "", f.Test == client.TestFrames && t.lacksBridge(host, f.Card):
-				continue // the host's own check names the cause
-			case f.Test == client.TestDisk:
-				c.Kind, c.Name = client.KindDrive, "on "+host
-			case f.Test == client.TestFrames:
-				cfg, _ := t.cards[f.Card].Tap()
-				c.Kind, c.Name = client.KindTap, cfg.Name+" on "+host
-			}
-			list = append(list, c)
+		switch a := t.attachment(o, in); {
+		case a.Verdict == client.No:
+			c.State, c.Since, c.Detail = client.Down, o.find(client.TestFrames, in).At, a.Detail
+			return c
+		case a.Verdict != client.Yes:
+			c.State = client.Unknown
 		}
 	}
-	return list
+	switch bar, barred := t.proof.Barred[o.name]; {
+	case !barred || bar.Card != card:
+	case o == t.primary:
+		c.State = client.Unknown
+	default:
+		c.State, c.Since = client.Down, bar.Since
+		c.Detail = fmt.Sprintf("the guest was cut off when it last ran on %s: check that host's firewall and the MAC filters of its switch port, "+
+			"and then try again with tandem migrate %s --to %[1]s", o.name, t.vm.Name)
+	}
+	return c
 }

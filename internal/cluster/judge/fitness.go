@@ -4,6 +4,7 @@ package judge
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -69,7 +70,11 @@ func (y Survey) ObserveFitness(v client.VM, in *cluster.Instance) {
 			in.Ailing = in.Ailing || primary && check.Trouble != "" && age >= n.grace
 		}
 	}
-	y.findingsOf(v, in.Primary.Host).observe(in)
+	t := y.findingsOf(v, in.Primary.Host, y.snapshot.Proof(v))
+	t.observeRehearsals(in)
+	if in.Primary.State == cluster.Running {
+		t.observeLAN(in)
+	}
 	in.Unfit = slices.Compact(slices.Sorted(slices.Values(in.Unfit)))
 }
 
@@ -79,27 +84,88 @@ func (y Survey) failsEverywhere(subject string) bool {
 	return client.KindOf(subject) == client.KindBridge && len(y.checks[subject]) > 1 && y.judge(client.Component{}, subject).State == client.Down
 }
 
-// observe adds the hosts whose copies fail a rehearsal that another copy passes, and that of a primary that is cut off from the LAN.
-func (t findings) observe(in *cluster.Instance) {
-	for _, host := range hostsOf(t.rehearsed) {
-		for _, f := range t.faults(host) {
-			// A primary reports the errors of its own disks, and needs the arbiter only when it has no backup to move to.
-			if f.Steady && len(t.provenOn(f, host)) > 0 && (host != t.primary || f.Test == client.TestFrames) {
-				in.Unfit, in.Ailing = append(in.Unfit, host), in.Ailing || host == t.primary
-			}
+func hasProtectedBackup(in *cluster.Instance) bool {
+	return slices.ContainsFunc(in.Backups(), func(b cluster.Copy) bool { return b.State == cluster.Protected })
+}
+
+// observeRehearsals adds the hosts whose backups fail a rehearsal that another copy passes. A primary reports the errors
+// of its own disks, and needs the arbiter only when it has no backup to move to.
+func (t *findings) observeRehearsals(in *cluster.Instance) {
+	for _, o := range t.hosts {
+		failed := o.faults()
+		if hasProtectedBackup(in) { // so that a backup does not move back and forth between hosts that have the same fault
+			failed = slices.AppendSeq(failed, o.former.All)
+		}
+		if o != t.primary && slices.ContainsFunc(failed, func(f registry.Finding) bool {
+			return f.Test.IsRehearsal() && f.Unsuccessful() && t.provenBesides(o, f.Test, f.Segment())
+		}) {
+			in.Unfit = append(in.Unfit, o.name)
 		}
 	}
-	if s, is := t.cutOff(); is && !s.Earlier { // if it has answered only before its last move, another would not help
-		in.Unfit, in.Ailing = append(in.Unfit, t.primary), true
-	}
-	if !slices.ContainsFunc(in.Backups(), func(b cluster.Copy) bool { return b.State == cluster.Protected }) {
-		return
-	}
-	for host, e := range t.former { // so that a backup does not move back and forth between hosts that have the same fault
-		if slices.ContainsFunc(e.Findings, func(f registry.Finding) bool { return f.Unsuccessful() && len(t.provenOn(f, host)) > 0 }) {
-			in.Unfit = append(in.Unfit, host)
+}
+
+// observeLAN adds the hosts on which the guest is not reached, or would not be. Such a host may still get a VM's only
+// backup, which keeps its disks current and shows when the fault has ended.
+func (t *findings) observeLAN(in *cluster.Instance) {
+	r := t.reach()
+	retreat := t.retreat(r)
+	leaves := r.Verdict == client.No || retreat != ""
+	var unfit []string
+	refuge := false
+	for _, o := range t.hosts {
+		_, barred := t.proof.Barred[o.name]
+		asked := t.vm.Move != nil && !t.vm.Move.Ended() && t.vm.Move.To == o.name
+		tested := o.asked.Owner != "" || o.rehearses
+		bad := slices.ContainsFunc(t.segments, func(s registry.Segment) bool {
+			return t.attachment(o, s).Verdict == client.No || leaves && tested && !t.isRefuge(o, s) ||
+				leaves && hasProtectedBackup(in) && o.former.Find(client.TestFrames, s).Unsuccessful()
+		})
+		switch {
+		case o == t.primary:
+		case bad, !asked && o.name != retreat && (barred || !o.rehearses && slices.Contains(t.proof.Suspects, o.name)):
+			unfit = append(unfit, o.name)
+		default:
+			refuge = true
 		}
 	}
+	if !t.vm.FT || hasProtectedBackup(in) || refuge {
+		in.Unfit = append(in.Unfit, unfit...)
+	}
+	if leaves && refuge {
+		in.Unfit, in.Ailing = append(in.Unfit, t.primary.name), true
+		in.Retreats = t.proof.Server != "" && t.proof.Server != t.primary.name
+	}
+}
+
+// isRefuge reports whether there is evidence that a host is attached to a segment, or at least better than the primary's.
+func (t *findings) isRefuge(o *observer, in registry.Segment) bool {
+	a := t.attachment(o, in)
+	return a.Verdict == client.Yes || a.Doubt != client.DoubtPending && o.hearsLAN(in) && t.outdone(t.primary, in)
+}
+
+// retreat returns the host that a guest goes back to, because it was reached there and has not been since it left.
+// That host may be barred: if the guest is not reached on either, the test that barred it may have been at fault.
+func (t *findings) retreat(r reach) string {
+	last := t.proof.Server
+	unheard := r.Doubt == client.DoubtPath && slices.ContainsFunc(t.segments, func(in registry.Segment) bool {
+		return t.attachment(t.primary, in).Verdict == client.Yes && t.attachment(t.host(last), in).Verdict == client.Yes &&
+			t.primary.find(client.TestAddress, in).Proven() && t.host(last).find(client.TestAddress, in).Unsuccessful()
+	})
+	conclusive := t.proof.Barred[last].Test == client.TestGuestMAC
+	if last == t.primary.name || conclusive || r.Verdict != client.No && !unheard {
+		return ""
+	}
+	return last
+}
+
+// StartHost is the host on which a VM should start, if that matters. While some host is known to cut the guest off, it is the last one that did not.
+func StartHost(s *registry.Snapshot, v client.VM) string {
+	p := s.Proof(v)
+	bad := slices.AppendSeq(slices.Clone(p.Suspects), maps.Keys(p.Barred))
+	if len(bad) == 0 || v.Spec.Host != "" && !slices.Contains(bad, v.Spec.Host) || slices.Contains(bad, p.Server) {
+		return v.Spec.Host
+	}
+	return cmp.Or(p.Server, v.Spec.Host)
 }
 
 // drives lists the drives of the hosts that run a copy of a VM with replicated disks.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package judge draws the conclusions from what the hosts have observed. It reads no clock and touches nothing, so
-// all hosts come to the same result, and the simulator in test/sim/truth can compare that with the truth.
+// all hosts come to the same result, and the simulator in test/truth can compare that with the truth.
 //
 //	checks, findings ──┐            ┌─► the status and the two answers (vm.go, answers.go)
 //	                   ├─► Survey ──┼─► the hosts that are unfit, for the planner (fitness.go)

@@ -71,6 +71,7 @@ func (h healthCase) view() *View {
 	y.AddHealth(&i, Facts{copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, DiskTrouble: h.trouble})
 	v.VMs = []client.VMInfo{i}
 	v.Components = y.Components(v.VMs)
+	v.subjects = v.outageSubjects()
 	return v
 }
 

@@ -42,22 +42,33 @@ type Recorder struct {
 // Update brings the log up to date with a view, and reports whether it has to be written.
 func (r *Recorder) Update(log *registry.OutageLog, view *View, now time.Time) bool {
 	r.log, r.view, r.now, r.seen = log, view, now.UTC(), map[string]bool{}
-	components := view.outageSubjects()
-	for at := range log.Outages {
-		if o := &log.Outages[at]; o.To.IsZero() {
-			c, used := components[o.Subject]
-			r.follow(o, c, used)
-			delete(components, o.Subject)
+	var failed []string
+	for key, c := range view.subjects {
+		if c.Failed() && !isMachine(c, r.Node) {
+			failed = append(failed, key)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(components)) {
-		if c := components[key]; c.State == client.Down || c.State == client.Degraded && r.steady(key) {
+	slices.Sort(failed)
+	for at := range log.Outages {
+		if o := &log.Outages[at]; o.To.IsZero() {
+			c, used := view.subjects[o.Subject]
+			r.follow(o, c, used)
+			failed = slices.DeleteFunc(failed, func(key string) bool { return key == o.Subject })
+		}
+	}
+	for _, key := range failed {
+		if c := view.subjects[key]; c.State == client.Down || r.steady(key) {
 			r.open(c)
 		}
 	}
 	maps.DeleteFunc(r.doubtful, func(key string, _ time.Time) bool { return !r.seen[key] })
 	trimOutages(log)
 	return len(log.Unsent) > 0
+}
+
+// isMachine reports whether a component is a given host or witness. A machine that can say so is not down, even if its lease has just expired.
+func isMachine(c client.Component, name string) bool {
+	return (c.Kind == client.KindHost || c.Kind == client.KindWitness) && c.Name == name
 }
 
 // steady reports whether a change has been seen in every update for steadyTime.
@@ -97,7 +108,7 @@ func (r *Recorder) open(c client.Component) {
 func (r *Recorder) follow(o *registry.Outage, c client.Component, used bool) {
 	switch {
 	case !used && listedWhileFailed(client.KindOf(o.Subject)):
-		r.close(o, r.now, fmt.Sprintf("the trouble with %s is over after %v", o.Subject, r.now.Sub(o.From).Round(time.Second)))
+		r.close(o, r.now, o.Subject+" is no longer tested")
 	case !used:
 		r.close(o, r.now, o.Subject+" is no longer in use")
 	case c.State == client.Up:
@@ -170,7 +181,7 @@ func (r *Recorder) CatchUp(log *registry.OutageLog, view *View, gap registry.Spa
 		return
 	}
 	r.addLate(client.Component{Kind: client.KindEtcd, Detail: "no host could reach a quorum, so no VM could fail over"}, gap)
-	components := view.outageSubjects()
+	components := view.subjects
 	for _, x := range seen {
 		key := x.Subject
 		if name, ok := strings.CutPrefix(key, client.KindMember+" "); ok {

@@ -18,6 +18,7 @@ const startTime = time.Minute
 
 // Plans are the things that operators are doing on purpose. They excuse the troubles that follow from them, and no others.
 type Plans struct {
+	Self     string   // the machine that would tell
 	Stopping []string // the VMs that have just been asked to shut down or reset, or whose guests have just rebooted
 
 	view     *View
@@ -128,7 +129,7 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 	excuse := notify.NoExcuse
 	if IsStarting(i) {
 		moves := i.Move != nil && p.now.Sub(time.Unix(i.Move.Since, 0)).Abs() < client.RebootTime
-		if excuse = notify.Lingering; moves || slices.Contains(p.Stopping, i.Name) { // a guest that boots another kernel needs a new backup
+		if excuse = notify.Lingering; moves || i.GuestAnswers.Doubt == client.DoubtStarting || slices.Contains(p.Stopping, i.Name) { // a guest that boots another kernel needs a new backup
 			excuse = notify.Expected
 		}
 	}

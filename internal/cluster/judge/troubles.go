@@ -12,13 +12,18 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// Troubles lists what is wrong, for notifications, and keeps the ledger's list of guarded VMs. A VM that has not been
-// protected since it was started has lost no protection.
+// Troubles lists what is wrong, for notifications, and keeps the ledger's list of guarded VMs. A VM that has had no
+// backup since it was started has lost no protection.
 func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (list []notify.Item) {
-	components := v.outageSubjects()
 	for _, o := range outages {
-		if c, known := components[o.Subject]; known && o.To.IsZero() {
-			list = append(list, p.OutageItem(c, o.From))
+		if c, known := v.subjects[o.Subject]; known && o.To.IsZero() {
+			item := p.OutageItem(c, o.From)
+			if told, was := l.Told(notify.Outage, o.Subject); was && !c.Failed() {
+				item = told
+			} else if !was && (!c.Failed() || isMachine(c, p.Self)) {
+				continue
+			}
+			list = append(list, item)
 		}
 	}
 	var guarded []string
@@ -26,17 +31,67 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 		if !i.Power || i.Deleted || i.Off() {
 			continue
 		}
-		if IsDown(&i) {
+		told, wasDown := l.Told(notify.Down, i.Name)
+		switch g := i.GuestAnswers; {
+		case IsDown(&i):
 			list = append(list, p.DownItem(&i))
+		case wasDown && g.Verdict != client.Yes && g.Doubt != client.DoubtUnasked && !g.Accepted:
+			told.Text, told.GuestAnswers = i.Name+" has been down, and may still be: "+g.Detail, string(g.Verdict)
+			list = append(list, told)
 		}
-		if i.FT && (i.Protected || slices.Contains(l.Guarded, i.Name)) {
+		paired := !IsStarting(&i) && i.Status != cluster.NoArbiter.String() && i.Backup != nil && i.Backup.State == cluster.Protected.String()
+		_, wasUnprotected := l.Told(notify.Unprotected, i.Name)
+		if i.FT && (i.Protected || paired || wasUnprotected || slices.Contains(l.Guarded, i.Name)) {
 			if guarded = append(guarded, i.Name); !i.Protected {
 				list = append(list, p.UnprotectedItem(&i))
 			}
 		}
+		list = append(list, p.unknownItems(&i, l)...)
 	}
 	l.Guarded = guarded
-	return slices.Concat(list, v.shortOfSpace(l.Open, p.now), archiveTroubles(v.VMs, p.now))
+	list = slices.Concat(list, v.shortOfSpace(l.Open, p.now), archiveTroubles(v.VMs, p.now))
+	return append(list, v.withdrawn(l.Open)...)
+}
+
+// withdrawn lists the troubles that were told, and are no longer watched. Nothing shows that they have ended.
+func (v *View) withdrawn(open []notify.Item) (list []notify.Item) {
+	for _, item := range open {
+		at := slices.IndexFunc(v.VMs, func(i client.VMInfo) bool { return i.Name == item.Subject && !i.Deleted })
+		switch _, known := v.subjects[item.Subject]; {
+		case item.Kind == notify.Outage && !known && client.KindOf(item.Subject) != client.KindEtcd:
+			item.Withdrawn = item.Subject + " is no longer checked"
+		case item.Kind != notify.Down && item.Kind != notify.Unprotected:
+			continue
+		case at < 0:
+			item.Withdrawn = item.Subject + " was deleted"
+		case !v.VMs[at].Power || v.VMs[at].Off():
+			item.Withdrawn = item.Subject + " was stopped"
+		case item.Kind == notify.Unprotected && !v.VMs[at].FT:
+			item.Withdrawn = "the fault tolerance of " + item.Subject + " was switched off"
+		case item.Kind == notify.Down && v.VMs[at].GuestAnswers.Accepted && v.VMs[at].GuestAnswers.Doubt != client.DoubtUnasked:
+			item.Withdrawn = "it is accepted that " + item.Subject + " is not known to answer"
+		default:
+			continue
+		}
+		list = append(list, item)
+	}
+	return list
+}
+
+// unknownItems describes an answer that stays unknown, unless the message about the VM's status says the same.
+func (p Plans) unknownItems(i *client.VMInfo, l *notify.Ledger) []notify.Item {
+	a, title := i.GuestAnswers, "it is not known whether "+i.Name+" answers"
+	if !a.NeedsAttention() {
+		a, title = i.FailoverWorks, "it is not known whether "+i.Name+" could fail over"
+	}
+	told, was := l.Told(notify.Unprotected, i.Name)
+	covered := i.Status == StatusUnproven && (!was || told.GuestAnswers == string(i.GuestAnswers.Verdict))
+	if !a.NeedsAttention() || covered || p.ofDown(i) != notify.NoExcuse {
+		return nil
+	}
+	item := p.vmItem(notify.Unknown, i, client.Joined(title+": "+a.Detail, howToAccept(i)))
+	item.Title, item.Doubt = title, a.Doubt
+	return []notify.Item{item}
 }
 
 // IsDown reports whether a VM should run and serves nobody.
@@ -54,7 +109,7 @@ func (p Plans) OutageItem(c client.Component, since time.Time) notify.Item {
 	item := notify.ItemOf(notify.Outage, c.Subject(), c.String(), since)
 	item.Excuse, item.Repeats = p.ofComponent(c), c.Kind == client.KindService // its VM is down
 	if c.Kind == client.KindAddress {
-		item.Title = "two VMs use the " + c.Subject()
+		item.Title = "two machines use the " + c.Subject()
 	}
 	return item
 }
@@ -92,7 +147,7 @@ func (p Plans) WaitingItem(i *client.VMInfo, host string) notify.Item {
 // UnprotectedItem describes a VM that lacks protection, and says whether its guest answers.
 func (p Plans) UnprotectedItem(i *client.VMInfo) notify.Item {
 	down, lacksFailover := IsDown(i), i.FailoverWorks.Verdict == client.No
-	lacksBackup := i.Status == cluster.NeedsBackup.String() || i.Status == cluster.IsStarting.String()
+	lacksBackup := i.Status == cluster.NeedsBackup.String() || IsStarting(i) && lacksFailover
 	repeats := down && (notRunning(i) || !lacksFailover)
 	status := i.Name + " is " + i.Status
 	title, text := "", client.Joined(status, i.Detail)
@@ -100,6 +155,10 @@ func (p Plans) UnprotectedItem(i *client.VMInfo) notify.Item {
 	case repeats:
 	case down:
 		title, text = i.Name+" cannot fail over", i.Name+" cannot fail over: "+i.FailoverWorks.Detail
+	case i.Status == StatusUnproven && i.GuestAnswers.NeedsAttention():
+		title = i.Name + " may be unreachable"
+	case i.Status == StatusUnproven:
+		title = i.Name + " may be unable to fail over"
 	case lacksBackup:
 		title = i.Name + " is running without a backup"
 	case lacksFailover:

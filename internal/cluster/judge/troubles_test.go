@@ -55,6 +55,7 @@ func (s *scene) reboot(node int, ago time.Duration) {
 
 // title is that of the message that the scene gives within a minute.
 func (s *scene) title() string {
+	s.subjects = s.outageSubjects()
 	l, w := notify.Ledger{Targets: []client.NotifyTarget{{Name: "ops"}}, Guarded: []string{"db"}}, notify.Writer{}
 	for _, now := range []time.Time{noon, noon.Add(time.Minute)} {
 		plans := s.Plans(s.shutdown, now)

@@ -3,6 +3,7 @@
 package judge
 
 import (
+	"cmp"
 	"slices"
 
 	"tandem/client"
@@ -14,11 +15,13 @@ type View struct {
 	Revision   int64
 	Nodes      []client.Node
 	VMs        []client.VMInfo
-	Facts      map[string]Facts     // by VM
-	Components []client.Component   // nodes, stores and switches
-	links      []client.Component   // all, also those that components leaves out
-	Space      map[string]diskSpace // by live host
-	StoreSpace map[string]diskSpace // by address
+	Facts      map[string]Facts            // by VM
+	Components []client.Component          // nodes, stores and switches
+	subjects   map[string]client.Component // see outageSubjects
+	tested     []client.Component          // of the kinds that VMs list only while they fail
+	links      []client.Component          // all, also those that components leaves out
+	Space      map[string]diskSpace        // by live host
+	StoreSpace map[string]diskSpace        // by address
 	Targets    map[string]Target
 	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
 }
@@ -31,19 +34,53 @@ func (y Survey) View(vms []client.VMInfo, voters []string) *View {
 		Components: y.Components(vms), Space: diskSpaceOf(s), StoreSpace: storeSpaceOf(s), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
 	v.links, _ = y.links()
 	for _, i := range vms {
-		v.Facts[i.Name] = FactsOf(s, i.Name, voters)
+		v.Facts[i.Name] = FactsOf(s, i.VM, voters)
+		v.tested = append(v.tested, y.tested(&i, v.Facts[i.Name].proof)...)
 	}
 	for host, a := range s.Alive {
 		v.reports[host] = a.Health
 	}
+	v.subjects = v.outageSubjects()
 	return v
+}
+
+// tested lists the service, taps and addresses of a VM that should run: up with a fresh proof, and otherwise unknown. An outage ends only with the first.
+func (y Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.Component) {
+	if !i.Power || i.Off() {
+		return nil
+	}
+	add := func(kind, name string, up bool) {
+		c := client.Component{Kind: kind, Name: name, State: client.Unknown}
+		if up {
+			c.State = client.Up
+		}
+		list = append(list, c)
+	}
+	if !i.GuestAnswers.Accepted && i.GuestAnswers.Doubt != client.DoubtUnasked {
+		add(client.KindService, i.Name, i.GuestAnswers.Verdict == client.Yes)
+	}
+	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, proof)
+	for _, a := range proof.Addresses {
+		add(client.KindAddress, a.IP.String(), t.primary.find(client.TestUnique, a.Segment()).Passes())
+	}
+	for _, h := range y.nodes {
+		o := t.host(h.Name)
+		for _, in := range t.segments {
+			if c := t.tap(o, in.Card); o.rehearses || i.FT && !i.Protected && !h.Witness {
+				add(c.Kind, c.Name, o.rehearses && c.State == client.Up)
+			}
+		}
+	}
+	return list
 }
 
 // outageSubjects returns all components whose failure is an outage, by subject.
 func (v *View) outageSubjects() map[string]client.Component {
 	all := map[string]client.Component{}
-	for _, c := range slices.Concat(v.Components, v.links) {
-		all[c.Subject()] = c
+	for _, list := range [][]client.Component{v.Components, v.links, v.tested} {
+		for at := range list {
+			all[list[at].Subject()] = list[at]
+		}
 	}
 	for host, report := range v.reports { // VMs list a drive only while it is down
 		if report != nil && slices.ContainsFunc(report.Checks, func(c registry.Check) bool { return c.Subject == client.KindDrive && c.Trouble == "" }) {

@@ -21,17 +21,18 @@ import (
 // Facts are what a VM's health depends on, apart from its VMInfo and the checks.
 type Facts struct {
 	copies      map[string]registry.Copy // by host
-	voters      []string                 // hosts that have a vote in the embedded etcd
-	DiskTrouble string                   // that its primary reports
-	Crash       string                   // why its guest is down
-	Waits       bool                     // the only copy that this host knows of waits for a claim
-	StartsOn    string                   // the host on which it is about to start
+	proof       registry.Proof
+	voters      []string // hosts that have a vote in the embedded etcd
+	DiskTrouble string   // that its primary reports
+	Crash       string   // why its guest is down
+	Waits       bool     // the only copy that this host knows of waits for a claim
+	StartsOn    string   // the host on which it is about to start
 }
 
 // FactsOf collects the facts of a VM.
-func FactsOf(s *registry.Snapshot, vm string, voters []string) Facts {
-	f := Facts{copies: maps.Clone(s.Copies[vm]), voters: voters}
-	if c := f.copies[s.Claims[vm].Node]; c.Alive {
+func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
+	f := Facts{copies: maps.Clone(s.Copies[v.Name]), voters: voters, proof: s.Proof(v)}
+	if c := f.copies[s.Claims[v.Name].Node]; c.Alive {
 		f.DiskTrouble, f.Crash = c.Trouble, c.Crash
 	}
 	return f
@@ -42,27 +43,55 @@ const waitsHere = "the copy on this host is waiting for etcd's permission to con
 // AddHealth lists what a VM depends on, gives the two answers, and corrects its status: a pair in
 // lockstep is not protected if its disk or network is gone, or if it answers nobody.
 func (y Survey) AddHealth(i *client.VMInfo, f Facts) {
-	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node)
-	i.Health = slices.Concat(y.storage(i, f.DiskTrouble), y.drives(i, f), y.network(i, f), t.components(i.Name), y.conflicts[i.Name], y.brokenLinks(i), y.machines(i, f))
+	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, f.proof)
+	i.Health = slices.Concat(y.storage(i, f.DiskTrouble), y.drives(i, f), y.network(i, f), t.components(), y.conflicts[i.Name], y.brokenLinks(i), y.machines(i, f))
 	i.SinglePoints = y.singlePoints(i, f)
-	silence := t.silence(i)
-	var pending bool
-	i.GuestAnswers = t.guestAnswer(i, f.Crash, silence)
+	var silence string
+	i.GuestAnswers, silence = t.guestAnswer(i, f.Crash)
 	if f.Waits { // the other copy may have won the claim, and serve clients that this host can't see
-		silence, i.GuestAnswers = "", client.Answer{Verdict: client.NotKnown, Detail: waitsHere, Evidence: i.GuestAnswers.Evidence}
+		silence, i.GuestAnswers = "", client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtPending, Detail: waitsHere, Evidence: i.GuestAnswers.Evidence}
 	}
-	i.FailoverWorks, pending = t.failoverAnswer(i)
+	i.FailoverWorks = t.failoverAnswer(i, f.Crash != "")
 	if i.Power {
 		explainStatus(i, f)
 	}
 	switch {
 	case f.Crash != "":
 		addCrash(i, f.Crash)
-	case silence != "" && i.Power && i.Status != cluster.NotRunning.String():
+	case silence != "" && i.Power:
 		addSilence(i, silence)
-	case pending && i.Protected:
-		i.Protected, i.Status, i.Detail = false, cluster.IsStarting.String(), client.Joined(i.FailoverWorks.Detail, i.Detail)
+	case i.Protected:
+		addDoubt(i, f.proof)
 	}
+}
+
+// StatusUnproven is the status of a VM that fails a test, if it is not known what that means for its clients.
+const StatusUnproven = "not protected: unproven"
+
+// addDoubt takes the status protected from a VM that lacks a proof which it could have.
+func addDoubt(i *client.VMInfo, p registry.Proof) {
+	withhold := func(status string, details ...string) {
+		i.Protected, i.Status, i.Detail = false, status, client.Joined(append(details, i.Detail)...)
+	}
+	switch guest, failover := i.GuestAnswers, i.FailoverWorks; {
+	case isWorrying(guest, p):
+		withhold(StatusUnproven, guest.Detail, howToAccept(i))
+	case failover.Doubt.Serious() && !failover.Accepted:
+		withhold(StatusUnproven, failover.Detail, howToAccept(i))
+	case failover.Doubt == client.DoubtStarting:
+		withhold(cluster.IsStarting.String(), failover.Detail)
+	case guest.Doubt == client.DoubtStarting && (p.Port != 0 || len(p.Addresses) > 0 || p.Unwell), guest.Doubt == client.DoubtPending && p.Unwell:
+		withhold(cluster.IsStarting.String(), guest.Detail)
+	}
+}
+
+// isWorrying reports whether a doubt about the guest rests on a test that fails, or that failed when it could last be made.
+func isWorrying(a client.Answer, p registry.Proof) bool {
+	return !a.Accepted && (a.Doubt.Serious() || a.Doubt == client.DoubtNoAddress && p.Unwell)
+}
+
+func howToAccept(i *client.VMInfo) string {
+	return "if that is as it should be, run tandem ft accept " + i.Name
 }
 
 // explainStatus names the components that have failed, and corrects the status by them.
@@ -187,7 +216,7 @@ func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (li
 	}
 	slices.Sort(hosts)
 	for _, host := range slices.Compact(hosts) {
-		c := client.Component{Kind: part.Kind, Name: strings.TrimSpace(part.Name + " on " + host), State: client.Unknown}
+		c := client.Component{Kind: part.Kind, Name: strings.TrimSpace(part.Name + " on " + host), Host: host, State: client.Unknown}
 		if k, checked := y.checks[part.Subject()][host]; checked {
 			c.State, c.Since, c.Detail = client.Up, k.Since, k.Trouble
 		}

@@ -4,6 +4,7 @@ package lan
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -13,56 +14,107 @@ import (
 	"tandem/internal/core/vswitch"
 )
 
-// askAgain is the time after which a question is repeated.
-const askAgain = 700 * time.Millisecond
+// requestsPerSecond bounds the ARP requests that leave this machine, however many guests there are. A switch with ARP
+// inspection shuts a port down at 15 packets a second, which include those of package uplink and the answers to the other server.
+const requestsPerSecond = 3
 
-// Guest is an address of a guest, and where its card is.
-type Guest struct {
+// tries is how often a request is sent.
+const tries = 2
+
+// Errors of Ask.
+var (
+	ErrSilent = errors.New("there is no answer")
+	ErrNoWay  = errors.New("this machine has no way to ask")
+)
+
+// Request asks a station on a bridge for its address, by ARP or neighbour discovery.
+type Request struct {
 	Bridge string
 	VLAN   uint16
-	MAC    vswitch.MAC
+	MAC    vswitch.MAC // the answers to a broadcast are only overheard
 	IP     netip.Addr
+	Wait   time.Duration // not counting the time for which the request waits its turn
+
+	Ping    bool   // instead; the guest can answer that only if this machine has an address in its subnet
+	Size    int    // that the request is padded to
+	Tap     string // of a guest on this machine, so that the request never reaches the LAN
+	Outside bool   // the answer must come from the LAN
+
+	// Send has somebody else send the request, from the address From.
+	Send func() error
+	From vswitch.MAC
 }
 
-// Ask reports whether a guest answers ARP or neighbour discovery for its address, or a ping, before ctx ends. A ping
-// needs an address of this machine in the guest's subnet, because the guest must know where to send its answer.
-func (p *Port) Ask(ctx context.Context, g Guest, ping bool) bool {
-	bridge, err := netlink.LinkByName(g.Bridge)
-	if err != nil || len(bridge.Attrs().HardwareAddr) != len(vswitch.MAC{}) {
-		return false
-	}
-	mac := vswitch.MAC(bridge.Attrs().HardwareAddr)
-	from, inSubnet := senderFor(bridge, g, mac)
-	var frame []byte
-	switch {
-	case ping && !inSubnet:
-		return false
-	case ping:
-		frame = vswitch.AskPing(mac, from.As4(), g.MAC, g.IP.As4())
-	case g.IP.Is4():
-		frame = vswitch.AskARP(mac, from.As4(), g.MAC, g.IP.As4())
-	default:
-		frame = vswitch.AskNeighbor(mac, g.MAC, g.IP.As16())
-	}
-	answered, forget := p.await(question{g.MAC, g.IP, ping})
-	defer forget()
-	for {
-		p.send(bridge.Attrs().Index, frame, g.VLAN)
-		select {
-		case <-answered:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-time.After(askAgain):
+// Ask returns nil if the request is answered.
+func (p *Port) Ask(ctx context.Context, r Request) (err error) {
+	if r.Send == nil {
+		if r.From, r.Send, err = p.sender(r); err != nil {
+			return err
 		}
 	}
+	q := question{mac: r.MAC, asker: r.From, ip: r.IP, vlan: r.VLAN, ping: r.Ping, padded: r.Size > 0}
+	if r.Outside {
+		q.bridge = r.Bridge
+	}
+	answered, forget := p.await(q)
+	defer forget()
+	for range tries {
+		if r.Tap == "" && !r.Ping && r.IP.Is4() && p.pace.Wait(ctx) != nil || r.Send() != nil {
+			return ErrNoWay
+		}
+		select {
+		case <-answered:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(r.Wait / tries):
+		}
+		if r.MAC == vswitch.Broadcast {
+			break
+		}
+	}
+	return ErrSilent
 }
 
-// senderFor returns the bridge's address in the guest's subnet, or else one that belongs to nobody.
-func senderFor(bridge netlink.Link, g Guest, mac vswitch.MAC) (ip netip.Addr, inSubnet bool) {
+// sender returns the bridge's MAC address, and a function that sends a request from it.
+func (p *Port) sender(r Request) (mac vswitch.MAC, send func() error, err error) {
+	bridge, err := netlink.LinkByName(r.Bridge)
+	if err != nil || len(bridge.Attrs().HardwareAddr) != len(mac) {
+		return mac, nil, ErrSilent
+	}
+	through := bridge
+	if b, is := bridge.(*netlink.Bridge); r.Tap != "" {
+		if through, err = netlink.LinkByName(r.Tap); err != nil {
+			return mac, nil, ErrSilent
+		}
+	} else if is && r.VLAN != 0 && b.VlanFiltering != nil && *b.VlanFiltering { // the bridge itself is seldom in the VLAN
+		return mac, nil, ErrNoWay
+	}
+	mac = vswitch.MAC(bridge.Attrs().HardwareAddr)
+	from, inSubnet := senderFor(bridge, r, mac)
+	var frame []byte
+	switch {
+	case r.Ping && !inSubnet:
+		return mac, nil, ErrNoWay
+	case r.Ping:
+		frame = vswitch.AskPing(mac, from.As4(), r.MAC, r.IP.As4())
+	case !r.IP.Is4():
+		frame = vswitch.AskNeighbor(mac, r.MAC, r.IP.As16())
+	case r.Size > 0:
+		frame = vswitch.AskPadded(mac, r.MAC, r.IP.As4(), r.Size)
+	case r.Outside && r.MAC != vswitch.Broadcast: // all hosts and the primary ask a neighbour alike, or their results could not be compared
+		frame = vswitch.AskARP(mac, vswitch.UnusedAddress(mac), r.MAC, r.IP.As4())
+	default:
+		frame = vswitch.AskARP(mac, from.As4(), r.MAC, r.IP.As4())
+	}
+	return mac, func() error { p.send(through.Attrs().Index, frame, r.VLAN); return nil }, nil
+}
+
+// senderFor returns the bridge's address in the station's subnet, or else one that belongs to nobody.
+func senderFor(bridge netlink.Link, r Request, mac vswitch.MAC) (ip netip.Addr, inSubnet bool) {
 	own, _ := netlink.AddrList(bridge, netlink.FAMILY_V4)
 	for _, a := range own {
-		if ip, _ := netip.AddrFromSlice(a.IP.To4()); g.VLAN == 0 && a.Contains(g.IP.AsSlice()) && ip != g.IP {
+		if ip, _ := netip.AddrFromSlice(a.IP.To4()); r.VLAN == 0 && a.Contains(r.IP.AsSlice()) && ip != r.IP {
 			return ip, true
 		}
 	}

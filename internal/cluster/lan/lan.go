@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package lan is a daemon's raw socket on all networks of its machine. It sends back the test frames of other machines'
-// taps, and asks guests whether they answer.
+// taps, and asks guests and their neighbours whether they answer.
 //
 // The socket sees a frame on the network card, before any bridge or firewall of this machine does, and a test frame
 // goes back out through the same card. So a test frame that is lost says something about its sender, not about this machine.
@@ -11,29 +11,30 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"sync"
 	"syscall"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 
 	"tandem/internal/core/vswitch"
 )
 
 // Port is the socket. Its methods are safe for concurrent use.
 type Port struct {
-	host string
-	file *os.File
-	conn syscall.RawConn
+	host     string
+	file     *os.File
+	conn     syscall.RawConn
+	overhear func(ARP)
+	pace     *rate.Limiter // of the ARP requests that leave this machine
 
 	// Of Serve.
-	addresses map[int]net.HardwareAddr // by device
-	looked    time.Time
+	devices map[int]device // by index
+	looked  time.Time
 
 	mu      sync.Mutex
 	waiting map[question][]chan struct{}
@@ -41,18 +42,30 @@ type Port struct {
 
 // question is what an answer is recognized by.
 type question struct {
-	mac  vswitch.MAC
-	ip   netip.Addr
-	ping bool
+	mac, asker vswitch.MAC
+	ip         netip.Addr
+	vlan       uint16
+	ping       bool
+	padded     bool
+	bridge     string // at whose uplink the answer must arrive; empty if that does not matter
 }
 
-// Open opens the socket of the machine with a name. It needs CAP_NET_RAW.
-func Open(host string) (*Port, error) {
+// ARP is an ARP packet that has arrived at a port of a bridge.
+type ARP struct {
+	Bridge, Device    string
+	VLAN              uint16
+	MAC               vswitch.MAC // of its sender
+	IP                netip.Addr
+	Uplink, Broadcast bool
+}
+
+// Open opens the socket of the machine with a name. It needs CAP_NET_RAW. Serve passes all ARP packets to overhear.
+func Open(host string, overhear func(ARP)) (*Port, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open a packet socket: %w", err)
 	}
-	p := &Port{host: host, file: os.NewFile(uintptr(fd), "packet socket"), waiting: map[question][]chan struct{}{}}
+	p := &Port{host: host, overhear: overhear, pace: rate.NewLimiter(requestsPerSecond, 1), file: os.NewFile(uintptr(fd), "packet socket"), waiting: map[question][]chan struct{}{}}
 	if err = configure(fd); err == nil {
 		p.conn, err = p.file.SyscallConn()
 	}
@@ -63,12 +76,10 @@ func Open(host string) (*Port, error) {
 	return p, nil
 }
 
-// filter passes test frames, ARP replies, our pings and neighbour advertisements. Linux has taken a VLAN tag off by then.
+// filter passes test frames, ARP, our pings and neighbour advertisements. Linux has taken a VLAN tag off by then.
 var filter = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 12, Size: 2},
-	bpf.JumpIf{Val: unix.ETH_P_ARP, SkipFalse: 2},
-	bpf.LoadAbsolute{Off: 20, Size: 2},
-	bpf.JumpIf{Val: 2, SkipTrue: 12, SkipFalse: 13},
+	bpf.JumpIf{Val: unix.ETH_P_ARP, SkipTrue: 12},
 	bpf.JumpIf{Val: unix.ETH_P_IPV6, SkipFalse: 4},
 	bpf.LoadAbsolute{Off: 20, Size: 1},
 	bpf.JumpIf{Val: unix.IPPROTO_ICMPV6, SkipFalse: 10},
@@ -141,44 +152,42 @@ func vlanOf(aux []byte) uint16 {
 	return 0
 }
 
-func (p *Port) handle(frame []byte, device int, vlan uint16) {
-	if e, is := vswitch.ParseEcho(frame); is {
-		p.reflect(e, device, vlan)
+func (p *Port) handle(frame []byte, index int, vlan uint16) {
+	d := p.device(index)
+	if !d.active {
 		return
+	}
+	if e, is := vswitch.ParseEcho(frame); is {
+		p.reflect(e, index, d.mac, vlan)
+		return
+	}
+	if ip, has := vswitch.SourceIPv4(frame); has && d.bridge != "" && vswitch.IsARP(frame) {
+		p.overhear(ARP{d.bridge, d.name, vlan, vswitch.MAC(frame[6:]), netip.AddrFrom4(ip), d.uplink, vswitch.MAC(frame) == vswitch.Broadcast})
 	}
 	b, ping := vswitch.Answer(frame)
 	if ip, ok := netip.AddrFromSlice(b); ok {
-		q := question{vswitch.MAC(frame[6:]), ip, ping}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		for _, answered := range p.waiting[q] {
-			close(answered)
+		q := question{mac: vswitch.MAC(frame[6:]), asker: vswitch.MAC(frame), ip: ip, vlan: vlan, ping: ping, padded: vswitch.AnswersPadded(frame)}
+		p.answer(q)
+		if q.bridge = d.bridge; d.uplink {
+			p.answer(q)
 		}
-		delete(p.waiting, q)
 	}
+}
+
+func (p *Port) answer(q question) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, answered := range p.waiting[q] {
+		close(answered)
+	}
+	delete(p.waiting, q)
 }
 
 // reflect sends a test frame of another machine back. The reply is no larger than the request, and goes to one station.
-func (p *Port) reflect(e vswitch.Echo, device int, vlan uint16) {
-	if e.Reply || e.Host == p.host || e.From[0]&1 != 0 || e.Size < vswitch.SmallEcho {
-		return
+func (p *Port) reflect(e vswitch.Echo, index int, mac vswitch.MAC, vlan uint16) {
+	if !e.Reply && e.Host != p.host && e.From[0]&1 == 0 && e.Size >= vswitch.SmallEcho {
+		p.send(index, vswitch.Echo{To: e.From, From: mac, Reply: true, Host: p.host, Size: e.Size}.Frame(), vlan)
 	}
-	if mac := p.addressOf(device); len(mac) == len(vswitch.MAC{}) {
-		p.send(device, vswitch.Echo{To: e.From, From: vswitch.MAC(mac), Reply: true, Host: p.host, Size: e.Size}.Frame(), vlan)
-	}
-}
-
-// addressOf returns the MAC address of a device, and remembers it for some seconds.
-func (p *Port) addressOf(device int) net.HardwareAddr {
-	if time.Since(p.looked) > 5*time.Second {
-		p.addresses, p.looked = map[int]net.HardwareAddr{}, time.Now()
-	}
-	if _, known := p.addresses[device]; !known {
-		if link, err := netlink.LinkByIndex(device); err == nil {
-			p.addresses[device] = link.Attrs().HardwareAddr
-		}
-	}
-	return p.addresses[device]
 }
 
 func (p *Port) send(device int, frame []byte, vlan uint16) {

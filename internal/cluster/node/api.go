@@ -68,6 +68,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "PATCH /v1/vms/{name}", Role: client.Operate, Scoped: judge.Change(), Inside: access.BySettings, Do: retrying(api.NamedWithBody(n.editor.Change))},
 		{Pattern: "DELETE /v1/vms/{name}", Role: client.Admin, Scoped: own, Do: retrying(api.NamedWithQuery(n.editor.Delete))},
 		{Pattern: "GET /v1/vms/{name}/wait", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.reporter.Await)},
+		{Pattern: "POST /v1/vms/{name}/accept", Role: client.Operate, Scoped: own, Inside: never, Do: retrying(api.Named(n.reporter.AcceptUnknown))},
 		{Pattern: "GET /v1/vms/{name}/events", Role: client.View, Scoped: own, Do: api.Named(n.records.Events)},
 		{Pattern: "GET /v1/vms/{name}/samples", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.sampler.Samples)},
 		{Pattern: "GET /v1/vms/{name}/history", Role: client.View, Scoped: own, Do: api.NamedWithQuery(n.sampler.History)},

@@ -299,6 +299,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 	n.storage.CheckForks(ctx, c, s)
 	n.executor.ReportCopies(ctx, c, s)
 	n.executor.UpdateStates(ctx, c, s)
+	n.evidence.KeepProofs(ctx, c, s, now)
 	n.power.StartAfterShutdown(ctx, c, s, now)
 	n.planner.NoteHosts(s, now)
 	n.cache.Update(ctx, s, now, n.catalog.WithSnapshotVMs)

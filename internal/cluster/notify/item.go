@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"tandem/client"
 )
 
 // Kind says what an item is about.
@@ -35,6 +37,7 @@ const (
 	DiskDamaged    Kind = "disk-damaged"
 	SnapshotFailed Kind = "snapshot-failed"
 	SetAside       Kind = "set-aside"
+	Unknown        Kind = "unknown" // an answer stays unknown, and is not told again for as long as it does
 )
 
 // Item is one thing that is wrong, or that has happened.
@@ -47,8 +50,12 @@ type Item struct {
 	Told    time.Time `json:"told,omitzero"`
 
 	// Of a VM that is down or unprotected: yes, no or unknown.
-	GuestAnswers  string `json:"guest_answers,omitempty"`
-	FailoverWorks string `json:"failover_works,omitempty"`
+	GuestAnswers  string       `json:"guest_answers,omitempty"`
+	FailoverWorks string       `json:"failover_works,omitempty"`
+	Doubt         client.Doubt `json:"doubt,omitempty"` // of Unknown
+
+	// Withdrawn says why a trouble is no longer watched. That closes it, but is no all-clear.
+	Withdrawn string `json:"withdrawn,omitempty"`
 
 	// Repeats says that another item tells the same. This one is only for programs that look for its kind.
 	Repeats bool   `json:"repeats,omitempty"`
@@ -68,10 +75,12 @@ const (
 
 func (e Excuse) planned() bool { return e >= Expected }
 
-func (i Item) key() string { return string(i.Kind) + " " + i.Subject }
+func (i Item) key() string { return string(i.Kind) + " " + i.Subject + string(i.Doubt) }
 
 func find(list []Item, i Item) (Item, bool) {
-	if at := slices.IndexFunc(list, func(other Item) bool { return other.key() == i.key() }); at >= 0 {
+	if at := slices.IndexFunc(list, func(other Item) bool {
+		return other.Kind == i.Kind && other.Subject == i.Subject && other.Doubt == i.Doubt
+	}); at >= 0 {
 		return list[at], true
 	}
 	return Item{}, false
@@ -107,6 +116,9 @@ var reliefs = map[Kind]string{Unprotected: "%s no longer lacks protection", Unst
 	ArchiveBehind: "the archive of %s is no longer behind", ArchiveUnproven: "a restore of %s no longer fails", ArchiveKey: "the key of the archive %s needs no confirmation any more"}
 
 func (i Item) relief() string {
+	if i.Withdrawn != "" {
+		return i.Withdrawn
+	}
 	if format, known := reliefs[i.Kind]; known {
 		return fmt.Sprintf(format, i.Subject)
 	}

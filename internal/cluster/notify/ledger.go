@@ -79,14 +79,30 @@ func (l *Ledger) expire(now time.Time) {
 	l.Outbox = slices.DeleteFunc(l.Outbox, func(d Delivery) bool { return len(d.Troubles) == 0 || now.Sub(d.Message.Time) > retryTime })
 }
 
+// Told returns a trouble that was told, if it is still open.
+func (l *Ledger) Told(kind Kind, subject string) (Item, bool) {
+	return find(l.Open, Item{Kind: kind, Subject: subject})
+}
+
+// keepsQuiet reports whether a thing has been told lately, and keeps it from being told again. Older daemons drop its doubt.
+func (l *Ledger) keepsQuiet(i Item, now time.Time) bool {
+	at := slices.IndexFunc(l.Recent, func(told Item) bool {
+		return told.Kind == i.Kind && told.Subject == i.Subject && (told.Doubt == i.Doubt || told.Doubt == "")
+	})
+	if at >= 0 && now.Sub(l.Recent[at].Told) > quietTime/2 {
+		l.Recent[at].Told = now
+	}
+	return at >= 0
+}
+
 // hasTold reports whether a trouble has been told. One that only repeated another is told again once it says something of its own.
 func (l *Ledger) hasTold(i Item) bool {
 	told, is := find(l.Open, i)
 	return is && (!told.Repeats || i.Repeats)
 }
 
-// tell posts a message, and notes what it has told.
-func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles []Item) {
+// tell posts a message, and notes what it has told. Doubts are never open in the ledger, but they rule an all-clear out.
+func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles, doubts []Item) {
 	l.Open = slices.DeleteFunc(l.Open, func(i Item) bool { return has(resolved, i) || has(fresh, i) })
 	var open []Item
 	for _, told := range l.Open {
@@ -100,10 +116,10 @@ func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles []It
 		if i.Told = now; has(troubles, i) {
 			l.Open, open = append(l.Open, i), append(open, i)
 		} else if !has(l.Recent, i) {
-			l.Recent = append(l.Recent, Item{Kind: i.Kind, Subject: i.Subject, Told: now})
+			l.Recent = append(l.Recent, Item{Kind: i.Kind, Subject: i.Subject, Doubt: i.Doubt, Told: now})
 		}
 	}
-	l.post(compose(host, now, fresh, resolved, open))
+	l.post(compose(host, now, fresh, resolved, append(open, doubts...)))
 	l.News = nil
 }
 

@@ -54,7 +54,7 @@ func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	switch {
 	case len(fresh) > 0:
 		m.Status, m.Title = Alert, "tandem: "+headline(distinct(fresh), Item.summary)
-	case len(open) > 0:
+	case len(open) > 0 || !isProven(resolved):
 		m.Status, m.Title = Resolved, "tandem: "+headline(resolved, Item.relief)
 	default:
 		m.Status, m.Title = AllClear, "tandem: all clear: "+headline(resolved, Item.relief)
@@ -65,6 +65,12 @@ func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	m.Text = section("New", distinct(fresh), dated) + section("Resolved", resolved, Item.relief) + section("Still open", earlier, dated) +
 		"\nThe host " + host + " wrote this. 'tandem list' and 'tandem cluster events' show more.\n"
 	return m
+}
+
+// isProven reports whether the ends of some troubles are good news. A VM that is well again may have stopped using a part that had failed.
+func isProven(resolved []Item) bool {
+	return slices.ContainsFunc(resolved, func(i Item) bool { return i.Withdrawn == "" }) &&
+		!slices.ContainsFunc(resolved, func(i Item) bool { return i.Withdrawn != "" && i.Kind != Outage })
 }
 
 // downFirst returns a copy that starts with the VMs that are down, so that no title leaves them out.

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"tandem/client"
 )
 
 // Writer writes messages into a ledger. Each host has one.
@@ -27,17 +29,36 @@ func (w *Writer) Clone() Writer {
 }
 
 // Step compares the ledger with all that is wrong now, and writes a message if one is due.
-func (w *Writer) Step(l *Ledger, troubles []Item, now time.Time) {
+func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
+	var troubles, unknown, withdrawn, doubts []Item
+	for _, i := range items {
+		if i.Doubt.Serious() || i.Doubt == client.DoubtNoAddress { // the guest may be serving nobody
+			doubts = append(doubts, i)
+		}
+		switch {
+		case i.Withdrawn != "":
+			withdrawn = append(withdrawn, i)
+		case i.Kind != Unknown:
+			troubles = append(troubles, i)
+		case !l.keepsQuiet(i, now):
+			unknown = append(unknown, i)
+		}
+	}
 	l.expire(now)
 	w.lapses.follow(l, troubles, now)
-	troubles = slices.Clone(troubles)
 	for _, u := range l.Unstable {
 		troubles = append(troubles, u.Item)
 	}
-	fresh := slices.Concat(l.News, slices.DeleteFunc(w.unexcused(troubles, now), l.hasTold))
+	fresh := slices.Concat(l.News, slices.DeleteFunc(w.unexcused(troubles, now), l.hasTold), unknown)
 	ended := slices.DeleteFunc(slices.Clone(l.Open), func(i Item) bool { return has(troubles, i) })
+	for at := range ended {
+		why, _ := find(withdrawn, ended[at])
+		ended[at].Withdrawn = why.Withdrawn
+	}
 	w.see(fresh, ended, now)
-	fresh = slices.DeleteFunc(fresh, func(i Item) bool { return l.instabilityOf(i) >= 0 && w.age("+", i, now) < Settle }) // one more lapse, so far
+	fresh = slices.DeleteFunc(fresh, func(i Item) bool {
+		return (l.instabilityOf(i) >= 0 || i.Kind == Unknown) && w.age("+", i, now) < Settle
+	}) // it may not last
 
 	alert := slices.ContainsFunc(fresh, func(i Item) bool { return !i.Repeats && w.age("+", i, now) >= Settle })
 	waits := func(i Item) bool {
@@ -48,9 +69,9 @@ func (w *Writer) Step(l *Ledger, troubles []Item, now time.Time) {
 	settling := len(distinct(fresh)) > 0 || slices.ContainsFunc(ended, func(i Item) bool { return w.age("-", i, now) < Settle })
 	switch {
 	case alert:
-		l.tell(w.Host, now, fresh, resolved, troubles)
+		l.tell(w.Host, now, fresh, resolved, troubles, doubts)
 	case len(resolved) > 0 && !settling:
-		l.tell(w.Host, now, nil, resolved, troubles)
+		l.tell(w.Host, now, nil, resolved, troubles, doubts)
 	}
 }
 

@@ -9,6 +9,7 @@
 package paths
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -53,7 +54,8 @@ type Watch struct {
 type peer struct {
 	Host // as many networks as both hosts have
 	choice
-	routed bool // its route over the second network has been added
+	takes  [2]int // the largest probe that it can take on each network; 0 if it has not said
+	routed bool   // its route over the second network has been added
 }
 
 // New makes the watch of a host. It does nothing until Run is called.
@@ -148,12 +150,14 @@ func (w *Watch) close() {
 	}
 }
 
-// A probe is a kind, the sender's key and a round, and in a large one padding. The answer is the same with another kind.
+// A probe is a kind, the sender's key and a round, and in a large one two sizes and padding. The answer is the same with
+// another kind. The sizes are the largest that the sender and the answerer can take, or 0 from an older daemon.
 const (
 	kindProbe  = 'P'
 	kindAnswer = 'A'
 	keySize    = 16
 	smallSize  = 1 + keySize + 8
+	sizedSize  = smallSize + 4
 )
 
 func encode(kind byte, key [keySize]byte, round uint64) []byte {
@@ -173,7 +177,8 @@ func (w *Watch) probe() (moved bool) {
 			if s == nil {
 				continue
 			}
-			s.send(b[:s.large], to)
+			binary.BigEndian.PutUint16(b[smallSize:], uint16(s.large))
+			s.send(b[:min(s.large, cmp.Or(p.takes[network], usualSize))], to)
 			if w.round-p.links[network].large > slowEvery {
 				s.send(b[:smallSize], to)
 			}
@@ -197,6 +202,7 @@ func (w *Watch) listen(s *socket, network int) {
 		}
 		if n >= smallSize && w.receive(b[:n], from, network) {
 			b[0] = kindAnswer
+			binary.BigEndian.PutUint16(b[smallSize+2:], uint16(s.large))
 			s.send(b[:n], from)
 		}
 	}
@@ -213,8 +219,18 @@ func (w *Watch) receive(b []byte, from netip.AddrPort, network int) bool {
 		round := binary.BigEndian.Uint64(b[1+keySize:])
 		if b[0] == kindAnswer && subtle.ConstantTimeCompare(b[1:1+keySize], w.key[:]) == 1 && round <= w.round {
 			p.links[network].answered(round, len(b) > smallSize)
+			p.noteSize(network, b, smallSize+2)
+		}
+		if b[0] == kindProbe { // after its MTU was lowered, a peer can't answer our large probes
+			p.noteSize(network, b, smallSize)
 		}
 		return b[0] == kindProbe
 	}
 	return false
+}
+
+func (p *peer) noteSize(network int, b []byte, at int) {
+	if len(b) >= sizedSize {
+		p.takes[network] = max(cmp.Or(int(binary.BigEndian.Uint16(b[at:])), usualSize), sizedSize)
+	}
 }

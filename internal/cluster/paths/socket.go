@@ -14,10 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A large probe fills a packet of Ethernet's usual MTU, or of its interface's if that is smaller.
+// A large probe fills a packet of the smaller MTU of the two hosts' interfaces. Ethernet's usual MTU stands for one that is not known.
 const (
 	headers     = 48 // of IPv6 and UDP
-	largestSize = 1500 - headers
+	usualSize   = 1500 - headers
+	largestSize = 9216 - headers
 )
 
 // socket sends and receives the probes of one network.
@@ -33,10 +34,10 @@ func reopen(old *socket, at netip.AddrPort, bound bool) (*socket, error) {
 	if old != nil && !bound {
 		return old, nil
 	}
-	s := &socket{large: largestSize}
+	s := &socket{large: usualSize}
 	device, err := interfaceOf(at.Addr())
 	if err == nil {
-		s.large = max(min(s.large, device.MTU-headers), smallSize+1)
+		s.large = max(min(largestSize, device.MTU-headers), sizedSize)
 		if bound {
 			s.device = device.Index
 		}

@@ -64,6 +64,7 @@ type Beside struct {
 	Verifications map[string]Verification
 	Forks         map[string]Forks
 	ArchiveChecks map[string]ArchiveCheck
+	Proofs        map[string]Proof
 }
 
 // Filling returns how a VM's disks are being filled, nil if they are not.

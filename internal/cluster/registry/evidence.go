@@ -15,6 +15,7 @@ type Evidence struct {
 	Former   bool      `json:"former,omitempty"` // that copy has ended, and a rehearsal had failed
 	Owner    string    `json:"owner,omitempty"`  // the primary's token when the guest was asked
 	Findings []Finding `json:"findings,omitempty"`
+	More     []Finding `json:"more,omitempty"` // those that a daemon of release 0.5 would misread
 
 	// Addresses are where the guest should answer, by the word of its primary on this host.
 	Addresses []GuestAddress `json:"addresses,omitempty"`
@@ -27,10 +28,26 @@ type GuestAddress struct {
 	IP   netip.Addr `json:"ip"`
 }
 
+// Segment is one LAN that a guest is on: a card, and the VLAN that the guest tags its frames with.
+type Segment struct {
+	Card int    `json:"card,omitempty"`
+	VLAN uint16 `json:"vlan,omitempty"`
+}
+
+// Segment is where the guest has the address.
+func (a GuestAddress) Segment() Segment { return Segment{a.Card, a.VLAN} }
+
+// Station is a machine on a LAN.
+type Station struct {
+	MAC string     `json:"mac"`
+	IP  netip.Addr `json:"ip"`
+}
+
 // Finding is the current result of one test.
 type Finding struct {
 	Test   client.Test   `json:"test"`
 	Card   int           `json:"card,omitempty"`
+	VLAN   uint16        `json:"vlan,omitempty"` // that the guest tags its frames with
 	Result client.Result `json:"result"`
 	Detail string        `json:"detail,omitempty"` // why it fails
 	At     time.Time     `json:"at,omitzero"`      // when it last passed; it is published every few seconds
@@ -43,6 +60,9 @@ type Finding struct {
 	OnlySmall  bool         `json:"only_small,omitempty"` // of TestFrames: small ones pass
 	Answering  []netip.Addr `json:"answering,omitempty"`  // of TestAddress
 	Earlier    bool         `json:"earlier,omitempty"`    // the guest has answered only before its last failover or move
+	Refused    bool         `json:"refused,omitempty"`    // of TestPort: nothing listens
+	Routed     bool         `json:"routed,omitempty"`     // of TestPort: the host has no address in the guest's subnet
+	Station    Station      `json:"station,omitzero"`     // the neighbour that has answered, or the machine that fails TestUnique
 }
 
 // Unsuccessful reports whether a test has not passed for a while.
@@ -50,12 +70,43 @@ func (f Finding) Unsuccessful() bool {
 	return f.Steady && (f.Result == client.Failed || f.Result == client.Ignored)
 }
 
-// Find returns the finding of a test, if there is one.
-func (e Evidence) Find(t client.Test, card int) (Finding, bool) {
-	for _, f := range e.Findings {
-		if f.Test == t && f.Card == card {
-			return f, true
+// Passes reports whether a test passes now.
+func (f Finding) Passes() bool { return f.Result == client.Passed }
+
+// Proven reports whether a test has passed for a while.
+func (f Finding) Proven() bool { return f.Passes() && f.Steady }
+
+// Segment is where the test is made.
+func (f Finding) Segment() Segment { return Segment{f.Card, f.VLAN} }
+
+// Add adds a finding to the list that it belongs in.
+func (e *Evidence) Add(f Finding) {
+	if f.Test.AsksGuest() || f.Test.IsRehearsal() && f.VLAN == 0 {
+		e.Findings = append(e.Findings, f)
+	} else {
+		e.More = append(e.More, f)
+	}
+}
+
+// All yields the findings of both lists.
+func (e Evidence) All(yield func(Finding) bool) {
+	for _, list := range [...][]Finding{e.Findings, e.More} {
+		for _, f := range list {
+			if !yield(f) {
+				return
+			}
 		}
 	}
-	return Finding{}, false
+}
+
+// Find returns the finding of a test, whose Result is empty if there is none. A VM has one service port, whichever segment it is in.
+func (e Evidence) Find(t client.Test, in Segment) Finding {
+	for _, list := range [...][]Finding{e.Findings, e.More} {
+		for at := range list {
+			if f := &list[at]; f.Test == t && (t == client.TestPort || f.Card == in.Card && f.VLAN == in.VLAN) {
+				return *f
+			}
+		}
+	}
+	return Finding{}
 }

@@ -17,6 +17,7 @@ type Report struct {
 	Evidence map[string]Evidence `json:"evidence,omitempty"` // by VM
 	Checked  time.Time           `json:"checked,omitzero"`   // when Evidence was collected, and Checks were as they are
 	Reflects bool                `json:"reflects,omitempty"` // it has been sending test frames back for some seconds
+	Proves   bool                `json:"proves,omitempty"`   // its daemon keeps the Proof records
 
 	Stores map[string]Space `json:"stores,omitempty"` // by address, of those that answer and tell
 }

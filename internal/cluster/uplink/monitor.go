@@ -13,6 +13,9 @@ import (
 
 const (
 	askEvery = time.Second
+	// requestGap is the shortest time between two requests of a host, on all its bridges together. A switch with ARP
+	// inspection shuts a port down at 15 packets a second. It is a little less than the time between two steps.
+	requestGap = 240 * time.Millisecond
 	// discoverEvery is the time between two rounds of broadcasts, which all guests receive.
 	discoverEvery = 10 * time.Second
 	// maxNeighbours is how many stations are remembered and asked.
@@ -48,6 +51,7 @@ type monitor struct {
 	guests    []MAC
 	seeds     []netip.Addr // are asked for by broadcast
 	onlySeeds bool
+	bridges   int // that share the host's requests
 
 	neighbours []neighbour
 	received   uint64    // by the uplinks, at the last step
@@ -56,6 +60,10 @@ type monitor struct {
 	stepped    time.Time
 	asked      time.Time
 	discovered time.Time
+
+	round      []packet  // the requests that are waiting
+	sent       time.Time // the last one
+	unanswered int       // requests to neighbours since one was heard
 }
 
 // discovers reports whether the next step broadcasts: now and then, and more often while nobody answers.
@@ -86,14 +94,36 @@ func (m *monitor) step(now time.Time, packets []packet, received uint64) (out []
 		}
 	}
 	if answered && now.Sub(m.arrived) < askEvery { // it came through an uplink
-		m.heard = now
+		m.heard, m.unanswered = now, 0
 	}
-	return append(out, m.requests(now)...)
+	return append(out, m.next(now)...)
+}
+
+// next returns the request that is due, if one is. Stations are asked in turn, and faster while they don't answer.
+func (m *monitor) next(now time.Time) []packet {
+	gap := requestGap * time.Duration(max(m.bridges, 1))
+	if m.heard.After(m.sent) {
+		gap = max(gap, askEvery)
+	}
+	if now.Sub(m.sent) < gap {
+		return nil
+	}
+	if len(m.round) == 0 {
+		m.round = m.requests(now)
+	}
+	if len(m.round) == 0 {
+		return nil
+	}
+	p := m.round[0]
+	if m.round, m.sent = m.round[1:], now; p.to.mac != broadcast {
+		m.unanswered++
+	}
+	return []packet{p}
 }
 
 // pause notes a time in which no answer could be expected.
 func (m *monitor) pause(now time.Time) {
-	if !m.heard.IsZero() && m.stepped.Sub(m.heard) <= 2*askEvery {
+	if !m.heard.IsZero() && !m.silent(m.stepped, 2*askEvery) {
 		m.heard, m.stepped = now, now
 	}
 }
@@ -102,7 +132,7 @@ func (m *monitor) requests(now time.Time) (out []packet) {
 	if m.discovers(now) {
 		m.discovered = now
 		for _, ip := range append(slices.Clone(m.seeds), netip.IPv4Unspecified()) {
-			answers := func(n neighbour) bool { return n.ip == ip && now.Sub(n.answered) < 2*askEvery }
+			answers := func(n neighbour) bool { return n.ip == ip && !n.answered.Before(m.asked) }
 			if ip.IsUnspecified() || !slices.ContainsFunc(m.neighbours, answers) {
 				out = append(out, packet{request, m.self, station{broadcast, ip}})
 			}
@@ -140,7 +170,7 @@ func (m *monitor) learn(s station) *neighbour {
 		at, m.neighbours = len(m.neighbours), append(m.neighbours, neighbour{station: s})
 	}
 	if at < 0 {
-		if at = slices.IndexFunc(m.neighbours, func(n neighbour) bool { return m.heard.Sub(n.answered) > discoverEvery }); at < 0 {
+		if at = slices.IndexFunc(m.neighbours, func(n neighbour) bool { return m.heard.Sub(n.answered) > 2*discoverEvery }); at < 0 {
 			return nil
 		}
 		m.neighbours[at] = neighbour{station: s}
@@ -148,9 +178,9 @@ func (m *monitor) learn(s station) *neighbour {
 	return &m.neighbours[at]
 }
 
-// silent reports whether a LAN that has answered before has not done so for a while.
+// silent reports whether a LAN that has answered before has not done so for a while, although every neighbour was asked.
 func (m *monitor) silent(now time.Time, timeout time.Duration) bool {
-	return !m.heard.IsZero() && now.Sub(m.heard) >= timeout
+	return !m.heard.IsZero() && now.Sub(m.heard) >= timeout && (m.unanswered > len(m.neighbours) || len(m.neighbours) == 0)
 }
 
 // packet is an ARP packet for IPv4 over Ethernet (RFC 826).

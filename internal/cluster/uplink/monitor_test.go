@@ -16,6 +16,7 @@ type lan struct {
 	inbox    [2][]packet
 	received [2]uint64
 	stations []station
+	requests int      // that have reached the switch
 	local    *station // is behind the first host's bridge, and needs no uplink
 }
 
@@ -34,7 +35,9 @@ func newLAN(stations ...station) *lan {
 }
 
 func (l *lan) deliver(p packet) {
-	p = decode(p.encode())
+	if p = decode(p.encode()); p.op == request {
+		l.requests++
+	}
 	for i, m := range l.hosts {
 		if !l.cut[i] && p.from.mac != m.self.mac && (p.to.mac == broadcast || p.to.mac == m.self.mac) {
 			l.inbox[i] = append(l.inbox[i], p)
@@ -116,5 +119,25 @@ func TestTargets(t *testing.T) {
 	l.stations = l.stations[:1]
 	if silent := l.run(2 * DefaultTimeout); silent != [2]bool{true, false} {
 		t.Errorf("silent are %v", silent)
+	}
+}
+
+// However many bridges and silent neighbours a host has, it sends at most four requests a second, and finds the one that still answers.
+func TestRequestRate(t *testing.T) {
+	for _, bridges := range []int{1, 10} {
+		l := newLAN(client)
+		l.cut[1], l.hosts[0].bridges = true, bridges
+		l.hosts[0].learn(client)
+		for i := range byte(maxNeighbours - 1) {
+			l.hosts[0].learn(station{MAC{2, 1, i}, netip.AddrFrom4([4]byte{10, 0, 1, i})})
+		}
+		for range 120 {
+			if l.run(time.Second)[0] {
+				t.Fatalf("with %d bridges, the LAN counts as lost", bridges)
+			}
+		}
+		if l.requests*bridges > 4*120 || l.hosts[0].heard.IsZero() {
+			t.Errorf("with %d bridges, one has sent %d requests in two minutes", bridges, l.requests)
+		}
 	}
 }

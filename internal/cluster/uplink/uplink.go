@@ -57,8 +57,9 @@ func (w *Watch) Close() {
 
 // Look takes the answers that have come, sends the requests that are due, and returns why the bridge
 // does not reach the LAN. It is to be called several times a second. Hosts are the addresses of the
-// cluster's machines. Guests are not asked, because they may run on this host.
-func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC) error {
+// cluster's machines. Guests are not asked, because they may run on this host. Bridges is how many
+// this host watches, because they may share one switch port.
+func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges int) error {
 	links, err := netlink.LinkList()
 	if err != nil {
 		return nil // the list changed while it was read, which says nothing about the LAN
@@ -80,8 +81,8 @@ func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC) error {
 		return nil
 	}
 	m := &w.monitor
-	m.self.mac, m.guests = MAC(bridge.Attrs().HardwareAddr), guests
-	if m.discovers(now) {
+	m.self.mac, m.guests, m.bridges = MAC(bridge.Attrs().HardwareAddr), guests, bridges
+	if len(m.round) == 0 && m.discovers(now) {
 		w.survey(bridge, hosts)
 	}
 	for _, p := range m.step(now, w.receive(), received) {

@@ -71,12 +71,13 @@ func (a *announcer) merge(b []byte) error {
 // CardAddress is an address at which the guest itself should answer.
 type CardAddress struct {
 	Card int // counts the network cards from 0
+	Slot int
 	VLAN uint16
 	IP   []byte // 4 or 16 bytes
 }
 
-// maxCardAddresses is how many addresses of one card Addresses returns.
-const maxCardAddresses = 4
+// Addresses returns this many addresses for each of a card's VLANs, and for the whole card.
+const maxVLANAddresses, maxCardAddresses = 4, 32
 
 // Addresses returns the newest addresses that the guest has used with each card's own MAC address. Those that ARP
 // has told of are the best evidence. IPv6 counts only for a card without IPv4, because a guest keeps its link-local
@@ -93,7 +94,7 @@ func (r *Replica) Addresses() (list []CardAddress) {
 		var own, seen, v6 []CardAddress
 		s := r.announcer.of(slot)
 		for _, k := range slices.Concat(s.addresses, s.stations) {
-			v4 := CardAddress{card, k.vlan, k.ip[:]}
+			v4 := CardAddress{card, slot, k.vlan, k.ip[:]}
 			same := func(o CardAddress) bool { return o.VLAN == k.vlan && [4]byte(o.IP) == k.ip }
 			switch {
 			case k.mac != d.MAC:
@@ -102,16 +103,27 @@ func (r *Replica) Addresses() (list []CardAddress) {
 			case k.ip != [4]byte{} && !slices.ContainsFunc(seen, same):
 				seen = append(seen, v4)
 			case k.ip6 != [16]byte{}:
-				v6 = append(v6, CardAddress{card, k.vlan, k.ip6[:]})
+				v6 = append(v6, CardAddress{card, slot, k.vlan, k.ip6[:]})
 			}
 		}
 		for _, best := range [][]CardAddress{own, seen, v6} {
 			if len(best) > 0 {
-				list = append(list, best[max(0, len(best)-maxCardAddresses):]...)
+				list = append(list, newestInEachVLAN(best)...)
 				break
 			}
 		}
 		card++
 	}
+	return list
+}
+
+func newestInEachVLAN(all []CardAddress) (list []CardAddress) {
+	count := map[uint16]int{}
+	for _, a := range slices.Backward(all) {
+		if count[a.VLAN]++; count[a.VLAN] <= maxVLANAddresses && len(list) < maxCardAddresses {
+			list = append(list, a)
+		}
+	}
+	slices.Reverse(list)
 	return list
 }

@@ -18,6 +18,20 @@ func AskARP(from MAC, fromIP [4]byte, to MAC, ip [4]byte) []byte {
 // the part of 169.254.0.0/16 that no host may have (RFC 3927 §2.1).
 func UnusedAddress(m MAC) [4]byte { return [4]byte{169, 254, 0, 2 + m[5]%250} }
 
+// AskPadded builds an ARP request that is as large as an IP packet of some size. Any station answers it, so it tests the
+// MTU of the path to a machine that knows nothing of tandem. Its sender's address is in the other reserved part of 169.254.0.0/16.
+func AskPadded(from, to MAC, ip [4]byte, size int) []byte {
+	sender := UnusedAddress(from)
+	sender[2] = 255
+	return append(AskARP(from, sender, to, ip), make([]byte, max(0, size-arpLen))...)
+}
+
+// AnswersPadded reports whether a frame is the answer to a request of AskPadded.
+func AnswersPadded(frame []byte) bool {
+	b, ok := payloadOf(frame, typeARP, arpLen)
+	return ok && [3]byte(b[24:]) == [3]byte{169, 254, 255}
+}
+
 // PingID marks the echo requests of AskPing.
 const PingID = 0x7464
 

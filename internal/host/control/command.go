@@ -86,6 +86,7 @@ var orders = map[string]func(q url.Values) (order, error){
 	},
 	"link-up":          link(true),
 	"link-down":        link(false),
+	"ask":              askOrder,
 	"disk-stay":        plain((*replica.Replica).CancelMove),
 	"disk-verify":      verifyOrder,
 	"disk-verify-stop": plain((*replica.Replica).StopVerifying),

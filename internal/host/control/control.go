@@ -24,6 +24,7 @@
 //	POST /disk-verify?bytes=N        compares and repairs replicated disks, at N bytes a second; /disk-verify-stop ends that
 //	POST /cdrom-insert?disk=FILE     puts an ISO image into the CD-ROM drive; /cdrom-eject takes it out; both take drive=1
 //	POST /link-down?card=N           holds the link of a network card down; /link-up releases it
+//	POST /ask?card=N&vlan=N&mac=…&ip=…  sends an ARP request to a neighbour, from the card's MAC address
 //	POST /snapshot?number=N          keeps the VM as it is now, with its file systems frozen if it has an agent
 //	POST /identity                   an Identity as JSON: other certificates for the channel
 //
@@ -191,7 +192,7 @@ type Server struct {
 	join      Join
 	agent     atomic.Pointer[agent.Client]
 	freezes   atomic.Bool // the agent does, for a snapshot
-	rehearsal atomic.Pointer[func() *Rehearsal]
+	rehearsal atomic.Pointer[func([]CardAddress) *Rehearsal]
 	archive   atomic.Pointer[func(net.Conn)]
 	under     *command // begun, not yet answered; the loop's
 
@@ -258,7 +259,7 @@ func (s *Server) getStatus(w http.ResponseWriter, _ *http.Request) {
 	st := s.current()
 	st.Goroutines, st.Program = runtime.NumGoroutine(), Program
 	if report := s.rehearsal.Load(); report != nil {
-		st.Rehearsal = (*report)()
+		st.Rehearsal = (*report)(st.Addresses)
 	}
 	if a := s.agent.Load(); a != nil {
 		st.Agent, st.GuestFrozen = a.Info(), a.Frozen()

@@ -3,7 +3,12 @@
 package control
 
 import (
+	"errors"
+	"fmt"
+	"net"
 	"net/netip"
+	"net/url"
+	"strconv"
 
 	"tandem/internal/core/replica"
 )
@@ -25,6 +30,7 @@ type Attempt struct {
 // TapTests are the test frames of one tap.
 type TapTests struct {
 	Name       string             `json:"name"`
+	VLAN       uint16             `json:"vlan,omitempty"` // that the guest tags its frames with
 	MTU        int                `json:"mtu"`
 	Deleted    bool               `json:"deleted,omitempty"`
 	Passed     bool               `json:"passed"`               // a full-sized one has come back at some time
@@ -34,12 +40,13 @@ type TapTests struct {
 	Responders map[string]float64 `json:"responders,omitempty"` // by machine: the age of its last answer
 }
 
-// OnRehearsal makes the outcome of the rehearsals part of the status. Any goroutine may call report.
-func (s *Server) OnRehearsal(report func() *Rehearsal) { s.rehearsal.Store(&report) }
+// OnRehearsal makes the outcome of the rehearsals part of the status. Any goroutine may call report, with the guest's addresses.
+func (s *Server) OnRehearsal(report func([]CardAddress) *Rehearsal) { s.rehearsal.Store(&report) }
 
 // CardAddress is an address that the guest has used on a network card.
 type CardAddress struct {
 	Card int        `json:"card"`
+	Slot int        `json:"-"`
 	VLAN uint16     `json:"vlan,omitempty"` // that the guest tags its frames with
 	IP   netip.Addr `json:"ip"`
 }
@@ -47,7 +54,23 @@ type CardAddress struct {
 func addressesOf(r *replica.Replica) (list []CardAddress) {
 	for _, a := range r.Addresses() {
 		ip, _ := netip.AddrFromSlice(a.IP)
-		list = append(list, CardAddress{a.Card, a.VLAN, ip})
+		list = append(list, CardAddress{a.Card, a.Slot, a.VLAN, ip})
 	}
 	return list
+}
+
+// AskNeighbour has the primary send an ARP request from the MAC address of one of the guest's cards.
+func (c *Client) AskNeighbour(card int, vlan uint16, mac string, ip netip.Addr) error {
+	return c.Command("ask", url.Values{"card": {strconv.Itoa(card)}, "vlan": {fmt.Sprint(vlan)}, "mac": {mac}, "ip": {ip.String()}})
+}
+
+func askOrder(q url.Values) (order, error) {
+	card, badCard := optional(q, "card")
+	vlan, badVLAN := strconv.ParseUint(q.Get("vlan"), 10, 12)
+	mac, badMAC := net.ParseMAC(q.Get("mac"))
+	ip, _ := netip.ParseAddr(q.Get("ip"))
+	if errors.Join(badCard, badVLAN, badMAC) != nil || !ip.Is4() {
+		return nil, errors.New("this command needs card=N, vlan=N, and the mac and ip of an IPv4 neighbour")
+	}
+	return func(r *replica.Replica) error { return r.AskNeighbour(card, uint16(vlan), [6]byte(mac), ip.As4()) }, nil
 }

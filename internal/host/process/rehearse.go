@@ -10,6 +10,7 @@ import (
 
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
+	"tandem/internal/host/tap"
 	"tandem/internal/machine"
 )
 
@@ -83,10 +84,18 @@ func (c *running) rehearse(ctx context.Context) {
 		arbiter.begin(true)
 		go arbiter.repeat(ctx, func() bool { return true }, a.Rehearse)
 	}
-	c.control.OnRehearsal(func() *control.Rehearsal {
+	c.control.OnRehearsal(func(addresses []control.CardAddress) *control.Rehearsal {
 		r := &control.Rehearsal{Disk: disk.report(), Arbiter: arbiter.report()}
 		for _, t := range c.site.TestedTaps() {
-			r.Taps = append(r.Taps, tapTests(t))
+			for _, a := range addresses {
+				if a.Slot == t.Slot {
+					t.RehearseVLAN(a.VLAN)
+				}
+			}
+			echoes, deleted := t.Echoes()
+			for _, e := range echoes {
+				r.Taps = append(r.Taps, tapTests(t.Name, e, deleted))
+			}
 		}
 		return r
 	})
@@ -101,9 +110,8 @@ func (c *running) sizeTestFrames(m *machine.Machine) {
 	}
 }
 
-func tapTests(t site.TestedTap) control.TapTests {
-	e, deleted := t.Echoes()
-	r := control.TapTests{Name: t.Name, MTU: e.Size, Deleted: deleted, Passed: !e.Answered.IsZero(), Silent: e.Silent.Seconds(), OnlySmall: e.OnlySmall, Responders: map[string]float64{}}
+func tapTests(name string, e tap.Echoes, deleted bool) control.TapTests {
+	r := control.TapTests{Name: name, VLAN: e.VLAN, MTU: e.Size, Deleted: deleted, Passed: !e.Answered.IsZero(), Silent: e.Silent.Seconds(), OnlySmall: e.OnlySmall, Responders: map[string]float64{}}
 	if r.Passed {
 		r.Age = time.Since(e.Answered).Seconds()
 	}

@@ -22,6 +22,7 @@ const (
 
 // Echoes is what has come of a tap's test frames.
 type Echoes struct {
+	VLAN       uint16        // that the guest tags its frames with
 	Size       int           // of a full IP packet
 	Answered   time.Time     // when a full-sized one last came back; zero if none ever has
 	Silent     time.Duration // for which they have been sent in vain since

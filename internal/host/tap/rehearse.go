@@ -3,6 +3,7 @@
 package tap
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"slices"
@@ -23,7 +24,7 @@ func (t *Tap) Rehearse(host string, size int) error {
 	sum := sha256.Sum256([]byte(host + "/" + t.cfg.Name))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.echoer = &echoer{host: host, mac: vswitch.MAC{0x02, 'p', sum[0], sum[1], sum[2], sum[3]}, Echoes: Echoes{Size: size}}
+	t.echoers = []*echoer{{host: host, mac: vswitch.MAC{0x02, 'p', sum[0], sum[1], sum[2], sum[3]}, Echoes: Echoes{Size: size}}}
 	t.rehearsing.Go(func() {
 		for pause := time.Duration(0); ; pause = echoAgain {
 			select {
@@ -43,13 +44,19 @@ func (t *Tap) sendEchoes(now time.Time) {
 	if !t.started {
 		t.discard()
 	}
-	if !t.echoer.due(now) {
-		return
+	for _, e := range t.echoers {
+		if e.due(now) {
+			t.sendRound(e, now)
+		}
 	}
+}
+
+// sendRound sends the test frames of one VLAN. t.mu is held.
+func (t *Tap) sendRound(of *echoer, now time.Time) {
 	fds := []unix.PollFd{{Fd: int32(t.fd), Events: unix.POLLIN}}
 	_, _ = unix.Poll(fds, 0) // after an error the round counts
-	for _, e := range t.echoer.round(now, t.started && fds[0].Revents&unix.POLLIN != 0) {
-		if err := t.write(vswitch.OnVLAN(e.Frame(), t.cfg.VLAN)); errors.Is(err, unix.EBADFD) {
+	for _, e := range of.round(now, t.started && fds[0].Revents&unix.POLLIN != 0) {
+		if err := t.write(vswitch.OnVLAN(e.Frame(), cmp.Or(t.cfg.VLAN, of.VLAN))); errors.Is(err, unix.EBADFD) {
 			t.gone.Store(true)
 		}
 	}
@@ -71,18 +78,37 @@ func (t *Tap) discard() {
 
 // takeEcho reports whether what was read is a test frame, which no guest is to see. t.mu is held.
 func (t *Tap) takeEcho(b []byte) bool {
-	e, is := vswitch.ParseEcho(b[min(headerLen, len(b)):])
-	if is && t.echoer != nil {
-		t.echoer.receive(e, time.Now())
+	frame := b[min(headerLen, len(b)):]
+	e, is := vswitch.ParseEcho(frame)
+	if !is {
+		return false
 	}
-	return is
+	for _, of := range t.echoers {
+		if vswitch.VLAN(frame) == cmp.Or(t.cfg.VLAN, of.VLAN) {
+			of.receive(e, time.Now())
+		}
+	}
+	return true
+}
+
+// maxEchoVLANs bounds the test frames that a guest causes by using ever new tags.
+const maxEchoVLANs = 32
+
+// RehearseVLAN sends test frames also in a VLAN that the guest tags its frames with.
+func (t *Tap) RehearseVLAN(vlan uint16) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n := len(t.echoers); t.cfg.VLAN == 0 && n > 0 && n <= maxEchoVLANs && !slices.ContainsFunc(t.echoers, func(e *echoer) bool { return e.VLAN == vlan }) {
+		first := t.echoers[0]
+		t.echoers = append(t.echoers, &echoer{host: first.host, mac: first.mac, Echoes: Echoes{VLAN: vlan, Size: first.Size}})
+	}
 }
 
 // SetEchoSize corrects the size of the test frames, once the guest's MTU is known.
 func (t *Tap) SetEchoSize(size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e := t.echoer; e != nil && size != e.Size {
+	for _, e := range t.echoers {
 		if size > e.Size { // smaller frames have proved nothing about these
 			e.Answered, e.full = time.Time{}, false
 		}
@@ -90,13 +116,14 @@ func (t *Tap) SetEchoSize(size int) {
 	}
 }
 
-// Echoes returns what has come of the test frames. Any goroutine may call it.
-func (t *Tap) Echoes() (e Echoes, deleted bool) {
+// Echoes returns what has come of the test frames in each VLAN. Any goroutine may call it.
+func (t *Tap) Echoes() (list []Echoes, deleted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.echoer != nil {
-		e = t.echoer.Echoes
+	for _, of := range t.echoers {
+		e := of.Echoes
 		e.Responders = slices.Clone(e.Responders)
+		list = append(list, e)
 	}
-	return e, t.gone.Load()
+	return list, t.gone.Load()
 }

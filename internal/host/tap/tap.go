@@ -125,8 +125,8 @@ type Tap struct {
 	buf   []byte
 	arena event.Arena
 
-	started    bool    // frames are for the guest
-	echoer     *echoer // nil without Rehearse
+	started    bool      // frames are for the guest
+	echoers    []*echoer // for the card's VLAN, and then for each of the guest's tags; none without Rehearse
 	rehearsing sync.WaitGroup
 }
 
@@ -219,7 +219,7 @@ func (t *Tap) Start(loop *Loop) error {
 	}
 	t.awaitForwarding()
 	t.mu.Lock()
-	if t.started = true; t.echoer != nil {
+	if t.started = true; len(t.echoers) > 0 {
 		t.discard()
 	}
 	t.mu.Unlock()

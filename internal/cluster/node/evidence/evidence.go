@@ -1,34 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package evidence finds out, by trying, whether guests answer and whether their copies could take over.
-//
-// Every copy rehearses what it would need as the primary, and the daemon turns its status into findings (rehearsal.go).
-// The daemons ask each guest at its addresses, on the primary's host and on another one (guest.go). Each host publishes
-// its findings, and package health draws the conclusions. This package also repairs what it can on its own host (repair.go).
+// Package evidence makes the tests that package probe asks for on the real network (ask.go), publishes the findings, and
+// stores what they prove (proofs.go). It also repairs what it can on its own host (repair.go).
 package evidence
 
 import (
 	"context"
-	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"tandem/client"
 	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 )
 
 const (
 	// publishEvery is how often findings that have not changed are published with their new times.
 	publishEvery = 10 * time.Second
-	// formerTime is how long the failed rehearsal of a copy that has ended keeps further backups off its host.
-	formerTime = 10 * time.Minute
 	// reflectTime is how long other copies may need to notice that this machine answers their test frames again.
 	reflectTime = 5 * time.Second
 )
@@ -44,18 +38,18 @@ type Collector struct {
 	opened atomic.Pointer[time.Time]
 
 	// Of the loop.
-	copies    map[string]*copyState // by VM
+	told      map[string]repairEvent // by VM
 	published map[string]registry.Evidence
 	at        time.Time // when that was
 	repaired  time.Time
 
 	mu     sync.Mutex
-	guests map[string]*guestState // by VM
+	prober *probe.Prober
 }
 
 // NewCollector connects a Collector to the parts that it uses.
 func NewCollector(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table) *Collector {
-	return &Collector{local: lh, records: rc, health: hm, table: table, copies: map[string]*copyState{}, guests: map[string]*guestState{}}
+	return &Collector{local: lh, records: rc, health: hm, table: table, told: map[string]repairEvent{}, prober: probe.New(lh.LAN.Timeout)}
 }
 
 // Reflect sends the test frames of other machines back, from the moment this one is in a cluster until ctx ends.
@@ -67,7 +61,7 @@ func (ec *Collector) Reflect(ctx context.Context) {
 		case <-time.After(local.Tick):
 		}
 	}
-	port, err := lan.Open(ec.records.Self())
+	port, err := lan.Open(ec.records.Self(), ec.overhear)
 	if err != nil {
 		ec.local.Log.Info("this machine answers no test frames, and checks guests only at their --service-port: that needs CAP_NET_RAW", "err", err)
 		return
@@ -80,45 +74,33 @@ func (ec *Collector) Reflect(ctx context.Context) {
 // Collect starts the tests that are due and hands the findings to the health monitor. It reports whether one has changed.
 func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) {
 	replicas := ec.table.Replicas()
-	all := ec.rehearsals(replicas, now)
-	ec.askGuests(ctx, replicas, all, now)
+	var copies []probe.Copy
+	for _, p := range replicas {
+		copies = append(copies, probe.Copy{VM: p.VM, Token: p.Token, Primary: p.Status.Role == observe.RolePrimary, Rehearses: p.Rehearses, Status: &p.Status, Heard: p.Heard})
+	}
+	ec.mu.Lock()
+	all, questions := ec.prober.Step(ec.records.Self(), ec.records.Newest(), copies, now)
+	ec.mu.Unlock()
+	for _, q := range questions {
+		ec.local.Go(func() {
+			outcome := ec.ask(ctx, q)
+			ec.mu.Lock()
+			defer ec.mu.Unlock()
+			ec.prober.Note(q, outcome, time.Now())
+		})
+	}
 	ec.repair(ctx, replicas, now)
-	if changed = !reflect.DeepEqual(timeless(all), timeless(ec.published)); changed || now.Sub(ec.at) >= publishEvery {
+	if changed = !probe.Same(all, ec.published); changed || now.Sub(ec.at) >= publishEvery {
 		ec.published, ec.at = all, now
 	}
 	opened := ec.opened.Load()
-	ec.health.SetEvidence(health.Own{Evidence: ec.published, At: ec.at, Reflects: opened != nil && now.Sub(*opened) >= reflectTime, Heard: heardBy(replicas)})
+	ec.health.SetEvidence(health.Own{Evidence: ec.published, At: ec.at, Reflects: opened != nil && now.Sub(*opened) >= reflectTime, Heard: probe.HeardBy(copies, now)})
 	return changed
 }
 
-// timeless returns evidence without the times, which change with every test.
-func timeless(all map[string]registry.Evidence) map[string]registry.Evidence {
-	out := map[string]registry.Evidence{}
-	for vm, e := range all {
-		e.Findings = slices.Clone(e.Findings)
-		for i := range e.Findings {
-			e.Findings[i].At = time.Time{}
-		}
-		out[vm] = e
-	}
-	return out
-}
-
-// steadiness tells how long a result has lasted.
-type steadiness struct {
-	result client.Result
-	since  time.Time
-}
-
-// lasted notes the current result, and returns since when it has been the same.
-func (s *steadiness) lasted(r client.Result, now time.Time) time.Duration {
-	if r != s.result {
-		s.result, s.since = r, now
-	}
-	return now.Sub(s.since)
-}
-
-type testOf struct {
-	test client.Test
-	card int
+func (ec *Collector) overhear(a lan.ARP) {
+	ec.mu.Lock()
+	defer ec.mu.Unlock()
+	ec.prober.Overhear(probe.ARP{LAN: probe.LAN{Bridge: a.Bridge, VLAN: a.VLAN}, From: registry.Station{MAC: a.MAC.String(), IP: a.IP},
+		Device: a.Device, Uplink: a.Uplink, Broadcast: a.Broadcast}, time.Now())
 }

@@ -5,6 +5,7 @@ package evidence
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -79,11 +80,17 @@ func (ec *Collector) replace(ctx context.Context, p processes.Replica, why strin
 	}
 }
 
+// repairEvent is the last event about a repair.
+type repairEvent struct {
+	text string
+	at   time.Time
+}
+
 // tell records an event as soon as etcd takes it. A restart of the network takes etcd away too.
 func (ec *Collector) tell(ctx context.Context, p processes.Replica, kind, text string, now time.Time) {
-	c := ec.copies[p.VM]
-	if text != c.told || now.Sub(c.toldAt) >= tellEvery {
-		c.told, c.toldAt = text, now
+	maps.DeleteFunc(ec.told, func(_ string, e repairEvent) bool { return now.Sub(e.at) >= tellEvery })
+	if text != ec.told[p.VM].text {
+		ec.told[p.VM] = repairEvent{text, now}
 		ec.records.EventSoon(ctx, p.VM, kind, text)
 	}
 }

@@ -10,15 +10,14 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
-	"unicode"
 
 	"tandem/client"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/nbd"
 	"tandem/internal/services/netswitch"
@@ -83,12 +82,7 @@ func TroubleOf(err error, failed bool) string {
 	case errors.As(err, new(*net.OpError)) && errors.As(err, &errno):
 		return errno.Error()
 	}
-	return fmt.Sprintf("%.200s", strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, err.Error()))
+	return probe.OneLine(err.Error())
 }
 
 // checker holds this host's own checks. Its zero value is ready for use.

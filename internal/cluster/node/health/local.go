@@ -40,7 +40,7 @@ func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
 				l.bridges[key] = uplink.New(t.Name, l.lan)
 			}
 			hosts, guests := stationsOf(v)
-			err = l.bridges[key].Look(now, hosts, guests)
+			err = l.bridges[key].Look(now, hosts, guests, len(l.bridges))
 		case client.KindDrive:
 			if err = local.CheckDriveMounted(filepath.Dir(l.disks)); err != nil {
 				break

@@ -78,8 +78,7 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 			case c.Kind == client.KindDisk:
 				gauge(diskUpDesc, works, i.Name, strings.TrimPrefix(c.Name, i.Name+"/"))
 			case c.Kind == client.KindBridge:
-				bridge, host, _ := strings.Cut(c.Name, " on ")
-				gauge(bridgeUpDesc, works, i.Name, bridge, host)
+				gauge(bridgeUpDesc, works, i.Name, strings.TrimSuffix(c.Name, " on "+c.Host), c.Host)
 			}
 		}
 		for _, p := range i.SinglePoints {
@@ -98,10 +97,14 @@ func collectAnswers(i *client.VMInfo, gauge func(*prometheus.Desc, float64, ...s
 		if a.Verdict != client.NotKnown && (i.FT || d == guestAnswersDesc) {
 			gauge(d, *Part(new(a.Verdict == client.Yes)), i.Name)
 		}
+		ages := map[[3]string]float64{} // of a card's VLANs, the oldest counts
 		for _, o := range a.Evidence {
-			if !o.Passed.IsZero() {
-				gauge(evidenceAgeDesc, max(time.Since(o.Passed), 0).Seconds(), i.Name, o.Host, string(o.Test), strconv.Itoa(o.Card))
+			if key := [3]string{o.Host, string(o.Test), strconv.Itoa(o.Card)}; !o.Passed.IsZero() {
+				ages[key] = max(ages[key], time.Since(o.Passed).Seconds())
 			}
+		}
+		for key, age := range ages {
+			gauge(evidenceAgeDesc, age, i.Name, key[0], key[1], key[2])
 		}
 	}
 }

@@ -52,7 +52,7 @@ func NewMonitor(lh *local.Host, rc *records.Records) *Monitor {
 // Report is what this host publishes in its Alive record.
 func (hm *Monitor) Report() *registry.Report {
 	own := hm.evidence()
-	r := &registry.Report{Checks: hm.Checks(), Reflects: own.Reflects, Stores: hm.storeSpace()}
+	r := &registry.Report{Checks: hm.Checks(), Reflects: own.Reflects, Proves: true, Stores: hm.storeSpace()}
 	if len(own.Evidence) > 0 {
 		r.Evidence, r.Checked = own.Evidence, own.At.UTC()
 	}

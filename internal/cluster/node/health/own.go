@@ -31,14 +31,14 @@ func (hm *Monitor) evidence() Own {
 
 // MissesService reports whether a VM's service port has answered this host under its current primary, and no longer does.
 func (hm *Monitor) MissesService(vm string) bool {
-	f, _ := hm.evidence().Evidence[vm].Find(client.TestPort, 0)
+	f := hm.evidence().Evidence[vm].Find(client.TestPort, registry.Segment{})
 	return f.Result == client.Failed && !f.Earlier
 }
 
 // ServiceAnswers reports whether a VM's service port answers every host that checks it. It returns nil if that is not known.
 func (hm *Monitor) ServiceAnswers(vm string) *bool {
-	f, asked := hm.evidence().Evidence[vm].Find(client.TestPort, 0)
-	if !asked || f.Result == client.Pending {
+	f := hm.evidence().Evidence[vm].Find(client.TestPort, registry.Segment{})
+	if f.Result == "" || f.Result == client.Pending {
 		return nil
 	}
 	i, _ := hm.VM(vm)

@@ -118,6 +118,7 @@ func (t *notifier) share(ctx context.Context) error {
 		}
 		if view != nil && view.Revision >= log.Revision {
 			plans := t.plans(now)
+			plans.Self = t.writer.Host
 			if plans.Stopping, err = stopping(ctx, c, view.VMs, l.Open, now); err != nil {
 				return err
 			}

@@ -73,6 +73,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 	y := judge.SurveyOf(s, now)
 	for _, v := range s.VMs {
 		vm := observe.DesiredOf(v)
+		vm.Host = judge.StartHost(s, v)
 		if _, host := s.Resume(v); host != "" {
 			vm.Host = host
 		}

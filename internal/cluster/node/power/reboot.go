@@ -32,25 +32,66 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 	for end := time.Now().Add(moves); time.Now().Before(end) && m.canEmptyFurther(ctx); {
 		time.Sleep(local.Tick)
 	}
+	for _, p := range before {
+		if _, err := m.table.PrimaryHere(p.VM); err != nil {
+			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
+		}
+	}
+	// Another host that reboots may be handing a VM to this one, if it has looked before this reboot was recorded.
+	handled := map[string]bool{}
+	for end := time.Now().Add(timeout + powerOffTime); ; time.Sleep(local.Tick) {
+		s := m.freshRecords(ctx)
+		expecting := m.hasEtcd() && slices.ContainsFunc(m.table.Replicas(), func(p processes.Replica) bool { return !handled[p.Token] && isLeaving(s, s.Claims[p.VM].Node) })
+		primaries := slices.DeleteFunc(m.primariesHere(), func(p processes.Replica) bool { return handled[p.Token] })
+		for _, p := range primaries {
+			handled[p.Token] = true
+		}
+		if outcomes = append(outcomes, m.release(ctx, s, primaries, timeout)...); !expecting || time.Now().After(end) {
+			return outcomes, nil
+		}
+	}
+}
+
+// release hands VMs to a backup whose host stays up, and shuts the others down.
+func (m *Manager) release(ctx context.Context, s *registry.Snapshot, primaries []processes.Replica, timeout time.Duration) (outcomes []client.VMOutcome) {
 	var stuck []string
-	staying := m.primariesHere()
-	for _, p := range staying {
-		switch {
-		case p.Status.State != control.Protected:
+	for _, p := range primaries {
+		switch heir, has := heirOf(s, p.VM); {
+		case p.Status.State != control.Protected || !has:
 			stuck = append(stuck, p.VM)
 			m.record(ctx, startAgain(p.VM)) // first, so that it holds if the host goes down early
-		case m.hasEtcd() && p.Client.Switch() == nil:
+		case m.hasEtcd() && p.Client.SwitchTo(heir.Token) == nil:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
 		default:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.FailsOver})
 		}
 	}
-	for _, p := range before {
-		if !slices.ContainsFunc(staying, func(o processes.Replica) bool { return o.VM == p.VM }) {
-			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
+	return append(outcomes, m.shutDownAll(ctx, stuck, timeout, m.hasLeft)...)
+}
+
+// heirOf returns a backup of a VM whose host is not about to reboot.
+func heirOf(s *registry.Snapshot, vm string) (registry.Backup, bool) {
+	for _, b := range s.States[vm].Standing(s.Claims[vm]) {
+		if !isLeaving(s, b.Host) {
+			return b, true
 		}
 	}
-	return append(outcomes, m.shutDownAll(ctx, stuck, timeout, m.hasLeft)...), nil
+	return registry.Backup{}, false
+}
+
+func isLeaving(s *registry.Snapshot, host string) bool {
+	h, _ := s.Node(host)
+	return h.Leaving()
+}
+
+// freshRecords reads the records, or returns the last ones while etcd does not answer.
+func (m *Manager) freshRecords(ctx context.Context) *registry.Snapshot {
+	if m.hasEtcd() {
+		if _, s, err := m.records.Load(ctx); err == nil {
+			return s
+		}
+	}
+	return m.records.Newest()
 }
 
 func (m *Manager) noteReboot(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {

@@ -62,12 +62,7 @@ func (v Votes) String() string {
 	if v.External {
 		return "the cluster uses an external etcd"
 	}
-	var silent []string
-	for _, name := range slices.Sorted(maps.Keys(v.Up)) {
-		if !v.Up[name] && !v.Answers[name] || v.Stuck[name] {
-			silent = append(silent, name)
-		}
-	}
+	silent := v.silent()
 	text := fmt.Sprintf("%d of %d voting etcd members are reachable", len(v.Up)-len(silent), len(v.Up))
 	if len(silent) > 0 {
 		text += ", not " + strings.Join(silent, " and ")
@@ -83,6 +78,17 @@ func (v Votes) String() string {
 		text += ": add a host or a witness"
 	}
 	return text
+}
+
+// silent lists the voters that are known not to work.
+func (v Votes) silent() []string {
+	var silent []string
+	for _, name := range slices.Sorted(maps.Keys(v.Up)) {
+		if !v.Up[name] && !v.Answers[name] || v.Stuck[name] {
+			silent = append(silent, name)
+		}
+	}
+	return silent
 }
 
 // refusal says what to do if etcd takes no writes.
@@ -111,6 +117,9 @@ func (v Votes) Explain(err error) error {
 		return err
 	case v.External:
 		return fmt.Errorf("%w: check that etcd is running and that this host can reach it; meanwhile a copy on this host that loses its peer answers nobody", etcd.ErrSilent)
+	case len(v.silent()) == 0:
+		return fmt.Errorf("%w: its members are electing a leader, or one has only just been lost: try again in a few seconds, "+
+			"and check the load and the drives of the machines if this lasts", etcd.ErrSilent)
 	}
 	return fmt.Errorf("%w: %s; meanwhile a copy on this host that loses its peer answers nobody", etcd.ErrSilent, v)
 }

@@ -180,7 +180,7 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 	i.Verification = observe.VerificationOf(s, v)
 	i.Detail = client.Joined(i.Detail, verificationDamage(i.Verification, v.Name))
 	i.Archive = observe.ArchiveOf(s, v, time.Now())
-	facts := judge.FactsOf(s, v.Name, rp.health.Voters())
+	facts := judge.FactsOf(s, v, rp.health.Voters())
 	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
 		facts.StartsOn = d.Actions[at].To
 	}
@@ -219,6 +219,10 @@ func (rp *Reporter) VM(ctx context.Context, name string) (client.VMInfo, error) 
 	if err != nil {
 		return client.VMInfo{}, err
 	}
+	return rp.describe(s, v)
+}
+
+func (rp *Reporter) describe(s *registry.Snapshot, v client.VM) (client.VMInfo, error) {
 	d, o, err := rp.planner.Plan(s, time.Now(), nil)
 	if err != nil {
 		return client.VMInfo{}, err

@@ -6,7 +6,8 @@ import { state } from "./store.js";
 import { statePill } from "./health.js";
 
 const questions = { guest_answers: "Guest answers", failover_works: "Failover works" };
-const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port" };
+const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port",
+  unique: "no duplicate address", neighbour: "ARP to a neighbour", "full-size": "full-sized ARP", "guest-mac": "ARP as the guest", broadcasts: "neighbours' broadcasts" };
 
 // An age changes in place, so that nothing around it loses the focus or a selection.
 const times = new WeakMap();
@@ -44,14 +45,20 @@ export const answers = (v) => hasAnswers(v) && h("dl", { class: "answers" }, Obj
   h("div", { title: answerOf(v, question).detail }, h("dt", {}, label), h("dd", {}, verdict(v, question)))));
 
 function observation(v, question, o, at) {
-  const card = o.card ? `, card ${o.card + 1}` : "";
+  const card = (o.card ? `, card ${o.card + 1}` : "") + (o.vlan ? `, VLAN ${o.vlan}` : "");
   return h("li", {}, h("span", {}, tests[o.test] || o.test, h("small", {}, ` from ${o.host}${card}`)), statePill(o.result),
     h("span", { class: "muted small" }, o.passed && [o.result !== "passed" && "last passed ", age(() => state.vms.get(v.name)?.[question]?.evidence?.[at]?.passed)],
       o.passed && o.detail && ": ", o.detail));
 }
 
+function served(v, host) {
+  const until = v.failover_works.served?.[host];
+  return h("p", { class: "muted small" }, until ? `It served from ${host} until ${new Date(until).toLocaleString()}.` : `It has never been seen to serve from ${host}.`);
+}
+
 // evidence is the long form, for a VM's page.
 export const evidence = (v) => hasAnswers(v) && Object.entries(questions).map(([question, label]) =>
   h("section", { class: "card answer", id: question }, h("header", {}, h("h2", {}, label), h("span", {}, verdict(v, question))),
-    h("p", { class: "muted" }, answerOf(v, question).detail),
+    h("p", { class: "muted" }, answerOf(v, question).detail, v[question].accepted && " (accepted)"),
+    question === "failover_works" && [v.backup, ...(v.more_backups || [])].filter(Boolean).map((b) => served(v, b.node)),
     h("ol", { class: "evidence" }, (v[question].evidence || []).map((o, at) => observation(v, question, o, at)))));

@@ -1,20 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package evidence
+package probe
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/health"
-	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/core/vswitch"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
@@ -26,6 +23,8 @@ const (
 	failTime = 8 * time.Second
 	// rehearsalSteady outlasts the lease of a host that has died, whose silence would otherwise look like a fault of this one.
 	rehearsalSteady = 4 * time.Second
+	// formerTime is how long the failed rehearsal of a copy that has ended keeps further backups off its host.
+	formerTime = 10 * time.Minute
 	// heardTime is how lately a machine must have answered a test frame to count as running.
 	heardTime = 5 * time.Second
 )
@@ -33,47 +32,46 @@ const (
 // copyState is what the daemon remembers of a copy's rehearsals.
 type copyState struct {
 	token    string
-	results  map[testOf]*steadiness
-	evidence registry.Evidence
+	results  map[registry.HostTest]steadiness
+	findings []registry.Finding
 	seen     time.Time
-
-	told   string // the last event about a repair
-	toldAt time.Time
 }
 
 // rehearsals returns the findings of this host's copies, and of those that have lately ended after a failure.
-func (ec *Collector) rehearsals(replicas []processes.Replica, now time.Time) map[string]registry.Evidence {
-	for _, p := range replicas {
-		c := ec.copies[p.VM]
-		if c == nil || c.token != p.Token {
-			c = &copyState{token: p.Token, results: map[testOf]*steadiness{}}
-			ec.copies[p.VM] = c
+func (p *Prober) rehearsals(copies []Copy) map[string]registry.Evidence {
+	for _, live := range copies {
+		c := p.copies[live.VM]
+		if c == nil || c.token != live.Token {
+			c = &copyState{token: live.Token, results: map[registry.HostTest]steadiness{}}
+			p.copies[live.VM] = c
 		}
-		v, _ := ec.health.VM(p.VM)
-		c.seen, c.evidence = now, registry.Evidence{Token: p.Token, Findings: findingsOf(p, vmspec.Cards(v.Spec), ec.local.LAN.Timeout, now)}
-		for i := range c.evidence.Findings {
-			f := &c.evidence.Findings[i]
-			key := testOf{f.Test, f.Card}
-			c.results[key] = cmp.Or(c.results[key], &steadiness{})
-			f.Steady = c.results[key].lasted(f.Result, now) >= rehearsalSteady
+		v, _ := p.records.VM(live.VM)
+		c.seen, c.findings = p.now, findingsOf(live, vmspec.Cards(v.Spec), p.lanTimeout, p.now)
+		for i := range c.findings {
+			f := &c.findings[i]
+			key := registry.HostTest{Test: f.Test, Segment: f.Segment()}
+			s := c.results[key]
+			f.Steady = s.lasted(f.Result, p.now) >= rehearsalSteady
+			c.results[key] = s
 		}
 	}
 	all := map[string]registry.Evidence{}
-	for vm, c := range ec.copies {
-		e := c.evidence
-		e.Former = !c.seen.Equal(now)
-		if e.Former && (now.Sub(c.seen) > formerTime || !slices.ContainsFunc(e.Findings, registry.Finding.Unsuccessful)) {
-			delete(ec.copies, vm)
+	for vm, c := range p.copies {
+		e := registry.Evidence{Token: c.token, Former: !c.seen.Equal(p.now)}
+		if e.Former && (p.now.Sub(c.seen) > formerTime || !slices.ContainsFunc(c.findings, registry.Finding.Unsuccessful)) {
+			delete(p.copies, vm)
 			continue
 		}
-		e.Findings = slices.Clone(e.Findings)
+		for _, f := range c.findings {
+			e.Add(f)
+		}
 		all[vm] = e
 	}
 	return all
 }
 
 // findingsOf reads a copy's status, which is hostile input. lanTimeout is how long test frames may be lost.
-func findingsOf(p processes.Replica, cards []site.Card, lanTimeout time.Duration, now time.Time) (list []registry.Finding) {
+func findingsOf(p Copy, cards []site.Card, lanTimeout time.Duration, now time.Time) (list []registry.Finding) {
 	r := p.Status.Rehearsal
 	switch {
 	case !p.Rehearses:
@@ -86,10 +84,12 @@ func findingsOf(p processes.Replica, cards []site.Card, lanTimeout time.Duration
 	}
 	for card, c := range cards {
 		cfg, _ := c.Tap()
-		if at := slices.IndexFunc(r.Taps, func(t control.TapTests) bool { return t.Name == cfg.Name }); at >= 0 {
-			f := framesFinding(r.Taps[at], lanTimeout, p.Heard)
-			f.Card = card
-			list = append(list, f)
+		for _, t := range r.Taps {
+			if t.Name == cfg.Name && t.VLAN <= vswitch.MaxVLAN && len(list) < maxAddresses {
+				f := framesFinding(t, lanTimeout, p.Heard)
+				f.Card, f.VLAN = card, t.VLAN
+				list = append(list, f)
+			}
 		}
 	}
 	if r.Disk != nil {
@@ -99,6 +99,19 @@ func findingsOf(p processes.Replica, cards []site.Card, lanTimeout time.Duration
 		list = append(list, attemptFinding(client.TestArbiter, *r.Arbiter, p.Heard))
 	}
 	return list
+}
+
+// tapTestsOf returns what has come of a copy's test frames on a card, with one of the guest's tags.
+func tapTestsOf(c Copy, card site.Card, vlan uint16) (control.TapTests, bool) {
+	if c.Status != nil && c.Status.Rehearsal != nil {
+		cfg, _ := card.Tap()
+		for _, t := range c.Status.Rehearsal.Taps {
+			if t.Name == cfg.Name && t.VLAN == vlan {
+				return t, true
+			}
+		}
+	}
+	return control.TapTests{}, false
 }
 
 func seconds(s float64) time.Duration {
@@ -112,7 +125,7 @@ func attemptFinding(test client.Test, a control.Attempt, heard time.Time) regist
 	}
 	switch {
 	case a.Error != "" && age > failTime:
-		f.Result, f.Detail = client.Failed, health.TroubleOf(errors.New(a.Error), true)
+		f.Result, f.Detail = client.Failed, OneLine(a.Error)
 	case age > staleTime:
 		f.Result, f.Detail = client.Failed, fmt.Sprintf("it has not finished within %v", staleTime)
 	}
@@ -135,6 +148,9 @@ func framesFinding(t control.TapTests, timeout time.Duration, heard time.Time) r
 	default:
 		f.Result = client.Ignored
 	}
+	if t.VLAN != 0 {
+		t.Name += fmt.Sprintf(" in VLAN %d", t.VLAN)
+	}
 	f.Responders, f.OnlySmall = respondersOf(t), t.OnlySmall
 	f.Detail = "test frames through " + t.Name + " do not come back: check that host's firewall, and the cable, VLANs and MAC filters of its switch port"
 	if t.OnlySmall {
@@ -151,10 +167,10 @@ func respondersOf(t control.TapTests) []string {
 	return names[:min(len(names), maxResponders)]
 }
 
-// heardBy lists the machines that have just answered a test frame of some copy.
-func heardBy(replicas []processes.Replica) (names []string) {
-	for _, p := range replicas {
-		if p.Status.Rehearsal == nil || time.Since(p.Heard) > heardTime {
+// HeardBy lists the machines that have just answered a test frame of some copy.
+func HeardBy(copies []Copy, now time.Time) (names []string) {
+	for _, p := range copies {
+		if p.Status.Rehearsal == nil || now.Sub(p.Heard) > heardTime {
 			continue
 		}
 		for _, t := range p.Status.Rehearsal.Taps {

@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package probe
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/site"
+)
+
+// maxAddresses bounds what is taken from a copy.
+const maxAddresses = 64
+
+// watch is one step's work on one VM.
+type watch struct {
+	*Prober
+	vm        client.VM
+	cards     []site.Card
+	proof     registry.Proof
+	here      Copy // zero if this host has none
+	addresses []registry.GuestAddress
+
+	own     registry.Evidence
+	others  []registry.Evidence // of the other hosts, under the same primary
+	primary registry.Evidence   // the one of those that is from the primary's host
+}
+
+// watch begins the work on a VM, if this host has to test it. A host that has failed keeps testing, or nothing could clear it.
+func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watch, bool) {
+	s, claim := p.records, p.records.Claims[v.Name]
+	w := &watch{Prober: p, vm: v, proof: s.Proof(v), own: own}
+	if at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name }); at >= 0 {
+		w.here = copies[at]
+	} else if !s.Copies[v.Name][claim.Node].Alive || !standsIn(s, v.Name, p.self) && !slices.Contains(w.proof.Suspects, p.self) {
+		return nil, false
+	}
+	w.cards, w.own.Owner = specs.CardsOf(v), claim.Owner
+	for _, h := range s.Nodes {
+		if report := s.Alive[h.Name].Health; h.Name != p.self && report != nil && report.Evidence[v.Name].Owner == claim.Owner {
+			if w.others = append(w.others, report.Evidence[v.Name]); h.Name == claim.Node {
+				w.primary = report.Evidence[v.Name]
+			}
+		}
+	}
+	used := w.primary.Addresses
+	if w.here.Primary {
+		used = append(addressesOf(w.here), configuredAddress(v.Spec)...)
+	}
+	for _, a := range slices.Concat(w.proof.Addresses, used) {
+		if a.IP.IsValid() && a.Card >= 0 && a.Card < len(w.cards) && (a.VLAN == 0 || w.cards[a.Card].VLAN == 0) && !slices.Contains(w.addresses, a) {
+			w.addresses = append(w.addresses, a)
+		}
+	}
+	if w.here.Primary {
+		w.own.Addresses = w.addresses
+	}
+	return w, v.Power
+}
+
+// standsIn reports whether a host is the one that watches a VM whose primary has no backup on a host that is up.
+func standsIn(s *registry.Snapshot, vm, host string) bool {
+	first := ""
+	for _, h := range s.Nodes {
+		if _, up := s.Alive[h.Name]; up && h.Name != s.Claims[vm].Node {
+			if first = cmp.Or(first, h.Name); s.Copies[vm][h.Name].Alive {
+				return false
+			}
+		}
+	}
+	return first == host
+}
+
+// addressesOf returns the addresses that a primary has seen its guest use. If it has seen none, those that the agent tells will do.
+func addressesOf(p Copy) (list []registry.GuestAddress) {
+	for _, a := range p.Status.Addresses[:min(len(p.Status.Addresses), maxAddresses)] {
+		list = append(list, registry.GuestAddress{Card: a.Card, VLAN: a.VLAN, IP: a.IP.WithZone("")})
+	}
+	if ip, err := netip.ParseAddr(p.Status.GuestAddress); len(list) == 0 && err == nil && ip.Is4() { // of an older copy
+		list = append(list, registry.GuestAddress{IP: ip})
+	}
+	if agent := p.Status.Agent; agent != nil && !slices.ContainsFunc(list, func(a registry.GuestAddress) bool { return a.IP.Is4() }) {
+		for _, text := range agent.Addresses {
+			if a, err := netip.ParsePrefix(text); err == nil && a.Addr().Is4() {
+				return append(list, registry.GuestAddress{IP: a.Addr()})
+			}
+		}
+	}
+	return list
+}
+
+// configuredAddress returns the address on the kernel command line. A guest with a fixed address may never send anything by itself.
+func configuredAddress(s client.Spec) []registry.GuestAddress {
+	for word := range strings.FieldsSeq(s.Append) {
+		if value, is := strings.CutPrefix(word, "tandem.ip="); is {
+			value, _, _ = strings.Cut(value, "/")
+			if ip, err := netip.ParseAddr(value); err == nil && ip.Is4() {
+				return []registry.GuestAddress{{IP: ip}}
+			}
+		}
+	}
+	return nil
+}
+
+// test makes all tests of the VM that are due, and returns this host's evidence.
+func (w *watch) test() registry.Evidence {
+	for card, c := range w.cards {
+		bridge, has := c.Bridge()
+		if !has || c.Down {
+			continue
+		}
+		for _, vlan := range w.vlansOf(card) {
+			q := Question{VM: w.vm.Name, Segment: registry.Segment{Card: card, VLAN: vlan}, Card: c, LAN: LAN{bridge, cmp.Or(c.VLAN, vlan)}, Local: w.here.Primary}
+			w.askGuest(q)
+			w.askNeighbours(q)
+		}
+	}
+	if w.vm.Spec.Service != 0 && len(w.cards) > 0 {
+		w.askPort()
+	}
+	return w.own
+}
+
+// vlansOf lists the tags with which the guest uses a card, beginning with 0 for none.
+func (w *watch) vlansOf(card int) []uint16 {
+	list := []uint16{0}
+	for _, a := range w.addresses {
+		if a.Card == card && !slices.Contains(list, a.VLAN) {
+			list = append(list, a.VLAN)
+		}
+	}
+	return list
+}
+
+// askGuest asks for the guest's addresses in one segment. Over the LAN, one that answers at home is enough.
+func (w *watch) askGuest(q Question) {
+	home, mac := w.primary.Find(client.TestAddress, q.Segment), q.Card.MAC.String()
+	for _, a := range w.addresses {
+		if a.Segment() == q.Segment && (len(home.Answering) == 0 || a.IP == home.Answering[0]) {
+			q.Stations = append(q.Stations, registry.Station{MAC: mac, IP: a.IP})
+		}
+	}
+	if len(q.Stations) == 0 {
+		return
+	}
+	w.ask(client.TestAddress, q, w.guestPause(), home.Passes())
+	w.ask(client.TestPing, q, askEvery, w.primary.Find(client.TestPing, q.Segment).Passes())
+	if q.Local {
+		w.findRivals(q)
+	}
+}
+
+// guestPause is short while the status waits for a guest's first answer.
+func (w *watch) guestPause() time.Duration {
+	if w.proof.Starting {
+		return time.Second
+	}
+	return askEvery
+}
+
+// askPort connects to the service port, at the first address of the first card that answers.
+func (w *watch) askPort() {
+	q := Question{VM: w.vm.Name, Card: w.cards[0], Local: w.here.Primary, Port: w.vm.Spec.Service}
+	first, _ := netip.ParseAddr(observe.GuestOf(w.records, w.vm.Name, w.self))
+	ip, best := first, -1
+	for _, a := range w.addresses {
+		rank := 0
+		if slices.Contains(w.own.Find(client.TestAddress, a.Segment()).Answering, a.IP) || slices.Contains(w.primary.Find(client.TestAddress, a.Segment()).Answering, a.IP) {
+			rank = 2
+		}
+		if a.IP == first {
+			rank++
+		}
+		if a.Card == 0 && a.IP.Is4() && a.IP.IsGlobalUnicast() && rank > best {
+			ip, best, q.Segment = a.IP, rank, a.Segment()
+		}
+	}
+	q.Stations = []registry.Station{{IP: ip}}
+	w.ask(client.TestPort, q, w.guestPause(), w.primary.Find(client.TestPort, q.Segment).Passes())
+}
+
+// ask repeats a question when that is due, and adds its finding.
+//
+// A failure counts against a host when it contrasts with a similar test that passes, and contrast says whether that
+// test does. After a repair, the tests pass again one by one. So a failure is steady only once it has been repeated since
+// that test, or a more basic one of this host, has begun to pass. That holds however slowly the questions leave.
+func (w *watch) ask(test client.Test, q Question, pause time.Duration, contrast bool) {
+	passing := 0
+	for _, passes := range []bool{contrast, w.own.Find(client.TestFrames, q.Segment).Passes(), w.own.Find(client.TestAddress, q.Segment).Passes()} {
+		if passes {
+			passing++
+		}
+	}
+	s := w.repeat(test, q, pause, passing)
+	if s.last.Impossible {
+		return
+	}
+	f := s.finding(slices.Contains(w.proof.Passed, registry.HostTest{Host: w.self, Test: test, Segment: q.Segment}), w.now)
+	f.Test, f.Card, f.VLAN = test, q.Segment.Card, q.Segment.VLAN
+	switch {
+	case !f.Passes():
+	case test == client.TestAddress:
+		for _, station := range s.answering {
+			f.Answering = append(f.Answering, station.IP)
+		}
+	case !test.AsksGuest():
+		f.Station = s.answering[0]
+	}
+	w.own.Add(f)
+}
+
+func (w *watch) repeat(test client.Test, q Question, pause time.Duration, passing int) *series {
+	s := w.seriesOf(test, q)
+	if !s.used.Equal(w.now) { // or else another VM on the same LAN has done this
+		if passing > s.passing && s.missed > 0 {
+			s.since, s.confirmed = w.now, 0
+		}
+		s.used, s.passing = w.now, passing
+	}
+	if s.isDue(pause, w.now) {
+		q.Test, q.series, s.running, s.asked = test, s, true, w.now
+		w.due = append(w.due, q)
+	}
+	return s
+}
+
+func (w *watch) seriesOf(test client.Test, q Question) *series {
+	key := seriesKey{test: test, vm: q.VM, owner: w.own.Owner, segment: q.Segment, number: int(q.Port)}
+	if test == client.TestNeighbour || test == client.TestFullSize {
+		key = seriesKey{test: test, lan: q.LAN, number: q.Size}
+	}
+	s := w.series[key]
+	if s == nil {
+		s = &series{}
+		w.series[key] = s
+	}
+	return s
+}
+
+// passesElsewhere reports whether another host passes a test.
+func (w *watch) passesElsewhere(test client.Test, in registry.Segment) bool {
+	return slices.ContainsFunc(w.others, func(e registry.Evidence) bool { return e.Find(test, in).Passes() })
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package probe decides which tests one host makes, and turns their outcomes into findings. It reads no clock and
+// opens no socket: the daemon asks the questions (node/evidence), and so does the simulator.
+//
+// Every copy rehearses what it would need as the primary (rehearsal.go). The hosts ask each guest at its addresses
+// (guest.go). When two servers stop hearing each other, only a third party can tell which of them is cut off, so they
+// also ask the guest's neighbours (neighbours.go). Package judge draws the conclusions.
+package probe
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
+	"tandem/internal/host/site"
+)
+
+// Prober makes the tests of one host. It is not safe for concurrent use.
+type Prober struct {
+	lanTimeout time.Duration         // for which test frames may be lost
+	copies     map[string]*copyState // by VM
+	series     map[seriesKey]*series
+	lans       map[LAN]*listener
+	rivals     map[lanAddress]*rivalry
+	guests     []string           // the MAC addresses of all cards
+	guestsOf   *registry.Snapshot // that those were read from
+
+	// Of the current step.
+	self    string
+	records *registry.Snapshot
+	now     time.Time
+	due     []Question
+}
+
+// New returns a Prober. lanTimeout is how long test frames may be lost.
+func New(lanTimeout time.Duration) *Prober {
+	return &Prober{lanTimeout: lanTimeout, copies: map[string]*copyState{}, series: map[seriesKey]*series{}, lans: map[LAN]*listener{}, rivals: map[lanAddress]*rivalry{}}
+}
+
+// Copy is a copy of a VM on this host.
+type Copy struct {
+	VM, Token          string
+	Primary, Rehearses bool
+	Status             *control.Status // which is hostile input
+	Heard              time.Time       // when it gave its Status
+}
+
+// LAN is a network as a host sees it.
+type LAN struct {
+	Bridge string
+	VLAN   uint16 // the tag on the wire
+}
+
+// Question is a test that is due. Whoever asks it passes the outcome to Note.
+type Question struct {
+	Test     client.Test
+	VM       string
+	Segment  registry.Segment
+	Card     site.Card
+	LAN      LAN
+	Local    bool               // the guest runs on this host
+	Stations []registry.Station // to ask
+	Port     uint16             // of TestPort
+	Size     int                // of TestFullSize: the guest's MTU
+
+	series *series
+}
+
+// Outcome is what has come of a Question.
+type Outcome struct {
+	Answering       []registry.Station // in the question's order
+	Impossible      bool               // this host has no way to ask
+	Refused, Routed bool               // as in registry.Finding
+}
+
+// Step returns the evidence of the host self by VM, and the questions that are due.
+func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time.Time) (map[string]registry.Evidence, []Question) {
+	p.self, p.records, p.now, p.due = self, s, now, nil
+	all := p.rehearsals(copies)
+	for _, v := range s.VMs {
+		if w, watched := p.watch(v, copies, all[v.Name]); watched {
+			all[v.Name] = w.test()
+		}
+	}
+	maps.DeleteFunc(p.series, func(_ seriesKey, s *series) bool { return !s.used.Equal(now) })
+	maps.DeleteFunc(p.rivals, func(_ lanAddress, r *rivalry) bool { return !r.used.Equal(now) })
+	return all, p.due
+}
+
+// Note enters the outcome of a question.
+func (p *Prober) Note(q Question, o Outcome, now time.Time) {
+	q.series.note(o, q.Test.AsksGuest(), now)
+}
+
+// Same reports whether two sets of evidence differ only in their times, which change with every test.
+func Same(a, b map[string]registry.Evidence) bool {
+	return maps.EqualFunc(a, b, func(a, b registry.Evidence) bool {
+		return a.Token == b.Token && a.Former == b.Former && a.Owner == b.Owner && slices.Equal(a.Addresses, b.Addresses) &&
+			slices.EqualFunc(a.Findings, b.Findings, sameFinding) && slices.EqualFunc(a.More, b.More, sameFinding)
+	})
+}
+
+func sameFinding(a, b registry.Finding) bool {
+	return a.Test == b.Test && a.Segment() == b.Segment() && a.Result == b.Result && a.Steady == b.Steady && a.Detail == b.Detail &&
+		a.OnlySmall == b.OnlySmall && a.Earlier == b.Earlier && a.Refused == b.Refused && a.Routed == b.Routed && a.Station == b.Station &&
+		slices.Equal(a.Responders, b.Responders) && slices.Equal(a.Answering, b.Answering)
+}
+
+// OneLine shortens a text that another program may have written.
+func OneLine(text string) string {
+	return fmt.Sprintf("%.200s", strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, text))
+}

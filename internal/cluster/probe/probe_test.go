@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package probe
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
+)
+
+// A rehearsal fails if it has been failing for some seconds, if it hangs, or if its copy does not answer.
+func TestRehearsalFindings(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		attempt control.Attempt
+		mute    time.Duration
+		want    client.Result
+	}{
+		"just begun":   {control.Attempt{Age: 1}, 0, client.Pending},
+		"fresh":        {control.Attempt{Passed: true, Age: 3}, 0, client.Passed},
+		"failed once":  {control.Attempt{Passed: true, Age: 6, Error: "full"}, 0, client.Passed},
+		"failing":      {control.Attempt{Passed: true, Age: 9, Error: "full"}, 0, client.Failed},
+		"hanging":      {control.Attempt{Passed: true, Age: 20}, 0, client.Failed},
+		"never worked": {control.Attempt{Age: 1e300}, 0, client.Failed},
+		"mute":         {control.Attempt{Passed: true}, time.Minute, client.Failed},
+	} {
+		p := Copy{Rehearses: true, Heard: now.Add(-c.mute), Status: &control.Status{Rehearsal: &control.Rehearsal{Arbiter: &c.attempt}}}
+		if list := findingsOf(p, nil, time.Second, now); len(list) != 1 || list[0].Result != c.want {
+			t.Errorf("%s: %+v", name, list)
+		}
+	}
+}
+
+// One question that is missed changes nothing, and a test that has never passed has not failed. Time alone makes no result steady.
+func TestSeries(t *testing.T) {
+	var s series
+	now, guest := time.Now(), []registry.Station{{IP: netip.MustParseAddr("10.0.0.50")}}
+	for i, c := range []struct {
+		answering []registry.Station
+		want      client.Result
+	}{{nil, client.Pending}, {nil, client.Ignored}, {guest, client.Passed}, {nil, client.Passed}, {guest, client.Passed}, {nil, client.Passed}, {nil, client.Failed}} {
+		now = now.Add(time.Second)
+		s.note(Outcome{Answering: c.answering}, true, now)
+		if f := s.finding(false, now); f.Result != c.want || f.Steady {
+			t.Errorf("question %d: %+v", i, f)
+		}
+	}
+	now = now.Add(askSteady)
+	for repeated := range 3 {
+		if f := s.finding(false, now); f.Steady != (repeated == 2) {
+			t.Errorf("repeated %d times: %+v", repeated, f)
+		}
+		s.note(Outcome{}, true, now)
+	}
+}
+
+// A machine that takes over an address which the guest has given up is no rival, and neither is one behind the guest's own tap.
+func TestRivals(t *testing.T) {
+	ip := netip.MustParseAddr("10.0.0.50")
+	s := &registry.Snapshot{VMs: []client.VM{{Name: "db", Power: true, Spec: client.Spec{Network: "tap:db0,bridge=br0"}}}}
+	copies := []Copy{{VM: "db", Primary: true, Status: &control.Status{Addresses: []control.CardAddress{{IP: ip}}}}}
+	for _, c := range []struct {
+		device      string
+		keeps, want bool
+	}{{"eth0", true, true}, {"eth0", false, false}, {"db0", true, false}} {
+		p, found := New(time.Second), false
+		for second := range int64(60) {
+			now := time.Unix(1e9+second, 0)
+			all, questions := p.Step("a", s, copies, now)
+			found = found || all["db"].Find(client.TestUnique, registry.Segment{}).Result == client.Failed
+			for _, q := range questions {
+				if second >= 20 && !c.keeps {
+					q.Stations = nil
+				}
+				p.Note(q, Outcome{Answering: q.Stations}, now)
+			}
+			if second >= 20 {
+				p.Overhear(ARP{LAN: LAN{Bridge: "br0"}, From: registry.Station{MAC: "02:00:00:00:09:99", IP: ip}, Device: c.device}, now)
+			}
+		}
+		if found != c.want {
+			t.Errorf("%+v: a rival was found: %v", c, found)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package probe
+
+import (
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+)
+
+const (
+	askEvery = 5 * time.Second
+	// AskTime is how long a question waits for its answer. It is also the pause while a result is about to change.
+	AskTime = 2 * time.Second
+	// askSteady is longer than two hosts can disagree about a station that has stopped answering both, or has begun again.
+	askSteady = 12 * time.Second
+)
+
+// seriesKey identifies a series. Those about a guest end with its primary, because it has to answer again after a move.
+// Those about a LAN are shared by all VMs on it.
+type seriesKey struct {
+	test      client.Test
+	vm, owner string
+	segment   registry.Segment
+	lan       LAN
+	number    int // the port or the size
+}
+
+// series is one question that is asked again and again.
+type series struct {
+	steadiness
+	last      Outcome
+	answering []registry.Station // when it last passed
+	passed    time.Time
+	missed    int // in a row
+	confirmed int // outcomes since the result has changed, or a related test has begun to pass
+	passing   int // related tests; see watch.ask
+
+	asked, used time.Time
+	running     bool
+}
+
+// note enters an outcome. It matters at which addresses a guest answers, but one neighbour is as good as another.
+func (s *series) note(o Outcome, ofGuest bool, now time.Time) {
+	s.running, s.last = false, o
+	if s.confirmed++; len(o.Answering) == 0 {
+		s.missed++
+		return
+	}
+	if ofGuest && !slices.Equal(o.Answering, s.answering) {
+		s.since = now
+	}
+	s.missed, s.passed, s.answering = 0, now, o.Answering
+}
+
+// finding sums the series up. One question that is missed says more about the question than about the other end.
+// before says whether the test has passed before this series.
+func (s *series) finding(before bool, now time.Time) registry.Finding {
+	f := registry.Finding{Result: client.Pending, At: s.passed.UTC(), Routed: s.last.Routed}
+	switch {
+	case s.missed > 1 && s.passed.IsZero() && !before:
+		f.Result, f.Refused = client.Ignored, s.last.Refused
+	case s.missed > 1:
+		f.Result, f.Refused, f.Earlier = client.Failed, s.last.Refused, s.passed.IsZero()
+	case !s.passed.IsZero():
+		f.Result = client.Passed
+	}
+	if f.Result != s.result {
+		s.confirmed = 0
+	}
+	f.Steady = s.lasted(f.Result, now) >= askSteady && s.confirmed > 1 && s.missed != 1
+	return f
+}
+
+// isDue reports whether it is time to ask again. A result that is settled is checked after the given pause.
+func (s *series) isDue(pause time.Duration, now time.Time) bool {
+	if s.missed == 1 || s.missed > 1 && s.confirmed < 2 {
+		pause = min(pause, AskTime)
+	}
+	return !s.running && now.Sub(s.asked) >= pause
+}
+
+// steadiness tells how long a result has lasted.
+type steadiness struct {
+	result client.Result
+	since  time.Time
+}
+
+// lasted notes the current result, and returns since when it has been the same.
+func (s *steadiness) lasted(r client.Result, now time.Time) time.Duration {
+	if r != s.result {
+		s.result, s.since = r, now
+	}
+	return now.Sub(s.since)
+}

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package truth
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/probe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
+)
+
+// VLAN is the guest's, if it has one.
+const VLAN = 20
+
+var (
+	usualAddress = netip.MustParseAddr("192.0.2.50")
+	otherAddress = netip.MustParseAddr("192.0.2.51")
+	linkLocal    = netip.MustParseAddr("fe80::50")
+	theClient    = registry.Station{MAC: "02:00:00:00:00:64", IP: netip.MustParseAddr("192.0.2.100")}
+	theRival     = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
+)
+
+// guest is the VM's operating system since its start.
+type guest struct {
+	booted time.Time
+	ip     netip.Addr
+	used   []control.CardAddress // as its primary has seen
+	found  bool                  // the client knows its MAC address
+}
+
+func (s *simulation) guestIsUp() bool {
+	return s.primary != none && s.now.Sub(s.guest.booted) >= bootTime
+}
+
+func (s *simulation) isServed() bool {
+	return s.guestIsUp() && s.guest.ip == usualAddress && s.lan.serves(s.primary)
+}
+
+// guestTag is the tag that the guest gives its frames.
+func (s *simulation) guestTag() uint16 {
+	if s.lan.tag == ByGuest {
+		return VLAN
+	}
+	return 0
+}
+
+// runGuest gives the guest its address, and has the client look for it.
+func (s *simulation) runGuest() {
+	g := &s.guest
+	if s.guestIsUp() {
+		switch p := s.lan.ports[s.primary]; {
+		case s.lan.deadDHCP: // the lease is short
+			g.ip = netip.Addr{}
+		case s.lan.dhcp && !p.passesGuest():
+		case s.lan.moved:
+			g.ip = otherAddress
+		default:
+			g.ip = usualAddress
+		}
+		a := control.CardAddress{VLAN: s.guestTag(), IP: g.ip}
+		if speaks := s.lan.dhcp || !s.lan.ports[s.primary].in; g.ip.IsValid() && speaks && !slices.Contains(g.used, a) {
+			g.used = append(slices.DeleteFunc(g.used, func(a control.CardAddress) bool { return a.IP == linkLocal }), a)
+		}
+		if a.IP = linkLocal; len(g.used) == 0 {
+			g.used = append(g.used, a)
+		}
+	}
+	for i := range s.servers {
+		if !g.found && s.isUp(i) && !s.lan.ports[i].in {
+			s.overhear(i, theClient, true)
+		}
+	}
+	g.found = s.lan.duplicated && g.found || s.guestIsUp() && g.ip == usualAddress && s.lan.ports[s.primary].passesGuest()
+}
+
+func (s *simulation) overhear(i int, from registry.Station, broadcast bool) {
+	a := probe.ARP{LAN: probe.LAN{Bridge: "br0"}, From: from, Device: "eth0", Uplink: true, Broadcast: broadcast}
+	if s.lan.tag != Untagged {
+		a.LAN.VLAN = VLAN
+	}
+	s.servers[i].prober.Overhear(a, s.now)
+}
+
+// missedQuestion is one that takes until the next tick to time out.
+type missedQuestion struct {
+	probe.Question
+	probe.Outcome
+}
+
+// test lets a daemon ask its questions, and returns its evidence.
+func (s *simulation) test(i int) map[string]registry.Evidence {
+	h := &s.servers[i]
+	for _, m := range h.missed {
+		h.prober.Note(m.Question, m.Outcome, s.now)
+	}
+	var copies []probe.Copy
+	if h.missed = h.missed[:0]; h.copy != nil {
+		copies = []probe.Copy{{VM: vmName, Token: h.copy.token, Primary: i == s.primary, Rehearses: true, Status: &h.copy.status, Heard: s.now}}
+	}
+	evidence, questions := h.prober.Step(h.name, s.records, copies, s.now)
+	for _, q := range questions {
+		if o := s.answer(i, q); len(o.Answering) > 0 {
+			h.prober.Note(q, o, s.now)
+		} else {
+			h.missed = append(h.missed, missedQuestion{q, o})
+		}
+	}
+	return evidence
+}
+
+// answer is what the LAN makes of a host's question.
+func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
+	l, here := s.lan, s.lan.ports[i]
+	if q.Segment.VLAN != s.guestTag() && q.Test != client.TestPort {
+		return o
+	}
+	outside := s.guestIsUp() && l.ports[s.primary].passesGuest()
+	reached := s.guestIsUp() && i == s.primary || outside && here.passes() && !here.toGuest
+	for _, to := range q.Stations {
+		own, answers := to.IP.IsValid() && to.IP == s.guest.ip, false
+		neighbour := to == theClient && !l.deaf && here.passes()
+		switch q.Test {
+		case client.TestAddress:
+			answers = reached && (own || to.IP == linkLocal)
+		case client.TestPing:
+			answers, o.Impossible = reached && own && !l.firewall, l.route != direct || !to.IP.Is4()
+		case client.TestPort:
+			arrives := own && !l.firewall && (l.route == direct && reached || l.route == throughRouter && outside)
+			o.Routed = l.route != direct && to.IP.IsValid()
+			o.Refused = arrives && l.deadService || l.duplicated && to.IP == usualAddress && (l.route == throughRouter || l.route == direct && here.passes())
+			answers = arrives && !o.Refused
+		case client.TestNeighbour:
+			answers = neighbour
+		case client.TestFullSize:
+			answers = neighbour && !here.large
+		case client.TestGuestMAC:
+			answers = neighbour && here.passesGuest()
+		case client.TestUnique:
+			if l.duplicated && to.IP == usualAddress && here.passes() {
+				s.overhear(i, theRival, false)
+			}
+		}
+		if answers {
+			o.Answering = append(o.Answering, to)
+		}
+	}
+	return o
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package truth
+
+import "slices"
+
+// lan is all that decides where frames get. Sites and faults that differ only in name give the same lan.
+type lan struct {
+	tag               Tagging
+	route             route
+	ports             [3]port // of the machines
+	dhcp, port, deaf  bool    // as in Site
+	firewall          bool
+	deadService       bool
+	deadDHCP          bool
+	moved, duplicated bool // the guest's address
+}
+
+// route is how the hosts' own IP packets get to the guest.
+type route int
+
+const (
+	noRoute route = iota
+	direct
+	throughRouter
+)
+
+// port is what a machine's switch port drops in the guest's VLAN.
+type port struct {
+	in, out            bool
+	large              bool
+	fromGuest, toGuest bool
+	cluster            bool // and it drops the cluster's own traffic too
+}
+
+// lanOf returns the LAN of a site with some faults.
+func lanOf(s Site, faults []Action) lan {
+	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf}
+	switch {
+	case s.Tag == Untagged && !s.TwoNetworks:
+		l.route = direct
+	case s.Witness == Routed && s.Port && !s.Firewall:
+		l.route = throughRouter
+	}
+	has := func(kind Kind, machine string) bool { return slices.Contains(faults, Action{kind, machine}) }
+	l.firewall, l.deadService, l.deadDHCP = s.Firewall && l.route == direct, has(DeadService, ""), has(DeadDHCP, "") && s.DHCP
+	l.moved, l.duplicated = has(NewAddress, ""), has(Duplicate, "")
+	for i, m := range machines {
+		absent := has(NoVLAN, m) || m == witness && s.Witness != Inside
+		p := port{in: absent || has(LossIn, m), out: absent || has(LossOut, m), large: has(SmallMTU, m)}
+		p.cluster = !s.TwoNetworks && (has(LossIn, m) || has(LossOut, m) || has(NoVLAN, m) && s.Tag == Untagged || p.large && !s.Jumbo)
+		if m != witness {
+			p.fromGuest, p.toGuest = has(StickyMAC, m) || has(BlockedMAC, m), has(BlockedMAC, m)
+		}
+		if p.cluster || p.in && p.out || m == witness && !p.passes() {
+			p = port{in: true, out: true, cluster: p.cluster}
+		}
+		l.ports[i] = p
+	}
+	return l
+}
+
+// passes reports whether a small question and its answer get through.
+func (p port) passes() bool { return !p.in && !p.out }
+
+// passesGuest reports the same of a guest behind the port.
+func (p port) passesGuest() bool { return p.passes() && !p.fromGuest && !p.toGuest }
+
+// serves reports whether the client would be served by a guest that has booted on a host.
+func (l lan) serves(host int) bool {
+	return l.ports[host].passesGuest() && !l.ports[host].large && !l.deadService && !l.deadDHCP && !l.moved && !l.duplicated
+}
+
+// hasQuorum reports whether at least two machines can talk to each other.
+func (l lan) hasQuorum() bool {
+	return len(slices.DeleteFunc(l.ports[:], func(p port) bool { return p.cluster })) >= 2
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package truth
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/notify"
+)
+
+// The rules hold within StepTime of the last change:
+//
+//  1. If the client is not served, the answer is not yes, and somebody is told. If it is served, nobody is told that the VM is down.
+//  2. A failover is said to work only if the client would be served after it.
+//  3. If some host could serve the client, it is served. No move of tandem's own leaves it worse off, and VMs don't move back and forth.
+//  4. An all-clear is sent only when the trouble has ended.
+//
+// So that saying "unknown" is no way out, a site without faults must also be protected.
+
+// BlindSpot is a situation that no observation can tell from another. The manual lists them.
+type BlindSpot string
+
+// The blind spots.
+const (
+	UnaskedService BlindSpot = "a dead service without a service port"
+	UnknownAddress BlindSpot = "a guest that has never had the address which its clients use"
+	UntriedFilter  BlindSpot = "a filter for the guest's MAC address at a host on which the guest is not running"
+	NoThirdParty   BlindSpot = "a fault at a server's port while no third party answers"
+)
+
+// referee knows the truth, and what the operator has been told.
+type referee struct {
+	Result
+	moves      int       // of tandem's own, in this step, since it was started or told to move
+	newFaults  int       // in this step; each may call for a move
+	warned     bool      // of an answer that stays unknown
+	hadAddress bool      // the guest has been seen at the client's address for a whole step
+	tried      [2]bool   // the guest has been seen to be cut off on the server
+	filtered   [2]bool   // it has run there while a filter hid it from the other server
+	served     time.Time // when the client last was
+	unserved   time.Time
+}
+
+func (s *simulation) fail(format string, args ...any) {
+	if s.Broken == nil {
+		s.Broken = fmt.Errorf(format, args...)
+	}
+}
+
+// require reports a rule that does not hold, unless a blind spot excuses that.
+func (s *simulation) require(holds bool, rule string, excuse BlindSpot) {
+	switch {
+	case holds:
+	case excuse == "":
+		s.fail("%s", rule)
+	case !slices.Contains(s.Limits, excuse):
+		s.Limits = append(s.Limits, excuse)
+	}
+}
+
+func when(is bool, b BlindSpot) BlindSpot {
+	if is {
+		return b
+	}
+	return ""
+}
+
+// watch follows the truth at every tick.
+func (s *simulation) watch() {
+	if s.primary != none && (s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest) {
+		s.filtered[s.primary] = true
+	}
+	if s.isServed() {
+		s.served = s.now
+	} else {
+		s.unserved = s.now
+	}
+}
+
+// hidden returns why nothing could show that a host does not serve the client, if that is so for all of its faults.
+func (s *simulation) hidden(host int) (excuse BlindSpot) {
+	l := s.lan
+	p := &l.ports[host]
+	if l.deadService && (!l.port || s.info.GuestAnswers.Accepted) {
+		l.deadService, excuse = false, UnaskedService
+	}
+	if l.moved && !s.hadAddress {
+		l.moved, l.duplicated, excuse = false, false, UnknownAddress
+	}
+	if host != s.primary && p.fromGuest && !p.toGuest && !s.tried[host] {
+		p.fromGuest, excuse = false, UntriedFilter
+	}
+	if host == s.primary && l.deaf && !s.isUp(1-host) && *p != (port{}) {
+		*p, excuse = port{}, NoThirdParty
+	}
+	return when(l.serves(host), excuse)
+}
+
+// undecidable returns why the hosts can't tell which of them is at fault.
+func (s *simulation) undecidable() BlindSpot {
+	here, there := s.lan.ports[s.primary], s.lan.ports[1-s.primary]
+	filtered := here.fromGuest || there.fromGuest
+	return when(s.lan.deaf && (filtered || s.lan.ports[2] != port{} && (!here.in || there != port{})), NoThirdParty)
+}
+
+func (s *simulation) checkRules() {
+	if s.primary == none {
+		s.require(!s.vm().Power, "rule 3: the VM does not run", "")
+		return
+	}
+	st, other := s.state(), 1-s.primary
+	told := s.warned || slices.ContainsFunc(s.ledger.Open, func(i notify.Item) bool {
+		return i.Subject == vmName && (i.Kind == notify.Down || i.GuestAnswers != string(client.Yes))
+	})
+	s.require(st.Served || st.Answers != client.Yes, "rule 1: the client is not served, and the answer is yes", s.hidden(s.primary))
+	s.require(st.Served || told, "rule 1: the client is not served, and nobody is told", s.hidden(s.primary))
+	s.require(!st.Served || st.Answers != client.No, "rule 1: the client is served, and the answer is no", s.undecidable())
+	s.require(st.Failover != client.Yes || s.hasBackup() && s.lan.serves(other), "rule 2: the client would not be served after a failover", s.hidden(other))
+	s.require(st.Served || !s.isUp(other) || !s.lan.serves(other), "rule 3: the other host could serve the client", s.undecidable())
+	if len(s.faults) == 0 && s.hasBackup() && (!s.lan.port || s.lan.route != noRoute && !s.lan.firewall || s.info.GuestAnswers.Accepted) {
+		excuse := cmp.Or(when(s.filtered[other], UntriedFilter), when(!s.hadAddress && s.info.GuestAnswers.Doubt == client.DoubtAddress, UnknownAddress))
+		s.require(s.info.Protected && st.Failover == client.Yes && !st.ToldDown, "all is well, and the status does not say so", excuse)
+	}
+	s.hadAddress = s.hadAddress || len(s.States) == 0 && s.guest.ip == usualAddress && s.guest.used[0].IP == usualAddress
+}
+
+// checkMove is called before the VM moves.
+func (s *simulation) checkMove(to int, asked bool) {
+	if asked {
+		s.moves = 0
+		return
+	}
+	s.moves++
+	s.tried[s.primary] = s.lan.ports[s.primary].fromGuest && s.lan.ports[s.primary].passes() && !s.lan.ports[s.primary].large
+	s.require(!s.isServed() || s.lan.serves(to), "rule 3: a move leaves the client worse off", s.undecidable())
+	s.require(s.moves <= max(s.newFaults, 1), "rule 3: the VM moves back and forth", when(s.moves == 2, s.undecidable()))
+}
+
+// checkMessage is called with each message. Its news may be as old as the time for which it was collected.
+func (s *simulation) checkMessage(m notify.Message) {
+	isDown := func(i notify.Item) bool { return i.Kind == notify.Down && i.Withdrawn == "" }
+	lately := func(t time.Time) bool { return s.now.Sub(t) <= notify.Settle }
+	var hidden, undecidable BlindSpot
+	if s.primary != none {
+		hidden, undecidable = s.hidden(s.primary), s.undecidable()
+	}
+	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
+	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
+	s.require(m.Status != notify.AllClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
+	s.require(!slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Subject == client.Subject(client.KindHost, m.Host) }), "a host reports itself as down", "")
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package truth
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"tandem/test/result"
+)
+
+var (
+	sample = flag.Int("sample", 400, "how many of all scenarios to run; 0 for all")
+	seed   = flag.Uint64("seed", 0, "of the sample")
+	only   = flag.String("scenario", "", "a scenario to trace")
+)
+
+// The rules hold at every site, with every fault and pair of faults, whatever happens meanwhile.
+func TestRules(t *testing.T) {
+	if *only != "" {
+		simulate(t, *only, os.Stdout)
+		return
+	}
+	list, combinations := All()
+	total := len(list)
+	if *sample > 0 {
+		rand.New(rand.NewPCG(*seed, 0)).Shuffle(total, func(i, j int) { list[i], list[j] = list[j], list[i] })
+		list = slices.Clone(list[:min(*sample, total)])
+	}
+	results := make([]Result, len(list))
+	var wg sync.WaitGroup
+	workers := runtime.GOMAXPROCS(0)
+	for first := range workers {
+		wg.Go(func() {
+			for i := first; i < len(list); i += workers {
+				results[i] = Simulate(list[i], nil)
+			}
+		})
+	}
+	wg.Wait()
+	broken, excused, limits := 0, 0, map[BlindSpot]int{}
+	for _, r := range results {
+		if r.Broken != nil {
+			broken++
+			t.Error(r.Broken)
+		}
+		excused += min(len(r.Limits), 1)
+		for _, b := range r.Limits {
+			limits[b]++
+		}
+	}
+	t.Log(limits)
+	finding := fmt.Sprintf("%d of the %d scenarios for %d combinations of sites and faults ran. %d broke a rule, and %d met a blind spot.", len(list), total, combinations, broken, excused)
+	t.Log(finding)
+	if err := result.Add(finding); err != nil {
+		t.Error(err)
+	}
+}
+
+// The scenarios that also run on real daemons end as their file says.
+func TestSample(t *testing.T) {
+	for _, e := range Sample() {
+		if states := simulate(t, e.Scenario, nil).States; states[len(states)-1].Summary() != e.End {
+			t.Errorf("%s: it ends with %q, want %q", e.Scenario, states[len(states)-1].Summary(), e.End)
+		}
+	}
+}
+
+// A VM that is stopped while it is down gives no all-clear, which rule 4 would catch, and is no longer said to be down.
+func TestStopEndsNoOutage(t *testing.T) {
+	if states := simulate(t, "port: start; service; stop", nil).States; !states[1].ToldDown || states[2].ToldDown {
+		t.Errorf("%+v", states)
+	}
+}
+
+// An answer that stays unknown is told once, whatever restarts.
+func TestUnknownIsToldOnce(t *testing.T) {
+	var trace strings.Builder
+	simulate(t, "dhcp: dhcp-server start; daemon@a daemon@b; power-cut"+strings.Repeat(";", 80), &trace)
+	if n := strings.Count(trace.String(), "it is not known whether db answers"); n != 1 {
+		t.Errorf("it was told %d times", n)
+	}
+}
+
+func simulate(t *testing.T, text string, trace io.Writer) Result {
+	t.Helper()
+	sc, err := Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := Simulate(sc, trace)
+	if r.Broken != nil {
+		t.Fatal(r.Broken)
+	}
+	return r
+}
