@@ -90,3 +90,20 @@ func acceptCommand() *cobra.Command {
 	c.Example = "  tandem ft accept web"
 	return c
 }
+
+// answerTime is how long a guest that is reached may need to prove that after a move.
+const answerTime = 5 * time.Second
+
+// awaitAnswer returns a VM that has just moved once its guest answers again, or warns that it does not.
+func awaitAnswer(ctx context.Context, stderr io.Writer, daemon *client.Client, v client.VMInfo) client.VMInfo {
+	for end := time.Now().Add(answerTime); v.GuestAnswers.Verdict != client.Yes && ctx.Err() == nil; <-after() {
+		if time.Now().After(end) {
+			fmt.Fprintf(stderr, "warning: %s has not been reached on its new host yet, and goes back if it is cut off there: watch tandem ft status %[1]s\n", v.Name)
+			break
+		}
+		if now, err := daemon.VM(ctx, v.Name); err == nil {
+			v = now
+		}
+	}
+	return v
+}

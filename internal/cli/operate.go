@@ -226,9 +226,13 @@ func moveCommand(use, short, long, role string) *cobra.Command {
 		if dry {
 			return tryMove(ctx, c.OutOrStdout(), a, list[0], q)
 		}
+		before, _ := a.client().VM(ctx, list[0]) // the move reports any error
 		v, err := moveCopy(ctx, c.ErrOrStderr(), a, list[0], q, leave)
 		if err != nil || leave {
 			return err
+		}
+		if role == "primary" && before.GuestAnswers.Verdict == client.Yes {
+			v = awaitAnswer(ctx, c.ErrOrStderr(), a.client(), v)
 		}
 		return a.print(c.OutOrStdout(), v, func(w io.Writer) { describeVM(w, v) })
 	})

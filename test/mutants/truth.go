@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// ofStatus are the bugs in what tandem says and decides about a guest's LAN. Release 0.5.0 has all but the last.
+var ofStatus = []mutant{
+	{"status: what has answered is forgotten at each start", "internal/cluster/registry/proof.go",
+		`if !p.Made.Equal(v.Made) ||`, `if restarted || !p.Made.Equal(v.Made) ||`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: an answer to the guest's own host is proof enough", "internal/cluster/judge/lan.go",
+		`	case missed:`, `	case missed && false:`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: a host that has cut the guest off counts as fit again", "internal/cluster/judge/memory.go",
+		`if !barred && (r.shownBy`, `if false && (r.shownBy`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: no third party decides which server is cut off", "internal/cluster/judge/lan.go",
+		`if f.Unsuccessful() && t.besides(o, better) != nil {`, `if false && t.besides(o, better) != nil {`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: test frames ignore the guest's own tags", "internal/cluster/judge/lan.go",
+		`frames := o.find(client.TestFrames, in)`, `frames := o.find(client.TestFrames, registry.Segment{Card: in.Card})`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: a second owner of the guest's address goes unnoticed", "internal/cluster/judge/guest.go",
+		`case rival.MAC != "":`, `case false:`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: an outage is over as soon as the answer is unknown", "internal/cluster/judge/troubles.go",
+		`case wasDown && g.Verdict`, `case false && wasDown && g.Verdict`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: a VM that is stopped gives an all-clear", "internal/cluster/notify/writer.go",
+		`ended[at].Withdrawn = why.Withdrawn`, `_ = why`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+	{"status: a failure from before a repair counts against the other host", "internal/cluster/probe/guest.go",
+		`if passing > s.passing && s.missed > 0 {`, `if false {`, "./test/truth", "TestRules|TestStopEndsNoOutage", ""},
+}
