@@ -189,6 +189,29 @@ func TestPurity(t *testing.T) {
 	}
 }
 
+// The packages that judge get the time as an argument, and neither wait nor touch the world.
+func TestJudgingIsPure(t *testing.T) {
+	pkgs := load(t)
+	for _, name := range []string{"internal/cluster/probe", "internal/cluster/judge", "internal/cluster/notify"} {
+		for _, bad := range impure {
+			if pkgs[name].imports[bad] && bad != "time" && bad != "net" {
+				t.Errorf("%s imports %s", name, bad)
+			}
+		}
+		for n, f := range pkgs[name].files {
+			ast.Inspect(f, func(node ast.Node) bool {
+				_, starts := node.(*ast.GoStmt)
+				s, selects := node.(*ast.SelectorExpr)
+				clock := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
+				if starts || selects && (lastName(s.X) == "time" && slices.Contains(clock, s.Sel.Name) || lastName(s.X) == "net" && s.Sel.Name != "SplitHostPort") {
+					t.Errorf("%s starts a goroutine, or uses the clock or the network", pkgs[name].names[n])
+				}
+				return true
+			})
+		}
+	}
+}
+
 // mapNames are the variables and fields of a package that are declared as maps.
 func mapNames(p *pkg) map[string]bool {
 	names := map[string]bool{}

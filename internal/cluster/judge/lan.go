@@ -53,12 +53,15 @@ func (t *findings) attachment(o *observer, in registry.Segment) client.Answer {
 	return unknown(client.DoubtUnrehearsed, frames.Detail)
 }
 
-// attachmentWithoutFrames is that of a host which has no copy, or one of an older release.
+// attachmentWithoutFrames is that of a host which has no copy, or whose copy sends none.
 func (t *findings) attachmentWithoutFrames(o *observer, in registry.Segment) client.Answer {
 	if t.outdone(o, in) && t.besides(o, func(other *observer) bool { return t.inTouch(o, other, in) }) == nil {
 		return no("it does not reach " + t.lanName(in) + ": check the VLANs of its switch port")
 	}
 	if f := o.find(client.TestAddress, in); f.Passes() && o != t.primary {
+		return yes("", f.At)
+	}
+	if f := o.find(client.TestNeighbour, in); f.Proven() {
 		return yes("", f.At)
 	}
 	return unknown(client.DoubtUnrehearsed, "no test frames are sent in "+t.lanName(in))
