@@ -273,6 +273,9 @@ func (j vmJob) setSchedule(ctx context.Context) error {
 }
 
 func (j vmJob) destroy(ctx context.Context) error {
+	if is, err := j.client.VM(ctx, j.name); err != nil || is.Spec.DeletionProtection { // before the guest is shut down in vain
+		return cmp.Or(err, errors.New("it has deletion protection: apply deletion_protection = false first"))
+	}
 	remove := j.client.DeleteWithDisks
 	if !j.is("delete_disks") {
 		remove = j.client.Delete

@@ -190,6 +190,7 @@ func (b *browser) said() []string {
 func (b *browser) click(selector string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("!!document.querySelector(%q) && !document.querySelector(%q).disabled", selector, selector))
+	b.eval(fmt.Sprintf("document.getElementById(document.querySelector(%q).closest('.panel')?.getAttribute('aria-labelledby'))?.click()", selector)) // its tab
 	b.eval(fmt.Sprintf("document.querySelector(%q).click()", selector))
 }
 

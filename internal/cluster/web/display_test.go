@@ -32,8 +32,9 @@ func display(t *testing.T, b *browser) {
 	f.guest = first
 	f.mu.Unlock()
 	f.visitWithFirmware(b, client.Operate, "db")
+	b.click("#tab-console")
 	b.until("!!document.querySelector('#do-console') && document.querySelector('#do-screen').offsetParent == null")
-	b.eval("location.hash = '#/vm/web'")
+	b.eval("location.hash = '#/vm/web/console'")
 	b.until("!!document.querySelector('#do-screen').offsetParent")
 	b.key("s")
 	const pixel = "document.querySelector('#display').getContext('2d').getImageData(200, 100, 1, 1).data.join()"

@@ -6,12 +6,12 @@ import { state, ask, may, vmPath } from "./store.js";
 
 // confirm asks whether something is meant; fields may be in the question. It answers false or the form's values.
 // What act refuses is said in the question, which stays, with all that was typed.
-export function confirm({ title, text, yes, bad, fields = [], act }) {
+export function confirm({ title, text, yes, no = "Cancel", bad, fields = [], act }) {
   return new Promise((done) => {
     const trouble = h("p", { class: "note bad", role: "alert", hidden: true }), go = h("button", { type: "submit", id: "ask-yes", class: bad ? "bad" : "main" }, yes);
     const form = h("form", { method: "dialog" },
       h("h2", { id: "ask-title" }, title), text.map((t) => h("p", {}, t)), fields, trouble,
-      h("menu", {}, h("button", { type: "button", id: "ask-no", onclick: () => dialog.close() }, "Cancel"), go));
+      h("menu", {}, h("button", { type: "button", id: "ask-no", onclick: () => dialog.close() }, no), go));
     const dialog = h("dialog", { "aria-labelledby": "ask-title" }, form);
     let answer = false;
     form.addEventListener("submit", async (e) => {
@@ -161,13 +161,16 @@ async function service(v) {
 
 export const serviceButton = (v) => v.spec.network && v.spec.network !== "none" && button("do-service", "Service check …", "operate", () => service(v));
 
+// destroys are the properties of a button that deletion protection disables.
+export const destroys = (v) => ({ class: "hurts", ...(v.spec.deletion_protection && { disabled: true, title: "the VM has deletion protection" }) });
+
 // vmActions are the buttons of a VM.
 export function vmActions(v, clone) {
   const running = v.primary?.state === "running", copies = button("do-clone", "Clone …", "admin", () => clone(v), v.template ? { class: "main" } : {});
   const off = !v.power && !v.primary;
   const mark = button("do-template", v.template ? "Convert to VM" : "Convert to template", "admin", () =>
     run(v.template ? `${v.name} can be started again` : `${v.name} is now a template that you can clone`, "PUT", vmPath(v.name, "/template"), { template: !v.template }));
-  if (v.template) return [copies, mark, button("do-delete", "Delete …", "admin", () => remove(v), { class: "hurts" })];
+  if (v.template) return [copies, mark, button("do-delete", "Delete …", "admin", () => remove(v), destroys(v))];
   const list = [
     v.power && v.primary?.state !== "powered off"
       ? button("do-stop", "Stop", "operate", () => stop(v), { class: "hurts" })
@@ -179,7 +182,7 @@ export function vmActions(v, clone) {
     running && button("do-move", "Migrate …", "operate", () => move(v)),
     v.protected && button("do-fail", "Test failover", "operate", () => fail(v), { class: "hurts" }),
     v.spec.disks?.length > 0 && copies, off && mark,
-    button("do-delete", "Delete …", "admin", () => remove(v), { class: "hurts" }),
+    button("do-delete", "Delete …", "admin", () => remove(v), destroys(v)),
   ];
   return list.filter(Boolean);
 }

@@ -39,11 +39,15 @@ const cards = (v) => confirm({ title: `Network cards of ${v.name}`, yes: "Save",
     return set(v, { network, more_networks: more });
   } });
 
+const deletion = (v) => confirm({ title: `Deletion protection of ${v.name}`, yes: "Save", text: ["While it is on, the VM cannot be deleted, nor rewound or restored in place."],
+  fields: [menu("Deletion protection", "deletion", [["on", "on"], ["off", "off"]], v.spec.deletion_protection ? "on" : "off")], act: (q) => set(v, { deletion_protection: q.deletion === "on" }) });
+
 export const hardwareButtons = (v) => [
   v.ft && button("do-backups", "Backups …", "operate", () => backups(v)),
   hasPCFirmware(v) && button("do-boot", "Boot order …", "operate", () => boot(v), whileOff(v)),
   button("do-cards", "Network cards …", "operate", () => cards(v), whileOff(v)),
   button("do-crash", "Crash policy …", "operate", () => crash(v)),
+  button("do-deletion", "Deletion protection …", "admin", () => deletion(v)),
 ];
 
 const insert = (v) => confirm({ title: `Insert a disc into ${v.name}`, yes: "Insert", text: ["The image is first copied to the VM's hosts, which can take some minutes."],

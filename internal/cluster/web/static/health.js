@@ -4,7 +4,7 @@
 import { h, when } from "./dom.js";
 import { state } from "./store.js";
 
-const looks = { yes: ["good", "●"], passed: ["good", "●"], pending: ["wait", "◐"], ignored: ["plain", "◌"], up: ["good", "●"], current: ["good", "●"], following: ["good", "●"], degraded: ["wait", "◐"], synchronizing: ["wait", "◐"], unknown: ["plain", "◌"], dead: ["off", "○"] };
+const looks = { yes: ["good", "●"], done: ["good", "●"], running: ["wait", "◐"], undoing: ["wait", "◐"], cancelled: ["plain", "◌"], passed: ["good", "●"], pending: ["wait", "◐"], ignored: ["plain", "◌"], up: ["good", "●"], current: ["good", "●"], following: ["good", "●"], degraded: ["wait", "◐"], synchronizing: ["wait", "◐"], unknown: ["plain", "◌"], dead: ["off", "○"] };
 
 // statePill shows a state by colour and by a sign, so that colour is not the only cue.
 export function statePill(word, label = word) {
@@ -18,7 +18,7 @@ export const failed = (c) => c.state === "down" || c.state === "degraded";
 // up to date even while etcd is unavailable.
 export const component = (kind, name) => state.info.health?.find((c) => c.kind === kind && c.name === name);
 
-const title = (c) => (c.kind === "disk" ? "disk " + c.name.split("/").pop() : `${c.kind} ${c.name}`);
+export const title = (c) => (c.kind === "disk" ? "disk " + c.name.split("/").pop() : `${c.kind} ${c.name}`);
 const machine = (c) => (c.machine && !c.name.includes(c.machine + ":") && !c.name.includes(`[${c.machine}]`) ? "on " + c.machine : "");
 export const trouble = (c) => (failed(c) ? [c.since && "since " + when(new Date(c.since)), c.detail].filter(Boolean).join(": ") : "");
 

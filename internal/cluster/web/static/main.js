@@ -7,6 +7,7 @@ import { state, on, enter, login, logout } from "./store.js";
 import { overview } from "./overview.js";
 import { vmPage } from "./vm.js";
 import { confirm } from "./actions.js";
+import { drawRunning } from "./tasks.js";
 
 const $ = (id) => document.getElementById(id);
 let page = null;
@@ -54,10 +55,10 @@ function drawLogin() {
 function route() {
   if (!state.me) return drawLogin();
   page?.close();
-  const [, name] = /^#\/vm\/(.+)$/.exec(location.hash) || [];
+  const [, name, tab] = /^#\/vm\/([^/]+)\/?(.*)$/.exec(location.hash) || [];
   const root = $("main");
   try {
-    page = name ? vmPage(root, decodeURIComponent(name)) : overview(root);
+    page = name ? vmPage(root, decodeURIComponent(name), tab) : overview(root);
   } catch {
     location.hash = "#/"; // an address that is none
     return;
@@ -77,7 +78,12 @@ function step(by) {
   if (links.length) links[(links.indexOf(document.activeElement) + by + links.length) % links.length].focus();
 }
 
-const keys = { "/": () => $("filter")?.focus(), j: () => step(1), k: () => step(-1), g: () => (location.hash = "#/"), c: () => $("do-console")?.click(), s: () => document.querySelector(".card:not([hidden]) #do-screen")?.click(), "?": help };
+function connect(what) {
+  $("tab-console")?.click();
+  document.querySelector(".card:not([hidden]) #do-" + what)?.click();
+}
+
+const keys = { "/": () => $("filter")?.focus(), j: () => step(1), k: () => step(-1), g: () => (location.hash = "#/"), c: () => connect("console"), s: () => connect("screen"), "?": help };
 
 addEventListener("keydown", (e) => {
   if (e.ctrlKey || e.metaKey || e.altKey || e.target.closest("input, textarea, select, dialog") || !state.me) {
@@ -96,6 +102,7 @@ $("skip").addEventListener("click", (e) => {
 });
 
 on((what, name) => {
+  drawRunning($("tasks"));
   if (what === "me") return route();
   if (["info", "link", "all"].includes(what)) drawTop();
   page?.change(what, name);

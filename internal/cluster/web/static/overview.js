@@ -10,6 +10,7 @@ import { failovers, troubleList } from "./history.js";
 import { answers, hasAnswers } from "./answers.js";
 import { notificationsCard } from "./notifications.js";
 import { component, componentCards, failed, resync, singlePoints, statePill, trouble } from "./health.js";
+import { tasksCard } from "./tasks.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
 export function look(v) {
@@ -47,6 +48,10 @@ export function service(v) {
   return h("span", { class: "pill service " + kind }, h("span", { "aria-hidden": "true" }, sign), ` port ${port} ${word}`);
 }
 
+// address is the one that the guest was seen to use, or else the first that its agent names.
+const addressOf = (v) => v.guest_address || v.agent?.addresses?.[0];
+export const address = (v) => addressOf(v) && h("code", { class: "address", title: "the guest's address" }, addressOf(v));
+
 const copy = (role, c) => h("span", { class: "chip " + role + (c ? "" : " none") }, h("b", {}, role), c ? ` ${c.node} ` : " –", c && h("small", {}, c.state));
 
 const sum = (x, a, b) => (x[a] === undefined ? undefined : x[a] + x[b]);
@@ -75,7 +80,7 @@ function figures(v) {
 
 function card(v) {
   return h("article", { class: "card vm", "data-vm": v.name },
-    h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), h("span", { class: "pills" }, pill(v), service(v))),
+    h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), address(v), h("span", { class: "pills" }, pill(v), service(v))),
     v.detail && h("p", { class: "muted detail" }, v.detail), filling(v), resync(v), singlePoints(v, true), answers(v),
     h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup), ...(v.more_backups || []).map((c) => copy("backup", c))),
     v.primary && h("dl", { class: "figures" }, figures(v)),
@@ -119,10 +124,10 @@ export function overview(root) {
   const sums = h("dl", { class: "sums" }), vms = h("div", { class: "grid" }), hosts = h("div", { class: "grid hosts" });
   const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: () => drawVMs() });
   const servers = h("section"), outages = h("section", { class: "card outages" });
-  const make = h("span", {}, createButton()), notifications = notificationsCard();
+  const make = h("span", {}, createButton()), notifications = notificationsCard(), tasks = tasksCard("", 8);
   put(root, h("h1", { class: "sr" }, "Cluster"), sums,
     h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, make), vms,
-    h("h2", {}, "Hosts"), hosts, servers, outages, notifications.element);
+    h("h2", {}, "Hosts"), hosts, servers, outages, tasks.element, notifications.element);
 
   function drawSums() {
     const nodes = [...state.nodes.values()].filter((n) => !n.witness), list = [...state.vms.values()];
@@ -135,7 +140,7 @@ export function overview(root) {
   }
   function drawVMs() {
     const want = filter.value.trim().toLowerCase();
-    const list = [...state.vms.values()].filter((v) => [v.name, v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want)).sort(byNeed);
+    const list = [...state.vms.values()].filter((v) => [v.name, addressOf(v), v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want)).sort(byNeed);
     put(vms, list.length ? list.map(card)
       : h("p", { class: "muted" }, state.vms.size ? "No VM matches the filter." : state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet."));
   }
@@ -170,6 +175,8 @@ export function overview(root) {
   return {
     title: "",
     change(what) {
+      tasks.draw();
+      if (what === "tasks") return;
       if (what === "tick") return tick();
       if (what === "all") loadPast();
       if (what === "all" || what === "info" || what === "link") return draw();

@@ -3,7 +3,7 @@
 
 import { h, put, bytes, when } from "./dom.js";
 import { state, ask, vmPath } from "./store.js";
-import { confirm, run, button } from "./actions.js";
+import { confirm, run, button, destroys } from "./actions.js";
 import { clone } from "./create.js";
 
 const hour = 3600;
@@ -85,7 +85,7 @@ export function snapshotsCard(name) {
     put(root, trouble ? h("li", { class: "muted" }, trouble) : !list ? h("li", { class: "muted" }, "…")
       : !list.length ? h("li", { class: "muted" }, "No snapshots yet. A snapshot saves the VM's memory and disks at one instant, without stopping the VM.")
       : list.slice().reverse().map((s) => h("li", { class: "snapshot" }, h("span", { class: "place" }, when(new Date(s.taken))), status(s),
-          h("span", { class: "actions" }, v && s.state === "whole" && [button("back-" + s.name, "Restore …", "admin", () => restore(v, s), { class: "hurts" }), button("clone-" + s.name, "Clone …", "admin", () => clone(v, s.name))],
+          h("span", { class: "actions" }, v && s.state === "whole" && [button("back-" + s.name, "Restore …", "admin", () => restore(v, s), destroys(v)), button("clone-" + s.name, "Clone …", "admin", () => clone(v, s.name))],
             s.state === "whole" && button("delete-" + s.name, "Delete", "admin", () => remove(s), { class: "hurts" })))));
   }
   draw();

@@ -95,6 +95,7 @@ function leave() {
   if (!state.me) return;
   state.me = null;
   state.outages = [];
+  delete state.info.tasks;
   for (const m of [state.nodes, state.vms, state.events, state.samples]) m.clear();
   changed("me");
 }
@@ -175,9 +176,11 @@ const withoutAges = (v) => JSON.stringify(v, (key, value) => (key === "checked" 
 
 function take(kind, v) {
   switch (kind) {
-    case "info":
+    case "info": {
+      const rest = (i) => JSON.stringify({ ...i, tasks: undefined }), onlyTasks = rest(v) === rest(state.info); // their progress redraws no page
       state.info = v;
-      return changed("info");
+      return changed(onlyTasks ? "tasks" : "info");
+    }
     case "node":
       state.nodes.set(v.name, v);
       return changed("node", v.name);

@@ -3,7 +3,7 @@
 
 import { h, put, seconds, rate, bytes, when } from "./dom.js";
 import { state, newest, may, loadEvents, loadSamples } from "./store.js";
-import { look, pill, service, filling } from "./overview.js";
+import { look, pill, service, filling, address } from "./overview.js";
 import { vmActions, sizeButton, serviceButton } from "./actions.js";
 import { clone } from "./create.js";
 import { figuresOf } from "./figures.js";
@@ -17,6 +17,9 @@ import { verification } from "./verify.js";
 import { openConsole } from "./console.js";
 import { openDisplay } from "./display.js";
 import { hasPCFirmware, hardwareButtons, networksOf, bootOrder } from "./hardware.js";
+import { tabs } from "./tabs.js";
+import { tasksCard } from "./tasks.js";
+import { verdict } from "./verdict.js";
 
 function box(role, c, absent) {
   const node = c && state.nodes.get(c.node);
@@ -53,7 +56,7 @@ const guestFacts = (g) => !g ? [] : [["Guest's name", g.host_name], ["Guest's sy
 
 function hardware(v) {
   const s = v.spec, rows = [["CPUs", next(v, "cpus", String)], ["Memory", next(v, "memory", bytes) + (s.memory_target && s.memory_target < s.memory ? `, asked to use ${bytes(s.memory_target)}` : "")], ["Address", v.guest_address], ["Image", s.image], ["Kernel", s.kernel], ["Firmware", s.firmware], ["Boot order", hasPCFirmware(v) && bootOrder(s)], ["Network", s.network || "none"], ...networksOf(s).slice(1).map((n, i) => [`Network ${i + 2}`, n]), ["Service", s.service_port && "TCP port " + s.service_port],
-    ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["On a crash", s.on_crash || "report"], ["Engine", s.engine === "kvm" ? "kvm (experimental)" : s.engine], ["Maximum delay", s.max_delay], ["Detection timeout", s.timeout],
+    ["Backups", v.backups_wanted && `${v.backups_ready} of ${v.backups_wanted} ready`], ["Deletion protection", s.deletion_protection ? "on" : "off"], ["On a crash", s.on_crash || "report"], ["Engine", s.engine === "kvm" ? "kvm (experimental)" : s.engine], ["Maximum delay", s.max_delay], ["Detection timeout", s.timeout],
     ...guestFacts(v.agent), ["Created", when(new Date(v.made))], ["Labels", s.labels?.join(", ")], ["Groups", s.groups?.join(", ")], ["Spread", s.spread]];
   return h("dl", { class: "facts" }, rows.filter((r) => r[1]).map(([k, x]) => h("div", {}, h("dt", {}, k), h("dd", {}, String(x)))));
 }
@@ -92,20 +95,27 @@ function opener(name, what, openIt) {
   return { element, draw, stop: () => open?.stop() };
 }
 
-export function vmPage(root, name) {
+export function vmPage(root, name, tab) {
   const head = h("div", { class: "head" }), pair = h("section", { class: "duo", "aria-label": "Copies" }), actions = h("div", { class: "actions", role: "toolbar", "aria-label": "Actions" });
   const figures = figuresOf(name), snapshots = snapshotsCard(name), past = h("div"), list = h("ol", { class: "events" }), more = h("details", {}, h("summary", { id: "all-events" }, "All events"), list);
   const health = h("div"), facts = h("div"), disks = disksCard(name), archive = archiveCard(name), memory = h("span", { class: "actions" });
   const answers = h("div", { class: "plots" }), verified = h("section", { class: "card", id: "verification", hidden: true });
   const serial = opener(name, "console", openConsole), screen = opener(name, "screen", openDisplay);
   const screenCard = h("section", { class: "card", hidden: true }, h("h2", {}, "Screen"), screen.element);
-  put(root, head, pair, actions, screenCard, answers,
-    h("section", { class: "card" }, h("h2", {}, "Health"), health),
-    figures.element,
-    h("section", { class: "card" }, h("h2", {}, "Events"), past, more), archive.element,
-    h("section", { class: "card" }, h("h2", {}, "Console"), serial.element),
-    h("section", { class: "card" }, h("h2", {}, "Disks"), disks.element), verified, snapshots.element,
-    h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, "Hardware"), memory), facts));
+  const card = (title, ...content) => h("section", { class: "card" }, h("h2", {}, title), content), tasks = tasksCard(name, 50);
+  const panels = tabs("#/vm/" + encodeURIComponent(name), {
+    Summary: [pair, answers],
+    Console: [screenCard, card("Console", serial.element)],
+    Health: card("Health", health),
+    Charts: figures.element,
+    Events: card("Events", past, more),
+    Tasks: tasks.element,
+    Disks: [card("Disks", disks.element), verified],
+    Snapshots: snapshots.element,
+    Archive: archive.element,
+    Hardware: h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, "Hardware"), memory), facts),
+  }, tab);
+  put(root, head, actions, panels.elements);
 
   function draw() {
     const v = state.vms.get(name);
@@ -117,8 +127,8 @@ export function vmPage(root, name) {
       put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("h1", {}, name), h("p", { class: "muted" }, "There is no VM with this name. It may have been deleted."));
       return put(pair), put(actions), put(health);
     }
-    put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("div", { class: "bar" }, h("h1", {}, v.name), pill(v), service(v), h("span", { class: "muted" }, "epoch " + v.epoch)),
-      v.detail && h("p", { class: "muted" }, v.detail), filling(v), moving(v), resync(v), singlePoints(v));
+    put(head, h("p", { class: "crumb" }, h("a", { href: "#/", id: "up" }, "‹ Cluster")), h("div", { class: "bar" }, h("h1", {}, v.name), pill(v), service(v), address(v), h("span", { class: "muted" }, "epoch " + v.epoch)),
+      verdict(v, panels.open), filling(v), moving(v), resync(v), singlePoints(v));
     put(health, healthList(v));
     put(pair, box("primary", v.primary, v.power ? "starting …" : "not running"), channel(v), box("backup", v.backup, v.ft ? "none yet" : "FT is disabled"),
       ...(v.more_backups || []).map((c) => box("backup", c)), v.next && box("next", v.next));
@@ -153,7 +163,8 @@ export function vmPage(root, name) {
   return {
     title: name,
     change(what, which) {
-      if (what === "tick") return;
+      tasks.draw();
+      if (what === "tick" || what === "tasks") return;
       if (what === "event") return which === name && drawPast();
       if (what === "vm" && which !== name) return;
       draw();

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+)
+
+func (f *fake) taskRoutes() []api.Route {
+	failed := client.Task{ID: "k3vq7m2a", Text: "rewind <b>web</b>", Host: "host2", By: "token alice", Began: f.began, State: client.TaskFailed, Error: "host2 has almost no space left"}
+	return []api.Route{
+		{Pattern: "GET /v1/tasks", Role: client.View, Do: func(*http.Request) (any, error) { return []client.Task{failed}, nil }},
+		{Pattern: "GET /v1/tasks/{id}", Role: client.View, Do: func(*http.Request) (any, error) { return failed, nil }},
+		{Pattern: "POST /v1/tasks/{id}/cancel", Role: client.Operate, Do: f.note},
+	}
+}
+
+// tasks shows a running task on both pages, cancels it until it has committed, and tells of its failure.
+func tasks(t *testing.T, b *browser) {
+	f := newFake(t)
+	run := func(list ...client.Task) {
+		f.hub.Publish("info", client.Info{Name: "host1", Cluster: "c", Voters: 3, Heard: 3, Tasks: list})
+	}
+	task := client.Task{ID: "k3vq7m2a", VM: "web", Text: "rewind <b>web</b>", By: "token alice", Role: client.Admin, State: client.TaskRunning,
+		Doing: "reading the base", Progress: client.Progress{Done: 1, Total: 4}, Left: 300}
+	b.logInAsAdmin(f)
+	b.shows(".link", "live")
+	b.eval("window.kept = document.querySelector('#vm-web')")
+	run(task)
+	b.shows("#tasks", "rewind <b>web</b>reading the base: 25 %, about 5 min left")
+	b.until("kept.isConnected")
+	b.shows("[data-vm=web] .address", "10.77.0.2")
+	b.shot("tasks-overview")
+	b.click("#tasks a")
+	b.click("#tab-tasks")
+	b.shows("#past-tasks", "failed.*by token alice, on host2")
+	b.click("#cancel-k3vq7m2a")
+	b.submit()
+	b.size(400, 860, "dark")
+	b.until("document.documentElement.scrollWidth <= 400")
+	b.shot("tasks-phone")
+	task.Committed = true
+	run(task)
+	b.until("document.querySelector('#cancel-k3vq7m2a').hidden")
+	run()
+	b.shows("#toasts", "Could not rewind <b>web</b>: host2 has almost no space left")
+	if want := []string{"POST /v1/tasks/k3vq7m2a/cancel "}; !slices.Equal(f.did(), want) {
+		t.Errorf("asked for %q", f.did())
+	}
+}
+
+// firstScreen says without scrolling whether a VM is all right and what to do, and leads to the tab for that.
+func firstScreen(t *testing.T, b *browser) {
+	f := newFake(t)
+	b.logInAsAdmin(f)
+	for _, c := range [][2]string{{"db", "getting a new backup"}, {"mail", "lacks a backup: no host is suitable.*make room"}, {"batch", "Enable FT"}, {"<b>old</b>", "It is off"}, {"web", "All is well"}} {
+		b.eval(fmt.Sprintf("location.hash = '#/vm/' + encodeURIComponent(%q)", c[0]))
+		b.shows("#verdict", c[1])
+	}
+	f.hub.Publish("vm", answered(f.vms[0], time.Second))
+	b.shows("#verdict", "The guest does not answer: port 443")
+	b.until("document.documentElement.scrollHeight <= innerHeight && !document.querySelector('#do-console').offsetParent")
+	b.shot("first-screen")
+	b.click("#remedy-0")
+	b.until("location.hash == '#/vm/web/console' && !!document.querySelector('#do-console').offsetParent")
+	b.eval("document.querySelector('#tab-console').focus()")
+	b.key("ArrowRight")
+	b.until("document.activeElement.id == 'tab-health' && !document.querySelector('#panel-health').hidden")
+	b.click("#do-deletion")
+	b.choose("#ask-deletion", "on")
+	b.submit()
+	if want := []string{`PATCH /v1/vms/web {"settings":{"deletion_protection":true}}`}; !slices.Equal(f.did(), want) {
+		t.Errorf("asked for %q", f.did())
+	}
+}
