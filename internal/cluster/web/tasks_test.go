@@ -32,6 +32,8 @@ func tasks(t *testing.T, b *browser) {
 		Doing: "reading the base", Progress: client.Progress{Done: 1, Total: 4}, Left: 300}
 	b.logInAsAdmin(f)
 	b.shows(".link", "live")
+	run(client.Task{ID: "another", Text: "evacuate host3"})
+	b.shows("#tasks", "evacuate host3")
 	b.eval("window.kept = document.querySelector('#vm-web')")
 	run(task)
 	b.shows("#tasks", "rewind <b>web</b>reading the base: 25 %, about 5 min left")
@@ -73,10 +75,15 @@ func firstScreen(t *testing.T, b *browser) {
 	b.eval("document.querySelector('#tab-console').focus()")
 	b.key("ArrowRight")
 	b.until("document.activeElement.id == 'tab-health' && !document.querySelector('#panel-health').hidden")
+	unproven := answered(f.vms[0], time.Second)
+	unproven["guest_answers"] = client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtPort, Detail: "port 443 is silent"}
+	f.hub.Publish("vm", unproven)
+	b.click("#accept-0")
+	b.submit()
 	b.click("#do-deletion")
 	b.choose("#ask-deletion", "on")
 	b.submit()
-	if want := []string{`PATCH /v1/vms/web {"settings":{"deletion_protection":true}}`}; !slices.Equal(f.did(), want) {
+	if want := []string{"POST /v1/vms/web/accept ", `PATCH /v1/vms/web {"settings":{"deletion_protection":true}}`}; !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())
 	}
 }

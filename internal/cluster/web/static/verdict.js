@@ -2,7 +2,8 @@
 // Is a VM all right, and if not, what is there to do?
 
 import { h } from "./dom.js";
-import { state } from "./store.js";
+import { state, ask, vmPath } from "./store.js";
+import { confirm, button } from "./actions.js";
 import { hasAnswers } from "./answers.js";
 import { failed, title } from "./health.js";
 
@@ -35,8 +36,18 @@ function protection(v) {
   if (short && has("starting", "cloning", "syncing")) return finding("wait", "It is getting a new backup", "", "Leave its hosts alone until that is done.");
   if (short) return finding("bad", "It lacks a backup", v.detail, "Bring back or restore a host, or make room on one.", "events");
   if (failover?.verdict === "no") return finding("bad", "A failover would not work", failover.detail, "Repair that before you rely on the backup.", "health");
-  if (!v.protected && !service(v) && !parts(v).length) return finding("bad", "It is " + v.status, v.detail, "See what has happened.", "events");
+  if (!v.protected && !service(v) && !parts(v).length && !doubts(v).length) return finding("bad", "It is " + v.status, v.detail, "See what has happened.", "events");
 }
+
+const accept = (v) => confirm({ title: `Accept what is unknown about ${v.name}?`, yes: "Accept",
+  text: ["Do this only if you know the cause, and that clients are not affected. It is then no longer reported."], act: () => ask("POST", vmPath(v.name, "/accept")) });
+
+// doubts are the answers that are unknown, unless that only follows from the other one or somebody has accepted it.
+const doubts = (v) => (!hasAnswers(v) ? [] : [[v.guest_answers, "the guest answers"], [v.failover_works, "a failover would work"]])
+  .filter(([a]) => a?.doubt && a.doubt !== "guest" && !a.accepted).map(([a, question]) => {
+    const lasting = !["starting", "pending"].includes(a.doubt);
+    return { ...finding("wait", "It is unknown whether " + question, a.detail, lasting ? "Remove the cause, or accept it." : "Wait a moment."), lasting };
+  });
 
 const parts = (v) => (v.health || []).filter(failed).map((c) => finding(c.state === "down" ? "bad" : "wait", `The ${title(c)} is ${c.state}`, c.detail, c.machine ? `Check ${c.machine}.` : "Check it.", "health"));
 
@@ -53,10 +64,11 @@ const signs = { bad: "▲", wait: "◐", plain: "◌", good: "●" }, rank = (f)
 
 // verdict lists the findings, the worst first. open opens a tab.
 export function verdict(v, open) {
-  const only = notRunning(v), found = [...(only ? [only] : [...parts(v), service(v), protection(v)]), ...data(v)].filter(Boolean).sort((a, b) => rank(a) - rank(b));
+  const only = notRunning(v), found = [...(only ? [only] : [...parts(v), service(v), protection(v), ...doubts(v)]), ...data(v)].filter(Boolean).sort((a, b) => rank(a) - rank(b));
   if (!found.length) found.push(finding("good", "All is well", `it runs on ${v.primary.node}, and its backup is ready to take over`));
   return h("section", { class: "card verdict " + found[0].kind, id: "verdict" }, found.map((f, i) => h("p", { class: f.kind },
     h("strong", {}, h("span", { "aria-hidden": "true" }, signs[f.kind] + " "), f.what), f.why && ": " + f.why, ". ", f.remedy, " ",
+    f.lasting && button("accept-" + i, "Accept …", "operate", () => accept(v)),
     f.tab && h("button", { type: "button", class: "quiet", id: "remedy-" + i, onclick: () => open(f.tab) }, `Show the ${f.tab} ›`))),
     v.detail && !found.some((f) => f.why?.includes(v.detail)) && h("p", { class: "muted" }, v.detail));
 }
