@@ -5,6 +5,7 @@
 package e2e
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -30,26 +31,27 @@ func TestTasksTrial(t *testing.T) {
 	b := newTaskBed(t)
 	var kills, cuts, cancels int
 	kill := func(at breakpoint) { kills++; b.killDaemon(at.host) }
-	for _, c := range taskCases {
-		run := func(name string, f func()) {
-			if !t.Run(string(c.kind)+"-"+c.name+"/"+name, func(sub *testing.T) { b.t = sub; defer func() { b.t = t }(); f() }) {
+	each := func(fault string, run func(taskCase)) {
+		defer func() { b.t = t }()
+		for _, c := range taskCases {
+			if !t.Run(fmt.Sprintf("%s-%s-%s", fault, c.kind, c.name), func(t *testing.T) { b.t = t; run(c) }) {
 				t.FailNow()
 			}
 		}
-		run("kill", func() { b.interfere(c, kill) })
-		run("kill-inside", func() {
-			b.interfere(c, func(at breakpoint) {
-				if strings.HasPrefix(at.name, "in-") {
-					at.release()
-					time.Sleep(rand.N(300 * time.Millisecond))
-					kill(at)
-				}
-			})
-		})
-		run("power", func() { b.interfere(c, func(at breakpoint) { cuts += b.cutPowerAfter(c.kind, at) }) })
-		run("cancel", func() { cancels += b.cancelEverywhere(c, kill) })
 	}
-	report(t, "%d cases were done or undone after %d kills of a daemon, %d power cuts and %d cancellations, and left nothing behind.", len(taskCases), kills, cuts, cancels)
+	each("kill", func(c taskCase) { b.interfere(c, kill) })
+	each("cancel", func(c taskCase) { cancels += b.cancelEverywhere(c, kill) })
+	each("midway", func(c taskCase) {
+		b.interfere(c, func(at breakpoint) {
+			if strings.HasPrefix(at.name, "in-") {
+				at.release()
+				time.Sleep(rand.N(300 * time.Millisecond))
+				kill(at)
+			}
+		})
+	})
+	each("power", func(c taskCase) { b.interfere(c, func(at breakpoint) { cuts += b.cutPowerAfter(c.kind, at) }) })
+	report(t, "All tasks were done or undone after %d kills of a daemon, %d power cuts and %d cancellations, and left nothing behind.", kills, cuts, cancels)
 }
 
 // cutPowerAfter cuts the power of a host that has done a phase, and has not recorded that. What it has recorded must be on its drive.

@@ -36,6 +36,10 @@ type State struct {
 	FailedAt int64    `json:"failed_at,omitempty"` // Unix time
 	FailedOn string   `json:"failed_on,omitempty"`
 	Laggards int      `json:"laggards,omitempty"` // backups that were dropped lately because they held the primary back
+
+	// The host that did the last start, and its Alive.Boot then.
+	StartedOn string `json:"started_on,omitempty"`
+	StartedIn string `json:"started_in,omitempty"`
 }
 
 // Backup is a host's order to run a backup. The owner of the epoch gives it.

@@ -260,8 +260,9 @@ func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 		}
 		v, _ := s.VM(vm)
 		resumes, _ := s.Resume(v)
-		stopped := !observe.IsOn(s, v) && !w.Fill.Older
-		return !w.Fill.Job.Start || stopped || observe.InstanceOf(s, v).Primary.State == cluster.Running && resumes == "", nil
+		primary := observe.InstanceOf(s, v).Primary.State
+		stopped := !w.Fill.Older && (!v.Power || primary == cluster.PoweredOff && s.Claims[vm].Epoch > w.Fill.View.Epoch)
+		return !w.Fill.Job.Start || stopped || primary == cluster.Running && resumes == "", nil
 	})
 	if err != nil {
 		return err

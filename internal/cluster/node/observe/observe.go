@@ -132,6 +132,9 @@ func InstanceOf(s *registry.Snapshot, v client.VM) cluster.Instance {
 	}
 	st = WithoutOldFailures(st, v)
 	in.Owner, in.Revision, in.Version = cl.Node, cluster.Revision(st.Revision), cluster.Version(st.Version)
+	if st.Epoch > cl.Epoch && s.Alive[st.StartedOn].Boot != st.StartedIn {
+		in.Revision = 0 // The daemon died in the middle of the start, so the order to start still stands.
+	}
 	in.Size = cluster.Size{CPUs: st.CPUs, Memory: st.Memory}
 	in.Failures, in.FailedAt, in.FailedOn = st.Failures, cluster.Tick(st.FailedAt), st.FailedOn
 	in.Fence = true // what a replica opens in an epoch can be fenced, or it refuses (host/site)

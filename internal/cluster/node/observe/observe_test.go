@@ -185,3 +185,16 @@ func TestGuestOf(t *testing.T) {
 		t.Errorf("after a failover it is %q", got)
 	}
 }
+
+// A start that its daemon has recorded, and has not survived, is not mistaken for a guest that has powered off.
+func TestInterruptedStart(t *testing.T) {
+	v := client.VM{Name: "db", Power: true, Revision: 2, Asked: 2}
+	s := &registry.Snapshot{Claims: map[string]registry.Claim{"db": {Epoch: 1, Owner: "F", Node: "a"}}, Alive: map[string]registry.Alive{"a": {Boot: "second"}},
+		Copies: map[string]map[string]registry.Copy{"db": {"a": {Token: "F", Epoch: 1, End: control.EndOff}}}}
+	for epoch, on := range map[uint64]bool{1: false, 2: true} {
+		s.States = map[string]registry.State{"db": {Epoch: epoch, Revision: 2, StartedOn: "a", StartedIn: "first"}}
+		if IsOn(s, v) != on {
+			t.Errorf("after a start for epoch %d, the VM should run: %v", epoch, !on)
+		}
+	}
+}

@@ -62,11 +62,12 @@ func (r *Run) advance(ctx context.Context) error {
 // enter makes a phase the one that is due, on the host of the task's claim, unless the task was cancelled.
 func (r *Run) enter(ctx context.Context, p Phase) error {
 	return r.save(ctx, func(t *registry.Task) {
-		t.Step, t.Phase, t.Doing, t.Progress, t.Left, t.Restarts = p.Name, p.Name, clip(p.Doing), client.Progress{}, 0, 0
+		t.Step, t.Restarts = p.Name, 0
 		if err := cancellation(*t); err != nil {
 			giveUp(t, err)
 			return
 		}
+		t.Phase, t.Doing, t.Progress, t.Left = p.Name, clip(p.Doing), client.Progress{}, 0
 		t.Host, t.Committed = cmp.Or(t.Need.Host, t.Host), t.Committed || p.Commits
 	})
 }
