@@ -26,7 +26,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET vms/{name}/recording":                   joining(n.table.RecordingHere),
 		"POST vms/{name}/fill":                       api.Answer(api.NamedWithBody(n.filler.FillForPeer)),
 		"POST vms/{name}/fill-plan":                  api.Answer(api.NamedWithBody(n.filler.Plan)),
-		"POST tasks/{id}/room":                       api.Answer(api.NamedWithBody(n.tasks.Room.CheckForPeer)),
+		"POST tasks/{id}/room":                       api.Answer(api.NamedWithBody(n.tasks.Room.Check)),
 		"POST vms/{name}/disk-job":                   api.Answer(api.NamedWithBody(n.filler.DiskJobForPeer)),
 		"POST vms/{name}/fetch-disks":                api.Answer(api.NamedWithBody(n.storage.FetchDisks)),
 		"GET vms/{name}/disks":                       n.storage.ServeDiskStream,

@@ -193,7 +193,7 @@ func TestInterruptedStart(t *testing.T) {
 		Copies: map[string]map[string]registry.Copy{"db": {"a": {Token: "F", Epoch: 1, End: control.EndOff}}}}
 	for epoch, on := range map[uint64]bool{1: false, 2: true} {
 		s.States = map[string]registry.State{"db": {Epoch: epoch, Revision: 2, StartedOn: "a", StartedIn: "first"}}
-		if IsOn(s, v) != on {
+		if observe.IsOn(s, v) != on {
 			t.Errorf("after a start for epoch %d, the VM should run: %v", epoch, !on)
 		}
 	}

@@ -100,7 +100,9 @@ func (r *Run) do(ctx context.Context, p Phase) error {
 	r.change(func(*registry.Task) { r.abort = abort })
 	watchers.Go(func() { r.report(ctx) })
 	watchers.Go(func() { r.guardRoom(ctx) })
-	r.Show(ctx, p.Name, p.Doing)
+	if r.Show(ctx, p.Name, p.Doing); ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 	if err := local.RetryWhile(ctx, r.mayPass, func() error { return p.Do(ctx, r) }); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}

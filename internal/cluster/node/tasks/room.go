@@ -57,8 +57,8 @@ func (r *Run) Claim(ctx context.Context, n registry.Need) error {
 // Release gives up the task's claim.
 func (r *Run) Release() { r.change(func(t *registry.Task) { t.Need = registry.Need{} }) }
 
-// CheckForPeer refuses what a task on another host is about to claim here.
-func (rm *Room) CheckForPeer(ctx context.Context, id string, n registry.Need) (struct{}, error) {
+// Check refuses what a task is about to claim on this host.
+func (rm *Room) Check(ctx context.Context, id string, n registry.Need) (struct{}, error) {
 	_, s, err := rm.records.Load(ctx)
 	if err == nil {
 		err = rm.check(s, id, n)

@@ -26,6 +26,7 @@ import (
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/status"
 	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
@@ -43,6 +44,7 @@ type Creator struct {
 	transfer  *snapshots.Transfer
 	scheduler *snapshots.Scheduler
 	filler    *disks.Filler
+	room      *tasks.Room
 }
 
 // Parts are the parts of the daemon that this package uses.
@@ -58,11 +60,12 @@ type Parts struct {
 	Transfer  *snapshots.Transfer
 	Scheduler *snapshots.Scheduler
 	Filler    *disks.Filler
+	Room      *tasks.Room
 }
 
 // NewCreator connects a Creator to the parts that it uses.
 func NewCreator(p Parts) *Creator {
-	return &Creator{local: p.Local, records: p.Records, cache: p.Cache, finder: p.Finder, reporter: p.Reporter, relay: p.Relay, catalog: p.Catalog, transfer: p.Transfer, scheduler: p.Scheduler, filler: p.Filler}
+	return &Creator{local: p.Local, records: p.Records, cache: p.Cache, finder: p.Finder, reporter: p.Reporter, relay: p.Relay, catalog: p.Catalog, transfer: p.Transfer, scheduler: p.Scheduler, filler: p.Filler, room: p.Room}
 }
 
 // Create creates a VM. For a dry run it returns where the VM would start.

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -19,7 +18,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
@@ -55,7 +53,7 @@ func (cr *Creator) ServeImport(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case errors.Is(err, snapshot.ErrStream):
 		api.Tell(w, api.Fail(http.StatusBadRequest, err))
-	case errors.Is(err, syscall.ENOSPC):
+	case errors.Is(err, syscall.ENOSPC) && !errors.As(err, new(client.Failure)):
 		api.Tell(w, api.Failf(http.StatusInsufficientStorage, "the snapshot does not fit on %s: %w", cr.records.Self(), err))
 	case err != nil:
 		api.Tell(w, err)
@@ -128,23 +126,17 @@ func (cr *Creator) importSnapshot(ctx context.Context, query url.Values, body io
 	return done, nil
 }
 
-// checkImportRoom fails if the replicated disks of a new VM would not fit beside its snapshot.
+// checkImportRoom fails if the snapshot and the replicated disks of a new VM would not fit.
 func (cr *Creator) checkImportRoom(ctx context.Context, h snapshot.Header, plan *importPlan, done client.Imported) error {
-	if _, err := cr.catalog.FindSnapshot(ctx, done.VM, done.Snapshot); plan == nil || err == nil {
+	if _, err := cr.catalog.FindSnapshot(ctx, done.VM, done.Snapshot); err == nil {
 		return nil // the host that has the snapshot checks before it fills the disks
 	}
-	var need uint64
-	for _, slot := range plan.slots {
+	need := registry.Need{Snapshots: h.Data()}
+	for _, slot := range cmp.Or(plan, &importPlan{}).slots {
 		if vmspec.IsReplicated(plan.vm.Spec.Disks[slot]) {
-			need += h.DiskData(slot)
+			need.Disks += h.DiskData(slot)
 		}
 	}
-	if need == 0 {
-		return nil
-	}
-	disks := filepath.Join(cr.local.State, local.DisksDir)
-	if snapshot.SameFileSystem(disks, filepath.Join(cr.local.State, local.SnapshotsDir)) {
-		need += h.Data()
-	}
-	return snapshot.CheckRoom(disks, need, snapshot.SmallReserve)
+	_, err := cr.room.Check(ctx, "", need)
+	return err
 }

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tasks_test
+
+import (
+	"context"
+	"net/url"
+	"strings"
+	"syscall"
+	"testing"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/node/tasks/taskstest"
+	"tandem/internal/cluster/registry"
+)
+
+// script is work that notes what it does.
+type script struct {
+	log   *[]string
+	Fails string
+}
+
+func (w *script) Phases() (list []tasks.Phase) {
+	for _, name := range []string{"one", "two", "three"} {
+		list = append(list, tasks.Phase{Name: name, Commits: name == "three", Do: func(_ context.Context, r *tasks.Run) error {
+			if *w.log = append(*w.log, name); name == w.Fails {
+				return api.Refuse("it has failed")
+			}
+			_, err := r.EmptyDir(local.DisksDir)
+			return err
+		}})
+	}
+	return list
+}
+
+func (w *script) Undo(context.Context, *tasks.Run) error { *w.log = append(*w.log, "undo"); return nil }
+
+const kind = client.TaskRestore
+
+type bed struct {
+	*taskstest.Host
+	log []string
+}
+
+func newBed(t *testing.T) *bed {
+	t.Parallel()
+	b := &bed{}
+	b.Host = taskstest.New(t, func(h *taskstest.Host) func(context.Context, *etcd.Client, *registry.Snapshot) {
+		h.Runner.Register(kind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &script{log: &b.log} }})
+		return nil
+	})
+	return b
+}
+
+func (b *bed) begin(fails string, locks registry.Locks, need registry.Need) error {
+	need.Host = "a"
+	_, err := b.Runner.Begin(b.Admin, tasks.Request{Kind: kind, VM: "db", Locks: locks, Work: &script{&b.log, fails},
+		Accept: func(ctx context.Context, r *tasks.Run) error { return r.Claim(ctx, need) }})
+	return err
+}
+
+func (b *bed) did(want string) {
+	b.Helper()
+	b.Restart() // so that nothing writes the log
+	if got := strings.Join(b.log, " "); got != want {
+		b.Errorf("it did %q, want %q", got, want)
+	}
+	b.log = nil
+}
+
+// A restart repeats only the phase that was not recorded. A failure or a cancellation undoes the task, unless it has committed.
+func TestPhases(t *testing.T) {
+	b := newBed(t)
+	begin := func(fails string) func() error {
+		return func() error { return b.begin(fails, registry.Locks{}, registry.Need{}) }
+	}
+	b.Finish(kind, begin(""))
+	b.did("one one two two three three")
+	failed := b.Run(kind, begin("two"), func(string, string) {})
+	if b.did("one two undo"); failed.State != client.TaskFailed || failed.Error != "it has failed" || failed.By != "token alice" {
+		t.Errorf("%+v", failed)
+	}
+	b.CancelEverywhere(kind, begin(""), func() {})
+	b.did("one undo undo one two undo undo one two three")
+}
+
+// While a task runs, others can have neither its VM nor its space, and a refusal leaves no record. Only who could have begun it cancels it.
+func TestRefusals(t *testing.T) {
+	b := newBed(t)
+	var st syscall.Statfs_t
+	b.Must(syscall.Statfs(b.Local.State, &st))
+	most := registry.Need{Disks: st.Bavail * uint64(st.Bsize) / 3 * 2}
+	b.Run(kind, func() error { return b.begin("", registry.Locks{Changes: "db"}, most) }, func(id, point string) {
+		if point != "in-one" {
+			return
+		}
+		b.Refused(b.begin("", registry.Locks{}, most), "other tasks, which have claimed")
+		b.Refused(b.begin("", registry.Locks{}, registry.Need{Memory: 1 << 50}), "more free memory")
+		b.Refused(b.begin("", registry.Locks{Reads: "db"}, registry.Need{}), "tandem task wait "+id)
+		for text, g := range map[string]api.Grant{"needs the role admin": {Role: client.Operate}, "there is no task": {Role: client.Admin, Scope: client.Scope{VMs: []string{"web"}}}} {
+			_, err := b.Runner.Cancel(api.WithGrant(t.Context(), g), id)
+			b.Refused(err, text)
+		}
+		if _, err := b.Runner.Wait(b.Admin, id, url.Values{"timeout": {"0s"}}); !client.NotYet.Is(err) {
+			t.Errorf("a wait: %v", err)
+		}
+	})
+	if list, err := b.Runner.List(b.Admin, nil); err != nil || len(list) != 1 || list[0].State != client.TaskDone {
+		t.Errorf("%+v, %v", list, err)
+	}
+}
