@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"tandem/internal/core/history"
 )
@@ -234,12 +235,29 @@ func (b *Builder) write(ctx context.Context, name string) error {
 	if !b.resumed {
 		b.base.Wrote = Written{b.began, b.bytes}
 	}
-	if b.parent != "" { // pruning deletes a base before its packs
-		if _, err := b.get(ctx, b.parent); err != nil {
-			return fmt.Errorf("the base that the new one builds on: %w", err)
-		}
+	if err := b.checkUnpruned(ctx); err != nil {
+		return err
 	}
 	return b.putJSON(ctx, name, b.base)
+}
+
+// checkUnpruned returns a DamageError if the parent or a new pack is gone, as after the writer has been away for a day.
+func (b *Builder) checkUnpruned(ctx context.Context) error {
+	prefix, found := fmt.Sprintf("%016x", b.began), int64(0)
+	err := b.bucket.List(ctx, b.dir+packsDir, prefix, func(o Object) bool {
+		ours := strings.HasPrefix(o.Name, prefix)
+		if ours {
+			found += o.Size
+		}
+		return ours
+	})
+	if err == nil && found < b.bytes {
+		return asDamage(b.dir+packsDir+prefix+"…", ErrMissing)
+	}
+	if err == nil && b.parent != "" { // pruning deletes a base before its packs
+		_, err = b.get(ctx, b.parent)
+	}
+	return err
 }
 
 // Checkpoint saves the work so far as a partial base, from which another Builder can continue.

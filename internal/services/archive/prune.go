@@ -99,7 +99,7 @@ func (p *pruner) retain(ctx context.Context) {
 		if p.tree.runs[run].uploaded > cutoff {
 			g.alone = run
 		}
-		groups[g] = append(groups[g], listedRun{run, bases[run], log[run]})
+		groups[g] = append(groups[g], listedRun{run, p.tree.runs[run].uploaded, bases[run], log[run]})
 	}
 	all := len(groups)
 	if maps.DeleteFunc(groups, func(g group, _ []listedRun) bool { return g.branch.Text() == p.Drop }); p.Drop != "" && len(groups) == all {

@@ -33,21 +33,24 @@ type retained struct {
 
 // listedRun is the objects of a run, in the order of their names.
 type listedRun struct {
-	id    Run
-	bases []BaseName
-	log   []Segment
+	id     Run
+	signed history.Millis // when its record was uploaded
+	bases  []BaseName
+	log    []Segment
 }
 
-// touched returns the latest time that the run's objects claim, or at which one was uploaded.
-func (r listedRun) touched() (t history.Millis) {
+// latest returns the latest time that the run's objects claim, and that of their last upload.
+func (r listedRun) latest() (claim, upload history.Millis) {
 	for _, b := range r.bases {
-		t = max(t, b.Time, b.uploaded)
+		claim, upload = max(claim, b.Time), max(upload, b.uploaded)
 	}
 	for _, s := range r.log {
-		t = max(t, s.Until, s.uploaded)
+		claim, upload = max(claim, s.Until), max(upload, s.uploaded)
 	}
-	return t
+	return claim, upload
 }
+
+func (r listedRun) lastUpload() history.Millis { _, upload := r.latest(); return upload }
 
 func (k *retained) ago(d time.Duration) history.Millis {
 	return before(k.now, history.Millis(d.Milliseconds()))
@@ -57,9 +60,12 @@ func (k *retained) ago(d time.Duration) history.Millis {
 func (k *retained) branch(runs []listedRun, r Retention) {
 	cutoff := k.ago(r.Keep)
 	var settled []BaseName
-	for i, run := range sortedBy(runs, listedRun.touched) {
+	signed := map[Run]history.Millis{}
+	for i, run := range sortedBy(runs, listedRun.lastUpload) {
+		signed[run.id] = run.signed
 		old := slices.DeleteFunc(slices.Clone(run.bases), func(b BaseName) bool { return max(b.Time, b.uploaded) > cutoff })
-		if settled = append(settled, old...); run.touched() > cutoff || i == len(runs)-1 {
+		settled = append(settled, old...)
+		if claim, upload := run.latest(); max(claim, upload) > cutoff || i == len(runs)-1 {
 			k.openRun(run, old, cutoff)
 		}
 	}
@@ -67,8 +73,22 @@ func (k *retained) branch(runs []listedRun, r Retention) {
 	byUpload := sortedBy(settled, func(b BaseName) history.Millis { return b.uploaded })
 	k.firstSound(slices.Backward(settled), k.withLog)
 	k.firstSound(slices.Backward(byUpload), k.withLog) // the newest one, if its writer's clock was behind
-	byUpload = slices.DeleteFunc(byUpload, func(b BaseName) bool { return b.Time <= k.ago(r.Daily) })
-	for _, ofDay := range groupBy(byUpload, func(b BaseName) history.Millis { return b.Time / day }) {
+	k.daily(slices.DeleteFunc(byUpload, func(b BaseName) bool { return b.Time <= k.ago(r.Daily) }), signed)
+}
+
+// daily keeps of each day the base that was uploaded first, which no forged one can precede. A base that is older than its run's
+// record competes only within that run, because the record may have put it on the wrong branch.
+func (k *retained) daily(byUpload []BaseName, signed map[Run]history.Millis) {
+	type contest struct {
+		day history.Millis
+		run Run
+	}
+	for _, ofDay := range groupBy(byUpload, func(b BaseName) contest {
+		if b.uploaded <= signed[b.Run] {
+			return contest{b.Time / day, b.Run}
+		}
+		return contest{day: b.Time / day}
+	}) {
 		k.firstSound(slices.All(ofDay), func(b BaseName) { k.bases[b] = true })
 	}
 }
@@ -77,8 +97,8 @@ func (k *retained) branch(runs []listedRun, r Retention) {
 func (k *retained) openRun(run listedRun, settled []BaseName, cutoff history.Millis) {
 	parents := map[history.Millis]bool{} // a recent base vouches for the one before it, whatever lies between them
 	for _, b := range slices.Backward(run.bases) {
-		recent := max(b.Time, b.uploaded) > cutoff
-		if parents[b.Parent] = parents[b.Parent] || recent; recent || parents[b.Time] {
+		parents[b.Parent] = parents[b.Parent] || b.uploaded > cutoff
+		if max(b.Time, b.uploaded) > cutoff || parents[b.Time] {
 			k.withLog(b)
 		}
 	}
@@ -88,7 +108,7 @@ func (k *retained) openRun(run listedRun, settled []BaseName, cutoff history.Mil
 			working = before(run.log[0].uploaded, slack)
 		}
 	}
-	if run.touched()+day > k.now {
+	if run.lastUpload()+day > k.now {
 		k.horizon = min(k.horizon, working)
 	}
 }
