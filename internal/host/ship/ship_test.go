@@ -86,14 +86,15 @@ func padded(b []byte) []byte {
 	return append(bytes.Clone(b), make([]byte, history.BlockSize-len(b))...)
 }
 
-// line is a bucket that can be down.
+// line is a bucket that can be slow or down.
 type line struct {
 	archive.Bucket
-	down atomic.Bool
+	down  atomic.Bool
+	delay time.Duration // of an upload
 }
 
 func (l *line) Put(ctx context.Context, name string, data []byte) error {
-	if l.down.Load() {
+	if time.Sleep(l.delay); l.down.Load() {
 		return errors.New("the line is down")
 	}
 	return l.Bucket.Put(ctx, name, data)
@@ -103,6 +104,8 @@ type rig struct {
 	*testing.T
 	*primary
 	line   *line
+	vault  string
+	room   int // of the spool
 	cfg    Config
 	writer *Writer
 }
@@ -115,8 +118,8 @@ func (r *rig) must(err error) {
 
 // newRig has a spool with room for about ten seconds.
 func newRig(t *testing.T) *rig {
-	r := &rig{T: t, primary: &primary{disk: map[uint64][]byte{}, now: archive.Now() - 3600_000}}
-	bucket, err := archive.OpenBucket(archive.Place{Address: t.TempDir()})
+	r := &rig{T: t, vault: t.TempDir(), room: 11_000, primary: &primary{disk: map[uint64][]byte{}, now: archive.Now() - 3600_000}}
+	bucket, err := archive.OpenBucket(archive.Place{Address: r.vault})
 	r.must(err)
 	r.line = &line{Bucket: bucket}
 	a := archive.New(r.line, archive.NewKey())
@@ -128,7 +131,7 @@ func newRig(t *testing.T) *rig {
 // connect starts a daemon's part, and returns what ends it.
 func (r *rig) connect() (end func()) {
 	ctx, cancel := context.WithCancel(r.Context())
-	spool, err := OpenSpool(r.cfg.History, r.cfg.Dir, 11_000)
+	spool, err := OpenSpool(r.cfg.History, r.cfg.Dir, r.room)
 	r.must(err)
 	ours, theirs := net.Pipe()
 	r.cfg.Spool, r.conn = spool, feed.NewConn(theirs)
