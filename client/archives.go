@@ -108,6 +108,14 @@ func (a ArchiveStatus) Loss(now time.Time) string {
 	return fmt.Sprintf("the last %v would be lost with the cluster", max(now.Sub(a.Saved), time.Second).Round(time.Second))
 }
 
+// RiskText describes all risks in one line.
+func (a ArchiveStatus) RiskText() (text string) {
+	for _, r := range a.Risks {
+		text = Joined(text, r.Text)
+	}
+	return text
+}
+
 // Timeline is what an archive has of a VM.
 type Timeline struct {
 	VM        string    `json:"vm"`

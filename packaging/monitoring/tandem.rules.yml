@@ -182,6 +182,12 @@ groups:
         annotations:
           summary: "A restore of {{ $labels.vm }} from its archive would fail"
           description: "tandem info {{ $labels.vm }} names the damage and the latest good moment."
+      - alert: TandemArchiveAtRisk
+        expr: max by (vm, kind) (tandem_archive_risk) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.vm }} needs attention: {{ $labels.kind }}"
+          description: "tandem info {{ $labels.vm }} has the details."
       - alert: TandemSilent
         expr: absent(tandem_cluster_followed)
         for: 5m

@@ -24,6 +24,9 @@ func archiveTroubles(vms []client.VMInfo, now time.Time) (list []notify.Item) {
 		if a.VerifyError != "" {
 			list = append(list, notify.ItemOf(notify.ArchiveUnproven, i.Name, fmt.Sprintf("the rehearsal of a restore of %s failed: %s", i.Name, a.VerifyError), now))
 		}
+		if len(a.Risks) > 0 {
+			list = append(list, notify.ItemOf(notify.ArchiveAtRisk, i.Name, "the archive of "+i.Name+" needs attention: "+a.RiskText(), now))
+		}
 		if !a.KeyConfirmed && !unconfirmed[a.Name] {
 			unconfirmed[a.Name] = true
 			list = append(list, notify.ItemOf(notify.ArchiveKey, a.Name, fmt.Sprintf("nothing can be restored from the archive %s without its key, and "+

@@ -24,6 +24,7 @@ const (
 	ArchiveBehind   Kind = "archive-behind"
 	ArchiveUnproven Kind = "archive-unproven"
 	ArchiveKey      Kind = "archive-key"
+	ArchiveAtRisk   Kind = "archive-at-risk"
 )
 
 // These kinds happen once.
@@ -100,6 +101,7 @@ var summaries = map[Kind]string{Outage: "%s is down", Down: "%s is down", Unprot
 	SetAside: "a newer copy of a disk of %s was set aside", GuestFrozen: "%s may be frozen", LowSpace: "%s is running out of disk space",
 	Diverged: "a copy of %s diverged", Crashed: "%s crashed", RebootLoop: "%s keeps rebooting",
 	DiskDamaged: "a disk of %s was damaged", SnapshotFailed: "a snapshot of %s failed",
+	ArchiveAtRisk: "the archive of %s needs attention",
 	ArchiveBehind: "the archive of %s is behind", ArchiveUnproven: "a restore of %s would fail", ArchiveKey: "the key of the archive %s is not confirmed"}
 
 func (i Item) summary() string {
@@ -113,6 +115,7 @@ func (i Item) summary() string {
 }
 
 var reliefs = map[Kind]string{Unprotected: "%s no longer lacks protection", Unstable: "%s is stable again", LowSpace: "%s has enough disk space again",
+	ArchiveAtRisk: "the archive of %s no longer needs attention",
 	ArchiveBehind: "the archive of %s is no longer behind", ArchiveUnproven: "a restore of %s no longer fails", ArchiveKey: "the key of the archive %s needs no confirmation any more"}
 
 func (i Item) relief() string {

@@ -27,7 +27,8 @@ func (f *fake) archiveRoutes() []api.Route {
 	return []api.Route{
 		{Pattern: "GET /v1/archives", Role: client.View, Do: answer([]client.Archive{{Name: "offsite"}})},
 		{Pattern: "GET /v1/vms/{name}/archive", Role: client.View, Do: answer(client.Timeline{Stretches: []client.Stretch{
-			{From: ago(600), Until: ago(600)}, {From: ago(400), Until: ago(130)}, {From: ago(120), Until: ago(0)}}})},
+			{From: ago(600), Until: ago(600), Branch: "1"}, {From: ago(400), Until: ago(100), Branch: "1"}, {From: ago(120), Until: ago(0), Branch: "2"}},
+			Branches: []client.Branch{{ID: "1", Hosts: []string{"<i>old</i>"}, Created: ago(700)}, {ID: "2", Own: true}}, Objects: 21000, Bytes: 3 << 30})},
 		{Pattern: "POST /v1/vms/{name}/rewind", Role: client.Admin, Do: answer(client.ArchiveJob{ID: "1", VM: "web-before", Phase: client.JobReading})},
 		{Pattern: "GET /v1/vms/{name}/archive/jobs/{id}", Role: client.View, Do: answer(client.ArchiveJob{ID: "1", Phase: client.JobDone})},
 		{Pattern: "GET /v1/vms/{name}/archive/file", Role: client.Admin, Serve: func(w http.ResponseWriter, _ *http.Request) {
@@ -48,11 +49,16 @@ func archived(t *testing.T, b *browser) {
 	b.click("#ask-yes")
 	b.until("!document.querySelector('dialog')")
 	f.mu.Lock()
-	f.vms[0]["archive"] = client.ArchiveStatus{Name: "offsite", Saved: f.began}
+	f.vms[0]["archive"] = client.ArchiveStatus{Name: "offsite", Saved: f.began, Traffic: client.ArchiveTraffic{Since: f.began, Puts: 7},
+		Risks: []client.ArchiveRisk{{Kind: client.RiskSecondWriter, Text: "another VM with this name has written to the archive too"}}}
 	f.hub.Publish("vm", f.vms[0])
 	f.mu.Unlock()
 	b.shows("#archive", "would be lost with the cluster")
 	b.shows("#archive", "tandem archive confirm offsite")
+	b.shows("#archive", "another VM with this name")
+	b.shows("#archive", "7 uploads")
+	b.shows("#archive-branch", "<i>old</i>")
+	b.choose("#archive-branch", "1")
 	for typed, refusal := range map[string]string{"2026-10-25T02:30:07": "occurs twice", "2026-03-29T02:30:07": "does not exist"} {
 		b.choose("#archive-time", typed)
 		b.click("#rewind-as")
@@ -72,7 +78,7 @@ func archived(t *testing.T, b *browser) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	nearest := f.began.Add(-600 * time.Minute).UTC().Format("2006-01-02T15:04:05.000Z")
-	if want := []string{`PATCH /v1/vms/web {"settings":{"archive":"offsite"}}`, `POST /v1/vms/web/rewind {"time":"` + nearest + `","start":true,"as":"web-before"}`}; !slices.Equal(f.asked, want) {
+	if want := []string{`PATCH /v1/vms/web {"settings":{"archive":"offsite"}}`, `POST /v1/vms/web/rewind {"time":"` + nearest + `","branch":"1","start":true,"as":"web-before"}`}; !slices.Equal(f.asked, want) {
 		t.Errorf("the page asked for\n%s\ninstead of\n%s", strings.Join(f.asked, "\n"), strings.Join(want, "\n"))
 	}
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A VM's archive: the moments that it has, and what can be made of one.
 
-import { h, svg, put, seconds, when, day, clock, toast } from "./dom.js";
+import { h, svg, put, bytes, seconds, when, day, clock, toast } from "./dom.js";
 import { state, ask, download, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
 
@@ -37,31 +37,51 @@ function status(v) {
   if (!a) return h("p", { class: "muted" }, "The VM has no archive. With one, it can be rewound to any second, also after the loss of the whole cluster.");
   return [h("p", { class: a.behind ? "note bad" : "muted" }, `The history goes to ${a.name}. `,
     a.saved && `The last ${seconds(Math.max(1, (Date.now() - Date.parse(a.saved)) / 1000))} would be lost with the cluster. `,
+    !a.saved && a.traffic && "No moment is known to be restorable. ",
     a.copied > 0 && "A base is being taken. ", a.verified && !a.verify_error && `A restore was rehearsed at ${when(new Date(a.verified))}. `, a.trouble),
+  ...(a.risks || []).map((r) => h("p", { class: "note bad" }, "Attention: " + r.text)),
   a.verify_error && h("p", { class: "note bad" }, "The rehearsal of a restore failed: " + a.verify_error),
   !a.key_confirmed && h("p", { class: "note wait" }, `Only the cluster is known to have the archive's key. Keep it elsewhere, and run tandem archive confirm ${a.name}.`)];
 }
+
+// cost says what the storage's provider would charge for.
+function cost(history, t) {
+  return history.objects > 0 && h("p", { class: "muted" }, `It takes ${bytes(history.bytes)} in ${history.objects} objects. `,
+    t && `Since ${when(new Date(t.since))} there were ${t.puts} uploads, ${t.gets} downloads and ${t.lists} listings.`);
+}
+
+const branchText = (b) => `branch ${b.id}: ` + (b.own ? "this VM" : b.created ? `the VM created at ${when(new Date(b.created))} on ${(b.hosts || []).join(", ")}` : "its writer is not recorded");
 
 const phases = { waiting: "waiting for its turn", reading: "reading the base", replaying: "replaying the log", filling: "filling the disks" };
 
 export function archiveCard(name) {
   const bar = h("span", { class: "actions" }), about = h("div"), strip = h("div", { class: "scroll" }), tools = h("div", { class: "actions" }), progress = h("p", { class: "muted", role: "status" });
   const input = h("input", { type: "datetime-local", step: 1, id: "archive-time", "aria-label": "Moment", oninput: () => (chosen = null) });
-  const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, strip, tools, progress);
-  let stretches = [], trouble = "", chosen = null, shown = "", timer = 0, over = false;
+  const branch = h("select", { id: "archive-branch", "aria-label": "Branch of the history", hidden: true, onchange: () => ((chosen = null), draw()) });
+  const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, branch, strip, tools, progress);
+  let history = { stretches: [] }, trouble = "", chosen = null, shown = "", timer = 0, over = false;
 
   async function look() {
     clearTimeout(timer);
     try {
-      const list = shown ? (await ask("GET", vmPath(name, "/archive"))).stretches : [];
-      [stretches, trouble] = [list.map((s) => ({ from: Date.parse(s.from), until: Date.parse(s.until) })), ""];
+      [history, trouble] = [shown ? await ask("GET", vmPath(name, "/archive")) : { stretches: [] }, ""];
+      offerBranches(history.branches || []);
     } catch (e) {
       trouble = e.message;
     }
     if (over) return;
-    timer = setTimeout(look, stretches.length ? refresh : refresh / 6);
+    timer = setTimeout(look, history.stretches.length ? refresh : refresh / 6);
     draw();
   }
+
+  function offerBranches(list) {
+    const first = (!branch.hidden && list.find((b) => b.id === branch.value)) || list.find((b) => b.own) || list.at(-1);
+    branch.replaceChildren(...list.map((b) => h("option", { value: b.id, selected: b === first }, branchText(b))));
+    branch.hidden = list.length < 2;
+  }
+
+  // moment names a time on the branch that is shown.
+  const moment = (t) => ({ time: t.toISOString(), ...(!branch.hidden && { branch: branch.value }) });
 
   function pick(t) {
     [chosen, input.value] = [t, localText(t)];
@@ -98,9 +118,10 @@ export function archiveCard(name) {
     text: [itself ? "The VM is stopped, and continues from that moment. The archive keeps what it has done since, so another rewind can take this one back."
       : `The new VM has no network, and ${name} is not touched.`],
     fields: [!itself && h("label", {}, "Name", h("input", { name: "as", id: "ask-as", required: true, value: name + "-before" })),
-      h("label", { class: "check" }, h("input", { type: "checkbox", name: "boot", id: "ask-boot" }), "boot from the disks, instead of continuing with the memory")].filter(Boolean),
+      h("label", { class: "check" }, h("input", { type: "checkbox", name: "boot", id: "ask-boot" }), "boot from the disks, instead of continuing with the memory"),
+      itself && h("label", { class: "check" }, h("input", { type: "checkbox", name: "discard", id: "ask-discard" }), "even if the archive lacks the present state, which is then lost")].filter(Boolean),
     async act(q) {
-      follow(await ask("POST", vmPath(name, "/rewind"), { time: t, start: true, ...(itself ? { yes: true } : { as: q.as }), ...(q.boot && { boot: true }) }), `${q.as || name} is as ${name} was at ${when(t)}`);
+      follow(await ask("POST", vmPath(name, "/rewind"), { ...moment(t), start: true, ...(itself ? { yes: true } : { as: q.as }), ...(q.boot && { boot: true }), ...(q.discard && { discard_present: true }) }), `${q.as || name} is as ${name} was at ${when(t)}`);
     } });
 
   function fetchFile(t) {
@@ -108,14 +129,14 @@ export function archiveCard(name) {
     return confirm({ title: `A file of ${name} at ${when(t)}`, yes: "Fetch", text: ["The file is as the disks had it then. A directory is listed."],
       fields: [h("label", {}, "Path in the guest", h("input", { name: "path", id: "ask-path", required: true, value: "/" })), listing],
       async act(q) {
-        const names = await download(vmPath(name, "/archive/file?" + new URLSearchParams({ time: t.toISOString(), path: q.path })), q.path.split("/").pop());
+        const names = await download(vmPath(name, "/archive/file?" + new URLSearchParams({ ...moment(t), path: q.path })), q.path.split("/").pop());
         if (put(listing, names), names !== undefined) throw new Error("This is a directory. Add one of its names to the path.");
       } });
   }
 
   const record = (t) => confirm({ title: `A recording of ${name} from ${when(t)}`, yes: "Download", text: ["tandem replay FILE --gdb debugs it. It holds the guest's memory, with its keys and passwords."],
     fields: [h("label", {}, "Length in seconds", h("input", { type: "number", name: "length", id: "ask-length", min: 1, required: true, value: 10 }))],
-    act: (q) => download(vmPath(name, "/archive/recording?" + new URLSearchParams({ time: t.toISOString(), until: new Date(+t + q.length * 1000).toISOString() })), name + ".log") });
+    act: (q) => download(vmPath(name, "/archive/recording?" + new URLSearchParams({ ...moment(t), until: new Date(+t + q.length * 1000).toISOString() })), name + ".log") });
 
   const verify = () => ask("POST", vmPath(name, "/archive/verify"), {}).then((job) => follow(job, `${name} can be restored from its archive`), (e) => toast(e.message, true));
 
@@ -127,6 +148,7 @@ export function archiveCard(name) {
   }
 
   function draw() {
+    const stretches = history.stretches.filter((s) => branch.hidden || s.branch === branch.value).map((s) => ({ from: Date.parse(s.from), until: Date.parse(s.until) }));
     const v = state.vms.get(name), any = stretches.length > 0;
     if (element.hidden = !v) return;
     if (shown !== (v.archive?.name || "")) {
@@ -134,7 +156,7 @@ export function archiveCard(name) {
       look();
     }
     put(bar, any && button("archive-verify", "Rehearse a restore", "operate", verify), button("archive-choose", "Choose …", "admin", () => choose(v)));
-    put(about, status(v), trouble && h("p", { class: "note bad" }, trouble));
+    put(about, status(v), cost(history, v.archive?.traffic), trouble && h("p", { class: "note bad" }, trouble));
     put(strip, any && line(stretches, chosen, pick));
     if (any !== input.isConnected) put(tools, any && [input, button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Fetch a file …", "admin", withMoment(fetchFile)),
       v.spec.engine !== "kvm" && button("archive-record", "Recording …", "admin", withMoment(record)), button("rewind", "Rewind …", "admin", withMoment(rewind(true)), { class: "hurts" })]);
