@@ -79,10 +79,12 @@ func confirmArchiveCommand() *cobra.Command {
 }
 
 func listArchivesCommand() *cobra.Command {
-	c := asking("list [NAME]", "List the archives, or the VMs of which one has a history", 0, 1, "the name of an archive, or none",
+	var in readFlags
+	c := asking("list [NAME | ADDRESS]", "List the archives, or the VMs of which one has a history", 0, 1, "the name or the address of an archive, or none",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if len(list) == 1 {
-				vms, err := a.client().ArchivedVMs(ctx, list[0])
+				in.archive = list[0]
+				vms, err := in.vms(c, a)
 				if err != nil {
 					return err
 				}
@@ -100,7 +102,10 @@ func listArchivesCommand() *cobra.Command {
 				}
 			})
 		})
-	c.Example = "  tandem archive list\n  tandem archive list offsite"
+	c.Example = "  tandem archive list\n  tandem archive list offsite\n  tandem archive list s3://bucket/plant --key-file offsite.key"
+	c.Long = "With an address, no cluster is needed.\n\n" + addressHelp
+	in.addAsOf(c)
+	in.place.addReading(c)
 	return c
 }
 
@@ -117,14 +122,14 @@ func removeArchiveCommand() *cobra.Command {
 func exactTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05.000 MST") }
 
 func verifyArchiveCommand() *cobra.Command {
-	var at momentFlags
+	var at readFlags
 	c := asking("verify NAME", "Rehearse the restore of a VM from its archive", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			m, err := at.moment()
 			if err != nil {
 				return err
 			}
-			job, err := runArchiveJob(ctx, c, a, list[0], false, func(ctx context.Context) (client.ArchiveJob, error) { return a.client().VerifyArchive(ctx, list[0], m) })
+			job, err := at.verify(c, a, list[0], m)
 			if err != nil {
 				return err
 			}
@@ -132,7 +137,8 @@ func verifyArchiveCommand() *cobra.Command {
 				fmt.Fprintf(w, "%s can be restored as of %s: its base is undamaged, and the replay is exact (hashes compared: %d)\n", job.VM, exactTime(job.Time), job.Checks)
 			})
 		})
-	c.Long = "Downloads and checks all of a base, and replays the log after it, without touching the VM. Each VM is also verified\n" +
+	c.Long = "Downloads and checks all of a base, and replays the log after it, without touching the VM. For the latest moment, it\n" +
+		"also checks that all other moments have their objects, and warns if not. Each VM is also verified\n" +
 		"on a schedule: see --archive-verify of tandem set. After a failure, the VM gets a new base."
 	c.Example = "  tandem archive verify db\n  tandem archive verify db --at 'yesterday 23:10'"
 	at.add(c, "at", "moment to verify; default: the latest")
@@ -148,10 +154,7 @@ func archiveLine(a *client.ArchiveStatus, runs bool, now time.Time) string {
 	if a.Copied > 0 {
 		parts = append(parts, fmt.Sprintf("a base is being taken (%d MiB so far)", a.Copied>>20))
 	}
-	for _, risk := range a.Risks {
-		parts = append(parts, risk.Text)
-	}
-	switch parts = append(parts, a.Trouble); {
+	switch parts = append(parts, a.Trouble, a.RiskText()); {
 	case a.VerifyError != "":
 		parts = append(parts, "the last rehearsal failed: "+a.VerifyError)
 	case !a.Verified.IsZero():

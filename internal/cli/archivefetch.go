@@ -18,7 +18,7 @@ import (
 )
 
 func fetchCommand() *cobra.Command {
-	var at momentFlags
+	var at readFlags
 	var out string
 	var disk int
 	c := asking("fetch NAME PATH", "Get a guest's file as it was at any second, or list a directory", 2, 2, "the name of a VM, and a path in the guest",
@@ -29,8 +29,8 @@ func fetchCommand() *cobra.Command {
 			}
 			var body io.ReadCloser
 			var directory bool
-			err = a.download(ctx, c.ErrOrStderr(), func(ctx context.Context) (err error) {
-				body, directory, err = a.client().ArchivedFile(ctx, list[0], m, list[1], disk)
+			err = at.download(c, a, func(ctx context.Context, r archiveReader) (err error) {
+				body, directory, err = r.ArchivedFile(ctx, list[0], m, list[1], disk)
 				return err
 			})
 			if err != nil {
@@ -58,7 +58,7 @@ func fetchCommand() *cobra.Command {
 }
 
 func archivedRecordingCommand() *cobra.Command {
-	var from, to momentFlags
+	var from, to readFlags
 	var out string
 	c := asking("recording NAME --from TIME --to TIME --out FILE", "Get a recording of any stretch, to replay and debug it", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -75,8 +75,8 @@ func archivedRecordingCommand() *cobra.Command {
 				last.Time = time.Now()
 			}
 			var body io.ReadCloser
-			err = a.download(ctx, c.ErrOrStderr(), func(ctx context.Context) (err error) {
-				body, err = a.client().ArchivedRecording(ctx, list[0], first, last.Time)
+			err = from.download(c, a, func(ctx context.Context, r archiveReader) (err error) {
+				body, err = r.ArchivedRecording(ctx, list[0], first, last.Time)
 				return err
 			})
 			if err != nil {

@@ -37,10 +37,15 @@ type placeFlags struct {
 
 // addAll is add for a command that makes the archive known to a cluster.
 func (f *placeFlags) addAll(c *cobra.Command) {
-	f.add(c)
-	f.line.add(c)
+	f.addReading(c)
 	f.line.addUploads(c)
 	c.Flags().BoolVar(&f.appendOnly, "append-only", false, "never delete from the archive, because the credentials can't; use tandem archive prune on another machine")
+}
+
+// addReading is add for a command that opens the archive itself.
+func (f *placeFlags) addReading(c *cobra.Command) {
+	f.add(c)
+	f.line.add(c)
 }
 
 func (f *placeFlags) add(c *cobra.Command) {
@@ -156,10 +161,6 @@ type momentFlags struct{ flag, time, archive, branch, asOf string }
 func (f *momentFlags) add(c *cobra.Command, flag, help string) {
 	f.addTime(c, flag, help)
 	f.addView(c)
-	f.addArchive(c)
-}
-
-func (f *momentFlags) addArchive(c *cobra.Command) {
 	c.Flags().StringVar(&f.archive, "archive", "", "name of the archive; default: the VM's, or the only one")
 }
 

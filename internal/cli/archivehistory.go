@@ -17,7 +17,7 @@ import (
 )
 
 func historyCommand() *cobra.Command {
-	var in momentFlags
+	var in readFlags
 	var refresh bool
 	c := asking("history NAME", "Show the times to which a VM can be rewound, and the gaps", 1, 1, "the name of a VM",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
@@ -25,7 +25,11 @@ func historyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t, err := a.client().TimelineIn(ctx, list[0], m, refresh)
+			r, err := in.reader(c, a)
+			if err != nil {
+				return err
+			}
+			t, err := r.TimelineIn(ctx, list[0], m, refresh)
 			if err != nil {
 				return err
 			}
@@ -36,7 +40,7 @@ func historyCommand() *cobra.Command {
 		})
 	c.Long = "Every moment of a stretch can be restored. The VM was off during a gap, or its archive was interrupted, or pruning has\n" +
 		"kept only one moment of each day. Each VM that has had the name, here or on another cluster, has its own branch."
-	c.Example = "  tandem archive history db"
+	c.Example = "  tandem archive history db\n  tandem archive history db --archive s3://bucket/plant --key-file offsite.key"
 	in.addArchive(c)
 	in.addAsOf(c)
 	c.Flags().BoolVar(&refresh, "refresh", false, "list all objects again; otherwise a long history may show what was pruned in the last hour")

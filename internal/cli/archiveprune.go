@@ -49,8 +49,7 @@ func pruneCommand() *cobra.Command {
 			done, err := pruneArchive(c.Context(), a, list[1:], what)
 			return errors.Join(out.print(c.OutOrStdout(), done, func(w io.Writer) { printPruned(w, done, what) }), err)
 		}}
-	place.add(c)
-	place.line.add(c)
+	place.addReading(c)
 	out.add(c)
 	f := c.Flags()
 	f.DurationVar(&what.Keep, "keep", 0, "how long every second stays, such as 12h or 7d")

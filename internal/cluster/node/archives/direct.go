@@ -4,18 +4,28 @@ package archives
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
 	"strconv"
 	"strings"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
 )
 
-// Direct reads an archive in a command's own process, without a cluster.
+// Direct reads an archive in a command's own process, without a cluster. Its methods are named as those of client.Client.
 type Direct struct {
 	*archive.Archive
 	name string
+
+	Warn     func(text string)
+	Progress func(done, total uint64) // as in rewind.Job
 }
 
 // OpenDirect opens the archive of a request that has its key.
@@ -32,8 +42,99 @@ func OpenDirect(ctx context.Context, q client.ArchiveRequest) (*Direct, error) {
 	if err != nil {
 		return nil, explainOpening(q, err)
 	}
-	return &Direct{a, strings.Trim(strconv.Quote(name), `"`)}, nil
+	return &Direct{Archive: a, name: strings.Trim(strconv.Quote(name), `"`)}, nil
 }
 
 // VMs lists the VMs of which the archive has a history.
 func (d *Direct) VMs(ctx context.Context) ([]string, error) { return vmsOf(ctx, d.Archive) }
+
+func (d *Direct) source(vm string, in client.Moment) source {
+	return source{History: d.Of(vm).On(in.Branch), vm: vm, archive: d.name, branch: in.Branch}
+}
+
+// TimelineIn lists what the archive has of a VM.
+func (d *Direct) TimelineIn(ctx context.Context, vm string, in client.Moment, _ bool) (client.Timeline, error) {
+	return d.source(vm, in).timeline(ctx, new(archive.Index), archive.Author{})
+}
+
+// VerifyArchive rehearses a restore, and returns when that is done. For the latest moment it also checks the objects of all others.
+func (d *Direct) VerifyArchive(ctx context.Context, vm string, at client.Moment) (done client.ArchiveJob, err error) {
+	err = d.replay(ctx, vm, at, time.Time{}, func(j *rewind.Job) error {
+		result, err := j.Verify(ctx)
+		done = client.ArchiveJob{VM: vm, Time: archive.TimeOf(j.Moment.Time), Phase: client.JobDone, Checks: result.Checks}
+		if err == nil && j.Moment.Cut && at.Time.IsZero() {
+			return archive.NewLoss(errors.New("a part of the newest log is missing"), j.Moment.Time)
+		}
+		if err != nil || !at.Time.IsZero() {
+			return err
+		}
+		lacks, err := d.source(vm, at).review(ctx, retentionOf(j.Moment.Base).Keep, false, nil)
+		if lacks != "" {
+			done.Warnings = []string{lacks}
+			d.Warn(lacks)
+		}
+		return err
+	})
+	return done, err
+}
+
+// ArchivedFile returns a guest's file at a moment. If disk is not negative, only that disk is searched.
+func (d *Direct) ArchivedFile(ctx context.Context, vm string, at client.Moment, path string, disk int) (body io.ReadCloser, directory bool, err error) {
+	var slot *int
+	if disk >= 0 {
+		slot = &disk
+	}
+	err = d.replay(ctx, vm, at, time.Time{}, func(j *rewind.Job) error {
+		result, err := j.File(ctx, path, slot)
+		if directory = result.Directory; err == nil {
+			body, err = os.Open(j.OutputFile())
+		}
+		return err
+	})
+	return body, directory, err
+}
+
+// ArchivedRecording returns a recording from a moment up to a time.
+func (d *Direct) ArchivedRecording(ctx context.Context, vm string, from client.Moment, until time.Time) (body io.ReadCloser, err error) {
+	if until.Before(from.Time) {
+		return nil, errors.New("the stretch ends before it begins: exchange the times")
+	}
+	err = d.replay(ctx, vm, from, until, func(j *rewind.Job) (err error) {
+		if _, err = j.Recording(ctx, archive.MillisOf(until)); err == nil {
+			body, err = os.Open(j.OutputFile())
+		}
+		return err
+	})
+	return body, err
+}
+
+// replay calls use with a rewind.Job in a temporary directory.
+func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until time.Time, use func(*rewind.Job) error) error {
+	src := d.source(vm, at)
+	m, err := src.find(ctx, at.Time, until)
+	if err != nil {
+		return err
+	}
+	for _, text := range src.warnings(m) {
+		d.Warn(text)
+	}
+	dir, err := os.MkdirTemp("", "tandem-archive-")
+	if err != nil {
+		return fmt.Errorf("%w: set TMPDIR to a directory with free space", err)
+	}
+	defer os.RemoveAll(dir)
+	return explain(use(&rewind.Job{History: src.History, Moment: m, Dir: dir, Progress: d.Progress, Run: runOwnReplay}))
+}
+
+// runOwnReplay runs a replay without the environment, which has the credentials.
+func runOwnReplay(ctx context.Context, cmd *exec.Cmd, task string) (err error) {
+	if cmd.Path, err = os.Executable(); err != nil {
+		return err
+	}
+	cmd.Args, cmd.Env = []string{cmd.Path, "replica", "rewinder", "--task", task}, []string{}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
+	return cmd.Wait()
+}
