@@ -62,20 +62,19 @@ func OpenSpool(h *archive.History, dir string, limit int) (*Spool, error) {
 
 // adopt queues the files that are not queued yet. The Writer of an earlier Spool leaves its last one after this Spool was opened.
 func (s *Spool) adopt() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	queued := map[archive.Segment]bool{}
+	s.mu.Lock()
 	for _, f := range s.queue {
 		queued[f.Segment] = true
 	}
+	s.mu.Unlock()
 	files, err := os.ReadDir(s.dir)
 	for _, f := range files {
 		segment, ok := archive.ParseSegment(f.Name())
 		if info, err := f.Info(); ok && err == nil && !queued[segment] {
-			s.queue, s.bytes = append(s.queue, spooled{segment, int(info.Size()), info.ModTime()}), s.bytes+int(info.Size())
+			s.enqueue(spooled{segment, int(info.Size()), info.ModTime()})
 		}
 	}
-	s.wake()
 	return err
 }
 
@@ -103,6 +102,9 @@ func (s *Spool) state() spoolState {
 	return state
 }
 
+// Waiting returns since when the oldest segment waits, or the zero time.
+func (s *Spool) Waiting() time.Time { return s.state().oldest }
+
 func (s spoolState) backlog() trouble {
 	if s.waiting == 0 || time.Since(s.oldest) < backlogTime {
 		return trouble{}
@@ -129,14 +131,14 @@ func (s *Spool) add(segment archive.Segment, chunks []byte) error {
 		os.Remove(path)
 		return fmt.Errorf("buffer the log: %w", err)
 	}
-	s.mu.Lock()
-	s.queue, s.bytes = append(s.queue, spooled{segment, len(sealed), time.Now()}), s.bytes+len(sealed)
-	s.mu.Unlock()
-	s.wake()
+	s.enqueue(spooled{segment, len(sealed), time.Now()})
 	return nil
 }
 
-func (s *Spool) wake() {
+func (s *Spool) enqueue(f spooled) {
+	s.mu.Lock()
+	s.queue, s.bytes = append(s.queue, f), s.bytes+f.size
+	s.mu.Unlock()
 	select {
 	case s.added <- struct{}{}:
 	default:

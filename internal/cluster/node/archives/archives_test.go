@@ -136,6 +136,9 @@ func TestPresent(t *testing.T) {
 	present := func() error { return checkPresent(t.Context(), s.Snapshot, s.VMs[0], now) }
 	s.run(minutesAgo(9), minutesAgo(5))
 	s.check(present())
+	s.Alive = map[string]registry.Alive{"b": {Archived: map[string]registry.Archived{"db": {Archive: s.record().ID, Waiting: now}}}}
+	s.refused(present(), "b has log")
+	s.Alive = nil
 	s.States["db"] = registry.State{Epoch: 2}
 	s.refused(present(), "its last run")
 

@@ -18,8 +18,11 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// presentTime is how long a rewind in place waits for the first base of a VM that has just started.
-const presentTime = time.Minute
+// A rewind in place waits presentTime for the first base of a VM that has just started, and troubleTime for trouble to pass.
+const (
+	presentTime = time.Minute
+	troubleTime = 5 * time.Second
+)
 
 // errNotYet says that the archive lacks a VM's present, but has no trouble.
 var errNotYet = errors.New("its first base since its start is not complete, or the uploads lag")
@@ -27,7 +30,10 @@ var errNotYet = errors.New("its first base since its start is not complete, or t
 // awaitPresent refuses to rewind a VM in place unless another rewind could take that back.
 func awaitPresent(ctx context.Context, rc *records.Records, vm string) error {
 	began := time.Now()
-	err := local.RetryWhile(ctx, func(err error) bool { return errors.Is(err, errNotYet) && time.Since(began) < presentTime }, func() error {
+	passes := func(err error) bool {
+		return time.Since(began) < troubleTime || time.Since(began) < presentTime && (errors.Is(err, errNotYet) || records.Silent(err))
+	}
+	err := local.RetryWhile(ctx, passes, func() error {
 		_, s, v, err := rc.LoadVM(ctx, vm)
 		if err != nil {
 			return err
@@ -49,10 +55,10 @@ func checkPresent(ctx context.Context, s *registry.Snapshot, v client.VM, now ti
 		return nil
 	case status == nil:
 		return errors.New("it writes to none")
-	case !s.Copies[v.Name][host].Alive:
-		return checkLastRun(ctx, s, v)
 	case status.Trouble != "" || r.Damage != "":
 		return errors.New(cmp.Or(r.Damage, status.Trouble))
+	case !s.Copies[v.Name][host].Alive:
+		return checkLastRun(ctx, s, v)
 	case r.Last == 0 || archive.Run(r.Run) != authorOf(s, v).Run || now.Sub(status.Saved) > uploadTime+s.Archives[status.Name].UploadEvery():
 		return errNotYet
 	}

@@ -4,6 +4,7 @@ package archives
 
 import (
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -86,6 +87,24 @@ func (t *target) outlet(vm string) (o *outlet, err error) {
 	return o, nil
 }
 
+// reports says which histories this host could not continue, and of which it has log to upload.
+func (t *target) reports() map[string]registry.Archived {
+	reports := map[string]registry.Archived{}
+	for vm, why := range t.standby.failures() {
+		reports[vm] = registry.Archived{Archive: t.ID, Unready: why}
+	}
+	if !t.mu.TryLock() { // a spool is being opened, and the daemon's loop must not wait for a drive
+		return reports
+	}
+	defer t.mu.Unlock()
+	for vm, o := range t.outlets {
+		if since := o.spool.Waiting(); !since.IsZero() {
+			reports[vm] = registry.Archived{Archive: t.ID, Unready: reports[vm].Unready, Waiting: since.UTC()}
+		}
+	}
+	return reports
+}
+
 // resume uploads what an earlier daemon has left. After the loss of a host, that can close a gap.
 func (t *target) resume() {
 	vms, _ := os.ReadDir(t.dir)
@@ -158,13 +177,11 @@ func (sh *Shipper) wish(s *registry.Snapshot, v client.VM, p processes.Replica) 
 	return w, p.Status.Role != "" && (!w.leads || claim.Owner == p.Token && claim.Epoch >= began)
 }
 
-// Reports says how far the archives of this host's primaries have come, and which others it could not continue.
+// Reports says how far the archives of this host's primaries have come, and what is wrong with others.
 func (sh *Shipper) Reports() map[string]registry.Archived {
 	reports := map[string]registry.Archived{}
 	for _, t := range sh.targets {
-		for vm, why := range t.standby.failures() {
-			reports[vm] = registry.Archived{Archive: t.ID, Unready: why}
-		}
+		maps.Copy(reports, t.reports())
 	}
 	for vm, s := range sh.sessions {
 		if s.leads && s.target != nil {

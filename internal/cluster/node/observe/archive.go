@@ -31,6 +31,11 @@ func ArchiveOf(s *registry.Snapshot, v client.VM, now time.Time) *client.Archive
 	case !exists:
 		a.Trouble, a.Behind = "the cluster has no such archive: add it with tandem archive add", runs
 	case !runs || !up:
+		for _, n := range s.Nodes {
+			if left := s.Alive[n.Name].Archived[v.Name]; left.Archive == record.ID && !left.Waiting.IsZero() {
+				a.Trouble, a.Behind = n.Name+" has log that it has not uploaded yet", a.Behind || now.Sub(left.Waiting) > behindTime
+			}
+		}
 	case !alive.CanArchive:
 		a.Trouble, a.Behind = host+" runs an older tandem, which can't archive: upgrade it", true
 	case r.Archive == record.ID:
