@@ -260,8 +260,15 @@ weed:
 	@command -v $(WEED) >/dev/null || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/seaweedfs -c conda-forge seaweedfs; } || \
 		{ echo "SeaweedFS is needed: put weed into the PATH, or install micromamba, which gets it from conda-forge"; exit 1; }
 
-archive: weed build ## PostgreSQL is archived to S3 among faults, and rewound N times; then a VM's disks and hosts change; as root
-	TANDEM_WEED=$(WEED) TANDEM_CHAOS=$(N) $(E2E) -run 'TestArchive(Trial|FollowsChanges)'
+MINIO ?= $(or $(dir $(shell command -v minio)),$(HOME)/.cache/tandem/tools/minio/bin)
+.PHONY: minio
+minio:
+	@test -x $(MINIO)/mc || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/minio -c conda-forge minio-server minio-client && test -x $(MINIO)/mc; } || \
+		{ echo "MinIO is needed: set MINIO to a directory with minio and mc, or install micromamba, which gets them from conda-forge"; exit 1; }
+
+archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewound N times; then a VM's disks and hosts change; thieves and forgers; as root
+	$(GO) test ./internal/services/archive -run TestRandomPruning -seeds 100
+	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_CHAOS=$(N) $(E2E) -run 'TestArchive(Trial|FollowsChanges|Theft)'
 
 bench-archive: weed build ## what an archive loses, costs and uploads, a rewind, and a disk of 2 TB; as root
 	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 $(E2E) -run TestMeasureArchive

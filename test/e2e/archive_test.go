@@ -211,6 +211,13 @@ func TestArchive(t *testing.T) {
 	c.ask("a", "rewind", "db", "--to", typed(before), "--yes")
 	c.holdsAsOf("a", "db", read, k, before)
 
+	if now := c.ask("a", "archive", "fetch", "db", "/note", "--at", typed(later), "--archive", vault, "--key-file", key); now != "second\n" {
+		t.Errorf("without the cluster, the file is %q", now)
+	}
+	if list := c.timeline("a", "db"); len(list.Branches) != 2 || list.Stretches[1].Continues.Branch != list.Branches[0].ID {
+		t.Errorf("the new cluster's branch does not continue the old one: %+v", list)
+	}
+
 	// What the rewind has left behind is still there, up to the damage.
 	c.ask("a", "archive", "verify", "db", "--at", typed(after))
 	segments := must(filepath.Glob(filepath.Join(vault, "*", "log", "*", "*")))

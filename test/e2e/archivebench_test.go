@@ -13,21 +13,64 @@ import (
 	"time"
 )
 
-// pgbench runs in two protected guests in turn, of which one has an archive behind a round trip of 50 ms.
-func TestMeasureArchive(t *testing.T) {
+// postgresBesideBucket starts PostgreSQL in the protected VM db, and adds an archive behind a round trip of 50 ms.
+func postgresBesideBucket(t *testing.T) (*lab, *line, *console) {
 	needsS3(t)
 	img := measured(t, postgresGuest)
 	c := newTwoServers(t, "none")
 	s3 := c.serveBucket()
 	s3.delay.Store(int64(50 * time.Millisecond))
 	c.addArchive(bucketAddress, "--append-only")
-	consoles := map[string]*console{}
-	for _, vm := range []string{"db", "plain"} {
-		c.create(vm, img, "--disk", "replicated", "--memory", "384M", "--timeout", "3s")
-		consoles[vm] = c.login("a", vm)
-		consoles[vm].succeeds(untilPostgres + "; sync")
-		c.protected(vm)
+	c.create("db", img, "--disk", "replicated", "--memory", "384M", "--timeout", "3s")
+	con := c.login("a", "db")
+	con.succeeds(untilPostgres + "; sync")
+	c.protected("db")
+	return c, s3, con
+}
+
+// pgbench runs in one protected guest, whose archive is switched off and on. Each pair of runs has the other order than the last.
+func TestMeasureArchiveCost(t *testing.T) {
+	c, _, con := postgresBesideBucket(t)
+	con.succeeds("pgbench -i -q -s 5 postgres 2>/dev/null; sync")
+	tps := regexp.MustCompile(`tps = ([0-9.]+)`)
+	load := func() (rate, cpu float64) {
+		before := c.cpuTime("a", "b")
+		con.typeLine("pgbench -n -T 5 -c 4 postgres | tail -n 1")
+		rate = must(strconv.ParseFloat(tps.FindStringSubmatch(con.expect("tps = "))[1], 64))
+		return rate, (c.cpuTime("a", "b") - before).Seconds() / rate
 	}
+	load() // the JIT warms up
+	load()
+	var speeds, costs []float64
+	for round := range 8 {
+		rates, cpu := map[string]float64{}, map[string]float64{}
+		for i, name := range [][]string{{"none", "offsite"}, {"offsite", "none"}}[round%2] {
+			if i == 1 {
+				c.ask("a", "set", "db", "--archive", name)
+			}
+			if i == 1 && name == "offsite" {
+				c.nextBase("db")
+			}
+			time.Sleep(time.Second)
+			rates[name], cpu[name] = load()
+		}
+		t.Logf("%.0f transactions a second without the archive, and %.0f with it", rates["none"], rates["offsite"])
+		speeds, costs = append(speeds, rates["offsite"]/rates["none"]), append(costs, cpu["offsite"]/cpu["none"])
+	}
+	t.Logf("between two bases, pgbench -c 4 has %.2f of its speed with an archive (%.2f to %.2f), and the servers use %.2f times the processor time for a transaction",
+		median(speeds), slices.Min(speeds), slices.Max(speeds), median(costs))
+
+	c.ask("a", "set", "db", "--archive", "offsite")
+	c.nextBase("db")
+	calm, _ := load()
+	c.ask("a", "set", "db", "--start-order", "1000")
+	during, _ := load()
+	t.Logf("in the 5 s after a base has begun, it has %.2f of its speed before (one run)", during/calm)
+}
+
+// What an archive uploads and would lose, while PostgreSQL is idle and under pgbench.
+func TestMeasureArchive(t *testing.T) {
+	c, s3, con := postgresBesideBucket(t)
 	c.ask("a", "set", "db", "--archive", "offsite")
 	c.archived("a", "db", time.Now())
 	first := s3.bytes.Load()
@@ -41,36 +84,20 @@ func TestMeasureArchive(t *testing.T) {
 	t.Logf("an idle minute makes %d MB and %d requests a day; a base after it has %.1f MB and %d requests",
 		bytes*int64(24*time.Hour/rest)/1e6, requests*int64(24*time.Hour/rest), float64(s3.bytes.Load())/1e6, s3.requests.Load())
 
-	for _, con := range consoles {
-		con.succeeds("pgbench -i -q -s 5 postgres 2>/dev/null; sync")
-	}
+	con.succeeds("pgbench -i -q -s 5 postgres 2>/dev/null; sync")
 	c.nextBase("db")
 	s3.bytes.Store(0)
 	const sectors = "set -- $(cat /sys/block/vda/stat); echo $7"
 	written := c.count("a", "db", sectors)
-	tps := regexp.MustCompile(`tps = ([0-9.]+)`)
-	var speeds, costs []float64
 	var losses []time.Duration
 	var end time.Time
-	for round := range 10 {
-		rates, cpu := map[string]float64{}, map[string]float64{}
-		for _, vm := range [][]string{{"db", "plain"}, {"plain", "db"}}[round%2] {
-			before := c.cpuTime("a", "b")
-			consoles[vm].typeLine("pgbench -n -T 8 -c 4 postgres | tail -n 1")
-			for began := time.Now(); vm == "db" && time.Since(began) < 8*time.Second; time.Sleep(10 * time.Millisecond) {
-				if time.Since(began) > 2*time.Second {
-					losses, end = append(losses, time.Since(time.UnixMilli(s3.saved.Load())).Round(10*time.Millisecond)), time.Now()
-				}
-			}
-			rates[vm] = must(strconv.ParseFloat(tps.FindStringSubmatch(consoles[vm].expect("tps = "))[1], 64))
-			cpu[vm] = (c.cpuTime("a", "b") - before).Seconds() / rates[vm]
-		}
-		speeds, costs = append(speeds, rates["db"]/rates["plain"]), append(costs, cpu["db"]/cpu["plain"])
+	con.typeLine("pgbench -n -T 80 -c 4 postgres | tail -n 1")
+	time.Sleep(2 * time.Second)
+	for began := time.Now(); time.Since(began) < 78*time.Second; time.Sleep(10 * time.Millisecond) {
+		losses, end = append(losses, time.Since(time.UnixMilli(s3.saved.Load())).Round(10*time.Millisecond)), time.Now()
 	}
-	t.Logf("pgbench -c 4 has %.2f of its speed with an archive (%.2f to %.2f), and the servers use %.2f times the processor time for a transaction",
-		median(speeds), slices.Min(speeds), slices.Max(speeds), median(costs))
+	con.expect("tps = ")
 	t.Logf("a fire would lose %v in the median, and %v at most", median(losses), slices.Max(losses))
-	c.ask("a", "stop", "plain")
 	written, logged := (c.count("a", "db", sectors)-written)*512, s3.bytes.Swap(0)
 	took := c.nextBase("db")
 	t.Logf("the first base has %d MB; then the guest wrote %d MB, and the archive got %.1f MB meanwhile, and then a base of %.1f MB in %v",
