@@ -39,16 +39,18 @@ func addArchiveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if q.Name = list[0]; !c.Flags().Changed("append-only") && slices.ContainsFunc(known, func(x client.Archive) bool { return x.Name == q.Name && x.AppendOnly }) {
-				q.AppendOnly = true
-				fmt.Fprintln(c.ErrOrStderr(), "the archive stays append-only; to let the cluster prune it, add --append-only=false")
-			}
+			q.Name = list[0]
+			stays := !c.Flags().Changed("append-only") && slices.ContainsFunc(known, func(x client.Archive) bool { return x.Name == q.Name && x.AppendOnly })
+			q.AppendOnly = q.AppendOnly || stays
 			added, err := a.client().AddArchive(ctx, q)
 			if err != nil {
 				return err
 			}
 			return a.print(c.OutOrStdout(), added, func(w io.Writer) {
 				fmt.Fprintf(w, "the archive %s is at %s; to use it: tandem set VM --archive %[1]s\n", added.Name, added.Address)
+				if stays {
+					fmt.Fprintln(w, "it stays append-only; to let the cluster prune it, add --append-only=false")
+				}
 				if added.Key != "" {
 					fmt.Fprintf(w, "\nNothing can be restored without this key. Keep it outside the cluster, with the address and the credentials:\n\n    %s\n\n"+
 						"Then run 'tandem archive confirm %s' with your copy. The status and the notifications remind you until you have.\n", added.Key, added.Name)
@@ -138,8 +140,8 @@ func verifyArchiveCommand() *cobra.Command {
 			})
 		})
 	c.Long = "Downloads and checks all of a base, and replays the log after it, without touching the VM. For the latest moment, it\n" +
-		"also checks that all other moments have their objects, and warns if not. Each VM is also verified\n" +
-		"on a schedule: see --archive-verify of tandem set. After a failure, the VM gets a new base."
+		"also checks that all other moments have their objects, and warns if not. Each VM is also verified on a schedule:\n" +
+		"see --archive-verify of tandem set. After a failure, the VM gets a new base."
 	c.Example = "  tandem archive verify db\n  tandem archive verify db --at 'yesterday 23:10'"
 	at.add(c, "at", "moment to verify; default: the latest")
 	return c

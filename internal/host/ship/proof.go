@@ -75,7 +75,7 @@ func (w *Writer) keepProving(ctx context.Context) {
 			doubted, next, p.thoroughAt = policy.Doubted, time.Time{}, time.Time{}
 		}
 		w.mu.Lock()
-		base, due := w.base, w.base != w.proof.base || time.Now().After(next)
+		base, due := w.base, w.base != w.proof.base || time.Now().After(next) && w.base != w.proof.replace
 		w.mu.Unlock()
 		if base == nil || !due {
 			continue
@@ -100,7 +100,7 @@ func (p *prover) rehearse(ctx context.Context, base *archive.Base, policy Policy
 		return verdict{damage: errors.New("a verification has found damage in the newest base")}
 	}
 	if time.Now().After(p.thoroughAt) {
-		if v := p.thorough(ctx, base); v.failure != nil || v.damage != nil {
+		if v := p.thorough(archive.RetryFor(ctx, proofLife), base); v.failure != nil || v.damage != nil {
 			return v
 		}
 	}
@@ -119,6 +119,8 @@ func (p *prover) thorough(ctx context.Context, base *archive.Base) verdict {
 	switch m, err := p.rehearsal.Thorough(ctx); {
 	case err != nil:
 		return verdictOf(err)
+	case m.Base.Run == p.Run && m.Base.Time > base.Time && p.takesBase(): // it is being completed
+		return verdict{}
 	case m.Base.Time != base.Time || m.Base.Run != base.Run || m.Base.Last != base.Last:
 		return verdict{damage: errors.New("a restore would begin with another base than the newest of this VM"), curable: true}
 	case m.Time < uploaded.Until:
@@ -126,6 +128,12 @@ func (p *prover) thorough(ctx context.Context, base *archive.Base) verdict {
 	}
 	p.thoroughAt = time.Now().Add(min(time.Duration(p.meter.Listed.Load())*pausePerObject, longestPause))
 	return verdict{}
+}
+
+func (w *Writer) takesBase() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.attempt != nil
 }
 
 func verdictOf(err error) verdict {

@@ -86,7 +86,7 @@ func branchOf(id archive.Branch, author, own archive.Author) client.Branch {
 	if b.Own {
 		author = own
 	}
-	if b.Created = author.Created.UTC(); etcd.ValidName(author.Cluster) {
+	if b.Created = author.Created; etcd.ValidName(author.Cluster) {
 		b.Cluster = author.Cluster
 	}
 	b.Hosts = slices.DeleteFunc(slices.Clone(author.Hosts[:min(len(author.Hosts), 16)]), func(name string) bool { return !etcd.ValidName(name) })
