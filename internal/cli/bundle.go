@@ -226,6 +226,7 @@ func (g *bundler) cluster(ctx context.Context) {
 	}
 	g.ask(ctx, "api/metrics.txt", "/metrics")
 	g.ask(ctx, "api/nodes.json", "/nodes")
+	g.ask(ctx, "api/tasks.json", "/tasks")
 	text, ok := g.ask(ctx, "api/vms.json", "/vms")
 	if !ok {
 		return

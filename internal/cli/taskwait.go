@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
 	"sync"
 	"time"
@@ -46,7 +47,11 @@ func (w *waiter) ask(ctx context.Context, request func(context.Context) error) e
 	return nil
 }
 
-func answerLost(err error) bool { return errors.As(err, new(*url.Error)) }
+// answerLost reports whether a request may have reached the daemon, and has got no answer.
+func answerLost(err error) bool {
+	op, _ := errors.AsType[*net.OpError](err)
+	return errors.As(err, new(*url.Error)) && (op == nil || op.Op != "dial")
+}
 
 // run is ask and wait. With leave it only names the task.
 func (w *waiter) run(ctx context.Context, leave bool, result any, request func(context.Context) error) error {

@@ -24,7 +24,7 @@ const (
 	// acceptTime is how long the acceptance of a request may take.
 	acceptTime = 2 * time.Minute
 	// conflictTime is how long a request waits for a task that is in its way, which may be just about to end.
-	conflictTime = 3 * time.Second
+	conflictTime = 5 * time.Second
 )
 
 // Request asks for a task.

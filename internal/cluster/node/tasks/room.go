@@ -132,12 +132,10 @@ func (rm *Room) checkSpace(n, others registry.Need, r snapshot.Reserve) error {
 		}
 		return snapshot.CheckRoom(dir, own+others, r)
 	}
-	return rm.local.OnDrive(func() error {
-		if snapshot.SameFileSystem(snapshots, disks) {
-			return check(disks, n.Snapshots+n.Disks, others.Snapshots+others.Disks)
-		}
-		return cmp.Or(check(snapshots, n.Snapshots, others.Snapshots), check(disks, n.Disks, others.Disks))
-	})
+	if snapshot.SameFileSystem(snapshots, disks) {
+		return check(disks, n.Snapshots+n.Disks, others.Snapshots+others.Disks)
+	}
+	return cmp.Or(check(snapshots, n.Snapshots, others.Snapshots), check(disks, n.Disks, others.Disks))
 }
 
 // guardEvery is how often a task that writes looks at the free space.
