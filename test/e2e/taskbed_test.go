@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,7 +39,7 @@ func newTaskBed(t *testing.T) *taskBed {
 	b.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--dir", b.path("store"))
 	b.addArchive(b.path("vault"))
 	b.create("db", b.image, "--disk", "replicated", "--disk", taskStore+"db,size=16M", "--archive", "offsite", "--archive-verify", "0")
-	b.must(b.login("a", "db").in.Close())
+	b.must(b.login("a", "db").cmd.Process.Kill())
 	b.protected("db")
 	b.hold(1)
 	b.archived("w", "db", time.Now())
@@ -51,7 +52,7 @@ func (b *taskBed) daemon() *client.Client { return client.NewClient(b.path(labWi
 
 // hold puts a digit into the memory of db and onto its disks.
 func (b *taskBed) hold(digit int) {
-	b.count("w", "db", fmt.Sprintf("echo %d | tee /dev/digit /digit /dev/vdb; sync", digit))
+	b.number("db", fmt.Sprintf("echo %d | tee /dev/digit /digit /dev/vdb; sync", digit))
 }
 
 // holds checks what a running guest has, past its caches.
@@ -61,16 +62,18 @@ func (b *taskBed) holds(vm string, wanted int) {
 		v := b.vm("w", vm)
 		return v.Primary != nil && v.Primary.State == "running" && b.isRunning(v.Primary.Node, vm)
 	})
-	con := b.console("w", vm)
-	b.until(vm+" has a shell", 3*time.Minute, func() bool {
-		con.typeLine("echo up$((1+1))")
-		_, up := con.await("up2", 2*time.Second)
-		return up
-	})
-	b.must(con.in.Close())
-	if has := b.count("w", vm, "echo 3 >/proc/sys/vm/drop_caches; head -qc1 /dev/digit /digit /dev/vdb 2>/dev/null"); has != wanted && (!b.powerCut || has != wanted%100) {
+	if has := b.number(vm, "echo 3 >/proc/sys/vm/drop_caches; head -qc1 /dev/digit /digit /dev/vdb 2>/dev/null"); has != wanted && (!b.powerCut || has != wanted%100) {
 		b.fatalf("%s holds %d, want %d", vm, has, wanted)
 	}
+}
+
+// number runs a command that prints one, as soon as the guest has a shell. A console admits only a few viewers at a time.
+func (b *taskBed) number(vm, command string) int {
+	con, mark := b.console("w", vm), fmt.Sprint(time.Now().UnixNano())
+	defer func() { _ = con.cmd.Process.Kill() }()
+	con.ask("echo "+mark+"$((1+1))", mark+"2")
+	con.typeLine("echo " + mark + "$((1+2)) counted=0$(" + command + ").")
+	return must(strconv.Atoi(counted.FindStringSubmatch(con.expect(mark + "3"))[1]))
 }
 
 // killDaemon kills the daemon of a host, and starts another.
