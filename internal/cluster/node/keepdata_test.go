@@ -132,6 +132,10 @@ func TestNoRoom(t *testing.T) { // not parallel: it changes the reserve
 	d, ctx := newDisksTest(t), t.Context()
 	d.replicatedVM("db", "then")
 	name := d.snapshot("db", "a")
+	recordstest.Eventually(t, "no task reads the reserve", func() bool {
+		list, err := d.Tasks(ctx, "")
+		return err == nil && len(slices.DeleteFunc(list, client.Task.Over)) == 0
+	})
 	before, reserve := d.filled("db"), snapshot.SmallReserve
 	snapshot.SmallReserve = snapshot.Reserve{Percent: 200, Limit: 1 << 62}
 	defer func() { snapshot.SmallReserve = reserve }()

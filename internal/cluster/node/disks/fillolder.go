@@ -27,10 +27,14 @@ type fillingBegun struct {
 func (fl *Filler) FillForPeer(ctx context.Context, name string, f Filling) (fillingBegun, error) {
 	_, _, v, err := fl.records.LoadVM(ctx, name)
 	if err == nil {
-		ctx = api.WithGrant(ctx, api.Grant{By: "an older daemon"})
-		err = fl.Begin(ctx, v, fl.records.Self(), f, func(context.Context) error { return nil })
+		err = fl.Begin(byOlder(ctx), v, fl.records.Self(), f, func(context.Context) error { return nil })
 	}
 	return fillingBegun{Stops: true}, err
+}
+
+// byOlder stands in for who has asked, which such a daemon does not say.
+func byOlder(ctx context.Context) context.Context {
+	return api.WithGrant(ctx, api.Grant{By: "an older daemon"})
 }
 
 // askOlder leaves the filling to such a daemon.

@@ -80,7 +80,7 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 		}
 	}
 	if job.Snapshot != 0 {
-		_, err := fl.tasks.Begin(ctx, fl.snapshotRequest(vm, job.Snapshot))
+		_, err := fl.tasks.Begin(byOlder(ctx), fl.snapshotRequest(vm, job.Snapshot))
 		return err
 	}
 	fl.storage.awaitReport(ctx, vm)
