@@ -175,8 +175,8 @@ func (a *asks) download(ctx context.Context, stderr io.Writer, request func(cont
 		if !answerLost(err) {
 			return err
 		}
-		if _, unknown := w.look(ctx, w.task); unknown != nil {
-			return err
+		if t, unknown := w.look(ctx, w.task); unknown != nil || t.CancelledBy != "" {
+			return cmp.Or(t.Err(), err)
 		}
 	}
 }

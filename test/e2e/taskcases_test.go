@@ -102,6 +102,16 @@ var taskCases = []taskCase{
 		v := b.protected("db")
 		b.asTold(done, v.Move.Done, "the move is")
 	}},
+	{client.TaskMove, "slowly", func(b *taskBed) string {
+		b.ask("a", "create", "new", "--image", b.image, "--memory", "256M", "--disk", "replicated", "--host", "a", "--clone-rate", "5M", "--timeout", "1s", "--start")
+		b.must(b.login("a", "new").cmd.Process.Kill())
+		return "migrate new --to b"
+	}, func(b *taskBed, done bool) {
+		var v client.VMInfo
+		b.until("new has one copy", 3*time.Minute, func() bool { v = b.vm("w", "new"); return v.Primary != nil && v.Backup == nil })
+		b.asTold(done, v.Primary.Node == "b", "the VM is on b")
+		b.destroy("new")
+	}},
 	{client.TaskDiskMove, "convert", always("disk move db 1 replicated"), func(b *taskBed, done bool) {
 		disk := b.protected("db").Spec.Disks[1].Address()
 		if b.asTold(done, disk != taskStore+"db", "the disk has moved"); done {
