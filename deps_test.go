@@ -153,7 +153,7 @@ func TestLayers(t *testing.T) {
 func pure(name string) bool {
 	roots := []string{"internal/machine", "internal/core", "internal/base/unpack", "test/sim"}
 	is := name == "internal/cluster" || slices.ContainsFunc(roots, func(root string) bool { return within(name, root) })
-	return is && name != "internal/core/replica" && !strings.HasSuffix(name, "test")
+	return is && !strings.HasSuffix(name, "test")
 }
 
 var impure = []string{"time", "net", "os", "sync", "syscall", "runtime", "math/rand", "math/rand/v2", "crypto/rand", "golang.org/x/sys"}

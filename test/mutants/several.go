@@ -39,7 +39,7 @@ var ofSeveral = []mutant{
 	{"several: a disk becomes current with a claim although it lacks a flush", "internal/core/replica/followers.go",
 		"if r.ft.Backups() < 2 || slices", "if r.ft.Backups() < 9 || slices", "./internal/core/replica", "TestFlushWaitsForSeveral", ""},
 	{"several: changes are forgotten that a lost copy lacks", "internal/core/replica/pairing.go",
-		"max(r.now+r.cfg.SettleEvery, r.pairing.awaited)", "r.now + r.cfg.SettleEvery", "./internal/core/replica", "TestChangesAreKeptForLostCopy", ""},
+		"max(r.turnTime()+r.settleEvery, r.pairing.awaited)", "r.turnTime() + r.settleEvery", "./internal/core/replica", "TestChangesAreKeptForLostCopy", ""},
 	{"several: the backups get no common pairing", "internal/core/replica/pairing.go",
 		"r.pairing.due && ready && len(backups) > 0", "r.pairing.due && ready && len(backups) < 0", "./internal/core/replica", "TestSeveralForgetChanges", ""},
 }

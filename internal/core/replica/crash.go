@@ -5,7 +5,6 @@ package replica
 import (
 	"fmt"
 	"math/bits"
-	"time"
 
 	"tandem/internal/core/ft"
 	"tandem/internal/machine/crash"
@@ -80,7 +79,7 @@ func (r *primary) describeCrash(c crash.Record) string {
 	case c.Cause == crash.Dump:
 		return text
 	case r.cfg.ResetOnCrash:
-		return fmt.Sprintf("%s; it will be reset in %v", text, time.Duration(resetDelay(c)))
+		return fmt.Sprintf("%s; it will be reset in %ds", text, resetDelay(c)/ft.Second)
 	}
 	return text + "; it is not reset, because --on-crash is report"
 }

@@ -125,7 +125,7 @@ func (r *resyncer) salvage(c *resync, q event.DiskRequest, piece checksum.Piece)
 	sound, damaged := piece.Salvage()
 	for _, w := range sound {
 		c.onWay++
-		r.cloning.Send(append(resyncHead(repairWrite, c.slot, q.Offset+w.Offset), w.Data...))
+		r.cloneLine().Send(append(resyncHead(repairWrite, c.slot, q.Offset+w.Offset), w.Data...))
 	}
-	r.cloning.Send(append(resyncHead(repairSeal, c.slot, q.Offset), damaged...))
+	r.cloneLine().Send(append(resyncHead(repairSeal, c.slot, q.Offset), damaged...))
 }

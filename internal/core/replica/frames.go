@@ -3,9 +3,11 @@
 package replica
 
 import (
+	"tandem/internal/core/ft"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
+	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
@@ -19,7 +21,11 @@ const (
 
 // receiver is the part of a primary that takes frames from the networks.
 type receiver struct {
-	*leader
+	receiverNeeds
+	m        *machine.Machine
+	ft       *ft.Primary
+	networks *[event.MaxSlots]world.Network
+
 	moreFrames bool          // a network may hold more than one turn took
 	arriving   []event.Frame // the buffer in which takeFrames collects them
 	received   []received    // frames not known to be in the backup's log, in order
@@ -61,7 +67,7 @@ func (r *receiver) takeFrames(slot event.DeviceID, n world.Network) {
 		frames = frames[n:]
 	}
 	if size > 0 {
-		seq, _ := r.engine.Executed()
+		seq, _ := r.executed()
 		r.received = append(r.received, received{slot, mark, seq})
 	}
 }
@@ -90,7 +96,7 @@ func (r *receiver) tellLogged() {
 	}
 	safe, n := r.ft.Logged(), 0
 	for n < len(r.received) && r.received[n].seq <= safe {
-		if d := r.devices.Networks[r.received[n].slot]; d != nil {
+		if d := r.networks[r.received[n].slot]; d != nil {
 			d.Logged(r.received[n].mark)
 		}
 		n++

@@ -31,7 +31,14 @@ import (
 
 // media is the part of a primary that attaches, detaches and resizes disks.
 type media struct {
-	*leader
+	mediaNeeds
+	m     *machine.Machine
+	ft    *ft.Primary
+	site  world.Site
+	disks *[event.MaxSlots]world.Disk
+	op    *Operation
+	grows *uint64
+
 	inserting drive
 	failures  *failures
 }
@@ -65,8 +72,8 @@ func (r *media) beginInserting(slot event.DeviceID, source string) error {
 	if r.inserting.opening != nil {
 		return refused("the disk from the previous request still does not answer: try again when its store is reachable")
 	}
-	r.inserting = drive{slot: slot, source: source, opening: r.w.Site.Insert(source, r.ft.Status().Epoch)}
-	r.op = Operation{Name: InsertOperation, Under: true, deadline: r.now + resizeTime, slot: slot}
+	r.inserting = drive{slot: slot, source: source, opening: r.site.Insert(source, r.ft.Status().Epoch)}
+	*r.op = Operation{Name: InsertOperation, Under: true, deadline: r.turnTime() + resizeTime, slot: slot}
 	return nil
 }
 
@@ -107,9 +114,9 @@ func inUse(slot event.DeviceID) error {
 func (r *media) eject(slot event.DeviceID) {
 	r.record(event.Medium{Device: slot})
 	r.act()
-	if disk := r.devices.Disks[slot]; disk != nil {
+	if disk := r.disks[slot]; disk != nil {
 		disk.Close()
-		r.devices.Disks[slot] = nil
+		r.disks[slot] = nil
 	}
 	r.noteMedium(event.Medium{Device: slot})
 }
@@ -117,10 +124,10 @@ func (r *media) eject(slot event.DeviceID) {
 // pollEjecting takes a replicated disk out once the backup is gone.
 func (r *media) pollEjecting() {
 	switch slot := r.op.slot; {
-	case !r.op.Under || r.op.Name != EjectOperation || r.done != nil:
+	case !r.op.Under || r.op.Name != EjectOperation || r.ending() != nil:
 	case r.uses(slot):
 		r.endOperation(inUse(slot))
-	case r.now >= r.op.deadline:
+	case r.turnTime() >= r.op.deadline:
 		r.endOperation(errors.New("the backup could not be dismissed: check that the cluster has a quorum, then try again"))
 	case r.dismissAll("a replicated disk is being detached, and a new backup will be created without it"):
 		r.share(slot)
@@ -143,7 +150,7 @@ func (r *media) uses(slot event.DeviceID) bool {
 		}
 	}
 	last := r.failures.used[slot]
-	return last > 0 && r.now < last+idleTime
+	return last > 0 && r.turnTime() < last+idleTime
 }
 
 // drive describes the drive in a slot, whose disk can be another one.
@@ -182,7 +189,7 @@ func (r *media) pollInserting() {
 	if !ok {
 		return
 	}
-	ours := r.inserts() && r.done == nil
+	ours := r.inserts() && r.ending() == nil
 	if r.inserting.disk = disk; err == nil && ours && world.IsReplicated(in.source) && !r.dismissAll("a replicated disk is being attached, and a new backup will get a copy of it") {
 		return
 	}
@@ -202,15 +209,15 @@ func (r *media) pollInserting() {
 		}
 		return
 	}
-	if old := r.devices.Disks[in.slot]; old != nil { // of the CD-ROM drive
+	if old := r.disks[in.slot]; old != nil { // of the CD-ROM drive
 		old.Close()
 	}
-	r.devices.Disks[in.slot] = disk
+	r.disks[in.slot] = disk
 	r.wake(true)
 	m := event.Medium{Device: in.slot, Capacity: disk.Size() &^ (sectorSize - 1), Source: in.source}
 	r.record(m)
 	r.act()
-	r.w.Site.Note(in.slot, in.source, "") // a later move starts from this address
+	r.site.Note(in.slot, in.source, "") // a later move starts from this address
 	if world.IsReplicated(in.source) {
 		r.replicate(in.slot)
 	}

@@ -9,6 +9,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/world"
 	"tandem/internal/core/world/mirror"
+	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
@@ -57,7 +58,12 @@ type Move struct {
 
 // mover is the part of a primary that moves a disk.
 type mover struct {
-	*leader
+	moverNeeds
+	m     *machine.Machine
+	ft    *ft.Primary
+	site  world.Site
+	disks *[event.MaxSlots]world.Disk
+
 	moving moving
 }
 
@@ -170,7 +176,7 @@ var errCancelled = errors.New("the operator cancelled the move")
 
 // pollMoving goes on with a move.
 func (r *mover) pollMoving() {
-	if r.done != nil {
+	if r.ending() != nil {
 		return
 	}
 	switch m := &r.moving; m.Phase {
@@ -185,7 +191,7 @@ func (r *mover) pollMoving() {
 			if m.converts {
 				r.share(m.Slot)
 			}
-			r.recordMove(r.w.Site.Medium(m.Slot))
+			r.recordMove(r.site.Medium(m.Slot))
 			m.disk.Begin()
 			m.Phase = Noting
 		}
@@ -201,7 +207,7 @@ func (r *mover) pollMoving() {
 	case Ending:
 		if left, other, ok := m.disk.Only(); ok {
 			err := m.disk.Err()
-			r.devices.Disks[m.Slot] = left
+			r.disks[m.Slot] = left
 			other.Close()
 			if err == nil && world.IsReplicated(m.Source) {
 				r.replicate(m.Slot)
@@ -219,7 +225,7 @@ func (r *mover) openMoving() {
 		return
 	}
 	if err == nil {
-		if m.disk, err = mirror.New(r.devices.Disks[m.Slot], disk, m.Size); m.Err != nil {
+		if m.disk, err = mirror.New(r.disks[m.Slot], disk, m.Size); m.Err != nil {
 			err = m.Err
 		}
 		if err != nil {
@@ -231,7 +237,7 @@ func (r *mover) openMoving() {
 		return
 	}
 	m.opening, m.Phase = nil, Copying
-	r.devices.Disks[m.Slot] = m.disk
+	r.disks[m.Slot] = m.disk
 	r.report(Event{Kind: Operated, Text: fmt.Sprintf("the disk in slot %d is being copied to %s", m.Slot, m.Source)})
 }
 
@@ -239,7 +245,7 @@ func (r *mover) openMoving() {
 func (r *mover) recordMove(mirror string) {
 	m := event.Medium{Device: r.moving.Slot, Capacity: r.m.Config().Devices[r.moving.Slot].Capacity, Source: r.moving.Source, Mirror: mirror}
 	r.record(m)
-	r.moving.entry, _ = r.engine.Executed()
+	r.moving.entry, _ = r.executed()
 	r.act()
 	r.noteMedium(m)
 }
@@ -256,7 +262,7 @@ func (r *mover) endMove(err error) {
 // resumeMoving goes on with a move that was in the phase Both when this copy went live.
 func (r *mover) resumeMoving() {
 	for i, d := range r.m.Config().Devices {
-		if disk, ok := r.devices.Disks[i].(*mirror.Disk); ok {
+		if disk, ok := r.disks[i].(*mirror.Disk); ok {
 			r.moving = moving{Move: Move{Phase: BothDisks, Slot: event.DeviceID(i), Source: d.Medium, Size: d.Capacity}, disk: disk}
 		}
 	}

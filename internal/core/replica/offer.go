@@ -68,7 +68,7 @@ func (r *resyncer) agree(c *resync) {
 	if !a.offered {
 		a.offered = true
 		disk.Pair(r.session())
-		r.cloning.Send(offer{c.slot, c.size, disk.Pairings(), r.w.Site.Medium(c.slot)}.encode())
+		r.cloneLine().Send(offer{c.slot, c.size, disk.Pairings(), r.site.Medium(c.slot)}.encode())
 	}
 	if a.survey == nil {
 		return

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
@@ -36,7 +37,15 @@ type sharedPairing struct {
 }
 
 // pairer is the part of a primary that keeps the pairings and the lists of changes of the tracked disks.
-type pairer struct{ *leader }
+type pairer struct {
+	pairerNeeds
+	m           *machine.Machine
+	ft          *ft.Primary
+	tracked     *[event.MaxSlots]tracked
+	pairing     *sharedPairing
+	op          *Operation
+	settleEvery ft.Time
+}
 
 // keepChanges stops the tracked disks from shortening their lists of changes, until they have a new pairing.
 func (r *pairer) keepChanges() {
@@ -54,8 +63,8 @@ func (r *pairer) regroupDisks() {
 // copyLeft notes that the VM has lost one of several copies, or has given it up on purpose.
 func (r *pairer) copyLeft(planned bool) {
 	r.regroupDisks()
-	if !planned || r.now > r.pairing.since+replacedWithin*r.cfg.SettleEvery {
-		r.pairing.awaited = r.now + awaitReturn
+	if !planned || r.turnTime() > r.pairing.since+replacedWithin*r.settleEvery {
+		r.pairing.awaited = r.turnTime() + awaitReturn
 	}
 }
 
@@ -86,10 +95,10 @@ func (r *leader) allKnowChecksums(ready []*ft.Follower) bool {
 
 // sharePairing gives the disks of all copies a new pairing.
 func (r *pairer) sharePairing(backups []*ft.Follower) {
-	r.pairing.due, r.pairing.since = false, r.now
+	r.pairing.due, r.pairing.since = false, r.turnTime()
 	for slot := range r.tracked {
 		if t := &r.tracked[slot]; t.disk != nil && !t.failed {
-			t.due = max(r.now+r.cfg.SettleEvery, r.pairing.awaited)
+			t.due = max(r.turnTime()+r.settleEvery, r.pairing.awaited)
 			r.newPairing(event.DeviceID(slot), backups, r.ft.Status().Epoch)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"tandem/internal/machine/event"
 )
 
-// leader is what all parts of a primary share: the live machine, its side of the protocol, and the operator's request.
+// leader is the core of a primary: the live machine, its side of the protocol, and the operator's request.
 type leader struct {
 	*live
 	ft *ft.Primary
@@ -21,8 +21,7 @@ type leader struct {
 	op      Operation
 }
 
-// primary is the copy whose outputs leave, and what it alone has. Its parts do not know each other, except through
-// the fields that newPrimary gives them.
+// primary is the copy whose outputs leave, and what it alone has. Its parts know only what newPrimary gives them.
 type primary struct {
 	*leader
 
@@ -57,16 +56,6 @@ type primary struct {
 	reboots      reboots
 	agentSession uint64 // that World.Agent knows of
 	variables    variables
-}
-
-func newPrimary(r *Replica, side *ft.Primary) *primary {
-	l := &leader{ft: side}
-	p := &primary{leader: l, receiver: receiver{leader: l}, display: display{leader: l}, mover: mover{leader: l}, pairer: pairer{l}}
-	l.live = newLive(r, p)
-	p.media = media{leader: l, failures: &p.failures}
-	p.resyncer = resyncer{leader: l, damage: &p.damage}
-	p.verifier = verifier{leader: l, damage: &p.damage, moving: &p.mover.moving}
-	return p
 }
 
 // lead makes this copy the primary.

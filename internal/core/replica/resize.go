@@ -62,7 +62,7 @@ func (r *media) resizing() bool {
 // expire ends an operation whose disk does not answer. If it grows later, nobody minds; if
 // it is opened later, it is closed again.
 func (r *media) expire() {
-	if (r.resizing() || r.inserts()) && r.now >= r.op.deadline {
+	if (r.resizing() || r.inserts()) && r.turnTime() >= r.op.deadline {
 		r.endOperation(fmt.Errorf("the disk in slot %d has not answered for %d s: check its store, then try again", r.op.slot, resizeTime/ft.Second))
 	}
 }
@@ -95,7 +95,7 @@ func (r *Replica) grow(slot event.DeviceID, size uint64) {
 
 // grown takes the end of a DiskGrow.
 func (r *media) grown(done event.DiskDone) {
-	ours := r.resizing() && done.ID == forGrowth.number(r.grows)
+	ours := r.resizing() && done.ID == forGrowth.number(*r.grows)
 	switch {
 	case ours && r.ft.Cloning(): // whose machine is described as it was
 		r.endOperation(errors.New("a backup was attached in the meantime: try again when it is ready"))
@@ -108,7 +108,7 @@ func (r *media) grown(done event.DiskDone) {
 		r.endOperation(fmt.Errorf("the disk in slot %d can't be resized remotely: enlarge the device or the export on its own host, and serve it with this release of tandem store; then try again", r.op.slot))
 	case ours:
 		r.endOperation(fmt.Errorf("the disk in slot %d did not grow: check its host's free space and its store's log", r.op.slot))
-	case r.m.Config().Devices[done.Device].Capacity > r.devices.Disks[done.Device].Size(): // begun as a backup
+	case r.m.Config().Devices[done.Device].Capacity > r.disks[done.Device].Size(): // begun as a backup
 		r.report(Event{Kind: Trouble, Text: fmt.Sprintf("the disk in slot %d is smaller on this host than the size that the guest sees: enlarge it", done.Device)})
 	}
 }

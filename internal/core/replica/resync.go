@@ -10,8 +10,10 @@ import (
 	"fmt"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/core/world/checksum"
+	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
@@ -68,7 +70,14 @@ const (
 
 // resyncer is the part of a primary that brings the disks of a new backup up to date.
 type resyncer struct {
-	*leader
+	resyncerNeeds
+	m          *machine.Machine
+	site       world.Site
+	disks      *[event.MaxSlots]world.Disk
+	tracked    *[event.MaxSlots]tracked
+	stats      *Stats
+	cloneShare int
+
 	resyncing resyncing
 	damage    *damage
 }
@@ -113,12 +122,12 @@ type resyncRead struct {
 // newResyncs returns the copying of all disks that each copy has for itself.
 func (r *resyncer) newResyncs() (list []*resync) {
 	for i, d := range r.m.Config().Devices {
-		disk := r.devices.Disks[i]
+		disk := r.disks[i]
 		if !d.Disk.Own() || disk == nil {
 			continue
 		}
 		n := (disk.Size() + diskBlock - 1) / diskBlock
-		c := &resync{slot: event.DeviceID(i), size: disk.Size(), blocks: n, marked: changes.NewBitmap(disk.Size()), began: r.now, told: r.now}
+		c := &resync{slot: event.DeviceID(i), size: disk.Size(), blocks: n, marked: changes.NewBitmap(disk.Size()), began: r.turnTime(), told: r.turnTime()}
 		list = append(list, c)
 		if t := &r.tracked[i]; t.disk != nil {
 			*t, c.agreeing = tracked{disk: t.disk}, &agreement{}
@@ -198,12 +207,12 @@ func (r *resyncer) sendDisks() (due ft.Time) {
 	if len(r.resyncing.disks) == 0 {
 		return ft.Never
 	}
-	if r.cloning.Backlog() >= r.resyncing.backlog() {
-		return r.now + ft.Millisecond
+	if r.cloneLine().Backlog() >= r.resyncing.backlog() {
+		return r.turnTime() + ft.Millisecond
 	}
 	due = ft.Never
 	for _, c := range r.resyncing.disks {
-		if r.cloning == nil { // it was given up for the disk before
+		if r.cloneLine() == nil { // it was given up for the disk before
 			return ft.Never
 		}
 		if c.agreeing != nil {
@@ -212,16 +221,16 @@ func (r *resyncer) sendDisks() (due ft.Time) {
 			}
 		}
 		r.readPieces(c)
-		due = min(due, c.renewCredit(r.now))
-		if len(c.arrived) > 0 && r.now >= c.due {
+		due = min(due, c.renewCredit(r.turnTime()))
+		if len(c.arrived) > 0 && r.turnTime() >= c.due {
 			done := c.arrived[0]
 			c.arrived = c.arrived[1:]
 			began := r.clock()
 			r.sendPiece(c, done)
-			r.now = r.clock()
-			c.due = r.now
-			if share := ft.Time(r.cfg.CloneShare); !r.idle { // as a clone does
-				c.due += (r.now - began) * (1000 - share) / share
+			r.refreshTime()
+			c.due = r.turnTime()
+			if share := ft.Time(r.cloneShare); !r.isIdle() { // as a clone does
+				c.due += (r.turnTime() - began) * (1000 - share) / share
 			}
 		}
 		if len(c.arrived) > 0 {
@@ -287,7 +296,7 @@ func (r *resyncer) submitRead(c *resync, x resyncRead) {
 	r.resyncing.lastID++
 	x.ID = forResync.number(r.resyncing.lastID)
 	c.reads = append(c.reads, x)
-	r.devices.Disks[c.slot].Submit(x.DiskRequest)
+	r.disks[c.slot].Submit(x.DiskRequest)
 }
 
 // sendPiece sends the hashes or the blocks of a piece that was read.
@@ -298,7 +307,7 @@ func (r *resyncer) sendPiece(c *resync, done event.DiskDone) {
 		}
 		c.reads = append(c.reads[:i], c.reads[i+1:]...)
 		switch {
-		case done.Status != event.DiskOK && x.Op == event.DiskRead && r.tracked[c.slot].disk != nil && r.cloning.checksums:
+		case done.Status != event.DiskOK && x.Op == event.DiskRead && r.tracked[c.slot].disk != nil && r.cloneLine().checksums:
 			if x.compare {
 				c.asked--
 			}
@@ -314,7 +323,7 @@ func (r *resyncer) sendPiece(c *resync, done event.DiskDone) {
 			for piece := done.Data; len(piece) > 0; piece = piece[min(diskBlock, len(piece)):] {
 				b = append(b, blockHash(piece[:min(diskBlock, len(piece))])...)
 			}
-			r.cloning.Send(b)
+			r.cloneLine().Send(b)
 		default:
 			r.sendBlocks(c, x.Offset/diskBlock, done.Data)
 		}
@@ -333,7 +342,7 @@ func (r *resyncer) sendBlocks(c *resync, block uint64, piece []byte) {
 			r.stats.ResyncBytes += uint64(len(data))
 		}
 		c.onWay++
-		r.cloning.Send(b)
+		r.cloneLine().Send(b)
 		r.resyncing.diskSent(len(b))
 	}
 }
@@ -376,7 +385,7 @@ func (r *resyncer) resyncReply(b []byte) error {
 		case op == resyncScope && r.takeScope(c, block == 1, rest):
 			return nil
 		case op == resyncStored && n == 0 && c.onWay > 0:
-			c.onWay, c.stored = c.onWay-1, r.now
+			c.onWay, c.stored = c.onWay-1, r.turnTime()
 			return nil
 		case op == resyncWanted && c.asked > 0 && n <= diskPiece && block <= c.blocks && n <= c.blocks-block:
 			c.asked--
@@ -424,11 +433,11 @@ func (r *resyncer) noteResync(c *resync) {
 	if c.frozen && c.gone() && c.told != ft.Never {
 		c.told = ft.Never
 		r.report(Event{Kind: ResyncEnded, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d KiB sent in %.2f s",
-			c.slot, c.read*diskBlock>>20, c.sent>>10, float64(r.now-c.began)/float64(ft.Second))})
+			c.slot, c.read*diskBlock>>20, c.sent>>10, float64(r.turnTime()-c.began)/float64(ft.Second))})
 		return
 	}
-	if c.told != ft.Never && r.now >= c.told+resyncReport {
-		c.told = r.now
+	if c.told != ft.Never && r.turnTime() >= c.told+resyncReport {
+		c.told = r.turnTime()
 		r.report(Event{Kind: ResyncRound, Text: fmt.Sprintf("the disk in slot %d: %d MiB read, %d MiB sent, %d MiB left",
 			c.slot, c.read*diskBlock>>20, c.sent>>20, c.left()>>20)})
 	}

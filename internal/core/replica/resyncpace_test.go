@@ -22,8 +22,7 @@ func TestResyncCatchesUp(t *testing.T) {
 	const size, piece = 1 << 30, diskPiece * diskBlock
 	c := &resync{size: size, blocks: size / diskBlock, scope: changes.NewBitmap(size), marked: changes.NewBitmap(size)}
 	c.marked.SetRange(0, size)
-	r := &resyncer{leader: &leader{live: &live{Replica: &Replica{}}}, resyncing: resyncing{disks: []*resync{c}}}
-	r.devices.Disks[0] = takesAll{}
+	r := &resyncer{resyncerNeeds: &leader{live: &live{Replica: &Replica{}}}, disks: &[event.MaxSlots]world.Disk{takesAll{}}, resyncing: resyncing{disks: []*resync{c}}}
 	x, write := &r.resyncing, event.DiskRequest{Op: event.DiskWrite, Length: piece}
 	var now ft.Time
 	var written uint64

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/screen"
 )
@@ -16,7 +17,13 @@ import (
 
 // display is the part of a primary that shows the screen to viewers, and takes their input.
 type display struct {
-	*leader
+	displayNeeds
+	m       *machine.Machine
+	ft      *ft.Primary
+	viewers Viewers
+	keys    *keysDown
+	pace    *pace
+
 	viewing   viewing
 	stuckKeys keysDown // were down when this copy went live, and are yet to be released
 }
@@ -77,10 +84,10 @@ func (r *display) takeViewerInput() {
 	if v.input == nil {
 		v.input = r.nextViewerInput()
 	}
-	if v.input == nil || r.now < v.nextInput {
+	if v.input == nil || r.turnTime() < v.nextInput {
 		return
 	}
-	v.nextInput = r.now + inputGap
+	v.nextInput = r.turnTime() + inputGap
 	if k, ok := v.input.(event.Key); ok {
 		if r.keyMustWait() {
 			return
@@ -100,10 +107,10 @@ func (r *display) nextViewerInput() event.Input {
 		r.stuckKeys = r.stuckKeys[:n-1]
 		return up
 	}
-	if r.w.Viewers == nil {
+	if r.viewers == nil {
 		return nil
 	}
-	return r.w.Viewers.Input()
+	return r.viewers.Input()
 }
 
 func (r *display) keyMustWait() bool {
@@ -113,18 +120,18 @@ func (r *display) keyMustWait() bool {
 		return false
 	}
 	if v.fullSince == 0 {
-		v.fullSince = r.now
+		v.fullSince = r.turnTime()
 	}
-	return r.now < v.fullSince+keyTimeout
+	return r.turnTime() < v.fullSince+keyTimeout
 }
 
 // drawScreen draws the picture that viewers are waiting for, if it is due.
 func (r *display) drawScreen() {
 	v := &r.viewing
-	if v.wanted == nil && r.w.Viewers != nil {
-		v.wanted = r.w.Viewers.Wanted()
+	if v.wanted == nil && r.viewers != nil {
+		v.wanted = r.viewers.Wanted()
 	}
-	if v.wanted == nil || r.now < v.nextDraw {
+	if v.wanted == nil || r.turnTime() < v.nextDraw {
 		return
 	}
 	r.markStep()
@@ -132,25 +139,25 @@ func (r *display) drawScreen() {
 	r.m.Screen(v.wanted)
 	v.nextDraw = began + min(drawShare*(r.clock()-began), maxDrawPause)
 	v.wanted = nil
-	v.held, _ = r.engine.Executed()
+	v.held, _ = r.executed()
 	r.showScreen()
 }
 
 // markStep logs an entry at the current step, and sends it at once. A backup that has the entry
 // executes up to this step before it goes live.
 func (r *display) markStep() {
-	r.ft.Hurry(max(r.pace.hurry, r.now+1))
+	r.ft.Hurry(max(r.pace.hurry, r.turnTime()+1))
 	if _, ended := r.m.Exited(); ended {
 		return // the mark of its exit is at this step
 	}
-	r.engine.mark()
+	r.markStep()
 }
 
 // showScreen releases the drawn picture as soon as the Output Rule allows.
 func (r *display) showScreen() {
-	if v := &r.viewing; v.held != 0 && v.held <= r.ft.Logged() && r.ft.MayEmit(r.now) {
+	if v := &r.viewing; v.held != 0 && v.held <= r.ft.Logged() && r.ft.MayEmit(r.turnTime()) {
 		v.held = 0
-		r.w.Viewers.Show()
+		r.viewers.Show()
 	}
 }
 

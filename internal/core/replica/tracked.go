@@ -106,10 +106,10 @@ func (t *tracked) confirm(backup event.OutputID) {
 func (r *pairer) settleTracked() {
 	for slot := range r.tracked {
 		t := &r.tracked[slot]
-		if t.durable == t.settled || r.now < t.due {
+		if t.durable == t.settled || r.turnTime() < t.due {
 			continue
 		}
-		t.due = r.now + r.cfg.SettleEvery
+		t.due = r.turnTime() + r.settleEvery
 		backups, ready := r.readyBackups()
 		if !ready || len(backups) == 0 || r.ft.Status().Acked <= t.pairedAt {
 			continue

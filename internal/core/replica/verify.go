@@ -10,8 +10,10 @@ import (
 	"slices"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/world"
 	"tandem/internal/core/world/changes"
 	"tandem/internal/core/world/checksum"
+	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
@@ -70,7 +72,11 @@ type VerifyOptions struct {
 
 // verifier is the part of a primary that verifies its replicated disks.
 type verifier struct {
-	*leader
+	verifierNeeds
+	m       *machine.Machine
+	disks   *[event.MaxSlots]world.Disk
+	tracked *[event.MaxSlots]tracked
+
 	verifying verifying
 	moving    *moving
 	damage    *damage
@@ -183,15 +189,15 @@ func (r *verifier) verifyDisks() (due ft.Time) {
 		return ft.Never
 	case r.moving.Phase != NotMoving:
 		r.endVerifying(errors.New("a disk is being moved"))
-	case v.round != nil && r.now >= v.round.deadline:
+	case v.round != nil && r.turnTime() >= v.round.deadline:
 		r.endVerifying(fmt.Errorf("a host has not read disk %d at byte %d within %d s", v.at.Slot, v.at.Offset, roundTime/ft.Second))
 	case v.round != nil:
 		return v.round.deadline
-	case r.now < v.due:
+	case r.turnTime() < v.due:
 		return v.due
 	case v.findPiece():
 		r.beginRound(false)
-		return r.now
+		return r.turnTime()
 	default:
 		r.endVerifying(nil)
 	}
@@ -216,12 +222,12 @@ func (r *verifier) beginRound(whole bool) {
 	}
 	v.lastID++
 	length := min(verifyPiece, v.sizes[v.at.Slot]-v.at.Offset)
-	v.round = &round{id: forVerify.number(v.lastID), length: length, whole: whole, deadline: r.now + roundTime,
+	v.round = &round{id: forVerify.number(v.lastID), length: length, whole: whole, deadline: r.turnTime() + roundTime,
 		written: make([]bool, length/checksum.Sector), answers: make([]*inspection, v.Copies)}
 	for _, q := range r.m.PendingDisk() {
 		v.guestAsked(q)
 	}
-	seq, _ := r.engine.Executed()
+	seq, _ := r.executed()
 	q := inspectRequest{ID: v.round.id, Length: length, Whole: whole, Seq: seq, Output: r.m.LastOutput()}
 	packet, _ := binary.Append(resyncHead(verifyInspect, v.at.Slot, v.at.Offset), binary.LittleEndian, q) // it has a fixed size
 	for _, f := range v.backups {
@@ -361,7 +367,7 @@ func (r *verifier) repair(number int, op byte, offset uint64, b []byte) {
 	v.lastID++
 	q := repairRequest(op, Place{v.at.Slot, offset}, b)
 	q.ID = forVerify.number(v.lastID)
-	r.devices.Disks[q.Device].Submit(q)
+	r.disks[q.Device].Submit(q)
 }
 
 // endPiece gives checksums to the sectors in which the copies agree, and goes on to the next piece that
