@@ -80,7 +80,8 @@ func addDoubt(i *client.VMInfo, p registry.Proof) {
 		withhold(StatusUnproven, failover.Detail, howToAccept(i))
 	case failover.Doubt == client.DoubtStarting:
 		withhold(cluster.IsStarting.String(), failover.Detail)
-	case guest.Doubt == client.DoubtStarting && (p.Port != 0 || len(p.Addresses) > 0 || p.Unwell), guest.Doubt == client.DoubtPending && p.Unwell:
+	case guest.Doubt == client.DoubtStarting && (p.Port != 0 || len(p.Addresses) > 0 || p.Unwell),
+		guest.Doubt == client.DoubtPending && (p.Unwell || p.Server != "" && p.Server != i.Primary.Node):
 		withhold(cluster.IsStarting.String(), guest.Detail)
 	}
 }
