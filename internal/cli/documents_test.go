@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -48,8 +49,52 @@ func TestDocuments(t *testing.T) {
 				}
 				if what := unknown(m[1]); what != "" {
 					t.Errorf("%s: tandem %s: there is no %s", path, m[1], what)
+				} else if err := parse(m[1]); re == inExample && err != nil {
+					t.Errorf("%s: tandem %s: %v", path, m[1], err)
 				}
 			}
+		}
+	}
+}
+
+var (
+	shellWord   = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|\$\([^)]*\)|[^\s'"])+`)
+	placeholder = regexp.MustCompile(`^\[|…|^\.\.\.$`)
+)
+
+// parse checks an example as the program would before running it: its flags, their values, and the number of its arguments.
+func parse(line string) error {
+	var words []string
+	for _, w := range shellWord.FindAllString(strings.ReplaceAll(line, "\\\n", " "), -1) {
+		if strings.ContainsAny(w[:1], "#|&<>") || strings.HasPrefix(w, "2>") {
+			break
+		}
+		if placeholder.MatchString(w) {
+			return nil
+		}
+		if strings.Contains(w, "internal/") {
+			return fmt.Errorf("%s is a path in the source tree", w)
+		}
+		if words = append(words, strings.Trim(w, `'";`)); strings.HasSuffix(w, ";") {
+			break
+		}
+	}
+	c, rest, err := newRoot().Find(words)
+	if err == nil {
+		c.InitDefaultHelpFlag()
+		err = c.ParseFlags(rest)
+	}
+	if err != nil || c.Flags().Changed("help") {
+		return err
+	}
+	return c.ValidateArgs(c.Flags().Args())
+}
+
+// An example that would not run is noticed.
+func TestBadExamples(t *testing.T) {
+	for _, line := range []string{"ft status", "ft status db --wait soon", "list db", "run ./internal/cluster/web", "migrate db --to"} {
+		if parse(line) == nil {
+			t.Errorf("tandem %s passes", line)
 		}
 	}
 }

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package host is the real world of a replica: its clock, its entropy and the
-// loop that takes turns with it. The other parts are in folders below: link is
-// the logging channel, ram guest memory, term the console's other end, certs what
-// replicas know each other by, filedisk and nbd disks, netswitch the network,
-// claim the arbiter, site what opens
-// them for an epoch, control the door for people.
+// loop that takes turns with it. The other parts are in the directories below: link is
+// the logging channel, ram guest memory, term the console's other end, nbd and tap
+// disks and networks, claim the arbiter, site what opens them for an epoch, and
+// control the socket for commands.
 package host
 
 import (

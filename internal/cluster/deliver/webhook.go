@@ -30,8 +30,8 @@ func post(ctx context.Context, server *url.URL, m notify.Message) error {
 		return errors.New("the webhook's address is not valid")
 	}
 	req.Header, req.Close = p.header, true
-	daemon := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	resp, err := daemon.Do(req)
+	sender := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	resp, err := sender.Do(req)
 	if err != nil && ctx.Err() != nil && written.Load() {
 		return ErrUnconfirmed
 	}

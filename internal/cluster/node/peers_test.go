@@ -155,10 +155,10 @@ func TestUnknownPeer(t *testing.T) {
 	defer n.local.Wait()
 	defer stop()
 	conf := &tls.Config{InsecureSkipVerify: true}
-	daemon := http.Client{Transport: &http.Transport{TLSClientConfig: conf}}
-	defer daemon.CloseIdleConnections()
+	caller := http.Client{Transport: &http.Transport{TLSClientConfig: conf}}
+	defer caller.CloseIdleConnections()
 	recordstest.Eventually(t, "an answer", func() bool {
-		resp, err := daemon.Post("https://"+n.records.Settings().JoinAddr()+peers.PeerPath+"vms/web/reset", "", nil)
+		resp, err := caller.Post("https://"+n.records.Settings().JoinAddr()+peers.PeerPath+"vms/web/reset", "", nil)
 		if err != nil {
 			return false
 		}

@@ -241,18 +241,18 @@ func ask(ctx context.Context, t client.JoinToken, r admissionRequest) (a admissi
 	if err != nil {
 		return a, err
 	}
-	daemon := http.Client{Timeout: askTime, Transport: &http.Transport{TLSClientConfig: &tls.Config{
+	caller := http.Client{Timeout: askTime, Transport: &http.Transport{TLSClientConfig: &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // checked below, by the fingerprint instead of a pool
 		VerifyConnection: func(s tls.ConnectionState) error { return verify(s, t.Fingerprint) },
 	}}}
-	defer daemon.CloseIdleConnections()
+	defer caller.CloseIdleConnections()
 	var errs []error
 	for _, addr := range t.Join {
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+addr+client.JoinPath, bytes.NewReader(body))
 		if err != nil {
 			return a, err
 		}
-		resp, err := daemon.Do(req)
+		resp, err := caller.Do(req)
 		if err != nil {
 			errs = append(errs, err)
 			continue

@@ -73,11 +73,11 @@ func (mb *Member) KnownMembers() []etcd.Member { return mb.survivor.members() }
 // the loop's next turn, which is nil while there is none or this host is still joining.
 func (mb *Member) Supervise() (c *etcd.Client, left bool, err error) {
 	mb.mu.Lock()
-	server, daemon, becoming := mb.server, mb.records.Client(), mb.becoming
+	server, etcdClient, becoming := mb.server, mb.records.Client(), mb.becoming
 	mb.mu.Unlock()
 	select {
 	case <-mb.rotation.reenter:
-		if daemon != nil && !becoming {
+		if etcdClient != nil && !becoming {
 			mb.local.Log.Info("reconnecting to the cluster, trusting only the new CA")
 			mb.Disconnect()
 			return nil, true, nil
@@ -95,7 +95,7 @@ func (mb *Member) Supervise() (c *etcd.Client, left bool, err error) {
 	case becoming:
 		return nil, false, err
 	}
-	return daemon, false, err
+	return etcdClient, false, err
 }
 
 // errRemoved is why a host that the cluster has no record of stays outside.
@@ -133,7 +133,7 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 		}
 	}
 	cfg := set.EtcdConfig(mb.local.State)
-	daemon, err := etcd.Dial(cfg)
+	etcdClient, err := etcd.Dial(cfg)
 	if err == nil {
 		err = set.Share(mb.local.State)
 	}
@@ -147,13 +147,13 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 	mb.mu.Lock()
 	mb.server, mb.stopFunc = server, stop
 	mb.records.SetSettings(set)
-	mb.records.Connect(daemon)
+	mb.records.Connect(etcdClient)
 	mb.mu.Unlock()
 	mb.local.Kick()
-	mb.local.Go(func() { daemon.Watch(watch, mb.local.Kick) })
-	mb.local.Go(func() { daemon.WatchEvents(watch, mb.onEvent) })
-	mb.local.Go(func() { mb.watchVoters(watch, daemon, set.Embedded) })
-	mb.local.Go(func() { mb.rotation.keepCertificates(watch, daemon, set, records.Digest(trusted)) })
+	mb.local.Go(func() { etcdClient.Watch(watch, mb.local.Kick) })
+	mb.local.Go(func() { etcdClient.WatchEvents(watch, mb.onEvent) })
+	mb.local.Go(func() { mb.watchVoters(watch, etcdClient, set.Embedded) })
+	mb.local.Go(func() { mb.rotation.keepCertificates(watch, etcdClient, set, records.Digest(trusted)) })
 	if !set.Witness {
 		mb.admitter.ServeJoins(watch)
 	}
