@@ -39,6 +39,7 @@ import (
 	"tandem/internal/machine/virtio/input"
 	"tandem/internal/machine/virtio/net"
 	"tandem/internal/machine/virtio/rng"
+	"tandem/internal/machine/vmgenid"
 	"tandem/internal/machine/x86/pc"
 )
 
@@ -72,22 +73,23 @@ type Machine struct {
 	holds    bool   // see HoldAtReset
 	reboots  uint64 // see Reboots
 
-	board     core.Board
-	cpus      []core.CPU // of the board
-	running   core.CPU   // the one inside Run, nil between steps
-	stop      bool       // its turn ends after the instruction at hand
-	ram       *mem.RAM
-	uart      *uart.UART
-	slots     []bus.Device
-	cards     []card        // the network cards among the slots
-	moderated []*net.Device // the virtio cards among those
-	button    *input.Device
-	balloon   *balloon.Device
-	agent     *console.Port // or nil
-	monitor   *crash.Monitor
-	outputs   event.Outbox[event.Output]
-	probe     *core.Probe // of a debugger, or nil
-	native    *Native     // nil if the processors are emulated
+	board      core.Board
+	cpus       []core.CPU // of the board
+	running    core.CPU   // the one inside Run, nil between steps
+	stop       bool       // its turn ends after the instruction at hand
+	ram        *mem.RAM
+	uart       *uart.UART
+	slots      []bus.Device
+	cards      []card        // the network cards among the slots
+	moderated  []*net.Device // the virtio cards among those
+	button     *input.Device
+	balloon    *balloon.Device
+	agent      *console.Port // or nil
+	monitor    *crash.Monitor
+	generation *vmgenid.Device // nil in older versions
+	outputs    event.Outbox[event.Output]
+	probe      *core.Probe // of a debugger, or nil
+	native     *Native     // nil if the processors are emulated
 }
 
 // New builds the board around ram, whose bytes must be zero, and powers it on.
@@ -132,6 +134,7 @@ func build(cfg Config, ram []byte) (*Machine, error) {
 	m.board.Plug(core.Balloon, "balloon", m.balloon)
 	m.plugAgent()
 	m.watchForCrashes()
+	m.addGenerationID()
 	return m, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/spf13/pflag"
 
 	"tandem/internal/cluster/vmspec"
@@ -75,6 +76,7 @@ func (v *Settings) Resume(path string, image bool, flags *pflag.FlagSet) (out VM
 		}
 		return out, nil, nil, fmt.Errorf("--snapshot %s: %w", path, err)
 	}
+	m.BeginGeneration(uuid.New())
 	return out, m, memory, nil
 }
 

@@ -25,6 +25,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/google/uuid"
+
 	"tandem/internal/base/certs"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
@@ -379,6 +381,7 @@ func (c *running) resume() (*machine.Machine, error) {
 		err = m.Reconnect(c.Machine)
 	}
 	if err == nil {
+		m.BeginGeneration(uuid.New())
 		err = m.CatchUp(c.clock.Wall())
 	}
 	if err == nil {

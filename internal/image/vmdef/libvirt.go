@@ -28,7 +28,7 @@ var libvirtRules = []rule{
 	{`devices/channel/target@name=org\.qemu\.guest_agent\.0$`, harmless}, {`devices/channel/target@(name|type=guestfwd)`, channels}, {`devices/channel`, harmless},
 	{`devices/vsock`, "the vsock device"},
 	{`devices/shmem`, "memory shared with the host"}, {`devices/memory`, "hot-plugged memory"},
-	{`features/hyperv`, "the Hyper-V enlightenments"}, {`cpu/numa`, "the NUMA nodes"}, {`cpu`, cpuModel}, {`genid`, generationID},
+	{`features/hyperv`, "the Hyper-V enlightenments"}, {`cpu/numa`, "the NUMA nodes"}, {`cpu`, cpuModel}, {`genid`, harmless},
 	{`cputune|memtune|numatune|blkiotune|memorybacking|devices/disk/iotune|devices/interface/bandwidth`, tuning},
 	{`clock`, clockOffset}, {`sysinfo|os/smbios`, smbiosStrings}, {`commandline`, qemuArguments},
 }

@@ -25,7 +25,7 @@ var proxmoxRules = []rule{
 	{`net\d+/(|model|macaddr|bridge|tag|trunks|queues|link_down|firewall=0|` + proxmoxModel + `)`, harmless},
 	{proxmoxDrive + `/(serial|wwn)`, diskSerials}, {proxmoxDrive + `/(ro|shared)`, diskSharing},
 	{proxmoxDrive + `/(m?bps|iops)\w*|net\d+/rate|cpulimit|cpuunits|affinity|shares|hugepages|keephugepages`, tuning},
-	{`numa`, "the NUMA nodes"}, {`net\d+/mtu`, "the MTU of network cards"}, {`net\d+/firewall`, Firewall}, {`smbios1`, smbiosStrings}, {`cpu`, cpuModel}, {`vmgenid`, generationID}, {`startdate`, clockOffset},
+	{`numa`, "the NUMA nodes"}, {`net\d+/mtu`, "the MTU of network cards"}, {`net\d+/firewall`, Firewall}, {`smbios1`, smbiosStrings}, {`cpu`, cpuModel}, {`vmgenid`, harmless}, {`startdate`, clockOffset},
 	{`tpmstate\d+`, tpm}, {`hostpci\d+`, hostDevices}, {`usb\d+`, usbDevices}, {`audio\d+`, soundCard}, {`serial\d+`, serialPorts},
 	{`virtiofs\d+`, sharedDirs}, {`unused\d+`, "the unused disks"}, {`args`, qemuArguments}, {`parallel\d+`, parallelPort},
 	{`hookscript`, "the hook script"}, {`parent`, snapshots}, {`vmstate`, savedMemory},

@@ -226,7 +226,6 @@ const (
 	diskSharing   = "that a disk is read-only or shared: the VM gets a copy of its own"
 	smbiosStrings = "the names of the manufacturer and the product, and other strings in SMBIOS"
 	cpuModel      = "the model and the features of the CPU"
-	generationID  = "the VM generation ID"
 	tuning        = "limits, reservations and placement on the host, such as pinned CPUs and huge pages"
 	clockOffset   = "the time zone or offset of the hardware clock"
 )

@@ -33,7 +33,7 @@ var vmwareRules = []rule{
 	{`disk\.enableuuid=true`, diskSerials}, {`disk\.enableuuid`, harmless}, {vmxDrive + `\.sharing|\w+\.sharedbus|guestreadonly`, diskSharing},
 	{`encryption|encryptedvm|vmx\.encryptiontype`, "the host's encryption of the machine's files"}, {`checkpoint\.vmstate`, savedMemory},
 	{`guestinfo`, "the guestinfo variables, from which cloud-init and appliances read their settings"},
-	{`vm\.genidx?|vmgencounter`, generationID}, {`smbios|hw\.model|board-id|serialnumber`, smbiosStrings}, {`cpuid|featmask`, cpuModel},
+	{`vm\.genidx?|vmgencounter`, harmless}, {`smbios|hw\.model|board-id|serialnumber`, smbiosStrings}, {`cpuid|featmask`, cpuModel},
 	{`sched|(cpu|memory|storageio)allocation|shareslevel`, tuning}, {`rtc`, clockOffset}, {`vhv|nestedhvenabled`, "nested virtualization"},
 }
 

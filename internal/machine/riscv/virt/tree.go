@@ -14,6 +14,7 @@ import (
 	"tandem/internal/machine/rtc"
 	"tandem/internal/machine/testdev"
 	"tandem/internal/machine/uart"
+	"tandem/internal/machine/vmgenid"
 )
 
 // Interrupts of a hart (Priv. 3.1.9), as its interrupt-controller numbers them.
@@ -37,6 +38,7 @@ type treeConfig struct {
 	RNGSeed                []byte // none if empty
 	KASLRSeed              uint64 // none if 0
 	Watchdog, Agent        bool
+	Generation             bool
 }
 
 // newTree returns the tree of the board, as QEMU builds it for virt less what we lack.
@@ -162,6 +164,9 @@ func (v *tree) soc() {
 	v.interrupt(device(soc, "virtio_mmio", balloonBase, virtioSize, "virtio,mmio"), balloonIRQ)
 	if v.cfg.Agent {
 		v.interrupt(device(soc, "virtio_mmio", agentBase, virtioSize, "virtio,mmio"), agentIRQ)
+	}
+	if v.cfg.Generation {
+		v.interrupt(device(soc, "vmgenid", generationBase, vmgenid.Size, "microsoft,vmgenid"), generationIRQ)
 	}
 	if v.cfg.Watchdog {
 		device(soc, "watchdog", watchdogBase, crash.AllwinnerSize, "allwinner,sun6i-a31-wdt")

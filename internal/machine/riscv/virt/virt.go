@@ -57,8 +57,9 @@ type Board struct {
 	rtc    *rtc.RTC
 	host   hostInterface
 
-	watchdog bool // the board has one
-	agent    bool // and a port for the guest agent
+	watchdog   bool // the board has one
+	generation bool // and a VM generation ID
+	agent      bool // and a port for the guest agent
 }
 
 // New builds the board around ram.
@@ -234,7 +235,7 @@ func (b *Board) deviceTree() []byte {
 		Harts: b.cfg.Harts, RAM: b.ram.Size(), ISA: isaString, Extensions: isaExtensions,
 		MMU:      [...]string{3: "sv39", 4: "sv48", 5: "sv57"}[b.cfg.Levels],
 		Bootargs: b.cfg.Append, InitrdStart: b.cfg.Boot.InitrdStart, InitrdEnd: b.cfg.Boot.InitrdEnd,
-		RNGSeed: b.cfg.Seed, Watchdog: b.watchdog, Agent: b.agent,
+		RNGSeed: b.cfg.Seed, Watchdog: b.watchdog, Agent: b.agent, Generation: b.generation,
 	}).Marshal()
 }
 

@@ -38,6 +38,7 @@ type Machine struct {
 	ECAM       uint64 // the address of PCI configuration space
 	Window     Range  // for the memory BARs of PCI devices
 	VGA, PS2   bool
+	Generation bool // it has a VM generation ID
 	Devices    []Device
 }
 
@@ -90,6 +91,11 @@ func (m Machine) fadt() []byte {
 		le.PutUint32(table[block.short:], uint32(pm.Port+block.port))
 		table[block.length] = uint8(block.size)
 		copy(table[block.long:], le.AppendUint64([]byte{1, uint8(8 * block.size), 0, 0}, uint64(pm.Port+block.port)))
+	}
+	if m.Generation {
+		le.PutUint32(table[80:], pm.GPEPort)
+		table[92] = pm.GPEPorts
+		copy(table[220:], le.AppendUint64([]byte{1, 8 * pm.GPEPorts, 0, 1}, pm.GPEPort))
 	}
 	le.PutUint32(table[96:], 0x0fff_0fff) // latencies that say: no C2 and no C3
 	table[108], table[109] = cmos.Century, legacyDevices
@@ -152,6 +158,7 @@ func (m Machine) dsdt() []byte {
 			Device{Name: "HPET", ID: "PNP0103", Memory: []Range{{hpet.Base, hpet.Size}}}.aml(),
 			join(processors...),
 		),
+		m.generation(),
 	)
 }
 

@@ -81,6 +81,9 @@ func New(now func() event.Ticks, line bus.Line, wake func(), wall uint64) *Clock
 	return c
 }
 
+// Wall is the date that the clock shows, as Unix time in nanoseconds.
+func (c *Clock) Wall() uint64 { return uint64(c.now()+c.offset) * (1e9 / second) }
+
 // Preset stores bytes in the memory, from a register on.
 func (c *Clock) Preset(register int, b ...byte) { copy(c.registers[register:], b) }
 

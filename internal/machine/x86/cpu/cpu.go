@@ -63,6 +63,8 @@ type Quirks struct {
 	LinuxOnly bool
 	// ConstantChecks makes IA32_MISC_ENABLE and the addresses in machine-check banks constant, and lets the banks accept any value.
 	ConstantChecks bool
+	// FirstMTRRsOnly makes Start64 enable the MTRRs of its own processor only, which Linux warns of.
+	FirstMTRRsOnly bool
 }
 
 // System is the processors of one machine with the caches they share.
@@ -266,6 +268,11 @@ func (c *CPU) Start64(rip, rsi, cr3 uint64) {
 	if !c.sys.Quirks.LinuxOnly {
 		c.gdt = table{base: BootGDT, limit: 4*8 - 1}
 		c.platform.defaultType = mtrrOn | writeBack // as firmware would leave it
+		for _, other := range c.sys.CPUs {
+			if !c.sys.Quirks.FirstMTRRsOnly {
+				other.platform.defaultType = c.platform.defaultType
+			}
+		}
 	}
 	c.rip, c.r[isa.RSI] = rip, rsi
 	c.wait = Running

@@ -4,6 +4,7 @@ package pc
 
 import (
 	"tandem/internal/machine/bus"
+	"tandem/internal/machine/event"
 	"tandem/internal/machine/testdev"
 	"tandem/internal/machine/virtio"
 	"tandem/internal/machine/x86/acpi"
@@ -89,12 +90,26 @@ func (b *Board) addTimers() {
 	interval := pit.New(b.m.Now, replaceable{b.wires.line(timerLine), events.Replacing})
 	clock := cmos.New(b.m.Now, replaceable{b.wires.line(clockLine), events.Replacing}, b.pm.ClockAlarm, uint64(max(0, int64(b.cfg.Wall)+int64(b.cfg.ClockOffset)*1e9)))
 	b.keep(events, interval, clock)
+	b.cmos = clock
 	b.alarms = append(b.alarms, events, clock, whileHeard{interval, func() bool { return !events.Replacing() && b.wires.heard(timerLine) }})
 	b.mapMemory("hpet", hpet.Base, hpet.Size, timed{b, events})
 	b.mapISA("pit", pit.Port, pit.Ports, interval)
 	b.mapISA("pit gate", pit.GatePort, 1, interval)
 	b.mapISA("cmos", cmos.Port, cmos.Ports, clock)
 	b.describe(acpi.Device{Name: "RTC0", ID: "PNP0B00", Ports: []acpi.Range{{Base: cmos.Port, Size: cmos.Ports}}, Line: clockLine})
+}
+
+// Wall is the date that a booting guest would find, as Unix time in nanoseconds. It includes a correction that the
+// guest has made to the CMOS clock, but not a change so large that it may be a time zone.
+func (b *Board) Wall() uint64 {
+	const largestCorrection = 10 * 60 * 1e9
+	wall := b.cfg.Wall + uint64(b.m.Now())*(1e9/event.TicksPerSecond)
+	if b.cmos != nil {
+		if set := b.cmos.Wall() - uint64(int64(b.cfg.ClockOffset)*1e9); set-wall < largestCorrection {
+			return set
+		}
+	}
+	return wall
 }
 
 // PressButton presses the ACPI power button, if the board has one.

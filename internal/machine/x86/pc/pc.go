@@ -22,6 +22,7 @@ import (
 	"tandem/internal/machine/state"
 	"tandem/internal/machine/x86/acpi"
 	"tandem/internal/machine/x86/apic"
+	"tandem/internal/machine/x86/cmos"
 	"tandem/internal/machine/x86/cpu"
 	"tandem/internal/machine/x86/flash"
 	"tandem/internal/machine/x86/fwcfg"
@@ -83,6 +84,7 @@ type Board struct {
 	// Only on a board with a chipset.
 	wires  *wires
 	pm     *pm.Device
+	cmos   *cmos.Clock
 	parts  []pci.Device // see keep
 	alarms []alarm
 	tables acpi.Machine

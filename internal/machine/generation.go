@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machine
+
+import "tandem/internal/machine/vmgenid"
+
+// GenerationVersion is the first version whose machines have a VM generation ID.
+const GenerationVersion = 16
+
+// addGenerationID gives the board that device, if the machine's version has it. The first ID is the VM's UUID, so
+// that it is the same at each start: some guests take a change for a restore from a backup.
+func (m *Machine) addGenerationID() {
+	if b, ok := m.board.(interface {
+		AddGenerationID(vmgenid.ID) *vmgenid.Device
+	}); ok && !m.quirk.noGenerationID {
+		m.generation = b.AddGenerationID(m.cfg.UUID)
+	}
+}
+
+// BeginGeneration tells the guest of a restored machine that its state may have continued before. id must be random.
+// No entry says so: call it before the machine has a log.
+func (m *Machine) BeginGeneration(id [16]byte) {
+	if m.generation != nil {
+		m.generation.Change(id)
+	}
+}
