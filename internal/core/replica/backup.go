@@ -245,6 +245,7 @@ func (r *backup) applied(e event.Entry) {
 	case event.Checkpoint:
 		if in.Part == event.StatePart {
 			r.pace.follow(r.m, r.clock())
+			r.pace.learn(r.m.Time(), r.clock())
 		}
 	case event.Control:
 		r.follow(in)

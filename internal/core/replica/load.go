@@ -48,6 +48,9 @@ func (r *backup) message(_ *line, m ft.Message) error {
 		r.w.Channel.Hangup()
 		r.ft, r.side, r.redial = nil, nil, r.now+redialEvery
 	}
+	if log, ok := m.(ft.Entries); ok && r.m != nil {
+		r.pace.receive(log.Entries, r.clock())
+	}
 	if r.ft != nil {
 		r.ft.Receive(r.now, m)
 	}

@@ -33,6 +33,11 @@ type pace struct {
 	hurry  ft.Time // until then the interval is clockClose
 	held   ft.Time // if not 0, the guest is told no later time than this
 
+	// On a backup: when origin was last corrected, and the last Clock entry that has arrived.
+	learned ft.Time
+	told    event.Clock
+	toldAt  event.Step
+
 	// Where the measurement of the rate began: the machine has run ever since.
 	from struct {
 		time ft.Time
@@ -42,15 +47,41 @@ type pace struct {
 
 // start begins at the machine's own time.
 func (p *pace) start(m *machine.Machine, now ft.Time) {
-	*p = pace{origin: now - ft.Time(m.Time())*nsPerTick, rate: startRate}
+	*p = pace{origin: now - ft.Time(m.Time())*nsPerTick, rate: startRate, learned: now}
+	p.follow(m, now)
+}
+
+// follow takes over the rate of a Clock entry that a backup has applied.
+func (p *pace) follow(m *machine.Machine, now ft.Time) {
 	p.resume(m, now)
 	if c, _ := m.Clock(); c.Rate > 0 {
 		p.rate = c.Rate
 	}
 }
 
-// follow notes on a backup what the time was when an entry was applied.
-func (p *pace) follow(m *machine.Machine, now ft.Time) { p.start(m, now) }
+// maxDrift is the inverse of how fast two hosts' clocks can drift apart: NTP slews each by 500 ppm at most.
+const maxDrift = 1000
+
+// learn notes on a backup that the guest's true time has reached t. News can only be late, so the earliest origin is the best one.
+func (p *pace) learn(t event.Ticks, now ft.Time) {
+	if t <= event.Ticks(ft.Never/nsPerTick/2) {
+		p.origin, p.learned = min(p.origin+(now-p.learned)/maxDrift, now-ft.Time(t)*nsPerTick), now
+	}
+}
+
+// receive learns the time from entries as they arrive. When they are applied, they are older by the lag.
+func (p *pace) receive(entries []event.Entry, now ft.Time) {
+	for _, e := range entries {
+		c, is := e.Input.(event.Clock)
+		if !is {
+			continue
+		}
+		if c.Base > p.told.Base+event.Passed(e.Step-p.toldAt, p.told.Rate) { // or else the guest was ahead, and has kept its own time
+			p.learn(c.Base, now)
+		}
+		p.told, p.toldAt = c, e.Step
+	}
+}
 
 // resume goes on where the machine's time stopped, plus the silence since the
 // last entry that told the time.

@@ -199,6 +199,9 @@ func NewPrimary(cfg Config, w World, m *machine.Machine, owned event.Epoch, devi
 	}
 	p := r.lead(side)
 	r.pace.start(m, r.now)
+	if m.Time() == 0 { // its date is from when it was put together, which may have taken seconds
+		p.catchUpWall()
+	}
 	if err := p.startEngine(0); err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ const leastWallLag = event.TicksPerSecond / 10
 // catchUpWall gives a machine that stands at a reset the host's date. The next Clock entry
 // carries the jump to the backup and into recordings.
 func (r *live) catchUpWall() {
+	r.now = r.clock()
 	lag := r.m.WallLag(r.w.Clock.Wall())
 	pending := max(r.pace.ticks(r.now), r.m.Time()) - r.m.Time() // which that entry adds anyway
 	if lag > pending+leastWallLag {
