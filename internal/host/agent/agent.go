@@ -130,11 +130,24 @@ func (c *Client) begin(ctx context.Context) error {
 		return err
 	}
 	c.stale.Store(false)
-	if err != nil {
+	if err == nil {
+		return nil
+	}
+	// The agent also fails if it has set the clock, but finds no hwclock. The CMOS clock is right without that.
+	var date int64
+	began := time.Now()
+	asked := c.call(ctx, answerTime, "guest-get-time", nil, &date)
+	if asked != nil || time.Unix(0, date).Sub(began).Abs() > time.Since(began)+clockTolerance {
 		c.report(Note, "the guest's clock may not have been set: "+err.Error())
+	}
+	if broken(asked) {
+		return asked
 	}
 	return nil
 }
+
+// clockTolerance is how far a guest's date may be off after it was set.
+const clockTolerance = 2 * time.Second
 
 // submit hands a job to the goroutine, and returns the job's verdict.
 func (c *Client) submit(job func(ctx context.Context, verdict chan<- error) error) error {

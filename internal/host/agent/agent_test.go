@@ -206,3 +206,20 @@ func FuzzAnswers(f *testing.F) {
 		})
 	})
 }
+
+// An agent without hwclock sets the clock and still reports a failure, so the guest's date decides.
+func TestClockIsChecked(t *testing.T) {
+	for behind, notes := range map[time.Duration]int{0: 0, time.Hour: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGuest(t, false, map[string]string{"guest-get-time": fmt.Sprintf("{\"return\": %d}\n", time.Now().Add(-behind).UnixNano())})
+			g.SetClock()
+			g.Connect(2)
+			time.Sleep(2 * retryTime)
+			g.locked(func() {
+				if len(g.told) != notes {
+					t.Errorf("a clock that is %v behind: told %q", behind, g.told)
+				}
+			})
+		})
+	}
+}
