@@ -54,6 +54,12 @@ evidence: tools build ## all long trials, in about two hours, and their table in
 GOTESTSUM = $(HOME)/.cache/tandem/tools/gotestsum-v1.13.0/gotestsum
 $(GOTESTSUM):
 	GOBIN=$(dir $@) $(GO) install gotest.tools/gotestsum@v1.13.0
+# Installing Debian's package of promtool would start a Prometheus server.
+PROMTOOL = $(HOME)/.cache/tandem/tools/prometheus/promtool
+export PATH := $(PATH):$(dir $(PROMTOOL))
+$(PROMTOOL): | tools
+	mkdir -p $(dir $@) && cd $(dir $@) && { apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus || { apt-get update -qq && apt-get download -qq prometheus; }; } && \
+		dpkg-deb --fsys-tarfile *.deb | tar -x --strip-components 3 ./usr/bin/promtool && rm *.deb
 RESULTS = bin/results
 GOTEST = $(GOTESTSUM) --hide-summary skipped --jsonfile $(RESULTS)/$@.json
 # NOT_DONE notes a check that can't be made here.
@@ -126,7 +132,7 @@ unit-plain: $(GOTESTSUM)
 # Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
 # The other tests get nearly as much, or their etcd would starve; with all of it, TestPrioritize would prove nothing.
 HIGH_PRIORITY = $(if $(filter 0,$(shell id -u)),nice -n -9)
-race: $(GOTESTSUM) ## tests of the packages that start goroutines, under the race detector, and of the dashboard
+race: $(GOTESTSUM) $(PROMTOOL) ## tests of the packages that start goroutines, under the race detector, and of the dashboard
 	CGO_ENABLED=1 $(HIGH_PRIORITY) $(GOTEST) -- -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./internal/cluster/web
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
@@ -222,7 +228,7 @@ provider-check:
 # Debian packages that the tests use beside Go: oracles and standard clients.
 TOOLS = qemu-user gcc-riscv64-linux-gnu libc6-dev-riscv64-cross binutils-riscv64-linux-gnu binutils \
 	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
-	prometheus gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu gcc libc6-dev \
+	gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu gcc libc6-dev \
 	gdb-multiarch acpica-tools xz-utils iproute2 nftables mmdebstrap systemd-container
 tools: ## install what the tests (or the benchmark) need, as root; otherwise name it
 	@missing=$$(for p in $(TOOLS); do dpkg-query -W -f '$${Status}\n' $$p 2>/dev/null | grep -q 'install ok installed' || echo $$p; done); \

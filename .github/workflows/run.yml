@@ -35,6 +35,8 @@ jobs:
         run: |
           git config --global --add safe.directory '*'
           make tools
+          # A container does not see the loop devices that the kernel makes later, and parallel labs need more than eight.
+          for n in $(seq 0 63); do [ -e "/dev/loop$n" ] || mknod "/dev/loop$n" b 7 "$n"; done
       - name: ${{ inputs.command }}
         env:
           COMMAND: ${{ inputs.command }}

@@ -50,7 +50,7 @@ func TestMetricNames(t *testing.T) {
 func TestAlerts(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		tooltest.Missing(t, "promtool is not installed: make tools")
+		tooltest.Missing(t, "promtool is not installed: make race unpacks it")
 	}
 	for _, args := range [][]string{{"check", "rules", "tandem.rules.yml"}, {"test", "rules", "tandem.test.yml"}} {
 		cmd := exec.Command(promtool, args...)
