@@ -65,10 +65,10 @@ func observationText(o client.Observation, now time.Time) string {
 		name += fmt.Sprintf(" (VLAN %d)", o.VLAN)
 	}
 	switch {
-	case o.Result == client.Passed:
-		return name + " " + ago(o.Passed, now)
 	case o.Passed.IsZero():
 		return name + " " + string(o.Result)
+	case o.Result == client.Passed:
+		return name + " " + ago(o.Passed, now)
 	}
 	return fmt.Sprintf("%s %s (passed %s)", name, o.Result, ago(o.Passed, now))
 }

@@ -32,13 +32,14 @@ func TestDocuments(t *testing.T) {
 		found, _ := filepath.Glob(pattern)
 		paths = append(paths, found...)
 	}
+	root := newRoot()
 	for _, path := range paths {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range inWord.FindAllStringSubmatch(string(b), -1) {
-			if flag(newRoot(), m[1]) == nil && !others[m[1]] {
+			if flag(root, m[1]) == nil && !others[m[1]] {
 				t.Errorf("%s: no command has the flag --%s", path, m[1])
 			}
 		}
@@ -59,7 +60,7 @@ func TestDocuments(t *testing.T) {
 
 var (
 	shellWord   = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|\$\([^)]*\)|[^\s'"])+`)
-	placeholder = regexp.MustCompile(`^\[|…|^\.\.\.$`)
+	placeholder = regexp.MustCompile(`^\[|…|^\$common$|^\.\.\.$`)
 )
 
 // parse checks an example as the program would before running it: its flags, their values, and the number of its arguments.

@@ -60,7 +60,7 @@ func (v *View) withdrawn(open []notify.Item) (list []notify.Item) {
 		switch _, known := v.subjects[item.Subject]; {
 		case item.Kind == notify.Outage && !known && client.KindOf(item.Subject) != client.KindEtcd:
 			item.Withdrawn = item.Subject + " is no longer checked"
-		case item.Kind != notify.Down && item.Kind != notify.Unprotected:
+		case !slices.Contains([]notify.Kind{notify.Down, notify.Unprotected, notify.ArchiveBehind, notify.ArchiveAtRisk}, item.Kind):
 			continue
 		case at < 0:
 			item.Withdrawn = item.Subject + " was deleted"
