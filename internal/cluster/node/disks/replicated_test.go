@@ -83,3 +83,14 @@ func TestDetachFromDeadHosts(t *testing.T) {
 		t.Error("a disk that only a dead host has stays attached")
 	}
 }
+
+// An abandoned move takes only its own incomplete copy with it, and only while the current one is in reach.
+func TestLeftByMove(t *testing.T) {
+	s, v := recordstest.WithCopies(map[string][]registry.Claim{"a": recordstest.Claims(5, "P"), "b": nil, "c": recordstest.Claims(3, "Q")})
+	s.Copies, v.FT = map[string]map[string]registry.Copy{"db": {"a": {Alive: true}}}, false
+	left := func(to, over string) bool { v.Move = &client.Move{To: to, Over: over}; return leftByMove(s, v, to) }
+	incomplete, moving, stale := left("b", "cancelled"), left("b", ""), left("c", "cancelled")
+	if delete(s.Alive, "a"); !incomplete || moving || stale || left("b", "cancelled") {
+		t.Errorf("deleted: the incomplete copy %v, during the move %v, the stale one %v, with a down %v", incomplete, moving, stale, left("b", "cancelled"))
+	}
+}

@@ -228,8 +228,17 @@ func (sg *Storage) whyUnneeded(s *registry.Snapshot, vm, disk string) string {
 		return "the move to this disk was abandoned"
 	case used && !runs && !s.MayBeNewer(v, sg.records.Self()) && !slices.Contains(current, sg.records.Self()) && len(observe.UpHosts(s, current)) > max(v.Spec.Backups, 1) && v.FT:
 		return "two other hosts have current copies"
+	case used && !runs && leftByMove(s, v, sg.records.Self()):
+		return "the move to this host was abandoned"
 	}
 	return ""
+}
+
+// leftByMove reports whether a host has only the beginning of a copy, of a VM without FT that runs on where it was.
+func leftByMove(s *registry.Snapshot, v client.VM, host string) bool {
+	abandoned := v.Move != nil && v.Move.To == host && v.Move.Over != ""
+	runs := s.Copies[v.Name][s.Claims[v.Name].Node].Alive && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) > 0
+	return abandoned && runs && !v.FT && s.Filling(v) == nil && s.Storage[host].VMs[v.Name].Incomplete && !s.MayBeNewer(v, host)
 }
 
 // Discard has all hosts delete their copies of some replicated disks, once no VM uses them.
