@@ -41,15 +41,23 @@ func (v *VM) addVCPU(id int) (err error) {
 	}
 	c.afterReset = c.state
 	v.tracker.rings = append(v.tracker.rings, &c.ring)
-	started := make(chan struct{})
+	started := make(chan error)
 	v.threads.Go(func() {
 		runtime.LockOSThread() // for good: the thread ends with the vCPU
 		c.thread = unix.Gettid()
-		close(started)
+		started <- c.rehearse()
 		c.loop()
 	})
-	<-started
-	return nil
+	return <-started
+}
+
+// rehearse enters KVM without running the guest. Some kernels start a thread at the first entry, and fail with ENOMEM
+// if a signal comes meanwhile. That must not be left to a takeover.
+func (c *vcpu) rehearse() error {
+	c.shared.requests.Or(immediateExit)
+	defer c.shared.requests.And(^uint32(immediateExit))
+	_, _, err := runVCPU.undisturbed(c.fd)
+	return err
 }
 
 func (c *vcpu) mapShared() error {
