@@ -26,6 +26,7 @@ var root = needs{root: true}
 var trials = []trial{
 	{"kvm-beds", "Debian 12 and 13 on [KVM](../guide/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD", emulating, needs{}},
 	{"kvm-chaos N=3", "the primary of a guest with two vCPUs on KVM", emulating, needs{}},
+	{"kvm-trial", "guests on KVM, with moves, snapshots and a cluster", emulating, root},
 	{"shared-disk", "primaries on a disk with SCSI reservations, on a RISC-V host and in a cluster", emulating, needs{}},
 
 	{"mutants", "tandem's own code, with [planted bugs](#planted-bugs)", computing, needs{}},
@@ -55,6 +56,7 @@ var trials = []trial{
 	{"lan", "the primary of a guest with keepalived, a container and a VLAN trunk", waiting, root},
 	{"archive N=6", "servers, primaries and the line to an [archive](../guide/archive.md) under PostgreSQL, and then all three machines", waiting,
 		needs{root: true, oneOf: []string{"weed", "micromamba"}}},
+	{"ansible-test", "nothing, but the playbooks install and upgrade a cluster", waiting, root},
 	{"firmware-trial", "nothing, but boot loaders are recorded and replayed on the interpreter", waiting, needs{}},
 	{"slow-backup", "[a backup's supply of CPU time](#a-slow-backup)", waiting, root},
 	{"suspicion MINUTES=1", "[either copy, for moments](#no-needless-failovers)", waiting, root},

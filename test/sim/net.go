@@ -17,6 +17,7 @@ import (
 type Net struct {
 	Delay  [2]world.Time // least and greatest, of one way
 	Redial world.Time    // between attempts to connect
+	Rate   int64         // bytes that a stream carries in a second; 0 for any number
 	// Blocked reports that nothing sent by one process reaches another. Retry is to
 	// be called when that changes.
 	Blocked func(from, to *Process) bool
@@ -198,6 +199,9 @@ func (e *End) Flush() {
 	c := e.conn
 	for _, b := range e.out {
 		to := c.peer(e)
+		if l := c.to(to); e.n.Rate > 0 {
+			l.last = max(l.last, e.n.w.now+e.n.Delay[0]) + world.Time(len(b))*Second/world.Time(e.n.Rate)
+		}
 		spoilt := e.n.w.chance.OneIn(e.n.Broken)
 		c.arrive(to, func() {
 			if e.conn == c {

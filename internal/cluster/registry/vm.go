@@ -79,6 +79,7 @@ type Copy struct {
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
 	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
 	Rehearses   bool   `json:"rehearses,omitempty"`       // its host reports Evidence of it
+	LinkLimits  bool   `json:"link_limits,omitempty"`     // its guest writes faster than the link carries checkpoints
 	CPU         string `json:"cpu,omitempty"`             // short or starved, if it lacks CPU time
 
 	Agent       *client.GuestInfo `json:"agent,omitempty"`        // never changed in place, so that copies can be compared

@@ -107,11 +107,13 @@ type Stats struct {
 	Paused       ft.Time // that vCPUs stood still, in sum
 	Waited       ft.Time // the part of that outside the pauses: for their threads to wake, for the devices, or for room in a list of written pages
 	LongestPause ft.Time
-	Compared     uint64 // pages
-	Changed      uint64 // pages
-	Bytes        uint64 // of all parts, compressed
-	Swept        uint64 // pages whose hash was sent
-	WholeMemory  uint64 // checkpoints with a hash of all memory
+	Rested       ft.Time // that vCPUs stood still beside that, because the link was full
+	LinkLimits   bool    // they have done so lately
+	Compared     uint64  // pages
+	Changed      uint64  // pages
+	Bytes        uint64  // of all parts, compressed
+	Swept        uint64  // pages whose hash was sent
+	WholeMemory  uint64  // checkpoints with a hash of all memory
 }
 
 // compressor turns the content of parts into entries.

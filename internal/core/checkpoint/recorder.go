@@ -53,6 +53,7 @@ type Recorder struct {
 	last      event.Seq // the end of the last checkpoint
 	began     ft.Time   // its pause
 	resumed   ft.Time
+	pacer     pacer
 	sweeper   *sweeper
 	compareAt ft.Time
 	stats     Stats
@@ -69,11 +70,12 @@ type group struct {
 	awaited    bool // something waits for its end
 	bytes      int  // of outputs
 	frameBytes int
+	compressed int // bytes of its parts
 }
 
 // NewRecorder returns the Recorder of a machine whose log has come to entry last. sink gets each entry as it is made.
 func NewRecorder(cfg Config, m *machine.Machine, hw Hardware, last event.Seq, now func() ft.Time, sink func(event.Entry)) *Recorder {
-	return &Recorder{cfg: cfg, m: m, hw: hw, now: now, sink: sink, seq: last}
+	return &Recorder{cfg: cfg, m: m, hw: hw, now: now, sink: sink, seq: last, pacer: pacer{rate: assumedRate}}
 }
 
 // Executed returns the last entry, and the step of all entries.
@@ -83,7 +85,10 @@ func (r *Recorder) Executed() (event.Seq, event.Step) { return r.seq, 0 }
 func (r *Recorder) Outputs() []event.Output { return r.outputs.Take() }
 
 // Stats returns the counts so far.
-func (r *Recorder) Stats() Stats { return r.stats }
+func (r *Recorder) Stats() Stats {
+	r.stats.LinkLimits = r.now() < r.pacer.limitsUntil
+	return r.stats
+}
 
 // Record applies an input and logs it.
 func (r *Recorder) Record(in event.Input) error {
@@ -191,6 +196,7 @@ func (r *Recorder) trimmed(o event.OutputBody) event.OutputBody {
 
 func (r *Recorder) logPart(part event.Checkpoint, ends bool) {
 	r.stats.Bytes += uint64(len(part.Data))
+	r.group.compressed += len(part.Data)
 	r.log(part, ends)
 }
 
@@ -207,6 +213,8 @@ func (r *Recorder) Due(safe event.Seq, held bool) ft.Time {
 		return r.resumed + copyEvery
 	case r.pages == nil, safe < r.last:
 		return ft.Never
+	case r.pacer.resting:
+		return 0
 	case r.group.awaited && held: // the guest has at least half of the time
 		return max(r.began+r.cfg.MaxDelay, r.resumed+min(r.resumed-r.began, idleEvery))
 	}
@@ -254,12 +262,15 @@ func (r *Recorder) capture(resume, ends bool) error {
 	}
 	var parts []event.Checkpoint
 	r.hw.Unlocked(func() { parts = append(r.pages.compress(r.hw), r.statePart(cmp.Or(all, r.sweeper.take()))) })
+	size := r.group.compressed
 	for i, part := range parts {
+		size += len(part.Data)
 		r.logPart(part, ends && i == len(parts)-1)
 	}
 	if r.last = r.seq; !resume {
 		r.resumed = r.now()
 	}
+	r.pacer.sent(flight{end: r.last, bytes: int64(size), sent: r.now()}, r.began, r.resumed)
 	r.count(len(written))
 	return nil
 }

@@ -17,6 +17,7 @@ type checkpoints struct {
 	p *primary
 
 	ran      bool    // in this turn
+	rests    bool    // for the link, in this turn
 	computes bool    // see checkpoint.Hardware.Run
 	since    ft.Time // the vCPUs have run without a rest
 }
@@ -80,6 +81,7 @@ func (c *checkpoints) turn(work func() ft.Time) ft.Time {
 		return next
 	}
 	if !c.ran {
+		c.pace()
 		c.since = max(r.now, r.resumeAt)
 		c.check(r.hardware.Pause())
 		c.collect()
@@ -87,7 +89,12 @@ func (c *checkpoints) turn(work func() ft.Time) ft.Time {
 	if r.now = r.clock(); r.now >= c.due() {
 		c.check(c.Take(c.ran))
 		c.send()
-		r.stats.Checkpoints = c.Stats()
+		if c.rests {
+			next = r.now
+		}
+	}
+	if r.stats.Checkpoints = c.Stats(); c.ran {
+		next = min(next, c.RestAt())
 	}
 	next = min(next, c.Sweep())
 	c.collect()
@@ -127,6 +134,8 @@ func (c *checkpoints) run(ft.Time) {
 	switch {
 	case r.m.Held():
 	case r.taking.paused && r.taking.memory != nil: // nothing would save a page before the guest writes to it
+	case c.pace():
+		c.computes = false // an acknowledgement wakes it
 	case r.now >= c.restAt():
 		r.resumeAt = r.now + sharePeriod*ft.Time(ft.FullShare-r.Replica.share())/ft.FullShare
 		if r.Status().Share < ft.FullShare {
@@ -139,6 +148,12 @@ func (c *checkpoints) run(ft.Time) {
 		c.ran = true
 		c.check(err)
 	}
+}
+
+// pace reports whether the guest must wait for the link.
+func (c *checkpoints) pace() bool {
+	c.rests = c.Rests(c.p.ft.Logged(), c.p.ft.State() == ft.Protected)
+	return c.rests
 }
 
 // restAt is when the guest has used up its CPU share.

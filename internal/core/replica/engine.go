@@ -19,6 +19,8 @@ type engine interface {
 	Executed() (event.Seq, event.Step)
 	// Outputs takes what the machine has emitted and the log knows of.
 	Outputs() []event.Output
+	// Patience is how long an output may wait without any fault of a backup.
+	Patience() ft.Time
 
 	// apply gives the machine an input, and logs it.
 	apply(event.Input) error

@@ -71,8 +71,9 @@ type pair struct {
 	starts  func(machine.Config) world.Pending[replica.Start]
 	from    *pair // whose last snapshot it goes on from
 
-	checkpoints bool
-	maxDelay    ft.Time
+	checkpoints  bool
+	maxDelay     ft.Time
+	compareEvery ft.Time
 }
 
 // eachSeed runs a scenario in many worlds.
@@ -210,7 +211,7 @@ func (p *pair) config(c *copyOf) replica.Config {
 	}
 	cfg.Slice, cfg.HashEvery, cfg.HashSteps = 2000, 5*ft.Millisecond, 0
 	if p.checkpoints {
-		cfg = cfg.WithCheckpoints(checkpoint.Config{MaxDelay: p.maxDelay, CompareEvery: 20 * ms})
+		cfg = cfg.WithCheckpoints(checkpoint.Config{MaxDelay: p.maxDelay, CompareEvery: cmp.Or(p.compareEvery, 20*ms)})
 	}
 	cfg.Report = func(e replica.Event) {
 		c.events = append(c.events, e)

@@ -150,3 +150,6 @@ func (r *replaying) rest(ran ft.Time) {
 		r.resumeAt, r.owed = r.now+r.owed, 0
 	}
 }
+
+// Patience is none, because an output's entry is sent at once.
+func (r *replaying) Patience() ft.Time { return 0 }

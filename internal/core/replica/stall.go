@@ -130,12 +130,12 @@ func (r *primary) waitingFor(w *backupWatch) ft.Time {
 		since = min(since, w.stopped)
 	}
 	if w.follower.Delays() && len(r.held) > 0 {
-		since = min(since, r.held[0].since+r.cfg.Checkpoints.MaxDelay)
+		since = min(since, r.held[0].since+r.engine.Patience())
 	}
 	for _, f := range r.gate.flushes {
 		paced := !r.ft.AwaitsFlushes() && r.now-f.doneAt < longWait // short waits are how a new backup catches up
 		if f.done && f.output > st.Backup.Disk && !paced {
-			since = min(since, f.doneAt)
+			since = min(since, f.doneAt+r.engine.Patience())
 		}
 	}
 	return since

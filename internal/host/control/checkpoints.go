@@ -12,6 +12,8 @@ type Checkpoints struct {
 	Paused       float64 `json:"pause_seconds"`          // in sum
 	Waited       float64 `json:"wait_seconds,omitempty"` // the part of that between the pauses
 	LongestPause float64 `json:"longest_pause_seconds"`
+	Rested       float64 `json:"link_wait_seconds,omitempty"` // that the guest stood still because the link was full
+	LinkLimits   bool    `json:"link_limits,omitempty"`       // it has done so lately
 	Compared     uint64  `json:"compared_pages"`
 	Changed      uint64  `json:"changed_pages"`
 	Bytes        uint64  `json:"bytes"`                  // compressed
@@ -19,13 +21,16 @@ type Checkpoints struct {
 	WholeMemory  uint64  `json:"whole_memory,omitempty"` // those with a hash of all memory
 }
 
+// LinkLimits reports that the guest writes faster than the link carries its checkpoints.
+func (s Status) LinkLimits() bool { return s.Checkpoints != nil && s.Checkpoints.LinkLimits }
+
 func checkpointsOf(r *replica.Replica) *Checkpoints {
 	cfg, n := r.Machine().Config(), r.Stats().Checkpoints
 	if !cfg.Checkpoints {
 		return nil
 	}
 	c := &Checkpoints{Count: n.Count, Paused: seconds(n.Paused), Waited: seconds(n.Waited), LongestPause: seconds(n.LongestPause),
-		Compared: n.Compared, Changed: n.Changed, Bytes: n.Bytes, Swept: n.Swept, WholeMemory: n.WholeMemory}
+		Rested: seconds(n.Rested), LinkLimits: n.LinkLimits, Compared: n.Compared, Changed: n.Changed, Bytes: n.Bytes, Swept: n.Swept, WholeMemory: n.WholeMemory}
 	if cfg.CPU.Exists() {
 		c.CPUModel, c.Threads = cfg.CPU.String(), cfg.Harts
 	}

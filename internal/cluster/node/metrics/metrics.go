@@ -80,6 +80,8 @@ var metrics = []metric{
 		func(s control.Status) float64 { return float64(checkpoints(s).Count) }),
 	newMetric("tandem_checkpoint_pause_seconds_total", "Time for which vCPUs stood still for checkpoints, or waited for the devices between them.", prometheus.CounterValue,
 		func(s control.Status) float64 { return checkpoints(s).Paused }),
+	newMetric("tandem_checkpoint_link_wait_seconds_total", "Time for which vCPUs stood still because the link to a backup was full.", prometheus.CounterValue,
+		func(s control.Status) float64 { return checkpoints(s).Rested }),
 	newMetric("tandem_checkpoint_bytes_total", "Compressed size of all checkpoints.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(checkpoints(s).Bytes) }),
 	newMetric("tandem_checkpoint_pages_total", "Changed pages in all checkpoints.", prometheus.CounterValue,

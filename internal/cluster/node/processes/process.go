@@ -205,7 +205,7 @@ func (tb *Table) inspect(p *process, moved *bool) {
 			p.since = time.Now()
 		}
 		*moved = *moved || st.State != p.status.State || st.Epoch != p.status.Epoch || CrashOf(st).Down != CrashOf(p.status).Down || !sameBackups(st, p.status) ||
-			!sameVerification(st, p.status) || st.GuestFrozen != p.status.GuestFrozen
+			!sameVerification(st, p.status) || st.GuestFrozen != p.status.GuestFrozen || st.LinkLimits() != p.status.LinkLimits()
 		if st.Agent = st.Agent.Safe(); reflect.DeepEqual(st.Agent, p.status.Agent) {
 			st.Agent = p.status.Agent
 		} else {
@@ -237,6 +237,7 @@ func (p *process) copyRecord() registry.Copy {
 	c.GuestFrozen = p.status.GuestFrozen
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
+	c.LinkLimits = p.status.LinkLimits()
 	c.CPU, c.Agent = string(p.supply), p.status.Agent
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()

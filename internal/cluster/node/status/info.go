@@ -156,6 +156,9 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 		if cpushare.Supply(c.CPU) == cpushare.Starved {
 			i.Detail = client.Joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+judge.StarvedText)
 		}
+		if c.LinkLimits {
+			i.Detail = client.Joined(i.Detail, "the guest is slowed down, because it writes faster than the link to its backup carries: use a faster link")
+		}
 	}
 	show := func(c cluster.Copy) *client.CopyInfo {
 		if c.State == cluster.NoCopy {

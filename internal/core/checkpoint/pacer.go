@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package checkpoint
+
+import (
+	"tandem/internal/core/ft"
+	"tandem/internal/machine/event"
+)
+
+const (
+	// transitTime is how long a checkpoint should occupy the link while there are clients. An output waits for two:
+	// the one on its way, and its own.
+	transitTime = 35 * ft.Millisecond
+	// quietTransitTime is the same for a guest whose outputs have not waited lately. It then sends a hot page less often.
+	quietTransitTime = 200 * ft.Millisecond
+	lately           = 2 * ft.Second
+
+	// assumedRate is the link's rate until it is measured, in bytes per millisecond: 1 Gbit/s.
+	assumedRate = 125_000
+	// smallGroup is the size below which a group measures no rate, and is no reason to slow the guest down.
+	smallGroup = 256 << 10
+	// shortestRun is how long the guest runs between two checkpoints at least.
+	shortestRun = ft.Millisecond / 4
+)
+
+// pacer slows a guest down that writes faster than the link carries its checkpoints. The written pages are known only
+// at a pause. So the last checkpoint tells how fast the guest writes, and it gets the time that fills the next one.
+type pacer struct {
+	inFlight  []flight // oldest first
+	arrived   ft.Time  // the last acknowledgement
+	roundTrip ft.Time  // the shortest transit, or 0
+	rate      int64    // bytes per millisecond
+
+	last    flight
+	started ft.Time // the present run, moved forward by its rests
+	resting bool
+	seen    ft.Time // the rest is counted up to here
+
+	clientsUntil, limitsUntil ft.Time
+}
+
+// flight is a group on its way to the backups.
+type flight struct {
+	end   event.Seq
+	bytes int64
+	ran   ft.Time // the guest, to write that much
+	sent  ft.Time
+}
+
+// sent notes a checkpoint, for which the guest was paused between two moments.
+func (p *pacer) sent(f flight, paused, resumed ft.Time) {
+	if p.resting {
+		paused = p.seen
+	}
+	f.ran = min(paused-p.started, ft.Second)
+	p.inFlight, p.last, p.started, p.resting = append(p.inFlight, f), f, resumed, false
+}
+
+// acknowledged measures the link by the groups up to entry safe.
+func (p *pacer) acknowledged(now ft.Time, safe event.Seq) {
+	if len(p.inFlight) == 0 || p.inFlight[0].end > safe {
+		return
+	}
+	sent, bytes := p.inFlight[0].sent, int64(0)
+	for ; len(p.inFlight) > 0 && p.inFlight[0].end <= safe; p.inFlight = p.inFlight[1:] {
+		bytes += p.inFlight[0].bytes
+	}
+	switch {
+	case bytes >= smallGroup:
+		p.rate = bytes * int64(ft.Millisecond) / int64(max(now-max(sent+p.roundTrip, p.arrived), shortestRun))
+	case p.roundTrip == 0 || now-sent < p.roundTrip:
+		p.roundTrip = now - sent
+	}
+	p.arrived = now
+}
+
+// restAt is when the guest will have filled the next checkpoint. That may occupy the link for maxDelay, if that is longer.
+func (p *pacer) restAt(maxDelay ft.Time) ft.Time {
+	if p.last.bytes < smallGroup {
+		return ft.Never
+	}
+	transit := quietTransitTime
+	if p.last.sent < p.clientsUntil {
+		transit = transitTime
+	}
+	room := max(p.rate*int64(max(transit, maxDelay, p.roundTrip)/ft.Millisecond), 2*smallGroup)
+	for _, queued := range p.inFlight[min(1, len(p.inFlight)):] {
+		room -= queued.bytes
+	}
+	if room <= 0 {
+		return 0
+	}
+	return p.started + max(p.last.ran*ft.Time(min(room, LogBuffer))/ft.Time(p.last.bytes), shortestRun)
+}
+
+// Rests reports whether the vCPUs must stand still, because the link has not taken what they have written. The arguments
+// are those of Due.
+func (r *Recorder) Rests(safe event.Seq, held bool) bool {
+	p, now := &r.pacer, r.now()
+	if !held || r.pages == nil { // safe says nothing about the link
+		*p = pacer{rate: assumedRate, started: r.resumed}
+		return false
+	}
+	if p.resting {
+		p.started += now - p.seen
+		r.stats.Rested += now - p.seen
+	}
+	if r.group.awaited {
+		p.clientsUntil = now + lately
+	}
+	p.acknowledged(now, safe)
+	if p.resting, p.seen = now >= r.RestAt(), now; p.resting && len(p.inFlight) > 0 {
+		p.limitsUntil = now + lately
+	}
+	return p.resting
+}
+
+// RestAt is when the vCPUs have written as much as the next checkpoint should hold.
+func (r *Recorder) RestAt() ft.Time { return r.pacer.restAt(r.cfg.MaxDelay) }
+
+// Patience is how long an output may wait without any fault of a backup.
+func (r *Recorder) Patience() ft.Time {
+	if r.pacer.last.bytes < smallGroup {
+		return r.cfg.MaxDelay
+	}
+	return 2 * max(transitTime, r.cfg.MaxDelay)
+}
