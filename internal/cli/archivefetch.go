@@ -52,9 +52,13 @@ func fetchCommand() *cobra.Command {
 	c.Example = "  tandem archive fetch web /etc/nginx --at 'yesterday 23:10'\n  tandem archive fetch web /etc/nginx/nginx.conf --at 14:02:07 --out nginx.conf"
 	at.add(c, "at", "moment of the file; default: the latest")
 	c.Flags().StringVar(&out, "out", "-", "new file to write, or - for standard output")
-	c.Flags().IntVar(&disk, "disk", -1, "number of the only disk to look at; default: all")
-	c.Flags().Lookup("disk").DefValue = "0" // which the help does not print
+	addDiskFlag(c, &disk)
 	return c
+}
+
+func addDiskFlag(c *cobra.Command, disk *int) {
+	c.Flags().IntVar(disk, "disk", -1, "number of the only disk to look at; default: all")
+	c.Flags().Lookup("disk").DefValue = "0" // which the help does not print
 }
 
 func archivedRecordingCommand() *cobra.Command {

@@ -16,6 +16,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replay"
+	"tandem/internal/host"
 	"tandem/internal/host/process"
 	"tandem/internal/host/ram"
 	"tandem/internal/host/rewind"
@@ -146,13 +147,16 @@ func rewinderCommand() *cobra.Command {
 				return err
 			}
 			e, err := flags.open()
-			if err == nil {
-				err = sandbox.enter(e.Needs())
-			}
-			if err != nil {
+			waker, second := host.NewWaker()
+			if err = cmp.Or(err, second); err != nil {
 				return err
 			}
-			return json.NewEncoder(c.OutOrStdout()).Encode(rewind.Replay(task, e.archived))
+			needs := e.Needs()
+			needs.Also(waker.Needs())
+			if err := sandbox.enter(needs); err != nil {
+				return err
+			}
+			return json.NewEncoder(c.OutOrStdout()).Encode(rewind.Replay(task, waker, e.archived))
 		}}
 	c.Flags().StringVar(&text, "task", "", "what to do, in JSON")
 	flags.add(c.Flags())

@@ -977,6 +977,41 @@ paths:
       responses:
         "200": {description: The recording, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/archive/versions:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [archives]
+      summary: List the seconds at which a guest's file or directory changed
+      x-role: admin
+      parameters:
+        - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
+        - {name: path, in: query, required: true, schema: {type: string}}
+        - {name: from, in: query, required: true, schema: {type: string, format: date-time}}
+        - {name: until, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
+        - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
+      responses:
+        "200": {description: The first state and each change, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/FileVersion"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/archive/copy:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [archives]
+      summary: Run a copy of a moment that is cut off from every network
+      description: >-
+        The connection is upgraded as for a console, and the copy ends with it. The first line is JSON, with `error` or the guest's `address`.
+        The rest is SSH without authentication. A channel of the type `port`, with the data `{"to": "ADDRESS:PORT"}`, is a TCP connection to the guest.
+        The global request `exec` runs its data with the guest's shell, `running` asks whether the guest is on, and `end` ends the copy.
+      x-role: admin
+      parameters:
+        - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
+        - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
+      responses:
+        "101": {description: The connection to the copy}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/rewind:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -1667,6 +1702,16 @@ components:
         ft: {type: boolean, description: of a new VM}
         other_disks: {type: string, enum: [keep, overwrite], description: "for the VM itself, as in RestoreSnapshotRequest"}
         discard_present: {type: boolean, description: rewind the VM itself although its archive lacks its present state}
+    FileVersion:
+      type: object
+      required: [time, state, size]
+      properties:
+        time: {type: string, format: date-time}
+        state: {type: string, enum: [present, absent, created, changed, deleted, unreadable]}
+        after_gap: {type: boolean, description: It came about at a time that the archive lacks.}
+        directory: {type: boolean}
+        size: {type: integer}
+        sha256: {type: string, description: "Of the content, or of a directory's names."}
     ArchiveJob:
       type: object
       required: [id, vm, time, phase, checks]

@@ -119,7 +119,8 @@ func TestSchemas(t *testing.T) {
 		"Component": client.Component{}, "SinglePoint": client.SinglePoint{}, "Filling": client.Filling{}, "Schedule": client.Schedule{}, "CloneRequest": client.CloneRequest{}, "RestoreSnapshotRequest": client.RestoreSnapshotRequest{},
 		"ScheduleRequest": client.ScheduleRequest{}, "TemplateRequest": client.TemplateRequest{},
 		"Archive": client.Archive{}, "ArchiveRequest": client.ArchiveRequest{}, "ArchiveStatus": client.ArchiveStatus{}, "ArchiveJob": client.ArchiveJob{},
-		"Timeline": client.Timeline{}, "Stretch": client.Stretch{}, "Moment": client.Moment{}, "RewindRequest": client.RewindRequest{},
+		"FileVersion": client.FileVersion{},
+		"Timeline":    client.Timeline{}, "Stretch": client.Stretch{}, "Moment": client.Moment{}, "RewindRequest": client.RewindRequest{},
 	} {
 		schema := doc.Components.Schemas[name]
 		ours := map[string]bool{}

@@ -58,8 +58,9 @@ func (d *disk) change(q event.DiskRequest) error {
 
 // disks carries out a guest's requests in the order in which it makes them, as the VM's own disks did.
 type disks struct {
-	slots [event.MaxSlots]*disk
-	reads map[request][]byte // that the guest has not got yet; nil if the log never asks for their data
+	slots   [event.MaxSlots]*disk
+	changed bool               // since a watcher has looked
+	reads   map[request][]byte // that the guest has not got yet; nil if the log never asks for their data
 }
 
 type request struct {
@@ -73,6 +74,7 @@ func (s *disks) do(q event.DiskRequest) (err error) {
 		return fmt.Errorf("the guest writes to slot %d, where the base has no disk", q.Device)
 	case d == nil:
 	case q.Changes():
+		s.changed = true
 		return d.change(q)
 	case q.Op == event.DiskRead && s.reads != nil:
 		data := make([]byte, q.Length)

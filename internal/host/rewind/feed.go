@@ -26,6 +26,11 @@ func (j *Job) feed(ctx context.Context, to io.Writer, until history.Millis) erro
 	}
 	last := base.Seq
 	err = j.readLog(ctx, until, func(k history.Chunk) error {
+		if j.feeding != nil {
+			if err := j.feeding(fedChunk{k.Last, k.Time}); err != nil {
+				return err
+			}
+		}
 		if k.Last > last {
 			entries, err := replay.ReadBatch(k.Batch)
 			if err != nil || len(entries) == 0 || entries[0].Seq > last+1 || entries[len(entries)-1].Seq != k.Last {

@@ -32,14 +32,16 @@ type Job struct {
 	// Progress is told how many bytes of the base have been read, of a total. After that the log is replayed.
 	Progress func(done, total uint64)
 
-	disks []*baseDisk
-	fed   []fedChunk
+	disks   []*baseDisk
+	fed     []fedChunk
+	feeding func(fedChunk) error // if set, it is called before a chunk is fed
+	extra   *os.File             // for the replay, if its goal has one
 }
 
 // fedChunk is the end of a chunk that the replay was given.
 type fedChunk struct {
-	last event.Seq
-	time history.Millis
+	Last event.Seq
+	Time history.Millis
 }
 
 // Verify reads all of the base, and replays the log.
@@ -80,8 +82,8 @@ func (j *Job) do(ctx context.Context, t Task, until history.Millis, prepare func
 func (j *Job) explain(ctx context.Context, r Result, err error) error {
 	good := j.Moment.Base.Time
 	for _, k := range j.fed {
-		if !r.Diverged || k.last <= r.Checked {
-			good = max(good, k.time)
+		if !r.Diverged || k.Last <= r.Checked {
+			good = max(good, k.Time)
 		}
 	}
 	switch pack := (*archive.PackError)(nil); {
@@ -127,6 +129,9 @@ func (j *Job) replay(ctx context.Context, t Task, until history.Millis) (r Resul
 	cmd := &exec.Cmd{Stdin: recording, Stdout: printed, Stderr: said, ExtraFiles: []*os.File{theirNeeds, output}}
 	for _, d := range j.disks {
 		t.Slots, cmd.ExtraFiles = append(t.Slots, d.slot), append(cmd.ExtraFiles, d.file)
+	}
+	if j.extra != nil {
+		cmd.ExtraFiles = append(cmd.ExtraFiles, j.extra)
 	}
 	task, _ := json.Marshal(t) // it has nothing that could fail
 	var feeding, serving error

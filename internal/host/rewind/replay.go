@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
 
@@ -16,6 +17,8 @@ import (
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/replica"
+	"tandem/internal/host"
+	"tandem/internal/host/isolated"
 	"tandem/internal/image/boot"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -29,19 +32,24 @@ type replayer struct {
 	Task
 	Result
 	*replay.Replayer
-	m      *machine.Machine
-	disks  disks
-	output io.Writer
+	m       *machine.Machine
+	disks   disks
+	output  io.Writer
+	guest   isolated.Guest // for a copy
+	watcher *watcher       // for versions
 
 	input     event.Input    // of the entry that is being applied, with its data
 	recording *replay.Writer // once it has begun
 	err       error          // of a disk or the recording
 }
 
-// Replay does a task in a process that a Job has started. restore builds the machine.
-func Replay(t Task, restore func(*replay.Snapshot) (*machine.Machine, error)) Result {
+// Replay does a task in a process that a Job has started. restore builds the machine. Only a copy needs the waker.
+func Replay(t Task, waker *host.Waker, restore func(*replay.Snapshot) (*machine.Machine, error)) Result {
 	output, job := bufio.NewWriter(os.NewFile(outputFD, "output")), os.NewFile(needsFD, "job")
-	r := &replayer{Task: t, output: output}
+	r := &replayer{Task: t, output: output, guest: isolated.Guest{Waker: waker}}
+	if t.Goal == ForVersions {
+		r.watcher = &watcher{chunks: io.NewSectionReader(r.extra(), 0, math.MaxInt64), second: t.Since}
+	}
 	for i, slot := range t.Slots {
 		r.disks.slots[slot] = &disk{slot, os.NewFile(uintptr(firstDiskFD+i), fmt.Sprint("disk ", slot)), job}
 	}
@@ -51,6 +59,8 @@ func Replay(t Task, restore func(*replay.Snapshot) (*machine.Machine, error)) Re
 	}
 	return r.Result
 }
+
+func (r *replayer) extra() *os.File { return os.NewFile(uintptr(firstDiskFD+len(r.Slots)), "extra") }
 
 func (r *replayer) run(restore func(*replay.Snapshot) (*machine.Machine, error)) error {
 	in, err := replay.NewReader(bufio.NewReaderSize(os.Stdin, 1<<20))
@@ -83,6 +93,8 @@ func (r *replayer) begin(last event.Seq) error {
 	switch checkpoints := r.m.Config().Checkpoints; {
 	case checkpoints && r.Goal == ForRecording:
 		return errors.New(replica.NeedsReplay)
+	case checkpoints && r.Goal == ForCopy:
+		return errNoCopy
 	case checkpoints:
 		m = checkpoint.NewStandby(r.m)
 	default:
@@ -97,6 +109,11 @@ func (r *replayer) begin(last event.Seq) error {
 }
 
 func (r *replayer) apply(e event.Entry) error {
+	if r.watcher != nil {
+		if err := r.watch(e.Seq); err != nil {
+			return err
+		}
+	}
 	err := r.Feed(e)
 	for wait := replay.WaitBudget; err == nil && r.err == nil && wait == replay.WaitBudget; r.takeOutputs() {
 		wait, err = r.Advance(^event.Step(0))
@@ -108,6 +125,8 @@ func (r *replayer) takeOutputs() {
 	for _, o := range r.Outputs() {
 		if q, ok := o.Body.(event.DiskRequest); ok && r.err == nil {
 			r.err = r.disks.do(q)
+		} else if f, ok := o.Body.(event.FrameOut); ok {
+			r.guest.Saw(f)
 		}
 	}
 }
@@ -138,11 +157,8 @@ func (r *replayer) beginRecording() (err error) {
 	return writeSnapshot(r.recording, r.m.Save)
 }
 
-// finish makes what the task is for, at the end of the log.
-func (r *replayer) finish() error {
-	_, r.Off = r.m.Exited()
-	r.Variables = r.m.Variables()
-	var devices []*io.SectionReader
+// devices notes the sizes of the disks, and returns those on which a path is looked for.
+func (r *replayer) devices() (devices []*io.SectionReader) {
 	for slot, d := range r.m.Config().Devices {
 		if disk := r.disks.slots[slot]; d.Kind == machine.DiskDevice && d.Capacity > 0 && disk != nil {
 			if r.Disks[slot] = d.Capacity; r.Disk == nil || *r.Disk == slot {
@@ -150,7 +166,18 @@ func (r *replayer) finish() error {
 			}
 		}
 	}
-	switch {
+	return devices
+}
+
+// finish makes what the task is for, at the end of the log.
+func (r *replayer) finish() error {
+	_, r.Off = r.m.Exited()
+	r.Variables = r.m.Variables()
+	switch devices := r.devices(); {
+	case r.Goal == ForVersions:
+		return r.look()
+	case r.Goal == ForCopy:
+		return r.runCopy()
 	case r.Goal == ForSnapshot && !r.Off:
 		return compress(r.output, r.m.Save)
 	case r.Goal == ForRecording:

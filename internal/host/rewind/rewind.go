@@ -11,6 +11,7 @@
 package rewind
 
 import (
+	"tandem/internal/core/history"
 	"tandem/internal/machine/event"
 )
 
@@ -23,6 +24,8 @@ const (
 	ForProof     Goal = "proof"
 	ForFile      Goal = "file"
 	ForRecording Goal = "recording"
+	ForVersions  Goal = "versions"
+	ForCopy      Goal = "copy"
 )
 
 // Task is what a Job tells its Replay.
@@ -32,6 +35,10 @@ type Task struct {
 	From  event.Seq        `json:"from,omitempty"` // a recording begins after this entry
 	Path  string           `json:"path,omitempty"` // of a file
 	Disk  *int             `json:"disk,omitempty"` // the only slot on which to look for it
+
+	// The stretch in which the versions of a file are listed.
+	Since history.Millis `json:"since,omitempty"`
+	Until history.Millis `json:"until,omitempty"`
 }
 
 // Result is what a Replay has found.
@@ -48,7 +55,7 @@ type Result struct {
 }
 
 // The descriptors of a Replay's process, after the standard ones. It reads the recording from its standard input, and writes
-// the Result to its standard output.
+// the Result to its standard output. Some goals have one more after those of the disks.
 const (
 	needsFD = 3 + iota
 	outputFD

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 	var t Task
 	if json.Unmarshal([]byte(os.Getenv(taskVariable)), &t) != nil {
 		m.Run()
-	} else if json.NewEncoder(os.Stdout).Encode(Replay(t, restore)) == nil {
+	} else if json.NewEncoder(os.Stdout).Encode(Replay(t, nil, restore)) == nil {
 		syscall.Exit(0) // the race detector would linger for a second
 	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/atomicfile"
+	"tandem/internal/machine/event"
 	"tandem/internal/services/filedisk"
 )
 
@@ -227,6 +228,9 @@ func (in *Import) count(n uint64) {
 func UnpackedDisk(dir string, slot int) string {
 	return filepath.Join(dir, diskPrefix+strconv.Itoa(slot))
 }
+
+// DiskFile returns the raw file of a disk of the snapshot at a path.
+func DiskFile(path string, slot event.DeviceID) string { return diskPath(path, slot) }
 
 // HeaderOf returns a header without its names, for a snapshot with disks of some sizes, by slot.
 func HeaderOf(disks map[int]uint64) Header {

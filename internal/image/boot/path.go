@@ -20,6 +20,12 @@ type Found struct {
 	Directory bool
 }
 
+// missingError is tree.ErrNotExist in other words.
+type missingError string
+
+func (e missingError) Error() string { return string(e) }
+func (missingError) Unwrap() error   { return tree.ErrNotExist }
+
 // ReadPath reads what a machine has at a path, from the disks of one that was not shut down. It follows the fstab. Without a
 // root file system, it takes the first file system that has the path.
 func ReadPath(devices []*io.SectionReader, name string, limit int64) (Found, error) {
@@ -50,7 +56,7 @@ func ReadPath(devices []*io.SectionReader, name string, limit int64) (Found, err
 	}
 	content, err := v.ReadFile(inside, limit)
 	if errors.Is(err, tree.ErrNotExist) {
-		err = fmt.Errorf("the guest's disks have no %s at that time: fetch %s to see what is there", name, path.Dir(name))
+		err = missingError(fmt.Sprintf("the guest's disks have no %s at that time: fetch %s to see what is there", name, path.Dir(name)))
 	}
 	return Found{Content: content}, err
 }
@@ -60,8 +66,10 @@ func (all diskSet) resolve(name string, volumes []*volume) (*volume, string, err
 	root := all.root()
 	if root == nil {
 		i := slices.IndexFunc(volumes, func(v *volume) bool { _, err := v.ReadDir(name); return err == nil || v.exists(name) })
-		if i < 0 {
-			return nil, "", fmt.Errorf("no file system that tandem can read has %s", name)
+		if len(volumes) == 0 {
+			return nil, "", errors.New("there is no file system that tandem can read")
+		} else if i < 0 {
+			return nil, "", missingError("no file system that tandem can read has " + name)
 		}
 		return volumes[i], name, nil
 	}

@@ -80,18 +80,21 @@ func (d *Direct) VerifyArchive(ctx context.Context, vm string, at client.Moment)
 
 // ArchivedFile returns a guest's file at a moment. If disk is not negative, only that disk is searched.
 func (d *Direct) ArchivedFile(ctx context.Context, vm string, at client.Moment, path string, disk int) (body io.ReadCloser, directory bool, err error) {
-	var slot *int
-	if disk >= 0 {
-		slot = &disk
-	}
 	err = d.replay(ctx, vm, at, time.Time{}, func(j *rewind.Job) error {
-		result, err := j.File(ctx, path, slot)
+		result, err := j.File(ctx, path, onlyDisk(disk))
 		if directory = result.Directory; err == nil {
 			body, err = os.Open(j.OutputFile())
 		}
 		return err
 	})
 	return body, directory, err
+}
+
+func onlyDisk(disk int) *int {
+	if disk < 0 {
+		return nil
+	}
+	return &disk
 }
 
 // ArchivedRecording returns a recording from a moment up to a time.

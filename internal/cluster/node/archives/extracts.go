@@ -24,19 +24,25 @@ import (
 
 // ServeFile answers with a guest's file at a moment, or with the names in a directory.
 func (rw *Rewinder) ServeFile(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	var disk *int
+	path, disk, err := pathOf(r.URL.Query())
+	if err != nil {
+		api.Tell(w, err)
+		return
+	}
+	rw.serve(w, r, "a file", "application/octet-stream", func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
+		result, err := j.File(ctx, path, disk)
+		return result.Directory, err
+	})
+}
+
+func pathOf(query url.Values) (path string, disk *int, err error) {
 	if slot, err := strconv.Atoi(query.Get("disk")); err == nil {
 		disk = &slot
 	}
-	if path := query.Get("path"); path == "" || len(path) > 4096 || query.Has("disk") && disk == nil {
-		api.Tell(w, api.Refuse("give the path of a file in the guest, and if you want the number of its disk"))
-		return
+	if path = query.Get("path"); path == "" || len(path) > 4096 || query.Has("disk") && disk == nil {
+		err = api.Refuse("give the path of a file in the guest, and if you want the number of its disk")
 	}
-	rw.serve(w, r, "a file", func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
-		result, err := j.File(ctx, query.Get("path"), disk)
-		return result.Directory, err
-	})
+	return path, disk, err
 }
 
 // ServeRecording answers with a recording of a stretch.
@@ -45,7 +51,7 @@ func (rw *Rewinder) ServeRecording(w http.ResponseWriter, r *http.Request) {
 		api.Tell(w, api.Refuse("a recording needs the times of its beginning and of its end"))
 		return
 	}
-	rw.serve(w, r, "a recording", func(ctx context.Context, j *rewind.Job, until time.Time) (bool, error) {
+	rw.serve(w, r, "a recording", "application/octet-stream", func(ctx context.Context, j *rewind.Job, until time.Time) (bool, error) {
 		_, err := j.Recording(ctx, archive.MillisOf(until))
 		return false, err
 	})
@@ -69,7 +75,7 @@ func timesOf(query url.Values) (from, until time.Time, err error) {
 type extractor func(ctx context.Context, j *rewind.Job, until time.Time) (directory bool, err error)
 
 // serve answers with the output of a replay.
-func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what string, do extractor) {
+func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what, contentType string, do extractor) {
 	x := &extracting{reading: reading{rw: rw, Of: r.PathValue("name")}, request: r.Context(), do: do}
 	output, err := x.run(what, r.URL.Query())
 	if err != nil {
@@ -82,7 +88,7 @@ func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what string, d
 	if info, err := output.Stat(); err == nil {
 		w.Header().Set("Content-Length", fmt.Sprint(info.Size()))
 	}
-	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Disposition", "attachment")
 	_, _ = io.Copy(w, output.File) // the client notices an answer that is too short
 }

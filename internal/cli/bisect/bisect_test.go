@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bisect
+
+import (
+	"testing"
+	"time"
+
+	"tandem/client"
+)
+
+func at(second int64) time.Time { return time.Unix(1_800_000_000+second, 0) }
+
+// An hour with a gap and a reboot: wherever the damage is, the search comes as near as those allow.
+func TestSearch(t *testing.T) {
+	history := []client.Stretch{{From: at(0), Until: at(1000)}, {From: at(1500), Until: at(3600)}}
+	within := func(t time.Time, from, until int64) bool { return t.After(at(from)) && t.Before(at(until)) }
+	for damage := int64(1); damage <= 3600; damage++ {
+		r, err := Search(history, at(0), at(3600), func(now time.Time) (Step, error) {
+			switch {
+			case within(now, 1000, 1500):
+				t.Fatalf("%v is in the gap", now)
+			case within(now, 1780, 1830):
+				return Step{Time: now, Verdict: Skipped}, nil
+			case now.Before(at(damage)):
+				return Step{Time: now, Verdict: Good}, nil
+			}
+			return Step{Time: now, Verdict: Bad}, nil
+		})
+		good, bad := damage-1, damage
+		for _, blind := range [][2]int64{{1000, 1500}, {1780, 1830}} {
+			if damage > blind[0] && damage <= blind[1] {
+				good, bad = blind[0], blind[1]
+			}
+		}
+		if err != nil || !r.Good.Equal(at(good)) || !r.Bad.Equal(at(bad)) || len(r.Steps) > 40 {
+			t.Fatalf("damage at %d: from %v to %v in %d steps, %v", damage, r.Good.Sub(at(0)), r.Bad.Sub(at(0)), len(r.Steps), err)
+		}
+	}
+}
+
+func TestEndsAreConfirmed(t *testing.T) {
+	for _, always := range []Verdict{Good, Bad, Skipped} {
+		r, err := Search([]client.Stretch{{From: at(0), Until: at(9)}}, at(0), at(9), func(now time.Time) (Step, error) { return Step{Time: now, Verdict: always}, nil })
+		if err == nil || len(r.Steps) > 2 {
+			t.Errorf("a check that always says %s: %+v", always, r)
+		}
+	}
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package isolated
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+
+	"tandem/client"
+	"tandem/internal/host/agent"
+)
+
+// Copy is the client's side. To interrupt its methods, close the connection.
+type Copy struct {
+	Address netip.Addr // of the guest, if that is known
+	ssh     *ssh.Client
+}
+
+var errBroken = errors.New("the copy of the VM has ended early: check the archive with tandem archive verify, and try again")
+
+// Connect waits until the guest runs.
+func Connect(conn net.Conn) (*Copy, error) {
+	in := bufio.NewReaderSize(conn, 16<<10)
+	var hello greeting
+	if line, err := in.ReadSlice('\n'); err != nil || json.Unmarshal(line, &hello) != nil {
+		return nil, errBroken
+	}
+	if hello.Error != "" {
+		return nil, errors.New(hello.Error)
+	}
+	c, channels, requests, err := ssh.NewClientConn(client.Upgraded(conn, in), "", &ssh.ClientConfig{HostKeyCallback: ssh.InsecureIgnoreHostKey()})
+	if err != nil {
+		return nil, errBroken
+	}
+	return &Copy{hello.Address, ssh.NewClient(c, channels, requests)}, nil
+}
+
+// End ends the copy, and waits a while until its files are gone.
+func (c *Copy) End() {
+	defer time.AfterFunc(30*time.Second, func() { _ = c.ssh.Close() }).Stop()
+	_, _, _ = c.ssh.SendRequest(endRequest, false, nil) // it may have ended already
+	_ = c.ssh.Wait()
+}
+
+// Running reports whether the guest is on.
+func (c *Copy) Running() (bool, error) {
+	on, _, err := c.ssh.SendRequest(runningRequest, true, nil)
+	if err != nil {
+		return false, errBroken
+	}
+	return on, nil
+}
+
+// Exec is agent.Client.Exec.
+func (c *Copy) Exec(command string) (exit agent.Exit, err error) {
+	switch ok, answer, err := c.ssh.SendRequest(execRequest, true, []byte(command)); {
+	case err != nil:
+		return exit, errBroken
+	case ok:
+		return exit, json.Unmarshal(answer, &exit)
+	case len(answer) == 0:
+		return exit, agent.ErrAbsent
+	default:
+		return exit, fmt.Errorf("%.300q: the guest agent must allow guest-exec; otherwise use --port", answer)
+	}
+}
+
+// Dial connects to the guest.
+func (c *Copy) Dial(t Target) (ssh.Channel, error) {
+	data, _ := json.Marshal(t) // it has nothing that could fail
+	server, requests, err := c.ssh.OpenChannel(portChannel, data)
+	if err == nil {
+		go ssh.DiscardRequests(requests)
+	}
+	return server, err
+}
+
+// Forward joins the connections of a listener with the guest, until the listener is closed.
+func (c *Copy) Forward(l *net.TCPListener, t Target) {
+	for {
+		conn, err := l.AcceptTCP()
+		if err != nil {
+			return
+		}
+		go func() {
+			defer conn.Close()
+			if server, err := c.Dial(t); err == nil {
+				join(conn, server)
+			}
+		}()
+	}
+}

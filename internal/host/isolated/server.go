@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package isolated
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+
+	"tandem/internal/host/agent"
+)
+
+// answer serves the client until it is done, or gone.
+func (g *Guest) answer(ctx context.Context, client net.Conn, hello greeting) {
+	key, err := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))) // nobody checks it
+	if err != nil || json.NewEncoder(client).Encode(hello) != nil {
+		return
+	}
+	cfg := &ssh.ServerConfig{NoClientAuth: true}
+	cfg.AddHostKey(key)
+	_, channels, requests, err := ssh.NewServerConn(client, cfg)
+	if err != nil {
+		return
+	}
+	go func() {
+		for c := range channels {
+			go g.forward(ctx, c)
+		}
+	}()
+	for q := range requests { // a reply fails only if the client has left
+		switch q.Type {
+		case endRequest:
+			return
+		case execRequest:
+			go func() { _ = q.Reply(g.exec(string(q.Payload))) }()
+		default:
+			_ = q.Reply(q.Type == runningRequest && !g.off.Load(), nil)
+		}
+	}
+}
+
+// exec answers with an agent.Exit, or with why there is none, or with nothing if no agent answers.
+func (g *Guest) exec(command string) (ok bool, answer []byte) {
+	exit, err := g.agent.Exec(command)
+	switch {
+	case errors.Is(err, agent.ErrAbsent):
+		return false, nil
+	case err != nil:
+		return false, []byte(err.Error())
+	}
+	answer, err = json.Marshal(exit)
+	return err == nil, answer
+}
+
+// dialTime is how long the guest may take to accept a connection.
+const dialTime = 10 * time.Second
+
+func (g *Guest) forward(ctx context.Context, c ssh.NewChannel) {
+	var t Target
+	if c.ChannelType() != portChannel || json.Unmarshal(c.ExtraData(), &t) != nil || !t.To.Addr().Is4() || t.From.Is6() || g.neighbour == nil {
+		_ = c.Reject(ssh.Prohibited, "a port needs a network card and IPv4 addresses")
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	server, err := g.neighbour.Dial(ctx, cmp.Or(t.From, nextTo(t.To.Addr())), t.To)
+	if err != nil {
+		_ = c.Reject(ssh.ConnectionFailed, err.Error())
+		return
+	}
+	defer server.Close()
+	if client, requests, err := c.Accept(); err == nil {
+		go ssh.DiscardRequests(requests)
+		join(client, server)
+	}
+}
+
+// nextTo returns another host's address in the smallest subnet that has one.
+func nextTo(a netip.Addr) netip.Addr {
+	if a.As4()[3]%4 < 2 {
+		return a.Next()
+	}
+	return a.Prev()
+}
