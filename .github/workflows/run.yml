@@ -37,6 +37,11 @@ jobs:
           make tools
           # A container does not see the loop devices that the kernel makes later, and parallel labs need more than eight.
           for n in $(seq 0 63); do [ -e "/dev/loop$n" ] || mknod "/dev/loop$n" b 7 "$n"; done
+      - name: Install micromamba, which gets the S3 servers of the archive's trial
+        if: inputs.artifact == 'evidence'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: ${{ inputs.command }}
         env:
           COMMAND: ${{ inputs.command }}
