@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // A VM's archive: the moments that it has, and what can be made of one.
 
-import { h, svg, put, bytes, seconds, when, day, clock, toast } from "./dom.js";
+import { h, put, bytes, seconds, when, day, clock, toast } from "./dom.js";
 import { state, ask, download, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
+import { timeAxis } from "./axis.js";
 
-const W = 960, refresh = 30000;
+const refresh = 30000;
 
 const localText = (t) => day(t) + "T" + clock(t);
 
@@ -15,21 +16,6 @@ function typedTime(text) {
   if (!same(t)) throw new Error("That time does not exist in your time zone. Choose another one.");
   if ([30, 60, 120].some((minutes) => same(new Date(+t + minutes * 60000)))) throw new Error("That time occurs twice, because the clocks go back. Click on the timeline instead.");
   return t;
-}
-
-// line draws the stretches. A click picks the nearest second that the archive has.
-function line(stretches, chosen, pick) {
-  const begin = stretches[0].from, end = Math.max(Date.now(), begin + 60000), x = (t) => ((t - begin) / (end - begin)) * (W - 8) + 4;
-  function click(e) {
-    const box = e.currentTarget.getBoundingClientRect(), t = Math.round((begin + ((((e.clientX - box.left) / box.width) * W - 4) / (W - 8)) * (end - begin)) / 1000) * 1000;
-    pick(new Date(stretches.map((s) => Math.min(Math.max(t, s.from), s.until)).reduce((a, b) => (Math.abs(b - t) < Math.abs(a - t) ? b : a))));
-  }
-  return svg("svg", { class: "timeline picks", id: "archive-line", viewBox: `0 0 ${W} 48`, role: "img", "aria-label": "Timeline of the moments that the archive has", onclick: click },
-    svg("rect", { class: "bare", x: 4, y: 6, width: W - 8, height: 20, rx: 2 }),
-    stretches.map((s) => svg("rect", { class: "guarded", x: x(s.from), y: 6, width: Math.max(2, x(s.until) - x(s.from)), height: 20, rx: 2 },
-      svg("title", {}, s.from === s.until ? when(new Date(s.from)) : `every second from ${when(new Date(s.from))} to ${when(new Date(s.until))}`))),
-    chosen && svg("rect", { class: "chosen", x: x(+chosen) - 1, y: 0, width: 2, height: 32 }),
-    svg("text", { x: 4, y: 44 }, when(new Date(begin))), svg("text", { x: W - 4, y: 44, "text-anchor": "end" }, "now"));
 }
 
 function status(v) {
@@ -55,10 +41,10 @@ const branchText = (b) => `branch ${b.id}: ` + (b.own ? "this VM" : b.created ? 
 const phases = { waiting: "waiting for its turn", reading: "reading the base", replaying: "replaying the log", filling: "filling the disks" };
 
 export function archiveCard(name) {
-  const bar = h("span", { class: "actions" }), about = h("div"), strip = h("div", { class: "scroll" }), tools = h("div", { class: "actions" }), progress = h("p", { class: "muted", role: "status" });
+  const bar = h("span", { class: "actions" }), about = h("div"), axis = timeAxis(name, pick), tools = h("div", { class: "actions" }), progress = h("p", { class: "muted", role: "status" });
   const input = h("input", { type: "datetime-local", step: 1, id: "archive-time", "aria-label": "Moment", oninput: () => (chosen = null) });
   const branch = h("select", { id: "archive-branch", "aria-label": "Branch of the history", hidden: true, onchange: () => ((chosen = null), draw()) });
-  const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, branch, strip, tools, progress);
+  const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, branch, axis.element, tools, progress);
   let history = { stretches: [] }, trouble = "", chosen = null, shown = "", timer = 0, over = false;
 
   async function look() {
@@ -157,7 +143,7 @@ export function archiveCard(name) {
     }
     put(bar, any && button("archive-verify", "Rehearse a restore", "operate", verify), button("archive-choose", "Choose …", "admin", () => choose(v)));
     put(about, status(v), cost(history, v.archive?.traffic), trouble && h("p", { class: "note bad" }, trouble));
-    put(strip, any && line(stretches, chosen, pick));
+    axis.draw({ stretches, chosen, foreign: !branch.hidden && !history.branches?.some((b) => b.own && b.id === branch.value) });
     if (any !== input.isConnected) put(tools, any && [input, button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Fetch a file …", "admin", withMoment(fetchFile)),
       v.spec.engine !== "kvm" && button("archive-record", "Recording …", "admin", withMoment(record)), button("rewind", "Rewind …", "admin", withMoment(rewind(true)), { class: "hurts" })]);
   }

@@ -101,6 +101,10 @@ export const failovers = (events, since) => read(events, Date.now()).incidents.f
 
 const W = 960, lane = 34;
 
+// mark draws an incident as a line that ends in a triangle.
+export const mark = (i, x, y) => svg("g", { class: "incident " + i.kind.replace(" ", "-") },
+  svg("title", {}, `${i.kind}, ${when(new Date(i.t))}`), svg("line", { x1: x, x2: x, y1: 2, y2: y + 2 }), svg("path", { d: `M${x} ${y}l5 9h-10z` }));
+
 // line draws who was the VM when, and marks failovers.
 function line({ reigns, guarded, outages, incidents }, hosts, now) {
   const begin = Math.min(reigns[0].from, now - 60000), x = (t) => ((t - begin) / (now - begin)) * (W - 8) + 4;
@@ -119,9 +123,7 @@ function line({ reigns, guarded, outages, incidents }, hosts, now) {
   const safe = guarded.map((g) => svg("rect", { class: "guarded", x: x(g.from), y: lane + 4, width: Math.max(1.5, x(g.to) - x(g.from)), height: 10, rx: 2 }));
   const down = outages.filter((o) => o.to > begin).map((o) => svg("rect", { class: "outage", x: x(Math.max(begin, o.from)), y: lane + 4, width: Math.max(1.5, x(o.to) - x(Math.max(begin, o.from))), height: 10, rx: 2 },
     svg("title", {}, `${o.text}, from ${when(new Date(o.from))}`)));
-  const marks = incidents.filter((i) => i.kind !== "start" && i.kind !== "outage").map((i) => svg("g", { class: "incident " + i.kind.replace(" ", "-") },
-    svg("title", {}, `${i.kind}, ${when(new Date(i.t))}`),
-    svg("line", { x1: x(i.t), x2: x(i.t), y1: 2, y2: 64 }), svg("path", { d: `M${x(i.t)} 62l5 9h-10z` })));
+  const marks = incidents.filter((i) => i.kind !== "start" && i.kind !== "outage").map((i) => mark(i, x(i.t), 62));
   return svg("svg", { class: "timeline", viewBox: `0 0 ${W} 96`, role: "img", "aria-label": "Timeline of the primary's hosts, protection, outages, failovers and planned moves" },
     ticks, svg("rect", { class: "bare", x: 4, y: lane + 4, width: W - 8, height: 10, rx: 2 }), safe, down, spans, marks);
 }
