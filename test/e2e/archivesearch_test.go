@@ -104,7 +104,7 @@ func TestArchiveSearch(t *testing.T) {
 	var made archives.Exported
 	c.must(json.Unmarshal([]byte(c.ask("a", append([]string{"archive", "export", "web", "--at", typed(changes[2].from), "--out", c.path("then"), "--format", "json"}, direct...)...)), &made))
 	run := exec.CommandContext(t.Context(), "timeout", "300", binary(t), "run", "--snapshot", made.Snapshot, "--disk", c.path("copy.raw"), "--network", "none")
-	run.Stdin = strings.NewReader("echo note=$(cat /note); poweroff -f\n")
+	run.Stdin = strings.NewReader("until dmesg | grep 'virtual machine fork'; do sleep 1; done; echo note=$(cat /note); poweroff -f\n") // it has a new generation ID
 	if out, err := run.CombinedOutput(); err != nil || len(made.Disks) != 1 || !strings.Contains(string(out), "note=two") {
 		t.Errorf("the export %+v: %v: %s", made, err, out)
 	}

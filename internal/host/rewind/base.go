@@ -121,7 +121,7 @@ func (j *Job) readImages(ctx context.Context, fits func(bytes uint64) error, eac
 		return err
 	}
 	for name, img := range images {
-		err := r.Read(ctx, img, 0, img.Blocks(), func(block uint64, data []byte) error {
+		err := r.ReadBeside(ctx, img, j.Similar[name], func(block uint64, data []byte) error {
 			done += uint64(len(data))
 			j.Progress(done, total)
 			return each(name, block, data)

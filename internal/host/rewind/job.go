@@ -31,6 +31,8 @@ type Job struct {
 	Run func(ctx context.Context, cmd *exec.Cmd, task string) error
 	// Progress is told how many bytes of the base have been read, of a total. After that the log is replayed.
 	Progress func(done, total uint64)
+	// Similar has disks that spare a Snapshot the download of the blocks that they share with an image, by its name.
+	Similar map[string]io.ReaderAt
 
 	disks   []*baseDisk
 	fed     []fedChunk

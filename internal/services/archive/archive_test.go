@@ -398,3 +398,25 @@ func TestVersion1(t *testing.T) {
 	r.must(r.write(start+hour, 2))
 	r.must(r.restore(Forever))
 }
+
+// Only the blocks that a similar disk lacks are downloaded, and the result is the image's.
+func TestReadBeside(t *testing.T) {
+	h, ctx, content := newWorld(t, 0).honest(), t.Context(), make([]byte, 100*history.BlockSize+512)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
+	b := h.NewBuilder(nil, start)
+	err := b.Replace(ctx, "disk0", bytes.NewReader(content))
+	base, second := b.Commit(ctx, Base{BaseName: BaseName{Time: start}})
+	if err = cmp.Or(err, second); err != nil {
+		t.Fatal(err)
+	}
+	similar, got := bytes.Clone(content[:len(content)-1]), make([]byte, len(content))
+	similar[7*history.BlockSize]++
+	var m Meter
+	err = h.Metered(&m).NewReader().ReadBeside(ctx, base.Images["disk0"], bytes.NewReader(similar), func(n uint64, data []byte) error {
+		copy(got[n*history.BlockSize:], data)
+		return nil
+	})
+	if err != nil || !bytes.Equal(got, content) || m.Downloaded.Load() > 2*history.BlockSize {
+		t.Errorf("equal: %v, after a download of %d bytes: %v", bytes.Equal(got, content), m.Downloaded.Load(), err)
+	}
+}

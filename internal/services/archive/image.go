@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"io"
 )
@@ -147,10 +148,33 @@ func (r *Reader) load(ctx context.Context, refs []Ref) ([]*children, error) {
 // Read calls each for the blocks from first to just before end that are not all zeros, in any order. A block may be short,
 // and zeros follow it then.
 func (r *Reader) Read(ctx context.Context, img Image, first, end uint64, each func(block uint64, data []byte) error) error {
-	return r.walk(ctx, img, first, end, visitor{blocks: func(list []placed) error {
-		return r.fetch(ctx, refsOf(list), func(i int, data []byte) error {
-			return each(list[i].first, data[:min(uint64(len(data)), img.BlockSize, img.Size-list[i].first*img.BlockSize)])
-		})
+	return r.walk(ctx, img, first, end, visitor{blocks: func(list []placed) error { return r.download(ctx, img, list, each) }})
+}
+
+func (r *Reader) download(ctx context.Context, img Image, list []placed, each func(block uint64, data []byte) error) error {
+	return r.fetch(ctx, refsOf(list), func(i int, data []byte) error {
+		return each(list[i].first, data[:min(uint64(len(data)), img.BlockSize, img.Size-list[i].first*img.BlockSize)])
+	})
+}
+
+// ReadBeside is Read for a whole image, but takes each block from a similar disk if its sum is right there. So that disk
+// may be in use, or damaged, or nil.
+func (r *Reader) ReadBeside(ctx context.Context, img Image, similar io.ReaderAt, each func(block uint64, data []byte) error) error {
+	if similar == nil {
+		return r.Read(ctx, img, 0, img.Blocks(), each)
+	}
+	b := make([]byte, min(img.BlockSize, maxBlob))
+	return r.walk(ctx, img, 0, img.Blocks(), visitor{blocks: func(list []placed) error {
+		var differ []placed
+		for _, p := range list {
+			offset := p.first * img.BlockSize
+			if n, _ := similar.ReadAt(b, int64(offset)); sum(mac(r.sumKey, b[:n])) != p.sum {
+				differ = append(differ, p)
+			} else if err := cmp.Or(ctx.Err(), each(p.first, b[:min(uint64(n), img.Size-offset)])); err != nil {
+				return err
+			}
+		}
+		return r.download(ctx, img, differ, each)
 	}})
 }
 

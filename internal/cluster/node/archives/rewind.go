@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -25,6 +26,7 @@ import (
 	"tandem/internal/cluster/node/vms"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
@@ -167,6 +169,17 @@ func (w *rewinding) makeSnapshot(ctx context.Context, r *tasks.Run) error {
 		return err
 	}
 	return w.replay(ctx, r, *w.moment, func(j *rewind.Job) error {
+		j.Similar = map[string]io.ReaderAt{}
+		for slot, disk := range w.Definition.Spec.Disks {
+			path := w.rw.Local.DiskDir(w.Of).Resolve(disk.Address())
+			if path == disk.Address() { // it is not replicated
+				continue
+			}
+			if file, err := host.OpenPlain(path); err == nil {
+				defer file.Close()
+				j.Similar[archive.DiskImage(event.DeviceID(slot))] = file
+			}
+		}
 		h, result, err := j.Snapshot(ctx)
 		if err != nil {
 			return explain(err)
