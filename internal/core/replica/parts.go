@@ -34,7 +34,7 @@ type displayNeeds interface {
 	wake(due bool)
 	record(event.Input)
 	executed() (event.Seq, event.Step)
-	markStep()
+	markLog()
 }
 
 type mediaNeeds interface {
@@ -110,4 +110,4 @@ func (r *leader) cloneLine() *line { return r.cloning }
 
 func (r *leader) executed() (event.Seq, event.Step) { return r.engine.Executed() }
 
-func (r *leader) markStep() { r.engine.mark() }
+func (r *leader) markLog() { r.engine.mark() }

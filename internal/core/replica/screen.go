@@ -150,7 +150,7 @@ func (r *display) markStep() {
 	if _, ended := r.m.Exited(); ended {
 		return // the mark of its exit is at this step
 	}
-	r.markStep()
+	r.markLog()
 }
 
 // showScreen releases the drawn picture as soon as the Output Rule allows.
