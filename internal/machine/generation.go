@@ -2,18 +2,25 @@
 
 package machine
 
-import "tandem/internal/machine/vmgenid"
+import (
+	"tandem/internal/machine/core"
+	"tandem/internal/machine/vmgenid"
+)
 
 // GenerationVersion is the first version whose machines have a VM generation ID.
 const GenerationVersion = 16
 
-// addGenerationID gives the board that device, if the machine's version has it. The first ID is the VM's UUID, so
-// that it is the same at each start: some guests take a change for a restore from a backup.
+// addGenerationID gives the board that device, if the machine's version has it. The first ID is the same at
+// each start: some guests take a change for a restore from a backup.
 func (m *Machine) addGenerationID() {
+	var first vmgenid.ID
+	if m.cfg.Arch == core.AMD64 { // only a PC's saved description has the UUID
+		first = m.cfg.UUID
+	}
 	if b, ok := m.board.(interface {
 		AddGenerationID(vmgenid.ID) *vmgenid.Device
 	}); ok && !m.quirk.noGenerationID {
-		m.generation = b.AddGenerationID(m.cfg.UUID)
+		m.generation = b.AddGenerationID(first)
 	}
 }
 
