@@ -41,7 +41,9 @@ func TestRules(t *testing.T) {
 	for first := range workers {
 		wg.Go(func() {
 			for i := first; i < len(list); i += workers {
-				results[i] = Simulate(list[i], nil)
+				if results[i] = Simulate(list[i], nil); results[i].Broken != nil {
+					t.Error(results[i].Broken)
+				}
 			}
 		})
 	}
@@ -50,7 +52,6 @@ func TestRules(t *testing.T) {
 	for _, r := range results {
 		if r.Broken != nil {
 			broken++
-			t.Error(r.Broken)
 		}
 		excused += min(len(r.Limits), 1)
 		for _, b := range r.Limits {

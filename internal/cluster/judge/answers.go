@@ -116,6 +116,9 @@ func (t *findings) failoverAnswer(i *client.VMInfo, crashed bool) client.Answer 
 		a = slices.MinFunc(answers, func(a, b client.Answer) int { return badness(a) - badness(b) })
 	}
 	g := t.guest()
+	if r := t.reach(); r.Doubt == client.DoubtPath { // the fault may as well be at the backup's port
+		g = t.worse(g, r.Answer)
+	}
 	if works := g.Verdict == client.Yes || g.Doubt == client.DoubtUnasked || slices.Contains(t.proof.Accepted, g.Doubt); a.Verdict == client.Yes && (crashed || !works) {
 		a = unknown(client.DoubtGuest, a.Detail+", but the guest is not known to answer")
 	}
