@@ -74,8 +74,8 @@ func (p *pacer) acknowledged(now ft.Time, safe event.Seq) {
 	p.arrived = now
 }
 
-// restAt is when the guest will have filled the next checkpoint. That may occupy the link for maxDelay, if that is longer.
-func (p *pacer) restAt(maxDelay ft.Time) ft.Time {
+// restAt is when the guest will have filled the next checkpoint. That may occupy the link for an allowed time, if that is longer.
+func (p *pacer) restAt(allowed ft.Time) ft.Time {
 	if p.last.bytes < smallGroup {
 		return ft.Never
 	}
@@ -83,7 +83,7 @@ func (p *pacer) restAt(maxDelay ft.Time) ft.Time {
 	if p.last.sent < p.clientsUntil {
 		transit = transitTime
 	}
-	room := max(p.rate*int64(max(transit, maxDelay, p.roundTrip)/ft.Millisecond), 2*smallGroup)
+	room := max(p.rate*int64(max(transit, allowed, p.roundTrip)/ft.Millisecond), 2*smallGroup)
 	for _, queued := range p.inFlight[min(1, len(p.inFlight)):] {
 		room -= queued.bytes
 	}
@@ -116,12 +116,12 @@ func (r *Recorder) Rests(safe event.Seq, held bool) bool {
 }
 
 // RestAt is when the vCPUs have written as much as the next checkpoint should hold.
-func (r *Recorder) RestAt() ft.Time { return r.pacer.restAt(r.cfg.MaxDelay) }
+func (r *Recorder) RestAt() ft.Time { return r.pacer.restAt(max(r.cfg.MaxDelay, r.cfg.FreeLag)) }
 
 // Patience is how long an output may wait without any fault of a backup.
 func (r *Recorder) Patience() ft.Time {
 	if r.pacer.last.bytes < smallGroup {
 		return r.cfg.MaxDelay
 	}
-	return 2 * max(transitTime, r.cfg.MaxDelay)
+	return 2 * max(transitTime, r.cfg.MaxDelay, r.cfg.FreeLag)
 }

@@ -21,6 +21,8 @@ import (
 type Config struct {
 	// MaxDelay is the least time between two checkpoints, and so how long an output may wait for the next.
 	MaxDelay ft.Time
+	// FreeLag is how far a backup may be behind without slowing the guest down. A checkpoint may occupy the link for that long.
+	FreeLag ft.Time
 	// CompareEvery, unless it is 0, is how often a checkpoint has a hash of all memory.
 	CompareEvery ft.Time
 }

@@ -31,7 +31,9 @@ func (r *primary) startCheckpoints(last event.Seq) error {
 }
 
 func (r *primary) useCheckpoints(last event.Seq) {
-	rec := checkpoint.NewRecorder(r.cfg.Checkpoints, r.m, r.hardware, last, r.clock, r.append)
+	cfg := r.cfg.Checkpoints
+	cfg.FreeLag = r.cfg.FT.LagCut
+	rec := checkpoint.NewRecorder(cfg, r.m, r.hardware, last, r.clock, r.append)
 	r.engine = &checkpoints{Recorder: rec, p: r, since: r.now}
 	r.m.HoldAtReset(true)
 }

@@ -11,7 +11,12 @@ func (r *Replica) Saved() int {
 }
 
 // SetViewers gives a running replica its viewers.
-func (r *Replica) SetViewers(v Viewers) { r.w.Viewers = v }
+func (r *Replica) SetViewers(v Viewers) {
+	r.w.Viewers = v
+	if p, ok := r.role.(*primary); ok {
+		p.display.viewers = v
+	}
+}
 
 // LimitDiskWaits treats a primary's disks like those whose drivers time out.
 func (r *Replica) LimitDiskWaits() { r.primary().diskWaits.slots = ^uint32(0) }
