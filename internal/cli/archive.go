@@ -82,7 +82,7 @@ func confirmArchiveCommand() *cobra.Command {
 
 func listArchivesCommand() *cobra.Command {
 	var in readFlags
-	c := asking("list [NAME | ADDRESS]", "List the archives, or the VMs of which one has a history", 0, 1, "the name or the address of an archive, or none",
+	c := asking("list [NAME]", "List the archives, or the VMs of which one has a history", 0, 1, "the name or the address of an archive, or none",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if len(list) == 1 {
 				in.archive = list[0]
@@ -105,7 +105,7 @@ func listArchivesCommand() *cobra.Command {
 			})
 		})
 	c.Example = "  tandem archive list\n  tandem archive list offsite\n  tandem archive list s3://bucket/plant --key-file offsite.key"
-	c.Long = "With an address, no cluster is needed.\n\n" + addressHelp
+	c.Long = "NAME can also be an address, and then no cluster is needed.\n\n" + addressHelp
 	in.addAsOf(c)
 	in.place.addReading(c)
 	return c
