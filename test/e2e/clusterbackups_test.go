@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,7 +62,8 @@ func (l *lab) staysProtected(backups int, command ...string) client.VMInfo {
 			}
 		}
 	}()
-	if _, diag, code := l.try("n2", command...); code != 0 || diag != "" {
+	progress := regexp.MustCompile(`(?m)^moving to n\d(: \d+ % .*)?\n`)
+	if _, diag, code := l.try("n2", command...); code != 0 || progress.ReplaceAllString(diag, "") != "" {
 		l.fatalf("tandem %v: exit %d: %s\n%s", command, code, diag, l.ask("n1", "events", "web"))
 	}
 	v := l.awaitBackups(backups)
