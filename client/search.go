@@ -15,6 +15,7 @@ type FileVersion struct {
 	Time      time.Time `json:"time"`
 	State     FileState `json:"state"`
 	AfterGap  bool      `json:"after_gap,omitempty"` // it came about at a time that the archive lacks
+	Cut       bool      `json:"cut,omitempty"`       // of the first one: the history before it was not searched
 	Directory bool      `json:"directory,omitempty"`
 	Size      uint64    `json:"size"`
 	SHA256    string    `json:"sha256,omitempty"` // of the content, or of a directory's names
@@ -37,7 +38,7 @@ const (
 // If disk is not negative, only that disk is searched.
 func (c *Client) FileVersions(ctx context.Context, vm string, from Moment, until time.Time, path string, disk int) (list []FileVersion, err error) {
 	v := from.query()
-	v.Set("from", v.Get("time"))
+	v["from"] = v["time"]
 	if v.Del("time"); !until.IsZero() {
 		v.Set("until", until.Format(time.RFC3339Nano))
 	}
@@ -52,8 +53,8 @@ func (c *Client) FileVersions(ctx context.Context, vm string, from Moment, until
 	return list, json.NewDecoder(resp.Body).Decode(&list)
 }
 
-// ArchivedCopy runs a copy of a moment that is cut off from every network, for as long as the connection lasts.
-// The API's reference describes the protocol.
-func (c *Client) ArchivedCopy(ctx context.Context, vm string, at Moment) (net.Conn, error) {
-	return c.upgrade(ctx, "/v1"+archivePath(vm, "/copy?"+at.query().Encode()))
+// SearchArchive runs copies of moments that are cut off from every network, for as long as the connection lasts. The OpenAPI document
+// describes its protocol.
+func (c *Client) SearchArchive(ctx context.Context, vm string, first Moment) (net.Conn, error) {
+	return c.upgrade(ctx, "/v1"+archivePath(vm, "/search?"+first.query().Encode()))
 }

@@ -273,6 +273,17 @@ archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewo
 bench-archive: weed build ## what an archive loses, costs and uploads, a rewind, and a disk of 2 TB; as root
 	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 $(E2E) -run TestMeasureArchive
 
+bisect bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
+bisect: N = 10
+bisect: tools build ## N tables are dropped among failovers, and bisect must name each second; as root
+	TANDEM_CHAOS=$(N) $(E2E) -run TestBisectTrial
+
+bench-search: tools weed build ## versions and bisect over a busy hour, which is recorded once and kept in bin/history; as root
+	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E) -run TestMeasureSearch
+
+bench-rewind: weed build ## a rewind in place with 20 GiB of data, and a restore on an empty cluster; as root, with 50 GiB free
+	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 $(E2E) -run 'TestMeasure(Rewind|Restore)$$'
+
 provider-test: TOOLS = iproute2 e2fsprogs
 provider-test: PLUGINS = $(CURDIR)/bin/terraform.d
 provider-test: tools tofu build provider-install ## the example of docs/guide/automation.md and each kind of change, with OpenTofu (or TOFU=program); as root

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cli/bisect"
+	"tandem/internal/host/isolated"
 )
 
 // bisectFlags are those of tandem archive bisect.
@@ -76,11 +78,11 @@ func (b *bisectFlags) run(ctx context.Context, c *cobra.Command, a *asks, list [
 	if good.Time.IsZero() || !good.Time.Before(bad.Time) {
 		return usageError{fmt.Errorf("--good must be earlier than the bad moment, %s", exactTime(bad.Time))}
 	}
-	result, err := bisect.Search(history, good.Time, bad.Time, func(t time.Time) (bisect.Step, error) {
-		at := good
-		at.Time = t
-		return b.step(c, r, list[0], at)
-	})
+	conn, err := r.SearchArchive(c.Context(), list[0], good)
+	if err != nil {
+		return err
+	}
+	result, err := b.search(c, conn, history, good.Time, bad.Time)
 	if err != nil && len(result.Steps) > 2 {
 		return fmt.Errorf("%w; to continue, use --good '%s' --bad '%s'", err, exactTime(result.Good), exactTime(result.Bad))
 	} else if err != nil {
@@ -89,22 +91,27 @@ func (b *bisectFlags) run(ctx context.Context, c *cobra.Command, a *asks, list [
 	return a.print(c.OutOrStdout(), result, func(w io.Writer) { printBisection(w, list[0], result) })
 }
 
-func (b *bisectFlags) step(c *cobra.Command, r archiveReader, vm string, at client.Moment) (s bisect.Step, err error) {
+func (b *bisectFlags) search(c *cobra.Command, conn net.Conn, history []client.Stretch, good, bad time.Time) (bisect.Result, error) {
 	ctx := c.Context()
-	conn, err := r.ArchivedCopy(ctx, vm, at)
-	if err != nil {
-		return s, err
-	}
 	defer conn.Close()
-	if !b.good.isDirect() { // otherwise the copy ends with ctx, and then removes its files
+	if !b.good.isDirect() { // otherwise the search ends with ctx, and then removes its files
 		defer context.AfterFunc(ctx, func() { conn.Close() })()
 	}
-	s.Time = at.Time
-	s.Verdict, s.Detail, err = b.check.Run(ctx, conn)
-	if err = cmp.Or(ctx.Err(), err); err == nil {
-		fmt.Fprintf(c.ErrOrStderr(), "%s: %s\n", exactTime(s.Time), client.Joined(string(s.Verdict), s.Detail))
+	copies, err := isolated.BeginSearch(conn)
+	if err != nil {
+		return bisect.Result{}, err
 	}
-	return s, err
+	defer copies.End()
+	return bisect.Search(bisect.History{Stretches: history, Quick: copies.Quick}, good, bad, func(t time.Time) (s bisect.Step, err error) {
+		guest, err := copies.Copy(t)
+		if s.Time = t; err == nil {
+			s.Verdict, s.Detail, err = b.check.Run(ctx, guest)
+		}
+		if err = cmp.Or(ctx.Err(), err); err == nil {
+			fmt.Fprintf(c.ErrOrStderr(), "%s: %s\n", exactTime(t), client.Joined(string(s.Verdict), s.Detail))
+		}
+		return s, err
+	})
 }
 
 func printBisection(w io.Writer, vm string, r bisect.Result) {

@@ -23,7 +23,7 @@ type archiveReader interface {
 	ArchivedFile(ctx context.Context, vm string, m client.Moment, path string, disk int) (body io.ReadCloser, directory bool, err error)
 	ArchivedRecording(ctx context.Context, vm string, from client.Moment, until time.Time) (io.ReadCloser, error)
 	FileVersions(ctx context.Context, vm string, from client.Moment, until time.Time, path string, disk int) ([]client.FileVersion, error)
-	ArchivedCopy(ctx context.Context, vm string, at client.Moment) (net.Conn, error)
+	SearchArchive(ctx context.Context, vm string, first client.Moment) (net.Conn, error)
 }
 
 // readFlags are momentFlags whose archive can also be an address, which is read without a cluster.

@@ -19,13 +19,12 @@ func versionsCommand() *cobra.Command {
 	var disk int
 	c := asking("versions NAME PATH", "List the seconds at which a guest's file or directory changed", 2, 2, "the name of a VM, and a path in the guest",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			from.time = cmp.Or(from.time, "1h ago")
 			first, err := from.moment()
 			last, second := to.moment()
 			if err = cmp.Or(err, second); err != nil {
 				return err
 			}
-			if first.Time.IsZero() || !last.Time.IsZero() && last.Time.Before(first.Time) {
+			if from.time != "" && first.Time.IsZero() || !last.Time.IsZero() && last.Time.Before(first.Time) {
 				return usageError{errors.New("--from must be earlier than --to: give a time such as '3h ago'")}
 			}
 			var all []client.FileVersion
@@ -36,13 +35,16 @@ func versionsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(all) > 0 && all[0].Cut {
+				fmt.Fprintf(c.ErrOrStderr(), "tandem: there may be earlier versions: use --to '%s', or --from\n", exactTime(all[0].Time))
+			}
 			return a.print(c.OutOrStdout(), all, func(w io.Writer) { printVersions(w, all) })
 		})
-	c.Long = "The first line is the state at --from. Each further one is a second in which the disk got a change, and\n" +
+	c.Long = "The first line is the state at the beginning. Each further one is a second in which the disk got a change, and\n" +
 		"'tandem archive fetch --at' gets that version. A directory changes when its names do. A file may have up to 64 MiB.\n" +
-		"The whole stretch is replayed, which takes about as long as the guest has computed in it."
+		"The log is replayed only after the last base of a run, and between two bases in which the file differs."
 	c.Example = "  tandem archive versions web /etc/nginx/nginx.conf\n  tandem archive versions web /srv --from 'yesterday 22:00' --to 'yesterday 23:30'"
-	from.add(c, "from", "beginning of the stretch; default: an hour ago")
+	from.add(c, "from", "beginning of the stretch; default: as far back as eight replays reach")
 	to.addTime(c, "to", "end of the stretch; default: the latest moment")
 	addDiskFlag(c, &disk)
 	return c

@@ -292,7 +292,7 @@ func TestExamples(t *testing.T) {
 				part, _, _ = strings.Cut(part, "|")
 				part, _, _ = strings.Cut(part, " > ")
 				part, _, _ = strings.Cut(part, " < ")
-				words := strings.Fields(part)
+				words := shellWord.FindAllString(part, -1)
 				if len(words) == 0 || words[0] != "tandem" {
 					continue
 				}

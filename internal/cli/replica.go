@@ -31,6 +31,8 @@ import (
 
 // replicaFlags describe one copy of a protected VM.
 type replicaFlags struct {
+	last event.Seq // with which the VM has ended
+
 	vm         vmFlags
 	specFile   string
 	seed       string
@@ -125,7 +127,7 @@ func (f *replicaFlags) end(err error) error {
 	if f.result == "" {
 		return err
 	}
-	r := control.Result{End: control.EndOff}
+	r := control.Result{End: control.EndOff, LastEntry: uint64(f.last)}
 	var guest exitError
 	switch {
 	case err == nil:
@@ -229,7 +231,7 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 		vm.Loader.Keep, vm.Loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
-		Rehearse: f.rehearse, TestFrames: f.testFrames,
+		Rehearse: f.rehearse, TestFrames: f.testFrames, Ended: func(last event.Seq) { f.last = last },
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
 	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
 		delay, _ := time.ParseDuration(f.vm.Spec.MaxDelay)

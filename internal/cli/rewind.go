@@ -17,6 +17,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replay"
 	"tandem/internal/host"
+	"tandem/internal/host/isolated"
 	"tandem/internal/host/process"
 	"tandem/internal/host/ram"
 	"tandem/internal/host/rewind"
@@ -146,17 +147,18 @@ func rewinderCommand() *cobra.Command {
 			if err := sandbox.check(); err != nil {
 				return err
 			}
-			e, err := flags.open()
+			e, err := flags.openForReplay(task)
 			waker, second := host.NewWaker()
 			if err = cmp.Or(err, second); err != nil {
-				return err
+				return json.NewEncoder(c.OutOrStdout()).Encode(rewind.Result{Error: err.Error()})
 			}
 			needs := e.Needs()
 			needs.Also(waker.Needs())
 			if err := sandbox.enter(needs); err != nil {
 				return err
 			}
-			return json.NewEncoder(c.OutOrStdout()).Encode(rewind.Replay(task, waker, e.archived))
+			return json.NewEncoder(c.OutOrStdout()).Encode(rewind.Replay(task, &isolated.Guest{Waker: waker, Engine: e.Engine},
+				func(s *replay.Snapshot) (*machine.Machine, error) { return e.archived(s, task.Goal) }))
 		}}
 	c.Flags().StringVar(&text, "task", "", "what to do, in JSON")
 	flags.add(c.Flags())
@@ -164,8 +166,19 @@ func rewinderCommand() *cobra.Command {
 	return c
 }
 
-// archived makes the machine of a base, for the life of the process. One with checkpoints executes nothing.
-func (e *engine) archived(s *replay.Snapshot) (*machine.Machine, error) {
+func (v *engineFlags) openForReplay(t rewind.Task) (*engine, error) {
+	if !t.KVM {
+		return v.open()
+	}
+	e, err := process.NewEngine(process.EngineConfig{KVM: true, Shelf: v.shelf()})
+	if err != nil {
+		return nil, fmt.Errorf("the VM ran on KVM, so its copies need that too: %w", errors.Unwrap(err))
+	}
+	return &engine{e}, nil
+}
+
+// archived makes the machine of a base, for the life of the process. One with checkpoints executes only as a copy.
+func (e *engine) archived(s *replay.Snapshot, goal rewind.Goal) (*machine.Machine, error) {
 	var memory *ram.RAM
 	m, err := process.RestoreRecorded(s, func(size uint64) (b []byte, err error) {
 		if memory, err = ram.New(size); err != nil {
@@ -173,7 +186,7 @@ func (e *engine) archived(s *replay.Snapshot) (*machine.Machine, error) {
 		}
 		return memory.Bytes(), nil
 	})
-	if err != nil || m.Config().Checkpoints {
+	if err != nil || m.Config().Checkpoints && goal != rewind.ForCopy {
 		return m, err
 	}
 	return m, e.use(m, memory)

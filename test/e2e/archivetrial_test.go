@@ -21,15 +21,23 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// countInPostgres starts a counter that commits rows to the guest's database, on one connection.
-func (l *lab) countInPostgres() (*counter, *pgx.Conn) {
+func (l *lab) connectToPostgres() *pgx.Conn {
 	l.t.Helper()
 	cfg := must(pgx.ParseConfig("postgres://postgres:tandem@" + lanGuest + "/postgres?sslmode=disable"))
 	cfg.DialFunc = func(_ context.Context, _, address string) (net.Conn, error) { return l.dial(address) }
 	var conn *pgx.Conn
 	l.until("PostgreSQL", bootTime, func() (ok bool) { conn, _ = pgx.ConnectConfig(l.t.Context(), cfg); return conn != nil })
+	return conn
+}
+
+const addRow = "INSERT INTO ledger VALUES (0, 0, md5(random()::text))"
+
+// countInPostgres starts a counter that commits a statement to the guest's database, on one connection.
+func (l *lab) countInPostgres(statement string) (*counter, *pgx.Conn) {
+	l.t.Helper()
+	conn := l.connectToPostgres()
 	return startCounter(func() error {
-		_, err := conn.Exec(l.t.Context(), "INSERT INTO ledger VALUES (0, 0, md5(random()::text))")
+		_, err := conn.Exec(l.t.Context(), statement)
 		return err
 	}), conn
 }
@@ -46,7 +54,7 @@ func TestArchiveTrial(t *testing.T) {
 	key := c.addArchive(bucketAddress, "--append-only")
 	c.create("db", img, "--disk", "replicated", "--archive", "offsite", "--archive-keep", "1m", "--timeout", "3s")
 	c.login("a", "db").ask(untilPostgres+"; echo up=$?", "up=0")
-	k, conn := c.countInPostgres()
+	k, conn := c.countInPostgres(addRow)
 	c.archived("w", "db", time.Now())
 	from := c.awaitCommits(k)
 

@@ -38,18 +38,18 @@ type line struct {
 	proxy  *httputil.ReverseProxy
 	inside http.RoundTripper // reaches the server itself
 
-	delay, rate     atomic.Int64 // the round trip, and bytes a second upwards or 0
-	down, flaky     atomic.Bool
-	barred          atomic.Value // the address of a host whose uploads are refused
-	requests, bytes atomic.Int64
-	deletes         atomic.Int64 // that were refused
-	saved           atomic.Int64 // the end of the newest segment that has arrived, in Unix milliseconds
-	uplink          sync.Mutex
+	delay, rate      atomic.Int64 // the round trip, and bytes a second in each direction or 0
+	down, flaky      atomic.Bool
+	barred           atomic.Value // the address of a host whose uploads are refused
+	requests, bytes  atomic.Int64
+	deletes          atomic.Int64 // that were refused
+	saved            atomic.Int64 // the end of the newest segment that has arrived, in Unix milliseconds
+	downloaded       atomic.Int64
+	uplink, downlink direction
 }
 
 func (s *line) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	half := time.Duration(s.delay.Load()) / 2
-	time.Sleep(half)
+	time.Sleep(time.Duration(s.delay.Load()))
 	if s.requests.Add(1); r.Method == http.MethodDelete {
 		s.deletes.Add(1)
 		w.WriteHeader(http.StatusForbidden)
@@ -70,11 +70,10 @@ func (s *line) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.down.Load() {
 		panic(http.ErrAbortHandler)
 	}
-	s.proxy.ServeHTTP(w, r)
+	s.proxy.ServeHTTP(slowAnswer{w, s}, r)
 	if segment, is := archive.ParseSegment(path.Base(r.URL.Path)); is && r.Method == http.MethodPut {
 		s.saved.Store(int64(segment.Until))
 	}
-	time.Sleep(half)
 }
 
 // brokenAnswer ends its connection in the body.
@@ -96,12 +95,43 @@ func (b slowBody) Read(p []byte) (int, error) {
 	if b.bytes.Add(int64(n)); b.down.Load() {
 		return 0, io.ErrUnexpectedEOF
 	}
-	if rate := b.rate.Load(); rate > 0 {
-		b.uplink.Lock()
-		defer b.uplink.Unlock()
-		time.Sleep(time.Duration(int64(n) * int64(time.Second) / rate))
-	}
+	b.uplink.carry(n, b.rate.Load())
 	return n, err
+}
+
+type slowAnswer struct {
+	http.ResponseWriter
+	*line
+}
+
+func (a slowAnswer) Write(p []byte) (int, error) {
+	a.downloaded.Add(int64(len(p)))
+	a.downlink.carry(len(p), a.rate.Load())
+	return a.ResponseWriter.Write(p)
+}
+
+// direction is one half of a line.
+type direction struct {
+	mu   sync.Mutex
+	free time.Time
+}
+
+// carry waits until some bytes have had their turn. It makes up for a sleep that has ended late.
+func (d *direction) carry(bytes int, rate int64) {
+	if rate == 0 {
+		return
+	}
+	d.mu.Lock()
+	wait := max(time.Until(d.free), -2*time.Millisecond) + time.Duration(int64(bytes)*int64(time.Second)/rate)
+	d.free = time.Now().Add(wait)
+	d.mu.Unlock()
+	time.Sleep(wait)
+}
+
+// becomeRemote gives the line 100 Mbit/s and a round trip of 50 ms.
+func (s *line) becomeRemote() {
+	s.rate.Store(100e6 / 8)
+	s.delay.Store(int64(50 * time.Millisecond))
 }
 
 // needsS3 skips a trial unless SeaweedFS is there, and gives tandem's commands its credentials.

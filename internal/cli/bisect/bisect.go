@@ -36,11 +36,18 @@ type Result struct {
 	Steps []Step    `json:"steps"`
 }
 
+// History is the moments that can be tried.
+type History struct {
+	Stretches []client.Stretch
+	// Quick returns one between two times that costs less than others, or zero.
+	Quick func(from, until time.Time) time.Time
+}
+
 // maxSkips is how many moments between the two ends may be skipped before the search ends.
 const maxSkips = 16
 
 // Search confirms both ends, and then narrows them down. After an error the Result has how far it has come.
-func Search(history []client.Stretch, good, bad time.Time, check func(time.Time) (Step, error)) (Result, error) {
+func Search(history History, good, bad time.Time, check func(time.Time) (Step, error)) (Result, error) {
 	r := Result{Good: good, Bad: bad}
 	for _, end := range []Step{{Time: good, Verdict: Good}, {Time: bad, Verdict: Bad}} {
 		step, err := check(end.Time)
@@ -69,7 +76,7 @@ func Search(history []client.Stretch, good, bad time.Time, check func(time.Time)
 
 // next returns the middle of the longest span that has not been tried, or zero. Skipped moments tend to lie together, as in
 // a reboot, so the spans at the two ends come first.
-func (r Result) next(history []client.Stretch) time.Time {
+func (r Result) next(history History) time.Time {
 	var tried []time.Time
 	for _, s := range r.Steps {
 		if !s.Time.Before(r.Good) && !s.Time.After(r.Bad) {
@@ -91,10 +98,14 @@ func (r Result) next(history []client.Stretch) time.Time {
 	return best
 }
 
-// between returns the whole second, or the end of a stretch, that is nearest to the middle of two times. It is zero if there is none.
-func between(history []client.Stretch, from, until time.Time) (best time.Time) {
+// between returns the whole second, or the end of a stretch, that is nearest to the middle of two times or to a quick moment.
+// It is zero if there is none.
+func between(history History, from, until time.Time) (best time.Time) {
 	middle := from.Add(until.Sub(from) / 2).Round(time.Second)
-	for _, s := range history {
+	if quick := history.Quick(from, until); quick.After(from) && quick.Before(until) {
+		middle = quick
+	}
+	for _, s := range history.Stretches {
 		t := middle
 		if t.Before(s.From) {
 			t = s.From

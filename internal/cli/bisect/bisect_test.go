@@ -13,7 +13,8 @@ func at(second int64) time.Time { return time.Unix(1_800_000_000+second, 0) }
 
 // An hour with a gap and a reboot: wherever the damage is, the search comes as near as those allow.
 func TestSearch(t *testing.T) {
-	history := []client.Stretch{{From: at(0), Until: at(1000)}, {From: at(1500), Until: at(3600)}}
+	history := History{[]client.Stretch{{From: at(0), Until: at(1000)}, {From: at(1500), Until: at(3600)}},
+		func(from, until time.Time) time.Time { return from.Add(until.Sub(from) / 2).Round(90 * time.Second) }}
 	within := func(t time.Time, from, until int64) bool { return t.After(at(from)) && t.Before(at(until)) }
 	for damage := int64(1); damage <= 3600; damage++ {
 		r, err := Search(history, at(0), at(3600), func(now time.Time) (Step, error) {
@@ -41,7 +42,7 @@ func TestSearch(t *testing.T) {
 
 func TestEndsAreConfirmed(t *testing.T) {
 	for _, always := range []Verdict{Good, Bad, Skipped} {
-		r, err := Search([]client.Stretch{{From: at(0), Until: at(9)}}, at(0), at(9), func(now time.Time) (Step, error) { return Step{Time: now, Verdict: always}, nil })
+		r, err := Search(History{}, at(0), at(9), func(now time.Time) (Step, error) { return Step{Time: now, Verdict: always}, nil })
 		if err == nil || len(r.Steps) > 2 {
 			t.Errorf("a check that always says %s: %+v", always, r)
 		}

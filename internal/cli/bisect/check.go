@@ -34,12 +34,8 @@ const (
 	retryEvery = 200 * time.Millisecond
 )
 
-// Run checks the copy at the other end of a connection, and ends that copy.
-func (k *Check) Run(ctx context.Context, conn net.Conn) (_ Verdict, detail string, _ error) {
-	c, err := isolated.Connect(conn)
-	if err != nil {
-		return "", "", err
-	}
+// Run checks a copy, and ends it.
+func (k *Check) Run(ctx context.Context, c *isolated.Copy) (_ Verdict, detail string, _ error) {
 	defer c.End()
 	ctx, cancel := context.WithTimeout(ctx, k.Wait+k.Timeout)
 	defer cancel()

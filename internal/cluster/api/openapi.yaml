@@ -988,20 +988,22 @@ paths:
         - {$ref: "#/components/parameters/branch"}
         - {$ref: "#/components/parameters/asOf"}
         - {name: path, in: query, required: true, schema: {type: string}}
-        - {name: from, in: query, required: true, schema: {type: string, format: date-time}}
+        - {name: from, in: query, description: "Without it, the search goes back as far as eight replays reach.", schema: {type: string, format: date-time}}
         - {name: until, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
         - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
       responses:
         "200": {description: The first state and each change, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/FileVersion"}}}}}
         default: {$ref: "#/components/responses/Problem"}
-  /v1/vms/{name}/archive/copy:
+  /v1/vms/{name}/archive/search:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
       tags: [archives]
-      summary: Run a copy of a moment that is cut off from every network
+      summary: Run copies of moments that are cut off from every network
       description: >-
-        The connection is upgraded as for a console, and the copy ends with it. The first line is JSON, with `error` or the guest's `address`.
-        The rest is SSH without authentication. A channel of the type `port`, with the data `{"to": "ADDRESS:PORT"}`, is a TCP connection to the guest.
+        The connection is upgraded as for a console, and the search ends with it. Its first line is JSON, which may have an `error`. The rest is SSH
+        without authentication. The global request `quick` takes an array of two times, and answers with one between them that needs hardly any replay.
+        A channel of the type `moment`, with a time as its data, leads to a copy, and only one is served at a time. It carries such a line too, with the
+        guest's `address`, and then SSH again. There a channel of the type `port`, with the data `{"to": "ADDRESS:PORT"}`, is a TCP connection to the guest.
         The global request `exec` runs its data with the guest's shell, `running` asks whether the guest is on, and `end` ends the copy.
       x-role: admin
       parameters:
@@ -1010,7 +1012,7 @@ paths:
         - {$ref: "#/components/parameters/asOf"}
         - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
       responses:
-        "101": {description: The connection to the copy}
+        "101": {description: The connection of the search}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/rewind:
     parameters: [{$ref: "#/components/parameters/name"}]
@@ -1708,6 +1710,7 @@ components:
       properties:
         time: {type: string, format: date-time}
         state: {type: string, enum: [present, absent, created, changed, deleted, unreadable]}
+        cut: {type: boolean, description: The history before this first one was not searched.}
         after_gap: {type: boolean, description: It came about at a time that the archive lacks.}
         directory: {type: boolean}
         size: {type: integer}

@@ -113,7 +113,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/archive/file", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeFile},
 		{Pattern: "GET /v1/vms/{name}/archive/recording", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeRecording},
 		{Pattern: "GET /v1/vms/{name}/archive/versions", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeVersions},
-		{Pattern: "GET /v1/vms/{name}/archive/copy", Role: client.Admin, Scoped: own, Serve: joining(n.rewinder.Copy)},
+		{Pattern: "GET /v1/vms/{name}/archive/search", Role: client.Admin, Scoped: own, Serve: joining(n.rewinder.Search)},
 		{Pattern: "POST /v1/vms/{name}/rewind", Role: client.Admin, Scoped: judge.Rewind(), Do: api.NamedWithBody(n.rewinder.Rewind)},
 		{Pattern: "POST /v1/vms/{name}/clone", Role: client.Admin, Scoped: judge.Clone(), Do: n.once(api.NamedWithBody(n.creator.Clone))},
 		{Pattern: "POST /v1/vms/{name}/pin", Role: client.Admin, Scoped: judge.Pin(), Do: retrying(api.NamedWithBody(n.editor.Pin))},

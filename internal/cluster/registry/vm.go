@@ -71,6 +71,7 @@ type Copy struct {
 	End         string `json:"end,omitempty"` // off, halted, failed or killed
 	Why         string `json:"why,omitempty"`
 	Cause       string `json:"cause,omitempty"`           // of its end, as package ft names it
+	LastEntry   uint64 `json:"last_entry,omitempty"`      // of the log, if the VM has ended in order
 	Progress    int    `json:"progress,omitempty"`        // of a clone that it sends, per mille
 	Guest       string `json:"guest,omitempty"`           // IPv4 address that the guest was seen to use
 	Program     string `json:"program,omitempty"`         // its version

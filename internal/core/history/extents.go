@@ -79,6 +79,35 @@ func Count(list []Extent) (n uint64) {
 	return n
 }
 
+// Without returns the blocks of a list that another lacks. All three are in order, without overlaps.
+func Without(list, other []Extent) (rest []Extent) {
+	for _, e := range list {
+		for len(other) > 0 && cmp.Or(cmp.Compare(other[0].Slot, e.Slot), cmp.Compare(other[0].End, e.First)) <= 0 {
+			other = other[1:]
+		}
+		for i := 0; i < len(other) && other[i].Slot == e.Slot && other[i].First < e.End; i++ {
+			if other[i].First > e.First {
+				rest = append(rest, Extent{e.Slot, e.First, other[i].First})
+			}
+			e.First = other[i].End
+		}
+		if e.First < e.End {
+			rest = append(rest, e)
+		}
+	}
+	return rest
+}
+
+// OfSlot returns the extents of one disk, up to its size in bytes.
+func OfSlot(list []Extent, slot event.DeviceID, size uint64) (own []Extent) {
+	for _, e := range list {
+		if e.End = min(e.End, ExtentOf(slot, 0, size).End); e.Slot == slot && e.First < e.End {
+			own = append(own, e)
+		}
+	}
+	return own
+}
+
 // maxExtents bounds an encoded list.
 const maxExtents = 1 << 19
 

@@ -25,7 +25,8 @@ type Result struct {
 	End string `json:"end"`
 	Why string `json:"why,omitempty"`
 
-	Cause string `json:"cause,omitempty"` // an ft.Cause
+	Cause     string `json:"cause,omitempty"`      // an ft.Cause
+	LastEntry uint64 `json:"last_entry,omitempty"` // of the log, if the VM has ended in order
 }
 
 // Save writes a Result.

@@ -19,31 +19,31 @@ import (
 
 // Copy is the client's side. To interrupt its methods, close the connection.
 type Copy struct {
+	session
 	Address netip.Addr // of the guest, if that is known
-	ssh     *ssh.Client
 }
+
+type session struct{ ssh *ssh.Client }
 
 var errBroken = errors.New("the copy of the VM has ended early: check the archive with tandem archive verify, and try again")
 
-// Connect waits until the guest runs.
-func Connect(conn net.Conn) (*Copy, error) {
+func connect(conn net.Conn) (s session, hello greeting, err error) {
 	in := bufio.NewReaderSize(conn, 16<<10)
-	var hello greeting
 	if line, err := in.ReadSlice('\n'); err != nil || json.Unmarshal(line, &hello) != nil {
-		return nil, errBroken
+		return s, hello, errBroken
 	}
 	if hello.Error != "" {
-		return nil, errors.New(hello.Error)
+		return s, hello, errors.New(hello.Error)
 	}
 	c, channels, requests, err := ssh.NewClientConn(client.Upgraded(conn, in), "", &ssh.ClientConfig{HostKeyCallback: ssh.InsecureIgnoreHostKey()})
 	if err != nil {
-		return nil, errBroken
+		return s, hello, errBroken
 	}
-	return &Copy{hello.Address, ssh.NewClient(c, channels, requests)}, nil
+	return session{ssh.NewClient(c, channels, requests)}, hello, nil
 }
 
-// End ends the copy, and waits a while until its files are gone.
-func (c *Copy) End() {
+// End ends the other side, and waits a while until its files are gone.
+func (c session) End() {
 	defer time.AfterFunc(30*time.Second, func() { _ = c.ssh.Close() }).Stop()
 	_, _, _ = c.ssh.SendRequest(endRequest, false, nil) // it may have ended already
 	_ = c.ssh.Wait()

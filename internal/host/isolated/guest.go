@@ -11,11 +11,13 @@ import (
 
 	"github.com/google/uuid"
 
+	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
 	"tandem/internal/host/agent"
+	"tandem/internal/host/process"
 	"tandem/internal/host/site"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -25,7 +27,8 @@ import (
 // Guest is the side that runs the machine.
 type Guest struct {
 	// Waker must be made before the process is confined.
-	Waker *host.Waker
+	Waker  *host.Waker
+	Engine *process.Engine
 
 	seen      [event.MaxSlots]netip.Addr
 	neighbour *netswitch.Neighbour // nil without a network card
@@ -78,18 +81,21 @@ func (g *Guest) run(ctx context.Context, m *machine.Machine, devices world.Devic
 	cfg.FT.VM = [16]byte{'c', 'o', 'p', 'y'}
 	m.BeginGeneration(uuid.New())
 	nowhere := site.New(site.Config{Slots: make([]site.Slot, len(m.Config().Devices)), Wake: g.Waker.Wake})
-	r, err := replica.NewPrimary(cfg, replica.World{Clock: pastClock{clock}, Entropy: host.Entropy{}, Site: nowhere, Terminal: noTerminal{}, Agent: g.agent}, m, 1, devices)
+	past := pastClock{host: clock, slow: slowTime}
+	if m.Config().Checkpoints { // its processors count the time themselves
+		cfg, past.slow = cfg.WithCheckpoints(checkpoint.Config{}), 0
+	}
+	r, err := replica.NewPrimary(cfg, replica.World{Clock: past, Entropy: host.Entropy{}, Site: nowhere, Terminal: noTerminal{}, Agent: g.agent,
+		Hardware: g.Engine.Hardware(g.Waker.Wake)}, m, 1, devices)
 	if err != nil {
 		return err
 	}
-	_ = host.Run(ctx, clock, g.Waker, r.Turn) // its error only says that the client is done
+	_ = g.Engine.Loop(ctx, clock, g.Waker, func() (world.Time, bool) { // its error only says that the client is done
+		next, done := r.Turn()
+		return past.onHost(next), done
+	})
 	return r.Err()
 }
-
-// pastClock has no date, so that not even a reboot brings the guest to the present.
-type pastClock struct{ world.Clock }
-
-func (pastClock) Wall() uint64 { return 0 }
 
 type noTerminal struct{}
 

@@ -2,8 +2,14 @@
 
 // Package isolated runs a guest that is cut off from every network, and lets one client examine it.
 //
-// The connection begins with a line of JSON, once the guest runs or can't. The rest is SSH, only because that carries many
-// streams at once. It authenticates nobody: whoever has the connection has been let in.
+// A connection begins with a line of JSON, once the other side is ready or has failed. The rest is SSH, only because that carries many
+// streams at once. It authenticates nobody: whoever has the connection has been let in. That of a search has:
+//
+//	a channel "moment"   is the connection to a copy; its data is a time
+//	a request "quick"    takes two times in JSON, and answers with one between them at which a copy starts quickly
+//	a request "end"      ends the search
+//
+// The connection to a copy has:
 //
 //	a channel "port"     is a TCP connection to the guest; its data is a Target in JSON
 //	a request "exec"     runs a command through the guest agent; the answer is an agent.Exit in JSON
@@ -12,12 +18,13 @@
 package isolated
 
 import (
-	"encoding/json"
 	"io"
 	"net/netip"
 )
 
 const (
+	momentChannel  = "moment"
+	quickRequest   = "quick"
 	portChannel    = "port"
 	execRequest    = "exec"
 	runningRequest = "running"
@@ -34,11 +41,6 @@ type greeting struct {
 type Target struct {
 	To   netip.AddrPort `json:"to"`
 	From netip.Addr     `json:"from,omitzero"` // default: one next to the guest's
-}
-
-// Refuse tells a client why there is no copy.
-func Refuse(client io.Writer, why error) {
-	_ = json.NewEncoder(client).Encode(greeting{Error: why.Error()}) // it may have left
 }
 
 // stream is a connection whose directions end separately.

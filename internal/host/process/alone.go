@@ -97,7 +97,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		guestAgent.SetClock()
 	}
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate,
-		Entropy: host.Entropy{}, Site: s, Terminal: console, Agent: guestAgent, Viewers: viewers, Hardware: a.Engine.hardware(waker.Wake),
+		Entropy: host.Entropy{}, Site: s, Terminal: console, Agent: guestAgent, Viewers: viewers, Hardware: a.Engine.Hardware(waker.Wake),
 		Starts: a.restarts(s, a.Engine, waker.Wake), KeepVariables: saver.keep}, m, 1, devices)
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 		case <-ctx.Done():
 		}
 	}()
-	err = a.Engine.loop(ctx, clock, waker, rec.during(func() (world.Time, bool) {
+	err = a.Engine.Loop(ctx, clock, waker, rec.during(func() (world.Time, bool) {
 		socket.Serve(r)
 		defer socket.Settle(r)
 		return r.Turn()

@@ -34,8 +34,8 @@ func (e *Engine) checkKind(m *machine.Machine) error {
 	return nil
 }
 
-// hardware returns a replica's World.Hardware. A new machine replaces the one before.
-func (e *Engine) hardware(wake func()) func(*machine.Machine) (checkpoint.Hardware, error) {
+// Hardware returns a replica's World.Hardware. A new machine replaces the one before.
+func (e *Engine) Hardware(wake func()) func(*machine.Machine) (checkpoint.Hardware, error) {
 	return func(m *machine.Machine) (_ checkpoint.Hardware, err error) {
 		e.closeVM()
 		e.vm, err = e.kvm.NewVM(m, &e.devices, wake)
@@ -50,8 +50,8 @@ func (e *Engine) closeVM() {
 	}
 }
 
-// loop is host.Run for a replica. No vCPU runs once it has returned.
-func (e *Engine) loop(ctx context.Context, clock world.Clock, w *host.Waker, turn func() (world.Time, bool)) error {
+// Loop is host.Run for a replica. No vCPU runs once it has returned.
+func (e *Engine) Loop(ctx context.Context, clock world.Clock, w *host.Waker, turn func() (world.Time, bool)) error {
 	if e.kvm == nil {
 		return host.Run(ctx, clock, w, turn)
 	}

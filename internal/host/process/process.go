@@ -87,6 +87,8 @@ type Copy struct {
 	Disks                            site.DiskDir
 	Resume                           string // snapshot whose machine a primary goes on with, in place of a boot; empty for none
 
+	// Ended, if set, is told the last entry of the log when the VM has ended in order.
+	Ended func(last event.Seq)
 	// Confine takes from the process what it will not need again.
 	Confine func(confine.Needs) error
 	Log     *slog.Logger
@@ -252,7 +254,7 @@ func (d *Copy) open() (c *running, err error) {
 	c.world = replica.World{Clock: c.clock, Quiet: c.waker.Quiet, Loaded: c.waker.Offload().Activate,
 		Entropy: host.Entropy{}, Site: c.site, Terminal: hub, Agent: c.agent, Viewers: viewers, RAM: c.newRAM,
 		Engine:   func(m *machine.Machine) error { c.sizeTestFrames(m); return c.Engine.Use(m, c.memory) },
-		Hardware: c.Engine.hardware(c.waker.Wake),
+		Hardware: c.Engine.Hardware(c.waker.Wake),
 		Starts:   c.restarts(c.site, c.Engine, c.waker.Wake), KeepVariables: c.saver.keep}
 	archive := feed.NewPort(c.waker.Wake)
 	c.world.Archive, c.closers = archive, append(c.closers, archive)
@@ -466,7 +468,7 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	if c.Rehearse && c.control != nil {
 		c.rehearse(ctx)
 	}
-	err = c.Engine.loop(ctx, c.clock, c.waker, func() (world.Time, bool) {
+	err = c.Engine.Loop(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
 		defer c.control.Settle(r)
 		return r.Turn()
@@ -477,6 +479,9 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	}
 	if err := r.Err(); !errors.Is(err, replica.ErrEnded) {
 		return 0, err
+	}
+	if c.Ended != nil {
+		c.Ended(r.Status().Last)
 	}
 	return r.ExitCode(), nil
 }

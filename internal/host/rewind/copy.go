@@ -3,49 +3,21 @@
 package rewind
 
 import (
-	"context"
-	"errors"
+	"cmp"
 	"net"
-	"os"
 
 	"tandem/internal/core/world"
-	"tandem/internal/host/isolated"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
 
-// Copy lets the guest continue from the moment, cut off from every network, and serves it on a socket: see package isolated.
-// Only the blocks that it uses are downloaded.
-func (j *Job) Copy(ctx context.Context, socket *os.File) error {
-	j.extra = socket
-	_, err := j.do(ctx, Task{Goal: ForCopy}, j.Moment.Time, nil)
-	return err
-}
-
-// OfferCopy runs work, which calls Job.Copy, and returns the connection for isolated.Connect. That also reports an error of work.
-func OfferCopy(work func(socket *os.File) error) (net.Conn, error) {
-	ours, theirs, err := socketPair()
-	if err != nil {
-		return nil, err
-	}
-	defer ours.Close()
-	conn, err := net.FileConn(ours)
-	if err != nil {
-		return nil, errors.Join(err, theirs.Close())
-	}
-	go func() {
-		defer theirs.Close()
-		if err := work(theirs); err != nil {
-			isolated.Refuse(theirs, err)
-		}
-	}()
-	return conn, nil
-}
-
-var errNoCopy = errors.New("tandem can't run an isolated copy of a VM on KVM: try single moments with tandem rewind --as")
-
-// runCopy is the end of a Replay for Job.Copy.
+// runCopy is the end of a Replay for Search.Copy. It first saves the machine for the next one.
 func (r *replayer) runCopy() error {
+	if r.Seq, r.Step = r.Executed(); !r.Off {
+		if err := cmp.Or(compress(r.output, r.m.Save), need{Use: leavesLog}.ask(r.job)); err != nil {
+			return err
+		}
+	}
 	conn, err := net.FileConn(r.extra())
 	if err != nil {
 		return err

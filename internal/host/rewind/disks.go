@@ -16,22 +16,33 @@ import (
 
 // disk is a disk of a replay.
 type disk struct {
-	slot event.DeviceID
-	file *os.File
-	job  io.ReadWriter
+	slot  event.DeviceID
+	file  *os.File
+	job   io.ReadWriter
+	known map[uint64]bool // regions that are in the file
 }
 
-func (d *disk) need(offset, length uint64, erased bool) error {
-	if err := binary.Write(d.job, binary.LittleEndian, need{d.slot, erased, offset, length}); err != nil {
+func (n need) ask(job io.ReadWriter) error {
+	if err := binary.Write(job, binary.LittleEndian, n); err != nil {
 		return err
 	}
-	_, err := io.ReadFull(d.job, make([]byte, 1))
+	_, err := io.ReadFull(job, make([]byte, 1))
+	return err
+}
+
+func (d *disk) need(offset, length uint64, u use) error {
+	region := offset / regionSize
+	if length == 0 || u == reads && d.known[region] && offset+length <= (region+1)*regionSize {
+		return nil
+	}
+	err := need{d.slot, u, offset, length}.ask(d.job)
+	d.known[region] = err == nil
 	return err
 }
 
 // ReadAt implements io.ReaderAt. A disk that has grown has zeros beyond the end of its file.
 func (d *disk) ReadAt(b []byte, offset int64) (int, error) {
-	if err := d.need(uint64(offset), uint64(len(b)), false); err != nil {
+	if err := d.need(uint64(offset), uint64(len(b)), reads); err != nil {
 		return 0, err
 	}
 	n, err := d.file.ReadAt(b, offset)
@@ -46,7 +57,11 @@ func (d *disk) change(q event.DiskRequest) error {
 	if q.Length == 0 {
 		return nil
 	}
-	if err := d.need(q.Offset, q.Length, q.Op != event.DiskWrite); err != nil {
+	u := erases
+	if q.Op == event.DiskWrite {
+		u = writes
+	}
+	if err := d.need(q.Offset, q.Length, u); err != nil {
 		return err
 	}
 	if q.Op == event.DiskWrite {

@@ -3,28 +3,26 @@
 package rewind
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
+	"os"
 
 	"tandem/internal/core/history"
 	"tandem/internal/core/replay"
+	"tandem/internal/machine/event"
 	"tandem/internal/machine/mem"
 	"tandem/internal/services/archive"
 )
 
 // feed writes the base's machine and the log up to a time, as a recording.
 func (j *Job) feed(ctx context.Context, to io.Writer, until history.Millis) error {
-	base := j.Moment.Base
-	w, err := replay.NewSnapshotWriter(to, base.Seq, base.Step)
+	w, last, err := j.beginFeed(ctx, to)
 	if err != nil {
 		return err
 	}
-	if err := writeSnapshot(w, func(to io.Writer) error { return j.writeMachine(ctx, to) }); err != nil {
-		return err
-	}
-	last := base.Seq
 	err = j.readLog(ctx, until, func(k history.Chunk) error {
 		if j.feeding != nil {
 			if err := j.feeding(fedChunk{k.Last, k.Time}); err != nil {
@@ -50,6 +48,26 @@ func (j *Job) feed(ctx context.Context, to io.Writer, until history.Millis) erro
 		return err
 	}
 	return w.Close()
+}
+
+// beginFeed writes the machine, and returns its last entry.
+func (j *Job) beginFeed(ctx context.Context, to io.Writer) (w *replay.Writer, last event.Seq, err error) {
+	if base := j.Moment.Base; j.from == nil {
+		if w, err = replay.NewSnapshotWriter(to, base.Seq, base.Step); err == nil {
+			err = writeSnapshot(w, func(to io.Writer) error { return j.writeMachine(ctx, to) })
+		}
+		return w, base.Seq, err
+	}
+	saved, err := os.Open(j.from.OutputFile())
+	if err != nil {
+		return nil, 0, err
+	}
+	defer saved.Close()
+	if w, err = replay.NewSnapshotWriter(to, j.from.seq, j.from.step); err != nil {
+		return nil, 0, err
+	}
+	_, err = io.Copy(snapshotWriter{w}, saved)
+	return w, j.from.seq, cmp.Or(err, w.EndSnapshot())
 }
 
 // writeMachine writes what machine.Restore reads.
@@ -85,6 +103,9 @@ func (j *Job) readLog(ctx context.Context, until history.Millis, each func(histo
 	needed := j.Moment.Log
 	for len(needed) > 0 && needed[len(needed)-1].From > until {
 		needed = needed[:len(needed)-1]
+	}
+	for j.from != nil && len(needed) > 0 && needed[0].Last <= j.from.seq {
+		needed = needed[1:]
 	}
 	last := base.Last
 	return j.History.ReadLog(ctx, needed, func(k history.Chunk) (more bool, err error) {

@@ -14,9 +14,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
-	"syscall"
 
 	"tandem/internal/core/history"
+	"tandem/internal/host"
+	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
@@ -27,17 +28,44 @@ type Job struct {
 	Moment  archive.Moment
 	Dir     string // an empty directory, for the disks and the result
 
-	// Run runs the process that calls Replay with a task in JSON. It sets the program and its arguments.
-	Run func(ctx context.Context, cmd *exec.Cmd, task string) error
+	// Run runs the process that calls Replay with a task. It sets the program and its arguments.
+	Run func(ctx context.Context, cmd *exec.Cmd, t Task) error
 	// Progress is told how many bytes of the base have been read, of a total. After that the log is replayed.
 	Progress func(done, total uint64)
-	// Similar has disks that spare a Snapshot the download of the blocks that they share with an image, by its name.
-	Similar map[string]io.ReaderAt
+	// Similar has disks, by slot, that spare the download of the blocks that they share with the base.
+	Similar map[event.DeviceID]snapshot.Source
 
 	disks   []*baseDisk
 	fed     []fedChunk
 	feeding func(fedChunk) error // if set, it is called before a chunk is fed
 	extra   *os.File             // for the replay, if its goal has one
+	reader  *archive.Reader
+	changed history.Extents // by the replay
+
+	from     *savepoint   // if set, the replay begins there
+	replayed func() error // if set, it is called before a copy leaves the log
+}
+
+// Reader returns the Reader of the base's disks, which keeps their trees. A replay must not be running.
+func (j *Job) Reader() *archive.Reader {
+	if j.reader == nil {
+		j.reader = j.History.NewReader()
+	}
+	return j.reader
+}
+
+// part returns a Job for another moment. The caller removes its directory.
+func (j *Job) part(m archive.Moment) (*Job, error) {
+	dir, err := os.MkdirTemp(j.Dir, "moment")
+	return &Job{History: j.History, Moment: m, Dir: dir, Run: j.Run}, err
+}
+
+// useCache keeps downloads for the Job's parts, with room for some more bytes.
+func (j *Job) useCache(more uint64) (io.Closer, error) {
+	const usual = 1 << 30
+	file, err := os.CreateTemp(j.Dir, "cache")
+	j.History = j.History.Cached(file, usual+more)
+	return file, err
 }
 
 // fedChunk is the end of a chunk that the replay was given.
@@ -121,26 +149,28 @@ func (j *Job) replay(ctx context.Context, t Task, until history.Millis) (r Resul
 		return r, err
 	}
 	defer output.Close()
-	needs, theirNeeds, err := socketPair()
+	needs, theirNeeds, err := host.SocketPair()
 	if err != nil {
 		return r, err
 	}
 	defer needs.Close()
 	recording, stdin := io.Pipe()
 	printed, said := &limited{room: maxResult}, &limited{room: 1000}
-	cmd := &exec.Cmd{Stdin: recording, Stdout: printed, Stderr: said, ExtraFiles: []*os.File{theirNeeds, output}}
+	cmd := &exec.Cmd{Stdout: printed, Stderr: said, ExtraFiles: []*os.File{theirNeeds, output}}
 	for _, d := range j.disks {
-		t.Slots, cmd.ExtraFiles = append(t.Slots, d.slot), append(cmd.ExtraFiles, d.file)
+		t.Slots, t.Sizes, cmd.ExtraFiles = append(t.Slots, d.slot), append(t.Sizes, d.image.Size), append(cmd.ExtraFiles, d.file)
 	}
 	if j.extra != nil {
 		cmd.ExtraFiles = append(cmd.ExtraFiles, j.extra)
 	}
-	task, _ := json.Marshal(t) // it has nothing that could fail
 	var feeding, serving error
 	var helpers sync.WaitGroup
-	helpers.Go(func() { feeding = j.feed(ctx, stdin, until); stdin.Close() })
+	if t.Goal != ForLook {
+		t.Memory, cmd.Stdin = j.Moment.Base.Images[archive.MemoryImage].Size, recording
+		helpers.Go(func() { feeding = j.feed(ctx, stdin, until); stdin.Close() })
+	}
 	helpers.Go(func() { serving = j.serve(ctx, needs); needs.Close() })
-	err = j.Run(ctx, cmd, string(task))
+	err = j.Run(ctx, cmd, t)
 	recording.Close()
 	theirNeeds.Close()
 	helpers.Wait()
@@ -152,15 +182,10 @@ func (j *Job) replay(ctx context.Context, t Task, until history.Millis) (r Resul
 	} else if err = json.Unmarshal(printed.data, &r); r.Diverged && serving == nil {
 		return r, err // it comes before any damage that was read ahead
 	}
-	return r, cmp.Or(ctx.Err(), serving, feeding, err, output.Sync())
-}
-
-func socketPair() (ours, theirs *os.File, err error) {
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, nil, err
+	if t.Goal == ForSnapshot {
+		err = cmp.Or(err, output.Sync())
 	}
-	return os.NewFile(uintptr(pair[0]), "replay"), os.NewFile(uintptr(pair[1]), "job"), nil
+	return r, cmp.Or(ctx.Err(), serving, feeding, err)
 }
 
 // limited keeps the beginning of what is written to it.

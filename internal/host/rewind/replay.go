@@ -17,7 +17,6 @@ import (
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/replica"
-	"tandem/internal/host"
 	"tandem/internal/host/isolated"
 	"tandem/internal/image/boot"
 	"tandem/internal/machine"
@@ -35,23 +34,31 @@ type replayer struct {
 	m       *machine.Machine
 	disks   disks
 	output  io.Writer
-	guest   isolated.Guest // for a copy
-	watcher *watcher       // for versions
+	job     io.ReadWriter
+	guest   *isolated.Guest // for a copy
+	watcher *watcher        // for versions
+	settled bool            // it has seen the last of them
 
 	input     event.Input    // of the entry that is being applied, with its data
 	recording *replay.Writer // once it has begun
 	err       error          // of a disk or the recording
 }
 
-// Replay does a task in a process that a Job has started. restore builds the machine. Only a copy needs the waker.
-func Replay(t Task, waker *host.Waker, restore func(*replay.Snapshot) (*machine.Machine, error)) Result {
+// Replay does a task in a process that a Job has started. restore builds the machine. Only a copy needs the fields of guest.
+func Replay(t Task, guest *isolated.Guest, restore func(*replay.Snapshot) (*machine.Machine, error)) Result {
 	output, job := bufio.NewWriter(os.NewFile(outputFD, "output")), os.NewFile(needsFD, "job")
-	r := &replayer{Task: t, output: output, guest: isolated.Guest{Waker: waker}}
+	r := &replayer{Task: t, output: output, job: job, guest: guest}
 	if t.Goal == ForVersions {
 		r.watcher = &watcher{chunks: io.NewSectionReader(r.extra(), 0, math.MaxInt64), second: t.Since}
 	}
 	for i, slot := range t.Slots {
-		r.disks.slots[slot] = &disk{slot, os.NewFile(uintptr(firstDiskFD+i), fmt.Sprint("disk ", slot)), job}
+		r.disks.slots[slot] = &disk{slot, os.NewFile(uintptr(firstDiskFD+i), fmt.Sprint("disk ", slot)), job, map[uint64]bool{}}
+	}
+	if t.Goal == ForLook {
+		for i, slot := range t.Slots {
+			r.Disks[slot] = t.Sizes[i]
+		}
+		return Result{State: stateOf(r.searched(), t.Path)}
 	}
 	if err := cmp.Or(r.run(restore), output.Flush()); err != nil {
 		r.Error, _, _ = strings.Cut(err.Error(), "\n")
@@ -73,7 +80,7 @@ func (r *replayer) run(restore func(*replay.Snapshot) (*machine.Machine, error))
 	if err == nil {
 		err = r.begin(in.Snapshot().Seq)
 	}
-	for err == nil {
+	for err == nil && !r.settled {
 		if seq, _ := r.Executed(); r.Goal == ForRecording && r.recording == nil && seq >= r.From {
 			err = r.beginRecording()
 			continue
@@ -93,8 +100,6 @@ func (r *replayer) begin(last event.Seq) error {
 	switch checkpoints := r.m.Config().Checkpoints; {
 	case checkpoints && r.Goal == ForRecording:
 		return errors.New(replica.NeedsReplay)
-	case checkpoints && r.Goal == ForCopy:
-		return errNoCopy
 	case checkpoints:
 		m = checkpoint.NewStandby(r.m)
 	default:
@@ -157,13 +162,21 @@ func (r *replayer) beginRecording() (err error) {
 	return writeSnapshot(r.recording, r.m.Save)
 }
 
-// devices notes the sizes of the disks, and returns those on which a path is looked for.
-func (r *replayer) devices() (devices []*io.SectionReader) {
+// devices notes the sizes that the machine's disks have now, and calls searched.
+func (r *replayer) devices() []*io.SectionReader {
 	for slot, d := range r.m.Config().Devices {
-		if disk := r.disks.slots[slot]; d.Kind == machine.DiskDevice && d.Capacity > 0 && disk != nil {
-			if r.Disks[slot] = d.Capacity; r.Disk == nil || *r.Disk == slot {
-				devices = append(devices, io.NewSectionReader(disk, 0, int64(d.Capacity)))
-			}
+		if d.Kind == machine.DiskDevice && r.disks.slots[slot] != nil {
+			r.Disks[slot] = d.Capacity
+		}
+	}
+	return r.searched()
+}
+
+// searched returns the disks on which a path is looked for.
+func (r *replayer) searched() (devices []*io.SectionReader) {
+	for slot, size := range r.Disks {
+		if size > 0 && (r.Disk == nil || *r.Disk == slot) {
+			devices = append(devices, io.NewSectionReader(r.disks.slots[slot], 0, int64(size)))
 		}
 	}
 	return devices

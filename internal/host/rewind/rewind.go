@@ -11,6 +11,8 @@
 package rewind
 
 import (
+	"encoding/json"
+
 	"tandem/internal/core/history"
 	"tandem/internal/machine/event"
 )
@@ -25,20 +27,31 @@ const (
 	ForFile      Goal = "file"
 	ForRecording Goal = "recording"
 	ForVersions  Goal = "versions"
+	ForLook      Goal = "look" // at a path in the base, without its machine
 	ForCopy      Goal = "copy"
 )
 
 // Task is what a Job tells its Replay.
 type Task struct {
-	Goal  Goal             `json:"goal"`
-	Slots []event.DeviceID `json:"slots"`          // of the disks, in the order of their descriptors
-	From  event.Seq        `json:"from,omitempty"` // a recording begins after this entry
-	Path  string           `json:"path,omitempty"` // of a file
-	Disk  *int             `json:"disk,omitempty"` // the only slot on which to look for it
+	Goal   Goal             `json:"goal"`
+	Slots  []event.DeviceID `json:"slots"`          // of the disks, in the order of their descriptors
+	Sizes  []uint64         `json:"sizes"`          // of those in the base
+	Memory uint64           `json:"memory"`         // of the guest
+	KVM    bool             `json:"kvm,omitempty"`  // a copy needs it
+	From   event.Seq        `json:"from,omitempty"` // a recording begins after this entry
+	Path   string           `json:"path,omitempty"` // of a file
+	Disk   *int             `json:"disk,omitempty"` // the only slot on which to look for it
 
 	// The stretch in which the versions of a file are listed.
 	Since history.Millis `json:"since,omitempty"`
 	Until history.Millis `json:"until,omitempty"`
+	Final *PathState     `json:"final,omitempty"` // the replay can end once it has seen this
+}
+
+// JSON returns the argument of a Replay's process.
+func (t Task) JSON() string {
+	text, _ := json.Marshal(t) // it has nothing that could fail
+	return string(text)
 }
 
 // Result is what a Replay has found.
@@ -52,6 +65,11 @@ type Result struct {
 	Directory bool                   `json:"directory,omitempty"` // the path is one, and the output lists it
 	Disks     [event.MaxSlots]uint64 `json:"disks"`               // their sizes
 	Variables []byte                 `json:"variables,omitempty"` // the UEFI flash
+	State     PathState              `json:"state,omitzero"`      // of a look
+
+	// Where the machine of a copy was saved.
+	Seq  event.Seq  `json:"seq,omitempty"`
+	Step event.Step `json:"step,omitempty"`
 }
 
 // The descriptors of a Replay's process, after the standard ones. It reads the recording from its standard input, and writes
@@ -65,6 +83,16 @@ const (
 // need asks the Job to put a range of a disk's base into its file, unless it has done so before. The answer is one byte.
 type need struct {
 	Slot           event.DeviceID
-	Erased         bool // the range is about to become zeros
+	Use            use
 	Offset, Length uint64
 }
+
+// use is what a replay is about to do with a range.
+type use uint8
+
+const (
+	reads use = iota
+	writes
+	erases
+	leavesLog // it has no range: from now on the disks differ from the history
+)

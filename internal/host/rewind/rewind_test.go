@@ -21,12 +21,14 @@ import (
 	"tandem/internal/core/history"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/replay/replaytest"
+	"tandem/internal/host/isolated"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
 	"tandem/internal/machine/mem"
 	"tandem/internal/services/archive"
+	"tandem/internal/services/filedisk"
 )
 
 const taskVariable = "TANDEM_TEST_REPLAY"
@@ -36,7 +38,7 @@ func TestMain(m *testing.M) {
 	var t Task
 	if json.Unmarshal([]byte(os.Getenv(taskVariable)), &t) != nil {
 		m.Run()
-	} else if json.NewEncoder(os.Stdout).Encode(Replay(t, nil, restore)) == nil {
+	} else if json.NewEncoder(os.Stdout).Encode(Replay(t, &isolated.Guest{}, restore)) == nil {
 		syscall.Exit(0) // the race detector would linger for a second
 	}
 }
@@ -156,8 +158,8 @@ func (r *rig) takeBase(m *machine.Machine, second int) {
 
 func (r *rig) job(second int) *Job {
 	return &Job{History: r.h, Moment: must(r.h.Find(r.Context(), timeOf(second), timeOf(seconds))), Dir: r.TempDir(), Progress: func(_, _ uint64) {},
-		Run: func(_ context.Context, cmd *exec.Cmd, task string) error {
-			cmd.Path, cmd.Env = must(os.Executable()), []string{taskVariable + "=" + task}
+		Run: func(_ context.Context, cmd *exec.Cmd, t Task) error {
+			cmd.Path, cmd.Env = must(os.Executable()), []string{taskVariable + "=" + t.JSON()}
 			return cmd.Run()
 		}}
 }
@@ -216,5 +218,26 @@ func TestFailures(t *testing.T) {
 	}
 	if _, err := damaged.job(3).File(t.Context(), "/etc", nil); !errors.As(err, new(GuestError)) {
 		t.Errorf("a disk without a file system: %v", err)
+	}
+}
+
+// A patch makes a later disk that of the moment, also if it gets most of its blocks afterwards.
+func TestPatch(t *testing.T) {
+	r := newRig(t, truthful)
+	j, path := r.job(4), filepath.Join(t.TempDir(), "disk")
+	r.disks[seconds][machinetest.DiskSize-1]++
+	r.check(os.WriteFile(path, r.disks[seconds], 0o600))
+	live := must(snapshot.OpenFile(path))
+	defer live.Close()
+	j.Similar = map[event.DeviceID]snapshot.Source{0: live}
+	h, _, err := j.Patch(t.Context(), nil)
+	r.check(err)
+	must(j.Extend(t.Context(), must(j.Reader().Scan(t.Context(), j.Moment.Base, 0, snapshot.Bytes{Source: live}, must(snapshot.BlocksOf(live, 0)), func() {}))))
+
+	woken := make(chan struct{}, 1000)
+	disk, patch := must(filedisk.Open(path, filedisk.Options{Raw: true}, func() { woken <- struct{}{} })), must(snapshot.OpenFile(snapshot.UnpackedDisk(j.Dir, 0)))
+	r.check(errors.Join(snapshot.PourBlocks(t.Context(), disk, woken, patch, must(PatchedBlocks(j.Dir)), func(uint64) {}), disk.Close(), patch.Close()))
+	if !bytes.Equal(must(os.ReadFile(path)), r.disks[4]) || len(h.Disks()) > 0 {
+		t.Errorf("the disk differs, or the snapshot passes for a whole one: %+v", h)
 	}
 }

@@ -5,40 +5,16 @@ package rewind
 import (
 	"bufio"
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"tandem/internal/core/history"
-	"tandem/internal/image/boot"
-	"tandem/internal/image/tree"
-	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
-
-// MaxWatched is the size of the largest file whose versions can be listed. It is read once for each second of the history.
-const MaxWatched = 64 << 20
-
-// PathKind is what a guest's disks have at a path.
-type PathKind uint8
-
-// The kinds.
-const (
-	Unreadable PathKind = iota
-	Missing
-	File
-	Directory
-)
-
-// Content identifies what is at a path. That of a directory is its names.
-type Content struct {
-	Kind PathKind
-	Size uint64
-	Sum  [sha256.Size]byte
-}
 
 // Version is the content that a path has from a time on.
 type Version struct {
@@ -47,57 +23,145 @@ type Version struct {
 	AfterGap bool // it came about at a time that the archive lacks
 }
 
-// Versions returns what a path has at the first moment since a time, and each change up to another time. It does not use j.Moment.
-func (j *Job) Versions(ctx context.Context, path string, disk *int, from, until history.Millis) (all []Version, err error) {
-	for end := until; from <= until; {
-		m, err := j.History.Find(ctx, from, end)
-		var gap *archive.GapError
-		switch {
-		case err == nil:
-			list, err := j.versionsSince(ctx, m, Task{Goal: ForVersions, Path: path, Disk: disk, Since: from, Until: end})
-			if err != nil {
-				return nil, err
-			}
-			for i, v := range list {
-				if v.AfterGap = i == 0 && len(all) > 0; len(all) == 0 || v.Content != all[len(all)-1].Content {
-					all = append(all, v)
-				}
-			}
-			from, end = end+1, until
-		case !errors.As(err, &gap):
-			return nil, err
-		case gap.Before >= from && gap.Before < end:
-			end = gap.Before
-		case gap.After > from:
-			from, end = gap.After, until
-		default:
-			return all, nil
-		}
-	}
-	return all, nil
+// VersionsQuery asks for the versions of a path.
+type VersionsQuery struct {
+	Path        string
+	Disk        *int // see Task
+	From, Until history.Millis
+	Replays     int // after so many, the search goes back no further
 }
 
-// versionsSince replays one stretch without a gap.
-func (j *Job) versionsSince(ctx context.Context, m archive.Moment, t Task) (list []Version, err error) {
-	part := &Job{History: j.History, Moment: m, Run: j.Run}
-	if part.Dir, err = os.MkdirTemp(j.Dir, "stretch"); err != nil {
-		return nil, err
+// Versions returns what a path has at the first moment of a stretch, and each change. cut says that the limit has shortened that stretch.
+// It bisects the bases, and replays only the log between two that differ, and after the last one of a run. It does not use j.Moment.
+func (j *Job) Versions(ctx context.Context, q VersionsQuery) (all []Version, cut bool, err error) {
+	runs, err := j.History.Runs(ctx, q.From, q.Until)
+	if err != nil {
+		return nil, false, err
+	}
+	cache, err := j.useCache(0)
+	if err != nil {
+		return nil, false, err
+	}
+	defer cache.Close()
+	s, end := &versionSearch{job: j, VersionsQuery: q, states: map[archive.BaseName]PathState{}}, q.Until
+	for i := len(runs) - 1; i >= 0 && err == nil; i-- {
+		if last := runs[i][len(runs[i])-1]; last.Time <= end {
+			err = s.replayAfter(ctx, last, end, nil)
+		}
+		if end = runs[i][0].Time; err == nil {
+			err = s.narrow(ctx, runs[i])
+		}
+	}
+	if cut = errors.Is(err, errEnough); err != nil && !cut {
+		return nil, false, err
+	}
+	for _, v := range s.found {
+		if last := len(all) - 1; last < 0 || v.Content != all[last].Content && v.Time > all[last].Time {
+			v.AfterGap = v.AfterGap && last >= 0
+			all = append(all, v)
+		}
+	}
+	return all, cut, nil
+}
+
+var errEnough = errors.New("the limit of replays is reached")
+
+// versionSearch goes from the newest moment to the oldest.
+type versionSearch struct {
+	VersionsQuery
+	job    *Job
+	states map[archive.BaseName]PathState
+	found  []Version // the oldest first, with repetitions
+}
+
+// narrow finds the versions from the first of some bases of a run to the last.
+func (s *versionSearch) narrow(ctx context.Context, bases []archive.BaseName) error {
+	if len(bases) < 2 {
+		return nil
+	}
+	first, err := s.stateAt(ctx, bases[0])
+	if err != nil {
+		return err
+	}
+	switch last, err := s.stateAt(ctx, bases[len(bases)-1]); {
+	case err != nil:
+		return err
+	case first.lastsUntil(last):
+		return s.addBase(ctx, bases[0])
+	case len(bases) == 2:
+		return s.replayAfter(ctx, bases[0], min(nextSecond(bases[1].Time), s.Until), &last)
+	}
+	middle := len(bases) / 2
+	if err := s.narrow(ctx, bases[middle:]); err != nil {
+		return err
+	}
+	return s.narrow(ctx, bases[:middle+1])
+}
+
+func (s *versionSearch) addBase(ctx context.Context, name archive.BaseName) error {
+	state, err := s.stateAt(ctx, name)
+	s.found = slices.Insert(s.found, 0, Version{Content: state.Content, Time: max(name.Time, s.From)})
+	return err
+}
+
+func (s *versionSearch) stateAt(ctx context.Context, name archive.BaseName) (PathState, error) {
+	if state, known := s.states[name]; known {
+		return state, nil
+	}
+	base, err := s.job.History.Base(ctx, name)
+	if err != nil {
+		return PathState{}, err
+	}
+	part, err := s.job.part(archive.Moment{Time: name.Time, Base: base})
+	if err != nil {
+		return PathState{}, err
 	}
 	defer os.RemoveAll(part.Dir)
-	if part.extra, err = os.Create(filepath.Join(part.Dir, "chunks")); err != nil {
+	r, err := part.do(ctx, Task{Goal: ForLook, Path: s.Path, Disk: s.Disk}, name.Time, nil)
+	s.states[name] = r.State
+	return r.State, err
+}
+
+// replayAfter finds the versions in the log of a base. final is the state in the run's next base, if it has one.
+func (s *versionSearch) replayAfter(ctx context.Context, name archive.BaseName, until history.Millis, final *PathState) error {
+	m, err := s.job.History.Reach(ctx, name, until)
+	if len(s.found) > 0 {
+		s.found[0].AfterGap = final == nil || m.Time < s.found[0].Time
+	}
+	switch {
+	case err != nil || m.Time < s.From:
+		return err
+	case m.Time == name.Time:
+		return s.addBase(ctx, name)
+	case s.Replays == 0:
+		return errEnough
+	}
+	s.Replays--
+	part, err := s.job.part(m)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(part.Dir)
+	list, err := part.watch(ctx, Task{Goal: ForVersions, Path: s.Path, Disk: s.Disk, Since: max(name.Time, s.From), Until: m.Time, Final: final})
+	s.found = append(list, s.found...)
+	return err
+}
+
+func (j *Job) watch(ctx context.Context, t Task) (list []Version, err error) {
+	if j.extra, err = os.Create(filepath.Join(j.Dir, "chunks")); err != nil {
 		return nil, err
 	}
-	defer part.extra.Close()
-	part.feeding = func(k fedChunk) error { return binary.Write(part.extra, binary.LittleEndian, k) }
-	if _, err := part.do(ctx, t, t.Until, nil); err != nil {
+	defer j.extra.Close()
+	j.feeding = func(k fedChunk) error { return binary.Write(j.extra, binary.LittleEndian, k) }
+	if _, err := j.do(ctx, t, t.Until, nil); err != nil {
 		return nil, err
 	}
-	output, err := os.Open(part.OutputFile())
+	output, err := os.Open(j.OutputFile())
 	if err != nil {
 		return nil, err
 	}
 	defer output.Close()
-	for in := bufio.NewReader(output); len(list) <= len(part.fed); {
+	for in := bufio.NewReader(output); len(list) <= len(j.fed)+1; {
 		var v Version
 		if err := binary.Read(in, binary.LittleEndian, &v); errors.Is(err, io.EOF) {
 			break
@@ -107,52 +171,4 @@ func (j *Job) versionsSince(ctx context.Context, m archive.Moment, t Task) (list
 		list = append(list, v)
 	}
 	return list, nil
-}
-
-// watcher is the part of a Replay that looks at a path after each second in which the guest has written to a disk.
-type watcher struct {
-	chunks io.Reader      // each fedChunk is there before its entries are fed
-	last   event.Seq      // of the present chunk
-	second history.Millis // the first moment that has this chunk
-	seen   *Content
-}
-
-// watch is called before an entry is applied.
-func (r *replayer) watch(next event.Seq) error {
-	for w := r.watcher; next > w.last; {
-		var k fedChunk
-		if err := binary.Read(w.chunks, binary.LittleEndian, &k); err != nil {
-			return err
-		}
-		if w.last = k.Last; k.Time > w.second {
-			if err := r.look(); err != nil {
-				return err
-			}
-			w.second = min((k.Time+999)/1000*1000, r.Until)
-		}
-	}
-	return nil
-}
-
-// look writes a Version if the path has changed.
-func (r *replayer) look() error {
-	w := r.watcher
-	if w.seen != nil && !r.disks.changed {
-		return nil
-	}
-	var now Content
-	switch found, err := boot.ReadPath(r.devices(), r.Path, MaxWatched); {
-	case errors.Is(err, tree.ErrNotExist):
-		now.Kind = Missing
-	case err == nil:
-		now = Content{File, uint64(len(found.Content)), sha256.Sum256(found.Content)}
-		if found.Directory {
-			now.Kind, now.Size = Directory, 0
-		}
-	}
-	if r.disks.changed = false; w.seen != nil && now == *w.seen {
-		return nil
-	}
-	w.seen = &now
-	return binary.Write(r.output, binary.LittleEndian, Version{Content: now, Time: w.second})
 }

@@ -12,12 +12,14 @@ import (
 	"strings"
 
 	"tandem/internal/image/tree"
+	"tandem/internal/image/xfs"
 )
 
 // Found is a file, or the names in a directory with one on each line.
 type Found struct {
 	Content   []byte
 	Directory bool
+	Trail     tree.Trail // also of a path that does not exist
 }
 
 // missingError is tree.ErrNotExist in other words.
@@ -38,27 +40,59 @@ func ReadPath(devices []*io.SectionReader, name string, limit int64) (Found, err
 		}
 	}
 	for _, v := range volumes {
-		if ext, is := v.fileSystem.(extFS); is {
-			replayed, err := ext.Replayed()
-			if err != nil {
-				return Found{}, err
-			}
-			v.fileSystem = extFS{replayed}
+		if err := v.replayJournal(); err != nil {
+			return Found{}, err
 		}
 	}
 	name = path.Join("/", name)
 	v, inside, err := all.resolve(name, volumes)
 	if err != nil {
-		return Found{}, fmt.Errorf("%w (the disks have: %s)", err, cmp.Or(strings.Join(seen, "; "), "nothing"))
+		var searched []fileSystem
+		for _, v := range volumes {
+			searched = append(searched, v.fileSystem)
+		}
+		return Found{Trail: trailOn(name, searched...)}, fmt.Errorf("%w (the disks have: %s)", err, cmp.Or(strings.Join(seen, "; "), "nothing"))
 	}
+	trail := trailOn(inside, v.fileSystem)
 	if names, err := v.ReadDir(inside); err == nil {
-		return Found{[]byte(strings.Join(append(names, ""), "\n")), true}, nil
+		return Found{[]byte(strings.Join(append(names, ""), "\n")), true, trail}, nil
 	}
 	content, err := v.ReadFile(inside, limit)
 	if errors.Is(err, tree.ErrNotExist) {
 		err = missingError(fmt.Sprintf("the guest's disks have no %s at that time: fetch %s to see what is there", name, path.Dir(name)))
 	}
-	return Found{Content: content}, err
+	return Found{Content: content, Trail: trail}, err
+}
+
+func (v *volume) replayJournal() (err error) {
+	switch fs := v.fileSystem.(type) {
+	case extFS:
+		fs.Reader, err = fs.Replayed()
+		v.fileSystem = fs
+	case *xfs.Reader:
+		v.fileSystem, err = fs.Replayed()
+	}
+	return err
+}
+
+// maxSteps bounds a trail.
+const maxSteps = 256
+
+// trailOn joins the trails of a path on some file systems. It is empty if one of them has none, as FAT does.
+func trailOn(name string, list ...fileSystem) (all tree.Trail) {
+	for _, fs := range list {
+		var trail tree.Trail
+		switch fs := fs.(type) {
+		case either:
+			trail = trailOn(name, fs[:]...)
+		case interface{ Trail(string) tree.Trail }:
+			trail = fs.Trail(name)
+		}
+		if all = append(all, trail...); len(trail) == 0 || len(all) > maxSteps {
+			return nil
+		}
+	}
+	return all
 }
 
 // resolve returns the volume of a path, and the path on that volume.

@@ -21,6 +21,7 @@ type node struct {
 	number uint64
 	mode   uint32
 	size   uint64
+	stamp  tree.Stamp // of its generation and the time of its last change
 }
 
 // Kinds of files, as in all Unixes.
@@ -56,10 +57,10 @@ func (r *Reader) inode(at, number uint64) (node, error) {
 	if err != nil {
 		return node{}, err
 	}
-	if len(b) < 56 {
+	if len(b) < 136 {
 		return node{}, fmt.Errorf("%w: no inode %d", ErrFormat, number)
 	}
-	return node{at, number, le.Uint32(b[52:]), le.Uint64(b[16:])}, nil
+	return node{at, number, le.Uint32(b[52:]), le.Uint64(b[16:]), tree.StampOf(b[:8], b[124:136])}, nil
 }
 
 // Child finds a name in a folder.
@@ -223,4 +224,9 @@ func unpack(compression uint8, b []byte, size uint64) (out []byte, err error) {
 		err = nil // what is packed ends before its last block, with zeros behind it
 	}
 	return out[:n], err
+}
+
+// Trail returns the steps by which a path is followed.
+func (r *Reader) Trail(name string) tree.Trail {
+	return tree.Trace(r, func(n node) tree.Stamp { return n.stamp }, name)
 }

@@ -360,3 +360,8 @@ func (r *Reader) target(n diskInode) (string, error) {
 	b, err := r.content(n, 4096)
 	return string(b), err
 }
+
+// Trail returns the steps by which a path is followed.
+func (r *Reader) Trail(name string) tree.Trail {
+	return tree.Trace(r, func(n diskInode) tree.Stamp { return tree.StampOf(n[0x0c:0x14], n[0x24:0x28], n[0x64:0x68]) }, name) // times, version, generation
+}

@@ -6,7 +6,7 @@
 //	    bytes in the inode │ a list of extents │ a tree of extents
 //
 // A file system may be hostile: each read is bounded by the caller's limit, each walk by a
-// count. Checksums are not verified, and a log that was not replayed is ignored.
+// count. Checksums are not verified, and the log is ignored except by Reader.Replayed.
 //
 // Format: "XFS Algorithms & Data Structures", 3rd edition. All numbers are big-endian.
 package xfs
@@ -191,4 +191,9 @@ func (r *Reader) Link(n inode) (string, bool, error) {
 	}
 	b, err := r.content(n, maxTarget)
 	return string(b), true, err
+}
+
+// Trail returns the steps by which a path is followed.
+func (r *Reader) Trail(name string) tree.Trail {
+	return tree.Trace(r, func(n inode) tree.Stamp { return tree.StampOf(n[48:64], n[92:96]) }, name) // time, size, generation
 }

@@ -183,8 +183,9 @@ type History struct {
 	vm  string
 	dir string // ends with a slash
 
-	own    Author // see As
-	choice string // see On
+	own    Author     // see As
+	choice string     // see On
+	cache  *blobCache // see Cached
 }
 
 // Of returns the history of a VM, which may be empty.

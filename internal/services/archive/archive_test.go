@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
@@ -412,7 +413,7 @@ func TestReadBeside(t *testing.T) {
 	similar, got := bytes.Clone(content[:len(content)-1]), make([]byte, len(content))
 	similar[7*history.BlockSize]++
 	var m Meter
-	err = h.Metered(&m).NewReader().ReadBeside(ctx, base.Images["disk0"], bytes.NewReader(similar), func(n uint64, data []byte) error {
+	err = h.Metered(&m).NewReader().ReadBeside(ctx, base.Images["disk0"], base.Images["disk0"].Whole(), []io.ReaderAt{bytes.NewReader(similar)}, func(n uint64, data []byte) error {
 		copy(got[n*history.BlockSize:], data)
 		return nil
 	})

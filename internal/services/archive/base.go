@@ -82,6 +82,9 @@ const (
 // DiskImage returns the name of the disk in a slot.
 func DiskImage(slot event.DeviceID) string { return diskPrefix + strconv.Itoa(int(slot)) }
 
+// IsDiskImage reports whether a name is one of DiskImage.
+func IsDiskImage(name string) bool { return strings.HasPrefix(name, diskPrefix) }
+
 // Limits of a base.
 const (
 	maxImages = 128
@@ -104,7 +107,7 @@ func (b *Base) check() error {
 		limit := uint64(maxFile)
 		if name == MemoryImage {
 			limit = maxMemory
-		} else if strings.HasPrefix(name, diskPrefix) {
+		} else if IsDiskImage(name) {
 			limit = history.MaxBlocks * history.BlockSize
 		}
 		if img.BlockSize != blockSizeOf(name) || img.Size > limit {

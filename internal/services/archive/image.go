@@ -3,9 +3,11 @@
 package archive
 
 import (
-	"cmp"
 	"context"
 	"io"
+	"sort"
+
+	"tandem/internal/core/history"
 )
 
 // An image is a sparse array of blocks: a disk, a guest's memory, or a file. Its tree has a fixed depth. A node is a blob
@@ -28,6 +30,9 @@ type Image struct {
 
 // Blocks returns the number of its blocks.
 func (i Image) Blocks() uint64 { return (i.Size + i.BlockSize - 1) / i.BlockSize }
+
+// Whole returns a list with all of its blocks.
+func (i Image) Whole() []history.Extent { return []history.Extent{{End: i.Blocks()}} }
 
 type children [fanout]Ref
 
@@ -88,14 +93,23 @@ type visitor struct {
 
 // walk visits the parts of an image that are not holes, between two blocks.
 func (r *Reader) walk(ctx context.Context, img Image, first, end uint64, v visitor) error {
-	if img.Root.isHole() || v.node != nil && !v.node(placed{img.Root, 0}) {
+	return r.walkExtents(ctx, img, []history.Extent{{First: first, End: end}}, v)
+}
+
+// walkExtents is walk for extents that are in order. Their slots do not matter.
+func (r *Reader) walkExtents(ctx context.Context, img Image, list []history.Extent, v visitor) error {
+	if len(list) == 0 || img.Root.isHole() || v.node != nil && !v.node(placed{img.Root, 0}) {
 		return nil
 	}
-	return r.walkNodes(ctx, []placed{{img.Root, 0}}, topLevel, first, min(end, img.Blocks()), v)
+	wanted := func(first, end uint64) bool {
+		i := sort.Search(len(list), func(i int) bool { return list[i].End > first })
+		return first < img.Blocks() && i < len(list) && list[i].First < end
+	}
+	return r.walkNodes(ctx, []placed{{img.Root, 0}}, topLevel, wanted, v)
 }
 
 // walkNodes visits what is below some nodes of one level.
-func (r *Reader) walkNodes(ctx context.Context, list []placed, level int, first, end uint64, v visitor) error {
+func (r *Reader) walkNodes(ctx context.Context, list []placed, level int, wanted func(first, end uint64) bool, v visitor) error {
 	nodes, err := r.load(ctx, refsOf(list))
 	if err != nil {
 		return err
@@ -104,12 +118,12 @@ func (r *Reader) walkNodes(ctx context.Context, list []placed, level int, first,
 	for i, node := range nodes {
 		for k, ref := range node {
 			p := placed{ref, list[i].first + uint64(k)*span(level)}
-			if !ref.isHole() && p.first < end && p.first+span(level) > first && (level == 0 || v.node == nil || v.node(p)) {
+			if !ref.isHole() && wanted(p.first, p.first+span(level)) && (level == 0 || v.node == nil || v.node(p)) {
 				below = append(below, p)
 			}
 		}
 		if level > 0 && len(below) > 0 {
-			if err := r.walkNodes(ctx, below, level-1, first, end, v); err != nil {
+			if err := r.walkNodes(ctx, below, level-1, wanted, v); err != nil {
 				return err
 			}
 			below = nil
@@ -121,10 +135,13 @@ func (r *Reader) walkNodes(ctx context.Context, list []placed, level int, first,
 	return v.blocks(below)
 }
 
+var emptyNode children
+
 func (r *Reader) load(ctx context.Context, refs []Ref) ([]*children, error) {
 	if len(r.nodes) > maxCached {
 		clear(r.nodes)
 	}
+	r.nodes[Ref{}] = &emptyNode
 	var missing []Ref
 	for _, ref := range refs {
 		if r.nodes[ref] == nil {
@@ -157,30 +174,14 @@ func (r *Reader) download(ctx context.Context, img Image, list []placed, each fu
 	})
 }
 
-// ReadBeside is Read for a whole image, but takes each block from a similar disk if its sum is right there. So that disk
-// may be in use, or damaged, or nil.
-func (r *Reader) ReadBeside(ctx context.Context, img Image, similar io.ReaderAt, each func(block uint64, data []byte) error) error {
-	if similar == nil {
-		return r.Read(ctx, img, 0, img.Blocks(), each)
-	}
-	b := make([]byte, min(img.BlockSize, maxBlob))
-	return r.walk(ctx, img, 0, img.Blocks(), visitor{blocks: func(list []placed) error {
-		var differ []placed
-		for _, p := range list {
-			offset := p.first * img.BlockSize
-			if n, _ := similar.ReadAt(b, int64(offset)); sum(mac(r.sumKey, b[:n])) != p.sum {
-				differ = append(differ, p)
-			} else if err := cmp.Or(ctx.Err(), each(p.first, b[:min(uint64(n), img.Size-offset)])); err != nil {
-				return err
-			}
-		}
-		return r.download(ctx, img, differ, each)
-	}})
-}
-
 // Data returns how many bytes of an image are in blocks that are not all zeros.
 func (r *Reader) Data(ctx context.Context, img Image) (bytes uint64, err error) {
-	err = r.walk(ctx, img, 0, img.Blocks(), visitor{blocks: func(list []placed) error {
+	return r.DataIn(ctx, img, img.Whole())
+}
+
+// DataIn is Data for some extents, which are in order.
+func (r *Reader) DataIn(ctx context.Context, img Image, wanted []history.Extent) (bytes uint64, err error) {
+	err = r.walkExtents(ctx, img, wanted, visitor{blocks: func(list []placed) error {
 		bytes += uint64(len(list)) * img.BlockSize
 		return nil
 	}})

@@ -125,9 +125,13 @@ func (e *PackError) Unwrap() error { return e.error }
 
 // fetch reads blobs with few requests. It calls each with their places in the list, one call at a time and in any order.
 func (h *History) fetch(ctx context.Context, refs []Ref, each func(i int, plain []byte) error) error {
-	order := make([]int, len(refs))
-	for i := range order {
-		order[i] = i
+	var order []int
+	for i, r := range refs {
+		if plain, has := h.cache.get(r.sum); !has {
+			order = append(order, i)
+		} else if err := each(i, plain); err != nil {
+			return err
+		}
 	}
 	slices.SortFunc(order, func(i, j int) int {
 		return cmp.Or(bytes.Compare(refs[i].pack[:], refs[j].pack[:]), cmp.Compare(refs[i].offset, refs[j].offset))
@@ -144,6 +148,7 @@ func (h *History) fetch(ctx context.Context, refs []Ref, each func(i int, plain 
 		order = order[n:]
 		group.Go(func() error {
 			return h.fetchRun(ctx, first, end, refs, run, func(i int, plain []byte) error {
+				h.cache.put(refs[i].sum, plain)
 				mu.Lock()
 				defer mu.Unlock()
 				return each(i, plain)

@@ -91,6 +91,11 @@ func (t Tracked) Suspect(offset, length uint64) {
 	t.change(func(s *changes.Set) { s.Add(0, offset, length) })
 }
 
+// Expect notes a range that is about to be written, so that one update of the bitmap serves many writes.
+func (t Tracked) Expect(offset, length uint64) {
+	t.intents.with(func(s *changes.Set) { s.Add(0, offset, length) })
+}
+
 // change changes the set and saves it in the background. Until then the file describes an earlier
 // state that is still true, so a failure only makes the next resynchronization longer.
 func (t Tracked) change(do func(*changes.Set)) {

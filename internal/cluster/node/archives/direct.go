@@ -130,11 +130,11 @@ func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until 
 }
 
 // runOwnReplay runs a replay without the environment, which has the credentials.
-func runOwnReplay(ctx context.Context, cmd *exec.Cmd, task string) (err error) {
+func runOwnReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) (err error) {
 	if cmd.Path, err = os.Executable(); err != nil {
 		return err
 	}
-	cmd.Args, cmd.Env = []string{cmd.Path, "replica", "rewinder", "--task", task}, []string{}
+	cmd.Args, cmd.Env = []string{cmd.Path, "replica", "rewinder", "--task", t.JSON()}, []string{}
 	if err := cmd.Start(); err != nil {
 		return err
 	}

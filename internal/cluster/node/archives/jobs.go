@@ -39,9 +39,9 @@ type Parts struct {
 	Creator   *vms.Creator
 }
 
-// Replayer runs the process of a rewind.Job, whose guest has some bytes of memory.
+// Replayer runs the process of a rewind.Job.
 type Replayer interface {
-	RunReplay(ctx context.Context, cmd *exec.Cmd, task string, memory int64) error
+	RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) error
 }
 
 // Rewinder makes VMs, files and recordings from archives, and rehearses that.
@@ -131,9 +131,9 @@ func (w *reading) find(ctx context.Context) error {
 // logSpace is claimed for what the guest writes during a replay, which only the replay finds out.
 const logSpace = 16 << 20
 
-// claim claims what any replay needs on this host, and some more space.
+// claim claims what any replay needs, and some more space. The host is this one unless it is given.
 func (w *reading) claim(ctx context.Context, r *tasks.Run, n registry.Need) error {
-	if n.Host = w.rw.Records.Self(); w.rw.Local.Witness {
+	if n.Host = cmp.Or(n.Host, w.rw.Records.Self()); w.rw.Local.Witness {
 		return api.Refuse("%s is a witness, which runs no guests: ask a server", n.Host)
 	}
 	n.Snapshots, n.Memory = n.Snapshots+logSpace, w.moment.Base.Images[archive.MemoryImage].Size
@@ -152,16 +152,21 @@ func (w *reading) replay(ctx context.Context, r *tasks.Run, m archive.Moment, us
 		return ctx.Err()
 	}
 	r.Show(ctx, phaseRead, "reading the base")
-	dir, err := r.EmptyDir(local.SnapshotsDir)
-	if err != nil {
+	if _, err := r.EmptyDir(local.SnapshotsDir); err != nil {
 		return err
 	}
-	return use(&rewind.Job{History: w.source.History, Moment: m, Dir: dir,
+	return use(w.job(r, m))
+}
+
+func (w *reading) job(r *tasks.Run, m archive.Moment) *rewind.Job {
+	return &rewind.Job{History: w.source.History, Moment: m, Dir: r.Dir(local.SnapshotsDir),
 		Progress: func(done, total uint64) { r.Progress(client.Progress{Done: done, Total: total}) },
-		Run: func(ctx context.Context, cmd *exec.Cmd, task string) error {
-			r.Show(ctx, phaseReplay, "replaying the log")
-			return w.rw.Table.RunReplay(ctx, cmd, task, int64(m.Base.Images[archive.MemoryImage].Size))
-		}})
+		Run: func(ctx context.Context, cmd *exec.Cmd, t rewind.Task) error {
+			if t.Goal != rewind.ForLook {
+				r.Show(ctx, phaseReplay, "replaying the log")
+			}
+			return w.rw.Table.RunReplay(ctx, cmd, t)
+		}}
 }
 
 // Undo has nothing to do for a task that only reads.

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -26,7 +25,6 @@ import (
 	"tandem/internal/cluster/node/vms"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
-	"tandem/internal/host"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
@@ -42,6 +40,9 @@ type rewinding struct {
 	Header     snapshot.Header      `json:"header"`
 	Result     client.ArchiveJob    `json:"result"`
 	Fill       *disks.Fill          `json:"fill"`
+	Patch      *patching            `json:"patch,omitempty"` // if it is set, the snapshot has no disks
+
+	host string // that is to do the work, if not this one
 }
 
 // Rewind begins to make a VM as it was at a moment.
@@ -113,6 +114,9 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 	}
 	w.Header, w.Result = snapshot.HeaderOf(sizes), client.ArchiveJob{VM: cmp.Or(q.As, vm), Time: archive.TimeOf(w.moment.Time)}
 	w.Fill.Job.Empty = q.As != ""
+	if w.host = w.patchHost(s); w.host != "" {
+		w.Patch = &patching{}
+	}
 	return w.rw.Creator.CheckRebuild(ctx, s, w.rebuild())
 }
 
@@ -130,13 +134,17 @@ func (w *rewinding) accept(ctx context.Context, r *tasks.Run) error {
 	if err != nil {
 		return explain(err)
 	}
+	need.Host = w.host
 	return w.claim(ctx, r, need)
 }
 
-// space is what the snapshot takes, and the replicated disks that are filled from it.
+// space is what the snapshot takes, and the replicated disks that are filled from it. A patch adds to that later.
 func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 	data, reader := map[string]uint64{}, w.source.NewReader()
 	for name, img := range w.moment.Base.Images {
+		if w.Patch != nil && archive.IsDiskImage(name) {
+			continue
+		}
 		data[name], err = reader.Data(ctx, img)
 		if errors.As(err, new(*archive.PackError)) {
 			return n, nil // the replay fails on that too, and names the latest good moment
@@ -155,8 +163,18 @@ func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 }
 
 func (w *rewinding) Phases() []tasks.Phase {
-	return slices.Concat([]tasks.Phase{readPhase(w.makeSnapshot), {Name: "prepare", Doing: "preparing the disks", Do: w.prepare}},
+	list := slices.Concat([]tasks.Phase{readPhase(w.makeSnapshot), {Name: "prepare", Doing: "preparing the disks", Do: w.prepare}},
 		w.Fill.Phases(), []tasks.Phase{{Name: "start", Doing: "starting the VM", Do: w.start}})
+	for i, phase := range list {
+		list[i].Do = func(ctx context.Context, r *tasks.Run) error {
+			if w.Patch != nil { // it may come from the record
+				w.Patch.w, w.Patch.dir = w, r.Dir(local.SnapshotsDir)
+				w.Fill.UsePatch(w.Patch)
+			}
+			return phase.Do(ctx, r)
+		}
+	}
+	return list
 }
 
 // makeSnapshot records the snapshot's name before it stores it, so that a later daemon finds it.
@@ -169,18 +187,7 @@ func (w *rewinding) makeSnapshot(ctx context.Context, r *tasks.Run) error {
 		return err
 	}
 	return w.replay(ctx, r, *w.moment, func(j *rewind.Job) error {
-		j.Similar = map[string]io.ReaderAt{}
-		for slot, disk := range w.Definition.Spec.Disks {
-			path := w.rw.Local.DiskDir(w.Of).Resolve(disk.Address())
-			if path == disk.Address() { // it is not replicated
-				continue
-			}
-			if file, err := host.OpenPlain(path); err == nil {
-				defer file.Close()
-				j.Similar[archive.DiskImage(event.DeviceID(slot))] = file
-			}
-		}
-		h, result, err := j.Snapshot(ctx)
+		h, result, err := w.read(ctx, r, j)
 		if err != nil {
 			return explain(err)
 		}
@@ -199,6 +206,27 @@ func (w *rewinding) makeSnapshot(ctx context.Context, r *tasks.Run) error {
 		}
 		return w.rw.Creator.KeepRebuilt(ctx, w.rebuild(), j.Dir)
 	})
+}
+
+func (w *rewinding) read(ctx context.Context, r *tasks.Run, j *rewind.Job) (h snapshot.Header, result rewind.Result, err error) {
+	if err := w.awaitPresent(ctx); err != nil {
+		return h, result, err
+	}
+	_, s, err := w.rw.Records.Load(ctx)
+	if err != nil {
+		return h, result, err
+	}
+	if j.Similar = w.liveDisks(ctx, s); w.Patch != nil {
+		return w.Patch.begin(ctx, r, s, j)
+	}
+	return j.Snapshot(ctx)
+}
+
+func (w *rewinding) awaitPresent(ctx context.Context) error {
+	if w.Request.As != "" || w.Request.DiscardPresent {
+		return nil
+	}
+	return awaitPresent(ctx, w.rw.Records, w.Of)
 }
 
 // aliveTime is how old the end of a history must be for its VM to count as gone. An idle one writes every 10 s.
@@ -222,10 +250,8 @@ func (w *rewinding) checkOriginal(ctx context.Context, r *tasks.Run) {
 
 // prepare plans the filling from the snapshot, and creates the VM if it is a new one.
 func (w *rewinding) prepare(ctx context.Context, r *tasks.Run) (err error) {
-	if w.Request.As == "" && !w.Request.DiscardPresent {
-		if err := awaitPresent(ctx, w.rw.Records, w.Of); err != nil {
-			return err
-		}
+	if err := w.awaitPresent(ctx); err != nil {
+		return err
 	}
 	host := w.rw.Records.Self()
 	if w.Request.As == "" {
@@ -314,6 +340,9 @@ func (w *rewinding) dropSnapshot(ctx context.Context, r *tasks.Run) error {
 		return w.rw.Snapshots.DropByName(ctx, vm, name)
 	case s.Fillings[vm].Whole:
 		r.Warn("the snapshot %s has the VM's memory until its first start: you can delete it afterwards", name)
+	case w.Patch != nil:
+		r.Warn("to complete the disks, repeat the rewind")
+		return w.rw.Snapshots.DropByName(ctx, vm, name)
 	default:
 		r.Warn("the moment is kept as a snapshot: 'tandem snapshot restore %s %s' tries again", vm, name)
 	}

@@ -36,10 +36,10 @@ const rewoundSize = 1 << 20
 // noReplay stands in for the process that replays a log. Its VM had ended, and its output is its own task.
 type noReplay struct{}
 
-func (noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, task string, _ int64) error {
+func (noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, t rewind.Task) error {
 	r := rewind.Result{Checks: 7, Off: true}
 	r.Disks[0] = rewoundSize
-	_, err := cmd.ExtraFiles[1].WriteString(task)
+	_, err := cmd.ExtraFiles[1].WriteString(t.JSON())
 	return cmp.Or(err, json.NewEncoder(cmd.Stdout).Encode(r))
 }
 
@@ -114,7 +114,7 @@ func TestRewindTask(t *testing.T) {
 	if job, err := b.rw.Job(b.Admin, "db", task.ID); err != nil || job.Phase != client.JobDone || job.Checks != 7 {
 		t.Errorf("its job: %+v, %v", job, err)
 	}
-	b.Must(os.WriteFile(b.has("db", "then"), []byte("now"), 0o600))
+	b.Must(os.WriteFile(b.has("db", "then"), append([]byte("now"), make([]byte, rewoundSize-3)...), 0o600))
 
 	inPlace := b.rewind(client.RewindRequest{Yes: true})
 	b.Refused(inPlace(), "deletion protection")

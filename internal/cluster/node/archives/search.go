@@ -8,14 +8,18 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/isolated"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
 )
@@ -24,7 +28,7 @@ import (
 func (rw *Rewinder) ServeVersions(w http.ResponseWriter, r *http.Request) {
 	path, disk, err := pathOf(r.URL.Query())
 	var from time.Time
-	if err == nil && from.UnmarshalText([]byte(r.URL.Query().Get("from"))) != nil {
+	if err == nil && r.URL.Query().Has("from") && from.UnmarshalText([]byte(r.URL.Query().Get("from"))) != nil {
 		err = api.Refuse("give the beginning of the stretch, such as from=2026-12-17T14:02:07Z")
 	}
 	if err != nil {
@@ -50,13 +54,20 @@ func (d *Direct) FileVersions(ctx context.Context, vm string, from client.Moment
 	return list, err
 }
 
+// usualReplays ends a search for versions that has no beginning.
+const usualReplays = 8
+
 // versionsOf takes a Job for the latest moment.
 func versionsOf(ctx context.Context, j *rewind.Job, path string, disk *int, from, until time.Time) (list []client.FileVersion, err error) {
 	end := j.Moment.Time
 	if !until.IsZero() {
 		end = min(end, archive.MillisOf(until))
 	}
-	all, err := j.Versions(ctx, path, disk, archive.MillisOf(from), end)
+	q := rewind.VersionsQuery{Path: path, Disk: disk, Until: end, Replays: usualReplays}
+	if !from.IsZero() {
+		q.From, q.Replays = archive.MillisOf(from), math.MaxInt
+	}
+	all, cut, err := j.Versions(ctx, q)
 	switch {
 	case errors.As(err, new(*archive.ChoiceError)):
 		return nil, api.Failf(http.StatusConflict, "%w: choose one with --branch; tandem archive history describes them", err)
@@ -73,6 +84,7 @@ func versionsOf(ctx context.Context, j *rewind.Job, path string, disk *int, from
 		}
 		list, before = append(list, told), v.Kind
 	}
+	list[0].Cut = cut
 	return list, nil
 }
 
@@ -92,19 +104,58 @@ func stateOf(before, now rewind.PathKind) client.FileState {
 	return client.FileChanged
 }
 
-// Copy runs an isolated copy of a moment, as a task that ends with ctx at the latest.
-func (rw *Rewinder) Copy(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
-	return rewind.OfferCopy(func(socket *os.File) error {
-		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx,
-			do: func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) { return false, j.Copy(ctx, socket) }}
-		_, err := x.run("an isolated copy", query)
+// Search runs isolated copies of the moments that its client asks for, as a task that ends with ctx at the latest.
+func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
+	return isolated.Offer(func(socket *os.File) error {
+		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx}
+		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
+			return false, cmp.Or(x.source.search(ctx, j, socket), os.WriteFile(j.OutputFile(), nil, 0o600))
+		}
+		_, err := x.run("isolated copies", query)
 		return err
 	})
 }
 
-// ArchivedCopy runs an isolated copy of a moment.
-func (d *Direct) ArchivedCopy(ctx context.Context, vm string, at client.Moment) (net.Conn, error) {
-	return rewind.OfferCopy(func(socket *os.File) error {
-		return d.replay(ctx, vm, at, time.Time{}, func(j *rewind.Job) error { return j.Copy(ctx, socket) })
+// SearchArchive runs isolated copies of moments from one on.
+func (d *Direct) SearchArchive(ctx context.Context, vm string, first client.Moment) (net.Conn, error) {
+	return isolated.Offer(func(socket *os.File) error {
+		return d.replay(ctx, vm, first, time.Time{}, func(j *rewind.Job) error { return d.source(vm, first).search(ctx, j, socket) })
 	})
+}
+
+func (src source) search(ctx context.Context, j *rewind.Job, socket *os.File) error {
+	s, err := j.NewSearch()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return isolated.ServeSearch(ctx, socket, searching{src, s})
+}
+
+// searching implements isolated.Moments.
+type searching struct {
+	source source
+	search *rewind.Search
+}
+
+func (s searching) Copy(ctx context.Context, t time.Time, socket *os.File) error {
+	m, err := s.source.find(ctx, t, time.Time{})
+	if err != nil {
+		return err
+	}
+	var d definition
+	kvm := json.Unmarshal(m.Base.Definition, &d) == nil && d.Spec.Engine == vmspec.EngineKVM
+	return explain(s.search.Copy(ctx, m, kvm, socket))
+}
+
+// Quick returns the first whole second after the middle one of the bases.
+func (s searching) Quick(ctx context.Context, from, until time.Time) time.Time {
+	runs, _ := s.source.Runs(ctx, archive.MillisOf(from), archive.MillisOf(until)) // Copy reports what is wrong
+	var between []time.Time
+	for _, b := range slices.Concat(runs...) {
+		if t := archive.TimeOf(b.Time + 999).Truncate(time.Second); t.After(from) && t.Before(until) {
+			between = append(between, t)
+		}
+	}
+	return append(between, time.Time{})[len(between)/2]
 }

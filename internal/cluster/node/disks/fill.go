@@ -85,8 +85,9 @@ type Filling struct {
 
 	Adopt map[int]string `json:"adopt,omitempty"` // by slot: the unused replicated disk that becomes the VM's
 
-	pins *client.Pins // of the VM: which image is meant, and where its disk is
-	from map[int]int  // of a restore: the slot in the snapshot, by the VM's slot
+	pins  *client.Pins // of the VM: which image is meant, and where its disk is
+	from  map[int]int  // of a restore: the slot in the snapshot, by the VM's slot
+	patch Patch        // of a restore, if it has the disks instead of the snapshot
 }
 
 // New are the disks that were created for a new VM. They are deleted with it if they cannot be filled.
@@ -182,7 +183,7 @@ func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, s
 		if from, known := f.from[slot]; known {
 			slot = from
 		}
-		return snapshot.OpenDisk(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot), event.DeviceID(slot))
+		return fl.snapshotDisk(f, slot)
 	}
 	v, is := s.VM(f.Of)
 	if !is {
@@ -202,6 +203,13 @@ func (fl *Filler) source(ctx context.Context, s *registry.Snapshot, f Filling, s
 		return filedisk.OpenFile(device, filedisk.Options{ReadOnly: true, Direct: true, Shared: true})
 	}
 	return snapshot.Look(ctx, disk.Address())
+}
+
+func (fl *Filler) snapshotDisk(f Filling, slot int) (snapshot.Source, error) {
+	if f.patch != nil {
+		return snapshot.OpenFile(f.patch.File(slot))
+	}
+	return snapshot.OpenDisk(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot), event.DeviceID(slot))
 }
 
 // dataOn estimates the space that a copy of a VM's disk takes. It is 0 if that is unknown.

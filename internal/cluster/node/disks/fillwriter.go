@@ -22,6 +22,7 @@ import (
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/core/history"
 	"tandem/internal/core/world"
 	"tandem/internal/host/control"
 	"tandem/internal/host/nbd"
@@ -92,6 +93,7 @@ type fillAttempt struct {
 	run      *tasks.Run
 	sources  map[int]snapshot.Source // by the VM's slot
 	reported time.Time
+	ended    Ended
 }
 
 // attempt makes a phase that has all sources open.
@@ -145,6 +147,9 @@ func (p *fillAttempt) meter(ctx context.Context, replicated bool) func(bytes uin
 
 // stageDisks writes the new files of the replicated disks.
 func (p *fillAttempt) stageDisks(ctx context.Context, _ *registry.Snapshot) error {
+	if p.Job.patch != nil {
+		return p.catchUp(ctx)
+	}
 	slots := slices.DeleteFunc(slices.Clone(p.Job.Slots), func(slot int) bool { return p.staged(slot) == "" })
 	if len(slots) == 0 {
 		return nil
@@ -173,10 +178,7 @@ func (p *fillAttempt) writeDisks(ctx context.Context, s *registry.Snapshot) erro
 		return err
 	}
 	defer site.Close(devices)
-	if err := p.reserve(ctx, s, devices.Disks[:], woken); err != nil {
-		return err
-	}
-	if err := p.overwrite(ctx, devices.Disks[:], woken); err != nil {
+	if err := p.replaceData(ctx, s, devices.Disks[:], woken); err != nil {
 		return err
 	}
 	if err := p.filler.fillVariables(ctx, p.VM, p.Job, claim.Epoch); err != nil {
@@ -188,6 +190,23 @@ func (p *fillAttempt) writeDisks(ctx context.Context, s *registry.Snapshot) erro
 		}
 	}
 	return p.filler.finishReplicated(p.VM, p.Job, claim)
+}
+
+func (p *fillAttempt) replaceData(ctx context.Context, s *registry.Snapshot, disks []world.Disk, woken <-chan struct{}) (err error) {
+	var blocks []history.Extent
+	if p.Job.patch != nil {
+		blocks, err = p.Job.patch.Complete(ctx, p.run, p.ended)
+	}
+	if err == nil {
+		err = p.reserve(ctx, s, disks, woken)
+	}
+	switch {
+	case err != nil:
+		return err
+	case p.Job.patch != nil:
+		return p.patchDisks(ctx, blocks, disks, woken)
+	}
+	return p.overwrite(ctx, disks, woken)
 }
 
 // checkStillOff fails if a VM has run since an epoch.
@@ -209,7 +228,9 @@ func (p *fillAttempt) takeDisks(ctx context.Context, s *registry.Snapshot) (clai
 		return claim, devices, nil, err
 	}
 	v, token := p.VM, p.Token
+	p.ended.Records = s
 	s, err = p.filler.takeEpoch(ctx, v, token, func(s *registry.Snapshot) (bool, error) {
+		p.ended = Ended{s, s.Claims[v.Name]}
 		current, err := p.filler.canFillHere(s, v, p.Job)
 		if err == nil && !current && len(specs.ReplicatedDisks(v.Spec)) > 0 { // The new epoch makes the other hosts' copies stale.
 			err = p.giveUpOldData(ctx)

@@ -72,7 +72,12 @@ func (sg *Storage) fillFile(path string, size uint64, fill func(world.Disk, <-ch
 	if err != nil {
 		return err
 	}
-	if err = fill(d, woken); err != nil && d.Fault() != "" {
+	return sg.finishFile(d, fill(d, woken))
+}
+
+// finishFile closes a disk, and explains the error of writing it.
+func (sg *Storage) finishFile(d *filedisk.Disk, err error) error {
+	if err != nil && d.Fault() != "" {
 		err = fmt.Errorf("writing the disk on %s failed: %s", sg.records.Self(), d.Fault())
 	}
 	return errors.Join(err, d.Close())
@@ -104,6 +109,9 @@ func (f Filling) keptReplicated(v client.VM) (disks []string) {
 func (fl *Filler) canFillHere(s *registry.Snapshot, v client.VM, f Filling) (current bool, err error) {
 	disks := specs.ReplicatedDisks(v.Spec)
 	current = len(disks) > 0 && fl.storage.diskFiles(v.Name).Current(s.Claims[v.Name], disks)
+	if f.patch != nil && len(disks) > 0 && !current {
+		return false, api.Refuse("the copy of the disks on %s has become stale meanwhile: try again", fl.records.Self())
+	}
 	if kept := f.keptReplicated(v); !current && len(kept) > 0 {
 		return false, api.Refuse("%s has no disk %s, and the copy of that disk on %s is not current: detach the disk first", f, kept[0], fl.records.Self())
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/host/snapshot"
-	"tandem/internal/machine/event"
 )
 
 // A restore writes each disk of a snapshot to the disk that it was taken of, in whichever drive and
@@ -25,7 +23,7 @@ import (
 func (fl *Filler) planRestore(v client.VM, f *Filling) error {
 	sizes := map[int]uint64{}
 	for slot := range v.Spec.Disks {
-		disk, err := snapshot.OpenDisk(filepath.Join(fl.local.SnapshotsOf(f.Of), f.Snapshot), event.DeviceID(slot))
+		disk, err := fl.snapshotDisk(*f, slot)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

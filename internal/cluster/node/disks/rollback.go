@@ -71,13 +71,16 @@ func (w *Fill) PlanRestore(ctx context.Context, vm, name string, q client.Restor
 	if runs && !q.Stop {
 		return "", api.Failf(http.StatusConflict, "%s is running, and everything that it has written since the snapshot would be lost: stop it first, or add --yes to have it stopped", v.Name)
 	}
-	w.VM, w.Job = v, Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks}
+	w.VM, w.Job = v, Filling{Of: v.Name, Snapshot: name, Start: runs || q.Start || q.Resume, Resume: q.Resume, OtherDisks: q.OtherDisks, patch: w.Job.patch}
 	for i, disk := range v.Spec.Disks {
 		_, _, attached := v.DiskAt(i, snapshot.Time(name))
 		allowed := attached || q.OtherDisks == client.OverwriteOtherDisks // an older daemon overwrites every slot that it is given
 		if !disk.IsEmpty() && allowed && !stores.ReadOnlyDisk(ctx, disk.Address()) {
 			w.Job.Slots = append(w.Job.Slots, i)
 		}
+	}
+	if w.Job.patch != nil {
+		return w.filler.records.Self(), nil
 	}
 	host = w.filler.restoreHost(api.WithoutTask(ctx), s, v, at)
 	return host, ctx.Err()

@@ -45,7 +45,7 @@ func Of(ctx context.Context, v client.VM, slot int, copyOf func(disk string) str
 		return client.Unused // nor does the guest reach it
 	}
 	defer d.Close()
-	if mounted(bytesOf{d}, int64(d.Size()), slot == 0) {
+	if mounted(snapshot.Bytes{Source: d}, int64(d.Size()), slot == 0) {
 		return client.Mounted
 	}
 	return client.Unused
@@ -94,18 +94,4 @@ func otherFS(area io.ReaderAt) bool {
 		}
 	}
 	return false
-}
-
-// bytesOf is a disk as the readers of file systems want it.
-type bytesOf struct{ disk *snapshot.Remote }
-
-// ReadAt implements io.ReaderAt.
-func (b bytesOf) ReadAt(p []byte, off int64) (int, error) {
-	if size := int64(b.disk.Size()); off >= size || int64(len(p)) > size-off {
-		return 0, io.EOF
-	}
-	if err := b.disk.ReadAt(p, uint64(off)); err != nil {
-		return 0, err
-	}
-	return len(p), nil
 }

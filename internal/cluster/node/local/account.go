@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"syscall"
@@ -151,6 +152,27 @@ func (a *Account) GiveFile(path string) error {
 		return err
 	}
 	return errors.Join(f.Chown(int(a.Uid), int(a.Gid)), f.Close())
+}
+
+// WithItsRights opens files as the account would, so that a link in its directories leads to nothing of root's.
+func (a *Account) WithItsRights(open func() error) error {
+	if a == nil {
+		return open()
+	}
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // for good, so the thread ends with the goroutine
+		var groups []int
+		for _, id := range a.groups {
+			groups = append(groups, int(id))
+		}
+		err := errors.Join(unix.Setgroups(groups), unix.Setfsgid(int(a.Gid)), unix.Setfsuid(int(a.Uid)))
+		if err == nil {
+			err = open()
+		}
+		done <- err
+	}()
+	return <-done
 }
 
 // Attributes are those of a replica's process: a session of its own, since it outlives

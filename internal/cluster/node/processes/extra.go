@@ -13,18 +13,20 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
+	"tandem/internal/host/rewind"
 )
 
 // startExtra starts a process that executes a guest beside its VM, with the user and the limits of a replica. The caller removes
 // the limits of the name once it has ended.
-func (tb *Table) startExtra(cmd *exec.Cmd, name string, memory int64) error {
+func (tb *Table) startExtra(cmd *exec.Cmd, name string, memory int64, engine string) error {
 	group, err := tb.limits.open(name, memory)
 	if err != nil {
 		tb.local.Log.Warn("cannot limit the memory of a process, so it runs without a limit", "name", name, "err", err)
 	}
 	defer group.Close()
-	cmd.SysProcAttr = tb.local.Account.Attributes(group, client.Spec{})
+	cmd.SysProcAttr = tb.local.Account.Attributes(group, client.Spec{Engine: engine})
 	if err := cmd.Start(); err != nil {
 		tb.limits.remove(name)
 		return err
@@ -36,17 +38,21 @@ func (tb *Table) startExtra(cmd *exec.Cmd, name string, memory int64) error {
 	return nil
 }
 
-// RunReplay runs the process of a rewind.Job, whose guest has some bytes of memory.
-func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, task string, memory int64) (err error) {
+// RunReplay runs the process of a rewind.Job.
+func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) (err error) {
+	memory, engine := int64(t.Memory), ""
+	if t.KVM {
+		engine = vmspec.EngineKVM
+	}
 	if free, err := host.MemInfo("MemAvailable"); err == nil && free < memory {
 		return api.Failf(http.StatusConflict, "the replay needs %d MiB on %s, which has %d MiB available: ask a host with more free memory", memory>>20, tb.records.Self(), free>>20)
 	}
 	if cmd.Path, err = tb.local.OwnProgram(); err != nil {
 		return err
 	}
-	cmd.Args = []string{tb.local.Executable, "replica", "rewinder", "--task", task, "--confine", cmp.Or(tb.local.Confine, "auto")}
+	cmd.Args = []string{tb.local.Executable, "replica", "rewinder", "--task", t.JSON(), "--confine", cmp.Or(tb.local.Confine, "auto")}
 	name := fmt.Sprintf("replay-%08x", rand.Uint32())
-	if err := tb.startExtra(cmd, name, memory+checkpointMemory); err != nil { // that also has room for the largest file
+	if err := tb.startExtra(cmd, name, memory+checkpointMemory, engine); err != nil { // that also has room for the largest file
 		return err
 	}
 	defer tb.limits.remove(name)

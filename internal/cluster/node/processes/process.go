@@ -243,7 +243,7 @@ func (p *process) copyRecord() registry.Copy {
 		c.Guest = ip.String()
 	}
 	if !p.alive {
-		c.End, c.Why, c.Cause = p.result.End, p.result.Why, p.result.Cause
+		c.End, c.Why, c.Cause, c.LastEntry = p.result.End, p.result.Why, p.result.Cause, p.result.LastEntry
 	}
 	return c
 }

@@ -10,9 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
-	"syscall"
 	"time"
 
 	"tandem/client"
@@ -81,11 +79,10 @@ func (tb *Table) roomForRecorder(p Replica) (memory int64, err error) {
 
 // startRecorder runs a recorder, and returns the other end of its standard input.
 func (tb *Table) startRecorder(cmd *exec.Cmd, owner string, memory int64) (net.Conn, error) {
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	ours, theirs, err := host.SocketPair()
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), owner), os.NewFile(uintptr(pair[1]), owner)
 	defer ours.Close()
 	defer theirs.Close()
 	conn, err := net.FileConn(ours)
@@ -94,7 +91,7 @@ func (tb *Table) startRecorder(cmd *exec.Cmd, owner string, memory int64) (net.C
 	}
 	said := &firstBytes{}
 	cmd.Stdin, cmd.Stderr = theirs, said
-	if err := tb.startExtra(cmd, owner, memory); err != nil {
+	if err := tb.startExtra(cmd, owner, memory, ""); err != nil {
 		conn.Close()
 		return nil, err
 	}

@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archives
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/node/disks"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/core/history"
+	"tandem/internal/host/rewind"
+	"tandem/internal/host/snapshot"
+	"tandem/internal/machine/event"
+	"tandem/internal/services/archive"
+)
+
+// patching is the part of a rewind in place that finds the blocks in which the VM's disks differ from the moment. It implements disks.Patch.
+//
+// Of a running VM, those are where its newest base differs, and what its log says was written since. That log must reach the entry
+// with which the VM has ended. Otherwise, and for a VM that was off, the disks are read and compared.
+type patching struct {
+	w   *rewinding
+	dir string
+
+	Log     *archive.Cursor `json:"log,omitempty"`     // how far the writes of the running VM are in the patch
+	OffIn   *uint64         `json:"off_in,omitempty"`  // or the epoch in which its disks were compared
+	Settled bool            `json:"settled,omitempty"` // the patch lacks nothing, and may be partly written
+}
+
+// patchHost returns the host that can rewind a VM by a patch, or "" if its disks must be replaced.
+func (w *rewinding) patchHost(s *registry.Snapshot) string {
+	v, _ := s.VM(w.Of)
+	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && vmspec.ArchivingOf(v.Spec).Name == w.source.archive
+	if w.Request.As != "" || w.rw.Local.Witness || !slices.Equal(v.Spec.Disks, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
+		return ""
+	}
+	if host, err := w.rw.Records.DiskHost(s, v); err == nil && !s.LacksTasks(host) {
+		return host
+	}
+	return ""
+}
+
+// liveDisks opens those disks of the VM that this host can read. They are closed when ctx ends.
+func (w *rewinding) liveDisks(ctx context.Context, s *registry.Snapshot) map[event.DeviceID]snapshot.Source {
+	all := map[event.DeviceID]snapshot.Source{}
+	v, _ := s.VM(w.Of)
+	for slot, disk := range v.Spec.Disks {
+		if disk.IsEmpty() {
+			continue
+		}
+		if d, err := w.rw.Filler.OpenLive(ctx, s, v, slot); err == nil {
+			all[event.DeviceID(slot)] = d
+			context.AfterFunc(ctx, func() { d.Close() })
+		}
+	}
+	return all
+}
+
+// begin makes the patch and the snapshot of the machine.
+func (p *patching) begin(ctx context.Context, r *tasks.Run, s *registry.Snapshot, j *rewind.Job) (h snapshot.Header, result rewind.Result, err error) {
+	var differ []history.Extent
+	p.Log, p.OffIn = nil, nil
+	if v, _ := s.VM(p.w.Of); observe.HasEnded(s, v, "", "") {
+		p.OffIn = new(s.Claims[v.Name].Epoch)
+		differ, err = scanDisks(ctx, v, j)
+	} else {
+		differ, err = p.comparePresent(ctx, j, authorOf(s, v).Run)
+	}
+	if err == nil {
+		err = p.claim(ctx, r, j, differ)
+	}
+	if err != nil {
+		return h, result, err
+	}
+	return j.Patch(ctx, differ)
+}
+
+func (p *patching) claim(ctx context.Context, r *tasks.Run, j *rewind.Job, differ []history.Extent) error {
+	need, err := p.w.space(ctx)
+	data, unknown := j.DataIn(ctx, differ)
+	if err = cmp.Or(err, unknown); err != nil {
+		return err
+	}
+	if need.Snapshots += data; len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
+		need.Disks = data
+	}
+	return p.w.claim(ctx, r, need)
+}
+
+// comparePresent returns the blocks in which the latest moment of a run may differ from the Job's base.
+func (p *patching) comparePresent(ctx context.Context, j *rewind.Job, run archive.Run) ([]history.Extent, error) {
+	present, err := j.History.On(run.Text()).Find(ctx, archive.Forever, archive.Forever)
+	if err != nil {
+		return nil, err
+	}
+	differ, err := j.Reader().Diff(ctx, j.Moment.Base, present.Base)
+	if err != nil {
+		return nil, err
+	}
+	var all history.Extents
+	if err := j.History.ReadBaseLog(ctx, present.Base, func(k history.Chunk) error { all.Add(k.Written...); return nil }); err != nil {
+		return nil, err
+	}
+	written, end, err := j.History.WrittenAfter(ctx, archive.Cursor{Time: present.Base.Time, Run: run, Last: present.Base.Last})
+	all.Add(append(differ, written...)...)
+	p.Log = &end
+	return all.List(), err
+}
+
+// scanDisks returns the blocks in which the disks of a VM that is off differ from the Job's base.
+func scanDisks(ctx context.Context, v client.VM, j *rewind.Job) (differ []history.Extent, err error) {
+	for i, address := range v.Spec.Disks {
+		slot := event.DeviceID(i)
+		if address.IsEmpty() {
+			continue
+		} else if j.Similar[slot] == nil {
+			return nil, fmt.Errorf("disk %d of %s can't be read: check its store or its drive, and try again", slot, v.Name)
+		}
+		data, err := snapshot.BlocksOf(j.Similar[slot], slot)
+		if err != nil {
+			return nil, err
+		}
+		done, total := uint64(0), history.Count(data)*history.BlockSize
+		found, err := j.Reader().Scan(ctx, j.Moment.Base, slot, snapshot.Bytes{Source: j.Similar[slot]}, data, func() {
+			done += history.BlockSize
+			j.Progress(min(done, total), total)
+		})
+		if err != nil {
+			return nil, err
+		}
+		differ = append(differ, found...)
+	}
+	return differ, nil
+}
+
+func (p *patching) File(slot int) string { return snapshot.UnpackedDisk(p.dir, slot) }
+
+// reopen returns a Job for the patch.
+func (p *patching) reopen(ctx context.Context, r *tasks.Run) (*rewind.Job, error) {
+	if err := p.w.find(ctx); err != nil {
+		return nil, err
+	}
+	j := p.w.job(r, *p.w.moment)
+	j.Similar = p.w.liveDisks(ctx, p.w.rw.Records.Newest())
+	return j, nil
+}
+
+// follow adds what the log has since the last time, and returns the number of new blocks.
+func (p *patching) follow(ctx context.Context, j *rewind.Job) (blocks uint64, err error) {
+	written, end, err := j.History.WrittenAfter(ctx, *p.Log)
+	if err == nil {
+		blocks, err = j.Extend(ctx, written)
+	}
+	if err == nil {
+		p.Log = &end
+	}
+	return blocks, err
+}
+
+// CatchUp goes on for as long as each round leaves much less to do than the one before.
+func (p *patching) CatchUp(ctx context.Context, r *tasks.Run) error {
+	j, err := p.reopen(ctx, r)
+	for before, blocks := uint64(math.MaxUint64), uint64(0); err == nil && p.Log != nil; before = blocks {
+		if blocks, err = p.follow(ctx, j); blocks == 0 || blocks > before/4*3 {
+			break
+		}
+	}
+	return explain(err)
+}
+
+func (p *patching) Complete(ctx context.Context, r *tasks.Run, ended disks.Ended) ([]history.Extent, error) {
+	if !p.Settled && (p.OffIn == nil || *p.OffIn != ended.Claim.Epoch) {
+		if err := p.addRest(archive.RetryFor(ctx, answerTime), r, ended); err != nil {
+			return nil, explain(err)
+		}
+	}
+	p.Settled = true
+	if err := r.Save(ctx); err != nil {
+		return nil, err
+	}
+	return rewind.PatchedBlocks(p.dir)
+}
+
+func (p *patching) addRest(ctx context.Context, r *tasks.Run, ended disks.Ended) error {
+	j, err := p.reopen(ctx, r)
+	if err != nil {
+		return err
+	}
+	s, claim := ended.Records, ended.Claim
+	v, _ := s.VM(p.w.Of)
+	if c := s.Copies[v.Name][claim.Node]; p.Log != nil && p.Log.Run == authorOf(s, v).Run && c.Token == claim.Owner && c.LastEntry != 0 {
+		began := time.Now()
+		err := tasks.Poll(ctx, func() (bool, error) {
+			_, err := p.follow(ctx, j)
+			return uint64(p.Log.Last) >= c.LastEntry || time.Since(began) > uploadTime, err
+		})
+		if err != nil || uint64(p.Log.Last) >= c.LastEntry {
+			return err
+		}
+	}
+	r.Warn("the archive does not show all that %s wrote before it stopped, so it stayed off while its disks were compared", v.Name)
+	differ, err := scanDisks(ctx, v, j)
+	if err == nil {
+		_, err = j.Extend(ctx, differ)
+	}
+	return err
+}
