@@ -273,10 +273,10 @@ archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewo
 bench-archive: weed build ## what an archive loses, costs and uploads, a rewind, and a disk of 2 TB; as root
 	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 $(E2E) -run TestMeasureArchive
 
-bisect bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
-bisect: N = 10
-bisect: tools build ## N tables are dropped among failovers, and bisect must name each second; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run TestBisectTrial
+search bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
+search: N = 10
+search: tools build ## N tables are dropped among failovers, and bisect must name each second; versions on ext4 and XFS; as root
+	TANDEM_CHAOS=$(N) $(E2E) -run 'Test(Bisect|Versions)Trial'
 
 bench-search: tools weed build ## versions and bisect over a busy hour, which is recorded once and kept in bin/history; as root
 	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E) -run TestMeasureSearch

@@ -138,6 +138,19 @@ func (l *lab) holdsAsOf(host, vm, command string, k *counter, t time.Time) {
 	}
 }
 
+// rewindInPlace checks that db keeps the files of its disks, and that nobody has to compare all of them.
+func (l *lab) rewindInPlace(to time.Time) {
+	l.t.Helper()
+	file, began := must(filepath.Glob(l.path("a/state/disks/db/*.raw")))[0], time.Now()
+	before := must(os.Stat(file))
+	if _, said, code := l.try("a", "rewind", "db", "--to", typed(to), "--yes"); code != 0 || !os.SameFile(before, must(os.Stat(file))) {
+		l.fatalf("the rewind has failed, or replaced the disk: %s", said)
+	} else {
+		l.t.Log(time.Since(began), said)
+	}
+	l.until("a resynchronization of what has changed", patience, func() bool { return strings.Contains(l.ask("a", "events", "db"), "the changed regions") })
+}
+
 // discard stops and deletes a VM.
 func (l *lab) discard(host, vm string) {
 	l.t.Helper()
@@ -208,9 +221,12 @@ func TestArchive(t *testing.T) {
 		t.Errorf("the schedule was not restored: %s", schedule)
 	}
 	c.protected("db")
-	c.ask("a", "rewind", "db", "--to", typed(before), "--yes")
+	c.rewindInPlace(before)
 	c.holdsAsOf("a", "db", read, k, before)
 
+	if c.count("a", "db", "echo 3 >/proc/sys/vm/drop_caches; grep -c first /note") != 1 {
+		t.Error("the disk has not gone back")
+	}
 	if now := c.ask("a", "archive", "fetch", "db", "/note", "--at", typed(later), "--archive", vault, "--key-file", key); now != "second\n" {
 		t.Errorf("without the cluster, the file is %q", now)
 	}

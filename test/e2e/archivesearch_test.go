@@ -6,13 +6,16 @@ package e2e
 
 import (
 	"encoding/json"
+	"math/rand/v2"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cli/bisect"
+	"tandem/internal/cli/stage"
 	"tandem/internal/cluster/node/archives"
 	"tandem/internal/image"
 )
@@ -69,6 +72,10 @@ func TestArchiveSearch(t *testing.T) {
 	var changes []span
 	for _, command := range [][2]string{{"echo one >/new; mv /new /note", "a"}, {"echo two 1<>/note", "b"}, {"rm /note", "c"}} {
 		changes = append(changes, inOwnSecond(func() { con.ask(command[0]+"; sync; echo "+command[1]+"=$?", command[1]+"=0") }))
+		if len(changes) == 3 { // the first two bases both lack the file
+			c.nextBase("web")
+			c.nextBase("web")
+		}
 	}
 	c.ask("a", "migrate", "db", "--to", c.protected("db").Backup.Node)
 	dropped := inOwnSecond(func() { must(db.ask("DEL orders")) })
@@ -108,4 +115,38 @@ func TestArchiveSearch(t *testing.T) {
 	if out, err := run.CombinedOutput(); err != nil || len(made.Disks) != 1 || !strings.Contains(string(out), "note=two") {
 		t.Errorf("the export %+v: %v: %s", made, err, out)
 	}
+}
+
+var xfsGuest = stage.Recipe{Name: "xfs", Packages: []string{"xfsprogs"}, Size: 1 << 30, Modules: []string{"xfs"}, Prepare: "mkdir -p /data"}
+
+// Files on ext4 and XFS are rewritten and synced at noted moments, with bases between them, and versions lists exactly those.
+func TestVersionsTrial(t *testing.T) {
+	skipTrial(t)
+	img, c := prepared(t, xfsGuest), newTwoServers(t, "none")
+	c.addArchive(c.path("vault"))
+	c.create("db", img, "--disk", "replicated", "--disk", "replicated,size=512M", "--ft=false")
+	con := c.login("a", "db")
+	con.succeeds("mkfs.xfs -q /dev/vdb && mount /dev/vdb /data && echo /dev/vdb /data xfs defaults >>/etc/fstab && sync")
+	c.ask("a", "set", "db", "--archive", "offsite")
+	c.archived("w", "db", time.Now())
+	var changes []span
+	for i := range 8 {
+		write := []string{"echo even >$d/new; sync $d/new; mv $d/new $d/note", "echo odd. 1<>$d/note"}[i%2]
+		changes = append(changes, inOwnSecond(func() { con.succeeds("for d in /root /data; do " + write + "; sync $d/note $d; done") }))
+		for range i % 2 * rand.N(3) {
+			c.nextBase("db")
+		}
+	}
+	c.archived("w", "db", time.Now().Add(time.Second))
+	for _, path := range []string{"/root/note", "/data/note"} {
+		var list []client.FileVersion
+		c.must(json.Unmarshal([]byte(c.ask("a", "archive", "versions", "db", path, "--format", "json")), &list))
+		if !slices.EqualFunc(changes, list[1:], func(s span, v client.FileVersion) bool { return s.endsAt(v.Time) }) {
+			c.fatalf("%s has changed at %v: %+v", path, changes, list)
+		}
+		if got := c.ask("a", "archive", "fetch", "db", path, "--at", typed(list[3].Time)); got != "even\n" {
+			c.fatalf("the third version of %s is %q", path, got)
+		}
+	}
+	report(t, "The %d versions of a file were listed exactly, on ext4 and on XFS.", len(changes))
 }

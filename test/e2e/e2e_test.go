@@ -30,7 +30,7 @@ import (
 )
 
 // patience bounds one command; it is no measure of anything.
-const patience = 5 * time.Minute
+const patience = 15 * time.Minute
 
 func binary(t *testing.T) string {
 	t.Helper()

@@ -4,6 +4,7 @@ package registry
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"time"
 
@@ -44,16 +45,25 @@ type Need struct {
 	Snapshots uint64 `json:"snapshots,omitempty"` // in the directory of snapshots, which it writes first
 	Disks     uint64 `json:"disks,omitempty"`     // in that of replicated disks
 	Memory    uint64 `json:"memory,omitempty"`
+
+	Stores map[string]uint64 `json:"stores,omitempty"` // for disks in stores, by their addresses; it writes these last
 }
 
 // Unwritten returns the task's claim without the space that it has already taken.
 func (t Task) Unwritten() Need {
 	n := t.Need
-	writing := &n.Disks
-	if n.Snapshots > 0 {
-		writing = &n.Snapshots
+	rest := func(bytes uint64) uint64 { return bytes - min(t.Done, bytes/100*uint64(t.Percent())) }
+	switch {
+	case n.Snapshots > 0:
+		n.Snapshots = rest(n.Snapshots)
+	case n.Disks > 0:
+		n.Disks = rest(n.Disks)
+	default:
+		n.Stores = maps.Clone(n.Stores)
+		for disk, bytes := range t.Need.Stores {
+			n.Stores[disk] = rest(bytes)
+		}
 	}
-	*writing -= min(t.Done, *writing/100*uint64(t.Percent()))
 	return n
 }
 

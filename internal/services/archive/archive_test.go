@@ -421,3 +421,27 @@ func TestReadBeside(t *testing.T) {
 		t.Errorf("equal: %v, after a download of %d bytes: %v", bytes.Equal(got, content), m.Downloaded.Load(), err)
 	}
 }
+
+// Two bases, and a base and a disk, differ in just the blocks that were written, erased or added.
+func TestDiffAndScan(t *testing.T) {
+	h, ctx, disk := newWorld(t, 0).honest(), t.Context(), make([]byte, 300*history.BlockSize)
+	commit := func(parent *Base, at history.Millis, blocks map[int]byte) *Base {
+		for block, value := range blocks {
+			disk[block*history.BlockSize] = value
+		}
+		b := h.NewBuilder(parent, at)
+		err := b.Replace(ctx, "disk1", bytes.NewReader(disk))
+		base, second := b.Commit(ctx, Base{BaseName: BaseName{Time: at}})
+		if err = cmp.Or(err, second); err != nil {
+			t.Fatal(err)
+		}
+		return base
+	}
+	then := commit(nil, start, map[int]byte{0: 1, 5: 2, 6: 3, 130: 4})
+	now := commit(then, start+1000, map[int]byte{5: 9, 6: 0, 299: 5})
+	diff, err := h.NewReader().Diff(ctx, then, now)
+	scan, second := h.NewReader().Scan(ctx, then, 1, bytes.NewReader(disk), []history.Extent{{Slot: 1, End: 6}, {Slot: 1, First: 100, End: 300}}, func() {})
+	if want := []history.Extent{{Slot: 1, First: 5, End: 7}, {Slot: 1, First: 299, End: 300}}; !slices.Equal(diff, want) || !slices.Equal(scan, want) {
+		t.Errorf("the bases differ in %v (%v), and the disk in %v (%v)", diff, err, scan, second)
+	}
+}

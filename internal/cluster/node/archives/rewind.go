@@ -138,7 +138,7 @@ func (w *rewinding) accept(ctx context.Context, r *tasks.Run) error {
 	return w.claim(ctx, r, need)
 }
 
-// space is what the snapshot takes, and the replicated disks that are filled from it. A patch adds to that later.
+// space is what the snapshot takes, and the new disks that are filled from it. A patch adds to that later.
 func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 	data, reader := map[string]uint64{}, w.source.NewReader()
 	for name, img := range w.moment.Base.Images {
@@ -154,9 +154,12 @@ func (w *rewinding) space(ctx context.Context) (n registry.Need, err error) {
 		}
 		n.Snapshots += data[name]
 	}
+	n.Stores = map[string]uint64{}
 	for i, slot := range slices.Sorted(maps.Keys(w.Header.Disks())) {
 		if q := w.Request; q.As == "" && vmspec.IsReplicated(w.Definition.Spec.Disks[slot]) || q.As != "" && (i >= len(q.Disks) || vmspec.IsReplicated(q.Disks[i])) {
 			n.Disks += data[archive.DiskImage(event.DeviceID(slot))]
+		} else if q.As != "" {
+			n.Stores[q.Disks[i].Address()] = data[archive.DiskImage(event.DeviceID(slot))]
 		}
 	}
 	return n, nil

@@ -149,5 +149,5 @@ func (sg *Storage) ServeDiskStream(w http.ResponseWriter, r *http.Request) {
 	}
 	defer e.Close()
 	e.Header.VM = vm
-	sg.transfer.SendStream(w, e, func(client.Progress) {})
+	sg.transfer.SendStream(w, e)
 }

@@ -21,6 +21,7 @@ import (
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/core/history"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
@@ -127,6 +128,8 @@ type fillPlan struct {
 	From  map[int]int `json:"from,omitempty"` // see Filling.from
 	Size  uint64      `json:"size"`           // of the disks
 	Need  uint64      `json:"need"`           // bytes on that host
+
+	Stores map[string]uint64 `json:"stores,omitempty"` // see registry.Need
 }
 
 func (fl *Filler) planAt(ctx context.Context, s *registry.Snapshot, host, vm string, f Filling) (p fillPlan, err error) {
@@ -150,7 +153,7 @@ func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (p fillPlan, e
 	if err != nil {
 		return p, err
 	}
-	p.Slots, p.From = f.Slots, f.from
+	p.Slots, p.From, p.Stores = f.Slots, f.from, map[string]uint64{}
 	for _, slot := range f.Slots {
 		if _, err := specs.DiskIn(v, slot); err != nil {
 			return p, err
@@ -160,8 +163,10 @@ func (fl *Filler) Plan(ctx context.Context, vm string, f Filling) (p fillPlan, e
 			return p, api.Refuse("disk %d: %w", slot, err)
 		}
 		p.Size += from.Size()
-		if site.IsReplicated(v.Spec.Disks[slot].Address()) {
-			p.Need += snapshot.SpaceFor(from)
+		if disk, data := v.Spec.Disks[slot].Address(), snapshot.SpaceFor(from); site.IsReplicated(disk) {
+			p.Need += data
+		} else if nbd.IsURL(disk) {
+			p.Stores[disk] = growth(ctx, disk, data)
 		}
 		from.Close()
 	}
@@ -226,4 +231,18 @@ func (fl *Filler) dataOn(ctx context.Context, s *registry.Snapshot, v client.VM,
 	}
 	defer from.Close()
 	return snapshot.SpaceFor(from)
+}
+
+// growth returns how much a disk in a store grows at least if it gets some bytes of data instead of its own. It is 0 if that is unknown.
+func growth(ctx context.Context, disk string, data uint64) uint64 {
+	old, err := snapshot.Look(ctx, disk)
+	if err != nil {
+		return 0
+	}
+	defer old.Close()
+	blocks, err := snapshot.BlocksOf(old, 0)
+	if err != nil {
+		return 0
+	}
+	return data - min(data, history.Count(blocks)*history.BlockSize)
 }

@@ -88,7 +88,7 @@ func (w *Fill) Prepare(ctx context.Context, r *tasks.Run, host string) error {
 		return err
 	}
 	w.Job.Slots, w.From, w.SourceEpoch = plan.Slots, plan.From, s.Claims[w.Job.Of].Epoch
-	return w.claim(ctx, r, s, plan.Size, registry.Need{Host: host, Disks: plan.Need})
+	return w.claim(ctx, r, s, plan.Size, registry.Need{Host: host, Disks: plan.Need, Stores: plan.Stores})
 }
 
 func (w *Fill) claim(ctx context.Context, r *tasks.Run, s *registry.Snapshot, size uint64, need registry.Need) error {

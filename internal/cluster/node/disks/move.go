@@ -95,7 +95,7 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 	if site.IsReplicated(w.To) {
 		err = w.makeTarget(ctx, r, s, p.Peer.Name)
 	} else if err = stores.Acquire(ctx, s, w.VM, client.Disk(w.To)); err == nil {
-		_, err = stores.SizeAt(ctx, w.To)
+		err = w.claimInStore(ctx, r, s)
 	}
 	if err == nil {
 		err = w.drives.relay.Request(ctx, w.VM, relay.Order{Name: "move", Slot: w.Slot, Disk: w.To})
@@ -104,6 +104,18 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 		return errors.Join(err, w.dropTarget(ctx, c, s))
 	}
 	return err
+}
+
+func (w *diskMoving) claimInStore(ctx context.Context, r *tasks.Run, s *registry.Snapshot) error {
+	v, _ := s.VM(w.VM)
+	_, err := specs.DiskIn(v, w.Slot)
+	if err == nil {
+		_, err = stores.SizeAt(ctx, w.To)
+	}
+	if err != nil {
+		return err
+	}
+	return r.Claim(ctx, registry.Need{Stores: map[string]uint64{w.To: growth(ctx, w.To, w.drives.filler.dataOn(ctx, s, v, w.Slot))}})
 }
 
 // makeTarget makes the replicated disk that a shared one is converted to, on the primary's host.

@@ -11,6 +11,7 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/nbd"
 	"tandem/internal/host/snapshot"
 )
 
@@ -26,9 +27,12 @@ func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling,
 			return err
 		}
 		need, size := fl.snapshotNeed(ctx, s, old), uint64(0)
+		need.Stores = map[string]uint64{}
 		for _, slot := range f.Slots {
 			if size += v.Spec.Sizes[slot]; vmspec.IsReplicated(v.Spec.Disks[slot]) {
 				need.Disks += fl.dataOn(ctx, s, old, slot)
+			} else if disk := v.Spec.Disks[slot].Address(); nbd.IsURL(disk) {
+				need.Stores[disk] = fl.dataOn(ctx, s, old, slot)
 			}
 		}
 		if err := w.claim(ctx, r, s, size, need); err != nil {

@@ -26,18 +26,10 @@ func (fl *Filler) snapshotOff(ctx context.Context, r *tasks.Run, vm string, numb
 		return err
 	}
 	_ = snapshot.Delete(dir, name) // if a part of that attempt stays, KeepDisks says so
-	listed := client.SnapshotInfo{Snapshot: client.Snapshot{Name: name, Taken: snapshot.Time(name)}, Host: fl.records.Self(), State: client.SnapshotTaking}
-	fl.catalog.NoteProgress(vm, new(listed))
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	fl.local.Go(func() { local.Every(ctx, local.Tick, func() { r.Progress(snapshot.ProgressOf(dir, name)) }) })
-	if err = fl.keepDisks(ctx, s, v, number, epoch); err != nil && ctx.Err() == nil {
-		listed.State, listed.Error = client.SnapshotFailed, err.Error()
-		fl.catalog.NoteProgress(vm, &listed)
-		return nil // the task finds it in the list, as it does the failure of a replica
-	}
-	fl.catalog.NoteProgress(vm, nil)
-	return err
+	return fl.keepDisks(ctx, s, v, number, epoch)
 }
 
 func (fl *Filler) keepDisks(ctx context.Context, s *registry.Snapshot, v client.VM, number, epoch uint64) error {

@@ -77,6 +77,8 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 		return fl.DiskJobAt(ctx, s, need.Host, v.Name, DiskJob{Snapshot: w.Number})
 	}
 	w.OffOn, w.Epoch = need.Host, s.Claims[v.Name].Epoch
+	name := snapshot.Name(w.Number)
+	r.SetResult(client.SnapshotInfo{Snapshot: client.Snapshot{Name: name, Taken: snapshot.Time(name)}, Host: w.OffOn, State: client.SnapshotTaking})
 	return r.Claim(ctx, need)
 }
 
@@ -109,6 +111,7 @@ func (w *snapshotting) take(ctx context.Context, r *tasks.Run) (err error) {
 	case "":
 	case w.filler.records.Self():
 		err = w.filler.snapshotOff(ctx, r, w.VM, w.Number, w.Epoch)
+		w.Failed = err != nil && ctx.Err() == nil
 	default:
 		err = api.Refuse("the daemon on %s stopped before it had finished the snapshot: try again", w.OffOn)
 	}

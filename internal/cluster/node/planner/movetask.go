@@ -12,6 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 )
@@ -38,6 +39,9 @@ func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v
 		if v = now; err == nil {
 			err = mv.planner.checkMove(s, v, q)
 		}
+		if need := spaceForMove(s, v, q.To); err == nil && need > 0 {
+			err = r.Claim(ctx, registry.Need{Host: q.To, Disks: need})
+		}
 		if err != nil {
 			return err
 		}
@@ -52,6 +56,15 @@ func (mv *Mover) Move(ctx context.Context, name string, q client.MoveRequest) (v
 	_, err = mv.tasks.Begin(ctx, tasks.Request{Kind: client.TaskMove, VM: name, Text: fmt.Sprintf("move the %s of %s to %s", q.Role, name, q.To),
 		Locks: registry.Locks{Reads: name}, Work: w, Accept: accept})
 	return v, err
+}
+
+// spaceForMove returns the bytes that a VM's replicated disks will take on a host. The planner itself accounts for memory.
+func spaceForMove(s *registry.Snapshot, v client.VM, to string) uint64 {
+	used := func(host string) uint64 { return s.Storage[host].VMs[v.Name].Used(specs.ReplicatedDisks(v.Spec)) }
+	if s.Copies[v.Name][to].Alive {
+		return 0
+	}
+	return max(used(s.Claims[v.Name].Node), used(to)) - used(to)
 }
 
 type moving struct {

@@ -58,7 +58,7 @@ func (tf *Transfer) ServeExportHere(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer e.Close()
-	tf.SendStream(w, e, func(client.Progress) {})
+	tf.SendStream(w, e)
 }
 
 func (tf *Transfer) prepareExport(ctx context.Context, vm, name string, query url.Values) (*snapshot.Export, error) {

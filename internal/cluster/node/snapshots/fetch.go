@@ -203,9 +203,7 @@ func (tf *Transfer) ServeSnapshotStream(w http.ResponseWriter, r *http.Request) 
 		return
 	}
 	defer e.Close()
-	to, _ := tf.peers.Admitted(r.TLS)
-	defer tf.catalog.snaps.setSending(id, sending{})
-	tf.SendStream(w, e, func(p client.Progress) { tf.catalog.snaps.setSending(id, sending{to.Name, p}) })
+	tf.SendStream(w, e)
 }
 
 // openExport opens this host's copy of a snapshot, with the definition of its VM.
@@ -224,9 +222,9 @@ func (tf *Transfer) openExport(ctx context.Context, id snapshotID, memory snapsh
 }
 
 // SendStream answers with a stream. A failure aborts the answer, so that it can't pass for complete.
-func (tf *Transfer) SendStream(w http.ResponseWriter, e *snapshot.Export, progress func(client.Progress)) {
+func (tf *Transfer) SendStream(w http.ResponseWriter, e *snapshot.Export) {
 	w.Header().Set("Content-Type", streamType)
-	if err := e.Write(w, progress); err != nil {
+	if err := e.Write(w, func(client.Progress) {}); err != nil {
 		tf.local.Log.Warn("a snapshot was not sent completely", "vm", e.Header.VM, "snapshot", e.Header.Snapshot, "err", err)
 		panic(http.ErrAbortHandler)
 	}

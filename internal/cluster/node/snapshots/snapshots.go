@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"tandem/client"
@@ -38,14 +37,11 @@ type Catalog struct {
 	relay   *relay.Relay
 
 	snaps snapshotState
-
-	mu      sync.Mutex
-	resting map[string]*client.SnapshotInfo // that are taken here of VMs that are off, or failed last
 }
 
 // NewCatalog connects a Catalog to the parts that it uses.
 func NewCatalog(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, rl *relay.Relay) *Catalog {
-	return &Catalog{local: lh, records: rc, peers: ps, table: table, relay: rl, resting: map[string]*client.SnapshotInfo{}}
+	return &Catalog{local: lh, records: rc, peers: ps, table: table, relay: rl}
 }
 
 // List asks all hosts that answer for a VM's snapshots, and returns the oldest first.
@@ -120,6 +116,9 @@ func (ct *Catalog) snapshotsHere(ctx context.Context, vm string) ([]client.Snaps
 		return nil, api.NotFound("VM", vm)
 	}
 	now := ct.snapshotUnderWay(vm) // before the files are listed, so that one that ends meanwhile is not missed
+	if _, runs := ct.table.ReplicaOf(vm); !runs {
+		now = cmp.Or(ct.takenByTask(ctx, vm), now)
+	}
 	whole, err := snapshot.List(ct.local.SnapshotsOf(vm))
 	if err != nil {
 		return nil, err
@@ -132,7 +131,8 @@ func (ct *Catalog) snapshotsHere(ctx context.Context, vm string) ([]client.Snaps
 	list := []client.SnapshotInfo{}
 	for _, s := range whole {
 		info := client.SnapshotInfo{Snapshot: s, Host: ct.records.Self(), Path: filepath.Join(ct.local.SnapshotsOf(vm), s.Name), State: client.SnapshotWhole}
-		ct.snaps.describe(snapshotID{vm, s.Name}, &info)
+		info.CopyError = ct.snaps.trouble(snapshotID{vm, s.Name})
+		describeCopy(ct.records.Newest(), vm, &info)
 		ct.recordDefinition(ct.records.Newest(), snapshotID{vm, s.Name})
 		list = append(list, info)
 	}
@@ -143,11 +143,9 @@ func (ct *Catalog) snapshotsHere(ctx context.Context, vm string) ([]client.Snaps
 	return list, nil
 }
 
-// snapshotUnderWay returns the snapshot of a VM that this host is taking or gave up last, if any.
+// snapshotUnderWay returns the snapshot that this host's copy of a VM is taking or gave up last, if any.
 func (ct *Catalog) snapshotUnderWay(vm string) *client.SnapshotInfo {
-	ct.mu.Lock()
-	defer ct.mu.Unlock()
-	var running, off *client.SnapshotInfo
+	var running *client.SnapshotInfo
 	if p, _ := ct.table.ReplicaOf(vm); p.Status.Snapshot != nil && p.Status.Snapshot.Name == "" {
 		running = &client.SnapshotInfo{Host: ct.records.Self(), State: client.SnapshotTaking, Error: p.Status.Snapshot.Error}
 		running.Name, running.Taken = snapshot.Name(p.Status.Snapshot.Number), time.UnixMilli(int64(p.Status.Snapshot.Number)).UTC()
@@ -155,11 +153,7 @@ func (ct *Catalog) snapshotUnderWay(vm string) *client.SnapshotInfo {
 			running.State = client.SnapshotFailed
 		}
 	}
-	if now := ct.resting[vm]; now != nil {
-		copied := *now
-		off = &copied
-	}
-	return cmp.Or(running, off)
+	return running
 }
 
 // checkNames refuses names from a request that are not safe in file names.
@@ -168,13 +162,6 @@ func checkNames(vm, name string) error {
 		return api.NotFound("snapshot "+name+" of", vm)
 	}
 	return nil
-}
-
-// NoteProgress keeps the progress of the snapshot of a VM that is off. nil means that none is in progress.
-func (ct *Catalog) NoteProgress(vm string, now *client.SnapshotInfo) {
-	ct.mu.Lock()
-	defer ct.mu.Unlock()
-	ct.resting[vm] = now
 }
 
 // FindSnapshot finds the host that has a whole snapshot.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"sync"
 
-	"tandem/client"
 	"tandem/internal/cluster/api"
 )
 
@@ -24,7 +23,6 @@ type snapshotState struct {
 
 	mu       sync.Mutex
 	fetches  map[snapshotID]snapshotFetch
-	sending  map[snapshotID]sending
 	troubles map[snapshotID]string // why a snapshot has no second copy
 
 }
@@ -33,12 +31,6 @@ type snapshotState struct {
 type snapshotFetch struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{}
-}
-
-// sending is a snapshot that another host receives from this one.
-type sending struct {
-	to string
-	client.Progress
 }
 
 // beginFetch waits for an earlier fetch of the same snapshot, and registers a new one until end is called.
@@ -80,14 +72,6 @@ func (s *snapshotState) cancelFetch(id snapshotID) {
 	}
 }
 
-func (s *snapshotState) setSending(id snapshotID, now sending) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if setIn(&s.sending, id, now); now.to == "" {
-		delete(s.sending, id)
-	}
-}
-
 // setTrouble records why a snapshot has no second copy, and reports whether that is news.
 func (s *snapshotState) setTrouble(id snapshotID, why string) (first bool) {
 	s.mu.Lock()
@@ -108,11 +92,10 @@ func (s *snapshotState) keepTroubles(ids []snapshotID) {
 	s.troubles = kept
 }
 
-// describe adds the state of the second copy to this host's entry for a snapshot.
-func (s *snapshotState) describe(id snapshotID, info *client.SnapshotInfo) {
+func (s *snapshotState) trouble(id snapshotID) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	info.CopyingTo, info.Progress, info.CopyError = s.sending[id].to, s.sending[id].Progress, s.troubles[id]
+	return s.troubles[id]
 }
 
 // setIn sets an entry of a map that may be nil.

@@ -38,8 +38,11 @@ func (r *Run) Claim(ctx context.Context, n registry.Need) error {
 	rm.claiming.Lock()
 	defer rm.claiming.Unlock()
 	_, s, err := rm.records.Load(ctx)
+	if err == nil {
+		err = checkStores(ctx, s, r.ID, n)
+	}
 	switch {
-	case err != nil:
+	case err != nil, n.Host == "":
 	case n.Host == rm.records.Self():
 		err = rm.check(s, r.ID, n)
 	case !s.LacksTasks(n.Host):
@@ -54,8 +57,10 @@ func (r *Run) Claim(ctx context.Context, n registry.Need) error {
 	return r.save(ctx, func(t *registry.Task) { t.Need = n })
 }
 
-// Release gives up the task's claim.
-func (r *Run) Release() { r.change(func(t *registry.Task) { t.Need = registry.Need{} }) }
+// Release gives up the task's claim on its host.
+func (r *Run) Release() {
+	r.change(func(t *registry.Task) { t.Need = registry.Need{Stores: t.Need.Stores} })
+}
 
 // Check refuses what a task is about to claim on this host.
 func (rm *Room) Check(ctx context.Context, id string, n registry.Need) (struct{}, error) {

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package tasks
+
+import (
+	"context"
+	"net/http"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nbd"
+)
+
+// checkStores refuses what a task is about to claim in stores. One that does not tell its space passes.
+func checkStores(ctx context.Context, s *registry.Snapshot, id string, n registry.Need) error {
+	ctx, cancel := context.WithTimeout(ctx, peers.PeerTime)
+	defer cancel()
+	for disk := range n.Stores {
+		found, err := nbd.Probe(ctx, disk, nil)
+		if err != nil || found.Space.Size == 0 {
+			continue
+		}
+		kept := min(found.Space.Size/100*headroomPercent, headroomBytes)
+		for _, t := range s.Tasks {
+			if t.ID != id {
+				kept += inStoreOf(disk, t.Unwritten())
+			}
+		}
+		if need, left := inStoreOf(disk, n), found.Space.Free-min(kept, found.Space.Free); need > left {
+			return api.Failf(http.StatusInsufficientStorage, "the store of %s is too full: the task needs %d MiB, and its VMs and other tasks leave %d MiB; delete disks or add space",
+				disk, need>>20, left>>20)
+		}
+	}
+	return nil
+}
+
+// inStoreOf adds up what a claim needs in the store of a disk.
+func inStoreOf(disk string, n registry.Need) (sum uint64) {
+	store := specs.PlaceOf(client.Disk(disk))
+	for other, bytes := range n.Stores {
+		at := specs.PlaceOf(client.Disk(other))
+		if at.Disk = store.Disk; at == store {
+			sum += bytes
+		}
+	}
+	return sum
+}
