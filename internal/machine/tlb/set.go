@@ -210,3 +210,14 @@ func (s *Set[C]) Flush() {
 	}
 	s.cpu.Resample()
 }
+
+// FillWatched is FillLoads, and perhaps FillStores, for a page with a breakpoint. It gets only its second places, and the mark Watched.
+func (s *Set[C]) FillWatched(vpage, off uint64, stores bool) {
+	p, c, e := mem.PFN(off>>mem.PageShift), s.present, Entry{vpage | Watched, s.watch.ram.Ptr().Address() + off - vpage}
+	s.watch.ram.Use(p)
+	c.ReadSecond[SecondIndex(vpage)], c.reads = e, c.reads|1 // any part has the second places cleared with it
+	if stores && s.watch.ram.Note(p) == 0 {
+		c.WriteSecond[SecondIndex(vpage)], c.writes = e, c.writes|1
+		s.watch.noteStores(p, vpage)
+	}
+}

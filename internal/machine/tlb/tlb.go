@@ -149,7 +149,7 @@ func forget(e *Entry, second *[SecondEntries]Entry, vpage uint64) {
 	if e.Tag == vpage {
 		e.Tag = noTag(vpage)
 	}
-	if s := &second[SecondIndex(vpage)]; s.Tag == vpage {
+	if s := &second[SecondIndex(vpage)]; s.Tag&^Watched == vpage {
 		s.Tag = NoTag
 	}
 }
@@ -178,6 +178,9 @@ type execEntry[C Code] struct {
 // NoTag equals no page's address, nor what translated code makes of an operand that should be
 // aligned and isn't: that has bits 0 to 4.
 const NoTag = 1 << 11
+
+// Watched marks the tag of a page of which translated code must avoid some bytes.
+const Watched = 1 << 10
 
 // noTag is the tag of no page, at the place of one in Read or Write. Translated code that may not touch flags takes the difference of an
 // address and a tag, and asks whether that is less than a page: so the tag is 16 MiB away from all that is looked for there.

@@ -27,7 +27,7 @@ const (
 )
 
 // breakpoints is derived from DR7. Without breakpoints it costs nothing. A code breakpoint limits each run to
-// one instruction. The page of a data breakpoint gets no TLB entry, so that every access to it reaches watch.
+// one instruction. The page of a data breakpoint gets no ordinary TLB entry, so that every access to its bytes reaches watch.
 type breakpoints struct {
 	code, data uint8 // the sets of breakpoints on instructions, and on data or ports
 	hits       uint8 // those hit by the current instruction, or by a MOV SS before it
@@ -55,12 +55,26 @@ func (c *CPU) breakpointKind(i int) uint64 { return c.dr[7] >> (16 + 4*i) & 3 }
 
 // covers reports whether breakpoint i is on one of size bytes at an address.
 func (c *CPU) covers(i int, at, size uint64) bool {
-	length := [4]uint64{1, 2, 8, 4}[c.dr[7]>>(18+4*i)&3]
-	first := c.dr[i] &^ (length - 1)
+	first, length := c.extentOf(i)
 	return at < first+length && first < at+size
 }
 
-// watches reports whether a page must stay out of the TLB.
+func (c *CPU) extentOf(i int) (first, length uint64) {
+	length = [4]uint64{1, 2, 8, 4}[c.dr[7]>>(18+4*i)&3]
+	return c.dr[i] &^ (length - 1), length
+}
+
+// watchedBytes returns the first and the last byte of each data breakpoint.
+func (c *CPU) watchedBytes() (list [4][2]uint64) {
+	for i := range list {
+		if first, length := c.extentOf(i); c.breaks.data>>i&1 != 0 {
+			list[i] = [2]uint64{first, first + length - 1}
+		}
+	}
+	return list
+}
+
+// watches reports whether a page has a data breakpoint.
 func (c *CPU) watches(vpage uint64) bool {
 	for i := range 4 {
 		if c.breaks.data>>i&1 != 0 && c.dr[i]&^mem.PageMask == vpage {

@@ -103,3 +103,33 @@ func TestBreakpointsInTranslatedCode(t *testing.T) {
 		}
 	}
 }
+
+// Translated code uses the rest of a watched page by itself, and stops at the first access that overlaps the breakpoint.
+func TestBesideBreakpoint(t *testing.T) {
+	code, err := codemem.New(8 << 20)
+	if err != nil || !codemem.Supported() {
+		t.Skip("nothing is translated on this host")
+	}
+	defer code.Close()
+	const watched = hosttest.MemoryAt + 0x800
+	for name, c := range map[string]struct {
+		loop       []byte
+		from, stop uint64
+	}{
+		"stores upward":  {[]byte{0x48, 0x89, 0x06, 0x48, 0xff, 0xc6, 0xeb, 0xf8}, watched - 2000, watched - 7},          // mov [rsi], rax; inc rsi
+		"loads downward": {[]byte{0x8b, 0x06, 0x48, 0xff, 0xce, 0xeb, 0xf9}, watched + 2000, watched + 3},                // mov eax, [rsi]; dec rsi
+		"a window":       {[]byte{0x8a, 0x06, 0x88, 0x46, 9, 0x48, 0xff, 0xc6, 0xeb, 0xf6}, watched - 2000, watched - 9}, // mov al, [rsi]; mov [rsi+9], al; inc rsi
+	} {
+		g := newGuest(t)
+		g.Translate(code.RW, code.RX())
+		g.handle(vectorDB)
+		g.place(hosttest.CodeAt, c.loop)
+		g.r[isa.RSI], g.r[isa.RSP], g.r[isa.RBX], g.r[isa.RCX] = c.from, hosttest.MemoryAt+0x1800, watched, 0xf<<24|0x10
+		g.one(0x0f, 0x23, 0xd3) // mov dr2, rbx
+		g.one(0x0f, 0x23, 0xf9) // mov dr7, rcx
+		g.Run(0, 10000)
+		if steps := g.System.Stats().Translated.Steps; g.Waiting() != Halted || g.r[isa.RSI] != c.stop || steps > 0 && steps < 5000 {
+			t.Errorf("%s: it stops at %#x instead of %#x, after %d translated steps", name, g.r[isa.RSI], c.stop, steps)
+		}
+	}
+}

@@ -245,7 +245,8 @@ func (w *walker) mark() {
 func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	vpage := va &^ mem.PageMask
 	off, ok := c.sys.RAM.Offset(pa&^mem.PageMask, mem.PageSize)
-	if !ok || c.mode != isa.Bits64 && va>>32 != 0 || c.breaks.data != 0 && c.watches(vpage) || c.sys.probe != nil && c.probed(va, off, acc) {
+	watched := c.breaks.data != 0 && c.watches(vpage)
+	if !ok || c.mode != isa.Bits64 && va>>32 != 0 || watched && acc == fetch || c.sys.probe != nil && c.probed(va, off, acc) {
 		return
 	}
 	if acc == store {
@@ -255,7 +256,7 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	// An access is looked up in the slot of its first byte, with the tag of its last byte's page. So a page
 	// that shares its slot with the preceding page, which happens at multiples of 512 GiB, is never entered.
 	c.tlbs.Walked(&w.path, vpage)
-	if k := &c.sys.engine.kernel; k.on {
+	if k := &c.sys.engine.kernel; k.on && !watched {
 		k.pages.AddZone(vpage)
 	}
 	if acc == fetch {
@@ -268,10 +269,15 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	if (vpage == 0 || vpage == lastPage) && c.mode == isa.Bits32 {
 		return
 	}
+	dirty := acc == store || w.store && w.n > 0 && w.value[w.n-1]&pteDirty != 0
+	if watched {
+		c.ctx.frame.Watched = c.watchedBytes()
+		c.tlbs.FillWatched(vpage, off, dirty)
+		return
+	}
 	if tlb.ReadIndex(vpage) != tlb.ReadIndex(vpage-1) {
 		c.tlbs.FillLoads(vpage, off)
 	}
-	dirty := acc == store || w.store && w.n > 0 && w.value[w.n-1]&pteDirty != 0
 	if dirty && tlb.WriteIndex(vpage) != tlb.WriteIndex(vpage-1) {
 		c.tlbs.FillStores(vpage, off)
 	}

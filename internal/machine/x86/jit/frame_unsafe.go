@@ -29,6 +29,9 @@ type Frame struct {
 	// carrychain.go.
 	indexBits [2]uint64
 
+	Watched  [4][2]uint64 // the first and the last byte of each data breakpoint
+	lastByte uint64       // of the access that a thunk looks up
+
 	split [1 + 2*maxSplit/8]uint64 // an address, and a copy of the bytes around a page boundary
 
 	Target  uint64 // where the entry thunk jumps to
@@ -111,6 +114,8 @@ const (
 	targetPagesAt  = int32(unsafe.Offsetof(Frame{}.TargetPages)) - stackAt
 	indexBitsAt    = int32(unsafe.Offsetof(Frame{}.indexBits)) - stackAt
 	pageMaskAt     = int32(unsafe.Offsetof(Frame{}.pageMask)) - stackAt
+	watchedAt      = int32(unsafe.Offsetof(Frame{}.Watched)) - stackAt
+	lastByteAt     = int32(unsafe.Offsetof(Frame{}.lastByte)) - stackAt
 	slotMasksAt    = int32(unsafe.Offsetof(Frame{}.slotMasks)) - stackAt
 	shiftMasksAt   = int32(unsafe.Offsetof(Frame{}.ShiftMasks)) - stackAt
 )

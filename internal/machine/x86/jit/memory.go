@@ -15,6 +15,7 @@ type access struct {
 	aligned       bool // it faults unless it is aligned
 	forLaterStore bool // a load whose page is looked up for stores, because the trace stores there later
 	masked        bool // it may skip some bytes, and only the interpreter knows which
+	exact         bool // its lookup serves no other bytes of the page
 }
 
 // miss returns the exit for an access that misses the TLB.
@@ -44,6 +45,7 @@ func (t *translator) operand(in *isa.Inst, a access) amd64.Mem {
 	} else if base, disp, ok := t.baseAndDisp(in); ok {
 		return t.windowOperand(base, disp, a)
 	}
+	a.exact = true
 	keepFlags := in.Seg != isa.FS && in.Seg != isa.GS && t.inCarryChain(a)
 	if !keepFlags {
 		t.clobberFlags()
@@ -196,9 +198,10 @@ func windowSlot(base uint8, store bool) amd64.Mem {
 // neighbouring page's slot. The thunk is called with the address in t0 and that of the last byte in t2. On a
 // hit it returns with ZF set and the offset to the host address in t1. On a miss it continues with the code
 // that otherwise writes, with ZF clear.
-func (t *translator) writeSlowLookup(store bool, otherwise func()) {
+func (t *translator) writeSlowLookup(store, exact bool, otherwise func()) {
 	const pushed = 8 // the return address
 	second, missed := t.NewLabel(), t.NewLabel()
+	t.Store(amd64.S64, at(lastByteAt+pushed), t2)
 	t.firstSlot(t0, store, pushed)
 	t.RI(amd64.AND, amd64.S64, t2, -pageSize)
 	t.RM(amd64.CMP, amd64.S64, t2, t1entry(t.tlbArray(store)+pushed))
@@ -208,7 +211,9 @@ func (t *translator) writeSlowLookup(store bool, otherwise func()) {
 	t.Bind(second)
 	t.probeSecondSlot(store, pushed, missed)
 	t.Ret()
-	t.Bind(missed)
+	if t.Bind(missed); exact {
+		t.writeWatchedLookup(store)
+	}
 	otherwise()
 }
 
@@ -317,6 +322,9 @@ func (t *translator) callSlowLookup(x *stub) (gone amd64.Label) {
 	}
 	t.Lea(amd64.S64, t2, amd64.At(t0, x.size-1))
 	thunk := t.thunks.slowLookup[index(x.access.store)]
+	if !x.access.exact {
+		thunk = t.thunks.pageLookup[index(x.access.store)]
+	}
 	switch {
 	case x.slot != 0:
 	case x.access.store && x.size == 8:

@@ -12,6 +12,7 @@ type thunks struct {
 	enter, exit          int
 	probeWays            int    // tries the other ways of the jump cache
 	slowLookup           [2]int // tries both TLB slots, for loads and for stores
+	pageLookup           [2]int // the same for code that may then use all of the page
 	splitLoad            [4]int // also handles a load that crosses pages
 	tableStore           int    // also handles a store to a page table
 	splitStore           [4]int // handles a store that crosses pages
@@ -31,14 +32,16 @@ func (c *Cache) writeThunks() {
 	t.writeExit(t.layout.CPU.Shared)
 	for i := range t.thunks.slowLookup {
 		t.thunks.slowLookup[i] = len(t.Code)
-		t.writeSlowLookup(i == 1, t.Ret)
+		t.writeSlowLookup(i == 1, true, t.Ret)
+		t.thunks.pageLookup[i] = len(t.Code)
+		t.writeSlowLookup(i == 1, false, t.Ret)
 	}
 	for i := range t.thunks.splitLoad {
 		t.thunks.splitLoad[i] = len(t.Code)
-		t.writeSlowLookup(false, func() { t.writeSplitLoad(8 << i) })
+		t.writeSlowLookup(false, true, func() { t.writeSplitLoad(8 << i) })
 	}
 	t.thunks.tableStore = len(t.Code)
-	t.writeSlowLookup(true, t.writeTableStore)
+	t.writeSlowLookup(true, true, t.writeTableStore)
 	for i := range t.thunks.splitStore {
 		t.thunks.splitStore[i] = len(t.Code)
 		t.writeSplitStore(8 << i)

@@ -54,7 +54,7 @@ func (t *translator) windowOperand(base uint8, disp int32, a access) amd64.Mem {
 	}
 	lo, hi, alone, stores := t.widen(base, disp, a)
 	a.forLaterStore = stores && !a.store
-	a.store = stores
+	a.store, a.exact = stores, true
 	keepFlags := t.inCarryChain(a) // the next ADC or SBB needs the carry flag
 	if !keepFlags {
 		t.clobberFlags()
