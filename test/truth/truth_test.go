@@ -31,8 +31,8 @@ func TestRules(t *testing.T) {
 	}
 	list, combinations := All()
 	total := len(list)
+	rand.New(rand.NewPCG(*seed, 0)).Shuffle(total, func(i, j int) { list[i], list[j] = list[j], list[i] })
 	if *sample > 0 {
-		rand.New(rand.NewPCG(*seed, 0)).Shuffle(total, func(i, j int) { list[i], list[j] = list[j], list[i] })
 		list = slices.Clone(list[:min(*sample, total)])
 	}
 	results := make([]Result, len(list))
@@ -102,4 +102,9 @@ func simulate(t *testing.T, text string, trace io.Writer) Result {
 		t.Fatal(r.Broken)
 	}
 	return r
+}
+
+// A restart is no evidence that a guest without an address has become reachable.
+func TestNoAllClearFromRestart(t *testing.T) {
+	simulate(t, "tag=none witness=inside dhcp: dhcp-server start; mac-both@b; stop start", nil)
 }

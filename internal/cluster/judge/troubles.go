@@ -40,10 +40,12 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 			list = append(list, told)
 		}
 		paired := !IsStarting(&i) && i.Status != cluster.NoArbiter.String() && i.Backup != nil && i.Backup.State == cluster.Protected.String()
-		_, wasUnprotected := l.Told(notify.Unprotected, i.Name)
+		told, wasUnprotected := l.Told(notify.Unprotected, i.Name)
 		if i.FT && (i.Protected || paired || wasUnprotected || slices.Contains(l.Guarded, i.Name)) {
 			if guarded = append(guarded, i.Name); !i.Protected {
 				list = append(list, p.UnprotectedItem(&i))
+			} else if wasUnprotected && told.GuestAnswers != string(client.Yes) && awaitsAnswer(i.GuestAnswers) {
+				list = append(list, told)
 			}
 		}
 		list = append(list, p.unknownItems(&i, l)...)
@@ -51,6 +53,11 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 	l.Guarded = guarded
 	list = slices.Concat(list, v.shortOfSpace(l.Open, p.now), archiveTroubles(v.VMs, p.now))
 	return append(list, v.withdrawn(l.Open)...)
+}
+
+// awaitsAnswer reports whether an answer is unknown for the moment only, as after a start. That is no evidence for an all-clear.
+func awaitsAnswer(a client.Answer) bool {
+	return a.Verdict == client.NotKnown && !a.Accepted && !a.Doubt.Lasting()
 }
 
 // withdrawn lists the troubles that were told, and are no longer watched. Nothing shows that they have ended.
