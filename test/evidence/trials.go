@@ -56,6 +56,7 @@ var trials = []trial{
 	{"lan", "the primary of a guest with keepalived, a container and a VLAN trunk", waiting, root},
 	{"archive N=6", "servers, primaries and the line to an [archive](../guide/archive.md) under PostgreSQL, and then all three machines", waiting,
 		needs{root: true, oneOf: []string{"weed", "micromamba"}}},
+	{"search", "tables and files, whose [second of damage](../guide/archive.md#find-the-second-of-the-damage) must be found", waiting, root},
 	{"ansible-test", "nothing, but the playbooks install and upgrade a cluster", waiting, root},
 	{"firmware-trial", "nothing, but boot loaders are recorded and replayed on the interpreter", waiting, needs{}},
 	{"slow-backup", "[a backup's supply of CPU time](#a-slow-backup)", waiting, root},

@@ -14,7 +14,7 @@ import (
 // runCopy is the end of a Replay for Search.Copy. It first saves the machine for the next one.
 func (r *replayer) runCopy() error {
 	if r.Seq, r.Step = r.Executed(); !r.Off {
-		if err := cmp.Or(compress(r.output, r.m.Save), need{Use: leavesLog}.ask(r.job)); err != nil {
+		if err := cmp.Or(store(r.output, r.m.Save), need{Use: leavesLog}.ask(r.job)); err != nil {
 			return err
 		}
 	}

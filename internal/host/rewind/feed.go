@@ -54,7 +54,7 @@ func (j *Job) feed(ctx context.Context, to io.Writer, until history.Millis) erro
 func (j *Job) beginFeed(ctx context.Context, to io.Writer) (w *replay.Writer, last event.Seq, err error) {
 	if base := j.Moment.Base; j.from == nil {
 		if w, err = replay.NewSnapshotWriter(to, base.Seq, base.Step); err == nil {
-			err = writeSnapshot(w, func(to io.Writer) error { return j.writeMachine(ctx, to) })
+			err = writeSnapshot(w, store, func(to io.Writer) error { return j.writeMachine(ctx, to) })
 		}
 		return w, base.Seq, err
 	}

@@ -159,7 +159,7 @@ func (r *replayer) beginRecording() (err error) {
 	if r.recording, err = replay.NewSnapshotWriter(r.output, seq, step); err != nil {
 		return err
 	}
-	return writeSnapshot(r.recording, r.m.Save)
+	return writeSnapshot(r.recording, compress, r.m.Save)
 }
 
 // devices notes the sizes that the machine's disks have now, and calls searched.
@@ -215,8 +215,8 @@ func compress(to io.Writer, write func(io.Writer) error) error {
 }
 
 // writeSnapshot writes the snapshot with which a recording begins.
-func writeSnapshot(w *replay.Writer, write func(io.Writer) error) error {
-	if err := compress(snapshotWriter{w}, write); err != nil {
+func writeSnapshot(w *replay.Writer, pack func(io.Writer, func(io.Writer) error) error, write func(io.Writer) error) error {
+	if err := pack(snapshotWriter{w}, write); err != nil {
 		return err
 	}
 	return w.EndSnapshot()

@@ -23,6 +23,9 @@ type Search struct {
 	saved []*savepoint // in order
 }
 
+// SearchCopies is how often a Search has the guest's memory in its directory: in the cache, and in two savepoints.
+const SearchCopies = 3
+
 // savepoint is a machine and its disks as a replay has left them.
 type savepoint struct {
 	*Job // has the Moment, and the machine as its output

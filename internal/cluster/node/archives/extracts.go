@@ -98,6 +98,7 @@ type extracting struct {
 	reading
 	request context.Context // nil after a restart of the daemon
 	do      extractor
+	copies  uint64 // of the guest's memory that it keeps in files
 	made    atomic.Pointer[extract]
 }
 
@@ -119,7 +120,9 @@ func (w *extracting) run(what string, query url.Values) (_ *extract, err error) 
 		return nil, err
 	}
 	err = w.rw.Tasks.Do(w.request, tasks.Request{Kind: client.TaskArchiveFetch, VM: w.Of, Text: fmt.Sprintf("fetch %s of %s from %s", what, w.Of, text(w.moment.Time)),
-		Work: w, Accept: func(ctx context.Context, r *tasks.Run) error { return w.claim(ctx, r, registry.Need{}) }})
+		Work: w, Accept: func(ctx context.Context, r *tasks.Run) error {
+			return w.claim(ctx, r, registry.Need{Snapshots: w.copies * w.moment.Base.Images[archive.MemoryImage].Size})
+		}})
 	if x := w.made.Load(); x != nil {
 		return x, x.err
 	}

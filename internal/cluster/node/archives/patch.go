@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"tandem/client"
@@ -41,7 +40,7 @@ type patching struct {
 func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	v, _ := s.VM(w.Of)
 	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && vmspec.ArchivingOf(v.Spec).Name == w.source.archive
-	if w.Request.As != "" || w.rw.Local.Witness || !slices.Equal(v.Spec.Disks, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
+	if w.Request.As != "" || w.rw.Local.Witness || !disks.InSameDrives(v, w.At.Time, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
 		return ""
 	}
 	if host, err := w.rw.Records.DiskHost(s, v); err == nil && !s.LacksTasks(host) {

@@ -107,7 +107,7 @@ func stateOf(before, now rewind.PathKind) client.FileState {
 // Search runs isolated copies of the moments that its client asks for, as a task that ends with ctx at the latest.
 func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
 	return isolated.Offer(func(socket *os.File) error {
-		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx}
+		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx, copies: rewind.SearchCopies}
 		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
 			return false, cmp.Or(x.source.search(ctx, j, socket), os.WriteFile(j.OutputFile(), nil, 0o600))
 		}

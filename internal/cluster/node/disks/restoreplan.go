@@ -99,6 +99,17 @@ func slotsNow(v client.VM, taken time.Time, had []client.Disk) map[int]int {
 	return byAddress
 }
 
+// InSameDrives reports whether a VM has just the disks that it had at a time, each in the same drive.
+func InSameDrives(v client.VM, then time.Time, had []client.Disk) bool {
+	now := slotsNow(v, then, had)
+	for slot, disk := range had {
+		if to, found := now[slot]; !disk.IsEmpty() && (!found || to != slot) {
+			return false
+		}
+	}
+	return slices.EqualFunc(v.Spec.Disks, had, func(a, b client.Disk) bool { return a.IsEmpty() == b.IsEmpty() })
+}
+
 // diskIsGone refuses a snapshot whose disk in a slot is not attached. If that drive is taken, it
 // holds another of the snapshot's disks.
 func diskIsGone(v client.VM, slot int, had []client.Disk, taken bool) error {
