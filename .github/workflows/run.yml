@@ -21,8 +21,8 @@ permissions:
 
 jobs:
   run:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    runs-on: ${{ inputs.artifact == 'evidence' && vars.LARGE_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 360
     container:
       image: golang:1.26-bookworm
       options: --privileged --init

@@ -17,7 +17,7 @@ var ofCommands = []mutant{
 	{"commands: an evacuation leaves the disks of a stopped VM", "internal/cluster/node/disks/evacuate.go",
 		"\t\te.copyOut(ctx, c, s, v, diskSet{From: e.records.Self()})\n", "", "./internal/cluster/node", "TestEvacuateStoppedVM", ""},
 	{"commands: a restore does not check for room", "internal/cluster/node/disks/fill.go",
-		"p.Need += snapshot", "p.Need *= snapshot", "./internal/cluster/node", "TestNoRoom", ""},
+		"p.Need += data", "p.Need *= data", "./internal/cluster/node", "TestNoRoom", ""},
 	{"commands: a restore gives up the old data before it has the space", "internal/cluster/node/disks/fillwriter.go",
 		"\tp.run.Release()\n", "\tp.View.Intact = false\n", "./internal/cluster/node", "TestFailedRestoreKeepsData", ""},
 	{"commands: a token without consoles moves a disk to a store", "internal/cluster/node/access/noconsole.go",

@@ -40,14 +40,16 @@ func TestRules(t *testing.T) {
 	workers := runtime.GOMAXPROCS(0)
 	for first := range workers {
 		wg.Go(func() {
-			for i := first; i < len(list); i += workers {
+			for i := first; i < len(list) && (*sample == 0 || !t.Failed()); i += workers {
 				if results[i] = Simulate(list[i], nil); results[i].Broken != nil {
 					t.Error(results[i].Broken)
 				}
 			}
 		})
 	}
-	wg.Wait()
+	if wg.Wait(); *sample > 0 && t.Failed() { // a sample ends at its first failure
+		return
+	}
 	broken, excused, limits := 0, 0, map[BlindSpot]int{}
 	for _, r := range results {
 		if r.Broken != nil {

@@ -4,8 +4,11 @@ package tasks_test
 
 import (
 	"context"
+	"net"
 	"net/url"
+	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -16,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/node/tasks/taskstest"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/services/store"
 )
 
 // script is work that notes what it does.
@@ -112,4 +116,23 @@ func TestRefusals(t *testing.T) {
 	if list, err := b.Runner.List(b.Admin, nil); err != nil || len(list) != 1 || list[0].State != client.TaskDone {
 		t.Errorf("%+v, %v", list, err)
 	}
+}
+
+// Two tasks can't both have the space of a store, whichever of its disks they name.
+func TestSpaceInStore(t *testing.T) {
+	b, dir := newBed(t), t.TempDir()
+	var st syscall.Statfs_t
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	b.Must(err, syscall.Statfs(dir, &st), os.WriteFile(dir+"/one.raw", make([]byte, 1<<20), 0o600))
+	var serving sync.WaitGroup
+	t.Cleanup(serving.Wait)
+	serving.Go(func() { _ = store.Serve(t.Context(), ln, store.Config{Folder: dir}) })
+	claim := func(disk string) error {
+		return b.begin("", registry.Locks{}, registry.Need{Stores: map[string]uint64{"nbd://" + ln.Addr().String() + disk: st.Bavail * uint64(st.Bsize) / 3 * 2}})
+	}
+	b.Run(kind, func() error { return claim("/one") }, func(_, point string) {
+		if point == "in-one" {
+			b.Refused(claim("/two"), "is too full")
+		}
+	})
 }
