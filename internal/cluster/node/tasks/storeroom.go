@@ -5,9 +5,11 @@ package tasks
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
@@ -19,6 +21,8 @@ func checkStores(ctx context.Context, s *registry.Snapshot, id string, n registr
 	ctx, cancel := context.WithTimeout(ctx, peers.PeerTime)
 	defer cancel()
 	for disk := range n.Stores {
+		_, _ = nbd.Probe(ctx, disk, nil) // a store answers with its last measurement, and then makes a new one
+		time.Sleep(local.Tick)
 		found, err := nbd.Probe(ctx, disk, nil)
 		if err != nil || found.Space.Size == 0 {
 			continue

@@ -16,9 +16,11 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/node/tasks/taskstest"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/nbd"
 	"tandem/internal/services/store"
 )
 
@@ -127,6 +129,10 @@ func TestSpaceInStore(t *testing.T) {
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
 	serving.Go(func() { _ = store.Serve(t.Context(), ln, store.Config{Folder: dir}) })
+	recordstest.Eventually(t, "the store knows its space", func() bool {
+		found, _ := nbd.Probe(t.Context(), "nbd://"+ln.Addr().String(), nil)
+		return found.Space.Size > 0
+	})
 	claim := func(disk string) error {
 		return b.begin("", registry.Locks{}, registry.Need{Stores: map[string]uint64{"nbd://" + ln.Addr().String() + disk: st.Bavail * uint64(st.Bsize) / 3 * 2}})
 	}
