@@ -15,9 +15,10 @@ import (
 // Remote reads a disk of a store, one request at a time.
 type Remote struct {
 	*nbd.Disk
-	ctx   context.Context
-	woken chan struct{}
-	id    uint64
+	ctx    context.Context
+	woken  chan struct{}
+	silent error // once a read has timed out, because its answer may still come
+	id     uint64
 }
 
 // Look opens a store's disk as it is, whoever has it.
@@ -41,6 +42,9 @@ const storeTime = time.Minute
 
 // ReadAt implements Source.
 func (r *Remote) ReadAt(b []byte, off uint64) error {
+	if r.silent != nil {
+		return r.silent
+	}
 	r.id++
 	r.Submit(event.DiskRequest{ID: r.id, Op: event.DiskRead, Offset: off, Length: uint64(len(b))})
 	timeout := time.NewTimer(storeTime)
@@ -57,7 +61,8 @@ func (r *Remote) ReadAt(b []byte, off uint64) error {
 		case <-r.ctx.Done():
 			return r.ctx.Err()
 		case <-timeout.C:
-			return fmt.Errorf("the store has not answered for %v: %w", storeTime, r.Lost())
+			r.silent = fmt.Errorf("the store has not answered for %v: %w", storeTime, r.Lost())
+			return r.silent
 		}
 	}
 }
