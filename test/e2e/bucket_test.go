@@ -149,7 +149,8 @@ func (l *lab) inWorld(command ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", l.ns(labWorld)}, command...)...)
 }
 
-// serveBucket starts SeaweedFS in the lab's world, and offers it at bucketAddress.
+// serveBucket starts SeaweedFS in the lab's world, and offers it at bucketAddress. Only one can run on a machine, because
+// it has sockets with fixed names in /tmp.
 func (l *lab) serveBucket() *line {
 	l.t.Helper()
 	return l.serveS3(l.inWorld(os.Getenv("TANDEM_WEED"), "server", "-s3", "-ip", "127.0.0.1", "-dir", l.path("s3"),

@@ -53,13 +53,14 @@ func TestMeasureRewind(t *testing.T) {
 	s3 := c.serveBucket()
 	c.addArchive(bucketAddress, "--append-only")
 	c.createWithData(img, 20, 512)
-	c.busyPostgres()
+	con := c.busyPostgres()
 	c.ask("a", "set", "db", "--archive", "offsite", "--archive-verify", "0")
 	c.until("a backup and a base", time.Hour, func() bool {
 		time.Sleep(time.Second)
 		v := c.vm("a", "db")
 		return v.Protected && v.Archive != nil && !v.Archive.Base.IsZero()
 	})
+	con.succeeds("dd if=/dev/zero of=/dev/vdb count=8 conv=fsync") // only a flush lets the copies forget their first synchronization
 	s3.becomeRemote()
 	k, conn := c.countInPostgres(payment)
 	defer conn.PgConn().Conn().Close()
