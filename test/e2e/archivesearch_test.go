@@ -124,7 +124,7 @@ func TestVersionsTrial(t *testing.T) {
 	skipTrial(t)
 	img, c := prepared(t, xfsGuest), newTwoServers(t, "none")
 	c.addArchive(c.path("vault"))
-	c.create("db", img, "--disk", "replicated", "--disk", "replicated,size=512M", "--ft=false")
+	c.create("db", img, "--disk", "replicated", "--disk", "replicated,size=512M", "--ft=false", "--host", "a")
 	con := c.login("a", "db")
 	con.succeeds("mkfs.xfs -q /dev/vdb && mount /dev/vdb /data && echo /dev/vdb /data xfs defaults >>/etc/fstab && sync")
 	c.ask("a", "set", "db", "--archive", "offsite")
@@ -147,6 +147,10 @@ func TestVersionsTrial(t *testing.T) {
 		if got := c.ask("a", "archive", "fetch", "db", path, "--at", typed(list[3].Time)); got != "even\n" {
 			c.fatalf("the third version of %s is %q", path, got)
 		}
+	}
+	c.ask("a", "archive", "versions", "db", "/etc/passwd")
+	if all := must(client.NewClient(c.path("a", "run")).Tasks(t.Context(), "db")); all[len(all)-1].Phase != "read" {
+		c.fatalf("a file that has not changed has needed a replay: %+v", all[len(all)-1])
 	}
 	report(t, "The %d versions of a file were listed exactly, on ext4 and on XFS.", len(changes))
 }

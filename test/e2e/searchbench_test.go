@@ -93,10 +93,11 @@ func TestMeasureSearch(t *testing.T) {
 	s3.becomeRemote()
 	t.Logf("the hour has %d commits, and the table was dropped at %v", h.Commits, h.Dropped)
 	for name, args := range map[string][]string{
-		"history":   {"history", "db"},
-		"unchanged": {"versions", "db", "/etc/passwd"},
-		"changed":   {"versions", "db", "/root/note"},
-		"bisect":    {"bisect", "db", "--good", typed(h.From), "--port", "5432", "--check", hasTable("total")},
+		"history":       {"history", "db"},
+		"unchanged":     {"versions", "db", "/etc/passwd"},
+		"between-bases": {"versions", "db", "/etc/passwd", "--to", typed(h.From.Add(55 * time.Minute))},
+		"changed":       {"versions", "db", "/root/note"},
+		"bisect":        {"bisect", "db", "--good", typed(h.From), "--port", "5432", "--check", hasTable("total")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			began := time.Now()

@@ -25,7 +25,7 @@ const (
 type Step struct {
 	Time    time.Time `json:"time"`
 	Verdict Verdict   `json:"verdict"`
-	Detail  string    `json:"detail,omitempty"` // such as the last line that the check has printed
+	Detail  string    `json:"detail,omitempty"` // such as the end of what the check has printed
 }
 
 // Result has the last good moment and the first bad one. They are more than a second apart if the archive has a gap between them,

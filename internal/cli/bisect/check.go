@@ -46,9 +46,9 @@ func (k *Check) Run(ctx context.Context, c *isolated.Copy) (_ Verdict, detail st
 	}
 	exit, err := run(ctx, c)
 	on, broken := c.Running()
-	output := bytes.TrimSpace(exit.Output)
+	output := bytes.Join(bytes.Fields(exit.Output), []byte(" "))
 	if detail = fmt.Sprintf("exit status %d", exit.Status); len(output) > 0 {
-		detail += fmt.Sprintf(", %.200q", output[bytes.LastIndexByte(output, '\n')+1:])
+		detail += fmt.Sprintf(", %q", output[max(len(output)-200, 0):])
 	}
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):

@@ -3,6 +3,7 @@
 package rewind
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -105,7 +106,23 @@ func (j *Job) meet(ctx context.Context, n need) error {
 		j.changed.Add(history.ExtentOf(n.Slot, n.Offset, n.Length))
 	}
 	d := j.disks[i]
+	if j.live != nil {
+		return d.copyFrom(j.live[d.slot], d.lacking(n))
+	}
 	return j.Reader().ReadBeside(ctx, d.image, d.lacking(n), d.similar, d.write)
+}
+
+func (d *baseDisk) copyFrom(from snapshot.Source, list []history.Extent) error {
+	if from == nil || from.Size() != d.image.Size {
+		return fmt.Errorf("slot %d has another disk now", d.slot)
+	}
+	for _, e := range history.OfSlot(list, d.slot, d.image.Size) {
+		b := make([]byte, min(e.End*history.BlockSize, d.image.Size)-e.First*history.BlockSize)
+		if err := cmp.Or(from.ReadAt(b, e.First*history.BlockSize), d.write(e.First, b)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *baseDisk) has(region uint64) bool {

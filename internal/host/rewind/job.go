@@ -42,8 +42,9 @@ type Job struct {
 	reader  *archive.Reader
 	changed history.Extents // by the replay
 
-	from     *savepoint   // if set, the replay begins there
-	replayed func() error // if set, it is called before a copy leaves the log
+	live     map[event.DeviceID]snapshot.Source // if set, a look reads these instead of the base
+	from     *savepoint                         // if set, the replay begins there
+	replayed func() error                       // if set, it is called before a copy leaves the log
 }
 
 // Reader returns the Reader of the base's disks, which keeps their trees. A replay must not be running.

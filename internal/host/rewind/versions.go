@@ -13,6 +13,8 @@ import (
 	"slices"
 
 	"tandem/internal/core/history"
+	"tandem/internal/host/snapshot"
+	"tandem/internal/machine/event"
 	"tandem/internal/services/archive"
 )
 
@@ -29,6 +31,10 @@ type VersionsQuery struct {
 	Disk        *int // see Task
 	From, Until history.Millis
 	Replays     int // after so many, the search goes back no further
+
+	// The disks of a run that is going on, if they are at hand. They stand in for its next base.
+	Run  archive.Run
+	Live map[event.DeviceID]snapshot.Source
 }
 
 // Versions returns what a path has at the first moment of a stretch, and each change. cut says that the limit has shortened that stretch.
@@ -46,7 +52,7 @@ func (j *Job) Versions(ctx context.Context, q VersionsQuery) (all []Version, cut
 	s, end := &versionSearch{job: j, VersionsQuery: q, states: map[archive.BaseName]PathState{}}, q.Until
 	for i := len(runs) - 1; i >= 0 && err == nil; i-- {
 		if last := runs[i][len(runs[i])-1]; last.Time <= end {
-			err = s.replayAfter(ctx, last, end, nil)
+			err = s.afterLast(ctx, last, end)
 		}
 		if end = runs[i][0].Time; err == nil {
 			err = s.narrow(ctx, runs[i])
@@ -98,6 +104,25 @@ func (s *versionSearch) narrow(ctx context.Context, bases []archive.BaseName) er
 	return s.narrow(ctx, bases[:middle+1])
 }
 
+// afterLast finds the versions after the last base of a run.
+func (s *versionSearch) afterLast(ctx context.Context, last archive.BaseName, until history.Millis) error {
+	if s.Live == nil || s.Run != last.Run {
+		return s.replayAfter(ctx, last, until, nil)
+	}
+	then, err := s.stateAt(ctx, last)
+	if err != nil {
+		return err
+	}
+	switch now, err := s.look(ctx, last, s.Live); {
+	case err != nil || now.Kind == Unreadable: // the archive does not depend on those disks
+		return s.replayAfter(ctx, last, until, nil)
+	case then.lastsUntil(now):
+		return s.addBase(ctx, last)
+	default:
+		return s.replayAfter(ctx, last, until, &now)
+	}
+}
+
 func (s *versionSearch) addBase(ctx context.Context, name archive.BaseName) error {
 	state, err := s.stateAt(ctx, name)
 	s.found = slices.Insert(s.found, 0, Version{Content: state.Content, Time: max(name.Time, s.From)})
@@ -108,6 +133,13 @@ func (s *versionSearch) stateAt(ctx context.Context, name archive.BaseName) (Pat
 	if state, known := s.states[name]; known {
 		return state, nil
 	}
+	state, err := s.look(ctx, name, nil)
+	s.states[name] = state
+	return state, err
+}
+
+// look finds the path in a base, or on live disks that have the same sizes.
+func (s *versionSearch) look(ctx context.Context, name archive.BaseName, live map[event.DeviceID]snapshot.Source) (PathState, error) {
 	base, err := s.job.History.Base(ctx, name)
 	if err != nil {
 		return PathState{}, err
@@ -117,8 +149,8 @@ func (s *versionSearch) stateAt(ctx context.Context, name archive.BaseName) (Pat
 		return PathState{}, err
 	}
 	defer os.RemoveAll(part.Dir)
+	part.live = live
 	r, err := part.do(ctx, Task{Goal: ForLook, Path: s.Path, Disk: s.Disk}, name.Time, nil)
-	s.states[name] = r.State
 	return r.State, err
 }
 

@@ -49,15 +49,15 @@ func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	return ""
 }
 
-// liveDisks opens those disks of the VM that this host can read. They are closed when ctx ends.
-func (w *rewinding) liveDisks(ctx context.Context, s *registry.Snapshot) map[event.DeviceID]snapshot.Source {
+// liveDisks opens those disks of a VM that this host can read. They are closed when ctx ends.
+func (rw *Rewinder) liveDisks(ctx context.Context, s *registry.Snapshot, vm string) map[event.DeviceID]snapshot.Source {
 	all := map[event.DeviceID]snapshot.Source{}
-	v, _ := s.VM(w.Of)
+	v, _ := s.VM(vm)
 	for slot, disk := range v.Spec.Disks {
 		if disk.IsEmpty() {
 			continue
 		}
-		if d, err := w.rw.Filler.OpenLive(ctx, s, v, slot); err == nil {
+		if d, err := rw.Filler.OpenLive(ctx, s, v, slot); err == nil {
 			all[event.DeviceID(slot)] = d
 			context.AfterFunc(ctx, func() { d.Close() })
 		}
@@ -150,7 +150,7 @@ func (p *patching) reopen(ctx context.Context, r *tasks.Run) (*rewind.Job, error
 		return nil, err
 	}
 	j := p.w.job(r, *p.w.moment)
-	j.Similar = p.w.liveDisks(ctx, p.w.rw.Records.Newest())
+	j.Similar = p.w.rw.liveDisks(ctx, p.w.rw.Records.Newest(), p.w.Of)
 	return j, nil
 }
 

@@ -219,7 +219,7 @@ func (w *rewinding) read(ctx context.Context, r *tasks.Run, j *rewind.Job) (h sn
 	if err != nil {
 		return h, result, err
 	}
-	if j.Similar = w.liveDisks(ctx, s); w.Patch != nil {
+	if j.Similar = w.rw.liveDisks(ctx, s, w.Of); w.Patch != nil {
 		return w.Patch.begin(ctx, r, s, j)
 	}
 	return j.Snapshot(ctx)

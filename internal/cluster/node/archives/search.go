@@ -17,7 +17,9 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/isolated"
 	"tandem/internal/host/rewind"
@@ -36,7 +38,13 @@ func (rw *Rewinder) ServeVersions(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rw.serve(w, r, "the versions of a file", "application/json", func(ctx context.Context, j *rewind.Job, until time.Time) (bool, error) {
-		list, err := versionsOf(ctx, j, path, disk, from, until)
+		q := rewind.VersionsQuery{Path: path, Disk: disk}
+		if _, s, v, err := rw.Records.LoadVM(ctx, r.PathValue("name")); err == nil && observe.InstanceOf(s, v).Primary.State == cluster.Running {
+			if host, _ := rw.Records.DiskHost(s, v); host == rw.Records.Self() {
+				q.Run, q.Live = authorOf(s, v).Run, rw.liveDisks(ctx, s, v.Name)
+			}
+		}
+		list, err := versionsOf(ctx, j, q, from, until)
 		if err != nil {
 			return false, err
 		}
@@ -48,7 +56,7 @@ func (rw *Rewinder) ServeVersions(w http.ResponseWriter, r *http.Request) {
 // FileVersions lists the changes of a guest's file from a moment up to a time.
 func (d *Direct) FileVersions(ctx context.Context, vm string, from client.Moment, until time.Time, path string, disk int) (list []client.FileVersion, err error) {
 	err = d.replay(ctx, vm, client.Moment{Branch: from.Branch}, time.Time{}, func(j *rewind.Job) (err error) {
-		list, err = versionsOf(ctx, j, path, onlyDisk(disk), from.Time, until)
+		list, err = versionsOf(ctx, j, rewind.VersionsQuery{Path: path, Disk: onlyDisk(disk)}, from.Time, until)
 		return err
 	})
 	return list, err
@@ -58,12 +66,11 @@ func (d *Direct) FileVersions(ctx context.Context, vm string, from client.Moment
 const usualReplays = 8
 
 // versionsOf takes a Job for the latest moment.
-func versionsOf(ctx context.Context, j *rewind.Job, path string, disk *int, from, until time.Time) (list []client.FileVersion, err error) {
-	end := j.Moment.Time
+func versionsOf(ctx context.Context, j *rewind.Job, q rewind.VersionsQuery, from, until time.Time) (list []client.FileVersion, err error) {
+	q.Until, q.Replays = j.Moment.Time, usualReplays
 	if !until.IsZero() {
-		end = min(end, archive.MillisOf(until))
+		q.Until = min(q.Until, archive.MillisOf(until))
 	}
-	q := rewind.VersionsQuery{Path: path, Disk: disk, Until: end, Replays: usualReplays}
 	if !from.IsZero() {
 		q.From, q.Replays = archive.MillisOf(from), math.MaxInt
 	}
