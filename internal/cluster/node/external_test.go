@@ -92,7 +92,7 @@ func TestExternal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) }) // after the daemons have stopped, because etcd exits without its files
 	pki := filepath.Join(dir, "pki")
 	ca, err := certs.NewCA("etcd's own")
 	if err != nil {

@@ -31,7 +31,7 @@ func TestJoinAtOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) }) // after the daemons have stopped, because etcd exits without its files
 	ctx, port := t.Context(), ports(t, 3)
 	a, _ := runDaemon(t, dir, "a")
 	token, err := a.Init(ctx, client.InitRequest{Name: "a", Address: "127.0.0.1", Port: port})
@@ -113,7 +113,7 @@ func TestRemoveDead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) }) // after the daemons have stopped, because etcd exits without its files
 	ctx := t.Context()
 	a, _ := runDaemon(t, dir, "a")
 	if _, err := a.Init(ctx, client.InitRequest{Name: "a", Address: "127.0.0.1", Port: ports(t, 3)}); err != nil {

@@ -173,7 +173,7 @@ func TestRemote(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) }) // after the daemons have stopped, because etcd exits without its files
 	port := ports(t, 4)
 	addr := (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + 3}).String()
 	var diagnostics strings.Builder

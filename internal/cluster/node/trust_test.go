@@ -29,7 +29,7 @@ func TestRotation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) }) // after the daemons have stopped, because etcd exits without its files
 	ctx, port := t.Context(), ports(t, 9)
 	a, stopA := runDaemon(t, dir, "a")
 	token, err := a.Init(ctx, client.InitRequest{Name: "a", Address: "127.0.0.1", Port: port})
@@ -103,7 +103,7 @@ func TestInherit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) }) // after the daemons have stopped, because etcd exits without its files
 	ctx, port := t.Context(), ports(t, 6)
 	a, stop := runDaemon(t, dir, "a")
 	if _, err := a.Init(ctx, client.InitRequest{Name: "a", Address: "127.0.0.1", Port: port}); err != nil {
