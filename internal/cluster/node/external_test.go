@@ -267,7 +267,7 @@ func fillUp(t *testing.T, state string) {
 	t.Helper()
 	c := connect(t, state)
 	var err error
-	for err == nil {
+	for tries := 0; (err == nil || records.Silent(err)) && tries < 100; tries++ { // on a busy machine, such a large write can time out
 		err = c.AddEvent(t.Context(), "vm", client.Event{Time: time.Now(), Text: strings.Repeat("x", 1<<19)})
 	}
 	if !errors.Is(err, etcd.ErrFull) {

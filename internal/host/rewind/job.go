@@ -47,7 +47,7 @@ type Job struct {
 	replayed func() error                       // if set, it is called before a copy leaves the log
 }
 
-// Reader returns the Reader of the base's disks, which keeps their trees. A replay must not be running.
+// Reader returns the Reader of the base's disks, which keeps their trees. During a replay, only serve uses it.
 func (j *Job) Reader() *archive.Reader {
 	if j.reader == nil {
 		j.reader = j.History.NewReader()
@@ -57,6 +57,7 @@ func (j *Job) Reader() *archive.Reader {
 
 // part returns a Job for another moment. The caller removes its directory.
 func (j *Job) part(m archive.Moment) (*Job, error) {
+	m.Branch = cmp.Or(m.Branch, j.Moment.Branch)
 	dir, err := os.MkdirTemp(j.Dir, "moment")
 	return &Job{History: j.History, Moment: m, Dir: dir, Run: j.Run}, err
 }
