@@ -79,7 +79,7 @@ func (rw *Rewinder) Job(ctx context.Context, vm, id string) (client.ArchiveJob, 
 // jobOf shows a task as the routes of archives do.
 func jobOf(t client.Task) (j client.ArchiveJob) {
 	_ = json.Unmarshal(t.Result, &j) // it may have none yet
-	j.ID, j.VM, j.Progress, j.Warnings = t.ID, t.VM, t.Progress, t.Warnings
+	j.ID, j.VM, j.Progress, j.Warnings = t.ID, t.VM, cmp.Or(t.Progress, j.Progress), t.Warnings
 	j.Phase = cmp.Or(map[string]client.JobPhase{"": client.JobWaiting, phaseWait: client.JobWaiting, phaseRead: client.JobReading, phaseReplay: client.JobReplaying}[t.Phase], client.JobFilling)
 	if t.State == client.TaskDone {
 		j.Phase = client.JobDone

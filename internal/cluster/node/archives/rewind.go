@@ -291,6 +291,8 @@ const startTime = 2 * time.Minute
 // start waits until the VM runs, if it is to, and then no longer needs the snapshot.
 func (w *rewinding) start(ctx context.Context, r *tasks.Run) error {
 	vm, began := w.Result.VM, time.Now()
+	w.Result.Progress = client.Progress{Done: w.Fill.View.Size, Total: w.Fill.View.Size}
+	r.SetResult(w.Result)
 	if w.Request.As != "" {
 		if err := w.rw.restoreSchedules(ctx, vm, w.Definition); err != nil {
 			r.Warn("the VM's schedules were not restored: %v", err)

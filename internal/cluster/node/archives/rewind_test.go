@@ -111,7 +111,7 @@ func TestRewindTask(t *testing.T) {
 	b.CancelEverywhere(client.TaskRewind, b.rewind(client.RewindRequest{As: "second"}), func() { b.has("second", "") })
 	b.has("second", "then")
 	task := b.Finish(client.TaskRewind, b.rewind(client.RewindRequest{As: "db"}))
-	if job, err := b.rw.Job(b.Admin, "db", task.ID); err != nil || job.Phase != client.JobDone || job.Checks != 7 {
+	if job, err := b.rw.Job(b.Admin, "db", task.ID); err != nil || job.Phase != client.JobDone || job.Checks != 7 || job.Total == 0 {
 		t.Errorf("its job: %+v, %v", job, err)
 	}
 	b.Must(os.WriteFile(b.has("db", "then"), append([]byte("now"), make([]byte, rewoundSize-3)...), 0o600))
