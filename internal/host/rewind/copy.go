@@ -13,7 +13,8 @@ import (
 
 // runCopy is the end of a Replay for Search.Copy. It first saves the machine for the next one.
 func (r *replayer) runCopy() error {
-	if r.Seq, r.Step = r.Executed(); !r.Off {
+	if !r.Off && !r.m.Config().Checkpoints { // a checkpoint is relative to the one before, so they can continue only from a base
+		r.Seq, r.Step = r.Executed()
 		if err := cmp.Or(store(r.output, r.m.Save), need{Use: leavesLog}.ask(r.job)); err != nil {
 			return err
 		}

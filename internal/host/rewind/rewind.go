@@ -67,7 +67,7 @@ type Result struct {
 	Variables []byte                 `json:"variables,omitempty"` // the UEFI flash
 	State     PathState              `json:"state,omitzero"`      // of a look
 
-	// Where the machine of a copy was saved.
+	// Where the machine of a copy was saved, if it was.
 	Seq  event.Seq  `json:"seq,omitempty"`
 	Step event.Step `json:"step,omitempty"`
 }

@@ -81,7 +81,7 @@ func (s *Search) Copy(ctx context.Context, m archive.Moment, kvm bool, socket *o
 	s.saved, j.extra = append(s.saved, next), socket
 	j.replayed = sync.OnceValue(func() error { return cmp.Or(next.openDisks(), next.copyDisks(j)) })
 	r, err := j.do(ctx, Task{Goal: ForCopy, KVM: kvm}, m.Time, prepare)
-	if next.seq, next.step = r.Seq, r.Step; err != nil || r.Off || len(next.disks) != len(j.disks) || os.Rename(j.OutputFile(), next.OutputFile()) != nil {
+	if next.seq, next.step = r.Seq, r.Step; err != nil || r.Seq == 0 || len(next.disks) != len(j.disks) || os.Rename(j.OutputFile(), next.OutputFile()) != nil {
 		s.keepOnly(before)
 	}
 	return err
