@@ -42,7 +42,8 @@ func (l *taskLines) report(t client.Task, now time.Time) {
 	if t.Doing != l.doing {
 		l.doing, l.since, l.percent = t.Doing, now, -10
 	}
-	if t.Doing != "" && isDue(l.percent, t.Percent(), now.Sub(l.since)) {
+	urgent := t.Kind == client.TaskRewind && l.percent < 0 // there may be only seconds in which to cancel it
+	if t.Doing != "" && (urgent || isDue(l.percent, t.Percent(), now.Sub(l.since))) {
 		l.since, l.percent = now, t.Percent()
 		fmt.Fprintln(l.w, progressOf(t))
 	}
