@@ -6,7 +6,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
+
+	"tandem/internal/services/filedisk"
 )
 
 // TestNoAccount shows who is refused as the user of replicas, and who means the daemon's.
@@ -41,5 +44,33 @@ func TestAccountOpen(t *testing.T) {
 		if (err == nil) != (c.ok && a.passes(os.TempDir()) == nil) {
 			t.Errorf("directory %v, file %v: %v", c.dir, c.file, err)
 		}
+	}
+}
+
+// A disk that the daemon opens for the account gets files of the account's, and a link among those reaches nothing of root's.
+func TestWithItsRights(t *testing.T) {
+	a, err := findAccount("nobody", true)
+	if err != nil {
+		t.Skip(err)
+	}
+	dir := t.TempDir()
+	disk, secret := filepath.Join(dir, "disk.raw"), filepath.Join(dir, "secret")
+	open := func() error {
+		d, err := filedisk.OpenTracked(disk, func() {})
+		if err == nil {
+			err = d.Close()
+		}
+		return err
+	}
+	var st syscall.Stat_t
+	err = errors.Join(os.Chmod(filepath.Dir(dir), 0o711), os.WriteFile(disk, make([]byte, 1<<20), 0o600), a.Give(dir), a.WithItsRights(open), syscall.Stat(disk+filedisk.SumsSuffix, &st))
+	if err != nil || st.Uid != a.Uid {
+		t.Fatalf("the checksums belong to the user %d: %v", st.Uid, err)
+	}
+	if err := errors.Join(os.WriteFile(secret, nil, 0o660), os.Remove(disk+filedisk.SumsSuffix), os.Symlink(secret, disk+filedisk.SumsSuffix)); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.WithItsRights(open); !errors.Is(err, os.ErrPermission) {
+		t.Errorf("with a link to a file of root's: %v", err)
 	}
 }
