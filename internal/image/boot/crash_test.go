@@ -74,7 +74,7 @@ func TestReadPathAfterPowerCut(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		for round := range 20 {
 			names, file := rng.IntN(400), fmt.Sprint("/file", rng.IntN(3))
-			d.sh("rm -rf many; sync -f .")
+			d.sh("rm -rf many; for i in $(seq 16); do touch filler; sync filler; done") // a log with stripes of 256 KiB wraps around
 			d.scribble(rng, file)
 			d.sh(fmt.Sprintf("mkdir many; cd many; seq -f a-name-that-takes-some-room-%%g %d | xargs -r touch; ln -s ..%s link; sync -f .", names, file))
 			want, err := os.ReadFile(d.dir + file)
