@@ -74,6 +74,23 @@ func (c *CPU) watchedBytes() (list [4][2]uint64) {
 	return list
 }
 
+// beforeBreakpoint returns how many of the next n elements of a string come before the first one with a data breakpoint.
+func (c *CPU) beforeBreakpoint(va, n, size uint64) uint64 {
+	down := c.flags&flagDF != 0
+	for i := range 4 {
+		switch first, length := c.extentOf(i); {
+		case c.breaks.data>>i&1 == 0:
+		case c.covers(i, va, size):
+			return 0
+		case down && first < va:
+			n = min(n, (va-first-length)/size+1)
+		case !down && first > va:
+			n = min(n, (first-va)/size)
+		}
+	}
+	return n
+}
+
 // watches reports whether a page has a data breakpoint.
 func (c *CPU) watches(vpage uint64) bool {
 	for i := range 4 {

@@ -133,3 +133,55 @@ func TestBesideBreakpoint(t *testing.T) {
 		}
 	}
 }
+
+// watching returns a guest with a breakpoint on loads and stores of four bytes.
+func watching(t *testing.T, at uint64, code []byte) *guest {
+	g := newGuest(t)
+	g.handle(vectorDB)
+	g.place(hosttest.CodeAt, code)
+	g.r[isa.RSP], g.r[isa.RBX], g.r[isa.RCX] = hosttest.MemoryAt+0x1800, at, 0xf<<24|0x10
+	g.one(0x0f, 0x23, 0xd3) // mov dr2, rbx
+	g.one(0x0f, 0x23, 0xf9) // mov dr7, rcx
+	return g
+}
+
+// A loop that uses the neighbour of a watched global variable stays in translated code.
+func TestGlobalBesideBreakpoint(t *testing.T) {
+	code, err := codemem.New(8 << 20)
+	if err != nil || !codemem.Supported() {
+		t.Skip("nothing is translated on this host")
+	}
+	defer code.Close()
+	const watched = hosttest.MemoryAt + 0x800
+	increment := func(b []byte, at int64) []byte { // inc dword [rip+…]
+		return binary.LittleEndian.AppendUint32(append(b, 0xff, 0x05), uint32(at-hosttest.CodeAt-int64(len(b))-6))
+	}
+	g := watching(t, watched, increment(append(increment(nil, watched+4), 0xff, 0xce, 0x75, 0xf6), watched)) // dec esi; jnz
+	g.Translate(code.RW, code.RX())
+	g.r[isa.RSI] = 3000
+	g.Run(0, 100)
+	g.Run(100, 10000)
+	if steps := g.System.Stats().Translated.Steps; g.dr[6]&dr6Hits != 4 || g.r[isa.RSI] != 0 || steps > 0 && steps < 8000 {
+		t.Errorf("DR6 is %#x with %d rounds left, after %d translated steps", g.dr[6], g.r[isa.RSI], steps)
+	}
+}
+
+// A repeated move hits a breakpoint exactly if one of its bytes is watched, in both directions and for both operands.
+func TestStringBesideBreakpoint(t *testing.T) {
+	const watched, elements = hosttest.MemoryAt + 0x800, 8
+	for _, reg := range []int{isa.RSI, isa.RDI} {
+		for _, down := range []bool{false, true} {
+			for first := uint64(watched - 4*elements - 2); first < watched+6; first++ {
+				g := watching(t, watched, []byte{0xf3, 0xa5, 0xf4}) // rep movsd; hlt
+				g.r[isa.RSI], g.r[isa.RDI], g.r[isa.RCX] = watched+0x400, watched+0x400, elements
+				if g.r[reg] = first; down {
+					g.r[reg], g.flags = first+4*(elements-1), g.flags|flagDF
+				}
+				g.Run(0, 10)
+				if hit := g.dr[6]&dr6Hits != 0; hit != (first < watched+4 && first+4*elements > watched) || g.r[isa.RCX] != 0 {
+					t.Errorf("register %d from %#x, downward %v: the hit is %v", reg, first, down, hit)
+				}
+			}
+		}
+	}
+}

@@ -30,6 +30,7 @@ type engine struct {
 	flush   flushPolicy
 	targets targetPages
 	checked checkedPages
+	watches bool // the guest has used a page with a data breakpoint
 
 	promotion promotion
 	kernel    kernelMMU
@@ -156,6 +157,9 @@ func (e *engine) beginRun(step event.Step) {
 		e.direct.BeginRun(uint64(step))
 	}
 	if e.jit != nil {
+		if e.watches && e.jit.ExpectBreakpoints() {
+			e.flushCode()
+		}
 		e.followWorkload()
 	}
 	if e.kernel.busy = 0; e.settled.retranslate {

@@ -271,7 +271,7 @@ func (c *CPU) fill(va, pa uint64, acc access, w *walker) {
 	}
 	dirty := acc == store || w.store && w.n > 0 && w.value[w.n-1]&pteDirty != 0
 	if watched {
-		c.ctx.frame.Watched = c.watchedBytes()
+		c.ctx.frame.Watched, c.sys.engine.watches = c.watchedBytes(), true
 		c.tlbs.FillWatched(vpage, off, dirty)
 		return
 	}

@@ -119,14 +119,23 @@ func bulk[T word](c *CPU, in *inst, most uint64) uint64 {
 	to, n := stretch[T](c, in, isa.ES, isa.RDI, most)
 	w := &c.ctx.Write[tlb.WriteIndex(to)]
 	if w.Tag != to&^mem.PageMask {
-		return 0
+		if w = &c.ctx.WriteSecond[tlb.SecondIndex(to)]; w.Tag != to&^mem.PageMask|tlb.Watched {
+			return 0
+		}
+		n = c.beforeBreakpoint(to, n, size[T]())
 	}
 	var from uint64
 	if in.Op == isa.MOVS {
 		from, n = stretch[T](c, in, in.Seg, isa.RSI, n)
 	}
 	r := &c.ctx.Read[tlb.ReadIndex(from)]
-	if n < 2 || in.Op == isa.MOVS && r.Tag != from&^mem.PageMask {
+	if in.Op == isa.MOVS && r.Tag != from&^mem.PageMask {
+		if r = &c.ctx.ReadSecond[tlb.SecondIndex(from)]; r.Tag != from&^mem.PageMask|tlb.Watched {
+			return 0
+		}
+		n = c.beforeBreakpoint(from, n, size[T]())
+	}
+	if n < 2 {
 		return 0
 	}
 	bytes := n * size[T]()

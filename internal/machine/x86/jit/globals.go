@@ -25,7 +25,7 @@ const maxGlobals = 4
 func (t *translator) global(in *isa.Inst, a access) (m amd64.Mem, ok bool) {
 	disp := int64(in.Disp) + int64(next(in))
 	from, off := int32(disp&^(pageSize-1)), int32(disp&(pageSize-1))
-	if !isBasePlusDisp(in) || !emit.IsNear(disp) || off+int32(a.size) > pageSize || a.aligned && off&(int32(a.size)-1) != 0 {
+	if t.exactGlobals || !isBasePlusDisp(in) || !emit.IsNear(disp) || off+int32(a.size) > pageSize || a.aligned && off&(int32(a.size)-1) != 0 {
 		return m, false
 	}
 	for i, g := range t.globals[:t.numGlobals] {

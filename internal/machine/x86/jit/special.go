@@ -469,7 +469,7 @@ func (t *translator) bitString(in *isa.Inst) {
 	}
 	t.ShiftI(amd64.SAR, amd64.S64, t1, shift)
 	t.Lea(amd64.S64, t0, amd64.Mem{Base: t0, Index: t1, Scale: in.Size})
-	t.lookupPage(int32(in.Size), access{size: in.Size, store: in.Op != isa.BT})
+	t.lookupPage(int32(in.Size), access{size: in.Size, store: in.Op != isa.BT, exact: true})
 	t.restoreFlags()
 	t.Load(size, t2, amd64.At(t0, 0))
 	t.Bit(bitOps[in.Op], size, t2, t.readRegister(in.Reg, t1))

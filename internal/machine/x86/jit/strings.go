@@ -40,7 +40,7 @@ func (t *translator) singleString(in *isa.Inst) {
 	size := sizes[in.Width]
 	element := func(r amd64.Reg, store bool) amd64.Mem {
 		t.Mov(amd64.S64, t0, r)
-		t.lookupPage(int32(in.Width), access{size: in.Width, store: store})
+		t.lookupPage(int32(in.Width), access{size: in.Width, store: store, exact: true})
 		return amd64.At(t0, 0)
 	}
 	switch in.Op {

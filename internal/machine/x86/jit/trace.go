@@ -26,6 +26,8 @@ type translator struct {
 	trapping bool  // floating-point exceptions may be unmasked: see exceptions.go
 	word     int32 // the size of an address in bytes: see compat.go
 
+	exactGlobals bool // see Cache.ExpectBreakpoints
+
 	page          *Page                       // the page's other traces
 	code          []byte                      // the page's bytes
 	va            uint64                      // the page's address

@@ -7,6 +7,13 @@ import (
 	"tandem/internal/machine/tlb"
 )
 
+// ExpectBreakpoints makes later traces look up each RIP-relative operand by itself. They would otherwise look up its whole page, which
+// always misses if that has a data breakpoint. It reports whether this is a change.
+func (c *Cache) ExpectBreakpoints() (changed bool) {
+	changed, c.tr.exactGlobals = !c.tr.exactGlobals, true
+	return changed
+}
+
 // writeWatchedLookup continues writeSlowLookup for a page with a data breakpoint, which is only ever in its second slot, with a mark.
 // The thunk returns with a hit if the access overlaps none of Frame.Watched. Otherwise it falls through with ZF clear.
 func (t *translator) writeWatchedLookup(store bool) {
