@@ -71,15 +71,30 @@ func (b *book) writeTable() error {
 		return err
 	}
 	before, rest, _ := strings.Cut(string(page), tableBegins)
-	_, after, ok := strings.Cut(rest, tableEnds)
+	old, after, ok := strings.Cut(rest, tableEnds)
 	if !ok {
 		return fmt.Errorf("%s lacks the comments between which the table stands: restore them", b.page)
 	}
 	rows := []string{"", "| Command | What it breaks | Commit | Minutes | Result |", "|---|---|---|---:|---|"}
 	for _, t := range b.trials {
-		rows = append(rows, row(t, b.read(t)))
+		o := b.read(t)
+		if kept := rowIn(old, t); kept != "" && o.Commit == "" { // it has not been tried in this clone
+			rows = append(rows, kept)
+		} else {
+			rows = append(rows, row(t, o))
+		}
 	}
 	return os.WriteFile(b.page, []byte(before+tableBegins+strings.Join(rows, "\n")+"\n\n"+tableEnds+after), 0o644)
+}
+
+// rowIn returns the row that a table has for a trial, or "".
+func rowIn(table string, t trial) string {
+	for line := range strings.SplitSeq(table, "\n") {
+		if strings.HasPrefix(line, "| `make trial T="+t.command+"` |") {
+			return line
+		}
+	}
+	return ""
 }
 
 func row(t trial, o outcome) string {

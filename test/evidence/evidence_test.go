@@ -33,6 +33,9 @@ skipped: ; @true
 huge: ; @exit 1
 `
 
+// elsewhere is a result from another clone.
+const elsewhere = "| `make trial T=untried` |  | 0123abcd | 5 | It held. |\n"
+
 // The table says what passed, what failed and what did not run. A second run repeats only what has not passed with this code.
 func TestResume(t *testing.T) {
 	t.Chdir(t.TempDir())
@@ -54,10 +57,10 @@ func TestResume(t *testing.T) {
 	}
 	put("test/trials.mk", fakeTrials)
 	put(".gitignore", "bin\n")
-	put("page.md", "before\n"+tableBegins+"old figures\n"+tableEnds+"after\n")
+	put("page.md", "before\n"+tableBegins+"old figures\n"+elsewhere+tableEnds+"after\n")
 	commit()
 	b := &book{dir: "bin", page: "page.md", trials: []trial{{"good", "", alone, needs{}}, {"bad", "", computing, needs{}},
-		{"skipped", "", waiting, needs{}}, {"huge", "", waiting, needs{memory: 1 << 20}}, {"unchosen", "", waiting, needs{}}}}
+		{"skipped", "", waiting, needs{}}, {"huge", "", waiting, needs{memory: 1 << 20}}, {"unchosen", "", waiting, needs{}}, {"untried", "", waiting, needs{}}}}
 	r := &runner{book: b, chosen: regexp.MustCompile("^[^u]"), out: io.Discard}
 	expectRuns := func(want string) {
 		t.Helper()
@@ -72,7 +75,7 @@ func TestResume(t *testing.T) {
 	must(err)
 	page, err := os.ReadFile("page.md")
 	must(err)
-	for _, want := range []string{"before\n", "after\n", "T=good` |  | " + s.Commit + ` | 1 | It found a \| b. |`, "T=bad` |  | " + s.Commit + " | 1 | **It failed.** |",
+	for _, want := range []string{"before\n", "after\n", elsewhere, "T=good` |  | " + s.Commit + ` | 1 | It found a \| b. |`, "T=bad` |  | " + s.Commit + " | 1 | **It failed.** |",
 		"**It did not run.** Its tests were skipped.", "**It did not run.** It needs 1048576 GiB", "T=unchosen` |  |  |  | **It did not run.** |"} {
 		if !strings.Contains(string(page), want) || strings.Contains(string(page), "old figures") {
 			t.Errorf("the page lacks %q, or has old figures:\n%s", want, page)
