@@ -31,6 +31,7 @@ type baseDisk struct {
 	file     *os.File
 	similar  []io.ReaderAt
 	fetched  []uint64 // a bit for each region
+	newer    overwritten
 	complete bool
 	written  int // blocks
 }
@@ -49,7 +50,7 @@ func (j *Job) openDisks() error {
 		if err != nil {
 			return err
 		}
-		d := &baseDisk{slot: slot, image: img, file: file, fetched: make([]uint64, img.Blocks()/regionBlocks/64+1)}
+		d := &baseDisk{slot: slot, image: img, file: file, newer: overwritten{}, fetched: make([]uint64, img.Blocks()/regionBlocks/64+1)}
 		if j.disks = append(j.disks, d); j.Similar[slot] != nil {
 			d.similar = []io.ReaderAt{snapshot.Bytes{Source: j.Similar[slot]}}
 		}
@@ -68,8 +69,7 @@ func (d *baseDisk) write(block uint64, data []byte) error {
 	if err := snapshot.CheckRoom(d.file.Name(), history.BlockSize, snapshot.SmallReserve); err != nil {
 		return err
 	}
-	_, err := d.file.WriteAt(data, int64(block*history.BlockSize))
-	return err
+	return d.newer.writeAround(data, block*history.BlockSize, d.file.WriteAt)
 }
 
 // keep is write for a file that will have to be durable.
@@ -82,20 +82,20 @@ func (d *baseDisk) keep(block uint64, data []byte) error {
 }
 
 // serve answers the needs of a replay until it ends.
-func (j *Job) serve(ctx context.Context, replay io.ReadWriter) error {
+func (j *Job) serve(ctx context.Context, replay io.ReadWriter, goal Goal) error {
 	for {
 		var n need
 		if binary.Read(replay, binary.LittleEndian, &n) != nil {
 			return nil
 		}
-		if err := j.meet(ctx, n); err != nil {
+		if err := j.meet(ctx, n, goal); err != nil {
 			return err
 		}
 		_, _ = replay.Write([]byte{0}) // if it has ended, the next read shows that
 	}
 }
 
-func (j *Job) meet(ctx context.Context, n need) error {
+func (j *Job) meet(ctx context.Context, n need, goal Goal) error {
 	i := slices.IndexFunc(j.disks, func(d *baseDisk) bool { return d.slot == n.Slot })
 	switch {
 	case n.Use == leavesLog && j.replayed != nil:
@@ -106,7 +106,10 @@ func (j *Job) meet(ctx context.Context, n need) error {
 		j.changed.Add(history.ExtentOf(n.Slot, n.Offset, n.Length))
 	}
 	d := j.disks[i]
-	if j.live != nil {
+	switch {
+	case n.Use == writes && goal != ForSnapshot && d.newer.add(n.Offset, n.Length): // a snapshot needs whole blocks
+		return snapshot.CheckRoom(d.file.Name(), n.Length, snapshot.SmallReserve)
+	case j.live != nil:
 		return d.copyFrom(j.live[d.slot], d.lacking(n))
 	}
 	return j.Reader().ReadBeside(ctx, d.image, d.lacking(n), d.similar, d.write)

@@ -36,7 +36,9 @@ func (d *disk) need(offset, length uint64, u use) error {
 		return nil
 	}
 	err := need{d.slot, u, offset, length}.ask(d.job)
-	d.known[region] = err == nil
+	if u == reads {
+		d.known[region] = err == nil
+	}
 	return err
 }
 

@@ -72,6 +72,10 @@ func (j *Job) beginFeed(ctx context.Context, to io.Writer) (w *replay.Writer, la
 
 // writeMachine writes what machine.Restore reads.
 func (j *Job) writeMachine(ctx context.Context, to io.Writer) error {
+	if j.loading != nil {
+		j.loading.Lock()
+		defer j.loading.Unlock()
+	}
 	r, images := j.History.NewReader(), j.Moment.Base.Images
 	for _, name := range []string{archive.HeadImage, archive.MemoryImage, archive.StateImage} {
 		if _, has := images[name]; !has {

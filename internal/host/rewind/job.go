@@ -43,6 +43,7 @@ type Job struct {
 	changed history.Extents // by the replay
 
 	live     map[event.DeviceID]snapshot.Source // if set, a look reads these instead of the base
+	loading  *sync.Mutex                        // if set, it is held while the base's machine is read
 	from     *savepoint                         // if set, the replay begins there
 	replayed func() error                       // if set, it is called before a copy leaves the log
 }
@@ -171,7 +172,7 @@ func (j *Job) replay(ctx context.Context, t Task, until history.Millis) (r Resul
 		t.Memory, cmd.Stdin = j.Moment.Base.Images[archive.MemoryImage].Size, recording
 		helpers.Go(func() { feeding = j.feed(ctx, stdin, until); stdin.Close() })
 	}
-	helpers.Go(func() { serving = j.serve(ctx, needs); needs.Close() })
+	helpers.Go(func() { serving = j.serve(ctx, needs, t.Goal); needs.Close() })
 	err = j.Run(ctx, cmd, t)
 	recording.Close()
 	theirNeeds.Close()

@@ -80,7 +80,7 @@ const (
 	firstDiskFD
 )
 
-// need asks the Job to put a range of a disk's base into its file, unless it has done so before. The answer is one byte.
+// need asks the Job to make a range of a disk's file ready for a use, with the content of the base if that matters. The answer is one byte.
 type need struct {
 	Slot           event.DeviceID
 	Use            use

@@ -4,6 +4,7 @@ package rewind
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -239,5 +241,26 @@ func TestPatch(t *testing.T) {
 	r.check(errors.Join(snapshot.PourBlocks(t.Context(), disk, woken, patch, must(PatchedBlocks(j.Dir)), func(uint64) {}), disk.Close(), patch.Close()))
 	if !bytes.Equal(must(os.ReadFile(path)), r.disks[4]) || len(h.Disks()) > 0 {
 		t.Errorf("the disk differs, or the snapshot passes for a whole one: %+v", h)
+	}
+}
+
+// A path that can't be read in two bases may have had versions between them, so that stretch is searched.
+func TestUnreadableProvesNothing(t *testing.T) {
+	r := newRig(t, truthful)
+	r.takeBase(must(machine.Restore(bytes.NewReader(r.machines[4]), func(size uint64) ([]byte, error) { return make([]byte, size), nil })), 4)
+	for from, want := range map[history.Millis]int32{0: 1, timeOf(2): 2} {
+		var replays atomic.Int32
+		j := r.job(seconds)
+		run := j.Run
+		j.Run = func(ctx context.Context, cmd *exec.Cmd, t Task) error {
+			if t.Goal == ForVersions {
+				replays.Add(1)
+			}
+			return run(ctx, cmd, t)
+		}
+		all, cut, err := j.Versions(t.Context(), VersionsQuery{Path: "/note", From: from, Until: timeOf(seconds), Replays: 8, Parallel: 2})
+		if r.check(err); len(all) != 1 || all[0].Time != cmp.Or(from, timeOf(4)) || cut != (from == 0) || replays.Load() != want {
+			t.Errorf("from %d: %d replays have found %+v, and cut is %v", from, replays.Load(), all, cut)
+		}
 	}
 }

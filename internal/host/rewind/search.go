@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -103,6 +104,7 @@ func (j *Job) copyDisks(from *Job) error {
 			at = max(end, start+1)
 		}
 		copy(d.fetched, old.fetched)
+		maps.Copy(d.newer, old.newer)
 	}
 	return nil
 }

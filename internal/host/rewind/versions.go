@@ -11,6 +11,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"tandem/internal/core/history"
 	"tandem/internal/host/snapshot"
@@ -31,6 +34,7 @@ type VersionsQuery struct {
 	Disk        *int // see Task
 	From, Until history.Millis
 	Replays     int // after so many, the search goes back no further
+	Parallel    int // how many replays may run at a time
 
 	// The disks of a run that is going on, if they are at hand. They stand in for its next base.
 	Run  archive.Run
@@ -38,7 +42,7 @@ type VersionsQuery struct {
 }
 
 // Versions returns what a path has at the first moment of a stretch, and each change. cut says that the limit has shortened that stretch.
-// It bisects the bases, and replays only the log between two that differ, and after the last one of a run. It does not use j.Moment.
+// It bisects the bases, and replays only the log between two that differ, and after the last one of a run.
 func (j *Job) Versions(ctx context.Context, q VersionsQuery) (all []Version, cut bool, err error) {
 	runs, err := j.History.Runs(ctx, q.From, q.Until)
 	if err != nil {
@@ -49,8 +53,43 @@ func (j *Job) Versions(ctx context.Context, q VersionsQuery) (all []Version, cut
 		return nil, false, err
 	}
 	defer cache.Close()
-	s, end := &versionSearch{job: j, VersionsQuery: q, states: map[archive.BaseName]PathState{}}, q.Until
-	for i := len(runs) - 1; i >= 0 && err == nil; i-- {
+	s := &versionSearch{job: j, VersionsQuery: q, states: map[archive.BaseName]PathState{}}
+	s.work, ctx = errgroup.WithContext(ctx)
+	s.work.SetLimit(1 + max(q.Parallel, 1))
+	s.work.Go(func() error {
+		err := s.walk(ctx, runs)
+		if cut = errors.Is(err, errEnough); cut {
+			return nil
+		}
+		return err
+	})
+	if err := s.work.Wait(); err != nil {
+		return nil, false, err
+	}
+	return s.changes(), cut, nil
+}
+
+var errEnough = errors.New("the search goes back no further")
+
+// versionSearch goes from the newest moment to the oldest.
+type versionSearch struct {
+	VersionsQuery
+	job     *Job
+	work    *errgroup.Group // the walk, and the replays that it starts
+	loading sync.Mutex      // a replay that waits for it finds many of its pages in the cache
+	states  map[archive.BaseName]PathState
+	found   []*stretch // the newest first
+}
+
+// stretch is a part of the history that begins at a base.
+type stretch struct {
+	since    history.Millis
+	afterGap bool
+	versions []Version // a replay may fill these in later
+}
+
+func (s *versionSearch) walk(ctx context.Context, runs [][]archive.BaseName) (err error) {
+	for i, end := len(runs)-1, s.Until; i >= 0 && err == nil; i-- {
 		if last := runs[i][len(runs[i])-1]; last.Time <= end {
 			err = s.afterLast(ctx, last, end)
 		}
@@ -58,26 +97,26 @@ func (j *Job) Versions(ctx context.Context, q VersionsQuery) (all []Version, cut
 			err = s.narrow(ctx, runs[i])
 		}
 	}
-	if cut = errors.Is(err, errEnough); err != nil && !cut {
-		return nil, false, err
-	}
-	for _, v := range s.found {
-		if last := len(all) - 1; last < 0 || v.Content != all[last].Content && v.Time > all[last].Time {
-			v.AfterGap = v.AfterGap && last >= 0
-			all = append(all, v)
-		}
-	}
-	return all, cut, nil
+	return err
 }
 
-var errEnough = errors.New("the limit of replays is reached")
+// changes joins the stretches, without repetitions.
+func (s *versionSearch) changes() (all []Version) {
+	for _, part := range slices.Backward(s.found) {
+		for i, v := range part.versions {
+			if last := len(all) - 1; last < 0 || v.Content != all[last].Content && v.Time > all[last].Time {
+				v.AfterGap = part.afterGap && i == 0 && last >= 0
+				all = append(all, v)
+			}
+		}
+	}
+	return all
+}
 
-// versionSearch goes from the newest moment to the oldest.
-type versionSearch struct {
-	VersionsQuery
-	job    *Job
-	states map[archive.BaseName]PathState
-	found  []Version // the oldest first, with repetitions
+func (s *versionSearch) begin(name archive.BaseName) *stretch {
+	part := &stretch{since: max(name.Time, s.From)}
+	s.found = append(s.found, part)
+	return part
 }
 
 // narrow finds the versions from the first of some bases of a run to the last.
@@ -94,6 +133,8 @@ func (s *versionSearch) narrow(ctx context.Context, bases []archive.BaseName) er
 		return err
 	case first.lastsUntil(last):
 		return s.addBase(ctx, bases[0])
+	case len(bases) == 2 && first.Kind == Unreadable && last.Kind == Unreadable && s.From == 0 && len(s.found) > 0:
+		return errEnough // the disk is probably encrypted, and all earlier replays would be in vain
 	case len(bases) == 2:
 		return s.replayAfter(ctx, bases[0], min(nextSecond(bases[1].Time), s.Until), &last)
 	}
@@ -125,7 +166,8 @@ func (s *versionSearch) afterLast(ctx context.Context, last archive.BaseName, un
 
 func (s *versionSearch) addBase(ctx context.Context, name archive.BaseName) error {
 	state, err := s.stateAt(ctx, name)
-	s.found = slices.Insert(s.found, 0, Version{Content: state.Content, Time: max(name.Time, s.From)})
+	part := s.begin(name)
+	part.versions = []Version{{Content: state.Content, Time: part.since}}
 	return err
 }
 
@@ -154,11 +196,12 @@ func (s *versionSearch) look(ctx context.Context, name archive.BaseName, live ma
 	return r.State, err
 }
 
-// replayAfter finds the versions in the log of a base. final is the state in the run's next base, if it has one.
+// replayAfter starts a replay that finds the versions in the log of a base. final is the state in the run's next base, if it has one.
 func (s *versionSearch) replayAfter(ctx context.Context, name archive.BaseName, until history.Millis, final *PathState) error {
 	m, err := s.job.History.Reach(ctx, name, until)
 	if len(s.found) > 0 {
-		s.found[0].AfterGap = final == nil || m.Time < s.found[0].Time
+		later := s.found[len(s.found)-1]
+		later.afterGap = final == nil || m.Time < later.since
 	}
 	switch {
 	case err != nil || m.Time < s.From:
@@ -169,14 +212,18 @@ func (s *versionSearch) replayAfter(ctx context.Context, name archive.BaseName, 
 		return errEnough
 	}
 	s.Replays--
-	part, err := s.job.part(m)
-	if err != nil {
+	part := s.begin(name)
+	s.work.Go(func() error {
+		j, err := s.job.part(m)
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(j.Dir)
+		j.loading = &s.loading
+		part.versions, err = j.watch(ctx, Task{Goal: ForVersions, Path: s.Path, Disk: s.Disk, Since: part.since, Until: m.Time, Final: final})
 		return err
-	}
-	defer os.RemoveAll(part.Dir)
-	list, err := part.watch(ctx, Task{Goal: ForVersions, Path: s.Path, Disk: s.Disk, Since: max(name.Time, s.From), Until: m.Time, Final: final})
-	s.found = append(list, s.found...)
-	return err
+	})
+	return nil
 }
 
 func (j *Job) watch(ctx context.Context, t Task) (list []Version, err error) {

@@ -57,7 +57,7 @@ func stateOf(devices []*io.SectionReader, path string) (s PathState) {
 
 // lastsUntil reports whether there is no other version between this look and a later one in the same run.
 func (s PathState) lastsUntil(later PathState) bool {
-	return s.Content == later.Content && (s.Kind == Unreadable || s.Trail.Undisturbed(later.Trail))
+	return s.Content == later.Content && s.Trail.Undisturbed(later.Trail)
 }
 
 // watcher is the part of a Replay that looks at a path after each second in which the guest has written to a disk.

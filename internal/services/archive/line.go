@@ -34,6 +34,7 @@ func (p Place) transport() (*http.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.MaxIdleConnsPerHost = manySmall
 	if p.CA != "" {
 		roots, _ := x509.SystemCertPool() // a host may have none
 		if t.TLSClientConfig.RootCAs = cmp.Or(roots, x509.NewCertPool()); !t.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(p.CA)) {

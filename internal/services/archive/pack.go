@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"tandem/internal/core/history"
 )
@@ -23,10 +24,11 @@ const (
 	packSize = 8 << 20
 	maxBlob  = history.BlockSize // before it is sealed
 
-	// parallel is how many requests a reader has in flight.
-	parallel = 8
-	// readGap is how many unwanted bytes are read to save a request.
-	readGap = 128 << 10
+	// parallel is how many requests a reader has in flight, and manySmall how many of those for a few blobs.
+	parallel  = 8
+	manySmall = 32
+	// readGap is how many unwanted bytes are read to save a request. A busy guest's pages lie between outdated ones, in the packs of many bases.
+	readGap = 16 << 10
 )
 
 // packID is the time at which the work on a base began, and 8 random bytes.
@@ -138,7 +140,8 @@ func (h *History) fetch(ctx context.Context, refs []Ref, each func(i int, plain 
 	})
 	var mu sync.Mutex
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	const most = parallel * packSize
+	inFlight := semaphore.NewWeighted(most)
 	for len(order) > 0 {
 		first, end, n := refs[order[0]], refs[order[0]].end(), 1
 		for ; n < len(order) && refs[order[n]].pack == first.pack && int64(refs[order[n]].offset) <= end+readGap; n++ {
@@ -146,7 +149,12 @@ func (h *History) fetch(ctx context.Context, refs []Ref, each func(i int, plain 
 		}
 		run := order[:n]
 		order = order[n:]
+		weight := min(max(end-int64(first.offset), most/manySmall), packSize)
+		if err := inFlight.Acquire(ctx, weight); err != nil {
+			return cmp.Or(group.Wait(), err)
+		}
 		group.Go(func() error {
+			defer inFlight.Release(weight)
 			return h.fetchRun(ctx, first, end, refs, run, func(i int, plain []byte) error {
 				h.cache.put(refs[i].sum, plain)
 				mu.Lock()

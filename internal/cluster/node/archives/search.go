@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"runtime"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host"
 	"tandem/internal/host/isolated"
 	"tandem/internal/host/rewind"
 	"tandem/internal/services/archive"
@@ -56,10 +58,17 @@ func (rw *Rewinder) ServeVersions(w http.ResponseWriter, r *http.Request) {
 // FileVersions lists the changes of a guest's file from a moment up to a time.
 func (d *Direct) FileVersions(ctx context.Context, vm string, from client.Moment, until time.Time, path string, disk int) (list []client.FileVersion, err error) {
 	err = d.replay(ctx, vm, client.Moment{Branch: from.Branch}, time.Time{}, func(j *rewind.Job) (err error) {
-		list, err = versionsOf(ctx, j, rewind.VersionsQuery{Path: path, Disk: onlyDisk(disk)}, from.Time, until)
+		list, err = versionsOf(ctx, j, rewind.VersionsQuery{Path: path, Disk: onlyDisk(disk), Parallel: parallelReplays(j.Moment.Base)}, from.Time, until)
 		return err
 	})
 	return list, err
+}
+
+// parallelReplays returns how many replays fit the cores of this machine, and half of its free memory. A daemon runs one at a time instead, to spare its VMs.
+func parallelReplays(base *archive.Base) int {
+	const translator = 512 << 20
+	free, _ := host.MemInfo("MemAvailable") // if that is unknown, there is one replay
+	return min(runtime.GOMAXPROCS(0), usualReplays, int(uint64(free)/2/max(base.Images[archive.MemoryImage].Size+translator, translator)))
 }
 
 // usualReplays ends a search for versions that has no beginning.
