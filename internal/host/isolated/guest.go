@@ -81,9 +81,9 @@ func (g *Guest) run(ctx context.Context, m *machine.Machine, devices world.Devic
 	cfg.FT.VM = [16]byte{'c', 'o', 'p', 'y'}
 	m.BeginGeneration(uuid.New())
 	nowhere := site.New(site.Config{Slots: make([]site.Slot, len(m.Config().Devices)), Wake: g.Waker.Wake})
-	past := pastClock{host: clock, slow: slowTime}
-	if m.Config().Checkpoints { // its processors count the time themselves
-		cfg, past.slow = cfg.WithCheckpoints(checkpoint.Config{}), 0
+	var past pastClock = slowClock{host: clock}
+	if m.Config().Checkpoints {
+		cfg, past = cfg.WithCheckpoints(checkpoint.Config{}), &haltingClock{host: clock, freeze: g.Engine.Freeze}
 	}
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: past, Entropy: host.Entropy{}, Site: nowhere, Terminal: noTerminal{}, Agent: g.agent,
 		Hardware: g.Engine.Hardware(g.Waker.Wake)}, m, 1, devices)
@@ -91,8 +91,7 @@ func (g *Guest) run(ctx context.Context, m *machine.Machine, devices world.Devic
 		return err
 	}
 	_ = g.Engine.Loop(ctx, clock, g.Waker, func() (world.Time, bool) { // its error only says that the client is done
-		next, done := r.Turn()
-		return past.onHost(next), done
+		return past.turn(r.Turn)
 	})
 	return r.Err()
 }

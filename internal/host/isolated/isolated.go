@@ -8,6 +8,7 @@
 //	a channel "moment"   is the connection to a copy; its data is a time
 //	a request "quick"    takes two times in JSON, and answers with one between them at which a copy starts quickly
 //	a request "end"      ends the search
+//	a request "ping"     goes to the client, which must give any answer
 //
 // The connection to a copy has:
 //
@@ -28,6 +29,7 @@ const (
 	portChannel    = "port"
 	execRequest    = "exec"
 	runningRequest = "running"
+	pingRequest    = "ping"
 	endRequest     = "end"
 )
 

@@ -50,13 +50,23 @@ func ServeSearch(ctx context.Context, socket *os.File, m Moments) error {
 	if err != nil {
 		return err
 	}
+	return serveSearch(ctx, conn, m)
+}
+
+// maxSilence is how long a search keeps its memory and its space for a client that does not answer.
+const maxSilence = 5 * time.Minute
+
+func serveSearch(ctx context.Context, conn net.Conn, m Moments) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(ctx, func() { conn.Close() })
-	channels, requests, err := greet(conn, greeting{})
+	watchdog := time.AfterFunc(maxSilence, cancel)
+	defer watchdog.Stop()
+	client, channels, requests, err := greet(conn, greeting{})
 	if err != nil {
 		return err
 	}
+	go ping(ctx, client, watchdog)
 	go func() {
 		defer cancel()
 		for q := range requests { // a reply fails only if the client has left
@@ -72,6 +82,19 @@ func ServeSearch(ctx context.Context, socket *os.File, m Moments) error {
 		serveMoment(ctx, c, m)
 	}
 	return nil
+}
+
+func ping(ctx context.Context, client ssh.Conn, watchdog *time.Timer) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(maxSilence / 10):
+		}
+		if _, _, err := client.SendRequest(pingRequest, true, nil); err == nil {
+			watchdog.Reset(maxSilence)
+		}
+	}
 }
 
 func serveMoment(ctx context.Context, c ssh.NewChannel, m Moments) {

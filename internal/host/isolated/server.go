@@ -18,20 +18,19 @@ import (
 )
 
 // greet begins the server's side of a connection.
-func greet(client net.Conn, hello greeting) (<-chan ssh.NewChannel, <-chan *ssh.Request, error) {
+func greet(client net.Conn, hello greeting) (*ssh.ServerConn, <-chan ssh.NewChannel, <-chan *ssh.Request, error) {
 	key, err := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))) // nobody checks it
 	if err = cmp.Or(err, json.NewEncoder(client).Encode(hello)); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	cfg := &ssh.ServerConfig{NoClientAuth: true}
 	cfg.AddHostKey(key)
-	_, channels, requests, err := ssh.NewServerConn(client, cfg)
-	return channels, requests, err
+	return ssh.NewServerConn(client, cfg)
 }
 
 // answer serves the client until it is done, or gone.
 func (g *Guest) answer(ctx context.Context, client net.Conn, hello greeting) {
-	channels, requests, err := greet(client, hello)
+	_, channels, requests, err := greet(client, hello)
 	if err != nil {
 		return
 	}

@@ -199,6 +199,14 @@ func (v *VM) Pause() error {
 	return v.err
 }
 
+// Freeze stops the vCPUs and their clocks until the next Run, which continues at the machine's time.
+func (v *VM) Freeze() {
+	if v.running && !v.Stalled() {
+		_ = v.Pause() // Run reports it
+		v.boots = 0
+	}
+}
+
 // cool has the cold pages protected again, beside the vCPUs.
 func (v *VM) cool() {
 	if v.cold {

@@ -43,6 +43,13 @@ func (e *Engine) Hardware(wake func()) func(*machine.Machine) (checkpoint.Hardwa
 	}
 }
 
+// Freeze stops a guest on KVM, with its clocks, until the next turn. Only a turn of Loop may call it.
+func (e *Engine) Freeze() {
+	if e.vm != nil {
+		e.vm.Freeze()
+	}
+}
+
 func (e *Engine) closeVM() {
 	if e.vm != nil {
 		e.vm.Close()
