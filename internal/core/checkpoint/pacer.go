@@ -17,8 +17,8 @@ const (
 
 	// assumedRate is the link's rate until it is measured, in bytes per millisecond: 1 Gbit/s.
 	assumedRate = 125_000
-	// smallGroup is the size below which a group measures no rate, and is no reason to slow the guest down.
-	smallGroup = 256 << 10
+	// The bounds of pacer.small.
+	tinyGroup, smallGroup = 16 << 10, 256 << 10
 	// shortestRun is how long the guest runs between two checkpoints at least.
 	shortestRun = ft.Millisecond / 4
 )
@@ -65,25 +65,35 @@ func (p *pacer) acknowledged(now ft.Time, safe event.Seq) {
 	for ; len(p.inFlight) > 0 && p.inFlight[0].end <= safe; p.inFlight = p.inFlight[1:] {
 		bytes += p.inFlight[0].bytes
 	}
-	switch {
-	case bytes >= smallGroup:
-		p.rate = bytes * int64(ft.Millisecond) / int64(max(now-max(sent+p.roundTrip, p.arrived), shortestRun))
+	took := max(now-max(sent+p.roundTrip, p.arrived), shortestRun)
+	switch rate := bytes * int64(ft.Millisecond) / int64(took); {
+	case bytes >= p.small():
+		p.rate = rate
+	case bytes >= tinyGroup && took > transitTime/2 && p.roundTrip > 0: // the link is narrow, or the backup was held up once
+		p.rate = max(rate, p.rate/2)
 	case p.roundTrip == 0 || now-sent < p.roundTrip:
 		p.roundTrip = now - sent
+	case bytes >= tinyGroup:
+		p.rate = max(rate, p.rate)
 	}
 	p.arrived = now
 }
 
+// small is the size below which a group measures no rate, and is no reason to slow the guest down.
+func (p *pacer) small() int64 {
+	return min(max(p.rate*int64(transitTime/ft.Millisecond)/4, tinyGroup), smallGroup)
+}
+
 // restAt is when the guest will have filled the next checkpoint. That may occupy the link for an allowed time, if that is longer.
 func (p *pacer) restAt(allowed ft.Time) ft.Time {
-	if p.last.bytes < smallGroup {
+	if p.last.bytes < p.small() {
 		return ft.Never
 	}
 	transit := quietTransitTime
 	if p.last.sent < p.clientsUntil {
 		transit = transitTime
 	}
-	room := max(p.rate*int64(max(transit, allowed, p.roundTrip)/ft.Millisecond), 2*smallGroup)
+	room := max(p.rate*int64(max(transit, allowed, p.roundTrip)/ft.Millisecond), 2*p.small())
 	for _, queued := range p.inFlight[min(1, len(p.inFlight)):] {
 		room -= queued.bytes
 	}
@@ -120,7 +130,7 @@ func (r *Recorder) RestAt() ft.Time { return r.pacer.restAt(max(r.cfg.MaxDelay, 
 
 // Patience is how long an output may wait without any fault of a backup.
 func (r *Recorder) Patience() ft.Time {
-	if r.pacer.last.bytes < smallGroup {
+	if r.pacer.last.bytes < r.pacer.small() {
 		return r.cfg.MaxDelay
 	}
 	return 2 * max(transitTime, r.cfg.MaxDelay, r.cfg.FreeLag)

@@ -141,6 +141,14 @@ func (f *Follower) Delays() bool {
 	return len(queue) > 0 && f.holding && f.paired() && f.log.acked.group < queue[0].Mark
 }
 
+// LeaseEnd is the time from which outputs wait for a newer echo of this follower, even if it has acknowledged them.
+func (f *Follower) LeaseEnd() Time {
+	if !f.holding || !f.paired() {
+		return Never
+	}
+	return f.lease
+}
+
 // personal reports whether a control entry concerns one backup only.
 func personal(op event.ControlOp) bool {
 	switch op {

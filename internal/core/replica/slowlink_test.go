@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"tandem/internal/core/ft"
+	"tandem/internal/core/replica"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/machinetest"
 	"tandem/internal/machine/mem"
@@ -67,6 +68,21 @@ func TestGuestFasterThanLink(t *testing.T) {
 		}
 		p.link.Only = func(_, _ *sim.Process) (streams, beats bool) { return true, false }
 		p.await("the end of a backup that gets nothing", 5*sim.Second, func() bool { return p.a.state() == ft.Solo })
+	}
+}
+
+// That also holds for a link that others have nearly filled. If next to nothing is left of it, the message names the network.
+func TestCongestedLink(t *testing.T) {
+	for _, c := range []struct{ link, writes int64 }{{2, 1}, {2, 3}, {12, 50}} {
+		p, got := loadLink(t, c.link, c.writes, 2*sim.Second)
+		if got.wait > 50*ms || got.limited != (c.writes > c.link) {
+			t.Errorf("%+v: %+v", c, got)
+		}
+		p.link.Rate = 100e3
+		p.await("the end of the backup", 10*sim.Second, func() bool { return p.a.state() == ft.Solo })
+		if why := p.a.Laggard().Why; why != replica.StallChannel {
+			t.Errorf("%+v: the reason is %q", c, why)
+		}
 	}
 }
 

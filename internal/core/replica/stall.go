@@ -100,7 +100,9 @@ func (r *primary) watchBackups() {
 			continue
 		}
 		why := StallHost
-		if st := w.follower.Status(); st.Acked < st.Sent && st.Backup.Executed >= st.Acked { // it has nothing to do
+		st := w.follower.Status()
+		idle := st.Backup.Executed >= st.Acked || r.m.Config().Checkpoints && st.Backup.Executed >= r.ft.Logged() // it can't apply a part of a checkpoint
+		if st.Acked < st.Sent && idle {
 			why = StallChannel
 		}
 		s.dropped = Laggard{w.follower.Peer().Name, why}
@@ -131,6 +133,8 @@ func (r *primary) waitingFor(w *backupWatch) ft.Time {
 	}
 	if w.follower.Delays() && len(r.held) > 0 {
 		since = min(since, r.held[0].since+r.engine.Patience())
+	} else if end := w.follower.LeaseEnd(); end <= r.now && len(r.held) > 0 { // the request for an echo may queue behind much log
+		since = min(since, max(r.held[0].since, end))
 	}
 	for _, f := range r.gate.flushes {
 		paced := !r.ft.AwaitsFlushes() && r.now-f.doneAt < longWait // short waits are how a new backup catches up
