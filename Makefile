@@ -47,7 +47,7 @@ bench-ft netbench:
 	@$(MAKE) --no-print-directory bench BENCH='--set $(if $(filter netbench,$@),network $(NETBENCH),paper $(FT))'
 endif
 
-evidence: tools build ## all long trials, in about two hours, and their table in RELIABILITY.md; it resumes, and ONLY=regexp picks some
+evidence: tools build ## all long trials, for several hours, and their table in RELIABILITY.md; it resumes, and ONLY=regexp picks some
 	$(GO) run ./test/evidence -only '$(ONLY)'
 
 # gotestsum prints a line for each package, and keeps the results for the list of skipped tests.

@@ -90,6 +90,9 @@ firmware-trial: tools build ## all boot loaders replay under OVMF and SeaBIOS, a
 	TANDEM_CHAOS=1 $(E2E) -run 'TestFirmwareReplay|TestOpenSBI'
 	@echo "Each run replayed with equal hashes, and Linux booted with each kind of OpenSBI." | $(FOUND)
 
+generation: build ## Linux reseeds its random numbers at a resume and not at a failover, on both boards
+	TANDEM_CHAOS=1 $(E2E) -run TestGenerationID
+
 spare: build ## a cluster of four hosts loses one for good; as root
 	TANDEM_CHAOS=1 $(E2E) -run 'TestSpare$$'
 	@echo "The VM got a new backup, and the spare member of etcd got the lost vote." | $(FOUND)
@@ -208,7 +211,8 @@ kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memo
 	@echo "$(N) kills lost no write, and memory and disks were equal." | $(FOUND)
 
 kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root
-	$(call KVM_TEST,,$(BED)) 'TestKVM(Boots|Processor|Screen|Models|Moves|BackupsChange|Cluster|Archive|Bench)'
+	$(call KVM_TEST,,$(BED)) 'TestKVM(Boots|Processor|Screen|Models|Moves|BackupsChange|NarrowLink|Cluster|Archive|Search|Bench)'
+	@echo "All its tests passed." | $(FOUND)
 
 # Each is a bed and a test. Each vendor, each kernel and each guest meets BIOS, UEFI and a failover, which boots directly.
 BEDS ?= intel,stable,debian12:Boots/uefi intel,backports,debian13:Boots/bios intel,backports,debian13:Failover \
@@ -300,6 +304,7 @@ ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 ansible-test: tools packages bin/debian-ssh.tar bin/packages-$(LAST_RELEASE) ## the playbooks on empty Debian machines, and the upgrade from the last release; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_RELEASE_PACKAGES=$(CURDIR)/bin/packages-$(LAST_RELEASE) \
 		TANDEM_DEBIAN_SSH=$(CURDIR)/bin/debian-ssh.tar $(E2E) -run TestAnsible
+	@echo "The playbooks installed a cluster, and upgraded one from the last release." | $(FOUND)
 
 bin/packages-$(LAST_RELEASE):
 	source=$$(mktemp -d) && trap 'rm -rf $$source' EXIT && git clone -q --no-checkout . $$source && git -C $$source checkout -q $(LAST_RELEASE) && \

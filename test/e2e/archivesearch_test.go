@@ -36,14 +36,14 @@ func (s span) endsAt(t time.Time) bool {
 	return t.After(s.from) && t.Before(s.until.Add(1200*time.Millisecond))
 }
 
-func (l *lab) bisects(damage span, args ...string) {
+func (l *lab) bisects(damage span, args ...string) (r bisect.Result) {
 	l.t.Helper()
-	var r bisect.Result
 	began := time.Now()
 	l.must(json.Unmarshal([]byte(l.ask("a", append([]string{"archive", "bisect", "--format", "json"}, args...)...)), &r))
 	if l.t.Logf("%d steps in %v", len(r.Steps), time.Since(began)); !damage.endsAt(r.Bad) || r.Bad.Sub(r.Good) > time.Second {
 		l.t.Errorf("the damage was between %v and %v: %+v", damage.from, damage.until, r)
 	}
+	return r
 }
 
 // The second of a change is found across a move and a gap, with the cluster and without it.

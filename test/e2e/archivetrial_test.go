@@ -287,7 +287,4 @@ func TestKVMArchive(t *testing.T) {
 		goesOn(name)
 		l.ask(host, "stop", name)
 	}
-	// The guest has no network, so the check can only count. A copy that does not run would be skipped.
-	t.Log(l.ask(host, "archive", "bisect", "tiny", "--good", typed(moments[1].Add(-2*time.Second)), "--bad", typed(moments[1]),
-		"--port", "1", "--address", "192.0.2.1", "--wait", "1s", "--check", "mkdir "+l.path("checked")))
 }

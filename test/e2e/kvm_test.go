@@ -185,28 +185,18 @@ func TestKVMMoves(t *testing.T) {
 		t.Fatalf("%d copies are left, and %d clones were sent%s", len(p.copies), st.Clones, p.s.Diagnostics())
 	}
 	p.goesOn()
-	if _, diag, code := tandem(t, "replica", "ctl", primary.Control(), "snapshot"); code != 0 {
-		t.Fatalf("exit code %d: %s", code, diag)
-	}
-	var snapshot string
-	p.await("a snapshot", func() bool {
-		for _, c := range p.copies {
-			if st, err := c.Status(); err == nil && st.Snapshot != nil && st.Snapshot.Name != "" {
-				snapshot = filepath.Join(p.s.Snapshots(siegeVM), st.Snapshot.Name)
-			}
-		}
-		return snapshot != ""
-	})
+	snapshot := p.snapshot(primary)
 	p.end()
 	for _, c := range p.copies {
 		c.Kill()
 	}
 	ports, err := child.FreeAddrs(1)
 	p.must(err)
-	start(t, "run", "--engine", "kvm", "--snapshot", snapshot, "--disk", filepath.Join(t.TempDir(), "disk"), "--forward", fmt.Sprint(ports[0], ":", redisPort))
+	resumed := start(t, "run", "--engine", "kvm", "--snapshot", snapshot, "--disk", filepath.Join(t.TempDir(), "disk"), "--forward", fmt.Sprint(ports[0], ":", redisPort))
 	if v, err := database(t, ports[0]).swap("w1", "x"); err != nil || !strings.HasPrefix(v, "v") {
 		t.Errorf("the resumed guest has the value %q, %v", v, err)
 	}
+	resumed.hasReseededOnce()
 }
 
 // Linux boots in each way, with all its vCPUs and its memory above 4 GiB. It reboots and powers off.

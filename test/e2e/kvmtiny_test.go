@@ -70,7 +70,13 @@ type tinyCopy struct {
 	address string
 }
 
+// startTinyVM allows for a slow test bed, and for copies that are stopped.
 func startTinyVM(bed *testBed, guest string, flags ...string) *tinyVM {
+	bed.t.Helper()
+	return startWithDefaultTimers(bed, guest, append(flags, "--timeout", "9s", "--max-lag", "5s", "--hang-timeout", "10m")...)
+}
+
+func startWithDefaultTimers(bed *testBed, guest string, flags ...string) *tinyVM {
 	t := bed.t
 	t.Helper()
 	if bed.inside { // replicas raise their priority, and would starve this process on the bed's one processor
@@ -80,7 +86,7 @@ func startTinyVM(bed *testBed, guest string, flags ...string) *tinyVM {
 	}
 	v := &tinyVM{t: t, dir: t.TempDir(), began: time.Now()}
 	v.flags = append(flags, "--engine", "kvm", "--kernel", guest, "--name", "tiny", "--network", "none", "--tls", authority(t, "tiny"),
-		"--arbiter", t.TempDir(), "--timeout", "9s", "--max-lag", "5s", "--hang-timeout", "10m", "--confine", "on")
+		"--arbiter", t.TempDir(), "--confine", "on")
 	v.start("primary")
 	v.goesOn(1)
 	return v

@@ -43,7 +43,7 @@ func (l *lab) freeSpace(host string) int64 {
 	return int64(st.Bavail) * st.Bsize
 }
 
-// A protected VM with 20 GiB of data goes back by ten busy minutes.
+// A protected VM with 20 GiB of data goes back by ten busy minutes. Before that, its server lists the versions of two files.
 func TestMeasureRewind(t *testing.T) {
 	needsS3(t)
 	img, c := measured(t, postgresGuest), newLab(t, threeMachines...)
@@ -67,7 +67,13 @@ func TestMeasureRewind(t *testing.T) {
 	time.Sleep(2 * time.Minute)
 	moment := c.awaitCommits(k)
 	t.Log("the moment is", moment)
-	time.Sleep(10 * time.Minute)
+	con.succeeds("echo new >/root/note; sync")
+	time.Sleep(7 * time.Minute)
+	for _, path := range []string{"/etc/passwd", "/root/note"} {
+		began := time.Now()
+		t.Logf("%sthe versions of %s took %s", c.ask(c.vm("a", "db").Primary.Node, "archive", "versions", "db", path), path, spell(time.Since(began)))
+	}
+	time.Sleep(time.Until(moment.Add(10 * time.Minute)))
 
 	s3.downloaded.Store(0)
 	began, free, used := time.Now(), c.freeSpace("a"), int64(0)

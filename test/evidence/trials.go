@@ -22,11 +22,11 @@ type trial struct {
 
 var root = needs{root: true}
 
-// trials are sized so that all of them take about two hours on two cores.
+// trials are the rows of the table, which has the time of each.
 var trials = []trial{
 	{"kvm-beds", "Debian 12 and 13 on [KVM](../guide/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD", emulating, needs{}},
 	{"kvm-chaos N=3", "the primary of a guest with two vCPUs on KVM", emulating, needs{}},
-	{"kvm-trial", "guests on KVM, with moves, snapshots and a cluster", emulating, root},
+	{"kvm-trial", "guests on KVM, with moves, snapshots, a narrow link, a cluster and an archive", emulating, root},
 	{"shared-disk", "primaries on a disk with SCSI reservations, on a RISC-V host and in a cluster", emulating, needs{}},
 
 	{"mutants", "tandem's own code, with [planted bugs](#planted-bugs)", computing, needs{}},
@@ -59,6 +59,7 @@ var trials = []trial{
 	{"search", "tables and files, whose [second of damage](../guide/archive.md#find-the-second-of-the-damage) must be found", waiting, root},
 	{"ansible-test", "nothing, but the playbooks install and upgrade a cluster", waiting, root},
 	{"firmware-trial", "nothing, but boot loaders are recorded and replayed on the interpreter", waiting, needs{}},
+	{"generation", "a primary, after which a snapshot is resumed with a new [generation ID](../guide/snapshots.md#random-numbers)", waiting, needs{}},
 	{"slow-backup", "[a backup's supply of CPU time](#a-slow-backup)", waiting, root},
 	{"suspicion MINUTES=1", "[either copy, for moments](#no-needless-failovers)", waiting, root},
 	{"healthy-load MINUTES=2", "nothing, but disks, network and CPUs are busy", waiting, root},
