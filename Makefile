@@ -155,10 +155,12 @@ e2e: build $(GOTESTSUM) bin/debian-network.tar ## the whole system on this machi
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar \
 		$(GOTEST) --format testname -- -tags e2e -timeout 60m -parallel $(PARALLEL) ./test/e2e/
 
+# It passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
+MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-
 # A Debian with systemd, and all the programs for which docs/guide/network.md has a recipe.
 MIRROR = $(or $(TANDEM_MIRROR),$(shell apt-get indextargets --format '$$(REPO_URI)' 'Label: Debian' 2>/dev/null | head -n 1))
 bin/debian-network.tar: | tools
-	mmdebstrap --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,ifupdown,bridge-utils,netplan.io,network-manager,nftables,iptables \
+	$(MMDEBSTRAP) --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,ifupdown,bridge-utils,netplan.io,network-manager,nftables,iptables \
 		trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
 
 bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86 mtools iperf3 iputils-ping iproute2

@@ -121,7 +121,7 @@ live-install-trial: tools build bin/live ## the same with a live disc that copie
 	$(INSTALL_TRIAL) -run '^TestLiveInstallTrial$$'
 
 bin/live: | tools
-	rm -rf $@.part && mmdebstrap --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+	rm -rf $@.part && $(MMDEBSTRAP) --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
 		--include=linux-image-amd64,zstd,systemd-sysv,udev,login,passwd,mdadm,cryptsetup-initramfs,fdisk,dosfstools,e2fsprogs \
 		--include=grub-efi-amd64,grub-efi-amd64-signed,shim-signed,efibootmgr \
 		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d $$1/usr/share/initramfs-tools/modules.d' \
@@ -134,7 +134,7 @@ bring-trial: tools build bin/server ## a Debian server with LVM comes from libvi
 	TANDEM_SERVER=$(CURDIR)/bin/server $(E2E) -run '^TestBringServer$$'
 
 bin/server: | tools
-	rm -rf $@.part && mmdebstrap --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+	rm -rf $@.part && $(MMDEBSTRAP) --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
 		--include=linux-image-cloud-amd64,zstd,systemd-sysv,udev,login,lvm2,ifupdown \
 		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
 		trixie $@.part $(MIRROR) && mv $@.part $@
@@ -145,7 +145,7 @@ appliance-trial: tools build bin/appliance ## a Debian without virtio drivers co
 
 # It has an initrd for each kind of disk, named after the driver.
 bin/appliance: | tools
-	rm -rf $@.part && mmdebstrap --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+	rm -rf $@.part && $(MMDEBSTRAP) --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
 		$(foreach part,*virtio* sound/* drivers/gpu/* drivers/media/* drivers/net/wireless/*,--dpkgopt='path-exclude=/usr/lib/modules/*/kernel/$(part)') \
 		--include=linux-image-amd64,zstd,systemd-sysv,udev,login,redis-server \
 		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
@@ -311,7 +311,7 @@ bin/packages-$(LAST_RELEASE):
 		MAKEFLAGS= $(MAKE) -C $$source packages ARCHES=$(shell $(GO) env GOARCH) && mkdir -p bin && mv $$source/dist $@
 
 bin/debian-ssh.tar: | tools
-	mmdebstrap --variant=minbase --include=systemd-sysv,dbus,openssh-server trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
+	$(MMDEBSTRAP) --variant=minbase --include=systemd-sysv,dbus,openssh-server trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
 
 bin/debian.tar: | tools
-	mmdebstrap --variant=minbase --include=systemd-sysv,dbus,ca-certificates trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
+	$(MMDEBSTRAP) --variant=minbase --include=systemd-sysv,dbus,ca-certificates trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
