@@ -124,16 +124,21 @@ CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-
 
 PACKAGES = $(patsubst tandem%,.%,$(shell $(GO) list ./...))
 
+# These tests of such packages only compute, which takes many times as long under the race detector.
+SEQUENTIAL = Test(Documents|Examples|EverySettingReachesTheReplica|SmallDisk)\b
+SEQUENTIAL_IN = $(shell grep -lE '^func $(SEQUENTIAL)' $(wildcard $(CONCURRENT:=/*_test.go)) | sed 's|/[^/]*$$||' | sort -u)
+
 unit: race unit-plain arm64 ## tests of packages
 
 unit-plain: $(GOTESTSUM)
 	$(GOTEST) -- -timeout 60m $(filter-out $(CONCURRENT) ./internal/cluster/web,$(PACKAGES))
+	$(GOTEST) --jsonfile $(RESULTS)/sequential.json -- -run '$(SEQUENTIAL)' $(SEQUENTIAL_IN)
 
 # Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
 # The other tests get nearly as much, or their etcd would starve; with all of it, TestPrioritize would prove nothing.
 HIGH_PRIORITY = $(if $(filter 0,$(shell id -u)),nice -n -9)
 race: $(GOTESTSUM) $(PROMTOOL) ## tests of the packages that start goroutines, under the race detector, and of the dashboard
-	CGO_ENABLED=1 $(HIGH_PRIORITY) $(GOTEST) -- -race -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./internal/cluster/web
+	CGO_ENABLED=1 $(HIGH_PRIORITY) $(GOTEST) -- -race -skip '$(SEQUENTIAL)' -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./internal/cluster/web
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
 # The empty -vet turns the checks of go test on again, because the target vet does not see the files for arm64.
