@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -70,12 +71,29 @@ func cachedImage(arch image.Arch, name, packages string, flags ...string) (strin
 		return "", err
 	}
 	dir := filepath.Join(cache, "tandem", "images", name)
+	lock, err := lockImage(dir)
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
 	if img, err := image.Open(dir); err == nil && debian.Current(img) {
 		return dir, nil
 	}
 	cmd := exec.Command(os.Getenv("TANDEM"), append([]string{"image", "build", dir, "--arch", string(arch), "--packages", packages}, flags...)...)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	return dir, cmd.Run()
+}
+
+// lockImage waits until no other test builds an image, in any process. Closing the file lets the next one in.
+func lockImage(dir string) (*os.File, error) {
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return nil, err
+	}
+	lock, err := os.Create(dir + ".test-lock")
+	if err != nil {
+		return nil, err
+	}
+	return lock, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
 }
 
 // guest makes a copy of the image that a test may write to.
