@@ -128,9 +128,11 @@ func TestAnsibleCluster(t *testing.T) {
 func TestAnsibleUpgrade(t *testing.T) {
 	c, packages := newController(t), os.Getenv("TANDEM_PACKAGES")
 	c.play("cluster.yml", os.Getenv("TANDEM_RELEASE_PACKAGES"), "")
-	client := c.follow(slices.DeleteFunc(tutorial(t), func(s step) bool {
-		return !regexp.MustCompile(`^tandem (image build|create|ft status)`).MatchString(s.line)
-	}))
+	client := c.follow([]step{ // the tutorial may use flags that the last release lacks
+		{host: "a", line: "tandem image build db --packages redis-server --size 2G"},
+		{host: "a", line: "tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0"},
+		{host: "a", line: "tandem ft status db --wait 5m"},
+	})
 	before := c.copies()
 
 	c.play("upgrade.yml", packages, "--limit a")
