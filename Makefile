@@ -48,7 +48,7 @@ bench-ft netbench:
 endif
 
 evidence: tools build ## all long trials, for several hours, and their table in RELIABILITY.md; it resumes, and ONLY=regexp picks some
-	$(GO) run ./test/evidence -only '$(ONLY)'
+	$(GO) run ./test/evidence -only '$(value ONLY)'
 
 # gotestsum prints a line for each package, and keeps the results for the list of skipped tests.
 GOTESTSUM = $(HOME)/.cache/tandem/tools/gotestsum-v1.13.0/gotestsum
