@@ -124,7 +124,7 @@ CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-
 
 PACKAGES = $(patsubst tandem%,.%,$(shell $(GO) list ./...))
 
-# These tests of such packages only compute, which takes many times as long under the race detector.
+# These tests of the CONCURRENT packages only compute, which takes many times as long under the race detector.
 SEQUENTIAL = Test(Documents|Examples|EverySettingReachesTheReplica|SmallDisk)\b
 SEQUENTIAL_IN = $(shell grep -lE '^func $(SEQUENTIAL)' $(wildcard $(CONCURRENT:=/*_test.go)) | sed 's|/[^/]*$$||' | sort -u)
 
@@ -132,7 +132,7 @@ unit: race unit-plain arm64 ## tests of packages
 
 unit-plain: $(GOTESTSUM)
 	$(GOTEST) -- -timeout 60m $(filter-out $(CONCURRENT) ./internal/cluster/web,$(PACKAGES))
-	$(GOTEST) --jsonfile $(RESULTS)/sequential.json -- -run '$(SEQUENTIAL)' $(SEQUENTIAL_IN)
+	$(GOTEST) --jsonfile $(RESULTS)/sequential.json -- -timeout 60m -run '$(SEQUENTIAL)' $(SEQUENTIAL_IN)
 
 # Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
 # The other tests get nearly as much, or their etcd would starve; with all of it, TestPrioritize would prove nothing.
@@ -160,7 +160,7 @@ e2e: build $(GOTESTSUM) bin/debian-network.tar ## the whole system on this machi
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar \
 		$(GOTEST) --format testname -- -tags e2e -timeout 60m -parallel $(PARALLEL) ./test/e2e/
 
-# It passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
+# mmdebstrap passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
 MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-
 # A Debian with systemd, and all the programs for which docs/guide/network.md has a recipe.
 MIRROR = $(or $(TANDEM_MIRROR),$(shell apt-get indextargets --format '$$(REPO_URI)' 'Label: Debian' 2>/dev/null | head -n 1))
