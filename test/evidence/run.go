@@ -86,7 +86,7 @@ func (r *runner) runOne(ctx context.Context, t trial) (outcome, error) {
 	defer cancel()
 	// The program is not built again, because the other lanes are using it.
 	args := append([]string{"make", "--assume-old=build", "-f", "test/trials.mk"}, strings.Fields(t.command)...)
-	if t.lane == computing || t.lane == emulating {
+	if t.lane == computing {
 		args = append([]string{"nice", "-n", "19"}, args...)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)

@@ -9,7 +9,7 @@ const (
 	alone     lane = iota // it needs the whole machine
 	waiting               // it waits for clocks and other processes, and leaves CPU time
 	computing             // it uses that time, at a low priority
-	emulating             // the same, but in an emulator that can use only one CPU
+	emulating             // it uses one CPU at the usual priority, because the timers of a starved emulator leave its guest no time
 )
 
 // trial is a target of test/trials.mk with its variables.
