@@ -12,7 +12,6 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -40,8 +39,6 @@ type mutant struct {
 	run      string // regular expression of tests
 	args     string // further flags of the test
 }
-
-const timeout = 10 * time.Minute // for one test; a caught mutant is much faster
 
 func main() {
 	run := flag.String("run", "", "only mutants whose words match")
@@ -84,7 +81,7 @@ const (
 	caught   verdict = "caught"
 	skipped  verdict = "skipped" // its test cannot run on this host
 	survives verdict = "SURVIVES"
-	broken   verdict = "BROKEN" // it does not compile, or its test does not exist
+	broken   verdict = "BROKEN" // it does not compile, or its test does not exist or does not end
 )
 
 // huntAll hunts as many mutants at a time as there are CPUs, and counts the verdicts.
@@ -124,10 +121,10 @@ func (m mutant) hunt() (verdict, error) {
 		return broken, err
 	}
 	test := filepath.Join(dir, "test")
-	if out, err := execute(".", "go", "test", "-vet=off", "-c", "-o", test, "-overlay", overlay, m.pkg); err != nil {
+	if out, err := generous.execute(".", "go", "test", "-vet=off", "-c", "-o", test, "-overlay", overlay, m.pkg); err != nil {
 		return broken, fmt.Errorf("%s%w", out, err) // it must not be caught by the compiler
 	}
-	out, err := execute(m.pkg, test, append([]string{"-test.v=test2json", "-test.failfast", "-test.run", m.run}, strings.Fields(m.args)...)...)
+	out, err := generous.execute(m.pkg, test, append([]string{"-test.v=test2json", "-test.failfast", "-test.run", m.run}, strings.Fields(m.args)...)...)
 	switch {
 	case errors.As(err, new(*exec.ExitError)):
 		return caught, nil
@@ -159,16 +156,6 @@ func whyNotCaught(output []byte) (verdict, error) {
 		return skipped, nil
 	}
 	return broken, errors.New("no test has that name")
-}
-
-func execute(dir, program string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir = dir
-	// Clusters make much garbage. What a test finds with a planted bug is no result of the trial.
-	cmd.Env = append(os.Environ(), "GOGC=800", result.Variable+"=")
-	return cmd.CombinedOutput()
 }
 
 // overlay writes the mutant and what tells the go command of it.

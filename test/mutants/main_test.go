@@ -2,7 +2,12 @@
 
 package main
 
-import "testing"
+import (
+	"errors"
+	"os/exec"
+	"testing"
+	"time"
+)
 
 // Only a test that ran and passed lets a mutant survive.
 func TestWhyNotCaught(t *testing.T) {
@@ -18,5 +23,15 @@ func TestWhyNotCaught(t *testing.T) {
 		if got, err := whyNotCaught([]byte(output + "\x16PASS\n")); got != want {
 			t.Errorf("%q: %s (%v), want %s", output, got, err, want)
 		}
+	}
+}
+
+// An endless loop fails a test, but a test that gets no CPU time has caught nothing.
+func TestLimits(t *testing.T) {
+	if _, err := (limits{cpu: time.Second, elapsed: time.Hour}).execute(".", "sh", "-c", "while :; do :; done"); !errors.As(err, new(*exec.ExitError)) {
+		t.Errorf("an endless loop: %v", err)
+	}
+	if _, err := (limits{cpu: time.Hour, elapsed: time.Second}).execute(".", "sleep", "3600"); !errors.Is(err, errUnfinished) {
+		t.Errorf("a program that does not run: %v", err)
 	}
 }
