@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture help test test-waiting test-computing quick check vet lint audit unit unit-plain race arm64 e2e
+.PHONY: build install demo picture help test test-all test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
 .PHONY: trial evidence bench packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
@@ -66,19 +66,23 @@ GOTEST = $(GOTESTSUM) --hide-summary skipped --jsonfile $(RESULTS)/$@.json
 NOT_DONE = mkdir -p $(RESULTS) && echo "NOT DONE: $(1)" | tee -a $(RESULTS)/not-done
 
 # Tests that wait for clocks and other processes leave much CPU time, which the others use at a low priority.
-test: tools build $(GOTESTSUM) ## all tests; they end with a list of what was skipped
-	@rm -rf $(RESULTS); $(MAKE) --no-print-directory -j2 test-waiting test-computing; status=$$?; \
+test: SHORT = -short
+test: ## vet, lint, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped
+test-all: ## the same with the race detector, emulated ARM64, more seeds and the longer end-to-end tests
+test test-all: tools build $(GOTESTSUM)
+	@rm -rf $(RESULTS); $(MAKE) --no-print-directory -j2 test-waiting test-computing SHORT=$(SHORT); status=$$?; \
 		$(GOTESTSUM) --format none --hide-summary failed,errors --raw-command -- sh -c 'cat $(RESULTS)/*.json' | grep -v '^$$'; \
 		cat $(RESULTS)/not-done 2>/dev/null; exit $$status
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
-build vet lint race unit-plain arm64 provider-check: export GOGC = 400
+build vet lint race unit-concurrent unit-plain arm64 provider-check: export GOGC = 400
 
 test-waiting:
-	MAKEFLAGS= $(MAKE) race e2e
+	MAKEFLAGS= $(MAKE) SHORT=$(SHORT) $(if $(SHORT),unit-concurrent,race) e2e
 
 test-computing:
-	MAKEFLAGS= nice $(MAKE) vet unit-plain arm64 lint provider-check
+	MAKEFLAGS= nice $(MAKE) SHORT=$(SHORT) vet unit-plain $(if $(SHORT),,arm64) lint provider-check
+	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. They are part of make test-all))
 
 CORE = . ./internal/cluster/api ./internal/cluster ./internal/core/ft ./internal/cluster/registry ./internal/core/replay ./internal/cluster/vmspec ./internal/core/world/... $(filter ./internal/cluster/node/%,$(PACKAGES))
 CHANGED = $(filter $(PACKAGES),$(addprefix ./,$(patsubst %/,%,$(dir $(shell git diff --name-only HEAD; git ls-files --others --exclude-standard)))))
@@ -131,14 +135,18 @@ SEQUENTIAL_IN = $(shell grep -lE '^func $(SEQUENTIAL)' $(wildcard $(CONCURRENT:=
 unit: race unit-plain arm64 ## tests of packages
 
 unit-plain: $(GOTESTSUM)
-	$(GOTEST) -- -timeout 60m $(filter-out $(CONCURRENT) ./internal/cluster/web,$(PACKAGES))
+	$(GOTEST) -- $(SHORT) -timeout 60m $(filter-out $(CONCURRENT) ./internal/cluster/web,$(PACKAGES))
 	$(GOTEST) --jsonfile $(RESULTS)/sequential.json -- -timeout 60m -run '$(SEQUENTIAL)' $(SEQUENTIAL_IN)
 
 # Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
 # The other tests get nearly as much, or their etcd would starve; with all of it, TestPrioritize would prove nothing.
 HIGH_PRIORITY = $(if $(filter 0,$(shell id -u)),nice -n -9)
+CONCURRENT_TESTS = -skip '$(SEQUENTIAL)' -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./internal/cluster/web
 race: $(GOTESTSUM) $(PROMTOOL) ## tests of the packages that start goroutines, under the race detector, and of the dashboard
-	CGO_ENABLED=1 $(HIGH_PRIORITY) $(GOTEST) -- -race -skip '$(SEQUENTIAL)' -timeout 20m -parallel $(PARALLEL) $(CONCURRENT) ./internal/cluster/web
+	CGO_ENABLED=1 $(HIGH_PRIORITY) $(GOTEST) -- -race $(CONCURRENT_TESTS)
+
+unit-concurrent: $(GOTESTSUM) $(PROMTOOL)
+	$(HIGH_PRIORITY) $(GOTEST) -- $(CONCURRENT_TESTS)
 
 # What differs on an arm64 host, emulated; and logs go from amd64 to arm64 and back.
 # The empty -vet turns the checks of go test on again, because the target vet does not see the files for arm64.
@@ -156,9 +164,10 @@ arm64:
 
 # Tests of clusters often wait, so three of them share two CPUs.
 PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 11 ? (3 * n + 1) / 2 : 16)))
-e2e: build $(GOTESTSUM) bin/debian-network.tar ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
-	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar \
-		$(GOTEST) --format testname -- -tags e2e -timeout 60m -parallel $(PARALLEL) ./test/e2e/
+DEBIAN_NETWORK = $(if $(SHORT),,bin/debian-network.tar)
+e2e: build $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
+	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(abspath $(DEBIAN_NETWORK)) \
+		$(GOTEST) --format testname -- $(SHORT) -tags e2e -timeout 60m -parallel $(PARALLEL) ./test/e2e/
 
 # mmdebstrap passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
 MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-

@@ -13,7 +13,7 @@ jobs:
   test:
     uses: ./.github/workflows/run.yml
     with:
-      command: .ci/run
+      command: .ci/run test-all
 
   build:
     uses: ./.github/workflows/run.yml

@@ -17,6 +17,6 @@ jobs:
   test:
     uses: ./.github/workflows/run.yml
     with:
-      command: .ci/run
+      command: .ci/run test-all
       artifact: results
       files: bin/results

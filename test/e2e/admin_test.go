@@ -46,6 +46,7 @@ type office struct {
 // TANDEM_CHAOS is the number of random chores, from TANDEM_SEED; without it, only a few are done. TANDEM_FAULT picks chores by a regular
 // expression, and does each to every machine.
 func TestAdministration(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	_, _ = fmt.Sscan(os.Getenv("TANDEM_SEED"), &seed)

@@ -48,6 +48,7 @@ func (l *lab) bisects(damage span, args ...string) (r bisect.Result) {
 
 // The second of a change is found across a move and a gap, with the cluster and without it.
 func TestArchiveSearch(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	binary(t)
 	img, err := cachedImage(image.AMD64, "agent-amd64", "qemu-guest-agent", "--size", "256M")

@@ -36,6 +36,7 @@ const bringXML = `<domain type='kvm'>
 // for addresses, and is protected with its data and its hardware. Then it chooses another start and reboots: it gets
 // that, and is protected again. So it is when it goes back to a snapshot.
 func TestBring(t *testing.T) {
+	skipIfShort(t)
 	img, dir := guestFor(t, image.AMD64), t.TempDir()
 	grub := "menuentry one {\n linux /boot/vmlinuz root=/dev/sda rw start=one\n initrd /boot/initrd\n}\n"
 	files := "mkdir /boot/grub\nwrite " + dir + "/grub.cfg /boot/grub/grub.cfg\nwrite " + img + "/kernel /boot/vmlinuz\nwrite " + img + "/initrd /boot/initrd\n"

@@ -16,6 +16,7 @@ import (
 // A protected guest's kernel panics. The status says so, also after a failover, until the policy is
 // changed to reset. The guest then boots again, and its watchdog notices that nobody feeds it.
 func TestGuestCrash(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.create("db", guestFor(t, image.AMD64), "--disk", "replicated")

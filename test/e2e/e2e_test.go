@@ -442,6 +442,7 @@ func TestBadInput(t *testing.T) {
 // A Debian that boots and works does the same on both engines, in lockstep: a recording made by
 // the translator replays with the interpreter beside it, and their states are equal all along.
 func TestEngines(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	if !codemem.Supported() {
 		t.Skip("there is no translator for this host yet")

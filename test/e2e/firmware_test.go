@@ -35,6 +35,7 @@ const (
 // OpenSBI, in each of its forms, starts a stock Debian kernel with 1, 2 and 4
 // harts; reboot and poweroff go through it.
 func TestOpenSBI(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	for _, c := range []struct{ file, harts string }{
 		{"fw_dynamic.bin", "1"}, {"fw_dynamic.bin", "2"}, {"fw_dynamic.bin", "4"}, {"fw_dynamic.elf", "2"}, {"fw_jump.bin", "2"},
@@ -88,6 +89,7 @@ func bootsByOpenSBI(t *testing.T, file, harts string) (up bool) {
 // U-Boot comes to its prompt, alone in M-mode and in S-mode over OpenSBI, finds
 // disk and network, and ends the VM with the code that it gives the test device.
 func TestUBoot(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	over := func(file string) []string {
 		return []string{"--firmware", firmware(t, openSBI+"fw_dynamic.bin"), "--kernel", firmware(t, uBootSecond+file)}
@@ -123,6 +125,7 @@ func TestUBoot(t *testing.T) {
 // OpenSBI starts U-Boot, which finds a boot disk and starts Debian from it, as a
 // person has it on a board.
 func TestUBootBootsLinux(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	img := guestFor(t, image.RISCV64)
 	vm := start(t, "run", "--firmware", firmware(t, openSBI+"fw_dynamic.bin"), "--kernel", firmware(t, uBootSecond+"u-boot.bin"),

@@ -178,6 +178,7 @@ func (c *faultLab) pair() {
 
 // With two networks, the loss of either one costs no failover, no backup and no quorum, and is reported.
 func TestTwoNetworks(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := newFaultLab(t, faultLabParts{second: true})
 	before := c.well()

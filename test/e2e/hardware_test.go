@@ -66,6 +66,7 @@ const fioVerify = "fio --minimal --name=v --direct=1 --ioengine=libaio --iodepth
 
 // Linux finds 22 disks, and uses an NVMe disk, a SATA disk and an e1000e card, with and without MSI-X. The run replays.
 func TestLinuxOnAllModels(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	for _, interrupts := range []string{"quiet", "pci=nomsi"} {
 		t.Run(interrupts, func(t *testing.T) {
@@ -141,6 +142,7 @@ func withModels(t *testing.T, bus, card string) (*troop, *stage.Shell) {
 // A VM that uses no virtio disk or card fails over while fio writes, and its SSH session goes on.
 // Before that, its disk grows.
 func TestFailoverOnAllModels(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	for _, bus := range []string{"nvme", "sata"} {
 		t.Run(bus, func(t *testing.T) {
@@ -169,6 +171,7 @@ func TestFailoverOnAllModels(t *testing.T) {
 // A guest finds its serial number, its clock in local time and a second CD-ROM drive. It sees its link go up and down.
 // The run replays.
 func TestPCSettings(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	dir := t.TempDir()
 	root, modules := discs(t, dir)

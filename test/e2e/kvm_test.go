@@ -126,13 +126,6 @@ func TestMeasureKVMPause(t *testing.T) {
 	}
 }
 
-func skipTrial(t *testing.T) {
-	t.Helper()
-	if os.Getenv("TANDEM_CHAOS") == "" {
-		t.Skip("a long trial: see make trial")
-	}
-}
-
 // The primary is killed at random moments. The copies compare all of their memory, and in the end their disks are equal.
 func TestKVMChaos(t *testing.T) {
 	skipTrial(t)

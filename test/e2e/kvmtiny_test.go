@@ -196,6 +196,7 @@ func (v *tinyVM) failOver() {
 // A guest writes to more pages than a dirty ring holds, while its primary gets signals and is stopped. Since Linux 6.17
 // both cut the reset of the rings short. The backup's memory stays equal, and the guest finds it intact after a failover.
 func TestKVMMissesNoWrite(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	bed := newTestBed(t, "intel", "backports")
 	guest := scribbler{pages: 4096, stride: 4096, rest: 100, round: 8192}.build(bed)

@@ -100,6 +100,7 @@ func TestPowerLoss(t *testing.T) {
 // if the primary's server stays off. It does not start from a stale disk until an operator has
 // been told what that loses and accepts it.
 func TestPowerCut(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := newTwoServers(t, lanNetwork)
 	c.create("db", guest(t), "--disk", "replicated")

@@ -21,6 +21,7 @@ import (
 // Replicated disks are resized, attached, detached and converted under a client that keeps its
 // connection. A primary whose server runs out of space leaves the VM to the other server.
 func TestReplicatedLive(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := newTwoServers(t, lanNetwork)
 	img := guest(t)
@@ -97,6 +98,7 @@ func TestReplicatedLive(t *testing.T) {
 // A VM with a replicated disk is snapshotted, cloned and restored, outlives its cluster through a
 // cluster backup, and is deleted with or without its data.
 func TestReplicatedCopies(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.create("db", guest(t), "--disk", "replicated,size=2G")

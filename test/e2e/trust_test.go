@@ -70,6 +70,7 @@ func worldCertificates(t *testing.T) (dir string) {
 // at once. All that time certificates are good for two minutes only, and renewed. For a host
 // that was cut off see TestRotation of tandem/node.
 func TestCertificates(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	img, world := guest(t), worldCertificates(t)
 	hosts := []string{"n1", "n2", "n3"}

@@ -26,6 +26,7 @@ import (
 // Real daemons come to the same states as the simulator of test/truth, after each step of its sample of scenarios. Without TANDEM_CHAOS
 // only the first one runs. TANDEM_SCENARIO gives another.
 func TestTruth(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	sample := truth.Sample()
 	if text := os.Getenv("TANDEM_SCENARIO"); text != "" {

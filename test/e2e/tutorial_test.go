@@ -65,6 +65,7 @@ func bridgeRecipes(t *testing.T) map[string]string {
 // Each recipe of docs/guide/network.md makes a bridge that doctor approves of and that has the host's
 // address and route, also after a reboot.
 func TestBridgeRecipes(t *testing.T) {
+	skipIfShort(t)
 	system := os.Getenv("TANDEM_DEBIAN_NETWORK")
 	if system == "" {
 		t.Skip("make trial T=packages-test")

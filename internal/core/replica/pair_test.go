@@ -76,12 +76,12 @@ type pair struct {
 	compareEvery ft.Time
 }
 
-// eachSeed runs a scenario in many worlds.
+// eachSeed runs a scenario in many worlds, or with -short in one.
 func eachSeed(t *testing.T, cfg machine.Config, scenario func(p *pair), options ...func(p *pair)) {
 	t.Helper()
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { scenario(newPair(t, seed, cfg, options...)) })
-		if t.Failed() {
+		if t.Failed() || testing.Short() {
 			return
 		}
 	}
