@@ -5,7 +5,7 @@
 //	make evidence [ONLY=REGEXP]
 //
 // Results and logs are kept in bin/evidence. A trial that has passed with the same code does not run again, so the
-// command can be interrupted and resumed.
+// command can be interrupted and resumed. Runs at the same time need different values of TANDEM_LAB, which names their network namespaces.
 package main
 
 import (

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +91,7 @@ func (r *runner) runOne(ctx context.Context, t trial) (outcome, error) {
 		args = append([]string{"nice", "-n", "19"}, args...)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "MAKEFLAGS=", "TANDEM_CI=1", result.Variable+"="+findingsPath, fmt.Sprint("TANDEM_LAB=lane", t.lane, "-"))
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=", "TANDEM_CI=1", result.Variable+"="+findingsPath, fmt.Sprint("TANDEM_LAB=", cmp.Or(os.Getenv("TANDEM_LAB"), "lane"), t.lane, "-"))
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	ran := cmd.Run()
