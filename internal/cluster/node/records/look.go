@@ -5,7 +5,6 @@ package records
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -41,37 +40,6 @@ func (rc *Records) PeersUp(s *registry.Snapshot) []client.Node {
 }
 
 func Silent(err error) bool { return errors.Is(err, etcd.ErrSilent) }
-
-// EditSpec changes the hardware in the record of a VM.
-func (rc *Records) EditSpec(ctx context.Context, vm string, change func(*client.Spec)) (client.VM, error) {
-	return rc.Edit(ctx, vm, func(v *client.VM) { change(&v.Spec) })
-}
-
-// Edit changes the record of a running VM, and tries again if somebody else has changed it meanwhile.
-func (rc *Records) Edit(ctx context.Context, vm string, change func(*client.VM)) (client.VM, error) {
-	c, err := rc.Connected()
-	for err == nil {
-		var s *registry.Snapshot
-		if s, err = c.Load(ctx); err != nil {
-			break
-		}
-		v, ok := s.VM(vm)
-		if !ok {
-			return client.VM{}, api.NotFound("VM", vm)
-		}
-		v.Revision++
-		v.Spec.Disks, v.Spec.Sizes = slices.Clone(v.Spec.Disks), slices.Clone(v.Spec.Sizes)
-		change(&v)
-		v.NoteRequest(RequestOf(ctx))
-		if err = c.SaveVM(ctx, s, v); err == nil {
-			return v, nil
-		}
-		if errors.Is(err, etcd.ErrChanged) {
-			err = nil
-		}
-	}
-	return client.VM{}, fmt.Errorf("the running VM was changed, but the change could not be saved for its next start: %w", err)
-}
 
 // SnapshotPeers are the other hosts that can hold snapshots.
 func (rc *Records) SnapshotPeers(s *registry.Snapshot) []client.Node {

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package records
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/registry"
+)
+
+// editTime is how long Edit waits for a silent etcd. The VM has changed already, so giving up leaves its record wrong.
+const editTime = time.Minute
+
+// EditSpec changes the hardware in the record of a VM.
+func (rc *Records) EditSpec(ctx context.Context, vm string, change func(*client.Spec)) (client.VM, error) {
+	return rc.Edit(ctx, vm, func(v *client.VM) { change(&v.Spec) })
+}
+
+// Edit records a change of a running VM's hardware. It tries again if etcd is silent, or if somebody else has changed the record
+// meanwhile. A second call of change must leave the Spec as it is.
+func (rc *Records) Edit(ctx context.Context, vm string, change func(*client.VM)) (client.VM, error) {
+	c, err := rc.Connected()
+	if err != nil {
+		return client.VM{}, notSaved(err)
+	}
+	return edit(ctx, c, vm, editTime, change)
+}
+
+// vmStore is what edit needs of etcd.
+type vmStore interface {
+	Load(context.Context) (*registry.Snapshot, error)
+	SaveVM(context.Context, *registry.Snapshot, client.VM) error
+}
+
+func edit(ctx context.Context, store vmStore, vm string, patience time.Duration, change func(*client.VM)) (client.VM, error) {
+	unanswered := false // a write without an answer may have been stored
+	for began := time.Now(); ; {
+		s, err := store.Load(ctx)
+		if err == nil {
+			stored, ok := s.VM(vm)
+			if !ok {
+				return client.VM{}, api.NotFound("VM", vm)
+			}
+			v, differs := changed(stored, change)
+			if unanswered && !differs {
+				return stored, nil
+			}
+			v.NoteRequest(RequestOf(ctx))
+			if err = store.SaveVM(ctx, s, v); err == nil {
+				return v, nil
+			}
+			unanswered = unanswered || Silent(err)
+		}
+		switch {
+		case errors.Is(err, etcd.ErrChanged):
+		case Silent(err) && ctx.Err() == nil && time.Since(began) < patience:
+			time.Sleep(local.LookTime)
+		default:
+			return client.VM{}, notSaved(err)
+		}
+	}
+}
+
+// changed returns the next revision of a record, and whether its Spec differs.
+func changed(v client.VM, change func(*client.VM)) (client.VM, bool) {
+	before, _ := json.Marshal(v.Spec) // it was read from JSON
+	v.Revision++
+	v.Spec.Disks, v.Spec.Sizes = slices.Clone(v.Spec.Disks), slices.Clone(v.Spec.Sizes)
+	change(&v)
+	after, _ := json.Marshal(v.Spec)
+	return v, !bytes.Equal(before, after)
+}
+
+func notSaved(err error) error {
+	return fmt.Errorf("the running VM was changed, but the change could not be saved for its next start: %w", err)
+}
