@@ -83,6 +83,9 @@ func TestResume(t *testing.T) {
 	}
 	commit()
 	expectRuns("bad\n")
+	if log, err := os.ReadFile("bin/bad.failed.log"); len(log) == 0 {
+		t.Errorf("the log of the earlier failure is lost: %v", err)
+	}
 	put("code.go", "")
 	if err := r.runAll(context.Background()); !errors.Is(err, errUncommitted) {
 		t.Errorf("with uncommitted code: %v", err)

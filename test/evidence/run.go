@@ -54,6 +54,9 @@ func (r *runner) runLane(ctx context.Context, l lane, s source) (failures error)
 		if t.lane != l || !r.chosen.MatchString(t.command) || last.Verdict == passed && last.Code == s.Code {
 			continue
 		}
+		if last.Verdict == failed { // a rare fault may not come again
+			_ = os.Rename(r.book.file(t, ".log"), r.book.file(t, ".failed.log"))
+		}
 		began := time.Now()
 		o, err := r.runOne(ctx, t)
 		if ctx.Err() != nil {
