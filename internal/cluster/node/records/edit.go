@@ -43,32 +43,36 @@ type vmStore interface {
 }
 
 func edit(ctx context.Context, store vmStore, vm string, patience time.Duration, change func(*client.VM)) (client.VM, error) {
+	wait, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var v client.VM
+	exists := true
 	unanswered := false // a write without an answer may have been stored
-	for began := time.Now(); ; {
+	err := local.RetryWhile(wait, func(err error) bool { return Silent(err) || errors.Is(err, etcd.ErrChanged) }, func() error {
 		s, err := store.Load(ctx)
-		if err == nil {
-			stored, ok := s.VM(vm)
-			if !ok {
-				return client.VM{}, api.NotFound("VM", vm)
-			}
-			v, differs := changed(stored, change)
-			if unanswered && !differs {
-				return stored, nil
-			}
-			v.NoteRequest(RequestOf(ctx))
-			if err = store.SaveVM(ctx, s, v); err == nil {
-				return v, nil
-			}
-			unanswered = unanswered || Silent(err)
+		if err != nil {
+			return err
 		}
-		switch {
-		case errors.Is(err, etcd.ErrChanged):
-		case Silent(err) && ctx.Err() == nil && time.Since(began) < patience:
-			time.Sleep(local.LookTime)
-		default:
-			return client.VM{}, notSaved(err)
+		if v, exists = s.VM(vm); !exists {
+			return nil
 		}
+		next, differs := changed(v, change)
+		if unanswered && !differs {
+			return nil
+		}
+		v = next
+		v.NoteRequest(RequestOf(ctx))
+		err = store.SaveVM(ctx, s, v)
+		unanswered = unanswered || Silent(err)
+		return err
+	})
+	switch {
+	case err != nil:
+		return client.VM{}, notSaved(err)
+	case !exists:
+		return client.VM{}, api.NotFound("VM", vm)
 	}
+	return v, nil
 }
 
 // changed returns the next revision of a record, and whether its Spec differs.
