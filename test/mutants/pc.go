@@ -18,7 +18,7 @@ var ofPCs = append([]mutant{
 	{"PC: a kernel writes to pages that may only be read", "internal/machine/x86/cpu/paging.go",
 		"!write && w.rights&writeProtect != 0 {", "!write && w.rights&writeProtect == 0 {", "./internal/machine/x86/cpu", "TestRights", ""},
 	{"PC: an undefined flag is the host's", "internal/machine/x86/jit/flags.go",
-		"\tif u := t.flags.undefined; u != 0 {", "\tif u := t.flags.undefined &^ isa.AF; u != 0 {", "./internal/machine/x86/cpu", "TestLockstep$", ""},
+		"\tif u := t.flags.undefined; u != 0 {", "\tif u := t.flags.undefined &^ isa.AF; u != 0 {", "./internal/machine/x86/cpu", "TestFlagsInEveryContext", ""},
 	{"PC: an interrupt comes between STI and the next instruction", "internal/machine/x86/cpu/cpu.go",
 		"	case c.shadow:\n		return false\n", "", "./internal/machine/x86/cpu", "TestShadow", ""},
 
