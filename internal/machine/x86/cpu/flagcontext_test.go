@@ -164,6 +164,7 @@ var (
 		slices.Concat([]byte{0x48, 0x11, 0xd0}, loadRDI), // adc rax, rdx: they cannot
 		{0x48, 0x0f, 0xbc, 0xfa},                         // bsf rdi, rdx: all but ZF are undefined
 		{0x48, 0xd3, 0xe7},                               // shl rdi, cl: the count decides which are undefined
+		{0x31, 0xd2, 0x83, 0xcf, 0x01, 0xf9, 0xf7, 0xf7}, // xor edx, edx; or edi, 1; stc; div edi: Intel keeps this undefined carry
 	}
 
 	// flagUses are what may become of an instruction's flags.
