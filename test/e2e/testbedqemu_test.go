@@ -30,22 +30,22 @@ func (b *testBed) qemu(disk string) emulator {
 	initrd := filepath.Join(t.TempDir(), "initrd")
 	b.must(os.WriteFile(initrd, b.initrd(kernel, "/dev/vda", "virtio_pci", "virtio_blk", "kvm_amd"), 0o644))
 	e, kHz := emulator{limit: 24 * time.Hour}, hostTSCKHz(t)
-	var dir string
-	if b.smp || b.icount {
-		// QEMU 10.0 delivers an injected interrupt twice if it stops a processor just then, which crashes or deadlocks
-		// a nested guest. With a second processor that happens every few minutes. Counting instructions stops the processor too.
-		dir = b.unpack(qemuPackages(backportsSuite, stableSuite))
+	// QEMU 10.0 changes its pending interrupts without a lock when it enters or leaves a nested guest. If another thread
+	// runs at that instant, an interrupt is lost and the bed hangs. So its threads share one CPU, and two processors need QEMU 11.
+	if b.smp {
+		e.command = b.patchedQEMU(b.unpack(qemuPackages(backportsSuite, stableSuite)))
 	} else {
-		// QEMU 10.0 changes its pending interrupts without a lock when it enters or leaves a nested guest. If its timer
-		// thread runs at that instant, the bed's timer interrupt is lost and the bed hangs. So all its threads share one CPU.
-		dir, e.command = b.unpack(qemuPackages(stableSuite)), []string{"taskset", "-c", anyCPU(t)}
+		e.command = append([]string{"taskset", "-c", anyCPU(t)}, b.patchedQEMU(b.unpack(qemuPackages(stableSuite)))...)
 	}
-	e.command = append(e.command, unpackedProgram(dir, "qemu-system-x86_64")...)
+	e.command = append(e.command, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-display", "none", "-no-reboot")
+	if b.smp || b.icount { // these stop a processor often
+		b.checkInterrupts(e.command)
+	}
 	if b.icount {
 		e.command, e.limit, kHz = append(e.command, "-icount", "shift=0,sleep=off"), time.Hour, 1_000_000
 	}
-	e.command = append(e.command, "-L", dir, "-accel", "tcg", "-M", "q35", "-cpu", "max,la57=off,erms=off", "-smp", strconv.Itoa(b.processors()), "-m", "6G",
-		"-nic", "none", "-audio", "none", "-vga", "none", "-display", "none", "-monitor", "none", "-serial", "file:"+bedConsole, "-no-reboot",
+	e.command = append(e.command, "-smp", strconv.Itoa(b.processors()), "-m", "6G",
+		"-nic", "none", "-audio", "none", "-vga", "none", "-monitor", "none", "-serial", "file:"+bedConsole,
 		"-kernel", kernel.path(), "-initrd", initrd, "-drive", "format=raw,if=virtio,cache=unsafe,file="+disk,
 		"-append", fmt.Sprintf("%s tsc_early_khz=%d", bedArguments, kHz))
 	return e
