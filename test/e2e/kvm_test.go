@@ -289,7 +289,8 @@ func processorProbe(t *testing.T) string {
 		}
 		return code + "\x88\xc8\x04\x30\xee\xb0\n\xee" // mov al, cl; add al, '0'; out dx, al; and a newline
 	}
-	code := "\x66\xb8\x01\x00\x00\x00\x0f\xa2" + // mov eax, 1; cpuid
+	code := "\xfa" + // cli, because the BIOS prints the rest of its own text at its next timer interrupt
+		"\x66\xb8\x01\x00\x00\x00\x0f\xa2" + // mov eax, 1; cpuid
 		"\x66\xc1\xe9\x19\x80\xe1\x01" + printCL("aes=") + // shr ecx, 25; and cl, 1
 		"\x66\xb9\x78\x56\x34\x12\x0f\x32" + // mov ecx, 0x12345678; rdmsr
 		"\x88\xc1" + printCL("msr=") + // mov cl, al
