@@ -210,8 +210,12 @@ kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memo
 	$(call KVM_TEST,$(N),$(BED)) TestKVMChaos
 	@echo "$(N) kills lost no write, and memory and disks were equal." | $(FOUND)
 
-kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root
-	$(call KVM_TEST,,$(BED)) 'TestKVM(Boots|Processor|Screen|Models|Moves|BackupsChange|NarrowLink|Cluster|Archive|Search|Bench)'
+KVM_guests = Boots|Processor|Screen|Models|Bench
+KVM_protection = Moves|BackupsChange|NarrowLink|Cluster|Archive|Search
+KVM_all = $(KVM_guests)|$(KVM_protection)
+kvm-trial: PART = all
+kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root: PART=guests or protection
+	$(call KVM_TEST,,$(BED)) 'TestKVM($(or $(KVM_$(PART)),$(error PART=$(PART): choose guests, protection or all)))'
 	@echo "All its tests passed." | $(FOUND)
 
 # Each is a bed and a test. Each vendor, each kernel and each guest meets BIOS, UEFI and a failover, which boots directly.

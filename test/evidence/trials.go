@@ -26,7 +26,8 @@ var root = needs{root: true}
 var trials = []trial{
 	{"kvm-beds", "Debian 12 and 13 on [KVM](../guide/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD", emulating, needs{}},
 	{"kvm-chaos N=3", "the primary of a guest with two vCPUs on KVM", emulating, needs{}},
-	{"kvm-trial", "guests on KVM, with moves, snapshots, a narrow link, a cluster and an archive", emulating, root},
+	{"kvm-trial PART=guests", "guests on KVM, with each kind of boot, CPU models, the screen, device models and `tandem bench`", emulating, root},
+	{"kvm-trial PART=protection", "guests on KVM, with moves, snapshots, a narrow link, a cluster and an archive", emulating, root},
 	{"shared-disk", "primaries on a disk with SCSI reservations, on a RISC-V host and in a cluster", emulating, needs{}},
 
 	{"mutants", "tandem's own code, with [planted bugs](#planted-bugs)", computing, needs{}},
