@@ -34,7 +34,7 @@ func (b *testBed) patchedQEMU(dir string) []string {
 	b.must(err)
 	for _, code := range bytes.Split(program, []byte(beforeVectorStore))[1:] {
 		if vectorStore.MatchString(hex.EncodeToString(code[:min(12, len(code))])) {
-			copy(code[4:], "\x66\x0f\x1f\x44\x00\x00") // nop
+			copy(code[4:], "\x66\x0f\x1f\x44\x00\x00") // a nop of six bytes; code shares its memory with program
 		}
 	}
 	patched := filepath.Join(b.t.TempDir(), "qemu-system-x86_64")
