@@ -60,9 +60,6 @@ func (d Doubt) Lasting() bool {
 	return d.Serious() || d == DoubtUnasked || d == DoubtNoAddress || d == DoubtUnrehearsed
 }
 
-// NeedsAttention reports whether the answer stays unknown, and no operator has accepted that.
-func (a Answer) NeedsAttention() bool { return a.Doubt.Lasting() && !a.Accepted }
-
 // AcceptUnknown accepts the answers of a VM that are unknown now, and returns them.
 func (c *Client) AcceptUnknown(ctx context.Context, name string) (list []Answer, err error) {
 	return list, c.call(ctx, "POST", "/vms/"+url.PathEscape(name)+"/accept", nil, &list)
@@ -81,6 +78,7 @@ const (
 // Observation is the current result of one test on one host.
 type Observation struct {
 	Test   Test      `json:"test"`
+	Check  string    `json:"check,omitempty"` // its name
 	Host   string    `json:"host"`
 	Card   int       `json:"card,omitempty"`
 	VLAN   uint16    `json:"vlan,omitempty"` // that the guest tags its frames with

@@ -145,7 +145,18 @@ type NodeInfo struct {
 	DiskFree  uint64   `json:"disk_free,omitempty"`
 
 	Health string `json:"health,omitempty"` // up, degraded, down or unknown; also of a witness
+
+	Maintenance Maintenance `json:"maintenance,omitempty"`
 }
+
+// Maintenance says how far the evacuation of a host has come.
+type Maintenance string
+
+// The states of maintenance.
+const (
+	MaintenanceEntering Maintenance = "entering" // the host is still needed
+	MaintenanceReady    Maintenance = "ready"    // it is safe to switch off
+)
 
 // Info is the daemon itself.
 type Info struct {
@@ -157,6 +168,8 @@ type Info struct {
 
 	Health []Component `json:"health,omitempty"` // of the nodes, stores and switches
 	Tasks  []Task      `json:"tasks,omitempty"`  // that have not ended
+
+	Conditions Conditions `json:"conditions"` // of the cluster, without those of VMs; null from an older daemon
 }
 
 // BackupVersion is of the file. New fields are optional.

@@ -15,6 +15,7 @@ const (
 	TestAddress Test = "address" // ARP, or IPv6 neighbour discovery
 	TestPing    Test = "ping"
 	TestPort    Test = "port"   // a TCP connection to --service-port
+	TestCheck   Test = "check"  // a --check or a --check-command
 	TestUnique  Test = "unique" // no other machine uses an address of the guest
 
 	// A neighbour is a third party in the guest's VLAN, such as a router or a client.
@@ -35,8 +36,9 @@ type Result string
 
 // The results.
 const (
-	Pending Result = "pending" // it has only just begun
-	Passed  Result = "passed"
-	Failed  Result = "failed"
-	Ignored Result = "ignored" // it has never been answered, which need not be a fault
+	Pending    Result = "pending" // it has only just begun
+	Passed     Result = "passed"
+	Failed     Result = "failed"
+	Ignored    Result = "ignored"    // it has never been answered, which need not be a fault
+	Impossible Result = "impossible" // of a check: the host can't be sure to reach this guest and no other machine
 )

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"fmt"
 	"net/netip"
 	"time"
 )
@@ -25,6 +26,7 @@ type Node struct {
 
 	Certificate Certificate `json:"certificate"`
 	Program     string      `json:"program,omitempty"` // version of its daemon
+	Release     Release     `json:"release,omitempty"` // of its daemon; 0 for 0.6 and earlier
 
 	Links []netip.AddrPort `json:"links,omitempty"` // where its daemon answers probes, on one network or two
 }
@@ -36,3 +38,14 @@ type Certificate struct {
 	Trusts string `json:"trusts"` // the CAs that etcd goes by there: SHA-256 of Trust.CA
 	Until  int64  `json:"until"`  // Unix time
 }
+
+// Release numbers the releases from 0.7 on, so that a cluster knows what all its daemons understand.
+type Release int
+
+// The releases.
+const (
+	Release07      Release = 7
+	CurrentRelease         = Release07
+)
+
+func (r Release) String() string { return fmt.Sprintf("0.%d", int(r)) }

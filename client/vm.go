@@ -102,6 +102,8 @@ type VMInfo struct {
 
 	Archive *ArchiveStatus `json:"archive,omitempty"`
 
+	Conditions Conditions `json:"conditions"` // null from an older daemon
+
 	// An older daemon gives neither answer.
 	GuestAnswers  Answer `json:"guest_answers,omitzero"`
 	FailoverWorks Answer `json:"failover_works,omitzero"`

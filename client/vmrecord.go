@@ -72,6 +72,13 @@ type Spec struct {
 
 	Backups int `json:"backups,omitempty"` // that it should have with FT; 0 means 1
 
+	// What the operator expects of the guest. Package vmspec reads the checks.
+	ServiceAddress string   `json:"service_address,omitempty"` // that clients use; empty: the hosts find it
+	Checks         []string `json:"checks,omitempty"`
+	CheckCommands  []string `json:"check_commands,omitempty"`
+	OnCheckFailure string   `json:"on_check_failure,omitempty"` // empty means report
+	OnPowerOff     string   `json:"on_poweroff,omitempty"`      // likewise
+
 	StartOrder int `json:"start_order,omitempty"` // after a shutdown of the cluster, lower numbers start first
 
 	DeletionProtection bool `json:"deletion_protection,omitempty"` // it is not deleted, nor rewound or restored in place
@@ -100,6 +107,9 @@ type Spec struct {
 	ArchiveDaily  string `json:"archive_daily,omitempty"`  // how long a base of each day is kept
 	ArchiveVerify string `json:"archive_verify,omitempty"` // how often a restore is rehearsed
 }
+
+// HasCheck reports whether the operator has said what a working service answers.
+func (s Spec) HasCheck() bool { return s.Service != 0 || len(s.Checks)+len(s.CheckCommands) > 0 }
 
 // EmptyDrive stands among Spec.Disks for a drive that a disk can be put into while the VM
 // runs.

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// Condition is a state of a VM that a client can wait for.
-type Condition string
+// Until is a state of a VM that a client can wait for.
+type Until string
 
 // The conditions.
 const (
-	UntilFilled    Condition = "filled" // its disks are complete
-	UntilRunning   Condition = "running"
-	UntilProtected Condition = "protected" // by all the backups that it should have
-	UntilOff       Condition = "off"
-	UntilGone      Condition = "gone"
+	UntilFilled    Until = "filled" // its disks are complete
+	UntilRunning   Until = "running"
+	UntilProtected Until = "protected" // by all the backups that it should have
+	UntilOff       Until = "off"
+	UntilGone      Until = "gone"
 )
 
 // Wait returns when a VM meets a condition. After the timeout its error has the reason api.NotYet.
-func (c *Client) Wait(ctx context.Context, name string, until Condition, timeout time.Duration) (v VMInfo, err error) {
+func (c *Client) Wait(ctx context.Context, name string, until Until, timeout time.Duration) (v VMInfo, err error) {
 	query := url.Values{"for": {string(until)}, "timeout": {timeout.String()}}
 	return v, c.call(ctx, "GET", "/vms/"+url.PathEscape(name)+"/wait?"+query.Encode(), nil, &v)
 }

@@ -320,7 +320,7 @@ func (j vmJob) waitReady(ctx context.Context) error {
 	return j.wait(ctx, client.UntilRunning, j.waitTimeout)
 }
 
-func (j vmJob) wait(ctx context.Context, until client.Condition, limit time.Duration) error {
+func (j vmJob) wait(ctx context.Context, until client.Until, limit time.Duration) error {
 	for end := time.Now().Add(limit); ; {
 		_, err := j.client.Wait(ctx, j.name, until, min(oneWait, max(0, time.Until(end))))
 		if !client.NotYet.Is(err) || !time.Now().Before(end) {

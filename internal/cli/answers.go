@@ -57,7 +57,7 @@ func describeEvidence(w io.Writer, v client.VMInfo, now time.Time) {
 }
 
 func observationText(o client.Observation, now time.Time) string {
-	name := string(o.Test)
+	name := strings.TrimSpace(string(o.Test) + " " + o.Check)
 	if o.Card > 0 {
 		name += fmt.Sprintf(" (card %d)", o.Card)
 	}
@@ -86,7 +86,8 @@ func acceptCommand() *cobra.Command {
 				}
 			})
 		})
-	c.Long = c.Short + ".\n\nThe doubt that tandem ft status shows is no longer reported, and no longer keeps the VM from being\nprotected. Any other doubt is reported as usual. If the guest has changed its address, the new one counts from now on."
+	c.Long = c.Short + ".\n\nThis mutes the doubts that tandem ft status shows, as tandem mute does, until they end. They no longer\n" +
+		"keep the VM from being protected. Any other condition is reported as usual. If the guest has changed\nits address, the new one counts from now on."
 	c.Example = "  tandem ft accept web"
 	return c
 }

@@ -160,7 +160,9 @@ func printNodes(w io.Writer, list []client.NodeInfo) {
 		if n.Witness && n.Health != "" {
 			state += ", " + n.Health
 		}
-		if n.Evacuation != "" {
+		if n.Maintenance == client.MaintenanceEntering {
+			state += ", evacuating"
+		} else if n.Evacuation != "" {
 			state += ", evacuated"
 		}
 		if n.Leaving() {

@@ -15,16 +15,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 )
 
 // level is how bad something is. Its values are the exit statuses that monitoring plugins use.
-type level int
+type level client.Severity
 
 const (
-	levelOK level = iota
-	levelWarning
-	levelCritical
-	levelUnknown
+	levelOK      = level(client.SeverityInfo)
+	levelUnknown = level(client.SeverityUnknown)
 )
 
 func (l level) String() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[l] }
@@ -38,12 +37,16 @@ type overview struct {
 	Items   []overviewRow `json:"items"` // the worst first
 }
 
+// overviewRow is a VM or a component. Its level is that of its conditions.
 type overviewRow struct {
-	Level  level  `json:"level"`
-	Kind   string `json:"kind"`
-	Name   string `json:"name"`
-	State  string `json:"state"`
-	Detail string `json:"detail,omitempty"`
+	Level      level             `json:"level"`
+	Kind       string            `json:"kind"`
+	Name       string            `json:"name"`
+	State      string            `json:"state"`
+	Detail     string            `json:"detail,omitempty"`
+	Conditions client.Conditions `json:"conditions,omitempty"`
+
+	place string // shown instead of Detail, which the conditions repeat
 }
 
 func statusCommand() *cobra.Command {
@@ -56,16 +59,26 @@ func statusCommand() *cobra.Command {
 			}
 			return exitError(o.Level)
 		})
-	c.Long = c.Short + ".\n\nThe exit status is that of a monitoring plugin: 0 if all is well, 1 for a warning, 2 if a VM is down or\netcd has no quorum, and 3 if the daemon can't be asked."
+	c.Long = c.Short + ".\n\nThe exit status is that of a monitoring plugin: 0 if all is well, 1 for a warning, 2 if a VM is down or\netcd has no quorum, and 3 if the daemon can't be asked. Each condition has a line with its ID,\nwhich tandem mute and tandem explain take."
 	c.Example = "  tandem status\n  tandem status --format json"
 	c.Flags().BoolVar(&all, "all", false, "list everything that is well too, even if it does not fit on one screen")
 	return c
 }
 
+// startWait is how long tandem status waits for a daemon that has just started.
+const startWait = 5 * time.Second
+
 func askOverview(ctx context.Context, daemon *client.Client) overview {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	info, err := daemon.Info(ctx)
+	for end := time.Now().Add(startWait); err == nil && info.Conditions.Has(condition.DaemonStarting) && time.Now().Before(end); {
+		<-after()
+		info, err = daemon.Info(ctx)
+	}
+	if info.Conditions.Has(condition.DaemonStarting) {
+		err = errors.New("this host's daemon has just started, and has not reached etcd yet: ask again in a few seconds")
+	}
 	if err == nil && info.Name == "" {
 		err = errors.New("this host is not in a cluster: run tandem cluster init or tandem cluster join")
 	}
@@ -74,7 +87,7 @@ func askOverview(ctx context.Context, daemon *client.Client) overview {
 	}
 	vms, err := daemon.VMs(ctx)
 	if err != nil {
-		info.Trouble = client.Joined(err.Error(), "only copies on this host are shown")
+		info.Trouble, info.Conditions = client.Joined(err.Error(), "only copies on this host are shown"), nil
 		vms, _ = daemon.Here(ctx) // the result is critical in any case
 	}
 	return overviewOf(info, vms)
@@ -82,25 +95,17 @@ func askOverview(ctx context.Context, daemon *client.Client) overview {
 
 func overviewOf(info client.Info, vms []client.VMInfo) overview {
 	o := overview{Items: []overviewRow{}}
-	if info.Trouble != "" {
-		o.Items = append(o.Items, overviewRow{levelCritical, client.KindEtcd, "", client.Down, info.Trouble})
-	}
 	for _, v := range vms {
 		o.Items = append(o.Items, vmRow(v))
 	}
-	for _, c := range info.Health {
-		row := overviewRow{levelOK, c.Kind, c.Name, c.State, c.Detail}
-		if c.State != client.Up {
-			row.Level = levelWarning
-		}
-		if c.Kind != client.KindEtcd {
-			o.Items = append(o.Items, row)
-		}
-	}
-	slices.SortStableFunc(o.Items, func(a, b overviewRow) int { return int(b.Level - a.Level) })
+	o.Items = append(o.Items, clusterRows(info)...)
+	slices.SortStableFunc(o.Items, func(a, b overviewRow) int { return cmp.Compare(b.Level, a.Level) })
 	var wrong []string
+	muted := 0
 	for _, row := range o.Items {
-		if o.Level = max(o.Level, row.Level); row.Level != levelOK {
+		o.Level = max(o.Level, row.Level)
+		muted += len(row.Conditions) - len(row.Conditions.Unmuted())
+		if row.Level != levelOK {
 			wrong = append(wrong, client.Subject(row.Kind, row.Name)+" is "+row.State)
 		}
 	}
@@ -108,41 +113,76 @@ func overviewOf(info client.Info, vms []client.VMInfo) overview {
 		wrong = append(wrong[:most], fmt.Sprintf("and %d more", len(wrong)-most))
 	}
 	o.Summary = cmp.Or(strings.Join(wrong, ", "), "nothing needs attention")
+	if muted > 0 {
+		o.Summary += fmt.Sprintf(" (%d muted)", muted)
+	}
 	return o
 }
 
-func vmRow(v client.VMInfo) overviewRow {
-	row := overviewRow{Level: levelWarning, Kind: "VM", Name: v.Name, State: statusOf(v)}
-	guest, failover := v.GuestAnswers, v.FailoverWorks
-	if !v.FT {
-		row.State = "running without FT"
+// clusterRows has a row for each component, and one for what is about none.
+func clusterRows(info client.Info) (rows []overviewRow) {
+	left := clusterConditions(info)
+	add := func(kind, name, state, detail string) {
+		subject := client.Subject(kind, name)
+		mine := left.Where(func(c client.Condition) bool { return c.Component == subject })
+		left = left.Where(func(c client.Condition) bool { return c.Component != subject })
+		if state == client.Up && mine.Level() != client.SeverityInfo {
+			state = "at risk"
+		}
+		rows = append(rows, overviewRow{Level: level(mine.Level()), Kind: kind, Name: name, State: state, Detail: detail, Conditions: mine})
 	}
-	switch {
-	case v.Template:
-		row.Level, row.State = levelOK, "a template"
-	case !v.Power || v.Off():
-		row.Level, row.State = levelOK, "off"
-	case guest.Verdict == client.No:
-		row.Level, row.State, row.Detail = levelCritical, client.Down, cmp.Or(v.Detail, guest.Detail)
-	case v.FT && (!v.Protected || v.BackupsReady < v.BackupsWanted):
-		row.Detail = v.Detail
-	case guest.Verdict == client.NotKnown && !guest.Accepted:
-		row.State, row.Detail = "not known to answer", guest.Detail
-	case failover.Verdict == client.NotKnown && !failover.Accepted:
-		row.State, row.Detail = "not known to survive a failover", failover.Detail
-	default:
-		row.Level, row.Detail = levelOK, placesOf(v)
+	if left.Has(condition.NoQuorum) {
+		add(client.KindEtcd, "", client.Down, info.Trouble)
 	}
-	var more []string
-	if r := v.Verification; r != nil && r.Completed != nil && r.Completed.Unresolved > 0 {
-		more = append(more, "its disks are damaged")
-	}
-	if problem := client.Joined(append(more, archiveProblem(v.Archive))...); problem != "" {
-		if row.Detail = client.Joined(row.Detail, problem); row.Level == levelOK {
-			row.Level, row.State, row.Detail = levelWarning, "at risk", client.Joined(problem, "see tandem info "+v.Name)
+	for _, c := range info.Health {
+		if c.Kind != client.KindEtcd {
+			add(c.Kind, c.Name, c.State, c.Detail)
 		}
 	}
+	if len(left) > 0 {
+		rows = append(rows, overviewRow{Level: level(left.Level()), Kind: "cluster", State: client.Up, Conditions: left})
+	}
+	return rows
+}
+
+func vmRow(v client.VMInfo) overviewRow {
+	list := conditionsOf(v)
+	row := overviewRow{Level: level(list.Level()), Kind: "VM", Name: v.Name, State: stateOf(v, list), Detail: v.Detail}
+	row.Conditions = list.Where(func(c client.Condition) bool { return c.Kind != condition.Off && c.Kind != condition.FTOff }) // the state says those
+	if v.Power && !v.Off() && v.Primary != nil {
+		row.place = placesOf(v)
+	}
+	switch {
+	case row.Level == levelOK:
+		row.Detail = row.place
+	case row.Detail == "":
+		row.Detail = list.Unmuted()[0].Text()
+	}
 	return row
+}
+
+// stateOf completes "The VM is".
+func stateOf(v client.VMInfo, list client.Conditions) string {
+	guest, failover := v.GuestAnswers, v.FailoverWorks
+	switch {
+	case v.Template:
+		return "a template"
+	case !v.Power || v.Off():
+		return "off"
+	case guest.Verdict == client.No:
+		return client.Down
+	case v.FT && !v.Protected:
+		return v.Status
+	case guest.Verdict == client.NotKnown && !guest.Accepted:
+		return "not known to answer"
+	case failover.Verdict == client.NotKnown && !failover.Accepted:
+		return "not known to survive a failover"
+	case list.Level() != client.SeverityInfo:
+		return "at risk"
+	case !v.FT:
+		return "running without FT"
+	}
+	return v.Status
 }
 
 // placesOf says where a VM runs.
@@ -159,11 +199,20 @@ const screenRows = 20
 
 func (o overview) describe(w io.Writer, all bool) {
 	fmt.Fprintf(w, "%s: %s\n", o.Level, o.Summary)
+	var shown []overviewRow
+	nameWidth, stateWidth := 0, 0
 	for at, row := range o.Items {
-		if at >= screenRows && row.Level == levelOK && !all {
-			fmt.Fprintf(w, "%d more are OK; --all lists them.\n", len(o.Items)-at)
-			return
+		if all || at < screenRows || len(row.Conditions) > 0 {
+			shown = append(shown, row)
+			nameWidth, stateWidth = max(nameWidth, len(client.Subject(row.Kind, row.Name))), max(stateWidth, len(row.State))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", row.Level, client.Subject(row.Kind, row.Name), row.State, row.Detail)
+	}
+	for _, row := range shown { // the lines of the conditions would break the columns of a tabwriter
+		line := fmt.Sprintf("%-8s  %-*s  %-*s  %s", row.Level, nameWidth, client.Subject(row.Kind, row.Name), stateWidth, row.State, row.place)
+		fmt.Fprintln(w, strings.TrimRight(line, " "))
+		printConditions(w, row.Conditions, time.Now())
+	}
+	if more := len(o.Items) - len(shown); more > 0 {
+		fmt.Fprintf(w, "%d more are OK; --all lists them.\n", more)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 )
 
 // The overview puts the worst first, and takes its level from that. What is off or accepted needs no attention.
@@ -30,5 +31,39 @@ func TestOverview(t *testing.T) {
 	}
 	if o := askOverview(t.Context(), client.NewClient(t.TempDir())); o.Level != levelUnknown {
 		t.Errorf("without a daemon: %+v", o)
+	}
+}
+
+// The exit status is that of the worst condition that is not muted. Each condition is shown with its remedy, in lines that fit a terminal.
+func TestOverviewOfConditions(t *testing.T) {
+	for _, m := range condition.Table {
+		if m.Kind == condition.DaemonStarting {
+			continue
+		}
+		for _, muted := range []bool{false, true} {
+			info, vm := client.Info{Conditions: client.Conditions{}}, client.VMInfo{VM: client.VM{Name: "db", Power: true}, Conditions: client.Conditions{}}
+			list, owner, want := &vm.Conditions, "db", level(m.Severity)
+			if m.Is(condition.OfCluster) {
+				list, owner = &info.Conditions, ""
+			}
+			c := condition.New(owner, condition.Finding{Kind: m.Kind, Summary: m.Means, Evidence: strings.Repeat("long \x1b[2J ", 40)})
+			if muted {
+				c.Muted, want = &client.Mute{Reason: "known"}, levelOK
+			}
+			*list = append(*list, c)
+			o := overviewOf(info, []client.VMInfo{vm})
+			var out strings.Builder
+			o.describe(&out, false)
+			text := strings.Join(strings.Fields(out.String()), " ")
+			inState := m.Kind == condition.Off || m.Kind == condition.FTOff
+			if o.Level != want || !inState && (!strings.Contains(text, c.ID) || !strings.Contains(text, adviceOn(c))) {
+				t.Errorf("%s, muted %v:\n%s", m.Kind, muted, &out)
+			}
+			for line := range strings.Lines(out.String()) {
+				if len(line) > lineWidth+1 || strings.Contains(line, "\x1b") {
+					t.Errorf("%s: %q", m.Kind, line)
+				}
+			}
+		}
 	}
 }

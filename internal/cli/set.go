@@ -25,6 +25,7 @@ func setCommand() *cobra.Command {
 			}
 			empty := func(name string) bool { return name == "" }
 			s.Labels, s.Groups = slices.DeleteFunc(s.Labels, empty), slices.DeleteFunc(s.Groups, empty)
+			s.Checks, s.CheckCommands = slices.DeleteFunc(s.Checks, empty), slices.DeleteFunc(s.CheckCommands, empty)
 			q := client.VMChange{Settings: vmspec.Given(c.Flags(), &s)}
 			if len(q.Settings) == 0 {
 				return usageError{errors.New("nothing to change: give a setting, such as --cpus or --memory; see tandem set --help")}
@@ -56,7 +57,8 @@ func setCommand() *cobra.Command {
 				if c.Flags().Changed("network") {
 					printCards(w, v.Name, v.Spec)
 				}
-				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection"} {
+				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
+					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff"} {
 					delete(q.Settings, atOnce)
 				}
 				if v.Power && len(q.Settings) > 0 {
@@ -67,9 +69,10 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
-		"--backups, --on-crash, --start-order and --deletion-protection apply at once. So do --host, --label,\n" +
-		"--group and --spread, for the cluster's next choice of a host. --label and --group replace the whole\n" +
-		"list, and an empty value clears it.\n\n" +
+		"The checks, --service-address, --on-poweroff, --backups, --on-crash, --start-order and\n" +
+		"--deletion-protection apply at once. So do --host, --label, --group and --spread, for the cluster's\n" +
+		"next choice of a host. --check, --check-command, --label and --group each replace the whole list, and\n" +
+		"an empty value clears it.\n\n" +
 		"The other settings apply to each copy of the VM that starts afterwards, such as a new backup after\n" +
 		"tandem migrate. Both copies must agree on the virtual hardware, --append, --timeout and --max-lag,\n" +
 		"so these can be changed only while the VM is off. --network replaces all of the VM's network cards,\n" +

@@ -57,9 +57,7 @@ func statusOf(v client.VMInfo) string {
 
 func describeVM(w io.Writer, v client.VMInfo) {
 	fmt.Fprintf(w, "status\t%s\n", statusOf(v))
-	if v.Detail != "" {
-		fmt.Fprintf(w, "detail\t%s\n", v.Detail)
-	}
+	describeConditions(w, v, time.Now())
 	describeAnswers(w, v, time.Now())
 	fmt.Fprintf(w, "epoch\t%d\nprimary\t%s\nbackup\t%s\n", v.Epoch, where(v.Primary), where(v.Backup))
 	for _, c := range v.MoreBackups {

@@ -303,7 +303,7 @@ func (p *planner) try(v *vm, k Kind, a *ask) bool {
 	to, fit := p.place(a)
 	if to == none {
 		v.status.Hold, v.status.Fit = NoHost, fit
-		if fit[Cloned] > 0 {
+		if fit[Cloned].Count > 0 {
 			v.status.Hold = NoSlot
 		}
 		return false

@@ -26,12 +26,12 @@ func TestReplicatedDisks(t *testing.T) {
 		want  string
 	}{
 		{"where the disk is current", off("b-2"), "", 0, "start primary db epoch 3 revision 7 by b-2"},
-		{"that host is down", off("a-1"), "a-1", 99 * gib, "1 down, 1 without a current copy of the VM's disks"},
-		{"no disk is current", off(), "", 99 * gib, "2 without a current copy of the VM's disks"},
-		{"a backup needs space", alone(0), "", 10 * gib, "1 with too little disk space"},
+		{"that host is down", off("a-1"), "a-1", 99 * gib, "a-1 is down, b-2 lacks a current copy of the VM's disks"},
+		{"no disk is current", off(), "", 99 * gib, "a-1 lacks a current copy of the VM's disks (like 1 more)"},
+		{"a backup needs space", alone(0), "", 10 * gib, "b-2 has too little disk space"},
 		{"and has it", alone(0), "", 11 * gib, "clone backup db"},
 		{"a stale copy has most of it", alone(9 * gib), "", 2 * gib, "clone backup db"},
-		{"but not on a full host", alone(10 * gib), "", 0, "1 with too little disk space"},
+		{"but not on a full host", alone(10 * gib), "", 0, "b-2 has too little disk space"},
 		{"a new VM goes where its disks fit", Instance{VM: "db"}, "", 11 * gib, "start primary db epoch 0 revision 7 by b-2"},
 	} {
 		s := newScene(hosts("a", "b"), c.vm)

@@ -99,7 +99,7 @@ func (p *planner) place(a *ask) (best int, fit Fit) {
 			continue
 		}
 		c := p.check(a, i)
-		fit[c]++
+		fit.add(c, p.sites[i].Name)
 		if c != fits && c != Cloned {
 			continue
 		}

@@ -95,20 +95,20 @@ func TestPlan(t *testing.T) {
 		{"one rack, prefer", hosts("a", "a"), running("db", "a-1", ""), nil,
 			"clone backup db epoch 3 revision 7 by a-1 from a-1 to a-2: copy lost"},
 		{"one rack, require", hosts("a", "a"), running("db", "a-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
-			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 in the failure domain of the other copy"},
+			"not protected: needs backup; no host is suitable: a-2 is in the failure domain of the other copy"},
 		{"no racks at all", hosts("", ""), running("db", "-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
 			"clone backup db epoch 3 revision 7 by -1 from -1 to -2: copy lost"},
 		{"shared domain is repaired", hosts("a", "a", "b"), running("db", "a-1", "a-2"), nil,
 			"migrate backup db epoch 3 revision 7 by a-1 from a-2 to b-3: failure domain shared"},
 		{"but not to a host just up", hosts("a", "a", "b"), running("db", "a-1", "a-2"), func(s *scene) { s.host("b-3").Since = 90 },
-			"protected; no host is suitable: 2 with a copy of the VM already, 1 up for too short a time; both copies are in one failure domain"},
+			"protected; no host is suitable: b-3 has been up for too short a time; both copies are in one failure domain"},
 		{"waits for a clone slot in another domain", hosts("a", "a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Policy.ClonesPerHost = 1
 			y := running("y", "a-2", "b-3")
 			y.Backup.State = Cloning
 			s.Observed.VMs = append(s.Observed.VMs, y)
 			s.Desired.VMs = append(s.Desired.VMs, wanted("y"))
-		}, "not protected: needs backup; waiting until other VMs have been copied: 1 with a copy of the VM already, 2 busy copying other VMs"},
+		}, "not protected: needs backup; waiting until other VMs have been copied: a-2 is busy copying other VMs (like 1 more)"},
 		{"ft disabled", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Desired.VMs[0].FT = false }, "not protected: disabled"},
 		{"ft disabled with a backup", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Desired.VMs[0].FT = false },
 			"stop backup db epoch 3 revision 7 by a-1 from b-2: asked for"},
@@ -117,25 +117,25 @@ func TestPlan(t *testing.T) {
 		{"an arbiter that a host takes with it", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Observed.VMs[0].Endangered = true },
 			"not protected: no arbiter"},
 		{"no backup either", hosts("a"), running("db", "a-1", ""), func(s *scene) { s.Observed.VMs[0].Endangered = true },
-			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already"},
+			"not protected: needs backup; no host is suitable: a-1 has a copy of the VM already"},
 		{"cloning", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.Observed.VMs[0].Backup.State = Cloning },
 			"not protected: starting; in progress"},
 		{"starting", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.Observed.VMs[0].Primary.State = Starting },
 			"not protected: starting; in progress"},
 		{"machine version", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").Versions = []Version{2} },
-			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 without the VM's machine version"},
+			"not protected: needs backup; no host is suitable: b-2 lacks the VM's machine version"},
 		{"label", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			s.Desired.VMs[0].Labels = []string{"disk=ssd", "zone=1"}
 			s.host("a-1").Labels = []string{"zone=1", "disk=ssd"}
 			s.host("b-2").Labels = []string{"disk=ssd"}
-		}, "not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 2 without a required label"},
+		}, "not protected: needs backup; no host is suitable: b-2 lacks a required label (like 1 more)"},
 		{"memory counts the overhead", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").Free = 4 * gib },
-			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 with too little memory"},
+			"not protected: needs backup; no host is suitable: b-2 has too little memory"},
 		{"CPUs", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) { s.host("b-2").CPUs = 0 },
-			"not protected: needs backup; no host is suitable: 1 with a copy of the VM already, 1 with too few CPUs"},
+			"not protected: needs backup; no host is suitable: b-2 has too few CPUs"},
 		{"cordoned, suspect, down", hosts("a", "b", "c", "d"), running("db", "a-1", ""), func(s *scene) {
 			s.host("b-2").Cordoned, s.host("c-3").State, s.host("d-4").State = true, Suspect, Down
-		}, "not protected: needs backup; no host is suitable: 1 down, 1 suspect, 1 cordoned, 1 with a copy of the VM already"},
+		}, "not protected: needs backup; no host is suitable: d-4 is down, c-3 is not responding, b-2 is cordoned"},
 		{"backing off", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Failures, s.Observed.VMs[0].FailedAt = 3, 90
 		}, "not protected: needs backup; failed, and will be retried"},
@@ -191,7 +191,7 @@ func TestPlan(t *testing.T) {
 		{"evacuate a primary", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Evacuate },
 			"swap roles db epoch 3 revision 7 by a-1 from a-1 to b-2: host is evacuated"},
 		{"evacuate without a place", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Evacuate },
-			"protected; no host is suitable: 1 being evacuated, 1 with a copy of the VM already"},
+			"protected; no host is suitable: a-1 is being evacuated"},
 		{"evacuate without a place, forced", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("a-1").Evacuation = Force },
 			"swap roles db epoch 3 revision 7 by a-1 from a-1 to b-2: host is evacuated"},
 		{"and a backup, forced", hosts("a", "b"), running("db", "a-1", "b-2"), func(s *scene) { s.host("b-2").Evacuation = Force },
@@ -232,7 +232,7 @@ func TestPlan(t *testing.T) {
 		{"asked to move to a full host", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			move(BackupRole, "c-3")(s)
 			s.host("c-3").Free = gib
-		}, "protected; no host is suitable: 1 with too little memory"},
+		}, "protected; no host is suitable: c-3 has too little memory"},
 		{"asked to move the backup", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), move(BackupRole, "d-4"),
 			"migrate backup db epoch 3 revision 7 by a-1 from b-2 to d-4: asked for"},
 		{"the backup is there", hosts("a", "b"), running("db", "a-1", "b-2"), move(BackupRole, "b-2"), "protected"},
@@ -304,7 +304,7 @@ func TestGroups(t *testing.T) {
 	}
 	s.Observed.VMs[1] = Instance{VM: "y"}
 	s.host("b-2").Cordoned, s.host("c-3").State = true, Down
-	if d := s.plan(t); len(d.Actions) != 0 || d.VMs[1].Fit[SameGroup] != 1 {
+	if d := s.plan(t); len(d.Actions) != 0 || d.VMs[1].Fit[SameGroup].Count != 1 {
 		t.Errorf("a start beside the group: %v, %v", d.Actions, d.VMs[1])
 	}
 }

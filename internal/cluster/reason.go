@@ -92,38 +92,65 @@ const (
 	constraints
 )
 
-// constraintNames follow a number of hosts.
+// constraintNames follow the name of a host.
 var constraintNames = [constraints]string{
-	HostDown:       "down",
-	HostSuspect:    "suspect",
-	HostEvacuating: "being evacuated",
-	HostCordoned:   "cordoned",
-	HasCopy:        "with a copy of the VM already",
-	WrongVersion:   "without the VM's machine version",
-	NoLabel:        "without a required label",
-	Unfit:          "without the VM's network or storage",
-	NoDisk:         "without a current copy of the VM's disks",
-	SameDomain:     "in the failure domain of the other copy",
-	SameGroup:      "with a primary from the same anti-affinity group",
-	NoMemory:       "with too little memory",
-	NoCPU:          "with too few CPUs",
-	NoSpace:        "with too little disk space",
-	NotSettled:     "up for too short a time",
-	Cloned:         "busy copying other VMs",
+	HostDown:       "is down",
+	HostSuspect:    "is not responding",
+	HostEvacuating: "is being evacuated",
+	HostCordoned:   "is cordoned",
+	HasCopy:        "has a copy of the VM already",
+	WrongVersion:   "lacks the VM's machine version",
+	NoLabel:        "lacks a required label",
+	Unfit:          "lacks the VM's network or storage",
+	NoDisk:         "lacks a current copy of the VM's disks",
+	SameDomain:     "is in the failure domain of the other copy",
+	SameGroup:      "has a primary from the same anti-affinity group",
+	NoMemory:       "has too little memory",
+	NoCPU:          "has too few CPUs",
+	NoSpace:        "has too little disk space",
+	NotSettled:     "has been up for too short a time",
+	Cloned:         "is busy copying other VMs",
 }
 
 func (c Constraint) String() string { return constraintNames[min(c, constraints-1)] }
 
-// Fit counts the hosts that each constraint removed.
-type Fit [constraints]int
+// Fit has the hosts that each constraint removed.
+type Fit [constraints]Removed
 
-// String lists them: "2 down, 5 with too little memory".
+// Removed counts some hosts, and names the first of them.
+type Removed struct {
+	Count int
+	First string
+}
+
+func (f *Fit) add(c Constraint, host string) {
+	if f[c].Count++; f[c].First == "" || host < f[c].First {
+		f[c].First = host
+	}
+}
+
+// Obstacles lists the constraints that removed a host. A host that has a copy already is worth a mention only if there is no other.
+func (f Fit) Obstacles() (list []Constraint) {
+	for c := fits + 1; c < constraints; c++ {
+		if f[c].Count > 0 && c != HasCopy {
+			list = append(list, c)
+		}
+	}
+	if len(list) == 0 && f[HasCopy].Count > 0 {
+		return []Constraint{HasCopy}
+	}
+	return list
+}
+
+// String names the hosts: "b is down, c has too little memory (like 4 more)".
 func (f Fit) String() string {
 	var parts []string
-	for c, n := range f {
-		if n > 0 && c != int(fits) {
-			parts = append(parts, fmt.Sprintf("%d %s", n, Constraint(c)))
+	for _, c := range f.Obstacles() {
+		part := f[c].First + " " + c.String()
+		if f[c].Count > 1 {
+			part += fmt.Sprintf(" (like %d more)", f[c].Count-1)
 		}
+		parts = append(parts, part)
 	}
 	if len(parts) == 0 {
 		return "there are no hosts"
@@ -150,22 +177,35 @@ func (s Status) String() string {
 	if s.Backups > 0 && s.Backups < s.Wanted {
 		text += fmt.Sprintf("; %d of %d backups", s.Backups, s.Wanted)
 	}
-	if s.Hold != NoHold {
-		text += "; " + s.Hold.String()
+	for _, part := range []string{s.Why(), s.Crowding()} {
+		if part != "" {
+			text += "; " + part
+		}
 	}
-	switch s.Hold {
-	case NoHost, NoSlot:
+	return text
+}
+
+// Why describes the Hold, if there is one.
+func (s Status) Why() string {
+	text := s.Hold.String()
+	if s.Hold == NoHost || s.Hold == NoSlot {
 		text += ": " + s.Fit.String()
 	}
 	if s.Host != "" {
 		text += " (host " + s.Host + ")"
 	}
-	if s.SharedDomain && s.Backups > 1 {
-		text += "; two copies share a failure domain"
-	} else if s.SharedDomain {
-		text += "; both copies are in one failure domain"
-	}
 	return text
+}
+
+// Crowding describes SharedDomain, if that is set.
+func (s Status) Crowding() string {
+	switch {
+	case !s.SharedDomain:
+		return ""
+	case s.Backups > 1:
+		return "two copies share a failure domain"
+	}
+	return "both copies are in one failure domain"
 }
 
 // word is a VM's protection as observed. Only an arbiter makes a backup worth

@@ -21,7 +21,7 @@ func TestUnfitHosts(t *testing.T) {
 		{"both", "b-2", "a-1 b-2", 2, true, "no host is suitable"},
 		{"both, and there is a third", "b-2", "a-1 b-2", 3, true, "backup db epoch 3 revision 7 by a-1 from"},
 		{"the backup's", "b-2", "b-2", 3, false, "to c-3"},
-		{"no new backup there", "", "b-2", 2, false, "1 without the VM's network or storage"},
+		{"no new backup there", "", "b-2", 2, false, "b-2 lacks the VM's network or storage"},
 		{"a backup for an ailing primary", "", "a-1", 2, true, "clone backup db"},
 	} {
 		for _, several := range []bool{false, true} {

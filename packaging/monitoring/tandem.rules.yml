@@ -26,6 +26,13 @@ groups:
         annotations:
           summary: "{{ $labels.vm }} runs, but its guest does not answer"
           description: "Clients are probably not served. tandem ft status {{ $labels.vm }} shows which check fails."
+      - alert: TandemGuestPoweredOff
+        expr: max by (vm) (tandem_condition{kind="powered-off", muted="false"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vm }} has powered off, and nobody asked for that"
+          description: "Run tandem start {{ $labels.vm }}, or tandem stop {{ $labels.vm }} if it should stay off."
       - alert: TandemGuestCrashed
         expr: max by (vm) (increase(tandem_guest_crashes_total[1h])) > 0
         labels: {severity: warning}

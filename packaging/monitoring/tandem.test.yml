@@ -303,3 +303,16 @@ tests:
             exp_annotations:
               summary: db could not fail over now
               description: It has no backup, or its backup fails a rehearsal of what it would need as the primary. tandem ft status db shows which.
+  - name: two guests power off by themselves, and one of them is muted
+    interval: 30s
+    input_series:
+      - {series: 'tandem_condition{kind="powered-off", vm="web", muted="false", instance="a"}', values: 1x10}
+      - {series: 'tandem_condition{kind="powered-off", vm="old", muted="true", instance="a"}', values: 1x10}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: TandemGuestPoweredOff
+        exp_alerts:
+          - exp_labels: {severity: warning, vm: web}
+            exp_annotations:
+              summary: web has powered off, and nobody asked for that
+              description: Run tandem start web, or tandem stop web if it should stay off.

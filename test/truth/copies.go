@@ -25,6 +25,10 @@ func (s *simulation) hasBackup() bool {
 
 func (s *simulation) instance() cluster.Instance {
 	in := cluster.Instance{VM: vmName, Version: 1, Arbiter: true, Fence: true, Size: cluster.Size{CPUs: 1, Memory: 1 << 28}, Endangered: s.lan.ports[2].cluster}
+	in.Revision = cluster.Revision(s.records.States[vmName].Revision)
+	if s.off != nil {
+		in.Owner, in.Primary = s.off.Host, *s.off
+	}
 	if s.primary == none {
 		return in
 	}
@@ -43,8 +47,8 @@ func (s *simulation) execute(a cluster.Action) {
 	case cluster.StartPrimary:
 		s.startCopy(to)
 		s.claim(to)
-		s.moves = 0
-		s.guest, s.records.States[vmName] = guest{booted: s.now}, registry.State{Epoch: s.records.Claims[vmName].Epoch}
+		s.moves, s.off = 0, nil
+		s.guest, s.records.States[vmName] = guest{booted: s.now}, registry.State{Epoch: s.records.Claims[vmName].Epoch, Revision: s.vm().Revision}
 	case cluster.CloneBackup:
 		s.startCopy(to)
 	case cluster.SwapRoles:
@@ -80,6 +84,17 @@ func (s *simulation) powerOff() {
 	s.endCopy(0)
 	s.endCopy(1)
 	s.primary, s.guest = none, guest{}
+}
+
+// guestPowersOff ends both copies in order, although nobody has asked for that.
+func (s *simulation) guestPowersOff() {
+	if !s.guestIsUp() {
+		return
+	}
+	host := machines[s.primary]
+	s.powerOff()
+	s.off = &cluster.Copy{Host: host, State: cluster.PoweredOff}
+	s.records.Copies[vmName][host] = registry.Copy{Token: s.records.Claims[vmName].Owner, End: control.EndOff, Unasked: true}
 }
 
 // runCopies ends the copies on hosts that are lost, and has the others send their test frames.

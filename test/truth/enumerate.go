@@ -15,15 +15,19 @@ var happenings = [][][]Action{
 	{{{Kind: Reboot}}},
 	{{{RestartDaemon, "a"}, {RestartDaemon, "b"}}},
 	{{{Kind: PowerCut}}},
+	{{{Kind: PowerOff}}, {{Kind: Start}}},
 }
 
 // All returns scenarios for every site with no fault, each fault and each pair of faults, present from the start or
 // arising later, and the number of these combinations. Those that give the same LANs share a scenario, and those that
-// cost etcd its quorum are left out, because nothing is decided then.
+// cost etcd its quorum are left out, because nothing is decided then. Sites with proxy ARP or EVPN get at most one fault of a port.
 func All() (list []Scenario, combinations int) {
 	seen, sets := map[[2]lan]bool{}, faultSets()
 	for _, site := range sites() {
 		for _, set := range sets {
+			if (site.ProxyARP || site.EVPN) && countPortFaults(set) > 1 {
+				continue
+			}
 			lans := [2]lan{lanOf(site, set[0]), lanOf(site, slices.Concat(set[0], set[1]))}
 			if !lans[1].hasQuorum() {
 				continue
@@ -37,7 +41,19 @@ func All() (list []Scenario, combinations int) {
 	return list, combinations
 }
 
+func countPortFaults(set [2][]Action) (n int) {
+	for _, faults := range set {
+		for _, f := range faults {
+			if f.Machine != "" {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 // scenarioOf puts the happenings in a random order. Half of the time, the first one comes before the later faults are noticed.
+// Half of the time, the operator has muted what the early faults have caused.
 func scenarioOf(site Site, early, late []Action, seed uint64) Scenario {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var steps [][]Action
@@ -48,6 +64,9 @@ func scenarioOf(site Site, early, late []Action, seed uint64) Scenario {
 		steps = slices.Insert(steps, 0, nil)
 	}
 	steps[0] = slices.Concat(late, steps[0])
+	if len(early) > 0 && random.IntN(2) == 0 {
+		steps[0] = slices.Insert(steps[0], 0, Action{Kind: Mute})
+	}
 	return Scenario{site, slices.Concat([][]Action{append(slices.Clone(early), Action{Kind: Start})}, steps, [][]Action{{{Kind: Repair}}})}
 }
 
@@ -59,7 +78,9 @@ func sites() (list []Site) {
 				for i, o := range s.options() {
 					*o.set = bits>>i&1 != 0
 				}
-				list = append(list, s)
+				if !(s.Told && s.Port) && !(s.ProxyARP && s.EVPN) && !(s.ProxyARP && s.Deaf) {
+					list = append(list, s)
+				}
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 )
 
@@ -21,6 +22,7 @@ var (
 	otherAddress = netip.MustParseAddr("192.0.2.51")
 	linkLocal    = netip.MustParseAddr("fe80::50")
 	theClient    = registry.Station{MAC: "02:00:00:00:00:64", IP: netip.MustParseAddr("192.0.2.100")}
+	routerMAC    = "02:00:00:00:00:01"
 	theRival     = registry.Station{MAC: "02:00:00:00:09:99", IP: usualAddress}
 )
 
@@ -33,7 +35,7 @@ type guest struct {
 }
 
 func (s *simulation) guestIsUp() bool {
-	return s.primary != none && s.now.Sub(s.guest.booted) >= bootTime
+	return s.primary != none && s.now.Sub(s.guest.booted) >= bootTime && !s.lan.hungGuest
 }
 
 func (s *simulation) isServed() bool {
@@ -68,6 +70,9 @@ func (s *simulation) runGuest() {
 		if a.IP = linkLocal; len(g.used) == 0 {
 			g.used = append(g.used, a)
 		}
+	}
+	if s.guestIsUp() && g.ip.IsValid() {
+		s.table = g.ip
 	}
 	for i := range s.servers {
 		if !g.found && s.isUp(i) && !s.lan.ports[i].in {
@@ -115,6 +120,12 @@ func (s *simulation) test(i int) map[string]registry.Evidence {
 // answer is what the LAN makes of a host's question.
 func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
 	l, here := s.lan, s.lan.ports[i]
+	if q.Check.Protocol == vmspec.Command {
+		if o.Refused = s.guestIsUp() && (l.deadService || l.hungService); s.guestIsUp() && !o.Refused {
+			o.Answering = q.Stations
+		}
+		return o
+	}
 	if q.Segment.VLAN != s.guestTag() && q.Test != client.TestPort {
 		return o
 	}
@@ -126,6 +137,15 @@ func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
 		switch q.Test {
 		case client.TestAddress:
 			answers = reached && (own || to.IP == linkLocal)
+			if l.evpn && i != s.primary && s.primary != none && to.IP == s.table {
+				answers = here.passes() && !here.toGuest && l.ports[s.primary].passesGuest()
+			}
+		case client.TestCheck:
+			usurped := l.duplicated && here.passes() || l.proxy && here.passes() && (i != s.primary || !own || !reached)
+			arrives := own && reached
+			o.Impossible = usurped
+			o.Refused = !usurped && arrives && (l.deadService || l.hungService)
+			answers = !usurped && arrives && !o.Refused
 		case client.TestPing:
 			answers, o.Impossible = reached && own && !l.firewall, l.route != direct || !to.IP.Is4()
 		case client.TestPort:
@@ -142,6 +162,9 @@ func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
 		case client.TestUnique:
 			if l.duplicated && to.IP == usualAddress && here.passes() {
 				s.overhear(i, theRival, false)
+			}
+			if l.proxy && here.passes() {
+				s.overhear(i, registry.Station{MAC: routerMAC, IP: to.IP}, false)
 			}
 		}
 		if answers {

@@ -6,14 +6,16 @@ import "slices"
 
 // lan is all that decides where frames get. Sites and faults that differ only in name give the same lan.
 type lan struct {
-	tag               Tagging
-	route             route
-	ports             [3]port // of the machines
-	dhcp, port, deaf  bool    // as in Site
-	firewall          bool
-	deadService       bool
-	deadDHCP          bool
-	moved, duplicated bool // the guest's address
+	tag                    Tagging
+	route                  route
+	ports                  [3]port // of the machines
+	dhcp, port, deaf       bool    // as in Site
+	told, proxy, evpn      bool
+	firewall               bool
+	hungService, hungGuest bool
+	deadService            bool
+	deadDHCP               bool
+	moved, duplicated      bool // the guest's address
 }
 
 // route is how the hosts' own IP packets get to the guest.
@@ -35,7 +37,7 @@ type port struct {
 
 // lanOf returns the LAN of a site with some faults.
 func lanOf(s Site, faults []Action) lan {
-	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf}
+	l := lan{tag: s.Tag, dhcp: s.DHCP, port: s.Port, deaf: s.Deaf, told: s.Told, proxy: s.ProxyARP, evpn: s.EVPN}
 	switch {
 	case s.Tag == Untagged && !s.TwoNetworks:
 		l.route = direct
@@ -44,6 +46,7 @@ func lanOf(s Site, faults []Action) lan {
 	}
 	has := func(kind Kind, machine string) bool { return slices.Contains(faults, Action{kind, machine}) }
 	l.firewall, l.deadService, l.deadDHCP = s.Firewall && l.route == direct, has(DeadService, ""), has(DeadDHCP, "") && s.DHCP
+	l.hungService, l.hungGuest = has(HungService, "") && !l.deadService, has(HungGuest, "")
 	l.moved, l.duplicated = has(NewAddress, ""), has(Duplicate, "")
 	for i, m := range machines {
 		absent := has(NoVLAN, m) || m == witness && s.Witness != Inside
@@ -68,7 +71,8 @@ func (p port) passesGuest() bool { return p.passes() && !p.fromGuest && !p.toGue
 
 // serves reports whether the client would be served by a guest that has booted on a host.
 func (l lan) serves(host int) bool {
-	return l.ports[host].passesGuest() && !l.ports[host].large && !l.deadService && !l.deadDHCP && !l.moved && !l.duplicated
+	works := !l.deadService && !l.hungService && !l.hungGuest
+	return works && l.ports[host].passesGuest() && !l.ports[host].large && !l.deadDHCP && !l.moved && !l.duplicated
 }
 
 // hasQuorum reports whether at least two machines can talk to each other.

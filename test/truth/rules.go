@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/notify"
 )
 
@@ -18,6 +19,7 @@ import (
 //  2. A failover is said to work only if the client would be served after it.
 //  3. If some host could serve the client, it is served. No move of tandem's own leaves it worse off, and VMs don't move back and forth.
 //  4. An all-clear is sent only when the trouble has ended.
+//  5. No trouble hides another, muted or not. A check that would fail has a condition, and each condition that is not muted is told.
 //
 // So that saying "unknown" is no way out, a site without faults must also be protected.
 
@@ -26,11 +28,15 @@ type BlindSpot string
 
 // The blind spots.
 const (
-	UnaskedService BlindSpot = "a dead service without a service port"
+	UnaskedService BlindSpot = "a dead service without a check"
+	UnaskedAnswer  BlindSpot = "a hung service without a check that expects an answer"
 	UnknownAddress BlindSpot = "a guest that has never had the address which its clients use"
 	UntriedFilter  BlindSpot = "a filter for the guest's MAC address at a host on which the guest is not running"
 	NoThirdParty   BlindSpot = "a fault at a server's port while no third party answers"
 )
+
+// IsAvoidable reports whether a blind spot goes away if the operator gives an address and a check.
+func (b BlindSpot) IsAvoidable() bool { return b != UntriedFilter && b != NoThirdParty }
 
 // referee knows the truth, and what the operator has been told.
 type referee struct {
@@ -55,7 +61,7 @@ func (s *simulation) fail(format string, args ...any) {
 func (s *simulation) require(holds bool, rule string, excuse BlindSpot) {
 	switch {
 	case holds:
-	case excuse == "":
+	case excuse == "", s.site.Told && excuse.IsAvoidable():
 		s.fail("%s", rule)
 	case !slices.Contains(s.Limits, excuse):
 		s.Limits = append(s.Limits, excuse)
@@ -88,6 +94,9 @@ func (s *simulation) hidden(host int) (excuse BlindSpot) {
 	if l.deadService && (!l.port || s.info.GuestAnswers.Accepted) {
 		l.deadService, excuse = false, UnaskedService
 	}
+	if l.hungService {
+		l.hungService, excuse = false, UnaskedAnswer
+	}
 	if l.moved && !s.hadAddress {
 		l.moved, l.duplicated, excuse = false, false, UnknownAddress
 	}
@@ -108,24 +117,59 @@ func (s *simulation) undecidable() BlindSpot {
 }
 
 func (s *simulation) checkRules() {
+	s.checkConditions()
 	if s.primary == none {
-		s.require(!s.vm().Power, "rule 3: the VM does not run", "")
+		s.require(!s.vm().Power || s.off != nil, "rule 3: the VM does not run", "")
 		return
 	}
 	st, other := s.state(), 1-s.primary
-	told := s.warned || slices.ContainsFunc(s.ledger.Open, func(i notify.Item) bool {
+	told := s.warned || s.hasMuted() || slices.ContainsFunc(s.ledger.Open, func(i notify.Item) bool {
 		return i.Subject == vmName && (i.Kind == notify.Down || i.GuestAnswers != string(client.Yes))
 	})
 	s.require(st.Served || st.Answers != client.Yes, "rule 1: the client is not served, and the answer is yes", s.hidden(s.primary))
 	s.require(st.Served || told, "rule 1: the client is not served, and nobody is told", s.hidden(s.primary))
 	s.require(!st.Served || st.Answers != client.No, "rule 1: the client is served, and the answer is no", s.undecidable())
-	s.require(st.Failover != client.Yes || s.hasBackup() && s.lan.serves(other), "rule 2: the client would not be served after a failover", s.hidden(other))
+	vouched := slices.ContainsFunc(s.info.Conditions, func(c client.Condition) bool { // the operator has said that the guest is reached
+		return condition.Accepted(c) && condition.Of(c.Kind).Is(condition.InGuest)
+	})
+	s.require(st.Failover != client.Yes || s.hasBackup() && (vouched || s.lan.serves(other)), "rule 2: the client would not be served after a failover", s.hidden(other))
 	s.require(st.Served || !s.isUp(other) || !s.lan.serves(other), "rule 3: the other host could serve the client", s.undecidable())
 	if len(s.faults) == 0 && s.hasBackup() && (!s.lan.port || s.lan.route != noRoute && !s.lan.firewall || s.info.GuestAnswers.Accepted) {
 		excuse := cmp.Or(when(s.filtered[other], UntriedFilter), when(!s.hadAddress && s.info.GuestAnswers.Doubt == client.DoubtAddress, UnknownAddress))
 		s.require(s.info.Protected && st.Failover == client.Yes && !st.ToldDown, "all is well, and the status does not say so", excuse)
 	}
 	s.hadAddress = s.hadAddress || len(s.States) == 0 && s.guest.ip == usualAddress && s.guest.used[0].IP == usualAddress
+}
+
+// checkConditions checks rule 5.
+func (s *simulation) checkConditions() {
+	list, l := s.info.Conditions, s.lan
+	s.require(s.off == nil || list.Has(condition.PoweredOff), "rule 5: the guest has powered off, and no condition says so", "")
+	if s.primary != none && l.told && (l.deadService || l.hungService || l.hungGuest) {
+		s.require(list.Has(condition.CheckFailing, condition.CheckSilent, condition.CheckImpossible), "rule 5: the service does not work, and no check says so", "")
+	}
+	isOld := func(c client.Condition) bool { return !c.Since.IsZero() && s.now.Sub(c.Since) > 2*notify.Settle }
+	for _, c := range list.Unmuted() {
+		if c.Severity != client.SeverityInfo && !condition.IsTransient(c) && isOld(c) {
+			s.require(s.isTold(c), "rule 5: no message has told of "+c.ID, "")
+		}
+	}
+}
+
+func (s *simulation) hasMuted() bool {
+	return len(s.info.Conditions.Unmuted()) < len(s.info.Conditions)
+}
+
+// isTold reports whether a condition is part of an open trouble, or was in a message that is sent only once.
+func (s *simulation) isTold(c client.Condition) bool {
+	m := condition.Of(c.Kind)
+	if unguarded := len(s.ledger.Guarded) == 0; unguarded && m.Message == notify.Unprotected {
+		return true
+	}
+	tells := func(i notify.Item) bool {
+		return slices.Contains(i.Conditions, c.ID) || i.Subject == c.Component || i.Doubt != "" && i.Doubt == m.Doubt
+	}
+	return slices.ContainsFunc(s.ledger.Open, tells) || slices.ContainsFunc(s.ledger.Recent, tells)
 }
 
 // checkMove is called before the VM moves.
@@ -150,6 +194,7 @@ func (s *simulation) checkMessage(m notify.Message) {
 	}
 	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
 	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
-	s.require(m.Status != notify.AllClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
+	allClear := m.Status == notify.AllClear && !s.hasMuted()
+	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
 	s.require(!slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Subject == client.Subject(client.KindHost, m.Host) }), "a host reports itself as down", "")
 }

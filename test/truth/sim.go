@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/notify"
@@ -45,6 +46,8 @@ type simulation struct {
 	primary int // a server, or none
 	guest   guest
 	tokens  int
+	table   netip.Addr    // the guest's address as the switches have learned it
+	off     *cluster.Copy // the primary, if its guest has powered off
 
 	records *registry.Snapshot
 	changed time.Time // when the records last have
@@ -115,9 +118,18 @@ func newSimulation(site Site, trace io.Writer) *simulation {
 	if site.Port {
 		v.Spec.Service = 6379
 	}
+	if site.Told { // as the manual advises
+		v.Spec.ServiceAddress, v.Spec.CheckCommands = usualAddress.String(), []string{"redis-cli ping"}
+		if s.lan.route == direct && !s.lan.firewall {
+			v.Spec.Checks, v.Spec.CheckCommands = []string{`tcp:6379,send=PING\r\n,expect=PONG`}, nil
+		}
+	}
 	s.records = &registry.Snapshot{VMs: []client.VM{v}, Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: witness, Witness: true}},
 		Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{}, States: map[string]registry.State{},
 		Copies: map[string]map[string]registry.Copy{vmName: {}}, Beside: registry.Beside{Proofs: map[string]registry.Proof{}}}
+	for at := range s.records.Nodes {
+		s.records.Nodes[at].Release = client.CurrentRelease
+	}
 	s.ledger.Targets = []client.NotifyTarget{{Name: "operator"}}
 	for i := range s.servers {
 		s.startDaemon(i, -time.Minute)
@@ -149,6 +161,18 @@ func (s *simulation) do(a Action) {
 	switch a.Kind {
 	case Start, Stop:
 		s.vm().Power, s.vm().Told = a.Kind == Start, s.now.Unix()
+		s.vm().Revision++
+		if a.Kind == Start {
+			s.vm().Asked = s.vm().Revision
+		}
+	case PowerOff:
+		s.guestPowersOff()
+	case Mute:
+		for _, c := range s.info.Conditions {
+			if !condition.IsTransient(c) {
+				s.records.Noted = s.records.Noted.With(condition.Mute{VM: vmName, Mute: client.Mute{Condition: c.ID}})
+			}
+		}
 	case Move:
 		if s.primary != none && s.isUp(1-s.primary) {
 			s.vm().Move = &client.Move{Role: observe.RolePrimary, To: machines[1-s.primary], Since: s.now.Unix()}
@@ -176,7 +200,7 @@ func (s *simulation) do(a Action) {
 		s.startDaemon(0, 0)
 		s.startDaemon(1, 0)
 	case Accept:
-		s.records.Proofs[vmName], _ = judge.Accept(s.records.Proof(*s.vm()), &s.info)
+		s.records.Noted, s.records.Proofs[vmName], _ = judge.Accept(s.records, &s.info, "")
 		s.hadAddress = s.hadAddress && !s.lan.moved
 	case Repair:
 		s.faults = nil
@@ -197,7 +221,7 @@ func (s *simulation) run(d time.Duration, checked bool) {
 		s.runCopies(tick)
 		s.runGuest()
 		s.collect()
-		if !s.changed.Before(before) || s.records.Proofs[vmName].Starting {
+		if !s.changed.Before(before) || s.records.Proofs[vmName].Starting || len(s.records.Noted.Mutes) > 0 {
 			s.decide()
 		}
 		s.tell()
@@ -261,10 +285,14 @@ func (s *simulation) decide() {
 		}
 		return &client.CopyInfo{Node: c.Host, State: c.State.String()}
 	}
-	word := d.VMs[0].Word
-	s.info = client.VMInfo{VM: v, Protected: word == cluster.IsProtected, Status: word.String(), Primary: show(in.Primary), Backup: show(in.Backup)}
-	y.AddHealth(&s.info, judge.FactsOf(s.records, v, machines))
+	facts := judge.FactsOf(s.records, v, machines)
+	facts.Plan = d.VMs[0]
+	s.info = client.VMInfo{VM: v, Primary: show(in.Primary), Backup: show(in.Backup)}
+	y.Describe(&s.info, facts)
 	s.view = y.View([]client.VMInfo{s.info}, machines)
+	if noted, changed := s.records.Noted.Follow(s.view.Conditions, s.view.VMs, s.now); changed {
+		s.records.Noted, s.changed = noted, s.now
+	}
 	s.logStatus()
 	for _, a := range d.Actions {
 		if s.isUp(slices.Index(machines, a.By)) {
@@ -281,6 +309,9 @@ func (s *simulation) logStatus() {
 		return
 	}
 	s.log("%+v: %s | %s", s.state(), s.info.GuestAnswers.Detail, s.info.FailoverWorks.Detail)
+	for _, c := range s.info.Conditions {
+		s.log("\t%v %s", c.Level(), c.ID)
+	}
 	for _, name := range machines {
 		if report := s.records.Alive[name].Health; report != nil {
 			var text string

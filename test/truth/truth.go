@@ -8,7 +8,7 @@
 //
 // The actions of a step follow each other within seconds, and the cluster then gets some time. Simulate runs a scenario
 // with the real packages probe, judge, cluster and notify, on a model of the LAN (lan.go) and of the copies (sim.go).
-// It checks four rules (rules.go). The end-to-end test TestTruth runs the same text on real daemons, and compares.
+// It checks five rules (rules.go). The end-to-end test TestTruth runs the same text on real daemons, and compares.
 package truth
 
 import (
@@ -27,6 +27,9 @@ type Site struct {
 	Firewall    bool // the guest drops the hosts' pings and connections
 	Port        bool // the VM has a --service-port
 	Deaf        bool // no neighbour answers the hosts' ARP requests
+	Told        bool // the operator has given the guest's address, and a check that expects an answer
+	ProxyARP    bool // the router answers all ARP requests in the guest's VLAN, and passes the packets on
+	EVPN        bool // the switches answer ARP requests for the guest from their table, while its port passes its frames
 }
 
 // Place is where the witness is.
@@ -65,6 +68,8 @@ const (
 // These faults are the same on every host.
 const (
 	DeadService Kind = "service"
+	HungService Kind = "hang" // the guest's kernel still accepts connections
+	HungGuest   Kind = "freeze"
 	DeadDHCP    Kind = "dhcp-server"
 	NewAddress  Kind = "address"
 	Duplicate   Kind = "duplicate"
@@ -80,8 +85,10 @@ const (
 	Reboot        Kind = "reboot"   // of the guest
 	RestartDaemon Kind = "daemon"   // of one machine
 	PowerCut      Kind = "power-cut"
-	Accept        Kind = "accept" // tandem ft accept
-	Repair        Kind = "repair" // of all faults
+	Accept        Kind = "accept"   // tandem ft accept
+	PowerOff      Kind = "poweroff" // inside the guest
+	Mute          Kind = "mute"     // each condition that lasts
+	Repair        Kind = "repair"   // of all faults
 )
 
 var (
@@ -89,8 +96,8 @@ var (
 	taggings    = []Tagging{Untagged, ByCard, ByGuest}
 	machines    = []string{"a", "b", witness}
 	portFaults  = []Kind{NoVLAN, StickyMAC, BlockedMAC, SmallMTU, LossIn, LossOut}
-	guestFaults = []Kind{DeadService, DeadDHCP, NewAddress, Duplicate}
-	events      = []Kind{Start, Stop, Move, Failover, Return, Reboot, PowerCut, Accept, Repair}
+	guestFaults = []Kind{DeadService, HungService, HungGuest, DeadDHCP, NewAddress, Duplicate}
+	events      = []Kind{Start, Stop, Move, Failover, Return, Reboot, PowerCut, Accept, PowerOff, Mute, Repair}
 )
 
 const witness = "w"
@@ -115,7 +122,8 @@ type option struct {
 }
 
 func (s *Site) options() []option {
-	return []option{{"two-networks", &s.TwoNetworks}, {"jumbo", &s.Jumbo}, {"dhcp", &s.DHCP}, {"firewall", &s.Firewall}, {"port", &s.Port}, {"deaf", &s.Deaf}}
+	return []option{{"two-networks", &s.TwoNetworks}, {"jumbo", &s.Jumbo}, {"dhcp", &s.DHCP}, {"firewall", &s.Firewall}, {"port", &s.Port}, {"deaf", &s.Deaf},
+		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}}
 }
 
 func (s Scenario) String() string {

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"runtime"
@@ -22,6 +23,10 @@ var (
 	seed   = flag.Uint64("seed", 0, "of the sample")
 	only   = flag.String("scenario", "", "a scenario to trace")
 )
+
+// mostExcused bounds the scenarios in which each blind spot excuses a rule, for the usual sample and for all scenarios.
+// Lower a number when a change allows that.
+var mostExcused = map[int]map[BlindSpot]int{}
 
 // The rules hold at every site, with every fault and pair of faults, whatever happens meanwhile.
 func TestRules(t *testing.T) {
@@ -40,7 +45,7 @@ func TestRules(t *testing.T) {
 	workers := runtime.GOMAXPROCS(0)
 	for first := range workers {
 		wg.Go(func() {
-			for i := first; i < len(list) && (*sample == 0 || !t.Failed()); i += workers {
+			for i := first; i < len(list) && (*sample == 0 || *sample > 400 || !t.Failed()); i += workers {
 				if results[i] = Simulate(list[i], nil); results[i].Broken != nil {
 					t.Error(results[i].Broken)
 				}
@@ -60,8 +65,18 @@ func TestRules(t *testing.T) {
 			limits[b]++
 		}
 	}
-	t.Log(limits)
-	finding := fmt.Sprintf("%d of the %d scenarios for %d combinations of sites and faults ran. %d broke a rule, and %d met a blind spot.", len(list), total, combinations, broken, excused)
+	finding := fmt.Sprintf("%d of the %d scenarios for %d combinations of sites and faults ran. %d broke a rule, and %d met a blind spot", len(list), total, combinations, broken, excused)
+	for _, b := range slices.Sorted(maps.Keys(limits)) {
+		finding += fmt.Sprintf("; %s: %d", b, limits[b])
+	}
+	finding += "."
+	if bounds, known := mostExcused[*sample]; known && *seed == 0 {
+		for b, n := range limits {
+			if n > bounds[b] {
+				t.Errorf("%s now excuses %d scenarios, and used to excuse %d", b, n, bounds[b])
+			}
+		}
+	}
 	t.Log(finding)
 	if err := result.Add(finding); err != nil {
 		t.Error(err)
@@ -90,6 +105,24 @@ func TestUnknownIsToldOnce(t *testing.T) {
 	simulate(t, "dhcp: dhcp-server start; daemon@a daemon@b; power-cut"+strings.Repeat(";", 80), &trace)
 	if n := strings.Count(trace.String(), "it is not known whether db answers"); n != 1 {
 		t.Errorf("it was told %d times", n)
+	}
+}
+
+// A switch that answers from its table, and a router that answers for everybody, change no answer.
+func TestAnswersByProxy(t *testing.T) {
+	for text, want := range map[string]string{
+		"evpn: start; freeze":                               "a unserved no unknown down",
+		"proxy-arp: start":                                  "a served yes yes",
+		"proxy-arp: start; duplicate":                       "a unserved unknown unknown",
+		"told: start; hang":                                 "a unserved no unknown down",
+		"told firewall: start; hang":                        "a unserved no unknown down",
+		"told tag=card witness=outside: vlan@a mtu@b start": "a unserved unknown no",
+		"told: address start":                               "a unserved no unknown down",
+		"told firewall: start; duplicate; mute; service":    "a unserved no unknown down",
+	} {
+		if states := simulate(t, text, nil).States; states[len(states)-1].Summary() != want {
+			t.Errorf("%s: it ends with %q, want %q", text, states[len(states)-1].Summary(), want)
+		}
 	}
 }
 

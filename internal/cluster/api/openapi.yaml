@@ -233,6 +233,33 @@ paths:
                     to: {type: array, items: {type: string}}
                     digest: {type: string, description: "changes with any field of the target, its secrets included"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/mutes:
+    get:
+      tags: [cluster]
+      summary: List the mutes
+      x-role: view
+      responses:
+        "200": {description: "The mutes, also those whose conditions are absent.", content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Mute"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/mutes/{id}:
+    parameters:
+      - {name: id, in: path, required: true, description: the ID of a condition, schema: {type: string}}
+    put:
+      tags: [cluster]
+      summary: Mute a condition
+      description: A condition of a VM or a host that is absent can be muted only for a time.
+      x-role: operate
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/MuteRequest"}}}}
+      responses:
+        "200": {description: The mute., content: {application/json: {schema: {$ref: "#/components/schemas/Mute"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [cluster]
+      summary: End a mute
+      x-role: operate
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/notifications/{name}:
     parameters:
       - {name: name, in: path, required: true, schema: {type: string}}
@@ -1082,7 +1109,7 @@ paths:
     post:
       tags: [vms]
       summary: Accept the answers of a VM that stay unknown
-      description: They are no longer reported, and no longer cost the VM its status. The request is refused if there are none.
+      description: Their conditions are muted until they end, and no longer cost the VM its status. The request is refused if there are none.
       x-role: operate
       responses:
         "200": {description: The answers that were accepted., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Answer"}}}}}
@@ -1262,6 +1289,7 @@ components:
         trouble: {type: string, description: why the daemon cannot read the cluster's state}
         etcd_voters: {type: integer, description: 0 for an external etcd}
         etcd_voters_heard: {type: integer}
+        conditions: {type: [array, "null"], items: {$ref: "#/components/schemas/Condition"}, description: "those that are about no single VM, the worst first"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "the health of the nodes, stores and switches"}
     InitRequest:
       type: object
@@ -1318,6 +1346,8 @@ components:
         self: {type: boolean, description: this node answered the request}
         etcd: {type: string, enum: [voter, spare]}
         program: {type: string, description: version of its daemon}
+        release: {type: integer, description: "7 for release 0.7, and so on; absent for 0.6 and earlier"}
+        maintenance: {type: string, enum: [entering, ready], description: "of a host that is being evacuated; ready means safe to switch off"}
         links: {type: array, items: {type: string}, description: "HOST:PORT at which its daemon answers probes, on one network or two"}
         machine_versions: {type: array, items: {type: integer}, description: machine versions that the host can run}
         disk_size: {type: integer, format: int64, description: bytes of the file system for replicated disks}
@@ -1398,6 +1428,7 @@ components:
         template: {type: boolean, description: the VM stays off and serves as the source of clones}
         filling: {$ref: "#/components/schemas/Filling"}
         schedule: {$ref: "#/components/schemas/Schedule"}
+        conditions: {type: [array, "null"], items: {$ref: "#/components/schemas/Condition"}, description: "the worst first; the status and both answers follow from them"}
         guest_answers: {$ref: "#/components/schemas/Answer"}
         failover_works: {$ref: "#/components/schemas/Answer"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: what the VM depends on}
@@ -1512,6 +1543,37 @@ components:
         since: {type: string, format: date-time, description: "when it failed or recovered, if that is known"}
         detail: {type: string, description: what is wrong}
         cause: {type: string, description: kind and name of another component whose failure explains this one}
+    Condition:
+      type: object
+      required: [id, kind, severity, summary]
+      properties:
+        id: {type: string, description: "its kind, VM and subject, joined by colons"}
+        kind: {type: string, description: tandem explain lists the kinds}
+        vm: {type: string}
+        subject: {type: string, description: "such as a host, an address or a check"}
+        severity: {type: string, enum: [info, warning, critical, unknown]}
+        since: {type: string, format: date-time, description: absent in its first second or so}
+        summary: {type: string, description: one short line}
+        evidence: {type: string}
+        remedy: {type: string}
+        host: {type: string, description: if it concerns only the copy on one host}
+        component: {type: string, description: kind and name of the component that has failed}
+        cause: {type: string, description: kind and name of another component whose failure explains it}
+        muted: {$ref: "#/components/schemas/Mute"}
+    Mute:
+      type: object
+      required: [condition, reason]
+      properties:
+        condition: {type: string, description: its ID}
+        reason: {type: string}
+        by: {type: string, description: the name of a token}
+        until: {type: string, format: date-time, description: absent if it lasts until the condition ends}
+    MuteRequest:
+      type: object
+      required: [reason]
+      properties:
+        reason: {type: string, maxLength: 200}
+        seconds: {type: integer, format: int64, description: "at most a year; 0 for until the condition ends"}
     Answer:
       type: object
       description: Whether a guest answers, or whether a failover would work now.
@@ -1529,11 +1591,12 @@ components:
       description: The current result of one test on one host.
       required: [test, host, result]
       properties:
-        test: {type: string, enum: [frames, disk, arbiter, link, address, ping, port, unique, neighbour, full-size, guest-mac, broadcasts]}
+        test: {type: string, enum: [frames, disk, arbiter, link, address, ping, port, check, unique, neighbour, full-size, guest-mac, broadcasts]}
         vlan: {type: integer, description: that the guest tags its frames with}
         host: {type: string}
         card: {type: integer, description: the number of the VM's network card}
-        result: {type: string, enum: [pending, passed, failed, ignored], description: a test that has never been answered is ignored}
+        check: {type: string, description: the name of a check}
+        result: {type: string, enum: [pending, passed, failed, ignored, impossible], description: a test that has never been answered is ignored}
         detail: {type: string, description: "why it fails, or the other machine that has answered"}
         passed: {type: string, format: date-time, description: when it last passed}
     SinglePoint:
@@ -1813,6 +1876,11 @@ components:
         network: {type: string, description: "The first network card: switch:ADDRESS, tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none, with an optional ,mac=ADDRESS and ,vlan=ID."}
         more_networks: {type: array, items: {type: string}, description: "The further network cards, written like network."}
         service_port: {type: integer, description: TCP port of the guest to monitor; samples report whether it accepts connections}
+        service_address: {type: string, description: the IP address that clients use}
+        checks: {type: array, items: {type: string}, description: as for --check}
+        check_commands: {type: array, items: {type: string}, description: as for --check-command}
+        on_check_failure: {type: string, enum: [report, reboot]}
+        on_poweroff: {type: string, enum: [report, start]}
         terminal: {type: string, enum: [uart, virtio]}
         engine: {type: string, enum: [interpreter, jit, kvm], description: A change from or to kvm needs the VM to be off.}
         cpu_model: {type: string, description: "On KVM, the processor that the guest sees. The default is what the hosts share when the VM boots."}

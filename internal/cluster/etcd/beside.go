@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 )
 
@@ -62,6 +63,11 @@ func (c *Client) SaveShutdown(ctx context.Context, s *registry.Snapshot, r *regi
 		s.Shutdown = r
 	}
 	return err
+}
+
+// SaveNoted changes what is stored about conditions.
+func (c *Client) SaveNoted(ctx context.Context, s *registry.Snapshot, m condition.Memory) error {
+	return c.swap(ctx, s, root+"conditions/all", m)
 }
 
 // saveBeside replaces a record that is still as in the snapshot, and follows there.

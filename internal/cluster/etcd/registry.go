@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-const prefixes = 20
+const prefixes = 21
 
 // Load reads everything.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -27,7 +27,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 	defer cancel()
 	var gets []clientv3.Op
 	for _, p := range [prefixes]string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/",
-		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/"} {
+		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/"} {
 		gets = append(gets, clientv3.OpGet(root+p, clientv3.WithPrefix()))
 	}
 	resp, err := c.transact(ctx, nil, gets, nil)
@@ -89,6 +89,8 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 		return err
 	case kind == "power":
 		return json.Unmarshal(kv.Value, &s.Shutdown)
+	case kind == "conditions":
+		return json.Unmarshal(kv.Value, &s.Noted)
 	case kind == "storage":
 		return decodeInto(s.Storage, name, kv.Value)
 	case kind == "discards":

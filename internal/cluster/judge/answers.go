@@ -3,16 +3,16 @@
 package judge
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 )
+
+// The tests of the LAN give a client.Answer each (lan.go). The rules in this file turn those into conditions.
 
 func no(why string) client.Answer { return client.Answer{Verdict: client.No, Detail: why} }
 
@@ -24,188 +24,116 @@ func unknown(d client.Doubt, why string) client.Answer {
 	return client.Answer{Verdict: client.NotKnown, Doubt: d, Detail: why}
 }
 
-// badness orders answers, from 0 for a yes.
-func badness(a client.Answer) int {
-	switch {
-	case a.Verdict == client.Yes:
-		return 0
-	case a.Verdict == client.No:
-		return 5
-	case a.Accepted:
-		return 1
-	case a.Doubt.Serious():
-		return 4
-	case a.Doubt.Lasting():
-		return 2
+// segmentName is the subject of a condition about one of the guest's segments.
+func segmentName(in registry.Segment) string {
+	if in.VLAN != 0 {
+		return fmt.Sprintf("card%d.%d", in.Card, in.VLAN)
 	}
-	return 3
+	return fmt.Sprintf("card%d", in.Card)
 }
 
-// worse returns the worse of two answers, or else the first. A doubt that is accepted must not hide another.
-func (t *findings) worse(a, b client.Answer) client.Answer {
-	a.Accepted, b.Accepted = a.Accepted || slices.Contains(t.proof.Accepted, a.Doubt), slices.Contains(t.proof.Accepted, b.Doubt)
-	if badness(b) > badness(a) {
-		return b
-	}
-	return a
-}
-
-func observation(host string, f registry.Finding) client.Observation {
-	o := client.Observation{Test: f.Test, Host: host, Card: f.Card, VLAN: f.VLAN, Result: f.Result, Detail: f.Detail, Passed: f.At}
-	if f.Station.IP.IsValid() {
-		o.Detail = fmt.Sprintf("%s at %s", f.Station.IP, f.Station.MAC)
-	}
-	return o
-}
-
-// guestAnswer says whether the guest works and is reached. silence is why it is not, unless a component names the cause.
-func (t *findings) guestAnswer(i *client.VMInfo, crash string) (a client.Answer, silence string) {
-	if notRunning(i) {
-		return no("the VM is not running"), ""
-	}
-	guest, r := t.guest(), t.reach()
-	if a = t.worse(guest, r.Answer); a.Verdict == client.Yes && r.proven {
-		if a.Detail = cmp.Or(r.Detail, a.Detail); !r.Checked.IsZero() && r.Checked.Before(a.Checked) {
-			a.Checked = r.Checked
-		}
-	}
-	tapIsDown := func(c client.Component) bool { return c.Kind == client.KindTap && c.Host == t.primary.name }
-	if a.Verdict == client.No && (guest.Verdict == client.No || !slices.ContainsFunc(i.Health, tapIsDown)) {
-		silence = a.Detail
-	}
-	if crash != "" {
-		a = no("the guest has crashed: " + crash)
-	} else if blocked := t.blocked(i, r); blocked != "" {
-		a = no(blocked)
-	}
-	for _, o := range t.hosts {
-		for f := range o.asked.All {
-			if !f.Test.IsRehearsal() && (f.Test.AsksGuest() || slices.Contains(t.segments, f.Segment())) {
-				a.Evidence = append(a.Evidence, observation(o.name, f))
+// lanRules find the segments in which the guest is not reached, or may not be.
+func (t *findings) lanRules() (list []condition.Finding) {
+	for _, in := range t.segments {
+		r := t.reachIn(in)
+		f := condition.Finding{Subject: segmentName(in), Evidence: r.Detail, Host: t.primary.name}
+		switch {
+		case r.Verdict == client.Yes:
+			continue
+		case r.Verdict == client.No:
+			f.Kind, f.Summary = condition.CutOff, "the guest is cut off from "+t.lanName(in)
+			if tap := t.tap(t.primary, in.Card); tap.State == client.Down {
+				f.Cause, f.Evidence = tap.Subject(), ""
+			} else {
+				f.Component = client.Subject(client.KindService, t.vm.Name)
 			}
+		case r.Doubt == client.DoubtPath:
+			f.Kind, f.Summary = condition.PathUnproven, "the guest may be cut off from "+t.lanName(in)
+		default:
+			f = t.pending(r.Detail)
 		}
+		list = append(list, f)
 	}
-	return a, silence
+	return list
 }
 
-// blocked says which bridge or switch is known to be down between the guest and its clients.
-func (t *findings) blocked(i *client.VMInfo, r reach) string {
-	for _, c := range i.Health {
-		if c.State == client.Down && (c.Kind == client.KindBridge && c.Host == t.primary.name && !r.proven ||
-			c.Kind == client.KindSwitch && t.checks[c.Subject()][t.primary.name].Trouble != "") {
-			return c.String()
+// blockedRule finds a bridge or a switch that is known to be down between the guest and its clients.
+func (t *findings) blockedRule(health []client.Component) (list []condition.Finding) {
+	for _, c := range health {
+		bridge := c.Kind == client.KindBridge && c.Host == t.primary.name
+		failsHere := c.Kind == client.KindSwitch && t.checks[c.Subject()][t.primary.name].Trouble != ""
+		if c.State == client.Down && (failsHere || bridge && !t.reach().proven) {
+			list = append(list, condition.Finding{Kind: condition.CutOff, Subject: c.Name, Host: t.primary.name, Cause: c.Subject(),
+				Summary: "the guest is cut off, because " + c.Title() + " is down"})
 		}
 	}
-	return ""
+	return list
 }
 
-// failoverAnswer says whether clients would be served after a failover. It takes a VM whose status is still the planner's.
-func (t *findings) failoverAnswer(i *client.VMInfo, crashed bool) client.Answer {
-	a := no(strings.TrimPrefix(i.Status, "not protected: "))
-	var answers []client.Answer
-	served := map[string]time.Time{}
-	for _, b := range i.Backups() {
-		if i.Protected && b.State == cluster.Protected.String() {
-			answers = append(answers, t.takeover(i, t.host(b.Node)))
-		}
-		if at, has := t.proof.Served[b.Node]; has {
-			served[b.Node] = at
-		}
+// takeoverRules find the doubts whether the backup on a host could take over. partRule finds what is known to be down.
+func (t *findings) takeoverRules(o *observer) (list []condition.Finding) {
+	add := func(kind client.ConditionKind, subject, what, evidence string) {
+		list = append(list, condition.Finding{Kind: kind, Subject: subject, Host: o.name, Summary: "the backup on " + o.name + " " + what, Evidence: evidence})
 	}
-	if len(answers) > 0 {
-		a = slices.MinFunc(answers, func(a, b client.Answer) int { return badness(a) - badness(b) })
-	}
-	g := t.guest()
-	if r := t.reach(); r.Doubt == client.DoubtPath { // the fault may as well be at the backup's port
-		g = t.worse(g, r.Answer)
-	}
-	if works := g.Verdict == client.Yes || g.Doubt == client.DoubtUnasked || slices.Contains(t.proof.Accepted, g.Doubt); a.Verdict == client.Yes && (crashed || !works) {
-		a = unknown(client.DoubtGuest, a.Detail+", but the guest is not known to answer")
-	}
-	for _, host := range HostsOfCopies(i) {
-		a.Evidence = append(a.Evidence, t.rehearsals(host)...)
-	}
-	if len(served) > 0 {
-		a.Served = served
-	}
-	return a
-}
-
-// takeover says whether the backup on one host could take over.
-func (t *findings) takeover(i *client.VMInfo, o *observer) client.Answer {
-	for _, c := range i.Health {
-		if stopsVM(c) && (c.Host == "" || c.Host == o.name) {
-			return no(c.String())
-		}
-	}
-	a := yes("the backup on "+o.name+" passes its rehearsals", t.now)
+	const untested = "has not finished its first rehearsal"
 	if !o.rehearses {
-		return t.worse(a, unknown(client.DoubtUnrehearsed, "host "+o.name+" reports no rehearsals: its daemon is stopped, or its copy is of an older release"))
-	}
-	weigh := func(b client.Answer) {
-		if a = t.worse(a, b); a.Verdict == client.Yes && b.Checked.Before(a.Checked) {
-			a.Checked = b.Checked
+		if t.snapshot != nil { // without etcd, no other host's reports are known
+			add(condition.Unrehearsed, o.name, "reports no rehearsals", "its daemon is stopped, or the copy is of an older release")
 		}
+		return list
 	}
 	for _, r := range t.rehearsals(o.name) {
 		switch {
-		case r.Test == client.TestFrames:
+		case r.Test == client.TestFrames, r.Result == client.Passed:
 		case r.Result == client.Pending:
-			return unrehearsed(o)
-		case r.Result != client.Passed:
-			weigh(unknown(client.DoubtUnrehearsed, "on "+o.name+", "+r.Detail))
-		default:
-			weigh(yes("", r.Passed))
+			add(condition.BackupUntested, o.name, untested, "")
+		case r.Test == client.TestLink:
+			add(condition.Unrehearsed, o.name+" link", "does not reach its primary's host", r.Detail)
 		}
 	}
 	for _, in := range t.segments {
-		weigh(t.takeoverIn(o, in))
+		subject := o.name + " " + segmentName(in)
+		switch a := t.takeoverIn(o, in); a.Doubt {
+		case client.DoubtStarting:
+			add(condition.BackupUntested, o.name, untested, "")
+		case client.DoubtPending:
+			add(condition.BackupTested, o.name, "is being tested", a.Detail)
+		case client.DoubtTakeover:
+			add(condition.TakeoverUnproven, subject, "may be cut off from "+t.lanName(in), a.Detail)
+		case client.DoubtUnrehearsed:
+			add(condition.Unrehearsed, subject, "can't test its way to "+t.lanName(in), a.Detail)
+		}
 	}
-	return a
+	return list
 }
 
-func unrehearsed(o *observer) client.Answer {
-	return unknown(client.DoubtStarting, "the backup on "+o.name+" has not finished its first rehearsal")
+// takeoverProof is the answer for a backup while no condition speaks against it.
+func (t *findings) takeoverProof(o *observer) condition.Takeover {
+	checked := t.now
+	for _, r := range t.rehearsals(o.name) {
+		if r.Test != client.TestFrames {
+			checked = older(checked, r.Passed)
+		}
+	}
+	for _, in := range t.segments {
+		checked = older(checked, t.takeoverIn(o, in).Checked)
+	}
+	return condition.Takeover{Host: o.name, Answer: yes("the backup on "+o.name+" passes its rehearsals", checked)}
 }
 
 // takeoverIn says whether the guest would be reached in a segment if it ran on a host.
 func (t *findings) takeoverIn(o *observer, in registry.Segment) client.Answer {
 	a := t.attachment(o, in)
 	_, seen := t.sighting(in)
+	neverPassed := o.find(client.TestFrames, in).At.IsZero() || slices.Contains(t.proof.Suspects, o.name)
+	unheard := t.primary.find(client.TestAddress, in).Proven() && o.find(client.TestAddress, in).Unsuccessful()
 	switch {
-	case a.Doubt == client.DoubtPending && (o.find(client.TestFrames, in).At.IsZero() || slices.Contains(t.proof.Suspects, o.name)):
-		return unrehearsed(o)
+	case a.Doubt == client.DoubtPending && neverPassed:
+		a.Doubt = client.DoubtStarting
 	case a.Doubt == client.DoubtPath:
 		a.Doubt = client.DoubtTakeover
-	case a.Verdict == client.Yes && seen && t.primary.find(client.TestAddress, in).Proven() && o.find(client.TestAddress, in).Unsuccessful():
-		a = unknown(client.DoubtTakeover, "the guest is not heard, although others hear it: check the MAC filters of that host's switch port")
+	case a.Verdict == client.Yes && seen && unheard:
+		a = unknown(client.DoubtTakeover, "it does not hear the guest, although others do, so its switch port may filter MAC addresses")
 	}
-	a.Detail = "on " + o.name + ", " + a.Detail
 	return a
-}
-
-// rehearsals lists the tests of one host's copy, and for a backup that of the network to its primary.
-func (t *findings) rehearsals(host string) (list []client.Observation) {
-	for f := range t.host(host).rehearsed.All {
-		if f.Test.IsRehearsal() {
-			list = append(list, observation(host, f))
-		}
-	}
-	node := func(name string) (h client.Node) {
-		if at := slices.IndexFunc(t.nodes, func(h client.Node) bool { return h.Name == name }); at >= 0 {
-			h = t.nodes[at]
-		}
-		return h
-	}
-	if host == t.primary.name || len(list) == 0 {
-		return list
-	}
-	links := t.LinksBetween(node(host), node(t.primary.name))
-	if slices.ContainsFunc(links, func(c client.Component) bool { return c.State == client.Up }) {
-		return append(list, client.Observation{Test: client.TestLink, Host: host, Result: client.Passed, Passed: t.reports[host].Checked})
-	}
-	if at := slices.IndexFunc(links, client.Component.Failed); at >= 0 {
-		return append(list, client.Observation{Test: client.TestLink, Host: host, Result: client.Failed, Detail: links[at].String(), Passed: links[at].Since})
-	}
-	return list
 }

@@ -59,11 +59,11 @@ func (p pair) set(hosts string, r client.Result, tests ...client.Test) (changed 
 }
 
 func (p pair) judge() (client.VMInfo, cluster.Instance) {
-	i := client.VMInfo{VM: p.VMs[0], Protected: true, Status: "protected",
+	i := client.VMInfo{VM: p.VMs[0],
 		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
 	in := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.Running}, Backup: cluster.Copy{Host: "b", State: cluster.Protected}}
 	y := SurveyOf(p.Snapshot, noon.Add(time.Second))
-	y.AddHealth(&i, Facts{proof: p.Proof(i.VM)})
+	y.Describe(&i, FactsOf(p.Snapshot, i.VM, nil))
 	y.ObserveFitness(i.VM, &in)
 	return i, in
 }
@@ -104,6 +104,8 @@ func TestAnswers(t *testing.T) {
 		"the guest ignores the test": {func(p pair) { p.set("a b", ignored, address, ping); clear(p.Proofs) }, "protected, unknown, unknown, "},
 		"the guest is cut off":       {func(p pair) { p.set("b", failed, ping) }, "service down, no, yes, a moves"},
 		"an older daemon misses it": {func(p pair) {
+			p.VMs[0].Spec.Service = 80
+			p.Proofs["db"] = registry.Proof{Networks: p.VMs[0].Spec.Networks(), Port: 80}
 			p.Alive["b"].Health.Evidence, p.Copies["db"]["b"] = nil, registry.Copy{Alive: true, ServiceDown: true}
 		}, "service down, no, unknown, "},
 	} {
@@ -125,9 +127,13 @@ func TestWaitingCopyKnowsNoAnswer(t *testing.T) {
 	p := newPair()
 	p.set("a", client.Failed, client.TestAddress, client.TestPing)
 	for waits, want := range map[bool]client.Verdict{false: client.No, true: client.NotKnown} {
-		i := client.VMInfo{VM: p.VMs[0], Status: cluster.NoArbiter.String(), Primary: &client.CopyInfo{Node: "a", State: "running"}}
+		i := client.VMInfo{VM: p.VMs[0], Primary: &client.CopyInfo{Node: "a", State: "running"}}
 		y := SurveyAlone("a", p.Nodes, p.Alive["a"].Health, noon)
-		y.AddHealth(&i, Facts{Waits: waits, proof: p.Proof(i.VM)})
+		f := FactsOf(p.Snapshot, i.VM, nil).Alone()
+		if waits {
+			f.Waiting = "it has lost its other copy"
+		}
+		y.Describe(&i, f)
 		silent := slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Kind == client.KindService })
 		if i.GuestAnswers.Verdict != want || silent == waits || len(i.GuestAnswers.Evidence) == 0 {
 			t.Errorf("it waits: %v: %+v; %s", waits, i.GuestAnswers, i.Detail)

@@ -9,8 +9,10 @@ import (
 	"slices"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // usedAddress is an address on one LAN.
@@ -41,6 +43,17 @@ func (y Survey) usedAddresses(v client.VM) (list []usedAddress) {
 			}
 		}
 	}
+	if given := vmspec.ServiceAddress(v.Spec); given.IsValid() {
+		list = slices.DeleteFunc(list, func(a usedAddress) bool { return a.ip != given })
+	}
+	return list
+}
+
+// conflictRule finds the addresses that the VM shares with another VM.
+func (t *findings) conflictRule() (list []condition.Finding) {
+	for _, c := range t.conflicts[t.vm.Name] {
+		list = append(list, failureOf(condition.SharedAddress, c))
+	}
 	return list
 }
 
@@ -52,7 +65,7 @@ func (y Survey) findConflicts() map[string][]client.Component {
 			first := cmp.Or(users[a], v.Name)
 			if users[a] = first; first != v.Name {
 				c := client.Component{Kind: client.KindAddress, Name: a.ip.String(), State: client.Degraded,
-					Detail: fmt.Sprintf("%s and %s both use it: give one of them another address", first, v.Name)}
+					Detail: fmt.Sprintf("%s and %s both use it", first, v.Name)}
 				all[first], all[v.Name] = append(all[first], c), append(all[v.Name], c)
 			}
 		}

@@ -22,6 +22,7 @@ type findings struct {
 	vm       client.VM
 	proof    registry.Proof
 	cards    []site.Card
+	given    netip.Addr         // that clients use, if the operator has said so
 	segments []registry.Segment // that the guest uses
 	hosts    []*observer        // that report, in the order of their names
 	primary  *observer
@@ -44,7 +45,7 @@ func (o *observer) find(test client.Test, in registry.Segment) registry.Finding 
 }
 
 func (y Survey) findingsOf(v client.VM, primary string, proof registry.Proof) *findings {
-	t := &findings{Survey: y, vm: v, proof: proof, cards: vmspec.Cards(v.Spec)}
+	t := &findings{Survey: y, vm: v, proof: proof, cards: vmspec.Cards(v.Spec), given: vmspec.ServiceAddress(v.Spec)}
 	for _, host := range slices.Sorted(maps.Keys(y.reports)) {
 		t.hosts = append(t.hosts, y.observerOf(v.Name, host))
 	}
@@ -163,9 +164,12 @@ func (t *findings) components() (list []client.Component) {
 			}
 		}
 	}
-	if rival := t.rival(); rival.MAC != "" && len(t.conflicts[t.vm.Name]) == 0 {
-		list = append(list, client.Component{Kind: client.KindAddress, Name: rival.IP.String(), State: client.Degraded,
-			Detail: fmt.Sprintf("%s and the machine %s both use it: give one of them another address", t.vm.Name, rival.MAC)})
+	for _, rival := range t.rivals() {
+		c := client.Component{Kind: client.KindAddress, Name: rival.IP.String(), State: client.Degraded}
+		if !slices.ContainsFunc(t.conflicts[t.vm.Name], func(other client.Component) bool { return other.Name == c.Name }) {
+			c.Detail = fmt.Sprintf("%s and the machine %s both use it", t.vm.Name, rival.MAC)
+			list = append(list, c)
+		}
 	}
 	return list
 }

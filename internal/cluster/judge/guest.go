@@ -3,6 +3,7 @@
 package judge
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -10,122 +11,214 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 )
 
-// guest says whether the guest itself works, whatever lies between it and its clients.
-func (t *findings) guest() client.Answer {
-	a := t.addresses()
-	if port, asked := t.service(a); asked {
-		switch {
-		case port.Verdict == client.Yes && a.Verdict == client.No: // it has begun to ignore the hosts' ARP requests
-			a = port
-		case a.Verdict == client.No && port.Verdict != client.No, a.Doubt == client.DoubtAddress && port.Verdict != client.No:
-		case a.Doubt == client.DoubtPending && t.proof.Unwell && port.Verdict == client.Yes:
-		default:
-			a = port
-		}
-	}
-	switch rival := t.rival(); {
-	case rival.MAC != "":
-		return unknown(client.DoubtDuplicate, fmt.Sprintf("another machine, %s, also answers at %s, so clients may reach that instead", rival.MAC, rival.IP))
-	case t.proof.Starting && a.Verdict != client.Yes && a.Doubt != client.DoubtUnasked && a.Doubt != client.DoubtAddress:
-		if t.vm.Spec.Service != 0 {
-			return unknown(client.DoubtStarting, fmt.Sprintf("port %d has not answered yet", t.vm.Spec.Service))
-		}
-		return unknown(client.DoubtStarting, "the guest has not answered yet")
-	}
-	return a
+// guestRules find out whether the guest itself works, whatever lies between it and its clients.
+func (t *findings) guestRules() []condition.Finding {
+	return slices.Concat(t.addressRule(), t.rivalRule(), t.checkRules())
 }
 
-// rival returns another machine that uses an address of the guest, if there is one.
-func (t *findings) rival() registry.Station {
+// unanswered is a finding that the guest does not answer. After a start, that says only that it is still booting.
+func (t *findings) unanswered(f condition.Finding) []condition.Finding {
+	switch {
+	case !t.proof.Starting:
+		if condition.Of(f.Kind).Doubt == "" {
+			f.Component = client.Subject(client.KindService, t.vm.Name)
+		}
+		return []condition.Finding{f}
+	case t.vm.Spec.HasCheck(), t.given.IsValid(), len(t.proof.Addresses) > 0, t.proof.Unwell:
+		return []condition.Finding{{Kind: condition.GuestStarting, Summary: "the guest has not answered yet"}}
+	}
+	return []condition.Finding{{Kind: condition.GuestNew, Summary: "the guest has not answered yet"}}
+}
+
+// pending is a finding that a test has no result yet. A guest that has moved, or was down, is not protected meanwhile.
+func (t *findings) pending(summary string) condition.Finding {
+	if moved := t.proof.Server != "" && t.proof.Server != t.primary.name; moved || t.proof.Unwell {
+		return condition.Finding{Kind: condition.GuestRetested, Summary: summary}
+	}
+	return condition.Finding{Kind: condition.GuestTested, Summary: summary}
+}
+
+// rivals lists the other machines that use an address of the guest.
+func (t *findings) rivals() (list []registry.Station) {
 	for f := range t.primary.asked.All {
 		if f.Test == client.TestUnique && f.Result == client.Failed {
-			return f.Station
+			list = append(list, f.Station)
 		}
 	}
-	return registry.Station{}
+	return list
 }
 
-// addressFinding returns the best evidence of the addresses that the guest has in a segment. Its own host asks for all of them.
+func (t *findings) rivalRule() (list []condition.Finding) {
+	for _, rival := range t.rivals() {
+		list = append(list, condition.Finding{
+			Kind:      condition.DuplicateAddress,
+			Subject:   rival.IP.String(),
+			Summary:   fmt.Sprintf("another machine, %s, also answers at %s", rival.MAC, rival.IP),
+			Component: client.Subject(client.KindAddress, rival.IP.String()),
+		})
+	}
+	for _, in := range t.segments {
+		if t.proof.Unwell && t.primary.find(client.TestUnique, in).Result == client.Pending {
+			list = append(list, t.pending("the guest is being asked for its addresses"))
+		}
+	}
+	return list
+}
+
+// addressFinding returns the evidence of the addresses that the guest has in a segment. Its own host asks the guest directly, so that
+// host's word counts. Over the LAN, a switch may answer from its table in the name of a guest that hangs.
 func (t *findings) addressFinding(in registry.Segment) registry.Finding {
 	best := t.primary.find(client.TestAddress, in)
+	if best.Result != "" {
+		return best
+	}
 	for _, o := range t.hosts {
 		f := o.find(client.TestAddress, in)
-		if f.Passes() && !best.Passes() || best.Result == "" && f.Result != "" && t.attachment(o, in).Verdict == client.Yes {
+		if f.Passes() {
+			return f
+		}
+		if best.Result == "" && t.attachment(o, in).Verdict == client.Yes {
 			best = f
 		}
 	}
 	return best
 }
 
-// addresses says whether the guest answers where its clients look for it: in each segment, at one of the addresses that it has had there.
-func (t *findings) addresses() client.Answer {
-	var now, lost []string
-	var checked time.Time
-	bridged, pending := false, false
+// addressing is how the guest answers where its clients look for it.
+type addressing struct {
+	now, lost []netip.Addr // at which it answers, and no longer does
+	pending   bool
+	checked   time.Time
+}
+
+// addressing compares the guest's addresses with the one that the operator has given. Without that, the guest has to keep
+// one of the addresses that it has had in each segment.
+func (t *findings) addressing() (a addressing) {
+	asked, steady := false, true
 	for _, in := range t.segments {
-		_, has := t.cards[in.Card].Bridge()
 		f, had := t.addressFinding(in), t.proof.AddressesIn(in)
-		bridged = bridged || has
-		if at := slices.IndexFunc(f.Answering, usable); at >= 0 {
-			now, checked = append(now, f.Answering[at].String()), f.At
+		if answering := slices.DeleteFunc(slices.Clone(f.Answering), func(ip netip.Addr) bool { return !usable(ip) }); len(answering) > 0 {
+			a.now, a.checked = append(a.now, answering...), f.At
 		}
-		kept := slices.ContainsFunc(had, func(ip netip.Addr) bool { return slices.Contains(f.Answering, ip) })
-		switch {
-		case len(had) > 0 && !kept && f.Steady:
-			lost = append(lost, had[0].String())
-		case len(had) > 0 && !kept, t.proof.Unwell && t.primary.find(client.TestUnique, in).Result == client.Pending:
-			pending = true
+		if f.Result != "" {
+			asked, steady = true, steady && f.Steady
+		}
+		switch kept := slices.ContainsFunc(had, func(ip netip.Addr) bool { return slices.Contains(f.Answering, ip) }); {
+		case len(had) == 0, kept, t.given.IsValid():
+		case f.Steady:
+			a.lost = append(a.lost, had[0])
+		default:
+			a.pending = true
 		}
 	}
 	switch {
-	case len(lost) > 0 && len(now) > 0:
-		return unknown(client.DoubtAddress, fmt.Sprintf("the guest answers at %s, but no longer at %s", strings.Join(now, " and "), strings.Join(lost, " and ")))
-	case len(lost) > 0:
-		return no("the guest no longer answers at any of its addresses: check it with tandem console " + t.vm.Name)
-	case pending:
-		return unknown(client.DoubtPending, "the guest is being asked for its addresses")
-	case len(now) > 0:
-		return yes("it has answered only its own host, "+t.primary.name, checked)
-	case !slices.ContainsFunc(t.cards, func(c site.Card) bool { return c.Network != "none" && !c.Down }):
-		return client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtUnasked, Accepted: true, Detail: "no host can ask it, because it has no network"}
-	case bridged:
-		return unknown(client.DoubtNoAddress, "the guest has answered at no address, or only at a link-local one: check its DHCP server")
+	case !t.given.IsValid(), slices.Contains(a.now, t.given):
+	case asked && steady:
+		a.lost = []netip.Addr{t.given}
+	default:
+		a.pending = asked || t.primary.asked.Owner == "" // its host has not reported yet
 	}
-	return unknown(client.DoubtUnasked, "no host can ask it: that needs an address on a bridge, or --service-port")
+	return a
 }
 
-func (o *observer) port() registry.Finding { return o.find(client.TestPort, registry.Segment{}) }
+func (t *findings) addressRule() []condition.Finding {
+	a := t.addressing()
+	if len(a.lost) > 0 && len(a.now) > 0 && !t.given.IsValid() {
+		summary := fmt.Sprintf("the guest answers at %s, but no longer at %s", joinAddresses(a.now), joinAddresses(a.lost))
+		return []condition.Finding{{Kind: condition.AddressChanged, Summary: summary}}
+	}
+	checked := t.vm.Spec.HasCheck()
+	switch {
+	case t.servesOverLAN().Verdict == client.Yes: // it may ignore the hosts' ARP requests
+	case len(a.lost) > 0:
+		f := condition.Finding{Kind: condition.GuestSilent, Summary: "the guest does not answer at " + joinAddresses(a.lost)}
+		if len(a.now) > 0 {
+			f.Evidence = "it answers at " + joinAddresses(a.now)
+		}
+		return t.unanswered(f)
+	case a.pending:
+		return t.unanswered(t.pending("the guest is being asked for its addresses"))
+	case len(a.now) > 0:
+	case slices.ContainsFunc(t.cards, isBridged):
+		found := t.unanswered(condition.Finding{Kind: condition.NoAddress, Summary: "the guest has answered at no address, or only at a link-local one"})
+		if t.proof.Unwell {
+			found = append(found, t.unanswered(condition.Finding{Kind: condition.NotRecovered, Summary: "the guest was down, and has not answered since"})...)
+		}
+		return found
+	case checked:
+	case slices.ContainsFunc(t.cards, isConnected):
+		return []condition.Finding{{Kind: condition.Unchecked, Summary: "no host can ask the guest, because it is on no bridge and has no check"}}
+	default:
+		return []condition.Finding{{Kind: condition.NoNetwork, Summary: "no host can ask the guest, because it has no network"}}
+	}
+	return nil
+}
 
-// service says whether the service port answers. A port that is silent, and does not refuse, may be behind a firewall
-// or a router that stops only the hosts. So it counts as down only if it has answered on the same direct path before.
-func (t *findings) service(addresses client.Answer) (a client.Answer, asked bool) {
-	port, passes := fmt.Sprintf("port %d", t.vm.Spec.Service), func(o *observer) bool { return o.port().Passes() }
-	if o := t.besides(t.primary, passes); o != nil {
-		return yes("it answers host "+o.name, o.port().At), true
+func isConnected(c site.Card) bool { return c.Network != "none" && !c.Down }
+
+func isBridged(c site.Card) bool {
+	_, has := c.Bridge()
+	return has && !c.Down
+}
+
+func joinAddresses(list []netip.Addr) string {
+	var texts []string
+	for _, ip := range list {
+		texts = append(texts, ip.String())
 	}
-	if passes(t.primary) {
-		return yes("it has answered only its own host, "+t.primary.name, t.primary.port().At), true
+	return strings.Join(texts, " and ")
+}
+
+// shownAddress returns the IPv4 address that people are shown. seen is the last one that the guest was seen to use.
+func (t *findings) shownAddress(seen string) string {
+	a := t.addressing()
+	last, _ := netip.ParseAddr(seen)
+	preferred := []netip.Addr{t.given}
+	for _, known := range t.proof.Addresses {
+		preferred = append(preferred, known.IP)
 	}
-	check := ": check the service in the guest with tandem console " + t.vm.Name
-	a = unknown(client.DoubtPending, port+" has not answered yet")
-	for _, o := range t.hosts {
-		f := o.port()
-		direct := !f.Routed && addresses.Doubt != client.DoubtPending &&
-			(o == t.primary && (f.Steady || !f.Earlier) || f.Steady && o.find(client.TestAddress, f.Segment()).Proven())
-		switch {
-		case f.Result == client.Failed && (f.Refused || direct):
-			return no(port + " no longer answers" + check), true
-		case f.Refused:
-			return no(port + " refuses connections" + check), true
-		case f.Unsuccessful() && addresses.Doubt == client.DoubtNoAddress:
-			a = unknown(client.DoubtPort, port+" does not answer, and "+addresses.Detail)
-		case f.Unsuccessful():
-			a = unknown(client.DoubtPort, port+" does not answer the hosts: check the service, and that routes and firewalls let the hosts reach it")
+	for _, ip := range slices.Concat(preferred, []netip.Addr{last}, a.now) {
+		if ip.Is4() && slices.Contains(a.now, ip) {
+			return ip.String()
 		}
 	}
-	return a, t.vm.Spec.Service != 0
+	givenUp := slices.ContainsFunc(t.segments, func(in registry.Segment) bool {
+		f := t.addressFinding(in)
+		return in.Card == 0 && f.Steady && (f.Result == client.Failed || f.Passes())
+	})
+	if givenUp && t.servesOverLAN().Verdict != client.Yes {
+		return ""
+	}
+	return seen
+}
+
+// guestProof is the guest's answer while no condition speaks against it. It is as old as the oldest evidence that it rests on.
+func (t *findings) guestProof() client.Answer {
+	proof := yes("it has answered only its own host, "+t.primary.name, t.addressing().checked)
+	if served := t.servesOverLAN(); served.Verdict == client.Yes {
+		proof = served
+	}
+	if r := t.reach(); r.proven {
+		proof.Detail = cmp.Or(r.Detail, proof.Detail)
+		proof.Checked = older(proof.Checked, r.Checked)
+	}
+	for _, c := range t.serviceChecks() {
+		if o := t.passer(c); o != nil {
+			proof.Checked = older(proof.Checked, c.find(o).At)
+		}
+	}
+	return proof
+}
+
+// older returns the earlier of two times. A zero time does not count.
+func older(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }

@@ -3,9 +3,9 @@
 // Package judge draws the conclusions from what the hosts have observed. It reads no clock and touches nothing, so
 // all hosts come to the same result, and the simulator in test/truth can compare that with the truth.
 //
-//	checks, findings ──┐            ┌─► the status and the two answers (vm.go, answers.go)
+//	checks, findings ──┐            ┌─► rules ─► conditions (vm.go, cluster.go), which package condition sums up
 //	                   ├─► Survey ──┼─► the hosts that are unfit, for the planner (fitness.go)
-//	stored proofs ─────┘            ├─► the proofs to store (memory.go)
+//	stored proofs ─────┘            ├─► the proofs to store (memory.go), and the guests to restart (restart.go)
 //	                                └─► View ─► outages (log.go) and messages (troubles.go)
 package judge
 

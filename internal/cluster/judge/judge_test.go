@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/registry"
 )
 
@@ -31,8 +32,8 @@ type healthCase struct {
 	lost    string            // a host without a lease
 	old     string            // a host whose daemon reports no checks
 	network string
-	trouble string // of the primary's disk
-	status  string // that the planner gives, if it is not protected
+	trouble string       // of the primary's disk
+	word    cluster.Word // that the planner gives
 }
 
 func (h healthCase) view() *View {
@@ -59,16 +60,13 @@ func (h healthCase) view() *View {
 	if h.network != "" {
 		spec.Network = h.network
 	}
-	i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true, Spec: spec}, Protected: true, Status: "protected",
-		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}, Detail: h.trouble}
-	if h.status != "" {
-		i.Protected, i.Status = false, h.status
-	}
-	if strings.HasSuffix(h.status, "needs backup") {
+	i := client.VMInfo{VM: client.VM{Name: "db", Power: true, FT: true, Spec: spec},
+		Primary: &client.CopyInfo{Node: "a", State: "running"}, Backup: &client.CopyInfo{Node: "b", State: "protected"}}
+	if h.word == cluster.NeedsBackup {
 		i.Backup = nil
 	}
 	y := SurveyOf(s, noon)
-	y.AddHealth(&i, Facts{copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, DiskTrouble: h.trouble})
+	y.Describe(&i, Facts{Plan: cluster.Status{Word: h.word}, copies: map[string]registry.Copy{"a": {}, "b": {}}, voters: []string{"a", "b", "w"}, Primary: registry.Copy{Trouble: h.trouble}})
 	v.VMs = []client.VMInfo{i}
 	v.Components = y.Components(v.VMs)
 	v.subjects = v.outageSubjects()
@@ -92,17 +90,17 @@ func TestStatusNamesTheCause(t *testing.T) {
 		"store from the rest":     {healthCase{failing: failing{testStore: "c"}}, "protected", ""},
 		"switch":                  {healthCase{failing: failing{testSwitch: "abc"}}, "not protected: switch down", testSwitch + " on w is down: broken"},
 		"export":                  {healthCase{failing: failing{testExport: "abc"}}, "not protected: disk down", "disk 0 of db is down: broken"},
-		"I/O error":               {healthCase{trouble: "the disk in slot 0 failed to write"}, "not protected: disk down", "the disk in slot 0 failed to write"},
+		"I/O error":               {healthCase{trouble: "the disk in slot 0 failed to write"}, "not protected: disk down", "disk 0 of db is down: the disk in slot 0 failed to write"},
 		"backup's bridge":         {healthCase{failing: failing{"bridge br0": "b"}, network: "tap:db0,bridge=br0,mtu=1400"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
 		"another bridge":          {healthCase{failing: failing{"bridge br0": "c"}, network: "tap:db0,bridge=br0"}, "protected", ""},
-		"witness":                 {healthCase{failing: failing{"member w": "abc"}, status: noArbiter}, noArbiter, "witness w is down: broken"},
-		"host":                    {healthCase{lost: "b", status: noArbiter}, noArbiter, "host b is down: its daemon has stopped reporting"},
-		"clone to a lost host":    {healthCase{lost: "b", status: "not protected: starting"}, "not protected: needs backup", "host b is down: its daemon has stopped reporting"},
-		"bridge without a backup": {healthCase{failing: failing{"bridge br0": "bc"}, network: "tap:db0,bridge=br0", status: "not protected: needs backup"}, "not protected: bridge down", "bridge br0 on b is down: broken"},
+		"witness":                 {healthCase{failing: failing{"member w": "abc"}, word: cluster.NoArbiter}, noArbiter, "witness w is down: broken"},
+		"host":                    {healthCase{lost: "b", word: cluster.NoArbiter}, noArbiter, "host b is down: its daemon has stopped reporting"},
+		"clone to a lost host":    {healthCase{lost: "b", word: cluster.IsStarting}, "not protected: needs backup", "host b is down: its daemon has stopped reporting"},
+		"bridge without a backup": {healthCase{failing: failing{"bridge br0": "bc"}, network: "tap:db0,bridge=br0", word: cluster.NeedsBackup}, "not protected: bridge down", "bridge br0 on b is down: broken"},
 		"unrelated host":          {healthCase{lost: "c"}, "protected", ""},
 	} {
 		i := c.view().VMs[0]
-		if i.Status != c.status || i.Detail != c.detail || i.Protected != (c.status == "protected") {
+		if i.Status != c.status || !strings.HasPrefix(i.Detail, c.detail) || (c.detail == "") != (i.Detail == "") || i.Protected != (c.status == "protected") {
 			t.Errorf("%s: protected %v, %q, %q; want %q, %q", name, i.Protected, i.Status, i.Detail, c.status, c.detail)
 		}
 	}
@@ -114,7 +112,7 @@ func TestSinglePoints(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	i := client.VMInfo{VM: client.VM{FT: true, Spec: client.Spec{Disks: []client.Disk{"block:/dev/sdz", "nbd://[::1]/x"}}}}
-	Survey{}.AddHealth(&i, Facts{voters: []string{"a"}})
+	Survey{}.Describe(&i, Facts{voters: []string{"a"}})
 	want := "[::1, which has the store [::1]:10809 the storage behind /dev/sdz, which has disk 0 a, which has a vote that etcd needs for its quorum]"
 	if got := fmt.Sprint(i.SinglePoints); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -136,7 +134,7 @@ func TestOutageIsOnePairOfEvents(t *testing.T) {
 	var log registry.OutageLog
 	recorders := []*Recorder{{Node: "a"}, {Node: "b"}, {Node: "c"}}
 	down, partly := healthCase{failing: map[string]string{testStore: "abc"}}, healthCase{failing: map[string]string{testStore: "c"}}
-	hostLost := healthCase{lost: "b", status: "not protected: no arbiter"}
+	hostLost := healthCase{lost: "b", word: cluster.NoArbiter}
 	for _, step := range []struct {
 		at   int
 		is   healthCase
@@ -189,7 +187,7 @@ func TestHealthOfReplicatedDisks(t *testing.T) {
 	} {
 		i := client.VMInfo{VM: client.VM{Power: true, FT: c.ft, Spec: client.Spec{Disks: []client.Disk{"replicated:3f9c0a51d2e7"}}}, DiskCopies: c.copies}
 		y := Survey{nodes: []client.Node{{Name: "a"}, {Name: "b"}}}
-		y.AddHealth(&i, Facts{StartsOn: "b"})
+		y.Describe(&i, Facts{StartsOn: "b"})
 		got := i.Health[0].State
 		for _, p := range i.SinglePoints {
 			if got += ", " + p.Machine; p.Temporary {

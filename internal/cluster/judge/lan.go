@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 )
 
@@ -120,7 +121,7 @@ func (t *findings) reach() reach {
 	}
 	worst := t.reachIn(t.segments[0])
 	for _, in := range t.segments[1:] {
-		if r := t.reachIn(in); badness(r.Answer) > badness(worst.Answer) || worst.Verdict == client.Yes && !worst.proven {
+		if r := t.reachIn(in); condition.Badness(r.Answer) > condition.Badness(worst.Answer) || worst.Verdict == client.Yes && !worst.proven {
 			worst = r
 		}
 	}
@@ -173,7 +174,7 @@ func (t *findings) sighting(in registry.Segment) (client.Answer, bool) {
 func (t *findings) cutOff(in registry.Segment) (reach, bool) {
 	p := t.primary
 	shown := func(o *observer, test client.Test, what string) (reach, bool) {
-		r := reach{Answer: no(what + ": check the guest, and the firewall and switch port of host " + p.name)}
+		r := reach{Answer: no(what)}
 		if t.attachment(p, in).Verdict == client.Yes {
 			r.shownBy = registry.HostTest{Host: o.name, Test: test, Segment: in}
 		}
@@ -222,11 +223,14 @@ func (t *findings) unseen(in registry.Segment) client.Answer {
 	if !slices.ContainsFunc(guestTests, func(test client.Test) bool { f := p.find(test, in); return f.Passes() && f.Segment() == in }) {
 		return yes("", time.Time{}) // there is nothing to reach
 	}
-	doubt := unknown(client.DoubtPath, text+": check that the switch ports of the servers carry "+t.lanName(in)+" and the guest's MAC address")
+	doubt := unknown(client.DoubtPath, text+", so a switch port may lack "+t.lanName(in)+" or filter the guest's MAC address")
 	asGuest := p.find(client.TestGuestMAC, in)
 	_, barred := t.proof.Barred[p.name]
 	pending := asGuest.Result != "" && !asGuest.Steady
 	missed := asGuest.Result == client.Failed || barred || slices.Contains(t.proof.Suspects, p.name)
+	if t.given.IsValid() && !p.hearsLAN(in) { // the operator has said that there are clients
+		missed = missed || p.find(client.TestFrames, in).Unsuccessful()
+	}
 	for _, o := range t.hosts {
 		if f := o.find(client.TestAddress, in); o != p && !t.lacksBridge(o.name, in.Card) {
 			pending = pending || f.Result != "" && !f.Steady || o.rehearses && o.asked.Owner == ""

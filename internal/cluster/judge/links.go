@@ -73,7 +73,7 @@ func (y Survey) links() (all, shown []client.Component) {
 
 // brokenLinks lists the links from a VM's primary that are down. One that has a second network beside it is
 // degraded for the VM. Links to hosts without a copy matter only while the VM lacks a backup.
-func (y Survey) brokenLinks(i *client.VMInfo) (broken []client.Component) {
+func (y Survey) brokenLinks(i *client.VMInfo, paired bool) (broken []client.Component) {
 	if !i.Power || !i.FT || i.Primary == nil {
 		return nil
 	}
@@ -81,11 +81,11 @@ func (y Survey) brokenLinks(i *client.VMInfo) (broken []client.Component) {
 		if b.Name == i.Primary.Node {
 			a, b = b, a
 		}
-		if a.Name != i.Primary.Node || b.Witness || i.Protected && !slices.Contains(HostsOfCopies(i), b.Name) {
+		if a.Name != i.Primary.Node || b.Witness || paired && !slices.Contains(HostsOfCopies(i), b.Name) {
 			return
 		}
 		list := y.LinksBetween(a, b)
-		works := i.Protected || slices.ContainsFunc(list, func(c client.Component) bool { return c.State == client.Up })
+		works := paired || slices.ContainsFunc(list, func(c client.Component) bool { return c.State == client.Up })
 		for _, c := range list {
 			if c.State == client.Down {
 				if works {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 )
 
@@ -38,14 +39,20 @@ func (y Survey) Remember(v client.VM) (registry.Proof, bool) {
 	p := t.proof
 	p.Addresses, p.Neighbours, p.Passed, p.Suspects = slices.Clone(p.Addresses), slices.Clone(p.Neighbours), slices.Clone(p.Passed), slices.Clone(p.Suspects)
 	p.Accepted, p.Served, p.Barred = slices.Clone(p.Accepted), maps.Collect(maps.All(p.Served)), maps.Collect(maps.All(p.Barred))
-	guest, r := t.guest(), t.reach()
-	t.rememberBoot(&p, guest)
+	own, r := t.guestRules(), t.reach()
+	t.rememberBoot(&p, own)
 	t.rememberAnswers(&p)
+	t.rememberChecks(&p)
 	t.rememberHosts(&p, r)
-	if a := t.worse(guest, r.Answer); a.Verdict != client.NotKnown || a.Doubt.Lasting() {
-		p.Unwell = a.Verdict == client.No || isWorrying(a, p)
+
+	list := condition.List(v.Name, append(own, t.lanRules()...))
+	y.snapshot.Noted.Apply(list, y.now)
+	muteAccepted(list, p)
+	if a := condition.Answer(condition.Guest, list, yes("", y.now)); a.Verdict != client.NotKnown || a.Doubt.Lasting() {
+		doubtful := a.Doubt.Serious() || a.Doubt == client.DoubtNoAddress && p.Unwell
+		p.Unwell = a.Verdict == client.No || doubtful && !a.Accepted
 	}
-	if guest.Verdict == client.Yes && r.proven { // so that the next doubt is reported again
+	if len(own) == 0 && r.proven { // so that the next doubt is reported again
 		p.Accepted = slices.DeleteFunc(p.Accepted, func(d client.Doubt) bool {
 			return d != client.DoubtUnrehearsed && (d != client.DoubtTakeover || len(p.Suspects) == 0)
 		})
@@ -53,13 +60,25 @@ func (y Survey) Remember(v client.VM) (registry.Proof, bool) {
 	return p, !p.Equal(y.snapshot.Proofs[v.Name])
 }
 
-func (t *findings) rememberBoot(p *registry.Proof, guest client.Answer) {
+// rememberChecks notes which of the VM's checks have ever passed.
+func (t *findings) rememberChecks(p *registry.Proof) {
+	p.Checks = nil
+	for _, c := range t.serviceChecks() {
+		if c.digest != "" && (t.passer(c) != nil || slices.Contains(t.proof.Checks, c.digest)) {
+			p.Checks = append(p.Checks, c.digest)
+		}
+	}
+}
+
+// rememberBoot ends the time for a guest's first answer. own are the findings about the guest itself.
+func (t *findings) rememberBoot(p *registry.Proof, own []condition.Finding) {
+	silent := slices.ContainsFunc(own, func(f condition.Finding) bool { return f.Kind != condition.DuplicateAddress })
 	if p.Starting && p.Booted.IsZero() {
 		p.Booted = t.now.UTC()
 	}
 	switch took := t.now.Sub(p.Booted).Abs(); {
 	case p.Booted.IsZero():
-	case guest.Verdict == client.Yes:
+	case !silent:
 		if p.Starting, p.Booted = false, (time.Time{}); took < mostBootTime/2 { // or else somebody has had to repair it
 			p.BootTime = took
 		}
@@ -143,7 +162,9 @@ func (t *findings) rememberHosts(p *registry.Proof, r reach) {
 		if o != t.primary {
 			a = yes("", now)
 			for _, in := range t.segments {
-				a = t.worse(a, t.takeoverIn(o, in))
+				if b := t.takeoverIn(o, in); condition.Badness(b) > condition.Badness(a) {
+					a = b
+				}
 			}
 		}
 		switch was := slices.Contains(p.Suspects, o.name); {
@@ -164,20 +185,25 @@ func (t *findings) missesAnswer() bool {
 	}) != nil
 }
 
-// Accept returns a VM's proof with its lasting doubts accepted, and the answers that had them.
-func Accept(p registry.Proof, i *client.VMInfo) (registry.Proof, []client.Answer) {
+// Accept mutes a VM's lasting doubts, and returns them as answers. A new address is learned instead.
+func Accept(s *registry.Snapshot, i *client.VMInfo, by string) (condition.Memory, registry.Proof, []client.Answer) {
+	noted, p := s.Noted, s.Proof(i.VM)
+	oldest, _ := s.OldestRelease()
 	var list []client.Answer
-	for _, a := range []client.Answer{i.GuestAnswers, i.FailoverWorks} {
+	for _, c := range i.Conditions {
+		doubt := condition.Of(c.Kind).Doubt
 		switch {
-		case !a.Doubt.Lasting():
+		case !doubt.Lasting():
 			continue
-		case a.Doubt == client.DoubtAddress: // the new addresses are learned instead
+		case doubt == client.DoubtAddress:
 			p.Addresses = nil
-		case !slices.Contains(p.Accepted, a.Doubt):
-			p.Accepted = append(slices.Clone(p.Accepted), a.Doubt)
+		case c.Level() == client.SeverityInfo:
+		case oldest < client.Release07: // older daemons know no mutes
+			p.Accepted = append(slices.Clone(p.Accepted), doubt)
+		default:
+			noted = noted.With(condition.Mute{VM: i.Name, Mute: client.Mute{Condition: c.ID, Reason: AcceptedReason, By: by}})
 		}
-		a.Accepted, a.Evidence = true, nil
-		list = append(list, a)
+		list = append(list, client.Answer{Verdict: client.NotKnown, Doubt: doubt, Accepted: true, Detail: c.Text()})
 	}
-	return p, list
+	return noted, p, list
 }

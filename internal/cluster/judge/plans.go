@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
@@ -21,6 +21,7 @@ type Plans struct {
 	Self     string   // the machine that would tell
 	Stopping []string // the VMs that have just been asked to shut down or reset, or whose guests have just rebooted
 
+	Changing []string // the VMs that have just been asked for something that takes a new backup
 	view     *View
 	shutdown *registry.Shutdown
 	machines map[string]notify.Excuse // by the subjects of machines and of their links
@@ -60,25 +61,18 @@ func (p Plans) ofMachine(h client.Node) notify.Excuse {
 	return notify.Lingering // after a power cut, one server boots faster than the other
 }
 
-func (p Plans) node(name string) (h client.Node) {
-	if at := slices.IndexFunc(p.view.Nodes, func(h client.Node) bool { return h.Name == name }); at >= 0 {
-		h = p.view.Nodes[at]
-	}
-	return h
-}
-
 // ofComponent excuses machines and their links, and a store or switch on such a machine while no VM needs it.
 func (p Plans) ofComponent(c client.Component) notify.Excuse {
 	needed := func(i client.VMInfo) bool { return !i.Off() && affectedBy(&i, c.Subject()) }
 	if c.Machine != "" && !slices.ContainsFunc(p.view.VMs, needed) {
-		return p.ofMachine(p.node(c.Machine))
+		return p.ofMachine(nodeNamed(p.view.Nodes, c.Machine))
 	}
 	return p.machines[c.Subject()]
 }
 
 // IsGoingDown reports whether a machine has been told that it is about to be switched off.
 func (p Plans) IsGoingDown(name string) bool {
-	h := p.node(name)
+	h := nodeNamed(p.view.Nodes, name)
 	return p.shutdown != nil && !p.shutdown.Starting || h.Leaving() && h.Excused(p.now)
 }
 
@@ -98,7 +92,7 @@ func (p Plans) OfQuorum(components []client.Component) notify.Excuse {
 
 func (p Plans) ofDown(i *client.VMInfo) notify.Excuse {
 	filling := i.Filling != nil && i.Filling.Over == ""
-	starting := notRunning(i) && i.Failures == 0 && p.now.Sub(time.Unix(i.Told, 0)).Abs() < startTime &&
+	starting := isNotRunning(i) && i.Failures == 0 && p.now.Sub(time.Unix(i.Told, 0)).Abs() < startTime &&
 		!slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down })
 	switch {
 	case filling || starting || slices.Contains(p.Stopping, i.Name) || p.waitsForReboot(i):
@@ -112,10 +106,12 @@ func (p Plans) ofDown(i *client.VMInfo) notify.Excuse {
 // waitsForReboot reports whether a VM could not leave a host that reboots, and so is being shut down or has been.
 func (p Plans) waitsForReboot(i *client.VMInfo) bool {
 	if i.Primary != nil {
-		h := p.node(i.Primary.Node)
-		return h.Excused(p.now) && (h.Leaving() || notRunning(i))
+		h := nodeNamed(p.view.Nodes, i.Primary.Node)
+		return h.Excused(p.now) && (h.Leaving() || isNotRunning(i))
 	}
-	return slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && p.node(c.Host).Excused(p.now) })
+	return slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool {
+		return c.State == client.DiskCurrent && nodeNamed(p.view.Nodes, c.Host).Excused(p.now)
+	})
 }
 
 // ofUnprotected excuses a VM that lacks only a backup or a vote, and has no fault that could be the reason.
@@ -123,13 +119,16 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 	faulty := func(c client.Component) bool {
 		return c.State == client.Down && c.Cause == "" && p.ofComponent(c) < notify.Expected && (c.Kind != client.KindService || p.ofDown(i) == notify.NoExcuse)
 	}
-	if slices.ContainsFunc(i.Health, faulty) {
+	doubt := func(c client.Condition) bool { return condition.Withholds(c) && condition.Of(c.Kind).Doubt.Lasting() }
+	if slices.ContainsFunc(i.Health, faulty) || slices.ContainsFunc(i.Conditions, doubt) {
 		return notify.NoExcuse
 	}
 	excuse := notify.NoExcuse
 	if IsStarting(i) {
+		excuse = notify.Lingering
 		moves := i.Move != nil && p.now.Sub(time.Unix(i.Move.Since, 0)).Abs() < client.RebootTime
-		if excuse = notify.Lingering; moves || i.GuestAnswers.Doubt == client.DoubtStarting || slices.Contains(p.Stopping, i.Name) { // a guest that boots another kernel needs a new backup
+		asked := slices.Contains(p.Stopping, i.Name) || slices.Contains(p.Changing, i.Name) // a guest that boots another kernel needs a new backup
+		if moves || asked || i.Conditions.Has(condition.GuestStarting, condition.GuestNew) {
 			excuse = notify.Expected
 		}
 	}
@@ -137,7 +136,7 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 		return !h.Witness && p.ofMachine(h) < notify.Expected && (i.Primary == nil || i.Primary.Node != h.Name)
 	})
 	for _, h := range p.view.Nodes {
-		if e := p.ofMachine(h); e >= notify.Expected && (i.Status == cluster.NoArbiter.String() || !h.Witness && (!spare || h.Excused(p.now))) {
+		if e := p.ofMachine(h); e >= notify.Expected && (condition.StatusOf(i.Conditions) == condition.StatusNoArbiter || !h.Witness && (!spare || h.Excused(p.now))) {
 			excuse = max(excuse, e)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"tandem/client"
-	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -57,17 +56,4 @@ func (y Survey) onlyCopy(i *client.VMInfo, startsOn string) (p client.SinglePoin
 		p.Machine = cmp.Or(startsOn, "its host")
 	}
 	return p, p.Machine != ""
-}
-
-// diskSpace is the file system that holds a host's replicated disks or a store's disks, in bytes.
-type diskSpace struct{ Free, Size uint64 }
-
-func diskSpaceOf(s *registry.Snapshot) map[string]diskSpace {
-	all := map[string]diskSpace{}
-	for host := range s.Alive {
-		if st := s.Storage[host]; st.Size > 0 {
-			all[host] = diskSpace{st.Free, st.Size}
-		}
-	}
-	return all
 }

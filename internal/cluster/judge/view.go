@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/registry"
 )
 
@@ -15,13 +16,16 @@ type View struct {
 	Revision   int64
 	Nodes      []client.Node
 	VMs        []client.VMInfo
+	Conditions client.Conditions // of the cluster
+	Noted      condition.Memory
+	oldest     client.Release
 	Facts      map[string]Facts            // by VM
 	Components []client.Component          // nodes, stores and switches
 	subjects   map[string]client.Component // see outageSubjects
 	tested     []client.Component          // of the kinds that VMs list only while they fail
 	links      []client.Component          // all, also those that components leaves out
-	Space      map[string]diskSpace        // by live host
-	StoreSpace map[string]diskSpace        // by address
+	Space      map[string]registry.Space   // by live host
+	StoreSpace map[string]registry.Space   // by address
 	Targets    map[string]Target
 	reports    map[string]*registry.Report // by live host; nil for a daemon of an older version
 }
@@ -31,7 +35,10 @@ type View struct {
 func (y Survey) View(vms []client.VMInfo, voters []string) *View {
 	s := y.snapshot
 	v := &View{Revision: s.Revision, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
-		Components: y.Components(vms), Space: diskSpaceOf(s), StoreSpace: storeSpaceOf(s), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
+		Components: y.Components(vms), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
+	v.Space, v.StoreSpace = spaceOf(s)
+	v.Conditions, v.Noted = y.clusterConditions(v, voters), s.Noted
+	v.oldest, _ = s.OldestRelease()
 	v.links, _ = y.links()
 	for _, i := range vms {
 		v.Facts[i.Name] = FactsOf(s, i.VM, voters)

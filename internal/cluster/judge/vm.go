@@ -4,303 +4,136 @@ package judge
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/cpushare"
+	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/specs"
-	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/host/site"
 )
 
-// Facts are what a VM's health depends on, apart from its VMInfo and the checks.
+// Facts are what a VM's conditions depend on, apart from its VMInfo and the checks.
 type Facts struct {
-	copies      map[string]registry.Copy // by host
-	proof       registry.Proof
-	voters      []string // hosts that have a vote in the embedded etcd
-	DiskTrouble string   // that its primary reports
-	Crash       string   // why its guest is down
-	Waits       bool     // the only copy that this host knows of waits for a claim
-	StartsOn    string   // the host on which it is about to start
+	Plan     cluster.Status
+	Primary  registry.Copy // zero unless it runs
+	StartsOn string        // the host on which it is about to start
+
+	// These are sentences.
+	Obstacle string // why the planner does nothing, if its Hold does not say all
+	Arbiter  string // what etcd lacks
+	Waiting  string // why the only copy that this host knows of waits for a claim
+
+	copies   map[string]registry.Copy // by host
+	proof    registry.Proof
+	noted    condition.Memory
+	voters   []string // hosts that have a vote in the embedded etcd
+	unasked  bool     // its guest has powered off, and nobody asked for that
+	setAside string
+	away     string // where its disks are, if no host that is up has them
 }
 
-// FactsOf collects the facts of a VM.
+// FactsOf collects the facts of a VM that the records hold.
 func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
-	f := Facts{copies: maps.Clone(s.Copies[v.Name]), voters: voters, proof: s.Proof(v)}
+	f := Facts{copies: maps.Clone(s.Copies[v.Name]), voters: voters, proof: s.Proof(v), noted: s.Noted, setAside: observe.SetAsideCopies(s, v.Name)}
 	if c := f.copies[s.Claims[v.Name].Node]; c.Alive {
-		f.DiskTrouble, f.Crash = c.Trouble, c.Crash
+		f.Primary = c
+	}
+	f.unasked = poweredOffUnasked(s, v)
+	if len(specs.ReplicatedDisks(v.Spec)) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
+		f.away = observe.WhereDisksAre(s, v)
 	}
 	return f
 }
 
-const waitsHere = "the copy on this host is waiting for etcd's permission to continue, and the other copy may or may not be serving"
+// Alone returns the facts that still hold for a host that has lost etcd. No copy could claim the VM then.
+func (f Facts) Alone() Facts {
+	return Facts{Plan: cluster.Status{Word: cluster.NoArbiter}, copies: f.copies, proof: f.proof, noted: f.noted, voters: f.voters}
+}
 
-// AddHealth lists what a VM depends on, gives the two answers, and corrects its status: a pair in
-// lockstep is not protected if its disk or network is gone, or if it answers nobody.
-func (y Survey) AddHealth(i *client.VMInfo, f Facts) {
+// poweredOffUnasked reports whether a VM is off only because its guest has powered off.
+func poweredOffUnasked(s *registry.Snapshot, v client.VM) bool {
+	return s.Copies[v.Name][s.Claims[v.Name].Node].Unasked && v.Power && !observe.IsOn(s, v)
+}
+
+// Describe completes a VM: what it depends on, its conditions, and all that follows from those.
+func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	t := y.findingsOf(i.VM, cmp.Or(i.Primary, &client.CopyInfo{}).Node, f.proof)
-	i.Health = slices.Concat(y.storage(i, f.DiskTrouble), y.drives(i, f), y.network(i, f), t.components(), y.conflicts[i.Name], y.brokenLinks(i), y.machines(i, f))
+	links := y.brokenLinks(i, f.Plan.Word == cluster.IsProtected)
+	i.Health = slices.Concat(y.storage(i, f.Primary), y.drives(i, f), y.network(i, f), t.components(), y.conflicts[i.Name], links, y.machines(i, f))
 	i.SinglePoints = y.singlePoints(i, f)
-	var silence string
-	i.GuestAnswers, silence = t.guestAnswer(i, f.Crash)
-	if f.Waits { // the other copy may have won the claim, and serve clients that this host can't see
-		silence, i.GuestAnswers = "", client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtPending, Detail: waitsHere, Evidence: i.GuestAnswers.Evidence}
-	}
-	i.FailoverWorks = t.failoverAnswer(i, f.Crash != "")
-	if i.Power {
-		explainStatus(i, f)
+	i.Address = t.shownAddress(i.Address)
+
+	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule())
+	if i.Power && !i.Off() {
+		found = append(found, partRule(i.Health)...)
 	}
 	switch {
-	case f.Crash != "":
-		addCrash(i, f.Crash)
-	case silence != "" && i.Power:
-		addSilence(i, silence)
-	case i.Protected:
-		addDoubt(i, f.proof)
+	case f.Waiting != "": // the other copy may have won the claim, and serve clients that this host can't see
+		found = append(found, condition.Finding{Kind: condition.WaitsForEtcd, Summary: "the copy on this host waits for etcd", Evidence: f.Waiting})
+	case f.Plan.Word != cluster.NotRunning:
+		found = slices.Concat(found, t.guestRules(), t.lanRules(), t.blockedRule(i.Health))
 	}
-}
-
-// StatusUnproven is the status of a VM that fails a test, if it is not known what that means for its clients.
-const StatusUnproven = "not protected: unproven"
-
-// addDoubt takes the status protected from a VM that lacks a proof which it could have.
-func addDoubt(i *client.VMInfo, p registry.Proof) {
-	withhold := func(status string, details ...string) {
-		i.Protected, i.Status, i.Detail = false, status, client.Joined(append(details, i.Detail)...)
-	}
-	switch guest, failover := i.GuestAnswers, i.FailoverWorks; {
-	case isWorrying(guest, p):
-		withhold(StatusUnproven, guest.Detail, howToAccept(i))
-	case failover.Doubt.Serious() && !failover.Accepted:
-		withhold(StatusUnproven, failover.Detail, howToAccept(i))
-	case failover.Doubt == client.DoubtStarting:
-		withhold(cluster.IsStarting.String(), failover.Detail)
-	case guest.Doubt == client.DoubtStarting && (p.Port != 0 || len(p.Addresses) > 0 || p.Unwell),
-		guest.Doubt == client.DoubtPending && (p.Unwell || p.Server != "" && p.Server != i.Primary.Node):
-		withhold(cluster.IsStarting.String(), guest.Detail)
-	}
-}
-
-// isWorrying reports whether a doubt about the guest rests on a test that fails, or that failed when it could last be made.
-func isWorrying(a client.Answer, p registry.Proof) bool {
-	return !a.Accepted && (a.Doubt.Serious() || a.Doubt == client.DoubtNoAddress && p.Unwell)
-}
-
-func howToAccept(i *client.VMInfo) string {
-	return "if that is as it should be, run tandem ft accept " + i.Name
-}
-
-// explainStatus names the components that have failed, and corrects the status by them.
-func explainStatus(i *client.VMInfo, f Facts) {
-	if i.Status == cluster.IsStarting.String() && i.Backup != nil && i.Next == nil && cannotReach(i, i.Backup.Node) {
-		// The backup was ordered before the failure was known, and will never start.
-		i.Status = cluster.NeedsBackup.String()
-		i.Detail = strings.TrimPrefix(strings.TrimPrefix(i.Detail, cluster.InProgress.String()), "; ")
-	}
-	var reasons []string
-	for _, c := range i.Health {
-		if c.Kind == client.KindAddress {
-			reasons = append(reasons, c.String())
-		}
-		if c.State != client.Down || c.Cause != "" || c.Kind == client.KindDisk && c.Detail == f.DiskTrouble {
-			continue // Detail has the disk's trouble already
-		}
-		if !i.Protected || stopsVM(c) {
-			reasons = append(reasons, c.String())
+	proofs := condition.Proofs{Guest: t.guestProof()}
+	for _, b := range i.Backups() {
+		if b.State == cluster.Protected.String() {
+			o := t.host(b.Node)
+			found = append(found, t.takeoverRules(o)...)
+			proofs.Backups = append(proofs.Backups, t.takeoverProof(o))
 		}
 	}
-	i.Detail = client.Joined(append(reasons, i.Detail)...)
-	if at := slices.IndexFunc(i.Health, stopsVM); at >= 0 && i.Status != cluster.NotRunning.String() {
-		i.Protected, i.Status = false, statusWithout(i.Health[at].Kind)
-	}
+
+	i.Conditions = condition.List(i.Name, found)
+	f.noted.Apply(i.Conditions, y.now)
+	muteAccepted(i.Conditions, f.proof)
+	condition.Sum(i, proofs)
+	i.Health = append(i.Health, guestComponents(i)...)
+	t.addEvidence(i)
 }
 
-// statusWithout is the status of a VM that lacks a kind of component.
-func statusWithout(kind string) string {
-	switch kind {
-	case client.KindEtcd:
-		return cluster.NoArbiter.String()
-	case client.KindTap:
-		kind = client.KindBridge
-	}
-	return "not protected: " + kind + " down"
-}
-
-// cannotReach reports whether a host is down, or cut off from the VM's primary.
-func cannotReach(i *client.VMInfo, host string) bool {
-	return slices.ContainsFunc(i.Health, func(c client.Component) bool {
-		cut := c.Kind == client.KindLink && i.Primary != nil && c.Name == LinkName(i.Primary.Node, host, paths.First)
-		return c.State == client.Down && (cut || c.Kind == client.KindHost && c.Name == host)
-	})
-}
-
-// stopsVM reports whether a VM that has this component, or its backup after a failover, is left
-// without a disk, a network or an arbiter.
-func stopsVM(c client.Component) bool {
-	kinds := []string{client.KindStore, client.KindSwitch, client.KindBridge, client.KindTap, client.KindDisk, client.KindDrive, client.KindEtcd}
-	return c.State == client.Down && c.Cause == "" && slices.Contains(kinds, c.Kind)
-}
-
-// HostsOfCopies are those on which a copy of the VM runs or is about to.
-func HostsOfCopies(i *client.VMInfo) (list []string) {
-	for _, c := range i.Copies() {
-		ended := c == nil || c.State == cluster.Dead.String() || c.State == cluster.Lost.String() || c.State == cluster.PoweredOff.String()
-		if !ended && !slices.Contains(list, c.Node) {
-			list = append(list, c.Node)
+// muteAccepted mutes the doubts that an operator has accepted under release 0.6.
+func muteAccepted(list client.Conditions, p registry.Proof) {
+	for at, c := range list {
+		if c.Muted == nil && slices.Contains(p.Accepted, condition.Of(c.Kind).Doubt) {
+			list[at].Muted = &client.Mute{Condition: c.ID, Reason: AcceptedReason}
 		}
 	}
-	return list
 }
 
-// serverFor is the state of a store or switch for one VM. It is down if the host of either copy
-// cannot reach it; other hosts do not matter.
-func (y Survey) serverFor(i *client.VMInfo, kind, address string) client.Component {
-	c := y.server(kind, address)
-	if c.State == client.Degraded && slices.ContainsFunc(HostsOfCopies(i), func(h string) bool { return y.checks[c.Subject()][h].Trouble != "" }) {
-		c.State = client.Down
-	}
-	return c
-}
+// AcceptedReason is that of the mutes which tandem ft accept makes.
+const AcceptedReason = "accepted with tandem ft accept"
 
-// storage lists a VM's disks, then their stores.
-func (y Survey) storage(i *client.VMInfo, trouble string) []client.Component {
-	var disks, stores []client.Component
-	for slot, disk := range i.Spec.Disks {
-		if disk.IsEmpty() {
-			continue
-		}
-		c := client.Component{Kind: client.KindDisk, Name: i.Name + "/" + strconv.Itoa(slot), State: client.Unknown}
-		if address, export, ok := specs.StoreOf(disk); ok {
-			store := y.serverFor(i, client.KindStore, address)
-			if !slices.Contains(stores, store) {
-				stores = append(stores, store)
-			}
-			c = y.judge(c, client.Subject(client.KindExport, address+"/"+export))
-			if store.State == client.Down {
-				c.State, c.Since, c.Detail, c.Cause = client.Down, store.Since, "its store is down", store.Subject()
-			}
-		} else if site.IsReplicated(disk.Address()) && len(i.DiskCopies) > 0 {
-			c = replicatedDisk(c, i)
-		} else if i.Primary != nil && i.Primary.State == cluster.Running.String() {
-			c.State = client.Up // the primary has opened it, and reports its errors
-		}
-		if c.State != client.Down && strings.Contains(trouble, fmt.Sprintf("disk in slot %d ", slot)) {
-			c.State, c.Detail = client.Down, trouble
-		}
-		disks = append(disks, c)
-	}
-	return append(disks, stores...)
-}
-
-// network lists a VM's switch, or the bridge on the host of each copy.
-func (y Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
-	for _, address := range specs.ServersOf(i.Spec, site.Card.SwitchServer) {
-		list = append(list, y.serverFor(i, client.KindSwitch, address))
-	}
-	for _, bridge := range specs.ServersOf(i.Spec, site.Card.Bridge) {
-		list = append(list, y.onEachHost(i, f, client.Component{Kind: client.KindBridge, Name: bridge})...)
-	}
-	return list
-}
-
-// onEachHost lists a part that every host has of its own, for the host of each copy. While the VM lacks a
-// backup the hosts of its former copies count too, because a broken part keeps a backup from starting.
-func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (list []client.Component) {
-	hosts := HostsOfCopies(i)
-	if i.Power && i.FT && len(hosts) < 2 {
-		hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
-	}
-	slices.Sort(hosts)
-	for _, host := range slices.Compact(hosts) {
-		c := client.Component{Kind: part.Kind, Name: strings.TrimSpace(part.Name + " on " + host), Host: host, State: client.Unknown}
-		if k, checked := y.checks[part.Subject()][host]; checked {
-			c.State, c.Since, c.Detail = client.Up, k.Since, k.Trouble
-		}
-		if c.Detail != "" {
-			c.State = client.Down
-		}
-		list = append(list, c)
-	}
-	return list
-}
-
-// machines lists the hosts of a VM's copies and the witnesses. While the VM lacks protection, it
-// also lists the lost hosts that had a copy or a vote.
-func (y Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
-	lacking := i.Power && !i.Protected && (i.FT || i.Status == cluster.NotRunning.String())
-	for _, h := range y.nodes {
-		c := y.Node(h)
-		votes := i.FT && slices.Contains(f.voters, h.Name)
-		missed := lacking && c.State == client.Down && (f.copies[h.Name].Alive || votes || slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.Host == h.Name }))
-		if missed || slices.Contains(HostsOfCopies(i), h.Name) || h.Witness && votes {
+// guestComponents lists the service and the guest, which are components only while they are down.
+func guestComponents(i *client.VMInfo) (list []client.Component) {
+	for _, kind := range []string{client.KindService, client.KindGuest} {
+		c := client.Component{Kind: kind, Name: i.Name, State: client.Down}
+		about := i.Conditions.Where(func(k client.Condition) bool { return k.Component == c.Subject() })
+		if len(about) > 0 && i.Power {
+			c.Detail = about[0].Text()
 			list = append(list, c)
 		}
 	}
 	return list
 }
 
-// singlePoints finds the machines that a VM cannot do without.
-func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoint) {
-	if p, ok := y.onlyCopy(i, f.StartsOn); ok {
-		list = append(list, p)
+// primaryRules find what the primary reports about itself.
+func primaryRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
+	host := cmp.Or(i.Primary, &client.CopyInfo{}).Node
+	if f.Primary.Crash != "" {
+		guest := client.Subject(client.KindGuest, i.Name)
+		list = append(list, condition.Finding{Kind: condition.GuestCrashed, Summary: "the guest has crashed", Evidence: f.Primary.Crash, Component: guest})
 	}
-	add := func(machine, role string) {
-		at := slices.IndexFunc(list, func(p client.SinglePoint) bool { return p.Machine == machine })
-		if at < 0 {
-			at, list = len(list), append(list, client.SinglePoint{Machine: machine})
-		}
-		list[at].Roles, list[at].Temporary = append(list[at].Roles, role), false
+	if f.Primary.GuestFrozen {
+		list = append(list, condition.Finding{Kind: condition.GuestFrozen, Summary: "the guest may be frozen and unable to write", Evidence: "its agent has not confirmed a thaw"})
 	}
-	for _, c := range i.Health {
-		if c.Kind == client.KindStore || c.Kind == client.KindSwitch {
-			add(cmp.Or(c.Machine, "its host"), "the "+c.Subject())
-		}
+	if cpushare.Supply(f.Primary.CPU) == cpushare.Starved {
+		list = append(list, condition.Finding{Kind: condition.PrimaryStarved, Host: host, Summary: "the primary on " + host + " gets less than a tenth of the CPU time that it needs"})
 	}
-	for slot, disk := range i.Spec.Disks {
-		if device, ok := site.Device(disk.Address()); ok {
-			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
-		}
-	}
-	if i.FT && len(y.nodes) < registry.ArbiterVoters { // a third node gets its vote in a moment
-		for _, voter := range f.voters {
-			add(voter, "a vote that etcd needs for its quorum")
-		}
+	if f.Primary.LinkLimits {
+		list = append(list, condition.Finding{Kind: condition.LinkLimits, Summary: "the guest is slowed down, because it writes faster than the link to its backup carries"})
 	}
 	return list
-}
-
-// affectedBy reports whether a component's outage costs the VM its protection or its service now.
-func affectedBy(i *client.VMInfo, subject string) bool {
-	return i.Power && !i.Protected && slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down && c.Subject() == subject })
-}
-
-// dependsOn reports whether an outage while etcd was unavailable would have affected the VM.
-func dependsOn(i *client.VMInfo, subject string) bool {
-	kind := client.KindOf(subject)
-	quorum := kind == client.KindEtcd || kind == client.KindHost || kind == client.KindWitness
-	return i.Power && (quorum && i.FT || slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Subject() == subject }))
-}
-
-// addSilence marks a VM whose guest has stopped answering.
-func addSilence(i *client.VMInfo, why string) {
-	c := client.Component{Kind: client.KindService, Name: i.Name, State: client.Down, Detail: why}
-	if i.Health, i.Detail = append(i.Health, c), client.Joined(c.String(), i.Detail); i.Protected {
-		i.Protected, i.Status = false, statusWithout(c.Kind)
-	}
-}
-
-// statusCrashed is the status of a VM whose guest is down.
-const statusCrashed = "not protected: guest crashed"
-
-// addCrash marks a VM whose primary reports that the guest is down, for the given reason.
-func addCrash(i *client.VMInfo, reason string) {
-	c := client.Component{Kind: client.KindGuest, Name: i.Name, State: client.Down, Detail: reason}
-	i.Health = append(i.Health, c)
-	i.Protected, i.Status = false, statusCrashed
-	i.Detail = client.Joined(c.String(), "tandem console "+i.Name+" shows its last messages", i.Detail)
 }

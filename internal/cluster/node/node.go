@@ -319,6 +319,8 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 		n.storage.PruneDisks(ctx, c, s)
 	})
 	n.planner.EndMoves(ctx, c, s, d, o)
+	n.evidence.NoteConditions(ctx, c, s, now)
+	n.evidence.RestartGuests(ctx, c, s, now)
 	n.tasks.Keep(ctx, s, now)
 	n.scheduler.KeepSnapshots(ctx, c, s, now)
 	n.verifier.KeepVerifying(ctx, c, s, now)

@@ -25,7 +25,16 @@ const (
 	ArchiveUnproven Kind = "archive-unproven"
 	ArchiveKey      Kind = "archive-key"
 	ArchiveAtRisk   Kind = "archive-at-risk"
+
+	// A daemon of release 0.6 would announce the end of these.
+	PoweredOff Kind = "powered-off"
+	Attention  Kind = "attention" // a condition that none of the other kinds tells of
 )
+
+// IsOther reports whether a kind lasts, and is about neither an outage nor a VM's protection.
+func (k Kind) IsOther() bool {
+	return slices.Contains([]Kind{LowSpace, ArchiveBehind, ArchiveUnproven, ArchiveKey, ArchiveAtRisk, PoweredOff, Attention}, k)
+}
 
 // These kinds happen once.
 const (
@@ -55,6 +64,11 @@ type Item struct {
 	FailoverWorks string       `json:"failover_works,omitempty"`
 	Doubt         client.Doubt `json:"doubt,omitempty"` // of Unknown
 
+	Condition string `json:"condition,omitempty"` // of Attention: its ID
+	// Conditions are the IDs of those that make a VM down or unprotected, and do not end by themselves. A further one is told too.
+	Conditions []string `json:"conditions,omitempty"`
+	// About has the conditions that the text of a message lists for the item.
+	About client.Conditions `json:"-"`
 	// Withdrawn says why a trouble is no longer watched. That closes it, but is no all-clear.
 	Withdrawn string `json:"withdrawn,omitempty"`
 
@@ -76,12 +90,15 @@ const (
 
 func (e Excuse) planned() bool { return e >= Expected }
 
-func (i Item) key() string { return string(i.Kind) + " " + i.Subject + string(i.Doubt) }
+func (i Item) key() string { return string(i.Kind) + " " + i.Subject + string(i.Doubt) + i.Condition }
+
+// Is reports whether two items are about the same trouble.
+func (i Item) Is(other Item) bool {
+	return other.Kind == i.Kind && other.Subject == i.Subject && other.Doubt == i.Doubt && other.Condition == i.Condition
+}
 
 func find(list []Item, i Item) (Item, bool) {
-	if at := slices.IndexFunc(list, func(other Item) bool {
-		return other.Kind == i.Kind && other.Subject == i.Subject && other.Doubt == i.Doubt
-	}); at >= 0 {
+	if at := slices.IndexFunc(list, i.Is); at >= 0 {
 		return list[at], true
 	}
 	return Item{}, false
@@ -101,10 +118,11 @@ var summaries = map[Kind]string{Outage: "%s is down", Down: "%s is down", Unprot
 	SetAside: "a newer copy of a disk of %s was set aside", GuestFrozen: "%s may be frozen", LowSpace: "%s is running out of disk space",
 	Diverged: "a copy of %s diverged", Crashed: "%s crashed", RebootLoop: "%s keeps rebooting",
 	DiskDamaged: "a disk of %s was damaged", SnapshotFailed: "a snapshot of %s failed",
-	ArchiveAtRisk: "the archive of %s needs attention",
+	PoweredOff: "%s has powered off", ArchiveAtRisk: "the archive of %s needs attention",
 	ArchiveBehind: "the archive of %s is behind", ArchiveUnproven: "a restore of %s would fail", ArchiveKey: "the key of the archive %s is not confirmed"}
 
-func (i Item) summary() string {
+// Summary is an item in a few words.
+func (i Item) Summary() string {
 	if i.Title != "" {
 		return i.Title
 	}
@@ -115,12 +133,15 @@ func (i Item) summary() string {
 }
 
 var reliefs = map[Kind]string{Unprotected: "%s no longer lacks protection", Unstable: "%s is stable again", LowSpace: "%s has enough disk space again",
-	ArchiveAtRisk: "the archive of %s no longer needs attention",
+	PoweredOff: "%s is no longer off", ArchiveAtRisk: "the archive of %s no longer needs attention",
 	ArchiveBehind: "the archive of %s is no longer behind", ArchiveUnproven: "a restore of %s no longer fails", ArchiveKey: "the key of the archive %s needs no confirmation any more"}
 
 func (i Item) relief() string {
 	if i.Withdrawn != "" {
 		return i.Withdrawn
+	}
+	if i.Kind == Attention {
+		return "no longer true: " + i.Title
 	}
 	if format, known := reliefs[i.Kind]; known {
 		return fmt.Sprintf(format, i.Subject)

@@ -43,6 +43,9 @@ type Ledger struct {
 	Outbox  []Delivery            `json:"outbox,omitempty"`
 
 	Unstable []Instability `json:"unstable,omitempty"`
+
+	// Older says that a daemon of release 0.6 or earlier may write the ledger too.
+	Older bool `json:"-"`
 }
 
 // Delivery is a message that some targets have not taken yet.
@@ -95,10 +98,16 @@ func (l *Ledger) keepsQuiet(i Item, now time.Time) bool {
 	return at >= 0
 }
 
-// hasTold reports whether a trouble has been told. One that only repeated another is told again once it says something of its own.
+// hasTold reports whether a trouble has been told. It is told again once it has a further condition, or once it says something
+// of its own after it only repeated another.
 func (l *Ledger) hasTold(i Item) bool {
 	told, is := find(l.Open, i)
-	return is && (!told.Repeats || i.Repeats)
+	if !is || i.Repeats {
+		return is
+	}
+	isNew := func(id string) bool { return !slices.Contains(told.Conditions, id) }
+	mayHaveBeenDropped := len(told.Conditions) == 0 && l.Older
+	return !told.Repeats && (mayHaveBeenDropped || !slices.ContainsFunc(i.Conditions, isNew))
 }
 
 // tell posts a message, and notes what it has told. Doubts are never open in the ledger, but they rule an all-clear out.

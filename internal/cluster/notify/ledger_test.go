@@ -57,7 +57,7 @@ func TestMessages(t *testing.T) {
 			s.pass(600, hostDown, bareDB, bareWeb)
 			s.pass(120, bareDB, bareWeb)
 			s.pass(120, bareWeb)
-		}, []string{"db failed over, host a is down, db is not protected, 1 more", "all clear: the outage of host a is over, db no longer lacks protection, web no longer lacks protection"}},
+		}, []string{"db failed over, host a is down, db is not protected, and 1 more", "all clear: the outage of host a is over, db no longer lacks protection, web no longer lacks protection"}},
 		"a short gap in the protection gives none": {func(s *site) { s.pass(10, bareDB) }, nil},
 		"a host that comes and goes gives one": {func(s *site) {
 			for range 20 {

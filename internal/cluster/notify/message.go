@@ -48,22 +48,23 @@ func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	fresh, resolved, open = downFirst(fresh), downFirst(resolved), downFirst(open)
 	listed := func(items []Item) []Item { return items[:min(len(items), mostListed)] }
 	m := Message{ID: messageID(host, now), Time: now, Host: host, New: listed(fresh), Resolved: listed(resolved), Open: listed(open)}
-	if len(distinct(resolved)) > 0 {
+	if len(distinct(resolved)) > 0 || len(fresh) > 0 {
 		resolved = distinct(resolved)
 	}
 	switch {
 	case len(fresh) > 0:
-		m.Status, m.Title = Alert, "tandem: "+headline(distinct(fresh), Item.summary)
+		m.Status, m.Title = Alert, "tandem: "+headline(distinct(fresh), Item.Summary)
 	case len(open) > 0 || !isProven(resolved):
 		m.Status, m.Title = Resolved, "tandem: "+headline(resolved, Item.relief)
 	default:
 		m.Status, m.Title = AllClear, "tandem: all clear: "+headline(resolved, Item.relief)
 	}
 	earlier := slices.DeleteFunc(distinct(open), func(i Item) bool { return has(fresh, i) })
-	shown := slices.Concat(listed(distinct(fresh)), listed(earlier))
-	dated := func(i Item) string { return i.Time.UTC().Format(time.DateTime) + " UTC: " + i.brief(shown) }
-	m.Text = section("New", distinct(fresh), dated) + section("Resolved", resolved, Item.relief) + section("Still open", earlier, dated) +
-		"\nThe host " + host + " wrote this. 'tandem list' and 'tandem cluster events' show more.\n"
+	ended := slices.DeleteFunc(slices.Clone(resolved), func(i Item) bool { return i.Withdrawn != "" })
+	withdrawn := slices.DeleteFunc(slices.Clone(resolved), func(i Item) bool { return i.Withdrawn == "" })
+	var r report
+	m.Text = section("New", distinct(fresh), r.describe) + section("Resolved", ended, Item.relief) + section("No longer watched", withdrawn, Item.relief) +
+		section("Still open", earlier, r.describe) + "\nThe host " + host + " wrote this. 'tandem status' shows the present state.\n"
 	return m
 }
 
@@ -79,16 +80,42 @@ func downFirst(items []Item) []Item {
 	return slices.Concat(slices.DeleteFunc(slices.Clone(items), func(i Item) bool { return !isDown(i) }), slices.DeleteFunc(slices.Clone(items), isDown))
 }
 
-// brief is an item's text without the details of the outages that have a line of their own.
-func (i Item) brief(shown []Item) string {
-	text := i.Text
-	for _, o := range shown {
-		if o.Kind == Outage && o.Text != "" && (i.Kind == Down || i.Kind == Unprotected) {
-			text = strings.Replace(text, o.Text, o.summary(), 1)
+// report writes the items of one message, so that each fact stands once.
+type report struct {
+	said []string
+}
+
+// mostConditions bounds the lines of one item.
+const mostConditions = 6
+
+// describe gives an item a line, and each of its conditions a line with the remedy below it.
+func (r *report) describe(i Item) string {
+	date := " (since " + i.Time.UTC().Format(time.DateTime) + " UTC)"
+	if len(i.About) == 0 {
+		return oneLine(i.Text) + date
+	}
+	lines := []string{i.Summary() + date}
+	for _, c := range i.About[:min(len(i.About), mostConditions)] {
+		if slices.Contains(r.said, c.ID) {
+			continue
+		}
+		r.said = append(r.said, c.ID)
+		if !strings.HasSuffix(i.Summary(), c.Summary) {
+			lines = append(lines, "  "+oneLine(c.Summary))
+		}
+		for _, text := range []string{c.Evidence, c.Remedy} {
+			if text != "" {
+				lines = append(lines, fmt.Sprintf("    %.*s", longestItem, oneLine(text)))
+			}
 		}
 	}
-	return strings.Join(strings.Fields(text), " ")
+	if more := len(i.About) - mostConditions; more > 0 {
+		lines = append(lines, fmt.Sprintf("  and %d more", more))
+	}
+	return strings.Join(lines, "\n")
 }
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 func section(heading string, items []Item, line func(Item) string) string {
 	if len(items) == 0 {
@@ -112,7 +139,7 @@ func headline(items []Item, line func(Item) string) string {
 		parts = append(parts, line(i))
 	}
 	if len(items) > most {
-		parts = append(parts, fmt.Sprintf("%d more", len(items)-most))
+		parts = append(parts, fmt.Sprintf("and %d more", len(items)-most))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -30,9 +30,10 @@ type Instability struct {
 // lapse is one period of a trouble, from Item.Time.
 type lapse struct {
 	Item
-	length time.Duration
-	ended  time.Time
-	exempt bool // it was planned, or has been told
+	length  time.Duration
+	ended   time.Time
+	planned bool // it does not count at all
+	exempt  bool // it has been told, or only repeats another
 }
 
 type lapses struct {
@@ -58,7 +59,8 @@ func (s *lapses) follow(l *Ledger, troubles []Item, now time.Time) {
 		if !known || i.Kind == Outage && !i.Time.Equal(p.Time) {
 			p = lapse{Item: i}
 		}
-		p.exempt = p.exempt || i.Repeats || i.Excuse.planned() || has(l.Open, i)
+		p.planned = p.planned || i.Excuse.planned()
+		p.exempt = p.exempt || i.Repeats || has(l.Open, i)
 		going[i.key()] = p
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.going)) {
@@ -76,7 +78,7 @@ func (w *Writer) Recall(l *Ledger, i Item, end, now time.Time) {
 	s := &w.lapses
 	same := func(p lapse) bool { return p.Time.Equal(i.Time) }
 	if s.past != nil && i.Time.After(s.began) && now.Sub(end).Abs() < calmTime/2 && !slices.ContainsFunc(s.past[i.key()], same) && !same(s.going[i.key()]) {
-		s.add(l, lapse{Item: i, length: end.Sub(i.Time), ended: now, exempt: i.Repeats || i.Excuse.planned() || has(l.Open, i)})
+		s.add(l, lapse{Item: i, length: end.Sub(i.Time), ended: now, planned: i.Excuse.planned(), exempt: i.Repeats || has(l.Open, i)})
 	}
 }
 
@@ -84,11 +86,14 @@ func (s *lapses) add(l *Ledger, p lapse) {
 	series := append(s.past[p.key()], p)
 	series = series[max(0, len(series)-keptLapses):]
 	s.past[p.key()] = series
+	if p.planned {
+		return
+	}
 	if at := l.instabilityOf(p.Item); at >= 0 {
 		l.Unstable[at].Last = p.ended
 		return
 	}
-	series = slices.DeleteFunc(slices.Clone(series), func(p lapse) bool { return p.exempt })
+	series = slices.DeleteFunc(slices.Clone(series), func(p lapse) bool { return p.planned || p.exempt })
 	var total time.Duration
 	for _, p := range series {
 		total += p.length

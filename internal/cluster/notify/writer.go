@@ -39,9 +39,9 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 		case i.Withdrawn != "":
 			withdrawn = append(withdrawn, i)
 		case i.Kind != Unknown:
-			troubles = append(troubles, i)
+			troubles = merge(troubles, i)
 		case !l.keepsQuiet(i, now):
-			unknown = append(unknown, i)
+			unknown = merge(unknown, i)
 		}
 	}
 	l.expire(now)
@@ -53,7 +53,7 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 	ended := slices.DeleteFunc(slices.Clone(l.Open), func(i Item) bool { return has(troubles, i) })
 	for at := range ended {
 		why, _ := find(withdrawn, ended[at])
-		ended[at].Withdrawn = why.Withdrawn
+		ended[at].Withdrawn, ended[at].Repeats = why.Withdrawn, ended[at].Repeats || why.Repeats
 	}
 	w.see(fresh, ended, now)
 	fresh = slices.DeleteFunc(fresh, func(i Item) bool {
@@ -62,6 +62,9 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 
 	alert := slices.ContainsFunc(fresh, func(i Item) bool { return !i.Repeats && w.age("+", i, now) >= Settle })
 	waits := func(i Item) bool {
+		if i.Repeats { // it goes with the item that it repeats, and makes no message of its own later
+			return false
+		}
 		lacking := func(vm Item) bool { return vm.Kind == Unprotected && !vm.Told.Before(i.Told) && has(troubles, vm) }
 		return w.age("-", i, now) < Settle || i.Kind != Down && w.age("-", i, now) < holdTime && slices.ContainsFunc(l.Open, lacking)
 	}
@@ -70,9 +73,21 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 	switch {
 	case alert:
 		l.tell(w.Host, now, fresh, resolved, troubles, doubts)
+	case len(distinct(resolved)) == 0 && len(distinct(ended)) > 0: // those that repeat others wait for them
 	case len(resolved) > 0 && !settling:
 		l.tell(w.Host, now, nil, resolved, troubles, doubts)
 	}
+}
+
+// merge adds an item to a list, or else its conditions to the item that is about the same trouble.
+func merge(list []Item, i Item) []Item {
+	at := slices.IndexFunc(list, i.Is)
+	if at < 0 {
+		return append(list, i)
+	}
+	list[at].About = slices.Concat(list[at].About, i.About)
+	list[at].Conditions = slices.Concat(list[at].Conditions, i.Conditions)
+	return list
 }
 
 // unexcused leaves out the troubles that are part of something planned.

@@ -105,8 +105,9 @@ func TestExcuses(t *testing.T) {
 
 // Programs get every item, and people read each fact once. Losing the backup of a VM that is down is news.
 func TestNothingIsSaidTwice(t *testing.T) {
-	tap := Item{Kind: Outage, Subject: "tap db0 on a", Text: "tap db0 on a is down: frames are lost"}
-	down := Item{Kind: Down, Subject: "db", Text: "db is down: " + tap.Text}
+	about := client.Conditions{{ID: "tap-down:db:db0-on-a", Summary: "tap db0 on a is down", Evidence: "frames are lost"}}
+	tap := Item{Kind: Outage, Subject: "tap db0 on a", Text: about[0].Text(), About: about}
+	down := Item{Kind: Down, Subject: "db", Text: "db is down: " + tap.Text, About: about}
 	troubles := []Item{tap, {Kind: Outage, Subject: "service db", Repeats: true}, {Kind: Unprotected, Subject: "db", Text: tap.Text, Repeats: true}, down}
 	s := newSite()
 	s.pass(20, troubles...)

@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 )
 
@@ -27,6 +28,7 @@ type watch struct {
 	proof     registry.Proof
 	here      Copy // zero if this host has none
 	addresses []registry.GuestAddress
+	given     netip.Addr // that clients use, if the operator has said so
 
 	own     registry.Evidence
 	others  []registry.Evidence // of the other hosts, under the same primary
@@ -36,7 +38,7 @@ type watch struct {
 // watch begins the work on a VM, if this host has to test it. A host that has failed keeps testing, or nothing could clear it.
 func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watch, bool) {
 	s, claim := p.records, p.records.Claims[v.Name]
-	w := &watch{Prober: p, vm: v, proof: s.Proof(v), own: own}
+	w := &watch{Prober: p, vm: v, proof: s.Proof(v), given: vmspec.ServiceAddress(v.Spec), own: own}
 	if at := slices.IndexFunc(copies, func(c Copy) bool { return c.VM == v.Name }); at >= 0 {
 		w.here = copies[at]
 	} else if !s.Copies[v.Name][claim.Node].Alive || !standsIn(s, v.Name, p.self) && !slices.Contains(w.proof.Suspects, p.self) {
@@ -59,10 +61,29 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 			w.addresses = append(w.addresses, a)
 		}
 	}
+	w.putGivenFirst()
 	if w.here.Primary {
 		w.own.Addresses = w.addresses
 	}
 	return w, v.Power
+}
+
+// putGivenFirst makes the address that clients use the one that is asked for over the LAN. If the guest has not been seen to use it,
+// it is looked for in each of the guest's segments.
+func (w *watch) putGivenFirst() {
+	if !w.given.IsValid() {
+		return
+	}
+	isGiven := func(a registry.GuestAddress) bool { return a.IP == w.given }
+	first := slices.DeleteFunc(slices.Clone(w.addresses), func(a registry.GuestAddress) bool { return !isGiven(a) })
+	if len(first) == 0 {
+		for card := range w.cards {
+			for _, vlan := range w.vlansOf(card) {
+				first = append(first, registry.GuestAddress{Card: card, VLAN: vlan, IP: w.given})
+			}
+		}
+	}
+	w.addresses = append(first, slices.DeleteFunc(w.addresses, isGiven)...)
 }
 
 // standsIn reports whether a host is the one that watches a VM whose primary has no backup on a host that is up.
@@ -125,6 +146,7 @@ func (w *watch) test() registry.Evidence {
 	if w.vm.Spec.Service != 0 && len(w.cards) > 0 {
 		w.askPort()
 	}
+	w.askChecks()
 	return w.own
 }
 
@@ -165,25 +187,43 @@ func (w *watch) guestPause() time.Duration {
 	return askEvery
 }
 
-// askPort connects to the service port, at the first address of the first card that answers.
+// askPort connects to the service port, which only IPv4 has.
 func (w *watch) askPort() {
-	q := Question{VM: w.vm.Name, Card: w.cards[0], Local: w.here.Primary, Port: w.vm.Spec.Service}
-	first, _ := netip.ParseAddr(observe.GuestOf(w.records, w.vm.Name, w.self))
-	ip, best := first, -1
+	given := w.given
+	if !given.Is4() {
+		given = netip.Addr{}
+	}
+	q := w.serviceQuestion(given)
+	q.Port = w.vm.Spec.Service
+	w.ask(client.TestPort, q, w.guestPause(), w.primary.Find(client.TestPort, q.Segment).Passes())
+}
+
+// serviceQuestion is addressed to where clients find the guest: at the given address, or else at one of the first card that answers.
+func (w *watch) serviceQuestion(given netip.Addr) Question {
+	q := Question{VM: w.vm.Name, Local: w.here.Primary}
+	last, _ := netip.ParseAddr(observe.GuestOf(w.records, w.vm.Name, w.self))
+	ip, best := cmp.Or(given, last), -1
 	for _, a := range w.addresses {
+		eligible := a.Card == 0 && a.IP.Is4() && a.IP.IsGlobalUnicast()
+		if given.IsValid() {
+			eligible = a.IP == given
+		}
 		rank := 0
 		if slices.Contains(w.own.Find(client.TestAddress, a.Segment()).Answering, a.IP) || slices.Contains(w.primary.Find(client.TestAddress, a.Segment()).Answering, a.IP) {
 			rank = 2
 		}
-		if a.IP == first {
+		if len(w.proof.Addresses) == 0 && a.IP == last { // otherwise the addresses that it has had for longest come first
 			rank++
 		}
-		if a.Card == 0 && a.IP.Is4() && a.IP.IsGlobalUnicast() && rank > best {
+		if eligible && rank > best {
 			ip, best, q.Segment = a.IP, rank, a.Segment()
 		}
 	}
+	if len(w.cards) > 0 {
+		q.Card = w.cards[q.Segment.Card]
+	}
 	q.Stations = []registry.Station{{IP: ip}}
-	w.ask(client.TestPort, q, w.guestPause(), w.primary.Find(client.TestPort, q.Segment).Passes())
+	return q
 }
 
 // ask repeats a question when that is due, and adds its finding.
@@ -204,6 +244,7 @@ func (w *watch) ask(test client.Test, q Question, pause time.Duration, contrast 
 	}
 	f := s.finding(slices.Contains(w.proof.Passed, registry.HostTest{Host: w.self, Test: test, Segment: q.Segment}), w.now)
 	f.Test, f.Card, f.VLAN = test, q.Segment.Card, q.Segment.VLAN
+	f.Overdue = test == client.TestPort && f.Result == client.Failed && w.now.Sub(s.since) >= overdueTime
 	switch {
 	case !f.Passes():
 	case test == client.TestAddress:

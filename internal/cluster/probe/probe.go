@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
@@ -27,6 +28,7 @@ type Prober struct {
 	lanTimeout time.Duration         // for which test frames may be lost
 	copies     map[string]*copyState // by VM
 	series     map[seriesKey]*series
+	checks     map[checkKey]*checkSeries
 	lans       map[LAN]*listener
 	rivals     map[lanAddress]*rivalry
 	guests     []string           // the MAC addresses of all cards
@@ -41,7 +43,8 @@ type Prober struct {
 
 // New returns a Prober. lanTimeout is how long test frames may be lost.
 func New(lanTimeout time.Duration) *Prober {
-	return &Prober{lanTimeout: lanTimeout, copies: map[string]*copyState{}, series: map[seriesKey]*series{}, lans: map[LAN]*listener{}, rivals: map[lanAddress]*rivalry{}}
+	return &Prober{lanTimeout: lanTimeout, copies: map[string]*copyState{}, series: map[seriesKey]*series{}, checks: map[checkKey]*checkSeries{},
+		lans: map[LAN]*listener{}, rivals: map[lanAddress]*rivalry{}}
 }
 
 // Copy is a copy of a VM on this host.
@@ -65,12 +68,15 @@ type Question struct {
 	Segment  registry.Segment
 	Card     site.Card
 	LAN      LAN
-	Local    bool               // the guest runs on this host
-	Stations []registry.Station // to ask
-	Port     uint16             // of TestPort
-	Size     int                // of TestFullSize: the guest's MTU
+	Local    bool                // the guest runs on this host
+	Stations []registry.Station  // to ask
+	Port     uint16              // of TestPort
+	Size     int                 // of TestFullSize: the guest's MTU
+	Check    vmspec.ServiceCheck // of TestCheck
+	Doubtful bool                // of TestCheck: the records do not show that the address is this guest's alone
 
 	series *series
+	checks *checkSeries
 }
 
 // Outcome is what has come of a Question.
@@ -78,6 +84,7 @@ type Outcome struct {
 	Answering       []registry.Station // in the question's order
 	Impossible      bool               // this host has no way to ask
 	Refused, Routed bool               // as in registry.Finding
+	Detail          string             // why a check has failed, or is impossible
 }
 
 // Step returns the evidence of the host self by VM, and the questions that are due.
@@ -90,12 +97,17 @@ func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time
 		}
 	}
 	maps.DeleteFunc(p.series, func(_ seriesKey, s *series) bool { return !s.used.Equal(now) })
+	maps.DeleteFunc(p.checks, func(_ checkKey, s *checkSeries) bool { return !s.used.Equal(now) })
 	maps.DeleteFunc(p.rivals, func(_ lanAddress, r *rivalry) bool { return !r.used.Equal(now) })
 	return all, p.due
 }
 
 // Note enters the outcome of a question.
 func (p *Prober) Note(q Question, o Outcome, now time.Time) {
+	if q.checks != nil {
+		q.checks.note(o, now)
+		return
+	}
 	q.series.note(o, q.Test.AsksGuest(), now)
 }
 
@@ -110,7 +122,7 @@ func Same(a, b map[string]registry.Evidence) bool {
 func sameFinding(a, b registry.Finding) bool {
 	return a.Test == b.Test && a.Segment() == b.Segment() && a.Result == b.Result && a.Steady == b.Steady && a.Detail == b.Detail &&
 		a.OnlySmall == b.OnlySmall && a.Earlier == b.Earlier && a.Refused == b.Refused && a.Routed == b.Routed && a.Station == b.Station &&
-		slices.Equal(a.Responders, b.Responders) && slices.Equal(a.Answering, b.Answering)
+		a.Setting == b.Setting && a.Overdue == b.Overdue && slices.Equal(a.Responders, b.Responders) && slices.Equal(a.Answering, b.Answering)
 }
 
 // OneLine shortens a text that another program may have written.

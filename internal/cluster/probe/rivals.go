@@ -5,6 +5,7 @@ package probe
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -12,8 +13,12 @@ import (
 	"tandem/internal/host/site"
 )
 
-// rivalTime is how long a machine counts as using a guest's address after it was last heard. Clients take about as long to forget it.
-const rivalTime = 40 * time.Second
+const (
+	// rivalTime is how long a machine counts as using a guest's address after it was last heard. Clients take about as long to forget it.
+	rivalTime = 40 * time.Second
+	// maxClaimants bounds the machines that are remembered for one address.
+	maxClaimants = 4
+)
 
 type lanAddress struct {
 	LAN
@@ -23,10 +28,16 @@ type lanAddress struct {
 // rivalry watches one address for as long as a guest on this host answers at it. So an address that moves between
 // machines, as with keepalived, is no conflict.
 type rivalry struct {
-	cards       []site.Card // of the guest
-	rival       registry.Station
-	first, last time.Time // when the rival was heard
-	used        time.Time
+	cards     []site.Card // of the guest
+	claimants []claimant
+	used      time.Time
+}
+
+// claimant is another machine that has spoken for the address.
+type claimant struct {
+	registry.Station
+	first, last time.Time
+	questions   int // that have asked for the decoys since it was first heard
 }
 
 func (r *rivalry) overhear(a ARP, now time.Time) {
@@ -35,36 +46,88 @@ func (r *rivalry) overhear(a ARP, now time.Time) {
 			return
 		}
 	}
-	if now.Sub(r.last) >= rivalTime {
-		r.first = now
+	if at := slices.IndexFunc(r.claimants, func(c claimant) bool { return c.Station == a.From }); at >= 0 {
+		r.claimants[at].last = now
+	} else if len(r.claimants) < maxClaimants {
+		r.claimants = append(r.claimants, claimant{Station: a.From, first: now, last: now})
 	}
-	r.rival, r.last = a.From, now
+}
+
+// decoysOf returns two addresses close to a guest's, which are ordinary hosts in any subnet of at least eight addresses.
+// A router with local proxy ARP answers for those too, and passes the clients' packets on to the guest.
+func decoysOf(ip netip.Addr) (list []netip.Addr) {
+	b := ip.As4()
+	own := b[3] & 7
+	for _, low := range []byte{1, 6, 3} {
+		if b[3] = b[3]&^7 | low; low != own && len(list) < 2 {
+			list = append(list, netip.AddrFrom4(b))
+		}
+	}
+	return list
+}
+
+// watchAddress begins or continues to listen for the machines that speak for an address.
+func (w *watch) watchAddress(lan LAN, ip netip.Addr) *rivalry {
+	r := cmp.Or(w.rivals[lanAddress{lan, ip}], &rivalry{})
+	w.rivals[lanAddress{lan, ip}], r.used = r, w.now
+	r.claimants = slices.DeleteFunc(r.claimants, func(c claimant) bool { return w.now.Sub(c.last) >= rivalTime })
+	return r
+}
+
+func (w *watch) isProxy(lan LAN, c claimant) bool {
+	for _, decoy := range decoysOf(c.IP) {
+		if !slices.ContainsFunc(w.watchAddress(lan, decoy).claimants, func(other claimant) bool { return other.MAC == c.MAC }) {
+			return false
+		}
+	}
+	return true
 }
 
 // findRivals asks everybody in a segment for the guest's addresses. The answers arrive through Overhear.
 func (w *watch) findRivals(q Question) {
 	guest, pause := w.own.Find(client.TestAddress, q.Segment), idleEvery
 	f := registry.Finding{Test: client.TestUnique, Card: q.Segment.Card, VLAN: q.Segment.VLAN, Result: client.Pending}
+	var suspects []*claimant
 	q.Stations = nil
 	for _, ip := range guest.Answering {
-		if !ip.Is4() {
+		if !ip.Is4() || w.given.IsValid() && ip != w.given {
 			continue
 		}
-		r := cmp.Or(w.rivals[lanAddress{q.LAN, ip}], &rivalry{})
-		w.rivals[lanAddress{q.LAN, ip}], r.cards, r.used = r, w.cards, w.now
+		r := w.watchAddress(q.LAN, ip)
+		r.cards = w.cards
 		q.Stations = append(q.Stations, registry.Station{IP: ip})
-		if w.now.Sub(r.last) >= rivalTime {
-			continue
+		if len(r.claimants) > 0 {
+			for _, decoy := range decoysOf(ip) {
+				w.watchAddress(q.LAN, decoy)
+				q.Stations = append(q.Stations, registry.Station{IP: decoy})
+			}
 		}
-		if pause = askEvery; guest.At.Sub(r.first) > AskTime { // the guest has not just given the address up
-			f.Result, f.Steady, f.Station = client.Failed, true, r.rival
+		for at, c := range r.claimants {
+			if !w.isProxy(q.LAN, c) {
+				suspects, pause = append(suspects, &r.claimants[at]), askEvery
+			}
 		}
 	}
 	if len(q.Stations) == 0 {
 		return
 	}
-	if s := w.repeat(client.TestUnique, q, pause, 0); pause == idleEvery && s.confirmed > 0 {
+
+	due := len(w.due)
+	s := w.repeat(client.TestUnique, q, pause, 0)
+	var found []netip.Addr
+	for _, c := range suspects {
+		c.questions += len(w.due) - due
+		stillGuests := guest.At.Sub(c.first) > AskTime // the guest has not just given the address up
+		if c.questions > 1 && stillGuests && !slices.Contains(found, c.IP) {
+			found = append(found, c.IP)
+			f.Result, f.Steady, f.Station = client.Failed, true, c.Station
+			w.own.Add(f)
+		}
+	}
+	if len(suspects) == 0 && s.confirmed > 0 {
 		f.Result, f.At = client.Passed, s.asked.UTC()
 	}
-	w.own.Add(f)
+	if len(found) == 0 {
+		w.own.Add(f)
+	}
 }

@@ -56,11 +56,15 @@ type Finding struct {
 	// if they are going to. Only steady results move a VM, so no decision compares the clocks of two hosts.
 	Steady bool `json:"steady,omitempty"`
 
+	Check   string `json:"check,omitempty"`   // of TestCheck: its name
+	Setting string `json:"setting,omitempty"` // of TestCheck: a digest of its text
+	Overdue bool   `json:"overdue,omitempty"` // of TestCheck and TestPort: it has been failing for long enough to reboot the guest
+
 	Responders []string     `json:"responders,omitempty"` // of TestFrames: the machines that have ever answered
 	OnlySmall  bool         `json:"only_small,omitempty"` // of TestFrames: small ones pass
 	Answering  []netip.Addr `json:"answering,omitempty"`  // of TestAddress
 	Earlier    bool         `json:"earlier,omitempty"`    // the guest has answered only before its last failover or move
-	Refused    bool         `json:"refused,omitempty"`    // of TestPort: nothing listens
+	Refused    bool         `json:"refused,omitempty"`    // of TestPort and TestCheck: the guest itself has said no
 	Routed     bool         `json:"routed,omitempty"`     // of TestPort: the host has no address in the guest's subnet
 	Station    Station      `json:"station,omitzero"`     // the neighbour that has answered, or the machine that fails TestUnique
 }
@@ -106,6 +110,16 @@ func (e Evidence) Find(t client.Test, in Segment) Finding {
 			if f := &list[at]; f.Test == t && (t == client.TestPort || f.Card == in.Card && f.VLAN == in.VLAN) {
 				return *f
 			}
+		}
+	}
+	return Finding{}
+}
+
+// Check returns the finding of the check with a setting, whose Result is empty if there is none.
+func (e Evidence) Check(setting string) Finding {
+	for _, f := range e.More {
+		if f.Test == client.TestCheck && f.Setting == setting {
+			return f
 		}
 	}
 	return Finding{}

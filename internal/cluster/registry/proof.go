@@ -35,7 +35,17 @@ type Proof struct {
 	Suspects []string             `json:"suspects,omitempty"` // hosts whose last definite result on the guest's LAN was bad
 	Barred   map[string]Bar       `json:"barred,omitempty"`   // by host
 
+	Checks   []string `json:"checks,omitempty"` // the digests of those that have passed at some time
+	Restarts Restarts `json:"restarts,omitzero"`
+
+	// Accepted is how daemons of release 0.6 store tandem ft accept. It mutes all conditions that have these doubts.
 	Accepted []client.Doubt `json:"accepted,omitempty"`
+}
+
+// Restarts counts how often the cluster has lately rebooted or started a guest by itself.
+type Restarts struct {
+	Count int       `json:"count"`
+	Last  time.Time `json:"last"`
 }
 
 // Neighbour is a third party that has answered in one of a guest's segments.
@@ -93,5 +103,5 @@ func (p Proof) Equal(q Proof) bool {
 		p.Boot == q.Boot && p.Booted.Equal(q.Booted) && p.Starting == q.Starting && p.BootTime == q.BootTime && p.Unwell == q.Unwell &&
 		slices.Equal(p.Addresses, q.Addresses) && slices.Equal(p.Neighbours, q.Neighbours) && slices.Equal(p.Passed, q.Passed) &&
 		p.Server == q.Server && p.Serving == q.Serving && maps.Equal(p.Served, q.Served) && slices.Equal(p.Suspects, q.Suspects) &&
-		maps.Equal(p.Barred, q.Barred) && slices.Equal(p.Accepted, q.Accepted)
+		maps.Equal(p.Barred, q.Barred) && slices.Equal(p.Accepted, q.Accepted) && slices.Equal(p.Checks, q.Checks) && p.Restarts == q.Restarts
 }

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 )
 
 // Identity says which cluster an etcd holds. Generation counts the times that an
@@ -48,6 +49,7 @@ type Snapshot struct {
 	Archives map[string]Archive // by name
 	Tasks    []Task             // that have not ended
 	Shutdown *Shutdown          // of all guests, for a power cut
+	Noted    condition.Memory   // since when conditions last, and which are muted
 	Mods     map[string]int64   // by key: the revision in which each record was written, so that none is changed unseen
 }
 
@@ -77,4 +79,17 @@ func (s *Snapshot) Free(name string) error {
 		return fmt.Errorf("there is a VM %s already: choose another name, or tandem delete %s", name, name)
 	}
 	return nil
+}
+
+// OldestRelease returns the oldest release among the cluster's machines, and the machines that run it.
+func (s *Snapshot) OldestRelease() (oldest client.Release, machines []string) {
+	for at, h := range s.Nodes {
+		if at == 0 || h.Release < oldest {
+			oldest, machines = h.Release, nil
+		}
+		if h.Release == oldest {
+			machines = append(machines, h.Name)
+		}
+	}
+	return oldest, machines
 }

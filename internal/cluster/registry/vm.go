@@ -2,7 +2,12 @@
 
 package registry
 
-import "tandem/client"
+import (
+	"fmt"
+	"strings"
+
+	"tandem/client"
+)
 
 // Secrets are PEM files by which a VM's replicas know each other.
 type Secrets struct {
@@ -77,6 +82,8 @@ type Copy struct {
 	Program     string `json:"program,omitempty"`         // its version
 	Machine     uint32 `json:"machine_version,omitempty"` // that it runs
 	Trouble     string `json:"trouble,omitempty"`         // of a disk, now
+	TroubleSlot int    `json:"trouble_slot,omitempty"`    // that disk's slot plus one; see TroubledSlot
+	Unasked     bool   `json:"unasked,omitempty"`         // its guest has powered off, and nobody had asked the cluster for that
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
 	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
 	Rehearses   bool   `json:"rehearses,omitempty"`       // its host reports Evidence of it
@@ -92,4 +99,16 @@ type Copy struct {
 	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.
 	Resynced   uint64 `json:"resynced,omitempty"`
 	ResyncLeft uint64 `json:"resync_left,omitempty"`
+}
+
+// TroubledSlot returns the slot of the disk that Trouble is about, or -1.
+func (c Copy) TroubledSlot() int {
+	if c.TroubleSlot > 0 {
+		return c.TroubleSlot - 1
+	}
+	slot := -1
+	if _, rest, found := strings.Cut(c.Trouble, "disk in slot "); found { // release 0.6 and earlier send only this text
+		_, _ = fmt.Sscanf(rest, "%d", &slot)
+	}
+	return slot
 }

@@ -71,7 +71,11 @@ func Given(flags *pflag.FlagSet, s *client.Spec) client.Changes {
 func Describe(s client.Spec) (list [][2]string) {
 	for _, t := range Settings {
 		if text := (value{t, &s}).String(); t.In&Set != 0 && text != t.Default {
-			if f, _ := t.field(&s); !f.IsZero() {
+			if f, _ := t.field(&s); t.NamesValue && f.Kind() == reflect.Slice { // the values have commas of their own
+				for _, text := range f.Interface().([]string) {
+					list = append(list, [2]string{t.Flag, text})
+				}
+			} else if !f.IsZero() {
 				list = append(list, [2]string{t.Flag, text})
 			}
 		}

@@ -36,7 +36,7 @@ func Check(s client.Spec, in Commands) error {
 		if t.Check == nil {
 			continue
 		}
-		if err := t.Check(&s); err != nil && t.More != "" { // its errors begin with the value that is wrong
+		if err := t.Check(&s); err != nil && t.NamesValue {
 			return fmt.Errorf("--%s %w", t.Flag, err)
 		} else if err != nil {
 			// The errors of other packages may begin with the value.
@@ -79,4 +79,18 @@ func (t Setting) field(s *client.Spec) (f reflect.Value, optional bool) {
 		}
 	}
 	panic("client.Spec has no JSON field " + t.JSON)
+}
+
+// Newer returns a setting that is used in s, has changed since was, and needs a newer release than oldest.
+func Newer(s, was client.Spec, oldest client.Release) (Setting, bool) {
+	for _, t := range Settings {
+		if t.Release <= oldest {
+			continue
+		}
+		now, before := (value{t, &s}).String(), (value{t, &was}).String()
+		if now != before && now != "" && now != t.Default {
+			return t, true
+		}
+	}
+	return Setting{}, false
 }

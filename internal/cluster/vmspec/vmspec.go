@@ -108,6 +108,11 @@ type Setting struct {
 	// OnlyOffFor says the same of a change from or to this value.
 	OnlyOffFor string
 
+	// Release is the first whose daemons honour the setting, if that is 0.7 or later.
+	Release client.Release
+	// NamesValue says that the errors of Check begin with the one of several values that is wrong.
+	NamesValue bool
+
 	Choices []string
 	Check   func(*client.Spec) error // its error gives the remedy; the flag and the value are added
 }
@@ -157,7 +162,7 @@ var Settings = []Setting{
 			"nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; " +
 			"append ',size=20G' to set this disk's --disk-size; may be repeated" + busHelp},
 	{Flag: "network", JSON: "network", More: "more_networks", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "user", ClusterDefault: "none", Recorded: true,
-		OnlyOff: true, Check: checkNetwork,
+		OnlyOff: true, Check: checkNetwork, NamesValue: true,
 		Help:        "network connection: user, switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] or none" + cardsHelp,
 		ClusterHelp: "network connection: switch:ADDRESS[?tls-certificates=DIRECTORY], tap:NAME[,bridge=BRIDGE][,mtu=BYTES] (the same on every host) or none" + cardsHelp},
 	{Flag: "guest-agent", JSON: "guest_agent", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "true", OnlyOff: true,
@@ -214,6 +219,18 @@ var Settings = []Setting{
 		Help: "refuse to delete the VM or its detached disks, and to rewind it or restore a snapshot in place"},
 	{Flag: "service-port", JSON: "service_port", In: Create | Set, Topic: Placement, Reach: Harmless,
 		Help: "TCP port of the guest's service, which the hosts check; the VM moves if it answers only on its own host; 0 for none"},
+	{Flag: "service-address", JSON: "service_address", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Check: checkServiceAddress,
+		Help: "IP address at which clients reach the guest; its other addresses are then ignored; default: the hosts find it"},
+	{Flag: "check", JSON: "checks", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Check: checkChecks, NamesValue: true,
+		Help: "what a working service answers: tcp:PORT[,send=TEXT][,expect=TEXT], http[s][:PORT][/PATH][,status=CODE][,expect=TEXT][,host=NAME] " +
+			"or dns[:PORT],query=NAME[,expect=ADDRESS]; each also takes name=NAME, period=5s, timeout=2s and failures=3; may be repeated"},
+	{Flag: "check-command", JSON: "check_commands", In: Create | Set, Topic: Placement, Reach: IntoGuest, Release: client.Release07, Check: checkCheckCommands, NamesValue: true,
+		Help: "command that the guest agent runs as a check, and that must exit with 0; it takes name, period, timeout and failures as --check does; may be repeated"},
+	{Flag: "on-check-failure", JSON: "on_check_failure", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07,
+		Default: Report, Choices: []string{Report, Reboot}, Check: checkOnCheckFailure,
+		Help: "what to do if a check that has passed before keeps failing: report, or reboot (reset the guest, with growing pauses)"},
+	{Flag: "on-poweroff", JSON: "on_poweroff", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Default: Report, Choices: []string{Report, Start},
+		Help: "what to do if the guest powers off and nobody has asked the cluster for that: report, or start (the VM again, with growing pauses)"},
 
 	// Its archive.
 	{Flag: "archive", JSON: "archive", In: Create | Set, Topic: History, Reach: Harmless, Check: checkArchive,

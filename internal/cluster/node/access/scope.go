@@ -107,6 +107,7 @@ func listOf[T any](visible func(client.Scope, T) bool) *api.ScopeRule {
 func narrowInfo(s client.Scope, i client.Info) client.Info {
 	i.Tasks = slices.DeleteFunc(slices.Clone(i.Tasks), func(t client.Task) bool { return !t.Within(s) })
 	i.Health = nil
+	i.Conditions = slices.DeleteFunc(slices.Clone(i.Conditions), func(c client.Condition) bool { return c.Severity < client.SeverityCritical })
 	return i
 }
 

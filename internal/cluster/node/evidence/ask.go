@@ -22,8 +22,11 @@ import (
 
 // ask puts a question to all its stations at once.
 func (ec *Collector) ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
-	if q.Test == client.TestPort {
+	switch q.Test {
+	case client.TestPort:
 		return connect(ctx, q)
+	case client.TestCheck:
+		return ec.check(ctx, q)
 	}
 	port := ec.port.Load()
 	if port == nil {

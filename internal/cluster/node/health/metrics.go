@@ -32,7 +32,9 @@ var (
 	failoverWorksDesc = prometheus.NewDesc("tandem_failover_works", "1 if a backup has just rehearsed all that it needs to take over, 0 if none could. It is absent while that is unknown.", []string{"vm"}, nil)
 	evidenceAgeDesc   = prometheus.NewDesc("tandem_evidence_age_seconds", "Time since a host's test of the VM last passed.", []string{"vm", "host", "test", "card"}, nil)
 
-	HealthDescs = []*prometheus.Desc{witnessUpDesc, storeUpDesc, switchUpDesc, linkUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc,
+	conditionDesc = prometheus.NewDesc("tandem_condition", "1 for each condition of a VM or of the cluster.", []string{"kind", "vm", "subject", "severity", "muted"}, nil)
+
+	HealthDescs = []*prometheus.Desc{conditionDesc, witnessUpDesc, storeUpDesc, switchUpDesc, linkUpDesc, bridgeUpDesc, diskUpDesc, singlePointDesc,
 		copyUsableDesc, resyncLeftDesc, diskFreeDesc, diskSizeDesc, storeFreeDesc, storeSizeDesc, guestAnswersDesc, failoverWorksDesc, evidenceAgeDesc}
 )
 
@@ -55,6 +57,9 @@ func (hm *Monitor) CollectHealth(out chan<- prometheus.Metric) {
 	}
 	if hm.records.Trouble() != nil {
 		return // the view is out of date
+	}
+	for _, c := range view.All() {
+		gauge(conditionDesc, 1, string(c.Kind), c.VM, c.Subject, c.Severity.String(), strconv.FormatBool(c.Muted != nil))
 	}
 	for host, space := range view.Space {
 		gauge(diskFreeDesc, float64(space.Free), host)

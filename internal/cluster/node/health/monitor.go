@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
@@ -36,6 +37,7 @@ const (
 type Monitor struct {
 	local   *local.Host
 	records *records.Records
+	began   time.Time
 
 	checker
 	View atomic.Pointer[judge.View]    // the newest
@@ -46,7 +48,7 @@ type Monitor struct {
 
 // NewMonitor connects a Monitor to the parts that it uses.
 func NewMonitor(lh *local.Host, rc *records.Records) *Monitor {
-	return &Monitor{local: lh, records: rc}
+	return &Monitor{local: lh, records: rc, began: time.Now()}
 }
 
 // Report is what this host publishes in its Alive record.
@@ -107,19 +109,39 @@ func (hm *Monitor) Components() []client.Component {
 	return append(judge.SurveyAlone(hm.records.Self(), v.Nodes, hm.Report(), time.Now()).Components(v.VMs), down)
 }
 
-// CopyHere is what a VM's copy on this host says of itself.
-type CopyHere struct {
-	DiskTrouble string
-	Crash       string // why its guest is down
-	Waits       bool   // it has lost its peer, and may send nothing until etcd answers
+// DescribeHere completes a VM on a host that cannot read etcd. primary is what its copy here says of itself, and
+// waiting why that copy waits for a claim, if it does.
+func (hm *Monitor) DescribeHere(i *client.VMInfo, primary registry.Copy, waiting string) {
+	v := cmp.Or(hm.View.Load(), &judge.View{})
+	f := v.Facts[i.Name].Alone()
+	f.Primary, f.Waiting = primary, waiting
+	judge.SurveyAlone(hm.records.Self(), v.Nodes, hm.Report(), time.Now()).Describe(i, f)
 }
 
-// AddHealthHere is AddHealth for a host that cannot read etcd.
-func (hm *Monitor) AddHealthHere(i *client.VMInfo, here CopyHere) {
+// startTime is how long a daemon may take to read the records for the first time.
+const startTime = 20 * time.Second
+
+// IsStarting reports whether this daemon has just started, and can't know yet how the cluster is.
+func (hm *Monitor) IsStarting() bool {
+	return hm.View.Load() == nil && time.Since(hm.began) < startTime
+}
+
+// Conditions lists those of the cluster. trouble is why this host cannot use etcd, if it can't.
+func (hm *Monitor) Conditions(trouble string) client.Conditions {
 	v := cmp.Or(hm.View.Load(), &judge.View{})
-	f, self := v.Facts[i.Name], hm.records.Self()
-	f.DiskTrouble, f.Crash, f.Waits = here.DiskTrouble, here.Crash, here.Waits
-	judge.SurveyAlone(self, v.Nodes, hm.Report(), time.Now()).AddHealth(i, f)
+	switch {
+	case hm.IsStarting():
+		return condition.List("", []condition.Finding{{Kind: condition.DaemonStarting, Summary: "this host's daemon has just started"}})
+	case trouble == "":
+		return append(client.Conditions{}, v.Conditions...)
+	}
+	quorum := condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: trouble, Component: client.KindEtcd}
+	list := condition.List("", append(judge.ComponentRule(hm.Components()), quorum))
+	v.Noted.Apply(list, time.Now())
+	if read := hm.read.Load(); read != nil {
+		list[0].Since = *read
+	}
+	return list
 }
 
 // ProtectedHere reports whether a VM whose primary is on this host is protected.
@@ -258,7 +280,7 @@ func (w *outageWriter) noteRead(now time.Time) {
 // GuestIsUp reports whether a VM has booted far enough for others that depend on it.
 func (hm *Monitor) GuestIsUp(vm string) bool {
 	i, _ := hm.VM(vm)
-	return i.GuestAnswers.Verdict == client.Yes || i.Agent != nil && i.Spec.Service == 0
+	return i.GuestAnswers.Verdict == client.Yes || i.Agent != nil && !i.Spec.HasCheck()
 }
 
 // IsWhole reports whether all machines are up, and every VM that should be protected is.

@@ -35,13 +35,16 @@ func (hm *Monitor) MissesService(vm string) bool {
 	return f.Result == client.Failed && !f.Earlier
 }
 
-// ServiceAnswers reports whether a VM's service port answers every host that checks it. It returns nil if that is not known.
+// ServiceAnswers reports whether a VM passes its checks, or its service port answers every host that checks it. It returns nil if that is not known.
 func (hm *Monitor) ServiceAnswers(vm string) *bool {
+	i, _ := hm.VM(vm)
+	if i.Spec.Service == 0 && i.Spec.HasCheck() && i.GuestAnswers.Verdict != client.NotKnown {
+		return new(i.GuestAnswers.Verdict == client.Yes)
+	}
 	f := hm.evidence().Evidence[vm].Find(client.TestPort, registry.Segment{})
 	if f.Result == "" || f.Result == client.Pending {
 		return nil
 	}
-	i, _ := hm.VM(vm)
 	return new(f.Result == client.Passed && (hm.records.Trouble() != nil || i.GuestAnswers.Verdict != client.No))
 }
 

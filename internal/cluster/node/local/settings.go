@@ -188,7 +188,7 @@ func (s *Settings) ServerConfig(state string) etcd.ServerConfig {
 
 // Record is this node's entry in the registry.
 func (s *Settings) Record() client.Node {
-	n := client.Node{Name: s.Name, Address: s.Address, Domain: s.Domain, Labels: s.Labels, Witness: s.Witness, Joined: time.Now().UTC()}
+	n := client.Node{Name: s.Name, Address: s.Address, Domain: s.Domain, Labels: s.Labels, Witness: s.Witness, Joined: time.Now().UTC(), Release: client.CurrentRelease}
 	if !s.Witness {
 		n.Join = s.JoinAddr()
 	}

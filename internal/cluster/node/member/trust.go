@@ -109,7 +109,8 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 		return err
 	}
 	show := client.Certificate{Key: certs.KeyID(is.Leaf), Issuer: issuer, Trusts: trusts, Until: is.Leaf.NotAfter.Unix()}
-	if me.Certificate != show || me.Program != ro.local.Program || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
+	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease
+	if me.Certificate != show || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
 		return ro.recordOwnKey(ctx, c, set, show)
 	}
 	if cas, err := certs.Parse(t.CA); err != nil || len(cas) > 1 {
@@ -154,6 +155,7 @@ func (ro *Rotation) recordOwnKey(ctx context.Context, c *etcd.Client, set *local
 		return nil
 	}
 	h.Certificate, h.Program, h.Links = cert, ro.local.Program, ro.local.LinkAddresses(set)
+	h.Release = client.CurrentRelease
 	return c.SaveNode(ctx, s, h)
 }
 

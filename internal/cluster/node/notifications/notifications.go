@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
@@ -74,7 +75,7 @@ func (nt *Notifier) Notify(ctx context.Context) {
 	}
 	local.Every(ctx, notifyEvery, func() {
 		name := nt.reporter.DaemonInfo().Name
-		if name == "" {
+		if name == "" || nt.health.IsStarting() {
 			return
 		}
 		t.writer.Host, t.ownWriter.Host = name, name
@@ -119,7 +120,7 @@ func (t *notifier) share(ctx context.Context) error {
 		if view != nil && view.Revision >= log.Revision {
 			plans := t.plans(now)
 			plans.Self = t.writer.Host
-			if plans.Stopping, err = stopping(ctx, c, view.VMs, l.Open, now); err != nil {
+			if err := findPlanned(ctx, c, &plans, view.VMs, l.Open, now); err != nil {
 				return err
 			}
 			t.writer.Step(l, view.Troubles(l, log.Outages, plans), now)
@@ -149,8 +150,8 @@ func (t *notifier) plans(now time.Time) judge.Plans {
 	return t.health.View.Load().Plans(t.records.Newest().Shutdown, now)
 }
 
-// stopping lists the VMs that are down, or are getting a new backup, just after a shutdown, a reset or a reboot that was asked for.
-func stopping(ctx context.Context, c *etcd.Client, vms []client.VMInfo, told []notify.Item, now time.Time) (names []string, err error) {
+// findPlanned adds the VMs that are down, or are getting a new backup, just after something that was asked for.
+func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []client.VMInfo, told []notify.Item, now time.Time) error {
 	for _, i := range vms {
 		untold := func(kind notify.Kind) bool {
 			return !slices.ContainsFunc(told, func(o notify.Item) bool { return o.Kind == kind && o.Subject == i.Name })
@@ -160,13 +161,16 @@ func stopping(ctx context.Context, c *etcd.Client, vms []client.VMInfo, told []n
 		}
 		events, err := c.Events(ctx, i.Name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if records.IsStopping(events, now) {
-			names = append(names, i.Name)
+			p.Stopping = append(p.Stopping, i.Name)
+		}
+		if records.IsChanging(events, now) {
+			p.Changing = append(p.Changing, i.Name)
 		}
 	}
-	return names, nil
+	return nil
 }
 
 // alone tells that this host cannot use etcd, and what else it sees. The cluster tells the end of these troubles.
@@ -195,8 +199,8 @@ func (t *notifier) troublesAlone(self string, components []client.Component, why
 		switch {
 		case judge.IsDown(&i):
 			troubles = append(troubles, plans.DownItem(&i))
-		case status.IsWaiting(&i):
-			troubles = append(troubles, plans.WaitingItem(&i, self))
+		case i.Power && i.Conditions.Has(condition.WaitsForEtcd):
+			troubles = append(troubles, plans.WaitingItem(&i))
 		}
 		item := plans.UnprotectedItem(&i)
 		item.Excuse = quorum.Excuse

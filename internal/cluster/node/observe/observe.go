@@ -6,6 +6,7 @@ package observe
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -222,4 +223,13 @@ func Staying(s *registry.Snapshot, hosts []client.Node) []client.Node {
 type Doing struct {
 	Kind  cluster.Kind
 	Until time.Time
+}
+
+// IsEvacuating reports whether the task that follows a host's evacuation is still running.
+func IsEvacuating(s *registry.Snapshot, host string) bool {
+	_, runs := s.FindTask(func(t registry.Task) bool {
+		var work struct{ Host string }
+		return t.Kind == client.TaskEvacuate && json.Unmarshal(t.Work, &work) == nil && work.Host == host
+	})
+	return runs
 }

@@ -76,7 +76,7 @@ func TestEnded(t *testing.T) {
 	off := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.PoweredOff}}
 	between := cluster.Instance{Primary: cluster.Copy{Host: "a", State: cluster.Dead}}
 	full := cluster.Status{Hold: cluster.NoHost}
-	full.Fit[cluster.NoMemory] = 1
+	full.Fit[cluster.NoMemory] = cluster.Removed{Count: 1, First: "b"}
 	failed := pair
 	failed.Failures, failed.FailedOn, failed.FailedAt = 1, "c", 995
 	for _, c := range []struct {

@@ -56,6 +56,10 @@ type process struct {
 	SeveralBackups bool `json:"several_backups,omitempty"`
 	// Rehearses says that it was started with --rehearse.
 	Rehearses bool `json:"rehearses,omitempty"`
+	// Watched says that a daemon which notes requests to shut down has seen it run.
+	Watched bool `json:"watched,omitempty"`
+	// ShutdownAsked is when its guest was last asked to shut down.
+	ShutdownAsked time.Time `json:"shutdown_asked,omitzero"`
 
 	dir     string // the copy's own
 	notes   string // ours
@@ -69,6 +73,7 @@ type process struct {
 	since   time.Time     // of status.State
 	offset  int64         // of events that etcd has
 	written registry.Copy // what etcd has
+	unasked bool          // see registry.Copy
 	failed  bool          // its failure was counted
 
 	resynced, resyncLeft uint64 // bytes, as they were at progressAt
@@ -113,6 +118,10 @@ func (tb *Table) adopt() {
 		if !p.exists() {
 			p.noteEnd()
 			continue
+		}
+		if !p.Watched {
+			p.Watched = true
+			_ = local.SaveJSON(p.note(processFile), p) // without it, only a power-off while no daemon runs goes unreported
 		}
 		tb.local.Log.Info("adopted a replica", "vm", p.VM, "role", p.Role, "pid", p.PID)
 	}
@@ -163,6 +172,9 @@ func (p *process) exists() bool {
 
 func (p *process) noteEnd() {
 	p.alive, p.ended, p.result = false, time.Now(), control.LoadResult(p.file("result.json"))
+	if file, err := os.Stat(p.file("result.json")); err == nil { // its time stays, if a later daemon notes the end again
+		p.unasked = p.result.End == control.EndOff && p.Watched && file.ModTime().Sub(p.ShutdownAsked) > shutdownTime
+	}
 }
 
 // Poll looks at all processes, and reports whether one has ended or changed its state.
@@ -230,11 +242,33 @@ func (p *process) noteResync() bool {
 	return true
 }
 
+// shutdownTime is how long after a request to shut down a power-off counts as its answer.
+const shutdownTime = time.Hour
+
+// ExpectPowerOff notes that a copy's guest is being asked to shut down.
+func (tb *Table) ExpectPowerOff(r Replica) {
+	tb.mu.Lock()
+	defer tb.mu.Unlock()
+	if p := tb.procs[r.VM]; p != nil && p.Token == r.Token {
+		p.ShutdownAsked = time.Now()
+		if err := local.SaveJSON(p.note(processFile), p); err != nil {
+			tb.local.Log.Warn("a request to shut down could not be saved; if this daemon restarts, the power-off is reported", "vm", r.VM, "err", err)
+		}
+	}
+}
+
+// ReportOf returns what a copy says of itself, which is hostile input.
+func ReportOf(s control.Status) registry.Copy {
+	c := registry.Copy{State: s.State, Program: s.Program, Machine: s.Machine, GuestFrozen: s.GuestFrozen}
+	c.Trouble = fmt.Sprintf("%.300s", s.DiskTrouble)
+	c.Crash = fmt.Sprintf("%.100s", CrashOf(s).Down)
+	return c
+}
+
 // copyRecord returns what is reported to etcd about a process.
 func (p *process) copyRecord() registry.Copy {
-	c := registry.Copy{Token: p.Token, Role: p.Role, Epoch: p.Epoch, State: p.status.State, Address: p.Address, PID: p.PID, Alive: p.alive, Program: p.status.Program, Machine: p.status.Machine, Trouble: fmt.Sprintf("%.300s", p.status.DiskTrouble)}
-	c.Crash = fmt.Sprintf("%.100s", CrashOf(p.status).Down)
-	c.GuestFrozen = p.status.GuestFrozen
+	c := ReportOf(p.status)
+	c.Token, c.Role, c.Epoch, c.Address, c.PID, c.Alive = p.Token, p.Role, p.Epoch, p.Address, p.PID, p.alive
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
 	c.LinkLimits = p.status.LinkLimits()
@@ -244,6 +278,7 @@ func (p *process) copyRecord() registry.Copy {
 	}
 	if !p.alive {
 		c.End, c.Why, c.Cause, c.LastEntry = p.result.End, p.result.Why, p.result.Cause, p.result.LastEntry
+		c.Unasked = p.unasked
 	}
 	return c
 }
@@ -251,6 +286,7 @@ func (p *process) copyRecord() registry.Copy {
 // start starts a replica. The registry knows of it before it runs.
 func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *process, more ...string) error {
 	p.VM, p.dir, p.Began, p.alive = vm.Name, tb.local.Folder(vm.Name), time.Now(), true
+	p.Watched = true
 	p.notes = filepath.Join(tb.local.Run, local.NotesDir, vm.Name)
 	secrets, err := tb.records.Secrets(ctx, c, vm.Name, p.Role == observe.RolePrimary)
 	if err != nil {

@@ -40,6 +40,9 @@ const (
 	KindRebootLoop = "reboot-loop"
 )
 
+// KindRestarted is the kind of the event about a guest that was started or rebooted, and no operator did that.
+const KindRestarted = "restarted"
+
 // KindSetAside is the kind of the event about a copy of a disk that may be newer than the VM's.
 const KindSetAside = "set-aside"
 
@@ -55,6 +58,8 @@ const (
 	CauseClusterShutdown = "cluster-shutdown"
 	CauseShutdown        = "shutdown"
 	CauseColdRestart     = "cold-restart"
+	CauseNewBackup       = "new-backup" // a request that costs the VM its backup for a moment
+	CauseTestFailover    = "test-failover"
 	CauseReset           = "reset"
 )
 

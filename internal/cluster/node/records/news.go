@@ -34,7 +34,7 @@ func (q *newsQueue) Take() (items []notify.Item) {
 	return items
 }
 
-var newsKinds = map[string]notify.Kind{"restarted": notify.Restarted, KindDiverged: notify.Diverged, KindCrash: notify.Crashed, "disk-damaged": notify.DiskDamaged,
+var newsKinds = map[string]notify.Kind{KindRestarted: notify.Restarted, KindDiverged: notify.Diverged, KindCrash: notify.Crashed, "disk-damaged": notify.DiskDamaged,
 	KindSetAside: notify.SetAside, "guest-frozen": notify.GuestFrozen, KindRebootLoop: notify.RebootLoop}
 
 func newsOf(vm string, e client.Event) (notify.Item, bool) {
@@ -67,4 +67,14 @@ func IsStopping(events []client.Event, now time.Time) bool {
 		}
 	}
 	return false
+}
+
+// changeTime is how soon after a request its VM has lost its backup, if the request takes a new one.
+const changeTime = 2 * time.Minute
+
+// IsChanging reports whether a VM's events show that it has just been asked for something that takes a new backup.
+func IsChanging(events []client.Event, now time.Time) bool {
+	return slices.ContainsFunc(events, func(e client.Event) bool {
+		return slices.Contains([]string{CauseNewBackup, CauseTestFailover, CauseMove}, e.Cause) && now.Sub(e.Time) < changeTime
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/replica"
 	"tandem/internal/host/snapshot"
@@ -60,7 +61,11 @@ func (o Order) Values() url.Values {
 func (rl *Relay) Request(ctx context.Context, vm string, o Order) error {
 	c, epoch, err := rl.Send(ctx, vm, o)
 	if err == nil {
-		rl.records.RecordRequest(ctx, c, vm, epoch, "%s", o)
+		e := client.Event{Epoch: epoch, Text: o.String()}
+		if o.Name == "attach" || o.Name == "detach" || o.Name == "move" {
+			e.Cause = records.CauseNewBackup
+		}
+		rl.records.RecordRequestFor(ctx, c, vm, e)
 	}
 	return err
 }

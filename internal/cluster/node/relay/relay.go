@@ -138,6 +138,9 @@ func (rl *Relay) CommandHere(vm, command string) error {
 	if err != nil {
 		return err
 	}
+	if command == "shutdown" || command == "power-off" {
+		rl.table.ExpectPowerOff(p)
+	}
 	if err := do(p.Client); err != nil {
 		return api.Fail(http.StatusConflict, err)
 	}

@@ -19,6 +19,7 @@ import (
 // Networks, if there are any, replace its cards. The warnings say what it has lost.
 func MakeSecond(v *client.VM, first string, networks []string) (warnings []string) {
 	v.Spec.UUID, v.Spec.SerialNumber, v.Spec.DeletionProtection = "", "", false
+	v.Spec.ServiceAddress = ""
 	if len(networks) > 0 {
 		v.Spec.SetNetworks(networks)
 	} else {

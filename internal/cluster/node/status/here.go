@@ -12,7 +12,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/host/control"
@@ -37,8 +36,8 @@ func (rp *Reporter) VMsHere() []client.VMInfo {
 
 // infoHere describes a VM by its copy on this host. Without etcd it is not protected, because a copy could not claim it.
 func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
-	i := client.VMInfo{VM: client.VM{Name: p.VM}, Status: cluster.NoArbiter.String(), Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
-	i.Detail = p.Status.DiskTrouble
+	i := client.VMInfo{VM: client.VM{Name: p.VM}, Epoch: p.Status.Epoch, Address: p.Status.GuestAddress, Agent: p.Status.Agent}
+	i.GuestFrozen = p.Status.GuestFrozen
 	s := rp.records.Newest()
 	if v, is := s.VM(p.VM); is {
 		i.VM = v
@@ -58,12 +57,11 @@ func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
 	} else {
 		i.Backup = c
 	}
-	waits := waitsForClaim(p.Status)
-	rp.health.AddHealthHere(&i, health.CopyHere{DiskTrouble: p.Status.DiskTrouble, Crash: processes.CrashOf(p.Status).Down, Waits: waits})
-	if waits {
-		c.State, i.Detail = strings.ToLower(p.Status.State), client.Joined(rp.waitingDetail(p.VM), i.Detail)
+	waiting := ""
+	if waitsForClaim(p.Status) {
+		c.State, waiting = strings.ToLower(p.Status.State), rp.waitingDetail()
 	}
-	addFrozen(&i, p.Status.GuestFrozen)
+	rp.health.DescribeHere(&i, processes.ReportOf(p.Status), waiting)
 	return i
 }
 
@@ -81,16 +79,9 @@ func waitsForClaim(status control.Status) bool {
 	return status.State == control.Claiming || status.State == control.Draining
 }
 
-// IsWaiting reports whether one of VMsHere should run, and its copy waits for a claim.
-func IsWaiting(i *client.VMInfo) bool {
-	return i.Power && slices.ContainsFunc(i.Copies(), func(c *client.CopyInfo) bool {
-		return c != nil && (strings.EqualFold(c.State, control.Claiming) || strings.EqualFold(c.State, control.Draining))
-	})
-}
-
 // waitingDetail describes a VM that waits for a claim, and the remedy.
-func (rp *Reporter) waitingDetail(vm string) string {
-	text := "the copy of " + vm + " on this host answers nobody: it has lost its other copy, and is waiting for etcd's permission to continue. " +
+func (rp *Reporter) waitingDetail() string {
+	text := "it answers nobody, because it has lost its other copy, and is waiting for etcd's permission to continue. " +
 		"This host cannot tell whether the other copy is serving"
 	var lost []string
 	for _, m := range rp.members() {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
@@ -24,8 +25,8 @@ func TestWaitingStatus(t *testing.T) {
 		if strings.Contains(i.Detail, "answers nobody") != waits || waits && i.Primary != nil && i.Primary.State == "running" {
 			t.Errorf("%v: %q, primary %+v", st, i.Detail, i.Primary)
 		}
-		if i.Power = true; IsWaiting(&i) != waits || judge.IsDown(&i) {
-			t.Errorf("%v: it waits: %v; its guest answers: %+v", st, IsWaiting(&i), i.GuestAnswers)
+		if i.Power = true; i.Conditions.Has(condition.WaitsForEtcd) != waits || judge.IsDown(&i) {
+			t.Errorf("%v: %+v", st, i.Conditions)
 		}
 	}
 }

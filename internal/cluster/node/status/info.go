@@ -6,15 +6,12 @@ package status
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
@@ -22,7 +19,6 @@ import (
 	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
 )
 
@@ -65,6 +61,7 @@ func (rp *Reporter) DaemonInfo() client.Info {
 		if err := cmp.Or(rp.records.Trouble(), outside, rp.records.Votes().Trouble()); err != nil {
 			i.Trouble = err.Error()
 		}
+		i.Conditions = rp.health.Conditions(i.Trouble)
 	}
 	return i
 }
@@ -103,6 +100,7 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 			}
 		}
 		i.Etcd, i.Health = rp.records.EtcdRoleOf(h.Name), y.Node(h).State
+		i.Maintenance, _ = y.Maintenance(h, rp.health.Voters())
 		i.DiskSize, i.DiskFree = s.Storage[h.Name].Size, s.Storage[h.Name].Free
 		list = append(list, i)
 	}
@@ -111,55 +109,18 @@ func (rp *Reporter) nodeInfos(s *registry.Snapshot, d cluster.Decision) []client
 
 // info describes a VM. The plan must be made from the same records, or it could call a pair protected that no longer exists.
 func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cluster.Decision, o cluster.Observed) client.VMInfo {
-	i := client.VMInfo{VM: v, Status: cluster.NotRunning.String(), Epoch: s.Claims[v.Name].Epoch}
-	for _, st := range d.VMs {
-		if st.VM == v.Name {
-			i.Protected, i.Status = st.Word == cluster.IsProtected, st.Word.String()
-			i.BackupsReady, i.BackupsWanted = st.Backups, st.Wanted
-			i.Detail = strings.TrimPrefix(strings.TrimPrefix(st.String(), i.Status), "; ")
-			if st.Word == cluster.NoArbiter {
-				i.Detail = rp.records.ArbiterProblem()
-			}
-			if st.Until != 0 {
-				i.Detail += " at " + observe.TimeOf(st.Until).Format(time.TimeOnly)
-			}
-			if st.Hold == cluster.BackingOff {
-				i.Detail += "; tandem events " + v.Name + " shows why"
-			}
-			if st.Word == cluster.IsProtected && st.Backups > 1 && st.Wanted > 1 {
-				i.Detail = client.Joined(i.Detail, rp.records.TooFewVoters())
-			}
-			if st.Fit[cluster.NoLabel] > 0 {
-				i.Detail = client.Joined(i.Detail, observe.WhyNoKVM(s, v))
-			}
-			if v.Spec.AVX512 && st.Fit[cluster.NoLabel] > 0 {
-				i.Detail = client.Joined(i.Detail, "the VM has AVX-512, so its hosts need it too: tandem doctor shows whether a host has it")
-			}
-		}
-	}
-	i.Detail = client.Joined(i.Detail, lackingHosts(s, v.Name))
-	if v.Power && v.FT && !i.Protected {
-		i.Detail = client.Joined(laggardDetail(s.States[v.Name]), i.Detail)
-	}
-	i.Template = s.Template(v)
+	i := client.VMInfo{VM: v, Epoch: s.Claims[v.Name].Epoch, Template: s.Template(v)}
+	facts := rp.factsOf(s, v, d)
+	i.BackupsReady, i.BackupsWanted = facts.Plan.Backups, facts.Plan.Wanted
+	i.Agent, i.GuestFrozen = facts.Primary.Agent, facts.Primary.GuestFrozen
 	if f := cmp.Or(s.Filling(v), s.FailedRestore(v)); f != nil {
 		i.Filling = &client.Filling{From: f.From, Node: f.Node, Size: f.Size, Done: f.Done, Over: f.Over, Intact: f.Intact}
-		i.Detail = client.Joined(i.Detail, observe.FillingState(f))
 	}
 	if r := s.Schedule(v); r != nil {
 		told := observe.ScheduleOf(*r)
 		i.Schedule = &told
 	}
 	copies := s.Copies[v.Name]
-	if c := copies[s.Claims[v.Name].Node]; c.Alive {
-		i.Detail, i.Agent = client.Joined(i.Detail, c.Trouble), c.Agent
-		if cpushare.Supply(c.CPU) == cpushare.Starved {
-			i.Detail = client.Joined(i.Detail, "the primary on "+s.Claims[v.Name].Node+" "+judge.StarvedText)
-		}
-		if c.LinkLimits {
-			i.Detail = client.Joined(i.Detail, "the guest is slowed down, because it writes faster than the link to its backup carries: use a faster link")
-		}
-	}
 	show := func(c cluster.Copy) *client.CopyInfo {
 		if c.State == cluster.NoCopy {
 			return nil
@@ -179,19 +140,54 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 			}
 		}
 	}
-	addDiskCopies(&i, s)
+	i.DiskCopies = observe.DiskCopies(s, v)
 	i.Verification = observe.VerificationOf(s, v)
-	i.Detail = client.Joined(i.Detail, verificationDamage(i.Verification, v.Name))
 	i.Archive = observe.ArchiveOf(s, v, time.Now())
-	facts := judge.FactsOf(s, v, rp.health.Voters())
-	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
-		facts.StartsOn = d.Actions[at].To
-	}
-	y.AddHealth(&i, facts)
-	if c := copies[s.Claims[v.Name].Node]; c.Alive {
-		addFrozen(&i, c.GuestFrozen)
-	}
+	y.Describe(&i, facts)
 	return i
+}
+
+// factsOf adds the planner's word on a VM to what the records hold.
+func (rp *Reporter) factsOf(s *registry.Snapshot, v client.VM, d cluster.Decision) judge.Facts {
+	f := judge.FactsOf(s, v, rp.health.Voters())
+	f.Plan.Word = cluster.NotRunning
+	if at := slices.IndexFunc(d.VMs, func(st cluster.Status) bool { return st.VM == v.Name }); at >= 0 {
+		f.Plan = d.VMs[at]
+	}
+	if at := slices.IndexFunc(d.Actions, func(a cluster.Action) bool { return a.VM == v.Name }); at >= 0 {
+		f.StartsOn = d.Actions[at].To
+	}
+	f.Obstacle = obstacleOf(s, v, f.Plan)
+	switch {
+	case f.Plan.Word == cluster.NoArbiter:
+		f.Arbiter = rp.records.ArbiterProblem()
+	case f.Plan.Backups > 1 && f.Plan.Wanted > 1:
+		f.Arbiter = rp.records.TooFewVoters()
+	}
+	return f
+}
+
+// obstacleOf says what the planner's Hold leaves out.
+func obstacleOf(s *registry.Snapshot, v client.VM, plan cluster.Status) string {
+	var parts []string
+	if plan.Until != 0 {
+		parts = append(parts, "the next try is at "+observe.TimeOf(plan.Until).Format(time.TimeOnly))
+	}
+	if plan.Fit[cluster.NoLabel].Count > 0 {
+		parts = append(parts, observe.WhyNoKVM(s, v))
+		if v.Spec.AVX512 {
+			parts = append(parts, "the VM has AVX-512, so its hosts need it too")
+		}
+	}
+	if b := s.States[v.Name].Backup; b != nil && b.Lagged && v.Power && v.FT && plan.Word != cluster.IsProtected {
+		parts = append(parts, "the backup on "+b.Host+" was dropped: "+b.Over)
+	}
+	for _, h := range s.Nodes {
+		if why := s.Alive[h.Name].Lacks[v.Name]; why != "" {
+			parts = append(parts, h.Name+" can't run it: "+why)
+		}
+	}
+	return client.Joined(parts...)
 }
 
 // VMs describes all VMs.
@@ -231,40 +227,4 @@ func (rp *Reporter) describe(s *registry.Snapshot, v client.VM) (client.VMInfo, 
 		return client.VMInfo{}, err
 	}
 	return rp.info(s, judge.SurveyOf(s, time.Now()), v, d, o), nil
-}
-
-// laggardDetail says why a VM has lost a backup that was too slow, until another is ordered.
-func laggardDetail(st registry.State) string {
-	if b := st.Backup; b != nil && b.Lagged {
-		return "the backup on " + b.Host + " was dropped: " + b.Over
-	}
-	return ""
-}
-
-// lackingHosts says which hosts can't run a VM and why, or returns "".
-func lackingHosts(s *registry.Snapshot, vm string) (text string) {
-	for _, h := range s.Nodes {
-		if why := s.Alive[h.Name].Lacks[vm]; why != "" {
-			text = client.Joined(text, h.Name+" can't run it: "+why)
-		}
-	}
-	return text
-}
-
-// addDiskCopies completes the description of a VM with its replicated disks.
-func addDiskCopies(i *client.VMInfo, s *registry.Snapshot) {
-	i.DiskCopies = observe.DiskCopies(s, i.VM)
-	i.Detail = client.Joined(i.Detail, observe.SetAsideCopies(s, i.Name))
-	reachable := slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && !c.HostDown })
-	if len(specs.ReplicatedDisks(i.Spec)) > 0 && !reachable && i.Filling == nil && i.Epoch > 0 && !i.Deleted {
-		i.Detail = client.Joined(i.Detail, observe.WhereDisksAre(s, i.VM))
-	}
-}
-
-// verificationDamage says what the last verification could not repair; empty if there is nothing.
-func verificationDamage(v *client.Verification, vm string) string {
-	if v == nil || v.Completed == nil || v.Completed.Unresolved == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%d sectors of its disks are damaged or differ between the hosts: tandem disk verify %s shows how to resolve that", v.Completed.Unresolved, vm)
 }

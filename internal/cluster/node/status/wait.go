@@ -15,8 +15,8 @@ import (
 	"tandem/internal/cluster/node/local"
 )
 
-// conditions are what a client can wait for. A VM that does not exist meets only client.UntilGone.
-var conditions = map[client.Condition]func(client.VMInfo) bool{
+// goals are what a client can wait for. A VM that does not exist meets only client.UntilGone.
+var goals = map[client.Until]func(client.VMInfo) bool{
 	client.UntilFilled: func(v client.VMInfo) bool { return v.Filling == nil },
 	client.UntilRunning: func(v client.VMInfo) bool {
 		return v.Power && v.Primary != nil && v.Primary.State == cluster.Running.String()
@@ -28,8 +28,8 @@ var conditions = map[client.Condition]func(client.VMInfo) bool{
 
 // Await returns a VM as soon as it meets a condition. It keeps waiting while etcd does not answer.
 func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (any, error) {
-	until := client.Condition(query.Get("for"))
-	if conditions[until] == nil {
+	until := client.Until(query.Get("for"))
+	if goals[until] == nil {
 		return nil, api.Refuse("for=%.40s: choose filled, running, protected, off or gone", until)
 	}
 	limit, err := api.WaitTime(query)
@@ -52,14 +52,14 @@ func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (a
 }
 
 // check returns what Await would return now, and whether there is no point in waiting longer.
-func (rp *Reporter) check(ctx context.Context, name string, until client.Condition) (answer any, final bool, err error) {
+func (rp *Reporter) check(ctx context.Context, name string, until client.Until) (answer any, final bool, err error) {
 	v, err := rp.VM(ctx, name)
 	switch {
 	case client.Missing(err) && until == client.UntilGone:
 		return struct{}{}, true, nil
 	case err != nil:
 		return nil, client.Missing(err), err
-	case conditions[until](v):
+	case goals[until](v):
 		return v, true, nil
 	case v.Filling != nil && v.Filling.Over != "" && !v.Filling.Intact && until != client.UntilGone,
 		v.Filling != nil && v.Filling.Over != "" && until == client.UntilFilled:

@@ -97,7 +97,8 @@ func (cr *Creator) Create(ctx context.Context, q client.CreateRequest) (any, err
 	if err := specs.CheckMACs(s, v); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, s, v.Spec, client.Spec{})); err != nil {
+	if err := cmp.Or(observe.CheckBackups(s, v.Spec), checkRelease(s, v.Spec, client.Spec{}),
+		checkChangedArchive(ctx, s, v.Spec, client.Spec{}), checkChangedProtection(ctx, s, v.Spec, client.Spec{})); err != nil {
 		return nil, err
 	}
 	if warnings, err = excuse(q, warnings, cr.checkNewSize(s, v)); err != nil {

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"tandem/client"
@@ -75,7 +76,7 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := observe.CheckBackups(s, v.Spec); err != nil && v.Spec.Backups != was.Backups {
 		return err
 	}
-	if err := cmp.Or(checkChangedArchive(ctx, s, v.Spec, was), checkChangedProtection(ctx, s, v.Spec, was)); err != nil {
+	if err := cmp.Or(checkRelease(s, v.Spec, was), checkChangedArchive(ctx, s, v.Spec, was), checkChangedProtection(ctx, s, v.Spec, was)); err != nil {
 		return err
 	}
 	if err := ed.setDisc(ctx, s, v, was); err != nil {
@@ -97,6 +98,15 @@ func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v client.V
 	if err := ed.relay.Request(ctx, v.Name, relay.Order{Name: "memory", Bytes: uint64(running)}); err != nil {
 		ed.local.Log.Info("cannot return memory to the running guest; it gets its new size at the next start", "vm", v.Name, "err", err)
 	}
+}
+
+// checkRelease refuses a setting that some machine of the cluster would drop from the record, or ignore.
+func checkRelease(s *registry.Snapshot, now, was client.Spec) error {
+	oldest, machines := s.OldestRelease()
+	if t, newer := vmspec.Newer(now, was, oldest); newer {
+		return api.Refuse("--%s needs release %v on all machines: upgrade %s first", t.Flag, t.Release, strings.Join(machines, " and "))
+	}
+	return nil
 }
 
 // checkChangedArchive checks the archive that a VM gets, and who changes it.
@@ -178,7 +188,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 	}
 	if q.FT != nil {
 		v.FT = *q.FT
-		ed.records.RecordRequest(ctx, c, v.Name, 0, "FT %v", v.FT)
+		ed.records.RecordRequestFor(ctx, c, v.Name, client.Event{Cause: records.CauseNewBackup, Text: fmt.Sprintf("FT %v", v.FT)})
 	}
 	if q.Service != nil {
 		v.Spec.Service = *q.Service

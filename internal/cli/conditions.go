@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+	"unicode"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/judge"
+)
+
+// lineWidth is where the lines about a condition are wrapped.
+const lineWidth = 100
+
+// printConditions gives each condition a line, with its evidence and its remedy below it. One that another explains is indented further.
+func printConditions(w io.Writer, list client.Conditions, now time.Time) {
+	for _, c := range condition.Group(list) {
+		indent := "  "
+		if c.Cause != "" {
+			indent = "    "
+		}
+		printWrapped(w, indent+"- ", c.Summary+" "+tagOf(c, now))
+		printWrapped(w, indent+"  ", c.Evidence)
+		printWrapped(w, indent+"  ", adviceOn(c))
+	}
+}
+
+// tagOf has a condition's ID and its age.
+func tagOf(c client.Condition, now time.Time) string {
+	if c.Since.IsZero() {
+		return "[" + c.ID + "]"
+	}
+	return fmt.Sprintf("[%s, %v]", c.ID, max(now.Sub(c.Since), 0).Round(time.Second))
+}
+
+func adviceOn(c client.Condition) string {
+	if c.Muted != nil {
+		return "It is " + c.Muted.String()
+	}
+	return c.Remedy
+}
+
+// printWrapped prints nothing for an empty text. It drops control characters, because the text may quote a guest.
+func printWrapped(w io.Writer, prefix, text string) {
+	words := strings.FieldsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
+	for len(words) > 0 {
+		line := prefix + words[0]
+		for words = words[1:]; len(words) > 0 && len(line)+len(words[0]) < lineWidth; words = words[1:] {
+			line += " " + words[0]
+		}
+		fmt.Fprintln(w, line)
+		prefix = strings.Repeat(" ", len(prefix))
+	}
+}
+
+// describeConditions prints a VM's conditions as rows of tandem ft status.
+func describeConditions(w io.Writer, v client.VMInfo, now time.Time) {
+	if v.Conditions == nil && v.Detail != "" {
+		fmt.Fprintf(w, "detail\t%s\n", v.Detail)
+	}
+	for _, c := range condition.Group(v.Conditions) {
+		if condition.Of(c.Kind).Is(condition.Obvious) && c.Severity == client.SeverityInfo && c.Evidence == "" {
+			continue
+		}
+		fmt.Fprintf(w, "detail\t%s %s\n", c.Text(), tagOf(c, now))
+		if advice := adviceOn(c); advice != "" {
+			fmt.Fprintf(w, "remedy\t%s\n", advice)
+		}
+	}
+}
+
+// clusterConditions returns those of a daemon's Info, or makes them if it has none.
+func clusterConditions(info client.Info) client.Conditions {
+	if info.Conditions != nil {
+		return info.Conditions
+	}
+	found := judge.ComponentRule(info.Health)
+	if info.Trouble != "" {
+		found = append(found, condition.Finding{Kind: condition.NoQuorum, Summary: "etcd is down", Evidence: info.Trouble, Component: client.KindEtcd})
+	}
+	return condition.List("", found)
+}
+
+// conditionsOf returns a VM's conditions. A daemon of release 0.6 sends none, so one stands for all that it has to say.
+func conditionsOf(v client.VMInfo) client.Conditions {
+	if v.Conditions != nil {
+		return v.Conditions
+	}
+	c := client.Condition{ID: v.Name, Severity: client.SeverityWarning, Summary: cmp.Or(v.Detail, v.Status)}
+	doubtful := func(a client.Answer) bool { return a.Verdict == client.NotKnown && !a.Accepted }
+	damaged := v.Verification != nil && v.Verification.Completed != nil && v.Verification.Completed.Unresolved > 0
+	switch running := v.Power && !v.Off(); {
+	case running && v.GuestAnswers.Verdict == client.No:
+		c.Severity, c.Summary = client.SeverityCritical, cmp.Or(v.Detail, v.GuestAnswers.Detail)
+	case damaged, running && v.FT && (!v.Protected || v.BackupsReady < v.BackupsWanted):
+	case running && doubtful(v.GuestAnswers):
+		c.Summary = v.GuestAnswers.Detail
+	case running && doubtful(v.FailoverWorks):
+		c.Summary = v.FailoverWorks.Detail
+	case archiveProblem(v.Archive) != "":
+		c.Summary = archiveProblem(v.Archive)
+	default:
+		return nil
+	}
+	return client.Conditions{c}
+}

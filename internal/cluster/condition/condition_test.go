@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package condition
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/notify"
+)
+
+var update = flag.Bool("update", false, "rewrite docs/reference/conditions.md")
+
+// judged is a VM whose backup is on b, with conditions of some kinds on that host.
+func judged(mute client.ConditionKind, kinds ...client.ConditionKind) client.VMInfo {
+	var found []Finding
+	for _, kind := range kinds {
+		found = append(found, Finding{Kind: kind, Summary: string(kind), Host: "b"})
+	}
+	i := client.VMInfo{Conditions: List("db", found)}
+	Memory{}.With(Mute{Mute: client.Mute{Condition: client.ConditionID(mute, "db", "")}}).Apply(i.Conditions, time.Time{})
+	yes := client.Answer{Verdict: client.Yes}
+	Sum(&i, Proofs{Guest: yes, Backups: []Takeover{{Host: "b", Answer: yes}}})
+	return i
+}
+
+func eachPair(do func(a, b client.ConditionKind)) {
+	for _, a := range Table {
+		for _, b := range Table {
+			if a.Kind != b.Kind {
+				do(a.Kind, b.Kind)
+			}
+		}
+	}
+}
+
+// isBetter reports whether anything that people or programs are told about one VM is better than about another.
+func isBetter(a, b client.VMInfo) bool {
+	verdicts := []client.Verdict{client.Yes, client.NotKnown, client.No}
+	better := func(a, b client.Answer) bool {
+		return slices.Index(verdicts, a.Verdict) < slices.Index(verdicts, b.Verdict)
+	}
+	place := func(i client.VMInfo) int { // of its status, among those that are ever milder
+		return slices.Index([]Status{StatusProtected, StatusStarting, StatusUnproven, StatusServiceDown, StatusNeedsBackup}, Status(i.Status))
+	}
+	milder := place(a) >= 0 && (place(b) < 0 || place(a) < place(b))
+	return milder || a.Protected && !b.Protected || a.Conditions.Level() < b.Conditions.Level() ||
+		better(a.GuestAnswers, b.GuestAnswers) || better(a.FailoverWorks, b.FailoverWorks)
+}
+
+// A further condition improves nothing, whether or not it is muted, and the order of conditions does not matter.
+func TestFurtherFaultImprovesNothing(t *testing.T) {
+	eachPair(func(a, b client.ConditionKind) {
+		for _, muted := range []client.ConditionKind{"", a, b} {
+			if isBetter(judged(muted, a, b), judged(muted, a)) {
+				t.Errorf("%s improves a VM with %s, while %q is muted", b, a, muted)
+			}
+		}
+		if !reflect.DeepEqual(judged("", a, b), judged("", b, a)) {
+			t.Errorf("the order of %s and %s matters", a, b)
+		}
+	})
+}
+
+// Muting one condition leaves the other as it is, and leaves the exit status to it. No mute makes the guest's answer yes.
+func TestMuteChangesNoOther(t *testing.T) {
+	eachPair(func(a, b client.ConditionKind) {
+		muted, alone := judged(a, a, b), judged("", b)
+		if !reflect.DeepEqual(muted.Conditions.Unmuted(), alone.Conditions) || muted.Conditions.Level() != alone.Conditions.Level() || !muted.Conditions.Has(a) {
+			t.Errorf("muting %s changes %s: %+v", a, b, muted.Conditions)
+		}
+		loud := judged("", a, b)
+		if muted.GuestAnswers.Verdict != loud.GuestAnswers.Verdict || !Of(a).Doubt.Lasting() && muted.Status != loud.Status {
+			t.Errorf("muting %s beside %s: %s, %s", a, b, muted.Status, muted.GuestAnswers.Verdict)
+		}
+	})
+}
+
+// Whatever needs attention has a remedy, and a message unless it ends by itself. A VM is critical exactly if it is known not to serve.
+func TestTable(t *testing.T) {
+	for _, m := range Table {
+		if m.Means == "" || m.Severity != info && (m.Remedy == "" || m.Message == "" && !m.Is(Transient)) {
+			t.Errorf("%s lacks its meaning, its remedy or its message", m.Kind)
+		}
+		down := m.Affects&Guest != 0 && m.Doubt == "" && m.Kind != Off && m.Kind != PoweredOff
+		if !m.Is(OfCluster) && (down != (m.Severity == critical) || down && m.Message != notify.Down) {
+			t.Errorf("%s is %v, and told as %s", m.Kind, m.Severity, m.Message)
+		}
+	}
+}
+
+// A cause comes before its effects, and no condition gets lost, also if its cause is missing.
+func TestGroup(t *testing.T) {
+	list := List("db", []Finding{{Kind: CutOff, Cause: "tap db0 on a"}, {Kind: DiskUnreachable, Cause: "host c"}, {Kind: NoBackup}, {Kind: TapDown, Component: "tap db0 on a"}})
+	var kinds []client.ConditionKind
+	for _, c := range Group(list) {
+		kinds = append(kinds, c.Kind)
+	}
+	if !slices.Equal(kinds, []client.ConditionKind{TapDown, CutOff, DiskUnreachable, NoBackup}) {
+		t.Error(kinds)
+	}
+}
+
+// A mute outlasts a stop, a start and a short absence of its condition. It ends with the condition, its time or its VM.
+func TestMemory(t *testing.T) {
+	began := time.Unix(1e9, 0).UTC()
+	const id = "duplicate-address:db"
+	for name, c := range map[string]struct {
+		until   time.Duration
+		minutes []client.ConditionKind // what the VM has in each
+		lasts   bool
+	}{
+		"it lasts":            {0, []client.ConditionKind{DuplicateAddress, DuplicateAddress, DuplicateAddress}, true},
+		"a restart":           {0, []client.ConditionKind{Off, Off, Off, GuestStarting, GuestStarting, "", DuplicateAddress, ""}, true},
+		"it ends":             {0, []client.ConditionKind{DuplicateAddress, "", ""}, false},
+		"it ends within time": {time.Hour, []client.ConditionKind{"", "", ""}, true},
+		"the time is over":    {time.Minute, []client.ConditionKind{DuplicateAddress, DuplicateAddress}, false},
+	} {
+		mute := Mute{VM: "db", Mute: client.Mute{Condition: id}}
+		if c.until > 0 {
+			mute.Until = began.Add(c.until)
+		}
+		m := Memory{}.With(mute)
+		for n, kind := range c.minutes {
+			vm := judged("")
+			if kind != "" {
+				vm = judged("", kind)
+			}
+			vm.Name = "db"
+			m, _ = m.Follow(nil, []client.VMInfo{vm}, began.Add(time.Duration(n)*time.Minute))
+		}
+		if _, lasts := m.Find(id); lasts != c.lasts {
+			t.Errorf("%s: %+v", name, m)
+		}
+		if name == "it lasts" && m.Since[id] != began {
+			t.Errorf("it has lasted since %v", m.Since[id])
+		}
+		if m, _ = m.Follow(nil, nil, began); len(m.Mutes)+len(m.Since) > 0 {
+			t.Errorf("%s, and the VM is deleted: %+v", name, m)
+		}
+	}
+}
+
+// The manual's list of conditions is what the table says.
+func TestReference(t *testing.T) {
+	const path, begin = "../../../docs/reference/conditions.md", "\n## "
+	page, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, _, _ := strings.Cut(string(page), begin)
+	for _, m := range Table {
+		want += fmt.Sprintf("%s%s\n\n%s %s\n\n- Severity: %v\n", begin, m.Kind, m.Means, m.Effect(), m.Severity)
+		if m.Status != "" {
+			want += fmt.Sprintf("- Status: `%s`\n", m.Status)
+		}
+		if m.Doubt != "" {
+			want += fmt.Sprintf("- Doubt: `%s`\n", m.Doubt)
+		}
+		if m.Remedy != "" {
+			want += "- Remedy: " + m.Advice() + "\n"
+		}
+	}
+	if *update {
+		err = os.WriteFile(path, []byte(want), 0o644)
+	} else if string(page) != want {
+		err = errors.New("it is out of date: run go test ./internal/cluster/condition -update")
+	}
+	if err != nil {
+		t.Errorf("%s: %v", path, err)
+	}
+}

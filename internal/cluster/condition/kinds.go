@@ -1,0 +1,288 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package condition
+
+import (
+	"tandem/client"
+	"tandem/internal/cluster/notify"
+)
+
+// The kinds of conditions.
+const (
+	// The VM and its copies.
+	GuestCrashed client.ConditionKind = "guest-crashed"
+	Off          client.ConditionKind = "off"
+	PoweredOff   client.ConditionKind = "powered-off"
+	NotRunning   client.ConditionKind = "not-running"
+
+	// What a VM depends on.
+	StoreDown       client.ConditionKind = "store-down"
+	DiskDown        client.ConditionKind = "disk-down"
+	DriveDown       client.ConditionKind = "drive-down"
+	SwitchDown      client.ConditionKind = "switch-down"
+	BridgeDown      client.ConditionKind = "bridge-down"
+	TapDown         client.ConditionKind = "tap-down"
+	ClaimFails      client.ConditionKind = "claim-fails"
+	DiskUnreachable client.ConditionKind = "disk-unreachable"
+
+	// Its protection.
+	FTOff     client.ConditionKind = "ft-off"
+	NoArbiter client.ConditionKind = "no-arbiter"
+	NoBackup  client.ConditionKind = "no-backup"
+
+	// Its guest, as clients see it.
+	CheckFailing     client.ConditionKind = "check-failing"
+	GuestSilent      client.ConditionKind = "guest-silent"
+	CutOff           client.ConditionKind = "cut-off"
+	DuplicateAddress client.ConditionKind = "duplicate-address"
+	CheckSilent      client.ConditionKind = "check-silent"
+	CheckImpossible  client.ConditionKind = "check-impossible"
+	AddressChanged   client.ConditionKind = "address-changed"
+	NotRecovered     client.ConditionKind = "not-recovered"
+	PathUnproven     client.ConditionKind = "path-unproven"
+	TakeoverUnproven client.ConditionKind = "takeover-unproven"
+
+	// What ends by itself.
+	CopyStarting   client.ConditionKind = "copy-starting"
+	GuestStarting  client.ConditionKind = "guest-starting"
+	BackupUntested client.ConditionKind = "backup-untested"
+	GuestRetested  client.ConditionKind = "guest-retested"
+	GuestNew       client.ConditionKind = "guest-new"
+	GuestTested    client.ConditionKind = "guest-tested"
+	BackupTested   client.ConditionKind = "backup-tested"
+
+	// What can't be tested.
+	WaitsForEtcd client.ConditionKind = "waits-for-etcd"
+	NoAddress    client.ConditionKind = "no-address"
+	Unchecked    client.ConditionKind = "unchecked"
+	NoNetwork    client.ConditionKind = "no-network"
+	Unrehearsed  client.ConditionKind = "unrehearsed"
+
+	// What leaves a VM protected.
+	SharedAddress  client.ConditionKind = "shared-address"
+	FewBackups     client.ConditionKind = "few-backups"
+	Placement      client.ConditionKind = "placement"
+	PrimaryStarved client.ConditionKind = "primary-starved"
+	LinkLimits     client.ConditionKind = "link-limits"
+	GuestFrozen    client.ConditionKind = "guest-frozen"
+
+	// Its data.
+	DisksFilling    client.ConditionKind = "disks-filling"
+	FillingFailed   client.ConditionKind = "filling-failed"
+	DisksAway       client.ConditionKind = "disks-away"
+	DiskSetAside    client.ConditionKind = "disk-set-aside"
+	DiskDamaged     client.ConditionKind = "disk-damaged"
+	SnapshotFailed  client.ConditionKind = "snapshot-failed"
+	ArchiveBehind   client.ConditionKind = "archive-behind"
+	ArchiveUnproven client.ConditionKind = "archive-unproven"
+	ArchiveAtRisk   client.ConditionKind = "archive-at-risk"
+	ArchiveKey      client.ConditionKind = "archive-key"
+
+	// The cluster.
+	DaemonStarting      client.ConditionKind = "daemon-starting"
+	NoQuorum            client.ConditionKind = "no-quorum"
+	HostDown            client.ConditionKind = "host-down"
+	WitnessDown         client.ConditionKind = "witness-down"
+	LinkDown            client.ConditionKind = "link-down"
+	NotChecked          client.ConditionKind = "not-checked"
+	LowSpace            client.ConditionKind = "low-space"
+	MaintenanceEntering client.ConditionKind = "maintenance-entering"
+	Maintenance         client.ConditionKind = "maintenance"
+	UpgradeUnfinished   client.ConditionKind = "upgrade-unfinished"
+)
+
+const (
+	info     = client.SeverityInfo
+	warning  = client.SeverityWarning
+	critical = client.SeverityCritical
+	unknown  = client.SeverityUnknown
+)
+
+// Table has a row for each kind. Of a VM's conditions, the one in the first row decides its status.
+// docs/reference/conditions.md is made from it.
+var Table = []Meaning{
+	{Kind: GuestCrashed, Severity: critical, Status: StatusCrashed, Affects: Guest, Traits: InGuest, Message: notify.Down,
+		Means:  "The guest's kernel has panicked, or its watchdog has expired.",
+		Remedy: "Read its last messages with tandem console {vm}, and then run tandem reset {vm}."},
+	{Kind: Off, Severity: info, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious,
+		Means: "The VM is off on purpose."},
+	{Kind: PoweredOff, Severity: warning, Status: StatusNotRunning, Affects: Guest | Failover, Message: notify.PoweredOff,
+		Means:  "A guest with fault tolerance or a check has powered off, and nobody asked the cluster for that.",
+		Remedy: "Run tandem start {vm}, or tandem stop {vm} if it should stay off."},
+	{Kind: NotRunning, Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Message: notify.Down,
+		Means:  "The VM should run, but no copy does.",
+		Remedy: "See why with tandem events {vm}."},
+	{Kind: StoreDown, Severity: warning, Status: StatusStoreDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "A host can't reach a store.",
+		Remedy: "Check the store's machine, and the network to it."},
+	{Kind: DiskDown, Severity: warning, Status: StatusDiskDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "A disk hangs, has returned an error in the last minute, or is no longer served.",
+		Remedy: "Check the drives that hold it; tandem events {vm} shows the errors."},
+	{Kind: DriveDown, Severity: warning, Status: StatusDriveDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "A host's file system for replicated disks hangs, fails or is not mounted.",
+		Remedy: "Check the drives and the free space of {host}."},
+	{Kind: SwitchDown, Severity: warning, Status: StatusSwitchDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "A host can't reach a tandem switch.",
+		Remedy: "Check the switch's machine, and the network to it."},
+	{Kind: BridgeDown, Severity: warning, Status: StatusBridgeDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "A host's bridge is missing, is switched off, or does not reach the LAN.",
+		Remedy: "Check the bridge, the cable and the switch port of {host}."},
+	{Kind: TapDown, Severity: warning, Status: StatusBridgeDown, Affects: Failover, Traits: Outside, Message: notify.Outage,
+		Means:  "Frames between a copy and the LAN are lost.",
+		Remedy: "Check the firewall and the switch port of {host}."},
+	{Kind: ClaimFails, Severity: warning, Status: StatusNoArbiter, Affects: Failover, Message: notify.Outage,
+		Means:  "A copy can't write to etcd, so it could not take over.",
+		Remedy: "Check that {host} reaches etcd, with tandem doctor there."},
+	{Kind: DiskUnreachable, Severity: warning, Traits: Outside, Message: notify.Outage,
+		Means:  "A disk is out of reach, because its store or its host is down.",
+		Remedy: "Bring that machine back."},
+	{Kind: FTOff, Severity: info, Status: StatusDisabled, Affects: Failover, Traits: Obvious,
+		Means: "Fault tolerance is switched off."},
+	{Kind: NoArbiter, Severity: warning, Status: StatusNoArbiter, Affects: Failover, Traits: Obvious, Message: notify.Unprotected,
+		Means:  "etcd would lose its quorum with one more host, usually because the witness is down or missing.",
+		Remedy: "Bring back the machine that is down, or add a witness."},
+	{Kind: NoBackup, Severity: warning, Status: StatusNeedsBackup, Affects: Failover, Traits: Obvious, Message: notify.Unprotected,
+		Means:  "The VM has no backup.",
+		Remedy: "Bring back a host that is down; tandem events {vm} shows what was tried."},
+	{Kind: CheckFailing, Severity: critical, Status: StatusServiceDown, Affects: Guest, Traits: InGuest, Message: notify.Down,
+		Means:  "A check or the service port gets a wrong answer, or no longer gets one.",
+		Remedy: "Look at the service in the guest with tandem console {vm}."},
+	{Kind: GuestSilent, Severity: critical, Status: StatusServiceDown, Affects: Guest, Traits: InGuest, Message: notify.Down,
+		Means:  "The guest no longer answers at its address.",
+		Remedy: "Look at the guest with tandem console {vm}, and at its DHCP server."},
+	{Kind: CutOff, Severity: critical, Status: StatusServiceDown, Affects: Guest, Traits: Outside, Message: notify.Down,
+		Means:  "The guest is not reached over the LAN. It moves if the other host can serve it.",
+		Remedy: "Check the firewall, the bridge and the switch port of {host}."},
+	{Kind: DuplicateAddress, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtDuplicate, Traits: InGuest | Outside, Message: notify.Unknown,
+		Means:  "Another machine answers at an address of the guest.",
+		Remedy: "Give one of them another address. If this is intended, run tandem ft accept {vm}."},
+	{Kind: CheckSilent, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPort, Traits: InGuest, Message: notify.Unknown,
+		Means:  "A check or the service port has never answered, or only through a router.",
+		Remedy: "Check the service and the guest's firewall. If that drops the hosts, use --check-command or run tandem ft accept {vm}."},
+	{Kind: CheckImpossible, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPort, Traits: InGuest, Message: notify.Unknown,
+		Means:  "No host can make a check, because none is sure to reach this guest and no other machine.",
+		Remedy: "Give the hosts an address in the guest's subnet, or use --check-command."},
+	{Kind: AddressChanged, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtAddress, Traits: InGuest | Outside, Message: notify.Unknown,
+		Means:  "The guest has a new address, or has left a VLAN.",
+		Remedy: "If clients know the new address, run tandem ft accept {vm}."},
+	{Kind: NotRecovered, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtNoAddress, Traits: InGuest, Message: notify.Unknown,
+		Means:  "The guest was down, and has not answered since.",
+		Remedy: "Look at the guest with tandem console {vm}."},
+	{Kind: PathUnproven, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPath, Traits: InGuest | Outside, Message: notify.Unknown,
+		Means:  "The primary's host may be cut off from the guest's LAN.",
+		Remedy: "Check the switch ports of both servers. If clients are served, run tandem ft accept {vm}."},
+	{Kind: TakeoverUnproven, Severity: warning, Status: StatusUnproven, Affects: Failover, Doubt: client.DoubtTakeover, Message: notify.Unknown,
+		Means:  "The backup's host may be cut off from the guest's LAN.",
+		Remedy: "Check the switch port of {host}. If it is right, run tandem ft accept {vm}."},
+	{Kind: CopyStarting, Severity: warning, Status: StatusStarting, Affects: Failover, Traits: Obvious | Transient, Message: notify.Unprotected,
+		Means:  "The primary or a backup is starting.",
+		Remedy: "Wait, and leave its hosts alone."},
+	{Kind: GuestStarting, Severity: warning, Status: StatusStarting, Affects: Guest, Doubt: client.DoubtStarting, Traits: InGuest | Transient, Message: notify.Unprotected,
+		Means:  "The guest has not answered since its start, and still has time.",
+		Remedy: "Wait."},
+	{Kind: BackupUntested, Severity: warning, Status: StatusStarting, Affects: Failover, Doubt: client.DoubtStarting, Traits: Transient, Message: notify.Unprotected,
+		Means:  "A new backup has not finished its first rehearsal.",
+		Remedy: "Wait."},
+	{Kind: GuestRetested, Severity: warning, Status: StatusStarting, Affects: Guest, Doubt: client.DoubtPending, Traits: InGuest | Transient, Message: notify.Unprotected,
+		Means:  "The guest has to prove again that it answers, after a move or a fault.",
+		Remedy: "Wait."},
+	{Kind: GuestNew, Severity: warning, Affects: Guest, Doubt: client.DoubtStarting, Traits: InGuest | Transient,
+		Means:  "A guest without a check has not answered yet, and has never had an address.",
+		Remedy: "Wait."},
+	{Kind: GuestTested, Severity: warning, Affects: Guest, Doubt: client.DoubtPending, Traits: InGuest | Transient,
+		Means:  "A test of the guest has just begun, or its result has just changed.",
+		Remedy: "Wait."},
+	{Kind: BackupTested, Severity: warning, Affects: Failover, Doubt: client.DoubtPending, Traits: Transient,
+		Means:  "The result of a backup's rehearsal has just changed.",
+		Remedy: "Wait."},
+	{Kind: WaitsForEtcd, Severity: warning, Affects: Guest, Doubt: client.DoubtPending, Traits: Outside, Message: notify.Down,
+		Means:  "The copy on this host has lost the other copy, and may not continue without etcd.",
+		Remedy: "Bring back a majority of the cluster's machines."},
+	{Kind: NoAddress, Severity: warning, Affects: Guest, Doubt: client.DoubtNoAddress, Traits: InGuest, Message: notify.Unknown,
+		Means:  "The guest has never answered, or only at a link-local address.",
+		Remedy: "Check its DHCP server, or name its address with tandem set {vm} --service-address."},
+	{Kind: Unchecked, Severity: warning, Affects: Guest, Doubt: client.DoubtUnasked, Message: notify.Unknown,
+		Means:  "No host can ask the guest, because it is not on a bridge and has no check.",
+		Remedy: "Give it a check with tandem set {vm} --check, or run tandem ft accept {vm}."},
+	{Kind: NoNetwork, Severity: info, Affects: Guest, Doubt: client.DoubtUnasked,
+		Means: "The guest has neither a network nor a check."},
+	{Kind: Unrehearsed, Severity: warning, Affects: Failover, Doubt: client.DoubtUnrehearsed, Message: notify.Unknown,
+		Means:  "A backup's rehearsals are missing, or nothing could answer its test frames.",
+		Remedy: "Check the daemon on {host}. If nothing can answer it, run tandem ft accept {vm}."},
+	{Kind: SharedAddress, Severity: warning, Traits: Outside, Message: notify.Outage,
+		Means:  "Two VMs of the cluster use one address.",
+		Remedy: "Give one of them another address."},
+	{Kind: FewBackups, Severity: warning, Message: notify.Attention,
+		Means:  "The VM has fewer backups than it should have.",
+		Remedy: "Bring back a host that is down, or lower --backups."},
+	{Kind: Placement, Severity: info,
+		Means: "A copy is being moved, or is not where it should be."},
+	{Kind: PrimaryStarved, Severity: warning, Traits: Outside, Message: notify.Attention,
+		Means:  "The primary gets less than a tenth of the CPU time that it needs.",
+		Remedy: "Check the load and the memory of {host}."},
+	{Kind: LinkLimits, Severity: info,
+		Means:  "The guest is slowed down, because it writes faster than the link to its backup carries.",
+		Remedy: "Use a faster link."},
+	{Kind: GuestFrozen, Severity: warning, Traits: Outside, Message: notify.GuestFrozen,
+		Means:  "The guest's agent has not confirmed a thaw after a snapshot.",
+		Remedy: "Thaw its file systems in the guest, or run tandem reset {vm}."},
+	{Kind: DisksFilling, Severity: info,
+		Means:  "The disks are being filled by a clone or a restore.",
+		Remedy: "Follow that with tandem task list."},
+	{Kind: FillingFailed, Severity: warning, Message: notify.Attention,
+		Means:  "A clone or a restore has failed.",
+		Remedy: "Repeat it, restore a snapshot, or delete the VM."},
+	{Kind: DisksAway, Severity: info,
+		Means: "No host that is up has the current copy of the replicated disks."},
+	{Kind: DiskSetAside, Severity: warning, Message: notify.SetAside,
+		Means:  "A copy of a disk was kept, because it may hold newer writes.",
+		Remedy: "Attach it to a VM to look at it, or remove it with tandem disk delete."},
+	{Kind: DiskDamaged, Severity: warning, Message: notify.DiskDamaged,
+		Means:  "A verification has found sectors that it could not repair.",
+		Remedy: "Run tandem disk verify {vm}, which shows how to resolve that."},
+	{Kind: SnapshotFailed, Severity: warning, Message: notify.SnapshotFailed,
+		Means:  "The last scheduled snapshot has failed.",
+		Remedy: "Remove the cause, and run tandem snapshot create {vm}."},
+	{Kind: ArchiveBehind, Severity: warning, Message: notify.ArchiveBehind,
+		Means:  "The archive has lagged or failed for more than a minute.",
+		Remedy: "Check the archive's storage, and the network to it."},
+	{Kind: ArchiveUnproven, Severity: warning, Message: notify.ArchiveUnproven,
+		Means:  "The last rehearsal of a restore has failed.",
+		Remedy: "Run tandem archive verify {vm} again after the next base."},
+	{Kind: ArchiveAtRisk, Severity: warning, Message: notify.ArchiveAtRisk,
+		Means:  "The archive has a risk, such as a second writer or a wrong clock.",
+		Remedy: "See tandem info {vm}."},
+	{Kind: ArchiveKey, Severity: warning, Message: notify.ArchiveKey,
+		Means:  "Only the cluster is known to have the archive's key.",
+		Remedy: "Keep the key elsewhere, and run tandem archive confirm {subject}."},
+	{Kind: DaemonStarting, Severity: unknown, Traits: OfCluster | Transient,
+		Means:  "The daemon has just started, and has not read the cluster's records yet.",
+		Remedy: "Ask again in a few seconds."},
+	{Kind: NoQuorum, Severity: critical, Traits: OfCluster, Message: notify.Outage,
+		Means:  "This host can't use etcd, so it takes part in no failover.",
+		Remedy: "Bring back a majority of the cluster's machines."},
+	{Kind: HostDown, Severity: warning, Traits: OfCluster, Message: notify.Outage,
+		Means:  "A server's daemon does not report.",
+		Remedy: "Check that {subject} is on, and that tandem-node runs there."},
+	{Kind: WitnessDown, Severity: warning, Traits: OfCluster, Message: notify.Outage,
+		Means:  "A witness does not answer.",
+		Remedy: "Check that {subject} is on, and that tandem-witness runs there."},
+	{Kind: LinkDown, Severity: warning, Traits: OfCluster, Message: notify.Outage,
+		Means:  "A network between two machines is down.",
+		Remedy: "Check the cables, the switches and the firewalls."},
+	{Kind: NotChecked, Severity: warning, Traits: OfCluster | Transient,
+		Means:  "No host has checked a machine, a link, a store or a switch yet.",
+		Remedy: "Wait."},
+	{Kind: LowSpace, Severity: warning, Traits: OfCluster, Message: notify.LowSpace,
+		Means:  "Less than 10 % of a file system for disks is free. This ends at 15 %.",
+		Remedy: "Delete snapshots or old disks, or enlarge the file system."},
+	{Kind: MaintenanceEntering, Severity: info, Traits: OfCluster,
+		Means:  "A host is being evacuated, and is still needed.",
+		Remedy: "Leave it on. tandem cluster restore {subject} cancels the evacuation."},
+	{Kind: Maintenance, Severity: info, Traits: OfCluster,
+		Means:  "A host is evacuated, and is safe to switch off.",
+		Remedy: "Run tandem cluster restore {subject} when the work is done."},
+	{Kind: UpgradeUnfinished, Severity: info, Traits: OfCluster,
+		Means:  "Some machines run an older release than others.",
+		Remedy: "Upgrade the remaining machines."},
+}

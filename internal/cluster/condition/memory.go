@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package condition
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"tandem/client"
+)
+
+const (
+	// MaxMutes and maxNoted keep the record below etcd's limit for a value.
+	MaxMutes = 256
+	maxNoted = 4096
+	// endTime is how long a condition must be absent to have ended. The tests need some time to find it again after a move or a restart.
+	endTime = time.Minute
+)
+
+// Memory is what the cluster stores about conditions, so that it outlives daemons and moves. Its list and map are never modified.
+type Memory struct {
+	Since map[string]time.Time `json:"since,omitempty"` // by the ID of each condition that lasts
+	Mutes []Mute               `json:"mutes,omitempty"`
+}
+
+// Mute is a client.Mute with what it takes to end it.
+type Mute struct {
+	client.Mute
+	VM     string    `json:"vm,omitempty"`
+	Absent time.Time `json:"absent,omitzero"` // since when the tests have not found the condition
+}
+
+func (m Mute) expired(now time.Time) bool { return !m.Until.IsZero() && !now.Before(m.Until) }
+
+// Apply gives conditions their times and their mutes.
+func (m Memory) Apply(list client.Conditions, now time.Time) {
+	for at := range list {
+		c := &list[at]
+		c.Since = m.Since[c.ID]
+		if mute, has := m.Find(c.ID); has && !mute.expired(now) {
+			c.Muted = &mute.Mute
+		}
+	}
+}
+
+// Find returns the mute of a condition.
+func (m Memory) Find(id string) (Mute, bool) {
+	for _, mute := range m.Mutes {
+		if mute.Condition == id {
+			return mute, true
+		}
+	}
+	return Mute{}, false
+}
+
+// With adds a mute, which replaces an earlier one of its condition.
+func (m Memory) With(mute Mute) Memory {
+	m = m.Without(mute.Condition)
+	m.Mutes = append(m.Mutes, mute)
+	return m
+}
+
+// Without removes the mute of a condition.
+func (m Memory) Without(id string) Memory {
+	m.Mutes = slices.DeleteFunc(slices.Clone(m.Mutes), func(mute Mute) bool { return mute.Condition == id })
+	return m
+}
+
+// Follow notes when the current conditions have begun, and drops the mutes that have ended. It reports whether anything has changed.
+func (m Memory) Follow(cluster client.Conditions, vms []client.VMInfo, now time.Time) (next Memory, changed bool) {
+	now = now.UTC()
+	byVM := map[string]client.Conditions{"": cluster}
+	all := slices.Clone(cluster)
+	for _, i := range vms {
+		byVM[i.Name] = i.Conditions
+		all = append(all, i.Conditions...)
+	}
+
+	next.Since = map[string]time.Time{}
+	for _, c := range all[:min(len(all), maxNoted)] {
+		since, noted := m.Since[c.ID]
+		if !noted {
+			since = now
+		}
+		next.Since[c.ID] = since
+	}
+	for _, mute := range m.Mutes {
+		list, exists := byVM[mute.VM]
+		if mute, lasts := mute.follow(list, now); exists && lasts {
+			next.Mutes = append(next.Mutes, mute)
+		}
+	}
+	return next, !maps.Equal(next.Since, m.Since) || !slices.Equal(next.Mutes, m.Mutes)
+}
+
+// follow takes the conditions of the mute's VM. A condition that is absent while its VM is not being tested has not ended.
+func (m Mute) follow(list client.Conditions, now time.Time) (_ Mute, lasts bool) {
+	if !m.Until.IsZero() {
+		return m, !m.expired(now)
+	}
+	mayLast := func(c client.Condition) bool {
+		return c.ID == m.Condition || IsTransient(c) || Of(c.Kind).Status == StatusNotRunning
+	}
+	switch {
+	case slices.ContainsFunc(list, mayLast):
+		m.Absent = time.Time{}
+	case m.Absent.IsZero():
+		m.Absent = now
+	case now.Sub(m.Absent) >= endTime:
+		return m, false
+	}
+	return m, true
+}

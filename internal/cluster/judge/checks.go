@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"fmt"
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// serviceCheck is the service port, a --check or a --check-command.
+type serviceCheck struct {
+	name    string // as the subject of a condition
+	title   string // in a sentence
+	digest  string // empty for the service port
+	overLAN bool
+}
+
+func (t *findings) serviceChecks() (list []serviceCheck) {
+	if port := t.vm.Spec.Service; port != 0 {
+		list = append(list, serviceCheck{name: "service-port", title: fmt.Sprintf("port %d", port), overLAN: true})
+	}
+	for _, c := range vmspec.ServiceChecks(t.vm.Spec) {
+		list = append(list, serviceCheck{name: c.Name, title: "the check " + c.Name, digest: c.Digest(), overLAN: c.Protocol != vmspec.Command})
+	}
+	return list
+}
+
+func (c serviceCheck) find(o *observer) registry.Finding {
+	if c.digest == "" {
+		return o.port()
+	}
+	return o.asked.Check(c.digest)
+}
+
+func (o *observer) port() registry.Finding { return o.find(client.TestPort, registry.Segment{}) }
+
+// passer returns a host that passes a check, if possible not the primary's. It is nil if none does.
+func (t *findings) passer(c serviceCheck) *observer {
+	if o := t.besides(t.primary, func(o *observer) bool { return c.find(o).Passes() }); o != nil {
+		return o
+	}
+	if c.find(t.primary).Passes() {
+		return t.primary
+	}
+	return nil
+}
+
+// servesOverLAN is a yes if the guest passes a check that goes through its network card. Otherwise it is empty.
+func (t *findings) servesOverLAN() (a client.Answer) {
+	for _, c := range t.serviceChecks() {
+		switch o := t.passer(c); {
+		case o == nil, !c.overLAN:
+		case o == t.primary:
+			a = yes("it has answered only its own host, "+o.name, c.find(o).At)
+		default:
+			return yes("it answers host "+o.name, c.find(o).At)
+		}
+	}
+	return a
+}
+
+// checkRules find the checks that no host passes, and those that only the guest's own host does.
+func (t *findings) checkRules() (list []condition.Finding) {
+	for _, c := range t.serviceChecks() {
+		o := t.passer(c)
+		if o == nil {
+			list = append(list, t.unanswered(t.failure(c))...)
+			continue
+		}
+		misses := func(other *observer) bool {
+			f := c.find(other)
+			return f.Unsuccessful() && other.find(client.TestAddress, f.Segment()).Proven()
+		}
+		if o == t.primary && c.digest != "" && c.find(o).Proven() && t.besides(o, misses) != nil { // cutOff does this for the service port
+			list = append(list, condition.Finding{Kind: condition.PathUnproven, Subject: c.name, Summary: c.title + " passes only on the guest's own host, " + o.name})
+		}
+	}
+	return list
+}
+
+// failure describes a check that no host passes, by the host that knows most.
+func (t *findings) failure(c serviceCheck) condition.Finding {
+	describe := func(kind client.ConditionKind, what string, f registry.Finding) condition.Finding {
+		return condition.Finding{Kind: kind, Subject: c.name, Summary: c.title + " " + what, Evidence: f.Detail}
+	}
+	var silent, impossible registry.Finding
+	untried := false
+	for _, o := range slices.Insert(slices.Clone(t.hosts), 0, t.primary) {
+		switch f := c.find(o); {
+		case f.Refused && c.digest != "":
+			return describe(condition.CheckFailing, "fails", f)
+		case f.Result == client.Failed && (f.Refused || t.isConclusive(c, o)):
+			return describe(condition.CheckFailing, "no longer answers", f)
+		case f.Refused:
+			return describe(condition.CheckFailing, "refuses connections", f)
+		case f.Unsuccessful():
+			silent = f
+		case f.Result == client.Impossible:
+			impossible = f
+		case f.Result != "":
+			untried = true
+		}
+	}
+	switch {
+	case silent.Result != "":
+		return describe(condition.CheckSilent, "does not answer the hosts", silent)
+	case impossible.Result != "" && !untried:
+		return describe(condition.CheckImpossible, "can't be made", impossible)
+	}
+	return t.pending(c.title + " has not answered yet")
+}
+
+// isConclusive reports whether a host's failure of a check shows that the service is down. One that is silent, and does not refuse, may be
+// behind a firewall or a router that stops only the hosts. So it counts only if it has answered on the same direct path before.
+func (t *findings) isConclusive(c serviceCheck, o *observer) bool {
+	f := c.find(o)
+	switch {
+	case f.Routed, c.overLAN && t.addressing().pending:
+		return false
+	case o == t.primary:
+		return f.Steady || !f.Earlier
+	}
+	return f.Steady && o.find(client.TestAddress, f.Segment()).Proven()
+}

@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/registry"
+)
+
+// machineKinds are the conditions of the components that VMs share, besides stores and switches.
+var machineKinds = map[string]client.ConditionKind{
+	client.KindHost:    condition.HostDown,
+	client.KindWitness: condition.WitnessDown,
+	client.KindLink:    condition.LinkDown,
+}
+
+// ComponentRule finds the cluster's components that have failed, or that nobody has checked.
+func ComponentRule(components []client.Component) (list []condition.Finding) {
+	for _, c := range components {
+		kind := cmp.Or(machineKinds[c.Kind], partKinds[c.Kind])
+		switch {
+		case c.Kind == client.KindEtcd: // the daemon knows more about that
+		case c.Failed():
+			list = append(list, failureOf(kind, c))
+		case c.State == client.Unknown:
+			list = append(list, condition.Finding{Kind: condition.NotChecked, Subject: c.Subject(), Summary: c.Title() + " has not been checked yet", Component: c.Subject()})
+		}
+	}
+	return list
+}
+
+// clusterConditions lists the conditions that are about no single VM.
+func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
+	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.upgradeRule())
+	for _, h := range y.nodes {
+		host := client.Subject(client.KindHost, h.Name)
+		switch state, needs := y.Maintenance(h, voters); state {
+		case client.MaintenanceEntering:
+			found = append(found, condition.Finding{Kind: condition.MaintenanceEntering, Subject: h.Name, Component: host,
+				Summary: host + " is being evacuated, and must stay on", Evidence: needs})
+		case client.MaintenanceReady:
+			found = append(found, condition.Finding{Kind: condition.Maintenance, Subject: h.Name, Component: host,
+				Summary: host + " is evacuated, and safe to switch off"})
+		}
+	}
+	list := condition.List("", found)
+	y.snapshot.Noted.Apply(list, y.now)
+	return list
+}
+
+// Maintenance says how far a host's evacuation has come, and what still needs the host.
+func (y Survey) Maintenance(h client.Node, voters []string) (state client.Maintenance, needs string) {
+	if h.Evacuation == "" {
+		return "", ""
+	}
+	s := y.snapshot
+	for _, v := range s.VMs {
+		in := observe.InstanceOf(s, v)
+		here := func(c cluster.Copy) bool { return c.Host == h.Name && observe.MayRun(s, c) }
+		if here(in.Primary) {
+			needs = client.Joined(needs, "it runs the primary of "+v.Name)
+		} else if slices.ContainsFunc(in.Copies(), here) {
+			needs = client.Joined(needs, "it runs a backup of "+v.Name)
+		}
+	}
+	if needs == "" && observe.IsEvacuating(s, h.Name) {
+		needs = "its disks and snapshots are being copied"
+	}
+	if y.isNeededForQuorum(h, voters) {
+		needs = client.Joined(needs, "etcd would lose its quorum without it")
+	}
+	if needs != "" {
+		return client.MaintenanceEntering, needs
+	}
+	return client.MaintenanceReady, ""
+}
+
+func (y Survey) isNeededForQuorum(h client.Node, voters []string) bool {
+	others := 0
+	for _, other := range y.nodes {
+		if other.Name != h.Name && slices.Contains(voters, other.Name) && y.Node(other).State == client.Up {
+			others++
+		}
+	}
+	return slices.Contains(voters, h.Name) && 2*others <= len(voters)
+}
+
+// upgradeRule finds the machines that run an older release than another.
+func (y Survey) upgradeRule() []condition.Finding {
+	_, older := y.snapshot.OldestRelease()
+	if len(older) == len(y.nodes) {
+		return nil
+	}
+	return []condition.Finding{{Kind: condition.UpgradeUnfinished, Summary: "an upgrade is half done", Evidence: "an older release runs on " + strings.Join(older, ", ")}}
+}
+
+// A file system is short of space below the first of these percentages, until it is back at the second.
+const lowSpace, enoughSpace = 10, 15
+
+// spaceRule finds the hosts and stores whose file system for disks is filling up. One that is down stays as it was.
+func (y Survey) spaceRule(v *View) (list []condition.Finding) {
+	weigh := func(subject string, space registry.Space) {
+		const gib = 1 << 30
+		f := condition.Finding{Kind: condition.LowSpace, Subject: subject, Component: subject, Summary: subject + " is running out of disk space"}
+		_, was := y.snapshot.Noted.Since[client.ConditionID(f.Kind, "", f.Subject)]
+		limit := float64(lowSpace)
+		if was {
+			limit = enoughSpace
+		}
+		if free, size := float64(space.Free), float64(space.Size); 100*free < limit*size {
+			f.Evidence = fmt.Sprintf("%.1f of %.1f GiB (%d %%) are free", free/gib, size/gib, int(100*free/size))
+			list = append(list, f)
+		} else if space.Size == 0 && was {
+			list = append(list, f)
+		}
+	}
+	for _, h := range y.nodes {
+		weigh(client.Subject(client.KindHost, h.Name), v.Space[h.Name])
+	}
+	for _, subject := range slices.Sorted(maps.Keys(v.Targets)) {
+		if t := v.Targets[subject]; t.Kind == client.KindStore {
+			weigh(subject, v.StoreSpace[t.Name])
+		}
+	}
+	return list
+}
+
+// spaceOf returns the space for the replicated disks of each live host, and that of each store as the first host that knows it reports it.
+func spaceOf(s *registry.Snapshot) (hosts, stores map[string]registry.Space) {
+	hosts, stores = map[string]registry.Space{}, map[string]registry.Space{}
+	for _, host := range slices.Backward(slices.Sorted(maps.Keys(s.Alive))) {
+		if st := s.Storage[host]; st.Size > 0 {
+			hosts[host] = registry.Space{Free: st.Free, Size: st.Size}
+		}
+		if report := s.Alive[host].Health; report != nil {
+			maps.Copy(stores, report.Stores)
+		}
+	}
+	return hosts, stores
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/paths"
+)
+
+// copyRules find what is missing of a VM's copies, by the planner's word.
+func copyRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
+	plan := f.Plan
+	if plan.Word == cluster.IsStarting && isStillborn(i) {
+		plan.Word, plan.Hold = cluster.NeedsBackup, cluster.NoHold
+	}
+	add := func(kind client.ConditionKind, summary string, evidence ...string) {
+		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: client.Joined(evidence...), Remedy: remedyFor(plan, i.Name)})
+	}
+	lost, why := lostMachines(i), client.Joined(plan.Why(), f.Obstacle)
+
+	switch plan.Word {
+	case cluster.NotRunning:
+		switch {
+		case f.unasked && (i.FT || i.Spec.HasCheck()):
+			add(condition.PoweredOff, "the guest powered off, and nobody asked for that")
+		case !i.Power || i.Off():
+			add(condition.Off, "the VM is not running", why)
+		default:
+			add(condition.NotRunning, "the VM is not running", lost, why)
+		}
+	case cluster.IsStarting:
+		add(condition.CopyStarting, "a copy is starting", lost, why)
+	case cluster.NeedsBackup:
+		add(condition.NoBackup, "there is no backup", lost, why)
+	case cluster.NoArbiter:
+		list = append(list, condition.Finding{Kind: condition.NoArbiter, Summary: "etcd would not survive the loss of a host", Evidence: client.Joined(lost, f.Arbiter)})
+		if !slices.ContainsFunc(i.Backups(), isRunning) && i.FT {
+			add(condition.NoBackup, "there is no backup", why)
+		}
+	case cluster.Disabled:
+		add(condition.FTOff, "fault tolerance is off", why)
+	case cluster.IsProtected:
+		if plan.Backups < plan.Wanted {
+			add(condition.FewBackups, fmt.Sprintf("%d of %d backups", plan.Backups, plan.Wanted), why)
+			why = ""
+		}
+		if note := client.Joined(why, plan.Crowding(), f.Arbiter); note != "" {
+			add(condition.Placement, note)
+		}
+	}
+	return list
+}
+
+func isRunning(c *client.CopyInfo) bool {
+	ended := []string{cluster.Dead.String(), cluster.Lost.String(), cluster.PoweredOff.String()}
+	return c != nil && !slices.Contains(ended, c.State)
+}
+
+// isStillborn reports whether a backup will never start, because it was ordered before its host was known to be out of reach.
+func isStillborn(i *client.VMInfo) bool {
+	if i.Backup == nil || i.Next != nil {
+		return false
+	}
+	host := client.Subject(client.KindHost, i.Backup.Node)
+	link := client.Subject(client.KindLink, LinkName(cmp.Or(i.Primary, i.Backup).Node, i.Backup.Node, paths.First))
+	return isDown(i, host) || isDown(i, link)
+}
+
+// lostMachines names the hosts, witnesses and links that a VM misses.
+func lostMachines(i *client.VMInfo) (text string) {
+	for _, c := range i.Health {
+		if _, isMachine := machineKinds[c.Kind]; isMachine && c.State == client.Down {
+			text = client.Joined(text, c.String())
+		}
+	}
+	return text
+}
+
+// remedies are for the constraints that an operator can lift.
+var remedies = map[cluster.Constraint]string{
+	cluster.HostDown:       "Bring {host} back.",
+	cluster.HostEvacuating: "Run tandem cluster restore {host} when its maintenance is over.",
+	cluster.HostCordoned:   "Run tandem cluster restore {host}.",
+	cluster.HasCopy:        "Add a server with tandem cluster join.",
+	cluster.WrongVersion:   "Upgrade {host}.",
+	cluster.NoLabel:        "Run tandem doctor on {host}, and compare tandem info {vm}.",
+	cluster.Unfit:          "Repair the network or the storage of {host}.",
+	cluster.SameDomain:     "Add a server in another failure domain, or run tandem set {vm} --spread prefer.",
+	cluster.SameGroup:      "Add a server, or change the groups with tandem set {vm} --group.",
+	cluster.NoMemory:       "Stop a VM on {host}, or lower the --memory of {vm}.",
+	cluster.NoCPU:          "Stop a VM on {host}, or lower the --cpus of {vm}.",
+	cluster.NoSpace:        "Delete snapshots or old disks on {host}, or enlarge its file system.",
+}
+
+// remedyFor says what would give a copy a host. It is empty if that is not what the planner waits for.
+func remedyFor(plan cluster.Status, vm string) string {
+	if plan.Hold != cluster.NoHost {
+		return ""
+	}
+	for _, c := range plan.Fit.Obstacles() {
+		if remedy, has := remedies[c]; has {
+			return strings.NewReplacer("{host}", plan.Fit[c].First, "{vm}", vm).Replace(remedy)
+		}
+	}
+	return ""
+}

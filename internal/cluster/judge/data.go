@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+)
+
+// dataRules find what is wrong with a VM's disks and snapshots.
+func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
+	add := func(kind client.ConditionKind, summary, evidence string) {
+		list = append(list, condition.Finding{Kind: kind, Summary: summary, Evidence: evidence})
+	}
+	switch fill := i.Filling; {
+	case fill == nil:
+		reachable := func(c client.DiskCopy) bool { return c.State == client.DiskCurrent && !c.HostDown }
+		if f.away != "" && !slices.ContainsFunc(i.DiskCopies, reachable) && i.Epoch > 0 && !i.Deleted {
+			add(condition.DisksAway, "its disks are out of reach", f.away)
+		}
+	case fill.Over == "":
+		add(condition.DisksFilling, "its disks are being filled from "+fill.From, fmt.Sprintf("%d %% of %d MiB", fill.Done*100/max(fill.Size, 1), fill.Size>>20))
+	case fill.Intact:
+		add(condition.FillingFailed, "its disks are unchanged, because they could not be filled from "+fill.From, fill.Over)
+	default:
+		add(condition.FillingFailed, "its disks are incomplete, because they could not be filled from "+fill.From, fill.Over)
+	}
+	if f.setAside != "" {
+		add(condition.DiskSetAside, f.setAside, "")
+	}
+	if v := cmp.Or(i.Verification, &client.Verification{}).Completed; v != nil && v.Unresolved > 0 {
+		add(condition.DiskDamaged, fmt.Sprintf("%d sectors of its disks are damaged or differ between the hosts", v.Unresolved), "")
+	}
+	if i.Schedule != nil && i.Schedule.Trouble != "" {
+		add(condition.SnapshotFailed, "its last scheduled snapshot has failed", i.Schedule.Trouble)
+	}
+	return list
+}
+
+// archiveRules find what is wrong with a VM's archive.
+func archiveRules(a *client.ArchiveStatus) (list []condition.Finding) {
+	if a == nil {
+		return nil
+	}
+	if a.Behind {
+		loss := "all since " + a.Saved.UTC().Format(time.DateTime) + " UTC would be lost with the cluster"
+		if a.Saved.IsZero() {
+			loss = "no moment is known to be in the archive " + a.Name
+		}
+		list = append(list, condition.Finding{Kind: condition.ArchiveBehind, Summary: "its archive is behind", Evidence: client.Joined(loss, a.Trouble)})
+	}
+	if a.VerifyError != "" {
+		list = append(list, condition.Finding{Kind: condition.ArchiveUnproven, Summary: "the rehearsal of a restore has failed", Evidence: a.VerifyError})
+	}
+	for _, r := range a.Risks {
+		list = append(list, condition.Finding{Kind: condition.ArchiveAtRisk, Subject: string(r.Kind), Summary: "its archive needs attention", Evidence: r.Text})
+	}
+	if !a.KeyConfirmed {
+		list = append(list, condition.Finding{Kind: condition.ArchiveKey, Subject: a.Name, Summary: "only the cluster is known to have the key of the archive " + a.Name})
+	}
+	return list
+}

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"cmp"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/site"
+)
+
+// partKinds are the conditions of the components that a VM cannot do without.
+var partKinds = map[string]client.ConditionKind{
+	client.KindStore:  condition.StoreDown,
+	client.KindDisk:   condition.DiskDown,
+	client.KindDrive:  condition.DriveDown,
+	client.KindSwitch: condition.SwitchDown,
+	client.KindBridge: condition.BridgeDown,
+	client.KindTap:    condition.TapDown,
+	client.KindEtcd:   condition.ClaimFails,
+}
+
+// partRule finds the components that are down.
+func partRule(health []client.Component) (list []condition.Finding) {
+	for _, c := range health {
+		kind, needed := partKinds[c.Kind]
+		if !needed || c.State != client.Down {
+			continue
+		}
+		if c.Cause != "" {
+			kind = condition.DiskUnreachable
+		}
+		f := failureOf(kind, c)
+		if c.Kind == client.KindDisk {
+			f.Subject = path.Base(c.Name) // its slot
+		}
+		list = append(list, f)
+	}
+	return list
+}
+
+func failureOf(kind client.ConditionKind, c client.Component) condition.Finding {
+	return condition.Finding{
+		Kind:      kind,
+		Subject:   c.Name,
+		Summary:   c.Title() + " is " + c.State,
+		Evidence:  c.Detail,
+		Host:      c.Host,
+		Component: c.Subject(),
+		Cause:     c.Cause,
+	}
+}
+
+// HostsOfCopies are those on which a copy of the VM runs or is about to.
+func HostsOfCopies(i *client.VMInfo) (list []string) {
+	for _, c := range i.Copies() {
+		if isRunning(c) && !slices.Contains(list, c.Node) {
+			list = append(list, c.Node)
+		}
+	}
+	return list
+}
+
+// serverFor is the state of a store or switch for one VM. It is down if the host of either copy
+// cannot reach it; other hosts do not matter.
+func (y Survey) serverFor(i *client.VMInfo, kind, address string) client.Component {
+	c := y.server(kind, address)
+	if c.State == client.Degraded && slices.ContainsFunc(HostsOfCopies(i), func(h string) bool { return y.checks[c.Subject()][h].Trouble != "" }) {
+		c.State = client.Down
+	}
+	return c
+}
+
+// storage lists a VM's disks, then their stores.
+func (y Survey) storage(i *client.VMInfo, primary registry.Copy) []client.Component {
+	var disks, stores []client.Component
+	for slot, disk := range i.Spec.Disks {
+		if disk.IsEmpty() {
+			continue
+		}
+		c := client.Component{Kind: client.KindDisk, Name: i.Name + "/" + strconv.Itoa(slot), State: client.Unknown}
+		if address, export, ok := specs.StoreOf(disk); ok {
+			store := y.serverFor(i, client.KindStore, address)
+			if !slices.Contains(stores, store) {
+				stores = append(stores, store)
+			}
+			c = y.judge(c, client.Subject(client.KindExport, address+"/"+export))
+			if store.State == client.Down {
+				c.State, c.Since, c.Detail, c.Cause = client.Down, store.Since, "its store is down", store.Subject()
+			}
+		} else if site.IsReplicated(disk.Address()) && len(i.DiskCopies) > 0 {
+			c = replicatedDisk(c, i)
+		} else if i.Primary != nil && i.Primary.State == cluster.Running.String() {
+			c.State = client.Up // the primary has opened it, and reports its errors
+		}
+		if c.State != client.Down && primary.Trouble != "" && primary.TroubledSlot() == slot {
+			c.State, c.Detail = client.Down, primary.Trouble
+		}
+		disks = append(disks, c)
+	}
+	return append(disks, stores...)
+}
+
+// network lists a VM's switch, or the bridge on the host of each copy.
+func (y Survey) network(i *client.VMInfo, f Facts) (list []client.Component) {
+	for _, address := range specs.ServersOf(i.Spec, site.Card.SwitchServer) {
+		list = append(list, y.serverFor(i, client.KindSwitch, address))
+	}
+	for _, bridge := range specs.ServersOf(i.Spec, site.Card.Bridge) {
+		list = append(list, y.onEachHost(i, f, client.Component{Kind: client.KindBridge, Name: bridge})...)
+	}
+	return list
+}
+
+// onEachHost lists a part that every host has of its own, for the host of each copy. While the VM lacks a
+// backup the hosts of its former copies count too, because a broken part keeps a backup from starting.
+func (y Survey) onEachHost(i *client.VMInfo, f Facts, part client.Component) (list []client.Component) {
+	hosts := HostsOfCopies(i)
+	if i.Power && i.FT && len(hosts) < 2 {
+		hosts = slices.AppendSeq(hosts, maps.Keys(f.copies))
+	}
+	slices.Sort(hosts)
+	for _, host := range slices.Compact(hosts) {
+		c := client.Component{Kind: part.Kind, Name: strings.TrimSpace(part.Name + " on " + host), Host: host, State: client.Unknown}
+		if k, checked := y.checks[part.Subject()][host]; checked {
+			c.State, c.Since, c.Detail = client.Up, k.Since, k.Trouble
+		}
+		if c.Detail != "" {
+			c.State = client.Down
+		}
+		list = append(list, c)
+	}
+	return list
+}
+
+// machines lists the hosts of a VM's copies and the witnesses. While the VM lacks protection, it
+// also lists the lost hosts that had a copy or a vote.
+func (y Survey) machines(i *client.VMInfo, f Facts) (list []client.Component) {
+	lacking := i.Power && f.Plan.Word != cluster.IsProtected && f.Plan.Word != cluster.Disabled
+	for _, h := range y.nodes {
+		c := y.Node(h)
+		votes := i.FT && slices.Contains(f.voters, h.Name)
+		missed := lacking && c.State == client.Down && (f.copies[h.Name].Alive || votes || slices.ContainsFunc(i.DiskCopies, func(c client.DiskCopy) bool { return c.Host == h.Name }))
+		if missed || slices.Contains(HostsOfCopies(i), h.Name) || h.Witness && votes {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// singlePoints finds the machines that a VM cannot do without.
+func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoint) {
+	if p, ok := y.onlyCopy(i, f.StartsOn); ok {
+		list = append(list, p)
+	}
+	add := func(machine, role string) {
+		at := slices.IndexFunc(list, func(p client.SinglePoint) bool { return p.Machine == machine })
+		if at < 0 {
+			at, list = len(list), append(list, client.SinglePoint{Machine: machine})
+		}
+		list[at].Roles, list[at].Temporary = append(list[at].Roles, role), false
+	}
+	for _, c := range i.Health {
+		if c.Kind == client.KindStore || c.Kind == client.KindSwitch {
+			add(cmp.Or(c.Machine, "its host"), "the "+c.Subject())
+		}
+	}
+	for slot, disk := range i.Spec.Disks {
+		if device, ok := site.Device(disk.Address()); ok {
+			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
+		}
+	}
+	if i.FT && len(y.nodes) < registry.ArbiterVoters { // a third node gets its vote in a moment
+		for _, voter := range f.voters {
+			add(voter, "a vote that etcd needs for its quorum")
+		}
+	}
+	return list
+}
+
+// affectedBy reports whether a component's outage costs the VM its protection or its service now.
+func affectedBy(i *client.VMInfo, subject string) bool {
+	return i.Power && !i.Protected && isDown(i, subject)
+}
+
+// isDown reports whether one of a VM's components is down.
+func isDown(i *client.VMInfo, subject string) bool {
+	return slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.State == client.Down && c.Subject() == subject })
+}
+
+// dependsOn reports whether an outage while etcd was unavailable would have affected the VM.
+func dependsOn(i *client.VMInfo, subject string) bool {
+	kind := client.KindOf(subject)
+	quorum := kind == client.KindEtcd || kind == client.KindHost || kind == client.KindWitness
+	return i.Power && (quorum && i.FT || slices.ContainsFunc(i.Health, func(c client.Component) bool { return c.Subject() == subject }))
+}

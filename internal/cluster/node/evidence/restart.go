@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
+)
+
+// RestartGuests reboots and starts the guests of this host for which their operators have asked that. Each restart is counted before it is made.
+func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+	view := ec.health.View.Load()
+	if view == nil || s.Shutdown != nil {
+		return
+	}
+	y := judge.SurveyOf(s, now)
+	for _, i := range view.VMs {
+		if s.Claims[i.Name].Node != ec.records.Self() {
+			continue
+		}
+		r, due := y.RestartOf(&i)
+		if !due || r.Reboot && ec.isStopping(ctx, c, i.Name, now) || c.SaveProof(ctx, s, i.Name, &r.Proof) != nil {
+			continue
+		}
+		what, err := "started again", error(nil)
+		if r.Reboot {
+			what, err = "rebooted", ec.reset(i.Name)
+		} else {
+			v := i.VM
+			v.Revision++
+			v.Asked, v.Told = v.Revision, now.Unix()
+			err = c.SaveVM(ctx, s, v)
+		}
+		if err != nil {
+			ec.records.Complain(ctx, c, i.Name, fmt.Sprintf("the guest could not be %s: %v", what, err))
+			continue
+		}
+		ec.records.Event(ctx, c, i.Name, records.KindRestarted, i.Epoch, "the guest is %s, because %s", what, r.Why)
+	}
+}
+
+// isStopping reports whether a guest may be shutting down or booting.
+func (ec *Collector) isStopping(ctx context.Context, c *etcd.Client, vm string, now time.Time) bool {
+	events, err := c.Events(ctx, vm)
+	return err != nil || records.IsStopping(events, now)
+}
+
+func (ec *Collector) reset(vm string) error {
+	p, err := ec.table.PrimaryHere(vm)
+	if err != nil {
+		return err
+	}
+	return p.Client.Reset()
+}

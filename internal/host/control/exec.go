@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/host/agent"
+)
+
+// ErrCannotExec is the error of Exec for a copy that is too old for it.
+var ErrCannotExec = errors.New("the primary is of an older release: replace it with tandem migrate")
+
+type execRequest struct {
+	Command string        `json:"command"`
+	Limit   time.Duration `json:"limit_ns"`
+}
+
+// postExec has the guest agent run a command. It answers with an agent.Ending, or with 409 and {"error": why}.
+func (s *Server) postExec(w http.ResponseWriter, req *http.Request) {
+	var q execRequest
+	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&q); err != nil {
+		answer(w, http.StatusBadRequest, err)
+		return
+	}
+	a := s.agent.Load()
+	if a == nil {
+		answer(w, http.StatusConflict, agent.ErrAbsent)
+		return
+	}
+	end, err := a.Check(q.Command, min(q.Limit, time.Minute))
+	if err != nil {
+		answer(w, http.StatusConflict, err)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(end) // the daemon notices a missing answer
+}
+
+// Exec has the guest agent run a command with a time limit.
+func (c *Client) Exec(ctx context.Context, command string, limit time.Duration) (end agent.Ending, err error) {
+	const slack = 3 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, limit+slack)
+	defer cancel()
+	body, _ := json.Marshal(execRequest{command, limit}) // a string and a number always have an encoding
+	req, err := http.NewRequestWithContext(ctx, "POST", "http://replica/exec", bytes.NewReader(body))
+	if err != nil {
+		return end, err
+	}
+	resp, err := c.commands.Do(req)
+	if err != nil {
+		return end, agent.ErrAbsent
+	}
+	defer resp.Body.Close()
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return end, json.NewDecoder(io.LimitReader(resp.Body, 1<<10)).Decode(&end)
+	case http.StatusNotFound:
+		return end, ErrCannotExec
+	}
+	return end, client.Problem(resp)
+}
