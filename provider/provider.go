@@ -77,6 +77,8 @@ func (p tandemProvider) Resources(context.Context) []func() resource.Resource {
 		func() resource.Resource { return vmResource{p.client} },
 		func() resource.Resource { return targetResource{p.client} },
 		func() resource.Resource { return archiveResource{p.client} },
+		func() resource.Resource { return muteResource{p.client} },
+		func() resource.Resource { return maintenanceResource{p.client} },
 	}
 }
 

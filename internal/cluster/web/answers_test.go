@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"tandem/internal/cluster/condition"
 )
 
 // answered returns a VM whose guest does not answer and whose failover would work, by evidence of some age.
@@ -17,6 +19,7 @@ func answered(vm object, age time.Duration) object {
 	}
 	vm = maps.Clone(vm)
 	vm["protected"], vm["status"] = false, "not protected: service down"
+	vm["conditions"] = condition.List("web", []condition.Finding{{Kind: condition.CheckFailing, Subject: "service-port", Summary: "port 443 no longer answers"}})
 	vm["guest_answers"] = object{"verdict": "no", "detail": "port 443 no longer answers", "evidence": []object{passed("address", "host3"),
 		{"test": "port", "host": "host3", "result": "failed", "detail": "connection refused", "passed": at}, {"test": "ping", "host": "host3", "result": "ignored"}}}
 	vm["failover_works"] = object{"verdict": "yes", "detail": "the backup on host3 passes its rehearsals", "checked": at,

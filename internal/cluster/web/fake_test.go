@@ -18,6 +18,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/services/viewer/viewertest"
 )
 
@@ -85,13 +86,22 @@ func (f *fake) state() {
 	f.vms = []object{
 		vm("web", true, true, true, "protected", "", 3, copyOf("host2", "running"), copyOf("host3", "protected")),
 		vm("db", true, true, false, "not protected: starting", "", 1, copyOf("host1", "running"), copyOf("host2", "cloning")),
-		vm("mail", true, true, false, "not protected: needs backup", "no host is suitable: 2 with too little memory, 1 being evacuated", 5, copyOf("host3", "running"), nil),
+		vm("mail", true, true, false, "not protected: needs backup", "no host is suitable: host1 has too little memory", 5, copyOf("host3", "running"), nil),
 		vm("batch", true, false, false, "not protected: disabled", "", 1, copyOf("host1", "running"), nil),
 		vm("<b>old</b>", false, true, false, "not protected: not running", "", 2, nil, nil),
 	}
 	node := func(name, address, state, etcd string, left int64, primaries, backups int) object {
 		return object{"name": name, "address": address, "joined": "2026-01-01T00:00:00Z", "state": state, "cpus": 16, "memory": int64(64 << 30), "memory_left": left,
 			"primaries": primaries, "backups": backups, "etcd": etcd, "domain": "rack-" + name[len(name)-1:]}
+	}
+	for at, found := range [][]condition.Finding{
+		nil,
+		{{Kind: condition.CopyStarting, Summary: "a copy is starting"}},
+		{{Kind: condition.NoBackup, Summary: "there is no backup", Evidence: "no host is suitable: host1 has too little memory"}},
+		{{Kind: condition.FTOff, Summary: "fault tolerance is off"}},
+		{{Kind: condition.Off, Summary: "the VM is not running"}},
+	} {
+		f.vms[at]["conditions"] = condition.List(f.vms[at]["name"].(string), found)
 	}
 	f.vms[1]["more_backups"] = []object{copyOf("host3", "cloning")}
 	f.vms[0]["guest_address"] = "10.77.0.2"
@@ -246,6 +256,8 @@ func (f *fake) routes() []api.Route {
 		})},
 		{Pattern: "DELETE /v1/vms/{name}/disk-move", Role: client.Operate, Do: f.note},
 		{Pattern: "PATCH /v1/vms/{name}", Role: client.Operate, Do: f.note},
+		{Pattern: "PUT /v1/mutes/{id}", Role: client.Operate, Do: f.note},
+		{Pattern: "DELETE /v1/mutes/{id}", Role: client.Operate, Do: f.note},
 		{Pattern: "PATCH /v1/nodes/{name}", Role: client.Operate, Do: f.note},
 		{Pattern: "POST /v1/vms/{name}/{command}", Role: client.Operate, Do: f.note},
 	}

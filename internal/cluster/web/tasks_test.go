@@ -11,6 +11,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/condition"
 )
 
 func (f *fake) taskRoutes() []api.Route {
@@ -62,12 +63,12 @@ func tasks(t *testing.T, b *browser) {
 func firstScreen(t *testing.T, b *browser) {
 	f := newFake(t)
 	b.logInAsAdmin(f)
-	for _, c := range [][2]string{{"db", "getting a new backup"}, {"mail", "lacks a backup: no host is suitable.*make room"}, {"batch", "Enable FT"}, {"<b>old</b>", "It is off"}, {"web", "All is well"}} {
+	for _, c := range [][2]string{{"db", "a copy is starting"}, {"mail", "no backup: no host is suitable.*Bring back"}, {"batch", "fault tolerance is off"}, {"<b>old</b>", "not running"}, {"web", "All is well"}} {
 		b.eval(fmt.Sprintf("location.hash = '#/vm/' + encodeURIComponent(%q)", c[0]))
 		b.shows("#verdict", c[1])
 	}
 	f.hub.Publish("vm", answered(f.vms[0], time.Second))
-	b.shows("#verdict", "The guest does not answer: port 443")
+	b.shows("#verdict", "port 443 no longer answers.*tandem console web")
 	b.until("document.documentElement.scrollHeight <= innerHeight && !document.querySelector('#do-console').offsetParent")
 	b.shot("first-screen")
 	b.click("#remedy-0")
@@ -75,10 +76,10 @@ func firstScreen(t *testing.T, b *browser) {
 	b.eval("document.querySelector('#tab-console').focus()")
 	b.key("ArrowRight")
 	b.until("document.activeElement.id == 'tab-health' && !document.querySelector('#panel-health').hidden")
-	unproven := answered(f.vms[0], time.Second)
-	unproven["guest_answers"] = client.Answer{Verdict: client.NotKnown, Doubt: client.DoubtPort, Detail: "port 443 is silent"}
-	f.hub.Publish("vm", unproven)
-	b.click("#accept-0")
+	moved := answered(f.vms[0], time.Second)
+	moved["conditions"] = condition.List("web", []condition.Finding{{Kind: condition.AddressChanged, Summary: "the guest has another address"}})
+	f.hub.Publish("vm", moved)
+	b.click("[id='accept-address-changed:web']")
 	b.submit()
 	b.click("#do-deletion")
 	b.choose("#ask-deletion", "on")

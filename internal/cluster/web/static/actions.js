@@ -152,15 +152,6 @@ async function size(v) {
 
 export const sizeButton = (v) => button("do-size", "CPUs and memory …", "operate", () => size(v));
 
-async function service(v) {
-  await confirm({ title: `Service check for ${v.name}`, yes: "Save",
-    text: ["Every few seconds tandem checks whether the guest accepts connections on this TCP port, and shows the result here. Leave the field empty to turn the check off."],
-    fields: [h("label", {}, "Port", h("input", { type: "number", name: "port", id: "ask-port", min: 1, max: 65535, placeholder: "none", value: v.spec.service_port || undefined }))],
-    act: (q) => ask("PATCH", vmPath(v.name), { service_port: Number(q.port) }) });
-}
-
-export const serviceButton = (v) => v.spec.network && v.spec.network !== "none" && button("do-service", "Service check …", "operate", () => service(v));
-
 // destroys are the properties of a button that deletion protection disables.
 export const destroys = (v) => ({ class: "hurts", ...(v.spec.deletion_protection && { disabled: true, title: "the VM has deletion protection" }) });
 

@@ -6,7 +6,7 @@ import { state } from "./store.js";
 import { statePill } from "./health.js";
 
 const questions = { guest_answers: "Guest answers", failover_works: "Failover works" };
-const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port",
+const tests = { frames: "test frames", disk: "flushed write", arbiter: "write to etcd", link: "link to the primary", address: "ARP or NDP", ping: "ping", port: "service port", check: "check",
   unique: "no duplicate address", neighbour: "ARP to a neighbour", "full-size": "full-sized ARP", "guest-mac": "ARP as the guest", broadcasts: "neighbours' broadcasts" };
 
 // An age changes in place, so that nothing around it loses the focus or a selection.
@@ -46,7 +46,7 @@ export const answers = (v) => hasAnswers(v) && h("dl", { class: "answers" }, Obj
 
 function observation(v, question, o, at) {
   const card = (o.card ? `, card ${o.card + 1}` : "") + (o.vlan ? `, VLAN ${o.vlan}` : "");
-  return h("li", {}, h("span", {}, tests[o.test] || o.test, h("small", {}, ` from ${o.host}${card}`)), statePill(o.result),
+  return h("li", {}, h("span", {}, tests[o.test] || o.test, o.check && " " + o.check, h("small", {}, ` from ${o.host}${card}`)), statePill(o.result),
     h("span", { class: "muted small" }, o.passed && [o.result !== "passed" && "last passed ", age(() => state.vms.get(v.name)?.[question]?.evidence?.[at]?.passed)],
       o.passed && o.detail && ": ", o.detail));
 }

@@ -9,7 +9,7 @@ import { confirm, run, button } from "./actions.js";
 export const hasPCFirmware = (v) => !!v?.spec.labels?.includes("x86-64 firmware");
 export const networksOf = (s) => [s.network, ...(s.more_networks || [])].filter((n) => n && n !== "none");
 
-const menu = (label, name, options, chosen) => h("label", {}, label,
+export const menu = (label, name, options, chosen) => h("label", {}, label,
   h("select", { name, id: "ask-" + name }, options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
 export const crashMenu = (chosen) => menu("If the guest crashes", "on_crash", [["reset", "reset it"], ["report", "only report it"]], chosen);
 export const backupsMenu = (chosen) => menu("Backups, with FT", "backups", [["1", "one"], ["2", "two, on three servers"]], chosen);

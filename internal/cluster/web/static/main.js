@@ -22,7 +22,8 @@ function drawTop() {
     h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keyboard shortcuts" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
   const { trouble, etcd_voters: voters, etcd_voters_heard: heard } = info;
-  const text = !me ? "" : trouble ? "The cluster cannot be managed at the moment: " + trouble
+  const starting = info.conditions?.some((c) => c.kind === "daemon-starting");
+  const text = !me || starting ? "" : trouble ? "The cluster cannot be managed at the moment: " + trouble
     : info.name === "" ? "This host is not in a cluster yet: run tandem cluster init, or tandem cluster join with a token."
     : voters && heard * 2 <= voters ? `Only ${heard} of ${voters} etcd members are reachable. Without a quorum, no VM can start or fail over.` : "";
   put($("banner"), text && h("p", {}, text));

@@ -7,9 +7,10 @@ import { nodeActions } from "./actions.js";
 import { createButton } from "./create.js";
 import { spark } from "./plot.js";
 import { failovers, troubleList } from "./history.js";
-import { answers, hasAnswers } from "./answers.js";
+import { answers } from "./answers.js";
 import { notificationsCard } from "./notifications.js";
 import { component, componentCards, failed, resync, singlePoints, statePill, trouble } from "./health.js";
+import { brief, clusterVerdict, level } from "./verdict.js";
 import { tasksCard } from "./tasks.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
@@ -18,12 +19,10 @@ export function look(v) {
   if (v.template) return ["plain", "◌", "template"];
   if (v.protected && state.link === "lost") return ["wait", "◐", "unknown: connection lost"];
   if (v.protected && state.info.trouble) return ["bad", "▲", "not protected: no arbiter"]; // v is from before etcd was lost
+  const worst = level(v.conditions);
+  if (worst) return [worst, worst === "bad" ? "▲" : "◐", v.status];
   if (v.protected) return ["good", "●", v.status];
-  if (!v.power && v.status.endsWith("not running")) return ["off", "○", v.status];
-  if (hasAnswers(v) && v.guest_answers.verdict === "no") return ["bad", "▲", v.status];
-  if (/starting/.test(v.status)) return ["wait", "◐", v.status];
-  if (/disabled/.test(v.status)) return ["plain", "◌", v.status];
-  return ["bad", "▲", v.status];
+  return v.conditions?.some((c) => c.kind === "off") ? ["off", "○", v.status] : ["plain", "◌", v.status];
 }
 
 export function pill(v) {
@@ -48,7 +47,7 @@ export function service(v) {
   return h("span", { class: "pill service " + kind }, h("span", { "aria-hidden": "true" }, sign), ` port ${port} ${word}`);
 }
 
-// address is the one that the guest was seen to use, or else the first that its agent names.
+// address is the one at which the guest answers, or else the first that its agent names.
 const addressOf = (v) => v.guest_address || v.agent?.addresses?.[0];
 export const address = (v) => addressOf(v) && h("code", { class: "address", title: "the guest's address" }, addressOf(v));
 
@@ -81,7 +80,7 @@ function figures(v) {
 function card(v) {
   return h("article", { class: "card vm", "data-vm": v.name },
     h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), address(v), h("span", { class: "pills" }, pill(v), service(v))),
-    v.detail && h("p", { class: "muted detail" }, v.detail), filling(v), resync(v), singlePoints(v, true), answers(v),
+    brief(v), filling(v), resync(v), singlePoints(v, true), answers(v),
     h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup), ...(v.more_backups || []).map((c) => copy("backup", c))),
     v.primary && h("dl", { class: "figures" }, figures(v)),
     foot(v));
@@ -101,7 +100,7 @@ function host(n) {
   return h("article", { class: "card host" },
     h("header", {}, h("h3", {}, n.name, n.self && h("small", {}, " this node")), statePill(word, n.witness ? "witness " + word : word)),
     c && failed(c) && h("p", { class: "bad-text small" }, trouble(c)),
-    h("p", { class: "muted small" }, [n.address, n.domain && "domain " + n.domain, n.etcd && "etcd " + n.etcd, n.evacuation && "evacuated", n.cordoned && "cordoned", n.program && "tandem " + n.program].filter(Boolean).join(" · ")),
+    h("p", { class: "muted small" }, [n.address, n.domain && "domain " + n.domain, n.etcd && "etcd " + n.etcd, n.evacuation && (n.maintenance === "entering" ? "evacuating, must stay on" : "evacuated"), n.cordoned && "cordoned", n.program && "tandem " + n.program].filter(Boolean).join(" · ")),
     !n.witness && [
       h("p", {}, limited() ? `${n.cpus} CPUs` : `${n.primaries} primar${n.primaries === 1 ? "y" : "ies"}, ${n.backups} backup${n.backups === 1 ? "" : "s"} · ${n.cpus} CPUs`),
       h("meter", { min: 0, max: 1, value: part.toFixed(3), "aria-label": "memory used" }),
@@ -117,21 +116,27 @@ const ranks = ["bad", "wait", "good", "plain", "off"];
 const byNeed = (a, b) => ranks.indexOf(look(a)[0]) - ranks.indexOf(look(b)[0]) || byName(a, b);
 const byName = (a, b) => a.name.localeCompare(b.name, undefined, { numeric: true });
 
+function whyNoVMs() {
+  if (state.vms.size) return "No VM matches the filter.";
+  if (state.info.trouble) return "The VMs cannot be listed while etcd is unavailable.";
+  return state.loaded ? "No VMs yet." : "Loading the VMs …";
+}
+
 const maxAsked = 24; // VMs whose last minutes are asked for; of others only what comes from now on is shown
 
 export function overview(root) {
   const asked = new Set();
   const sums = h("dl", { class: "sums" }), vms = h("div", { class: "grid" }), hosts = h("div", { class: "grid hosts" });
   const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: () => drawVMs() });
-  const servers = h("section"), outages = h("section", { class: "card outages" });
+  const attention = h("div"), servers = h("section"), outages = h("section", { class: "card outages" });
   const make = h("span", {}, createButton()), notifications = notificationsCard(), tasks = tasksCard("", 8);
-  put(root, h("h1", { class: "sr" }, "Cluster"), sums,
+  put(root, h("h1", { class: "sr" }, "Cluster"), sums, attention,
     h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, make), vms,
     h("h2", {}, "Hosts"), hosts, servers, outages, tasks.element, notifications.element);
 
   function drawSums() {
     const nodes = [...state.nodes.values()].filter((n) => !n.witness), list = [...state.vms.values()];
-    const up = nodes.filter((n) => nodeState(n) === "up").length, wanted = list.filter((v) => v.power && v.ft), safe = wanted.filter((v) => look(v)[0] === "good").length;
+    const up = nodes.filter((n) => nodeState(n) === "up").length, wanted = list.filter((v) => v.power && v.ft), safe = wanted.filter((v) => v.protected && state.link !== "lost" && !state.info.trouble).length;
     const past = [...state.events.values()].reduce((n, e) => n + failovers(e, Date.now() - 86400e3).length, 0);
     const { etcd_voters: voters, etcd_voters_heard: heard } = state.info;
     const count = (label, value, of, bad) => h("div", { class: bad ? "bad" : "" }, h("dt", {}, label), h("dd", {}, String(value), of !== null && h("small", {}, ` of ${of}`)));
@@ -141,11 +146,11 @@ export function overview(root) {
   function drawVMs() {
     const want = filter.value.trim().toLowerCase();
     const list = [...state.vms.values()].filter((v) => [v.name, addressOf(v), v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want)).sort(byNeed);
-    put(vms, list.length ? list.map(card)
-      : h("p", { class: "muted" }, state.vms.size ? "No VM matches the filter." : state.info.trouble ? "The VMs cannot be listed while etcd is unavailable." : "No VMs yet."));
+    put(vms, list.length ? list.map(card) : h("p", { class: "muted" }, whyNoVMs()));
   }
   const drawHosts = () => put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
   function drawHealth() {
+    put(attention, clusterVerdict());
     const cards = componentCards("store", "switch", "link");
     put(servers, h("h2", {}, "Stores, switches and links"), h("div", { class: "grid" }, cards));
     const troubles = troubleList(state.outages, state.events);

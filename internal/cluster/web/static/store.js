@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The API, and what is known of the cluster. The stream keeps it true.
 
-export const state = { me: null, info: {}, nodes: new Map(), vms: new Map(), events: new Map(), samples: new Map(), outages: [], link: "connecting" };
+export const state = { me: null, info: {}, nodes: new Map(), vms: new Map(), events: new Map(), samples: new Map(), outages: [], link: "connecting", loaded: false };
 
 const keptSamples = 300;
 const roles = ["view", "operate", "admin"];
@@ -95,6 +95,7 @@ function leave() {
   if (!state.me) return;
   state.me = null;
   state.outages = [];
+  state.loaded = false;
   delete state.info.tasks;
   for (const m of [state.nodes, state.vms, state.events, state.samples]) m.clear();
   changed("me");
@@ -138,6 +139,7 @@ async function reload(s) {
     state.info = info;
     state.nodes = new Map(nodes.map((n) => [n.name, n]));
     state.vms = new Map(vms.map((v) => [v.name, v]));
+    state.loaded = true;
     const known = [...state.events.keys()].filter((name) => state.vms.has(name));
     state.events.clear();
     await Promise.all([...new Set([...known, ...state.vms.keys()].slice(0, 100))].map(loadEvents));
