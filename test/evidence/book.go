@@ -17,6 +17,7 @@ type verdict string
 
 const (
 	passed verdict = "passed"
+	partly verdict = "ran in part"
 	failed verdict = "failed"
 	notRun verdict = "did not run"
 )

@@ -29,7 +29,9 @@ func TestTrialsExist(t *testing.T) {
 const fakeTrials = `
 good: ; @echo good >>bin/ran; echo 'It found a | b.' >>$$TANDEM_RESULT
 bad: ; @echo bad >>bin/ran; exit 1
-skipped: ; @true
+skipped: ; @printf '=== RUN   TestA\n=== RUN   TestA/b\n--- PASS: TestA (0.00s)\n    --- SKIP: TestA/b (0.00s)\nPASS\n'
+partly: ; @printf '=== RUN   TestA\n--- SKIP: TestA (0.00s)\nPASS\n=== RUN   TestB\n--- PASS: TestB (0.00s)\nPASS\n'
+empty: ; @true
 huge: ; @exit 1
 `
 
@@ -60,7 +62,8 @@ func TestResume(t *testing.T) {
 	put("page.md", "before\n"+tableBegins+"old figures\n"+elsewhere+tableEnds+"after\n")
 	commit()
 	b := &book{dir: "bin", page: "page.md", trials: []trial{{"good", "", alone, needs{}}, {"bad", "", computing, needs{}},
-		{"skipped", "", waiting, needs{}}, {"huge", "", waiting, needs{memory: 1 << 20}}, {"unchosen", "", waiting, needs{}}, {"untried", "", waiting, needs{}}}}
+		{"skipped", "", waiting, needs{}}, {"partly", "", waiting, needs{}}, {"empty", "", waiting, needs{}},
+		{"huge", "", waiting, needs{memory: 1 << 20}}, {"unchosen", "", waiting, needs{}}, {"untried", "", waiting, needs{}}}}
 	r := &runner{book: b, chosen: regexp.MustCompile("^[^u]"), out: io.Discard}
 	expectRuns := func(want string) {
 		t.Helper()
@@ -76,7 +79,9 @@ func TestResume(t *testing.T) {
 	page, err := os.ReadFile("page.md")
 	must(err)
 	for _, want := range []string{"before\n", "after\n", elsewhere, "T=good` |  | " + s.Commit + ` | 1 | It found a \| b. |`, "T=bad` |  | " + s.Commit + " | 1 | **It failed.** |",
-		"**It did not run.** Its tests were skipped.", "**It did not run.** It needs 1048576 GiB", "T=unchosen` |  |  |  | **It did not run.** |"} {
+		"**It did not run.** Tests that were skipped: 1 (TestA/b).", "**It did not run.** It ran no test.",
+		"**It ran in part.** Tests that passed: 1. Tests that were skipped: 1 (TestA).",
+		"**It did not run.** It needs 1048576 GiB", "T=unchosen` |  |  |  | **It did not run.** |"} {
 		if !strings.Contains(string(page), want) || strings.Contains(string(page), "old figures") {
 			t.Errorf("the page lacks %q, or has old figures:\n%s", want, page)
 		}

@@ -71,7 +71,7 @@ func (r *runner) runLane(ctx context.Context, l lane, s source) (failures error)
 	return failures
 }
 
-// runOne runs a trial. One that ends without a finding has skipped its work.
+// runOne runs a trial.
 func (r *runner) runOne(ctx context.Context, t trial) (outcome, error) {
 	if lack := t.needs.lack(); lack != "" {
 		return outcome{Verdict: notRun, Findings: lack}, nil
@@ -98,13 +98,14 @@ func (r *runner) runOne(ctx context.Context, t trial) (outcome, error) {
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	ran := cmd.Run()
-	findings, err := os.ReadFile(findingsPath)
-	o := outcome{Verdict: passed, Findings: strings.Join(strings.Fields(string(findings)), " ")}
-	switch {
-	case ran != nil:
-		o.Verdict, err = failed, fmt.Errorf("%w: see %s", ran, logPath)
-	case o.Findings == "":
-		o.Verdict, o.Findings = notRun, "Its tests were skipped."
+	written, err := os.ReadFile(findingsPath)
+	findings := strings.Join(strings.Fields(string(written)), " ")
+	if ran != nil {
+		return outcome{Verdict: failed, Findings: findings}, fmt.Errorf("%w: see %s", ran, logPath)
 	}
-	return o, err
+	tests, unread := tallyOf(logPath)
+	if err := errors.Join(err, unread); err != nil {
+		return outcome{Verdict: notRun}, err
+	}
+	return tests.outcomeOf(findings), nil
 }
