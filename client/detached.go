@@ -15,6 +15,6 @@ type DetachedDisk struct {
 
 // Keeps reports whether a disk, attached or detached, belongs to the VM, and the VM is not being deleted.
 func (v VM) Keeps(disk string) bool {
-	attached := slices.ContainsFunc(v.Spec.Disks, func(d Disk) bool { return d.Address() == disk })
+	attached := slices.ContainsFunc(v.AllDisks(), func(d Disk) bool { return d.Address() == disk })
 	return !v.Deleted && (attached || slices.ContainsFunc(v.Detached, func(d DetachedDisk) bool { return d.Disk == disk }))
 }

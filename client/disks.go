@@ -68,7 +68,7 @@ type ReplicatedFile struct {
 	Path string `json:"path"`
 	Size uint64 `json:"size"` // bytes
 	Used uint64 `json:"used"`
-	// State is that of a DiskCopy if the disk is attached. Otherwise it is detached, unused, set aside or deleting.
+	// State is that of a DiskCopy if the disk is attached. Otherwise it is in use, detached, unused, set aside or deleting.
 	State string `json:"state"`
 }
 

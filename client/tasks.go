@@ -57,6 +57,11 @@ const (
 	TaskRewind        TaskKind = "rewind"         // ArchiveJob
 	TaskArchiveVerify TaskKind = "archive-verify" // ArchiveJob
 	TaskArchiveFetch  TaskKind = "archive-fetch"
+
+	TaskSnapshotExport  TaskKind = "snapshot-export"
+	TaskFileCopy        TaskKind = "file-copy"
+	TaskClusterShutdown TaskKind = "cluster-shutdown"
+	TaskClusterStart    TaskKind = "cluster-start"
 )
 
 // TaskState says whether a task has ended, and how.

@@ -19,9 +19,10 @@ type VM struct {
 	Move     *Move     `json:"move,omitempty"` // the newest that was asked for
 	Spec     Spec      `json:"spec"`
 
-	Detached    []DetachedDisk `json:"detached,omitempty"`
-	DiskChanges []DiskChange   `json:"disk_changes,omitempty"` // the oldest first
-	Requests    []string       `json:"requests,omitempty"`     // digests of the latest ones that had an idempotency key
+	Detached        []DetachedDisk   `json:"detached,omitempty"`
+	DiskChanges     []DiskChange     `json:"disk_changes,omitempty"`     // the oldest first
+	HardwareChanges []HardwareChange `json:"hardware_changes,omitempty"` // the latest ones, the oldest first
+	Requests        []string         `json:"requests,omitempty"`         // digests of the latest ones that had an idempotency key
 
 	Variables Variables `json:"-"` // that a VM is created with; they are stored beside its record
 }

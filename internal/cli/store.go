@@ -137,6 +137,7 @@ func parseExports(list string) (exports []store.Export, err error) {
 
 func storeFreeCommand() *cobra.Command {
 	var force bool
+	var daemon asks
 	c := &cobra.Command{
 		Use:   "free DISK",
 		Short: "Release the disk of a VM that no longer exists, so that another VM can use it",
@@ -160,6 +161,9 @@ func storeFreeCommand() *cobra.Command {
 			}
 			owner := d.Owner()
 			d.Close()
+			if err := checkUnprotected(ctx, daemon.client(), args[0], owner); err != nil {
+				return err
+			}
 			free := nbd.Free
 			if force {
 				free = nbd.Evict
@@ -181,6 +185,7 @@ func storeFreeCommand() *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "disconnect any client that still uses the disk")
+	daemon.addRun(c)
 	return c
 }
 

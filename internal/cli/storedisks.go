@@ -7,10 +7,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"tandem/client"
 	"tandem/internal/cli/assemble"
 	"tandem/internal/host/nbd"
 )
@@ -100,13 +102,17 @@ func storeResizeCommand() *cobra.Command {
 
 func storeDeleteCommand() *cobra.Command {
 	var yes bool
+	var daemon asks
 	c := aboutDisk("delete DISK", "Delete a disk and all its data from a store",
-		"Deletes an unused disk from the store's --dir. If the disk belongs to a protected VM,\n"+
-			"even one that is off, --yes is required.",
+		"Deletes an unused disk from the store's --dir. If the disk belongs to a VM, even one that is off,\n"+
+			"--yes is required. On a host of a cluster, the disk of a VM with deletion protection is refused.",
 		"  tandem store delete nbd://10.0.0.5/data", 1, 1, "the nbd:// address of a disk",
 		func(ctx context.Context, c *cobra.Command, o *output, list []string) error {
 			d, owner, err := look(ctx, list[0])
 			if err != nil {
+				return err
+			}
+			if err := checkUnprotected(ctx, daemon.client(), list[0], owner); err != nil {
 				return err
 			}
 			if owner.Known() && !yes {
@@ -118,7 +124,25 @@ func storeDeleteCommand() *cobra.Command {
 			return o.print(c.OutOrStdout(), d, func(w io.Writer) { fmt.Fprintf(w, "%s is deleted\n", list[0]) })
 		})
 	c.Flags().BoolVar(&yes, "yes", false, "delete the disk even if it belongs to a VM")
+	daemon.addRun(c)
 	return c
+}
+
+// checkUnprotected refuses a disk of a VM with deletion protection. A store does not know of that setting, so the local daemon is asked.
+// A machine that is in no cluster has nobody to ask, and a lost cluster must not keep its disks from being freed.
+func checkUnprotected(ctx context.Context, daemon *client.Client, disk string, owner nbd.Owner) error {
+	ctx, cancel := context.WithTimeout(ctx, assemble.StorePatience/2)
+	defer cancel()
+	info, _ := daemon.Info(ctx)
+	vms, _ := daemon.VMs(ctx)
+	for _, v := range vms {
+		owns := owner.Realm == info.Cluster && owner.VM == v.Name
+		has := slices.ContainsFunc(v.Spec.Disks, func(d client.Disk) bool { return d.Address() == disk })
+		if v.Spec.DeletionProtection && (owns || has) {
+			return fmt.Errorf("disk %s belongs to %s, which has deletion protection: if you mean this, first run 'tandem set %s --deletion-protection=false'", disk, v.Name, v.Name)
+		}
+	}
+	return nil
 }
 
 func storeListCommand() *cobra.Command {

@@ -54,6 +54,16 @@ func (g checkedGuest) has(ids ...string) {
 	})
 }
 
+// awaitMessage passes over other messages, such as those about a daemon that restarts.
+func (g checkedGuest) awaitMessage(in *inbox, status notify.Status, text string) {
+	g.t.Helper()
+	g.until("a message with "+text, 3*time.Minute, func() bool {
+		at := slices.IndexFunc(in.all()[in.read:], func(m notify.Message) bool { return m.Status == status && strings.Contains(m.Text, text) })
+		in.read += at + 1
+		return at >= 0
+	})
+}
+
 // A service that hangs is reported although its port accepts connections. Its mute survives the daemons and a move, and hides no
 // other check. A power-off is reported unless somebody has asked for it, and a setting starts the VM again.
 func TestChecksAndMutes(t *testing.T) {
@@ -70,22 +80,22 @@ func TestChecksAndMutes(t *testing.T) {
 	g.ask("b", "mute", "check-failing:db:web", "--reason", "known")
 	g.restartDaemon("a")
 	g.restartDaemon("b")
-	g.awaitOutput(0, "migrate db --to "+g.vm("w", "db").Backup.Node)
+	g.awaitOutput(0, "migrate db --to "+otherServer(g.vm("w", "db").Primary.Node))
 	g.has("check-failing:db:web")
 	g.awaitOutput(0, "status", `\(1 muted\)`, "muted until it ends: known")
 
-	g.con = g.login("a", "db")
+	g.con = g.console("a", "db")
 	g.con.typeLine("rm /www/health")
 	g.awaitOutput(2, "status", "check-failing:db:file", "the command exits with 1")
-	g.expectMessage(in, notify.Alert, notify.Down)
+	g.awaitMessage(in, notify.Alert, "the check file")
 	g.ask("a", "unmute", "check-failing:db:web")
 	g.con.typeLine("echo fine >/www/health; kill -CONT $(busybox pidof busybox httpd)")
 	g.has()
-	g.expectMessage(in, notify.AllClear, notify.Down)
+	g.awaitMessage(in, notify.AllClear, "db is down")
 
 	g.con.typeLine("poweroff")
 	g.awaitOutput(1, "status", "WARNING: VM db is off", "powered-off:db", "tandem start db")
-	g.expectMessage(in, notify.Alert, notify.PoweredOff)
+	g.awaitMessage(in, notify.Alert, "tandem start db")
 	g.ask("a", "set", "db", "--on-poweroff", "start", "--check", "", "--check-command", "")
 	g.has()
 	g.awaitOutput(0, "events db", "started again, because its guest has powered off")

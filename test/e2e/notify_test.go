@@ -141,6 +141,7 @@ func TestPlannedWorkIsQuiet(t *testing.T) {
 	stayAway("a", "b")
 	c.until("the cluster starts its VMs", 3*time.Minute, func() bool { _, _, code := c.try("a", "cluster", "start"); return code == 0 })
 	c.protected("db")
+	c.awaitOutput(0, "task list", "shut down all guests", "start the guests")
 	host := hostOfPlain()
 	time.Sleep(2 * notify.Settle)
 	if early := in.all(); len(early) > 0 {

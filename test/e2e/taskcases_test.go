@@ -15,6 +15,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/node"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/tasks"
 )
 
 // taskCase begins one task on a taskBed. Whatever happens, db must hold its present afterwards, and nothing may be left.
@@ -135,6 +136,9 @@ var taskCases = []taskCase{
 // Every kind of task that the daemon has is in the trial.
 func TestTaskCasesAreComplete(t *testing.T) {
 	for _, kind := range must(node.New(local.Options{State: t.TempDir(), Run: t.TempDir()})).TaskKinds() {
+		if tasks.IsAttended(kind) || kind == client.TaskClusterStart {
+			continue // these only show work, and have nothing to continue or to undo
+		}
 		if !slices.ContainsFunc(taskCases, func(c taskCase) bool { return c.kind == kind }) {
 			t.Errorf("add a command that begins a task of the kind %s to taskCases", kind)
 		}

@@ -6,8 +6,9 @@ package e2e
 
 import (
 	"os"
-	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,54 +17,74 @@ import (
 	"tandem/internal/host/site"
 )
 
-// The primary has attached or detached a disk, but the daemon has not saved that. Repeating the command repairs the definition.
-func TestUnsavedDriveChange(t *testing.T) {
+// The daemon of the primary's host dies in the middle of each change of a running VM. Nobody repeats a command, and yet
+// the definition and the guest end up equal.
+func TestInterruptedChanges(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	const shared = "nbd://10.99.0.1:10809/data"
 	c := newTwoServers(t, lanNetwork)
-	c.must(os.WriteFile(c.path("data.raw"), make([]byte, 16<<20), 0o600))
-	c.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--export", "data="+c.path("data.raw"), "--state", c.dir)
 	c.create("db", guest(t), "--disk", "replicated")
-	con, host := c.login("a", "db"), c.protected("db").Primary.Node
-	primary := control.NewClient(c.path(host, "run", "vms", "db", "control.sock"))
-	insert := func(disk string) {
+	con := c.login("a", "db")
+	interrupt := func(command string) client.VMInfo {
 		t.Helper()
-		c.until("the primary takes the disk", time.Minute, func() bool { return primary.InsertDisk(1, disk) == nil })
-	}
-	eject := func() {
-		t.Helper()
-		c.until("the primary gives up the disk", time.Minute, func() bool { return primary.EjectDisk(1) == nil })
-	}
-	repeat := func(command, want string) {
-		t.Helper()
-		c.ask1("w", strings.Fields(command)...)
-		if got := c.protected("db").Spec.Disks[1].Address(); got != want {
-			c.fatalf("after %s, drive 1 has %s, want %s", command, got, want)
+		host := c.protected("db").Primary.Node
+		change := c.askWhileFrozen(host, command)
+		if change.SwapsDisk() {
+			c.swapDisk(host, change)
 		}
+		c.restartDaemon(host)
+		c.until("the change has ended", 3*time.Minute, func() bool { _, pending := c.vm("w", "db").PendingChange(); return !pending })
+		return c.protected("db")
 	}
-	insert(shared)
-	repeat("disk attach db "+shared, shared)
-	eject()
-	repeat("disk detach db 1", string(client.EmptyDrive))
 
-	disk := site.NewReplicated()
-	file := site.DiskDir(c.path(host, "state", "disks", "db")).Resolve(disk)
-	c.must(os.WriteFile(file, make([]byte, 16<<20), 0o600))
-	c.must(os.Chmod(file, 0o666)) // the primary does not run as root
-	insert(disk)
+	disk := interrupt("disk attach db replicated,size=16M").Spec.Disks[1].Address()
 	con.succeeds("printf unsaved >/dev/vdb && sync")
-	c.until("the host reports the file", time.Minute, func() bool { return strings.Contains(c.ask("w", "disk", "list"), disk) })
-	repeat("disk attach db replicated,size=16M", disk)
-	eject()
-	repeat("disk detach db 1", string(client.EmptyDrive))
-	if list := c.vm("w", "db").Detached; len(list) != 1 || !slices.Equal(list[0].Hosts, []string{host}) {
-		c.fatalf("the detached disks are %+v, want one on %s", list, host)
+	c.refused("w", "disk delete --yes "+disk, "is a disk of the VM db")
+	if v := interrupt("disk detach db 1 --yes"); !v.Spec.Disks[1].IsEmpty() || len(v.Detached) != 1 {
+		c.fatalf("after the detach, drive 1 has %s, and the detached disks are %+v", v.Spec.Disks[1], v.Detached)
 	}
-	insert(disk)
-	repeat("disk attach db "+disk, disk)
+	c.ask("w", "disk", "attach", "db", disk)
+	if v := interrupt("disk resize db 1 32M"); v.Spec.Sizes[1] != 32<<20 {
+		c.fatalf("after the resize, the sizes are %d", v.Spec.Sizes)
+	}
 
 	c.ask("w", "migrate", "db", "--to", c.protected("db").Backup.Node)
-	con.expect("reconnecting to the VM")
-	con.ask("echo 3 >/proc/sys/vm/drop_caches; echo read=$(head -c 7 /dev/vdb)", "read=unsaved")
+	con = c.console("a", "db")
+	con.ask("echo 3 >/proc/sys/vm/drop_caches; echo read=$(head -c 7 /dev/vdb),$(cat /sys/block/vdb/size)", "read=unsaved,65536")
+}
+
+// swapDisk does what a daemon has done that dies just before it can store the outcome.
+func (l *lab) swapDisk(host string, change client.HardwareChange) {
+	l.t.Helper()
+	primary := control.NewClient(l.path(host, "run", "vms", "db", "control.sock"))
+	if change.Kind == client.ChangeDetach {
+		l.until("the primary gives up the disk", time.Minute, func() bool { return primary.EjectDisk(change.Slot) == nil })
+		return
+	}
+	file := site.DiskDir(l.path(host, "state", "disks", "db")).Resolve(change.Disk.Address())
+	l.must(os.WriteFile(file, make([]byte, change.Bytes), 0o600))
+	l.must(os.Chmod(file, 0o666)) // the primary does not run as root
+	l.until("the primary takes the disk", time.Minute, func() bool { return primary.InsertDisk(change.Slot, change.Disk.Address()) == nil })
+}
+
+// askWhileFrozen stops a host's daemon, and returns when a command has stored its change. The command is refused if
+// the others miss that daemon first, and is then tried again.
+func (l *lab) askWhileFrozen(host, command string) client.HardwareChange {
+	l.t.Helper()
+	for range 5 {
+		l.must(syscall.Kill(l.daemon(host), syscall.SIGSTOP))
+		var ended atomic.Bool
+		go func() { l.try("w", strings.Fields(command)...); ended.Store(true) }()
+		l.until("the change is stored or refused", 3*time.Minute, func() bool {
+			_, pending := l.vm("w", "db").PendingChange()
+			return pending || ended.Load()
+		})
+		if change, pending := l.vm("w", "db").PendingChange(); pending {
+			return change
+		}
+		l.must(syscall.Kill(l.daemon(host), syscall.SIGCONT))
+		l.protected("db")
+	}
+	l.fatalf("tandem %s has never stored its change", command)
+	return client.HardwareChange{}
 }

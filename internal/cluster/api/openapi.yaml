@@ -1259,7 +1259,7 @@ components:
       required: [id, kind, text, host, role, began, state]
       properties:
         id: {type: string}
-        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, rewind, archive-verify or archive-fetch; more may be added"}
+        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, rewind, archive-verify, archive-fetch, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added"}
         vm: {type: string}
         of: {type: string, description: the VM that it is made from}
         text: {type: string, description: "what was asked for, for people"}
@@ -1281,7 +1281,7 @@ components:
         result: {type: object, description: "the snapshot, the run of a disk-verify, or the time, checks, resumes and started of a rewind or an archive-verify"}
     Info:
       type: object
-      required: [name, cluster, etcd_voters, etcd_voters_heard]
+      required: [name, cluster, etcd_voters, etcd_voters_heard, conditions]
       properties:
         name: {type: string, description: the host's name; empty if the host is not in a cluster yet}
         cluster: {type: string}
@@ -1397,7 +1397,7 @@ components:
         machine_version: {type: integer, description: "version of the virtual hardware, which is the same for both copies"}
     VM:
       type: object
-      required: [name, revision, power, asked, ft, made, spec, protected, status, epoch, backups_ready, backups_wanted]
+      required: [name, revision, power, asked, ft, made, spec, protected, status, epoch, backups_ready, backups_wanted, conditions]
       properties:
         name: {type: string}
         revision: {type: integer, format: int64}
@@ -1435,6 +1435,27 @@ components:
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
         disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: each host's copies of the VM's replicated disks}
         detached: {type: array, items: {$ref: "#/components/schemas/DetachedDisk"}}
+        hardware_changes:
+          type: array
+          description: the latest changes of disks, discs, links and the memory target; the last one is pending unless it is done or has an error
+          items:
+            type: object
+            properties:
+              id: {type: string}
+              kind: {type: string, enum: [attach, detach, resize, disc, link, memory]}
+              host: {type: string, description: that took the request}
+              by: {type: string}
+              request: {type: string}
+              slot: {type: integer, description: "of a disk, or the number of a CD-ROM drive or a network card"}
+              disk: {type: string}
+              bytes: {type: integer, format: int64}
+              new: {type: boolean}
+              returned: {type: boolean}
+              file: {type: string}
+              sum: {type: string}
+              down: {type: boolean}
+              done: {type: boolean}
+              error: {type: string, description: why it was given up}
         disk_changes: {type: array, items: {$ref: "#/components/schemas/DiskChange"}, description: "the latest changes, the oldest first"}
         verification: {$ref: "#/components/schemas/Verification"}
         archive: {$ref: "#/components/schemas/ArchiveStatus"}
@@ -1518,7 +1539,7 @@ components:
         path: {type: string}
         size: {type: integer, format: int64, description: bytes}
         used: {type: integer, format: int64, description: bytes that the sparse file takes}
-        state: {type: string, enum: [current, following, synchronizing, stale, incomplete, detached, unused, set aside, deleting]}
+        state: {type: string, enum: [current, following, synchronizing, stale, incomplete, in use, detached, unused, set aside, deleting]}
     StaleStartRequest:
       type: object
       required: [host]

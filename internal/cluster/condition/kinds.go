@@ -61,6 +61,7 @@ const (
 	// What leaves a VM protected.
 	SharedAddress  client.ConditionKind = "shared-address"
 	FewBackups     client.ConditionKind = "few-backups"
+	ChangePending  client.ConditionKind = "change-pending"
 	Placement      client.ConditionKind = "placement"
 	PrimaryStarved client.ConditionKind = "primary-starved"
 	LinkLimits     client.ConditionKind = "link-limits"
@@ -215,6 +216,9 @@ var Table = []Meaning{
 	{Kind: FewBackups, Severity: warning, Message: notify.Attention,
 		Means:  "The VM has fewer backups than it should have.",
 		Remedy: "Bring back a host that is down, or lower --backups."},
+	{Kind: ChangePending, Severity: warning, Message: notify.Attention,
+		Means:  "A change of a disk, a disc, a link or the memory target is stored, and the guest is not known to have it yet.",
+		Remedy: "Wait. If it lasts, check that the VM runs, and that the daemon of its primary's host does."},
 	{Kind: Placement, Severity: info,
 		Means: "A copy is being moved, or is not where it should be."},
 	{Kind: PrimaryStarved, Severity: warning, Traits: Outside, Message: notify.Attention,

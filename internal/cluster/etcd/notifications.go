@@ -5,8 +5,6 @@ package etcd
 import (
 	"context"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"tandem/internal/cluster/notify"
 )
 
@@ -35,12 +33,13 @@ func (c *Client) EditLedger(ctx context.Context, edit func(*notify.Ledger) error
 	if ledger, annex = l.Split(); encode(ledger)+encode(annex) == before {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(notificationsKey, revision)},
-		[]clientv3.Op{clientv3.OpPut(notificationsKey, encode(ledger)), clientv3.OpPut(annexKey, encode(annex))}, nil)
-	if err == nil && !resp.Succeeded {
-		return ErrChanged
+	putLedger, err := c.putKeeping(ctx, notificationsKey, ledger)
+	if err != nil {
+		return err
 	}
-	return err
+	putAnnex, err := c.putKeeping(ctx, annexKey, annex)
+	if err != nil {
+		return err
+	}
+	return c.writeIf(ctx, unchanged(notificationsKey, revision), putLedger, putAnnex)
 }

@@ -51,7 +51,11 @@ func (c *Client) SaveOutages(ctx context.Context, log registry.OutageLog) error 
 	count := min(len(log.Unsent), eventsPerTransaction)
 	events := log.Unsent[:count]
 	log.Unsent = log.Unsent[count:]
-	ops := []clientv3.Op{clientv3.OpPut(outagesKey, encode(log))}
+	put, err := c.putKeeping(ctx, outagesKey, log)
+	if err != nil {
+		return err
+	}
+	ops := []clientv3.Op{put}
 	keys, vms := map[string]bool{}, map[string]bool{}
 	for _, e := range events {
 		key := fmt.Sprintf("%s%020d-%s-%s", eventsKey(e.VM), e.Time.UnixNano(), e.Kind, e.Subject)

@@ -35,7 +35,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 		return nil, err
 	}
 	s := &registry.Snapshot{Revision: resp.Header.Revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
-		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{}, Mods: map[string]int64{},
+		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{}, Mods: map[string]int64{}, Stored: map[string][]byte{},
 		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
 			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{}}}
@@ -52,7 +52,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 
 func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 	key := string(kv.Key)
-	s.Mods[key] = kv.ModRevision
+	s.Mods[key], s.Stored[key] = kv.ModRevision, kv.Value
 	parts := strings.Split(strings.TrimPrefix(key, root), "/")
 	switch kind, name := parts[0], parts[1]; {
 	case kind == "nodes":
@@ -149,13 +149,18 @@ var ErrChanged = errors.New("it was changed by someone else at the same time: tr
 
 // swap replaces a record that is still as in the snapshot; nil removes it.
 func (c *Client) swap(ctx context.Context, s *registry.Snapshot, key string, v any, more ...clientv3.Op) error {
+	return c.swapIf(ctx, s, nil, key, v, more...)
+}
+
+// swapIf is swap with further conditions. The fields of the record that this release does not know stay as they are.
+func (c *Client) swapIf(ctx context.Context, s *registry.Snapshot, also []clientv3.Cmp, key string, v any, more ...clientv3.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	op := clientv3.OpDelete(key)
 	if v != nil {
-		op = clientv3.OpPut(key, encode(v))
+		op = clientv3.OpPut(key, keepUnknown(s.Stored[key], v))
 	}
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(key, s.Mods[key])}, append([]clientv3.Op{op}, more...), nil)
+	resp, err := c.transact(ctx, append(also, c.ours(), unchanged(key, s.Mods[key])), append([]clientv3.Op{op}, more...), nil)
 	switch {
 	case err != nil:
 		return err
@@ -165,6 +170,7 @@ func (c *Client) swap(ctx context.Context, s *registry.Snapshot, key string, v a
 	s.Mods[key] = resp.Header.Revision
 	if v == nil {
 		delete(s.Mods, key)
+		delete(s.Stored, key)
 	}
 	return nil
 }
@@ -196,6 +202,12 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM
 // SaveVM changes what is wanted.
 func (c *Client) SaveVM(ctx context.Context, s *registry.Snapshot, v client.VM) error {
 	return c.swap(ctx, s, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
+}
+
+// SaveVMOfClaim is SaveVM, if the VM's claim is still that of the snapshot too.
+func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v client.VM) error {
+	claim := unchanged(claimKey(v.Name), s.Mods[claimKey(v.Name)])
+	return c.swapIf(ctx, s, []clientv3.Cmp{claim}, root+"vms/"+v.Name, v, dropDiscards(s, v)...)
 }
 
 // ForgetVM removes all of a VM but its claim and its events.
@@ -253,7 +265,7 @@ func (c *Client) SaveState(ctx context.Context, s *registry.Snapshot, vm string,
 	defer cancel()
 	key := root + "states/" + vm
 	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), unchanged(key, s.Mods[key]), unchanged(claimKey(vm), s.Mods[claimKey(vm)])},
-		[]clientv3.Op{clientv3.OpPut(key, encode(st))}, nil)
+		[]clientv3.Op{clientv3.OpPut(key, keepUnknown(s.Stored[key], st))}, nil)
 	switch {
 	case err != nil:
 		return err

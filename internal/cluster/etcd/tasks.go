@@ -68,7 +68,11 @@ func (c *Client) SaveTask(ctx context.Context, t registry.Task) error {
 	if t.Over() {
 		return c.writeIf(ctx, unchanged(key, t.Revision), clientv3.OpDelete(key), clientv3.OpPut(endedKey+t.ID, encode(t.Task)))
 	}
-	return c.writeIf(ctx, unchanged(key, t.Revision), clientv3.OpPut(key, encode(t)))
+	put, err := c.putKeeping(ctx, key, t)
+	if err != nil {
+		return err
+	}
+	return c.writeIf(ctx, unchanged(key, t.Revision), put)
 }
 
 // DropTask forgets a task.

@@ -30,6 +30,9 @@ func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 	default:
 		add(condition.FillingFailed, "its disks are incomplete, because they could not be filled from "+fill.From, fill.Over)
 	}
+	if c, pending := i.PendingChange(); pending {
+		add(condition.ChangePending, "a change is pending: "+c.String(), "")
+	}
 	if f.setAside != "" {
 		add(condition.DiskSetAside, f.setAside, "")
 	}

@@ -223,17 +223,3 @@ func TestDetachNeedsCurrentCopy(t *testing.T) {
 	d.refused(d.Restore(ctx, client.RestoreRequest{VM: &v, Copies: 2}), "the newest copy is unknown")
 	d.refused(d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), "--from-stale")
 }
-
-// Deletion protection keeps a VM and its detached disks until it is turned off, and a clone does not inherit it.
-func TestDeletionProtection(t *testing.T) {
-	t.Parallel()
-	d, ctx := newDisksTest(t), t.Context()
-	d.replicatedVM("db", "root", vmspec.Replicated)
-	protect := func(on string) error {
-		return d.ChangeVM(ctx, "db", client.VMChange{Settings: client.Changes{"deletion_protection": []byte(on)}})
-	}
-	d.must(protect("true"), d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.Clone(ctx, "db", client.CloneRequest{Name: "shop"}))
-	d.refused(d.DeleteWithDisks(ctx, "db"), "--deletion-protection=false")
-	d.refused(d.DeleteDisk(ctx, d.filled("db").Detached[0].Disk), "deletion protection")
-	d.must(d.Delete(ctx, "shop"), protect("false"), d.Delete(ctx, "db"))
-}

@@ -58,6 +58,7 @@ import (
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/evidence"
+	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/hosts"
 	"tandem/internal/cluster/node/local"
@@ -100,6 +101,7 @@ type Node struct {
 	scheduler *snapshots.Scheduler
 	storage   *disks.Storage
 	filler    *disks.Filler
+	changer   *hardware.Changer
 	drives    *disks.Drives
 	verifier  *disks.Verifier
 	creator   *vms.Creator
@@ -133,6 +135,7 @@ func New(opt local.Options) (*Node, error) {
 	n.tasks = tasks.NewRunner(lh, rc, ps)
 	n.health = health.NewMonitor(lh, rc)
 	n.cache = bootfiles.NewCache(lh, rc, ps)
+	n.cache.Tasks = n.tasks
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
 	n.table = processes.NewTable(lh, rc, n.cache, n.health)
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
@@ -153,10 +156,11 @@ func New(opt local.Options) (*Node, error) {
 	n.filler = disks.NewFiller(disks.Parts{Local: lh, Records: rc, Peers: ps, Finder: n.finder, Table: n.table, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage, Tasks: n.tasks})
 	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
-	n.drives = disks.NewDrives(rc, n.relay, n.filler)
+	n.changer = hardware.NewChanger(lh, rc, n.table, n.relay, n.filler.Prepare)
+	n.drives = disks.NewDrives(rc, n.relay, n.filler, n.changer)
 	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.tasks)
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
-		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Room: n.tasks.Room}
+		Catalog: n.catalog, Transfer: n.transfer, Scheduler: n.scheduler, Filler: n.filler, Changer: n.changer, Room: n.tasks.Room}
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
 	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
@@ -164,7 +168,7 @@ func New(opt local.Options) (*Node, error) {
 	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog, n.tasks)
 	n.gate = access.NewGate(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
-	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay)
+	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks)
 	return n, nil
 }
 
@@ -290,6 +294,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 	if n.records.Settings().Witness {
 		n.records.SetNewest(s)
 		n.reporter.Publish(s, now)
+		n.changer.Keep(ctx, s)
 		n.tasks.Keep(ctx, s, now)
 		return nil
 	}
@@ -319,6 +324,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 		n.storage.PruneDisks(ctx, c, s)
 	})
 	n.planner.EndMoves(ctx, c, s, d, o)
+	n.changer.Keep(ctx, s)
 	n.evidence.NoteConditions(ctx, c, s, now)
 	n.evidence.RestartGuests(ctx, c, s, now)
 	n.tasks.Keep(ctx, s, now)

@@ -266,7 +266,8 @@ func TestRemote(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if kind == "vm" && !heard["gone"] {
+		if kind == "vm" && !heard["deleted"] {
+			heard["deleted"] = true
 			if err := c.Delete(ctx, "vm"); err != nil {
 				t.Error(err)
 			}

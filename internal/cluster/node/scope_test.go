@@ -89,24 +89,35 @@ func TestLimitedToken(t *testing.T) {
 	t.Run("routes", func(*testing.T) { b.otherRoutesAreClosed() })
 	t.Run("requests", func(*testing.T) { b.requestsStayInScope() })
 	t.Run("lists", func(*testing.T) { b.listsAreNarrowed() })
+	t.Run("mutes", func(*testing.T) { b.mutesStayInScope() })
 	t.Run("stream", func(*testing.T) { b.streamIsNarrowed() })
 	t.Run("leftovers", func(*testing.T) { b.leftoversKeepTheirOwners() })
 }
 
 func (b *tenantBed) otherRoutesAreClosed() {
-	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /archives", "GET /archives/secret/vms"}
+	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /mutes", "GET /archives", "GET /archives/secret/vms"}
 	for _, r := range unstarted(b.t).routes() {
 		request := strings.NewReplacer("/v1", "", "{name}", "secret", "{disk}", b.disks["secret"]).Replace(r.Pattern)
 		if strings.Contains(request, "/tasks/") {
 			theirs, err := b.Tasks(b.t.Context(), "secret")
 			b.must(err)
 			b.expect(strings.Replace(request, "{id}", theirs[0].ID, 1), "", http.StatusNotFound, "no-such-task")
-		} else if !slices.Contains(open, request) {
+		} else if !slices.Contains(open, request) && !strings.Contains(request, "/mutes/") {
 			b.expect(request, "", http.StatusForbidden, "out-of-scope")
 		}
 	}
 	b.expect("GET /vms/plant-1%2F..%2Fsecret/events", "", http.StatusForbidden, "out-of-scope")
 	b.expect("PUT /vms/plant-1/cdrom", `{"file": "/disc.iso"}`, http.StatusForbidden, "out-of-scope")
+}
+
+func (b *tenantBed) mutesStayInScope() {
+	_, err := b.Mute(b.t.Context(), "not-running:secret", client.MuteRequest{Reason: "theirs", Seconds: 600})
+	b.must(err)
+	b.expect("PUT /mutes/not-running:plant-1", `{"reason": "ours", "seconds": 600}`, http.StatusOK, "ours")
+	b.expect("GET /mutes", "", http.StatusOK, "not-running:plant-1")
+	b.expect("PUT /mutes/not-running:secret", `{"reason": "ours", "seconds": 600}`, http.StatusNotFound, "no-such-condition")
+	b.expect("DELETE /mutes/not-running:secret", "", http.StatusNotFound, "no-such-mute")
+	b.expect("DELETE /mutes/not-running:plant-1", "", http.StatusOK, "")
 }
 
 func (b *tenantBed) requestsStayInScope() {

@@ -51,6 +51,7 @@ type Snapshot struct {
 	Shutdown *Shutdown          // of all guests, for a power cut
 	Noted    condition.Memory   // since when conditions last, and which are muted
 	Mods     map[string]int64   // by key: the revision in which each record was written, so that none is changed unseen
+	Stored   map[string][]byte  // by key: each record's JSON, which may have fields of a later release
 }
 
 // Node returns a member by name.

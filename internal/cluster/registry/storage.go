@@ -43,6 +43,8 @@ type DiskFile struct {
 	Series uint64 `json:"series,omitempty"`
 	Count  uint64 `json:"count,omitempty"`
 
+	Open bool `json:"open,omitempty"` // by a copy that runs
+
 	// SetAside is the address that the file had, if it was renamed because it may hold writes which its VM lacks.
 	SetAside string `json:"set_aside,omitempty"`
 }

@@ -59,7 +59,7 @@ func conditions(t *testing.T, b *browser) {
 	b.choose("#ask-poweroff", "start")
 	b.shot("checks")
 	b.submit()
-	want := []string{`PUT /v1/mutes/check-failing:web:redis {"reason":"upgrade","seconds":3600}`, "DELETE /v1/mutes/duplicate-address:web:10.77.0.9 ",
+	want := []string{`PUT /v1/mutes/check-failing%3Aweb%3Aredis {"reason":"upgrade","seconds":3600}`, "DELETE /v1/mutes/duplicate-address%3Aweb%3A10.77.0.9 ",
 		`PATCH /v1/vms/web {"service_port":443,"settings":{"checks":["http/health","dns,query=example.org"],"on_poweroff":"start"}}`}
 	if !slices.Equal(f.did(), want) {
 		t.Errorf("asked for %q", f.did())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 )
 
 // choose picks an option of a menu.
@@ -52,12 +53,13 @@ func health(t *testing.T, b *browser) {
 	info := object{"name": "host1", "etcd_voters": 3, "etcd_voters_heard": 2, "health": []object{store, witness}}
 	web, w1 := maps.Clone(f.vms[0]), maps.Clone(f.nodes[3])
 	web["protected"], web["status"], web["health"], w1["health"] = false, "not protected: store down", []object{store, witness}, "down"
+	web["conditions"] = condition.List("web", []condition.Finding{{Kind: condition.StoreDown, Subject: "10.0.0.9:10809", Summary: "the store 10.0.0.9:10809 is down"}})
 	f.hub.Publish("info", info)
 	f.hub.Publish("vm", web)
 	f.hub.Publish("node", w1)
 	b.shows(".server", "store 10.0.0.9:10809.*down.*on w1 · used by web")
 	b.shows(".hosts", "witness down")
-	b.shows("[data-vm=web] .pill.bad", "store down")
+	b.shows("[data-vm=web] .pill.wait", "store down")
 
 	b.eval("location.hash = '#/vm/web'")
 	b.shows(".health", "store 10.0.0.9:10809 on w1.*down.*it does not answer")

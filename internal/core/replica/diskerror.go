@@ -111,11 +111,17 @@ func (r *leader) fault(slot event.DeviceID) string {
 	return ""
 }
 
+// SlotTrouble is what is wrong with the disk in a slot.
+type SlotTrouble struct {
+	Slot int
+	Text string
+}
+
 // DiskTrouble says what failed on a disk within the last minute, or which disk hangs; empty if all is well.
-func (r *Replica) DiskTrouble() string {
-	for _, t := range r.primary().failures.told {
+func (r *Replica) DiskTrouble() SlotTrouble {
+	for slot, t := range r.primary().failures.told {
 		if t.text != "" && r.now < t.last+troubleTime {
-			return t.text
+			return SlotTrouble{Slot: slot, Text: t.text}
 		}
 	}
 	return r.primary().hungDisk()

@@ -22,11 +22,11 @@ func TestDiskErrorIsTold(t *testing.T) {
 			return n
 		}
 		p.protected()
-		if told() > 0 || p.a.DiskTrouble() != "" {
-			p.t.Errorf("trouble with a good disk: %s", p.a.DiskTrouble())
+		if told() > 0 || p.a.DiskTrouble().Text != "" {
+			p.t.Errorf("trouble with a good disk: %s", p.a.DiskTrouble().Text)
 		}
 		p.vm.Storage.Fail = 1
-		p.await("trouble", 5*sim.Second, func() bool { return p.a.DiskTrouble() != "" })
+		p.await("trouble", 5*sim.Second, func() bool { return p.a.DiskTrouble().Text != "" })
 		p.w.Run(sim.Second)
 		if told() != 1 {
 			p.t.Errorf("told %d times within seconds", told())

@@ -117,7 +117,7 @@ func (r *Replica) CheckDrive(slot event.DeviceID, source string) error {
 }
 
 func inUse(slot event.DeviceID) error {
-	return refused(InUse+" in slot %d right now: unmount it in the guest first", slot)
+	return refused("%w in slot %d right now: unmount it in the guest first", ErrInUse, slot)
 }
 
 func (r *media) eject(slot event.DeviceID) {
@@ -145,8 +145,8 @@ func (r *media) pollEjecting() {
 	}
 }
 
-// InUse begins the refusal to take out a disk that may be idle in a moment.
-const InUse = "the guest uses the disk"
+// ErrInUse is wrapped by the refusal to take out a disk that may be idle in a moment.
+var ErrInUse = errors.New("the guest uses the disk")
 
 // idleTime is how long a disk has nothing to do before it counts as unmounted.
 const idleTime = ft.Second

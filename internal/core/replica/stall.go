@@ -190,17 +190,17 @@ func (g *gate) awaitsBackup(q event.DiskRequest) bool {
 }
 
 // hungDisk describes a disk that has not answered a request within the limit; it is empty if there is none.
-func (r *primary) hungDisk() string {
+func (r *primary) hungDisk() SlotTrouble {
 	for slot, w := range r.stalls.disks {
 		if w.id != 0 && r.now-w.since >= r.cfg.HangTimeout {
 			text := fmt.Sprintf("the disk in slot %d has not answered for more than %d s: check the drives or the store that hold it", slot, r.cfg.HangTimeout/ft.Second)
 			if r.diskWaits.paused != "" {
 				text += "; the VM is paused meanwhile"
 			}
-			return text
+			return SlotTrouble{Slot: slot, Text: text}
 		}
 	}
-	return ""
+	return SlotTrouble{}
 }
 
 // Yield ends this copy at once, so that a backup takes over: this host can't serve the VM's clients.

@@ -94,8 +94,8 @@ func TestEquallySickHostsStay(t *testing.T) {
 		})
 		p.a.site.Own.Down, p.b.site.Own.Down = true, true
 		p.w.Run(2 * hang)
-		if p.a.state() != ft.Protected || !strings.Contains(p.a.DiskTrouble(), "has not answered") {
-			p.t.Fatalf("the trouble is %q\n%s", p.a.DiskTrouble(), p.describe())
+		if p.a.state() != ft.Protected || !strings.Contains(p.a.DiskTrouble().Text, "has not answered") {
+			p.t.Fatalf("the trouble is %q\n%s", p.a.DiskTrouble().Text, p.describe())
 		}
 	}, impatient)
 }

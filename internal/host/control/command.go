@@ -191,14 +191,14 @@ func (s *Server) await(ctx context.Context, c *command) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(commandTime):
-		return fmt.Errorf("the replica has not answered for %v", commandTime)
+		return errSlow
 	}
 }
 
 func answer(w http.ResponseWriter, code int, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(client.ProblemBody{Error: err.Error()})
+	_ = json.NewEncoder(w).Encode(client.ProblemBody{Error: err.Error(), Code: codeOf(err)})
 }
 
 // carryOut begins what was asked for. What takes a while is answered by Settle.
@@ -346,5 +346,5 @@ func (c *Client) ask(by *http.Client, name string, query url.Values, body io.Rea
 	b, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	f := client.ProblemBody{Error: resp.Status}
 	json.NewDecoder(bytes.NewReader(b)).Decode(&f)
-	return fmt.Errorf("%s: %w: %s", name, ErrRefused, f.Error)
+	return fmt.Errorf("%s: %w: %w", name, ErrRefused, refusal{f})
 }

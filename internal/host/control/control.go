@@ -133,6 +133,7 @@ type Status struct {
 	Verification *Verification `json:"verification,omitempty"` // the newest
 
 	DiskTrouble string `json:"disk_trouble,omitempty"` // the error of a disk, for a minute after the last one
+	TroubleSlot int    `json:"trouble_slot,omitempty"` // that disk's slot plus one
 
 	Snapshot *Snapshot `json:"snapshot,omitempty"` // the newest that this copy takes, or took
 
@@ -226,6 +227,7 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux.HandleFunc("GET /screen", s.getScreen)
 	mux.HandleFunc("GET /archive", s.getArchive)
 	mux.HandleFunc("POST /identity", s.postIdentity)
+	mux.HandleFunc("POST /exec", s.postExec)
 	mux.HandleFunc("POST /{command}", s.post)
 	s.start(mux)
 	return s, nil
@@ -302,7 +304,10 @@ func take(r *replica.Replica) Status {
 	s.Backups, s.Passive = followersOf(r)
 	s.MoreBackups, s.Laggard = r.HasRoom(), laggardOf(r)
 	s.Memory, s.MemoryGiven = r.Memory()
-	s.DiskTrouble, s.Machine = r.DiskTrouble(), r.MachineVersion()
+	if t := r.DiskTrouble(); t.Text != "" {
+		s.DiskTrouble, s.TroubleSlot = t.Text, t.Slot+1
+	}
+	s.Machine = r.MachineVersion()
 	s.Addresses = addressesOf(r)
 	if ip, ok := r.GuestAddress(); ok {
 		s.GuestAddress = netip.AddrFrom4(ip).String()

@@ -4,6 +4,7 @@
 package bootfiles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,9 +18,11 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host"
 	"tandem/internal/host/snapshot"
@@ -42,6 +45,8 @@ type Cache struct {
 	local   *local.Host
 	records *records.Records
 	peers   *peers.Peers
+	// Tasks lists the copies that take long. It may be nil.
+	Tasks *tasks.Runner
 
 	mu      sync.Mutex
 	fetches map[client.Pins]*fetch
@@ -112,7 +117,7 @@ func (bc *Cache) NeedBootFiles(ctx context.Context, s *registry.Snapshot, spec c
 }
 
 func (bc *Cache) runFetch(ctx context.Context, f *fetch, spec client.Spec, peers []client.Node) {
-	verified, err := bc.CacheBootFiles(spec, func(sum string, put func(io.Reader) error) error { return bc.Download(ctx, peers, sum, put) })
+	verified, err := bc.fetchFiles(ctx, spec, peers)
 	bc.mu.Lock()
 	f.verified, f.err = verified, err
 	if err == nil {
@@ -125,6 +130,22 @@ func (bc *Cache) runFetch(ctx context.Context, f *fetch, spec client.Spec, peers
 	f.running = nil
 	bc.mu.Unlock()
 	bc.local.Kick()
+}
+
+// fetchFiles is CacheBootFiles as a task, which downloads from some peers.
+func (bc *Cache) fetchFiles(ctx context.Context, spec client.Spec, peers []client.Node) (verified map[string]fs.FileInfo, err error) {
+	do := func(ctx context.Context, _ func(client.Progress)) (err error) {
+		verified, err = bc.CacheBootFiles(spec, func(sum string, put func(io.Reader) error) error { return bc.Download(ctx, peers, sum, put) })
+		return err
+	}
+	if bc.Tasks == nil {
+		err = do(ctx, nil)
+		return verified, err
+	}
+	what := cmp.Or(spec.Image, spec.Kernel, spec.CDROM, "the boot files")
+	q := tasks.Request{Kind: client.TaskFileCopy, Text: "copy " + what + " to " + bc.records.Self() + ", and check it"}
+	err = bc.Tasks.Attend(api.WithGrant(ctx, api.Grant{}), q, do)
+	return verified, err
 }
 
 // CacheBootFiles puts all pinned files of a spec into the cache and returns them as they were verified.

@@ -89,9 +89,7 @@ func (bc *Cache) FetchDiscForPeer(ctx context.Context, q bootRequest) (struct{},
 }
 
 func (bc *Cache) fetchDisc(ctx context.Context, s *registry.Snapshot, spec client.Spec) error {
-	_, err := bc.CacheBootFiles(spec, func(sum string, put func(io.Reader) error) error {
-		return bc.Download(ctx, bc.records.PeersUp(s), sum, put)
-	})
+	_, err := bc.fetchFiles(ctx, spec, bc.records.PeersUp(s))
 	return err
 }
 

@@ -6,13 +6,11 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -22,53 +20,44 @@ import (
 
 // Replicated disks are attached to a VM, detached from it, and deleted.
 
-// attachReplicated puts a new replicated disk, or one that was detached, into an empty drive.
-func (dr *Drives) attachReplicated(ctx context.Context, s *registry.Snapshot, v client.VM, slot int, q client.AttachRequest) (client.VM, error) {
-	runs := observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary)
-	d, detached := specs.DetachedDisk(v, q.Disk.Address())
-	job := DiskJob{Adopt: !runs}
+// planReplicated completes the attachment of a new replicated disk, or of one that was detached.
+func planReplicated(s *registry.Snapshot, v client.VM, c client.HardwareChange, size uint64) (client.HardwareChange, error) {
+	if c.Disk.Address() == vmspec.Replicated {
+		c.Disk, c.Bytes, c.New = c.Disk.At(site.NewReplicated()), size, true
+		return c, specs.CheckReplicatedSize(size)
+	}
+	d, detached := specs.DetachedDisk(v, c.Disk.Address())
 	switch {
-	case q.Disk.Address() == vmspec.Replicated:
-		d = client.DetachedDisk{Disk: site.NewReplicated(), Size: q.Bytes}
-		job.Create, job.Bytes = d.Disk, d.Size
-		if err := specs.CheckReplicatedSize(d.Size); err != nil {
-			return client.VM{}, err
-		}
-		if disk, found := dr.unsavedDisk(ctx, s, v, slot, d.Size); found {
-			d.Disk, job = disk, DiskJob{}
-		}
 	case !detached:
-		return client.VM{}, api.Refuse("%s is not a disk that was detached from %s: tandem disk list shows detached disks, and replicated,size=50G creates a new one", q.Disk, v.Name)
+		return c, api.Refuse("%s is not a disk that was detached from %s: tandem disk list shows detached disks, and replicated,size=50G creates a new one", c.Disk, v.Name)
 	case s.Filling(v) != nil:
-		return client.VM{}, observe.CheckStartable(s, v)
+		return c, observe.CheckStartable(s, v)
 	}
-	host, err := dr.attachHost(ctx, s, v, runs, d)
-	if err == nil {
-		err = dr.filler.DiskJobAt(ctx, s, host, v.Name, job)
-	}
-	if err == nil && runs {
-		_, err = dr.changeDrive(ctx, v.Name, relay.Order{Name: "attach", Slot: slot, Disk: d.Disk})
-	}
+	c.Bytes, c.Returned = d.Size, true
+	return c, nil
+}
+
+// prepareReplicated makes sure that the right host has a disk that is being attached. If the VM is off, that host's copies become
+// the only current ones.
+func (fl *Filler) prepareReplicated(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, primary string) error {
+	d, _ := specs.DetachedDisk(v, c.Disk.Address())
+	host, err := fl.attachHost(s, v, primary, d)
 	if err != nil {
-		return client.VM{}, err
+		return err
 	}
-	return dr.records.Edit(ctx, v.Name, func(v *client.VM) {
-		specs.PutDisk(&v.Spec, slot, q.Disk.At(d.Disk), d.Size)
-		v.NoteDiskChange(client.DiskChange{At: time.Now().UTC(), Slot: slot, New: d.Disk, Returned: detached})
-		specs.ForgetDetached(v, d.Disk)
-	})
+	job := DiskJob{Adopt: primary == ""}
+	if c.New && !slices.Contains(observe.HoldersOf(s, c.Disk.Address()), host) {
+		job.Create, job.Bytes = c.Disk.Address(), c.Bytes
+	}
+	return fl.DiskJobAt(ctx, s, host, v.Name, job)
 }
 
 // attachHost is the host on which a disk joins the VM's other disks.
-func (dr *Drives) attachHost(ctx context.Context, s *registry.Snapshot, v client.VM, runs bool, d client.DetachedDisk) (string, error) {
+func (fl *Filler) attachHost(s *registry.Snapshot, v client.VM, primary string, d client.DetachedDisk) (string, error) {
 	var hosts []string
 	switch {
-	case runs:
-		p, _, _, err := dr.relay.Find(ctx, v.Name)
-		if err != nil {
-			return "", err
-		}
-		hosts = []string{p.Peer.Name}
+	case primary != "":
+		hosts = []string{primary}
 	case len(specs.ReplicatedDisks(v.Spec)) > 0:
 		if hosts = observe.UpHosts(s, observe.CurrentHosts(s, v)); len(hosts) == 0 {
 			return "", api.Refuse("%s: %s", v.Name, observe.WhereDisksAre(s, v))
@@ -76,8 +65,8 @@ func (dr *Drives) attachHost(ctx context.Context, s *registry.Snapshot, v client
 	case d.Hosts != nil:
 		hosts = observe.UpHosts(s, d.Hosts)
 	default:
-		hosts = []string{dr.records.Self()}
-		if dr.records.Settings().Witness {
+		hosts = []string{fl.records.Self()}
+		if fl.records.Settings().Witness {
 			return "", api.Refuse("this is a witness, which stores no disks: run the command on a host that runs VMs")
 		}
 	}
@@ -106,26 +95,15 @@ func checkDetach(s *registry.Snapshot, v client.VM, disk string) error {
 		"with 'tandem start %s --from-stale HOST', or restore a snapshot", disk, v.Name, v.Name)
 }
 
-// detached is a disk that is about to be taken out of a VM.
-func detached(s *registry.Snapshot, v client.VM, slot int) client.DetachedDisk {
-	d := client.DetachedDisk{Disk: v.Spec.Disks[slot].Address(), Size: v.Spec.Sizes[slot], Hosts: []string{}}
-	for _, h := range s.Nodes {
-		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{d.Disk}) {
-			d.Hosts = append(d.Hosts, h.Name)
-		}
-	}
-	if len(d.Hosts) == 0 { // its report is still to come
-		d.Hosts = append(d.Hosts, s.Claims[v.Name].Node)
-	}
-	return d
-}
-
 // Delete deletes all copies of a replicated disk that is in no drive.
 func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 	disk := world.ReplicatedPrefix + strings.TrimPrefix(id, world.ReplicatedPrefix)
 	return struct{}{}, dr.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		if v, used := observe.UserOf(s, disk); used && !v.Deleted {
 			return api.Refuse("%s is a disk of the VM %s: detach it first, or use tandem delete %s --delete-disks", disk, v.Name, v.Name)
+		}
+		if err := observe.CheckNotInUse(s, disk); err != nil {
+			return err
 		}
 		if vm := dr.relay.MovingTo(ctx, s, disk); vm != "" {
 			return api.Refuse("a disk of %s is being moved to %s: cancel that first with tandem disk move %s --cancel", vm, disk, vm)

@@ -12,6 +12,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
@@ -34,7 +35,7 @@ func CheckAdoptable(s *registry.Snapshot, disk string) error {
 	if _, discarded := s.Discards[disk]; discarded {
 		return api.Refuse("disk %s is being deleted: write --disk replicated for a new one", disk)
 	}
-	return nil
+	return observe.CheckNotInUse(s, disk)
 }
 
 // leftoverDir finds the directory in which this host has a disk that no VM keeps.

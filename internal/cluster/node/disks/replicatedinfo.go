@@ -49,8 +49,11 @@ func useOf(s *registry.Snapshot, f client.ReplicatedFile) (state string, slot *i
 		copies := observe.DiskCopies(s, v)
 		return copies[slices.IndexFunc(copies, func(c client.DiskCopy) bool { return c.Host == f.Host })].State, &i
 	}
+	file := s.Storage[f.Host].VMs[f.VM].Disks[f.Disk]
 	switch d, detached := specs.DetachedDisk(v, f.Disk); {
-	case s.Storage[f.Host].VMs[f.VM].Disks[f.Disk].SetAside != "":
+	case file.Open, slices.ContainsFunc(v.AllDisks(), func(d client.Disk) bool { return d.Address() == f.Disk }):
+		return "in use", nil
+	case file.SetAside != "":
 		return client.DiskSetAside, nil
 	case detached && slices.Contains(d.Hosts, f.Host):
 		return "detached", nil

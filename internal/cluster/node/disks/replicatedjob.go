@@ -60,8 +60,11 @@ func (fl *Filler) diskJobHere(ctx context.Context, vm string, job DiskJob) error
 	if p, err := fl.table.PrimaryHere(vm); err == nil && !p.DiskDir {
 		return api.Refuse("the primary of %s was started by an older tandem, which does not support replicated disks: move it with tandem migrate, then try again", vm)
 	}
-	if job.Create != "" {
-		if !site.IsReplicated(job.Create) || len(observe.HoldersOf(s, job.Create)) > 0 {
+	// A pending attachment may find its disk made already: here before a restart, or on another host before a failover.
+	pending, _ := v.PendingChange()
+	again := pending.New && pending.Disk.Address() == job.Create
+	if _, here := fl.storage.diskFiles(vm).Disks[job.Create]; job.Create != "" && !(again && here) {
+		if !site.IsReplicated(job.Create) || !again && len(observe.HoldersOf(s, job.Create)) > 0 {
 			return api.Refuse("%q is not the address for a new disk", job.Create)
 		}
 		if err := specs.CheckReplicatedSize(job.Bytes); err != nil {

@@ -35,9 +35,11 @@ func (fl *Filler) RestoreSnapshot(ctx context.Context, vm, name string, q client
 // CheckRestorable refuses a VM whose disks must not be replaced. Tasks that fill them keep others out by their locks.
 func CheckRestorable(s *registry.Snapshot, v client.VM) error {
 	f, shared := s.Filling(v), slices.IndexFunc(v.Spec.Disks, vmspec.SharesDisk)
-	switch {
+	switch change, pending := v.PendingChange(); {
 	case v.Deleted:
 		return api.Refuse("%s is being deleted", v.Name)
+	case pending:
+		return api.Refuse("a change of %s is pending (%v): try again when tandem status no longer shows it", v.Name, change)
 	case s.Template(v), f != nil && f.Over == "" && f.Task == "":
 		return observe.CheckStartable(s, v)
 	case shared >= 0:

@@ -107,8 +107,10 @@ func (sg *Storage) scan() registry.Storage {
 			}
 			if sg.table.HasReplica(e.Name()) {
 				files.Written = time.Time{}
+				open := sg.openDisks(e.Name())
 				for address, d := range files.Disks {
 					d.Count = max(d.Count, 1) - 1 // the last increment may not be durable yet
+					d.Open = slices.Contains(open, address)
 					files.Disks[address] = d
 				}
 			}
@@ -148,7 +150,7 @@ func claimsOf(mark world.DiskMark) (list []registry.Claim) {
 func sameDisks(a, b registry.Storage) bool {
 	return maps.Equal(a.Checked, b.Checked) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
 		return x.Incomplete == y.Incomplete && x.Written.Equal(y.Written) && slices.Equal(x.Claims, y.Claims) &&
-			maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool { return d.Size == e.Size })
+			maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool { return d.Size == e.Size && d.Open == e.Open })
 	})
 }
 
@@ -193,7 +195,7 @@ func (sg *Storage) PruneDisks(ctx context.Context, c *etcd.Client, s *registry.S
 	for vm, files := range sg.storage.VMs {
 		for disk := range files.Disks {
 			why := sg.whyUnneeded(s, vm, disk)
-			if why == "" {
+			if why == "" || slices.Contains(sg.openDisks(vm), disk) {
 				continue
 			}
 			if err := sg.local.OnDrive(func() error { return sg.local.DiskDir(vm).Remove(disk) }); errors.Is(err, local.ErrDriveHangs) {

@@ -166,7 +166,7 @@ func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []clie
 		if records.IsStopping(events, now) {
 			p.Stopping = append(p.Stopping, i.Name)
 		}
-		if records.IsChanging(events, now) {
+		if _, pending := i.PendingChange(); pending || records.IsChanging(events, now) {
 			p.Changing = append(p.Changing, i.Name)
 		}
 	}

@@ -230,3 +230,18 @@ func ObserveDisks(s *registry.Snapshot, v client.VM, want *cluster.VM, in *clust
 }
 
 func Bounded(bytes uint64) int64 { return int64(min(bytes, cluster.MaxSpace)) }
+
+// CheckNotInUse refuses a replicated disk that is being attached, or that a running copy has open, whatever the VM's definition says.
+func CheckNotInUse(s *registry.Snapshot, disk string) error {
+	for _, v := range s.VMs {
+		if c, pending := v.PendingChange(); pending && c.Disk.Address() == disk {
+			return api.Refuse("%s is being changed (%v): try again when tandem status no longer shows that", v.Name, c)
+		}
+		for _, h := range s.Nodes {
+			if s.Storage[h.Name].VMs[v.Name].Disks[disk].Open && s.Copies[v.Name][h.Name].Alive && !v.Deleted {
+				return api.Refuse("the copy of %s on %s has %s open: stop that VM first", v.Name, h.Name, disk)
+			}
+		}
+	}
+	return nil
+}

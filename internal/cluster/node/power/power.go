@@ -23,6 +23,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 )
 
@@ -34,11 +35,13 @@ type Manager struct {
 	table   *processes.Table
 	planner *planner.Planner
 	relay   *relay.Relay
+	tasks   *tasks.Runner
 }
 
 // NewManager connects a Manager to the parts that it uses.
-func NewManager(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table, pl *planner.Planner, rl *relay.Relay) *Manager {
-	return &Manager{local: lh, records: rc, health: hm, table: table, planner: pl, relay: rl}
+func NewManager(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table, pl *planner.Planner, rl *relay.Relay, rn *tasks.Runner) *Manager {
+	rn.Register(client.TaskClusterStart, tasks.Kind{Role: client.Operate, Portable: true, New: func() tasks.Work { return &starting{} }})
+	return &Manager{local: lh, records: rc, health: hm, table: table, planner: pl, relay: rl, tasks: rn}
 }
 
 const (
@@ -68,6 +71,10 @@ func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Du
 			if m.insist(ctx, vm, "shutdown", timeout, ended) == nil {
 				return
 			}
+			if ctx.Err() != nil {
+				list[i].Outcome, list[i].Error = client.StillRuns, context.Cause(ctx).Error()
+				return
+			}
 			list[i].Outcome = client.PoweredOff
 			if err := m.insist(ctx, vm, "power-off", powerOffTime, ended); err != nil {
 				list[i].Outcome, list[i].Error = client.StillRuns, err.Error()
@@ -83,7 +90,7 @@ func (m *Manager) insist(ctx context.Context, vm, command string, timeout time.D
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for next := time.Now(); !ended(vm); {
-		if now := time.Now(); !now.Before(next) {
+		if now := time.Now(); !now.Before(next) && ctx.Err() == nil {
 			if err, next = m.relay.Command(ctx, vm, command), now.Add(askAgain); err != nil {
 				next = now.Add(time.Second)
 			}

@@ -4,6 +4,7 @@ package power
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 )
 
@@ -41,9 +43,16 @@ func (m *Manager) ShutDown(ctx context.Context, q client.ShutdownRequest) ([]cli
 		}
 	}
 	outcomes := []client.VMOutcome{}
-	for _, order := range slices.Backward(slices.Sorted(maps.Keys(byOrder))) {
-		outcomes = append(outcomes, m.shutDownAll(ctx, byOrder[order], timeout, m.isOff)...)
-	}
+	task := tasks.Request{Kind: client.TaskClusterShutdown, Text: "shut down all guests"}
+	_ = m.tasks.Attend(ctx, task, func(ctx context.Context, _ func(client.Progress)) error { // the outcomes tell the caller
+		for _, order := range slices.Backward(slices.Sorted(maps.Keys(byOrder))) {
+			outcomes = append(outcomes, m.shutDownAll(ctx, byOrder[order], timeout, m.isOff)...)
+		}
+		if at := slices.IndexFunc(outcomes, func(o client.VMOutcome) bool { return o.Outcome == client.StillRuns }); at >= 0 {
+			return fmt.Errorf("%s still runs: %s", outcomes[at].VM, outcomes[at].Error)
+		}
+		return nil
+	})
 	m.record(ctx, m.noteShutdown(vms, boots, ""))
 	return outcomes, nil
 }

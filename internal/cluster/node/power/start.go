@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 )
 
@@ -42,7 +43,30 @@ func (m *Manager) Start(ctx context.Context) ([]string, error) {
 		next.Starting = true
 		return c.SaveShutdown(ctx, s, &next)
 	})
+	if err == nil && len(vms) > 0 {
+		m.showStart(ctx)
+	}
 	return vms, err
+}
+
+// starting is the work of the task that shows a start. The record of the shutdown drives that, as it does on older releases.
+type starting struct{}
+
+func (*starting) Phases() []tasks.Phase {
+	follow := func(ctx context.Context, r *tasks.Run) error {
+		return r.Follow(ctx, func(s *registry.Snapshot) (bool, error) { return s.Shutdown == nil || !s.Shutdown.Starting, nil })
+	}
+	return []tasks.Phase{{Name: "start", Doing: "starting the VMs in their order", Do: follow, Commits: true}}
+}
+
+func (*starting) Undo(context.Context, *tasks.Run) error { return nil }
+
+func (m *Manager) showStart(ctx context.Context) {
+	q := tasks.Request{Kind: client.TaskClusterStart, Text: "start the guests after the shutdown of the cluster", Work: &starting{},
+		Accept: func(context.Context, *tasks.Run) error { return nil }}
+	if _, err := m.tasks.Begin(ctx, q); err != nil {
+		m.local.Log.Warn("work goes on without a task", "work", q.Text, "err", err)
+	}
 }
 
 // StartAfterShutdown does the next step of starting the VMs of a shutdown, if one is due. Any server may do it.
@@ -58,7 +82,10 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 		}
 		m.records.RecordEvent(ctx, c, v.Name, client.Event{Kind: "asked", Cause: records.CausePowerOn, Text: "start again after the shutdown of the cluster"})
 	}
-	_ = c.SaveShutdown(ctx, s, next) // likewise
+	byItself := next != nil && !s.Shutdown.Starting
+	if c.SaveShutdown(ctx, s, next) == nil && byItself { // a failure means the same
+		m.local.Go(func() { m.showStart(ctx) })
+	}
 }
 
 // nextGroup returns the VMs to start now, and the record for afterwards.

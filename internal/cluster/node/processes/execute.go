@@ -240,6 +240,9 @@ func (ex *Executor) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 	}
 	switch a.Kind {
 	case cluster.CloneBackup, cluster.MigratePrimary, cluster.AddBackup:
+		if change, pending := v.PendingChange(); pending && change.SwapsDisk() { // a new backup needs the disks that the primary has
+			return etcd.ErrChanged
+		}
 		return ex.orderBackup(ctx, c, s, a, p)
 	case cluster.StopBackup, cluster.MigrateBackup:
 		return ex.withdrawOrder(ctx, c, s, a, p)

@@ -260,7 +260,7 @@ func (tb *Table) ExpectPowerOff(r Replica) {
 // ReportOf returns what a copy says of itself, which is hostile input.
 func ReportOf(s control.Status) registry.Copy {
 	c := registry.Copy{State: s.State, Program: s.Program, Machine: s.Machine, GuestFrozen: s.GuestFrozen}
-	c.Trouble = fmt.Sprintf("%.300s", s.DiskTrouble)
+	c.Trouble, c.TroubleSlot = fmt.Sprintf("%.300s", s.DiskTrouble), s.TroubleSlot
 	c.Crash = fmt.Sprintf("%.100s", CrashOf(s).Down)
 	return c
 }

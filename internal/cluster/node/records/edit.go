@@ -21,12 +21,7 @@ import (
 // editTime is how long Edit waits for a silent etcd. The VM has changed already, so giving up leaves its record wrong.
 const editTime = time.Minute
 
-// EditSpec changes the hardware in the record of a VM.
-func (rc *Records) EditSpec(ctx context.Context, vm string, change func(*client.Spec)) (client.VM, error) {
-	return rc.Edit(ctx, vm, func(v *client.VM) { change(&v.Spec) })
-}
-
-// Edit records a change of a running VM's hardware. It tries again if etcd is silent, or if somebody else has changed the record
+// Edit records that a running VM's disk has moved. It tries again if etcd is silent, or if somebody else has changed the record
 // meanwhile. A second call of change must leave the Spec as it is.
 func (rc *Records) Edit(ctx context.Context, vm string, change func(*client.VM)) (client.VM, error) {
 	c, err := rc.Connected()
@@ -86,5 +81,5 @@ func changed(v client.VM, change func(*client.VM)) (client.VM, bool) {
 }
 
 func notSaved(err error) error {
-	return fmt.Errorf("the running VM was changed, but the change could not be saved for its next start (%w): repeat the command when the cluster answers again", err)
+	return fmt.Errorf("the change could not be saved, and is tried again: %w", err)
 }

@@ -4,6 +4,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -18,7 +19,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/core/replica"
+	"tandem/internal/host/control"
 	"tandem/internal/host/snapshot"
 )
 
@@ -62,7 +63,7 @@ func (rl *Relay) Request(ctx context.Context, vm string, o Order) error {
 	c, epoch, err := rl.Send(ctx, vm, o)
 	if err == nil {
 		e := client.Event{Epoch: epoch, Text: o.String()}
-		if o.Name == "attach" || o.Name == "detach" || o.Name == "move" {
+		if o.Name == "move" {
 			e.Cause = records.CauseNewBackup
 		}
 		rl.records.RecordRequestFor(ctx, c, vm, e)
@@ -90,10 +91,6 @@ func (o Order) String() string {
 		return fmt.Sprintf("memory: %d bytes", o.Bytes)
 	case "snapshot":
 		return "snapshot " + snapshot.Name(o.Bytes)
-	case "insert", "eject":
-		return strings.TrimSpace(fmt.Sprintf("CD-ROM drive %d: %s %.12s", o.Slot, o.Name, o.Disk))
-	case OrderLinkUp, OrderLinkDown:
-		return fmt.Sprintf("network card %d: %s", o.Slot, o.Name)
 	case OrderVerify:
 		if o.Host != "" {
 			return "verify the disks, and use the copy on " + o.Host + " where in doubt"
@@ -101,8 +98,6 @@ func (o Order) String() string {
 		return "verify the disks"
 	case OrderStopVerifying:
 		return "stop verifying the disks"
-	case "resize":
-		return fmt.Sprintf("disk %d: %d bytes", o.Slot, o.Bytes)
 	}
 	return strings.TrimSpace(fmt.Sprintf("%s disk %d %s", o.Name, o.Slot, o.Disk))
 }
@@ -124,10 +119,13 @@ func (rl *Relay) OrderHere(vm, name string, arguments url.Values) error {
 	if !known {
 		return api.NotFound("order", name)
 	}
-	if err := whenIdle(func() error { return p.Client.Command(command, arguments) }); err != nil {
+	switch err = whenIdle(func() error { return p.Client.Command(command, arguments) }); {
+	case err == nil:
+		return nil
+	case errors.Is(err, control.ErrRefused) && !errors.Is(err, control.ErrUndecided):
 		return api.Fail(http.StatusConflict, err)
 	}
-	return nil
+	return api.Fail(http.StatusServiceUnavailable, err) // it may have been carried out
 }
 
 // idleTime is how long a disk that was just unmounted may take to become idle.
@@ -137,7 +135,7 @@ const idleTime = 3 * time.Second
 func whenIdle(do func() error) error {
 	for end := time.Now().Add(idleTime); ; time.Sleep(local.LookTime) {
 		err := do()
-		if err == nil || !strings.Contains(err.Error(), replica.InUse) || time.Now().After(end) {
+		if !errors.Is(err, control.ErrInUse) || time.Now().After(end) {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
@@ -30,27 +31,63 @@ import (
 
 // ServeExport answers with the stream of a snapshot, which it relays if another host has it.
 func (tf *Transfer) ServeExport(w http.ResponseWriter, r *http.Request) {
-	at, err := tf.catalog.FindSnapshot(r.Context(), r.PathValue("name"), r.PathValue("snapshot"))
-	if err == nil && at.Host == tf.records.Self() {
-		tf.ServeExportHere(w, r)
-		return
-	}
-	var stream io.ReadCloser
-	if err == nil {
-		peer, _ := tf.records.Newest().Node(at.Host)
-		stream, err = tf.peers.OpenPeerStream(r.Context(), peer, client.SnapshotPath(r.PathValue("name"), at.Name)+"/export?"+r.URL.Query().Encode())
-	}
+	vm := r.PathValue("name")
+	at, err := tf.catalog.FindSnapshot(r.Context(), vm, r.PathValue("snapshot"))
 	if err != nil {
 		api.Tell(w, err)
 		return
 	}
-	defer stream.Close()
-	w.Header().Set("Content-Type", streamType)
-	if _, err := io.Copy(w, stream); err != nil {
+	out := &exportWriter{to: w}
+	q := tasks.Request{Kind: client.TaskSnapshotExport, VM: vm, Text: "export the snapshot " + at.Name + " of " + vm}
+	err = tf.tasks.Attend(r.Context(), q, func(ctx context.Context, progress func(client.Progress)) error {
+		out.ctx = ctx
+		if at.Host != tf.records.Self() {
+			return tf.relayExport(ctx, out, at.Host, client.SnapshotPath(vm, at.Name)+"/export?"+r.URL.Query().Encode())
+		}
+		e, err := tf.prepareExport(ctx, vm, r.PathValue("snapshot"), r.URL.Query())
+		if err != nil {
+			return err
+		}
+		defer e.Close()
+		return e.Write(out, progress)
+	})
+	if err != nil && out.begun {
 		panic(http.ErrAbortHandler) // so that the answer can't pass for complete
+	} else if err != nil {
+		api.Tell(w, err)
 	}
 }
 
+func (tf *Transfer) relayExport(ctx context.Context, out io.Writer, host, path string) error {
+	peer, _ := tf.records.Newest().Node(host)
+	stream, err := tf.peers.OpenPeerStream(ctx, peer, path)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	_, err = io.Copy(out, stream)
+	return err
+}
+
+// exportWriter writes an export until its task is cancelled.
+type exportWriter struct {
+	ctx   context.Context
+	to    http.ResponseWriter
+	begun bool
+}
+
+func (w *exportWriter) Write(p []byte) (int, error) {
+	if err := w.ctx.Err(); err != nil {
+		return 0, err
+	}
+	if !w.begun {
+		w.to.Header().Set("Content-Type", streamType)
+		w.begun = true
+	}
+	return w.to.Write(p)
+}
+
+// ServeExportHere answers another host with the stream of a snapshot that this host has.
 func (tf *Transfer) ServeExportHere(w http.ResponseWriter, r *http.Request) {
 	e, err := tf.prepareExport(r.Context(), r.PathValue("name"), r.PathValue("snapshot"), r.URL.Query())
 	if err != nil {

@@ -119,6 +119,9 @@ func AllReplicated(v client.VM) []string {
 	for _, d := range v.Detached {
 		disks = append(disks, d.Disk)
 	}
+	if c, pending := v.PendingChange(); pending && c.New {
+		disks = append(disks, c.Disk.Address())
+	}
 	return disks
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -35,7 +36,7 @@ func UsedBy(ctx context.Context, s *registry.Snapshot, vm string, disk client.Di
 		if v.Name == vm || !counts(v) {
 			continue
 		}
-		for _, d := range v.Spec.Disks {
+		for _, d := range v.AllDisks() {
 			if !d.IsEmpty() && !(vmspec.SharesDisk(d) && vmspec.SharesDisk(disk)) && specs.PlaceOf(d).Is(ctx, at) {
 				return v, true
 			}
@@ -105,6 +106,9 @@ func release(ctx context.Context, s *registry.Snapshot, vm, disk string) error {
 	}
 	if v, is := s.VM(owner.VM); is && slices.ContainsFunc(v.Spec.Disks, func(e client.Disk) bool { return specs.PlaceOf(e).Disk == specs.PlaceOf(client.Disk(disk)).Disk }) {
 		return api.Refuse("disk %s belongs to the VM %s, which uses it under another address", disk, owner.VM)
+	}
+	if v, _ := s.VM(owner.VM); v.Spec.DeletionProtection {
+		return fmt.Errorf("disk %s was detached from %s: %w", disk, v.Name, observe.CheckDeletable(v))
 	}
 	if err := nbd.Free(ctx, disk, owner.User); err != nil {
 		return api.Refuse("%w", err)

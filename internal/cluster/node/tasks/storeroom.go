@@ -24,7 +24,10 @@ func checkStores(ctx context.Context, s *registry.Snapshot, id string, n registr
 		_, _ = nbd.Probe(ctx, disk, nil) // a store answers with its last measurement, and then makes a new one
 		time.Sleep(local.Tick)
 		found, err := nbd.Probe(ctx, disk, nil)
-		if err != nil || found.Space.Size == 0 {
+		if err != nil {
+			return api.Failf(http.StatusServiceUnavailable, "the store of %s does not say how much space it has (%w): check that it runs, and try again", disk, err)
+		}
+		if found.Space.Size == 0 { // another NBD server never says
 			continue
 		}
 		kept := min(found.Space.Size/100*headroomPercent, headroomBytes)

@@ -72,7 +72,11 @@ type Runner struct {
 
 // NewRunner connects a Runner to the parts that it uses.
 func NewRunner(lh *local.Host, rc *records.Records, ps *peers.Peers) *Runner {
-	return &Runner{local: lh, records: rc, Room: &Room{local: lh, records: rc, peers: ps}, kinds: map[client.TaskKind]Kind{}, started: time.Now()}
+	rn := &Runner{local: lh, records: rc, Room: &Room{local: lh, records: rc, peers: ps}, kinds: map[client.TaskKind]Kind{}, started: time.Now()}
+	for kind, role := range attendedKinds {
+		rn.Register(kind, Kind{Role: role, New: func() Work { return &attended{} }})
+	}
+	return rn
 }
 
 // Register adds a kind, before the daemon runs.

@@ -12,8 +12,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -44,7 +42,7 @@ func (ed *Editor) EjectDisc(ctx context.Context, name string, query url.Values) 
 	return ed.changeDisc(ctx, s, v, drive, client.EmptyDrive)
 }
 
-// changeDisc changes the disc in the running VM, and then in its record.
+// changeDisc changes the disc in a drive, once the VM's hosts have its file.
 func (ed *Editor) changeDisc(ctx context.Context, s *registry.Snapshot, v client.VM, drive int, file string) (client.VM, error) {
 	if v.Spec.CDROM == "" {
 		return client.VM{}, api.Refuse("%s has no CD-ROM drive: shut it down, and add one with 'tandem set %s --cdrom empty'", v.Name, v.Name)
@@ -56,22 +54,12 @@ func (ed *Editor) changeDisc(ctx context.Context, s *registry.Snapshot, v client
 	if err == nil && sum != "" {
 		err = ed.cache.SpreadDisc(ctx, s, v.Name, bootfiles.DiscSpec(file, sum))
 	}
-	if err == nil { // the copying may have taken long
-		_, s, v, err = ed.records.LoadVM(ctx, v.Name)
-	}
 	if err != nil {
 		return client.VM{}, err
 	}
-	if observe.IsThere(observe.InstanceOf(s, v).Primary) {
-		o := relay.Order{Name: "insert", Slot: drive, Disk: sum}
-		if sum == "" {
-			o.Name = "eject"
-		}
-		if err := ed.relay.Request(ctx, v.Name, o); err != nil {
-			return client.VM{}, err
-		}
-	}
-	return ed.records.EditSpec(ctx, v.Name, func(s *client.Spec) { specs.PutDisc(s, drive, file, sum) })
+	return ed.changer.Change(ctx, v.Name, func(*registry.Snapshot, client.VM) (client.HardwareChange, error) {
+		return client.HardwareChange{Kind: client.ChangeDisc, Slot: drive, File: file, Sum: sum}, nil
+	})
 }
 
 // setDisc checks what tandem set has done to the CD-ROM drives and the boot order, and pins a new image.

@@ -17,6 +17,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
+	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
@@ -60,6 +61,7 @@ type Parts struct {
 	Transfer  *snapshots.Transfer
 	Scheduler *snapshots.Scheduler
 	Filler    *disks.Filler
+	Changer   *hardware.Changer
 	Room      *tasks.Room
 }
 

@@ -10,7 +10,6 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/image"
 	"tandem/internal/machine/event"
@@ -131,20 +130,11 @@ func (ed *Editor) checkTarget(ctx context.Context, s *registry.Snapshot, v clien
 
 // SetMemoryTarget asks a guest to use only some of its memory.
 func (ed *Editor) SetMemoryTarget(ctx context.Context, name string, q client.MemoryRequest) (client.VM, error) {
-	_, s, v, err := ed.records.LoadVM(ctx, name)
-	if err != nil {
-		return client.VM{}, err
-	}
-	if q.Bytes < min(event.LeastMemory, v.Spec.Memory) || q.Bytes > v.Spec.Memory {
-		return client.VM{}, api.Refuse("memory of %d bytes: choose from %d to %d, the full memory size of %s", q.Bytes, min(event.LeastMemory, v.Spec.Memory), v.Spec.Memory, v.Name)
-	}
-	if err := ed.checkTarget(ctx, s, v, q); err != nil {
-		return client.VM{}, err
-	}
-	if v.Power {
-		if err := ed.relay.Request(ctx, name, relay.Order{Name: "memory", Bytes: uint64(q.Bytes)}); err != nil {
-			return client.VM{}, err
+	return ed.changer.Change(ctx, name, func(s *registry.Snapshot, v client.VM) (client.HardwareChange, error) {
+		c := client.HardwareChange{Kind: client.ChangeMemory, Bytes: uint64(q.Bytes)}
+		if least := min(event.LeastMemory, v.Spec.Memory); q.Bytes < least || q.Bytes > v.Spec.Memory {
+			return c, api.Refuse("memory of %d bytes: choose from %d to %d, the full memory size of %s", q.Bytes, least, v.Spec.Memory, v.Name)
 		}
-	}
-	return ed.records.EditSpec(ctx, v.Name, func(s *client.Spec) { s.Target = q.Bytes })
+		return c, ed.checkTarget(ctx, s, v, q)
+	})
 }

@@ -20,6 +20,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
+	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
@@ -42,11 +43,12 @@ type Editor struct {
 	sampler *samples.Sampler
 	relay   *relay.Relay
 	filler  *disks.Filler
+	changer *hardware.Changer
 }
 
 // NewEditor connects an Editor to the parts that it uses.
 func NewEditor(p Parts) *Editor {
-	return &Editor{local: p.Local, records: p.Records, cache: p.Cache, finder: p.Finder, sampler: p.Sampler, relay: p.Relay, filler: p.Filler}
+	return &Editor{local: p.Local, records: p.Records, cache: p.Cache, finder: p.Finder, sampler: p.Sampler, relay: p.Relay, filler: p.Filler, changer: p.Changer}
 }
 
 // changeSpec changes the record, unless a setting or the size is refused (memory.go).

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hardware
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/converge"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
+)
+
+// Keep begins to work on the pending changes that are this host's to make.
+func (ch *Changer) Keep(ctx context.Context, s *registry.Snapshot) {
+	for _, v := range s.VMs {
+		if c, pending := v.PendingChange(); !pending || driverOf(s, v, c) != ch.records.Self() {
+			continue
+		}
+		if _, already := ch.driving.LoadOrStore(v.Name, true); !already {
+			ch.local.Go(func() {
+				ch.drive(ctx, v.Name)
+				ch.driving.Delete(v.Name)
+			})
+		}
+	}
+}
+
+// driverOf returns the one host that works on a change: the primary's, because it sees the primary's state. If the VM is off, or
+// that host runs an older release, it is the host that has taken the request, or else any.
+func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string {
+	if h, _ := s.Node(s.Claims[v.Name].Node); h.Release >= client.Release07 && !isOff(s, v) {
+		return h.Name
+	}
+	_, up := s.Alive[c.Host]
+	if h, _ := s.Node(c.Host); up || h.Witness && isOff(s, v) {
+		return c.Host
+	}
+	for _, h := range s.Nodes {
+		if _, up := s.Alive[h.Name]; up && h.Release >= client.Release07 {
+			return h.Name
+		}
+	}
+	return c.Host
+}
+
+// attempt is what one primary has answered about one change.
+type attempt struct {
+	change, primary string // the ID and the token
+	accepted        bool
+	refusal         error
+	entry           *uint64 // of the log, by which the primary had the change
+}
+
+// drive works on a VM's changes for as long as one is pending and is this host's.
+func (ch *Changer) drive(ctx context.Context, name string) {
+	var a attempt
+	for ctx.Err() == nil {
+		c, s, v, err := ch.records.LoadVM(ctx, name)
+		change, pending := v.PendingChange()
+		if err != nil || !pending || driverOf(s, v, change) != ch.records.Self() {
+			return // the daemon's loop calls Keep again
+		}
+		if owner := s.Claims[name].Owner; a.change != change.ID || a.primary != owner {
+			a = attempt{change: change.ID, primary: owner}
+		}
+		switch converge.Next(ch.report(ctx, s, v, change, &a)) {
+		case converge.Order:
+			err = ch.order(ctx, s, v, change, &a)
+		case converge.Offline:
+			if err = ch.prepare(ctx, s, v, change, ""); err == nil || isRefusal(err) {
+				err = ch.endOffline(ctx, v, change, err)
+			}
+		case converge.Commit:
+			err = ch.end(ctx, c, s, v, change, nil)
+		case converge.Undo:
+			err = ch.end(ctx, c, s, v, change, a.refusal)
+		case converge.Wait:
+			time.Sleep(local.LookTime)
+		}
+		if err != nil {
+			ch.local.Log.Debug("a change of a VM is tried again", "vm", name, "change", change.String(), "err", err)
+			time.Sleep(local.Tick)
+		}
+	}
+}
+
+// isRefusal reports whether an error says that something was not done and will not be. After any other, that is unknown.
+func isRefusal(err error) bool {
+	f, is := errors.AsType[client.Failure](err)
+	return is && f.Code != http.StatusServiceUnavailable && !records.Silent(err)
+}
+
+// report asks the primary about a change. Of a primary under an older daemon, only its answers are known.
+func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) converge.Report {
+	primary := observe.InstanceOf(s, v).Primary
+	switch {
+	case isOff(s, v):
+		return converge.Report{Run: converge.Off}
+	case primary.State != cluster.Running:
+		return converge.Report{}
+	}
+	r := converge.Report{Run: converge.Running, Has: a.accepted, Logged: true, Refused: a.refusal != nil}
+	here := primary.Host == ch.records.Self()
+	if here {
+		before, err := ch.status(v.Name, a.primary)
+		if err != nil {
+			return converge.Report{}
+		}
+		r.Busy = before.Operation != ""
+	}
+	if c.SwapsDisk() && !r.Has { // the other orders can simply be repeated
+		_, _, err := ch.relay.Send(ctx, v.Name, relay.Order{Name: relay.OrderCheckDrive, Slot: c.Slot, Disk: orderOf(c).Disk})
+		if err != nil && !isRefusal(err) {
+			return converge.Report{}
+		}
+		r.Has = err == nil
+	}
+	if here && r.Has {
+		after, err := ch.status(v.Name, a.primary)
+		if err != nil {
+			return converge.Report{}
+		}
+		a.entry = cmp.Or(a.entry, &after.Last)
+		alone := after.State == control.Solo || after.State == control.Syncing && len(after.Backups) < 2
+		r.Logged = alone || after.State == control.Protected && after.Acknowledged >= *a.entry
+	}
+	return r
+}
+
+// status asks the primary that has a token, which runs on this host.
+func (ch *Changer) status(vm, token string) (control.Status, error) {
+	p, err := ch.table.PrimaryHere(vm)
+	if err != nil || p.Token != token {
+		return control.Status{}, cmp.Or(err, etcd.ErrChanged)
+	}
+	return p.Client.Status()
+}
+
+// order has the primary make a change, and notes its answer.
+func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) error {
+	host := s.Claims[v.Name].Node
+	err := ch.prepare(ctx, s, v, c, host)
+	switch {
+	case err != nil:
+	case host == ch.records.Self(): // Send would follow a failover, after which the change is another host's
+		o := orderOf(c)
+		err = ch.relay.OrderHere(v.Name, o.Name, o.Values())
+	default:
+		_, _, err = ch.relay.Send(ctx, v.Name, orderOf(c))
+	}
+	if isRefusal(err) {
+		a.refusal = err
+		return nil
+	}
+	a.accepted = err == nil
+	return err
+}
+
+// endOffline ends a change of a VM that is off. Its preparation may have taken a claim, so the records are read again.
+func (ch *Changer) endOffline(ctx context.Context, was client.VM, change client.HardwareChange, refusal error) error {
+	c, s, v, err := ch.records.LoadVM(ctx, was.Name)
+	if err != nil || v.Revision != was.Revision {
+		return cmp.Or(err, etcd.ErrChanged)
+	}
+	return ch.end(ctx, c, s, v, change, refusal)
+}
+
+// end commits a change, or undoes it if it was refused.
+func (ch *Changer) end(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, change client.HardwareChange, refusal error) error {
+	e := client.Event{Kind: "asked", Epoch: s.Claims[v.Name].Epoch, Text: change.String()}
+	if change.By != "" {
+		e.Text += " (by " + change.By + ")"
+	}
+	if change.SwapsDisk() {
+		e.Cause = records.CauseNewBackup
+	}
+	if refusal != nil {
+		failure, _ := errors.AsType[client.Failure](refusal)
+		change.Error, change.Status = fmt.Sprintf("%.1000s", refusal), failure.Code
+		e.Text += ": this was refused: " + change.Error
+	} else {
+		change.Done = true
+		apply(s, &v, change, time.Now().UTC())
+		v.NoteRequest(change.Request)
+	}
+	v.Revision++
+	v.PutChange(change)
+	if err := c.SaveVMOfClaim(ctx, s, v); err != nil {
+		return err
+	}
+	ch.records.RecordEvent(ctx, c, v.Name, e)
+	return nil
+}

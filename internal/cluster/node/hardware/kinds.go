@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hardware
+
+import (
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/site"
+)
+
+// orderOf returns what the primary is asked for.
+func orderOf(c client.HardwareChange) relay.Order {
+	o := relay.Order{Name: string(c.Kind), Slot: c.Slot}
+	switch {
+	case c.Kind == client.ChangeAttach && site.IsReplicated(c.Disk.Address()):
+		o.Disk = c.Disk.Address()
+	case c.Kind == client.ChangeAttach:
+		o.Disk = string(c.Disk)
+	case c.Kind == client.ChangeResize, c.Kind == client.ChangeMemory:
+		o.Bytes = c.Bytes
+	case c.Kind == client.ChangeDisc && c.Sum != "":
+		o.Name, o.Disk = "insert", c.Sum
+	case c.Kind == client.ChangeDisc:
+		o.Name = "eject"
+	case c.Kind == client.ChangeLink && c.Down:
+		o.Name = relay.OrderLinkDown
+	case c.Kind == client.ChangeLink:
+		o.Name = relay.OrderLinkUp
+	}
+	return o
+}
+
+// apply puts a change into a VM's definition.
+func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time.Time) {
+	spec := &v.Spec
+	spec.Disks, spec.Sizes = slices.Clone(spec.Disks), slices.Clone(spec.Sizes)
+	switch c.Kind {
+	case client.ChangeAttach:
+		specs.PutDisk(spec, c.Slot, c.Disk, c.Bytes)
+		specs.ForgetDetached(v, c.Disk.Address())
+		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, New: orderOf(c).Disk, Returned: c.Returned})
+	case client.ChangeDetach:
+		if site.IsReplicated(c.Disk.Address()) {
+			v.Detached = append(slices.Clone(v.Detached), detached(s, *v, c))
+		}
+		specs.PutDisk(spec, c.Slot, client.EmptyDrive, 0)
+		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, Old: c.Disk.Address()})
+	case client.ChangeResize:
+		if c.Slot < len(spec.Sizes) { // else its size is asked for at each start
+			spec.Sizes[c.Slot] = max(spec.Sizes[c.Slot], c.Bytes)
+		}
+	case client.ChangeDisc:
+		specs.PutDisc(spec, c.Slot, c.File, c.Sum)
+	case client.ChangeLink:
+		if list, cards := spec.Networks(), vmspec.Cards(*spec); c.Slot < len(cards) {
+			cards[c.Slot].Down = c.Down
+			list[c.Slot] = cards[c.Slot].String()
+			spec.SetNetworks(list)
+		}
+	case client.ChangeMemory:
+		spec.Target = int64(c.Bytes)
+	}
+}
+
+// detached describes a replicated disk that is being taken out of its VM. No backup is made while that is pending, so
+// each host whose copies are current has all of the disk's writes.
+func detached(s *registry.Snapshot, v client.VM, c client.HardwareChange) client.DetachedDisk {
+	d := client.DetachedDisk{Disk: c.Disk.Address(), Size: v.Spec.Sizes[c.Slot], Hosts: []string{}}
+	for _, h := range s.Nodes {
+		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{d.Disk}) {
+			d.Hosts = append(d.Hosts, h.Name)
+		}
+	}
+	if len(d.Hosts) == 0 { // its report is still to come
+		d.Hosts = append(d.Hosts, s.Claims[v.Name].Node)
+	}
+	return d
+}

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// sparedRoutes can lose something of a VM although it has deletion protection. The manual names each of them.
+var sparedRoutes = []string{
+	"POST /v1/vms/{name}/start-stale", "POST /v1/cluster/continue", "POST /v1/vms/{name}/verify", "POST /v1/vms/{name}/reset",
+	"DELETE /v1/vms/{name}/snapshots/{snapshot}", "PUT /v1/vms/{name}/schedule", "PATCH /v1/vms/{name}",
+	"DELETE /v1/nodes/{name}", "PATCH /v1/nodes/{name}", "POST /v1/cluster/leave", "POST /v1/here/accept-drive",
+}
+
+// harmlessRoutes change something, but write to no disk that exists, and delete none.
+var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|` +
+	`cluster/(init|join|token|confirm|shutdown|start|restore)|` +
+	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|accept|test-failover|shutdown))|` +
+	`^DELETE /v1/vms/{name}/(disk-move|verify|schedule)$`)
+
+// Every route that can destroy a VM's disks refuses while the VM has deletion protection. A new route has to be added to one of the lists.
+func TestDeletionProtection(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	stored := client.Disk(d.at + "data")
+	d.replicatedVM("db", "root", vmspec.Replicated, string(stored))
+	d.replicatedVM("web", "other")
+	taken := d.snapshot("db", "a")
+	protect := func(on string) error {
+		return d.ChangeVM(ctx, "db", client.VMChange{Settings: client.Changes{"deletion_protection": []byte(on)}})
+	}
+	d.must(d.RestoreSnapshot(ctx, "db", taken, client.RestoreSnapshotRequest{})) // so that the store knows whose disk it is
+	d.filled("db")
+	d.must(protect("true"), d.Clone(ctx, "db", client.CloneRequest{Name: "shop", Disks: registry.Disks([]string{vmspec.Replicated, vmspec.Replicated, d.at + "copy"})}))
+	d.filled("shop")
+	d.must(d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), d.Detach(ctx, "db", client.DetachRequest{Slot: 2}))
+	d.must(os.WriteFile(filepath.Join(d.dir, "data.raw"), whole("precious", 2<<20), 0o600))
+	detached := d.filled("db").Detached[0].Disk
+	exported, err := d.ExportSnapshot(ctx, "web", d.snapshot("web", "a"), false)
+	d.must(err)
+	defer exported.Close()
+	createWith := func(disk client.Disk) error {
+		spec := client.Spec{Image: d.image("new"), CPUs: 1, Memory: 64 << 20, Disks: []client.Disk{disk}}
+		return d.Create(ctx, client.CreateRequest{Name: "new", Spec: spec})
+	}
+	_, imported := d.ImportSnapshot(ctx, exported, client.ImportRequest{Name: "new", Disks: []client.Disk{stored}})
+	_, rewound := d.Rewind(ctx, "db", client.RewindRequest{Yes: true})
+	answers := map[string][]error{
+		"DELETE /v1/vms/{name}":                            {d.Delete(ctx, "db"), d.DeleteWithDisks(ctx, "db")},
+		"DELETE /v1/disks/{disk}":                          {d.DeleteDisk(ctx, detached)},
+		"POST /v1/vms":                                     {createWith(stored), createWith(client.Disk(detached))},
+		"POST /v1/vms/{name}/attach":                       {d.Attach(ctx, "web", client.AttachRequest{Disk: stored})},
+		"POST /v1/vms/{name}/clone":                        {d.Clone(ctx, "web", client.CloneRequest{Name: "new", Disks: []client.Disk{stored}})},
+		"POST /v1/vms/{name}/disk-move":                    {stores.Acquire(ctx, d.records(), "web", stored)}, // the route itself needs a running guest
+		"POST /v1/vms/{name}/rewind":                       {rewound},
+		"POST /v1/vms/{name}/snapshots/{snapshot}/restore": {d.RestoreSnapshot(ctx, "db", taken, client.RestoreSnapshotRequest{})},
+		"POST /v1/snapshots/import":                        {imported},
+	}
+	for route, errs := range answers {
+		for _, err := range errs {
+			if _, refused := errors.AsType[client.Failure](err); !refused {
+				t.Errorf("%s: got %v, want a refusal", route, err)
+			}
+		}
+	}
+	d.fileHolds(filepath.Join(d.dir, "data.raw"), "precious")
+	d.fileHolds(diskFile(d.state, "db", detached), "")
+	d.fileHolds(diskFile(d.state, "db", string(d.filled("db").Spec.Disks[0])), "root")
+	for _, route := range changingRoutes(t) {
+		if answers[route] == nil && !slices.Contains(sparedRoutes, route) && !harmlessRoutes.MatchString(route) {
+			t.Errorf("%s is in no list: say what it does to a VM with deletion protection", route)
+		}
+	}
+	d.must(d.Delete(ctx, "shop"), protect("false"), d.Attach(ctx, "web", client.AttachRequest{Disk: stored}), d.Delete(ctx, "db"))
+}
+
+func (d *storeBed) records() *registry.Snapshot {
+	s, err := connect(d.t, d.state).Load(d.t.Context())
+	d.must(err)
+	return s
+}
+
+// changingRoutes lists the routes of the API that do more than read.
+func changingRoutes(t *testing.T) (list []string) {
+	var document struct {
+		Paths map[string]map[string]yaml.Node
+	}
+	if err := yaml.Unmarshal(api.Document, &document); err != nil {
+		t.Fatal(err)
+	}
+	for path, methods := range document.Paths {
+		for method := range methods {
+			if method != "get" && method != "parameters" {
+				list = append(list, strings.ToUpper(method)+" "+path)
+			}
+		}
+	}
+	return list
+}
