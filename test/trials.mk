@@ -51,7 +51,7 @@ mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=wo
 
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
-model: tools ## check the models of the protocol, golive.pml and group.pml
+model: tools ## check the models of the protocol, golive.pml, group.pml and flush.pml
 	@mkdir -p bin/model && cd bin/model && \
 	model=golive; pan() { spin -a $$1 $(CURDIR)/internal/core/ft/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
 	rules=0; says() { printf '%-36s %s\n' "$$1" "$$2"; test "$$2" = "errors: $$3" || exit 1; rules=$$((rules + $$3)); }; \
@@ -62,6 +62,10 @@ model: tools ## check the models of the protocol, golive.pml and group.pml
 	model=group; says 'several backups' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
 	for r in ALL DROP STABLE WAIT INHERIT NAMED AGAIN CUT 'FORMER -DCOPIES=4'; do \
 		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done; \
+	model=flush; says 'deferred flushes' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
+	for r in WAIT ALL ORDER STALE INHERIT FALLBACK; do \
+		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done; \
+	test "$$(pan -DREACH '-DSAFETY -DNOCLAIM')" = 'errors: 1' || { echo 'flush.pml never gets to its last answer'; exit 1; }; \
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root

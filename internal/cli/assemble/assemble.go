@@ -192,7 +192,8 @@ type disk struct {
 	many   bool // VMs may write to it
 	bus    machine.Model
 
-	flushOne bool // a flush does not wait for the backup, which is the default unless a cluster manages the disk
+	flushOne  bool // a flush does not wait for the backup, which is the default unless a cluster manages the disk
+	flushWait bool // the guest itself waits for the backup's flush
 }
 
 // diskOptions are what --disk may say after the path.
@@ -203,6 +204,7 @@ var diskOptions = map[string]func(d *disk){
 	"mode=replicated": func(d *disk) { d.mode = max(d.mode, event.ReplicatedDisk) },
 	"flush=one":       func(d *disk) { d.flushOne = true },
 	"flush=both":      func(d *disk) { d.mode = event.ReplicatedFlush },
+	"flush=wait":      func(d *disk) { d.mode, d.flushWait = event.ReplicatedFlush, true },
 	"io=cached":       func(d *disk) {},
 	"io=direct":       func(d *disk) { d.direct = true },
 	"format=raw":      func(d *disk) { d.raw = true },
@@ -224,7 +226,7 @@ func parseDisk(s string) (d disk, err error) {
 		case known:
 			set(&d)
 		case name == "reads" || name == "mode" || name == "flush" || name == "io" || name == "format" || name == "writers":
-			return d, fmt.Errorf("--disk %s: choose reads=log or backup, mode=shared or replicated, flush=one or both, io=cached or direct, format=raw, writers=one or many", s)
+			return d, fmt.Errorf("--disk %s: choose reads=log or backup, mode=shared or replicated, flush=one, both or wait, io=cached or direct, format=raw, writers=one or many", s)
 		case name == "bus":
 			if d.bus, err = vmspec.Bus(value); err != nil {
 				return d, fmt.Errorf("--disk %s: %w", s, err)
@@ -270,7 +272,7 @@ func (o *VM) addDisk(s, serial string, size uint64) error {
 			return err
 		}
 	}
-	slot := site.Slot{Disk: url, Reads: d.reads, Mode: d.mode, Direct: d.direct, Raw: d.raw, Many: d.many}
+	slot := site.Slot{Disk: url, Reads: d.reads, Mode: d.mode, FlushesWait: d.flushWait, Direct: d.direct, Raw: d.raw, Many: d.many}
 	if d.mode.Own() {
 		slot.Size = size
 	}
@@ -287,7 +289,7 @@ func (o *VM) addReplicated(d disk, serial string, size uint64) error {
 	if d.flushOne {
 		mode = event.ReplicatedDisk
 	}
-	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: mode, Model: d.bus}, site.Slot{Disk: d.url, Reads: d.reads, Size: size})
+	o.add(machine.Device{Kind: machine.DiskDevice, Capacity: size, Serial: serial, Disk: mode, Model: d.bus}, site.Slot{Disk: d.url, Reads: d.reads, FlushesWait: d.flushWait, Size: size})
 	return nil
 }
 

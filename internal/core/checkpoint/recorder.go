@@ -165,7 +165,7 @@ func (r *Recorder) Collect() {
 		outputState(c, r.trimmed(o.Body))
 		q, _ := o.Body.(event.DiskRequest)
 		external = external || o.External()
-		r.group.awaited = r.group.awaited || o.External() || q.Op == event.DiskFlush && q.Mode.Own()
+		r.group.awaited = r.group.awaited || o.External() && q.Op != event.DiskFlush // the replica knows whether a flush waits
 		if r.content.Len() < partSize && i < len(list)-1 {
 			continue
 		}

@@ -43,12 +43,13 @@ type Backup struct {
 	diverged bool           // could not execute the log
 	claimAt  Time           // and claims then, unless it had to drain the log
 
-	done   Progress
-	echo   Time // newest stamp received
-	acked  Progress
-	owed   bool // entries came that are not acknowledged yet
-	waited bool // the primary waits for a flush that is done here: see Flushed
-	nextAt Time // an acknowledgement that nobody has asked for may go out
+	done    Progress
+	echo    Time // newest stamp received
+	acked   Progress
+	owed    bool      // entries came that are not acknowledged yet
+	waited  bool      // the primary waits for a flush that is done here: see Flushed
+	awaited event.Seq // the primary waits until this entry is executed: see Awaited
+	nextAt  Time      // an acknowledgement that nobody has asked for may go out
 }
 
 // NewBackup returns a backup that may claim the epoch after owned once its
@@ -339,12 +340,15 @@ func (b *Backup) Executed(now Time, done Progress, exited bool) error {
 // disks is acknowledged at once.
 func (b *Backup) Flushed() { b.waited = true }
 
+// Awaited reports that the primary's outputs may wait until an entry is executed. That is acknowledged at once.
+func (b *Backup) Awaited(seq event.Seq) { b.awaited = seq }
+
 // reportAt is when an acknowledgement that nobody has asked for may leave. A guest's
 // flush or write may wait for what the disk has done here, so that goes sooner. Others wait
 // a little for the machine: one that tells of all that came saves the next.
 func (b *Backup) reportAt() Time {
 	switch {
-	case b.done.Disk != b.acked.Disk && b.waited:
+	case b.done.Disk != b.acked.Disk && b.waited, b.acked.Executed < b.awaited && b.awaited <= b.done.Executed:
 		return b.nextAt - b.cfg.AckEvery
 	case b.done.Disk != b.acked.Disk:
 		return b.nextAt - b.cfg.AckEvery + min(b.cfg.FlushAfter, b.cfg.AckEvery)

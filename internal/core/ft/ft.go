@@ -120,6 +120,14 @@
 // A passive follower gets the log but is never activated, so no rule concerns it. It neither
 // delays an output nor slows the machine, and is dropped when its buffer is full.
 //
+// # Replicated disks
+//
+//  17. If the guest is told of a flush before the backups have done it, no later output leaves until
+//     each backup whose disks may become current has executed the entry that told it, or has been
+//     dropped by a claim. A winner with other backups counts all of the former primary's log as such.
+//
+// flush.pml is the model of this rule, with hosts that lose power and forget what was not flushed.
+//
 // # What is lost with one failure: nothing
 //
 // Every output that left is in the log of the side that goes on (3, 4, 5). It

@@ -29,6 +29,7 @@ type Peer struct {
 	Groups     bool // it understands Members, Stable and Takeover
 	Checksums  bool // it understands the packets that verify and repair a replicated disk, and that settle its changes
 	Stations   bool // it understands the packet that lists the guest's addresses
+	Defers     bool // it knows of deferred flushes, and understands the packets that flush a disk and mark a base
 	Additional bool // it may join beside other backups
 	Passive    bool // it is never activated
 	Rejoins    bool // it was a backup of the former primary
@@ -115,7 +116,7 @@ func (p *Primary) Backups() int { return p.backups }
 //
 // Outputs from before its snapshot must have left, because it could not repeat them. And every backup must
 // have executed what was logged before it was ready. One of several backups claims before it has executed
-// its log, so its own disks must have every flush by then; the replica waits for them at later flushes.
+// its log, so its own disks must have every flush by then; later flushes are waited for (rule 17).
 func (f *Follower) mayJoin() bool {
 	p := f.p
 	behind := func(b *Follower) bool { return b.executes() && b.log.executed.seq < f.readyAt }
@@ -135,10 +136,10 @@ func (p *Primary) protect(now Time) {
 	}
 }
 
-// Delays reports whether the oldest held output lacks this follower's acknowledgement.
+// Delays reports whether the oldest held output lacks this follower's acknowledgement, or one of its flushes.
 func (f *Follower) Delays() bool {
 	queue := f.p.out.queue
-	return len(queue) > 0 && f.holding && f.paired() && f.log.acked.group < queue[0].Mark
+	return len(queue) > 0 && f.paired() && min(f.logged(), f.flushed()) < queue[0].Mark
 }
 
 // LeaseEnd is the time from which outputs wait for a newer echo of this follower, even if it has acknowledged them.

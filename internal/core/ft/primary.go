@@ -23,7 +23,8 @@ type Primary struct {
 	out  held
 	log  *journal // nil while no follower reads it
 
-	pauses pauses // of the machine, because a backup lags
+	pauses   pauses // of the machine, because a backup lags
+	deferred deferred
 
 	followers []*Follower // oldest first
 	backups   int         // how many of them are not passive
@@ -193,11 +194,11 @@ func (p *Primary) Hold(now Time, o Output) error {
 }
 
 // limit is the Output Rule: the entry up to which outputs may leave now. Every backup that could
-// claim must allow it (rule 11).
+// claim must allow it (rule 11), and have done the flushes before it (rule 17).
 func (p *Primary) limit(now Time) event.Seq {
 	limit := p.seq
 	for _, f := range p.followers {
-		limit = min(limit, f.limit(now))
+		limit = min(limit, f.limit(now), f.flushed())
 	}
 	return limit
 }
@@ -243,12 +244,6 @@ func (p *Primary) Reads(d event.DeviceID) bool {
 // known, or one that was lost and may claim.
 func (p *Primary) Followed() bool { return slices.ContainsFunc(p.followers, (*Follower).executes) }
 
-// AwaitsFlushes reports whether a flush of replicated disks must wait for the backups. It need not wait for an only backup
-// that is still catching up, because that one executes all of its log before it claims.
-func (p *Primary) AwaitsFlushes() bool {
-	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.executes() && (f.holding || p.Backups() > 1) })
-}
-
 // Outpaced reports whether a backup is still catching up although the guest is down to the least CPU share.
 func (p *Primary) Outpaced() bool {
 	return slices.ContainsFunc(p.followers, func(f *Follower) bool { return f.executes() && !f.holding && f.flow.share <= leastShare })
@@ -265,6 +260,7 @@ func (p *Primary) release(now Time) {
 	if p.ended() {
 		return
 	}
+	p.confirmFlushes(now)
 	before := p.out.released
 	exit := p.out.pop(now, p.limit(now))
 	if p.out.released != before {

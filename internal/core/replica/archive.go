@@ -247,7 +247,7 @@ func (a *archiver) send() (due ft.Time) {
 		return ft.Never
 	}
 	now := a.millis(a.now)
-	a.safe, a.arrivals = max(a.safe, p.ft.Logged()), nil
+	a.safe, a.arrivals = max(a.safe, p.ft.Durable()), nil
 	if a.log.CloseBy(now); a.done != nil {
 		a.log.Close(now + 1)
 	} else if resting && a.safe == a.log.Last() {

@@ -222,6 +222,7 @@ func (r *backup) keepOutputs() {
 		}
 		if q, ok := o.Body.(event.DiskRequest); ok {
 			r.follower.asked(q, o.ID)
+			continue // it is issued again if it is pending, and never repeated
 		}
 		if o.External() {
 			r.held = append(r.held, heldOutput{o, r.now})
@@ -255,6 +256,7 @@ func (r *backup) applied(e event.Entry) {
 		r.noteMedium(in)
 	case event.DiskDone:
 		r.keepOutputs() // it may have been asked for in this very slice
+		r.reportFlush(e.Seq, in)
 		r.follower.settled(in)
 		r.tracked[in.Device].completed(in)
 	}
@@ -311,7 +313,7 @@ func (r *backup) goLive(a ft.GoLive) {
 	r.archiver.findPending()
 	p.mover.resumeMoving()
 	if p.ft.Followed() {
-		p.inherit()
+		p.inherit(a.Seq)
 	}
 	p.beginAnnouncing()
 	r.w.Channel.Release()
@@ -405,7 +407,7 @@ func (r *primary) repeat(released event.OutputID) {
 	r.held = nil
 	mark, _ := r.engine.Executed()
 	for _, o := range held {
-		if _, disk := o.Body.(event.DiskRequest); !disk && o.ID > released {
+		if o.ID > released {
 			r.held = append(r.held, o)
 			r.hold(o.Output, mark)
 		}

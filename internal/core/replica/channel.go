@@ -38,6 +38,7 @@ type line struct {
 	world.Channel
 	key       *ft.Key
 	checksums bool         // ft.Peer.Checksums of whoever has connected
+	defers    bool         // and its ft.Peer.Defers
 	follower  *ft.Follower // of a primary; nil while the line has none
 
 	stations bool    // ft.Peer.Stations
@@ -108,7 +109,7 @@ func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
 	case world.Joined:
 		r.lines = append(r.lines, &line{Channel: ev.Channel})
 	case world.Connected:
-		l.key, l.checksums = ft.NewKey(l.Key()), ev.Peer.Checksums
+		l.key, l.checksums, l.defers = ft.NewKey(l.Key()), ev.Peer.Checksums, ev.Peer.Defers
 		l.stations, l.shared = ev.Peer.Stations, 0
 		r.role.connected(l, ev.Peer)
 	case world.Packet:

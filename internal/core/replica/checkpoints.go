@@ -61,6 +61,10 @@ func (c *checkpoints) apply(in event.Input) error { return c.Record(in) }
 
 func (c *checkpoints) mark() { c.Mark() }
 
+func (c *checkpoints) hurry() { c.Hurry() }
+
+func (c *checkpoints) replays() bool { return false }
+
 // tellTime has nothing to log, because each checkpoint has the time.
 func (c *checkpoints) tellTime() {}
 

@@ -26,6 +26,10 @@ type engine interface {
 	apply(event.Input) error
 	// mark logs an entry. A backup that has it goes live in the machine's present state, or in a later one.
 	mark()
+	// hurry says that the guest waits until the backups have executed the log so far.
+	hurry()
+	// replays reports that a backup can execute up to any entry, and need not wait for a checkpoint.
+	replays() bool
 	// tellTime logs what keeps the clocks of the machine and its backups going, if that is due.
 	tellTime()
 	// turn calls work, which is a turn of the primary. Both return when the next one is due.

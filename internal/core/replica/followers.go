@@ -132,7 +132,11 @@ func (r *primary) pollDetach() {
 
 // inherit prepares a copy that goes live with backups of the former primary. They may lack the end
 // of the log, so no disk request begins until they have it: it could be one that they would never make.
-func (r *primary) inherit() {
+// They may also lack flushes that were deferred, up to the former primary's last entry.
+func (r *primary) inherit(last event.Seq) {
+	if r.anyOwn() {
+		r.ft.Defer(last)
+	}
 	r.gate.inherited, _ = r.engine.Executed()
 	r.ft.ClaimToDismiss(r.anyTracked() || r.ft.Backups() > 1 && r.anyOwn())
 	r.pairer.copyLeft(r.pairing.handedOver)
@@ -155,8 +159,8 @@ func (r *primary) awaitFlush(q event.DiskRequest, o *operation) bool {
 	return true
 }
 
-// flushEverywhere makes a flush of a replicated disk wait for all backups while there are several, even
-// without flush=both. Such a backup claims before it has executed its log, and the claim makes its disks
+// flushEverywhere makes all backups take part in a flush of a replicated disk while there are several, even
+// with flush=one. Such a backup claims before it has executed its log, and the claim makes its disks
 // the current ones. For the same reason a dismissal ends with a claim then: the other backups may not have
 // heard of it when flushes no longer wait.
 func (r *primary) flushEverywhere(done event.DiskDone) {

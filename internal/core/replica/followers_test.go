@@ -25,7 +25,7 @@ func (p *pair) third() *copyOf {
 }
 
 func (p *pair) introduce(e *sim.End, c *copyOf) {
-	e.Self = world.Peer{Member: ft.Member{Name: c.p.Name, Address: c.p.Name}, Groups: true, Checksums: true, Stations: true, Additional: c != p.b}
+	e.Self = world.Peer{Member: ft.Member{Name: c.p.Name, Address: c.p.Name}, Groups: true, Checksums: true, Stations: true, Defers: true, Additional: c != p.b}
 }
 
 // additional starts a backup beside those that the first primary has.
@@ -98,39 +98,4 @@ func TestWinnerWaitsWithDisk(t *testing.T) {
 		}
 		p.goesOn(p.b)
 	})
-}
-
-// A flush that is pending at a takeover ends only when the other backup has flushed too. Its disk is then
-// current in the new epoch.
-func TestInheritedFlush(t *testing.T) {
-	eachSeed(t, managedDisks(t), func(p *pair) {
-		c := p.third()
-		c.site.Own.Down = true
-		p.w.Run(40 * ms)
-		id := p.awaitPending(event.DiskFlush)
-		p.a.p.Kill()
-		p.await("protection", sim.Second, func() bool { return p.b.protectedBy() == 1 })
-		p.w.Run(100 * ms)
-		if !slices.ContainsFunc(p.b.Machine().PendingDisk(), func(q event.DiskRequest) bool { return q.ID == id }) {
-			p.t.Error("the guest was told of a flush that one backup has not done")
-		}
-		c.site.Own.Down = false
-		p.progress(3)
-		p.await("both disks are current", sim.Second, func() bool { return p.current(p.b) && p.current(c) })
-	}, managed)
-}
-
-// With several backups a flush waits for all of them, even on a disk without flush=both.
-func TestFlushWaitsForSeveral(t *testing.T) {
-	eachSeed(t, ownDisks(t, event.ReplicatedDisk), func(p *pair) {
-		c := p.third()
-		c.site.Own.Down = true
-		p.w.Run(40 * ms)
-		id := p.awaitPending(event.DiskFlush)
-		if p.w.Run(30 * ms); p.awaitPending(event.DiskFlush) != id {
-			p.t.Error("the guest was told of a flush that one backup has not done")
-		}
-		c.site.Own.Down = false
-		p.progress(3)
-	}, managed)
 }

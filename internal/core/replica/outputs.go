@@ -29,9 +29,12 @@ func (r *primary) emitted(o event.Output, mark event.Seq) {
 	if disk && r.ft.Followed() {
 		r.pairer.watchFlush(q, o.ID)
 	}
-	if disk && !o.External() && !r.behindHeld(q) {
+	if disk && (r.overtakes(q) || !o.External() && !r.behindHeld(q)) {
 		r.submit(q, o.ID)
 		return
+	}
+	if disk && q.Op == event.DiskFlush {
+		r.engine.hurry()
 	}
 	r.held = append(r.held, heldOutput{o, r.now})
 	if o.External() {

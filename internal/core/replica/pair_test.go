@@ -66,6 +66,7 @@ type pair struct {
 	stop    bool    // on a disk's error
 	own     bool    // each copy has a disk of its own
 	managed bool    // which a cluster manages
+	waits   bool    // the guest's flushes do, for the backups
 	maxLag  ft.Time // of a backup, if it is not the default
 	hang    ft.Time // the HangTimeout, likewise
 	starts  func(machine.Config) world.Pending[replica.Start]
@@ -205,7 +206,7 @@ func (p *pair) config(c *copyOf) replica.Config {
 	}
 	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Name = ft.VM{1}, machine.Version, c.p.Name
 	cfg.CloneRate, cfg.HangTimeout = p.rate, cmp.Or(p.hang, cfg.HangTimeout)
-	cfg.StopOnDiskError, cfg.SettleEvery = p.stop, 10*ms
+	cfg.StopOnDiskError, cfg.SettleEvery, cfg.FlushesWait = p.stop, 10*ms, p.waits
 	if p.reads {
 		cfg.Reads = cfg.Reads.With(machinetest.DiskSlot)
 	}

@@ -187,6 +187,7 @@ func (r *primary) work() (next ft.Time) {
 	case r.now < r.resumeAt:
 		return min(due, r.resumeAt, r.ft.Deadline())
 	}
+	r.tellRequests()
 	r.takeInputs()
 	r.act()
 	r.flush() // what was asked of the guest, so that the backup is awake when it answers
@@ -240,7 +241,7 @@ func (r *primary) countWait() {
 // nextTurn is when there is something to do again if nothing arrives. Before a rest the log
 // goes out.
 func (r *primary) nextTurn() ft.Time {
-	if r.engine.busy() || r.starting.under || r.typable() > 0 || r.receiver.moreFrames || r.unpolled || r.receiver.unblocked() {
+	if r.engine.busy() || r.starting.under || r.typable() > 0 || r.receiver.moreFrames || r.unpolled || r.receiver.unblocked() || r.gate.untold {
 		return max(r.now, r.resumeAt)
 	}
 	next := ft.Never
@@ -283,6 +284,7 @@ func (r *primary) logged(e event.Entry) {
 	if c, ok := e.Input.(event.Control); ok {
 		r.heed(c)
 	}
+	r.noteDeferred(e)
 	if err := r.ft.Append(r.now, e); err != nil {
 		r.report(Event{Kind: Trouble, Text: err.Error()})
 	}

@@ -38,6 +38,11 @@ func (r *replaying) mark() {
 	}
 }
 
+// hurry has nothing to do, because each entry ends a group.
+func (r *replaying) hurry() {}
+
+func (r *replaying) replays() bool { return true }
+
 func (r *replaying) turn(work func() ft.Time) ft.Time { return work() }
 
 func (r *replaying) busy() bool { return !r.idle }

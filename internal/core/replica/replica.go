@@ -42,6 +42,8 @@ type Config struct {
 	// Reads are the disks that a backup reads itself, so that the log need not carry what
 	// they hold (paper §4.2): as far as both copies say so.
 	Reads ft.Slots
+	// FlushesWait makes the guest wait for the backups at each flush of a replicated disk, instead of its outputs.
+	FlushesWait bool
 	// StopOnDiskError keeps an error of a disk from the guest: its machine stops until
 	// Resume or ReportDiskErrors.
 	StopOnDiskError bool

@@ -76,6 +76,8 @@ type Stats struct {
 
 	Checkpoints checkpoint.Stats
 
+	Flushes     uint64 // of replicated disks, in which backups take part
+	FlushWaits  uint64 // those of them at which the guest waited for a backup
 	ReadWaits   uint64 // writes that waited for a read of the backup
 	DiskRetries uint64 // requests of a backup that failed at first
 	ResyncBytes uint64 // of blocks sent to bring the newest backup's disks up to date

@@ -155,7 +155,7 @@ func (r *display) markStep() {
 
 // showScreen releases the drawn picture as soon as the Output Rule allows.
 func (r *display) showScreen() {
-	if v := &r.viewing; v.held != 0 && v.held <= r.ft.Logged() && r.ft.MayEmit(r.turnTime()) {
+	if v := &r.viewing; v.held != 0 && v.held <= r.ft.Durable() && r.ft.MayEmit(r.turnTime()) {
 		v.held = 0
 		r.viewers.Show()
 	}

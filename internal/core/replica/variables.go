@@ -37,7 +37,7 @@ func (r *primary) holdVariables() {
 
 // releaseVariables hands the held flash to the world once no backup could go on without it.
 func (r *primary) releaseVariables() {
-	if v := &r.variables; v.held != nil && r.ft.Logged() >= v.mark && r.ft.MayEmit(r.now) {
+	if v := &r.variables; v.held != nil && r.ft.Durable() >= v.mark && r.ft.MayEmit(r.now) {
 		r.w.KeepVariables(v.epoch, v.held)
 		v.held = nil
 	}

@@ -3,8 +3,6 @@
 package replica
 
 import (
-	"slices"
-
 	"tandem/internal/core/ft"
 	"tandem/internal/core/world/overlap"
 	"tandem/internal/machine/event"
@@ -18,7 +16,7 @@ import (
 //	                                                 the backup reads     parked
 //	disk ─► completed ─► finish ─► complete ─► the log, and so the guest
 //	                       │ ▲
-//	       a flush of both ▼ │ confirmDisks
+//	       a flush of both ▼ │ confirmFlushes (flushes.go)
 
 // gate holds the primary's disk requests and completions that must wait for a backup.
 type gate struct {
@@ -28,6 +26,10 @@ type gate struct {
 	doubtful []event.DiskRequest // writes to our own disk that failed
 	pace     flushPace
 
+	deferring bool     // the next completion that is logged is that of a deferred flush
+	flushed   ft.Slots // disks that were not written since their last flush
+	untold    bool     // see tellRequests
+
 	inherited event.Seq // unless 0, nothing begins until the backups have this entry: see inherit
 }
 
@@ -36,16 +38,6 @@ type gate struct {
 type parkedRequest struct {
 	event.DiskRequest
 	output event.OutputID
-}
-
-// flush is a guest's flush that ends when both copies have flushed (design §6).
-type flush struct {
-	device event.DeviceID
-	id     uint64
-	output event.OutputID
-	done   bool
-	doneAt ft.Time
-	result event.DiskDone
 }
 
 // behindHeld reports whether a request that is not external must wait for a
@@ -157,43 +149,6 @@ func (r *primary) answered(done event.DiskDone) {
 	}
 }
 
-// finish goes on with a request that the guest may know of.
-func (r *primary) finish(done event.DiskDone) {
-	r.flushEverywhere(done)
-	for i := range r.gate.flushes {
-		if f := &r.gate.flushes[i]; f.device == done.Device && f.id == done.ID {
-			if f.done, f.doneAt, f.result = true, r.now, done; !r.flushed(*f) {
-				return
-			}
-			r.endFlush(i)
-			break
-		}
-	}
-	r.complete(done)
-}
-
-// hurryAfterFlush is how long the backup is kept close behind after a flush of both disks.
-const hurryAfterFlush = 30 * ft.Millisecond
-
-// endFlush forgets a flush that the guest may be told of. A database will soon ask for the next one,
-// which waits until the backup has executed that far. So the log is sent in small pieces for a while,
-// and the backup executes a transaction beside the primary instead of after it.
-func (r *primary) endFlush(i int) {
-	r.gate.pace = flushPace{r.gate.flushes[i].output, r.ft.Status().Backup.Disk}
-	r.gate.flushes = slices.Delete(r.gate.flushes, i, i+1)
-	if r.ft.Followed() {
-		r.pace.hurry = r.now + hurryAfterFlush
-		r.ft.Hurry(r.pace.hurry)
-	}
-}
-
-// flushed reports whether a completed flush may be recorded: the backup has done it
-// too, or none could take over without it and a new one is gaining on the guest.
-func (r *primary) flushed(f flush) bool {
-	done := r.ft.Status().Backup.Disk
-	return f.output <= done || !r.ft.AwaitsFlushes() && (!r.ft.Outpaced() || r.gate.pace.allows(f.output, done))
-}
-
 // complete records the completion of a request. The data of a reading stay here.
 func (r *primary) complete(done event.DiskDone) {
 	if len(r.resyncer.resyncing.disks) > 0 || done.Status != event.DiskOK {
@@ -244,14 +199,7 @@ func (r *primary) confirmDisks() {
 	if r.gate.inherited != 0 && r.ft.Logged() >= r.gate.inherited {
 		r.gate.inherited = 0
 	}
-	for i := 0; i < len(r.gate.flushes); {
-		if f := r.gate.flushes[i]; f.done && r.flushed(f) {
-			r.endFlush(i)
-			r.complete(f.result)
-			continue
-		}
-		i++
-	}
+	r.confirmFlushes()
 	for i := range r.tracked {
 		if t := &r.tracked[i]; t.flush.done {
 			t.confirm(r.ft.Status().Backup.Disk)

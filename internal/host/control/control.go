@@ -112,6 +112,8 @@ type Status struct {
 	ResyncBytes uint64 `json:"resync_sent_bytes"`
 	ResyncDone  uint64 `json:"resync_done_bytes"`
 	ResyncLeft  uint64 `json:"resync_left_bytes"`
+	Flushes     uint64 `json:"flushes,omitempty"`
+	FlushWaits  uint64 `json:"flushes_waited,omitempty"`
 	ReadWaits   uint64 `json:"writes_behind_reads"`
 	DiskRetries uint64 `json:"disk_retries"`
 
@@ -297,6 +299,7 @@ func take(r *replica.Replica) Status {
 		ClonePause: seconds(n.ClonePause), CloneTime: seconds(n.CloneTime), CloneBytes: n.CloneBytes,
 		CloneRound: n.CloneRound, CloneLeft: n.CloneLeft, Clones: n.Clones,
 		ResyncBytes: n.ResyncBytes, ResyncDone: n.ResyncDone, ResyncLeft: n.ResyncLeft, ReadWaits: n.ReadWaits, DiskRetries: n.DiskRetries,
+		Flushes: n.Flushes, FlushWaits: n.FlushWaits,
 		Waits: n.Waits, WaitTime: seconds(n.WaitTime), Slowed: seconds(n.Slowed), CPULimit: float64(r.CPUShare()) / ft.FullShare,
 	}
 	s.Guest = &Guest{seconds(n.Ran), n.Traffic.DiskRead, n.Traffic.DiskWritten, n.Traffic.Received, n.Traffic.Sent}

@@ -62,7 +62,12 @@ func (c *conn) knowsChecksums() bool {
 
 // knowsStations reports whether a primary can tell its backup the guest's addresses.
 func (c *conn) knowsStations() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == stationsProtocol
+	return c.tls.ConnectionState().NegotiatedProtocol == stationsProtocol || c.knowsDeferring()
+}
+
+// knowsDeferring reports whether a primary may defer the flushes of its backup.
+func (c *conn) knowsDeferring() bool {
+	return c.tls.ConnectionState().NegotiatedProtocol == defersProtocol
 }
 
 // start announces the connection and lets it run.

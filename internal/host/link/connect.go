@@ -113,7 +113,7 @@ func (l *Link) welcome(t *net.TCPConn) error {
 	var g greeting
 	if err = g.receive(c.tls); err == nil && c.knowsGroups() {
 		c.who, err = receiveIntroduction(c.tls, peer.Addr())
-		c.who.Checksums, c.who.Stations = c.knowsChecksums(), c.knowsStations()
+		c.who.Checksums, c.who.Stations, c.who.Defers = c.knowsChecksums(), c.knowsStations(), c.knowsDeferring()
 	}
 	if c.peer = g.id; err == nil && !l.welcomes.Load() {
 		err = errBackup

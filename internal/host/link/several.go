@@ -31,8 +31,11 @@ const checksumProtocol = "tandem-channel/3"
 // stationsProtocol is checksumProtocol between peers that have world.Peer.Stations.
 const stationsProtocol = "tandem-channel/4"
 
+// defersProtocol is stationsProtocol between peers that have world.Peer.Defers.
+const defersProtocol = "tandem-channel/5"
+
 // protocols are those that this release speaks, the preferred one first.
-var protocols = []string{stationsProtocol, checksumProtocol, groupProtocol, protocol}
+var protocols = []string{defersProtocol, stationsProtocol, checksumProtocol, groupProtocol, protocol}
 
 const (
 	flagAdditional = 1 << iota

@@ -321,6 +321,7 @@ func (c *running) identify(arbiterKind string) {
 	cfg.FT.Arbiter = arbiterKind + " " + c.arbiter.ID()
 	cfg.Console = c.VM.Console
 	for i, s := range c.Slots {
+		cfg.FlushesWait = cfg.FlushesWait || s.FlushesWait
 		if s.Reads {
 			cfg.Reads = cfg.Reads.With(event.DeviceID(i))
 		}

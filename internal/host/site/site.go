@@ -44,6 +44,8 @@ type Slot struct {
 	MAC      [6]byte
 	VLAN     uint16              // whose tag is added to the card's frames, or 0
 	Forwards []netswitch.Forward // of a user network
+
+	FlushesWait bool // see replica.Config
 }
 
 func (s Slot) options() filedisk.Options {

@@ -84,6 +84,7 @@ func (ch *checker) frame(p *sim.Process, epoch event.Epoch, b []byte) {
 		ch.answers, ch.times = append(ch.answers, sum), append(ch.times, m[wTime])
 		ch.clock(p, m)
 		ch.stream(p, m)
+		ch.c.checkDurable(ch.v, p, m)
 	}
 }
 

@@ -89,10 +89,18 @@ func (c *cluster) newClient(v *vm, id int) *client {
 func (l *client) next() {
 	l.c.w.After(l.c.upTo(l.c.plan.think), func() {
 		l.n++
-		l.op = operation{!l.c.one(3), uint64(l.c.chance().IntN(l.c.plan.keys)), l.n<<8 | uint64(l.id)}
+		l.op = operation{!l.c.one(3) || l.c.plan.onlyStores, uint64(l.c.chance().IntN(l.c.plan.keys)), l.n<<8 | uint64(l.id)}
 		l.asked, l.waiting = l.c.w.Now(), true
-		l.ask(l.n, 20*ms)
+		l.ask(l.n, l.c.plan.firstPatience())
 	})
+}
+
+// firstPatience is how long a client waits before it first asks again. A repeated answer would count as part of the next commit.
+func (p plan) firstPatience() world.Time {
+	if p.onlyStores {
+		return p.patience
+	}
+	return 20 * ms
 }
 
 // ask sends the request, and again later and later.

@@ -27,6 +27,8 @@ type plan struct {
 	faults                    []fault
 	several                   bool // see several.go
 	backups                   int
+	flushesWait               bool // see replica.Config
+	onlyStores                bool // and all copies are of this release, so that commits can be counted
 
 	long     bool
 	strikes  int        // of a round, one at a time

@@ -57,6 +57,7 @@ type copyOf struct {
 	state ft.State // reported last
 
 	passive   bool
+	deferred  bool // it has deferred a flush
 	protected bool // its primary has said so
 }
 
@@ -74,6 +75,9 @@ func (c *cluster) newVM(id int) *vm {
 		case c.plan.disk.Own():
 			v.own = append(v.own, v.OwnDisk())
 		}
+	}
+	for _, disk := range v.own {
+		disk.Wrote = func(p *sim.Process, _ event.Epoch, q event.DiskRequest) { c.checkOrder(disk, p, q) }
 	}
 	c.sw.Plug(v.VM)
 	return v
@@ -138,7 +142,7 @@ func (c *cluster) config(k *copyOf) replica.Config {
 		cfg.FT.BeatEvery, cfg.FT.MaxGap = cfg.FT.Timeout/12, cfg.FT.Timeout/6
 	}
 	cfg.FT.VM, cfg.FT.Machine, cfg.FT.Arbiter = ft.VM{1, byte(k.v.id)}, machine.Version, "sim"
-	cfg.FT.Name = k.p.Name
+	cfg.FT.Name, cfg.FlushesWait = k.p.Name, c.plan.flushesWait
 	cfg.Slice, cfg.CloneRate = 2000, c.plan.cloneRate
 	cfg.HashEvery, cfg.HashSteps, cfg.SettleEvery = c.plan.hashEvery, 0, c.plan.hashEvery
 	if c.plan.storms && !c.plan.long { // so that hangs are noticed within a round
@@ -302,7 +306,12 @@ func (v *vm) protected() bool {
 // watch holds a copy that just took a turn to the rule that only the owner of the
 // newest epoch is live.
 func (c *cluster) watch(k *copyOf) {
-	switch s := k.Status(); s.State {
+	s := k.Status()
+	if s.Deferred > 0 && !k.deferred {
+		k.deferred = true
+		c.res.Marks.Add("a flush was deferred")
+	}
+	switch s.State {
 	case ft.Solo, ft.Syncing:
 		r, err := k.v.Arbiter.Read()
 		if err == nil && r.Epoch <= s.Epoch && r.Owner != k.p.Name && k.Err() == nil {

@@ -64,7 +64,7 @@ var Sometimes = []string{
 	"a write is issued again", "a VM boots from its disk", "a stale disk is not booted",
 	// disks that the cluster manages
 	"a disk forgets changes", "only changes are compared", "a failing disk moves its VM",
-	"a VM boots from its backup's disk", "a VM waits for the host of its current disk",
+	"a flush was deferred", "a VM boots from its backup's disk", "a VM waits for the host of its current disk",
 }
 
 // state notes what a change of state means.

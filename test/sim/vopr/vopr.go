@@ -24,6 +24,7 @@
 //   - a disk request has one content, whoever issues it
 //   - a VM boots only when it was told to, or when no copy was left
 //   - no copy ever differs from the log
+//   - when an answer leaves, every current disk has its store on stable storage, and each disk keeps the order of flushes
 //   - the planner boots a VM only from a current disk, and disks differ only where they say so
 //
 // and package sim holds: who emits owns the newest epoch; the console never forks. The

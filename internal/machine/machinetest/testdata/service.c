@@ -22,6 +22,9 @@
 #ifndef WORK
 #define WORK 50
 #endif
+#ifndef FLUSHES
+#define FLUSHES 1 // for each commit
+#endif
 #include "board.h"
 
 enum { KEYS = 8, CLIENTS = 8, SLOTS = 16, WORDS = 18, BUFFERS = 8 };
@@ -211,7 +214,7 @@ void enter(u64 hart)
 			if (asked[c])
 				stored |= serve(c);
 		work();
-		if (stored)
+		for (int i = 0; stored && i < FLUSHES; i++)
 			persist();
 		if (batch % 8 == 0)
 			mix(entropy());
