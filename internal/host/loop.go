@@ -31,6 +31,7 @@ func Run(ctx context.Context, clock world.Clock, w *Waker, turn func() (next wor
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1))
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+	w.thread.Store(int32(unix.Gettid()))
 	unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // sleeps are exact: a guest's timers are among them
 	defer context.AfterFunc(ctx, w.Wake)()
 	for {

@@ -4,6 +4,8 @@ package host
 
 import (
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,6 +26,9 @@ type Waker struct {
 	inputs  []*Input
 	polled  []unix.PollFd // of the last wait: the bell, fds, and then the inputs
 	offload *offload.Thread
+
+	turns  atomic.Uint64
+	thread atomic.Int32 // on which Run takes them
 }
 
 // NewWaker returns a Waker. It lasts as long as the process.
@@ -77,7 +82,20 @@ func (w *Waker) News(fd int) (news, known bool) {
 }
 
 // heed begins a turn, which sees to all wakes so far.
-func (w *Waker) heed() { w.bell.Reset() }
+func (w *Waker) heed() {
+	w.turns.Add(1)
+	w.bell.Reset()
+}
+
+// Work returns the number of the loop's turn, and the CPU time that its thread has used. Any goroutine may call it.
+func (w *Waker) Work() (turn uint64, cpu time.Duration) {
+	const threadTime = 6 // the kernel's CPUCLOCK_PERTHREAD_MASK and CPUCLOCK_SCHED, as in pthread_getcpuclockid(3)
+	var used unix.Timespec
+	if thread := w.thread.Load(); thread != 0 {
+		_ = unix.ClockGettime(^thread<<3|threadTime, &used) // a thread that has ended uses none
+	}
+	return w.turns.Load(), time.Duration(used.Nano())
+}
 
 // Quiet reports that there was no Wake since the turn began, and that no Input has got something;
 // and if hurried, that no descriptor that is watched may have something, as far as the kernel tells.

@@ -5,7 +5,7 @@ package main
 // ofSeveral are bugs with several backups and passive followers: rules 11 to 16 of package ft.
 var ofSeveral = []mutant{
 	{"several: an output waits for the newest backup only", "internal/core/ft/primary.go",
-		"limit = min(limit, f.limit(now))", "limit = f.limit(now)", "./internal/core/ft", "TestScenarios", ""},
+		"limit = min(limit, f.limit(now), f.flushed())", "limit = min(f.limit(now), f.flushed())", "./internal/core/ft", "TestScenarios", ""},
 	{"several: a backup is dropped without a claim while another remains", "internal/core/ft/follower.go",
 		`f.leave(now, true, "backup lost: "+why)`, `f.leave(now, f.p.Backups() == 1, "backup lost: "+why)`, "./internal/core/ft", "TestScenarios", ""},
 	{"several: a backup that was lost during a claim is forgotten although that names it", "internal/core/ft/primary.go",

@@ -71,7 +71,7 @@ var mutants = append([]mutant{
 	{"disk requests are issued again in another order", "internal/machine/disk/disk.go",
 		"		list = append(list, r.DiskRequest)", "		list = append([]event.DiskRequest{r.DiskRequest}, list...)", "./test/sim/vopr", "TestSeeds", "-seeds 1000"},
 	{"an output that may not have left is not sent again", "internal/core/replica/backup.go",
-		"!disk && o.ID > released {", "!disk && o.ID > released+1 {", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
+		"if o.ID > released {", "if o.ID > released+1 {", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
 	{"a backup forgets one output too many", "internal/core/replica/backup.go",
 		"r.held[n].ID <= in.Last {", "r.held[n].ID <= in.Last+1 {", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
 	{"a stopped copy announces the VM's address when it wakes", "internal/core/replica/announce.go",

@@ -17,6 +17,10 @@ import (
 // HeartbeatSize is the length of an encoded heartbeat in bytes.
 const HeartbeatSize = 42
 
+// SpareBeats is how many counters a replica leaves free after each heartbeat. Its world may use them to repeat that
+// heartbeat while the replica is busy.
+const SpareBeats = 1023
+
 const (
 	heartbeatMAC = 16
 	flagBackup   = 1 << 0

@@ -340,6 +340,7 @@ func (r *Replica) do(a ft.Action) {
 		r.sendMessage(r.lineOf(a.To), a.Message)
 	case ft.Beat:
 		l := r.lineOf(a.To)
+		a.Heartbeat.Counter *= ft.SpareBeats + 1
 		l.Beat(ft.AppendHeartbeat(nil, a.Heartbeat, l.key))
 	case ft.Hangup:
 		r.lineOf(a.To).Hangup()

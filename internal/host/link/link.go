@@ -57,6 +57,7 @@ type Config struct {
 	Log         *slog.Logger    // diagnostics; nil for none
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
 	Offload     *offload.Thread // sends and receives while it is active; nil for none
+	Work        Work            // of the caller's loop, so that heartbeats go on during a long turn; nil for none
 
 	// What a dialer says about itself: see world.Peer.
 	Name                string
@@ -388,8 +389,11 @@ func (l *Link) announce(n news) bool {
 // Beat sends a datagram to the peer of the last connection, if the kernel takes
 // it at once.
 func (l *Link) Beat(b []byte) {
-	if l.beat != nil {
-		l.beat.send(b)
+	if l.beat == nil {
+		return
+	}
+	if l.beat.send(b); l.cfg.Work != nil {
+		l.beat.keepUp(b, l.key)
 	}
 }
 

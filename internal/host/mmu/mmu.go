@@ -134,8 +134,13 @@ func (m *MMU) Protect(at, n uintptr, stores bool) bool {
 }
 
 func (m *MMU) Unmap(at, n uintptr) bool {
-	_, ok := mmap(at, n, unix.PROT_NONE, private|unix.MAP_FIXED, -1, 0)
-	return ok
+	if n <= hugePage {
+		_, ok := mmap(at, n, unix.PROT_NONE, private|unix.MAP_FIXED, -1, 0)
+		return ok
+	}
+	// This may take long, and during a raw call the collector could stop all other goroutines until its end.
+	_, _, errno := unix.Syscall6(unix.SYS_MMAP, at, n, unix.PROT_NONE, private|unix.MAP_FIXED, ^uintptr(0), 0)
+	return errno == 0
 }
 
 // Close gives back all addresses. The machine must not run again.

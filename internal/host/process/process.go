@@ -218,7 +218,7 @@ func (d *Copy) open() (c *running, err error) {
 	if c.tls.Certificate, c.tls.Peers, err = certs.Load(c.TLS, certs.Replica); err != nil {
 		return nil, err
 	}
-	c.tls.Log, c.tls.Offload = c.Log, c.waker.Offload()
+	c.tls.Log, c.tls.Offload, c.tls.Work = c.Log, c.waker.Offload(), c.waker.Work
 	if c.Snapshots != "" {
 		if err := os.MkdirAll(c.Snapshots, 0o700); err != nil {
 			return nil, fmt.Errorf("--snapshots: %w", err)

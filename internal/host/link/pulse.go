@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"sync"
+	"time"
+
+	"tandem/internal/core/ft"
+)
+
+// Heartbeats come from the loop, so that a copy whose loop hangs falls silent. But one turn of the loop can be long
+// without any fault, as when a reset unpacks a kernel or gives back the mappings of many GiB. So while a turn lasts and
+// its thread keeps computing, a timer repeats the last heartbeat with the next counters (ft.SpareBeats).
+//
+// A loop that is stopped, or blocked in the kernel, uses no CPU time and gets no such help. Nor does one that is silent
+// on purpose, because its turns are short. Heartbeats renew no lease, so none of this lets an output leave.
+const (
+	pulseAfter = 100 * time.Millisecond // without a heartbeat of the loop's
+	pulseEvery = 25 * time.Millisecond
+	// pulseWork is the CPU time that a turn must use between two heartbeats. A loop that merely waits for a CPU needs far less to end its turn.
+	pulseWork = 2 * time.Millisecond
+	// longestTurn is when a turn counts as an endless loop.
+	longestTurn = 10 * time.Second
+)
+
+// Work tells how a loop works: the number of its turn, and the CPU time of its thread. Any goroutine may call it.
+type Work func() (turn uint64, cpu time.Duration)
+
+// pulse sends the heartbeats of a socket during a long turn.
+type pulse struct {
+	mu     sync.Mutex
+	timer  *time.Timer // nil before the first heartbeat
+	closed bool
+	last   []byte // the loop's last heartbeat
+	key    [32]byte
+	until  time.Time
+	sent   uint64 // since the loop's last
+
+	looked bool // at the turn and the CPU time below
+	turn   uint64
+	cpu    time.Duration
+}
+
+// keepUp notes a heartbeat that the loop has sent.
+func (b *beat) keepUp(heartbeat []byte, key [32]byte) {
+	p := &b.pulse
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.last, p.key = append(p.last[:0], heartbeat...), key
+	p.until, p.sent, p.looked = time.Now().Add(longestTurn), 0, false
+	if p.timer == nil {
+		p.timer = time.AfterFunc(pulseAfter, b.standIn)
+		return
+	}
+	p.timer.Reset(pulseAfter)
+}
+
+// standIn runs when the loop's heartbeat is overdue.
+func (b *beat) standIn() {
+	p := &b.pulse
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	turn, cpu := b.link.cfg.Work()
+	switch {
+	case p.closed, time.Now().After(p.until), p.sent == ft.SpareBeats:
+		return
+	case !p.looked || turn != p.turn:
+		p.looked, p.turn, p.cpu = true, turn, cpu
+	case cpu-p.cpu >= pulseWork:
+		p.cpu = cpu
+		p.sent++
+		key := ft.NewKey(p.key)
+		if h, err := ft.DecodeHeartbeat(p.last, key); err == nil {
+			h.Counter, h.Probe = h.Counter+p.sent, false
+			_ = b.try(ft.AppendHeartbeat(nil, h, key)) // a heartbeat may be lost
+		}
+	}
+	p.timer.Reset(pulseEvery)
+}
+
+// stop returns when the socket is not used any more.
+func (p *pulse) stop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed = true; p.timer != nil {
+		p.timer.Stop()
+	}
+}
