@@ -35,6 +35,7 @@ type Storage struct {
 	Mark      world.DiskMark // of a disk that is one host's own
 	Changes   *changes.Set   // of one that a cluster manages; nil for others
 	Sums      checksum.Sums  // likewise
+	Since     SinceBase      // likewise
 	// Wrote, if set, sees each write and discard as it is submitted.
 	Wrote func(p *Process, epoch event.Epoch, q event.DiskRequest)
 
@@ -157,6 +158,8 @@ func (d *Disk) Submit(q event.DiskRequest) {
 		}
 		if d.s.Changes != nil && !d.fenced {
 			d.s.Changes.Add(q.ID, q.Offset, q.Length)
+			d.s.Since.written.Add(0, q.Offset, q.Length)
+			d.s.Since.next.Add(0, q.Offset, q.Length)
 		}
 		if d.s.Wrote != nil && !d.fenced {
 			d.s.Wrote(d.site.p, d.site.epoch, q)

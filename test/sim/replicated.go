@@ -68,7 +68,33 @@ type trackedDisk struct{ *Disk }
 
 func (d trackedDisk) Pairings() []uint64  { return d.s.Changes.Pairings() }
 func (d trackedDisk) Pair(pairing uint64) { d.s.Changes.Pair(pairing) }
-func (d trackedDisk) Unpair()             { d.s.Changes.Unpair() }
+
+func (d trackedDisk) Unpair() {
+	d.s.Changes.Unpair()
+	d.s.Since = SinceBase{}
+}
+
+// SinceBase is what a disk remembers for the archive.
+type SinceBase struct {
+	Base, mark    uint64
+	written, next changes.Set
+}
+
+func (d trackedDisk) MarkBase(mark uint64) { d.s.Since.mark, d.s.Since.next = mark, changes.Set{} }
+
+func (d trackedDisk) NameBase(mark, base uint64) {
+	if s := &d.s.Since; s.mark == mark {
+		d.s.run(event.DiskRequest{Op: event.DiskFlush})
+		*s = SinceBase{Base: base, written: s.next}
+	}
+}
+
+func (d trackedDisk) SinceBase(base uint64) ([]byte, bool) {
+	return d.s.Written(), base != 0 && base == d.s.Since.Base
+}
+
+// Written returns a bit for each region that was written since the base.
+func (s *Storage) Written() []byte { return s.Since.written.Regions(uint64(len(s.Bytes))) }
 
 func (d trackedDisk) Suspect(offset, length uint64) { d.s.Changes.Add(0, offset, length) }
 

@@ -108,11 +108,11 @@ func OfSlot(list []Extent, slot event.DeviceID, size uint64) (own []Extent) {
 	return own
 }
 
-// maxExtents bounds an encoded list.
-const maxExtents = 1 << 19
+// MaxExtents bounds an encoded list.
+const MaxExtents = 1 << 19
 
 func extentsState(c *state.Coder, list *[]Extent) {
-	state.List(c, list, maxExtents, func(e *Extent) {
+	state.List(c, list, MaxExtents, func(e *Extent) {
 		state.U8(c, &e.Slot)
 		state.U64(c, &e.First)
 		state.U64(c, &e.End)

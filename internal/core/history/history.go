@@ -14,6 +14,9 @@
 //	                            ◄──  Blocks
 //	Take: the blocks still due  ──►  adds those written since, and reads all at one step
 //	                            ◄──  Begun; Head, Pages, State and Blocks in any order; Taken
+//	Named                       ──►  replicated disks remember what is written from that step on
+//	Changes, after a start      ──►
+//	                            ◄──  Changed, for each disk that remembers
 //
 // The daemon copies a disk in rounds while the guest writes to it, until few blocks are left for Take.
 package history
@@ -30,25 +33,32 @@ type Kind uint8
 
 // The messages of a daemon.
 const (
-	Follow Kind = iota + 1 // send all of the log that is kept, and then the rest
-	Stop                   // the VM has no archive any more
-	Forget                 // the entries up to Seq are safe
-	Read                   // Data is a list of one Extent, of at most MaxRead blocks
-	Take                   // Data lists the blocks that the base lacks, as of the entries up to Seq
-	Cancel                 // give up the base
+	Follow  Kind = iota + 1 // send all of the log that is kept, and then the rest
+	Stop                    // the VM has no archive any more
+	Forget                  // the entries up to Seq are safe
+	Read                    // Data is a list of one Extent, of at most MaxRead blocks
+	Take                    // Data lists the blocks that the base lacks, as of the entries up to Seq
+	Cancel                  // give up the base
+	Changes                 // Data is the Names of a base: list what was written since
+	Named                   // the base is stored, and Data is its Names
 )
+
+// TakesUnreadable is set in the At of Follow by a daemon that understands Unreadable.
+const TakesUnreadable = 1
 
 // The messages of a replica. All but Entries repeat the Base of the request.
 const (
-	Entries Kind = iota + 16 // Data is a Chunk
-	Blocks                   // Data is the content of the disk in Slot, from the byte At on
-	Begun                    // the base has the entries up to Seq and stands at the step At; Data is a Shape
-	Head                     // Data continues what a machine's snapshot has before its pages
-	Pages                    // Data is pages that are not zero, each after its number in 4 bytes
-	State                    // Data continues what the snapshot has after its pages
-	Taken                    // the base is complete, and exact once the entries up to Seq are applied to it
-	Busy                     // too many blocks are left, or the machine can't be saved just now
-	Failed                   // Data says why the base was given up
+	Entries    Kind = iota + 16 // Data is a Chunk
+	Blocks                      // Data is the content of the disk in Slot, from the byte At on
+	Begun                       // the base has the entries up to Seq and stands at the step At; Data is a Shape
+	Head                        // Data continues what a machine's snapshot has before its pages
+	Pages                       // Data is pages that are not zero, each after its number in 4 bytes
+	State                       // Data continues what the snapshot has after its pages
+	Taken                       // the base is complete, and exact once the entries up to Seq are applied to it
+	Busy                        // too many blocks are left, or the machine can't be saved just now
+	Failed                      // Data says why the base was given up
+	Changed                     // Data lists all blocks of the disk in Slot that may differ from the base that Changes named
+	Unreadable                  // the next Blocks have zeros for the sector at the byte At of the disk in Slot
 )
 
 // Message is what a replica and its daemon send each other.

@@ -30,6 +30,11 @@ type archiver struct {
 	safe     event.Seq // no failover can discard the entries up to here
 	restAt   ft.Time
 	base     base
+	mark     baseMark
+
+	salvages   bool // the daemon takes blocks with unreadable sectors
+	pieces     []piece
+	unreadable []Place // sectors that were, at some time
 }
 
 // arrival says when a backup received the entries up to last. No client has seen their effects before that.
@@ -46,7 +51,7 @@ func (r *Replica) pollArchive() {
 		case !ok:
 			return
 		case m.Kind == history.Follow && a == nil:
-			r.archiver = &archiver{Replica: r, ran: r.stats.Ran}
+			r.archiver = &archiver{Replica: r, ran: r.stats.Ran, salvages: m.At&history.TakesUnreadable != 0}
 		case a == nil:
 		case m.Kind == history.Stop:
 			a.giveUpBase("")
@@ -61,8 +66,14 @@ func (a *archiver) obey(m history.Message) {
 	switch p, leads := a.role.(*primary); {
 	case m.Kind == history.Cancel:
 		a.giveUpBase("")
-	case m.Kind == history.Follow && a.log != nil:
-		a.log.Resend()
+	case m.Kind == history.Follow:
+		if a.salvages = m.At&history.TakesUnreadable != 0; a.log != nil {
+			a.log.Resend()
+		}
+	case m.Kind == history.Changes && leads:
+		a.tellChanges(m)
+	case m.Kind == history.Named && leads:
+		a.nameBase(m)
 	case m.Kind == history.Forget && a.log != nil:
 		a.log.Forget(m.Seq)
 	case m.Kind == history.Read && leads:
@@ -188,6 +199,8 @@ func (a *archiver) emitted(o event.OutputBody) {
 		if o.Data = nil; o.Changes() {
 			a.pending = append(a.pending, o)
 			a.log.Wrote(history.ExtentOf(o.Device, o.Offset, o.Length))
+		} else if a.mayLack(o) {
+			a.pending = append(a.pending, o)
 		}
 	case event.FrameOut:
 		if !onlyAnswersProbe(o.Frame.Data) {

@@ -3,7 +3,6 @@
 package replica
 
 import (
-	"fmt"
 	"slices"
 
 	"tandem/internal/core/ft"
@@ -32,13 +31,6 @@ type base struct {
 	exact  event.Seq // the entry from which the base is exact; 0 until that is known
 }
 
-// An archive's read has the number of the attempt in its ID, and then its first block.
-const (
-	blockBits   = 34
-	attemptMask = 1<<24 - 1
-	finalRead   = 1 << (blockBits + 24)
-)
-
 // logged sees an entry. The first checkpoint that ends after the last page was saved makes the base exact.
 func (b *base) logged(e event.Entry) {
 	if b.begun && b.memory == nil && b.exact == 0 && e.GoLive {
@@ -56,7 +48,7 @@ func (a *archiver) readAhead(m history.Message) {
 	list, err := history.DecodeExtents(m.Data)
 	if err != nil || len(list) != 1 || history.Count(list) > history.MaxRead {
 		a.w.Archive.Send(history.Message{Kind: history.Failed, Base: m.Base, Data: []byte("the request is invalid")})
-	} else if !a.read(list[0], m.Base, 0) {
+	} else if !a.read(list[0], m.Base, false) {
 		a.w.Archive.Send(history.Message{Kind: history.Blocks, Base: m.Base, Slot: list[0].Slot, At: list[0].First * history.BlockSize})
 	}
 }
@@ -71,34 +63,6 @@ func (a *archiver) within(e history.Extent) (history.Extent, uint64) {
 	return e, size
 }
 
-// read submits a read, unless the disk has none of the blocks.
-func (a *archiver) read(e history.Extent, attempt uint32, flags uint64) bool {
-	e, size := a.within(e)
-	if e.First >= e.End {
-		return false
-	}
-	offset := e.First * history.BlockSize
-	a.devices.Disks[e.Slot].Submit(event.DiskRequest{Device: e.Slot, ID: forArchive.number(flags | uint64(attempt&attemptMask)<<blockBits | e.First),
-		Op: event.DiskRead, Offset: offset, Length: min(e.End*history.BlockSize, size) - offset})
-	return true
-}
-
-// readDone passes on what a disk has read.
-func (a *archiver) readDone(done event.DiskDone) {
-	if a == nil {
-		return
-	}
-	m := history.Message{Kind: history.Blocks, Base: uint32(done.ID >> blockBits & attemptMask), Slot: done.Device,
-		At: done.ID & (1<<blockBits - 1) * history.BlockSize, Data: done.Data}
-	if done.Status != event.DiskOK {
-		m.Kind, m.Data = history.Failed, fmt.Appendf(nil, "the disk in slot %d could not be read at byte %d", m.Slot, m.At)
-	}
-	a.w.Archive.Send(m)
-	if done.ID&finalRead != 0 && m.Base == a.base.request.Base {
-		a.base.reads--
-	}
-}
-
 // keepBase does what is due for a base, and returns when there is more to do.
 func (a *archiver) keepBase(p *primary) (due ft.Time) {
 	if a == nil {
@@ -108,6 +72,7 @@ func (a *archiver) keepBase(p *primary) (due ft.Time) {
 		last, _ := p.engine.Executed()
 		a.begin(last)
 	}
+	a.shareNames()
 	switch b := &a.base; {
 	case b.primary == nil:
 	case !b.begun:
@@ -157,11 +122,12 @@ func (a *archiver) beginBase() {
 	a.announceBase()
 	for _, e := range blocks {
 		for first := e.First; first < e.End; first += history.MaxRead {
-			if a.read(history.Extent{Slot: e.Slot, First: first, End: min(first+history.MaxRead, e.End)}, b.request.Base, finalRead) {
+			if a.read(history.Extent{Slot: e.Slot, First: first, End: min(first+history.MaxRead, e.End)}, b.request.Base, true) {
 				b.reads++
 			}
 		}
 	}
+	a.markBase(b.primary)
 }
 
 func (a *archiver) announceBase() {

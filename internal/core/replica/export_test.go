@@ -2,6 +2,8 @@
 
 package replica
 
+import "tandem/internal/core/world"
+
 // Saved is how many pages a clone has saved.
 func (r *Replica) Saved() int {
 	if p := r.primary(); p.source != nil {
@@ -20,3 +22,6 @@ func (r *Replica) SetViewers(v Viewers) {
 
 // LimitDiskWaits treats a primary's disks like those whose drivers time out.
 func (r *Replica) LimitDiskWaits() { r.primary().diskWaits.slots = ^uint32(0) }
+
+// SetArchive gives a running replica its archive.
+func (r *Replica) SetArchive(a world.Archive) { r.w.Archive = a }

@@ -167,6 +167,8 @@ func (r *backup) pollDisks() {
 				r.grown(done)
 			case forResync:
 				r.resyncDone(done)
+			case forSettle:
+				r.tellFlushed(done)
 			case forVerify:
 				r.inspected(done)
 			default:

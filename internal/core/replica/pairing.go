@@ -70,6 +70,13 @@ func (r *pairer) copyLeft(planned bool) {
 
 // backupChanged keeps the pairing in step with the states of the backups.
 func (r *pairer) backupChanged(c ft.FollowerChanged) {
+	for i := range r.tracked {
+		t := &r.tracked[i]
+		t.unflushed = unflushed{any: true, due: r.turnTime() + unflushedFor*r.settleEvery}
+		if c.From == ft.Syncing && c.To == ft.Protected { // its list has all that was sent to it, even if the guest writes nothing more
+			t.durable, t.ripe, t.settled = 0, 0, 0
+		}
+	}
 	switch {
 	case c.To == ft.Claiming && r.ft.Backups() > 1 && c.From == ft.Syncing:
 		r.regroupDisks()

@@ -129,11 +129,14 @@ func (r *primary) message(l *line, m ft.Message) error {
 }
 
 func (r *primary) packet(l *line, kind byte, b []byte) error {
-	switch op, _, id, rest, err := parseResync(b); {
+	switch op, slot, id, rest, err := parseResync(b); {
 	case kind != packetDisk:
 		return unknownPacket(kind)
 	case err == nil && op == verifyReply:
 		return r.verifier.verifyReply(l, id, rest)
+	case err == nil && op == resyncFlushed:
+		r.tracked[slot].flushedThere(l.follower, id)
+		return nil
 	case l != r.cloning: // of a resynchronization that has ended
 		return nil
 	}

@@ -134,6 +134,8 @@ type Replica struct {
 	msrs     int    // how many of the machine's unknown MSRs have been reported
 	grows    uint64 // DiskGrow requests
 
+	archiveReads uint64 // requests of all archivers so far
+
 	claim    pendingClaim
 	acting   bool    // act is under way
 	lines    []*line // the first is World.Channel

@@ -8,6 +8,7 @@ type requestID uint64
 // What a request is for.
 const (
 	forGuest   requestID = 0       // 000…: the machine asked
+	forSettle  requestID = 2 << 61 // 010…: a disk that the guest does not flush is flushed
 	forArchive requestID = 3 << 61 // 011…: a disk is read for a base of the archive
 	forResync  requestID = 1 << 63 // 100…: a new backup's disk is brought up to date
 	forVerify  requestID = 5 << 61 // 101…: the copies of a disk are compared and repaired
@@ -23,7 +24,7 @@ func (p requestID) number(n uint64) uint64 { return uint64(p) | n }
 
 // purposeOf returns what a request is for.
 func purposeOf(id uint64) requestID {
-	for _, p := range [...]requestID{forFreeze, forGrowth, forVerify, forResync, forArchive} {
+	for _, p := range [...]requestID{forFreeze, forGrowth, forVerify, forResync, forArchive, forSettle} {
 		if requestID(id) >= p {
 			return p
 		}

@@ -66,6 +66,12 @@ const (
 	verifyReply   = 10 // slot, the request's ID, an inspectReply
 	repairWrite   = 11 // to the backup: slot, offset, bytes
 	repairSeal    = 12 // to the backup: slot, offset, checksums
+
+	// Only between copies that have ft.Peer.Defers.
+	resyncFlush   = 13 // to the backup: slot, the request's ID
+	resyncFlushed = 14 // slot, that ID
+	resyncMark    = 15 // to the backup: slot, mark
+	resyncBase    = 16 // to the backup: slot, mark, the base's name
 )
 
 // resyncer is the part of a primary that brings the disks of a new backup up to date.

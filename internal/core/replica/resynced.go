@@ -39,6 +39,10 @@ func (r *backup) diskPart(b []byte) error {
 		return r.takePairing(slot, block, rest)
 	case op == resyncSettle:
 		return r.takeSettle(slot, block, rest)
+	case op == resyncFlush:
+		return r.takeFlush(slot, block)
+	case op == resyncMark, op == resyncBase:
+		return r.takeBaseMark(op, slot, block, rest)
 	case op == verifyInspect:
 		return r.takeInspect(Place{slot, block}, rest)
 	case len(r.resynced.early)+len(r.resynced.under) > 8*(resyncOnWay+diskPiece+resyncAsked+maxRepairing):

@@ -38,6 +38,9 @@ type tracked struct {
 	due      ft.Time
 	pairedAt event.Seq // a backup that has acknowledged a later entry has the newest pairing
 	failed   bool      // a change has failed on the primary, so the copies may differ anywhere it wrote
+
+	newest    uint64 // the highest ID of a request that is complete
+	unflushed unflushed
 }
 
 // watchedFlush is a flush of the guest that is not yet known to have succeeded on both hosts.
@@ -73,22 +76,30 @@ func (r *Replica) anyTracked() bool {
 // watchFlush sees a request that the machine has just emitted while it has a backup.
 func (r *pairer) watchFlush(q event.DiskRequest, output event.OutputID) {
 	t := &r.tracked[q.Device]
+	t.unflushed.any = t.unflushed.any || q.Changes()
 	if q.Op != event.DiskFlush || t.disk == nil || t.flush.id != 0 {
 		return
 	}
-	floor := q.ID
+	floor := r.floorBelow(q.Device, q.ID)
+	t.flush = watchedFlush{id: q.ID, output: output, floor: r.guestID(floor)}
+	t.unflushed.any = floor < q.ID
+}
+
+// floorBelow returns the ID of the oldest change to a disk that is not complete, or id if that is lower.
+func (r *pairer) floorBelow(slot event.DeviceID, id uint64) uint64 {
 	for _, p := range r.m.PendingDisk() {
-		if p.Device == q.Device && p.Changes() {
-			floor = min(floor, p.ID)
+		if p.Device == slot && p.Changes() {
+			id = min(id, p.ID)
 		}
 	}
-	t.flush = watchedFlush{id: q.ID, output: output, floor: r.guestID(floor)}
+	return id
 }
 
 // completed sees a completion that goes into the log, or comes from it.
 func (t *tracked) completed(done event.DiskDone) {
 	t.failed = t.failed || done.Status != event.DiskOK
 	t.flush.done = t.flush.done || done.ID == t.flush.id
+	t.newest = max(t.newest, done.ID)
 }
 
 // confirm is told the output up to which the backup has done its own disk requests.
@@ -97,7 +108,7 @@ func (t *tracked) confirm(backup event.OutputID) {
 		return
 	}
 	if !t.failed {
-		t.durable = t.flush.floor
+		t.durable = max(t.durable, t.flush.floor)
 	}
 	t.flush = watchedFlush{}
 }
@@ -106,6 +117,9 @@ func (t *tracked) confirm(backup event.OutputID) {
 func (r *pairer) settleTracked() {
 	for slot := range r.tracked {
 		t := &r.tracked[slot]
+		if t.disk != nil && !t.failed {
+			r.flushUnflushed(event.DeviceID(slot))
+		}
 		if t.durable == t.settled || r.turnTime() < t.due {
 			continue
 		}

@@ -132,6 +132,8 @@ func (r *primary) completed(done event.DiskDone) {
 		r.resyncer.resyncing.done(done)
 	case forVerify:
 		r.verifier.inspected(done)
+	case forSettle:
+		r.tracked[done.Device].flushedHere(done)
 	case forArchive:
 		r.archiver.readDone(done)
 	default:

@@ -28,4 +28,12 @@ type TrackedDisk interface {
 	// Survey finds the blocks that a resynchronization must compare: the changed ones if the two
 	// copies share a pairing, and otherwise all that hold data.
 	Survey(paired bool) Pending[changes.Bitmap]
+
+	// MarkBase says that a base of the VM's archive has all changes that were submitted so far.
+	MarkBase(mark uint64)
+	// NameBase says that those changes are done, and that the base is stored. It has no effect if there was another mark since.
+	NameBase(mark, base uint64)
+	// SinceBase returns a bit for each region that may differ from a base, if that base is the last one that was named. This
+	// outlives the process and a power loss. Unpair ends it.
+	SinceBase(base uint64) (regions []byte, known bool)
 }

@@ -31,6 +31,9 @@ type attempt struct {
 	stage   *stage
 	blind   event.Seq // of the log, when it began
 
+	missing    []sector // from the next blocks
+	unreadable []sector // when their blocks were read last
+
 	answers  chan history.Message
 	wantsLog atomic.Bool
 	ended    chan struct{}
@@ -62,6 +65,9 @@ func (a *attempt) next(ctx context.Context) (m history.Message, err error) {
 	if m.Kind == history.Failed {
 		return m, fmt.Errorf("the base was given up, and is tried again: %.200s", bytes.ToValidUTF8(m.Data, nil))
 	}
+	if m.Kind == history.Unreadable {
+		return m, a.noteUnreadable(m)
+	}
 	if m.Kind != history.Entries {
 		a.mu.Lock()
 		a.copied += uint64(len(m.Data))
@@ -81,8 +87,13 @@ func (w *Writer) takeBase(ctx context.Context) error {
 	// Answers that come while a pack is uploaded must not hold up the log, so the channel has room for them.
 	a := &attempt{Writer: w, number: w.bases.attempts % (1 << 20), builder: w.History.NewBuilder(w.bases.parent, archive.Now()), stage: stage,
 		answers: make(chan history.Message, 2*readsAhead), ended: make(chan struct{})}
-	todo := a.begin()
+	todo, known := a.begin()
 	defer a.end()
+	if !known {
+		if todo, err = a.askDisks(ctx); err != nil {
+			return err
+		}
+	}
 	if err := a.builder.Compact(ctx); err != nil {
 		return err
 	}
@@ -110,18 +121,12 @@ func (w *Writer) takeBase(ctx context.Context) error {
 	return errors.New("the guest writes to its disks faster than a base can copy them")
 }
 
-// begin returns the blocks that may differ from the parent.
-func (a *attempt) begin() (todo []history.Extent) {
+// begin returns the blocks that may differ from the parent, if the log tells.
+func (a *attempt) begin() (todo []history.Extent, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.attempt, a.blind, a.log.round = a, a.log.blind, history.Extents{}
-	if !a.bases.whole && a.blind <= a.base.Seq {
-		return a.log.changed.List()
-	}
-	for slot := range event.DeviceID(event.MaxSlots) {
-		todo = append(todo, history.Extent{Slot: slot, End: history.MaxBlocks})
-	}
-	return todo
+	return a.log.changed.List(), !a.bases.whole && a.blind <= a.base.Seq
 }
 
 func (a *attempt) end() {
@@ -163,7 +168,9 @@ func (a *attempt) finish(ctx context.Context, todo []history.Extent, at logState
 	c.base.Run, c.base.Definition, c.base.Follows = a.Run, definition, a.link(c.base.Last)
 	base, err := a.builder.Commit(ctx, c.base)
 	if err == nil {
+		a.nameDisks(base)
 		a.committed(base, c.pages, at.cost)
+		a.keepUnreadable()
 	}
 	return err
 }

@@ -25,7 +25,8 @@ const (
 type bases struct {
 	loaded   bool
 	parent   *archive.Base // the newest, which may be partial
-	whole    bool          // it is unknown how the disks differ from the parent
+	whole    bool          // the log does not say how the disks differ from the parent
+	names    history.Names // of the parent, or of the complete base on which this Writer has built a partial one
 	pages    pageHashes    // of the parent, or nil
 	revision string        // of the definition that was last compared with the base's
 	outdated bool          // it differed
@@ -78,7 +79,9 @@ func (w *Writer) keepBase(ctx context.Context) error {
 }
 
 // startOver makes the next base one that needs nothing of the earlier ones.
-func (w *Writer) startOver() { w.bases.parent, w.bases.pages, w.bases.whole = nil, nil, true }
+func (w *Writer) startOver() {
+	w.bases.parent, w.bases.pages, w.bases.whole, w.bases.names = nil, nil, true, history.Names{}
+}
 
 // load finds the newest base, and what the guest has done since, as far as this Writer has not seen that itself.
 func (w *Writer) load(ctx context.Context) error {
@@ -94,7 +97,7 @@ func (w *Writer) load(ctx context.Context) error {
 	}
 	newest, err := w.History.Find(ctx, archive.Forever, archive.Forever)
 	if lacksBase(err) || archive.IsDamage(err) || err == nil && newest.Branch != w.Branch {
-		w.bases = bases{loaded: true, parent: parent, whole: true}
+		w.bases = bases{loaded: true, parent: parent, names: namesOf(parent), whole: true}
 		return nil
 	} else if err != nil {
 		return err
@@ -125,7 +128,7 @@ func (w *Writer) load(ctx context.Context) error {
 	} else {
 		l.lost = max(l.lost, l.blind, l.last)
 	}
-	w.bases = bases{loaded: true, parent: parent, whole: parent == nil || parent.BaseName.Time != newest.Base.Time || parent.Partial() || parent.Run != w.Run || err != nil}
+	w.bases = bases{loaded: true, parent: parent, names: namesOf(parent), whole: parent == nil || parent.BaseName.Time != newest.Base.Time || parent.Partial() || parent.Run != w.Run || err != nil}
 	return nil
 }
 
@@ -169,7 +172,7 @@ func (w *Writer) baseIsDue(ctx context.Context, policy Policy) (bool, error) {
 
 // committed makes a base the newest. The log had a cost when the base was fixed.
 func (w *Writer) committed(base *archive.Base, pages pageHashes, before cost) {
-	w.bases = bases{loaded: true, parent: base, pages: pages, attempts: w.bases.attempts}
+	w.bases = bases{loaded: true, parent: base, names: namesOf(base), pages: pages, attempts: w.bases.attempts}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l := &w.log

@@ -50,7 +50,7 @@ func (a *attempt) capture(ctx context.Context, todo []history.Extent, last event
 	for err == nil && (c.exact == 0 || c.seen < c.exact) { // the log shows that no failover can discard the base
 		var m history.Message
 		if m, err = a.next(ctx); err == nil {
-			err = c.take(m)
+			err = c.take(ctx, m)
 		}
 	}
 	return c, err
@@ -62,7 +62,7 @@ func (c *capture) close() {
 	}
 }
 
-func (c *capture) take(m history.Message) error {
+func (c *capture) take(ctx context.Context, m history.Message) error {
 	switch {
 	case m.Kind == history.Busy:
 		return errBusy
@@ -73,7 +73,7 @@ func (c *capture) take(m history.Message) error {
 	case c.pages == nil:
 		return fmt.Errorf("the primary sent a message of kind %d before the base began", m.Kind)
 	case m.Kind == history.Blocks:
-		return c.stageBlocks(m)
+		return c.stageBlocks(ctx, m)
 	case m.Kind == history.Pages:
 		return c.takePages(m.Data)
 	case m.Kind == history.Taken:

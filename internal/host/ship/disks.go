@@ -100,7 +100,7 @@ func (a *attempt) readBlocks(ctx context.Context, list []history.Extent) error {
 		}
 		m, err := a.next(ctx)
 		if err == nil && m.Kind == history.Blocks {
-			asked, err = asked-1, a.stageBlocks(m)
+			asked, err = asked-1, a.stageBlocks(ctx, m)
 		}
 		if err != nil {
 			return err
@@ -127,9 +127,12 @@ func (a *attempt) makeRoom(ctx context.Context) error {
 	return err
 }
 
-func (a *attempt) stageBlocks(m history.Message) error {
+func (a *attempt) stageBlocks(ctx context.Context, m history.Message) error {
 	if m.Slot >= event.MaxSlots || m.At%history.BlockSize != 0 || m.At >= history.MaxBlocks*history.BlockSize {
 		return fmt.Errorf("the primary sent blocks at byte %d of slot %d", m.At, m.Slot)
+	}
+	if err := a.fillIn(ctx, m); err != nil {
+		return err
 	}
 	block := m.At / history.BlockSize
 	for data := range slices.Chunk(m.Data, history.BlockSize) {

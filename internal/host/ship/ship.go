@@ -84,7 +84,8 @@ type Writer struct {
 	trouble trouble
 	proof   proof
 
-	bases bases // only its goroutine uses it
+	bases          bases // only its goroutine uses it
+	toldUnreadable int   // likewise: how many sectors the last base lacked
 }
 
 // trouble is an error, and since when there has been one.
@@ -120,7 +121,7 @@ func (w *Writer) Ship(ctx context.Context) error {
 		}
 	})
 	defer w.Spool.OnUpload(nil)
-	if err := cmp.Or(w.Spool.adopt(), w.conn.Send(history.Message{Kind: history.Follow})); err != nil {
+	if err := cmp.Or(w.Spool.adopt(), w.conn.Send(history.Message{Kind: history.Follow, At: history.TakesUnreadable})); err != nil {
 		return err
 	}
 	helpers.Go(func() { w.keepBases(ctx) })

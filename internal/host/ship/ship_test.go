@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,10 +34,21 @@ type primary struct {
 	last  event.Seq
 	now   history.Millis
 	reads int // blocks
+
+	remembers   bool // the disk knows what was written since the base with the name
+	name        uint64
+	since, next history.Extents
+	unreadable  uint64 // the offset of a sector, or 0
+	notices     []error
 }
 
 func (*primary) Policy() Policy { return Policy{} }
-func (*primary) Notice(error)   {}
+
+func (p *primary) Notice(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.notices = append(p.notices, err)
+}
 
 func (*primary) Definition(context.Context) (json.RawMessage, map[string]string, error) {
 	return []byte("{}"), nil, nil
@@ -53,6 +65,8 @@ func (p *primary) write(block uint64) {
 	defer p.mu.Unlock()
 	p.disk[block], p.last, p.now = []byte(rand.Text()), p.last+1, p.now+1000
 	k := history.Chunk{After: p.last - 1, Last: p.last, Time: p.now, Urgent: true, Written: []history.Extent{{First: block, End: block + 1}}, Batch: make([]byte, 1000)}
+	p.since.Add(k.Written...)
+	p.next.Add(k.Written...)
 	_, _ = rand.Read(k.Batch)
 	_ = p.conn.Send(history.Message{Kind: history.Entries, Data: k.Append(nil)})
 }
@@ -61,17 +75,29 @@ func (p *primary) serve(requests <-chan history.Message) {
 	for m := range requests {
 		p.mu.Lock()
 		send := func(answer history.Message) { answer.Base = m.Base; _ = p.conn.Send(answer) }
-		list, _ := history.DecodeExtents(m.Data)
+		var list []history.Extent
+		switch names, _ := history.DecodeNames(m.Data); {
+		case m.Kind == history.Named && p.remembers:
+			p.name, p.since = names[0], p.next
+		case m.Kind == history.Changes && p.name != 0 && p.name == names[0]:
+			send(history.Message{Kind: history.Changed, Data: history.EncodeExtents(p.since.List())})
+		case m.Kind == history.Read, m.Kind == history.Take:
+			list, _ = history.DecodeExtents(m.Data)
+		}
 		if m.Kind == history.Take {
-			p.now++
+			p.now, p.next = p.now+1, history.Extents{}
 			shape := history.Shape{Time: p.now, Memory: mem.PageSize, Disks: [event.MaxSlots]uint64{diskBlocks * history.BlockSize}}
 			send(history.Message{Kind: history.Begun, Seq: p.last, Data: shape.Encode()})
 			send(history.Message{Kind: history.Pages, Data: binary.LittleEndian.AppendUint64(make([]byte, 4+mem.PageSize-8), uint64(p.last))})
 		}
 		for _, e := range list {
 			var data []byte
-			for block := e.First; e.Slot == 0 && block < e.End; block++ {
+			for block := e.First; e.Slot == 0 && block < min(e.End, diskBlocks); block++ {
 				data, p.reads = append(data, padded(p.disk[block])...), p.reads+1
+			}
+			if at := p.unreadable - e.First*history.BlockSize; p.unreadable != 0 && at < uint64(len(data)) {
+				clear(data[at:][:512])
+				send(history.Message{Kind: history.Unreadable, At: p.unreadable})
 			}
 			send(history.Message{Kind: history.Blocks, Slot: e.Slot, At: e.First * history.BlockSize, Data: data})
 		}
@@ -236,4 +262,50 @@ func TestMissedLog(t *testing.T) {
 		t.Errorf("there are %d stretches", stretches)
 	}
 	r.newestBaseHasDisk()
+}
+
+// restart ends the VM, which has written a block that the archive never hears of, and starts it again.
+func (r *rig) restart(end func(), block uint64) (next func()) {
+	end()
+	r.write(block)
+	r.cfg.Run, r.last, r.reads = r.cfg.Run+1, 0, 0
+	return r.connect()
+}
+
+// The first base after a start reads only what the disk lists as written. If the disk knows of another base, it reads everything.
+func TestFirstBaseAfterStart(t *testing.T) {
+	r := newRig(t)
+	r.remembers = true
+	end := r.connect()
+	r.saved(1, 2)
+	r.await("the disk has its name", func(Progress) bool { r.mu.Lock(); defer r.mu.Unlock(); return r.name != 0 })
+	end = r.restart(end, 3)
+	if r.saved(4); r.reads > 4 {
+		t.Errorf("%d blocks were read", r.reads)
+	}
+	r.newestBaseHasDisk()
+
+	end()
+	r.name, r.since = 1, history.Extents{}
+	r.disk[5] = []byte("from a restored snapshot")
+	r.restart(end, 6)
+	r.saved(7)
+	r.newestBaseHasDisk()
+}
+
+// A sector that can't be read keeps its archived content, the history goes on, and the operator is told.
+func TestUnreadableSector(t *testing.T) {
+	r := newRig(t)
+	end := r.connect()
+	r.saved(1)
+	end()
+	r.unreadable = history.BlockSize
+	r.restart(end, 2)
+	r.saved(3)
+	r.newestBaseHasDisk()
+	r.await("a notice", func(Progress) bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return len(r.notices) == 1 && strings.Contains(r.notices[0].Error(), "at byte 65536 of disk 0")
+	})
 }

@@ -57,18 +57,21 @@ type intents struct {
 
 	unsynced atomic.Int32 // calls of Settle whose checksums are not durable yet; no bit is cleared meanwhile
 
-	saving     sync.Mutex // held while the file is written
-	header     intentsHeader
-	generation Generation
-	stored     []byte // the bitmap as it was last written
-	unsure     bool   // a write may have failed, so the next one writes everything
+	saving      sync.Mutex // held while the file is written
+	header      intentsHeader
+	generation  Generation
+	stored      regions   // the bitmap as it was last written
+	sinceName   sinceName // likewise: see since.go
+	sinceStored regions
+	unsure      bool // a write may have failed, so the next one writes everything
 
 	mu      sync.Mutex
 	set     *changes.Set
-	durable []byte // bits that are on stable storage and will stay there
-	needed  bool   // the file has or had a pairing; before that nobody relies on its bitmap
-	end     uint64 // of the last write
-	run     uint64 // bytes that were written sequentially up to there
+	since   since
+	durable regions // bits that are on stable storage and will stay there
+	needed  bool    // the file has or had a pairing; before that nobody relies on its bitmap
+	end     uint64  // of the last write
+	run     uint64  // bytes that were written sequentially up to there
 }
 
 // openIntents opens the bitmap and the checksums of the disk at path.
@@ -119,7 +122,7 @@ func (t *intents) load() error {
 		return ignoreEOF(err)
 	}
 	t.header, t.stored, t.set = h, bits, changes.Load(h.Pairings[:h.Count], bits)
-	return nil
+	return t.loadSince()
 }
 
 func ignoreEOF(err error) error {
@@ -157,16 +160,17 @@ func (t *intents) add(r event.DiskRequest) {
 		t.run = 0
 	}
 	t.end, t.run = r.Offset+length, t.run+length
-	if t.needed && t.run > changes.RegionSize && t.end < size && !t.isDurable(r) {
+	if t.run > changes.RegionSize && t.end < size && !t.isNoted(r) {
 		length += min(intentsAhead, size-t.end)
 	}
 	t.set.Add(r.ID, r.Offset, length)
+	t.since.add(r.Offset, length)
 }
 
 // await returns when a request that was added may be carried out.
 func (t *intents) await(r event.DiskRequest) error {
 	t.mu.Lock()
-	ready := !t.needed || t.isDurable(r)
+	ready := t.isNoted(r)
 	t.mu.Unlock()
 	if ready {
 		return nil
@@ -174,14 +178,9 @@ func (t *intents) await(r event.DiskRequest) error {
 	return t.save(openWithSums)
 }
 
-// isDurable is called with t.mu held.
-func (t *intents) isDurable(r event.DiskRequest) bool {
-	for i := r.Offset / changes.RegionSize; i*changes.RegionSize < r.Offset+r.Length; i++ {
-		if i/8 >= uint64(len(t.durable)) || t.durable[i/8]>>(i%8)&1 == 0 {
-			return false
-		}
-	}
-	return true
+// isNoted reports whether each bitmap that somebody relies on has a request on stable storage. It is called with t.mu held.
+func (t *intents) isNoted(r event.DiskRequest) bool {
+	return (!t.needed || t.durable.covers(r.Offset, r.Length)) && (!t.since.needed || t.since.durable.covers(r.Offset, r.Length))
 }
 
 // save brings the file up to date, in an order that keeps it true at every moment: new bits are
@@ -190,71 +189,81 @@ func (t *intents) save(modified int64) error {
 	t.saving.Lock()
 	defer t.saving.Unlock()
 	t.mu.Lock()
-	bits, pairings := t.set.Regions(t.disk.Size()), t.set.Pairings()
+	bits, pairings := regions(t.set.Regions(t.disk.Size())), t.set.Pairings()
 	if t.unsynced.Load() > 0 {
-		for i, old := range t.stored {
-			bits[i] |= old
-		}
+		bits = bits.or(t.stored)
 	}
-	for i := range t.durable {
-		t.durable[i] &= bits[i]
+	var since regions
+	if t.since.needed {
+		since = t.since.written.sized(len(bits))
 	}
+	name := sinceName{t.since.base, uint64(len(since))}
+	t.durable.keep(bits)
+	t.since.durable.keep(since)
 	t.mu.Unlock()
 
 	inode, _, err := t.identity()
 	h := intentsHeader{Magic: [len(intentsMagic)]byte([]byte(intentsMagic)), Inode: inode, Modified: modified, Bytes: uint64(len(bits))}
 	h.Count = uint64(copy(h.Pairings[:], pairings))
-	both := slices.Clone(bits)
-	for i, old := range t.stored {
-		both[i] |= old
+	both, sinceBoth := bits.or(t.stored), since.or(t.sinceStored)
+	if err == nil {
+		err = t.writeBits(both, sinceBoth)
+	}
+	if err == nil && (h != t.header || name != t.sinceName || t.unsure) {
+		err = t.writeHeader(h, name)
 	}
 	if err == nil {
-		err = t.writeBits(both)
-	}
-	if err == nil && (h != t.header || t.unsure) {
-		err = t.writeHeader(h)
-	}
-	if err == nil {
-		err = t.writeBits(bits)
+		err = t.writeBits(bits, since)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.unsure = err != nil; t.unsure {
-		t.stored = both
+		t.stored, t.sinceStored = both, sinceBoth
 		return fmt.Errorf("record a write in the write-intent bitmap %s: %w", t.file.Name(), err)
 	}
-	t.durable = slices.Clone(bits)
+	t.durable, t.since.durable = slices.Clone(bits), slices.Clone(since)
 	return nil
 }
 
-// writeBits makes the pages of the bitmap that have changed durable. Cleared bits need that too:
+// writeBits makes the pages of both bitmaps that have changed durable. Cleared bits need that too:
 // a power loss would bring them back, and with them a long resynchronization.
-func (t *intents) writeBits(bits []byte) error {
-	written := false
-	for at := 0; at < len(bits); at += intentsPage {
-		end := min(at+intentsPage, len(bits))
-		if !t.unsure && end <= len(t.stored) && bytes.Equal(bits[at:end], t.stored[at:end]) {
-			continue
-		}
-		if _, err := t.file.WriteAt(bits[at:end], int64(intentsOffset+at)); err != nil {
-			return err
-		}
-		written = true
+func (t *intents) writeBits(bits, since regions) error {
+	first, err := t.writePages(intentsOffset, t.stored, bits)
+	if err != nil {
+		return err
 	}
-	t.stored = bits
-	if written {
+	second, err := t.writePages(sinceOffset, t.sinceStored, since)
+	if err != nil {
+		return err
+	}
+	if t.stored, t.sinceStored = bits, since; first || second {
 		return t.sync()
 	}
 	return nil
 }
 
-func (t *intents) writeHeader(h intentsHeader) error {
+func (t *intents) writePages(offset int, stored, bits regions) (written bool, err error) {
+	for at := 0; at < len(bits); at += intentsPage {
+		end := min(at+intentsPage, len(bits))
+		if !t.unsure && end <= len(stored) && bytes.Equal(bits[at:end], stored[at:end]) {
+			continue
+		}
+		if _, err := t.file.WriteAt(bits[at:end], int64(offset+at)); err != nil {
+			return written, err
+		}
+		written = true
+	}
+	return written, nil
+}
+
+func (t *intents) writeHeader(h intentsHeader, name sinceName) error {
 	b, next := make([]byte, generationOffset), t.generation.next()
 	copy(b, h.encode())
+	copy(b[sinceNameOffset:], name.encode())
 	if _, err := t.file.WriteAt(append(b, next.encode()...), 0); err != nil {
 		return err
 	}
-	t.header, t.generation = h, next
+	t.header, t.sinceName, t.generation = h, name, next
 	return t.sync()
 }
 

@@ -72,7 +72,12 @@ func (t Tracked) Pairings() (list []uint64) {
 func (t Tracked) Pair(pairing uint64) { t.change(func(s *changes.Set) { s.Pair(pairing) }) }
 
 // Unpair implements world.TrackedDisk.
-func (t Tracked) Unpair() { t.change((*changes.Set).Unpair) }
+func (t Tracked) Unpair() {
+	t.change(func(s *changes.Set) {
+		s.Unpair()
+		t.intents.since.base, t.intents.since.mark = 0, 0
+	})
+}
 
 // Settle implements world.TrackedDisk.
 func (t Tracked) Settle(floor uint64) {

@@ -160,3 +160,48 @@ func TestWouldTake(t *testing.T) {
 		}
 	}
 }
+
+// named makes the disk's present content the base with a name, and waits until the file says so.
+func (f *trackedFile) named(mark, base uint64) {
+	f.NameBase(mark, base)
+	for _, known := f.SinceBase(base); !known; _, known = f.SinceBase(base) {
+		time.Sleep(time.Millisecond)
+	}
+	f.must(f.intents.save(openWithSums))
+}
+
+// A disk remembers what was written since a base, also without a pairing and across a power loss. It does not once
+// anybody else has had it open.
+func TestSinceBase(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(f *trackedFile, bitmap []byte) error // bitmap is the file as it was when the last write was done
+		known     bool
+	}{
+		"a clean stop": {func(*trackedFile, []byte) error { return nil }, true},
+		"a power loss": {func(f *trackedFile, bitmap []byte) error { return os.WriteFile(f.path+IntentsSuffix, bitmap, 0o600) }, true},
+		"another program": {func(f *trackedFile, _ []byte) error {
+			return os.Chtimes(f.path, time.Time{}, time.Now().Add(time.Hour))
+		}, false},
+		"an older release": {func(f *trackedFile, bitmap []byte) error {
+			clear(bitmap[sinceNameOffset:generationOffset])
+			return os.WriteFile(f.path+IntentsSuffix, bitmap, 0o600)
+		}, false},
+	} {
+		f := newTrackedFile(t)
+		f.MarkBase(1)
+		f.write(1, 1<<20)
+		f.named(1, 77)
+		f.MarkBase(2)
+		f.write(2, 2<<20)
+		f.named(2, 88)
+		f.MarkBase(3) // of a base that is never stored
+		f.write(3, 9<<20)
+		bitmap, err := os.ReadFile(f.path + IntentsSuffix)
+		f.must(errors.Join(err, f.Close(), c.meanwhile(f, bitmap)))
+		f.open()
+		_, older := f.SinceBase(77)
+		if written, known := f.SinceBase(88); older || known != c.known || known && !slices.Equal(written, []byte{1 << 2, 1 << 1, 0, 0, 0, 0, 0, 0}) {
+			t.Errorf("after %s: known %v, written %x, the older base known %v", name, known, written, older)
+		}
+	}
+}

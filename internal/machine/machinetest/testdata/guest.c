@@ -55,9 +55,11 @@ static void store(u64 n)
 			put("read before the write\n");
 			W(FINISHER) = 0x3333 | 2 << 16;
 		}
+#ifndef NEVER_FLUSHES
 	do
 		ask(0, FLUSH, 0, 0, 0);
 	while (!done(1));
+#endif
 	do
 		ask(0, IN, (n ? n - 1 : 0) % SECTORS, in, 512);
 	while (!done(1));
