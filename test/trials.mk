@@ -77,6 +77,18 @@ chaos-cluster-moves: build ## move a copy in a cluster N times under load, and k
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_CHAOS=$(N) $(E2E) -run TestPowerLoss
 
+chaos-power-postgres: build ## cut the power of all machines N times under PostgreSQL, with the backup 20 ms away; as root
+	TANDEM_CHAOS=$(N) $(E2E) -run TestPowerCutUnderPostgres
+
+large-guest: build ## reboot, reset, balloon and save a guest that uses MEMORY=8192 MiB on both copies; as root
+	TANDEM_CHAOS=1 TANDEM_MEMORY=$(MEMORY) $(E2E) -run TestLargeGuestKeepsItsCopies
+
+first-base: build ## what the first base of an archive reads after a shutdown and a power cut, and a sector that rots; as root
+	TANDEM_CHAOS=1 $(E2E) -run TestFirstBaseAfterStart
+
+bench-distance: build ## commits, failovers and new backups with the servers 0, 2 and 20 ms apart; OTHER=PROGRAM beside another release; as root
+	TANDEM_CHAOS=1 TANDEM_MEASURE=1 TANDEM_OTHER=$(OTHER) $(E2E) -run TestMeasureDistance
+
 bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and the return of a host; as root
 	TANDEM_CHAOS=1 TANDEM_MEASURE=1 $(E2E) -run TestMeasureReplicated
 

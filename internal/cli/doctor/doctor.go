@@ -73,6 +73,7 @@ var checks = []struct {
 	{"disk space", (*Doctor).space},
 	{"folders", (*Doctor).folders},
 	{"daemon", (*Doctor).daemon},
+	{"round trips", (*Doctor).distances},
 	{"ports", (*Doctor).ports},
 	{"certificates", (*Doctor).certificates},
 	{"Debian mirror", (*Doctor).archive},
