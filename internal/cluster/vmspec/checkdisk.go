@@ -17,7 +17,7 @@ import (
 var (
 	storeOptions      = []string{"reads=log", "reads=backup", "writers=one", "writers=many", "mode=shared", "flush=one", "io=cached", "format=raw"}
 	deviceOptions     = []string{"reads=log", "reads=backup", "writers=one", "mode=shared", "flush=one", "io=cached", "io=direct", "format=raw"}
-	replicatedOptions = []string{"flush=both", "flush=one"}
+	replicatedOptions = []string{"flush=both", "flush=one", "flush=wait"}
 )
 
 // CheckDisk validates a disk of a VM's record, so that no VM is made that could never start.
@@ -54,7 +54,7 @@ func checkOptions(disk client.Disk, allowed []string) error {
 		case disk.IsEmpty():
 			return fmt.Errorf("disk %s: an empty drive has no option but bus=: leave out %s", disk, option)
 		case slices.Contains(allowed, option), strings.HasPrefix(option, "size=") && !IsReplicated(disk):
-		case (option == "mode=replicated" || option == "flush=both") && !IsReplicated(disk):
+		case (option == "mode=replicated" || option == "flush=both" || option == "flush=wait") && !IsReplicated(disk):
 			return fmt.Errorf("disk %s: %s does not apply to a shared disk: leave it out, or write --disk %s for a copy on each host", disk, option, Replicated)
 		default:
 			return fmt.Errorf("disk %s: %q is not an option for this kind of disk: choose from size=SIZE, bus=BUS, %s", disk, option, strings.Join(allowed, ", "))
