@@ -83,6 +83,13 @@ func (p *Primary) AwaitsFlushes() bool {
 	return slices.ContainsFunc(p.followers, (*Follower).needsFlushes)
 }
 
+// endsFirst reports whether the VM's end waits for the flushes of other backups, and not for this one's. If this one
+// has ended too, it never claims and its disks lack nothing, so no claim has to drop it.
+func (f *Follower) endsFirst() bool {
+	p := f.p
+	return f.flushed() == p.seq && len(p.deferred.flushes) > 0 && slices.ContainsFunc(p.out.queue, func(o Output) bool { return o.Exit })
+}
+
 // confirmFlushes forgets the deferred flushes that all backups have done.
 func (p *Primary) confirmFlushes(now Time) {
 	d := &p.deferred

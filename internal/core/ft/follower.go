@@ -294,6 +294,10 @@ func (f *Follower) Receive(now Time, m Message) {
 			f.p.halt(switched)
 			return
 		}
+		if m.Why == Ended && f.endsFirst() {
+			f.leave(now, false, "it has ended with the VM")
+			return
+		}
 		err = fmt.Errorf("it disconnected: %s: %s", m.Why, m.Text)
 	default:
 		err = fmt.Errorf("it sent an unexpected %T", m)

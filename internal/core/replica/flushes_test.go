@@ -169,3 +169,27 @@ func TestScreenWaitsForFlush(t *testing.T) {
 		p.await("the picture", sim.Second, func() bool { return w.shown })
 	}, managed)
 }
+
+// A guest powers off while one of two backups has yet to do its last flush. The other backup ends first, which is no
+// loss: no epoch is claimed, and all three disks stay current.
+func TestPowerOffWaitsForFlush(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		c := p.third()
+		p.progress(3)
+		c.site.Own.Down = true
+		p.await("a deferred flush that c can't do", sim.Second, func() bool { return p.a.Status().Deferred > 1 })
+		if err := p.a.PowerOff(); err != nil {
+			p.t.Fatal(err)
+		}
+		p.a.p.Wake()
+		p.await("the end of b", sim.Second, p.b.p.Gone)
+		if p.w.Run(20 * ms); p.a.p.Gone() {
+			p.t.Fatal("the primary has ended before the flush")
+		}
+		c.site.Own.Down = false
+		p.await("the end of all", sim.Second, func() bool { return p.a.p.Gone() && c.p.Gone() })
+		if !p.current(p.a) || !p.current(p.b) || !p.current(c) {
+			p.t.Errorf("a disk is stale\n%s", p.describe())
+		}
+	}, managed)
+}
