@@ -8,9 +8,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -218,15 +216,15 @@ func (b *distanceBench) flushed() *redis {
 	return b.redis
 }
 
-var pgbenchRate = regexp.MustCompile(`tps = ([0-9.]+)`)
-
 // pgbench notes the median of three runs in a protected guest, after one that warms it up.
 func (b *distanceBench) pgbench(vm string, con *console, column string) {
 	run := func(clients int) float64 {
-		con.typeLine(fmt.Sprintf("%s; pgbench -n -T 3 -c %d postgres | tail -n 1", untilPostgres, clients))
-		rate, err := strconv.ParseFloat(pgbenchRate.FindStringSubmatch(con.expect("tps = "))[1], 64)
+		con.typeLine(fmt.Sprintf("%s; echo rate=$?:$(pgbench -n -T 3 -c %d postgres | tail -n 1)", untilPostgres, clients))
+		line := con.expect("rate=0:")
+		var rate float64
+		_, err := fmt.Sscanf(line[strings.Index(line, "rate=0:"):], "rate=0:tps = %f", &rate)
 		if err != nil || !b.vm("a", vm).Protected {
-			b.fatalf("%s was not protected, or: %v", vm, err)
+			b.fatalf("%s was not protected, or pgbench has no rate, as on an overloaded machine: %s", vm, line)
 		}
 		return rate
 	}
