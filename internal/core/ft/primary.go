@@ -38,7 +38,7 @@ type Primary struct {
 		since Time
 	}
 	claims bool // even a dismissal ends with a claim: see ClaimToDismiss
-	hurry  Time // until then no entry waits for others: see Hurry
+	hurry  Time // until then entries hardly wait for others: see Hurry
 }
 
 // NewPrimary returns the Solo owner of an epoch, whose log has come to entry seq

@@ -29,14 +29,20 @@ func (p *Primary) write(now Time, e event.Entry, to *Follower) {
 	}
 }
 
+// hurriedPerTrip is how many messages Hurry causes in one round trip. After a pause TCP sends only ten segments before it waits
+// for an acknowledgement (RFC 6928), so over a long link more of them would cost the answer a second round trip.
+const hurriedPerTrip = 6
+
 // mayWait is how long a new entry may wait for others.
 func (p *Primary) mayWait(now Time, e event.Entry) Time {
 	in := e.Input
 	switch _, control := urgentControl(in); {
 	case p.backups == 0 || p.cfg.LongGroups && !e.GoLive || tellsTime(in) && now >= p.hurry:
 		return p.cfg.ClockAfter
-	case control || in.Kind() == event.KindCheckpoint || now < p.hurry:
+	case control || in.Kind() == event.KindCheckpoint:
 		return 0
+	case now < p.hurry:
+		return max(p.log.flushedAt+min(p.trip()/hurriedPerTrip, p.cfg.ClockAfter/4)-now, 0)
 	case in.Kind() == event.KindFrames && now >= p.log.flushedAt+p.cfg.FlushAfter:
 		// After a silence this is likely a question: a backup that is awake acknowledges
 		// the answer in half the time.
@@ -125,8 +131,8 @@ func (f *Follower) transmit(now Time, entries []event.Entry, asks bool) {
 	f.send(Entries{Stamp: now, Entries: entries})
 }
 
-// Hurry sends every entry at once until a time. It is for a guest that will soon wait for the backup
-// to execute what it has executed itself.
+// Hurry sends entries at once until a time, or in a few messages for each round trip. It is for a guest that will soon
+// wait for the backup to execute what it has executed itself.
 func (p *Primary) Hurry(until Time) { p.hurry = until }
 
 // Rests reports that the machine has nothing to do before a time, unless something comes in:

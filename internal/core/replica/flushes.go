@@ -59,6 +59,7 @@ func (r *primary) overtakes(q event.DiskRequest) bool {
 func (r *primary) tellRequests() {
 	if r.gate.untold {
 		r.gate.untold = false
+		r.keepBackupsClose()
 		r.display.markStep()
 	}
 }
@@ -88,9 +89,7 @@ func (r *primary) confirmFlushes() {
 	}
 }
 
-// endFlush tells the guest of a flush that the primary's disk has done, and reports whether it could. A database will
-// soon ask for the next one, and its answer waits until the backup has executed that far. So the log is sent in small
-// pieces for a while, and the backup executes a transaction beside the primary instead of after it.
+// endFlush tells the guest of a flush that the primary's disk has done, and reports whether it could.
 func (r *primary) endFlush(i int) bool {
 	f, backup := r.gate.flushes[i], r.ft.Status().Backup.Disk
 	switch {
@@ -106,13 +105,19 @@ func (r *primary) endFlush(i int) bool {
 	}
 	r.gate.pace = flushPace{f.output, backup}
 	r.gate.flushes = slices.Delete(r.gate.flushes, i, i+1)
+	r.keepBackupsClose()
+	r.stats.Flushes++
+	r.complete(f.result)
+	return true
+}
+
+// keepBackupsClose is for a guest that commits. Its answer waits until the backups have executed that far, and it will soon
+// commit again. So the log is sent in small pieces for a while, and they execute a transaction beside the primary instead of after it.
+func (r *primary) keepBackupsClose() {
 	if r.ft.Followed() {
 		r.pace.hurry = r.now + hurryAfterFlush
 		r.ft.Hurry(r.pace.hurry)
 	}
-	r.stats.Flushes++
-	r.complete(f.result)
-	return true
 }
 
 // noteDeferred sees an entry before package ft does. Only now is the place of a deferred flush in the log known.
