@@ -148,8 +148,9 @@ func TestLargeGuestKeepsItsCopies(t *testing.T) {
 	c.create("db", guest(t), "--disk", "replicated", "--memory", memory, "--timeout", "300ms")
 	con := c.login("a", "db")
 	pair := c.protected("db")
-	store := fmt.Sprintf("nbd://%s/more,size=1G", c.address(labWitness))
-	c.start(labWitness, "store", "--listen", c.address(labWitness)+":10809", "--folder", c.path(labWitness))
+	store := fmt.Sprintf("nbd://%s/more", c.address(labWitness))
+	c.run("truncate", "-s", "100G", c.path("more.raw"))
+	c.start(labWitness, "store", "--listen", c.address(labWitness)+":10809", "--export", "more="+c.path("more.raw"))
 	steps := 0
 	do := func(command string) {
 		steps++
@@ -177,7 +178,7 @@ func TestLargeGuestKeepsItsCopies(t *testing.T) {
 	c.ask("a", "reset", "db")
 	con.expect(ready)
 	lasts("a reset")
-	c.ask("a", "memory", "db", "512M")
+	c.ask("a", "memory", "db", "512M", "--yes")
 	do(`until [ $(awk '/MemFree/ { print $2 }' /proc/meminfo) -lt 600000 ]; do sleep 1; done`)
 	lasts("ballooning")
 }
