@@ -44,6 +44,8 @@ type Archive struct {
 
 	ArchiveSettings      // without the proxy's password
 	PrivateCA       bool `json:"private_ca,omitempty"`
+
+	Warnings []string `json:"warnings,omitempty"` // only in the answer to a request that adds it
 }
 
 // ArchiveKey is a key, as proof that somebody keeps it.

@@ -46,6 +46,9 @@ func addArchiveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			for _, text := range added.Warnings {
+				warn(c, text)
+			}
 			return a.print(c.OutOrStdout(), added, func(w io.Writer) {
 				fmt.Fprintf(w, "the archive %s is at %s; to use it: tandem set VM --archive %[1]s\n", added.Name, added.Address)
 				if stays {

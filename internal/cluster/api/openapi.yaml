@@ -1702,6 +1702,7 @@ components:
         upload_rate: {type: integer, format: int64}
         download_rate: {type: integer, format: int64}
         interval_seconds: {type: integer, format: int64}
+        warnings: {type: array, items: {type: string}, description: only in the answer to a request that adds it}
     ArchiveStatus:
       type: object
       required: [name, key_confirmed]

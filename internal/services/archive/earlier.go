@@ -28,23 +28,44 @@ func (e *earlier) List(ctx context.Context, dir, after string, each func(Object)
 }
 
 // listThen calls each for the versions that were current. S3 lists those of an object from the newest to the oldest.
+// The date of a multipart version proves nothing, so it counts only for a pack that has no other version.
 func (e *earlier) listThen(ctx context.Context, dir, after string, each func(minio.ObjectInfo) bool) error {
 	var decided *string
-	return e.list(ctx, dir, after, minio.ListObjectsOptions{Recursive: true, WithVersions: true}, func(o minio.ObjectInfo) bool {
-		if o.LastModified.After(e.asOf) || decided != nil && *decided == o.Key {
-			return true
+	var copied *minio.ObjectInfo
+	more := true
+	choose := func(o minio.ObjectInfo) {
+		decided, copied = &o.Key, nil
+		if !o.IsDeleteMarker {
+			e.remember(dir+o.Key, o.VersionID)
+			more = each(o)
 		}
-		if decided = &o.Key; o.IsDeleteMarker {
-			return true
+	}
+	err := e.list(ctx, dir, after, minio.ListObjectsOptions{Recursive: true, WithVersions: true}, func(o minio.ObjectInfo) bool {
+		if copied != nil && copied.Key != o.Key {
+			choose(*copied)
 		}
-		e.mu.Lock()
-		if len(e.versions) >= maxVersions {
-			clear(e.versions)
+		switch {
+		case !more, o.LastModified.After(e.asOf), decided != nil && *decided == o.Key:
+		case !isMultipart(o):
+			choose(o)
+		case isPack(dir + o.Key):
+			copied = &o
 		}
-		e.versions[dir+o.Key] = o.VersionID
-		e.mu.Unlock()
-		return each(o)
+		return more
 	})
+	if err == nil && copied != nil {
+		choose(*copied)
+	}
+	return err
+}
+
+func (e *earlier) remember(name, version string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.versions) >= maxVersions {
+		clear(e.versions)
+	}
+	e.versions[name] = version
 }
 
 func (e *earlier) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {

@@ -52,14 +52,15 @@ type pruner struct {
 }
 
 // Prune deletes what is not to be kept. It can be interrupted at any point, and can run beside writers. If a base that stays is
-// damaged, it prunes all the same, and then returns that damage.
+// damaged, it prunes all the same, and then returns that damage. A history without a base stays as it is.
 func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done Pruned, err error) {
 	p := &pruner{Pruning: what, verdicts: map[BaseName]error{}}
 	p.retained = retained{bases: map[BaseName]bool{}, logFrom: map[Run]history.Millis{}, intact: func(b BaseName) bool { return p.mark(ctx, b) }}
 	if p.now, err = h.CheckClock(ctx, now); err != nil {
 		return done, err
 	}
-	if p.tree, err = h.readTree(ctx); err != nil {
+	h = h.proven()
+	if p.tree, err = h.readTree(ctx); err != nil || len(p.tree.bases) == 0 && p.Drop == "" {
 		return done, err
 	}
 	if p.log, err = h.wholeLog(ctx); err != nil {
@@ -73,6 +74,9 @@ func (h *History) Prune(ctx context.Context, what Pruning, now time.Time) (done 
 	partial := p.markPartial(ctx)
 	if p.failure != nil {
 		return done, p.failure
+	}
+	if err := p.confirmListing(ctx); err != nil {
+		return done, err
 	}
 	steps, done := p.unneeded()
 	for _, names := range append([][]string{partial}, steps...) {

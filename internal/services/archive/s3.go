@@ -12,6 +12,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -68,7 +69,7 @@ func openS3(p Place) (Bucket, error) {
 		return nil, err
 	}
 	s := &s3{host: endpoint.Host, bucket: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/"),
-		options: minio.Options{Creds: credentials.NewStaticV4(p.ID, p.Secret, ""), Secure: endpoint.Scheme == "https", Transport: line, MaxRetries: 1}}
+		options: minio.Options{Creds: credentials.NewStaticV4(p.ID, p.Secret, ""), Secure: endpoint.Scheme == "https", Transport: pageChecker{line}, MaxRetries: 1}}
 	if err = s.useRegion(query.Get("region")); p.AsOf.IsZero() {
 		return s, err
 	}
@@ -91,8 +92,12 @@ func (s *s3) redirect(used *region, answer minio.ErrorResponse) bool {
 	return refused && answer.Region != "" && answer.Region != used.name && len(answer.Region) < 64 && s.useRegion(answer.Region) == nil
 }
 
+func putOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true, DisableContentSha256: true} // Object Lock needs the MD5
+}
+
 func (s *s3) Put(ctx context.Context, name string, data []byte) error {
-	opts := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true, DisableContentSha256: true} // Object Lock needs the MD5
+	opts := putOptions()
 	conditional := !s.unconditional.Load()
 	if conditional {
 		opts.SetMatchETagExcept("*")
@@ -146,8 +151,22 @@ func (s *s3) getVersion(ctx context.Context, name, version string, offset, lengt
 }
 
 func (s *s3) List(ctx context.Context, dir, after string, each func(Object) bool) error {
-	return s.list(ctx, dir, after, minio.ListObjectsOptions{Recursive: true}, func(o minio.ObjectInfo) bool { return each(objectOf(o)) })
+	return s.list(ctx, dir, after, minio.ListObjectsOptions{Recursive: true}, func(o minio.ObjectInfo) bool {
+		if isMultipart(o) && !isPack(dir+o.Key) {
+			o.LastModified = time.Now()
+		}
+		return each(objectOf(o))
+	})
 }
+
+// isMultipart reports whether an object was uploaded in parts. Amazon gives it the date on which that upload was begun, so a thief can
+// prepare one and complete it weeks later. tandem never uploads in parts, and takes such an object for one that has only just arrived.
+func isMultipart(o minio.ObjectInfo) bool { return multipartETag.MatchString(o.ETag) }
+
+var multipartETag = regexp.MustCompile(`^[0-9a-fA-F]{32}-[0-9]+$`)
+
+// isPack reports whether an object is a pack. Tools that copy an archive upload those in parts, and their dates vouch for nothing.
+func isPack(name string) bool { return strings.Contains(name, "/"+packsDir) }
 
 func objectOf(o minio.ObjectInfo) Object { return Object{o.Key, o.Size, o.LastModified} }
 

@@ -134,7 +134,7 @@ func TestEarlierVersions(t *testing.T) {
 		case query.Has("version-id-marker"):
 			panic(http.ErrAbortHandler)
 		case query.Get("key-marker") == "gone" || query.Get("prefix") == "object":
-			page += entry("Version", "object", 2023) + entry("Version", "object", 2021) + entry("Version", "object", 2020) + entry("Version", "young", 2023)
+			page += "<IsTruncated>false</IsTruncated>" + entry("Version", "object", 2023) + entry("Version", "object", 2021) + entry("Version", "object", 2020) + entry("Version", "young", 2023)
 		default:
 			page = "<IsTruncated>true</IsTruncated><NextKeyMarker>object</NextKeyMarker><NextVersionIdMarker>2024</NextVersionIdMarker>" +
 				entry("DeleteMarker", "gone", 2021) + entry("Version", "gone", 2020) + page

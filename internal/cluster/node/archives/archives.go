@@ -66,7 +66,26 @@ func (ct *Catalog) Add(ctx context.Context, q client.ArchiveRequest) (client.Arc
 	if !r.Confirmed {
 		added.Key = r.Key
 	}
+	if q.Name != "" && r.AppendOnly {
+		added.Warnings = checkVersioning(archive.RetryFor(ctx, answerTime), r)
+	}
 	return added, nil
+}
+
+// checkVersioning warns if a thief could destroy an append-only archive by overwriting it.
+func checkVersioning(ctx context.Context, r registry.Archive) (warnings []string) {
+	a, err := open(r, time.Time{})
+	lacks := false
+	if err == nil {
+		lacks, err = a.LacksVersioning(ctx)
+	}
+	switch {
+	case err != nil:
+		return []string{"it is unknown whether the bucket has versioning: " + err.Error()}
+	case lacks:
+		return []string{"the bucket has no versioning, so whoever has the credentials can destroy the archive by overwriting it: turn versioning on"}
+	}
+	return nil
 }
 
 // prepare returns the record that a request asks for, once it has been seen to work. A request without a name is for a restore,
