@@ -47,7 +47,7 @@ func addArchiveCommand() *cobra.Command {
 				return err
 			}
 			for _, text := range added.Warnings {
-				warn(c, text)
+				printWarning(c, text)
 			}
 			return a.print(c.OutOrStdout(), added, func(w io.Writer) {
 				fmt.Fprintf(w, "the archive %s is at %s; to use it: tandem set VM --archive %[1]s\n", added.Name, added.Address)

@@ -68,12 +68,12 @@ func (f *readFlags) direct(c *cobra.Command) (*archives.Direct, error) {
 		return nil, err
 	}
 	lines := percentLines{w: c.ErrOrStderr()}
-	d.Warn = func(text string) { warn(c, text) }
+	d.Warn = func(text string) { printWarning(c, text) }
 	d.Progress = func(done, total uint64) { lines.report("reading the base", client.Progress{Done: done, Total: total}) }
 	return d, nil
 }
 
-func warn(c *cobra.Command, text string) { fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text) }
+func printWarning(c *cobra.Command, text string) { fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text) }
 
 // vms lists the VMs of which the archive has a history.
 func (f *readFlags) vms(c *cobra.Command, a *asks) ([]string, error) {
