@@ -23,7 +23,8 @@ func archiveCommand() *cobra.Command {
 		Example: "  tandem archive add offsite s3://bucket/plant\n  tandem set db --archive offsite --archive-keep 7d\n  tandem archive history db"}
 	group(c)
 	c.AddCommand(addArchiveCommand(), confirmArchiveCommand(), listArchivesCommand(), removeArchiveCommand(), historyCommand(), verifyArchiveCommand(),
-		restoreArchiveCommand(), fetchCommand(), versionsCommand(), bisectCommand(), exportMomentCommand(), archivedRecordingCommand(), pruneCommand())
+		restoreArchiveCommand(), openCommand(), lsCommand(), fetchCommand(), mountCommand(), diffCommand(),
+		versionsCommand(), bisectCommand(), exportMomentCommand(), archivedRecordingCommand(), pruneCommand())
 	return c
 }
 

@@ -20,7 +20,7 @@ import (
 // archiveReader is the daemon, or an archive that this process has opened.
 type archiveReader interface {
 	TimelineIn(ctx context.Context, vm string, in client.Moment, refresh bool) (client.Timeline, error)
-	ArchivedFile(ctx context.Context, vm string, m client.Moment, path string, disk int) (body io.ReadCloser, directory bool, err error)
+	ArchivedFiles(ctx context.Context, vm string, m client.Moment, view client.FileView) (net.Conn, error)
 	ArchivedRecording(ctx context.Context, vm string, from client.Moment, until time.Time) (io.ReadCloser, error)
 	FileVersions(ctx context.Context, vm string, from client.Moment, until time.Time, path string, disk int) ([]client.FileVersion, error)
 	SearchArchive(ctx context.Context, vm string, first client.Moment) (net.Conn, error)

@@ -3,99 +3,140 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"tandem/client"
 	"tandem/internal/host"
+	"tandem/internal/image"
+	"tandem/internal/image/guestfiles"
 )
 
+// fetchFlags are those of tandem archive fetch.
+type fetchFlags struct {
+	at              fileFlags
+	out             string
+	tar, privileged bool
+}
+
 func fetchCommand() *cobra.Command {
-	var at readFlags
-	var out string
-	var disk int
-	c := asking("fetch NAME PATH", "Get a guest's file as it was at any second, or list a directory", 2, 2, "the name of a VM, and a path in the guest",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			m, err := at.moment()
-			if err = cmp.Or(err, checkNewFile(out)); err != nil {
-				return err
-			}
-			var body io.ReadCloser
-			var directory bool
-			err = at.download(c, a, func(ctx context.Context, r archiveReader) (err error) {
-				body, directory, err = r.ArchivedFile(ctx, list[0], m, list[1], disk)
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			defer body.Close()
-			if directory {
-				names, err := io.ReadAll(body)
-				for name := range strings.Lines(string(names)) { // the guest has chosen them
-					fmt.Fprintln(c.OutOrStdout(), strings.Trim(fmt.Sprintf("%q", strings.TrimSuffix(name, "\n")), `"`))
-				}
-				return err
-			}
-			return saveStream(c, body, out)
-		})
-	c.Long = "The file is as the disks had it, as if the power had been cut then: what the guest had not written to them yet is missing.\n" +
-		"tandem reads ext2 to ext4, XFS, Btrfs and FAT, also on LVM, and follows the guest's fstab. Only what is needed is downloaded.\n" +
-		"For a file of more than 1 GiB, or on another file system, use tandem rewind."
-	c.Example = "  tandem archive fetch web /etc/nginx --at 'yesterday 23:10'\n  tandem archive fetch web /etc/nginx/nginx.conf --at 14:02:07 --out nginx.conf"
-	at.add(c, "at", "moment of the file; default: the latest")
-	c.Flags().StringVar(&out, "out", "-", "new file to write, or - for standard output")
-	addDiskFlag(c, &disk)
+	var f fetchFlags
+	c := asking("fetch NAME PATH", "Get a guest's file or directory as it was at any second", 2, 2, "the name of a VM, and a path in the guest", f.run)
+	c.Long = filesHelp + "\n\nA directory is copied to --out with its modes, times, links, extended attributes and holes, and as root with its owners.\n" +
+		"Without --out or --tar, its names are listed. If a file in it can't be read, the rest is copied, and the exit code is 1."
+	c.Example = "  tandem archive fetch web /etc/nginx/nginx.conf --at 14:02:07 --out nginx.conf\n  tandem archive fetch web /etc/nginx --at 'yesterday 23:10' --out nginx\n" +
+		"  tandem archive fetch web /srv --at 14:00 --tar | ssh web tar -xpf - -C /"
+	f.at.add(c, "at", "moment of the file; default: the latest")
+	c.Flags().StringVar(&f.out, "out", "-", "new file or directory to write, or - for standard output")
+	c.Flags().BoolVar(&f.tar, "tar", false, "write a tar; default: if the path is a directory and --out ends in .tar")
+	c.Flags().BoolVar(&f.privileged, "privileged", false, "keep devices, set-uid and set-gid bits, capabilities and security labels; only for a guest that you trust")
 	return c
 }
 
-func addDiskFlag(c *cobra.Command, disk *int) {
-	c.Flags().IntVar(disk, "disk", -1, "number of the only disk to look at; default: all")
-	c.Flags().Lookup("disk").DefValue = "0" // which the help does not print
+func (f *fetchFlags) run(_ context.Context, c *cobra.Command, a *asks, list []string) error {
+	if f.out == "" {
+		return usageError{errors.New("--out is empty: name a file or a directory to create")}
+	}
+	if stdout, is := c.OutOrStdout().(*os.File); is && f.tar && f.out == "-" && isTerminal(stdout) {
+		return usageError{errors.New("a tar is not written to a terminal: add --out FILE, or a pipe")}
+	}
+	if err := checkNewFile(f.out); err != nil {
+		return err
+	}
+	err := f.at.use(c, a, list[0], list[1], func(files momentFiles, found guestfiles.Found) error {
+		isDirectory := found.Type == client.TypeDirectory
+		switch {
+		case f.tar, isDirectory && strings.HasSuffix(f.out, ".tar"):
+			return f.copyTree(c, files, func(r *guestfiles.Report) error {
+				return save(c, f.out, func(w io.Writer) error { return files.WriteTar(found, w, f.privileged, r) })
+			})
+		case isDirectory && f.out != "-":
+			return f.copyTree(c, files, func(r *guestfiles.Report) error { return f.extract(files, found, r) })
+		case isDirectory:
+			return printNames(c.OutOrStdout(), files, found)
+		case found.Type != client.TypeFile:
+			return fmt.Errorf("%s is a %s, which has no content", client.GuestName(found.Path), found.Type)
+		}
+		return save(c, f.out, func(w io.Writer) error { return f.copyFile(w, files, found) })
+	})
+	if errors.Is(err, errOlderDaemon) && !f.tar && f.at.volume == "" {
+		return f.fromOlderDaemon(c, a, list[0], list[1])
+	}
+	return err
 }
 
-func archivedRecordingCommand() *cobra.Command {
-	var from, to readFlags
-	var out string
-	c := asking("recording NAME --from TIME --to TIME --out FILE", "Get a recording of any stretch, to replay and debug it", 1, 1, "the name of a VM",
-		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			first, err := from.required()
-			last, second := to.required()
-			switch err = cmp.Or(err, second, checkNewFile(out)); {
-			case err != nil:
-				return err
-			case out == "" || out == "-":
-				return usageError{errors.New("give the file for the recording, for instance --out crash.log")}
-			case first.Time.IsZero():
-				return usageError{errors.New("--from must be earlier than the latest moment: give a time such as '5m ago'")}
-			case last.Time.IsZero():
-				last.Time = time.Now()
-			}
-			var body io.ReadCloser
-			err = from.download(c, a, func(ctx context.Context, r archiveReader) (err error) {
-				body, err = r.ArchivedRecording(ctx, list[0], first, last.Time)
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			defer body.Close()
-			return saveStream(c, body, out)
-		})
-	c.Long = "The file is like one of tandem record: 'tandem replay FILE --gdb' debugs the guest, forward and backward, without the\n" +
-		"archive or the VM's disks. It holds the guest's memory, with its keys and passwords. A VM on KVM can't be recorded."
-	c.Example = "  tandem archive recording db --from 14:01:30 --to 14:02:10 --out crash.log"
-	from.add(c, "from", "beginning of the stretch")
-	to.addTime(c, "to", "end of the stretch")
-	c.Flags().StringVar(&out, "out", "", "file for the recording; it must not exist")
-	return c
+func (f *fetchFlags) copyFile(w io.Writer, files momentFiles, found guestfiles.Found) error {
+	if file, is := w.(*os.File); is && f.out != "-" {
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			return files.CopyFile(file, found.Path, found.Size)
+		}
+	}
+	return files.CopyRange(w, found.Path, guestfiles.Range{Length: found.Size})
+}
+
+func (f *fetchFlags) extract(files momentFiles, found guestfiles.Found, r *guestfiles.Report) error {
+	switch err := files.Extract(found, f.out, f.privileged, r); {
+	case err == nil:
+		return nil
+	case r.Files == 0:
+		return fmt.Errorf("create %s: %w", f.out, host.Why(err))
+	default:
+		return fmt.Errorf("%s is incomplete: %w", f.out, host.Why(err))
+	}
+}
+
+func (f *fetchFlags) copyTree(c *cobra.Command, files momentFiles, copy func(*guestfiles.Report) error) error {
+	r := &guestfiles.Report{Warn: files.warn}
+	if err := copy(r); err != nil {
+		return err
+	}
+	if r.Disarmed > 0 {
+		printWarning(c, fmt.Sprintf("devices, set-uid and set-gid bits or security attributes were left out for %s: --privileged keeps them", counted(r.Disarmed, "path")))
+	}
+	if f.out != "-" {
+		fmt.Fprintf(c.ErrOrStderr(), "%s has %s with %s, as of %s\n", f.out, counted(r.Files, "path"), image.Bytes(r.Bytes), exactTime(files.Time))
+	}
+	return incomplete(r, "the copy")
+}
+
+func printNames(w io.Writer, files momentFiles, dir guestfiles.Found) error {
+	list, err := files.List(dir.Path, false)
+	for _, f := range list {
+		if f.Name != "" {
+			fmt.Fprintln(w, f.Name)
+		}
+	}
+	return err
+}
+
+// fromOlderDaemon does what a daemon of release 0.6.0 can.
+func (f *fetchFlags) fromOlderDaemon(c *cobra.Command, a *asks, vm, path string) error {
+	m, err := f.at.moment()
+	if err != nil {
+		return err
+	}
+	body, isDirectory, err := a.client().ArchivedFile(c.Context(), vm, m, path, f.at.disk)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	switch {
+	case !isDirectory:
+		return saveStream(c, body, f.out)
+	case f.out != "-":
+		return errOlderDaemon
+	}
+	names, err := io.ReadAll(body)
+	for name := range strings.Lines(string(names)) {
+		fmt.Fprintln(c.OutOrStdout(), client.GuestName(strings.TrimSuffix(name, "\n")))
+	}
+	return err
 }
 
 func checkNewFile(path string) error {
@@ -106,7 +147,11 @@ func checkNewFile(path string) error {
 }
 
 func saveStream(c *cobra.Command, from io.Reader, path string) error {
-	write := func(w io.Writer) error { _, err := io.Copy(w, from); return err }
+	return save(c, path, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
+}
+
+// save writes a whole file or none, or standard output.
+func save(c *cobra.Command, path string, write func(io.Writer) error) error {
 	if path == "-" {
 		return write(c.OutOrStdout())
 	}

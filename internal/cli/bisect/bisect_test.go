@@ -17,7 +17,7 @@ func TestSearch(t *testing.T) {
 		func(from, until time.Time) time.Time { return from.Add(until.Sub(from) / 2).Round(90 * time.Second) }}
 	within := func(t time.Time, from, until int64) bool { return t.After(at(from)) && t.Before(at(until)) }
 	for damage := int64(1); damage <= 3600; damage++ {
-		r, err := Search(history, at(0), at(3600), func(now time.Time) (Step, error) {
+		r, err := Search(history, Query{Good: at(0), Bad: at(3600)}, func(now time.Time) (Step, error) {
 			switch {
 			case within(now, 1000, 1500):
 				t.Fatalf("%v is in the gap", now)
@@ -34,7 +34,7 @@ func TestSearch(t *testing.T) {
 				good, bad = blind[0], blind[1]
 			}
 		}
-		if err != nil || !r.Good.Equal(at(good)) || !r.Bad.Equal(at(bad)) || len(r.Steps) > 40 {
+		if err != nil || !r.Good.Equal(at(good)) || !r.Bad.Equal(at(bad)) || len(r.Steps) > 42 {
 			t.Fatalf("damage at %d: from %v to %v in %d steps, %v", damage, r.Good.Sub(at(0)), r.Bad.Sub(at(0)), len(r.Steps), err)
 		}
 	}
@@ -42,9 +42,45 @@ func TestSearch(t *testing.T) {
 
 func TestEndsAreConfirmed(t *testing.T) {
 	for _, always := range []Verdict{Good, Bad, Skipped} {
-		r, err := Search(History{}, at(0), at(9), func(now time.Time) (Step, error) { return Step{Time: now, Verdict: always}, nil })
+		r, err := Search(History{}, Query{Good: at(0), Bad: at(9)}, func(now time.Time) (Step, error) { return Step{Time: now, Verdict: always}, nil })
 		if err == nil || len(r.Steps) > 2 {
 			t.Errorf("a check that always says %s: %+v", always, r)
 		}
+	}
+}
+
+func plainHistory(seconds int64) History {
+	return History{[]client.Stretch{{From: at(0), Until: at(seconds)}}, func(_, _ time.Time) time.Time { return time.Time{} }}
+}
+
+// One wrong answer, such as after a connection that failed, does not move the result.
+func TestOneWrongAnswer(t *testing.T) {
+	for wrong := 3; wrong < 10; wrong++ {
+		calls := 0
+		r, err := Search(plainHistory(1000), Query{Good: at(0), Bad: at(1000)}, func(now time.Time) (Step, error) {
+			if calls++; now.Before(at(700)) == (calls != wrong) {
+				return Step{Time: now, Verdict: Good}, nil
+			}
+			return Step{Time: now, Verdict: Bad}, nil
+		})
+		if err != nil || !r.Good.Equal(at(699)) || !r.Bad.Equal(at(700)) {
+			t.Errorf("with a wrong answer number %d: from %v to %v, %v", wrong, r.Good.Sub(at(0)), r.Bad.Sub(at(0)), err)
+		}
+	}
+}
+
+// The history of a VM that was stopped ends with moments at which nothing can be checked.
+func TestStoppedGuest(t *testing.T) {
+	r, err := Search(plainHistory(100), Query{Good: at(0), Bad: at(100), Latest: true}, func(now time.Time) (Step, error) {
+		switch {
+		case now.After(at(97)):
+			return Step{Time: now, Verdict: Skipped}, nil
+		case now.Before(at(70)):
+			return Step{Time: now, Verdict: Good}, nil
+		}
+		return Step{Time: now, Verdict: Bad}, nil
+	})
+	if err != nil || !r.Good.Equal(at(69)) || !r.Bad.Equal(at(70)) {
+		t.Errorf("from %v to %v, %v", r.Good.Sub(at(0)), r.Bad.Sub(at(0)), err)
 	}
 }

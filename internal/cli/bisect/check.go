@@ -4,12 +4,10 @@ package bisect
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"syscall"
@@ -21,18 +19,13 @@ import (
 
 // Check is the user's command, and how it reaches a copy.
 type Check struct {
-	Command       string
-	Port          uint16     // of the guest; 0 runs the command in the guest
-	Address, From netip.Addr // optional: see isolated.Target
-	Wait, Timeout time.Duration
-
-	lastAddress netip.Addr // for a moment before which the guest was silent
+	Reach
+	Command string
+	Port    uint16 // of the guest; 0 runs the command in the guest
+	Timeout time.Duration
 }
 
-const (
-	skipStatus = 125 // as for git bisect run
-	retryEvery = 200 * time.Millisecond
-)
+const skipStatus = 125 // as for git bisect run
 
 // Run checks a copy, and ends it.
 func (k *Check) Run(ctx context.Context, c *isolated.Copy) (_ Verdict, detail string, _ error) {
@@ -71,33 +64,17 @@ func (k *Check) Run(ctx context.Context, c *isolated.Copy) (_ Verdict, detail st
 	return Bad, detail, nil
 }
 
-// await repeats an attempt for a guest that may be booting.
-func (k *Check) await(c *isolated.Copy, attempt func() bool) {
-	for began := time.Now(); !attempt() && time.Since(began) < k.Wait; time.Sleep(retryEvery) {
-		if on, _ := c.Running(); !on {
-			return
-		}
-	}
-}
-
-func (k *Check) inGuest(_ context.Context, c *isolated.Copy) (exit agent.Exit, err error) {
-	k.await(c, func() bool { exit, err = c.Exec(k.Command); return !errors.Is(err, agent.ErrAbsent) })
-	return exit, err
+func (k *Check) inGuest(_ context.Context, c *isolated.Copy) (agent.Exit, error) {
+	return k.Exec(c, k.Command)
 }
 
 // here runs the command on this machine, even if the port stays closed: that may be the damage.
 func (k *Check) here(ctx context.Context, c *isolated.Copy) (agent.Exit, error) {
-	if k.lastAddress = cmp.Or(k.Address, c.Address, k.lastAddress); !k.lastAddress.IsValid() {
-		return agent.Exit{}, errors.New("the guest's IPv4 address is not known: give it with --address")
+	target, err := k.Target(c, k.Port)
+	if err != nil {
+		return agent.Exit{}, err
 	}
-	target := isolated.Target{To: netip.AddrPortFrom(k.lastAddress, k.Port), From: k.From}
-	k.await(c, func() bool {
-		conn, err := c.Dial(target)
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err == nil
-	})
+	k.AwaitPort(c, target)
 	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return agent.Exit{}, err

@@ -983,11 +983,74 @@ paths:
         - {$ref: "#/components/parameters/archive"}
         - {$ref: "#/components/parameters/branch"}
         - {$ref: "#/components/parameters/asOf"}
-        - {name: path, in: query, required: true, schema: {type: string}}
         - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
         - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
+        - {name: volume, in: query, description: "The only file system to read, such as disk0p2, a label or a UUID.", schema: {type: string}}
+        - {name: path, in: query, required: true, schema: {type: string}}
+        - {name: escaped, in: query, description: "The path is spelled as in a listing. Otherwise its bytes are tried first.", schema: {type: boolean}}
       responses:
         "200": {description: The file, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/archive/listing:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [archives]
+      summary: List a guest's directory as it was at a moment
+      description: A moment with a `time` stays open for five minutes, so that further listings, files and tars of it need no replay.
+      x-role: admin
+      parameters:
+        - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
+        - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
+        - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
+        - {name: volume, in: query, description: "The only file system to read, such as disk0p2, a label or a UUID.", schema: {type: string}}
+        - {name: path, in: query, required: true, schema: {type: string}}
+        - {name: escaped, in: query, description: "The path is spelled as in a listing. Otherwise its bytes are tried first.", schema: {type: boolean}}
+      responses:
+        "200": {description: The listing, content: {application/json: {schema: {$ref: "#/components/schemas/GuestListing"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/archive/tar:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [archives]
+      summary: Get a guest's directory as a tar
+      description: If a file can't be read, or may not be what the guest saw, the tar ends with `tandem-warnings.txt`.
+      x-role: admin
+      parameters:
+        - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
+        - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
+        - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
+        - {name: volume, in: query, description: "The only file system to read, such as disk0p2, a label or a UUID.", schema: {type: string}}
+        - {name: path, in: query, required: true, schema: {type: string}}
+        - {name: escaped, in: query, description: "The path is spelled as in a listing. Otherwise its bytes are tried first.", schema: {type: boolean}}
+        - {name: privileged, in: query, description: "Keep devices, set-uid and set-gid bits, and all extended attributes.", schema: {type: boolean}}
+      responses:
+        "200": {description: The tar, content: {application/x-tar: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/archive/files:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [archives]
+      summary: Read the files of a moment over one connection
+      description: >-
+        The connection is upgraded as for a console, and the task ends with it. Its first line is JSON with the moment's `time`, or an `error`. Each request
+        is a line of JSON with an `op` (`stat`, `list`, `ranges` or `read`), a `path` spelled as in a listing, and optionally `follow`, `xattrs`, `offset`
+        and `length`. The answer is a line with a `refusal`, or with the numbers of the `files` that follow as further lines and of the `bytes` after those.
+        The bytes of `ranges` are the offset and the length of each part that is no hole, as little-endian numbers of 8 bytes.
+      x-role: admin
+      parameters:
+        - {$ref: "#/components/parameters/archive"}
+        - {$ref: "#/components/parameters/branch"}
+        - {$ref: "#/components/parameters/asOf"}
+        - {name: time, in: query, description: The default is the latest moment., schema: {type: string, format: date-time}}
+        - {name: disk, in: query, description: The only disk to look at., schema: {type: integer}}
+        - {name: volume, in: query, description: "The only file system to read, such as disk0p2, a label or a UUID.", schema: {type: string}}
+        - {name: task, in: query, description: The ID for the task., schema: {type: string}}
+      responses:
+        "101": {description: The connection}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/recording:
     parameters: [{$ref: "#/components/parameters/name"}]
@@ -1030,7 +1093,8 @@ paths:
         The connection is upgraded as for a console, and the search ends with it. Its first line is JSON, which may have an `error`. The rest is SSH
         without authentication. The global request `quick` takes an array of two times, and answers with one between them that needs hardly any replay.
         A channel of the type `moment`, with a time as its data, leads to a copy, and only one is served at a time. It carries such a line too, with the
-        guest's `address`, and then SSH again. There a channel of the type `port`, with the data `{"to": "ADDRESS:PORT"}`, is a TCP connection to the guest.
+        guest's `address`, and then SSH again. There a channel of the type `port`, with the data `{"to": "ADDRESS:PORT"}`, is a TCP connection to the guest,
+        and one of the type `console` is its console.
         The global request `exec` runs its data with the guest's shell, `running` asks whether the guest is on, and `end` ends the copy.
       x-role: admin
       parameters:
@@ -1789,6 +1853,36 @@ components:
         ft: {type: boolean, description: of a new VM}
         other_disks: {type: string, enum: [keep, overwrite], description: "for the VM itself, as in RestoreSnapshotRequest"}
         discard_present: {type: boolean, description: rewind the VM itself although its archive lacks its present state}
+    GuestListing:
+      type: object
+      required: [time, path, type, files]
+      properties:
+        time: {type: string, format: date-time}
+        path: {type: string, description: without symbolic links}
+        type: {type: string, description: "of the path; unless it is a directory, it is the only file"}
+        files: {type: array, items: {$ref: "#/components/schemas/GuestFile"}}
+        warnings: {type: array, items: {type: string}}
+    GuestFile:
+      type: object
+      required: [name, size, mode, uid, gid, links]
+      properties:
+        name: {type: string, description: 'A backslash is doubled, and what is not printable UTF-8 is escaped as in Go, such as M\xfcller.'}
+        type: {type: string, enum: [file, directory, symlink, fifo, socket, char-device, block-device]}
+        size: {type: integer, format: int64}
+        mode: {type: string, description: "octal, such as 0644"}
+        uid: {type: integer, format: int64}
+        gid: {type: integer, format: int64}
+        owner: {type: string, description: "by the guest's /etc/passwd"}
+        group: {type: string}
+        links: {type: integer, format: int64}
+        modified: {type: string, format: date-time}
+        accessed: {type: string, format: date-time}
+        changed: {type: string, format: date-time}
+        target: {type: string, description: of a symbolic link}
+        major: {type: integer, description: of a device}
+        minor: {type: integer}
+        warning: {type: string, description: why the guest may have seen something else here}
+        error: {type: string, description: why it can't be read}
     FileVersion:
       type: object
       required: [time, state, size]

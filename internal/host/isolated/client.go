@@ -21,6 +21,8 @@ import (
 type Copy struct {
 	session
 	Address netip.Addr // of the guest, if that is known
+
+	conn net.Conn // of the search
 }
 
 type session struct{ ssh *ssh.Client }
@@ -80,6 +82,16 @@ func (c *Copy) Dial(t Target) (ssh.Channel, error) {
 		go ssh.DiscardRequests(requests)
 	}
 	return server, err
+}
+
+// Console connects to the guest's console.
+func (c *Copy) Console() (net.Conn, error) {
+	console, requests, err := c.ssh.OpenChannel(consoleChannel, nil)
+	if err != nil {
+		return nil, fmt.Errorf("open the console of the copy: %w; the daemon needs release 0.7.0 for that", err)
+	}
+	go ssh.DiscardRequests(requests)
+	return channelConn{c.conn, console}, nil
 }
 
 // Forward joins the connections of a listener with the guest, until the listener is closed.

@@ -5,6 +5,7 @@ package isolated
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 	"tandem/internal/host/agent"
 	"tandem/internal/host/process"
 	"tandem/internal/host/site"
+	"tandem/internal/host/term"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/services/netswitch"
@@ -33,6 +35,7 @@ type Guest struct {
 	seen      [event.MaxSlots]netip.Addr
 	neighbour *netswitch.Neighbour // nil without a network card
 	agent     *agent.Client
+	console   *term.Hub
 	off       atomic.Bool
 }
 
@@ -61,6 +64,7 @@ func (g *Guest) Serve(client net.Conn, m *machine.Machine, disks [event.MaxSlots
 	}
 	g.agent = agent.New(g.Waker.Wake, func(agent.Kind, string) {})
 	defer g.agent.Close()
+	g.console = term.NewHub(io.Discard, g.Waker.Wake)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	_, off := m.Exited()
@@ -85,7 +89,7 @@ func (g *Guest) run(ctx context.Context, m *machine.Machine, devices world.Devic
 	if m.Config().Checkpoints {
 		cfg, past = cfg.WithCheckpoints(checkpoint.Config{}), &haltingClock{host: clock, freeze: g.Engine.Freeze}
 	}
-	r, err := replica.NewPrimary(cfg, replica.World{Clock: past, Entropy: host.Entropy{}, Site: nowhere, Terminal: noTerminal{}, Agent: g.agent,
+	r, err := replica.NewPrimary(cfg, replica.World{Clock: past, Entropy: host.Entropy{}, Site: nowhere, Terminal: g.console, Agent: g.agent,
 		Hardware: g.Engine.Hardware(g.Waker.Wake)}, m, 1, devices)
 	if err != nil {
 		return err
@@ -95,11 +99,6 @@ func (g *Guest) run(ctx context.Context, m *machine.Machine, devices world.Devic
 	})
 	return r.Err()
 }
-
-type noTerminal struct{}
-
-func (noTerminal) Write(uint64, []byte) {}
-func (noTerminal) Read() []byte         { return nil }
 
 // maxFrames is how many frames may wait for the guest.
 const maxFrames = 256

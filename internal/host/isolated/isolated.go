@@ -13,6 +13,7 @@
 // The connection to a copy has:
 //
 //	a channel "port"     is a TCP connection to the guest; its data is a Target in JSON
+//	a channel "console"  is the guest's console
 //	a request "exec"     runs a command through the guest agent; the answer is an agent.Exit in JSON
 //	a request "running"  succeeds unless the guest has powered off
 //	a request "end"      ends the copy
@@ -27,6 +28,7 @@ const (
 	momentChannel  = "moment"
 	quickRequest   = "quick"
 	portChannel    = "port"
+	consoleChannel = "console"
 	execRequest    = "exec"
 	runningRequest = "running"
 	pingRequest    = "ping"

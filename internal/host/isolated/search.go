@@ -145,7 +145,7 @@ func (s *Search) Copy(t time.Time) (*Copy, error) {
 	}
 	go ssh.DiscardRequests(requests)
 	inner, hello, err := connect(channelConn{s.conn, c})
-	return &Copy{inner, hello.Address}, err
+	return &Copy{inner, hello.Address, s.conn}, err
 }
 
 // channelConn is a channel with the addresses of its connection.

@@ -36,7 +36,11 @@ func (g *Guest) answer(ctx context.Context, client net.Conn, hello greeting) {
 	}
 	go func() {
 		for c := range channels {
-			go g.forward(ctx, c)
+			if c.ChannelType() == consoleChannel {
+				go g.joinConsole(c)
+			} else {
+				go g.forward(ctx, c)
+			}
 		}
 	}()
 	for q := range requests { // a reply fails only if the client has left
@@ -62,6 +66,18 @@ func (g *Guest) exec(command string) (ok bool, answer []byte) {
 	}
 	answer, err = json.Marshal(exit)
 	return err == nil, answer
+}
+
+func (g *Guest) joinConsole(c ssh.NewChannel) {
+	serve, err := g.console.Join(true)
+	if err != nil {
+		_ = c.Reject(ssh.ResourceShortage, err.Error())
+		return
+	}
+	if client, requests, err := c.Accept(); err == nil {
+		go ssh.DiscardRequests(requests)
+		serve(client)
+	}
 }
 
 // dialTime is how long the guest may take to accept a connection.

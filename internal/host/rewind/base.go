@@ -28,6 +28,7 @@ const (
 type baseDisk struct {
 	slot     event.DeviceID
 	image    archive.Image
+	size     uint64 // at the moment, once a replay has found that
 	file     *os.File
 	similar  []io.ReaderAt
 	fetched  []uint64 // a bit for each region
@@ -50,7 +51,7 @@ func (j *Job) openDisks() error {
 		if err != nil {
 			return err
 		}
-		d := &baseDisk{slot: slot, image: img, file: file, newer: overwritten{}, fetched: make([]uint64, img.Blocks()/regionBlocks/64+1)}
+		d := &baseDisk{slot: slot, image: img, size: img.Size, file: file, newer: overwritten{}, fetched: make([]uint64, img.Blocks()/regionBlocks/64+1)}
 		if j.disks = append(j.disks, d); j.Similar[slot] != nil {
 			d.similar = []io.ReaderAt{snapshot.Bytes{Source: j.Similar[slot]}}
 		}
@@ -88,10 +89,16 @@ func (j *Job) serve(ctx context.Context, replay io.ReadWriter, goal Goal) error 
 		if binary.Read(replay, binary.LittleEndian, &n) != nil {
 			return nil
 		}
-		if err := j.meet(ctx, n, goal); err != nil {
+		answer, err := []byte{0}, error(nil)
+		if n.Use == fetches {
+			answer, err = j.fetch(ctx, n)
+		} else {
+			err = j.meet(ctx, n, goal)
+		}
+		if err != nil {
 			return err
 		}
-		_, _ = replay.Write([]byte{0}) // if it has ended, the next read shows that
+		_, _ = replay.Write(answer) // if it has ended, the next read shows that
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"syscall"
 
 	"tandem/internal/core/history"
 	"tandem/internal/host"
@@ -82,11 +83,6 @@ func (j *Job) Verify(ctx context.Context) (Result, error) {
 	return j.do(ctx, Task{Goal: ForProof}, j.Moment.Time, j.readAll)
 }
 
-// File writes a file of the guest, or the names in a directory, to OutputFile.
-func (j *Job) File(ctx context.Context, path string, disk *int) (Result, error) {
-	return j.do(ctx, Task{Goal: ForFile, Path: path, Disk: disk}, j.Moment.Time, nil)
-}
-
 // Recording writes a recording from the moment up to a time to OutputFile.
 func (j *Job) Recording(ctx context.Context, until history.Millis) (Result, error) {
 	return j.do(ctx, Task{Goal: ForRecording}, until, nil)
@@ -126,6 +122,8 @@ func (j *Job) explain(ctx context.Context, r Result, err error) error {
 		return archive.NewLoss(err, good)
 	case err != nil:
 		return err
+	case r.Full:
+		return fmt.Errorf("write to %s: %w", j.Dir, syscall.ENOSPC)
 	case r.Diverged:
 		return archive.NewLoss(fmt.Errorf("%w (%.300s)", ErrDiverged, r.Error), good)
 	case r.Error != "":
@@ -161,14 +159,14 @@ func (j *Job) replay(ctx context.Context, t Task, until history.Millis) (r Resul
 	printed, said := &limited{room: maxResult}, &limited{room: 1000}
 	cmd := &exec.Cmd{Stdout: printed, Stderr: said, ExtraFiles: []*os.File{theirNeeds, output}}
 	for _, d := range j.disks {
-		t.Slots, t.Sizes, cmd.ExtraFiles = append(t.Slots, d.slot), append(t.Sizes, d.image.Size), append(cmd.ExtraFiles, d.file)
+		t.Slots, t.Sizes, cmd.ExtraFiles = append(t.Slots, d.slot), append(t.Sizes, d.size), append(cmd.ExtraFiles, d.file)
 	}
 	if j.extra != nil {
 		cmd.ExtraFiles = append(cmd.ExtraFiles, j.extra)
 	}
 	var feeding, serving error
 	var helpers sync.WaitGroup
-	if t.Goal != ForLook {
+	if t.Goal != ForLook && t.Goal != ForFiles {
 		t.Memory, cmd.Stdin = j.Moment.Base.Images[archive.MemoryImage].Size, recording
 		helpers.Go(func() { feeding = j.feed(ctx, stdin, until); stdin.Close() })
 	}

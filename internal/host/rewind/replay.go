@@ -11,6 +11,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"syscall"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -18,13 +19,9 @@ import (
 	"tandem/internal/core/replay"
 	"tandem/internal/core/replica"
 	"tandem/internal/host/isolated"
-	"tandem/internal/image/boot"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
-
-// MaxFile is the size of the largest file that can be fetched.
-const MaxFile = 1 << 30
 
 // replayer is the state of a Replay.
 type replayer struct {
@@ -48,6 +45,9 @@ type replayer struct {
 func Replay(t Task, guest *isolated.Guest, restore func(*replay.Snapshot) (*machine.Machine, error)) Result {
 	output, job := bufio.NewWriter(os.NewFile(outputFD, "output")), os.NewFile(needsFD, "job")
 	r := &replayer{Task: t, output: output, job: job, guest: guest}
+	if t.Goal == ForFiles {
+		return r.serveFiles()
+	}
 	if t.Goal == ForVersions {
 		r.watcher = &watcher{chunks: io.NewSectionReader(r.extra(), 0, math.MaxInt64), second: t.Since}
 	}
@@ -62,6 +62,7 @@ func Replay(t Task, guest *isolated.Guest, restore func(*replay.Snapshot) (*mach
 	}
 	if err := cmp.Or(r.run(restore), output.Flush()); err != nil {
 		r.Error, _, _ = strings.Cut(err.Error(), "\n")
+		r.Full = errors.Is(err, syscall.ENOSPC)
 		r.Diverged = errors.As(err, new(*replay.Divergence))
 	}
 	return r.Result
@@ -172,12 +173,17 @@ func (r *replayer) devices() []*io.SectionReader {
 	return r.searched()
 }
 
-// searched returns the disks on which a path is looked for.
+// searched returns the disks on which a path is looked for, by slot. The other slots have empty ones.
 func (r *replayer) searched() (devices []*io.SectionReader) {
 	for slot, size := range r.Disks {
-		if size > 0 && (r.Disk == nil || *r.Disk == slot) {
-			devices = append(devices, io.NewSectionReader(r.disks.slots[slot], 0, int64(size)))
+		var disk io.ReaderAt = r.disks.slots[slot]
+		if r.Goal == ForFiles {
+			disk = fetchedDisk{event.DeviceID(slot), r.job}
 		}
+		if r.Disk != nil && *r.Disk != slot {
+			size = 0
+		}
+		devices = append(devices, io.NewSectionReader(disk, 0, int64(size)))
 	}
 	return devices
 }
@@ -186,7 +192,7 @@ func (r *replayer) searched() (devices []*io.SectionReader) {
 func (r *replayer) finish() error {
 	_, r.Off = r.m.Exited()
 	r.Variables = r.m.Variables()
-	switch devices := r.devices(); {
+	switch r.devices(); {
 	case r.Goal == ForVersions:
 		return r.look()
 	case r.Goal == ForCopy:
@@ -195,12 +201,6 @@ func (r *replayer) finish() error {
 		return compress(r.output, r.m.Save)
 	case r.Goal == ForRecording:
 		return r.recording.Close()
-	case r.Goal == ForFile:
-		found, err := boot.ReadPath(devices, r.Path, MaxFile)
-		if r.Directory = found.Directory; err == nil {
-			_, err = r.output.Write(found.Content)
-		}
-		return err
 	}
 	return nil
 }

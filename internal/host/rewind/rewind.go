@@ -5,7 +5,7 @@
 // A Job reads the archive, and a Replay executes the log. A replay runs the guest's code, so it is a confined process of its
 // own, which has neither the archive's key nor its credentials:
 //
-//	archive ─► Job ── the base's machine and the log, as a recording ──► Replay ──► a snapshot, a file or a recording
+//	archive ─► Job ── the base's machine and the log, as a recording ──► Replay ──► a snapshot, a recording, or files
 //	            │ ◄── which blocks it is about to use ───────────────────  │
 //	            └───────────► a sparse file for each disk ◄────────────────┘
 package rewind
@@ -13,7 +13,9 @@ package rewind
 import (
 	"encoding/json"
 
+	"tandem/client"
 	"tandem/internal/core/history"
+	"tandem/internal/image/guestfiles"
 	"tandem/internal/machine/event"
 )
 
@@ -24,7 +26,7 @@ type Goal string
 const (
 	ForSnapshot  Goal = "snapshot"
 	ForProof     Goal = "proof"
-	ForFile      Goal = "file"
+	ForFiles     Goal = "files" // which it serves from the disks, without a machine
 	ForRecording Goal = "recording"
 	ForVersions  Goal = "versions"
 	ForLook      Goal = "look" // at a path in the base, without its machine
@@ -39,8 +41,11 @@ type Task struct {
 	Memory uint64           `json:"memory"`         // of the guest
 	KVM    bool             `json:"kvm,omitempty"`  // a copy needs it
 	From   event.Seq        `json:"from,omitempty"` // a recording begins after this entry
-	Path   string           `json:"path,omitempty"` // of a file
+	Path   client.GuestName `json:"path,omitempty"` // of a file
 	Disk   *int             `json:"disk,omitempty"` // the only slot on which to look for it
+
+	Volume   string              `json:"volume,omitempty"` // the only file system to serve
+	Greeting guestfiles.Greeting `json:"greeting,omitzero"`
 
 	// The stretch in which the versions of a file are listed.
 	Since history.Millis `json:"since,omitempty"`
@@ -57,12 +62,12 @@ func (t Task) JSON() string {
 // Result is what a Replay has found.
 type Result struct {
 	Error    string    `json:"error,omitempty"`
+	Full     bool      `json:"full,omitempty"`     // the error is a lack of space
 	Diverged bool      `json:"diverged,omitempty"` // the error is a difference from the log
 	Checks   int       `json:"checks"`             // hashes that were equal
 	Checked  event.Seq `json:"checked"`            // the entry of the last one
 
 	Off       bool                   `json:"off,omitempty"`       // the VM had ended
-	Directory bool                   `json:"directory,omitempty"` // the path is one, and the output lists it
 	Disks     [event.MaxSlots]uint64 `json:"disks"`               // their sizes
 	Variables []byte                 `json:"variables,omitempty"` // the UEFI flash
 	State     PathState              `json:"state,omitzero"`      // of a look
@@ -95,4 +100,5 @@ const (
 	writes
 	erases
 	leavesLog // it has no range: from now on the disks differ from the history
+	fetches   // the answer is the bytes of the range, which are not put into the file
 )

@@ -20,6 +20,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"tandem/client"
 	"tandem/internal/core/history"
 	"tandem/internal/core/replay"
 	"tandem/internal/core/replay/replaytest"
@@ -218,7 +219,7 @@ func TestFailures(t *testing.T) {
 			t.Errorf("the good moment has %d hashes: %v", result.Checks, err)
 		}
 	}
-	if _, err := damaged.job(3).File(t.Context(), "/etc", nil); !errors.As(err, new(GuestError)) {
+	if err := damaged.job(3).ServeFiles(t.Context(), client.FileView{}, nil, must(os.Open(os.DevNull))); !errors.As(err, new(GuestError)) {
 		t.Errorf("a disk without a file system: %v", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"tandem/client"
 	"tandem/internal/core/history"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine/event"
@@ -30,7 +31,7 @@ type Version struct {
 
 // VersionsQuery asks for the versions of a path.
 type VersionsQuery struct {
-	Path        string
+	Path        client.GuestName
 	Disk        *int // see Task
 	From, Until history.Millis
 	Replays     int // after so many, the search goes back no further

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 
+	"tandem/client"
 	"tandem/internal/core/history"
 	"tandem/internal/image/boot"
 	"tandem/internal/image/tree"
@@ -41,8 +42,8 @@ type PathState struct {
 	Trail tree.Trail
 }
 
-func stateOf(devices []*io.SectionReader, path string) (s PathState) {
-	found, err := boot.ReadPath(devices, path, MaxWatched)
+func stateOf(devices []*io.SectionReader, path client.GuestName) (s PathState) {
+	found, err := boot.ReadPath(devices, string(path), MaxWatched)
 	switch s.Trail = found.Trail; {
 	case errors.Is(err, tree.ErrNotExist):
 		s.Kind = Missing

@@ -32,6 +32,7 @@ type volume struct {
 	device      io.ReaderAt
 	names       []string
 	kind, id    string // of partition
+	partLabel   string
 	format      string
 	uuid, label string
 	mirrored    bool // it is one half of a software RAID
@@ -55,7 +56,8 @@ type place struct {
 	size  int64
 	names []string
 
-	kind, id string // of partition
+	kind, id  string // of partition
+	partLabel string
 }
 
 const btrfsFormat = "Btrfs"
@@ -84,7 +86,7 @@ func partitions(dev io.ReaderAt, size int64) ([]place, error) {
 		if len(p.Type) == 2 {
 			table = "msdos"
 		}
-		places = append(places, place{io.NewSectionReader(dev, p.Start, p.Size), p.Size, []string{fmt.Sprintf("hd0,%s%d", table, p.Number), fmt.Sprintf("hd0,%d", p.Number)}, p.Type, p.ID})
+		places = append(places, place{io.NewSectionReader(dev, p.Start, p.Size), p.Size, []string{fmt.Sprintf("hd0,%s%d", table, p.Number), fmt.Sprintf("hd0,%d", p.Number)}, p.Type, p.ID, p.Name})
 	}
 	if len(parts) > 0 {
 		places = places[1:]
@@ -115,7 +117,7 @@ func (d *disk) logicalVolumes(on []place) (places []place) {
 
 // open adds a file system if there is one.
 func (d *disk) open(p place) {
-	v := &volume{device: p, names: p.names, kind: p.kind, id: p.id, mirrored: endsInRAID(p)}
+	v := &volume{device: p, names: p.names, kind: p.kind, id: p.id, partLabel: p.partLabel, mirrored: endsInRAID(p)}
 	if fs, err := ext4.OpenReader(p, p.size); err == nil {
 		v.fileSystem, v.format, v.uuid, v.label = extFS{fs}, "ext4", uuid(fs.UUID), fs.Label
 	} else if fs, err := xfs.Open(p, p.size); err == nil {

@@ -21,7 +21,7 @@ type node struct {
 	number uint64
 	mode   uint32
 	size   uint64
-	stamp  tree.Stamp // of its generation and the time of its last change
+	item   []byte // of the inode
 }
 
 // Kinds of files, as in all Unixes.
@@ -57,10 +57,10 @@ func (r *Reader) inode(at, number uint64) (node, error) {
 	if err != nil {
 		return node{}, err
 	}
-	if len(b) < 136 {
+	if len(b) < 148 {
 		return node{}, fmt.Errorf("%w: no inode %d", ErrFormat, number)
 	}
-	return node{at, number, le.Uint32(b[52:]), le.Uint64(b[16:]), tree.StampOf(b[:8], b[124:136])}, nil
+	return node{at, number, le.Uint32(b[52:]), le.Uint64(b[16:]), bytes.Clone(b)}, nil
 }
 
 // Child finds a name in a folder.
@@ -208,6 +208,8 @@ func unpack(compression uint8, b []byte, size uint64) (out []byte, err error) {
 		if in, err = zlib.NewReader(bytes.NewReader(b)); err != nil {
 			return nil, err
 		}
+	case 2:
+		return unpackLZO(b, size)
 	case 3:
 		z, err := zstd.NewReader(bytes.NewReader(b), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(16<<20))
 		if err != nil {
@@ -216,7 +218,7 @@ func unpack(compression uint8, b []byte, size uint64) (out []byte, err error) {
 		defer z.Close()
 		in = z
 	default:
-		return nil, fmt.Errorf("%w: compression %d is not zlib or zstd", ErrFormat, compression)
+		return nil, fmt.Errorf("%w: compression %d is not zlib, LZO or zstd", ErrFormat, compression)
 	}
 	out = make([]byte, size)
 	n, err := io.ReadFull(in, out)
@@ -224,9 +226,4 @@ func unpack(compression uint8, b []byte, size uint64) (out []byte, err error) {
 		err = nil // what is packed ends before its last block, with zeros behind it
 	}
 	return out[:n], err
-}
-
-// Trail returns the steps by which a path is followed.
-func (r *Reader) Trail(name string) tree.Trail {
-	return tree.Trace(r, func(n node) tree.Stamp { return n.stamp }, name)
 }

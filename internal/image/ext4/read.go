@@ -28,7 +28,8 @@ type Reader struct {
 	descs      int64 // offset of the group descriptors
 	Label      string
 	UUID       [16]byte
-	Mounted    bool // ever, to be written to
+	Mounted    bool   // ever, to be written to
+	MountPoint string // where Linux last mounted it, if that is known
 	unreplayed bool
 }
 
@@ -59,6 +60,7 @@ func OpenReader(dev io.ReaderAt, size int64) (*Reader, error) {
 	r := &Reader{dev: dev, size: size, block: 1024 << shift, inodeSize: 128, perGroup: le.Uint32(b[0x28:]), inodes: le.Uint32(b),
 		descSize: descSize, Label: string(bytes.TrimRight(b[0x78:0x88], "\x00")), Mounted: le.Uint32(b[0x2C:]) != 0, unreplayed: incompat&needsRecovery != 0}
 	copy(r.UUID[:], b[0x68:])
+	r.MountPoint, _, _ = strings.Cut(string(b[0x88:0xC8]), "\x00")
 	if le.Uint32(b[0x4C:]) > 0 {
 		r.inodeSize = int64(le.Uint16(b[0x58:]))
 	}
@@ -147,7 +149,7 @@ func (r *Reader) inode(number uint32) (diskInode, error) {
 	if r.descSize >= 64 {
 		table |= uint64(le.Uint32(d[0x28:])) << 32
 	}
-	n := make(diskInode, 128)
+	n := make(diskInode, r.inodeSize)
 	at, err := r.offset(table)
 	if err != nil {
 		return nil, err
@@ -309,6 +311,11 @@ func (r *Reader) each(n diskInode, fn func(DirEntry, uint32) bool) error {
 	if err != nil {
 		return err
 	}
+	return eachName(b, fn)
+}
+
+// eachName is each for the content of a directory.
+func eachName(b []byte, fn func(DirEntry, uint32) bool) error {
 	for ; len(b) >= 8; b = b[le.Uint16(b[4:]):] {
 		inode, size, name := le.Uint32(b), int(le.Uint16(b[4:])), int(b[6])
 		if size < 8 || size > len(b) || 8+name > size {
@@ -359,9 +366,4 @@ func (r *Reader) target(n diskInode) (string, error) {
 	}
 	b, err := r.content(n, 4096)
 	return string(b), err
-}
-
-// Trail returns the steps by which a path is followed.
-func (r *Reader) Trail(name string) tree.Trail {
-	return tree.Trace(r, func(n diskInode) tree.Stamp { return tree.StampOf(n[0x0c:0x14], n[0x24:0x28], n[0x64:0x68]) }, name) // times, version, generation
 }

@@ -76,11 +76,7 @@ func (r *Reader) file(name string, number uint32) (f File, err error) {
 	case Symlink:
 		f.Target, err = r.target(n)
 	case Char, Block:
-		if old, wide := le.Uint32(n.data()), le.Uint32(n.data()[4:]); old != 0 {
-			f.Rdev = [2]uint32{old >> 8 & 0xff, old & 0xff}
-		} else {
-			f.Rdev = [2]uint32{wide >> 8 & 0xfff, wide&0xff | wide>>12&0xfff00}
-		}
+		f.Rdev[0], f.Rdev[1] = n.device()
 	}
 	return f, err
 }

@@ -96,6 +96,9 @@ type entry struct {
 	first  uint32 // cluster; 0 for none
 	size   int64  // of a file
 	at     int64  // of a root folder that has no clusters
+
+	modified int64 // in Unix seconds
+	readOnly bool
 }
 
 // ReadFile returns the content of a file of at most limit bytes.
@@ -241,6 +244,7 @@ func (r *Reader) entries(dir entry) (list []entry, err error) {
 			continue
 		}
 		e := entry{name: shortName(b), folder: b[11]&isFolder != 0, first: uint32(le.Uint16(b[26:])), size: int64(le.Uint32(b[28:]))}
+		e.modified, e.readOnly = modifiedOf(b), b[11]&isReadOnly != 0
 		if r.bits == 32 {
 			e.first |= uint32(le.Uint16(b[20:])) << 16
 		}

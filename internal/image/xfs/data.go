@@ -19,9 +19,9 @@ const (
 
 const (
 	extentSize = 16
-	maxExtents = 1 << 20
+	maxExtents = tree.MaxExtents
 	maxDepth   = 8
-	maxFolder  = 64 << 20
+	maxFolder  = tree.MaxDirectory
 	maxTarget  = 1024
 	linkHeader = 56      // of a block with a link's target, "XSLM"
 	leafOffset = 1 << 35 // of a folder: what follows only helps to find names

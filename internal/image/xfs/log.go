@@ -29,7 +29,10 @@ const (
 	opUnmount   = 0x20
 )
 
-var errLog = fmt.Errorf("%w: a damaged log", ErrFormat)
+var (
+	errLog      = fmt.Errorf("%w: a damaged log", ErrFormat)
+	errLargeLog = fmt.Errorf("%w: its log has more than 1 GiB of changes; choose a moment a minute earlier or later", ErrFormat)
+)
 
 // Replayed returns a Reader of the file system as Linux would find it after a power cut: with the complete transactions of its log.
 // A log on another device is left out, and so is one that a big-endian machine has written.
@@ -44,7 +47,7 @@ func (r *Reader) Replayed() (*Reader, error) {
 		return nil, errLog
 	}
 	g := &ring{Reader: r, start: start, sectors: size / sectorSize}
-	newer := &overlay{Reader: r, sectors: map[int64]*loggedSector{}}
+	newer := &overlay{Reader: r, sectors: map[int64]packedSector{}}
 	if err := g.replay(newer); err != nil || g.err != nil {
 		return nil, fmt.Errorf("xfs: read the log: %w", cmp.Or(g.err, err))
 	}
@@ -158,11 +161,12 @@ func (t *transactions) take(to *overlay, id uint32, flags byte, data []byte) err
 		t.bytes = 0
 	}
 	if t.bytes += len(data) + 4*opHeader; t.bytes > maxUnfinished {
-		return errLog
+		return errLargeLog
 	}
 	switch list, begun := t.regions[id]; {
 	case flags&opUnmount != 0:
 		clear(to.sectors)
+		to.bytes = 0
 	case flags&opStart != 0:
 		t.regions[id] = nil
 	case !begun: // it began before the tail, and is in place

@@ -127,12 +127,16 @@ func (n inode) kind() uint16  { return be.Uint16(n[2:]) & 0xF000 }
 func (n inode) format() uint8 { return n[5] }
 func (n inode) size() int64   { return int64(be.Uint64(n[56:])) }
 
+func (n inode) coreSize() int {
+	if n[4] == 3 {
+		return 176
+	}
+	return 100
+}
+
 // fork is the part of the inode that holds its data or says where they are.
 func (n inode) fork() []byte {
-	start, end := 100, len(n)
-	if n[4] == 3 {
-		start = 176
-	}
+	start, end := n.coreSize(), len(n)
 	if at := start + 8*int(n[82]); n[82] != 0 && at < end {
 		end = at
 	}
@@ -141,8 +145,7 @@ func (n inode) fork() []byte {
 
 // extentCount is the number of extents that are listed in the inode.
 func (n inode) extentCount() uint64 {
-	const large = 1 << 4 // of the second flags
-	if n[4] == 3 && be.Uint64(n[120:])&large != 0 {
+	if n.has(largeCounts) {
 		return be.Uint64(n[24:])
 	}
 	return uint64(be.Uint32(n[76:]))
@@ -191,9 +194,4 @@ func (r *Reader) Link(n inode) (string, bool, error) {
 	}
 	b, err := r.content(n, maxTarget)
 	return string(b), true, err
-}
-
-// Trail returns the steps by which a path is followed.
-func (r *Reader) Trail(name string) tree.Trail {
-	return tree.Trace(r, func(n inode) tree.Stamp { return tree.StampOf(n[48:64], n[92:96]) }, name) // time, size, generation
 }

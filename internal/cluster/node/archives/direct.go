@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"tandem/client"
@@ -78,18 +79,6 @@ func (d *Direct) VerifyArchive(ctx context.Context, vm string, at client.Moment)
 	return done, err
 }
 
-// ArchivedFile returns a guest's file at a moment. If disk is not negative, only that disk is searched.
-func (d *Direct) ArchivedFile(ctx context.Context, vm string, at client.Moment, path string, disk int) (body io.ReadCloser, directory bool, err error) {
-	err = d.replay(ctx, vm, at, time.Time{}, func(j *rewind.Job) error {
-		result, err := j.File(ctx, path, onlyDisk(disk))
-		if directory = result.Directory; err == nil {
-			body, err = os.Open(j.OutputFile())
-		}
-		return err
-	})
-	return body, directory, err
-}
-
 func onlyDisk(disk int) *int {
 	if disk < 0 {
 		return nil
@@ -126,7 +115,12 @@ func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until 
 		return fmt.Errorf("%w: set TMPDIR to a directory with free space", err)
 	}
 	defer os.RemoveAll(dir)
-	return explain(use(&rewind.Job{History: src.History, Moment: m, Dir: dir, Progress: d.Progress, Run: runOwnReplay}))
+	j := &rewind.Job{History: src.History, Moment: m, Dir: dir, Progress: d.Progress, Run: runOwnReplay}
+	err = explain(use(j))
+	if j.Dir == dir && errors.Is(err, syscall.ENOSPC) {
+		return fmt.Errorf("%s is too small for the replay: set TMPDIR to a directory with more free space", os.TempDir())
+	}
+	return err
 }
 
 // runOwnReplay runs a replay without the environment, which has the credentials.

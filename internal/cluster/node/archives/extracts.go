@@ -22,24 +22,11 @@ import (
 	"tandem/internal/services/archive"
 )
 
-// ServeFile answers with a guest's file at a moment, or with the names in a directory.
-func (rw *Rewinder) ServeFile(w http.ResponseWriter, r *http.Request) {
-	path, disk, err := pathOf(r.URL.Query())
-	if err != nil {
-		api.Tell(w, err)
-		return
-	}
-	rw.serve(w, r, "a file", "application/octet-stream", func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
-		result, err := j.File(ctx, path, disk)
-		return result.Directory, err
-	})
-}
-
-func pathOf(query url.Values) (path string, disk *int, err error) {
+func pathOf(query url.Values) (path client.GuestName, disk *int, err error) {
 	if slot, err := strconv.Atoi(query.Get("disk")); err == nil {
 		disk = &slot
 	}
-	if path = query.Get("path"); path == "" || len(path) > 4096 || query.Has("disk") && disk == nil {
+	if path = client.GuestName(query.Get("path")); path == "" || len(path) > 4096 || query.Has("disk") && disk == nil {
 		err = api.Refuse("give the path of a file in the guest, and if you want the number of its disk")
 	}
 	return path, disk, err
@@ -51,9 +38,9 @@ func (rw *Rewinder) ServeRecording(w http.ResponseWriter, r *http.Request) {
 		api.Tell(w, api.Refuse("a recording needs the times of its beginning and of its end"))
 		return
 	}
-	rw.serve(w, r, "a recording", "application/octet-stream", func(ctx context.Context, j *rewind.Job, until time.Time) (bool, error) {
+	rw.serve(w, r, "a recording", "application/octet-stream", func(ctx context.Context, j *rewind.Job, until time.Time) error {
 		_, err := j.Recording(ctx, archive.MillisOf(until))
-		return false, err
+		return err
 	})
 }
 
@@ -71,8 +58,8 @@ func timesOf(query url.Values) (from, until time.Time, err error) {
 	return from, until, err
 }
 
-// extractor makes the output of a replay, and reports whether that lists a directory.
-type extractor func(ctx context.Context, j *rewind.Job, until time.Time) (directory bool, err error)
+// extractor makes the output of a replay.
+type extractor func(ctx context.Context, j *rewind.Job, until time.Time) error
 
 // serve answers with the output of a replay.
 func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what, contentType string, do extractor) {
@@ -81,9 +68,6 @@ func (rw *Rewinder) serve(w http.ResponseWriter, r *http.Request, what, contentT
 	if err != nil {
 		api.Tell(w, err)
 		return
-	}
-	if output.directory {
-		w.Header().Set(client.DirectoryHeader, "yes")
 	}
 	if info, err := output.Stat(); err == nil {
 		w.Header().Set("Content-Length", fmt.Sprint(info.Size()))
@@ -105,8 +89,7 @@ type extracting struct {
 // extract is that output, or why there is none.
 type extract struct {
 	*os.File
-	directory bool
-	err       error
+	err error
 }
 
 func (w *extracting) run(what string, query url.Values) (_ *extract, err error) {
@@ -142,7 +125,7 @@ func (w *extracting) extract(ctx context.Context, r *tasks.Run) error {
 	defer context.AfterFunc(w.request, cancel)()
 	x := &extract{}
 	x.err = explain(w.replay(ctx, r, *w.moment, func(j *rewind.Job) (err error) {
-		if x.directory, err = w.do(ctx, j, w.Until); err == nil {
+		if err = w.do(ctx, j, w.Until); err == nil {
 			x.File, err = os.Open(j.OutputFile())
 		}
 		return err

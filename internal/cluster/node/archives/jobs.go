@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"os/exec"
+	"sync"
 	"time"
 
 	"tandem/client"
@@ -48,6 +49,7 @@ type Replayer interface {
 type Rewinder struct {
 	Parts
 	replays chan struct{} // has a value for each that runs
+	browsed browsed
 }
 
 // NewRewinder connects a Rewinder to the parts that it uses.
@@ -91,9 +93,10 @@ func jobOf(t client.Task) (j client.ArchiveJob) {
 
 // reading is the part of a task's work that replays a moment.
 type reading struct {
-	rw     *Rewinder
-	source source          // once it has been opened
-	moment *archive.Moment // once it has been found
+	rw      *Rewinder
+	endTurn func()          // lets the next replay begin
+	source  source          // once it has been opened
+	moment  *archive.Moment // once it has been found
 
 	Of    string        `json:"of"` // the VM whose history it reads
 	At    client.Moment `json:"at"`
@@ -147,7 +150,8 @@ func (w *reading) replay(ctx context.Context, r *tasks.Run, m archive.Moment, us
 	}
 	select {
 	case w.rw.replays <- struct{}{}:
-		defer func() { <-w.rw.replays }()
+		w.endTurn = sync.OnceFunc(func() { <-w.rw.replays })
+		defer w.endTurn()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -162,7 +166,13 @@ func (w *reading) job(r *tasks.Run, m archive.Moment) *rewind.Job {
 	return &rewind.Job{History: w.source.History, Moment: m, Dir: r.Dir(local.SnapshotsDir),
 		Progress: func(done, total uint64) { r.Progress(client.Progress{Done: done, Total: total}) },
 		Run: func(ctx context.Context, cmd *exec.Cmd, t rewind.Task) error {
-			if t.Goal != rewind.ForLook {
+			switch t.Goal {
+			case rewind.ForLook:
+			case rewind.ForFiles: // which may last for hours, and has no machine
+				w.endTurn()
+				r.Release()
+				r.Show(ctx, phaseReplay, "reading the files")
+			default:
 				r.Show(ctx, phaseReplay, "replaying the log")
 			}
 			return w.rw.Table.RunReplay(ctx, cmd, t)

@@ -39,7 +39,7 @@ func (rw *Rewinder) ServeVersions(w http.ResponseWriter, r *http.Request) {
 		api.Tell(w, err)
 		return
 	}
-	rw.serve(w, r, "the versions of a file", "application/json", func(ctx context.Context, j *rewind.Job, until time.Time) (bool, error) {
+	rw.serve(w, r, "the versions of a file", "application/json", func(ctx context.Context, j *rewind.Job, until time.Time) error {
 		q := rewind.VersionsQuery{Path: path, Disk: disk}
 		if _, s, v, err := rw.Records.LoadVM(ctx, r.PathValue("name")); err == nil && observe.InstanceOf(s, v).Primary.State == cluster.Running {
 			if host, _ := rw.Records.DiskHost(s, v); host == rw.Records.Self() {
@@ -48,17 +48,17 @@ func (rw *Rewinder) ServeVersions(w http.ResponseWriter, r *http.Request) {
 		}
 		list, err := versionsOf(ctx, j, q, from, until)
 		if err != nil {
-			return false, err
+			return err
 		}
 		b, err := json.Marshal(list)
-		return false, cmp.Or(err, os.WriteFile(j.OutputFile(), b, 0o600))
+		return cmp.Or(err, os.WriteFile(j.OutputFile(), b, 0o600))
 	})
 }
 
 // FileVersions lists the changes of a guest's file from a moment up to a time.
 func (d *Direct) FileVersions(ctx context.Context, vm string, from client.Moment, until time.Time, path string, disk int) (list []client.FileVersion, err error) {
 	err = d.replay(ctx, vm, client.Moment{Branch: from.Branch}, time.Time{}, func(j *rewind.Job) (err error) {
-		list, err = versionsOf(ctx, j, rewind.VersionsQuery{Path: path, Disk: onlyDisk(disk), Parallel: parallelReplays(j.Moment.Base)}, from.Time, until)
+		list, err = versionsOf(ctx, j, rewind.VersionsQuery{Path: client.GuestName(path), Disk: onlyDisk(disk), Parallel: parallelReplays(j.Moment.Base)}, from.Time, until)
 		return err
 	})
 	return list, err
@@ -124,8 +124,8 @@ func stateOf(before, now rewind.PathKind) client.FileState {
 func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
 	return isolated.Offer(func(socket *os.File) error {
 		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx, copies: rewind.SearchCopies}
-		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) (bool, error) {
-			return false, cmp.Or(x.source.search(ctx, j, socket), os.WriteFile(j.OutputFile(), nil, 0o600))
+		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) error {
+			return cmp.Or(x.source.search(ctx, j, socket), os.WriteFile(j.OutputFile(), nil, 0o600))
 		}
 		_, err := x.run("isolated copies", query)
 		return err
