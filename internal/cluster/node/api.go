@@ -18,6 +18,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/access"
+	"tandem/internal/cluster/node/archives"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/metrics"
 	"tandem/internal/cluster/web"
@@ -114,6 +115,9 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/archive/verify", Role: client.Operate, Scoped: own, Inside: never, Do: api.NamedWithBody(n.rewinder.Verify)},
 		{Pattern: "GET /v1/vms/{name}/archive/jobs/{id}", Role: client.View, Scoped: own, Do: n.archiveJob},
 		{Pattern: "GET /v1/vms/{name}/archive/file", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeFile},
+		{Pattern: "GET /v1/vms/{name}/archive/listing", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeListing},
+		{Pattern: "GET /v1/vms/{name}/archive/tar", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeTar},
+		{Pattern: "GET /v1/vms/{name}/archive/files", Role: client.Admin, Scoped: own, Serve: archives.WithTaskOfQuery(joining(n.rewinder.Files))},
 		{Pattern: "GET /v1/vms/{name}/archive/recording", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeRecording},
 		{Pattern: "GET /v1/vms/{name}/archive/versions", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeVersions},
 		{Pattern: "GET /v1/vms/{name}/archive/search", Role: client.Admin, Scoped: own, Serve: joining(n.rewinder.Search)},
