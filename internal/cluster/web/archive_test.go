@@ -3,7 +3,6 @@
 package web
 
 import (
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -31,14 +30,44 @@ func (f *fake) archiveRoutes() []api.Route {
 			Branches: []client.Branch{{ID: "1", Hosts: []string{"<i>old</i>"}, Created: ago(700)}, {ID: "2", Own: true}}, Objects: 21000, Bytes: 3 << 30})},
 		{Pattern: "POST /v1/vms/{name}/rewind", Role: client.Admin, Do: answer(client.ArchiveJob{ID: "1", VM: "web-before", Phase: client.JobReading})},
 		{Pattern: "GET /v1/vms/{name}/archive/jobs/{id}", Role: client.View, Do: answer(client.ArchiveJob{ID: "1", Phase: client.JobDone})},
-		{Pattern: "GET /v1/vms/{name}/archive/file", Role: client.Admin, Serve: func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set(client.DirectoryHeader, "yes")
-			_, _ = io.WriteString(w, "<b>etc</b>/\nnote\n")
-		}},
+		{Pattern: "GET /v1/vms/{name}/archive/listing", Role: client.Admin, Do: f.listing},
 	}
 }
 
-// archived gives a VM an archive, picks a moment on its timeline, lists a directory, and makes a second VM.
+func (f *fake) listing(r *http.Request) (any, error) {
+	l := client.GuestListing{Time: f.began, Path: "/", Type: client.TypeDirectory}
+	switch r.URL.Query().Get("path") {
+	case "/":
+		l.Files = []client.GuestFile{{Name: "<b>etc", Type: client.TypeDirectory, Mode: 0o755, Owner: "root", Group: "root", Modified: f.began},
+			{Name: "data", Type: client.TypeDirectory, Error: "/data is on /dev/md0, which tandem cannot find or read"},
+			{Name: "bin", Type: client.TypeSymlink, Mode: 0o777, Target: "usr/bin", Modified: f.began}}
+	case "/<b>etc":
+		l.Path, l.Warnings = "/<b>etc", []string{"disk1p1 was last mounted at /<b>etc"}
+		l.Files = []client.GuestFile{{Name: "M\xfcller.txt", Type: client.TypeFile, Size: 3 << 20, Mode: 0o640, UID: 33, GID: 33, Modified: f.began}}
+	default:
+		return nil, api.Failf(http.StatusUnprocessableEntity, "the guest's disks have no such path")
+	}
+	return l, nil
+}
+
+// browseFiles enters a directory, finds the links of its downloads, and follows a link that leads nowhere.
+func browseFiles(b *browser) {
+	b.click("#archive-file")
+	b.shows("#files", "tandem cannot find or read")
+	b.shot("archive-files")
+	b.click("#files tbody tr:first-child button")
+	b.shows("#files", "disk1p1 was last mounted at /<b>etc")
+	b.until(`new URL(document.querySelector('#files tbody a').href).searchParams.get('path') === '/<b>etc/M\\xfcller.txt'`)
+	b.until(`/archive.tar\?.*branch=1/.test(document.querySelector('#files-tar').href)`)
+	b.shot("archive-files-etc")
+	b.click("#files-up")
+	b.shows("#files", "usr/bin")
+	b.click("#files tbody tr:last-child button")
+	b.shows("#files", "have no such path")
+	b.click("#files-close")
+}
+
+// archived gives a VM an archive, picks a moment on its timeline, browses its files, and makes a second VM.
 func archived(t *testing.T, b *browser) {
 	f := newFake(t)
 	b.ask("Emulation.setTimezoneOverride", object{"timezoneId": "Europe/Berlin"}, nil)
@@ -75,11 +104,7 @@ func archived(t *testing.T, b *browser) {
 	b.eval(`{ const line = document.querySelector('#archive-line'), box = line.getBoundingClientRect();
 		line.dispatchEvent(new MouseEvent('click', { clientX: box.left + box.width / 10 })); document.querySelector('#toasts').replaceChildren() }`)
 	b.shot("archive")
-	b.click("#archive-file")
-	b.click("#ask-yes")
-	b.shows("#ask-listing", "<b>etc</b>/")
-	b.click("#ask-no")
-	b.until("!document.querySelector('dialog')")
+	browseFiles(b)
 	b.click("#rewind-as")
 	b.click("#ask-yes")
 	b.shows("#toasts", "web-before is as web was at")

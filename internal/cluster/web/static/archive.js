@@ -5,6 +5,7 @@ import { h, put, bytes, seconds, when, day, clock, toast } from "./dom.js";
 import { state, ask, download, vmPath } from "./store.js";
 import { confirm, button } from "./actions.js";
 import { timeAxis } from "./axis.js";
+import { fileBrowser } from "./files.js";
 
 const refresh = 30000;
 
@@ -44,7 +45,8 @@ export function archiveCard(name) {
   const bar = h("span", { class: "actions" }), about = h("div"), axis = timeAxis(name, pick), tools = h("div", { class: "actions" }), progress = h("p", { class: "muted", role: "status" });
   const input = h("input", { type: "datetime-local", step: 1, id: "archive-time", "aria-label": "Moment", oninput: () => (chosen = null) });
   const branch = h("select", { id: "archive-branch", "aria-label": "Branch of the history", hidden: true, onchange: () => ((chosen = null), draw()) });
-  const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, branch, axis.element, tools, progress);
+  const files = fileBrowser(name), browse = (t) => files.show(t, moment(t));
+  const element = h("section", { class: "card", id: "archive" }, h("div", { class: "bar" }, h("h2", {}, "Archive"), bar), about, branch, axis.element, tools, progress, files.element);
   let history = { stretches: [] }, trouble = "", chosen = null, shown = "", timer = 0, over = false;
 
   async function look() {
@@ -71,6 +73,7 @@ export function archiveCard(name) {
 
   function pick(t) {
     [chosen, input.value] = [t, localText(t)];
+    if (!files.element.hidden) browse(t);
     draw();
   }
 
@@ -110,16 +113,6 @@ export function archiveCard(name) {
       follow(await ask("POST", vmPath(name, "/rewind"), { ...moment(t), start: true, ...(itself ? { yes: true } : { as: q.as }), ...(q.boot && { boot: true }), ...(q.discard && { discard_present: true }) }), `${q.as || name} is as ${name} was at ${when(t)}`);
     } });
 
-  function fetchFile(t) {
-    const listing = h("pre", { class: "scroll", id: "ask-listing" });
-    return confirm({ title: `A file of ${name} at ${when(t)}`, yes: "Fetch", text: ["The file is as the disks had it then. A directory is listed."],
-      fields: [h("label", {}, "Path in the guest", h("input", { name: "path", id: "ask-path", required: true, value: "/" })), listing],
-      async act(q) {
-        const names = await download(vmPath(name, "/archive/file?" + new URLSearchParams({ ...moment(t), path: q.path })), q.path.split("/").pop());
-        if (put(listing, names), names !== undefined) throw new Error("This is a directory. Add one of its names to the path.");
-      } });
-  }
-
   const record = (t) => confirm({ title: `A recording of ${name} from ${when(t)}`, yes: "Download", text: ["tandem replay FILE --gdb debugs it. It holds the guest's memory, with its keys and passwords."],
     fields: [h("label", {}, "Length in seconds", h("input", { type: "number", name: "length", id: "ask-length", min: 1, required: true, value: 10 }))],
     act: (q) => download(vmPath(name, "/archive/recording?" + new URLSearchParams({ ...moment(t), until: new Date(+t + q.length * 1000).toISOString() })), name + ".log") });
@@ -144,7 +137,7 @@ export function archiveCard(name) {
     put(bar, any && button("archive-verify", "Rehearse a restore", "operate", verify), button("archive-choose", "Choose …", "admin", () => choose(v)));
     put(about, status(v), cost(history, v.archive?.traffic), trouble && h("p", { class: "note bad" }, trouble));
     axis.draw({ stretches, chosen, foreign: !branch.hidden && !history.branches?.some((b) => b.own && b.id === branch.value) });
-    if (any !== input.isConnected) put(tools, any && [input, button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Fetch a file …", "admin", withMoment(fetchFile)),
+    if (any !== input.isConnected) put(tools, any && [input, button("rewind-as", "Second VM …", "admin", withMoment(rewind(false))), button("archive-file", "Browse files", "admin", withMoment(browse)),
       v.spec.engine !== "kvm" && button("archive-record", "Recording …", "admin", withMoment(record)), button("rewind", "Rewind …", "admin", withMoment(rewind(true)), { class: "hurts" })]);
   }
   return { element, draw, stop: () => ((over = true), clearTimeout(timer)) };
