@@ -56,6 +56,7 @@ type Verification struct {
 	Repaired        map[string]uint64 // sectors, by the name of the copy
 	Unresolved      uint64            // sectors that are damaged or differ, and were not repaired
 	FirstUnresolved Place
+	Lost            []Lost // the first of them
 }
 
 // Place is a byte of a disk.
@@ -78,6 +79,7 @@ type verifier struct {
 	tracked *[event.MaxSlots]tracked
 
 	verifying verifying
+	offered   offers
 	moving    *moving
 	damage    *damage
 }
@@ -118,7 +120,7 @@ type inspection struct {
 // Verification returns how the newest verification goes.
 func (r *Replica) Verification() Verification {
 	v := r.primary().verifier.verifying.Verification
-	v.Repaired = maps.Clone(v.Repaired)
+	v.Repaired, v.Lost = maps.Clone(v.Repaired), slices.Clone(v.Lost)
 	return v
 }
 
@@ -311,7 +313,7 @@ func (r *verifier) judge(x *round) {
 	for _, a := range x.answers {
 		pieces = append(pieces, a.piece)
 	}
-	verdict := checksum.Judge(pieces, v.preferred, x.skips)
+	verdict := r.judgeWithOffers(pieces, x)
 	needed := slices.ContainsFunc(verdict.Repairs, func(p checksum.Patch) bool { return len(p) > 0 })
 	if v.repairs == 0 {
 		v.wrong = nil
@@ -394,7 +396,7 @@ func (r *verifier) endVerifying(err error) {
 	if !v.Under {
 		return
 	}
-	v.Under, v.Err, v.round = false, err, nil
+	v.Under, v.Err, v.round, r.offered = false, err, nil, nil
 	var repaired uint64
 	for _, name := range r.copyNames(v.backups) {
 		repaired += v.Repaired[name]

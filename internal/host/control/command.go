@@ -92,6 +92,7 @@ var orders = map[string]func(q url.Values) (order, error){
 	"link-down":        link(false),
 	"ask":              askOrder,
 	"disk-stay":        plain((*replica.Replica).CancelMove),
+	offerCommand:       offerOrder,
 	"disk-verify":      verifyOrder,
 	"disk-verify-stop": plain((*replica.Replica).StopVerifying),
 	"snapshot": func(q url.Values) (order, error) {

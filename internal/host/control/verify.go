@@ -21,6 +21,7 @@ type Verification struct {
 	Unresolved uint64            `json:"unresolved_sectors,omitempty"`
 	FirstSlot  int               `json:"first_unresolved_slot,omitempty"`
 	FirstByte  uint64            `json:"first_unresolved_byte,omitempty"`
+	Lost       []Lost            `json:"lost,omitempty"`
 }
 
 func verificationOf(r *replica.Replica) *Verification {
@@ -29,7 +30,7 @@ func verificationOf(r *replica.Replica) *Verification {
 		return nil
 	}
 	told := &Verification{Number: v.Number, Running: v.Under, Done: v.Done, Total: v.Total, Copies: v.Copies, Repaired: v.Repaired,
-		Unresolved: v.Unresolved, FirstSlot: int(v.FirstUnresolved.Slot), FirstByte: v.FirstUnresolved.Offset}
+		Unresolved: v.Unresolved, FirstSlot: int(v.FirstUnresolved.Slot), FirstByte: v.FirstUnresolved.Offset, Lost: lostOf(v)}
 	if v.Err != nil {
 		told.Error = v.Err.Error()
 	}

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"net/url"
+
+	"tandem/internal/core/replica"
+	"tandem/internal/machine/event"
+)
+
+// Lost is a range of a disk in which a verification has found no copy to be right.
+type Lost struct {
+	Slot   event.DeviceID `json:"slot"`
+	Offset uint64         `json:"offset"`
+	Length uint64         `json:"length"`
+}
+
+func lostOf(v replica.Verification) (list []Lost) {
+	for _, l := range v.Lost {
+		list = append(list, Lost{l.Slot, l.Offset, l.Length})
+	}
+	return list
+}
+
+const (
+	offerCommand = "disk-offer"
+	maxOffer     = 2048 // bytes in one command
+)
+
+// OfferSectors is replica.Replica.OfferSectors.
+func (c *Client) OfferSectors(slot event.DeviceID, offset uint64, data []byte) (err error) {
+	for at := 0; at < len(data) && err == nil; at += maxOffer {
+		part := data[at:min(at+maxOffer, len(data))]
+		err = c.Command(offerCommand, url.Values{"slot": {fmt.Sprint(slot)}, "offset": {fmt.Sprint(offset + uint64(at))}, "data": {hex.EncodeToString(part)}})
+	}
+	return err
+}
+
+func offerOrder(q url.Values) (order, error) {
+	slot, badSlot := number(q, "slot", 8)
+	offset, badOffset := number(q, "offset", 63)
+	data, badData := hex.DecodeString(q.Get("data"))
+	at := replica.Place{Slot: event.DeviceID(slot), Offset: offset}
+	return func(r *replica.Replica) error { return r.OfferSectors(at, data) }, cmp.Or(badSlot, badOffset, badData)
+}
