@@ -188,6 +188,7 @@ type RewindRequest struct {
 	OtherDisks OtherDisks `json:"other_disks,omitempty"` // of the VM itself
 
 	DiscardPresent bool `json:"discard_present,omitempty"` // rewind the VM itself although its archive lacks its present state
+	RewriteDisks   bool `json:"rewrite_disks,omitempty"`   // write every block of its disks, because they may be damaged
 }
 
 // ArchiveJob is a rewind or a verification. Only the daemon that does it knows of it.
@@ -200,6 +201,7 @@ type ArchiveJob struct {
 	Checks   int       `json:"checks"`            // hashes of the log that the replay has found equal
 	Resumes  bool      `json:"resumes,omitempty"` // the VM has its memory
 	Started  bool      `json:"started,omitempty"`
+	Unread   bool      `json:"unread,omitempty"` // the blocks that the guest has not changed were neither read nor written
 	Warnings []string  `json:"warnings,omitempty"`
 	Error    string    `json:"error,omitempty"`
 }

@@ -53,7 +53,7 @@ func (d *diffFlags) run(_ context.Context, c *cobra.Command, a *asks, list []str
 	case first.Time.IsZero() || !later.Time.IsZero() && later.Time.Before(first.Time):
 		return usageError{errors.New("--from must be earlier than --to: give a time such as '3h ago'")}
 	case d.toRestore && a.format != "text":
-		return usageError{errors.New("give only one of --files-from and --output")}
+		return usageError{errors.New("give only one of --files-from and --format")}
 	}
 	last := first
 	last.Time = later.Time

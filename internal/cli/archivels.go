@@ -33,7 +33,7 @@ func lsCommand() *cobra.Command {
 			})
 		})
 	c.Long = filesHelp + "\nA byte of a name that can't be printed is shown as \\xfc or the like, and can be typed so."
-	c.Example = "  tandem archive ls web /etc/nginx --at 'yesterday 23:10'\n  tandem archive ls web /srv --at 14:00 --output json"
+	c.Example = "  tandem archive ls web /etc/nginx --at 'yesterday 23:10'\n  tandem archive ls web /srv --at 14:00 --format json"
 	at.add(c, "at", "moment to look at; default: the latest")
 	return c
 }

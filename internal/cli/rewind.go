@@ -56,6 +56,9 @@ func (r *rewindFlags) run(ctx context.Context, c *cobra.Command, a *asks, vm str
 	return a.print(c.OutOrStdout(), job, func(w io.Writer) {
 		how := map[bool]string{true: "with its memory", false: "with its disks only"}[job.Resumes]
 		fmt.Fprintf(w, "%s is as %s was at %s, %s (hashes compared: %d)\n", job.VM, vm, exactTime(job.Time), how, job.Checks)
+		if job.Unread {
+			fmt.Fprintln(w, "only the blocks that the guest had changed were written: if a drive may have damaged others, run tandem disk verify", job.VM)
+		}
 		switch {
 		case !job.Started:
 			fmt.Fprintf(w, "to start it: tandem start %s\n", job.VM)
@@ -96,6 +99,7 @@ func rewindCommand() *cobra.Command {
 	f.StringVar(&r.As, "as", "", "name of a second VM to create; default: rewind the VM itself")
 	f.BoolVar(&r.Yes, "yes", false, "confirm that the VM itself is to be rewound")
 	f.BoolVar(&r.DiscardPresent, "discard-present", false, "rewind the VM itself even if its archive lacks its present state, which is then lost")
+	f.BoolVar(&r.RewriteDisks, "rewrite-disks", false, "trust nothing on the VM's disks, and write every block; for a drive that may have damaged them")
 	f.BoolVar(&r.Start, "start", true, "start a new VM")
 	f.StringVar((*string)(&r.OtherDisks), "other-disks", "", "keep or overwrite, if a drive no longer holds the disk that it had then; as for tandem snapshot restore")
 	return c

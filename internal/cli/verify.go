@@ -42,18 +42,26 @@ func verifyDiskCommand() *cobra.Command {
 			}
 			var before client.Verification
 			var run *client.VerifyRun
-			err = a.waiter(c.ErrOrStderr(), olderVerification(daemon, vm, &before)).run(ctx, leave, &run, func(ctx context.Context) (err error) {
+			task := a.waiter(c.ErrOrStderr(), olderVerification(daemon, vm, &before))
+			err = task.run(ctx, leave, &run, func(ctx context.Context) (err error) {
 				before, err = daemon.Verify(ctx, vm, client.VerifyRequest{Rate: bytes, Use: use})
 				return err
 			})
 			if run == nil || run.Running || run.Error != "" {
 				return err
 			}
+			if first, unknown := task.task(ctx); run.Unresolved > 0 && unknown == nil {
+				if task.id = awaitRepair(ctx, c.ErrOrStderr(), a, first); task.id != "" {
+					if run, err = verifiedAgain(ctx, task, run); run == nil {
+						return err
+					}
+				}
+			}
 			return errors.Join(a.print(c.OutOrStdout(), run, func(w io.Writer) { tellVerified(w, run) }), err)
 		})
 	c.Long = "Each host reads its copy while the guest runs, and checks it against its own checksums and the other copies. Damaged\n" +
-		"sectors are rewritten from a copy that is right. Where the checksums can't tell which one that is, nothing is changed,\n" +
-		"the exit code is 1, and --use lets you choose. Every VM is also verified every 30 days; tandem info shows the result."
+		"sectors are rewritten from a copy that is right, or else from the VM's archive. Where the checksums can't tell what is\n" +
+		"right, nothing is changed, the exit code is 1, and --use lets you choose. Every VM is also verified every 30 days;\ntandem info shows the result."
 	c.Example = "  tandem disk verify db\n  tandem disk verify db --use b\n  tandem disk verify db --every 7d --rate 20M"
 	c.Flags().StringVar(&rate, "rate", "", "bytes that each host reads in a second, with K, M or G; default: that of the schedule, which is 64M at first")
 	c.Flags().StringVar(&use, "use", "", "host whose copy overwrites the others where the checksums can't tell which is right")
@@ -81,7 +89,7 @@ func verifyProgress(run *client.VerifyRun) string {
 func tellVerified(w io.Writer, run *client.VerifyRun) {
 	switch {
 	case run.Copies == 1:
-		fmt.Fprintf(w, "Checked %s against its checksums. The VM has no backup, so there is no other copy to compare or repair from.\n", size(int64(run.Total)))
+		fmt.Fprintf(w, "Checked %s against its checksums. The VM has no backup, so there is no other copy to compare with.\n", size(int64(run.Total)))
 	case len(run.Repaired) == 0 && run.Unresolved == 0:
 		fmt.Fprintf(w, "Compared %s on %d hosts: the copies are equal.\n", size(int64(run.Total)), run.Copies)
 	default:
@@ -111,4 +119,49 @@ func verificationLine(v *client.Verification) string {
 		parts = append(parts, "next at "+v.Next.Local().Format(time.DateTime))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// verifiedAgain waits for a second verification, and adds the repairs of the first to its result.
+func verifiedAgain(ctx context.Context, task *waiter, first *client.VerifyRun) (run *client.VerifyRun, err error) {
+	if err = task.waitUnless(ctx, false, &run); run == nil {
+		return nil, err
+	}
+	for host, sectors := range first.Repaired {
+		if run.Repaired == nil {
+			run.Repaired = map[string]uint64{}
+		}
+		run.Repaired[host] += sectors
+	}
+	return run, err
+}
+
+// repairTime is how long the primary's host may take to begin fetching damaged sectors from the archive.
+const repairTime = 15 * time.Second
+
+// awaitRepair follows what the primary's host does after a verification that has left damage in a VM with an archive: it fetches those
+// sectors, and verifies again. It returns the task of that verification, or "" if there is none.
+func awaitRepair(ctx context.Context, stderr io.Writer, a *asks, first client.Task) string {
+	if v, err := a.client().VM(ctx, first.VM); err != nil || v.Archive == nil {
+		return ""
+	}
+	later := func(kind client.TaskKind) string {
+		all, _ := a.client().Tasks(ctx, first.VM) // the first result stands then
+		i := slices.IndexFunc(all, func(t client.Task) bool { return t.Kind == kind && t.By == "" && t.Began.After(first.Began) })
+		if i < 0 {
+			return ""
+		}
+		return all[i].ID
+	}
+	fetch := a.waiter(stderr, nil)
+	fetch.id = later(client.TaskArchiveFetch)
+	for began := time.Now(); fetch.id == ""; fetch.id = later(client.TaskArchiveFetch) {
+		if <-after(); time.Since(began) > repairTime || ctx.Err() != nil {
+			return ""
+		}
+	}
+	fmt.Fprintln(stderr, "no copy has some sectors any more: fetching them from the archive, and verifying again")
+	if err := fetch.waitUnless(ctx, false, nil); err != nil {
+		fmt.Fprintf(stderr, "tandem: warning: the archive could not be read: %v\n", err)
+	}
+	return later(client.TaskDiskVerify)
 }

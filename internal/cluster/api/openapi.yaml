@@ -1853,6 +1853,7 @@ components:
         ft: {type: boolean, description: of a new VM}
         other_disks: {type: string, enum: [keep, overwrite], description: "for the VM itself, as in RestoreSnapshotRequest"}
         discard_present: {type: boolean, description: rewind the VM itself although its archive lacks its present state}
+        rewrite_disks: {type: boolean, description: "write every block of its disks, because they may be damaged"}
     GuestListing:
       type: object
       required: [time, path, type, files]
@@ -1907,6 +1908,7 @@ components:
         checks: {type: integer, description: hashes of the log that the replay has found equal}
         resumes: {type: boolean, description: the VM has its memory}
         started: {type: boolean}
+        unread: {type: boolean, description: the blocks that the guest has not changed were neither read nor written}
         warnings: {type: array, items: {type: string}}
         error: {type: string}
     RestoreSnapshotRequest:

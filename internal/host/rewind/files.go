@@ -32,6 +32,18 @@ func (j *Job) ServeFiles(ctx context.Context, view client.FileView, warnings []s
 	})
 }
 
+// DiskReader returns up to 4 MiB of a disk.
+type DiskReader func(slot event.DeviceID, offset, length uint64) ([]byte, error)
+
+// ReadDisks calls use while the disks of the moment can be read.
+func (j *Job) ReadDisks(ctx context.Context, use func(DiskReader) error) error {
+	return j.withDisks(ctx, func() (Result, error) {
+		return Result{}, use(func(slot event.DeviceID, offset, length uint64) ([]byte, error) {
+			return j.fetch(ctx, need{slot, fetches, offset, length})
+		})
+	})
+}
+
 // withDisks calls use once the disks can be fetched. The machine is needed only if the guest has written since the base.
 func (j *Job) withDisks(ctx context.Context, use func() (Result, error)) error {
 	defer j.closeDisks()
@@ -75,7 +87,7 @@ func (j *Job) replayDisks(ctx context.Context) (Result, error) {
 func (j *Job) fetch(ctx context.Context, n need) ([]byte, error) {
 	i := slices.IndexFunc(j.disks, func(d *baseDisk) bool { return d.slot == n.Slot })
 	if i < 0 || n.Length > maxFetch || n.Offset > j.disks[i].size {
-		return nil, fmt.Errorf("the replay asks for %d bytes at byte %d of slot %d, which is not on a disk", n.Length, n.Offset, n.Slot)
+		return nil, fmt.Errorf("the moment has no %d bytes at byte %d of the disk in slot %d", n.Length, n.Offset, n.Slot)
 	}
 	d, b := j.disks[i], make([]byte, n.Length)
 	if _, err := d.file.ReadAt(b, int64(n.Offset)); err != nil && !errors.Is(err, io.EOF) {

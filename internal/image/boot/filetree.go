@@ -170,7 +170,7 @@ func (missingError) Unwrap() error   { return tree.ErrNotExist }
 
 func (t *FileTree) missing(name string) error {
 	name = path.Join("/", name)
-	text := fmt.Sprintf("the guest's disks have no %s at that time: fetch %s to see what is there", name, path.Dir(name))
+	text := fmt.Sprintf("the guest's disks have no %s at that time: tandem archive ls shows what is in %s", name, path.Dir(name))
 	for _, v := range t.volumes {
 		if len(t.mounts) > 0 && !v.named {
 			text += "; " + v.unnamed()

@@ -117,7 +117,7 @@ func (b *browsed) release(m *openMoment) {
 
 // openMoment begins a task that can outlast the request.
 func (rw *Rewinder) openMoment(r *http.Request) (*openMoment, error) {
-	conn, err := rw.files(context.WithoutCancel(r.Context()), r.PathValue("name"), r.URL.Query())
+	conn, err := rw.files(r.Context(), r.PathValue("name"), r.URL.Query())
 	if err != nil {
 		return nil, err
 	}

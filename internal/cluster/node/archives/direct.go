@@ -116,11 +116,18 @@ func (d *Direct) replay(ctx context.Context, vm string, at client.Moment, until 
 	}
 	defer os.RemoveAll(dir)
 	j := &rewind.Job{History: src.History, Moment: m, Dir: dir, Progress: d.Progress, Run: runOwnReplay}
-	err = explain(use(j))
-	if j.Dir == dir && errors.Is(err, syscall.ENOSPC) {
+	if err = use(j); j.Dir != dir { // the caller has chosen another one
+		return explain(err)
+	}
+	return explainDirect(err)
+}
+
+// explainDirect is explain for a replay in TMPDIR.
+func explainDirect(err error) error {
+	if errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("%s is too small for the replay: set TMPDIR to a directory with more free space", os.TempDir())
 	}
-	return err
+	return explain(err)
 }
 
 // runOwnReplay runs a replay without the environment, which has the credentials.

@@ -55,9 +55,13 @@ func (d *Direct) ArchivedFiles(ctx context.Context, vm string, at client.Moment,
 	})
 }
 
-// Files serves the files of a moment, as a task that ends with the connection or with ctx.
+// Files serves the files of a moment, as a task that ends with the connection.
 func (rw *Rewinder) Files(ctx context.Context, vm string, query url.Values) (net.Conn, error) {
-	return rw.files(ctx, vm, query)
+	conn, err := rw.files(ctx, vm, query)
+	if err != nil {
+		return nil, err
+	}
+	return conn, nil
 }
 
 func (rw *Rewinder) files(ctx context.Context, vm string, query url.Values) (*filesConn, error) {
@@ -68,7 +72,7 @@ func (rw *Rewinder) files(ctx context.Context, vm string, query url.Values) (*fi
 	if query.Has("disk") && view.Disk == nil || len(view.Volume) > 256 {
 		return nil, api.Refuse("give the number of a disk or the name of a volume, or leave both out")
 	}
-	return offerFiles(ctx, func(ctx context.Context, socket *os.File) error {
+	return offerFiles(context.WithoutCancel(ctx), func(ctx context.Context, socket *os.File) error {
 		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx}
 		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) error {
 			return j.ServeFiles(ctx, view, x.source.warnings(j.Moment), socket)

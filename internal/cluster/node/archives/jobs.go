@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/tasks"
@@ -40,9 +41,10 @@ type Parts struct {
 	Creator   *vms.Creator
 }
 
-// Replayer runs the process of a rewind.Job.
+// Replayer runs the process of a rewind.Job, and knows this host's replicas.
 type Replayer interface {
 	RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) error
+	ReplicaOf(vm string) (processes.Replica, bool)
 }
 
 // Rewinder makes VMs, files and recordings from archives, and rehearses that.
@@ -50,11 +52,12 @@ type Rewinder struct {
 	Parts
 	replays chan struct{} // has a value for each that runs
 	browsed browsed
+	repairs map[string]repairAttempt // by VM
 }
 
 // NewRewinder connects a Rewinder to the parts that it uses.
 func NewRewinder(p Parts) *Rewinder {
-	rw := &Rewinder{Parts: p, replays: make(chan struct{}, maxReplays)}
+	rw := &Rewinder{Parts: p, replays: make(chan struct{}, maxReplays), repairs: map[string]repairAttempt{}}
 	base := reading{rw: rw}
 	p.Tasks.Register(client.TaskRewind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &rewinding{reading: base, Fill: p.Filler.NewFill()} }})
 	p.Tasks.Register(client.TaskArchiveVerify, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &verifying{reading: base} }})

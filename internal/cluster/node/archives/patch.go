@@ -26,7 +26,8 @@ import (
 // patching is the part of a rewind in place that finds the blocks in which the VM's disks differ from the moment. It implements disks.Patch.
 //
 // Of a running VM, those are where its newest base differs, and what its log says was written since. That log must reach the entry
-// with which the VM has ended. Otherwise, and for a VM that was off, the disks are read and compared.
+// with which the VM has ended. Otherwise, and for a VM that was off, the disks are read and compared. No log shows what a drive has
+// damaged, so the disks of a running VM are also compared if they are known to be damaged, or small.
 type patching struct {
 	w   *rewinding
 	dir string
@@ -40,7 +41,7 @@ type patching struct {
 func (w *rewinding) patchHost(s *registry.Snapshot) string {
 	v, _ := s.VM(w.Of)
 	logged := !w.Request.DiscardPresent && w.At.AsOf.IsZero() && vmspec.ArchivingOf(v.Spec).Name == w.source.archive
-	if w.Request.As != "" || w.rw.Local.Witness || !disks.InSameDrives(v, w.At.Time, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
+	if w.Request.As != "" || w.Request.RewriteDisks || w.rw.Local.Witness || !disks.InSameDrives(v, w.At.Time, w.Definition.Spec.Disks) || observe.IsOn(s, v) && !logged {
 		return ""
 	}
 	if host, err := w.rw.Records.DiskHost(s, v); err == nil && !s.LacksTasks(host) {
@@ -73,7 +74,7 @@ func (p *patching) begin(ctx context.Context, r *tasks.Run, s *registry.Snapshot
 		p.OffIn = new(s.Claims[v.Name].Epoch)
 		differ, err = scanDisks(ctx, v, j)
 	} else {
-		differ, err = p.comparePresent(ctx, j, authorOf(s, v).Run)
+		differ, err = p.compareRunning(ctx, s, v, j)
 	}
 	if err == nil {
 		err = p.claim(ctx, r, j, differ)
@@ -94,6 +95,41 @@ func (p *patching) claim(ctx context.Context, r *tasks.Run, j *rewind.Job, diffe
 		need.Disks = data
 	}
 	return p.w.claim(ctx, r, need)
+}
+
+// smallDisks is how much data is read rather than trusted, because that takes only seconds.
+const smallDisks = 1 << 30
+
+func (p *patching) compareRunning(ctx context.Context, s *registry.Snapshot, v client.VM, j *rewind.Job) ([]history.Extent, error) {
+	differ, err := p.comparePresent(ctx, j, authorOf(s, v).Run)
+	if p.w.Result.Unread = !isKnownDamaged(s.Verification(v)) && !hasSmallDisks(v, j); err != nil || p.w.Result.Unread {
+		return differ, err
+	}
+	found, err := scanDisks(ctx, v, j)
+	var all history.Extents
+	all.Add(append(differ, found...)...)
+	return all.List(), err
+}
+
+func isKnownDamaged(r registry.Verification) bool {
+	return r.Newest != nil && r.Newest.Unresolved > 0 || r.Completed != nil && r.Completed.Unresolved > 0
+}
+
+func hasSmallDisks(v client.VM, j *rewind.Job) bool {
+	var bytes uint64
+	for slot, address := range v.Spec.Disks {
+		disk := j.Similar[event.DeviceID(slot)]
+		if address.IsEmpty() {
+			continue
+		} else if disk == nil {
+			return false
+		}
+		data, err := snapshot.BlocksOf(disk, event.DeviceID(slot))
+		if bytes += history.Count(data) * history.BlockSize; err != nil {
+			return false
+		}
+	}
+	return bytes <= smallDisks
 }
 
 // comparePresent returns the blocks in which the latest moment of a run may differ from the Job's base.

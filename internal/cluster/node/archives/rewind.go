@@ -104,6 +104,9 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 			return api.Refuse("%s had %d network cards, and its memory knows no others: give fewer --network, or add --boot", vm, cards)
 		}
 		q.Networks = specs.SecondCards(client.VM{Name: vm, Spec: d.Spec}, q.Networks, !q.Boot)
+		if err := checkOwnNetwork(s, vm, *q); err != nil {
+			return err
+		}
 		d.FT, d.Snapshots, d.Verifying, d.Spec.Archive = false, nil, nil, ""
 	}
 	sizes := map[int]uint64{}
@@ -118,6 +121,16 @@ func (w *rewinding) plan(ctx context.Context, s *registry.Snapshot) error {
 		w.Patch = &patching{}
 	}
 	return w.rw.Creator.CheckRebuild(ctx, s, w.rebuild())
+}
+
+// checkOwnNetwork refuses a second VM that would bring the MAC addresses in its memory to a network that has those.
+func checkOwnNetwork(s *registry.Snapshot, vm string, q client.RewindRequest) error {
+	second := client.VM{Name: q.As}
+	if second.Spec.SetNetworks(q.Networks); q.Boot || specs.CheckMACs(s, second) == nil {
+		return nil
+	}
+	return api.Failf(http.StatusConflict, "with its memory, %s would have the MAC address of %s, which is in use on that network: "+
+		"choose another bridge or VLAN, add --boot, or reach its ports with tandem archive open", q.As, vm)
 }
 
 func (w *rewinding) rebuild() vms.Rebuild {

@@ -36,6 +36,8 @@ const rewoundSize = 1 << 20
 // noReplay stands in for the process that replays a log. Its VM had ended, and its output is its own task.
 type noReplay struct{}
 
+func (noReplay) ReplicaOf(string) (processes.Replica, bool) { return processes.Replica{}, false }
+
 func (noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, t rewind.Task) error {
 	r := rewind.Result{Checks: 7, Off: true}
 	r.Disks[0] = rewoundSize

@@ -125,7 +125,7 @@ func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (ne
 	return isolated.Offer(func(socket *os.File) error {
 		x := &extracting{reading: reading{rw: rw, Of: vm}, request: ctx, copies: rewind.SearchCopies}
 		x.do = func(ctx context.Context, j *rewind.Job, _ time.Time) error {
-			return cmp.Or(x.source.search(ctx, j, socket), os.WriteFile(j.OutputFile(), nil, 0o600))
+			return cmp.Or(x.source.search(ctx, j, socket, explain), os.WriteFile(j.OutputFile(), nil, 0o600))
 		}
 		_, err := x.run("isolated copies", query)
 		return err
@@ -135,23 +135,24 @@ func (rw *Rewinder) Search(ctx context.Context, vm string, query url.Values) (ne
 // SearchArchive runs isolated copies of moments from one on.
 func (d *Direct) SearchArchive(ctx context.Context, vm string, first client.Moment) (net.Conn, error) {
 	return isolated.Offer(func(socket *os.File) error {
-		return d.replay(ctx, vm, first, time.Time{}, func(j *rewind.Job) error { return d.source(vm, first).search(ctx, j, socket) })
+		return d.replay(ctx, vm, first, time.Time{}, func(j *rewind.Job) error { return d.source(vm, first).search(ctx, j, socket, explainDirect) })
 	})
 }
 
-func (src source) search(ctx context.Context, j *rewind.Job, socket *os.File) error {
+func (src source) search(ctx context.Context, j *rewind.Job, socket *os.File, explain func(error) error) error {
 	s, err := j.NewSearch()
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	return isolated.ServeSearch(ctx, socket, searching{src, s})
+	return isolated.ServeSearch(ctx, socket, searching{src, s, explain})
 }
 
 // searching implements isolated.Moments.
 type searching struct {
-	source source
-	search *rewind.Search
+	source  source
+	search  *rewind.Search
+	explain func(error) error
 }
 
 func (s searching) Copy(ctx context.Context, t time.Time, socket *os.File) error {
@@ -161,7 +162,7 @@ func (s searching) Copy(ctx context.Context, t time.Time, socket *os.File) error
 	}
 	var d definition
 	kvm := json.Unmarshal(m.Base.Definition, &d) == nil && d.Spec.Engine == vmspec.EngineKVM
-	return explain(s.search.Copy(ctx, m, kvm, socket))
+	return s.explain(s.search.Copy(ctx, m, kvm, socket))
 }
 
 // Quick returns the first whole second after the middle one of the bases.

@@ -135,7 +135,9 @@ func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, lacks string, 
 }
 
 // KeepVerifying begins the verifications that are due, of the VMs whose primaries are here and are being archived.
+// It also repairs their disks.
 func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+	rw.keepRepairing(ctx, s)
 	for vm, report := range s.Alive[rw.Records.Self()].Archived {
 		v, exists := s.VM(vm)
 		r := s.ArchiveCheck(v)
