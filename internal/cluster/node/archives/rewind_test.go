@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"io"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -28,17 +30,25 @@ import (
 	"tandem/internal/core/history"
 	"tandem/internal/host/rewind"
 	"tandem/internal/host/snapshot"
+	"tandem/internal/image/guestfiles"
+	"tandem/internal/image/tree/treetest"
 	"tandem/internal/services/archive"
 )
 
 const rewoundSize = 1 << 20
 
 // noReplay stands in for the process that replays a log. Its VM had ended, and its output is its own task.
-type noReplay struct{}
+type noReplay struct {
+	disk *treetest.Disk // whose files it serves
+}
 
 func (noReplay) ReplicaOf(string) (processes.Replica, bool) { return processes.Replica{}, false }
 
-func (noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, t rewind.Task) error {
+func (n noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, t rewind.Task) error {
+	if t.Goal == rewind.ForFiles {
+		err := guestfiles.Serve(cmd.ExtraFiles[len(cmd.ExtraFiles)-1], []*io.SectionReader{io.NewSectionReader(n.disk, 0, n.disk.Size)}, "", t.Greeting)
+		return cmp.Or(err, json.NewEncoder(cmd.Stdout).Encode(rewind.Result{}))
+	}
 	r := rewind.Result{Checks: 7, Off: true}
 	r.Disks[0] = rewoundSize
 	_, err := cmd.ExtraFiles[1].WriteString(t.JSON())
@@ -48,12 +58,13 @@ func (noReplay) RunReplay(_ context.Context, cmd *exec.Cmd, t rewind.Task) error
 // rewindBed is a Rewinder, and an archive with one base of db, whose disk begins with "then".
 type rewindBed struct {
 	*taskstest.Host
-	rw *Rewinder
+	rw   *Rewinder
+	disk *treetest.Disk
 }
 
 func newRewindBed(t *testing.T) *rewindBed {
 	t.Parallel()
-	b := &rewindBed{}
+	b := &rewindBed{disk: treetest.Open(t, "../../../image/xfs/testdata/xfs.zst")}
 	b.Host = taskstest.New(t, b.wire)
 	_, err := NewCatalog(b.Records).Add(b.Admin, client.ArchiveRequest{Name: "near", Address: t.TempDir()})
 	_, s := b.Load()
@@ -81,7 +92,7 @@ func (b *rewindBed) wire(h *taskstest.Host) func(context.Context, *etcd.Client, 
 	transfer, storage := snapshots.NewTransfer(lh, rc, ps, cache, finder, catalog, h.Runner), disks.NewStorage(lh, rc, ps, table, nil, h.Runner)
 	filler := disks.NewFiller(disks.Parts{Local: lh, Records: rc, Table: table, Catalog: catalog, Storage: storage, Tasks: h.Runner})
 	creator := vms.NewCreator(vms.Parts{Local: lh, Records: rc, Cache: cache, Finder: finder, Catalog: catalog, Transfer: transfer})
-	b.rw = NewRewinder(Parts{Local: lh, Records: rc, Tasks: h.Runner, Table: noReplay{}, Snapshots: catalog, Filler: filler, Creator: creator})
+	b.rw = NewRewinder(Parts{Local: lh, Records: rc, Tasks: h.Runner, Table: noReplay{b.disk}, Snapshots: catalog, Filler: filler, Creator: creator})
 	return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 		storage.ScanStorage(time.Now())
 		storage.ReportStorage(ctx, c, s)
@@ -127,16 +138,52 @@ func TestRewindTask(t *testing.T) {
 	b.has("db", "then")
 }
 
-// A rehearsal survives restarts, and a fetch answers with the replay's output without naming the file in its task.
+// A rehearsal survives restarts, and a fetch answers with a file without naming the file in its task.
 func TestReadingTasks(t *testing.T) {
 	b := newRewindBed(t)
 	task := b.Finish(client.TaskArchiveVerify, func() error { _, err := b.rw.Verify(b.Admin, "db", client.Moment{}); return err })
 	_, err := b.rw.Job(b.Admin, "other", task.ID)
 	b.Refused(err, "no such job")
-	r, w := httptest.NewRequestWithContext(b.Admin, "GET", "/?path=/private", nil), httptest.NewRecorder()
-	r.SetPathValue("name", "db")
-	b.rw.ServeFile(w, r)
-	if list, err := b.Runner.List(b.Admin, nil); err != nil || len(list) != 2 || strings.Contains(list[1].Text, "private") || !strings.Contains(w.Body.String(), `"path":"/private"`) {
+	w := b.get(b.rw.ServeFile, "path=/boot/grub/link")
+	if list, err := b.Runner.List(b.Admin, nil); err != nil || len(list) != 2 || strings.Contains(list[1].Text, "grub") || w.Body.String() != "hello\n" {
 		t.Errorf("the answer is %q, and the tasks are %+v, %v", w.Body, list, err)
+	}
+}
+
+func (b *rewindBed) get(serve http.HandlerFunc, query string) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequestWithContext(b.Admin, "GET", "/?"+query, nil), httptest.NewRecorder()
+	r.SetPathValue("name", "db")
+	serve(w, r)
+	return w
+}
+
+// All requests for a moment that was listed share one task, which keeps no other replay waiting.
+func TestBrowsing(t *testing.T) {
+	b := newRewindBed(t)
+	var latest client.GuestListing
+	b.Must(json.Unmarshal(b.get(b.rw.ServeListing, "path=/boot").Body.Bytes(), &latest))
+	at := "&time=" + latest.Time.Format(time.RFC3339Nano)
+	for _, c := range []struct {
+		serve     http.HandlerFunc
+		path, has string
+		status    int
+	}{
+		{b.rw.ServeListing, "/boot", `"name":"grub"`, http.StatusOK},
+		{b.rw.ServeFile, `/boot/grub/grub%5Cx2ecfg&escaped=true`, "hello", http.StatusOK},
+		{b.rw.ServeTar, "/boot", "boot/grub/grub.cfg", http.StatusOK},
+		{b.rw.ServeListing, "/none", "have no /none", http.StatusUnprocessableEntity},
+	} {
+		if w := b.get(c.serve, "path="+c.path+at); w.Code != c.status || !strings.Contains(w.Body.String(), c.has) {
+			t.Errorf("%s: %d %.200q", c.path, w.Code, w.Body)
+		}
+	}
+	if list, err := b.Runner.List(b.Admin, nil); err != nil || len(list) != 2 || list[0].State != client.TaskDone || list[1].Over() || len(b.rw.replays) > 0 {
+		t.Errorf("%d replays run, and the tasks are %+v, %v", len(b.rw.replays), list, err)
+	}
+	for key, m := range b.rw.browsed.moments {
+		b.rw.browsed.expire(key, m)
+	}
+	if list, err := b.Runner.List(b.Admin, nil); err != nil || list[1].State != client.TaskDone {
+		t.Errorf("after its time, the tasks are %+v, %v", list, err)
 	}
 }
