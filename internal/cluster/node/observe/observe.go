@@ -189,13 +189,16 @@ func IsOn(s *registry.Snapshot, v client.VM) bool {
 }
 
 // HasEnded reports whether no copy of a VM can continue, as far as is known. A host's report of its backup no longer counts
-// once that host has tried to take the next epoch itself. Nor does that of a silent host whose copy the last primary had left behind.
+// once that host has tried to take the next epoch itself. Nor does that of a silent host whose copy the last primary had left behind,
+// or had never reached.
 func HasEnded(s *registry.Snapshot, v client.VM, host, token string) bool {
 	in, is := InstanceOf(s, v), s.Copies[v.Name][host]
 	tried := is.Token == token && is.Epoch == s.Claims[v.Name].Epoch+1
+	_, ownerHeard := s.Alive[in.Primary.Host]
+	stopped := ownerHeard && in.Primary.State == cluster.PoweredOff
 	runs := func(c cluster.Copy) bool {
 		_, heard := s.Alive[c.Host]
-		leftBehind := c.State == cluster.Lost && !heard && in.Primary.State == cluster.PoweredOff
+		leftBehind := stopped && !heard && (c.State == cluster.Lost || c.State == cluster.Cloning)
 		return MayRun(s, c) && !leftBehind && (!tried || c.Host != host)
 	}
 	return !MayRun(s, in.Primary) && !slices.ContainsFunc(in.Backups(), runs) && !MayRun(s, in.Next)
