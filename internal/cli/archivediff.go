@@ -37,7 +37,7 @@ func diffCommand() *cobra.Command {
 	c.Long = filesHelp + "\n\nA file's content is compared unless its inode shows that it has not been touched. If a path can't be read, the rest is\n" +
 		"compared, and the exit code is 1. Differences alone leave it at 0."
 	c.Example = "  tandem archive diff web --from 14:00 --to 14:05 /srv\n" +
-		"  tandem archive diff web --from 14:00 /srv --files-from | rsync -aHAX --from0 --files-from=- /mnt/before/ web:/"
+		"  tandem archive diff web --from 14:00 /srv --files-from >paths\n  rsync -aHAX --numeric-ids --from0 --files-from=paths /mnt/before/ web:/"
 	d.from.add(c, "from", "earlier moment")
 	d.to.addTime(c, "to", "later moment; default: the latest")
 	c.Flags().BoolVar(&d.toRestore, "files-from", false, "print only the paths to restore, those changed or deleted, each with a zero byte after it, for rsync or tar")

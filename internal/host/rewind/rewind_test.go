@@ -86,7 +86,9 @@ func newRig(t *testing.T, falsify func(second int, e *event.Entry)) *rig {
 	guest, log := replay.NewReplayer(m, 0, m.LastOutput()), history.NewLog(0, 1<<30)
 	for second := 1; second <= seconds; second++ {
 		for _, e := range entries[len(entries)*(second-1)/(seconds+1) : len(entries)*second/(seconds+1)] {
-			r.apply(guest, e, disk)
+			for _, written := range r.apply(guest, e, disk) {
+				log.Wrote(written)
+			}
 			if done, is := e.Input.(event.DiskDone); is && len(done.Data) > 0 {
 				e.Input = event.DiskDone{Device: done.Device, ID: done.ID, FromDisk: true}
 			}
@@ -120,16 +122,18 @@ func entriesOf(in *replay.Reader) (list []event.Entry) {
 	return list
 }
 
-func (r *rig) apply(guest *replay.Replayer, e event.Entry, disk []byte) {
+func (r *rig) apply(guest *replay.Replayer, e event.Entry, disk []byte) (written []history.Extent) {
 	r.check(guest.Feed(e))
 	for wait := replay.WaitBudget; wait == replay.WaitBudget; {
 		wait = must(guest.Advance(^event.Step(0)))
 		for _, o := range guest.Outputs() {
 			if q, is := o.Body.(event.DiskRequest); is && q.Op == event.DiskWrite {
 				copy(disk[q.Offset:], q.Data)
+				written = append(written, history.ExtentOf(q.Device, q.Offset, q.Length))
 			}
 		}
 	}
+	return written
 }
 
 func (r *rig) upload(log *history.Log) {
@@ -180,6 +184,28 @@ func TestSnapshotIsExact(t *testing.T) {
 		if disk := must(os.ReadFile(snapshot.UnpackedDisk(j.Dir, 0))); !bytes.Equal(disk, r.disks[second]) || bytes.Equal(disk, r.disks[second-1]) {
 			t.Errorf("the disk of second %d differs, or the guest has not written to it", second)
 		}
+	}
+}
+
+// Any range of a moment's disk can be read, and the moment of a base needs no replay for that.
+func TestReadDisks(t *testing.T) {
+	r := newRig(t, truthful)
+	for _, second := range []int{2, 4, seconds} {
+		j, want := r.job(second), r.disks[second]
+		if second == 2 {
+			j.Run = nil
+		}
+		r.check(j.ReadDisks(t.Context(), func(read DiskReader) error {
+			for _, step := range []int{len(want), 12345} {
+				for at := 0; at < len(want); at += step {
+					part := want[at:min(at+step, len(want))]
+					if got := must(read(0, uint64(at), uint64(len(part)))); !bytes.Equal(got, part) {
+						t.Errorf("second %d differs in %d bytes from byte %d on", second, len(part), at)
+					}
+				}
+			}
+			return nil
+		}))
 	}
 }
 
