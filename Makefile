@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture help test test-all test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
+.PHONY: build install demo picture help test test-all test-data test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
 .PHONY: trial evidence bench packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
@@ -66,30 +66,38 @@ GOTEST = $(GOTESTSUM) --hide-summary skipped --jsonfile $(RESULTS)/$@.json
 NOT_DONE = mkdir -p $(RESULTS) && echo "NOT DONE: $(1)" | tee -a $(RESULTS)/not-done
 
 # Tests that wait for clocks and other processes leave much CPU time, which the others use at a low priority.
-test: SHORT = -short
+test: export TANDEM_TIER = short
+test-all test-data: export TANDEM_TIER = long
+SHORT = $(filter short,$(or $(TANDEM_TIER),short))
 test: ## vet, lint, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped
 test-all: ## the same with the race detector, emulated ARM64, more seeds and the longer end-to-end tests
 test test-all: tools build $(GOTESTSUM)
-	@rm -rf $(RESULTS); $(MAKE) --no-print-directory -j2 test-waiting test-computing SHORT=$(SHORT); status=$$?; \
+	@rm -rf $(RESULTS); $(MAKE) --no-print-directory -j2 test-waiting test-computing; status=$$?; \
 		$(GOTESTSUM) --format none --hide-summary failed,errors --raw-command -- sh -c 'cat $(RESULTS)/*.json' | grep -v '^$$'; \
 		cat $(RESULTS)/not-done 2>/dev/null; exit $$status
+
+# These long tests guard what was acknowledged, and the messages that say when it is in danger.
+DATA_TESTS = ^Test(PowerCut|InterruptedChanges|ReplicatedLive|ReplicatedCopies|Notifications|ChecksAndMutes)$$$$
+test-data: tools build $(GOTESTSUM) ## the race detector, and the long tests of power cuts, interrupted changes and notifications
+	$(MAKE) race
+	$(MAKE) e2e E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
 build vet lint race unit-concurrent unit-plain arm64 provider-check: export GOGC = 400
 
 test-waiting:
-	MAKEFLAGS= $(MAKE) SHORT=$(SHORT) $(if $(SHORT),unit-concurrent,race) e2e
+	MAKEFLAGS= $(MAKE) $(if $(SHORT),unit-concurrent,race) e2e
 
 test-computing:
-	MAKEFLAGS= nice $(MAKE) SHORT=$(SHORT) vet unit-plain $(if $(SHORT),,arm64) lint provider-check
-	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. They are part of make test-all))
+	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) lint provider-check
+	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. The first is part of make test-data and both are part of make test-all))
 
 CORE = . ./internal/cluster/api ./internal/cluster ./internal/core/ft ./internal/cluster/registry ./internal/core/replay ./internal/cluster/vmspec ./internal/core/world/... $(filter ./internal/cluster/node/%,$(PACKAGES))
 CHANGED = $(filter $(PACKAGES),$(addprefix ./,$(patsubst %/,%,$(dir $(shell git diff --name-only HEAD; git ls-files --others --exclude-standard)))))
 quick: build ## a first verdict: vet, the tests of the core and of packages with uncommitted changes, and one real failover
 	$(GOFMT)
 	$(GO) vet ./...
-	$(GO) test -short $(sort $(CORE) $(CHANGED))
+	$(GO) test $(sort $(CORE) $(CHANGED))
 	$(BIN) demo --before 1s --after 1s $(DEMO)
 
 check: vet lint ## what "make vet" does, and golangci-lint on what is new
@@ -135,7 +143,7 @@ SEQUENTIAL_IN = $(shell grep -lE '^func $(SEQUENTIAL)' $(wildcard $(CONCURRENT:=
 unit: race unit-plain arm64 ## tests of packages
 
 unit-plain: $(GOTESTSUM)
-	$(GOTEST) -- $(SHORT) -timeout 60m $(filter-out $(CONCURRENT) ./internal/cluster/web,$(PACKAGES))
+	$(GOTEST) -- -timeout 60m $(filter-out $(CONCURRENT) ./internal/cluster/web,$(PACKAGES))
 	$(GOTEST) --jsonfile $(RESULTS)/sequential.json -- -timeout 60m -run '$(SEQUENTIAL)' $(SEQUENTIAL_IN)
 
 # Only the race detector needs cgo. As root, the daemons that the tests of cli start take the nice value -10.
@@ -154,7 +162,7 @@ ARM64 = GOARCH=arm64 $(GO) test -vet= -timeout 60m -exec qemu-aarch64
 arm64:
 	$(ARM64) ./internal/machine/jit/native
 	$(ARM64) -skip 'TestViews/NewAnonymous|TestAnonymousName' ./internal/host/codemem # which this QEMU can't map twice
-	$(ARM64) -short -run 'Lockstep[^D]|Translated' ./internal/machine ./internal/machine/riscv/oracle
+	TANDEM_TIER=short $(ARM64) -run 'Lockstep[^D]|Translated' ./internal/machine ./internal/machine/riscv/oracle
 	for guest in riscv64 amd64; do \
 		rm -rf bin/logs && mkdir -p bin/logs; \
 		for run in "$(GO) test" "$(ARM64)" "$(GO) test"; do \
@@ -167,7 +175,7 @@ PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 11 ? (3 * n + 1) / 2 : 16)))
 DEBIAN_NETWORK = $(if $(SHORT),,bin/debian-network.tar)
 e2e: build $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(abspath $(DEBIAN_NETWORK)) \
-		$(GOTEST) --format testname -- $(SHORT) -tags e2e -timeout 60m -parallel $(PARALLEL) ./test/e2e/
+		$(GOTEST) --format testname -- -tags e2e -timeout 60m -parallel $(PARALLEL) -run '$(E2E_TESTS)' ./test/e2e/
 
 # mmdebstrap passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
 MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-

@@ -2,9 +2,9 @@
 # The long trials and measurements. "make trial" lists them, and "make trial T=name" runs one.
 include Makefile
 export TANDEM = $(CURDIR)/$(BIN)
-E2E = $(GO) test ./test/e2e -tags e2e -count=1 -timeout 0 -v
+E2E = TANDEM_TIER=trial $(GO) test ./test/e2e -tags e2e -count=1 -timeout 0 -v
 .PHONY: $(TRIALS)
-# What goes through FOUND is a finding for the table of results: see test/result.
+# What goes through FOUND is a finding for the table of results (test/result). It may say only what the recipe itself has counted.
 FOUND = tee -a $${TANDEM_RESULT:-/dev/null}
 
 # A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
@@ -12,12 +12,12 @@ TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported
 race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the race detector: TESTS=regexp; as root
 	CGO_ENABLED=1 $(GO) build -race -o bin/tandem-race ./cmd/tandem
 	reports=$$(mktemp -d) && chmod 1777 $$reports && TANDEM=$(CURDIR)/bin/tandem-race GORACE=log_path=$$reports/race \
-		$(E2E) -run '$(TESTS)'; \
+		$(E2E:trial=long) -run '$(TESTS)'; \
 		failed=$$?; cat $$reports/* 2>/dev/null; rmdir $$reports && exit $$failed
 
 N ?= 100
 chaos: build ## kill a replica at N random moments of a load
-	TANDEM_CHAOS=$(N) $(E2E) -run 'TestChaos$$'
+	TANDEM_ROUNDS=$(N) $(E2E) -run 'TestChaos$$'
 
 # Clusters in a simulated world: one seed with its story, SEEDS seeds from one on, or as
 # many as make HOURS simulated hours. With LONG=1 they are watched for hours, among few
@@ -30,12 +30,11 @@ sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
 sequences: build ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
-	$(E2E) -run TestSequences \
+	$(E2E:trial=long) -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
-	@echo "$(SEEDS) seeds lost no data." | $(FOUND)
 
 tasks: build ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
-	TANDEM_TASKS=1 $(E2E) -run 'TestTasksTrial/$(CASES)'
+	$(E2E) -run 'TestTasksTrial/$(CASES)'
 
 # Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.
 # Go's fuzzer sometimes takes the end of its time for a failure, so a target that fails without such an input runs once more.
@@ -69,64 +68,61 @@ model: tools ## check the models of the protocol, golive.pml, group.pml and flus
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run 'TestChaosCluster$$'
+	TANDEM_ROUNDS=$(N) $(E2E) -run 'TestChaosCluster$$'
 
 chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run TestChaosClusterMoves
+	TANDEM_ROUNDS=$(N) $(E2E) -run TestChaosClusterMoves
 
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run TestPowerLoss
+	TANDEM_ROUNDS=$(N) $(E2E) -run TestPowerLoss
 
 chaos-power-postgres: build ## cut the power of all machines N times under PostgreSQL, with the backup 20 ms away; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run TestPowerCutUnderPostgres
+	TANDEM_ROUNDS=$(N) $(E2E) -run TestPowerCutUnderPostgres
 
 large-guest: build ## reboot, reset, balloon and save a guest that uses MEMORY=8192 MiB on both copies; as root
-	TANDEM_CHAOS=1 TANDEM_MEMORY=$(MEMORY) $(E2E) -run TestLargeGuestKeepsItsCopies
+	TANDEM_MEMORY=$(MEMORY) $(E2E) -run TestLargeGuestKeepsItsCopies
 
 first-base: build ## what the first base of an archive reads after a shutdown and a power cut, and a sector that rots; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestFirstBaseAfterStart
+	$(E2E) -run TestFirstBaseAfterStart
 
 bench-distance: build ## commits, failovers and new backups with the servers 0, 2 and 20 ms apart; OTHER=PROGRAM beside another release; as root
-	TANDEM_CHAOS=1 TANDEM_MEASURE=1 TANDEM_OTHER=$(OTHER) $(E2E) -run TestMeasureDistance
+	TANDEM_OTHER=$(OTHER) $(E2E) -run TestMeasureDistance
 
 bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and the return of a host; as root
-	TANDEM_CHAOS=1 TANDEM_MEASURE=1 $(E2E) -run TestMeasureReplicated
+	$(E2E) -run TestMeasureReplicated
 
 hardware-trial: build ## NVMe, SATA and e1000e in all combinations: Linux, both firmwares, iPXE and failovers
-	TANDEM_CHAOS=1 $(E2E) -run 'OnAllModels'
+	$(E2E) -run 'OnAllModels'
 
 bench-models: build ## the throughput of NVMe, SATA and e1000e beside that of virtio, with and without a backup
-	TANDEM_MEASURE=1 TANDEM_SECONDS=10 $(E2E) -run TestMeasureModels
+	$(E2E) -run TestMeasureModels
 
 shared-disk: build ## a pair on a RISC-V host and a cluster, on a disk with SCSI reservations, each inside a VM
-	TANDEM_CHAOS=1 $(E2E) -parallel 1 -run 'TestReservations|TestSharedCluster'
-	@echo "The disk was fenced from a killed and from a stopped primary, and the cluster survived the loss of a host." | $(FOUND)
+	$(E2E) -parallel 1 -run 'TestReservations|TestSharedCluster'
 
 firmware-trial: tools build ## all boot loaders replay under OVMF and SeaBIOS, and Linux boots with each kind of OpenSBI
-	TANDEM_CHAOS=1 $(E2E) -run 'TestFirmwareReplay|TestOpenSBI'
-	@echo "Each run replayed with equal hashes, and Linux booted with each kind of OpenSBI." | $(FOUND)
+	$(E2E) -run 'TestFirmwareReplay|TestOpenSBI'
 
 generation: build ## Linux reseeds its random numbers at a resume and not at a failover, on both boards
-	TANDEM_CHAOS=1 $(E2E) -run TestGenerationID
+	$(E2E) -run TestGenerationID
 
 spare: build ## a cluster of four hosts loses one for good; as root
-	TANDEM_CHAOS=1 $(E2E) -run 'TestSpare$$'
-	@echo "The VM got a new backup, and the spare member of etcd got the lost vote." | $(FOUND)
+	$(E2E) -run 'TestSpare$$'
 
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestSizeBusyGuest
+	$(E2E) -run TestSizeBusyGuest
 
 large-disk: build ## a server's return, a verification and a snapshot with a disk of 2 TiB; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestSizeLargeDisk
+	$(E2E) -run TestSizeLargeDisk
 
 many-vms: build ## 30 VMs on two servers, one of which loses power; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestSizeManyVMs
+	$(E2E) -run TestSizeManyVMs
 
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestSizeIdleDaemon
+	$(E2E) -run TestSizeIdleDaemon
 
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run TestFailovers
+	TANDEM_ROUNDS=$(N) $(E2E) -run TestFailovers
 
 install-trial live-install-trial: TOOLS = xorriso mtools iproute2 mmdebstrap
 INSTALL_TRIAL = TANDEM_INSTALL_TRIAL=$(CURDIR)/bin $(E2E)
@@ -169,7 +165,7 @@ bin/appliance: | tools
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
-SIEGE = TANDEM_CHAOS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
+SIEGE = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
 	$(SIEGE) -run TestChaosPostgres
 
@@ -186,33 +182,33 @@ chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mi
 SOAK ?= bin/soak
 soak: HOURS ?= 2
 soak: build ## a protected Debian under a mixed load, with a failure a minute, for HOURS; as root
-	TANDEM_HOURS=$(HOURS) TANDEM_SOAK=$(abspath $(SOAK)) $(E2E) -run TestSoak
+	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E) -run TestSoak
 
 MINUTES ?= 10
 suspicion: build ## stop replicas for up to 200 ms again and again on busy cores, for MINUTES; as root
-	TANDEM_MINUTES=$(MINUTES) $(E2E) -run TestBusyPair/suspicion
+	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestBusyPair/suspicion
 
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
-	TANDEM_SECONDS=15 $(E2E) -run TestBusyPair/slow
+	$(E2E) -run TestBusyPair/slow
 
 truth: ## the status and tandem's own moves on a simulated LAN, in all scenarios; SAMPLE=n runs fewer, and SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRules ./test/truth -args -sample $(or $(SAMPLE),0) -scenario '$(SCENARIO)'
 
 truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
-	TANDEM_CHAOS=1 TANDEM_SCENARIO='$(SCENARIO)' $(E2E) -parallel 3 -run TestTruth
+	TANDEM_SCENARIO='$(SCENARIO)' $(E2E) -parallel 3 -run TestTruth
 
 half-dead: N = 10
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
-	TANDEM_CHAOS=$(N) $(E2E) -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
+	TANDEM_ROUNDS=$(N) $(E2E) -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
 
 healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
-	TANDEM_MINUTES=$(MINUTES) $(E2E) -run TestHealthyLoad
+	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestHealthyLoad
 
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestAlarmOf
+	$(E2E) -run TestAlarmOf
 
 # Without hardware virtualization these run in a test bed, and BED chooses which: see docs/guide/kvm.md.
-KVM_TEST = TANDEM_CHAOS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E) -run
+KVM_TEST = TANDEM_ROUNDS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E) -run
 BED ?= $(TANDEM_TEST_BED)
 bench-kvm-pause: BED = icount
 bench-kvm-pause: build ## the pause of a checkpoint on KVM; in the test bed, a nanosecond is an instruction
@@ -224,7 +220,6 @@ bench-kvm-memory: tools build ## what a backup costs a guest on KVM that stores 
 kvm-chaos: N = 30
 kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memory and disks stay equal
 	$(call KVM_TEST,$(N),$(BED)) TestKVMChaos
-	@echo "$(N) kills lost no write, and memory and disks were equal." | $(FOUND)
 
 KVM_guests = Boots|Processor|Screen|Models|Bench
 KVM_protection = Moves|BackupsChange|NarrowLink|Cluster|Archive|Search
@@ -232,7 +227,6 @@ KVM_all = $(KVM_guests)|$(KVM_protection)
 kvm-trial: PART = all
 kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root: PART=guests or protection
 	$(call KVM_TEST,,$(BED)) 'TestKVM($(or $(KVM_$(PART)),$(error PART=$(PART): choose guests, protection or all)))'
-	@echo "All its tests passed." | $(FOUND)
 
 # Each is a bed and a test. Each vendor, each kernel and each guest meets BIOS, UEFI and a failover, which boots directly.
 BEDS ?= intel,stable,debian12:Boots/uefi intel,backports,debian13:Boots/bios intel,backports,debian13:Failover \
@@ -240,11 +234,10 @@ BEDS ?= intel,stable,debian12:Boots/uefi intel,backports,debian13:Boots/bios int
 kvm-beds: tools build ## Debian 12 and 13 boot with BIOS and UEFI and lose their primaries, on both vendors and kernels: BEDS=list
 	failed=; for run in $(BEDS); do bed=once,$${run%:*}; $(call KVM_TEST,,$$bed) "TestKVM$${run#*:}" || failed="$$failed $$run"; done; \
 		test -z "$$failed" || { echo "These runs failed:$$failed." | $(FOUND); exit 1; }
-	@echo "All $(words $(BEDS)) runs passed." | $(FOUND)
 
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
-	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_DIVERGENCE=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
+	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_ROUNDS=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
 		$(E2E) -run 'TestDivergence/($(GUEST))'
 
@@ -253,7 +246,7 @@ bench-classes: ## each class of x86 instructions in both translators, against th
 
 # Machines with a systemd of their own, whatever this one has. As root, on Linux with cgroup v2.
 lan: build ## after a failover, a switch finds keepalived, a container and a VLAN in the guest; as root
-	TANDEM_CHAOS=1 $(E2E) -run TestLANFindsGuest
+	$(E2E) -run TestLANFindsGuest
 
 admin: N = 200
 admin: TOOLS = mmdebstrap systemd-container iproute2
@@ -263,7 +256,7 @@ admin: tools packages bin/debian-network.tar ## N random chores of an administra
 
 admin-calm: TOOLS = mmdebstrap systemd-container iproute2
 admin-calm: tools build bin/debian-network.tar ## the same machines under a client's load for MINUTES: no failover, and no message; as root
-	TANDEM_MINUTES=$(MINUTES) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(E2E) -run TestNoFalseAlarm
+	TANDEM_DURATION=$(MINUTES)m TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(E2E) -run TestNoFalseAlarm
 
 packages-test: TOOLS = mmdebstrap systemd-container iproute2 dnsmasq-base libarchive-tools
 packages-test: ARCHES = $(shell $(GO) env GOARCH)
@@ -292,21 +285,21 @@ minio:
 
 archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewound N times; then a VM's disks and hosts change; thieves and forgers; as root
 	$(GO) test ./internal/services/archive -run TestRandomPruning -seeds 100
-	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_CHAOS=$(N) $(E2E) -run 'TestArchive(Trial|FollowsChanges|Theft)'
+	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_ROUNDS=$(N) $(E2E) -run 'TestArchive(Trial|FollowsChanges|Theft)'
 
 bench-archive: weed build ## what an archive loses, costs and uploads, a rewind, and a disk of 2 TB; as root
-	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 $(E2E) -run TestMeasureArchive
+	TANDEM_WEED=$(WEED) $(E2E) -run TestMeasureArchive
 
 search bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
 search: N = 10
 search: tools build ## N tables are dropped among failovers, and bisect must name each second; versions on ext4 and XFS; as root
-	TANDEM_CHAOS=$(N) $(E2E) -run 'Test(Bisect|Versions)Trial'
+	TANDEM_ROUNDS=$(N) $(E2E) -run 'Test(Bisect|Versions)Trial'
 
 bench-search: tools weed build ## versions and bisect over a busy hour, which is recorded once and kept in bin/history; as root
-	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E) -run TestMeasureSearch
+	TANDEM_WEED=$(WEED) TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E) -run TestMeasureSearch
 
 bench-rewind: weed build ## a rewind in place with 20 GiB of data, and a restore on an empty cluster; as root, with 50 GiB free
-	TANDEM_WEED=$(WEED) TANDEM_MEASURE=1 $(E2E) -run 'TestMeasure(Rewind|Restore)$$'
+	TANDEM_WEED=$(WEED) $(E2E) -run 'TestMeasure(Rewind|Restore)$$'
 
 provider-test: TOOLS = iproute2 e2fsprogs
 provider-test: PLUGINS = $(CURDIR)/bin/terraform.d
@@ -318,13 +311,12 @@ release-test: export ARCHES = $(shell $(GO) env GOARCH)
 release-test: tools tofu release ## Ansible and OpenTofu find the role and the provider in a release's packages and archives; as root
 	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E) -run 'TestRelease$$'
 
-LAST_RELEASE = 32bd9f5
+LAST_RELEASE = 5b8af54
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 ansible-test: tools packages bin/debian-ssh.tar bin/packages-$(LAST_RELEASE) ## the playbooks on empty Debian machines, and the upgrade from the last release; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_RELEASE_PACKAGES=$(CURDIR)/bin/packages-$(LAST_RELEASE) \
 		TANDEM_DEBIAN_SSH=$(CURDIR)/bin/debian-ssh.tar $(E2E) -run TestAnsible
-	@echo "The playbooks installed a cluster, and upgraded one from the last release." | $(FOUND)
 
 bin/packages-$(LAST_RELEASE):
 	source=$$(mktemp -d) && trap 'rm -rf $$source' EXIT && git clone -q --no-checkout . $$source && git -C $$source checkout -q $(LAST_RELEASE) && \

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 )
@@ -69,7 +70,7 @@ func TestTranslatedInGo(t *testing.T) {
 	m := translated(t, start(), largeCache)
 	const slice = 200_000
 	rounds := 300
-	if testing.Short() {
+	if tier.IsShort() {
 		rounds = 50
 	}
 	for i := range rounds {

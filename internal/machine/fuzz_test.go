@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/riscv"
@@ -451,7 +452,7 @@ func TestLockstepRandom(t *testing.T) {
 		5036,  // FS is switched off while the host computes, and an access misses the TLB
 		20262, // a shift that is skipped writes over what a skipped extension reads
 	}
-	if testing.Short() {
+	if tier.IsShort() {
 		seeds = seeds[:2]
 	}
 	for _, seed := range seeds {

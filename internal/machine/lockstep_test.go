@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/host/codemem"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
@@ -190,7 +191,7 @@ func TestLockstepPrivileged(t *testing.T) {
 func TestLockstepChaos(t *testing.T) {
 	p := assemble(t, "chaos")
 	hots, steps := []uint8{1, jit.HotAfter}, event.Step(chaosSteps)
-	if testing.Short() {
+	if tier.IsShort() {
 		hots, steps = hots[:1], steps/8
 	}
 	atOnce(t)

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/notify"
 )
 
@@ -43,10 +44,10 @@ type office struct {
 // An administrator does routine work on the hosts, with the real tools. After each chore, a status that says protected is put to the
 // test by killing the primary, and a client that is not served is reported by the status and by a message.
 //
-// TANDEM_CHAOS is the number of random chores, from TANDEM_SEED; without it, only a few are done. TANDEM_FAULT picks chores by a regular
+// TANDEM_ROUNDS is the number of random chores, from TANDEM_SEED; without it, only a few are done. TANDEM_FAULT picks chores by a regular
 // expression, and does each to every machine.
 func TestAdministration(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	_, _ = fmt.Sscan(os.Getenv("TANDEM_SEED"), &seed)
@@ -56,12 +57,12 @@ func TestAdministration(t *testing.T) {
 	done := 0
 	for _, c := range chores {
 		for _, role := range roles {
-			if (only == "" && rounds(0) == 0 && c.quick == role || only != "" && regexp.MustCompile(only).MatchString(c.name+" on the "+role)) && o.try(c, role) {
+			if (only == "" && tier.Rounds(0) == 0 && c.quick == role || only != "" && regexp.MustCompile(only).MatchString(c.name+" on the "+role)) && o.try(c, role) {
 				done++
 			}
 		}
 	}
-	for done < rounds(0) {
+	for done < tier.Rounds(0) {
 		if o.try(chores[o.rand.IntN(len(chores))], roles[o.rand.IntN(len(roles))]) {
 			done++
 		}
@@ -76,15 +77,13 @@ func TestAdministration(t *testing.T) {
 	}
 }
 
-// A client's load on healthy machines causes no failover and no message. TANDEM_MINUTES says for how long.
+// A client's load on healthy machines causes no failover and no message. TANDEM_DURATION says for how long.
 func TestNoFalseAlarm(t *testing.T) {
-	var minutes int
-	if _, err := fmt.Sscan(os.Getenv("TANDEM_MINUTES"), &minutes); err != nil {
-		t.Skip("make trial T=admin-calm")
-	}
+	tier.Trial(t)
+	length := tier.Duration(10 * time.Minute)
 	o := newOffice(t, rand.New(rand.NewPCG(0, 0)))
 	before, checks, doubts := o.well(), 0, 0
-	for end := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(end); time.Sleep(10 * time.Second) {
+	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(10 * time.Second) {
 		for _, v := range o.statuses() {
 			if checks++; !v.Protected {
 				doubts++
@@ -95,17 +94,14 @@ func TestNoFalseAlarm(t *testing.T) {
 			}
 		}
 	}
-	report(t, "%d minutes passed without a failover or a message, and %d of %d statuses said `protected`.", minutes, checks-doubts, checks)
+	report(t, "%g minutes passed without a failover or a message, and %d of %d statuses said `protected`.", length.Minutes(), checks-doubts, checks)
 }
 
 var joinToken = regexp.MustCompile(`tandem1\.\S+`)
 
 func newOffice(t *testing.T, r *rand.Rand) *office {
 	t.Helper()
-	system := os.Getenv("TANDEM_DEBIAN_NETWORK")
-	if system == "" {
-		t.Skip("make e2e builds the system for this test")
-	}
+	system := tier.Input(t, "TANDEM_DEBIAN_NETWORK")
 	o := &office{machines: newMachines(t, system, "a", "b", "c"), rand: r, inbox: &inbox{}, address: map[string]int{"a": 1, "b": 2, "c": 3},
 		manager: map[string]string{"a": ifupdown, "b": []string{networkd, networkManager}[r.IntN(2)], "c": networkd}}
 	if debs, _ := filepath.Glob(filepath.Join(cmp.Or(os.Getenv("TANDEM_PACKAGES"), "none"), "tandem_*_"+runtime.GOARCH+".deb")); len(debs) == 1 {

@@ -10,15 +10,14 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/image"
 )
 
 // A guest that reboots from inside gives no message, although its service stays away for a while. The third reboot in a row does.
 func TestAlarmOfReboots(t *testing.T) {
-	if rounds(0) == 0 {
-		t.Skip("make trial T=alarms")
-	}
+	tier.Trial(t)
 	c := newTwoServers(t, lanNetwork)
 	c.create("db", guestFor(t, image.AMD64), "--disk", "replicated", "--service-port", "8000", "--timeout", "2s", "--append", "tandem.ip="+lanGuest+"/24")
 	answers := func(want client.Verdict) {
@@ -49,9 +48,7 @@ func TestAlarmOfReboots(t *testing.T) {
 
 // A store whose file system fills up gives a message, and an all-clear when it has space again.
 func TestAlarmOfFullStore(t *testing.T) {
-	if rounds(0) == 0 {
-		t.Skip("make trial T=alarms")
-	}
+	tier.Trial(t)
 	c := newTwoServers(t, "none")
 	in, disks := c.newInbox(), c.path("w", "disks")
 	c.must(os.Mkdir(disks, 0o700))

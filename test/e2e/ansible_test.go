@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"tandem/internal/base/tier"
 )
 
 // example returns the code block of docs/guide/automation.md that has a text.
@@ -44,10 +46,8 @@ type controller struct {
 
 func newController(t *testing.T) controller {
 	t.Helper()
-	system := os.Getenv("TANDEM_DEBIAN_SSH")
-	if system == "" {
-		t.Skip("make trial T=ansible-test")
-	}
+	tier.Trial(t)
+	system := tier.Input(t, "TANDEM_DEBIAN_SSH")
 	c := controller{newMachines(t, system, "a", "b", "c"), t.TempDir()}
 	c.serveMirror()
 	c.serveDHCP()

@@ -6,9 +6,10 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
+
+	"tandem/internal/base/tier"
 )
 
 // applianceVMX describes a VMware machine with its disk on a controller, such as scsi0.
@@ -28,10 +29,8 @@ ethernet0.address = "00:50:56:6b:3c:58"
 // A Debian without any virtio driver comes from VMware without --fix, and serves over an e1000e card. Its primary's host dies
 // while it writes to a SATA or an NVMe disk. The client keeps its connection, and every acknowledged write is on the disk.
 func TestBringAppliance(t *testing.T) {
-	tree := os.Getenv("TANDEM_APPLIANCE")
-	if tree == "" {
-		t.Skip("make trial T=appliance-trial runs this test")
-	}
+	tier.Trial(t)
+	tree := tier.Input(t, "TANDEM_APPLIANCE")
 	for _, kind := range []struct{ bus, driver, controller, root string }{{"SATA", "ahci", "scsi0", "/dev/sda"}, {"NVMe", "nvme", "nvme0", "/dev/nvme0n1"}} {
 		t.Run(kind.bus, func(t *testing.T) {
 			l := newLab(t, "a", "b", "c")

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // momentAfter runs a command in a guest, and returns a moment at which its disks have the result.
@@ -30,7 +31,7 @@ func (c *console) momentAfter(command string) time.Time {
 
 // The files and the database of a moment can be had with the cluster and without it, although they are only in the log.
 func TestArchiveFiles(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, lanNetwork)
 	direct := []string{"--archive", c.path("vault"), "--key-file", c.addArchive(c.path("vault"))}
@@ -94,7 +95,7 @@ func (l *lab) spoil(host string) (repaired func() bool) {
 
 // A sector that the only drive has damaged comes back from the archive: by a verification, and by either kind of rewind.
 func TestArchiveRepairs(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.addArchive(c.path("vault"))
@@ -119,7 +120,7 @@ func TestArchiveRepairs(t *testing.T) {
 
 // A rewind holds while the backup's server is off, across a disk that was attached since, and through a power cut right after it.
 func TestRewindAmongFaults(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.addArchive(c.path("vault"))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/bisect"
 	"tandem/internal/cli/stage"
 	"tandem/internal/cluster/node/archives"
@@ -48,7 +49,7 @@ func (l *lab) bisects(damage span, args ...string) (r bisect.Result) {
 
 // The second of a change is found across a move and a gap, with the cluster and without it.
 func TestArchiveSearch(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	binary(t)
 	img, err := cachedImage(image.AMD64, "agent-amd64", "qemu-guest-agent", "--size", "256M")
@@ -122,7 +123,7 @@ var xfsGuest = stage.Recipe{Name: "xfs", Packages: []string{"xfsprogs"}, Size: 1
 
 // Files on ext4 and XFS are rewritten and synced at noted moments, with bases between them, and versions lists exactly those.
 func TestVersionsTrial(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	img, c := prepared(t, xfsGuest), newTwoServers(t, "none")
 	c.addArchive(c.path("vault"))
 	c.create("db", img, "--disk", "replicated", "--disk", "replicated,size=512M", "--ft=false", "--host", "a")

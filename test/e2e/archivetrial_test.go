@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
+
 	"github.com/jackc/pgx/v5"
 )
 
@@ -106,7 +108,7 @@ func TestArchiveTrial(t *testing.T) {
 
 	s3.delay.Store(0)
 	done := 0
-	for ; done < rounds(2); done += 2 {
+	for ; done < tier.Rounds(2); done += 2 {
 		var moments [2]time.Time
 		var failures [2]string
 		var both sync.WaitGroup
@@ -132,7 +134,7 @@ func TestArchiveTrial(t *testing.T) {
 
 // The history of a VM without a backup, with a disk in a store, follows what an operator does to the VM.
 func TestArchiveFollowsChanges(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	c := newTwoServers(t, "none")
 	c.run("dd", "if=/dev/urandom", "of="+c.path("data"), "bs=1M", "count=32")
 	c.start("w", "store", "--listen", c.address("w")+":10809", "--folder", c.path("w", "state"), "--export", "data="+c.path("data"))
@@ -233,7 +235,7 @@ func newestPack(vault string) string {
 // A guest on KVM that checks its own memory and registers is archived without a backup, then through a failover, and is
 // rewound to both times.
 func TestKVMArchive(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	guest := scribbler{pages: 256, stride: 4096, rest: 100, round: 8192}.build(bed)
 	if !bed.forCluster() {

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
@@ -36,7 +37,7 @@ const bringXML = `<domain type='kvm'>
 // for addresses, and is protected with its data and its hardware. Then it chooses another start and reboots: it gets
 // that, and is protected again. So it is when it goes back to a snapshot.
 func TestBring(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	img, dir := guestFor(t, image.AMD64), t.TempDir()
 	grub := "menuentry one {\n linux /boot/vmlinuz root=/dev/sda rw start=one\n initrd /boot/initrd\n}\n"
 	files := "mkdir /boot/grub\nwrite " + dir + "/grub.cfg /boot/grub/grub.cfg\nwrite " + img + "/kernel /boot/vmlinuz\nwrite " + img + "/initrd /boot/initrd\n"
@@ -135,10 +136,8 @@ const bringOVF = `<Envelope xmlns="http://schemas.dmtf.org/ovf/envelope/1" xmlns
 // libvirt, and from VMware, by the commands of docs/guide/import.md. It is protected, and answers at its old addresses
 // with its data. Its initrd has no virtio drivers, and its fstab names /dev/sda1.
 func TestBringServer(t *testing.T) {
-	tree := os.Getenv("TANDEM_SERVER")
-	if tree == "" {
-		t.Skip("make trial T=bring-trial runs this test")
-	}
+	tier.Trial(t)
+	tree := tier.Input(t, "TANDEM_SERVER")
 	disks := t.TempDir()
 	run(t, "sh", "testdata/server-disks.sh", tree, disks)
 	for _, from := range []struct{ file, description, text, export string }{

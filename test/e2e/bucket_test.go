@@ -25,6 +25,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/services/archive"
 )
 
@@ -137,9 +138,8 @@ func (s *line) becomeRemote() {
 // needsS3 skips a trial unless SeaweedFS is there, and gives tandem's commands its credentials.
 func needsS3(t *testing.T) {
 	t.Helper()
-	if os.Getenv("TANDEM_WEED") == "" {
-		t.Skip("this needs an S3 server: run make trial T=archive, or T=bench-archive")
-	}
+	tier.Trial(t)
+	tier.Input(t, "TANDEM_WEED")
 	t.Setenv("AWS_ACCESS_KEY_ID", "plant")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "a secret of the trial")
 }

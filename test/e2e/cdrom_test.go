@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
@@ -54,7 +55,7 @@ func (c *console) discHolds(n int, text string) {
 // SeaBIOS passes over disks that can't boot, and boots the disc. Linux reads it, sees the changes of tandem
 // cdrom, and ejects a disc itself. A recording of all that replays.
 func TestCDROM(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	root, modules := discs(t, dir)
@@ -88,7 +89,7 @@ func TestCDROM(t *testing.T) {
 // was inserted later is still there after a failover, and after a migration to a new backup. A
 // snapshot resumes with that disc in tandem run, and with the empty drive that the VM has by then in the cluster.
 func TestCDROMInCluster(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	hosts := []string{"n1", "n2", "n3"}
 	l := newLab(t, hosts...)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 )
 
@@ -321,11 +321,8 @@ func (s *storm) report() {
 // load, and returns: no acknowledged write is lost, the client keeps its one connection,
 // an epoch never has two primaries, and the VM is protected again without a hand.
 func TestChaosCluster(t *testing.T) {
-	skipTrial(t)
-	rounds := 2
-	if s := os.Getenv("TANDEM_CHAOS"); s != "" {
-		fmt.Sscan(s, &rounds)
-	}
+	tier.Trial(t)
+	rounds := tier.Rounds(2)
 	img := guest(t)
 	hosts := []string{"n1", "n2", "n3"}
 	l, _ := newCluster(t, img, hosts...)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/image"
 )
@@ -67,7 +68,7 @@ func (g checkedGuest) awaitMessage(in *inbox, status notify.Status, text string)
 // A service that hangs is reported although its port accepts connections. Its mute survives the daemons and a move, and hides no
 // other check. A power-off is reported unless somebody has asked for it, and a setting starts the VM again.
 func TestChecksAndMutes(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	g := newCheckedGuest(t, "--check", "http:8000/health,expect=fine,name=web,period=2s", "--check-command", "test -e /www/health,name=file,period=2s")
 	g.awaitOutput(0, "status", "OK: nothing needs attention", lanGuest)
@@ -107,7 +108,7 @@ func TestChecksAndMutes(t *testing.T) {
 
 // A check reaches no machine but its own guest. A guest whose check keeps failing is rebooted, if the operator wants that.
 func TestChecksStayAtHome(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	g := newCheckedGuest(t, "--check", "http:8000/health,name=web,period=2s", "--on-check-failure", "reboot")
 	var other net.Listener

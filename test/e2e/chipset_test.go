@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"tandem/internal/base/child"
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
 )
@@ -18,7 +19,7 @@ import (
 // Linux finds its disk, network card and console with the kernel arguments that imported machines bring along, and
 // a recording of that replays.
 func TestLegacyInterrupts(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ arguments, interrupt, cpus string }{
 		{"pci=nomsi", "IO-APIC.*fasteoi.*virtio", "cpus=2"},
@@ -41,7 +42,7 @@ func TestLegacyInterrupts(t *testing.T) {
 
 // An image gives shared memory huge pages, unless a later kernel argument says otherwise.
 func TestSharedHugePages(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	for arguments, setting := range map[string]string{"quiet": "[within_size]", "transparent_hugepage_shmem=never": "[never]"} {
 		vm := start(t, "run", guestFor(t, image.AMD64), "--append", arguments)

@@ -27,6 +27,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/host/control"
 )
@@ -605,7 +606,7 @@ func (l *lab) operate(c *redis, free string) {
 // the dead one's vote, so that it is protected again in full. What returns later is a
 // spare. etcd's leader is never where the VM's copies are for long.
 func TestSpare(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	t.Parallel()
 	img := guest(t)
 	hosts := []string{"n1", "n2", "n3", "n4"}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/vmspec"
 )
@@ -119,10 +120,8 @@ func TestClusterBackups(t *testing.T) {
 // N times, a copy is asked to move, and a random copy is killed at a random moment of the move. The VM is
 // never restarted from its disk. Every other group of ten moves is made with two backups.
 func TestChaosClusterMoves(t *testing.T) {
-	n, _ := strconv.Atoi(os.Getenv("TANDEM_CHAOS"))
-	if n == 0 {
-		t.Skip("make trial T=chaos-cluster-moves runs this")
-	}
+	tier.Trial(t)
+	n := tier.Rounds(10)
 	disk, hosts := "nbd://10.99.0.1:10809/web", []string{"n1", "n2", "n3", "n4"}
 	if os.Getenv("TANDEM_DISK") == "replicated" {
 		disk = "replicated"

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 )
@@ -61,12 +62,12 @@ func (l *lab) copyStatus(host, vm string) control.Status {
 // backup's drive stands still for a moment, and all machines lose power. The VM starts on the backup's server, and has
 // every commit that was acknowledged.
 func TestPowerCutUnderPostgres(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	c := newTwoServers(t, lanNetwork)
 	line := newDelayLine(c)
 	c.create("db", prepared(t, databasesGuest), "--disk", "replicated", "--memory", "512M", "--timeout", "1s")
 	total := 0
-	for round := range rounds(1) {
+	for round := range tier.Rounds(1) {
 		conns := []*pgx.Conn{c.postgres(), c.postgres(), c.postgres()}
 		primary := c.protected("db").Primary.Node
 		backup := otherServer(primary)
@@ -104,7 +105,7 @@ func TestPowerCutUnderPostgres(t *testing.T) {
 		}
 		c.powerOn(primary)
 	}
-	report(t, "After %d power cuts of all machines, the backup's disk had all %d acknowledged commits.", rounds(1), total)
+	report(t, "After %d power cuts of all machines, the backup's disk had all %d acknowledged commits.", tier.Rounds(1), total)
 }
 
 // showsDistance checks that doctor on one host finds at least the shortest round trip of a delay line of 20 ms to another.
@@ -137,7 +138,7 @@ func (l *lab) stallThenCut(host string) {
 // A guest that uses most of its memory is rebooted, reset, ballooned and saved, and gets another disk. With the
 // default timeout none of that costs the VM a copy. TANDEM_MEMORY is how many MiB are in use.
 func TestLargeGuestKeepsItsCopies(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	used := 8192
 	_, _ = fmt.Sscan(os.Getenv("TANDEM_MEMORY"), &used)
 	memory := fmt.Sprint(used+512, "M")

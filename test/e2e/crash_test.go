@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
 // A protected guest's kernel panics. The status says so, also after a failover, until the policy is
 // changed to reset. The guest then boots again, and its watchdog notices that nobody feeds it.
 func TestGuestCrash(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.create("db", guestFor(t, image.AMD64), "--disk", "replicated")

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/core/replay"
 	"tandem/internal/host/codemem"
 	"tandem/internal/host/mmu"
@@ -33,13 +34,11 @@ import (
 // stalls. Each guest is recorded by the real binary. The recording is then replayed beside the interpreter, by an
 // engine whose settings and slices come from the seed.
 //
-// TANDEM_DIVERGENCE is the number of seeds, from TANDEM_SEED on. The recording of a failure stays in the directory
+// TANDEM_ROUNDS is the number of seeds, from TANDEM_SEED on. The recording of a failure stays in the directory
 // TANDEM_KEEP. With TANDEM_RECORDING, that recording is replayed instead of the guests, which repeats a failure exactly.
 func TestDivergence(t *testing.T) {
-	seeds, _ := strconv.ParseUint(os.Getenv("TANDEM_DIVERGENCE"), 10, 64)
-	if seeds == 0 {
-		t.Skip("a long trial: run make trial T=divergence")
-	}
+	tier.Trial(t)
+	seeds := uint64(tier.Rounds(1))
 	first, err := strconv.ParseUint(cmp.Or(os.Getenv("TANDEM_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)
 	if err != nil {
 		t.Fatalf("TANDEM_SEED: %v", err)

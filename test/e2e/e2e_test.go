@@ -24,6 +24,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/demo"
 	"tandem/internal/host/codemem"
 	"tandem/internal/image"
@@ -253,7 +254,7 @@ func TestHarts(t *testing.T) {
 	for _, n := range []string{"1", "2", "4"} {
 		t.Run(n, func(t *testing.T) {
 			if n != "2" {
-				skipIfShort(t)
+				tier.Long(t)
 			}
 			c := start(t, "run", guest(t), "--cpus", n)
 			c.expect(ready)
@@ -382,10 +383,7 @@ func TestSwitchRoles(t *testing.T) {
 // second connection; nor does killing the survivor, when it has a new backup.
 func TestChaos(t *testing.T) {
 	t.Parallel()
-	rounds := 2
-	if s := os.Getenv("TANDEM_CHAOS"); s != "" {
-		fmt.Sscan(s, &rounds)
-	}
+	rounds := tier.Rounds(2)
 	for i := range rounds {
 		before := time.Second + rand.N(3*time.Second)
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
@@ -445,7 +443,7 @@ func TestBadInput(t *testing.T) {
 // A Debian that boots and works does the same on both engines, in lockstep: a recording made by
 // the translator replays with the interpreter beside it, and their states are equal all along.
 func TestEngines(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	if !codemem.Supported() {
 		t.Skip("there is no translator for this host yet")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 )
 
@@ -17,7 +18,7 @@ import (
 // client's connection lives, no acknowledged write is lost, and it is told how long the
 // client waited, and the steps to the new primary.
 func TestFailovers(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	img := guest(t)
 	hosts := []string{"n1", "n2", "n3"}
 	l, _ := newCluster(t, img, hosts...)
@@ -30,7 +31,7 @@ func TestFailovers(t *testing.T) {
 	protected()
 	w := startWriter(l.database())
 	var usual, detected, running, live, gaps spread
-	for n := range rounds(2) {
+	for n := range tier.Rounds(2) {
 		v := protected()
 		time.Sleep(time.Second)
 		w.gap()

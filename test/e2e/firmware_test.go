@@ -11,15 +11,15 @@ import (
 	"path/filepath"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
 // firmware returns the path of a file of Debian's packages opensbi and
-// u-boot-qemu. TANDEM_FIRMWARE names a folder into which other versions of them
-// were unpacked.
+// u-boot-qemu.
 func firmware(t *testing.T, name string) string {
 	t.Helper()
-	path := filepath.Join(os.Getenv("TANDEM_FIRMWARE"), "/usr/lib", name)
+	path := filepath.Join("/usr/lib", name)
 	if _, err := os.Stat(path); err != nil {
 		t.Fatalf("%v: install the Debian packages opensbi and u-boot-qemu", err)
 	}
@@ -35,7 +35,7 @@ const (
 // OpenSBI, in each of its forms, starts a stock Debian kernel with 1, 2 and 4
 // harts; reboot and poweroff go through it.
 func TestOpenSBI(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ file, harts string }{
 		{"fw_dynamic.bin", "1"}, {"fw_dynamic.bin", "2"}, {"fw_dynamic.bin", "4"}, {"fw_dynamic.elf", "2"}, {"fw_jump.bin", "2"},
@@ -89,7 +89,7 @@ func bootsByOpenSBI(t *testing.T, file, harts string) (up bool) {
 // U-Boot comes to its prompt, alone in M-mode and in S-mode over OpenSBI, finds
 // disk and network, and ends the VM with the code that it gives the test device.
 func TestUBoot(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	over := func(file string) []string {
 		return []string{"--firmware", firmware(t, openSBI+"fw_dynamic.bin"), "--kernel", firmware(t, uBootSecond+file)}
@@ -125,7 +125,7 @@ func TestUBoot(t *testing.T) {
 // OpenSBI starts U-Boot, which finds a boot disk and starts Debian from it, as a
 // person has it on a board.
 func TestUBootBootsLinux(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	img := guestFor(t, image.RISCV64)
 	vm := start(t, "run", "--firmware", firmware(t, openSBI+"fw_dynamic.bin"), "--kernel", firmware(t, uBootSecond+"u-boot.bin"),

@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // The first base after a start reads what was written since the base before, and not the disk's data: after a shutdown, and
 // after a power cut on the server that had the backup. A sector that rots does not end the history. A VM from the last
 // base has all that the guest wrote.
 func TestFirstBaseAfterStart(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	const data = 300 // MiB
 	c := newTwoServers(t, "none")
 	c.addArchive(c.path("vault"))

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
@@ -60,7 +61,7 @@ func (f flight) interrupt() {
 // equal hashes, and a debugger steps back from its end. The other recording continues in a second file when the
 // primary dies, and both files replay too.
 func TestFlightRecorder(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.create("db", guestFor(t, image.AMD64), "--disk", "replicated", "--on-crash", "report")

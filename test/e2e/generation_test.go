@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
 )
@@ -38,7 +39,7 @@ func (p *troop) snapshot(primary *stage.Copy) (path string) {
 
 // On both boards, Linux reseeds when a snapshot is resumed, and not at a failover.
 func TestGenerationID(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	for _, arch := range []image.Arch{image.AMD64, image.RISCV64} {
 		p := newTroop(t, stage.Options{Guest: &stage.Guest{Image: must(image.Open(guestFor(t, arch)))}, Memory: "256M", Ports: []int{redisPort}})
 		p.await("the database answers", func() bool { return greet(net.Dial("tcp", p.s.Addr(siegeVM, redisPort))) != nil })

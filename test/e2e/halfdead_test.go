@@ -5,7 +5,6 @@
 package e2e
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // Roles of the machines, at the moment of a fault.
@@ -56,11 +56,11 @@ var partialFaults = []partialFault{
 }
 
 // Each fault is applied to each machine in turn, and then in random pairs, while a client writes over one
-// connection. The VM must serve that client if any copy can, and its status must be true. Without
-// TANDEM_CHAOS, which is the number of pairs, only a few faults are tried. TANDEM_FAULT picks single faults by a regular expression.
+// connection. The VM must serve that client if any copy can, and its status must be true. TANDEM_ROUNDS is
+// the number of pairs. Except in a trial, only a few faults are tried. TANDEM_FAULT picks single faults by a regular expression.
 func TestHalfDead(t *testing.T) {
 	t.Parallel()
-	all := os.Getenv("TANDEM_CHAOS") != ""
+	all := tier.IsTrial()
 	c := newFaultLab(t, faultLabParts{store: all})
 	only := regexp.MustCompile(os.Getenv("TANDEM_FAULT"))
 	var waits spread
@@ -71,11 +71,11 @@ func TestHalfDead(t *testing.T) {
 			}
 		}
 	}
-	for range rounds(0) {
+	for range tier.Rounds(0) {
 		c.pair()
 	}
 	c.finish()
-	report(t, "%d single faults and %d pairs lost no write. For a single fault, the client waited %s.", len(waits), rounds(0), waits.summary())
+	report(t, "%d single faults and %d pairs lost no write. For a single fault, the client waited %s.", len(waits), tier.Rounds(0), waits.summary())
 }
 
 // finish ends the client, which must have lost nothing, and verifies the disks.
@@ -178,7 +178,7 @@ func (c *faultLab) pair() {
 
 // With two networks, the loss of either one costs no failover, no backup and no quorum, and is reported.
 func TestTwoNetworks(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newFaultLab(t, faultLabParts{second: true})
 	before := c.well()
@@ -216,12 +216,10 @@ func TestTwoNetworks(t *testing.T) {
 	}
 }
 
-// A VM under heavy load on busy hosts keeps its primary and its backup. TANDEM_MINUTES says for how long.
+// A VM under heavy load on busy hosts keeps its primary and its backup. TANDEM_DURATION says for how long.
 func TestHealthyLoad(t *testing.T) {
-	var minutes int
-	if _, err := fmt.Sscan(os.Getenv("TANDEM_MINUTES"), &minutes); err != nil {
-		t.Skip("make trial T=healthy-load runs this test")
-	}
+	tier.Trial(t)
+	length := tier.Duration(10 * time.Minute)
 	c := newFaultLab(t, faultLabParts{})
 	before := c.well()
 	c.con.typeLine("(while sleep 1; do dd if=/dev/zero of=/load bs=1M count=32 conv=fsync; done) >/dev/null 2>&1 &")
@@ -235,7 +233,7 @@ func TestHealthyLoad(t *testing.T) {
 		})()
 	}
 	checks, doubts := 0, 0
-	for end := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(end); time.Sleep(5 * time.Second) {
+	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(5 * time.Second) {
 		v := c.vm("w", "db")
 		if checks++; !v.Protected {
 			doubts++
@@ -245,6 +243,6 @@ func TestHealthyLoad(t *testing.T) {
 			c.fatalf("a copy was given up, or the client failed (%v):\n%s", c.w.failed(), c.ask("w", "events", "db"))
 		}
 	}
-	report(t, "%d minutes passed without a failover, and %d of %d statuses said `protected`. The client waited %s at most.",
-		minutes, checks-doubts, checks, spell(c.w.gap()))
+	report(t, "%g minutes passed without a failover, and %d of %d statuses said `protected`. The client waited %s at most.",
+		length.Minutes(), checks-doubts, checks, spell(c.w.gap()))
 }

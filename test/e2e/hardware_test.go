@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
@@ -42,7 +43,7 @@ var diskNames = map[string]string{"virtio": "/dev/vda", "nvme": "/dev/nvme0n1", 
 func trialOnly(t *testing.T, further bool) {
 	t.Helper()
 	if further {
-		skipTrial(t)
+		tier.Trial(t)
 	}
 }
 
@@ -66,7 +67,7 @@ const fioVerify = "fio --minimal --name=v --direct=1 --ioengine=libaio --iodepth
 
 // Linux finds 22 disks, and uses an NVMe disk, a SATA disk and an e1000e card, with and without MSI-X. The run replays.
 func TestLinuxOnAllModels(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	for _, interrupts := range []string{"quiet", "pci=nomsi"} {
 		t.Run(interrupts, func(t *testing.T) {
@@ -142,7 +143,7 @@ func withModels(t *testing.T, bus, card string) (*troop, *stage.Shell) {
 // A VM that uses no virtio disk or card fails over while fio writes, and its SSH session goes on.
 // Before that, its disk grows.
 func TestFailoverOnAllModels(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	for _, bus := range []string{"nvme", "sata"} {
 		t.Run(bus, func(t *testing.T) {
@@ -171,7 +172,7 @@ func TestFailoverOnAllModels(t *testing.T) {
 // A guest finds its serial number, its clock in local time and a second CD-ROM drive. It sees its link go up and down.
 // The run replays.
 func TestPCSettings(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	root, modules := discs(t, dir)
@@ -206,7 +207,7 @@ func (c *console) carrier(want int) {
 // In a cluster, a disk is attached to an empty drive of either bus in a running guest, and a link stays down through
 // a failover.
 func TestClusterOnAllModels(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	hosts := []string{"n1", "n2", "n3"}
 	l := newLab(t, hosts...)
 	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077")

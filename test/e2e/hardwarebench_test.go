@@ -9,12 +9,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 )
 
@@ -34,12 +33,9 @@ var modelLoads = []modelLoad{
 }
 
 // TestMeasureModels prints the throughput of each model beside virtio's, without and with a backup. The disk is on a
-// store, and the card is on a switch. Each load runs for TANDEM_SECONDS.
+// store, and the card is on a switch. Each load runs for ten seconds.
 func TestMeasureModels(t *testing.T) {
-	seconds, _ := strconv.Atoi(os.Getenv("TANDEM_SECONDS"))
-	if os.Getenv("TANDEM_MEASURE") == "" || seconds < 1 {
-		t.Skip("make trial T=bench-models")
-	}
+	tier.Trial(t)
 	rates := map[string][]float64{}
 	var rows []string
 	for _, models := range [][2]string{{"virtio", "virtio"}, {"nvme", "e1000e"}, {"sata", "e1000e"}} {
@@ -49,7 +45,7 @@ func TestMeasureModels(t *testing.T) {
 				p.grow(1 + i)
 				for _, l := range modelLoads {
 					row := l.name + ", " + mode
-					if rates[row] = append(rates[row], l.run(p, sh, time.Duration(seconds)*time.Second)); len(rates[row]) == 1 {
+					if rates[row] = append(rates[row], l.run(p, sh, 10*time.Second)); len(rates[row]) == 1 {
 						rows = append(rows, row)
 					}
 				}

@@ -27,6 +27,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"tandem/internal/base/child"
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
@@ -106,7 +107,7 @@ func served(t *testing.T, vm *console, addr, text string) {
 // A container image from a registry boots: its program serves a port, ends at Ctrl-C,
 // and its exit code is the command's.
 func TestContainer(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	server := httptest.NewServer(registry.New())
 	defer server.Close()
@@ -137,7 +138,7 @@ func TestContainer(t *testing.T) {
 // A qcow2 disk with a partition table boots by the kernel found in it, grows, and has
 // cloud-init's disk beside it; and by U-Boot, by what extlinux.conf says.
 func TestImportedDisk(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	img, dir := guestFor(t, image.RISCV64), t.TempDir()
 	disk := filepath.Join(dir, "disk.raw")
@@ -208,7 +209,7 @@ func TestConfiguredImage(t *testing.T) {
 
 // With systemd-sysv among its packages a guest has systemd, with all that it needs to be reached.
 func TestSystemdImage(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	binary(t)
 	dir, addr := t.TempDir()+"/web", must(child.FreeAddrs(1))[0]

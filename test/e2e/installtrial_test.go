@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 	"tandem/internal/image/cpio"
 	"tandem/internal/image/debian"
@@ -52,10 +53,8 @@ type installation struct {
 }
 
 func newInstallation(t *testing.T) installation {
-	files := os.Getenv("TANDEM_INSTALL_TRIAL")
-	if files == "" {
-		t.Skip("this takes long: run make trial T=install-trial or make trial T=live-install-trial")
-	}
+	tier.Trial(t)
+	files := tier.Input(t, "TANDEM_INSTALL_TRIAL")
 	l := newLab(t, "n1", "n2", "n3")
 	t.Log("the cluster is in", l.dir)
 	l.start(labWorld, "switch", "--listen", "10.99.0.1:7077", "--lease", "trial=10.77.0.2")

@@ -20,6 +20,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/child"
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/engines"
 	"tandem/internal/cli/stage"
 	"tandem/internal/cluster"
@@ -105,7 +106,7 @@ func TestKVMFailover(t *testing.T) {
 
 // TestMeasureKVMPause prints the pause of the checkpoints for a lone client. With TANDEM_TEST_BED=icount, a nanosecond is an instruction.
 func TestMeasureKVMPause(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	guest := bed.guest()
 	if !bed.hasKVM() {
@@ -128,7 +129,7 @@ func TestMeasureKVMPause(t *testing.T) {
 
 // The primary is killed at random moments. The copies compare all of their memory, and in the end their disks are equal.
 func TestKVMChaos(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	guest := bed.guest()
 	if !bed.hasKVM() {
@@ -136,7 +137,7 @@ func TestKVMChaos(t *testing.T) {
 	}
 	p := newKVMTroop(t, guest, true, "--compare-memory", "5s")
 	primary, _ := p.grow(2)
-	for n := range rounds(1) {
+	for n := range tier.Rounds(1) {
 		p.goesOn()
 		time.Sleep(rand.N(4 * time.Second))
 		_, st := p.settled()
@@ -161,7 +162,7 @@ func TestKVMChaos(t *testing.T) {
 
 // A VM with two backups is moved, loses its primary, and is resumed from the snapshot that a backup took.
 func TestKVMMoves(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	guest := bed.guest()
 	if !bed.hasKVM() {
@@ -194,7 +195,7 @@ func TestKVMMoves(t *testing.T) {
 
 // Linux boots in each way, with all its vCPUs and its memory above 4 GiB. It reboots and powers off.
 func TestKVMBoots(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	for firmware, build := range map[string]func(*testing.T, string) string{"none": nil, "uefi": systemdBootDisk, "bios": biosLinuxDisk} {
 		t.Run(firmware, func(t *testing.T) {
 			bed := newTestBed(t)
@@ -235,7 +236,7 @@ func TestKVMBoots(t *testing.T) {
 
 // Linux on KVM boots from an NVMe disk, verifies a SATA disk, and gets an address through an e1000e card.
 func TestKVMModels(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed, dir := newTestBed(t), hardwareGuest(t).Image.Dir
 	if bed.image(dir); !bed.hasKVM() {
 		return
@@ -253,7 +254,7 @@ func TestKVMModels(t *testing.T) {
 
 // A boot sector sees the features of --cpu-model. An MSR that its vCPU lacks is reported, and --ignore-msrs makes it read as zero.
 func TestKVMProcessor(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	if bed.firmware("bios"); !bed.hasKVM() {
 		return
@@ -299,7 +300,7 @@ func processorProbe(t *testing.T) string {
 }
 
 func TestKVMScreen(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	if bed.firmware("bios"); bed.hasKVM() {
 		typesOnScreen(t, "--engine", "kvm")
@@ -309,7 +310,7 @@ func TestKVMScreen(t *testing.T) {
 // A stopped VM changes its engine. The cluster then runs it on KVM, in the sandbox and as the replicas' user, and
 // gives it a new backup after it has lost a host.
 func TestKVMCluster(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	img := bed.guest()
 	if !bed.forCluster() {
@@ -353,7 +354,7 @@ func TestKVMCluster(t *testing.T) {
 
 // tandem bench has a figure for each engine and load. In the test bed they mean nothing.
 func TestKVMBench(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	guest, err := engines.Guest.Make(t.Context(), binary(t), image.NewProgress(os.Stderr))
 	if err != nil {

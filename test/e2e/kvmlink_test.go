@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 )
 
@@ -52,7 +53,7 @@ func (k *narrowLink) carry(to io.Writer, from io.Reader) {
 // With the default timers, a guest that writes faster than its link keeps its backup, and the status names the link. The link is as much
 // slower than a real one as the test bed's processor is.
 func TestKVMNarrowLink(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	const during = 15 * time.Second
 	bed := newTestBed(t)
 	guest := scribbler{pages: 1 << 17, stride: 8, rest: 200, round: 8192}.build(bed)

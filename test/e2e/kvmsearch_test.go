@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // The history of Linux on KVM is searched for the versions of a file, and for the loss of a key in Redis. The copies' clocks hardly move.
 func TestKVMSearch(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	img := bed.guest()
 	if !bed.forCluster() {

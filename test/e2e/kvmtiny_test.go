@@ -23,6 +23,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/child"
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 )
 
@@ -196,7 +197,7 @@ func (v *tinyVM) failOver() {
 // A guest writes to more pages than a dirty ring holds, while its primary gets signals and is stopped. Since Linux 6.17
 // both cut the reset of the rings short. The backup's memory stays equal, and the guest finds it intact after a failover.
 func TestKVMMissesNoWrite(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	bed := newTestBed(t, "intel", "backports")
 	guest := scribbler{pages: 4096, stride: 4096, rest: 100, round: 8192}.build(bed)
@@ -227,7 +228,7 @@ func TestKVMMissesNoWrite(t *testing.T) {
 // Logging ends with the last backup and begins again with the next, while the guest writes. Then the backup that takes over
 // inherits another. The memories stay equal throughout.
 func TestKVMBackupsChange(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed := newTestBed(t)
 	guest := scribbler{pages: 1024, stride: 4096, rest: 100, round: 8192}.build(bed)
 	if bed.countInstructions(); !bed.hasKVM() {
@@ -294,7 +295,7 @@ func (v *tinyVM) end() {
 // TestMeasureKVMStores prints what a backup costs a guest that stores all over its memory. Its console waits for
 // checkpoints, so --max-delay decides how many there are.
 func TestMeasureKVMStores(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	const round, during = 16384, 1500 * time.Millisecond
 	const small, large = 2048, 24576 // pages
 	bed := newTestBed(t, "intel")
@@ -324,7 +325,7 @@ func TestMeasureKVMStores(t *testing.T) {
 
 // TestMeasureKVMClonePause prints how long the start of a clone holds a guest up, for two sizes of its memory.
 func TestMeasureKVMClonePause(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	bed, guests := newTestBed(t, "icount"), map[uint64]string{}
 	for _, mib := range []uint64{256, 2048} {
 		guests[mib] = scribbler{pages: mib/2 - 4, stride: 2 << 20, rest: 1000, round: 8192}.build(bed) // it uses each huge page

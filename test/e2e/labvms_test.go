@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
 )
@@ -26,7 +27,7 @@ import (
 func (l *lab) create(vm, img string, more ...string) {
 	l.t.Helper()
 	timeout := "1s"
-	if os.Getenv("TANDEM_CHAOS") != "" {
+	if tier.IsTrial() {
 		timeout = "300ms" // the default: these runs have the machine to themselves
 	}
 	if l.network == lanNetwork && !slices.Contains(more, "--append") { // a guest that lacks its address after a boot is down

@@ -7,7 +7,6 @@ package e2e
 import (
 	"errors"
 	"net"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 )
 
@@ -23,9 +23,7 @@ import (
 // keepalived, a container with IPv4 and IPv6, a VLAN on a trunk, and their multicast groups. All but keepalived have been
 // quiet since before the backup was made.
 func TestLANFindsGuest(t *testing.T) {
-	if os.Getenv("TANDEM_CHAOS") == "" {
-		t.Skip("make trial T=lan")
-	}
+	tier.Trial(t)
 	const (
 		routerMAC, containerMAC, vlanMAC = "00:00:5e:00:01:07", "02:00:00:00:07:01", "02:00:00:00:07:02"
 		containerGroup                   = "ff02::1:ff00:61" // for neighbour solicitations

@@ -29,8 +29,7 @@ type loaderDisk struct {
 
 const partitionAt = 1 << 20
 
-// newLoaderDisk makes an empty disk, and unpacks some packages beside it. With TANDEM_DISKS set, the disk is
-// kept in that directory, for trials by hand.
+// newLoaderDisk makes an empty disk, and unpacks some packages beside it.
 func newLoaderDisk(t *testing.T, name, table string, packages ...string) *loaderDisk {
 	t.Helper()
 	d := &loaderDisk{t: t, dir: t.TempDir()}
@@ -92,9 +91,6 @@ const linuxArgs = "root=/dev/vdb rw console=ttyS0 earlyprintk=ttyS0 " + image.No
 // finish fills the partition and returns the disk's path.
 func (d *loaderDisk) finish() string {
 	d.run("sh", "-c", "mcopy -s -i "+d.volume()+" tree/* ::")
-	if keep := os.Getenv("TANDEM_DISKS"); keep != "" {
-		d.run("cp", "--sparse=always", d.path, keep)
-	}
 	return d.path
 }
 

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 )
 
@@ -191,7 +191,7 @@ func (w *teller) check(ctx context.Context, by string) error {
 // a load, and a new backup is made each time: every acknowledged commit is in the table,
 // once, on the same TCP connections all along, and pg_amcheck and e2fsck find nothing.
 func TestChaosPostgres(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	const tellers = 2
 	s := besiege(t, postgresGuest, postgresPort)
 	sh, err := s.s.Shell(t.Context(), siegeVM) // so the guest is up
@@ -207,7 +207,7 @@ func TestChaosPostgres(t *testing.T) {
 		s.fatalf("%v", err)
 	}
 	s.load = b
-	s.run(rounds(2))
+	s.run(tier.Rounds(2))
 	report(t, "All %d acknowledged commits were there.", sum(b.done()))
 }
 
@@ -282,9 +282,7 @@ func (f *fioLoad) end(ctx context.Context, sh *stage.Shell) error {
 // fio writes with checksums and verifies through kills of the primary, in one ssh session:
 // no block reads as anything but what was written last.
 func TestChaosFio(t *testing.T) {
-	if os.Getenv("TANDEM_CHAOS") == "" {
-		t.Skip("make trial T=chaos-fio")
-	}
+	tier.Trial(t)
 	s := besiege(t, fioGuest)
 	sh, err := s.s.Shell(t.Context(), siegeVM)
 	if err != nil {
@@ -293,6 +291,6 @@ func TestChaosFio(t *testing.T) {
 	defer sh.Close()
 	f := startFio(t.Context(), sh)
 	s.load = f
-	s.run(rounds(2))
+	s.run(tier.Rounds(2))
 	report(t, "%d passes of fio found no mismatch.", sum(f.done()))
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/notify"
 )
 
@@ -75,7 +76,7 @@ func (l *lab) expectMessage(in *inbox, status notify.Status, kinds ...notify.Kin
 
 // An outage gives one message and one all-clear, with a quorum and without one.
 func TestNotifications(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	in := c.newInbox()
@@ -101,7 +102,7 @@ func TestNotifications(t *testing.T) {
 
 // Planned reboots, an evacuation and a shutdown of the cluster give no message. The first one is about a host that really fails.
 func TestPlannedWorkIsQuiet(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	in := c.newInbox()

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"tandem/internal/base/tier"
 )
 
 // Three empty Debian machines, the package and docs/guide/tutorial.md, done word for word: in the
@@ -23,10 +25,8 @@ import (
 // restarted, upgraded and hang, a host dies, another is shut down, and the
 // package goes. A client on one connection writes all the while, and no write is lost.
 func TestPackages(t *testing.T) {
-	folder := os.Getenv("TANDEM_PACKAGES")
-	if folder == "" {
-		t.Skip("make trial T=packages-test")
-	}
+	tier.Trial(t)
+	folder := tier.Input(t, "TANDEM_PACKAGES")
 	debs, _ := filepath.Glob(filepath.Join(folder, "tandem_*_"+runtime.GOARCH+".deb"))
 	if len(debs) != 1 {
 		t.Fatalf("%s has %d packages for this machine, want one", folder, len(debs))

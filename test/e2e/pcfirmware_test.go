@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 	"tandem/internal/image/debian"
 )
@@ -26,7 +27,7 @@ import (
 // Debian's boot loaders start under OVMF and SeaBIOS, and each run replays on the interpreter with equal
 // hashes. The interpreter is slow, so a run ends as soon as the last program has shown that it works.
 func TestFirmwareReplay(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	linux := func(build func(*testing.T, string) string) func(*testing.T) string {
 		return func(t *testing.T) string { return build(t, guestFor(t, image.AMD64)) }
@@ -129,7 +130,7 @@ func TestVariablesOfRun(t *testing.T) {
 // A VM with only an empty disk fails over while it is in its firmware, which only one host had. Its UEFI
 // variables survive that, a migration and the loss of both hosts, and go with its snapshots and clones.
 func TestVariablesInCluster(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	firmware, err := debian.FetchFirmware(context.Background(), image.UEFI, debian.Options{})
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // durable connects to the guest's database, which then flushes each write before it answers.
@@ -67,7 +68,7 @@ func TestPowerLoss(t *testing.T) {
 		t.Logf("%s, the %s, lost power: the client waited %v", machine, role, waits[len(waits)-1].Round(time.Millisecond))
 	}
 	between := time.Duration(0)
-	for round := range rounds(3) {
+	for round := range tier.Rounds(3) {
 		v := c.protected("db")
 		between = max(between, w.gap())
 		time.Sleep(rand.N(3 * time.Second))
@@ -100,7 +101,7 @@ func TestPowerLoss(t *testing.T) {
 // if the primary's server stays off. It does not start from a stale disk until an operator has
 // been told what that loses and accepts it.
 func TestPowerCut(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, lanNetwork)
 	c.create("db", guest(t), "--disk", "replicated")

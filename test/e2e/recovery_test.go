@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // recoveries are faults that take more than one step. Each ends with all machines running.
@@ -36,9 +37,7 @@ var recoveries = []struct {
 
 // After each of these faults the VM is protected again, and its client has lost neither a write nor its connection.
 func TestRecoveries(t *testing.T) {
-	if os.Getenv("TANDEM_CHAOS") == "" {
-		t.Skip("make trial T=half-dead runs this test")
-	}
+	tier.Trial(t)
 	c := newFaultLab(t, faultLabParts{})
 	only := regexp.MustCompile(os.Getenv("TANDEM_FAULT"))
 	for _, m := range recoveries {

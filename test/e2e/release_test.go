@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"runtime"
 	"testing"
+
+	"tandem/internal/base/tier"
 )
 
 // installedPlaybooks is where the package tandem-automation has them.
@@ -17,10 +19,8 @@ const installedPlaybooks = "/usr/share/tandem-automation"
 // With only the files of a release, Ansible finds the role and OpenTofu the provider, and both accept the manual's examples.
 // A package is laid over /usr/share in a mount namespace, which has no network either.
 func TestRelease(t *testing.T) {
-	release := os.Getenv("TANDEM_RELEASE")
-	if release == "" {
-		t.Skip("make trial T=release-test")
-	}
+	tier.Trial(t)
+	release := tier.Input(t, "TANDEM_RELEASE")
 	const overlay = "; mount -t overlay -o lowerdir=usr/share:/usr/share overlay /usr/share; playbooks=" + installedPlaybooks
 	for way, install := range map[string]string{
 		"deb": `dpkg-deb -x "$RELEASE"/tandem-automation_*_$ARCH.deb .` + overlay,

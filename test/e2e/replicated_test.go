@@ -15,13 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/services/filedisk"
 )
 
 // Replicated disks are resized, attached, detached and converted under a client that keeps its
 // connection. A primary whose server runs out of space leaves the VM to the other server.
 func TestReplicatedLive(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, lanNetwork)
 	img := guest(t)
@@ -98,7 +99,7 @@ func TestReplicatedLive(t *testing.T) {
 // A VM with a replicated disk is snapshotted, cloned and restored, outlives its cluster through a
 // cluster backup, and is deleted with or without its data.
 func TestReplicatedCopies(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, "none")
 	c.create("db", guest(t), "--disk", "replicated,size=2G")

@@ -6,7 +6,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
 )
@@ -23,9 +23,7 @@ import (
 // measured prepares a guest, if measurements are asked for.
 func measured(t *testing.T, recipe stage.Recipe) (dir string) {
 	t.Helper()
-	if os.Getenv("TANDEM_MEASURE") == "" {
-		t.Skip("this is a benchmark: make trial lists them")
-	}
+	tier.Trial(t)
 	return prepared(t, recipe)
 }
 

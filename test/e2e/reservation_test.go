@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli"
 	"tandem/internal/image"
 	"tandem/internal/image/deb"
@@ -37,13 +38,13 @@ var sharedDiskModules = []string{"libcrc32c", "configfs", "scsi_common", "scsi_m
 // disk on this host, so a guest makes one, with Debian's kernel, and runs it all.
 func TestReservations(t *testing.T) {
 	// This also shows that tandem runs on a RISC-V host. To compile it for one takes minutes.
-	skipTrial(t)
+	tier.Trial(t)
 	onSharedDisk(t, image.RISCV64, 400e6, "sh /tests/shared-pair.sh")
 }
 
 // So does a cluster of two hosts and a witness: the host of its primary dies, and comes back.
 func TestSharedCluster(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	onSharedDisk(t, image.DefaultArch(), 1e9, "sh /tests/shared-cluster.sh")
 }
 

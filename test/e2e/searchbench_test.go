@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
+
 	"github.com/minio/minio-go/v7"
 )
 
@@ -78,10 +80,8 @@ func (s *line) upload(ctx context.Context, parent, dir string) error {
 // A laptop searches a busy hour over a slow line.
 func TestMeasureSearch(t *testing.T) {
 	needsS3(t)
-	dir := os.Getenv("TANDEM_HISTORY")
-	if dir == "" {
-		t.Skip("this is a benchmark: make trial T=bench-search")
-	}
+	tier.Trial(t)
+	dir := tier.Input(t, "TANDEM_HISTORY")
 	if _, err := os.Stat(filepath.Join(dir, "hour.json")); err != nil && !t.Run("record", func(t *testing.T) { recordHour(t, dir) }) {
 		return
 	}
@@ -113,12 +113,12 @@ func TestMeasureSearch(t *testing.T) {
 
 // A client drops tables at random moments of a busy history with failovers, and bisect names each second.
 func TestBisectTrial(t *testing.T) {
-	skipTrial(t)
+	tier.Trial(t)
 	img, c := prepared(t, postgresGuest), newTwoServers(t, lanNetwork)
 	c.addArchive(c.path("vault"))
 	c.create("db", img, "--disk", "replicated", "--timeout", "3s")
 	c.login("a", "db").succeeds(untilPostgres)
-	admin, drops := c.connectToPostgres(), make([]span, rounds(2))
+	admin, drops := c.connectToPostgres(), make([]span, tier.Rounds(2))
 	for i := range drops {
 		must(admin.Exec(t.Context(), fmt.Sprintf("CREATE TABLE orders%d ()", i)))
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"tandem/internal/base/child"
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 	"tandem/internal/image"
@@ -144,7 +145,7 @@ func TestTwoOfThree(t *testing.T) {
 
 // besiegeTroop repeats a round under PostgreSQL, and then checks every acknowledged commit.
 func besiegeTroop(t *testing.T, round func(p *troop)) {
-	skipTrial(t)
+	tier.Trial(t)
 	g, err := postgresGuest.Make(t.Context(), binary(t), image.NewProgress(os.Stderr))
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +160,7 @@ func besiegeTroop(t *testing.T, round func(p *troop)) {
 	p.must(err)
 	p.done, p.failed = func() int { return sum(b.done()) }, b.failed
 	var waits spread
-	for n := range rounds(1) {
+	for n := range tier.Rounds(1) {
 		round(p)
 		p.goesOn()
 		waits = append(waits, b.wait())

@@ -235,13 +235,6 @@ func (si *siege) report() {
 	si.t.Logf("from the kill to protected again: %v", si.again)
 }
 
-func rounds(usual int) int {
-	if s := os.Getenv("TANDEM_CHAOS"); s != "" {
-		fmt.Sscan(s, &usual)
-	}
-	return usual
-}
-
 // meter counts what each worker of a load has done, and the waits between.
 type meter struct {
 	mu      sync.Mutex

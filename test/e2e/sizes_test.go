@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 )
@@ -24,7 +25,7 @@ var loadedGuest = stage.Recipe{Name: "redis-fio", Packages: []string{"redis-serv
 // newLargeServers is newTwoServers with much memory and disk space.
 func newLargeServers(t *testing.T, network string) *lab {
 	t.Helper()
-	skipTrial(t)
+	tier.Trial(t)
 	l := newLab(t, threeMachines...)
 	offer := []string{"--memory", "32G", "--cpus", "8"}
 	l.driveSize, l.flags["a"], l.flags["b"] = "100G", offer, offer

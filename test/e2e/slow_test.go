@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 )
 
@@ -181,13 +182,10 @@ func (f phase) String() string {
 
 // A backup that is slowed to 80, 50 and 20 % of the primary's speed slows the primary: it does
 // not fall behind, the client is answered all the time, and when the backup is fast again the
-// primary gets its share back. TANDEM_SECONDS says how long each speed is watched.
+// primary gets its share back.
 func (p *pair) slowBackup() {
-	seconds, err := strconv.Atoi(os.Getenv("TANDEM_SECONDS"))
-	if err != nil {
-		p.t.Skip("make trial T=slow-backup")
-	}
-	long := time.Duration(seconds) * time.Second
+	tier.Trial(p.t)
+	const long = 15 * time.Second
 	c := newCage(p.t, p.pid(p.backup, "web"))
 	c.limit(0)
 	free := p.watch(long)
@@ -214,12 +212,9 @@ func (p *pair) slowBackup() {
 }
 
 // While all cores are busy and either copy's process is stopped for up to 200 ms again
-// and again nobody is suspected in vain: TANDEM_MINUTES says for how long.
+// and again nobody is suspected in vain: TANDEM_DURATION says for how long.
 func (p *pair) suspicion() {
-	minutes := 0.2
-	if s := os.Getenv("TANDEM_MINUTES"); s != "" {
-		fmt.Sscan(s, &minutes)
-	}
+	length := tier.Duration(12 * time.Second)
 	for range 2 {
 		cmd := exec.Command("nice", "-n", "10", "sh", "-c", "while :; do :; done")
 		if err := cmd.Start(); err != nil {
@@ -230,7 +225,7 @@ func (p *pair) suspicion() {
 	epoch, stops, longest := p.status(p.primary).Epoch, 0, time.Duration(0)
 	pids := []int{p.pid(p.primary, "web"), p.pid(p.backup, "web")}
 	p.w.gap()
-	for end := time.Now().Add(time.Duration(minutes * float64(time.Minute))); time.Now().Before(end); stops++ {
+	for end := time.Now().Add(length); time.Now().Before(end); stops++ {
 		pid, began := pids[rand.N(2)], time.Now()
 		syscall.Kill(pid, syscall.SIGSTOP)
 		time.Sleep(rand.N(200 * time.Millisecond))
@@ -241,5 +236,5 @@ func (p *pair) suspicion() {
 			p.fatalf("after %d stops, the longest %v: the primary is %s in epoch %d (it was %d), the backup %s", stops+1, longest, a.State, a.Epoch, epoch, b.State)
 		}
 	}
-	report(p.t, "%d pauses in %g minutes caused no failover. The longest took %s, including the wait for a CPU.", stops, minutes, spell(longest))
+	report(p.t, "%d pauses in %g minutes caused no failover. The longest took %s, including the wait for a CPU.", stops, length.Minutes(), spell(longest))
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 )
 
@@ -77,15 +78,12 @@ func (s *storm) suspend(host string) bool {
 }
 
 // A cluster of three hosts with a protected Debian under a mixed load has a failure a
-// minute, for TANDEM_HOURS. No acknowledged write is lost, no file is damaged, an epoch has
+// minute, for TANDEM_DURATION. No acknowledged write is lost, no file is damaged, an epoch has
 // one primary, and the pair is protected again each time. What the processes used over
 // time is written as a plot and a table, with what has grown, beside TANDEM_SOAK.
 func TestSoak(t *testing.T) {
-	var hours float64
-	if n, _ := fmt.Sscan(os.Getenv("TANDEM_HOURS"), &hours); n == 0 {
-		t.Skip("make trial T=soak")
-	}
-	length := time.Duration(hours * float64(time.Hour))
+	tier.Trial(t)
+	length := tier.Duration(2 * time.Hour)
 	out := os.Getenv("TANDEM_SOAK")
 	if out == "" {
 		out = filepath.Join(t.TempDir(), "soak")

@@ -14,7 +14,7 @@ import (
 	"tandem/client"
 )
 
-// stall is how long a store does not answer; TANDEM_STALL sets another time.
+// stall is how long a store does not answer.
 const stall = 5 * time.Second
 
 // The store stalls, disappears and is full, and each time the primary is killed meanwhile.
@@ -55,10 +55,6 @@ func TestStoreTrouble(t *testing.T) {
 		l.until("protected", 3*time.Minute, func() bool { v = l.vm("n1", "web"); return v.Protected && v.Epoch >= epoch })
 		return v
 	}
-	quiet := stall
-	if d, err := time.ParseDuration(os.Getenv("TANDEM_STALL")); err == nil {
-		quiet = d
-	}
 
 	v := protected(1)
 	for _, c := range []struct {
@@ -71,10 +67,10 @@ func TestStoreTrouble(t *testing.T) {
 		w.gap()
 		c.begin()
 		syscall.Kill(l.pid(v.Primary.Node, "web"), syscall.SIGKILL)
-		time.Sleep(quiet)
+		time.Sleep(stall)
 		c.end()
 		v = protected(v.Epoch + 1)
-		t.Logf("the store %s for %v and the primary is killed: the client waited %v, epoch %d", c.name, quiet, w.gap().Round(time.Millisecond), v.Epoch)
+		t.Logf("the store %s for %v and the primary is killed: the client waited %v, epoch %d", c.name, stall, w.gap().Round(time.Millisecond), v.Epoch)
 	}
 
 	fill := l.console(v.Primary.Node, "web")

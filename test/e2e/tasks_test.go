@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/node/tasks"
 )
 
@@ -25,9 +26,7 @@ type breakpoint struct{ host, id, name, file string }
 // Each kind of task is done or undone, and leaves nothing behind, if its daemon is killed before, in and after each phase,
 // if its host loses power there, and if it is cancelled there. The tasks themselves say which phases they have.
 func TestTasksTrial(t *testing.T) {
-	if os.Getenv("TANDEM_TASKS") == "" {
-		t.Skip("this takes long: make trial T=tasks")
-	}
+	tier.Trial(t)
 	b := newTaskBed(t)
 	var kills, cuts, cancels int
 	kill := func(at breakpoint) { kills++; b.killDaemon(at.host) }

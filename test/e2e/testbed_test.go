@@ -23,6 +23,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/host/kvm"
 	"tandem/internal/image"
 	"tandem/internal/image/cpio"
@@ -216,7 +217,8 @@ func (b *testBed) script() string {
 	return executable(b.t, `#!/bin/busybox sh
 b=/bin/busybox
 export PATH=/usr/sbin:/usr/bin HOME=/root GODEBUG=`+goDebug+` TANDEM=/bed/tandem
-export `+bedVariable+`=`+quote(os.Getenv(bedVariable)+",inside")+` TANDEM_CHAOS=`+quote(os.Getenv("TANDEM_CHAOS"))+`
+export `+bedVariable+`=`+quote(os.Getenv(bedVariable)+",inside")+`
+export `+tier.Variable+`=`+quote(os.Getenv(tier.Variable))+` `+tier.RoundsVariable+`=`+quote(os.Getenv(tier.RoundsVariable))+`
 $b mount -t proc proc /proc; $b mount -t sysfs sys /sys; $b mount -t tmpfs tmp /tmp; $b mount -t tmpfs run /run
 $b ip link set lo up; $b chmod 755 /root
 echo 0 >/sys/module/kvm/parameters/halt_poll_ns

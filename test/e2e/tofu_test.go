@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 )
 
 // project is the configuration of docs/guide/automation.md, beside two servers and a witness.
@@ -29,9 +30,8 @@ const plantDB = "plant-db"
 
 func newProject(t *testing.T) *project {
 	t.Helper()
-	if os.Getenv("TANDEM_TOFU") == "" {
-		t.Skip("make trial T=provider-test")
-	}
+	tier.Trial(t)
+	tier.Input(t, "TANDEM_TOFU")
 	img := guest(t)
 	images := filepath.Dir(img)
 	t.Setenv("TANDEM_IMAGES", images)

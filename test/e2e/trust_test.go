@@ -17,6 +17,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/tier"
 )
 
 // shows reports whether etcd on a host lets in who comes from another host with the
@@ -70,7 +71,7 @@ func worldCertificates(t *testing.T) (dir string) {
 // at once. All that time certificates are good for two minutes only, and renewed. For a host
 // that was cut off see TestRotation of tandem/node.
 func TestCertificates(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	img, world := guest(t), worldCertificates(t)
 	hosts := []string{"n1", "n2", "n3"}

@@ -18,20 +18,21 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/image"
 	"tandem/test/truth"
 )
 
-// Real daemons come to the same states as the simulator of test/truth, after each step of its sample of scenarios. Without TANDEM_CHAOS
+// Real daemons come to the same states as the simulator of test/truth, after each step of its sample of scenarios. Except in a trial,
 // only the first one runs. TANDEM_SCENARIO gives another.
 func TestTruth(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	sample := truth.Sample()
 	if text := os.Getenv("TANDEM_SCENARIO"); text != "" {
 		sample = []truth.Example{{Scenario: text}}
-	} else if os.Getenv("TANDEM_CHAOS") == "" {
+	} else if !tier.IsTrial() {
 		sample = sample[:1]
 	}
 	t.Cleanup(func() {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"tandem/internal/base/tier"
 )
 
 // step is what the tutorial has the reader type or paste on one host.
@@ -65,11 +67,8 @@ func bridgeRecipes(t *testing.T) map[string]string {
 // Each recipe of docs/guide/network.md makes a bridge that doctor approves of and that has the host's
 // address and route, also after a reboot.
 func TestBridgeRecipes(t *testing.T) {
-	skipIfShort(t)
-	system := os.Getenv("TANDEM_DEBIAN_NETWORK")
-	if system == "" {
-		t.Skip("make trial T=packages-test")
-	}
+	tier.Long(t)
+	system := tier.Input(t, "TANDEM_DEBIAN_NETWORK")
 	// The system has all these programs. before leaves the host as one that uses only one of them.
 	before := map[string]string{
 		"systemd-networkd": `systemctl disable --now NetworkManager`,

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
@@ -20,7 +21,7 @@ import (
 // The daemon of the primary's host dies in the middle of each change of a running VM. Nobody repeats a command, and yet
 // the definition and the guest end up equal.
 func TestInterruptedChanges(t *testing.T) {
-	skipIfShort(t)
+	tier.Long(t)
 	t.Parallel()
 	c := newTwoServers(t, lanNetwork)
 	c.create("db", guest(t), "--disk", "replicated")

@@ -45,6 +45,8 @@ var trials = []trial{
 	{"spare", "one of four hosts, for good", waiting, root},
 	{"chaos-cluster-moves N=6", "a random copy, during each planned move in a cluster", waiting, root},
 	{"chaos-power N=9", "the power of [two servers and a witness](#two-servers-and-a-witness)", waiting, root},
+	{"chaos-power-postgres N=3", "the power of all machines under PostgreSQL, with the backup 20 ms away", waiting, root},
+	{"first-base", "the power of a VM with an archive, and then one of its sectors", waiting, root},
 	{"chaos-postgres N=12", "primaries [under PostgreSQL](#databases-and-files-under-kills)", waiting, needs{}},
 	{"chaos-fio N=4", "primaries under fio", waiting, needs{}},
 	{"chaos-double N=6", "two of three copies under PostgreSQL, up to a second apart", waiting, needs{}},
@@ -67,6 +69,7 @@ var trials = []trial{
 	{"soak HOURS=0.2", "[a guest with a mixed load](#soak-test), once a minute", waiting, root},
 
 	{"busy-guest", "[a large guest](#real-sizes) that rewrites its memory and disk", alone, needs{root: true, memory: 20}},
+	{"large-guest", "nothing, but a large guest is rebooted, reset and saved", alone, needs{root: true, memory: 20}},
 	{"large-disk", "a server with a large disk", alone, needs{root: true, disk: 64}},
 	{"many-vms", "a server with 30 VMs", alone, needs{root: true, memory: 20, disk: 10}},
 	{"idle-daemon", "nothing", alone, root},

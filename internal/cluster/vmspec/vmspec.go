@@ -158,7 +158,7 @@ var Settings = []Setting{
 		Help: "let an x86-64 guest read zeros from model-specific registers that its vCPUs lack, and ignore its writes to them, instead of raising a fault"},
 	{Flag: "disk", JSON: "disks", In: anyVM, Topic: Hardware, Reach: Harmless,
 		Help: "FILE, nbd://HOST:PORT/EXPORT (nbds:// for TLS), or empty for a drive to attach a disk to later; may be repeated" + busHelp,
-		ClusterHelp: "replicated, for a copy on each of the VM's hosts (with ',flush=one' a flush does not wait for the backup's copy); " +
+		ClusterHelp: "replicated, for a copy on each of the VM's hosts (with ',flush=one' nothing waits for the backup's flush; with ',flush=wait' the guest does, instead of its answers); " +
 			"nbd://HOST:PORT/EXPORT on a tandem store (nbds:// for TLS); or block:DEVICE, a shared device with persistent reservations; " +
 			"append ',size=20G' to set this disk's --disk-size; may be repeated" + busHelp},
 	{Flag: "network", JSON: "network", More: "more_networks", In: anyVM | Set, Topic: Hardware, Reach: Harmless, Default: "user", ClusterDefault: "none", Recorded: true,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
@@ -77,12 +78,12 @@ type pair struct {
 	compareEvery ft.Time
 }
 
-// eachSeed runs a scenario in many worlds, or with -short in one.
+// eachSeed runs a scenario in many worlds, or in one in the short tier.
 func eachSeed(t *testing.T, cfg machine.Config, scenario func(p *pair), options ...func(p *pair)) {
 	t.Helper()
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { scenario(newPair(t, seed, cfg, options...)) })
-		if t.Failed() || testing.Short() {
+		if t.Failed() || tier.IsShort() {
 			return
 		}
 	}

@@ -10,19 +10,16 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image"
 	"tandem/internal/image/internal/imagetest"
 )
 
 // A build from the real archive, as the user's options and cache have it, gives
-// a disk that fsck accepts. It runs only when TANDEM_IMAGE_OUT names the folder
-// to build in.
+// a disk that fsck accepts.
 func TestRealMirror(t *testing.T) {
-	out := os.Getenv("TANDEM_IMAGE_OUT")
-	if out == "" {
-		t.Skip("TANDEM_IMAGE_OUT is not set")
-	}
-	i, err := Build(context.Background(), Options{Dir: out, Packages: []string{"redis-server"}, Progress: image.NewProgress(os.Stderr)})
+	tier.Long(t)
+	i, err := Build(context.Background(), Options{Dir: filepath.Join(t.TempDir(), "image"), Packages: []string{"redis-server"}, Progress: image.NewProgress(os.Stderr)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/image/guestfiles"
 	gt "tandem/internal/image/guestfiles/guestfilestest"
 )
@@ -39,7 +40,7 @@ func TestAgainstLinux(t *testing.T) {
 	all := [][2]string{{"mkfs.ext4 -O ea_inode", "rw"}, {"mkfs.xfs", "rw"}, {"mkfs.btrfs", "compress-force=zstd"},
 		{"mkfs.ext2 -b 1024 -I 128", "rw"}, {"mkfs.ext3", "rw"}, {"mkfs.xfs -m bigtime=0 -i nrext64=1", "rw"}, {"mkfs.xfs -m crc=0", "rw"},
 		{"mkfs.btrfs", "rw"}, {"mkfs.btrfs", "compress-force=lzo"}, {"mkfs.btrfs", "compress-force=zlib"}}
-	if testing.Short() {
+	if tier.IsShort() {
 		all = all[:3]
 	}
 	for _, fs := range all {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -191,10 +192,10 @@ func (p *patching) reopen(ctx context.Context, r *tasks.Run) (*rewind.Job, error
 }
 
 // follow adds what the log has since the last time, and returns the number of new blocks.
-func (p *patching) follow(ctx context.Context, j *rewind.Job) (blocks uint64, err error) {
+func (p *patching) follow(ctx context.Context, r *tasks.Run, j *rewind.Job) (blocks uint64, err error) {
 	written, end, err := j.History.WrittenAfter(ctx, *p.Log)
 	if err == nil {
-		blocks, err = j.Extend(ctx, written)
+		blocks, err = p.extend(ctx, r, j, written)
 	}
 	if err == nil {
 		p.Log = &end
@@ -202,11 +203,32 @@ func (p *patching) follow(ctx context.Context, j *rewind.Job) (blocks uint64, er
 	return blocks, err
 }
 
+// extend claims the space for more blocks, and adds them. The blocks that the patch has are already on the drive, but not yet in the VM's disks.
+func (p *patching) extend(ctx context.Context, r *tasks.Run, j *rewind.Job, more []history.Extent) (blocks uint64, err error) {
+	have, err := rewind.PatchedBlocks(p.dir)
+	if err != nil {
+		return 0, err
+	}
+	var all history.Extents
+	all.Add(slices.Concat(have, more)...)
+	if added := (history.Count(all.List()) - history.Count(have)) * history.BlockSize; added > 0 {
+		need := r.Task().Need
+		need.Snapshots = added
+		if len(specs.ReplicatedDisks(p.w.Definition.Spec)) > 0 {
+			need.Disks += added
+		}
+		if err := r.Claim(ctx, need); err != nil {
+			return 0, err
+		}
+	}
+	return j.Extend(ctx, more)
+}
+
 // CatchUp goes on for as long as each round leaves much less to do than the one before.
 func (p *patching) CatchUp(ctx context.Context, r *tasks.Run) error {
 	j, err := p.reopen(ctx, r)
 	for before, blocks := uint64(math.MaxUint64), uint64(0); err == nil && p.Log != nil; before = blocks {
-		if blocks, err = p.follow(ctx, j); blocks == 0 || blocks > before/4*3 {
+		if blocks, err = p.follow(ctx, r, j); blocks == 0 || blocks > before/4*3 {
 			break
 		}
 	}
@@ -236,7 +258,7 @@ func (p *patching) addRest(ctx context.Context, r *tasks.Run, ended disks.Ended)
 	if c := s.Copies[v.Name][claim.Node]; p.Log != nil && p.Log.Run == authorOf(s, v).Run && c.Token == claim.Owner && c.LastEntry != 0 {
 		began := time.Now()
 		err := tasks.Poll(ctx, func() (bool, error) {
-			_, err := p.follow(ctx, j)
+			_, err := p.follow(ctx, r, j)
 			return uint64(p.Log.Last) >= c.LastEntry || time.Since(began) > uploadTime, err
 		})
 		if err != nil || uint64(p.Log.Last) >= c.LastEntry {
@@ -246,7 +268,7 @@ func (p *patching) addRest(ctx context.Context, r *tasks.Run, ended disks.Ended)
 	r.Warn("the archive does not show all that %s wrote before it stopped, so it stayed off while its disks were compared", v.Name)
 	differ, err := scanDisks(ctx, v, j)
 	if err == nil {
-		_, err = j.Extend(ctx, differ)
+		_, err = p.extend(ctx, r, j, differ)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/host/codemem"
 	"tandem/internal/machine/riscv"
 	"tandem/internal/machine/riscv/jit"
@@ -23,7 +24,7 @@ func TestTranslated(t *testing.T) {
 	program, symbols := buildUser(t)
 	var cases []testCase
 	perGroup := casesPerGroup
-	if testing.Short() {
+	if tier.IsShort() {
 		perGroup /= 10
 	}
 	all := append(groups[:len(groups):len(groups)], group{"Zicond", riscv.CZERO_EQZ, riscv.CZERO_NEZ, nil})

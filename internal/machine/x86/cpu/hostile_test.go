@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/machine/state"
 	"tandem/internal/machine/x86/hosttest"
 	"tandem/internal/machine/x86/isa"
@@ -17,7 +18,7 @@ import (
 // random tables, descriptors and registers neither panic nor run for ever.
 func TestHostile(t *testing.T) {
 	seeds := uint64(150)
-	if testing.Short() {
+	if tier.IsShort() {
 		seeds = 40
 	}
 	g := newTrapping(t)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/machine/jit/native"
 	"tandem/internal/machine/x86/hosttest"
 	"tandem/internal/machine/x86/isa"
@@ -83,7 +84,7 @@ func TestIntegerAgainstHost(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	seen, failed := map[isa.Op]int{}, map[isa.Op]int{}
 	tries := 200_000
-	if testing.Short() {
+	if tier.IsShort() {
 		tries = 40_000
 	}
 	for range tries {
