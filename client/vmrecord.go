@@ -19,6 +19,10 @@ type VM struct {
 	Move     *Move     `json:"move,omitempty"` // the newest that was asked for
 	Spec     Spec      `json:"spec"`
 
+	// GenerationID is the VM generation ID that its guest gets at each start. It is renewed when the VM's past is continued or
+	// copied. If it is empty, the guest gets its UUID.
+	GenerationID string `json:"generation_id,omitempty"`
+
 	Detached        []DetachedDisk   `json:"detached,omitempty"`
 	DiskChanges     []DiskChange     `json:"disk_changes,omitempty"`     // the oldest first
 	HardwareChanges []HardwareChange `json:"hardware_changes,omitempty"` // the latest ones, the oldest first

@@ -11,6 +11,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -52,6 +53,7 @@ type replicaFlags struct {
 	rehearse   bool
 	testFrames string // the name of this machine
 	resume     string // a snapshot
+	generation uuid.UUID
 	keep       string // folder for snapshots
 	disks      string // directory of replicated disks
 	confine    confineFlag
@@ -70,6 +72,8 @@ func replicaCommand() *cobra.Command {
 	primary, f := replicaRole("primary", []string{"tls", "arbiter", "listen"}, runPrimary)
 	primary.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a backup at any time")
 	primary.Flags().BoolVar(&f.force, "force", false, "boot from replicated disks that are stale or belong to another VM; writes that only the newest disk has are lost")
+	primary.Flags().TextVar(&f.generation, "generation-id", uuid.Nil, "`UUID` that the guest gets as its VM generation ID; choose a new one whenever its disks have gone back")
+	primary.Flags().Lookup("generation-id").DefValue = "" // which the help does not print
 	primary.Flags().StringVar(&f.resume, "resume", "", "resume this snapshot (DIRECTORY/NAME) instead of booting; the disks must have the same contents as in the snapshot")
 	backup, f := replicaRole("backup", []string{"tls", "arbiter", "dial"}, runBackup)
 	backup.Flags().StringVar(&f.dial, "dial", "", "HOST:PORT of the primary")
@@ -232,7 +236,7 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	}
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Rehearse: f.rehearse, TestFrames: f.testFrames, Ended: func(last event.Seq) { f.last = last },
-		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Confine: f.confine.enter, Log: diagnostics()}
+		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.confine.enter, Log: diagnostics()}
 	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
 		delay, _ := time.ParseDuration(f.vm.Spec.MaxDelay)
 		c.Replica = c.Replica.WithCheckpoints(checkpoint.Config{MaxDelay: ft.Time(delay), CompareEvery: ft.Time(f.compare)})

@@ -149,7 +149,7 @@ func (m *Machine) newBoard(ram []byte) core.Board {
 			Processors: m.cfg.Harts, Wall: m.cfg.Wall, Seed: m.cfg.Seed, Append: &m.cfg.Append, Boot: &m.cfg.Boot,
 			Quirks: m.quirk.pc, AVX512: m.cfg.AVX512, Native: m.cfg.CPU.Exists(), PackedKernel: m.quirk.packedKernel,
 			Minimal: m.quirk.minimalPC, UUID: m.cfg.UUID, BootOrder: m.bootOrder(), IgnoreMSRs: m.cfg.IgnoreMSRs,
-			Express: !m.quirk.virtioOnly, ClockOffset: m.cfg.ClockOffset, Serial: m.cfg.Serial,
+			Express: !m.quirk.virtioOnly, ClockOffset: m.cfg.ClockOffset, Serial: m.cfg.Serial, RandomKey: m.randomKey,
 		}, own, ram)
 	}
 	return virt.New(virt.Config{

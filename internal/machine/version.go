@@ -16,7 +16,7 @@ import (
 // this program runs all from Oldest on. So a change of what the guest sees is a new
 // version, and a line in quirks for the older ones.
 const (
-	Version = 16 // of new machines
+	Version = 17 // of new machines
 	Oldest  = 6
 )
 
@@ -54,6 +54,8 @@ type quirk struct {
 	virtioOnly bool
 	// listedBootOnly: a PC's firmware is not told of the disks if its boot order leaves them out.
 	listedBootOnly bool
+	// latePort: the agent's port ignores its queues until the driver has set DRIVER_OK.
+	latePort bool
 	// noGenerationID: the board has no VM generation ID.
 	noGenerationID bool
 }
@@ -69,8 +71,9 @@ var quirks = func() (all [Version + 1]quirk) {
 			packedKernel: v < 10,
 			shortPCTurns: v < 12,
 			immediateTx:  v < 13, minimalPC: v < 13, noCrashDevices: v < 13,
-			virtioOnly: v < HardwareVersion, listedBootOnly: v < 14, noGenerationID: v < GenerationVersion,
-			pc: pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13, ConstantChecks: v < 14, FirstMTRRsOnly: v < 16},
+			virtioOnly: v < HardwareVersion, listedBootOnly: v < 14, noGenerationID: v < GenerationVersion, latePort: v < 17,
+			pc: pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13, ConstantChecks: v < 14, FirstMTRRsOnly: v < 16,
+				FewerInstructions: v < 17},
 		}
 	}
 	return all

@@ -1499,6 +1499,7 @@ components:
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
         disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: each host's copies of the VM's replicated disks}
         detached: {type: array, items: {$ref: "#/components/schemas/DetachedDisk"}}
+        generation_id: {type: string, description: The VM generation ID that the guest gets at each start. The default is its UUID.}
         hardware_changes:
           type: array
           description: the latest changes of disks, discs, links and the memory target; the last one is pending unless it is done or has an error

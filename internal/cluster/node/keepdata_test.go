@@ -223,3 +223,19 @@ func TestDetachNeedsCurrentCopy(t *testing.T) {
 	d.refused(d.Restore(ctx, client.RestoreRequest{VM: &v, Copies: 2}), "the newest copy is unknown")
 	d.refused(d.Detach(ctx, "db", client.DetachRequest{Slot: 1}), "--from-stale")
 }
+
+// A VM keeps its generation ID, until its disks go back or are copied.
+func TestGenerationID(t *testing.T) {
+	t.Parallel()
+	d, ctx := newDisksTest(t), t.Context()
+	d.replicatedVM("db", "root")
+	first, taken := d.filled("db").GenerationID, d.snapshot("db", "a")
+	d.must(d.Clone(ctx, "db", client.CloneRequest{Name: "shop"}))
+	if clone, same := d.filled("shop").GenerationID, d.filled("db").GenerationID; clone == "" || clone == first || same != first {
+		t.Errorf("the ID was %q; after a clone it is %q, and the clone has %q", first, same, clone)
+	}
+	d.must(d.RestoreSnapshot(ctx, "db", taken, client.RestoreSnapshotRequest{}))
+	if restored := d.filled("db").GenerationID; restored == "" || restored == first {
+		t.Errorf("the ID was %q, and is %q after a restore", first, restored)
+	}
+}

@@ -362,9 +362,13 @@ func (r *backup) boot(p *primary, a ft.GoLive) error {
 	cfg.Seed = make([]byte, len(cfg.Seed))
 	r.w.Entropy.Fill(cfg.Seed)
 	cfg.SetVariables(r.m.Variables())
+	generation := r.m.Generation()
 	r.m = nil // nothing touches its memory any more
 	blank(r.ram)
 	m, err := machine.New(cfg, r.ram)
+	if err == nil {
+		m.SetGeneration(generation)
+	}
 	if err == nil && r.w.Engine != nil {
 		err = r.w.Engine(m)
 	}

@@ -10,6 +10,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -85,7 +86,8 @@ type Copy struct {
 	Console, Events, Control, Result string
 	Snapshots                        string // a folder
 	Disks                            site.DiskDir
-	Resume                           string // snapshot whose machine a primary goes on with, in place of a boot; empty for none
+	Generation                       uuid.UUID // the VM generation ID; zero for the machine's own at a boot, and a new one at a resume
+	Resume                           string    // snapshot whose machine a primary goes on with, in place of a boot; empty for none
 
 	// Ended, if set, is told the last entry of the log when the VM has ended in order.
 	Ended func(last event.Seq)
@@ -384,7 +386,7 @@ func (c *running) resume() (*machine.Machine, error) {
 		err = m.Reconnect(c.Machine)
 	}
 	if err == nil {
-		m.BeginGeneration(uuid.New())
+		m.BeginGeneration(cmp.Or(c.Generation, uuid.New()))
 		err = m.CatchUp(c.clock.Wall())
 	}
 	if err == nil {
@@ -423,6 +425,9 @@ func (c *running) boot() (*machine.Machine, error) {
 	m, err := machine.New(c.Machine, memory)
 	if err != nil {
 		return nil, err
+	}
+	if c.Generation != uuid.Nil {
+		m.SetGeneration(c.Generation)
 	}
 	if err := c.world.Engine(m); err != nil {
 		return nil, err

@@ -64,7 +64,7 @@ func (l Legacy) Load(off uint64, size int) (uint64, bool) {
 	case off == legacyQueueSelect:
 		v = uint64(t.queueSel)
 	case off == legacyStatus:
-		v = uint64(t.status &^ StatusFeaturesOK)
+		v = uint64(t.status &^ (StatusFeaturesOK | statusKicked))
 	case off == legacyISR:
 		v, _ = l.PCI.Load(pciISR, 1)
 	case off == legacyConfigVector:

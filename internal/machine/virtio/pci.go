@@ -140,7 +140,7 @@ func (p PCI) load(off uint64, size int) uint32 {
 	case pciNumQueues:
 		return uint32(len(t.queues))
 	case pciStatus:
-		return t.status
+		return t.status &^ statusKicked
 	case pciGeneration:
 		return t.generation & 0xff
 	case pciQueueSelect:

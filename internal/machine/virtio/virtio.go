@@ -133,6 +133,8 @@ type Transport struct {
 	line    bus.Line
 	queues  []Queue
 
+	startsAtKick bool
+
 	status     uint32
 	interrupts uint32 // InterruptStatus; the line is high while it isn't 0
 	generation uint32 // of the configuration space
@@ -162,8 +164,14 @@ func (t *Transport) Queue(i int) *Queue { return &t.queues[i] }
 
 // Running reports whether the driver has set DRIVER_OK and nothing has gone wrong since.
 func (t *Transport) Running() bool {
-	return t.status&(StatusDriverOK|StatusNeedsReset) == StatusDriverOK
+	return t.status&(StatusDriverOK|statusKicked) != 0 && t.status&StatusNeedsReset == 0
 }
+
+// statusKicked stands in for DRIVER_OK. The driver does not see it.
+const statusKicked = 1 << 8
+
+// StartAtKick makes the device serve a driver that uses a queue before it has set DRIVER_OK, as QEMU does.
+func (t *Transport) StartAtKick() { t.startsAtKick = true }
 
 // Has reports whether device and driver agreed on all of the features in f.
 func (t *Transport) Has(f uint64) bool {
@@ -234,7 +242,7 @@ func (t *Transport) load(off uint64) uint32 {
 	case RegInterruptStatus:
 		return t.interrupts
 	case RegStatus:
-		return t.status
+		return t.status &^ statusKicked
 	case RegSHMLenLow, RegSHMLenHigh, RegSHMBaseLow, RegSHMBaseHigh:
 		return ^uint32(0) // no such region (§4.2.2)
 	case RegConfigGeneration:
@@ -284,6 +292,9 @@ func (t *Transport) store(off uint64, v uint32) {
 
 // notify is the only way into a ring from the guest's side.
 func (t *Transport) notify(queue uint32) {
+	if t.startsAtKick && t.status&(StatusFeaturesOK|StatusDriverOK) == StatusFeaturesOK {
+		t.status |= statusKicked
+	}
 	if uint64(queue) < uint64(len(t.queues)) && t.queues[queue].live() {
 		t.backend.Kick(int(queue))
 	}

@@ -28,6 +28,9 @@ type Device struct {
 // New returns the device. Its line is high from a change until the guest reads the ID.
 func New(line bus.Line, id ID) *Device { return &Device{line, id} }
 
+// ID returns the present one.
+func (d *Device) ID() ID { return d.id }
+
 // Change begins a new generation.
 func (d *Device) Change(id ID) {
 	d.id = id

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
@@ -41,6 +43,8 @@ type Fill struct {
 	SourceEpoch uint64 `json:"source_epoch,omitempty"` // of a VM that is cloned while it is off
 	Token       string `json:"token,omitempty"`        // with which it takes an epoch
 	Filled      bool   `json:"filled,omitempty"`
+
+	GenerationID string `json:"generation_id,omitempty"` // that the VM gets with its new disks
 }
 
 // NewFill returns a Fill that is yet to get its VM and its Job.
@@ -170,7 +174,7 @@ func (w *Fill) stopVM(ctx context.Context, r *tasks.Run) error {
 
 // finish withdraws the view, and starts the VM if that was asked for.
 func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
-	w.Filled = true
+	w.Filled, w.GenerationID = true, cmp.Or(w.GenerationID, uuid.NewString())
 	if err := cmp.Or(r.Save(ctx), os.RemoveAll(r.Dir(local.DisksDir)), w.dropSnapshot(ctx)); err != nil {
 		return err
 	}
@@ -180,6 +184,10 @@ func (w *Fill) finish(ctx context.Context, r *tasks.Run) error {
 		w.View.Whole, w.View.Resume, left = true, w.Job.Snapshot, &w.View
 	}
 	err := w.withVM(ctx, func(c *etcd.Client, s *registry.Snapshot, v client.VM) error {
+		if v.GenerationID != w.GenerationID { // before the VM can start
+			v.GenerationID = w.GenerationID
+			return cmp.Or(c.SaveVM(ctx, s, v), etcd.ErrChanged) // the next round has the new record
+		}
 		if err := w.withdraw(ctx, c, s, left, "the disks were filled from "+w.View.From); err != nil {
 			return err
 		}

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
@@ -122,7 +124,7 @@ func (dr *Drives) StartStale(ctx context.Context, name string, q client.StaleSta
 		return client.StaleStart{}, err
 	}
 	dr.records.RecordRequest(ctx, c, v.Name, s.Claims[v.Name].Epoch, "start from a stale copy: %s", loss)
-	_, err = dr.records.Change(ctx, v.Name, func(v *client.VM) { v.Power, v.Asked = true, v.Revision })
+	_, err = dr.records.Change(ctx, v.Name, func(v *client.VM) { v.Power, v.Asked, v.GenerationID = true, v.Revision, uuid.NewString() })
 	return client.StaleStart{Loss: loss}, err
 }
 

@@ -314,6 +314,9 @@ func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registr
 	}
 	p := &process{Token: NewToken(), Role: observe.RolePrimary, Epoch: st.Epoch}
 	more := append(ex.versionFlags(st.Version), "--epoch", fmt.Sprint(st.Epoch))
+	if v.GenerationID != "" {
+		more = append(more, "--generation-id", v.GenerationID)
+	}
 	switch snap, at := s.Resume(v); {
 	case snap != "" && at == ex.records.Self():
 		more = append(more, "--resume", filepath.Join(ex.local.SnapshotsOf(v.Name), snap))

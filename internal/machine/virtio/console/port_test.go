@@ -7,6 +7,7 @@ import (
 
 	"tandem/internal/machine/bus"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/virtio"
 	"tandem/internal/machine/virtio/console"
 	"tandem/internal/machine/virtio/internal/virtiotest"
 )
@@ -53,5 +54,26 @@ func TestPort(t *testing.T) {
 	}
 	if port.Reset(); port.Session() != 0 {
 		t.Error("the port is open after a reset")
+	}
+}
+
+// FreeBSD sends its first message, and waits for the device to take it, before it sets DRIVER_OK.
+func TestPortBeforeDriverOK(t *testing.T) {
+	const controlTx = 3
+	for _, lenient := range []bool{false, true} {
+		g := virtiotest.New(t, func(mem bus.Memory, line bus.Line, emit bus.Emit) bus.Device {
+			port := console.NewPort(slot, "name", mem, line, emit)
+			if lenient {
+				port.StartAtKick()
+			}
+			return port
+		})
+		g.Prepare(console.FeatureMultiport|virtio.Version1, 8, 8, 8, 8, 8, 8)
+		before := g.Load(virtio.RegStatus)
+		g.Rings[controlTx].Add(g.Data([]byte("\xff\xff\xff\xff\x00\x00\x01\x00")))
+		g.Rings[controlTx].Notify()
+		if taken := len(g.Rings[controlTx].Collect()) == 1; taken != lenient || g.Load(virtio.RegStatus) != before {
+			t.Errorf("lenient: %v; the message was taken: %v; the status is %#x", lenient, taken, g.Load(virtio.RegStatus))
+		}
 	}
 }

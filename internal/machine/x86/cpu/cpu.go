@@ -51,6 +51,8 @@ type Config struct {
 	AVX512 bool // the vCPUs have AVX-512, which the host must have too
 	// IgnoreMSRs makes the MSRs that the vCPUs lack read as zero and ignore writes, instead of raising #GP.
 	IgnoreMSRs bool
+	// RandomKey returns the secret from which RDRAND and RDSEED draw. It must change whenever a saved state continues.
+	RandomKey func() []byte
 }
 
 // Quirks are the ways in which the vCPUs of older machine versions differ.
@@ -65,6 +67,8 @@ type Quirks struct {
 	ConstantChecks bool
 	// FirstMTRRsOnly makes Start64 enable the MTRRs of its own processor only, which Linux warns of.
 	FirstMTRRsOnly bool
+	// FewerInstructions leaves out XSAVEOPT, RDRAND and RDSEED, which every real processor with the other features has.
+	FewerInstructions bool
 }
 
 // System is the processors of one machine with the caches they share.

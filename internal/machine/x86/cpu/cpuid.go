@@ -16,6 +16,9 @@ const signature = 0x00a1_0f11
 const (
 	tsaFillNo = 7  // in ECX of leaf 80000021h
 	sha       = 29 // in EBX of leaf 7
+	rdrand    = 30 // in ECX of leaf 1
+	rdseed    = 18 // in EBX of leaf 7
+	xsaveopt  = 0  // in EAX of leaf 0Dh, subleaf 1
 	mtrr      = 12 // in EDX of leaves 1 and 80000001h
 	lockedCR8 = 4  // in ECX of leaf 80000001h: LOCK MOV CR0 means CR8, which it never has here
 
@@ -91,6 +94,9 @@ func cpuid(c *CPU, _ *inst) next {
 	if c.sys.Quirks.LinuxOnly {
 		l.makeLinuxOnly()
 	}
+	if !c.sys.Quirks.FewerInstructions {
+		l.addInstructions()
+	}
 	switch l.eax {
 	case 1:
 		l.b |= uint32(c.id)<<24 | min(n, 255)<<16
@@ -128,6 +134,18 @@ func cpuid(c *CPU, _ *inst) next {
 	}
 	c.r[isa.RAX], c.r[isa.RBX], c.r[isa.RCX], c.r[isa.RDX] = uint64(l.a), uint64(l.b), uint64(l.c), uint64(l.d)
 	return goOn
+}
+
+// addInstructions adds what a machine with Quirks.FewerInstructions lacks.
+func (l *leaf) addInstructions() {
+	switch {
+	case l.eax == 1:
+		l.c |= 1 << rdrand
+	case l.eax == 7:
+		l.b |= 1 << rdseed
+	case l.eax == 0xd && l.sub == 1:
+		l.a |= 1 << xsaveopt
+	}
 }
 
 // makeLinuxOnly changes an answer to that of a machine with Quirks.LinuxOnly.

@@ -67,6 +67,7 @@ func (s *System) Translate(rw []byte, rx uintptr) {
 }
 
 func (e *engine) startJIT(rw []byte, rx uintptr, l jit.Layout) {
+	l.NoXSAVEOPT = e.sys.Quirks.FewerInstructions
 	e.jit, e.host, e.hotness = jit.NewCache(rw, rx, l), l.Host, make(hotness, hotnessSlots)
 	e.flush.threshold = minFlushInsts
 	e.sys.Kernel = kernelMirror{e}

@@ -220,7 +220,7 @@ func newFEX(testing.TB) *fexGuest { return newFEXIn(make([]byte, fexRAM)) }
 func newFEXIn(ram []byte) *fexGuest {
 	g := &fexGuest{free: 2 * page}
 	local := apic.New(1, func() event.Ticks { return g.now() })
-	s := New(1, Config{Bus: &bus.Bus{}, Ports: &bus.Bus{}, Clock: steady{}, Local: local.Locals, Break: new(bool),
+	s := New(1, Config{RandomKey: func() []byte { return nil }, Bus: &bus.Bus{}, Ports: &bus.Bus{}, Clock: steady{}, Local: local.Locals, Break: new(bool),
 		Wall: func() uint64 { return 0 }, Shutdown: func() { g.Resample() }}) // as the machine does
 	s.SetRAM(mem.NewAt(mem.Layout{}, ram, s))
 	g.CPU, g.apics = s.CPUs[0], local

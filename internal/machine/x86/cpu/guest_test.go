@@ -47,7 +47,8 @@ func newGuest(tb testing.TB) *guest {
 	g := &guest{}
 	local := apic.New(1, func() event.Ticks { return g.now() })
 	g.System = New(1, Config{Bus: &bus.Bus{}, Ports: &bus.Bus{}, Clock: steady{}, Local: local.Locals, Break: new(bool),
-		Wall: func() uint64 { return 1e18 }, Shutdown: func() { tb.Error("the processor has shut down") }})
+		Wall: func() uint64 { return 1e18 }, RandomKey: func() []byte { return []byte("key") },
+		Shutdown: func() { tb.Error("the processor has shut down") }})
 	ram := mem.NewAt(mem.Layout{}, make([]byte, ramSize), g.System)
 	g.SetRAM(ram)
 	g.CPU = g.CPUs[0]

@@ -196,6 +196,7 @@ func TestTranslatedXSAVE(t *testing.T) {
 	testPath(t, isa.XSAVE, xsaveRBX, usual, append(areaCases(isa.RBX),
 		pathCase{"read-only", true, func(g *fexGuest) { g.store(g.leaf(kernelArea), g.load(g.leaf(kernelArea))&^pteWrite) }},
 		pathCase{"over its own code", true, func(g *fexGuest) { g.r[isa.RBX] = kernelText + 1024 }}))
+	testPath(t, isa.XSAVEOPT, xsaveoptRBX, usual, areaCases(isa.RBX))
 	testPath(t, isa.XSAVE, slices.Concat([]byte{0xd9, 0xe8, 0xdd, 0xd8}, xsaveRBX), usual, // fld1; fstp st0
 		[]pathCase{{"the x87 state is in the host's FPU", true, func(*fexGuest) {}}})
 }

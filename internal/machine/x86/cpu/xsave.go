@@ -113,7 +113,7 @@ func (c *CPU) mayUseFPU() next {
 // (SDM vol. 1, 13.7).
 func xsave(c *CPU, in *inst) next {
 	switch {
-	case c.cr4&cr4OSXSAVE == 0:
+	case c.cr4&cr4OSXSAVE == 0, in.Op == isa.XSAVEOPT && c.sys.Quirks.FewerInstructions:
 		return c.fault0(vectorUD)
 	case c.cr0&cr0TS != 0:
 		return c.fault0(vectorNM)
@@ -283,6 +283,7 @@ func init() {
 	every(isa.FXSAVE, fxsave)
 	every(isa.FXRSTOR, fxsave)
 	every(isa.XSAVE, xsave)
+	every(isa.XSAVEOPT, xsave) // which may write all that XSAVE does
 	every(isa.XRSTOR, xsave)
 	every(isa.XGETBV, xgetbv)
 	every(isa.XSETBV, xgetbv)

@@ -35,6 +35,7 @@ var effects = func() (t [NumOps]Effects) {
 	}{
 		{Effects{0, Arithmetic, 0}, []Op{ADD, SUB, CMP, NEG, XADD, CMPXCHG, POPCNT, COMISS, COMISD, UCOMISS, UCOMISD, PTEST,
 			VTESTPS, VTESTPD, WIDETEST, PCMPESTRM, PCMPESTRI, PCMPISTRM, PCMPISTRI, FCOMI, FCOMIP, FUCOMI, FUCOMIP}},
+		{Effects{0, Arithmetic, 0}, []Op{RDRAND, RDSEED}},
 		{Effects{CF, Arithmetic, 0}, []Op{ADC, SBB}},
 		{Effects{0, logic, AF}, []Op{AND, OR, XOR, TEST}},
 		{Effects{0, Arithmetic &^ CF, 0}, []Op{INC, DEC}},

@@ -280,6 +280,7 @@ var groups = [...][]choice{
 	8: each(Illegal, Illegal, Illegal, Illegal, BT, BTS, BTR, BTC),
 	9: {
 		{inMem, 1, xx, e(CMPXCHG8B, M, WNext)}, {inReg, 7, pF3, e(RDPID, Rn)},
+		{inReg, 6, np, e(RDRAND, Rv)}, {inReg, 6, p66, e(RDRAND, Rv)}, {inReg, 7, np, e(RDSEED, Rv)}, {inReg, 7, p66, e(RDSEED, Rv)},
 	},
 	11: each(MOV),
 	12: {{inReg, 2, np, e(PSRLW, Nq, Ib)}, {inReg, 2, p66, e(PSRLW, Hx, Ux, Ib, AVX)}, {inReg, 4, np, e(PSRAW, Nq, Ib)},
@@ -290,7 +291,7 @@ var groups = [...][]choice{
 		{inReg, 6, np, e(PSLLQ, Nq, Ib)}, {inReg, 6, p66, e(PSLLQ, Hx, Ux, Ib, AVX)}, {inReg, 7, p66, e(PSLLDQ, Hx, Ux, Ib, AVX)}},
 	15: {
 		{inMem, 0, np, e(FXSAVE, M)}, {inMem, 1, np, e(FXRSTOR, M)}, {inMem, 2, np, e(LDMXCSR, Md, AVX, L0)}, {inMem, 3, np, e(STMXCSR, Md, AVX, L0)},
-		{inMem, 4, np, e(XSAVE, M)}, {inMem, 5, np, e(XRSTOR, M)}, {inMem, 7, np, e(CLFLUSH, Mb)},
+		{inMem, 4, np, e(XSAVE, M)}, {inMem, 5, np, e(XRSTOR, M)}, {inMem, 6, np, e(XSAVEOPT, M)}, {inMem, 7, np, e(CLFLUSH, Mb)},
 		{inReg, 5, np, e(LFENCE)}, {inReg, 6, np, e(MFENCE)}, {inReg, 7, np, e(SFENCE)},
 		{inReg, 0, pF3, e(RDFSBASE, Ry, O64)}, {inReg, 1, pF3, e(RDGSBASE, Ry, O64)},
 		{inReg, 2, pF3, e(WRFSBASE, Ry, O64)}, {inReg, 3, pF3, e(WRGSBASE, Ry, O64)},

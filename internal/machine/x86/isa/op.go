@@ -209,6 +209,8 @@ const (
 	RDMSR
 	WRMSR
 	RDPID
+	RDRAND
+	RDSEED
 	MOVCR // from or to a control register
 	MOVDR // from or to a debug register
 	LMSW
@@ -247,6 +249,7 @@ const (
 	FXSAVE
 	FXRSTOR
 	XSAVE
+	XSAVEOPT
 	XRSTOR
 	VMCALL // and VMMCALL
 

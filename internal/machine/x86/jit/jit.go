@@ -50,6 +50,8 @@ type Layout struct {
 
 	CPU Processor
 
+	NoXSAVEOPT bool // the vCPUs lack that instruction
+
 	emit.Host
 }
 

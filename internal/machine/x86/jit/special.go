@@ -96,6 +96,7 @@ var specials = [isa.NumOps]special{
 	isa.CLAC: {write: (*translator).accessControl, needs: kernel}, isa.STAC: {write: (*translator).accessControl, needs: kernel},
 	isa.MOVCR: {(*translator).controlRegister, kernel, ofControl}, isa.IRET: {(*translator).iret, kernel, words},
 	isa.XSAVE: {(*translator).xsave, kernel, ofState}, isa.XRSTOR: {(*translator).xrstor, kernel, ofState},
+	isa.XSAVEOPT:  {(*translator).xsave, kernel, ofState},
 	isa.LOOP:      {(*translator).loop, anyone, withinPage},
 	isa.WRMSR:     {write: (*translator).writeMSR, needs: kernel},
 	isa.PUSHSEG:   {(*translator).pushSelector, anyone, words},
@@ -139,7 +140,7 @@ func (s *special) canTranslate(t *translator, in *isa.Inst) bool {
 	case s.subset == in32BitCode:
 		return t.word == shortWord
 	case s.subset == ofState:
-		return t.vectors && t.AVX512At == 0
+		return t.vectors && t.AVX512At == 0 && (in.Op != isa.XSAVEOPT || !t.layout.NoXSAVEOPT)
 	case s.subset == ofVectors:
 		return emit.CanGather(in)
 	case s.subset == ofEnvironment:

@@ -131,7 +131,7 @@ type kvmTest struct {
 func newKVMTest(t *testing.T, file, args string) *kvmTest {
 	t.Helper()
 	k := new(kvmTest)
-	k.Board = New(Config{Processors: kvmProcessors, Minimal: true, Append: new(string), Boot: new(core.Boot)}, core.Machine{
+	k.Board = New(Config{RandomKey: func() []byte { return nil }, Processors: kvmProcessors, Minimal: true, Append: new(string), Boot: new(core.Boot)}, core.Machine{
 		Clock: &k.clock, Break: &k.stop, Running: func() bool { return k.running != nil },
 		Now: func() event.Ticks {
 			if k.running != nil {

@@ -44,9 +44,10 @@ type Config struct {
 	Append     *string // kernel command line
 	Boot       *core.Boot
 	Quirks     Quirks
-	AVX512     bool // the processors have it, and so must the host
-	Native     bool // the processors are the host's: see Native
-	IgnoreMSRs bool // see cpu.Config
+	RandomKey  func() []byte // see cpu.Config
+	AVX512     bool          // the processors have it, and so must the host
+	Native     bool          // the processors are the host's: see Native
+	IgnoreMSRs bool          // see cpu.Config
 
 	PackedKernel bool // the kernel unpacks itself, as in older machines
 	Minimal      bool // there is no chipset, as in older machines
@@ -111,6 +112,7 @@ func New(cfg Config, m core.Machine, ram []byte) *Board {
 	b.System = cpu.New(cfg.Processors, cpu.Config{
 		Bus: &b.memory, Ports: &b.ports, Clock: m.Clock, Break: m.Break, Local: b.apic.Locals,
 		Wall: func() uint64 { return cfg.Wall }, Shutdown: m.TripleFault, Quirks: cfg.Quirks, AVX512: cfg.AVX512, IgnoreMSRs: cfg.IgnoreMSRs,
+		RandomKey: cfg.RandomKey,
 	})
 	var watcher mem.Watcher = b.System
 	if cfg.Native {

@@ -146,6 +146,13 @@ func (g *Guest) Start(features uint64, sizes ...uint16) {
 // Begin does so with the features alone.
 func (g *Guest) Begin(features uint64, sizes ...uint16) {
 	g.T.Helper()
+	g.Prepare(features, sizes...)
+	g.Store(virtio.RegStatus, virtio.StatusDriverOK)
+}
+
+// Prepare is Begin without DRIVER_OK.
+func (g *Guest) Prepare(features uint64, sizes ...uint16) {
+	g.T.Helper()
 	if !g.Negotiate(features) {
 		g.T.Fatalf("features %#x refused", features)
 	}
@@ -153,7 +160,6 @@ func (g *Guest) Begin(features uint64, sizes ...uint16) {
 	for i, n := range sizes {
 		g.Rings = append(g.Rings, g.newRing(uint32(i), n, features))
 	}
-	g.Store(virtio.RegStatus, virtio.StatusDriverOK)
 }
 
 // Alloc returns the address of n zero bytes that nobody else uses.
