@@ -107,6 +107,7 @@ func (v *VM) OwnDisk() *Storage {
 func (s *Site) ownDisk() *Disk {
 	if s.disk == nil {
 		s.disk = s.Own.open(s)
+		s.Own.run(event.DiskRequest{Op: event.DiskFlush}) // as filedisk writes back what an earlier process has left in the cache
 		s.Own.reload()
 	}
 	return s.disk
