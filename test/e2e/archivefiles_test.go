@@ -65,6 +65,7 @@ func TestArchiveFiles(t *testing.T) {
 		}
 		c.withMount(append(how, "--at", before), func(dir string) { c.run("grep", "-q", "one", dir+"/shop/old/link") })
 	}
+	c.refused("a", "rewind db --as second --to "+before+" --network "+lanNetwork, "another bridge", "--boot")
 	c.until("all tasks have succeeded", patience, func() bool {
 		all := must(client.NewClient(c.path("b", "run")).Tasks(t.Context(), "db"))
 		return !slices.ContainsFunc(all, func(task client.Task) bool { return task.State != client.TaskDone })

@@ -150,6 +150,10 @@ func TestPresent(t *testing.T) {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}
+	s.Alive["a"].Archived["db"] = registry.Archived{Archive: s.record().ID, Trouble: "the base was given up"}
+	if err := present(); !errors.Is(err, errNotYet) {
+		t.Errorf("a first base that is tried again is not waited for: %v", err)
+	}
 }
 
 // A review reports an old moment whose replay fails or whose pack is gone. A server that can't read a base is not ready.

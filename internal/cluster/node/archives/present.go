@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -24,7 +25,7 @@ const (
 	troubleTime = 5 * time.Second
 )
 
-// errNotYet says that the archive lacks a VM's present, but has no trouble.
+// errNotYet says that the archive lacks a VM's present, and will probably have it soon.
 var errNotYet = errors.New("its first base since its start is not complete, or the uploads lag")
 
 // awaitPresent refuses to rewind a VM in place unless another rewind could take that back.
@@ -55,6 +56,8 @@ func checkPresent(ctx context.Context, s *registry.Snapshot, v client.VM, now ti
 		return nil
 	case status == nil:
 		return errors.New("it writes to none")
+	case status.Trouble != "" && r.Damage == "" && r.Last == 0: // a first base that was given up is reported until the next is complete
+		return fmt.Errorf("%w: %s", errNotYet, status.Trouble)
 	case status.Trouble != "" || r.Damage != "":
 		return errors.New(cmp.Or(r.Damage, status.Trouble))
 	case !s.Copies[v.Name][host].Alive:
