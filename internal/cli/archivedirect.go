@@ -73,7 +73,9 @@ func (f *readFlags) direct(c *cobra.Command) (*archives.Direct, error) {
 	return d, nil
 }
 
-func printWarning(c *cobra.Command, text string) { fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text) }
+func printWarning(c *cobra.Command, text string) {
+	fmt.Fprintf(c.ErrOrStderr(), "tandem: warning: %s\n", text)
+}
 
 // vms lists the VMs of which the archive has a history.
 func (f *readFlags) vms(c *cobra.Command, a *asks) ([]string, error) {
