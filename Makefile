@@ -251,7 +251,7 @@ provider-check:
 
 # Debian packages that the tests use beside Go: oracles and standard clients.
 TOOLS = qemu-user gcc-riscv64-linux-gnu libc6-dev-riscv64-cross binutils-riscv64-linux-gnu binutils \
-	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs xfsprogs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
+	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs xfsprogs btrfs-progs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
 	gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu gcc libc6-dev \
 	gdb-multiarch acpica-tools xz-utils iproute2 nftables mmdebstrap systemd-container
 tools: ## install what the tests (or the benchmark) need, as root; otherwise name it

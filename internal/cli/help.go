@@ -112,15 +112,19 @@ var groups = []struct {
 	commands []string
 }{
 	{"Getting started:", []string{"demo", "doctor", "bench", "image", "run", "replay"}},
-	{"VMs of a cluster:", []string{"create", "set", "clone", "template", "start", "stop", "shutdown", "reset", "delete", "disk", "cdrom", "link", "memory", "snapshot", "archive", "rewind", "status", "list", "top", "info", "console", "screen", "screenshot", "send-keys", "ssh", "record", "events", "task", "migrate", "ft"}},
-	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "notify", "support-bundle"}},
+	{"See whether all is well:", []string{"status", "list", "top", "info", "events", "explain", "mute", "unmute", "notify", "task"}},
+	{"Create and change VMs:", []string{"create", "set", "clone", "template", "delete", "disk", "cdrom", "link", "memory"}},
+	{"Start, stop, move and protect VMs:", []string{"start", "shutdown", "stop", "reset", "migrate", "ft"}},
+	{"Work in a guest:", []string{"console", "ssh", "screen", "screenshot", "send-keys", "record"}},
+	{"Keep and restore data:", []string{"snapshot", "archive", "rewind"}},
+	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "support-bundle"}},
 	{"Shared storage and network:", []string{"store", "switch"}},
 }
 
 // firstFlags are those that people need first, of the commands that have many.
 var firstFlags = map[string][]string{
-	"create": {"image", "disk", "disk-size", "network", "cpus", "memory", "ft", "start", "service-port", "dry-run"},
-	"set":    {"cpus", "memory", "network", "service-port", "yes"},
+	"create": {"image", "disk", "disk-size", "network", "cpus", "memory", "ft", "start", "check", "dry-run"},
+	"set":    {"cpus", "memory", "network", "check", "service-address", "yes"},
 	"run":    {"disk", "network", "forward", "cpus", "memory", "record"},
 }
 

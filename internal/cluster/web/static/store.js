@@ -48,10 +48,9 @@ const valueOf = (answer) => answer.json().catch(() => ({})); // it may be empty
 
 export const ask = async (method, path, body) => valueOf(await request(method, path, body));
 
-// download saves an answer as a file. If it lists a guest's directory, it returns that text instead.
+// download saves an answer as a file.
 export async function download(path, name) {
   const answer = await request("GET", path);
-  if (answer.headers.has("Tandem-Directory")) return answer.text();
   const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(await answer.blob()), download: name });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
