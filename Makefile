@@ -22,7 +22,7 @@ build: ## the tandem binary
 PREFIX ?= /usr/local
 install: ## program, manual pages, completions and units, below PREFIX; DESTDIR goes before it
 	@test -x $(BIN) && test -z "$$(find . -name '.?*' -prune -o -path ./bin -prune -o -path './dist*' -prune -o \
-		-name '*.md' -o -name '*_test.go' -o -type f -newer $(BIN) -print -quit)" || $(MAKE) build
+		-name '*.md' ! -path './docs/*' -o -name '*_test.go' -o -type f -newer $(BIN) -print -quit)" || $(MAKE) build
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' packaging/install.sh $(BIN)
 
 demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing

@@ -207,7 +207,7 @@ healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
 	$(E2E) -run TestAlarmOf
 
-# Without hardware virtualization these run in a test bed, and BED chooses which: see docs/guide/kvm.md.
+# Without hardware virtualization these run in a test bed, and BED chooses which: see docs/internals/kvm-tests.md.
 KVM_TEST = TANDEM_ROUNDS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E) -run
 BED ?= $(TANDEM_TEST_BED)
 bench-kvm-pause: BED = icount

@@ -111,7 +111,7 @@ var groups = []struct {
 	title    string
 	commands []string
 }{
-	{"Getting started:", []string{"demo", "doctor", "bench", "image", "run", "replay"}},
+	{"Getting started:", []string{"demo", "manual", "doctor", "bench", "image", "run", "replay"}},
 	{"See whether all is well:", []string{"status", "list", "top", "info", "events", "explain", "mute", "unmute", "notify", "task"}},
 	{"Create and change VMs:", []string{"create", "set", "clone", "template", "delete", "disk", "cdrom", "link", "memory"}},
 	{"Start, stop, move and protect VMs:", []string{"start", "shutdown", "stop", "reset", "migrate", "ft"}},

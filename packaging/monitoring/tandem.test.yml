@@ -29,6 +29,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, vm: web}
             exp_annotations:
+              runbook_url: "/manual/guide/operations.html#failures-with-two-servers-and-a-witness"
               summary: web has failed over
               description: The VM is still running. Find out why its previous primary failed; tandem events web shows what happened.
       - {eval_time: 7m, alertname: TandemNotProtected}
@@ -37,6 +38,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: web}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#no-backup"
               summary: web is not protected
               description: The VM would not survive the loss of a host, or has lost its disk or network. tandem ft status web says why.
       - eval_time: 10m
@@ -44,6 +46,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, host: a}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#host-down"
               summary: The host a is down
               description: "Its VMs have failed over to other hosts where possible. Bring the host back, or remove it: tandem cluster remove a."
       - eval_time: 10m
@@ -51,6 +54,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#no-arbiter"
               summary: 1 of etcd's voting members are unreachable
               description: If etcd loses its quorum, no VM can fail over. tandem nodes shows which members are missing.
       - {eval_time: 15m, alertname: TandemVMDown}
@@ -71,6 +75,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#not-running"
               summary: web is not running
               description: No host runs the VM's primary. tandem ft status web says why; if both its hosts were lost and one is known to be off, tandem cluster dead HOST lets the VM start elsewhere.
       - eval_time: 5m
@@ -78,6 +83,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: c}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#no-quorum"
               summary: c cannot read the cluster's state
               description: "The host cannot reach etcd, or does not trust its data, so no VM can fail over to this host. tandem nodes on that host says why."
 
@@ -96,6 +102,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#disk-damaged"
               summary: The disks of web have damage that could not be repaired
               description: "No copy is known to be right there. tandem disk verify web names the place, and says how to choose a copy."
       - {eval_time: 9m, alertname: TandemDiverged}
@@ -104,6 +111,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
+              runbook_url: "/manual/guide/operations.html#failures-with-two-servers-and-a-witness"
               summary: The two copies of web diverged
               description: "The backup was discarded and is being replaced. The cause is a bug in tandem or faulty memory. Run tandem support-bundle on both hosts and keep the files."
       - eval_time: 25m
@@ -111,6 +119,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: web, instance: a}
             exp_annotations:
+              runbook_url: "/manual/guide/operations.html#servers-that-are-half-dead"
               summary: web is slowed to 50% of a CPU
               description: "The backup's host executes the VM more slowly than the primary's. Move the backup: tandem ft migrate-backup web --to HOST."
       - eval_time: 25m
@@ -118,6 +127,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#host-down"
               summary: No tandem node is scraped
               description: The VMs are not being monitored. Check that the daemons run with --metrics and that Prometheus can reach them.
 
@@ -143,6 +153,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, link: "between a and b"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#link-down"
               summary: "The link between a and b is down"
               description: "tandem nodes says why, and whether another network is left."
       - eval_time: 5m
@@ -150,6 +161,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, store: "10.0.0.3:10809"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#store-down"
               summary: "The store 10.0.0.3:10809 is down"
               description: "VMs with a disk on it wait until it is back. tandem nodes shows which hosts cannot reach it."
       - eval_time: 5m
@@ -157,6 +169,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, switch: "10.0.0.3:7077"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#switch-down"
               summary: "The switch 10.0.0.3:7077 is down"
               description: "Its VMs have no network. tandem nodes shows which hosts cannot reach it."
       - eval_time: 5m
@@ -164,6 +177,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: "web", slot: "0"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#disk-down"
               summary: "web cannot use its disk 0"
               description: "tandem ft status web says why."
       - eval_time: 5m
@@ -171,6 +185,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, witness: "w"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#witness-down"
               summary: "The witness w is down"
               description: "VMs keep running, but with two hosts none can fail over until it is back."
       - {eval_time: 9m, alertname: TandemStoreDown}
@@ -184,6 +199,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: "web", bridge: "br0", host: "b"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#bridge-down"
               summary: "The bridge br0 on b is down"
               description: "web has no network on that host. Run tandem doctor there."
       - eval_time: 62m
@@ -191,6 +207,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, vm: "web", machine: "w"}
             exp_annotations:
+              runbook_url: "/manual/guide/operations.html#failures-with-a-store-or-a-switch"
               summary: "web depends on one machine: w"
               description: "The VM stops if that machine is lost. Replicated disks and a bridge avoid this."
 
@@ -213,6 +230,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: "db"}
             exp_annotations:
+              runbook_url: "/manual/guide/replicated-disks.html#which-copy-is-current"
               summary: "db has no second copy of its disks"
               description: "Its data would not survive the loss of one more disk. tandem ft status db shows each copy."
       - eval_time: 12m
@@ -220,6 +238,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, host: "a"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#low-space"
               summary: "The host a is running out of disk space"
               description: "Replicated disks are sparse and grow as guests write. tandem disk list shows what takes the space."
       - eval_time: 12m
@@ -227,6 +246,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, store: "nas:10809"}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#low-space"
               summary: "The store nas:10809 is running out of disk space"
               description: "Its disks are sparse and grow as guests write. When it is full, guests get I/O errors."
       - {eval_time: 20m, alertname: TandemStoreSpaceLow}
@@ -246,6 +266,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: web}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#guest-crashed"
               summary: The guest of web has crashed in the last hour
               description: Its kernel panicked or its watchdog expired. See tandem events web and the console log.
       - eval_time: 8m
@@ -253,6 +274,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: db}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#guest-crashed"
               summary: The guest of db has crashed and is down
               description: tandem console db shows its last messages, and tandem reset db restarts it.
   - name: db loses one of its two backups, and web loses its only one
@@ -269,6 +291,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: db}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#few-backups"
               summary: db has only one of its two backups
               description: "The VM would survive the loss of one copy, but not of two. tandem ft status db says why."
   - name: web stops answering, db fails a rehearsal, and mail and old have alerts of their own
@@ -294,6 +317,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, vm: web}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#guest-silent"
               summary: web runs, but its guest does not answer
               description: Clients are probably not served. tandem ft status web shows which check fails.
       - eval_time: 10m
@@ -301,6 +325,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: db}
             exp_annotations:
+              runbook_url: "/manual/reference/status.html#the-two-answers"
               summary: db could not fail over now
               description: It has no backup, or its backup fails a rehearsal of what it would need as the primary. tandem ft status db shows which.
   - name: two guests power off by themselves, and one of them is muted
@@ -314,5 +339,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vm: web}
             exp_annotations:
+              runbook_url: "/manual/reference/conditions.html#powered-off"
               summary: web has powered off, and nobody asked for that
               description: Run tandem start web, or tandem stop web if it should stay off.

@@ -265,7 +265,7 @@ func (b *testBed) run(e emulator) {
 	t := b.t
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), e.limit,
-		fmt.Errorf("it was stopped after %v; run the test again, and see \"How it was tested\" in docs/guide/kvm.md", e.limit))
+		fmt.Errorf("it was stopped after %v; run the test again, and see docs/internals/kvm-tests.md", e.limit))
 	defer cancel()
 	console, port, err := os.Pipe()
 	b.must(err)

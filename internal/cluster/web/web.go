@@ -28,6 +28,9 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
+
+	"tandem/internal/cluster/manual"
 )
 
 //go:embed static
@@ -38,7 +41,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // kinds are the types of our files, whatever the host's tables say.
-var kinds = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+var kinds = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".png": "image/png"}
 
 // page is one file.
 type page struct {
@@ -46,7 +49,22 @@ type page struct {
 	body      []byte
 }
 
-// Handler serves the dashboard. Its pages hold no secrets: who has not logged in sees
+func pageOf(name string, body []byte) page {
+	sum := sha256.Sum256(body)
+	return page{kinds[path.Ext(name)], `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`, body}
+}
+
+// manualPages are made when somebody first asks for one.
+var manualPages = sync.OnceValue(func() map[string]page {
+	site, _ := manual.Site() // a test makes the same pages
+	pages := map[string]page{"/manual/": pageOf("index.html", site["index.html"])}
+	for name, body := range site {
+		pages["/manual/"+name] = pageOf(name, body)
+	}
+	return pages
+})
+
+// Handler serves the dashboard and the manual. Its pages hold no secrets: who has not logged in sees
 // them, too.
 func Handler() http.Handler {
 	pages := map[string]page{}
@@ -55,8 +73,7 @@ func Handler() http.Handler {
 			return err
 		}
 		b, err := files.ReadFile(name)
-		sum := sha256.Sum256(b)
-		pages[strings.TrimPrefix(name, "static")] = page{kinds[path.Ext(name)], `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`, b}
+		pages[strings.TrimPrefix(name, "static")] = pageOf(name, b)
 		return err
 	})
 	pages["/"] = pages["/index.html"]
@@ -68,6 +85,9 @@ func Handler() http.Handler {
 		head.Set("Cross-Origin-Opener-Policy", "same-origin")
 		head.Set("Cross-Origin-Resource-Policy", "same-origin")
 		p, ok := pages[r.URL.Path]
+		if strings.HasPrefix(r.URL.Path, "/manual/") {
+			p, ok = manualPages()[r.URL.Path]
+		}
 		switch {
 		case !ok:
 			http.NotFound(w, r)

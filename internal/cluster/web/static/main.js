@@ -19,6 +19,7 @@ function drawTop() {
     h("span", { class: "space" }),
     me && h("span", { class: "link " + link, role: "status" }, { live: "live", lost: "connection lost", connecting: "connecting" }[link]),
     me && h("span", { class: "who", title: me.expires ? "until " + new Date(me.expires).toLocaleString() : "" }, me.by === "socket" ? "local" : `${me.name} (${me.role}${me.vms ? " of " + me.vms.join(", ") : ""})`),
+    h("a", { href: "manual/", target: "_blank", id: "manual" }, "Manual"),
     h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keyboard shortcuts" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
   const { trouble, etcd_voters: voters, etcd_voters_heard: heard } = info;

@@ -51,7 +51,8 @@ function line(c, at, open) {
   return h("p", { class: lookOf(c), "data-condition": c.id },
     headline(lookOf(c), c.summary), c.evidence && ": " + c.evidence,
     c.since && h("small", { class: "muted" }, " since " + when(new Date(c.since))), h("br"),
-    c.muted ? muteText(c.muted) : c.remedy, " ", buttons(c),
+    c.muted ? muteText(c.muted) : c.remedy, " ",
+    c.severity !== "info" && h("a", { href: "manual/reference/conditions.html#" + encodeURIComponent(c.kind), target: "_blank" }, "Runbook"), " ", buttons(c),
     tab && h("button", { type: "button", class: "quiet", id: "remedy-" + at, onclick: () => open(tab) }, `Show the ${tab} ›`));
 }
 
