@@ -140,7 +140,11 @@ func clusterRows(info client.Info) (rows []overviewRow) {
 		}
 	}
 	if len(left) > 0 {
-		rows = append(rows, overviewRow{Level: level(left.Level()), Kind: "cluster", State: client.Up, Conditions: left})
+		row := overviewRow{Level: level(left.Level()), Kind: "cluster", State: client.Up, Conditions: left}
+		if row.Level != levelOK {
+			row.State = "at risk"
+		}
+		rows = append(rows, row)
 	}
 	return rows
 }
