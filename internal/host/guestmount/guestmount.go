@@ -143,7 +143,7 @@ func (n *node) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 	var entries []fuse.DirEntry
 	for _, f := range list {
 		if f.Name == "" {
-			n.mount.failed(n.path, &guestfiles.Refusal{Text: f.Error})
+			_ = n.mount.failed(n.path, &guestfiles.Refusal{Text: f.Error}) // the other names are listed
 			continue
 		}
 		entries = append(entries, fuse.DirEntry{Name: string(f.Name), Mode: guestfiles.KindOf(f.Type), Ino: inodeNumber(path.Join(n.path, string(f.Name)), f)})
