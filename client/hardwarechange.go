@@ -25,6 +25,8 @@ type HardwareChange struct {
 	Sum      string `json:"sum,omitempty"`      // that file's SHA-256
 	Down     bool   `json:"down,omitempty"`     // of a link
 
+	Holders []string `json:"-"` // of a disk that is detached: see DetachedDisk.Hosts
+
 	Done   bool   `json:"done,omitempty"`
 	Error  string `json:"error,omitempty"`  // why it was given up
 	Status int    `json:"status,omitempty"` // of HTTP, that goes with Error

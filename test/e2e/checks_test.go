@@ -92,7 +92,7 @@ func TestChecksAndMutes(t *testing.T) {
 	g.ask("a", "unmute", "check-failing:db:web")
 	g.con.typeLine("echo fine >/www/health; kill -CONT $(busybox pidof busybox httpd)")
 	g.has()
-	g.awaitMessage(in, notify.AllClear, "db is down")
+	g.awaitMessage(in, notify.AllClear, "Resolved")
 
 	g.con.typeLine("poweroff")
 	g.awaitOutput(1, "status", "WARNING: VM db is off", "powered-off:db", "tandem start db")

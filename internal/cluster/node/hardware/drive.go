@@ -60,7 +60,8 @@ type attempt struct {
 	change, primary string // the ID and the token
 	accepted        bool
 	refusal         error
-	entry           *uint64 // of the log, by which the primary had the change
+	entry           *uint64  // of the log, by which the primary had the change
+	holders         []string // the hosts whose copies of the change's disk were current when the order was accepted
 }
 
 // drive works on a VM's changes for as long as one is pending and is this host's.
@@ -83,6 +84,7 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 				err = ch.endOffline(ctx, v, change, err)
 			}
 		case converge.Commit:
+			change.Holders = a.holders
 			err = ch.end(ctx, c, s, v, change, nil)
 		case converge.Undo:
 			err = ch.end(ctx, c, s, v, change, a.refusal)
@@ -164,7 +166,9 @@ func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM,
 		a.refusal = err
 		return nil
 	}
-	a.accepted = err == nil
+	if a.accepted = err == nil; a.accepted && c.Kind == client.ChangeDetach {
+		a.holders = currentHosts(s, v, c) // s is from before the order, which has dismissed the backups
+	}
 	return err
 }
 

@@ -68,14 +68,22 @@ func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time
 	}
 }
 
-// detached describes a replicated disk that is being taken out of its VM. No backup is made while that is pending, so
-// each host whose copies are current has all of the disk's writes.
-func detached(s *registry.Snapshot, v client.VM, c client.HardwareChange) client.DetachedDisk {
-	d := client.DetachedDisk{Disk: c.Disk.Address(), Size: v.Spec.Sizes[c.Slot], Hosts: []string{}}
+// currentHosts lists the hosts that have all writes to the disk of a change. No backup is made while that is pending.
+func currentHosts(s *registry.Snapshot, v client.VM, c client.HardwareChange) (hosts []string) {
 	for _, h := range s.Nodes {
-		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{d.Disk}) {
-			d.Hosts = append(d.Hosts, h.Name)
+		if s.Storage[h.Name].VMs[v.Name].Current(s.Claims[v.Name], []string{c.Disk.Address()}) {
+			hosts = append(hosts, h.Name)
 		}
+	}
+	return hosts
+}
+
+// detached describes a replicated disk that is being taken out of its VM. If no daemon has seen the order succeed, nothing shows that
+// a former backup has all writes, so its copy counts as stale.
+func detached(s *registry.Snapshot, v client.VM, c client.HardwareChange) client.DetachedDisk {
+	d := client.DetachedDisk{Disk: c.Disk.Address(), Size: v.Spec.Sizes[c.Slot], Hosts: c.Holders}
+	if len(d.Hosts) == 0 {
+		d.Hosts = currentHosts(s, v, c)
 	}
 	if len(d.Hosts) == 0 { // its report is still to come
 		d.Hosts = append(d.Hosts, s.Claims[v.Name].Node)
