@@ -46,7 +46,7 @@ func TestOverviewOfConditions(t *testing.T) {
 			if m.Is(condition.OfCluster) {
 				list, owner = &info.Conditions, ""
 			}
-			c := condition.New(owner, condition.Finding{Kind: m.Kind, Subject: "b", Summary: m.Means, Evidence: strings.Repeat("long \x1b[2J ", 40)})
+			c := condition.New(owner, condition.Finding{Kind: m.Kind, Subject: "b", Host: "b", Summary: m.Means, Evidence: strings.Repeat("long \x1b[2J ", 40)})
 			if muted {
 				c.Muted, want = &client.Mute{Reason: "known"}, levelOK
 			}

@@ -24,9 +24,11 @@ var (
 	only   = flag.String("scenario", "", "a scenario to trace")
 )
 
-// mostExcused bounds the scenarios in which each blind spot excuses a rule, for the usual sample and for all scenarios.
+// mostExcused bounds the scenarios in which each blind spot excuses a rule, by the size of the sample.
 // Lower a number when a change allows that.
-var mostExcused = map[int]map[BlindSpot]int{}
+var mostExcused = map[int]map[BlindSpot]int{
+	400: {UnaskedService: 9, UnaskedAnswer: 25, UnknownAddress: 12, UntriedFilter: 86, NoThirdParty: 19},
+}
 
 // The rules hold at every site, with every fault and pair of faults, whatever happens meanwhile.
 func TestRules(t *testing.T) {

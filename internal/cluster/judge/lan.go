@@ -228,7 +228,8 @@ func (t *findings) unseen(in registry.Segment) client.Answer {
 	_, barred := t.proof.Barred[p.name]
 	pending := asGuest.Result != "" && !asGuest.Steady
 	missed := asGuest.Result == client.Failed || barred || slices.Contains(t.proof.Suspects, p.name)
-	if t.given.IsValid() && !p.hearsLAN(in) { // the operator has said that there are clients
+	hearsOthers := p.find(client.TestNeighbour, in).Passes() || p.find(client.TestBroadcasts, in).Passes()
+	if t.given.IsValid() && !hearsOthers { // the operator has said that there are clients
 		missed = missed || p.find(client.TestFrames, in).Unsuccessful()
 	}
 	for _, o := range t.hosts {
