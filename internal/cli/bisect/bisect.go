@@ -76,7 +76,7 @@ func Search(history History, q Query, check func(time.Time) (Step, error)) (Resu
 			break
 		}
 		var holds bool
-		if holds, err = s.confirmPair(); holds {
+		if holds, err = s.confirmPair(q); holds {
 			break
 		}
 		if err == nil && retractions == maxRetractions {
@@ -147,9 +147,13 @@ func (s *search) narrow() error {
 }
 
 // confirmPair checks both moments again. One wrong answer, such as after a connection that failed, leads a bisection to a pair of which it
-// is one end. If so, that end moves out to the next moment that has its verdict.
-func (s *search) confirmPair() (holds bool, err error) {
+// is one end. If so, that end moves out to the next moment that has its verdict. A moment that the user has named is not checked again,
+// because the user and the check already agree on it.
+func (s *search) confirmPair(q Query) (holds bool, err error) {
 	for _, end := range []Step{{Time: s.Good, Verdict: Good}, {Time: s.Bad, Verdict: Bad}} {
+		if end.Time.Equal(q.Good) || end.Time.Equal(q.Bad) && !q.Latest {
+			continue
+		}
 		step, err := s.try(end.Time)
 		if err != nil {
 			return false, err

@@ -84,3 +84,16 @@ func TestStoppedGuest(t *testing.T) {
 		t.Errorf("from %v to %v, %v", r.Good.Sub(at(0)), r.Bad.Sub(at(0)), err)
 	}
 }
+
+// The moments that the user has named are checked once.
+func TestNamedEnds(t *testing.T) {
+	r, err := Search(plainHistory(1), Query{Good: at(0), Bad: at(1)}, func(now time.Time) (Step, error) {
+		if now.Equal(at(0)) {
+			return Step{Time: now, Verdict: Good}, nil
+		}
+		return Step{Time: now, Verdict: Bad}, nil
+	})
+	if err != nil || len(r.Steps) != 2 {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
