@@ -25,7 +25,7 @@ func describeAnswers(w io.Writer, v client.VMInfo, now time.Time) {
 		if at, has := v.FailoverWorks.Served[b.Node]; has {
 			fmt.Fprintf(w, "served\tfrom %s until %s\n", b.Node, at.Local().Format(time.DateTime))
 		} else if v.GuestAnswers.Verdict == client.Yes {
-			fmt.Fprintf(w, "served\tnever from %s: only tandem migrate %s --to %[1]s shows that its switch port passes the guest\n", b.Node, v.Name)
+			fmt.Fprintf(w, "served\tnever from %s: to test its switch port, run tandem migrate %s --to %[1]s\n", b.Node, v.Name)
 		}
 	}
 }

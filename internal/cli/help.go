@@ -30,6 +30,7 @@ var examples = map[string]string{
 	"tandem replay":     "  tandem run web --record boot.log\n  tandem replay boot.log --console",
 	"tandem node":       "  tandem node\n  tandem node --memory 16G --metrics 127.0.0.1:9100 --api :7380",
 	"tandem nodes":      "  tandem nodes\n  tandem nodes --format json",
+	"tandem unmute":     "  tandem unmute check-failing:db:redis",
 	"tandem completion": "  tandem completion bash > /etc/bash_completion.d/tandem\n  tandem completion zsh > \"${fpath[1]}/_tandem\"",
 	"tandem version":    "  tandem version\n  tandem version --format json",
 

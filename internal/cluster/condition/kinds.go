@@ -282,7 +282,7 @@ var Table = []Meaning{
 		Remedy: "Delete snapshots or old disks, or enlarge the file system."},
 	{Kind: MaintenanceEntering, Severity: info, Traits: OfCluster,
 		Means:  "A host is being evacuated, and is still needed.",
-		Remedy: "Leave it on. tandem cluster restore {subject} cancels the evacuation."},
+		Remedy: "Leave it on, or cancel the evacuation with tandem cluster restore {subject}."},
 	{Kind: Maintenance, Severity: info, Traits: OfCluster,
 		Means:  "A host is evacuated, and is safe to switch off.",
 		Remedy: "Run tandem cluster restore {subject} when the work is done."},
