@@ -13,10 +13,7 @@ const AgentPort = "org.qemu.guest_agent.0"
 
 func (m *Machine) plugAgent() {
 	if m.cfg.Agent {
-		m.agent = console.NewPort(event.Agent, AgentPort, m.deviceMemory(), m.board.Line(core.Agent), m.emit)
-		if !m.quirk.latePort {
-			m.agent.StartAtKick() // FreeBSD waits for the answer to its first message
-		}
+		m.agent = console.NewPort(event.Agent, AgentPort, m.deviceMemory(), m.board.Line(core.Agent), m.emit, m.quirk.virtio)
 		m.board.Plug(core.Agent, "agent", m.agent)
 	}
 }

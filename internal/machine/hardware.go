@@ -136,7 +136,7 @@ func (m *Machine) newModel(slot event.DeviceID, d Device) bus.Device {
 		id[len(id)-1] ^= byte(slot) + 1
 		return nvme.New(slot, m.deviceMemory(), m.emit, nvme.Config{Config: cfg, Serial: d.Serial, UUID: id})
 	case SATA:
-		return sata.New(slot, m.deviceMemory(), m.emit, sata.Config{Config: cfg, Serial: d.Serial})
+		return sata.New(slot, m.deviceMemory(), m.emit, sata.Config{Config: cfg, Serial: d.Serial, Strict: m.quirk.strictDevices})
 	}
 	return e1000e.New(slot, m.deviceMemory(), m.emit, e1000e.Config{MAC: d.MAC, Now: m.Time, Quirks: m.quirk.e1000e})
 }

@@ -54,8 +54,8 @@ type quirk struct {
 	virtioOnly bool
 	// listedBootOnly: a PC's firmware is not told of the disks if its boot order leaves them out.
 	listedBootOnly bool
-	// latePort: the agent's port ignores its queues until the driver has set DRIVER_OK.
-	latePort bool
+	// strictDevices: a SATA disk raises no interrupt for a buffer. See also virtio.Quirks.Strict.
+	strictDevices bool
 	// noGenerationID: the board has no VM generation ID.
 	noGenerationID bool
 }
@@ -63,7 +63,7 @@ type quirk struct {
 var quirks = func() (all [Version + 1]quirk) {
 	for v := Oldest; v <= Version; v++ {
 		all[v] = quirk{
-			virtio:      virtio.Quirks{OwnVendor: v < 7, NeedsVersion1: v < 7},
+			virtio:      virtio.Quirks{OwnVendor: v < 7, NeedsVersion1: v < 7, Strict: v < 17},
 			uart:        uart.Quirks{EmptyUntilRead: v < 7},
 			e1000e:      e1000e.Quirks{Minimal: v < 15},
 			diskSizeMax: v < 7, diskVolatile: v < 7, largestMMU: v < 7, suspendUnseen: v < 7,
@@ -71,7 +71,7 @@ var quirks = func() (all [Version + 1]quirk) {
 			packedKernel: v < 10,
 			shortPCTurns: v < 12,
 			immediateTx:  v < 13, minimalPC: v < 13, noCrashDevices: v < 13,
-			virtioOnly: v < HardwareVersion, listedBootOnly: v < 14, noGenerationID: v < GenerationVersion, latePort: v < 17,
+			virtioOnly: v < HardwareVersion, listedBootOnly: v < 14, noGenerationID: v < GenerationVersion, strictDevices: v < 17,
 			pc: pc.Quirks{TSAFillUnsaid: v < 8, SHAUnsaid: v < 9, CoarseTSC: v < 11, LinuxOnly: v < 13, ConstantChecks: v < 14, FirstMTRRsOnly: v < 16,
 				FewerInstructions: v < 17},
 		}

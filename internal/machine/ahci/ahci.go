@@ -71,6 +71,7 @@ const (
 	isRegisterFIS = 1 << 0
 	isPIOSetupFIS = 1 << 1
 	isDeviceBits  = 1 << 3
+	isBufferDone  = 1 << 5
 	isPlugged     = 1<<6 | 1<<22
 	isBusFatal    = 1 << 29
 	isTaskFile    = 1 << 30
@@ -104,6 +105,8 @@ type Controller struct {
 	drive Drive
 	atapi bool
 
+	reportsBuffers bool
+
 	interrupts bool // GHC.IE
 	flagged    bool // the port's bit in IS
 	port       port
@@ -117,6 +120,9 @@ func New(mem bus.Memory, drive Drive, atapi bool) *Controller {
 
 // Connect gives the controller its interrupt pin.
 func (d *Controller) Connect(i bus.Interrupts) { d.line = i }
+
+// ReportBuffers makes the controller interrupt when it has copied a buffer whose descriptor asks for that (§4.2.3.3).
+func (d *Controller) ReportBuffers() { d.reportsBuffers = true }
 
 // IsATAPI reports whether the drive is an ATAPI drive.
 func (d *Controller) IsATAPI() bool { return d.atapi }

@@ -15,10 +15,11 @@ const (
 	headerSize  = 32 // of a command in the command list
 	headerCount = 4  // where it gets the number of bytes transferred
 
-	tablePacket = 0x40 // a command table holds the ATA command, the SCSI command and the buffers' descriptors
-	tableBuffer = 0x80
-	bufferSize  = 16
-	bufferCount = 1<<22 - 1
+	tablePacket     = 0x40 // a command table holds the ATA command, the SCSI command and the buffers' descriptors
+	tableBuffer     = 0x80
+	bufferSize      = 16
+	bufferCount     = 1<<22 - 1
+	bufferInterrupt = 1 << 31 // in the same word
 
 	receivedPIOSetup   = 0x20
 	receivedRegister   = 0x40
@@ -92,6 +93,7 @@ func (d *Controller) copy(t *Transfer, data []byte, access func(uint64, []byte) 
 		data, t.copied, t.total = data[n:], t.copied+n, t.total+n
 		if t.copied >= size {
 			t.next, t.buffers, t.copied = t.next+bufferSize, t.buffers-1, 0
+			d.port.status |= bus.Bit[uint32](d.reportsBuffers && le.Uint32(b[12:])&bufferInterrupt != 0, isBufferDone)
 		}
 	}
 	return len(data) == 0, true

@@ -33,6 +33,7 @@ var le = binary.LittleEndian
 type Config struct {
 	disk.Config
 	Serial string // up to 20 bytes
+	Strict bool   // the controller never interrupts for a buffer, as in older machines
 }
 
 // Device is the controller with its disk.
@@ -75,6 +76,9 @@ const (
 func New(slot event.DeviceID, mem bus.Memory, emit bus.Emit, cfg Config) *Device {
 	d := &Device{disk: disk.New[command](slot, emit, cfg.Config), serial: cfg.Serial}
 	d.Controller = ahci.New(mem, drive{d}, false)
+	if !cfg.Strict {
+		d.ReportBuffers() // OpenBSD enables no other interrupt that ends a PIO read
+	}
 	d.Plug(d.disk.Sectors() > 0)
 	return d
 }

@@ -106,7 +106,7 @@ var kinds = []struct {
 	{
 		"port", []uint16{64, 64, 64, 64, 64, 64},
 		func(mem bus.Memory, line bus.Line, emit bus.Emit) bus.Device {
-			return console.NewPort(fuzzSlot, "name", mem, line, emit)
+			return console.NewPort(fuzzSlot, "name", mem, line, emit, virtio.Quirks{})
 		},
 		func(dev bus.Device, s *script) {
 			s.must(dev.(*console.Port).In(event.ConsoleIn{Device: fuzzSlot, Data: s.bytes()}))

@@ -16,6 +16,10 @@ const MaxQueue = 256
 // and the one that points to an indirect table. A loop runs into it.
 const maxChain = MaxQueue + 1
 
+// maxLongChain is the bound after TakeLongChains: the pages of 2 MiB that are not aligned, a header, a status, and the
+// descriptor that points to their table.
+const maxLongChain = 513 + 3
+
 // Flags of a descriptor (§2.7.5), and of the available ring (§2.7.6).
 const (
 	descNext     = 1
@@ -94,7 +98,7 @@ func (c *Chain) State(co *state.Coder) {
 	state.U16(co, &c.head)
 	state.U64(co, &c.life)
 	for _, b := range []*Buffer{&c.Readable, &c.Writable} {
-		state.List(co, (*[]Segment)(b), maxChain, func(s *Segment) {
+		state.List(co, (*[]Segment)(b), maxLongChain, func(s *Segment) {
 			state.U64(co, &s.Addr)
 			state.U32(co, &s.Len)
 		})
@@ -171,7 +175,7 @@ func (q *Queue) walk(head uint16) bool {
 	q.readable, q.writable = q.readable[:0], q.writable[:0]
 	table, size, indirect := q.desc, uint32(q.num), false
 	i := uint32(head)
-	for range maxChain {
+	for range q.t.chainLimit {
 		if i >= size || !q.t.mem.Read(table+16*uint64(i), q.buf[:]) {
 			return false
 		}

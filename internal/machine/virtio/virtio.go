@@ -73,6 +73,9 @@ const (
 type Quirks struct {
 	OwnVendor     bool // the vendor ID is "TAND"
 	NeedsVersion1 bool // a driver that leaves VERSION_1 out is refused
+	// Strict devices refuse things that the drivers of FreeBSD and Windows do, and that QEMU accepts: a port that is
+	// used before DRIVER_OK, long writes to a port, long chains for a disk, and large buffers for the balloon.
+	Strict bool
 }
 
 func (q Quirks) vendor() uint32 {
@@ -134,6 +137,7 @@ type Transport struct {
 	queues  []Queue
 
 	startsAtKick bool
+	chainLimit   int // in descriptors
 
 	status     uint32
 	interrupts uint32 // InterruptStatus; the line is high while it isn't 0
@@ -151,7 +155,7 @@ type Transport struct {
 // New returns a transport in front of b, with one queue for each of sizes: the
 // most descriptors it may have, a power of two up to MaxQueue.
 func New(b Backend, mem bus.Memory, line bus.Line, older Quirks, sizes ...uint16) *Transport {
-	t := &Transport{quirks: older, backend: b, mem: mem, line: line, queues: make([]Queue, len(sizes))}
+	t := &Transport{quirks: older, backend: b, mem: mem, line: line, chainLimit: maxChain, queues: make([]Queue, len(sizes))}
 	t.shared, _ = mem.(bus.SharedMemory)
 	for i, n := range sizes {
 		t.queues[i] = Queue{t: t, max: min(n, MaxQueue)}
@@ -172,6 +176,9 @@ const statusKicked = 1 << 8
 
 // StartAtKick makes the device serve a driver that uses a queue before it has set DRIVER_OK, as QEMU does.
 func (t *Transport) StartAtKick() { t.startsAtKick = true }
+
+// TakeLongChains makes the device accept indirect chains that are up to twice as long as the largest queue.
+func (t *Transport) TakeLongChains() { t.chainLimit = maxLongChain }
 
 // Has reports whether device and driver agreed on all of the features in f.
 func (t *Transport) Has(f uint64) bool {

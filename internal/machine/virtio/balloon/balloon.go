@@ -31,9 +31,10 @@ const FeatureDeflateOnOOM = 1 << 2
 
 const (
 	queueSize = 16
-	// maxPages bounds the pages of one buffer: it bounds what one store of the guest's
-	// costs. Linux's driver sends at most 256.
-	maxPages = 256
+	// maxPages bounds the page numbers in one buffer, and so what one store of the guest's
+	// costs. The driver for Windows sends 1024, and those of Linux and the BSDs 256.
+	maxPages       = 1024
+	maxStrictPages = 256
 )
 
 // Config is what the device is made with.
@@ -116,9 +117,10 @@ func (b backend) Kick(queue int) {
 }
 
 // release makes the pages of a buffer zero: an array of page numbers (§5.5.6).
+// The driver for 64-bit Windows writes numbers of 64 bits, so every second number is a 0 that names no page.
 func (b backend) release(c virtio.Chain) bool {
 	n := c.Readable.Len()
-	if n%4 != 0 || n > 4*maxPages {
+	if n%4 != 0 || n > 4*maxPages || b.cfg.Strict && n > 4*maxStrictPages {
 		b.Fail() // no driver has such buffers
 		return false
 	}
@@ -127,7 +129,11 @@ func (b backend) release(c virtio.Chain) bool {
 		return false
 	}
 	for ; len(pages) > 0; pages = pages[4:] {
-		if !b.cfg.Release(uint64(binary.LittleEndian.Uint32(pages)) * PageSize) {
+		page := binary.LittleEndian.Uint32(pages)
+		if page == 0 && !b.cfg.Strict {
+			continue
+		}
+		if !b.cfg.Release(uint64(page) * PageSize) {
 			b.Fail()
 			return false
 		}

@@ -23,12 +23,13 @@ const (
 type fixture struct {
 	*virtiotest.Guest
 	dev      *balloon.Device
+	older    virtio.Quirks
 	released []uint32
 }
 
 func (f *fixture) maker() virtiotest.Maker {
 	return func(mem bus.Memory, line bus.Line, _ bus.Emit) bus.Device {
-		f.dev = balloon.New(mem, line, balloon.Config{Wanted: 3, Release: func(pa uint64) bool {
+		f.dev = balloon.New(mem, line, balloon.Config{Quirks: f.older, Wanted: 3, Release: func(pa uint64) bool {
 			f.released = append(f.released, uint32(pa/balloon.PageSize))
 			return mem.Write(pa, make([]byte, balloon.PageSize))
 		}})
@@ -36,8 +37,10 @@ func (f *fixture) maker() virtiotest.Maker {
 	}
 }
 
-func boot(t testing.TB) *fixture {
-	f := &fixture{}
+func boot(t testing.TB) *fixture { return bootWith(t, virtio.Quirks{}) }
+
+func bootWith(t testing.TB, older virtio.Quirks) *fixture {
+	f := &fixture{older: older}
 	f.Guest = virtiotest.New(t, f.maker())
 	f.Start(features, 16, 16)
 	return f
@@ -102,9 +105,24 @@ func TestInflate(t *testing.T) {
 	}
 }
 
+// The driver for 64-bit Windows sends 512 page numbers of 64 bits at once. Their upper halves do not release page 0.
+func TestWindowsPageNumbers(t *testing.T) {
+	f := boot(t)
+	f.send(inflate, slices.Repeat([]uint32{first, 0}, 512)...)
+	if f.NeedsReset() || len(f.Rings[inflate].Collect()) != 1 || !slices.Equal(f.released, slices.Repeat([]uint32{first}, 512)) {
+		t.Errorf("%d pages were released; the device has failed: %v", len(f.released), f.NeedsReset())
+	}
+	for _, pages := range [][]uint32{{0}, slices.Repeat([]uint32{first}, 257)} {
+		f := bootWith(t, virtio.Quirks{Strict: true})
+		if f.send(inflate, pages...); !f.NeedsReset() {
+			t.Errorf("a strict device takes %d pages from %d on", len(pages), pages[0])
+		}
+	}
+}
+
 // Pages that are none, and buffers that no driver has, stop the device.
 func TestOddBuffers(t *testing.T) {
-	for what, pages := range map[string][]uint32{"no RAM": {first, 0}, "beyond RAM": {1<<32 - 1}, "too many": make([]uint32, 257)} {
+	for what, pages := range map[string][]uint32{"no RAM": {first, 1}, "beyond RAM": {1<<32 - 1}, "too many": make([]uint32, 1025)} {
 		f := boot(t)
 		if what == "too many" {
 			for i := range pages {

@@ -113,6 +113,9 @@ type request struct {
 func New(slot event.DeviceID, mem bus.Memory, line bus.Line, emit bus.Emit, cfg Config) *Device {
 	d := &Device{cfg: cfg, disk: disk.New[command](slot, emit, disk.Config{Capacity: cfg.Capacity, Mode: cfg.Mode, InFlight: cfg.InFlight})}
 	d.Transport = virtio.New(backend{d}, mem, line, cfg.Quirks, queueSize)
+	if !cfg.Strict {
+		d.TakeLongChains() // older versions of viostor, the driver for Windows, ignore seg_max
+	}
 	return d
 }
 

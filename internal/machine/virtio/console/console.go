@@ -11,6 +11,7 @@ package console
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"tandem/internal/machine/bus"
 	"tandem/internal/machine/event"
@@ -34,8 +35,9 @@ const (
 	queueSize = 64
 	emergency = 8 // offset of emerg_wr in the configuration
 
-	maxOut     = 64 << 10 // bytes of one chain to print
-	maxBacklog = 64 << 10 // bytes typed that wait for a buffer
+	maxOut     = 64 << 10           // bytes of one output, and of one chain unless the device takes long writes
+	maxKick    = queueSize * maxOut // bytes that one kick may print
+	maxBacklog = 64 << 10           // bytes typed that wait for a buffer
 )
 
 // Config describes the console.
@@ -53,7 +55,8 @@ type Device struct {
 	emit bus.Emit
 	cfg  Config
 
-	first int // the index of the port's first queue
+	first      int // the index of the port's first queue
+	longWrites bool
 
 	printed uint64 // number of the next byte printed
 	backlog []byte // typed, not yet taken by the driver
@@ -123,19 +126,22 @@ func (b backend) Kick(queue int) {
 	q := b.Queue(queue)
 	switch {
 	case queue == b.first+tx:
-		q.Drain(b.transmit)
+		room := uint64(maxKick)
+		q.Drain(func(c virtio.Chain) bool { return b.transmit(c, &room) })
 	case len(b.backlog) > 0:
 		q.Drain(b.receive)
 	}
 	q.Flush()
 }
 
-func (b backend) transmit(c virtio.Chain) bool {
+// transmit prints a chain, and takes its length from room, the bytes that the kick may still print.
+func (b backend) transmit(c virtio.Chain, room *uint64) bool {
 	n := c.Readable.Len()
-	if n > maxOut {
+	if n > *room || n > maxOut && !b.longWrites {
 		b.Fail()
 		return false
 	}
+	*room -= n
 	data := make([]byte, n)
 	if !b.Queue(b.first+tx).Gather(c, 0, data) {
 		return false
@@ -146,11 +152,10 @@ func (b backend) transmit(c virtio.Chain) bool {
 }
 
 func (b backend) print(data []byte) {
-	if len(data) == 0 {
-		return
+	for piece := range slices.Chunk(data, maxOut) {
+		b.emit(event.ConsoleOut{Device: b.slot, Offset: b.printed, Data: piece})
+		b.printed += uint64(len(piece))
 	}
-	b.emit(event.ConsoleOut{Device: b.slot, Offset: b.printed, Data: data})
-	b.printed += uint64(len(data))
 }
 
 // receive fills one buffer of the driver from the backlog.

@@ -44,9 +44,13 @@ type Port struct {
 }
 
 // NewPort returns the device.
-func NewPort(id event.DeviceID, name string, mem bus.Memory, line bus.Line, emit bus.Emit) *Port {
+func NewPort(id event.DeviceID, name string, mem bus.Memory, line bus.Line, emit bus.Emit, older virtio.Quirks) *Port {
 	p := &Port{Device: &Device{slot: id, emit: emit, first: portQueues}, name: name}
-	p.Transport = virtio.New(portBackend{backend{p.Device}, p}, mem, line, virtio.Quirks{}, slices.Repeat([]uint16{queueSize}, portQueues+2)...)
+	p.Transport = virtio.New(portBackend{backend{p.Device}, p}, mem, line, older, slices.Repeat([]uint16{queueSize}, portQueues+2)...)
+	if !older.Strict {
+		p.StartAtKick()     // FreeBSD waits until its first message is taken
+		p.longWrites = true // Windows sends each write of a program as one chain
+	}
 	return p
 }
 

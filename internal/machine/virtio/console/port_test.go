@@ -3,6 +3,8 @@
 package console_test
 
 import (
+	"bytes"
+	"slices"
 	"testing"
 
 	"tandem/internal/machine/bus"
@@ -17,7 +19,7 @@ func TestPort(t *testing.T) {
 	const controlRx, controlTx, portRx, portTx = 2, 3, 4, 5
 	var port *console.Port
 	g := virtiotest.New(t, func(mem bus.Memory, line bus.Line, emit bus.Emit) bus.Device {
-		port = console.NewPort(slot, "name", mem, line, emit)
+		port = console.NewPort(slot, "name", mem, line, emit, virtio.Quirks{})
 		return port
 	})
 	g.Start(console.FeatureMultiport, 8, 8, 8, 8, 8, 8)
@@ -61,13 +63,7 @@ func TestPort(t *testing.T) {
 func TestPortBeforeDriverOK(t *testing.T) {
 	const controlTx = 3
 	for _, lenient := range []bool{false, true} {
-		g := virtiotest.New(t, func(mem bus.Memory, line bus.Line, emit bus.Emit) bus.Device {
-			port := console.NewPort(slot, "name", mem, line, emit)
-			if lenient {
-				port.StartAtKick()
-			}
-			return port
-		})
+		g := newPort(t, virtio.Quirks{Strict: !lenient})
 		g.Prepare(console.FeatureMultiport|virtio.Version1, 8, 8, 8, 8, 8, 8)
 		before := g.Load(virtio.RegStatus)
 		g.Rings[controlTx].Add(g.Data([]byte("\xff\xff\xff\xff\x00\x00\x01\x00")))
@@ -75,5 +71,51 @@ func TestPortBeforeDriverOK(t *testing.T) {
 		if taken := len(g.Rings[controlTx].Collect()) == 1; taken != lenient || g.Load(virtio.RegStatus) != before {
 			t.Errorf("lenient: %v; the message was taken: %v; the status is %#x", lenient, taken, g.Load(virtio.RegStatus))
 		}
+	}
+}
+
+func newPort(t *testing.T, older virtio.Quirks) *virtiotest.Guest {
+	return virtiotest.New(t, func(mem bus.Memory, line bus.Line, emit bus.Emit) bus.Device {
+		return console.NewPort(slot, "name", mem, line, emit, older)
+	})
+}
+
+// The driver for Windows, vioserial, sends a program's write as one chain. It leaves in outputs that the log can hold.
+func TestPortLongWrite(t *testing.T) {
+	const portTx = 5
+	data := bytes.Repeat([]byte("answer "), 30_000)
+	for _, strict := range []bool{false, true} {
+		g := newPort(t, virtio.Quirks{Strict: strict})
+		g.Start(console.FeatureMultiport, 8, 8, 8, 8, 8, 64)
+		var pages []virtiotest.Buf
+		for page := range slices.Chunk(data, 4096) {
+			pages = append(pages, g.Data(page))
+		}
+		g.Rings[portTx].Add(pages...)
+		g.Rings[portTx].Notify()
+		var got []byte
+		for _, o := range g.Take() {
+			out := o.(event.ConsoleOut)
+			if out.Offset != uint64(len(got)) || len(out.Data) > 64<<10 {
+				t.Errorf("an output has %d bytes at %d, after %d bytes", len(out.Data), out.Offset, len(got))
+			}
+			got = append(got, out.Data...)
+		}
+		if g.NeedsReset() != strict || bytes.Equal(got, data) == strict {
+			t.Errorf("strict: %v; %d bytes were sent; the device has failed: %v", strict, len(got), g.NeedsReset())
+		}
+	}
+}
+
+// One kick sends at most 4 MiB, however long its chains are.
+func TestPortKickIsBounded(t *testing.T) {
+	const portTx = 5
+	g := newPort(t, virtio.Quirks{})
+	g.Start(console.FeatureMultiport, 8, 8, 8, 8, 8, 8)
+	for range 8 {
+		g.Rings[portTx].Add(virtiotest.Buf{Addr: virtiotest.Base, Len: 1 << 20})
+	}
+	if g.Rings[portTx].Notify(); len(g.Out) != 64 || !g.NeedsReset() {
+		t.Errorf("there are %d outputs; the device has failed: %v", len(g.Out), g.NeedsReset())
 	}
 }
