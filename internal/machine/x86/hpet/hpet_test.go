@@ -76,3 +76,11 @@ func TestLevel(t *testing.T) {
 		t.Error("the interrupt has not ended")
 	}
 }
+
+// OpenBSD refuses a counter whose period is longer than 100 ns, and reads the period as half of a register.
+func TestOpenBSDPeriod(t *testing.T) {
+	d, _, _, _ := rig()
+	if femtos, _ := d.Load(regCapabilities+4, 4); femtos == 0 || femtos > 100_000_000 {
+		t.Errorf("the period is %d fs", femtos)
+	}
+}
