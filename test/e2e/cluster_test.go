@@ -28,6 +28,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/host/control"
 )
@@ -186,6 +187,9 @@ func (l *lab) start(host string, args ...string) *exec.Cmd {
 	defer log.Close()
 	cmd := exec.Command("ip", append([]string{"netns", "exec", l.ns(host), binary(l.t)}, args...)...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), l.env[host]...)
+	if !tier.IsTrial() { // a trial has the machine to itself
+		cmd.Env = append(cmd.Env, cpushare.SharedVariable+"=1")
+	}
 	if err := cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}

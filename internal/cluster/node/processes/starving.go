@@ -4,6 +4,7 @@ package processes
 
 import (
 	"context"
+	"os"
 	"time"
 
 	"tandem/internal/cluster/cpushare"
@@ -11,6 +12,9 @@ import (
 
 // WatchCPUs notes, until ctx ends, whether each copy on this host gets the CPU time that it needs.
 func (tb *Table) WatchCPUs(ctx context.Context) {
+	if os.Getenv(cpushare.SharedVariable) != "" {
+		return
+	}
 	for {
 		select {
 		case <-ctx.Done():
