@@ -67,7 +67,7 @@ type Quirks struct {
 	ConstantChecks bool
 	// FirstMTRRsOnly makes Start64 enable the MTRRs of its own processor only, which Linux warns of.
 	FirstMTRRsOnly bool
-	// FewerInstructions leaves out XSAVEOPT, RDRAND and RDSEED, which every real processor with the other features has.
+	// FewerInstructions leaves out instructions, such as XSAVEOPT and RDRAND, and MSRs that every real processor with the other features has.
 	FewerInstructions bool
 }
 

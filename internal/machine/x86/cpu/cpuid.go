@@ -19,6 +19,7 @@ const (
 	rdrand    = 30 // in ECX of leaf 1
 	rdseed    = 18 // in EBX of leaf 7
 	xsaveopt  = 0  // in EAX of leaf 0Dh, subleaf 1
+	cmpLegacy = 1  // in ECX of leaf 80000001h: leaf 1 counts cores, not threads
 	mtrr      = 12 // in EDX of leaves 1 and 80000001h
 	lockedCR8 = 4  // in ECX of leaf 80000001h: LOCK MOV CR0 means CR8, which it never has here
 
@@ -95,7 +96,7 @@ func cpuid(c *CPU, _ *inst) next {
 		l.makeLinuxOnly()
 	}
 	if !c.sys.Quirks.FewerInstructions {
-		l.addInstructions()
+		l.complete(n)
 	}
 	switch l.eax {
 	case 1:
@@ -136,15 +137,28 @@ func cpuid(c *CPU, _ *inst) next {
 	return goOn
 }
 
-// addInstructions adds what a machine with Quirks.FewerInstructions lacks.
-func (l *leaf) addInstructions() {
-	switch {
-	case l.eax == 1:
-		l.c |= 1 << rdrand
-	case l.eax == 7:
-		l.b |= 1 << rdseed
-	case l.eax == 0xd && l.sub == 1:
-		l.a |= 1 << xsaveopt
+// completions are the bits that a machine with Quirks.FewerInstructions lacks. With them the processor is an EPYC 9004
+// (Genoa) as a guest sees it, apart from the differences that TestProcessorCouldExist lists.
+var completions = []leaf{
+	{eax: 1, c: flagBits(rdrand)},
+	{eax: 7, b: flagBits(rdseed, 23, 24)}, // CLFLUSHOPT CLWB
+	{eax: 0xd, sub: 1, a: flagBits(xsaveopt)},
+	{eax: 0x8000_0001, c: flagBits(9)},                 // OSVW, with no erratum to work around
+	{eax: 0x8000_0005, a: 0xff48_ff40, b: 0xff48_ff40}, // the first TLBs: 72 entries for data and 64 for code
+	// The second TLBs: 3072 entries for data and 512 for code. The third cache: 32 MiB in 16 ways.
+	{eax: 0x8000_0006, a: 0x8c00_2200, b: 0x8c00_6200, d: 64<<18 | 8<<12 | 1<<8 | 64},
+	{eax: 0x8000_0008, b: flagBits(0, 9)}, // CLZERO WBNOINVD
+}
+
+// complete adds the completions to an answer of one of n vCPUs.
+func (l *leaf) complete(n uint32) {
+	for _, more := range completions {
+		if more.eax == l.eax && more.sub == l.sub {
+			l.a, l.b, l.c, l.d = l.a|more.a, l.b|more.b, l.c|more.c, l.d|more.d
+		}
+	}
+	if l.eax == 0x8000_0001 && n > 1 {
+		l.c |= 1 << cmpLegacy
 	}
 }
 

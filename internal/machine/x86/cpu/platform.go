@@ -48,11 +48,14 @@ const (
 
 var fixedMTRRs = [...]uint32{0x250, 0x258, 0x259, 0x268, 0x269, 0x26a, 0x26b, 0x26c, 0x26d, 0x26e, 0x26f}
 
-// constantMSRs always read the same and ignore writes. Systems access them without consulting CPUID.
-var constantMSRs = [...]struct {
+// constantRange is MSRs that always read the same and ignore writes.
+type constantRange struct {
 	first, last uint32
 	value       uint64
-}{
+}
+
+// constantMSRs are those that systems access without consulting CPUID.
+var constantMSRs = [...]constantRange{
 	{0x17, 0x17, 0},   // IA32_PLATFORM_ID
 	{0x2a, 0x2a, 0},   // EBL_CR_POWERON
 	{0x3a, 0x3a, 1},   // IA32_FEATURE_CONTROL: locked, with no feature enabled
@@ -77,11 +80,22 @@ var constantMSRs = [...]struct {
 	{0xc001_102c, 0xc001_102c, 0}, // EX_CFG
 }
 
-func constantMSR(n uint32) (v uint64, ok bool) {
-	for _, m := range constantMSRs {
-		if m.first <= n && n <= m.last {
-			return m.value, true
-		}
+// familyMSRs are further ones that systems infer from the processor's family. A machine with Quirks.FewerInstructions lacks them.
+var familyMSRs = [...]constantRange{
+	{0xc001_0061, 0xc001_006b, 0},      // the limit, control, status and definitions of P-states, none of which is enabled
+	{0xc001_0114, 0xc001_0114, 3 << 3}, // VM_CR: SVM is disabled and locked
+	{0xc001_0140, 0xc001_0141, 0},      // the length and status of OSVW
+	{0xc001_0200, 0xc001_020b, 0},      // the six core performance counters and their event selectors
+	{0xc001_102e, 0xc001_102e, 0},      // BP_CFG
+}
+
+func constantMSR(n uint32, q Quirks) (v uint64, ok bool) {
+	has := func(m constantRange) bool { return m.first <= n && n <= m.last }
+	if i := slices.IndexFunc(constantMSRs[:], has); i >= 0 {
+		return constantMSRs[i].value, true
+	}
+	if i := slices.IndexFunc(familyMSRs[:], has); i >= 0 && !q.FewerInstructions {
+		return familyMSRs[i].value, true
 	}
 	return 0, n >= msrBanks && n < msrBanks+4*checkBanks // no error is logged
 }
@@ -120,7 +134,7 @@ func (p *platform) read(n uint32, q Quirks) (v uint64, ok bool) {
 	case n == msrMCGCap:
 		return checkBanks | 1<<8, true // MCG_CTL exists
 	}
-	return constantMSR(n)
+	return constantMSR(n, q)
 }
 
 func (p *platform) write(n uint32, v uint64, q Quirks) (ok bool) {
@@ -134,7 +148,7 @@ func (p *platform) write(n uint32, v uint64, q Quirks) (ok bool) {
 	}
 	r, valid, types := p.stored(n, q)
 	if r == nil {
-		_, ok = constantMSR(n)
+		_, ok = constantMSR(n, q)
 		return ok
 	}
 	for i := range types {

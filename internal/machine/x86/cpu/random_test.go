@@ -38,7 +38,7 @@ func TestRandom(t *testing.T) {
 	}
 }
 
-// Machines before version 17 neither announce nor execute XSAVEOPT, RDRAND and RDSEED.
+// Machines before version 17 neither announce nor execute these instructions.
 func TestFewerInstructions(t *testing.T) {
 	for _, c := range []struct {
 		code      []byte
@@ -47,6 +47,8 @@ func TestFewerInstructions(t *testing.T) {
 		bit       int
 	}{
 		{[]byte{0x0f, 0xc7, 0xf0}, 1, 0, isa.RCX, rdrand}, {[]byte{0x0f, 0xc7, 0xf8}, 7, 0, isa.RBX, rdseed}, {xsaveoptRBX, 0xd, 1, isa.RAX, xsaveopt},
+		{[]byte{0x66, 0x0f, 0xae, 0x3b}, 7, 0, isa.RBX, 23}, {[]byte{0x66, 0x0f, 0xae, 0x33}, 7, 0, isa.RBX, 24}, // CLFLUSHOPT, CLWB
+		{clzero, 0x8000_0008, 0, isa.RBX, 0},
 	} {
 		for _, older := range []bool{false, true} {
 			g := newGuest(t)
@@ -54,7 +56,7 @@ func TestFewerInstructions(t *testing.T) {
 			g.r[isa.RAX], g.r[isa.RCX] = c.leaf, c.sub
 			g.one(0x0f, 0xa2)
 			announced := g.r[c.register]>>c.bit&1 != 0
-			g.r[isa.RBX] = hosttest.MemoryAt
+			g.r[isa.RAX], g.r[isa.RBX] = hosttest.MemoryAt, hosttest.MemoryAt
 			if _, vector := g.one(c.code...); announced == older || (vector == vectorUD) != older {
 				t.Errorf("%x, in an older machine: %v; announced: %v; exception %d", c.code, older, announced, vector)
 			}

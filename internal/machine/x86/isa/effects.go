@@ -91,7 +91,7 @@ var onlyReads = func() (t [NumOps]bool) {
 		t[op] = false
 	}
 	for _, op := range [...]Op{CMP, TEST, PUSH, BT, CALL, JMP, CALLF, JMPF, MUL, IMUL, DIV, IDIV, LGDT, LIDT, LLDT, LTR, LMSW, VERR, VERW,
-		INVLPG, PREFETCH, CLFLUSH, LDMXCSR, FXRSTOR, XRSTOR, NOP} {
+		INVLPG, PREFETCH, CLFLUSH, CLFLUSHOPT, CLWB, LDMXCSR, FXRSTOR, XRSTOR, NOP} {
 		t[op] = true
 	}
 	return t

@@ -275,7 +275,7 @@ var groups = [...][]choice{
 		{anyRM, 4, xx, e(SMSW, RvMw)}, {anyRM, 6, xx, e(LMSW, Ew)}, {inMem, 7, xx, e(INVLPG, M)},
 		{exact, 0xc1, np, e(VMCALL)}, {exact, 0xca, np, e(CLAC)}, {exact, 0xcb, np, e(STAC)},
 		{exact, 0xd0, np, e(XGETBV)}, {exact, 0xd1, np, e(XSETBV)}, {exact, 0xd9, np, e(VMCALL)},
-		{exact, 0xf8, xx, e(SWAPGS, O64)}, {exact, 0xf9, xx, e(RDTSCP)},
+		{exact, 0xf8, xx, e(SWAPGS, O64)}, {exact, 0xf9, xx, e(RDTSCP)}, {exact, 0xfc, np, e(CLZERO)},
 	},
 	8: each(Illegal, Illegal, Illegal, Illegal, BT, BTS, BTR, BTC),
 	9: {
@@ -292,6 +292,7 @@ var groups = [...][]choice{
 	15: {
 		{inMem, 0, np, e(FXSAVE, M)}, {inMem, 1, np, e(FXRSTOR, M)}, {inMem, 2, np, e(LDMXCSR, Md, AVX, L0)}, {inMem, 3, np, e(STMXCSR, Md, AVX, L0)},
 		{inMem, 4, np, e(XSAVE, M)}, {inMem, 5, np, e(XRSTOR, M)}, {inMem, 6, np, e(XSAVEOPT, M)}, {inMem, 7, np, e(CLFLUSH, Mb)},
+		{inMem, 6, p66, e(CLWB, Mb)}, {inMem, 7, p66, e(CLFLUSHOPT, Mb)},
 		{inReg, 5, np, e(LFENCE)}, {inReg, 6, np, e(MFENCE)}, {inReg, 7, np, e(SFENCE)},
 		{inReg, 0, pF3, e(RDFSBASE, Ry, O64)}, {inReg, 1, pF3, e(RDGSBASE, Ry, O64)},
 		{inReg, 2, pF3, e(WRFSBASE, Ry, O64)}, {inReg, 3, pF3, e(WRGSBASE, Ry, O64)},

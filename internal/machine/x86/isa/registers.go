@@ -187,6 +187,7 @@ var usages = func() (t [NumOps]usage) {
 		{usage{readsAll, cx, ax | dx}, []Op{RDMSR, RDPMC, XGETBV}},
 		{usage{readsAll, 0, ax | dx}, []Op{RDTSC}},
 		{usage{readsAll, 0, ax | dx | cx}, []Op{RDTSCP}},
+		{usage{readsAll, ax, 0}, []Op{CLZERO}},
 		{usage{readsAll, ax | cx | dx, 0}, []Op{WRMSR, XSETBV}},
 		{usage{readsAll, ax | dx | 0xffff_0000, 0}, []Op{XSAVE, XSAVEOPT}},
 		{usage{readsAll, ax | dx | 0xffff_0000, 0xffff_0000}, []Op{XRSTOR}},
