@@ -33,8 +33,13 @@ func (m *Machine) WallLag(wall uint64) event.Ticks {
 	return event.Ticks((wall - has) / nanosPerTick)
 }
 
+// HasNarrowCounters reports whether the guest may be a system that reads few bits of its counters, and is told the time
+// by Clock entries. Linux, which is all that boots without firmware, reads 64 bits.
+func (m *Machine) HasNarrowCounters() bool { return m.cfg.Boot.Mode.PCFirmware() && !m.cfg.Checkpoints }
+
 // CatchUp brings the date of a machine that was restored from a snapshot forward to wall. To the
 // guest it is as if it had been paused. No entry says so: call it before the machine has a log.
+// With narrow counters it leaves the date to the Clock entries that follow.
 func (m *Machine) CatchUp(wall uint64) error {
 	lag := m.WallLag(wall)
 	if lag == 0 {
@@ -42,6 +47,9 @@ func (m *Machine) CatchUp(wall uint64) error {
 	}
 	if b, ok := m.board.(interface{ NotePause() }); ok {
 		b.NotePause()
+	}
+	if m.HasNarrowCounters() {
+		return nil
 	}
 	return m.setClock(event.Clock{Base: m.Time() + lag, Rate: m.clock.Rate, Limit: m.step})
 }

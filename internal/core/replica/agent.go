@@ -13,7 +13,7 @@ func (r *primary) takeAgentRequest() {
 		r.agentSession = now
 		r.w.Agent.Connect(now)
 	}
-	if r.agentSession == 0 {
+	if r.agentSession == 0 || r.pace.arrears.owed > 0 { // the rest would be added to a date that the agent sets
 		return
 	}
 	if _, ended := r.m.Exited(); ended {

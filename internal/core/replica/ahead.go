@@ -73,8 +73,5 @@ func (r *backup) runAhead() (next ft.Time) {
 	if next = r.deadline(); !a.idle {
 		return r.now
 	}
-	if t, ok := r.m.NextTimer(); ok {
-		next = min(next, r.pace.hostTime(t))
-	}
-	return next
+	return min(next, max(r.pace.wakeAt(r.m), r.now))
 }

@@ -68,8 +68,7 @@ func (r *live) record(in event.Input) {
 }
 
 func (r *live) timerDue() bool {
-	t, ok := r.m.NextTimer()
-	return r.idle && ok && r.now >= r.pace.hostTime(t)
+	return r.idle && r.now >= r.pace.wakeAt(r.m)
 }
 
 // wake ends the wait of an idle machine, if due. The machine gets the current time before any other input.

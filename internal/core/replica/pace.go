@@ -33,6 +33,8 @@ type pace struct {
 	hurry  ft.Time // until then the interval is clockClose
 	held   ft.Time // if not 0, the guest is told no later time than this
 
+	arrears arrears // origin is later than the true one by what this owes
+
 	// On a backup: when origin was last corrected, and the last Clock entry that has arrived.
 	learned ft.Time
 	told    event.Clock
@@ -113,6 +115,7 @@ func (p *pace) next() ft.Time {
 // waited is the Clock for a machine that waited: time has passed without steps.
 func (p *pace) waited(m *machine.Machine, now ft.Time) event.Clock {
 	p.resume(m, now)
+	p.catchUp(m, now, true)
 	return p.clock(m, now)
 }
 
@@ -130,6 +133,7 @@ func (p *pace) tick(m *machine.Machine, now ft.Time) event.Clock {
 		p.rate = min(max(p.rate, 1), maxRate)
 		p.resume(m, now)
 	}
+	p.catchUp(m, now, false)
 	return p.clock(m, now)
 }
 

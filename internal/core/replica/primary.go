@@ -247,10 +247,7 @@ func (r *primary) nextTurn() ft.Time {
 	if r.engine.busy() || r.starting.under || r.typable() > 0 || r.receiver.moreFrames || r.unpolled || r.receiver.unblocked() || r.gate.untold {
 		return max(r.now, r.resumeAt)
 	}
-	next := ft.Never
-	if t, ok := r.m.NextTimer(); ok {
-		next = r.pace.hostTime(t)
-	}
+	next := max(r.pace.wakeAt(r.m), r.now)
 	if len(r.m.PendingDisk()) == 0 {
 		r.ft.Rests(r.now, next)
 		r.act()
@@ -342,6 +339,9 @@ func (r *primary) pollDisks() {
 func (r *primary) pollDevices() {
 	r.pollDisks()
 	r.receiver.moreFrames, r.receiver.blocked = false, 0
+	if r.unpolled = r.pace.isCatchingUp(r.m); r.unpolled { // a client's timeout would pass in an instant
+		return
+	}
 	for slot, n := range r.devices.Networks {
 		if n != nil {
 			r.receiver.followLink(event.DeviceID(slot), n)

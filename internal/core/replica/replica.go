@@ -47,6 +47,8 @@ type Config struct {
 	// StopOnDiskError keeps an error of a disk from the guest: its machine stops until
 	// Resume or ReportDiskErrors.
 	StopOnDiskError bool
+	// Resumed gives the machine that NewPrimary starts with the host's date, as far as Machine.CatchUp has not.
+	Resumed bool
 	// ResetOnCrash resets a guest that has crashed; otherwise the crash is only reported.
 	ResetOnCrash bool
 	// SettleEvery is how long a tracked disk remembers a change that is durable on both hosts.
@@ -203,7 +205,7 @@ func NewPrimary(cfg Config, w World, m *machine.Machine, owned event.Epoch, devi
 	}
 	p := r.lead(side)
 	r.pace.start(m, r.now)
-	if m.Time() == 0 { // its date is from when it was put together, which may have taken seconds
+	if m.Time() == 0 || cfg.Resumed { // a new machine's date is from when it was put together, which may have taken seconds
 		p.catchUpWall()
 	}
 	if err := p.startEngine(0); err != nil {

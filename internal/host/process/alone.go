@@ -95,6 +95,7 @@ func (a *Alone) Run(ctx context.Context, m *machine.Machine, memory *ram.RAM) er
 	defer guestAgent.Close()
 	if a.SetClock {
 		guestAgent.SetClock()
+		cfg.Resumed = true
 	}
 	r, err := replica.NewPrimary(cfg, replica.World{Clock: clock, Quiet: waker.Quiet, Loaded: waker.Offload().Activate,
 		Entropy: host.Entropy{}, Site: s, Terminal: console, Agent: guestAgent, Viewers: viewers, Hardware: a.Engine.Hardware(waker.Wake),

@@ -360,6 +360,7 @@ func (c *running) begin() (*machine.Machine, error) {
 		m, err := c.resume()
 		if err == nil {
 			c.agent.SetClock()
+			c.Replica.Resumed = true
 			c.Replica.Report(replica.Event{Kind: replica.Operated, Text: "the VM resumes from the snapshot " + filepath.Base(c.Resume)})
 			return m, nil
 		}
