@@ -25,3 +25,4 @@ contents:
   - {src: "@DIST@/@ARCH@/plugins/tandem.internal", dst: /usr/share/terraform/plugins/tandem.internal, type: tree}
   - {src: LICENSE, dst: /usr/share/doc/tandem-automation/copyright, file_info: {mode: 0644}}
   - {src: docs/guide/automation.md, dst: /usr/share/doc/tandem-automation/automation.md, file_info: {mode: 0644}}
+  - {src: docs/reference/automation.md, dst: /usr/share/doc/tandem-automation/automation-reference.md, file_info: {mode: 0644}}

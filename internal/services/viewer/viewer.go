@@ -8,7 +8,7 @@
 //
 // The stream has no state that outlives a connection, so a viewer follows a failover by connecting
 // to the new primary. The Hub sends an update only when asked, so a slow viewer skips pictures and
-// an absent one costs nothing. docs/guide/screen.md specifies the stream.
+// an absent one costs nothing. docs/reference/api.md specifies the stream.
 package viewer
 
 import (
