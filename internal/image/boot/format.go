@@ -9,9 +9,19 @@ const (
 	RAID      = "software RAID"
 	NTFS      = "NTFS"
 	BitLocker = "BitLocker, encrypted"
+	UFS       = "UFS"
+	ZFS       = "ZFS"
 )
 
-const raidMagic = "\xfc\x4e\x2b\xa9"
+const (
+	raidMagic = "\xfc\x4e\x2b\xa9"
+	ufs1Magic = "\x54\x19\x01\x00"
+	ufs2Magic = "\x19\x01\x54\x19"
+	zfsMagic  = "\x00\x00\x00\x07version" // the first name in a pool's label
+
+	inUFS    = 1372    // the place of the magic number in the superblock
+	bsdLabel = 8 << 10 // what may precede the first file system in a slice
+)
 
 // Format is what a partition holds, by its magic number.
 type Format struct {
@@ -27,6 +37,8 @@ var formats = []Format{
 	{"xfs", true, 0, "XFSB"}, {"btrfs", true, 0x10040, "_BHRfS_M"}, {"f2fs", true, 1024, "\x10\x20\xf5\xf2"},
 	{"erofs", true, 1024, "\xe2\xe1\xf5\xe0"}, {"squashfs", true, 0, "hsqs"}, {"LVM", false, 512, "LABELONE"}, {"LUKS, encrypted", false, 0, "LUKS\xba\xbe"},
 	{NTFS, false, 3, "NTFS    "}, {BitLocker, false, 3, "-FVE-FS-"},
+	{UFS, false, 64<<10 + inUFS, ufs2Magic}, {UFS, false, bsdLabel + 64<<10 + inUFS, ufs2Magic}, {UFS, false, 8<<10 + inUFS, ufs1Magic},
+	{ZFS, false, 16<<10 + 20, zfsMagic},
 	{"fat", false, 82, "FAT32"}, {"fat", false, 54, "FAT1"}, {"swap", false, 4086, "SWAPSPACE2"},
 }
 

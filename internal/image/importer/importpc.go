@@ -85,12 +85,25 @@ func hasBIOSLoader(d disk) bool {
 	})
 }
 
-func (p *pcDisk) hasWindows() bool {
+func (p *pcDisk) hasWindows() bool { return p.findFormat(boot.NTFS, boot.BitLocker) != "" }
+
+// findFormat returns the first of these formats that a partition has, or nothing.
+func (p *pcDisk) findFormat(names ...string) string {
 	parts, _ := part.Read(p, p.Size())
-	return slices.ContainsFunc(parts, func(q part.Partition) bool {
-		name := boot.FormatOf(sectionAt(p, q.Start, q.Size)).Name
-		return name == boot.NTFS || name == boot.BitLocker
-	})
+	for _, q := range parts {
+		if name := boot.FormatOf(sectionAt(p, q.Start, q.Size)).Name; slices.Contains(names, name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// unreadableSystem is UFS or ZFS if the system seems to be on such a file system, which tandem can't read.
+func (p *pcDisk) unreadableSystem() string {
+	if p.entry != nil {
+		return ""
+	}
+	return p.findFormat(boot.UFS, boot.ZFS)
 }
 
 // doubt says why the entry may not be what the machine booted; it is empty if there is no reason.
@@ -111,6 +124,9 @@ func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, def *
 		o.Firmware = string(how)
 	case p.entry == nil && !mayChoose:
 		return fmt.Errorf("it is for %s, but tandem cannot boot it directly: %w; if it has a boot loader, give --boot bios or --boot uefi", amd64, p.err)
+	case p.unreadableSystem() != "":
+		o.Firmware = p.firmware
+		note(fmt.Sprintf("the machine will boot through %s firmware, because its system is on %s", strings.ToUpper(o.Firmware), p.unreadableSystem()))
 	case p.entry == nil:
 		o.Firmware = p.firmware
 		note(fmt.Sprintf("the machine will boot through %s firmware, because tandem can't start its kernel directly: %v", strings.ToUpper(o.Firmware), p.err))
@@ -141,6 +157,10 @@ func (o *ImportOptions) needsDirectBoot(p *pcDisk, m *image.Manifest) bool {
 }
 
 func (p *pcDisk) lacksWithFirmware(m *image.Manifest) []Lack {
+	if system := p.unreadableSystem(); system != "" {
+		return []Lack{{What: "its drivers and the names of its disks and network cards, because tandem can't read " + system, Unchecked: true,
+			Do: "in FreeBSD, name the disks by label in /etc/fstab, and configure the first card in /etc/rc.conf as " + bsdCard(m.Hardware)}}
+	}
 	e := p.entry
 	if e == nil {
 		e = &boot.Entry{Root: boot.FindRoot(p, p.Size())}
@@ -151,6 +171,14 @@ func (p *pcDisk) lacksWithFirmware(m *image.Manifest) []Lack {
 			Do: "if it does not, make the driver " + driver + " start at boot before exporting the machine"}}
 	}
 	return (&fitting{Entry: e, firmware: true, hardware: m.Hardware, disks: 1 + len(m.Hardware.MoreDisks)}).check().lacks
+}
+
+// bsdCard is FreeBSD's name for the first network card.
+func bsdCard(h image.Hardware) string {
+	if len(h.Models) > 0 && h.Models[0] == image.E1000E {
+		return "em0"
+	}
+	return "vtnet0"
 }
 
 func (o *ImportOptions) noteLacks(lacks []Lack) {

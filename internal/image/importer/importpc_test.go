@@ -91,6 +91,8 @@ func TestImportChoosesFirmware(t *testing.T) {
 		"encryption":          {ImportOptions{File: other(gptTable, map[int64]string{esp: "BOOTX64 EFI", partition: "LUKS\xba\xbe"})}, image.UEFI, "LUKS"},
 		"Windows with BIOS":   {ImportOptions{File: other(dosTable, map[int64]string{0: "\x33\xc0\x8e\xd0", partition + 3: "NTFS    "})}, image.BIOS, "the machine gets SATA disks"},
 		"Windows with UEFI":   {ImportOptions{File: other(gptTable, map[int64]string{esp: "BOOTMGFWEFI", partition + 3: "NTFS    "})}, image.UEFI, "the machine gets e1000e network cards"},
+		"FreeBSD on UFS":      {ImportOptions{File: other(dosTable, map[int64]string{0: "\xfc\x31\xc0", partition + 65536 + 1372: "\x19\x01\x54\x19"})}, image.BIOS, "because its system is on UFS"},
+		"FreeBSD on ZFS":      {ImportOptions{File: other(gptTable, map[int64]string{esp: "BOOTX64 EFI", partition + 16404: "\x00\x00\x00\x07version"})}, image.UEFI, "can't read ZFS"},
 		"described as BIOS":   {described("seabios", both), image.BIOS, "firmware: BIOS"},
 		"described as UEFI":   {described("ovmf", both), image.UEFI, "firmware: UEFI"},
 		"only UEFI can start": {described("", linux(gptTable, unsure, map[int64]string{esp: "GRUBX64 EFI"})), image.UEFI, "firmware: UEFI"},
