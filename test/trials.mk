@@ -103,6 +103,11 @@ shared-disk: build ## a pair on a RISC-V host and a cluster, on a disk with SCSI
 firmware-trial: tools build ## all boot loaders replay under OVMF and SeaBIOS, and Linux boots with each kind of OpenSBI
 	$(E2E) -run 'TestFirmwareReplay|TestOpenSBI'
 
+freebsd: TOOLS = xorriso iproute2 nftables qemu-system-x86 seabios
+freebsd: tools build ## FreeBSD's boots, clock, failovers as a firewall, and Go's tests beside QEMU: FREEBSD=disk, PART=regexp; as root
+	@test -f '$(FREEBSD)' || { echo "give FREEBSD=FILE: docs/reference/RELIABILITY.md says what that disk must hold"; exit 1; }
+	FREEBSD=$(abspath $(FREEBSD)) $(E2E) -run '$(or $(PART),FreeBSD)'
+
 generation: build ## Linux reseeds its random numbers at a resume and not at a failover, on both boards
 	$(E2E) -run TestGenerationID
 

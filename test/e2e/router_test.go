@@ -6,8 +6,6 @@ package e2e
 
 import (
 	"bytes"
-	"crypto/rand"
-	"io"
 	"net"
 	"os"
 	"slices"
@@ -36,15 +34,7 @@ func TestRouter(t *testing.T) {
 	})
 	c.ip("-n", c.ns("far"), "route", "add", "default", "via", "10.20.0.1")
 	c.ip("-n", c.ns("w"), "route", "add", "10.20.0.0/24", "via", lanGuest)
-	var ln net.Listener
-	c.must(c.inside("far", func() (err error) { ln, err = net.Listen("tcp", "10.20.0.2:7"); return err }))
-	defer ln.Close()
-	go func() {
-		if conn, err := ln.Accept(); err == nil {
-			defer conn.Close()
-			_, _ = io.Copy(conn, conn)
-		}
-	}()
+	c.serveEcho("far", "10.20.0.2:7")
 
 	img := guest(t)
 	c.create("router", img, "--disk", "replicated", "--network", "tap:db1,bridge=br0,vlan=20,mac="+mac)
@@ -53,27 +43,11 @@ func TestRouter(t *testing.T) {
 	c.login("a", "router").ask("ip addr add 10.20.0.1/24 dev eth1; ip link set eth1 up; echo 1 >/proc/sys/net/ipv4/ip_forward; cat /sys/class/net/eth1/address", mac)
 	old := c.protected("router").Primary.Node
 
-	var conn net.Conn
-	c.until("a connection through the router", time.Minute, func() bool {
-		var err error
-		conn, err = c.dialFrom("w", "10.20.0.2:7")
-		return err == nil
-	})
-	defer conn.Close()
-	echo := func() { // enough for segmentation offload in both directions
-		t.Helper()
-		sent, got := make([]byte, 1<<20), make([]byte, 1<<20)
-		rand.Read(sent)
-		_ = conn.SetDeadline(time.Now().Add(3 * time.Minute))
-		go func() { _, _ = conn.Write(sent) }() // a failure shows in what is read
-		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
-			c.fatalf("the echo is wrong or missing: %v", err)
-		}
-	}
-	echo()
+	conn := c.connect("w", "10.20.0.2:7")
+	echoes(t, conn, 1<<20) // enough for segmentation offload in both directions
 	announced.Store(false)
 	c.must(syscall.Kill(c.pid(old, "router"), syscall.SIGKILL))
-	echo()
+	echoes(t, conn, 1<<20)
 	c.until("the announcement in the VLAN", time.Minute, announced.Load)
 	c.until("the other server has the primary", time.Minute, func() bool {
 		v := c.vm("w", "router")
