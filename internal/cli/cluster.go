@@ -287,7 +287,7 @@ func tellEvacuation(ctx context.Context, w io.Writer, a *asks, host string, forc
 		}
 		switch {
 		case len(list)+len(data) == 0:
-			fmt.Fprintf(w, "there is nothing on %s to move, and it will get no new copies\n", host)
+			fmt.Fprintf(w, "no copy runs on %s now, and it will get no new ones\n", host)
 		case !forced && len(list) > 0:
 			fmt.Fprintln(w, copyStays)
 		}

@@ -101,6 +101,9 @@ func explainCommand() *cobra.Command {
 			for _, text := range []string{m.Means, m.Effect(), m.Advice()} {
 				printWrapped(w, "  ", text)
 			}
+			if r := m.Runbook(); r.Guide != "" {
+				fmt.Fprintf(w, "\n    %s\n\n  The manual has more in guide/%s\n", strings.Join(r.Commands, "\n    "), r.Guide)
+			}
 			return nil
 		},
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 )
 
@@ -193,7 +194,9 @@ func stateOf(v client.VMInfo, list client.Conditions) string {
 func placesOf(v client.VMInfo) string {
 	text := "on " + cmp.Or(v.Primary, &client.CopyInfo{}).Node
 	for _, b := range v.Backups() {
-		text += ", backup on " + b.Node
+		if b.State != cluster.Lost.String() && b.State != cluster.Dead.String() {
+			text += ", backup on " + b.Node
+		}
 	}
 	return strings.TrimSpace(v.Address + " " + text)
 }
@@ -219,4 +222,19 @@ func (o overview) describe(w io.Writer, all bool) {
 	if more := len(o.Items) - len(shown); more > 0 {
 		fmt.Fprintf(w, "%d more are OK; --all lists them.\n", more)
 	}
+	if kind := firstToActOn(shown); kind != "" {
+		fmt.Fprintf(w, "Runbook: tandem explain %s\n", kind)
+	}
+}
+
+// firstToActOn returns the kind of the first condition that needs attention, if there is one.
+func firstToActOn(rows []overviewRow) client.ConditionKind {
+	for _, row := range rows {
+		for _, c := range condition.Group(row.Conditions) {
+			if c.Severity != client.SeverityInfo && c.Muted == nil {
+				return c.Kind
+			}
+		}
+	}
+	return ""
 }

@@ -58,7 +58,7 @@ func setCommand() *cobra.Command {
 					printCards(w, v.Name, v.Spec)
 				}
 				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
-					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff"} {
+					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff", "archive", "archive_keep", "archive_daily", "archive_verify"} {
 					delete(q.Settings, atOnce)
 				}
 				if v.Power && len(q.Settings) > 0 {

@@ -3,10 +3,7 @@
 package condition
 
 import (
-	"errors"
-	"flag"
 	"fmt"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,10 +11,9 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/pagetest"
 	"tandem/internal/cluster/notify"
 )
-
-var update = flag.Bool("update", false, "rewrite docs/reference/conditions.md")
 
 // judged is a VM whose backup is on b, with conditions of some kinds on that host.
 func judged(mute client.ConditionKind, kinds ...client.ConditionKind) client.VMInfo {
@@ -151,14 +147,9 @@ func TestMemory(t *testing.T) {
 
 // The manual's list of conditions is what the table says.
 func TestReference(t *testing.T) {
-	const path, begin = "../../../docs/reference/conditions.md", "\n## "
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want, _, _ := strings.Cut(string(page), begin)
+	want := ""
 	for _, m := range Table {
-		want += fmt.Sprintf("%s%s\n\n%s %s\n\n- Severity: %v\n", begin, m.Kind, m.Means, m.Effect(), m.Severity)
+		want += fmt.Sprintf("\n## %s\n\n%s %s\n\n- Severity: %v\n", m.Kind, m.Means, m.Effect(), m.Severity)
 		if m.Status != "" {
 			want += fmt.Sprintf("- Status: `%s`\n", m.Status)
 		}
@@ -168,13 +159,19 @@ func TestReference(t *testing.T) {
 		if m.Remedy != "" {
 			want += "- Remedy: " + m.Advice() + "\n"
 		}
+		if r := m.Runbook(); r.Guide != "" {
+			want += fmt.Sprintf("- Guide: [%s](../guide/%[1]s)\n\n```sh\n%s\n```\n", r.Guide, strings.Join(r.Commands, "\n"))
+		}
 	}
-	if *update {
-		err = os.WriteFile(path, []byte(want), 0o644)
-	} else if string(page) != want {
-		err = errors.New("it is out of date: run go test ./internal/cluster/condition -update")
-	}
-	if err != nil {
-		t.Errorf("%s: %v", path, err)
+	pagetest.Keep(t, "../../../docs/reference/conditions.md", "conditions", want)
+}
+
+// Each kind that needs attention and does not end by itself says what to type, and where the guide has more.
+func TestRunbooks(t *testing.T) {
+	for _, m := range Table {
+		needsAction := m.Severity != client.SeverityInfo && !m.Is(Transient)
+		if r := m.Runbook(); needsAction && (len(r.Commands) == 0 || r.Guide == "") {
+			t.Errorf("%s has no runbook", m.Kind)
+		}
 	}
 }

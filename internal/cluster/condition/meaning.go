@@ -67,6 +67,8 @@ const (
 // Is reports whether the kind has a trait.
 func (m Meaning) Is(t Trait) bool { return m.Traits&t != 0 }
 
+const alsoReported = "If clients are not served, the status also has a critical condition that says so."
+
 // Effect says what a kind of condition means for the clients.
 func (m Meaning) Effect() string {
 	switch {
@@ -77,11 +79,11 @@ func (m Meaning) Effect() string {
 	case m.Affects&Guest != 0:
 		return "It is not known whether clients are served."
 	case m.Affects != 0 && m.Doubt == "":
-		return "A failover may not work. A further condition says if clients are affected."
+		return "A failover may not work. " + alsoReported
 	case m.Affects != 0:
 		return "Clients are not affected, but it is not known whether a failover would work."
 	}
-	return "A further condition says if clients are affected."
+	return alsoReported
 }
 
 // Advice is the remedy for any VM and any host.

@@ -64,7 +64,8 @@ func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	withdrawn := slices.DeleteFunc(slices.Clone(resolved), func(i Item) bool { return i.Withdrawn == "" })
 	var r report
 	m.Text = section("New", distinct(fresh), r.describe) + section("Resolved", ended, Item.relief) + section("No longer watched", withdrawn, Item.relief) +
-		section("Still open", earlier, r.describe) + "\nThe host " + host + " wrote this. 'tandem status' shows the present state.\n"
+		section("Still open", earlier, r.describe)
+	m.Text += r.runbooks() + "\nThe host " + host + " wrote this. 'tandem status' shows the present state.\n"
 	return m
 }
 
@@ -82,7 +83,17 @@ func downFirst(items []Item) []Item {
 
 // report writes the items of one message, so that each fact stands once.
 type report struct {
-	said []string
+	said  []string
+	kinds []string // of the conditions in it
+}
+
+// runbooks names the commands that print the runbooks of the conditions that were described.
+func (r *report) runbooks() string {
+	var text strings.Builder
+	for _, kind := range r.kinds[:min(len(r.kinds), mostConditions)] {
+		text.WriteString("Runbook: tandem explain " + kind + "\n")
+	}
+	return text.String()
 }
 
 // mostConditions bounds the lines of one item.
@@ -107,6 +118,9 @@ func (r *report) describe(i Item) string {
 			if text != "" {
 				lines = append(lines, fmt.Sprintf("    %.*s", longestItem, oneLine(text)))
 			}
+		}
+		if c.Kind != "" && !slices.Contains(r.kinds, string(c.Kind)) {
+			r.kinds = append(r.kinds, string(c.Kind))
 		}
 	}
 	if more := len(i.About) - mostConditions; more > 0 {

@@ -13,15 +13,15 @@ import (
 )
 
 var (
-	archiveLossDesc     = prometheus.NewDesc("tandem_archive_loss_seconds", "How much of a running VM's history would be lost with the cluster now.", []string{"vm"}, nil)
+	archiveLossDesc     = prometheus.NewDesc("tandem_archive_loss_seconds", "How much of a running VM's history would be lost with the cluster now, including the second or so that the report takes.", []string{"vm"}, nil)
 	archiveBehindDesc   = prometheus.NewDesc("tandem_archive_behind", "1 if the VM's archive has lagged or failed for more than a minute.", []string{"vm"}, nil)
 	archiveBaseDesc     = prometheus.NewDesc("tandem_archive_base_seconds", "When the newest base in the VM's archive was taken, in Unix time.", []string{"vm"}, nil)
 	archiveVerifiedDesc = prometheus.NewDesc("tandem_archive_verified_seconds", "When a restore from the VM's archive was last rehearsed, in Unix time.", []string{"vm"}, nil)
-	archiveUnprovenDesc = prometheus.NewDesc("tandem_archive_verify_failed", "1 if that rehearsal has failed.", []string{"vm"}, nil)
+	archiveUnprovenDesc = prometheus.NewDesc("tandem_archive_verify_failed", "1 if the last rehearsal of a restore has failed.", []string{"vm"}, nil)
 	archiveProvenDesc   = prometheus.NewDesc("tandem_archive_proven_seconds", "When the primary's host last read back what a restore would find, in Unix time.", []string{"vm"}, nil)
 	archiveRiskDesc     = prometheus.NewDesc("tandem_archive_risk", "1 if the VM's archive has a risk of this kind.", []string{"vm", "kind"}, nil)
-	archiveRequestsDesc = prometheus.NewDesc("tandem_archive_requests_total", "Requests of the primary's host to the VM's archive.", []string{"vm", "kind"}, nil)
-	archiveBytesDesc    = prometheus.NewDesc("tandem_archive_bytes_total", "Bytes of the objects in those requests.", []string{"vm", "direction"}, nil)
+	archiveRequestsDesc = prometheus.NewDesc("tandem_archive_requests_total", "Requests of the primary's host to the VM's archive: put, get and list.", []string{"vm", "kind"}, nil)
+	archiveBytesDesc    = prometheus.NewDesc("tandem_archive_bytes_total", "Bytes of the objects that the primary's host has sent up to the VM's archive, or fetched down from it.", []string{"vm", "direction"}, nil)
 
 	archiveDescs = []*prometheus.Desc{archiveLossDesc, archiveBehindDesc, archiveBaseDesc, archiveVerifiedDesc, archiveUnprovenDesc,
 		archiveProvenDesc, archiveRiskDesc, archiveRequestsDesc, archiveBytesDesc}

@@ -70,7 +70,7 @@ var metrics = []metric{
 		func(s control.Status) float64 { return float64(guest(s).Received) }),
 	newMetric("tandem_guest_network_sent_bytes_total", "Bytes of frames that the guest sent.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(guest(s).Sent) }),
-	newMetric("tandem_guest_crashes_total", "Kernel panics and expired watchdogs since the VM was started.", prometheus.CounterValue,
+	newMetric("tandem_guest_crashes_total", "Kernel panics and expired watchdogs since the VM was started. A failover keeps the count.", prometheus.CounterValue,
 		func(s control.Status) float64 { return float64(processes.CrashOf(s).Count) }),
 	newMetric("tandem_guest_crashed", "1 if the guest has crashed and has not been reset since.", prometheus.GaugeValue,
 		func(s control.Status) float64 { return *health.Part(new(processes.CrashOf(s).Down != "")) }),
@@ -94,7 +94,7 @@ var (
 	ftDesc            = prometheus.NewDesc("tandem_protection_wanted", "1 if the VM should run and have a backup.", []string{"vm"}, nil)
 	backupsDesc       = prometheus.NewDesc("tandem_backups_ready", "Backups that could take over. Only the host of the VM's primary reports this metric.", []string{"vm"}, nil)
 	backupsWantedDesc = prometheus.NewDesc("tandem_backups_wanted", "Backups that the VM should have; 0 if it has no FT or should not run.", []string{"vm"}, nil)
-	hostDesc          = prometheus.NewDesc("tandem_host_up", "1 if the host's daemon is sending heartbeats.", []string{"host"}, nil)
+	hostDesc          = prometheus.NewDesc("tandem_host_up", "1 if the daemon of the host or witness is sending heartbeats.", []string{"host"}, nil)
 	mismatchDesc      = prometheus.NewDesc("tandem_state_hash_mismatches_total", "Copies of the VM on this host that diverged from the log since the daemon started.", []string{"vm"}, nil)
 	followedDesc      = prometheus.NewDesc("tandem_cluster_followed", "1 if this host can reach etcd and trusts its data.", nil, nil)
 	votersDesc        = prometheus.NewDesc("tandem_etcd_voters", "Voting members of etcd.", nil, nil)

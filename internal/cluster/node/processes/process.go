@@ -397,11 +397,6 @@ func (p *process) kill() error {
 	return syscall.Kill(p.PID, syscall.SIGKILL)
 }
 
-// recordedKinds are the kinds of a replica's events that are saved in etcd.
-var recordedKinds = map[string]bool{"state": true, "live": true, "restarted": true, "trouble": true, "disk-error": true, "exit": true, "crash": true, "operation": true, "follower": true, "resync-began": true, "resync-ended": true, records.KindDiverged: true,
-	"verify-began": true, "verify-ended": true, "disk-damaged": true, "backup-dropped": true, "unknown-msr": true, "guest-frozen": true,
-	records.KindRebooted: true, records.KindRebootLoop: true}
-
 // maxEvents are the bytes of a replica's events that are read at a time.
 const maxEvents = 1 << 20
 
@@ -422,7 +417,7 @@ func (tb *Table) SaveEvents(ctx context.Context, c *etcd.Client) {
 				break
 			}
 			var r control.Record
-			if json.Unmarshal(line, &r) == nil && recordedKinds[r.Kind] && !p.outlived(tb.records.Seen()) {
+			if json.Unmarshal(line, &r) == nil && records.IsKept(r.Kind) && !p.outlived(tb.records.Seen()) {
 				if tb.records.AddEvent(ctx, c, p.VM, tb.eventOf(p.VM, r)) != nil {
 					break
 				}

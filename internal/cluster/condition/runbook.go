@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package condition
+
+import (
+	"slices"
+
+	"tandem/client"
+)
+
+// Runbook is what to type for some kinds of condition, beyond their remedy.
+type Runbook struct {
+	kinds    kinds
+	Commands []string // each with a comment; VM and HOST stand for those in the condition's ID
+	Guide    string   // the page and section in docs/guide
+}
+
+type kinds []client.ConditionKind
+
+// Runbook returns that of a kind. It is empty for one that needs no action.
+func (m Meaning) Runbook() Runbook {
+	for _, r := range runbooks {
+		if slices.Contains(r.kinds, m.Kind) {
+			return r
+		}
+	}
+	return Runbook{}
+}
+
+const (
+	seeEvents  = "tandem events VM  # what has happened, and what tandem has tried"
+	seeTests   = "tandem ft status VM  # which test fails, and on which server"
+	seeNodes   = "tandem nodes  # which machines, links, stores and switches are down"
+	seeConsole = "tandem console VM  # log in to the guest; Ctrl-A x leaves"
+	seeDoctor  = "tandem doctor  # on that server"
+	seeSpace   = "tandem disk list  # what takes the space"
+	seeInfo    = "tandem info VM  # its settings, and the details of the problem"
+	accept     = "tandem ft accept VM  # only if you know that clients are served"
+)
+
+var runbooks = []Runbook{
+	{kinds{GuestCrashed}, []string{seeConsole, "tandem reset VM  # boot it again"}, "operations.md#when-a-guest-crashes"},
+	{kinds{PoweredOff}, []string{seeEvents, "tandem start VM  # boot it again"}, "monitoring.md#reboot-or-start-a-guest-automatically"},
+	{kinds{NotRunning, DisksAway}, []string{"tandem ft status VM  # what it waits for", seeEvents}, "operations.md#all-machines-have-lost-power"},
+	{kinds{StoreDown, SwitchDown, DiskUnreachable}, []string{seeNodes}, "operations.md#failures-with-a-store-or-a-switch"},
+	{kinds{DiskDown, DriveDown}, []string{seeEvents, "dmesg  # on that server: the errors of its drives", seeSpace}, "operations.md#a-servers-disk-is-full-or-failing"},
+	{kinds{BridgeDown, TapDown, CutOff, ClaimFails}, []string{seeTests, seeDoctor}, "operations.md#servers-that-are-half-dead"},
+	{kinds{PrimaryStarved}, []string{"top  # on that server: what uses its CPUs and its memory"}, "operations.md#servers-that-are-half-dead"},
+	{kinds{NoArbiter, WitnessDown}, []string{seeNodes, "systemctl status tandem-witness  # on the witness, if it is on"}, "operations.md#the-witness-is-down"},
+	{kinds{NoBackup, FewBackups}, []string{seeNodes, seeEvents, "tandem ft status VM --wait 10m  # after the repair: wait until it is protected"},
+		"operations.md#a-server-is-down"},
+	{kinds{HostDown}, []string{"journalctl -u tandem-node -p warning  # on that server, if it is on", "systemctl restart tandem-node  # there; its VMs keep running"},
+		"operations.md#a-server-is-down"},
+	{kinds{LinkDown}, []string{seeNodes, seeDoctor}, "operations.md#the-servers-cannot-reach-each-other"},
+	{kinds{NoQuorum, WaitsForEtcd}, []string{seeNodes, "tandem cluster dead HOST...  # only if those machines are really off: read the guide first"},
+		"operations.md#the-last-server"},
+	{kinds{CheckFailing, GuestSilent, NotRecovered}, []string{seeTests, seeConsole, "tandem reset VM  # if the guest hangs"}, "monitoring.md#check-the-service"},
+	{kinds{CheckSilent, CheckImpossible, Unchecked}, []string{seeTests, "tandem set VM --check-command COMMAND  # a check that needs no network", accept},
+		"monitoring.md#check-the-service"},
+	{kinds{DuplicateAddress, AddressChanged, PathUnproven, TakeoverUnproven, Unrehearsed}, []string{seeTests, accept}, "monitoring.md#accept-a-vm-that-is-unproven"},
+	{kinds{NoAddress, SharedAddress}, []string{"tandem list  # the addresses that the guests use", seeConsole}, "network.md#the-guests-address"},
+	{kinds{ChangePending}, []string{seeInfo, seeNodes}, "tasks.md#continue-after-a-crash"},
+	{kinds{DisksFilling, FillingFailed}, []string{"tandem task list  # its progress, or its error"}, "tasks.md#see-what-is-running"},
+	{kinds{GuestFrozen}, []string{seeConsole, "fsfreeze --unfreeze /  # in the guest, for each file system"}, "agent.md#a-guest-that-stays-frozen"},
+	{kinds{DiskSetAside}, []string{"tandem disk list  # the copy that was kept"}, "replicated-disks.md#if-the-current-copy-is-lost"},
+	{kinds{DiskDamaged}, []string{"tandem disk verify VM  # the sectors, and how to resolve them"}, "replicated-disks.md#damaged-data"},
+	{kinds{LowSpace}, []string{seeSpace, "tandem snapshot list VM  # snapshots that you could delete"}, "replicated-disks.md#watch-the-free-space"},
+	{kinds{SnapshotFailed}, []string{seeEvents, "tandem snapshot create VM  # after the repair"}, "snapshots.md#take-a-snapshot"},
+	{kinds{ArchiveBehind, ArchiveAtRisk}, []string{seeInfo, "tandem archive history VM  # what can be restored"}, "archive.md#see-how-far-you-can-go-back"},
+	{kinds{ArchiveUnproven}, []string{seeEvents, "tandem archive verify VM  # rehearse a restore again"}, "archive.md#test-that-a-restore-works"},
+	{kinds{ArchiveKey}, []string{"tandem archive confirm NAME  # asks for your copy of the key"}, "archive.md#set-up-an-archive"},
+	{kinds{MaintenanceEntering, Maintenance}, []string{"tandem cluster restore HOST  # put it back into service"}, "operations.md#take-a-server-out-for-maintenance"},
+	{kinds{UpgradeUnfinished}, []string{"tandem nodes  # the release of each machine"}, "upgrades.md#1-upgrade-each-machine"},
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package records
+
+import (
+	"slices"
+
+	"tandem/client"
+	"tandem/internal/core/replica"
+)
+
+// EventKind is a kind of event that the cluster keeps.
+type EventKind struct {
+	Name  replica.EventKind
+	Means string
+}
+
+// DaemonEvents are the kinds that daemons write. docs/reference/events.md is made from them and from CopyEvents.
+var DaemonEvents = []EventKind{
+	{"asked", "Somebody has asked for a change. The text names the token, if one was used."},
+	{"action", "The cluster has decided to start, clone, move or stop a copy, for the reason that the text gives."},
+	{"outcome", "Such an action has ended, or a backup was gained or lost."},
+	{"process", "The process of a copy has started or ended."},
+	{"moved", "A live migration or the move of a backup has ended."},
+	{"disks", "The VM's disks were filled, restored or copied to another host."},
+	{KindSetAside, "A copy of a disk may have writes that the VM lacks, so it was kept under another name."},
+	{"archive", "The rehearsal of a restore has ended."},
+	{KindRepaired, "A tap device or a route had been changed, and the daemon has put it back."},
+	{client.EventOutage, "A host, link, store, switch or bridge has failed."},
+	{client.EventRecovered, "It works again."},
+	{replica.Trouble, "Something has failed, and the text says what."},
+}
+
+// CopyEvents are the kinds that a daemon takes over from its copies. The others stay in the copy's events.jsonl.
+var CopyEvents = []EventKind{
+	{replica.StateChanged, "A copy has changed its state, for example from Syncing to Protected."},
+	{replica.FollowerChanged, "One of several backups has changed its state."},
+	{replica.WentLive, "A backup has taken over."},
+	{replica.BackupDropped, "The primary has dropped a backup that held it back."},
+	{replica.Diverged, "A copy has differed from the log, and was discarded."},
+	{replica.Restarted, "The VM has booted again, because it has another kernel or its backup had diverged."},
+	{replica.Operated, "A copy has carried out an order, such as changing a disc or moving a disk."},
+	{replica.GuestExit, "The guest has powered off."},
+	{replica.Rebooted, "The guest has rebooted by itself."},
+	{replica.RebootLoop, "The guest keeps rebooting."},
+	{replica.Crashed, "The guest's kernel has panicked, or its watchdog has expired."},
+	{replica.GuestFrozen, "The guest's file systems are still frozen, long after a snapshot."},
+	{replica.UnknownMSR, "The guest has used a model-specific register that its vCPUs lack."},
+	{replica.DiskFailed, "A disk has failed a request, or does not answer."},
+	{replica.ResyncBegan, "A backup's copy of a replicated disk is being brought up to date."},
+	{replica.ResyncEnded, "That copy is up to date."},
+	{replica.VerifyBegan, "A verification of the replicated disks has begun."},
+	{replica.VerifyEnded, "It has ended, and has found no damage."},
+	{replica.DiskDamaged, "It has ended, and has found damage."},
+	{replica.Trouble, "Something has failed in a copy, and the text says what."},
+}
+
+// IsKept reports whether the cluster keeps a copy's events of this kind.
+func IsKept(kind string) bool {
+	return slices.ContainsFunc(CopyEvents, func(k EventKind) bool { return string(k.Name) == kind })
+}
