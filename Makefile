@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture help test test-all test-data test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
+.PHONY: build install demo picture reference examples help test test-all test-data test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
 .PHONY: trial evidence bench packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
@@ -30,6 +30,12 @@ demo: build ## boot a fault-tolerant pair, kill the primary, lose nothing
 
 picture: build ## docs/guide/demo.svg: the demo's output, as it came
 	$(BIN) demo $(DEMO) | $(GO) run ./internal/cli/demo/picture '$$ tandem demo' >$(BIN).svg && mv $(BIN).svg docs/guide/demo.svg
+
+reference: ## rewrite the tables of the manual that are made from the code
+	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,condition vmspec node/records node/metrics)
+
+examples: tools build ## rewrite the output of the guide's examples from a real cluster, and take the dashboard's pictures; as root
+	TANDEM_UPDATE=1 TANDEM_TIER=long TANDEM=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 30m -tags e2e -run '^TestManual$$' ./test/e2e
 
 LIST = sed -n 's/^\([a-z0-9-]*\):.* \#\# /\1\t/p' $(1) | awk -F '\t' '{ printf "%-20s %s\n", $$1, $$2 }'
 help: ## list the targets
@@ -253,7 +259,7 @@ provider-check:
 TOOLS = qemu-user gcc-riscv64-linux-gnu libc6-dev-riscv64-cross binutils-riscv64-linux-gnu binutils \
 	binutils-aarch64-linux-gnu device-tree-compiler e2fsprogs xfsprogs btrfs-progs fdisk libarchive-tools nbdkit qemu-utils libnbd-bin opensbi u-boot-qemu chromium \
 	gvncviewer xorriso mtools grub-common binutils-x86-64-linux-gnu gcc libc6-dev \
-	gdb-multiarch acpica-tools xz-utils iproute2 nftables mmdebstrap systemd-container
+	gdb-multiarch acpica-tools xz-utils iproute2 nftables mmdebstrap systemd-container dnsmasq-base
 tools: ## install what the tests (or the benchmark) need, as root; otherwise name it
 	@missing=$$(for p in $(TOOLS); do dpkg-query -W -f '$${Status}\n' $$p 2>/dev/null | grep -q 'install ok installed' || echo $$p; done); \
 	if [ -z "$$missing" ]; then exit 0; fi; \

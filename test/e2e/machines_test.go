@@ -81,12 +81,12 @@ func (m *machines) serveMirror() {
 const guestAddress = "10.0.0.100"
 
 // serveDHCP runs the DHCP server of the hosts' LAN. It ends with the world's namespace.
-func (m *machines) serveDHCP() {
-	m.t.Helper()
-	cmd := exec.Command("ip", "netns", "exec", m.ns(labWorld), "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--port=0", "--no-ping",
-		"--interface=br0", "--dhcp-range="+guestAddress+","+guestAddress, "--dhcp-leasefile="+m.path("leases"), "--log-facility="+m.path("dhcp.log"))
+func (l *lab) serveDHCP() {
+	l.t.Helper()
+	cmd := exec.Command("ip", "netns", "exec", l.ns(labWorld), "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--port=0", "--no-ping",
+		"--interface=br0", "--dhcp-range="+guestAddress+","+guestAddress, "--dhcp-leasefile="+l.path("leases"), "--log-facility="+l.path("dhcp.log"))
 	if err := cmd.Start(); err != nil {
-		m.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	go func() { _ = cmd.Wait() }()
 }

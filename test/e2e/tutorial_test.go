@@ -20,7 +20,7 @@ import (
 type step struct{ host, line string }
 
 // tutorialStep matches a command after a prompt such as "a,b# ", or a script that begins with "# on a,b".
-var tutorialStep = regexp.MustCompile("(?m)^    ([abc,]+)# (.*)$|^```sh\n# on ([abc,]+).*\n([^`]*)```")
+var tutorialStep = regexp.MustCompile("(?m)^(?:    )?([abc,]+)# (.*)$|^```sh\n# on ([abc,]+).*\n([^`]*)```")
 
 func tutorial(t *testing.T) (list []step) {
 	t.Helper()
