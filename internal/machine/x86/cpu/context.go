@@ -55,6 +55,10 @@ const (
 	smap   // in force: RFLAGS.AC is clear
 	bits64 // CS.L
 	bits32 // CS.D
+
+	// taskSwitched is CR0.TS, which restricts no access. FreeBSD sets and clears it at each switch of threads. Its traces
+	// differ for the two states, so with one context each change would empty the jump cache.
+	taskSwitched
 )
 
 // changeMode selects the context that fits the control registers and the privilege level. It must be called
@@ -108,6 +112,7 @@ func (c *CPU) rights() (r rights) {
 		{c.cr4&cr4PSE != 0, largePages}, {c.cr0&cr0WP != 0, writeProtect}, {c.efer&eferNXE != 0, noExecute},
 		{c.cr4&cr4SMEP != 0, smep}, {c.cr4&cr4SMAP != 0 && c.cpl != 3 && c.flags&flagAC == 0, smap},
 		{c.efer&eferLMA != 0 && c.seg[isa.CS].attr&attrLong != 0, bits64}, {c.seg[isa.CS].attr&attrBig != 0, bits32},
+		{c.cr0&cr0TS != 0, taskSwitched},
 	} {
 		if f.on {
 			r |= f.right

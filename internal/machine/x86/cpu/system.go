@@ -144,7 +144,7 @@ func (c *CPU) writeCR0(v uint64) next {
 		}
 	}
 	c.cr0 = v
-	if changed&(cr0PG|cr0WP|cr0PE) != 0 {
+	if changed&(cr0PG|cr0WP|cr0PE|cr0TS) != 0 {
 		c.changeMode()
 	}
 	return goOn
@@ -182,7 +182,11 @@ func smsw(c *CPU, in *inst) next {
 // hidden reports whether user code may not see the system's registers (CR4.UMIP).
 func (c *CPU) hidden() bool { return c.cr4&cr4UMIP != 0 && c.cpl != 0 }
 
-func clts(c *CPU, _ *inst) next { c.cr0 &^= cr0TS; return goOn }
+func clts(c *CPU, _ *inst) next {
+	c.cr0 &^= cr0TS
+	c.changeMode()
+	return goOn
+}
 
 // lgdt executes LGDT and LIDT, sgdt what stores them.
 func lgdt(c *CPU, in *inst) next {

@@ -121,3 +121,16 @@ func TestTSC(t *testing.T) {
 		}
 	}
 }
+
+// Each state of CR0.TS has a context of its own, so that a kernel that changes it at every switch of threads keeps its jump caches.
+func TestTaskSwitchedKeepsContexts(t *testing.T) {
+	g := newGuest(t)
+	usual := g.ctx
+	g.r[isa.RAX] = g.cr0 | cr0TS
+	g.one(0x0f, 0x22, 0xc0) // mov cr0, rax
+	switched := g.ctx
+	g.one(0x0f, 0x06) // clts
+	if switched == usual || g.ctx != usual {
+		t.Errorf("the contexts are %p, %p with CR0.TS, and %p after CLTS", usual, switched, g.ctx)
+	}
+}
