@@ -16,7 +16,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -202,7 +204,7 @@ func TestFreeBSDGoTests(t *testing.T) {
 	report(t, "Of Go's tests of os, net and runtime, %d passed, %d failed and %d were skipped, each as under QEMU.", count["PASS"], count["FAIL"], count["SKIP"])
 }
 
-// FreeBSD boots on KVM through both firmwares, uses a disk, and powers off.
+// FreeBSD boots on KVM through both firmwares, uses a disk, and powers off. docs/internals/kvm-tests.md says what its BIOS loader needs in QEMU.
 func TestKVMFreeBSD(t *testing.T) {
 	tier.Trial(t)
 	for _, firmware := range []string{"bios", "uefi"} {
@@ -210,13 +212,13 @@ func TestKVMFreeBSD(t *testing.T) {
 			bed := newTestBed(t)
 			boot := bed.file("boot.raw", func() string { return freeBSDBootDisk(t) })
 			root := bed.file("root.iso", func() string { return freeBSDRootDisk(t) })
-			if bed.firmware(firmware); firmware == "uefi" { // see TestKVMBoots
-				bed.countInstructions()
-			}
+			bed.firmware(firmware)
+			bed.countInstructions()
 			if !bed.hasKVM() {
 				return
 			}
-			bsd := awaitBSDInit(start(t, "run", "--engine", "kvm", "--firmware", firmware, "--cpus", "2", "--memory", "384M",
+			cpus := strconv.Itoa(min(runtime.NumCPU(), 2)) // FreeBSD's vCPUs spin for each other
+			bsd := awaitBSDInit(start(t, "run", "--engine", "kvm", "--firmware", firmware, "--cpus", cpus, "--memory", "384M",
 				"--disk", boot, "--disk", root, "--disk", emptyDisk(t, 8<<20)))
 			bsd.do("verify /dev/vtbd2")
 			bsd.powerOff()

@@ -65,7 +65,7 @@ func echoSectors(conn net.Conn, to io.Writer) {
 
 // loopback returns the nanoseconds of a round trip to the echo.
 func loopback([]string) (string, error) {
-	const trips = 20_000
+	const trips = 5000
 	conn, err := net.Dial("tcp", "127.0.0.1:7")
 	if err != nil {
 		return "", err
