@@ -180,7 +180,7 @@ func (l *lab) connect(host, address string) (conn net.Conn) {
 	return conn
 }
 
-// The short tests of three of Go's packages end as they do under QEMU's emulation. Some fail in both, because the guest has no shell or Go toolchain.
+// The short tests of three of Go's packages end as they do under QEMU's emulation. Some fail in both. The guest has no shell or Go toolchain.
 func TestFreeBSDGoTests(t *testing.T) {
 	boot, packages := freeBSDBootDisk(t), []string{"os", "net", "runtime"}
 	root := freeBSDRootDisk(t, packages...)

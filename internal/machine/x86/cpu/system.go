@@ -183,8 +183,10 @@ func smsw(c *CPU, in *inst) next {
 func (c *CPU) hidden() bool { return c.cr4&cr4UMIP != 0 && c.cpl != 0 }
 
 func clts(c *CPU, _ *inst) next {
-	c.cr0 &^= cr0TS
-	c.changeMode()
+	if c.cr0&cr0TS != 0 {
+		c.cr0 &^= cr0TS
+		c.changeMode()
+	}
 	return goOn
 }
 
