@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,6 +19,9 @@ var (
 	inText    = regexp.MustCompile("`tandem ([^`]+)`")
 	inWord    = regexp.MustCompile("`--([a-z][a-z0-9-]*)")
 	inExample = regexp.MustCompile(`(?m)^(?:    |\w+# )(?:.*?[ /'])??tandem ((?:[^\n\\]|\\\n)+)`)
+
+	consoleBlock = regexp.MustCompile("(?ms)^```console\n.*?^```")
+	promptLine   = regexp.MustCompile(`(?m)^\w+# .*\n`)
 )
 
 // others are flags of every command, of fio, and of the benchmarks.
@@ -38,6 +42,9 @@ func TestDocuments(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		b = consoleBlock.ReplaceAllFunc(b, func(block []byte) []byte { // what the commands print is no example
+			return bytes.Join(promptLine.FindAll(block, -1), nil)
+		})
 		for _, m := range inWord.FindAllStringSubmatch(string(b), -1) {
 			if flag(root, m[1]) == nil && !others[m[1]] {
 				t.Errorf("%s: no command has the flag --%s", path, m[1])

@@ -91,8 +91,8 @@ func excerpt(out, shown string) string {
 	return strings.Join(lines[:first], "") + ellipsis + "\n" + strings.Join(lines[len(lines)-last:], "")
 }
 
-// varying matches what differs from run to run: keys and IDs, numbers with their units, and which host has seen something last.
-var varying = regexp.MustCompile(`[\w+/=-]{20,}|\b[0-9a-f]{8,}\b|(\d[\d.,]* ?([KMG]iB|bytes|[mµ]?s\b|min\b|[mh])?)+|\b[abc]\b`)
+// varying matches what differs from run to run: keys, IDs and versions, numbers with their units, and which host has seen something last.
+var varying = regexp.MustCompile(`[\w+/=-]{20,}|\b[0-9a-f]{7,}\b|-dev\b|(\d[\d.,]* ?([KMGT](iB)?\b|bytes|[mµ]?s\b|min\b|[mh])?)+|\b[abc]\b`)
 
 // resembles reports whether an output has the lines that the manual shows, and no others unless the manual has left some out.
 func resembles(shown, out string) bool {
