@@ -240,21 +240,27 @@ func (l *lab) node(host string, more ...string) *exec.Cmd {
 // ask asks a host's daemon, and fails the test if it refuses.
 func (l *lab) ask(host string, args ...string) string {
 	l.t.Helper()
-	watchDrive()
-	began := time.Now().Add(-5 * time.Second) // an election after a stall takes a moment
 	out, diag, code := l.try(host, args...)
-	for tries := 1; code == 1 && tries < 5 && driveStalled(began) && strings.Contains(diag, etcd.ErrSilent.Error()); tries++ {
-		l.t.Logf("tandem %s on %s is repeated, because this machine's drive has stalled: %s", strings.Join(args, " "), host, diag)
-		time.Sleep(2 * time.Second)
-		out, diag, code = l.try(host, args...)
-	}
 	if code != 0 {
 		l.fatalf("tandem %s on %s: exit %d: %s%s", strings.Join(args, " "), host, code, out, diag)
 	}
 	return out
 }
 
+// try asks a host's daemon. It asks again if a stall of this machine's drive has silenced etcd.
 func (l *lab) try(host string, args ...string) (stdout, stderr string, code int) {
+	watchDrive()
+	began := time.Now().Add(-5 * time.Second) // an election after a stall takes a moment
+	out, diag, code := l.tryOnce(host, args...)
+	for tries := 1; code == 1 && tries < 5 && driveStalled(began) && strings.Contains(diag, etcd.ErrSilent.Error()); tries++ {
+		l.t.Logf("tandem %s on %s is repeated, because this machine's drive has stalled: %s", strings.Join(args, " "), host, diag)
+		time.Sleep(2 * time.Second)
+		out, diag, code = l.tryOnce(host, args...)
+	}
+	return out, diag, code
+}
+
+func (l *lab) tryOnce(host string, args ...string) (stdout, stderr string, code int) {
 	cmd := exec.Command(binary(l.t), append(args, "--run", l.path(host, "run"))...)
 	var out, diag bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &diag
