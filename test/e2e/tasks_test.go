@@ -143,7 +143,7 @@ func (b *taskBed) runTask(kind client.TaskKind, command []string, fault func(bre
 		defer os.RemoveAll(b.breakpoints(host, kind))
 	}
 	var ended atomic.Bool
-	go func() { _, said, code = b.try("a", command...); ended.Store(true) }()
+	go func() { _, said, code = b.tryOnce("a", command...); ended.Store(true) }()
 	id, seen := "", map[string]bool{}
 	b.until("the end of tandem "+strings.Join(command, " "), 5*time.Minute, func() bool {
 		for _, at := range b.waiting(kind) {

@@ -75,7 +75,7 @@ func (l *lab) askWhileFrozen(host, command string) client.HardwareChange {
 	for range 5 {
 		l.must(syscall.Kill(l.daemon(host), syscall.SIGSTOP))
 		var ended atomic.Bool
-		go func() { l.try("w", strings.Fields(command)...); ended.Store(true) }()
+		go func() { l.tryOnce("w", strings.Fields(command)...); ended.Store(true) }()
 		l.until("the change is stored or refused", 3*time.Minute, func() bool {
 			_, pending := l.vm("w", "db").PendingChange()
 			return pending || ended.Load()
