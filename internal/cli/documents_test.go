@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"tandem/internal/cluster/condition"
 )
 
 var (
@@ -96,6 +98,23 @@ func parse(line string) error {
 		return err
 	}
 	return c.ValidateArgs(c.Flags().Args())
+}
+
+// The runbooks' commands would run, too.
+func TestCommandsOfRunbooks(t *testing.T) {
+	for _, m := range condition.Table {
+		for _, command := range m.Runbook().Commands {
+			line, isOurs := strings.CutPrefix(command, "tandem ")
+			if !isOurs {
+				continue
+			}
+			if what := unknown(line); what != "" {
+				t.Errorf("%s: %s: there is no %s", m.Kind, command, what)
+			} else if err := parse(line); err != nil {
+				t.Errorf("%s: %s: %v", m.Kind, command, err)
+			}
+		}
+	}
 }
 
 // An example that would not run is noticed.

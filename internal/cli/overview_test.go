@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 )
 
@@ -59,11 +60,24 @@ func TestOverviewOfConditions(t *testing.T) {
 			if o.Level != want || !inState && (!strings.Contains(text, c.ID) || !strings.Contains(text, adviceOn(c))) {
 				t.Errorf("%s, muted %v:\n%s", m.Kind, muted, &out)
 			}
+			if names := strings.HasSuffix(text, "Runbook: tandem explain "+string(m.Kind)); names != (want != levelOK) {
+				t.Errorf("%s, muted %v: the runbook is named: %v", m.Kind, muted, names)
+			}
 			for line := range strings.Lines(out.String()) {
 				if len(line) > lineWidth+1 || strings.Contains(line, "\x1b") {
 					t.Errorf("%s: %q", m.Kind, line)
 				}
 			}
+		}
+	}
+}
+
+// The overview does not name a backup that is gone.
+func TestPlacesOfLostBackup(t *testing.T) {
+	for state, want := range map[cluster.CopyState]string{cluster.Syncing: "on a, backup on b", cluster.Lost: "on a", cluster.Dead: "on a"} {
+		v := client.VMInfo{Primary: &client.CopyInfo{Node: "a"}, Backup: &client.CopyInfo{Node: "b", State: state.String()}}
+		if got := placesOf(v); got != want {
+			t.Errorf("with a backup that is %v: %q, want %q", state, got, want)
 		}
 	}
 }

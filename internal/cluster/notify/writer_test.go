@@ -150,3 +150,16 @@ func TestSlowTarget(t *testing.T) {
 		t.Errorf("it got the messages %s", got)
 	}
 }
+
+// A message names the runbook of each kind of condition once.
+func TestMessageNamesRunbooks(t *testing.T) {
+	down := func(host string) Item {
+		about := client.Conditions{{ID: "host-down:" + host, Kind: "host-down", Summary: "host " + host + " is down"}}
+		return Item{Kind: Outage, Subject: "host " + host, Text: about[0].Text(), About: about}
+	}
+	s := newSite()
+	s.pass(20, down("b"), down("c"))
+	if text := s.last.Text; strings.Count(text, "Runbook: ") != 1 || !strings.Contains(text, "\nRunbook: tandem explain host-down\n") {
+		t.Errorf("the message is\n%s", text)
+	}
+}

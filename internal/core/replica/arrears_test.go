@@ -9,6 +9,7 @@ import (
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
+	"tandem/internal/machine/machinetest"
 )
 
 // firmwareHost starts a PC whose firmware has these instructions at the reset vector.
@@ -66,5 +67,44 @@ func TestStridesOfIdleGuest(t *testing.T) {
 		if got := ft.Time(h.m.Time()) * nsPerTick; entries != want || got != pause {
 			t.Errorf("a pause of %d ns became one of %d ns, in %d entries", pause, got, entries)
 		}
+	}
+}
+
+// While a disk request is unanswered there is one stride and no more, or the guest's driver would time out.
+func TestStridesWaitForDisk(t *testing.T) {
+	cfg := machinetest.Config(t, 1)
+	m, err := machine.New(cfg, make([]byte, cfg.RAM))
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := &host{t: t, m: m, now: 77 * ft.Second}
+	h.p.start(m, h.now)
+	for len(m.PendingDisk()) == 0 {
+		if h.now += ft.Millisecond; h.now > 78*ft.Second {
+			t.Fatal("the guest has not used its disk")
+		}
+		h.tell()
+		m.Run(m.Step() + minSteps)
+		m.Outputs()
+	}
+	var a arrears
+	now := m.Time() + 100*stride
+	owed := a.withhold(m, now, true)
+	if owed == 0 || !a.awaitsDisk(m) {
+		t.Fatalf("after the first stride %d ticks are owed, and the next waits for the disk: %v", owed, a.awaitsDisk(m))
+	}
+	if err := m.Apply(event.Clock{Base: now - owed, Rate: h.p.rate, Limit: m.Step() + minSteps}); err != nil {
+		t.Fatal(err)
+	}
+	if got := a.withhold(m, now, true); got != owed {
+		t.Errorf("with an unanswered request, the arrears went from %d to %d", owed, got)
+	}
+	for _, q := range m.PendingDisk() {
+		if err := m.Apply(event.DiskDone{Device: q.Device, ID: q.ID, Status: event.DiskIOError}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := a.withhold(m, now, true); got >= owed {
+		t.Errorf("after the answer, the arrears went from %d to %d", owed, got)
 	}
 }
