@@ -265,9 +265,13 @@ func (a *Arbiter) connect() error {
 
 // reason says why no member answered: each error once, with who gave it.
 func reason(failed map[string]error) error {
+	members := slices.Sorted(maps.Keys(failed))
 	var errs []error
-	for _, at := range slices.Sorted(maps.Keys(failed)) {
-		errs = append(errs, fmt.Errorf("%s: %w", at, failed[at]))
+	for _, at := range members {
+		alike := slices.DeleteFunc(slices.Clone(members), func(other string) bool { return failed[other].Error() != failed[at].Error() })
+		if alike[0] == at {
+			errs = append(errs, fmt.Errorf("%s: %w", strings.Join(alike, ", "), failed[at]))
+		}
 	}
 	return errors.Join(errs...)
 }
