@@ -121,8 +121,13 @@ func (b *taskBed) waiting(kind client.TaskKind) (list []breakpoint) {
 func (b *taskBed) interfere(c taskCase, fault func(breakpoint)) (done bool) {
 	b.awaitClean()
 	command := strings.Fields(c.begin(b))
-	t, said, code := b.runTask(c.kind, command, fault)
+	t, out, said, code := b.runTask(c.kind, command, fault)
 	done = t.State == client.TaskDone
+	if c.kind == client.TaskArchiveFetch && code == 0 { // the file arrives before the phase ends, so a later fault costs only the task's record
+		if done = true; !strings.HasPrefix(out, fmt.Sprint(past%10)) {
+			b.fatalf("tandem %s has printed %q", strings.Join(command, " "), out)
+		}
+	}
 	b.t.Logf("%s in the phase %s. %s", t.State, t.Phase, t.Error)
 	if waits := t.By != "" && c.kind != client.TaskEvacuate; waits && done != (code == 0) || !done && t.CancelledBy == "" && !b.powerCut {
 		b.fatalf("tandem %s: exit %d, and its task is %s (%s): %s", strings.Join(command, " "), code, t.State, t.Error, said)
@@ -137,13 +142,13 @@ func (b *taskBed) interfere(c taskCase, fault func(breakpoint)) (done bool) {
 }
 
 // runTask runs a command until it and its task have ended.
-func (b *taskBed) runTask(kind client.TaskKind, command []string, fault func(breakpoint)) (t client.Task, said string, code int) {
+func (b *taskBed) runTask(kind client.TaskKind, command []string, fault func(breakpoint)) (t client.Task, out, said string, code int) {
 	for _, host := range threeMachines[:2] {
 		b.must(os.MkdirAll(b.breakpoints(host, kind), 0o711))
 		defer os.RemoveAll(b.breakpoints(host, kind))
 	}
 	var ended atomic.Bool
-	go func() { _, said, code = b.tryOnce("a", command...); ended.Store(true) }()
+	go func() { out, said, code = b.tryOnce("a", command...); ended.Store(true) }()
 	id, seen := "", map[string]bool{}
 	b.until("the end of tandem "+strings.Join(command, " "), 5*time.Minute, func() bool {
 		for _, at := range b.waiting(kind) {
@@ -160,5 +165,5 @@ func (b *taskBed) runTask(kind client.TaskKind, command []string, fault func(bre
 		info, _ := b.daemon().Info(b.t.Context())
 		return ended.Load() && (t.Over() || id == "" && code != 0) && !slices.ContainsFunc(info.Tasks, func(t client.Task) bool { return t.Kind == kind })
 	})
-	return t, said, code
+	return t, out, said, code
 }
