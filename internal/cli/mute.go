@@ -103,6 +103,7 @@ func explainCommand() *cobra.Command {
 			}
 			if r := m.Runbook(); r.Guide != "" {
 				fmt.Fprintf(w, "\n    %s\n\n  The manual has more in guide/%s\n", strings.Join(r.Commands, "\n    "), r.Guide)
+				fmt.Fprintln(w, "  The dashboard serves it at /manual/, and the package has it in /usr/share/doc/tandem/docs.")
 			}
 			return nil
 		},

@@ -185,7 +185,7 @@ var Table = []Meaning{
 		Means:  "A new backup has not finished its first rehearsal.",
 		Remedy: "Wait."},
 	{Kind: GuestRetested, Severity: warning, Status: StatusStarting, Affects: Guest, Doubt: client.DoubtPending, Traits: InGuest | Transient, Message: notify.Unprotected,
-		Means:  "The guest has to prove again that it answers, after a move or a fault.",
+		Means:  "The guest has to prove again that it answers, after a move, a reset or a fault.",
 		Remedy: "Wait."},
 	{Kind: GuestNew, Severity: warning, Affects: Guest, Doubt: client.DoubtStarting, Traits: InGuest | Transient,
 		Means:  "A guest without a check has not answered yet, and has never had an address.",

@@ -73,7 +73,7 @@ const alsoReported = "If clients are not served, the status also has a critical 
 func (m Meaning) Effect() string {
 	switch {
 	case m.Kind == NoQuorum:
-		return "Running VMs continue, but none can fail over."
+		return "No VM can fail over. A VM that loses one of its two copies meanwhile stops answering its clients, and the others keep running."
 	case m.Affects&Guest != 0 && m.Doubt == "":
 		return "Clients are not served."
 	case m.Affects&Guest != 0:
