@@ -14,6 +14,9 @@ func (m *Machine) Crashes() crash.Record { return m.monitor.Record() }
 // The count is no part of the machine's state, so two copies may differ in it.
 func (m *Machine) Reboots() uint64 { return m.reboots }
 
+// PowerOns grows with every reset, whatever its cause. It is no part of the machine's state either.
+func (m *Machine) PowerOns() uint64 { return m.powerOns }
+
 // askForReset is the guest's write to a reset register.
 func (m *Machine) askForReset() {
 	if !m.reset && !m.Crashes().Down {

@@ -72,6 +72,7 @@ type Machine struct {
 	fresh    bool   // nothing was executed since a reset
 	holds    bool   // see HoldAtReset
 	reboots  uint64 // see Reboots
+	powerOns uint64 // see PowerOns
 
 	board      core.Board
 	cpus       []core.CPU // of the board
@@ -190,6 +191,7 @@ func (m *Machine) newDevice(slot event.DeviceID, d Device) bus.Device {
 
 // powerOn resets the board with its devices and starts it.
 func (m *Machine) powerOn() {
+	m.powerOns++
 	m.current, m.turn = 0, m.wholeTurn()
 	m.monitor.Reset()
 	m.board.PowerOn()

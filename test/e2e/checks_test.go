@@ -135,4 +135,10 @@ func TestChecksStayAtHome(t *testing.T) {
 	g.con.expect(ready)
 	g.con.typeLine(startWebServer)
 	g.has()
+
+	// A pass ends with a reset, however seldom the check is made.
+	g.ask("a", "set", "db", "--check", "http:8000/health,name=web,period=1h")
+	g.has()
+	g.ask("a", "reset", "db")
+	g.has("check-failing:db:web")
 }

@@ -189,6 +189,11 @@ func (s *simulation) do(a Action) {
 		}
 	case Reboot:
 		s.guest.booted, s.guest.ip = s.now, netip.Addr{}
+		if s.primary != none {
+			c := s.records.Copies[vmName][machines[s.primary]]
+			c.PowerOns++
+			s.records.Copies[vmName][machines[s.primary]] = c
+		}
 	case RestartDaemon:
 		if i := slices.Index(machines, a.Machine); a.Machine != witness && !s.servers[i].off {
 			s.startDaemon(i, 3*time.Second)

@@ -135,3 +135,17 @@ func TestMaintenance(t *testing.T) {
 		t.Errorf("without the witness: %s", b)
 	}
 }
+
+// After a reset the VM is not protected until its guest has answered again. A crash says more than that, and so stands alone.
+func TestAfterReset(t *testing.T) {
+	for crash, want := range map[string]client.ConditionKind{"": condition.GuestRetested, "its kernel panicked": condition.GuestCrashed} {
+		p := newPair()
+		p.check(registry.Finding{Result: client.Pending, Earlier: true})
+		primary := p.Copies["db"]["a"]
+		primary.Crash = crash
+		p.Copies["db"]["a"] = primary
+		if i, _ := p.judge(); len(i.Conditions) != 1 || i.Conditions[0].Kind != want || i.Protected || i.GuestAnswers.Verdict == client.Yes {
+			t.Errorf("with the crash %q: %s, %+v, %+v", crash, i.Status, i.GuestAnswers, i.Conditions)
+		}
+	}
+}

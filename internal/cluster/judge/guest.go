@@ -35,12 +35,24 @@ func (t *findings) unanswered(f condition.Finding) []condition.Finding {
 	return []condition.Finding{{Kind: condition.GuestNew, Summary: "the guest has not answered yet"}}
 }
 
-// pending is a finding that a test has no result yet. A guest that has moved, or was down, is not protected meanwhile.
+// pending is a finding that a test has no result yet. A guest that has moved, was reset or was down is not protected meanwhile.
 func (t *findings) pending(summary string) condition.Finding {
-	if moved := t.proof.Server != "" && t.proof.Server != t.primary.name; moved || t.proof.Unwell {
+	if moved := t.proof.Server != "" && t.proof.Server != t.primary.name; moved || t.proof.Unwell || t.wasReset() {
 		return condition.Finding{Kind: condition.GuestRetested, Summary: summary}
 	}
 	return condition.Finding{Kind: condition.GuestTested, Summary: summary}
+}
+
+// wasReset reports whether the guest has yet to pass a test again that it had passed before its last crash or reset.
+func (t *findings) wasReset() bool {
+	for _, o := range t.hosts {
+		for f := range o.asked.All {
+			if f.Result == client.Pending && f.Earlier {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // rivals lists the other machines that use an address of the guest.

@@ -77,6 +77,9 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	case f.Plan.Word != cluster.NotRunning:
 		found = slices.Concat(found, t.guestRules(), t.lanRules(), t.blockedRule(i.Health))
 	}
+	if f.Primary.Crash != "" {
+		found = slices.DeleteFunc(found, waitsForGuest)
+	}
 	proofs := condition.Proofs{Guest: t.guestProof()}
 	for _, b := range i.Backups() {
 		if b.State == cluster.Protected.String() {
@@ -92,6 +95,12 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	condition.Sum(i, proofs)
 	i.Health = append(i.Health, guestComponents(i)...)
 	t.addEvidence(i)
+}
+
+// waitsForGuest reports whether a finding says only that the guest has yet to answer.
+func waitsForGuest(f condition.Finding) bool {
+	m := condition.Of(f.Kind)
+	return m.Is(condition.Transient) && m.Is(condition.InGuest)
 }
 
 // muteAccepted mutes the doubts that an operator has accepted under release 0.6.

@@ -25,6 +25,7 @@ type checkKey struct{ vm, owner, digest string }
 // checkSeries is one of the operator's checks, made again and again.
 type checkSeries struct {
 	steadiness
+	boot        boot
 	last        Outcome
 	passed      time.Time
 	missed      int // in a row
@@ -38,7 +39,7 @@ func (s *checkSeries) note(o Outcome, now time.Time) {
 	case o.Impossible:
 		s.missed = 0
 	case len(o.Answering) > 0:
-		s.missed, s.passed = 0, now
+		s.missed, s.passed, s.boot.proven = 0, now, true
 	default:
 		s.missed++
 	}
@@ -55,8 +56,10 @@ func (s *checkSeries) finding(c vmspec.ServiceCheck, before bool, now time.Time)
 		if before || !s.passed.IsZero() {
 			f.Result, f.Earlier = client.Failed, s.passed.IsZero()
 		}
-	case !s.passed.IsZero():
+	case s.boot.proven:
 		f.Result = client.Passed
+	default:
+		f.Earlier = !s.passed.IsZero()
 	}
 	lasted := s.lasted(f.Result, now)
 	f.Steady = lasted >= askSteady
@@ -73,12 +76,16 @@ func (w *watch) askChecks() {
 		key := checkKey{w.vm.Name, w.own.Owner, c.Digest()}
 		s := cmp.Or(w.checks[key], &checkSeries{})
 		w.checks[key], s.used = s, w.now
+		s.boot.follow(w.primaryCopy)
 
 		q := w.serviceQuestion(w.given)
 		q.Test, q.Check, q.checks = client.TestCheck, c, s
 		pause := c.Period
-		if s.passed.IsZero() && w.proof.Starting { // the status is waiting for it
+		switch { // the status may be waiting for it
+		case s.passed.IsZero() && w.proof.Starting:
 			pause = min(pause, AskTime)
+		case !s.passed.IsZero() && !s.boot.proven:
+			pause = min(pause, askEvery)
 		}
 		if !s.running && w.now.Sub(s.asked) >= pause {
 			q.Doubtful = !w.isOnlyUser(q.Stations[0].IP)

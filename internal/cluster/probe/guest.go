@@ -30,6 +30,8 @@ type watch struct {
 	addresses []registry.GuestAddress
 	given     netip.Addr // that clients use, if the operator has said so
 
+	primaryCopy registry.Copy
+
 	own     registry.Evidence
 	others  []registry.Evidence // of the other hosts, under the same primary
 	primary registry.Evidence   // the one of those that is from the primary's host
@@ -45,6 +47,7 @@ func (p *Prober) watch(v client.VM, copies []Copy, own registry.Evidence) (*watc
 		return nil, false
 	}
 	w.cards, w.own.Owner = specs.CardsOf(v), claim.Owner
+	w.primaryCopy = s.Copies[v.Name][claim.Node]
 	for _, h := range s.Nodes {
 		if report := s.Alive[h.Name].Health; h.Name != p.self && report != nil && report.Evidence[v.Name].Owner == claim.Owner {
 			if w.others = append(w.others, report.Evidence[v.Name]); h.Name == claim.Node {
@@ -259,6 +262,9 @@ func (w *watch) ask(test client.Test, q Question, pause time.Duration, contrast 
 
 func (w *watch) repeat(test client.Test, q Question, pause time.Duration, passing int) *series {
 	s := w.seriesOf(test, q)
+	if test.AsksGuest() {
+		s.boot.follow(w.primaryCopy)
+	}
 	if !s.used.Equal(w.now) { // or else another VM on the same LAN has done this
 		if passing > s.passing && s.missed > 0 {
 			s.since, s.confirmed = w.now, 0

@@ -87,3 +87,54 @@ func TestRivals(t *testing.T) {
 		}
 	}
 }
+
+// A pass from before a crash or a reset no longer counts, and a guest that keeps resetting without an answer fails all the same.
+func TestPassEndsWithBoot(t *testing.T) {
+	spec := client.Spec{Network: "tap:db0,bridge=br0", Service: 22, Checks: []string{"tcp:6379,period=1h"}}
+	s := &registry.Snapshot{VMs: []client.VM{{Name: "db", Power: true, Spec: spec}}, Claims: map[string]registry.Claim{"db": {Node: "a"}},
+		Copies: map[string]map[string]registry.Copy{"db": {}}}
+	copies := []Copy{{VM: "db", Primary: true, Status: &control.Status{Addresses: []control.CardAddress{{IP: netip.MustParseAddr("10.0.0.50")}}}}}
+	p, now := New(time.Second), time.Unix(1e9, 0)
+	var evidence registry.Evidence
+	pass := func(seconds int, primary registry.Copy, answers bool) {
+		s.Copies["db"]["a"] = primary
+		for range seconds {
+			now = now.Add(time.Second)
+			all, questions := p.Step("a", s, copies, now)
+			evidence = all["db"]
+			for _, q := range questions {
+				if !answers {
+					q.Stations = nil
+				}
+				p.Note(q, Outcome{Answering: q.Stations}, now)
+			}
+		}
+	}
+	expect := func(when string, want client.Result) {
+		t.Helper()
+		tests := 0
+		for f := range evidence.All {
+			if f.Test.AsksGuest() || f.Test == client.TestCheck {
+				tests++
+				if f.Result != want || f.Earlier != (want == client.Pending) {
+					t.Errorf("%s: %+v", when, f)
+				}
+			}
+		}
+		if tests != 4 {
+			t.Errorf("%s, there are %d tests of the guest", when, tests)
+		}
+	}
+	pass(10, registry.Copy{PowerOns: 1}, true)
+	expect("at first", client.Passed)
+	pass(1, registry.Copy{PowerOns: 1, Crash: "its kernel panicked"}, false)
+	expect("after a crash", client.Pending)
+	pass(10, registry.Copy{PowerOns: 2}, true)
+	expect("after the next boot", client.Passed)
+	pass(1, registry.Copy{PowerOns: 3}, false)
+	expect("after a reset", client.Pending)
+	for n := range uint64(10) {
+		pass(2, registry.Copy{PowerOns: 4 + n}, false)
+	}
+	expect("in a loop of resets", client.Failed)
+}

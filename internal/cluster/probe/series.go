@@ -31,6 +31,7 @@ type seriesKey struct {
 // series is one question that is asked again and again.
 type series struct {
 	steadiness
+	boot      boot // it is followed only for questions to the guest
 	last      Outcome
 	answering []registry.Station // when it last passed
 	passed    time.Time
@@ -53,6 +54,7 @@ func (s *series) note(o Outcome, ofGuest bool, now time.Time) {
 		s.since = now
 	}
 	s.missed, s.passed, s.answering = 0, now, o.Answering
+	s.boot.proven = true
 }
 
 // finding sums the series up. One question that is missed says more about the question than about the other end.
@@ -64,8 +66,10 @@ func (s *series) finding(before bool, now time.Time) registry.Finding {
 		f.Result, f.Refused = client.Ignored, s.last.Refused
 	case s.missed > 1:
 		f.Result, f.Refused, f.Earlier = client.Failed, s.last.Refused, s.passed.IsZero()
-	case !s.passed.IsZero():
+	case s.boot.proven:
 		f.Result = client.Passed
+	default:
+		f.Earlier = !s.passed.IsZero()
 	}
 	if f.Result != s.result {
 		s.confirmed = 0

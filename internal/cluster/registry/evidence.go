@@ -63,7 +63,7 @@ type Finding struct {
 	Responders []string     `json:"responders,omitempty"` // of TestFrames: the machines that have ever answered
 	OnlySmall  bool         `json:"only_small,omitempty"` // of TestFrames: small ones pass
 	Answering  []netip.Addr `json:"answering,omitempty"`  // of TestAddress
-	Earlier    bool         `json:"earlier,omitempty"`    // the guest has answered only before its last failover or move
+	Earlier    bool         `json:"earlier,omitempty"`    // the guest has answered only before its last failover or move; if it is pending, before its last crash or reset
 	Refused    bool         `json:"refused,omitempty"`    // of TestPort and TestCheck: the guest itself has said no
 	Routed     bool         `json:"routed,omitempty"`     // of TestPort: the host has no address in the guest's subnet
 	Station    Station      `json:"station,omitzero"`     // the neighbour that has answered, or the machine that fails TestUnique

@@ -85,6 +85,7 @@ type Copy struct {
 	TroubleSlot int    `json:"trouble_slot,omitempty"`    // that disk's slot plus one; see TroubledSlot
 	Unasked     bool   `json:"unasked,omitempty"`         // its guest has powered off, and nobody had asked the cluster for that
 	Crash       string `json:"crash,omitempty"`           // why its guest is down
+	PowerOns    uint64 `json:"power_ons,omitempty"`       // it changes with every reset of its guest
 	ServiceDown bool   `json:"service_down,omitempty"`    // the guest's service has answered before, and does not now
 	Rehearses   bool   `json:"rehearses,omitempty"`       // its host reports Evidence of it
 	LinkLimits  bool   `json:"link_limits,omitempty"`     // its guest writes faster than the link carries checkpoints

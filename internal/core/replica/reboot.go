@@ -40,6 +40,14 @@ func (b *reboots) note(count uint64, now ft.Time) (e Event, due bool) {
 	return Event{Kind: RebootLoop, Text: text}, b.inRow == rebootsOfLoop || bits.OnesCount64(b.inRow) == 1
 }
 
+// PowerOns is a number that changes with every reset of the guest.
+func (r *Replica) PowerOns() uint64 {
+	if r.m == nil {
+		return 0
+	}
+	return r.m.PowerOns()
+}
+
 func (r *primary) reportReboot() {
 	if e, due := r.reboots.note(r.m.Reboots(), r.now); due {
 		r.report(e)

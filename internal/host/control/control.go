@@ -91,6 +91,8 @@ type Status struct {
 	Guest *Guest `json:"guest,omitempty"` // copies of older versions don't tell
 	Crash *Crash `json:"crash,omitempty"` // likewise
 
+	PowerOns uint64 `json:"power_ons,omitempty"` // it changes with every reset of the guest
+
 	// A primary's machine had to wait for the backup: its buffer was full, or the lag
 	// too large.
 	Waits    uint64             `json:"waits"`
@@ -311,6 +313,7 @@ func take(r *replica.Replica) Status {
 		s.DiskTrouble, s.TroubleSlot = t.Text, t.Slot+1
 	}
 	s.Machine = r.MachineVersion()
+	s.PowerOns = r.PowerOns()
 	s.Addresses = addressesOf(r)
 	if ip, ok := r.GuestAddress(); ok {
 		s.GuestAddress = netip.AddrFrom4(ip).String()

@@ -262,6 +262,7 @@ func ReportOf(s control.Status) registry.Copy {
 	c := registry.Copy{State: s.State, Program: s.Program, Machine: s.Machine, GuestFrozen: s.GuestFrozen}
 	c.Trouble, c.TroubleSlot = fmt.Sprintf("%.300s", s.DiskTrouble), s.TroubleSlot
 	c.Crash = fmt.Sprintf("%.100s", CrashOf(s).Down)
+	c.PowerOns = s.PowerOns
 	return c
 }
 
