@@ -120,10 +120,14 @@ func guestComponents(i *client.VMInfo) (list []client.Component) {
 	for _, kind := range []string{client.KindService, client.KindGuest} {
 		c := client.Component{Kind: kind, Name: i.Name, State: client.Down}
 		about := i.Conditions.Where(func(k client.Condition) bool { return k.Component == c.Subject() })
-		if len(about) > 0 && i.Power {
-			c.Detail = about[0].Text()
-			list = append(list, c)
+		if len(about) == 0 || !i.Power {
+			continue
 		}
+		c.Detail = about[0].Text()
+		if about[0].Kind == condition.GuestCrashed {
+			c.Detail = about[0].Evidence
+		}
+		list = append(list, c)
 	}
 	return list
 }
