@@ -24,10 +24,11 @@ func TestAlarmOfReboots(t *testing.T) {
 		t.Helper()
 		c.until("the guest's answer is "+string(want), 3*time.Minute, func() bool { return c.vm("w", "db").GuestAnswers.Verdict == want })
 	}
-	c.protected("db")
+	c.until("the guest runs", patience, func() bool { return c.isRunning("a", "db") })
 	con := c.console("a", "db")
 	con.expect(ready)
 	con.typeLine("busybox httpd -p 8000; busybox ping -c 1 10.99.0.1") // which shows the guest's address
+	c.protected("db")
 	answers(client.Yes)
 	in := c.newInbox()
 	reboot := func() {

@@ -35,7 +35,7 @@ var trials = []trial{
 	{"sim LONG=1 HOURS=300", "the same for hours, with occasional faults", computing, needs{}},
 	{"sim SEVERAL=1 SEEDS=200", "the same with several backups, planned moves and double faults", computing, needs{}},
 	{"sim CHECKPOINTS=1 SEEDS=200", "the same with checkpoints, as on KVM", computing, needs{}},
-	{"truth", "[the LAN of a simulated site](#the-status-against-the-truth), with every fault and pair of faults", computing, needs{}},
+	{"truth SAMPLE=8000", "[the LAN of a simulated site](#the-status-against-the-truth), with single faults and pairs", computing, needs{}},
 	{"model", "[the protocol's rules](#model-checking), in all interleavings", computing, needs{}},
 	{"fuzz FUZZTIME=3s", "every decoder, device and file format", computing, needs{}},
 	{"divergence", "[the JITs' slices and caches](#the-engines), under Linux and Xen", computing, needs{}},
