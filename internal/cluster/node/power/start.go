@@ -28,8 +28,9 @@ func (m *Manager) Start(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	var vms []string
+	var isFirst bool
 	err := m.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
-		vms = []string{}
+		vms, isFirst = []string{}, false
 		if s.Shutdown == nil {
 			return nil
 		}
@@ -39,14 +40,20 @@ func (m *Manager) Start(ctx context.Context) ([]string, error) {
 		for _, v := range waiting(s) {
 			vms = append(vms, v.Name)
 		}
-		next := *s.Shutdown
-		next.Starting = true
-		return c.SaveShutdown(ctx, s, &next)
+		isFirst = !s.Shutdown.Starting
+		return markStarting(ctx, c, s)
 	})
-	if err == nil && len(vms) > 0 {
+	if err == nil && isFirst {
 		m.showStart(ctx)
 	}
 	return vms, err
+}
+
+// markStarting records that the VMs are to start. Whoever does that first shows the task.
+func markStarting(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
+	next := *s.Shutdown
+	next.Starting = true
+	return c.SaveShutdown(ctx, s, &next)
 }
 
 // starting is the work of the task that shows a start. The record of the shutdown drives that, as it does on older releases.
@@ -75,6 +82,12 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 	if !due {
 		return
 	}
+	if next != nil && !s.Shutdown.Starting { // the first group follows in the next turn
+		if markStarting(ctx, c, s) == nil {
+			m.local.Go(func() { m.showStart(ctx) })
+		}
+		return
+	}
 	for _, v := range group {
 		v.Revision++
 		if v.Asked, v.Told = v.Revision, now.Unix(); c.SaveVM(ctx, s, v) != nil {
@@ -82,10 +95,7 @@ func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *reg
 		}
 		m.records.RecordEvent(ctx, c, v.Name, client.Event{Kind: "asked", Cause: records.CausePowerOn, Text: "start again after the shutdown of the cluster"})
 	}
-	byItself := next != nil && !s.Shutdown.Starting
-	if c.SaveShutdown(ctx, s, next) == nil && byItself { // a failure means the same
-		m.local.Go(func() { m.showStart(ctx) })
-	}
+	_ = c.SaveShutdown(ctx, s, next) // a failure means the same
 }
 
 // nextGroup returns the VMs to start now, and the record for afterwards.
