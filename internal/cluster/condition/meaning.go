@@ -73,7 +73,9 @@ const alsoReported = "If clients are not served, the status also has a critical 
 func (m Meaning) Effect() string {
 	switch {
 	case m.Kind == NoQuorum:
-		return "No VM can fail over. A VM that loses one of its two copies meanwhile stops answering its clients, and the others keep running."
+		return "Its copies keep running, but one that loses its other copy meanwhile stops answering clients."
+	case m.Kind == NoBackup, m.Kind == FTOff:
+		return "The loss of the VM's server would interrupt its clients. " + alsoReported
 	case m.Affects&Guest != 0 && m.Doubt == "":
 		return "Clients are not served."
 	case m.Affects&Guest != 0:
