@@ -98,6 +98,7 @@ func checkDetach(s *registry.Snapshot, v client.VM, disk string) error {
 // Delete deletes all copies of a replicated disk that is in no drive.
 func (dr *Drives) Delete(ctx context.Context, id string) (struct{}, error) {
 	disk := world.ReplicatedPrefix + strings.TrimPrefix(id, world.ReplicatedPrefix)
+	AwaitClosed(ctx, dr.records, disk)
 	return struct{}{}, dr.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
 		if v, used := observe.UserOf(s, disk); used && !v.Deleted {
 			return api.Refuse("%s is a disk of the VM %s: detach it first, or use tandem delete %s --delete-disks", disk, v.Name, v.Name)

@@ -9,11 +9,14 @@ import (
 	"os"
 	"slices"
 	"syscall"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 )
@@ -36,6 +39,25 @@ func CheckAdoptable(s *registry.Snapshot, disk string) error {
 		return api.Refuse("disk %s is being deleted: write --disk replicated for a new one", disk)
 	}
 	return observe.CheckNotInUse(s, disk)
+}
+
+// closeTime is how long the hosts may take to report that a disk which has left its drive is closed.
+const closeTime = 5 * time.Second
+
+// AwaitClosed gives the hosts that time, so that a command can follow a detach or a move at once. It refuses nothing.
+func AwaitClosed(ctx context.Context, rc *records.Records, disks ...string) {
+	ctx, cancel := context.WithTimeout(ctx, closeTime)
+	defer cancel()
+	_ = tasks.Poll(ctx, func() (bool, error) { // the caller's own check names any cause
+		_, s, err := rc.Load(ctx)
+		if err != nil {
+			return false, err
+		}
+		return !slices.ContainsFunc(disks, func(disk string) bool {
+			_, inDrive := observe.UserOf(s, disk)
+			return !inDrive && observe.CheckNotInUse(s, disk) != nil
+		}), nil
+	})
 }
 
 // leftoverDir finds the directory in which this host has a disk that no VM keeps.

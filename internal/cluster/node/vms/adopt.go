@@ -39,11 +39,12 @@ func (cr *Creator) planAdoption(ctx context.Context, spec *client.Spec) (a adopt
 	if !slices.ContainsFunc(spec.Disks, vmspec.HasReplicatedAddress) {
 		return a, nil
 	}
+	addresses := specs.ReplicatedDisks(*spec)
+	disks.AwaitClosed(ctx, cr.records, addresses...)
 	_, s, err := cr.records.Load(ctx)
 	if err != nil {
 		return a, err
 	}
-	addresses := specs.ReplicatedDisks(*spec)
 	for _, disk := range addresses {
 		if err := disks.CheckAdoptable(s, disk); err != nil {
 			return a, err
