@@ -65,7 +65,7 @@ type Action struct {
 var (
 	kindNames     = [...]string{"nothing", "start primary", "clone backup", "stop backup", "migrate backup", "migrate primary", "swap roles", "cold restart", "power off", "delete", "add backup"}
 	evidenceNames = [...]string{"none", "proven dead", "claim and fence"}
-	causeNames    = [...]string{"none", "asked for", "copy missing", "host is evacuated", "label missing", "failure domain shared", "anti-affinity group shared", "host overfull", "host shared", "second backup missing", "host cannot serve the VM"}
+	causeNames    = [...]string{"none", "asked for", "copy lost", "host is evacuated", "label missing", "failure domain shared", "anti-affinity group shared", "host overfull", "host shared", "second backup missing", "host cannot serve the VM"}
 	hostNames     = [...]string{"unknown", "up", "suspect", "down"}
 	copyNames     = [...]string{"none", "starting", "running", "cloning", "syncing", "protected", "lost", "dead", "powered off"}
 )

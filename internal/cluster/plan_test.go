@@ -90,14 +90,14 @@ func TestPlan(t *testing.T) {
 		{"most memory", hosts("a", "b"), Instance{VM: "db"}, func(s *scene) { s.host("a-1").Free = 60 * gib },
 			"start primary db epoch 0 revision 7 by b-2 to b-2: asked for"},
 		{"unprotected", hosts("a", "a", "b"), running("db", "a-1", ""), nil,
-			"clone backup db epoch 3 revision 7 by a-1 from a-1 to b-3: copy missing"},
+			"clone backup db epoch 3 revision 7 by a-1 from a-1 to b-3: copy lost"},
 		{"protected", hosts("a", "b"), running("db", "a-1", "b-2"), nil, "protected"},
 		{"one rack, prefer", hosts("a", "a"), running("db", "a-1", ""), nil,
-			"clone backup db epoch 3 revision 7 by a-1 from a-1 to a-2: copy missing"},
+			"clone backup db epoch 3 revision 7 by a-1 from a-1 to a-2: copy lost"},
 		{"one rack, require", hosts("a", "a"), running("db", "a-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
 			"not protected: needs backup; no host is suitable: a-2 is in the failure domain of the other copy"},
 		{"no racks at all", hosts("", ""), running("db", "-1", ""), func(s *scene) { s.Desired.VMs[0].Spread = Require },
-			"clone backup db epoch 3 revision 7 by -1 from -1 to -2: copy missing"},
+			"clone backup db epoch 3 revision 7 by -1 from -1 to -2: copy lost"},
 		{"shared domain is repaired", hosts("a", "a", "b"), running("db", "a-1", "a-2"), nil,
 			"migrate backup db epoch 3 revision 7 by a-1 from a-2 to b-3: failure domain shared"},
 		{"but not to a host just up", hosts("a", "a", "b"), running("db", "a-1", "a-2"), func(s *scene) { s.host("b-3").Since = 90 },
@@ -141,13 +141,13 @@ func TestPlan(t *testing.T) {
 		}, "not protected: needs backup; failed, and will be retried"},
 		{"another host after a failure", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Failures, s.Observed.VMs[0].FailedAt, s.Observed.VMs[0].FailedOn = 1, 90, "b-2"
-		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy missing"},
+		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy lost"},
 		{"one rack after three failures", hosts("a", "a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Failures, s.Observed.VMs[0].FailedAt, s.Observed.VMs[0].FailedOn = 3, 50, "b-3"
-		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to a-2: copy missing"},
+		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to a-2: copy lost"},
 		{"backup lost with its host", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.Observed.VMs[0].Backup.State, s.host("b-2").State = Lost, Down
-		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy missing"},
+		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy lost"},
 		{"the primary hears a backup that we don't", hosts("a", "b", "c"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("b-2").State = Down
 		}, "protected"},
@@ -165,10 +165,10 @@ func TestPlan(t *testing.T) {
 		{"both lost, both proven", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State, s.Observed.VMs[0].Fence = Down, Down, false
 			s.host("a-1").Dead, s.Observed.VMs[0].Backup.State = true, Dead
-		}, "cold restart db epoch 3 revision 7 by c-3 from a-1 to c-3 (proven dead): copy missing"},
+		}, "cold restart db epoch 3 revision 7 by c-3 from a-1 to c-3 (proven dead): copy lost"},
 		{"both lost, fenced", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State = Down, Down
-		}, "cold restart db epoch 3 revision 7 by c-3 from a-1 to c-3 (claim and fence): copy missing"},
+		}, "cold restart db epoch 3 revision 7 by c-3 from a-1 to c-3 (claim and fence): copy lost"},
 		{"both lost, just now", hosts("a", "b", "c", "d"), running("db", "a-1", "b-2"), func(s *scene) {
 			s.host("a-1").State, s.host("b-2").State, s.host("b-2").Since = Down, Down, 90
 		}, "not protected: not running; waiting for the unreachable host before restarting the VM (host a-1)"},
@@ -177,10 +177,10 @@ func TestPlan(t *testing.T) {
 		}, "not protected: not running; most hosts are unreachable: confirm which ones are off with tandem cluster dead (host a-1)"},
 		{"lost while doing something", hosts("a", "b"), running("db", "a-1", ""), func(s *scene) {
 			s.Observed.VMs[0].Primary.State, s.Observed.VMs[0].Doing, s.host("b-2").Free = Dead, StopBackup, 63*gib
-		}, "cold restart db epoch 3 revision 7 by a-1 from a-1 to a-1 (proven dead): copy missing"},
+		}, "cold restart db epoch 3 revision 7 by a-1 from a-1 to a-1 (proven dead): copy lost"},
 		{"the current disk", hosts("a", "b", "c", "d"), running("db", "a-1", ""), func(s *scene) {
 			s.host("a-1").State, s.host("a-1").Dead, s.Observed.VMs[0].Disks = Down, true, []string{"a-1", "d-4"}
-		}, "cold restart db epoch 3 revision 7 by d-4 from a-1 to d-4 (proven dead): copy missing"},
+		}, "cold restart db epoch 3 revision 7 by d-4 from a-1 to d-4 (proven dead): copy lost"},
 		{"restart under way", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			s.host("a-1").State, s.Observed.VMs[0].Next = Down, Copy{"b-2", Starting}
 		}, "not protected: starting; in progress"},
@@ -220,7 +220,7 @@ func TestPlan(t *testing.T) {
 		{"its second step", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			move(PrimaryRole, "c-3")(s)
 			s.host("c-3").Free = 20 * gib
-		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy missing"},
+		}, "clone backup db epoch 3 revision 7 by a-1 from a-1 to c-3: copy lost"},
 		{"asked to move an unprotected VM", hosts("a", "b", "c"), running("db", "a-1", ""), func(s *scene) {
 			move(PrimaryRole, "c-3")(s)
 			s.Desired.VMs[0].FT = false
