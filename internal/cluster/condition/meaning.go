@@ -73,7 +73,7 @@ const alsoReported = "If clients are not served, the status also has a critical 
 func (m Meaning) Effect() string {
 	switch {
 	case m.Kind == NoQuorum:
-		return "Its copies keep running, but one that loses its other copy meanwhile stops answering clients."
+		return "The VMs here keep running, but a VM that loses its other copy meanwhile stops answering clients."
 	case m.Kind == NoBackup, m.Kind == FTOff:
 		return "The loss of the VM's server would interrupt its clients. " + alsoReported
 	case m.Affects&Guest != 0 && m.Doubt == "":

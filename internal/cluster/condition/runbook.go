@@ -53,7 +53,7 @@ var runbooks = []Runbook{
 	{kinds{HostDown}, []string{"journalctl -u tandem-node -p warning  # on that server, if it is on", "systemctl restart tandem-node  # there; its VMs keep running"},
 		"operations.md#a-server-is-down"},
 	{kinds{LinkDown}, []string{seeNodes, seeDoctor}, "operations.md#the-servers-cannot-reach-each-other"},
-	{kinds{NoQuorum, WaitsForEtcd}, []string{seeNodes, "tandem cluster dead HOST... --yes  # only if those machines are really off: read the guide first"},
+	{kinds{NoQuorum, WaitsForEtcd}, []string{seeNodes, "tandem cluster dead HOST...  # only if those machines are really off: read the guide first"},
 		"operations.md#the-last-server"},
 	{kinds{CheckFailing, GuestSilent, NotRecovered}, []string{seeTests, seeConsole, "tandem reset VM  # if the guest hangs"}, "monitoring.md#check-the-service"},
 	{kinds{CheckSilent, CheckImpossible, Unchecked}, []string{seeTests, "tandem set VM --check-command COMMAND  # a check that needs no network", accept},
