@@ -4,7 +4,8 @@ package probe
 
 import "tandem/internal/cluster/registry"
 
-// boot lets the pass of a test end when the guest crashes or is reset. Failures count on, so a guest that keeps resetting is still found to be down.
+// boot tracks whether a test has passed since the guest last crashed or was reset. The count of failures is kept
+// across a reset, so a guest that keeps resetting is still found to be down.
 type boot struct {
 	powerOns uint64
 	crash    string
