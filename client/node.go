@@ -45,7 +45,8 @@ type Release int
 // The releases.
 const (
 	Release07      Release = 7
-	CurrentRelease         = Release07
+	Release08      Release = 8
+	CurrentRelease         = Release08
 )
 
 func (r Release) String() string { return fmt.Sprintf("0.%d", int(r)) }

@@ -316,7 +316,7 @@ release-test: export ARCHES = $(shell $(GO) env GOARCH)
 release-test: tools tofu release ## Ansible and OpenTofu find the role and the provider in a release's packages and archives; as root
 	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E) -run 'TestRelease$$'
 
-LAST_RELEASE = 5b8af54
+LAST_RELEASE = 78f46fc
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 ansible-test: tools packages bin/debian-ssh.tar bin/packages-$(LAST_RELEASE) ## the playbooks on empty Debian machines, and the upgrade from the last release; as root
