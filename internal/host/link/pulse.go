@@ -13,13 +13,15 @@ import (
 // without any fault, as when a reset unpacks a kernel or gives back the mappings of many GiB. So while a turn lasts and
 // its thread keeps computing, a timer repeats the last heartbeat with the next counters (ft.SpareBeats).
 //
-// A loop that is stopped, or blocked in the kernel, uses no CPU time and gets no such help. Nor does one that is silent
+// A loop that is stopped, or mostly blocked in the kernel as when its host swaps, gets no such help. Nor does one that is silent
 // on purpose, because its turns are short. Heartbeats renew no lease, so none of this lets an output leave.
 const (
 	pulseAfter = 100 * time.Millisecond // without a heartbeat of the loop's
 	pulseEvery = 25 * time.Millisecond
 	// pulseWork is the CPU time that a turn must use between two heartbeats. A loop that merely waits for a CPU needs far less to end its turn.
 	pulseWork = 2 * time.Millisecond
+	// pulseShare says that it must also have computed for one part in so many of that time.
+	pulseShare = 10
 	// longestTurn is when a turn counts as an endless loop.
 	longestTurn = 10 * time.Second
 )
@@ -37,9 +39,24 @@ type pulse struct {
 	until  time.Time
 	sent   uint64 // since the loop's last
 
-	looked bool // at the turn and the CPU time below
-	turn   uint64
-	cpu    time.Duration
+	seen workSample // at the start of the turn, or at its last heartbeat; zero before the first look
+}
+
+// workSample is a result of Work, and its time.
+type workSample struct {
+	at   time.Time
+	turn uint64
+	cpu  time.Duration
+}
+
+// earns takes the next sample, and reports whether the turn has computed enough for another heartbeat.
+func (s *workSample) earns(next workSample) bool {
+	same := !s.at.IsZero() && next.turn == s.turn
+	if same && next.cpu-s.cpu < max(pulseWork, next.at.Sub(s.at)/pulseShare) {
+		return false
+	}
+	*s = next
+	return same
 }
 
 // keepUp notes a heartbeat that the loop has sent.
@@ -48,7 +65,7 @@ func (b *beat) keepUp(heartbeat []byte, key [32]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last, p.key = append(p.last[:0], heartbeat...), key
-	p.until, p.sent, p.looked = time.Now().Add(longestTurn), 0, false
+	p.until, p.sent, p.seen = time.Now().Add(longestTurn), 0, workSample{}
 	if p.timer == nil {
 		p.timer = time.AfterFunc(pulseAfter, b.standIn)
 		return
@@ -65,10 +82,7 @@ func (b *beat) standIn() {
 	switch {
 	case p.closed, time.Now().After(p.until), p.sent == ft.SpareBeats:
 		return
-	case !p.looked || turn != p.turn:
-		p.looked, p.turn, p.cpu = true, turn, cpu
-	case cpu-p.cpu >= pulseWork:
-		p.cpu = cpu
+	case p.seen.earns(workSample{time.Now(), turn, cpu}):
 		p.sent++
 		key := ft.NewKey(p.key)
 		if h, err := ft.DecodeHeartbeat(p.last, key); err == nil {

@@ -18,7 +18,7 @@ func TestPulse(t *testing.T) {
 		turns uint64
 		cpu   time.Duration // that pass between two looks
 		beats bool
-	}{"a long turn": {0, pulseWork, true}, "a blocked turn": {0, 0, false}, "short turns": {1, pulseWork, false}} {
+	}{"a long turn": {0, time.Minute, true}, "a blocked turn": {0, 0, false}, "short turns": {1, time.Minute, false}} {
 		t.Run(name, func(t *testing.T) {
 			var looks atomic.Uint64
 			ca := newCA(t)
@@ -55,5 +55,21 @@ func TestPulse(t *testing.T) {
 				t.Errorf("%d heartbeats were heard", heard)
 			}
 		})
+	}
+}
+
+// A turn that is blocked nearly all the time earns no heartbeat, however its CPU time adds up. One that shares a CPU does.
+func TestPulseNeedsShare(t *testing.T) {
+	for percent, want := range map[time.Duration]int{1: 0, 8: 0, 25: 399} {
+		var seen workSample
+		beats, start := 0, time.Now()
+		for passed := time.Duration(0); passed < longestTurn; passed += pulseEvery {
+			if seen.earns(workSample{at: start.Add(passed), cpu: passed * percent / 100}) {
+				beats++
+			}
+		}
+		if beats != want {
+			t.Errorf("%d %% of a CPU gave %d heartbeats, want %d", int(percent), beats, want)
+		}
 	}
 }
