@@ -132,12 +132,16 @@ func (r *primary) pollDetach() {
 
 // inherit prepares a copy that goes live with backups of the former primary. They may lack the end
 // of the log, so no disk request begins until they have it: it could be one that they would never make.
-// They may also lack flushes that were deferred, up to the former primary's last entry.
+// They may also lack flushes that were deferred, up to the former primary's last entry. Requests wait for those too,
+// because a write to a shared disk is an output.
 func (r *primary) inherit(last event.Seq) {
 	if r.anyOwn() {
 		r.ft.Defer(last)
 	}
 	r.gate.inherited, _ = r.engine.Executed()
+	for slot := range r.media.lastDone {
+		r.media.lastDone[slot] = last
+	}
 	r.ft.ClaimToDismiss(r.anyTracked() || r.ft.Backups() > 1 && r.anyOwn())
 	r.pairer.copyLeft(r.pairing.handedOver)
 	if r.mover.moving.Phase == BothDisks {

@@ -5,6 +5,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"tandem/internal/core/ft"
@@ -41,6 +42,7 @@ type media struct {
 
 	inserting drive
 	failures  *failures
+	lastDone  [event.MaxSlots]event.Seq // the entry that has completed the newest request to each disk
 }
 
 // drive is a disk that is being opened, for a drive.
@@ -138,11 +140,28 @@ func (r *media) pollEjecting() {
 		r.endOperation(inUse(slot))
 	case r.turnTime() >= r.op.deadline:
 		r.endOperation(errors.New("the backup could not be dismissed: check that the cluster has a quorum, then try again"))
+	case !r.noteHolders(slot):
 	case r.dismissAll("a replicated disk is being detached, and a new backup will be created without it"):
 		r.share(slot)
 		r.eject(slot)
 		r.endOperation(nil)
 	}
+}
+
+// noteHolders notes the backups whose copies of a disk are complete, and reports whether there is no other to wait for.
+// The guest may have been told of flushes that a backup has yet to do. If that backup's drive hangs, it is dropped.
+func (r *media) noteHolders(slot event.DeviceID) bool {
+	all := true
+	for _, f := range r.ft.Followers() {
+		switch name := f.Peer().Name; {
+		case f.State() != ft.Protected, slices.Contains(r.op.Holders, name):
+		case f.Status().Backup.Executed >= r.lastDone[slot]:
+			r.op.Holders = append(r.op.Holders, name)
+		default:
+			all = false
+		}
+	}
+	return all
 }
 
 // ErrInUse is wrapped by the refusal to take out a disk that may be idle in a moment.

@@ -45,6 +45,9 @@ type Operation struct {
 	Under bool   // it is under way
 	Err   error  // why it was given up
 
+	// Holders names the backups that had done all requests to a replicated disk when they were dismissed for its detach.
+	Holders []string
+
 	deadline ft.Time // of a switch: the machine waits until then at most; of others: the disk
 	slot     event.DeviceID
 	size     uint64         // of a resize: the disk's
@@ -289,7 +292,7 @@ func (r *Replica) share() int { return max(r.side.Share()*r.allowance()/ft.FullS
 func (r *leader) quiescing() bool { return r.op.Under && r.op.Name == SwitchOperation }
 
 // handOver changes the roles once the machine's own I/O is done (§3.3), what it said has
-// left, and the backup has nearly no log left to execute.
+// left, and the backups have done its flushes and have nearly no log left to execute.
 func (r *leader) handOver() {
 	if !r.quiescing() || r.ft.Leaving() {
 		return
@@ -298,7 +301,7 @@ func (r *leader) handOver() {
 	switch s := to.Status(); {
 	case s.State != ft.Protected:
 		r.endOperation(fmt.Errorf("the backup can't take over any more (%v)", s.State))
-	case r.ft.Steady() && len(r.held) == 0 && s.Lag < r.cfg.FT.LagCut && len(r.m.PendingDisk()) == 0:
+	case r.ft.Steady() && r.ft.Status().Deferred == 0 && len(r.held) == 0 && s.Lag < r.cfg.FT.LagCut && len(r.m.PendingDisk()) == 0:
 		if err := to.HandOver(r.now); err != nil {
 			r.endOperation(err)
 		}

@@ -67,6 +67,7 @@ type pair struct {
 	stop    bool    // on a disk's error
 	own     bool    // each copy has a disk of its own
 	managed bool    // which a cluster manages
+	mixed   bool    // the VM has a shared disk too
 	waits   bool    // the guest's flushes do, for the backups
 	maxLag  ft.Time // of a backup, if it is not the default
 	hang    ft.Time // the HangTimeout, likewise
@@ -102,6 +103,9 @@ func newPair(t testing.TB, seed uint64, cfg machine.Config, options ...func(p *p
 	}
 	p.vm = p.w.VM(machinetest.DiskSize, machinetest.DiskSlot, machinetest.NetSlot)
 	p.vm.Storage.Readers = p.reads
+	if p.mixed {
+		p.vm.Spare(spareName, spareSize, driveSlot)
+	}
 	p.vm.LAN.Answer = echo
 	p.vm.LAN.Loss = 20
 	p.a, p.b = p.process("a"), p.process("b")
@@ -143,6 +147,9 @@ func (p *pair) process(name string) *copyOf {
 	}
 	if p.managed {
 		c.site.Own = p.vm.ManagedDisk()
+	}
+	if p.mixed {
+		c.site.Note(driveSlot, spareName, "")
 	}
 	c.p.Turn = func() (world.Time, bool) {
 		at, ended := c.Turn()

@@ -285,6 +285,9 @@ func (r *primary) logged(e event.Entry) {
 		r.heed(c)
 	}
 	r.noteDeferred(e)
+	if done, ok := e.Input.(event.DiskDone); ok {
+		r.media.lastDone[done.Device] = e.Seq
+	}
 	if err := r.ft.Append(r.now, e); err != nil {
 		r.report(Event{Kind: Trouble, Text: err.Error()})
 	}

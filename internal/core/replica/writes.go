@@ -30,7 +30,7 @@ type gate struct {
 	flushed   ft.Slots // disks that were not written since their last flush
 	untold    bool     // see tellRequests
 
-	inherited event.Seq // unless 0, nothing begins until the backups have this entry: see inherit
+	inherited event.Seq // unless 0, nothing begins until the backups have this entry, and the flushes before it: see inherit
 }
 
 // parkedRequest is a write that waits because it would overwrite what a backup has yet to read, because an earlier one
@@ -198,7 +198,7 @@ func (g *gate) doubts(q event.DiskRequest) bool {
 
 // confirmDisks takes the backup's progress with its disks, and submits or records what was waiting for that.
 func (r *primary) confirmDisks() {
-	if r.gate.inherited != 0 && r.ft.Logged() >= r.gate.inherited {
+	if r.gate.inherited != 0 && r.ft.Durable() >= r.gate.inherited {
 		r.gate.inherited = 0
 	}
 	r.confirmFlushes()

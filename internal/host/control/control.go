@@ -145,6 +145,8 @@ type Status struct {
 	Operation string  `json:"operation,omitempty"`       // that is under way: switch or detach
 	GivenUp   string  `json:"operation_error,omitempty"` // why the newest one was
 
+	Holders []string `json:"holders,omitempty"` // see replica.Operation
+
 	Engine Engine `json:"engine"`
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"` // only of a VM that has them
@@ -338,6 +340,8 @@ func take(r *replica.Replica) Status {
 		s.Operation = op.Name
 	case op.Err != nil:
 		s.GivenUp = op.Name + ": " + op.Err.Error()
+	default:
+		s.Holders = op.Holders
 	}
 	for why, t := range n.Waited {
 		if s.Waited == nil {

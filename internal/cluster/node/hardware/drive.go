@@ -61,7 +61,7 @@ type attempt struct {
 	accepted        bool
 	refusal         error
 	entry           *uint64  // of the log, by which the primary had the change
-	holders         []string // the hosts whose copies of the change's disk were current when the order was accepted
+	holders         []string // the tokens of the backups that had all of a detached disk
 }
 
 // drive works on a VM's changes for as long as one is pending and is this host's.
@@ -84,7 +84,7 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 				err = ch.endOffline(ctx, v, change, err)
 			}
 		case converge.Commit:
-			change.Holders = a.holders
+			change.Holders = holdersOf(s, name, a.holders)
 			err = ch.end(ctx, c, s, v, change, nil)
 		case converge.Undo:
 			err = ch.end(ctx, c, s, v, change, a.refusal)
@@ -134,7 +134,7 @@ func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM
 		if err != nil {
 			return converge.Report{}
 		}
-		a.entry = cmp.Or(a.entry, &after.Last)
+		a.entry, a.holders = cmp.Or(a.entry, &after.Last), after.Holders
 		alone := after.State == control.Solo || after.State == control.Syncing && len(after.Backups) < 2
 		r.Logged = alone || after.State == control.Protected && after.Acknowledged >= *a.entry
 	}
@@ -166,9 +166,7 @@ func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM,
 		a.refusal = err
 		return nil
 	}
-	if a.accepted = err == nil; a.accepted && c.Kind == client.ChangeDetach {
-		a.holders = currentHosts(s, v, c) // s is from before the order, which has dismissed the backups
-	}
+	a.accepted = err == nil
 	return err
 }
 

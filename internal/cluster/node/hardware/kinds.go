@@ -78,8 +78,18 @@ func currentHosts(s *registry.Snapshot, v client.VM, c client.HardwareChange) (h
 	return hosts
 }
 
-// detached describes a replicated disk that is being taken out of its VM. If no daemon has seen the order succeed, nothing shows that
-// a former backup has all writes, so its copy counts as stale.
+// holdersOf lists the hosts of a VM's primary, and of the backups whose tokens that primary has named. A backup whose
+// disks were current may still lack flushes that were deferred, so only the primary can tell.
+func holdersOf(s *registry.Snapshot, vm string, backups []string) (hosts []string) {
+	for _, h := range s.Nodes {
+		if c, has := s.Copies[vm][h.Name]; h.Name == s.Claims[vm].Node || has && slices.Contains(backups, c.Token) {
+			hosts = append(hosts, h.Name)
+		}
+	}
+	return hosts
+}
+
+// detached describes a replicated disk that is being taken out of its VM. If the VM is off, the marks of the disk tell who has it.
 func detached(s *registry.Snapshot, v client.VM, c client.HardwareChange) client.DetachedDisk {
 	d := client.DetachedDisk{Disk: c.Disk.Address(), Size: v.Spec.Sizes[c.Slot], Hosts: c.Holders}
 	if len(d.Hosts) == 0 {

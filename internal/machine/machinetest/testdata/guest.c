@@ -15,6 +15,7 @@
 // HOST_IN_FRAME puts tohost where only the network card writes. ROUNDS ends it by itself, 0 never; WORK is how much it computes in a round;
 // TICK is the time between timer interrupts; PAUSE is how many it waits for; SECTORS
 // is how many it writes to, round and round. With ONLY_PRINTS it computes and prints long lines of dots, and uses no other device.
+// With SECOND_DISK it writes n to the disk in that slot too, after the flush, and u makes it rest for good after its next flush.
 
 #ifndef ROUNDS
 #define ROUNDS 0
@@ -69,6 +70,20 @@ static void store(u64 n)
 	}
 	mix(in[1]);
 }
+
+#ifdef SECOND_DISK
+static void store_second(void)
+{
+	WAIT(wish != 'u');
+	head[3].kind = OUT;
+	chain(&second, 0, &head[3], 16, 1);
+	chain(&second, 1, out, 512, 1);
+	chain(&second, 2, &status[3], 1, 2);
+	offer(&second, 0);
+	KICK(SECOND_DISK, 0);
+	WAIT(second.used.idx == second.avail.idx);
+}
+#endif
 
 // Frames: a virtio-net header of 12 bytes, Ethernet, n and the hash.
 struct frame { u8 net[12], dst[6], src[6], type[2]; u8 n[8], hash[8], pad[20]; };
@@ -138,6 +153,9 @@ void enter(u64 hart)
 		}
 		KICK(1, 0);
 	}
+#ifdef SECOND_DISK
+	probe(SECOND_DISK, 2);
+#endif
 	heed_button();
 	TIMER();
 	u64 capacity = has_disk ? D(CONFIG(0)) : 0;
@@ -158,6 +176,9 @@ void enter(u64 hart)
 			ALARM();
 		if (has_disk)
 			store(n);
+#ifdef SECOND_DISK
+		store_second();
+#endif
 		if (has_net)
 			exchange(n);
 		number(n, 10, ' ');

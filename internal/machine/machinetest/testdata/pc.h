@@ -147,6 +147,9 @@ void trap(u64 vector, u64 pc)
 			u8 key = inb(PORT);
 			if (key == 'q' || key == 'r')
 				wish = key;
+#ifdef SECOND_DISK
+			wish = key;
+#endif
 			mix(key);
 		}
 		break;

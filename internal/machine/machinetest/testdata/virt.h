@@ -54,6 +54,9 @@ static void external(void)
 			u8 key = *(volatile u8 *)UART;
 			if (key == 'q' || key == 'r')
 				wish = key;
+#ifdef SECOND_DISK
+			wish = key;
+#endif
 			mix(key);
 		}
 	else if (irq == 11) {
