@@ -106,12 +106,13 @@ func (s *Severity) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// Mute keeps one condition out of the exit status and the messages. The condition stays visible.
+// Mute keeps conditions out of the exit status and the messages. They stay visible.
 type Mute struct {
-	Condition string    `json:"condition"` // its ID
+	Condition string    `json:"condition"` // an ID, KIND:VM, KIND, or the name of a VM
 	Reason    string    `json:"reason"`
 	By        string    `json:"by,omitempty"`
-	Until     time.Time `json:"until,omitzero"` // zero: until the condition ends
+	Until     time.Time `json:"until,omitzero"`    // zero: until the condition ends
+	Warning   string    `json:"warning,omitempty"` // only in the answer to a request: why it may match nothing
 }
 
 func (m Mute) String() string {

@@ -83,6 +83,7 @@ type Spec struct {
 	CheckCommands  []string `json:"check_commands,omitempty"`
 	OnCheckFailure string   `json:"on_check_failure,omitempty"` // empty means report
 	OnPowerOff     string   `json:"on_poweroff,omitempty"`      // likewise
+	StartTimeout   string   `json:"start_timeout,omitempty"`    // how long its services may take to start before it is reset
 
 	StartOrder int `json:"start_order,omitempty"` // after a shutdown of the cluster, lower numbers start first
 

@@ -20,10 +20,10 @@ import (
 
 func muteCommand() *cobra.Command {
 	var reason, length string
-	c := asking("mute [CONDITION]", "Keep one condition out of the exit status and the messages, or list the mutes", 0, 1, "the ID of a condition",
+	c := asking("mute [VM | CONDITION]", "Keep a VM or a condition out of the exit status and the messages, or list the mutes", 0, 1, "the name of a VM or the ID of a condition",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if len(list) == 0 && (reason != "" || length != "") {
-				return usageError{errors.New("give the ID of a condition, which tandem status shows in brackets")}
+				return usageError{errors.New("give the name of a VM, or the ID of a condition, which tandem status shows in brackets")}
 			}
 			if len(list) == 0 {
 				return listMutes(ctx, c.OutOrStdout(), a)
@@ -43,12 +43,17 @@ func muteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if m.Warning != "" {
+				fmt.Fprintln(c.ErrOrStderr(), "warning:", m.Warning)
+			}
 			return a.print(c.OutOrStdout(), m, func(w io.Writer) { fmt.Fprintf(w, "%s is %s\n", m.Condition, m) })
 		})
 	c.Long = c.Short + ".\n\nThe condition stays visible, and all others are reported as usual. The mute survives restarts and\n" +
 		"moves. Without --for it lasts until the condition has been gone for a minute. With --for you can also\n" +
-		"mute a condition before it arises."
-	c.Example = "  tandem mute witness-down:w --for 2h --reason 'new power supply'\n  tandem mute duplicate-address:db:10.0.0.60 --reason 'shared with the load balancer'"
+		"mute a condition before it arises. A shorter ID, such as check-failing:db, covers all conditions below it.\n\n" +
+		"For planned work, mute the whole VM, which needs --for. That also suspends --on-check-failure reboot\n" +
+		"and --on-poweroff start. Failovers still happen."
+	c.Example = "  tandem mute db --for 1h --reason 'database upgrade'\n  tandem mute witness-down:w --for 2h --reason 'new power supply'\n  tandem mute duplicate-address:db:10.0.0.60 --reason 'shared with the load balancer'"
 	c.Flags().StringVar(&reason, "reason", "", "why the condition is muted; everybody who sees the condition sees this")
 	c.Flags().StringVar(&length, "for", "", "how long, such as 2h or 7d; default: until the condition ends")
 	return c
@@ -72,7 +77,7 @@ func listMutes(ctx context.Context, out io.Writer, a *asks) error {
 }
 
 func unmuteCommand() *cobra.Command {
-	return asking("unmute CONDITION", "Report a muted condition again", 1, 1, "the ID of a condition",
+	return asking("unmute VM | CONDITION", "Report a muted VM or condition again", 1, 1, "the name of a VM or the ID of a condition",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			return a.client().Unmute(ctx, list[0])
 		})

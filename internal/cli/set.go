@@ -58,7 +58,7 @@ func setCommand() *cobra.Command {
 					printCards(w, v.Name, v.Spec)
 				}
 				for _, atOnce := range []string{"on_crash", "backups", "host", "labels", "groups", "spread", "start_order", "deletion_protection",
-					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff", "archive", "archive_keep", "archive_daily", "archive_verify"} {
+					"service_address", "checks", "check_commands", "on_check_failure", "on_poweroff", "start_timeout", "archive", "archive_keep", "archive_daily", "archive_verify"} {
 					delete(q.Settings, atOnce)
 				}
 				if v.Power && len(q.Settings) > 0 {
@@ -69,7 +69,7 @@ func setCommand() *cobra.Command {
 	c.Long = "Changes to CPUs and memory take effect at the next tandem start; a guest that only reboots keeps\n" +
 		"what it has. To take memory from a running guest, use tandem memory. Setting --memory cancels such a\n" +
 		"request.\n\n" +
-		"The checks, --service-address, --on-poweroff, --backups, --on-crash, --start-order and\n" +
+		"The checks, --start-timeout, --service-address, --on-poweroff, --backups, --on-crash, --start-order and\n" +
 		"--deletion-protection apply at once. So do --host, --label, --group and --spread, for the cluster's\n" +
 		"next choice of a host. --check, --check-command, --label and --group each replace the whole list, and\n" +
 		"an empty value clears it.\n\n" +

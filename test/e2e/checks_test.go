@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/base/tier"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/image"
@@ -141,4 +142,27 @@ func TestChecksStayAtHome(t *testing.T) {
 	g.has()
 	g.ask("a", "reset", "db")
 	g.has("check-failing:db:web")
+}
+
+// Checks get their secret, and nobody else does. A hung agent and a check that only warns are no outage.
+func TestSecretsAndWarnings(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const password = `hun'ter 2&$x`
+	g := newCheckedGuest(t)
+	g.con.typeLine(`touch "/www/hun'ter 2&\$x"`)
+	g.ask("a", "set", "db", "--check", "http:8000/$SECRET,name=web,secret=pw,period=1s", "--check-command", `test -f "/www/$SECRET",name=file,secret=pw,period=1s,timeout=20s`)
+	g.awaitOutput(1, "status", "check-impossible:db:web", "tandem secret set db pw")
+	g.must(client.NewClient(g.path("a", "run")).SetSecret(t.Context(), "db", client.SecretRequest{Name: "pw", Value: password}))
+	g.has()
+	if shown := g.ask("a", "info", "db", "--format", "json") + g.ask("a", "events", "db") + g.ask("a", "secret", "list", "db"); strings.Contains(shown, "ter 2") {
+		t.Errorf("the secret is shown: %s", shown)
+	}
+	g.refused("a", "secret delete db pw", "uses that secret")
+	g.ask("a", "set", "db", "--check", "http:8000/absent,name=web,severity=warning,period=1s")
+	g.con.typeLine("kill -STOP $(busybox pidof qemu-ga)")
+	g.has("check-impossible:db:file", "check-warning:db:web")
+	g.refused("a", "mute db --reason upgrade", "--for")
+	g.ask("a", "mute", "db", "--for", "1h", "--reason", "upgrade")
+	g.awaitOutput(0, "status", `\(2 muted\)`)
 }

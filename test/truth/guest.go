@@ -121,6 +121,9 @@ func (s *simulation) test(i int) map[string]registry.Evidence {
 func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
 	l, here := s.lan, s.lan.ports[i]
 	if q.Check.Protocol == vmspec.Command {
+		if s.hungAgent {
+			return o
+		}
 		if o.Refused = s.guestIsUp() && (l.deadService || l.hungService); s.guestIsUp() && !o.Refused {
 			o.Answering = q.Stations
 		}

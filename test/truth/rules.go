@@ -20,6 +20,7 @@ import (
 //  3. If some host could serve the client, it is served. No move of tandem's own leaves it worse off, and VMs don't move back and forth.
 //  4. An all-clear is sent only when the trouble has ended.
 //  5. No trouble hides another, muted or not. A check that would fail has a condition, and each condition that is not muted is told.
+//  6. No reset interrupts a service that works, recovers or is being worked on, and a guest that is started was off.
 //
 // So that saying "unknown" is no way out, a site without faults must also be protected.
 
@@ -117,6 +118,9 @@ func (s *simulation) undecidable() BlindSpot {
 }
 
 func (s *simulation) checkRules() {
+	if s.isUnsettled() {
+		return
+	}
 	s.checkConditions()
 	if s.primary == none {
 		s.require(!s.vm().Power || s.off != nil, "rule 3: the VM does not run", "")

@@ -55,6 +55,7 @@ type simulation struct {
 	view    *judge.View
 	outages registry.OutageLog
 	ledger  notify.Ledger
+	automation
 	referee
 }
 
@@ -83,9 +84,10 @@ type State struct {
 
 // Result is what a simulation has found.
 type Result struct {
-	States []State
-	Broken error       // the first rule that did not hold
-	Limits []BlindSpot // that have excused a rule
+	States         []State
+	Resets, Starts int         // that the cluster has made by itself
+	Broken         error       // the first rule that did not hold
+	Limits         []BlindSpot // that have excused a rule
 }
 
 // Simulate runs a scenario. If trace is not nil, it gets all that happens.
@@ -123,6 +125,9 @@ func newSimulation(site Site, trace io.Writer) *simulation {
 		if s.lan.route == direct && !s.lan.firewall {
 			v.Spec.Checks, v.Spec.CheckCommands = []string{`tcp:6379,send=PING\r\n,expect=PONG`}, nil
 		}
+	}
+	if site.Automatic {
+		automate(&v.Spec)
 	}
 	s.records = &registry.Snapshot{VMs: []client.VM{v}, Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: witness, Witness: true}},
 		Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{}, States: map[string]registry.State{},
@@ -207,8 +212,10 @@ func (s *simulation) do(a Action) {
 	case Accept:
 		s.records.Noted, s.records.Proofs[vmName], _ = judge.Accept(s.records, &s.info, "")
 		s.hadAddress = s.hadAddress && !s.lan.moved
+	case Recovery, HungAgent, DiskOutage, Work:
+		s.tempt(a.Kind)
 	case Repair:
-		s.faults = nil
+		s.faults, s.hungAgent = nil, false
 	default:
 		s.faults, s.newFaults = append(s.faults, a), s.newFaults+1
 	}
@@ -223,10 +230,11 @@ func (s *simulation) run(d time.Duration, checked bool) {
 			tick = probe.AskTime
 		}
 		s.now = s.now.Add(tick)
+		s.runService()
 		s.runCopies(tick)
 		s.runGuest()
 		s.collect()
-		if !s.changed.Before(before) || s.records.Proofs[vmName].Starting || len(s.records.Noted.Mutes) > 0 {
+		if !s.changed.Before(before) || s.records.Proofs[vmName].Starting || len(s.records.Noted.Mutes) > 0 || s.site.Automatic {
 			s.decide()
 		}
 		s.tell()
@@ -299,6 +307,7 @@ func (s *simulation) decide() {
 		s.records.Noted, s.changed = noted, s.now
 	}
 	s.logStatus()
+	s.restartGuest()
 	for _, a := range d.Actions {
 		if s.isUp(slices.Index(machines, a.By)) {
 			s.execute(a)

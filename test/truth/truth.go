@@ -8,7 +8,7 @@
 //
 // The actions of a step follow each other within seconds, and the cluster then gets some time. Simulate runs a scenario
 // with the real packages probe, judge, cluster and notify, on a model of the LAN (lan.go) and of the copies (sim.go).
-// It checks five rules (rules.go). The end-to-end test TestTruth runs the same text on real daemons, and compares.
+// It checks six rules (rules.go). The end-to-end test TestTruth runs the same text on real daemons, and compares.
 package truth
 
 import (
@@ -30,6 +30,7 @@ type Site struct {
 	Told        bool // the operator has given the guest's address, and a check that expects an answer
 	ProxyARP    bool // the router answers all ARP requests in the guest's VLAN, and passes the packets on
 	EVPN        bool // the switches answer ARP requests for the guest from their table, while its port passes its frames
+	Automatic   bool // the guest is reset if a check fails, and started if it powers off (automatic.go)
 }
 
 // Place is where the witness is.
@@ -123,7 +124,7 @@ type option struct {
 
 func (s *Site) options() []option {
 	return []option{{"two-networks", &s.TwoNetworks}, {"jumbo", &s.Jumbo}, {"dhcp", &s.DHCP}, {"firewall", &s.Firewall}, {"port", &s.Port}, {"deaf", &s.Deaf},
-		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}}
+		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}}
 }
 
 func (s Scenario) String() string {
@@ -161,7 +162,7 @@ func Parse(text string) (Scenario, error) {
 		var actions []Action
 		for word := range strings.FieldsSeq(step) {
 			kind, machine, _ := strings.Cut(word, "@")
-			known := slices.Concat(guestFaults, events)
+			known := slices.Concat(guestFaults, events, temptations)
 			if machine != "" {
 				known = append(slices.Clone(portFaults), RestartDaemon)
 			}

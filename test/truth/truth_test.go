@@ -48,7 +48,11 @@ func TestRules(t *testing.T) {
 	for first := range workers {
 		wg.Go(func() {
 			for i := first; i < len(list) && (*sample == 0 || *sample > 400 || !t.Failed()); i += workers {
-				if results[i] = Simulate(list[i], nil); results[i].Broken != nil {
+				results[i] = Simulate(list[i], nil)
+				if hasCheck := list[i].Port || list[i].Told; hasCheck && i%3 == 0 && results[i].Broken == nil {
+					results[i].Broken = Simulate(Automated(list[i], uint64(i)), nil).Broken
+				}
+				if results[i].Broken != nil {
 					t.Error(results[i].Broken)
 				}
 			}
@@ -144,4 +148,33 @@ func simulate(t *testing.T, text string, trace io.Writer) Result {
 // A restart is no evidence that a guest without an address has become reachable.
 func TestNoAllClearFromRestart(t *testing.T) {
 	simulate(t, "tag=none witness=inside dhcp: dhcp-server start; mac-both@b; stop start", nil)
+}
+
+// A guest is reset for a fault of its own, and for nothing else.
+func TestAutomaticActions(t *testing.T) {
+	for text, want := range map[string][2]int{
+		"told: start; hang":                          {1, 0},
+		"port: start; service":                       {1, 0},
+		"told: start; hang daemon@a":                 {1, 0},
+		"told: start; agent hang":                    {1, 0},
+		"told firewall: start; freeze":               {1, 0},
+		"told: start; service reboot;":               {0, 0},
+		"told: start; service reboot;;;":             {1, 0},
+		"told: start; work service;;;;":              {1, 0},
+		"told: start; agent;;;;":                     {0, 0},
+		"told firewall: start; agent;;;;":            {0, 0},
+		"told dhcp: start; dhcp-server;;;;":          {0, 0},
+		"told: start; recovery stop start;;;":        {0, 0},
+		"told: start; recovery power-cut;;;":         {0, 0},
+		"told: start; recovery reboot; failover;;":   {0, 0},
+		"told: start; disk;;;;;":                     {0, 0},
+		"port: start; recovery disk;;;;; daemon@a;;": {0, 0},
+		"told: start; work;;;;;":                     {0, 0},
+		"told: start; poweroff":                      {0, 1},
+		"told: start; work poweroff":                 {0, 0},
+	} {
+		if r := simulate(t, "automatic "+text, nil); [2]int{r.Resets, r.Starts} != want {
+			t.Errorf("%s: %d resets and %d starts, want %v", text, r.Resets, r.Starts, want)
+		}
+	}
 }

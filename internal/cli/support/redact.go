@@ -65,7 +65,7 @@ var done = regexp.MustCompile(`\A\[secret-[0-9a-f]{8}\]\z`)
 
 // redact takes out of a text what is a secret.
 func (b *Bundle) redact(text []byte) []byte {
-	text = b.redactAppend(text)
+	text = b.redactAppend(b.redactChecks(text))
 	small := bytes.ToLower(text)
 	for _, l := range secrets {
 		if slices.ContainsFunc(l.words, func(w string) bool { return bytes.Contains(small, []byte(w)) }) {

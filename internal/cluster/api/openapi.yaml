@@ -243,7 +243,7 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
   /v1/mutes/{id}:
     parameters:
-      - {name: id, in: path, required: true, description: the ID of a condition, schema: {type: string}}
+      - {name: id, in: path, required: true, description: "the ID of a condition, KIND:VM, KIND, or the name of a VM", schema: {type: string}}
     put:
       tags: [cluster]
       summary: Mute a condition
@@ -1178,6 +1178,33 @@ paths:
       responses:
         "200": {description: The answers that were accepted., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Answer"}}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/secrets:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    get:
+      tags: [vms]
+      summary: List the names of the secrets for a VM's checks
+      x-role: view
+      responses:
+        "200": {description: The names. No route returns the values., content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      tags: [vms]
+      summary: Add or replace a secret
+      description: It needs the rights of the console.
+      x-role: operate
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SecretRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [vms]
+      summary: Remove a secret that no check uses
+      x-role: operate
+      parameters:
+        - {name: secret, in: query, required: true, schema: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/start-stale:
     parameters: [{$ref: "#/components/parameters/name"}]
     post:
@@ -1654,6 +1681,13 @@ components:
         reason: {type: string}
         by: {type: string, description: the name of a token}
         until: {type: string, format: date-time, description: absent if it lasts until the condition ends}
+        warning: {type: string, description: "only in the answer to a request: why the mute may match nothing"}
+    SecretRequest:
+      type: object
+      required: [name, value]
+      properties:
+        name: {type: string}
+        value: {type: string, description: one line of at most 1024 bytes}
     MuteRequest:
       type: object
       required: [reason]
@@ -1999,6 +2033,7 @@ components:
         checks: {type: array, items: {type: string}, description: as for --check}
         check_commands: {type: array, items: {type: string}, description: as for --check-command}
         on_check_failure: {type: string, enum: [report, reboot]}
+        start_timeout: {type: string, description: "how long the guest's services may take to start before a failing check resets it; the default is 30m"}
         on_poweroff: {type: string, enum: [report, start]}
         terminal: {type: string, enum: [uart, virtio]}
         engine: {type: string, enum: [interpreter, jit, kvm], description: A change from or to kvm needs the VM to be off.}

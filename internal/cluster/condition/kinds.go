@@ -59,6 +59,7 @@ const (
 	Unrehearsed  client.ConditionKind = "unrehearsed"
 
 	// What leaves a VM protected.
+	CheckWarning   client.ConditionKind = "check-warning"
 	SharedAddress  client.ConditionKind = "shared-address"
 	FewBackups     client.ConditionKind = "few-backups"
 	ChangePending  client.ConditionKind = "change-pending"
@@ -161,7 +162,7 @@ var Table = []Meaning{
 		Means:  "A check or the service port has never answered, or only through a router.",
 		Remedy: "Check the service and the guest's firewall. If that drops the hosts, use --check-command or run tandem ft accept {vm}."},
 	{Kind: CheckImpossible, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtPort, Traits: InGuest, Message: notify.Unknown,
-		Means:  "No host can make a check, because none is sure to reach this guest and no other machine.",
+		Means:  "A check could not run: no host is sure to reach this guest and no other machine, the agent does not run its command, or its secret is missing.",
 		Remedy: "Give the hosts an address in the guest's subnet, or use --check-command."},
 	{Kind: AddressChanged, Severity: warning, Status: StatusUnproven, Affects: Guest, Doubt: client.DoubtAddress, Traits: InGuest | Outside, Message: notify.Unknown,
 		Means:  "The guest has a new address, or has left a VLAN.",
@@ -210,6 +211,9 @@ var Table = []Meaning{
 	{Kind: Unrehearsed, Severity: warning, Affects: Failover, Doubt: client.DoubtUnrehearsed, Message: notify.Unknown,
 		Means:  "A backup's rehearsals are missing, or nothing could answer its test frames.",
 		Remedy: "Check the daemon on {host}. If nothing can answer it, run tandem ft accept {vm}."},
+	{Kind: CheckWarning, Severity: warning, Message: notify.Attention,
+		Means:  "A check with severity=warning does not pass.",
+		Remedy: "Look at the service in the guest with tandem console {vm}."},
 	{Kind: SharedAddress, Severity: warning, Traits: Outside, Message: notify.Outage,
 		Means:  "Two VMs of the cluster use one address.",
 		Remedy: "Give one of them another address."},
@@ -224,7 +228,7 @@ var Table = []Meaning{
 	{Kind: PrimaryStarved, Severity: warning, Traits: Outside, Message: notify.Attention,
 		Means:  "The primary gets less than a tenth of the CPU time that it needs.",
 		Remedy: "Check the load and the memory of {host}."},
-	{Kind: LinkLimits, Severity: info,
+	{Kind: LinkLimits, Severity: info, Traits: Outside,
 		Means:  "The guest is slowed down, because it writes faster than the link to its backup carries.",
 		Remedy: "Use a faster link."},
 	{Kind: GuestFrozen, Severity: warning, Traits: Outside, Message: notify.GuestFrozen,

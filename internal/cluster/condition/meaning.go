@@ -112,9 +112,9 @@ func Of(kind client.ConditionKind) Meaning {
 }
 
 // Accepted reports whether a condition is a doubt that nobody has to resolve. Muting a known fault accepts nothing:
-// the VM does not become protected by that.
+// the VM does not become protected by that. Nor does it by a mute of the whole VM.
 func Accepted(c client.Condition) bool {
-	return Of(c.Kind).Doubt.Lasting() && c.Level() == client.SeverityInfo
+	return Of(c.Kind).Doubt.Lasting() && (c.Severity == client.SeverityInfo || c.Muted != nil && (c.VM == "" || c.Muted.Condition != c.VM))
 }
 
 // Withholds reports whether a condition costs its VM the status protected.

@@ -3,6 +3,7 @@
 package condition
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -38,13 +39,43 @@ func (m Memory) Apply(list client.Conditions, now time.Time) {
 	for at := range list {
 		c := &list[at]
 		c.Since = m.Since[c.ID]
-		if mute, has := m.Find(c.ID); has && !mute.expired(now) {
-			c.Muted = &mute.Mute
-		}
+		c.Muted = cmp.Or(m.muteOf(*c, now), c.Muted)
 	}
 }
 
-// Find returns the mute of a condition.
+// OfVM reports whether the mute is for a whole VM.
+func (m Mute) OfVM() bool { return m.VM != "" && m.Condition == m.VM }
+
+// Covers reports whether the mute names a condition, its kind and VM, its kind, or its VM.
+func (m Mute) Covers(c client.Condition) bool {
+	if m.OfVM() {
+		return c.VM == m.VM
+	}
+	return m.Condition == c.ID || m.Condition == string(c.Kind) || m.Condition == client.ConditionID(c.Kind, c.VM, "")
+}
+
+// muteOf returns the mute that covers a condition, or nil. That of the whole VM comes last, because it accepts no doubt.
+func (m Memory) muteOf(c client.Condition, now time.Time) (found *client.Mute) {
+	for _, mute := range m.Mutes {
+		if mute.Covers(c) && !mute.expired(now) && (found == nil || !mute.OfVM()) {
+			found = &mute.Mute
+		}
+	}
+	return found
+}
+
+// Silences reports whether a condition is muted, or would be if it arose.
+func (m Memory) Silences(kind client.ConditionKind, vm, subject string, now time.Time) bool {
+	return m.muteOf(client.Condition{ID: client.ConditionID(kind, vm, subject), Kind: kind, VM: vm}, now) != nil
+}
+
+// SilencesVM reports whether a whole VM is muted.
+func (m Memory) SilencesVM(vm string, now time.Time) bool {
+	mute, _ := m.Find(vm)
+	return mute.OfVM() && !mute.expired(now)
+}
+
+// Find returns the mute that has exactly this ID.
 func (m Memory) Find(id string) (Mute, bool) {
 	for _, mute := range m.Mutes {
 		if mute.Condition == id {
@@ -87,7 +118,7 @@ func (m Memory) Follow(cluster client.Conditions, vms []client.VMInfo, now time.
 	}
 	for _, mute := range m.Mutes {
 		list, exists := byVM[mute.VM]
-		if mute, lasts := mute.follow(list, now); exists && lasts {
+		if mute, lasts := mute.follow(slices.Concat(list, all.Where(mute.Covers)), now); exists && lasts {
 			next.Mutes = append(next.Mutes, mute)
 		}
 	}
@@ -100,7 +131,7 @@ func (m Mute) follow(list client.Conditions, now time.Time) (_ Mute, lasts bool)
 		return m, !m.expired(now)
 	}
 	mayLast := func(c client.Condition) bool {
-		return c.ID == m.Condition || IsTransient(c) || Of(c.Kind).Status == StatusNotRunning
+		return m.Covers(c) || IsTransient(c) || Of(c.Kind).Status == StatusNotRunning
 	}
 	switch {
 	case slices.ContainsFunc(list, mayLast):

@@ -55,7 +55,7 @@ var runbooks = []Runbook{
 	{kinds{LinkDown}, []string{seeNodes, seeDoctor}, "operations.md#the-servers-cannot-reach-each-other"},
 	{kinds{NoQuorum, WaitsForEtcd}, []string{seeNodes, "tandem cluster dead HOST...  # only if those machines are really off: read the guide first"},
 		"operations.md#the-last-server"},
-	{kinds{CheckFailing, GuestSilent, NotRecovered}, []string{seeTests, seeConsole, "tandem reset VM  # if the guest hangs"}, "monitoring.md#check-the-service"},
+	{kinds{CheckFailing, CheckWarning, GuestSilent, NotRecovered}, []string{seeTests, seeConsole, "tandem reset VM  # if the guest hangs"}, "monitoring.md#check-the-service"},
 	{kinds{CheckSilent, CheckImpossible, Unchecked}, []string{seeTests, "tandem set VM --check-command COMMAND  # a check that needs no network", accept},
 		"monitoring.md#check-the-service"},
 	{kinds{DuplicateAddress, AddressChanged, PathUnproven, TakeoverUnproven, Unrehearsed}, []string{seeTests, accept}, "monitoring.md#accept-a-vm-that-is-unproven"},

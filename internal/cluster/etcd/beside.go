@@ -36,6 +36,11 @@ func (c *Client) SaveProof(ctx context.Context, s *registry.Snapshot, vm string,
 	return saveBeside(ctx, c, s, s.Proofs, "proofs/", vm, p)
 }
 
+// SaveCheckSecrets changes the passwords of a VM's checks.
+func (c *Client) SaveCheckSecrets(ctx context.Context, s *registry.Snapshot, vm string, r *registry.CheckSecrets) error {
+	return saveBeside(ctx, c, s, s.CheckSecrets, "check-secrets/", vm, r)
+}
+
 // SaveArchiveCheck changes when a restore of a VM was rehearsed, and what came of it.
 func (c *Client) SaveArchiveCheck(ctx context.Context, s *registry.Snapshot, vm string, r *registry.ArchiveCheck) error {
 	return saveBeside(ctx, c, s, s.ArchiveChecks, "archive-checks/", vm, r)

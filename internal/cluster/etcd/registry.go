@@ -19,7 +19,7 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-const prefixes = 21
+const prefixes = 22
 
 // Load reads everything.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -27,7 +27,7 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 	defer cancel()
 	var gets []clientv3.Op
 	for _, p := range [prefixes]string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/",
-		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/"} {
+		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/"} {
 		gets = append(gets, clientv3.OpGet(root+p, clientv3.WithPrefix()))
 	}
 	resp, err := c.transact(ctx, nil, gets, nil)
@@ -38,7 +38,8 @@ func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
 		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{}, Mods: map[string]int64{}, Stored: map[string][]byte{},
 		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
-			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{}}}
+			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
+			CheckSecrets: map[string]registry.CheckSecrets{}}}
 	_ = json.Unmarshal(resp.Responses[0].GetResponseRange().Kvs[0].Value, &s.Identity)
 	for i := range prefixes {
 		for _, kv := range ranged(resp, i).Kvs {
@@ -77,6 +78,8 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 		return decodeInto(s.Verifications, name, kv.Value)
 	case kind == "proofs":
 		return decodeInto(s.Proofs, name, kv.Value)
+	case kind == "check-secrets":
+		return decodeInto(s.CheckSecrets, name, kv.Value)
 	case kind == "forks":
 		return decodeInto(s.Forks, name, kv.Value)
 	case kind == "archives":
@@ -212,7 +215,7 @@ func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v clie
 
 // ForgetVM removes all of a VM but its claim and its events.
 func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string) error {
-	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), putVariables(name, nil),
+	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), clientv3.OpDelete(root+"check-secrets/"+name), putVariables(name, nil),
 		clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
 		clientv3.OpDelete(root+"fillings/"+name), clientv3.OpDelete(root+"schedules/"+name), clientv3.OpDelete(root+"templates/"+name),
 		clientv3.OpDelete(root+"verifications/"+name), clientv3.OpDelete(root+"forks/"+name), clientv3.OpDelete(root+"proofs/"+name), clientv3.OpDelete(root+"archive-checks/"+name))

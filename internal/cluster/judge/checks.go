@@ -18,14 +18,21 @@ type serviceCheck struct {
 	title   string // in a sentence
 	digest  string // empty for the service port
 	overLAN bool
+	warns   bool
 }
 
-func (t *findings) serviceChecks() (list []serviceCheck) {
+// serviceChecks are the checks that decide whether the guest serves.
+func (t *findings) serviceChecks() []serviceCheck {
+	return slices.DeleteFunc(t.allChecks(), func(c serviceCheck) bool { return c.warns })
+}
+
+func (t *findings) allChecks() (list []serviceCheck) {
 	if port := t.vm.Spec.Service; port != 0 {
-		list = append(list, serviceCheck{name: "service-port", title: fmt.Sprintf("port %d", port), overLAN: true})
+		list = append(list, serviceCheck{name: vmspec.PortCheck, title: fmt.Sprintf("port %d", port), overLAN: true})
 	}
 	for _, c := range vmspec.ServiceChecks(t.vm.Spec) {
-		list = append(list, serviceCheck{name: c.Name, title: "the check " + c.Name, digest: c.Digest(), overLAN: c.Protocol != vmspec.Command})
+		list = append(list, serviceCheck{name: c.Name, title: "the check " + c.Name, digest: c.Digest() + t.proof.Secrets[c.Secret].ID,
+			overLAN: c.Protocol != vmspec.Command, warns: c.Warns})
 	}
 	return list
 }
@@ -83,6 +90,20 @@ func (t *findings) checkRules() (list []condition.Finding) {
 	return list
 }
 
+// warningRules find the checks that only warn, and that no host passes.
+func (t *findings) warningRules() (list []condition.Finding) {
+	for _, c := range t.allChecks() {
+		if !c.warns || t.proof.Starting || t.passer(c) != nil {
+			continue
+		}
+		if f := t.failure(c); !waitsForGuest(f) {
+			f.Kind = condition.CheckWarning
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
 // failure describes a check that no host passes, by the host that knows most.
 func (t *findings) failure(c serviceCheck) condition.Finding {
 	describe := func(kind client.ConditionKind, what string, f registry.Finding) condition.Finding {
@@ -110,7 +131,11 @@ func (t *findings) failure(c serviceCheck) condition.Finding {
 	case silent.Result != "":
 		return describe(condition.CheckSilent, "does not answer the hosts", silent)
 	case impossible.Result != "" && !untried:
-		return describe(condition.CheckImpossible, "can't be made", impossible)
+		f := describe(condition.CheckImpossible, "can't be made", impossible)
+		if !c.overLAN {
+			f.Remedy = "Look at the guest agent and the command with tandem console " + t.vm.Name + "."
+		}
+		return f
 	}
 	return t.pending(c.title + " has not answered yet")
 }

@@ -18,12 +18,17 @@ import (
 const redisCheck = `tcp:6379,send=PING\r\n,expect=PONG,name=redis`
 
 // check gives the VM a check, and both hosts a finding of it.
-func (p pair) check(f registry.Finding) {
+func (p pair) check(f registry.Finding) { p.checkAs(redisCheck, f) }
+
+func (p pair) checkAs(text string, f registry.Finding) {
 	spec := &p.VMs[0].Spec
-	spec.Checks, spec.OnCheckFailure = []string{redisCheck}, vmspec.Reboot
+	spec.Checks, spec.OnCheckFailure = []string{text}, vmspec.Reboot
 	f.Test, f.Setting, f.Steady = client.TestCheck, vmspec.ServiceChecks(*spec)[0].Digest(), true
 	p.add("a", f)
 	p.add("b", f)
+	proof := p.Proofs["db"]
+	proof.Grace.Owner = p.Claims["db"].Owner // it has started
+	p.Proofs["db"] = proof
 }
 
 func (p pair) add(host string, f registry.Finding) {
@@ -55,6 +60,9 @@ func TestChecks(t *testing.T) {
 		"it has never passed":  {func(p pair) { p.check(registry.Finding{Result: client.Ignored, Refused: true, Overdue: true}) }, "check-failing:db:redis", false},
 		"a firewall drops it":  {func(p pair) { p.check(registry.Finding{Result: client.Ignored}) }, "check-silent:db:redis", false},
 		"no host can make it":  {func(p pair) { p.check(registry.Finding{Result: client.Impossible}) }, "check-impossible:db:redis", false},
+		"all checks are muted": {func(p pair) { p.check(broken); p.mute("check-failing:db") }, "", false},
+		"another VM is muted":  {func(p pair) { p.check(broken); p.mute("check-failing:d") }, "check-failing:db:redis", true},
+		"it only warns":        {func(p pair) { p.checkAs(redisCheck+",severity=warning", broken) }, "check-warning:db:redis", false},
 		"it is muted":          {func(p pair) { p.check(broken); p.mute("check-failing:db:redis") }, "", false},
 		"the LAN is down":      {func(p pair) { p.check(broken); p.set("a", client.Failed, client.TestFrames) }, "check-failing:db:redis cut-off:db:card0 tap-down:db:db0-on-a", false},
 		"DHCP may be down":     {func(p pair) { p.check(broken); p.set("a b", client.Failed, client.TestAddress, client.TestPing) }, "check-failing:db:redis guest-silent:db", false},
@@ -147,5 +155,38 @@ func TestAfterReset(t *testing.T) {
 		if i, _ := p.judge(); len(i.Conditions) != 1 || i.Conditions[0].Kind != want || i.Protected || i.GuestAnswers.Verdict == client.Yes {
 			t.Errorf("with the crash %q: %s, %+v, %+v", crash, i.Status, i.GuestAnswers, i.Conditions)
 		}
+	}
+}
+
+// A mute that can match nothing gets a warning, and one that names nothing is unknown.
+func TestMuteInAdvance(t *testing.T) {
+	p := newPair()
+	p.check(registry.Finding{Result: client.Passed})
+	for want, ids := range map[string]string{
+		"fine":    "db check-failing check-failing:db check-failing:db:redis no-backup:db host-down:a",
+		"warning": "check-failing:db:redsi check-warning:db no-backup:db:a witness-down:a no-quorum:a",
+		"unknown": "web check-failing:web check-failing: failing:db host-down:db",
+	} {
+		for id := range strings.FieldsSeq(ids) {
+			got := "fine"
+			if vm, known := MuteOwner(p.Snapshot, nil, id); !known {
+				got = "unknown"
+			} else if MuteWarning(p.Snapshot, condition.Mute{VM: vm, Mute: client.Mute{Condition: id}}) != "" {
+				got = "warning"
+			}
+			if got != want {
+				t.Errorf("%s: %s, want %s", id, got, want)
+			}
+		}
+	}
+}
+
+// A mute of the whole VM covers all its conditions, but does not make it protected.
+func TestMuteOfVM(t *testing.T) {
+	p := newPair()
+	p.duplicate("10.0.0.60")
+	p.Noted = p.Noted.With(condition.Mute{VM: "db", Mute: client.Mute{Condition: "db"}})
+	if i, _ := p.judge(); len(i.Conditions.Unmuted()) > 0 || i.Protected {
+		t.Errorf("%s: %+v", i.Status, i.Conditions)
 	}
 }

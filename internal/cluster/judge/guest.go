@@ -29,7 +29,7 @@ func (t *findings) unanswered(f condition.Finding) []condition.Finding {
 			f.Component = client.Subject(client.KindService, t.vm.Name)
 		}
 		return []condition.Finding{f}
-	case t.vm.Spec.HasCheck(), t.given.IsValid(), len(t.proof.Addresses) > 0, t.proof.Unwell:
+	case len(t.serviceChecks()) > 0, t.given.IsValid(), len(t.proof.Addresses) > 0, t.proof.Unwell:
 		return []condition.Finding{{Kind: condition.GuestStarting, Summary: "the guest has not answered yet"}}
 	}
 	return []condition.Finding{{Kind: condition.GuestNew, Summary: "the guest has not answered yet"}}
@@ -144,7 +144,7 @@ func (t *findings) addressRule() []condition.Finding {
 		summary := fmt.Sprintf("the guest answers at %s, but no longer at %s", joinAddresses(a.now), joinAddresses(a.lost))
 		return []condition.Finding{{Kind: condition.AddressChanged, Summary: summary}}
 	}
-	checked := t.vm.Spec.HasCheck()
+	checked := len(t.serviceChecks()) > 0
 	switch {
 	case t.servesOverLAN().Verdict == client.Yes: // it may ignore the hosts' ARP requests
 	case len(a.lost) > 0:

@@ -75,7 +75,7 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	case f.Waiting != "": // the other copy may have won the claim, and serve clients that this host can't see
 		found = append(found, condition.Finding{Kind: condition.WaitsForEtcd, Summary: "the copy on this host waits for etcd", Evidence: f.Waiting})
 	case f.Plan.Word != cluster.NotRunning:
-		found = slices.Concat(found, t.guestRules(), t.lanRules(), t.blockedRule(i.Health))
+		found = slices.Concat(found, t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health))
 	}
 	if f.Primary.Crash != "" {
 		found = slices.DeleteFunc(found, waitsForGuest)
@@ -106,7 +106,7 @@ func waitsForGuest(f condition.Finding) bool {
 // muteAccepted mutes the doubts that an operator has accepted under release 0.6.
 func muteAccepted(list client.Conditions, p registry.Proof) {
 	for at, c := range list {
-		if c.Muted == nil && slices.Contains(p.Accepted, condition.Of(c.Kind).Doubt) {
+		if !condition.Accepted(c) && slices.Contains(p.Accepted, condition.Of(c.Kind).Doubt) {
 			list[at].Muted = &client.Mute{Condition: c.ID, Reason: AcceptedReason}
 		}
 	}

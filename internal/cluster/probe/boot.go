@@ -4,12 +4,13 @@ package probe
 
 import "tandem/internal/cluster/registry"
 
-// boot tracks whether a test has passed since the guest last crashed or was reset. The count of failures is kept
-// across a reset, so a guest that keeps resetting is still found to be down.
+// boot tracks what a test has shown since the guest last crashed or was reset. The series keeps its own count of
+// failures across a reset, so a guest that keeps resetting is still found to be down.
 type boot struct {
 	powerOns uint64
 	crash    string
 	proven   bool // the test has passed since those two last changed
+	streak   streak
 }
 
 // follow takes the primary's record.

@@ -16,9 +16,6 @@ import (
 	"tandem/internal/host/site"
 )
 
-// overdueTime is how long a check must fail before the guest may be rebooted for it. A guest that is shutting down needs that long.
-const overdueTime = time.Minute
-
 // checkKey identifies a checkSeries. It ends with the VM's primary, and with a change of the check.
 type checkKey struct{ vm, owner, digest string }
 
@@ -33,7 +30,14 @@ type checkSeries struct {
 	running     bool
 }
 
-func (s *checkSeries) note(o Outcome, now time.Time) {
+// lacksAgent reports whether a command has had no result, because the guest agent has not run it.
+func lacksAgent(c vmspec.ServiceCheck, o Outcome) bool {
+	return c.Protocol == vmspec.Command && len(o.Answering) == 0 && !o.Refused && !o.Impossible
+}
+
+// note enters an outcome. The agent's silence is a streak of its own, which tells of a guest that hangs as a whole.
+func (s *checkSeries) note(c vmspec.ServiceCheck, o Outcome, now time.Time) {
+	s.boot.streak.note(len(o.Answering) == 0 && !o.Impossible && lacksAgent(c, o) == lacksAgent(c, s.last), now)
 	s.running, s.last = false, o
 	switch {
 	case o.Impossible:
@@ -47,9 +51,9 @@ func (s *checkSeries) note(o Outcome, now time.Time) {
 
 // finding sums the series up. before says whether the check has passed before this series.
 func (s *checkSeries) finding(c vmspec.ServiceCheck, before bool, now time.Time) registry.Finding {
-	f := registry.Finding{Test: client.TestCheck, Check: c.Name, Setting: c.Digest(), Result: client.Pending, At: s.passed.UTC()}
+	f := registry.Finding{Test: client.TestCheck, Check: c.Name, Result: client.Pending, At: s.passed.UTC()}
 	switch {
-	case s.last.Impossible:
+	case s.last.Impossible, s.missed >= c.Failures && lacksAgent(c, s.last):
 		f.Result, f.Detail = client.Impossible, s.last.Detail
 	case s.missed >= c.Failures:
 		f.Result, f.Detail, f.Refused = client.Ignored, s.last.Detail, s.last.Refused
@@ -61,9 +65,7 @@ func (s *checkSeries) finding(c vmspec.ServiceCheck, before bool, now time.Time)
 	default:
 		f.Earlier = !s.passed.IsZero()
 	}
-	lasted := s.lasted(f.Result, now)
-	f.Steady = lasted >= askSteady
-	f.Overdue = f.Result == client.Failed && lasted >= overdueTime
+	f.Steady = s.lasted(f.Result, now) >= askSteady
 	return f
 }
 
@@ -73,18 +75,21 @@ func (w *watch) askChecks() {
 		if c.Protocol == vmspec.Command && !w.here.Primary {
 			continue
 		}
-		key := checkKey{w.vm.Name, w.own.Owner, c.Digest()}
+		secret := w.proof.Secrets[c.Secret]
+		key := checkKey{w.vm.Name, w.own.Owner, c.Digest() + secret.ID}
 		s := cmp.Or(w.checks[key], &checkSeries{})
 		w.checks[key], s.used = s, w.now
 		s.boot.follow(w.primaryCopy)
 
 		q := w.serviceQuestion(w.given)
-		q.Test, q.Check, q.checks = client.TestCheck, c, s
+		q.Test, q.Check, q.Secret, q.checks = client.TestCheck, c, secret.Value, s
 		pause := c.Period
 		switch { // the status may be waiting for it
 		case s.passed.IsZero() && w.proof.Starting:
 			pause = min(pause, AskTime)
 		case !s.passed.IsZero() && !s.boot.proven:
+			pause = min(pause, askEvery)
+		case s.missed >= c.Failures && !c.Warns && w.vm.Spec.OnCheckFailure == vmspec.Reboot: // a reset needs a fresh result
 			pause = min(pause, askEvery)
 		}
 		if !s.running && w.now.Sub(s.asked) >= pause {
@@ -93,7 +98,8 @@ func (w *watch) askChecks() {
 			w.due = append(w.due, q)
 		}
 		f := s.finding(c, slices.Contains(w.proof.Checks, key.digest), w.now)
-		f.Card, f.VLAN = q.Segment.Card, q.Segment.VLAN
+		f.Setting, f.Card, f.VLAN = key.digest, q.Segment.Card, q.Segment.VLAN
+		w.rate(&s.boot.streak, c.Name, c.Failures, &f)
 		w.own.Add(f)
 	}
 }

@@ -247,7 +247,9 @@ func (w *watch) ask(test client.Test, q Question, pause time.Duration, contrast 
 	}
 	f := s.finding(slices.Contains(w.proof.Passed, registry.HostTest{Host: w.self, Test: test, Segment: q.Segment}), w.now)
 	f.Test, f.Card, f.VLAN = test, q.Segment.Card, q.Segment.VLAN
-	f.Overdue = test == client.TestPort && f.Result == client.Failed && w.now.Sub(s.since) >= overdueTime
+	if test == client.TestPort {
+		w.rate(&s.boot.streak, vmspec.PortCheck, 2, &f)
+	}
 	switch {
 	case !f.Passes():
 	case test == client.TestAddress:

@@ -73,6 +73,7 @@ type Question struct {
 	Port     uint16              // of TestPort
 	Size     int                 // of TestFullSize: the guest's MTU
 	Check    vmspec.ServiceCheck // of TestCheck
+	Secret   string              // of TestCheck: the value of its secret
 	Doubtful bool                // of TestCheck: the records do not show that the address is this guest's alone
 
 	series *series
@@ -105,7 +106,7 @@ func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time
 // Note enters the outcome of a question.
 func (p *Prober) Note(q Question, o Outcome, now time.Time) {
 	if q.checks != nil {
-		q.checks.note(o, now)
+		q.checks.note(q.Check, o, now)
 		return
 	}
 	q.series.note(o, q.Test.AsksGuest(), now)
@@ -122,7 +123,7 @@ func Same(a, b map[string]registry.Evidence) bool {
 func sameFinding(a, b registry.Finding) bool {
 	return a.Test == b.Test && a.Segment() == b.Segment() && a.Result == b.Result && a.Steady == b.Steady && a.Detail == b.Detail &&
 		a.OnlySmall == b.OnlySmall && a.Earlier == b.Earlier && a.Refused == b.Refused && a.Routed == b.Routed && a.Station == b.Station &&
-		a.Setting == b.Setting && a.Overdue == b.Overdue && slices.Equal(a.Responders, b.Responders) && slices.Equal(a.Answering, b.Answering)
+		a.Setting == b.Setting && a.Overdue == b.Overdue && a.Expired == b.Expired && slices.Equal(a.Responders, b.Responders) && slices.Equal(a.Answering, b.Answering)
 }
 
 // OneLine shortens a text that another program may have written.

@@ -46,6 +46,7 @@ type series struct {
 // note enters an outcome. It matters at which addresses a guest answers, but one neighbour is as good as another.
 func (s *series) note(o Outcome, ofGuest bool, now time.Time) {
 	s.running, s.last = false, o
+	s.boot.streak.note(len(o.Answering) == 0 && !o.Impossible, now)
 	if s.confirmed++; len(o.Answering) == 0 {
 		s.missed++
 		return

@@ -65,6 +65,7 @@ type Beside struct {
 	Forks         map[string]Forks
 	ArchiveChecks map[string]ArchiveCheck
 	Proofs        map[string]Proof
+	CheckSecrets  map[string]CheckSecrets
 }
 
 // Filling returns how a VM's disks are being filled, nil if they are not.

@@ -59,6 +59,7 @@ type Finding struct {
 	Check   string `json:"check,omitempty"`   // of TestCheck: its name
 	Setting string `json:"setting,omitempty"` // of TestCheck: a digest of its text
 	Overdue bool   `json:"overdue,omitempty"` // of TestCheck and TestPort: it has been failing for long enough to reboot the guest
+	Expired bool   `json:"expired,omitempty"` // and for the VM's start timeout too
 
 	Responders []string     `json:"responders,omitempty"` // of TestFrames: the machines that have ever answered
 	OnlySmall  bool         `json:"only_small,omitempty"` // of TestFrames: small ones pass

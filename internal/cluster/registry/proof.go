@@ -37,6 +37,9 @@ type Proof struct {
 
 	Checks   []string `json:"checks,omitempty"` // the digests of those that have passed at some time
 	Restarts Restarts `json:"restarts,omitzero"`
+	Grace    Grace    `json:"grace,omitzero"`
+
+	Secrets map[string]CheckSecret `json:"-"` // from their own record; a secret's ID is appended to its check's digest
 
 	// Accepted is how daemons of release 0.6 store tandem ft accept. It mutes all conditions that have these doubts.
 	Accepted []client.Doubt `json:"accepted,omitempty"`
@@ -46,6 +49,14 @@ type Proof struct {
 type Restarts struct {
 	Count int       `json:"count"`
 	Last  time.Time `json:"last"`
+}
+
+// Grace is the time that a guest's services get to start or to recover, in which the guest is not reset.
+type Grace struct {
+	Owner    string    `json:"owner"` // the primary, and its count of resets: together they identify a boot
+	PowerOns uint64    `json:"power_ons,omitempty"`
+	Hindered bool      `json:"hindered,omitempty"` // something outside the guest hinders it, so the time has not begun yet
+	Since    time.Time `json:"since,omitzero"`     // by the clock of the primary's host; zero once the checks have passed
 }
 
 // Neighbour is a third party that has answered in one of a guest's segments.
@@ -84,6 +95,7 @@ func (s *Snapshot) Proof(v client.VM) Proof {
 	if restarted {
 		p.Boot, p.Booted, p.Starting, p.Serving = s.States[v.Name].Epoch, time.Time{}, true, false
 	}
+	p.Secrets = s.SecretsOf(v)
 	return p
 }
 
@@ -103,5 +115,5 @@ func (p Proof) Equal(q Proof) bool {
 		p.Boot == q.Boot && p.Booted.Equal(q.Booted) && p.Starting == q.Starting && p.BootTime == q.BootTime && p.Unwell == q.Unwell &&
 		slices.Equal(p.Addresses, q.Addresses) && slices.Equal(p.Neighbours, q.Neighbours) && slices.Equal(p.Passed, q.Passed) &&
 		p.Server == q.Server && p.Serving == q.Serving && maps.Equal(p.Served, q.Served) && slices.Equal(p.Suspects, q.Suspects) &&
-		maps.Equal(p.Barred, q.Barred) && slices.Equal(p.Accepted, q.Accepted) && slices.Equal(p.Checks, q.Checks) && p.Restarts == q.Restarts
+		maps.Equal(p.Barred, q.Barred) && slices.Equal(p.Accepted, q.Accepted) && slices.Equal(p.Checks, q.Checks) && p.Restarts == q.Restarts && p.Grace == q.Grace
 }

@@ -49,19 +49,23 @@ var ErrSilent = errors.New("nothing answers")
 // ErrNoUDP is returned by a Dial that carries only TCP.
 var ErrNoUDP = errors.New("only TCP reaches the guest")
 
+// errTruncated says that a DNS question must be repeated over TCP (RFC 7766, §5).
+var errTruncated = errors.New("the answer is truncated")
+
 // Run makes a check of any protocol but vmspec.Command.
 func Run(ctx context.Context, c vmspec.ServiceCheck, dial Dial) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	network := "tcp"
 	if c.Protocol == vmspec.DNS {
-		network = "udp"
+		if err := runOver(ctx, "udp", c, dial); !errors.Is(err, ErrNoUDP) && !errors.Is(err, errTruncated) {
+			return err
+		}
 	}
+	return runOver(ctx, "tcp", c, dial)
+}
+
+func runOver(ctx context.Context, network string, c vmspec.ServiceCheck, dial Dial) error {
 	conn, err := dial(ctx, network)
-	if errors.Is(err, ErrNoUDP) {
-		network = "tcp"
-		conn, err = dial(ctx, network)
-	}
 	if err != nil {
 		return classify(err, ErrSilent)
 	}
@@ -172,6 +176,9 @@ func askDNS(conn net.Conn, c vmspec.ServiceCheck, stream bool) error {
 		return err
 	}
 
+	if head, err := new(dnsmessage.Parser).Start(packet); err == nil && head.Truncated && !stream { // it may end inside a record
+		return errTruncated
+	}
 	var answer dnsmessage.Message
 	if answer.Unpack(packet) != nil || answer.ID != query.ID || !answer.Response {
 		return Failure("the answer is not one of DNS")

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -146,5 +147,31 @@ func TestDNS(t *testing.T) {
 				t.Errorf("%s over %s: %s", check, server.Network(), got)
 			}
 		}
+	}
+}
+
+// A DNS answer that is cut off inside a record is asked for again over TCP.
+func TestTruncatedDNS(t *testing.T) {
+	c, _ := vmspec.ParseCheck("dns,query=example.org,expect=192.0.2.1,timeout=1m")
+	var asked []string
+	err := Run(t.Context(), c, func(_ context.Context, network string) (net.Conn, error) {
+		asked = append(asked, network)
+		conn, server := net.Pipe()
+		go func() {
+			query := make([]byte, 512)
+			n, _ := server.Read(query)
+			if network == "tcp" {
+				answer := answerDNS(query[2:n])
+				_, _ = server.Write(append([]byte{0, byte(len(answer))}, answer...))
+				return
+			}
+			answer := answerDNS(query[:n])
+			answer[2] |= 2 // truncated
+			_, _ = server.Write(answer[:len(answer)-3])
+		}()
+		return conn, nil
+	})
+	if err != nil || !slices.Equal(asked, []string{"udp", "tcp"}) {
+		t.Error(asked, err)
 	}
 }

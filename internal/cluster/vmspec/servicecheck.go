@@ -43,6 +43,9 @@ const (
 	maxCheckText = 1024 // bytes
 )
 
+// PortCheck is the name of the check that --service-port makes.
+const PortCheck = "service-port"
+
 // ServiceCheck is a question to a guest, and the answer that a working service gives. It names no address, so it can only ask its own guest.
 type ServiceCheck struct {
 	Text     string // as the operator has written it
@@ -57,7 +60,21 @@ type ServiceCheck struct {
 	Command      string
 
 	Period, Timeout time.Duration
-	Failures        int // in a row, before it counts as failing
+	Failures        int    // in a row, before it counts as failing
+	Warns           bool   // its failure is only a warning, and resets nothing
+	Secret          string // the name of the VM's secret that SecretWord stands for
+}
+
+// SecretWord stands for a check's secret in what it sends, and in its path. A command has a variable of that name.
+const SecretWord = "$SECRET"
+
+// WithSecret returns a network check with the value of its secret filled in.
+func (c ServiceCheck) WithSecret(value string) ServiceCheck {
+	if c.Secret != "" {
+		c.Send = strings.ReplaceAll(c.Send, SecretWord, value)
+		c.Path = strings.ReplaceAll(c.Path, SecretWord, strings.ReplaceAll(url.QueryEscape(value), "+", "%20"))
+	}
+	return c
 }
 
 // Digest identifies the check's text, so that no result outlives a change of it.
@@ -122,6 +139,9 @@ func ParseCheck(text string) (ServiceCheck, error) {
 	if err := c.setOptions(fields[1:]); err != nil {
 		return c, err
 	}
+	if c.Secret != "" && !strings.Contains(c.Send+c.Path, SecretWord) {
+		return c, errors.New("the secret is not used: write " + SecretWord + " in send or in the path, and put the check in single quotes")
+	}
 	if c.Protocol == DNS && c.Query == "" {
 		return c, errors.New("give the name to ask for, as in dns,query=example.org")
 	}
@@ -167,7 +187,7 @@ func (c *ServiceCheck) setOptions(options []string) error {
 		return fmt.Errorf("a check can have at most %d bytes", maxCheckText)
 	}
 	c.Period, c.Timeout, c.Failures = 5*time.Second, 2*time.Second, 3
-	known := append(slices.Clone(optionsOf[c.Protocol]), "name", "period", "timeout", "failures")
+	known := append(slices.Clone(optionsOf[c.Protocol]), "name", "period", "timeout", "failures", "severity", "secret")
 	var seen []string
 	for _, option := range options {
 		name, value, _ := strings.Cut(option, "=")
@@ -211,12 +231,23 @@ func (c *ServiceCheck) setOption(name, text string) (err error) {
 	case "query":
 		c.Query, err = hostNameOf(word)
 	case "name":
-		c.Name = word
-		if !checkName.MatchString(word) {
-			err = errors.New("use 1 to 32 letters, digits, '-', '_' and '.'")
+		c.Name, err = word, CheckName(word)
+	case "secret":
+		c.Secret, err = word, CheckName(word)
+	case "severity":
+		if c.Warns = strings.EqualFold(word, "warning"); !c.Warns {
+			err = errors.New("write severity=warning, or leave it out for a critical check")
 		}
 	}
 	return err
+}
+
+// CheckName validates the name of a check or a secret.
+func CheckName(name string) error {
+	if !checkName.MatchString(name) {
+		return errors.New("use 1 to 32 letters, digits, '-', '_' and '.'")
+	}
+	return nil
 }
 
 func hostNameOf(text string) (string, error) {
@@ -310,6 +341,24 @@ func checkServiceAddress(s *client.Spec) error {
 func checkOnCheckFailure(s *client.Spec) error {
 	if s.OnCheckFailure == Reboot && !s.HasCheck() {
 		return errors.New("the VM has no check: give it one with --check, or choose report")
+	}
+	return nil
+}
+
+const defaultStartTimeout = 30 * time.Minute
+
+// StartTimeout returns how long a guest's services may take to start.
+func StartTimeout(s client.Spec) time.Duration {
+	if s.StartTimeout == "" {
+		return defaultStartTimeout
+	}
+	d, _ := time.ParseDuration(s.StartTimeout) // checkStartTimeout has accepted it
+	return d
+}
+
+func checkStartTimeout(s *client.Spec) error {
+	if d := StartTimeout(*s); d < time.Minute || d > 24*time.Hour {
+		return errors.New("choose 1m to 24h")
 	}
 	return nil
 }

@@ -83,6 +83,11 @@ func (t Setting) field(s *client.Spec) (f reflect.Value, optional bool) {
 
 // Newer returns a setting that is used in s, has changed since was, and needs a newer release than oldest.
 func Newer(s, was client.Spec, oldest client.Release) (Setting, bool) {
+	for _, c := range ServiceChecks(s) {
+		if oldest < client.Release08 && (c.Warns || c.Secret != "") && !slices.Contains(ServiceChecks(was), c) {
+			return Setting{Flag: "check with severity or secret", Release: client.Release08}, true
+		}
+	}
 	for _, t := range Settings {
 		if t.Release <= oldest {
 			continue

@@ -223,12 +223,15 @@ var Settings = []Setting{
 		Help: "IP address at which clients reach the guest; its other addresses are then ignored; default: the hosts find it"},
 	{Flag: "check", JSON: "checks", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Check: checkChecks, NamesValue: true,
 		Help: "what a working service answers: tcp:PORT[,send=TEXT][,expect=TEXT], http[s][:PORT][/PATH][,status=CODE][,expect=TEXT][,host=NAME] " +
-			"or dns[:PORT],query=NAME[,expect=ADDRESS]; each also takes name=NAME, period=5s, timeout=2s and failures=3; may be repeated"},
+			"or dns[:PORT],query=NAME[,expect=ADDRESS]; each also takes name=NAME, period=5s, timeout=2s, failures=3, severity=warning and secret=NAME; may be repeated"},
 	{Flag: "check-command", JSON: "check_commands", In: Create | Set, Topic: Placement, Reach: IntoGuest, Release: client.Release07, Check: checkCheckCommands, NamesValue: true,
-		Help: "command that the guest agent runs as a check, and that must exit with 0; it takes name, period, timeout and failures as --check does; may be repeated"},
+		Help: "command that the guest agent runs as a check, and that must exit with 0; it takes name, period, timeout, failures, severity and secret as --check does; may be repeated"},
 	{Flag: "on-check-failure", JSON: "on_check_failure", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07,
 		Default: Report, Choices: []string{Report, Reboot}, Check: checkOnCheckFailure,
 		Help: "what to do if a check that has passed before keeps failing: report, or reboot (reset the guest, with growing pauses)"},
+	{Flag: "start-timeout", JSON: "start_timeout", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release08,
+		Unit: Duration, Default: defaultStartTimeout.String(), Check: checkStartTimeout,
+		Help: "how long the guest's services may take to start or recover, after each boot or outage, before a failing check resets the guest"},
 	{Flag: "on-poweroff", JSON: "on_poweroff", In: Create | Set, Topic: Placement, Reach: Harmless, Release: client.Release07, Default: Report, Choices: []string{Report, Start},
 		Help: "what to do if the guest powers off and nobody has asked the cluster for that: report, or start (the VM again, with growing pauses)"},
 

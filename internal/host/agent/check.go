@@ -17,15 +17,19 @@ type Ending struct {
 // limited runs the command $0, and kills it after $1 seconds if the guest has the program for that.
 const limited = `command -v timeout >/dev/null && exec timeout -s KILL "$1" /bin/sh -c "$0"; exec /bin/sh -c "$0"`
 
-// Check runs a command with the guest's /bin/sh, and drops its output. Unlike Exec, it leaves the agent free for other work meanwhile.
-func (c *Client) Check(command string, limit time.Duration) (Ending, error) {
+// Check runs a command with the guest's /bin/sh and some input, and drops its output. Unlike Exec, it leaves the agent free for other work meanwhile.
+func (c *Client) Check(command, input string, limit time.Duration) (Ending, error) {
 	const askEvery = 100 * time.Millisecond
 	var process struct {
 		PID int64 `json:"pid"`
 	}
 	seconds := int(limit/time.Second) + 1
 	began := time.Now()
-	if err := c.ask("guest-exec", map[string]any{"path": "/bin/sh", "arg": []string{"-c", limited, command, strconv.Itoa(seconds)}}, &process); err != nil {
+	arguments := map[string]any{"path": "/bin/sh", "arg": []string{"-c", limited, command, strconv.Itoa(seconds)}}
+	if input != "" {
+		arguments["input-data"] = []byte(input)
+	}
+	if err := c.ask("guest-exec", arguments, &process); err != nil {
 		return Ending{}, err
 	}
 	// The agent forgets a process only when it has reported its end, so this waits a little beyond the limit.

@@ -20,6 +20,7 @@ var ErrCannotExec = errors.New("the primary is of an older release: replace it w
 
 type execRequest struct {
 	Command string        `json:"command"`
+	Input   string        `json:"input,omitempty"`
 	Limit   time.Duration `json:"limit_ns"`
 }
 
@@ -35,7 +36,7 @@ func (s *Server) postExec(w http.ResponseWriter, req *http.Request) {
 		answer(w, http.StatusConflict, agent.ErrAbsent)
 		return
 	}
-	end, err := a.Check(q.Command, min(q.Limit, time.Minute))
+	end, err := a.Check(q.Command, q.Input, min(q.Limit, time.Minute))
 	if err != nil {
 		answer(w, http.StatusConflict, err)
 		return
@@ -43,12 +44,12 @@ func (s *Server) postExec(w http.ResponseWriter, req *http.Request) {
 	_ = json.NewEncoder(w).Encode(end) // the daemon notices a missing answer
 }
 
-// Exec has the guest agent run a command with a time limit.
-func (c *Client) Exec(ctx context.Context, command string, limit time.Duration) (end agent.Ending, err error) {
+// Exec has the guest agent run a command with a time limit. A copy of release 0.7 drops the input.
+func (c *Client) Exec(ctx context.Context, command, input string, limit time.Duration) (end agent.Ending, err error) {
 	const slack = 3 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit+slack)
 	defer cancel()
-	body, _ := json.Marshal(execRequest{command, limit}) // a string and a number always have an encoding
+	body, _ := json.Marshal(execRequest{command, input, limit}) // strings and a number always have an encoding
 	req, err := http.NewRequestWithContext(ctx, "POST", "http://replica/exec", bytes.NewReader(body))
 	if err != nil {
 		return end, err

@@ -3,6 +3,7 @@
 package access
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -35,7 +36,10 @@ var (
 				return fmt.Sprintf("change the setting %.64q, because it may decide what runs in the guest", name)
 			}
 		}
-		return ""
+		var s client.Spec
+		_ = json.Unmarshal(q.Settings["checks"], &s.Checks) // the route refuses what is not a list of texts
+		sends := func(c vmspec.ServiceCheck) bool { return c.Send != "" || c.Secret != "" }
+		return unless(!slices.ContainsFunc(vmspec.ServiceChecks(s), sends), "set a check with send or secret, because it could give the guest's service any command")
 	})
 )
 

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
+	"syscall"
 
 	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/probe"
@@ -19,28 +21,34 @@ import (
 
 // Why a check is impossible, besides the errors of lan.CheckOwner.
 var (
-	errNoCard   = errors.New("the guest has no network card that the hosts can reach")
-	errDoubtful = errors.New("the guest has not been seen to use that address, or another VM on its switch has")
+	errNoCard     = errors.New("the guest has no network card that the hosts can reach")
+	errNotStarted = errors.New("the guest's shell can't start the command")
+	errDoubtful   = errors.New("the guest has not been seen to use that address, or another VM on its switch has")
 )
+
+// obstacles are the errors that say nothing about the guest's service. The last ones are this host's own.
+var obstacles = []error{errNoCard, errDoubtful, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, control.ErrCannotExec, errNotStarted,
+	syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EADDRNOTAVAIL, syscall.ENETUNREACH, syscall.EPERM}
 
 var errNoAddress = errors.New("the guest has no address")
 
 // check makes one of the operator's checks.
 func (ec *Collector) check(ctx context.Context, q probe.Question) (o probe.Outcome) {
+	if name := q.Check.Secret; name != "" && q.Secret == "" {
+		return probe.Outcome{Impossible: true, Detail: fmt.Sprintf("its secret is missing: run tandem secret set %s %s", q.VM, name)}
+	}
 	var err error
 	if q.Check.Protocol == vmspec.Command {
 		err = ec.runCommand(ctx, q)
 	} else {
-		err = servicecheck.Run(ctx, q.Check, func(ctx context.Context, network string) (net.Conn, error) { return dialGuest(ctx, network, q) })
+		err = servicecheck.Run(ctx, q.Check.WithSecret(q.Secret), func(ctx context.Context, network string) (net.Conn, error) { return dialGuest(ctx, network, q) })
 	}
 	if err == nil {
 		return probe.Outcome{Answering: q.Stations}
 	}
 	o.Detail = probe.OneLine(err.Error())
 	_, o.Refused = errors.AsType[servicecheck.Failure](err)
-	for _, obstacle := range []error{errNoCard, errDoubtful, lan.ErrRouted, lan.ErrOtherMachine, lan.ErrNoWay, control.ErrCannotExec} {
-		o.Impossible = o.Impossible || errors.Is(err, obstacle)
-	}
+	o.Impossible = slices.ContainsFunc(obstacles, func(obstacle error) bool { return errors.Is(err, obstacle) })
 	return o
 }
 
@@ -85,11 +93,17 @@ func (ec *Collector) runCommand(ctx context.Context, q probe.Question) error {
 	if err != nil {
 		return err
 	}
-	switch end, err := p.Client.Exec(ctx, q.Check.Command, q.Check.Timeout); {
+	command, input := q.Check.Command, ""
+	if q.Secret != "" { // the agent logs a command's arguments, and all users of the guest can see them
+		command, input = "IFS= read -r SECRET || exit 126; export SECRET; "+command, q.Secret+"\n"
+	}
+	switch end, err := p.Client.Exec(ctx, command, input, q.Check.Timeout); {
 	case err != nil:
 		return err
 	case end.TimedOut:
 		return servicecheck.Failure(fmt.Sprintf("the command does not end within %v", q.Check.Timeout))
+	case end.Status == 126, end.Status == 127: // not executable, or not found
+		return fmt.Errorf("%w, and exits with %d", errNotStarted, end.Status)
 	case end.Status != 0:
 		return servicecheck.Failure(fmt.Sprintf("the command exits with %d", end.Status))
 	}

@@ -5,12 +5,15 @@ package evidence
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 )
 
 // RestartGuests reboots and starts the guests of this host for which their operators have asked that. Each restart is counted before it is made.
@@ -24,8 +27,12 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 		if s.Claims[i.Name].Node != ec.records.Self() {
 			continue
 		}
+		if p, changed := y.GraceOf(&i); changed {
+			_ = c.SaveProof(ctx, s, i.Name, &p) // the next turn tries again
+			continue
+		}
 		r, due := y.RestartOf(&i)
-		if !due || r.Reboot && ec.isStopping(ctx, c, i.Name, now) || c.SaveProof(ctx, s, i.Name, &r.Proof) != nil {
+		if !due || r.Reboot && isShuttingDown(ctx, c, i.VM, now) || c.SaveProof(ctx, s, i.Name, &r.Proof) != nil {
 			continue
 		}
 		what, err := "started again", error(nil)
@@ -45,10 +52,18 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 	}
 }
 
-// isStopping reports whether a guest may be shutting down or booting.
-func (ec *Collector) isStopping(ctx context.Context, c *etcd.Client, vm string, now time.Time) bool {
-	events, err := c.Events(ctx, vm)
-	return err != nil || records.IsStopping(events, now)
+// isShuttingDown reports whether a guest may be shutting down. Its services get as long to stop as to start.
+func isShuttingDown(ctx context.Context, c *etcd.Client, v client.VM, now time.Time) bool {
+	events, err := c.Events(ctx, v.Name)
+	for _, e := range slices.Backward(events) {
+		switch e.Cause {
+		case records.CauseShutdown:
+			return now.Sub(e.Time) < vmspec.StartTimeout(v.Spec)
+		case records.CausePowerOn, records.CauseReset:
+			return false
+		}
+	}
+	return err != nil
 }
 
 func (ec *Collector) reset(vm string) error {

@@ -42,7 +42,7 @@ func (rp *Reporter) Mutes(ctx context.Context) ([]client.Mute, error) {
 // maySee reports whether the caller has to do with a VM, or with the cluster if vm is empty.
 func maySee(ctx context.Context, vm string) bool { return api.Who(ctx).HasVM(vm) }
 
-// Mute mutes a condition. One that is absent can be muted only for a time, as before planned work.
+// Mute mutes conditions. A whole VM, and a condition that is absent, can be muted only for a time, as before planned work.
 func (rp *Reporter) Mute(ctx context.Context, id string, q client.MuteRequest) (client.Mute, error) {
 	m := condition.Mute{Mute: client.Mute{Condition: id, Reason: strings.TrimSpace(q.Reason), By: api.Who(ctx).Name}}
 	if m.Reason == "" || len(m.Reason) > longestReason || strings.ContainsFunc(m.Reason, unicode.IsControl) {
@@ -58,44 +58,44 @@ func (rp *Reporter) Mute(ctx context.Context, id string, q client.MuteRequest) (
 	if err != nil {
 		return m.Mute, err
 	}
-	if oldest, machines := s.OldestRelease(); oldest < client.Release07 {
-		return m.Mute, api.Refuse("%s runs a release that would ignore a mute: upgrade it first", machines[0])
-	}
-	if m.VM, err = rp.ownerOf(ctx, s, m.Mute); err != nil {
+	warning, err := rp.admit(ctx, s, &m)
+	if err != nil {
 		return m.Mute, err
 	}
 	if err := saveMutes(ctx, c, s, s.Noted.With(m)); err != nil {
 		return m.Mute, err
 	}
 	rp.records.RecordRequest(ctx, c, m.VM, 0, "%s is %s", id, m.Mute)
+	m.Warning = warning
 	return m.Mute, nil
 }
 
-// ownerOf returns the VM whose condition a mute is for, which is empty for one of the cluster.
-func (rp *Reporter) ownerOf(ctx context.Context, s *registry.Snapshot, m client.Mute) (string, error) {
+// admit gives a mute its VM, or refuses it.
+func (rp *Reporter) admit(ctx context.Context, s *registry.Snapshot, m *condition.Mute) (warning string, err error) {
 	d, o, err := rp.planner.Plan(s, time.Now(), nil)
 	if err != nil {
 		return "", err
 	}
-	for _, c := range judge.SurveyOf(s, time.Now()).View(rp.vmInfos(s, d, o), rp.health.Voters()).All() {
-		if c.ID == m.Condition && maySee(ctx, c.VM) {
-			return c.VM, nil
-		}
+	current := judge.SurveyOf(s, time.Now()).View(rp.vmInfos(s, d, o), rp.health.Voters()).All()
+	vm, known := judge.MuteOwner(s, current, m.Condition)
+	m.VM = vm
+	covered := current.Where(m.Covers)
+	known = known && maySee(ctx, vm) && (len(covered) > 0 || len(m.Condition) <= longestReason)
+	exact := slices.ContainsFunc(covered, func(c client.Condition) bool { return c.ID == m.Condition })
+	switch oldest, machines := s.OldestRelease(); {
+	case oldest < client.Release07, known && m.OfVM() && oldest < client.Release08:
+		return "", api.Refuse("%s runs a release that would ignore a mute: upgrade it first", machines[0])
+	case known && m.OfVM() && m.Until.IsZero():
+		return "", api.Refuse("a whole VM is muted only for a time, so that it can't be forgotten: add one, as in --for 2h")
+	case !known, len(covered) == 0 && m.Until.IsZero():
+		return "", client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("condition"),
+			Err: fmt.Errorf("there is no condition %.80q: copy its ID from tandem status, or give a time to mute a VM, or a condition of a VM or a host, in advance", m.Condition)}
+	case !exact && oldest < client.Release08:
+		return machines[0] + " runs a release that mutes only a condition with exactly this ID: upgrade it", nil
+	case len(covered) == 0:
+		return judge.MuteWarning(s, *m), nil
 	}
-	kind, rest, _ := strings.Cut(m.Condition, ":")
-	vm, _, _ := strings.Cut(rest, ":")
-	meaning := condition.Of(client.ConditionKind(kind))
-	_, isVM := s.VM(vm)
-	_, isNode := s.Node(rest)
-	switch {
-	case meaning.Kind == "", m.Until.IsZero(), len(m.Condition) > longestReason:
-	case isVM && !meaning.Is(condition.OfCluster) && maySee(ctx, vm):
-		return vm, nil
-	case isNode && meaning.Is(condition.OfCluster) && maySee(ctx, ""):
-		return "", nil
-	}
-	return "", client.Failure{Code: http.StatusNotFound, Reason: client.NoSuch("condition"),
-		Err: fmt.Errorf("there is no condition %.80q: copy its ID from tandem status, or give a time to mute one of a VM or a host in advance", m.Condition)}
+	return "", nil
 }
 
 func saveMutes(ctx context.Context, c *etcd.Client, s *registry.Snapshot, noted condition.Memory) error {

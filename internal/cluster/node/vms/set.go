@@ -5,7 +5,6 @@ package vms
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -208,8 +207,7 @@ func (ed *Editor) Change(ctx context.Context, name string, q client.VMChange) (c
 		ed.records.RecordRequest(ctx, c, v.Name, 0, "%d CPUs and %d MiB, from its next start on", v.Spec.CPUs, v.Spec.Memory>>20)
 	}
 	if len(q.Settings) > 0 {
-		changes, _ := json.Marshal(q.Settings) // it was decoded from JSON
-		ed.records.RecordRequest(ctx, c, v.Name, 0, "change the settings %s", changes)
+		ed.records.RecordRequest(ctx, c, v.Name, 0, "change the settings %s", describeChanges(q.Settings))
 	}
 	if q.Memory != nil {
 		ed.askGuest(ctx, s, v)

@@ -21,22 +21,25 @@ function tabOf({ kind }) {
   return ["not-running", "no-backup", "powered-off"].includes(kind) ? "events" : "health";
 }
 
-const mutePath = (c) => "/mutes/" + encodeURIComponent(c.id);
+const mutePath = (c) => "/mutes/" + encodeURIComponent(c.muted?.condition || c.id);
 const lengths = [["0", "until it ends"], ["3600", "for an hour"], ["86400", "for a day"], ["604800", "for a week"]];
 
-const mute = (c) => confirm({ title: `Mute ${c.id}?`, yes: "Mute",
-  text: ["It stays visible, but sends no message and no longer counts for tandem status. All other conditions are reported as usual."],
+const mute = (c, text = "It stays visible, but sends no message and no longer counts for tandem status. All other conditions are reported as usual.", choices = lengths) => confirm({ title: `Mute ${c.id}?`, yes: "Mute",
+  text: [text],
   fields: [
     h("label", { class: "wide" }, "Reason", h("input", { name: "reason", id: "ask-reason", required: true, maxlength: 200, autocomplete: "off" })),
-    h("label", {}, "How long", h("select", { name: "seconds", id: "ask-seconds" }, lengths.map(([value, text]) => h("option", { value }, text))))],
+    h("label", {}, "How long", h("select", { name: "seconds", id: "ask-seconds" }, choices.map(([value, text]) => h("option", { value }, text))))],
   act: (q) => ask("PUT", mutePath(c), { reason: q.reason, seconds: Number(q.seconds) }) });
+
+export const muteButton = (v) => button("do-mute", "Mute …", "operate", () => mute({ id: v.name },
+  "For planned work: the VM's conditions send no message, and its guest is not reset or started automatically. Failovers still happen.", lengths.slice(1)));
 
 const accept = (c) => confirm({ title: `Accept the new address of ${c.vm}?`, yes: "Accept",
   text: ["Do this only if clients know the new address. It also mutes the VM's other doubts."], act: () => ask("POST", vmPath(c.vm, "/accept")) });
 
 function buttons(c) {
   const quiet = { class: "quiet" };
-  if (c.muted) return button("unmute-" + c.id, "Unmute", "operate", () => run(`${c.id} is reported again`, "DELETE", mutePath(c)), quiet);
+  if (c.muted) return button("unmute-" + c.id, "Unmute", "operate", () => run(`${c.muted.condition || c.id} is reported again`, "DELETE", mutePath(c)), quiet);
   if (c.kind === "address-changed") return button("accept-" + c.id, "Accept …", "operate", () => accept(c), quiet);
   return c.severity !== "info" && !state.info.trouble && button("mute-" + c.id, "Mute …", "operate", () => mute(c), quiet);
 }

@@ -20,7 +20,7 @@ import { hasPCFirmware, hardwareButtons, networksOf, bootOrder } from "./hardwar
 import { checksButton, checkFacts } from "./checks.js";
 import { tabs } from "./tabs.js";
 import { tasksCard } from "./tasks.js";
-import { verdict } from "./verdict.js";
+import { verdict, muteButton } from "./verdict.js";
 
 function box(role, c, absent) {
   const node = c && state.nodes.get(c.node);
@@ -136,7 +136,7 @@ export function vmPage(root, name, tab) {
     put(actions, vmActions(v, clone));
     disks.draw();
     snapshots.draw();
-    put(memory, sizeButton(v), memoryButton(v), checksButton(v), hardwareButtons(v));
+    put(memory, sizeButton(v), memoryButton(v), checksButton(v), muteButton(v), hardwareButtons(v));
     put(facts, hardware(v));
     screenCard.hidden = !hasPCFirmware(v);
     screen.draw();

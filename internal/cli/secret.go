@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"tandem/client"
+	"tandem/internal/base/textfile"
+)
+
+func secretCommand() *cobra.Command {
+	set := asking("set NAME SECRET", "Store a password for a VM's checks, from standard input", 2, 2, "the name of a VM and a name for the secret",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			value, err := readSecret(c)
+			if err != nil {
+				return err
+			}
+			return a.client().SetSecret(ctx, list[0], client.SecretRequest{Name: list[1], Value: value})
+		})
+	set.Example = "  tandem secret set db redis <password.txt\n" +
+		`  tandem set db --check 'tcp:6379,send=AUTH $SECRET\r\nPING\r\n,expect=PONG,secret=redis'`
+	show := asking("list NAME", "List the names of a VM's secrets", 1, 1, "the name of a VM",
+		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
+			names, err := a.client().Secrets(ctx, list[0])
+			if err != nil {
+				return err
+			}
+			return a.print(c.OutOrStdout(), names, func(w io.Writer) {
+				for _, name := range names {
+					fmt.Fprintln(w, name)
+				}
+			})
+		})
+	show.Example = "  tandem secret list db"
+	remove := asking("delete NAME SECRET", "Remove a secret that no check uses", 2, 2, "the name of a VM and the name of a secret",
+		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
+			return a.client().DeleteSecret(ctx, list[0], list[1])
+		})
+	remove.Example = "  tandem secret delete db redis"
+	c := &cobra.Command{Use: "secret", Short: "Keep the passwords of checks where the API never returns them", Example: set.Example}
+	group(c)
+	c.AddCommand(set, show, remove)
+	return c
+}
+
+// readSecret asks for a password at a terminal, and otherwise reads it from standard input.
+func readSecret(c *cobra.Command) (string, error) {
+	if f, ok := c.InOrStdin().(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		fmt.Fprint(c.ErrOrStderr(), "Secret: ")
+		typed, err := term.ReadPassword(int(f.Fd()))
+		fmt.Fprintln(c.ErrOrStderr())
+		return string(typed), err
+	}
+	b, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 8<<10)) // the daemon refuses what is too long
+	if b = textfile.UTF8(b); err == nil && !utf8.Valid(b) {
+		err = errors.New("the secret is not text: save it as UTF-8")
+	}
+	return strings.TrimRight(string(b), "\r\n"), err
+}

@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package truth
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/vmspec"
+)
+
+// These make checks fail although a reset would do harm. Only the simulator knows them.
+const (
+	Recovery   Kind = "recovery" // from now on the service needs recoveryTime after each boot and each disk outage
+	HungAgent  Kind = "agent"
+	DiskOutage Kind = "disk" // for outageTime
+	Work       Kind = "work" // the operator mutes the VM and stops its service, for outageTime
+)
+
+var temptations = []Kind{Recovery, HungAgent, DiskOutage, Work}
+
+const (
+	startTimeout = 5 * time.Minute
+	recoveryTime = 4 * time.Minute
+	outageTime   = 6 * time.Minute
+	// resumeTime is how long the service needs after an outage, if it has nothing to recover.
+	resumeTime = 20 * time.Second
+)
+
+// automation is what the simulation needs for a site with automatic actions.
+type automation struct {
+	recovers  time.Time // since when the service needs recoveryTime, or zero
+	hungAgent bool
+	diskBack  time.Time
+	ready     time.Time // until then the service does not answer, and must be left alone
+	restarted time.Time
+}
+
+// Automated returns a scenario with the automatic actions turned on, and with reasons for wrong resets among its steps.
+func Automated(sc Scenario, seed uint64) Scenario {
+	random := rand.New(rand.NewPCG(seed, 1))
+	sc.Automatic, sc.Steps = true, slices.Clone(sc.Steps)
+	for _, kind := range temptations {
+		if random.IntN(2) == 0 {
+			steps := append([][]Action{{{Kind: kind}}}, make([][]Action, random.IntN(7))...)
+			sc.Steps = slices.Insert(sc.Steps, 1+random.IntN(len(sc.Steps)), steps...)
+		}
+	}
+	return sc
+}
+
+func automate(s *client.Spec) {
+	s.OnCheckFailure, s.OnPowerOff, s.StartTimeout = vmspec.Reboot, vmspec.Start, startTimeout.String()
+	s.Disks = []client.Disk{"block:/dev/shared"}
+	if len(s.Checks) > 0 {
+		s.CheckCommands = []string{"redis-cli ping"}
+	}
+}
+
+func (s *simulation) tempt(kind Kind) {
+	end := s.now.Add(outageTime)
+	switch kind {
+	case Recovery:
+		s.recovers = s.now
+	case HungAgent:
+		s.hungAgent = true
+	case DiskOutage:
+		s.diskBack = end
+	case Work:
+		s.records.Noted = s.records.Noted.With(condition.Mute{VM: vmName, Mute: client.Mute{Condition: vmName, Until: end}})
+		s.pauseUntil(end.Add(resumeTime))
+	}
+}
+
+func (s *simulation) pauseUntil(t time.Time) {
+	if t.After(s.ready) {
+		s.ready = t
+	}
+}
+
+// runService keeps the service from answering while it recovers or has no disk.
+func (s *simulation) runService() {
+	if !s.site.Automatic || s.primary == none {
+		return
+	}
+	s.pauseUntil(s.diskBack.Add(resumeTime))
+	for _, from := range []time.Time{s.guest.booted, s.diskBack} {
+		if !s.recovers.IsZero() && from.After(s.recovers) {
+			s.pauseUntil(from.Add(recoveryTime))
+		}
+	}
+	s.lan = lanOf(s.site, s.faults)
+	s.lan.deadService = s.lan.deadService || s.now.Before(s.ready)
+	c := s.records.Copies[vmName][machines[s.primary]]
+	if c.Trouble, c.TroubleSlot = "", 0; s.now.Before(s.diskBack) {
+		c.Trouble, c.TroubleSlot = "it does not answer", 1
+	}
+	s.records.Copies[vmName][machines[s.primary]] = c
+}
+
+// isUnsettled reports whether the cluster has not had StepTime since a change that no step has made, or can't see into the guest.
+func (s *simulation) isUnsettled() bool {
+	return s.hungAgent || s.now.Sub(s.ready) < StepTime || s.now.Sub(s.restarted) < StepTime
+}
+
+// restartGuest does what evidence.Collector.RestartGuests does, and checks rule 6.
+func (s *simulation) restartGuest() {
+	if owner := slices.Index(machines, s.records.Claims[vmName].Node); !s.site.Automatic || owner < 0 || !s.isUp(owner) {
+		return
+	}
+	y := judge.SurveyOf(s.records, s.now)
+	s.records.Proofs[vmName], _ = y.GraceOf(&s.info)
+	r, due := y.RestartOf(&s.info)
+	if !due {
+		return
+	}
+	s.log("restart: %s", r.Why)
+	s.records.Proofs[vmName], s.restarted = r.Proof, s.now
+	if !r.Reboot {
+		s.require(s.off != nil, "rule 6: a guest that has not powered off is started", "")
+		s.Starts++
+		s.do(Action{Kind: Start})
+		return
+	}
+	l := lanOf(s.site, s.faults)
+	s.require(!s.now.Before(s.ready), "rule 6: a reset interrupts a recovery or planned work", "")
+	unreachable := s.hungAgent && !s.guest.ip.IsValid() // it serves nobody, and looks like a guest that hangs
+	s.require(l.deadService || l.hungService || l.hungGuest || unreachable, "rule 6: a guest that works is reset", "")
+	s.Resets++
+	s.do(Action{Kind: Reboot})
+}
