@@ -6,13 +6,17 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"io"
+	"io/fs"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"tandem/client"
+	"tandem/internal/image/tree"
 )
 
 // WriteTar writes a file or a directory of the guest as a tar, under the last name of its path. See Extract for privileged.
@@ -95,6 +99,7 @@ func (t *tarWriter) addContent(m member, source string) error {
 	if err != nil {
 		return err
 	}
+	ranges = wholeBlocks(ranges, m.Size)
 	for _, part := range ranges {
 		m.stored += part.Length
 	}
@@ -116,6 +121,20 @@ func (t *tarWriter) addContent(m member, source string) error {
 	return err
 }
 
+// wholeBlocks widens ranges to whole blocks of the tar, except at the end of the file. GNU tar expects each range to begin with a new
+// block and other readers expect no gaps, so they agree only about such ranges.
+func wholeBlocks(ranges []Range, size int64) (wide []Range) {
+	for _, part := range ranges {
+		start, end := part.Offset&^(tarBlock-1), part.Offset+part.Length
+		end += min(-end&(tarBlock-1), size-end)
+		if last := len(wide) - 1; last >= 0 && start <= wide[last].Offset+wide[last].Length {
+			start, wide = wide[last].Offset, wide[:last]
+		}
+		wide = append(wide, Range{start, end - start})
+	}
+	return wide
+}
+
 func padding(size int64) []byte { return make([]byte, -size&(tarBlock-1)) }
 
 // sparseMap lists the ranges, and an empty one at the end of the file.
@@ -132,6 +151,9 @@ var xattrKey = strings.NewReplacer("%", "%25", "=", "%3D", "\x00", "%00")
 // writeHeader writes an extended header, which has every field that may not fit, and then the plain one.
 func (t *tarWriter) writeHeader(m member) error {
 	var records paxRecords
+	if !utf8.ValidString(m.path) || !utf8.ValidString(m.link) {
+		records.add("hdrcharset", "BINARY")
+	}
 	if m.sparse {
 		records.add("GNU.sparse.major", "1")
 		records.add("GNU.sparse.minor", "0")
@@ -156,10 +178,28 @@ func (t *tarWriter) writeHeader(m member) error {
 	records.add("atime", paxTime(m.Accessed))
 	for _, x := range m.Xattrs {
 		records.add("SCHILY.xattr."+xattrKey.Replace(string(x.Name)), string(x.Value))
+		if key := aclKeys[x.Name]; key != "" {
+			records.add(key, aclText(x.Value))
+		}
 	}
 	extended := member{path: "PaxHeader", kind: 'x', stored: int64(len(records))}
 	_, err := t.out.Write(bytes.Join([][]byte{extended.block(), records, padding(extended.stored), m.block()}, nil))
 	return err
+}
+
+// aclKeys name the records in which bsdtar and "tar --acls" look for ACLs.
+var aclKeys = map[client.GuestName]string{tree.AccessACL: "SCHILY.acl.access", tree.DefaultACL: "SCHILY.acl.default"}
+
+// aclText spells the value of an ACL's attribute as acl(5) does.
+func aclText(value []byte) string {
+	const headSize, entrySize = 4, 8
+	var entries []string
+	for e := value[min(headSize, len(value)):]; len(e) >= entrySize; e = e[entrySize:] {
+		id := fmt.Sprint(binary.LittleEndian.Uint32(e[4:]))
+		who := map[byte]string{1: "user:", 2: "user:" + id, 4: "group:", 8: "group:" + id, 16: "mask:", 32: "other:"}[e[0]]
+		entries = append(entries, who+":"+fs.FileMode(e[2] & 7).String()[7:])
+	}
+	return strings.Join(entries, ",")
 }
 
 type paxRecords []byte
