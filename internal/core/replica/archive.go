@@ -22,6 +22,7 @@ type archiver struct {
 
 	pending  []event.DiskRequest // writes, and reads whose data must stay in the log; without their data
 	doubtful ft.Slots            // where a replay may not know what the disk holds, as after a failed write
+	repaired ft.Slots            // likewise, until a base is stored that was fixed after the repair
 	drives   ft.Slots            // that hold a disk
 
 	arrivals []arrival // of entries that a backup has not applied yet
@@ -153,7 +154,7 @@ func (a *archiver) logged(e event.Entry) {
 func (a *archiver) completed(done event.DiskDone) event.DiskDone {
 	i := slices.IndexFunc(a.pending, func(q event.DiskRequest) bool { return q.Device == done.Device && q.ID == done.ID })
 	if i < 0 {
-		if len(done.Data) > 0 && a.drives.Has(done.Device) && !a.doubtful.Has(done.Device) {
+		if len(done.Data) > 0 && a.drives.Has(done.Device) && !(a.doubtful | a.repaired).Has(done.Device) {
 			done.FromDisk, done.Data = true, nil
 		}
 		return done
@@ -221,6 +222,14 @@ func onlyAnswersProbe(frame []byte) bool {
 		return frame[20] == 58
 	default:
 		return kind == 0x0806
+	}
+}
+
+// archiveRepair sees a write to the primary's disk that is not the guest's, and that no replay repeats.
+func (r *leader) archiveRepair(q event.DiskRequest) {
+	if a := r.archiver; a != nil && a.log != nil {
+		a.log.Wrote(history.ExtentOf(q.Device, q.Offset, q.Length))
+		a.repaired, a.mark.lacks = a.repaired.With(q.Device), a.mark.lacks.With(q.Device)
 	}
 }
 

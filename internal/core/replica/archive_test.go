@@ -20,6 +20,7 @@ type daemon struct {
 	attempt  uint32
 	requests []history.Message
 	answers  []history.Message // all but the log and the machine
+	written  history.Extents   // by the log
 }
 
 func (p *pair) archived(c *copyOf, flags uint64) *daemon {
@@ -38,6 +39,10 @@ func (d *daemon) Recv() (m history.Message, ok bool) {
 }
 
 func (d *daemon) Send(m history.Message) {
+	if m.Kind == history.Entries {
+		k, _, _ := history.DecodeChunk(m.Data) // an invalid one lists nothing
+		d.written.Add(k.Written...)
+	}
 	if m.Base == d.attempt && !slices.Contains([]history.Kind{history.Entries, history.Head, history.Pages, history.State}, m.Kind) {
 		d.answers = append(d.answers, m)
 	}
@@ -122,4 +127,18 @@ func TestBaseAroundUnreadableSector(t *testing.T) {
 			}
 		}, managed)
 	}
+}
+
+// The log lists a block that a verification has changed on the primary, so the next base reads it.
+func TestRepairReachesArchive(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		p.withData()
+		d := p.archived(p.a, 0)
+		p.protected()
+		p.a.site.Own.Rot(farAway)
+		p.verify(p.a, "")
+		p.await("the block in the log", 5*sim.Second, func() bool {
+			return slices.Contains(d.written.List(), history.ExtentOf(machinetest.DiskSlot, farAway, 1))
+		})
+	}, managed)
 }

@@ -29,6 +29,7 @@ type baseMark struct {
 	output  event.OutputID // the last one in the base
 	backups []*ft.Follower // that have the mark, and not the names
 	names   *history.Names // nil until the daemon has stored the base
+	lacks   ft.Slots       // the disks that were repaired after its step
 }
 
 // markBase comes at the step of a base, when its last reads have been submitted.
@@ -56,7 +57,7 @@ func (a *archiver) nameBase(m history.Message) {
 	if err != nil || a.mark.id == 0 || m.Base != a.mark.attempt {
 		return
 	}
-	a.mark.names = &names
+	a.mark.names, a.repaired = &names, a.mark.lacks
 	for slot, name := range names {
 		if disk := a.tracked[slot].disk; disk != nil && name != 0 {
 			disk.NameBase(a.mark.id, name)

@@ -93,6 +93,7 @@ type verifierNeeds interface {
 	lineOf(*ft.Follower) *line
 	copyNames([]*ft.Follower) []string
 	fault(event.DeviceID) string
+	archiveRepair(event.DiskRequest)
 }
 
 // turnTime is when the current turn began.

@@ -370,6 +370,9 @@ func (r *verifier) repair(number int, op byte, offset uint64, b []byte) {
 	q := repairRequest(op, Place{v.at.Slot, offset}, b)
 	q.ID = forVerify.number(v.lastID)
 	r.disks[q.Device].Submit(q)
+	if op == repairWrite {
+		r.archiveRepair(q)
+	}
 }
 
 // endPiece gives checksums to the sectors in which the copies agree, and goes on to the next piece that

@@ -23,7 +23,7 @@ const (
 	maxRounds = 50
 )
 
-// attempt is the work on one base.
+// attempt is the work on one base. A step of a comparison is an attempt without a builder and a stage.
 type attempt struct {
 	*Writer
 	number  uint32
@@ -68,7 +68,7 @@ func (a *attempt) next(ctx context.Context) (m history.Message, err error) {
 	if m.Kind == history.Unreadable {
 		return m, a.noteUnreadable(m)
 	}
-	if m.Kind != history.Entries {
+	if m.Kind != history.Entries && a.builder != nil {
 		a.mu.Lock()
 		a.copied += uint64(len(m.Data))
 		a.mu.Unlock()
@@ -83,17 +83,16 @@ func (w *Writer) takeBase(ctx context.Context) error {
 		return err
 	}
 	defer stage.close()
-	w.bases.attempts++
-	// Answers that come while a pack is uploaded must not hold up the log, so the channel has room for them.
-	a := &attempt{Writer: w, number: w.bases.attempts % (1 << 20), builder: w.History.NewBuilder(w.bases.parent, archive.Now()), stage: stage,
-		answers: make(chan history.Message, 2*readsAhead), ended: make(chan struct{})}
-	todo, known := a.begin()
+	a := w.newAttempt()
 	defer a.end()
+	a.builder, a.stage = w.History.NewBuilder(w.bases.parent, archive.Now()), stage
+	todo, known := a.begin()
 	if !known {
 		if todo, err = a.askDisks(ctx); err != nil {
 			return err
 		}
 	}
+	todo = a.withDoubtful(todo)
 	if err := a.builder.Compact(ctx); err != nil {
 		return err
 	}
@@ -121,11 +120,32 @@ func (w *Writer) takeBase(ctx context.Context) error {
 	return errors.New("the guest writes to its disks faster than a base can copy them")
 }
 
+// newAttempt returns the attempt that gets the replica's answers until its end.
+func (w *Writer) newAttempt() *attempt {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.bases.attempts++
+	// Answers that come while a pack is uploaded must not hold up the log, so the channel has room for them.
+	w.attempt = &attempt{Writer: w, number: w.bases.attempts % (1 << 20), answers: make(chan history.Message, 2*readsAhead), ended: make(chan struct{})}
+	return w.attempt
+}
+
+// withDoubtful adds the blocks in which the newest base may be wrong, although the guest has not written them.
+func (a *attempt) withDoubtful(todo []history.Extent) []history.Extent {
+	var all history.Extents
+	all.Add(todo...)
+	all.Add(a.comparison.differ.List()...)
+	if a.base != nil {
+		all.Add(a.base.Unread...)
+	}
+	return all.List()
+}
+
 // begin returns the blocks that may differ from the parent, if the log tells.
 func (a *attempt) begin() (todo []history.Extent, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.attempt, a.blind, a.log.round = a, a.log.blind, history.Extents{}
+	a.blind, a.log.round = a.log.blind, history.Extents{}
 	return a.log.changed.List(), !a.bases.whole && a.blind <= a.base.Seq
 }
 
@@ -166,11 +186,13 @@ func (a *attempt) finish(ctx context.Context, todo []history.Extent, at logState
 	}
 	a.builder.Keep(keep)
 	c.base.Run, c.base.Definition, c.base.Follows = a.Run, definition, a.link(c.base.Last)
+	c.base.Unread, c.base.Compared = a.unreadBlocks(), a.comparison.finished
 	base, err := a.builder.Commit(ctx, c.base)
 	if err == nil {
 		a.nameDisks(base)
+		a.tellCorrected()
 		a.committed(base, c.pages, at.cost)
-		a.keepUnreadable()
+		a.tellUnreadable()
 	}
 	return err
 }

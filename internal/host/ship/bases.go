@@ -68,10 +68,15 @@ func (w *Writer) keepBase(ctx context.Context) error {
 	if parent := w.bases.parent; parent != nil && parent.Origin < damaged {
 		w.startOver()
 	}
-	if due, err := w.baseIsDue(ctx, policy); err != nil || !due {
-		return err
+	if w.bases.parent == nil { // the next base reads everything
+		w.comparison = comparison{finished: policy.Compare}
 	}
-	err := w.takeBase(ctx)
+	due, err := w.baseIsDue(ctx, policy)
+	if due {
+		err = w.takeBase(ctx)
+	} else if err == nil {
+		err = w.keepComparing(ctx, policy.Compare)
+	}
 	if archive.IsDamage(err) {
 		w.startOver()
 	}
@@ -108,7 +113,7 @@ func (w *Writer) load(ctx context.Context) error {
 	}
 	if err == nil && newest.Base.Run == w.Run {
 		err = w.History.ReadLog(ctx, newest.Log, func(k history.Chunk) (bool, error) {
-			if k.Last > earlier.last {
+			if k.Last > earlier.last || k.After == earlier.last { // a chunk without entries may list a repair
 				earlier.last = k.Last
 				earlier.add(&k)
 			}
@@ -122,6 +127,7 @@ func (w *Writer) load(ctx context.Context) error {
 	defer w.mu.Unlock()
 	l := &w.log
 	w.base, w.chain = newest.Base, append(w.chain, newest.Log...)
+	w.comparison.finished = w.base.Compared
 	if err == nil && newest.Base.Run == w.Run && earlier.last >= l.blind {
 		l.changed.Add(earlier.changed.List()...)
 		l.blind, l.cost = 0, cost{max(l.cost.busy, earlier.cost.busy), max(l.cost.bytes, earlier.cost.bytes)}
@@ -157,6 +163,10 @@ func (w *Writer) baseIsDue(ctx context.Context, policy Policy) (bool, error) {
 	w.mu.Unlock()
 	switch b := &w.bases; {
 	case base == nil || b.parent == nil || base.Run != w.Run || lost > base.Last || base.Time < policy.Doubted || inFuture(base.Time) || broken:
+		return true, nil
+	case w.comparison.finished != base.Compared:
+		return true, nil
+	case len(base.Unread) > 0 && w.toldUnreadable == 0: // another Writer took it, perhaps from another copy of the disk
 		return true, nil
 	case cost.busy >= maxBusy || cost.bytes >= maxLog+w.Memory || segments >= maxSegments:
 		return true, nil

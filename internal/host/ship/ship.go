@@ -55,6 +55,7 @@ type Policy struct {
 	Prune    bool
 	Doubted  history.Millis // a base from before is followed by another
 	Damaged  history.Millis // a base whose origin is earlier can't be built on
+	Compare  history.Millis // when a comparison of the newest base with the disks was last asked for, or 0
 }
 
 // Progress is how far the archive has come.
@@ -84,8 +85,9 @@ type Writer struct {
 	trouble trouble
 	proof   proof
 
-	bases          bases // only its goroutine uses it
-	toldUnreadable int   // likewise: how many sectors the last base lacked
+	bases          bases      // only its goroutine uses it
+	comparison     comparison // likewise
+	toldUnreadable int        // likewise: how many sectors the last base lacked
 }
 
 // trouble is an error, and since when there has been one.

@@ -27,7 +27,9 @@ const diskBlocks = 4096
 
 // primary stands in for a replica with one page of memory and one disk, and for its VM.
 type primary struct {
-	conn *feed.Conn
+	conn    *feed.Conn
+	compare atomic.Uint64
+	holes   history.Extent // if not empty, the disk has data everywhere else
 
 	mu    sync.Mutex
 	disk  map[uint64][]byte
@@ -42,7 +44,7 @@ type primary struct {
 	notices     []error
 }
 
-func (*primary) Policy() Policy { return Policy{} }
+func (p *primary) Policy() Policy { return Policy{Compare: history.Millis(p.compare.Load())} }
 
 func (p *primary) Notice(err error) {
 	p.mu.Lock()
@@ -55,6 +57,11 @@ func (*primary) Definition(context.Context) (json.RawMessage, map[string]string,
 }
 
 func (p *primary) Data(_ context.Context, _ event.DeviceID, each func(start, end uint64)) error {
+	if p.holes.End != 0 {
+		each(0, p.holes.First*history.BlockSize)
+		each(p.holes.End*history.BlockSize, diskBlocks*history.BlockSize)
+		return nil
+	}
 	each(0, 64*history.BlockSize)
 	return nil
 }
@@ -308,4 +315,42 @@ func TestUnreadableSector(t *testing.T) {
 		defer r.mu.Unlock()
 		return len(r.notices) == 1 && strings.Contains(r.notices[0].Error(), "at byte 65536 of disk 0")
 	})
+}
+
+// The next daemon of the same run reads a sector again that the newest base lacks.
+func TestUnreadableSectorAfterRestart(t *testing.T) {
+	r := newRig(t)
+	r.unreadable = history.BlockSize
+	end := r.connect()
+	r.saved(1)
+	first := r.writer.Progress().Base
+	end()
+	r.unreadable = 0
+	r.connect()
+	r.saved(2)
+	r.await("another base", func(p Progress) bool { return p.Base != first })
+	r.newestBaseHasDisk()
+}
+
+// A comparison corrects blocks that have changed, appeared or vanished without a write, and reports only those. It is made
+// although it was asked for while no daemon ran, and the base records it.
+func TestComparison(t *testing.T) {
+	r := newRig(t)
+	r.holes = history.Extent{First: 310, End: 4000}
+	end := r.connect()
+	r.saved(1, 2, 305)
+	first := r.writer.Progress().Base
+	end()
+	r.disk[2], r.disk[diskBlocks-1], r.holes.First = []byte("changed"), []byte("appeared"), 300
+	delete(r.disk, 305)
+	r.compare.Store(7)
+	end = r.connect()
+	r.saved(1)
+	r.await("another base", func(p Progress) bool { return p.Base != first })
+	end()
+	r.newestBaseHasDisk()
+	base, err := r.cfg.History.Newest(t.Context())
+	if r.must(err); base.Compared != 7 || len(r.notices) != 1 || !strings.Contains(r.notices[0].Error(), "192 KiB") {
+		t.Errorf("the base records the comparison %d, and the notices are %v", base.Compared, r.notices)
+	}
 }

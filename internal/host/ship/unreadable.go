@@ -14,7 +14,7 @@ import (
 )
 
 // A sector that the primary can't read keeps the content that the base before has, which is right unless the guest has
-// written it since. Each later base tries the sector again.
+// written it since. The base lists its block, so that the next base tries again, whichever daemon takes it.
 
 // maxUnreadable bounds what a replica may report for one base.
 const maxUnreadable = 1 << 16
@@ -58,13 +58,16 @@ func (a *attempt) fillIn(ctx context.Context, m history.Message) error {
 	})
 }
 
-// keepUnreadable has the next base read those sectors again, and tells the operator if there are more than before.
-func (a *attempt) keepUnreadable() {
-	a.mu.Lock()
+func (a *attempt) unreadBlocks() []history.Extent {
+	var blocks history.Extents
 	for _, s := range a.unreadable {
-		a.log.changed.Add(history.ExtentOf(s.slot, s.offset, filedisk.SectorSize))
+		blocks.Add(history.ExtentOf(s.slot, s.offset, filedisk.SectorSize))
 	}
-	a.mu.Unlock()
+	return blocks.List()
+}
+
+// tellUnreadable tells the operator if there are more such sectors than before.
+func (a *attempt) tellUnreadable() {
 	if len(a.unreadable) > a.toldUnreadable {
 		first := a.unreadable[0]
 		a.VM.Notice(fmt.Errorf("the archive continues, but %d of the VM's sectors can't be read, the first at byte %d of disk %d: "+

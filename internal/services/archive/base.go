@@ -5,6 +5,7 @@ package archive
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -52,6 +53,8 @@ type Base struct {
 	Compacted  history.Millis   `json:"compacted"` // see Builder.Compact
 	Wrote      Written          `json:"wrote,omitzero"`
 	Follows    Link             `json:"follows,omitzero"`
+	Unread     []history.Extent `json:"unread,omitempty"`   // blocks with a sector that could not be read from its disk
+	Compared   history.Millis   `json:"compared,omitempty"` // when the last finished comparison with the disks was asked for
 
 	partial bool
 }
@@ -102,6 +105,11 @@ func blockSizeOf(image string) uint64 {
 func (b *Base) check() error {
 	if len(b.Images) > maxImages {
 		return fmt.Errorf("%d images", len(b.Images))
+	}
+	if slices.ContainsFunc(b.Unread, func(e history.Extent) bool {
+		return e.Slot >= event.MaxSlots || e.First >= e.End || e.End > history.MaxBlocks
+	}) {
+		return errors.New("its unread blocks are on no disk")
 	}
 	for name, img := range b.Images {
 		limit := uint64(maxFile)

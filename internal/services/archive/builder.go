@@ -269,7 +269,7 @@ func (b *Builder) Checkpoint(ctx context.Context, now history.Millis) (*Base, er
 	return &partial, err
 }
 
-// Commit completes the base. It takes the Time, Run, Seq, Last, Step, Follows and Definition of at.
+// Commit completes the base. It takes the Time, Run, Seq, Last, Step, Follows, Unread, Compared and Definition of at.
 func (b *Builder) Commit(ctx context.Context, at Base) (*Base, error) {
 	at.VM, at.Parent, at.Images, at.Origin, at.Compacted = b.base.VM, b.base.Parent, b.base.Images, b.base.Origin, b.base.Compacted
 	b.base = at

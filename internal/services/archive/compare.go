@@ -48,7 +48,13 @@ func (r *Reader) diffNodes(ctx context.Context, x, y *children, level int, e his
 
 // Scan returns the blocks in which a disk differs from the one that a base has in a slot. The disk has only zeros outside of data.
 func (r *Reader) Scan(ctx context.Context, base *Base, slot event.DeviceID, disk io.ReaderAt, data []history.Extent, compared func()) ([]history.Extent, error) {
+	return r.ScanPart(ctx, base, history.Extent{Slot: slot, End: history.MaxBlocks}, disk, data, compared)
+}
+
+// ScanPart is Scan for a part of a disk, which contains data.
+func (r *Reader) ScanPart(ctx context.Context, base *Base, part history.Extent, disk io.ReaderAt, data []history.Extent, compared func()) ([]history.Extent, error) {
 	var found, seen history.Extents
+	slot := part.Slot
 	img, b := base.Images[DiskImage(slot)], make([]byte, history.BlockSize)
 	note := func(block uint64, equal bool) {
 		e := history.Extent{Slot: slot, First: block, End: block + 1}
@@ -57,7 +63,7 @@ func (r *Reader) Scan(ctx context.Context, base *Base, slot event.DeviceID, disk
 		}
 		compared()
 	}
-	err := r.walk(ctx, img, 0, img.Blocks(), visitor{blocks: func(list []placed) error {
+	err := r.walk(ctx, img, part.First, min(part.End, img.Blocks()), visitor{blocks: func(list []placed) error {
 		for _, p := range list {
 			note(p.first, r.takeFrom([]io.ReaderAt{disk}, p, b) != nil)
 		}

@@ -149,7 +149,20 @@ func (s *session) Policy() ship.Policy {
 	if check.Error != "" {
 		p.Doubted = archive.MillisOf(check.Ended)
 	}
+	p.Compare = comparisonAsked(check, now.Verification(v).Completed)
 	return p
+}
+
+// comparisonAsked has each verification of the archive or of the disks followed by a comparison of the two. Disks with damage are
+// not compared, because their repair may need what the archive has.
+func comparisonAsked(check registry.ArchiveCheck, disks *client.VerifyRun) history.Millis {
+	switch {
+	case disks == nil:
+		return archive.MillisOf(check.Ended)
+	case disks.Unresolved > 0:
+		return 0
+	}
+	return max(archive.MillisOf(check.Ended), archive.MillisOf(disks.Ended))
 }
 
 // Definition implements ship.VM.
