@@ -26,6 +26,7 @@ type Reader struct {
 	groups     uint64
 	descSize   int64
 	descs      int64 // offset of the group descriptors
+	meta       metaGroups
 	Label      string
 	UUID       [16]byte
 	Mounted    bool   // ever, to be written to
@@ -36,7 +37,7 @@ type Reader struct {
 // Incompatible features that a reader must know.
 const (
 	needsRecovery = 0x4
-	knownIncompat = 0x2 | needsRecovery | 0x40 | 0x80 | 0x100 | 0x200 | 0x400 | 0x2000 | 0x4000 | 0x10000 | 0x20000
+	knownIncompat = 0x2 | needsRecovery | metaBG | 0x40 | 0x80 | 0x100 | 0x200 | 0x400 | 0x2000 | 0x4000 | 0x10000 | 0x20000
 	wide          = 0x80 // 64-bit: descriptors of a size of their own
 	flagEncrypted = 0x800
 	flagInline    = 0x10000000
@@ -77,6 +78,7 @@ func OpenReader(dev io.ReaderAt, size int64) (*Reader, error) {
 	}
 	r.groups = (blocks + perGroup - 1) / perGroup
 	r.descs = (int64(le.Uint32(b[0x14:])) + 1) * r.block
+	r.meta = readMetaGroups(b)
 	return r, nil
 }
 
@@ -142,7 +144,7 @@ func (r *Reader) inode(number uint32) (diskInode, error) {
 		return nil, fmt.Errorf("%w: inode %d", ErrFormat, number)
 	}
 	d := make([]byte, r.descSize)
-	if err := r.readAt(d, r.descs+int64(group)*r.descSize); err != nil {
+	if err := r.readAt(d, r.descriptorAt(group)); err != nil {
 		return nil, err
 	}
 	table := uint64(le.Uint32(d[8:]))
