@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
@@ -27,7 +28,7 @@ type Task interface {
 	Done()
 }
 
-// NewProgress shows bars if w is a terminal, otherwise a line when a task ends.
+// NewProgress shows bars if w is a terminal, otherwise a line every ten seconds and when a task ends.
 func NewProgress(w io.Writer) Progress {
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return &bars{w: w}
@@ -48,7 +49,9 @@ func (b *bars) Start(name string, total int64) Task {
 		progressbar.OptionFullWidth(),
 	)
 	p.RenderBlank()
-	return &bar{b: p, total: total, w: b.w}
+	t := &bar{b: p, total: total, w: b.w}
+	t.stop = every(time.Second, func() { t.Add(0) }) // its clock shows that the work goes on
+	return t
 }
 
 type bar struct {
@@ -56,6 +59,7 @@ type bar struct {
 	b          *progressbar.ProgressBar
 	sum, total int64
 	w          io.Writer
+	stop       func()
 }
 
 func (t *bar) Add(n int64) {
@@ -66,6 +70,7 @@ func (t *bar) Add(n int64) {
 }
 
 func (t *bar) Done() {
+	t.stop()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.sum >= t.total {
@@ -88,19 +93,42 @@ func (l *lines) Note(text string) {
 }
 
 func (l *lines) Start(name string, total int64) Task {
-	return &line{l, fmt.Sprintf("%s: %s", name, Bytes(total)), time.Now()}
+	t := &line{l: l, text: fmt.Sprintf("%s: %s", name, Bytes(total)), start: time.Now()}
+	t.stop = every(10*time.Second, func() {
+		l.Note(fmt.Sprintf("%s: %d%% after %.0f s", name, min(100, 100*t.sum.Load()/max(total, 1)), time.Since(t.start).Seconds()))
+	})
+	return t
 }
 
 type line struct {
 	l     *lines
 	text  string
 	start time.Time
+	sum   atomic.Int64
+	stop  func()
 }
 
-func (t *line) Add(int64) {}
+func (t *line) Add(n int64) { t.sum.Add(n) }
 
 func (t *line) Done() {
+	t.stop()
 	t.l.Note(fmt.Sprintf("%s in %.1f s", t.text, time.Since(t.start).Seconds()))
+}
+
+// every calls fn at intervals, until stop returns.
+func every(interval time.Duration, fn func()) (stop func()) {
+	done := make(chan struct{})
+	go func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(interval):
+				fn()
+			}
+		}
+	}()
+	return sync.OnceFunc(func() { done <- struct{}{} })
 }
 
 // Quiet is the Progress of a caller that gave none.

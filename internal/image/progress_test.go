@@ -6,7 +6,23 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
+
+// Redirected output gets a line every ten seconds, also while a task makes no progress.
+func TestProgressIsNeverSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		task := NewProgress(&out).Start("work", 200)
+		task.Add(50)
+		time.Sleep(25 * time.Second)
+		task.Done()
+		if want := "work: 25% after 10 s\nwork: 25% after 20 s\nwork: 200 bytes in 25.0 s\n"; out.String() != want {
+			t.Errorf("got %q, want %q", &out, want)
+		}
+	})
+}
 
 // Both ways of showing progress print what happened, also when bytes are taken
 // back.
