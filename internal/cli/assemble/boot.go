@@ -160,8 +160,10 @@ func (v *Settings) loader(img *image.Image) *process.Loader {
 		return nil
 	}
 	words := strings.TrimSpace(img.Manifest.Words + " " + v.Spec.Append)
+	m := img.Manifest
+	m.Words = words
 	return &process.Loader{Read: func(disk io.ReaderAt, size int64) (*process.Start, error) {
-		e, err := importer.Starts(&img.Manifest, disk, size)
+		e, err := importer.Starts(&m, disk, size)
 		if err != nil {
 			return nil, err
 		}

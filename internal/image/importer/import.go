@@ -251,12 +251,15 @@ func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, def 
 // Starts finds out what an amd64 machine's own boot loader starts now. Where the disk had none
 // when it was imported, and has none yet, that is its newest kernel.
 func Starts(m *image.Manifest, disk io.ReaderAt, size int64) (*boot.Entry, error) {
-	e, err := loaded(disk, size)
+	e, err := boot.Read(disk, size)
 	if m.Loader == newestKernel {
 		e, err = orNewest(disk, size, e, err)
 	}
 	if err == nil {
 		e.Disk = diskName(m.Hardware, 0, "")
+		if err = e.ChooseKernel(m.Words); err == nil {
+			_, err = image.BzImage(e.Kernel)
+		}
 	}
 	if err == nil && m.Mended {
 		(&fitting{Entry: e, hardware: m.Hardware, oldFixes: !strings.Contains(m.Append, diskFixesWord)}).check().fix()
