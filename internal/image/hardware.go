@@ -29,6 +29,8 @@ type Hardware struct {
 	TimeZone string `json:"time_zone,omitempty"` // of that local time, if it is not the host's
 	NoFreeze bool   `json:"no_freeze,omitempty"` // snapshots must not freeze the guest's file systems
 
+	CheckCommands []string `json:"check_commands,omitempty"` // that the image has for its services
+
 	// GuessedBuses and GuessedModels say that those were chosen only because the guest's drivers are not known.
 	GuessedBuses  bool `json:"guessed_buses,omitempty"`
 	GuessedModels bool `json:"guessed_models,omitempty"`

@@ -61,6 +61,7 @@ type Manifest struct {
 	Users         []string          `json:"users,omitempty"`
 	Scripts       string            `json:"scripts,omitempty"`  // hash of what tandem itself puts into the guest
 	Setup         string            `json:"setup,omitempty"`    // names the cached tree of the configured packages
+	Layers        []string          `json:"layers,omitempty"`   // name the cached trees that Setup was made from
 	DiskSize      int64             `json:"disk_size"`          // bytes
 	DiskTime      time.Time         `json:"disk_time,omitzero"` // of its last change, until a guest writes to it; zero of earlier programs
 	SHA256        map[string]string `json:"sha256"`             // of all files but the disk, which changes

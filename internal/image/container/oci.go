@@ -73,6 +73,9 @@ func Pull(ctx context.Context, o PullOptions) (*image.Image, error) {
 		return nil, fmt.Errorf("the guest's kernel: %w", err)
 	}
 	defer func() { _ = unlock() }()
+	if err := o.Archive.AddSecurity(ctx, a); err != nil {
+		return nil, err
+	}
 	b := &debian.Builder{Opt: &o.Archive, Archive: a}
 	if b.Kernel, err = b.KernelPackage(); err != nil {
 		return nil, err
@@ -111,6 +114,11 @@ func (o *PullOptions) open(ctx context.Context) (source v1.Image, err error) {
 
 // variantError says that an image is for other processors.
 type variantError struct{ error }
+
+// Open finds an image in its registry, as Pull does. Its layers are fetched when they are read.
+func Open(ctx context.Context, arch image.Arch, name string, insecure bool) (v1.Image, error) {
+	return openReference(ctx, arch, "docker://"+name, insecure)
+}
 
 // openReference finds the image of an architecture that a reference means.
 func openReference(ctx context.Context, arch image.Arch, ref string, insecure bool) (v1.Image, error) {

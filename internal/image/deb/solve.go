@@ -4,6 +4,7 @@ package deb
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -42,6 +43,18 @@ func NewIndex(text, arch string) (*Index, error) {
 	}
 	slices.Sort(x.names)
 	return x, x.indexProvides()
+}
+
+// Update takes the packages of another index that are new or have a higher version.
+func (x *Index) Update(from *Index) error {
+	for name, p := range from.packages {
+		if old := x.packages[name]; old == nil || Compare(p.Version, old.Version) > 0 {
+			x.packages[name] = p
+		}
+	}
+	x.names = slices.Sorted(maps.Keys(x.packages))
+	clear(x.provides)
+	return x.indexProvides()
 }
 
 func (x *Index) indexProvides() error {
@@ -182,6 +195,12 @@ func (x *Index) candidates(r Relation) []*Package {
 		}
 	}
 	return out
+}
+
+// Meets reports whether p is, or provides, one of the alternatives in a name as Solve takes it.
+func (p *Package) Meets(name string) bool {
+	groups, _ := ParseRelations(name)
+	return len(groups) == 1 && slices.ContainsFunc(groups[0], p.satisfies)
 }
 
 // satisfies says whether p is, or provides, what r asks for. An unversioned

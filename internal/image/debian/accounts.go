@@ -81,6 +81,9 @@ func (r *Rootfs) users(o *Options) {
 		group += fmt.Sprintf("%s:*:%d:\n", u, id)
 		r.ownedDir(home, 0o755, id)
 		r.keys(o, home, id)
+		if o.Server {
+			r.administrator(u, home, id)
+		}
 	}
 	r.enter(passwd, group)
 	r.shells()

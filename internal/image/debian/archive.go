@@ -49,6 +49,8 @@ type archive struct {
 
 	Release deb.Stanza
 	Index   *deb.Index
+
+	security *archive // which has some of the packages in Index, or nil
 }
 
 // openArchive verifies the release and reads the index of packages for the first of the
@@ -288,6 +290,9 @@ func unpackIndex(file string, plain fileio.Digest) error {
 
 // Deb brings one package into the cache and returns its file.
 func (a *archive) Deb(ctx context.Context, p *deb.Package, t image.Task) (string, error) {
+	if a.security != nil && a.security.Index.Package(p.Name) == p {
+		return a.security.Deb(ctx, p, t)
+	}
 	if p.Size > maxDeb || strings.Contains("/"+p.Filename+"/", "/../") || !isHex(p.SHA256) {
 		return "", fmt.Errorf("package %s: the index gives size %d, file %q, SHA256 %q", p.Name, p.Size, p.Filename, p.SHA256)
 	}

@@ -199,7 +199,7 @@ func (b *Builder) install(r *Rootfs, p *deb.Package, t image.Task) error {
 
 func (b *Builder) unpackedSize() int64 {
 	n := int64(0)
-	for _, p := range b.Packages {
+	for _, p := range b.added() {
 		n += b.sources[p].size
 	}
 	return n

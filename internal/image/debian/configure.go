@@ -5,6 +5,7 @@ package debian
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	_ "embed"
@@ -102,6 +103,12 @@ func (b *Builder) configure(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if b.below != nil {
+		b.below.sources, b.below.starts = b.sources, b.starts
+		if err := b.below.configure(ctx); err != nil {
+			return err
+		}
+	}
 	b.setup = b.treeKey()
 	b.tree = source{unpacked: filepath.Join(b.Archive.cache, "unpacked", b.setup+"."+treeKind+".tar.zst")}
 	st, err := os.Stat(b.tree.unpacked)
@@ -124,6 +131,9 @@ func (b *Builder) treeKey() string {
 	for _, p := range b.Packages {
 		fmt.Fprintln(h, p.SHA256)
 	}
+	if b.Opt.Server {
+		fmt.Fprintln(h, serverBootFiles, b.layers())
+	}
 	if b.kernelOnDisk() {
 		fmt.Fprintln(h, "with all files of the kernel's package") // once there were only those that start it
 	}
@@ -141,7 +151,12 @@ func (b *Builder) runScripts(ctx context.Context) error {
 	if err := f.Truncate(workSize); err != nil {
 		return err
 	}
-	busybox, err := b.fill(ctx, f, workSize, true)
+	var busybox []byte
+	if b.below != nil {
+		busybox, err = b.fillLayer(ctx, f)
+	} else {
+		busybox, err = b.fill(ctx, f, workSize, true)
+	}
 	if err != nil {
 		return err
 	}
@@ -190,13 +205,21 @@ type scriptLog struct {
 func newScriptLog(b *Builder) *scriptLog {
 	c := &scriptLog{opt: b.Opt, size: map[string]int64{}}
 	total := int64(0)
-	for _, p := range b.Packages {
+	for _, p := range b.added() {
 		c.size[p.Name] = p.Size
 		total += p.Size
 	}
-	c.task = b.Opt.Progress.Start("configure packages", total)
+	name := "configure packages"
+	if b.Opt.Server && b.below == nil {
+		name = "configure the base system, which is then cached"
+		c.size[finishing], c.size[b.Kernel.Name] = b.Kernel.Size, 0
+	}
+	c.task = b.Opt.Progress.Start(name, total)
 	return c
 }
+
+// finishing stands in scriptLog.size for the work after the last package, which is mostly the kernel's initrd.
+const finishing = ""
 
 var errPanic = errors.New("the guest's kernel has stopped")
 
@@ -220,7 +243,9 @@ func (c *scriptLog) hear(text string) error {
 	if text == "" {
 		return nil
 	}
-	c.last = append(c.last[max(0, len(c.last)-9):], text)
+	if !c.opt.Server || len(c.failed) == 0 { // a server's first failure is the one to show
+		c.last = append(c.last[max(0, len(c.last)-9):], text)
+	}
 	if rest, ok := strings.CutPrefix(text, "Setting up "); ok {
 		name, _, _ := strings.Cut(strings.Fields(rest + " ")[0], ":")
 		c.task.Add(c.size[name])
@@ -234,6 +259,7 @@ func (c *scriptLog) hear(text string) error {
 	}
 	if code, ok := strings.CutPrefix(text, "tandem: configured "); ok {
 		c.done = code == "0" || len(c.failed) > 0
+		c.task.Add(c.size[finishing])
 	}
 	if strings.Contains(text, "Kernel panic") {
 		return errPanic
@@ -245,6 +271,10 @@ func (c *scriptLog) hear(text string) error {
 func (c *scriptLog) outcome(err error) error {
 	if err == nil && !c.done {
 		err = errors.New("the guest stopped before it had finished")
+	}
+	if c.opt.Server && (err != nil || len(c.failed) > 0) {
+		return fmt.Errorf("%w, after %q: if a package needs the network or an answer, leave it out and install it with apt in the guest",
+			cmp.Or(err, errors.New(strings.Join(c.failed, ", ")+" failed")), strings.Join(c.last, " / "))
 	}
 	if err != nil {
 		return fmt.Errorf("%w, after %q: use --unpack-only to skip configuring the packages", err, strings.Join(c.last, " / "))
@@ -274,8 +304,8 @@ func isDropped(name string) bool {
 	})
 }
 
-// writeTree puts the files of a disk into a tar. None is younger than the release, so that
-// the time of the build leaves no trace.
+// writeTree puts the files of a disk into a tar. Those that the scripts wrote get the date of the release, so that
+// the time of the build leaves no trace. Those of later security updates keep theirs, which Python's compiled files record.
 func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time) error {
 	t := tar.NewWriter(w)
 	first := map[uint32]string{} // names of files that have several
@@ -287,7 +317,7 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 		}
 		h := &tar.Header{Name: strings.TrimPrefix(f.Name, "/"), Mode: int64(f.Attr.Mode), Uid: int(f.Attr.UID), Gid: int(f.Attr.GID), ModTime: f.Attr.Time,
 			Format: tar.FormatPAX}
-		if h.ModTime.After(date) {
+		if h.ModTime.After(date) && h.ModTime.Sub(date) < 24*time.Hour {
 			h.ModTime = date
 		}
 		var content []byte
@@ -337,24 +367,31 @@ func writeTree(ctx context.Context, w io.Writer, fs *ext4.Reader, date time.Time
 func scriptFor(a image.Arch) string { return strings.ReplaceAll(configureScript, "@ARCH@", string(a)) }
 
 // prepare makes the disk on which the scripts run.
-func (r *Rootfs) prepare() error {
+func (r *Rootfs) prepare(o *Options) error {
 	r.system()
 	r.identity("localhost")
-	r.File("/usr/sbin/policy-rc.d", 0o755, "#!/bin/sh\nexit 101\n") // start no services
-	// tandem's own service makes the cluster, at the guest's first start.
-	if r.have["postgresql-common"] {
+	if o.Server {
+		r.Extract(serverBootFiles)
+	} else if r.have["postgresql-common"] { // tandem's own service makes the cluster, at the guest's first start
 		r.File("/etc/postgresql-common/createcluster.conf", 0o644, "create_main_cluster = false\n")
 	}
+	return r.job(r.Exists)
+}
+
+// job adds what runs the scripts. isNew reports whether packages have put something at a path.
+func (r *Rootfs) job(isNew func(path string) bool) error {
+	r.File("/usr/sbin/policy-rc.d", 0o755, "#!/bin/sh\nexit 101\n") // start no services
 	r.File(configureDir+"/init", 0o755, scriptFor(r.arch))
 	r.File(configureDir+"/bin/dpkg-divert", 0o755, divertScript)
 	r.File(configureDir+"/preinst", 0o644, r.scripts.preinst.String())
-	r.File(configureDir+"/triggers", 0o644, strings.Join(r.triggers(), "\n")+"\n")
+	r.File(configureDir+"/triggers", 0o644, strings.Join(r.triggers(isNew), "\n")+"\n")
 	return r.Err
 }
 
 // packageScripts are what dpkg would have noted of the scripts while it unpacked the packages.
 type packageScripts struct {
 	preinst   strings.Builder // package, and what its files in dpkg's database are called
+	unpacked  []string        // the packages' paths
 	interest  map[string][]string
 	activated []string
 }
@@ -387,7 +424,7 @@ func (s *packageScripts) note(name, file string, control map[string][]byte) {
 
 // triggers writes who is interested in what, and returns what has been triggered by then
 // (deb-triggers(5)): by name, or by files below a path.
-func (r *Rootfs) triggers() (pulled []string) {
+func (r *Rootfs) triggers(isNew func(path string) bool) (pulled []string) {
 	var paths strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(r.scripts.interest)) {
 		packages := r.scripts.interest[name]
@@ -403,7 +440,7 @@ func (r *Rootfs) triggers() (pulled []string) {
 		for _, p := range packages {
 			fmt.Fprintln(&paths, name, p)
 		}
-		if r.Exists(name) {
+		if isNew(name) {
 			pulled = append(pulled, name)
 		}
 	}

@@ -20,7 +20,7 @@
 // guest has we make what they would have made (users, merged /usr, a few links), and
 // dpkg's database says "unpacked". An image with others is configured in a VM that the
 // caller lends (configure.go). The guest's first process is a small script,
-// /usr/sbin/tandem-init.
+// /usr/sbin/tandem-init. A server (server.go) is ordinary Debian instead.
 //
 // An image is a function of the archive's release and the options: the same
 // inputs give the same bytes.
@@ -67,6 +67,10 @@ type Options struct {
 	Essential bool       // add all Essential packages, so that dpkg in the guest can configure
 	Docs      bool       // keep manuals, translations and the like
 
+	SecurityMirror string // of the security suite, or NoSecurity; else it is looked for
+	Server         bool   // ordinary Debian, which boots the kernel on its disk (server.go)
+	Addon          *Addon // of a server, or nil
+
 	Hold    image.Hold // keeps the image that is there from being used; nil if the folder is the caller's own
 	Replace bool       // though a guest has written to its disk
 
@@ -75,7 +79,8 @@ type Options struct {
 	Progress image.Progress // else silent
 	Client   *http.Client   // else one that waits 30 s for an answer
 
-	from string // the mirror, once it is known
+	from         string // the mirror, once it is known
+	securityFrom string // that of the security suite, if there is one
 }
 
 const BusyboxPackage = "busybox-static"
@@ -84,6 +89,11 @@ const BusyboxPackage = "busybox-static"
 var base = []string{"base-files", "base-passwd", BusyboxPackage, "coreutils", "dash", "dpkg", "libc-bin"}
 
 func (o *Options) Defaults() error {
+	if o.Server {
+		if err := o.serverDefaults(); err != nil {
+			return err
+		}
+	}
 	for _, d := range []struct {
 		field *string
 		value string
@@ -159,6 +169,9 @@ func Build(ctx context.Context, o Options) (*image.Image, error) {
 		return nil, err
 	}
 	defer func() { _ = unlock() }()
+	if err := o.AddSecurity(ctx, a); err != nil {
+		return nil, err
+	}
 	b := &Builder{Opt: &o, Archive: a}
 	if err := b.choose(); err != nil {
 		return nil, err
@@ -235,9 +248,13 @@ type Builder struct {
 	starts   source // what a guest starts from, of the kernel's package
 	setup    string // names the tree of the configured packages, if they are
 	tree     source
+	below    *Builder // whose tree has some of the packages already, or nil
 }
 
 func (b *Builder) choose() error {
+	if b.Opt.Server {
+		return b.chooseServer()
+	}
 	want := slices.Concat(base, b.Opt.Packages)
 	if len(b.Opt.SSHKeys) > 0 {
 		want = append(want, sshServer, "openssh-sftp-server", "rsync") // for scp and rsync
@@ -314,16 +331,16 @@ func (b *Builder) write(ctx context.Context, tmp string, m *image.Manifest) erro
 	if err != nil {
 		return err
 	}
+	b.describe(m, boot.Version)
+	if b.Opt.Server {
+		return b.bootFromDisk(tmp, m)
+	}
 	if err := fileio.WriteFile(filepath.Join(tmp, "kernel"), boot.Kernel); err != nil {
 		return err
 	}
-	if err := fileio.WriteTo(filepath.Join(tmp, "initrd"), func(w io.Writer) error {
+	return fileio.WriteTo(filepath.Join(tmp, "initrd"), func(w io.Writer) error {
 		return WriteInitrd(w, busybox, boot.Modules)
-	}); err != nil {
-		return err
-	}
-	b.describe(m, boot.Version)
-	return nil
+	})
 }
 
 // writeDisk makes the root file system and returns its busybox, for the initrd.
@@ -365,17 +382,12 @@ func (b *Builder) fill(ctx context.Context, f *os.File, size int64, scripts bool
 	t := b.Opt.Progress.Start("root file system", b.unpackedSize())
 	defer t.Done()
 	r := newRootfs(fs, b.Opt.Docs, b.Archive.date())
-	r.settle, r.arch = scripts, b.Opt.Arch
-	for _, p := range b.Packages {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if err := b.install(r, p, t); err != nil {
-			return nil, fmt.Errorf("package %s %s: %w", p.Name, p.Version, err)
-		}
+	r.settle, r.arch = scripts && !b.Opt.Server, b.Opt.Arch
+	if err := b.installAdded(ctx, r, t); err != nil {
+		return nil, err
 	}
 	if scripts {
-		return r.close(r.prepare())
+		return r.close(r.prepare(b.Opt))
 	}
 	return r.close(r.finish(b.Opt))
 }
@@ -394,6 +406,9 @@ func (b *Builder) fillFrom(f *os.File) (busybox []byte, err error) {
 	}
 	if err := b.tree.read(t, func(data io.Reader) error { return deb.Entries(data, r.Plain) }); err != nil {
 		return nil, err
+	}
+	if b.Opt.Server {
+		r.File("/var/lib/apt/extended_states", 0o644, b.automatic())
 	}
 	return r.close(r.personal(b.Opt))
 }
@@ -425,7 +440,7 @@ func (b *Builder) describe(m *image.Manifest, kernelVersion string) {
 	*m = image.Manifest{
 		Kind: image.KindDebian, Suite: b.Opt.Suite, Release: rel.Get("Version"), Date: b.Archive.date(),
 		KernelVersion: kernelVersion, Append: b.Traits().Append,
-		Requested: append([]string{}, b.Opt.Packages...), Users: b.Opt.Users, Scripts: ScriptsSum(b.Opt.Arch), Setup: b.setup, DiskSize: b.Opt.Size,
+		Requested: append([]string{}, b.Opt.Packages...), Users: b.Opt.Users, Scripts: ScriptsSum(b.Opt.Arch), Setup: b.setup, Layers: b.layers(), DiskSize: b.Opt.Size,
 	}
 	for _, p := range b.Packages {
 		m.Packages = append(m.Packages, image.PackageInfo{Name: p.Name, Version: p.Version, SHA256: p.SHA256, OnDisk: true})
@@ -438,7 +453,7 @@ func ScriptsSum(a image.Arch) string {
 	h := sha256.New()
 	for _, b := range [][]byte{initScript, guestInit, UdhcpcScript, []byte(redisService), []byte(redisReady), []byte(postgresService), []byte(postgresReady),
 		[]byte(sshService), []byte(networkScript), []byte(buttonScript), []byte(firstScript), []byte(ContainerInitOf(a)),
-		[]byte(agentService), []byte(freezeHook)} {
+		[]byte(agentService), []byte(freezeHook), []byte(systemdFiles)} {
 		fmt.Fprintf(h, "%d:%s", len(b), b)
 	}
 	fmt.Fprint(h, image.TraitsOf[a].Modules)

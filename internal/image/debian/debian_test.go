@@ -185,13 +185,13 @@ func TestUsers(t *testing.T) {
 }
 
 // Two builds from the same release are the same, and the second fetches only
-// the release.
+// the releases.
 func TestBuildTwice(t *testing.T) {
 	a := imagetest.NewArchive(t, imagetest.Standard())
 	one := mustBuild(a, "redis-server")
 	a.Asked = nil
 	two := mustBuild(a, "redis-server")
-	if got := strings.Join(a.Asked, ","); got != "dists/trixie/InRelease" {
+	if got := strings.Join(a.Asked, ","); strings.Count(got, "/InRelease") != len(a.Asked) {
 		t.Errorf("the second build asked for %s", got)
 	}
 	for _, pair := range [][2]string{{one.Kernel, two.Kernel}, {one.Initrd, two.Initrd}, {one.Disk, two.Disk}, {one.Dir + "/image.json", two.Dir + "/image.json"}} {

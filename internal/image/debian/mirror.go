@@ -39,16 +39,24 @@ func mirror(given, env, root string) (string, error) {
 		}
 		return u, nil
 	}
+	if u := aptSource(root, ""); u != "" {
+		return u, nil
+	}
+	return "", ErrNoMirror
+}
+
+// aptSource returns the first archive in apt's configuration that has one of Debian's suites with a suffix, or "".
+func aptSource(root, suffix string) string {
 	for _, file := range sourceFiles(root) {
 		text, err := fileio.ReadLimited(file, 1<<20)
 		if err != nil {
 			continue // unreadable for this user, or gone: others may serve
 		}
-		if u := firstSource(file, string(text)); u != "" {
-			return u, nil
+		if u := firstSource(file, string(text), suffix); u != "" {
+			return u
 		}
 	}
-	return "", ErrNoMirror
+	return ""
 }
 
 // Reach asks the mirror that a build would use for a suite, and returns its URI.
@@ -75,18 +83,18 @@ func sourceFiles(root string) []string {
 	return append(files, parts...)
 }
 
-func firstSource(file, text string) string {
+func firstSource(file, text, suffix string) string {
 	switch filepath.Ext(file) {
 	case ".sources":
-		return firstDeb822(text)
+		return firstDeb822(text, suffix)
 	case ".list":
-		return firstOneLine(text)
+		return firstOneLine(text, suffix)
 	}
 	return ""
 }
 
 // firstOneLine reads "deb [options] URI suite component...".
-func firstOneLine(text string) string {
+func firstOneLine(text, suffix string) string {
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
 		rest, isDeb := strings.CutPrefix(strings.TrimSpace(line), "deb")
@@ -97,7 +105,7 @@ func firstOneLine(text string) string {
 			_, rest, _ = strings.Cut(rest, "]")
 		}
 		f := strings.Fields(rest)
-		if len(f) >= 3 && isDebian(f[1:2], f[2:]) && archiveURI(f[0]) != "" {
+		if len(f) >= 3 && isDebian(f[1:2], f[2:], suffix) && archiveURI(f[0]) != "" {
 			return archiveURI(f[0])
 		}
 	}
@@ -107,7 +115,7 @@ func firstOneLine(text string) string {
 // disabled are the words by which apt takes something for switched off.
 var disabled = []string{"no", "false", "without", "off", "disable", "0"}
 
-func firstDeb822(text string) string {
+func firstDeb822(text, suffix string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(text) {
 		if !strings.HasPrefix(line, "#") { // may stand in the middle of a field
@@ -118,7 +126,7 @@ func firstDeb822(text string) string {
 		if slices.Contains(disabled, strings.ToLower(s.Get("Enabled"))) || !slices.Contains(strings.Fields(s.Get("Types")), "deb") {
 			continue
 		}
-		if !isDebian(strings.Fields(s.Get("Suites")), strings.Fields(s.Get("Components"))) {
+		if !isDebian(strings.Fields(s.Get("Suites")), strings.Fields(s.Get("Components")), suffix) {
 			continue
 		}
 		for _, u := range strings.Fields(s.Get("URIs")) {
@@ -137,9 +145,10 @@ var debianSuites = []string{
 	"buster", "bullseye", "bookworm", "trixie", "forky", "duke",
 }
 
-func isDebian(suites, components []string) bool {
+func isDebian(suites, components []string, suffix string) bool {
 	return slices.Contains(components, "main") && slices.ContainsFunc(suites, func(s string) bool {
-		return slices.Contains(debianSuites, s)
+		s, ok := strings.CutSuffix(s, suffix)
+		return ok && slices.Contains(debianSuites, s)
 	})
 }
 

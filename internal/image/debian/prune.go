@@ -95,7 +95,7 @@ func needs(dirs []string) (hashes []string) {
 	for _, d := range dirs {
 		m, _ := image.ReadManifest(d)
 		if m.Setup != "" {
-			hashes = append(hashes, m.Setup)
+			hashes = append(append(hashes, m.Setup), m.Layers...)
 		}
 		for _, p := range m.Packages {
 			hashes = append(hashes, p.SHA256)

@@ -10,12 +10,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/url"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rogpeppe/go-internal/txtar"
 
 	"tandem/internal/image"
 	"tandem/internal/image/deb"
@@ -110,13 +111,14 @@ type ownedDir struct {
 // how it asks whether they answer. It passes over the scripts that their packages have for that.
 var services = []struct {
 	pkg, name  string
+	unit       string // its name under systemd; empty if the package's own unit is used
 	run, ready *string
 }{
-	{"redis-server", "redis", &redisService, &redisReady},
-	{"valkey-server", "valkey", &redisService, &redisReady},
-	{"postgresql-common", "postgresql", &postgresService, &postgresReady},
-	{sshServer, "ssh", &sshService, nil},
-	{"qemu-guest-agent", "guest-agent", &agentService, nil},
+	{"redis-server", "redis", "redis-server", &redisService, &redisReady},
+	{"valkey-server", "valkey", "valkey-server", &redisService, &redisReady},
+	{"postgresql-common", "postgresql", "postgresql", &postgresService, &postgresReady},
+	{sshServer, "ssh", "dropbear", &sshService, nil},
+	{"qemu-guest-agent", "guest-agent", "", &agentService, nil},
 }
 
 // applets are commands that busybox stands in for, last in the shell's PATH.
@@ -185,6 +187,17 @@ func (r *Rootfs) link(name, target string) {
 func (r *Rootfs) File(name string, mode uint16, content string) {
 	if r.Err == nil {
 		r.do(r.Fs.Create(name, r.attr(mode), int64(len(content)), strings.NewReader(content)))
+	}
+}
+
+// Extract writes the files of a txtar archive. Scripts become executable.
+func (r *Rootfs) Extract(archive string) {
+	for _, f := range txtar.Parse([]byte(archive)).Files {
+		mode := uint16(0o644)
+		if bytes.HasPrefix(f.Data, []byte("#!")) {
+			mode = 0o755
+		}
+		r.File(f.Name, mode, string(f.Data))
 	}
 }
 
@@ -269,9 +282,14 @@ func (r *Rootfs) finish(o *Options) error {
 func (r *Rootfs) personal(o *Options) error {
 	r.identity(o.Hostname)
 	r.sources(o)
-	r.systemd()
+	r.systemd(o)
 	r.users(o)
-	r.init()
+	if o.Server {
+		r.server(o)
+	} else {
+		r.init()
+	}
+	r.agent()
 	return r.Err
 }
 
@@ -320,12 +338,14 @@ func (r *Rootfs) identity(hostname string) {
 // sources tells apt of the mirror that the image came from.
 func (r *Rootfs) sources(o *Options) {
 	const file = "/etc/apt/sources.list.d/debian.sources"
-	u, err := url.Parse(o.from)
-	if err != nil || o.from == "" || !r.have["apt"] || r.Exists(file) {
+	if o.from == "" || !r.have["apt"] || r.Exists(file) {
 		return
 	}
-	u.User = nil // a password is this host's
-	r.File(file, 0o644, fmt.Sprintf("Types: deb\nURIs: %s\nSuites: %s\nComponents: main\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n", u, o.Suite))
+	const stanza = "Types: deb\nURIs: %s\nSuites: %s\nComponents: main\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
+	r.File(file, 0o644, fmt.Sprintf(stanza, withoutLogin(o.from), o.Suite))
+	if o.securityFrom != "" {
+		r.Add(file, 0o644, fmt.Sprintf("\n"+stanza, withoutLogin(o.securityFrom), o.Suite+securitySuffix))
+	}
 }
 
 func (r *Rootfs) init() {
@@ -350,6 +370,12 @@ func (r *Rootfs) init() {
 			}
 		}
 	}
+	if r.have["apt"] {
+		r.File("/etc/kernel/postinst.d/zz-tandem", 0o755, "#!/bin/sh\necho 'tandem: this guest boots the kernel of its image, and not this one: see tandem image pin --help' >&2\n")
+	}
+}
+
+func (r *Rootfs) agent() {
 	if r.have["qemu-guest-agent"] { // in its configuration, because udev may start the agent with the package's own unit
 		r.File("/etc/tandem/freeze-hook", 0o755, freezeHook)
 		r.File("/etc/qemu/qemu-ga.conf", 0o644, "[general]\nfsfreeze-hook=/etc/tandem/freeze-hook\n")
@@ -482,14 +508,19 @@ func (r *Rootfs) dpkg() {
 	r.File("/etc/dpkg/dpkg.cfg.d/tandem", 0o644, cfg.String())
 }
 
+// dpkgName is what dpkg's database calls a package.
+func dpkgName(p *deb.Package) string {
+	if p.MultiArch == "same" {
+		return p.Name + ":" + p.Architecture
+	}
+	return p.Name
+}
+
 // database records a package as unpacked, which is the truth: its scripts did
 // not run. `dpkg --configure -a` in the guest finishes it.
 func (r *Rootfs) database(p *deb.Package, control map[string][]byte, list string, sums *sums) {
-	name := p.Name
-	if p.MultiArch == "same" {
-		name += ":" + p.Architecture
-	}
-	base := path.Join("/var/lib/dpkg/info", name)
+	base := path.Join("/var/lib/dpkg/info", dpkgName(p))
+	r.scripts.unpacked = append(r.scripts.unpacked, strings.Split(list, "\n")...)
 	r.File(base+".list", 0o644, list)
 	for _, file := range slices.Sorted(maps.Keys(control)) {
 		mode := uint16(0o644)

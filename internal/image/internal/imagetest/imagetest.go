@@ -72,6 +72,7 @@ type Archive struct {
 	Keyring string // file
 	Cache   string
 	Mirror  string
+	Suite   string // that Publish makes
 
 	mu     sync.Mutex // guards what follows, which the server reads
 	Files  map[string][]byte
@@ -190,7 +191,7 @@ func NewKey(t *testing.T) *openpgp.Entity {
 
 func NewArchive(t *testing.T, packages []Package) *Archive {
 	t.Helper()
-	a := &Archive{T: t, Key: NewKey(t), Cache: t.TempDir(), cut: map[string][]int{}}
+	a := &Archive{T: t, Key: NewKey(t), Cache: t.TempDir(), Suite: "trixie", cut: map[string][]int{}}
 	a.Keyring = filepath.Join(t.TempDir(), "keys.gpg")
 	var keys bytes.Buffer
 	if err := a.Key.Serialize(&keys); err != nil {
@@ -218,11 +219,11 @@ func (a *Archive) Publish(packages []Package, version string, key *openpgp.Entit
 		files[name] = d
 		index[p.Arch] += fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: %s\n%sFilename: %s\nSize: %d\nSHA256: %x\n\n", p.Name, version, p.Arch, p.Fields, name, len(d), sha256.Sum256(d))
 	}
-	release := "Suite: stable\nCodename: trixie\nVersion: 13.9\nDate: Sat, 12 Sep 2026 07:55:41 UTC\nSHA256:\n"
+	release := "Suite: stable\nCodename: " + a.Suite + "\nVersion: 13.9\nDate: Sat, 12 Sep 2026 07:55:41 UTC\nSHA256:\n"
 	for arch, text := range index {
 		plain, packed, at := []byte(text), xzOf(a.T, []byte(text)), "main/binary-"+arch+"/Packages"
 		release += fmt.Sprintf(" %x %d %s\n %x %d %s.xz\n", sha256.Sum256(plain), len(plain), at, sha256.Sum256(packed), len(packed), at)
-		files["dists/trixie/"+at+".xz"] = packed // no by-hash: the plain name must do
+		files["dists/"+a.Suite+"/"+at+".xz"] = packed // no by-hash: the plain name must do
 	}
 	var signed bytes.Buffer
 	w, err := clearsign.Encode(&signed, key.PrivateKey, nil)
@@ -231,7 +232,7 @@ func (a *Archive) Publish(packages []Package, version string, key *openpgp.Entit
 	}
 	_, _ = w.Write([]byte(release))
 	w.Close()
-	files["dists/trixie/InRelease"] = signed.Bytes()
+	files["dists/"+a.Suite+"/InRelease"] = signed.Bytes()
 	a.mu.Lock()
 	a.Files = files
 	a.mu.Unlock()
