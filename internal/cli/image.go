@@ -5,6 +5,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 	"tandem/internal/cli/assemble"
 	"tandem/internal/image"
+	"tandem/internal/image/compose"
 	"tandem/internal/image/container"
 	"tandem/internal/image/debian"
 	"tandem/internal/image/importer"
@@ -104,6 +106,7 @@ func made(c *cobra.Command, o *output, arg string, img *image.Image, err error) 
 func archFlags(c *cobra.Command, o *debian.Options) {
 	archFlag(c.Flags(), &o.Arch)
 	c.Flags().StringVar(&o.Kernel, "kernel", "", "kernel package; default: linux-image-cloud-amd64 or linux-image-riscv64")
+	c.Flags().StringVar(&o.SecurityMirror, "security-mirror", "", "mirror of Debian's security updates, or none; default: that of the host's apt, or the one beside --mirror")
 	_ = c.RegisterFlagCompletionFunc("arch", cobra.FixedCompletions([]string{string(image.RISCV64), string(image.AMD64)}, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -153,6 +156,7 @@ func imageBuildCommand() *cobra.Command {
 	var out output
 	var size string
 	var keys []string
+	var project compose.Options
 	unpackOnly := false
 	c := &cobra.Command{
 		Use:   "build IMAGE",
@@ -161,8 +165,12 @@ func imageBuildCommand() *cobra.Command {
 			"signature and hashes, and writes a kernel, an initrd and a disk. It does not need root. Downloads\n" +
 			"are cached, and interrupted downloads are resumed. Packages whose installation scripts must run are\n" +
 			"configured in a temporary VM, once for all images with the same packages.\n\n" +
+			"With --server, the guest is ordinary Debian, which you maintain with apt. --compose adds Docker and a\n" +
+			"Compose project to that. Otherwise the guest is small, and has a minimal init of tandem's.\n\n" +
 			"With --ssh-key, the guest starts an SSH server that accepts these keys for root and for each --user.",
-		Example: "  tandem image build web --packages redis-server,curl --size 2G\n" +
+		Example: "  tandem image build files --server --packages samba --ssh-key ~/.ssh/id_ed25519.pub\n" +
+			"  tandem image build home --compose compose.yaml\n" +
+			"  tandem image build web --packages redis-server,curl --size 2G\n" +
 			"  tandem image build ./web --user ada --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build next --suite forky --hostname next\n" +
 			"  tandem image build risc --arch riscv64",
@@ -181,14 +189,25 @@ func imageBuildCommand() *cobra.Command {
 			if !unpackOnly {
 				o.Machine = runJob
 			}
+			if c.Flags().Changed("compose") {
+				img, err := compose.Build(c.Context(), project, o)
+				return made(c, &out, a[0], img, err)
+			}
+			if project.Insecure || len(project.Saved) > 0 {
+				return usageError{errors.New("--load and --insecure are for the images of a Compose file: add --compose FILE")}
+			}
 			img, err := debian.Build(c.Context(), o)
 			return made(c, &out, a[0], img, err)
 		},
 	}
 	f := c.Flags()
 	f.StringSliceVar(&o.Packages, "packages", nil, "packages to install, together with their dependencies")
-	f.StringVar(&size, "size", "1G", "size of the disk")
-	f.StringVar(&o.Hostname, "hostname", "tandem", "host name of the guest")
+	f.StringVar(&size, "size", "", "size of the disk; default: 1G, or 8G for a server, plus room for its containers")
+	f.StringVar(&o.Hostname, "hostname", "", "host name of the guest; default: tandem, or the image's name for a server")
+	f.BoolVar(&o.Server, "server", false, "build ordinary Debian with systemd, apt and OpenSSH, which boots the kernel on its own disk")
+	f.StringVar(&project.File, "compose", "", "build a server that runs this Compose file with Docker, with its files and images")
+	f.StringArrayVar(&project.Saved, "load", nil, "with --compose: take images from this file of docker save instead of their registries; may be repeated")
+	f.BoolVar(&project.Insecure, "insecure", false, "with --compose: connect to the registries with plain HTTP")
 	f.StringSliceVar(&o.Users, "user", nil, "user to create in addition to root; may be repeated")
 	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for root and the users; may be repeated")
 	f.BoolVar(&o.Essential, "essential", false, "install all essential packages, so that dpkg in the guest can install more")

@@ -29,6 +29,9 @@ func Adopt(s *client.Spec, h image.Hardware, open []string) {
 	if h.NoFreeze && s.GuestFreeze == nil {
 		s.GuestFreeze = new(false)
 	}
+	if len(s.CheckCommands) == 0 {
+		s.CheckCommands = h.CheckCommands
+	}
 	list := s.Networks()
 	for len(list) < len(h.MACs) {
 		list = append(list, "none")
