@@ -39,7 +39,8 @@ func imagePinCommand() *cobra.Command {
 		})
 	c.Long = "A VM boots the kernel and initrd that it was created with, even if its image is rebuilt or deleted.\n" +
 		"This command looks for its image, --kernel, --initrd and --firmware again, and copies them to all hosts.\n" +
-		"They are used from the next tandem start on. The VM's disks are not changed."
+		"They are used from the next tandem start on. The VM's disks are not changed, so it gets neither the new\n" +
+		"kernel's modules nor another version of a container's program."
 	c.Example = "  tandem image pin db\n  tandem image pin db --image db-2"
 	c.Flags().StringVar(&q.Image, "image", "", "boot this image instead of the one that the VM names")
 	return c

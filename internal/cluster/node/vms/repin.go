@@ -13,6 +13,7 @@ import (
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/specs"
+	"tandem/internal/image"
 )
 
 // Pin makes a VM boot its image or kernel as it is now, from its next start on.
@@ -54,6 +55,13 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 		return client.VM{}, err
 	}
 	ed.cache.Spread(ctx, s, v.Spec)
+	old, next := ed.pinnedManifest(was), ed.pinnedManifest(v.Spec)
+	if warning := image.PinWarning(old, next); warning != "" && was.Image != "" && v.Spec.Kernel == "" {
+		warnings = append(warnings, warning)
+	}
+	if old.Kind == image.KindOCI {
+		v.Spec.Image = was.Image // which names the container that runs
+	}
 	v.Revision++
 	v.Told = time.Now().Unix()
 	if err := c.SaveVM(ctx, s, v); err != nil {
@@ -62,4 +70,12 @@ func (ed *Editor) Pin(ctx context.Context, name string, q client.PinRequest) (cl
 	ed.records.RecordRequest(ctx, c, v.Name, 0, "pin the boot files, effective at the next start")
 	ed.records.Warn(ctx, c, v.Name, warnings)
 	return v, nil
+}
+
+// pinnedManifest returns the manifest of the image that a VM boots. It is empty if this host does not have it.
+func (ed *Editor) pinnedManifest(s client.Spec) (m image.Manifest) {
+	if s.Pins != nil && s.Pins.Image != "" {
+		m, _ = image.ReadManifest(ed.cache.BootCache().ImageDir(s.Pins.Image))
+	}
+	return m
 }
