@@ -37,6 +37,7 @@ func TestPackages(t *testing.T) {
 	for _, h := range []string{"a", "b", "c"} {
 		m.give(h, debs[0])
 	}
+	m.must("a", "apt-get update && apt-get install --yes --no-install-recommends openssh-client && mkdir -p ~/.ssh && ssh-keygen -N '' -t ed25519 -f ~/.ssh/id_ed25519")
 	client := m.follow(tutorial(t))
 	then := func(what string) {
 		t.Helper()
@@ -102,6 +103,9 @@ func (m *machines) follow(steps []step) (client *writer) {
 	m.t.Helper()
 	began, token := time.Now(), ""
 	for _, s := range steps {
+		if strings.HasPrefix(s.line, "tandem ssh") {
+			m.until("the guest's boot", 10*time.Minute, func() bool { _, err := m.on(s.host, "sleep 5; tandem ssh db redis-cli ping"); return err == nil })
+		}
 		out := m.must(s.host, strings.NewReplacer("TOKEN", token, "_amd64", "_"+runtime.GOARCH).Replace(s.line))
 		switch {
 		case strings.HasPrefix(s.line, "tandem cluster init"):
