@@ -324,12 +324,13 @@ type LAN struct {
 	kept      []event.Frame
 	logged    uint64 // frames that are no longer kept
 
-	w    *World
-	v    *VM
-	slot event.DeviceID
-	port *Port // where the VM is known to be
-	last *Port // that was opened
-	sw   *Switch
+	w      *World
+	v      *VM
+	slot   event.DeviceID
+	port   *Port // where the VM is known to be
+	last   *Port // that was opened
+	former *Port // and the one before
+	sw     *Switch
 }
 
 // Port is one process's port; it implements world.Network.
@@ -348,6 +349,7 @@ func newLAN(w *World, v *VM, slot event.DeviceID) *LAN {
 }
 
 func (l *LAN) open(site *Site) *Port {
+	l.former = l.last
 	l.last = &Port{l: l, site: site, first: l.logged}
 	if l.Keeps {
 		l.last.in, l.port = slices.Clone(l.kept), l.last
@@ -427,6 +429,15 @@ func (l *LAN) Deliver(f event.Frame) {
 	}
 }
 
+// Flood sends a frame to the ports of the last two primaries, as a bridge does with a broadcast.
+func (l *LAN) Flood(f event.Frame) {
+	for _, p := range []*Port{l.former, l.last} {
+		if p != nil {
+			p.deliver(f)
+		}
+	}
+}
+
 func (p *Port) deliver(f event.Frame) {
 	if !p.site.p.Gone() && !p.site.NoSwitch {
 		p.in = append(p.in, f)
@@ -447,7 +458,12 @@ func (p *Port) Recv() (f event.Frame, ok bool) {
 }
 
 // Mark implements world.Network.
-func (p *Port) Mark() uint64 { return p.first + p.taken }
+func (p *Port) Mark() uint64 {
+	if !p.l.Keeps {
+		return 0
+	}
+	return p.first + p.taken
+}
 
 // Logged implements world.Network.
 func (p *Port) Logged(mark uint64) {

@@ -219,16 +219,10 @@ func (b *Backup) entries(now Time, m Entries) error {
 		b.waiting = append(b.waiting, groups...)
 	}
 	b.hand()
-	if last == event.Switch {
+	if last == event.Switch { // the channel stays, so that the primary can be told the outcome
 		b.cause = HandedOver
-	}
-	switch {
-	case last != event.Switch:
-	case b.grouped(): // the primary is told the outcome, so that it lets the other backups go
 		b.discard(b.complete)
 		b.contend("primary lost: it hands over")
-	default:
-		b.lost("it hands over")
 	}
 	return nil
 }
@@ -570,6 +564,7 @@ func (b *Backup) Claimed(now Time, epoch event.Epoch, o Outcome) {
 		b.succeed()
 	default:
 		b.owned, b.retryAfter = epoch, 0
+		b.bye(Bye{Why: Succeeded}) // as in succeed
 		b.fence("this copy won the claim")
 	}
 }

@@ -171,6 +171,9 @@ func (f *Follower) HandOver(now Time) error {
 		return fmt.Errorf("hand over in state %s: %w", p.state, ErrState)
 	}
 	p.successor, p.leaving = f, true
+	if p.out.count > 0 { // or the backup would send those outputs again
+		f.do(Record{[]event.Input{p.out.note()}})
+	}
 	f.do(Record{[]event.Input{event.Control{Op: event.Switch, Arg: uint64(p.owned + 1)}}})
 	return nil
 }

@@ -30,6 +30,8 @@ type Peer struct {
 	Checksums  bool // it understands the packets that verify and repair a replicated disk, and that settle its changes
 	Stations   bool // it understands the packet that lists the guest's addresses
 	Defers     bool // it knows of deferred flushes, and understands the packets that flush a disk and mark a base
+	Relays     bool // it takes the frames that a primary passes on after a handover
+	Reuses     bool // it has the memory of an earlier copy, and can compare that with the clone
 	Additional bool // it may join beside other backups
 	Passive    bool // it is never activated
 	Rejoins    bool // it was a backup of the former primary

@@ -24,7 +24,8 @@
 // when that is whole; 4, between the two, a piece of a segment: its index (4 bytes,
 // little-endian) and bytes; 2, pages, each its number (4
 // bytes, little-endian) and 4096 bytes, or with bit 31 of the number set no bytes: it
-// is all zero; 3, a piece of the state, whose last is empty.
+// is all zero; 3, a piece of the state, whose last is empty; 5, first of all, the key of
+// a comparison (reuse.go), after which a piece of a segment without bytes is one that the Target has.
 package migrate
 
 import (
@@ -48,6 +49,7 @@ const (
 	partPages  = 2
 	partState  = 3
 	partBoot   = 4
+	partKey    = 5
 )
 
 const (
@@ -92,6 +94,8 @@ type Source struct {
 	config  []byte
 	boot    []machine.Segment // still to be sent
 	segment uint32            // the index of the first
+	offset  int               // and how much of it has been sent
+	listed  *listed           // nil without a comparison
 	state   []byte
 	stage   stage
 	round   int
@@ -137,8 +141,15 @@ func NewSource(m *machine.Machine) (*Source, error) {
 // Next returns the next part; ok is false if there is none now: it is time for
 // Freeze, or the pages that it looked at were zero, or the clone has ended.
 func (s *Source) Next() (part []byte, ok bool) {
+	if s.Waits() {
+		return nil, false
+	}
 	switch s.stage {
 	case config:
+		if l := s.listed; l != nil && l.key != nil {
+			part, l.key = s.pack(partKey, l.key), nil
+			return part, true
+		}
 		if body := s.piece(&s.config); len(body) > 0 {
 			return s.pack(partConfig, body), true
 		}
@@ -244,13 +255,17 @@ func (s *Source) piece(b *[]byte) []byte {
 func (s *Source) bootPiece() []byte {
 	for len(s.boot) > 0 && len(s.boot[0].Data) == 0 {
 		s.boot = s.boot[1:]
-		s.segment++
+		s.segment, s.offset = s.segment+1, 0
 	}
 	if len(s.boot) == 0 {
 		return nil
 	}
 	s.scratch = binary.LittleEndian.AppendUint32(s.scratch[:0], s.segment)
-	s.scratch = append(s.scratch, s.piece(&s.boot[0].Data)...)
+	piece := s.piece(&s.boot[0].Data)
+	if _, same := s.listed.compare(bootItem(s.segment, s.offset), piece); !same {
+		s.scratch = append(s.scratch, piece...)
+	}
+	s.offset += len(piece)
 	return s.scratch
 }
 
@@ -276,10 +291,15 @@ func (s *Source) pages() []byte {
 
 func (s *Source) take(p mem.PFN, b []byte) (more bool) {
 	zero := bytes.Equal(b, zeroPage[:])
+	has, same := true, false // after round 0 the Target may have anything there
+	if s.round == 0 && s.stage == rounds {
+		has, same = s.listed.compare(firstPage+item(p), b)
+	}
 	switch {
+	case same:
 	case !zero:
 		s.scratch = append(binary.LittleEndian.AppendUint32(s.scratch, uint32(p)), b...)
-	case s.round > 0 || s.stage == lastRound:
+	case has:
 		s.scratch = binary.LittleEndian.AppendUint32(s.scratch, uint32(p)|zeroRecord)
 	}
 	return len(s.scratch) <= maxBody-pageRecord
@@ -300,6 +320,9 @@ func (s *Source) pack(kind byte, body []byte) []byte {
 
 // Target builds a machine from parts.
 type Target struct {
+	Kept *Kept // nil if the host has nothing
+
+	lister lister
 	newRAM func(size uint64) ([]byte, error)
 	unzip  *zstd.Decoder
 	config []byte
@@ -342,13 +365,15 @@ func (t *Target) part(part []byte) (*machine.Machine, error) {
 		return nil, fmt.Errorf("%w: a body of %d bytes, the limit is %d", ErrPart, len(body), maxBody)
 	}
 	switch kind := part[0]; {
+	case kind == partKey && t.m == nil:
+		return nil, t.takeKey(body)
 	case kind == partConfig && t.m == nil:
 		return nil, t.takeConfig(body)
 	case kind == partBoot && t.m == nil:
 		return nil, t.takeBoot(body)
 	case kind == partPages && t.m != nil:
 		return nil, t.takePages(body)
-	case kind == partState && t.m != nil:
+	case kind == partState && t.m != nil && t.hasListed():
 		return t.takeState(body)
 	}
 	return nil, fmt.Errorf("%w: unexpected part of kind %d", ErrPart, part[0])
@@ -378,6 +403,11 @@ func (t *Target) takeConfig(body []byte) error {
 		return err
 	}
 	t.m, err = machine.Blank(cfg, ram)
+	if err == nil && t.lister.tagger != nil {
+		t.lister.has, err = t.Kept.Adopt()
+	} else if t.Kept != nil {
+		t.Kept.Drop()
+	}
 	return err
 }
 
@@ -388,6 +418,9 @@ func (t *Target) takeBoot(body []byte) error {
 	i := int(binary.LittleEndian.Uint32(body))
 	for len(t.boot) <= i {
 		t.boot = append(t.boot, nil)
+	}
+	if len(body) == 4 {
+		return t.grow(&t.boot[i], t.ownPiece(i))
 	}
 	return t.grow(&t.boot[i], body[4:])
 }

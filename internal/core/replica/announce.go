@@ -183,7 +183,7 @@ func (r *primary) beginAnnouncing() {
 	r.announcer.left, r.announcer.next = announceGaps, r.now
 	for slot, n := range r.devices.Networks {
 		if n != nil {
-			r.devices.Networks[slot] = r.announcer.ask(event.DeviceID(slot), n)
+			r.devices.Networks[slot] = r.announcer.ask(event.DeviceID(slot), sending{n, event.DeviceID(slot), &r.inflow})
 		}
 	}
 	r.announce()

@@ -153,6 +153,9 @@ func (r *backup) turn() (next ft.Time) {
 	}
 	r.pollDisks()
 	r.act()
+	if r.sendTags() {
+		return r.now
+	}
 	if r.mayRunAhead() {
 		return r.runAhead()
 	}

@@ -15,13 +15,16 @@ import (
 // Packets of the channel begin with a byte that says what follows: a message of
 // package ft, a part of a clone, or the clone's last part behind the Seq of the
 // last entry that the machine contains (8 bytes, little-endian), or a part of a disk
-// (resync.go), in either direction, or the guest's addresses (stations.go).
+// (resync.go), in either direction, or the guest's addresses (stations.go), or frames after a
+// handover (relay.go), or the tags of the memory that a new backup has already (package migrate).
 const (
 	packetMessage  = 0
 	packetPart     = 1
 	packetLast     = 2
 	packetDisk     = 3
 	packetStations = 4
+	packetRelay    = 5
+	packetTags     = 6
 )
 
 // The kinds of packets that a program needs in order to stand in for a backup.
@@ -39,6 +42,7 @@ type line struct {
 	key       *ft.Key
 	checksums bool         // ft.Peer.Checksums of whoever has connected
 	defers    bool         // and its ft.Peer.Defers
+	relays    bool         // and its ft.Peer.Relays
 	follower  *ft.Follower // of a primary; nil while the line has none
 
 	stations bool    // ft.Peer.Stations
@@ -105,12 +109,19 @@ func (r *Replica) drainChannel() (more bool) {
 
 // arrived takes in an event of a line, and reports whether it was a part of a clone.
 func (r *Replica) arrived(l *line, ev world.ChannelEvent) (cloned bool) {
+	if l == r.inflow.line && ev.Kind == world.Connected { // a new backup has taken its place
+		r.inflow.line = nil
+	}
+	if l == r.inflow.line && ev.Kind != world.Joined {
+		r.relayed(ev)
+		return false
+	}
 	switch ev.Kind {
 	case world.Joined:
 		r.lines = append(r.lines, &line{Channel: ev.Channel})
 	case world.Connected:
 		l.key, l.checksums, l.defers = ft.NewKey(l.Key()), ev.Peer.Checksums, ev.Peer.Defers
-		l.stations, l.shared = ev.Peer.Stations, 0
+		l.stations, l.relays, l.shared = ev.Peer.Stations, ev.Peer.Relays, 0
 		r.role.connected(l, ev.Peer)
 	case world.Packet:
 		r.packet(l, ev.Data)

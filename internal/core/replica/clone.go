@@ -71,6 +71,14 @@ func (r *primary) beginClone(who ft.Peer) error {
 	if err != nil {
 		return err
 	}
+	if who.Reuses {
+		var key migrate.Key
+		r.w.Entropy.Fill(key[:])
+		if err := source.Compare(key); err != nil {
+			source.Close()
+			return err
+		}
+	}
 	source.MaySlow = !who.Passive
 	r.source, r.clone = source, clone{began: began}
 	r.stats.ClonePause, r.stats.CloneTime, r.stats.CloneBytes = 0, 0, 0
@@ -105,7 +113,7 @@ func (r *primary) sendClone() (still bool, due ft.Time) {
 	case r.cloning.Backlog() >= cloneBacklog && !r.source.Settled():
 		c.due = r.now + ft.Millisecond // the network is the slower one
 	case r.now < c.due:
-	case !r.engine.seesWrites():
+	case !r.engine.seesWrites(), r.source.Waits():
 		c.due = r.now + ft.Millisecond
 	case r.source.Settled() && !r.resyncer.resyncing.are((*resync).nearlyDone), r.source.Frozen() && !r.resyncer.resyncing.are((*resync).gone):
 		c.due = r.now + ft.Millisecond // the disks are

@@ -25,6 +25,7 @@ type receiver struct {
 	m        *machine.Machine
 	ft       *ft.Primary
 	networks *[event.MaxSlots]world.Network
+	inflow   *inflow
 
 	moreFrames bool          // a network may hold more than one turn took
 	arriving   []event.Frame // the buffer in which takeFrames collects them
@@ -42,14 +43,14 @@ func (r *receiver) followLink(slot event.DeviceID, n world.Network) {
 
 // takeFrames hands on what the guest's driver has room for. The rest stays with the
 // network, whose queue is longer than the device's and drops later.
-func (r *receiver) takeFrames(slot event.DeviceID, n world.Network) {
+func (r *receiver) takeFrames(slot event.DeviceID, n world.Network, now ft.Time) {
 	if r.m.FramesWait(slot) {
 		r.blocked |= 1 << slot
 		return
 	}
 	frames, size := r.arriving[:0], 0
 	for len(frames) < maxFramesPerEntry && size < maxFrameBytes {
-		f, ok := n.Recv()
+		f, ok := r.inflow.next(slot, n, now)
 		if !ok {
 			break
 		}
@@ -111,7 +112,7 @@ func (r *receiver) fit(slot event.DeviceID, frames []event.Frame) []event.Frame 
 	o := r.m.Offloads(slot)
 	out := make([]event.Frame, 0, len(frames))
 	for _, f := range frames {
-		if !loggable(f) || len(out) >= maxFitted {
+		if len(f.Data) == 0 || !loggable(f) || len(out) >= maxFitted {
 			continue
 		}
 		big := f.Offload.GSOType&^0x80 != 0

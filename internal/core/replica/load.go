@@ -105,7 +105,7 @@ func (r *backup) clonePart(part []byte) error {
 		if err != nil {
 			return err
 		}
-		r.target = target
+		r.target, target.Kept = target, r.w.Kept
 	}
 	_, err := r.target.Part(part)
 	return err
@@ -147,4 +147,16 @@ func (r *backup) cloneLast(seq event.Seq, part []byte) error {
 	r.noteMedia()
 	r.tellLoaded()
 	return nil
+}
+
+// sendTags tells the primary of some more memory that this copy has already, and reports whether it has.
+func (r *backup) sendTags() bool {
+	if r.target == nil || r.done != nil {
+		return false
+	}
+	b, ok := r.target.Tags(append(r.outgoing[:0], packetTags))
+	if ok {
+		r.send(r.lines[0], b)
+	}
+	return ok
 }

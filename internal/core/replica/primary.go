@@ -61,6 +61,7 @@ type primary struct {
 // lead makes this copy the primary.
 func (r *Replica) lead(side *ft.Primary) *primary {
 	p := newPrimary(r, side)
+	p.receiver.inflow = &r.inflow
 	p.reboots.seen = r.m.Reboots()
 	p.crashes, p.diskWaits, p.display.stuckKeys = knownCrashes(r.Crashes()), newDiskWaits(r.m.Config().Devices), slices.Clone(r.keys)
 	r.role, r.side = p, side
@@ -130,6 +131,8 @@ func (r *primary) message(l *line, m ft.Message) error {
 
 func (r *primary) packet(l *line, kind byte, b []byte) error {
 	switch op, slot, id, rest, err := parseResync(b); {
+	case kind == packetTags && l == r.cloning && r.source != nil:
+		return r.source.Tags(b)
 	case kind != packetDisk:
 		return unknownPacket(kind)
 	case err == nil && op == verifyReply:
@@ -348,7 +351,7 @@ func (r *primary) pollDevices() {
 	for slot, n := range r.devices.Networks {
 		if n != nil {
 			r.receiver.followLink(event.DeviceID(slot), n)
-			r.receiver.takeFrames(event.DeviceID(slot), n)
+			r.receiver.takeFrames(event.DeviceID(slot), n, r.now)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/ft"
+	"tandem/internal/core/migrate"
 	"tandem/internal/core/world"
 	"tandem/internal/machine"
 	"tandem/internal/machine/event"
@@ -97,6 +98,8 @@ type World struct {
 	Loaded func(bool)
 	// RAM supplies zeroed guest memory, for a backup.
 	RAM func(size uint64) ([]byte, error)
+	// Kept, if set, is what the host has of an earlier copy of the VM. The Channel then says ft.Peer.Reuses.
+	Kept *migrate.Kept
 	// Engine, if set, chooses what executes a backup's machine.
 	Engine func(*machine.Machine) error
 	// Hardware, if set, returns what runs a machine on the host's processors.
@@ -124,6 +127,8 @@ type Replica struct {
 	pairing   sharedPairing
 	held      []heldOutput // external outputs emitted and not known to have left, and what waits behind them
 	announcer announcer
+	inflow    inflow
+	outflow   *outflow // nil unless it has handed over, and still passes frames on
 	button    button
 	keys      keysDown
 	limit     int // of the CPU share, set by the operator
@@ -285,6 +290,10 @@ func (r *Replica) Stats() Stats {
 func (r *Replica) Turn() (at world.Time, ended bool) {
 	var next ft.Time
 	r.now = r.clock()
+	if r.outflow != nil {
+		return r.relay()
+	}
+	inflowDue := r.expireInflow()
 	more := r.drainChannel()
 	r.poll()
 	r.role.flush() // what that gave rise to, acknowledgements and released outputs, does not wait for a slice
@@ -293,11 +302,11 @@ func (r *Replica) Turn() (at world.Time, ended bool) {
 	}
 	r.act()
 	r.role.flush()
-	next = min(next, r.archiver.send())
-	if more {
+	next = min(next, inflowDue, r.archiver.send())
+	if more || r.outflow != nil {
 		next = r.now
 	}
-	return next, r.done != nil
+	return next, r.done != nil && r.outflow == nil
 }
 
 // poll takes what the world has answered.
@@ -342,12 +351,15 @@ func (r *Replica) do(a ft.Action) {
 	switch a := a.(type) {
 	case *ft.Send:
 		r.sendMessage(r.lineOf(a.To), a.Message)
+		if bye, ok := a.Message.(ft.Bye); ok && bye.Why == ft.Succeeded {
+			r.inflow.open(r.lineOf(a.To), r.now)
+		}
 	case ft.Beat:
 		l := r.lineOf(a.To)
 		a.Heartbeat.Counter *= ft.SpareBeats + 1
 		l.Beat(ft.AppendHeartbeat(nil, a.Heartbeat, l.key))
 	case ft.Hangup:
-		r.lineOf(a.To).Hangup()
+		r.hangup(r.lineOf(a.To))
 	case ft.Dial:
 		r.lineOf(a.To).Redial()
 	case ft.Claim:

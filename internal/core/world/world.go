@@ -112,7 +112,7 @@ type Network interface {
 	Recv() (f event.Frame, ok bool)
 	// Mark names the last frame that Recv has returned, or one after it: marks only
 	// grow. Logged says that the frames up to a mark need not be kept any longer for
-	// whoever goes live next: its log has them.
+	// whoever goes live next: its log has them. A network that keeps no frames has only the mark 0.
 	Mark() uint64
 	Logged(mark uint64)
 	// Up reports whether the cable is plugged in at the other end.

@@ -67,7 +67,12 @@ func (c *conn) knowsStations() bool {
 
 // knowsDeferring reports whether a primary may defer the flushes of its backup.
 func (c *conn) knowsDeferring() bool {
-	return c.tls.ConnectionState().NegotiatedProtocol == defersProtocol
+	return c.tls.ConnectionState().NegotiatedProtocol == defersProtocol || c.knowsRelaying()
+}
+
+// knowsRelaying reports whether both sides can pass frames on, and compare memory.
+func (c *conn) knowsRelaying() bool {
+	return c.tls.ConnectionState().NegotiatedProtocol == relaysProtocol
 }
 
 // start announces the connection and lets it run.

@@ -114,6 +114,7 @@ func (l *Link) welcome(t *net.TCPConn) error {
 	if err = g.receive(c.tls); err == nil && c.knowsGroups() {
 		c.who, err = receiveIntroduction(c.tls, peer.Addr())
 		c.who.Checksums, c.who.Stations, c.who.Defers = c.knowsChecksums(), c.knowsStations(), c.knowsDeferring()
+		c.who.Relays = c.knowsRelaying()
 	}
 	if c.peer = g.id; err == nil && !l.welcomes.Load() {
 		err = errBackup
@@ -267,6 +268,7 @@ func (l *Link) introduce(ctx context.Context, c *conn, self world.Peer) error {
 	// the answer may be an alert. It tells more than a failed write does.
 	greeting{id: l.id, port: port}.send(c.tls)
 	if c.knowsGroups() {
+		self.Reuses = self.Reuses && c.knowsRelaying()
 		_ = sendIntroduction(c.tls, self)
 	}
 	var v verdict

@@ -30,6 +30,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -58,10 +59,17 @@ type Config struct {
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
 	Offload     *offload.Thread // sends and receives while it is active; nil for none
 	Work        Work            // of the caller's loop, so that heartbeats go on during a long turn; nil for none
+	Timeout     time.Duration   // after which a silent peer is lost; 0 for the default
 
 	// What a dialer says about itself: see world.Peer.
-	Name                string
-	Additional, Passive bool
+	Name                        string
+	Additional, Passive, Reuses bool
+}
+
+// scaled shortens an interval that suits the default timeout, if the timeout is shorter.
+func (c *Config) scaled(d time.Duration) time.Duration {
+	const usual = 300 * time.Millisecond
+	return d * min(cmp.Or(c.Timeout, usual), usual) / usual
 }
 
 const (
@@ -305,7 +313,7 @@ func (l *Link) due(now time.Duration) bool {
 
 // feel looks for heartbeats.
 func (l *Link) feel(now time.Duration) (ev world.ChannelEvent, ok bool) {
-	if now-l.felt >= feelEvery || l.current == nil && l.datagrams < 0 {
+	if now-l.felt >= l.cfg.scaled(feelEvery) || l.current == nil && l.datagrams < 0 {
 		l.felt, l.datagrams = now, 0
 	}
 	if l.beat == nil || l.datagrams < 0 || l.datagrams == maxDatagrams {

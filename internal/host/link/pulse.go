@@ -67,10 +67,10 @@ func (b *beat) keepUp(heartbeat []byte, key [32]byte) {
 	p.last, p.key = append(p.last[:0], heartbeat...), key
 	p.until, p.sent, p.seen = time.Now().Add(longestTurn), 0, workSample{}
 	if p.timer == nil {
-		p.timer = time.AfterFunc(pulseAfter, b.standIn)
+		p.timer = time.AfterFunc(b.link.cfg.scaled(pulseAfter), b.standIn)
 		return
 	}
-	p.timer.Reset(pulseAfter)
+	p.timer.Reset(b.link.cfg.scaled(pulseAfter))
 }
 
 // standIn runs when the loop's heartbeat is overdue.
@@ -90,7 +90,7 @@ func (b *beat) standIn() {
 			_ = b.try(ft.AppendHeartbeat(nil, h, key)) // a heartbeat may be lost
 		}
 	}
-	p.timer.Reset(pulseEvery)
+	p.timer.Reset(b.link.cfg.scaled(pulseEvery))
 }
 
 // stop returns when the socket is not used any more.

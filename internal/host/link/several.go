@@ -20,7 +20,7 @@ import (
 //
 // Peers that negotiate groupProtocol follow the greeting with an introduction:
 //
-//	0  1  flags: 1 additional, 2 passive, 4 rejoins; the others are 0
+//	0  1  flags: 1 additional, 2 passive, 4 rejoins, 8 reuses memory; the others are 0
 //	1  1  length of the name, and the name
 //	   1  length of the address at which the dialer listens, and the address
 const groupProtocol = "tandem-channel/2"
@@ -34,13 +34,17 @@ const stationsProtocol = "tandem-channel/4"
 // defersProtocol is stationsProtocol between peers that have world.Peer.Defers.
 const defersProtocol = "tandem-channel/5"
 
+// relaysProtocol is defersProtocol between peers that have world.Peer.Relays, and know the flag for Reuses.
+const relaysProtocol = "tandem-channel/6"
+
 // protocols are those that this release speaks, the preferred one first.
-var protocols = []string{defersProtocol, stationsProtocol, checksumProtocol, groupProtocol, protocol}
+var protocols = []string{relaysProtocol, defersProtocol, stationsProtocol, checksumProtocol, groupProtocol, protocol}
 
 const (
 	flagAdditional = 1 << iota
 	flagPassive
 	flagRejoins
+	flagReuses
 )
 
 // maxBranches bounds the further links of a listener. It is more than a primary accepts, so that a peer
@@ -57,7 +61,7 @@ var validName = regexp.MustCompile(`^[!-~]{0,128}$`)
 
 func sendIntroduction(w io.Writer, who world.Peer) error {
 	var flags byte
-	for i, set := range []bool{who.Additional, who.Passive, who.Rejoins} {
+	for i, set := range []bool{who.Additional, who.Passive, who.Rejoins, who.Reuses} {
 		if set {
 			flags |= 1 << i
 		}
@@ -77,8 +81,8 @@ func receiveIntroduction(r io.Reader, from netip.Addr) (who world.Peer, err erro
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		return who, err
 	}
-	who = world.Peer{Groups: true, Additional: b[0]&flagAdditional != 0, Passive: b[0]&flagPassive != 0, Rejoins: b[0]&flagRejoins != 0}
-	if b[0] >= 2*flagRejoins {
+	who = world.Peer{Groups: true, Additional: b[0]&flagAdditional != 0, Passive: b[0]&flagPassive != 0, Rejoins: b[0]&flagRejoins != 0, Reuses: b[0]&flagReuses != 0}
+	if b[0] >= 2*flagReuses {
 		return who, fmt.Errorf("the peer introduced itself with the unknown flags %#x", b[0])
 	}
 	for _, s := range []*string{&who.Name, &who.Address} {
@@ -191,7 +195,7 @@ func (l *Link) Follow(address string) {
 
 // self is how a dialer introduces itself.
 func (l *Link) self(t *target) world.Peer {
-	who := world.Peer{Additional: l.cfg.Additional, Passive: l.cfg.Passive, Rejoins: t.rejoins}
+	who := world.Peer{Additional: l.cfg.Additional, Passive: l.cfg.Passive, Rejoins: t.rejoins, Reuses: l.cfg.Reuses}
 	if who.Name = l.cfg.Name; l.listener != nil {
 		who.Address = unmap(l.listener.Addr()).String()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"tandem/internal/core/checkpoint"
 	"tandem/internal/core/ft"
+	"tandem/internal/core/migrate"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
@@ -43,6 +44,8 @@ type vm struct {
 
 // copyOf is one copy of a VM in its process.
 type copyOf struct {
+	kept []byte // what an earlier copy, of any VM, has left in its memory
+
 	*replica.Replica
 	v     *vm
 	p     *sim.Process
@@ -128,6 +131,7 @@ func (c *cluster) reach(k *copyOf) {
 func (c *cluster) memory(k *copyOf, size uint64) []byte {
 	if n := len(c.free); n > 0 {
 		k.ram, c.free = c.free[n-1], c.free[:n-1]
+		k.kept = slices.Clone(k.ram)
 		clear(k.ram)
 		return k.ram
 	}
@@ -157,7 +161,12 @@ func (c *cluster) config(k *copyOf) replica.Config {
 
 func (c *cluster) outside(k *copyOf) replica.World {
 	return replica.World{Clock: k.p, Quiet: k.p.Quiet, Entropy: c.chance(), Channel: k.end, Site: k.site, Terminal: k.site.Terminal(),
-		RAM: func(size uint64) ([]byte, error) { return c.memory(k, size), nil }}
+		RAM: func(size uint64) ([]byte, error) { return c.memory(k, size), nil },
+		Kept: &migrate.Kept{Boot: c.guest.Boot.Segments, Drop: func() { k.kept = nil }, Adopt: func() (func(uint64) bool, error) {
+			copy(k.ram, k.kept)
+			k.kept = nil
+			return func(uint64) bool { return true }, nil
+		}}}
 }
 
 // boot starts a VM from its disk.
@@ -254,7 +263,7 @@ func (c *cluster) bury(v *vm) {
 			if k.ram != nil {
 				c.free = append(c.free, k.ram)
 			}
-			k.Replica, k.ran = nil, nil
+			k.Replica, k.ran, k.kept = nil, nil, nil
 		}
 		return true
 	})

@@ -62,6 +62,7 @@ func (c *cluster) introduce(k *copyOf) {
 	if c.plan.several || c.plan.onlyStores || c.names%2 == 0 {
 		k.end.Self = world.Peer{Member: ft.Member{Name: k.p.Name, Address: k.p.Name}, Groups: true, Checksums: true, Stations: true, Additional: c.plan.several}
 		k.end.Self.Defers = c.plan.onlyStores || c.names%7 != 0
+		k.end.Self.Relays, k.end.Self.Reuses = k.end.Self.Defers, k.end.Self.Defers
 	}
 }
 

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+
+	"tandem/internal/core/ft"
+	"tandem/internal/core/replay"
+	"tandem/internal/core/world"
+	"tandem/internal/machine/event"
+)
+
+// After a handover the LAN keeps sending the guest's frames to the old host, until it has learned the new port. So the
+// channel outlives the protocol for a moment, and carries those frames:
+//
+//	old primary                                      new primary
+//	Switch: frames wait in its taps  ─────────────►  claims
+//	Halted                           ◄─ Succeeded ─  opens its taps, announces
+//	passes on the backlog            ─────────────►  the guest gets that first
+//	and whatever else arrives        ─────────────►  what both hosts have received counts once (inflow.go)
+//	hangs up, and ends
+//
+// The old primary emits nothing, and the new one logs these frames like any others. So no rule of package ft is involved.
+//
+// A packetRelay has a batch of Frames entries. An empty one ends the backlog.
+
+const (
+	// relayQuiet is how long no frame must have come for the guest's own address, for the LAN to count as having learned.
+	relayQuiet = 150 * ft.Millisecond
+	// relayLongest ends a relay on a LAN that sends all frames to all ports.
+	relayLongest = 2 * ft.Second
+)
+
+// outflow is what is left of a primary that has handed over.
+type outflow struct {
+	line         *line
+	quietAt, end ft.Time
+	caughtUp     bool // the backlog has been sent
+}
+
+// hangup ends a line for the protocol. That of a handover stays open for the relay.
+func (r *Replica) hangup(l *line) {
+	keepsNothing := func(n world.Network) bool { return n != nil && n.Mark() == 0 }
+	switch p, leads := r.role.(*primary); {
+	case l == r.inflow.line:
+	case leads && p.ft.Leaving() && p.ft.State() == ft.Halted && slices.Contains(p.op.whom, l.follower) && l.relays && slices.ContainsFunc(r.devices.Networks[:], keepsNothing):
+		r.outflow = &outflow{line: l, quietAt: r.now + relayQuiet, end: r.now + relayLongest}
+	default:
+		l.Hangup()
+	}
+}
+
+// relay is the turn of a copy that has halted, and passes frames on.
+func (r *Replica) relay() (next ft.Time, ended bool) {
+	o, more := r.outflow, false
+	if ev, ok := o.line.Recv(); ok && ev.Kind == world.Disconnected {
+		o.end = r.now
+	} else if ok {
+		more = true
+	}
+	for slot, n := range r.devices.Networks {
+		if n != nil && o.line.Backlog() < cloneBacklog {
+			more = r.passOn(event.DeviceID(slot), n) || more
+		}
+	}
+	if !more && !o.caughtUp {
+		o.caughtUp = true
+		o.line.Send([]byte{packetRelay})
+	}
+	o.line.Flush()
+	switch next = min(o.quietAt, o.end); {
+	case r.now >= next:
+		o.line.Hangup()
+		r.outflow = nil
+		return r.now, true
+	case more:
+		return r.now, false
+	}
+	return next, false
+}
+
+// passOn sends some frames of one network, and reports whether there were any.
+func (r *Replica) passOn(slot event.DeviceID, n world.Network) bool {
+	var frames []event.Frame
+	for range maxFramesPerEntry {
+		f, ok := n.Recv()
+		if !ok || n.Mark() != 0 { // that network delivers them again by itself
+			break
+		}
+		if frames = append(frames, f); !isMulticast(f) {
+			r.outflow.quietAt = r.now + relayQuiet
+		}
+	}
+	if b := AppendRelayed([]byte{packetRelay}, slot, frames); len(b) > 1 {
+		r.outflow.line.Send(b)
+	}
+	return len(frames) > 0
+}
+
+// AppendRelayed encodes up to 64 frames of one network for TakeRelayed. It leaves out those that no log could carry.
+func AppendRelayed(b []byte, slot event.DeviceID, frames []event.Frame) []byte {
+	frames = slices.DeleteFunc(slices.Clone(frames), func(f event.Frame) bool { return !loggable(f) })
+	with, err := replay.AppendBatch(b, []event.Entry{{Seq: 1, Input: event.Frames{Device: slot, Frames: frames}}})
+	if err != nil || len(frames) == 0 {
+		return b
+	}
+	return with
+}
+
+func isMulticast(f event.Frame) bool { return len(f.Data) > 0 && f.Data[0]&1 != 0 }

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica_test
+
+import (
+	"fmt"
+	"testing"
+
+	"tandem/internal/machine/event"
+	"tandem/internal/machine/machinetest"
+	"tandem/test/sim"
+)
+
+// A handover on a bridge gives the guest each frame once, whether one host or both receive it, and sends each of its own once.
+// That holds too if the backup dies meanwhile. Frames that a client repeats stay as many.
+func TestHandoverLosesNoFrame(t *testing.T) {
+	if *checkpoints {
+		t.Skip("the log of checkpoints has no frames")
+	}
+	for _, dies := range []bool{false, true} {
+		eachSeed(t, machinetest.Config(t, 1), func(p *pair) {
+			p.link.End(1).Self.Relays = true
+			p.sinks[p.b] = func(e event.Entry) { p.log = append(p.log, e) }
+			p.vm.LAN.Answer = func([]byte) []byte { return nil }
+			p.protected()
+			p.progress(3)
+			p.b.site.Slow = 8 * ms
+			owed := map[string]int{}
+			send := func(deliver func(event.Frame), to byte, text string) {
+				f := event.Frame{Data: fmt.Appendf(nil, "%c\x07\x07\x07\x07\x07client\x88\xb6%-20s", to, text)}
+				owed[string(f.Data)]++
+				deliver(f)
+			}
+			for n := range 20 {
+				if n == 5 {
+					p.ask(p.a, p.a.Switch)
+				}
+				if n == 5 && dies {
+					p.b.p.PullPlug()
+				}
+				send(p.vm.LAN.Deliver, 2, fmt.Sprint("unicast ", n))
+				send(p.vm.LAN.Flood, 1, "the same multicast")
+				p.w.Run(8 * ms)
+			}
+			p.w.Run(sim.Second)
+			if p.a.p.Gone() == dies {
+				p.t.Fatalf("the wrong copy goes on\n%s", p.describe())
+			}
+			for _, e := range p.log {
+				list, _ := e.Input.(event.Frames)
+				for _, f := range list.Frames {
+					owed[string(f.Data)]--
+				}
+			}
+			for text, n := range owed {
+				if n != 0 {
+					p.t.Errorf("the guest is owed %d of %q", n, text)
+				}
+			}
+			sent := map[string]bool{}
+			for _, f := range p.vm.LAN.Sent {
+				if f[12] == 0x88 && sent[string(f)] {
+					p.t.Errorf("the frame %x has left twice", f)
+				}
+				sent[string(f)] = true
+			}
+			p.check()
+		}, func(p *pair) { p.sinks = map[*copyOf]func(event.Entry){} })
+	}
+}
