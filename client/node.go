@@ -29,6 +29,8 @@ type Node struct {
 	Release     Release     `json:"release,omitempty"` // of its daemon; 0 for 0.6 and earlier
 
 	Links []netip.AddrPort `json:"links,omitempty"` // where its daemon answers probes, on one network or two
+
+	FlushSeconds float64 `json:"flush_seconds,omitempty"` // how long a flush of its etcd member has lately taken
 }
 
 // Certificate is what a node shows to the others.

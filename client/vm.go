@@ -107,6 +107,8 @@ type VMInfo struct {
 	// An older daemon gives neither answer.
 	GuestAnswers  Answer `json:"guest_answers,omitzero"`
 	FailoverWorks Answer `json:"failover_works,omitzero"`
+	// FailoverSeconds is how long a failover after a power cut would take now; 0 until that has been measured.
+	FailoverSeconds float64 `json:"failover_seconds,omitempty"`
 
 	Health       []Component   `json:"health,omitempty"`        // what it depends on
 	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it

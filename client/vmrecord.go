@@ -73,6 +73,9 @@ type Spec struct {
 	Groups      []string `json:"groups,omitempty"` // anti-affinity
 	Spread      string   `json:"spread,omitempty"` // prefer or require
 
+	FailoverTime string `json:"failover_time,omitempty"` // it replaces Timeout and MaxLag
+	HostCPUs     string `json:"host_cpus,omitempty"`     // on which its copies run
+
 	MoreNetworks []string `json:"more_networks,omitempty"` // the cards after the first; see Networks
 
 	Backups int `json:"backups,omitempty"` // that it should have with FT; 0 means 1

@@ -21,6 +21,9 @@ func describeAnswers(w io.Writer, v client.VMInfo, now time.Time) {
 		return
 	}
 	fmt.Fprintf(w, "answers\t%s\nfailover\t%s\n", answerLine(v.GuestAnswers, now), answerLine(v.FailoverWorks, now))
+	if v.FailoverSeconds > 0 {
+		fmt.Fprintf(w, "pause\tabout %.0f ms if a server lost power now\n", 1000*v.FailoverSeconds)
+	}
 	for _, b := range v.Backups() {
 		if at, has := v.FailoverWorks.Served[b.Node]; has {
 			fmt.Fprintf(w, "served\tfrom %s until %s\n", b.Node, at.Local().Format(time.DateTime))

@@ -20,7 +20,7 @@ import (
 var (
 	inText    = regexp.MustCompile("`tandem ([^`]+)`")
 	inWord    = regexp.MustCompile("`--([a-z][a-z0-9-]*)")
-	inExample = regexp.MustCompile(`(?m)^(?:    |\w+# )(?:.*?[ /'])??tandem ((?:[^\n\\]|\\\n)+)`)
+	inExample = regexp.MustCompile(`(?m)^(?:    |\w+# )(?:.*?[ /'])??tandem ((?:[^\n\\]|\\[\nrn])+)`)
 
 	consoleBlock = regexp.MustCompile("(?ms)^```console\n.*?^```")
 	promptLine   = regexp.MustCompile(`(?m)^\w+# .*\n`)

@@ -50,6 +50,7 @@ type replicaFlags struct {
 	result     string
 	force      bool
 	additional bool
+	keptMemory uint // a descriptor
 	rehearse   bool
 	testFrames string // the name of this machine
 	resume     string // a snapshot
@@ -79,6 +80,7 @@ func replicaCommand() *cobra.Command {
 	backup.Flags().StringVar(&f.dial, "dial", "", "HOST:PORT of the primary")
 	backup.Flags().StringVar(&f.listen, "listen", "", "HOST:PORT on which this copy accepts a new backup after it has become the primary")
 	backup.Flags().BoolVar(&f.additional, "additional", false, "join beside the backups that the primary has, instead of waiting until it has none; needs --listen")
+	backup.Flags().UintVar(&f.keptMemory, "kept-memory", 0, "file descriptor with the memory of an earlier copy, which tandem node has kept; only the pages that differ are sent")
 	c.AddCommand(primary, backup, recorderCommand(), rewinderCommand(), ctlCommand())
 	return c
 }
@@ -175,9 +177,8 @@ func (f *replicaFlags) readSpec(flags *pflag.FlagSet) error {
 // replicaConfig turns checked settings into the configuration of a replica.
 func replicaConfig(s client.Spec) replica.Config {
 	cfg := replica.DefaultConfig()
-	timeout, _ := time.ParseDuration(s.Timeout)
-	lag, _ := time.ParseDuration(s.MaxLag)
-	cfg.FT = cfg.FT.WithTimeout(ft.Time(timeout)).WithLag(ft.Time(lag))
+	timers := vmspec.TimersOf(s)
+	cfg.FT = cfg.FT.WithTimeout(ft.Time(timers.Timeout)).WithLag(ft.Time(timers.MaxLag))
 	cfg.FT.OnDivergence = ft.RestartOnDivergence
 	if s.OnDivergence == "continue" {
 		cfg.FT.OnDivergence = ft.ContinueOnDivergence
@@ -208,6 +209,9 @@ func runBackup(ctx context.Context, f *replicaFlags) error {
 	if err != nil {
 		return err
 	}
+	if f.keptMemory != 0 {
+		c.KeptMemory = os.NewFile(uintptr(f.keptMemory), "kept memory")
+	}
 	return exited(c.Backup(ctx))
 }
 
@@ -237,6 +241,8 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Rehearse: f.rehearse, TestFrames: f.testFrames, Ended: func(last event.Seq) { f.last = last },
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.confine.enter, Log: diagnostics()}
+	c.Urgent = vmspec.TimersOf(f.vm.Spec).Urgent
+	c.HostCPUs, _ = vmspec.HostCPUs(f.vm.Spec) // it has been checked
 	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
 		delay, _ := time.ParseDuration(f.vm.Spec.MaxDelay)
 		c.Replica = c.Replica.WithCheckpoints(checkpoint.Config{MaxDelay: ft.Time(delay), CompareEvery: ft.Time(f.compare)})

@@ -3,6 +3,7 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -33,7 +34,30 @@ const timerSlack = 10 * time.Millisecond
 // Prioritize raises the scheduling priority of this process, with the threads that
 // it will have. Without the right to (CAP_SYS_NICE, RLIMIT_NICE) nothing changes,
 // and a host that is short of CPU may see needless failovers.
-func Prioritize() error {
+func Prioritize() error { return prioritize(priority) }
+
+// PrioritizeFully puts this process before the other replicas too. A real-time policy would let a busy guest stop the host.
+func PrioritizeFully() error { return prioritize(-20) }
+
+// Pin keeps this process on some CPUs, with the threads that it will have. Without any it does nothing.
+func Pin(cpus []int) error {
+	if len(cpus) == 0 {
+		return nil
+	}
+	var set unix.CPUSet
+	for _, cpu := range cpus {
+		set.Set(cpu)
+	}
+	threads, err := threads()
+	for _, tid := range threads {
+		if err := unix.SchedSetaffinity(tid, &set); err != nil && !errors.Is(err, unix.ESRCH) {
+			return err
+		}
+	}
+	return err
+}
+
+func prioritize(priority int) error {
 	threads, err := threads()
 	if err != nil {
 		return err
@@ -42,7 +66,7 @@ func Prioritize() error {
 		if err := unix.Setpriority(unix.PRIO_PROCESS, tid, priority); err != nil && err != unix.ESRCH {
 			return err
 		}
-		unix.SchedSetAttr(tid, &unix.SchedAttr{Nice: priority, Runtime: uint64(slice)}, 0)
+		_ = unix.SchedSetAttr(tid, &unix.SchedAttr{Nice: int32(priority), Runtime: uint64(slice)}, 0)
 	}
 	return nil
 }

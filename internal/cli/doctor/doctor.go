@@ -74,6 +74,7 @@ var checks = []struct {
 	{"folders", (*Doctor).folders},
 	{"daemon", (*Doctor).daemon},
 	{"round trips", (*Doctor).distances},
+	{"failover time", (*Doctor).failover},
 	{"ports", (*Doctor).ports},
 	{"certificates", (*Doctor).certificates},
 	{"Debian mirror", (*Doctor).archive},

@@ -61,6 +61,7 @@ const (
 	// What leaves a VM protected.
 	CheckWarning   client.ConditionKind = "check-warning"
 	SharedAddress  client.ConditionKind = "shared-address"
+	FailoverSlow   client.ConditionKind = "failover-slow"
 	FewBackups     client.ConditionKind = "few-backups"
 	ChangePending  client.ConditionKind = "change-pending"
 	Placement      client.ConditionKind = "placement"
@@ -217,6 +218,9 @@ var Table = []Meaning{
 	{Kind: SharedAddress, Severity: warning, Traits: Outside, Message: notify.Outage,
 		Means:  "Two VMs of the cluster use one address.",
 		Remedy: "Give one of them another address."},
+	{Kind: FailoverSlow, Severity: warning, Message: notify.Attention,
+		Means:  "By the measured flushes, a failover would take more than four times as long as the VM's settings aim for.",
+		Remedy: "Give the slow machine a faster drive, or take other work off that drive."},
 	{Kind: FewBackups, Severity: warning, Message: notify.Attention,
 		Means:  "The VM has fewer backups than it should have.",
 		Remedy: "Bring back a host that is down, or lower --backups."},

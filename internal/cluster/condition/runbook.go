@@ -46,6 +46,7 @@ var runbooks = []Runbook{
 	{kinds{DiskDown, DriveDown}, []string{seeEvents, "dmesg  # on that server: the errors of its drives", seeSpace}, "operations.md#a-servers-disk-is-full-or-failing"},
 	{kinds{BridgeDown, TapDown, CutOff, ClaimFails}, []string{seeTests, seeDoctor}, "operations.md#servers-that-are-half-dead"},
 	{kinds{PrimaryStarved}, []string{"top  # on that server: what uses its CPUs and its memory"}, "operations.md#servers-that-are-half-dead"},
+	{kinds{FailoverSlow}, []string{"tandem ft status VM  # which machine is slow", seeDoctor}, "fast-failover.md#see-how-long-it-would-take"},
 	{kinds{NoArbiter}, []string{seeNodes}, "operations.md#failures-with-two-servers-and-a-witness"},
 	{kinds{WitnessDown}, []string{seeNodes, "systemctl status tandem-witness  # on the witness, if it is on"}, "operations.md#the-witness-is-down"},
 	{kinds{NoBackup, FewBackups}, []string{seeNodes, seeEvents, "tandem ft status VM --wait 10m  # after the repair: wait until it is protected"},

@@ -51,7 +51,7 @@ type Arbiter struct {
 	path, vm string // of the Config, which a node rewrites as members come and go
 	id       string
 	patience time.Duration        // with one question to all members
-	known    atomic.Pointer[held] // what Read found last, for the claim that follows
+	known    atomic.Pointer[held] // what was read or claimed last, for the claim that follows
 	notes    sync.WaitGroup       // that are being written to our disk
 
 	mu      sync.Mutex
@@ -135,6 +135,7 @@ func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64, backups ...
 		return v, err
 	})
 	if err == nil && v.won {
+		a.known.Store(&v.cur) // so that the next claim of a primary needs no read either
 		// From here on an etcd that doesn't know of this claim is one that forgot. Nobody waits
 		// for our disk: if this host is lost before, so is the copy that has won. Should the
 		// file not be writable, the daemon says so, which raises it every second.

@@ -89,6 +89,10 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 		}
 	}
 
+	if len(proofs.Backups) > 0 {
+		took, slow := t.failoverTime(f.voters)
+		i.FailoverSeconds, found = took.Seconds(), append(found, slow...)
+	}
 	i.Conditions = condition.List(i.Name, found)
 	f.noted.Apply(i.Conditions, y.now)
 	muteAccepted(i.Conditions, f.proof)

@@ -119,7 +119,7 @@ func seconds(s float64) time.Duration {
 }
 
 func attemptFinding(test client.Test, a control.Attempt, heard time.Time) registry.Finding {
-	f, age := registry.Finding{Test: test, Result: client.Pending}, seconds(a.Age)
+	f, age := registry.Finding{Test: test, Result: client.Pending, Took: seconds(a.Took)}, seconds(a.Age)
 	if a.Passed {
 		f.Result, f.At = client.Passed, heard.Add(-age).UTC()
 	}

@@ -49,8 +49,9 @@ type Finding struct {
 	Card   int           `json:"card,omitempty"`
 	VLAN   uint16        `json:"vlan,omitempty"` // that the guest tags its frames with
 	Result client.Result `json:"result"`
-	Detail string        `json:"detail,omitempty"` // why it fails
-	At     time.Time     `json:"at,omitzero"`      // when it last passed; it is published every few seconds
+	Detail string        `json:"detail,omitempty"`  // why it fails
+	At     time.Time     `json:"at,omitzero"`       // when it last passed; it is published every few seconds
+	Took   time.Duration `json:"took_ns,omitempty"` // of TestDisk and TestArbiter: how long a pass takes; it is published with At
 
 	// Steady says that the result has lasted for long enough that the other hosts have noticed the same change,
 	// if they are going to. Only steady results move a VM, so no decision compares the clocks of two hosts.

@@ -68,7 +68,7 @@ const (
 	Unjudged  Reach = iota // closed to all tokens with limits
 	Harmless               // or the daemon judges each value, as it does for disks and networks
 	IntoGuest              // it can decide what runs in the guest, as init=/bin/sh, a boot from the network or cloud-init's address does
-	IntoHost               // it names a file of a host
+	IntoHost               // it names a file of a host, or takes its CPUs from other VMs
 )
 
 // ReachOf returns the reach of a field of client.Spec, by its name in JSON.
@@ -190,6 +190,11 @@ var Settings = []Setting{
 		Help: "what to do if the guest's kernel panics or its watchdog expires: report (and leave the guest as it is) or reset"},
 
 	// Fault tolerance.
+	{Flag: "failover-time", JSON: "failover_time", In: pair, Topic: Protection, Reach: IntoHost, Release: client.Release08, Unit: Duration, Default: "0s",
+		OnlyOff: true, Check: checkFailoverTime,
+		Help: "how long a failover may take, from 40ms to 500ms; it chooses --timeout and --max-lag, and gives the copies the highest priority; 0 leaves those as they are"},
+	{Flag: "host-cpus", JSON: "host_cpus", In: pair, Topic: Protection, Reach: IntoHost, Release: client.Release08, Check: checkHostCPUs,
+		Help: "CPUs of each host on which the VM's copies run, such as 2-3 or 2,6; default: any"},
 	{Flag: "timeout", JSON: "timeout", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: "300ms", OnlyOff: true, Check: checkTimeout,
 		Help: "how long the other copy may be silent before it is considered failed"},
 	{Flag: "max-lag", JSON: "max_lag", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: "100ms", OnlyOff: true, Check: checkMaxLag,

@@ -201,6 +201,7 @@ type Server struct {
 	agent     atomic.Pointer[agent.Client]
 	freezes   atomic.Bool // the agent does, for a snapshot
 	rehearsal atomic.Pointer[func([]CardAddress) *Rehearsal]
+	remains   atomic.Pointer[func() (Remains, error)]
 	archive   atomic.Pointer[func(net.Conn)]
 	under     *command // begun, not yet answered; the loop's
 
@@ -232,6 +233,8 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux.HandleFunc("GET /console", s.getConsole)
 	mux.HandleFunc("GET /screen", s.getScreen)
 	mux.HandleFunc("GET /archive", s.getArchive)
+	mux.HandleFunc("GET /remains", s.getRemains)
+	mux.HandleFunc("POST /frames", s.postFrames)
 	mux.HandleFunc("POST /identity", s.postIdentity)
 	mux.HandleFunc("POST /exec", s.postExec)
 	mux.HandleFunc("POST /{command}", s.post)

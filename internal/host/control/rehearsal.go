@@ -22,9 +22,10 @@ type Rehearsal struct {
 
 // Attempt is a test that is repeated every few seconds.
 type Attempt struct {
-	Passed bool    `json:"passed"`          // at some time
-	Age    float64 `json:"age_seconds"`     // since it last passed, or was first tried
-	Error  string  `json:"error,omitempty"` // of the last try that has ended
+	Passed bool    `json:"passed"`                 // at some time
+	Age    float64 `json:"age_seconds"`            // since it last passed, or was first tried
+	Error  string  `json:"error,omitempty"`        // of the last try that has ended
+	Took   float64 `json:"took_seconds,omitempty"` // the median of the last three passes
 }
 
 // TapTests are the test frames of one tap.

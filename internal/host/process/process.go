@@ -25,6 +25,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -78,6 +79,11 @@ type Copy struct {
 	Dial    string // of the primary
 	// Additional lets a backup join beside others. Without it, it waits until the primary has none.
 	Additional bool
+	// Urgent gives the process the highest priority. HostCPUs are those on which it runs, or empty for any.
+	Urgent   bool
+	HostCPUs []int
+	// KeptMemory is the ram.RAM.File of an earlier copy on this host, or nil.
+	KeptMemory *os.File
 	// Rehearse has the copy keep testing its disk and its arbiter. With the name of its machine in TestFrames, its taps are tested too.
 	Rehearse   bool
 	TestFrames string
@@ -144,6 +150,7 @@ func (d *Copy) Backup(ctx context.Context) (code int, err error) {
 	}
 	defer c.site.Release()
 	c.tls.Address, c.tls.Name, c.tls.Additional = c.Listen, c.Owner, c.Additional
+	c.useKept()
 	l, err := link.Dial(c.Dial, c.tls, c.waker)
 	if err != nil {
 		return 0, err
@@ -193,12 +200,15 @@ type running struct {
 	tls     link.Config
 	closers []io.Closer
 	memory  *ram.RAM // the guest's, once it is there
+
+	memoryWanted, halted bool // see leaveMemory
 }
 
 func (c *running) close() {
 	for _, x := range c.closers {
 		x.Close()
 	}
+	c.leaveMemory()
 	if err := c.Engine.Close(os.Stderr); err != nil {
 		fmt.Fprintf(os.Stderr, "tandem: %v\n", err)
 	}
@@ -221,6 +231,7 @@ func (d *Copy) open() (c *running, err error) {
 		return nil, err
 	}
 	c.tls.Log, c.tls.Offload, c.tls.Work = c.Log, c.waker.Offload(), c.waker.Work
+	c.tls.Timeout = time.Duration(c.Replica.FT.Timeout)
 	if c.Snapshots != "" {
 		if err := os.MkdirAll(c.Snapshots, 0o700); err != nil {
 			return nil, fmt.Errorf("--snapshots: %w", err)
@@ -281,6 +292,14 @@ func (d *Copy) settle() {
 	host.LeanScheduler()
 	if err := host.Prioritize(); err != nil {
 		d.Log.Info("can't raise this replica's priority: other work on the host may delay its heartbeats", "err", err)
+	}
+	if d.Urgent {
+		if err := host.PrioritizeFully(); err != nil {
+			d.Log.Warn("--failover-time: can't give this copy the highest priority, so other work on the host may cause a failover", "err", err)
+		}
+	}
+	if err := host.Pin(d.HostCPUs); err != nil { // a VM that runs on other CPUs is better than none
+		d.Log.Warn("--host-cpus: this host does not offer those CPUs, so the copy runs on any", "err", err)
 	}
 	if err := heir.Make(); err != nil {
 		d.Log.Info("failover will be slower if this copy dies", "err", err)
@@ -475,11 +494,15 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	if c.Rehearse && c.control != nil {
 		c.rehearse(ctx)
 	}
+	if c.control != nil {
+		c.control.OnRemains(func() (control.Remains, error) { return c.remains(r) })
+	}
 	err = c.Engine.Loop(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
 		defer c.control.Settle(r)
 		return r.Turn()
 	})
+	c.halted = errors.Is(r.Err(), replica.ErrHalted)
 	c.saver.close(r, reachedEnd(r))
 	if err != nil {
 		return 0, err

@@ -5,6 +5,7 @@ package process
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +29,7 @@ type attempt struct {
 	since  time.Time // when it last passed, or was first tried; zero while there is nothing to try
 	passed bool
 	err    error
+	took   []time.Duration // the last three passes
 }
 
 // repeat tries until ctx ends. Nobody waits for it, because a write to a drive that hangs may never return.
@@ -41,10 +43,12 @@ func (a *attempt) repeat(ctx context.Context, applies func() bool, try func() er
 		if pause = rehearseAgain / 4; !a.begin(applies()) {
 			continue
 		}
+		began := time.Now()
 		err := try()
 		a.mu.Lock()
 		if a.err, pause = err, rehearseAgain; err == nil {
 			a.since, a.passed, pause = time.Now(), true, rehearseEvery
+			a.took = append(a.took[max(len(a.took)-2, 0):], time.Since(began))
 		}
 		a.mu.Unlock()
 	}
@@ -69,6 +73,9 @@ func (a *attempt) report() *control.Attempt {
 		return nil
 	}
 	r := &control.Attempt{Passed: a.passed, Age: time.Since(a.since).Seconds()}
+	if len(a.took) == 3 {
+		r.Took = slices.Sorted(slices.Values(a.took))[1].Seconds()
+	}
 	if a.err != nil {
 		r.Error = a.err.Error()
 	}

@@ -75,6 +75,8 @@ type Site struct {
 	user wire.User                // what stores know the VM by
 	taps [event.MaxSlots]*tap.Tap // of a backup: silent, for the day it goes live
 
+	started [event.MaxSlots]*tap.Tap // by the last Open
+
 	mu  sync.Mutex
 	own [event.MaxSlots]*filedisk.Disk // replicated disks, open for the life of the process
 
@@ -461,8 +463,12 @@ func (s *Site) startTap(i int, cfg string) (world.Network, error) {
 		t.Close()
 		return nil, err
 	}
+	s.started[i] = t
 	return t, nil
 }
+
+// Taps returns those of a primary, by slot.
+func (s *Site) Taps() [event.MaxSlots]*tap.Tap { return s.started }
 
 // port and user are the networks as a replica sees them.
 type port struct{ *netswitch.Port }

@@ -42,6 +42,7 @@ type Collector struct {
 	published map[string]registry.Evidence
 	at        time.Time // when that was
 	repaired  time.Time
+	flushes   flushMeter
 
 	mu     sync.Mutex
 	prober *probe.Prober

@@ -60,7 +60,10 @@ type process struct {
 	Watched bool `json:"watched,omitempty"`
 	// ShutdownAsked is when its guest was last asked to shut down.
 	ShutdownAsked time.Time `json:"shutdown_asked,omitzero"`
+	// Keeper holds its memory after its end.
+	Keeper keeper `json:"keeper,omitzero"`
 
+	remains remains
 	dir     string // the copy's own
 	notes   string // ours
 	alive   bool
@@ -205,12 +208,14 @@ func (tb *Table) inspect(p *process, moved *bool) {
 	if is {
 		st, err = p.client.Status()
 		tb.passCrashPolicy(p, st)
+		tb.holdRemains(p, st)
 	}
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	switch {
 	case !is:
 		p.noteEnd()
+		tb.keepMemory(p)
 		*moved = true
 	case err == nil:
 		if st.State != p.status.State {
@@ -299,6 +304,8 @@ func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *pro
 	if p.Address, err = tb.freeAddress(); err != nil {
 		return err
 	}
+	kept := tb.succeed(p)
+	defer kept.Close()
 	if err := p.prepare(secrets); err != nil {
 		return err
 	}
@@ -309,7 +316,7 @@ func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *pro
 	tb.mu.Lock()
 	tb.procs[vm.Name] = p
 	tb.mu.Unlock()
-	if err := p.run(tb, vmspec.WithUUID(vm), more); err != nil {
+	if err := p.run(tb, vmspec.WithUUID(vm), kept, more); err != nil {
 		tb.mu.Lock()
 		p.alive, p.ended, p.result = false, time.Now(), control.Result{End: control.EndFailed, Why: err.Error()}
 		tb.mu.Unlock()
@@ -333,7 +340,7 @@ func (p *process) prepare(s registry.Secrets) error {
 func (p *process) forget() error { return errors.Join(os.RemoveAll(p.dir), os.RemoveAll(p.notes)) }
 
 // run starts the process, in a session of its own: it outlives the daemon.
-func (p *process) run(tb *Table, spec client.Spec, more []string) error {
+func (p *process) run(tb *Table, spec client.Spec, kept *os.File, more []string) error {
 	log, err := os.Create(p.file("log"))
 	if err != nil {
 		return err
@@ -344,6 +351,9 @@ func (p *process) run(tb *Table, spec client.Spec, more []string) error {
 		return fmt.Errorf("start the %s: %w", p.Role, err)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
+	if kept != nil {
+		cmd.ExtraFiles, cmd.Args = []*os.File{kept}, append(cmd.Args, "--kept-memory", "3")
+	}
 	group, err := tb.limits.open(p.VM, memoryOf(spec))
 	if err != nil {
 		tb.local.Log.Warn("cannot limit the replica's memory, so it runs without a limit", "vm", p.VM, "err", err)

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// slowFailover is how many times its aim a failover may take without a warning.
+const slowFailover = 4
+
+// failoverTime adds up how long the loss of one of a VM's servers would interrupt it, and finds whether that is far too long.
+// The time is 0 until something has been measured.
+func (t *findings) failoverTime(voters []string) (time.Duration, []condition.Finding) {
+	var mark, claim time.Duration
+	var marker, voter string
+	for _, o := range t.hosts {
+		if took := o.find(client.TestDisk, registry.Segment{}).Took; took > mark {
+			mark, marker = took, " on "+o.name
+		}
+		claim = max(claim, o.find(client.TestArbiter, registry.Segment{}).Took)
+	}
+	var flush time.Duration
+	for _, h := range t.nodes {
+		if took := time.Duration(h.FlushSeconds * float64(time.Second)); took > flush && slices.Contains(voters, h.Name) {
+			flush, voter = took, fmt.Sprintf("; a flush of etcd on %s takes %d ms", h.Name, took.Milliseconds())
+		}
+	}
+	if claim = max(claim, 2*flush); claim == 0 { // it waits for the flush in progress, and then for its own
+		return 0, nil
+	}
+	timers := vmspec.TimersOf(t.vm.Spec)
+	total := max(timers.Timeout, timers.MaxLag) + mark + claim
+	if total <= slowFailover*timers.Failover {
+		return total, nil
+	}
+	return total, []condition.Finding{{Kind: condition.FailoverSlow, Summary: fmt.Sprintf("a failover would take far longer than %v", timers.Failover.Round(time.Millisecond)),
+		Evidence: fmt.Sprintf("marking the disks takes %d ms%s, and a claim at least %d ms%s", mark.Milliseconds(), marker, claim.Milliseconds(), voter)}}
+}

@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package processes
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
+)
+
+// keepTime is how long the memory of a copy that has ended waits for the next backup on this host.
+const keepTime = 15 * time.Minute
+
+// keeper is a process that only sleeps, with that memory as its standard input. So the memory survives a restart or an
+// upgrade of the daemon, and is freed in time even if no daemon comes back.
+type keeper struct {
+	PID   int    `json:"pid"`
+	Start uint64 `json:"start"` // see process.Start
+}
+
+// keepMemory hands the memory of a process that has just ended to a keeper.
+func (tb *Table) keepMemory(p *process) {
+	memory := p.remains.memory
+	if memory == nil {
+		return
+	}
+	defer memory.Close()
+	if p.result.End == control.EndOff {
+		return
+	}
+	var err error
+	if p.Keeper, err = startKeeper(memory); err == nil {
+		err = local.SaveJSON(p.note(processFile), p)
+	}
+	if err != nil {
+		tb.local.Log.Info("the next backup on this host gets all its memory from the primary", "vm", p.VM, "err", err)
+	}
+}
+
+func startKeeper(memory *os.File) (keeper, error) {
+	if _, err := unix.FcntlInt(memory.Fd(), unix.F_GET_SEALS, 0); err != nil {
+		return keeper{}, fmt.Errorf("the copy's descriptor is not one of memory: %w", err)
+	}
+	if name, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", memory.Fd())); !strings.HasPrefix(name, "/memfd:") { // open must not lend a copy the daemon's rights
+		return keeper{}, errors.New("the copy's descriptor is that of a file")
+	}
+	cmd := exec.Command("sleep", fmt.Sprint(keepTime.Seconds()))
+	cmd.Stdin, cmd.Dir, cmd.SysProcAttr = memory, "/", &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		return keeper{}, err
+	}
+	k := keeper{PID: cmd.Process.Pid}
+	k.Start, _ = startTime(k.PID)
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", k.PID), []byte("1000"), 0) // a host that runs out of memory ends it first
+	go func() { _ = cmd.Wait() }()
+	return k, nil
+}
+
+func (k keeper) exists() bool {
+	start, is := startTime(k.PID)
+	return is && start == k.Start
+}
+
+// open returns the memory, or nil if it is gone.
+func (k keeper) open() *os.File {
+	if !k.exists() {
+		return nil
+	}
+	memory, _ := os.OpenFile(fmt.Sprintf("/proc/%d/fd/0", k.PID), os.O_RDWR, 0)
+	return memory
+}
+
+func (k keeper) end() {
+	if k.exists() {
+		_ = syscall.Kill(k.PID, syscall.SIGKILL)
+	}
+}
+
+// freeKept frees the memory that no backup will use, or that this host has promised to other copies.
+func (tb *Table) freeKept(s *registry.Snapshot, free int64) {
+	for vm, p := range tb.procs {
+		if !p.Keeper.exists() {
+			continue
+		}
+		if v, _ := s.VM(vm); !v.Power || !v.FT || p.outlived(s) || s.States[vm].Memory > free {
+			p.Keeper.end()
+			continue
+		}
+		free -= s.States[vm].Memory
+	}
+}
+
+// succeed ends what is left of the last copy of a VM on this host. It returns that copy's memory if the next one can use it.
+func (tb *Table) succeed(next *process) (memory *os.File) {
+	last := tb.procs[next.VM]
+	if last == nil {
+		return nil
+	}
+	if next.Role == observe.RoleBackup && next.Made.Equal(last.Made) {
+		memory = last.Keeper.open()
+	}
+	last.Keeper.end()
+	last.remains.release()
+	return memory
+}
