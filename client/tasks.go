@@ -57,6 +57,7 @@ const (
 	TaskRewind        TaskKind = "rewind"         // ArchiveJob
 	TaskArchiveVerify TaskKind = "archive-verify" // ArchiveJob
 	TaskArchiveFetch  TaskKind = "archive-fetch"
+	TaskPutBack       TaskKind = "put-back" // PutBackSummary
 
 	TaskSnapshotExport  TaskKind = "snapshot-export"
 	TaskFileCopy        TaskKind = "file-copy"

@@ -23,7 +23,7 @@ func archiveCommand() *cobra.Command {
 		Example: "  tandem archive add offsite s3://bucket/plant\n  tandem set db --archive offsite --archive-keep 7d\n  tandem archive history db"}
 	group(c)
 	c.AddCommand(addArchiveCommand(), confirmArchiveCommand(), listArchivesCommand(), removeArchiveCommand(), historyCommand(), verifyArchiveCommand(),
-		restoreArchiveCommand(), openCommand(), lsCommand(), fetchCommand(), mountCommand(), diffCommand(),
+		restoreArchiveCommand(), openCommand(), lsCommand(), fetchCommand(), putBackCommand(), mountCommand(), diffCommand(),
 		versionsCommand(), bisectCommand(), exportMomentCommand(), archivedRecordingCommand(), pruneCommand())
 	return c
 }

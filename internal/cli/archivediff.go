@@ -35,9 +35,9 @@ func diffCommand() *cobra.Command {
 	var d diffFlags
 	c := asking("diff NAME [PATH] --from TIME", "List the files that were added, changed and deleted between two moments", 1, 2, "the name of a VM, and a path in the guest", d.run)
 	c.Long = filesHelp + "\n\nA file's content is compared unless its inode shows that it has not been touched. If a path can't be read, the rest is\n" +
-		"compared, and the exit code is 1. Differences alone leave it at 0."
+		"compared, and the exit code is 1. Differences alone leave it at 0. To undo the changes, use tandem archive put-back."
 	c.Example = "  tandem archive diff web --from 14:00 --to 14:05 /srv\n" +
-		"  tandem archive diff web --from 14:00 /srv --files-from >paths\n  rsync -aHAX --numeric-ids --from0 --files-from=paths /mnt/before/ web:/"
+		"  tandem archive diff web --from 14:00 /srv --files-from >paths\n  rsync -aHAXS --ignore-times --numeric-ids --from0 --files-from=paths /mnt/before/ web:/"
 	d.from.add(c, "from", "earlier moment")
 	d.to.addTime(c, "to", "later moment; default: the latest")
 	c.Flags().BoolVar(&d.toRestore, "files-from", false, "print only the paths to restore, those changed or deleted, each with a zero byte after it, for rsync or tar")

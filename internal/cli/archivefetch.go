@@ -29,13 +29,14 @@ func fetchCommand() *cobra.Command {
 	var f fetchFlags
 	c := asking("fetch NAME PATH", "Get a guest's file or directory as it was at any second", 2, 2, "the name of a VM, and a path in the guest", f.run)
 	c.Long = filesHelp + "\n\nA directory is copied to --out with its modes, times, links, extended attributes and holes, and as root with its owners.\n" +
-		"Without --out or --tar, its names are listed. If a file in it can't be read, the rest is copied, and the exit code is 1."
+		"Without --out or --tar, its names are listed. If a file in it can't be read, the rest is copied, and the exit code is 1.\n" +
+		"To write files into the running guest, use tandem archive put-back."
 	c.Example = "  tandem archive fetch web /etc/nginx/nginx.conf --at 14:02:07 --out nginx.conf\n  tandem archive fetch web /etc/nginx --at 'yesterday 23:10' --out nginx\n" +
-		"  tandem archive fetch web /srv --at 14:00 --tar | ssh web tar -xpf - -C /"
+		`  tandem archive fetch web /srv --at 14:00 --tar --privileged | ssh web "tar --acls --xattrs --xattrs-include='*' -xpf - -C /"`
 	f.at.add(c, "at", "moment of the file; default: the latest")
 	c.Flags().StringVar(&f.out, "out", "-", "new file or directory to write, or - for standard output")
 	c.Flags().BoolVar(&f.tar, "tar", false, "write a tar; default: if the path is a directory and --out ends in .tar")
-	c.Flags().BoolVar(&f.privileged, "privileged", false, "keep devices, set-uid and set-gid bits, capabilities and security labels; only for a guest that you trust")
+	c.Flags().BoolVar(&f.privileged, "privileged", false, "keep devices, set-uid and set-gid bits, capabilities, security labels and Samba's ACLs; only for a guest that you trust")
 	return c
 }
 
@@ -97,7 +98,7 @@ func (f *fetchFlags) copyTree(c *cobra.Command, files momentFiles, copy func(*gu
 		return err
 	}
 	if r.Disarmed > 0 {
-		printWarning(c, fmt.Sprintf("devices, set-uid and set-gid bits or security attributes were left out for %s: --privileged keeps them", counted(r.Disarmed, "path")))
+		printWarning(c, fmt.Sprintf("devices, set-uid and set-gid bits or security attributes, such as Samba's ACLs, were left out for %s: --privileged keeps them", counted(r.Disarmed, "path")))
 	}
 	if f.out != "-" {
 		fmt.Fprintf(c.ErrOrStderr(), "%s has %s with %s, as of %s\n", f.out, counted(r.Files, "path"), image.Bytes(r.Bytes), exactTime(files.Time))

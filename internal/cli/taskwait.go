@@ -154,21 +154,26 @@ func (w *waiter) interrupted(ctx context.Context) error {
 	return fmt.Errorf("%s, but the task continues: 'tandem task cancel %s' cancels it, and 'tandem task wait %s' follows it", why, w.id, w.id)
 }
 
+// showMeanwhile shows the task as soon as it exists, until stop is called.
+func (w *waiter) showMeanwhile(ctx context.Context) (stop func()) {
+	showing, cancel := context.WithCancel(ctx)
+	var shown sync.WaitGroup
+	shown.Go(func() {
+		for _, err := w.wait(showing); client.Missing(err); _, err = w.wait(showing) {
+			<-after()
+		}
+	})
+	return func() { cancel(); shown.Wait() }
+}
+
 // download makes a request that is answered only when its task has ended, and shows that task meanwhile. The task ends with
 // the request, so the request is repeated if the daemon restarts.
 func (a *asks) download(ctx context.Context, stderr io.Writer, request func(context.Context) error) error {
 	for {
 		w := a.waiter(stderr, nil)
-		showing, stop := context.WithCancel(ctx)
-		var shown sync.WaitGroup
-		shown.Go(func() {
-			for _, err := w.wait(showing); client.Missing(err); _, err = w.wait(showing) {
-				<-after()
-			}
-		})
+		stop := w.showMeanwhile(ctx)
 		err := request(client.WithTaskID(ctx, w.id))
 		stop()
-		shown.Wait()
 		if ctx.Err() != nil {
 			return errors.New("interrupted, and the task is cancelled")
 		}

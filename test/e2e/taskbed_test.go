@@ -34,7 +34,7 @@ const (
 )
 
 func newTaskBed(t *testing.T) *taskBed {
-	b := &taskBed{image: guest(t), lab: newTwoServers(t, "none")}
+	b := &taskBed{image: agentGuest(t), lab: newTwoServers(t, "none")}
 	b.must(os.Mkdir(b.path("store"), 0o700))
 	b.start(labWorld, "store", "--listen", "10.99.0.1:10809", "--dir", b.path("store"))
 	b.addArchive(b.path("vault"))

@@ -89,6 +89,15 @@ var taskCases = []taskCase{
 	{client.TaskRewind, "second", always("rewind db --to MOMENT --as new"), makesVM(past)},
 	{client.TaskArchiveVerify, "moment", always("archive verify db --at MOMENT"), changesNothing},
 	{client.TaskArchiveFetch, "file", always("archive fetch db /digit --at MOMENT"), changesNothing},
+	{client.TaskPutBack, "file", func(b *taskBed) string {
+		b.awaitPutBack("db")
+		return "archive put-back db /digit --at " + b.moment
+	}, func(b *taskBed, done bool) {
+		if digit := b.number("db", "cat /digit"); digit != past%10 && (done || digit != present%10) {
+			b.fatalf("the file holds %d", digit)
+		}
+		b.hold(2)
+	}},
 	{client.TaskDiskVerify, "slowly", always("disk verify db --rate 100M"), changesNothing},
 	{client.TaskSnapshot, "running", always("snapshot create db"), func(b *taskBed, done bool) { b.asTold(done, b.dropSnapshots("db") == 1, "there is a snapshot") }},
 	{client.TaskSnapshot, "off", withIdleVM("snapshot create new"), func(b *taskBed, done bool) {

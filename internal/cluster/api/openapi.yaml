@@ -1030,6 +1030,19 @@ paths:
       responses:
         "200": {description: The tar, content: {application/x-tar: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/archive/put-back:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    post:
+      tags: [archives]
+      summary: Make files in the running guest as they were at a moment
+      description: >-
+        The answer comes when the task has ended, and has an `error` if that has failed. The task continues without the request.
+        This needs the rights of the console. With `archive` or `as_of`, or for a moment on another VM's branch, it needs the role admin.
+      x-role: operate
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/PutBackRequest"}}}}
+      responses:
+        "200": {description: What was done, content: {application/json: {schema: {$ref: "#/components/schemas/PutBackReport"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/archive/files:
     parameters: [{$ref: "#/components/parameters/name"}]
     get:
@@ -1350,7 +1363,7 @@ components:
       required: [id, kind, text, host, role, began, state]
       properties:
         id: {type: string}
-        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, rewind, archive-verify, archive-fetch, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added"}
+        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, rewind, archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added"}
         vm: {type: string}
         of: {type: string, description: the VM that it is made from}
         text: {type: string, description: "what was asked for, for people"}
@@ -1872,6 +1885,37 @@ components:
         time: {type: string, format: date-time, description: the default is the latest}
         branch: {type: string, description: needed where several branches have the time}
         as_of: {type: string, format: date-time, description: read the bucket as it was then}
+    PutBackRequest:
+      type: object
+      required: [path, time]
+      properties:
+        archive: {type: string, description: "the default is the VM's archive"}
+        time: {type: string, format: date-time}
+        branch: {type: string, description: needed where several branches have the time}
+        as_of: {type: string, format: date-time, description: read the bucket as it was then}
+        path: {type: string, description: "absolute, and spelled as in a listing"}
+        remove_added: {type: boolean, description: remove the files that did not exist then}
+        dry_run: {type: boolean}
+    PutBackReport:
+      type: object
+      description: The task's result has the first five fields.
+      properties:
+        time: {type: string, format: date-time}
+        undo: {type: string, format: date-time, description: "the moment before the first write, if there was one"}
+        restore: {type: integer, description: paths that were changed or deleted since}
+        added: {type: integer, description: paths that were added since}
+        bytes: {type: integer, description: of the files that have to be written}
+        paths:
+          type: array
+          description: the first 10000 paths that differ
+          items:
+            type: object
+            properties:
+              path: {type: string}
+              action: {type: string, enum: [restore, remove, keep]}
+              why: {type: array, items: {type: string, enum: [added, deleted, type, content, mode, owner, attributes, time]}}
+        warnings: {type: array, items: {type: string}}
+        error: {type: string}
     RewindRequest:
       type: object
       properties:

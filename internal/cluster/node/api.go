@@ -125,6 +125,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/vms/{name}/archive/recording", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeRecording},
 		{Pattern: "GET /v1/vms/{name}/archive/versions", Role: client.Admin, Scoped: own, Serve: n.rewinder.ServeVersions},
 		{Pattern: "GET /v1/vms/{name}/archive/search", Role: client.Admin, Scoped: own, Serve: joining(n.rewinder.Search)},
+		{Pattern: "POST /v1/vms/{name}/archive/put-back", Role: client.Operate, Scoped: own, Inside: access.Always("put files back, because that writes into the guest as root"),
+			Do: api.NamedWithBody(n.rewinder.PutBack)},
 		{Pattern: "POST /v1/vms/{name}/rewind", Role: client.Admin, Scoped: judge.Rewind(), Do: api.NamedWithBody(n.rewinder.Rewind)},
 		{Pattern: "POST /v1/vms/{name}/clone", Role: client.Admin, Scoped: judge.Clone(), Do: n.once(api.NamedWithBody(n.creator.Clone))},
 		{Pattern: "POST /v1/vms/{name}/pin", Role: client.Admin, Scoped: judge.Pin(), Do: retrying(api.NamedWithBody(n.editor.Pin))},

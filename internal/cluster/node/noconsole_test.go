@@ -78,6 +78,7 @@ func TestNoConsole(t *testing.T) {
 		{"PATCH", "", `{"settings":{"boot_order":"network"},"settings":{}}`, false},
 		{"PATCH", "", `{"power":true,"settings":{"on_crash":"reset"}}`, true},
 		{"POST", "/detach", `{"slot":1}`, true},
+		{"POST", "/archive/put-back", `{"dry_run":true}`, false},
 		{"POST", "/unjudged", "", false},
 	} {
 		for token, allowed := range map[string]bool{fullText: true, outsideText: c.allowed} {

@@ -164,7 +164,7 @@ func New(opt local.Options) (*Node, error) {
 	n.creator, n.editor = vms.NewCreator(forVMs), vms.NewEditor(forVMs)
 	n.archives, n.shipper = archives.NewCatalog(rc), archives.NewShipper(lh, rc, n.table, n.transfer)
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
-		Filler: n.filler, Verifier: n.verifier, Creator: n.creator})
+		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay})
 	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog, n.tasks)
 	n.gate = access.NewGate(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)

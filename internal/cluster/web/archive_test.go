@@ -3,6 +3,8 @@
 package web
 
 import (
+	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -31,6 +33,7 @@ func (f *fake) archiveRoutes() []api.Route {
 		{Pattern: "POST /v1/vms/{name}/rewind", Role: client.Admin, Do: answer(client.ArchiveJob{ID: "1", VM: "web-before", Phase: client.JobReading})},
 		{Pattern: "GET /v1/vms/{name}/archive/jobs/{id}", Role: client.View, Do: answer(client.ArchiveJob{ID: "1", Phase: client.JobDone})},
 		{Pattern: "GET /v1/vms/{name}/archive/listing", Role: client.Admin, Do: f.listing},
+		{Pattern: "POST /v1/vms/{name}/archive/put-back", Role: client.Operate, Do: api.WithBody(f.putBack)},
 	}
 }
 
@@ -50,7 +53,31 @@ func (f *fake) listing(r *http.Request) (any, error) {
 	return l, nil
 }
 
-// browseFiles enters a directory, finds the links of its downloads, and follows a link that leads nowhere.
+// putBack repeats its request in a warning.
+func (f *fake) putBack(_ context.Context, q client.PutBackRequest) (r client.PutBackReport, _ error) {
+	r.Restore, r.Added, r.Bytes = 1, 1, 3<<20
+	r.Paths = []client.PutBackPath{{Path: q.Path, Why: []string{"content", "mode"}}, {Path: "/<b>etc/ransom", Why: []string{"added"}}}
+	if !q.DryRun {
+		r.Undo, r.Warnings = f.began, []string{fmt.Sprintf("branch %q, removes %v, undoes %v", q.Branch, q.RemoveAdded, q.Time.Equal(f.began))}
+	}
+	return r, nil
+}
+
+// putFileBack confirms what a dry run has listed, and then undoes that.
+func putFileBack(b *browser) {
+	b.click("#files tbody .put-back")
+	b.shows("dialog", "/<b>etc/ransom")
+	b.shot("archive-put-back")
+	b.click("#ask-yes")
+	b.shows("#put-back", `branch "1", removes false, undoes false`)
+	b.shot("archive-put-back-done")
+	b.click("#put-back-undo")
+	b.shows("dialog", "(content, mode)")
+	b.click("#ask-yes")
+	b.shows("#put-back", `branch "", removes true, undoes true`)
+}
+
+// browseFiles enters a directory, finds the links of its downloads, puts a file back, and follows a link that leads nowhere.
 func browseFiles(b *browser) {
 	b.click("#archive-file")
 	b.shows("#files", "tandem cannot find or read")
@@ -60,6 +87,7 @@ func browseFiles(b *browser) {
 	b.until(`new URL(document.querySelector('#files tbody a').href).searchParams.get('path') === '/<b>etc/M\\xfcller.txt'`)
 	b.until(`/archive.tar\?.*branch=1/.test(document.querySelector('#files-tar').href)`)
 	b.shot("archive-files-etc")
+	putFileBack(b)
 	b.click("#files-up")
 	b.shows("#files", "usr/bin")
 	b.click("#files tbody tr:last-child button")

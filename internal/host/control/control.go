@@ -236,6 +236,7 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	mux.HandleFunc("GET /remains", s.getRemains)
 	mux.HandleFunc("POST /frames", s.postFrames)
 	mux.HandleFunc("POST /identity", s.postIdentity)
+	mux.HandleFunc("GET /pipe", s.getPipe)
 	mux.HandleFunc("POST /exec", s.postExec)
 	mux.HandleFunc("POST /{command}", s.post)
 	s.start(mux)

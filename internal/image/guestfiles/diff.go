@@ -30,6 +30,8 @@ const (
 	Added   ChangeKind = "added"
 	Changed ChangeKind = "changed"
 	Deleted ChangeKind = "deleted"
+
+	Unchanged ChangeKind = "unchanged"
 )
 
 // Aspect is something of a file that can differ.
@@ -47,7 +49,11 @@ const (
 
 // Diff calls each for all that differs at and below a path, a directory before its files. See Client.Find for the path.
 func Diff(before, after *Client, typed string, r *Report, each func(Change)) error {
-	d := &differ{sides: [2]*lister{newLister(before), newLister(after)}, Report: r, each: each}
+	d := newDiffer(before, after, r, func(c Change, _, _ *File) {
+		if c.Kind != Unchanged {
+			each(c)
+		}
+	})
 	var top pair
 	var missing error
 	for i, side := range d.sides {
@@ -66,10 +72,19 @@ func Diff(before, after *Client, typed string, r *Report, each func(Change)) err
 	return d.compare(top)
 }
 
+// Compare is Diff for files that were found already, one of which may be nil. It also calls each for the paths that are Unchanged.
+func Compare(before, after *Client, path string, was, is *File, r *Report, each func(c Change, was, is *File)) error {
+	return newDiffer(before, after, r, each).compare(pair{{path, was}, {path, is}})
+}
+
+func newDiffer(before, after *Client, r *Report, each func(c Change, was, is *File)) *differ {
+	return &differ{sides: [2]*lister{newLister(before), newLister(after)}, Report: r, each: each}
+}
+
 type differ struct {
 	sides [2]*lister
 	*Report
-	each func(Change)
+	each func(c Change, was, is *File)
 }
 
 // placed is a file of one moment. It is nil if that has none there.
@@ -94,17 +109,19 @@ func (d *differ) compare(p pair) (err error) {
 	}
 	switch {
 	case p[0].File == nil:
-		d.each(Change{Path: client.GuestName(name), Kind: Added, After: &p[1].GuestFile})
+		d.each(Change{Path: client.GuestName(name), Kind: Added, After: &p[1].GuestFile}, nil, p[1].File)
 	case p[1].File == nil:
-		d.each(Change{Path: client.GuestName(name), Kind: Deleted, Before: &p[0].GuestFile})
+		d.each(Change{Path: client.GuestName(name), Kind: Deleted, Before: &p[0].GuestFile}, p[0].File, nil)
 	default:
 		aspects, err := d.aspects(p)
 		if err != nil {
 			return d.survive(name, err)
 		}
+		kind := Unchanged
 		if len(aspects) > 0 {
-			d.each(Change{client.GuestName(name), Changed, aspects, &p[0].GuestFile, &p[1].GuestFile})
+			kind = Changed
 		}
+		d.each(Change{client.GuestName(name), kind, aspects, &p[0].GuestFile, &p[1].GuestFile}, p[0].File, p[1].File)
 	}
 	var lists [2][]File
 	for i, side := range p {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"net/url"
 	"path"
 	"strings"
 	"sync"
@@ -116,12 +117,12 @@ func (b *browsed) release(m *openMoment) {
 }
 
 // openMoment begins a task that can outlast the request.
-func (rw *Rewinder) openMoment(r *http.Request) (*openMoment, error) {
-	conn, err := rw.files(r.Context(), r.PathValue("name"), r.URL.Query())
+func (rw *Rewinder) openMoment(ctx context.Context, vm string, query url.Values) (*openMoment, error) {
+	conn, err := rw.files(ctx, vm, query)
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(r.Context(), conn.cancel)()
+	defer context.AfterFunc(ctx, conn.cancel)()
 	files, err := guestfiles.Connect(conn)
 	if err != nil {
 		_ = conn.Close() // the work has the better error
@@ -140,7 +141,7 @@ func (rw *Rewinder) browse(w http.ResponseWriter, r *http.Request, keep bool, se
 	}
 	m := rw.browsed.take(browseKey(r))
 	if m == nil {
-		if m, err = rw.openMoment(r); err != nil {
+		if m, err = rw.openMoment(r.Context(), r.PathValue("name"), r.URL.Query()); err != nil {
 			api.Tell(w, err)
 			return
 		}

@@ -17,6 +17,7 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/node/vms"
@@ -39,6 +40,7 @@ type Parts struct {
 	Filler    *disks.Filler
 	Verifier  *disks.Verifier
 	Creator   *vms.Creator
+	Relay     *relay.Relay
 }
 
 // Replayer runs the process of a rewind.Job, and knows this host's replicas.
@@ -62,6 +64,7 @@ func NewRewinder(p Parts) *Rewinder {
 	p.Tasks.Register(client.TaskRewind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &rewinding{reading: base, Fill: p.Filler.NewFill()} }})
 	p.Tasks.Register(client.TaskArchiveVerify, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &verifying{reading: base} }})
 	p.Tasks.Register(client.TaskArchiveFetch, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &extracting{reading: base} }})
+	p.Tasks.Register(client.TaskPutBack, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &puttingBack{rw: rw} }})
 	return rw
 }
 

@@ -5,6 +5,7 @@ package processes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -177,6 +178,19 @@ func (tb *Table) ScreenHere(ctx context.Context, name string, _ url.Values) (net
 		return nil, api.Fail(http.StatusConflict, control.ErrNoScreen)
 	}
 	return control.DialScreen(ctx, p.file("control.sock"))
+}
+
+// PipeHere opens a pipe to the guest agent of a primary on this host.
+func (tb *Table) PipeHere(ctx context.Context, name string, _ url.Values) (net.Conn, error) {
+	p, err := tb.PrimaryHere(name)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := control.DialPipe(ctx, p.file("control.sock"))
+	if refusal, is := errors.AsType[client.UpgradeError](err); is && refusal.Status == http.StatusNotFound {
+		return nil, api.Fail(http.StatusConflict, control.ErrCannotExec)
+	}
+	return conn, err
 }
 
 // DialArchive opens the connection over which a copy's VM is archived.

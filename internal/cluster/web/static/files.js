@@ -3,6 +3,7 @@
 
 import { h, put, bytes, day, clock } from "./dom.js";
 import { ask, vmPath } from "./store.js";
+import { putBackPanel } from "./putback.js";
 
 document.head.append(h("link", { rel: "stylesheet", href: "files.css" }));
 
@@ -20,8 +21,10 @@ export function fileBrowser(vm) {
   const filter = h("input", { id: "files-filter", type: "search", placeholder: "Filter", "aria-label": "Filter the names", oninput: () => draw() });
   const up = h("button", { type: "button", id: "files-up", onclick: () => go(parent(path)) }, "Up");
   const tar = h("a", { id: "files-tar", download: "", hidden: true }, "Download as tar");
+  const back = putBackPanel(vm), putBack = (of) => back.start({ ...moment, path: of });
+  const all = h("button", { type: "button", id: "files-put-back", onclick: () => putBack(path) }, "Put back …");
   const close = h("button", { type: "button", id: "files-close", class: "quiet", onclick: () => (element.hidden = true) }, "Close");
-  const element = h("div", { id: "files", hidden: true }, h("div", { class: "bar" }, title, close), h("div", { class: "bar" }, up, place, filter, tar), notes, table);
+  const element = h("div", { id: "files", hidden: true }, h("div", { class: "bar" }, title, close), h("div", { class: "bar" }, up, place, filter, tar, all), back.element, notes, table);
   let moment = null, path = "/", listing = null, asked = 0;
 
   const route = (what, of) => vmPath(vm, `/archive/${what}?` + new URLSearchParams({ ...moment, path: of, escaped: true }));
@@ -48,8 +51,10 @@ export function fileBrowser(vm) {
     draw();
   }
 
+  const pathOf = (f) => (listing.type === "directory" ? join(path, f.name) : path);
+
   function nameOf(f) {
-    const full = listing.type === "directory" ? join(path, f.name) : path;
+    const full = pathOf(f);
     const enter = (label) => h("button", { type: "button", onclick: () => go(full) }, label);
     if (f.error) return [f.name, h("span", { class: "problem" }, f.error)];
     if (f.type === "file") return h("a", { href: "/v1" + route("file", full), download: "" }, f.name);
@@ -60,17 +65,19 @@ export function fileBrowser(vm) {
 
   function row(f) {
     const name = h("td", {}, nameOf(f), f.warning && h("span", { class: "problem" }, f.warning));
-    if (f.error) return h("tr", {}, name, h("td", { colspan: 4 }));
+    if (f.error) return h("tr", {}, name, h("td", { colspan: 5 }));
     return h("tr", {}, name, h("td", { class: "size" }, f.type === "file" && bytes(f.size)), h("td", {}, stamp(new Date(f.modified))),
-      h("td", {}, `${f.owner || f.uid}:${f.group || f.gid}`), h("td", {}, f.mode));
+      h("td", {}, `${f.owner || f.uid}:${f.group || f.gid}`), h("td", {}, f.mode),
+      h("td", {}, f.type === "file" && h("button", { type: "button", class: "put-back", "aria-label": `Put ${f.name} back`, onclick: () => putBack(pathOf(f)) }, "Put back …")));
   }
 
   function draw() {
     [up.disabled, tar.hidden, tar.href] = [path === "/", listing?.type !== "directory", "/v1" + route("tar", path)];
+    all.disabled = !listing;
     if (!listing) return put(table);
     const wanted = filter.value.toLowerCase(), files = listing.files.filter((f) => f.name.toLowerCase().includes(wanted)).sort(directoriesFirst);
     const head = ["Name", "Size", "Modified", "Owner", "Mode"].map((text) => h("th", { scope: "col", class: text.toLowerCase() }, text));
-    put(table, files.length > 0 && h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, files.slice(0, maxRows).map(row))),
+    put(table, files.length > 0 && h("table", {}, h("thead", {}, h("tr", {}, head, h("td"))), h("tbody", {}, files.slice(0, maxRows).map(row))),
       files.length === 0 && h("p", { class: "muted" }, wanted ? "No name matches the filter." : "The directory is empty."),
       files.length > maxRows && h("p", { class: "muted" }, `These are the first ${maxRows} of ${files.length} names. Use the filter to find others.`));
   }
