@@ -147,6 +147,7 @@ type VM struct {
 	FT       bool
 	Backups  int // that it should have with FT, at most MaxBackups; 0 means 1
 	Spread   Spread
+	Order    int      // VMs with lower numbers start first (order.go)
 	Groups   []string // anti-affinity: no two primaries of a group on one host
 	Labels   []string // that a host must have
 	Host     string   // preferred for the primary's start
@@ -240,6 +241,9 @@ type Instance struct {
 	Next     Copy // being made: the new backup of MigrateBackup, the new primary of ColdRestart
 	Doing    Kind // under way at the owner without showing in a copy: SwapRoles, StopBackup, PowerOff, Delete; cleared when its node restarts
 	Progress int  // of the copy being made, per mille
+
+	Started Tick // when it was last started
+	Answers bool // its guest has booted far enough for others that depend on it
 
 	More       []Copy   // the backups after Backup
 	Several    bool     // its copies and all daemons support more than one backup

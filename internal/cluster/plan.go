@@ -119,6 +119,7 @@ func Plan(d Desired, o Observed) (Decision, error) {
 			p.act(v)
 		}
 	}
+	p.keepOrder()
 	for i := range hosts {
 		hosts[i].Memory = p.sites[i].memory
 	}

@@ -45,6 +45,7 @@ const (
 	GuestOff          // the guest powered off by itself
 	Unknown           // the VM runs and nobody asked for it: nothing is done to it
 	OlderRelease      // it needs a second backup, which one of its copies or a daemon does not support
+	StartOrder        // it starts after the VM Awaited
 )
 
 // holdNames are the sentences for operators, with the remedy where there is one.
@@ -63,6 +64,7 @@ var holdNames = [...]string{
 	"the guest powered off: run tandem start to start it again",
 	"the VM is running, but the cluster has no definition of it: create the VM again, or stop it on its host",
 	"a daemon or a copy of the VM runs a release that supports only one backup: upgrade all servers, then migrate the VM",
+	"waiting for a VM with a lower start order to answer",
 }
 
 func (h Hold) String() string { return name(holdNames[:], uint8(h)) }
@@ -165,6 +167,7 @@ type Status struct {
 	Hold         Hold
 	Until        Tick   // of BackingOff and Patience
 	Host         string // that Silent, NoProof and Patience speak of
+	Awaited      string // of StartOrder
 	Fit          Fit    // of NoHost and NoSlot
 	SharedDomain bool   // two copies are in one failure domain
 	Backups      int    // that could take over
@@ -190,6 +193,9 @@ func (s Status) Why() string {
 	text := s.Hold.String()
 	if s.Hold == NoHost || s.Hold == NoSlot {
 		text += ": " + s.Fit.String()
+	}
+	if s.Hold == StartOrder {
+		text += ": " + s.Awaited
 	}
 	if s.Host != "" {
 		text += " (host " + s.Host + ")"

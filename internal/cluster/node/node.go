@@ -141,6 +141,10 @@ func New(opt local.Options) (*Node, error) {
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
 	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table)
 	n.planner = planner.NewPlanner(lh, rc)
+	n.planner.GuestIsUp = func(vm string, epoch uint64) bool {
+		i, _ := n.health.VM(vm)
+		return i.Epoch == epoch && n.health.GuestIsUp(vm)
+	}
 	n.mover = planner.NewMover(n.planner, n.tasks)
 	n.keys = member.NewKeys(lh, rc, ps)
 	n.admitter = member.NewAdmitter(lh, rc, ps, n.keys, n.servePeers)

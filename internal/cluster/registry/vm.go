@@ -45,6 +45,7 @@ type State struct {
 	// The host that did the last start, and its Alive.Boot then.
 	StartedOn string `json:"started_on,omitempty"`
 	StartedIn string `json:"started_in,omitempty"`
+	StartedAt int64  `json:"started_at,omitempty"` // Unix time
 }
 
 // Backup is a host's order to run a backup. The owner of the epoch gives it.

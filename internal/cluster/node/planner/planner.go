@@ -24,6 +24,9 @@ type Planner struct {
 	local   *local.Host
 	records *records.Records
 
+	// GuestIsUp reports whether a VM's guest has answered in an epoch. If it is nil, none has.
+	GuestIsUp func(vm string, epoch uint64) bool
+
 	mu   sync.Mutex
 	seen map[string]observe.HostSeen
 }
@@ -78,6 +81,8 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 			vm.Host = host
 		}
 		in := observe.InstanceOf(s, v)
+		vm.Order, in.Started = v.Spec.StartOrder, cluster.Tick(s.States[v.Name].StartedAt)
+		in.Answers = pl.GuestIsUp != nil && pl.GuestIsUp(v.Name, uint64(in.Epoch))
 		observe.ObserveDisks(s, v, &vm, &in)
 		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)
 		y.ObserveFitness(v, &in)
@@ -116,6 +121,9 @@ func avoidLackingHosts(s *registry.Snapshot, vms []cluster.VM, hosts []cluster.H
 // PlanNew plans as if a VM that is not in the records yet were to start.
 func (pl *Planner) PlanNew(trial *registry.Snapshot, v client.VM) (cluster.Decision, cluster.Observed, error) {
 	desired, observed := pl.observe(trial, time.Now(), nil)
+	for i := range desired.VMs {
+		desired.VMs[i].Order = 0 // the question is where it starts, and not when
+	}
 	if len(specs.ReplicatedDisks(v.Spec)) > 0 { // they can be made on any host that has the space
 		observed.VMs = slices.DeleteFunc(observed.VMs, func(in cluster.Instance) bool { return in.VM == v.Name })
 		i := slices.IndexFunc(desired.VMs, func(d cluster.VM) bool { return d.Name == v.Name })

@@ -307,7 +307,7 @@ func (ex *Executor) startPrimary(ctx context.Context, c *etcd.Client, s *registr
 	st.Epoch, st.Revision, st.Version = uint64(a.Epoch)+1, int64(a.Revision), specs.VersionFor(v.Spec, uint32(a.Version))
 	v.Spec.CPUModel = observe.CPUModelFor(s, v, ex.records.Self())
 	st.CPUs, st.Memory, st.CPUModel = v.Spec.CPUs, v.Spec.Memory, v.Spec.CPUModel
-	st.StartedOn, st.StartedIn = ex.records.Self(), ex.local.Boot
+	st.StartedOn, st.StartedIn, st.StartedAt = ex.records.Self(), ex.local.Boot, time.Now().Unix()
 	st.SetOrders(nil)
 	if err := c.SaveState(ctx, s, v.Name, st); err != nil {
 		return err
