@@ -156,6 +156,10 @@ bin/server: | tools
 		--essential-hook='mkdir -p $$1/etc/initramfs-tools/conf.d && echo MODULES=list >$$1/etc/initramfs-tools/conf.d/trial' \
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
+server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2net
+server-life: tools build ## a server with Samba and Compose is upgraded through a failover, enlarged, rewound and cloned; its idle cost; as root
+	$(E2E) -run '^TestServerLife$$'
+
 appliance-trial bin/appliance: TOOLS = mmdebstrap qemu-utils iproute2 e2fsprogs
 appliance-trial: tools build bin/appliance ## a Debian without virtio drivers comes from VMware, and fails over while it writes to SATA and NVMe; as root
 	TANDEM_APPLIANCE=$(CURDIR)/bin/appliance $(E2E) -run '^TestBringAppliance$$'
