@@ -14,6 +14,8 @@ type Pins struct {
 	SecondCDROM string `json:"second_cdrom,omitempty"`
 	Seed        string `json:"seed,omitempty"` // cloud-init's disk, which becomes the VM's last device
 
+	SlowBoot bool `json:"slow_boot,omitempty"` // the image's first boot may take minutes
+
 	// The image's disk has no hash, because tandem run writes to it. It is read once, on the host
 	// where it was found, to fill the VM's first disk.
 	DiskHost string `json:"disk_host,omitempty"`

@@ -30,6 +30,7 @@ type Hardware struct {
 	NoFreeze bool   `json:"no_freeze,omitempty"` // snapshots must not freeze the guest's file systems
 
 	CheckCommands []string `json:"check_commands,omitempty"` // that the image has for its services
+	SlowBoot      bool     `json:"slow_boot,omitempty"`      // its first boot may take minutes
 
 	// GuessedBuses and GuessedModels say that those were chosen only because the guest's drivers are not known.
 	GuessedBuses  bool `json:"guessed_buses,omitempty"`

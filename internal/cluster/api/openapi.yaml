@@ -2051,6 +2051,7 @@ components:
             disk_host: {type: string, description: the host that had the image's disk}
             disk_size: {type: integer, format: int64, description: bytes}
             disk_used: {type: integer, format: int64, description: bytes that are not holes}
+            slow_boot: {type: boolean, description: the image's first boot may take minutes}
             more_disks: {type: array, items: {type: integer, format: int64}, description: bytes of the image's further disks; 0 for none}
         arch: {type: string, enum: ["", amd64], description: the guest's architecture; empty for riscv64. Hosts that cannot translate it are not chosen}
         cdrom: {type: string, description: "absolute path of the ISO image in the CD-ROM drive, or the word empty for a drive without a disc. Without this field the VM has no drive"}

@@ -82,6 +82,7 @@ func (t *findings) rememberBoot(p *registry.Proof, own []condition.Finding) {
 		if p.Starting, p.Booted = false, (time.Time{}); took < mostBootTime/2 { // or else somebody has had to repair it
 			p.BootTime = took
 		}
+	case p.BootTime == 0 && t.vm.Spec.Pins != nil && t.vm.Spec.Pins.SlowBoot && took < mostBootTime: // a server makes keys and unpacks containers
 	case took >= max(2*p.BootTime, leastBootTime):
 		p.Starting = false
 	}

@@ -122,6 +122,6 @@ func (b *Builder) bootFromDisk(dir string, m *image.Manifest) error {
 		return fmt.Errorf("the server's disk does not boot: %w", err)
 	}
 	m.Loader, m.Words, m.Hardware = e.From, image.NoCipherTests+" "+image.PagesInRows, b.Opt.Addon.Hardware
-	m.Append = e.CommandLine() + " " + m.Words
+	m.Append, m.Hardware.SlowBoot = e.CommandLine()+" "+m.Words, true
 	return errors.Join(fileio.WriteFile(filepath.Join(dir, "kernel"), e.Kernel), fileio.WriteFile(filepath.Join(dir, "initrd"), e.Initrd))
 }

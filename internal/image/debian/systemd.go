@@ -21,7 +21,7 @@ var networkManagers = []string{"ifupdown", "ifupdown-ng", "network-manager", "ne
 
 // systemd has it do what tandem-init does where that is process 1.
 func (r *Rootfs) systemd(o *Options) {
-	if r.have["openssh-server"] && r.have["systemd"] { // the guest's own keys, before its server starts
+	if r.have["openssh-server"] && r.have["systemd"] && !o.Server { // the guest's own keys, before its server starts
 		r.File("/etc/systemd/system/ssh.service.d/keys.conf", 0o644, "[Service]\nExecStartPre=\nExecStartPre=/usr/bin/ssh-keygen -A\nExecStartPre=/usr/sbin/sshd -t\n")
 	}
 	if !r.have[systemdInit] {

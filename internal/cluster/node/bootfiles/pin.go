@@ -74,6 +74,7 @@ func Pin(s *client.Spec, findings []Finding, self string) error {
 		switch item.kind {
 		case KindImage:
 			arch, pins.Seed, pcFirmware = f.Arch, f.Seed, f.PCFirmware
+			pins.SlowBoot = f.Hardware.SlowBoot
 			for _, h := range findings {
 				if has := h.Items[KindImage]; pins.DiskHost == "" && has.Sum == f.Sum && has.DiskSize > 0 {
 					pins.DiskHost, pins.DiskSize, pins.DiskUsed = h.host, has.DiskSize, has.DiskUsed
