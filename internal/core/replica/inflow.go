@@ -44,11 +44,16 @@ type sender struct {
 }
 
 func (in *inflow) open(l *line, now ft.Time) {
-	*in = inflow{line: l, until: now + inflowTime, backlog: now + backlogWait, lead: map[uint64]int{}, senders: map[sender]bool{}}
+	in.line, in.until, in.backlog = l, now+inflowTime, now+backlogWait
+	in.lead, in.senders = map[uint64]int{}, map[sender]bool{}
 }
 
 // TakeRelayed takes frames that have reached the host of a former primary. A backup keeps them for a moment, in case it takes over.
 func (r *Replica) TakeRelayed(batch []byte) error {
+	if len(batch) == 0 {
+		r.inflow.backlog = 0
+		return nil
+	}
 	entries, err := replay.ReadBatch(bytes.Clone(batch))
 	if err != nil {
 		return err
@@ -130,8 +135,6 @@ func (r *Replica) relayed(ev world.ChannelEvent) {
 	case ev.Kind == world.Disconnected:
 		r.endRelay()
 	case ev.Kind != world.Packet || !is:
-	case len(batch) == 0:
-		r.inflow.backlog = 0
 	case r.TakeRelayed(batch) != nil:
 		r.endRelay()
 	}

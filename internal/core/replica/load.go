@@ -90,6 +90,8 @@ func (r *backup) packet(_ *line, kind byte, b []byte) error {
 		return r.cloneLast(event.Seq(binary.LittleEndian.Uint64(b)), b[8:])
 	case kind == packetDisk && !r.passive():
 		return r.diskPart(b)
+	case kind == packetRelay: // the primary has learned the outcome of the claim before this copy
+		return r.TakeRelayed(b)
 	case kind == packetStations:
 		return r.announcer.merge(b)
 	}
