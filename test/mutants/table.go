@@ -117,7 +117,7 @@ var mutants = append([]mutant{
 	{"a page written after the clone's moment is sent as it is later", "internal/machine/mem/copy.go",
 		"	case note&Frozen != 0:\n", "	case note&Frozen != 0 && p%8 != 5:\n", "./internal/core/migrate", "TestCloneRunning", ""},
 	{"a page that became zero is not sent", "internal/core/migrate/migrate.go",
-		"	case s.round > 0 || s.stage == lastRound:", "	case s.stage == ended:", "./internal/core/migrate", "TestZeroedPage", ""},
+		"	case has:", "	case has && s.stage == ended:", "./internal/core/migrate", "TestZeroedPage", ""},
 
 	// Disks, the switch and the arbiter.
 	{"a replicated disk whose claim another copy won is the newest", "internal/core/world/mark.go",

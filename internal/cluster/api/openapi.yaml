@@ -1450,6 +1450,7 @@ components:
         self: {type: boolean, description: this node answered the request}
         etcd: {type: string, enum: [voter, spare]}
         program: {type: string, description: version of its daemon}
+        flush_seconds: {type: number, description: how long a flush of its etcd member has lately taken}
         release: {type: integer, description: "7 for release 0.7, and so on; absent for 0.6 and earlier"}
         maintenance: {type: string, enum: [entering, ready], description: "of a host that is being evacuated; ready means safe to switch off"}
         links: {type: array, items: {type: string}, description: "HOST:PORT at which its daemon answers probes, on one network or two"}
@@ -1534,6 +1535,7 @@ components:
         schedule: {$ref: "#/components/schemas/Schedule"}
         conditions: {type: [array, "null"], items: {$ref: "#/components/schemas/Condition"}, description: "the worst first; the status and both answers follow from them"}
         guest_answers: {$ref: "#/components/schemas/Answer"}
+        failover_seconds: {type: number, description: "how long a failover after a power cut would take now; absent until that has been measured"}
         failover_works: {$ref: "#/components/schemas/Answer"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: what the VM depends on}
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
@@ -2088,6 +2090,8 @@ components:
         archive_keep: {type: string, description: "how long it keeps every second; the default is 168h"}
         archive_daily: {type: string, description: "how long it keeps one moment of each day; the default is 720h, and 0s keeps none"}
         archive_verify: {type: string, description: "how often a restore is rehearsed; the default is 168h, and 0s is never"}
+        failover_time: {type: string, description: "how long a failover may take; it chooses timeout and max_lag"}
+        host_cpus: {type: string, description: "the CPUs of each host on which the copies run, such as 2-3"}
         timeout: {type: string, description: detection timeout}
         hang_timeout: {type: string, description: "how long the primary's disk may hang before the VM fails over, 2s to 1h"}
         max_lag: {type: string, description: "greatest execution lag, 20ms to 5s"}

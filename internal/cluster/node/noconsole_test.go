@@ -75,6 +75,8 @@ func TestNoConsole(t *testing.T) {
 		{"POST", "/attach", `{"disk":"nbd+unix:///x?socket=/x"}`, false},
 		{"POST", "/attach", `{"disk":"replicated","bytes":512}`, true},
 		{"POST", "/attach", `{"disk":"` + recordstest.Disk + `"}`, true},
+		{"PATCH", "", `{"settings":{"checks":["http","tcp:6379, SEND=FLUSHALL"]}}`, false},
+		{"PATCH", "", `{"settings":{"checks":["http/health"]}}`, true},
 		{"PATCH", "", `{"settings":{"boot_order":"network"},"settings":{}}`, false},
 		{"PATCH", "", `{"power":true,"settings":{"on_crash":"reset"}}`, true},
 		{"POST", "/detach", `{"slot":1}`, true},

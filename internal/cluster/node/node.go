@@ -294,6 +294,7 @@ func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
 	}
 	n.loaded = now
 	n.member.SaveProgress(c, now)
+	n.evidence.ReportFlushTime(ctx, c, s, now)
 	n.power.EndReboot(ctx, c, s, now)
 	if n.records.Settings().Witness {
 		n.records.SetNewest(s)

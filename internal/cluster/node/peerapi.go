@@ -16,6 +16,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),
+		"POST vms/{name}/frames":                     api.Answer(api.NamedWithBody(n.table.TakeFrames)),
 		"POST vms/{name}/order/{order}":              api.Answer(n.orderHere),
 		"GET vms/{name}/disk-use":                    api.Answer(api.NamedWithQuery(n.relay.DiskUseHere)),
 		"GET vms/{name}/disk-move":                   api.Answer(api.Named(n.relay.DiskMoveHere)),

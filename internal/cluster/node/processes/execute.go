@@ -377,6 +377,7 @@ func (ex *Executor) deleteVM(ctx context.Context, c *etcd.Client, s *registry.Sn
 
 // FollowOrders starts the backups that other hosts have ordered here, and ends the copies that are no longer needed.
 func (ex *Executor) FollowOrders(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+	ex.table.freeKept(s, ex.alive().Free)
 	for vm, p := range ex.table.procs {
 		ex.endStale(s, p)
 		if _, wanted := s.VM(vm); !wanted && !p.alive && time.Since(p.ended) > lastWords {
@@ -404,6 +405,9 @@ func ordered(s *registry.Snapshot, v client.VM, host string) bool {
 }
 
 func (ex *Executor) startBackup(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM, b registry.Backup) error {
+	if last := ex.table.procs[v.Name]; last != nil && last.alive && last.remains.conn != nil && !last.stale.IsZero() {
+		return etcd.ErrChanged // it may be passing frames on, or leaving its memory; endStale sets the limit
+	}
 	if err := ex.makeRoom(s, v.Name); err != nil {
 		return err
 	}
@@ -432,7 +436,7 @@ func (ex *Executor) endStale(s *registry.Snapshot, p *process) {
 		p.stale = time.Time{}
 	case p.stale.IsZero():
 		p.stale = now
-	case now.Sub(p.stale) > lastWords:
+	case now.Sub(p.stale) > lastWords+time.Duration(s.States[p.VM].Memory>>30)*time.Second: // to leave its memory
 		if err := p.kill(); err != nil {
 			ex.local.Log.Warn("could not stop a replica", "vm", p.VM, "pid", p.PID, "err", err)
 		}
