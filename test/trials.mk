@@ -213,6 +213,13 @@ half-dead: build ## each fault of a half-dead server on each machine, then N ran
 healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestHealthyLoad
 
+calls false-alarms: TOOLS = sip-tester qemu-system-x86 iproute2
+calls: tools build ## calls, Modbus polls and datagrams through moves, kills and power cuts, beside QEMU's live migration; as root
+	$(E2E) -run '^TestCall(OnQEMU)?$$'
+
+false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
+	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestFalseAlarms
+
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
 	$(E2E) -run TestAlarmOf
 

@@ -89,7 +89,7 @@ func TestIntroduction(t *testing.T) {
 	from := netip.MustParseAddr("127.0.0.9")
 	for b, want := range map[string]string{
 		"\x01\x01b\x09[::]:7000": "127.0.0.9:7000",
-		"\x08\x00\x00":           "unknown flags",
+		"\x10\x00\x00":           "unknown flags",
 		"\x00\x03a b\x00":        "printable",
 		"\x00\x00\x04host":       "invalid address",
 		"\x00\x05ab":             "EOF",
