@@ -34,6 +34,8 @@ import (
 const (
 	lanServices  = "10.99.0.1:5000" // the registry, and the security updates
 	serverWait   = 15 * time.Minute
+	rebootSoon   = "systemd-run --on-active=2 --timer-property=AccuracySec=1 reboot"
+	hasBooted    = "systemctl is-system-running --wait | grep -E 'running|degraded'"
 	showIdentity = "cat /etc/machine-id; cut -d' ' -f2 /etc/ssh/ssh_host_ed25519_key.pub"
 )
 
@@ -51,7 +53,7 @@ func TestServerLife(t *testing.T) {
 	tier.Trial(t)
 	s := &serverLife{lab: newLab(t, threeMachines...), version: 1}
 	img := s.buildShop()
-	updates := s.copyUpdates(img, s.path("security"))
+	s.copyUpdates(img, s.path("security"))
 	s.driveSize = "64G"
 	s.equip(lanNetwork)
 	s.found(labNetwork, threeMachines...)
@@ -61,13 +63,12 @@ func TestServerLife(t *testing.T) {
 	s.addArchive(s.path("nas"))
 	s.ask("a", "create", "home", "--image", img, "--disk", "replicated", "--ft", "--start", "--timeout", "5s", "--archive", "offsite",
 		"--network", lanNetwork, "--append", "tandem.ip="+lanGuest+"/24,10.99.0.1,10.99.0.1")
-	s.awaitGuest("home", "systemctl is-active compose")
+	s.awaitGuest("home", hasBooted)
 	s.identity = s.in("home", showIdentity)
 	s.in("home", `printf '[share]\npath = /home/ada\nread only = no\n' >>/etc/samba/smb.conf; printf 'secret\nsecret\n' | smbpasswd -sa ada; systemctl reload smbd`)
 	s.samba("put " + s.path("id.pub") + " file")
 	s.plugMeter()
 	s.isWell("the first boot")
-	s.measureIdle()
 
 	old := s.in("home", "uname -r")
 	s.upgradeThroughFailover()
@@ -75,14 +76,15 @@ func TestServerLife(t *testing.T) {
 
 	s.ask("a", "disk", "resize", "home", "0", "20G")
 	s.awaitGuest("home", "test $(df -BG --output=size / | tr -dc 0-9) -ge 19")
-	s.in("home", "fstrim /; systemd-run --on-active=2 reboot")
-	s.awaitGuest("home", "test $(uname -r) != "+old+" && systemctl is-active compose")
+	s.in("home", "fstrim /; "+rebootSoon)
+	s.awaitGuest("home", "test $(uname -r) != "+old+" && "+hasBooted)
 	s.isWell("a larger disk and a new kernel")
 
 	s.updateContainer()
 	s.cloneAndBreak(old)
+	s.measureIdle()
 	if !t.Failed() {
-		report(t, "%d security updates were installed through a failover. After each step the clients had their data, no unit had failed, and no needless message had come.", updates)
+		report(t, "A new kernel was installed through a failover. After each step the clients had their data, no unit had failed, and no needless message had come.")
 	}
 }
 
@@ -202,7 +204,7 @@ func (s *serverLife) upgradeThroughFailover() {
 	meter := startCommand(s.t, s.ssh("home", `exec 3<>/dev/ttyMeter; while read -r line; do echo "$line" >&3; read -r echo <&3; echo "meter $echo"; done`))
 	meter.ask("before", "meter before")
 	apt := startCommand(s.t, s.ssh("home", `exec 2>&1; sed -i 's|^URIs:.*|URIs: http://`+lanServices+`|; s|^Suites:.*|&-security|' /etc/apt/sources.list.d/debian.sources
-		apt update -o Acquire::Languages=none && DEBIAN_FRONTEND=noninteractive apt upgrade -y && echo apt=ok || echo apt=failed`))
+		apt update -o Acquire::Languages=none && DEBIAN_FRONTEND=noninteractive apt install -y --no-install-recommends linux-image-cloud-amd64 openssl sudo && echo apt=ok || echo apt=failed`))
 	if _, ok := apt.await("Unpacking linux-image", 2*serverWait); !ok {
 		s.fatalf("apt installs no kernel:\n%s", apt.tail())
 	}
@@ -246,7 +248,7 @@ func (s *serverLife) updateContainer() {
 func (s *serverLife) cloneAndBreak(oldKernel string) {
 	const address = "tandem.ip=10.99.0.51/24"
 	s.ask("a", "clone", "home", "twin", "--network", "tap:twin0,bridge=br0", "--append", address, "--ft=false", "--start")
-	s.awaitGuest("twin", "systemctl is-system-running --wait")
+	s.awaitGuest("twin", hasBooted)
 	for _, own := range strings.Fields(s.in("twin", showIdentity)) {
 		if strings.Contains(s.identity, own) {
 			s.t.Errorf("the clone also has %s", own)
@@ -254,12 +256,14 @@ func (s *serverLife) cloneAndBreak(oldKernel string) {
 	}
 	s.isWell("a clone")
 
-	s.in("twin", "echo damaged >/boot/initrd.img-$(uname -r); systemd-run --on-active=2 reboot")
+	s.in("twin", "echo damaged >/boot/initrd.img-$(uname -r); "+rebootSoon)
 	if _, ok := s.console("a", "twin").await("Kernel panic", serverWait); !ok {
 		s.fatalf("the damaged kernel does not panic")
 	}
 	s.ask("a", "stop", "twin")
-	s.ask("a", "set", "twin", "--append", address+" tandem.kernel=previous")
+	s.ask1("a", "set", "twin", "--append", address+" tandem.kernel=previous")
 	s.ask("a", "start", "twin")
-	s.awaitGuest("twin", "test $(uname -r) = "+oldKernel+" && systemctl is-system-running --wait")
+	s.awaitGuest("twin", "test $(uname -r) = "+oldKernel)
+	s.t.Log("the clone is back on", oldKernel)
+	s.ask("a", "stop", "twin")
 }

@@ -67,7 +67,7 @@ func (l *lab) buildShop() (dir string) {
 }
 
 // copyUpdates copies what an image needs of Debian's security archive, because the lab has no route to it.
-func (l *lab) copyUpdates(img, to string) (packages int) {
+func (l *lab) copyUpdates(img, to string) {
 	mirror := must(debian.Reach(l.t.Context(), "", "trixie")) + "-security/"
 	fetch := func(path string) string {
 		r := must(http.Get(mirror + path))
@@ -89,7 +89,7 @@ func (l *lab) copyUpdates(img, to string) (packages int) {
 			continue
 		}
 		fetch(p.Filename)
-		if packages++; p.Name == image.TraitsOf[image.AMD64].Kernel {
+		if p.Name == image.TraitsOf[image.AMD64].Kernel {
 			fetch(index.Package(strings.Fields(p.Depends)[0]).Filename)
 			hasKernel = true
 		}
@@ -97,5 +97,4 @@ func (l *lab) copyUpdates(img, to string) (packages int) {
 	if !hasKernel {
 		l.t.Skip("Debian has had no security update of its kernel since its last point release")
 	}
-	return packages
 }
