@@ -119,12 +119,17 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 	faulty := func(c client.Component) bool {
 		return c.State == client.Down && c.Cause == "" && p.ofComponent(c) < notify.Expected && (c.Kind != client.KindService || p.ofDown(i) == notify.NoExcuse)
 	}
-	doubt := func(c client.Condition) bool { return condition.Withholds(c) && condition.Of(c.Kind).Doubt.Lasting() }
-	if slices.ContainsFunc(i.Health, faulty) || slices.ContainsFunc(i.Conditions, doubt) {
+	rebooting := func(c client.Condition) bool { // its agent and its services are not there yet
+		m := condition.Of(c.Kind)
+		return slices.Contains(p.Stopping, i.Name) && m.Is(condition.InGuest) && !m.Is(condition.Outside)
+	}
+	others := i.Conditions.Where(func(c client.Condition) bool { return condition.Withholds(c) && !rebooting(c) })
+	doubt := func(c client.Condition) bool { return condition.Of(c.Kind).Doubt.Lasting() }
+	if slices.ContainsFunc(i.Health, faulty) || slices.ContainsFunc(others, doubt) {
 		return notify.NoExcuse
 	}
 	excuse := notify.NoExcuse
-	if IsStarting(i) {
+	if IsStarting(i) || len(others) == 0 || condition.StatusOf(others) == condition.StatusStarting {
 		excuse = notify.Lingering
 		moves := i.Move != nil && p.now.Sub(time.Unix(i.Move.Since, 0)).Abs() < client.RebootTime
 		asked := slices.Contains(p.Stopping, i.Name) || slices.Contains(p.Changing, i.Name) // a guest that boots another kernel needs a new backup

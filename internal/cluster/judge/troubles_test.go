@@ -108,6 +108,7 @@ func TestTroubles(t *testing.T) {
 		"nobody asked for that":    {func(s *scene) { s.lack(condition.PoweredOff); s.db.Primary.State = client.CopyPoweredOff }, "db has powered off"},
 		"a disk is attached":       {func(s *scene) { s.changing = []string{"db"}; s.lack(condition.CopyStarting) }, ""},
 		"the guest reboots":        {func(s *scene) { s.stopping = []string{"db"}; s.silence() }, ""},
+		"its agent is not back":    {func(s *scene) { s.stopping = []string{"db"}; s.lack(condition.CheckImpossible) }, ""},
 		"it boots another kernel":  {func(s *scene) { s.stopping = []string{"db"}; s.lack(condition.CopyStarting) }, ""},
 		"a host fails meanwhile":   {func(s *scene) { s.stopping = []string{"db"}; loseA(s) }, "host a is down, db is running without a backup"},
 		"a host reboots":           {func(s *scene) { s.reboot(0, 0); loseA(s); s.fail(client.KindLink, "between a and b") }, ""},
