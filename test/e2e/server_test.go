@@ -55,6 +55,7 @@ func TestServerLife(t *testing.T) {
 	img := s.buildShop()
 	s.copyUpdates(img, s.path("security"))
 	s.driveSize = "64G"
+	s.flags["a"], s.flags["b"] = []string{"--memory", "4G"}, []string{"--memory", "4G"} // for the clone too
 	s.equip(lanNetwork)
 	s.found(labNetwork, threeMachines...)
 	s.inbox = s.newInbox()
