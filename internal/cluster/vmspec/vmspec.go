@@ -219,7 +219,7 @@ var Settings = []Setting{
 	{Flag: "spread", JSON: "spread", In: Create | Set, Topic: Placement, Reach: Harmless, Default: "prefer", Recorded: true, Choices: []string{"prefer", "require"},
 		Help: "whether the copies run in different failure domains: prefer or require"},
 	{Flag: "start-order", JSON: "start_order", In: Create | Set, Topic: Placement, Reach: Harmless, Default: "0", Check: checkStartOrder,
-		Help: "position in tandem cluster shutdown and the start after it: VMs with lower numbers start first and are shut down last"},
+		Help: "position when several VMs start, and in tandem cluster shutdown: VMs with lower numbers start first and are shut down last"},
 	{Flag: "deletion-protection", JSON: "deletion_protection", In: Create | Set, Topic: Placement, Reach: Harmless,
 		Help: "refuse to delete the VM or its detached disks, and to rewind it or restore a snapshot in place"},
 	{Flag: "service-port", JSON: "service_port", In: Create | Set, Topic: Placement, Reach: Harmless,
