@@ -64,3 +64,18 @@ func TestAlarmOfFullStore(t *testing.T) {
 	c.must(os.Remove(c.path("w", "disks", "ballast")))
 	c.expectMessage(in, notify.AllClear, notify.LowSpace)
 }
+
+// A guest whose agent is slow to come back after a reboot causes no message.
+func TestAlarmOfSlowAgent(t *testing.T) {
+	tier.Trial(t)
+	g := newCheckedGuest(t, "--check-command", "true,name=alive,period=2s,timeout=10s")
+	g.has()
+	in := g.newInbox()
+	g.con.typeLine("mv /usr/sbin/qemu-ga /; sync; busybox reboot -f")
+	g.con.expect(ready)
+	g.has("check-impossible:db:alive")
+	time.Sleep(3 * notify.Settle)
+	for _, m := range in.all() {
+		t.Errorf("a reboot has caused a message:\n%s", m.Text)
+	}
+}

@@ -114,16 +114,24 @@ func (p Plans) waitsForReboot(i *client.VMInfo) bool {
 	})
 }
 
+// comesWithReboot reports whether a condition is to be expected while a guest's agent and services are not there yet.
+func comesWithReboot(c client.Condition) bool {
+	m := condition.Of(c.Kind)
+	return m.Is(condition.InGuest) && !m.Is(condition.Outside)
+}
+
+// MayBePlanned reports whether Stopping or Changing could excuse that a VM lacks protection.
+func MayBePlanned(i *client.VMInfo) bool {
+	return IsStarting(i) || slices.ContainsFunc(i.Conditions.Unmuted().Where(condition.Withholds), comesWithReboot)
+}
+
 // ofUnprotected excuses a VM that lacks only a backup or a vote, and has no fault that could be the reason.
 func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 	faulty := func(c client.Component) bool {
 		return c.State == client.Down && c.Cause == "" && p.ofComponent(c) < notify.Expected && (c.Kind != client.KindService || p.ofDown(i) == notify.NoExcuse)
 	}
-	rebooting := func(c client.Condition) bool { // its agent and its services are not there yet
-		m := condition.Of(c.Kind)
-		return slices.Contains(p.Stopping, i.Name) && m.Is(condition.InGuest) && !m.Is(condition.Outside)
-	}
-	others := i.Conditions.Where(func(c client.Condition) bool { return condition.Withholds(c) && !rebooting(c) })
+	rebooting := slices.Contains(p.Stopping, i.Name)
+	others := i.Conditions.Where(func(c client.Condition) bool { return condition.Withholds(c) && (!rebooting || !comesWithReboot(c)) })
 	doubt := func(c client.Condition) bool { return condition.Of(c.Kind).Doubt.Lasting() }
 	if slices.ContainsFunc(i.Health, faulty) || slices.ContainsFunc(others, doubt) {
 		return notify.NoExcuse
@@ -132,7 +140,7 @@ func (p Plans) ofUnprotected(i *client.VMInfo) notify.Excuse {
 	if IsStarting(i) || len(others) == 0 || condition.StatusOf(others) == condition.StatusStarting {
 		excuse = notify.Lingering
 		moves := i.Move != nil && p.now.Sub(time.Unix(i.Move.Since, 0)).Abs() < client.RebootTime
-		asked := slices.Contains(p.Stopping, i.Name) || slices.Contains(p.Changing, i.Name) // a guest that boots another kernel needs a new backup
+		asked := rebooting || slices.Contains(p.Changing, i.Name) // a guest that boots another kernel needs a new backup
 		if moves || asked || i.Conditions.Has(condition.GuestStarting, condition.GuestNew) {
 			excuse = notify.Expected
 		}

@@ -156,7 +156,7 @@ func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []clie
 		untold := func(kind notify.Kind) bool {
 			return !slices.ContainsFunc(told, func(o notify.Item) bool { return o.Kind == kind && o.Subject == i.Name })
 		}
-		if excusable := judge.IsDown(&i) && untold(notify.Down) || judge.IsStarting(&i) && untold(notify.Unprotected); !excusable {
+		if excusable := judge.IsDown(&i) && untold(notify.Down) || judge.MayBePlanned(&i) && untold(notify.Unprotected); !excusable {
 			continue
 		}
 		events, err := c.Events(ctx, i.Name)
