@@ -82,7 +82,9 @@ func TestChecksAndMutes(t *testing.T) {
 	g.ask("b", "mute", "check-failing:db:web", "--reason", "known")
 	g.restartDaemon("a")
 	g.restartDaemon("b")
-	g.awaitOutput(0, "migrate db --to "+otherServer(g.vm("w", "db").Primary.Node))
+	var v client.VMInfo
+	g.until("etcd has its quorum again", patience, func() bool { v = g.vm("w", "db"); return v.Primary != nil })
+	g.awaitOutput(0, "migrate db --to "+otherServer(v.Primary.Node))
 	g.has("check-failing:db:web")
 	g.awaitOutput(0, "status", `\(1 muted\)`, "muted until it ends: known")
 
