@@ -176,6 +176,11 @@ func imageBuildCommand() *cobra.Command {
 			"  tandem image build risc --arch riscv64",
 		Args: args(1, 1, "a name or directory for the image"), ValidArgsFunction: oneImage,
 		RunE: func(c *cobra.Command, a []string) (err error) {
+			for flag, value := range map[string]*string{"size": &size, "hostname": &o.Hostname} {
+				if !c.Flags().Changed(flag) {
+					*value = "" // the default depends on the kind of image
+				}
+			}
 			if err := cmp.Or(out.check(), imageSize(size, &o.Size), checkArch(o.Arch)); err != nil {
 				return err
 			}
@@ -202,8 +207,8 @@ func imageBuildCommand() *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringSliceVar(&o.Packages, "packages", nil, "packages to install, together with their dependencies")
-	f.StringVar(&size, "size", "", "size of the disk; default: 1G, or 8G for a server, plus room for its containers")
-	f.StringVar(&o.Hostname, "hostname", "", "host name of the guest; default: tandem, or the image's name for a server")
+	f.StringVar(&size, "size", "1G", "size of the disk; without this flag, a server gets 8G plus room for its containers")
+	f.StringVar(&o.Hostname, "hostname", "tandem", "host name of the guest; without this flag, a server gets the image's name")
 	f.BoolVar(&o.Server, "server", false, "build ordinary Debian with systemd, apt and OpenSSH, which boots the kernel on its own disk")
 	f.StringVar(&project.File, "compose", "", "build a server that runs this Compose file with Docker, with its files and images")
 	f.StringArrayVar(&project.Saved, "load", nil, "with --compose: take images from this file of docker save instead of their registries; may be repeated")

@@ -20,7 +20,7 @@ import (
 
 func muteCommand() *cobra.Command {
 	var reason, length string
-	c := asking("mute [VM | CONDITION]", "Keep a VM or a condition out of the exit status and the messages, or list the mutes", 0, 1, "the name of a VM or the ID of a condition",
+	c := asking("mute [CONDITION]", "Keep a VM or a condition out of the exit status and the messages, or list the mutes", 0, 1, "the name of a VM or the ID of a condition",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			if len(list) == 0 && (reason != "" || length != "") {
 				return usageError{errors.New("give the name of a VM, or the ID of a condition, which tandem status shows in brackets")}
@@ -77,7 +77,7 @@ func listMutes(ctx context.Context, out io.Writer, a *asks) error {
 }
 
 func unmuteCommand() *cobra.Command {
-	return asking("unmute VM | CONDITION", "Report a muted VM or condition again", 1, 1, "the name of a VM or the ID of a condition",
+	return asking("unmute CONDITION", "Report a muted VM or condition again", 1, 1, "the name of a VM or the ID of a condition",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			return a.client().Unmute(ctx, list[0])
 		})

@@ -148,6 +148,7 @@ type VM struct {
 	Backups  int // that it should have with FT, at most MaxBackups; 0 means 1
 	Spread   Spread
 	Order    int      // VMs with lower numbers start first (order.go)
+	AtOnce   bool     // somebody has asked for its next start, which therefore ignores Order
 	Groups   []string // anti-affinity: no two primaries of a group on one host
 	Labels   []string // that a host must have
 	Host     string   // preferred for the primary's start

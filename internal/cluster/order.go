@@ -21,7 +21,7 @@ func (p *planner) keepOrder() {
 		}
 	}
 	for i := range p.vms {
-		if v := &p.vms[i]; first != nil && v.starts() && v.want.Order > first.Order {
+		if v := &p.vms[i]; first != nil && v.starts() && !v.want.AtOnce && v.want.Order > first.Order {
 			v.status.Hold, v.status.Awaited = StartOrder, first.Name
 			p.actions = slices.DeleteFunc(p.actions, func(a Action) bool { return a.VM == v.want.Name })
 		}

@@ -34,5 +34,8 @@ func TestStartOrder(t *testing.T) {
 		if starts == c.waits || (d.VMs[1].Awaited == "db") != c.waits {
 			t.Errorf("%s: the actions are %v, and web is %v", name, d.Actions, d.VMs[1])
 		}
+		if s.Desired.VMs[1].AtOnce = true; s.plan(t).VMs[1].Hold == StartOrder {
+			t.Errorf("%s: a start that was asked for waits", name)
+		}
 	}
 }

@@ -82,6 +82,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 		}
 		in := observe.InstanceOf(s, v)
 		vm.Order, in.Started = v.Spec.StartOrder, cluster.Tick(s.States[v.Name].StartedAt)
+		vm.AtOnce = v.Asked > s.States[v.Name].Revision
 		in.Answers = pl.GuestIsUp != nil && pl.GuestIsUp(v.Name, uint64(in.Epoch))
 		observe.ObserveDisks(s, v, &vm, &in)
 		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)
