@@ -39,6 +39,12 @@ type outflow struct {
 	caughtUp     bool // the backlog has been sent
 }
 
+// HasLeft reports whether this copy was the primary, and has halted or logged its handover. It takes no input then.
+func (r *Replica) HasLeft() bool {
+	p, led := r.role.(*primary)
+	return led && (p.ft.Leaving() || p.ft.State() == ft.Halted)
+}
+
 // hangup ends a line for the protocol. That of a handover stays open for the relay.
 func (r *Replica) hangup(l *line) {
 	keepsNothing := func(n world.Network) bool { return n != nil && n.Mark() == 0 }

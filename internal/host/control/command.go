@@ -222,7 +222,10 @@ func (s *Server) carryOut(r *replica.Replica, queue []*command) {
 // Settle answers what has come to its end; the replica's loop calls it after each turn.
 // A nil Server does nothing.
 func (s *Server) Settle(r *replica.Replica) {
-	if s == nil || s.under == nil || r.Operation().Under {
+	if s == nil {
+		return
+	}
+	if s.viewers.setShut(r.HasLeft()); s.under == nil || r.Operation().Under {
 		return
 	}
 	s.mu.Lock()

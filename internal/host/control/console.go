@@ -15,6 +15,9 @@ import (
 
 // getConsole makes a request's connection one with the console.
 func (s *Server) getConsole(w http.ResponseWriter, req *http.Request) {
+	if !s.viewers.admit(w) {
+		return
+	}
 	role := s.current().Role
 	if s.join == nil || role != "primary" {
 		answer(w, http.StatusConflict, errors.New("this copy has no console: ask the VM's primary"))
@@ -29,7 +32,7 @@ func (s *Server) getConsole(w http.ResponseWriter, req *http.Request) {
 	if err != nil {
 		return
 	}
-	run(conn)
+	s.viewers.track(run)(conn)
 }
 
 // Hijack answers a request by an upgrade to ConsoleProtocol.

@@ -198,6 +198,7 @@ type Server struct {
 	wake      func()
 	kill      func() // this process
 	join      Join
+	viewers   viewers
 	agent     atomic.Pointer[agent.Client]
 	freezes   atomic.Bool // the agent does, for a snapshot
 	rehearsal atomic.Pointer[func([]CardAddress) *Rehearsal]

@@ -35,12 +35,16 @@ func (s *Server) getScreen(w http.ResponseWriter, req *http.Request) {
 	join := s.screen
 	s.mu.Unlock()
 	switch {
+	case !s.viewers.admit(w):
 	case status.Role != "primary":
 		answer(w, http.StatusConflict, ErrBackupScreen)
 	case !status.Screen || join == nil:
 		answer(w, http.StatusConflict, ErrNoScreen)
 	default:
-		join.ServeHTTP(w, req)
+		JoinScreen(func() (func(io.ReadWriteCloser), error) {
+			run, err := join()
+			return s.viewers.track(run), err
+		}).ServeHTTP(w, req)
 	}
 }
 
