@@ -60,7 +60,8 @@ func (m Member) Listens(ctx context.Context) bool {
 	})
 }
 
-// ChangeLeader has the leader hand over to another of some voters, if one answers.
+// ChangeLeader has the leader hand over to another of some voters, if one answers, and take over again. It was chosen
+// because no failover has to wait for an election when it is lost.
 //
 // A leader remembers how much of the log each member has, and a member that has less than that, because
 // it was restored from a backup, panics at the first heartbeat. A new leader asks each member instead.
@@ -83,8 +84,12 @@ func (c *Client) ChangeLeader(ctx context.Context, voters []Member) error {
 		if st, err := member.c.Status(ctx, member.cfg.Endpoints[0]); err != nil || st.Leader != m.ID {
 			continue
 		}
-		if _, err := member.c.MoveLeader(ctx, voters[(i+1)%len(voters)].ID); err != nil {
+		next := voters[(i+1)%len(voters)].ID
+		if _, err := member.c.MoveLeader(ctx, next); err != nil {
 			return fmt.Errorf("etcd: move the leadership away from %s: %w", m.Name, err)
+		}
+		if other := h.members[next].client; other != nil {
+			_, _ = other.c.MoveLeader(ctx, m.ID) // otherwise its daemon does that after some seconds
 		}
 		break
 	}
