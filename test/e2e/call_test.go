@@ -144,9 +144,12 @@ func TestCall(t *testing.T) {
 			s.startVM(failoverTime)
 			s.protected("db")
 			s.call(&callFigures{}, func() {}) // the JIT translates the services
+			var cold callFigures              // a new backup's JIT has to do that too
 			for _, fault := range callFaults {
 				var f callFigures
 				for range tier.Rounds(5) {
+					s.protected("db")
+					s.call(&cold, func() {})
 					primary, off := s.protected("db").Primary.Node, ""
 					if s.call(&f, func() { off = fault.do(s.lab, primary) }); off != "" {
 						s.clearAway(off)
@@ -158,6 +161,7 @@ func TestCall(t *testing.T) {
 					t.Errorf("%s must lose and double nothing", fault.name)
 				}
 			}
+			s.report("%s, the first call after a fault: %v.", name, cold)
 		})
 	}
 }
@@ -166,7 +170,7 @@ func TestCall(t *testing.T) {
 func TestFalseAlarms(t *testing.T) {
 	tier.Trial(t)
 	s := newCallSite(t)
-	s.startVM("50ms").typeLine("while :; do :; done &")
+	s.startVM("50ms").typeLine("while sleep 8; do timeout 2 sh -c 'while :; do :; done'; done &")
 	first, during := s.protected("db").Epoch, tier.Duration(time.Hour)
 	var f callFigures
 	for end := time.Now().Add(during); time.Now().Before(end) && !t.Failed(); {

@@ -47,6 +47,7 @@ var trials = []trial{
 	{"chaos-power N=9", "the power of [two servers and a witness](#two-servers-and-a-witness)", waiting, root},
 	{"chaos-power-postgres N=3", "the power of all machines under PostgreSQL, with the backup 20 ms away", waiting, root},
 	{"calls", "moves, kills and power cuts during a call, Modbus polls and a stream of datagrams", alone, root},
+	{"false-alarms MINUTES=60", "nothing: a guest with `--failover-time 50ms` serves those clients, and computes in bursts", alone, root},
 	{"server-life", "[a Debian server](../guide/server.md) with Compose: its host during apt, a container's new version, and its kernel", alone, root},
 	{"first-base", "the power of a VM with an archive, and then one of its sectors", waiting, root},
 	{"chaos-postgres N=12", "primaries [under PostgreSQL](#databases-and-files-under-kills)", waiting, needs{}},
