@@ -11,7 +11,7 @@ var ofDisks = []mutant{
 	{"disks: a backup is placed on a full host", "internal/cluster/place.go",
 		"s.space < a.space(s)+p.policy.SpareSpace:", "s.space < a.space(s):", "./internal/cluster", "TestReplicatedDisks", ""},
 	{"disks: the loser of a claim has a current copy", "internal/cluster/registry/storage.go",
-		"c.Epoch == cl.Epoch && c.Owner == cl.Owner", "c.Epoch == cl.Epoch", "./internal/cluster/node/observe", "TestCurrentHosts", ""},
+		"c.Epoch == cl.Epoch && c.Owner == cl.Owner", "c.Epoch == cl.Epoch", "./internal/cluster/observe", "TestCurrentHosts", ""},
 	{"disks: a backup is dismissed without a claim", "internal/core/replica/clone.go",
 		"r.ft.ClaimToDismiss(r.anyTracked())", "r.ft.ClaimToDismiss(false)", "./internal/core/replica", "TestCurrentBackup", "-seeds 20"},
 	{"disks: a backup is current before it has caught up", "internal/core/replica/follow.go",

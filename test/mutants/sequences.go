@@ -7,6 +7,6 @@ var ofSequences = []mutant{
 	{"sequences: a disk without a current copy is detached for good", "internal/cluster/node/disks/attach.go",
 		"slices.ContainsFunc(holders, current) || !slices.ContainsFunc(holders, mayReturn)", "slices.ContainsFunc(holders, current) || slices.ContainsFunc(holders, mayReturn)",
 		"./internal/cluster/node", "TestDetachNeedsCurrentCopy", ""},
-	{"sequences: a backup that never started outlives its VM", "internal/cluster/node/observe/backups.go",
-		"(c.Epoch <= b.Epoch || c.Role == RoleBackup)", "c.Epoch <= b.Epoch", "./internal/cluster/node/observe", "TestUnstartedBackupEndsWithVM", ""},
+	{"sequences: a backup that never started outlives its VM", "internal/cluster/observe/backups.go",
+		"(c.Epoch <= b.Epoch || c.Role == RoleBackup)", "c.Epoch <= b.Epoch", "./internal/cluster/observe", "TestUnstartedBackupEndsWithVM", ""},
 }

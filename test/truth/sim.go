@@ -13,8 +13,8 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/judge"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 )

@@ -10,8 +10,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 )

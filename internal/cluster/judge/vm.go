@@ -11,9 +11,9 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/cpushare"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // Facts are what a VM's conditions depend on, apart from its VMInfo and the checks.

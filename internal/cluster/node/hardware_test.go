@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/machine"
 )
 

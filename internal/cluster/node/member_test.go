@@ -18,8 +18,8 @@ import (
 	"tandem/internal/base/certs"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

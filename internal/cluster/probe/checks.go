@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 const (

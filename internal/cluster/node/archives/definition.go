@@ -8,8 +8,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/snapshots"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 

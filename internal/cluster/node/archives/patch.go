@@ -12,10 +12,10 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/disks"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/core/history"
 	"tandem/internal/host/rewind"

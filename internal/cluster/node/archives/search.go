@@ -20,7 +20,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/isolated"

@@ -12,10 +12,10 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/ship"

@@ -10,7 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/image"
 )
 

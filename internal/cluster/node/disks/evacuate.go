@@ -14,10 +14,10 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/snapshots"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // The disks of a running VM leave an evacuated host with its replicas. Those that no replica uses,

@@ -11,12 +11,12 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/recordstest"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/tasks/taskstest"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"

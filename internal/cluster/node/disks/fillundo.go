@@ -11,10 +11,10 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/site"
 )

@@ -16,10 +16,10 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // After a fork (registry.Fork) each host compares its copies with the data that the VM continues from. A copy

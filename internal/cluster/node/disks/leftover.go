@@ -13,11 +13,11 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/host/site"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/host/snapshot"
 )
 

@@ -9,11 +9,11 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )

@@ -13,9 +13,9 @@ import (
 	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 )

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
 	"tandem/internal/host/tap"

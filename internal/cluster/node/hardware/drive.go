@@ -15,9 +15,9 @@ import (
 	"tandem/internal/cluster/converge"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )

@@ -12,7 +12,7 @@ import (
 	"tandem/internal/base/canary"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/uplink"
 )
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/kvm"

@@ -12,7 +12,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/atomicfile"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/host/site"
 	"tandem/internal/image"
 )

@@ -8,7 +8,7 @@ import (
 
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

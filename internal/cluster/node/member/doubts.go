@@ -12,7 +12,7 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 )
 
 func loadDoubts(state string) (d cluster.Doubts) {

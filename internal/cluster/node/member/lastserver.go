@@ -19,8 +19,8 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // A server that has lost etcd's majority continues alone once an operator confirms that the other

@@ -11,7 +11,7 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

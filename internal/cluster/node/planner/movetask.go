@@ -10,11 +10,11 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // Mover runs the tasks that move a copy of a VM. Such a task gives the planners of all releases their order in VM.Move,

@@ -12,10 +12,10 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/host/site"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

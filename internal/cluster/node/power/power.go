@@ -18,12 +18,12 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

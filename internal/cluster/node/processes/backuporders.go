@@ -16,7 +16,7 @@ import (
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/control"

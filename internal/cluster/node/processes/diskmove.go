@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/core/replica"
 	"tandem/internal/host/control"
 	"tandem/internal/host/site"

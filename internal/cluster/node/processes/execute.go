@@ -18,10 +18,10 @@ import (
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/host/control"
 	"tandem/internal/machine/event"
 )

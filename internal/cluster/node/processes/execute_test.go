@@ -13,7 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

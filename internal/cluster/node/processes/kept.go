@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )

@@ -19,10 +19,10 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/recordstest"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 

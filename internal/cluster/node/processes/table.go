@@ -21,8 +21,8 @@ import (
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )

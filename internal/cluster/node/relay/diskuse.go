@@ -12,7 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/diskuse"
 	"tandem/internal/cluster/node/peers"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/specs"
 )
 
 // DiskUse says how a guest uses one of its disks. The primary's host looks, because it has every disk.

@@ -16,9 +16,9 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

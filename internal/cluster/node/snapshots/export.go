@@ -19,9 +19,9 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/snapshot"
 )

@@ -12,8 +12,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/host/control"
 )
 

@@ -10,9 +10,9 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/host/control"
 )
 

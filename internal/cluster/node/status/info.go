@@ -15,10 +15,10 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

@@ -12,7 +12,7 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"

@@ -16,11 +16,11 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/access"
 	"tandem/internal/cluster/node/disks"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/processes"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 )
 
 // A cluster's backup is a file from which another cluster can create the same VMs with the same disks. It has no certificates,

@@ -14,9 +14,9 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/snapshot"
 )

@@ -11,8 +11,8 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/bootfiles"
-	"tandem/internal/cluster/node/observe"
-	"tandem/internal/cluster/node/specs"
+	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/image"
 )
 

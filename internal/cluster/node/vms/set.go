@@ -21,13 +21,13 @@ import (
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/observe"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/samples"
-	"tandem/internal/cluster/node/specs"
 	"tandem/internal/cluster/node/stores"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 )
 

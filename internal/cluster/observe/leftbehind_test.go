@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/observe"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
