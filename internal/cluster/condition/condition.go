@@ -6,7 +6,8 @@
 //	                       (since, mutes)    └──► exit status, metrics, messages
 //
 // A rule looks at evidence, and never at another condition. All that follows from a condition is in one row of one table
-// (kinds.go). So a further condition can only make things worse, and a mute changes nothing but its own condition.
+// (kinds.go). So a further condition can only make things worse, unless its row says that it supersedes others, and a mute
+// changes nothing but its own condition.
 package condition
 
 import (
@@ -54,6 +55,16 @@ func New(vm string, f Finding) client.Condition {
 		c.Summary = fmt.Sprintf("%.*s…", longestSummary-1, c.Summary)
 	}
 	return c
+}
+
+// Standing returns the findings about one VM that no other one supersedes.
+func Standing(findings []Finding) []Finding {
+	return slices.DeleteFunc(slices.Clone(findings), func(f Finding) bool {
+		return slices.ContainsFunc(findings, func(other Finding) bool {
+			traits := Of(other.Kind).Supersedes
+			return traits != 0 && Of(f.Kind).Traits&traits == traits
+		})
+	})
 }
 
 // List makes the conditions of some findings, the worst first. Findings that have one ID become one condition.

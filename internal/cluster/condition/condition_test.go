@@ -93,6 +93,18 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// Only a finding that the guest does not run, or may not, supersedes another, and never one about anything but the guest.
+func TestStanding(t *testing.T) {
+	eachPair(func(a, b client.ConditionKind) {
+		left := List("db", Standing([]Finding{{Kind: a}, {Kind: b}}))
+		stopped := slices.Contains([]client.ConditionKind{Off, PoweredOff, NotRunning, WaitsForEtcd}, a)
+		asked := Of(b).Affects == Guest && b != GuestCrashed && b != WaitsForEtcd || b == CheckWarning
+		if want := asked && (stopped || a == GuestCrashed && Of(b).Is(Transient)); left.Has(b) == want {
+			t.Errorf("%s supersedes %s: %v, want %v", a, b, !want, want)
+		}
+	})
+}
+
 // A cause comes before its effects, and no condition gets lost, also if its cause is missing.
 func TestGroup(t *testing.T) {
 	list := List("db", []Finding{{Kind: CutOff, Cause: "tap db0 on a"}, {Kind: DiskUnreachable, Cause: "host c"}, {Kind: NoBackup}, {Kind: TapDown, Component: "tap db0 on a"}})

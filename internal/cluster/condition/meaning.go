@@ -20,6 +20,9 @@ type Meaning struct {
 	Message  notify.Kind // that tells of it
 	Means    string      // for the manual
 	Remedy   string      // with {vm}, {subject} and {host}
+
+	// Supersedes leaves out the findings that have all of these traits, because they mean nothing beside this one.
+	Supersedes Trait
 }
 
 // Status is a VM's protection in the released words.
@@ -62,6 +65,7 @@ const (
 	Transient                   // it ends by itself
 	OfCluster                   // it is never about one VM
 	Obvious                     // the status says as much as the summary
+	Probed                      // it comes from asking the guest, which takes a primary that runs
 )
 
 // Is reports whether the kind has a trait.

@@ -96,7 +96,7 @@ func (t *findings) warningRules() (list []condition.Finding) {
 		if !c.warns || t.proof.Starting || t.passer(c) != nil {
 			continue
 		}
-		if f := t.failure(c); !waitsForGuest(f) {
+		if f := t.failure(c); !condition.Of(f.Kind).Is(condition.Transient) {
 			f.Kind = condition.CheckWarning
 			list = append(list, f)
 		}

@@ -29,9 +29,12 @@ var partKinds = map[string]client.ConditionKind{
 	client.KindEtcd:   condition.ClaimFails,
 }
 
-// partRule finds the components that are down.
-func partRule(health []client.Component) (list []condition.Finding) {
-	for _, c := range health {
+// partRule finds the components that are down. A VM that is off needs none.
+func partRule(i *client.VMInfo) (list []condition.Finding) {
+	if !i.Power || i.Off() {
+		return nil
+	}
+	for _, c := range i.Health {
 		kind, needed := partKinds[c.Kind]
 		if !needed || c.State != client.Down {
 			continue

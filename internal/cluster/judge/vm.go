@@ -67,19 +67,8 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	i.SinglePoints = y.singlePoints(i, f)
 	i.Address = t.shownAddress(i.Address)
 
-	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule())
-	if i.Power && !i.Off() {
-		found = append(found, partRule(i.Health)...)
-	}
-	switch {
-	case f.Waiting != "": // the other copy may have won the claim, and serve clients that this host can't see
-		found = append(found, condition.Finding{Kind: condition.WaitsForEtcd, Summary: "the copy on this host waits for etcd", Evidence: f.Waiting})
-	case f.Plan.Word != cluster.NotRunning:
-		found = slices.Concat(found, t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health))
-	}
-	if f.Primary.Crash != "" {
-		found = slices.DeleteFunc(found, waitsForGuest)
-	}
+	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule(), partRule(i),
+		waitingRule(f), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health))
 	proofs := condition.Proofs{Guest: t.guestProof()}
 	for _, b := range i.Backups() {
 		if b.State == cluster.Protected.String() {
@@ -93,7 +82,7 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 		took, slow := t.failoverTime(f.voters)
 		i.FailoverSeconds, found = took.Seconds(), append(found, slow...)
 	}
-	i.Conditions = condition.List(i.Name, found)
+	i.Conditions = condition.List(i.Name, condition.Standing(found))
 	f.noted.Apply(i.Conditions, y.now)
 	muteAccepted(i.Conditions, f.proof)
 	condition.Sum(i, proofs)
@@ -101,10 +90,12 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	t.addEvidence(i)
 }
 
-// waitsForGuest reports whether a finding says only that the guest has yet to answer.
-func waitsForGuest(f condition.Finding) bool {
-	m := condition.Of(f.Kind)
-	return m.Is(condition.Transient) && m.Is(condition.InGuest)
+// waitingRule finds a copy that waits for a claim. The other copy may have won it, and serve clients that this host can't see.
+func waitingRule(f Facts) []condition.Finding {
+	if f.Waiting == "" {
+		return nil
+	}
+	return []condition.Finding{{Kind: condition.WaitsForEtcd, Summary: "the copy on this host waits for etcd", Evidence: f.Waiting}}
 }
 
 // muteAccepted mutes the doubts that an operator has accepted under release 0.6.
