@@ -5,7 +5,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -51,7 +50,7 @@ func cdromCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return withoutURL(own.Command("cdrom-insert", url.Values{"disk": {path}, "drive": {fmt.Sprint(drive)}}))
+				return withoutURL(own.Do(control.InsertDisc{Drive: int(drive), Disc: path}))
 			}
 			path, err := filepath.Abs(list[1])
 			if err != nil {
@@ -65,7 +64,7 @@ func cdromCommand() *cobra.Command {
 	eject := asking("eject VM", "Take the ISO image out of a VM's CD-ROM drive", 1, 1, "a VM",
 		func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
 			if own := ownControl(list[0]); own != nil {
-				return withoutURL(own.Command("cdrom-eject", url.Values{"drive": {fmt.Sprint(drive)}}))
+				return withoutURL(own.Do(control.EjectDisc{Drive: int(drive)}))
 			}
 			return a.client().EjectDisc(ctx, list[0], int(drive))
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 )
 
@@ -30,7 +31,7 @@ func cloneCommand() *cobra.Command {
 				q.Append = &line
 			}
 			began := time.Now()
-			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &q.Name))
+			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &q.Name))
 			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().Clone(ctx, list[0], q) }); err != nil {
 				return err
 			}

@@ -229,8 +229,10 @@ func awaitEvacuation(ctx context.Context, stderr io.Writer, daemon *client.Clien
 	defer cancel()
 	w := waiter{daemon: daemon, stderr: stderr, older: func(ctx context.Context) (client.Task, error) {
 		running, _, err := copiesOn(ctx, daemon, host)
-		t := taskOf(len(running) == 0, nil, nil)
-		t.Doing = fmt.Sprintf("moving the VMs: %d left on %s", len(running), host)
+		t := client.Task{Doing: fmt.Sprintf("moving the VMs: %d left on %s", len(running), host)}
+		if len(running) == 0 {
+			t.State = client.TaskDone
+		}
 		return t, err
 	}}
 	switch _, err := w.wait(waiting); {

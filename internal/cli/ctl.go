@@ -37,7 +37,7 @@ var controls = []struct {
 		if err != nil {
 			return usageError{fmt.Errorf("memory %s: %w", arg, err)}
 		}
-		return c.SetMemory(n)
+		return c.Do(control.SetMemory{Bytes: n})
 	}},
 	{"disk-resize", "N:SIZE", func(c *control.Client, arg string) error {
 		slot, size, _ := strings.Cut(arg, ":")
@@ -61,11 +61,13 @@ var controls = []struct {
 		if err != nil {
 			return err
 		}
-		return c.MoveDisk(n, disk)
+		return c.Do(control.MoveDisk{Slot: n, To: disk})
 	}},
 	{"disk-settle", "the disk's number", onDisk("disk-settle", (*control.Client).SettleDisk)},
-	{"disk-stay", "", func(c *control.Client, _ string) error { return c.StayDisk() }},
-	{"snapshot", "", func(c *control.Client, _ string) error { return c.TakeSnapshot(uint64(time.Now().UnixMilli())) }},
+	{"disk-stay", "", func(c *control.Client, _ string) error { return c.Do(control.CancelMove{}) }},
+	{"snapshot", "", func(c *control.Client, _ string) error {
+		return c.Do(control.TakeSnapshot{Number: uint64(time.Now().UnixMilli())})
+	}},
 	{"switch", "", func(c *control.Client, _ string) error { return c.Switch() }},
 	{"detach", "", func(c *control.Client, _ string) error { return c.Detach() }},
 	{"switch-to", "a backup's token", (*control.Client).SwitchTo},

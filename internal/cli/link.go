@@ -5,11 +5,11 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net/url"
 
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/host/control"
 )
 
 func linkCommand() *cobra.Command {
@@ -21,7 +21,7 @@ func linkCommand() *cobra.Command {
 				return usageError{fmt.Errorf("%.40q is not a state of a link: give up or down", state)}
 			}
 			if own := ownControl(list[0]); own != nil {
-				return withoutURL(own.Command("link-"+state, url.Values{"card": {fmt.Sprint(card)}}))
+				return withoutURL(own.Do(control.SetLink{Card: int(card), Down: state == "down"}))
 			}
 			return a.client().SetLink(ctx, list[0], client.LinkRequest{Card: int(card), Down: state == "down"})
 		})

@@ -17,7 +17,9 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 	"tandem/internal/host/term"
@@ -155,7 +157,7 @@ func detachCommand() *cobra.Command {
 			if err := daemon.Detach(ctx, list[0], client.DetachRequest{Slot: slot}); err != nil {
 				return err
 			}
-			if disk := diskOf(v, slot); site.IsReplicated(disk) {
+			if disk := specs.AddressIn(v.VM, slot); site.IsReplicated(disk) {
 				tellKept(c.ErrOrStderr(), disk)
 				tellNewBackup(c.ErrOrStderr(), v)
 			}
@@ -183,7 +185,7 @@ func moveDiskCommand() *cobra.Command {
 				return usageError{fmt.Errorf("disk %s: give its number; the first one is 0", list[1])}
 			}
 			before, _ := daemon.VM(ctx, list[0])
-			task := a.waiter(c.ErrOrStderr(), olderDiskMove(daemon, before, slot))
+			task := a.waiter(c.ErrOrStderr(), older.DiskMove(daemon, before, slot))
 			err = task.run(ctx, leave, nil, func(ctx context.Context) error {
 				return daemon.MoveDisk(ctx, list[0], client.DiskMoveRequest{Slot: slot, Disk: client.Disk(list[2])})
 			})
@@ -191,9 +193,9 @@ func moveDiskCommand() *cobra.Command {
 				return err
 			}
 			if v, err := task.vm(ctx, list[0]); err == nil {
-				fmt.Fprintf(c.ErrOrStderr(), "disk %d of %s is %s now\n", slot, v.Name, diskOf(v, slot))
+				fmt.Fprintf(c.ErrOrStderr(), "disk %d of %s is %s now\n", slot, v.Name, specs.AddressIn(v.VM, slot))
 			}
-			if old := diskOf(before, slot); site.IsReplicated(old) || list[2] == vmspec.Replicated {
+			if old := specs.AddressIn(before.VM, slot); site.IsReplicated(old) || list[2] == vmspec.Replicated {
 				tellKept(c.ErrOrStderr(), old)
 				tellNewBackup(c.ErrOrStderr(), before)
 			}
@@ -251,7 +253,7 @@ func moveCopy(ctx context.Context, stderr io.Writer, a *asks, vm string, q clien
 	daemon := a.client()
 	gaps, err := daemon.MoveGaps(ctx, vm, q)
 	warnOfGaps(stderr, gaps, err) // Move reports other errors
-	task := a.waiter(stderr, olderMove(daemon, vm, q))
+	task := a.waiter(stderr, older.Move(daemon, vm, q))
 	if err := task.run(ctx, leave, nil, func(ctx context.Context) error { return daemon.Move(ctx, vm, q) }); err != nil || leave {
 		return client.VMInfo{}, err
 	}

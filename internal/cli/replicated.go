@@ -106,14 +106,6 @@ func tellKept(w io.Writer, address string) {
 	}
 }
 
-// diskOf is the address of the disk in a slot of a VM; empty if there is none.
-func diskOf(v client.VMInfo, slot int) string {
-	if slot < 0 || slot >= len(v.Spec.Disks) {
-		return ""
-	}
-	return v.Spec.Disks[slot].Address()
-}
-
 // tellNewBackup says that a change of a replicated disk has cost a VM its backup for a moment.
 func tellNewBackup(w io.Writer, v client.VMInfo) {
 	if v.Backup != nil && v.Protected {

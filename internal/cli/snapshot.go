@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/older"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -31,7 +32,7 @@ func takeSnapshotCommand() *cobra.Command {
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
 			var begun client.SnapshotBegun
 			var s client.SnapshotInfo
-			err := a.waiter(c.ErrOrStderr(), olderSnapshot(a.client(), list[0], &begun)).run(ctx, leave, &s, func(ctx context.Context) (err error) {
+			err := a.waiter(c.ErrOrStderr(), older.Snapshot(a.client(), list[0], &begun)).run(ctx, leave, &s, func(ctx context.Context) (err error) {
 				begun, err = a.client().TakeSnapshot(ctx, list[0])
 				return err
 			})
@@ -54,7 +55,7 @@ func restoreSnapshotCommand() *cobra.Command {
 	var leave bool
 	c := asking("restore NAME SNAPSHOT", "Roll a VM back to a snapshot", 2, 2, "the name of a VM and of its snapshot",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &list[0]))
+			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &list[0]))
 			if err := task.ask(ctx, func(ctx context.Context) error { return a.client().RestoreSnapshot(ctx, list[0], list[1], q) }); err != nil {
 				return err
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host"
 	"tandem/internal/host/snapshot"
@@ -40,7 +41,7 @@ func importSnapshotCommand() *cobra.Command {
 				return verifyStream(c, a, stream)
 			}
 			var done client.Imported
-			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &done.VM))
+			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &done.VM))
 			if done, err = sendStream(client.WithTaskID(ctx, task.id), c, a, stream, q); err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"tandem/client"
+	"tandem/internal/cluster/older"
 )
 
 // scriptedDaemon gives one answer after another, and repeats the last. An empty one is a connection that breaks.
@@ -41,7 +42,7 @@ func TestWaiter(t *testing.T) {
 		"there is no VM db":            {"{}", older, `{"error": "there is no VM db"}`},
 	} {
 		daemon, q := client.NewClientOver(&answers), client.MoveRequest{To: "b"}
-		w := waiter{daemon, io.Discard, "k3vq7m2a", olderMove(daemon, "db", q)}
+		w := waiter{daemon, io.Discard, "k3vq7m2a", older.Move(daemon, "db", q)}
 		if err := w.run(t.Context(), false, nil, func(ctx context.Context) error { return daemon.Move(ctx, "db", q) }); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%v; want %q", err, want)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -42,7 +43,7 @@ func verifyDiskCommand() *cobra.Command {
 			}
 			var before client.Verification
 			var run *client.VerifyRun
-			task := a.waiter(c.ErrOrStderr(), olderVerification(daemon, vm, &before))
+			task := a.waiter(c.ErrOrStderr(), older.Verification(daemon, vm, &before))
 			err = task.run(ctx, leave, &run, func(ctx context.Context) (err error) {
 				before, err = daemon.Verify(ctx, vm, client.VerifyRequest{Rate: bytes, Use: use})
 				return err

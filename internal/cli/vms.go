@@ -16,6 +16,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cli/assemble"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/site"
 	"tandem/internal/image"
@@ -110,7 +111,7 @@ func createCommand() *cobra.Command {
 			}
 			q.Start, s.Service = q.Start || wait.port != 0, cmp.Or(s.Service, wait.port)
 			began := time.Now()
-			task := a.waiter(c.ErrOrStderr(), olderFilling(a.client(), &q.Name))
+			task := a.waiter(c.ErrOrStderr(), older.Filling(a.client(), &q.Name))
 			create := func(ctx context.Context) error { return a.client().Create(ctx, q) }
 			err := task.ask(ctx, create)
 			if errors.Is(err, client.ErrOlder) && len(q.FromImage) > 0 { // such a daemon knows no image's hardware
@@ -126,8 +127,7 @@ func createCommand() *cobra.Command {
 			}
 			warnOfSinglePoints(ctx, c, a, q.Name)
 			printWarnings(ctx, c.ErrOrStderr(), a.client(), q.Name, began)
-			_, untracked := task.task(ctx)
-			if v, _ := a.client().VM(ctx, q.Name); v.Filling != nil || !isUnknown(untracked) {
+			if t, _ := task.view(ctx); task.id != "" || t.State != client.TaskDone {
 				if err := awaitDisks(ctx, c, a, task, false, q.Name); err != nil {
 					return err
 				}

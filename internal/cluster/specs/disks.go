@@ -159,3 +159,11 @@ func CheckReplicatedSize(size uint64) error {
 	}
 	return nil
 }
+
+// AddressIn is the address of the disk in a slot of a VM; empty if there is none.
+func AddressIn(v client.VM, slot int) string {
+	if slot < 0 || slot >= len(v.Spec.Disks) {
+		return ""
+	}
+	return v.Spec.Disks[slot].Address()
+}

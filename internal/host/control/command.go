@@ -267,27 +267,15 @@ func (c *Client) SetCPUShare(thousandths int) error {
 	return c.Command("cpu-share", url.Values{"thousandths": {strconv.Itoa(thousandths)}})
 }
 
-// SetMemory asks the guest to run in so many bytes of its memory.
-func (c *Client) SetMemory(bytes uint64) error {
-	return c.Command("memory", url.Values{"bytes": {strconv.FormatUint(bytes, 10)}})
-}
-
 // ResizeDisk makes the disk in a slot larger, and returns when the guest has been told.
 func (c *Client) ResizeDisk(slot int, bytes uint64) error {
-	return c.Command("disk-resize", url.Values{"slot": {strconv.Itoa(slot)}, "bytes": {strconv.FormatUint(bytes, 10)}})
+	return c.Do(ResizeDisk{slot, bytes})
 }
 
 // InsertDisk puts a disk into the empty drive in a slot, and returns when the guest has
 // been told.
 func (c *Client) InsertDisk(slot int, disk string) error {
-	return c.Command("disk-attach", url.Values{"slot": {strconv.Itoa(slot)}, "disk": {disk}})
-}
-
-// MoveDisk begins to move the shared disk in a slot to another one; Status tells how it
-// goes. It ends with SettleDisk, once the VM would be started with the new disk, or with
-// StayDisk before it is copied.
-func (c *Client) MoveDisk(slot int, disk string) error {
-	return c.Command("disk-move", url.Values{"slot": {strconv.Itoa(slot)}, "disk": {disk}})
+	return c.Do(AttachDisk{slot, disk})
 }
 
 // SettleDisk leaves a disk's old place behind.
@@ -295,18 +283,9 @@ func (c *Client) SettleDisk(slot int) error {
 	return c.Command("disk-settle", url.Values{"slot": {strconv.Itoa(slot)}})
 }
 
-// StayDisk gives up a move.
-func (c *Client) StayDisk() error { return c.Command("disk-stay", nil) }
-
-// TakeSnapshot begins a snapshot with a number, the time in milliseconds. The copy that
-// takes it, the backup if there is one, tells by its Status how it goes.
-func (c *Client) TakeSnapshot(number uint64) error {
-	return c.Command("snapshot", url.Values{"number": {strconv.FormatUint(number, 10)}})
-}
-
 // EjectDisk takes the disk out of a slot's drive.
 func (c *Client) EjectDisk(slot int) error {
-	return c.Command("disk-detach", url.Values{"slot": {strconv.Itoa(slot)}})
+	return c.Do(DetachDisk{slot})
 }
 
 // Switch makes the backup the primary, and returns when it is; the replica that was

@@ -7,9 +7,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
 
 	"tandem/internal/base/certs"
+	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
@@ -79,7 +79,7 @@ func (p *Passive) Run(ctx context.Context) (err error) {
 	cfg.FT.VM, cfg.FT.Machine = vmID(p.Name), machine.Version
 	cfg.Loaded, cfg.Sink = p.Loaded, p.Applied
 	cfg.Report = func(e replica.Event) {
-		p.lostPrimary = p.lostPrimary || e.Kind == replica.StateChanged && strings.HasPrefix(e.Text, "primary lost")
+		p.lostPrimary = p.lostPrimary || e.Kind == replica.StateChanged && (e.Cause == ft.PrimaryLost || e.Cause == ft.HandedOver)
 		events.Report(e)
 	}
 	r, err := replica.NewPassive(cfg, c.world)

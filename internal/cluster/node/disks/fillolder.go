@@ -3,16 +3,14 @@
 package disks
 
 import (
-	"cmp"
 	"context"
 	"net/url"
-	"strings"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/tasks"
-	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 )
 
@@ -42,7 +40,7 @@ func (w *Fill) askOlder(ctx context.Context, r *tasks.Run, peer client.Node) err
 	var begun fillingBegun
 	r.Release()
 	err := w.filler.peers.AskPeer(ctx, peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(w.VM.Name)+"/fill", w.Job, &begun)
-	if client.Missing(err) && strings.Contains(err.Error(), "no command") || err != nil && client.UnknownField.MatchString(err.Error()) {
+	if older.Unsupported(err) {
 		return api.Refuse("%s runs an older tandem, which does not support this operation: upgrade it first", peer.Name)
 	}
 	if w.Older = err == nil; w.Older && !begun.Stops && !w.Job.Empty {
@@ -53,17 +51,6 @@ func (w *Fill) askOlder(ctx context.Context, r *tasks.Run, peer client.Node) err
 
 func (w *Fill) followOlder(ctx context.Context, r *tasks.Run) error {
 	return r.Follow(ctx, func(s *registry.Snapshot) (bool, error) {
-		v, exists := s.VM(w.VM.Name)
-		switch f := cmp.Or(s.Filling(v), s.FailedRestore(v)); {
-		case !exists:
-			return false, api.Refuse("%s is gone, and its disks were not filled: see tandem events %s", w.VM.Name, w.VM.Name)
-		case f == nil:
-			return true, nil
-		case f.Over != "":
-			return false, api.Refuse("%s: %s", v.Name, observe.FillingState(f))
-		default:
-			r.Progress(client.Progress{Done: f.Done, Total: f.Size})
-			return false, nil
-		}
+		return older.Filled(s, w.VM.Name, r.Progress)
 	})
 }

@@ -12,13 +12,14 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
 
@@ -61,7 +62,7 @@ func (dr *Drives) CancelMove(ctx context.Context, name string) (struct{}, error)
 	if found, err := dr.filler.tasks.CancelOf(ctx, name, client.TaskDiskMove); found || err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, dr.relay.Request(ctx, name, relay.Order{Name: "stay"})
+	return struct{}{}, dr.relay.Request(ctx, name, control.CancelMove{}, client.Event{Text: "cancel the move of a disk"})
 }
 
 func checkDiskMove(v client.VM, q client.DiskMoveRequest) error {
@@ -98,7 +99,8 @@ func (w *diskMoving) accept(ctx context.Context, r *tasks.Run) error {
 		err = w.claimInStore(ctx, r, s)
 	}
 	if err == nil {
-		err = w.drives.relay.Request(ctx, w.VM, relay.Order{Name: "move", Slot: w.Slot, Disk: w.To})
+		asked := client.Event{Text: fmt.Sprintf("move disk %d %s", w.Slot, w.To), Cause: records.CauseNewBackup}
+		err = w.drives.relay.Request(ctx, w.VM, control.MoveDisk{Slot: w.Slot, To: w.To}, asked)
 	}
 	if errors.As(err, new(client.Failure)) {
 		return errors.Join(err, w.dropTarget(ctx, c, s))
@@ -190,7 +192,7 @@ func (w *diskMoving) Undo(ctx context.Context, _ *tasks.Run) error {
 	case err != nil:
 		return err
 	case m.Phase != "":
-		_, _, _ = w.drives.relay.Send(ctx, w.VM, relay.Order{Name: "stay"}) // the next look shows whether it came in time
+		_, _, _ = w.drives.relay.Send(ctx, w.VM, control.CancelMove{}) // the next look shows whether it came in time
 		return errMoving
 	}
 	c, s, v, err := w.drives.records.LoadVM(ctx, w.VM)

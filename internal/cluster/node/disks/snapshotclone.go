@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/control"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/snapshot"
 )
@@ -41,7 +41,7 @@ func (fl *Filler) CloneRunning(ctx context.Context, v, old client.VM, f Filling,
 		if err := c.SaveSnapshotMark(ctx, registry.SnapshotMark{VM: old.Name, Snapshot: f.Snapshot, Clone: v.Name, CloneMade: v.Made}); err != nil {
 			return err
 		}
-		_, _, err = fl.relay.Send(ctx, old.Name, relay.Order{Name: "snapshot", Bytes: number})
+		_, _, err = fl.relay.Send(ctx, old.Name, control.TakeSnapshot{Number: number})
 		return err
 	})
 }

@@ -9,12 +9,12 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/stores"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
 	"tandem/internal/host/snapshot"
 )
 
@@ -63,7 +63,7 @@ func (w *snapshotting) accept(ctx context.Context, r *tasks.Run) error {
 	need := fl.snapshotNeed(ctx, s, v)
 	if v.Deleted || observe.IsOn(s, v) || observe.IsThere(observe.InstanceOf(s, v).Primary) {
 		if err = r.Claim(ctx, need); err == nil {
-			_, _, err = fl.relay.Send(ctx, w.VM, relay.Order{Name: "snapshot", Bytes: w.Number})
+			_, _, err = fl.relay.Send(ctx, w.VM, control.TakeSnapshot{Number: w.Number})
 		}
 		return err
 	}

@@ -64,7 +64,7 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 		return nil, err
 	}
 	before := observe.VerificationOf(s, v)
-	o := relay.Order{Name: relay.OrderVerify, Bytes: cmp.Or(q.Rate, before.Rate)}
+	o, asked := control.VerifyDisks{Rate: cmp.Or(q.Rate, before.Rate)}, client.Event{Text: "verify the disks"}
 	if q.Use != "" {
 		if err := api.Need(ctx, client.Admin); err != nil { // it overwrites data that may be right
 			return nil, err
@@ -73,9 +73,10 @@ func (vf *Verifier) Start(ctx context.Context, name string, q client.VerifyReque
 		if !c.Alive {
 			return nil, api.Refuse("no copy of %s runs on %q: tandem ft status %s shows the hosts", v.Name, q.Use, v.Name)
 		}
-		o.Prefer, o.Host = c.Token, q.Use
+		o.Prefer = c.Token
+		asked.Text += ", and use the copy on " + q.Use + " where in doubt"
 	}
-	return before, vf.begin(ctx, v, before.Newest, o.Prefer != "", func(ctx context.Context) error { return vf.relay.Request(ctx, name, o) })
+	return before, vf.begin(ctx, v, before.Newest, o.Prefer != "", func(ctx context.Context) error { return vf.relay.Request(ctx, name, o, asked) })
 }
 
 // Stop aborts a verification. One that an older daemon has begun has no task.
@@ -83,7 +84,7 @@ func (vf *Verifier) Stop(ctx context.Context, name string) (struct{}, error) {
 	if found, err := vf.tasks.CancelOf(ctx, name, client.TaskDiskVerify); found || err != nil {
 		return struct{}{}, err
 	}
-	return struct{}{}, vf.relay.Request(ctx, name, relay.Order{Name: relay.OrderStopVerifying})
+	return struct{}{}, vf.relay.Request(ctx, name, control.StopVerifying{}, client.Event{Text: "stop verifying the disks"})
 }
 
 // SetSchedule changes how often and how fast a VM's disks are verified.
@@ -132,9 +133,9 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 			continue // after an error the next look knows better
 		}
 		busy = true
-		o := relay.Order{Name: relay.OrderVerify, Bytes: plan.Rate}
+		o := control.VerifyDisks{Rate: plan.Rate}
 		vf.local.Go(func() {
-			order := func(context.Context) error { return vf.relay.OrderHere(v.Name, o.Name, o.Values()) }
+			order := func(context.Context) error { return vf.relay.OrderHere(v.Name, o) }
 			if err := vf.begin(ctx, v, next.Newest, false, order); err != nil {
 				vf.records.Event(ctx, c, v.Name, "trouble", 0, "the scheduled verification of the disks could not start, and is tried again in an hour: %v", err)
 			}

@@ -10,10 +10,10 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
 )
 
 // verifying is the work of the task that follows a verification.
@@ -71,7 +71,7 @@ func (w *verifying) Undo(ctx context.Context, _ *tasks.Run) error {
 	if w.Ended {
 		return nil
 	}
-	_, _, err := w.verifier.relay.Send(ctx, w.VM, relay.Order{Name: relay.OrderStopVerifying})
+	_, _, err := w.verifier.relay.Send(ctx, w.VM, control.StopVerifying{})
 	if errors.As(err, new(client.Failure)) {
 		return nil // the run or the VM has ended
 	}

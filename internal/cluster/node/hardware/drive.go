@@ -12,11 +12,11 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/converge"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
@@ -123,7 +123,7 @@ func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM
 		r.Busy = before.Operation != ""
 	}
 	if c.SwapsDisk() && !r.Has { // the other orders can simply be repeated
-		_, _, err := ch.relay.Send(ctx, v.Name, relay.Order{Name: relay.OrderCheckDrive, Slot: c.Slot, Disk: orderOf(c).Disk})
+		_, _, err := ch.relay.Send(ctx, v.Name, control.CheckDrive{Slot: c.Slot, Disk: diskAfter(c)})
 		if err != nil && !isRefusal(err) {
 			return converge.Report{}
 		}
@@ -154,13 +154,14 @@ func (ch *Changer) status(vm, token string) (control.Status, error) {
 func (ch *Changer) order(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, a *attempt) error {
 	host := s.Claims[v.Name].Node
 	err := ch.prepare(ctx, s, v, c, host)
-	switch {
+	switch o := orderOf(c); {
 	case err != nil:
+	case o == nil:
+		err = api.NotFound("order", string(c.Kind))
 	case host == ch.records.Self(): // Send would follow a failover, after which the change is another host's
-		o := orderOf(c)
-		err = ch.relay.OrderHere(v.Name, o.Name, o.Values())
+		err = ch.relay.OrderHere(v.Name, o)
 	default:
-		_, _, err = ch.relay.Send(ctx, v.Name, orderOf(c))
+		_, _, err = ch.relay.Send(ctx, v.Name, o)
 	}
 	if isRefusal(err) {
 		a.refusal = err

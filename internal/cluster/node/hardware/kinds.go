@@ -7,33 +7,44 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/control"
 	"tandem/internal/host/site"
 )
 
-// orderOf returns what the primary is asked for.
-func orderOf(c client.HardwareChange) relay.Order {
-	o := relay.Order{Name: string(c.Kind), Slot: c.Slot}
-	switch {
-	case c.Kind == client.ChangeAttach && site.IsReplicated(c.Disk.Address()):
-		o.Disk = c.Disk.Address()
-	case c.Kind == client.ChangeAttach:
-		o.Disk = string(c.Disk)
-	case c.Kind == client.ChangeResize, c.Kind == client.ChangeMemory:
-		o.Bytes = c.Bytes
-	case c.Kind == client.ChangeDisc && c.Sum != "":
-		o.Name, o.Disk = "insert", c.Sum
-	case c.Kind == client.ChangeDisc:
-		o.Name = "eject"
-	case c.Kind == client.ChangeLink && c.Down:
-		o.Name = relay.OrderLinkDown
-	case c.Kind == client.ChangeLink:
-		o.Name = relay.OrderLinkUp
+// orderOf returns what the primary is asked for, or nil for a change of a later release.
+func orderOf(c client.HardwareChange) control.Order {
+	switch c.Kind {
+	case client.ChangeAttach:
+		return control.AttachDisk{Slot: c.Slot, Disk: diskAfter(c)}
+	case client.ChangeDetach:
+		return control.DetachDisk{Slot: c.Slot}
+	case client.ChangeResize:
+		return control.ResizeDisk{Slot: c.Slot, Bytes: c.Bytes}
+	case client.ChangeMemory:
+		return control.SetMemory{Bytes: c.Bytes}
+	case client.ChangeLink:
+		return control.SetLink{Card: c.Slot, Down: c.Down}
+	case client.ChangeDisc:
+		if c.Sum == "" {
+			return control.EjectDisc{Drive: c.Slot}
+		}
+		return control.InsertDisc{Drive: c.Slot, Disc: c.Sum}
 	}
-	return o
+	return nil
+}
+
+// diskAfter returns what a drive holds after an attach or a detach, as the primary names it.
+func diskAfter(c client.HardwareChange) string {
+	switch {
+	case c.Kind != client.ChangeAttach:
+		return ""
+	case site.IsReplicated(c.Disk.Address()):
+		return c.Disk.Address()
+	}
+	return string(c.Disk)
 }
 
 // apply puts a change into a VM's definition.
@@ -44,7 +55,7 @@ func apply(s *registry.Snapshot, v *client.VM, c client.HardwareChange, now time
 	case client.ChangeAttach:
 		specs.PutDisk(spec, c.Slot, c.Disk, c.Bytes)
 		specs.ForgetDetached(v, c.Disk.Address())
-		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, New: orderOf(c).Disk, Returned: c.Returned})
+		v.NoteDiskChange(client.DiskChange{At: now, Slot: c.Slot, New: diskAfter(c), Returned: c.Returned})
 	case client.ChangeDetach:
 		if site.IsReplicated(c.Disk.Address()) {
 			v.Detached = append(slices.Clone(v.Detached), detached(s, *v, c))

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"tandem/client"
-	"tandem/internal/core/ft"
+	"tandem/internal/cluster/older"
 	"tandem/internal/host/control"
 )
 
@@ -26,20 +26,7 @@ func (tb *Table) eventOf(vm string, r control.Record) client.Event {
 		e.Text = fmt.Sprintf("the copy on %s is the VM now, from step %d", tb.records.Self(), r.Step)
 	}
 	if e.Cause == "" && e.To != "" {
-		e.Cause = string(olderCause(e.Detail))
+		e.Cause = string(older.Cause(e.Detail))
 	}
 	return e
-}
-
-// olderCause reads the cause from the words of a copy that runs an older release, and reports none.
-func olderCause(why string) ft.Cause {
-	switch {
-	case strings.HasSuffix(why, "it hands over"):
-		return ft.HandedOver
-	case strings.HasPrefix(why, "backup lost: "):
-		return ft.BackupLost
-	case strings.Contains(why, "dismissed by the primary"):
-		return ft.LetGo
-	}
-	return ""
 }

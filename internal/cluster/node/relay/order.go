@@ -5,11 +5,8 @@ package relay
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
 	"time"
 
 	"tandem/client"
@@ -17,107 +14,69 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
-	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/older"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
-	"tandem/internal/host/snapshot"
 )
 
-// Order is a change that a VM's primary is asked to make. The replica's control socket reads its arguments (package control).
-type Order struct {
-	Name  string // one of orders
-	Slot  int    // of a disk; or the number of a CD-ROM drive or a network card
-	Bytes uint64 // of resize and memory; of a snapshot its number
-	Disk  string // of attach and move
-
-	Prefer, Host string // of verify: the token of the copy that the operator has chosen, and its host
+// peerNames maps the commands of the control socket to the names that daemons use for them. A peer can ask for no others.
+var peerNames = map[string]string{
+	"disk-resize": "resize", "disk-attach": "attach", "disk-detach": "detach", "drive-check": "check-drive",
+	"disk-move": "move", "disk-stay": "stay", "disk-verify": "verify", "disk-verify-stop": "stop-verifying",
+	"cdrom-insert": "insert", "cdrom-eject": "eject", "link-up": "link-up", "link-down": "link-down",
+	"memory": "memory", "snapshot": "snapshot",
 }
 
-// Orders about the verification of disks. Bytes is its rate.
-const (
-	OrderVerify        = "verify"
-	OrderStopVerifying = "stop-verifying"
-)
-
-// Orders about the link of a network card.
-const (
-	OrderLinkUp   = "link-up"
-	OrderLinkDown = "link-down"
-)
-
-// OrderCheckDrive changes nothing. It is refused unless the drive holds Disk.
-const OrderCheckDrive = "check-drive"
-
-// orders maps the names that daemons use to the commands of the control socket.
-var orders = map[string]string{"resize": "disk-resize", "attach": "disk-attach", "detach": "disk-detach", "move": "disk-move", "stay": "disk-stay",
-	"memory": "memory", "snapshot": "snapshot", "insert": "cdrom-insert", "eject": "cdrom-eject", OrderVerify: "disk-verify", OrderStopVerifying: "disk-verify-stop",
-	OrderLinkUp: "link-up", OrderLinkDown: "link-down", OrderCheckDrive: "drive-check"}
-
-func (o Order) Values() url.Values {
-	slot, bytes := strconv.Itoa(o.Slot), strconv.FormatUint(o.Bytes, 10)
-	return url.Values{"slot": {slot}, "drive": {slot}, "card": {slot}, "bytes": {bytes}, "number": {bytes}, "disk": {o.Disk}, "prefer": {o.Prefer}}
+// peerRequest returns the end of the URL that takes an order to another daemon.
+func peerRequest(o control.Order) string {
+	command, arguments := o.Request()
+	return peerNames[command] + "?" + older.ArgumentsForPeer(arguments).Encode()
 }
 
-// Request sends an order to a VM's primary, and records who asked for it.
-func (rl *Relay) Request(ctx context.Context, vm string, o Order) error {
+// Request sends an order to a VM's primary, and records an event that says who asked for it.
+func (rl *Relay) Request(ctx context.Context, vm string, o control.Order, e client.Event) error {
 	c, epoch, err := rl.Send(ctx, vm, o)
 	if err == nil {
-		e := client.Event{Epoch: epoch, Text: o.String()}
-		if o.Name == "move" {
-			e.Cause = records.CauseNewBackup
-		}
+		e.Epoch = epoch
 		rl.records.RecordRequestFor(ctx, c, vm, e)
 	}
 	return err
 }
 
 // Send sends an order to a VM's primary, on whichever host that runs.
-func (rl *Relay) Send(ctx context.Context, vm string, o Order) (c *etcd.Client, epoch uint64, err error) {
+func (rl *Relay) Send(ctx context.Context, vm string, o control.Order) (c *etcd.Client, epoch uint64, err error) {
 	p, s, c, err := rl.Find(ctx, vm)
 	if err != nil {
 		return c, 0, err
 	}
 	if p.here {
-		err = rl.OrderHere(vm, o.Name, o.Values())
+		err = rl.OrderHere(vm, o)
 	} else {
-		err = rl.peers.AskPeer(ctx, p.Peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/order/"+o.Name+"?"+o.Values().Encode(), nil, nil)
+		err = rl.peers.AskPeer(ctx, p.Peer, peers.OrderTime, "POST", "vms/"+url.PathEscape(vm)+"/order/"+peerRequest(o), nil, nil)
 	}
 	return c, s.Claims[vm].Epoch, err
 }
 
-func (o Order) String() string {
-	switch o.Name {
-	case "memory":
-		return fmt.Sprintf("memory: %d bytes", o.Bytes)
-	case "snapshot":
-		return "snapshot " + snapshot.Name(o.Bytes)
-	case OrderVerify:
-		if o.Host != "" {
-			return "verify the disks, and use the copy on " + o.Host + " where in doubt"
+// OrderForPeer carries out an order that another host has passed on. The replica checks its arguments.
+func (rl *Relay) OrderForPeer(vm, order string, q url.Values) (none struct{}, _ error) {
+	for command, name := range peerNames {
+		if name == order {
+			return none, rl.askPrimary(vm, command, older.ArgumentsFromPeer(q))
 		}
-		return "verify the disks"
-	case OrderStopVerifying:
-		return "stop verifying the disks"
 	}
-	return strings.TrimSpace(fmt.Sprintf("%s disk %d %s", o.Name, o.Slot, o.Disk))
+	return none, api.NotFound("order", order)
 }
 
-// OrderForPeer carries out an order that another host has passed on.
-func (rl *Relay) OrderForPeer(name, order string, q url.Values) (struct{}, error) {
-	if !q.Has("number") { // of an earlier daemon
-		q.Set("number", q.Get("bytes"))
-	}
-	return struct{}{}, rl.OrderHere(name, order, q)
+// OrderHere gives an order to a primary on this host.
+func (rl *Relay) OrderHere(vm string, o control.Order) error {
+	command, arguments := o.Request()
+	return rl.askPrimary(vm, command, arguments)
 }
 
-func (rl *Relay) OrderHere(vm, name string, arguments url.Values) error {
+func (rl *Relay) askPrimary(vm, command string, arguments url.Values) error {
 	p, err := rl.table.PrimaryHere(vm)
 	if err != nil {
 		return err
-	}
-	command, known := orders[name]
-	if !known {
-		return api.NotFound("order", name)
 	}
 	switch err = whenIdle(func() error { return p.Client.Command(command, arguments) }); {
 	case err == nil:

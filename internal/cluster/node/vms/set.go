@@ -29,6 +29,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/control"
 )
 
 // A VM keeps the size with which it was started until it stops, because a machine's board cannot change.
@@ -96,7 +97,8 @@ func (ed *Editor) askGuest(ctx context.Context, s *registry.Snapshot, v client.V
 	if was, _ := s.VM(v.Name); !v.Power || running == 0 || was.Spec.Target == 0 {
 		return
 	}
-	if err := ed.relay.Request(ctx, v.Name, relay.Order{Name: "memory", Bytes: uint64(running)}); err != nil {
+	asked := client.Event{Text: fmt.Sprintf("memory: %d bytes", running)}
+	if err := ed.relay.Request(ctx, v.Name, control.SetMemory{Bytes: uint64(running)}, asked); err != nil {
 		ed.local.Log.Info("cannot return memory to the running guest; it gets its new size at the next start", "vm", v.Name, "err", err)
 	}
 }

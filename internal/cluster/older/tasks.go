@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package older
 
 import (
 	"cmp"
@@ -12,9 +12,13 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/specs"
 )
 
 // A daemon up to 0.5 has no tasks, and keeps running for a while after the program is upgraded. These views make a task of what it tells.
+
+// TaskView returns a task as it is now.
+type TaskView = func(context.Context) (client.Task, error)
 
 // taskOf is a task that has failed for a reason, or else is done or not.
 func taskOf(done bool, failure error, result any) (t client.Task) {
@@ -36,7 +40,8 @@ func because(why, format string, args ...any) error {
 	return fmt.Errorf(format+": %s", append(args, why)...)
 }
 
-func olderMove(daemon *client.Client, vm string, q client.MoveRequest) taskView {
+// Move follows the move of a copy.
+func Move(daemon *client.Client, vm string, q client.MoveRequest) TaskView {
 	return func(ctx context.Context) (client.Task, error) {
 		v, err := daemon.VM(ctx, vm)
 		if v.Move == nil || v.Move.Role != q.Role || v.Move.To != q.To {
@@ -46,7 +51,8 @@ func olderMove(daemon *client.Client, vm string, q client.MoveRequest) taskView 
 	}
 }
 
-func olderFilling(daemon *client.Client, vm *string) taskView {
+// Filling follows a clone, a restore or a new VM's disks.
+func Filling(daemon *client.Client, vm *string) TaskView {
 	return func(ctx context.Context) (client.Task, error) {
 		v, err := daemon.VM(ctx, *vm)
 		switch f := v.Filling; {
@@ -81,7 +87,8 @@ func unreported(vm string, since time.Time) error {
 	return fmt.Errorf("no copy of %s reports on this work: see tandem events %s, and try again", vm, vm)
 }
 
-func olderSnapshot(daemon *client.Client, vm string, begun *client.SnapshotBegun) taskView {
+// Snapshot follows a snapshot.
+func Snapshot(daemon *client.Client, vm string, begun *client.SnapshotBegun) TaskView {
 	var seen time.Time
 	return func(ctx context.Context) (client.Task, error) {
 		list, err := daemon.Snapshots(ctx, vm)
@@ -95,21 +102,23 @@ func olderSnapshot(daemon *client.Client, vm string, begun *client.SnapshotBegun
 	}
 }
 
-func olderDiskMove(daemon *client.Client, before client.VMInfo, slot int) taskView {
+// DiskMove follows the move of a disk.
+func DiskMove(daemon *client.Client, before client.VMInfo, slot int) TaskView {
 	return func(ctx context.Context) (client.Task, error) {
 		m, err := daemon.DiskMove(ctx, before.Name) // first, so that a move that has ended shows in the VM
 		if m.Phase != "" || err != nil && !client.Missing(err) {
 			return client.Task{Doing: "copying the disk", Progress: client.Progress{Done: m.Copied, Total: m.Size}}, err
 		}
 		v, err := daemon.VM(ctx, before.Name)
-		if diskOf(v, slot) != diskOf(before, slot) {
+		if specs.AddressIn(v.VM, slot) != specs.AddressIn(before.VM, slot) {
 			return taskOf(true, nil, nil), err
 		}
 		return taskOf(false, because(cmp.Or(m.Error, "the primary was lost during the copy; try again"), "disk %d of %s stays where it is", slot, v.Name), nil), err
 	}
 }
 
-func olderVerification(daemon *client.Client, vm string, before *client.Verification) taskView {
+// Verification follows the verification after the one in before.
+func Verification(daemon *client.Client, vm string, before *client.Verification) TaskView {
 	began := time.Now()
 	return func(ctx context.Context) (client.Task, error) {
 		v, err := daemon.VM(ctx, vm)
@@ -123,7 +132,8 @@ func olderVerification(daemon *client.Client, vm string, before *client.Verifica
 	}
 }
 
-func olderJob(daemon *client.Client, vm string, begun *client.ArchiveJob) taskView {
+// Job follows a rewind.
+func Job(daemon *client.Client, vm string, begun *client.ArchiveJob) TaskView {
 	return func(ctx context.Context) (client.Task, error) {
 		j, err := daemon.ArchiveJob(ctx, vm, begun.ID)
 		t := taskOf(j.Phase == client.JobDone, because(j.Error, "%s", vm), nil)
