@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lab
+
+import (
+	"bytes"
+	"os/exec"
+	"strings"
+	"time"
+
+	"tandem/internal/cluster/etcd"
+)
+
+// Ask asks a host's daemon, and fails the test if it refuses.
+func (l *Lab) Ask(host string, args ...string) string {
+	l.T.Helper()
+	out, diag, code := l.Try(host, args...)
+	if code != 0 {
+		l.Fatalf("tandem %s on %s: exit %d: %s%s", strings.Join(args, " "), host, code, out, diag)
+	}
+	return out
+}
+
+// Try asks a host's daemon. It asks again if a stall of this machine's drive has silenced etcd.
+func (l *Lab) Try(host string, args ...string) (stdout, stderr string, code int) {
+	watchDrive()
+	began := time.Now().Add(-5 * time.Second) // an election after a stall takes a moment
+	out, diag, code := l.TryOnce(host, args...)
+	for tries := 1; code == 1 && tries < 5 && driveStalled(began) && strings.Contains(diag, etcd.ErrSilent.Error()); tries++ {
+		l.T.Logf("tandem %s on %s is repeated, because this machine's drive has stalled: %s", strings.Join(args, " "), host, diag)
+		time.Sleep(2 * time.Second)
+		out, diag, code = l.TryOnce(host, args...)
+	}
+	return out, diag, code
+}
+
+func (l *Lab) TryOnce(host string, args ...string) (stdout, stderr string, code int) {
+	cmd := exec.Command(Binary(l.T), append(args, "--run", l.Path(host, "run"))...)
+	var out, diag bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &diag
+	cmd.Run()
+	return out.String(), diag.String(), cmd.ProcessState.ExitCode()
+}
+
+// AskUntilAccepted asks until the daemon agrees: it may still wait for a lease to lapse.
+func (l *Lab) AskUntilAccepted(host string, args ...string) {
+	l.T.Helper()
+	last := ""
+	l.Until("tandem "+strings.Join(args, " "), time.Minute, func() bool {
+		_, diag, code := l.Try(host, args...)
+		if code != 0 && diag != last {
+			last = diag
+			l.T.Logf("tandem %s: exit %d: %s", strings.Join(args, " "), code, diag)
+		}
+		return code == 0
+	})
+}
+
+// Refused checks that a command fails and says all of some things.
+func (l *Lab) Refused(host, command string, says ...string) {
+	l.T.Helper()
+	_, diag, code := l.Try(host, strings.Fields(command)...)
+	for _, text := range says {
+		if code == 0 || !strings.Contains(diag, text) {
+			l.Fatalf("tandem %s: exit %d, want a refusal with %q: %s", command, code, text, diag)
+		}
+	}
+}
