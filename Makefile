@@ -35,7 +35,7 @@ reference: ## rewrite the tables of the manual that are made from the code
 	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,condition vmspec node/records node/metrics)
 
 examples: tools build ## rewrite the output of the guide's examples from a real cluster, and take the dashboard's pictures; as root
-	TANDEM_UPDATE=1 TANDEM_TIER=long TANDEM=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 30m -tags e2e -run '^TestManual$$' ./test/e2e
+	TANDEM_UPDATE=1 TANDEM_TIER=long TANDEM=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 30m -tags e2e -run '^TestManual$$' ./test/e2e/admin
 
 LIST = sed -n 's/^\([a-z0-9-]*\):.* \#\# /\1\t/p' $(1) | awk -F '\t' '{ printf "%-20s %s\n", $$1, $$2 }'
 help: ## list the targets
@@ -86,7 +86,7 @@ test test-all: tools build $(GOTESTSUM)
 DATA_TESTS = ^Test(PowerCut|InterruptedChanges|ReplicatedLive|ReplicatedCopies|Notifications|ChecksAndMutes)$$$$
 test-data: tools build $(GOTESTSUM) ## the race detector, and the long tests of power cuts, interrupted changes and notifications
 	$(MAKE) race
-	$(MAKE) e2e E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
+	$(MAKE) e2e SUBJECT=cluster E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
 build vet lint race unit-concurrent unit-plain arm64 provider-check: export GOGC = 400
@@ -113,7 +113,7 @@ NATIVE = ./internal/host/codemem ./internal/host/confine ./internal/host/heir ./
 GOFMT = @wrong=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$wrong" || { echo "run gofmt on:" $$wrong; exit 1; }
 vet: ## formatting, vet, a host without a translator, known vulnerabilities
 	$(GOFMT)
-	$(GO) vet ./... && $(GO) vet -tags e2e ./test/e2e
+	$(GO) vet ./... && $(GO) vet -tags e2e ./test/e2e/...
 	GOARCH=riscv64 $(GO) build -gcflags='all=-N -l -dwarf=false' ./internal/machine/... $(NATIVE)
 	@if curl -fsSo /dev/null --max-time 10 $(VULNDB)/index/db.json 2>/dev/null; then $(MAKE) audit; \
 		else $(call NOT_DONE,make audit. $(VULNDB) is out of reach and so nobody looked for known vulnerabilities); fi
@@ -138,7 +138,7 @@ audit:
 	$(GO) run $(GOVULNCHECK) -db $(VULNDB) ./...
 
 # The packages whose own code starts goroutines.
-CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir=provider '^\s*go [a-zA-Z]|\.Go.func|AfterFunc' . | sed 's|/[^/]*$$||' | sort -u)
+CONCURRENT = $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir=provider --exclude-dir=lab '^\s*go [a-zA-Z]|\.Go.func|AfterFunc' . | sed 's|/[^/]*$$||' | sort -u)
 
 PACKAGES = $(patsubst tandem%,.%,$(shell $(GO) list ./...))
 
@@ -176,12 +176,13 @@ arm64:
 		done; \
 	done
 
-# Tests of clusters often wait, so three of them share two CPUs.
+# Tests of clusters often wait, so three of them share two CPUs. The packages take turns, or that limit would multiply.
 PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 11 ? (3 * n + 1) / 2 : 16)))
+SUBJECT = ...
 DEBIAN_NETWORK = $(if $(SHORT),,bin/debian-network.tar)
 e2e: build $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(abspath $(DEBIAN_NETWORK)) \
-		$(GOTEST) --format testname -- -tags e2e -timeout 60m -parallel $(PARALLEL) -run '$(E2E_TESTS)' ./test/e2e/
+		$(GOTEST) --format testname -- -tags e2e -timeout 60m -p 1 -parallel $(PARALLEL) -run '$(E2E_TESTS)' ./test/e2e/$(SUBJECT)
 
 # mmdebstrap passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
 MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-

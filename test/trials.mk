@@ -2,7 +2,8 @@
 # The long trials and measurements. "make trial" lists them, and "make trial T=name" runs one.
 include Makefile
 export TANDEM = $(CURDIR)/$(BIN)
-E2E = TANDEM_TIER=trial $(GO) test ./test/e2e -tags e2e -count=1 -timeout 0 -v
+# A recipe appends the package, as in $(E2E)/cluster.
+E2E = TANDEM_TIER=trial $(GO) test -tags e2e -p 1 -count=1 -timeout 0 -v ./test/e2e
 .PHONY: $(TRIALS)
 # What goes through FOUND is a finding for the table of results (test/result). It may say only what the recipe itself has counted.
 FOUND = tee -a $${TANDEM_RESULT:-/dev/null}
@@ -12,12 +13,12 @@ TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported
 race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the race detector: TESTS=regexp; as root
 	CGO_ENABLED=1 $(GO) build -race -o bin/tandem-race ./cmd/tandem
 	reports=$$(mktemp -d) && chmod 1777 $$reports && TANDEM=$(CURDIR)/bin/tandem-race GORACE=log_path=$$reports/race \
-		$(E2E:trial=long) -run '$(TESTS)'; \
+		$(E2E:trial=long)/... -run '$(TESTS)'; \
 		failed=$$?; cat $$reports/* 2>/dev/null; rmdir $$reports && exit $$failed
 
 N ?= 100
 chaos: build ## kill a replica at N random moments of a load
-	TANDEM_ROUNDS=$(N) $(E2E) -run 'TestChaos$$'
+	TANDEM_ROUNDS=$(N) $(E2E)/failover -run 'TestChaos$$'
 
 # Clusters in a simulated world: one seed with its story, SEEDS seeds from one on, or as
 # many as make HOURS simulated hours. With LONG=1 they are watched for hours, among few
@@ -30,11 +31,11 @@ sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
 sequences: build ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
-	$(E2E:trial=long) -run TestSequences \
+	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
 
 tasks: build ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
-	$(E2E) -run 'TestTasksTrial/$(CASES)'
+	$(E2E)/commands -run 'TestTasksTrial/$(CASES)'
 
 # Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.
 # Go's fuzzer sometimes takes the end of its time for a failure, so a target that fails without such an input runs once more.
@@ -68,74 +69,74 @@ model: tools ## check the models of the protocol, golive.pml, group.pml and flus
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -run 'TestChaosCluster$$'
+	TANDEM_ROUNDS=$(N) $(E2E)/failover -run 'TestChaosCluster$$'
 
 chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -run TestChaosClusterMoves
+	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestChaosClusterMoves
 
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -run TestPowerLoss
+	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
 
 chaos-power-postgres: build ## cut the power of all machines N times under PostgreSQL, with the backup 20 ms away; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -run TestPowerCutUnderPostgres
+	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestPowerCutUnderPostgres
 
 large-guest: build ## reboot, reset, balloon and save a guest that uses MEMORY=8192 MiB on both copies; as root
-	TANDEM_MEMORY=$(MEMORY) $(E2E) -run TestLargeGuestKeepsItsCopies
+	TANDEM_MEMORY=$(MEMORY) $(E2E)/failover -run TestLargeGuestKeepsItsCopies
 
 first-base: build ## what the first base of an archive reads after a shutdown and a power cut, and a sector that rots; as root
-	$(E2E) -run TestFirstBaseAfterStart
+	$(E2E)/archive -run TestFirstBaseAfterStart
 
 bench-distance: build ## commits, failovers and new backups with the servers 0, 2 and 20 ms apart; OTHER=PROGRAM beside another release; as root
-	TANDEM_OTHER=$(OTHER) $(E2E) -run TestMeasureDistance
+	TANDEM_OTHER=$(OTHER) $(E2E)/failover -run TestMeasureDistance
 
 bench-replicated: build ## PostgreSQL on a replicated disk and on a store, and the return of a host; as root
-	$(E2E) -run TestMeasureReplicated
+	$(E2E)/failover -run TestMeasureReplicated
 
 hardware-trial: build ## NVMe, SATA and e1000e in all combinations: Linux, both firmwares, iPXE and failovers
-	$(E2E) -run 'OnAllModels'
+	$(E2E)/guest -run 'OnAllModels'
 
 bench-models: build ## the throughput of NVMe, SATA and e1000e beside that of virtio, with and without a backup
-	$(E2E) -run TestMeasureModels
+	$(E2E)/guest -run TestMeasureModels
 
 shared-disk: build ## a pair on a RISC-V host and a cluster, on a disk with SCSI reservations, each inside a VM
-	$(E2E) -parallel 1 -run 'TestReservations|TestSharedCluster'
+	$(E2E)/failover -parallel 1 -run 'TestReservations|TestSharedCluster'
 
 firmware-trial: tools build ## all boot loaders replay under OVMF and SeaBIOS, and Linux boots with each kind of OpenSBI
-	$(E2E) -run 'TestFirmwareReplay|TestOpenSBI'
+	$(E2E)/guest -run 'TestFirmwareReplay|TestOpenSBI'
 
 freebsd: TOOLS = xorriso iproute2 nftables qemu-system-x86 seabios
 freebsd: tools build ## FreeBSD's boots, clock, failovers as a firewall, and Go's tests beside QEMU: FREEBSD=disk, PART=regexp; as root
 	@test -f '$(FREEBSD)' || { echo "give FREEBSD=FILE: docs/reference/RELIABILITY.md says what that disk must hold"; exit 1; }
-	FREEBSD=$(abspath $(FREEBSD)) $(E2E) -run '$(or $(PART),FreeBSD)'
+	FREEBSD=$(abspath $(FREEBSD)) $(E2E)/guest -run '$(or $(PART),FreeBSD)'
 
 generation: build ## Linux reseeds its random numbers at a resume and not at a failover, on both boards
-	$(E2E) -run TestGenerationID
+	$(E2E)/guest -run TestGenerationID
 
 spare: build ## a cluster of four hosts loses one for good; as root
-	$(E2E) -run 'TestSpare$$'
+	$(E2E)/cluster -run 'TestSpare$$'
 
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
-	$(E2E) -run TestSizeBusyGuest
+	$(E2E)/failover -run TestSizeBusyGuest
 
 large-disk: build ## a server's return, a verification and a snapshot with a disk of 2 TiB; as root
-	$(E2E) -run TestSizeLargeDisk
+	$(E2E)/failover -run TestSizeLargeDisk
 
 many-vms: build ## 30 VMs on two servers, one of which loses power; as root
-	$(E2E) -run TestSizeManyVMs
+	$(E2E)/failover -run TestSizeManyVMs
 
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
-	$(E2E) -run TestSizeIdleDaemon
+	$(E2E)/failover -run TestSizeIdleDaemon
 
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -run TestFailovers
+	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestFailovers
 
 install-trial live-install-trial: TOOLS = xorriso mtools iproute2 mmdebstrap
 INSTALL_TRIAL = TANDEM_INSTALL_TRIAL=$(CURDIR)/bin $(E2E)
 install-trial: tools build ## Debian's installer in a protected VM whose primary is killed; screenshots in bin; as root
-	$(INSTALL_TRIAL) -run '^TestInstallTrial$$'
+	$(INSTALL_TRIAL)/admin -run '^TestInstallTrial$$'
 
 live-install-trial: tools build bin/live ## the same with a live disc that copies itself to the VM's disks; as root
-	$(INSTALL_TRIAL) -run '^TestLiveInstallTrial$$'
+	$(INSTALL_TRIAL)/admin -run '^TestLiveInstallTrial$$'
 
 bin/live: | tools
 	rm -rf $@.part && $(MMDEBSTRAP) --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
@@ -148,7 +149,7 @@ bin/live: | tools
 
 bring-trial bin/server: TOOLS = mmdebstrap qemu-utils iproute2 fdisk e2fsprogs
 bring-trial: tools build bin/server ## a Debian server with LVM comes from libvirt and from VMware, as in docs/guide/import.md; as root
-	TANDEM_SERVER=$(CURDIR)/bin/server $(E2E) -run '^TestBringServer$$'
+	TANDEM_SERVER=$(CURDIR)/bin/server $(E2E)/admin -run '^TestBringServer$$'
 
 bin/server: | tools
 	rm -rf $@.part && $(MMDEBSTRAP) --variant=essential --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
@@ -158,11 +159,11 @@ bin/server: | tools
 
 server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2net
 server-life: tools build ## a server with Samba and Compose is upgraded through a failover, enlarged, rewound and cloned; its idle cost; as root
-	$(E2E) -run '^TestServerLife$$'
+	$(E2E)/admin -run '^TestServerLife$$'
 
 appliance-trial bin/appliance: TOOLS = mmdebstrap qemu-utils iproute2 e2fsprogs
 appliance-trial: tools build bin/appliance ## a Debian without virtio drivers comes from VMware, and fails over while it writes to SATA and NVMe; as root
-	TANDEM_APPLIANCE=$(CURDIR)/bin/appliance $(E2E) -run '^TestBringAppliance$$'
+	TANDEM_APPLIANCE=$(CURDIR)/bin/appliance $(E2E)/admin -run '^TestBringAppliance$$'
 
 # It has an initrd for each kind of disk, named after the driver.
 bin/appliance: | tools
@@ -174,57 +175,57 @@ bin/appliance: | tools
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
-SIEGE = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
+SEEDED = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
-	$(SIEGE) -run TestChaosPostgres
+	$(SEEDED)/failover -run TestChaosPostgres
 
 chaos-double: build ## kill two of three copies N times under PostgreSQL; TANDEM_DISK=replicated for such disks
-	$(SIEGE) -run TestChaosDouble
+	$(SEEDED)/failover -run TestChaosDouble
 
 chaos-moves: build ## move a copy N times under PostgreSQL, and kill any copy during each move
-	$(SIEGE) -run TestChaosMoves
+	$(SEEDED)/failover -run TestChaosMoves
 
 chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mismatch
-	$(SIEGE) -run TestChaosFio
+	$(SEEDED)/failover -run TestChaosFio
 
 # The plot and the table are SOAK.svg and SOAK.md, anew after each failure.
 SOAK ?= bin/soak
 soak: HOURS ?= 2
 soak: build ## a protected Debian under a mixed load, with a failure a minute, for HOURS; as root
-	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E) -run TestSoak
+	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E)/failover -run TestSoak
 
 MINUTES ?= 10
 suspicion: build ## stop replicas for up to 200 ms again and again on busy cores, for MINUTES; as root
-	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestBusyPair/suspicion
+	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestBusyPair/suspicion
 
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
-	$(E2E) -run TestBusyPair/slow
+	$(E2E)/failover -run TestBusyPair/slow
 
 truth: ## the status and tandem's own moves on a simulated LAN, in all scenarios; SAMPLE=n runs fewer, and SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRules ./test/truth -args -sample $(or $(SAMPLE),0) -scenario '$(SCENARIO)'
 
 truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
-	TANDEM_SCENARIO='$(SCENARIO)' $(E2E) -parallel 3 -run TestTruth
+	TANDEM_SCENARIO='$(SCENARIO)' $(E2E)/failover -parallel 3 -run TestTruth
 
 half-dead: N = 10
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
+	TANDEM_ROUNDS=$(N) $(E2E)/failover -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
 
 healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
-	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestHealthyLoad
+	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestHealthyLoad
 
 calls false-alarms: TOOLS = sip-tester qemu-system-x86 iproute2
 calls: tools build ## calls, Modbus polls and datagrams through moves, kills and power cuts, beside QEMU's live migration; as root
-	$(E2E) -run '^TestCall(OnQEMU)?$$'
+	$(E2E)/failover -run '^TestCall(OnQEMU)?$$'
 
 false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
-	TANDEM_DURATION=$(MINUTES)m $(E2E) -run TestFalseAlarms
+	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestFalseAlarms
 
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
-	$(E2E) -run TestAlarmOf
+	$(E2E)/cluster -run TestAlarmOf
 
 # Without hardware virtualization these run in a test bed, and BED chooses which: see docs/internals/kvm-tests.md.
-KVM_TEST = TANDEM_ROUNDS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E) -run
+KVM_TEST = TANDEM_ROUNDS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E)/kvm -run
 BED ?= $(TANDEM_TEST_BED)
 bench-kvm-pause: BED = icount
 bench-kvm-pause: build ## the pause of a checkpoint on KVM; in the test bed, a nanosecond is an instruction
@@ -255,31 +256,31 @@ divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
 	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_ROUNDS=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
-		$(E2E) -run 'TestDivergence/($(GUEST))'
+		$(E2E)/guest -run 'TestDivergence/($(GUEST))'
 
 bench-classes: ## each class of x86 instructions in both translators, against the host
 	$(GO) test -run '^$$' -bench Classes -benchtime 50ms ./internal/machine/x86/cpu
 
 # Machines with a systemd of their own, whatever this one has. As root, on Linux with cgroup v2.
 lan: build ## after a failover, a switch finds keepalived, a container and a VLAN in the guest; as root
-	$(E2E) -run TestLANFindsGuest
+	$(E2E)/guest -run TestLANFindsGuest
 
 admin: N = 200
 admin: TOOLS = mmdebstrap systemd-container iproute2
 admin: ARCHES = $(shell $(GO) env GOARCH)
 admin: tools packages bin/debian-network.tar ## N random chores of an administrator on machines with systemd: SEED=n; as root
-	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(SIEGE) -run 'TestAdministration$$'
+	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(SEEDED)/admin -run 'TestAdministration$$'
 
 admin-calm: TOOLS = mmdebstrap systemd-container iproute2
 admin-calm: tools build bin/debian-network.tar ## the same machines under a client's load for MINUTES: no failover, and no message; as root
-	TANDEM_DURATION=$(MINUTES)m TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(E2E) -run TestNoFalseAlarm
+	TANDEM_DURATION=$(MINUTES)m TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(E2E)/admin -run TestNoFalseAlarm
 
 packages-test: TOOLS = mmdebstrap systemd-container iproute2 dnsmasq-base libarchive-tools
 packages-test: ARCHES = $(shell $(GO) env GOARCH)
 packages-test: tools packages bin/debian.tar bin/debian-network.tar ## the tutorial, word for word, on three empty Debian machines; then restarts, upgrades, lost hosts
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN=$(CURDIR)/bin/debian.tar \
 		TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar \
-		$(E2E) -run 'TestPackages|TestBridgeRecipes|TestInstalled'
+		$(E2E)/admin -run 'TestPackages|TestBridgeRecipes|TestInstalled'
 
 TOFU ?= $(or $(shell command -v tofu),$(HOME)/.cache/tandem/tools/opentofu/bin/tofu)
 .PHONY: tofu
@@ -301,38 +302,38 @@ minio:
 
 archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewound N times; then a VM's disks and hosts change; thieves and forgers; as root
 	$(GO) test ./internal/services/archive -run TestRandomPruning -seeds 100
-	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_ROUNDS=$(N) $(E2E) -run 'TestArchive(Trial|FollowsChanges|Theft)'
+	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'TestArchive(Trial|FollowsChanges|Theft)'
 
 bench-archive: weed build ## what an archive loses, costs and uploads, a rewind, and a disk of 2 TB; as root
-	TANDEM_WEED=$(WEED) $(E2E) -run TestMeasureArchive
+	TANDEM_WEED=$(WEED) $(E2E)/archive -run TestMeasureArchive
 
 search bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
 search: N = 10
 search: tools build ## N tables are dropped among failovers, and bisect must name each second; versions on ext4 and XFS; as root
-	TANDEM_ROUNDS=$(N) $(E2E) -run 'Test(Bisect|Versions)Trial'
+	TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'Test(Bisect|Versions)Trial'
 
 bench-search: tools weed build ## versions and bisect over a busy hour, which is recorded once and kept in bin/history; as root
-	TANDEM_WEED=$(WEED) TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E) -run TestMeasureSearch
+	TANDEM_WEED=$(WEED) TANDEM_HISTORY=$(CURDIR)/bin/history $(E2E)/archive -run TestMeasureSearch
 
 bench-rewind: weed build ## a rewind in place with 20 GiB of data, and a restore on an empty cluster; as root, with 50 GiB free
-	TANDEM_WEED=$(WEED) $(E2E) -run 'TestMeasure(Rewind|Restore)$$'
+	TANDEM_WEED=$(WEED) $(E2E)/archive -run 'TestMeasure(Rewind|Restore)$$'
 
 provider-test: TOOLS = iproute2 e2fsprogs
 provider-test: PLUGINS = $(CURDIR)/bin/terraform.d
 provider-test: tools tofu build provider-install ## the example of docs/guide/automation.md and each kind of change, with OpenTofu (or TOFU=program); as root
-	TANDEM_TOFU=$(TOFU) TANDEM_PLUGINS=$(PLUGINS) $(E2E) -run TestProvider
+	TANDEM_TOFU=$(TOFU) TANDEM_PLUGINS=$(PLUGINS) $(E2E)/admin -run TestProvider
 
 release-test: TOOLS = ansible-core libarchive-tools
 release-test: export ARCHES = $(shell $(GO) env GOARCH)
 release-test: tools tofu release ## Ansible and OpenTofu find the role and the provider in a release's packages and archives; as root
-	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E) -run 'TestRelease$$'
+	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E)/admin -run 'TestRelease$$'
 
 LAST_RELEASE = 78f46fc
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 ansible-test: tools packages bin/debian-ssh.tar bin/packages-$(LAST_RELEASE) ## the playbooks on empty Debian machines, and the upgrade from the last release; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_RELEASE_PACKAGES=$(CURDIR)/bin/packages-$(LAST_RELEASE) \
-		TANDEM_DEBIAN_SSH=$(CURDIR)/bin/debian-ssh.tar $(E2E) -run TestAnsible
+		TANDEM_DEBIAN_SSH=$(CURDIR)/bin/debian-ssh.tar $(E2E)/admin -run TestAnsible
 
 bin/packages-$(LAST_RELEASE):
 	source=$$(mktemp -d) && trap 'rm -rf $$source' EXIT && git clone -q --no-checkout . $$source && git -C $$source checkout -q $(LAST_RELEASE) && \

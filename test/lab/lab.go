@@ -1,5 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package lab runs tandem for the end-to-end tests as its users meet it: the program, real kernels, real sockets and real kills.
+// TANDEM names the program.
+//
+// A [Lab] is a network of hosts with daemons, [Replicas] are the copies of one VM without a cluster, and a [Console] is one guest.
+// A [KVMHost] emulates hardware virtualization where there is none. docs/internals/lab.md shows how to write a test.
 package lab
 
 import (

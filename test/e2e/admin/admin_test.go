@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package admin follows the manual: installation, imports, automation and routine work on hosts.
 package admin
 
 import (

@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package archive tests archives, rewinds and searches in the history of a VM.
 package archive
 
 import (

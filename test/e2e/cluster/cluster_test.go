@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package cluster tests the daemons: membership, the API, replicated disks, power cuts, checks and notifications.
 package cluster
 
 import (

@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package commands interrupts commands and tasks, and tests that they lose no data.
 package commands
 
 import (

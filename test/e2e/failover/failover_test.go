@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package failover kills, slows and separates the copies of a VM, and tests what its clients notice.
 package failover
 
 import (

@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package guest tests what a guest meets: processors, firmware, devices, networks, images and recordings.
 package guest
 
 import (

@@ -2,6 +2,7 @@
 
 //go:build e2e
 
+// Package kvm tests the KVM engine, on an emulated processor if the host has no hardware virtualization.
 package kvm
 
 import (
