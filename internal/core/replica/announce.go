@@ -181,6 +181,7 @@ func (r *Replica) GuestAddress() (ip [4]byte, ok bool) {
 // beginAnnouncing announces at once, and again after each gap.
 func (r *primary) beginAnnouncing() {
 	r.announcer.left, r.announcer.next = announceGaps, r.now
+	r.inflow.horizon = r.now - floodSkew
 	for slot, n := range r.devices.Networks {
 		if n != nil {
 			r.devices.Networks[slot] = r.announcer.ask(event.DeviceID(slot), sending{n, event.DeviceID(slot), &r.inflow})
@@ -214,6 +215,9 @@ func (r *primary) announce() {
 				r.devices.Networks[slot] = q.Network
 			}
 		}
+	}
+	if len(a.left) == len(announceGaps) {
+		r.inflow.announced()
 	}
 	a.next = ft.Never
 	if len(a.left) > 0 {

@@ -44,6 +44,7 @@ type line struct {
 	defers    bool         // and its ft.Peer.Defers
 	relays    bool         // and its ft.Peer.Relays
 	follower  *ft.Follower // of a primary; nil while the line has none
+	announced bool         // the peer has taken over, and has told the LAN (relay.go)
 
 	stations bool    // ft.Peer.Stations
 	shared   uint64  // the announcer's version that it was told

@@ -77,6 +77,9 @@ func (c *checkpoints) turn(work func() ft.Time) ft.Time {
 	if !r.logIsRead() {
 		c.Unprotect()
 	}
+	if r.quiescing() { // or a vCPU could send after handOver has looked, and a checkpoint holds only some frames
+		c.check(r.hardware.Pause())
+	}
 	if !r.ft.Leaving() {
 		c.check(r.hardware.Tick(r.pace.ticks(r.now)))
 		c.collect()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"tandem/internal/core/vswitch"
 	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 )
@@ -34,15 +35,27 @@ func TestInflow(t *testing.T) {
 	in.open(&line{}, 0)
 	here := &port{frames: []event.Frame{frame(poll), frame(flooded + "\x00\x00")}}
 	sending{here, 1, &in}.Send(frame(own))
-	in.add(1, frame(poll))
+	in.add(1, frame(poll), 0)
 	in.backlog = 0
-	in.add(1, frame(own))
-	in.add(1, frame(flooded))
+	in.add(1, frame(own), 0)
+	in.add(1, frame(flooded), 0)
 	var got []string
 	for f, ok := in.next(1, here, 0); ok; f, ok = in.next(1, here, 0) {
 		got = append(got, string(f.Data))
 	}
 	if want := []string{poll, flooded, poll, ""}; !slices.Equal(got, want) {
 		t.Errorf("the guest gets %q, want %q", got, want)
+	}
+}
+
+// A guest that bridges two VLANs still gets the frames of a client whose address it sends with in the other VLAN.
+func TestInflowOfBridgingGuest(t *testing.T) {
+	frame := []byte("\x02guestclient..poll")
+	var in inflow
+	in.open(&line{}, 0)
+	sending{&port{}, 1, &in}.Send(vswitch.OnVLAN(frame, 20))
+	in.add(1, vswitch.OnVLAN(frame, 10), 0)
+	if _, ok := in.next(1, &port{}, 0); !ok {
+		t.Error("the frame is taken for the guest's own")
 	}
 }

@@ -133,6 +133,9 @@ func (r *primary) packet(l *line, kind byte, b []byte) error {
 	switch op, slot, id, rest, err := parseResync(b); {
 	case kind == packetTags && l == r.cloning && r.source != nil:
 		return r.source.Tags(b)
+	case kind == packetRelay && r.ft.Leaving(): // this copy has given up waiting, and is about to lose its claim
+		l.announced = true
+		return nil
 	case kind != packetDisk:
 		return unknownPacket(kind)
 	case err == nil && op == verifyReply:

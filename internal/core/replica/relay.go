@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"bytes"
 	"slices"
 
 	"tandem/internal/core/ft"
@@ -19,14 +20,16 @@ import (
 //	Halted                           ◄─ Succeeded ─  opens its taps, announces
 //	passes on the backlog            ─────────────►  the guest gets that first
 //	and whatever else arrives        ─────────────►  what both hosts have received counts once (inflow.go)
-//	hangs up, and ends
+//	                                 ◄─────────────  has announced
+//	hangs up once it is quiet
 //
 // The old primary emits nothing, and the new one logs these frames like any others. So no rule of package ft is involved.
 //
-// A packetRelay has a batch of Frames entries. An empty one ends the backlog.
+// A packetRelay has a batch of Frames entries. An empty one ends the backlog, or in the other direction says that the
+// new primary has announced. relay.pml is a model of this.
 
 const (
-	// relayQuiet is how long no frame must have come for the guest's own address, for the LAN to count as having learned.
+	// relayQuiet is how long no unicast must have come since the announcement, for the LAN to count as having learned.
 	relayQuiet = 150 * ft.Millisecond
 	// relayLongest ends a relay on a LAN that sends all frames to all ports.
 	relayLongest = 2 * ft.Second
@@ -62,11 +65,20 @@ func (r *Replica) relay() (next ft.Time, ended bool) {
 	o, more := r.outflow, false
 	if ev, ok := o.line.Recv(); ok && ev.Kind == world.Disconnected {
 		o.end = r.now
-	} else if ok {
-		more = true
+	} else if more = ok; ev.Kind == world.Packet && bytes.Equal(ev.Data, []byte{packetRelay}) {
+		o.line.announced, o.quietAt = true, r.now+relayQuiet
+	}
+	if before := r.inflow.line; before != nil { // this copy has only just taken over itself
+		if ev, ok := before.Recv(); ok {
+			r.relayed(ev)
+			more = true
+		}
+	}
+	if o.line.Backlog() >= cloneBacklog && r.now < o.end {
+		return r.now + ft.Millisecond, false
 	}
 	for slot, n := range r.devices.Networks {
-		if n != nil && o.line.Backlog() < cloneBacklog {
+		if n != nil {
 			more = r.passOn(event.DeviceID(slot), n) || more
 		}
 	}
@@ -75,7 +87,10 @@ func (r *Replica) relay() (next ft.Time, ended bool) {
 		o.line.Send([]byte{packetRelay})
 	}
 	o.line.Flush()
-	switch next = min(o.quietAt, o.end); {
+	if next = o.end; o.line.announced && !more && r.inflow.line == nil {
+		next = min(next, o.quietAt)
+	}
+	switch {
 	case r.now >= next:
 		o.line.Hangup()
 		r.outflow = nil
@@ -90,11 +105,11 @@ func (r *Replica) relay() (next ft.Time, ended bool) {
 func (r *Replica) passOn(slot event.DeviceID, n world.Network) bool {
 	var frames []event.Frame
 	for range maxFramesPerEntry {
-		f, ok := n.Recv()
+		f, ok := r.inflow.next(slot, n, r.now)
 		if !ok || n.Mark() != 0 { // that network delivers them again by itself
 			break
 		}
-		if frames = append(frames, f); !isMulticast(f) {
+		if frames = append(frames, f); len(f.Data) > 0 && !isMulticast(f) {
 			r.outflow.quietAt = r.now + relayQuiet
 		}
 	}
@@ -106,7 +121,7 @@ func (r *Replica) passOn(slot event.DeviceID, n world.Network) bool {
 
 // AppendRelayed encodes up to 64 frames of one network for TakeRelayed. It leaves out those that no log could carry.
 func AppendRelayed(b []byte, slot event.DeviceID, frames []event.Frame) []byte {
-	frames = slices.DeleteFunc(slices.Clone(frames), func(f event.Frame) bool { return !loggable(f) })
+	frames = slices.DeleteFunc(slices.Clone(frames), func(f event.Frame) bool { return len(f.Data) == 0 || !loggable(f) })
 	with, err := replay.AppendBatch(b, []event.Entry{{Seq: 1, Input: event.Frames{Device: slot, Frames: frames}}})
 	if err != nil || len(frames) == 0 {
 		return b

@@ -31,7 +31,7 @@ func TestHandoverLosesNoFrame(t *testing.T) {
 				owed[string(f.Data)]++
 				deliver(f)
 			}
-			for n := range 20 {
+			for n := range 50 { // for longer than the relay lasts
 				if n == 5 {
 					p.ask(p.a, p.a.Switch)
 				}
