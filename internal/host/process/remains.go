@@ -21,7 +21,10 @@ func (c *running) useKept() {
 	c.world.Kept = &migrate.Kept{Boot: c.Machine.Boot.Segments, Adopt: func() (func(uint64) bool, error) {
 		defer c.KeptMemory.Close()
 		return c.memory.Adopt(int(c.KeptMemory.Fd()))
-	}, Drop: func() { c.KeptMemory.Close() }}
+	}, Drop: func() {
+		_ = c.KeptMemory.Truncate(0) // otherwise the daemon holds it until the clone is complete
+		c.KeptMemory.Close()
+	}}
 }
 
 // remains finds what the daemon may keep of this copy. It runs in the loop.

@@ -109,6 +109,7 @@ func (tb *Table) succeed(next *process) (memory *os.File) {
 	}
 	if next.Role == observe.RoleBackup && next.Made.Equal(last.Made) {
 		memory = last.Keeper.open()
+		next.remains.memory = last.Keeper.open() // it is kept again if the clone breaks off
 	}
 	last.Keeper.end()
 	last.remains.release()

@@ -71,9 +71,9 @@ func (tb *Table) holdRemains(p *process, st control.Status) {
 func (r *remains) release() {
 	if r.conn != nil {
 		r.conn.Close()
-		r.memory.Close()
 		<-r.closed
 	}
+	r.memory.Close()
 	*r = remains{}
 }
 
