@@ -22,6 +22,7 @@ type VM struct {
 	Storage *Storage
 	LAN     *LAN
 	Console Console
+	Bridges []*Bridge           // of further network cards
 	Spares  map[string]*Storage // shared disks that operators may put into drives
 	Name    string              // at the Switch
 	MAC     vswitch.MAC         // the same
@@ -245,6 +246,9 @@ func (s *Site) OpenNow(epoch event.Epoch) (d world.Devices) {
 		}
 	}
 	d.Networks[s.v.LAN.slot] = s.v.LAN.open(s)
+	for _, b := range s.v.Bridges {
+		d.Networks[b.slot] = b.open(s)
+	}
 	return d
 }
 

@@ -26,6 +26,7 @@ type plan struct {
 	managed                   bool // by the cluster: the disks are tracked, and a backup's may be booted
 	faults                    []fault
 	several                   bool // see several.go
+	bridged                   bool // see bridged.go
 	backups                   int
 	flushesWait               bool // see replica.Config
 	onlyStores                bool // and all copies are of this release, so that commits can be counted

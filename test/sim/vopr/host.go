@@ -40,6 +40,9 @@ type vm struct {
 	check   *checker
 	boots   int            // that may have been
 	own     []*sim.Storage // by host, if each has a disk of its own
+
+	stream            stream
+	handovers, losses int // takeovers that were planned, and those that were not
 }
 
 // copyOf is one copy of a VM in its process.
@@ -163,7 +166,9 @@ func (c *cluster) outside(k *copyOf) replica.World {
 	return replica.World{Clock: k.p, Quiet: k.p.Quiet, Entropy: c.chance(), Channel: k.end, Site: k.site, Terminal: k.site.Terminal(),
 		RAM: func(size uint64) ([]byte, error) { return c.memory(k, size), nil },
 		Kept: &migrate.Kept{Boot: c.guest.Boot.Segments, Drop: func() { k.kept = nil }, Adopt: func() (func(uint64) bool, error) {
-			copy(k.ram, k.kept)
+			if copy(k.ram, k.kept) > 0 {
+				c.res.Marks.Add("a clone starts from kept memory")
+			}
 			k.kept = nil
 			return func(uint64) bool { return true }, nil
 		}}}
@@ -196,6 +201,7 @@ func (c *cluster) boot(v *vm, h *host) {
 		c.res.Marks.Add("a VM boots from its disk")
 	}
 	v.boots++
+	v.losses++
 	v.check.incarnation, v.check.began = epoch, c.w.Now()
 	m, err := machine.New(cfg, c.memory(k, cfg.RAM))
 	if err == nil {
@@ -338,7 +344,11 @@ func (c *cluster) report(k *copyOf, e replica.Event) {
 	case replica.StateChanged:
 		c.say("%s: %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
 		c.res.Marks.state(k.Role(), e)
-		k.state = e.To
+		if k.state = e.To; e.To == ft.Live && e.Cause == ft.HandedOver {
+			k.v.handovers++
+		} else if e.To == ft.Live {
+			k.v.losses++
+		}
 	case replica.FollowerChanged:
 		c.say("%s sees %v → %v: %s", k.p.Name, e.From, e.To, e.Text)
 	case replica.WentLive:

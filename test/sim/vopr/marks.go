@@ -57,7 +57,7 @@ var Sometimes = []string{
 	// what the protocol does then
 	"a backup was activated", "a backup went live", "a primary won the claim", "a primary lost the claim",
 	"a backup lost the claim", "a backup halted before it could go on", "a clone was broken off",
-	"the roles changed", "a backup was dismissed", "the VM ended", "a fenced copy ended",
+	"the roles changed", "a backup was dismissed", "the VM ended", "a fenced copy ended", "a clone starts from kept memory",
 	"a process is proven dead", "a host fell silent", "a channel was without a connection too long", "a second backup has to wait", "a primary is occupied",
 	// what the world sees
 	"an answer leaves twice", "an answer leaves a new epoch first", "a client's bytes are sent again",

@@ -59,9 +59,9 @@ func (c *cluster) second() {
 // introduce says who a copy is. In runs with pairs only, every other backup is of a release that knows nothing else.
 // Some of the others are of one that defers no flushes.
 func (c *cluster) introduce(k *copyOf) {
-	if c.plan.several || c.plan.onlyStores || c.names%2 == 0 {
+	if c.plan.several || c.plan.onlyStores || c.plan.bridged || c.names%2 == 0 {
 		k.end.Self = world.Peer{Member: ft.Member{Name: k.p.Name, Address: k.p.Name}, Groups: true, Checksums: true, Stations: true, Additional: c.plan.several}
-		k.end.Self.Defers = c.plan.onlyStores || c.names%7 != 0
+		k.end.Self.Defers = c.plan.onlyStores || c.plan.bridged || c.names%7 != 0
 		k.end.Self.Relays, k.end.Self.Reuses = k.end.Self.Defers, k.end.Self.Defers
 	}
 }

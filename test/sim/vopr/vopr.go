@@ -51,6 +51,7 @@ type Options struct {
 	Guest   machine.Config // machinetest.Service
 	Long    bool           // a cluster that is watched for hours, among few faults
 	Several bool           // VMs have several backups
+	Bridged bool           // and further cards; see bridged.go
 	// Trace is told what happens, as it does.
 	Trace func(line string)
 }
@@ -106,11 +107,17 @@ func Run(seed uint64, o Options) *Result {
 	if o.Several {
 		c.plan.widen(c.chance())
 	}
+	if o.Bridged { // other clients would take most of the time
+		c.plan.bridged, c.plan.vms, c.plan.clients, c.plan.think = true, 1, 1, max(c.plan.think, 64*ms)
+	}
 	c.build()
 	for round := 0; round < c.plan.rounds && len(c.broken()) == 0; round++ {
 		c.say("round %d", round)
 		c.storm()
 		c.rest()
+		for n := 0; o.Bridged && n < 3 && len(c.broken()) == 0; n++ {
+			c.moveUnderFrames(c.anyVM())
+		}
 	}
 	for _, v := range c.vms {
 		v.check.history(c)
@@ -159,6 +166,9 @@ func (c *cluster) build() {
 	}
 	for i := range c.plan.vms {
 		c.vms = append(c.vms, c.newVM(i))
+	}
+	if c.plan.bridged {
+		c.bridge()
 	}
 	c.sw.Sent = c.sent
 	for _, v := range c.vms {

@@ -26,6 +26,7 @@ var (
 	hours       = flag.Float64("hours", 0, "run seeds until so many hours were simulated")
 	long        = flag.Bool("long", false, "clusters that are watched for hours, among few faults")
 	checkpoints = flag.Bool("checkpoints", false, "backups get checkpoints, and do not replay")
+	bridged     = flag.Bool("bridged", false, "VMs also have cards on bridges, and are moved under numbered frames")
 	trace       = flag.Bool("trace", false, "print the whole story")
 	storyLines  = flag.Int("story", 80, "lines of a failed seed's story")
 )
@@ -54,6 +55,17 @@ func TestCheckpoints(t *testing.T) {
 	runSeeds(t, usualSeeds/8, true, true)
 }
 
+// A planned move loses and doubles no frame, on any card and in any VLAN, with one backup or several, and with both engines.
+func TestBridged(t *testing.T) {
+	defer func(was bool) { *bridged = was }(*bridged)
+	*bridged = true
+	for _, several := range []bool{true, false} {
+		for _, checkpoints := range []bool{true, false} {
+			t.Run(fmt.Sprintf("several=%v,checkpoints=%v", several, checkpoints), func(t *testing.T) { runSeeds(t, *seeds/25, several, checkpoints) })
+		}
+	}
+}
+
 func runSeeds(t *testing.T, seeds int, several, checkpoints bool) {
 	guest := machinetest.Service(t, 2)
 	mode, sometimes := "", vopr.Sometimes
@@ -63,6 +75,10 @@ func runSeeds(t *testing.T, seeds int, several, checkpoints bool) {
 	if *long {
 		mode += " LONG=1"
 		guest = machinetest.Service(t, 2, "-DTICK=600000000") // a minute
+	}
+	if *bridged {
+		mode, sometimes = mode+" BRIDGED=1", vopr.Bridged
+		guest = machinetest.Service(t, 2, fmt.Sprint("-DECHO_CARDS=", vopr.EchoCards))
 	}
 	if checkpoints {
 		mode += " CHECKPOINTS=1"
@@ -76,7 +92,7 @@ func runSeeds(t *testing.T, seeds int, several, checkpoints bool) {
 		if *hours == 0 && runs == seeds || *hours > 0 && simulated >= world.Time(*hours*3600)*sim.Second {
 			break
 		}
-		o := vopr.Options{Guest: guest, Long: *long, Several: several}
+		o := vopr.Options{Guest: guest, Long: *long, Several: several, Bridged: *bridged}
 		o.Guest.Harts = 1 + int(seed%4/3)
 		o.Guest.Version = machine.Oldest + uint32(seed/4%2)
 		if checkpoints {

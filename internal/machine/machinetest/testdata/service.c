@@ -25,7 +25,11 @@
 #ifndef FLUSHES
 #define FLUSHES 1 // for each commit
 #endif
+#ifndef ECHO_CARDS
+#define ECHO_CARDS 0
+#endif
 #include "board.h"
+#include "echo.h"
 
 enum { KEYS = 8, CLIENTS = 8, SLOTS = 16, WORDS = 18, BUFFERS = 8 };
 
@@ -199,11 +203,13 @@ void enter(u64 hart)
 		offer(&rx, i);
 	}
 	KICK(1, 0);
+	start_echo();
 	put("boot ");
 	number(boot, 16, ' ');
 	number(state.lsn, 10, '\n');
 	for (u64 batch = 0;; batch++) {
-		WAIT(seen != rx.used.idx || wish);
+		WAIT(seen != rx.used.idx || wish || echo_due());
+		echo();
 		if (wish == 'q')
 			W(FINISHER) = 0x5555;
 		CALL();
