@@ -2,7 +2,7 @@
 # make lint says since when code is new: only that is judged.
 version: "2"
 run:
-  build-tags: [e2e]
+  build-tags: [e2e, testhooks]
   timeout: 60m # in make test, it gets only the CPU time that the guests leave
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused

@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build install demo picture reference examples help test test-all test-data test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
+.PHONY: build hooked install demo picture reference examples help test test-all test-data test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
 .PHONY: trial evidence bench packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
@@ -17,6 +17,11 @@ LDFLAGS = -X tandem/internal/cli.version=$(VERSION) -X tandem/internal/cli.commi
 
 build: ## the tandem binary
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tandem
+
+HOOKED = bin/hooked/tandem
+export TANDEM_HOOKED = $(CURDIR)/$(HOOKED)
+hooked: build ## the same with the hooks for tests, in bin/hooked
+	$(GO) build -trimpath -tags testhooks -ldflags '$(LDFLAGS)' -o $(HOOKED) ./cmd/tandem
 
 # As root after "make", this needs no Go: it builds only what is older than its source.
 PREFIX ?= /usr/local
@@ -34,7 +39,7 @@ picture: build ## docs/guide/demo.svg: the demo's output, as it came
 reference: ## rewrite the tables of the manual that are made from the code
 	TANDEM_UPDATE=1 $(GO) test -count=1 -run '^TestReference' $(addprefix ./internal/cluster/,condition vmspec node/records node/metrics)
 
-examples: tools build ## rewrite the output of the guide's examples from a real cluster, and take the dashboard's pictures; as root
+examples: tools hooked ## rewrite the output of the guide's examples from a real cluster, and take the dashboard's pictures; as root
 	TANDEM_UPDATE=1 TANDEM_TIER=long TANDEM=$(CURDIR)/$(BIN) $(GO) test -count=1 -timeout 30m -tags e2e -run '^TestManual$$' ./test/e2e/admin
 
 LIST = sed -n 's/^\([a-z0-9-]*\):.* \#\# /\1\t/p' $(1) | awk -F '\t' '{ printf "%-20s %s\n", $$1, $$2 }'
@@ -53,7 +58,7 @@ bench-ft netbench:
 	@$(MAKE) --no-print-directory bench BENCH='--set $(if $(filter netbench,$@),network $(NETBENCH),paper $(FT))'
 endif
 
-evidence: tools build ## all long trials, for several hours, and their table in RELIABILITY.md; it resumes, and ONLY=regexp picks some
+evidence: tools hooked ## all long trials, for several hours, and their table in RELIABILITY.md; it resumes, and ONLY=regexp picks some
 	$(GO) run ./test/evidence -only '$(value ONLY)'
 
 # gotestsum prints a line for each package, and keeps the results for the list of skipped tests.
@@ -113,7 +118,7 @@ NATIVE = ./internal/host/codemem ./internal/host/confine ./internal/host/heir ./
 GOFMT = @wrong=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$wrong" || { echo "run gofmt on:" $$wrong; exit 1; }
 vet: ## formatting, vet, a host without a translator, known vulnerabilities
 	$(GOFMT)
-	$(GO) vet ./... && $(GO) vet -tags e2e ./test/e2e/...
+	$(GO) vet ./... && $(GO) vet -tags e2e,testhooks ./test/e2e/... ./cmd/tandem
 	GOARCH=riscv64 $(GO) build -gcflags='all=-N -l -dwarf=false' ./internal/machine/... $(NATIVE)
 	@if curl -fsSo /dev/null --max-time 10 $(VULNDB)/index/db.json 2>/dev/null; then $(MAKE) audit; \
 		else $(call NOT_DONE,make audit. $(VULNDB) is out of reach and so nobody looked for known vulnerabilities); fi
@@ -180,7 +185,7 @@ arm64:
 PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 11 ? (3 * n + 1) / 2 : 16)))
 SUBJECT = ...
 DEBIAN_NETWORK = $(if $(SHORT),,bin/debian-network.tar)
-e2e: build $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
+e2e: hooked $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(abspath $(DEBIAN_NETWORK)) \
 		$(GOTEST) --format testname -- -tags e2e -timeout 60m -p 1 -parallel $(PARALLEL) -run '$(E2E_TESTS)' ./test/e2e/$(SUBJECT)
 

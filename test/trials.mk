@@ -11,8 +11,8 @@ FOUND = tee -a $${TANDEM_RESULT:-/dev/null}
 # A process that finds a race writes a report. With cgo the replicas have no sandbox, so tests of that would fail.
 TESTS ?= TestSequences|TestNotifications|TestOutagesAreReported
 race-e2e: ## end-to-end tests of clusters, with daemons and replicas under the race detector: TESTS=regexp; as root
-	CGO_ENABLED=1 $(GO) build -race -o bin/tandem-race ./cmd/tandem
-	reports=$$(mktemp -d) && chmod 1777 $$reports && TANDEM=$(CURDIR)/bin/tandem-race GORACE=log_path=$$reports/race \
+	CGO_ENABLED=1 $(GO) build -race -tags testhooks -o bin/tandem-race ./cmd/tandem
+	reports=$$(mktemp -d) && chmod 1777 $$reports && TANDEM=$(CURDIR)/bin/tandem-race TANDEM_HOOKED= GORACE=log_path=$$reports/race \
 		$(E2E:trial=long)/... -run '$(TESTS)'; \
 		failed=$$?; cat $$reports/* 2>/dev/null; rmdir $$reports && exit $$failed
 
@@ -30,11 +30,11 @@ sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
-sequences: build ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
+sequences: hooked ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
 	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
 
-tasks: build ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
+tasks: hooked ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
 	$(E2E)/commands -run 'TestTasksTrial/$(CASES)'
 
 # Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.

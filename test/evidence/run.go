@@ -88,8 +88,8 @@ func (r *runner) runOne(ctx context.Context, t trial) (outcome, error) {
 	defer log.Close()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	// The program is not built again, because the other lanes are using it.
-	args := append([]string{"make", "--assume-old=build", "-f", "test/trials.mk"}, strings.Fields(t.command)...)
+	// The programs are not built again, because the other lanes are using them.
+	args := append([]string{"make", "--assume-old=build", "--assume-old=hooked", "-f", "test/trials.mk"}, strings.Fields(t.command)...)
 	if t.lane == computing {
 		args = append([]string{"nice", "-n", "19"}, args...)
 	}

@@ -40,6 +40,7 @@ type Lab struct {
 	Dir   string
 	Store *exec.Cmd // of NewCluster
 
+	Program   string   // that Start starts
 	TLS       string   // the folder of certificates of its store and switch, if they use TLS
 	NodeFlags []string // more of them
 
@@ -85,7 +86,7 @@ func New(t *testing.T, hosts ...string) *Lab {
 		t.Fatal(err)
 	}
 	os.Chmod(dir, 0o711) // for replicas with a user of their own
-	l := &Lab{T: t, name: nameLab(t), Dir: dir, Members: hosts, Flags: map[string][]string{}, Env: map[string][]string{}}
+	l := &Lab{T: t, name: nameLab(t), Program: DaemonBinary(t), Dir: dir, Members: hosts, Flags: map[string][]string{}, Env: map[string][]string{}}
 	for _, h := range append([]string{World}, hosts...) {
 		l.remove(h) // of a run that was cut off
 	}

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"tandem/internal/base/testhook"
 	"tandem/internal/base/tier"
-	"tandem/internal/cluster/cpushare"
 )
 
 // This file measures what the processes of a lab use.
@@ -73,10 +73,10 @@ func (l *Lab) Start(host string, args ...string) *exec.Cmd {
 		l.T.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command("ip", append([]string{"netns", "exec", l.NS(host), Binary(l.T)}, args...)...)
+	cmd := exec.Command("ip", append([]string{"netns", "exec", l.NS(host), l.Program}, args...)...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), l.Env[host]...)
 	if !tier.IsTrial() { // a trial has the machine to itself
-		cmd.Env = append(cmd.Env, cpushare.SharedVariable+"=1")
+		cmd.Env = append(cmd.Env, testhook.SharedCPUsVariable+"=1")
 	}
 	if err := cmd.Start(); err != nil {
 		l.T.Fatal(err)

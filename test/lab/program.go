@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/cli/demo"
 )
 
@@ -38,6 +39,19 @@ func CheckDemo(t *testing.T, s demo.Summary) {
 	}
 }
 
+// HookedVariable names the program that is built with the tag testhooks.
+const HookedVariable = "TANDEM_HOOKED"
+
+// DaemonBinary returns the program for the daemons of a lab. A trial has the machine to itself, and needs no hooks.
+func DaemonBinary(t *testing.T) string {
+	t.Helper()
+	if hooked := os.Getenv(HookedVariable); hooked != "" && !tier.IsTrial() {
+		return hooked
+	}
+	return Binary(t)
+}
+
+// Binary returns the shipped program.
 func Binary(t *testing.T) string {
 	t.Helper()
 	path := os.Getenv("TANDEM")

@@ -15,10 +15,6 @@ import (
 	"time"
 )
 
-// SharedVariable names an environment variable that turns the sampling off. It is for tests in which many hosts share
-// a few CPUs, where any copy may be starved at any moment.
-const SharedVariable = "TANDEM_TEST_SHARED_CPUS"
-
 // Interval returns the time until the next sample. It is random, or the samples could keep step with
 // something that wakes the thread.
 func Interval() time.Duration { return rand.N(200 * time.Millisecond) }

@@ -20,6 +20,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/base/child"
+	"tandem/internal/base/testhook"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
@@ -32,7 +33,7 @@ import (
 
 // Daemons and members of etcd mostly wait for each other: those of all tests do so at once.
 func TestMain(m *testing.M) {
-	os.Setenv("TANDEM_TEST_NOSYNC", "1")
+	testhook.NoSync = true
 	os.Exit(m.Run())
 }
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/testhook"
 	"tandem/internal/cluster"
-	"tandem/internal/cluster/cpushare"
 	"tandem/test/lab"
 )
 
@@ -31,7 +31,7 @@ func newReadersCluster(t *testing.T) *readersCluster {
 	t.Helper()
 	c := &readersCluster{Lab: lab.New(t, "a", "b", "c")}
 	c.AllowTaps()
-	c.Run("install", "-D", lab.Binary(t), c.Path("bin", "tandem"))
+	c.Run("install", "-D", c.Program, c.Path("bin", "tandem"))
 	c.Run("mkdir", "-p", c.Path("mnt", "nas", "tandem"), c.Path("a", "lib", "tandem", "images"))
 	c.Run("mv", lab.Guest(t), c.Path("a", "lib", "tandem", "images", "db"))
 	c.IP("-n", c.NS(lab.World), "addr", "add", "10.0.0.254/24", "dev", "br0")
@@ -62,7 +62,7 @@ func (c *readersCluster) shell(host, line string) *exec.Cmd {
 	script := fmt.Sprintf("mount --bind %s /var/lib; mount --bind %s /mnt; echo %s >/proc/sys/kernel/hostname; %s", c.Path(host, "lib"), c.Path("mnt"), host, line)
 	cmd := exec.Command("ip", "netns", "exec", c.NS(host), "unshare", "--uts", "sh", "-ec", script)
 	cmd.Dir = c.Path(host, "home")
-	cmd.Env = []string{"PATH=" + c.Path("bin") + ":" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TZ=UTC", "TANDEM_RUN=" + c.Path(host, "run"), cpushare.SharedVariable + "=1"}
+	cmd.Env = []string{"PATH=" + c.Path("bin") + ":" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TZ=UTC", "TANDEM_RUN=" + c.Path(host, "run"), testhook.SharedCPUsVariable + "=1"}
 	return cmd
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/tier"
 	"tandem/test/lab"
 )
 
@@ -35,6 +36,7 @@ const (
 )
 
 func newTaskLab(t *testing.T) *taskLab {
+	t.Setenv("TANDEM", tier.Input(t, lab.HookedVariable)) // for its breakpoints
 	b := &taskLab{image: lab.AgentGuest(t), Lab: lab.NewTwoServers(t, "none")}
 	b.Must(os.Mkdir(b.Path("store"), 0o700))
 	b.Start(lab.World, "store", "--listen", "10.99.0.1:10809", "--dir", b.Path("store"))

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/testhook"
 	"tandem/internal/cluster/etcd"
 )
 
@@ -53,7 +54,6 @@ type Settings struct {
 	Members  string   `json:"members,omitempty"`   // for its first start
 	Joins    bool     `json:"joins,omitempty"`
 	Joining  bool     `json:"joining,omitempty"` // the cluster has no record of this host yet
-	NoSync   bool     `json:"no_sync,omitempty"` // tests
 	URLs     []string `json:"etcd"`              // all of etcd's
 	// Files of an external etcd; the embedded one uses the cluster's own.
 	CA   string `json:"etcd_ca,omitempty"`
@@ -183,7 +183,7 @@ func (s *Settings) ServerConfig(state string) etcd.ServerConfig {
 	pki := filepath.Join(state, PKIDir)
 	return etcd.ServerConfig{Name: s.Name, Dir: filepath.Join(state, EtcdDir), Client: s.ClientURL(), Peer: s.PeerURL(),
 		CA: filepath.Join(pki, "ca.pem"), Cert: filepath.Join(pki, HostPair+".pem"), Key: filepath.Join(pki, HostPair+".key"),
-		Cluster: s.Cluster, Members: s.Members, Joins: s.Joins, NoSync: s.NoSync, Log: filepath.Join(state, etcdLog)}
+		Cluster: s.Cluster, Members: s.Members, Joins: s.Joins, NoSync: testhook.NoSync, Log: filepath.Join(state, etcdLog)}
 }
 
 // Record is this node's entry in the registry.

@@ -147,7 +147,7 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	if a, err = ad.keys.issue(s.Trust, q.Request, q.Name, q.Address, q.Witness); err != nil {
 		return a, err
 	}
-	a.Cluster, a.Embedded, a.NoSync, a.URLs = ad.records.Settings().Cluster, ad.records.Settings().Embedded, ad.records.Settings().NoSync, ad.records.Settings().EtcdURLs()
+	a.Cluster, a.Embedded, a.URLs = ad.records.Settings().Cluster, ad.records.Settings().Embedded, ad.records.Settings().EtcdURLs()
 	if !a.Embedded {
 		for _, f := range []struct {
 			path string

@@ -48,7 +48,6 @@ func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string,
 	if mb.local.Witness {
 		return "", errors.New("a witness cannot create a cluster: run tandem node and tandem cluster init on a host that will run VMs")
 	}
-	s.NoSync = os.Getenv("TANDEM_TEST_NOSYNC") != ""
 	if s.Embedded {
 		s.URLs, s.Members = []string{s.ClientURL()}, s.Name+"="+s.PeerURL()
 	}
@@ -159,7 +158,6 @@ type admission struct {
 	Embedded bool     `json:"embedded"`
 	Members  string   `json:"members,omitempty"`
 	URLs     []string `json:"urls"`
-	NoSync   bool     `json:"no_sync,omitempty"`
 	// Of an external etcd.
 	EtcdCA   []byte `json:"etcd_ca,omitempty"`
 	EtcdCert []byte `json:"etcd_cert,omitempty"`
@@ -205,7 +203,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		if err != nil {
 			return err
 		}
-		s.Cluster, s.Embedded, s.Members, s.URLs, s.NoSync = a.Cluster, a.Embedded, a.Members, a.URLs, a.NoSync
+		s.Cluster, s.Embedded, s.Members, s.URLs = a.Cluster, a.Embedded, a.Members, a.URLs
 		s.NoMember = a.Embedded && a.Members == ""
 		switch {
 		case s.Witness && !s.Embedded:

@@ -4,15 +4,15 @@ package processes
 
 import (
 	"context"
-	"os"
 	"time"
 
+	"tandem/internal/base/testhook"
 	"tandem/internal/cluster/cpushare"
 )
 
 // WatchCPUs notes, until ctx ends, whether each copy on this host gets the CPU time that it needs.
 func (tb *Table) WatchCPUs(ctx context.Context) {
-	if os.Getenv(cpushare.SharedVariable) != "" {
+	if testhook.SharedCPUs {
 		return
 	}
 	for {

@@ -6,6 +6,8 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+
+	"tandem/internal/base/testhook"
 )
 
 // BreakpointsDir is a directory that a test makes in a daemon's runtime directory, to stop its tasks around each phase.
@@ -13,6 +15,9 @@ import (
 const BreakpointsDir = "breakpoints"
 
 func (r *Run) breakpoint(ctx context.Context, point string) {
+	if !testhook.Breakpoints {
+		return
+	}
 	f, err := os.OpenFile(filepath.Join(r.runner.local.Run, BreakpointsDir, string(r.Task().Kind), r.ID+"."+point), os.O_CREATE, 0o600)
 	if err != nil {
 		return

@@ -16,6 +16,7 @@ import (
 	"tandem/client"
 	"tandem/internal/base/certs"
 	"tandem/internal/base/child"
+	"tandem/internal/base/testhook"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -24,6 +25,8 @@ import (
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
 )
+
+func init() { testhook.Breakpoints = true }
 
 // Host is the only host, a, of a cluster with a real etcd. It runs no guests.
 type Host struct {
