@@ -60,15 +60,16 @@ const World = "world"
 // NS names a host's namespace.
 func (l *Lab) NS(host string) string { return l.name + "-" + host }
 
-// labs has the numbers of the labs that are there. TANDEM_LAB tells those of several
-// processes apart.
-var labs sync.Map
-
+// nameLab returns a name that no other lab has, in any process. It begins with TANDEM_LAB.
 func nameLab(t *testing.T) string {
 	for n := 0; ; n++ {
-		if _, taken := labs.LoadOrStore(n, true); !taken {
-			t.Cleanup(func() { labs.Delete(n) })
-			return fmt.Sprint(cmp.Or(os.Getenv("TANDEM_LAB"), "tdm"), n)
+		name := fmt.Sprint(cmp.Or(os.Getenv("TANDEM_LAB"), "tdm"), n)
+		lock := Must(os.Create("/run/tandem-lab-" + name + ".lock"))
+		t.Cleanup(func() { _ = lock.Close() })
+		if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
+			return name
+		} else if err != unix.EWOULDBLOCK {
+			t.Fatal(err)
 		}
 	}
 }

@@ -173,6 +173,9 @@ func FreePorts(n int) (first int, err error) {
 }
 
 func free(first, n int) (err error) {
+	// A child that is forked now would keep these sockets open until its exec, when the caller may want the ports already.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for port := first; port < first+n && err == nil; port++ {
 		at := net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}
 		tcp, errTCP := net.ListenTCP("tcp", &at)

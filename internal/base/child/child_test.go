@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -77,6 +78,25 @@ func TestFreePorts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// A port that was found is free, although the process starts programs meanwhile.
+func TestFreePortsAmongForks(t *testing.T) {
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for range 100 {
+			err = errors.Join(err, exec.Command("true").Run())
+		}
+		done <- err
+	}()
+	port, err := FreePorts(1)
+	for err == nil && len(done) == 0 {
+		err = free(port, 1)
+	}
+	if err := errors.Join(err, <-done); err != nil {
+		t.Error(err)
 	}
 }
 

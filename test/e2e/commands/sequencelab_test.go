@@ -106,6 +106,12 @@ func (b *sequenceLab) newEtcd() string {
 	}
 	if b.etcd != nil {
 		b.etcd.Close()
+		// A child that any test has just forked has copies of the listeners until its exec.
+		b.Until("the ports of etcd are free", time.Minute, func() bool {
+			listeners, err := b.InWorld("ss", "-Hltn", "sport = :2379 or sport = :2380").Output()
+			b.Must(err)
+			return len(listeners) == 0
+		})
 	}
 	b.Must(os.RemoveAll(b.Path("etcd")))
 	ca, err := certs.NewCA("etcd")
