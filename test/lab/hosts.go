@@ -161,6 +161,16 @@ func (l *Lab) PowerOff(machines ...string) {
 	l.ClearAway(machines...)
 }
 
+// AwaitDown waits until the witness has noticed that a server is down.
+func (l *Lab) AwaitDown(host string) {
+	l.T.Helper()
+	witness := client.NewClient(l.Path(Witness, "run"))
+	l.Until(host+" is down", time.Minute, func() bool {
+		nodes, err := witness.Nodes(l.T.Context())
+		return err == nil && slices.ContainsFunc(nodes, func(n client.NodeInfo) bool { return n.Name == host && n.State != "up" })
+	})
+}
+
 // CutPower is all that the other machines notice of powerOff.
 func (l *Lab) CutPower(machines ...string) {
 	l.T.Helper()

@@ -24,11 +24,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// InWorld returns a command that runs in the lab's world.
-func (l *Lab) InWorld(command ...string) *exec.Cmd {
-	return exec.Command("ip", append([]string{"netns", "exec", l.NS(World)}, command...)...)
-}
-
 // Lab is a network of hosts that are namespaces: a bridge, with the store and the
 // switch, in one of its own, and nodes around it.
 //
@@ -47,9 +42,9 @@ type Lab struct {
 	Members []string            // its hosts, in the order of their addresses
 	Flags   map[string][]string // more flags for the daemon, by host
 	Env     map[string][]string // more environment variables, by host
-	Network string              // of the VMs that create makes
+	Network string              // of the VMs that Create makes
 
-	DriveSize string // of the file systems that equip makes, if not the usual one
+	DriveSize string // of the file systems that Equip makes, if not the usual one
 
 	clients sync.Map    // of the hosts' daemons
 	shown   atomic.Bool // the logs have been shown
@@ -178,6 +173,11 @@ func (l *Lab) showLogs() {
 		fmt.Fprintf(&out, "--- %s\n%s\n", strings.TrimPrefix(socket, l.Dir), b)
 	}
 	l.T.Logf("what the processes wrote:\n%s", &out)
+}
+
+// InWorld returns a command that runs in the lab's world.
+func (l *Lab) InWorld(command ...string) *exec.Cmd {
+	return exec.Command("ip", append([]string{"netns", "exec", l.NS(World)}, command...)...)
 }
 
 // Inside calls f on a thread that is in a host's network for that long.

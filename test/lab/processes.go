@@ -57,12 +57,13 @@ func (l *Lab) PIDs(host string) (list []int) {
 
 // Crash kills all processes of a host at once.
 func (l *Lab) Crash(host string) {
-	for len(l.PIDs(host)) > 0 {
-		for _, pid := range l.PIDs(host) {
-			syscall.Kill(pid, syscall.SIGKILL)
+	l.UntilEvery("the processes of "+host+" have ended", Patience, 10*time.Millisecond, func() bool {
+		pids := l.PIDs(host)
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return len(pids) == 0
+	})
 }
 
 // Start starts tandem on a host.

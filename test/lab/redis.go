@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"tandem/internal/base/child"
 )
 
 // Swap sets a key and returns its value before.
@@ -75,13 +73,10 @@ const RedisPort = 6379
 func Database(t *testing.T, addr string) *Redis {
 	t.Helper()
 	var c *Redis
-	err := child.Until(t.Context(), Patience, "the database", func() bool {
+	Until(t, "the database", func() bool {
 		c = Greet(net.DialTimeout("tcp", addr, 2*time.Second))
 		return c != nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return c
 }
 

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
-	"tandem/internal/base/child"
 	"tandem/internal/cli/stage"
 	"tandem/internal/host/control"
 )
@@ -65,13 +65,16 @@ func (p *Replicas) Must(err error) {
 
 func (p *Replicas) Await(what string, ok func() bool) {
 	p.T.Helper()
-	p.Must(child.Until(p.T.Context(), BootTime, what, func() bool {
+	done := Eventually(BootTime, 20*time.Millisecond, func() bool {
 		p.Must(p.Failed())
 		if p.Copies = slices.DeleteFunc(p.Copies, (*stage.Copy).Ended); len(p.Copies) == 0 {
 			p.T.Fatalf("%s: no copy is left%s", what, p.S.Diagnostics())
 		}
 		return ok()
-	}))
+	})
+	if !done {
+		p.T.Fatalf("%s: not within %v%s", what, BootTime, p.S.Diagnostics())
+	}
 }
 
 // Settled waits until every copy that is alive is the primary or one of its protected backups.

@@ -233,10 +233,8 @@ func (o *systemdLab) report(format string, args ...any) {
 // await is until with a report.
 func (o *systemdLab) await(what string, limit time.Duration, ok func() bool) {
 	o.T.Helper()
-	for end := time.Now().Add(limit); !ok(); time.Sleep(time.Second) {
-		if time.Now().After(end) {
-			o.report("%s: not within %v", what, limit)
-		}
+	if !lab.Eventually(limit, time.Second, ok) {
+		o.report("%s: not within %v", what, limit)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"tandem/internal/base/pagetest"
 	"tandem/internal/base/tier"
+	"tandem/test/lab"
 )
 
 // The console blocks of the guide's main pages run on the tutorial's cluster, and print what the pages show.
@@ -70,8 +71,8 @@ func (c *readersCluster) example(s step, shown string) string {
 	if pagetest.Updating() {
 		return excerpt(out, shown)
 	}
-	for end := time.Now().Add(time.Minute); !resembles(shown, out) && onlyLooks.MatchString(s.line) && time.Now().Before(end); out = c.typed(s) {
-		time.Sleep(time.Second)
+	if !resembles(shown, out) && onlyLooks.MatchString(s.line) {
+		lab.Eventually(time.Minute, time.Second, func() bool { out = c.typed(s); return resembles(shown, out) })
 	}
 	if !resembles(shown, out) {
 		c.T.Errorf("%s prints\n%s\nbut the manual shows\n%s\nRun make examples.", s.line, out, shown)

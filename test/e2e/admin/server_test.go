@@ -109,7 +109,7 @@ func (s *serverLife) in(vm, script string) string { s.T.Helper(); return s.outpu
 
 func (s *serverLife) awaitGuest(vm, script string) {
 	s.T.Helper()
-	s.Until(script, serverWait, func() bool { time.Sleep(15 * time.Second); return s.ssh(vm, script).Run() == nil })
+	s.UntilEvery(script, serverWait, 15*time.Second, func() bool { return s.ssh(vm, script).Run() == nil })
 }
 
 func (s *serverLife) onLAN(args ...string) *exec.Cmd {
@@ -123,8 +123,7 @@ func (s *serverLife) samba(command string) string {
 
 func (s *serverLife) awaitProtection() {
 	s.T.Helper()
-	s.Until("a protected server", serverWait, func() bool {
-		time.Sleep(time.Second)
+	s.UntilEvery("a protected server", serverWait, time.Second, func() bool {
 		v := s.VM("w", "home")
 		return v.Protected && v.GuestAnswers.Verdict == client.Yes
 	})

@@ -56,8 +56,7 @@ func TestMeasureRewind(t *testing.T) {
 	createWithData(c, img, 20, 512)
 	con := busyPostgres(c)
 	c.Ask("a", "set", "db", "--archive", "offsite", "--archive-verify", "0")
-	c.Until("a backup and a base", time.Hour, func() bool {
-		time.Sleep(time.Second)
+	c.UntilEvery("a backup and a base", time.Hour, time.Second, func() bool {
 		v := c.VM("a", "db")
 		return v.Protected && v.Archive != nil && !v.Archive.Base.IsZero()
 	})

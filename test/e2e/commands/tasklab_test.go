@@ -121,10 +121,8 @@ func (b *taskLab) dropSnapshots(vm string) (n int) {
 func (b *taskLab) awaitClean() {
 	b.T.Helper()
 	b.Protected("db")
-	for end := time.Now().Add(time.Minute); len(b.leftovers()) > 0; time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(end) {
-			b.Fatalf("left behind: %q", b.leftovers())
-		}
+	if !lab.Eventually(time.Minute, 200*time.Millisecond, func() bool { return len(b.leftovers()) == 0 }) {
+		b.Fatalf("left behind: %q", b.leftovers())
 	}
 }
 

@@ -199,11 +199,9 @@ func (b *distanceBench) failOver(primary, column string) {
 	b.ClearAway(primary)
 	b.PowerOn(primary)
 	await := func(states ...string) time.Time {
-		for end := time.Now().Add(2 * time.Minute); !slices.Contains(states, copyStatus(b.Lab, lab.OtherServer(primary), "db").State); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(end) {
-				b.Fatalf("the new primary does not reach the state %s", states[0])
-			}
-		}
+		b.UntilEvery("the new primary is "+states[0], 2*time.Minute, 10*time.Millisecond, func() bool {
+			return slices.Contains(states, copyStatus(b.Lab, lab.OtherServer(primary), "db").State)
+		})
 		return time.Now()
 	}
 	connected := await("Syncing", control.Protected)

@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"tandem/internal/base/child"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
 	"tandem/test/lab"
@@ -83,14 +82,14 @@ func (si *primaryKiller) fatalf(format string, args ...any) {
 // await waits for a condition while the load goes on.
 func (si *primaryKiller) await(what string, ok func() bool) {
 	si.T.Helper()
-	err := child.Until(si.T.Context(), 2*time.Minute, what, func() bool {
+	done := lab.Eventually(2*time.Minute, 20*time.Millisecond, func() bool {
 		if si.load != nil && si.load.failed() != nil {
 			si.fatalf("%s: the load has ended: %v", what, si.load.failed())
 		}
 		return ok()
 	})
-	if err != nil {
-		si.fatalf("%v", err)
+	if !done {
+		si.fatalf("%s: not within 2 minutes", what)
 	}
 }
 

@@ -68,7 +68,7 @@ func TestMeasureReplicatedReturn(t *testing.T) {
 		time.Sleep(12 * time.Second) // in which both copies forget the earlier changes
 		c.PowerOff(backup)
 		fio("--rw=write --bs=1M --offset=1G --size=100M")
-		time.Sleep(6 * time.Second) // the cluster has noticed that the server is down
+		c.AwaitDown(backup)
 		began := time.Now()
 		c.PowerOn(backup)
 		c.Protected("db")

@@ -123,7 +123,7 @@ func TestSizeLargeDisk(t *testing.T) {
 			c.Must(lab.ResetPeak(c.PID(primary, "db")))
 			c.PowerOff(backup)
 			con.Succeeds(fio + "--size=100M >/dev/null")
-			time.Sleep(6 * time.Second) // the cluster has noticed that the server is down
+			c.AwaitDown(backup)
 
 			returned := timed(func() { c.PowerOn(backup); awaitProtection(c, "db") })
 			verified := timed(func() { t.Log(c.Ask("a", "disk", "verify", "db", "--rate", "10G")) })
@@ -155,7 +155,6 @@ func TestSizeManyVMs(t *testing.T) {
 	daemon := client.NewClient(c.Path("w", "run"))
 	var list []client.VMInfo
 	allProtected := func() bool {
-		time.Sleep(400 * time.Millisecond)
 		list, _ = daemon.VMs(t.Context())
 		return len(list) == count && !slices.ContainsFunc(list, func(v client.VMInfo) bool { return !v.Protected })
 	}
@@ -168,7 +167,7 @@ func TestSizeManyVMs(t *testing.T) {
 		}
 		return s
 	}
-	c.Until("all VMs are protected", 10*time.Minute, allProtected)
+	c.UntilEvery("all VMs are protected", 10*time.Minute, 500*time.Millisecond, allProtected)
 	waits()
 	const calm = 10 * time.Second
 	used := lab.CPUTime(c.Daemon("a"))
@@ -191,7 +190,10 @@ func TestSizeManyVMs(t *testing.T) {
 	t.Logf("the backups noticed after %v, had claimed after %v, and were live after %v", noticed, claimed, live)
 	c.ClearAway("a")
 	waits()
-	again := timed(func() { c.PowerOn("a"); c.Until("all VMs are protected again", 15*time.Minute, allProtected) })
+	again := timed(func() {
+		c.PowerOn("a")
+		c.UntilEvery("all VMs are protected again", 15*time.Minute, 500*time.Millisecond, allProtected)
+	})
 	lab.Report(t, "A server with %d primaries and %d backups lost power, and the clients waited %s. All VMs were protected %s after it was switched on, and meanwhile the clients waited %s. Before the cut, its daemon used %.1f %% of a core.",
 		len(primaries), count-len(primaries), cut.Summary(), lab.Spell(again), waits().Summary(), 100*used.Seconds()/calm.Seconds())
 	var wg sync.WaitGroup

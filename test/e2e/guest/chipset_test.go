@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
-	"tandem/internal/base/child"
 	"tandem/internal/base/tier"
 	"tandem/internal/cli/stage"
 	"tandem/internal/image"
@@ -84,8 +84,8 @@ func TestACPIPowerButton(t *testing.T) {
 	if _, diag, code := lab.Tandem(t, "replica", "ctl", primary.Control(), "shutdown"); code != 0 {
 		t.Fatal(diag)
 	}
-	if err := child.Until(t.Context(), lab.Patience, "the power-off", primary.Ended); err != nil {
-		t.Fatalf("%v%s", err, s.Diagnostics())
+	if !lab.Eventually(lab.Patience, 20*time.Millisecond, primary.Ended) {
+		t.Fatalf("the guest has not ended%s", s.Diagnostics())
 	}
 	if !strings.Contains(s.Diagnostics(), "reboot: Power down") {
 		t.Errorf("the kernel has not powered off:%s", s.Diagnostics())

@@ -100,15 +100,11 @@ func (b bsdInit) hasRightDate(when string) {
 	b.T.Helper()
 	const tolerance = 2 * time.Second
 	var off time.Duration
-	for range 30 {
-		date := time.UnixMilli(b.number("date"))
-		if off = time.Until(date); off.Abs() < tolerance {
-			b.T.Logf("%s, the guest's date is off by %v", when, off.Round(time.Millisecond))
-			return
-		}
-		time.Sleep(time.Second)
+	isRight := func() bool { off = time.Until(time.UnixMilli(b.number("date"))); return off.Abs() < tolerance }
+	if !lab.Eventually(30*time.Second, time.Second, isRight) {
+		b.T.Fatalf("%s, the guest's date is off by %v", when, off.Round(time.Millisecond))
 	}
-	b.T.Fatalf("%s, the guest's date is off by %v", when, off.Round(time.Millisecond))
+	b.T.Logf("%s, the guest's date is off by %v", when, off.Round(time.Millisecond))
 }
 
 // testOutcomes waits for the tests of a package of Go's, and returns PASS, FAIL or SKIP for each.

@@ -81,10 +81,8 @@ func served(t *testing.T, vm *lab.Console, addr, text string) {
 		b, _ := io.ReadAll(r.Body)
 		return string(b)
 	}
-	for end := time.Now().Add(lab.Patience); !strings.Contains(get(), text); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("it serves nothing:\n%s", vm.Tail())
-		}
+	if !lab.Eventually(lab.Patience, 100*time.Millisecond, func() bool { return strings.Contains(get(), text) }) {
+		t.Fatalf("it serves nothing:\n%s", vm.Tail())
 	}
 }
 

@@ -58,8 +58,9 @@ func TestLANFindsGuest(t *testing.T) {
 	}
 	allAnswer()
 	time.Sleep(15 * time.Second) // until the guest has ended its checks of new addresses and neighbours
-	l.Must(syscall.Kill(l.PID(l.Protected("db").Backup.Node, "db"), syscall.SIGKILL))
-	time.Sleep(3 * time.Second)
+	first := l.Protected("db")
+	l.Must(syscall.Kill(l.PID(first.Backup.Node, "db"), syscall.SIGKILL))
+	l.Until("the backup is given up", time.Minute, func() bool { return l.VM(lab.Witness, "db").Epoch > first.Epoch })
 	v := l.Protected("db")
 
 	tagged.Store(false)

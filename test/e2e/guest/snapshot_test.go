@@ -32,10 +32,11 @@ func TestSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	fatalf := func(format string, args ...any) {
-		t.Helper()
-		t.Fatalf("%s%s", fmt.Sprintf(format, args...), s.Diagnostics())
-	}
+	defer func() {
+		if t.Failed() {
+			t.Log(s.Diagnostics())
+		}
+	}()
 	primary, err := s.Primary("db")
 	if err != nil {
 		t.Fatal(err)
@@ -44,47 +45,39 @@ func TestSnapshot(t *testing.T) {
 	client.Ask("CONFIG SET save \"1 1\"")   // the disk is written to all the time
 	client.Ask("CONFIG SET appendfsync no") // and waited for by nobody
 	backup, err := s.Backup(primary)
-	if err == nil {
-		err = child.Until(t.Context(), lab.Patience, "protected", primary.Protected)
-	}
 	if err != nil {
-		fatalf("%v", err)
+		t.Fatal(err)
 	}
+	lab.Until(t, "protected", primary.Protected)
 	load := lab.StartWriter(client)
-	err = child.Until(t.Context(), lab.Patience, "some writes", func() bool { return load.Answers() > 2*lab.WriterKeys || load.Failed() != nil })
-	if err != nil {
-		fatalf("%v", err)
-	}
+	lab.Until(t, "some writes", func() bool { return load.Answers() > 2*lab.WriterKeys || load.Failed() != nil })
 	usual, began, least := load.Gap(), time.Now(), load.Answers()
 	if _, diag, code := lab.Tandem(t, "replica", "ctl", primary.Control(), "snapshot"); code != 0 {
-		fatalf("exit %d: %s", code, diag)
+		t.Fatalf("exit %d: %s", code, diag)
 	}
 	most := load.Answers() + 1 // may be in the guest without its answer
 	name := ""
-	err = child.Until(t.Context(), lab.Patience, "a snapshot", func() bool {
+	lab.Until(t, "a snapshot", func() bool {
 		st, err := backup.Status()
 		if err != nil || st.Snapshot == nil {
 			return false
 		}
 		if name = st.Snapshot.Name; st.Snapshot.Error != "" {
-			fatalf("given up: %s", st.Snapshot.Error)
+			t.Fatalf("given up: %s", st.Snapshot.Error)
 		}
 		return name != ""
 	})
-	if err != nil {
-		fatalf("%v", err)
-	}
 	st, err := primary.Status()
 	if err != nil {
-		fatalf("%v", err)
+		t.Fatal(err)
 	}
 	t.Logf("whole after %.1f s; longest wait of the client %v, before %v; %d writes meanwhile; the guest waited for its backup: %v",
 		time.Since(began).Seconds(), load.Gap(), usual, load.Answers()-least, st.Waited)
 	if !primary.Protected() {
-		fatalf("not protected any more")
+		t.Fatalf("not protected any more")
 	}
 	if _, err := load.End(); err != nil {
-		fatalf("the client: %v", err)
+		t.Fatalf("the client: %v", err)
 	}
 	primary.Kill()
 	backup.Kill()
@@ -123,13 +116,10 @@ func goesOn(t *testing.T, snapshot string, least, most int) {
 		}
 	}
 	c.Ask("CONFIG SET save \"\"") // no new save of its own; one may be under way
-	err = child.Until(t.Context(), lab.Patience, "a save", func() bool {
+	lab.Until(t, "a save", func() bool {
 		s, err := c.Ask("SAVE")
 		return s == "+OK" || err != nil
 	})
-	if err != nil {
-		t.Error(err)
-	}
 	vm.Ask("sync; echo errors=$(cat /sys/fs/ext4/vda/errors_count)", "errors=0")
 	if code := vm.PowerOff(); code != 0 {
 		t.Errorf("exit %d", code)

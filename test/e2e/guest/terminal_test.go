@@ -87,16 +87,17 @@ func (p *person) types(s string) {
 // expect waits for text on the screen, after what was expected before.
 func (p *person) expect(text string) {
 	p.t.Helper()
-	for end := time.Now().Add(lab.Patience); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	shown := func() bool {
 		p.mu.Lock()
 		i := strings.Index(hostterm.JoinWords(p.screen.String())[p.from:], text)
 		if i >= 0 {
 			p.from += i + len(text)
 		}
 		p.mu.Unlock()
-		if i >= 0 {
-			return
-		}
+		return i >= 0
+	}
+	if lab.Eventually(lab.Patience, 50*time.Millisecond, shown) {
+		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -161,7 +161,7 @@ func TestKVMChaos(t *testing.T) {
 	p.end()
 	last := slices.Clone(p.Copies)
 	p.Must(control.NewClient(primary.Control()).Shutdown())
-	p.Must(child.Until(t.Context(), lab.Patience, "the guest's poweroff ends both copies", func() bool { return last[0].Ended() && last[1].Ended() }))
+	lab.Until(t, "the guest's poweroff ends both copies", func() bool { return last[0].Ended() && last[1].Ended() })
 	p.Must(lab.CompareDisks(last[0].Disk(), last[1].Disk()))
 }
 
@@ -329,8 +329,7 @@ func TestKVMCluster(t *testing.T) {
 	l.Ask("n1", "start", "web")
 	var vm client.VMInfo
 	hasBackup := func(host, without string) {
-		l.Until("a protected backup", lab.BootTime, func() bool {
-			time.Sleep(2 * time.Second) // a command is expensive in the test bed
+		l.UntilEvery("a protected backup", lab.BootTime, 2*time.Second, func() bool { // a command is expensive in the test bed
 			vm = l.VM(host, "web")
 			t.Logf("%s: %s %s", time.Now().Format(time.TimeOnly), vm.Status, vm.Detail)
 			return vm.Backup != nil && vm.Backup.State == cluster.Protected.String() && vm.Primary.Node != without

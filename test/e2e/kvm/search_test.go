@@ -37,8 +37,7 @@ func TestKVMSearch(t *testing.T) {
 	t.Log("the database answers")
 	l.Ask("a", "set", "web", "--archive", "offsite")
 	archived := func(moment time.Time) {
-		l.Until("the archive", lab.BootTime, func() bool {
-			time.Sleep(2 * time.Second) // a command is expensive in the test bed
+		l.UntilEvery("the archive", lab.BootTime, 2*time.Second, func() bool { // a command is expensive in the test bed
 			a := l.VM("a", "web").Archive
 			return a != nil && a.Saved.After(moment)
 		})
@@ -96,7 +95,7 @@ func TestKVMArchive(t *testing.T) {
 			return all
 		}
 		before := len(printed())
-		l.Until(vm+" goes on", lab.BootTime, func() bool { time.Sleep(time.Second); return len(printed()) >= before+3 })
+		l.UntilEvery(vm+" goes on", lab.BootTime, time.Second, func() bool { return len(printed()) >= before+3 })
 		if faults := strings.Trim(printed(), "."); faults != "" {
 			l.Fatalf("%s has printed %.40q: see testdata/scribbler.s", vm, faults)
 		}

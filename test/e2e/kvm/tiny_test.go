@@ -105,10 +105,10 @@ func (v *tinyVM) fatalf(format string, args ...any) {
 
 func (v *tinyVM) await(what string, ok func() bool) {
 	v.t.Helper()
-	for end := time.Now().Add(lab.Patience); !ok(); time.Sleep(50 * time.Millisecond) {
-		if slices.ContainsFunc(v.copies, (*tinyCopy).Ended) || time.Now().After(end) {
-			v.fatalf("%s: a copy has ended, or the time is up", what)
-		}
+	done := false
+	lab.Eventually(lab.Patience, 50*time.Millisecond, func() bool { done = ok(); return done || slices.ContainsFunc(v.copies, (*tinyCopy).Ended) })
+	if !done {
+		v.fatalf("%s: a copy has ended, or the time is up", what)
 	}
 	v.t.Logf("%.2f s: %s", time.Since(v.began).Seconds(), what)
 }
