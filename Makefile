@@ -75,23 +75,26 @@ RESULTS = bin/results
 GOTEST = $(GOTESTSUM) --hide-summary skipped --jsonfile $(RESULTS)/$@.json
 # NOT_DONE notes a check that can't be made here.
 NOT_DONE = mkdir -p $(RESULTS) && echo "NOT DONE: $(1)" | tee -a $(RESULTS)/not-done
+# RETRIES lists and counts what lab.Retry has logged.
+RETRIES = grep -so 'RETRY: [^\]*' $(RESULTS)/e2e.json | awk '{ print } END { print "Retries: " NR }'
 
 # Tests that wait for clocks and other processes leave much CPU time, which the others use at a low priority.
 test: export TANDEM_TIER = short
 test-all test-data: export TANDEM_TIER = long
 SHORT = $(filter short,$(or $(TANDEM_TIER),short))
-test: ## vet, lint, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped
+test: ## vet, lint, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped or retried
 test-all: ## the same with the race detector, emulated ARM64, more seeds and the longer end-to-end tests
 test test-all: tools build $(GOTESTSUM)
 	@rm -rf $(RESULTS); $(MAKE) --no-print-directory -j2 test-waiting test-computing; status=$$?; \
 		$(GOTESTSUM) --format none --hide-summary failed,errors --raw-command -- sh -c 'cat $(RESULTS)/*.json' | grep -v '^$$'; \
-		cat $(RESULTS)/not-done 2>/dev/null; exit $$status
+		cat $(RESULTS)/not-done 2>/dev/null; $(RETRIES); exit $$status
 
 # These long tests guard what was acknowledged, and the messages that say when it is in danger.
 DATA_TESTS = ^Test(PowerCut|InterruptedChanges|ReplicatedLive|ReplicatedCopies|Notifications|ChecksAndMutes)$$$$
 test-data: tools build $(GOTESTSUM) ## the race detector, and the long tests of power cuts, interrupted changes and notifications
 	$(MAKE) race
 	$(MAKE) e2e SUBJECT=cluster E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
+	@$(RETRIES)
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
 build vet lint race unit-concurrent unit-plain arm64 provider-check: export GOGC = 400

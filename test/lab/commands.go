@@ -24,11 +24,11 @@ func (l *Lab) Ask(host string, args ...string) string {
 // Try asks a host's daemon. It asks again if a stall of this machine's drive has silenced etcd.
 func (l *Lab) Try(host string, args ...string) (stdout, stderr string, code int) {
 	watchDrive()
-	began := time.Now().Add(-5 * time.Second) // an election after a stall takes a moment
+	began := time.Now().Add(-electionTime)
 	out, diag, code := l.TryOnce(host, args...)
-	for tries := 1; code == 1 && tries < 5 && driveStalled(began) && strings.Contains(diag, etcd.ErrSilent.Error()); tries++ {
-		l.T.Logf("tandem %s on %s is repeated, because this machine's drive has stalled: %s", strings.Join(args, " "), host, diag)
-		time.Sleep(2 * time.Second)
+	for tries := 1; code == 1 && tries < 3 && driveStalled(began) && strings.Contains(diag, etcd.ErrSilent.Error()); tries++ {
+		Retry(l.T, "a stall of this machine's drive has silenced etcd during tandem "+args[0])
+		Eventually(time.Minute, longStall/2, func() bool { return !driveStalled(time.Now().Add(-electionTime)) })
 		out, diag, code = l.TryOnce(host, args...)
 	}
 	return out, diag, code

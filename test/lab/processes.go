@@ -78,6 +78,9 @@ func (l *Lab) Start(host string, args ...string) *exec.Cmd {
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), l.Env[host]...)
 	if !tier.IsTrial() { // a trial has the machine to itself
 		cmd.Env = append(cmd.Env, testhook.SharedCPUsVariable+"=1")
+		if l.Drive(host) == "" { // Such a host loses no writes, so its etcd need not wait for the drive that all labs share.
+			cmd.Env = append(cmd.Env, testhook.NoSyncVariable+"=1")
+		}
 	}
 	if err := cmd.Start(); err != nil {
 		l.T.Fatal(err)

@@ -22,6 +22,12 @@ func Report(t *testing.T, format string, args ...any) {
 	}
 }
 
+// Retry logs that a test repeats something for a cause outside tandem. The summary of make test counts these lines.
+func Retry(t *testing.T, cause string) {
+	t.Helper()
+	t.Logf("RETRY: %s: %s", t.Name(), cause)
+}
+
 // Spell writes a time as the manual does.
 func Spell(d time.Duration) string {
 	switch {

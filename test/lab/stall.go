@@ -15,6 +15,9 @@ import (
 // longStall is how long a flush must take to explain a missed deadline.
 const longStall = time.Second
 
+// electionTime is how long etcd may stay silent after a stall.
+const electionTime = 5 * time.Second
+
 var (
 	flushBegan, stallEnded atomic.Int64 // in Unix nanoseconds; flushBegan is 0 between two flushes
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"tandem/internal/base/tier"
@@ -43,15 +44,18 @@ func TestOpenSBI(t *testing.T) {
 	} {
 		t.Run(c.file+" "+c.harts, func(t *testing.T) {
 			trialOnly(t, c.file != "fw_dynamic.bin" || c.harts == "4")
-			for tries := 3; !bootsByOpenSBI(t, c.file, c.harts); tries-- {
-				if tries == 1 {
-					t.Fatal("no try came through")
-				}
-				t.Log("a hart has started at a wrong address, perhaps: try again")
+			if bootsByOpenSBI(t, c.file, c.harts) {
+				return
+			}
+			lab.Retry(t, "OpenSBI before 1.3 may have started a hart at a wrong address")
+			if !bootsByOpenSBI(t, c.file, c.harts) {
+				t.Fatal("Linux has not come up in two tries")
 			}
 		})
 	}
 }
+
+var racyOpenSBI = regexp.MustCompile(`OpenSBI v(0|1\.[0-2])\b`)
 
 // bootsByOpenSBI reports whether Linux came up. Versions of OpenSBI before 1.3 may start a second hart before they have
 // told it where, in one of about 100 boots here; that one then destroys the kernel before it has a console.
@@ -61,9 +65,9 @@ func bootsByOpenSBI(t *testing.T, file, harts string) (up bool) {
 		"--append", "root=/dev/vda rw console=ttyS0", "--disk", img+"/disk.raw", "--cpus", harts)
 	defer func() { _ = vm.Cmd.Process.Kill() }() // which it may have survived
 	comes := func() bool {
-		vm.Expect("OpenSBI v")
+		mayHang := racyOpenSBI.MatchString(vm.Expect("OpenSBI v")) && harts != "1"
 		for _, text := range [...]string{"SBI implementation ID=0x1", lab.Ready} { // not tandem's own
-			if harts == "1" {
+			if !mayHang {
 				vm.Expect(text)
 			} else if _, ok := vm.Await(text, lab.Patience/3); !ok {
 				return false
