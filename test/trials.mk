@@ -1,5 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # The long trials and measurements. "make trial" lists them, and "make trial T=name" runs one.
+#
+# "make evidence" runs a trial once for each line above its target that has this form, and makes a row in RELIABILITY.md of it:
+#
+#	#> LANE [root] [memory=GIB] [disk=GIB] [program=EITHER,OR] [VARIABLE=VALUE ...]: what it breaks
+#
+# The lane is alone, waiting, computing or emulating. test/evidence/trials.go explains them.
 include Makefile
 export TANDEM = $(CURDIR)/$(BIN)
 # A recipe appends the package, as in $(E2E)/cluster.
@@ -25,15 +31,21 @@ chaos: build ## kill a replica at N random moments of a load
 # faults; otherwise for seconds, among many. The garbage collector may take its time.
 SEED ?= 0
 SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
+#> computing: [simulated clusters](#simulation), with constant faults
+#> computing LONG=1 HOURS=300: the same for hours, with occasional faults
+#> computing SEVERAL=1 SEEDS=200: the same with several backups, planned moves and double faults
+#> computing CHECKPOINTS=1 SEEDS=200: the same with checkpoints, as on KVM
 sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups; CHECKPOINTS=1 without replay
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./test/sim/vopr -args -seed $(SEED) $(if $(LONG),-long) $(if $(CHECKPOINTS),-checkpoints) \
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
+#> waiting root SEEDS=6: hosts and free space, during [random commands](#commands-that-handle-data)
 sequences: hooked ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
 	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
 
+#> waiting root: daemons and servers, at every phase of every kind of [task](../guide/tasks.md)
 tasks: hooked ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
 	$(E2E)/commands -run 'TestTasksTrial/$(CASES)'
 
@@ -41,16 +53,19 @@ tasks: hooked ## kills, power cuts and cancellations at every phase of every kin
 # Go's fuzzer sometimes takes the end of its time for a failure, so a target that fails without such an input runs once more.
 FUZZTIME ?= 10s
 FUZZ_ONE = $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s $$dir
+#> computing FUZZTIME=3s: every decoder, device and file format
 fuzz: ## each fuzz target of the tree for FUZZTIME; FUZZ=words picks some
 	@grep -rno --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*$(if $(FUZZ),.*$(FUZZ))' . | sed 's|/[^/]*_test.go:[0-9]*:func | |' | sort -u | { n=0; failed=; while read dir target; do \
 		echo "$$dir $$target"; n=$$((n + 1)); $(FUZZ_ONE) || { test -z "$$(git status --porcelain $$dir/testdata)" && $(FUZZ_ONE); } || failed="$$failed $$target"; done; \
 		test -z "$$failed" || { echo "These targets failed:$$failed." | $(FOUND); exit 1; }; echo "None of $$n targets failed." | $(FOUND); }
 
+#> computing: tandem's own code, with [planted bugs](#planted-bugs)
 mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=words picks some
 	$(GO) run ./test/mutants -run '$(MUTANT)'
 
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
+#> computing: [the protocol's rules](#model-checking), in all interleavings
 model: tools ## check the models of the protocol, golive.pml, group.pml and flush.pml
 	@mkdir -p bin/model && cd bin/model && \
 	model=golive; pan() { spin -a $$1 $(CURDIR)/internal/core/ft/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
@@ -68,21 +83,27 @@ model: tools ## check the models of the protocol, golive.pml, group.pml and flus
 	test "$$(pan -DREACH '-DSAFETY -DNOCLAIM')" = 'errors: 1' || { echo 'flush.pml never gets to its last answer'; exit 1; }; \
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
+#> waiting root N=12: the hosts of a cluster
 chaos-cluster: build ## lose a host of three, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run 'TestChaosCluster$$'
 
+#> waiting root N=6: a random copy, during each planned move in a cluster
 chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestChaosClusterMoves
 
+#> waiting root N=9: the power of [two servers and a witness](#two-servers-and-a-witness)
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
 
+#> waiting root N=3: the power of all machines under PostgreSQL, with the backup 20 ms away
 chaos-power-postgres: build ## cut the power of all machines N times under PostgreSQL, with the backup 20 ms away; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestPowerCutUnderPostgres
 
+#> alone root memory=20: nothing, but a large guest is rebooted, reset and saved
 large-guest: build ## reboot, reset, balloon and save a guest that uses MEMORY=8192 MiB on both copies; as root
 	TANDEM_MEMORY=$(MEMORY) $(E2E)/failover -run TestLargeGuestKeepsItsCopies
 
+#> waiting root: the power of a VM with an archive, and then one of its sectors
 first-base: build ## what the first base of an archive reads after a shutdown and a power cut, and a sector that rots; as root
 	$(E2E)/archive -run TestFirstBaseAfterStart
 
@@ -98,9 +119,11 @@ hardware-trial: build ## NVMe, SATA and e1000e in all combinations: Linux, both 
 bench-models: build ## the throughput of NVMe, SATA and e1000e beside that of virtio, with and without a backup
 	$(E2E)/guest -run TestMeasureModels
 
+#> emulating: primaries on a disk with SCSI reservations, on a RISC-V host and in a cluster
 shared-disk: build ## a pair on a RISC-V host and a cluster, on a disk with SCSI reservations, each inside a VM
 	$(E2E)/failover -parallel 1 -run 'TestReservations|TestSharedCluster'
 
+#> waiting: nothing, but boot loaders are recorded and replayed on the interpreter
 firmware-trial: tools build ## all boot loaders replay under OVMF and SeaBIOS, and Linux boots with each kind of OpenSBI
 	$(E2E)/guest -run 'TestFirmwareReplay|TestOpenSBI'
 
@@ -109,24 +132,31 @@ freebsd: tools build ## FreeBSD's boots, clock, failovers as a firewall, and Go'
 	@test -f '$(FREEBSD)' || { echo "give FREEBSD=FILE: docs/reference/RELIABILITY.md says what that disk must hold"; exit 1; }
 	FREEBSD=$(abspath $(FREEBSD)) $(E2E)/guest -run '$(or $(PART),FreeBSD)'
 
+#> waiting: a primary, after which a snapshot is resumed with a new [generation ID](../guide/snapshots.md#random-numbers)
 generation: build ## Linux reseeds its random numbers at a resume and not at a failover, on both boards
 	$(E2E)/guest -run TestGenerationID
 
+#> waiting root: one of four hosts, for good
 spare: build ## a cluster of four hosts loses one for good; as root
 	$(E2E)/cluster -run 'TestSpare$$'
 
+#> alone root memory=20: [a large guest](#real-sizes) that rewrites its memory and disk
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
 	$(E2E)/failover -run TestSizeBusyGuest
 
+#> alone root disk=64: a server with a large disk
 large-disk: build ## a server's return, a verification and a snapshot with a disk of 2 TiB; as root
 	$(E2E)/failover -run TestSizeLargeDisk
 
+#> alone root memory=20 disk=10: a server with 30 VMs
 many-vms: build ## 30 VMs on two servers, one of which loses power; as root
 	$(E2E)/failover -run TestSizeManyVMs
 
+#> alone root: nothing
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
 	$(E2E)/failover -run TestSizeIdleDaemon
 
+#> alone root N=10: the primary's process [in a cluster](#hosts-of-a-cluster)
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestFailovers
 
@@ -158,6 +188,7 @@ bin/server: | tools
 		trixie $@.part $(MIRROR) && mv $@.part $@
 
 server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2net
+#> alone root: [a Debian server](../guide/server.md) with Compose: its host during apt, a container's new version, and its kernel
 server-life: tools build ## a server with Samba and Compose is upgraded through a failover, enlarged, rewound and cloned; its idle cost; as root
 	$(E2E)/admin -run '^TestServerLife$$'
 
@@ -176,48 +207,61 @@ bin/appliance: | tools
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SEEDED = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
+#> waiting N=12: primaries [under PostgreSQL](#databases-and-files-under-kills)
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
 	$(SEEDED)/failover -run TestChaosPostgres
 
+#> waiting N=6: two of three copies under PostgreSQL, up to a second apart
 chaos-double: build ## kill two of three copies N times under PostgreSQL; TANDEM_DISK=replicated for such disks
 	$(SEEDED)/failover -run TestChaosDouble
 
+#> waiting N=6: a random copy, during each planned move under PostgreSQL
 chaos-moves: build ## move a copy N times under PostgreSQL, and kill any copy during each move
 	$(SEEDED)/failover -run TestChaosMoves
 
+#> waiting N=4: primaries under fio
 chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mismatch
 	$(SEEDED)/failover -run TestChaosFio
 
 # The plot and the table are SOAK.svg and SOAK.md, anew after each failure.
 SOAK ?= bin/soak
 soak: HOURS ?= 2
+#> waiting root HOURS=0.2: [a guest with a mixed load](#soak-test), once a minute
 soak: build ## a protected Debian under a mixed load, with a failure a minute, for HOURS; as root
 	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E)/failover -run TestSoak
 
 MINUTES ?= 10
+#> waiting root MINUTES=1: [either copy, for moments](#no-needless-failovers)
 suspicion: build ## stop replicas for up to 200 ms again and again on busy cores, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestBusyPair/suspicion
 
+#> waiting root: [a backup's supply of CPU time](#a-slow-backup)
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	$(E2E)/failover -run TestBusyPair/slow
 
+#> computing SAMPLE=8000: [the LAN of a simulated site](#the-status-against-the-truth), with single faults and pairs
 truth: ## the status and tandem's own moves on a simulated LAN, in all scenarios; SAMPLE=n runs fewer, and SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRules ./test/truth -args -sample $(or $(SAMPLE),0) -scenario '$(SCENARIO)'
 
+#> waiting root: the LAN of real daemons, in a sample of the simulator's scenarios
 truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
 	TANDEM_SCENARIO='$(SCENARIO)' $(E2E)/failover -parallel 3 -run TestTruth
 
 half-dead: N = 10
+#> waiting root N=2: [one part of a machine](#servers-that-are-half-dead) at a time, and then random pairs
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
 
+#> waiting root MINUTES=2: nothing, but disks, network and CPUs are busy
 healthy-load: build ## heavy disk, network and CPU load for MINUTES: no failover, and no backup is dropped; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestHealthyLoad
 
 calls false-alarms: TOOLS = sip-tester qemu-system-x86 iproute2
+#> alone root: moves, kills and power cuts during a call, Modbus polls and a stream of datagrams
 calls: tools build ## calls, Modbus polls and datagrams through moves, kills and power cuts, beside QEMU's live migration; as root
 	$(E2E)/failover -run '^TestCall(OnQEMU)?$$'
 
+#> alone root MINUTES=60: nothing: a guest with `--failover-time 50ms` serves those clients, and computes in bursts
 false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestFalseAlarms
 
@@ -235,6 +279,7 @@ bench-kvm-memory: tools build ## what a backup costs a guest on KVM that stores 
 	$(call KVM_TEST,,$(BED)) 'TestMeasureKVM(Stores|ClonePause)'
 
 kvm-chaos: N = 30
+#> emulating N=3: the primary of a guest with two vCPUs on KVM
 kvm-chaos: build ## kill the primary of a guest on KVM N times under Redis; memory and disks stay equal
 	$(call KVM_TEST,$(N),$(BED)) TestKVMChaos
 
@@ -242,17 +287,21 @@ KVM_guests = Boots|Processor|Screen|Models|Bench
 KVM_protection = Moves|BackupsChange|NarrowLink|Cluster|Archive|Search
 KVM_all = $(KVM_guests)|$(KVM_protection)
 kvm-trial: PART = all
+#> emulating root PART=guests: guests on KVM, with each kind of boot, CPU models, the screen, device models and `tandem bench`
+#> emulating root PART=protection: guests on KVM, with moves, snapshots, a narrow link, a cluster and an archive
 kvm-trial: tools build ## guests on KVM: each kind of boot, the screen, moves, snapshots, a cluster and the benchmark; as root: PART=guests or protection
 	$(call KVM_TEST,,$(BED)) 'TestKVM($(or $(KVM_$(PART)),$(error PART=$(PART): choose guests, protection or all)))'
 
 # Each is a bed and a test. Each vendor, each kernel and each guest meets BIOS, UEFI and a failover, which boots directly.
 BEDS ?= intel,stable,debian12:Boots/uefi intel,backports,debian13:Boots/bios intel,backports,debian13:Failover \
 	amd,backports,debian13:Boots/uefi amd,stable,debian12:Boots/bios amd,stable,debian12:Failover
+#> emulating: Debian 12 and 13 on [KVM](../guide/kvm.md), with BIOS, UEFI and a failover, on emulated Intel and AMD
 kvm-beds: tools build ## Debian 12 and 13 boot with BIOS and UEFI and lose their primaries, on both vendors and kernels: BEDS=list
 	failed=; for run in $(BEDS); do bed=once,$${run%:*}; $(call KVM_TEST,,$$bed) "TestKVM$${run#*:}" || failed="$$failed $$run"; done; \
 		test -z "$$failed" || { echo "These runs failed:$$failed." | $(FOUND); exit 1; }
 
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
+#> computing: [the JITs' slices and caches](#the-engines), under Linux and Xen
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
 	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_ROUNDS=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
@@ -262,12 +311,14 @@ bench-classes: ## each class of x86 instructions in both translators, against th
 	$(GO) test -run '^$$' -bench Classes -benchtime 50ms ./internal/machine/x86/cpu
 
 # Machines with a systemd of their own, whatever this one has. As root, on Linux with cgroup v2.
+#> waiting root: the primary of a guest with keepalived, a container and a VLAN trunk
 lan: build ## after a failover, a switch finds keepalived, a container and a VLAN in the guest; as root
 	$(E2E)/guest -run TestLANFindsGuest
 
 admin: N = 200
 admin: TOOLS = mmdebstrap systemd-container iproute2
 admin: ARCHES = $(shell $(GO) env GOARCH)
+#> waiting root N=12: hosts with systemd, by [routine work](#routine-work-on-hosts)
 admin: tools packages bin/debian-network.tar ## N random chores of an administrator on machines with systemd: SEED=n; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(SEEDED)/admin -run 'TestAdministration$$'
 
@@ -300,6 +351,7 @@ minio:
 	@test -x $(MINIO)/mc || { command -v micromamba >/dev/null && micromamba create -y -q -p $(HOME)/.cache/tandem/tools/minio -c conda-forge minio-server minio-client && test -x $(MINIO)/mc; } || \
 		{ echo "MinIO is needed: set MINIO to a directory with minio and mc, or install micromamba, which gets them from conda-forge"; exit 1; }
 
+#> waiting root program=weed,micromamba N=6: servers, primaries and the line to an [archive](../guide/archive.md) under PostgreSQL, and then all three machines
 archive: weed minio build ## PostgreSQL is archived to S3 among faults, and rewound N times; then a VM's disks and hosts change; thieves and forgers; as root
 	$(GO) test ./internal/services/archive -run TestRandomPruning -seeds 100
 	TANDEM_WEED=$(WEED) TANDEM_MINIO=$(MINIO) TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'TestArchive(Trial|FollowsChanges|Theft)'
@@ -309,6 +361,7 @@ bench-archive: weed build ## what an archive loses, costs and uploads, a rewind,
 
 search bench-search: TOOLS = postgresql-client iproute2 e2fsprogs
 search: N = 10
+#> waiting root: tables and files, whose [second of damage](../guide/archive.md#find-the-second-of-the-damage) must be found
 search: tools build ## N tables are dropped among failovers, and bisect must name each second; versions on ext4 and XFS; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/archive -run 'Test(Bisect|Versions)Trial'
 
@@ -331,6 +384,7 @@ release-test: tools tofu release ## Ansible and OpenTofu find the role and the p
 LAST_RELEASE = 78f46fc
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
+#> waiting root: nothing, but the playbooks install and upgrade a cluster
 ansible-test: tools packages bin/debian-ssh.tar bin/packages-$(LAST_RELEASE) ## the playbooks on empty Debian machines, and the upgrade from the last release; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_RELEASE_PACKAGES=$(CURDIR)/bin/packages-$(LAST_RELEASE) \
 		TANDEM_DEBIAN_SSH=$(CURDIR)/bin/debian-ssh.tar $(E2E)/admin -run TestAnsible

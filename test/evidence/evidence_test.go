@@ -8,20 +8,39 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// Each trial is a target of the makefile.
+// Each row in the table of results is a trial of the makefile.
 func TestTrialsExist(t *testing.T) {
-	makefile, err := os.ReadFile("../trials.mk")
-	if err != nil {
+	text, err1 := os.ReadFile("../../" + makefile)
+	page, err2 := os.ReadFile("../../docs/reference/RELIABILITY.md")
+	trials, err3 := parseTrials(string(text))
+	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
+	table, _, _ := strings.Cut(string(page), tableEnds)
 	for _, trial := range trials {
-		if name := strings.Fields(trial.command)[0]; !regexp.MustCompile(`(?m)^` + name + `:.* ## `).Match(makefile) {
-			t.Errorf("test/trials.mk has no trial %s", name)
+		table = strings.Replace(table, rowIn(table, trial), "", 1)
+	}
+	if _, left, found := strings.Cut(table, "| `make trial T="); found {
+		t.Errorf("the makefile has no line for %.60s", left)
+	}
+}
+
+// The lines above a target describe its runs, and a mistyped line is refused.
+func TestParseTrials(t *testing.T) {
+	got, err := parseTrials("#> waiting root memory=2 disk=3 program=a,b N=4: nothing: it rests\n#> alone: hosts\nrest: build\nother:\n")
+	want := []trial{{"rest N=4", "nothing: it rests", waiting, needs{true, 2, 3, []string{"a", "b"}}}, {"rest", "hosts", alone, needs{}}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+	for _, text := range []string{"#> wating: hosts\nrest:", "#> alone disk=much: hosts\nrest:", "#> alone\nrest:", "#> alone: hosts\n\nrest:"} {
+		if _, err := parseTrials(text); err == nil {
+			t.Errorf("%q was accepted", text)
 		}
 	}
 }

@@ -5,7 +5,7 @@
 //	make evidence [ONLY=REGEXP]
 //
 // Results and logs are kept in bin/evidence. A trial that has passed with the same code does not run again, so the
-// command can be interrupted and resumed. Runs at the same time need different values of TANDEM_LAB, which names their network namespaces.
+// command can be interrupted and resumed.
 package main
 
 import (
@@ -32,6 +32,14 @@ func run(only string) error {
 	chosen, err := regexp.Compile(only)
 	if err != nil {
 		return fmt.Errorf("ONLY is not a regular expression: %w", err)
+	}
+	text, err := os.ReadFile(makefile)
+	if err != nil {
+		return err
+	}
+	trials, err := parseTrials(string(text))
+	if err != nil {
+		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -89,7 +89,7 @@ func (r *runner) runOne(ctx context.Context, t trial) (outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	// The programs are not built again, because the other lanes are using them.
-	args := append([]string{"make", "--assume-old=build", "--assume-old=hooked", "-f", "test/trials.mk"}, strings.Fields(t.command)...)
+	args := append([]string{"make", "--assume-old=build", "--assume-old=hooked", "-f", makefile}, strings.Fields(t.command)...)
 	if t.lane == computing {
 		args = append([]string{"nice", "-n", "19"}, args...)
 	}
