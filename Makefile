@@ -6,7 +6,7 @@ export CGO_ENABLED = 0
 export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(GO) env GOFLAGS 2>/dev/null))
 BIN = bin/tandem
 
-.PHONY: build hooked install demo picture reference examples help test test-all test-data test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
+.PHONY: build hooked install demo picture reference examples help test test-all test-data test-share shares test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
 .PHONY: trial evidence bench packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
@@ -80,7 +80,7 @@ RETRIES = grep -so 'RETRY: [^\]*' $(RESULTS)/e2e.json | awk '{ print } END { pri
 
 # Tests that wait for clocks and other processes leave much CPU time, which the others use at a low priority.
 test: export TANDEM_TIER = short
-test-all test-data: export TANDEM_TIER = long
+test-all test-data test-share: export TANDEM_TIER = long
 SHORT = $(filter short,$(or $(TANDEM_TIER),short))
 test: ## vet, lint, the tests of all packages and the shorter end-to-end tests; it ends with a list of what was skipped or retried
 test-all: ## the same with the race detector, emulated ARM64, more seeds and the longer end-to-end tests
@@ -93,7 +93,18 @@ test test-all: tools build $(GOTESTSUM)
 DATA_TESTS = ^Test(PowerCut|InterruptedChanges|ReplicatedLive|ReplicatedCopies|Notifications|ChecksAndMutes)$$$$
 test-data: tools build $(GOTESTSUM) ## the race detector, and the long tests of power cuts, interrupted changes and notifications
 	$(MAKE) race
-	$(MAKE) e2e SUBJECT=cluster E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
+	$(MAKE) e2e E2E_PACKAGES=./test/e2e/cluster E2E_TESTS='$(DATA_TESTS)' DEBIAN_NETWORK=
+	@$(RETRIES)
+
+# The other long tests take turns, by the day of the last commit in UTC. So a commit always gets the same share.
+SHARES = test/shares.sh '$(subst $$$$,$$,$(DATA_TESTS))'
+SHARE ?= $(shell echo $$(($$(git log -1 --format=%ct) / 86400 % $$($(SHARES) | wc -l) + 1)))
+shares: ## list the shares of the long tests, and say whose turn it is
+	@$(SHARES) && echo "It is the turn of share $(SHARE)."
+
+test-share: CHOSEN = $(or $(shell $(SHARES) | grep '^$(SHARE) '),$(error there is no share $(SHARE): make shares lists them))
+test-share: tools shares ## the share of the long tests whose turn it is, or the one with the number SHARE
+	$(MAKE) e2e E2E_PACKAGES=$(word 2,$(CHOSEN)) E2E_TESTS='^($(word 3,$(CHOSEN)))$$$$' $(if $(filter %/admin,$(CHOSEN)),,DEBIAN_NETWORK=)
 	@$(RETRIES)
 
 # The compiler is a sixth faster with less garbage collection. The end-to-end tests keep the default.
@@ -186,11 +197,11 @@ arm64:
 
 # Tests of clusters often wait, so three of them share two CPUs. The packages take turns, or that limit would multiply.
 PARALLEL ?= $(shell n=$$(nproc); echo $$((n < 11 ? (3 * n + 1) / 2 : 16)))
-SUBJECT = ...
+E2E_PACKAGES = ./test/e2e/...
 DEBIAN_NETWORK = $(if $(SHORT),,bin/debian-network.tar)
 e2e: hooked $(GOTESTSUM) $(DEBIAN_NETWORK) ## the whole system on this machine: a real kernel, a real socket, a real kill; PARALLEL tests at a time
 	TANDEM=$(CURDIR)/$(BIN) TANDEM_DEBIAN_NETWORK=$(abspath $(DEBIAN_NETWORK)) \
-		$(GOTEST) --format testname -- -tags e2e -timeout 60m -p 1 -parallel $(PARALLEL) -run '$(E2E_TESTS)' ./test/e2e/$(SUBJECT)
+		$(GOTEST) --format testname -- -tags e2e -timeout 60m -p 1 -parallel $(PARALLEL) -run '$(E2E_TESTS)' $(E2E_PACKAGES)
 
 # mmdebstrap passes a descriptor to a shell that knows only those below 10, so it fails if it inherits a few.
 MMDEBSTRAP = mmdebstrap 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-
