@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"tandem/internal/base/tier"
 	"tandem/internal/core/ft"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/sim"
@@ -15,15 +16,22 @@ import (
 
 // The scenarios that are not about replay hold with checkpoints too.
 func TestWithCheckpoints(t *testing.T) {
+	withCheckpoints(t, TestKillPrimary, TestKillBackup, TestGenerations, TestStoppedPrimary, TestFrozenPrimary, TestPowerOff, TestBadWorld,
+		TestSwitch, TestDetach, TestResetButton, TestShutdown, TestReplicatedGenerations, TestFlushBoth, TestHungDiskFailsOver,
+		TestWinnerWaitsWithDisk, TestInheritedFlush, TestFailoverReleasesKeys)
+}
+
+// So do the slow scenarios, which the short tier runs only with replay.
+func TestWithCheckpointsAtLength(t *testing.T) {
+	tier.Long(t)
+	withCheckpoints(t, TestCutChannel, TestSwitchFaults, TestResetAndFailover, TestCPUShare, TestTyping, TestCrashes, TestTrackedResync,
+		TestMedium, TestMoveDisk, TestResizeReplicated, TestVerifyBusyDisks, TestVerifyRepairsBusyDisks, TestVariablesFollowOutputRule)
+}
+
+func withCheckpoints(t *testing.T, tests ...func(*testing.T)) {
 	defer func(was bool, n uint64) { *checkpoints, *seeds = was, n }(*checkpoints, *seeds)
 	*checkpoints, *seeds = true, (*seeds+2)/3
-	for _, test := range []func(*testing.T){
-		TestKillPrimary, TestKillBackup, TestGenerations, TestStoppedPrimary, TestFrozenPrimary, TestCutChannel, TestPowerOff, TestBadWorld,
-		TestSwitch, TestSwitchFaults, TestDetach, TestResetButton, TestResetAndFailover, TestShutdown, TestCPUShare, TestTyping, TestCrashes,
-		TestReplicatedGenerations, TestFlushBoth, TestTrackedResync, TestHungDiskFailsOver, TestWinnerWaitsWithDisk, TestInheritedFlush,
-		TestMedium, TestMoveDisk, TestResizeReplicated, TestVerifyBusyDisks, TestVerifyRepairsBusyDisks, TestFailoverReleasesKeys,
-		TestVariablesFollowOutputRule,
-	} {
+	for _, test := range tests {
 		_, name, _ := strings.Cut(runtime.FuncForPC(reflect.ValueOf(test).Pointer()).Name(), ".Test")
 		t.Run(name, test)
 	}
