@@ -119,10 +119,13 @@ func (w *watch) askNeighbours(q Question) {
 
 // neighbours chooses whom to ask: the one that has answered last time, or else first those that answer other hosts.
 func (w *watch) neighbours(q Question, s *series) (list []registry.Station) {
-	if s.missed == 0 && len(s.answering) > 0 {
+	if s.missed == 0 && len(s.answering) > 0 && !w.isOurs(s.answering[0]) {
 		return s.answering[:1]
 	}
 	consider := func(station registry.Station) {
+		if w.isOurs(station) { // a server is overheard before it has joined
+			return
+		}
 		guest := func(a registry.GuestAddress) bool { return a.IP == station.IP }
 		if station.IP.Is4() && len(list) < maxAsked && !slices.Contains(list, station) && !slices.ContainsFunc(w.addresses, guest) {
 			list = append(list, station)
