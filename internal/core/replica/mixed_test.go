@@ -75,6 +75,24 @@ func TestDetachWaitsForFlush(t *testing.T) {
 	}
 }
 
+// The primary dies while a write to the shared disk waits for one backup's flush. On the other backup it waits too.
+func TestWinnerWaitsForFlush(t *testing.T) {
+	eachSeed(t, mixedDisks(t), func(p *pair) {
+		p.watchShared(p.vm.Spares[spareName])
+		c := p.third()
+		p.awaitPending(event.DiskFlush)
+		c.site.Own.Down = true
+		p.await("a write to the shared disk", sim.Second, func() bool {
+			return slices.ContainsFunc(p.a.Machine().PendingDisk(), func(q event.DiskRequest) bool { return q.Device == driveSlot })
+		})
+		p.w.Run(5 * ms)
+		p.a.p.Kill()
+		p.w.Run(300 * ms)
+		c.site.Own.Down = false
+		p.progress(2)
+	}, mixed, func(p *pair) { p.hang = 10 * sim.Second })
+}
+
 // Drives stall at random while a VM with two backups, a replicated and a shared disk fails over and is changed.
 // Neither the console, nor the shared disk, nor a detached disk ever gets ahead of a copy that counts as current.
 func TestStallsWithChanges(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"tandem/internal/core/world"
 	"tandem/internal/machine/event"
 	"tandem/internal/machine/machinetest"
 	"tandem/test/sim"
@@ -46,17 +47,7 @@ func TestHandoverLosesNoFrame(t *testing.T) {
 			if p.a.p.Gone() == dies {
 				p.t.Fatalf("the wrong copy goes on\n%s", p.describe())
 			}
-			for _, e := range p.log {
-				list, _ := e.Input.(event.Frames)
-				for _, f := range list.Frames {
-					owed[string(f.Data)]--
-				}
-			}
-			for text, n := range owed {
-				if n != 0 {
-					p.t.Errorf("the guest is owed %d of %q", n, text)
-				}
-			}
+			p.gotAll(owed)
 			sent := map[string]bool{}
 			for _, f := range p.vm.LAN.Sent {
 				if f[12] == 0x88 && sent[string(f)] {
@@ -66,5 +57,45 @@ func TestHandoverLosesNoFrame(t *testing.T) {
 			}
 			p.check()
 		}, func(p *pair) { p.sinks = map[*copyOf]func(event.Entry){} })
+	}
+}
+
+// A VM is handed over again before the LAN has learned of the first handover. Its frames then pass through both former hosts.
+func TestTwoHandoversLoseNoFrame(t *testing.T) {
+	if *checkpoints {
+		t.Skip("the log of checkpoints has no frames")
+	}
+	eachSeed(t, machinetest.Config(t, 1), func(p *pair) {
+		p.vm.LAN.Answer = func([]byte) []byte { return nil }
+		c, note := p.third(), func(e event.Entry) { p.log = append(p.log, e) }
+		p.sinks[p.b], p.sinks[c] = note, note
+		p.vm.Bridge(machinetest.NetSlot) // for the later primaries, so that the LAN never learns
+		owed := map[string]int{}
+		for n := range 40 {
+			f := event.Frame{Data: fmt.Appendf(nil, "\x02\x07\x07\x07\x07\x07client\x88\xb6%20d", n)}
+			owed[string(f.Data)]++
+			p.w.After(8*ms*world.Time(n), func() { p.vm.LAN.Deliver(f) })
+		}
+		p.ask(p.a, p.a.Switch)
+		p.await("the first handover", sim.Second, func() bool { return p.b.protectedBy() == 1 })
+		p.ask(p.b, p.b.Switch)
+		p.goesOn(c)
+		p.w.Run(sim.Second / 2)
+		p.gotAll(owed)
+	}, func(p *pair) { p.relays, p.sinks = true, map[*copyOf]func(event.Entry){} })
+}
+
+// gotAll checks that the log has each frame as often as it was sent.
+func (p *pair) gotAll(owed map[string]int) {
+	for _, e := range p.log {
+		list, _ := e.Input.(event.Frames)
+		for _, f := range list.Frames {
+			owed[string(f.Data)]--
+		}
+	}
+	for text, n := range owed {
+		if n != 0 {
+			p.t.Errorf("the guest is owed %d of %q", n, text)
+		}
 	}
 }
