@@ -137,6 +137,12 @@ func Program(t testing.TB, source string, macros ...string) []byte {
 	return program(t, compilers[core.RISCV64], source, macros)
 }
 
+// PCProgram does the same for x86-64.
+func PCProgram(t testing.TB, source string) []byte {
+	t.Helper()
+	return program(t, compilers[core.AMD64], source, nil)
+}
+
 func program(t testing.TB, c compiler, source string, macros []string) []byte {
 	t.Helper()
 	gcc, err := exec.LookPath(c.name)

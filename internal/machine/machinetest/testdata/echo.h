@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// ECHO_CARDS further network cards, from slot 3 on, answer each frame of 64 bytes that ends with a question mark. The answer
+// ECHO_CARDS network cards in consecutive slots answer each frame of 64 bytes that ends with a question mark. The answer
 // is the same frame from the card's own address, with its VLAN tag. That to a broadcast is a broadcast.
 
 static volatile struct {
@@ -9,22 +9,25 @@ static volatile struct {
 	u16 seen;
 } cards[ECHO_CARDS];
 
-static void start_echo(void)
+static int first_card;
+
+static void start_echo(int slot)
 {
+	first_card = slot;
 	for (int c = 0; c < ECHO_CARDS; c++) {
-		STATUS(3 + c) = 3;
-		FEATURES(3 + c, 1, 1); // VERSION_1
-		STATUS(3 + c) = 11;
-		attach(3 + c, 0, &cards[c].in);
-		attach(3 + c, 1, &cards[c].out);
-		STATUS(3 + c) = 15;
-		CONNECT(3 + c);
+		STATUS(first_card + c) = 3;
+		FEATURES(first_card + c, 1, 1); // VERSION_1
+		STATUS(first_card + c) = 11;
+		attach(first_card + c, 0, &cards[c].in);
+		attach(first_card + c, 1, &cards[c].out);
+		STATUS(first_card + c) = 15;
+		CONNECT(first_card + c);
 		for (int i = 0; i < SIZE; i++) {
 			chain(&cards[c].in, i, &cards[c].frames[i], sizeof cards[c].frames[i], 2);
 			chain(&cards[c].out, i, &cards[c].frames[i], sizeof cards[c].frames[i], 0);
 			offer(&cards[c].in, i);
 		}
-		KICK(3 + c, 0);
+		KICK(first_card + c, 0);
 	}
 }
 
@@ -46,14 +49,14 @@ static void echo(void)
 				for (int i = 0; i < 6; i++) {
 					if (f->dst[0] != 0xff)
 						f->dst[i] = f->src[i];
-					f->src[i] = *(volatile u8 *)(CONFIG(3 + c) + i);
+					f->src[i] = *(volatile u8 *)(CONFIG(first_card + c) + i);
 				}
 				offer(&cards[c].out, id);
-				KICK(3 + c, 1);
+				KICK(first_card + c, 1);
 				WAIT(cards[c].out.used.idx == cards[c].out.avail.idx);
 			}
 			f->rest[51] = 0;
 			offer(&cards[c].in, id);
-			KICK(3 + c, 0);
+			KICK(first_card + c, 0);
 		}
 }

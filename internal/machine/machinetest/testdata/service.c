@@ -203,7 +203,7 @@ void enter(u64 hart)
 		offer(&rx, i);
 	}
 	KICK(1, 0);
-	start_echo();
+	start_echo(3);
 	put("boot ");
 	number(boot, 16, ' ');
 	number(state.lsn, 10, '\n');
