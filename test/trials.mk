@@ -35,8 +35,8 @@ SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
 #> computing LONG=1 HOURS=300: the same for hours, with occasional faults
 #> computing SEVERAL=1 SEEDS=200: the same with several backups, planned moves and double faults
 #> computing CHECKPOINTS=1 SEEDS=200: the same with checkpoints, as on KVM
-sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups; CHECKPOINTS=1 without replay
-	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./test/sim/vopr -args -seed $(SEED) $(if $(LONG),-long) $(if $(CHECKPOINTS),-checkpoints) \
+sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1 with several backups; CHECKPOINTS=1 without replay; BRIDGED=1 with moves under numbered frames
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run $(if $(SEVERAL),TestSeveral,TestSeeds) ./test/sim/vopr -args -seed $(SEED) $(if $(LONG),-long) $(if $(CHECKPOINTS),-checkpoints) $(if $(BRIDGED),-bridged) \
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
@@ -66,9 +66,9 @@ mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=wo
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
 #> computing: [the protocol's rules](#model-checking), in all interleavings
-model: tools ## check the models of the protocol, golive.pml, group.pml and flush.pml
+model: tools ## check the models of the protocol, of the relay and of kept memory
 	@mkdir -p bin/model && cd bin/model && \
-	model=golive; pan() { spin -a $$1 $(CURDIR)/internal/core/ft/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
+	model=golive; pan() { spin -a $$1 $(CURDIR)/internal/core/*/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
 	rules=0; says() { printf '%-36s %s\n' "$$1" "$$2"; test "$$2" = "errors: $$3" || exit 1; rules=$$((rules + $$3)); }; \
 	says 'safety' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
 	for p in goes_on takes_over; do says $$p "$$(pan '' -DNFAIR=3 "-a -f -N $$p")" 0; done; \
@@ -81,6 +81,12 @@ model: tools ## check the models of the protocol, golive.pml, group.pml and flus
 	for r in WAIT ALL ORDER STALE INHERIT FALLBACK; do \
 		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done; \
 	test "$$(pan -DREACH '-DSAFETY -DNOCLAIM')" = 'errors: 1' || { echo 'flush.pml never gets to its last answer'; exit 1; }; \
+	model=relay; says 'the frames of a handover' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
+	for r in RELAY OUTCOME ANNOUNCED QUIET DRAIN TALLY OWN RELEASED; do \
+		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done; \
+	model=reuse; says 'kept memory' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
+	for r in TAG ZERO FIRST WAIT TRACK; do \
+		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done; \
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
 #> waiting root N=12: the hosts of a cluster
