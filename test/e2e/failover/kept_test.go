@@ -60,8 +60,8 @@ func TestKeptMemory(t *testing.T) {
 	protectedAgain("the cable was back", time.Now())
 
 	evacuate(second)
-	l.Run("cp", lab.Binary(t), l.Path("upgraded"))
-	t.Setenv("TANDEM", l.Path("upgraded"))
+	l.Run("cp", l.Program, l.Path("upgraded"))
+	l.Program = l.Path("upgraded")
 	l.RestartDaemon(second)
 	restored := time.Now()
 	l.Ask("w", "cluster", "restore", second)
