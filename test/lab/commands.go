@@ -38,7 +38,7 @@ func (l *Lab) TryOnce(host string, args ...string) (stdout, stderr string, code 
 	cmd := exec.Command(Binary(l.T), append(args, "--run", l.Path(host, "run"))...)
 	var out, diag bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &diag
-	cmd.Run()
+	_ = cmd.Run()
 	return out.String(), diag.String(), cmd.ProcessState.ExitCode()
 }
 

@@ -50,7 +50,7 @@ func StartCommand(t *testing.T, cmd *exec.Cmd) *Console {
 	if err := c.Cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.Cmd.Process.Kill() })
+	t.Cleanup(func() { _ = c.Cmd.Process.Kill() })
 	go func() {
 		for in := bufio.NewScanner(out); in.Scan(); {
 			c.Lines <- in.Text()
@@ -154,6 +154,6 @@ func (c *Console) Wait() int {
 	c.T.Helper()
 	for range c.Lines {
 	}
-	c.Cmd.Wait()
+	_ = c.Cmd.Wait()
 	return c.Cmd.ProcessState.ExitCode()
 }

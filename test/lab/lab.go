@@ -81,7 +81,7 @@ func New(t *testing.T, hosts ...string) *Lab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	os.Chmod(dir, 0o711) // for replicas with a user of their own
+	_ = os.Chmod(dir, 0o711) // for replicas with a user of their own
 	l := &Lab{T: t, name: nameLab(t), Program: DaemonBinary(t), Dir: dir, Members: hosts, Flags: map[string][]string{}, Env: map[string][]string{}}
 	for _, h := range append([]string{World}, hosts...) {
 		l.remove(h) // of a run that was cut off

@@ -47,7 +47,7 @@ func (l *Lab) PIDs(host string) (list []int) {
 	out, _ := exec.Command("ip", "netns", "pids", l.NS(host)).Output()
 	for _, f := range strings.Fields(string(out)) {
 		var pid int
-		fmt.Sscan(f, &pid)
+		_, _ = fmt.Sscan(f, &pid)
 		if pid != os.Getpid() {
 			list = append(list, pid)
 		}
@@ -85,7 +85,7 @@ func (l *Lab) Start(host string, args ...string) *exec.Cmd {
 	if err := cmd.Start(); err != nil {
 		l.T.Fatal(err)
 	}
-	go cmd.Wait()
+	go func() { _ = cmd.Wait() }()
 	return cmd
 }
 

@@ -13,7 +13,7 @@ import (
 
 // Swap sets a key and returns its value before.
 func (r *Redis) Swap(key, value string) (string, error) {
-	r.C.SetDeadline(time.Now().Add(time.Minute))
+	_ = r.C.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := fmt.Fprintf(r.C, "SET %s %s GET\r\n", key, value); err != nil {
 		return "", err
 	}
@@ -81,7 +81,7 @@ func Database(t *testing.T, addr string) *Redis {
 }
 
 func (r *Redis) Ask(line string) (string, error) {
-	r.C.SetDeadline(time.Now().Add(30 * time.Second))
+	_ = r.C.SetDeadline(time.Now().Add(30 * time.Second))
 	if _, err := fmt.Fprintf(r.C, "%s\r\n", line); err != nil {
 		return "", err
 	}

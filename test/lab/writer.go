@@ -105,7 +105,7 @@ func (w *Writer) End() (int, error) {
 	if err := <-w.done; err != nil {
 		return w.acked, err
 	}
-	w.C.C.SetDeadline(time.Now().Add(time.Minute))
+	_ = w.C.C.SetDeadline(time.Now().Add(time.Minute))
 	const batch = 100
 	for i := max(0, w.acked-WriterKeys); i < w.acked; i += batch {
 		var all strings.Builder

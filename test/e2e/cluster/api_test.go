@@ -116,7 +116,7 @@ func TestAPI(t *testing.T) {
 	l.Ask("n2", "create", "web", "--image", img, "--memory", "256M", "--engine", "jit", "--ft", "--host", "n1", "--start",
 		"--disk", "nbd://10.99.0.1:10809/web", "--network", "switch:10.99.0.1:7077", "--timeout", "1s")
 	var made struct{ ID, Token string }
-	json.Unmarshal([]byte(l.Ask("n1", "cluster", "token", "create", "--role", "operate", "--expires", "1h", "--format", "json")), &made)
+	l.Must(json.Unmarshal([]byte(l.Ask("n1", "cluster", "token", "create", "--role", "operate", "--expires", "1h", "--format", "json")), &made))
 	look := strings.TrimSpace(l.Ask("n1", "cluster", "token", "create", "--role", "view"))
 	viewer, operator := newAPIClient(l, "10.99.0.13:7380", look), newAPIClient(l, "10.99.0.12:7380", made.Token)
 	var v client.VMInfo

@@ -186,7 +186,7 @@ func operate(l *lab.Lab, c *lab.Redis, free string) {
 	l.Ask(free, "reset", "web")
 	console.Expect(lab.Ready)
 	console.In.Close()
-	console.Cmd.Process.Signal(syscall.SIGTERM)
+	_ = console.Cmd.Process.Signal(syscall.SIGTERM)
 	if out := l.Ask(free, "events", "web"); !strings.Contains(out, "as requested") || !strings.Contains(out, "the reset button was pressed") {
 		l.T.Errorf("the events don't tell of it:\n%s", out)
 	}

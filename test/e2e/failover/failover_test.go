@@ -40,7 +40,7 @@ func TestFailovers(t *testing.T) {
 		time.Sleep(time.Second)
 		usual = append(usual, w.Gap())
 		killed := time.Now()
-		syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
+		_ = syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
 		time.Sleep(300 * time.Millisecond) // nobody looks meanwhile: that takes processors
 		gaps = append(gaps, w.Gap())
 		l.Until("the backup goes on", time.Minute, func() bool { return l.VM(v.Backup.Node, "web").Epoch > v.Epoch })

@@ -74,7 +74,7 @@ func (si *primaryKiller) fatalf(format string, args ...any) {
 	si.T.Helper()
 	if dir := os.Getenv("TANDEM_KEEP"); dir != "" {
 		os.MkdirAll(dir, 0o755)
-		exec.Command("cp", "--sparse=always", "-r", si.S.Dir, filepath.Join(dir, fmt.Sprintf("kills-%d", si.seed))).Run()
+		_ = exec.Command("cp", "--sparse=always", "-r", si.S.Dir, filepath.Join(dir, fmt.Sprintf("kills-%d", si.seed))).Run()
 	}
 	si.T.Fatalf("seed %d: %s%s", si.seed, fmt.Sprintf(format, args...), si.S.Diagnostics())
 }
@@ -211,7 +211,7 @@ func (si *primaryKiller) run(rounds int) {
 
 // checkDisk powers the guest off and has e2fsck look at the disk that both copies wrote.
 func (si *primaryKiller) checkDisk(sh *stage.Shell) {
-	sh.Run(si.T.Context(), "poweroff")
+	_, _ = sh.Run(si.T.Context(), "poweroff")
 	si.load = nil
 	si.await("the guest's poweroff ends both copies", func() bool { return si.now.Ended() && si.next.Ended() })
 	for _, bin := range []string{"e2fsck", "/usr/sbin/e2fsck"} {

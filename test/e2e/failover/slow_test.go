@@ -57,7 +57,7 @@ func newPair(t *testing.T) *pair {
 	c := l.Database()
 	at := l.Console("n1", "web")
 	at.Ask("(while :; do :; done) & echo busy=$((40+2))", "busy=42")
-	at.Cmd.Process.Signal(syscall.SIGTERM)
+	_ = at.Cmd.Process.Signal(syscall.SIGTERM)
 	v := l.VM("n2", "web")
 	l.Until("protected", 3*time.Minute, func() bool { v = l.VM("n2", "web"); return v.Protected })
 	return &pair{l, lab.StartWriter(c), v.Primary.Node, v.Backup.Node}

@@ -101,7 +101,7 @@ func TestSoak(t *testing.T) {
 	}
 	console := l.Console("n1", "web")
 	console.Ask(mixedLoad, "soak=42")
-	console.Cmd.Process.Kill()
+	_ = console.Cmd.Process.Kill()
 	s.await("protected", "n1", lab.BootTime, func(v client.VMInfo) bool { return v.Protected })
 
 	rec := &record{begin: time.Now()}

@@ -62,12 +62,12 @@ func TestStoreTrouble(t *testing.T) {
 		name       string
 		begin, end func()
 	}{
-		{"stalls", func() { l.Store.Process.Signal(syscall.SIGSTOP) }, func() { l.Store.Process.Signal(syscall.SIGCONT) }},
-		{"disappears", func() { l.Store.Process.Kill() }, func() { l.Serve(img) }},
+		{"stalls", func() { _ = l.Store.Process.Signal(syscall.SIGSTOP) }, func() { _ = l.Store.Process.Signal(syscall.SIGCONT) }},
+		{"disappears", func() { _ = l.Store.Process.Kill() }, func() { l.Serve(img) }},
 	} {
 		w.Gap()
 		c.begin()
-		syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
+		_ = syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
 		time.Sleep(stall)
 		c.end()
 		v = protected(v.Epoch + 1)
@@ -76,15 +76,15 @@ func TestStoreTrouble(t *testing.T) {
 
 	fill := l.Console(v.Primary.Node, "web")
 	fill.Ask("dd if=/dev/urandom of=/dev/vdb bs=1M count=100 oflag=direct 2>&1 | grep -c error; echo full=$((40+2))", "full=42")
-	fill.Cmd.Process.Kill()
+	_ = fill.Cmd.Process.Kill()
 	w.Gap()
-	syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
+	_ = syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
 	v = protected(v.Epoch + 1)
 	t.Logf("a disk is full and the primary is killed: the client waited %v, epoch %d", w.Gap().Round(time.Millisecond), v.Epoch)
 	after := l.Console(v.Primary.Node, "web")
 	after.Ask("dd if=/dev/urandom of=/dev/vdb bs=1M seek=50 count=1 oflag=direct; echo writes=$?", "writes=1")
 	after.Ask("dd if=/dev/vdb of=/dev/null bs=1M count=1 iflag=direct; echo reads=$?", "reads=0")
-	after.Cmd.Process.Kill()
+	_ = after.Cmd.Process.Kill()
 
 	acked, err := w.End()
 	if err != nil {

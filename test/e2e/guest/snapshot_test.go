@@ -42,8 +42,8 @@ func TestSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := lab.Database(t, s.Addr("db", lab.RedisPort))
-	client.Ask("CONFIG SET save \"1 1\"")   // the disk is written to all the time
-	client.Ask("CONFIG SET appendfsync no") // and waited for by nobody
+	_, _ = client.Ask("CONFIG SET save \"1 1\"")   // the disk is written to all the time
+	_, _ = client.Ask("CONFIG SET appendfsync no") // and waited for by nobody
 	backup, err := s.Backup(primary)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func goesOn(t *testing.T, snapshot string, least, most int) {
 			t.Errorf("key %d holds write %d, the newest is %d", k, v, newest)
 		}
 	}
-	c.Ask("CONFIG SET save \"\"") // no new save of its own; one may be under way
+	_, _ = c.Ask("CONFIG SET save \"\"") // no new save of its own; one may be under way
 	lab.Until(t, "a save", func() bool {
 		s, err := c.Ask("SAVE")
 		return s == "+OK" || err != nil
