@@ -151,14 +151,14 @@ func TestChecksStayAtHome(t *testing.T) {
 func TestSecretsAndWarnings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const password = `hun'ter 2&$x`
+	const password = `hun'terzq 2&$x`
 	g := newCheckedGuest(t)
-	g.con.TypeLine(`touch "/www/hun'ter 2&\$x"`)
+	g.con.TypeLine(`touch "/www/hun'terzq 2&\$x"`)
 	g.Ask("a", "set", "db", "--check", "http:8000/$SECRET,name=web,secret=pw,period=1s", "--check-command", `test -f "/www/$SECRET",name=file,secret=pw,period=1s,timeout=20s`)
 	awaitOutput(g.Lab, 1, "status", "check-impossible:db:web", "tandem secret set db pw")
 	g.Must(client.NewClient(g.Path("a", "run")).SetSecret(t.Context(), "db", client.SecretRequest{Name: "pw", Value: password}))
 	g.has()
-	if shown := g.Ask("a", "info", "db", "--format", "json") + g.Ask("a", "events", "db") + g.Ask("a", "secret", "list", "db"); strings.Contains(shown, "ter 2") {
+	if shown := g.Ask("a", "info", "db", "--format", "json") + g.Ask("a", "events", "db") + g.Ask("a", "secret", "list", "db"); strings.Contains(shown, "terzq") {
 		t.Errorf("the secret is shown: %s", shown)
 	}
 	g.Refused("a", "secret delete db pw", "uses that secret")
