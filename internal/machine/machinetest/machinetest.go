@@ -11,9 +11,11 @@ package machinetest
 
 import (
 	"embed"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"tandem/internal/machine"
@@ -143,8 +145,15 @@ func PCProgram(t testing.TB, source string) []byte {
 	return program(t, compilers[core.AMD64], source, nil)
 }
 
+// programs are those that have been compiled, because most tests of a package use the same few.
+var programs sync.Map
+
 func program(t testing.TB, c compiler, source string, macros []string) []byte {
 	t.Helper()
+	key := fmt.Sprintf("%s %s %q", c.name, source, macros)
+	if file, ok := programs.Load(key); ok {
+		return []byte(file.(string))
+	}
 	gcc, err := exec.LookPath(c.name)
 	if err != nil {
 		t.Fatalf("%s is not installed: apt install %s", c.name, c.pkg)
@@ -163,5 +172,6 @@ func program(t testing.TB, c compiler, source string, macros []string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+	programs.Store(key, string(file))
 	return file
 }
