@@ -8,16 +8,19 @@ import (
 
 // VM is a virtual machine as operators want it.
 type VM struct {
-	Name     string    `json:"name"`
-	Revision int64     `json:"revision"`
-	Power    bool      `json:"power"`
-	Asked    int64     `json:"asked"`          // revision in which Power was asked for
-	Told     int64     `json:"told,omitempty"` // Unix time of the last order to start or protect it
-	Deleted  bool      `json:"deleted,omitempty"`
-	FT       bool      `json:"ft"`
-	Made     time.Time `json:"made"`
-	Move     *Move     `json:"move,omitempty"` // the newest that was asked for
-	Spec     Spec      `json:"spec"`
+	Name     string `json:"name"`
+	Revision int64  `json:"revision"`
+	Power    bool   `json:"power"`
+	Asked    int64  `json:"asked"` // revision in which Power was asked for
+	// AskedByCluster equals Asked if tandem itself has asked. Such a start keeps the start order.
+	AskedByCluster int64 `json:"asked_by_cluster,omitempty"`
+
+	Told    int64     `json:"told,omitempty"` // Unix time of the last order to start or protect it
+	Deleted bool      `json:"deleted,omitempty"`
+	FT      bool      `json:"ft"`
+	Made    time.Time `json:"made"`
+	Move    *Move     `json:"move,omitempty"` // the newest that was asked for
+	Spec    Spec      `json:"spec"`
 
 	// GenerationID is the VM generation ID that its guest gets at each start. It is renewed when the VM's past is continued or
 	// copied. If it is empty, the guest gets its UUID.

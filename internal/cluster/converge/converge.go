@@ -27,6 +27,8 @@ type Report struct {
 	Has     bool // its machine has the change
 	Logged  bool // and so does every backup that could take over
 	Refused bool // this primary has refused the order, before it was asked the rest
+
+	Holders []string // the tokens of the backups that had all of a detached disk
 }
 
 // Step is what to do next about a change.

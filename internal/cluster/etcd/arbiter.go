@@ -58,7 +58,7 @@ type Arbiter struct {
 	members map[string]*Client // by endpoint
 	trusted []byte             // the CAs that they go by
 
-	rehearsed string // the endpoint that took the last write of Rehearse
+	rehearsed string // the endpoint that answered the last Rehearse
 }
 
 // OpenArbiter names the record of vm in the etcd that the file at path describes.

@@ -17,7 +17,7 @@
 //	/tandem/tokens/HASH         a secret that lets a host join, by a lease
 //	/tandem/api-tokens/ID       APIToken: what a token of the API allows, by a lease if it expires
 //	/tandem/trust/ca            Trust: the CAs by which nodes know each other
-//	/tandem/probe               who has last seen that etcd takes writes
+//	/tandem/probe               what daemons before 0.8 write to see that they can
 //
 // # An etcd that forgot
 //
@@ -43,6 +43,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -95,9 +96,15 @@ func LoadConfig(path string) (cfg Config, err error) {
 // Client is a connection to the cluster's etcd. Its methods may be called by
 // several goroutines.
 type Client struct {
-	cfg   Config
-	c     *clientv3.Client
-	guard guard
+	cfg    Config
+	c      *clientv3.Client
+	guard  guard
+	view   view
+	probes stopwatch
+	leader atomic.Pointer[Client] // a Hearing's connection to the leader, or nil
+
+	remembered atomic.Int64 // see Remember
+	forgot     atomic.Bool  // the last answer was that of an etcd that has lost data
 }
 
 // ErrForgot is wrapped by errors of an etcd that was wiped or restored.
@@ -119,7 +126,12 @@ func Dial(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("etcd at %v: %w", cfg.Endpoints, err)
 	}
-	return &Client{cfg: cfg, c: c, guard: guard{path: cfg.Guard, cluster: cfg.Cluster}}, nil
+	return Over(c, cfg), nil
+}
+
+// Over returns a Client that uses a connection.
+func Over(c *clientv3.Client, cfg Config) *Client {
+	return &Client{cfg: cfg, c: c, guard: guard{path: cfg.Guard, cluster: cfg.Cluster}, view: view{fresh: map[string]registry.Fresh{}}}
 }
 
 // Close ends the connection.
@@ -218,7 +230,24 @@ func (c *Client) Confirm(ctx context.Context) error {
 }
 
 // Remember writes down how far etcd has come, so that less is known for a loss.
-func (c *Client) Remember(revision int64) error { return c.guard.raise(revision) }
+func (c *Client) Remember() error {
+	c.view.mu.Lock()
+	identity, revision := c.view.kvs[identityKey], c.view.revision
+	c.view.mu.Unlock()
+	var id registry.Identity
+	if revision == c.remembered.Load() || json.Unmarshal(identity.GetValue(), &id) != nil {
+		return nil
+	}
+	err := c.guard.update(func(r *guardRecord) bool {
+		later := r.Generation == id.Generation && revision > r.Revision // the view may be from before a confirmed restore
+		r.Revision = revision
+		return later
+	})
+	if err == nil {
+		c.remembered.Store(revision)
+	}
+	return err
+}
 
 // ErrSilent is that too few members of etcd answer.
 var ErrSilent = errors.New("etcd does not answer")
@@ -238,6 +267,11 @@ func failed(err error) error {
 // transact runs operations of which the first must be the read of the identity, and
 // judges the answer by it.
 func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherwise []clientv3.Op) (*clientv3.TxnResponse, error) {
+	if c.forgot.Load() && !onlyReads(then) { // each write would bring its revision closer to the one that hides the loss
+		if _, err := c.transact(ctx, nil, nil, nil); err != nil {
+			return nil, err
+		}
+	}
 	floor, err := c.guard.read() // before the question: meanwhile others may raise it
 	if err != nil {
 		return nil, err
@@ -265,7 +299,10 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 			return nil, fmt.Errorf("%w: its record of the cluster is damaged", ErrForgot)
 		}
 	}
-	return resp, c.guard.check(floor, is, resp.Header.Revision)
+	c.view.saw(resp.Header.Revision)
+	err = c.guard.check(floor, is, resp.Header.Revision)
+	c.forgot.Store(errors.Is(err, ErrForgot))
+	return resp, err
 }
 
 // electionPatience is how long a read is asked for again while etcd elects a leader. A

@@ -355,6 +355,9 @@ func TestHeartbeat(t *testing.T) {
 	p := serve(t)
 	c := found(t, p)
 	ctx := t.Context()
+	if _, err := c.Current(ctx); err != nil {
+		t.Fatal(err)
+	}
 	changed := make(chan bool, 100)
 	var wg sync.WaitGroup
 	watch, stop := context.WithCancel(ctx)
@@ -370,7 +373,7 @@ func TestHeartbeat(t *testing.T) {
 		}
 	}
 	heard(false)
-	if err := h.Beat(ctx, registry.Alive{CPUs: 2}); err != nil {
+	if err := errors.Join(h.Renew(ctx), h.Save(ctx, registry.Alive{CPUs: 2})); err != nil {
 		t.Fatal(err)
 	}
 	heard(true)
@@ -381,12 +384,10 @@ func TestHeartbeat(t *testing.T) {
 	}
 	c.c.Revoke(ctx, h.lease) // as if it had lapsed
 	heard(false)
-	if err := h.Beat(ctx, registry.Alive{CPUs: 2}); err != nil {
+	if err := errors.Join(h.Renew(ctx), h.Save(ctx, registry.Alive{CPUs: 2})); err != nil {
 		t.Fatal(err)
 	}
 	heard(true)
-	h.End(ctx)
-	heard(false)
 }
 
 // Events come back in order, the same one twice is one, and the oldest go.

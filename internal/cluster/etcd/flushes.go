@@ -2,7 +2,12 @@
 
 package etcd
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Flushes returns how often the member in this process has flushed its log, and how long that has taken in all.
 func Flushes() (count uint64, seconds float64) {
@@ -14,4 +19,24 @@ func Flushes() (count uint64, seconds float64) {
 		}
 	}
 	return 0, 0
+}
+
+// stopwatch adds up durations.
+type stopwatch struct {
+	mu    sync.Mutex
+	count uint64
+	total time.Duration
+}
+
+func (s *stopwatch) add(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.count, s.total = s.count+1, s.total+d
+}
+
+// Probes stands in for Flushes with an external etcd: each Probe waits for one flush there.
+func (c *Client) Probes() (count uint64, seconds float64) {
+	c.probes.mu.Lock()
+	defer c.probes.mu.Unlock()
+	return c.probes.count, c.probes.total.Seconds()
 }

@@ -131,7 +131,7 @@ func (c *Client) RemoveMember(ctx context.Context, id uint64) error {
 // Hearing asks members whether they take part, each on a connection of its own. It is
 // used by one goroutine.
 type Hearing struct {
-	cfg     Config
+	of      *Client
 	members map[uint64]*hearing
 }
 
@@ -139,6 +139,7 @@ type hearing struct {
 	client    *Client // nil after a failure
 	last      time.Time
 	up        bool
+	leads     bool
 	answered  bool // the last question, with or without a leader
 	hasStatus bool // the last question for its status was answered
 	full      bool // it has an alarm for want of space
@@ -156,11 +157,11 @@ const (
 	deafTime = 2 * time.Second
 	// stuckTime is how long a member may take to apply an entry. One whose disk hangs still answers, and
 	// knows its leader, but gives no vote that could commit a claim.
-	stuckTime = 7 * time.Second
+	stuckTime = 6 * time.Second
 )
 
 // Hearing returns a Hearing, to be closed after use.
-func (c *Client) Hearing() *Hearing { return &Hearing{c.cfg, map[uint64]*hearing{}} }
+func (c *Client) Hearing() *Hearing { return &Hearing{c, map[uint64]*hearing{}} }
 
 // Close ends the connections.
 func (h *Hearing) Close() {
@@ -183,7 +184,7 @@ func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
 			at = &hearing{}
 			h.members[m.ID] = at
 		}
-		asked.Go(func() { at.ask(ctx, h.cfg, m) })
+		asked.Go(func() { at.ask(ctx, h.of.cfg, m) })
 	}
 	asked.Wait()
 	up := map[uint64]bool{}
@@ -194,9 +195,13 @@ func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
 		}
 	}
 	h.findStuck(time.Now())
+	var leader *Client
 	for id, m := range h.members {
-		up[id] = m.up && !m.stuck
+		if up[id] = m.up && !m.stuck; m.leads {
+			leader = m.client
+		}
 	}
+	h.of.leader.Store(leader)
 	return up
 }
 
@@ -270,7 +275,7 @@ func (h *hearing) ask(ctx context.Context, cfg Config, m Member) {
 	conn := h.client.c.ActiveConnection()
 	serves := !h.hasStatus && isServed(ctx, conn)
 	resp, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
-	h.hasStatus = err == nil
+	h.hasStatus, h.leads = err == nil, err == nil && resp.Leader == m.ID
 	h.answered, h.full = h.hasStatus || serves, h.hasStatus && isFull(resp.Errors)
 	if err == nil {
 		h.committed, h.applied = resp.RaftIndex, resp.RaftAppliedIndex

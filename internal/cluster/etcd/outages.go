@@ -25,21 +25,18 @@ func (c *Client) Outages(ctx context.Context) (registry.OutageLog, error) {
 	return log, err
 }
 
-// readRecord returns a record and the revision that wrote it. One that is missing or damaged is empty.
+// readRecord returns a record of the view, and the revision that wrote it. One that is missing or damaged is empty.
 func readRecord[T any](ctx context.Context, c *Client, key string) (record T, revision int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(key)}, nil)
-	if err != nil {
+	if err := c.confirmIfStale(ctx); err != nil {
 		return record, 0, err
 	}
-	for _, kv := range ranged(resp, 0).Kvs {
-		if json.Unmarshal(kv.Value, &record) != nil {
-			record = *new(T)
-		}
-		revision = kv.ModRevision
+	c.view.mu.Lock()
+	kv := c.view.kvs[key]
+	c.view.mu.Unlock()
+	if kv != nil && json.Unmarshal(kv.Value, &record) != nil {
+		record = *new(T)
 	}
-	return record, revision, nil
+	return record, kv.GetModRevision(), nil
 }
 
 // SaveOutages replaces the log of outages and, in the same transaction, moves its first unsent

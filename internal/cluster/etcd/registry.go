@@ -7,45 +7,77 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"tandem/client"
 	"tandem/internal/cluster/registry"
 )
 
-const prefixes = 22
+// prefixes are those of a Snapshot's records.
+var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
+	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/"}
 
-// Load reads everything.
+// Load reads everything, linearizably. The caller may change the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
+	kvs, revision, err := c.read(ctx, prefixes)
+	if err != nil {
+		return nil, err
+	}
+	s, err := decode(kvs, revision)
+	if err == nil {
+		c.view.mu.Lock()
+		defer c.view.mu.Unlock()
+		c.view.refresh(s)
+	}
+	return s, err
+}
+
+// read returns the cluster's identity and the records under some prefixes, by key.
+func (c *Client) read(ctx context.Context, prefixes []string) (_ map[string]*mvccpb.KeyValue, revision int64, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var gets []clientv3.Op
-	for _, p := range [prefixes]string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/",
-		"fillings/", "schedules/", "templates/", "storage/", "discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/"} {
+	for _, p := range prefixes {
 		gets = append(gets, clientv3.OpGet(root+p, clientv3.WithPrefix()))
 	}
 	resp, err := c.transact(ctx, nil, gets, nil)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	s := &registry.Snapshot{Revision: resp.Header.Revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
+	kvs := map[string]*mvccpb.KeyValue{}
+	for _, r := range resp.Responses {
+		for _, kv := range r.GetResponseRange().GetKvs() {
+			kvs[string(kv.Key)] = kv
+		}
+	}
+	return kvs, resp.Header.Revision, nil
+}
+
+func isUnder(key string, prefixes []string) bool {
+	name, ours := strings.CutPrefix(key, root)
+	return ours && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) })
+}
+
+func decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot, error) {
+	s := &registry.Snapshot{Revision: revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
 		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{}, Mods: map[string]int64{}, Stored: map[string][]byte{},
 		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
 			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
 			CheckSecrets: map[string]registry.CheckSecrets{}}}
-	_ = json.Unmarshal(resp.Responses[0].GetResponseRange().Kvs[0].Value, &s.Identity)
-	for i := range prefixes {
-		for _, kv := range ranged(resp, i).Kvs {
-			if err := take(s, kv); err != nil {
-				return nil, fmt.Errorf("etcd: record %s is damaged: %w", kv.Key, err)
-			}
+	_ = json.Unmarshal(kvs[identityKey].GetValue(), &s.Identity)
+	for _, key := range slices.Sorted(maps.Keys(kvs)) {
+		if !isUnder(key, prefixes) {
+			continue
+		}
+		if err := take(s, kvs[key]); err != nil {
+			return nil, fmt.Errorf("etcd: record %s is damaged: %w", key, err)
 		}
 	}
 	return s, nil
@@ -121,30 +153,6 @@ func decodeInto[T any](m map[string]T, name string, b []byte) error {
 	err := json.Unmarshal(b, &v)
 	m[name] = v
 	return err
-}
-
-// Watch calls changed after something has changed, at most every moment, until ctx
-// ends. After an interruption too: what was missed may have been a change.
-func (c *Client) Watch(ctx context.Context, changed func()) {
-	for ctx.Err() == nil {
-		watch, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-		for resp := range c.c.Watch(watch, root, clientv3.WithPrefix(), clientv3.WithKeysOnly()) {
-			probe := func(e *clientv3.Event) bool { return string(e.Kv.Key) == probeKey }
-			if len(resp.Events) == 0 || !all(resp.Events, probe) {
-				changed()
-			}
-		}
-		cancel()
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
-		changed()
-	}
-}
-
-func all(events []*clientv3.Event, is func(*clientv3.Event) bool) bool {
-	return !slices.ContainsFunc(events, func(e *clientv3.Event) bool { return !is(e) })
 }
 
 // ErrChanged says that a record was changed by someone else since it was read.
@@ -317,64 +325,6 @@ func (c *Client) TakeEpoch(ctx context.Context, vm string, epoch uint64, token s
 		return fmt.Errorf("epoch %d is owned by %s: %w", cur.Epoch, cur.Owner, ErrChanged)
 	}
 	return c.guard.raise(cur.revision)
-}
-
-// Heartbeat is a node's lease: while it is renewed the node is heard.
-type Heartbeat struct {
-	c     *Client
-	node  string
-	lease clientv3.LeaseID
-	last  string
-}
-
-// leaseTime is the silence after which a host counts as down, in seconds.
-const leaseTime = 5
-
-// Heartbeat returns the heartbeat of a node.
-func (c *Client) Heartbeat(node string) *Heartbeat { return &Heartbeat{c: c, node: node} }
-
-// Beat renews the lease and says what has changed. It is to be called about every
-// second.
-func (h *Heartbeat) Beat(ctx context.Context, a registry.Alive) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if h.lease != 0 {
-		_, err := h.c.c.KeepAliveOnce(ctx, h.lease)
-		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
-			h.lease, h.last = 0, ""
-		} else if err != nil {
-			return failed(err)
-		}
-	}
-	if h.lease == 0 {
-		resp, err := h.c.c.Grant(ctx, leaseTime)
-		if err != nil {
-			return failed(err)
-		}
-		h.lease = resp.ID
-	}
-	now := encode(a)
-	if now == h.last {
-		return nil
-	}
-	resp, err := h.c.transact(ctx, []clientv3.Cmp{h.c.ours()}, []clientv3.Op{clientv3.OpPut(root+"alive/"+h.node, now, clientv3.WithLease(h.lease))}, nil)
-	if err == nil && !resp.Succeeded {
-		err = ErrForgot
-	}
-	if err == nil {
-		h.last = now
-	}
-	return err
-}
-
-// End gives the lease up: the node leaves on purpose.
-func (h *Heartbeat) End(ctx context.Context) {
-	if h.lease != 0 {
-		ctx, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		_, _ = h.c.c.Revoke(ctx, h.lease)
-		h.lease, h.last = 0, ""
-	}
 }
 
 // PutToken lets hosts that know the secret of a hash join, for some time.

@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// Rehearse writes to etcd as a claim would, but through one member at a time, and changes nothing that anybody reads.
+// Rehearse asks etcd as a claim would, but through one member at a time, and only reads. That etcd takes writes is
+// the same for all VMs, so the daemons prove it (Client.Probe).
 func (a *Arbiter) Rehearse() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -20,7 +21,7 @@ func (a *Arbiter) Rehearse() error {
 	order := slices.Sorted(maps.Keys(a.members))
 	first := max(0, slices.Index(order, a.rehearsed))
 	for _, at := range slices.Concat(order[first:], order[:first]) {
-		err := a.members[at].Probe(context.Background())
+		_, _, err := a.members[at].read(context.Background(), nil)
 		if err == nil {
 			a.rehearsed = at
 			return nil

@@ -7,16 +7,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+	"gopkg.in/natefinch/lumberjack.v2"
 )
 
 // Times of the embedded etcd. An election begins after one to two times electionMs
@@ -138,21 +141,21 @@ var ErrRoster = errors.New("the members of etcd have changed")
 // ErrOut is that the others go on without this host.
 var ErrOut = errors.New("this host was removed from the cluster")
 
+// logFiles has one *lumberjack.Logger for each path, because a member may be started many times.
+var logFiles sync.Map
+
+// logger keeps a file of at most 5 MB, and one older file beside it.
 func logger(path string) *zap.Logger {
-	c := zap.NewProductionConfig()
-	c.Encoding = "console"
-	c.EncoderConfig.EncodeTime = zapcore.ISO8601TimeEncoder
-	c.Level = zap.NewAtomicLevelAt(zap.WarnLevel)
+	format := zap.NewProductionEncoderConfig()
+	format.EncodeTime = zapcore.ISO8601TimeEncoder
+	out, level := zapcore.Lock(os.Stderr), zap.ErrorLevel
 	if path != "" {
-		c.OutputPaths, c.ErrorOutputPaths = []string{path}, []string{path}
-	} else {
-		c.Level = zap.NewAtomicLevelAt(zap.ErrorLevel)
+		file, _ := logFiles.LoadOrStore(path, &lumberjack.Logger{Filename: path, MaxSize: 5, MaxBackups: 1})
+		_ = file.(io.Closer).Close() // the file may have been moved; the next line opens it again
+		out, level = zapcore.AddSync(file.(io.Writer)), zap.WarnLevel
 	}
-	l, err := c.Build()
-	if err != nil {
-		return zap.NewNop()
-	}
-	return l
+	core := zapcore.NewSamplerWithOptions(zapcore.NewCore(zapcore.NewConsoleEncoder(format), out, level), time.Second, 100, 100)
+	return zap.New(core, zap.AddCaller(), zap.AddStacktrace(zap.ErrorLevel), zap.ErrorOutput(out))
 }
 
 // Failed says why the member does not run any more, and nil while it does. It is ErrOut if

@@ -22,14 +22,16 @@ import (
 // ErrFull is that etcd has raised its alarm for want of space.
 var ErrFull = errors.New("etcd is out of space: it answers reads, but refuses writes")
 
-// probeKey is what hosts write to see that they can.
-const probeKey = root + "probe"
-
-// Probe enters something as a claim would be, and says why that can't be done.
+// Probe goes the way of a claim, through the quota and into the log of all members, and says why that can't be done.
+// Its condition is false, so it leaves their databases alone, where a write costs many pages.
 func (c *Client) Probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	_, err := c.transact(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpPut(probeKey, c.cfg.Node)}, nil)
+	began := time.Now()
+	_, err := c.transact(ctx, []clientv3.Cmp{c.ours(), absent(identityKey)}, []clientv3.Op{clientv3.OpPut(root+"probe", c.cfg.Node)}, nil)
+	if err == nil {
+		c.probes.add(time.Since(began))
+	}
 	return err
 }
 

@@ -25,7 +25,7 @@ func TestFull(t *testing.T) {
 	c := found(t, p)
 	ctx := t.Context()
 	h := c.Heartbeat("n1")
-	if err := errors.Join(h.Beat(ctx, registry.Alive{}), c.Probe(ctx)); err != nil {
+	if err := errors.Join(h.Save(ctx, registry.Alive{}), c.Probe(ctx)); err != nil {
 		t.Fatal(err)
 	}
 	members, err := c.Members(ctx)
@@ -47,7 +47,7 @@ func TestFull(t *testing.T) {
 			if _, err := c.c.Put(ctx, key, strings.Repeat("x", 1<<19)); err != nil {
 				return
 			}
-			_ = h.Beat(ctx, registry.Alive{}) // on a busy host the lease would run out, and a full etcd grants no new one
+			_ = h.Renew(ctx) // on a busy host the lease would run out, and a full etcd grants no new one
 		}
 		t.Fatal("it is never full")
 	}
@@ -55,7 +55,7 @@ func TestFull(t *testing.T) {
 	if _, err := c.Load(ctx); err != nil {
 		t.Errorf("a read: %v", err)
 	}
-	if err := h.Beat(ctx, registry.Alive{}); err != nil {
+	if err := h.Renew(ctx); err != nil {
 		t.Errorf("a lease: %v", err)
 	}
 	if err := c.Probe(ctx); !errors.Is(err, ErrFull) || !alarm() {

@@ -29,11 +29,11 @@ func (t *findings) failoverTime(voters []string) (time.Duration, []condition.Fin
 	}
 	var flush time.Duration
 	for _, h := range t.nodes {
-		if took := time.Duration(h.FlushSeconds * float64(time.Second)); took > flush && slices.Contains(voters, h.Name) {
+		if took := time.Duration(h.FlushSeconds * float64(time.Second)); took > flush && (len(voters) == 0 || slices.Contains(voters, h.Name)) {
 			flush, voter = took, fmt.Sprintf("; a flush of etcd on %s takes %d ms", h.Name, took.Milliseconds())
 		}
 	}
-	if claim = max(claim, 2*flush); claim == 0 { // it waits for the flush in progress, and then for its own
+	if claim = max(claim, 2*flush); claim == 0 { // it may wait for the flush in progress, and then for its own
 		return 0, nil
 	}
 	timers := vmspec.TimersOf(t.vm.Spec)

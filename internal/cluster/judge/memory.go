@@ -18,7 +18,7 @@ const (
 	// A guest is down if it has not answered within twice the time that its last start took, or within these limits.
 	leastBootTime, mostBootTime = time.Minute, 10 * time.Minute
 	// servedEvery is how often the time at which a host has served is stored while nothing changes.
-	servedEvery = 10 * time.Minute
+	servedEvery = time.Hour
 	// These bound a Proof. The first two are for each segment.
 	keptAddresses, keptNeighbours, keptSegments = 4, 2, 32
 )

@@ -46,13 +46,12 @@ package node
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/node/access"
 	"tandem/internal/cluster/node/archives"
 	"tandem/internal/cluster/node/bootfiles"
@@ -67,6 +66,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/node/power"
+	"tandem/internal/cluster/node/presence"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
@@ -77,7 +77,7 @@ import (
 	"tandem/internal/cluster/node/vms"
 )
 
-// Node is a running daemon. It connects the parts, and runs the loop.
+// Node is a running daemon. It connects the parts, and runs their controllers (controllers.go).
 type Node struct {
 	local     *local.Host
 	records   *records.Records
@@ -115,11 +115,11 @@ type Node struct {
 	power     *power.Manager
 	hub       *api.Hub
 	tasks     *tasks.Runner
+	announcer *presence.Announcer
 	mover     *planner.Mover
 
 	leaving atomic.Bool        // the host leaves its cluster when this run ends
 	restart context.CancelFunc // ends this run; set by Serve
-	loaded  time.Time          // when the loop last read the records
 }
 
 // New returns a Node and makes its folders. Each part uses only those before it.
@@ -132,6 +132,7 @@ func New(opt local.Options) (*Node, error) {
 	ps := peers.NewPeers(lh, rc)
 	n := &Node{local: lh, records: rc, peers: ps, hub: api.NewHub(samples.KeptMessages)}
 	n.hub.Filter = access.NarrowMessage
+	n.announcer = presence.NewAnnouncer(rc)
 	n.tasks = tasks.NewRunner(lh, rc, ps)
 	n.health = health.NewMonitor(lh, rc)
 	n.cache = bootfiles.NewCache(lh, rc, ps)
@@ -160,7 +161,7 @@ func New(opt local.Options) (*Node, error) {
 	n.filler = disks.NewFiller(disks.Parts{Local: lh, Records: rc, Peers: ps, Finder: n.finder, Table: n.table, Relay: n.relay,
 		Catalog: n.catalog, Transfer: n.transfer, Storage: n.storage, Tasks: n.tasks})
 	n.scheduler = snapshots.NewScheduler(lh, rc, n.catalog, n.filler.TakeScheduled)
-	n.changer = hardware.NewChanger(lh, rc, n.table, n.relay, n.filler.Prepare)
+	n.changer = hardware.NewChanger(lh, rc, n.relay, n.filler.Prepare)
 	n.drives = disks.NewDrives(rc, n.relay, n.filler, n.changer)
 	n.verifier = disks.NewVerifier(lh, rc, n.table, n.relay, n.tasks)
 	forVMs := vms.Parts{Local: lh, Records: rc, Cache: n.cache, Finder: n.finder, Reporter: n.reporter, Sampler: n.sampler, Relay: n.relay,
@@ -203,20 +204,17 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.storage.RemoveUnfinished()
 		n.table.TakeOver()
+		n.table.WatchEvents(ctx)
 		n.local.Go(func() { n.table.WatchCPUs(ctx) })
 	}
-	n.startSnapshotWork(ctx)
+	n.transfer.ClearStaging()
 	endAPI, err := n.serveAPI(ctx)
 	if err != nil {
 		return err
 	}
 	defer endAPI()
-	n.local.Go(func() { n.sampler.Feed(ctx) })
 	n.local.Go(func() { n.local.Work(ctx) })
-	n.local.Go(func() { n.health.WatchHealth(ctx) })
-	n.local.Go(func() { n.health.WatchLinks(ctx) })
 	n.local.Go(func() { n.evidence.Reflect(ctx) })
-	n.local.Go(func() { n.notifier.Notify(ctx) })
 	metrics, err := n.serveMetrics(ctx)
 	if err != nil {
 		return err
@@ -237,10 +235,13 @@ func (n *Node) Run(ctx context.Context) error {
 	} else {
 		n.local.Log.Info("this host is not in a cluster yet: run tandem cluster init or tandem cluster join")
 	}
-	return n.loop(ctx, entered)
+	all := n.newControllers()
+	n.local.Go(func() { all.run(ctx) })
+	return n.supervise(ctx, all, entered)
 }
 
-func (n *Node) loop(ctx context.Context, entered chan error) error {
+// supervise enters the cluster again whenever this host has to, and tells systemd that the daemon works.
+func (n *Node) supervise(ctx context.Context, all *controllers, entered chan error) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -249,121 +250,16 @@ func (n *Node) loop(ctx context.Context, entered chan error) error {
 			if err != nil {
 				return err
 			}
-		case <-local.Next(local.Tick):
-		case <-n.local.Woken():
+		case <-controller.Next(local.Tick):
 		}
-		daemon.SdNotify(false, daemon.SdNotifyWatchdog)
-		switch cl, left, err := n.member.Supervise(); {
+		if all.hanging() == "" {
+			_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog) // systemd notices a failure by itself
+		}
+		switch left, err := n.member.Supervise(); {
 		case err != nil:
 			return err
 		case left:
 			n.local.Go(func() { entered <- n.member.Rejoin(ctx, n.records.Settings()) })
-		case cl == nil:
-			n.table.Poll() // what is here can be seen
-			n.evidence.Collect(ctx, time.Now())
-		default:
-			if err := n.turn(ctx, cl); err != nil {
-				n.records.SetTrouble(err)
-				n.reporter.PublishInfo()
-			}
-		}
-	}
-}
-
-// turn polls the replicas, reads the records, and carries out the actions that are due. It fails if etcd cannot be used.
-func (n *Node) turn(ctx context.Context, c *etcd.Client) error {
-	now := time.Now()
-	moved := n.table.Poll()
-	moved = n.storage.ScanStorage(now) || moved
-	found := n.evidence.Collect(ctx, now)
-	n.sampler.Sample(now)
-	n.executor.FinishDiskMoves(ctx)
-	n.member.AddKnownVoters(c)
-	pressing := n.health.Pressing(now) || found
-	if !n.records.Settings().Witness {
-		if err := n.executor.Heartbeat(ctx, c, now, pressing, n.shipper.Reports); err != nil {
-			return err
-		}
-	}
-	if !n.local.Kicked() && !moved && !pressing && now.Sub(n.loaded) < local.LoadEvery {
-		return nil
-	}
-	s, err := c.Load(ctx)
-	if err != nil {
-		return err
-	}
-	n.loaded = now
-	n.member.SaveProgress(c, now)
-	n.evidence.ReportFlushTime(ctx, c, s, now)
-	n.power.EndReboot(ctx, c, s, now)
-	if n.records.Settings().Witness {
-		n.records.SetNewest(s)
-		n.reporter.Publish(s, now)
-		n.changer.Keep(ctx, s)
-		n.tasks.Keep(ctx, s, now)
-		return nil
-	}
-	n.executor.CollectResults(ctx, c)
-	n.executor.ClearDeadMark(ctx, c, s)
-	n.storage.ReportStorage(ctx, c, s)
-	n.storage.CheckForks(ctx, c, s)
-	n.executor.ReportCopies(ctx, c, s)
-	n.executor.UpdateStates(ctx, c, s)
-	n.evidence.KeepProofs(ctx, c, s, now)
-	n.power.StartAfterShutdown(ctx, c, s, now)
-	n.planner.NoteHosts(s, now)
-	n.cache.Update(ctx, s, now, n.catalog.WithSnapshotVMs)
-	d, o, err := n.planner.Plan(s, now, n.executor.Doing)
-	if err != nil {
-		return err
-	}
-	n.records.SetNewest(s)
-	n.reporter.Publish(s, now)
-	n.table.Exclusively(func() {
-		for _, a := range d.Actions {
-			if a.By == n.records.Self() && !n.cache.WaitsForBootFiles(ctx, s, a) {
-				n.executor.Execute(ctx, c, s, a)
-			}
-		}
-		n.executor.FollowOrders(ctx, c, s)
-		n.storage.PruneDisks(ctx, c, s)
-	})
-	n.planner.EndMoves(ctx, c, s, d, o)
-	n.changer.Keep(ctx, s)
-	n.evidence.NoteConditions(ctx, c, s, now)
-	n.evidence.RestartGuests(ctx, c, s, now)
-	n.tasks.Keep(ctx, s, now)
-	n.scheduler.KeepSnapshots(ctx, c, s, now)
-	n.verifier.KeepVerifying(ctx, c, s, now)
-	n.shipper.Keep(ctx, s)
-	n.rewinder.KeepVerifying(ctx, c, s, now)
-	n.table.SaveEvents(ctx, c)
-	return nil
-}
-
-// startSnapshotWork starts the goroutines that copy and remove snapshots, and evacuate disks, until ctx
-// ends. It is called before the daemon serves anybody.
-func (n *Node) startSnapshotWork(ctx context.Context) {
-	n.transfer.ClearStaging()
-	n.local.Go(func() { n.repeat(ctx, snapshots.ReadMarksEvery, n.catalog.SweepSnapshots) })
-	n.local.Go(func() { n.repeat(ctx, snapshots.ScanEvery, n.transfer.NewCopier()) })
-	n.local.Go(func() { n.repeat(ctx, snapshots.ScanEvery, n.storage.NewEvacuator()) })
-}
-
-// repeat does work on snapshots at intervals, while this host is in a cluster and is no witness.
-func (n *Node) repeat(ctx context.Context, interval time.Duration, work func(context.Context) error) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-local.Next(interval):
-		}
-		ready := n.records.Seen() != nil && n.records.Trouble() == nil && n.records.Settings() != nil && !n.records.Settings().Witness
-		if !ready {
-			continue
-		}
-		if err := work(ctx); err != nil {
-			n.local.Log.Debug("work on snapshots is postponed", "err", err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ package node
 
 import (
 	"net/http"
+	"strconv"
 	"strings"
 
 	"tandem/internal/cluster/api"
@@ -13,6 +14,7 @@ import (
 // servePeers adds what other daemons ask. The paths are below peers.PeerPath.
 func (n *Node) servePeers(mux *http.ServeMux) {
 	for route, handler := range map[string]http.HandlerFunc{
+		"GET alive":                                  api.Answer(n.nextAlive),
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),
@@ -48,4 +50,13 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		method, path, _ := strings.Cut(route, " ")
 		mux.HandleFunc(method+" "+peers.PeerPath+path, n.peers.Known(handler))
 	}
+}
+
+func (n *Node) nextAlive(r *http.Request) (any, error) {
+	machine, err := n.peers.Admitted(r.TLS)
+	if err != nil {
+		return nil, err
+	}
+	has, _ := strconv.ParseInt(r.URL.Query().Get("has"), 10, 64) // without a number, it has none
+	return n.announcer.Next(r.Context(), machine.Name, has), nil
 }

@@ -17,6 +17,8 @@ package registry
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"tandem/client"
@@ -52,6 +54,20 @@ type Snapshot struct {
 	Noted    condition.Memory   // since when conditions last, and which are muted
 	Mods     map[string]int64   // by key: the revision in which each record was written, so that none is changed unseen
 	Stored   map[string][]byte  // by key: each record's JSON, which may have fields of a later release
+}
+
+// Clone returns a Snapshot in which records can be replaced, added and removed. What is inside a record stays shared.
+func (s *Snapshot) Clone() *Snapshot {
+	c := *s
+	c.Nodes, c.VMs, c.Tasks = slices.Clone(s.Nodes), slices.Clone(s.VMs), slices.Clone(s.Tasks)
+	c.Alive, c.Claims, c.States, c.Copies, c.Tokens = maps.Clone(s.Alive), maps.Clone(s.Claims), maps.Clone(s.States), maps.Clone(s.Copies), maps.Clone(s.Tokens)
+	c.Storage, c.Discards, c.Archives, c.Mods, c.Stored = maps.Clone(s.Storage), maps.Clone(s.Discards), maps.Clone(s.Archives), maps.Clone(s.Mods), maps.Clone(s.Stored)
+	c.Beside = Beside{maps.Clone(s.Fillings), maps.Clone(s.Schedules), maps.Clone(s.Templates), maps.Clone(s.Verifications),
+		maps.Clone(s.Forks), maps.Clone(s.ArchiveChecks), maps.Clone(s.Proofs), maps.Clone(s.CheckSecrets)}
+	for vm, copies := range s.Copies {
+		c.Copies[vm] = maps.Clone(copies)
+	}
+	return &c
 }
 
 // Node returns a member by name.

@@ -41,14 +41,23 @@ type Watch struct {
 	cfg     Config
 	index   int // of the bridge that socket is bound to
 	socket  int // -1 without CAP_NET_RAW; then only the carrier is watched
+	list    linkList
 	monitor monitor
 }
 
 // New returns a Watch, which is to be closed after use.
-func New(bridge string, cfg Config) *Watch { return &Watch{bridge: bridge, cfg: cfg, socket: -1} }
+func New(bridge string, cfg Config) *Watch {
+	return &Watch{bridge: bridge, cfg: cfg, socket: -1, list: newLinkList()}
+}
 
-// Close releases the socket.
+// Close releases the sockets.
 func (w *Watch) Close() {
+	w.unbind()
+	unix.Close(w.list.changes)
+	w.list.changes = -1
+}
+
+func (w *Watch) unbind() {
 	if w.socket >= 0 {
 		unix.Close(w.socket)
 	}
@@ -60,7 +69,8 @@ func (w *Watch) Close() {
 // cluster's machines. Guests are not asked, because they may run on this host. Bridges is how many
 // this host watches, because they may share one switch port.
 func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges int) error {
-	links, err := netlink.LinkList()
+	packets := w.receive()
+	links, err := w.list.get(now, len(packets) >= flood || slices.ContainsFunc(packets, func(p packet) bool { return p.op == reply }))
 	if err != nil {
 		return nil // the list changed while it was read, which says nothing about the LAN
 	}
@@ -85,7 +95,7 @@ func (w *Watch) Look(now time.Time, hosts []netip.Addr, guests []MAC, bridges in
 	if len(m.round) == 0 && m.discovers(now) {
 		w.survey(bridge, hosts)
 	}
-	for _, p := range m.step(now, w.receive(), received) {
+	for _, p := range m.step(now, packets, received) {
 		w.send(p)
 	}
 	if m.silent(now, w.cfg.Timeout) {
@@ -114,7 +124,7 @@ func (w *Watch) bind(bridge netlink.Link) {
 	if w.index == bridge.Attrs().Index {
 		return
 	}
-	w.Close()
+	w.unbind()
 	w.index = bridge.Attrs().Index
 	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

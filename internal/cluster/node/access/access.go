@@ -28,6 +28,7 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
 )
 
 // Gate serves the API to other machines, and keeps its tokens.
@@ -180,10 +181,8 @@ func (gt *Gate) RevokeToken(ctx context.Context, id string) (struct{}, error) {
 // awaitToken waits until this host's records show a change, so that the caller's next request finds it. Other hosts follow in
 // a moment.
 func (gt *Gate) awaitToken(ctx context.Context, id string, there bool) {
-	gt.local.Kick()
-	for end := time.Now().Add(2 * time.Second); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(local.LookTime) {
-		if _, is := gt.FindToken(id); is == there {
-			return
-		}
-	}
+	gt.records.AwaitFor(ctx, 2*time.Second, func(*registry.Snapshot) bool {
+		_, is := gt.FindToken(id)
+		return is == there
+	})
 }

@@ -25,7 +25,7 @@ type repairAttempt struct {
 	upTo  uint64
 }
 
-// keepRepairing begins the attempts that are due. Only the daemon's loop calls it.
+// keepRepairing begins the attempts that are due. Only its controller calls it.
 func (rw *Rewinder) keepRepairing(ctx context.Context, s *registry.Snapshot) {
 	for _, v := range s.VMs {
 		run, tried := s.Verification(v).Newest, rw.repairs[v.Name]

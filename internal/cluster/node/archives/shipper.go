@@ -25,13 +25,14 @@ import (
 // spoolDir is in STATE. It has a directory for each archive's ID, and in that the spool of each VM.
 const spoolDir = "archive"
 
-// Shipper connects this host's replicas to their archives. Only the daemon's loop uses it.
+// Shipper connects this host's replicas to their archives.
 type Shipper struct {
 	local    *local.Host
 	records  *records.Records
 	table    *processes.Table
 	transfer *snapshots.Transfer
 
+	keeping  sync.Mutex
 	targets  map[string]*target  // by the archive's name
 	sessions map[string]*session // by VM
 }
@@ -93,7 +94,7 @@ func (t *target) reports() map[string]registry.Archived {
 	for vm, why := range t.standby.failures() {
 		reports[vm] = registry.Archived{Archive: t.ID, Unready: why}
 	}
-	if !t.mu.TryLock() { // a spool is being opened, and the daemon's loop must not wait for a drive
+	if !t.mu.TryLock() { // a spool is being opened, and the host's report must not wait for a drive
 		return reports
 	}
 	defer t.mu.Unlock()
@@ -117,6 +118,8 @@ func (t *target) resume() {
 
 // Keep brings the sessions up to date with the records.
 func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
+	sh.keeping.Lock()
+	defer sh.keeping.Unlock()
 	sh.keepTargets(ctx, s)
 	for vm, old := range sh.sessions {
 		if p, alive := sh.table.ReplicaOf(vm); !alive || p.Token != old.token {
@@ -179,6 +182,8 @@ func (sh *Shipper) wish(s *registry.Snapshot, v client.VM, p processes.Replica) 
 
 // Reports says how far the archives of this host's primaries have come, and what is wrong with others.
 func (sh *Shipper) Reports() map[string]registry.Archived {
+	sh.keeping.Lock()
+	defer sh.keeping.Unlock()
 	reports := map[string]registry.Archived{}
 	for _, t := range sh.targets {
 		maps.Copy(reports, t.reports())

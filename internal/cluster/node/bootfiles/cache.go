@@ -257,7 +257,7 @@ func (bc *Cache) makeCache(cache image.BootCache) error {
 }
 
 // Update fetches the boot files of all VMs, notes which VMs this host can't run, and
-// removes files that no VM needs. The loop calls it.
+// removes files that no VM needs.
 func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time, withSnapshotVMs func([]client.VM) []client.VM) {
 	lacks, bridges := map[string]string{}, map[string]string{}
 	for _, v := range s.VMs {

@@ -14,7 +14,7 @@ import (
 // and placement passes it over.
 
 // WaitsForBootFiles reports whether an action must wait until this host has the VM's boot files.
-// The loop is woken when the fetch ends.
+// The controller of the replicas is woken when the fetch ends.
 func (bc *Cache) WaitsForBootFiles(ctx context.Context, s *registry.Snapshot, a cluster.Action) bool {
 	v, ok := s.VM(a.VM)
 	return ok && (a.Kind == cluster.StartPrimary || a.Kind == cluster.ColdRestart) && !bc.NeedBootFiles(ctx, s, v.Spec).Ready

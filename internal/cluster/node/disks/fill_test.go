@@ -37,7 +37,9 @@ func newBed(t *testing.T) *bed {
 		storage, beat := NewStorage(lh, rc, ps, table, nil, h.Runner), rc.Client().Heartbeat("a")
 		b.filler = NewFiller(Parts{Local: lh, Records: rc, Table: table, Catalog: snapshots.NewCatalog(lh, rc, ps, table, nil), Storage: storage, Tasks: h.Runner})
 		return func(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
-			_ = beat.Beat(ctx, registry.Alive{Tasks: true}) // the next turn tries again
+			if beat.Renew(ctx) == nil && beat.Revision() == 0 {
+				_ = beat.Save(ctx, registry.Alive{Tasks: true}) // the next turn tries again
+			}
 			storage.ScanStorage(time.Now())
 			storage.ReportStorage(ctx, c, s)
 			storage.PruneDisks(ctx, c, s)

@@ -42,7 +42,7 @@ type Storage struct {
 	transfer *snapshots.Transfer
 	tasks    *tasks.Runner
 
-	// Of the loop.
+	// Of the controller of the replicas.
 	storage  registry.Storage // of this host, as it was last scanned
 	measured time.Time
 }
@@ -80,7 +80,11 @@ func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 	if sg.local.OnDrive(func() error { st = sg.scan(); return nil }) != nil {
 		return false // the last scan stands, and the health checks report the drive
 	}
-	if sameDisks(st, sg.storage) && now.Sub(sg.measured) < local.MeasureEvery {
+	every := local.MeasureEvery
+	if nearlySame(st, sg.storage) {
+		every = time.Hour
+	}
+	if sameDisks(st, sg.storage) && now.Truncate(every).Equal(sg.measured.Truncate(every)) { // all servers write in the same moment
 		return false
 	}
 	changed = !reflect.DeepEqual(st, sg.storage)
@@ -144,6 +148,19 @@ func claimsOf(mark world.DiskMark) (list []registry.Claim) {
 		list = append(list, registry.Claim{Epoch: uint64(c.Epoch), Owner: c.Owner})
 	}
 	return list
+}
+
+// nearlySame reports whether two reports differ at most by a hundredth of the space that is used or free.
+// Any log file on the same drive changes that all the time.
+func nearlySame(a, b registry.Storage) bool {
+	near := func(x, y uint64) bool { return max(x, y)-min(x, y) <= x/100 }
+	return a.Size == b.Size && near(a.Free, b.Free) && maps.EqualFunc(a.VMs, b.VMs, func(x, y registry.DiskFiles) bool {
+		return slices.Equal(x.Doubted, y.Doubted) && maps.EqualFunc(x.Disks, y.Disks, func(d, e registry.DiskFile) bool {
+			used := d.Used
+			d.Used = e.Used
+			return d == e && near(used, e.Used)
+		})
+	})
 }
 
 // sameDisks compares two reports, apart from the space that is used and free.

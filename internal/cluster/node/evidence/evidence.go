@@ -27,7 +27,7 @@ const (
 	reflectTime = 5 * time.Second
 )
 
-// Collector gathers this host's evidence. Only the daemon's loop calls Collect.
+// Collector gathers this host's evidence. Only one goroutine calls Collect.
 type Collector struct {
 	local   *local.Host
 	records *records.Records
@@ -37,7 +37,7 @@ type Collector struct {
 	port   atomic.Pointer[lan.Port] // nil until this machine is in a cluster, and without CAP_NET_RAW
 	opened atomic.Pointer[time.Time]
 
-	// Of the loop.
+	// Of Collect.
 	told      map[string]repairEvent // by VM
 	published map[string]registry.Evidence
 	at        time.Time // when that was
@@ -91,7 +91,7 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 		})
 	}
 	ec.repair(ctx, replicas, now)
-	if changed = !probe.Same(all, ec.published); changed || now.Sub(ec.at) >= publishEvery {
+	if changed = !probe.Same(all, ec.published); changed || !now.Truncate(publishEvery).Equal(ec.at.Truncate(publishEvery)) {
 		ec.published, ec.at = all, now
 	}
 	opened := ec.opened.Load()

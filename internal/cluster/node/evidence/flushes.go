@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
 )
 
 // flushMeter follows the flushes of this machine's etcd member. While all members are up, the two fastest make each write,
-// so no rehearsal shows the slow drive on which a claim would then depend.
+// so no request shows the slow drive on which a claim depends after a server is lost.
 type flushMeter struct {
 	at      time.Time
 	count   uint64
@@ -23,8 +24,11 @@ type flushMeter struct {
 func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
 	const period, leastChange = 10 * time.Second, 0.002
 	m := &ec.flushes
-	if now.Sub(m.at) >= period {
-		count, seconds := etcd.Flushes()
+	if now.Sub(m.at) >= period-local.Tick {
+		count, seconds := c.Probes()
+		if ec.records.Settings().Embedded {
+			count, seconds = etcd.Flushes()
+		}
 		if count > m.count {
 			m.means = [2]float64{m.means[1], (seconds - m.seconds) / float64(count-m.count)}
 		}

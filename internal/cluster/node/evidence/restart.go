@@ -19,7 +19,7 @@ import (
 // RestartGuests reboots and starts the guests of this host for which their operators have asked that. Each restart is counted before it is made.
 func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
 	view := ec.health.View.Load()
-	if view == nil || s.Shutdown != nil {
+	if view == nil || view.Revision != s.Revision || s.Shutdown != nil {
 		return
 	}
 	y := judge.SurveyOf(s, now)
@@ -41,7 +41,7 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 		} else {
 			v := i.VM
 			v.Revision++
-			v.Asked, v.Told = v.Revision, now.Unix()
+			v.Asked, v.AskedByCluster, v.Told = v.Revision, v.Revision, now.Unix()
 			err = c.SaveVM(ctx, s, v)
 		}
 		if err != nil {

@@ -55,28 +55,39 @@ func driverOf(s *registry.Snapshot, v client.VM, c client.HardwareChange) string
 	return c.Host
 }
 
-// attempt is what one primary has answered about one change.
+// attempt is what one primary has answered about one change. A daemon that lacks it asks again.
 type attempt struct {
 	change, primary string // the ID and the token
 	accepted        bool
 	refusal         error
-	entry           *uint64  // of the log, by which the primary had the change
-	holders         []string // the tokens of the backups that had all of a detached disk
+	entry           *uint64 // of the log, by which the primary had the change
 }
 
 // drive works on a VM's changes for as long as one is pending and is this host's.
 func (ch *Changer) drive(ctx context.Context, name string) {
 	var a attempt
 	for ctx.Err() == nil {
-		c, s, v, err := ch.records.LoadVM(ctx, name)
+		c, s, err := ch.records.View(ctx)
+		if err != nil {
+			return // its controller calls Keep again
+		}
+		v, _ := s.VM(name)
 		change, pending := v.PendingChange()
-		if err != nil || !pending || driverOf(s, v, change) != ch.records.Self() {
-			return // the daemon's loop calls Keep again
+		if !pending || driverOf(s, v, change) != ch.records.Self() {
+			return
 		}
 		if owner := s.Claims[name].Owner; a.change != change.ID || a.primary != owner {
 			a = attempt{change: change.ID, primary: owner}
 		}
-		switch converge.Next(ch.report(ctx, s, v, change, &a)) {
+		report := ch.report(ctx, s, v, change, &a)
+		step := ch.next(report)
+		if step != converge.Wait {
+			if c, s, v, err = ch.reload(ctx, s, name); err != nil {
+				time.Sleep(local.LookTime)
+				continue
+			}
+		}
+		switch step {
 		case converge.Order:
 			err = ch.order(ctx, s, v, change, &a)
 		case converge.Offline:
@@ -84,18 +95,31 @@ func (ch *Changer) drive(ctx context.Context, name string) {
 				err = ch.endOffline(ctx, v, change, err)
 			}
 		case converge.Commit:
-			change.Holders = holdersOf(s, name, a.holders)
+			change.Holders = holdersOf(s, name, report.Holders)
 			err = ch.end(ctx, c, s, v, change, nil)
 		case converge.Undo:
 			err = ch.end(ctx, c, s, v, change, a.refusal)
 		case converge.Wait:
-			time.Sleep(local.LookTime)
+			if report.Run == converge.Running { // the primary has no way to call
+				time.Sleep(local.LookTime)
+			} else {
+				ch.records.AwaitChange(ctx, s)
+			}
 		}
 		if err != nil {
 			ch.local.Log.Debug("a change of a VM is tried again", "vm", name, "change", change.String(), "err", err)
 			time.Sleep(local.Tick)
 		}
 	}
+}
+
+// reload reads the records for a step that changes something. It fails if the VM or its claim is no longer that of a view.
+func (ch *Changer) reload(ctx context.Context, view *registry.Snapshot, name string) (*etcd.Client, *registry.Snapshot, client.VM, error) {
+	c, s, v, err := ch.records.LoadVM(ctx, name)
+	if was, _ := view.VM(name); err == nil && (v.Revision != was.Revision || s.Claims[name] != view.Claims[name]) {
+		err = etcd.ErrChanged
+	}
+	return c, s, v, err
 }
 
 // isRefusal reports whether an error says that something was not done and will not be. After any other, that is unknown.
@@ -116,7 +140,7 @@ func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM
 	r := converge.Report{Run: converge.Running, Has: a.accepted, Logged: true, Refused: a.refusal != nil}
 	here := primary.Host == ch.records.Self()
 	if here {
-		before, err := ch.status(v.Name, a.primary)
+		before, err := ch.relay.StatusHere(v.Name, a.primary)
 		if err != nil {
 			return converge.Report{}
 		}
@@ -130,24 +154,15 @@ func (ch *Changer) report(ctx context.Context, s *registry.Snapshot, v client.VM
 		r.Has = err == nil
 	}
 	if here && r.Has {
-		after, err := ch.status(v.Name, a.primary)
+		after, err := ch.relay.StatusHere(v.Name, a.primary)
 		if err != nil {
 			return converge.Report{}
 		}
-		a.entry, a.holders = cmp.Or(a.entry, &after.Last), after.Holders
+		a.entry, r.Holders = cmp.Or(a.entry, &after.Last), after.Holders
 		alone := after.State == control.Solo || after.State == control.Syncing && len(after.Backups) < 2
 		r.Logged = alone || after.State == control.Protected && after.Acknowledged >= *a.entry
 	}
 	return r
-}
-
-// status asks the primary that has a token, which runs on this host.
-func (ch *Changer) status(vm, token string) (control.Status, error) {
-	p, err := ch.table.PrimaryHere(vm)
-	if err != nil || p.Token != token {
-		return control.Status{}, cmp.Or(err, etcd.ErrChanged)
-	}
-	return p.Client.Status()
 }
 
 // order has the primary make a change, and notes its answer.

@@ -19,13 +19,14 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/converge"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
-	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/host/control"
 )
 
 // changeTime is how long a request waits for its turn, and then for its outcome.
@@ -35,10 +36,18 @@ const changeTime = time.Minute
 type Changer struct {
 	local   *local.Host
 	records *records.Records
-	table   *processes.Table
-	relay   *relay.Relay
+	relay   Primaries
+	next    func(converge.Report) converge.Step
 	prepare Prepare
 	driving sync.Map // the names of the VMs on whose changes a goroutine is working
+}
+
+// Primaries is what a Changer needs of a relay.Relay.
+type Primaries interface {
+	Find(ctx context.Context, vm string) (relay.Place, *registry.Snapshot, *etcd.Client, error)
+	Send(ctx context.Context, vm string, o control.Order) (*etcd.Client, uint64, error)
+	OrderHere(vm string, o control.Order) error
+	StatusHere(vm, token string) (control.Status, error)
 }
 
 // Prepare does the part of a change that is not the primary's, such as creating a disk. It may be repeated.
@@ -46,8 +55,8 @@ type Changer struct {
 type Prepare func(ctx context.Context, s *registry.Snapshot, v client.VM, c client.HardwareChange, primary string) error
 
 // NewChanger connects a Changer to the parts that it uses.
-func NewChanger(lh *local.Host, rc *records.Records, table *processes.Table, rl *relay.Relay, prepare Prepare) *Changer {
-	return &Changer{local: lh, records: rc, table: table, relay: rl, prepare: prepare}
+func NewChanger(lh *local.Host, rc *records.Records, rl Primaries, prepare Prepare) *Changer {
+	return &Changer{local: lh, records: rc, relay: rl, next: converge.Next, prepare: prepare}
 }
 
 // Plan checks a request against a VM's definition, and returns the change. It is called again if the definition changes meanwhile.
@@ -66,7 +75,6 @@ func (ch *Changer) Change(ctx context.Context, name string, plan Plan) (client.V
 	if err := local.RetryWhile(turn, again, func() error { return ch.store(ctx, name, plan, &id) }); err != nil {
 		return client.VM{}, err
 	}
-	ch.local.Kick()
 	return ch.await(ctx, name, id)
 }
 
@@ -131,21 +139,23 @@ func isOff(s *registry.Snapshot, v client.VM) bool {
 }
 
 // await returns the outcome of a change.
-func (ch *Changer) await(ctx context.Context, name, id string) (client.VM, error) {
-	const lookEvery = 50 * time.Millisecond
-	for end := time.Now().Add(changeTime); ctx.Err() == nil && time.Now().Before(end); time.Sleep(lookEvery) {
-		_, _, v, err := ch.records.LoadVM(ctx, name)
-		switch c, known := find(v, id); {
-		case client.Missing(err):
-			return v, err
-		case err != nil:
+func (ch *Changer) await(ctx context.Context, name, id string) (v client.VM, err error) {
+	ended := ch.records.AwaitFor(ctx, changeTime, func(s *registry.Snapshot) bool {
+		var exists bool
+		v, exists = s.VM(name)
+		c, known := find(v, id)
+		switch {
+		case !exists:
+			err = api.NotFound("VM", name)
 		case !known:
-			return v, api.Refuse("a daemon of an older release has dropped the change: compare tandem info %s with the guest, and repeat the command", name)
-		case c.Done:
-			return v, nil
+			err = api.Refuse("a daemon of an older release has dropped the change: compare tandem info %s with the guest, and repeat the command", name)
 		case c.Error != "":
-			return v, api.Failf(c.Status, "%s", c.Error)
+			err = api.Failf(c.Status, "%s", c.Error)
 		}
+		return c.Done || err != nil
+	})
+	if ended {
+		return v, err
 	}
 	return client.VM{}, api.Failf(http.StatusServiceUnavailable, "the change is stored, but has not been made within %v: tandem status shows it until the cluster has made or undone it", changeTime)
 }

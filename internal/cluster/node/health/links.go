@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"tandem/client"
@@ -19,15 +18,13 @@ import (
 	"tandem/internal/cluster/paths"
 )
 
-// WatchLinks probes the other hosts from the moment this one is in a cluster, until ctx ends.
-func (hm *Monitor) WatchLinks(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
+// NewLinkChecks returns the pass that has the other hosts probed, from the moment this one is in a cluster.
+func (hm *Monitor) NewLinkChecks() func(context.Context) {
 	var watch *paths.Watch
 	var name string
 	var peers map[string]paths.Host
 	path := filepath.Join(hm.local.State, local.PeersFile)
-	local.Every(ctx, local.Tick, func() {
+	return func(ctx context.Context) {
 		if watch == nil {
 			var self paths.Host
 			if name, self = hm.linkIdentity(); self == nil {
@@ -41,7 +38,7 @@ func (hm *Monitor) WatchLinks(ctx context.Context) {
 				hm.records.EventSoon(ctx, "", records.KindRepaired, "the route from "+name+" to "+peer+" over the second network had been removed, and was added again")
 			}
 			watch.SetPeers(peers)
-			wg.Go(func() { watch.Run(ctx) })
+			hm.local.Go(func() { watch.Run(ctx) })
 		}
 		if v := hm.View.Load(); v != nil && !maps.EqualFunc(peers, linkPeers(name, v.Nodes), slices.Equal) {
 			peers = linkPeers(name, v.Nodes)
@@ -53,7 +50,7 @@ func (hm *Monitor) WatchLinks(ctx context.Context) {
 		for _, s := range watch.States() {
 			hm.note(client.Subject(client.KindLink, judge.LinkName(name, s.Peer, s.Network)), TroubleOf(s.Trouble, s.Trouble != nil), time.Now())
 		}
-	})
+	}
 }
 
 // linkIdentity returns this host's name and addresses, if it is in a cluster.

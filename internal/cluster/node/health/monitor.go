@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -150,23 +149,21 @@ func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 	return status.State == control.Protected && i.Protected && hm.records.Trouble() == nil && hm.records.Votes().Enough() && hm.records.Votes().Survives(judge.HostsOfCopies(&i)...)
 }
 
-// WatchHealth runs this host's checks and records outages until ctx ends. A witness does neither.
-func (hm *Monitor) WatchHealth(ctx context.Context) {
-	if hm.local.Witness {
-		return
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	w := newOutageWriter(filepath.Join(hm.local.State, journalFile), hm)
-	wg.Go(func() { local.Every(ctx, judge.CheckEvery, func() { hm.recordOutages(ctx, w) }) })
+// NewChecks returns the pass that starts a server's checks, and what releases their sockets after the last pass.
+func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
 	own := &localChecks{lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]*uplink.Watch{}}
-	defer own.close()
-	local.Every(ctx, local.Tick, func() {
+	return func(ctx context.Context) {
 		if v := hm.View.Load(); v != nil {
-			hm.start(ctx, &wg, v.Targets, v.Nodes, time.Now())
+			hm.start(ctx, &hm.local.WaitGroup, v.Targets, v.Nodes, time.Now())
 			own.run(&hm.checker, v, time.Now())
 		}
-	})
+	}, own.close
+}
+
+// NewRecorder returns the pass that records outages.
+func (hm *Monitor) NewRecorder() func(context.Context) {
+	w := newOutageWriter(filepath.Join(hm.local.State, journalFile), hm)
+	return func(ctx context.Context) { hm.recordOutages(ctx, w) }
 }
 
 func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) {
@@ -178,7 +175,7 @@ func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) {
 	log, err := c.Outages(ctx)
 	if err != nil {
 		w.collect()
-		return // the daemon's loop reports that etcd is lost
+		return // the controller of the view reports that etcd is lost
 	}
 	err = w.step(log, time.Now().UTC(), func(log registry.OutageLog) error {
 		err := c.SaveOutages(ctx, log)

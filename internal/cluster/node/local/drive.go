@@ -70,8 +70,8 @@ var ErrDriveHangs = errors.New("the drive for replicated disks does not respond:
 // driveTimeout is well below the time after which the other hosts take a silent daemon for down.
 const driveTimeout = 2 * time.Second
 
-// OnDrive does work on the drive for replicated disks for a caller that must not hang with it, such as the daemon's
-// loop. Work that takes too long continues in the background, and no other work begins until it has ended.
+// OnDrive does work on the drive for replicated disks for a caller that must not hang with it, such as a
+// controller. Work that takes too long continues in the background, and no other work begins until it has ended.
 func (lh *Host) OnDrive(work func() error) error {
 	if lh.overdue.Load() > 0 {
 		return ErrDriveHangs

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/uplink"
 )
@@ -109,7 +110,8 @@ type Host struct {
 	HostBoot       string // tells the boots of the host apart
 	Account        *Account
 
-	wake    chan struct{}
+	Kicks controller.Signal // see Kick
+
 	changed atomic.Bool
 	overdue atomic.Int32               // calls of OnDrive whose work has not ended in time
 	jobs    chan func(context.Context) // for work
@@ -141,20 +143,14 @@ func NewHost(opt Options) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Host{Options: opt, HostBoot: hostBoot, wake: make(chan struct{}, 1), jobs: make(chan func(context.Context)), Boot: bootID() + "." + fmt.Sprint(time.Now().UnixNano())}, nil
+	return &Host{Options: opt, HostBoot: hostBoot, jobs: make(chan func(context.Context)), Boot: bootID() + "." + fmt.Sprint(time.Now().UnixNano())}, nil
 }
 
-// Kick wakes the daemon's loop, and makes it read etcd.
+// Kick makes the controller of the replicas look at them and at the records now.
 func (lh *Host) Kick() {
 	lh.changed.Store(true)
-	select {
-	case lh.wake <- struct{}{}:
-	default:
-	}
+	lh.Kicks.Raise()
 }
-
-// Woken gets a value after a kick.
-func (lh *Host) Woken() <-chan struct{} { return lh.wake }
 
 // Kicked reports whether there was a kick since the last call.
 func (lh *Host) Kicked() bool { return lh.changed.Swap(false) }

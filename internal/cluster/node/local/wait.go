@@ -7,23 +7,19 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"tandem/internal/cluster/controller"
 )
 
 // Last returns at most the last n items of a list.
 func Last[T any](list []T, n int) []T { return list[max(0, len(list)-n):] }
-
-// Next waits for the next multiple of a period. Waking up costs an idle daemon more than its work does, so all of its
-// loops wake up together.
-func Next(period time.Duration) <-chan time.Time {
-	return time.After(time.Until(time.Now().Truncate(period).Add(period)))
-}
 
 func Every(ctx context.Context, period time.Duration, do func()) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-Next(period):
+		case <-controller.Next(period):
 			do()
 		}
 	}

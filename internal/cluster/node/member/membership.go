@@ -9,9 +9,10 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"time"
+	"sync/atomic"
 
 	"tandem/client"
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
@@ -22,6 +23,8 @@ import (
 
 // Member is this host's part in its cluster: it joins, runs the host's member of etcd, and connects to etcd.
 type Member struct {
+	Connected controller.Signal // there is a new connection to etcd
+
 	local    *local.Host
 	records  *records.Records
 	peers    *peers.Peers
@@ -32,8 +35,8 @@ type Member struct {
 	health   *health.Monitor
 	onEvent  func(string, client.Event)
 
-	survivor   survivor
-	remembered time.Time // of the loop
+	survivor survivor
+	session  atomic.Pointer[session]
 
 	mu       sync.Mutex
 	server   *etcd.Server
@@ -69,9 +72,18 @@ func (mb *Member) embedded() *etcd.Server {
 // KnownMembers returns the members of etcd that this host's own knows of, also without a quorum.
 func (mb *Member) KnownMembers() []etcd.Member { return mb.survivor.members() }
 
-// Supervise leaves the cluster if this host must enter it again. Otherwise it returns the client for
-// the loop's next turn, which is nil while there is none or this host is still joining.
-func (mb *Member) Supervise() (c *etcd.Client, left bool, err error) {
+// Client returns the connection for the controllers, which is nil while there is none or this host is still joining.
+func (mb *Member) Client() *etcd.Client {
+	mb.mu.Lock()
+	defer mb.mu.Unlock()
+	if mb.becoming {
+		return nil
+	}
+	return mb.records.Client()
+}
+
+// Supervise leaves the cluster if this host must enter it again.
+func (mb *Member) Supervise() (left bool, err error) {
 	mb.mu.Lock()
 	server, etcdClient, becoming := mb.server, mb.records.Client(), mb.becoming
 	mb.mu.Unlock()
@@ -80,22 +92,19 @@ func (mb *Member) Supervise() (c *etcd.Client, left bool, err error) {
 		if etcdClient != nil && !becoming {
 			mb.local.Log.Info("reconnecting to the cluster, trusting only the new CA")
 			mb.Disconnect()
-			return nil, true, nil
+			return true, nil
 		}
 	default:
 	}
 	if server != nil {
 		err = server.Failed()
 	}
-	switch {
-	case errors.Is(err, etcd.ErrOut):
+	if errors.Is(err, etcd.ErrOut) {
 		mb.local.Log.Warn("the embedded etcd has stopped, and is being restarted")
 		mb.Disconnect()
-		return nil, true, nil
-	case becoming:
-		return nil, false, err
+		return true, nil
 	}
-	return etcdClient, false, err
+	return false, err
 }
 
 // errRemoved is why a host that the cluster has no record of stays outside.
@@ -149,11 +158,10 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 	mb.records.SetSettings(set)
 	mb.records.Connect(etcdClient)
 	mb.mu.Unlock()
-	mb.local.Kick()
-	mb.local.Go(func() { etcdClient.Watch(watch, mb.local.Kick) })
+	mb.session.Store(mb.newSession(watch, etcdClient, set, records.Digest(trusted)))
+	mb.Connected.Raise()
+	mb.local.Go(func() { mb.records.Watch(watch, etcdClient) })
 	mb.local.Go(func() { etcdClient.WatchEvents(watch, mb.onEvent) })
-	mb.local.Go(func() { mb.watchVoters(watch, etcdClient, set.Embedded) })
-	mb.local.Go(func() { mb.rotation.keepCertificates(watch, etcdClient, set, records.Digest(trusted)) })
 	if !set.Witness {
 		mb.admitter.ServeJoins(watch)
 	}
@@ -179,26 +187,24 @@ func (mb *Member) Disconnect() {
 }
 
 // SaveProgress writes down etcd's revision and addresses, so that a rollback is noticed and the next start finds etcd.
-func (mb *Member) SaveProgress(c *etcd.Client, now time.Time) {
-	if now.Sub(mb.remembered) < local.BeatEvery {
+func (mb *Member) SaveProgress(_ context.Context, c *etcd.Client) {
+	if mb.records.Trouble() != nil {
+		mb.addKnownVoters(c)
 		return
 	}
-	mb.remembered = now
-	if s := mb.records.Seen(); s != nil {
-		if err := c.Remember(s.Revision); err != nil {
-			mb.local.Log.Warn("could not save etcd's latest revision", "err", err)
-		}
+	if err := c.Remember(); err != nil {
+		mb.local.Log.Warn("could not save etcd's latest revision", "err", err)
 	}
 	members := mb.records.Members()
 	mb.useVoters(c, members, nil)
 }
 
-// AddKnownVoters lets the client use the voters that this host's own member knows. A daemon that has just joined may otherwise
+// addKnownVoters lets the client use the voters that this host's own member knows. A daemon that has just joined may otherwise
 // know only voters that are lost.
-func (mb *Member) AddKnownVoters(c *etcd.Client) {
-	lost, known := mb.records.Trouble() != nil, mb.records.Settings().EtcdURLs()
+func (mb *Member) addKnownVoters(c *etcd.Client) {
+	known := mb.records.Settings().EtcdURLs()
 	members := mb.survivor.members()
-	if lost && slices.ContainsFunc(records.Voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
+	if slices.ContainsFunc(records.Voters(members), func(m etcd.Member) bool { return m.Client != "" && !slices.Contains(known, m.Client) }) {
 		mb.useVoters(c, members, known)
 	}
 }

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
 )
 
 const (
-	// proveEvery is how often a host writes to etcd to see that it could.
-	proveEvery = 5 * time.Second
+	// proveEvery is how often the leader's host writes to etcd. That proves it for all VMs, and shows a member whose drive hangs.
+	proveEvery = 3*time.Second - local.Tick
 	// roomEvery is how long a full etcd is left in peace between two attempts to make room, in which
 	// its members stand still for seconds. roomAgain applies unless the data in use was too much: a member
 	// that had not shrunk yet may have raised the alarm again.
@@ -28,12 +29,12 @@ type prober struct {
 }
 
 // whyNoWrites returns why etcd takes no writes. full says that a member has reported a lack of space. An etcd that does not
-// answer is reported elsewhere.
-func (p *prober) whyNoWrites(ctx context.Context, c *etcd.Client, full bool) error {
+// answer is reported elsewhere. proves says that it is this host's job to try.
+func (p *prober) whyNoWrites(ctx context.Context, c *etcd.Client, full, proves bool) error {
 	switch {
 	case full:
 		p.told = etcd.ErrFull
-	case p.told != nil || time.Since(p.wrote) >= proveEvery:
+	case p.told != nil || proves && time.Since(p.wrote) >= proveEvery:
 		p.wrote = time.Now()
 		if err := c.Probe(ctx); ctx.Err() == nil && !errors.Is(err, etcd.ErrSilent) && !errors.Is(err, etcd.ErrForgot) {
 			p.told = err

@@ -50,31 +50,26 @@ func NewRotation(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Key
 	return &Rotation{local: lh, records: rc, peers: ps, keys: keys, table: table, reenter: make(chan struct{}, 1)}
 }
 
-// keepCertificates renews and replaces this host's certificates as needed, until ctx ends. trusts is the digest of the CAs
-// that its member of etcd was started with.
-func (ro *Rotation) keepCertificates(ctx context.Context, c *etcd.Client, set *local.Settings, trusts string) {
-	for said := ""; ; {
-		lost := ro.records.Trouble() != nil
-		var err error
-		if lost { // perhaps because the others have a new CA since the network was cut
-			_, err = ro.keys.catchUp(ctx, set)
-		} else {
-			err = ro.nextStep(ctx, c, set, trusts)
-		}
-		text := ""
-		if err != nil && !errors.Is(err, etcd.ErrChanged) {
-			text = err.Error()
-		}
-		if text != said && text != "" && ctx.Err() == nil {
-			ro.local.Log.Warn("certificates", "err", text)
-		}
-		said = text
-		select {
-		case <-ctx.Done():
-			return
-		case <-local.Next(local.BeatEvery):
-		}
+// KeepCertificates renews and replaces this host's certificates as needed.
+func (mb *Member) KeepCertificates(context.Context) {
+	s := mb.session.Load()
+	if s == nil || s.ctx.Err() != nil {
+		return
 	}
+	var err error
+	if mb.records.Trouble() != nil { // perhaps because the others have a new CA since the network was cut
+		_, err = mb.keys.catchUp(s.ctx, s.set)
+	} else if mb.Client() != nil {
+		err = mb.rotation.nextStep(s.ctx, s.client, s.set, s.trusts)
+	}
+	text := ""
+	if err != nil && !errors.Is(err, etcd.ErrChanged) {
+		text = err.Error()
+	}
+	if text != s.said && text != "" && s.ctx.Err() == nil {
+		mb.local.Log.Warn("certificates", "err", text)
+	}
+	s.said = text
 }
 
 // nextStep does the next step of a renewal or a rotation, if one is due.

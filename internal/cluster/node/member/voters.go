@@ -4,53 +4,59 @@ package member
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"tandem/internal/cluster/etcd"
-	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 )
 
 // retestTime is how long each member is tested with reads after a request has failed. By then, one whose drive hangs is known to be stuck.
 const retestTime = 15 * time.Second
 
-// watchVoters keeps the list of voters up to date until ctx ends.
-func (mb *Member) watchVoters(ctx context.Context, c *etcd.Client, embedded bool) {
-	h := c.Hearing()
-	defer h.Close()
-	var members []etcd.Member
-	var failed time.Time // when a request for them last failed
-	doubts := loadDoubts(mb.local.State)
-	b, p := &bench{silent: map[uint64]time.Time{}}, &prober{}
-	for {
-		if !embedded {
-			mb.records.SetVotes(ctx, records.Votes{External: true, Refuses: p.whyNoWrites(ctx, c, false)}, nil)
+// CheckVoters finds out which members of etcd work, and whether etcd takes writes.
+func (mb *Member) CheckVoters(context.Context) {
+	s := mb.session.Load()
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.ctx.Err() != nil:
+	case s.set.Embedded:
+		mb.checkMembers(s.ctx, s)
+	default:
+		mb.records.SetVotes(s.ctx, records.Votes{External: true, Refuses: s.prober.whyNoWrites(s.ctx, s.client, false, true)}, nil)
+	}
+}
+
+func (mb *Member) checkMembers(ctx context.Context, s *session) {
+	if records.Silent(mb.records.Trouble()) {
+		s.failed = time.Now()
+	}
+	if !s.whole || !slices.Equal(s.members, mb.KnownMembers()) {
+		if list, err := s.client.Members(ctx); err == nil {
+			s.members = list
 		} else {
-			if list, err := c.Members(ctx); err == nil {
-				members = list
-			} else {
-				failed = time.Now()
-			}
-			asked := time.Now()
-			heard := h.Ask(ctx, members)
-			if ctx.Err() == nil {
-				mb.health.Hear(members, h.Answered(), h.Stuck(), asked)
-			}
-			mb.chooseEndpoints(ctx, c, h, members, heard, time.Since(failed) < retestTime)
-			now := records.Count(members, heard, p.whyNoWrites(ctx, c, h.Full()))
-			now.Answers = records.Count(members, h.Answered(), nil).Present
-			now.Stuck = records.Count(members, h.Stuck(), nil).Present
-			if ctx.Err() == nil {
-				now.MayBeAlone = mb.noteDoubts(&doubts, members, heard)
-			}
-			mb.records.SetVotes(ctx, now, members)
-			mb.reclaimSpace(ctx, c, p, members)
-			mb.preside(ctx, c, b, b.seats(members, heard, time.Now()))
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-local.Next(local.BeatEvery):
+			s.failed = time.Now()
 		}
 	}
+	c, h, members, asked := s.client, s.hearing, s.members, time.Now()
+	heard := h.Ask(ctx, members)
+	s.whole = len(members) > 0 && !slices.ContainsFunc(members, func(m etcd.Member) bool { return !heard[m.ID] || !h.Answered()[m.ID] })
+	if ctx.Err() == nil {
+		mb.health.Hear(members, h.Answered(), h.Stuck(), asked)
+	}
+	mb.chooseEndpoints(ctx, c, h, members, heard, time.Since(s.failed) < retestTime)
+	server := mb.embedded()
+	now := records.Count(members, heard, s.prober.whyNoWrites(ctx, c, h.Full(), server != nil && server.Leads()))
+	now.Answers = records.Count(members, h.Answered(), nil).Present
+	now.Stuck = records.Count(members, h.Stuck(), nil).Present
+	if ctx.Err() == nil {
+		now.MayBeAlone = mb.noteDoubts(&s.doubts, members, heard)
+	}
+	mb.records.SetVotes(ctx, now, members)
+	mb.reclaimSpace(ctx, c, &s.prober, members)
+	mb.preside(ctx, c, &s.bench, s.bench.seats(members, heard, time.Now()))
 }

@@ -24,6 +24,9 @@ const notificationTarget = "notification target"
 // editLedger changes the cluster's ledger, which other hosts change too.
 func (nt *Notifier) editLedger(ctx context.Context, edit func(*notify.Ledger) error) error {
 	c, err := nt.records.Connected()
+	if err == nil {
+		_, err = c.Current(ctx) // another host may just have taken a request
+	}
 	if err != nil {
 		return err
 	}

@@ -44,10 +44,7 @@ func NewNotifier(lh *local.Host, rc *records.Records, hm *health.Monitor, report
 	return &Notifier{local: lh, records: rc, health: hm, reporter: reporter}
 }
 
-const (
-	notifyEvery = 2 * time.Second
-	resendEvery = 30 * time.Second
-)
+const resendEvery = 30 * time.Second
 
 // notifier is one daemon's part in the notifications.
 type notifier struct {
@@ -66,14 +63,15 @@ type ownLedger struct {
 	Planned bool `json:"planned,omitempty"` // this machine was to be switched off, so it expects to miss etcd before and after that
 }
 
-func (nt *Notifier) Notify(ctx context.Context) {
+// NewPass returns the pass that finds what there is to tell, and tells it.
+func (nt *Notifier) NewPass() func(context.Context) {
 	path := filepath.Join(nt.local.State, local.OwnLedgerFile)
 	t := &notifier{Notifier: nt, failed: map[string]time.Time{}}
 	saved, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(saved, &t.own) != nil {
 		t.own = ownLedger{}
 	}
-	local.Every(ctx, notifyEvery, func() {
+	return func(ctx context.Context) {
 		name := nt.reporter.DaemonInfo().Name
 		if name == "" || nt.health.IsStarting() {
 			return
@@ -92,7 +90,7 @@ func (nt *Notifier) Notify(ctx context.Context) {
 		if now, _ := json.Marshal(t.own); !bytes.Equal(now, saved) && etcd.WriteFile(path, now, 0o600) == nil {
 			saved = now
 		}
-	})
+	}
 }
 
 // share brings the cluster's ledger up to date, and delivers one message from it.

@@ -4,6 +4,7 @@
 package planner
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -40,6 +41,7 @@ func NewPlanner(lh *local.Host, rc *records.Records) *Planner {
 func (pl *Planner) NoteHosts(s *registry.Snapshot, now time.Time) {
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
+	maps.DeleteFunc(pl.seen, func(host string, _ observe.HostSeen) bool { _, member := s.Node(host); return !member })
 	for _, h := range s.Nodes {
 		_, up := s.Alive[h.Name]
 		if was, known := pl.seen[h.Name]; !known || was.Up != up {
@@ -82,7 +84,7 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 		}
 		in := observe.InstanceOf(s, v)
 		vm.Order, in.Started = v.Spec.StartOrder, cluster.Tick(s.States[v.Name].StartedAt)
-		vm.AtOnce = v.Asked > s.States[v.Name].Revision
+		vm.AtOnce = v.Asked > s.States[v.Name].Revision && v.Asked != v.AskedByCluster
 		in.Answers = pl.GuestIsUp != nil && pl.GuestIsUp(v.Name, uint64(in.Epoch))
 		observe.ObserveDisks(s, v, &vm, &in)
 		observe.NeedCPUModel(s, v, in, &vm, o.Hosts)

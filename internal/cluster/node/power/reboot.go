@@ -111,7 +111,7 @@ func startAgain(vm string) func(context.Context, *etcd.Client, *registry.Snapsho
 			return nil
 		}
 		v.Revision++
-		v.Asked = v.Revision
+		v.Asked, v.AskedByCluster = v.Revision, v.Revision
 		return c.SaveVM(ctx, s, v)
 	}
 }

@@ -26,8 +26,8 @@ import (
 	"tandem/internal/machine/event"
 )
 
-// Executor carries out the planned actions that fall to this host, and reports on its replicas. Only the daemon's loop uses
-// it.
+// Executor carries out the planned actions that fall to this host, and reports on its replicas. Only the controller of
+// the replicas uses it, apart from Alive.
 type Executor struct {
 	local   *local.Host
 	records *records.Records
@@ -37,10 +37,6 @@ type Executor struct {
 
 	Doing   map[string]observe.Doing
 	answers chan commandResult
-
-	beating *etcd.Client // that beat belongs to
-	beat    *etcd.Heartbeat
-	beaten  time.Time
 }
 
 // NewExecutor connects an Executor to the parts that it uses.
@@ -261,7 +257,7 @@ type commandResult struct {
 	err    error
 }
 
-// command gives a replica a command that may take a while. The loop continues, and nothing else is planned for the VM
+// command gives a replica a command that may take a while. The controller continues, and nothing else is planned for the VM
 // meanwhile.
 func (ex *Executor) command(a cluster.Action, f func() error) {
 	ex.Doing[a.VM] = observe.Doing{Kind: a.Kind, Until: time.Now().Add(time.Minute)}
@@ -377,13 +373,15 @@ func (ex *Executor) deleteVM(ctx context.Context, c *etcd.Client, s *registry.Sn
 
 // FollowOrders starts the backups that other hosts have ordered here, and ends the copies that are no longer needed.
 func (ex *Executor) FollowOrders(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
-	ex.table.freeKept(s, ex.alive().Free)
+	ex.table.freeKept(s, ex.Alive().Free)
 	for vm, p := range ex.table.procs {
 		ex.endStale(s, p)
 		if _, wanted := s.VM(vm); !wanted && !p.alive && time.Since(p.ended) > lastWords {
 			_ = p.forget()
 			ex.table.mu.Lock()
 			delete(ex.table.procs, vm)
+			delete(ex.table.mismatches, vm)
+			delete(ex.Doing, vm)
 			ex.table.mu.Unlock()
 		}
 	}
@@ -412,7 +410,7 @@ func (ex *Executor) startBackup(ctx context.Context, c *etcd.Client, s *registry
 		return err
 	}
 	p := &process{Token: b.Token, Role: observe.RoleBackup, Epoch: b.Epoch + 1}
-	if a := ex.alive(); s.States[v.Name].Memory+cluster.DefaultPolicy().Overhead > a.Free {
+	if a := ex.Alive(); s.States[v.Name].Memory+cluster.DefaultPolicy().Overhead > a.Free {
 		// Two owners chose this host at the same moment.
 		refused := p.copyRecord()
 		refused.End, refused.Why = control.EndFailed, fmt.Sprintf("%s has only %d MiB of memory left", ex.records.Self(), a.Free>>20)
@@ -456,25 +454,8 @@ func useless(s *registry.Snapshot, p *process) bool {
 	return gone && (p.status.State == "" || p.status.State == control.Receiving)
 }
 
-// Heartbeat tells etcd that this host is alive, if that is due. It is due sooner while a check is pressing.
-func (ex *Executor) Heartbeat(ctx context.Context, c *etcd.Client, now time.Time, pressing bool, archived func() map[string]registry.Archived) error {
-	if ex.beating != c {
-		ex.beating, ex.beat, ex.beaten = c, c.Heartbeat(ex.records.Self()), time.Time{}
-	}
-	if since := now.Sub(ex.beaten); since < local.BeatEvery && (!pressing || since < local.Tick/2) {
-		return nil
-	}
-	alive := ex.alive()
-	alive.CanArchive, alive.Archived = true, archived()
-	if err := ex.beat.Beat(ctx, alive); err != nil && !errors.Is(err, etcd.ErrFull) { // of that a prober tells
-		return err
-	}
-	ex.beaten = now
-	return nil
-}
-
-// alive is what this host offers.
-func (ex *Executor) alive() registry.Alive {
+// Alive is what this host offers.
+func (ex *Executor) Alive() registry.Alive {
 	ex.table.mu.Lock()
 	defer ex.table.mu.Unlock()
 	free := ex.local.Memory

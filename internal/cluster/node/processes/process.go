@@ -85,7 +85,8 @@ type process struct {
 	meter  cpushare.Meter
 	supply cpushare.Supply
 
-	settling bool // the move of a disk is being ended
+	eventsWatched bool
+	settling      bool // the move of a disk is being ended
 }
 
 func (p *process) file(name string) string { return filepath.Join(p.dir, name) }
@@ -206,6 +207,7 @@ func (tb *Table) inspect(p *process, moved *bool) {
 	var st control.Status
 	err := errors.New("not asked")
 	if is {
+		tb.watchEventsOf(p)
 		st, err = p.client.Status()
 		tb.passCrashPolicy(p, st)
 		tb.holdRemains(p, st)

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"tandem/client"
@@ -34,10 +35,11 @@ type Table struct {
 	cache   *bootfiles.Cache
 	health  *health.Monitor
 
+	inotify  syscall.RawConn // see WatchEvents; it may be nil
 	limits   limits
 	starting sync.Mutex // see Exclusively
 
-	mu    sync.Mutex // the loop alone changes procs, so it reads without the lock
+	mu    sync.Mutex // their controller alone changes procs, so it reads without the lock
 	procs map[string]*process
 	// mismatches counts, by VM, copies here that were found to differ from the log.
 	mismatches map[string]int

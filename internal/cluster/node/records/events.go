@@ -135,11 +135,10 @@ func (rc *Records) EventSoon(ctx context.Context, vm, kind, text string) {
 
 // Complain records trouble with a VM, unless it is the same as the last time.
 func (rc *Records) Complain(ctx context.Context, c *etcd.Client, vm, text string) {
-	if rc.complaints[vm] != text {
-		rc.complaints[vm] = text
+	if last, _ := rc.complaints.Swap(vm, text); last != text {
 		rc.Event(ctx, c, vm, "trouble", 0, "%s", text)
 	}
 }
 
 // ForgetComplaint lets Complain record a VM's last trouble again.
-func (rc *Records) ForgetComplaint(vm string) { delete(rc.complaints, vm) }
+func (rc *Records) ForgetComplaint(vm string) { rc.complaints.Delete(vm) }

@@ -4,12 +4,14 @@
 package records
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
 
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
@@ -22,11 +24,13 @@ type Records struct {
 	set  atomic.Pointer[local.Settings] // nil: of no cluster yet
 	News newsQueue
 
-	complaints map[string]string // the last one about each VM; only the loop uses it
+	Changed controller.Signal // the view has changed, or can be used again
+
+	complaints sync.Map // the last one about each VM
 
 	mu       sync.Mutex // no other lock is taken while it is held
 	client   *etcd.Client
-	snap     *registry.Snapshot // newest
+	snap     *registry.Snapshot // the last view that was confirmed; it outlives the client
 	trouble  error              // why etcd is not followed
 	hindered error              // why this host can't take part yet
 	votes    Votes
@@ -35,7 +39,7 @@ type Records struct {
 
 // NewRecords connects a Records to the parts that it uses.
 func NewRecords(lh *local.Host) *Records {
-	return &Records{local: lh, complaints: map[string]string{}}
+	return &Records{local: lh}
 }
 
 // Settings returns what this host knows of its cluster, or nil if it is in none.
@@ -70,8 +74,15 @@ func (rc *Records) Disconnect() {
 // Client returns the connection to etcd, or nil.
 func (rc *Records) Client() *etcd.Client { return locked(rc, &rc.client) }
 
-// Seen returns the records as the loop last read them, or nil before the first time.
-func (rc *Records) Seen() *registry.Snapshot { return locked(rc, &rc.snap) }
+// Seen returns the view of the records, however old it is, or nil before they were read. Nobody may change it.
+func (rc *Records) Seen() *registry.Snapshot {
+	if c := rc.Client(); c != nil {
+		if s, _ := c.Latest(); s != nil {
+			return s
+		}
+	}
+	return locked(rc, &rc.snap)
+}
 
 // Trouble returns why etcd is not followed, or nil if it is.
 func (rc *Records) Trouble() error { return locked(rc, &rc.trouble) }
@@ -109,14 +120,7 @@ func (rc *Records) whyDisconnected() error {
 }
 
 // Newest is like Seen, but returns empty records instead of nil.
-func (rc *Records) Newest() *registry.Snapshot {
-	rc.mu.Lock()
-	defer rc.mu.Unlock()
-	if rc.snap == nil {
-		return &registry.Snapshot{}
-	}
-	return rc.snap
-}
+func (rc *Records) Newest() *registry.Snapshot { return cmp.Or(rc.Seen(), &registry.Snapshot{}) }
 
 // SetObstacle notes why this host cannot take part in its cluster yet.
 func (rc *Records) SetObstacle(err error) {
@@ -125,14 +129,20 @@ func (rc *Records) SetObstacle(err error) {
 	rc.hindered = err
 }
 
-// SetNewest notes the records that the loop has just read.
+// SetNewest notes a view that etcd has just confirmed.
 func (rc *Records) SetNewest(s *registry.Snapshot) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	if rc.trouble != nil {
 		rc.local.Log.Info("etcd answers again")
+		defer rc.Changed.Raise()
 	}
 	rc.snap, rc.trouble = s, nil
+	for vm := range rc.complaints.Range {
+		if _, exists := s.VM(vm.(string)); !exists && len(s.Storage[rc.Self()].VMs[vm.(string)].Disks) == 0 {
+			rc.complaints.Delete(vm)
+		}
+	}
 }
 
 // SetTrouble notes that this host cannot use etcd now. Its VMs keep running.

@@ -156,6 +156,8 @@ func (rc *Records) SetVotes(ctx context.Context, now Votes, members []etcd.Membe
 	}
 	if !now.External && !maps.Equal(rc.votes.Up, now.Up) || (now.Refuses == nil) != (rc.votes.Refuses == nil) {
 		rc.local.Log.Info(now.String())
+		defer rc.Changed.Raise()
+		defer rc.local.Kick()
 	}
 	rc.votes, rc.members = now, members
 }

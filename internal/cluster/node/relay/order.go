@@ -3,6 +3,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -71,6 +72,15 @@ func (rl *Relay) OrderForPeer(vm, order string, q url.Values) (none struct{}, _ 
 func (rl *Relay) OrderHere(vm string, o control.Order) error {
 	command, arguments := o.Request()
 	return rl.askPrimary(vm, command, arguments)
+}
+
+// StatusHere asks the primary that has a token, which runs on this host.
+func (rl *Relay) StatusHere(vm, token string) (control.Status, error) {
+	p, err := rl.table.PrimaryHere(vm)
+	if err != nil || p.Token != token {
+		return control.Status{}, cmp.Or(err, etcd.ErrChanged)
+	}
+	return p.Client.Status()
 }
 
 func (rl *Relay) askPrimary(vm, command string, arguments url.Values) error {

@@ -50,14 +50,14 @@ var commands = map[string]func(c *control.Client) error{
 	"test-failover": (*control.Client).TestFailover,
 }
 
-// place is where a request about a running VM goes.
-type place struct {
+// Place is where a request about a running VM goes.
+type Place struct {
 	here bool
 	Peer client.Node
 }
 
 // Find looks for the host of a VM's primary.
-func (rl *Relay) Find(ctx context.Context, vm string) (p place, s *registry.Snapshot, c *etcd.Client, err error) {
+func (rl *Relay) Find(ctx context.Context, vm string) (p Place, s *registry.Snapshot, c *etcd.Client, err error) {
 	var in cluster.Instance
 	for end := time.Now().Add(local.FindTime); ; {
 		if c, s, err = rl.records.Load(ctx); err != nil {
@@ -72,7 +72,7 @@ func (rl *Relay) Find(ctx context.Context, vm string) (p place, s *registry.Snap
 		if in.Primary.State != cluster.Starting && !failsOver || time.Now().After(end) || ctx.Err() != nil {
 			break
 		}
-		time.Sleep(local.Tick)
+		rl.records.AwaitChange(ctx, s)
 	}
 	if in.Primary.State != cluster.Running {
 		return p, s, c, api.Refuse("%s is not running: start it, or wait until it has started; tandem info %s shows its state", vm, vm)
@@ -122,7 +122,7 @@ func (rl *Relay) Command(ctx context.Context, vm, command string) error {
 	return rl.commandAt(ctx, p, vm, command)
 }
 
-func (rl *Relay) commandAt(ctx context.Context, p place, vm, command string) error {
+func (rl *Relay) commandAt(ctx context.Context, p Place, vm, command string) error {
 	if p.here {
 		return rl.CommandHere(vm, command)
 	}

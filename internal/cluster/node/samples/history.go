@@ -8,11 +8,13 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"math"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"time"
 
 	"tandem/client"
@@ -54,13 +56,20 @@ var figures = []figure{
 	}},
 }
 
-// keeper writes the history of VMs. Only one goroutine uses it.
+// keeper writes the history of VMs.
 type keeper struct {
-	dir  string
-	log  *slog.Logger
-	done time.Time // minutes until then are kept
-	said bool      // that something can't be written
+	dir     string
+	log     *slog.Logger
+	done    time.Time // minutes until then are kept
+	saved   time.Time
+	sparing bool // it writes only every spareTime, for a witness's memory card
+
+	mu      sync.Mutex
+	unsaved map[string][]history.Point // by VM, the oldest first
+	said    bool                       // that something can't be written
 }
+
+const spareTime = 30 * time.Minute
 
 // late is how long after the end of a minute the samples of all hosts have arrived.
 const late = 5 * time.Second
@@ -83,15 +92,43 @@ func (k *keeper) add(list []client.Sample, now time.Time) {
 			vms[s.VM] = append(vms[s.VM], s)
 		}
 	}
+	if k.collect(vms); !k.sparing || now.Sub(k.saved).Abs() >= spareTime {
+		k.saved = now
+		k.flush()
+	}
+}
+
+func (k *keeper) collect(vms map[string][]client.Sample) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.unsaved == nil {
+		k.unsaved = map[string][]history.Point{}
+	}
 	for vm, list := range vms {
-		if err := k.write(vm, list); err != nil && !k.said {
-			k.said = true
-			k.log.Warn("could not save the history of a VM", "vm", vm, "err", err)
+		for len(list) > 0 {
+			minute, n := list[0].Time.Truncate(time.Minute), 1
+			for n < len(list) && list[n].Time.Before(minute.Add(time.Minute)) {
+				n++
+			}
+			k.unsaved[vm], list = append(k.unsaved[vm], pointOf(minute, list[:n])), list[n:]
 		}
 	}
 }
 
-func (k *keeper) write(vm string, list []client.Sample) error {
+// flush writes the minutes that are only in memory.
+func (k *keeper) flush() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for vm, points := range k.unsaved {
+		if err := k.write(vm, points); err != nil && !k.said {
+			k.said = true
+			k.log.Warn("could not save the history of a VM", "vm", vm, "err", err)
+		}
+	}
+	k.unsaved = nil
+}
+
+func (k *keeper) write(vm string, points []history.Point) error {
 	if err := os.MkdirAll(k.dir, 0o700); err != nil {
 		return err
 	}
@@ -100,15 +137,10 @@ func (k *keeper) write(vm string, list []client.Sample) error {
 		return err
 	}
 	defer h.Close()
-	for len(list) > 0 {
-		minute, n := list[0].Time.Truncate(time.Minute), 1
-		for n < len(list) && list[n].Time.Before(minute.Add(time.Minute)) {
-			n++
-		}
-		if err := h.Add(pointOf(minute, list[:n])); err != nil {
+	for _, p := range points {
+		if err := h.Add(p); err != nil {
 			return err
 		}
-		list = list[n:]
 	}
 	return nil
 }
@@ -133,6 +165,12 @@ func pointOf(minute time.Time, list []client.Sample) history.Point {
 
 // forget removes the history of deleted VMs.
 func (k *keeper) forget(s *registry.Snapshot) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(k.unsaved, func(vm string, points []history.Point) bool {
+		v, exists := s.VM(vm)
+		return !exists || points[0].Time.Before(v.Made.Truncate(time.Minute))
+	})
 	list, _ := os.ReadDir(k.dir)
 	for _, f := range list {
 		if v, is := s.VM(f.Name()); !is || local.Predates(filepath.Join(k.dir, f.Name()), v) {
@@ -149,7 +187,7 @@ const (
 
 // History returns what this daemon has stored of a VM's past.
 func (sp *Sampler) History(ctx context.Context, name string, query url.Values) (client.History, error) {
-	_, _, v, err := sp.records.LoadVM(ctx, name)
+	_, s, v, err := sp.records.LoadVM(ctx, name)
 	if err != nil {
 		return client.History{}, err
 	}
@@ -167,6 +205,8 @@ func (sp *Sampler) History(ctx context.Context, name string, query url.Values) (
 			return client.History{}, api.Refuse("points=%s: give a number from 1 to %d", text, mostPoints)
 		}
 	}
+	sp.past.forget(s)
+	sp.past.flush()
 	path := filepath.Join(sp.local.State, historyDir, v.Name)
 	if local.Predates(path, v) {
 		return client.History{Step: 60, Points: []client.Past{}}, nil

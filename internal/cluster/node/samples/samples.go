@@ -41,6 +41,7 @@ type Sampler struct {
 	table   *processes.Table
 	health  *health.Monitor
 	hub     *api.Hub
+	past    keeper
 
 	mu     sync.Mutex
 	series map[string]*series // of copies here, by VM
@@ -48,7 +49,8 @@ type Sampler struct {
 
 // NewSampler connects a Sampler to the parts that it uses.
 func NewSampler(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, hm *health.Monitor, hub *api.Hub) *Sampler {
-	return &Sampler{local: lh, records: rc, peers: ps, table: table, health: hm, hub: hub, series: map[string]*series{}}
+	return &Sampler{local: lh, records: rc, peers: ps, table: table, health: hm, hub: hub, series: map[string]*series{},
+		past: keeper{dir: filepath.Join(lh.State, historyDir), log: lh.Log, sparing: lh.Witness}}
 }
 
 const (
@@ -101,7 +103,7 @@ func (sp *Sampler) Sample(now time.Time) {
 			s = &series{}
 			sp.series[vm] = s
 		}
-		if now.Sub(s.at) < sampleEvery {
+		if now.Sub(s.at) < sampleEvery-local.Tick/2 {
 			continue
 		}
 		s.memory, s.protected = memoryOf(p.PID), new(sp.health.ProtectedHere(vm, p.Status))
@@ -202,17 +204,16 @@ func (sp *Sampler) gather(ctx context.Context, s *registry.Snapshot, clients map
 	return append([]client.Sample{}, ownSamples(s, list)...)
 }
 
-// Feed sends the newest samples to the event stream while it has readers, and stores the history of all VMs.
-func (sp *Sampler) Feed(ctx context.Context) {
+// NewFeed returns the pass that sends the newest samples to the event stream while it has readers, and stores the history
+// of all VMs. end is called after the last pass.
+func (sp *Sampler) NewFeed() (pass func(context.Context), end func()) {
 	clients := map[string]*http.Client{}
-	defer closeAll(clients)
-	past := keeper{dir: filepath.Join(sp.local.State, historyDir), log: sp.local.Log}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-local.Next(sampleEvery):
-		}
+	past := &sp.past
+	end = func() {
+		closeAll(clients)
+		past.flush()
+	}
+	return func(ctx context.Context) {
 		s := sp.records.Seen()
 		if now := time.Now(); s != nil && past.due(now) {
 			past.forget(s) // first, or a new VM's minutes would go into the file of a deleted namesake
@@ -220,7 +221,7 @@ func (sp *Sampler) Feed(ctx context.Context) {
 		}
 		if s == nil || sp.hub.Readers() == 0 {
 			closeAll(clients)
-			continue
+			return
 		}
 		newest := map[string]client.Sample{}
 		for _, x := range sp.gather(ctx, s, clients, "", time.Now().Add(-3*sampleEvery)) {
@@ -234,7 +235,7 @@ func (sp *Sampler) Feed(ctx context.Context) {
 		}
 		slices.SortFunc(tick.Samples, func(a, b client.Sample) int { return strings.Compare(a.VM, b.VM) })
 		sp.hub.Tick(tick)
-	}
+	}, end
 }
 
 // memoryOf returns the memory that only one process uses, in bytes. Nearly all of a replica's is its guest's.

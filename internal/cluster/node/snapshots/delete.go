@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
@@ -22,9 +21,6 @@ import (
 
 // A snapshot is deleted by marking it in etcd (registry.SnapshotMark). From then on no host lists
 // or copies it. Each host removes its files and signs the mark, and the last one removes the mark.
-
-// ReadMarksEvery is how often a host reads the marks.
-const ReadMarksEvery = 2 * time.Second
 
 // Delete deletes a snapshot at an operator's request.
 func (ct *Catalog) Delete(ctx context.Context, vm, name string) (struct{}, error) {

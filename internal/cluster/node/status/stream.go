@@ -14,7 +14,6 @@ import (
 
 // Publish sends what has changed since the last call to the event stream.
 func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) {
-	defer rp.PublishInfo()
 	d, o, err := rp.planner.Plan(s, now, nil)
 	if err != nil {
 		return

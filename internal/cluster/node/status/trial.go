@@ -18,7 +18,7 @@ import (
 
 // CheckTestFailover refuses to kill the primary of a VM that is not protected. It waits a moment for one that is about to be.
 func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot, vm string) error {
-	for end := time.Now().Add(local.FindTime); ; time.Sleep(local.Tick) {
+	for end := time.Now().Add(local.FindTime); ; {
 		d, o, err := rp.planner.Plan(s, time.Now(), nil)
 		if err != nil {
 			return err
@@ -31,6 +31,7 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 		if i.Status != cluster.IsStarting.String() || time.Now().After(end) || ctx.Err() != nil {
 			return api.Refuse("%s is %s: a failover can be tested only while the VM is protected", vm, client.Joined(i.Status, i.Detail))
 		}
+		rp.records.AwaitChange(ctx, s)
 		if _, s, err = rp.records.Load(ctx); err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/controller"
 )
 
 // goals are what a client can wait for. A VM that does not exist meets only client.UntilGone.
@@ -38,6 +38,8 @@ func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (a
 	}
 	ctx, cancel := api.While(ctx)
 	defer cancel()
+	changed, stop := controller.Listen(&rp.records.Changed)
+	defer stop()
 	for end := time.Now().Add(limit); ; {
 		answer, final, err := rp.check(ctx, name, until)
 		if final || !time.Now().Before(end) {
@@ -46,7 +48,8 @@ func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (a
 		select {
 		case <-ctx.Done():
 			return answer, err
-		case <-time.After(local.Tick):
+		case <-changed:
+		case <-time.After(min(time.Until(end), time.Second)):
 		}
 	}
 }

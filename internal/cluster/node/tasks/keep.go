@@ -20,7 +20,7 @@ const (
 	maxRestarts = 5
 )
 
-// Keep takes up the tasks that are this host's to do, and passes on cancellations. The daemon's loop calls it.
+// Keep takes up the tasks that are this host's to do, and passes on cancellations.
 func (rn *Runner) Keep(ctx context.Context, s *registry.Snapshot, now time.Time) {
 	rn.swept.Do(func() { rn.local.Go(func() { rn.sweepDirs(ctx) }) })
 	for _, t := range s.Tasks {

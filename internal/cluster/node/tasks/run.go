@@ -3,6 +3,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -138,18 +139,17 @@ func (r *Run) update(ctx context.Context, f func(*registry.Task)) error {
 	})
 }
 
-// Follow waits for work that others do. It calls look with fresh records, less and less often, until that is done or fails.
+// Follow waits for work that others do. It calls look as Records.Await does, until that is done or fails.
 func (r *Run) Follow(ctx context.Context, look func(*registry.Snapshot) (done bool, err error)) error {
-	return Poll(ctx, func() (bool, error) {
-		_, s, err := r.runner.records.Load(ctx)
-		if err != nil {
-			return false, nil
-		}
-		return look(s)
+	var failure error
+	err := r.runner.records.Await(ctx, func(s *registry.Snapshot) (done bool) {
+		done, failure = look(s.Clone())
+		return done || failure != nil
 	})
+	return cmp.Or(failure, err)
 }
 
-// Poll is Follow without the records.
+// Poll waits for what the records do not show. It calls look less and less often.
 func Poll(ctx context.Context, look func() (done bool, err error)) error {
 	for began := time.Now(); ; {
 		if done, err := look(); done || err != nil {

@@ -199,11 +199,7 @@ func (cr *Creator) loadOnceUnused(ctx context.Context, q client.CreateRequest) (
 		if !errors.Is(err, stores.ErrLeaving) || time.Now().After(end) {
 			return c, s, err
 		}
-		select {
-		case <-ctx.Done():
-			return c, s, err
-		case <-time.After(local.LookTime):
-		}
+		cr.records.AwaitChange(ctx, s)
 	}
 }
 

@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcd
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/singleflight"
+
+	"tandem/internal/cluster/registry"
+)
+
+// view is a client's copy of the records. A watch keeps it current, but is not trusted to. The view counts only after a
+// linearizable read of one key has shown that etcd is at no later revision. In any other case, such as a watch that hangs,
+// a compaction or a restored etcd, all records are read again.
+type view struct {
+	confirming singleflight.Group
+
+	mu        sync.Mutex
+	kvs       map[string]*mvccpb.KeyValue // as they were at revision; nil before the first read
+	revision  int64
+	changed   int64                     // the revision by which one of them had last changed
+	seen      int64                     // the highest in any of etcd's answers, such as to this client's writes
+	confirmed time.Time                 // when the last good read was sent; zero after a failure
+	loaded    time.Time                 // when all records were last read; zero after a failure
+	fresh     map[string]registry.Fresh // by host
+	decoded   *registry.Snapshot        // nil after a change
+	notify    func()                    // nil without a watch
+	rewatch   context.CancelFunc
+}
+
+const (
+	// confirmedFor is how long one confirmation serves View.
+	confirmedFor = 500 * time.Millisecond
+	// reloadEvery heals a view whose etcd was restored, and had passed its revision again before anybody looked.
+	reloadEvery = time.Minute
+)
+
+var viewed = slices.Concat(prefixes, []string{"cluster", "outages", "notifications"})
+
+// Current returns the records as a linearizable read would. They are shared, so a caller that saves one uses Snapshot.Clone.
+func (c *Client) Current(ctx context.Context) (*registry.Snapshot, error) {
+	if err := c.confirm(ctx); err != nil {
+		return nil, err
+	}
+	return c.Latest()
+}
+
+// View is like Current, but may lack what other clients have written in the last half second.
+func (c *Client) View(ctx context.Context) (*registry.Snapshot, error) {
+	if err := c.confirmIfStale(ctx); err != nil {
+		return nil, err
+	}
+	return c.Latest()
+}
+
+// Latest returns the view however old it is, or nil if it was never read.
+func (c *Client) Latest() (_ *registry.Snapshot, err error) {
+	v := &c.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.decoded == nil && v.kvs != nil {
+		if v.decoded, err = decode(v.kvs, v.changed); err == nil {
+			v.refresh(v.decoded)
+		}
+	}
+	return v.decoded, err
+}
+
+func (c *Client) confirmIfStale(ctx context.Context) error {
+	v := &c.view
+	v.mu.Lock()
+	needed, watched := v.seen, v.notify != nil
+	v.mu.Unlock()
+	if watched && !v.covers(needed, confirmedFor) {
+		if _, err, _ := v.confirming.Do("", func() (any, error) { return nil, c.confirm(context.WithoutCancel(ctx)) }); err != nil {
+			return err
+		}
+	}
+	if watched && v.covers(needed, 2*patience) { // a shared read may have begun before the caller's last write
+		return nil
+	}
+	return c.confirm(ctx)
+}
+
+func (v *view) covers(revision int64, age time.Duration) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.revision >= revision && time.Since(v.confirmed) < age
+}
+
+// confirm brings the view up to etcd's present revision.
+func (c *Client) confirm(ctx context.Context) error {
+	v, began := &c.view, time.Now()
+	v.mu.Lock()
+	before, whole := max(v.revision, v.seen), began.Sub(v.loaded) >= reloadEvery
+	v.mu.Unlock()
+	for ; ; whole = true {
+		var wanted []string
+		if whole {
+			wanted = viewed
+		}
+		kvs, revision, err := c.read(ctx, wanted)
+		v.mu.Lock()
+		restored := revision < before || !sameRecord(kvs[identityKey], v.kvs[identityKey])
+		done := err != nil || whole || !restored && v.revision >= revision
+		switch {
+		case err != nil:
+			v.confirmed, v.loaded = time.Time{}, time.Time{}
+		case whole:
+			v.confirmed, v.loaded = began, began
+			v.replace(kvs, revision, restored)
+		case done:
+			v.confirmed = began
+		}
+		v.mu.Unlock()
+		if done {
+			return err
+		}
+	}
+}
+
+func sameRecord(a, b *mvccpb.KeyValue) bool {
+	return a.GetModRevision() == b.GetModRevision() && bytes.Equal(a.GetValue(), b.GetValue())
+}
+
+// replace takes all records, unless the watch has brought later ones meanwhile. v.mu is held.
+func (v *view) replace(kvs map[string]*mvccpb.KeyValue, revision int64, restored bool) {
+	if restored {
+		if v.seen = revision; v.rewatch != nil {
+			v.rewatch()
+		}
+	} else if revision < v.revision {
+		return
+	}
+	if v.revision = revision; restored || !maps.EqualFunc(kvs, v.kvs, sameRecord) {
+		if v.kvs, v.changed, v.decoded = kvs, revision, nil; v.notify != nil {
+			v.notify()
+		}
+	}
+}
+
+// saw notes the revision of an answer.
+func (v *view) saw(revision int64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.seen = max(v.seen, revision)
+}
+
+// Watch keeps the view current from its first read until ctx ends. It calls changed, which must neither block nor use the
+// client, after a change of a record or of a snapshot's mark.
+func (c *Client) Watch(ctx context.Context, changed func()) {
+	v := &c.view
+	for ctx.Err() == nil {
+		watch, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+		v.mu.Lock()
+		from := v.revision
+		v.notify, v.rewatch = changed, cancel
+		v.mu.Unlock()
+		if from > 0 {
+			for resp := range c.c.Watch(watch, root, clientv3.WithPrefix(), clientv3.WithRev(from+1)) {
+				v.apply(watch, resp.Events)
+			}
+		}
+		select {
+		case <-watch.Done():
+		case <-time.After(time.Second):
+		}
+		cancel()
+	}
+}
+
+// apply takes the events of whole revisions.
+func (v *view) apply(watch context.Context, events []*clientv3.Event) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if watch.Err() != nil { // they may be from before a restore
+		return
+	}
+	had := v.revision
+	for _, e := range events {
+		key, revision := string(e.Kv.Key), e.Kv.ModRevision
+		v.revision = max(v.revision, revision)
+		switch {
+		case strings.HasPrefix(key, marksKey):
+			v.notify()
+		case revision > had && isUnder(key, viewed):
+			if v.kvs[key] = e.Kv; e.Type == mvccpb.DELETE {
+				delete(v.kvs, key)
+			}
+			v.changed, v.decoded = revision, nil
+			v.notify()
+		}
+	}
+}
+
+// Refresh puts a host's newest times and counters into all later snapshots, for as long as its Alive record stays the same.
+func (c *Client) Refresh(host string, f registry.Fresh) {
+	v := &c.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	maps.DeleteFunc(v.fresh, func(host string, _ registry.Fresh) bool { return v.kvs[aliveKey(host)] == nil })
+	if v.fresh[host] = f; v.decoded != nil {
+		v.decoded = v.decoded.Clone()
+		v.refresh(v.decoded)
+	}
+}
+
+// refresh is called with v.mu held.
+func (v *view) refresh(s *registry.Snapshot) {
+	for host, f := range v.fresh {
+		if revision, up := s.Mods[aliveKey(host)]; up && revision == f.Revision && s.Alive[host].Boot == f.Alive.Boot {
+			s.Alive[host] = f.Alive
+		}
+	}
+}

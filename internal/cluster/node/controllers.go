@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/presence"
+	"tandem/internal/cluster/node/snapshots"
+	"tandem/internal/cluster/registry"
+)
+
+// controllers is all the work that a daemon repeats.
+type controllers struct {
+	*Node
+	rows controller.Table
+	ends []func() // are called after the last passes
+
+	polled controller.Signal // the replicas have given their status
+	found  controller.Signal // this host's report may have changed
+	acted  controller.Signal // the records have what the replicas have said
+	judged controller.Signal // there is a new status
+
+	collected atomic.Bool                 // there is evidence to report
+	reported  atomic.Pointer[etcd.Client] // through which the replicas were reported; before that the records may be of the last boot
+	replicas  replicaState
+}
+
+// hangTime is how long the pass of a vital controller may take, before the host lets its lease end.
+const hangTime = 30 * time.Second
+
+// newControllers returns the table. Beside it, only listeners and samplers have goroutines for the daemon's whole life.
+func (n *Node) newControllers() *controllers {
+	const tick, second, rarely = local.Tick, time.Second, 10 * time.Second
+	cs := &controllers{Node: n}
+	on := func(signals ...*controller.Signal) []*controller.Signal { return signals }
+	changed, judged := &n.records.Changed, on(&cs.judged)
+	cs.rows = controller.Table{
+		{Name: "view", Wakes: on(changed), Every: second, Vital: true, Pass: cs.connected(cs.confirmView)},
+		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
+		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: n.member.CheckVoters},
+		{Name: "guard", Every: second, Pass: cs.connected(n.member.SaveProgress)},
+		{Name: "certificates", Wakes: on(changed), Every: 2 * second, Pass: n.member.KeepCertificates},
+		{Name: "links", Every: tick, Pass: n.health.NewLinkChecks()},
+		{Name: "evidence", Wakes: on(&cs.polled), Every: tick, Vital: true, Pass: cs.collect},
+		{Name: "status", Wakes: on(changed, &cs.acted), Every: local.LoadEvery, Vital: true, Pass: cs.judge},
+		{Name: "notifications", Every: 2 * second, Pass: n.notifier.NewPass()},
+		{Name: "history", Every: second, Pass: cs.ending(n.sampler.NewFeed())},
+		{Name: "flushes", Every: rarely, Pass: cs.viewing(n.evidence.ReportFlushTime)},
+		{Name: "reboot", Wakes: judged, Every: rarely, Pass: cs.viewing(n.power.EndReboot)},
+		{Name: "hardware", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.changer.Keep))},
+		{Name: "tasks", Wakes: judged, Every: rarely, Pass: cs.viewing(cs.keepTasks)},
+	}
+	if n.local.Witness {
+		return cs
+	}
+	for _, c := range (controller.Table{
+		{Name: "lease", Every: second, Pass: cs.connected(cs.renew)},
+		{Name: "report", Wakes: on(&cs.found), Every: second, Vital: true, Pass: cs.connected(cs.report)},
+		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
+		{Name: "samples", Wakes: on(&cs.polled), Every: rarely, Pass: func(context.Context) { n.sampler.Sample(time.Now()) }},
+		{Name: "checks", Every: tick, Pass: cs.ending(n.health.NewChecks())},
+		{Name: "outages", Every: judge.CheckEvery, Pass: n.health.NewRecorder()},
+		{Name: "conditions", Wakes: judged, Every: rarely, Pass: cs.viewing(n.evidence.NoteConditions)},
+		{Name: "restarts", Wakes: judged, Every: rarely, Pass: cs.viewing(n.evidence.RestartGuests)},
+		{Name: "start", Wakes: judged, Every: rarely, Pass: cs.viewing(n.power.StartAfterShutdown)},
+		{Name: "boot files", Wakes: judged, Every: rarely, Pass: cs.viewing(cs.keepBootFiles)},
+		{Name: "schedules", Wakes: judged, Every: rarely, Pass: cs.viewing(n.scheduler.KeepSnapshots)},
+		{Name: "verifications", Wakes: judged, Every: rarely, Pass: cs.viewing(n.verifier.KeepVerifying)},
+		{Name: "archives", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.shipper.Keep))},
+		{Name: "restores", Wakes: judged, Every: rarely, Pass: cs.viewing(n.rewinder.KeepVerifying)},
+		{Name: "deleted snapshots", Wakes: on(&n.local.Kicks), Every: rarely, Pass: cs.trying(n.catalog.SweepSnapshots)},
+		{Name: "snapshot copies", Every: snapshots.ScanEvery, Pass: cs.trying(n.transfer.NewCopier())},
+		{Name: "evacuation", Every: snapshots.ScanEvery, Pass: cs.trying(n.storage.NewEvacuator())},
+	}) {
+		c.Pass = cs.onServer(c.Pass)
+		cs.rows = append(cs.rows, c)
+	}
+	return cs
+}
+
+func (cs *controllers) run(ctx context.Context) {
+	cs.rows.Run(ctx)
+	for _, end := range cs.ends {
+		end()
+	}
+}
+
+func (cs *controllers) hanging() string { return cs.rows.Hanging(hangTime) }
+
+type (
+	pass = func(context.Context)
+	// viewPass gets a clone of the view, through which it may save records.
+	viewPass = func(context.Context, *etcd.Client, *registry.Snapshot, time.Time)
+)
+
+func (cs *controllers) ending(p pass, end func()) pass {
+	cs.ends = append(cs.ends, end)
+	return p
+}
+
+func (cs *controllers) isWitness() bool {
+	set := cs.records.Settings()
+	return cs.local.Witness || set != nil && set.Witness
+}
+
+// onServer skips a pass on a machine that has joined as a witness, however its daemon was started.
+func (cs *controllers) onServer(p pass) pass {
+	return func(ctx context.Context) {
+		if !cs.isWitness() {
+			p(ctx)
+		}
+	}
+}
+
+// connected skips a pass while this machine is in no cluster.
+func (cs *controllers) connected(p func(context.Context, *etcd.Client)) pass {
+	return func(ctx context.Context) {
+		if c := cs.member.Client(); c != nil {
+			p(ctx, c)
+		}
+	}
+}
+
+// viewing skips a pass while the view is stale, so that nothing is done or said on old records.
+func (cs *controllers) viewing(p viewPass) pass {
+	return cs.connected(func(ctx context.Context, c *etcd.Client) {
+		if cs.records.Trouble() != nil || !cs.isWitness() && cs.reported.Load() != c {
+			return
+		}
+		if s, err := c.View(ctx); err == nil {
+			p(ctx, c, s.Clone(), time.Now())
+		}
+	})
+}
+
+func reading(p func(context.Context, *registry.Snapshot)) viewPass {
+	return func(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, _ time.Time) { p(ctx, s) }
+}
+
+func (cs *controllers) trying(work func(context.Context) error) pass {
+	return cs.viewing(reading(func(ctx context.Context, _ *registry.Snapshot) {
+		if err := work(ctx); err != nil {
+			cs.local.Log.Debug("work on snapshots is postponed", "err", err)
+		}
+	}))
+}

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package member
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"tandem/internal/cluster"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+)
+
+// session is what the controllers of the voters and the certificates remember during one connection to etcd.
+type session struct {
+	ctx    context.Context // ends with the connection
+	client *etcd.Client
+	set    *local.Settings
+
+	trusts string // the digest of the CAs with which this host's member was started
+	said   string // the last trouble with certificates
+
+	mu      sync.Mutex // is held for a pass over the voters
+	hearing *etcd.Hearing
+	members []etcd.Member
+	whole   bool      // all of them were heard
+	failed  time.Time // when a request to etcd last failed
+	doubts  cluster.Doubts
+	bench   bench
+	prober  prober
+}
+
+func (mb *Member) newSession(ctx context.Context, c *etcd.Client, set *local.Settings, trusts string) *session {
+	s := &session{ctx: ctx, client: c, set: set, trusts: trusts, hearing: c.Hearing(), doubts: loadDoubts(mb.local.State), bench: bench{silent: map[uint64]time.Time{}}}
+	context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.hearing.Close()
+	})
+	return s
+}

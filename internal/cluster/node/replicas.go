@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/registry"
+)
+
+// replicaState is what the controller of the replicas remembers.
+type replicaState struct {
+	known   atomic.Bool           // they were polled
+	planErr atomic.Pointer[error] // of the last plan
+
+	polled, planned time.Time
+	stirred         time.Time // when something last changed
+	owed            bool      // a plan is due, and could not be made
+}
+
+func (r *replicaState) failure() error { return *cmp.Or(r.planErr.Load(), new(error)) }
+
+// restlessTime is how long after a change the replicas and their disks are looked at in every pass, because more tends to follow.
+const restlessTime = 3 * time.Second
+
+// keepReplicas looks at this host's replicas and their disks, and then starts, moves and ends them. These steps are one
+// controller because they depend on their order: no record that is acted on may be older than the look at the host.
+func (cs *controllers) keepReplicas(ctx context.Context) {
+	r, now := &cs.replicas, time.Now()
+	entered := func(period time.Duration, since time.Time) bool {
+		return !now.Truncate(period).Equal(since.Truncate(period))
+	}
+	changed := cs.local.Kicked() || cs.health.Pressing(now)
+	restless := changed || now.Sub(r.stirred) < restlessTime || cs.table.Restless()
+	if !restless && !entered(time.Second, r.polled) {
+		return
+	}
+	changed, r.polled = cs.table.Poll() || changed, now
+	r.known.Store(true)
+	cs.polled.Raise()
+
+	r.owed = r.owed || changed || entered(local.LoadEvery, r.planned)
+	c := cs.member.Client()
+	if c == nil || !r.owed && !restless {
+		return
+	}
+	if changed = cs.storage.ScanStorage(now) || changed; changed {
+		r.stirred, r.owed = now, true
+	}
+	cs.executor.FinishDiskMoves(ctx)
+	if announced, err := cs.announcer.State(c); !r.owed || !announced || err != nil {
+		return
+	}
+	s, err := c.Current(ctx)
+	if err != nil {
+		return
+	}
+	r.planned, r.owed = now, false
+	s = s.Clone()
+	cs.reportReplicas(ctx, c, s, now)
+	if cs.reported.Swap(c) != c || changed {
+		cs.acted.Raise()
+	}
+	r.planErr.Store(new(cs.act(ctx, c, s, now)))
+	cs.table.SaveEvents(ctx, c)
+}
+
+func (cs *controllers) reportReplicas(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+	cs.executor.CollectResults(ctx, c)
+	cs.executor.ClearDeadMark(ctx, c, s)
+	cs.storage.ReportStorage(ctx, c, s)
+	cs.storage.CheckForks(ctx, c, s)
+	cs.executor.ReportCopies(ctx, c, s)
+	cs.executor.UpdateStates(ctx, c, s)
+	cs.evidence.KeepProofs(ctx, c, s, now)
+	cs.planner.NoteHosts(s, now)
+}
+
+func (cs *controllers) act(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
+	d, o, err := cs.planner.Plan(s, now, cs.executor.Doing)
+	if err != nil {
+		return err
+	}
+	cs.table.Exclusively(func() {
+		for _, a := range d.Actions {
+			if a.By == cs.records.Self() && !cs.cache.WaitsForBootFiles(ctx, s, a) {
+				cs.executor.Execute(ctx, c, s, a)
+			}
+		}
+		cs.executor.FollowOrders(ctx, c, s)
+		cs.storage.PruneDisks(ctx, c, s)
+	})
+	cs.planner.EndMoves(ctx, c, s, d, o)
+	return nil
+}
