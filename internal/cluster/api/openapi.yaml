@@ -1508,6 +1508,7 @@ components:
         revision: {type: integer, format: int64}
         power: {type: boolean, description: the VM should run}
         asked: {type: integer, format: int64}
+        asked_by_cluster: {type: integer, format: int64, description: equals asked if tandem itself has asked for the start}
         requests: {type: array, items: {type: string}, description: digests of the latest requests that had an Idempotency-Key}
         told: {type: integer, format: int64, description: Unix time of the last request to start or protect the VM}
         deleted: {type: boolean, description: the VM is being deleted}

@@ -17,7 +17,13 @@ import (
 
 // Interval returns the time until the next sample. It is random, or the samples could keep step with
 // something that wakes the thread.
-func Interval() time.Duration { return rand.N(200 * time.Millisecond) }
+// It is longer while all threads are idle, but so short that no single sample can make one Short.
+func Interval(idle bool) time.Duration {
+	if idle {
+		return 300*time.Millisecond + rand.N(200*time.Millisecond)
+	}
+	return rand.N(200 * time.Millisecond)
+}
 
 // Sample is the state of a thread at one moment.
 type Sample struct {

@@ -31,6 +31,9 @@ type Meter struct {
 	short        time.Time // the last moment at which it was short
 }
 
+// Idle reports whether the thread has hardly wanted to run lately.
+func (m *Meter) Idle() bool { return m.wanted < 0.03 }
+
 // Add takes the next sample, and returns the verdict.
 func (m *Meter) Add(s Sample) Supply {
 	passed, used := s.Time.Sub(m.last.Time), s.Used-m.last.Used

@@ -38,7 +38,7 @@ type simulated struct {
 // simulate lets adjust change each controller before it starts.
 func simulate(t *testing.T, lease time.Duration, adjust func(*controller.Controller), test func(simulated)) {
 	synctest.Test(t, func(t *testing.T) {
-		n, err := New(local.Options{State: t.TempDir(), Run: t.TempDir(), Memory: 1 << 30, Versions: []uint32{1}, Log: slog.New(slog.DiscardHandler)})
+		n, err := New(local.Options{State: t.TempDir(), Run: t.TempDir(), Memory: 16 << 30, Versions: []uint32{1}, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -163,8 +163,8 @@ func TestYear(t *testing.T) {
 				d.Errorf("%s: grown from %d to %d", what, half[what], size)
 			}
 		}
-		if events, _ := d.other.Events(d.Context(), "broken"); len(events) < etcd.KeptEvents || len(d.load().VMs) != 1 {
-			d.Errorf("the daemon has not worked: %d events, and %d VMs are left", len(events), len(d.load().VMs))
+		if events, _ := d.other.Events(d.Context(), "broken"); len(events) == 0 || d.load().States["broken"].Failures < 100 {
+			d.Errorf("the daemon has not worked: %d events, and the state %+v", len(events), d.load().States["broken"])
 		}
 	})
 }

@@ -6,6 +6,7 @@ package failover
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -140,16 +141,12 @@ func TestSizeManyVMs(t *testing.T) {
 	const count = 30
 	c := newLargeServers(t, lab.LANNetwork)
 	img := lab.CopyImage(t, lab.Must(lab.SmallRedis()))
-	address := func(i int) string { return fmt.Sprint("10.99.0.", 100+i) }
 	for i := range count {
-		vm := fmt.Sprint("vm", i)
-		c.Network = fmt.Sprintf("tap:%s,bridge=br0", vm)
-		c.Create(vm, img, "--disk", "replicated", "--memory", "128M", "--append", "tandem.ip="+address(i)+"/24")
-		c.Must(c.DatabaseAt(address(i) + ":6379").C.Close())
+		startNumbered(c, img, i)
 	}
 	var writers []*lab.Writer
 	for i := range count {
-		writers = append(writers, lab.StartRestful(c.DatabaseAt(address(i)+":6379"), func(int) time.Duration { return time.Second }))
+		writers = append(writers, lab.StartRestful(c.DatabaseAt(numberedAddress(i)+":6379"), func(int) time.Duration { return time.Second }))
 		time.Sleep(time.Second / count) // so that some client asks at any moment
 	}
 	daemon := client.NewClient(c.Path("w", "run"))
@@ -209,20 +206,40 @@ func TestSizeManyVMs(t *testing.T) {
 
 // The daemons of a cluster with one idle, protected VM.
 func TestSizeIdleDaemon(t *testing.T) {
-	c := newLargeServers(t, lab.LANNetwork)
-	c.Create("db", lab.Guest(t), "--disk", "replicated")
-	c.Must(c.Login("a", "db").In.Close())
-	c.Protected("db")
-	time.Sleep(10 * time.Second)
-	const rest = 30 * time.Second
-	before := map[string]time.Duration{}
-	for _, m := range lab.ThreeMachines {
-		before[m] = lab.CPUTime(c.Daemon(m))
+	c, img, count := newLargeServers(t, lab.LANNetwork), lab.CopyImage(t, lab.Must(lab.SmallRedis())), tier.Rounds(30)
+	for i := range count {
+		startNumbered(c, img, i)
+		if c.Protected(fmt.Sprint("vm", i)); i == 0 || i == count-1 {
+			lab.Report(t, "With %d of %d VMs, %s.", i+1, count, idleCosts(c))
+		}
 	}
+}
+
+func idleCosts(c *lab.Lab) string {
+	const settle, rest = 75 * time.Second, time.Minute
+	sample := func() (cpu []time.Duration, written int) {
+		for _, m := range lab.ThreeMachines {
+			cpu = append(cpu, lab.CPUTime(c.Daemon(m)))
+		}
+		_, counts, _ := strings.Cut(string(lab.Must(os.ReadFile(fmt.Sprintf("/proc/%d/io", c.Daemon("w"))))), "write_bytes:")
+		lab.Must(fmt.Sscan(counts, &written))
+		return cpu, written
+	}
+	time.Sleep(settle) // the guests write back what is dirty, and their findings become steady
+	cpuBefore, before := sample()
 	time.Sleep(rest)
-	var shares []string
-	for _, m := range lab.ThreeMachines {
-		shares = append(shares, fmt.Sprintf("%.1f %%", 100*(lab.CPUTime(c.Daemon(m))-before[m]).Seconds()/rest.Seconds()))
-	}
-	lab.Report(t, "The daemons of the servers used %s of a core, and the witness %s.", strings.Join(shares[:2], " and "), shares[2])
+	cpu, written := sample()
+	share := func(m int) float64 { return 100 * (cpu[m] - cpuBefore[m]).Seconds() / rest.Seconds() }
+	return fmt.Sprintf("the servers' daemons used %.1f %% and %.1f %% of a core, and the witness %.1f %%, which wrote %d MB a day",
+		share(0), share(1), share(2), (written-before)*int(24*time.Hour/rest)/1e6)
+}
+
+func numberedAddress(i int) string { return fmt.Sprint("10.99.0.", 100+i) }
+
+// startNumbered starts one of many small VMs, and waits until its Redis answers.
+func startNumbered(c *lab.Lab, img string, i int) {
+	vm := fmt.Sprint("vm", i)
+	c.Network = fmt.Sprintf("tap:%s,bridge=br0", vm)
+	c.Create(vm, img, "--disk", "replicated", "--memory", "128M", "--append", "tandem.ip="+numberedAddress(i)+"/24")
+	c.Must(c.DatabaseAt(numberedAddress(i) + ":6379").C.Close())
 }

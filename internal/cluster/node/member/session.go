@@ -18,8 +18,10 @@ type session struct {
 	client *etcd.Client
 	set    *local.Settings
 
-	trusts string // the digest of the CAs with which this host's member was started
-	said   string // the last trouble with certificates
+	trusts    string // the digest of the CAs with which this host's member was started
+	said      string // the last trouble with certificates
+	settledIn int64  // the revision in which they needed nothing
+	settledAt time.Time
 
 	mu      sync.Mutex // is held for a pass over the voters
 	hearing *etcd.Hearing

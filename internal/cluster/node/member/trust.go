@@ -56,11 +56,17 @@ func (mb *Member) KeepCertificates(context.Context) {
 	if s == nil || s.ctx.Err() != nil {
 		return
 	}
+	view := mb.records.Newest()
+	if view.Revision == s.settledIn && time.Since(s.settledAt) < min(time.Minute, mb.local.CertificateLife/100) && mb.records.Trouble() == nil {
+		return
+	}
 	var err error
 	if mb.records.Trouble() != nil { // perhaps because the others have a new CA since the network was cut
 		_, err = mb.keys.catchUp(s.ctx, s.set)
 	} else if mb.Client() != nil {
-		err = mb.rotation.nextStep(s.ctx, s.client, s.set, s.trusts)
+		if err = mb.rotation.nextStep(s.ctx, s.client, s.set, s.trusts); err == nil && mb.records.Settled(view) {
+			s.settledIn, s.settledAt = view.Revision, time.Now()
+		}
 	}
 	text := ""
 	if err != nil && !errors.Is(err, etcd.ErrChanged) {

@@ -15,17 +15,19 @@ func (tb *Table) WatchCPUs(ctx context.Context) {
 	if testhook.SharedCPUs {
 		return
 	}
-	for {
+	for idle := false; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(cpushare.Interval()):
+		case <-time.After(cpushare.Interval(idle)):
 		}
+		idle = true
 		tb.mu.Lock()
 		for _, p := range tb.procs {
 			if p.alive && p.status.State != "" {
 				if s, err := cpushare.Read(p.PID); err == nil {
 					p.supply = p.meter.Add(s)
+					idle = idle && p.meter.Idle()
 				}
 			}
 		}

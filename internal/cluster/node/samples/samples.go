@@ -56,6 +56,7 @@ func NewSampler(lh *local.Host, rc *records.Records, ps *peers.Peers, table *pro
 const (
 	KeptMessages = 2000
 	sampleEvery  = time.Second
+	memoryEvery  = 5 // seconds; it costs more than the rest of a sample
 	keptSamples  = 300
 	gatherTime   = 2 * time.Second // for another host's samples
 )
@@ -106,7 +107,10 @@ func (sp *Sampler) Sample(now time.Time) {
 		if now.Sub(s.at) < sampleEvery-local.Tick/2 {
 			continue
 		}
-		s.memory, s.protected = memoryOf(p.PID), new(sp.health.ProtectedHere(vm, p.Status))
+		if s.memory == nil || now.Unix()/memoryEvery != s.at.Unix()/memoryEvery {
+			s.memory = memoryOf(p.PID)
+		}
+		s.protected = new(sp.health.ProtectedHere(vm, p.Status))
 		s.answers = sp.health.ServiceAnswers(p.VM)
 		s.add(sp.records.Self(), vm, p.Status, now)
 	}

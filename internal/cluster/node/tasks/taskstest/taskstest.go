@@ -86,14 +86,16 @@ func (h *Host) Restart() {
 	h.Local.Go(func() { h.Local.Work(ctx) })
 	h.Local.Go(func() {
 		local.Every(ctx, local.LookTime, func() {
-			c, s, err := h.Records.Load(ctx)
+			c, s, err := h.Records.View(ctx)
 			if err != nil {
 				return
 			}
+			s = s.Clone()
 			if turn != nil {
 				turn(ctx, c, s)
 			}
 			h.Records.SetNewest(s)
+			h.Records.Changed.Raise()
 			h.Runner.Keep(ctx, s, time.Now())
 		})
 	})
