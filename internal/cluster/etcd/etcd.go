@@ -103,8 +103,9 @@ type Client struct {
 	probes stopwatch
 	leader atomic.Pointer[Client] // a Hearing's connection to the leader, or nil
 
-	remembered atomic.Int64 // see Remember
-	forgot     atomic.Bool  // the last answer was that of an etcd that has lost data
+	remembered atomic.Int64  // see Remember
+	term       atomic.Uint64 // of raft, in the last answer
+	forgot     atomic.Bool   // the last answer was that of an etcd that has lost data
 }
 
 // ErrForgot is wrapped by errors of an etcd that was wiped or restored.
@@ -278,11 +279,18 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 	}
 	id := clientv3.OpGet(identityKey)
 	then, otherwise = append([]clientv3.Op{id}, then...), append([]clientv3.Op{id}, otherwise...)
+	commit := func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		return c.c.Txn(ctx).If(when...).Then(then...).Else(otherwise...).Commit()
+	}
 	var resp *clientv3.TxnResponse
 	for end := time.Now().Add(electionPatience); ; {
-		resp, err = c.c.Txn(ctx).If(when...).Then(then...).Else(otherwise...).Commit()
+		if !onlyReads(then) || !onlyReads(otherwise) {
+			resp, err = c.write(ctx, commit)
+			break
+		}
+		resp, err = commit(ctx)
 		elects := errors.Is(err, rpctypes.ErrLeaderChanged) || errors.Is(err, rpctypes.ErrNoLeader)
-		if !elects || !onlyReads(then) || !onlyReads(otherwise) || time.Now().After(end) {
+		if !elects || time.Now().After(end) {
 			break
 		}
 		select {
@@ -299,6 +307,7 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 			return nil, fmt.Errorf("%w: its record of the cluster is damaged", ErrForgot)
 		}
 	}
+	c.term.Store(resp.Header.RaftTerm)
 	c.view.saw(resp.Header.Revision)
 	err = c.guard.check(floor, is, resp.Header.Revision)
 	c.forgot.Store(errors.Is(err, ErrForgot))

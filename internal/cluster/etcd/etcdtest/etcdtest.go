@@ -29,9 +29,11 @@ type Server struct {
 
 	Down      atomic.Bool   // requests fail
 	Deaf      atomic.Bool   // watches deliver nothing
+	Drops     atomic.Int64  // how many of the next transactions are lost in a change of the leader
 	Scans     atomic.Int64  // transactions that have read many prefixes
 	LeaseTime time.Duration // replaces the time that a client asks for, unless it is 0
 
+	term    atomic.Uint64
 	written controller.Signal
 
 	mu        sync.Mutex
@@ -93,6 +95,12 @@ func (s *Server) Txn(ctx context.Context, q *pb.TxnRequest, _ ...grpc.CallOption
 	if s.Down.Load() || ctx.Err() != nil {
 		return nil, cmp.Or(ctx.Err(), context.DeadlineExceeded)
 	}
+	if s.Drops.Load() > 0 {
+		s.Drops.Add(-1)
+		s.term.Add(1)
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, ops := &pb.TxnResponse{Succeeded: !slices.ContainsFunc(q.Compare, s.fails)}, q.Failure
@@ -106,8 +114,12 @@ func (s *Server) Txn(ctx context.Context, q *pb.TxnRequest, _ ...grpc.CallOption
 	for _, op := range ops {
 		r.Responses = append(r.Responses, s.do(op, next))
 	}
-	r.Header = &pb.ResponseHeader{Revision: s.revision}
+	r.Header = s.header()
 	return r, nil
+}
+
+func (s *Server) header() *pb.ResponseHeader {
+	return &pb.ResponseHeader{Revision: s.revision, RaftTerm: 1 + s.term.Load()}
 }
 
 // Range implements pb.KVClient.
@@ -135,7 +147,7 @@ func (s *Server) fails(c *pb.Compare) bool {
 func (s *Server) do(op *pb.RequestOp, revision int64) *pb.ResponseOp {
 	if q := op.GetRequestRange(); q != nil {
 		kvs := s.between(q.Key, q.RangeEnd)
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{Kvs: kvs, Count: int64(len(kvs))}}}
+		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{Header: s.header(), Kvs: kvs, Count: int64(len(kvs))}}}
 	}
 	if q := op.GetRequestPut(); q != nil {
 		created := cmp.Or(s.kvs[string(q.Key)].GetCreateRevision(), revision)
