@@ -4,6 +4,7 @@ package evidence
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"tandem/internal/cluster/etcd"
@@ -17,10 +18,11 @@ type flushMeter struct {
 	at      time.Time
 	count   uint64
 	seconds float64
-	means   [2]float64 // of the last two periods; the lower one counts, because one stall says little
+	means   []float64 // of the last six periods
 }
 
-// ReportFlushTime stores how long this machine's flushes take, when that has doubled or halved.
+// ReportFlushTime stores how long this machine's flushes take, when that has doubled for two periods, or halved for all.
+// A period has few flushes, so one alone says little.
 func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
 	const period, leastChange = 10 * time.Second, 0.002
 	m := &ec.flushes
@@ -30,13 +32,16 @@ func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *reg
 			count, seconds = etcd.Flushes()
 		}
 		if count > m.count {
-			m.means = [2]float64{m.means[1], (seconds - m.seconds) / float64(count-m.count)}
+			m.means = local.Last(append(m.means, (seconds-m.seconds)/float64(count-m.count)), 6)
 		}
 		m.at, m.count, m.seconds = now, count, seconds
 	}
 	self, known := s.Node(ec.records.Self())
-	took, was := min(m.means[0], m.means[1]), self.FlushSeconds
-	if known && took > 0 && max(took, was) > 2*min(took, was)+leastChange {
+	if !known || len(m.means) < 2 {
+		return
+	}
+	took, was := slices.Min(local.Last(m.means, 2)), self.FlushSeconds
+	if took > 2*was+leastChange || was > 2*slices.Max(m.means)+leastChange {
 		self.FlushSeconds = took
 		_ = c.SaveNode(ctx, s, self) // the next turn tries again
 	}
