@@ -292,3 +292,18 @@ func TestFiles(t *testing.T) {
 		}
 	}
 }
+
+// ARCHITECTURE.md names each package that imports unsafe.
+func TestUnsafeIsListed(t *testing.T) {
+	b, err := os.ReadFile("ARCHITECTURE.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(b), "\n## unsafe\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for name, p := range load(t) {
+		if p.imports["unsafe"] && !strings.Contains(section, "`"+name+"`") {
+			t.Errorf("%s imports unsafe, and ARCHITECTURE.md does not say why", name)
+		}
+	}
+}
