@@ -78,8 +78,12 @@ func TestDetachWaitsForFlush(t *testing.T) {
 // The primary dies while a write to the shared disk waits for one backup's flush. On the other backup it waits too.
 func TestWinnerWaitsForFlush(t *testing.T) {
 	eachSeed(t, mixedDisks(t), func(p *pair) {
-		p.watchShared(p.vm.Spares[spareName])
 		c := p.third()
+		p.vm.Spares[spareName].Wrote = func(by *sim.Process, _ event.Epoch, _ event.DiskRequest) {
+			if c.site.Own.Down { // watchShared would miss it, because that disk is marked as current only a moment later
+				p.t.Errorf("%s writes to the shared disk before c has flushed", by.Name)
+			}
+		}
 		p.awaitPending(event.DiskFlush)
 		c.site.Own.Down = true
 		p.await("a write to the shared disk", sim.Second, func() bool {
