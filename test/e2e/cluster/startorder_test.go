@@ -10,13 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"tandem/internal/base/tier"
 	"tandem/test/lab"
 )
 
 // After a power cut without a shutdown, a VM starts only when the one with a lower start order answers, and says what it waits for.
 func TestStartOrderAfterPowerCut(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	c := lab.NewTwoServers(t, lab.LANNetwork)
 	c.Create("db", lab.Guest(t), "--disk", "replicated", "--start-order", "1", "--check", `tcp:6379,send=PING\r\n,expect=PONG`)
