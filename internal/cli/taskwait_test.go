@@ -33,13 +33,13 @@ func (d *scriptedDaemon) RoundTrip(*http.Request) (*http.Response, error) {
 
 // A command follows its task through lost answers, and a daemon without tasks by its VM. It does not wait for a VM that is gone.
 func TestWaiter(t *testing.T) {
-	const running, older = `{"state": "running"}`, `{"error": "there is no GET /v1/tasks/k3vq7m2a: see the routes"}`
+	const running, olderDaemon = `{"state": "running"}`, `{"error": "there is no GET /v1/tasks/k3vq7m2a: see the routes"}`
 	for want, answers := range map[string]scriptedDaemon{
 		"<nil>":                        {"", "", running, "", `{"state": "done"}`},
 		"no room":                      {"{}", running, `{"state": "failed", "error": "no room"}`},
 		"stopped before it answered":   {"", `{"error": "there is no task"}`},
-		"stays where it is: too small": {"{}", older, `{"move": {"to": "b"}}`, `{"move": {"to": "b", "over": "too small"}}`},
-		"there is no VM db":            {"{}", older, `{"error": "there is no VM db"}`},
+		"stays where it is: too small": {"{}", olderDaemon, `{"move": {"to": "b"}}`, `{"move": {"to": "b", "over": "too small"}}`},
+		"there is no VM db":            {"{}", olderDaemon, `{"error": "there is no VM db"}`},
 	} {
 		daemon, q := client.NewClientOver(&answers), client.MoveRequest{To: "b"}
 		w := waiter{daemon, io.Discard, "k3vq7m2a", older.Move(daemon, "db", q)}
