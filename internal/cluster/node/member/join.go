@@ -84,7 +84,19 @@ func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string,
 	if err != nil {
 		return "", err
 	}
+	mb.awaitUp(ctx)
 	return mb.admitter.NewToken(ctx)
+}
+
+// awaitUp waits a moment until a new server has reported itself and its drive, so that the next command can put a VM on it.
+func (mb *Member) awaitUp(ctx context.Context) {
+	mb.local.Kick()
+	mb.records.Changed.Raise()
+	mb.records.AwaitFor(ctx, local.FindTime, func(s *registry.Snapshot) bool {
+		_, up := s.Alive[mb.records.Self()]
+		_, hasDrive := s.Storage[mb.records.Self()]
+		return mb.local.Witness || up && hasDrive
+	})
 }
 
 // becomeMember runs the steps that make this host a member, and undoes them if one fails.
@@ -182,7 +194,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
-	return mb.becomeMember(s, func() (err error) {
+	err = mb.becomeMember(s, func() (err error) {
 		defer func() {
 			if err != nil && s.Members != "" {
 				mb.Disconnect()
@@ -227,6 +239,10 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		}
 		return mb.finishJoin(ctx)
 	})
+	if err == nil {
+		mb.awaitUp(ctx)
+	}
+	return err
 }
 
 // askTime bounds the question to one node.
