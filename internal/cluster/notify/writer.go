@@ -15,6 +15,7 @@ type Writer struct {
 	Host    string
 	seen    map[string]time.Time // since when each difference from the ledger has lasted
 	planned map[string]time.Time // when each trouble that still lasts was first excused
+	open    []Item               // of the ledger, at the last step
 	lapses  lapses
 }
 
@@ -55,6 +56,7 @@ func (w *Writer) Step(l *Ledger, items []Item, now time.Time) {
 		why, _ := find(withdrawn, ended[at])
 		ended[at].Withdrawn, ended[at].Repeats = why.Withdrawn, ended[at].Repeats || why.Repeats
 	}
+	w.forgetTold(l)
 	w.see(fresh, ended, now)
 	fresh = slices.DeleteFunc(fresh, func(i Item) bool {
 		return (l.instabilityOf(i) >= 0 || i.Kind == Unknown) && w.age("+", i, now) < Settle
@@ -107,6 +109,18 @@ func (w *Writer) unexcused(troubles []Item, now time.Time) (list []Item) {
 	}
 	w.planned = planned
 	return list
+}
+
+// forgetTold starts the time again for the troubles that any host has told since the last step. What is new about them
+// after that message must last for Settle by itself.
+func (w *Writer) forgetTold(l *Ledger) {
+	w.seen = maps.Clone(w.seen)
+	for _, i := range l.Open {
+		if before, _ := find(w.open, i); !before.Told.Equal(i.Told) {
+			delete(w.seen, "+"+i.key())
+		}
+	}
+	w.open = slices.Clone(l.Open)
 }
 
 func (w *Writer) see(fresh, ended []Item, now time.Time) {

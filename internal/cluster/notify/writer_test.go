@@ -163,3 +163,20 @@ func TestMessageNamesRunbooks(t *testing.T) {
 		t.Errorf("the message is\n%s", text)
 	}
 }
+
+// A further condition gives no message if it is brief, even if it comes right after the message about the first.
+func TestBriefConditionAfterMessage(t *testing.T) {
+	var w Writer
+	l, now, item := &Ledger{Targets: []client.NotifyTarget{{Name: "ops"}}}, time.Unix(1e9, 0), bareDB
+	step := func(after time.Duration, messages int, conditions ...string) {
+		t.Helper()
+		now, item.Conditions = now.Add(after), conditions
+		if w.Step(l, []Item{item}, now); len(l.Outbox) != messages {
+			t.Fatalf("%d messages, want %d", len(l.Outbox), messages)
+		}
+	}
+	step(0, 0, "no-backup")
+	step(Settle, 1, "no-backup")
+	step(time.Second, 1, "no-backup", "no-arbiter")
+	step(Settle, 2, "no-backup", "no-arbiter")
+}
