@@ -52,8 +52,9 @@ type ServerConfig struct {
 	Quota         int64  // bytes that it may use; 0: quota
 	Log           string // file for its diagnostics; empty: standard error, errors only
 
-	Alone   bool          // remove all other members, without asking them
-	Started func(*Server) // if not nil, gets the member before Serve waits for a quorum
+	Election time.Duration // how long it waits for a leader or for votes, if that is longer than electionMs
+	Alone    bool          // remove all other members, without asking them
+	Started  func(*Server) // if not nil, gets the member before Serve waits for a quorum
 }
 
 // Server is a member of the embedded etcd.
@@ -93,7 +94,7 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	// A host may be reached by another address than its connections come from. Who has a
 	// certificate of the CA is a host of the cluster, wherever it calls from.
 	c.PeerTLSInfo.SkipClientSANVerify = true
-	c.TickMs, c.ElectionMs = heartbeatMs, electionMs
+	c.TickMs, c.ElectionMs = heartbeatMs, max(electionMs, uint(cfg.Election.Milliseconds()))
 	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, history
 	c.QuotaBackendBytes, c.UnsafeNoFsync = cmp.Or(cfg.Quota, quota), cfg.NoSync
 	c.EnableGRPCGateway = false
@@ -180,6 +181,9 @@ func (s *Server) why(err error) error {
 		return fmt.Errorf("etcd at %s: %w", s.cfg.Client, err)
 	}
 }
+
+// HasLeader reports whether this member knows a leader.
+func (s *Server) HasLeader() bool { return s.e.Server.Leader() != 0 }
 
 // Leads reports that this member is the leader.
 func (s *Server) Leads() bool { return s.e.Server.Leader() == s.e.Server.MemberID() }

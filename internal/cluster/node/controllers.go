@@ -52,7 +52,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "status", Wakes: on(changed, &cs.acted), Every: local.LoadEvery, Vital: true, Pass: cs.judge},
 		{Name: "notifications", Every: 2 * second, Pass: n.notifier.NewPass()},
 		{Name: "history", Every: second, Pass: cs.ending(n.sampler.NewFeed())},
-		{Name: "flushes", Every: rarely, Pass: cs.viewing(n.evidence.ReportFlushTime)},
+		{Name: "flushes", Wakes: judged, Every: rarely, Pass: cs.viewing(n.evidence.ReportFlushTime)},
 		{Name: "reboot", Wakes: judged, Every: rarely, Pass: cs.viewing(n.power.EndReboot)},
 		{Name: "hardware", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.changer.Keep))},
 		{Name: "tasks", Wakes: judged, Every: rarely, Pass: cs.viewing(cs.keepTasks)},

@@ -24,8 +24,11 @@ type flushMeter struct {
 // ReportFlushTime stores how long this machine's flushes take, when that has doubled for two periods, or halved for all.
 // A period has few flushes, so one alone says little.
 func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
-	const period, leastChange = 10 * time.Second, 0.002
-	m := &ec.flushes
+	const leastChange = 0.002
+	m, period := &ec.flushes, 10*time.Second
+	if len(m.means) < 2 { // the daemon has just started
+		period = 4 * time.Second
+	}
 	if now.Sub(m.at) >= period-local.Tick {
 		count, seconds := c.Probes()
 		if ec.records.Settings().Embedded {
@@ -43,6 +46,6 @@ func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *reg
 	took, was := slices.Min(local.Last(m.means, 2)), self.FlushSeconds
 	if took > 2*was+leastChange || was > 2*slices.Max(m.means)+leastChange {
 		self.FlushSeconds = took
-		_ = c.SaveNode(ctx, s, self) // the next turn tries again
+		_ = c.SaveNode(ctx, s, self) // the next pass tries again
 	}
 }

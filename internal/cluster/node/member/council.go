@@ -135,6 +135,7 @@ const (
 	hasNoCopy = iota
 	hasBackup // its loss makes a primary claim
 	hasPrimary
+	hasSlowDrive // as the leader it would miss its heartbeats during each flush
 )
 
 // weights says which hosts the protected VMs depend on.
@@ -152,6 +153,11 @@ func weights(s *registry.Snapshot) map[string]int {
 			if observe.IsThere(b) && b.State != cluster.Lost {
 				w[b.Host] = max(w[b.Host], hasBackup)
 			}
+		}
+	}
+	for _, h := range s.Nodes {
+		if h.FlushSeconds > slowFlush {
+			w[h.Name] = hasSlowDrive
 		}
 	}
 	return w

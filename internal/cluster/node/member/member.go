@@ -56,7 +56,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 		}
 		readded = readded || again
 		cfg := set.ServerConfig(mb.local.State)
-		cfg.Started = mb.survivor.started
+		cfg.Started, cfg.Election = mb.survivor.started, time.Duration(mb.election.Load())
 		server, err = etcd.Serve(ctx, cfg)
 		passes := errors.Is(err, etcd.ErrOut) || errors.Is(err, etcd.ErrRoster) && time.Now().Before(end)
 		if !passes || ctx.Err() != nil {

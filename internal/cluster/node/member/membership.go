@@ -36,6 +36,7 @@ type Member struct {
 	onEvent  func(string, client.Event)
 
 	survivor survivor
+	election atomic.Int64 // see waitsLonger
 	session  atomic.Pointer[session]
 
 	mu       sync.Mutex
@@ -95,6 +96,10 @@ func (mb *Member) Supervise() (left bool, err error) {
 			return true, nil
 		}
 	default:
+	}
+	if server != nil && !becoming && mb.waitsLonger(server) {
+		mb.Disconnect()
+		return true, nil
 	}
 	if server != nil {
 		err = server.Failed()

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package member
+
+import (
+	"time"
+
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/registry"
+)
+
+// slowFlush is the time of a flush, in seconds, that upsets etcd's usual timers.
+const slowFlush = 0.4
+
+// waitsLonger reports whether this host's member must be started again with a longer election time, and notes that time.
+// A voter flushes its vote before it answers. If that takes longer than a candidate waits, and the third voter is lost,
+// no election ever ends.
+func (mb *Member) waitsLonger(server *etcd.Server) bool {
+	if mb.election.Load() != 0 || server.HasLeader() || !records.Silent(mb.records.Trouble()) {
+		return false
+	}
+	votes := mb.records.Votes()
+	wait := electionTime(mb.records.Newest(), mb.records.Self(), votes)
+	if wait == 0 {
+		return false
+	}
+	mb.local.Log.Warn("etcd has no leader, and needs the vote of a machine with a slow drive, so this host's member is restarted to wait longer", "wait", wait)
+	mb.election.Store(int64(wait))
+	return true
+}
+
+// electionTime is 0 unless another voter's drive is too slow for the usual time, and much slower than this host's.
+func electionTime(s *registry.Snapshot, self string, votes records.Votes) (wait time.Duration) {
+	const longest = 10 // seconds
+	me, _ := s.Node(self)
+	for _, h := range s.Nodes {
+		if _, isVoter := votes.Up[h.Name]; isVoter && h.FlushSeconds > max(slowFlush, 4*me.FlushSeconds) {
+			wait = max(wait, time.Duration(min(4*h.FlushSeconds, longest)*float64(time.Second)))
+		}
+	}
+	return wait
+}
