@@ -31,7 +31,7 @@ type View struct {
 }
 
 // View makes a view of the survey's records and the VMs that it has described. The view shares no map with the
-// records, which the daemon's loop goes on to modify.
+// records, which a controller may go on to modify.
 func (y Survey) View(vms []client.VMInfo, voters []string) *View {
 	s := y.snapshot
 	v := &View{Revision: s.Revision, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},

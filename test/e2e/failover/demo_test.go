@@ -35,7 +35,7 @@ func TestReadsByBackup(t *testing.T) {
 }
 
 // Each copy has a disk of its own: the survivor's has all that was acknowledged, and so
-// has that of the backup that is made anew.
+// does the new backup's.
 func TestReplicatedDisks(t *testing.T) {
 	t.Parallel()
 	lab.CheckDemo(t, lab.RunDemo(t, "--disks", "replicated", "--reads", "backup", "--again", "--before", "2s", "--after", "2s"))
