@@ -128,13 +128,14 @@ func TestUBoot(t *testing.T) {
 }
 
 // OpenSBI starts U-Boot, which finds a boot disk and starts Debian from it, as a
-// person has it on a board.
+// person has it on a board. It has one vCPU, because an old OpenSBI sometimes
+// starts a second one at a wrong address. TestOpenSBI covers several.
 func TestUBootBootsLinux(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	img := lab.GuestFor(t, image.RISCV64)
 	vm := lab.Start(t, "run", "--firmware", firmware(t, openSBI+"fw_dynamic.bin"), "--kernel", firmware(t, uBootSecond+"u-boot.bin"),
-		"--disk", bootDisk(t, img), "--disk", img+"/disk.raw", "--cpus", "2")
+		"--disk", bootDisk(t, img), "--disk", img+"/disk.raw", "--cpus", "1")
 	for range 2 {
 		vm.Expect("Found /extlinux/extlinux.conf")
 		vm.Expect("Linux version")
