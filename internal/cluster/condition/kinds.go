@@ -89,6 +89,7 @@ const (
 	LinkDown            client.ConditionKind = "link-down"
 	NotChecked          client.ConditionKind = "not-checked"
 	LowSpace            client.ConditionKind = "low-space"
+	TargetFailing       client.ConditionKind = "target-failing"
 	MaintenanceEntering client.ConditionKind = "maintenance-entering"
 	Maintenance         client.ConditionKind = "maintenance"
 	UpgradeUnfinished   client.ConditionKind = "upgrade-unfinished"
@@ -288,6 +289,9 @@ var Table = []Meaning{
 	{Kind: LowSpace, Severity: warning, Traits: OfCluster, Message: notify.LowSpace,
 		Means:  "Less than 10 % of a file system for disks is free. This ends at 15 %.",
 		Remedy: "Delete snapshots or old disks, or enlarge the file system."},
+	{Kind: TargetFailing, Severity: warning, Traits: OfCluster, Message: notify.TargetFailing,
+		Means:  "A target of notifications has refused every attempt for 30 seconds. This ends when it takes a message.",
+		Remedy: "Repair the target, or correct it with tandem notify add. Then run tandem notify test {subject}."},
 	{Kind: MaintenanceEntering, Severity: info, Traits: OfCluster,
 		Means:  "A host is being evacuated, and is still needed.",
 		Remedy: "Leave it on, or cancel the evacuation with tandem cluster restore {subject}."},

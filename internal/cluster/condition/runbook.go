@@ -71,6 +71,8 @@ var runbooks = []Runbook{
 	{kinds{ArchiveBehind, ArchiveAtRisk}, []string{seeInfo, "tandem archive history VM  # what can be restored"}, "archive.md#see-how-far-you-can-go-back"},
 	{kinds{ArchiveUnproven}, []string{seeEvents, "tandem archive verify VM  # rehearse a restore again"}, "archive.md#test-that-a-restore-works"},
 	{kinds{ArchiveKey}, []string{"tandem archive confirm NAME  # asks for your copy of the key"}, "archive.md#set-up-an-archive"},
+	{kinds{TargetFailing}, []string{"tandem notify list  # why the last attempt has failed", "tandem notify test NAME  # after the repair"},
+		"notifications.md#when-a-target-takes-no-messages"},
 	{kinds{MaintenanceEntering, Maintenance}, []string{"tandem cluster restore HOST  # put it back into service"}, "operations.md#take-a-server-out-for-maintenance"},
 	{kinds{UpgradeUnfinished}, []string{"tandem nodes  # the release of each machine"}, "upgrades.md#1-upgrade-each-machine"},
 }

@@ -4,6 +4,7 @@ package etcd
 
 import (
 	"context"
+	"encoding/json"
 
 	"tandem/internal/cluster/notify"
 )
@@ -42,4 +43,13 @@ func (c *Client) EditLedger(ctx context.Context, edit func(*notify.Ledger) error
 		return err
 	}
 	return c.writeIf(ctx, unchanged(notificationsKey, revision), putLedger, putAnnex)
+}
+
+// failingTargets takes what a Snapshot needs from the stored ledger. That includes no secret.
+func failingTargets(stored []byte) map[string]notify.Failure {
+	var l notify.Ledger
+	if json.Unmarshal(stored, &l) != nil {
+		return nil
+	}
+	return l.Failing()
 }

@@ -25,7 +25,7 @@ var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copie
 
 // Load reads everything, linearizably. The caller may change the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
-	kvs, revision, err := c.read(ctx, prefixes)
+	kvs, revision, err := c.read(ctx, append([]string{"notifications"}, prefixes...))
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +72,7 @@ func decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot
 			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
 			CheckSecrets: map[string]registry.CheckSecrets{}}}
 	_ = json.Unmarshal(kvs[identityKey].GetValue(), &s.Identity)
+	s.Failing = failingTargets(kvs[notificationsKey].GetValue())
 	for _, key := range slices.Sorted(maps.Keys(kvs)) {
 		if !isUnder(key, prefixes) {
 			continue

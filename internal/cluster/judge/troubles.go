@@ -40,7 +40,7 @@ func (v *View) Troubles(l *notify.Ledger, outages []registry.Outage, p Plans) (l
 	l.Guarded, l.Older = guarded, v.oldest < client.Release07
 	list = append(list, v.otherItems(v.Conditions, p.now)...)
 	for _, item := range l.Open {
-		if item.Withdrawn = v.whyUnwatched(item); item.Withdrawn != "" {
+		if item.Withdrawn = v.whyUnwatched(l, item); item.Withdrawn != "" {
 			item.Repeats = item.Repeats || v.vm(item.Subject).Conditions.Unmuted().Has(condition.PoweredOff) // that is news, and no relief
 			list = append(list, item)
 		}
@@ -147,8 +147,7 @@ func (p Plans) vmItems(i *client.VMInfo, l *notify.Ledger, guarded bool) (list [
 func (v *View) otherItems(list client.Conditions, now time.Time) (items []notify.Item) {
 	for _, c := range list.Unmuted() {
 		item := otherItem(c, now)
-		isNew := item.Kind == notify.PoweredOff || item.Kind == notify.Attention
-		if item.Kind.IsOther() && (!isNew || v.oldest >= client.Release07) {
+		if item.Kind.IsOther() && v.oldest >= item.Kind.KnownSince() {
 			items = append(items, item)
 		}
 	}
@@ -166,12 +165,17 @@ func otherItem(c client.Condition, now time.Time) notify.Item {
 		item.Subject = c.Subject
 	case notify.Attention:
 		item.Condition, item.Title = c.ID, c.VM+": "+c.Summary
+	case notify.ClusterAttention:
+		item.Condition, item.Title = c.ID, c.Summary
 	}
 	return item
 }
 
 // whyUnwatched says why a trouble that was told is no longer watched, if that is so. Nothing shows that it has ended.
-func (v *View) whyUnwatched(item notify.Item) string {
+func (v *View) whyUnwatched(l *notify.Ledger, item notify.Item) string {
+	if _, known := l.Target(item.Subject); item.Kind == notify.TargetFailing && !known {
+		return "the notification target " + item.Subject + " was removed"
+	}
 	if item.Kind == notify.Outage {
 		if _, known := v.subjects[item.Subject]; !known && client.KindOf(item.Subject) != client.KindEtcd {
 			return item.Subject + " is no longer checked"

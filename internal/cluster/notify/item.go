@@ -29,11 +29,27 @@ const (
 	// A daemon of release 0.6 would announce the end of these.
 	PoweredOff Kind = "powered-off"
 	Attention  Kind = "attention" // a condition that none of the other kinds tells of
+
+	// A daemon of release 0.7 would announce the end of these.
+	TargetFailing    Kind = "target-failing"
+	ClusterAttention Kind = "cluster-attention" // like Attention, but about no single VM
 )
 
 // IsOther reports whether a kind lasts, and is about neither an outage nor a VM's protection.
 func (k Kind) IsOther() bool {
-	return slices.Contains([]Kind{LowSpace, ArchiveBehind, ArchiveUnproven, ArchiveKey, ArchiveAtRisk, PoweredOff, Attention}, k)
+	return slices.Contains([]Kind{LowSpace, ArchiveBehind, ArchiveUnproven, ArchiveKey, ArchiveAtRisk, PoweredOff, Attention, TargetFailing, ClusterAttention}, k)
+}
+
+// KnownSince returns the release that all daemons must run before a trouble of this kind is told.
+func (k Kind) KnownSince() client.Release {
+	switch k {
+	case PoweredOff, Attention:
+		return client.Release07
+	case TargetFailing, ClusterAttention:
+		return client.Release08
+	default:
+		return 0
+	}
 }
 
 // These kinds happen once.
@@ -64,7 +80,7 @@ type Item struct {
 	FailoverWorks string       `json:"failover_works,omitempty"`
 	Doubt         client.Doubt `json:"doubt,omitempty"` // of Unknown
 
-	Condition string `json:"condition,omitempty"` // of Attention: its ID
+	Condition string `json:"condition,omitempty"` // of Attention and ClusterAttention: its ID
 	// Conditions are the IDs of those that make a VM down or unprotected, and do not end by themselves. A further one is told too.
 	Conditions []string `json:"conditions,omitempty"`
 	// About has the conditions that the text of a message lists for the item.
@@ -118,7 +134,7 @@ var summaries = map[Kind]string{Outage: "%s is down", Down: "%s is down", Unprot
 	SetAside: "a newer copy of a disk of %s was set aside", GuestFrozen: "%s may be frozen", LowSpace: "%s is running out of disk space",
 	Diverged: "a copy of %s diverged", Crashed: "%s crashed", RebootLoop: "%s keeps rebooting",
 	DiskDamaged: "a disk of %s was damaged", SnapshotFailed: "a snapshot of %s failed",
-	PoweredOff: "%s has powered off", ArchiveAtRisk: "the archive of %s needs attention",
+	PoweredOff: "%s has powered off", ArchiveAtRisk: "the archive of %s needs attention", TargetFailing: "the notification target %s takes no messages",
 	ArchiveBehind: "the archive of %s is behind", ArchiveUnproven: "a restore of %s would fail", ArchiveKey: "the key of the archive %s is not confirmed"}
 
 // Summary is an item in a few words.
@@ -133,14 +149,14 @@ func (i Item) Summary() string {
 }
 
 var reliefs = map[Kind]string{Unprotected: "%s no longer lacks protection", Unstable: "%s is stable again", LowSpace: "%s has enough disk space again",
-	PoweredOff: "%s is no longer off", ArchiveAtRisk: "the archive of %s no longer needs attention",
+	PoweredOff: "%s is no longer off", ArchiveAtRisk: "the archive of %s no longer needs attention", TargetFailing: "the notification target %s takes messages again",
 	ArchiveBehind: "the archive of %s is no longer behind", ArchiveUnproven: "a restore of %s no longer fails", ArchiveKey: "the key of the archive %s needs no confirmation any more"}
 
 func (i Item) relief() string {
 	if i.Withdrawn != "" {
 		return i.Withdrawn
 	}
-	if i.Kind == Attention {
+	if i.Kind == Attention || i.Kind == ClusterAttention {
 		return "no longer true: " + i.Title
 	}
 	if format, known := reliefs[i.Kind]; known {

@@ -42,7 +42,8 @@ type Ledger struct {
 	Recent  []Item                `json:"recent,omitempty"`  // and what was told within quietTime
 	Outbox  []Delivery            `json:"outbox,omitempty"`
 
-	Unstable []Instability `json:"unstable,omitempty"`
+	Unstable []Instability      `json:"unstable,omitempty"`
+	Failures map[string]Failure `json:"failures,omitempty"` // by target
 
 	// Older says that a daemon of release 0.6 or earlier may write the ledger too.
 	Older bool `json:"-"`
@@ -155,6 +156,7 @@ func (l *Ledger) Remove(name string) {
 	for _, d := range l.Outbox {
 		delete(d.Troubles, name)
 	}
+	delete(l.Failures, name)
 	if len(l.Targets) == 0 {
 		*l = Ledger{}
 	}
@@ -190,7 +192,14 @@ type Attempt struct {
 }
 
 // Sent ends a reservation, with an attempt for each target that was tried.
-func (l *Ledger) Sent(id string, attempts map[string]Attempt) {
+func (l *Ledger) Sent(id string, attempts map[string]Attempt, now time.Time) {
+	for name, a := range attempts {
+		if a.Trouble == "" {
+			l.Delivered(name)
+		} else {
+			l.undelivered(name, a.Trouble, now)
+		}
+	}
 	at := slices.IndexFunc(l.Outbox, func(d Delivery) bool { return d.Message.ID == id })
 	if at < 0 {
 		return

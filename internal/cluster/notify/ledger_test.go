@@ -33,7 +33,7 @@ func (s *site) pass(seconds int, troubles ...Item) {
 			s.writers[i].Step(&s.Ledger, troubles, s.now)
 			if m, to := s.Take(anyTarget, s.now); to != nil {
 				s.titles, s.last = append(s.titles, m.Title), m
-				s.Sent(m.ID, map[string]Attempt{"ops": {}})
+				s.Sent(m.ID, map[string]Attempt{"ops": {}}, s.now)
 			}
 		}
 	}
@@ -116,13 +116,13 @@ func TestDeliveryIsRetriedInOrder(t *testing.T) {
 	}
 	take(anyTarget, "1 chat mail")
 	take(anyTarget, "") // another host is sending it
-	l.Sent("1", map[string]Attempt{"chat": {}, "mail": {Trouble: "refused"}})
+	l.Sent("1", map[string]Attempt{"chat": {}, "mail": {Trouble: "refused"}}, now)
 	take(func(name string) bool { return name != "mail" }, "2 chat")
-	l.Sent("2", map[string]Attempt{"chat": {}})
+	l.Sent("2", map[string]Attempt{"chat": {}}, now)
 	take(anyTarget, "1 mail")
 	now = now.Add(2 * takeTime) // that host has died
 	take(anyTarget, "1 mail")
-	l.Sent("1", map[string]Attempt{"mail": {}})
+	l.Sent("1", map[string]Attempt{"mail": {}}, now)
 	take(anyTarget, "2 mail")
 }
 

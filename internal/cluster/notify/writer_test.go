@@ -144,7 +144,7 @@ func TestSlowTarget(t *testing.T) {
 	for range 10 {
 		m, _ := l.Take(anyTarget, time.Unix(1e9, 0))
 		got += m.ID
-		l.Sent(m.ID, map[string]Attempt{"slow": {Trouble: "no answer", Unconfirmed: true}})
+		l.Sent(m.ID, map[string]Attempt{"slow": {Trouble: "no answer", Unconfirmed: true}}, time.Unix(1e9, 0))
 	}
 	if got != "111222" {
 		t.Errorf("it got the messages %s", got)

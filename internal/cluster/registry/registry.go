@@ -23,6 +23,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/notify"
 )
 
 // Identity says which cluster an etcd holds. Generation counts the times that an
@@ -46,14 +47,15 @@ type Snapshot struct {
 	Tokens   map[string]client.APIToken
 	Trust    Trust
 	Beside
-	Storage  map[string]Storage // by node
-	Discards map[string]Discard // by the address of a disk
-	Archives map[string]Archive // by name
-	Tasks    []Task             // that have not ended
-	Shutdown *Shutdown          // of all guests, for a power cut
-	Noted    condition.Memory   // since when conditions last, and which are muted
-	Mods     map[string]int64   // by key: the revision in which each record was written, so that none is changed unseen
-	Stored   map[string][]byte  // by key: each record's JSON, which may have fields of a later release
+	Storage  map[string]Storage        // by node
+	Discards map[string]Discard        // by the address of a disk
+	Archives map[string]Archive        // by name
+	Tasks    []Task                    // that have not ended
+	Shutdown *Shutdown                 // of all guests, for a power cut
+	Noted    condition.Memory          // since when conditions last, and which are muted
+	Failing  map[string]notify.Failure // by name: the targets of notifications that take no messages
+	Mods     map[string]int64          // by key: the revision in which each record was written, so that none is changed unseen
+	Stored   map[string][]byte         // by key: each record's JSON, which may have fields of a later release
 }
 
 // Clone returns a Snapshot in which records can be replaced, added and removed. What is inside a record stays shared.

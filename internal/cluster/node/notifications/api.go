@@ -43,6 +43,7 @@ func (nt *Notifier) GetNotifications(ctx context.Context) ([]client.Notification
 					info.Waiting, info.Trouble = info.Waiting+1, cmp.Or(info.Trouble, trouble)
 				}
 			}
+			info.Trouble = cmp.Or(info.Trouble, l.Failures[t.Name].Trouble)
 			list = append(list, info)
 		}
 		return nil
@@ -91,5 +92,5 @@ func (nt *Notifier) PostNotificationTest(ctx context.Context, name string) (stru
 		return struct{}{}, api.Failf(http.StatusBadGateway, "%s could not send to %s (%s): %s; check the address, and that this host may reach it",
 			nt.records.Self(), target.Name, target, health.TroubleOf(err, true))
 	}
-	return struct{}{}, nil
+	return struct{}{}, nt.editLedger(ctx, func(l *notify.Ledger) error { l.Delivered(name); return nil })
 }

@@ -44,8 +44,6 @@ func NewNotifier(lh *local.Host, rc *records.Records, hm *health.Monitor, report
 	return &Notifier{local: lh, records: rc, health: hm, reporter: reporter}
 }
 
-const resendEvery = 30 * time.Second
-
 // notifier is one daemon's part in the notifications.
 type notifier struct {
 	*Notifier
@@ -141,7 +139,7 @@ func (t *notifier) share(ctx context.Context) error {
 		return nil
 	}
 	attempts := t.send(ctx, m, to)
-	return t.editLedger(ctx, func(l *notify.Ledger) error { l.Sent(m.ID, attempts); return nil })
+	return t.editLedger(ctx, func(l *notify.Ledger) error { l.Sent(m.ID, attempts, time.Now()); return nil })
 }
 
 func (t *notifier) plans(now time.Time) judge.Plans {
@@ -179,7 +177,8 @@ func (t *notifier) alone(ctx context.Context, why error) {
 		t.own.Alone = t.own.Alone || len(l.Outbox) > 0
 	}
 	if m, to := l.Take(t.wants, now); to != nil {
-		l.Sent(m.ID, t.send(ctx, m, to))
+		attempts := t.send(ctx, m, to)
+		l.Sent(m.ID, attempts, time.Now())
 	}
 }
 
@@ -229,7 +228,9 @@ func (t *notifier) speaks(self string) bool {
 	})
 }
 
-func (t *notifier) wants(target string) bool { return time.Since(t.failed[target]) >= resendEvery }
+func (t *notifier) wants(target string) bool {
+	return time.Since(t.failed[target]) >= notify.RetryEvery
+}
 
 // send tries some targets at once.
 func (t *notifier) send(ctx context.Context, m notify.Message, to []client.NotifyTarget) map[string]notify.Attempt {

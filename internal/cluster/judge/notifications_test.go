@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"testing"
+
+	"tandem/client"
+	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/registry"
+)
+
+// failTargets makes these the targets that take no messages.
+func (s *scene) failTargets(names ...string) {
+	records := &registry.Snapshot{Failing: map[string]notify.Failure{}}
+	for _, name := range names {
+		records.Failing[name] = notify.Failure{Trouble: "connection refused"}
+	}
+	s.Conditions = condition.List("", SurveyOf(records, noon).targetRule())
+	s.Noted.Apply(s.Conditions, noon)
+}
+
+// The other targets hear of one that takes no messages, and get an all-clear only if it takes one again.
+func TestFailingTargetIsTold(t *testing.T) {
+	for want, end := range map[string]func(*scene){
+		"all clear: the notification target db takes messages again": func(s *scene) { s.failTargets() },
+		"the notification target db was removed":                     func(s *scene) { s.ledger.Remove("db"); s.failTargets() },
+		`"the notification target db takes no messages" was muted`: func(s *scene) {
+			s.Noted = s.Noted.With(condition.Mute{Mute: client.Mute{Condition: "target-failing:db"}})
+			s.failTargets("db")
+		},
+	} {
+		s := newScene()
+		s.ledger.Targets = append(s.ledger.Targets, client.NotifyTarget{Name: "db"}) // a VM has that name too
+		s.failTargets("db")
+		if got := s.title(); got != "the notification target db takes no messages" {
+			t.Errorf("it begins with %q", got)
+		}
+		end(s)
+		if got := s.title(); got != want {
+			t.Errorf("it ends with %q, not %q", got, want)
+		}
+	}
+}
+
+// A daemon of 0.7 would announce the end of a failing target at once, so no message is written while one runs.
+func TestFailingTargetWaitsForTheUpgrade(t *testing.T) {
+	s := newScene()
+	s.oldest = client.Release07
+	s.failTargets("ops")
+	if got := s.title(); got != "" || !s.Conditions.Has(condition.TargetFailing) {
+		t.Errorf("the message is %q, and the conditions are %v", got, s.Conditions)
+	}
+}

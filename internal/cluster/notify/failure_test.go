@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package notify
+
+import (
+	"testing"
+	"time"
+
+	"tandem/client"
+)
+
+// attempt sends the oldest message to the target ops, after some time.
+func (s *site) attempt(after time.Duration, trouble string) {
+	s.now = s.now.Add(after)
+	m, _ := s.Take(anyTarget, s.now)
+	s.Sent(m.ID, map[string]Attempt{"ops": {Trouble: trouble}}, s.now)
+}
+
+// A target is failing once a retry has failed too, and stays so until it takes a message, even if none waits any more.
+func TestFailureEndsOnlyWithADelivery(t *testing.T) {
+	s := newSite()
+	s.post(TestMessage("a", s.now))
+	s.attempt(0, "no route to host")
+	s.attempt(2*time.Second, "connection refused")
+	if len(s.Failing()) > 0 {
+		t.Errorf("failing before a retry: %v", s.Failing())
+	}
+	s.attempt(RetryEvery, "connection refused")
+	s.now = s.now.Add(2 * retryTime)
+	s.expire(s.now)
+	if len(s.Outbox) > 0 || s.Failing()["ops"].Trouble != "connection refused" {
+		t.Errorf("after two days, %d messages wait, and these fail: %v", len(s.Outbox), s.Failing())
+	}
+	s.post(TestMessage("a", s.now))
+	if s.attempt(0, ""); len(s.Failures) > 0 {
+		t.Errorf("failing after a delivery: %v", s.Failures)
+	}
+}
+
+// A target that was removed does not fail, whether this release or an older one has removed it.
+func TestRemovedTargetDoesNotFail(t *testing.T) {
+	s := newSite()
+	s.Targets = append(s.Targets, client.NotifyTarget{Name: "pager"})
+	s.Failures = map[string]Failure{"ops": {Lasting: true}, "gone": {Lasting: true}}
+	s.Remove("ops")
+	s.attempt(0, "connection refused")
+	if _, kept := s.Failures["ops"]; kept || len(s.Failing()) > 0 {
+		t.Errorf("these fail: %v", s.Failures)
+	}
+}
