@@ -125,6 +125,9 @@ type NotificationTarget struct {
 	From   string   `json:"from,omitempty"`
 	To     []string `json:"to,omitempty"`
 	Digest string   `json:"digest,omitempty"` // NotifyTarget.Digest
+
+	RemindSeconds int64 `json:"remind_seconds,omitempty"`
+	EverySeconds  int64 `json:"every_seconds,omitempty"` // only a heartbeat has it
 }
 
 func notificationPath(name string) string { return "/notifications/" + url.PathEscape(name) }

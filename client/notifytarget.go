@@ -3,12 +3,14 @@
 package client
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/mail"
 	"net/url"
 	"strings"
+	"time"
 )
 
 // Limits that keep the ledger small.
@@ -18,7 +20,16 @@ const (
 	maxField      = 2000 // bytes
 )
 
-// NotifyTarget is a webhook, or a mail server with recipients.
+// The periods of heartbeats and reminders.
+const (
+	DefaultHeartbeat  = time.Minute
+	shortestHeartbeat = 10 * time.Second
+	longestHeartbeat  = 24 * time.Hour
+	shortestReminder  = time.Minute
+	longestReminder   = 30 * 24 * time.Hour
+)
+
+// NotifyTarget is a webhook, a mail server with recipients, or an address that expects a heartbeat.
 type NotifyTarget struct {
 	Name     string   `json:"name"`
 	Webhook  string   `json:"webhook,omitempty"`
@@ -26,11 +37,24 @@ type NotifyTarget struct {
 	Password string   `json:"password,omitempty"`
 	From     string   `json:"from,omitempty"`
 	To       []string `json:"to,omitempty"`
+
+	RemindSeconds int64 `json:"remind_seconds,omitempty"` // open problems are repeated after this time without a message; 0: never
+
+	Heartbeat    string `json:"heartbeat,omitempty"`     // the URL; such a target gets no messages
+	EverySeconds int64  `json:"every_seconds,omitempty"` // the heartbeat's period; 0: DefaultHeartbeat
 }
+
+// Every returns the period of a heartbeat.
+func (t NotifyTarget) Every() time.Duration {
+	return cmp.Or(time.Duration(t.EverySeconds)*time.Second, DefaultHeartbeat)
+}
+
+// Remind returns the period of reminders, or 0.
+func (t NotifyTarget) Remind() time.Duration { return time.Duration(t.RemindSeconds) * time.Second }
 
 // Server parses the target's URL. A mail server may be given as HOST[:PORT].
 func (t NotifyTarget) Server() (*url.URL, error) {
-	text, schemes, example := t.Webhook, []string{"http", "https"}, "https://HOST/PATH"
+	text, schemes, example := cmp.Or(t.Webhook, t.Heartbeat), []string{"http", "https"}, "https://HOST/PATH"
 	if text == "" {
 		text, schemes, example = t.SMTP, []string{"smtp", "smtps"}, "smtp://[USER@]HOST[:PORT] or smtps://[USER@]HOST[:PORT]"
 		if !strings.Contains(text, "://") {
@@ -48,15 +72,15 @@ func (t NotifyTarget) Server() (*url.URL, error) {
 func (t NotifyTarget) Check() error {
 	isMail := t.SMTP != "" || len(t.To) > 0 || t.From != "" || t.Password != ""
 	switch {
-	case isMail == (t.Webhook != ""):
-		return errors.New("give either a webhook, or a mail server and recipients")
+	case isMail == (t.Webhook != "" || t.Heartbeat != ""), t.Webhook != "" && t.Heartbeat != "":
+		return errors.New("give either a webhook, or a mail server and recipients, or a heartbeat")
 	case isMail && (t.SMTP == "" || len(t.To) == 0 || len(t.To) > maxRecipients):
 		return fmt.Errorf("mail needs a server, and 1 to %d recipients", maxRecipients)
-	case max(len(t.Webhook), len(t.SMTP), len(t.Password), len(t.From), len(strings.Join(t.To, ""))) > maxField:
+	case max(len(t.Webhook), len(t.Heartbeat), len(t.SMTP), len(t.Password), len(t.From), len(strings.Join(t.To, ""))) > maxField:
 		return fmt.Errorf("an address or password is longer than %d bytes: shorten it", maxField)
 	}
 	u, err := t.Server()
-	if err != nil {
+	if err = cmp.Or(err, t.checkPeriods()); err != nil {
 		return err
 	}
 	if !isMail {
@@ -70,6 +94,23 @@ func (t NotifyTarget) Check() error {
 	}
 	_, _, err = t.Mailboxes()
 	return err
+}
+
+func (t NotifyTarget) checkPeriods() error {
+	outside := func(seconds int64, least, most time.Duration) bool {
+		return seconds != 0 && (seconds < int64(least.Seconds()) || seconds > int64(most.Seconds()))
+	}
+	switch {
+	case t.Heartbeat == "" && t.EverySeconds != 0:
+		return errors.New("only a heartbeat has a period: leave it out, or ask for reminders to repeat open problems")
+	case t.Heartbeat != "" && t.RemindSeconds != 0:
+		return errors.New("a heartbeat gets no messages: ask for reminders on a webhook or on mail")
+	case outside(t.EverySeconds, shortestHeartbeat, longestHeartbeat):
+		return errors.New("the period of the heartbeat is out of range: give one from 10s to 24h")
+	case outside(t.RemindSeconds, shortestReminder, longestReminder):
+		return errors.New("the period of the reminders is out of range: give one from 1m to 30d")
+	}
+	return nil
 }
 
 // Mailboxes parses the sender and the recipients. The sender is the first recipient, unless another was given.
@@ -88,10 +129,14 @@ func (t NotifyTarget) Mailboxes() (from *mail.Address, to []*mail.Address, err e
 
 // Digest changes with any field. So whoever knows the secrets can tell that the target still has them.
 func (t NotifyTarget) Digest() string {
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", append([]string{t.Name, t.Webhook, t.SMTP, t.Password, t.From}, t.To...))))
+	fields := fmt.Appendf(nil, "%q", append([]string{t.Name, t.Webhook, t.SMTP, t.Password, t.From}, t.To...))
+	if t.Heartbeat != "" || t.RemindSeconds != 0 { // other targets keep the digest that release 0.7 gives them
+		fields = fmt.Appendf(fields, "%q %d %d", t.Heartbeat, t.EverySeconds, t.RemindSeconds)
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fields))
 }
 
-// String leaves out the password, and the path of a webhook, which often is a secret.
+// String leaves out the password, and the path of a URL, which often is a secret.
 func (t NotifyTarget) String() string {
 	u, err := t.Server()
 	switch {
@@ -99,7 +144,7 @@ func (t NotifyTarget) String() string {
 		return "an address that is not valid"
 	case t.Webhook != "" && FormatOf(u) != WebhookJSON:
 		return fmt.Sprintf("%s://%s/… (%s)", u.Scheme, u.Host, FormatOf(u))
-	case t.Webhook != "":
+	case t.Webhook != "", t.Heartbeat != "":
 		return u.Scheme + "://" + u.Host + "/…"
 	}
 	return strings.Join(t.To, ", ") + " through " + u.Host

@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +23,8 @@ const targetName = "the name of a target"
 func notifyCommand() *cobra.Command {
 	c := &cobra.Command{Use: "notify", Short: "Send mail or call webhooks when something fails",
 		Long: "The cluster reports VMs that are down, failovers, lost and regained protection, outages, crashes, damaged or full\n" +
-			"disks and failed snapshots. What happens within 15 seconds becomes one message, and its end becomes one all-clear."}
+			"disks and failed snapshots. What happens within 15 seconds becomes one message, and its end becomes one all-clear.\n" +
+			"A heartbeat lets an outside service notice that the whole site is dead."}
 	group(c)
 	c.AddCommand(notifyAdd(), notifyList(), notifyTest(),
 		asking("remove NAME", "Stop sending notifications to a target", 1, 1, targetName, func(ctx context.Context, _ *cobra.Command, a *asks, list []string) error {
@@ -33,6 +36,7 @@ func notifyCommand() *cobra.Command {
 func notifyAdd() *cobra.Command {
 	var t client.NotifyTarget
 	var passwordFile, format string
+	var every, remind time.Duration
 	c := asking("add NAME", "Add a target of notifications, or replace the one of that name", 1, 1, targetName,
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) (err error) {
 			if t.Name = list[0]; passwordFile != "" {
@@ -46,13 +50,15 @@ func notifyAdd() *cobra.Command {
 				}
 				t.Webhook = client.WithFormat(t.Webhook, client.WebhookFormat(format))
 			}
+			t.EverySeconds, t.RemindSeconds = int64(math.Ceil(every.Seconds())), int64(math.Ceil(remind.Seconds()))
 			if err := t.Check(); err != nil {
 				return usageError{err}
 			}
 			return a.client().SetNotificationTarget(ctx, t)
 		})
 	c.Example = "  tandem notify add ops --mail ops@example.org --smtp mail.example.org\n  tandem notify add chat --webhook https://chat.example.org/hooks/abc\n" +
-		"  tandem notify add phone --webhook https://ntfy.example.org/tandem --webhook-format ntfy"
+		"  tandem notify add phone --webhook https://ntfy.example.org/tandem --webhook-format ntfy --remind 4h\n" +
+		"  tandem notify add outside --heartbeat https://checks.example.org/ping/abc"
 	f := c.Flags()
 	f.StringVar(&t.Webhook, "webhook", "", "URL to which each message is posted")
 	f.StringVar(&format, "webhook-format", "", "json, slack, teams, discord or ntfy; default: that of the service in the URL, or else json")
@@ -60,6 +66,9 @@ func notifyAdd() *cobra.Command {
 	f.StringVar(&t.SMTP, "smtp", "", "mail server: HOST[:PORT], smtp://USER@HOST[:PORT] with STARTTLS, or smtps://[USER@]HOST[:PORT]")
 	f.StringVar(&t.From, "from", "", "address of the sender; default: the first recipient")
 	f.StringVar(&passwordFile, "password-file", "", "file with the password for the mail server; - reads it from standard input")
+	f.DurationVar(&remind, "remind", 0, "repeat the open problems after this time without a message; default: never")
+	f.StringVar(&t.Heartbeat, "heartbeat", "", "URL that each machine requests while the cluster works, such as that of Healthchecks.io or Uptime Kuma")
+	f.DurationVar(&every, "every", 0, "period of the heartbeat; default: 1m")
 	return c
 }
 
@@ -89,10 +98,20 @@ func notifyList() *cobra.Command {
 		return a.print(c.OutOrStdout(), list, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tADDRESS\tWAITING\tTROUBLE\t")
 			for _, t := range list {
-				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t\n", t.Name, t.Address, t.Waiting, cmp.Or(t.Trouble, "-"))
+				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t\n", t.Name, addressAndPeriod(t), t.Waiting, cmp.Or(t.Trouble, "-"))
 			}
 		})
 	})
+}
+
+func addressAndPeriod(t client.NotificationTarget) string {
+	switch {
+	case t.EverySeconds > 0:
+		return fmt.Sprintf("%s (heartbeat every %v)", t.Address, time.Duration(t.EverySeconds)*time.Second)
+	case t.RemindSeconds > 0:
+		return fmt.Sprintf("%s (reminder every %v)", t.Address, time.Duration(t.RemindSeconds)*time.Second)
+	}
+	return t.Address
 }
 
 func notifyTest() *cobra.Command {
@@ -118,6 +137,7 @@ func notifyTest() *cobra.Command {
 		}
 		return failed
 	})
-	c.Long = "Without a name, the message goes to all targets. Any machine may have to send a notification, so run this on each."
+	c.Long = "Without a name, the message goes to all targets. Any machine may have to send a notification, so run this on each.\n" +
+		"A target of heartbeats gets a heartbeat."
 	return c
 }

@@ -232,6 +232,8 @@ paths:
                     from: {type: string}
                     to: {type: array, items: {type: string}}
                     digest: {type: string, description: "changes with any field of the target, its secrets included"}
+                    remind_seconds: {type: integer}
+                    every_seconds: {type: integer, description: "the period of a heartbeat; other targets lack it"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/mutes:
     get:
@@ -280,6 +282,9 @@ paths:
                 password: {type: string}
                 from: {type: string}
                 to: {type: array, items: {type: string}}
+                remind_seconds: {type: integer, description: "repeat the open problems after this time without a message: 60 to 2592000. Default: never"}
+                heartbeat: {type: string, description: "an http or https URL that each machine requests while the cluster works. Such a target gets no messages"}
+                every_seconds: {type: integer, description: "the period of the heartbeat: 10 to 86400. Default: 60"}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
@@ -295,7 +300,7 @@ paths:
       - {name: name, in: path, required: true, schema: {type: string}}
     post:
       tags: [cluster]
-      summary: Send a test message from this host
+      summary: Send a test message or a heartbeat from this host
       x-role: admin
       responses:
         "200": {$ref: "#/components/responses/Done"}

@@ -290,7 +290,7 @@ var Table = []Meaning{
 		Means:  "Less than 10 % of a file system for disks is free. This ends at 15 %.",
 		Remedy: "Delete snapshots or old disks, or enlarge the file system."},
 	{Kind: TargetFailing, Severity: warning, Traits: OfCluster, Message: notify.TargetFailing,
-		Means:  "A target of notifications has refused every attempt for 30 seconds. This ends when it takes a message.",
+		Means:  "A target of notifications has refused every attempt for 30 seconds. This ends when it takes a message, or a heartbeat.",
 		Remedy: "Repair the target, or correct it with tandem notify add. Then run tandem notify test {subject}."},
 	{Kind: MaintenanceEntering, Severity: info, Traits: OfCluster,
 		Means:  "A host is being evacuated, and is still needed.",

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package deliver sends notifications by mail and to webhooks.
+// Package deliver sends notifications by mail and to webhooks, and heartbeats.
 package deliver
 
 import (
@@ -18,7 +18,7 @@ const patience = 20 * time.Second
 // ErrUnconfirmed means that the target was sent the whole message and did not answer. It may have the message.
 var ErrUnconfirmed = errors.New("it was sent the message, but did not confirm that within " + patience.String())
 
-// Send makes one attempt. Its errors contain no secret of the target.
+// Send makes one attempt. Its errors contain no secret of the target. A target of heartbeats gets a heartbeat instead of the message.
 func Send(ctx context.Context, t client.NotifyTarget, m notify.Message) error {
 	server, err := t.Server()
 	if err != nil {
@@ -26,6 +26,9 @@ func Send(ctx context.Context, t client.NotifyTarget, m notify.Message) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	if t.Heartbeat != "" {
+		return beat(ctx, server)
+	}
 	if t.Webhook != "" {
 		return post(ctx, server, m)
 	}

@@ -117,7 +117,7 @@ func forDiscord(m notify.Message) (payload, error) {
 // forNtfy publishes plain text to the topic in the URL.
 func forNtfy(m notify.Message) (payload, error) {
 	priority, tag := "default", "white_check_mark"
-	if m.Status == notify.Alert {
+	if m.Status == notify.Alert || m.Status == notify.Reminder {
 		priority, tag = "high", "warning"
 	}
 	return payload{header: http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Title": {mime.BEncoding.Encode("UTF-8", shorten(m.Title, longestTitle))},

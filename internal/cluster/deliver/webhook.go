@@ -18,6 +18,9 @@ import (
 	"tandem/internal/cluster/notify"
 )
 
+// sender follows no redirect, because the page that it leads to, such as a login form, would count as a success.
+var sender = http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+
 func post(ctx context.Context, server *url.URL, m notify.Message) error {
 	p, err := formats[client.FormatOf(server)](m)
 	if err != nil {
@@ -30,7 +33,6 @@ func post(ctx context.Context, server *url.URL, m notify.Message) error {
 		return errors.New("the webhook's address is not valid")
 	}
 	req.Header, req.Close = p.header, true
-	sender := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := sender.Do(req)
 	if err != nil && ctx.Err() != nil && written.Load() {
 		return ErrUnconfirmed

@@ -45,6 +45,12 @@ func (c *Client) EditLedger(ctx context.Context, edit func(*notify.Ledger) error
 	return c.writeIf(ctx, unchanged(notificationsKey, revision), putLedger, putAnnex)
 }
 
+// Ledger reads the cluster's ledger of notifications, without its annex.
+func (c *Client) Ledger(ctx context.Context) (notify.Ledger, error) {
+	ledger, _, err := readRecord[notify.Ledger](ctx, c, notificationsKey)
+	return ledger, err
+}
+
 // failingTargets takes what a Snapshot needs from the stored ledger. That includes no secret.
 func failingTargets(stored []byte) map[string]notify.Failure {
 	var l notify.Ledger

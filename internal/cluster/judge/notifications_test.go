@@ -53,3 +53,25 @@ func TestFailingTargetWaitsForTheUpgrade(t *testing.T) {
 		t.Errorf("the message is %q, and the conditions are %v", got, s.Conditions)
 	}
 }
+
+// The heartbeat needs a server, and stops if nothing else can reach the operator.
+func TestWhyNoHeartbeat(t *testing.T) {
+	ops, both := []client.NotifyTarget{{Name: "ops"}}, []client.NotifyTarget{{Name: "ops"}, {Name: "chat"}}
+	up, failing := map[string]registry.Alive{"a": {}}, map[string]notify.Failure{"ops": {}}
+	muted := condition.Memory{}.With(condition.Mute{Mute: client.Mute{Condition: "target-failing:ops"}})
+	for name, c := range map[string]struct {
+		records registry.Snapshot
+		targets []client.NotifyTarget
+		sent    bool
+	}{
+		"one server is up":      {registry.Snapshot{Alive: up}, nil, true},
+		"no server is up":       {registry.Snapshot{}, ops, false},
+		"one of two fails":      {registry.Snapshot{Alive: up, Failing: failing}, both, true},
+		"the only target fails": {registry.Snapshot{Alive: up, Failing: failing}, ops, false},
+		"that is muted":         {registry.Snapshot{Alive: up, Failing: failing, Noted: muted}, ops, true},
+	} {
+		if why := SurveyOf(&c.records, noon).WhyNoHeartbeat(c.targets); (why == "") != c.sent {
+			t.Errorf("%s: %q", name, why)
+		}
+	}
+}

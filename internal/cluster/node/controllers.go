@@ -11,6 +11,7 @@ import (
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/notifications"
 	"tandem/internal/cluster/node/presence"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/registry"
@@ -51,6 +52,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "evidence", Wakes: on(&cs.polled), Every: tick, Vital: true, Pass: cs.collect},
 		{Name: "status", Wakes: on(changed, &cs.acted), Every: local.LoadEvery, Vital: true, Pass: cs.judge},
 		{Name: "notifications", Every: 2 * second, Pass: n.notifier.NewPass()},
+		{Name: "heartbeats", Every: notifications.HeartbeatPass, Pass: cs.connected(n.notifier.NewHeartbeats())},
 		{Name: "history", Every: second, Pass: cs.ending(n.sampler.NewFeed())},
 		{Name: "flushes", Wakes: judged, Every: rarely, Pass: cs.viewing(n.evidence.ReportFlushTime)},
 		{Name: "reboot", Wakes: judged, Every: rarely, Pass: cs.viewing(n.power.EndReboot)},

@@ -4,6 +4,8 @@ package notify
 
 import (
 	"maps"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -16,6 +18,16 @@ type Failure struct {
 	Trouble string    `json:"trouble"`
 	// Lasting says that the other machines have had their turn, and a retry has failed too. Only such a failure is a condition.
 	Lasting bool `json:"lasting,omitempty"`
+	// Machines are those whose heartbeats the target does not take.
+	Machines []string `json:"machines,omitempty"`
+}
+
+// Text says what has gone wrong.
+func (f Failure) Text() string {
+	if len(f.Machines) > 0 {
+		return "from " + strings.Join(f.Machines, ", ") + ": " + f.Trouble
+	}
+	return f.Trouble
 }
 
 // Delivered notes that a target has just taken a message.
@@ -28,6 +40,30 @@ func (l *Ledger) undelivered(target, trouble string, now time.Time) {
 		f.Since = now
 	}
 	f.Trouble, f.Lasting = trouble, f.Lasting || now.Sub(f.Since).Abs() >= RetryEvery
+	l.setFailure(target, f)
+}
+
+// NoteHeartbeat notes why a target does not take the heartbeats of one machine, or with an empty trouble that it has taken one.
+// The failure lasts if no machine that is up gets through. The ledger changes only when a machine's outcome does.
+func (l *Ledger) NoteHeartbeat(target, machine, trouble string, up []string, now time.Time) {
+	f, failing := l.Failures[target]
+	if !failing {
+		f = Failure{Since: now, Trouble: trouble}
+	}
+	others := slices.DeleteFunc(slices.Clone(f.Machines), func(m string) bool { return m == machine || !slices.Contains(up, m) })
+	if trouble == "" {
+		f.Machines, f.Lasting = others, false
+	} else {
+		f.Machines = slices.Sorted(slices.Values(append(others, machine)))
+		getsThrough := func(m string) bool { return !slices.Contains(f.Machines, m) }
+		if !f.Lasting && !slices.ContainsFunc(up, getsThrough) {
+			f.Lasting, f.Trouble = true, trouble
+		}
+	}
+	if len(f.Machines) == 0 {
+		l.Delivered(target)
+		return
+	}
 	l.setFailure(target, f)
 }
 

@@ -3,6 +3,8 @@
 package notify
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,5 +48,48 @@ func TestRemovedTargetDoesNotFail(t *testing.T) {
 	s.attempt(0, "connection refused")
 	if _, kept := s.Failures["ops"]; kept || len(s.Failing()) > 0 {
 		t.Errorf("these fail: %v", s.Failures)
+	}
+}
+
+// A heartbeat fails only while no machine that is up gets through, and the same outcomes again leave the ledger as it is.
+func TestFailingHeartbeat(t *testing.T) {
+	var l Ledger
+	l.Put(client.NotifyTarget{Name: "outside", Heartbeat: "https://example.org"})
+	now := time.Unix(1e9, 0)
+	for _, step := range []struct {
+		machine, trouble, up string
+		fails                bool
+		want                 string
+	}{
+		{"a", "", "a b w", false, ""},
+		{"w", "no route", "a b w", false, "from w: no route"},
+		{"a", "", "a b w", false, "from w: no route"},
+		{"b", "refused", "a b w", false, "from b, w: no route"},
+		{"b", "refused", "b w", true, "from b, w: refused"},
+		{"a", "", "a b w", false, "from b, w: refused"},
+		{"b", "", "a b", false, ""},
+	} {
+		l.NoteHeartbeat("outside", step.machine, step.trouble, strings.Fields(step.up), now)
+		first := fmt.Sprint(l.Failures)
+		now = now.Add(time.Minute)
+		l.NoteHeartbeat("outside", step.machine, step.trouble, strings.Fields(step.up), now)
+		if len(l.Failing()) > 0 != step.fails || l.Failures["outside"].Text() != step.want || fmt.Sprint(l.Failures) != first {
+			t.Errorf("after %+v: first %s, then %v", step, first, l.Failures)
+		}
+	}
+}
+
+// A heartbeat is no target of messages, and outlasts the last of those.
+func TestHeartbeatGetsNoMessages(t *testing.T) {
+	s := newSite()
+	s.Put(client.NotifyTarget{Name: "chat"})
+	s.post(TestMessage("a", s.now))
+	s.Put(client.NotifyTarget{Name: "chat", Heartbeat: "https://example.org"})
+	s.post(TestMessage("b", s.now))
+	if s.waitsFor("chat") || len(s.Targets) != 1 {
+		t.Errorf("the targets are %v, and the outbox is %v", s.Targets, s.Outbox)
+	}
+	if s.Remove("ops"); len(s.AllTargets()) != 1 {
+		t.Errorf("the targets are %v", s.AllTargets())
 	}
 }

@@ -45,6 +45,11 @@ type Ledger struct {
 	Unstable []Instability      `json:"unstable,omitempty"`
 	Failures map[string]Failure `json:"failures,omitempty"` // by target
 
+	// Heartbeats are not among the Targets, where a daemon of release 0.7 would take them for mail servers.
+	Heartbeats []client.NotifyTarget `json:"heartbeats,omitempty"`
+	// Posted says when the last message was written for each target that wants reminders.
+	Posted map[string]time.Time `json:"posted,omitempty"`
+
 	// Older says that a daemon of release 0.6 or earlier may write the ledger too.
 	Older bool `json:"-"`
 }
@@ -133,32 +138,58 @@ func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles, dou
 	l.News = nil
 }
 
-// post puts a message into the outbox, from which the oldest drops if it is full.
-func (l *Ledger) post(m Message) {
+// post puts a message for all targets into the outbox.
+func (l *Ledger) post(m Message) { l.postTo(l.Targets, m) }
+
+// postTo puts a message into the outbox, from which the oldest drops if it is full.
+func (l *Ledger) postTo(targets []client.NotifyTarget, m Message) {
 	d := Delivery{Message: m, Troubles: map[string]string{}}
-	for _, t := range l.Targets {
+	for _, t := range targets {
 		d.Troubles[t.Name] = ""
+		l.notePosted(t, m.Time)
 	}
 	l.Outbox = append(l.Outbox[max(0, len(l.Outbox)+1-maxOutbox):], d)
 }
 
-// Target finds a target by its name.
+// AllTargets lists the targets of messages, and then those of heartbeats.
+func (l *Ledger) AllTargets() []client.NotifyTarget { return slices.Concat(l.Targets, l.Heartbeats) }
+
+// Target finds a target of either kind by its name.
 func (l *Ledger) Target(name string) (client.NotifyTarget, bool) {
-	if at := slices.IndexFunc(l.Targets, func(t client.NotifyTarget) bool { return t.Name == name }); at >= 0 {
-		return l.Targets[at], true
+	for _, t := range l.AllTargets() {
+		if t.Name == name {
+			return t, true
+		}
 	}
 	return client.NotifyTarget{}, false
 }
 
+// Put adds a target, or replaces the one of that name. One of the same kind keeps its waiting messages and its failure.
+func (l *Ledger) Put(t client.NotifyTarget) {
+	if old, known := l.Target(t.Name); !known || (old.Heartbeat == "") != (t.Heartbeat == "") {
+		l.Remove(t.Name)
+	}
+	if t.Heartbeat != "" {
+		l.Heartbeats = append(without(l.Heartbeats, t.Name), t)
+	} else {
+		l.Targets = append(without(l.Targets, t.Name), t)
+	}
+}
+
+func without(targets []client.NotifyTarget, name string) []client.NotifyTarget {
+	return slices.DeleteFunc(targets, func(t client.NotifyTarget) bool { return t.Name == name })
+}
+
 // Remove removes a target, and the messages that wait for it.
 func (l *Ledger) Remove(name string) {
-	l.Targets = slices.DeleteFunc(l.Targets, func(t client.NotifyTarget) bool { return t.Name == name })
+	l.Targets, l.Heartbeats = without(l.Targets, name), without(l.Heartbeats, name)
 	for _, d := range l.Outbox {
 		delete(d.Troubles, name)
 	}
 	delete(l.Failures, name)
+	delete(l.Posted, name)
 	if len(l.Targets) == 0 {
-		*l = Ledger{}
+		*l = Ledger{Heartbeats: l.Heartbeats, Failures: l.Failures}
 	}
 }
 

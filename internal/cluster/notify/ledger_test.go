@@ -31,6 +31,7 @@ func (s *site) pass(seconds int, troubles ...Item) {
 		s.now = s.now.Add(time.Second)
 		for i := range s.writers {
 			s.writers[i].Step(&s.Ledger, troubles, s.now)
+			s.Remind(s.writers[i].Host, troubles, s.now)
 			if m, to := s.Take(anyTarget, s.now); to != nil {
 				s.titles, s.last = append(s.titles, m.Title), m
 				s.Sent(m.ID, map[string]Attempt{"ops": {}}, s.now)

@@ -17,6 +17,7 @@ const (
 	Alert    Status = "alert"     // something new is wrong
 	Resolved Status = "resolved"  // some things work again, and others do not
 	AllClear Status = "all-clear" // nothing is wrong any more
+	Reminder Status = "reminder"  // nothing is new, and some things are still wrong
 	Test     Status = "test"
 )
 
@@ -46,7 +47,6 @@ func messageID(host string, now time.Time) string { return fmt.Sprintf("%d.%s", 
 
 func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	fresh, resolved, open = downFirst(fresh), downFirst(resolved), downFirst(open)
-	listed := func(items []Item) []Item { return items[:min(len(items), mostListed)] }
 	m := Message{ID: messageID(host, now), Time: now, Host: host, New: listed(fresh), Resolved: listed(resolved), Open: listed(open)}
 	if len(distinct(resolved)) > 0 || len(fresh) > 0 {
 		resolved = distinct(resolved)
@@ -65,8 +65,24 @@ func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	var r report
 	m.Text = section("New", distinct(fresh), r.describe) + section("Resolved", ended, Item.relief) + section("No longer watched", withdrawn, Item.relief) +
 		section("Still open", earlier, r.describe)
-	m.Text += r.runbooks() + "\nThe host " + host + " wrote this. 'tandem status' shows the present state.\n"
+	m.Text += r.runbooks() + signature(host)
 	return m
+}
+
+func reminder(host string, now time.Time, open []Item) Message {
+	open = downFirst(open)
+	m := Message{ID: messageID(host, now), Time: now, Host: host, Status: Reminder, Open: listed(open)}
+	m.Title = "tandem: reminder: " + headline(distinct(open), Item.Summary)
+	var r report
+	m.Text = section("Still open", distinct(open), r.describe)
+	m.Text += r.runbooks() + signature(host)
+	return m
+}
+
+func listed(items []Item) []Item { return items[:min(len(items), mostListed)] }
+
+func signature(host string) string {
+	return "\nThe host " + host + " wrote this. 'tandem status' shows the present state.\n"
 }
 
 // isProven reports whether the ends of some troubles are good news. A VM that is well again may have stopped using a part that had failed.

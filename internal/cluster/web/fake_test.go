@@ -235,7 +235,8 @@ func (f *fake) routes() []api.Route {
 		{Pattern: "DELETE /v1/vms/{name}/verify", Role: client.Operate, Do: f.note},
 		{Pattern: "PUT /v1/vms/{name}/verify-schedule", Role: client.Admin, Do: f.note},
 		{Pattern: "GET /v1/notifications", Role: client.Admin, Do: list(func() any {
-			return []object{{"name": "ops", "address": "<b>ops</b>@example.org through mail", "waiting": 2, "trouble": "connection refused"}}
+			return []object{{"name": "ops", "address": "<b>ops</b>@example.org through mail", "waiting": 2, "trouble": "connection refused", "remind_seconds": 14400},
+				{"name": "outside", "address": "https://checks.example.org/…", "waiting": 0, "trouble": "from w: no route to host", "every_seconds": 60}}
 		})},
 		{Pattern: "PUT /v1/notifications/{name}", Role: client.Admin, Do: f.note},
 		{Pattern: "DELETE /v1/notifications/{name}", Role: client.Admin, Do: f.note},

@@ -7,13 +7,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/notify"
@@ -36,14 +36,20 @@ func (nt *Notifier) editLedger(ctx context.Context, edit func(*notify.Ledger) er
 func (nt *Notifier) GetNotifications(ctx context.Context) ([]client.NotificationTarget, error) {
 	list := []client.NotificationTarget{}
 	err := nt.editLedger(ctx, func(l *notify.Ledger) error {
-		for _, t := range l.Targets {
-			info := client.NotificationTarget{Name: t.Name, Address: t.String(), SMTP: t.SMTP, From: t.From, To: t.To, Digest: t.Digest()}
+		for _, t := range l.AllTargets() {
+			info := client.NotificationTarget{Name: t.Name, Address: t.String(), SMTP: t.SMTP, From: t.From, To: t.To, Digest: t.Digest(), RemindSeconds: t.RemindSeconds}
 			for _, d := range l.Outbox {
 				if trouble, waits := d.Troubles[t.Name]; waits {
 					info.Waiting, info.Trouble = info.Waiting+1, cmp.Or(info.Trouble, trouble)
 				}
 			}
-			info.Trouble = cmp.Or(info.Trouble, l.Failures[t.Name].Trouble)
+			info.Trouble = cmp.Or(info.Trouble, l.Failures[t.Name].Text())
+			if t.Heartbeat != "" {
+				info.EverySeconds = int64(t.Every().Seconds())
+				if why := judge.SurveyOf(nt.records.Newest(), time.Now()).WhyNoHeartbeat(l.Targets); why != "" {
+					info.Trouble = "no heartbeat is sent, because " + why
+				}
+			}
 			list = append(list, info)
 		}
 		return nil
@@ -59,8 +65,10 @@ func (nt *Notifier) PutNotification(ctx context.Context, name string, t client.N
 		return struct{}{}, api.Refuse("%w", err)
 	}
 	return struct{}{}, nt.editLedger(ctx, func(l *notify.Ledger) error {
-		l.Targets = append(slices.DeleteFunc(l.Targets, func(old client.NotifyTarget) bool { return old.Name == t.Name }), t)
-		if len(l.Targets) > client.MaxTargets {
+		if oldest, machines := nt.records.Newest().OldestRelease(); oldest < client.Release08 && len(machines) > 0 && (t.Heartbeat != "" || t.RemindSeconds != 0) {
+			return api.Refuse("%s runs a release that sends no heartbeats or reminders: upgrade it first", machines[0])
+		}
+		if l.Put(t); len(l.AllTargets()) > client.MaxTargets {
 			return api.Refuse("a cluster has at most %d targets: remove one, or give one several recipients", client.MaxTargets)
 		}
 		return nil

@@ -112,6 +112,7 @@ func (t *notifier) share(ctx context.Context) error {
 		}
 		if l.AddNews(news); t.own.Alone {
 			l.AddOpen(t.own.Open)
+			l.AddPosted(t.own.Posted)
 		}
 		if view != nil && view.Revision >= log.Revision {
 			plans := t.plans(now)
@@ -119,7 +120,9 @@ func (t *notifier) share(ctx context.Context) error {
 			if err := findPlanned(ctx, c, &plans, view.VMs, l.Open, now); err != nil {
 				return err
 			}
-			t.writer.Step(l, view.Troubles(l, log.Outages, plans), now)
+			troubles := view.Troubles(l, log.Outages, plans)
+			t.writer.Step(l, troubles, now)
+			l.Remind(t.writer.Host, troubles, now)
 			for _, o := range log.Outages {
 				if !o.To.IsZero() {
 					t.writer.Recall(l, plans.PastOutageItem(o), o.To, now)
@@ -127,7 +130,7 @@ func (t *notifier) share(ctx context.Context) error {
 			}
 		}
 		m, to = l.Take(t.wants, now)
-		own.Targets, own.Open = l.Targets, l.Open
+		own.Targets, own.Open, own.Posted = l.Targets, l.Open, l.Posted
 		return nil
 	})
 	if err != nil {
@@ -173,7 +176,11 @@ func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []clie
 func (t *notifier) alone(ctx context.Context, why error) {
 	now, l := time.Now(), &t.own.Ledger
 	if info := t.reporter.DaemonInfo(); len(l.Targets) > 0 && t.speaks(info.Name) {
-		t.ownWriter.Step(l, append(t.troublesAlone(info.Name, info.Health, why, now), l.Open...), now)
+		troubles := t.troublesAlone(info.Name, info.Health, why, now)
+		t.ownWriter.Step(l, slices.Concat(troubles, l.Open), now)
+		if t.own.Alone { // a short loss of etcd is no reason to repeat what the other machines may have repeated
+			l.Remind(info.Name, troubles, now)
+		}
 		t.own.Alone = t.own.Alone || len(l.Outbox) > 0
 	}
 	if m, to := l.Take(t.wants, now); to != nil {
@@ -232,14 +239,20 @@ func (t *notifier) wants(target string) bool {
 	return time.Since(t.failed[target]) >= notify.RetryEvery
 }
 
-// send tries some targets at once.
-func (t *notifier) send(ctx context.Context, m notify.Message, to []client.NotifyTarget) map[string]notify.Attempt {
+// sendToAll tries some targets at once, and returns the outcome for each.
+func sendToAll(ctx context.Context, m notify.Message, to []client.NotifyTarget) []error {
 	errs := make([]error, len(to))
 	var wg sync.WaitGroup
 	for i, target := range to {
 		wg.Go(func() { errs[i] = deliver.Send(ctx, target, m) })
 	}
 	wg.Wait()
+	return errs
+}
+
+// send delivers a message, and notes which targets this host has failed to reach.
+func (t *notifier) send(ctx context.Context, m notify.Message, to []client.NotifyTarget) map[string]notify.Attempt {
+	errs := sendToAll(ctx, m, to)
 	attempts := map[string]notify.Attempt{}
 	for i, target := range to {
 		a := notify.Attempt{Trouble: health.TroubleOf(errs[i], errs[i] != nil), Unconfirmed: errors.Is(errs[i], deliver.ErrUnconfirmed)}

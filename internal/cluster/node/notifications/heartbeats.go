@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package notifications
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/judge"
+	"tandem/internal/cluster/node/health"
+	"tandem/internal/cluster/notify"
+)
+
+// HeartbeatPass is how often a daemon looks whether a heartbeat is due.
+const HeartbeatPass = 5 * time.Second
+
+// heart sends one machine's heartbeats. Every machine sends its own, so they need no agreement in etcd on whose turn it is,
+// and the loss of one leaves no gap.
+type heart struct {
+	*Notifier
+	pulses map[string]pulse // by the target's digest, so that a target that was changed is tried at once
+}
+
+// pulse is how this machine has fared with one target.
+type pulse struct {
+	tried        time.Time
+	failingSince time.Time // zero if the last attempt has succeeded
+}
+
+// NewHeartbeats returns the pass that tells outside services that the cluster works.
+func (nt *Notifier) NewHeartbeats() func(context.Context, *etcd.Client) {
+	return (&heart{Notifier: nt, pulses: map[string]pulse{}}).pass
+}
+
+func (h *heart) pass(ctx context.Context, c *etcd.Client) {
+	l, err := c.Ledger(ctx)
+	if err != nil {
+		return
+	}
+	due := h.due(l.Heartbeats)
+	if len(due) == 0 {
+		return
+	}
+	s, err := c.Current(ctx) // only a quorum can answer this, but so can an etcd that is full
+	if err != nil || h.records.Trouble() != nil || h.records.Votes().Refuses != nil {
+		return
+	}
+	now := time.Now()
+	survey := judge.SurveyOf(s, now)
+	if survey.WhyNoHeartbeat(l.Targets) != "" {
+		return
+	}
+	for at, err := range sendToAll(ctx, notify.Message{}, due) {
+		trouble := health.TroubleOf(err, err != nil)
+		if !h.note(due[at], trouble, now) {
+			continue
+		}
+		_ = h.editLedger(ctx, func(l *notify.Ledger) error { // the next heartbeat notes it again
+			l.NoteHeartbeat(due[at].Name, h.records.Self(), trouble, survey.HeartbeatSenders(), now)
+			return nil
+		})
+	}
+}
+
+// due returns the targets whose period is over, and forgets those that are gone.
+func (h *heart) due(targets []client.NotifyTarget) []client.NotifyTarget {
+	maps.DeleteFunc(h.pulses, func(digest string, _ pulse) bool {
+		return !slices.ContainsFunc(targets, func(t client.NotifyTarget) bool { return t.Digest() == digest })
+	})
+	return slices.DeleteFunc(slices.Clone(targets), func(t client.NotifyTarget) bool {
+		p, period := h.pulses[t.Digest()], t.Every()
+		if !p.failingSince.IsZero() {
+			period = min(period, notify.RetryEvery)
+		}
+		return time.Since(p.tried) < period-HeartbeatPass/2
+	})
+}
+
+// note remembers an attempt, and reports whether the cluster should know its outcome. A failure must have lasted for that.
+func (h *heart) note(t client.NotifyTarget, trouble string, now time.Time) bool {
+	p := h.pulses[t.Digest()]
+	switch p.tried = now; {
+	case trouble == "":
+		p.failingSince = time.Time{}
+	case p.failingSince.IsZero():
+		p.failingSince = now
+		h.local.Log.Warn("a heartbeat could not be sent", "target", t.Name, "err", trouble)
+	}
+	h.pulses[t.Digest()] = p
+	return trouble == "" || now.Sub(p.failingSince) >= notify.RetryEvery-HeartbeatPass/2
+}
