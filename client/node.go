@@ -39,6 +39,8 @@ type Certificate struct {
 	Issuer string `json:"issuer"` // SHA-256 of its CA's certificate
 	Trusts string `json:"trusts"` // the CAs that etcd goes by there: SHA-256 of Trust.CA
 	Until  int64  `json:"until"`  // Unix time
+
+	Renew int64 `json:"renew,omitempty"` // Unix time from which its daemon tries to renew it; 0 before release 0.8
 }
 
 // Release numbers the releases from 0.7 on, so that a cluster knows what all its daemons understand.

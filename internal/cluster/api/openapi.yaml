@@ -1470,6 +1470,7 @@ components:
             issuer: {type: string, description: digest of its CA's certificate}
             trusts: {type: string, description: digest of the CAs that the host's etcd trusts}
             until: {type: integer, description: Unix time}
+            renew: {type: integer, description: Unix time from which the host tries to renew it}
     Certificate:
       type: object
       required: [until, state]

@@ -75,6 +75,7 @@ const (
 	DisksAway       client.ConditionKind = "disks-away"
 	DiskSetAside    client.ConditionKind = "disk-set-aside"
 	DiskDamaged     client.ConditionKind = "disk-damaged"
+	DiskRepaired    client.ConditionKind = "disk-repaired"
 	SnapshotFailed  client.ConditionKind = "snapshot-failed"
 	ArchiveBehind   client.ConditionKind = "archive-behind"
 	ArchiveUnproven client.ConditionKind = "archive-unproven"
@@ -89,6 +90,10 @@ const (
 	LinkDown            client.ConditionKind = "link-down"
 	NotChecked          client.ConditionKind = "not-checked"
 	LowSpace            client.ConditionKind = "low-space"
+	LinkLossy           client.ConditionKind = "link-lossy"
+	CAExpiring          client.ConditionKind = "ca-expiring"
+	CertificateExpiring client.ConditionKind = "certificate-expiring"
+	TokenExpiring       client.ConditionKind = "token-expiring"
 	TargetFailing       client.ConditionKind = "target-failing"
 	MaintenanceEntering client.ConditionKind = "maintenance-entering"
 	Maintenance         client.ConditionKind = "maintenance"
@@ -253,6 +258,9 @@ var Table = []Meaning{
 	{Kind: DiskDamaged, Severity: warning, Message: notify.DiskDamaged,
 		Means:  "A verification has found sectors that it could not repair.",
 		Remedy: "Run tandem disk verify {vm}, which shows how to resolve that."},
+	{Kind: DiskRepaired, Severity: warning, Message: notify.DiskDamaged,
+		Means:  "The last verification has repaired sectors on one host, whose drive may be failing. This ends with a verification that finds none.",
+		Remedy: "Check the drives of {host}, and then run tandem disk verify {vm} again."},
 	{Kind: SnapshotFailed, Severity: warning, Message: notify.SnapshotFailed,
 		Means:  "The last scheduled snapshot has failed.",
 		Remedy: "Remove the cause, and run tandem snapshot create {vm}."},
@@ -289,6 +297,18 @@ var Table = []Meaning{
 	{Kind: LowSpace, Severity: warning, Traits: OfCluster, Message: notify.LowSpace,
 		Means:  "Less than 10 % of a file system for disks is free. This ends at 15 %.",
 		Remedy: "Delete snapshots or old disks, or enlarge the file system."},
+	{Kind: LinkLossy, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A network between two machines has lost 2 % of the probes for five minutes. This ends below 0.5 %. Probes that are lost in a row count as one.",
+		Remedy: "Check the cables, the switch ports and the load of that network."},
+	{Kind: CAExpiring, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "The cluster's CA expires within 180 days. After that, the machines refuse each other.",
+		Remedy: "Run tandem cluster certificates rotate. The VMs keep running."},
+	{Kind: CertificateExpiring, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A machine has failed to renew its certificate, and only a quarter of the certificate's life is left.",
+		Remedy: "See why in the daemon's log on {subject}, and check its clock."},
+	{Kind: TokenExpiring, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "An API token that was made for 30 days or more expires within 7 days, and no token of the same name lasts longer.",
+		Remedy: "Create a token of the same name and give it to its users, or run tandem cluster token revoke {subject}."},
 	{Kind: TargetFailing, Severity: warning, Traits: OfCluster, Message: notify.TargetFailing,
 		Means:  "A target of notifications has refused every attempt for 30 seconds. This ends when it takes a message, or a heartbeat.",
 		Remedy: "Repair the target, or correct it with tandem notify add. Then run tandem notify test {subject}."},

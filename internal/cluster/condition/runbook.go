@@ -35,6 +35,7 @@ const (
 	seeDoctor  = "tandem doctor  # on that server"
 	seeSpace   = "tandem disk list  # what takes the space"
 	seeInfo    = "tandem info VM  # its settings, and the details of the problem"
+	seeExpiry  = "tandem cluster certificates  # when each one expires"
 	accept     = "tandem ft accept VM  # only if you know that clients are served"
 )
 
@@ -66,11 +67,17 @@ var runbooks = []Runbook{
 	{kinds{GuestFrozen}, []string{seeConsole, "fsfreeze --unfreeze /  # in the guest, for each file system"}, "agent.md#a-guest-that-stays-frozen"},
 	{kinds{DiskSetAside}, []string{"tandem disk list  # the copy that was kept"}, "replicated-disks.md#if-the-current-copy-is-lost"},
 	{kinds{DiskDamaged}, []string{"tandem disk verify VM  # the sectors, and how to resolve them"}, "replicated-disks.md#damaged-data"},
+	{kinds{DiskRepaired}, []string{"dmesg  # on that server: the errors of its drives", "tandem disk verify VM  # after the repair"}, "replicated-disks.md#damaged-data"},
 	{kinds{LowSpace}, []string{seeSpace, "tandem snapshot list VM  # snapshots that you could delete"}, "replicated-disks.md#watch-the-free-space"},
 	{kinds{SnapshotFailed}, []string{seeEvents, "tandem snapshot create VM  # after the repair"}, "snapshots.md#take-a-snapshot"},
 	{kinds{ArchiveBehind, ArchiveAtRisk}, []string{seeInfo, "tandem archive history VM  # what can be restored"}, "archive.md#see-how-far-you-can-go-back"},
 	{kinds{ArchiveUnproven}, []string{seeEvents, "tandem archive verify VM  # rehearse a restore again"}, "archive.md#test-that-a-restore-works"},
 	{kinds{ArchiveKey}, []string{"tandem archive confirm NAME  # asks for your copy of the key"}, "archive.md#set-up-an-archive"},
+	{kinds{LinkLossy}, []string{"ip -s link  # on both machines: the errors and drops of each interface", seeDoctor}, "operations.md#a-link-loses-packets"},
+	{kinds{CAExpiring}, []string{seeExpiry, "tandem cluster certificates rotate  # while all machines are up"}, "operations.md#a-certificate-or-a-token-expires"},
+	{kinds{CertificateExpiring}, []string{seeExpiry, "journalctl -u 'tandem-*' -p warning  # on that machine", seeDoctor}, "operations.md#a-certificate-or-a-token-expires"},
+	{kinds{TokenExpiring}, []string{"tandem cluster token list  # its name and its role", "tandem cluster token create --name NAME --role ROLE --expires 365d"},
+		"operations.md#a-certificate-or-a-token-expires"},
 	{kinds{TargetFailing}, []string{"tandem notify list  # why the last attempt has failed", "tandem notify test NAME  # after the repair"},
 		"notifications.md#when-a-target-takes-no-messages"},
 	{kinds{MaintenanceEntering, Maintenance}, []string{"tandem cluster restore HOST  # put it back into service"}, "operations.md#take-a-server-out-for-maintenance"},

@@ -40,7 +40,7 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 
 // clusterConditions lists the conditions that are about no single VM.
 func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.targetRule(), y.upgradeRule())
+	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.lossRule(), y.expiryRules(), y.targetRule(), y.upgradeRule())
 	for _, h := range y.nodes {
 		host := client.Subject(client.KindHost, h.Name)
 		switch state, needs := y.Maintenance(h, voters); state {
@@ -55,6 +55,12 @@ func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
 	list := condition.List("", found)
 	y.snapshot.Noted.Apply(list, y.now)
 	return list
+}
+
+// wasNoted reports whether the cluster has had a condition until now.
+func (y Survey) wasNoted(kind client.ConditionKind, subject string) bool {
+	_, was := y.snapshot.Noted.Since[client.ConditionID(kind, "", subject)]
+	return was
 }
 
 // Maintenance says how far a host's evacuation has come, and what still needs the host.
@@ -111,7 +117,7 @@ func (y Survey) spaceRule(v *View) (list []condition.Finding) {
 	weigh := func(subject string, space registry.Space) {
 		const gib = 1 << 30
 		f := condition.Finding{Kind: condition.LowSpace, Subject: subject, Component: subject, Summary: subject + " is running out of disk space"}
-		_, was := y.snapshot.Noted.Since[client.ConditionID(f.Kind, "", f.Subject)]
+		was := y.wasNoted(f.Kind, f.Subject)
 		limit := float64(lowSpace)
 		if was {
 			limit = enoughSpace

@@ -39,8 +39,21 @@ func dataRules(i *client.VMInfo, f Facts) (list []condition.Finding) {
 	if v := cmp.Or(i.Verification, &client.Verification{}).Completed; v != nil && v.Unresolved > 0 {
 		add(condition.DiskDamaged, fmt.Sprintf("%d sectors of its disks are damaged or differ between the hosts", v.Unresolved), "")
 	}
+	list = append(list, repairRule(i)...)
 	if i.Schedule != nil && i.Schedule.Trouble != "" {
 		add(condition.SnapshotFailed, "its last scheduled snapshot has failed", i.Schedule.Trouble)
+	}
+	return list
+}
+
+// repairRule finds the hosts whose copy of the disks had damage that the last verification repaired.
+func repairRule(i *client.VMInfo) (list []condition.Finding) {
+	v := cmp.Or(i.Verification, &client.Verification{}).Completed
+	for _, c := range i.DiskCopies {
+		if v != nil && v.Repaired[c.Host] > 0 {
+			list = append(list, condition.Finding{Kind: condition.DiskRepaired, Subject: c.Host, Host: c.Host,
+				Summary: "a drive of " + c.Host + " may be failing", Evidence: fmt.Sprintf("damaged sectors that the last verification repaired there: %d", v.Repaired[c.Host])})
+		}
 	}
 	return list
 }

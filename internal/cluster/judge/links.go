@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/paths"
 )
 
@@ -69,6 +70,22 @@ func (y Survey) links() (all, shown []client.Component) {
 		}
 	})
 	return all, shown
+}
+
+// lossRule finds the links that lose packets. One that nobody has measured, as after a daemon's restart, stays as it was.
+func (y Survey) lossRule() (list []condition.Finding) {
+	all, _ := y.links()
+	for _, c := range all {
+		measured, lossy := false, false
+		for _, report := range y.reports {
+			loses, knows := report.Lossy[c.Name]
+			measured, lossy = measured || knows, lossy || loses
+		}
+		if lossy || !measured && y.wasNoted(condition.LinkLossy, c.Name) {
+			list = append(list, condition.Finding{Kind: condition.LinkLossy, Subject: c.Name, Summary: "the link " + c.Name + " loses packets"})
+		}
+	}
+	return list
 }
 
 // brokenLinks lists the links from a VM's primary that are down. One that has a second network beside it is

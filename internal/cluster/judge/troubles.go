@@ -176,6 +176,10 @@ func (v *View) whyUnwatched(l *notify.Ledger, item notify.Item) string {
 	if _, known := l.Target(item.Subject); item.Kind == notify.TargetFailing && !known {
 		return "the notification target " + item.Subject + " was removed"
 	}
+	lasts := slices.ContainsFunc(v.Conditions, func(c client.Condition) bool { return c.ID == item.Condition })
+	if !lasts && item.Condition == client.ConditionID(condition.TokenExpiring, "", item.Subject) {
+		return "the API token " + item.Subject + " was replaced or revoked, or has expired"
+	}
 	if item.Kind == notify.Outage {
 		if _, known := v.subjects[item.Subject]; !known && client.KindOf(item.Subject) != client.KindEtcd {
 			return item.Subject + " is no longer checked"

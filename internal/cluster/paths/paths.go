@@ -32,6 +32,7 @@ type State struct {
 	Peer    string
 	Network int   // First or Second
 	Trouble error // ErrSilent, ErrMTU, or why this host cannot use the network
+	Loss    Loss
 }
 
 // Watch probes the peers of one host.
@@ -55,7 +56,8 @@ type peer struct {
 	Host // as many networks as both hosts have
 	choice
 	takes  [2]int // the largest probe that it can take on each network; 0 if it has not said
-	routed bool   // its route over the second network has been added
+	meters [2]lossMeter
+	routed bool // its route over the second network has been added
 }
 
 // New makes the watch of a host. It does nothing until Run is called.
@@ -89,7 +91,7 @@ func (w *Watch) States() (list []State) {
 	for name, p := range w.peers {
 		for network := range p.Host {
 			l := p.links[network]
-			s := State{name, network, l.trouble(w.round)}
+			s := State{name, network, l.trouble(w.round), p.meters[network].verdict}
 			if w.troubles[network] != nil {
 				s.Trouble = w.troubles[network]
 			}
@@ -219,6 +221,9 @@ func (w *Watch) receive(b []byte, from netip.AddrPort, network int) bool {
 		round := binary.BigEndian.Uint64(b[1+keySize:])
 		if b[0] == kindAnswer && subtle.ConstantTimeCompare(b[1:1+keySize], w.key[:]) == 1 && round <= w.round {
 			p.links[network].answered(round, len(b) > smallSize)
+			if len(b) > smallSize {
+				p.meters[network].answered(round, p.step())
+			}
 			p.noteSize(network, b, smallSize+2)
 		}
 		if b[0] == kindProbe { // after its MTU was lowered, a peer can't answer our large probes
@@ -227,6 +232,14 @@ func (w *Watch) receive(b []byte, from netip.AddrPort, network int) bool {
 		return b[0] == kindProbe
 	}
 	return false
+}
+
+// step is the number of rounds between two probes of a peer.
+func (p *peer) step() uint64 {
+	if len(p.Host) == 1 {
+		return slowEvery
+	}
+	return 1
 }
 
 func (p *peer) noteSize(network int, b []byte, at int) {

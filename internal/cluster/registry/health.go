@@ -20,6 +20,7 @@ type Report struct {
 	Proves   bool                `json:"proves,omitempty"`   // its daemon keeps the Proof records
 
 	Stores map[string]Space `json:"stores,omitempty"` // by address, of those that answer and tell
+	Lossy  map[string]bool  `json:"lossy,omitempty"`  // by the name of each link that it has measured: whether that loses packets
 }
 
 // Space is the capacity of a file system, in bytes.

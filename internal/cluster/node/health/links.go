@@ -47,9 +47,15 @@ func (hm *Monitor) NewLinkChecks() func(context.Context) {
 				hm.local.Log.Warn("could not save the addresses of the other hosts", "err", err)
 			}
 		}
+		lossy := map[string]bool{}
 		for _, s := range watch.States() {
-			hm.note(client.Subject(client.KindLink, judge.LinkName(name, s.Peer, s.Network)), TroubleOf(s.Trouble, s.Trouble != nil), time.Now())
+			link := judge.LinkName(name, s.Peer, s.Network)
+			hm.note(client.Subject(client.KindLink, link), TroubleOf(s.Trouble, s.Trouble != nil), time.Now())
+			if s.Loss != paths.Unmeasured {
+				lossy[link] = s.Loss == paths.Lossy
+			}
 		}
+		hm.lossy.Store(&lossy)
 	}
 }
 

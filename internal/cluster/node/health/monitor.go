@@ -43,6 +43,8 @@ type Monitor struct {
 	gap  atomic.Pointer[registry.Span] // the last period in which this host could not read etcd
 	read atomic.Pointer[time.Time]     // when it last could
 	own  atomic.Pointer[Own]
+
+	lossy atomic.Pointer[map[string]bool] // see registry.Report
 }
 
 // NewMonitor connects a Monitor to the parts that it uses.
@@ -56,6 +58,9 @@ func (hm *Monitor) Report() *registry.Report {
 	r := &registry.Report{Checks: hm.Checks(), Reflects: own.Reflects, Proves: true, Stores: hm.storeSpace()}
 	if len(own.Evidence) > 0 {
 		r.Evidence, r.Checked = own.Evidence, own.At.UTC()
+	}
+	if lossy := hm.lossy.Load(); lossy != nil && len(*lossy) > 0 {
+		r.Lossy = *lossy
 	}
 	if gap := hm.gap.Load(); gap != nil {
 		r.Gap = *gap

@@ -110,6 +110,7 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 		return err
 	}
 	show := client.Certificate{Key: certs.KeyID(is.Leaf), Issuer: issuer, Trusts: trusts, Until: is.Leaf.NotAfter.Unix()}
+	show.Renew = is.Leaf.NotAfter.Add(-ro.local.CertificateLife / 3).Unix()
 	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease
 	if me.Certificate != show || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
 		return ro.recordOwnKey(ctx, c, set, show)

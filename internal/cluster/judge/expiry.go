@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package judge
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/base/certs"
+	"tandem/internal/cluster/condition"
+)
+
+const (
+	day = 24 * time.Hour
+	// caNotice is also when tandem doctor begins to warn.
+	caNotice    = 180 * day
+	tokenNotice = 7 * day
+	// A token with a shorter life than lastingToken was made for one job, and is meant to expire.
+	lastingToken = 30 * day
+)
+
+// expiryRules find the certificates and tokens that will soon expire.
+func (y Survey) expiryRules() []condition.Finding {
+	return slices.Concat(y.caRule(), y.certificateRule(), y.tokenRule())
+}
+
+func (y Survey) caRule() []condition.Finding {
+	cas, err := certs.Parse(y.snapshot.Trust.CA)
+	if err != nil || len(cas) == 0 || cas[0].NotAfter.Sub(y.now) > caNotice {
+		return nil
+	}
+	return []condition.Finding{{Kind: condition.CAExpiring, Summary: "the cluster's CA expires on " + date(cas[0].NotAfter)}}
+}
+
+// certificateRule finds the machines whose renewal is long overdue. One that is down can't renew, and catches up when it returns,
+// so it stays as it was.
+func (y Survey) certificateRule() (list []condition.Finding) {
+	for _, h := range y.nodes {
+		c := h.Certificate
+		if h.Release < client.Release08 || c.Renew == 0 { // an older daemon leaves the time of an earlier certificate there
+			continue
+		}
+		overdue := y.now.Unix() > c.Renew+(c.Until-c.Renew)/4
+		if overdue && (y.Node(h).State == client.Up || y.wasNoted(condition.CertificateExpiring, h.Name)) {
+			list = append(list, condition.Finding{Kind: condition.CertificateExpiring, Subject: h.Name,
+				Summary:  "the certificate of " + h.Name + " expires on " + date(time.Unix(c.Until, 0)),
+				Evidence: "its daemon should have renewed it on " + date(time.Unix(c.Renew, 0))})
+		}
+	}
+	return list
+}
+
+func (y Survey) tokenRule() (list []condition.Finding) {
+	tokens := slices.Collect(maps.Values(y.snapshot.Tokens))
+	for _, id := range slices.Sorted(maps.Keys(y.snapshot.Tokens)) {
+		t := y.snapshot.Tokens[id]
+		if t.Expires.IsZero() || t.Expires.Sub(t.Made) < lastingToken || t.Expires.Sub(y.now) > tokenNotice {
+			continue
+		}
+		replaces := func(next client.APIToken) bool {
+			return next.Name == t.Name && (next.Expires.IsZero() || next.Expires.After(t.Expires))
+		}
+		if !slices.ContainsFunc(tokens, replaces) {
+			list = append(list, condition.Finding{Kind: condition.TokenExpiring, Subject: id, Summary: "the API token " + t.Name + " expires on " + date(t.Expires)})
+		}
+	}
+	return list
+}
+
+func date(t time.Time) string { return t.UTC().Format(time.DateOnly) }
