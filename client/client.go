@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client has the requests and answers of the daemon's API, and its client. docs/reference/api.md describes the routes.
+// Package client has the requests and answers of the daemon's API, and its client. GET /v1/openapi.yaml describes the routes.
 package client
 
 import (

@@ -1397,7 +1397,7 @@ components:
         tasks: {type: array, items: {$ref: "#/components/schemas/Task"}, description: those that have not ended}
         trouble: {type: string, description: why the daemon cannot read the cluster's state}
         etcd_voters: {type: integer, description: 0 for an external etcd}
-        etcd_voters_heard: {type: integer}
+        etcd_voters_heard: {type: integer, description: 0 for an external etcd}
         conditions: {type: [array, "null"], items: {$ref: "#/components/schemas/Condition"}, description: "those that are about no single VM, the worst first"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "the health of the nodes, stores and switches"}
     InitRequest:

@@ -24,7 +24,7 @@ import (
 	"tandem/internal/cluster/web"
 )
 
-// routes are all that a node can be asked for, each with its rights. docs/reference/api.md and api/openapi.yaml describe them.
+// routes are all that a node can be asked for, each with its rights. api/openapi.yaml describes them.
 // A route without Scoped is closed to tokens for some VMs, and one of the role operate without Inside to tokens without console rights.
 func (n *Node) routes() []api.Route {
 	own, never, judge := access.OwnVM, access.Never, access.Judge{Records: n.records}
