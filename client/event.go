@@ -21,6 +21,9 @@ type Event struct {
 	Peer   string `json:"peer,omitempty"`   // the host of the backup whose state that is
 	Cause  string `json:"cause,omitempty"`  // for programs; docs/reference/api.md lists the causes
 	Detail string `json:"detail,omitempty"` // the part of Text that says why the state has changed
+
+	// PauseMillis is how long clients were not answered, in the event that ends a failover, a move or the loss of a backup.
+	PauseMillis int64 `json:"pause_ms,omitempty"`
 }
 
 // APIToken is what is kept of a token of the HTTP API: no secret.

@@ -493,6 +493,7 @@ func (b *Backup) lost(why string) {
 	}
 	b.hangup()
 	b.discard(b.complete)
+	b.silence = max(1, b.life.silence)
 	b.contend("primary lost: " + why)
 }
 

@@ -478,7 +478,9 @@ func (f *Follower) lost(now Time, why string) {
 	case f.who.Passive:
 		f.leave(now, false, why)
 	case f.opened:
+		f.p.silence = max(1, f.life.silence)
 		f.leave(now, true, "backup lost: "+why)
+		f.p.silence = 0 // with other backups, the primary's state has not changed
 	default:
 		f.leave(now, false, "backup lost before it was activated: "+why)
 	}

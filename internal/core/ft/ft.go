@@ -342,6 +342,7 @@ type Changed struct {
 	Epoch    event.Epoch // the newest that this side knows itself or its peer to own
 	Why      string
 	Cause    Cause
+	Silence  Time // of a peer that this change gives up as lost; 0 for any other change
 }
 
 // FollowerChanged says the same of one follower of a primary. After Halted its channel is not used again.

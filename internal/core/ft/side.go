@@ -11,6 +11,7 @@ import (
 // base is what Primary and Backup have in common: a state, actions and a claim.
 type base struct {
 	cause   Cause // of the next change
+	silence Time  // likewise
 	cfg     Config
 	state   State
 	owned   event.Epoch // the primary's; the next one is what all copies may claim
@@ -83,7 +84,8 @@ func (s *base) do(a Action)    { s.actions.all.Add(a) }
 func (s *side) send(m Message) { s.do(s.actions.sends.Add(Send{m, s.to})) }
 
 func (s *base) change(to State, why string, args ...any) {
-	c := Changed{From: s.state, To: to, Epoch: s.owned, Why: fmt.Sprintf(why, args...), Cause: s.cause}
+	c := Changed{From: s.state, To: to, Epoch: s.owned, Why: fmt.Sprintf(why, args...), Cause: s.cause, Silence: s.silence}
+	s.silence = 0
 	if s.state = to; to != Draining && to != Claiming && to != Fencing {
 		s.cause = ""
 	}

@@ -121,6 +121,7 @@ type Replica struct {
 	m         *machine.Machine    // nil while a backup has none
 	hardware  checkpoint.Hardware // of a machine with checkpoints
 	pace      pace
+	pause     pause
 	slice     slice
 	devices   world.Devices
 	tracked   [len(world.Devices{}.Disks)]tracked
@@ -372,7 +373,7 @@ func (r *Replica) do(a ft.Action) {
 }
 
 func (r *Replica) changed(c ft.Changed) {
-	r.report(Event{Kind: StateChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: c.Epoch, Text: c.Why})
+	r.report(Event{Kind: StateChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: c.Epoch, Text: c.Why, Pause: r.pause.follow(c, r.now)})
 	r.role.changed(c)
 	switch c.To {
 	case ft.Off:

@@ -16,6 +16,7 @@ type Event struct {
 	From  ft.State // of StateChanged
 	To    ft.State
 	Cause ft.Cause
+	Pause ft.Time // of a change that ends the loss of a peer, or a handover: the time since that peer was last heard
 
 	Epoch event.Epoch
 	Seq   event.Seq

@@ -25,6 +25,8 @@ type Record struct {
 	Epoch uint64    `json:"epoch,omitempty"`
 	Entry uint64    `json:"entry,omitempty"`
 	Step  uint64    `json:"step"`
+
+	PauseMillis int64 `json:"pause_ms,omitempty"` // replica.Event.Pause, rounded up
 }
 
 // Log appends events to a file, behind the replica that reports them.
@@ -48,7 +50,7 @@ func OpenLog(path string) (*Log, error) {
 // Report appends an event.
 func (l *Log) Report(e replica.Event) {
 	b, _ := json.Marshal(Record{Time: time.Now(), Kind: string(e.Kind), Text: e.Text, From: name(e.From), To: name(e.To), Cause: e.Cause,
-		Epoch: uint64(e.Epoch), Entry: uint64(e.Seq), Step: uint64(e.Step)})
+		Epoch: uint64(e.Epoch), Entry: uint64(e.Seq), Step: uint64(e.Step), PauseMillis: int64((e.Pause + ft.Millisecond - 1) / ft.Millisecond)})
 	l.w.Write(append(b, '\n'))
 }
 

@@ -13,7 +13,8 @@ import (
 
 // eventOf turns what a copy on this host has reported into an event of its VM.
 func (tb *Table) eventOf(vm string, r control.Record) client.Event {
-	e := client.Event{Time: r.Time.UTC(), Node: tb.records.Self(), Kind: r.Kind, Text: r.Text, Epoch: r.Epoch, From: r.From, To: r.To, Cause: string(r.Cause)}
+	e := client.Event{Time: r.Time.UTC(), Node: tb.records.Self(), Kind: r.Kind, Text: r.Text, Epoch: r.Epoch, From: r.From, To: r.To, Cause: string(r.Cause),
+		PauseMillis: r.PauseMillis}
 	switch r.Kind {
 	case "state":
 		e.Detail = withHost(tb.records.Seen(), vm, r.Text)
