@@ -191,6 +191,8 @@ type Backup struct {
 	Variables map[string]Variables `json:"uefi_variables,omitempty"` // by VM
 
 	Verifications map[string]VerifyScheduleRequest `json:"verifications,omitempty"` // by VM, where they differ from the default
+
+	Outages map[string][][]byte `json:"outages,omitempty"` // by VM: its record of outages, as parts of JSON that are compressed with gzip
 }
 
 // RestoreRequest makes one thing of a Backup again.

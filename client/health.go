@@ -127,6 +127,7 @@ type NotificationTarget struct {
 	Digest string   `json:"digest,omitempty"` // NotifyTarget.Digest
 
 	RemindSeconds int64 `json:"remind_seconds,omitempty"`
+	MonthlyReport bool  `json:"monthly_report,omitempty"`
 	EverySeconds  int64 `json:"every_seconds,omitempty"` // only a heartbeat has it
 }
 

@@ -39,6 +39,7 @@ type NotifyTarget struct {
 	To       []string `json:"to,omitempty"`
 
 	RemindSeconds int64 `json:"remind_seconds,omitempty"` // open problems are repeated after this time without a message; 0: never
+	MonthlyReport bool  `json:"monthly_report,omitempty"` // it gets the report of each month that has ended
 
 	Heartbeat    string `json:"heartbeat,omitempty"`     // the URL; such a target gets no messages
 	EverySeconds int64  `json:"every_seconds,omitempty"` // the heartbeat's period; 0: DefaultHeartbeat
@@ -51,6 +52,11 @@ func (t NotifyTarget) Every() time.Duration {
 
 // Remind returns the period of reminders, or 0.
 func (t NotifyTarget) Remind() time.Duration { return time.Duration(t.RemindSeconds) * time.Second }
+
+// NeedsRelease08 reports whether an older daemon would ignore a part of the target.
+func (t NotifyTarget) NeedsRelease08() bool {
+	return t.Heartbeat != "" || t.RemindSeconds != 0 || t.MonthlyReport
+}
 
 // Server parses the target's URL. A mail server may be given as HOST[:PORT].
 func (t NotifyTarget) Server() (*url.URL, error) {
@@ -103,8 +109,8 @@ func (t NotifyTarget) checkPeriods() error {
 	switch {
 	case t.Heartbeat == "" && t.EverySeconds != 0:
 		return errors.New("only a heartbeat has a period: leave it out, or ask for reminders to repeat open problems")
-	case t.Heartbeat != "" && t.RemindSeconds != 0:
-		return errors.New("a heartbeat gets no messages: ask for reminders on a webhook or on mail")
+	case t.Heartbeat != "" && (t.RemindSeconds != 0 || t.MonthlyReport):
+		return errors.New("a heartbeat gets no messages: ask for reminders and reports on a webhook or on mail")
 	case outside(t.EverySeconds, shortestHeartbeat, longestHeartbeat):
 		return errors.New("the period of the heartbeat is out of range: give one from 10s to 24h")
 	case outside(t.RemindSeconds, shortestReminder, longestReminder):
@@ -130,8 +136,8 @@ func (t NotifyTarget) Mailboxes() (from *mail.Address, to []*mail.Address, err e
 // Digest changes with any field. So whoever knows the secrets can tell that the target still has them.
 func (t NotifyTarget) Digest() string {
 	fields := fmt.Appendf(nil, "%q", append([]string{t.Name, t.Webhook, t.SMTP, t.Password, t.From}, t.To...))
-	if t.Heartbeat != "" || t.RemindSeconds != 0 { // other targets keep the digest that release 0.7 gives them
-		fields = fmt.Appendf(fields, "%q %d %d", t.Heartbeat, t.EverySeconds, t.RemindSeconds)
+	if t.NeedsRelease08() { // other targets keep the digest that release 0.7 gives them
+		fields = fmt.Appendf(fields, "%q %d %d %v", t.Heartbeat, t.EverySeconds, t.RemindSeconds, t.MonthlyReport)
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(fields))
 }

@@ -64,7 +64,7 @@ type Tick struct {
 
 // History is how a VM did.
 type History struct {
-	Step   float64 `json:"step_seconds"` // from point to point; where one is missing nobody ran
+	Step   float64 `json:"step_seconds"` // from point to point; where one is missing the VM was off
 	Points []Past  `json:"points"`
 }
 

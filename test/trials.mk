@@ -271,6 +271,10 @@ calls: tools build ## calls, Modbus polls and datagrams through moves, kills and
 false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestFalseAlarms
 
+#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](#the-record-of-outages)
+report: build ## N rounds of faults in a random order: the record of outages must agree with an outside client; as root
+	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestReportAgainstClient
+
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
 	$(E2E)/cluster -run TestAlarmOf
 

@@ -44,15 +44,15 @@ func clusterBackup() *cobra.Command {
 				fmt.Fprintf(w, "VMs: %d, API tokens: %d, saved in %s\n", len(b.VMs), len(b.Tokens), list[0])
 			})
 		})
-	c.Long = "The file contains each VM's definition, placement rules, FT setting and schedules, and the\n" +
-		"hashes of the API tokens. It contains no disks, snapshots or keys. 'tandem cluster recover --from\n" +
-		"FILE' recreates the VMs in another cluster, with the disks that they had."
+	c.Long = "The file contains each VM's definition, placement rules, FT setting, schedules and record of\n" +
+		"outages, and the hashes of the API tokens. It contains no disks, snapshots or keys. 'tandem cluster\n" +
+		"recover --from FILE' recreates the VMs in another cluster, with the disks that they had."
 	return c
 }
 
 // restored is what came of one thing of a backup.
 type restored struct {
-	Kind  string `json:"kind"` // vm, schedule, verification or token
+	Kind  string `json:"kind"` // vm, outages, schedule, verification or token
 	Name  string `json:"name"`
 	Kept  bool   `json:"kept,omitempty"` // it was there already
 	Error string `json:"error,omitempty"`
@@ -81,7 +81,7 @@ func clusterRecover() *cobra.Command {
 		})
 	c.Long = "Recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
 		"reach the old disks; hosts join that cluster in the usual way. A VM that already exists only gets\n" +
-		"the schedules that it lacks, and a VM whose disk is still in use by the old cluster is refused.\n\n" +
+		"the schedules and outages that it lacks, and one whose disk the old cluster still uses is refused.\n\n" +
 		"A store notices within 10 seconds that a host is lost. With --force the store disconnects the old\n" +
 		"cluster's VMs immediately: a VM that is still running loses its disks, as in a power cut."
 	r.addFlags(c.Flags())
@@ -118,7 +118,7 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 	for _, v := range b.VMs {
 		if at := slices.IndexFunc(there, func(o client.VMInfo) bool { return o.Name == v.Name }); at >= 0 {
 			list = append(list, restored{Kind: "vm", Name: v.Name, Kept: true})
-			restoreSchedules(ctx, daemon, b, there[at], note)
+			restoreBeside(ctx, daemon, b, there[at], note)
 			continue
 		}
 		q := client.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name], Variables: b.Variables[v.Name]}
@@ -127,7 +127,7 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 		}
 		note("vm", v.Name, daemon.Restore(ctx, q))
 		if now, err := daemon.VM(ctx, v.Name); err == nil {
-			restoreSchedules(ctx, daemon, b, now, note)
+			restoreBeside(ctx, daemon, b, now, note)
 		}
 	}
 	for _, t := range b.Tokens {
@@ -148,8 +148,11 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 	return err
 }
 
-// restoreSchedules gives a VM those of its schedules in a backup that it lacks. A VM that was imported from a snapshot has none.
-func restoreSchedules(ctx context.Context, daemon *client.Client, b client.Backup, v client.VMInfo, note func(kind, name string, err error)) {
+// restoreBeside gives a VM its record of outages, and those of its schedules in a backup that it lacks. A VM that was imported from a snapshot has none.
+func restoreBeside(ctx context.Context, daemon *client.Client, b client.Backup, v client.VMInfo, note func(kind, name string, err error)) {
+	if err := daemon.RestoreOutages(ctx, v.Name, b.Outages[v.Name]); err != nil {
+		note("outages", v.Name, err)
+	}
 	if r, has := b.Schedules[v.Name]; has && v.Schedule == nil && !v.Template {
 		note("schedule", v.Name, daemon.Schedule(ctx, v.Name, client.ScheduleRequest{Every: r.Every, Keep: r.Keep, First: &r.Next}))
 	}

@@ -70,7 +70,7 @@ func newRoot() *cobra.Command {
 	root.SetFlagErrorFunc(flagError)
 	group(root)
 	root.AddCommand(runCommand(), recordCommand(), replayCommand(), imageCommand(), storeCommand(), switchCommand(),
-		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand(), notifyCommand())
+		replicaCommand(), demoCommand(), versionCommand(), nodeCommand(), witnessCommand(), clusterCommand(), nodesCommand(), topCommand(), reportCommand(), notifyCommand())
 	root.AddCommand(vmCommands()...)
 	root.AddCommand(doctorCommand(), benchCommand(), bundleCommand(), manCommand())
 	root.InitDefaultCompletionCmd()

@@ -67,6 +67,7 @@ func notifyAdd() *cobra.Command {
 	f.StringVar(&t.From, "from", "", "address of the sender; default: the first recipient")
 	f.StringVar(&passwordFile, "password-file", "", "file with the password for the mail server; - reads it from standard input")
 	f.DurationVar(&remind, "remind", 0, "repeat the open problems after this time without a message; default: never")
+	f.BoolVar(&t.MonthlyReport, "monthly-report", false, "also send the availability of the VMs after each month, beginning with the last one")
 	f.StringVar(&t.Heartbeat, "heartbeat", "", "URL that each machine requests while the cluster works, such as that of Healthchecks.io or Uptime Kuma")
 	f.DurationVar(&every, "every", 0, "period of the heartbeat; default: 1m")
 	return c
@@ -105,6 +106,9 @@ func notifyList() *cobra.Command {
 }
 
 func addressAndPeriod(t client.NotificationTarget) string {
+	if t.MonthlyReport {
+		t.Address += " (monthly report)"
+	}
 	switch {
 	case t.EverySeconds > 0:
 		return fmt.Sprintf("%s (heartbeat every %v)", t.Address, time.Duration(t.EverySeconds)*time.Second)

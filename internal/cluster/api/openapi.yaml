@@ -233,6 +233,7 @@ paths:
                     to: {type: array, items: {type: string}}
                     digest: {type: string, description: "changes with any field of the target, its secrets included"}
                     remind_seconds: {type: integer}
+                    monthly_report: {type: boolean}
                     every_seconds: {type: integer, description: "the period of a heartbeat; other targets lack it"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/mutes:
@@ -283,6 +284,7 @@ paths:
                 from: {type: string}
                 to: {type: array, items: {type: string}}
                 remind_seconds: {type: integer, description: "repeat the open problems after this time without a message: 60 to 2592000. Default: never"}
+                monthly_report: {type: boolean, description: also send the report of each month that has ended}
                 heartbeat: {type: string, description: "an http or https URL that each machine requests while the cluster works. Such a target gets no messages"}
                 every_seconds: {type: integer, description: "the period of the heartbeat: 10 to 86400. Default: 60"}
       responses:
@@ -593,6 +595,29 @@ paths:
       x-role: view
       responses:
         "200": {description: The history, content: {application/json: {schema: {$ref: "#/components/schemas/History"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/report:
+    parameters:
+      - {name: vm, in: query, description: "default: all", schema: {type: string}}
+      - {name: month, in: query, description: "such as `2027-01`, or `last`; default: the current month", schema: {type: string}}
+      - {name: days, in: query, description: "instead of a month: the last days, including today", schema: {type: integer, minimum: 1, maximum: 366}}
+    get:
+      tags: [vms]
+      summary: Get the availability of the VMs, with their outages and pauses
+      description: The cluster keeps five years. Months and days are those of the daemon's time zone.
+      x-role: view
+      responses:
+        "200": {description: The report, content: {application/json: {schema: {$ref: "#/components/schemas/Report"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/vms/{name}/outages:
+    parameters: [{$ref: "#/components/parameters/name"}]
+    post:
+      tags: [vms]
+      summary: Add a part of a cluster backup to a VM's record of outages
+      x-role: admin
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/OutagesRequest"}}}}
+      responses:
+        "200": {description: It was added}
         default: {$ref: "#/components/responses/Problem"}
   /v1/vms/{name}/console:
     parameters:
@@ -2133,6 +2158,64 @@ components:
         verifications: {type: object, additionalProperties: {$ref: "#/components/schemas/VerifyScheduleRequest"}, description: "by VM, where they differ from the default"}
         disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
         uefi_variables: {type: object, additionalProperties: {type: string, format: byte}, description: "by VM: the flash with its UEFI variables, compressed with gzip"}
+        outages: {type: object, additionalProperties: {type: array, items: {type: string, format: byte}}, description: "by VM: the parts of its record of outages"}
+    OutagesRequest:
+      type: object
+      required: [part]
+      properties:
+        part: {type: string, format: byte, description: one item of the VM's entry in the backup's `outages`}
+    Report:
+      type: object
+      required: [from, to, vms]
+      properties:
+        from: {type: string, format: date-time}
+        to: {type: string, format: date-time}
+        vms: {type: array, items: {$ref: "#/components/schemas/Availability"}}
+    Availability:
+      type: object
+      required: [vm, from, seconds, days, outages, pauses]
+      properties:
+        vm: {type: string}
+        from: {type: string, format: date-time, description: "later than the report's, if the VM's record begins later"}
+        seconds: {$ref: "#/components/schemas/Seconds"}
+        days: {type: array, items: {$ref: "#/components/schemas/ReportDay"}}
+        outages: {type: array, items: {$ref: "#/components/schemas/Outage"}}
+        pauses: {type: array, items: {$ref: "#/components/schemas/Pause"}}
+        unlisted_pauses: {type: integer, description: how many did not fit into their day's record}
+    Seconds:
+      type: object
+      required: [served, down, "off", unobserved, protected]
+      properties:
+        served: {type: number}
+        down: {type: number}
+        "off": {type: number, description: on purpose}
+        unobserved: {type: number}
+        protected: {type: number, description: a part of `served`}
+    ReportDay:
+      type: object
+      required: [date, seconds]
+      properties:
+        date: {type: string, format: date}
+        seconds: {$ref: "#/components/schemas/Seconds"}
+    Outage:
+      type: object
+      required: [from, to, state, seconds]
+      properties:
+        from: {type: string, format: date-time}
+        to: {type: string, format: date-time}
+        state: {type: string, enum: [down, unobserved]}
+        seconds: {type: number, description: less than its length if it stands for several short outages}
+        causes: {type: array, items: {type: string}, description: "kinds of conditions or of pauses, `copies-lost` or `intermittent`"}
+        ongoing: {type: boolean}
+    Pause:
+      type: object
+      description: A failure or a move through which the VM kept its connections.
+      required: [time, kind, host]
+      properties:
+        time: {type: string, format: date-time, description: when it ended}
+        kind: {type: string, enum: [failover, backup-lost, move]}
+        host: {type: string, description: on which the VM continued}
+        milliseconds: {type: integer, format: int64}
     RestoreRequest:
       type: object
       required: [cluster]
@@ -2294,6 +2377,7 @@ components:
         peer: {type: string, description: the host of the backup that an event of the kind follower is about}
         cause: {type: string, description: "of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed; of an action: cold-restart"}
         detail: {type: string, description: the part of the text that says why the state has changed}
+        pause_ms: {type: integer, format: int64, description: "the length of the failover, the move or the loss of a backup that this event ends"}
     VMEvent:
       type: object
       required: [vm, time, node, kind, text]
@@ -2310,6 +2394,7 @@ components:
         peer: {type: string, description: the host of the backup that an event of the kind follower is about}
         cause: {type: string, description: "of a change of state: primary-lost, handover, backup-lost or dismissed; of a request: move, power-on, power-off, reset, shutdown or test-failover; of trouble: snapshot-failed; of an action: cold-restart"}
         detail: {type: string, description: the part of the text that says why the state has changed}
+        pause_ms: {type: integer, format: int64, description: "the length of the failover, the move or the loss of a backup that this event ends"}
     Gone:
       type: object
       required: [kind, name]
@@ -2356,13 +2441,13 @@ components:
       type: object
       required: [step_seconds, points]
       properties:
-        step_seconds: {type: number, description: the time between points; a point is missing if the VM was not running}
+        step_seconds: {type: number, description: the time between points; a point is missing if the VM was off}
         points: {type: array, items: {$ref: "#/components/schemas/Past"}}
     Past:
       type: object
       description: |
         The means and peaks of a Sample's fields over one period, by field name. `service_answers` and `protected` are
-        shares of the time. `slowed` is the share of CPU that flow control took from the guest, 1 - `cpu_share`.
+        shares of the time in which the VM should have run, as in the report. `slowed` is the share of CPU that flow control took from the guest, 1 - `cpu_share`.
         Unknown values are left out.
       required: [time, seconds, mean, most]
       properties:

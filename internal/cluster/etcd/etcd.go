@@ -14,6 +14,7 @@
 //	/tandem/states/VM           State: what was done about it
 //	/tandem/copies/VM/NODE      Copy: what NODE's daemon says of its process
 //	/tandem/events/VM/TIME-…    Event, a bounded number for each VM
+//	/tandem/availability/VM/DAY availability.Day: when the VM has served, for five years
 //	/tandem/tokens/HASH         a secret that lets a host join, by a lease
 //	/tandem/api-tokens/ID       APIToken: what a token of the API allows, by a lease if it expires
 //	/tandem/trust/ca            Trust: the CAs by which nodes know each other

@@ -208,7 +208,7 @@ func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM
 		return err
 	}
 	return c.swap(ctx, s, root+"vms/"+v.Name, v,
-		append(dropDiscards(s, v), dropEvents(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))...)
+		append(dropDiscards(s, v), dropEvents(v.Name), dropDays(v.Name), putVariables(v.Name, v.Variables), clientv3.OpPut(root+"secrets/"+v.Name, encode(secrets)))...)
 }
 
 // SaveVM changes what is wanted.
@@ -224,7 +224,7 @@ func (c *Client) SaveVMOfClaim(ctx context.Context, s *registry.Snapshot, v clie
 
 // ForgetVM removes all of a VM but its claim and its events.
 func (c *Client) ForgetVM(ctx context.Context, s *registry.Snapshot, name string) error {
-	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), clientv3.OpDelete(root+"check-secrets/"+name), putVariables(name, nil),
+	return c.swap(ctx, s, root+"vms/"+name, nil, clientv3.OpDelete(root+"secrets/"+name), clientv3.OpDelete(root+"check-secrets/"+name), putVariables(name, nil), dropDays(name),
 		clientv3.OpDelete(root+"states/"+name), clientv3.OpDelete(root+"copies/"+name+"/", clientv3.WithPrefix()),
 		clientv3.OpDelete(root+"fillings/"+name), clientv3.OpDelete(root+"schedules/"+name), clientv3.OpDelete(root+"templates/"+name),
 		clientv3.OpDelete(root+"verifications/"+name), clientv3.OpDelete(root+"forks/"+name), clientv3.OpDelete(root+"proofs/"+name), clientv3.OpDelete(root+"archive-checks/"+name))

@@ -191,18 +191,7 @@ func read(b []byte, t time.Time) (p Point, ok bool) {
 // many minutes or hours that there are at most some. Of what is more than a day ago only
 // hours are known.
 func (h *File) Read(from, until time.Time, most int) (step time.Duration, list []Point, err error) {
-	if oldest := until.Add(-Kept); from.Before(oldest) {
-		from = oldest
-	}
-	r := minutes
-	if until.Sub(from) > time.Duration(minutes.size)*minutes.step {
-		r = hours
-	}
-	if whole := from.Truncate(r.step); whole.Before(from) {
-		from = whole.Add(r.step)
-	}
-	span := until.Sub(from)
-	step = r.step * max(1, (span+r.step*time.Duration(most)-1)/(r.step*time.Duration(most)))
+	r, from, step := plan(from, until, most)
 	b := make([]byte, recordSize*r.size)
 	if _, err := h.f.ReadAt(b, r.first*recordSize); err != nil && !errors.Is(err, io.EOF) { // one that is not full yet ends before
 		return step, nil, err
@@ -222,4 +211,27 @@ func (h *File) Read(from, until time.Time, most int) (step time.Duration, list [
 		list = append(list, p)
 	}
 	return step, list, nil
+}
+
+// Step is the time between the points that Read returns.
+func Step(from, until time.Time, most int) time.Duration {
+	_, _, step := plan(from, until, most)
+	return step
+}
+
+// plan chooses the ring for a period, the first record to read, and the step.
+func plan(from, until time.Time, most int) (_ ring, first time.Time, step time.Duration) {
+	if oldest := until.Add(-Kept); from.Before(oldest) {
+		from = oldest
+	}
+	r := minutes
+	if until.Sub(from) > time.Duration(minutes.size)*minutes.step {
+		r = hours
+	}
+	if whole := from.Truncate(r.step); whole.Before(from) {
+		from = whole.Add(r.step)
+	}
+	span := until.Sub(from)
+	step = r.step * max(1, (span+r.step*time.Duration(most)-1)/(r.step*time.Duration(most)))
+	return r, from, step
 }

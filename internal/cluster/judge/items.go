@@ -39,6 +39,9 @@ func (p Plans) DownItem(i *client.VMInfo) notify.Item {
 	case i.FailoverWorks.Verdict == client.Yes:
 		item.Text += "; its backup could take over"
 	}
+	for _, c := range item.About {
+		item.Time = older(item.Time, c.Since)
+	}
 	item.Excuse = p.ofDown(i)
 	return item
 }

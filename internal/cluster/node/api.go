@@ -39,7 +39,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/cluster/leave", Role: client.Admin, Do: api.Plain(n.leave)},
 		{Pattern: "POST /v1/cluster/shutdown", Role: client.Operate, Inside: never, Do: api.WithBody(n.power.ShutDown)},
 		{Pattern: "POST /v1/cluster/start", Role: client.Operate, Inside: never, Do: api.Plain(n.power.Start)},
-		{Pattern: "GET /v1/cluster/backup", Role: client.Admin, Do: api.Plain(n.creator.Backup)},
+		{Pattern: "GET /v1/cluster/backup", Role: client.Admin, Do: api.Plain(n.backUp)},
 		{Pattern: "POST /v1/cluster/restore", Role: client.Admin, Do: api.WithBody(n.creator.Restore)},
 		{Pattern: "GET /v1/certificates", Role: client.View, Do: api.Plain(n.rotation.Certificates)},
 		{Pattern: "POST /v1/certificates/rotate", Role: client.Admin, Do: retrying(api.Plain(n.rotation.StartRotation))},
@@ -56,6 +56,8 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: client.View, Do: api.NamedWithQuery(n.planner.EvacuationGaps)},
 		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: client.View, Do: api.Named(n.hosts.OnlyCopies)},
 		{Pattern: "GET /v1/events", Role: client.View, Do: api.Plain(n.records.ClusterEvents)},
+		{Pattern: "GET /v1/report", Role: client.View, Scoped: access.FilteredByRoute, Do: api.WithQuery(n.outages.Report)},
+		{Pattern: "POST /v1/vms/{name}/outages", Role: client.Admin, Do: retrying(api.NamedWithBody(n.outages.Restore))},
 		{Pattern: "GET /v1/mutes", Role: client.View, Scoped: access.FilteredByRoute, Do: api.Plain(n.reporter.Mutes)},
 		{Pattern: "PUT /v1/mutes/{id}", Role: client.Operate, Scoped: access.FilteredByRoute, Inside: never, Do: retrying(api.NamedWithBody(n.reporter.Mute))},
 		{Pattern: "DELETE /v1/mutes/{id}", Role: client.Operate, Scoped: access.FilteredByRoute, Inside: never, Do: retrying(api.Named(n.reporter.Unmute))},
@@ -176,7 +178,7 @@ func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 // metricsHandler answers with the metrics that the caller may see, as Prometheus reads them.
 func (n *Node) metricsHandler() http.Handler {
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(metrics.NewCollector(n.records, n.health, n.table), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	reg.MustRegister(metrics.NewCollector(n.records, n.health, n.table, n.outages), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		promhttp.HandlerFor(metrics.Within(api.Who(r.Context()).Scope, reg), promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -193,6 +194,12 @@ func (d simulated) sizes() map[string]int64 {
 	runtime.ReadMemStats(&memory)
 	sizes := map[string]int64{"heap": int64(memory.HeapAlloc), "goroutines": int64(runtime.NumGoroutine())}
 	_, sizes["etcd"] = d.server.Size()
+	parts, err := d.other.AllDays(d.Context(), "broken")
+	d.must(err)
+	for _, day := range slices.Concat(parts...) { // they grow for five years: see TestRecordOfOutagesIsKept
+		text, _ := json.Marshal(day)
+		sizes["etcd"] -= int64(len("/tandem/availability/broken/2000-01-01") + len(text))
+	}
 	d.must(filepath.Walk(filepath.Dir(d.local.State), func(path string, file fs.FileInfo, err error) error {
 		if err == nil {
 			sizes["files"] += int64(len(path)) + file.Size()

@@ -25,6 +25,15 @@ func ofSnapshot[R any](do func(ctx context.Context, vm, snapshot string) (R, err
 	}
 }
 
+// backUp adds the records of outages to the definitions of the VMs.
+func (n *Node) backUp(ctx context.Context) (client.Backup, error) {
+	b, err := n.creator.Backup(ctx)
+	if err == nil {
+		b.Outages, err = n.outages.BackUp(ctx, b.VMs)
+	}
+	return b, err
+}
+
 func (n *Node) restoreSnapshot(r *http.Request) (any, error) {
 	q, err := api.Read[client.RestoreSnapshotRequest](r)
 	if err != nil {

@@ -70,6 +70,7 @@ import (
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/relay"
+	"tandem/internal/cluster/node/report"
 	"tandem/internal/cluster/node/samples"
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/status"
@@ -91,6 +92,7 @@ type Node struct {
 	planner   *planner.Planner
 	reporter  *status.Reporter
 	sampler   *samples.Sampler
+	outages   *report.Keeper
 	relay     *relay.Relay
 	keys      *member.Keys
 	admitter  *member.Admitter
@@ -153,7 +155,9 @@ func New(opt local.Options) (*Node, error) {
 	n.member = member.NewMember(member.Parts{Local: lh, Records: rc, Peers: ps, Keys: n.keys, Admitter: n.admitter, Rotation: n.rotation, Table: n.table, Health: n.health,
 		OnEvent: func(vm string, e client.Event) { n.hub.Publish("event", client.VMEvent{VM: vm, Event: e}) }})
 	n.reporter = status.NewReporter(rc, n.planner, n.table, n.health, n.hub, n.member.KnownMembers)
-	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub)
+	n.outages = report.NewKeeper(report.Parts{Local: lh, Records: rc, Peers: ps, Health: n.health, Table: n.table, Evidence: n.evidence})
+	rc.Recorded = n.outages.NoteEvent
+	n.sampler = samples.NewSampler(lh, rc, ps, n.table, n.health, n.hub, n.outages)
 	n.relay = relay.NewRelay(lh, rc, ps, n.table, n.reporter)
 	n.catalog = snapshots.NewCatalog(lh, rc, ps, n.table, n.relay)
 	n.transfer = snapshots.NewTransfer(lh, rc, ps, n.cache, n.finder, n.catalog, n.tasks)

@@ -67,6 +67,10 @@ func (cs *controllers) judge(ctx context.Context) {
 	})(ctx)
 }
 
+func (cs *controllers) noteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+	cs.evidence.NoteConditions(ctx, c, s, now, cs.outages.DownSince())
+}
+
 func (cs *controllers) keepTasks(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) {
 	cs.tasks.Keep(ctx, s, now)
 }

@@ -15,6 +15,8 @@ import (
 func (n *Node) servePeers(mux *http.ServeMux) {
 	for route, handler := range map[string]http.HandlerFunc{
 		"GET alive":                                  api.Answer(n.nextAlive),
+		"GET clock":                                  api.Answer(api.Plain(n.outages.WallClock)),
+		"GET availability":                           api.Answer(api.Plain(n.outages.Unstored)),
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),

@@ -120,7 +120,9 @@ func TestSchemas(t *testing.T) {
 		"ScheduleRequest": client.ScheduleRequest{}, "TemplateRequest": client.TemplateRequest{},
 		"Archive": client.Archive{}, "ArchiveRequest": client.ArchiveRequest{}, "ArchiveStatus": client.ArchiveStatus{}, "ArchiveJob": client.ArchiveJob{},
 		"FileVersion": client.FileVersion{},
-		"Timeline":    client.Timeline{}, "Stretch": client.Stretch{}, "Moment": client.Moment{}, "RewindRequest": client.RewindRequest{},
+		"Report":      client.Report{}, "Availability": client.Availability{}, "Seconds": client.Seconds{}, "ReportDay": client.ReportDay{}, "Outage": client.Outage{},
+		"Pause": client.Pause{}, "OutagesRequest": client.OutagesRequest{},
+		"Timeline": client.Timeline{}, "Stretch": client.Stretch{}, "Moment": client.Moment{}, "RewindRequest": client.RewindRequest{},
 	} {
 		schema := doc.Components.Schemas[name]
 		ours := map[string]bool{}

@@ -49,6 +49,8 @@ type Ledger struct {
 	Heartbeats []client.NotifyTarget `json:"heartbeats,omitempty"`
 	// Posted says when the last message was written for each target that wants reminders.
 	Posted map[string]time.Time `json:"posted,omitempty"`
+	// Reported has the newest month whose report was written, by target.
+	Reported map[string]string `json:"reported,omitempty"`
 
 	// Older says that a daemon of release 0.6 or earlier may write the ledger too.
 	Older bool `json:"-"`
@@ -188,6 +190,7 @@ func (l *Ledger) Remove(name string) {
 	}
 	delete(l.Failures, name)
 	delete(l.Posted, name)
+	delete(l.Reported, name)
 	if len(l.Targets) == 0 {
 		*l = Ledger{Heartbeats: l.Heartbeats, Failures: l.Failures}
 	}

@@ -18,6 +18,7 @@ const (
 	Resolved Status = "resolved"  // some things work again, and others do not
 	AllClear Status = "all-clear" // nothing is wrong any more
 	Reminder Status = "reminder"  // nothing is new, and some things are still wrong
+	Report   Status = "report"    // the availability in a month
 	Test     Status = "test"
 )
 

@@ -25,6 +25,7 @@ type checkSeries struct {
 	boot        boot
 	last        Outcome
 	passed      time.Time
+	run         run
 	missed      int // in a row
 	asked, used time.Time
 	running     bool
@@ -38,11 +39,13 @@ func lacksAgent(c vmspec.ServiceCheck, o Outcome) bool {
 // note enters an outcome. The agent's silence is a streak of its own, which tells of a guest that hangs as a whole.
 func (s *checkSeries) note(c vmspec.ServiceCheck, o Outcome, now time.Time) {
 	s.boot.streak.note(len(o.Answering) == 0 && !o.Impossible && lacksAgent(c, o) == lacksAgent(c, s.last), now)
+	silent := lacksAgent(c, s.last)
 	s.running, s.last = false, o
 	switch {
 	case o.Impossible:
 		s.missed = 0
 	case len(o.Answering) > 0:
+		s.run.pass(s.passed, s.missed > 0 && !silent, now)
 		s.missed, s.passed, s.boot.proven = 0, now, true
 	default:
 		s.missed++
@@ -73,6 +76,9 @@ func (s *checkSeries) finding(c vmspec.ServiceCheck, before bool, now time.Time)
 func (w *watch) askChecks() {
 	for _, c := range vmspec.ServiceChecks(w.vm.Spec) {
 		if c.Protocol == vmspec.Command && !w.here.Primary {
+			if !c.Warns {
+				w.service[w.vm.Name] = append(w.service[w.vm.Name], ServiceTest{Check: true})
+			}
 			continue
 		}
 		secret := w.proof.Secrets[c.Secret]
@@ -97,7 +103,12 @@ func (w *watch) askChecks() {
 			s.running, s.asked = true, w.now
 			w.due = append(w.due, q)
 		}
-		f := s.finding(c, slices.Contains(w.proof.Checks, key.digest), w.now)
+		before := slices.Contains(w.proof.Checks, key.digest)
+		f := s.finding(c, before, w.now)
+		if missed := s.missed > 0; !c.Warns {
+			blameless := s.last.Impossible || missed && (lacksAgent(c, s.last) || !s.last.Refused && !before && s.passed.IsZero())
+			w.addServiceTest(f, ServiceTest{Usable: !blameless, Fails: missed, Passed: s.passed, Patience: c.Period + c.Timeout}, s.run, s.boot)
+		}
 		f.Setting, f.Card, f.VLAN = key.digest, q.Segment.Card, q.Segment.VLAN
 		w.rate(&s.boot.streak, c.Name, c.Failures, &f)
 		w.own.Add(f)

@@ -243,10 +243,17 @@ func (w *watch) ask(test client.Test, q Question, pause time.Duration, contrast 
 	}
 	s := w.repeat(test, q, pause, passing)
 	if s.last.Impossible {
+		if test == client.TestPort {
+			w.service[w.vm.Name] = append(w.service[w.vm.Name], ServiceTest{Check: true})
+		}
 		return
 	}
 	f := s.finding(slices.Contains(w.proof.Passed, registry.HostTest{Host: w.self, Test: test, Segment: q.Segment}), w.now)
 	f.Test, f.Card, f.VLAN = test, q.Segment.Card, q.Segment.VLAN
+	if test == client.TestPort || test == client.TestAddress {
+		usable := f.Result != client.Ignored || f.Refused
+		w.addServiceTest(f, ServiceTest{Usable: usable, Fails: s.fails(), Passed: s.passed, Patience: askEvery + 2*AskTime}, s.run, s.boot)
+	}
 	if test == client.TestPort {
 		w.rate(&s.boot.streak, vmspec.PortCheck, 2, &f)
 	}

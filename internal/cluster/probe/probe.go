@@ -39,6 +39,7 @@ type Prober struct {
 	records *registry.Snapshot
 	now     time.Time
 	due     []Question
+	service map[string][]ServiceTest // by VM
 }
 
 // New returns a Prober. lanTimeout is how long test frames may be lost.
@@ -90,7 +91,7 @@ type Outcome struct {
 
 // Step returns the evidence of the host self by VM, and the questions that are due.
 func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time.Time) (map[string]registry.Evidence, []Question) {
-	p.self, p.records, p.now, p.due = self, s, now, nil
+	p.self, p.records, p.now, p.due, p.service = self, s, now, nil, map[string][]ServiceTest{}
 	all := p.rehearsals(copies)
 	for _, v := range s.VMs {
 		if w, watched := p.watch(v, copies, all[v.Name]); watched {

@@ -35,9 +35,11 @@ type series struct {
 	last      Outcome
 	answering []registry.Station // when it last passed
 	passed    time.Time
-	missed    int // in a row
-	confirmed int // outcomes since the result has changed, or a related test has begun to pass
-	passing   int // related tests; see watch.ask
+	run       run
+	missed    int  // in a row
+	refused   bool // the last of those
+	confirmed int  // outcomes since the result has changed, or a related test has begun to pass
+	passing   int  // related tests; see watch.ask
 
 	asked, used time.Time
 	running     bool
@@ -48,15 +50,19 @@ func (s *series) note(o Outcome, ofGuest bool, now time.Time) {
 	s.running, s.last = false, o
 	s.boot.streak.note(len(o.Answering) == 0 && !o.Impossible, now)
 	if s.confirmed++; len(o.Answering) == 0 {
-		s.missed++
+		s.missed, s.refused = s.missed+1, o.Refused
 		return
 	}
 	if ofGuest && !slices.Equal(o.Answering, s.answering) {
 		s.since = now
 	}
+	s.run.pass(s.passed, s.fails(), now)
 	s.missed, s.passed, s.answering = 0, now, o.Answering
 	s.boot.proven = true
 }
+
+// fails reports whether the last question was refused, or the last two were missed.
+func (s *series) fails() bool { return s.missed > 1 || s.missed == 1 && s.refused }
 
 // finding sums the series up. One question that is missed says more about the question than about the other end.
 // before says whether the test has passed before this series.

@@ -225,6 +225,7 @@ func (f *fake) routes() []api.Route {
 			return samples, nil
 		}},
 		{Pattern: "GET /v1/vms/{name}/history", Role: client.View, Do: f.past},
+		{Pattern: "GET /v1/report", Role: client.View, Do: f.report},
 		{Pattern: "GET /v1/vms/{name}/snapshots", Role: client.View, Do: list(func() any {
 			return []object{{"name": "1", "taken": "2026-03-01T10:00:00Z", "bytes": 900 << 20, "host": "host3", "path": "/s/1", "state": "whole"},
 				{"name": "2", "taken": "2026-03-02T10:00:00Z", "bytes": 0, "host": "host3", "path": "", "state": "failed", "error": "the disk is full"}}

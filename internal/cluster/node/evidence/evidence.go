@@ -99,6 +99,13 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	return changed
 }
 
+// Service returns this host's tests that show whether a VM's guest serves.
+func (ec *Collector) Service(vm string) []probe.ServiceTest {
+	ec.mu.Lock()
+	defer ec.mu.Unlock()
+	return ec.prober.Service(vm)
+}
+
 func (ec *Collector) overhear(a lan.ARP) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()

@@ -9,6 +9,8 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster"
+	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/observe"
@@ -29,7 +31,8 @@ func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry
 }
 
 // NoteConditions stores since when the conditions last, and ends mutes. The first host that can do so does it for all.
-func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+// downSince says when the outages of VMs have begun, which is earlier than their conditions.
+func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time, downSince map[string]time.Time) {
 	view := ec.health.View.Load()
 	first := slices.IndexFunc(s.Nodes, func(h client.Node) bool {
 		_, up := s.Alive[h.Name]
@@ -38,7 +41,13 @@ func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *regi
 	if view == nil || view.Revision != s.Revision || first < 0 || s.Nodes[first].Name != ec.records.Self() {
 		return
 	}
-	if next, changed := s.Noted.Follow(view.Conditions, view.VMs, now); changed {
+	next, changed := s.Noted.Follow(view.Conditions, view.VMs, now)
+	for _, c := range view.All() {
+		if began, down := downSince[c.VM]; down && availability.IsCause(c.Kind) && !condition.IsTransient(c) && began.Before(next.Since[c.ID]) {
+			next.Since[c.ID], changed = began, true
+		}
+	}
+	if changed {
 		_ = c.SaveNoted(ctx, s, next) // the next turn tries again
 	}
 }

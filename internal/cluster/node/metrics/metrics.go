@@ -15,6 +15,7 @@ import (
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/report"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/host/control"
 )
@@ -107,11 +108,12 @@ type Collector struct {
 	records *records.Records
 	health  *health.Monitor
 	table   *processes.Table
+	outages *report.Keeper
 }
 
 // NewCollector connects a Collector to the parts that it reads.
-func NewCollector(rc *records.Records, hm *health.Monitor, table *processes.Table) Collector {
-	return Collector{rc, hm, table}
+func NewCollector(rc *records.Records, hm *health.Monitor, table *processes.Table, outages *report.Keeper) Collector {
+	return Collector{rc, hm, table, outages}
 }
 
 // Describe implements prometheus.Collector.
@@ -122,7 +124,7 @@ func (c Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{protectedDesc, wantedDesc, ftDesc, backupsDesc, backupsWantedDesc, mismatchDesc, hostDesc, followedDesc, votersDesc, heardDesc, expiryDesc} {
 		out <- d
 	}
-	for _, d := range slices.Concat(health.HealthDescs, verifyDescs, archiveDescs) {
+	for _, d := range slices.Concat(health.HealthDescs, verifyDescs, archiveDescs, monthDescs) {
 		out <- d
 	}
 }
@@ -139,6 +141,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge(followedDesc, c.records.Client() != nil && s != nil && c.records.Trouble() == nil)
 	c.health.CollectHealth(out)
+	c.collectMonth(out)
 	if v := c.health.View.Load(); v != nil {
 		collectVerifications(out, v.VMs)
 		collectArchives(out, v.VMs)

@@ -37,7 +37,8 @@ func (nt *Notifier) GetNotifications(ctx context.Context) ([]client.Notification
 	list := []client.NotificationTarget{}
 	err := nt.editLedger(ctx, func(l *notify.Ledger) error {
 		for _, t := range l.AllTargets() {
-			info := client.NotificationTarget{Name: t.Name, Address: t.String(), SMTP: t.SMTP, From: t.From, To: t.To, Digest: t.Digest(), RemindSeconds: t.RemindSeconds}
+			info := client.NotificationTarget{Name: t.Name, Address: t.String(), SMTP: t.SMTP, From: t.From, To: t.To, Digest: t.Digest(), RemindSeconds: t.RemindSeconds,
+				MonthlyReport: t.MonthlyReport}
 			for _, d := range l.Outbox {
 				if trouble, waits := d.Troubles[t.Name]; waits {
 					info.Waiting, info.Trouble = info.Waiting+1, cmp.Or(info.Trouble, trouble)
@@ -65,8 +66,8 @@ func (nt *Notifier) PutNotification(ctx context.Context, name string, t client.N
 		return struct{}{}, api.Refuse("%w", err)
 	}
 	return struct{}{}, nt.editLedger(ctx, func(l *notify.Ledger) error {
-		if oldest, machines := nt.records.Newest().OldestRelease(); oldest < client.Release08 && len(machines) > 0 && (t.Heartbeat != "" || t.RemindSeconds != 0) {
-			return api.Refuse("%s runs a release that sends no heartbeats or reminders: upgrade it first", machines[0])
+		if oldest, machines := nt.records.Newest().OldestRelease(); oldest < client.Release08 && len(machines) > 0 && t.NeedsRelease08() {
+			return api.Refuse("%s runs a release that sends no heartbeats, reminders or reports: upgrade it first", machines[0])
 		}
 		if l.Put(t); len(l.AllTargets()) > client.MaxTargets {
 			return api.Refuse("a cluster has at most %d targets: remove one, or give one several recipients", client.MaxTargets)

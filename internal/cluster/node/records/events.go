@@ -93,6 +93,9 @@ func (rc *Records) RecordRequestFor(ctx context.Context, c *etcd.Client, vm stri
 // AddEvent records an event of a VM, and has the operator notified if it deserves that.
 func (rc *Records) AddEvent(ctx context.Context, c *etcd.Client, vm string, e client.Event) error {
 	err := c.AddEvent(ctx, vm, e)
+	if err == nil && rc.Recorded != nil {
+		rc.Recorded(vm, e)
+	}
 	if item, is := newsOf(vm, e); is && err == nil && !rc.isMuted(item) {
 		rc.News.Add(item)
 	}

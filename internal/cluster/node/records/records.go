@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"tandem/client"
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -23,6 +24,9 @@ type Records struct {
 
 	set  atomic.Pointer[local.Settings] // nil: of no cluster yet
 	News newsQueue
+
+	// Recorded is told of each event that this host has recorded. It is set before the daemon runs, and may be nil.
+	Recorded func(vm string, e client.Event)
 
 	Changed controller.Signal // the view has changed, or can be used again
 

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -207,13 +208,28 @@ func (sp *Sampler) History(ctx context.Context, name string, query url.Values) (
 	}
 	sp.past.forget(s)
 	sp.past.flush()
+	h, err := sp.stored(v, since, now, points)
+	if err != nil {
+		return h, err
+	}
+	from, to := slices.MaxFunc([]time.Time{since, now.Add(-history.Kept)}, time.Time.Compare), sp.outages.Present().Truncate(time.Minute)
+	records, err := sp.outages.Read(ctx, []client.VM{v}, from, to)
+	if err != nil {
+		return h, err
+	}
+	return withShares(h, records[0], from, to), nil
+}
+
+// stored reads a VM's file.
+func (sp *Sampler) stored(v client.VM, since, now time.Time, points int) (client.History, error) {
+	none := client.History{Step: history.Step(since, now, points).Seconds(), Points: []client.Past{}}
 	path := filepath.Join(sp.local.State, historyDir, v.Name)
 	if local.Predates(path, v) {
-		return client.History{Step: 60, Points: []client.Past{}}, nil
+		return none, nil
 	}
 	h, err := history.Look(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return client.History{Step: 60, Points: []client.Past{}}, nil
+		return none, nil
 	}
 	if err != nil {
 		return client.History{}, err

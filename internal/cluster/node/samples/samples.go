@@ -23,6 +23,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/report"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
@@ -41,6 +42,7 @@ type Sampler struct {
 	table   *processes.Table
 	health  *health.Monitor
 	hub     *api.Hub
+	outages *report.Keeper
 	past    keeper
 
 	mu     sync.Mutex
@@ -48,8 +50,8 @@ type Sampler struct {
 }
 
 // NewSampler connects a Sampler to the parts that it uses.
-func NewSampler(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, hm *health.Monitor, hub *api.Hub) *Sampler {
-	return &Sampler{local: lh, records: rc, peers: ps, table: table, health: hm, hub: hub, series: map[string]*series{},
+func NewSampler(lh *local.Host, rc *records.Records, ps *peers.Peers, table *processes.Table, hm *health.Monitor, hub *api.Hub, outages *report.Keeper) *Sampler {
+	return &Sampler{local: lh, records: rc, peers: ps, table: table, health: hm, hub: hub, outages: outages, series: map[string]*series{},
 		past: keeper{dir: filepath.Join(lh.State, historyDir), log: lh.Log, sparing: lh.Witness}}
 }
 

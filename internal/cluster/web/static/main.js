@@ -6,6 +6,7 @@ import { h, put, toast } from "./dom.js";
 import { state, on, enter, login, logout } from "./store.js";
 import { overview } from "./overview.js";
 import { vmPage } from "./vm.js";
+import { reportPage } from "./report.js";
 import { confirm } from "./actions.js";
 import { drawRunning } from "./tasks.js";
 
@@ -19,6 +20,7 @@ function drawTop() {
     h("span", { class: "space" }),
     me && h("span", { class: "link " + link, role: "status" }, { live: "live", lost: "connection lost", connecting: "connecting" }[link]),
     me && h("span", { class: "who", title: me.expires ? "until " + new Date(me.expires).toLocaleString() : "" }, me.by === "socket" ? "local" : `${me.name} (${me.role}${me.vms ? " of " + me.vms.join(", ") : ""})`),
+    me && h("a", { href: "#/report", id: "report" }, "Report"),
     h("a", { href: "manual/", target: "_blank", id: "manual" }, "Manual"),
     h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keyboard shortcuts" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
@@ -58,9 +60,9 @@ function route() {
   if (!state.me) return drawLogin();
   page?.close();
   const [, name, tab] = /^#\/vm\/([^/]+)\/?(.*)$/.exec(location.hash) || [];
-  const root = $("main");
+  const root = $("main"), report = /^#\/report\/?(.*)$/.exec(location.hash);
   try {
-    page = name ? vmPage(root, decodeURIComponent(name), tab) : overview(root);
+    page = report ? reportPage(root, report[1]) : name ? vmPage(root, decodeURIComponent(name), tab) : overview(root);
   } catch {
     location.hash = "#/"; // an address that is none
     return;

@@ -27,7 +27,7 @@ function targetOf(q) {
     return { webhook: q.format ? q.webhook.trim().split("#")[0] + "#format=" + q.format : q.webhook.trim(), remind_seconds: Number(q["webhook-remind"]) || undefined };
   }
   return { smtp: q.smtp.trim(), to: q.to.split(",").map((a) => a.trim()).filter(Boolean), from: q.from.trim() || undefined, password: q.password || undefined,
-    remind_seconds: Number(q["mail-remind"]) || undefined };
+    remind_seconds: Number(q["mail-remind"]) || undefined, monthly_report: Boolean(q.report) || undefined };
 }
 
 const add = (taken) => confirm({ title: "Add a notification target", yes: "Add", text: [],
@@ -36,7 +36,7 @@ const add = (taken) => confirm({ title: "Add a notification target", yes: "Add",
       menu("Format", "format", formats), menu("Repeat open problems", "webhook-remind", reminders)],
     ["mail", "mail", field("Recipients, separated by commas", "to", { required: true }), field("Mail server", "smtp", { required: true, placeholder: "HOST, smtp://USER@HOST:587 or smtps://USER@HOST" }),
       field("Password, if the server needs a login", "password", { type: "password", autocomplete: "new-password" }), field("Sender", "from", { placeholder: "the first recipient" }),
-      menu("Repeat open problems", "mail-remind", reminders)],
+      menu("Repeat open problems", "mail-remind", reminders), menu("Report the availability", "report", [["", "never"], ["monthly", "every month"]])],
     ["heartbeat", "heartbeat", field("URL from Healthchecks.io, Uptime Kuma or a similar service", "heartbeat", { type: "url", required: true }), menu("Send it", "every", periods)]])],
   act: (q) => {
     const name = q.name.trim();
@@ -64,6 +64,7 @@ export function notificationsCard() {
     h("span", { class: "place" }, t.address,
       t.every_seconds > 0 && h("p", { class: "muted small" }, "heartbeat every " + period(t.every_seconds)),
       t.remind_seconds > 0 && h("p", { class: "muted small" }, "reminder every " + period(t.remind_seconds)),
+      t.monthly_report && h("p", { class: "muted small" }, "monthly report"),
       Boolean(t.waiting || t.trouble) && h("p", { class: t.trouble ? "bad-text small" : "muted small" }, [t.waiting && `${t.waiting} waiting`, t.trouble].filter(Boolean).join(": "))),
     h("span", { class: "actions" }, button("test-target-" + t.name, "Test", "admin", () => test(t)), button("remove-target-" + t.name, "Remove …", "admin", () => remove(t), { class: "hurts" })));
 

@@ -12,6 +12,7 @@ import { notificationsCard } from "./notifications.js";
 import { component, componentCards, failed, resync, singlePoints, statePill, trouble } from "./health.js";
 import { brief, clusterVerdict, level } from "./verdict.js";
 import { tasksCard } from "./tasks.js";
+import { lastDays } from "./report.js";
 
 // look is how a status word looks: a class and a sign, so that colour is not all.
 export function look(v) {
@@ -77,13 +78,13 @@ function figures(v) {
   });
 }
 
-function card(v) {
+function card(v, days) {
   return h("article", { class: "card vm", "data-vm": v.name },
     h("header", {}, h("h3", {}, h("a", { href: "#/vm/" + encodeURIComponent(v.name), id: "vm-" + v.name }, v.name)), address(v), h("span", { class: "pills" }, pill(v), service(v))),
     brief(v), filling(v), resync(v), singlePoints(v, true), answers(v),
     h("p", { class: "pair" }, copy("primary", v.primary), h("span", { class: "arrow", "aria-hidden": "true" }, "⇄"), copy("backup", v.backup), ...(v.more_backups || []).map((c) => copy("backup", c))),
     v.primary && h("dl", { class: "figures" }, figures(v)),
-    foot(v));
+    days, foot(v));
 }
 
 // nodeState is up, degraded, down, dead or unknown. While etcd is unavailable the list of nodes is
@@ -129,7 +130,7 @@ export function overview(root) {
   const sums = h("dl", { class: "sums" }), vms = h("div", { class: "grid" }), hosts = h("div", { class: "grid hosts" });
   const filter = h("input", { type: "search", id: "filter", placeholder: "Filter VMs  ( / )", "aria-label": "Filter VMs", oninput: () => drawVMs() });
   const attention = h("div"), servers = h("section"), outages = h("section", { class: "card outages" });
-  const make = h("span", {}, createButton()), notifications = notificationsCard(), tasks = tasksCard("", 8);
+  const make = h("span", {}, createButton()), notifications = notificationsCard(), tasks = tasksCard("", 8), days = lastDays(() => drawVMs());
   put(root, h("h1", { class: "sr" }, "Cluster"), sums, attention,
     h("div", { class: "bar" }, h("h2", {}, "VMs"), filter, make), vms,
     h("h2", {}, "Hosts"), hosts, servers, outages, tasks.element, notifications.element);
@@ -146,7 +147,7 @@ export function overview(root) {
   function drawVMs() {
     const want = filter.value.trim().toLowerCase();
     const list = [...state.vms.values()].filter((v) => [v.name, addressOf(v), v.status, v.primary?.node, v.backup?.node, ...(v.more_backups || []).map((c) => c.node)].join(" ").toLowerCase().includes(want)).sort(byNeed);
-    put(vms, list.length ? list.map(card) : h("p", { class: "muted" }, whyNoVMs()));
+    put(vms, list.length ? list.map((v) => card(v, days.of(v.name))) : h("p", { class: "muted" }, whyNoVMs()));
   }
   const drawHosts = () => put(hosts, state.nodes.size ? [...state.nodes.values()].sort(byName).map(host) : componentCards("host", "witness"));
   function drawHealth() {
@@ -190,6 +191,6 @@ export function overview(root) {
       drawHealth();
       drawSums();
     },
-    close: notifications.stop,
+    close: () => (notifications.stop(), days.stop()),
   };
 }

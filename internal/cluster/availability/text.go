@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package availability
+
+import (
+	"encoding/csv"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"tandem/client"
+)
+
+// Text is a report for people. It lists at most some outages and pauses of each VM, which are the newest.
+func Text(r client.Report, most int) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "From %s to %s\n\n", r.From.Format(time.DateTime), r.To.Format(time.DateTime+" -07:00"))
+	if len(r.VMs) == 0 {
+		return b.String() + "There are no VMs.\n"
+	}
+	rows := []string{"VM\tSERVED\tPROTECTED\tDOWN\tUNOBSERVED\tOFF\tOUTAGES\tFAILURES SPARED"}
+	for _, a := range r.VMs {
+		s := a.Seconds
+		outages, spared := Count(a)
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d", a.VM, percent(s.Served, s.Expected()), percent(s.Protected, s.Expected()),
+			length(s.Down), length(s.Unobserved), length(s.Off), outages, spared))
+	}
+	writeTable(&b, rows)
+	for _, a := range r.VMs {
+		if s := a.Seconds; s.Expected()+s.Off == 0 {
+			fmt.Fprintf(&b, "\nThere is no record of %s in this period.\n", a.VM)
+		} else if a.From.After(r.From) {
+			fmt.Fprintf(&b, "\nThe record of %s begins at %s.\n", a.VM, a.From.Format(time.DateTime))
+		}
+		rows = nil
+		for _, o := range a.Outages {
+			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", o.From.Format(time.DateTime), length(o.Seconds), describeOutage(o)))
+		}
+		writeList(&b, a.VM+" was down or unobserved:", rows, most, 0)
+		rows = nil
+		for _, p := range a.Pauses {
+			rows = append(rows, fmt.Sprintf("  %s\t%s\t%s", p.Time.Format(time.DateTime), lengthOfPause(p), fmt.Sprintf(pauseTexts[p.Kind], p.Host)))
+		}
+		writeList(&b, a.VM+" paused, and kept its connections:", rows, most, a.UnlistedPauses)
+	}
+	return b.String()
+}
+
+// Count returns how often a VM was down, and how many failures of a copy it has run through.
+func Count(a client.Availability) (outages, spared int) {
+	for _, o := range a.Outages {
+		if o.State == client.StateDown {
+			outages++
+		}
+	}
+	for _, p := range a.Pauses {
+		if p.Kind != client.PauseMove {
+			spared++
+		}
+	}
+	return outages, spared
+}
+
+var pauseTexts = map[client.PauseKind]string{
+	client.PauseFailover:   "it lost its primary, and failed over to %s",
+	client.PauseBackupLost: "it lost its backup, and continued on %s",
+	client.PauseMove:       "it moved to %s",
+}
+
+func writeTable(b *strings.Builder, rows []string) {
+	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(w, strings.Join(rows, "\n")) // a Builder does not fail
+	_ = w.Flush()
+}
+
+func writeList(b *strings.Builder, title string, rows []string, most, unlisted int) {
+	if len(rows) == 0 {
+		return
+	}
+	left := max(0, len(rows)-most)
+	fmt.Fprintf(b, "\n%s\n", title)
+	if writeTable(b, rows[left:]); left+unlisted > 0 {
+		fmt.Fprintf(b, "  and %d more\n", left+unlisted)
+	}
+}
+
+func describeOutage(o client.Outage) string {
+	text := "down: " + joinCauses(o.Causes, ", then ")
+	if o.State == client.StateUnobserved {
+		text = "unobserved: no server could test it"
+	}
+	if o.Ongoing {
+		text += " (ongoing)"
+	}
+	return text
+}
+
+func joinCauses(causes []client.Cause, between string) string {
+	words := make([]string, len(causes))
+	for i, c := range causes {
+		words[i] = string(c)
+	}
+	return strings.Join(words, between)
+}
+
+// percent rounds down, so that 100% means all of the time.
+func percent(part, whole float64) string {
+	if whole == 0 {
+		return "-"
+	}
+	return strconv.FormatFloat(math.Floor(1e5*(part/whole)+1e-6)/1e3, 'f', -1, 64) + "%"
+}
+
+func length(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second))
+	if d < time.Second {
+		return d.Round(time.Millisecond).String()
+	}
+	return d.Round(time.Second).String()
+}
+
+func lengthOfPause(p client.Pause) string {
+	if p.Milliseconds == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%dms", p.Milliseconds)
+}
+
+// WriteCSV writes one table with a row for each total, outage and pause. No field begins with a character that starts a formula.
+func WriteCSV(w io.Writer, r client.Report) error {
+	rows := [][]string{{"vm", "row", "state", "from", "to", "seconds", "cause", "host"}}
+	add := func(vm, row, state string, from, to time.Time, seconds float64, cause, host string) {
+		const layout = "2006-01-02T15:04:05.000Z07:00"
+		fields := []string{vm, row, state, from.Format(layout), to.Format(layout), strconv.FormatFloat(seconds, 'f', 3, 64), cause, host}
+		for i, f := range fields {
+			fields[i] = strings.TrimLeft(f, "=+-@\t\r")
+		}
+		rows = append(rows, fields)
+	}
+	for _, a := range r.VMs {
+		for _, t := range Totals(a.Seconds) {
+			add(a.VM, "total", string(t.State), a.From, r.To, t.Seconds, "", "")
+		}
+		add(a.VM, "total", "protected", a.From, r.To, a.Seconds.Protected, "", "")
+		for _, o := range a.Outages {
+			add(a.VM, "outage", string(o.State), o.From, o.To, o.Seconds, joinCauses(o.Causes, " "), "")
+		}
+		for _, p := range a.Pauses {
+			took := time.Duration(p.Milliseconds) * time.Millisecond
+			add(a.VM, "pause", "", p.Time.Add(-took), p.Time, took.Seconds(), string(p.Kind), p.Host)
+		}
+	}
+	return csv.NewWriter(w).WriteAll(rows)
+}
+
+// Total is the time in one state.
+type Total struct {
+	State   client.ServiceState
+	Seconds float64
+}
+
+// Totals lists the four states.
+func Totals(s client.Seconds) []Total {
+	return []Total{{client.StateServed, s.Served}, {client.StateDown, s.Down}, {client.StateOff, s.Off}, {client.StateUnobserved, s.Unobserved}}
+}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcd
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"tandem/internal/cluster/availability"
+)
+
+// daysPerRequest keeps a request below etcd's limits of 128 operations and 1.5 MiB, even if every day is full.
+const daysPerRequest = 24
+
+func daysKey(vm string) string { return root + "availability/" + vm + "/" }
+
+func dayKey(vm string, at availability.Millis) string {
+	return daysKey(vm) + at.In(time.UTC).Format(time.DateOnly)
+}
+
+func dropDays(vm string) clientv3.Op { return clientv3.OpDelete(daysKey(vm), clientv3.WithPrefix()) }
+
+// daysOf decodes records. One that is damaged is left out, so its day is unobserved until it is painted again.
+func daysOf(kvs []*mvccpb.KeyValue) (days []availability.Day) {
+	for _, kv := range kvs {
+		var d availability.Day
+		if json.Unmarshal(kv.Value, &d) == nil && availability.CheckDays([]availability.Day{d}) == nil {
+			days = append(days, d)
+		}
+	}
+	return days
+}
+
+// get reads some ranges at one revision.
+func (c *Client) get(ctx context.Context, gets ...clientv3.Op) (ranges [][]*mvccpb.KeyValue, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := c.transact(ctx, nil, gets, nil)
+	if err != nil {
+		return nil, err
+	}
+	for i := range gets {
+		ranges = append(ranges, ranged(resp, i).Kvs)
+	}
+	return ranges, nil
+}
+
+// Days returns the first day of a VM's record of outages, and the days that overlap a period.
+func (c *Client) Days(ctx context.Context, vm string, from, to availability.Millis) (first availability.Day, days []availability.Day, err error) {
+	ranges, err := c.get(ctx, clientv3.OpGet(daysKey(vm), clientv3.WithPrefix(), clientv3.WithLimit(1)),
+		clientv3.OpGet(dayKey(vm, from), clientv3.WithRange(dayKey(vm, to+availability.OneDay))))
+	if err != nil {
+		return first, nil, err
+	}
+	if oldest := daysOf(ranges[0]); len(oldest) > 0 {
+		first = oldest[0]
+	}
+	return first, daysOf(ranges[1]), nil
+}
+
+// AllDays returns a VM's whole record of outages, in parts of which each fits into a request.
+func (c *Client) AllDays(ctx context.Context, vm string) (parts [][]availability.Day, _ error) {
+	for from := daysKey(vm); ; {
+		ranges, err := c.get(ctx, clientv3.OpGet(from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(daysKey(vm))), clientv3.WithLimit(daysPerRequest)))
+		if err != nil || len(ranges[0]) == 0 {
+			return parts, err
+		}
+		parts, from = append(parts, daysOf(ranges[0])), string(ranges[0][len(ranges[0])-1].Key)+"\x00"
+	}
+}
+
+// vmDay is a day of one VM.
+type vmDay struct {
+	vm string
+	availability.Day
+}
+
+// PaintDays adds days to the records of outages of some VMs, with as few writes as it can. It returns ErrChanged if another host
+// has written one of those days meanwhile, or if a VM is gone. It may be repeated.
+func (c *Client) PaintDays(ctx context.Context, byVM map[string][]availability.Day) error {
+	var all []vmDay
+	for _, vm := range slices.Sorted(maps.Keys(byVM)) {
+		for _, d := range byVM[vm] {
+			all = append(all, vmDay{vm, d})
+		}
+	}
+	for days := range slices.Chunk(all, daysPerRequest) {
+		if err := c.paintDays(ctx, days); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Client) paintDays(ctx context.Context, days []vmDay) error {
+	var gets, puts []clientv3.Op
+	for _, d := range days {
+		gets = append(gets, clientv3.OpGet(dayKey(d.vm, d.Begins)))
+	}
+	ranges, err := c.get(ctx, gets...)
+	if err != nil {
+		return err
+	}
+	when, longer := []clientv3.Cmp{c.ours()}, map[string]bool{}
+	for i, d := range days {
+		key, stored, was := dayKey(d.vm, d.Begins), &mvccpb.KeyValue{}, availability.Day{}
+		if len(ranges[i]) > 0 {
+			stored = ranges[i][0]
+		} else {
+			longer[d.vm] = true
+		}
+		if valid := daysOf(ranges[i]); len(valid) > 0 {
+			was = valid[0]
+		}
+		if next := (availability.Day{Begins: d.Begins, Account: was.With(d.Account).Bounded()}); encode(next) != encode(was) {
+			when = append(when, unchanged(key, stored.ModRevision), clientv3.Compare(clientv3.CreateRevision(root+"vms/"+d.vm), ">", 0))
+			puts = append(puts, clientv3.OpPut(key, keepUnknown(stored.Value, next)))
+		}
+	}
+	if len(puts) == 0 {
+		return nil
+	}
+	if err := c.writeIfAll(ctx, when, puts); err != nil {
+		return err
+	}
+	for vm := range longer {
+		_ = c.trimDays(ctx, vm) // the next new day tries again
+	}
+	return nil
+}
+
+func (c *Client) writeIfAll(ctx context.Context, when []clientv3.Cmp, ops []clientv3.Op) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := c.transact(ctx, when, ops, nil)
+	if err == nil && !resp.Succeeded {
+		return ErrChanged
+	}
+	return err
+}
+
+// trimDays keeps the newest days. It counts them, so that a wrong clock can't empty the record.
+func (c *Client) trimDays(ctx context.Context, vm string) error {
+	ranges, err := c.get(ctx, clientv3.OpGet(daysKey(vm), clientv3.WithPrefix(), clientv3.WithKeysOnly()))
+	if err != nil || len(ranges[0]) <= availability.KeptDays {
+		return err
+	}
+	oldest := ranges[0][len(ranges[0])-availability.KeptDays]
+	return c.writeIfAll(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpDelete(daysKey(vm), clientv3.WithRange(string(oldest.Key)))})
+}

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"net/url"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/controller"
+)
+
+func (d simulated) report(query url.Values) client.Availability {
+	r, err := d.outages.Report(d.Context(), query)
+	if d.must(err); len(r.VMs) != 1 {
+		d.Fatalf("the report has %d VMs", len(r.VMs))
+	}
+	return r.VMs[0]
+}
+
+// A VM that can't start is down in the report, in its history and in its condition, from the same moment on.
+func TestOutageIsReportedEverywhere(t *testing.T) {
+	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
+		d.create("db", true)
+		began := time.Now()
+		time.Sleep(3 * time.Minute)
+		a := d.report(nil)
+		if len(a.Outages) != 1 || a.Outages[0].From.Sub(began).Abs() > time.Second || !a.Outages[0].Ongoing || a.Seconds.Down != a.Seconds.Expected() {
+			t.Fatalf("%+v", a)
+		}
+		h, err := d.sampler.History(d.Context(), "db", url.Values{"since": {began.Add(-time.Minute).Format(time.RFC3339)}})
+		if d.must(err); len(h.Points) < 2 {
+			t.Errorf("the history has %+v", h.Points)
+		}
+		for _, p := range h.Points {
+			if share, known := p.Mean["service_answers"]; !known || share != 0 {
+				t.Errorf("the history has %+v", p)
+			}
+		}
+		i, _ := d.health.VM("db")
+		if since := i.Conditions[0].Since; !since.Equal(a.Outages[0].From) {
+			t.Errorf("%s has lasted since %v, and the outage since %v", i.Conditions[0].ID, since, a.Outages[0].From)
+		}
+	})
+}
+
+// A record keeps its newest five years, goes with its VM, and comes back whole from a cluster backup.
+func TestRecordOfOutagesIsKept(t *testing.T) {
+	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
+		ctx, today := d.Context(), availability.Midnight(availability.MillisOf(time.Now()))
+		d.create("db", false)
+		years := availability.Account{Spans: availability.Timeline{{From: today - (availability.KeptDays+9)*availability.OneDay, To: today, State: client.StateServed}},
+			Pauses: []availability.Pause{{At: today - 9, Kind: client.PauseFailover, Host: "b", Length: 340}}}
+		d.must(d.other.PaintDays(ctx, map[string][]availability.Day{"db": years.Days()}))
+		time.Sleep(time.Minute)
+		first, _, err := d.other.Days(ctx, "db", today, today)
+		if d.must(err); first.Begins != today-(availability.KeptDays-1)*availability.OneDay {
+			t.Errorf("the record begins %d days ago", (today-first.Begins)/availability.OneDay)
+		}
+
+		year := url.Values{"days": {"366"}}
+		before := d.report(year)
+		backup, err := d.backUp(ctx)
+		d.must(err)
+		d.must(d.other.ForgetVM(ctx, d.load(), "db"))
+		if parts, err := d.other.AllDays(ctx, "db"); err != nil || len(parts) > 0 {
+			t.Errorf("a deleted VM has a record: %v", err)
+		}
+		d.create("db", false)
+		for _, part := range append(backup.Outages["db"], backup.Outages["db"]...) {
+			_, err := d.outages.Restore(ctx, "db", client.OutagesRequest{Part: part})
+			d.must(err)
+		}
+		if after := d.report(year); !reflect.DeepEqual(before, after) || after.Seconds.Served != 365*24*3600 || len(after.Pauses) != 1 {
+			t.Errorf("the restored record has %+v, and had %+v", after.Seconds, before.Seconds)
+		}
+		part := backup.Outages["db"][0]
+		if _, err := d.outages.Restore(ctx, "db", client.OutagesRequest{Part: part[:len(part)-9]}); err == nil || !strings.Contains(err.Error(), "use another backup") {
+			t.Errorf("a part that is cut off: %v", err)
+		}
+	})
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package report
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/registry"
+)
+
+const (
+	compareEvery = time.Minute
+	// askTime is how long another daemon may take to tell its time, or its account.
+	askTime = 2 * time.Second
+	// agreeing is how far a machine's clock may be from the others' and still count as right.
+	agreeing = time.Second
+)
+
+// clock is the time of the record. It runs with the monotonic clock, and is set to what most machines of the cluster
+// believe. So a step of one machine's clock neither makes an outage nor hides one.
+type clock struct {
+	began    time.Time
+	offset   atomic.Int64 // a time.Duration, from this machine's clock as it was at began
+	compared atomic.Bool
+
+	next time.Time // only CompareClocks uses it
+}
+
+func (c *clock) time() time.Time {
+	return c.began.Round(0).Add(time.Since(c.began) + time.Duration(c.offset.Load()))
+}
+
+func (c *clock) now() availability.Millis { return availability.MillisOf(c.time()) }
+
+// of converts a time of this machine. The zero time becomes 0.
+func (c *clock) of(t time.Time) availability.Millis {
+	if t.IsZero() {
+		return 0
+	}
+	return availability.MillisOf(c.time().Add(-time.Since(t)))
+}
+
+// set takes how far this machine's clock and those of others are ahead of this one.
+func (c *clock) set(own time.Duration, others []time.Duration) {
+	all := append(slices.Clone(others), own)
+	if len(all)%2 == 0 { // of two that disagree, the one that has not jumped is right
+		all = append(all, 0)
+	}
+	slices.Sort(all)
+	median := all[len(all)/2]
+	if (own - median).Abs() < agreeing {
+		median = own
+	}
+	c.offset.Add(int64(median))
+}
+
+// WallClock answers another daemon's question for this machine's time.
+func (k *Keeper) WallClock(context.Context) (time.Time, error) { return time.Now(), nil }
+
+// CompareClocks sets the record's clock when that is due. It stays as it is while none of the other machines answers.
+func (k *Keeper) CompareClocks(ctx context.Context, s *registry.Snapshot) {
+	if time.Now().Before(k.clock.next) {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(h client.Node) bool { return h.Name == k.Records.Self() || h.Release < client.Release08 })
+	ahead := askAll(ctx, k, others, "clock", func(t time.Time) time.Duration { return t.Sub(k.clock.time()) })
+	if len(ahead) > 0 || len(others) == 0 {
+		k.clock.set(time.Now().Round(0).Sub(k.clock.time()), ahead)
+	}
+	k.clock.next = time.Now().Add(compareEvery)
+	k.clock.compared.Store(true)
+}
+
+// askAll asks some machines at once, and converts each answer as it arrives. It leaves out those that give none.
+func askAll[A, T any](ctx context.Context, k *Keeper, machines []client.Node, path string, convert func(A) T) (list []T) {
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, h := range machines {
+		asking.Go(func() {
+			var answer A
+			if h.Join == "" || k.Peers.AskPeer(ctx, h, askTime, "GET", path, nil, &answer) != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			list = append(list, convert(answer))
+		})
+	}
+	asking.Wait()
+	return list
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package report
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/availability"
+)
+
+const (
+	// lateness is how far behind the present a report ends, so that every server has looked since.
+	lateness = 4 * time.Second
+	maxDays  = 366 // of one report
+)
+
+// Unstored answers another daemon's question for what this server has not stored yet, by VM.
+func (k *Keeper) Unstored(context.Context) (map[string]track, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	all := map[string]track{}
+	for vm, t := range k.tracks {
+		all[vm] = *t
+	}
+	return all, nil
+}
+
+// Present is the time up to which the record is complete, in this machine's time zone.
+func (k *Keeper) Present() time.Time { return k.clock.time().Add(-lateness).Truncate(time.Second) }
+
+// Read returns a period of the records of some VMs, with what the servers have not stored yet.
+func (k *Keeper) Read(ctx context.Context, vms []client.VM, from, to time.Time) ([]availability.Record, error) {
+	c, err := k.Records.Connected()
+	if err != nil {
+		return nil, err
+	}
+	// The servers are asked first. What they store and forget meanwhile is then in etcd.
+	own, _ := k.Unstored(ctx)
+	servers := slices.DeleteFunc(k.Records.PeersUp(k.Records.Newest()), func(h client.Node) bool { return h.Release < client.Release08 })
+	unstored := append(askAll(ctx, k, servers, "availability", func(all map[string]track) map[string]track { return all }), own)
+	var list []availability.Record
+	for _, v := range vms {
+		first, days, err := c.Days(ctx, v.Name, availability.MillisOf(from), availability.MillisOf(to))
+		if err != nil {
+			return nil, err
+		}
+		var accounts []availability.Account
+		for _, tracks := range unstored {
+			if t := tracks[v.Name]; t.Made.Equal(v.Made) && t.Check() == nil {
+				accounts = append(accounts, t.Account)
+			}
+		}
+		list = append(list, availability.RecordOf(first, days, accounts...))
+	}
+	return list, nil
+}
+
+// Report answers GET /v1/report. A token that is limited to some VMs gets only those.
+func (k *Keeper) Report(ctx context.Context, query url.Values) (client.Report, error) {
+	present, scope, name := k.Present(), api.Who(ctx).Scope, query.Get("vm")
+	from, to, err := periodOf(query.Get("month"), query.Get("days"), present)
+	if err != nil {
+		return client.Report{}, err
+	}
+	_, s, err := k.Records.Load(ctx)
+	if err != nil {
+		return client.Report{}, err
+	}
+	vms := slices.DeleteFunc(slices.Clone(s.VMs), func(v client.VM) bool {
+		return v.Deleted || s.Template(v) && name == "" || !scope.HasVM(v.Name) || v.Name != cmp.Or(name, v.Name)
+	})
+	if name != "" && len(vms) == 0 {
+		return client.Report{}, api.NotFound("VM", name)
+	}
+	list, err := k.Read(ctx, vms, from, to)
+	r := client.Report{From: from, To: to, VMs: []client.Availability{}}
+	for i, record := range list {
+		r.VMs = append(r.VMs, record.Report(vms[i].Name, from, to, to.Equal(present)))
+	}
+	return r, err
+}
+
+// periodOf returns a month or the last days, as far as they have passed.
+func periodOf(month, days string, present time.Time) (from, to time.Time, err error) {
+	const layout = "2006-01"
+	year, thisMonth, today := present.Date()
+	if days != "" {
+		n, err := strconv.Atoi(days)
+		switch {
+		case month != "":
+			return from, to, api.Refuse("give either a month or a number of days, not both")
+		case err != nil || n < 1 || n > maxDays:
+			return from, to, api.Refuse("%.20q is not a number of days from 1 to %d: for earlier times, give a month", days, maxDays)
+		}
+		return time.Date(year, thisMonth, today-n+1, 0, 0, 0, 0, present.Location()), present, nil
+	}
+	switch month {
+	case "":
+		from = time.Date(year, thisMonth, 1, 0, 0, 0, 0, present.Location())
+	case "last":
+		from = time.Date(year, thisMonth-1, 1, 0, 0, 0, 0, present.Location())
+	default:
+		if from, err = time.ParseInLocation("2006-1", month, present.Location()); err != nil || from.Year() < 2000 {
+			return from, to, api.Refuse("%.20q is not a month: write it like %s, or give last", month, present.Format(layout))
+		}
+	}
+	if from.After(present) {
+		return from, to, api.Refuse("the month %s has not begun: give %s or an earlier one", from.Format(layout), present.Format(layout))
+	}
+	if to = from.AddDate(0, 1, 0); to.After(present) {
+		to = present
+	}
+	return from, to, nil
+}

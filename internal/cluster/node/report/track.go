@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package report
+
+import (
+	"time"
+
+	"tandem/internal/cluster/availability"
+	"tandem/internal/cluster/probe"
+)
+
+// track is the account of one VM, and not of an earlier one with its name.
+type track struct {
+	Made time.Time `json:"made"`
+	availability.Track
+
+	resumed time.Time // the newest probe.ServiceTest.Resumed that it has seen
+}
+
+// slack is what a busy daemon may add to the time between two outcomes of a test.
+const slack = 3 * time.Second
+
+// sum sums up this server's tests of a VM. The guest's addresses count only if the server can make no check.
+func (tr *track) sum(tests []probe.ServiceTest, c *clock) (sum availability.Tests) {
+	for _, t := range tests {
+		sum.Checks, sum.Partial = sum.Checks || t.Check && t.Usable, sum.Partial || t.Check && !t.Usable
+	}
+	known := tr.resumed
+	for _, t := range tests {
+		if !t.Usable || t.Check != sum.Checks {
+			continue
+		}
+		patience, result := t.Patience+slack, availability.Passing
+		switch {
+		case t.Fails && t.Settled:
+			result = availability.Failed
+		case t.Fails:
+			result = availability.Failing
+		case time.Since(t.Passed) > patience:
+			result = availability.Pending
+		}
+		if t.Fails || t.Broken && t.Resumed.After(known) {
+			sum.Missed, sum.Broke = true, earlier(sum.Broke, c.of(t.Broke))
+		}
+		if t.Resumed.After(tr.resumed) {
+			tr.resumed = t.Resumed
+		}
+		sum.Result, sum.Patience = max(sum.Result, result), max(sum.Patience, availability.Millis(patience.Milliseconds()))
+		sum.Passed, sum.Resumed = earlier(sum.Passed, c.of(t.Passed)), max(sum.Resumed, c.of(t.Resumed))
+	}
+	return sum
+}
+
+// earlier ignores a time that is 0.
+func earlier(a, b availability.Millis) availability.Millis {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
