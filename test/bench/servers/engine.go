@@ -15,14 +15,15 @@ const (
 	native = "native"
 	tandem = "tandem"
 	pair   = "pair"
-	trio   = "trio" // a primary with two backups
+	trio   = "trio"  // a primary with two backups
+	twins  = "twins" // two unprotected guests that work at once
 	qemu   = "qemu"
 	// checkpoints is a pair whose backup gets checkpoints, as on KVM. The JIT stands in for the processors.
 	checkpoints = "checkpoints"
 )
 
 var (
-	engineChoices  = []string{native, tandem, pair, trio, checkpoints, qemu}
+	engineChoices  = []string{native, tandem, twins, pair, trio, checkpoints, qemu}
 	defaultEngines = []string{native, tandem, pair, qemu}
 )
 
@@ -73,6 +74,7 @@ func (o *options) columns() []columnSpec {
 		{native, native, "chroot"},
 		{tandem, tandem, o.tandem},
 		{against, tandem, o.against},
+		{twins, twins, o.tandem},
 		{pair, pair, o.tandem},
 		{againstPair, pair, o.against},
 		{trio, trio, o.tandem},

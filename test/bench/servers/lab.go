@@ -61,6 +61,8 @@ func newLab(ctx context.Context, o *options, g *stage.Guest) (*lab, error) {
 			} else {
 				e, err = bootTandem(ctx, g, c, addr, dir)
 			}
+		case twins:
+			e, err = bootTwins(ctx, g, c, addr, address(100+i), dir)
 		case pair:
 			e, err = bootProtected(ctx, g, c, addr, 1, o.apart)
 		case trio:
@@ -249,7 +251,10 @@ func (l *lab) startServer(ctx context.Context, c *column, s server) error {
 	defer cancel()
 	var refusal error
 	for {
-		err := s.ready(ctx, target{root: l.root, host: c.host()})
+		var err error
+		for _, host := range c.hosts() {
+			err = errors.Join(err, s.ready(ctx, target{root: l.root, host: host}))
+		}
 		if err == nil {
 			return nil
 		}
@@ -308,9 +313,17 @@ func (l *lab) generate(c *column, load load, length time.Duration) (result, erro
 	if l.sameRate {
 		run = load.builtIn.run
 	}
-	r, err := run(ctx, target{l.root, c.host(), c.rate, l.connections, l.rendezvous}, length)
-	c.rate = r.rate
-	return r, err
+	hosts := c.hosts()
+	results, errs := make([]result, len(hosts)), make([]error, len(hosts))
+	var wg sync.WaitGroup
+	for i, host := range hosts {
+		wg.Go(func() {
+			results[i], errs[i] = run(ctx, target{l.root, host, c.rate, l.connections, l.rendezvous}, length)
+		})
+	}
+	wg.Wait()
+	c.rate = results[0].rate
+	return results[0], errors.Join(errs...)
 }
 
 // takeSample runs a load between two readings of the engine's counters. The host's counters

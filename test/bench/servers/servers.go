@@ -81,7 +81,7 @@ func parse(args []string) (*options, error) {
 	f.SortFlags = false
 	f.String("set", Set, "what to run")
 	f.StringSliceVar(&o.only, "only", nil, "rows or servers to measure, of "+strings.Join(rowChoices(), ",")+"; default all")
-	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+trio+" is a VM with two backups, and "+checkpoints+" one that is protected as on KVM")
+	f.StringSliceVar(&o.engines, "engines", defaultEngines, "engines to measure; "+twins+" is two unprotected VMs at once, "+trio+" is a VM with two backups, and "+checkpoints+" one that is protected as on KVM")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java repeats this until it has served enough requests")
@@ -106,6 +106,8 @@ func parse(args []string) (*options, error) {
 		return nil, fmt.Errorf("--format %s: choose text, markdown or json", o.format)
 	case o.sameRate && !o.apart:
 		return nil, errors.New("--same-rate needs --apart, under which the guests work at once")
+	case o.apart && slices.Contains(o.engines, twins):
+		return nil, errors.New("--apart already keeps the backups off the guests' CPU: leave twins out of --engines")
 	case len(o.engines) == 0:
 		return nil, errors.New("--engines: give at least one")
 	case o.against != "" && !slices.ContainsFunc(o.engines, func(e string) bool { return e != native && e != qemu }):

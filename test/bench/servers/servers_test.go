@@ -31,7 +31,7 @@ func TestChoices(t *testing.T) {
 func TestBadFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"--only apache":                      "choose from redis,redis-set",
-		"--engines kvm":                      "choose from native,tandem,pair,trio,checkpoints,qemu",
+		"--engines kvm":                      "choose from native,tandem,twins,pair,trio,checkpoints,qemu",
 		"--engines=":                         "at least one",
 		"--seconds 0":                        "at least 1",
 		"--format csv":                       "text, markdown or json",

@@ -24,7 +24,7 @@ type table struct {
 
 var (
 	pairs      = []string{pair, againstPair, trio, againstTrio}
-	guests     = []string{tandem, against, pair, againstPair, trio, againstTrio, checkpoints, qemu}
+	guests     = []string{tandem, against, twins, pair, againstPair, trio, againstTrio, checkpoints, qemu}
 	allEngines = append([]string{native}, guests...)
 
 	ofNative     = []ratio{{tandem, native}, {against, native}, {pair, native}, {againstPair, native}, {qemu, native}}
@@ -37,7 +37,7 @@ func rate(s sample) float64 { return s.Rate }
 func threadCPU(s sample) float64 { return cmp.Or(s.ThreadCPU, math.NaN()) }
 
 var tables = []table{
-	{"Requests per second", rate, allEngines, slices.Concat(ofNative, ofAgainst)},
+	{"Requests per second", rate, allEngines, slices.Concat(ofNative, ofAgainst, []ratio{{pair, twins}})},
 	{"Median latency, µs", func(s sample) float64 { return s.Median }, allEngines, nil},
 	{"99th-percentile latency, µs", func(s sample) float64 { return s.P99 }, allEngines, nil},
 	{"CPU time per request of the thread that runs the guest (natively, of the server), µs",
