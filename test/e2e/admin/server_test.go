@@ -85,9 +85,6 @@ func TestServerLife(t *testing.T) {
 	s.updateContainer()
 	s.cloneAndBreak(old)
 	s.measureIdle()
-	if !t.Failed() {
-		lab.Report(t, "A new kernel was installed through a failover. After each step the clients had their data, no unit had failed, and no needless message had come.")
-	}
 }
 
 func (s *serverLife) ssh(vm, script string) *exec.Cmd {

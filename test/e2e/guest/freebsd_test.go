@@ -71,7 +71,6 @@ func TestFreeBSDBoots(t *testing.T) {
 		}
 	}
 	replays(t, log, "--engine", "interpreter")
-	lab.Report(t, "FreeBSD booted through UEFI and BIOS, used three kinds of disk and two of card, and replayed on the interpreter.")
 }
 
 // The clock is right after a pause of several wraps, with each narrow counter, in an idle guest and in a busy one.
@@ -89,7 +88,6 @@ func TestFreeBSDClock(t *testing.T) {
 		}
 		bsd.do("spin")
 	}
-	lab.Report(t, "Its clock was right after pauses of 10 s, with three counters, idle and busy.")
 }
 
 // FreeBSD is a firewall between the LAN and a VLAN. A connection to it and one through it survive power cuts, and so does what it has written.

@@ -28,5 +28,4 @@ func TestGenerationID(t *testing.T) {
 		primary.Kill()
 		lab.Start(t, "run", "--snapshot", snapshot, "--disk", filepath.Join(t.TempDir(), "disk")).HasReseededOnce()
 	}
-	lab.Report(t, "On both boards, Linux reseeded at the resume, and not at the failover.")
 }
