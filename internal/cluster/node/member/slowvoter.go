@@ -30,14 +30,21 @@ func (mb *Member) waitsLonger(server *etcd.Server) bool {
 	return true
 }
 
-// electionTime is 0 unless another voter's drive is too slow for the usual time, and much slower than this host's.
+// electionTime is 0 unless a majority needs a voter whose drive is too slow for the usual time, and much slower than this host's.
 func electionTime(s *registry.Snapshot, self string, votes records.Votes) (wait time.Duration) {
 	const longest = 10 // seconds
 	me, _ := s.Node(self)
-	for _, h := range s.Nodes {
-		if _, isVoter := votes.Up[h.Name]; isVoter && h.FlushSeconds > max(slowFlush, 4*me.FlushSeconds) {
+	prompt := 0 // the voters that can vote within the usual time
+	for name := range votes.Up {
+		switch h, _ := s.Node(name); {
+		case h.FlushSeconds > max(slowFlush, 4*me.FlushSeconds):
 			wait = max(wait, time.Duration(min(4*h.FlushSeconds, longest)*float64(time.Second)))
+		case name == self || votes.Answers[name] && !votes.Stuck[name]:
+			prompt++
 		}
+	}
+	if prompt > len(votes.Up)/2 {
+		return 0
 	}
 	return wait
 }

@@ -21,3 +21,22 @@ func TestElectionTime(t *testing.T) {
 		}
 	}
 }
+
+// A long election restarts no member while the voters with fast drives are a majority.
+func TestElectionTimeNeedsLostVoter(t *testing.T) {
+	s := &registry.Snapshot{Nodes: []client.Node{{Name: "a"}, {Name: "b"}, {Name: "w", FlushSeconds: 1.25}}}
+	for b, c := range map[string]struct {
+		answers, stuck bool
+		want           time.Duration
+	}{
+		"has no leader": {answers: true},
+		"is lost":       {want: 5 * time.Second},
+		"is stuck":      {answers: true, stuck: true, want: 5 * time.Second},
+	} {
+		votes := records.Votes{Up: map[string]bool{"a": false, "b": false, "w": false},
+			Answers: map[string]bool{"a": true, "b": c.answers, "w": true}, Stuck: map[string]bool{"b": c.stuck}}
+		if got := electionTime(s, "a", votes); got != c.want {
+			t.Errorf("if b %s: %v, want %v", b, got, c.want)
+		}
+	}
+}
