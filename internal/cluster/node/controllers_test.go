@@ -58,7 +58,7 @@ func simulate(t *testing.T, lease time.Duration, adjust func(*controller.Control
 			adjust(row)
 		}
 		n.local.Go(func() { n.records.Watch(t.Context(), c) })
-		n.local.Go(func() { n.local.Work(t.Context()) })
+		n.local.StartWork(t.Context())
 		n.local.Go(func() { all.run(t.Context()) })
 		t.Cleanup(n.local.Wait)
 		time.Sleep(10*time.Second + time.Millisecond)

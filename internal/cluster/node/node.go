@@ -217,7 +217,7 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	defer endAPI()
-	n.local.Go(func() { n.local.Work(ctx) })
+	n.local.StartWork(ctx)
 	n.local.Go(func() { n.evidence.Reflect(ctx) })
 	metrics, err := n.serveMetrics(ctx)
 	if err != nil {

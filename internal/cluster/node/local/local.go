@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -47,26 +48,38 @@ const (
 	DefaultCertificateLife = 90 * 24 * time.Hour
 )
 
+// ErrStopping says that the daemon begins no more work.
+var ErrStopping = errors.New("the daemon is stopping")
+
 // Later queues work that takes longer than a request.
 func (lh *Host) Later(ctx context.Context, job func(context.Context)) error {
+	var stopping <-chan struct{}
+	if work := lh.work.Load(); work != nil {
+		stopping = (*work).Done()
+	}
 	select {
 	case lh.jobs <- job:
 		return nil
+	case <-stopping: // the caller's context may outlive the daemon's
+		return ErrStopping
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// Work does the work that Later has queued, until ctx ends.
-func (lh *Host) Work(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case job := <-lh.jobs:
-			lh.Go(func() { job(ctx) })
+// StartWork has the work done that Later queues, until ctx ends.
+func (lh *Host) StartWork(ctx context.Context) {
+	lh.work.Store(&ctx)
+	lh.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case job := <-lh.jobs:
+				lh.Go(func() { job(ctx) })
+			}
 		}
-	}
+	})
 }
 
 // Options say how a node runs.
@@ -113,8 +126,9 @@ type Host struct {
 	Kicks controller.Signal // see Kick
 
 	changed atomic.Bool
-	overdue atomic.Int32               // calls of OnDrive whose work has not ended in time
-	jobs    chan func(context.Context) // for work
+	overdue atomic.Int32                    // calls of OnDrive whose work has not ended in time
+	jobs    chan func(context.Context)      // for work
+	work    atomic.Pointer[context.Context] // of StartWork
 }
 
 // UseAccount finds the user that replicas run as, and lets it into the directories.

@@ -83,7 +83,7 @@ func (h *Host) Restart() {
 	h.stop = func() { cancel(); h.Local.Wait() }
 	h.Runner = tasks.NewRunner(h.Local, h.Records, nil)
 	turn := h.wire(h)
-	h.Local.Go(func() { h.Local.Work(ctx) })
+	h.Local.StartWork(ctx)
 	h.Local.Go(func() {
 		local.Every(ctx, local.LookTime, func() {
 			c, s, err := h.Records.View(ctx)
