@@ -18,6 +18,7 @@
 //	/tandem/tokens/HASH         a secret that lets a host join, by a lease
 //	/tandem/api-tokens/ID       APIToken: what a token of the API allows, by a lease if it expires
 //	/tandem/trust/ca            Trust: the CAs by which nodes know each other
+//	/tandem/progress/NODE       Progress: how far its replicated disks have been written
 //	/tandem/probe               what daemons before 0.8 write to see that they can
 //
 // # An etcd that forgot
@@ -232,9 +233,15 @@ func (c *Client) Confirm(ctx context.Context) error {
 }
 
 // Remember writes down how far etcd has come, so that less is known for a loss.
-func (c *Client) Remember() error {
+func (c *Client) Remember() error { return c.remember(&c.view.revision) }
+
+// RememberSparingly is Remember for a witness's memory card. It leaves the revisions that only record the progress of disks to the servers.
+func (c *Client) RememberSparingly() error { return c.remember(&c.view.notable) }
+
+// remember is given a field of the view.
+func (c *Client) remember(field *int64) error {
 	c.view.mu.Lock()
-	identity, revision := c.view.kvs[identityKey], c.view.revision
+	identity, revision := c.view.kvs[identityKey], *field
 	c.view.mu.Unlock()
 	var id registry.Identity
 	if revision == c.remembered.Load() || json.Unmarshal(identity.GetValue(), &id) != nil {

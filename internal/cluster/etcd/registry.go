@@ -21,7 +21,7 @@ import (
 
 // prefixes are those of a Snapshot's records.
 var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
-	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/"}
+	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/"}
 
 // Load reads everything, linearizably. The caller may change the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -80,6 +80,9 @@ func decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot
 		if err := take(s, kvs[key]); err != nil {
 			return nil, fmt.Errorf("etcd: record %s is damaged: %w", key, err)
 		}
+	}
+	if err := addProgress(s); err != nil {
+		return nil, err
 	}
 	return s, nil
 }
@@ -179,7 +182,7 @@ func (c *Client) swapIf(ctx context.Context, s *registry.Snapshot, also []client
 	case !resp.Succeeded:
 		return ErrChanged
 	}
-	s.Mods[key] = resp.Header.Revision
+	s.Mods[key], s.Stored[key] = resp.Header.Revision, op.ValueBytes()
 	if v == nil {
 		delete(s.Mods, key)
 		delete(s.Stored, key)

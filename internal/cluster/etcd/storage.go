@@ -4,6 +4,9 @@ package etcd
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -11,9 +14,39 @@ import (
 	"tandem/internal/cluster/registry"
 )
 
-// SaveStorage changes what a host reports about its replicated disks.
+const (
+	storageKey  = root + "storage/"
+	progressKey = root + "progress/"
+)
+
+// SaveStorage changes what a host reports about its replicated disks. If they have only made progress, it writes only that.
 func (c *Client) SaveStorage(ctx context.Context, s *registry.Snapshot, host string, st *registry.Storage) error {
+	key := storageKey + host
+	var stored registry.Storage
+	if st != nil && json.Unmarshal(s.Stored[key], &stored) == nil {
+		if p := st.ProgressSince(stored); len(p) > 0 && reflect.DeepEqual(stored.With(p), *st) {
+			err := c.swapIf(ctx, s, []clientv3.Cmp{unchanged(key, s.Mods[key])}, progressKey+host, p)
+			if err == nil {
+				s.Storage[host] = *st
+			}
+			return err
+		}
+	}
 	return saveBeside(ctx, c, s, s.Storage, "storage/", host, st)
+}
+
+// addProgress completes the hosts' reports. Progress counts only if it was written after the report.
+func addProgress(s *registry.Snapshot) error {
+	for host, st := range s.Storage {
+		if key := progressKey + host; s.Mods[key] > s.Mods[storageKey+host] {
+			var p registry.Progress
+			if err := json.Unmarshal(s.Stored[key], &p); err != nil {
+				return fmt.Errorf("etcd: record %s is damaged: %w", key, err)
+			}
+			s.Storage[host] = st.With(p)
+		}
+	}
+	return nil
 }
 
 // SaveDiscard asks for a replicated disk to be deleted; nil ends the request.

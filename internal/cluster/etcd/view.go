@@ -28,6 +28,7 @@ type view struct {
 	kvs       map[string]*mvccpb.KeyValue // as they were at revision; nil before the first read
 	revision  int64
 	changed   int64                     // the revision by which one of them had last changed
+	notable   int64                     // the last one that may have changed more than the progress of disks
 	seen      int64                     // the highest in any of etcd's answers, such as to this client's writes
 	confirmed time.Time                 // when the last good read was sent; zero after a failure
 	loaded    time.Time                 // when all records were last read; zero after a failure
@@ -141,6 +142,9 @@ func (v *view) replace(kvs map[string]*mvccpb.KeyValue, revision int64, restored
 	} else if revision < v.revision {
 		return
 	}
+	if restored || revision > v.revision {
+		v.notable = revision
+	}
 	if v.revision = revision; restored || !maps.EqualFunc(kvs, v.kvs, sameRecord) {
 		if v.kvs, v.changed, v.decoded = kvs, revision, nil; v.notify != nil {
 			v.notify()
@@ -189,6 +193,9 @@ func (v *view) apply(watch context.Context, events []*clientv3.Event) {
 	for _, e := range events {
 		key, revision := string(e.Kv.Key), e.Kv.ModRevision
 		v.revision = max(v.revision, revision)
+		if !strings.HasPrefix(key, progressKey) {
+			v.notable = max(v.notable, revision)
+		}
 		switch {
 		case strings.HasPrefix(key, marksKey):
 			v.notify()

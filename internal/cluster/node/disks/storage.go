@@ -71,7 +71,7 @@ func (sg *Storage) markCurrent(vm string, c world.DiskClaim) error {
 	return sg.local.Account.GiveOne(dir.MarkFile())
 }
 
-// ScanStorage scans this host's disks, and reports whether they have changed.
+// ScanStorage scans this host's disks, and reports whether more than their progress has changed.
 func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 	if sg.records.Settings().Witness {
 		return false
@@ -80,14 +80,25 @@ func (sg *Storage) ScanStorage(now time.Time) (changed bool) {
 	if sg.local.OnDrive(func() error { st = sg.scan(); return nil }) != nil {
 		return false // the last scan stands, and the health checks report the drive
 	}
-	every := local.MeasureEvery
-	if nearlySame(st, sg.storage) {
-		every = time.Hour
-	}
-	if sameDisks(st, sg.storage) && now.Truncate(every).Equal(sg.measured.Truncate(every)) { // all servers write in the same moment
+	return sg.takeScan(st, now)
+}
+
+// takeScan decides how much of a scan is worth a write to etcd. All servers write in the same moment.
+func (sg *Storage) takeScan(st registry.Storage, now time.Time) (changed bool) {
+	entered := func(period time.Duration) bool { return !now.Truncate(period).Equal(sg.measured.Truncate(period)) }
+	same := sameDisks(st, sg.storage)
+	if same && !entered(local.MeasureEvery) {
 		return false
 	}
-	changed = !reflect.DeepEqual(st, sg.storage)
+	progress := st.ProgressSince(sg.storage)
+	advanced := sg.storage.With(progress)
+	if same && nearlySame(st, advanced) && !entered(time.Hour) {
+		if len(progress) > 0 { // it is the only evidence of a rollback after a power cut, so it can't wait
+			sg.storage, sg.measured = advanced, now
+		}
+		return false
+	}
+	changed = !reflect.DeepEqual(st, advanced)
 	sg.storage, sg.measured = st, now
 	return changed
 }

@@ -197,7 +197,11 @@ func (mb *Member) SaveProgress(_ context.Context, c *etcd.Client) {
 		mb.addKnownVoters(c)
 		return
 	}
-	if err := c.Remember(); err != nil {
+	remember := c.Remember
+	if mb.local.Witness {
+		remember = c.RememberSparingly
+	}
+	if err := remember(); err != nil {
 		mb.local.Log.Warn("could not save etcd's latest revision", "err", err)
 	}
 	members := mb.records.Members()
