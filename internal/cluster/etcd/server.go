@@ -36,6 +36,10 @@ const (
 	snapshotEvery = 1000 // entries; a quiet cluster writes some thousand in an hour
 	keepBehind    = 500
 
+	// spareTime is how long a sparing member keeps changes out of its database, where each commit costs many pages.
+	// They are durable in its log, from which it applies them again after a crash.
+	spareTime = 5 * time.Minute
+
 	// MaxLearners is how many members may have no vote. The leader sends them everything.
 	MaxLearners = 4
 )
@@ -53,6 +57,7 @@ type ServerConfig struct {
 	Log           string // file for its diagnostics; empty: standard error, errors only
 
 	Election time.Duration // how long it waits for a leader or for votes, if that is longer than electionMs
+	Sparing  bool          // it writes as little as it can, for a witness's memory card
 	Alone    bool          // remove all other members, without asking them
 	Started  func(*Server) // if not nil, gets the member before Serve waits for a quorum
 }
@@ -100,6 +105,9 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	c.EnableGRPCGateway = false
 	c.MaxLearners = MaxLearners
 	c.SnapshotCount, c.SnapshotCatchUpEntries = snapshotEvery, keepBehind
+	if cfg.Sparing {
+		c.BackendBatchInterval = spareTime
+	}
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger(cfg.Log))
 	c.ForceNewCluster = cfg.Alone
 	var guard removalGuard
@@ -121,6 +129,9 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	}
 	select {
 	case <-e.Server.ReadyNotify():
+		if cfg.Sparing {
+			e.Server.Backend().ForceCommit() // a new member's database is still empty
+		}
 		unmarkStarting(cfg.Dir)
 		return s, nil
 	case err = <-e.Err():

@@ -183,7 +183,7 @@ func (s *Settings) ServerConfig(state string) etcd.ServerConfig {
 	pki := filepath.Join(state, PKIDir)
 	return etcd.ServerConfig{Name: s.Name, Dir: filepath.Join(state, EtcdDir), Client: s.ClientURL(), Peer: s.PeerURL(),
 		CA: filepath.Join(pki, "ca.pem"), Cert: filepath.Join(pki, HostPair+".pem"), Key: filepath.Join(pki, HostPair+".key"),
-		Cluster: s.Cluster, Members: s.Members, Joins: s.Joins, NoSync: testhook.NoSync, Log: filepath.Join(state, etcdLog)}
+		Cluster: s.Cluster, Members: s.Members, Joins: s.Joins, NoSync: testhook.NoSync, Sparing: s.Witness, Log: filepath.Join(state, etcdLog)}
 }
 
 // Record is this node's entry in the registry.
