@@ -12,13 +12,12 @@ import (
 
 // openDisks lists the replicated disks that a VM's copy on this host has open, whatever the records say. A copy locks
 // the file of each disk, and the kernel lists those locks. Trying a lock instead could make the copy's own attempt fail.
-func (sg *Storage) openDisks(vm string) (list []string) {
+func (sg *Storage) openDisks(vm, locks string) (list []string) {
 	p, runs := sg.table.ReplicaOf(vm)
 	if !runs {
 		return nil
 	}
-	locks, _ := os.ReadFile("/proc/locks")
-	inodes := lockedBy(string(locks), p.PID)
+	inodes := lockedBy(locks, p.PID)
 	files, _ := sg.local.DiskDir(vm).List()
 	for address, info := range files {
 		if st, is := info.Sys().(*syscall.Stat_t); is && slices.Contains(inodes, strconv.FormatUint(st.Ino, 10)) {
@@ -26,6 +25,13 @@ func (sg *Storage) openDisks(vm string) (list []string) {
 		}
 	}
 	return list
+}
+
+// readLocks returns the kernel's list of locks twice over, because a reading skips a line if another lock ends meanwhile.
+func readLocks() string {
+	first, _ := os.ReadFile("/proc/locks")
+	second, _ := os.ReadFile("/proc/locks")
+	return string(first) + string(second)
 }
 
 // lockedBy returns the inodes that a process has locked, from lines such as "1: FLOCK ADVISORY WRITE 812 fd:00:1311 0 EOF".

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -112,6 +113,7 @@ func (sg *Storage) scan() registry.Storage {
 		st.Size, st.Free = fsys.Blocks*uint64(fsys.Bsize), fsys.Bavail*uint64(fsys.Bsize)>>20<<20
 	}
 	entries, _ := os.ReadDir(root)
+	locks := sync.OnceValue(readLocks)
 	for _, e := range entries {
 		if !e.IsDir() {
 			continue
@@ -122,7 +124,7 @@ func (sg *Storage) scan() registry.Storage {
 			}
 			if sg.table.HasReplica(e.Name()) {
 				files.Written = time.Time{}
-				open := sg.openDisks(e.Name())
+				open := sg.openDisks(e.Name(), locks())
 				for address, d := range files.Disks {
 					d.Count = max(d.Count, 1) - 1 // the last increment may not be durable yet
 					d.Open = slices.Contains(open, address)
@@ -223,7 +225,7 @@ func (sg *Storage) PruneDisks(ctx context.Context, c *etcd.Client, s *registry.S
 	for vm, files := range sg.storage.VMs {
 		for disk := range files.Disks {
 			why := sg.whyUnneeded(s, vm, disk)
-			if why == "" || slices.Contains(sg.openDisks(vm), disk) {
+			if why == "" || slices.Contains(sg.openDisks(vm, readLocks()), disk) {
 				continue
 			}
 			if err := sg.local.OnDrive(func() error { return sg.local.DiskDir(vm).Remove(disk) }); errors.Is(err, local.ErrDriveHangs) {
