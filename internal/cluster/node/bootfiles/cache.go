@@ -259,15 +259,11 @@ func (bc *Cache) makeCache(cache image.BootCache) error {
 // Update fetches the boot files of all VMs, notes which VMs this host can't run, and
 // removes files that no VM needs.
 func (bc *Cache) Update(ctx context.Context, s *registry.Snapshot, now time.Time, withSnapshotVMs func([]client.VM) []client.VM) {
-	lacks, bridges := map[string]string{}, map[string]string{}
+	lacks, bridges := map[string]string{}, goodBridges{}
 	for _, v := range s.VMs {
-		cards := fmt.Sprintf("%q", v.Spec.Networks())
-		if _, checked := bridges[cards]; !checked {
-			bridges[cards] = bridgeProblem(v.Spec.Networks()...)
-		}
 		if err := bc.NeedBootFiles(ctx, s, v.Spec).err; err != nil {
 			lacks[v.Name] = fmt.Sprintf("the host lacks %.300v; put the same files on any host, or choose others with 'tandem image pin %s'", err, v.Name)
-		} else if problem := bridges[cards]; problem != "" {
+		} else if problem := bridges.problem(v.Spec.Networks()); problem != "" {
 			lacks[v.Name] = problem
 		}
 	}

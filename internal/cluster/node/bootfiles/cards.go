@@ -16,12 +16,18 @@ import (
 )
 
 // bridgeProblem returns why this host can't put one of the cards on its bridge, or "".
-func bridgeProblem(networks ...string) string {
+func bridgeProblem(networks ...string) string { return goodBridges{}.problem(networks) }
+
+// goodBridges has the names of the bridges that have just passed, so that each is checked once for all VMs.
+type goodBridges map[string]bool
+
+func (good goodBridges) problem(networks []string) string {
 	for _, c := range site.Cards(networks) {
-		if cfg, isTap := c.Tap(); isTap {
+		if cfg, isTap := c.Tap(); isTap && !good[cfg.Bridge] {
 			if err := tap.CheckBridge(cfg); err != nil {
 				return err.Error()
 			}
+			good[cfg.Bridge] = true
 		}
 	}
 	return ""
