@@ -19,6 +19,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"tandem/internal/cluster/controller"
 )
 
 // roundTime is short enough to change networks well within the default detection timeout of a VM.
@@ -112,8 +114,6 @@ func (w *Watch) Run(ctx context.Context) {
 	if len(w.self) == 1 {
 		step = slowEvery
 	}
-	t := time.NewTicker(roundTime * time.Duration(step))
-	defer t.Stop()
 	for due := true; ; {
 		w.mu.Lock()
 		if due {
@@ -128,7 +128,7 @@ func (w *Watch) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-controller.Next(roundTime * time.Duration(step)):
 		}
 	}
 }
