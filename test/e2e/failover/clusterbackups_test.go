@@ -138,13 +138,17 @@ func TestChaosClusterMoves(t *testing.T) {
 		l.Ask("n1", append(command, "--no-wait")...)
 		wait := rand.N(span)
 		time.Sleep(wait)
-		victim := hosts[rand.IntN(len(hosts))]
+		victim, killed := hosts[rand.IntN(len(hosts))], time.Now()
 		for tries := 0; !killCopy(l, victim); tries++ {
 			if victim = hosts[rand.IntN(len(hosts))]; tries > 100 {
 				l.Fatalf("no copy is running")
 			}
 		}
-		time.Sleep(time.Second) // until the records show the loss
+		// Wait until the records show the loss. They never do for a copy that was killed before its first report.
+		lab.Eventually(10*time.Second, 100*time.Millisecond, func() bool {
+			events, _ := client.NewClient(l.Path("n1", "run")).Events(t.Context(), "web")
+			return slices.ContainsFunc(events, func(e client.Event) bool { return e.Kind == "process" && e.Node == victim && e.Time.After(killed) })
+		})
 		v := awaitBackups(l, backups)
 		t.Logf("%d: %d backups, %v, killed on %s after %v: done %v %s; the client waited %v", i+1, backups, command, victim,
 			wait.Round(time.Millisecond), v.Move.Done, v.Move.Over, w.Gap().Round(time.Millisecond))
