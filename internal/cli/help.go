@@ -71,6 +71,7 @@ var examples = map[string]string{
 	"tandem start":      "  tandem start web\n  tandem start web --wait-port 6379\n  tandem start web --from-stale b",
 	"tandem stop":       "  tandem stop web",
 	"tandem top":        "  tandem top\n  tandem top --once\n  tandem top web --since 168h",
+	"tandem report":     "  tandem report\n  tandem report web --month 2027-01\n  tandem report --month last --format csv",
 	"tandem list":       "  tandem list\n  tandem list --format json",
 	"tandem info":       "  tandem info web",
 	"tandem events":     "  tandem events web",

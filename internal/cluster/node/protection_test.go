@@ -30,7 +30,7 @@ var sparedRoutes = []string{
 // harmlessRoutes change something, but write to no disk that exists, and delete none.
 var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|` +
 	`cluster/(init|join|token|confirm|shutdown|start|restore)|` +
-	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|secrets|accept|test-failover|shutdown))|` +
+	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|secrets|accept|outages|test-failover|shutdown))|` +
 	`^DELETE /v1/vms/{name}/(disk-move|verify|schedule)$`)
 
 // Every route that can destroy a VM's disks refuses while the VM has deletion protection. A new route has to be added to one of the lists.

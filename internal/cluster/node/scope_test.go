@@ -95,7 +95,7 @@ func TestLimitedToken(t *testing.T) {
 }
 
 func (b *tenantBed) otherRoutesAreClosed() {
-	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /mutes", "GET /archives", "GET /archives/secret/vms"}
+	open := []string{"GET /info", "GET /nodes", "GET /vms", "GET /here/vms", "GET /disks", "GET /images", "GET /metrics", "GET /stream", "GET /tasks", "GET /mutes", "GET /report", "GET /archives", "GET /archives/secret/vms"}
 	for _, r := range unstarted(b.t).routes() {
 		request := strings.NewReplacer("/v1", "", "{name}", "secret", "{disk}", b.disks["secret"]).Replace(r.Pattern)
 		if strings.Contains(request, "/tasks/") {
@@ -107,6 +107,7 @@ func (b *tenantBed) otherRoutesAreClosed() {
 		}
 	}
 	b.expect("GET /vms/plant-1%2F..%2Fsecret/events", "", http.StatusForbidden, "out-of-scope")
+	b.expect("GET /report?vm=secret", "", http.StatusNotFound, "no-such-vm")
 	b.expect("PUT /vms/plant-1/cdrom", `{"file": "/disc.iso"}`, http.StatusForbidden, "out-of-scope")
 }
 
