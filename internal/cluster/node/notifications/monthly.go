@@ -19,6 +19,9 @@ const listedInMessage = 10
 // NewReports returns the pass that writes last month's report for the targets that want it. The first machine to store it wins.
 func (nt *Notifier) NewReports(outages *report.Keeper) func(context.Context, *etcd.Client) {
 	return func(ctx context.Context, c *etcd.Client) {
+		if !outages.KnowsTime() { // a month in the future would count as reported
+			return
+		}
 		now := outages.Present()
 		month := now.AddDate(0, 0, -now.Day()).Format("2006-01")
 		if l, err := c.Ledger(ctx); err != nil || len(l.AwaitReport(month)) == 0 {

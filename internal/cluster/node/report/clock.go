@@ -60,6 +60,9 @@ func (c *clock) set(own time.Duration, others []time.Duration) {
 	c.offset.Add(int64(median))
 }
 
+// KnowsTime reports whether the record's clock has been compared with those of the other machines.
+func (k *Keeper) KnowsTime() bool { return k.clock.compared.Load() }
+
 // WallClock answers another daemon's question for this machine's time.
 func (k *Keeper) WallClock(context.Context) (time.Time, error) { return time.Now(), nil }
 

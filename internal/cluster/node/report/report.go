@@ -61,7 +61,7 @@ func NewKeeper(p Parts) *Keeper {
 // Observe notes how each VM is now. It needs no etcd, because a pair keeps serving without it.
 func (k *Keeper) Observe(context.Context) {
 	view := k.Health.View.Load()
-	if view == nil || !k.clock.compared.Load() {
+	if view == nil || !k.KnowsTime() {
 		return
 	}
 	k.mu.Lock()
