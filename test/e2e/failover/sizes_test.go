@@ -216,7 +216,7 @@ func TestSizeIdleDaemon(t *testing.T) {
 }
 
 func idleCosts(c *lab.Lab) string {
-	const settle, rest = 75 * time.Second, time.Minute
+	const settle, rest = 6 * time.Minute, 5 * time.Minute // a witness commits its database every five minutes
 	sample := func() (cpu []time.Duration, written int) {
 		for _, m := range lab.ThreeMachines {
 			cpu = append(cpu, lab.CPUTime(c.Daemon(m)))
@@ -225,7 +225,7 @@ func idleCosts(c *lab.Lab) string {
 		lab.Must(fmt.Sscan(counts, &written))
 		return cpu, written
 	}
-	time.Sleep(settle) // the guests write back what is dirty, and their findings become steady
+	time.Sleep(settle) // the guests write back what is dirty, and the witness stores their creation
 	cpuBefore, before := sample()
 	time.Sleep(rest)
 	cpu, written := sample()
