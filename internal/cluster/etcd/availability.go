@@ -107,7 +107,8 @@ func (c *Client) paintDays(ctx context.Context, days []vmDay) error {
 	if err != nil {
 		return err
 	}
-	when, longer := []clientv3.Cmp{c.ours()}, map[string]bool{}
+	var when []clientv3.Cmp
+	longer := map[string]bool{}
 	for i, d := range days {
 		key, stored, was := dayKey(d.vm, d.Begins), &mvccpb.KeyValue{}, availability.Day{}
 		if len(ranges[i]) > 0 {
@@ -126,23 +127,13 @@ func (c *Client) paintDays(ctx context.Context, days []vmDay) error {
 	if len(puts) == 0 {
 		return nil
 	}
-	if err := c.writeIfAll(ctx, when, puts); err != nil {
+	if err := c.writeIfAll(ctx, when, puts...); err != nil {
 		return err
 	}
 	for vm := range longer {
 		_ = c.trimDays(ctx, vm) // the next new day tries again
 	}
 	return nil
-}
-
-func (c *Client) writeIfAll(ctx context.Context, when []clientv3.Cmp, ops []clientv3.Op) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	resp, err := c.transact(ctx, when, ops, nil)
-	if err == nil && !resp.Succeeded {
-		return ErrChanged
-	}
-	return err
 }
 
 // trimDays keeps the newest days. It counts them, so that a wrong clock can't empty the record.
@@ -152,5 +143,5 @@ func (c *Client) trimDays(ctx context.Context, vm string) error {
 		return err
 	}
 	oldest := ranges[0][len(ranges[0])-availability.KeptDays]
-	return c.writeIfAll(ctx, []clientv3.Cmp{c.ours()}, []clientv3.Op{clientv3.OpDelete(daysKey(vm), clientv3.WithRange(string(oldest.Key)))})
+	return c.writeIfAll(ctx, nil, clientv3.OpDelete(daysKey(vm), clientv3.WithRange(string(oldest.Key))))
 }

@@ -81,9 +81,13 @@ func (c *Client) DropTask(ctx context.Context, id string) error {
 }
 
 func (c *Client) writeIf(ctx context.Context, when clientv3.Cmp, ops ...clientv3.Op) error {
+	return c.writeIfAll(ctx, []clientv3.Cmp{when}, ops...)
+}
+
+func (c *Client) writeIfAll(ctx context.Context, when []clientv3.Cmp, ops ...clientv3.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	resp, err := c.transact(ctx, []clientv3.Cmp{c.ours(), when}, ops, nil)
+	resp, err := c.transact(ctx, append([]clientv3.Cmp{c.ours()}, when...), ops, nil)
 	if err == nil && !resp.Succeeded {
 		return ErrChanged
 	}
