@@ -67,7 +67,7 @@ func Count(a client.Availability) (outages, spared int) {
 
 var pauseTexts = map[client.PauseKind]string{
 	client.PauseFailover:   "it lost its primary, and failed over to %s",
-	client.PauseBackupLost: "it lost its backup, and continued on %s",
+	client.PauseBackupLost: "it lost a backup, and continued on %s",
 	client.PauseMove:       "it moved to %s",
 }
 

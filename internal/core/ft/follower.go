@@ -99,7 +99,7 @@ func (p *Primary) add(now Time, who Peer, session uint64) *Follower {
 func (f *Follower) become(to State, why string) {
 	c := FollowerChanged{Follower: f, From: f.state, To: to, Why: why}
 	if to == Claiming {
-		c.Cause = BackupLost
+		c.Cause, c.Silence = BackupLost, f.p.silence
 	}
 	f.do(c)
 	f.state = to

@@ -351,6 +351,7 @@ type FollowerChanged struct {
 	From, To State
 	Why      string
 	Cause    Cause
+	Silence  Time // as in Changed
 }
 
 func (FollowerChanged) action() {}

@@ -88,7 +88,9 @@ func (r *primary) followerChanged(c ft.FollowerChanged) {
 	f, who := c.Follower, c.Follower.Peer()
 	r.several = r.several || r.ft.Backups() > 1 || c.To == ft.Rejoining
 	if r.several || who.Passive {
-		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: r.ft.Status().Epoch, Text: who.Name + ": " + c.Why})
+		now := r.ft.Status()
+		r.report(Event{Kind: FollowerChanged, From: c.From, To: c.To, Cause: c.Cause, Epoch: now.Epoch, Text: who.Name + ": " + c.Why,
+			Pause: r.pause.followBackup(c, now.State, r.now)})
 	}
 	if !who.Passive {
 		r.pairer.backupChanged(c)

@@ -80,6 +80,20 @@ func TestTwoLosses(t *testing.T) {
 	}
 }
 
+// The loss of each of two backups is one pause, which includes the time in which that backup was silent.
+func TestPauseForEachBackup(t *testing.T) {
+	eachSeed(t, machinetest.Config(t, 2), func(p *pair) {
+		for lost, backup := range []*copyOf{p.third(), p.b} {
+			backup.p.PullPlug()
+			p.w.Run(3 * sim.Second)
+			pauses := slices.DeleteFunc(slices.Clone(p.a.events), func(e replica.Event) bool { return e.Pause == 0 })
+			if len(pauses) != lost+1 || pauses[lost].Pause < p.config(p.a).FT.PrimaryTimeout {
+				p.t.Fatalf("after the loss of %d backups, the pauses are %+v", lost+1, pauses)
+			}
+		}
+	})
+}
+
 // A write that is pending at a takeover may be unknown to the other backup. It does not reach the shared
 // disk until that backup has the log, or is dropped.
 func TestWinnerWaitsWithDisk(t *testing.T) {

@@ -24,3 +24,14 @@ func (p *pause) follow(c ft.Changed, now ft.Time) ft.Time {
 	}
 	return 0
 }
+
+// followBackup does the same for one of several backups. While another one protects the VM, its loss does not change the primary's state.
+func (p *pause) followBackup(c ft.FollowerChanged, primary ft.State, now ft.Time) ft.Time {
+	switch {
+	case c.To == ft.Claiming:
+		return p.follow(ft.Changed{To: ft.Claiming, Silence: c.Silence}, now)
+	case c.From == ft.Claiming && primary == ft.Protected:
+		return p.follow(ft.Changed{To: ft.Solo}, now)
+	}
+	return 0
+}

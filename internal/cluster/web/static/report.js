@@ -55,7 +55,7 @@ export function lastDays(changed) {
 const table = (headings, rows) => h("div", { class: "scroll" },
   h("table", {}, h("thead", {}, h("tr", {}, headings.map((x) => h("th", { scope: "col" }, x)))), h("tbody", {}, rows.map((row) => h("tr", {}, row.map((x) => h("td", {}, x)))))));
 
-const pauseTexts = { failover: "It lost its primary, and failed over to ", "backup-lost": "It lost its backup, and continued on ", move: "It moved to " };
+const pauseTexts = { failover: "It lost its primary, and failed over to ", "backup-lost": "It lost a backup, and continued on ", move: "It moved to " };
 
 function section(a, from) {
   const why = (o) => (o.state === "down" ? "down: " + (o.causes || []).join(", then ") : "unobserved: no server could test it") + (o.ongoing ? " (ongoing)" : "");
