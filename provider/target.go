@@ -3,9 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 	"github.com/hashicorp/terraform-plugin-framework/path"
@@ -27,23 +30,45 @@ func (targetResource) Metadata(_ context.Context, _ resource.MetadataRequest, re
 }
 
 func (targetResource) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
-	resp.Schema = schema.Schema{Description: "A webhook or mail recipients that the cluster notifies.", Attributes: map[string]schema.Attribute{
+	resp.Schema = schema.Schema{Description: "A webhook or mail recipients that the cluster notifies, or an address that gets its heartbeat.", Attributes: map[string]schema.Attribute{
 		"name":     schema.StringAttribute{Required: true, PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplace()}},
 		"webhook":  schema.StringAttribute{Optional: true, Sensitive: true, Description: "The URL that gets each message. For a self-hosted service, end it with #format=slack, teams, discord or ntfy."},
 		"smtp":     schema.StringAttribute{Optional: true, Description: "The mail server: smtp://[USER@]HOST[:PORT], or smtps://."},
 		"password": schema.StringAttribute{Optional: true, Sensitive: true, Description: "The password of the mail server's user."},
 		"from":     schema.StringAttribute{Optional: true, Description: "The sender. Default: the first recipient."},
 		"to":       schema.ListAttribute{Optional: true, ElementType: types.StringType, Description: "The recipients."},
+
+		"remind":         schema.StringAttribute{Optional: true, Description: "Repeat the open problems after this time without a message, such as 4h. Default: never."},
+		"monthly_report": schema.BoolAttribute{Optional: true, Description: "Send the report of each month that has ended."},
+		"heartbeat":      schema.StringAttribute{Optional: true, Sensitive: true, Description: "The URL that the cluster requests for as long as it works."},
+		"every":          schema.StringAttribute{Optional: true, Description: "The period of the heartbeat. Default: 1m."},
 	}}
 }
 
+// targetOf counts a period that is not valid as not given. ValidateConfig has refused it by then.
 func targetOf(v values) client.NotifyTarget {
-	return client.NotifyTarget{Name: v.text("name"), Webhook: v.text("webhook"), SMTP: v.text("smtp"), Password: v.text("password"), From: v.text("from"), To: v.texts("to")}
+	seconds := func(name string) int64 {
+		d, _ := durationOf(v, name)
+		return int64(math.Ceil(d.Seconds()))
+	}
+	return client.NotifyTarget{Name: v.text("name"), Webhook: v.text("webhook"), SMTP: v.text("smtp"), Password: v.text("password"), From: v.text("from"), To: v.texts("to"),
+		RemindSeconds: seconds("remind"), MonthlyReport: v.is("monthly_report"), Heartbeat: v.text("heartbeat"), EverySeconds: seconds("every")}
+}
+
+// periodValue returns null for no period.
+func periodValue(seconds int64) types.String {
+	if seconds == 0 {
+		return types.StringNull()
+	}
+	return types.StringValue((time.Duration(seconds) * time.Second).String())
 }
 
 func (targetResource) ValidateConfig(ctx context.Context, req resource.ValidateConfigRequest, resp *resource.ValidateConfigResponse) {
 	if req.Config.Raw.IsFullyKnown() {
-		report(&resp.Diagnostics, "Invalid notification target", targetOf(valuesOf(ctx, req.Config, &resp.Diagnostics)).Check())
+		v := valuesOf(ctx, req.Config, &resp.Diagnostics)
+		_, errRemind := durationOf(v, "remind")
+		_, errEvery := durationOf(v, "every")
+		report(&resp.Diagnostics, "Invalid notification target", cmp.Or(errRemind, errEvery, targetOf(v).Check()))
 	}
 }
 
@@ -63,7 +88,11 @@ func (r targetResource) Read(ctx context.Context, req resource.ReadRequest, resp
 	case is == nil:
 		resp.State.RemoveResource(ctx)
 	case is.Digest != was.Digest():
-		now := values{"smtp": textValue(is.SMTP), "from": textValue(is.From), "to": listValue(is.To), "webhook": textValue(""), "password": textValue("")}
+		now := values{"smtp": textValue(is.SMTP), "from": textValue(is.From), "to": listValue(is.To), "webhook": textValue(""), "password": textValue(""),
+			"heartbeat": textValue(""), "every": periodValue(is.EverySeconds), "remind": periodValue(is.RemindSeconds), "monthly_report": types.BoolNull()}
+		if is.MonthlyReport {
+			now["monthly_report"] = types.BoolValue(true)
+		}
 		now.save(ctx, &resp.State, &resp.Diagnostics)
 	}
 }

@@ -179,9 +179,12 @@ func (p *project) undoChangesByHand() {
 	p.Ask("a", "memory", plantDB, "240M", "--yes")
 	p.Ask("a", "snapshot", "schedule", plantDB, "--off")
 	p.Ask("a", "notify", "remove", "operators")
-	p.Ask("a", "notify", "add", "operators", "--webhook", "http://10.99.0.19:8080/other")
+	p.Ask("a", "notify", "add", "operators", "--webhook", "http://10.99.0.19:8080/other", "--remind", "1h")
+	p.edit(`name    = "operators"`, "name = \"operators\"\nremind = \"4h\"\nmonthly_report = true")
 	v := p.apply("changes by hand", "0 to add, 2 to change, 0 to destroy", `"300M" -> "262144K"`)
 	p.check(v.Spec.Memory == 256<<20 && v.Spec.Target == 0 && v.Spec.DiskError == "" && len(v.Spec.Groups) == 1 && v.Schedule != nil, "they are undone")
+	targets := p.Ask("a", "notify", "list", "--format", "json")
+	p.check(strings.Contains(targets, `"remind_seconds": 14400`) && strings.Contains(targets, `"monthly_report": true`), "the target has its reminders and reports")
 }
 
 // loseHost cuts the power of the provider's first endpoint while it has the primary.
