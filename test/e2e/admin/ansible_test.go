@@ -163,5 +163,5 @@ func TestAnsibleUpgrade(t *testing.T) {
 	if err != nil {
 		c.Fatalf("%v", err)
 	}
-	t.Logf("%d acknowledged writes, none lost, one connection", writes)
+	lab.Report(t, "Through a rolling upgrade from the last release, a client kept its connection, and lost none of %d acknowledged writes.", writes)
 }

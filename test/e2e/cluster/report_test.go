@@ -81,9 +81,10 @@ var reportFaults = []struct {
 	pause client.PauseKind
 	do    func(l *lab.Lab, primary string, length time.Duration)
 }{
-	{"a crash of the service", "", func(l *lab.Lab, _ string, length time.Duration) {
-		inGuest(l, fmt.Sprintf("p=/usr/bin/redis-server; mv $p $p.off; redis-cli shutdown nosave; sleep %d; mv $p.off $p", int(length.Seconds())))
-		time.Sleep(length)
+	{"a crash of the service", "", crashService},
+	{"the same while the primary's clock has stepped", "", stepClock},
+	{"the same while the backup's clock has stepped", "", func(l *lab.Lab, primary string, length time.Duration) {
+		stepClock(l, lab.OtherServer(primary), length)
 	}},
 	{"a blackout", "", func(l *lab.Lab, _ string, length time.Duration) {
 		l.PowerOff(lab.ThreeMachines...)
@@ -111,6 +112,32 @@ var reportFaults = []struct {
 	{"a power cut at the witness", "", func(l *lab.Lab, _ string, length time.Duration) { powerCut(l, lab.Witness, length) }},
 }
 
+func crashService(l *lab.Lab, _ string, length time.Duration) {
+	inGuest(l, fmt.Sprintf("p=/usr/bin/redis-server; mv $p $p.off; redis-cli shutdown nosave; sleep %d; mv $p.off $p", int(length.Seconds())))
+	time.Sleep(length)
+}
+
+// stepClock puts a host's clock ahead or back for over a minute, in which the daemons compare their clocks, and crashes the service meanwhile.
+func stepClock(l *lab.Lab, host string, length time.Duration) {
+	step := []time.Duration{20 * time.Minute, -20 * time.Minute}[rand.N(2)]
+	l.T.Log("the step is", step)
+	defer l.StepClock(host, step)()
+	time.Sleep(50*time.Second - length)
+	crashService(l, host, length)
+	time.Sleep(15 * time.Second)
+}
+
+// replaceServer replaces a server that is off with an empty machine of the same name.
+func replaceServer(l *lab.Lab, host string) {
+	other := lab.OtherServer(host)
+	l.AskUntilAccepted(other, "cluster", "dead", host)
+	l.AskUntilAccepted(other, "cluster", "remove", host, "--yes")
+	l.Format(host)
+	l.PowerOn(host)
+	l.Ask(host, "cluster", "join", strings.TrimSpace(l.Ask(other, "cluster", "token")), "--name", host, "--address", l.Address(host))
+	l.Protected("db")
+}
+
 func powerCut(l *lab.Lab, host string, length time.Duration) {
 	l.PowerOff(host)
 	time.Sleep(length)
@@ -123,7 +150,7 @@ func reportOf(l *lab.Lab, host string) (r client.Report) {
 }
 
 // Through faults in a random order, the record has the outages that an outside client has seen, within the check's period at either
-// end. All machines give the same answer, also after one server has lost its own account.
+// end. All machines give the same answer, also after one server has been replaced.
 func TestReportAgainstClient(t *testing.T) {
 	tier.Trial(t)
 	const period = 5 * time.Second
@@ -161,7 +188,7 @@ func TestReportAgainstClient(t *testing.T) {
 	a := reportOf(l, "a").VMs[0]
 	recorded := slices.DeleteFunc(slices.Clone(a.Outages), func(r client.Outage) bool { return r.From.Before(began) })
 	errors := compareOutages(t, o.silences(), recorded, period)
-	if len(errors)/2 < 3*tier.Rounds(1) {
+	if len(errors)/2 < 5*tier.Rounds(1) {
 		t.Error("a crash, a hang or a blackout has caused no outage")
 	}
 	for _, p := range a.Pauses {
@@ -174,11 +201,16 @@ func TestReportAgainstClient(t *testing.T) {
 	}
 	l.PowerOff("a")
 	l.AwaitDown("a")
-	for _, host := range []string{"b", lab.Witness} {
-		if other := reportOf(l, host).VMs[0].Outages; !reflect.DeepEqual(other, a.Outages) {
-			t.Errorf("without a, %s has other outages: %v", host, other)
+	agree := func(when string, hosts ...string) {
+		for _, host := range hosts {
+			if other := reportOf(l, host).VMs[0].Outages; !reflect.DeepEqual(other, a.Outages) {
+				t.Errorf("%s, %s has other outages: %v", when, host, other)
+			}
 		}
 	}
+	agree("while a is off", "b", lab.Witness)
+	replaceServer(l, "a")
+	agree("after a was replaced", lab.ThreeMachines...)
 	lab.Report(t, "The record had all %d outages that the client saw in %d faults, and no other. Their ends differed by %s.", len(errors)/2, tier.Rounds(1)*len(reportFaults), errors.Summary())
 }
 
