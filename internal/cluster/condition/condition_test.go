@@ -161,7 +161,8 @@ func TestMemory(t *testing.T) {
 func TestReference(t *testing.T) {
 	want := ""
 	for _, m := range Table {
-		want += fmt.Sprintf("\n## %s\n\n%s %s\n\n- Severity: %v\n", m.Kind, m.Means, m.Effect(), m.Severity)
+		text := strings.TrimSpace(m.Means + " " + strings.TrimSuffix(m.Effect(), alsoReported)) // the top of the page says that once
+		want += fmt.Sprintf("\n## %s\n\n%s\n\n- Severity: %v\n", m.Kind, text, m.Severity)
 		if m.Status != "" {
 			want += fmt.Sprintf("- Status: `%s`\n", m.Status)
 		}
