@@ -20,7 +20,7 @@ const (
 	alone     lane = iota // it needs the whole machine
 	waiting               // it waits for clocks and other processes, and leaves CPU time
 	computing             // it uses that time, at a low priority
-	emulating             // it uses one CPU at the usual priority, because the timers of a starved emulator leave its guest no time
+	emulating             // it needs a whole CPU, because the timers of a starved emulator leave its guest no time
 )
 
 var lanes = map[string]lane{"alone": alone, "waiting": waiting, "computing": computing, "emulating": emulating}
