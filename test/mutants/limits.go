@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"tandem/internal/base/tier"
 	"tandem/test/result"
 )
 
@@ -31,8 +32,8 @@ func (l limits) execute(dir, program string, args ...string) ([]byte, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir = dir
-	// Clusters make much garbage. What a test finds with a planted bug is no result of the trial.
-	cmd.Env = append(os.Environ(), "GOGC=800", result.Variable+"=")
+	// Clusters make much garbage. What a test finds with a planted bug is no result of the trial. In the short tier, a test has too few seeds.
+	cmd.Env = append(os.Environ(), "GOGC=800", result.Variable+"=", tier.Variable+"=long")
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {

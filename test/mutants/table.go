@@ -73,7 +73,7 @@ var mutants = append([]mutant{
 	{"an output that may not have left is not sent again", "internal/core/replica/backup.go",
 		"if o.ID > released {", "if o.ID > released+1 {", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
 	{"a backup forgets one output too many", "internal/core/replica/backup.go",
-		"r.held[n].ID <= in.Last {", "r.held[n].ID <= in.Last+1 {", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
+		"r.held[n].ID <= in.Last {", "r.held[n].ID <= in.Last+1 {", "./internal/core/replica", "TestUnreleasedOutputsAreRepeated", ""},
 	{"a stopped copy announces the VM's address when it wakes", "internal/core/replica/announce.go",
 		"	if !r.ft.MayEmit(r.now) {", "	if r.ft == nil {", "./internal/core/replica", "TestStoppedAnnouncer", ""},
 	{"a read overtakes the held write before it", "internal/core/replica/writes.go",

@@ -41,3 +41,20 @@ func TestPromptDiskAtTakeover(t *testing.T) {
 		p.check()
 	})
 }
+
+// While the backup is stopped, the primary holds further outputs, and then logs which earlier ones have left. The backup
+// forgets only those, so the console has no gap after a failover.
+func TestUnreleasedOutputsAreRepeated(t *testing.T) {
+	eachSeed(t, machinetest.Config(t, 1, "-DONLY_PRINTS", "-DWORK=1"), func(p *pair) {
+		p.protected()
+		p.progress(3)
+		p.b.p.Pause()
+		p.w.Run(2 * p.config(p.a).FT.ReleasedAfter)
+		p.a.p.Kill()
+		p.b.p.Resume()
+		p.goesOn(p.b)
+		for _, rule := range p.w.Broken() {
+			p.t.Error(rule)
+		}
+	})
+}
