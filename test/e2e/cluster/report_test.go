@@ -216,6 +216,7 @@ func TestReportAgainstClient(t *testing.T) {
 
 // compareOutages returns the differences at the ends. An outage that is shorter than the period may fall between two checks.
 func compareOutages(t *testing.T, seen, recorded []client.Outage, period time.Duration) (errors lab.Spread) {
+	const late = 350 * time.Millisecond // a daemon looks for checks that are due four times a second, and the client asks ten times
 	near := func(a, b client.Outage) bool {
 		return a.From.Before(b.To.Add(time.Second)) && b.From.Before(a.To.Add(time.Second))
 	}
@@ -233,7 +234,7 @@ func compareOutages(t *testing.T, seen, recorded []client.Outage, period time.Du
 		r := recorded[at]
 		recorded = slices.Delete(recorded, at, at+1)
 		errors = append(errors, r.From.Sub(s.From).Abs(), r.To.Sub(s.To).Abs())
-		if t.Logf("the client saw %s, and the record has %s", spell(s), spell(r)); slices.Max(errors[len(errors)-2:]) > period || r.State != client.StateDown {
+		if t.Logf("the client saw %s, and the record has %s", spell(s), spell(r)); slices.Max(errors[len(errors)-2:]) > period+late || r.State != client.StateDown {
 			t.Error("they differ too much")
 		}
 	}
