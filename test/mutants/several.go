@@ -59,7 +59,7 @@ var ofSeveral = []mutant{
 	{"kept memory: a page that is zero now keeps its old content", "internal/core/migrate/migrate.go",
 		"	case has:", "	case has && s.round > 0:", "./internal/core/migrate", "TestReuse", ""},
 	{"several: a pending flush ends without the inherited backup", "internal/core/replica/followers.go",
-		"if r.gate.inherited == 0 || q.Op", "if r.gate.inherited != 0 || q.Op", "./internal/core/replica", "TestInheritedFlush", ""},
+		"if r.gate.inherited == 0 || q.Op", "if r.gate.inherited != 0 || q.Op", "./internal/core/replica", "TestInheritedPendingFlush", ""},
 	{"several: a disk becomes current with a claim although it lacks a flush", "internal/core/replica/followers.go",
 		"if r.ft.Backups() < 2 || slices", "if r.ft.Backups() < 9 || slices", "./internal/core/replica", "TestFlushWaitsForSeveral", ""},
 	{"several: changes are forgotten that a lost copy lacks", "internal/core/replica/pairing.go",

@@ -98,6 +98,24 @@ func TestInheritedFlush(t *testing.T) {
 	}, managed)
 }
 
+// With flush=wait, a flush that is pending at a takeover waits for the other backup too, although that has executed the whole log.
+func TestInheritedPendingFlush(t *testing.T) {
+	eachSeed(t, managedDisks(t), func(p *pair) {
+		c := p.third()
+		c.site.Own.Delay, c.site.Own.Prompt = [2]world.Time{5 * ms, 5 * ms}, 0
+		p.progress(3)
+		p.await("a flush on the other backup", sim.Second, func() bool {
+			return slices.ContainsFunc(c.Machine().PendingDisk(), func(q event.DiskRequest) bool { return q.Op == event.DiskFlush })
+		})
+		p.hangDisk(c)
+		p.a.p.Kill()
+		p.staysDurable(300 * ms)
+		c.site.Own.Down = false
+		p.progress(3)
+		p.check()
+	}, managed, func(p *pair) { p.waits = true })
+}
+
 // With several backups, outputs wait for the flushes of all of them, even on a disk with flush=one.
 func TestFlushWaitsForSeveral(t *testing.T) {
 	eachSeed(t, ownDisks(t, event.ReplicatedDisk), func(p *pair) {
