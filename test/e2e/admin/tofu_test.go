@@ -43,6 +43,9 @@ func newProject(t *testing.T) *project {
 	p.token = p.tokenOfManual("tofu")
 	p.config = strings.ReplaceAll(example(t, "required_providers"), "10.0.0.", "10.99.0.1")
 	p.edit("  ft ", "  timeout = \"2s\"\n  ft ") // for a busy test machine
+
+	// The lab has no DHCP server, and a VM whose service port has never answered is not protected.
+	p.add(`append = "tandem.ip=` + lab.LANGuest + `/24"`)
 	return p
 }
 
