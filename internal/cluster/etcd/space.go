@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/server/v3/storage/schema"
 )
 
 // An etcd that is out of space answers reads and keeps leases, so all seems well: but no copy could
@@ -110,8 +111,22 @@ func (c *Client) answersAt(ctx context.Context, endpoint string) bool {
 // Shrink gives back the space of this member's old revisions if its file nearly fills the quota, and is
 // mostly unused. Any member whose file is too large raises the alarm again, a learner too.
 func (s *Server) Shrink() error {
+	select {
+	case <-s.e.Server.StoppingNotify(): // its database may be closed
+		return nil
+	default:
+	}
 	b := s.e.Server.Backend()
-	if size := b.Size(); float64(size) < enoughRoom*float64(s.e.Config().QuotaBackendBytes) || b.SizeInUse() > size/2 {
+	if float64(b.Size()) < enoughRoom*float64(s.e.Config().QuotaBackendBytes) {
+		return nil
+	}
+	// The pages that a compaction has freed count as used until the next commit, and an idle member makes none.
+	// Creating a bucket that exists changes nothing, but gives it something to commit.
+	tx := b.BatchTx()
+	tx.LockOutsideApply()
+	tx.UnsafeCreateBucket(schema.Meta)
+	tx.Unlock()
+	if b.ForceCommit(); b.SizeInUse() > b.Size()/2 {
 		return nil
 	}
 	return s.e.Server.Defragment()

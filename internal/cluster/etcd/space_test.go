@@ -122,3 +122,34 @@ func TestFullWithAbsentMembers(t *testing.T) {
 		}
 	}
 }
+
+// A member gives back the space of old revisions although nothing is written after their compaction.
+func TestShrinkWhenIdle(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	p := serve(t)
+	p.srv.Close()
+	p.cfg.Quota = 16 << 20
+	p.start(t)
+	c := found(t, p)
+	db := p.srv.e.Server.Backend()
+	var last int64
+	for ; db.Size() < p.cfg.Quota*9/10; db.ForceCommit() {
+		put, err := c.c.Put(ctx, "/other", strings.Repeat("x", 1<<18))
+		if err != nil {
+			t.Fatal(err)
+		}
+		last = put.Header.Revision
+	}
+	if _, err := c.c.Compact(ctx, last, clientv3.WithCompactPhysical()); err != nil {
+		t.Fatal(err)
+	}
+	for range 10 { // a read that is under way keeps its pages
+		if err := p.srv.Shrink(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if db.Size() > p.cfg.Quota/2 {
+		t.Errorf("the file has %d bytes, and %d count as used", db.Size(), db.SizeInUse())
+	}
+}
