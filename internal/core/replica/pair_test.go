@@ -23,11 +23,18 @@ import (
 )
 
 var (
-	seeds       = flag.Uint64("seeds", 3, "seeds of each scenario")
+	seeds       = flag.Uint64("seeds", usualSeeds(), "seeds of each scenario")
 	first       = flag.Uint64("seed", 0, "the first seed")
 	checkpoints = flag.Bool("checkpoints", false, "backups get checkpoints, and do not replay")
 	verbose     = flag.Bool("trace", false, "log what happens in the simulated world")
 )
+
+func usualSeeds() uint64 {
+	if tier.IsShort() {
+		return 1
+	}
+	return 3
+}
 
 const ms = sim.Millisecond
 
@@ -80,12 +87,12 @@ type pair struct {
 	compareEvery ft.Time
 }
 
-// eachSeed runs a scenario in many worlds, or in one in the short tier.
+// eachSeed runs a scenario in a world of its own for each seed.
 func eachSeed(t *testing.T, cfg machine.Config, scenario func(p *pair), options ...func(p *pair)) {
 	t.Helper()
 	for seed := *first; seed < *first+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { scenario(newPair(t, seed, cfg, options...)) })
-		if t.Failed() || tier.IsShort() {
+		if t.Failed() {
 			return
 		}
 	}
