@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/pagetest"
 	"tandem/internal/base/testhook"
 	"tandem/internal/cluster"
 	"tandem/test/lab"
@@ -50,6 +51,8 @@ func newReadersCluster(t *testing.T) *readersCluster {
 			token = joinToken.FindString(c.typed(s))
 		case strings.HasPrefix(s.line, "tandem cluster join"):
 			c.typed(step{s.host, strings.Replace(s.line, "TOKEN", token, 1)})
+		case strings.HasPrefix(s.line, "tandem create") && pagetest.Updating(): // the pages show the default timeout
+			c.typed(s)
 		case strings.HasPrefix(s.line, "tandem create"): // the timeout is for a busy test machine
 			c.typed(step{s.host, s.line + " --timeout 2s"})
 		}
