@@ -25,7 +25,10 @@ const cdromModules = "scsi_common scsi_mod cdrom sr_mod libata libahci ahci isof
 // disk that is a tar archive of cdromModules.
 func discs(t *testing.T, dir string) (root, modules string) {
 	t.Helper()
-	img, err := image.Open(lab.GuestFor(t, image.AMD64))
+	lab.Binary(t)
+	// The modules come from the main suite, so the kernel must too.
+	from := lab.Must(lab.CachedImage(image.AMD64, "main-suite-amd64", "redis-server", "--security-mirror", "none"))
+	img, err := image.Open(lab.CopyImage(t, from))
 	if err != nil {
 		t.Fatal(err)
 	}
