@@ -119,6 +119,8 @@ func (c *readersCluster) prepareFor(line string) {
 		})
 	case strings.Contains(line, "snapshot list"):
 		c.Until("the snapshot's copy", 5*time.Minute, func() bool { return strings.Contains(c.typed(step{"a", line}), " a,b ") })
+	case strings.Contains(line, "ft status"):
+		c.Until("an estimate of the pause", 5*time.Minute, func() bool { return c.VM("a", "db").FailoverSeconds > 0 })
 	case strings.Contains(line, "cluster restore"):
 		return
 	}
