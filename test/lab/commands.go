@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/cluster/etcd"
 )
 
@@ -53,6 +54,15 @@ func (l *Lab) AskUntilAccepted(host string, args ...string) {
 			l.T.Logf("tandem %s: exit %d: %s", strings.Join(args, " "), code, diag)
 		}
 		return code == 0
+	})
+}
+
+// AwaitWarning waits until a host's status shows a kind of condition, or no longer shows it. Nothing may be critical then.
+func (l *Lab) AwaitWarning(host string, kind client.ConditionKind, shown bool) {
+	l.T.Helper()
+	l.Until("a change of "+string(kind), Patience, func() bool {
+		out, _, code := l.Try(host, "status")
+		return code <= 1 && strings.Contains(out, "["+string(kind)) == shown
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/cluster/condition"
 	"tandem/test/lab"
 )
 
@@ -96,6 +97,7 @@ func spoil(l *lab.Lab, host string) (repaired func() bool) {
 }
 
 // A sector that the only drive has damaged comes back from the archive: by a verification, and by either kind of rewind.
+// The status warns of the drive until a verification finds no damage.
 func TestArchiveRepairs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -116,8 +118,10 @@ func TestArchiveRepairs(t *testing.T) {
 		if said := c.Ask("b", command...); !repaired() {
 			c.Fatalf("%v has left the damage: %s", command, said)
 		}
+		c.AwaitWarning("b", condition.DiskRepaired, true)
 	}
 	c.Ask("a", "disk", "verify", "db")
+	c.AwaitWarning("b", condition.DiskRepaired, false)
 }
 
 // A rewind holds while the backup's server is off, across a disk that was attached since, and through a power cut right after it.
