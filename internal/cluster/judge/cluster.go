@@ -74,7 +74,7 @@ func (y Survey) Maintenance(h client.Node, voters []string) (state client.Mainte
 		here := func(c cluster.Copy) bool { return c.Host == h.Name && observe.MayRun(s, c) }
 		if here(in.Primary) {
 			needs = client.Joined(needs, "it runs the primary of "+v.Name)
-		} else if slices.ContainsFunc(in.Copies(), here) {
+		} else if slices.ContainsFunc(slices.Concat(in.Copies(), observe.Dismissed(s, in)), here) {
 			needs = client.Joined(needs, "it runs a backup of "+v.Name)
 		}
 	}

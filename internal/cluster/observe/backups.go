@@ -58,6 +58,19 @@ func observeBackups(s *registry.Snapshot, vm string, in *cluster.Instance) {
 	}
 }
 
+// Dismissed lists the backups that still run although their orders were withdrawn. The planner has no use for them,
+// but their hosts are not free yet. Once the primary has claimed the next epoch, the instance itself has them.
+func Dismissed(s *registry.Snapshot, in cluster.Instance) (list []cluster.Copy) {
+	for _, h := range s.Nodes {
+		_, up := s.Alive[h.Name]
+		known := slices.ContainsFunc(in.Copies(), func(c cluster.Copy) bool { return c.Host == h.Name })
+		if c := s.Copies[in.VM][h.Name]; up && !known && c.Alive && c.Role == RoleBackup {
+			list = append(list, cluster.Copy{Host: h.Name, State: cluster.Lost})
+		}
+	}
+	return list
+}
+
 // mayClaim reports the states of a backup that has been activated and is not the primary yet.
 func mayClaim(state string) bool {
 	return slices.Contains([]string{control.Replaying, control.Draining, control.Claiming, control.Rejoining, control.Fencing}, state)

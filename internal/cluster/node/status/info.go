@@ -131,7 +131,7 @@ func (rp *Reporter) info(s *registry.Snapshot, y judge.Survey, v client.VM, d cl
 	for _, in := range o.VMs {
 		if in.VM == v.Name {
 			i.Primary = show(in.Primary)
-			for _, c := range in.Backups() {
+			for _, c := range slices.Concat(in.Backups(), observe.Dismissed(s, in)) {
 				addBackup(&i, show(c))
 			}
 			i.Next, i.Failures = show(in.Next), in.Failures
