@@ -158,7 +158,6 @@ large-disk: build ## a server's return, a verification and a snapshot with a dis
 many-vms: build ## 30 VMs on two servers, one of which loses power; as root
 	$(E2E)/failover -run TestSizeManyVMs
 
-#> alone root: nothing
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
 	$(E2E)/failover -run TestSizeIdleDaemon
 
