@@ -13,6 +13,7 @@ type PutBackRequest struct {
 	Path        GuestName `json:"path"`
 	RemoveAdded bool      `json:"remove_added,omitempty"` // remove the files that did not exist then
 	DryRun      bool      `json:"dry_run,omitempty"`
+	Force       bool      `json:"force,omitempty"` // also replace and remove files that are open for writing
 }
 
 // PutBackSummary is the result of a TaskPutBack. It names no file, because those who may only view tasks can read it.
@@ -27,6 +28,7 @@ type PutBackSummary struct {
 // PutBackReport says what was put back, or would be. Each list has at most MaxPutBackList entries.
 type PutBackReport struct {
 	PutBackSummary
+	Path     GuestName     `json:"path,omitempty"` // where the symbolic links of the request's path have led
 	Paths    []PutBackPath `json:"paths,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
 	Error    string        `json:"error,omitempty"` // why the task has failed

@@ -29,11 +29,13 @@ func putBackCommand() *cobra.Command {
 	c.Long = "Writes the files that were changed or deleted since then, with their owners, ACLs and extended attributes. Files that were\n" +
 		"added since are listed and kept. The result is compared with the moment, and the exit code is 1 if it differs. The command\n" +
 		"then names the moment that undoes it. A full disk or an interruption leaves each file either put back or unchanged.\n\n" +
-		"The guest needs qemu-guest-agent or an SSH server, and perl, which every Debian has. First stop programs that keep the files open."
+		"The guest needs qemu-guest-agent or an SSH server, and perl, which every Debian has. If a program has one of the files open for\n" +
+		"writing, nothing is changed unless you give --force."
 	c.Example = "  tandem archive put-back files /srv/share --at 14:00 --dry-run\n  tandem archive put-back files /srv/share --at 14:00 --remove-added"
 	f.at.add(c, "at", "moment at which the files were right")
 	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "only list what would be done")
 	c.Flags().BoolVar(&f.RemoveAdded, "remove-added", false, "also remove the files that were added since")
+	c.Flags().BoolVar(&f.Force, "force", false, "also replace and remove files that are open for writing; what their programs write from then on is lost")
 	c.Flags().StringVar(&f.ssh, "ssh", "", "write through ssh to this destination, such as root@files, instead of the guest agent; the work then ends with this command")
 	return c
 }
@@ -96,7 +98,7 @@ func (f *putBackFlags) describe(c *cobra.Command, w io.Writer, vm string, r clie
 		fmt.Fprintln(w, f.summary(r.PutBackSummary))
 	}
 	if !r.Undo.IsZero() {
-		undo := []string{"tandem", "archive", "put-back", vm, string(f.Path), "--at", exactTime(r.Undo), "--remove-added"}
+		undo := []string{"tandem", "archive", "put-back", vm, cmp.Or(r.Path.String(), string(f.Path)), "--at", exactTime(r.Undo), "--remove-added"}
 		if f.ssh != "" {
 			undo = append(undo, "--ssh", f.ssh)
 		}

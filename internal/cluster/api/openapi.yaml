@@ -1929,6 +1929,7 @@ components:
         as_of: {type: string, format: date-time, description: read the bucket as it was then}
         path: {type: string, description: "absolute, and spelled as in a listing"}
         remove_added: {type: boolean, description: remove the files that did not exist then}
+        force: {type: boolean, description: also replace and remove files that are open for writing}
         dry_run: {type: boolean}
     PutBackReport:
       type: object
@@ -1939,6 +1940,7 @@ components:
         restore: {type: integer, description: paths that were changed or deleted since}
         added: {type: integer, description: paths that were added since}
         bytes: {type: integer, description: of the files that have to be written}
+        path: {type: string, description: "where the symbolic links of the request's path have led"}
         paths:
           type: array
           description: the first 10000 paths that differ

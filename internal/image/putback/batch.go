@@ -29,6 +29,7 @@ type order string
 const (
 	orderSync    order = "sync"
 	orderExpect  order = "expect"  // seen
+	orderUnused  order = "unused"  // fails if a program has the file open for writing
 	orderRemove  order = "remove"  // seen
 	orderCreate  order = "create"  // mode, size, target, device: begins a file in the stage
 	orderWrite   order = "write"   // offset, data
@@ -56,6 +57,7 @@ type batch struct {
 	vm      VM
 	command string
 	warn    func(string)
+	force   bool // files that are open for writing are replaced and removed too
 
 	orders []byte
 	paths  []string // of the orders
@@ -100,7 +102,7 @@ func (b *batch) send(ctx context.Context) error {
 	_ = z.Close()
 	paths := b.paths
 	b.orders, b.paths, b.ends = nil, nil, []string{paths[0], paths[len(paths)-1]}
-	exit, err := b.vm.Run(ctx, b.command, packed.Bytes())
+	exit, err := b.vm.Run(ctx, fmt.Sprint(b.command, " ", b.force), packed.Bytes())
 	if err != nil {
 		return err
 	}

@@ -6,15 +6,15 @@ use strict;
 use Errno;
 use Fcntl qw(:DEFAULT :mode :flock);
 
-my ($STAGE, $STAGED) = @ARGV;    # the names of the private directory, and of the new file in it
-my ($O_PATH, $AT_FDCWD) = (010000000, -100);
+my ($STAGE, $STAGED, $FORCE) = @ARGV;    # the names of the private directory and of the new file in it; "true" or "false"
+my ($O_PATH, $AT_FDCWD, $F_SETLEASE, $STATX_TIMES) = (010000000, -100, 1024, 0xc0);
 
 # The numbers of the system calls that Perl has no functions for, by the machine in its own ELF header.
-my %numbers = (3 => [226, 229, 232, 235, 320, 297, 36], 62 => [188, 191, 194, 197, 280, 259, 162]);
-$numbers{183} = $numbers{243} = [5, 8, 11, 14, 88, 33, 81];
+my %numbers = (3 => [226, 229, 232, 235, 320, 297, 36, 383], 62 => [188, 191, 194, 197, 280, 259, 162, 332]);
+$numbers{183} = $numbers{243} = [5, 8, 11, 14, 88, 33, 81, 291];
 open(my $perl, "<:raw", "/proc/self/exe") or die "/proc is not mounted\n";
 read($perl, my $header, 20);
-my ($SETXATTR, $GETXATTR, $LISTXATTR, $REMOVEXATTR, $UTIMENSAT, $MKNODAT, $SYNC) =
+my ($SETXATTR, $GETXATTR, $LISTXATTR, $REMOVEXATTR, $UTIMENSAT, $MKNODAT, $SYNC, $STATX) =
 	@{$numbers{unpack("x18 v", $header)} or die "this architecture is not supported\n"};
 
 my $hopeless;    # the last failure would repeat itself for every file
@@ -31,14 +31,55 @@ sub enter {
 	return $last;
 }
 
+sub find { lstat($_[0]) ? handle($_[0], $O_PATH) : undef }
+
+# facts returns all that seenAs may say of a file. Linux before 4.11 has no statx, which leaves the nanoseconds undefined.
+sub facts {
+	my $file = shift or return "absent";
+	my ($path, $statx, @stat) = (path($file), "\0" x 256, stat($file));
+	my ($changed, $modified) = syscall($STATX, $AT_FDCWD, $path, 0, $STATX_TIMES, $statx) < 0 ? () : unpack("x104 L x12 L", $statx);
+	return (@stat[1, 7, 9], $modified, $stat[10], $changed);
+}
+
 # expect returns a handle for a name, if that is still as the archive has seen it last.
 sub expect {
-	my ($name, $seen) = @_;
-	my $file = lstat($name) && handle($name, $O_PATH);
-	my @stat = $file ? stat($file) : ();
-	my $now = !$file ? "absent" : S_ISREG($stat[2]) ? "@stat[1, 7, 9]" : $stat[1];
-	$seen eq $now or $seen eq "any" or die "it has just changed, or is on a file system that is not in /etc/fstab\n";
+	my ($file, @seen) = (find($_[0]), split(" ", $_[1]));
+	my @now = facts($file);
+	my $differs = grep { defined $now[$_] && $now[$_] ne $seen[$_] } 0 .. $#seen;
+	$differs ||= $file && -f $file && @seen == 1;    # it has the inode of something that was no regular file
+	!$differs or $_[1] eq "any" or die "it has just changed, or is on a file system that is not in /etc/fstab\n";
 	return $file;
+}
+
+sub names { opendir(my $dir, $_[0]) or return; grep { /^\d+$/ } readdir($dir) }
+
+# writers returns a process for each file that one has open for writing, by device and inode.
+sub writers {
+	my %found;
+	for my $pid (names("/proc")) {
+		my $program = readlink("/proc/$pid/exe") =~ s{.*/|\n}{}gsr;
+		(lstat)[2] & S_IWUSR and $found{join(" ", (stat)[0, 1])} //= "$program, process $pid" for map { "/proc/$pid/fd/$_" } names("/proc/$pid/fd");
+	}
+	return \%found;
+}
+
+# in_use says who writes to a file, if anybody does. Linux then refuses a lease, also for a mapping, a loop device or an NFS client.
+my $writers;
+sub in_use {
+	my ($file, $reader) = @_;
+	$file && -f $file or return "";
+	return "" if sysopen($reader, path($file), O_RDONLY | O_NONBLOCK) && fcntl($reader, $F_SETLEASE, F_RDLCK);
+	my $refused = $!{EAGAIN};    # otherwise there are no leases here
+	my $who = ($writers //= writers())->{join(" ", (stat $file)[0, 1])};
+	return $who ? "it is open for writing ($who)\n" : $refused ? "it is open for writing\n" : "";
+}
+
+# expendable is expect for a file that is about to lose its name.
+sub expendable {
+	my $file = find($_[0]);
+	my $why = in_use($file) or return expect(@_);
+	$FORCE eq "true" or die $why;
+	return (stat $file)[1] eq (split(" ", $_[1]))[0] ? $file : expect(@_);
 }
 
 my $stage;
@@ -81,7 +122,7 @@ sub remove {
 
 sub replace {
 	my ($name, $seen) = @_;
-	my ($old, $new) = (expect($name, $seen), staged());
+	my ($old, $new) = (expendable($name, $seen), staged());
 	lstat($new) or fail("find its new version");
 	remove($name, $old) if $old && (-d _ || -d $old);
 	rename($new, $name) or fail("replace it");
@@ -91,8 +132,9 @@ sub replace {
 my %orders = (
 	sync    => sub { call($SYNC) },
 	expect  => \&expect,
+	unused  => sub { my $why = in_use(find($_[0])); die $why if $why },
 	discard => \&discard,
-	remove  => sub { remove($_[0], expect(@_)) },
+	remove  => sub { remove($_[0], expendable(@_)) },
 	date    => sub { my $dir = handle($_[0], $O_PATH | O_DIRECTORY); date(path($dir), $_[1]) },
 	create  => sub {
 		my (undef, $mode, $size, $target, $device) = @_;
@@ -135,7 +177,7 @@ my %orders = (
 );
 
 $> == 0 or die "this needs root in the guest\n";
-$SIG{$_} = "IGNORE" for qw(HUP PIPE);
+$SIG{$_} = "IGNORE" for qw(HUP PIPE IO);
 flock($perl, LOCK_EX);    # the last batch of an interrupted run may still be at work
 binmode(STDIN);
 my @batch = unpack("(N/a)*", do { local $/; <STDIN> });

@@ -34,6 +34,7 @@ type plan struct {
 	steps     []step                   // a directory comes before its files
 	anchors   map[guestfiles.ID]anchor // by the past's files that have several names
 	leftovers []string                 // the stages of an interrupted Job
+	spared    []string                 // the paths that users have saved since that Job began
 
 	added  int   // of the steps
 	bytes  int64 // of the files whose content differs
@@ -46,6 +47,7 @@ type step struct {
 	seen    string        // see seenAs
 	id      guestfiles.ID // in the present
 	inPlace bool          // only its rights or its time have to change
+	regular bool          // the present has a regular file there
 }
 
 func (s step) path() string { return path.Clean(string(s.Path)) }
@@ -63,25 +65,12 @@ func seenAs(f *guestfiles.File) string {
 		return "absent"
 	case f.Stamp == 0: // FAT has no inodes
 		return "any"
-	case f.Type == client.TypeFile:
-		return fmt.Sprint(f.ID.Inode, f.Size, f.Modified.Unix())
+	case f.Type != client.TypeFile:
+		return fmt.Sprint(f.ID.Inode)
+	case hasOtherNames(f): // the work on those changes the inode too
+		return fmt.Sprint(f.ID.Inode, f.Size, f.Modified.Unix(), f.Modified.Nanosecond())
 	}
-	return fmt.Sprint(f.ID.Inode)
-}
-
-// resolve returns the path without symbolic links that a typed one means. A link at its end is followed, unless it differs itself.
-// A path that only the present has can be removed.
-func resolve(past, present *guestfiles.Client, typed string, removes bool) (string, error) {
-	was, _ := past.Stat(path.Clean(typed), false) // Find reports the error
-	is, missing := present.Stat(path.Clean(typed), false)
-	if was.Type == client.TypeSymlink && was.Target != is.Target {
-		return was.Path, nil
-	}
-	found, err := past.Find(typed)
-	if errors.Is(err, fs.ErrNotExist) && removes && missing == nil {
-		return is.Path, nil
-	}
-	return found.Path, err
+	return fmt.Sprint(f.ID.Inode, f.Size, f.Modified.Unix(), f.Modified.Nanosecond(), f.Changed.Unix(), f.Changed.Nanosecond())
 }
 
 func (p *plan) make(present *guestfiles.Client) error {
@@ -155,6 +144,7 @@ func hasOtherNames(f *guestfiles.File) bool {
 
 func (p *plan) addStep(c guestfiles.Change, was, is *guestfiles.File) {
 	s := step{PutBackPath: client.PutBackPath{Path: c.Path, Action: client.PutBackRestore, Why: []string{string(c.Kind)}}, seen: seenAs(is)}
+	s.regular = is != nil && is.Type == client.TypeFile
 	if cmp.Or(was, is).Type == client.TypeDirectory && s.Path != "/" {
 		s.Path += "/"
 	}
@@ -175,6 +165,38 @@ func (p *plan) addStep(c guestfiles.Change, was, is *guestfiles.File) {
 		p.bytes += was.Size
 	}
 	p.steps = append(p.steps, s)
+}
+
+// spare drops the steps that would destroy what the moment of the undo lacks. The Job's own writes
+// since that moment have no steps, because they do not differ from the past.
+func (p *plan) spare(undo, present *guestfiles.Client) error {
+	var tops [2]*guestfiles.File
+	for i, files := range []*guestfiles.Client{undo, present} {
+		if found, err := files.Stat(p.top, false); err == nil {
+			tops[i] = &found.File
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if tops[1] == nil {
+		return nil
+	}
+	atRisk := map[string]bool{}
+	for _, s := range p.steps {
+		atRisk[s.path()] = s.Action != client.PutBackKeep && s.seen != seenAs(nil)
+	}
+	err := guestfiles.Compare(undo, present, p.top, tops[0], tops[1], &guestfiles.Report{Warn: func(string) {}}, func(c guestfiles.Change, _, _ *guestfiles.File) {
+		if c.Kind == guestfiles.Unchanged { // which a path that can't be read never is
+			delete(atRisk, string(c.Path))
+		}
+	})
+	p.steps = slices.DeleteFunc(p.steps, func(s step) bool {
+		if atRisk[s.path()] {
+			p.spared = append(p.spared, s.path())
+		}
+		return atRisk[s.path()]
+	})
+	return err
 }
 
 // differences counts the steps for which something has to be done.

@@ -6,10 +6,12 @@
 //	                   (it undoes the work)           (plan.go)  (write.go)
 //
 // Both sides of each comparison come from the archive. So the guest reads and hashes nothing, and cannot lie about the result, and
-// nothing is overwritten that the archive lacks. The guest only runs helper.pl, which builds each file beside its place and renames it.
+// nothing is overwritten that the moment of the undo lacks, also when the work is resumed later.
+// The guest only runs helper.pl, which builds each file beside its place and renames it.
 package putback
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +49,9 @@ type Observer interface {
 // GuestError is an error whose text comes from the guest, or names its files.
 type GuestError struct{ error }
 
+// Obstacle is an error that another run of the same Job would meet again. Its text names no file.
+type Obstacle struct{ error }
+
 // Job puts one path back.
 type Job struct {
 	client.PutBackRequest
@@ -54,7 +59,7 @@ type Job struct {
 	Observer Observer
 	Report   client.PutBackReport
 
-	top string // the Path once it is resolved
+	route route // of the Path, once that is resolved
 }
 
 // Run does the Job. After an error it can be called again, and the Report then keeps what the first call had found.
@@ -66,14 +71,11 @@ func (j *Job) Run(ctx context.Context) error {
 	}
 	defer conn.Close()
 	j.Report.Time, j.Report.Warnings = past.Time, nil
-	p, err := j.compare(ctx, past, j.warn)
+	p, err := j.prepare(ctx, past)
 	if err != nil {
 		return err
 	}
-	if j.Report.Undo.IsZero() {
-		j.describe(p)
-	}
-	if j.DryRun || p.differences() == 0 && len(p.leftovers) == 0 {
+	if j.DryRun || p.differences() == 0 && len(p.leftovers)+len(p.spared) == 0 {
 		return p.incomplete()
 	}
 	if j.Report.Undo.IsZero() {
@@ -84,18 +86,60 @@ func (j *Job) Run(ctx context.Context) error {
 	}
 	j.Observer.Show(ctx, "write", "writing the files")
 	w := &writer{batch: newBatch(j.VM, j.warn), plan: p, progress: j.Observer.Progress}
+	w.force = j.Force
+	for _, name := range p.spared {
+		w.fail(name, "it was saved after the work had begun, so it stays as it is")
+	}
 	if err := w.write(ctx); err != nil {
 		return err
 	}
 	j.Observer.Show(ctx, "check", "checking the result")
-	return j.check(ctx, past, w.failed)
+	return j.check(ctx, past, w.failed, len(p.spared))
+}
+
+// prepare makes the plan for the first run, or for the rest of one that has begun to write.
+func (j *Job) prepare(ctx context.Context, past *guestfiles.Client) (*plan, error) {
+	if j.Report.Undo.IsZero() {
+		j.route = route{}
+		p, err := j.compare(ctx, past, nil, j.warn)
+		if err != nil {
+			return nil, err
+		}
+		j.describe(p)
+		return p, j.findWriters(ctx, p)
+	}
+	undo, conn, err := j.VM.Files(ctx, client.Moment{Time: j.Report.Undo})
+	if err != nil {
+		return nil, fmt.Errorf("read the moment before the first write: %w", err)
+	}
+	defer conn.Close()
+	return j.compare(ctx, past, undo, j.warn)
+}
+
+// findWriters refuses the whole plan if it would take a file from a program that writes to it. Leaving out only that file would
+// mix two ages of a database.
+func (j *Job) findWriters(ctx context.Context, p *plan) error {
+	b := newBatch(j.VM, j.warn)
+	for _, s := range p.steps {
+		if s.regular && !s.inPlace && s.Action != client.PutBackKeep {
+			b.add(orderUnused, s.path())
+		}
+		if err := b.sendIfFull(ctx); err != nil {
+			return err
+		}
+	}
+	if err := b.send(ctx); err != nil || len(b.failed) == 0 || j.Force || j.DryRun {
+		return err
+	}
+	return Obstacle{fmt.Errorf("nothing was changed, because programs have %d of the files open for writing: "+
+		"stop those programs, or add --force to lose what they write from now on", len(b.failed))}
 }
 
 // settleTime is more than the resolution of an archive, so a moment that is so much later has all that the guest had done.
 const settleTime = 300 * time.Millisecond
 
-// compare finds out how the guest's files differ from the past now.
-func (j *Job) compare(ctx context.Context, past *guestfiles.Client, warn func(string)) (*plan, error) {
+// compare finds out how the guest's files differ from the past now. undo is nil unless the plan resumes earlier work.
+func (j *Job) compare(ctx context.Context, past, undo *guestfiles.Client, warn func(string)) (*plan, error) {
 	var failure error
 	b := newBatch(j.VM, func(text string) { failure = GuestError{errors.New(text)} })
 	b.add(orderSync, "/")
@@ -108,12 +152,16 @@ func (j *Job) compare(ctx context.Context, past *guestfiles.Client, warn func(st
 		return nil, fmt.Errorf("read the guest's present files from its archive: %w", err)
 	}
 	defer conn.Close()
-	if j.top == "" {
-		j.top, err = resolve(past, present, string(j.Path), j.RemoveAdded)
+	if j.route.top == "" {
+		j.route, err = resolve(past, cmp.Or(undo, present), string(j.Path), j.RemoveAdded)
+		j.Report.Path = client.GuestName(j.route.top)
 	}
-	p := &plan{past: past, time: present.Time, top: j.top, removes: j.RemoveAdded, Report: guestfiles.Report{Warn: warn}, anchors: map[guestfiles.ID]anchor{}}
-	if err == nil {
+	p := &plan{past: past, time: present.Time, top: j.route.top, removes: j.RemoveAdded, Report: guestfiles.Report{Warn: warn}, anchors: map[guestfiles.ID]anchor{}}
+	if err = cmp.Or(err, j.route.check(past, present)); err == nil {
 		err = p.make(present)
+	}
+	if err == nil && undo != nil {
+		err = p.spare(undo, present)
 	}
 	if errors.As(err, new(*guestfiles.Refusal)) {
 		return nil, GuestError{err}
@@ -127,8 +175,8 @@ func (j *Job) compare(ctx context.Context, past *guestfiles.Client, warn func(st
 	return p, failure
 }
 
-func (j *Job) check(ctx context.Context, past *guestfiles.Client, explained map[string]bool) error {
-	p, err := j.compare(ctx, past, func(string) {}) // the first comparison has given the warnings
+func (j *Job) check(ctx context.Context, past *guestfiles.Client, explained map[string]bool, spared int) error {
+	p, err := j.compare(ctx, past, nil, func(string) {}) // the first comparison has given the warnings
 	if err != nil {
 		return err
 	}
@@ -137,8 +185,12 @@ func (j *Job) check(ctx context.Context, past *guestfiles.Client, explained map[
 			j.warn(fmt.Sprintf("%s: it differs again (%s), so a program may be writing to it", s.Path, strings.Join(s.Why, ", ")))
 		}
 	}
-	if left := p.differences(); left > 0 {
-		return fmt.Errorf("the result differs from the moment in %d of its paths: remove the causes that the warnings name, and try again", left)
+	switch left := p.differences(); {
+	case left > 0 && spared > 0:
+		return Obstacle{fmt.Errorf("the result differs from the moment in %d of its paths, because what was saved during an interruption was kept: "+
+			"--dry-run lists them, and repeating the command takes them back too", left)}
+	case left > 0:
+		return Obstacle{fmt.Errorf("the result differs from the moment in %d of its paths: remove the causes that the warnings name, and try again", left)}
 	}
 	return p.incomplete()
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -150,7 +151,7 @@ func TestMissingParents(t *testing.T) {
 	g.shell("rm -r srv/a")
 	g.succeeds(j)
 	g.shell("grep one srv/a/b/wanted; test $(stat -c %u srv/a) = 7; test ! -e srv/a/other")
-	j.Time, j.Report, j.RemoveAdded, j.top = j.Report.Undo, client.PutBackReport{}, true, ""
+	j.Time, j.Report, j.RemoveAdded = j.Report.Undo, client.PutBackReport{}, true
 	g.succeeds(j)
 	g.shell("test ! -e srv/a/b/wanted")
 }
@@ -177,9 +178,9 @@ func TestRefusals(t *testing.T) {
 	g.writing = func() { g.shell("rmdir srv/dir; ln -s ../secret srv/dir; echo three >>srv/busy") }
 	g.fails(j, "/srv/busy: it has just changed")
 	g.shell("test ! -e secret/file; grep three srv/busy; test -e srv/retyped/added; grep one srv/plain; test ! -e srv/" + stageName)
-	j.Path, j.top = "/srv/dir/file", ""
+	j.Path, j.Report = "/srv/dir/file", client.PutBackReport{}
 	g.fails(j, "/srv/dir is a symlink now")
-	j.Path, j.top = "/proc", ""
+	j.Path = "/proc"
 	g.fails(j, "not in /etc/fstab")
 }
 
@@ -209,4 +210,107 @@ func TestInterruptions(t *testing.T) {
 	if g.has(past); j.Report.Undo != undo {
 		t.Error("the moment that undoes the work has moved")
 	}
+}
+
+// resumed returns the Job that another daemon makes of a task's record.
+func resumed(j *Job) *Job {
+	return &Job{PutBackRequest: j.PutBackRequest, VM: j.VM, Observer: j.Observer, Report: client.PutBackReport{PutBackSummary: j.Report.PutBackSummary}}
+}
+
+// A resumed run does the rest, but keeps all that was saved since the moment of its undo.
+func TestResumeKeepsNewWork(t *testing.T) {
+	tier.Long(t)
+	g := newGuest(t, "mkfs.ext4")
+	g.shell("cd srv; echo one | tee damaged edited intact deleted private")
+	j := g.job("/srv")
+	g.shell("cd srv; mkdir dir; echo two | tee damaged edited ransom dir/ransom; rm deleted")
+	j.RemoveAdded, g.writing = true, func() { g.running = func() error { return errors.New("lost") } }
+	g.fails(j, "lost")
+	g.writing, g.running = func() {}, func() error { return nil }
+	const saved = "edited intact deleted new dir/new"
+	g.shell("cd srv; chmod 600 private; echo three | tee " + saved)
+	for _, again := range []*Job{resumed(j), j} {
+		g.fails(again, "/srv/intact: it was saved after")
+		g.shell("cd srv; for f in " + saved + "; do grep three $f; done; test $(stat -c %a private) = 600; grep one damaged; test ! -e ransom; test ! -e dir/ransom")
+	}
+}
+
+// A resumed run does not follow the link that it has put back.
+func TestResumeKeepsItsPath(t *testing.T) {
+	tier.Long(t)
+	g := newGuest(t, "mkfs.ext4")
+	g.shell("echo one >srv/file; ln -s file srv/link")
+	j := g.job("/srv/link")
+	g.shell("echo two >srv/file; rm srv/link")
+	g.succeeds(j)
+	g.succeeds(resumed(j))
+	g.shell("grep two srv/link")
+}
+
+// A path is refused if a link on its way has moved, also behind another link or during the work.
+func TestMovedLinks(t *testing.T) {
+	tier.Long(t)
+	g := newGuest(t, "mkfs.ext4")
+	g.shell("cd srv; mkdir v1 v2; echo one >v1/file; ln -s v1 current; ln -s v1 gone; ln -s /srv/current alias; ln -s ../srv/v1/ steady; ln -s loop loop")
+	j := g.job("")
+	g.shell("cd srv; echo two | tee v1/file v2/file; ln -sfn v2 current; rm gone")
+	before := g.manifest()
+	for name, why := range map[client.GuestName]string{"current/file": "/srv/current no longer leads to v1", "alias": "/srv/current no", "gone/file": "/srv/gone no", "loop": "too many"} {
+		j.Path = "/srv/" + name
+		g.fails(j, why)
+	}
+	g.has(before)
+	j.Path, g.writing = "/srv/steady/file", func() { g.shell("ln -sfn v2 srv/steady") }
+	g.fails(j, "/srv/steady no")
+	if g.shell("grep one srv/v1/file; grep two srv/v2/file"); j.Report.Path != "/srv/v1/file" {
+		t.Errorf("the undo would go to %s", j.Report.Path)
+	}
+}
+
+func (g *guest) open(name string, flag int) *os.File {
+	f, err := os.OpenFile(g.dir+"/srv/"+name, flag, 0)
+	if err != nil {
+		g.Fatal(err)
+	}
+	g.Cleanup(func() { _ = f.Close() })
+	return f
+}
+
+// Files that are open or mapped for writing stop the work before its first write, unless it is forced. Readers do not.
+func TestOpenFiles(t *testing.T) {
+	g := newGuest(t, "mkfs.ext4")
+	g.shell("cd srv; echo one | tee log mapped read")
+	j, past := g.job("/srv"), g.manifest()
+	g.shell("cd srv; echo two | tee log mapped read added")
+	g.open("log", os.O_WRONLY)
+	g.open("added", os.O_RDWR)
+	g.open("read", os.O_RDONLY)
+	f := g.open("mapped", os.O_RDWR)
+	mapping, err := syscall.Mmap(int(f.Fd()), 0, 4, syscall.PROT_WRITE, syscall.MAP_SHARED)
+	if err = errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = syscall.Munmap(mapping) }()
+	before := g.manifest()
+	j.RemoveAdded = true
+	g.fails(j, "have 3 of the files open")
+	if g.has(before); !j.Report.Undo.IsZero() || !strings.Contains(j.Report.Warnings[0], fmt.Sprint("process ", os.Getpid())) {
+		t.Errorf("%+v", j.Report)
+	}
+	j.Force, g.writing = true, func() { g.shell("echo three >>srv/log") }
+	if err := j.Run(t.Context()); err != nil || len(j.Report.Warnings) != 3 {
+		t.Fatalf("%v: %q", err, j.Report.Warnings)
+	}
+	g.has(past)
+}
+
+// A file stays if it is opened after the comparison, or is then saved with its old size and date.
+func TestLateWriters(t *testing.T) {
+	g := newGuest(t, "mkfs.ext4")
+	g.shell("cd srv; echo one | tee opened saved")
+	j := g.job("/srv")
+	g.shell("cd srv; echo two | tee opened saved; touch -r opened saved")
+	g.writing = func() { g.open("opened", os.O_WRONLY); g.shell("cd srv; echo new >saved; touch -r opened saved") }
+	g.fails(j, "/srv/opened: it is open for writing")
+	g.shell("grep two srv/opened; grep new srv/saved")
 }

@@ -57,3 +57,48 @@ func TestPutBack(t *testing.T) {
 		t.Errorf("the tasks name the guest's files: %s", tasks)
 	}
 }
+
+// A put-back refuses a moved link and an open file. The other server continues it when its own dies, and keeps what was saved meanwhile.
+func TestPutBackLosesNothing(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := lab.NewTwoServers(t, "none")
+	c.AddArchive(c.Path("vault"))
+	c.Create("db", lab.AgentGuest(t), "--disk", "replicated", "--archive", "offsite")
+	con := c.Login("w", "db")
+	c.AwaitPutBack("db")
+	good := momentAfter(con, "mkdir /share && ln -s share /link && cd /share && head -c 7M /dev/urandom >big && echo one | tee ledger notes && cksum big ledger >/good")
+	at := " --at " + lab.TimeArgument(good)
+	con.Succeeds("rm big /link && ln -s tmp /link && echo two >ledger && exec 7>>ledger")
+	v := c.Protected("db")
+	lost, other := v.Primary.Node, v.Backup.Node
+	c.Refused(lost, "archive put-back db /link/ledger"+at, "/link no longer leads to share")
+	command := strings.Fields("archive put-back db /share --remove-added" + at)
+	if _, said, code := c.TryOnce(lost, command...); code != 1 || !strings.Contains(said, "/share/ledger: it is open for writing") {
+		c.Fatalf("exit %d: %s", code, said)
+	}
+
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		q := client.PutBackRequest{Moment: client.Moment{Time: good}, Path: "/share", RemoveAdded: true, Force: true}
+		_, _ = client.NewClient(c.Path(lost, "run")).PutBack(t.Context(), "db", q) // the answer is lost with the server
+	}()
+	var task client.Task
+	daemon := client.NewClient(c.Path(other, "run"))
+	c.Until("the task writes", 5*time.Minute, func() bool {
+		all, _ := daemon.Tasks(t.Context(), "db")
+		return slices.ContainsFunc(all, func(each client.Task) bool { task = each; return each.Phase == "write" })
+	})
+	con.Succeeds("echo saved | tee notes new")
+	c.PowerOff(lost)
+	<-ended
+	id := task.ID
+	c.Until("the task ends", 5*time.Minute, func() bool { task, _ = daemon.Task(t.Context(), id); return task.Over() })
+	if task.Host != other || !strings.Contains(task.Error, "2 of its paths, because what was saved") {
+		c.Fatalf("%+v", task)
+	}
+	con = c.Console(other, "db")
+	con.Ask("echo ready$((1+1))", "ready2")
+	con.Succeeds("cksum big ledger | cmp - /good && grep saved notes && grep saved new")
+}

@@ -64,7 +64,7 @@ func NewRewinder(p Parts) *Rewinder {
 	p.Tasks.Register(client.TaskRewind, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &rewinding{reading: base, Fill: p.Filler.NewFill()} }})
 	p.Tasks.Register(client.TaskArchiveVerify, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &verifying{reading: base} }})
 	p.Tasks.Register(client.TaskArchiveFetch, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &extracting{reading: base} }})
-	p.Tasks.Register(client.TaskPutBack, tasks.Kind{Role: client.Operate, New: func() tasks.Work { return &puttingBack{rw: rw} }})
+	p.Tasks.Register(client.TaskPutBack, tasks.Kind{Role: client.Operate, Portable: true, Expires: true, New: func() tasks.Work { return &puttingBack{rw: rw} }})
 	return rw
 }
 

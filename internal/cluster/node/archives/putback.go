@@ -120,6 +120,9 @@ func (w *puttingBack) putBack(ctx context.Context, r *tasks.Run) error {
 	if errors.As(err, new(putback.GuestError)) { // those who may only view tasks learn nothing of the guest
 		return api.Refuse("the path could not be read or written in the guest: repeat the command to see why")
 	}
+	if errors.As(err, new(putback.Obstacle)) { // so that a resumed task does not try again
+		return api.Fail(http.StatusConflict, err)
+	}
 	return err
 }
 

@@ -48,19 +48,20 @@ func (rn *Runner) takeUp(s *registry.Snapshot, t registry.Task, now time.Time) (
 	h, member := s.Node(t.Host)
 	late, why := now.Sub(t.Updated) > awayTime, cmp.Or(cancellation(t), deletion(s, t))
 	gone := !member || h.Dead != ""
+	expired := !t.Committed && (!portable || rn.kinds[t.Kind].Expires) && (late || t.Restarts >= maxRestarts)
 	switch {
 	case t.Generation != s.Identity.Generation: // The task may have ended long ago, so even undoing it could destroy data.
 		t.Error = "the cluster's records were rolled back, so the task was dropped: check the VM, and ask again"
 		finish(&t, client.TaskFailed)
 		return t, true
-	case t.Host == self && !t.Committed && !portable && (late || t.Restarts >= maxRestarts):
+	case t.Host == self && expired:
 		why = cmp.Or(why, fmt.Errorf("the daemon on %s was stopped for too long, or too often: try again", self))
 	case t.Host == self:
 	case !s.Alive[self].Tasks, s.Alive[t.Host].Tasks:
 		return t, false
-	case portable && (t.Step != "" || !h.Witness): // A witness has no heartbeat, and may be accepting the request just now.
+	case portable && !expired && (t.Step != "" || !h.Witness): // A witness has no heartbeat, and may be accepting the request just now.
 		t.Need = registry.Need{}
-	case gone, late && !t.Committed, why != nil && !h.Witness:
+	case gone, portable && expired, late && !t.Committed, why != nil && !h.Witness:
 		why, t.Need = cmp.Or(why, fmt.Errorf("%s was lost before it had finished the task: try again", t.Host)), registry.Need{}
 	default:
 		return t, false

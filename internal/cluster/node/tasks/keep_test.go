@@ -19,6 +19,7 @@ func TestTakeUp(t *testing.T) {
 	lh, rc := recordstest.Host(t, "a")
 	rn, now := NewRunner(lh, rc, nil), time.Now()
 	rn.Register(client.TaskMove, Kind{Portable: true})
+	rn.Register(client.TaskPutBack, Kind{Portable: true, Expires: true})
 	s := &registry.Snapshot{Alive: map[string]registry.Alive{"a": {Tasks: true}, "up": {Tasks: true}},
 		Nodes: []client.Node{{Name: "a"}, {Name: "up"}, {Name: "down"}, {Name: "dead", Dead: "yes"}}}
 	changes := map[string]func(*registry.Task){
@@ -26,6 +27,7 @@ func TestTakeUp(t *testing.T) {
 		"committed":   func(t *registry.Task) { t.Committed = true },
 		"cancelled":   func(t *registry.Task) { t.CancelledBy = "alice" },
 		"portable":    func(t *registry.Task) { t.Kind = client.TaskMove },
+		"expiring":    func(t *registry.Task) { t.Kind = client.TaskPutBack },
 		"deleted":     func(t *registry.Task) { t.Made = now },
 		"crashing":    func(t *registry.Task) { t.Restarts = maxRestarts },
 		"rolled-back": func(t *registry.Task) { t.Generation++ },
@@ -34,6 +36,7 @@ func TestTakeUp(t *testing.T) {
 		"a": continues, "a late": undoes, "a late committed": continues, "a crashing": undoes, "a deleted": undoes, "a committed rolled-back": drops,
 		"up late cancelled portable": leaves, "down": leaves, "down portable": continues, "down late": undoes, "down cancelled": undoes,
 		"down late committed": leaves, "dead committed": undoes, "removed": undoes,
+		"down expiring": continues, "down expiring late": undoes, "down expiring crashing": undoes, "a expiring late": undoes, "down portable late": continues,
 	} {
 		words := strings.Fields(facts)
 		task := registry.Task{Task: client.Task{Host: words[0], State: client.TaskRunning}, Step: "copy", Updated: now}

@@ -49,6 +49,8 @@ type Kind struct {
 	New  func() Work // makes the value into which a record is decoded
 	// Portable says that the task keeps nothing on its host, so another one continues it if that host is down.
 	Portable bool
+	// Expires says that a Portable task is given up after a long interruption, or after many, as all other tasks are.
+	Expires bool
 }
 
 // ErrTooLate is the answer of an Undo to a cancellation that the work has overtaken. The task then continues.
