@@ -122,6 +122,8 @@ func (b *Backup) receive(now Time, m Message) error {
 		return b.begin(m)
 	case Entries:
 		return b.entries(now, m)
+	case Timers:
+		return b.adoptTimers(now, m)
 	case Members:
 		return b.members(m)
 	case Stable:
@@ -460,6 +462,9 @@ func (b *Backup) patience() Time {
 // lease for Timeout after this side last heard of it, not longer.
 func (b *Backup) judge() {
 	if why := b.verdict(b.patience()); why != "" {
+		if !b.life.unreachable {
+			b.timeouts++
+		}
 		b.lost(why)
 	}
 }
@@ -597,6 +602,7 @@ func (b *Backup) Primary(now Time) (*Primary, error) {
 	}
 	p, err := NewPrimary(now, b.cfg, b.owned, b.complete, b.done.Step, b.released)
 	if err == nil {
+		p.timeouts = b.timeouts
 		p.inherit(now, b.group.primary, b.group.others, b.group.rest)
 	}
 	return p, err

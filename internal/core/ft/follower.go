@@ -37,6 +37,7 @@ type Follower struct {
 	told told
 
 	takeover *Takeover // until it has rejoined
+	proposed Timers    // until it has confirmed them
 
 	begun bool     // the log is kept
 	start struct { // of the log: the place at Begin
@@ -288,6 +289,8 @@ func (f *Follower) Receive(now Time, m Message) {
 	switch m := m.(type) {
 	case Hello:
 		err = f.greet(now, m)
+	case Timers:
+		err = f.confirmTimers(m)
 	case Ready:
 		err = f.loaded(now, m)
 	case Ack:
@@ -327,6 +330,9 @@ func (f *Follower) greet(now Time, h Hello) error {
 	}
 	f.room, f.takeover = int(min(h.Buffer, 1<<40)), nil
 	f.told.members, f.told.stable = false, 0 // those messages may have been lost with the old channel
+	if f.proposed != (Timers{}) {
+		f.send(f.proposed)
+	}
 	if rejoins {
 		f.become(Protected, fmt.Sprintf("it follows the new primary from entry %d", h.Seq))
 	}
@@ -418,6 +424,7 @@ func (f *Follower) watch(now Time) {
 	if !f.paired() {
 		return
 	}
+	f.proposeTimers(now)
 	f.tick(now)
 	f.progress.run(now, f.cfg.MaxGap)
 	if !f.ready || f.log.bytes() == 0 || f.told.limited && f.log.executed.seq >= f.told.stable {
@@ -454,6 +461,8 @@ func (f *Follower) patience() Time {
 func (f *Follower) judge(now Time) {
 	why := f.verdict(f.patience())
 	switch claim := &f.p.claim; {
+	case why != "" && !f.life.unreachable:
+		f.p.timeouts++
 	case why != "":
 	case f.progress.silence >= f.cfg.Stall:
 		why = "it is alive, but has stopped executing the log"

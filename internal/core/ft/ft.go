@@ -128,6 +128,11 @@
 //
 // flush.pml is the model of this rule, with hosts that lose power and forget what was not flushed.
 //
+// # Changing the timeout
+//
+//  18. A primary shortens its lease before it tells a backup to wait less, and lengthens it only after
+//     that backup has confirmed that it waits longer (timers.go).
+//
 // # What is lost with one failure: nothing
 //
 // Every output that left is in the log of the side that goes on (3, 4, 5). It

@@ -45,7 +45,7 @@ func TestRandom(t *testing.T) {
 var sometimes = []string{
 	"backup went live", "primary won", "primary lost and halted", "backup lost and halted",
 	"lease had run out", "channel resumed", "part of a group discarded", "never activated",
-	"two generations", "both ended", "roles changed", "backup dismissed", "primary was stopped by lag", "survived",
+	"two generations", "both ended", "roles changed", "backup dismissed", "primary was stopped by lag", "survived", "timers changed",
 }
 
 // run is a world with a plan of faults.
@@ -182,12 +182,18 @@ func (r *run) fault() {
 		if old := p.peer; old != nil {
 			r.settleProc(old)
 		}
+		r.cfg = r.cfg.WithTimers(p.p.Timers())
 		b := r.attach(p, r.name(), r.rng.Uint64()|1, Time(r.rng.IntN(2)*r.rng.IntN(40))*Millisecond, Time(r.rng.IntN(30))*Millisecond)
 		r.shake(b)
 		return
 	}
 	if r.seed%3 == 0 && p.p != nil && p.state() == Protected && !p.stopped && r.one(40) {
 		r.move(p) // in the middle of whatever goes wrong
+	}
+	if r.seed%4 == 1 && p.p != nil && !p.stopped && r.one(20) {
+		if err := p.p.SetTimers(Timers{Time(20+r.rng.IntN(80)) * Millisecond, 30 * Millisecond}); err != nil {
+			panic(err)
+		}
 	}
 	q := p.peer
 	if q == nil || !r.one(15) {
@@ -282,6 +288,8 @@ func (r *run) look() {
 			case f == nil || !f.paired():
 			case f.life.broken && f.up:
 				r.seen["channel resumed"]++
+			case f.proposed != (Timers{}):
+				r.seen["timers changed"]++
 			case f.stale(p.now()):
 				r.seen["lease had run out"]++
 			case f.flow.stopped:

@@ -17,6 +17,7 @@ type base struct {
 	owned   event.Epoch // the primary's; the next one is what all copies may claim
 	actions *outbox
 
+	timeouts            int  // peers that were taken for lost without proof
 	retryAt, retryAfter Time // of a claim or fence
 }
 
@@ -43,6 +44,7 @@ type side struct {
 	to      *Follower   // nil on a backup
 	epoch   event.Epoch // that was next when the session began; Hello and heartbeats keep it
 	session uint64
+	timeout Time // that was in use when the session began; Hello keeps it too
 
 	up     bool // there is a channel
 	agreed bool // and the peer's Hello on it fits
@@ -56,7 +58,7 @@ type side struct {
 }
 
 func newSide(now Time, b base, role Role) side {
-	return side{base: b, vm: b.cfg.VM.Hash(), role: role, epoch: b.owned + 1, life: detector{last: now}}
+	return side{base: b, vm: b.cfg.VM.Hash(), role: role, epoch: b.owned + 1, timeout: b.cfg.Timeout, life: detector{last: now}}
 }
 
 // Actions takes the actions that came up since the last call, in order. It is to
@@ -156,7 +158,7 @@ func (s *side) connected(now Time, seq event.Seq, step event.Step) {
 func (s *side) hello(seq event.Seq, step event.Step) Hello {
 	return Hello{
 		Version: ProtocolVersion, Role: s.role, Machine: s.cfg.Machine, VM: s.cfg.VM, Arbiter: s.cfg.Arbiter, Epoch: s.epoch,
-		Session: s.session, Timeout: s.cfg.Timeout, Buffer: uint64(s.cfg.LogBuffer), Seq: seq, Step: step,
+		Session: s.session, Timeout: s.timeout, Buffer: uint64(s.cfg.LogBuffer), Seq: seq, Step: step,
 	}
 }
 
@@ -251,6 +253,7 @@ func (s *base) putOff(now Time) {
 // a process that was stopped has not been listening, and what it finds in its
 // sockets when it wakes counts before its watch does.
 type detector struct {
+	gaps        gaps
 	last        Time // of the calls to run
 	silence     Time // since the last sign of life
 	breathless  Time // since the last sign of its host, which a sign of life is too
@@ -272,5 +275,6 @@ func (d *detector) run(now, most Time) {
 
 func (d *detector) heard(now, most Time) {
 	d.run(now, most)
+	d.gaps.heard(now)
 	d.silence, d.breathless, d.unreachable = 0, 0, false
 }

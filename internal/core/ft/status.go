@@ -25,12 +25,14 @@ type Status struct {
 	Backup   Progress
 	Held     int // outputs
 	Released event.OutputID
-	Deferred int // flushes that the guest knows of, and that a backup has not reported
+	Timeouts int  // how often this copy has taken a silent peer for lost; only a primary tells
+	Lateness Time // of a heartbeat in the last seconds, at most
+	Deferred int  // flushes that the guest knows of, and that a backup has not reported
 }
 
 // Status returns the present state. Wait, Share and Trip return parts of it, and are cheap enough for every turn.
 func (p *Primary) Status() Status {
-	s := Status{State: p.state, Epoch: p.owned, Wait: p.Wait(), Share: p.Share(), Trip: p.trip(),
+	s := Status{State: p.state, Epoch: p.owned, Wait: p.Wait(), Share: p.Share(), Trip: p.trip(), Timeouts: p.timeouts, Lateness: p.lateness(),
 		Last: p.seq, Held: len(p.out.queue), Released: p.out.released, Deferred: len(p.deferred.flushes)}
 	counted := false
 	for _, f := range p.followers {

@@ -50,6 +50,7 @@ const (
 	wireMembers
 	wireStable
 	wireTakeover
+	wireTimers
 )
 
 // AppendMessage appends the encoding of m to dst. The channel carries it behind
@@ -66,6 +67,7 @@ const (
 //	7 Members  kind, epoch, the primary's name, then up to the end the name and address of each other backup
 //	8 Stable   kind, seq
 //	9 Takeover kind, epoch, session, from, to, the primary's name, the former primary's name
+//	10 Timers  kind, timeout and greatest lag in ns
 //
 // kind, role and reason are one byte each. A name or an address is its length and its bytes.
 func AppendMessage(dst []byte, m Message, codec Codec) ([]byte, error) {
@@ -100,6 +102,8 @@ func AppendMessage(dst []byte, m Message, codec Codec) ([]byte, error) {
 			dst = appendText(appendText(dst, other.Name), other.Address)
 		}
 		return dst, nil
+	case Timers:
+		return appendUvarints(append(dst, wireTimers), uint64(m.Timeout), uint64(m.Lag)), nil
 	case Stable:
 		return appendUvarints(append(dst, wireStable), uint64(m.Seq)), nil
 	case Takeover:
@@ -143,6 +147,8 @@ func DecodeMessage(b []byte, codec Codec) (Message, error) {
 		m = r.ack()
 	case wireMembers:
 		m = r.members()
+	case wireTimers:
+		m = Timers{r.time(), r.time()}
 	case wireStable:
 		m = Stable{event.Seq(r.uvarint())}
 	case wireTakeover:

@@ -56,6 +56,7 @@ var wireCases = []struct {
 	{Ack{Received: 5, Progress: Progress{Executed: 4, Step: 3, Disk: 2}, Echo: 1}, "04 05 04 03 02 01"},
 	{Members{Epoch: 3, Primary: "a", Others: []Member{{"b", "h:1"}}}, "07 03 0161 0162 03683a31"},
 	{Stable{300}, "08 ac02"},
+	{Timers{300, 1}, "0a ac02 01"},
 	{Takeover{Epoch: 3, Session: 2, From: 5, To: 7, Primary: "b", Former: "a"}, "09 03 02 05 07 0162 0161"},
 	{Bye{Why: Diverged, Seq: 5, Text: "why"}, "05 03 05 776879"},
 }

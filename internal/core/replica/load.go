@@ -68,6 +68,9 @@ func (r *backup) begin(hello ft.Hello) (err error) {
 		cfg.Arbiter = hello.Arbiter
 		cfg = cfg.WithTimeout(hello.Timeout)
 	}
+	if r.cfg.FollowsTimeout {
+		cfg = cfg.WithTimers(ft.Timers{Timeout: hello.Timeout, Lag: cfg.LagStop})
+	}
 	b, err := ft.NewBackup(r.now, cfg, hello.Epoch-1)
 	if err != nil {
 		return err

@@ -30,6 +30,9 @@ import (
 
 // Config is how a replica runs.
 type Config struct {
+	// FollowsTimeout has a backup take the timeout of its primary, instead of refusing one that differs.
+	FollowsTimeout bool
+
 	FT ft.Config
 	// Slice is the number of steps that the machine executes in one go, at first: where
 	// time passes meanwhile, it follows how fast the machine is.
@@ -185,6 +188,7 @@ type side interface {
 	State() ft.State
 	Status() ft.Status
 	Share() int
+	Timers() ft.Timers
 	Deadline() ft.Time
 	Fail(now ft.Time, why string)
 }
