@@ -50,7 +50,8 @@ type Release int
 const (
 	Release07      Release = 7
 	Release08      Release = 8
-	CurrentRelease         = Release08
+	Release09      Release = 9
+	CurrentRelease         = Release09
 )
 
 func (r Release) String() string { return fmt.Sprintf("0.%d", int(r)) }

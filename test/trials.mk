@@ -244,9 +244,9 @@ suspicion: build ## stop replicas for up to 200 ms again and again on busy cores
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	$(E2E)/failover -run TestBusyPair/slow
 
-#> computing SAMPLE=8000: [the LAN of a simulated site](#the-status-against-the-truth), with single faults and pairs
-truth: ## the status and tandem's own moves on a simulated LAN, in all scenarios; SAMPLE=n runs fewer, and SCENARIO='text' traces one
-	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run TestRules ./test/truth -args -sample $(or $(SAMPLE),0) -scenario '$(SCENARIO)'
+#> computing SAMPLE=200 SEEDS=400: the machines and the LAN of [a simulated cluster](#the-status-against-the-truth), and an operator's commands
+truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SEEDS random ones; SCENARIO='text' traces one
+	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run 'TestRules$(if $(SCENARIO),,|TestSeeds)' ./test/truth -args -sample $(or $(SAMPLE),20) -seeds $(or $(SEEDS),40) -scenario '$(SCENARIO)'
 
 #> waiting root: the LAN of real daemons, in a sample of the simulator's scenarios
 truth-real: tools build ## a sample of those scenarios on real daemons, or the one in SCENARIO; as root
@@ -390,7 +390,7 @@ release-test: export ARCHES = $(shell $(GO) env GOARCH)
 release-test: tools tofu release ## Ansible and OpenTofu find the role and the provider in a release's packages and archives; as root
 	TANDEM_TOFU=$(TOFU) TANDEM_RELEASE=$(CURDIR)/$(DIST)/release $(E2E)/admin -run 'TestRelease$$'
 
-LAST_RELEASE = 78f46fc
+LAST_RELEASE = 3c95e5b
 ansible-test: TOOLS = ansible-core openssh-client curl mmdebstrap systemd-container iproute2 dnsmasq-base
 ansible-test: ARCHES = $(shell $(GO) env GOARCH)
 #> waiting root: nothing, but the playbooks install and upgrade a cluster

@@ -48,8 +48,8 @@ func clusterDead() *cobra.Command {
 		"Without a quorum, run the command on the last server, name every machine that is lost, and add --yes.\n" +
 		"That server then continues alone, and VMs that were waiting continue without a reboot. Make sure that\n" +
 		"the machines are really off: if they are only unreachable, VMs run twice and writes are lost.\n\n" +
-		"A VM with replicated disks that was not waiting on that server needs tandem start --from-stale,\n" +
-		"because the other server may have written to it for longer."
+		"A VM with replicated disks that was not waiting on that server needs the other server back, or\n" +
+		"tandem start --from-stale, because the other server may have written to it for longer."
 	c.Example = "  tandem cluster dead b\n  tandem cluster dead b w --yes"
 	c.Flags().BoolVar(&yes, "yes", false, "let this host continue alone if etcd has no quorum")
 	c.Flags().BoolVar(&yes, "force", false, "the same as --yes")

@@ -52,6 +52,7 @@ type replicaFlags struct {
 	additional bool
 	keptMemory uint // a descriptor
 	rehearse   bool
+	follows    bool
 	testFrames string // the name of this machine
 	resume     string // a snapshot
 	generation uuid.UUID
@@ -118,6 +119,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.StringVar(&f.owner, "owner", "", "unique token, never used before, that identifies this process in its claims; default: a random token")
 	fs.Uint64Var(&f.epoch, "epoch", 0, "epoch that a primary must claim, or else exit; default: whichever epoch is next")
 	fs.StringVar(&f.keep, "snapshots", "", "directory for this VM's snapshots, which the backup takes if there is one; give it to both copies")
+	fs.BoolVar(&f.follows, "follow-timeout", false, "as a backup, use the timeout of the primary instead of refusing one that differs")
 	fs.BoolVar(&f.rehearse, "rehearse", false, "keep testing that this copy can write to etcd and beside its replicated disks; the status shows the outcome")
 	fs.StringVar(&f.testFrames, "test-frames", "", "name of this machine, with which the taps keep sending test frames that the daemons of other machines answer")
 	fs.StringVar(&f.disks, "disk-dir", "", "directory of the disks that are given as replicated:ID, which tandem node keeps")
@@ -241,7 +243,7 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Rehearse: f.rehearse, TestFrames: f.testFrames, Ended: func(last event.Seq) { f.last = last },
 		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.confine.enter, Log: diagnostics()}
-	c.Urgent = vmspec.TimersOf(f.vm.Spec).Urgent
+	c.Urgent, c.Replica.FollowsTimeout = vmspec.TimersOf(f.vm.Spec).Urgent, f.follows
 	c.HostCPUs, _ = vmspec.HostCPUs(f.vm.Spec) // it has been checked
 	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
 		delay, _ := time.ParseDuration(f.vm.Spec.MaxDelay)

@@ -34,10 +34,20 @@ const timerSlack = 10 * time.Millisecond
 // Prioritize raises the scheduling priority of this process, with the threads that
 // it will have. Without the right to (CAP_SYS_NICE, RLIMIT_NICE) nothing changes,
 // and a host that is short of CPU may see needless failovers.
-func Prioritize() error { return prioritize(priority) }
+func Prioritize() error { return prioritize("self", priority) }
 
 // PrioritizeFully puts this process before the other replicas too. A real-time policy would let a busy guest stop the host.
-func PrioritizeFully() error { return prioritize(-20) }
+func PrioritizeFully() error { return prioritize("self", highestPriority) }
+
+const highestPriority = -20
+
+// PrioritizeReplica is Prioritize or PrioritizeFully for a replica that runs, and has given up the right to do that itself.
+func PrioritizeReplica(pid int, fully bool) error {
+	if fully {
+		return prioritize(strconv.Itoa(pid), highestPriority)
+	}
+	return prioritize(strconv.Itoa(pid), priority)
+}
 
 // Pin keeps this process on some CPUs, with the threads that it will have. Without any it does nothing.
 func Pin(cpus []int) error {
@@ -57,8 +67,8 @@ func Pin(cpus []int) error {
 	return err
 }
 
-func prioritize(priority int) error {
-	threads, err := threads()
+func prioritize(process string, priority int) error {
+	threads, err := threadsOf(process)
 	if err != nil {
 		return err
 	}
@@ -81,8 +91,10 @@ func LeanScheduler() {
 }
 
 // threads are those of this process, in the order of their numbers.
-func threads() (threads []int, err error) {
-	tasks, err := os.ReadDir("/proc/self/task")
+func threads() ([]int, error) { return threadsOf("self") }
+
+func threadsOf(process string) (threads []int, err error) {
+	tasks, err := os.ReadDir("/proc/" + process + "/task")
 	for _, t := range tasks {
 		if tid, err := strconv.Atoi(t.Name()); err == nil {
 			threads = append(threads, tid)

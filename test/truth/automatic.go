@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/condition"
-	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/vmspec"
 )
 
@@ -55,23 +53,22 @@ func Automated(sc Scenario, seed uint64) Scenario {
 
 func automate(s *client.Spec) {
 	s.OnCheckFailure, s.OnPowerOff, s.StartTimeout = vmspec.Reboot, vmspec.Start, startTimeout.String()
-	s.Disks = []client.Disk{"block:/dev/shared"}
 	if len(s.Checks) > 0 {
 		s.CheckCommands = []string{"redis-cli ping"}
 	}
 }
 
 func (s *simulation) tempt(kind Kind) {
-	end := s.now.Add(outageTime)
+	end := time.Now().Add(outageTime)
 	switch kind {
 	case Recovery:
-		s.recovers = s.now
+		s.recovers = time.Now()
 	case HungAgent:
 		s.hungAgent = true
 	case DiskOutage:
 		s.diskBack = end
 	case Work:
-		s.records.Noted = s.records.Noted.With(condition.Mute{VM: vmName, Mute: client.Mute{Condition: vmName, Until: end}})
+		s.mute(vmName, outageTime)
 		s.pauseUntil(end.Add(resumeTime))
 	}
 }
@@ -94,42 +91,20 @@ func (s *simulation) runService() {
 		}
 	}
 	s.lan = lanOf(s.site, s.faults)
-	s.lan.deadService = s.lan.deadService || s.now.Before(s.ready)
-	c := s.records.Copies[vmName][machines[s.primary]]
-	if c.Trouble, c.TroubleSlot = "", 0; s.now.Before(s.diskBack) {
-		c.Trouble, c.TroubleSlot = "it does not answer", 1
-	}
-	s.records.Copies[vmName][machines[s.primary]] = c
+	s.lan.deadService = s.lan.deadService || time.Now().Before(s.ready)
 }
 
 // isUnsettled reports whether the cluster has not had StepTime since a change that no step has made, or can't see into the guest.
 func (s *simulation) isUnsettled() bool {
-	return s.hungAgent || s.now.Sub(s.ready) < StepTime || s.now.Sub(s.restarted) < StepTime
+	return s.hungAgent || time.Since(s.ready) < StepTime || time.Since(s.restarted) < StepTime
 }
 
-// restartGuest does what evidence.Collector.RestartGuests does, and checks rule 6.
-func (s *simulation) restartGuest() {
-	if owner := slices.Index(machines, s.records.Claims[vmName].Node); !s.site.Automatic || owner < 0 || !s.isUp(owner) {
-		return
-	}
-	y := judge.SurveyOf(s.records, s.now)
-	s.records.Proofs[vmName], _ = y.GraceOf(&s.info)
-	r, due := y.RestartOf(&s.info)
-	if !due {
-		return
-	}
-	s.log("restart: %s", r.Why)
-	s.records.Proofs[vmName], s.restarted = r.Proof, s.now
-	if !r.Reboot {
-		s.require(s.off != nil, "rule 6: a guest that has not powered off is started", "")
-		s.Starts++
-		s.do(Action{Kind: Start})
-		return
-	}
+// checkReset checks rule 6, when a daemon resets the guest.
+func (s *simulation) checkReset() {
 	l := lanOf(s.site, s.faults)
-	s.require(!s.now.Before(s.ready), "rule 6: a reset interrupts a recovery or planned work", "")
-	unreachable := s.hungAgent && !s.guest.ip.IsValid() // it serves nobody, and looks like a guest that hangs
+	s.require(!time.Now().Before(s.ready), "rule 6: a reset interrupts a recovery or planned work", "")
+	s.require(s.live == nil || !s.live.Guest.LinkDown, "rule 6: a guest is reset while tandem holds its link down", "")
+	unreachable := s.hungAgent && (!s.guest.ip.IsValid() || l.deadNetwork) // it serves nobody, and looks like a guest that hangs
 	s.require(l.deadService || l.hungService || l.hungGuest || unreachable, "rule 6: a guest that works is reset", "")
-	s.Resets++
-	s.do(Action{Kind: Reboot})
+	s.Resets, s.restarted = s.Resets+1, time.Now()
 }

@@ -3,119 +3,105 @@
 package truth
 
 import (
+	"cmp"
 	"slices"
-	"strconv"
+	"syscall"
 	"time"
 
-	"tandem/internal/cluster"
-	"tandem/internal/cluster/registry"
+	"tandem/client"
+	"tandem/internal/cluster/notify"
 	"tandem/internal/host/control"
+	"tandem/test/machines"
 )
 
-// replica is a copy of the VM. The protocol has a simulator of its own, so here it always works.
-type replica struct {
-	token  string
-	cloned time.Time
-	status control.Status
-}
+// This file makes a simulation a machines.World.
 
-func (s *simulation) hasBackup() bool {
-	return s.primary != none && s.servers[1-s.primary].copy != nil && !s.now.Before(s.servers[1-s.primary].copy.cloned)
-}
-
-func (s *simulation) instance() cluster.Instance {
-	in := cluster.Instance{VM: vmName, Version: 1, Arbiter: true, Fence: true, Size: cluster.Size{CPUs: 1, Memory: 1 << 28}, Endangered: s.lan.ports[2].cluster}
-	in.Revision = cluster.Revision(s.records.States[vmName].Revision)
-	if s.off != nil {
-		in.Owner, in.Primary = s.off.Host, *s.off
+// Tick follows the copies, and runs the guest and its client.
+func (s *simulation) Tick() {
+	s.live, s.primary = nil, none
+	for _, r := range s.Replicas() {
+		if r.Serves() {
+			s.require(s.live == nil, "rule 8: two copies serve", "")
+			s.live, s.primary = r, indexOf(r.Machine)
+		}
+		if s.taps[r] == nil {
+			s.taps[r] = &control.Rehearsal{}
+		}
+		s.rehearse(indexOf(r.Machine), s.taps[r], machines.Tick)
 	}
-	if s.primary == none {
-		return in
-	}
-	in.Owner, in.Primary = machines[s.primary], cluster.Copy{Host: machines[s.primary], State: cluster.Running}
-	if other := 1 - s.primary; s.hasBackup() {
-		in.Backup = cluster.Copy{Host: machines[other], State: cluster.Protected}
-	} else if s.servers[other].copy != nil {
-		in.Backup = cluster.Copy{Host: machines[other], State: cluster.Cloning}
-	}
-	return in
-}
-
-func (s *simulation) execute(a cluster.Action) {
-	s.log("plan: %v", a)
-	switch to := slices.Index(machines, a.To); a.Kind {
-	case cluster.StartPrimary:
-		s.startCopy(to)
-		s.claim(to)
-		s.moves, s.off = 0, nil
-		s.guest, s.records.States[vmName] = guest{booted: s.now}, registry.State{Epoch: s.records.Claims[vmName].Epoch, Revision: s.vm().Revision}
-	case cluster.CloneBackup:
-		s.startCopy(to)
-	case cluster.SwapRoles:
-		s.checkMove(to, a.Cause == cluster.Asked)
-		s.endCopy(s.primary)
-		s.claim(to)
-	case cluster.PowerOff:
-		s.powerOff()
-	default:
-		s.fail("the planner asks for %v, which two servers never need", a)
-	}
-}
-
-func (s *simulation) startCopy(i int) {
-	s.tokens++
-	c := &replica{token: strconv.Itoa(s.tokens), cloned: s.now.Add(cloneTime)}
-	c.status.Rehearsal = &control.Rehearsal{Arbiter: &control.Attempt{Passed: true}}
-	s.servers[i].copy, s.changed = c, s.now
-	s.records.Copies[vmName][machines[i]] = registry.Copy{Token: c.token, Alive: true, Rehearses: true}
-}
-
-func (s *simulation) endCopy(i int) {
-	s.servers[i].copy, s.changed = nil, s.now
-	s.records.Copies[vmName][machines[i]] = registry.Copy{}
-}
-
-func (s *simulation) claim(i int) {
-	s.primary = i
-	s.records.Claims[vmName] = registry.Claim{Epoch: s.records.Claims[vmName].Epoch + 1, Node: machines[i], Owner: s.servers[i].copy.token}
-}
-
-func (s *simulation) powerOff() {
-	s.endCopy(0)
-	s.endCopy(1)
-	s.primary, s.guest = none, guest{}
-}
-
-// guestPowersOff ends both copies in order, although nobody has asked for that.
-func (s *simulation) guestPowersOff() {
-	if !s.guestIsUp() {
-		return
-	}
-	host := machines[s.primary]
-	s.powerOff()
-	s.off = &cluster.Copy{Host: host, State: cluster.PoweredOff}
-	s.records.Copies[vmName][host] = registry.Copy{Token: s.records.Claims[vmName].Owner, End: control.EndOff, Unasked: true}
-}
-
-// runCopies ends the copies on hosts that are lost, and has the others send their test frames.
-func (s *simulation) runCopies(tick time.Duration) {
-	for i := range s.servers {
-		switch c, lost := s.servers[i].copy, s.servers[i].off || s.lan.ports[i].cluster; {
-		case c == nil:
-		case !lost:
-			s.rehearse(i, c.status.Rehearsal, tick)
-			if c.status.Addresses = s.guest.used; s.now.Sub(c.cloned) < tick {
-				s.changed = s.now
-			}
-		case i != s.primary:
-			s.endCopy(i)
-		case s.hasBackup():
-			s.endCopy(i)
-			s.claim(1 - i)
-		default:
-			s.powerOff()
+	for i, m := range s.Machines {
+		if s.has(Busy, m.Name) && time.Since(m.Stalled) > 2700*time.Millisecond {
+			m.Stalled = time.Now().Add(300 * time.Millisecond)
+		}
+		if !s.isUp(i) {
+			s.absent[i] = time.Now()
 		}
 	}
+	s.runService()
+	s.runGuest()
+	s.watch()
+}
+
+func indexOf(m *machines.Machine) int { return slices.Index(names, m.Name) }
+
+func (s *simulation) hasBackup() bool { return s.live != nil && s.live.State == control.Protected }
+
+// Boot implements machines.World.
+func (s *simulation) Boot(r *machines.Replica) {
+	s.require(s.live == nil || !s.live.Serves(), "rule 6: a VM that serves is started again", "")
+	s.require(r.Guest.Writes >= s.writes, "rule 8: the VM boots without writes that were acknowledged", "")
+	if s.poweredOff {
+		s.require(s.site.Automatic, "rule 6: a guest that has powered off is started", "")
+		s.Starts, s.restarted = s.Starts+1, time.Now()
+	}
+	s.guest, s.moves, s.poweredOff = guest{booted: time.Now()}, 0, false
+}
+
+// Describe implements machines.World.
+func (s *simulation) Describe(r *machines.Replica, st *control.Status) {
+	st.Addresses, st.Rehearsal.Taps = s.guest.used, cmp.Or(s.taps[r], st.Rehearsal).Taps
+	if r.Primary && time.Now().Before(s.diskBack) {
+		st.DiskTrouble, st.TroubleSlot = "it does not answer", 1
+	}
+	if r == s.live && s.guestIsUp() && !s.hungAgent && s.site.Told {
+		root := client.GuestFileSystem{MountPoint: "/", Type: "ext4", Total: 8 << 30, Free: 4 << 30}
+		if s.has(FullDisk, "") {
+			root.Free = 3 << 20
+		}
+		st.Agent = &client.GuestInfo{FileSystems: []client.GuestFileSystem{root}}
+	}
+}
+
+// Ordered implements machines.World.
+func (s *simulation) Ordered(r *machines.Replica, command control.Command) {
+	s.Logf("%s: its daemon orders %s", r.Machine.Name, command)
+	switch command {
+	case control.CmdReset:
+		s.checkReset()
+		s.guest.reboot()
+	case control.CmdSwitch, control.CmdYield:
+		s.checkMove(indexOf(r.Machine), indexOf(r.Peer.Machine))
+	case control.CmdPowerOff, machines.Signal:
+		s.require(!r.Serves() || !s.wanted, "rule 6: a daemon ends a copy that serves", "")
+	}
+}
+
+// HearsLAN implements machines.World. A bridge that has tagged guests still hears the untagged VLAN.
+func (s *simulation) HearsLAN(m *machines.Machine) bool {
+	p := s.lan.ports[indexOf(m)]
+	return p.passes() || s.lan.tag != Untagged && !p.cluster
+}
+
+// Deliver implements machines.World.
+func (s *simulation) Deliver(from *machines.Machine, m notify.Message) error {
+	if s.lan.ports[indexOf(from)].cluster {
+		return syscall.EHOSTUNREACH
+	}
+	s.Logf("%s: message: %s\n%s", from.Name, m.Title, m.Text)
+	s.Messages = append(s.Messages, m)
+	s.checkMessage(m)
+	s.checkMachinesIn(m, indexOf(from))
+	return nil
 }
 
 func (s *simulation) rehearse(i int, r *control.Rehearsal, tick time.Duration) {
@@ -125,10 +111,13 @@ func (s *simulation) rehearse(i int, r *control.Rehearsal, tick time.Duration) {
 	for at := range r.Taps {
 		t, full := &r.Taps[at], false
 		t.OnlySmall = false
-		for other, name := range machines {
+		for other, name := range names {
+			if _, known := t.Responders[name]; known {
+				t.Responders[name] += tick.Seconds()
+			}
 			here, there := s.lan.ports[i], s.lan.ports[other]
 			native := t.VLAN != s.guestTag() // the untagged VLAN of a trunk, which the guest does not use
-			if other != i && (name == witness && !there.cluster || name != witness && s.isUp(other)) && (native || here.passes() && there.passes()) {
+			if other != i && s.Machines[other].Runs() && !here.cluster && !there.cluster && (native || here.passes() && there.passes()) {
 				t.Responders[name], t.OnlySmall, full = 0, true, full || !here.large && !there.large
 			}
 		}

@@ -78,7 +78,7 @@ func sites() (list []Site) {
 				for i, o := range s.options() {
 					*o.set = bits>>i&1 != 0
 				}
-				if !s.Automatic && !(s.Told && s.Port) && !(s.ProxyARP && s.EVPN) && !(s.ProxyARP && s.Deaf) {
+				if !s.Automatic && !s.Fast && !(s.Told && s.Port) && !(s.ProxyARP && s.EVPN) && !(s.ProxyARP && s.Deaf) {
 					list = append(list, s)
 				}
 			}
@@ -91,7 +91,7 @@ func sites() (list []Site) {
 func faultSets() [][2][]Action {
 	var faults []Action
 	for _, kind := range portFaults {
-		for _, m := range machines {
+		for _, m := range names {
 			faults = append(faults, Action{kind, m})
 		}
 	}

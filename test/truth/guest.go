@@ -12,6 +12,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host/control"
+	"tandem/test/machines"
 )
 
 // VLAN is the guest's, if it has one.
@@ -35,11 +36,20 @@ type guest struct {
 }
 
 func (s *simulation) guestIsUp() bool {
-	return s.primary != none && s.now.Sub(s.guest.booted) >= bootTime && !s.lan.hungGuest
+	return s.primary != none && time.Since(s.guest.booted) >= bootTime && !s.lan.hungGuest
 }
 
+func (g *guest) reboot() { g.booted, g.ip = time.Now(), netip.Addr{} }
+
+func (s *simulation) guestIsOnline() bool {
+	return s.guestIsUp() && !s.live.Guest.LinkDown && !s.lan.deadNetwork
+}
+
+// isNewSecond reports whether a tick is the first of its second.
+func isNewSecond() bool { return time.Now().Nanosecond() == 0 }
+
 func (s *simulation) isServed() bool {
-	return s.guestIsUp() && s.guest.ip == usualAddress && s.lan.serves(s.primary)
+	return s.guestIsOnline() && s.guest.ip == usualAddress && s.lan.serves(s.primary)
 }
 
 // guestTag is the tag that the guest gives its frames.
@@ -53,7 +63,7 @@ func (s *simulation) guestTag() uint16 {
 // runGuest gives the guest its address, and has the client look for it.
 func (s *simulation) runGuest() {
 	g := &s.guest
-	if s.guestIsUp() {
+	if s.guestIsOnline() {
 		switch p := s.lan.ports[s.primary]; {
 		case s.lan.deadDHCP: // the lease is short
 			g.ip = netip.Addr{}
@@ -74,8 +84,8 @@ func (s *simulation) runGuest() {
 	if s.guestIsUp() && g.ip.IsValid() {
 		s.table = g.ip
 	}
-	for i := range s.servers {
-		if !g.found && s.isUp(i) && !s.lan.ports[i].in {
+	for i := range min(2, len(s.Machines)) {
+		if !g.found && isNewSecond() && s.isUp(i) && !s.lan.ports[i].in {
 			s.overhear(i, theClient, true)
 		}
 	}
@@ -87,41 +97,15 @@ func (s *simulation) overhear(i int, from registry.Station, broadcast bool) {
 	if s.lan.tag != Untagged {
 		a.LAN.VLAN = VLAN
 	}
-	s.servers[i].prober.Overhear(a, s.now)
+	s.Machines[i].Overhear(a)
 }
 
-// missedQuestion is one that takes until the next tick to time out.
-type missedQuestion struct {
-	probe.Question
-	probe.Outcome
-}
-
-// test lets a daemon ask its questions, and returns its evidence.
-func (s *simulation) test(i int) map[string]registry.Evidence {
-	h := &s.servers[i]
-	for _, m := range h.missed {
-		h.prober.Note(m.Question, m.Outcome, s.now)
-	}
-	var copies []probe.Copy
-	if h.missed = h.missed[:0]; h.copy != nil {
-		copies = []probe.Copy{{VM: vmName, Token: h.copy.token, Primary: i == s.primary, Rehearses: true, Status: &h.copy.status, Heard: s.now}}
-	}
-	evidence, questions := h.prober.Step(h.name, s.records, copies, s.now)
-	for _, q := range questions {
-		if o := s.answer(i, q); len(o.Answering) > 0 {
-			h.prober.Note(q, o, s.now)
-		} else {
-			h.missed = append(h.missed, missedQuestion{q, o})
-		}
-	}
-	return evidence
-}
-
-// answer is what the LAN makes of a host's question.
-func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
+// Ask is what the LAN makes of a host's question.
+func (s *simulation) Ask(m *machines.Machine, q probe.Question) (o probe.Outcome) {
+	i := indexOf(m)
 	l, here := s.lan, s.lan.ports[i]
 	if q.Check.Protocol == vmspec.Command {
-		if s.hungAgent {
+		if s.hungAgent || i != s.primary {
 			return o
 		}
 		if o.Refused = s.guestIsUp() && (l.deadService || l.hungService); s.guestIsUp() && !o.Refused {
@@ -132,8 +116,8 @@ func (s *simulation) answer(i int, q probe.Question) (o probe.Outcome) {
 	if q.Segment.VLAN != s.guestTag() && q.Test != client.TestPort {
 		return o
 	}
-	outside := s.guestIsUp() && l.ports[s.primary].passesGuest()
-	reached := s.guestIsUp() && i == s.primary || outside && here.passes() && !here.toGuest
+	outside := s.guestIsOnline() && l.ports[s.primary].passesGuest()
+	reached := s.guestIsOnline() && i == s.primary || outside && here.passes() && !here.toGuest
 	for _, to := range q.Stations {
 		own, answers := to.IP.IsValid() && to.IP == s.guest.ip, false
 		neighbour := to == theClient && !l.deaf && here.passes()

@@ -14,7 +14,7 @@ type lan struct {
 	firewall               bool
 	hungService, hungGuest bool
 	deadService            bool
-	deadDHCP               bool
+	deadDHCP, deadNetwork  bool
 	moved, duplicated      bool // the guest's address
 }
 
@@ -47,11 +47,12 @@ func lanOf(s Site, faults []Action) lan {
 	has := func(kind Kind, machine string) bool { return slices.Contains(faults, Action{kind, machine}) }
 	l.firewall, l.deadService, l.deadDHCP = s.Firewall && l.route == direct, has(DeadService, ""), has(DeadDHCP, "") && s.DHCP
 	l.hungService, l.hungGuest = has(HungService, "") && !l.deadService, has(HungGuest, "")
+	l.deadNetwork = has(DeadNetwork, "")
 	l.moved, l.duplicated = has(NewAddress, ""), has(Duplicate, "")
-	for i, m := range machines {
+	for i, m := range names {
 		absent := has(NoVLAN, m) || m == witness && s.Witness != Inside
 		p := port{in: absent || has(LossIn, m), out: absent || has(LossOut, m), large: has(SmallMTU, m)}
-		p.cluster = !s.TwoNetworks && (has(LossIn, m) || has(LossOut, m) || has(NoVLAN, m) && s.Tag == Untagged || p.large && !s.Jumbo)
+		p.cluster = has(Cable, m) || !s.TwoNetworks && (has(LossIn, m) || has(LossOut, m) || has(NoVLAN, m) && s.Tag == Untagged || p.large && !s.Jumbo)
 		if m != witness {
 			p.fromGuest, p.toGuest = has(StickyMAC, m) || has(BlockedMAC, m), has(BlockedMAC, m)
 		}
@@ -71,7 +72,7 @@ func (p port) passesGuest() bool { return p.passes() && !p.fromGuest && !p.toGue
 
 // serves reports whether the client would be served by a guest that has booted on a host.
 func (l lan) serves(host int) bool {
-	works := !l.deadService && !l.hungService && !l.hungGuest
+	works := !l.deadService && !l.hungService && !l.hungGuest && !l.deadNetwork
 	return works && l.ports[host].passesGuest() && !l.ports[host].large && !l.deadDHCP && !l.moved && !l.duplicated
 }
 

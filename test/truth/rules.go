@@ -4,6 +4,7 @@ package truth
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,9 +19,13 @@ import (
 //  1. If the client is not served, the answer is not yes, and somebody is told. If it is served, nobody is told that the VM is down.
 //  2. A failover is said to work only if the client would be served after it.
 //  3. If some host could serve the client, it is served. No move of tandem's own leaves it worse off, and VMs don't move back and forth.
-//  4. An all-clear is sent only when the trouble has ended.
+//  4. An all-clear is sent only when the trouble has ended, and no message calls a machine down that is back.
 //  5. No trouble hides another, muted or not. A check that would fail has a condition, and each condition that is not muted is told.
 //  6. No reset interrupts a service that works, recovers or is being worked on, and a guest that is started was off.
+//     Nor is a guest reset that tandem itself hinders.
+//  7. Once all machines are back, the report agrees with the client (report.go).
+//  8. No acknowledged write is lost, and an operator who follows the remedies ends with a protected VM (operator.go).
+//  9. The records equal the facts (records.go), and each daemon stops when it is told to.
 //
 // So that saying "unknown" is no way out, a site without faults must also be protected.
 
@@ -42,19 +47,28 @@ func (b BlindSpot) IsAvoidable() bool { return b != UntriedFilter && b != NoThir
 // referee knows the truth, and what the operator has been told.
 type referee struct {
 	Result
-	moves      int       // of tandem's own, in this step, since it was started or told to move
-	newFaults  int       // in this step; each may call for a move
-	warned     bool      // of an answer that stays unknown
-	hadAddress bool      // the guest has been seen at the client's address for a whole step
-	tried      [2]bool   // the guest has been seen to be cut off on the server
-	filtered   [2]bool   // it has run there while a filter hid it from the other server
-	served     time.Time // when the client last was
+	diary
+	failed     []string
+	over       bool         // the daemons are being stopped
+	poweredOff bool         // the guest has, and nobody has asked for that
+	absent     [3]time.Time // when each machine was last not up
+	moves      int          // of tandem's own, in this step, since it was started or told to move
+	newFaults  int          // in this step; each may call for a move
+	warned     bool         // of an answer that stays unknown
+	hadAddress bool         // the guest has been seen at the client's address for a whole step
+	tried      [2]bool      // the guest has been seen to be cut off on the server
+	filtered   [2]bool      // it has run there while a filter hid it from the other server
+	served     time.Time    // when the client last was
 	unserved   time.Time
 }
 
-func (s *simulation) fail(format string, args ...any) {
-	if s.Broken == nil {
-		s.Broken = fmt.Errorf(format, args...)
+// Failf notes a broken rule, once for each format.
+func (s *simulation) Failf(format string, args ...any) { s.fail(format, fmt.Errorf(format, args...)) }
+
+func (s *simulation) fail(rule string, err error) {
+	if !s.over && !slices.Contains(s.failed, rule) {
+		s.Logf("BROKEN: %v", err)
+		s.failed, s.Broken = append(s.failed, rule), errors.Join(s.Broken, err)
 	}
 }
 
@@ -63,7 +77,7 @@ func (s *simulation) require(holds bool, rule string, excuse BlindSpot) {
 	switch {
 	case holds:
 	case excuse == "", s.site.Told && excuse.IsAvoidable():
-		s.fail("%s", rule)
+		s.fail(rule, errors.New(rule))
 	case !slices.Contains(s.Limits, excuse):
 		s.Limits = append(s.Limits, excuse)
 	}
@@ -78,13 +92,14 @@ func when(is bool, b BlindSpot) BlindSpot {
 
 // watch follows the truth at every tick.
 func (s *simulation) watch() {
+	s.keepDiary()
 	if s.primary != none && (s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest) {
 		s.filtered[s.primary] = true
 	}
 	if s.isServed() {
-		s.served = s.now
+		s.served = time.Now()
 	} else {
-		s.unserved = s.now
+		s.unserved = time.Now()
 	}
 }
 
@@ -117,17 +132,22 @@ func (s *simulation) undecidable() BlindSpot {
 	return when(s.lan.deaf && (filtered || s.lan.ports[2] != port{} && (!here.in || there != port{})), NoThirdParty)
 }
 
+// mayWait reports whether a server that may have the VM's only current disks can't start it.
+func (s *simulation) mayWait() bool { return !s.isUp(0) || !s.isUp(1) || s.evacuated != [2]bool{} }
+
 func (s *simulation) checkRules() {
+	s.checkRecords()
 	if s.isUnsettled() {
 		return
 	}
 	s.checkConditions()
 	if s.primary == none {
-		s.require(!s.vm().Power || s.off != nil, "rule 3: the VM does not run", "")
+		s.require(s.info.GuestAnswers.Verdict != client.Yes && !s.info.Protected, "rule 1: no copy serves, and the status says that one does", "")
+		s.require(!s.wanted || s.poweredOff || s.mayWait(), "rule 3: the VM does not run", "")
 		return
 	}
 	st, other := s.state(), 1-s.primary
-	told := s.warned || s.hasMuted() || slices.ContainsFunc(s.ledger.Open, func(i notify.Item) bool {
+	told := !s.wanted || s.warned || s.hasMuted() || slices.ContainsFunc(s.ledger.Open, func(i notify.Item) bool {
 		return i.Subject == vmName && (i.Kind == notify.Down || i.GuestAnswers != string(client.Yes))
 	})
 	s.require(st.Served || st.Answers != client.Yes, "rule 1: the client is not served, and the answer is yes", s.hidden(s.primary))
@@ -137,8 +157,8 @@ func (s *simulation) checkRules() {
 		return condition.Accepted(c) && condition.Of(c.Kind).Is(condition.InGuest)
 	})
 	s.require(st.Failover != client.Yes || s.hasBackup() && (vouched || s.lan.serves(other)), "rule 2: the client would not be served after a failover", s.hidden(other))
-	s.require(st.Served || !s.isUp(other) || !s.lan.serves(other), "rule 3: the other host could serve the client", s.undecidable())
-	if len(s.faults) == 0 && s.hasBackup() && (!s.lan.port || s.lan.route != noRoute && !s.lan.firewall || s.info.GuestAnswers.Accepted) {
+	s.require(st.Served || s.mayWait() || s.live.Guest.LinkDown || !s.lan.serves(other), "rule 3: the other host could serve the client", s.undecidable())
+	if len(s.faults) == 0 && s.hasBackup() && s.isUp(0) && s.isUp(1) && s.isUp(2) && !s.live.Guest.LinkDown && (!s.lan.port || s.lan.route != noRoute && !s.lan.firewall || s.info.GuestAnswers.Accepted) {
 		excuse := cmp.Or(when(s.filtered[other], UntriedFilter), when(!s.hadAddress && s.info.GuestAnswers.Doubt == client.DoubtAddress, UnknownAddress))
 		s.require(s.info.Protected && st.Failover == client.Yes && !st.ToldDown, "all is well, and the status does not say so", excuse)
 	}
@@ -148,11 +168,17 @@ func (s *simulation) checkRules() {
 // checkConditions checks rule 5.
 func (s *simulation) checkConditions() {
 	list, l := s.info.Conditions, s.lan
-	s.require(s.off == nil || list.Has(condition.PoweredOff), "rule 5: the guest has powered off, and no condition says so", "")
+	s.require(!s.poweredOff || !s.isUp(indexOf(s.owner.Machine)) || list.Has(condition.PoweredOff), "rule 5: the guest has powered off, and no condition says so", "")
 	if s.primary != none && l.told && (l.deadService || l.hungService || l.hungGuest) {
 		s.require(list.Has(condition.CheckFailing, condition.CheckSilent, condition.CheckImpossible), "rule 5: the service does not work, and no check says so", "")
 	}
-	isOld := func(c client.Condition) bool { return !c.Since.IsZero() && s.now.Sub(c.Since) > 2*notify.Settle }
+	if s.site.Told && s.guestIsUp() && s.isUp(s.primary) {
+		s.require(s.has(FullDisk, "") == list.Has(condition.GuestLowSpace), "rule 5: the status is wrong about the space in the guest", "")
+	}
+	if s.live != nil && !s.mayWait() && s.isUp(2) && (s.has(Busy, "a") || s.has(Busy, "b")) && len(s.faults) == 1 {
+		s.require(s.hasBackup(), "rule 3: a busy server costs the VM its backup", "")
+	}
+	isOld := func(c client.Condition) bool { return !c.Since.IsZero() && time.Since(c.Since) > 2*notify.Settle }
 	for _, c := range list.Unmuted() {
 		if c.Severity != client.SeverityInfo && !condition.IsTransient(c) && isOld(c) {
 			s.require(s.isTold(c), "rule 5: no message has told of "+c.ID, "")
@@ -167,22 +193,22 @@ func (s *simulation) hasMuted() bool {
 // isTold reports whether a condition is part of an open trouble, or was in a message that is sent only once.
 func (s *simulation) isTold(c client.Condition) bool {
 	m := condition.Of(c.Kind)
-	if unguarded := len(s.ledger.Guarded) == 0; unguarded && m.Message == notify.Unprotected {
+	if unguarded := len(s.ledger.Guarded) == 0; (unguarded || s.evacuated != [2]bool{}) && m.Message == notify.Unprotected {
 		return true
 	}
 	tells := func(i notify.Item) bool {
-		return slices.Contains(i.Conditions, c.ID) || i.Subject == c.Component || i.Doubt != "" && i.Doubt == m.Doubt
+		return slices.Contains(i.Conditions, c.ID) || i.Subject == c.Component || i.Subject == c.Cause || i.Kind == notify.SetAside && m.Message == i.Kind || i.Doubt != "" && i.Doubt == m.Doubt
 	}
 	return slices.ContainsFunc(s.ledger.Open, tells) || slices.ContainsFunc(s.ledger.Recent, tells)
 }
 
 // checkMove is called before the VM moves.
-func (s *simulation) checkMove(to int, asked bool) {
-	if asked {
-		s.moves = 0
+func (s *simulation) checkMove(from, to int) {
+	if !s.moveAsked.IsZero() || s.evacuated[from] {
+		s.moves, s.moveAsked = 0, time.Time{}
 		return
 	}
-	s.moves++
+	s.moves, s.primary = s.moves+1, from
 	s.tried[s.primary] = s.lan.ports[s.primary].fromGuest && s.lan.ports[s.primary].passes() && !s.lan.ports[s.primary].large
 	s.require(!s.isServed() || s.lan.serves(to), "rule 3: a move leaves the client worse off", s.undecidable())
 	s.require(s.moves <= max(s.newFaults, 1), "rule 3: the VM moves back and forth", when(s.moves == 2, s.undecidable()))
@@ -191,14 +217,14 @@ func (s *simulation) checkMove(to int, asked bool) {
 // checkMessage is called with each message. Its news may be as old as the time for which it was collected.
 func (s *simulation) checkMessage(m notify.Message) {
 	isDown := func(i notify.Item) bool { return i.Kind == notify.Down && i.Withdrawn == "" }
-	lately := func(t time.Time) bool { return s.now.Sub(t) <= notify.Settle }
+	isOfVM := func(i notify.Item) bool { return i.Subject == vmName }
+	lately := func(t time.Time) bool { return time.Since(t) <= notify.Settle }
 	var hidden, undecidable BlindSpot
 	if s.primary != none {
 		hidden, undecidable = s.hidden(s.primary), s.undecidable()
 	}
 	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
 	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
-	allClear := m.Status == notify.AllClear && !s.hasMuted()
+	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.hasMuted()
 	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
-	s.require(!slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Subject == client.Subject(client.KindHost, m.Host) }), "a host reports itself as down", "")
 }

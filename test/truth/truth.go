@@ -7,8 +7,8 @@
 //	tag=card witness=outside port: vlan@b start; service move; repair
 //
 // The actions of a step follow each other within seconds, and the cluster then gets some time. Simulate runs a scenario
-// with the real packages probe, judge, cluster and notify, on a model of the LAN (lan.go) and of the copies (sim.go).
-// It checks six rules (rules.go). The end-to-end test TestTruth runs the same text on real daemons, and compares.
+// on three real daemons (package machines) and a model of the LAN (lan.go), and checks nine rules (rules.go). The
+// end-to-end test TestTruth runs the same text with real guests, networks and etcd, and compares.
 package truth
 
 import (
@@ -31,6 +31,7 @@ type Site struct {
 	ProxyARP    bool // the router answers all ARP requests in the guest's VLAN, and passes the packets on
 	EVPN        bool // the switches answer ARP requests for the guest from their table, while its port passes its frames
 	Automatic   bool // the guest is reset if a check fails, and started if it powers off (automatic.go)
+	Fast        bool // the VM has --failover-time 50ms
 }
 
 // Place is where the witness is.
@@ -76,29 +77,67 @@ const (
 	Duplicate   Kind = "duplicate"
 )
 
+// Only Random has these faults.
+const (
+	Cable       Kind = "cable"   // a machine loses all its networks
+	Split       Kind = "split"   // it loses only the cluster's
+	Busy        Kind = "busy"    // its copies stand still for 0.3 s in every 3 s
+	DeadNetwork Kind = "network" // inside the guest
+	FullDisk    Kind = "full"    // likewise
+)
+
 // These are events.
 const (
-	Start         Kind = "start"
-	Stop          Kind = "stop"
-	Move          Kind = "move"     // tandem migrate
-	Failover      Kind = "failover" // the primary's host loses power, if the VM has a backup
-	Return        Kind = "return"   // and gets it back
-	Reboot        Kind = "reboot"   // of the guest
-	RestartDaemon Kind = "daemon"   // of one machine
-	PowerCut      Kind = "power-cut"
-	Accept        Kind = "accept"   // tandem ft accept
-	PowerOff      Kind = "poweroff" // inside the guest
-	Mute          Kind = "mute"     // each condition that lasts
-	Repair        Kind = "repair"   // of all faults
+	Failover Kind = "failover" // the primary's host loses power, if the VM has a backup
+	Return   Kind = "return"   // all machines and daemons do
+	Reboot   Kind = "reboot"   // of the guest
+	PowerOff Kind = "poweroff" // inside the guest
+	PowerCut Kind = "power-cut"
+	Election Kind = "election" // the backup crashes just as etcd's leader has a Blip, and some writes are applied late or never
+	Repair   Kind = "repair"   // of all faults
+)
+
+// These happen to one machine.
+const (
+	Off           Kind = "off"
+	On            Kind = "on"
+	Blip          Kind = "blip"  // it loses the cluster's network for 3 s
+	Crash         Kind = "crash" // of its copy
+	RestartDaemon Kind = "daemon"
+	RestartTwice  Kind = "twice" // the daemon is stopped again while it starts
+	KillDaemon    Kind = "kill"  // and it starts again
+	StopDaemon    Kind = "halt"
+)
+
+// These are an operator's commands. The last three name a server.
+const (
+	Start    Kind = "start"
+	Stop     Kind = "stop"
+	Move     Kind = "move"   // tandem migrate
+	Accept   Kind = "accept" // tandem ft accept
+	Mute     Kind = "mute"   // each condition that lasts
+	LinkDown Kind = "link-down"
+	LinkUp   Kind = "link-up"
+	Quicken  Kind = "quicken"  // --failover-time 50ms
+	Slacken  Kind = "slacken"  // the default again
+	Rollback Kind = "rollback" // restore etcd to just before a reboot of the guest, and confirm that
+	Advice   Kind = "advice"   // whatever the remedies say, until the VM is protected
+	Dead     Kind = "dead"     // tandem cluster dead, typed there
+	Evacuate Kind = "evacuate"
+	Restore  Kind = "restore"
 )
 
 var (
-	places      = []Place{Inside, Outside, Routed}
-	taggings    = []Tagging{Untagged, ByCard, ByGuest}
-	machines    = []string{"a", "b", witness}
-	portFaults  = []Kind{NoVLAN, StickyMAC, BlockedMAC, SmallMTU, LossIn, LossOut}
-	guestFaults = []Kind{DeadService, HungService, HungGuest, DeadDHCP, NewAddress, Duplicate}
-	events      = []Kind{Start, Stop, Move, Failover, Return, Reboot, PowerCut, Accept, PowerOff, Mute, Repair}
+	places        = []Place{Inside, Outside, Routed}
+	taggings      = []Tagging{Untagged, ByCard, ByGuest}
+	names         = []string{"a", "b", witness}
+	portFaults    = []Kind{NoVLAN, StickyMAC, BlockedMAC, SmallMTU, LossIn, LossOut}
+	guestFaults   = []Kind{DeadService, HungService, HungGuest, DeadDHCP, NewAddress, Duplicate}
+	events        = []Kind{Failover, Return, Reboot, PowerOff, PowerCut, Election, Repair}
+	machineFaults = []Kind{Cable, Split, Busy}
+	machineEvents = []Kind{Off, On, Blip, Crash, RestartDaemon, RestartTwice, KillDaemon, StopDaemon}
+	commands      = []Kind{Start, Stop, Move, Accept, Mute, LinkDown, LinkUp, Quicken, Slacken, Rollback, Advice}
+	hostCommands  = []Kind{Dead, Evacuate, Restore}
 )
 
 const witness = "w"
@@ -124,7 +163,7 @@ type option struct {
 
 func (s *Site) options() []option {
 	return []option{{"two-networks", &s.TwoNetworks}, {"jumbo", &s.Jumbo}, {"dhcp", &s.DHCP}, {"firewall", &s.Firewall}, {"port", &s.Port}, {"deaf", &s.Deaf},
-		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}}
+		{"told", &s.Told}, {"proxy-arp", &s.ProxyARP}, {"evpn", &s.EVPN}, {"automatic", &s.Automatic}, {"fast", &s.Fast}}
 }
 
 func (s Scenario) String() string {
@@ -162,11 +201,14 @@ func Parse(text string) (Scenario, error) {
 		var actions []Action
 		for word := range strings.FieldsSeq(step) {
 			kind, machine, _ := strings.Cut(word, "@")
-			known := slices.Concat(guestFaults, events, temptations)
+			known := slices.Concat(guestFaults, events, commands, temptations, []Kind{DeadNetwork, FullDisk})
 			if machine != "" {
-				known = append(slices.Clone(portFaults), RestartDaemon)
+				known = slices.Concat(portFaults, machineFaults, machineEvents)
 			}
-			if !slices.Contains(known, Kind(kind)) || machine != "" && !slices.Contains(machines, machine) {
+			if machine != "" && machine != witness {
+				known = append(known, hostCommands...)
+			}
+			if !slices.Contains(known, Kind(kind)) || machine != "" && !slices.Contains(names, machine) {
 				return s, fmt.Errorf("there is no action %q: see the type Kind", word)
 			}
 			actions = append(actions, Action{Kind(kind), machine})

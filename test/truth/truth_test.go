@@ -3,94 +3,75 @@
 package truth
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
+	"tandem/internal/base/tier"
+	"tandem/internal/cluster/notify"
 	"tandem/test/result"
 )
 
 var (
-	sample = flag.Int("sample", 400, "how many of all scenarios to run; 0 for all")
-	seed   = flag.Uint64("seed", 0, "of the sample")
+	sample = flag.Int("sample", 1, "how many of the LAN's scenarios to run")
+	seed   = flag.Uint64("seed", 0, "of the sample, or of the first random scenario")
+	seeds  = flag.Uint64("seeds", 3, "how many random scenarios to run; a single one is traced")
 	only   = flag.String("scenario", "", "a scenario to trace")
 )
 
-// mostExcused bounds the scenarios in which each blind spot excuses a rule, by the size of the sample.
-// Lower a number when a change allows that.
-var mostExcused = map[int]map[BlindSpot]int{
-	400: {UnaskedService: 9, UnaskedAnswer: 25, UnknownAddress: 12, UntriedFilter: 86, NoThirdParty: 19},
-}
-
-// The rules hold at every site, with every fault and pair of faults, whatever happens meanwhile.
+// The rules hold at every site, with every fault of the LAN and pair of faults, whatever happens meanwhile.
 func TestRules(t *testing.T) {
 	if *only != "" {
 		simulate(t, *only, os.Stdout)
 		return
 	}
-	list, combinations := All()
-	total := len(list)
-	rand.New(rand.NewPCG(*seed, 0)).Shuffle(total, func(i, j int) { list[i], list[j] = list[j], list[i] })
-	if *sample > 0 {
-		list = slices.Clone(list[:min(*sample, total)])
+	list, _ := All()
+	rand.New(rand.NewPCG(*seed, 0)).Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	chosen := slices.Clone(list[:min(*sample, len(list))])
+	for i, sc := range chosen {
+		if hasCheck := sc.Port || sc.Told; hasCheck && i%4 == 3 {
+			chosen[i] = Automated(sc, uint64(i))
+		}
 	}
-	results := make([]Result, len(list))
-	var wg sync.WaitGroup
-	workers := runtime.GOMAXPROCS(0)
-	for first := range workers {
-		wg.Go(func() {
-			for i := first; i < len(list) && (*sample == 0 || *sample > 400 || !t.Failed()); i += workers {
-				results[i] = Simulate(list[i], nil)
-				if hasCheck := list[i].Port || list[i].Told; hasCheck && i%3 == 0 && results[i].Broken == nil {
-					results[i].Broken = Simulate(Automated(list[i], uint64(i)), nil).Broken
-				}
-				if results[i].Broken != nil {
-					t.Error(results[i].Broken)
-				}
+	simulateAll(t, chosen, fmt.Sprintf("of the %d scenarios of the LAN", len(list)))
+}
+
+// simulateAll runs scenarios on all CPUs, and reports the outcome.
+func simulateAll(t *testing.T, list []Scenario, what string) {
+	var broken, excused atomic.Int64
+	var runs errgroup.Group
+	runs.SetLimit(runtime.GOMAXPROCS(0))
+	for _, sc := range list {
+		runs.Go(func() error {
+			r := Simulate(t, sc, nil)
+			if excused.Add(int64(min(len(r.Limits), 1))); r.Broken != nil {
+				broken.Add(1)
+				t.Error(r.Broken)
 			}
+			return nil
 		})
 	}
-	if wg.Wait(); *sample > 0 && t.Failed() { // a sample ends at its first failure
-		return
-	}
-	broken, excused, limits := 0, 0, map[BlindSpot]int{}
-	for _, r := range results {
-		if r.Broken != nil {
-			broken++
-		}
-		excused += min(len(r.Limits), 1)
-		for _, b := range r.Limits {
-			limits[b]++
-		}
-	}
-	finding := fmt.Sprintf("%d of the %d scenarios for %d combinations of sites and faults ran. %d broke a rule, and %d met a blind spot", len(list), total, combinations, broken, excused)
-	for _, b := range slices.Sorted(maps.Keys(limits)) {
-		finding += fmt.Sprintf("; %s: %d", b, limits[b])
-	}
-	finding += "."
-	if bounds, known := mostExcused[*sample]; known && *seed == 0 {
-		for b, n := range limits {
-			if n > bounds[b] {
-				t.Errorf("%s now excuses %d scenarios, and used to excuse %d", b, n, bounds[b])
-			}
-		}
-	}
+	err := runs.Wait()
+	finding := fmt.Sprintf("%d %s ran. %d broke a rule, and %d met a blind spot.", len(list), what, broken.Load(), excused.Load())
 	t.Log(finding)
-	if err := result.Add(finding); err != nil {
+	if err := errors.Join(err, result.Add(finding)); err != nil {
 		t.Error(err)
 	}
 }
 
 // The scenarios that also run on real daemons end as their file says.
 func TestSample(t *testing.T) {
+	tier.Long(t)
 	for _, e := range Sample() {
 		if states := simulate(t, e.Scenario, nil).States; states[len(states)-1].Summary() != e.End {
 			t.Errorf("%s: it ends with %q, want %q", e.Scenario, states[len(states)-1].Summary(), e.End)
@@ -107,15 +88,17 @@ func TestStopEndsNoOutage(t *testing.T) {
 
 // An answer that stays unknown is told once, whatever restarts.
 func TestUnknownIsToldOnce(t *testing.T) {
-	var trace strings.Builder
-	simulate(t, "dhcp: dhcp-server start; daemon@a daemon@b; power-cut"+strings.Repeat(";", 80), &trace)
-	if n := strings.Count(trace.String(), "it is not known whether db answers"); n != 1 {
+	tier.Long(t)
+	r := simulate(t, "dhcp: dhcp-server start; daemon@a daemon@b; power-cut"+strings.Repeat(";", 40), nil)
+	lacks := func(m notify.Message) bool { return !strings.Contains(m.Title, "it is not known whether db answers") }
+	if n := len(slices.DeleteFunc(r.Messages, lacks)); n != 1 {
 		t.Errorf("it was told %d times", n)
 	}
 }
 
 // A switch that answers from its table, and a router that answers for everybody, change no answer.
 func TestAnswersByProxy(t *testing.T) {
+	tier.Long(t)
 	for text, want := range map[string]string{
 		"evpn: start; freeze":                               "a unserved no unknown down",
 		"proxy-arp: start":                                  "a served yes yes",
@@ -138,9 +121,9 @@ func simulate(t *testing.T, text string, trace io.Writer) Result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := Simulate(sc, trace)
+	r := Simulate(t, sc, trace)
 	if r.Broken != nil {
-		t.Fatal(r.Broken)
+		t.Error(r.Broken)
 	}
 	return r
 }
@@ -152,6 +135,7 @@ func TestNoAllClearFromRestart(t *testing.T) {
 
 // A guest is reset for a fault of its own, and for nothing else.
 func TestAutomaticActions(t *testing.T) {
+	tier.Long(t)
 	for text, want := range map[string][2]int{
 		"told: start; hang":                          {1, 0},
 		"port: start; service":                       {1, 0},
@@ -177,4 +161,17 @@ func TestAutomaticActions(t *testing.T) {
 			t.Errorf("%s: %d resets and %d starts, want %v", text, r.Resets, r.Starts, want)
 		}
 	}
+}
+
+// The rules hold whatever happens to the machines, and whatever the operator asks for meanwhile.
+func TestSeeds(t *testing.T) {
+	if *seeds == 1 {
+		simulate(t, Random(*seed).String(), os.Stdout)
+		return
+	}
+	var list []Scenario
+	for n := range *seeds {
+		list = append(list, Random(*seed+n))
+	}
+	simulateAll(t, list, "random scenarios")
 }

@@ -109,10 +109,17 @@ func (s Span) sameState(other Span) bool {
 // that server's own network may be at fault.
 func (s Span) beats(other Span) bool {
 	rank := func(s Span) int {
-		if s.Protected {
+		switch {
+		case s.Protected:
+			return 4
+		case s.State == client.StateServed:
 			return 3
+		case s.State == client.StateOff:
+			return 1
+		case s.Weight == Inferred && s.Cause != client.CauseCopiesLost: // a server has read it in the status, while another has guessed "off" afterwards
+			return 2
 		}
-		return slices.Index([]client.ServiceState{client.StateDown, client.StateOff, client.StateServed}, s.State)
+		return 0
 	}
 	return !s.isSum() && !other.isSum() && cmp.Or(cmp.Compare(s.Weight, other.Weight), cmp.Compare(rank(s), rank(other)), cmp.Compare(s.Cause, other.Cause)) > 0
 }

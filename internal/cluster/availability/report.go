@@ -29,12 +29,13 @@ func RecordOf(first Day, days []Day, unstored ...Account) Record {
 	for _, a := range unstored {
 		r.Account = r.With(a)
 	}
+	observed := r.Spans
 	for _, p := range r.Pauses {
 		if p.Length >= shortestOutage {
 			r.Spans = r.Spans.Paint(Span{From: p.At - p.Length, To: p.At, State: client.StateDown, Weight: Certain, Cause: client.Cause(p.Kind)})
 		}
 	}
-	for _, t := range []Timeline{r.Spans, first.Spans} {
+	for _, t := range []Timeline{observed, first.Spans} {
 		if len(t) > 0 && (r.Begins == 0 || t[0].From < r.Begins) {
 			r.Begins = t[0].From
 		}
@@ -61,8 +62,12 @@ func (r Record) Report(vm string, from, to time.Time, present bool) client.Avail
 	if last := len(a.Outages) - 1; last >= 0 {
 		a.Outages[last].Ongoing = present && MillisOf(a.Outages[last].To) == end
 	}
-	for day := from; day.Before(to); day = day.AddDate(0, 0, 1) {
-		until := min(MillisOf(day.AddDate(0, 0, 1)), end)
+	for n := 0; ; n++ {
+		day := DayBegins(from.Year(), from.Month(), from.Day()+n, zone)
+		if !day.Before(to) {
+			break
+		}
+		until := min(MillisOf(DayBegins(from.Year(), from.Month(), from.Day()+n+1, zone)), end)
 		a.Days = append(a.Days, client.ReportDay{Date: day.Format(time.DateOnly), Seconds: r.Seconds(day, until.In(zone))})
 	}
 	for _, p := range r.Pauses {

@@ -15,6 +15,8 @@ type Tests struct {
 	Result   Result
 	Partial  bool   // the VM has a check that this server can't make
 	Checks   bool   // they are checks, and not only questions for the guest's address
+	Local    bool   // the guest runs on this server, so its answers do not cross the LAN
+	CutOff   Millis // since when this server reaches nothing on the LAN; 0 if it does
 	Missed   bool   // one has failed since the last look, even if it passes again
 	Broke    Millis // its last pass before that; 0 if it had none
 	Resumed  Millis // since when all of them pass
@@ -42,34 +44,34 @@ type Sighting struct {
 	Protected bool
 	Cause     client.Cause
 	Boot      uint64 // the epoch in which the guest was last started
+	Told      Millis // when the VM was last started, stopped or changed
+	Checked   Millis // the oldest evidence for a state that is taken from the status; 0 if it is not known
+	Alone     bool   // the server has no current status
 	Gone      bool   // no copy runs
 }
 
 // leastPatience covers the restart of a daemon.
 const leastPatience = 10 * Second
 
-// Sight combines a server's own tests with the VM's status. Without etcd the status is not current, and says only whether the VM should run.
+// Sight combines a server's own tests with the VM's status. Without etcd the status is not current, and does not count.
 func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
-	s := Sighting{Tests: own}
+	s := Sighting{Tests: own, Told: Millis(i.Told) * Second}
 	s.Patience = max(s.Patience, leastPatience)
-	if i.Conditions.Has(condition.Off) {
-		if s.State, s.Missed = client.StateOff, false; current {
-			s.Weight = Seen
-		}
+	switch off := i.Conditions.Has(condition.Off); {
+	case !current:
+		return s.alone()
+	case off:
+		s.State, s.Weight, s.Missed = client.StateOff, Seen, false
 		return s
-	}
-	if !current {
-		i = &client.VMInfo{}
 	}
 	s.Gone = i.Conditions.Has(condition.NotRunning)
 	why, answers := causeOf(i.Conditions), i.GuestAnswers.Verdict == client.Yes
-	byTests := client.Cause(condition.GuestSilent)
-	if own.Checks {
-		byTests = client.Cause(condition.CheckFailing)
-	}
+	byTests := own.cause()
 	switch {
 	case i.Conditions.Has(condition.CutOff):
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, client.Cause(condition.CutOff)
+	case i.Conditions.Has(condition.CardUnplugged) && i.Conditions.Has(condition.GuestSilent): // no address is tested then
+		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
 	case own.Result == Passing && !own.Partial:
 		s.State, s.Weight, s.Protected, s.Cause = client.StateServed, Seen, i.Protected, byTests
 	case own.Result == Failing, own.Result == Failed && !answers, own.Result == Pending && own.Missed:
@@ -77,12 +79,43 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 	case answers && own.Result != Pending:
 		s.State, s.Protected, s.Cause, s.Passed = client.StateServed, i.Protected, byTests, now
 		s.Missed = s.Missed && own.Result == Passing // or else only this server can't reach it
+		s.Checked = max(0, MillisOf(i.GuestAnswers.Checked))
 	case why != "":
 		s.State, s.Cause = client.StateDown, why
 	case i.GuestAnswers.Doubt.Lasting():
 		s.State = client.StateUnobserved
 	}
 	return s
+}
+
+// alone is the sighting of a server without etcd, which may be the one that is cut off. So it is sure only that a guest
+// elsewhere answers, or that its own guest does not.
+func (s Sighting) alone() Sighting {
+	switch s.Alone, s.Cause = true, s.cause(); {
+	case s.CutOff != 0 && s.Local:
+		s.State, s.Cause, s.Missed, s.Broke = client.StateDown, client.Cause(condition.BridgeDown), true, s.CutOff
+		return s
+	case s.CutOff != 0:
+		s.State, s.Cause = client.StateUnobserved, ""
+		return s
+	case s.Result == Passing && !s.Partial:
+		s.State = client.StateServed
+	case s.Result >= Failing, s.Result == Pending && s.Missed:
+		s.State = client.StateDown
+	default:
+		return s
+	}
+	if s.Local == (s.State == client.StateDown) {
+		s.Weight = Seen
+	}
+	return s
+}
+
+func (t Tests) cause() client.Cause {
+	if t.Checks {
+		return client.Cause(condition.CheckFailing)
+	}
+	return client.Cause(condition.GuestSilent)
 }
 
 // causeOf returns the worst condition which says that a VM serves nobody.

@@ -44,6 +44,8 @@ func (t *Track) Note(s Sighting, now Millis) (changed bool) {
 	served := t.Last.State == client.StateServed
 	doubted := s.State == client.StateDown && s.Weight == Inferred && now-from < doubtTime
 	switch {
+	case t.Last.State == client.StateOff && s.State == "" && s.Alone: // it may have been started, so this becomes a gap
+		return false
 	case now-from > s.Patience, served && rebooted:
 		if t.Gap.State == "" {
 			t.Gap = Span{From: max(from, now-longestGap), State: t.Last.State}
@@ -51,6 +53,9 @@ func (t *Track) Note(s Sighting, now Millis) (changed bool) {
 		t.Gap.To, t.Last, from = now, Span{From: now, To: now, State: client.StateUnobserved}, now
 	case served && (s.State == "" || doubted):
 		return false
+	}
+	if 0 < s.Checked && s.Checked < t.Gap.To { // the report of a server that is gone outlives it until etcd has had a quorum for some seconds
+		s.State = ""
 	}
 	t.explainGap(s, rebooted, now)
 	if s.State == client.StateServed {
@@ -67,6 +72,9 @@ func (t *Track) explainGap(s Sighting, rebooted bool, now Millis) {
 	switch gap := t.Gap; {
 	case gap.State == "":
 	case gap.State == client.StateOff:
+		if s.Told+Second > gap.From && (rebooted || s.State != client.StateOff) { // it was started meanwhile
+			gap.To = min(gap.To, s.Told)
+		}
 		t.Spans = t.Spans.Paint(gap)
 	case rebooted || s.Gone:
 		t.Spans = t.Spans.Paint(Span{From: gap.From, To: now, State: client.StateDown, Cause: client.CauseCopiesLost})
@@ -106,7 +114,7 @@ func (t *Track) lapse(s Sighting, from, now Millis) {
 	}
 	t.extend(Span{From: from, To: now, State: s.State, Weight: s.Weight, Cause: s.Cause})
 	if s.Weight == Certain {
-		t.Spans = t.Spans.Paint(Span{From: t.DownSince, To: now, State: client.StateDown, Weight: Certain, Cause: s.Cause})
+		t.Spans = t.Spans.Paint(Span{From: max(t.DownSince, now-explainTime, s.Told), To: now, State: client.StateDown, Weight: Certain, Cause: s.Cause})
 	}
 	if s.State == client.StateOff && t.Stopping != 0 {
 		if now-t.Stopping < shutdownTime {

@@ -68,6 +68,10 @@ const (
 	PrimaryStarved client.ConditionKind = "primary-starved"
 	LinkLimits     client.ConditionKind = "link-limits"
 	GuestFrozen    client.ConditionKind = "guest-frozen"
+	GuestLowSpace  client.ConditionKind = "guest-low-space"
+	FalseAlarms    client.ConditionKind = "false-alarms"
+	CardUnplugged  client.ConditionKind = "card-unplugged"
+	PuttingBack    client.ConditionKind = "putting-back"
 
 	// Its data.
 	DisksFilling    client.ConditionKind = "disks-filling"
@@ -244,6 +248,17 @@ var Table = []Meaning{
 	{Kind: GuestFrozen, Severity: warning, Traits: Outside, Message: notify.GuestFrozen,
 		Means:  "The guest's agent has not confirmed a thaw after a snapshot.",
 		Remedy: "Thaw its file systems in the guest, or run tandem reset {vm}."},
+	{Kind: GuestLowSpace, Severity: warning, Message: notify.Attention,
+		Means:  "The guest's agent reports that less than 10 % of a file system is free. This ends at 15 %.",
+		Remedy: "Delete files in the guest, or enlarge its disk with tandem disk resize."},
+	{Kind: FalseAlarms, Severity: warning, Message: notify.Attention,
+		Means:  "Copies that were only slow have been taken for dead, so the VM runs with a longer timeout than its settings ask for. This ends after 10 calm minutes.",
+		Remedy: "Take load off the servers and their network, reserve CPUs with --host-cpus, or choose a longer --failover-time."},
+	{Kind: CardUnplugged, Severity: info, Traits: Outside,
+		Means: "An operator has taken the link of a network card down. The guest is not reset for its checks meanwhile."},
+	{Kind: PuttingBack, Severity: info, Traits: Outside,
+		Means:  "Files are being put back into the guest. It is not reset for its checks meanwhile.",
+		Remedy: "Follow that with tandem task list."},
 	{Kind: DisksFilling, Severity: info,
 		Means:  "The disks are being filled by a clone or a restore.",
 		Remedy: "Follow that with tandem task list."},

@@ -64,6 +64,8 @@ var runbooks = []Runbook{
 	{kinds{NoAddress, SharedAddress}, []string{"tandem list  # the addresses that the guests use", seeConsole}, "network.md#the-guests-address"},
 	{kinds{ChangePending}, []string{seeInfo, seeNodes}, "tasks.md#continue-after-a-crash"},
 	{kinds{DisksFilling, FillingFailed}, []string{"tandem task list  # its progress, or its error"}, "tasks.md#see-what-is-running"},
+	{kinds{GuestLowSpace}, []string{seeInfo, "tandem disk resize VM 0 40G  # the disk's number and its new size"}, "storage.md#add-remove-or-enlarge-a-disk"},
+	{kinds{FalseAlarms}, []string{seeEvents, "tandem set VM --failover-time 500ms  # also while it runs"}, "fast-failover.md#false-alarms"},
 	{kinds{GuestFrozen}, []string{seeConsole, "fsfreeze --unfreeze /  # in the guest, for each file system"}, "agent.md#a-guest-that-stays-frozen"},
 	{kinds{DiskSetAside}, []string{"tandem disk list  # the copy that was kept"}, "replicated-disks.md#if-the-current-copy-is-lost"},
 	{kinds{DiskDamaged}, []string{"tandem disk verify VM  # the sectors, and how to resolve them"}, "replicated-disks.md#damaged-data"},

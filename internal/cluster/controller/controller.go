@@ -5,7 +5,9 @@
 package controller
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,11 +17,12 @@ import (
 type Controller struct {
 	Name  string
 	Wakes []*Signal
-	// Every is the longest sleep, for what changes with time alone and for trying again.
+	// Every is the longest sleep, for what changes with time alone.
 	Every time.Duration
 	// Vital says that the daemon does not count as working while a pass of this controller hangs.
 	Vital bool
-	Pass  func(context.Context)
+	// Pass returns why its work is not done. It is then tried again soon, and a failure that lasts is logged once.
+	Pass func(context.Context) error
 
 	began atomic.Pointer[time.Time] // of the pass that is under way
 }
@@ -28,25 +31,38 @@ type Controller struct {
 type Table []*Controller
 
 // Run gives each controller a first pass at once, and returns when ctx and all passes have ended.
-func (t Table) Run(ctx context.Context) {
+func (t Table) Run(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	for _, c := range t {
-		wg.Go(func() { c.run(ctx) })
+		wg.Go(func() { c.run(ctx, log) })
 	}
 	wg.Wait()
 }
 
-func (c *Controller) run(ctx context.Context) {
+// quietTime is how long a controller may fail before that is logged. Most failures are conflicts with another host's write.
+const quietTime = 30 * time.Second
+
+func (c *Controller) run(ctx context.Context, log *slog.Logger) {
 	woken, stop := Listen(c.Wakes...)
 	defer stop()
-	for ctx.Err() == nil {
+	var failing time.Time // since when
+	for logged := false; ctx.Err() == nil; {
 		c.began.Store(new(time.Now()))
-		c.Pass(ctx)
+		err := c.Pass(ctx)
 		c.began.Store(nil)
+		sleep := c.Every
+		if err == nil {
+			failing, logged = time.Time{}, false
+		} else if failing = cmp.Or(failing, time.Now()); time.Since(failing) < quietTime {
+			sleep = min(sleep, time.Second)
+		} else if !logged && ctx.Err() == nil {
+			logged = true
+			log.Warn("a controller keeps failing", "controller", c.Name, "err", err)
+		}
 		select {
 		case <-ctx.Done():
 		case <-woken:
-		case <-Next(c.Every):
+		case <-Next(sleep):
 		}
 	}
 }

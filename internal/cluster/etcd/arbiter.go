@@ -48,6 +48,8 @@ func ValidName(s string) bool { return vmName.MatchString(s) }
 // of them is dead, silent or cut off from the others makes no difference then. The
 // same claim entered twice is one.
 type Arbiter struct {
+	Via Provider // it may be replaced before the first use
+
 	path, vm string // of the Config, which a node rewrites as members come and go
 	id       string
 	patience time.Duration        // with one question to all members
@@ -70,7 +72,7 @@ func OpenArbiter(path, vm string) (*Arbiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Arbiter{path: path, vm: vm, id: cfg.Cluster, patience: claimPatience, members: map[string]*Client{}}, nil
+	return &Arbiter{Via: Real{}, path: path, vm: vm, id: cfg.Cluster, patience: claimPatience, members: map[string]*Client{}}, nil
 }
 
 // ID tells clusters apart: both sides of a pair must see the same.
@@ -256,10 +258,11 @@ func (a *Arbiter) connect() error {
 		}
 		one := cfg
 		one.Endpoints = []string{at}
-		if a.members[at], err = Dial(one); err != nil {
+		if a.members[at], err = a.Via.Dial(one); err != nil {
 			delete(a.members, at)
 			return err
 		}
+		a.members[at].fence = nil
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (c *Client) SaveArchive(ctx context.Context, s *registry.Snapshot, name str
 
 // AddFork records that a VM continues from data with some claims, which may not be its newest.
 func (c *Client) AddFork(ctx context.Context, s *registry.Snapshot, v client.VM, claims []registry.Claim) error {
-	fork := registry.Fork{ID: rand.Text(), Epoch: s.Claims[v.Name].Epoch, Claims: claims}
+	fork := registry.Fork{ID: rand.Text(), Epoch: s.Claims[v.Name].Epoch, Claims: claims, Servers: s.Servers()}
 	return saveBeside(ctx, c, s, s.Forks, "forks/", v.Name, s.WithFork(v, fork))
 }
 

@@ -19,6 +19,7 @@
 //	/tandem/api-tokens/ID       APIToken: what a token of the API allows, by a lease if it expires
 //	/tandem/trust/ca            Trust: the CAs by which nodes know each other
 //	/tandem/progress/NODE       Progress: how far its replicated disks have been written
+//	/tandem/fences/NODE       changes when writes of NODE that got no answer must no longer be applied
 //	/tandem/probe               what daemons before 0.8 write to see that they can
 //
 // # An etcd that forgot
@@ -99,8 +100,11 @@ func LoadConfig(path string) (cfg Config, err error) {
 // several goroutines.
 type Client struct {
 	cfg    Config
+	via    Provider
+	conn   Conn
 	c      *clientv3.Client
 	guard  guard
+	fence  *fence // nil for an Arbiter, whose writes all have conditions, and must take one round trip
 	view   view
 	probes stopwatch
 	leader atomic.Pointer[Client] // a Hearing's connection to the leader, or nil
@@ -129,12 +133,12 @@ func Dial(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("etcd at %v: %w", cfg.Endpoints, err)
 	}
-	return Over(c, cfg), nil
+	return Over(Real{}, c, realConn{c.ActiveConnection(), c}, cfg), nil
 }
 
-// Over returns a Client that uses a connection.
-func Over(c *clientv3.Client, cfg Config) *Client {
-	return &Client{cfg: cfg, c: c, guard: guard{path: cfg.Guard, cluster: cfg.Cluster}, view: view{fresh: map[string]registry.Fresh{}}}
+// Over returns a Client that uses a connection of a Provider.
+func Over(via Provider, c *clientv3.Client, conn Conn, cfg Config) *Client {
+	return &Client{cfg: cfg, via: via, conn: conn, c: c, fence: &fence{}, guard: guard{path: cfg.Guard, cluster: cfg.Cluster}, view: view{fresh: map[string]registry.Fresh{}}}
 }
 
 // Close ends the connection.
@@ -145,8 +149,8 @@ func (c *Client) ID() string { return c.cfg.Cluster }
 
 // SetEndpoints says which members to ask from now on. An empty list changes nothing.
 func (c *Client) SetEndpoints(list []string) {
-	if len(list) > 0 && !slices.Equal(list, c.c.Endpoints()) {
-		c.c.SetEndpoints(list...)
+	if len(list) > 0 && !slices.Equal(list, c.conn.Endpoints()) {
+		c.conn.SetEndpoints(list...)
 	}
 }
 
@@ -287,12 +291,16 @@ func (c *Client) transact(ctx context.Context, when []clientv3.Cmp, then, otherw
 	}
 	id := clientv3.OpGet(identityKey)
 	then, otherwise = append([]clientv3.Op{id}, then...), append([]clientv3.Op{id}, otherwise...)
+	writes := !onlyReads(then) || !onlyReads(otherwise)
 	commit := func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		if writes && c.fence != nil {
+			return c.commitFenced(ctx, when, then, otherwise)
+		}
 		return c.c.Txn(ctx).If(when...).Then(then...).Else(otherwise...).Commit()
 	}
 	var resp *clientv3.TxnResponse
 	for end := time.Now().Add(electionPatience); ; {
-		if !onlyReads(then) || !onlyReads(otherwise) {
+		if writes {
 			resp, err = c.write(ctx, commit)
 			break
 		}

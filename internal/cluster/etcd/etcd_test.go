@@ -28,7 +28,8 @@ import (
 type place struct {
 	dir string
 	cfg ServerConfig
-	srv *Server
+	srv Embedded
+	via Provider
 }
 
 func freePort(t *testing.T) string {
@@ -40,9 +41,11 @@ func freePort(t *testing.T) string {
 	return "https://" + addrs[0]
 }
 
-func serve(t *testing.T) *place {
+func serve(t *testing.T) *place { return serveVia(t, Real{}) }
+
+func serveVia(t *testing.T, via Provider) *place {
 	t.Helper()
-	p := &place{dir: t.TempDir()}
+	p := &place{via: via, dir: t.TempDir()}
 	ca, err := certs.NewCA("test")
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +68,7 @@ func (p *place) start(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	var err error
-	if p.srv, err = Serve(ctx, p.cfg); err != nil {
+	if p.srv, err = p.provider().Serve(ctx, p.cfg); err != nil {
 		b, _ := os.ReadFile(p.cfg.Log)
 		t.Fatalf("%v\n%s", err, b)
 	}
@@ -86,7 +89,7 @@ func (p *place) config(t *testing.T, node string) (Config, string) {
 func (p *place) client(t *testing.T, node string) *Client {
 	t.Helper()
 	cfg, _ := p.config(t, node)
-	c, err := Dial(cfg)
+	c, err := p.provider().Dial(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,6 +104,7 @@ func (p *place) arbiter(t *testing.T, node, vm string) *Arbiter {
 	if err != nil {
 		t.Fatal(err)
 	}
+	a.Via = p.provider()
 	t.Cleanup(func() { a.Close() })
 	return a
 }
@@ -115,8 +119,10 @@ func found(t *testing.T, p *place) *Client {
 }
 
 // etcd is an atomic test-and-set like every other arbiter.
-func TestArbiter(t *testing.T) {
-	p := serve(t)
+func TestArbiter(t *testing.T) { onBoth(t, testArbiter) }
+
+func testArbiter(t *testing.T, via Provider) {
+	p := serveVia(t, via)
 	found(t, p)
 	n := 0
 	worldtest.Arbiter(t, func(t *testing.T) (a, b world.Arbiter) {
@@ -208,7 +214,7 @@ func TestClaimNode(t *testing.T) {
 }
 
 // trio is an etcd of three members, of which any may be closed.
-func trio(t *testing.T) (members []*place, list []string) {
+func trio(t *testing.T, via Provider) (members []*place, list []string) {
 	t.Helper()
 	first := &place{dir: t.TempDir()}
 	ca, err := certs.NewCA("test")
@@ -220,7 +226,7 @@ func trio(t *testing.T) (members []*place, list []string) {
 	}
 	var all []string
 	for _, name := range []string{"n1", "n2", "n3"} {
-		p := &place{dir: first.dir, cfg: ServerConfig{Name: name, Dir: first.file(name), Client: freePort(t), Peer: freePort(t),
+		p := &place{dir: first.dir, via: via, cfg: ServerConfig{Name: name, Dir: first.file(name), Client: freePort(t), Peer: freePort(t),
 			CA: first.file("ca.pem"), Cert: first.file("node.pem"), Key: first.file("node.key"), Cluster: "c1", NoSync: true, Log: first.file(name + ".log")}}
 		members, list = append(members, p), append(list, p.cfg.Client)
 		all = append(all, name+"="+p.cfg.Peer)
@@ -238,8 +244,10 @@ func trio(t *testing.T) (members []*place, list []string) {
 // host that takes connections and says nothing: a claim is answered all the same, at
 // the first try. With two lost it is an error, and it goes on when one is back. Each
 // loss is heard.
-func TestMembersLost(t *testing.T) {
-	members, list := trio(t)
+func TestMembersLost(t *testing.T) { onBoth(t, testMembersLost) }
+
+func testMembersLost(t *testing.T, via Provider) {
+	members, list := trio(t, via)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -256,6 +264,7 @@ func TestMembersLost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	a.Via = via
 	defer a.Close()
 	if won, _, err := a.Claim(1, "x", 0); !won {
 		t.Errorf("with a silent member: %v", err)
@@ -304,8 +313,10 @@ func TestMembersLost(t *testing.T) {
 
 // Records change only from what was read; a claim in between makes a State stale;
 // a VM that is forgotten leaves its claim.
-func TestRegistry(t *testing.T) {
-	p := serve(t)
+func TestRegistry(t *testing.T) { onBoth(t, testRegistry) }
+
+func testRegistry(t *testing.T, via Provider) {
+	p := serveVia(t, via)
 	c := found(t, p)
 	ctx := t.Context()
 	load := func() *registry.Snapshot {
@@ -351,8 +362,10 @@ func TestRegistry(t *testing.T) {
 
 // A node is heard as long as it beats, and a watcher learns of it; a lease that was
 // lost is asked for again.
-func TestHeartbeat(t *testing.T) {
-	p := serve(t)
+func TestHeartbeat(t *testing.T) { onBoth(t, testHeartbeat) }
+
+func testHeartbeat(t *testing.T, via Provider) {
+	p := serveVia(t, via)
 	c := found(t, p)
 	ctx := t.Context()
 	if _, err := c.Current(ctx); err != nil {
@@ -391,8 +404,10 @@ func TestHeartbeat(t *testing.T) {
 }
 
 // Events come back in order, the same one twice is one, and the oldest go.
-func TestEvents(t *testing.T) {
-	p := serve(t)
+func TestEvents(t *testing.T) { onBoth(t, testEvents) }
+
+func testEvents(t *testing.T, via Provider) {
+	p := serveVia(t, via)
 	c := found(t, p)
 	at := time.Unix(1000, 0)
 	for i := range KeptEvents + 5 {
@@ -410,9 +425,11 @@ func TestEvents(t *testing.T) {
 
 // The leader hands over to the member it is told to, and claims go on; and a member that
 // is taken out while it runs learns that.
-func TestVoters(t *testing.T) {
+func TestVoters(t *testing.T) { onBoth(t, testVoters) }
+
+func testVoters(t *testing.T, via Provider) {
 	t.Parallel()
-	members, _ := trio(t)
+	members, _ := trio(t, via)
 	c := found(t, members[0])
 	leader := func() int {
 		return slices.IndexFunc(members, func(p *place) bool { return p.srv.Leads() })
@@ -452,8 +469,10 @@ func TestVoters(t *testing.T) {
 
 // TestTokens shows that a secret lets in until it is withdrawn, that others never do,
 // and that those of later do again.
-func TestTokens(t *testing.T) {
-	c := found(t, serve(t))
+func TestTokens(t *testing.T) { onBoth(t, testTokens) }
+
+func testTokens(t *testing.T, via Provider) {
+	c := found(t, serveVia(t, via))
 	has := func(hash string, want bool) {
 		t.Helper()
 		if got, err := c.HasToken(t.Context(), hash); err != nil || got != want {

@@ -39,6 +39,15 @@ func (h *Heartbeat) Revision() int64 {
 	return h.revision
 }
 
+// IsStored reports whether etcd has the record that was last saved. It may not, for example after a restore.
+func (h *Heartbeat) IsStored() bool {
+	revision, v := h.Revision(), &h.c.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	behind := v.revision < revision && revision <= v.seen
+	return revision != 0 && (behind || v.kvs[aliveKey(h.node)].GetModRevision() == revision)
+}
+
 func (h *Heartbeat) held() clientv3.LeaseID {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,7 +12,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -184,7 +183,7 @@ func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
 			at = &hearing{}
 			h.members[m.ID] = at
 		}
-		asked.Go(func() { at.ask(ctx, h.of.cfg, m) })
+		asked.Go(func() { at.ask(ctx, h.of, m) })
 	}
 	asked.Wait()
 	up := map[uint64]bool{}
@@ -263,16 +262,17 @@ func (h *Hearing) Answered() map[uint64]bool {
 
 // ask asks one member. One that refuses is down at once, one that is silent or has no
 // leader after a while.
-func (h *hearing) ask(ctx context.Context, cfg Config, m Member) {
+func (h *hearing) ask(ctx context.Context, of *Client, m Member) {
 	if h.client == nil && m.Client != "" {
+		cfg := of.cfg
 		cfg.Endpoints = strings.Split(m.Client, ",")
-		h.client, _ = Dial(cfg)
+		h.client, _ = of.via.Dial(cfg)
 	}
 	if h.client == nil { // it has not said yet where clients reach it
 		h.up, h.answered = false, false
 		return
 	}
-	conn := h.client.c.ActiveConnection()
+	conn := h.client.conn
 	serves := !h.hasStatus && isServed(ctx, conn)
 	resp, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 	h.hasStatus, h.leads = err == nil, err == nil && resp.Leader == m.ID
@@ -293,7 +293,7 @@ func (h *hearing) ask(ctx context.Context, cfg Config, m Member) {
 
 // isServed reports whether a member answers a question for which it needs no drive. For its status it reads its
 // database, so that question hangs if the drive stops in the middle of a commit.
-func isServed(ctx context.Context, conn *grpc.ClientConn) bool {
+func isServed(ctx context.Context, conn Conn) bool {
 	_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	return err == nil || errors.Is(rpctypes.Error(err), rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner))
 }

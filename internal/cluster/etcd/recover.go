@@ -5,8 +5,6 @@ package etcd
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,21 +42,6 @@ func (s *Server) Members() (list []Member) {
 
 // Interrupt stops the member, so that Serve or Failed returns ErrOut.
 func (s *Server) Interrupt() { s.e.Server.HardStop() }
-
-// Listens reports whether a member accepts connections, as it does even while it waits for a quorum.
-func (m Member) Listens(ctx context.Context) bool {
-	return slices.ContainsFunc(strings.Split(m.Peer, ","), func(peer string) bool {
-		u, err := url.Parse(peer)
-		if err != nil {
-			return false
-		}
-		conn, err := (&net.Dialer{Timeout: hearTime}).DialContext(ctx, "tcp", u.Host)
-		if err == nil {
-			conn.Close()
-		}
-		return err == nil
-	})
-}
 
 // ChangeLeader has the leader hand over to another of some voters, if one answers, and take over again. It was chosen
 // because no failover has to wait for an election when it is lost.

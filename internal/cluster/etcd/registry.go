@@ -23,17 +23,20 @@ import (
 var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
 	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/"}
 
-// Load reads everything, linearizably. The caller may change the result.
+// Load is like Current, but the caller may change any part of the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
-	kvs, revision, err := c.read(ctx, append([]string{"notifications"}, prefixes...))
-	if err != nil {
+	if err := c.confirm(ctx); err != nil {
 		return nil, err
 	}
+	v := &c.view
+	v.mu.Lock()
+	kvs, revision := maps.Clone(v.kvs), v.revision
+	v.mu.Unlock()
 	s, err := decode(kvs, revision)
 	if err == nil {
-		c.view.mu.Lock()
-		defer c.view.mu.Unlock()
-		c.view.refresh(s)
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.refresh(s)
 	}
 	return s, err
 }
@@ -195,12 +198,20 @@ func (c *Client) SaveNode(ctx context.Context, s *registry.Snapshot, n client.No
 	return c.swap(ctx, s, root+"nodes/"+n.Name, n)
 }
 
+// SaveDeadNode is SaveNode for a server that is known to be off. Its last report ends at once, and not with its lease.
+func (c *Client) SaveDeadNode(ctx context.Context, s *registry.Snapshot, n client.Node) error {
+	return c.swap(ctx, s, root+"nodes/"+n.Name, n, clientv3.OpDelete(aliveKey(n.Name)))
+}
+
 // SaveTrust changes by which CAs nodes know each other, and removes the records of nodes that
 // are not trusted any more.
 func (c *Client) SaveTrust(ctx context.Context, s *registry.Snapshot, t registry.Trust, out ...string) error {
 	var more []clientv3.Op
 	for _, name := range out {
 		more = append(more, clientv3.OpDelete(root+"nodes/"+name), clientv3.OpDelete(inventoriesKey+name))
+		if name != c.cfg.Node { // this transaction may change its own fence
+			more = append(more, clientv3.OpDelete(fencesKey+name))
+		}
 	}
 	return c.swap(ctx, s, root+"trust/ca", t, more...)
 }
@@ -301,6 +312,11 @@ func (c *Client) SaveCopy(ctx context.Context, vm, node string, copy registry.Co
 		err = ErrForgot
 	}
 	return err
+}
+
+// HasCopy reports whether the records have exactly what SaveCopy would write.
+func HasCopy(s *registry.Snapshot, vm, node string, c registry.Copy) bool {
+	return string(s.Stored[root+"copies/"+vm+"/"+node]) == encode(c)
 }
 
 // BeginAfter has the epochs of a VM go on after one that another cluster has used: stores and

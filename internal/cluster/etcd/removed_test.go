@@ -18,7 +18,7 @@ func TestStatusOfRemovedMember(t *testing.T) {
 	if _, err := asked.Status(t.Context(), &pb.StatusRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	member := p.srv.e.Server
+	member := p.srv.(*Server).e.Server
 	member.Cluster().(*membership.RaftCluster).RemoveMember(member.MemberID(), membership.ApplyBoth) // as etcd applies a removal
 	if _, err := asked.Status(t.Context(), &pb.StatusRequest{}); status.Code(err) != codes.Unavailable {
 		t.Errorf("the status of a removed member: %v", err)

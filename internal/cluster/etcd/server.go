@@ -56,10 +56,10 @@ type ServerConfig struct {
 	Quota         int64  // bytes that it may use; 0: quota
 	Log           string // file for its diagnostics; empty: standard error, errors only
 
-	Election time.Duration // how long it waits for a leader or for votes, if that is longer than electionMs
-	Sparing  bool          // it writes as little as it can, for a witness's memory card
-	Alone    bool          // remove all other members, without asking them
-	Started  func(*Server) // if not nil, gets the member before Serve waits for a quorum
+	Election time.Duration  // how long it waits for a leader or for votes, if that is longer than electionMs
+	Sparing  bool           // it writes as little as it can, for a witness's memory card
+	Alone    bool           // remove all other members, without asking them
+	Started  func(Embedded) // if not nil, gets the member before Serve waits for a quorum
 }
 
 // Server is a member of the embedded etcd.

@@ -84,7 +84,7 @@ func TestFull(t *testing.T) {
 func TestFullWithAbsentMembers(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	voters, _ := trio(t)
+	voters, _ := trio(t, Real{})
 	var restarted sync.WaitGroup
 	for _, p := range voters {
 		p.srv.Close()
@@ -111,7 +111,7 @@ func TestFullWithAbsentMembers(t *testing.T) {
 		_, _ = c.c.Put(ctx, "/other", strings.Repeat("x", 1<<19))
 	}
 	voters[2].srv.Close()
-	learner := spare.srv.e.Server.Backend()
+	learner := spare.srv.(*Server).e.Server.Backend()
 	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) { // the lost voter may have been the leader
 		err := errors.Join(c.MakeRoom(ctx, members), spare.srv.Shrink(), c.Probe(ctx))
 		if err == nil && learner.Size() < spare.cfg.Quota*9/10 {
@@ -132,7 +132,7 @@ func TestShrinkWhenIdle(t *testing.T) {
 	p.cfg.Quota = 16 << 20
 	p.start(t)
 	c := found(t, p)
-	db := p.srv.e.Server.Backend()
+	db := p.srv.(*Server).e.Server.Backend()
 	var last int64
 	for ; db.Size() < p.cfg.Quota*9/10; db.ForceCommit() {
 		put, err := c.c.Put(ctx, "/other", strings.Repeat("x", 1<<18))

@@ -56,7 +56,7 @@ func TestMemberWithLockedDatabase(t *testing.T) {
 	askUntil("a healthy member has no status", func(m *hearing) bool { return m.hasStatus })
 	askUntil("a healthy member serves no reads", func(*hearing) bool { return h.Serving(t.Context())[id] })
 
-	database, ok := p.srv.e.Server.Backend().ReadTx().(sync.Locker)
+	database, ok := p.srv.(*Server).e.Server.Backend().ReadTx().(sync.Locker)
 	if !ok {
 		t.Fatal("etcd's database can no longer be locked like this")
 	}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/singleflight"
 
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/registry"
 )
 
@@ -23,6 +25,7 @@ import (
 // a compaction or a restored etcd, all records are read again.
 type view struct {
 	confirming singleflight.Group
+	advanced   controller.Signal // the watch has brought a revision
 
 	mu        sync.Mutex
 	kvs       map[string]*mvccpb.KeyValue // as they were at revision; nil before the first read
@@ -43,6 +46,7 @@ const (
 	confirmedFor = 500 * time.Millisecond
 	// reloadEvery heals a view whose etcd was restored, and had passed its revision again before anybody looked.
 	reloadEvery = time.Minute
+	watchTime   = 20 * time.Millisecond
 )
 
 var viewed = slices.Concat(prefixes, []string{"cluster", "outages", "notifications"})
@@ -102,7 +106,7 @@ func (v *view) covers(revision int64, age time.Duration) bool {
 func (c *Client) confirm(ctx context.Context) error {
 	v, began := &c.view, time.Now()
 	v.mu.Lock()
-	before, whole := max(v.revision, v.seen), began.Sub(v.loaded) >= reloadEvery
+	before, whole := max(v.revision, v.seen), began.Sub(v.loaded) >= reloadEvery || v.notify == nil
 	v.mu.Unlock()
 	for ; ; whole = true {
 		var wanted []string
@@ -110,6 +114,9 @@ func (c *Client) confirm(ctx context.Context) error {
 			wanted = viewed
 		}
 		kvs, revision, err := c.read(ctx, wanted)
+		if !whole {
+			v.awaitWatch(revision)
+		}
 		v.mu.Lock()
 		restored := revision < before || !sameRecord(kvs[identityKey], v.kvs[identityKey])
 		done := err != nil || whole || !restored && v.revision >= revision
@@ -125,6 +132,22 @@ func (c *Client) confirm(ctx context.Context) error {
 		v.mu.Unlock()
 		if done {
 			return err
+		}
+	}
+}
+
+// awaitWatch gives the watch a moment to bring a revision, because its events often follow the answer to a write.
+func (v *view) awaitWatch(revision int64) {
+	if v.covers(revision, math.MaxInt64) {
+		return
+	}
+	advanced, stop := controller.Listen(&v.advanced)
+	defer stop()
+	for late := time.After(watchTime); !v.covers(revision, math.MaxInt64); {
+		select {
+		case <-advanced:
+		case <-late:
+			return
 		}
 	}
 }
@@ -189,6 +212,7 @@ func (v *view) apply(watch context.Context, events []*clientv3.Event) {
 	if watch.Err() != nil { // they may be from before a restore
 		return
 	}
+	defer v.advanced.Raise()
 	had := v.revision
 	for _, e := range events {
 		key, revision := string(e.Kv.Key), e.Kv.ModRevision

@@ -201,7 +201,7 @@ func TestFailoverTime(t *testing.T) {
 	}{{"", 0, 0, 0}, {"", 0.125, 550 * time.Millisecond, 0}, {"50ms", 0.125, 280 * time.Millisecond, 1}, {"", 1, 2300 * time.Millisecond, 1}} {
 		p := newPair()
 		p.VMs[0].Spec.FailoverTime, p.Nodes = c.setting, append(p.Nodes, client.Node{Name: "w", Witness: true, FlushSeconds: c.flush})
-		took, found := SurveyOf(p.Snapshot, noon).findingsOf(p.VMs[0], "a", registry.Proof{}).failoverTime([]string{"a", "b", "w"})
+		took, found := SurveyOf(p.Snapshot, noon).findingsOf(p.VMs[0], "a", registry.Proof{}).failoverTime(Facts{voters: []string{"a", "b", "w"}})
 		if took != c.want || len(found) != c.warnings {
 			t.Errorf("%+v: %v, %+v", c, took, found)
 		}

@@ -112,17 +112,17 @@ func (y Survey) upgradeRule() []condition.Finding {
 // A file system is short of space below the first of these percentages, until it is back at the second.
 const lowSpace, enoughSpace = 10, 15
 
+func isShort(free, size float64, was bool) bool {
+	return 100*free < lowSpace*size || was && 100*free < enoughSpace*size
+}
+
 // spaceRule finds the hosts and stores whose file system for disks is filling up. One that is down stays as it was.
 func (y Survey) spaceRule(v *View) (list []condition.Finding) {
 	weigh := func(subject string, space registry.Space) {
 		const gib = 1 << 30
 		f := condition.Finding{Kind: condition.LowSpace, Subject: subject, Component: subject, Summary: subject + " is running out of disk space"}
 		was := y.wasNoted(f.Kind, f.Subject)
-		limit := float64(lowSpace)
-		if was {
-			limit = enoughSpace
-		}
-		if free, size := float64(space.Free), float64(space.Size); 100*free < limit*size {
+		if free, size := float64(space.Free), float64(space.Size); isShort(free, size, was) {
 			f.Evidence = fmt.Sprintf("%.1f of %.1f GiB (%d %%) are free", free/gib, size/gib, int(100*free/size))
 			list = append(list, f)
 		} else if space.Size == 0 && was {

@@ -99,8 +99,11 @@ var remedies = map[cluster.Constraint]string{
 	cluster.NoSpace:        "Delete snapshots or old disks on {host}, or enlarge its file system.",
 }
 
-// remedyFor says what would give a copy a host. It is empty if that is not what the planner waits for.
+// remedyFor says what would give a copy a host. It is empty if the planner waits for something else.
 func remedyFor(plan cluster.Status, vm string) string {
+	if plan.Hold == cluster.BackingOff {
+		return "See why the last tries have failed with tandem events " + vm + "."
+	}
 	if plan.Hold != cluster.NoHost {
 		return ""
 	}

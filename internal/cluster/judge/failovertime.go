@@ -9,6 +9,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 )
@@ -18,7 +19,7 @@ const slowFailover = 4
 
 // failoverTime adds up how long the loss of one of a VM's servers would interrupt it, and finds whether that is far too long.
 // The time is 0 until something has been measured.
-func (t *findings) failoverTime(voters []string) (time.Duration, []condition.Finding) {
+func (t *findings) failoverTime(f Facts) (time.Duration, []condition.Finding) {
 	var mark, claim time.Duration
 	var marker, voter string
 	for _, o := range t.hosts {
@@ -29,18 +30,31 @@ func (t *findings) failoverTime(voters []string) (time.Duration, []condition.Fin
 	}
 	var flush time.Duration
 	for _, h := range t.nodes {
-		if took := time.Duration(h.FlushSeconds * float64(time.Second)); took > flush && (len(voters) == 0 || slices.Contains(voters, h.Name)) {
+		if took := time.Duration(h.FlushSeconds * float64(time.Second)); took > flush && (len(f.voters) == 0 || slices.Contains(f.voters, h.Name)) {
 			flush, voter = took, fmt.Sprintf("; a flush of etcd on %s takes %d ms", h.Name, took.Milliseconds())
 		}
 	}
 	if claim = max(claim, 2*flush); claim == 0 { // it may wait for the flush in progress, and then for its own
 		return 0, nil
 	}
-	timers := vmspec.TimersOf(t.vm.Spec)
+	timers := observe.TimersOf(t.vm.Spec, f.alarms)
 	total := max(timers.Timeout, timers.MaxLag) + mark + claim
 	if total <= slowFailover*timers.Failover {
 		return total, nil
 	}
 	return total, []condition.Finding{{Kind: condition.FailoverSlow, Summary: fmt.Sprintf("a failover would take far longer than %v", timers.Failover.Round(time.Millisecond)),
 		Evidence: fmt.Sprintf("marking the disks takes %d ms%s, and a claim at least %d ms%s", mark.Milliseconds(), marker, claim.Milliseconds(), voter)}}
+}
+
+// alarmRule finds a VM that has had so many false alarms that it runs with a longer timeout, or would if it could.
+func alarmRule(i *client.VMInfo, f Facts) []condition.Finding {
+	wanted := vmspec.TimersOf(i.Spec)
+	if !f.Primary.Alive || !i.FT || !f.alarms.AreMany(wanted.Timeout) {
+		return nil
+	}
+	evidence := fmt.Sprintf("a copy that was only slow was taken for dead %d times, last on %s", f.alarms.Count, f.alarms.Host)
+	if f.Primary.Timeout > wanted.Timeout {
+		evidence += fmt.Sprintf(", so the copies wait for %v instead of %v", f.Primary.Timeout, wanted.Timeout)
+	}
+	return []condition.Finding{{Kind: condition.FalseAlarms, Summary: "false alarms keep it from its failover time", Evidence: evidence}}
 }

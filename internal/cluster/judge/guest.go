@@ -145,6 +145,7 @@ func (t *findings) addressRule() []condition.Finding {
 		return []condition.Finding{{Kind: condition.AddressChanged, Summary: summary}}
 	}
 	checked := len(t.serviceChecks()) > 0
+	unplugged := slices.IndexFunc(t.cards, func(c site.Card) bool { return c.Down })
 	switch {
 	case t.servesOverLAN().Verdict == client.Yes: // it may ignore the hosts' ARP requests
 	case len(a.lost) > 0:
@@ -162,6 +163,8 @@ func (t *findings) addressRule() []condition.Finding {
 			found = append(found, t.unanswered(condition.Finding{Kind: condition.NotRecovered, Summary: "the guest was down, and has not answered since"})...)
 		}
 		return found
+	case checked && unplugged >= 0 && !slices.ContainsFunc(t.cards, isConnected): // a command may pass, but serves no client
+		return []condition.Finding{{Kind: condition.GuestSilent, Summary: "the guest has no link", Remedy: t.plugIn(unplugged), Component: client.Subject(client.KindService, t.vm.Name)}}
 	case checked:
 	case slices.ContainsFunc(t.cards, isConnected):
 		return []condition.Finding{{Kind: condition.Unchecked, Summary: "no host can ask the guest, because it is on no bridge and has no check"}}

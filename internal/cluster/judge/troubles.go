@@ -87,9 +87,10 @@ func (v *View) outageItems(l *notify.Ledger, o registry.Outage, p Plans) []notif
 	switch {
 	case !known, allMuted(about):
 		return nil
-	case was && !c.Failed(): // only a fresh proof ends it
-		return []notify.Item{told}
-	case !was && (!c.Failed() || isMachine(c, p.Self)):
+	case c.Failed() && !isMachine(c, p.Self):
+	case was: // only a fresh proof ends it
+		return notify.Unconfirmed(told)
+	default:
 		return nil
 	}
 	item := p.OutageItem(c, o.From)

@@ -5,6 +5,7 @@ package judge
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/condition"
@@ -14,6 +15,7 @@ import (
 // View is the health of the cluster at one revision of etcd. It is never modified.
 type View struct {
 	Revision   int64
+	Made       time.Time
 	Nodes      []client.Node
 	VMs        []client.VMInfo
 	Conditions client.Conditions // of the cluster
@@ -34,7 +36,7 @@ type View struct {
 // records, which a controller may go on to modify.
 func (y Survey) View(vms []client.VMInfo, voters []string) *View {
 	s := y.snapshot
-	v := &View{Revision: s.Revision, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
+	v := &View{Revision: s.Revision, Made: y.now, Nodes: slices.Clone(s.Nodes), VMs: vms, Facts: map[string]Facts{},
 		Components: y.Components(vms), Targets: TargetsOf(s.VMs), reports: map[string]*registry.Report{}}
 	v.Space, v.StoreSpace = spaceOf(s)
 	v.Conditions, v.Noted = y.clusterConditions(v, voters), s.Noted

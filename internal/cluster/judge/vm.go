@@ -27,13 +27,15 @@ type Facts struct {
 	Arbiter  string // what etcd lacks
 	Waiting  string // why the only copy that this host knows of waits for a claim
 
-	copies   map[string]registry.Copy // by host
-	proof    registry.Proof
-	noted    condition.Memory
-	voters   []string // hosts that have a vote in the embedded etcd
-	unasked  bool     // its guest has powered off, and nobody asked for that
-	setAside string
-	away     string // where its disks are, if no host that is up has them
+	copies      map[string]registry.Copy // by host
+	proof       registry.Proof
+	noted       condition.Memory
+	voters      []string // hosts that have a vote in the embedded etcd
+	unasked     bool     // its guest has powered off, and nobody asked for that
+	puttingBack bool
+	alarms      registry.Alarms
+	setAside    string
+	away        string // where its disks are, if no host that is up has them
 }
 
 // FactsOf collects the facts of a VM that the records hold.
@@ -42,7 +44,8 @@ func FactsOf(s *registry.Snapshot, v client.VM, voters []string) Facts {
 	if c := f.copies[s.Claims[v.Name].Node]; c.Alive {
 		f.Primary = c
 	}
-	f.unasked = poweredOffUnasked(s, v)
+	f.unasked, f.alarms = poweredOffUnasked(s, v), s.States[v.Name].Alarms
+	_, f.puttingBack = s.TaskOf(v.Name, client.TaskPutBack)
 	if len(specs.ReplicatedDisks(v.Spec)) > 0 && len(observe.UpHosts(s, observe.CurrentHosts(s, v))) == 0 {
 		f.away = observe.WhereDisksAre(s, v)
 	}
@@ -68,7 +71,7 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	i.Address = t.shownAddress(i.Address)
 
 	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule(), partRule(i),
-		waitingRule(f), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health))
+		waitingRule(f), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health), t.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f))
 	proofs := condition.Proofs{Guest: t.guestProof()}
 	for _, b := range i.Backups() {
 		if b.State == cluster.Protected.String() {
@@ -79,7 +82,7 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	}
 
 	if len(proofs.Backups) > 0 {
-		took, slow := t.failoverTime(f.voters)
+		took, slow := t.failoverTime(f)
 		i.FailoverSeconds, found = took.Seconds(), append(found, slow...)
 	}
 	i.Conditions = condition.List(i.Name, condition.Standing(found))

@@ -5,9 +5,7 @@ package node
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -19,8 +17,8 @@ import (
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/access"
 	"tandem/internal/cluster/node/archives"
-	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/metrics"
+	"tandem/internal/cluster/node/relay"
 	"tandem/internal/cluster/web"
 )
 
@@ -135,9 +133,9 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "PUT /v1/vms/{name}/schedule", Role: client.Admin, Scoped: own, Do: retrying(api.NamedWithBody(n.scheduler.Set))},
 		{Pattern: "DELETE /v1/vms/{name}/schedule", Role: client.Admin, Scoped: own, Do: retrying(api.Named(n.scheduler.Remove))},
 		{Pattern: "PUT /v1/vms/{name}/template", Role: client.Admin, Scoped: own, Do: retrying(api.NamedWithBody(n.editor.SetTemplate))},
-		{Pattern: "POST /v1/vms/{name}/reset", Role: client.Operate, Scoped: own, Inside: never, Do: n.command("reset")},
-		{Pattern: "POST /v1/vms/{name}/test-failover", Role: client.Operate, Scoped: own, Inside: never, Do: n.command("test-failover")},
-		{Pattern: "POST /v1/vms/{name}/shutdown", Role: client.Operate, Scoped: own, Inside: never, Do: n.command("shutdown")},
+		{Pattern: "POST /v1/vms/{name}/reset", Role: client.Operate, Scoped: own, Inside: never, Do: n.command(relay.Reset)},
+		{Pattern: "POST /v1/vms/{name}/test-failover", Role: client.Operate, Scoped: own, Inside: never, Do: n.command(relay.TestFailover)},
+		{Pattern: "POST /v1/vms/{name}/shutdown", Role: client.Operate, Scoped: own, Inside: never, Do: n.command(relay.Shutdown)},
 		{Pattern: "POST /v1/vms/{name}/start-stale", Role: client.Admin, Scoped: own, Do: api.NamedWithBody(n.drives.StartStale)},
 		{Pattern: "GET /v1/images", Role: client.View, Scoped: access.OwnImages, Do: api.Plain(n.finder.Images)},
 		{Pattern: "GET /v1/disks", Role: client.View, Scoped: access.OwnDisks, Do: api.Plain(n.storage.List)},
@@ -156,12 +154,7 @@ func (n *Node) apiServer() *api.Server {
 // address for others, if one was given.
 func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 	s := n.apiServer()
-	path := filepath.Join(n.local.Run, client.Socket)
-	os.Remove(path)
-	ln, err := net.Listen("unix", path)
-	if err == nil {
-		err = os.Chmod(path, 0o600) // others may pass through the folder
-	}
+	ln, err := n.local.System.Listen("unix", filepath.Join(n.local.Run, client.Socket))
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +182,7 @@ func (n *Node) serveMetrics(ctx context.Context) (*http.Server, error) {
 	if n.local.Metrics == "" {
 		return nil, nil
 	}
-	ln, err := local.Listen(ctx, n.local.Metrics)
+	ln, err := n.local.Listen(ctx, n.local.Metrics)
 	if err != nil {
 		return nil, fmt.Errorf("--metrics %s: %w; choose an address of this host and a free port", n.local.Metrics, err)
 	}

@@ -45,13 +45,13 @@ func (n *Node) newControllers() *controllers {
 	cs.rows = controller.Table{
 		{Name: "view", Wakes: on(changed), Every: second, Vital: true, Pass: cs.connected(cs.confirmView)},
 		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
-		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: n.member.CheckVoters},
+		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: observing(n.member.CheckVoters)},
 		{Name: "guard", Every: second, Pass: cs.connected(n.member.SaveProgress)},
 		{Name: "certificates", Wakes: on(changed), Every: 2 * second, Pass: n.member.KeepCertificates},
-		{Name: "links", Every: tick, Pass: n.health.NewLinkChecks()},
-		{Name: "evidence", Wakes: on(&cs.polled), Every: tick, Vital: true, Pass: cs.collect},
+		{Name: "links", Every: tick, Pass: observing(n.health.NewLinkChecks())},
+		{Name: "evidence", Wakes: on(&cs.polled), Every: tick, Vital: true, Pass: observing(cs.collect)},
 		{Name: "status", Wakes: on(changed, &cs.acted), Every: local.LoadEvery, Vital: true, Pass: cs.judge},
-		{Name: "notifications", Every: 2 * second, Pass: n.notifier.NewPass()},
+		{Name: "notifications", Every: 2 * second, Pass: observing(n.notifier.NewPass())},
 		{Name: "heartbeats", Every: notifications.HeartbeatPass, Pass: cs.connected(n.notifier.NewHeartbeats())},
 		{Name: "monthly reports", Every: time.Minute, Pass: cs.connected(n.notifier.NewReports(n.outages))},
 		{Name: "history", Every: second, Pass: cs.ending(n.sampler.NewFeed())},
@@ -68,10 +68,10 @@ func (n *Node) newControllers() *controllers {
 		{Name: "lease", Every: second, Pass: cs.connected(cs.renew)},
 		{Name: "report", Wakes: on(&cs.found), Every: second, Vital: true, Pass: cs.connected(cs.report)},
 		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
-		{Name: "samples", Wakes: on(&cs.polled), Every: rarely, Pass: func(context.Context) { n.sampler.Sample(time.Now()) }},
+		{Name: "samples", Wakes: on(&cs.polled), Every: rarely, Pass: observing(func(context.Context) { n.sampler.Sample(time.Now()) })},
 		{Name: "checks", Every: tick, Pass: cs.ending(n.health.NewChecks())},
 		{Name: "outages", Every: judge.CheckEvery, Pass: n.health.NewRecorder()},
-		{Name: "availability", Wakes: judged, Every: second, Pass: n.outages.Observe},
+		{Name: "availability", Wakes: judged, Every: second, Pass: observing(n.outages.Observe)},
 		{Name: "availability journal", Every: second, Pass: n.outages.KeepJournal},
 		{Name: "availability record", Every: rarely, Pass: cs.viewing(n.outages.Store)},
 		{Name: "conditions", Wakes: judged, Every: rarely, Pass: cs.viewing(cs.noteConditions)},
@@ -93,7 +93,7 @@ func (n *Node) newControllers() *controllers {
 }
 
 func (cs *controllers) run(ctx context.Context) {
-	cs.rows.Run(ctx)
+	cs.rows.Run(ctx, cs.local.Log)
 	for _, end := range cs.ends {
 		end()
 	}
@@ -102,14 +102,19 @@ func (cs *controllers) run(ctx context.Context) {
 func (cs *controllers) hanging() string { return cs.rows.Hanging(hangTime) }
 
 type (
-	pass = func(context.Context)
+	pass = func(context.Context) error
 	// viewPass gets a clone of the view, through which it may save records.
-	viewPass = func(context.Context, *etcd.Client, *registry.Snapshot, time.Time)
+	viewPass = func(context.Context, *etcd.Client, *registry.Snapshot, time.Time) error
 )
 
-func (cs *controllers) ending(p pass, end func()) pass {
+// observing is a pass that can't fail, because what goes wrong in it is its finding.
+func observing(p func(context.Context)) pass {
+	return func(ctx context.Context) error { p(ctx); return nil }
+}
+
+func (cs *controllers) ending(p func(context.Context), end func()) pass {
 	cs.ends = append(cs.ends, end)
-	return p
+	return observing(p)
 }
 
 func (cs *controllers) isWitness() bool {
@@ -119,42 +124,45 @@ func (cs *controllers) isWitness() bool {
 
 // onServer skips a pass on a machine that has joined as a witness, however its daemon was started.
 func (cs *controllers) onServer(p pass) pass {
-	return func(ctx context.Context) {
-		if !cs.isWitness() {
-			p(ctx)
+	return func(ctx context.Context) error {
+		if cs.isWitness() {
+			return nil
 		}
+		return p(ctx)
 	}
 }
 
 // connected skips a pass while this machine is in no cluster.
-func (cs *controllers) connected(p func(context.Context, *etcd.Client)) pass {
-	return func(ctx context.Context) {
+func (cs *controllers) connected(p func(context.Context, *etcd.Client) error) pass {
+	return func(ctx context.Context) error {
 		if c := cs.member.Client(); c != nil {
-			p(ctx, c)
+			return p(ctx, c)
 		}
+		return nil
 	}
 }
 
 // viewing skips a pass while the view is stale, so that nothing is done or said on old records.
 func (cs *controllers) viewing(p viewPass) pass {
-	return cs.connected(func(ctx context.Context, c *etcd.Client) {
+	return cs.connected(func(ctx context.Context, c *etcd.Client) error {
 		if cs.records.Trouble() != nil || !cs.isWitness() && cs.reported.Load() != c {
-			return
+			return nil
 		}
-		if s, err := c.View(ctx); err == nil {
-			p(ctx, c, s.Clone(), time.Now())
+		s, err := c.View(ctx)
+		if err != nil {
+			return err
 		}
+		return p(ctx, c, s.Clone(), time.Now())
 	})
 }
 
 func reading(p func(context.Context, *registry.Snapshot)) viewPass {
-	return func(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, _ time.Time) { p(ctx, s) }
+	return func(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, _ time.Time) error {
+		p(ctx, s)
+		return nil
+	}
 }
 
-func (cs *controllers) trying(work func(context.Context) error) pass {
-	return cs.viewing(reading(func(ctx context.Context, _ *registry.Snapshot) {
-		if err := work(ctx); err != nil {
-			cs.local.Log.Debug("work on snapshots is postponed", "err", err)
-		}
-	}))
+func (cs *controllers) trying(work pass) pass {
+	return cs.viewing(func(ctx context.Context, _ *etcd.Client, _ *registry.Snapshot, _ time.Time) error { return work(ctx) })
 }

@@ -111,10 +111,12 @@ func TestHangingControllers(t *testing.T) {
 	var vitalToo atomic.Bool
 	simulate(t, 0, func(c *controller.Controller) {
 		pass := c.Pass
-		c.Pass = func(ctx context.Context) {
-			if pass(ctx); !c.Vital && c.Name != "lease" || c.Name == "replicas" && vitalToo.Load() {
+		c.Pass = func(ctx context.Context) error {
+			err := pass(ctx)
+			if !c.Vital && c.Name != "lease" || c.Name == "replicas" && vitalToo.Load() {
 				<-ctx.Done()
 			}
+			return err
 		}
 	}, func(d simulated) {
 		time.Sleep(2 * hangTime)

@@ -47,14 +47,14 @@ func (n *Node) archiveJob(r *http.Request) (any, error) {
 }
 
 // command serves a route that has the primary do something.
-func (n *Node) command(name string) api.Handler {
+func (n *Node) command(name relay.Command) api.Handler {
 	return func(r *http.Request) (any, error) {
 		return struct{}{}, n.relay.AskCommand(r.Context(), r.PathValue("name"), name)
 	}
 }
 
 func (n *Node) commandHere(r *http.Request) (any, error) {
-	return struct{}{}, n.relay.CommandHere(r.PathValue("name"), r.PathValue("command"))
+	return struct{}{}, n.relay.CommandHere(r.PathValue("name"), relay.Command(r.PathValue("command")))
 }
 
 func (n *Node) orderHere(r *http.Request) (any, error) {

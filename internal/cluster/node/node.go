@@ -232,7 +232,7 @@ func (n *Node) Run(ctx context.Context) error {
 			_, _ = daemon.SdNotify(false, daemon.SdNotifyStopping) // the daemon ends in any case
 		}
 	}()
-	defer n.member.Disconnect()
+	defer n.member.Close()
 	entered := make(chan error, 1)
 	if set != nil { // a member waits for the others, and the daemon answers meanwhile
 		n.local.Go(func() { entered <- n.member.Rejoin(ctx, set) })
@@ -251,7 +251,7 @@ func (n *Node) supervise(ctx context.Context, all *controllers, entered chan err
 		case <-ctx.Done():
 			return nil
 		case err := <-entered:
-			if err != nil {
+			if err != nil && ctx.Err() == nil {
 				return err
 			}
 		case <-controller.Next(local.Tick):

@@ -14,7 +14,7 @@ import (
 // This file has the passes that join several parts.
 
 // confirmView decides whether this machine can use etcd.
-func (cs *controllers) confirmView(ctx context.Context, c *etcd.Client) {
+func (cs *controllers) confirmView(ctx context.Context, c *etcd.Client) error {
 	s, err := c.View(ctx)
 	_, unheard := cs.announcer.State(c)
 	switch err = cmp.Or(err, unheard, cs.replicas.failure()); {
@@ -25,27 +25,32 @@ func (cs *controllers) confirmView(ctx context.Context, c *etcd.Client) {
 	default:
 		cs.records.SetNewest(s)
 	}
+	return nil
 }
 
 // renew keeps this server up in the others' eyes. They trust its report for that long, so it stops if that is no longer made.
-func (cs *controllers) renew(ctx context.Context, c *etcd.Client) {
+func (cs *controllers) renew(ctx context.Context, c *etcd.Client) error {
 	if name := cs.hanging(); name != "" {
 		cs.local.Log.Warn("a controller hangs, so the other machines will take this host for down: check its drives", "controller", name)
-		return
+		return nil
 	}
 	cs.announcer.Renew(ctx, c)
+	return nil
 }
 
-func (cs *controllers) report(ctx context.Context, c *etcd.Client) {
+func (cs *controllers) report(ctx context.Context, c *etcd.Client) error {
 	if !cs.collected.Load() || cs.hanging() != "" {
-		return
+		return nil
 	}
 	alive := cs.executor.Alive()
 	alive.CanArchive, alive.Archived = true, cs.shipper.Reports()
-	tried, failed := cs.announcer.State(c)
-	if cs.announcer.Announce(ctx, c, alive); !tried || failed != nil {
+	tried, before := cs.announcer.State(c)
+	cs.announcer.Announce(ctx, c, alive)
+	_, failed := cs.announcer.State(c)
+	if failed == nil && (!tried || before != nil) { // a kick leads to another report, so a failure must not cause one
 		cs.local.Kick()
 	}
+	return failed
 }
 
 func (cs *controllers) collect(ctx context.Context) {
@@ -59,22 +64,24 @@ func (cs *controllers) collect(ctx context.Context) {
 	}
 }
 
-func (cs *controllers) judge(ctx context.Context) {
+func (cs *controllers) judge(ctx context.Context) error {
 	defer cs.reporter.PublishInfo()
-	cs.viewing(func(_ context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) {
-		cs.reporter.Publish(s, now)
-		cs.judged.Raise()
+	return cs.viewing(func(_ context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) error {
+		defer cs.judged.Raise()
+		return cs.reporter.Publish(s, now)
 	})(ctx)
 }
 
-func (cs *controllers) noteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
-	cs.evidence.NoteConditions(ctx, c, s, now, cs.outages.DownSince())
+func (cs *controllers) noteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
+	return cs.evidence.NoteConditions(ctx, c, s, now, cs.outages.DownSince())
 }
 
-func (cs *controllers) keepTasks(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (cs *controllers) keepTasks(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	cs.tasks.Keep(ctx, s, now)
+	return nil
 }
 
-func (cs *controllers) keepBootFiles(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (cs *controllers) keepBootFiles(ctx context.Context, _ *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	cs.cache.Update(ctx, s, now, cs.catalog.WithSnapshotVMs)
+	return nil
 }

@@ -30,7 +30,7 @@ const restlessTime = 3 * time.Second
 
 // keepReplicas looks at this host's replicas and their disks, and then starts, moves and ends them. These steps are one
 // controller because they depend on their order: no record that is acted on may be older than the look at the host.
-func (cs *controllers) keepReplicas(ctx context.Context) {
+func (cs *controllers) keepReplicas(ctx context.Context) error {
 	r, now := &cs.replicas, time.Now()
 	entered := func(period time.Duration, since time.Time) bool {
 		return !now.Truncate(period).Equal(since.Truncate(period))
@@ -38,7 +38,7 @@ func (cs *controllers) keepReplicas(ctx context.Context) {
 	changed := cs.local.Kicked() || cs.health.Pressing(now)
 	restless := changed || now.Sub(r.stirred) < restlessTime || cs.table.Restless()
 	if !restless && !entered(time.Second, r.polled) {
-		return
+		return nil
 	}
 	changed, r.polled = cs.table.Poll() || changed, now
 	r.known.Store(true)
@@ -47,18 +47,18 @@ func (cs *controllers) keepReplicas(ctx context.Context) {
 	r.owed = r.owed || changed || entered(local.LoadEvery, r.planned)
 	c := cs.member.Client()
 	if c == nil || !r.owed && !restless {
-		return
+		return nil
 	}
 	if changed = cs.storage.ScanStorage(now) || changed; changed {
 		r.stirred, r.owed = now, true
 	}
 	cs.executor.FinishDiskMoves(ctx)
 	if announced, err := cs.announcer.State(c); !r.owed || !announced || err != nil {
-		return
+		return nil
 	}
 	s, err := c.Current(ctx)
 	if err != nil {
-		return
+		return err
 	}
 	r.planned, r.owed = now, false
 	s = s.Clone()
@@ -68,6 +68,7 @@ func (cs *controllers) keepReplicas(ctx context.Context) {
 	}
 	r.planErr.Store(new(cs.act(ctx, c, s, now)))
 	cs.table.SaveEvents(ctx, c)
+	return r.failure()
 }
 
 func (cs *controllers) reportReplicas(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {

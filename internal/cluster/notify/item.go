@@ -89,8 +89,24 @@ type Item struct {
 	Withdrawn string `json:"withdrawn,omitempty"`
 
 	// Repeats says that another item tells the same. This one is only for programs that look for its kind.
-	Repeats bool   `json:"repeats,omitempty"`
-	Excuse  Excuse `json:"-"`
+	Repeats     bool   `json:"repeats,omitempty"`
+	Excuse      Excuse `json:"-"`
+	unconfirmed bool   // see Unconfirmed
+}
+
+// Unconfirmed marks troubles that were told, and of which nothing shows whether they last. They stay open, but no message repeats them.
+func Unconfirmed(told ...Item) []Item {
+	told = slices.Clone(told)
+	for at := range told {
+		told[at].unconfirmed = true
+	}
+	return told
+}
+
+// lasts returns the present form of a trouble, if it is known to last.
+func lasts(troubles []Item, i Item) (Item, bool) {
+	current, found := find(troubles, i)
+	return current, found && !current.unconfirmed
 }
 
 // Excuse says why a trouble is not told yet. It does not affect one that has been told.

@@ -123,11 +123,10 @@ func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles, dou
 	l.Open = slices.DeleteFunc(l.Open, func(i Item) bool { return has(resolved, i) || has(fresh, i) })
 	var open []Item
 	for _, told := range l.Open {
-		if current, lasts := find(troubles, told); lasts {
+		if current, known := lasts(troubles, told); known {
 			current.Time, current.Told = told.Time, told.Told
-			told = current
+			open = append(open, current)
 		}
-		open = append(open, told)
 	}
 	for _, i := range fresh {
 		if i.Told = now; has(troubles, i) {
@@ -136,7 +135,7 @@ func (l *Ledger) tell(host string, now time.Time, fresh, resolved, troubles, dou
 			l.Recent = append(l.Recent, Item{Kind: i.Kind, Subject: i.Subject, Doubt: i.Doubt, Told: now})
 		}
 	}
-	l.post(compose(host, now, fresh, resolved, append(open, doubts...)))
+	l.post(compose(host, now, fresh, resolved, append(open, doubts...), len(l.Open) > 0))
 	l.News = nil
 }
 

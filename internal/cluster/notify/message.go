@@ -46,7 +46,8 @@ func TestMessage(host string, now time.Time) Message {
 
 func messageID(host string, now time.Time) string { return fmt.Sprintf("%d.%s", now.UnixNano(), host) }
 
-func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
+// compose writes a message. unsettled says that some trouble has not been declared over, even if open does not list it.
+func compose(host string, now time.Time, fresh, resolved, open []Item, unsettled bool) Message {
 	fresh, resolved, open = downFirst(fresh), downFirst(resolved), downFirst(open)
 	m := Message{ID: messageID(host, now), Time: now, Host: host, New: listed(fresh), Resolved: listed(resolved), Open: listed(open)}
 	if len(distinct(resolved)) > 0 || len(fresh) > 0 {
@@ -55,7 +56,7 @@ func compose(host string, now time.Time, fresh, resolved, open []Item) Message {
 	switch {
 	case len(fresh) > 0:
 		m.Status, m.Title = Alert, "tandem: "+headline(distinct(fresh), Item.Summary)
-	case len(open) > 0 || !isProven(resolved):
+	case len(open) > 0 || unsettled || !isProven(resolved):
 		m.Status, m.Title = Resolved, "tandem: "+headline(resolved, Item.relief)
 	default:
 		m.Status, m.Title = AllClear, "tandem: all clear: "+headline(resolved, Item.relief)
@@ -77,6 +78,20 @@ func reminder(host string, now time.Time, open []Item) Message {
 	var r report
 	m.Text = section("Still open", distinct(open), r.describe)
 	m.Text += r.runbooks() + signature(host)
+	return m
+}
+
+// AsOf returns a message as it is sent. If it has had to wait, it says which of its troubles its sender no longer sees.
+func (m Message) AsOf(now time.Time, troubles []Item) Message {
+	stays := func(i Item) bool { _, known := lasts(troubles, i); return known || i.Kind == Unstable }
+	past := slices.DeleteFunc(distinct(m.Open), stays)
+	if len(past) == 0 || !now.After(m.Time) {
+		return m
+	}
+	m.Title = "tandem: delayed, and no longer current:" + strings.TrimPrefix(m.Title, "tandem:")
+	m.Text = fmt.Sprintf("This message was written %v ago, and could not be sent then.\n", now.Sub(m.Time).Round(time.Second)) +
+		section("No longer seen", past, Item.Summary) + "\n" + m.Text
+	m.Open = slices.DeleteFunc(slices.Clone(m.Open), func(i Item) bool { return !stays(i) })
 	return m
 }
 

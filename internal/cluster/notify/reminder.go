@@ -40,7 +40,7 @@ func (l *Ledger) stillOpen(items []Item) (open []Item) {
 	for _, i := range items {
 		withdraws := func(other Item) bool { return other.Is(i) && other.Withdrawn != "" }
 		switch told, isOpen := find(l.Open, i); {
-		case slices.ContainsFunc(items, withdraws):
+		case i.unconfirmed, slices.ContainsFunc(items, withdraws):
 		case isOpen:
 			i.Time, i.Told = told.Time, told.Told
 			open = merge(open, i)

@@ -186,11 +186,34 @@ func WhereDisksAre(s *registry.Snapshot, v client.VM) string {
 			best = h.Name
 		}
 	}
+	isUp := func(host string) bool { _, up := s.Alive[host]; return up }
+	switch newest := newestCopy(s, v); {
+	case len(hosts) > 0:
+	case newest != "" && s.AllReturned(v, isUp):
+		return fmt.Sprintf("%s has the newest copy of its disks, from a time that the cluster's records lack: continue from that copy with 'tandem start %s --from-stale %[1]s'", newest, v.Name)
+	case len(s.Storage[best].VMs[v.Name].Doubted) > 0 && s.AllReturned(v, func(string) bool { return true }):
+		text, remedy = "a server that was declared dead may have a newer copy of its disks", "bring all servers back"
+	}
 	if best == "" {
 		return text + ": " + remedy
 	}
 	return fmt.Sprintf("%s: %s, or accept the loss of all writes after %s with 'tandem start %s --from-stale %s'",
 		text, remedy, WrittenAt(s.Storage[best].VMs[v.Name].Written), v.Name, best)
+}
+
+// newestCopy returns the host whose copy of a VM's disks was used in a later epoch than any other, if that is also later than the VM's claim.
+func newestCopy(s *registry.Snapshot, v client.VM) (host string) {
+	highest := s.Claims[v.Name].Epoch
+	for _, h := range s.Nodes {
+		switch claims := s.Storage[h.Name].VMs[v.Name].LastClaims(); {
+		case len(claims) == 0:
+		case claims[0].Epoch > highest:
+			host, highest = h.Name, claims[0].Epoch
+		case claims[0].Epoch == highest:
+			host = ""
+		}
+	}
+	return host
 }
 
 // WrittenAt formats the time of a copy's last write. It is unknown if a replica had the files open when they were reported.

@@ -107,7 +107,7 @@ func (w *watch) askChecks() {
 		f := s.finding(c, before, w.now)
 		if missed := s.missed > 0; !c.Warns {
 			blameless := s.last.Impossible || missed && (lacksAgent(c, s.last) || !s.last.Refused && !before && s.passed.IsZero())
-			w.addServiceTest(f, ServiceTest{Usable: !blameless, Fails: missed, Passed: s.passed, Patience: c.Period + c.Timeout}, s.run, s.boot)
+			w.addServiceTest(f, ServiceTest{Inside: c.Protocol == vmspec.Command, Usable: !blameless, Fails: missed, Passed: s.passed, Patience: c.Period + c.Timeout}, s.run, s.boot)
 		}
 		f.Setting, f.Card, f.VLAN = key.digest, q.Segment.Card, q.Segment.VLAN
 		w.rate(&s.boot.streak, c.Name, c.Failures, &f)

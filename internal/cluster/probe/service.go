@@ -26,6 +26,7 @@ func (r *run) pass(last time.Time, failed bool, now time.Time) {
 // ServiceTest is the newest outcome of one test that shows whether a guest serves. Its times have the monotonic clock's reading.
 type ServiceTest struct {
 	Check    bool // a check or the service port; otherwise it asks for an address
+	Inside   bool // a command, which says nothing about the guest's network
 	Usable   bool // it can be made here, and does not merely go unanswered as it always has
 	Fails    bool
 	Settled  bool          // it has failed for long enough that the status knows

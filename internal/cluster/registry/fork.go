@@ -15,6 +15,8 @@ type Fork struct {
 	ID     string  `json:"id"`
 	Epoch  uint64  `json:"epoch"`            // of the VM's claim at that time
 	Claims []Claim `json:"claims,omitempty"` // that the surviving data was marked with, the newest first
+	// Servers are those that the cluster had then, each with the time when it had joined. Release 0.8 did not note them.
+	Servers map[string]time.Time `json:"servers,omitempty"`
 }
 
 // Includes reports whether the surviving data has every acknowledged write of a copy with some claims. A primary
@@ -23,7 +25,8 @@ func (f Fork) Includes(claims []Claim) bool {
 	if len(claims) == 0 {
 		return true // the copy is incomplete, or was rolled back
 	}
-	same := func(c Claim) bool { return c.Epoch == claims[0].Epoch && c.Owner == claims[0].Owner }
+	// A claim with a Node is the arbiter's record, so any other attempt at its epoch has lost.
+	same := func(c Claim) bool { return c.Epoch == claims[0].Epoch && (c.Owner == claims[0].Owner || c.Node != "") }
 	return len(f.Claims) > 0 && claims[0].Epoch < f.Claims[0].Epoch || slices.ContainsFunc(f.Claims, same)
 }
 
@@ -60,4 +63,36 @@ func (s *Snapshot) UncheckedForks(v client.VM, host string) []Fork {
 func (s *Snapshot) MayBeNewer(v client.VM, host string) bool {
 	claims := s.Storage[host].VMs[v.Name].LastClaims()
 	return slices.ContainsFunc(s.UncheckedForks(v, host), func(f Fork) bool { return !f.Includes(claims) })
+}
+
+// AllReturned reports whether every server that a VM's last fork has left behind is still a member, and passes a test.
+// A server that was removed may have had the newest data.
+func (s *Snapshot) AllReturned(v client.VM, passes func(host string) bool) bool {
+	forks, servers := s.forksOf(v), s.Servers()
+	if len(forks) == 0 || forks[len(forks)-1].Servers == nil && len(servers) < 2 {
+		return false
+	}
+	for name, joined := range forks[len(forks)-1].Servers {
+		if now, member := servers[name]; !member || !now.Equal(joined) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(s.Nodes, func(h client.Node) bool { return !h.Witness && !passes(h.Name) })
+}
+
+// Servers returns when each of the cluster's servers has joined.
+func (s *Snapshot) Servers() map[string]time.Time {
+	joined := map[string]time.Time{}
+	for _, h := range s.Nodes {
+		if !h.Witness {
+			joined[h.Name] = h.Joined
+		}
+	}
+	return joined
+}
+
+// IsVindicated reports whether a host's doubted copies are current after all, because no other server has found its own to be newer.
+func (s *Snapshot) IsVindicated(v client.VM, host string) bool {
+	doubted := DiskFiles{Claims: s.Storage[host].VMs[v.Name].Doubted}
+	return doubted.Current(s.Claims[v.Name], nil) && s.AllReturned(v, func(other string) bool { return other == host || len(s.UncheckedForks(v, other)) == 0 })
 }

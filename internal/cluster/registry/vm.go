@@ -5,6 +5,7 @@ package registry
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"tandem/client"
 )
@@ -41,6 +42,7 @@ type State struct {
 	FailedAt int64    `json:"failed_at,omitempty"` // Unix time
 	FailedOn string   `json:"failed_on,omitempty"`
 	Laggards int      `json:"laggards,omitempty"` // backups that were dropped lately because they held the primary back
+	Alarms   Alarms   `json:"alarms,omitzero"`
 
 	// The host that did the last start, and its Alive.Boot then.
 	StartedOn string `json:"started_on,omitempty"`
@@ -67,10 +69,15 @@ type Backup struct {
 
 // Copy is a replica's process, as its node sees it.
 type Copy struct {
-	Token       string `json:"token"`
-	Role        string `json:"role"`  // that it was started in
-	Epoch       uint64 `json:"epoch"` // that it claims, or would claim
-	State       string `json:"state"` // of package ft; empty: not known yet
+	Token string `json:"token"`
+	Role  string `json:"role"`  // that it was started in
+	Epoch uint64 `json:"epoch"` // that it claims, or would claim
+	State string `json:"state"` // of package ft; empty: not known yet
+	// Timeout is the one that it runs with. It is 0 for a copy that can't change it.
+	Timeout time.Duration `json:"timeout_ns,omitempty"`
+	// Survived is the last epoch that was claimed against a copy on this host which was still running.
+	Survived uint64 `json:"survived,omitempty"`
+
 	Address     string `json:"address"`
 	PID         int    `json:"pid"`
 	Alive       bool   `json:"alive"`

@@ -191,8 +191,8 @@ var Settings = []Setting{
 
 	// Fault tolerance.
 	{Flag: "failover-time", JSON: "failover_time", In: pair, Topic: Protection, Reach: IntoHost, Release: client.Release08, Unit: Duration, Default: "0s",
-		OnlyOff: true, Check: checkFailoverTime,
-		Help: "how long a failover may take, from 40ms to 500ms; it chooses --timeout and --max-lag, and gives the copies the highest priority; 0 leaves those as they are"},
+		Check: checkFailoverTime,
+		Help:  "how long a failover may take, from 40ms to 500ms; it chooses --timeout and --max-lag, and gives the copies the highest priority; 0 leaves those as they are"},
 	{Flag: "host-cpus", JSON: "host_cpus", In: pair, Topic: Protection, Reach: IntoHost, Release: client.Release08, Check: checkHostCPUs,
 		Help: "CPUs of each host on which the VM's copies run, such as 2-3 or 2,6; default: any"},
 	{Flag: "timeout", JSON: "timeout", In: pair, Topic: Protection, Reach: Harmless, Unit: Duration, Default: "300ms", OnlyOff: true, Check: checkTimeout,

@@ -15,11 +15,11 @@ func (s *Server) UseAgent(a *agent.Client, freeze bool) {
 }
 
 // awaitWithAgent is await, for which the guest agent prepares the guest, or which it makes unnecessary.
-func (s *Server) awaitWithAgent(ctx context.Context, name string, c *command) (err error) {
+func (s *Server) awaitWithAgent(ctx context.Context, name Command, c *command) (err error) {
 	switch a := s.agent.Load(); {
-	case a != nil && name == "shutdown" && a.Shutdown() == nil:
+	case a != nil && name == CmdShutdown && a.Shutdown() == nil:
 		return nil
-	case a != nil && name == "snapshot" && s.freezes.Load():
+	case a != nil && name == CmdSnapshot && s.freezes.Load():
 		a.WhileFrozen(func() { err = s.await(ctx, c) })
 		return err
 	}

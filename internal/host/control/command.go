@@ -33,73 +33,74 @@ type order func(r *replica.Replica) error
 
 // orders are what a replica can be asked for, by the path of the request, with what its
 // query says.
-var orders = map[string]func(q url.Values) (order, error){
-	"poweroff": plain((*replica.Replica).PowerOff),
-	"shutdown": plain((*replica.Replica).Shutdown),
-	"reset":    plain((*replica.Replica).Reset),
-	"switch":   naming("to", (*replica.Replica).SwitchTo),
-	"yield":    naming("why", (*replica.Replica).Yield),
-	"detach":   naming("backup", (*replica.Replica).DetachBackup),
-	"resume":   plain((*replica.Replica).Resume),
-	"report":   plain((*replica.Replica).ReportDiskErrors),
+var orders = map[Command]func(q url.Values) (order, error){
+	CmdPowerOff: plain((*replica.Replica).PowerOff),
+	CmdShutdown: plain((*replica.Replica).Shutdown),
+	CmdReset:    plain((*replica.Replica).Reset),
+	CmdSwitch:   naming("to", (*replica.Replica).SwitchTo),
+	CmdYield:    naming("why", (*replica.Replica).Yield),
+	CmdDetach:   naming("backup", (*replica.Replica).DetachBackup),
+	CmdResume:   plain((*replica.Replica).Resume),
+	CmdReport:   plain((*replica.Replica).ReportDiskErrors),
 
-	"on-crash-reset":  onCrash(true),
-	"on-crash-report": onCrash(false),
-	"test-failover": func(q url.Values) (order, error) {
+	CmdOnCrashReset:  onCrash(true),
+	CmdOnCrashReport: onCrash(false),
+	CmdTestFailover: func(q url.Values) (order, error) {
 		if q.Get("confirm") != "yes" {
 			return nil, errors.New("test-failover kills this process: add confirm=yes to confirm")
 		}
 		return (*replica.Replica).TestFailover, nil
 	},
-	"cpu-share": func(q url.Values) (order, error) {
+	CmdCPUShare: func(q url.Values) (order, error) {
 		n, err := number(q, "thousandths", 31)
 		return func(r *replica.Replica) error { return r.SetCPUShare(int(n)) }, err
 	},
-	"memory": func(q url.Values) (order, error) {
+	CmdMemory: func(q url.Values) (order, error) {
 		n, err := number(q, "bytes", 64)
 		return func(r *replica.Replica) error { return r.SetMemory(n) }, err
 	},
-	"disk-resize": func(q url.Values) (order, error) {
+	CmdDiskResize: func(q url.Values) (order, error) {
 		slot, err := slotOf(q)
 		n, err2 := number(q, "bytes", 64)
 		return func(r *replica.Replica) error { return r.ResizeDisk(slot, n) }, errors.Join(err, err2)
 	},
-	"disk-attach": func(q url.Values) (order, error) {
+	CmdDiskAttach: func(q url.Values) (order, error) {
 		slot, err := slotOf(q)
 		return func(r *replica.Replica) error { return r.InsertDisk(slot, q.Get("disk")) }, err
 	},
-	"drive-check": func(q url.Values) (order, error) {
+	CmdDriveCheck: func(q url.Values) (order, error) {
 		slot, err := slotOf(q)
 		return func(r *replica.Replica) error { return r.CheckDrive(slot, q.Get("disk")) }, err
 	},
-	"disk-move": func(q url.Values) (order, error) {
+	CmdDiskMove: func(q url.Values) (order, error) {
 		slot, err := slotOf(q)
 		return func(r *replica.Replica) error { return r.MoveDisk(slot, q.Get("disk")) }, err
 	},
-	"disk-settle": func(q url.Values) (order, error) {
+	CmdDiskSettle: func(q url.Values) (order, error) {
 		slot, err := slotOf(q)
 		return func(r *replica.Replica) error { return r.SettleDisk(slot) }, err
 	},
-	"cdrom-insert": func(q url.Values) (order, error) {
+	CmdCDROMInsert: func(q url.Values) (order, error) {
 		drive, err := optional(q, "drive")
 		return func(r *replica.Replica) error { return r.InsertDisc(drive, q.Get("disk")) }, err
 	},
-	"cdrom-eject": func(q url.Values) (order, error) {
+	CmdCDROMEject: func(q url.Values) (order, error) {
 		drive, err := optional(q, "drive")
 		return func(r *replica.Replica) error { return r.EjectDisc(drive) }, err
 	},
-	"link-up":          link(true),
-	"link-down":        link(false),
-	"ask":              askOrder,
-	"disk-stay":        plain((*replica.Replica).CancelMove),
-	offerCommand:       offerOrder,
-	"disk-verify":      verifyOrder,
-	"disk-verify-stop": plain((*replica.Replica).StopVerifying),
-	"snapshot": func(q url.Values) (order, error) {
+	CmdLinkUp:         link(true),
+	CmdLinkDown:       link(false),
+	CmdAsk:            askOrder,
+	"timers":          timersOrder,
+	CmdDiskStay:       plain((*replica.Replica).CancelMove),
+	CmdDiskOffer:      offerOrder,
+	CmdDiskVerify:     verifyOrder,
+	CmdDiskVerifyStop: plain((*replica.Replica).StopVerifying),
+	CmdSnapshot: func(q url.Values) (order, error) {
 		n, err := number(q, "number", 61)
 		return func(r *replica.Replica) error { return r.TakeSnapshot(n) }, err
 	},
-	"disk-detach": func(q url.Values) (order, error) {
+	CmdDiskDetach: func(q url.Values) (order, error) {
 		slot, err := slotOf(q)
 		return func(r *replica.Replica) error { return r.EjectDisk(slot) }, err
 	},
@@ -153,7 +154,7 @@ var errGone = fmt.Errorf("%w: this copy has ended", ErrRefused)
 // post hands a command to the replica's loop and answers with its outcome: 202, or 409
 // with {"error": why}.
 func (s *Server) post(w http.ResponseWriter, req *http.Request) {
-	name := req.PathValue("command")
+	name := Command(req.PathValue("command"))
 	read, ok := orders[name]
 	if !ok {
 		answer(w, http.StatusNotFound, fmt.Errorf("there is no command %s", name))
@@ -170,7 +171,7 @@ func (s *Server) post(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	w.WriteHeader(http.StatusAccepted)
-	if name == "test-failover" {
+	if name == CmdTestFailover {
 		http.NewResponseController(w).Flush()
 		s.kill()
 	}
@@ -253,18 +254,18 @@ func (s *Server) end() {
 func killSelf() { syscall.Kill(os.Getpid(), syscall.SIGKILL) }
 
 // PowerOff pulls the plug on the VM: both copies end.
-func (c *Client) PowerOff() error { return c.ask(&c.http, "poweroff", nil, nil) }
+func (c *Client) PowerOff() error { return c.ask(&c.http, CmdPowerOff, nil, nil) }
 
 // Shutdown asks the guest to shut down, through its agent or its power button; it does not
 // wait for that.
-func (c *Client) Shutdown() error { return c.Command("shutdown", nil) }
+func (c *Client) Shutdown() error { return c.Command(CmdShutdown, nil) }
 
 // Reset presses the VM's reset button.
-func (c *Client) Reset() error { return c.Command("reset", nil) }
+func (c *Client) Reset() error { return c.Command(CmdReset, nil) }
 
 // SetCPUShare bounds what the VM uses of one CPU, in thousandths.
 func (c *Client) SetCPUShare(thousandths int) error {
-	return c.Command("cpu-share", url.Values{"thousandths": {strconv.Itoa(thousandths)}})
+	return c.Command(CmdCPUShare, url.Values{"thousandths": {strconv.Itoa(thousandths)}})
 }
 
 // ResizeDisk makes the disk in a slot larger, and returns when the guest has been told.
@@ -280,7 +281,7 @@ func (c *Client) InsertDisk(slot int, disk string) error {
 
 // SettleDisk leaves a disk's old place behind.
 func (c *Client) SettleDisk(slot int) error {
-	return c.Command("disk-settle", url.Values{"slot": {strconv.Itoa(slot)}})
+	return c.Command(CmdDiskSettle, url.Values{"slot": {strconv.Itoa(slot)}})
 }
 
 // EjectDisk takes the disk out of a slot's drive.
@@ -290,31 +291,31 @@ func (c *Client) EjectDisk(slot int) error {
 
 // Switch makes the backup the primary, and returns when it is; the replica that was
 // asked has then halted.
-func (c *Client) Switch() error { return c.Command("switch", nil) }
+func (c *Client) Switch() error { return c.Command(CmdSwitch, nil) }
 
 // Detach ends the backup, and returns when the primary goes on alone.
-func (c *Client) Detach() error { return c.Command("detach", nil) }
+func (c *Client) Detach() error { return c.Command(CmdDetach, nil) }
 
 // Resume has a VM go on that stopped as a disk failed: what failed is tried again.
-func (c *Client) Resume() error { return c.Command("resume", nil) }
+func (c *Client) Resume() error { return c.Command(CmdResume, nil) }
 
 // ReportDiskErrors has such a VM go on: the guest is told of the error.
-func (c *Client) ReportDiskErrors() error { return c.Command("report", nil) }
+func (c *Client) ReportDiskErrors() error { return c.Command(CmdReport, nil) }
 
 // TestFailover kills the primary's process, if there is a backup that can go on.
 func (c *Client) TestFailover() error {
-	return c.Command("test-failover", url.Values{"confirm": {"yes"}})
+	return c.Command(CmdTestFailover, url.Values{"confirm": {"yes"}})
 }
 
 // Command asks for a command by its name at the socket, with its arguments.
-func (c *Client) Command(name string, query url.Values) error {
+func (c *Client) Command(name Command, query url.Values) error {
 	return c.ask(&c.commands, name, query, nil)
 }
 
-func (c *Client) ask(by *http.Client, name string, query url.Values, body io.Reader) error {
+func (c *Client) ask(by *http.Client, name Command, query url.Values, body io.Reader) error {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTime+time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, "POST", "http://replica/"+name+"?"+query.Encode(), body)
+	req, err := http.NewRequestWithContext(ctx, "POST", "http://replica/"+string(name)+"?"+query.Encode(), body)
 	if err != nil {
 		return err
 	}

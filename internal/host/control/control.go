@@ -27,6 +27,7 @@
 //	POST /link-down?card=N           holds the link of a network card down; /link-up releases it
 //	POST /ask?card=N&vlan=N&mac=…&ip=…  sends an ARP request to a neighbour, from the card's MAC address
 //	POST /snapshot?number=N          keeps the VM as it is now, with its file systems frozen if it has an agent
+//	POST /timers?timeout=…&max-lag=…   changes those of both copies
 //	POST /identity                   an Identity as JSON: other certificates for the channel
 //
 // A command is answered when it is done: 202, or 409 and {"error": why} if it is not
@@ -147,6 +148,7 @@ type Status struct {
 
 	Holders []string `json:"holders,omitempty"` // see replica.Operation
 
+	Timers Timers `json:"timers,omitzero"`
 	Engine Engine `json:"engine"`
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"` // only of a VM that has them
@@ -321,6 +323,7 @@ func take(r *replica.Replica) Status {
 	}
 	s.Machine = r.MachineVersion()
 	s.PowerOns = r.PowerOns()
+	s.Timers = Timers{time.Duration(r.Timers().Timeout), time.Duration(r.Timers().Lag), p.Timeouts, time.Duration(p.Lateness)}
 	s.Addresses = addressesOf(r)
 	if ip, ok := r.GuestAddress(); ok {
 		s.GuestAddress = netip.AddrFrom4(ip).String()
@@ -373,10 +376,13 @@ func seconds(t ft.Time) float64 { return float64(t) / float64(ft.Second) }
 type Client struct{ http, commands http.Client }
 
 // NewClient returns a Client of the socket at path.
-func NewClient(path string) *Client {
+func NewClient(path string) *Client { return NewClientVia(new(net.Dialer).DialContext, path) }
+
+// NewClientVia is NewClient with the function that connects to the socket.
+func NewClientVia(dial func(ctx context.Context, network, address string) (net.Conn, error), path string) *Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", path)
+			return dial(ctx, "unix", path)
 		},
 		IdleConnTimeout: idleTime,
 	}

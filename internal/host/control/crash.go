@@ -35,7 +35,7 @@ func onCrash(reset bool) func(url.Values) (order, error) {
 // takes this command too, and follows it once it is the primary.
 func (c *Client) SetResetOnCrash(reset bool) error {
 	if reset {
-		return c.ask(&c.http, "on-crash-reset", nil, nil)
+		return c.ask(&c.http, CmdOnCrashReset, nil, nil)
 	}
-	return c.ask(&c.http, "on-crash-report", nil, nil)
+	return c.ask(&c.http, CmdOnCrashReport, nil, nil)
 }

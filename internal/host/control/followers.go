@@ -46,7 +46,7 @@ func laggardOf(r *replica.Replica) *Laggard {
 }
 
 // Yield has a protected primary end at once, so that a backup takes over.
-func (c *Client) Yield(why string) error { return c.Command("yield", url.Values{"why": {why}}) }
+func (c *Client) Yield(why string) error { return c.Command(CmdYield, url.Values{"why": {why}}) }
 
 // naming is a command that may name a follower in a parameter.
 func naming(parameter string, do func(*replica.Replica, string) error) func(url.Values) (order, error) {
@@ -56,9 +56,9 @@ func naming(parameter string, do func(*replica.Replica, string) error) func(url.
 }
 
 // SwitchTo is Switch with a chosen backup. The other backups follow the new primary.
-func (c *Client) SwitchTo(owner string) error { return c.Command("switch", url.Values{"to": {owner}}) }
+func (c *Client) SwitchTo(owner string) error { return c.Command(CmdSwitch, url.Values{"to": {owner}}) }
 
 // DetachBackup ends one backup or passive follower, and returns when it is gone.
 func (c *Client) DetachBackup(owner string) error {
-	return c.Command("detach", url.Values{"backup": {owner}})
+	return c.Command(CmdDetach, url.Values{"backup": {owner}})
 }

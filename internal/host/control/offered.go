@@ -27,15 +27,14 @@ func lostOf(v replica.Verification) (list []Lost) {
 }
 
 const (
-	offerCommand = "disk-offer"
-	maxOffer     = 2048 // bytes in one command
+	maxOffer = 2048 // bytes in one command
 )
 
 // OfferSectors is replica.Replica.OfferSectors.
 func (c *Client) OfferSectors(slot event.DeviceID, offset uint64, data []byte) (err error) {
 	for at := 0; at < len(data) && err == nil; at += maxOffer {
 		part := data[at:min(at+maxOffer, len(data))]
-		err = c.Command(offerCommand, url.Values{"slot": {fmt.Sprint(slot)}, "offset": {fmt.Sprint(offset + uint64(at))}, "data": {hex.EncodeToString(part)}})
+		err = c.Command(CmdDiskOffer, url.Values{"slot": {fmt.Sprint(slot)}, "offset": {fmt.Sprint(offset + uint64(at))}, "data": {hex.EncodeToString(part)}})
 	}
 	return err
 }

@@ -62,7 +62,7 @@ func addressesOf(r *replica.Replica) (list []CardAddress) {
 
 // AskNeighbour has the primary send an ARP request from the MAC address of one of the guest's cards.
 func (c *Client) AskNeighbour(card int, vlan uint16, mac string, ip netip.Addr) error {
-	return c.Command("ask", url.Values{"card": {strconv.Itoa(card)}, "vlan": {fmt.Sprint(vlan)}, "mac": {mac}, "ip": {ip.String()}})
+	return c.Command(CmdAsk, url.Values{"card": {strconv.Itoa(card)}, "vlan": {fmt.Sprint(vlan)}, "mac": {mac}, "ip": {ip.String()}})
 }
 
 func askOrder(q url.Values) (order, error) {

@@ -30,7 +30,6 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -59,7 +58,7 @@ type Config struct {
 	Address     string          // of a dialer, HOST:PORT: where it listens after Welcome; empty for nowhere
 	Offload     *offload.Thread // sends and receives while it is active; nil for none
 	Work        Work            // of the caller's loop, so that heartbeats go on during a long turn; nil for none
-	Timeout     time.Duration   // after which a silent peer is lost; 0 for the default
+	Timeout     *atomic.Int64   // the time.Duration after which a silent peer is lost, which may change; nil for the default
 
 	// What a dialer says about itself: see world.Peer.
 	Name                        string
@@ -69,7 +68,10 @@ type Config struct {
 // scaled shortens an interval that suits the default timeout, if the timeout is shorter.
 func (c *Config) scaled(d time.Duration) time.Duration {
 	const usual = 300 * time.Millisecond
-	return d * min(cmp.Or(c.Timeout, usual), usual) / usual
+	if c.Timeout == nil {
+		return d
+	}
+	return d * min(time.Duration(c.Timeout.Load()), usual) / usual
 }
 
 const (

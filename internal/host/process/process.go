@@ -24,8 +24,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -231,7 +231,8 @@ func (d *Copy) open() (c *running, err error) {
 		return nil, err
 	}
 	c.tls.Log, c.tls.Offload, c.tls.Work = c.Log, c.waker.Offload(), c.waker.Work
-	c.tls.Timeout = time.Duration(c.Replica.FT.Timeout)
+	c.tls.Timeout = new(atomic.Int64)
+	c.tls.Timeout.Store(int64(c.Replica.FT.Timeout))
 	if c.Snapshots != "" {
 		if err := os.MkdirAll(c.Snapshots, 0o700); err != nil {
 			return nil, fmt.Errorf("--snapshots: %w", err)
@@ -500,6 +501,9 @@ func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err er
 	err = c.Engine.Loop(ctx, c.clock, c.waker, func() (world.Time, bool) {
 		c.control.Serve(r)
 		defer c.control.Settle(r)
+		if timeout := int64(r.Timers().Timeout); timeout != c.tls.Timeout.Load() {
+			c.tls.Timeout.Store(timeout)
+		}
 		return r.Turn()
 	})
 	c.halted = errors.Is(r.Err(), replica.ErrHalted)

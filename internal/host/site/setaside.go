@@ -29,6 +29,14 @@ func (d DiskDir) Doubt() error {
 	return nil
 }
 
+// Trust undoes Doubt, unless the disks have been marked since.
+func (d DiskDir) Trust() error {
+	if len(d.DoubtedMark().Current) == 0 {
+		return nil
+	}
+	return errors.Join(os.Rename(d.MarkFile()+doubtedSuffix, d.MarkFile()), d.sync())
+}
+
 // DoubtedMark returns the mark that Doubt has put away. It is empty if the disks have been marked since.
 func (d DiskDir) DoubtedMark() world.DiskMark {
 	if _, err := os.Lstat(d.MarkFile()); err == nil {

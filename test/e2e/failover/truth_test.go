@@ -45,7 +45,7 @@ func TestTruth(t *testing.T) {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			t.Parallel()
 			sc := lab.Must(truth.Parse(e.Scenario))
-			model := truth.Simulate(sc, nil)
+			model := truth.Simulate(t, sc, nil)
 			s := newRealSite(t, sc.Site)
 			s.Must(model.Broken)
 			for at, step := range sc.Steps {

@@ -1,85 +1,159 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package etcdtest is an etcd in memory. It uses no socket, so it runs on the fake clock of package synctest.
+//
+// It has members, quorums, elections and leases, but no raft: a write reaches at once all members that the leader reaches.
+// The tests of package etcd run on both this and the real one.
 package etcdtest
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"maps"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 )
 
-// Server has the requests that a daemon makes of an external etcd.
+// Server is all members, and the faults of their network.
 type Server struct {
-	pb.KVClient // the others panic
+	Down  atomic.Bool  // requests fail at once
+	Deaf  atomic.Bool  // watches deliver nothing
+	Drops atomic.Int64 // how many of the next transactions get no answer, because the leader changes
+	Scans atomic.Int64 // transactions that have read many prefixes
 
-	Down      atomic.Bool   // requests fail
-	Deaf      atomic.Bool   // watches deliver nothing
-	Drops     atomic.Int64  // how many of the next transactions are lost in a change of the leader
-	Scans     atomic.Int64  // transactions that have read many prefixes
 	LeaseTime time.Duration // replaces the time that a client asks for, unless it is 0
 
-	term    atomic.Uint64
-	written controller.Signal
+	changed controller.Signal
 
-	mu        sync.Mutex
-	kvs       map[string]*mvccpb.KeyValue
-	revision  int64
-	log       []*clientv3.Event // after the revision compacted
-	compacted int64
-	leases    map[clientv3.LeaseID]*lease
-	granted   clientv3.LeaseID
+	mu      sync.Mutex
+	members []*member // the last one that was started at each address
+	groups  []*group  // the last one is that of the newest generation
+	cut     []string  // the hosts that reach no other
+	late    func() time.Duration
+	lastID  uint64 // of members and leases
 }
 
-// New returns a Server with an empty cluster.
+const (
+	onlyHost   = "127.0.0.1"
+	onlyMember = "https://" + onlyHost + ":1"
+)
+
+// New returns a Server that has one member, and an empty cluster.
 func New(t *testing.T) *Server {
-	s := &Server{kvs: map[string]*mvccpb.KeyValue{}, leases: map[clientv3.LeaseID]*lease{}}
-	if err := s.Client(t, "founder", "").Found(t.Context()); err != nil {
+	s := &Server{}
+	_, err := s.On(t.Context(), onlyHost).Serve(t.Context(), etcd.ServerConfig{Name: "e", Dir: t.TempDir(), Client: onlyMember, Peer: onlyMember, Members: "e=" + onlyMember})
+	if err := errors.Join(err, s.Client(t, "founder", "").Found(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// Client connects a host, whose guard file may be empty.
+// Client connects a host to the member of New. The path of its guard file may be empty.
 func (s *Server) Client(t *testing.T, host, guard string) *etcd.Client {
-	c := clientv3.NewCtxClient(t.Context())
-	c.KV, c.Lease, c.Watcher = clientv3.NewKVFromKVClient(s, nil), leases{s: s}, watcher{s: s}
-	return etcd.Over(c, etcd.Config{Cluster: "test", Node: host, Guard: guard})
+	c, _ := s.On(t.Context(), onlyHost).Dial(etcd.Config{Endpoints: []string{onlyMember}, Cluster: "test", Node: host, Guard: guard}) // it never fails
+	return c
+}
+
+// process is the etcd.Provider of one process.
+type process struct {
+	s    *Server
+	life context.Context
+	host string
+}
+
+// On returns the provider for a process on the host with an IP address. Its members and clients end with life.
+func (s *Server) On(life context.Context, host string) etcd.Provider { return process{s, life, host} }
+
+// SetLate gives the time after which a transaction is applied that was dropped, or was sent to a member without a leader.
+// By default, and for a time of 0, the first is lost and the second waits for a leader.
+func (s *Server) SetLate(delay func() time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.late = delay
+}
+
+// Cut cuts some hosts off, and connects all others.
+func (s *Server) Cut(hosts ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cut = hosts
+	s.settle()
+}
+
+func (s *Server) reaches(from, to string) bool {
+	return from == to || !slices.Contains(s.cut, from) && !slices.Contains(s.cut, to)
+}
+
+// await calls try with s.mu held, again after each change, until it returns true.
+func (s *Server) await(ctx, life context.Context, try func() bool) error {
+	var changed <-chan struct{}
+	for ctx.Err() == nil && life.Err() == nil {
+		s.mu.Lock()
+		done := try()
+		if !done && changed == nil {
+			var stop func()
+			changed, stop = controller.Listen(&s.changed)
+			defer stop()
+		}
+		if s.mu.Unlock(); done {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+		case <-life.Done():
+		case <-changed:
+		}
+	}
+	return cmp.Or(ctx.Err(), life.Err())
+}
+
+// after calls f later, with s.mu held.
+func (s *Server) after(d time.Duration, f func()) *time.Timer {
+	return time.AfterFunc(d, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f()
+		s.settle()
+	})
+}
+
+func (s *Server) newest() *group { return s.groups[len(s.groups)-1] }
+
+// Leader returns the name of the leader, which is empty if there is none.
+func (s *Server) Leader() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.newest().leader, &member{}).cfg.Name
 }
 
 // Size returns the number of writes so far, and the bytes of all keys and values.
 func (s *Server) Size() (revision, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, kv := range s.kvs {
+	for _, kv := range s.newest().kvs {
 		size += int64(len(kv.Key) + len(kv.Value))
 	}
-	return s.revision, size
+	return s.newest().revision, size
 }
 
-// Backup returns a function that puts the present data back.
+// Backup returns a function that puts the present keys and leases back.
 func (s *Server) Backup() (restore func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	kvs, revision := maps.Clone(s.kvs), s.revision
+	was := s.newest().store
+	was.compact()
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.kvs, s.revision, s.compacted, s.log = kvs, revision, revision, nil
+		s.newest().store = was
+		s.extendLeases(s.newest())
+		s.settle()
 	}
 }
 
@@ -87,97 +161,6 @@ func (s *Server) Backup() (restore func()) {
 func (s *Server) Forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.log, s.compacted = nil, s.revision
-}
-
-// Txn implements pb.KVClient.
-func (s *Server) Txn(ctx context.Context, q *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
-	if s.Down.Load() || ctx.Err() != nil {
-		return nil, cmp.Or(ctx.Err(), context.DeadlineExceeded)
-	}
-	if s.Drops.Load() > 0 {
-		s.Drops.Add(-1)
-		s.term.Add(1)
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r, ops := &pb.TxnResponse{Succeeded: !slices.ContainsFunc(q.Compare, s.fails)}, q.Failure
-	if r.Succeeded {
-		ops = q.Success
-	}
-	if len(ops) > 20 {
-		s.Scans.Add(1)
-	}
-	next := s.revision + 1
-	for _, op := range ops {
-		r.Responses = append(r.Responses, s.do(op, next))
-	}
-	r.Header = s.header()
-	return r, nil
-}
-
-func (s *Server) header() *pb.ResponseHeader {
-	return &pb.ResponseHeader{Revision: s.revision, RaftTerm: 1 + s.term.Load()}
-}
-
-// Range implements pb.KVClient.
-func (s *Server) Range(_ context.Context, q *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.do(&pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: q}}, 0).GetResponseRange(), nil
-}
-
-// DeleteRange implements pb.KVClient.
-func (s *Server) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest, _ ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-	r, err := s.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: q}}}})
-	return &pb.DeleteRangeResponse{Header: r.GetHeader()}, err
-}
-
-func (s *Server) fails(c *pb.Compare) bool {
-	kv := s.kvs[string(c.Key)]
-	order := cmp.Compare(kv.GetModRevision(), c.GetModRevision())
-	if c.Target == pb.Compare_CREATE {
-		order = cmp.Compare(kv.GetCreateRevision(), c.GetCreateRevision())
-	}
-	return c.Result != [...]pb.Compare_CompareResult{pb.Compare_LESS, pb.Compare_EQUAL, pb.Compare_GREATER}[order+1]
-}
-
-func (s *Server) do(op *pb.RequestOp, revision int64) *pb.ResponseOp {
-	if q := op.GetRequestRange(); q != nil {
-		kvs := s.between(q.Key, q.RangeEnd)
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{Header: s.header(), Kvs: kvs, Count: int64(len(kvs))}}}
-	}
-	if q := op.GetRequestPut(); q != nil {
-		created := cmp.Or(s.kvs[string(q.Key)].GetCreateRevision(), revision)
-		s.write(mvccpb.PUT, &mvccpb.KeyValue{Key: q.Key, Value: q.Value, Lease: q.Lease, CreateRevision: created, ModRevision: revision})
-	}
-	if q := op.GetRequestDeleteRange(); q != nil {
-		for _, kv := range s.between(q.Key, q.RangeEnd) {
-			s.write(mvccpb.DELETE, &mvccpb.KeyValue{Key: kv.Key, ModRevision: revision})
-		}
-	}
-	return &pb.ResponseOp{}
-}
-
-func (s *Server) between(first, end []byte) (list []*mvccpb.KeyValue) {
-	if kv := s.kvs[string(first)]; kv != nil && len(end) == 0 {
-		return append(list, kv)
-	}
-	for key, kv := range s.kvs {
-		if key >= string(first) && key < string(end) {
-			list = append(list, kv)
-		}
-	}
-	slices.SortFunc(list, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
-	return list
-}
-
-func (s *Server) write(kind mvccpb.Event_EventType, kv *mvccpb.KeyValue) {
-	if s.kvs[string(kv.Key)] = kv; kind == mvccpb.DELETE {
-		delete(s.kvs, string(kv.Key))
-	}
-	s.revision, s.log = kv.ModRevision, append(s.log, &clientv3.Event{Type: kind, Kv: kv})
-	s.written.Raise()
+	s.newest().compact()
+	s.settle()
 }

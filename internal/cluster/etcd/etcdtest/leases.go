@@ -5,6 +5,7 @@ package etcdtest
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -13,46 +14,71 @@ import (
 )
 
 type leases struct {
-	clientv3.Lease
-	s *Server
+	clientv3.Lease // the other requests panic
+	c              *conn
 }
 
 type lease struct {
+	id   clientv3.LeaseID
 	life time.Duration
-	end  *time.Timer
 }
 
-func (l leases) Grant(_ context.Context, seconds int64) (*clientv3.LeaseGrantResponse, error) {
-	s := l.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.granted++
-	id, life := s.granted, cmp.Or(s.LeaseTime, time.Duration(seconds)*time.Second)
-	s.leases[id] = &lease{life, time.AfterFunc(life, func() { s.expire(id) })}
-	return &clientv3.LeaseGrantResponse{ID: id}, nil
+func (s *store) lease(id clientv3.LeaseID) int {
+	return slices.IndexFunc(s.leases, func(l lease) bool { return l.id == id })
 }
 
-func (l leases) KeepAliveOnce(_ context.Context, id clientv3.LeaseID) (*clientv3.LeaseKeepAliveResponse, error) {
-	l.s.mu.Lock()
-	defer l.s.mu.Unlock()
-	switch held := l.s.leases[id]; {
-	case l.s.Down.Load():
-		return nil, context.DeadlineExceeded
-	case held == nil:
-		return nil, rpctypes.ErrLeaseNotFound
-	default:
-		held.end.Reset(held.life)
-		return &clientv3.LeaseKeepAliveResponse{ID: id}, nil
-	}
+func (leases) Close() error { return nil }
+
+func (l leases) Grant(ctx context.Context, seconds int64) (*clientv3.LeaseGrantResponse, error) {
+	r := &clientv3.LeaseGrantResponse{}
+	return r, l.c.ask(ctx, false, func(m *member) error {
+		r.ID = clientv3.LeaseID(m.s.newID())
+		granted := lease{r.ID, cmp.Or(m.s.LeaseTime, time.Duration(seconds)*time.Second)}
+		m.group.leases = append(slices.Clip(m.group.leases), granted)
+		m.s.extend(m.group, granted)
+		return nil
+	})
 }
 
-func (s *Server) expire(id clientv3.LeaseID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.leases, id)
-	for _, kv := range s.kvs {
-		if kv.Lease == int64(id) {
-			s.write(mvccpb.DELETE, &mvccpb.KeyValue{Key: kv.Key, ModRevision: s.revision + 1})
+func (l leases) KeepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseKeepAliveResponse, error) {
+	return &clientv3.LeaseKeepAliveResponse{ID: id}, l.c.ask(ctx, false, func(m *member) error {
+		at := m.group.lease(id)
+		if at < 0 {
+			return rpctypes.ErrLeaseNotFound
 		}
+		m.s.extend(m.group, m.group.leases[at])
+		return nil
+	})
+}
+
+func (l leases) Revoke(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseRevokeResponse, error) {
+	return &clientv3.LeaseRevokeResponse{}, l.c.ask(ctx, false, func(m *member) error {
+		m.group.expire(id)
+		m.s.settle()
+		return nil
+	})
+}
+
+// extendLeases gives all leases their whole time again, as a new leader does.
+func (s *Server) extendLeases(g *group) {
+	for _, l := range g.leases {
+		s.extend(g, l)
 	}
+}
+
+func (s *Server) extend(g *group, l lease) {
+	if timer := g.expiries[l.id]; timer != nil {
+		timer.Reset(l.life)
+		return
+	}
+	g.expiries[l.id] = s.after(l.life, func() {
+		if delete(g.expiries, l.id); g.leader != nil {
+			g.expire(l.id)
+		}
+	})
+}
+
+func (s *store) expire(id clientv3.LeaseID) {
+	s.leases = slices.DeleteFunc(slices.Clone(s.leases), func(l lease) bool { return l.id == id })
+	s.remove(slices.DeleteFunc(slices.Clone(s.kvs), func(kv *mvccpb.KeyValue) bool { return kv.Lease != int64(id) }), s.revision+1)
 }

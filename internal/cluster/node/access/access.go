@@ -60,7 +60,7 @@ func (gt *Gate) ServeRemote(ctx context.Context, h http.Handler) (io.Closer, err
 			return nil, fmt.Errorf("--api-cert %s, --api-key %s: %w; give PEM files of a certificate and its key", gt.local.APICert, gt.local.APIKey, err)
 		}
 	}
-	ln, err := local.Listen(ctx, gt.local.API)
+	ln, err := gt.local.Listen(ctx, gt.local.API)
 	if err != nil {
 		return nil, fmt.Errorf("--api %s: %w; choose an address of this host and a free port", gt.local.API, err)
 	}

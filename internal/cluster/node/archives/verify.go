@@ -136,7 +136,7 @@ func (rw *Rewinder) recordCheck(ctx context.Context, v client.VM, lacks string, 
 
 // KeepVerifying begins the verifications that are due, of the VMs whose primaries are here and are being archived.
 // It also repairs their disks.
-func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) (failed error) {
 	rw.keepRepairing(ctx, s)
 	for vm, report := range s.Alive[rw.Records.Self()].Archived {
 		v, exists := s.VM(vm)
@@ -144,15 +144,17 @@ func (rw *Rewinder) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		if !exists || report.Last == 0 || len(rw.replays) > 0 || !verifyIsDue(r, vmspec.ArchivingOf(v.Spec).Verify, report.Base, now) {
 			continue
 		}
-		if r.Began = now.UTC(); c.SaveArchiveCheck(ctx, s, vm, &r) == nil {
+		r.Began = now.UTC()
+		if failed = c.SaveArchiveCheck(ctx, s, vm, &r); failed == nil {
 			rw.Local.Go(func() {
 				if _, err := rw.beginVerify(ctx, vm, client.Moment{}, oldIsDue()); err != nil {
 					rw.Local.Log.Warn("the rehearsal of a restore could not begin", "vm", vm, "err", err)
 				}
 			})
 		}
-		return
+		return failed
 	}
+	return failed
 }
 
 // verifyIsDue has the first verification follow a VM's first base soon, and the others each other at an interval.

@@ -9,22 +9,24 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/host/site"
-	"tandem/internal/host/tap"
 )
 
 // bridgeProblem returns why this host can't put one of the cards on its bridge, or "".
-func bridgeProblem(networks ...string) string { return goodBridges{}.problem(networks) }
+func bridgeProblem(devices system.Devices, networks ...string) string {
+	return goodBridges{}.problem(devices, networks)
+}
 
 // goodBridges has the names of the bridges that have just passed, so that each is checked once for all VMs.
 type goodBridges map[string]bool
 
-func (good goodBridges) problem(networks []string) string {
+func (good goodBridges) problem(devices system.Devices, networks []string) string {
 	for _, c := range site.Cards(networks) {
 		if cfg, isTap := c.Tap(); isTap && !good[cfg.Bridge] {
-			if err := tap.CheckBridge(cfg); err != nil {
+			if err := devices.CheckBridge(cfg); err != nil {
 				return err.Error()
 			}
 			good[cfg.Bridge] = true

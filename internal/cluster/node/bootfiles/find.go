@@ -151,7 +151,7 @@ func (bf *Finder) FindForPeer(_ context.Context, q bootRequest) (Finding, error)
 
 // findHere reports what this host has.
 func (bf *Finder) findHere(q bootRequest) Finding {
-	out := Finding{Items: map[string]found{}, Bridge: bridgeProblem(append([]string{q.Network}, q.Cards...)...)}
+	out := Finding{Items: map[string]found{}, Bridge: bridgeProblem(bf.local.System, append([]string{q.Network}, q.Cards...)...)}
 	for _, item := range BootItems(q.spec(), &client.Pins{}) {
 		find := bf.findFile
 		switch item.kind {

@@ -68,6 +68,10 @@ func nextForkStep(s *registry.Snapshot, v client.VM, host string, runs bool) for
 func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	self := sg.records.Self()
 	for _, v := range s.VMs {
+		if s.IsVindicated(v, self) && !sg.table.HasReplica(v.Name) && s.Filling(v) == nil {
+			sg.trust(ctx, c, v.Name)
+			continue
+		}
 		step := nextForkStep(s, v, self, sg.table.HasReplica(v.Name))
 		if step == waitForNow || sg.measured.IsZero() {
 			continue
@@ -100,6 +104,16 @@ func (sg *Storage) CheckForks(ctx context.Context, c *etcd.Client, s *registry.S
 		sg.storage.Checked = checked
 		sg.local.Kick()
 	}
+}
+
+// trust makes the copies current again that this host has doubted since it continued alone.
+func (sg *Storage) trust(ctx context.Context, c *etcd.Client, vm string) {
+	if err := sg.local.OnDrive(sg.local.DiskDir(vm).Trust); err != nil {
+		sg.records.Complain(ctx, c, vm, "the copy on "+sg.records.Self()+" is the newest, and can't be marked as current: "+err.Error())
+		return
+	}
+	sg.records.Event(ctx, c, vm, "disks", 0, "all servers are back, and none has newer disks, so the copy on %s is current", sg.records.Self())
+	sg.local.Kick()
 }
 
 // setAside renames the copies of a VM's disks. The mark goes last, so that a crash leaves the rest to be done.

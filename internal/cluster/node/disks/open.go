@@ -3,7 +3,6 @@
 package disks
 
 import (
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,13 +24,6 @@ func (sg *Storage) openDisks(vm, locks string) (list []string) {
 		}
 	}
 	return list
-}
-
-// readLocks returns the kernel's list of locks twice over, because a reading skips a line if another lock ends meanwhile.
-func readLocks() string {
-	first, _ := os.ReadFile("/proc/locks")
-	second, _ := os.ReadFile("/proc/locks")
-	return string(first) + string(second)
 }
 
 // lockedBy returns the inodes that a process has locked, from lines such as "1: FLOCK ADVISORY WRITE 812 fd:00:1311 0 EOF".

@@ -18,7 +18,6 @@ import (
 	"reflect"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"tandem/client"
@@ -108,12 +107,10 @@ func (sg *Storage) scan() registry.Storage {
 	local.NoteDrive(sg.local.State)
 	root, _ := filepath.Abs(filepath.Join(sg.local.State, local.DisksDir))
 	st := registry.Storage{Dir: root, Checked: sg.loadChecked()}
-	var fsys syscall.Statfs_t
-	if syscall.Statfs(root, &fsys) == nil {
-		st.Size, st.Free = fsys.Blocks*uint64(fsys.Bsize), fsys.Bavail*uint64(fsys.Bsize)>>20<<20
-	}
+	space := sg.local.System.Space(root)
+	st.Size, st.Free = space.Size, space.Free>>20<<20
 	entries, _ := os.ReadDir(root)
-	locks := sync.OnceValue(readLocks)
+	locks := sync.OnceValue(sg.local.System.Locks)
 	for _, e := range entries {
 		if !e.IsDir() {
 			continue
@@ -225,7 +222,7 @@ func (sg *Storage) PruneDisks(ctx context.Context, c *etcd.Client, s *registry.S
 	for vm, files := range sg.storage.VMs {
 		for disk := range files.Disks {
 			why := sg.whyUnneeded(s, vm, disk)
-			if why == "" || slices.Contains(sg.openDisks(vm, readLocks()), disk) {
+			if why == "" || slices.Contains(sg.openDisks(vm, sg.local.System.Locks()), disk) {
 				continue
 			}
 			if err := sg.local.OnDrive(func() error { return sg.local.DiskDir(vm).Remove(disk) }); errors.Is(err, local.ErrDriveHangs) {

@@ -5,6 +5,7 @@ package disks
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"time"
@@ -115,7 +116,7 @@ func (vf *Verifier) SetSchedule(ctx context.Context, name string, q client.Verif
 
 // KeepVerifying starts the verifications that are due for the VMs whose primary is here, one at a time, and records their
 // progress.
-func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) (failed error) {
 	busy := false
 	for _, p := range vf.table.Replicas() {
 		busy = busy || p.Status.Verification != nil && p.Status.Verification.Running
@@ -129,8 +130,12 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 		_, waits := tasks.InTheWay(s, registry.Locks{Reads: v.Name})
 		ready := !busy && !waits && (p.Status.State == control.Protected || p.Status.State == control.Solo && !v.FT)
 		next, due := nextVerification(s.Verification(v), plan, runOf(s, p), ready, now.UTC())
-		if reflect.DeepEqual(next, s.Verification(v)) || c.SaveVerification(ctx, s, v.Name, &next) != nil || !due {
-			continue // after an error the next look knows better
+		if reflect.DeepEqual(next, s.Verification(v)) {
+			continue
+		}
+		if err := c.SaveVerification(ctx, s, v.Name, &next); err != nil || !due {
+			failed = errors.Join(failed, err)
+			continue
 		}
 		busy = true
 		o := control.VerifyDisks{Rate: plan.Rate}
@@ -141,6 +146,7 @@ func (vf *Verifier) KeepVerifying(ctx context.Context, c *etcd.Client, s *regist
 			}
 		})
 	}
+	return failed
 }
 
 // nextVerification brings a record up to date with the primary's newest run, and reports whether another is to begin.

@@ -8,34 +8,52 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/vishvananda/netlink"
 
 	"tandem/client"
 	"tandem/internal/cluster/lan"
+	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/core/vswitch"
 	"tandem/internal/services/netswitch"
 )
 
-// ask puts a question to all its stations at once.
-func (ec *Collector) ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
+// realLAN is the system.LAN of a real machine.
+type realLAN struct {
+	table *processes.Table
+	port  atomic.Pointer[lan.Port] // nil until this machine is in a cluster, and without CAP_NET_RAW
+}
+
+// Open implements system.LAN.
+func (l *realLAN) Open(host string, overhear func(probe.ARP)) (func(context.Context), error) {
+	port, err := lan.Open(host, func(a lan.ARP) {
+		overhear(probe.ARP{LAN: probe.LAN{Bridge: a.Bridge, VLAN: a.VLAN}, From: registry.Station{MAC: a.MAC.String(), IP: a.IP},
+			Device: a.Device, Uplink: a.Uplink, Broadcast: a.Broadcast})
+	})
+	l.port.Store(port)
+	return port.Serve, err
+}
+
+// Ask puts a question to all its stations at once.
+func (l *realLAN) Ask(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	switch q.Test {
 	case client.TestPort:
 		return connect(ctx, q)
 	case client.TestCheck:
-		return ec.check(ctx, q)
+		return l.check(ctx, q)
 	}
-	port := ec.port.Load()
+	port := l.port.Load()
 	if port == nil {
 		return probe.Outcome{Impossible: true}
 	}
 	errs := make([]error, len(q.Stations))
 	var wg sync.WaitGroup
 	for i, station := range q.Stations {
-		wg.Go(func() { errs[i] = port.Ask(ctx, ec.request(q, station)) })
+		wg.Go(func() { errs[i] = port.Ask(ctx, l.request(q, station)) })
 	}
 	wg.Wait()
 	o.Impossible = true
@@ -47,7 +65,7 @@ func (ec *Collector) ask(ctx context.Context, q probe.Question) (o probe.Outcome
 	return o
 }
 
-func (ec *Collector) request(q probe.Question, to registry.Station) lan.Request {
+func (l *realLAN) request(q probe.Question, to registry.Station) lan.Request {
 	r := lan.Request{Bridge: q.LAN.Bridge, VLAN: q.LAN.VLAN, MAC: vswitch.Broadcast, IP: to.IP, Wait: probe.AskTime,
 		Ping: q.Test == client.TestPing, Size: q.Size, Outside: !q.Test.AsksGuest()}
 	if mac, err := net.ParseMAC(to.MAC); err == nil {
@@ -58,7 +76,7 @@ func (ec *Collector) request(q probe.Question, to registry.Station) lan.Request 
 	}
 	if q.Test == client.TestGuestMAC { // only the primary knows whether it may still speak for the guest
 		r.From, r.Send = q.Card.MAC, func() error {
-			p, err := ec.table.PrimaryHere(q.VM)
+			p, err := l.table.PrimaryHere(q.VM)
 			if err != nil {
 				return err
 			}

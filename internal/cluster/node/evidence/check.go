@@ -33,13 +33,13 @@ var obstacles = []error{errNoCard, errDoubtful, lan.ErrRouted, lan.ErrOtherMachi
 var errNoAddress = errors.New("the guest has no address")
 
 // check makes one of the operator's checks.
-func (ec *Collector) check(ctx context.Context, q probe.Question) (o probe.Outcome) {
+func (l *realLAN) check(ctx context.Context, q probe.Question) (o probe.Outcome) {
 	if name := q.Check.Secret; name != "" && q.Secret == "" {
 		return probe.Outcome{Impossible: true, Detail: fmt.Sprintf("its secret is missing: run tandem secret set %s %s", q.VM, name)}
 	}
 	var err error
 	if q.Check.Protocol == vmspec.Command {
-		err = ec.runCommand(ctx, q)
+		err = l.runCommand(ctx, q)
 	} else {
 		err = servicecheck.Run(ctx, q.Check.WithSecret(q.Secret), func(ctx context.Context, network string) (net.Conn, error) { return dialGuest(ctx, network, q) })
 	}
@@ -88,8 +88,8 @@ func dialGuest(ctx context.Context, network string, q probe.Question) (net.Conn,
 }
 
 // runCommand has the guest agent run a check's command.
-func (ec *Collector) runCommand(ctx context.Context, q probe.Question) error {
-	p, err := ec.table.PrimaryHere(q.VM)
+func (l *realLAN) runCommand(ctx context.Context, q probe.Question) error {
+	p, err := l.table.PrimaryHere(q.VM)
 	if err != nil {
 		return err
 	}

@@ -5,16 +5,17 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"tandem/internal/cluster/lan"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/probe"
 	"tandem/internal/cluster/registry"
@@ -34,7 +35,7 @@ type Collector struct {
 	health  *health.Monitor
 	table   *processes.Table
 
-	port   atomic.Pointer[lan.Port] // nil until this machine is in a cluster, and without CAP_NET_RAW
+	lan    system.LAN
 	opened atomic.Pointer[time.Time]
 
 	// Of Collect.
@@ -50,7 +51,8 @@ type Collector struct {
 
 // NewCollector connects a Collector to the parts that it uses.
 func NewCollector(lh *local.Host, rc *records.Records, hm *health.Monitor, table *processes.Table) *Collector {
-	return &Collector{local: lh, records: rc, health: hm, table: table, told: map[string]repairEvent{}, prober: probe.New(lh.LAN.Timeout)}
+	return &Collector{local: lh, records: rc, health: hm, table: table, lan: cmp.Or[system.LAN](lh.GuestLAN, &realLAN{table: table}),
+		told: map[string]repairEvent{}, prober: probe.New(lh.LAN.Timeout)}
 }
 
 // Reflect sends the test frames of other machines back, from the moment this one is in a cluster until ctx ends.
@@ -62,14 +64,13 @@ func (ec *Collector) Reflect(ctx context.Context) {
 		case <-time.After(local.Tick):
 		}
 	}
-	port, err := lan.Open(ec.records.Self(), ec.overhear)
+	serve, err := ec.lan.Open(ec.records.Self(), ec.overhear)
 	if err != nil {
 		ec.local.Log.Info("this machine answers no test frames, and checks guests only at their --service-port: that needs CAP_NET_RAW", "err", err)
 		return
 	}
-	ec.port.Store(port)
 	ec.opened.Store(new(time.Now()))
-	port.Serve(ctx)
+	serve(ctx)
 }
 
 // Collect starts the tests that are due and hands the findings to the health monitor. It reports whether one has changed.
@@ -84,7 +85,7 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	ec.mu.Unlock()
 	for _, q := range questions {
 		ec.local.Go(func() {
-			outcome := ec.ask(ctx, q)
+			outcome := ec.lan.Ask(ctx, q)
 			ec.mu.Lock()
 			defer ec.mu.Unlock()
 			ec.prober.Note(q, outcome, time.Now())
@@ -106,9 +107,8 @@ func (ec *Collector) Service(vm string) []probe.ServiceTest {
 	return ec.prober.Service(vm)
 }
 
-func (ec *Collector) overhear(a lan.ARP) {
+func (ec *Collector) overhear(a probe.ARP) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
-	ec.prober.Overhear(probe.ARP{LAN: probe.LAN{Bridge: a.Bridge, VLAN: a.VLAN}, From: registry.Station{MAC: a.MAC.String(), IP: a.IP},
-		Device: a.Device, Uplink: a.Uplink, Broadcast: a.Broadcast}, time.Now())
+	ec.prober.Overhear(a, time.Now())
 }

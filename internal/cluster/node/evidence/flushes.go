@@ -23,7 +23,7 @@ type flushMeter struct {
 
 // ReportFlushTime stores how long this machine's flushes take, when that has doubled for two periods, or halved for all.
 // A period has few flushes, so one alone says little.
-func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	const leastChange = 0.002
 	m, period := &ec.flushes, 10*time.Second
 	if len(m.means) < 2 { // the daemon has just started
@@ -41,11 +41,12 @@ func (ec *Collector) ReportFlushTime(ctx context.Context, c *etcd.Client, s *reg
 	}
 	self, known := s.Node(ec.records.Self())
 	if !known || len(m.means) < 2 {
-		return
+		return nil
 	}
 	took, was := slices.Min(local.Last(m.means, 2)), self.FlushSeconds
 	if took > 2*was+leastChange || was > 2*slices.Max(m.means)+leastChange {
 		self.FlushSeconds = took
-		_ = c.SaveNode(ctx, s, self) // the next pass tries again
+		return c.SaveNode(ctx, s, self)
 	}
+	return nil
 }

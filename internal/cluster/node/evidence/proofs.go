@@ -32,14 +32,14 @@ func (ec *Collector) KeepProofs(ctx context.Context, c *etcd.Client, s *registry
 
 // NoteConditions stores since when the conditions last, and ends mutes. The first host that can do so does it for all.
 // downSince says when the outages of VMs have begun, which is earlier than their conditions.
-func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time, downSince map[string]time.Time) {
+func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time, downSince map[string]time.Time) error {
 	view := ec.health.View.Load()
 	first := slices.IndexFunc(s.Nodes, func(h client.Node) bool {
 		_, up := s.Alive[h.Name]
 		return up && h.Release >= client.Release07
 	})
 	if view == nil || view.Revision != s.Revision || first < 0 || s.Nodes[first].Name != ec.records.Self() {
-		return
+		return nil
 	}
 	next, changed := s.Noted.Follow(view.Conditions, view.VMs, now)
 	for _, c := range view.All() {
@@ -48,6 +48,7 @@ func (ec *Collector) NoteConditions(ctx context.Context, c *etcd.Client, s *regi
 		}
 	}
 	if changed {
-		_ = c.SaveNoted(ctx, s, next) // the next turn tries again
+		return c.SaveNoted(ctx, s, next)
 	}
+	return nil
 }

@@ -65,7 +65,7 @@ func (ec *Collector) repairTap(ctx context.Context, p processes.Replica, cfg tap
 		return
 	}
 	cfg.MTU = max(cfg.MTU, min(tests.MTU, math.MaxUint16))
-	lost, err := tap.Restore(cfg)
+	lost, err := ec.local.System.RestoreTap(cfg)
 	switch {
 	case err != nil:
 		ec.tell(ctx, p, "trouble", fmt.Sprintf("on %s, %v", ec.records.Self(), err), now)

@@ -4,6 +4,7 @@ package evidence
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -17,10 +18,10 @@ import (
 )
 
 // RestartGuests reboots and starts the guests of this host for which their operators have asked that. Each restart is counted before it is made.
-func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) (failed error) {
 	view := ec.health.View.Load()
 	if view == nil || view.Revision != s.Revision || s.Shutdown != nil {
-		return
+		return failed
 	}
 	y := judge.SurveyOf(s, now)
 	for _, i := range view.VMs {
@@ -28,11 +29,15 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 			continue
 		}
 		if p, changed := y.GraceOf(&i); changed {
-			_ = c.SaveProof(ctx, s, i.Name, &p) // the next turn tries again
+			failed = errors.Join(failed, c.SaveProof(ctx, s, i.Name, &p))
 			continue
 		}
 		r, due := y.RestartOf(&i)
-		if !due || r.Reboot && isShuttingDown(ctx, c, i.VM, now) || c.SaveProof(ctx, s, i.Name, &r.Proof) != nil {
+		if !due || r.Reboot && isShuttingDown(ctx, c, i.VM, now) {
+			continue
+		}
+		if err := c.SaveProof(ctx, s, i.Name, &r.Proof); err != nil {
+			failed = errors.Join(failed, err)
 			continue
 		}
 		what, err := "started again", error(nil)
@@ -50,6 +55,7 @@ func (ec *Collector) RestartGuests(ctx context.Context, c *etcd.Client, s *regis
 		}
 		ec.records.Event(ctx, c, i.Name, records.KindRestarted, i.Epoch, "the guest is %s, because %s", what, r.Why)
 	}
+	return failed
 }
 
 // isShuttingDown reports whether a guest may be shutting down. Its services get as long to stop as to start.

@@ -17,8 +17,8 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/uplink"
 	"tandem/internal/services/netswitch"
 	"tandem/internal/services/store"
 )
@@ -107,7 +107,7 @@ func TestChecks(t *testing.T) {
 	failing := func() (list []string) {
 		var local checker
 		for range judge.FailuresToReport {
-			(&localChecks{bridges: map[string]*uplink.Watch{}}).run(&local, &judge.View{Targets: targets}, time.Now())
+			(&localChecks{devices: system.Linux{}, bridges: map[string]system.BridgeWatch{}}).run(&local, &judge.View{Targets: targets}, time.Now())
 		}
 		for _, check := range local.Checks() {
 			if check.Trouble != "" {

@@ -15,12 +15,13 @@ import (
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
 )
 
 // NewLinkChecks returns the pass that has the other hosts probed, from the moment this one is in a cluster.
 func (hm *Monitor) NewLinkChecks() func(context.Context) {
-	var watch *paths.Watch
+	var watch system.LinkWatch
 	var name string
 	var peers map[string]paths.Host
 	path := filepath.Join(hm.local.State, local.PeersFile)
@@ -33,10 +34,9 @@ func (hm *Monitor) NewLinkChecks() func(context.Context) {
 			if b, err := os.ReadFile(path); err != nil || json.Unmarshal(b, &peers) != nil {
 				peers = nil
 			}
-			watch = paths.New(self, hm.local.Log)
-			watch.Restored = func(peer string) {
+			watch = hm.local.System.WatchLinks(self, hm.local.Log, func(peer string) {
 				hm.records.EventSoon(ctx, "", records.KindRepaired, "the route from "+name+" to "+peer+" over the second network had been removed, and was added again")
-			}
+			})
 			watch.SetPeers(peers)
 			hm.local.Go(func() { watch.Run(ctx) })
 		}

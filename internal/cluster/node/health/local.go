@@ -12,15 +12,17 @@ import (
 	"tandem/internal/base/canary"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/specs"
 	"tandem/internal/cluster/uplink"
 )
 
 // localChecks are those of this host's own bridges and drives. None of them waits for anything.
 type localChecks struct {
+	devices system.Devices
 	lan     uplink.Config
 	disks   string // the directory
-	bridges map[string]*uplink.Watch
+	bridges map[string]system.BridgeWatch
 	drives  canary.Dirs
 }
 
@@ -37,7 +39,7 @@ func (l *localChecks) run(k *checker, v *judge.View, now time.Time) {
 		switch t.Kind {
 		case client.KindBridge:
 			if l.bridges[key] == nil {
-				l.bridges[key] = uplink.New(t.Name, l.lan)
+				l.bridges[key] = l.devices.WatchBridge(t.Name, l.lan)
 			}
 			hosts, guests := stationsOf(v)
 			err = l.bridges[key].Look(now, hosts, guests, len(l.bridges))

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -21,8 +20,8 @@ import (
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
-	"tandem/internal/cluster/uplink"
 	"tandem/internal/host/control"
 )
 
@@ -81,6 +80,15 @@ func (hm *Monitor) Hear(members []etcd.Member, answered, stuck map[uint64]bool, 
 			hm.note(client.Subject(client.KindMember, m.Name), trouble, at)
 		}
 	}
+}
+
+// Current returns the newest view, or nil if this host has not been able to renew it. Only that view speaks for the cluster.
+func (hm *Monitor) Current() *judge.View {
+	v := hm.View.Load()
+	if v == nil || time.Since(v.Made) > 2*local.LoadEvery || hm.records.Trouble() != nil || hm.records.Client() == nil {
+		return nil
+	}
+	return v
 }
 
 // VM returns a VM as the newest view has it.
@@ -156,7 +164,7 @@ func (hm *Monitor) ProtectedHere(vm string, status control.Status) bool {
 
 // NewChecks returns the pass that starts a server's checks, and what releases their sockets after the last pass.
 func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
-	own := &localChecks{lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]*uplink.Watch{}}
+	own := &localChecks{devices: hm.local.System, lan: hm.local.LAN, disks: filepath.Join(hm.local.State, local.DisksDir), bridges: map[string]system.BridgeWatch{}}
 	return func(ctx context.Context) {
 		if v := hm.View.Load(); v != nil {
 			hm.start(ctx, &hm.local.WaitGroup, v.Targets, v.Nodes, time.Now())
@@ -166,23 +174,23 @@ func (hm *Monitor) NewChecks() (pass func(context.Context), end func()) {
 }
 
 // NewRecorder returns the pass that records outages.
-func (hm *Monitor) NewRecorder() func(context.Context) {
+func (hm *Monitor) NewRecorder() func(context.Context) error {
 	w := newOutageWriter(filepath.Join(hm.local.State, journalFile), hm)
-	return func(ctx context.Context) { hm.recordOutages(ctx, w) }
+	return func(ctx context.Context) error { return hm.recordOutages(ctx, w) }
 }
 
-func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) {
+func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) error {
 	c, set := hm.records.Client(), hm.records.Settings()
 	if c == nil {
-		return
+		return nil
 	}
 	w.Node = set.Name
 	log, err := c.Outages(ctx)
-	if err != nil {
+	if err != nil || hm.View.Load() != hm.Current() {
 		w.collect()
-		return // the controller of the view reports that etcd is lost
+		return nil // the controller of the view reports that etcd is lost
 	}
-	err = w.step(log, time.Now().UTC(), func(log registry.OutageLog) error {
+	return w.step(log, time.Now().UTC(), func(log registry.OutageLog) error {
 		err := c.SaveOutages(ctx, log)
 		for _, e := range log.Unsent {
 			if err == nil && e.VM == "" {
@@ -191,9 +199,6 @@ func (hm *Monitor) recordOutages(ctx context.Context, w *outageWriter) {
 		}
 		return err
 	})
-	if err != nil && !errors.Is(err, etcd.ErrChanged) && !errors.Is(err, etcd.ErrFull) && ctx.Err() == nil {
-		hm.local.Log.Warn("an outage could not be recorded; trying again", "err", err)
-	}
 }
 
 // outageWriter feeds a recorder, and keeps on disk what it cannot record yet.

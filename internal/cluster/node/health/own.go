@@ -9,6 +9,8 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/site"
 )
 
 // Own is the evidence that this host has collected (package evidence).
@@ -58,6 +60,20 @@ func (hm *Monitor) StillRunning(machines []string) []string {
 func (hm *Monitor) LacksLAN() bool {
 	bridges := slices.DeleteFunc(hm.Checks(), func(c registry.Check) bool { return client.KindOf(c.Subject) != client.KindBridge })
 	return len(bridges) > 0 && !slices.ContainsFunc(bridges, func(c registry.Check) bool { return c.Trouble == "" })
+}
+
+// CutOffSince returns when one of a VM's bridges on this host has last reached its LAN. It is zero while all of them do.
+func (hm *Monitor) CutOffSince(s client.Spec) time.Time {
+	for _, c := range hm.Checks() {
+		uses := func(card site.Card) bool {
+			bridge, has := card.Bridge()
+			return has && c.Subject == client.Subject(client.KindBridge, bridge)
+		}
+		if c.Trouble != "" && slices.ContainsFunc(vmspec.Cards(s), uses) {
+			return c.Since.Add(-hm.local.LAN.Timeout)
+		}
+	}
+	return time.Time{}
 }
 
 // JustLostEtcd reports whether etcd answered so lately that this host may not have noticed yet that it has lost its LAN too.

@@ -26,10 +26,10 @@ func (s *Settings) ports() []string {
 // ErrNoAddress says that an address is not configured on this host.
 var ErrNoAddress = errors.New("is not an address of this host")
 
-// Free waits until the ports can be opened.
-func (s *Settings) Free(ctx context.Context) error {
+// AwaitPorts waits until the ports of some settings can be opened.
+func (lh *Host) AwaitPorts(ctx context.Context, s *Settings) error {
 	for _, addr := range s.ports() {
-		l, err := Listen(ctx, addr)
+		l, err := lh.Listen(ctx, addr)
 		if errors.Is(err, syscall.EADDRNOTAVAIL) {
 			return Lacks(s.Address)
 		}

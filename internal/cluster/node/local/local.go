@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/uplink"
 )
@@ -113,6 +114,10 @@ type Options struct {
 	Log          *slog.Logger
 
 	SecondAddress netip.Addr // of this host, on another network between the hosts
+
+	// A simulation sets these two. By default they are the real ones.
+	System   system.System
+	GuestLAN system.LAN
 }
 
 // Host is what all parts of a daemon share: its options, its directories, and its goroutines.
@@ -151,6 +156,7 @@ func NewHost(opt Options) (*Host, error) {
 		}
 	}
 	opt.CertificateLife = cmp.Or(opt.CertificateLife, DefaultCertificateLife)
+	opt.System = cmp.Or[system.System](opt.System, system.Linux{})
 	opt.Calm = cmp.Or(opt.Calm, time.Minute)
 	opt.LAN.Timeout = cmp.Or(opt.LAN.Timeout, uplink.DefaultTimeout)
 	hostBoot, err := hostBoot(opt.Run)

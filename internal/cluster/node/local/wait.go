@@ -41,10 +41,10 @@ func RetryWhile(ctx context.Context, passes func(error) bool, f func() error) er
 }
 
 // Listen opens a port, and waits for it if an earlier daemon still holds it.
-func Listen(ctx context.Context, addr string) (l net.Listener, err error) {
+func (lh *Host) Listen(ctx context.Context, addr string) (l net.Listener, err error) {
 	ctx, cancel := context.WithTimeout(ctx, goneTime)
 	defer cancel()
-	err = await(ctx, syscall.EADDRINUSE, func() (err error) { l, err = net.Listen("tcp", addr); return err })
+	err = await(ctx, syscall.EADDRINUSE, func() (err error) { l, err = lh.System.Listen("tcp", addr); return err })
 	return l, err
 }
 

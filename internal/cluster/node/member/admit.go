@@ -88,7 +88,7 @@ func (ad *Admitter) ServeJoins(ctx context.Context) {
 		TLSConfig:    &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: ad.joinTLS}}
 	addr := ad.records.Settings().JoinAddr()
 	ad.local.Go(func() {
-		ln, err := local.Listen(ctx, addr)
+		ln, err := ad.local.Listen(ctx, addr)
 		if err != nil {
 			ad.local.Log.Warn("no host can join through this node", "err", err)
 			return

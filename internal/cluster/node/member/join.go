@@ -102,9 +102,11 @@ func (mb *Member) awaitUp(ctx context.Context) {
 // becomeMember runs the steps that make this host a member, and undoes them if one fails.
 func (mb *Member) becomeMember(s *local.Settings, f func() error) error {
 	mb.mu.Lock()
-	taken := mb.records.Settings() != nil || mb.becoming
+	taken := mb.records.Settings() != nil || mb.becoming || mb.life.Err() != nil
 	if !taken {
 		mb.becoming = true
+		mb.local.Add(1) // a daemon that stops waits for the undoing
+		defer mb.local.Done()
 	}
 	mb.mu.Unlock()
 	if taken {
@@ -211,7 +213,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		if err != nil {
 			return err
 		}
-		a, err := ask(ctx, t, admissionRequest{t.Secret, s.Name, s.Address, s.PeerURL(), s.Witness, request})
+		a, err := mb.ask(ctx, t, admissionRequest{t.Secret, s.Name, s.Address, s.PeerURL(), s.Witness, request})
 		if err != nil {
 			return err
 		}
@@ -250,12 +252,12 @@ const askTime = 30 * time.Second
 
 // ask asks the nodes of a token, one after the other, to be admitted. Only a server
 // whose certificate is of the CA with the token's fingerprint is told the secret.
-func ask(ctx context.Context, t client.JoinToken, r admissionRequest) (a admission, err error) {
+func (mb *Member) ask(ctx context.Context, t client.JoinToken, r admissionRequest) (a admission, err error) {
 	body, err := json.Marshal(r)
 	if err != nil {
 		return a, err
 	}
-	caller := http.Client{Timeout: askTime, Transport: &http.Transport{TLSClientConfig: &tls.Config{
+	caller := http.Client{Timeout: askTime, Transport: &http.Transport{DialContext: mb.local.System.DialContext, TLSClientConfig: &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, // checked below, by the fingerprint instead of a pool
 		VerifyConnection: func(s tls.ConnectionState) error { return verify(s, t.Fingerprint) },
 	}}}
@@ -307,8 +309,8 @@ func verify(s tls.ConnectionState, fingerprint string) error {
 const joinTime = 3 * time.Minute
 
 // InitCluster founds a cluster at an operator's request.
-func (mb *Member) InitCluster(ctx context.Context, q client.InitRequest) (map[string]string, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), joinTime)
+func (mb *Member) InitCluster(_ context.Context, q client.InitRequest) (map[string]string, error) {
+	ctx, cancel := context.WithTimeout(mb.life, joinTime)
 	defer cancel()
 	token, err := mb.Init(ctx, q)
 	if err != nil {
@@ -318,8 +320,8 @@ func (mb *Member) InitCluster(ctx context.Context, q client.InitRequest) (map[st
 }
 
 // JoinCluster joins a cluster at an operator's request.
-func (mb *Member) JoinCluster(ctx context.Context, q client.JoinRequest) (struct{}, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), joinTime)
+func (mb *Member) JoinCluster(_ context.Context, q client.JoinRequest) (struct{}, error) {
+	ctx, cancel := context.WithTimeout(mb.life, joinTime)
 	defer cancel()
 	if err := mb.Join(ctx, q); err != nil {
 		return struct{}{}, api.Fail(http.StatusBadRequest, err)

@@ -43,8 +43,8 @@ type survivor struct {
 	confirmed map[string]time.Time // by machine; guarded by asking
 
 	mu     sync.Mutex
-	member *etcd.Server // the latest, which may still be waiting for a quorum
-	order  *aloneOrder  // that no start has taken yet
+	member etcd.Embedded // the latest, which may still be waiting for a quorum
+	order  *aloneOrder   // that no start has taken yet
 }
 
 type aloneOrder struct {
@@ -53,7 +53,7 @@ type aloneOrder struct {
 }
 
 // started notes a member that has just been started.
-func (s *survivor) started(member *etcd.Server) {
+func (s *survivor) started(member etcd.Embedded) {
 	s.mu.Lock()
 	s.member = member
 	missed := s.order != nil
@@ -136,7 +136,7 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 		}
 	}
 	off := append(s.confirm(nil, time.Now()), q.Off...)
-	verdict, names := cluster.MayContinue(mb.records.Self(), hearMembers(ctx, list, off))
+	verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, list, off))
 	if verdict == cluster.AloneNeedless {
 		s.confirmed = nil
 		return client.Continued{Quorum: true}, nil
@@ -229,13 +229,13 @@ func confirmRecords(ctx context.Context, c *etcd.Client) error {
 }
 
 // hearMembers finds out which members answer. One that was added and has never run is left out.
-func hearMembers(ctx context.Context, list []etcd.Member, off []string) []cluster.Member {
+func (mb *Member) hearMembers(ctx context.Context, list []etcd.Member, off []string) []cluster.Member {
 	list = slices.DeleteFunc(list, func(m etcd.Member) bool { return m.Name == "" })
 	members := make([]cluster.Member, len(list))
 	var wg sync.WaitGroup
 	for i, m := range list {
 		wg.Go(func() {
-			members[i] = cluster.Member{Name: m.Name, Votes: !m.Learner, Answers: m.Listens(ctx), Confirmed: slices.Contains(off, m.Name)}
+			members[i] = cluster.Member{Name: m.Name, Votes: !m.Learner, Answers: mb.local.System.Etcd().Listens(ctx, m), Confirmed: slices.Contains(off, m.Name)}
 		})
 	}
 	wg.Wait()
@@ -253,7 +253,7 @@ func aloneRefusal(verdict cluster.Alone, names []string) error {
 }
 
 // serveAlone starts this host's member as the only voter.
-func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *aloneOrder) (server *etcd.Server, err error) {
+func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *aloneOrder) (server etcd.Embedded, err error) {
 	defer func() { order.done <- err }()
 	mb.local.Log.Warn("continuing alone, because an operator has confirmed that the other machines are off", "off", order.off)
 	if urls := set.EtcdURLs(); !slices.Contains(urls, set.ClientURL()) { // it lost power just after it had got its vote
@@ -264,7 +264,7 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 	}
 	cfg := set.ServerConfig(mb.local.State)
 	cfg.Alone, cfg.Started = true, mb.survivor.started
-	if server, err = etcd.Serve(ctx, cfg); err != nil {
+	if server, err = mb.local.System.Etcd().Serve(ctx, cfg); err != nil {
 		return nil, err
 	}
 	if err := mb.recordAlone(ctx, set, order.off); err != nil {
@@ -276,7 +276,7 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 
 // recordAlone begins a new generation, and records that servers are dead.
 func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, off []string) error {
-	c, err := etcd.Dial(set.EtcdConfig(mb.local.State))
+	c, err := mb.local.System.Etcd().Dial(set.EtcdConfig(mb.local.State))
 	if err != nil {
 		return err
 	}
@@ -294,7 +294,7 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, off []st
 		for _, h := range s.Nodes {
 			if !h.Witness && h.Dead == "" && slices.Contains(off, h.Name) {
 				h.Dead = "confirmed at " + time.Now().UTC().Format(time.RFC3339)
-				err = errors.Join(err, c.SaveNode(ctx, s, h))
+				err = errors.Join(err, c.SaveDeadNode(ctx, s, h))
 			}
 		}
 		return err

@@ -13,7 +13,7 @@ import (
 
 // checkAddress checks the address and the ports of a host that is about to join.
 func (mb *Member) checkAddress(ctx context.Context, s *local.Settings) error {
-	switch err := s.Free(ctx); {
+	switch err := mb.local.AwaitPorts(ctx, s); {
 	case errors.Is(err, local.ErrNoAddress):
 		return fmt.Errorf("%w: give one of these with --address", err)
 	case err != nil:
@@ -27,7 +27,7 @@ func (mb *Member) checkAddress(ctx context.Context, s *local.Settings) error {
 func (mb *Member) awaitAddress(ctx context.Context, s *local.Settings) error {
 	defer mb.records.SetObstacle(nil)
 	for said := ""; ; {
-		err := s.Free(ctx)
+		err := mb.local.AwaitPorts(ctx, s)
 		switch {
 		case err == nil:
 			return nil

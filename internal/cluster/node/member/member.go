@@ -44,7 +44,7 @@ func (mb *Member) Rejoin(ctx context.Context, set *local.Settings) error {
 const rosterTime = time.Minute
 
 // startMember starts this host's member of etcd. If that was removed meanwhile, a new one with no data replaces it.
-func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server *etcd.Server, readded bool, err error) {
+func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server etcd.Embedded, readded bool, err error) {
 	for end := time.Now().Add(rosterTime); ; {
 		if order := mb.survivor.take(); order != nil {
 			server, err = mb.serveAlone(ctx, set, order)
@@ -57,7 +57,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 		readded = readded || again
 		cfg := set.ServerConfig(mb.local.State)
 		cfg.Started, cfg.Election = mb.survivor.started, time.Duration(mb.election.Load())
-		server, err = etcd.Serve(ctx, cfg)
+		server, err = mb.local.System.Etcd().Serve(ctx, cfg)
 		passes := errors.Is(err, etcd.ErrOut) || errors.Is(err, etcd.ErrRoster) && time.Now().Before(end)
 		if !passes || ctx.Err() != nil {
 			return server, readded, err
@@ -155,7 +155,7 @@ func (mb *Member) others(set *local.Settings) (*etcd.Client, error) {
 	if cfg.Endpoints = othersOf(set); len(cfg.Endpoints) == 0 {
 		return nil, nil
 	}
-	return etcd.Dial(cfg)
+	return mb.local.System.Etcd().Dial(cfg)
 }
 
 // withdrawTime bounds how long a host that failed to join tries to remove its member again.

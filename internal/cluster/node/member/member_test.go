@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/planner"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/recordstest"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/registry"
 )
 
@@ -41,7 +42,8 @@ func TestStranger(t *testing.T) {
 
 // An address that this host lacks is said to be just that, and no port is blamed.
 func TestLacks(t *testing.T) {
-	err := new(Member).checkAddress(t.Context(), &local.Settings{Address: "192.0.2.1", Port: 1, Embedded: true})
+	mb := &Member{local: &local.Host{Options: local.Options{System: system.Linux{}}}}
+	err := mb.checkAddress(t.Context(), &local.Settings{Address: "192.0.2.1", Port: 1, Embedded: true})
 	if err == nil || !strings.Contains(err.Error(), "--address") || strings.Contains(err.Error(), "port") {
 		t.Error(err)
 	}

@@ -35,12 +35,14 @@ type Member struct {
 	health   *health.Monitor
 	onEvent  func(string, client.Event)
 
+	life     context.Context // ends with Close
+	end      context.CancelFunc
 	survivor survivor
 	election atomic.Int64 // see waitsLonger
 	session  atomic.Pointer[session]
 
 	mu       sync.Mutex
-	server   *etcd.Server
+	server   etcd.Embedded
 	becoming bool               // a member is being made of this host
 	stopFunc context.CancelFunc // ends what enter began
 }
@@ -60,11 +62,12 @@ type Parts struct {
 
 // NewMember connects a Member to the parts that it uses.
 func NewMember(p Parts) *Member {
-	return &Member{local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health, onEvent: p.OnEvent}
+	life, end := context.WithCancel(context.Background())
+	return &Member{life: life, end: end, local: p.Local, records: p.Records, peers: p.Peers, keys: p.Keys, admitter: p.Admitter, rotation: p.Rotation, table: p.Table, health: p.Health, onEvent: p.OnEvent}
 }
 
 // embedded returns this host's member of etcd, or nil.
-func (mb *Member) embedded() *etcd.Server {
+func (mb *Member) embedded() etcd.Embedded {
 	mb.mu.Lock()
 	defer mb.mu.Unlock()
 	return mb.server
@@ -125,7 +128,7 @@ func (mb *Member) stayOutside(ctx context.Context, why error) error {
 
 // connect starts this host's member of etcd, and connects to the cluster.
 func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
-	var server *etcd.Server
+	var server etcd.Embedded
 	readded := false // this host's member had been removed, and was added again
 	if err := mb.keys.finishSaving(set); err != nil {
 		return err
@@ -147,7 +150,7 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 		}
 	}
 	cfg := set.EtcdConfig(mb.local.State)
-	etcdClient, err := etcd.Dial(cfg)
+	etcdClient, err := mb.local.System.Etcd().Dial(cfg)
 	if err == nil {
 		err = set.Share(mb.local.State)
 	}
@@ -157,12 +160,16 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 		}
 		return err
 	}
-	watch, stop := context.WithCancel(context.WithoutCancel(ctx))
+	watch, stop := context.WithCancel(mb.life)
 	mb.mu.Lock()
 	mb.server, mb.stopFunc = server, stop
 	mb.records.SetSettings(set)
 	mb.records.Connect(etcdClient)
 	mb.mu.Unlock()
+	if mb.life.Err() != nil { // Close may have come too early to find this connection
+		mb.Disconnect()
+		return local.ErrStopping
+	}
 	mb.session.Store(mb.newSession(watch, etcdClient, set, records.Digest(trusted)))
 	mb.Connected.Raise()
 	mb.local.Go(func() { mb.records.Watch(watch, etcdClient) })
@@ -174,6 +181,12 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 		return local.RetryWhile(ctx, records.Silent, func() error { return mb.register(ctx) })
 	}
 	return nil
+}
+
+// Close is Disconnect for good. It also ends a connection or a join that is still being made.
+func (mb *Member) Close() {
+	mb.end()
+	mb.Disconnect()
 }
 
 // Disconnect closes the connection to etcd, and stops this host's member.
@@ -192,20 +205,17 @@ func (mb *Member) Disconnect() {
 }
 
 // SaveProgress writes down etcd's revision and addresses, so that a rollback is noticed and the next start finds etcd.
-func (mb *Member) SaveProgress(_ context.Context, c *etcd.Client) {
+func (mb *Member) SaveProgress(_ context.Context, c *etcd.Client) error {
 	if mb.records.Trouble() != nil {
 		mb.addKnownVoters(c)
-		return
+		return nil
 	}
 	remember := c.Remember
 	if mb.local.Witness {
 		remember = c.RememberSparingly
 	}
-	if err := remember(); err != nil {
-		mb.local.Log.Warn("could not save etcd's latest revision", "err", err)
-	}
-	members := mb.records.Members()
-	mb.useVoters(c, members, nil)
+	mb.useVoters(c, mb.records.Members(), nil)
+	return remember()
 }
 
 // addKnownVoters lets the client use the voters that this host's own member knows. A daemon that has just joined may otherwise

@@ -19,7 +19,6 @@ type session struct {
 	set    *local.Settings
 
 	trusts    string // the digest of the CAs with which this host's member was started
-	said      string // the last trouble with certificates
 	settledIn int64  // the revision in which they needed nothing
 	settledAt time.Time
 

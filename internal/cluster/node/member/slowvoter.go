@@ -16,7 +16,7 @@ const slowFlush = 0.4
 // waitsLonger reports whether this host's member must be started again with a longer election time, and notes that time.
 // A voter flushes its vote before it answers. If that takes longer than a candidate waits, and the third voter is lost,
 // no election ever ends.
-func (mb *Member) waitsLonger(server *etcd.Server) bool {
+func (mb *Member) waitsLonger(server etcd.Embedded) bool {
 	if mb.election.Load() != 0 || server.HasLeader() || !records.Silent(mb.records.Trouble()) {
 		return false
 	}

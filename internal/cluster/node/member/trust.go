@@ -51,14 +51,14 @@ func NewRotation(lh *local.Host, rc *records.Records, ps *peers.Peers, keys *Key
 }
 
 // KeepCertificates renews and replaces this host's certificates as needed.
-func (mb *Member) KeepCertificates(context.Context) {
+func (mb *Member) KeepCertificates(context.Context) error {
 	s := mb.session.Load()
 	if s == nil || s.ctx.Err() != nil {
-		return
+		return nil
 	}
 	view := mb.records.Newest()
 	if view.Revision == s.settledIn && time.Since(s.settledAt) < min(time.Minute, mb.local.CertificateLife/100) && mb.records.Trouble() == nil {
-		return
+		return nil
 	}
 	var err error
 	if mb.records.Trouble() != nil { // perhaps because the others have a new CA since the network was cut
@@ -68,14 +68,7 @@ func (mb *Member) KeepCertificates(context.Context) {
 			s.settledIn, s.settledAt = view.Revision, time.Now()
 		}
 	}
-	text := ""
-	if err != nil && !errors.Is(err, etcd.ErrChanged) {
-		text = err.Error()
-	}
-	if text != s.said && text != "" && s.ctx.Err() == nil {
-		mb.local.Log.Warn("certificates", "err", text)
-	}
-	s.said = text
+	return err
 }
 
 // nextStep does the next step of a renewal or a rotation, if one is due.

@@ -11,7 +11,6 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
-	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/health"
@@ -97,7 +96,7 @@ func (nt *Notifier) PostNotificationTest(ctx context.Context, name string) (stru
 	if err := nt.withTarget(ctx, name, func(_ *notify.Ledger, t client.NotifyTarget) { target = t }); err != nil {
 		return struct{}{}, err
 	}
-	if err := deliver.Send(ctx, target, notify.TestMessage(nt.records.Self(), time.Now())); err != nil {
+	if err := nt.local.System.Deliver(ctx, target, notify.TestMessage(nt.records.Self(), time.Now())); err != nil {
 		return struct{}{}, api.Failf(http.StatusBadGateway, "%s could not send to %s (%s): %s; check the address, and that this host may reach it",
 			nt.records.Self(), target.Name, target, health.TroubleOf(err, true))
 	}

@@ -32,38 +32,39 @@ type pulse struct {
 }
 
 // NewHeartbeats returns the pass that tells outside services that the cluster works.
-func (nt *Notifier) NewHeartbeats() func(context.Context, *etcd.Client) {
+func (nt *Notifier) NewHeartbeats() func(context.Context, *etcd.Client) error {
 	return (&heart{Notifier: nt, pulses: map[string]pulse{}}).pass
 }
 
-func (h *heart) pass(ctx context.Context, c *etcd.Client) {
+func (h *heart) pass(ctx context.Context, c *etcd.Client) (failed error) {
 	l, err := c.Ledger(ctx)
 	if err != nil {
-		return
+		return err
 	}
 	due := h.due(l.Heartbeats)
 	if len(due) == 0 {
-		return
+		return failed
 	}
 	s, err := c.Current(ctx) // only a quorum can answer this, but so can an etcd that is full
 	if err != nil || h.records.Trouble() != nil || h.records.Votes().Refuses != nil {
-		return
+		return err
 	}
 	now := time.Now()
 	survey := judge.SurveyOf(s, now)
 	if survey.WhyNoHeartbeat(l.Targets) != "" {
-		return
+		return failed
 	}
-	for at, err := range sendToAll(ctx, notify.Message{}, due) {
+	for at, err := range h.sendToAll(ctx, notify.Message{}, due) {
 		trouble := health.TroubleOf(err, err != nil)
 		if !h.note(due[at], trouble, now) {
 			continue
 		}
-		_ = h.editLedger(ctx, func(l *notify.Ledger) error { // the next heartbeat notes it again
+		failed = h.editLedger(ctx, func(l *notify.Ledger) error {
 			l.NoteHeartbeat(due[at].Name, h.records.Self(), trouble, survey.HeartbeatSenders(), now)
 			return nil
 		})
 	}
+	return failed
 }
 
 // due returns the targets whose period is over, and forgets those that are gone.

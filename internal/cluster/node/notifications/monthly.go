@@ -17,15 +17,15 @@ import (
 const listedInMessage = 10
 
 // NewReports returns the pass that writes last month's report for the targets that want it. The first machine to store it wins.
-func (nt *Notifier) NewReports(outages *report.Keeper) func(context.Context, *etcd.Client) {
-	return func(ctx context.Context, c *etcd.Client) {
+func (nt *Notifier) NewReports(outages *report.Keeper) func(context.Context, *etcd.Client) error {
+	return func(ctx context.Context, c *etcd.Client) error {
 		if !outages.KnowsTime() { // a month in the future would count as reported
-			return
+			return nil
 		}
 		now := outages.Present()
 		month := now.AddDate(0, 0, -now.Day()).Format("2006-01")
 		if l, err := c.Ledger(ctx); err != nil || len(l.AwaitReport(month)) == 0 {
-			return
+			return err
 		}
 		r, err := outages.Report(ctx, url.Values{"month": {month}})
 		if err == nil {
@@ -34,8 +34,6 @@ func (nt *Notifier) NewReports(outages *report.Keeper) func(context.Context, *et
 				return nil
 			})
 		}
-		if err != nil {
-			nt.local.Log.Warn("the monthly report could not be made; trying again in a minute", "err", err)
-		}
+		return err
 	}
 }

@@ -102,7 +102,7 @@ func (t *notifier) share(ctx context.Context) error {
 	var to []client.NotifyTarget
 	news, before := t.records.News.Take(), t.writer.Clone()
 	err = c.EditLedger(ctx, func(l *notify.Ledger) error {
-		view, now := t.health.View.Load(), time.Now()
+		view, now := t.health.Current(), time.Now()
 		if len(l.Targets) == 0 {
 			return nil
 		}
@@ -128,8 +128,9 @@ func (t *notifier) share(ctx context.Context) error {
 					t.writer.Recall(l, plans.PastOutageItem(o), o.To, now)
 				}
 			}
+			m, to = l.Take(t.wants, now)
+			m = m.AsOf(now, troubles)
 		}
-		m, to = l.Take(t.wants, now)
 		own.Targets, own.Open, own.Posted = l.Targets, l.Open, l.Posted
 		return nil
 	})
@@ -174,17 +175,17 @@ func findPlanned(ctx context.Context, c *etcd.Client, p *judge.Plans, vms []clie
 
 // alone tells that this host cannot use etcd, and what else it sees. The cluster tells the end of these troubles.
 func (t *notifier) alone(ctx context.Context, why error) {
-	now, l := time.Now(), &t.own.Ledger
-	if info := t.reporter.DaemonInfo(); len(l.Targets) > 0 && t.speaks(info.Name) {
-		troubles := t.troublesAlone(info.Name, info.Health, why, now)
-		t.ownWriter.Step(l, slices.Concat(troubles, l.Open), now)
+	now, l, info := time.Now(), &t.own.Ledger, t.reporter.DaemonInfo()
+	troubles := t.troublesAlone(info.Name, info.Health, why, now)
+	if len(l.Targets) > 0 && t.speaks(info.Name) {
+		t.ownWriter.Step(l, slices.Concat(troubles, notify.Unconfirmed(l.Open...)), now)
 		if t.own.Alone { // a short loss of etcd is no reason to repeat what the other machines may have repeated
 			l.Remind(info.Name, troubles, now)
 		}
 		t.own.Alone = t.own.Alone || len(l.Outbox) > 0
 	}
 	if m, to := l.Take(t.wants, now); to != nil {
-		attempts := t.send(ctx, m, to)
+		attempts := t.send(ctx, m.AsOf(now, troubles), to)
 		l.Sent(m.ID, attempts, time.Now())
 	}
 }
@@ -240,11 +241,11 @@ func (t *notifier) wants(target string) bool {
 }
 
 // sendToAll tries some targets at once, and returns the outcome for each.
-func sendToAll(ctx context.Context, m notify.Message, to []client.NotifyTarget) []error {
+func (nt *Notifier) sendToAll(ctx context.Context, m notify.Message, to []client.NotifyTarget) []error {
 	errs := make([]error, len(to))
 	var wg sync.WaitGroup
 	for i, target := range to {
-		wg.Go(func() { errs[i] = deliver.Send(ctx, target, m) })
+		wg.Go(func() { errs[i] = nt.local.System.Deliver(ctx, target, m) })
 	}
 	wg.Wait()
 	return errs
@@ -252,7 +253,7 @@ func sendToAll(ctx context.Context, m notify.Message, to []client.NotifyTarget) 
 
 // send delivers a message, and notes which targets this host has failed to reach.
 func (t *notifier) send(ctx context.Context, m notify.Message, to []client.NotifyTarget) map[string]notify.Attempt {
-	errs := sendToAll(ctx, m, to)
+	errs := t.sendToAll(ctx, m, to)
 	attempts := map[string]notify.Attempt{}
 	for i, target := range to {
 		a := notify.Attempt{Trouble: health.TroubleOf(errs[i], errs[i] != nil), Unconfirmed: errors.Is(errs[i], deliver.ErrUnconfirmed)}

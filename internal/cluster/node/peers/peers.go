@@ -65,11 +65,15 @@ func (ps *Peers) DialPeer(ctx context.Context, peer client.Node) (net.Conn, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, PeerTime)
 	defer cancel()
-	conn, err := (&tls.Dialer{Config: conf}).DialContext(ctx, "tcp", peer.Join)
-	if err != nil {
-		return nil, fmt.Errorf("the daemon of %s does not answer: %w", peer.Name, err)
+	plain, err := ps.local.System.DialContext(ctx, "tcp", peer.Join)
+	if err == nil {
+		conn := tls.Client(plain, conf)
+		if err = conn.HandshakeContext(ctx); err == nil {
+			return conn, nil
+		}
+		plain.Close()
 	}
-	return conn, nil
+	return nil, fmt.Errorf("the daemon of %s does not answer: %w", peer.Name, err)
 }
 
 // PeerClient asks other daemons.

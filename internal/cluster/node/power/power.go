@@ -68,7 +68,7 @@ func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Du
 	for i, vm := range vms {
 		wg.Go(func() {
 			list[i] = client.VMOutcome{VM: vm, Outcome: client.ShutDown}
-			if m.insist(ctx, vm, "shutdown", timeout, ended) == nil {
+			if m.insist(ctx, vm, relay.Shutdown, timeout, ended) == nil {
 				return
 			}
 			if ctx.Err() != nil {
@@ -76,7 +76,7 @@ func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Du
 				return
 			}
 			list[i].Outcome = client.PoweredOff
-			if err := m.insist(ctx, vm, "power-off", powerOffTime, ended); err != nil {
+			if err := m.insist(ctx, vm, relay.PowerOff, powerOffTime, ended); err != nil {
 				list[i].Outcome, list[i].Error = client.StillRuns, err.Error()
 			}
 		})
@@ -86,7 +86,7 @@ func (m *Manager) shutDownAll(ctx context.Context, vms []string, timeout time.Du
 }
 
 // insist repeats a command until a VM has ended. After the timeout it returns the error of the last try.
-func (m *Manager) insist(ctx context.Context, vm, command string, timeout time.Duration, ended func(vm string) bool) (err error) {
+func (m *Manager) insist(ctx context.Context, vm string, command relay.Command, timeout time.Duration, ended func(vm string) bool) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for next := time.Now(); !ended(vm); {

@@ -132,17 +132,17 @@ func (m *Manager) canEmptyFurther(ctx context.Context) bool {
 }
 
 // EndReboot notes that this machine is back from a planned reboot, and forgets the reboot once it is over.
-func (m *Manager) EndReboot(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (m *Manager) EndReboot(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	me, _ := s.Node(m.records.Self())
 	switch {
 	case me.Reboot == nil:
-		return
+		return nil
 	case !me.Excused(now), !me.Leaving() && m.health.IsWhole():
 		me.Reboot = nil
 	case me.Leaving() && me.Reboot.Boot != m.local.Boot:
 		me.Reboot = &client.Reboot{Since: me.Reboot.Since}
 	default:
-		return
+		return nil
 	}
-	_ = c.SaveNode(ctx, s, me) // the next turn tries again
+	return c.SaveNode(ctx, s, me)
 }

@@ -77,25 +77,27 @@ func (m *Manager) showStart(ctx context.Context) {
 }
 
 // StartAfterShutdown does the next step of starting the VMs of a shutdown, if one is due. Any server may do it.
-func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (m *Manager) StartAfterShutdown(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	group, next, due := nextGroup(s, m.health.GuestIsUp, now)
 	if !due {
-		return
+		return nil
 	}
 	if next != nil && !s.Shutdown.Starting { // the first group follows in the next turn
-		if markStarting(ctx, c, s) == nil {
+		err := markStarting(ctx, c, s)
+		if err == nil {
 			m.local.Go(func() { m.showStart(ctx) })
 		}
-		return
+		return err
 	}
 	for _, v := range group {
 		v.Revision++
-		if v.Asked, v.Told = v.Revision, now.Unix(); c.SaveVM(ctx, s, v) != nil {
-			return // another server is doing the same, or the next turn tries again
+		v.Asked, v.Told = v.Revision, now.Unix()
+		if err := c.SaveVM(ctx, s, v); err != nil {
+			return err // another server may be doing the same
 		}
 		m.records.RecordEvent(ctx, c, v.Name, client.Event{Kind: "asked", Cause: records.CausePowerOn, Text: "start again after the shutdown of the cluster"})
 	}
-	_ = c.SaveShutdown(ctx, s, next) // a failure means the same
+	return c.SaveShutdown(ctx, s, next)
 }
 
 // nextGroup returns the VMs to start now, and the record for afterwards.

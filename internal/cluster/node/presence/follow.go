@@ -30,7 +30,7 @@ func NewFollower(lh *local.Host, rc *records.Records, ps *peers.Peers) *Follower
 }
 
 // Keep begins to follow each server that is up, until a request to it fails.
-func (f *Follower) Keep(ctx context.Context, c *etcd.Client) {
+func (f *Follower) Keep(ctx context.Context, c *etcd.Client) error {
 	for _, peer := range f.records.PeersUp(f.records.Newest()) {
 		if peer.Release < client.Release08 {
 			continue
@@ -42,6 +42,7 @@ func (f *Follower) Keep(ctx context.Context, c *etcd.Client) {
 			})
 		}
 	}
+	return nil
 }
 
 func (f *Follower) follow(ctx context.Context, c *etcd.Client, peer client.Node) {

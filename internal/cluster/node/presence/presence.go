@@ -84,7 +84,7 @@ func (an *Announcer) Renew(ctx context.Context, c *etcd.Client) {
 func (an *Announcer) Announce(ctx context.Context, c *etcd.Client, a registry.Alive) {
 	beat := an.beatOf(c)
 	var err error
-	if beat.Revision() == 0 || !reflect.DeepEqual(a, an.saved) && (!an.allFollow() || !reflect.DeepEqual(a.Timeless(), an.saved.Timeless())) {
+	if !beat.IsStored() || !reflect.DeepEqual(a, an.saved) && (!an.allFollow() || !reflect.DeepEqual(a.Timeless(), an.saved.Timeless())) {
 		an.saved, err = a, beat.Save(ctx, a)
 	}
 	an.mu.Lock()

@@ -4,43 +4,21 @@ package processes
 
 import (
 	"context"
-	"os"
 	"slices"
-	"time"
 
-	"golang.org/x/sys/unix"
-
-	"tandem/internal/cluster/node/local"
 	"tandem/internal/host/control"
 )
 
 // WatchEvents kicks the controller of the replicas when one of them logs an event, until ctx ends. It is called before
 // the first Poll. Without inotify, such a change is noticed a second later.
 func (tb *Table) WatchEvents(ctx context.Context) {
-	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
-	if err != nil {
-		return
-	}
-	events := os.NewFile(uintptr(fd), "inotify")
-	tb.inotify, _ = events.SyscallConn()
-	context.AfterFunc(ctx, func() { events.Close() })
-	tb.local.Go(func() {
-		for b := make([]byte, 4096); ; time.Sleep(local.Tick / 5) { // a copy must not keep its daemon busy
-			if _, err := events.Read(b); err != nil {
-				return
-			}
-			tb.local.Kick()
-		}
-	})
+	tb.watchFile = tb.local.System.WatchFiles(ctx, &tb.local.WaitGroup, tb.local.Kick)
 }
 
 // watchEventsOf adds a process to WatchEvents, until its file is removed.
 func (tb *Table) watchEventsOf(p *process) {
-	if tb.inotify != nil && !p.eventsWatched {
-		_ = tb.inotify.Control(func(fd uintptr) { // it fails only when the daemon ends
-			_, err := unix.InotifyAddWatch(int(fd), p.file("events.jsonl"), unix.IN_MODIFY|unix.IN_CLOSE_WRITE|unix.IN_DONT_FOLLOW)
-			p.eventsWatched = err == nil
-		})
+	if tb.watchFile != nil && !p.eventsWatched {
+		p.eventsWatched = tb.watchFile(p.file("events.jsonl")) == nil
 	}
 }
 

@@ -56,27 +56,26 @@ const (
 	doneTime = 2 * time.Second
 )
 
-// ReportCopies saves the state of this host's replicas in etcd, where it has changed.
+// ReportCopies saves the state of this host's replicas in etcd, wherever the records differ from it.
 func (ex *Executor) ReportCopies(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
 	for vm, p := range ex.table.procs {
-		if is := s.Copies[vm][ex.records.Self()]; is.Token != p.Token && is.Token == s.Claims[vm].Owner && isOutdated(p, s.Claims[vm]) {
-			continue // this host has filled the VM's disks since, and its word counts
+		was, cl := s.Copies[vm][ex.records.Self()], s.Claims[vm]
+		if _, exists := s.VM(vm); !exists || was.Token != p.Token && (!p.alive || was.Token == cl.Owner && isOutdated(p, cl)) {
+			continue // this host has written a later record, for example when it filled the VM's disks
 		}
-		_, wanted := s.VM(vm)
-		buried := wanted && p.alive && !s.Copies[vm][ex.records.Self()].Alive // this host was taken for dead
+		p.noteSurvival(s)
 		ex.table.mu.Lock()
 		now := p.copyRecord()
 		ex.table.mu.Unlock()
 		now.Guest = cmp.Or(now.Guest, observe.GuestOf(s, vm, ex.records.Self()))
 		now.ServiceDown = now.Alive && ex.health.MissesService(vm) // for older daemons
-		if now != p.written || buried {
+		if !etcd.HasCopy(s, vm, ex.records.Self(), now) {
 			if err := c.SaveCopy(ctx, vm, ex.records.Self(), now); err != nil {
 				continue
 			}
-			if !now.Alive && p.written.Alive {
+			if !now.Alive && was.Alive {
 				ex.records.Event(ctx, c, vm, "process", p.Epoch, "the %s on %s has ended (%s) %s", p.Role, ex.records.Self(), now.End, now.Why)
 			}
-			p.written = now
 			put(s, vm, ex.records.Self(), now)
 		}
 	}
@@ -135,7 +134,12 @@ func (ex *Executor) UpdateStates(ctx context.Context, c *etcd.Client, s *registr
 			continue
 		}
 		next, text := ex.nextState(s, v, observe.WithoutOldFailures(st, v), p)
-		if text == "" && sameOrders(next, st) {
+		if p.alive && p.Token == s.Claims[v.Name].Owner {
+			var more string
+			next, more = countAlarms(s, v, next, p, time.Now())
+			text = client.Joined(text, more)
+		}
+		if text == "" && sameOrders(next, st) && next.Alarms == st.Alarms {
 			continue
 		}
 		if err := c.SaveState(ctx, s, v.Name, next); err == nil && text != "" {
@@ -212,11 +216,13 @@ func (ex *Executor) Execute(ctx context.Context, c *etcd.Client, s *registry.Sna
 			e.Cause = records.CauseColdRestart
 		}
 		ex.records.RecordEvent(ctx, c, a.VM, e)
+		ex.local.Kick()
+		return
 	case errors.Is(err, etcd.ErrChanged): // stale; the next plan knows better
 	default:
 		ex.records.Complain(ctx, c, a.VM, fmt.Sprintf("%s: %v", a, err))
 	}
-	ex.local.Kick()
+	time.AfterFunc(local.Tick/2, ex.local.Kick) // at once, the same plan would fail in the same way
 }
 
 func (ex *Executor) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot, a cluster.Action) error {
@@ -245,6 +251,7 @@ func (ex *Executor) do(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 	case cluster.SwapRoles:
 		return ex.handOver(s, a, p)
 	case cluster.PowerOff:
+		ex.table.ExpectPowerOff(Replica{VM: p.VM, Token: p.Token})
 		ex.command(a, p.client.PowerOff)
 		return nil
 	}
@@ -262,7 +269,11 @@ type commandResult struct {
 func (ex *Executor) command(a cluster.Action, f func() error) {
 	ex.Doing[a.VM] = observe.Doing{Kind: a.Kind, Until: time.Now().Add(time.Minute)}
 	ex.local.Go(func() {
-		ex.answers <- commandResult{a, f()}
+		err := f()
+		if err != nil {
+			time.Sleep(local.Tick) // or a refused command is repeated without a pause
+		}
+		ex.answers <- commandResult{a, err}
 		ex.local.Kick()
 	})
 }
@@ -348,7 +359,7 @@ func (ex *Executor) makeRoom(s *registry.Snapshot, vm string) error {
 	if !isOutdated(p, s.Claims[vm]) || p.wanted(s) {
 		return errors.New("a copy of the VM is already running on this host")
 	}
-	if err := p.kill(); err != nil {
+	if err := ex.table.kill(p); err != nil {
 		return err
 	}
 	return fmt.Errorf("an older copy of the VM is still being stopped on this host: %w", etcd.ErrChanged)
@@ -416,7 +427,7 @@ func (ex *Executor) startBackup(ctx context.Context, c *etcd.Client, s *registry
 		refused.End, refused.Why = control.EndFailed, fmt.Sprintf("%s has only %d MiB of memory left", ex.records.Self(), a.Free>>20)
 		return c.SaveCopy(ctx, v.Name, ex.records.Self(), refused)
 	}
-	flags := []string{"--dial", b.Dial}
+	flags := []string{"--dial", b.Dial, "--follow-timeout"}
 	if b.Additional {
 		flags = append(flags, "--additional")
 	}
@@ -435,7 +446,7 @@ func (ex *Executor) endStale(s *registry.Snapshot, p *process) {
 	case p.stale.IsZero():
 		p.stale = now
 	case now.Sub(p.stale) > lastWords+time.Duration(s.States[p.VM].Memory>>30)*time.Second: // to leave its memory
-		if err := p.kill(); err != nil {
+		if err := ex.table.kill(p); err != nil {
 			ex.local.Log.Warn("could not stop a replica", "vm", p.VM, "pid", p.PID, "err", err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
@@ -91,8 +92,8 @@ func TestJudge(t *testing.T) {
 
 // A process is told from another one that got its number, and a zombie from a process.
 func TestStartTime(t *testing.T) {
-	self, ok := startTime(os.Getpid())
-	if again, _ := startTime(os.Getpid()); !ok || self == 0 || again != self {
+	self, ok := (system.Linux{}).StartTime(os.Getpid())
+	if again, _ := (system.Linux{}).StartTime(os.Getpid()); !ok || self == 0 || again != self {
 		t.Errorf("our own: %d, %v", self, ok)
 	}
 	cmd := exec.Command("true")
@@ -100,7 +101,7 @@ func TestStartTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	for end := time.Now().Add(10 * time.Second); ; {
-		if _, ok := startTime(cmd.Process.Pid); !ok {
+		if _, ok := (system.Linux{}).StartTime(cmd.Process.Pid); !ok {
 			break // a zombie now
 		}
 		if time.Now().After(end) {
@@ -109,7 +110,7 @@ func TestStartTime(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	_ = cmd.Wait()
-	if _, ok := startTime(0); ok {
+	if _, ok := (system.Linux{}).StartTime(0); ok {
 		t.Error("process 0")
 	}
 	ln, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))

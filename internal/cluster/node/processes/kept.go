@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
@@ -61,14 +62,14 @@ func startKeeper(memory *os.File) (keeper, error) {
 		return keeper{}, err
 	}
 	k := keeper{PID: cmd.Process.Pid}
-	k.Start, _ = startTime(k.PID)
+	k.Start, _ = (system.Linux{}).StartTime(k.PID)
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", k.PID), []byte("1000"), 0) // a host that runs out of memory ends it first
 	go func() { _ = cmd.Wait() }()
 	return k, nil
 }
 
 func (k keeper) exists() bool {
-	start, is := startTime(k.PID)
+	start, is := (system.Linux{}).StartTime(k.PID)
 	return is && start == k.Start
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/observe"
 	"tandem/internal/cluster/registry"
 )
@@ -26,6 +27,7 @@ var keptMade = time.Unix(1e9, 0)
 func tableIn(run string) *Table {
 	tb := &Table{local: &local.Host{}, procs: map[string]*process{}}
 	tb.local.Run, tb.local.Log = run, slog.New(slog.DiscardHandler)
+	tb.local.System = system.Linux{}
 	tb.adopt()
 	return tb
 }

@@ -4,7 +4,6 @@ package processes
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -19,7 +18,6 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -56,6 +54,8 @@ type process struct {
 	SeveralBackups bool `json:"several_backups,omitempty"`
 	// Rehearses says that it was started with --rehearse.
 	Rehearses bool `json:"rehearses,omitempty"`
+	// Timeout is the one that it was started with. Daemons whose copies could not change it did not set it.
+	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	// Watched says that a daemon which notes requests to shut down has seen it run.
 	Watched bool `json:"watched,omitempty"`
 	// ShutdownAsked is when its guest was last asked to shut down.
@@ -63,21 +63,23 @@ type process struct {
 	// Keeper holds its memory after its end.
 	Keeper keeper `json:"keeper,omitzero"`
 
-	remains remains
-	dir     string // the copy's own
-	notes   string // ours
-	alive   bool
-	ended   time.Time
-	stale   time.Time // since when a newer epoch has left it behind
-	result  control.Result
-	client  *control.Client
-	status  control.Status
-	heard   time.Time     // when it gave that status, or was started or adopted
-	since   time.Time     // of status.State
-	offset  int64         // of events that etcd has
-	written registry.Copy // what etcd has
-	unasked bool          // see registry.Copy
-	failed  bool          // its failure was counted
+	remains  remains
+	dir      string // the copy's own
+	notes    string // ours
+	alive    bool
+	ended    time.Time
+	stale    time.Time // since when a newer epoch has left it behind
+	result   control.Result
+	client   *control.Client
+	status   control.Status
+	heard    time.Time // when it gave that status, or was started or adopted
+	since    time.Time // of status.State
+	offset   int64     // of events that etcd has
+	timedOut time.Time // when it was last seen to have taken its peer for dead after a timeout
+	urgent   *bool     // as its priority was last set
+	survived uint64    // see registry.Copy
+	unasked  bool      // see registry.Copy
+	failed   bool      // its failure was counted
 
 	resynced, resyncLeft uint64 // bytes, as they were at progressAt
 	progressAt           time.Time
@@ -110,16 +112,16 @@ func (tb *Table) adopt() {
 			tb.local.Log.Warn("cannot read the record of a replica; if its process still runs, end it by hand", "path", path, "err", err)
 			continue
 		}
-		p.client = control.NewClient(p.file("control.sock"))
+		p.client = control.NewClientVia(tb.local.System.DialContext, p.file("control.sock"))
 		if p.PID == 0 { // the daemon ended between its start and the note of it
 			p.PID = peerOf(p.file("control.sock"))
-			p.Start, _ = startTime(p.PID)
+			p.Start, _ = tb.local.System.StartTime(p.PID)
 		}
 		b, _ = os.ReadFile(p.note(offsetFile))
 		p.offset, _ = strconv.ParseInt(string(b), 10, 64)
 		p.alive, p.heard = true, time.Now()
 		tb.procs[p.VM] = p
-		if !p.exists() {
+		if !tb.exists(p) {
 			p.noteEnd()
 			continue
 		}
@@ -151,26 +153,8 @@ func peerOf(path string) int {
 	return pid
 }
 
-// startTime is when a process started, false if there is none or it is a zombie.
-func startTime(pid int) (uint64, bool) {
-	if pid <= 0 {
-		return 0, false
-	}
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, false
-	}
-	// The name, in parentheses, may hold anything: what follows it is counted.
-	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(f) < 20 || f[0] == "Z" || f[0] == "X" {
-		return 0, false
-	}
-	t, err := strconv.ParseUint(f[19], 10, 64)
-	return t, err == nil
-}
-
-func (p *process) exists() bool {
-	start, is := startTime(p.PID)
+func (tb *Table) exists(p *process) bool {
+	start, is := tb.local.System.StartTime(p.PID)
 	return is && start == p.Start
 }
 
@@ -203,13 +187,14 @@ func (tb *Table) Poll() (moved bool) {
 
 // inspect asks one process for its status. That takes a while if the process is stopped.
 func (tb *Table) inspect(p *process, moved *bool) {
-	is := p.exists()
+	is := tb.exists(p)
 	var st control.Status
 	err := errors.New("not asked")
 	if is {
 		tb.watchEventsOf(p)
 		st, err = p.client.Status()
 		tb.passCrashPolicy(p, st)
+		tb.passTimers(p, st)
 		tb.holdRemains(p, st)
 	}
 	tb.mu.Lock()
@@ -220,6 +205,9 @@ func (tb *Table) inspect(p *process, moved *bool) {
 		tb.keepMemory(p)
 		*moved = true
 	case err == nil:
+		if st.Timers.Timeouts > p.status.Timers.Timeouts && p.status.State != "" {
+			p.timedOut = time.Now()
+		}
 		if st.State != p.status.State {
 			p.since = time.Now()
 		}
@@ -279,7 +267,8 @@ func (p *process) copyRecord() registry.Copy {
 	c.Token, c.Role, c.Epoch, c.Address, c.PID, c.Alive = p.Token, p.Role, p.Epoch, p.Address, p.PID, p.alive
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
-	c.LinkLimits = p.status.LinkLimits()
+	c.LinkLimits, c.Survived = p.status.LinkLimits(), p.survived
+	c.Timeout = cmp.Or(p.status.Timers.Timeout, p.Timeout)
 	c.CPU, c.Agent = string(p.supply), p.status.Agent
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
 		c.Guest = ip.String()
@@ -301,7 +290,11 @@ func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *pro
 		return err
 	}
 	p.Round, p.Made, p.DiskDir, p.SeveralBackups = secrets.Round, vm.Made, true, true
-	p.Rehearses, p.heard = true, p.Began
+	p.Rehearses, p.heard, p.Timeout = true, p.Began, vmspec.TimersOf(vm.Spec).Timeout
+	p.urgent = new(vmspec.TimersOf(vm.Spec).Urgent)
+	if last := tb.procs[vm.Name]; last != nil {
+		p.survived = last.survived
+	}
 	tb.local.RetireConsole(vm)
 	if p.Address, err = tb.freeAddress(); err != nil {
 		return err
@@ -314,7 +307,6 @@ func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *pro
 	if err := c.SaveCopy(ctx, vm.Name, tb.records.Self(), p.copyRecord()); err != nil {
 		return err
 	}
-	p.written = p.copyRecord()
 	tb.mu.Lock()
 	tb.procs[vm.Name] = p
 	tb.mu.Unlock()
@@ -365,18 +357,15 @@ func (p *process) run(tb *Table, spec client.Spec, kept *os.File, more []string)
 	if err := errors.Join(tb.local.Account.Give(p.dir), tb.local.Account.GiveFile(tb.local.ConsoleFile(p.VM)), tb.local.MakeSnapshotDir(p.VM), tb.local.MakeDiskDirFor(p.VM, spec)); err != nil {
 		return fmt.Errorf("start the %s: %w", p.Role, err)
 	}
-	if err := cmd.Start(); err != nil {
+	pid, err := tb.local.System.Start(cmd, tb.local.Kick)
+	if err != nil {
 		return fmt.Errorf("start the %s: %w", p.Role, err)
 	}
 	tb.mu.Lock()
-	p.PID = cmd.Process.Pid
-	p.Start, _ = startTime(p.PID)
-	p.client = control.NewClient(p.file("control.sock"))
+	p.PID = pid
+	p.Start, _ = tb.local.System.StartTime(p.PID)
+	p.client = control.NewClientVia(tb.local.System.DialContext, p.file("control.sock"))
 	tb.mu.Unlock()
-	go func() { // the parent takes its exit status, or it stays a zombie
-		_ = cmd.Wait()
-		tb.local.Kick()
-	}()
 	return local.SaveJSON(p.note(processFile), p)
 }
 
@@ -385,17 +374,11 @@ func (tb *Table) freeAddress() (string, error) {
 	const ports = local.LastReplicaPort - local.FirstReplicaPort + 1
 	for i, at := 0, rand.IntN(ports); i < ports; i++ {
 		addr := net.JoinHostPort(tb.records.Settings().Address, strconv.Itoa(local.FirstReplicaPort+(at+i)%ports))
-		l, err := net.Listen("tcp", addr)
+		err := tb.local.System.TryPort(addr)
 		if errors.Is(err, syscall.EADDRNOTAVAIL) {
 			return "", local.Lacks(tb.records.Settings().Address)
 		}
-		if err != nil {
-			continue
-		}
-		u, err := net.ListenPacket("udp", addr)
-		l.Close()
 		if err == nil {
-			u.Close()
 			return addr, nil
 		}
 	}
@@ -403,11 +386,11 @@ func (tb *Table) freeAddress() (string, error) {
 }
 
 // kill ends a process at once.
-func (p *process) kill() error {
-	if start, is := startTime(p.PID); !is || start != p.Start {
+func (tb *Table) kill(p *process) error {
+	if !tb.exists(p) {
 		return nil
 	}
-	return syscall.Kill(p.PID, syscall.SIGKILL)
+	return tb.local.System.Kill(p.PID)
 }
 
 // maxEvents are the bytes of a replica's events that are read at a time.

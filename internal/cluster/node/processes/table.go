@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"tandem/client"
@@ -35,9 +34,9 @@ type Table struct {
 	cache   *bootfiles.Cache
 	health  *health.Monitor
 
-	inotify  syscall.RawConn // see WatchEvents; it may be nil
-	limits   limits
-	starting sync.Mutex // see Exclusively
+	watchFile func(path string) error // see WatchEvents; it may be nil
+	limits    limits
+	starting  sync.Mutex // see Exclusively
 
 	mu    sync.Mutex // their controller alone changes procs, so it reads without the lock
 	procs map[string]*process
@@ -97,7 +96,7 @@ func (tb *Table) Kill(r Replica) error {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	if p := tb.procs[r.VM]; p != nil && p.Token == r.Token {
-		return p.kill()
+		return tb.kill(p)
 	}
 	return nil
 }
@@ -143,7 +142,7 @@ func (tb *Table) LivePrimaries() (list []*process) {
 func (tb *Table) EndUnclaimed(s *registry.Snapshot, primaries []*process) {
 	for _, p := range primaries {
 		if s.Claims[p.VM].Owner != p.Token {
-			tb.local.Log.Warn("stopping a primary whose claim the cluster does not know", "vm", p.VM, "err", p.kill())
+			tb.local.Log.Warn("stopping a primary whose claim the cluster does not know", "vm", p.VM, "err", tb.kill(p))
 		}
 	}
 }

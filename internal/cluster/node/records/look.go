@@ -10,6 +10,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/observe"
@@ -46,8 +47,11 @@ func (rc *Records) SnapshotPeers(s *registry.Snapshot) []client.Node {
 	return slices.DeleteFunc(slices.Clone(s.Nodes), func(h client.Node) bool { return h.Name == rc.Self() || h.Witness })
 }
 
-// Retry calls do with freshly loaded records, until it succeeds, is refused, or ctx ends.
+// Retry calls do with the current records until it succeeds, is refused, or ctx ends. Between two calls it waits for a
+// change of the records, or for a second.
 func (rc *Records) Retry(ctx context.Context, do func(*etcd.Client, *registry.Snapshot) error) error {
+	changed, stop := controller.Listen(&rc.Changed)
+	defer stop()
 	for {
 		c, s, err := rc.Load(ctx)
 		if err == nil {
@@ -56,7 +60,12 @@ func (rc *Records) Retry(ctx context.Context, do func(*etcd.Client, *registry.Sn
 		if err == nil || errors.Is(err, ErrForgotten) || errors.As(err, new(client.Failure)) || ctx.Err() != nil {
 			return err
 		}
-		time.Sleep(local.LookTime)
+		select {
+		case <-ctx.Done():
+			return err
+		case <-changed:
+		case <-controller.Next(time.Second):
+		}
 	}
 }
 
@@ -115,7 +124,7 @@ func (rc *Records) DiskHost(s *registry.Snapshot, v client.VM) (string, error) {
 	return hosts[0], nil
 }
 
-// Load reads the current records from etcd.
+// Load returns a copy of the view, after a read of one key has shown that it is current.
 func (rc *Records) Load(ctx context.Context) (*etcd.Client, *registry.Snapshot, error) {
 	c, err := rc.Connected()
 	if err != nil {

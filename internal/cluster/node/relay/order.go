@@ -21,11 +21,11 @@ import (
 )
 
 // peerNames maps the commands of the control socket to the names that daemons use for them. A peer can ask for no others.
-var peerNames = map[string]string{
-	"disk-resize": "resize", "disk-attach": "attach", "disk-detach": "detach", "drive-check": "check-drive",
-	"disk-move": "move", "disk-stay": "stay", "disk-verify": "verify", "disk-verify-stop": "stop-verifying",
-	"cdrom-insert": "insert", "cdrom-eject": "eject", "link-up": "link-up", "link-down": "link-down",
-	"memory": "memory", "snapshot": "snapshot",
+var peerNames = map[control.Command]string{
+	control.CmdDiskResize: "resize", control.CmdDiskAttach: "attach", control.CmdDiskDetach: "detach", control.CmdDriveCheck: "check-drive",
+	control.CmdDiskMove: "move", control.CmdDiskStay: "stay", control.CmdDiskVerify: "verify", control.CmdDiskVerifyStop: "stop-verifying",
+	control.CmdCDROMInsert: "insert", control.CmdCDROMEject: "eject", control.CmdLinkUp: "link-up", control.CmdLinkDown: "link-down",
+	control.CmdMemory: "memory", control.CmdSnapshot: "snapshot",
 }
 
 // peerRequest returns the end of the URL that takes an order to another daemon.
@@ -83,7 +83,7 @@ func (rl *Relay) StatusHere(vm, token string) (control.Status, error) {
 	return p.Client.Status()
 }
 
-func (rl *Relay) askPrimary(vm, command string, arguments url.Values) error {
+func (rl *Relay) askPrimary(vm string, command control.Command, arguments url.Values) error {
 	p, err := rl.table.PrimaryHere(vm)
 	if err != nil {
 		return err

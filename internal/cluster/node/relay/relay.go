@@ -42,12 +42,22 @@ func NewRelay(lh *local.Host, rc *records.Records, ps *peers.Peers, table *proce
 	return &Relay{local: lh, records: rc, peers: ps, table: table, reporter: reporter}
 }
 
-// commands are what operators ask of a running VM.
-var commands = map[string]func(c *control.Client) error{
-	"shutdown":      (*control.Client).Shutdown,
-	"power-off":     (*control.Client).PowerOff,
-	"reset":         (*control.Client).Reset,
-	"test-failover": (*control.Client).TestFailover,
+// Command is what an operator asks of a running VM, by its name in URLs and in events.
+type Command string
+
+// The commands.
+const (
+	Shutdown     Command = records.CauseShutdown
+	PowerOff     Command = records.CausePowerOff
+	Reset        Command = records.CauseReset
+	TestFailover Command = records.CauseTestFailover
+)
+
+var commands = map[Command]func(c *control.Client) error{
+	Shutdown:     (*control.Client).Shutdown,
+	PowerOff:     (*control.Client).PowerOff,
+	Reset:        (*control.Client).Reset,
+	TestFailover: (*control.Client).TestFailover,
 }
 
 // Place is where a request about a running VM goes.
@@ -87,31 +97,31 @@ func (rl *Relay) Find(ctx context.Context, vm string) (p Place, s *registry.Snap
 }
 
 // AskCommand does an operator's command at the primary, wherever that is.
-func (rl *Relay) AskCommand(ctx context.Context, vm, command string) error {
+func (rl *Relay) AskCommand(ctx context.Context, vm string, command Command) error {
 	p, s, c, err := rl.Find(ctx, vm)
-	if command != "test-failover" && rl.reporter.AloneWith(vm, err) {
+	if command != TestFailover && rl.reporter.AloneWith(vm, err) {
 		return rl.CommandHere(vm, command)
 	}
 	if err != nil {
 		return err
 	}
 	switch command {
-	case "test-failover":
+	case TestFailover:
 		err = rl.reporter.CheckTestFailover(ctx, s, vm)
-	case "shutdown":
+	case Shutdown:
 		err = rl.records.DropPendingStart(ctx, vm)
 	}
 	if err == nil {
 		err = rl.commandAt(ctx, p, vm, command)
 	}
 	if err == nil {
-		rl.records.RecordRequestFor(ctx, c, vm, client.Event{Epoch: s.Claims[vm].Epoch, Cause: command, Text: command})
+		rl.records.RecordRequestFor(ctx, c, vm, client.Event{Epoch: s.Claims[vm].Epoch, Cause: string(command), Text: string(command)})
 	}
 	return err
 }
 
 // Command does a command of the daemon's own at a VM's primary. It needs no etcd if the primary is on this host.
-func (rl *Relay) Command(ctx context.Context, vm, command string) error {
+func (rl *Relay) Command(ctx context.Context, vm string, command Command) error {
 	if _, err := rl.table.PrimaryHere(vm); err == nil {
 		return rl.CommandHere(vm, command)
 	}
@@ -122,23 +132,23 @@ func (rl *Relay) Command(ctx context.Context, vm, command string) error {
 	return rl.commandAt(ctx, p, vm, command)
 }
 
-func (rl *Relay) commandAt(ctx context.Context, p Place, vm, command string) error {
+func (rl *Relay) commandAt(ctx context.Context, p Place, vm string, command Command) error {
 	if p.here {
 		return rl.CommandHere(vm, command)
 	}
-	return rl.peers.AskPeer(ctx, p.Peer, time.Minute, "POST", "vms/"+url.PathEscape(vm)+"/"+command, nil, nil)
+	return rl.peers.AskPeer(ctx, p.Peer, time.Minute, "POST", "vms/"+url.PathEscape(vm)+"/"+string(command), nil, nil)
 }
 
-func (rl *Relay) CommandHere(vm, command string) error {
+func (rl *Relay) CommandHere(vm string, command Command) error {
 	do := commands[command]
 	if do == nil {
-		return api.NotFound("command", command)
+		return api.NotFound("command", string(command))
 	}
 	p, err := rl.table.PrimaryHere(vm)
 	if err != nil {
 		return err
 	}
-	if command == "shutdown" || command == "power-off" {
+	if command == Shutdown || command == PowerOff {
 		rl.table.ExpectPowerOff(p)
 	}
 	if err := do(p.Client); err != nil {

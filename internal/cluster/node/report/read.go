@@ -99,22 +99,23 @@ func periodOf(month, days string, present time.Time) (from, to time.Time, err er
 		case err != nil || n < 1 || n > maxDays:
 			return from, to, api.Refuse("%.20q is not a number of days from 1 to %d: for earlier times, give a month", days, maxDays)
 		}
-		return time.Date(year, thisMonth, today-n+1, 0, 0, 0, 0, present.Location()), present, nil
+		return availability.DayBegins(year, thisMonth, today-n+1, present.Location()), present, nil
 	}
 	switch month {
 	case "":
-		from = time.Date(year, thisMonth, 1, 0, 0, 0, 0, present.Location())
+		from = availability.DayBegins(year, thisMonth, 1, present.Location())
 	case "last":
-		from = time.Date(year, thisMonth-1, 1, 0, 0, 0, 0, present.Location())
+		from = availability.DayBegins(year, thisMonth-1, 1, present.Location())
 	default:
-		if from, err = time.ParseInLocation("2006-1", month, present.Location()); err != nil || from.Year() < 2000 {
+		if from, err = time.Parse("2006-1", month); err != nil || from.Year() < 2000 {
 			return from, to, api.Refuse("%.20q is not a month: write it like %s, or give last", month, present.Format(layout))
 		}
+		from = availability.DayBegins(from.Year(), from.Month(), 1, present.Location())
 	}
 	if from.After(present) {
 		return from, to, api.Refuse("the month %s has not begun: give %s or an earlier one", from.Format(layout), present.Format(layout))
 	}
-	if to = from.AddDate(0, 1, 0); to.After(present) {
+	if to = availability.DayBegins(from.Year(), from.Month()+1, 1, from.Location()); to.After(present) {
 		to = present
 	}
 	return from, to, nil

@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/peers"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/observe"
 	"tandem/internal/core/ft"
 	"tandem/internal/host/control"
 )
@@ -66,14 +67,20 @@ func (k *Keeper) Observe(context.Context) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	current, now, exists := k.Records.Trouble() == nil && k.Records.Client() != nil, k.clock.now(), map[string]bool{}
+	current, now, exists := k.Health.Current() != nil, k.clock.now(), map[string]bool{}
 	for at := range view.VMs {
 		i := &view.VMs[at]
 		exists[i.Name] = true
 		t := k.trackOf(i.VM)
-		s := availability.Sight(i, current, t.sum(k.Evidence.Service(i.Name), &k.clock), now)
+		own, here := k.Table.ReplicaOf(i.Name)
+		tests := t.sum(k.Evidence.Service(i.Name), &k.clock)
+		tests.Local, tests.CutOff = own.Status.Role == observe.RolePrimary, k.clock.of(k.Health.CutOffSince(i.Spec))
+		s := availability.Sight(i, current, tests, now)
+		if !t.hasBegun() && s.State != client.StateServed && i.GuestAnswers.Doubt != client.DoubtUnasked {
+			continue
+		}
 		s.Boot = k.Records.Newest().States[i.Name].Epoch
-		if own, here := k.Table.ReplicaOf(i.Name); here && own.Status.State != control.Protected && own.Status.State != control.Replaying {
+		if here && own.Status.State != control.Protected && own.Status.State != control.Replaying {
 			s.Protected = false // the status may not know yet
 		}
 		if t.Note(s, now) {

@@ -41,32 +41,41 @@ func loadJournal(path string) map[string]*track {
 }
 
 // KeepJournal brings the journal up to date. It holds no lock while it waits for the drive.
-func (k *Keeper) KeepJournal(context.Context) {
+func (k *Keeper) KeepJournal(context.Context) error {
 	k.mu.Lock()
 	looked, text := k.looked.In(time.UTC), []byte(nil)
 	if k.looked == 0 || len(k.tracks) == 0 && !k.unsaved {
 		k.mu.Unlock()
-		return
+		return nil
 	}
 	if k.unsaved {
 		text, _ = json.Marshal(k.tracks) // they can always be encoded
 	}
 	k.unsaved = false
 	k.mu.Unlock()
-	if text != nil && atomicfile.Write(k.path, 0o600, text) != nil || os.Chtimes(k.path, looked, looked) != nil {
+	var err error
+	if text != nil {
+		err = atomicfile.Write(k.path, 0o600, text)
+	}
+	if err == nil {
+		err = os.Chtimes(k.path, looked, looked)
+	}
+	if err != nil {
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		k.unsaved = true
 	}
+	return err
 }
 
 // Store paints the tracks onto the cluster's record when that is due. One write serves many VMs.
-func (k *Keeper) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (k *Keeper) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) error {
 	type settled struct {
 		availability.Account
 		of    *track
 		until availability.Millis
 	}
+	k.findRecords(ctx, c, s)
 	var all []settled
 	days := map[string][]availability.Day{}
 	k.mu.Lock()
@@ -80,19 +89,35 @@ func (k *Keeper) Store(ctx context.Context, c *etcd.Client, s *registry.Snapshot
 	}
 	k.mu.Unlock()
 	if len(all) == 0 {
-		return
+		return nil
 	}
 
 	err := c.PaintDays(ctx, days)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.stored = now; err != nil {
-		k.Local.Log.Debug("storing the record of outages is postponed", "err", err)
 		k.changed()
-		return
+		return err
 	}
 	for _, x := range all {
 		x.of.Forget(x.Account, x.until)
 	}
 	k.unsaved = true
+	return nil
+}
+
+// findRecords finds the VMs that this server has not seen serve, although another has.
+func (k *Keeper) findRecords(ctx context.Context, c *etcd.Client, s *registry.Snapshot) {
+	for _, v := range s.VMs {
+		k.mu.Lock()
+		t := k.trackOf(v)
+		due := !t.hasBegun() && time.Since(t.sought) >= time.Minute
+		k.mu.Unlock()
+		if due {
+			first, _, _ := c.Days(ctx, v.Name, 0, 0) // it is empty after an error
+			k.mu.Lock()
+			t.recorded, t.sought = len(first.Spans) > 0, time.Now()
+			k.mu.Unlock()
+		}
+	}
 }

@@ -14,20 +14,24 @@ type track struct {
 	Made time.Time `json:"made"`
 	availability.Track
 
-	resumed time.Time // the newest probe.ServiceTest.Resumed that it has seen
+	recorded bool      // the cluster has a record of the VM
+	sought   time.Time // when that was last asked
+	resumed  time.Time // the newest probe.ServiceTest.Resumed that it has seen
 }
 
 // slack is what a busy daemon may add to the time between two outcomes of a test.
 const slack = 3 * time.Second
 
-// sum sums up this server's tests of a VM. The guest's addresses count only if the server can make no check.
+// sum sums up this server's tests of a VM. The guest's addresses count only if the server can make no check through the guest's network.
 func (tr *track) sum(tests []probe.ServiceTest, c *clock) (sum availability.Tests) {
+	overLAN := false
 	for _, t := range tests {
+		overLAN = overLAN || t.Check && t.Usable && !t.Inside
 		sum.Checks, sum.Partial = sum.Checks || t.Check && t.Usable, sum.Partial || t.Check && !t.Usable
 	}
 	known := tr.resumed
 	for _, t := range tests {
-		if !t.Usable || t.Check != sum.Checks {
+		if !t.Usable || !t.Check && overLAN {
 			continue
 		}
 		patience, result := t.Patience+slack, availability.Passing
@@ -42,6 +46,7 @@ func (tr *track) sum(tests []probe.ServiceTest, c *clock) (sum availability.Test
 		if t.Fails || t.Broken && t.Resumed.After(known) {
 			sum.Missed, sum.Broke = true, earlier(sum.Broke, c.of(t.Broke))
 		}
+		sum.Checks = sum.Checks && (t.Check || !t.Fails) // a silent address is the cause
 		if t.Resumed.After(tr.resumed) {
 			tr.resumed = t.Resumed
 		}
@@ -58,3 +63,6 @@ func earlier(a, b availability.Millis) availability.Millis {
 	}
 	return min(a, b)
 }
+
+// hasBegun reports whether the VM has served at some time. Its first boot is no outage.
+func (tr *track) hasBegun() bool { return tr.recorded || tr.Last.To != 0 }

@@ -4,6 +4,7 @@ package snapshots
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -91,7 +92,7 @@ func (sc *Scheduler) Remove(ctx context.Context, name string) (struct{}, error) 
 }
 
 // KeepSnapshots begins the snapshots that are due, of VMs whose primary is here.
-func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) {
+func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *registry.Snapshot, now time.Time) (failed error) {
 	for _, v := range s.VMs {
 		r, in := s.Schedule(v), observe.InstanceOf(s, v)
 		_, waits := tasks.InTheWay(s, Locks(v.Name))
@@ -101,8 +102,9 @@ func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *regis
 		number := uint64(now.UnixMilli())
 		r.Next = nextDue(r.Next, time.Duration(r.Every)*time.Second, now)
 		r.Taken = append(slices.Clone(r.Taken), snapshot.Name(number))
-		if c.SaveSchedule(ctx, s, v.Name, r) != nil {
-			sc.keeping.End(v.Name) // the next look knows better
+		if err := c.SaveSchedule(ctx, s, v.Name, r); err != nil {
+			sc.keeping.End(v.Name)
+			failed = errors.Join(failed, err)
 			continue
 		}
 		sc.local.Go(func() {
@@ -110,6 +112,7 @@ func (sc *Scheduler) KeepSnapshots(ctx context.Context, c *etcd.Client, s *regis
 			sc.takeScheduled(ctx, v, number)
 		})
 	}
+	return failed
 }
 
 // busy are VMs of which a scheduled snapshot is being taken here: a second one would end the first.

@@ -42,6 +42,7 @@ func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
 	if v, is := s.VM(p.VM); is {
 		i.VM = v
 	}
+	i.Power = true // the records may be missing or old, and the copy runs
 	c := &client.CopyInfo{Node: rp.records.Self(), State: strings.ToLower(p.Status.State), Address: p.Address, Program: p.Status.Program, Machine: p.Status.Machine}
 	if p.Status.Role == observe.RolePrimary {
 		c.State = cluster.Running.String()

@@ -13,10 +13,10 @@ import (
 )
 
 // Publish sends what has changed since the last call to the event stream.
-func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) {
+func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) error {
 	d, o, err := rp.planner.Plan(s, now, nil)
 	if err != nil {
-		return
+		return err
 	}
 	there := map[string]bool{"info/": true}
 	tell := func(kind, name string, v any) {
@@ -38,6 +38,7 @@ func (rp *Reporter) Publish(s *registry.Snapshot, now time.Time) {
 			rp.Hub.Publish("gone", client.Gone{Kind: kind, Name: name})
 		}
 	}
+	return nil
 }
 
 // publishChange sends an object to the event stream if it has changed.

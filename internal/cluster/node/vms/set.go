@@ -66,6 +66,9 @@ func (ed *Editor) changeSpec(ctx context.Context, s *registry.Snapshot, v *clien
 	if err := vmspec.Apply(q.Settings, &v.Spec, off); err != nil {
 		return api.Fail(http.StatusBadRequest, err)
 	}
+	if why := observe.WhyFixedTimers(s, v.Name); !off && why != "" && vmspec.TimersOf(v.Spec) != vmspec.TimersOf(was) {
+		return api.Refuse("--failover-time can't change while %s runs, because %s, or stop the VM first", v.Name, why)
+	}
 	if q.Settings["labels"] != nil {
 		v.Spec.Labels = append(v.Spec.OperatorLabels(), was.OwnLabels()...)
 	}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package system is what a daemon uses of its machine, apart from files and the clock. Linux is the real machine, and
+// package test/machines simulates one, so that the same daemon runs on both.
+package system
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os/exec"
+	"sync"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/notify"
+	"tandem/internal/cluster/paths"
+	"tandem/internal/cluster/probe"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/uplink"
+	"tandem/internal/host/tap"
+)
+
+// System is a daemon's machine.
+type System interface {
+	Network
+	Devices
+	Processes
+	Etcd() etcd.Provider
+	// Space returns the size and the free space of the file system that has a directory. Both are 0 if they are not known.
+	Space(dir string) registry.Space
+}
+
+// Network connects a daemon to its clients, its replicas and other machines.
+type Network interface {
+	// Listen replaces a Unix socket that exists, and lets only the daemon's user connect to it.
+	Listen(network, address string) (net.Listener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+	// TryPort returns why a replica could not listen at an address, for TCP or for UDP.
+	TryPort(address string) error
+	Deliver(context.Context, client.NotifyTarget, notify.Message) error
+}
+
+// Devices are a machine's network interfaces.
+type Devices interface {
+	// WatchLinks calls restored when it has put the route to a peer back.
+	WatchLinks(self paths.Host, log *slog.Logger, restored func(peer string)) LinkWatch
+	WatchBridge(name string, cfg uplink.Config) BridgeWatch
+	CheckBridge(tap.Config) error
+	RestoreTap(tap.Config) (lost []string, err error)
+}
+
+// LinkWatch is a paths.Watch.
+type LinkWatch interface {
+	SetPeers(map[string]paths.Host)
+	States() []paths.State
+	Run(context.Context)
+}
+
+// BridgeWatch is an uplink.Watch.
+type BridgeWatch interface {
+	Look(now time.Time, hosts []netip.Addr, guests []uplink.MAC, bridges int) error
+	Close()
+}
+
+// Processes runs replicas.
+type Processes interface {
+	// Start calls ended when the process has ended.
+	Start(cmd *exec.Cmd, ended func()) (pid int, err error)
+	// StartTime tells processes with the same ID apart.
+	StartTime(pid int) (ticks uint64, exists bool)
+	Kill(pid int) error
+	// Locks lists the locks that processes hold on files, as /proc/locks does.
+	Locks() string
+	// Prioritize gives a replica the highest priority, or the usual one.
+	Prioritize(pid int, urgent bool) error
+	// WatchFiles calls written after a write to a file that was added, until ctx ends.
+	WatchFiles(ctx context.Context, wg *sync.WaitGroup, written func()) (add func(path string) error)
+}
+
+// LAN puts the questions of package probe to guests and their neighbours.
+type LAN interface {
+	// Open returns the function that answers the test frames of other machines, and passes ARP packets to overhear.
+	Open(host string, overhear func(probe.ARP)) (serve func(context.Context), err error)
+	Ask(context.Context, probe.Question) probe.Outcome
+}

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package observe
+
+import (
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
+)
+
+// longestTimeout is as far as false alarms raise a timeout.
+const longestTimeout = 2400 * time.Millisecond
+
+// TimersOf returns the timers that a VM should run with. After many false alarms they are at least the default ones, and
+// each alarm doubles the timeout.
+func TimersOf(s client.Spec, a registry.Alarms) vmspec.Timers {
+	t, usual := vmspec.TimersOf(s), vmspec.TimersOf(client.Spec{})
+	if !a.AreMany(t.Timeout) {
+		return t
+	}
+	for n := registry.ToleratedAlarms; n < a.Count && t.Timeout < longestTimeout; n++ {
+		t.Timeout = min(max(2*t.Timeout, usual.Timeout), longestTimeout)
+	}
+	t.MaxLag, t.Failover = max(t.MaxLag, usual.MaxLag), max(t.Failover, t.Timeout/3*5)
+	return t
+}
+
+// WhyFixedTimers says what keeps a VM's copies from changing their timers. It is empty if nothing does.
+func WhyFixedTimers(s *registry.Snapshot, vm string) string {
+	for _, h := range s.Nodes {
+		switch c := s.Copies[vm][h.Name]; {
+		case h.Witness:
+		case h.Release < client.Release09:
+			return h.Name + " runs an older release: upgrade it"
+		case c.Alive && c.Timeout == 0:
+			return "its copy on " + h.Name + " is of an older release: replace that with tandem migrate"
+		}
+	}
+	return ""
+}

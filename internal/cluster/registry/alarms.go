@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package registry
+
+import "time"
+
+// Alarms counts a VM's false alarms: the times that a copy which was still running has been taken for dead.
+type Alarms struct {
+	Count   int           `json:"count"`
+	Timeout time.Duration `json:"timeout_ns"` // of the VM's settings; the alarms do not count for another one
+	Epoch   uint64        `json:"epoch"`      // that the last one began
+	Host    string        `json:"host"`       // whose copy was then taken for dead
+	// Unrest is when there last was an alarm, or a delay that would have been one, as Unix time.
+	Unrest int64 `json:"unrest"`
+}
+
+// ToleratedAlarms is how many false alarms leave the timeout as it is.
+const ToleratedAlarms = 2
+
+// AreMany reports whether a VM with some timeout needs a longer one.
+func (a Alarms) AreMany(timeout time.Duration) bool {
+	return a.Timeout == timeout && a.Count > ToleratedAlarms
+}

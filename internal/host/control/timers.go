@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"errors"
+	"net/url"
+	"time"
+
+	"tandem/internal/core/ft"
+	"tandem/internal/core/replica"
+)
+
+// Timers are those that a copy runs with, and how it has fared with them. Copies before release 0.9 do not tell.
+type Timers struct {
+	Timeout  time.Duration `json:"timeout_ns"`
+	MaxLag   time.Duration `json:"max_lag_ns"`
+	Timeouts int           `json:"timeouts"`    // see ft.Status
+	Lateness time.Duration `json:"lateness_ns"` // likewise
+}
+
+// SetTimers changes the timers of a primary and its backups. A backup of a release before 0.9 ends when it is told.
+type SetTimers struct{ Timeout, MaxLag time.Duration }
+
+func (o SetTimers) Request() (Command, url.Values) {
+	return "timers", url.Values{"timeout": {o.Timeout.String()}, "max-lag": {o.MaxLag.String()}}
+}
+
+func timersOrder(q url.Values) (order, error) {
+	timeout, badTimeout := time.ParseDuration(q.Get("timeout"))
+	lag, badLag := time.ParseDuration(q.Get("max-lag"))
+	if badTimeout != nil || badLag != nil {
+		return nil, errors.New("this command needs a timeout and a max-lag, such as timeout=300ms and max-lag=100ms")
+	}
+	return func(r *replica.Replica) error {
+		return r.SetTimers(ft.Timers{Timeout: ft.Time(timeout), Lag: ft.Time(lag)})
+	}, nil
+}

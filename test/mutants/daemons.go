@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// ofDaemons are the bugs where two features of the daemon meet.
+var ofDaemons = []mutant{
+	{"daemon: doubted disks stay stale when all servers are back", "internal/cluster/node/disks/fork.go",
+		`if s.IsVindicated(`, `if false && s.IsVindicated(`, "./test/truth", "TestFeaturesMeet/last-server", ""},
+	{"daemon: a server that is cut off reports its guest as served", "internal/cluster/availability/sighting.go",
+		`case !current:`, `case false && !current:`, "./test/truth", "TestFeaturesMeet/cut-off", ""},
+	{"daemon: a command check hides a dead network", "internal/cluster/node/report/track.go",
+		`&& !t.Inside`, `&& (true || !t.Inside)`, "./test/truth", "TestFeaturesMeet/dead-network", ""},
+	{"daemon: a link that is held down is no hindrance", "internal/cluster/judge/inside.go",
+		`if card.Down {`, `if false && card.Down {`, "./test/truth", "TestFeaturesMeet/link-down", ""},
+	{"daemon: the first boot is an outage", "internal/cluster/node/report/report.go",
+		`if !t.hasBegun() &&`, `if false && !t.hasBegun() &&`, "./test/truth", "TestHealthyReport", ""},
+	{"daemon: false alarms are not counted", "internal/cluster/node/processes/timers.go",
+		`if c.Survived != epoch`, `if true || c.Survived != epoch`, "./test/truth", "TestFeaturesMeet/busy", ""},
+	{"daemon: a late write replaces a later one", "internal/cluster/etcd/etcd.go",
+		`if writes && c.fence`, `if false && c.fence`, "./internal/cluster/etcd", "TestLateWrite", ""},
+	{"timers: the lease stays long while the timeout is shortened", "internal/core/ft/timers.go",
+		`Timers{min(was.Timeout, next.Timeout),`, `Timers{max(was.Timeout, next.Timeout),`, "./internal/core/ft", "TestLeaseWhileTimersChange", ""},
+}
