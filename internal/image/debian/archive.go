@@ -204,6 +204,8 @@ func (a *archive) date() time.Time {
 	return t.UTC()
 }
 
+var errUnlisted = errors.New("the release does not list")
+
 // listed finds a file in the release's SHA256 list.
 func (a *archive) listed(name string) (fileio.Digest, error) {
 	for line := range strings.Lines(a.Release.Get("SHA256")) {
@@ -218,7 +220,7 @@ func (a *archive) listed(name string) (fileio.Digest, error) {
 		}
 		return fileio.Digest{Sha256: f[0], Size: n}, nil
 	}
-	return fileio.Digest{}, fmt.Errorf("the release does not list %s: name a mirror that carries %s with --mirror", name, a.arch)
+	return fileio.Digest{}, fmt.Errorf("%w %s: name a mirror that carries %s with --mirror", errUnlisted, name, a.arch)
 }
 
 // indexOf is where a release has its packages for a processor.

@@ -4,10 +4,10 @@ package debian
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -38,14 +38,23 @@ func (o *Options) AddSecurity(ctx context.Context, a *archive) error {
 		o.securityFrom = a.security.mirror
 		return a.Index.Update(a.security.Index)
 	}
+	optional := o.SecurityMirror == "" && a.isAbsent(err)
 	if status := (*statusError)(nil); errors.As(err, &status) {
 		err = fmt.Errorf("%s has the status %d", withoutLogin(status.url), status.code)
 	}
-	if o.SecurityMirror != "" || ctx.Err() != nil {
-		return fmt.Errorf("no security updates (%w): name another archive with --security-mirror", err)
+	if !optional {
+		return fmt.Errorf("no security updates (%w): name another archive with --security-mirror, or give it %s to build without them", err, NoSecurity)
 	}
 	o.Progress.Note(fmt.Sprintf("warning: neither the image nor its apt gets security updates (%v): name their archive with --security-mirror", err))
 	return nil
+}
+
+// isAbsent reports whether an error says that a suite was not found. Any other failure may be an attempt to withhold updates.
+func (a *archive) isAbsent(err error) bool {
+	if status, ok := errors.AsType[*statusError](err); ok {
+		return status.code == http.StatusNotFound || status.code == http.StatusGone
+	}
+	return errors.Is(err, errUnlisted) || a.offline && (errors.Is(err, errNetwork) || errors.Is(err, errUncached))
 }
 
 // securityMirrors lists where the security suite may be. Mirrors keep it beside the main archive, or in it.
@@ -62,7 +71,7 @@ func (o *Options) securityMirrors(aptRoot string) (uris []string) {
 	return slices.Compact(append(uris, o.from))
 }
 
-// openSecurity opens the suite on the first mirror that has it.
+// openSecurity opens the suite on the first mirror that has it. A mirror that lacks it does not hide the failure of another.
 func (a *archive) openSecurity(ctx context.Context, suite string, uris []string) (first error) {
 	keys, err := a.securityKeys(ctx)
 	if err != nil {
@@ -75,7 +84,9 @@ func (a *archive) openSecurity(ctx context.Context, suite string, uris []string)
 			a.security = s
 			return nil
 		}
-		first = cmp.Or(first, err)
+		if first == nil || a.isAbsent(first) && !a.isAbsent(err) {
+			first = err
+		}
 	}
 	return first
 }

@@ -4,6 +4,8 @@ package debian
 
 import (
 	"archive/tar"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,6 +44,32 @@ func TestSecurityUpdates(t *testing.T) {
 				t.Errorf("with the update %s, the image has %v", published, p)
 			}
 			wantOnDisk(t, i, "cat /etc/apt/sources.list.d/debian.sources", "URIs: "+security.Mirror+"\nSuites: trixie-security\n")
+		}
+	}
+}
+
+// A security suite that nobody has named is absent only if every place says that it is not found.
+func TestBrokenSecuritySuite(t *testing.T) {
+	a, forged := imagetest.NewArchive(t, scripted()), imagetest.NewArchive(t, nil)
+	forged.Suite = "trixie-security"
+	forged.Publish([]imagetest.Package{{Name: "apt"}}, "2.0", forged.Key)
+	const release = "/dists/trixie-security/InRelease"
+	for want, answer := range map[string]http.HandlerFunc{
+		"signature":      http.RedirectHandler(forged.Mirror+release, http.StatusFound).ServeHTTP,
+		"signed message": func(http.ResponseWriter, *http.Request) {},
+		"status 403":     func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) },
+	} {
+		for _, place := range []string{"/debian-security", "/debian"} {
+			mux := http.NewServeMux()
+			mux.Handle(place+release, answer)
+			mux.HandleFunc("/debian/{file...}", func(w http.ResponseWriter, r *http.Request) {
+				http.Redirect(w, r, a.Mirror+"/"+r.PathValue("file"), http.StatusFound)
+			})
+			server := httptest.NewServer(mux)
+			_, err := Build(t.Context(), Options{Dir: t.TempDir(), Mirror: server.URL + "/debian", Keyring: a.Keyring, CacheDir: a.Cache, Size: 64 << 20})
+			if server.Close(); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("in %s: got %v, want %q", place, err, want)
+			}
 		}
 	}
 }
