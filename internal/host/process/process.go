@@ -326,7 +326,7 @@ func (c *running) openConsole() (io.Writer, error) {
 	if c.Console == "" {
 		return io.Discard, nil
 	}
-	file, err := os.OpenFile(c.Console, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	file, err := os.OpenFile(c.Console, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func newRecording(path string, vm machine.Config, clock world.Clock) (*recording
 	if path == "" {
 		return nil, nil
 	}
-	f, err := os.Create(path)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600) // it has all that the guest reads
 	if err != nil {
 		return nil, fmt.Errorf("--record %s: %w; name a file that can be written", path, host.Why(err))
 	}

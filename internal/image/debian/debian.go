@@ -298,7 +298,7 @@ func (o *Options) Install(m *image.Manifest, fill func(tmp string) error) (*imag
 		}
 	}
 	m.DiskTime, m.Architecture = untouched, string(o.Arch)
-	if err := m.Write(tmp); err != nil {
+	if err := errors.Join(m.MakePrivate(tmp), m.Write(tmp)); err != nil {
 		return nil, err
 	}
 	release, err := o.hold() // again: a guest may have run meanwhile
