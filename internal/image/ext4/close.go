@@ -108,7 +108,7 @@ func (fs *FS) makeJournal() (*node, error) {
 		if !ok {
 			return nil, ErrNoSpace
 		}
-		n.addExtent(e)
+		n.addPiece(piece{e, blocks - left})
 		left -= e.count
 	}
 	n.size = int64(blocks) * blockSize
@@ -175,52 +175,6 @@ func closeDirBlock(out []byte, last int) []byte {
 	return append(out, make([]byte, pad)...)
 }
 
-// writeTree writes the leaves of a file whose extents don't fit in its inode.
-func (fs *FS) writeTree(n *node) error {
-	if len(n.data) <= treeRoot {
-		return nil
-	}
-	if len(n.data) > treeRoot*treeLeaf {
-		return fmt.Errorf("the disk is too fragmented: %w", ErrNoSpace)
-	}
-	logical := uint64(0)
-	for rest := n.data; len(rest) > 0; {
-		part := rest[:min(len(rest), treeLeaf)]
-		rest = rest[len(part):]
-		e, ok := fs.blocks.take(1)
-		if !ok {
-			return ErrNoSpace
-		}
-		n.tree = append(n.tree, e.start)
-		b := make([]byte, blockSize)
-		logical = putExtents(b, part, treeLeaf, logical)
-		if err := fs.put(e.start, b); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func putHeader(b []byte, entries, limit, depth int) {
-	le.PutUint16(b[0:], extentMagic)
-	le.PutUint16(b[2:], uint16(entries))
-	le.PutUint16(b[4:], uint16(limit))
-	le.PutUint16(b[6:], uint16(depth))
-}
-
-func putExtents(b []byte, data []extent, limit int, logical uint64) uint64 {
-	putHeader(b, len(data), limit, 0)
-	for i, e := range data {
-		p := b[12+12*i:]
-		le.PutUint32(p[0:], uint32(logical))
-		le.PutUint16(p[4:], uint16(e.count)) // 32768 is the largest initialized length
-		le.PutUint16(p[6:], uint16(e.start>>32))
-		le.PutUint32(p[8:], uint32(e.start))
-		logical += e.count
-	}
-	return logical
-}
-
 // iblock fills the 60 bytes of i_block and returns the inode's flags.
 func (n *node) iblock(b []byte) uint32 {
 	switch {
@@ -237,28 +191,23 @@ func (n *node) iblock(b []byte) uint32 {
 		return 0
 	case n.kind == FIFO:
 		return 0
-	case len(n.tree) == 0:
-		putExtents(b, n.data, treeRoot, 0)
-		return flagExtents
-	}
-	putHeader(b, len(n.tree), treeRoot, 1)
-	logical, rest := uint64(0), n.data
-	for i, block := range n.tree {
-		p := b[12+12*i:]
-		le.PutUint32(p[0:], uint32(logical))
-		le.PutUint32(p[4:], uint32(block))
-		le.PutUint16(p[8:], uint16(block>>32))
-		for _, e := range rest[:min(len(rest), treeLeaf)] {
-			logical += e.count
-		}
-		rest = rest[min(len(rest), treeLeaf):]
+	case n.tree == nil:
+		putExtents(b, n.data, 0)
+	default:
+		putExtents(b, n.tree.top, n.tree.depth)
 	}
 	return flagExtents
 }
 
 // sectors is i_blocks: all blocks of the file in units of 512 bytes.
 func (n *node) sectors() uint64 {
-	blocks := uint64(len(n.tree))
+	blocks := uint64(0)
+	if n.tree != nil {
+		blocks = n.tree.blocks
+	}
+	if n.xattrs != nil && n.xattrs.block != nil {
+		blocks++
+	}
 	for _, e := range n.data {
 		blocks += e.count
 	}
@@ -288,19 +237,22 @@ func (fs *FS) writeInode(n *node) error {
 		le.PutUint32(b[at.low:], low)
 		le.PutUint32(b[at.extra:], extra)
 	}
+	if err := fs.writeXattrs(n.xattrs, b); err != nil {
+		return err
+	}
 	group, index := uint64(n.number-1)/inodesPerGroup, int64(n.number-1)%inodesPerGroup
 	_, err := fs.dev.WriteAt(b, int64(fs.layout.inodeTable(group))*blockSize+index*inodeSize)
 	return err
 }
 
-// timestamp splits a time into i_xtime and the two epoch bits of i_xtime_extra;
+// timestamp splits a time into i_xtime and the epoch bits and nanoseconds of i_xtime_extra;
 // times outside 1901..2446 become 1970.
 func timestamp(t time.Time) (low, extra uint32) {
 	s := t.Unix()
 	if t.IsZero() || s < math.MinInt32 || s > math.MaxInt32+3<<32 {
 		return 0, 0
 	}
-	return uint32(s), uint32((s-int64(int32(s)))>>32) & 3
+	return uint32(s), uint32((s-int64(int32(s)))>>32)&3 | uint32(t.Nanosecond())<<2
 }
 
 func (fs *FS) writeGroups(nodes []*node, journal *node) error {

@@ -104,23 +104,32 @@ type FS struct {
 	root   *node
 	inodes int // nodes reachable from root
 	closed bool
+	buffer []byte // for write
 }
 
-// extent is a run of blocks on the disk; runs of a file follow one another.
+// extent is a run of blocks on the disk.
 type extent struct {
 	start uint64
 	count uint64
 }
 
+// piece is an extent at its place in a file. What lies between a file's pieces is a hole.
+type piece struct {
+	extent
+	logical uint64
+}
+
 // node is an inode and, for a directory, its names in the order they came.
 type node struct {
 	kind     Kind
+	sparse   bool // blocks of zeros become holes
 	attr     Attr
 	links    int
 	size     int64
-	data     []extent
-	tree     []uint64 // blocks of the extent tree below the inode
-	target   string   // of a symbolic link
+	data     []piece
+	tree     *extentTree // nil if the pieces fit in the inode
+	xattrs   *xattrs
+	target   string // of a symbolic link
 	rdev     [2]uint32
 	parent   *node
 	children map[string]*node
@@ -164,8 +173,11 @@ func (fs *FS) Mkdir(name string, a Attr) error {
 // Create makes a regular file of exactly size bytes read from r. It replaces
 // another file, never a directory.
 func (fs *FS) Create(name string, a Attr, size int64, r io.Reader) error {
-	n := &node{kind: Regular, attr: a, links: 1, size: size}
-	if err := fs.write(n, size, r); err != nil {
+	return fs.create(name, &node{kind: Regular, attr: a, links: 1, size: size}, r)
+}
+
+func (fs *FS) create(name string, n *node, r io.Reader) error {
+	if err := fs.write(n, n.size, r); err != nil {
 		fs.free(n)
 		return fs.wrap("write", name, err)
 	}
@@ -295,15 +307,25 @@ func (fs *FS) ReadFile(name string) ([]byte, error) {
 	if n.kind != Regular || n.size > 16<<20 {
 		return nil, fs.wrap("read", name, ErrName)
 	}
-	out := make([]byte, 0, n.size)
+	out := make([]byte, n.size)
 	for _, e := range n.data {
-		b := make([]byte, min(int64(e.count)*blockSize, n.size-int64(len(out))))
+		b := out[e.logical*blockSize : min((e.logical+e.count)*blockSize, uint64(n.size))]
 		if _, err := fs.dev.ReadAt(b, int64(e.start)*blockSize); err != nil {
 			return nil, fs.wrap("read", name, err)
 		}
-		out = append(out, b...)
 	}
 	return out, nil
+}
+
+// Within makes a directory the root while fn runs, so that no name and no symbolic link leads out of it.
+func (fs *FS) Within(dir string, fn func() error) error {
+	n, err := fs.mkdirAll(dir)
+	if err != nil {
+		return fs.wrap("enter", dir, err)
+	}
+	defer func(root, parent *node) { fs.root, n.parent = root, parent }(fs.root, n.parent)
+	fs.root, n.parent = n, n
+	return fn()
 }
 
 // Usage is the number of inodes in use and of bytes free.
@@ -411,6 +433,7 @@ func (fs *FS) attach(parent *node, base string, n *node) error {
 		n.links-- // linked to itself: nothing changes
 		return nil
 	case old == nil:
+		base = strings.Clone(base) // or the whole path would stay in memory
 		parent.names = append(parent.names, base)
 	case old.kind == Dir || n.kind == Dir:
 		return ErrExist
@@ -437,43 +460,7 @@ func (fs *FS) unlink(n *node) {
 
 func (fs *FS) free(n *node) {
 	for _, e := range n.data {
-		fs.blocks.release(e)
+		fs.blocks.release(e.extent)
 	}
 	n.data = nil
-}
-
-// write allocates blocks for size bytes and fills them from r. The tail of the
-// last block is zeroed: the block may have belonged to a replaced file.
-func (fs *FS) write(n *node, size int64, r io.Reader) error {
-	const piece = 256 // blocks
-	buf := make([]byte, min((size+blockSize-1)/blockSize, piece)*blockSize)
-	for left := size; left > 0; {
-		e, ok := fs.blocks.take(uint64(min((left+blockSize-1)/blockSize, piece)))
-		if !ok {
-			return ErrNoSpace
-		}
-		n.addExtent(e)
-		b := buf[:e.count*blockSize]
-		got := min(left, int64(len(b)))
-		if _, err := io.ReadFull(r, b[:got]); err != nil {
-			return err
-		}
-		clear(b[got:])
-		if _, err := fs.dev.WriteAt(b, int64(e.start)*blockSize); err != nil {
-			return err
-		}
-		left -= got
-	}
-	return nil
-}
-
-func (n *node) addExtent(e extent) {
-	if last := len(n.data) - 1; last >= 0 {
-		p := &n.data[last]
-		if p.start+p.count == e.start && p.count+e.count <= maxExtentLen {
-			p.count += e.count
-			return
-		}
-	}
-	n.data = append(n.data, e)
 }
