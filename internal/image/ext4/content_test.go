@@ -24,7 +24,7 @@ func TestHolesAndXattrs(t *testing.T) {
 		{Name: tree.AccessACL, Value: tree.NewACL().With(1, 6, 0).With(2, 6, 33).With(4, 0, 0).With(16, 6, 0).With(32, 0, 0)},
 		{Name: "user.long", Value: bytes.Repeat([]byte("x"), 999)}, {Name: "user.z", Value: bytes.Repeat([]byte("y"), 200)}, {Name: "user.empty"},
 	}
-	if err := fs.SetXattrs("/f", append(want, tree.Xattr{Name: "user.huge", Value: zeroBlock[:]})); !errors.Is(err, ErrXattr) {
+	if err := fs.AddXattrs("/f", append(want, tree.Xattr{Name: "user.huge", Value: zeroBlock[:]})...); !errors.Is(err, ErrXattr) {
 		t.Errorf("an attribute that is too large: %v", err)
 	}
 	must(t, fs.Close())

@@ -5,6 +5,7 @@ package ext4
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"math/bits"
 	"slices"
 	"strings"
@@ -20,8 +21,11 @@ const (
 	blockXattrs = 32           // and in a block
 )
 
-// xattrs are a file's extended attributes as they are stored. An unused place is nil.
-type xattrs struct{ inode, block []byte }
+// xattrs are a file's extended attributes.
+type xattrs struct {
+	values       map[string][]byte
+	inode, block []byte // as they are stored; an unused place is nil
+}
 
 type attribute struct {
 	namespace byte
@@ -29,27 +33,35 @@ type attribute struct {
 	value     []byte
 }
 
-// SetXattrs replaces the extended attributes of a name. A symbolic link is not followed.
-func (fs *FS) SetXattrs(name string, list []tree.Xattr) error {
+// AddXattrs gives a name extended attributes, or new values for them. A symbolic link is not followed.
+func (fs *FS) AddXattrs(name string, list ...tree.Xattr) error {
 	n, err := fs.lookup(name, false)
 	if err != nil {
 		return fs.wrap("change", name, err)
 	}
+	values := map[string][]byte{}
+	if n.xattrs != nil {
+		maps.Copy(values, n.xattrs.values) // a fork may share them
+	}
+	for _, x := range list {
+		values[x.Name] = x.Value
+	}
 	var inode, block []attribute
 	inodeRoom, blockRoom := inodeSize-inodeXattrs-4, blockSize-blockXattrs-4
 	// In this order, capabilities and ACLs get their room before the users' attributes.
-	for _, x := range slices.SortedFunc(slices.Values(list), func(a, b tree.Xattr) int { return cmp.Compare(a.Name, b.Name) }) {
-		a, ok := attributeOf(x)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		a, ok := attributeOf(tree.Xattr{Name: key, Value: values[key]})
 		switch size := attributeHeader + pad4(len(a.name)) + pad4(len(a.value)); {
 		case ok && size <= inodeRoom:
 			inode, inodeRoom = append(inode, a), inodeRoom-size
 		case ok && size <= blockRoom:
 			block, blockRoom = append(block, a), blockRoom-size
 		default:
+			delete(values, key)
 			err = ErrXattr
 		}
 	}
-	n.xattrs = &xattrs{packAttributes(inode, 0, inodeSize-inodeXattrs), packAttributes(block, blockXattrs, blockSize)}
+	n.xattrs = &xattrs{values, packAttributes(inode, 0, inodeSize-inodeXattrs), packAttributes(block, blockXattrs, blockSize)}
 	return fs.wrap("change", name, err)
 }
 

@@ -13,6 +13,9 @@ import (
 // XattrRecord begins the key of an extended attribute in a tar header.
 const XattrRecord = "SCHILY.xattr."
 
+// tarEscapes undoes what GNU tar does to the name of an attribute.
+var tarEscapes = strings.NewReplacer("%3D", "=", "%25", "%")
+
 // Extract makes what an entry of a tar archive describes, with its holes and extended attributes.
 func (fs *FS) Extract(h *tar.Header, body io.Reader) (err error) {
 	name, a := "/"+h.Name, Attr{Mode: uint16(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid), Time: h.ModTime}
@@ -21,7 +24,7 @@ func (fs *FS) Extract(h *tar.Header, body io.Reader) (err error) {
 	for key, value := range h.PAXRecords {
 		sparse = sparse || strings.HasPrefix(key, "GNU.sparse.")
 		if key, ok := strings.CutPrefix(key, XattrRecord); ok && key != "security.selinux" { // a label belongs to its host's policy
-			list = append(list, tree.Xattr{Name: key, Value: []byte(value)})
+			list = append(list, tree.Xattr{Name: tarEscapes.Replace(key), Value: []byte(value)})
 		}
 	}
 	switch h.Typeflag {
@@ -45,5 +48,5 @@ func (fs *FS) Extract(h *tar.Header, body io.Reader) (err error) {
 	if err != nil || len(list) == 0 {
 		return err
 	}
-	return fs.SetXattrs(name, list)
+	return fs.AddXattrs(name, list...)
 }
