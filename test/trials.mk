@@ -197,6 +197,14 @@ server-life: TOOLS = iproute2 e2fsprogs openssh-client curl smbclient socat ser2
 server-life: tools build ## a server with Samba and Compose is upgraded through a failover, enlarged, rewound and cloned; its idle cost; as root
 	$(E2E)/admin -run '^TestServerLife$$'
 
+move-stack: TOOLS = iproute2 e2fsprogs openssh-client curl
+move-stack: tools build ## PostgreSQL, a web application and a broker move in from another Docker host, and meet a power cut, a reboot and put-back; as root
+	$(E2E)/admin -run '^TestMoveStack$$'
+
+compose-judge: TOOLS = e2fsprogs
+compose-judge: tools build ## the guest's own Compose and Docker accept and refuse projects during their builds
+	$(E2E)/admin -run '^TestGuestJudgesProject$$'
+
 appliance-trial bin/appliance: TOOLS = mmdebstrap qemu-utils iproute2 e2fsprogs
 appliance-trial: tools build bin/appliance ## a Debian without virtio drivers comes from VMware, and fails over while it writes to SATA and NVMe; as root
 	TANDEM_APPLIANCE=$(CURDIR)/bin/appliance $(E2E)/admin -run '^TestBringAppliance$$'

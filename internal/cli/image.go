@@ -5,7 +5,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -156,7 +155,7 @@ func imageBuildCommand() *cobra.Command {
 	var out output
 	var size string
 	var keys []string
-	var project compose.Options
+	var project composeFlags
 	unpackOnly := false
 	c := &cobra.Command{
 		Use:   "build IMAGE",
@@ -167,9 +166,13 @@ func imageBuildCommand() *cobra.Command {
 			"configured in a temporary VM, once for all images with the same packages.\n\n" +
 			"With --server, the guest is ordinary Debian, which you maintain with apt. --compose adds Docker and a\n" +
 			"Compose project to that. Otherwise the guest is small, and has a minimal init of tandem's.\n\n" +
+			"With --with-data, a Compose stack brings its volumes, its bind mounts and the images that it runs. When\n" +
+			"all else is ready, the command asks before it stops the stack for the copy. The stack then stays stopped,\n" +
+			"unless the build fails or you give --restart.\n\n" +
 			"With --ssh-key, the guest starts an SSH server that accepts these keys for root and for each --user.",
 		Example: "  tandem image build files --server --packages samba --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build home --compose compose.yaml\n" +
+			"  tandem image build shop --compose ssh://root@old/srv/shop --with-data\n" +
 			"  tandem image build web --packages redis-server,curl --size 2G\n" +
 			"  tandem image build ./web --user ada --ssh-key ~/.ssh/id_ed25519.pub\n" +
 			"  tandem image build next --suite forky --hostname next\n" +
@@ -194,12 +197,15 @@ func imageBuildCommand() *cobra.Command {
 			if !unpackOnly {
 				o.Machine = runJob
 			}
-			if c.Flags().Changed("compose") {
-				img, err := compose.Build(c.Context(), project, o)
-				return made(c, &out, a[0], img, err)
+			if err := project.check(c, o); err != nil {
+				return usageError{err}
 			}
-			if project.Insecure || len(project.Saved) > 0 {
-				return usageError{errors.New("--load and --insecure are for the images of a Compose file: add --compose FILE")}
+			if c.Flags().Changed("compose") {
+				img, err := compose.Build(c.Context(), project.options(c), o)
+				if project.DryRun {
+					return err
+				}
+				return made(c, &out, a[0], img, err)
 			}
 			img, err := debian.Build(c.Context(), o)
 			return made(c, &out, a[0], img, err)
@@ -210,9 +216,8 @@ func imageBuildCommand() *cobra.Command {
 	f.StringVar(&size, "size", "1G", "size of the disk; without this flag, a server gets 8G plus room for its containers")
 	f.StringVar(&o.Hostname, "hostname", "tandem", "host name of the guest; without this flag, a server gets the image's name")
 	f.BoolVar(&o.Server, "server", false, "build ordinary Debian with systemd, apt and OpenSSH, which boots the kernel on its own disk")
-	f.StringVar(&project.File, "compose", "", "build a server that runs this Compose file with Docker, with its files and images")
-	f.StringArrayVar(&project.Saved, "load", nil, "with --compose: take images from this file of docker save instead of their registries; may be repeated")
-	f.BoolVar(&project.Insecure, "insecure", false, "with --compose: connect to the registries with plain HTTP")
+	f.StringVar(&o.TimeZone, "time-zone", "", "time zone of a server, such as Europe/Berlin; default: UTC, or that of the machine with the Compose project")
+	project.add(f)
 	f.StringSliceVar(&o.Users, "user", nil, "user to create in addition to root; may be repeated")
 	f.StringArrayVar(&keys, "ssh-key", nil, "SSH public key, or a file of keys, for root and the users; may be repeated")
 	f.BoolVar(&o.Essential, "essential", false, "install all essential packages, so that dpkg in the guest can install more")

@@ -61,7 +61,7 @@ func (jm JobMachine) Run(ctx context.Context, j debian.Job) (code int, err error
 	}
 	seed := make([]byte, 64)
 	rand.Read(seed)
-	m, err := machine.New(machine.Config{Arch: arch, Harts: 1, RAM: size, Levels: jobLevels, Wall: uint64(j.Date.UnixNano()), Seed: seed, Append: j.Append, Boot: boot,
+	m, err := machine.New(machine.Config{Arch: arch, Harts: max(1, j.CPUs), RAM: size, Levels: jobLevels, Wall: uint64(j.Date.UnixNano()), Seed: seed, Append: j.Append, Boot: boot,
 		Devices: []machine.Device{{Kind: machine.DiskDevice, Capacity: uint64(j.Size), Serial: "job"}, {Kind: machine.RNGDevice}}}, r.Bytes())
 	if err != nil {
 		return 0, err

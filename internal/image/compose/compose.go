@@ -1,133 +1,134 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package compose builds a Compose project into a Debian server: its file, what it mounts from its directory, and its
-// images. Debian's Docker and Compose run it there, from the file as the user wrote it.
+// Package compose builds a Compose project into a Debian server, whose own Docker and Compose run it. The project comes from this host
+// or over ssh, and may bring the data of the stack that runs there:
+//
+//	read the files ─► compare with the containers ─► show the plan ─► Debian, images ─► rehearse ─► stop ─► copy the data
+//
+// Whatever can fail without the data comes before the stop. The guest gets the Compose file as the user wrote it, if that can work there.
+// What must differ in the guest, such as a path, goes into an override file.
 package compose
 
 import (
 	"cmp"
 	"context"
-	_ "embed"
+	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path"
-	"path/filepath"
-	"syscall"
 
 	"tandem/internal/image"
 	"tandem/internal/image/debian"
-	"tandem/internal/image/ext4"
+	"tandem/internal/image/dockerstore"
+	"tandem/internal/image/origin"
 )
 
 // guestDir is the project's directory in the guest.
 const guestDir = "/srv/compose"
 
-//go:embed guest.txtar
-var guestFiles string
-
-// Options say which project to build, and where its images are.
+// Options say which project to build, and what it brings.
 type Options struct {
-	File     string
-	Saved    []string // files of docker save, which come before the registries
-	Insecure bool     // speak HTTP with the registries
+	File      string   // a Compose file or its directory, also as ssh://HOST/PATH
+	Saved     []string // files of docker save, which come before the registries
+	Insecure  bool     // speak HTTP with the registries
+	LeaveOut  []string // volumes and paths whose data is not copied
+	SkipCheck bool     // do not rehearse
+	DryRun    bool     // only show the plan
+
+	WithData bool
+	Confirm  func(ctx context.Context, question string) bool // whether the stack may be stopped; nil if nobody can be asked
+	Restart  bool                                            // start it again after the copy
 }
 
-// Build makes the image of a server that runs a project. What is wrong with the project is found before any package is fetched.
+// build is one build between its steps.
+type build struct {
+	opt     Options
+	project *project
+	stack   *stack
+	data    *data
+	images  []*serviceImage
+	pause   pause
+}
+
+// Build makes the image of a server that runs a project. A dry run returns no image.
 func Build(ctx context.Context, o Options, server debian.Options) (*image.Image, error) {
 	server.Progress = cmp.Or[image.Progress](server.Progress, image.Quiet{})
-	p, err := read(ctx, o.File, server.Progress)
+	from, path, err := origin.Open(ctx, o.File)
+	if err != nil {
+		return nil, fmt.Errorf("--compose %s: %w", o.File, err)
+	}
+	defer from.Close()
+	b, err := read(ctx, o, from, path, server)
 	if err != nil {
 		return nil, err
 	}
-	p.output, _ = filepath.Abs(server.Dir)
-	images, err := p.openImages(ctx, o, server.Offline)
-	if err != nil {
+	if err := b.findImages(ctx, server.Offline); err != nil {
 		return nil, err
 	}
-	size := int64(debian.ServerSize)
-	for _, i := range images {
-		size += 4 * i.size // packed, and then unpacked by Docker
+	server.Server, server.Addon = true, &debian.Addon{
+		Packages: []string{"docker.io", "docker-cli", "docker-compose", "apparmor"},
+		Hardware: image.Hardware{Memory: 1 << 30, CPUs: b.project.cpus,
+			CheckCommands: []string{"/usr/local/sbin/check-containers,name=containers,period=30s,timeout=25s"}},
+		TimeZone: from.TimeZone(ctx),
+		Write:    func(s *debian.Site) error { return b.write(ctx, s) },
 	}
-	if err := p.walk(func(_ string, info fs.FileInfo) error { size += info.Size(); return nil }); err != nil {
+	if err := b.plan(&server); err != nil || o.DryRun {
 		return nil, err
 	}
-	server.Server, server.Size = true, cmp.Or(server.Size, size>>30<<30)
-	server.Addon = &debian.Addon{
-		Packages: []string{"docker.io", "docker-cli", "docker-compose"},
-		Hardware: image.Hardware{Memory: 1 << 30, CheckCommands: []string{"/usr/local/sbin/check-containers,name=containers,period=30s,timeout=25s"}},
-		Write: func(r *debian.Rootfs) error {
-			if err := p.write(r); err != nil {
-				return err
-			}
-			return writeImages(r, images, server.Progress)
-		},
+	if o.WithData && o.Confirm == nil && len(running(b.stack.containers)) > 0 {
+		return nil, b.pause.unconfirmed()
 	}
-	return debian.Build(ctx, server)
+	img, err := debian.Build(ctx, server)
+	return img, b.pause.end(ctx, err)
 }
 
-// walk calls fn for all files of the project, with their paths below its directory. As in a mount, a
-// symbolic link is followed only if the project names the link itself.
-func (p *project) walk(fn func(name string, info fs.FileInfo) error) error {
-	for _, top := range p.paths {
-		err := fs.WalkDir(os.DirFS(p.dir), top, func(name string, d fs.DirEntry, err error) error {
-			if err != nil {
-				return err
-			}
-			if abs, _ := filepath.Abs(filepath.Join(p.dir, name)); abs == p.output {
-				return fs.SkipDir
-			}
-			info, err := d.Info()
-			if err != nil {
-				return err
-			}
-			return fn(name, info)
-		})
-		if err != nil {
-			return fmt.Errorf("copy the files of %s: %w", p.file, err)
+// read finds out all about a project but its images.
+func read(ctx context.Context, o Options, from *origin.Machine, path string, server debian.Options) (*build, error) {
+	p, s := &project{from: from, progress: server.Progress, changes: object{}}, &stack{}
+	b := &build{opt: o, project: p, stack: s, pause: pause{project: p, stack: s, confirm: o.Confirm, restart: o.Restart},
+		data: &data{project: p, stack: s, all: o.WithData, leaveOut: o.LeaveOut}}
+	file, err := p.locate(ctx, path)
+	if err != nil {
+		return nil, fmt.Errorf("--compose %s: %w: give the path of a Compose file or of its directory", o.File, err)
+	}
+	if err := s.inspect(ctx, from, o.WithData || from.IsRemote()); err != nil && o.WithData {
+		return nil, fmt.Errorf("--with-data needs the Docker of the stack (%w): start it, and be root there", err)
+	} else if err != nil && !errors.Is(err, errNoDocker) {
+		p.warn(p.dir, "it is not known whether the project runs (%v): stop it, if it keeps a database in a directory that is copied", err)
+	}
+	started, err := s.startedFrom(p, file)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.load(ctx, file, started); err != nil {
+		return nil, err
+	}
+	s.follow(p)
+	p.adapt(ctx)
+	if p.check(); p.err != nil {
+		return nil, p.err
+	}
+	return b, b.data.survey(ctx, server.Dir)
+}
+
+func (b *build) write(ctx context.Context, site *debian.Site) error {
+	store := dockerstore.New(site.Fs, site.Time)
+	for _, i := range b.images {
+		if err := i.write(ctx, b.project, store, site.Temp); err != nil {
+			return fmt.Errorf("image %s: %w", i, err)
 		}
 	}
-	return nil
-}
-
-func (p *project) write(r *debian.Rootfs) error {
-	r.Extract(guestFiles)
-	r.Enable("compose.service", "/etc/systemd/system/compose.service")
-	r.Dir(guestDir, 0o755)
-	if err := p.walk(func(name string, info fs.FileInfo) error { return p.copyFile(r.Fs, name, info) }); err != nil {
+	b.data.addVolumes(store)
+	b.writeSystem(site.Rootfs)
+	if err := cmp.Or(site.Err, store.Close(site.Temp), b.data.checkRoom(site), b.data.copyParents(ctx, site.Rootfs)); err != nil {
 		return err
 	}
-	r.File(guestDir+"/compose.yaml", 0o600, string(p.text))
-	if p.env != nil {
-		mode := uint16(0o600)
-		if _, attr, err := r.Fs.Stat(guestDir + "/.env"); err == nil { // a container may read it too
-			mode = attr.Mode
-		}
-		r.File(guestDir+"/.env", mode, string(p.env))
-	}
-	return r.Err
-}
-
-// copyFile keeps a file's owner and mode, because a container's user depends on them.
-func (p *project) copyFile(disk *ext4.FS, name string, info fs.FileInfo) error {
-	from, to, st := filepath.Join(p.dir, name), path.Join(guestDir, name), info.Sys().(*syscall.Stat_t)
-	attr := ext4.Attr{Mode: uint16(st.Mode & 0o7777), UID: st.Uid, GID: st.Gid, Time: info.ModTime()}
-	switch info.Mode().Type() {
-	case fs.ModeDir:
-		return disk.Mkdir(to, attr)
-	case fs.ModeSymlink:
-		target, err := os.Readlink(from)
-		if err != nil {
+	if !b.opt.SkipCheck {
+		if err := b.rehearse(ctx, site); err != nil {
 			return err
 		}
-		return disk.Symlink(to, target, attr)
-	case 0:
-		f, err := os.Open(from)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		return disk.Create(to, attr, info.Size(), f)
 	}
-	return nil // a socket, a pipe or a device has no content
+	copyData := func() error { return cmp.Or(b.data.copy(ctx, site.Rootfs), b.project.write(site.Rootfs)) }
+	if b.opt.WithData {
+		return b.pause.during(ctx, copyData)
+	}
+	return copyData()
 }

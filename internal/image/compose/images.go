@@ -3,13 +3,19 @@
 package compose
 
 import (
+	"archive/tar"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/distribution/reference"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
@@ -17,102 +23,207 @@ import (
 	"tandem/internal/image"
 	"tandem/internal/image/container"
 	"tandem/internal/image/debian"
-	"tandem/internal/image/ext4"
+	"tandem/internal/image/dockerstore"
+	"tandem/internal/image/origin"
 )
 
 // serviceImage is the container image of one or more services.
 type serviceImage struct {
-	v1.Image
-	tag  name.Tag
-	size int64 // of its file for docker load
+	name    reference.Named
+	source  string   // for people
+	size    int64    // as its source has it
+	id      string   // in the Docker of the old machine
+	content v1.Image // if it does not come from there
 }
 
-func (p *project) openImages(ctx context.Context, o Options, offline bool) (list []serviceImage, err error) {
-	saved, err := savedTags(o.Saved)
-	if err != nil {
-		return nil, err
+func (i *serviceImage) String() string { return reference.FamiliarString(i.name) }
+
+// shortName has only the beginning of a digest.
+func (i *serviceImage) shortName() string {
+	if tag, digest, ok := strings.Cut(i.String(), "@"); ok {
+		return fmt.Sprintf("%s@%.19s", tag, digest)
 	}
+	return i.String()
+}
+
+func (b *build) findImages(ctx context.Context, offline bool) error {
+	saved := map[string]savedImage{}
+	for _, file := range b.opt.Saved {
+		if err := listSaved(file, saved); err != nil {
+			return fmt.Errorf("--load %s: %w: give an uncompressed file from docker save", file, err)
+		}
+	}
+	p := b.project
 	for _, service := range p.ServiceNames() {
 		s, where := p.Services[service], p.at("services", service, "image")
-		tag, err := name.NewTag(s.Image)
+		i, err := b.nameImage(s)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %q is not the name of an image: write NAME:TAG", where, s.Image)
+			return fmt.Errorf("%s: %q is not the name of an image: write NAME:TAG", where, s.Image)
 		}
-		if slices.ContainsFunc(list, func(i serviceImage) bool { return i.tag.Name() == tag.Name() }) {
+		if slices.ContainsFunc(b.images, func(other *serviceImage) bool { return other.String() == i.String() }) {
 			continue
 		}
-		i := serviceImage{tag: tag}
-		p.progress.Note("reading the image " + s.Image)
-		switch file, isSaved := saved[tag.Name()]; {
+		tag, _, _ := strings.Cut(i.name.String(), "@")
+		switch file, isSaved := saved[tag]; {
 		case isSaved:
-			i.Image, err = openSaved(file, tag)
-		case s.Build != nil: // a registry's image of that name may be a stranger's
-			err = errBuild
+			if err = i.openSaved(file); tag != i.name.String() {
+				p.warn(where, "%s has no digests, so its %s is taken for %s", file.file, file.tag, i.shortName())
+			}
+		case i.id != "":
+			err = i.findIn(ctx, p.from, i.id)
+		case (b.stack.rules || s.Build != nil) && i.findIn(ctx, p.from, i.String()) == nil:
+		case s.Build != nil && !strings.Contains(s.Image, "/"): // a registry's image of that name would be a stranger's
+			err = errors.New("tandem builds no container images: run docker compose build first, or give the file from docker save with --load")
 		case offline:
 			err = errors.New("--offline forbids fetching it: give the file from docker save with --load")
 		default:
-			i.Image, err = container.Open(ctx, image.AMD64, s.Image, o.Insecure)
-		}
-		if err == nil {
-			i.size, err = tarball.CalculateSize(map[name.Reference]v1.Image{tag: i.Image})
+			p.note("reading the image %s", i)
+			err = i.fetch(ctx, b.opt.Insecure)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: image %s: %w", where, s.Image, err)
+			return fmt.Errorf("%s: image %s: %w", where, i, err)
 		}
-		list = append(list, i)
+		b.images = append(b.images, i)
 	}
-	return list, nil
+	return nil
 }
 
-// savedTags returns the file of each image in some files of docker save.
-func savedTags(files []string) (map[string]string, error) {
-	saved := map[string]string{}
-	for _, file := range files {
-		images, err := tarball.LoadManifest(func() (io.ReadCloser, error) { return os.Open(file) })
+// nameImage settles what a service's image is called in the guest. A container keeps its image, also if the name has moved on.
+func (b *build) nameImage(s types.ServiceConfig) (*serviceImage, error) {
+	p, containers := b.project, b.stack.of(s.Name)
+	written, err := reference.ParseNormalizedNamed(cmp.Or(s.Image, p.Name+"-"+s.Name))
+	if len(containers) == 0 {
 		if err != nil {
-			return nil, fmt.Errorf("--load %s: %w: give an uncompressed file from docker save", file, err)
+			return nil, err
 		}
-		for _, i := range images {
-			for _, text := range i.RepoTags {
-				if tag, err := name.NewTag(text); err == nil {
-					saved[tag.Name()] = file
-				}
-			}
+		return &serviceImage{name: reference.TagNameOnly(written)}, nil
+	}
+	c := containers[0]
+	used, err := reference.ParseNormalizedNamed(c.Config.Image)
+	if err != nil || c.Config.Image == c.Image || slices.ContainsFunc(b.images, func(other *serviceImage) bool {
+		return other.name.String() == reference.TagNameOnly(used).String() && other.id != c.Image
+	}) {
+		if used, err = reference.ParseNormalizedNamed(fmt.Sprintf("localhost/moved:%.12s", strings.TrimPrefix(c.Image, "sha256:"))); err != nil {
+			return nil, err
 		}
 	}
-	return saved, nil
+	i := &serviceImage{name: reference.TagNameOnly(used), id: c.Image}
+	if written == nil || reference.TagNameOnly(written).String() != i.name.String() {
+		p.warn(p.at("services", s.Name, "image"), "%s keeps the image that it has now, which the guest's %s names as %s", c, overrideName, i)
+		reach(p.changes, "services", s.Name)["image"] = i.String()
+	}
+	return i, nil
 }
 
-func openSaved(file string, tag name.Tag) (v1.Image, error) {
-	img, err := tarball.ImageFromPath(file, &tag)
+func (i *serviceImage) findIn(ctx context.Context, from *origin.Machine, name string) error {
+	found, err := from.Image(ctx, name)
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("%w: give the file from docker save with --load", err)
 	}
-	config, err := img.ConfigFile()
-	if err == nil && config.Architecture != string(image.AMD64) {
-		err = fmt.Errorf("%s has it for %.20q: build it with --platform linux/amd64", file, config.Architecture)
-	}
-	return img, err
+	i.id, i.size, i.source = found.ID, min(max(found.Size, 0), 1<<40), from.Name
+	return i.checkArch(found.Architecture)
 }
 
-// writeImages puts the images where the guest loads them at its first boot.
-func writeImages(r *debian.Rootfs, list []serviceImage, progress image.Progress) error {
-	for n, i := range list {
-		task := progress.Start(i.tag.String(), i.size)
-		in, out := io.Pipe()
-		go func() {
-			err := tarball.Write(i.tag, i.Image, out)
-			for zeros := make([]byte, 1<<16); err == nil; { // the size counts a repeated layer twice, and a tar may end in zeros
-				_, err = out.Write(zeros)
+func (i *serviceImage) checkArch(arch string) error {
+	if arch != string(image.AMD64) {
+		return fmt.Errorf("%s has it for %.20q: pull or build it with --platform linux/amd64, and give the file from docker save with --load", i.source, arch)
+	}
+	return nil
+}
+
+func (i *serviceImage) fetch(ctx context.Context, insecure bool) (err error) {
+	if i.content, err = container.Open(ctx, image.AMD64, i.name.String(), insecure); err != nil {
+		return err
+	}
+	m, err := i.content.Manifest()
+	if err != nil {
+		return err
+	}
+	i.source, i.size = "its registry", 0
+	for _, layer := range m.Layers {
+		i.size += layer.Size
+	}
+	return nil
+}
+
+// savedImage is an image in a file of docker save.
+type savedImage struct {
+	file string
+	tag  name.Tag
+	size int64
+}
+
+// listSaved adds the images of a file, by their full names.
+func listSaved(file string, saved map[string]savedImage) error {
+	images, err := tarball.LoadManifest(func() (io.ReadCloser, error) { return os.Open(file) })
+	if err != nil {
+		return err
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	sizes, t := map[string]int64{}, tar.NewReader(f)
+	for h, err := t.Next(); err == nil; h, err = t.Next() {
+		sizes[h.Name] = h.Size
+	}
+	for _, i := range images {
+		s := savedImage{file: file}
+		for _, layer := range i.Layers {
+			s.size += sizes[layer]
+		}
+		for _, text := range i.RepoTags {
+			full, invalid := reference.ParseDockerRef(text)
+			if s.tag, err = name.NewTag(text); err == nil && invalid == nil {
+				saved[full.String()] = s
 			}
-			out.CloseWithError(err)
-		}()
-		err := r.Fs.Create(fmt.Sprintf("/var/lib/tandem/images/%d.tar", n), ext4.Attr{Mode: 0o600, Time: r.Time}, i.size, io.TeeReader(in, debian.TaskWriter{Task: task}))
-		in.Close()
-		task.Done()
-		if err != nil {
-			return fmt.Errorf("image %s: %w", i.tag, err)
 		}
 	}
 	return nil
+}
+
+func (i *serviceImage) openSaved(s savedImage) (err error) {
+	i.source, i.size = s.file, s.size
+	if i.content, err = tarball.ImageFromPath(s.file, &s.tag); err != nil {
+		return err
+	}
+	config, err := i.content.ConfigFile()
+	if err != nil {
+		return err
+	}
+	return i.checkArch(config.Architecture)
+}
+
+func (i *serviceImage) write(ctx context.Context, p *project, store *dockerstore.Store, tmp string) (err error) {
+	task := p.progress.Start(i.shortName(), max(1, i.size))
+	defer task.Done()
+	content, progress := i.content, io.Writer(debian.TaskWriter{Task: task})
+	if content == nil {
+		file := filepath.Join(tmp, "image.tar")
+		defer os.Remove(file)
+		if content, err = i.save(ctx, p.from, file, progress); err != nil {
+			return err
+		}
+		progress = io.Discard
+	}
+	return store.AddImage(ctx, i.name, content, progress)
+}
+
+// save takes the image out of a Docker. It needs a file, because the list of the layers comes after them.
+func (i *serviceImage) save(ctx context.Context, from *origin.Machine, file string, progress io.Writer) (v1.Image, error) {
+	f, err := os.Create(file)
+	if err != nil {
+		return nil, err
+	}
+	err = from.Stream(ctx, []string{"docker", "save", "--", i.id}, func(r io.Reader) error {
+		if _, err := io.CopyN(io.MultiWriter(f, progress), r, 4*i.size+4<<30); err != io.EOF {
+			return cmp.Or(err, errors.New("it is much larger than Docker has said"))
+		}
+		return nil
+	})
+	if err = cmp.Or(err, f.Close()); err != nil {
+		return nil, err
+	}
+	return tarball.ImageFromPath(file, nil)
 }

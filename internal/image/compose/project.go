@@ -3,130 +3,205 @@
 package compose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"io/fs"
+	"maps"
 	"path"
-	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
+	"syscall"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
-	"go.yaml.in/yaml/v3"
 
-	"tandem/internal/base/textfile"
 	"tandem/internal/image"
-	"tandem/internal/image/internal/fileio"
+	"tandem/internal/image/origin"
 )
 
-const maxText = 1 << 20 // bytes of the Compose file, and of .env
-
-// project is a Compose file that has been read.
+// project is a Compose project that has been read. Its paths are as they are written.
 type project struct {
 	*types.Project
-	file, dir string
-	output    string // the absolute path of the new image, which is not copied into itself
-	text, env []byte // of the file and of .env, as UTF-8
-	top       *yaml.Node
-	paths     []string // below dir, which the guest needs
-	progress  image.Progress
-	err       error // the first refusal
+	from         *origin.Machine
+	dir, realDir string // there; realDir is without symbolic links
+	documents
+	env environment
+
+	model   object // the documents merged into one, with the values of the variables
+	merged  bool   // the guest gets the model, because the documents would not work there
+	changes object // for the guest's override file
+	cpus    int    // that the guest needs, if more than one
+	hasSSH  bool   // a container takes port 22
+
+	progress image.Progress
+	err      error // the first refusal
 }
 
-// read loads a project as the guest will see it, which is without this shell's variables.
-func read(ctx context.Context, file string, progress image.Progress) (*project, error) {
-	p := &project{file: file, dir: filepath.Dir(file), progress: progress}
-	raw, err := fileio.ReadLimited(file, maxText)
-	if err != nil {
-		return nil, fmt.Errorf("--compose %s: %w: give the path of a Compose file", file, fileio.Why(err))
-	}
-	p.text = textfile.Text(raw)
-	var document yaml.Node
-	var values map[string]any // decoding also refuses aliases that loop or explode
-	if err = yaml.Unmarshal(p.text, &document); err == nil {
-		err = document.Decode(&values)
-	}
-	if err != nil {
-		return nil, p.invalid(err)
-	}
-	if len(values) == 0 {
-		return nil, p.invalid(errors.New("it is empty"))
-	}
-	p.top = document.Content[0]
-	env, err := p.readEnv()
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w: correct the file", filepath.Join(p.dir, ".env"), err)
-	}
-	if p.checkText(values, env); p.err != nil {
-		return nil, p.err
-	}
-	logrus.SetOutput(io.Discard) // compose-go's warnings, of which checkText has the one that matters
-	details := types.ConfigDetails{WorkingDir: p.dir, ConfigFiles: []types.ConfigFile{{Filename: file, Content: p.text}}, Environment: env}
-	p.Project, err = loader.LoadWithContext(ctx, details, func(o *loader.Options) {
-		o.SetProjectName(path.Base(guestDir), false)
-		o.ResolvePaths, o.SkipResolveEnvironment = false, true
-		o.Profiles = strings.Fields(strings.ReplaceAll(env["COMPOSE_PROFILES"], ",", " "))
-	})
-	if err != nil {
-		return nil, p.invalid(err)
-	}
-	p.check()
-	return p, p.err
+// invocation is how Compose was called. What is empty has Compose's default.
+type invocation struct {
+	name                      string
+	files, envFiles, services []string
 }
 
-func (p *project) invalid(err error) error {
-	return fmt.Errorf("%s: %s: correct the file", p.file, strings.Join(strings.Fields(err.Error()), " "))
+// locate finds the project's directory. file is empty if name is that directory.
+func (p *project) locate(ctx context.Context, name string) (file string, err error) {
+	info, err := p.from.Stat(ctx, name, path.Dir(name))
+	switch {
+	case err != nil:
+		return "", err
+	case !info[0].Exists():
+		return "", syscall.ENOENT
+	case info[0].Type.IsDir():
+		p.dir, p.realDir = name, info[0].Real
+		return "", nil
+	}
+	p.dir, p.realDir = path.Dir(name), info[1].Real
+	return name, nil
 }
 
-func (p *project) readEnv() (types.Mapping, error) {
-	env := types.Mapping{"PWD": guestDir}
-	raw, err := fileio.ReadLimited(filepath.Join(p.dir, ".env"), maxText)
-	if errors.Is(err, os.ErrNotExist) {
-		return env, nil
+func (p *project) load(ctx context.Context, file string, how invocation) error {
+	logrus.SetOutput(io.Discard) // compose-go's warnings, of which checkVariables has the one that matters
+	if err := p.env.read(ctx, p.from, p.dir, how.envFiles); err != nil {
+		return err
 	}
-	if err != nil {
-		return nil, fileio.Why(err)
+	if err := p.readDocuments(ctx, file, how.files); err != nil {
+		return err
 	}
-	p.env = textfile.Text(raw)
-	more, err := dotenv.UnmarshalBytesWithLookup(p.env, env.Resolve)
-	return env.Merge(more), err
-}
-
-// at returns FILE:LINE of the value at a path of keys and indexes, or of the closest one above it.
-func (p *project) at(keys ...string) string {
-	n, line := p.top, p.top.Line
-	for _, key := range keys {
-		next, at := child(n, key)
-		if next == nil {
-			break
+	how.name = cmp.Or(how.name, p.env.get("COMPOSE_PROJECT_NAME"))
+	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.env.all()}
+	for _, d := range p.documents {
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: d.path, Content: d.text})
+		p.merged = p.merged || d.namesOthers
+	}
+	if p.merged && p.from.IsRemote() {
+		text, err := p.mergeRemotely(ctx, how)
+		if err != nil {
+			return err
 		}
-		n, line = next, at
+		details.ConfigFiles = []types.ConfigFile{{Filename: p.documents[0].path, Content: text}}
 	}
-	return fmt.Sprintf("%s:%d", p.file, line)
+	if err := p.parse(ctx, details, how); err != nil {
+		return p.documents[0].invalid(err)
+	}
+	p.merged = p.merged || len(p.documents) > 2
+	return nil
 }
 
-func child(n *yaml.Node, key string) (value *yaml.Node, line int) {
-	switch n.Kind {
-	case yaml.AliasNode:
-		return child(n.Alias, key)
-	case yaml.SequenceNode:
-		if i, err := strconv.Atoi(key); err == nil && i >= 0 && i < len(n.Content) {
-			return n.Content[i], n.Content[i].Line
+func (p *project) parse(ctx context.Context, details types.ConfigDetails, how invocation) (err error) {
+	defer func() {
+		if r := recover(); r != nil { // compose-go takes some types for granted before it has validated them
+			err = fmt.Errorf("a value has the wrong type (%v)", r)
 		}
-	case yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			switch n.Content[i].Value {
-			case key:
-				return n.Content[i+1], n.Content[i].Line
-			case "<<":
-				value, line = child(n.Content[i+1], key)
-			}
+	}()
+	profiles := strings.Fields(strings.ReplaceAll(p.env.get("COMPOSE_PROFILES"), ",", " "))
+	options := func(o *loader.Options) {
+		o.SetProjectName(cmp.Or(how.name, loader.NormalizeProjectName(path.Base(p.dir)), "compose"), how.name != "")
+		o.ResolvePaths, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Profiles = false, true, true, profiles
+		o.SkipInclude, o.SkipExtends = p.from.IsRemote(), p.from.IsRemote() && p.merged // they would read this host's files
+		o.Interpolate.LookupValue = func(name string) (string, bool) { p.env.get(name); return details.LookupEnv(name) }
+	}
+	if p.model, err = loader.LoadModelWithContext(ctx, details, options); err != nil {
+		return err
+	}
+	for _, name := range how.services {
+		if own, _ := peek(p.model, "services", name)["profiles"].([]any); len(own) > 0 &&
+			!slices.ContainsFunc(profiles, func(on string) bool { return slices.Contains(own, any(on)) }) {
+			profiles = append(profiles, fmt.Sprint(own[0]))
+			p.env.set("COMPOSE_PROFILES", strings.Join(profiles, ","))
 		}
 	}
-	return value, line
+	p.Project, err = loader.LoadWithContext(ctx, details, options)
+	return err
 }
+
+// readDocuments reads the files that Compose would read, unless files names them.
+func (p *project) readDocuments(ctx context.Context, file string, files []string) error {
+	main, override := cli.DefaultFileNames, cli.DefaultOverrideFileNames
+	if stem := strings.TrimSuffix(file, path.Ext(file)); file != "" && !slices.Contains(main, path.Base(file)) {
+		override = []string{stem + ".override.yml", stem + ".override.yaml"}
+	} else if list := p.env.get("COMPOSE_FILE"); list != "" && files == nil && (file == "" || p.env.file["COMPOSE_FILE"] != "") {
+		files = strings.Split(list, cmp.Or(p.env.get("COMPOSE_PATH_SEPARATOR"), ":"))
+	}
+	if file != "" {
+		main = []string{file}
+	}
+	choices := [][]string{main, override}
+	if files != nil {
+		choices = slices.Collect(slices.Chunk(files, 1))
+	}
+	for i, names := range choices {
+		d, err := readDocument(ctx, p.from, p.dir, names)
+		if err == nil {
+			p.documents = append(p.documents, d)
+		} else if i == 0 || files != nil || !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// mergeRemotely has the other machine's Compose follow include and extends.
+func (p *project) mergeRemotely(ctx context.Context, how invocation) ([]byte, error) {
+	command := []string{"sh", "-c", `cd "$0" && exec docker compose --project-directory . --profile '*' "$@" config`, p.dir, "--project-name=" + how.name}
+	for _, d := range p.documents {
+		command = append(command, "--file="+d.path)
+	}
+	for _, file := range how.envFiles {
+		command = append(command, "--env-file="+file)
+	}
+	text, err := p.from.Output(ctx, command...)
+	if err != nil {
+		return nil, fmt.Errorf("%w: make docker compose config work in %s", err, p.dir)
+	}
+	return text, nil
+}
+
+// resolve returns the absolute form of a path as it is written. $PWD has the guest's value.
+func (p *project) resolve(written string) string {
+	if rest, ok := below(guestDir, path.Clean(written)); ok && p.env.usesPWD {
+		return path.Join(p.dir, rest)
+	}
+	return p.from.Resolve(p.dir, written)
+}
+
+// stages lists the services so that each depends only on those of earlier stages.
+func (p *project) stages() (stages [][]string) {
+	for left := maps.Clone(p.Services); len(left) > 0; {
+		stage := slices.DeleteFunc(sorted(left), func(name string) bool {
+			return slices.ContainsFunc(left[name].GetDependencies(), func(other string) bool { return left[other].Name != "" })
+		})
+		if len(stage) == 0 { // a cycle
+			stage = sorted(left)
+		}
+		maps.DeleteFunc(left, func(name string, _ types.ServiceConfig) bool { return slices.Contains(stage, name) })
+		stages = append(stages, stage)
+	}
+	return stages
+}
+
+func (p *project) refuse(where, format string, args ...any) {
+	p.err = cmp.Or(p.err, errors.New(origin.OneLine(where+": "+fmt.Sprintf(format, args...))))
+}
+
+func (p *project) warn(where, format string, args ...any) {
+	p.note("warning: %s: %s", where, fmt.Sprintf(format, args...))
+}
+
+func (p *project) note(format string, args ...any) {
+	p.progress.Note(origin.OneLine(fmt.Sprintf(format, args...)))
+}
+
+func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+// below reports whether a clean path is dir or lies in it, and returns the rest.
+func below(dir, name string) (rest string, ok bool) {
+	rest, ok = strings.CutPrefix(name, dir)
+	return rest, ok && dir != "" && (rest == "" || rest[0] == '/')
+}
+
+func contains(dir, name string) bool { _, ok := below(dir, name); return ok }

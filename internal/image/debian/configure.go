@@ -45,6 +45,7 @@ type Job struct {
 	Append         string // kernel command line
 	Disk           Disk   // /dev/vda
 	Size           int64  // of the disk, in bytes
+	CPUs           int    // at least one is given
 	Date           time.Time
 	Console        io.Writer
 }

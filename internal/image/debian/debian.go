@@ -40,6 +40,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"tandem/internal/image"
@@ -70,6 +71,7 @@ type Options struct {
 	SecurityMirror string // of the security suite, or NoSecurity; else it is looked for
 	Server         bool   // ordinary Debian, which boots the kernel on its disk (server.go)
 	Addon          *Addon // of a server, or nil
+	TimeZone       string // of a server, such as Europe/Berlin; else the addon's, or UTC
 
 	Hold    image.Hold // keeps the image that is there from being used; nil if the folder is the caller's own
 	Replace bool       // though a guest has written to its disk
@@ -168,11 +170,12 @@ func Build(ctx context.Context, o Options) (*image.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+	unlock = sync.OnceValue(unlock)
 	defer func() { _ = unlock() }()
 	if err := o.AddSecurity(ctx, a); err != nil {
 		return nil, err
 	}
-	b := &Builder{Opt: &o, Archive: a}
+	b := &Builder{Opt: &o, Archive: a, unlock: unlock}
 	if err := b.choose(); err != nil {
 		return nil, err
 	}
@@ -248,7 +251,8 @@ type Builder struct {
 	starts   source // what a guest starts from, of the kernel's package
 	setup    string // names the tree of the configured packages, if they are
 	tree     source
-	below    *Builder // whose tree has some of the packages already, or nil
+	below    *Builder     // whose tree has some of the packages already, or nil
+	unlock   func() error // lets other builds use the cache
 }
 
 func (b *Builder) choose() error {
@@ -358,6 +362,9 @@ func (b *Builder) writeDisk(ctx context.Context, name string) (busybox []byte, e
 	} else {
 		busybox, err = b.fill(ctx, f, b.Opt.Size, false)
 	}
+	if err == nil && b.Opt.Server { // it may have the data of a stack that is switched off next
+		err = f.Sync()
+	}
 	return busybox, Full(err, b.Opt.Size)
 }
 
@@ -399,7 +406,8 @@ func (b *Builder) fillFrom(f *os.File) (busybox []byte, err error) {
 		return nil, err
 	}
 	t := b.Opt.Progress.Start("root file system", b.tree.size)
-	defer t.Done()
+	done := sync.OnceFunc(t.Done)
+	defer done()
 	r := &Rootfs{Fs: fs, docs: b.Opt.Docs, Time: b.Archive.date(), have: map[string]bool{}}
 	for _, p := range b.Packages {
 		r.have[p.Name] = true
@@ -410,7 +418,11 @@ func (b *Builder) fillFrom(f *os.File) (busybox []byte, err error) {
 	if b.Opt.Server {
 		r.File("/var/lib/apt/extended_states", 0o644, b.automatic())
 	}
-	return r.close(r.personal(b.Opt))
+	if err := r.personal(b.Opt); err != nil {
+		return nil, err
+	}
+	done()
+	return r.close(b.writeAddon(r, filepath.Dir(f.Name())))
 }
 
 // close ends a file system and returns its busybox.

@@ -37,8 +37,9 @@ var (
 // Addon is an application that is built into a server.
 type Addon struct {
 	Packages []string
-	Write    func(*Rootfs) error // adds its files to the finished system
-	Hardware image.Hardware      // what its VMs get by default
+	Write    func(*Site) error // adds its files to the finished system
+	Hardware image.Hardware    // what its VMs get by default
+	TimeZone string            // of the machine that it comes from
 }
 
 func (o *Options) serverDefaults() error {
@@ -96,9 +97,7 @@ func (r *Rootfs) server(o *Options) {
 	for _, dir := range []string{"/etc/tandem/services", "/etc/tandem/ready", "/var/log/tandem"} { // of tandem-init
 		r.do(r.Fs.Remove(dir))
 	}
-	if r.Err == nil && o.Addon.Write != nil {
-		r.do(o.Addon.Write(r))
-	}
+	r.timeZone(o)
 }
 
 // administrator gives a user the usual start-up files, and sudo. That asks for no password, because the user has none.
