@@ -9,7 +9,7 @@
 //
 // That is the set "benchmarks". The set "programs" does the same with the scripts of real/:
 // what people run, from a Debian disk, and natively those that this host has.
-// The sets "servers", "firmware", "paper" and "network" work differently, and are in the packages of those names.
+// The sets "servers", "everyday", "firmware", "paper" and "network" work differently, and are in the packages of those names.
 //
 // A run is one boot that goes through all programs. Its times are read from the
 // host's clock when the two lines of a program come out of the emulator, since a
@@ -35,6 +35,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"tandem/internal/image"
+	"tandem/test/bench/everyday"
 	"tandem/test/bench/firmware"
 	"tandem/test/bench/network"
 	"tandem/test/bench/paper"
@@ -51,7 +52,7 @@ var benchmarks = []string{
 }
 
 // otherSets have packages and flags of their own.
-var otherSets = []string{servers.Set, firmware.Set, paper.Set, network.Set}
+var otherSets = []string{servers.Set, everyday.Set, firmware.Set, paper.Set, network.Set}
 
 type options struct {
 	set     set
@@ -86,6 +87,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	switch chosenSet(args) {
 	case servers.Set:
 		return servers.Run(ctx, args, out, cpuModel())
+	case everyday.Set:
+		return everyday.Run(ctx, args, out)
 	case firmware.Set:
 		return firmware.Run(ctx, args, out)
 	case paper.Set:
