@@ -93,6 +93,7 @@ func (b *Builder) automatic() string {
 
 func (r *Rootfs) server(o *Options) {
 	r.Extract(serverFiles)
+	r.tune()
 	r.link("/etc/systemd/system-generators/systemd-ssh-generator", "/dev/null")                    // it prints errors on a machine without vsock
 	for _, dir := range []string{"/etc/tandem/services", "/etc/tandem/ready", "/var/log/tandem"} { // of tandem-init
 		r.do(r.Fs.Remove(dir))
