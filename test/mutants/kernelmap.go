@@ -9,7 +9,7 @@ var ofKernelMap = []mutant{
 	{"PC: mapped kernel: a tracked page stays writable", "internal/machine/tlb/watch.go",
 		"\t\tw.Kernel.DropStores(p)\n", "", "./internal/machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: pages outlive a change of an upper table", "internal/machine/tlb/watch.go",
-		"\tif upper {\n\t\tw.clearKernel()\n\t}\n", "", "./internal/machine/x86/cpu", "TestMappedKernel", ""},
+		"if upper && (!t.top || ", "if upper && (", "./internal/machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: pages serve an address space with another upper half", "internal/machine/tlb/kernel.go",
 		"bytes.Equal(w.upper(from, Regular), w.upper(to, Regular))", "bytes.Equal(w.upper(from, Regular), w.upper(to&0+from, Regular))", "./internal/machine/x86/cpu", "TestMappedKernel", ""},
 	{"PC: mapped kernel: a store does not set the dirty bit", "internal/machine/x86/cpu/engine_kernel.go",

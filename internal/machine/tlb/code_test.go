@@ -9,7 +9,12 @@ import (
 
 type testCode struct{ Page }
 
-func (*testCode) Targets(int) iter.Seq2[int, uintptr] { return func(func(int, uintptr) bool) {} }
+// testTarget is the only offset at which a testCode is entered.
+const testTarget = 8
+
+func (*testCode) Targets(int) iter.Seq2[int, uintptr] {
+	return func(yield func(int, uintptr) bool) { yield(testTarget, 0) }
+}
 
 type noPairs struct{ forgotten int }
 

@@ -4,7 +4,6 @@ package tlb
 
 import (
 	"math/bits"
-	"slices"
 
 	"tandem/internal/machine/mem"
 )
@@ -93,9 +92,20 @@ func (j *Jumps) drop(va uint64) {
 func (c *Context[C]) AddJump(va uint64, code uintptr, page C, variant int) {
 	c.SetVariant(variant)
 	c.Jumps.add(va, code)
-	if p, vpage := page.page(), va&^mem.PageMask; !slices.Contains(p.jumped, vpage) {
-		p.jumped = append(p.jumped, vpage)
+	c.noteJumps(va&^mem.PageMask, page)
+}
+
+// noteJumps records that the jump cache leads to a page of code by a virtual page. Each process has that code elsewhere, so the
+// record takes the place of one that the context no longer needs. An instruction that ends in the code starts a page before it.
+func (c *Context[C]) noteJumps(vpage uint64, page C) {
+	p := page.page()
+	for i := range p.jumped {
+		if j := &p.jumped[i]; j.cache == &c.Jumps && (j.vpage == vpage || c.Code(j.vpage) != page && c.Code(j.vpage+mem.PageSize) != page) {
+			j.vpage = vpage
+			return
+		}
 	}
+	p.jumped = append(p.jumped, jumpedAt{&c.Jumps, vpage})
 }
 
 // SetVariant forgets the jumps of any other.
@@ -108,13 +118,12 @@ func (c *Context[C]) SetVariant(variant int) {
 }
 
 // dropJumps forgets the jumps into a virtual page, which has a page of code.
-func (c *Context[C]) dropJumps(vpage uint64, page C) {
-	var nothing C
-	if c.Jumps.parts == 0 || page == nothing {
+func dropJumps[C Code](j *Jumps, vpage uint64, page C) {
+	if j.parts == 0 {
 		return
 	}
-	for off := range page.Targets(c.Jumps.Variant) {
-		c.Jumps.drop(vpage + uint64(off))
+	for off := range page.Targets(j.Variant) {
+		j.drop(vpage + uint64(off))
 	}
 }
 
@@ -128,35 +137,16 @@ func (s *Set[C]) addJumps(vpage uint64, page C) {
 			some = true
 		}
 	}
-	if p := page.page(); some && !slices.Contains(p.jumped, vpage) {
-		if len(p.jumped) == cap(p.jumped) { // each process may have it elsewhere
-			p.jumped = slices.DeleteFunc(p.jumped, func(vpage uint64) bool { return !s.watch.maps(vpage, page) })
-		}
-		p.jumped = append(p.jumped, vpage)
+	if some {
+		s.present.noteJumps(vpage, page)
 	}
-}
-
-// maps reports whether any context has a page of code at a virtual page.
-func (w *Watch[C]) maps(vpage uint64, page C) bool {
-	for _, s := range w.sets {
-		for i := range s.slots {
-			if s.slots[i].Code(vpage) == page {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // DropJumpsTo forgets the jumps to a page of code.
 func (w *Watch[C]) DropJumpsTo(page C) {
 	p := page.page()
-	for _, vpage := range p.jumped {
-		for _, s := range w.sets {
-			for i := range s.slots {
-				s.slots[i].dropJumps(vpage, page)
-			}
-		}
+	for _, j := range p.jumped {
+		dropJumps(j.cache, j.vpage, page)
 	}
 	p.jumped = nil
 }

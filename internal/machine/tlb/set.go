@@ -130,7 +130,8 @@ func (s *Set[C]) FillStores(vpage, off uint64) {
 	default:
 		return
 	}
-	s.watch.noteStores(p, vpage)
+	s.watch.pruneStores(p, vpage)
+	s.watch.noteStores(s.present, p, vpage)
 }
 
 // MirrorStores reports whether the Mirror may have stores to a virtual page go to an offset in RAM.
@@ -139,7 +140,7 @@ func (s *Set[C]) MirrorStores(vpage, off uint64) bool {
 	if s.watch.ram.Note(p) != 0 {
 		return false
 	}
-	s.watch.noteStores(p, vpage)
+	s.watch.noteStores(s.present, p, vpage)
 	return true
 }
 
@@ -218,6 +219,6 @@ func (s *Set[C]) FillWatched(vpage, off uint64, stores bool) {
 	c.ReadSecond[SecondIndex(vpage)], c.reads = e, c.reads|1 // any part has the second places cleared with it
 	if stores && s.watch.ram.Note(p) == 0 {
 		c.WriteSecond[SecondIndex(vpage)], c.writes = e, c.writes|1
-		s.watch.noteStores(p, vpage)
+		s.watch.noteStores(s.present, p, vpage)
 	}
 }

@@ -30,7 +30,13 @@ type Code interface {
 
 // Page is what this package keeps in a page of decoded instructions.
 type Page struct {
-	jumped []uint64 // virtual pages by which jump caches lead here
+	jumped []jumpedAt
+}
+
+// jumpedAt is a virtual page by which a jump cache may lead to a Page.
+type jumpedAt struct {
+	cache *Jumps
+	vpage uint64
 }
 
 func (p *Page) page() *Page { return p } //nolint:unused // it makes a Code of what has a Page in it
@@ -50,6 +56,8 @@ type Pairs[C Code] interface {
 type Mirror interface {
 	Doubt(vpage uint64)
 	DoubtAll()
+	// HasStore reports whether it lets the stores to a virtual page go to an offset in RAM.
+	HasStore(vpage, off uint64) bool
 }
 
 // A Context is the TLB of one address space seen with one privilege: arrays that are indexed
@@ -290,11 +298,19 @@ func (c *Context[C]) clearWrites() {
 }
 
 // dropStores forgets where stores to some virtual pages go.
-func (c *Context[C]) dropStores(vpages []uint64) {
+func (c *Context[C]) dropStores(vpages [2]uint64) {
 	for _, vpage := range vpages {
-		c.dropStore(vpage)
+		if vpage != noPage {
+			c.dropStore(vpage)
+		}
 	}
 	c.pairs.ForgetPairs()
+}
+
+func (c *Context[C]) hasStore(e Entry) bool {
+	second := c.WriteSecond[SecondIndex(e.Tag)]
+	second.Tag &^= Watched
+	return c.Write[WriteIndex(e.Tag)] == e || second == e || c.Tables[TableIndex(e.Tag)] == e
 }
 
 func (c *Context[C]) dropStore(vpage uint64) {
@@ -311,7 +327,7 @@ func (c *Context[C]) dropStore(vpage uint64) {
 func (c *Context[C]) dropCode(e *execEntry[C]) {
 	var nothing C
 	if e.page != nothing {
-		c.dropJumps(e.tag, e.page)
+		dropJumps(&c.Jumps, e.tag, e.page)
 		c.pairs.ForgetCode(e.page)
 	}
 }

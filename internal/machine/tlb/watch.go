@@ -249,7 +249,7 @@ func (w *Watch[C]) dropTable(t *walked, page, off uint64) (keep bool) {
 	if t.top {
 		upper = off >= formats[t.format].upperEntry
 	}
-	if upper {
+	if upper && (!t.top || w.ram.Physical(page) == w.mirrored) { // the root of each process that has ended is overwritten
 		w.clearKernel()
 	}
 	for _, s := range w.sets {
@@ -315,21 +315,60 @@ func (w *Watch[C]) clearWrites() {
 // page gets a note.
 type stored struct {
 	gen    uint32
-	n      uint32 // virtual pages, more than fit if not all are listed
-	vpages [2]uint64
+	slots  uint32    // the bits of those that may have the entries
+	vpages [2]uint64 // or noPage; the first is manyPages if not all are listed
 }
 
-func (w *Watch[C]) noteStores(p mem.PFN, vpage uint64) {
+const noPage, manyPages = 1, 2
+
+// bit stands for the slot in a stored. Several slots may have the same.
+func (c *slot[C]) bit() uint32 { return 1 << (c.number % 32) }
+
+func (w *Watch[C]) noteStores(c *slot[C], p mem.PFN, vpage uint64) {
 	f := &w.fills[p]
 	if f.gen != w.fillGen {
-		*f = stored{gen: w.fillGen}
+		*f = stored{gen: w.fillGen, vpages: [2]uint64{vpage, noPage}}
 	}
-	if known := f.vpages[:min(f.n, 2)]; !slices.Contains(known, vpage) {
-		if f.n < 2 {
-			f.vpages[f.n] = vpage
+	f.slots |= c.bit()
+	switch free := slices.Index(f.vpages[:], noPage); {
+	case f.covers(vpage):
+	case free >= 0:
+		f.vpages[free] = vpage
+	default:
+		f.vpages[0] = manyPages
+	}
+}
+
+func (f *stored) covers(vpage uint64) bool {
+	return f.vpages[0] == vpage || f.vpages[1] == vpage || f.vpages[0] == manyPages
+}
+
+// pruneStores makes room for another address of a page that has passed from process to process. It must not be called for a
+// Mirror, which may be about to use an address that it does not have yet.
+func (w *Watch[C]) pruneStores(p mem.PFN, vpage uint64) {
+	f := &w.fills[p]
+	if f.gen != w.fillGen || f.covers(vpage) || slices.Contains(f.vpages[:], noPage) {
+		return
+	}
+	for i, old := range f.vpages {
+		if !w.mayStore(f.slots, old, uint64(p)<<mem.PageShift) {
+			f.vpages[i] = noPage
 		}
-		f.n = min(f.n+1, 3)
 	}
+}
+
+// mayStore reports whether one of some slots lets the stores to a virtual page go to an offset in RAM.
+func (w *Watch[C]) mayStore(slots uint32, vpage, off uint64) bool {
+	e := Entry{vpage, w.ram.Ptr().Address() + off - vpage}
+	for _, s := range w.sets {
+		for i := range s.slots {
+			c := &s.slots[i]
+			if c.live && slots&c.bit() != 0 && (c.hasStore(e) || c.Mirror != nil && c.Mirror.HasStore(vpage, off)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // DropStores takes back the write entries of a page of RAM, which has got a note.
@@ -341,13 +380,13 @@ func (w *Watch[C]) DropStores(p mem.PFN) {
 	switch {
 	case f.gen != w.fillGen:
 		return
-	case f.n > 2:
+	case f.vpages[0] == manyPages:
 		w.clearWrites()
 	default:
 		for _, s := range w.sets {
 			for i := range s.slots {
-				if c := &s.slots[i]; c.live {
-					c.dropStores(f.vpages[:f.n])
+				if c := &s.slots[i]; c.live && f.slots&c.bit() != 0 {
+					c.dropStores(f.vpages)
 				}
 			}
 			s.cpu.Resample()

@@ -153,6 +153,9 @@ func (s *System) Singles() []core.Count {
 
 // beginRun is called before a vCPU runs, with the machine's step.
 func (e *engine) beginRun(step event.Step) {
+	if e.settled.booting {
+		e.unsettle()
+	}
 	e.expireChecked(step)
 	if e.direct != nil {
 		e.direct.BeginRun(uint64(step))

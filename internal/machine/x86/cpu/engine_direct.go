@@ -157,6 +157,9 @@ func (e *engine) syscallThunk(c *CPU) uint64 {
 
 // Ended implements tlb.Pairs.
 func (x *context) Ended() {
+	if x.account.steps != 0 {
+		x.sys.engine.flush.ended++
+	}
 	x.sys.engine.promotion.ended(&x.account)
 	if x.space != nil {
 		x.space.Close()

@@ -17,6 +17,9 @@ type flushPolicy struct {
 	threshold    uint64 // the count of translated instructions from which a flush pays again, or 0 if not known yet
 	pause        uint64 // the steps between the last flush that was due and the next one, at least
 	notBefore    uint64 // the steps at which that pause ends
+
+	ended int // the programs that have ended since the last check
+	churn int // the checks in a row that found many such programs, and little new code
 }
 
 const (
@@ -24,12 +27,27 @@ const (
 	calmInsts       = 1 << 14 // a guest is settled if fewer instructions were translated between two checks
 	minFlushInsts   = 1 << 17 // the fewest stale instructions that make a flush worthwhile
 
+	// A boot, a script or an upgrade runs one program after the other. Those use much of the kernel, and are mostly over before
+	// a flush has paid. So they count as a steady workload only if they go on, as those of a forking server do.
+	fewPrograms = 4
+	steadyChurn = 16
+
 	firstFlushPause = 16 * flushCheckSteps
 	maxFlushPause   = 2048 * flushCheckSteps
 )
 
-// isCalm reports whether few instructions were translated since the last check.
-func (r *flushPolicy) isCalm(insts uint64) bool { return insts-r.insts < calmInsts }
+// noteChurn begins a check.
+func (r *flushPolicy) noteChurn(insts uint64) {
+	if r.churn++; r.ended <= fewPrograms || insts-r.insts >= calmInsts {
+		r.churn = 0
+	}
+	r.ended = 0
+}
+
+// isCalm reports whether few instructions were translated since the last check, by a workload that is likely to last.
+func (r *flushPolicy) isCalm(insts uint64) bool {
+	return insts-r.insts < calmInsts && (r.churn == 0 || r.churn >= steadyChurn)
+}
 
 // due makes a check, and reports whether to flush now. It takes the total steps and translated instructions so
 // far.
@@ -60,6 +78,7 @@ func (e *engine) followWorkload() {
 	if stats.Steps-r.steps < flushCheckSteps {
 		return
 	}
+	r.noteChurn(stats.Insts)
 	e.considerTrials(r.isCalm(stats.Insts), stats.Steps-r.steps)
 	if r.due(stats.Steps, stats.Insts) && !e.settled.retranslate {
 		e.flushCode()

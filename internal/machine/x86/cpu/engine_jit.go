@@ -20,7 +20,7 @@ func (e *engine) traceOrInterpret(c *CPU) uintptr {
 		c.interpret(maxCold)
 		return 0
 	}
-	code, status := e.findTrace(c, c.rip)
+	code, status := e.findTrace(c, c.rip, false)
 	switch status {
 	case stillCold:
 		c.interpretUncached(maxBlock)
@@ -32,9 +32,11 @@ func (e *engine) traceOrInterpret(c *CPU) uintptr {
 	return code
 }
 
-// findTrace returns the trace for an address and enters it into the jump cache. It translates the code if
-// that has just become hot.
-func (e *engine) findTrace(c *CPU, va uint64) (code uintptr, status blockStatus) {
+// findTrace returns the trace for an address. It translates the code if that has just become hot.
+//
+// Each new process fills its jump cache with all the targets of its pages, and empties it again. So a program's trace becomes
+// a target only if translated code has missed it there. A kernel keeps its jump cache, which is the fastest way for Go too.
+func (e *engine) findTrace(c *CPU, va uint64, missed bool) (code uintptr, status blockStatus) {
 	v := c.variant()
 	if code := c.ctx.Jumps.Find(va, int(v)); code != 0 && (int64(va) >= 0 || !e.jit.IsRetired(code)) {
 		return code, translatedNow
@@ -54,7 +56,10 @@ func (e *engine) findTrace(c *CPU, va uint64) (code uintptr, status blockStatus)
 		}
 		e.report(c, va)
 	}
-	c.ctx.AddJump(va, code, cp, int(v))
+	if c.ctx.SetVariant(int(v)); missed || v&userMode == 0 || status == untranslatable {
+		cp.traces[v].AddTarget(off)
+		c.ctx.AddJump(va, code, cp, int(v))
+	}
 	return code, translatedNow
 }
 
@@ -156,7 +161,7 @@ running:
 				cold = true
 				break running
 			}
-			code, status := e.findTrace(c, f.Address)
+			code, status := e.findTrace(c, f.Address, !exit.CrossLink)
 			if code == 0 || cache.Flushes != flushes {
 				cold = status == stillCold
 				break running
@@ -359,7 +364,7 @@ func (c *CPU) userVariant() (v variant) {
 // translation returns the address of the trace at an offset, or 0.
 func (cp *codePage) translation(off uint16, v variant) uintptr {
 	if p := cp.traces[v]; p != nil {
-		return p.Target(off)
+		return p.Entry(off)
 	}
 	return 0
 }

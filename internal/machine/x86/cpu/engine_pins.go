@@ -26,6 +26,7 @@ type pinnedKernel struct {
 	// has executed, and of the next one.
 	path    []uint64
 	variant variant
+	calls   int // on the path that have not returned
 }
 
 // Costs, in steps.
@@ -111,7 +112,7 @@ func (e *engine) recordIfHot(c *CPU) {
 		c.interpretUncached(maxBlock)
 		return
 	}
-	p.path, p.variant = append(p.path, c.rip), c.variant()
+	p.path, p.variant, p.calls = append(p.path, c.rip), c.variant(), 0
 	if !e.extendPath(c) {
 		p.path = p.path[:0]
 		c.interpretUncached(maxBlock)
@@ -124,8 +125,16 @@ func (e *engine) extendPath(c *CPU) bool {
 	if len(p.path) > jit.MaxPath || c.rip != p.path[len(p.path)-1] || c.variant() != p.variant || !e.pin(c) {
 		return false
 	}
+	if p.calls == 0 && len(p.path) > 1 && c.scratch[0].Op != isa.STI && e.jit.HasTrace(c.rip, p.variant&withVectors != 0) {
+		return false // the trace would end here anyway, and most are far shorter than jit.MaxPath
+	}
 	c.interpretUncached(1)
-	p.path = append(p.path, c.rip)
+	switch p.path = append(p.path, c.rip); c.scratch[0].Op {
+	case isa.CALL:
+		p.calls++
+	case isa.RET:
+		p.calls = max(p.calls-1, 0)
+	}
 	return true
 }
 

@@ -11,6 +11,7 @@ import "tandem/internal/machine/mem"
 // settledKernel is the engine's state for that.
 type settledKernel struct {
 	retranslate bool   // retranslateKernel is due before the next run
+	booting     bool   // unsettle is due before the next run
 	traceSteps  uint64 // at the last check of the workload
 	rights      rights // those of the contexts that the kernel's traces ran in, as far as they matter to the kernel
 }
@@ -60,6 +61,23 @@ func (e *engine) considerTrials(calm bool, steps uint64) {
 
 // Settle makes the engine treat the guest as settled before its next run. It changes only the speed.
 func (s *System) Settle() { s.engine.settled.retranslate = s.engine.jit != nil }
+
+// ExpectBoot tells the engine that the machine was reset. It changes only the speed.
+func (s *System) ExpectBoot() { s.engine.settled.booting = s.engine.jit != nil }
+
+// unsettle starts from scratch. Otherwise a boot would run as a settled kernel until both trials have failed, with a flush for
+// each, and the new kernel would then wait for its next ones.
+func (e *engine) unsettle() {
+	if e.kernel.on {
+		e.unmapKernel()
+	} else {
+		e.flushCode()
+	}
+	e.kernel.kernelTrial, e.pins.kernelTrial, e.settled = kernelTrial{}, kernelTrial{}, settledKernel{traceSteps: e.traceSteps()}
+	stats := &e.jit.Stats
+	e.flush = flushPolicy{steps: stats.Steps, insts: stats.Insts, threshold: stats.Insts + minFlushInsts}
+	e.sys.Forget()
+}
 
 // retranslateKernel flushes the code cache, and begins the trials that are due.
 func (e *engine) retranslateKernel() {

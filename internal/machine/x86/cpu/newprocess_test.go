@@ -127,3 +127,82 @@ func TestSystemReadsUseTheKernelsTLB(t *testing.T) {
 	g.changeMode()
 	check(kernelArea+2*page, 0, false) // a user's page
 }
+
+// Of a program's traces, a new process gets only those into its jump cache that an indirect jump has asked for.
+func TestOnlyIndirectTargets(t *testing.T) {
+	const at = lockCode + 2*page
+	p := newPair(t, 4<<20, nil)
+	DirectAfter = never
+	p.execute(nil, 0, 10)
+	p.execute([]byte{0xff, 0xe3, 0x90, 0x90, 0xe8, 0, 0, 0, 0, 0x58, 0xeb, 0xf4}, at+4, 2000) // jmp rbx; at+4: call next; pop rax; jmp at
+	var targets []int
+	for off := range p.b.ctx.code(at).Targets(int(p.b.variant())) {
+		targets = append(targets, off)
+	}
+	if !slices.Equal(targets, []int{4}) {
+		t.Errorf("the targets are %v", targets)
+	}
+}
+
+// A guest in which many programs end settles only when that has gone on for a while. A health check does not delay it.
+func TestShortProgramsSettleLate(t *testing.T) {
+	for programs, want := range map[int]int{2: 1, 50: steadyChurn} {
+		g := newPair(t, 4<<20, nil).b
+		e, checks := &g.sys.engine, 0
+		for ; !e.settled.retranslate && checks < 100; checks++ {
+			for range programs {
+				g.ctx.account.addSteps(1000)
+				g.ctx.Ended()
+			}
+			e.jit.Stats.Steps += flushCheckSteps
+			e.followWorkload()
+		}
+		if checks != want {
+			t.Errorf("with %d programs between two checks, it has settled after %d checks", programs, checks)
+		}
+	}
+}
+
+// The interpreter records a path only as far as the next pinned trace.
+func TestPathEndsAtTrace(t *testing.T) {
+	p := newPinnedKernel(t, 0, true)
+	p.both(func(g *fexGuest) {
+		g.bytes(lockCode+0x7e, []byte{0x90, 0x90, 0xff, 0xe2}) // nop; nop; jmp rdx
+		g.rip, g.r[isa.RDX] = upperCode+0x80, upperCode+0x80
+	})
+	p.run(1000)
+	before := p.b.sys.Stats().Interpreted
+	p.both(func(g *fexGuest) { g.r[isa.RDX] = upperCode + 0x7e })
+	p.run(1000)
+	if n := p.b.sys.Stats().Interpreted - before; n > 40 {
+		t.Errorf("%d steps were interpreted", n)
+	}
+}
+
+// Direct code tells the TLB which page of RAM it can write at an address.
+func TestSpaceKnowsItsStores(t *testing.T) {
+	const va = 1 << 30
+	p := newPair(t, 4<<20, nil)
+	p.both(func(g *fexGuest) { g.place(va) })
+	p.execute(nil, 0, 10)
+	p.execute(slices.Concat(incrementAtRBX, []byte{0xeb, 0xfb}), va, 5000)
+	if m, off := p.b.ctx.Mirror, p.b.place(va); !m.HasStore(va, off) || m.HasStore(va, off+page) || m.HasStore(va+page, off) {
+		t.Error("the page is missing, or another one is reported")
+	}
+}
+
+// After a reset the kernel has ordinary traces, and can settle again without anything of what was mapped before.
+func TestBootUnsettles(t *testing.T) {
+	p := newMappedKernel(t, 0, nil)
+	p.runKernelLoop(incrementAtRBX, upperData+2*page, 1000)
+	e := &p.b.sys.engine
+	p.b.sys.ExpectBoot()
+	if p.run(1000); e.kernel.on || e.pins.on || !e.kernel.pages.Empty() {
+		t.Fatalf("mapped %v, pinned %v, no pages %v", e.kernel.on, e.pins.on, e.kernel.pages.Empty())
+	}
+	p.both(func(g *fexGuest) { g.store(g.leaf(upperData+2*page), g.load(g.leaf(upperData+3*page))) })
+	p.b.sys.Settle()
+	if p.run(1000); !e.kernel.on || !e.pins.on {
+		t.Errorf("settled again: mapped %v, pinned %v", e.kernel.on, e.pins.on)
+	}
+}

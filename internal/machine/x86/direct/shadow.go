@@ -65,6 +65,16 @@ func (s *Space) Doubt(va uint64) {
 
 func (s *Space) DoubtAll() { s.allSuspect = true }
 
+// HasStore reports whether a page is mapped for stores to an offset in RAM.
+func (s *Space) HasStore(va, off uint64) bool {
+	for b := s.byAddress[va&^(blockSize-1)]; b != nil; b = b.other {
+		if b.pages[va%blockSize/pageSize] == MappingOf(off)|Stores {
+			return true
+		}
+	}
+	return false
+}
+
 func (s *Space) markSuspect(b *block, lo, hi int) {
 	if b.hi == 0 {
 		s.suspect, b.lo = append(s.suspect, b), lo

@@ -43,19 +43,14 @@ func (p *Page) Entry(off uint16) uintptr {
 	return 0
 }
 
-// Target is Entry for an indirect jump. From now on Targets includes the offset.
-func (p *Page) Target(off uint16) uintptr {
-	h := p.find(off)
-	if h == nil || h.at == 0 {
-		return 0
-	}
-	if !h.target {
+// AddTarget makes Targets include the trace at an offset, if there is one.
+func (p *Page) AddTarget(off uint16) {
+	if h := p.find(off); h != nil && h.at != 0 && !h.target {
 		h.target, p.targets = true, append(p.targets, *h)
 	}
-	return p.cache.base + uintptr(h.at)
 }
 
-// Targets returns the offsets that Target has found, with the addresses of their code.
+// Targets returns the offsets that a jump cache may have, with the addresses of their code.
 func (p *Page) Targets() iter.Seq2[uint16, uintptr] {
 	return func(yield func(off uint16, code uintptr) bool) {
 		for _, h := range p.targets {

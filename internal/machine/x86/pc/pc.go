@@ -178,6 +178,7 @@ func (b *Board) PowerOn() {
 		d.Reset()
 	}
 	b.boots++
+	b.System.ExpectBoot()
 	b.AfterTurn()
 	for i, l := range b.apic.Locals {
 		l.Reset()
