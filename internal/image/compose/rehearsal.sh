@@ -6,7 +6,7 @@ step() {
 	exit 1
 }
 start() {
-	step docker start $(docker ps --all --quiet --filter "label=com.docker.compose.service=$1")
+	step docker start $(docker ps --all --format "{{.Names}}" --filter "label=com.docker.compose.service=$1")
 }
 {
 	mount --make-rshared /
