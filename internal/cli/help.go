@@ -114,7 +114,7 @@ var groups = []struct {
 	commands []string
 }{
 	{"Getting started:", []string{"demo", "manual", "doctor", "bench", "image", "run", "replay"}},
-	{"See whether all is well:", []string{"status", "list", "top", "report", "info", "events", "explain", "mute", "unmute", "secret", "notify", "task"}},
+	{"See whether all is well:", []string{"status", "list", "top", "report", "info", "events", "audit", "explain", "mute", "unmute", "secret", "notify", "task"}},
 	{"Create and change VMs:", []string{"create", "set", "clone", "template", "delete", "disk", "cdrom", "link", "memory"}},
 	{"Start, stop, move and protect VMs:", []string{"start", "shutdown", "stop", "reset", "migrate", "ft"}},
 	{"Work in a guest:", []string{"console", "ssh", "screen", "screenshot", "send-keys", "record"}},

@@ -18,6 +18,8 @@ var ofDaemons = []mutant{
 		`if c.Survived != epoch`, `if true || c.Survived != epoch`, "./test/truth", "TestFeaturesMeet/busy", ""},
 	{"daemon: a late write replaces a later one", "internal/cluster/etcd/etcd.go",
 		`if writes && c.fence`, `if false && c.fence`, "./internal/cluster/etcd", "TestLateWrite", ""},
+	{"daemon: the audit trail stays on its server", "internal/cluster/node/auditing/auditing.go",
+		`if len(own) == 0 {`, `if true || len(own) == 0 {`, "./test/truth", "TestFeaturesMeet/absent", ""},
 	{"timers: the lease stays long while the timeout is shortened", "internal/core/ft/timers.go",
 		`Timers{min(was.Timeout, next.Timeout),`, `Timers{max(was.Timeout, next.Timeout),`, "./internal/core/ft", "TestLeaseWhileTimersChange", ""},
 }

@@ -5,6 +5,7 @@ package truth
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"tandem/client"
@@ -22,6 +23,7 @@ func (s *simulation) checkEnd() {
 	if !s.isUp(0) || !s.isUp(1) || !s.isUp(2) {
 		return
 	}
+	s.checkAudit()
 	var report client.Report
 	if err := s.ask(func(ctx context.Context, api *client.Client) (err error) {
 		report, err = api.Report(ctx, client.ReportRequest{Days: 2})
@@ -82,5 +84,23 @@ func (s *simulation) checkMachinesIn(m notify.Message, sender int) {
 			s.require(i != sender, "rule 4: a machine reports itself as down", "")
 			s.require(min(time.Since(s.absent[i]), time.Since(s.absent[sender])) < noticeTime, "rule 4: a message calls "+name+" down, although it is back", "")
 		}
+	}
+}
+
+// checkAudit checks that both servers have the same audit trail, whichever was away, and that it reaches back to the VM's creation.
+func (s *simulation) checkAudit() {
+	var trails [2][]client.AuditEntry
+	for i := range trails {
+		err := s.Machines[i].Ask(func(ctx context.Context, api *client.Client) (err error) {
+			trails[i], err = api.Audit(ctx, client.AuditQuery{Kind: client.AuditChange, Limit: 1000})
+			return err
+		})
+		created := func(e client.AuditEntry) bool { return e.VM == vmName && strings.HasPrefix(e.Request, "POST /v1/vms ") }
+		if err != nil || !slices.ContainsFunc(trails[i], created) {
+			s.Failf("rule 9: the audit trail of %s lacks the VM's creation: %v", names[i], err)
+		}
+	}
+	if !slices.Equal(trails[0], trails[1]) {
+		s.Failf("rule 9: the servers' audit trails differ: %v", trails)
 	}
 }

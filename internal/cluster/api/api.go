@@ -59,6 +59,8 @@ type Route struct {
 	Inside func(*http.Request) string
 	// Scoped opens the route to tokens that are limited to some VMs. Without it they are refused.
 	Scoped *ScopeRule
+	// Exports says that the JSON of a GET route holds users' data, so that the audit trail records who has asked for it.
+	Exports bool
 }
 
 // Server serves routes.
@@ -67,12 +69,12 @@ type Server struct {
 	mux    *http.ServeMux
 	guard  *http.CrossOriginProtection
 	find   func(id string) (client.Token, bool)
-	note   func(who Grant, r *http.Request)
+	note   func(client.AuditEntry)
 }
 
 // New returns a Server of routes, and of pages for all that is no route. Find looks up a
-// token; note is told of changes that are asked for from afar.
-func New(routes []Route, pages http.Handler, find func(id string) (client.Token, bool), note func(Grant, *http.Request)) *Server {
+// token; note gets the entries of the audit trail.
+func New(routes []Route, pages http.Handler, find func(id string) (client.Token, bool), note func(client.AuditEntry)) *Server {
 	s := &Server{mux: http.NewServeMux(), guard: http.NewCrossOriginProtection(), find: find, note: note}
 	s.routes = append([]Route{
 		{Pattern: "GET /v1/openapi.yaml", Serve: getDocument},
@@ -99,6 +101,7 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 			Tell(w, err)
 			return
 		}
+		recorderOf(q).admit(r.AuditKind(), nil)
 		r.Serve(w, q)
 	}
 	if r.Serve == nil {
@@ -110,6 +113,7 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 			if err != nil {
 				return nil, err
 			}
+			recorderOf(q).admit(r.AuditKind(), Body(q))
 			answer, err := r.Do(q)
 			if err != nil {
 				return nil, err
@@ -123,9 +127,6 @@ func (s *Server) handler(r Route) http.HandlerFunc {
 		if err := Need(q.Context(), r.Role); err != nil {
 			Tell(w, err)
 			return
-		}
-		if g := Who(q.Context()); s.note != nil && r.Role > client.Public && g.By != BySocket && q.Method != http.MethodGet {
-			s.note(g, q)
 		}
 		do(w, withTaskHeaders(w, q))
 	}

@@ -56,7 +56,11 @@ func newFixture(t *testing.T, keep int) *fixture {
 		defer f.mu.Unlock()
 		k, ok := f.tokens[id]
 		return k, ok
-	}, func(g Grant, r *http.Request) { f.notes = append(f.notes, g.String()+" "+r.URL.Path) })
+	}, func(e client.AuditEntry) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.notes = append(f.notes, fmt.Sprintf("%s by %s: %s: %d", e.Kind, e.By, e.Request, e.Status))
+	})
 	f.tls = httptest.NewTLSServer(f.srv.Remote())
 	t.Cleanup(f.tls.Close)
 	return f

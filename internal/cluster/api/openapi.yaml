@@ -236,6 +236,22 @@ paths:
                     monthly_report: {type: boolean}
                     every_seconds: {type: integer, description: "the period of a heartbeat; other targets lack it"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/audit:
+    get:
+      tags: [cluster]
+      summary: List who has done what
+      description: A server answers from its own copy of the audit trail, also without a quorum.
+      x-role: admin
+      parameters:
+        - {name: vm, in: query, schema: {type: string}}
+        - {name: by, in: query, description: a part of the sender's name, schema: {type: string}}
+        - {name: kind, in: query, schema: {type: string, enum: [change, look, login, refusal]}}
+        - {name: since, in: query, schema: {type: string, format: date-time}}
+        - {name: until, in: query, schema: {type: string, format: date-time}}
+        - {name: limit, in: query, schema: {type: integer, default: 100, maximum: 10000}}
+      responses:
+        "200": {description: "The newest entries that match, oldest first.", content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/AuditEntry"}}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/mutes:
     get:
       tags: [cluster]
@@ -1720,6 +1736,20 @@ components:
         component: {type: string, description: kind and name of the component that has failed}
         cause: {type: string, description: kind and name of another component whose failure explains it}
         muted: {$ref: "#/components/schemas/Mute"}
+    AuditEntry:
+      type: object
+      required: [id, time, kind, host, by, from, request, status]
+      properties:
+        id: {type: string}
+        time: {type: string, format: date-time}
+        kind: {type: string, enum: [change, look, login, refusal]}
+        host: {type: string, description: the machine that got the request}
+        by: {type: string, description: "a user, a token, a host's certificate, or anonymous"}
+        from: {type: string, description: "an IP address, or socket"}
+        request: {type: string, description: "the method, the path, and the arguments that can't be secrets"}
+        vm: {type: string}
+        status: {type: integer, description: "that of the answer, or 0 if there has been none"}
+        omitted: {type: integer, description: how many earlier requests of this kind and sender were only counted}
     Mute:
       type: object
       required: [condition, reason]

@@ -107,7 +107,7 @@ func (r Route) keepOutside(q *http.Request) error {
 
 // Local serves the socket: who may open it may do everything.
 func (s *Server) Local() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return s.audited(func(w http.ResponseWriter, r *http.Request) {
 		if err := plainHost(r.Host); err != nil {
 			Tell(w, err)
 			return
@@ -130,7 +130,7 @@ func plainHost(host string) error {
 
 // Remote serves TLS, where each request proves who asks.
 func (s *Server) Remote() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return s.audited(func(w http.ResponseWriter, r *http.Request) {
 		g, err := s.identify(r)
 		if err != nil {
 			http.SetCookie(w, cookie("", -1))
@@ -142,6 +142,7 @@ func (s *Server) Remote() http.Handler {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, g Grant) {
+	recorderOf(r).grant = g
 	if err := s.guard.Check(r); err != nil {
 		Tell(w, Failf(http.StatusForbidden, "requests from pages of other sites are refused (%w)", err))
 		return
@@ -152,8 +153,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, g Grant) {
 // errToken is told of tokens that are of no use any more, and of wrong ones.
 var errToken = errors.New("this token is not known: it was revoked, has expired or was copied incompletely; log in with another token")
 
-// identify finds out who asks. Nobody is no error, but a proof that is wrong is, except
-// on the way to log in anew.
+// identify returns the rights of a request. One without credentials has none. An invalid token is an error, except in
+// the cookie of a request for the dashboard's pages or its login, so that the user can log in again.
 func (s *Server) identify(r *http.Request) (Grant, error) {
 	text, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	if !bearer {

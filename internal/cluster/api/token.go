@@ -77,6 +77,8 @@ func (s *Server) postSession(w http.ResponseWriter, r *http.Request) {
 		if !ok {
 			return nil, client.Failure{Code: http.StatusUnauthorized, Err: errToken, Role: client.View}
 		}
+		recorderOf(r).grant = g
+		recorderOf(r).admit(client.AuditLogin, nil)
 		age := 0 // until the browser is closed
 		if !g.Expires.IsZero() {
 			age = max(1, int(time.Until(g.Expires)/time.Second))

@@ -37,7 +37,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/cluster/leave", Role: client.Admin, Do: api.Plain(n.leave)},
 		{Pattern: "POST /v1/cluster/shutdown", Role: client.Operate, Inside: never, Do: api.WithBody(n.power.ShutDown)},
 		{Pattern: "POST /v1/cluster/start", Role: client.Operate, Inside: never, Do: api.Plain(n.power.Start)},
-		{Pattern: "GET /v1/cluster/backup", Role: client.Admin, Do: api.Plain(n.backUp)},
+		{Pattern: "GET /v1/cluster/backup", Role: client.Admin, Exports: true, Do: api.Plain(n.backUp)},
 		{Pattern: "POST /v1/cluster/restore", Role: client.Admin, Do: api.WithBody(n.creator.Restore)},
 		{Pattern: "GET /v1/certificates", Role: client.View, Do: api.Plain(n.rotation.Certificates)},
 		{Pattern: "POST /v1/certificates/rotate", Role: client.Admin, Do: retrying(api.Plain(n.rotation.StartRotation))},
@@ -53,6 +53,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "DELETE /v1/nodes/{name}", Role: client.Admin, Do: retrying(api.NamedWithQuery(n.hosts.Remove))},
 		{Pattern: "GET /v1/nodes/{name}/evacuation-gaps", Role: client.View, Do: api.NamedWithQuery(n.planner.EvacuationGaps)},
 		{Pattern: "GET /v1/nodes/{name}/only-copies", Role: client.View, Do: api.Named(n.hosts.OnlyCopies)},
+		{Pattern: "GET /v1/audit", Role: client.Admin, Do: api.WithQuery(n.trail.List)},
 		{Pattern: "GET /v1/events", Role: client.View, Do: api.Plain(n.records.ClusterEvents)},
 		{Pattern: "GET /v1/report", Role: client.View, Scoped: access.FilteredByRoute, Do: api.WithQuery(n.outages.Report)},
 		{Pattern: "POST /v1/vms/{name}/outages", Role: client.Admin, Do: retrying(api.NamedWithBody(n.outages.Restore))},
@@ -147,7 +148,7 @@ func (n *Node) routes() []api.Route {
 
 // apiServer serves the routes within the limits of each token.
 func (n *Node) apiServer() *api.Server {
-	return api.New(n.routes(), web.Handler(), n.gate.FindToken, n.gate.NoteChange)
+	return api.New(n.routes(), web.Handler(), n.gate.FindToken, n.trail.Note)
 }
 
 // serveAPI opens the socket, in place of one that a daemon before us left, and the
@@ -158,7 +159,7 @@ func (n *Node) serveAPI(ctx context.Context) (end func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	local := &http.Server{Handler: s.Local(), ReadHeaderTimeout: 5 * time.Second}
+	local := &http.Server{Handler: s.Local(), ConnContext: api.WithPeer, ReadHeaderTimeout: 5 * time.Second}
 	remote, err := n.gate.ServeRemote(ctx, s.Remote())
 	if err != nil {
 		ln.Close()

@@ -55,6 +55,8 @@ func (n *Node) newControllers() *controllers {
 		{Name: "heartbeats", Every: notifications.HeartbeatPass, Pass: cs.connected(n.notifier.NewHeartbeats())},
 		{Name: "monthly reports", Every: time.Minute, Pass: cs.connected(n.notifier.NewReports(n.outages))},
 		{Name: "history", Every: second, Pass: cs.ending(n.sampler.NewFeed())},
+		{Name: "audit trail", Wakes: on(&n.trail.Noted), Every: rarely, Pass: n.trail.Save},
+		{Name: "audit copies", Wakes: on(&n.trail.Saved), Every: time.Minute, Pass: n.trail.Spread},
 		{Name: "clock", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.outages.CompareClocks))},
 		{Name: "flushes", Wakes: judged, Every: rarely, Pass: cs.viewing(n.evidence.ReportFlushTime)},
 		{Name: "reboot", Wakes: judged, Every: rarely, Pass: cs.viewing(n.power.EndReboot)},

@@ -54,6 +54,7 @@ import (
 	"tandem/internal/cluster/controller"
 	"tandem/internal/cluster/node/access"
 	"tandem/internal/cluster/node/archives"
+	"tandem/internal/cluster/node/auditing"
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/evidence"
@@ -113,6 +114,7 @@ type Node struct {
 	rewinder  *archives.Rewinder
 	hosts     *hosts.Hosts
 	gate      *access.Gate
+	trail     *auditing.Keeper
 	notifier  *notifications.Notifier
 	power     *power.Manager
 	hub       *api.Hub
@@ -176,6 +178,7 @@ func New(opt local.Options) (*Node, error) {
 		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay})
 	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog, n.tasks)
 	n.gate = access.NewGate(lh, rc, ps)
+	n.trail = auditing.NewKeeper(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
 	n.power = power.NewManager(lh, rc, n.health, n.table, n.planner, n.relay, n.tasks)
 	return n, nil
@@ -216,6 +219,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer func() { _ = n.trail.Save(ctx) }() // the log has the last entries in any case
 	defer endAPI()
 	n.local.StartWork(ctx)
 	n.local.Go(func() { n.evidence.Reflect(ctx) })

@@ -17,6 +17,8 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET alive":                                  api.Answer(n.nextAlive),
 		"GET clock":                                  api.Answer(api.Plain(n.outages.WallClock)),
 		"GET availability":                           api.Answer(api.Plain(n.outages.Unstored)),
+		"GET audit":                                  api.Answer(api.Plain(n.trail.Sizes)),
+		"POST audit":                                 api.Answer(api.WithBody(n.trail.Receive)),
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),

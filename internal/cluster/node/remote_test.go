@@ -119,8 +119,8 @@ func TestSchemas(t *testing.T) {
 		"Component": client.Component{}, "SinglePoint": client.SinglePoint{}, "Filling": client.Filling{}, "Schedule": client.Schedule{}, "CloneRequest": client.CloneRequest{}, "RestoreSnapshotRequest": client.RestoreSnapshotRequest{},
 		"ScheduleRequest": client.ScheduleRequest{}, "TemplateRequest": client.TemplateRequest{},
 		"Archive": client.Archive{}, "ArchiveRequest": client.ArchiveRequest{}, "ArchiveStatus": client.ArchiveStatus{}, "ArchiveJob": client.ArchiveJob{},
-		"FileVersion": client.FileVersion{},
-		"Report":      client.Report{}, "Availability": client.Availability{}, "Seconds": client.Seconds{}, "ReportDay": client.ReportDay{}, "Outage": client.Outage{},
+		"FileVersion": client.FileVersion{}, "AuditEntry": client.AuditEntry{},
+		"Report": client.Report{}, "Availability": client.Availability{}, "Seconds": client.Seconds{}, "ReportDay": client.ReportDay{}, "Outage": client.Outage{},
 		"Pause": client.Pause{}, "OutagesRequest": client.OutagesRequest{},
 		"Timeline": client.Timeline{}, "Stretch": client.Stretch{}, "Moment": client.Moment{}, "RewindRequest": client.RewindRequest{},
 	} {

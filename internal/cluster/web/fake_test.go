@@ -51,7 +51,7 @@ func newFake(t *testing.T) *fake {
 		f.tokens[r], f.known[k.ID] = text, k
 	}
 	f.state()
-	s := api.New(openToLimited(slices.Concat(f.routes(), f.archiveRoutes(), f.taskRoutes())), Handler(), func(id string) (client.Token, bool) {
+	s := api.New(openToLimited(slices.Concat(f.routes(), f.archiveRoutes(), f.taskRoutes(), f.auditRoutes())), Handler(), func(id string) (client.Token, bool) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		k, ok := f.known[id]

@@ -93,7 +93,7 @@ func TestBrowser(t *testing.T) {
 		name string
 		run  func(*testing.T, *browser)
 	}{{"dashboard", dashboard}, {"admin", admin}, {"health", health}, {"replicated", replicated}, {"history", past}, {"screen", screen}, {"display", display}, {"hardware", hardware}, {"archive", archived}, {"backups", backups},
-		{"answers", answers}, {"conditions", conditions}, {"verifications", verifications}, {"crashes", crashes}, {"notifications", notifications}, {"limited", limited}, {"tasks", tasks}, {"first screen", firstScreen}, {"reports", reports}} {
+		{"answers", answers}, {"conditions", conditions}, {"verifications", verifications}, {"crashes", crashes}, {"notifications", notifications}, {"limited", limited}, {"tasks", tasks}, {"first screen", firstScreen}, {"reports", reports}, {"audit", auditTrail}} {
 		t.Run(part.name, func(t *testing.T) {
 			b.t = t
 			part.run(t, b)

@@ -95,11 +95,6 @@ func (gt *Gate) remoteTLS() (*tls.Config, error) {
 		}}, nil
 }
 
-// NoteChange logs who has asked for a change from another machine.
-func (gt *Gate) NoteChange(who api.Grant, r *http.Request) {
-	gt.local.Log.Info("remote API request", "by", who.String(), "role", who.Role.String(), "method", r.Method, "path", r.URL.Path, "from", r.RemoteAddr)
-}
-
 const (
 	maxTokens    = 1000
 	maxTokenLife = 10 * 365 * 24 * time.Hour

@@ -3,10 +3,11 @@
 // need know nothing of them.
 
 import { h, put, toast } from "./dom.js";
-import { state, on, enter, login, logout } from "./store.js";
+import { state, on, enter, login, logout, may, limited } from "./store.js";
 import { overview } from "./overview.js";
 import { vmPage } from "./vm.js";
 import { reportPage } from "./report.js";
+import { auditPage } from "./audit.js";
 import { confirm } from "./actions.js";
 import { drawRunning } from "./tasks.js";
 
@@ -21,6 +22,7 @@ function drawTop() {
     me && h("span", { class: "link " + link, role: "status" }, { live: "live", lost: "connection lost", connecting: "connecting" }[link]),
     me && h("span", { class: "who", title: me.expires ? "until " + new Date(me.expires).toLocaleString() : "" }, me.by === "socket" ? "local" : `${me.name} (${me.role}${me.vms ? " of " + me.vms.join(", ") : ""})`),
     me && h("a", { href: "#/report", id: "report" }, "Report"),
+    may("admin") && !limited() && h("a", { href: "#/audit", id: "audit" }, "Audit"),
     h("a", { href: "manual/", target: "_blank", id: "manual" }, "Manual"),
     h("button", { type: "button", class: "quiet", id: "help", onclick: help, "aria-label": "Keyboard shortcuts" }, "?"),
     me && me.by === "token" && h("button", { type: "button", class: "quiet", id: "logout", onclick: () => logout().catch((e) => toast(e.message, true)) }, "Log out"));
@@ -62,7 +64,7 @@ function route() {
   const [, name, tab] = /^#\/vm\/([^/]+)\/?(.*)$/.exec(location.hash) || [];
   const root = $("main"), report = /^#\/report\/?(.*)$/.exec(location.hash);
   try {
-    page = report ? reportPage(root, report[1]) : name ? vmPage(root, decodeURIComponent(name), tab) : overview(root);
+    page = location.hash === "#/audit" ? auditPage(root) : report ? reportPage(root, report[1]) : name ? vmPage(root, decodeURIComponent(name), tab) : overview(root);
   } catch {
     location.hash = "#/"; // an address that is none
     return;

@@ -52,7 +52,7 @@ export function lastDays(changed) {
   };
 }
 
-const table = (headings, rows) => h("div", { class: "scroll" },
+export const table = (headings, rows) => h("div", { class: "scroll" },
   h("table", {}, h("thead", {}, h("tr", {}, headings.map((x) => h("th", { scope: "col" }, x)))), h("tbody", {}, rows.map((row) => h("tr", {}, row.map((x) => h("td", {}, x)))))));
 
 const pauseTexts = { failover: "It lost its primary, and failed over to ", "backup-lost": "It lost a backup, and continued on ", move: "It moved to " };

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// shownArguments are those whose values can't be secrets. Of all others, the audit trail has only the name.
+var shownArguments = strings.Fields(`archive as at bytes card evacuation force host image keep name node off path paths revoke role seconds size slot snapshot time to vm vms volume`)
+
+// tokenSecret finds a whole token that somebody has given in place of a name.
+var tokenSecret = regexp.MustCompile(`(` + regexp.QuoteMeta(tokenPrefix) + `\w*)\.\w*`)
+
+// summarize describes a request in one bounded line without secrets, and names the VM that it concerns.
+func summarize(r *http.Request, body []byte) (text, vm string) {
+	var arguments map[string]any
+	_ = json.Unmarshal(body, &arguments) // the route refuses a body that is not JSON
+	text = fmt.Sprintf("%.10s %.160s", r.Method, r.URL.EscapedPath())
+	query := r.URL.Query()
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		text = withArgument(text, name, query.Get(name))
+	}
+	for _, name := range slices.Sorted(maps.Keys(arguments)) {
+		text = withArgument(text, name, arguments[name])
+		if r.URL.Path == "/v1/vms" && strings.EqualFold(name, "name") {
+			vm, _ = arguments[name].(string)
+		}
+	}
+	if rest, ok := strings.CutPrefix(r.URL.Path, "/v1/vms/"); ok {
+		vm, _, _ = strings.Cut(rest, "/")
+	}
+	if !plainWord.MatchString(vm) {
+		vm = ""
+	}
+	return tokenSecret.ReplaceAllString(text, "$1"), tokenSecret.ReplaceAllString(vm, "$1")
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:+@-]{1,64}$`)
+
+// withArgument adds an argument to a summary that has room for it.
+func withArgument(text, name string, value any) string {
+	const maxSummary = 400
+	if len(text) >= maxSummary || value == nil || value == "" || value == 0.0 || !plainWord.MatchString(name) {
+		return text
+	}
+	name = strings.ToLower(name)
+	shown, isShown := fmt.Sprint(value), slices.Contains(shownArguments, name)
+	switch v := value.(type) {
+	case bool:
+		isShown = true
+	case float64:
+		shown = fmt.Sprintf("%.0f", v)
+	case map[string]any:
+		shown, isShown = strings.Join(slices.Sorted(maps.Keys(v)), " "), name == "settings"
+	}
+	switch {
+	case !isShown:
+		shown = "*"
+	case !plainWord.MatchString(shown):
+		shown = fmt.Sprintf("%.200q", shown)
+	}
+	text += " " + name + "=" + shown
+	return strings.ToValidUTF8(text[:min(len(text), maxSummary)], "")
+}

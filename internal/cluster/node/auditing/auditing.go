@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package auditing records a daemon's requests in the audit trail, and sends the trail to the other servers.
+// It does not use etcd, so it also works without a quorum.
+package auditing
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/audit"
+	"tandem/internal/cluster/controller"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
+)
+
+// Keeper keeps this machine's copy of the trail.
+type Keeper struct {
+	Noted, Saved controller.Signal
+
+	local   *local.Host
+	records *records.Records
+	peers   *peers.Peers
+	store   *audit.Store
+	writer  *audit.Writer
+	copies  map[string]*remoteCopy // by server; only Spread uses it
+}
+
+// remoteCopy is what another server is known to have.
+type remoteCopy struct {
+	boot  string      // it may have lost its drive between two boots
+	sizes audit.Sizes // nil if it has to be asked
+}
+
+// NewKeeper connects a Keeper to the parts that it uses.
+func NewKeeper(lh *local.Host, rc *records.Records, ps *peers.Peers) *Keeper {
+	store := audit.NewStore(filepath.Join(lh.State, "audit"))
+	return &Keeper{local: lh, records: rc, peers: ps, store: store, writer: audit.NewWriter(store), copies: map[string]*remoteCopy{}}
+}
+
+// Note records a request, and logs it.
+func (k *Keeper) Note(e client.AuditEntry) {
+	if e.Host = k.records.Self(); k.writer.Note(e) {
+		k.Noted.Raise()
+		k.local.Log.Info("audit", "kind", e.Kind, "by", e.By, "from", e.From, "request", e.Request, "status", e.Status)
+	}
+}
+
+// Save writes the new entries to this machine's drive.
+func (k *Keeper) Save(context.Context) error {
+	defer k.Saved.Raise()
+	return k.writer.Save()
+}
+
+// List answers GET /v1/audit.
+func (k *Keeper) List(_ context.Context, query url.Values) ([]client.AuditEntry, error) {
+	if set := k.records.Settings(); set != nil && set.Witness {
+		return nil, api.Refuse("a witness has no copy of the audit trail: run this on a server")
+	}
+	q, err := audit.ParseQuery(query)
+	if err != nil {
+		return nil, api.Fail(http.StatusBadRequest, err)
+	}
+	return k.store.List(q, k.writer.Unsaved())
+}
+
+// Sizes tells another machine what this one has.
+func (k *Keeper) Sizes(context.Context) (audit.Sizes, error) { return k.store.Sizes() }
+
+// Receive takes a piece from another machine.
+func (k *Keeper) Receive(_ context.Context, p audit.Piece) (struct{}, error) {
+	return struct{}{}, k.store.Add(p)
+}
+
+// Spread sends each other server what it lacks. It makes no request while they are known to have everything.
+func (k *Keeper) Spread(ctx context.Context) error {
+	own, err := k.store.Sizes()
+	if len(own) == 0 {
+		return err
+	}
+	s := k.records.Newest()
+	servers := slices.DeleteFunc(k.records.SnapshotPeers(s), func(h client.Node) bool { return h.Release < client.Release09 })
+	errs := make([]error, len(servers))
+	var sending sync.WaitGroup
+	for i, server := range servers {
+		alive, up := s.Alive[server.Name]
+		known := k.copies[server.Name]
+		if known == nil || up && known.boot != alive.Boot {
+			known = &remoteCopy{boot: alive.Boot}
+			k.copies[server.Name] = known
+		}
+		sending.Go(func() {
+			if err := k.send(ctx, server, own, known); err != nil {
+				if known.sizes = nil; up {
+					errs[i] = err
+				}
+			}
+		})
+	}
+	sending.Wait()
+	return errors.Join(errs...)
+}
+
+func (k *Keeper) send(ctx context.Context, server client.Node, own audit.Sizes, known *remoteCopy) error {
+	by := k.peers.PeerClient(server, peers.OrderTime)
+	defer by.CloseIdleConnections()
+	if known.sizes == nil {
+		var told audit.Sizes
+		if err := k.peers.AskBy(ctx, by, server, "GET", "audit", nil, &told); err != nil {
+			return err
+		}
+		known.sizes = audit.Sizes{}
+		maps.Copy(known.sizes, told)
+	}
+	for segment, size := range own {
+		if known.sizes[segment] >= size {
+			continue
+		}
+		p, err := k.store.Read(segment, known.sizes[segment])
+		if err == nil {
+			err = k.peers.AskBy(ctx, by, server, "POST", "audit", p, nil)
+		}
+		if err != nil {
+			return err
+		}
+		known.sizes[segment] = size
+	}
+	return nil
+}
