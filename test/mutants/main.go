@@ -7,7 +7,8 @@
 //
 // A mutant is a replacement of text in one source file, which must be there exactly
 // once. The tree is not touched: the file with the bug goes to the compiler by
-// go test -overlay. A mutant that survives its test, or doesn't compile, is a failure.
+// go test -overlay. A mutant that survives its test, or doesn't compile, is a failure,
+// and so is one whose test also fails without it.
 package main
 
 import (
@@ -23,6 +24,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -81,7 +83,7 @@ const (
 	caught   verdict = "caught"
 	skipped  verdict = "skipped" // its test cannot run on this host
 	survives verdict = "SURVIVES"
-	broken   verdict = "BROKEN" // it does not compile, or its test does not exist or does not end
+	broken   verdict = "BROKEN" // it does not compile, or its test does not exist, does not end or fails without it
 )
 
 // huntAll hunts as many mutants at a time as there are CPUs, and counts the verdicts.
@@ -109,8 +111,25 @@ func huntAll(chosen []mutant) map[verdict]int {
 	return count
 }
 
-// hunt runs the test against the mutant. The error says why it is broken.
+// controls has the outcome of each test without a bug, by a mutant that changes nothing. Many mutants share a test.
+var controls sync.Map
+
+// hunt runs the test without the bug, and then with it. The error says why the mutant is broken.
 func (m mutant) hunt() (verdict, error) {
+	harmless := mutant{pkg: m.pkg, run: m.run, args: m.args}
+	control, _ := controls.LoadOrStore(harmless, sync.OnceValues(harmless.test))
+	switch v, err := control.(func() (verdict, error))(); v {
+	case survives:
+		return m.test()
+	case caught:
+		return broken, errors.New("its test also fails without the bug: repair the test")
+	default:
+		return v, err
+	}
+}
+
+// test builds and runs the mutant's test.
+func (m mutant) test() (verdict, error) {
 	dir, err := os.MkdirTemp("", "mutant")
 	if err != nil {
 		return broken, err
@@ -160,6 +179,9 @@ func whyNotCaught(output []byte) (verdict, error) {
 
 // overlay writes the mutant and what tells the go command of it.
 func (m mutant) overlay(dir string) (string, error) {
+	if m.file == "" {
+		return "", nil
+	}
 	path, err := filepath.Abs(m.file)
 	if err != nil {
 		return "", err

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -33,5 +34,23 @@ func TestLimits(t *testing.T) {
 	}
 	if _, err := (limits{cpu: time.Hour, elapsed: time.Second}).execute(".", "sleep", "3600"); !errors.Is(err, errUnfinished) {
 		t.Errorf("a program that does not run: %v", err)
+	}
+}
+
+// A test that fails anyway catches nothing.
+func TestControl(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{
+		"go.mod":    "module example\n",
+		"a_test.go": `package a; import "testing"; const bug = false; func TestRight(t *testing.T) { if bug { t.Fail() } }; func TestWrong(t *testing.T) { t.Fail() }`,
+	} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for run, want := range map[string]verdict{"TestRight": caught, "TestWrong": broken} {
+		if got, err := (mutant{file: "a_test.go", old: "false", new: "true", pkg: ".", run: run}).hunt(); got != want {
+			t.Errorf("%s: %s (%v), want %s", run, got, err, want)
+		}
 	}
 }
