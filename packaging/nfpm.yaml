@@ -42,7 +42,7 @@ contents:
   - {src: CHANGELOG.md, dst: /usr/share/doc/tandem/CHANGELOG.md, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/tandem/docs/, file_info: {mode: 0644}}
   - {src: "docs/guide/*", dst: /usr/share/doc/tandem/docs/guide/, file_info: {mode: 0644}}
-  - {src: "docs/reference/*.md", dst: /usr/share/doc/tandem/docs/reference/, file_info: {mode: 0644}}
+  - {src: "docs/reference/*", dst: /usr/share/doc/tandem/docs/reference/, file_info: {mode: 0644}}
   - {src: "docs/internals/*.md", dst: /usr/share/doc/tandem/docs/internals/, file_info: {mode: 0644}}
 scripts:
   postinstall: packaging/reload.sh
