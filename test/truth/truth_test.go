@@ -69,7 +69,24 @@ func simulateAll(t *testing.T, list []Scenario, what string) {
 	}
 }
 
-// The scenarios that also run on real daemons end as their file says.
+// Each of these scenarios needs one rule of the status, which a small sample of all scenarios would seldom reach.
+func TestRareFaults(t *testing.T) {
+	tier.Long(t)
+	for name, text := range map[string]string{
+		"remembered":  ": start; mac@b move; stop start",
+		"own-host":    "tag=guest witness=outside told: vlan@a start; failover",
+		"barred":      ": start; mac@b move",
+		"third-party": "tag=card witness=outside: start; vlan@a",
+		"own-tags":    "tag=guest witness=outside deaf: start; vlan@a",
+		"duplicate":   ": start; duplicate",
+		"unknown":     "port: start; service; stop start",
+		"repaired":    "tag=card dhcp deaf told evpn: address start; vlan@b; repair",
+	} {
+		t.Run(name, func(t *testing.T) { simulate(t, text, nil) })
+	}
+}
+
+// The scenarios that also run with real guests end as their file says.
 func TestSample(t *testing.T) {
 	tier.Long(t)
 	for _, e := range Sample() {
