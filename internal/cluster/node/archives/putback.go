@@ -19,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/tasks"
 	"tandem/internal/cluster/registry"
+	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image/guestfiles"
 	"tandem/internal/image/putback"
 	"tandem/internal/services/archive"
@@ -59,6 +60,9 @@ func (rw *Rewinder) PutBack(ctx context.Context, vm string, q client.PutBackRequ
 	err = rw.Tasks.Do(ctx, tasks.Request{Kind: client.TaskPutBack, VM: vm, Made: v.Made, Text: fmt.Sprintf(form, vm, text(archive.MillisOf(q.Time))),
 		Locks: registry.Locks{Changes: vm + "/files", Reads: vm}, Work: w, Accept: w.accept})
 	if report := w.report.Load(); report != nil {
+		if v.Spec.OnCheckFailure == vmspec.Reboot && !s.Noted.SilencesVM(vm, time.Now()) && (q.DryRun || report.Error != "") { // more work will follow
+			report.Warnings = append(report.Warnings, fmt.Sprintf("%s is reset if its service stays stopped while no put-back runs: first run tandem mute %[1]s --for 1h --reason put-back", vm))
+		}
 		return report, nil
 	}
 	return nil, err
