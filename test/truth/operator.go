@@ -136,6 +136,7 @@ func (s *simulation) command(a Action) {
 				s.mute(c.ID, 0)
 			}
 		}
+		s.look()
 	case Rollback:
 		restore := s.Etcd.Backup()
 		s.happen(Reboot)
@@ -167,7 +168,7 @@ func (s *simulation) change(q client.VMChange) error {
 
 func (s *simulation) mute(id string, d time.Duration) {
 	_ = s.ask(func(ctx context.Context, api *client.Client) error {
-		_, err := api.Mute(ctx, id, client.MuteRequest{Seconds: int64(d.Seconds())})
+		_, err := api.Mute(ctx, id, client.MuteRequest{Reason: "planned work", Seconds: int64(d.Seconds())})
 		return err
 	})
 }

@@ -29,8 +29,9 @@ type diary struct {
 	writes  uint64            // that were acknowledged
 	owner   *machines.Replica // the copy that has last served
 	// takeovers counts the failovers and moves. A host that loses its power may take the last ones with it.
-	takeovers int
-	lostPower bool
+	takeovers    int
+	lostPower    bool
+	misaddressed int // for how many seconds the guest's address has been wrong or shared
 }
 
 // keepDiary has the client write once a second.
@@ -59,7 +60,20 @@ func (s *simulation) keepDiary() {
 	if s.primary != none && (s.undecidable() != "" || now.state == client.StateDown && s.hidden(s.primary) != "") || s.hungAgent || s.info.GuestAnswers.Accepted {
 		now.state = client.StateUnobserved
 	}
+	if s.addressIsHidden() {
+		now.state = client.StateUnobserved
+	}
 	s.began, s.seconds = cmp.Or(s.began, time.Now()), append(s.seconds, now)
+}
+
+// addressIsHidden is called once a second. The hosts need up to a minute to find a fault of the guest's address, and a mute says that it is intended.
+func (s *simulation) addressIsHidden() bool {
+	if !s.lan.moved && !s.lan.duplicated {
+		s.misaddressed = 0
+		return false
+	}
+	s.misaddressed++
+	return s.misaddressed < 60 || s.hasMuted()
 }
 
 // isSteady reports whether the client's experience is the same all around a second.

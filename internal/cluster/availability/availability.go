@@ -43,7 +43,7 @@ type Weight uint8
 const (
 	Inferred Weight = iota // from the status, or from what came before and after
 	Seen                   // by the server's own tests
-	Certain                // clients were not served, although a test on the guest's own host may have passed
+	Certain                // clients were not served, although some server's test may have passed
 )
 
 // Span is a stretch of time in one state. It is stored, so its names are a format.

@@ -72,6 +72,10 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, client.Cause(condition.CutOff)
 	case i.Conditions.Has(condition.CardUnplugged) && i.Conditions.Has(condition.GuestSilent): // no address is tested then
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
+	case own.Local && own.Result == Failed && i.Conditions.Has(condition.GuestSilent): // a switch may answer other servers in the guest's name
+		s.State, s.Weight, s.Cause = client.StateDown, Certain, why
+	case own.Result == Passing && i.Conditions.Unmuted().Has(condition.DuplicateAddress, condition.AddressChanged): // its clients may not find it
+		s.State = client.StateUnobserved
 	case own.Result == Passing && !own.Partial:
 		s.State, s.Weight, s.Protected, s.Cause = client.StateServed, Seen, i.Protected, byTests
 	case own.Result == Failing, own.Result == Failed && !answers, own.Result == Pending && own.Missed:
