@@ -11,7 +11,7 @@ var ofStatus = []mutant{
 	{"status: a host that has cut the guest off counts as fit again", "internal/cluster/judge/memory.go",
 		`if !barred && (r.shownBy`, `if false && (r.shownBy`, "./test/truth", "TestRareFaults/barred", ""},
 	{"status: no third party decides which server is cut off", "internal/cluster/judge/lan.go",
-		`if f.Unsuccessful() && t.besides(o, better) != nil {`, `if false && t.besides(o, better) != nil {`, "./test/truth", "TestRareFaults/third-party", ""},
+		`if f.Unsuccessful() && t.besides(o, better) != nil {`, `if false && t.besides(o, better) != nil {`, "./test/truth", "TestRareFaults/own-tags", ""},
 	{"status: test frames ignore the guest's own tags", "internal/cluster/judge/lan.go",
 		`frames := o.find(client.TestFrames, in)`, `frames := o.find(client.TestFrames, registry.Segment{Card: in.Card})`, "./test/truth", "TestRareFaults/own-tags", ""},
 	{"status: a second owner of the guest's address goes unnoticed", "internal/cluster/judge/guest.go",

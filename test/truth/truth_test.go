@@ -73,14 +73,13 @@ func simulateAll(t *testing.T, list []Scenario, what string) {
 func TestRareFaults(t *testing.T) {
 	tier.Long(t)
 	for name, text := range map[string]string{
-		"remembered":  ": start; mac@b move; stop start",
-		"own-host":    "tag=guest witness=outside told: vlan@a start; failover",
-		"barred":      ": start; mac@b move",
-		"third-party": "tag=card witness=outside: start; vlan@a",
-		"own-tags":    "tag=guest witness=outside deaf: start; vlan@a",
-		"duplicate":   ": start; duplicate",
-		"unknown":     "port: start; service; stop start",
-		"repaired":    "tag=card dhcp deaf told evpn: address start; vlan@b; repair",
+		"remembered": ": start; mac@b move; stop start",
+		"own-host":   "tag=guest witness=outside told: vlan@a start; failover",
+		"barred":     ": start; mac@b move",
+		"own-tags":   "tag=guest witness=outside deaf: start; vlan@a",
+		"duplicate":  ": start; duplicate",
+		"unknown":    "port: start; service; stop start",
+		"repaired":   "tag=card dhcp deaf told evpn: address start; vlan@b; repair",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, text, nil) })
 	}

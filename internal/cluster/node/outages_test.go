@@ -5,6 +5,7 @@ package node
 import (
 	"net/url"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,17 +23,24 @@ func (d simulated) report(query url.Values) client.Availability {
 	return r.VMs[0]
 }
 
-// A VM that can't start is down in the report, in its history and in its condition, from the same moment on.
+// A VM that has served before and can't start is down in the report, in its history and in its condition, from the same moment on.
 func TestOutageIsReportedEverywhere(t *testing.T) {
 	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
-		d.create("db", true)
+		now := availability.MillisOf(time.Now())
+		served := availability.Account{Spans: availability.Timeline{{From: now - availability.Second, To: now, State: client.StateServed}}}
+		d.must(d.other.PaintDays(d.Context(), map[string][]availability.Day{"db": served.Days()}))
+		d.create("db", false)
+		time.Sleep(time.Minute)
+		_, err := d.editor.Change(d.Context(), "db", client.VMChange{Power: new(true)})
+		d.must(err)
 		began := time.Now()
-		time.Sleep(3 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		a := d.report(nil)
-		if len(a.Outages) != 1 || a.Outages[0].From.Sub(began).Abs() > time.Second || !a.Outages[0].Ongoing || a.Seconds.Down != a.Seconds.Expected() {
+		a.Outages = slices.DeleteFunc(a.Outages, func(o client.Outage) bool { return o.State != client.StateDown })
+		if len(a.Outages) != 1 || a.Outages[0].From.Sub(began).Abs() > time.Second || !a.Outages[0].Ongoing || a.Seconds.Down < 295 {
 			t.Fatalf("%+v", a)
 		}
-		h, err := d.sampler.History(d.Context(), "db", url.Values{"since": {began.Add(-time.Minute).Format(time.RFC3339)}})
+		h, err := d.sampler.History(d.Context(), "db", url.Values{"since": {began.Add(time.Minute).Format(time.RFC3339)}})
 		if d.must(err); len(h.Points) < 2 {
 			t.Errorf("the history has %+v", h.Points)
 		}

@@ -91,6 +91,9 @@ type Outcome struct {
 
 // Step returns the evidence of the host self by VM, and the questions that are due.
 func (p *Prober) Step(self string, s *registry.Snapshot, copies []Copy, now time.Time) (map[string]registry.Evidence, []Question) {
+	if !now.After(p.now) { // a step is recognized by its time
+		now = p.now.Add(time.Nanosecond)
+	}
 	p.self, p.records, p.now, p.due, p.service = self, s, now, nil, map[string][]ServiceTest{}
 	all := p.rehearsals(copies)
 	for _, v := range s.VMs {
