@@ -18,7 +18,7 @@ func TestFeaturesMeet(t *testing.T) {
 		"cut-off":      "told: start; crash@b cable@a; repair",
 		"absent":       "told: start; stop; off@b start; poweroff; start return",
 		"dead-network": "told firewall: start; network; repair",
-		"link-down":    "told automatic: start; link-down; advice",
+		"link-down":    "told automatic: start; agent link-down; repair advice",
 		"stop-early":   "told: start twice@b twice@w full",
 		"rollback":     "told: start; rollback",
 		"no-quorum":    "told: start; off@w halt@b daemon@a",

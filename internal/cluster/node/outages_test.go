@@ -26,11 +26,12 @@ func (d simulated) report(query url.Values) client.Availability {
 // A VM that has served before and can't start is down in the report, in its history and in its condition, from the same moment on.
 func TestOutageIsReportedEverywhere(t *testing.T) {
 	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
+		d.create("db", false)
+		time.Sleep(time.Second)
 		now := availability.MillisOf(time.Now())
 		served := availability.Account{Spans: availability.Timeline{{From: now - availability.Second, To: now, State: client.StateServed}}}
 		d.must(d.other.PaintDays(d.Context(), map[string][]availability.Day{"db": served.Days()}))
-		d.create("db", false)
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute)
 		_, err := d.editor.Change(d.Context(), "db", client.VMChange{Power: new(true)})
 		d.must(err)
 		began := time.Now()
