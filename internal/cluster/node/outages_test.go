@@ -32,8 +32,10 @@ func TestOutageIsReportedEverywhere(t *testing.T) {
 		served := availability.Account{Spans: availability.Timeline{{From: now - availability.Second, To: now, State: client.StateServed}}}
 		d.must(d.other.PaintDays(d.Context(), map[string][]availability.Day{"db": served.Days()}))
 		time.Sleep(2 * time.Minute)
-		_, err := d.editor.Change(d.Context(), "db", client.VMChange{Power: new(true)})
-		d.must(err)
+		s := d.load()
+		v := s.VMs[0]
+		v.Power, v.Revision = true, v.Revision+1
+		d.must(d.other.SaveVM(d.Context(), s, v))
 		began := time.Now()
 		time.Sleep(5 * time.Minute)
 		a := d.report(nil)
