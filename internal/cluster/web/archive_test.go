@@ -57,8 +57,8 @@ func (f *fake) listing(r *http.Request) (any, error) {
 func (f *fake) putBack(_ context.Context, q client.PutBackRequest) (r client.PutBackReport, _ error) {
 	r.Restore, r.Added, r.Bytes = 1, 1, 3<<20
 	r.Paths = []client.PutBackPath{{Path: q.Path, Why: []string{"content", "mode"}}, {Path: "/<b>etc/ransom", Why: []string{"added"}}}
-	if !q.DryRun {
-		r.Undo, r.Warnings = f.began, []string{fmt.Sprintf("branch %q, removes %v, undoes %v", q.Branch, q.RemoveAdded, q.Time.Equal(f.began))}
+	if r.Path, r.Warnings = "/resolved", []string{"it is open for writing"}; !q.DryRun {
+		r.Undo, r.Warnings = f.began, []string{fmt.Sprintf("branch %q, removes %v, undoes %v, forces %v, %s", q.Branch, q.RemoveAdded, q.Time.Equal(f.began), q.Force, q.Path)}
 	}
 	return r, nil
 }
@@ -67,14 +67,15 @@ func (f *fake) putBack(_ context.Context, q client.PutBackRequest) (r client.Put
 func putFileBack(b *browser) {
 	b.click("#files tbody .put-back")
 	b.shows("dialog", "/<b>etc/ransom")
+	b.click("#ask-force")
 	b.shot("archive-put-back")
 	b.click("#ask-yes")
-	b.shows("#put-back", `branch "1", removes false, undoes false`)
+	b.shows("#put-back", `branch "1", removes false, undoes false, forces true`)
 	b.shot("archive-put-back-done")
 	b.click("#put-back-undo")
 	b.shows("dialog", "(content, mode)")
 	b.click("#ask-yes")
-	b.shows("#put-back", `branch "", removes true, undoes true`)
+	b.shows("#put-back", `branch "", removes true, undoes true, forces false, /resolved`)
 }
 
 // browseFiles enters a directory, finds the links of its downloads, puts a file back, and follows a link that leads nowhere.

@@ -22,7 +22,7 @@ export function putBackPanel(vm) {
 
   function tell(q, r, success) {
     put(element, h("p", { class: r.error ? "note bad" : "note" }, r.error || success, " ",
-      r.undo && button("put-back-undo", `Undo: back to ${when(new Date(r.undo))} …`, "operate", () => start({ path: q.path, time: r.undo, remove_added: true }))), lines(r.warnings || []));
+      r.undo && button("put-back-undo", `Undo: back to ${when(new Date(r.undo))} …`, "operate", () => start({ path: r.path || q.path, time: r.undo, remove_added: true }))), lines(r.warnings || []));
   }
 
   async function run(q) {
@@ -32,9 +32,10 @@ export function putBackPanel(vm) {
     const answer = await confirm({ title: `Put ${q.path} back as it was at ${then}?`, bad: true, yes: "Put back",
       text: [`This writes ${paths(plan.restore)} with ${bytes(plan.bytes)} into the running guest. The archive keeps the present files, so you can undo it.`],
       fields: [lines(plan.paths.map((p) => `${p.path}  (${p.why.join(", ")})`), plan.restore + plan.added), lines(plan.warnings || []),
-        h("label", { class: "check" }, h("input", { type: "checkbox", name: "remove", id: "ask-remove", checked: q.remove_added }), `also remove what was added since: ${paths(plan.added)}`)].filter(Boolean) });
+        h("label", { class: "check" }, h("input", { type: "checkbox", name: "remove", id: "ask-remove", checked: q.remove_added }), `also remove what was added since: ${paths(plan.added)}`),
+        plan.warnings && h("label", { class: "check" }, h("input", { type: "checkbox", name: "force", id: "ask-force" }), "also replace files that are open for writing, and lose what is written to them afterwards (--force)")].filter(Boolean) });
     if (!answer) return;
-    const r = await request(`Putting ${q.path} back. The task continues if you leave this page.`, { ...q, remove_added: !!answer.remove });
+    const r = await request(`Putting ${q.path} back. The task continues if you leave this page.`, { ...q, remove_added: !!answer.remove, force: !!answer.force || undefined });
     tell(q, r, `Put back ${paths(r.restore)} as of ${then}, and checked the result.` + (r.added > 0 ? ` ${answer.remove ? "Removed" : "Kept"} what was added since: ${paths(r.added)}.` : ""));
   }
 
