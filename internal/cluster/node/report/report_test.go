@@ -50,7 +50,9 @@ func TestJournal(t *testing.T) {
 		if k.trackOf(client.VM{Name: "db"}).Note(s, k.looked) {
 			k.changed()
 		}
-		k.KeepJournal(t.Context())
+		if err := k.KeepJournal(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
 	look(0)
 	path := filepath.Join(parts.Local.State, journalFile)
