@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 		b[i] = 1
 	}
 	fmt.Println("ready")
-	select {}
+	time.Sleep(time.Hour) // the runtime would take an empty select for a deadlock, and end the process
 }
 
 // A process that is killed closes its files while its memory is still there, in the
