@@ -41,7 +41,7 @@ func auditCommand() *cobra.Command {
 		})
 	c.Long = c.Short + ".\n\nThe audit trail has changes, refusals, logins and each look into a guest. Every server keeps a copy,\n" +
 		"which also covers VMs that were deleted and servers that are lost."
-	c.Example = "  tandem audit db\n  tandem audit --by alice --since '7d ago'\n  tandem audit --kind refusal --output json"
+	c.Example = "  tandem audit db\n  tandem audit --by alice --since '7d ago'\n  tandem audit --kind refusal --format json"
 	c.Flags().StringVar(&q.By, "by", "", "only users and tokens whose name contains this")
 	c.Flags().StringVar((*string)(&q.Kind), "kind", "", "only one kind of entry: change, look, login or refusal")
 	c.Flags().StringVar(&since, "since", "", "only from this time, such as '2h ago' or 'yesterday 23:10'")
