@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/google/uuid"
@@ -23,6 +24,7 @@ import (
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/host"
+	"tandem/internal/host/confine"
 	"tandem/internal/host/control"
 	"tandem/internal/host/process"
 	"tandem/internal/host/site"
@@ -40,6 +42,7 @@ type replicaFlags struct {
 	diskSize   string
 	tls        string
 	arbiter    string
+	etcdKey    string
 	listen     string // own address
 	dial       string // of the primary
 	console    string
@@ -113,6 +116,7 @@ func replicaRole(role string, needs []string, run func(context.Context, *replica
 	fs.StringVar(&f.diskSize, "disk-size", "", "size of the disk, for when the server cannot be asked for it")
 	fs.StringVar(&f.tls, "tls", "", "directory with ca.pem, replica.pem and replica.key")
 	fs.StringVar(&f.arbiter, "arbiter", "", "arbiter that prevents split brain: a directory on shared storage, or etcd:FILE with a file that tandem node maintains")
+	fs.StringVar(&f.etcdKey, "etcd-key", "", "path of this VM's own certificate and key for etcd, without .pem and .key; default: those that etcd:FILE names")
 	fs.StringVar(&f.console, "console", "", "file to append the console output to")
 	fs.StringVar(&f.events, "events", "", "file to append events to, one JSON object per line")
 	fs.StringVar(&f.control, "control", "", "path of the control socket")
@@ -240,9 +244,9 @@ func (f *replicaFlags) describe() (c process.Copy, err error) {
 	if vm.Loader != nil {
 		vm.Loader.Keep, vm.Loader.Disks = f.keep, site.DiskDir(f.disks)
 	}
-	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
+	c = process.Copy{VM: vm.Described(), Engine: e.Engine, Replica: replicaConfig(f.vm.Spec), Arbiter: f.arbiter, OpenEtcd: f.openEtcd, TLS: f.tls, Owner: f.owner, Listen: f.listen, Dial: f.dial, Additional: f.additional,
 		Rehearse: f.rehearse, TestFrames: f.testFrames, Ended: func(last event.Seq) { f.last = last },
-		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.confine.enter, Log: diagnostics()}
+		Console: f.console, Events: f.events, Control: f.control, Result: f.result, Snapshots: f.keep, Disks: site.DiskDir(f.disks), Resume: f.resume, Generation: f.generation, Confine: f.enterSandbox, Log: diagnostics()}
 	c.Urgent, c.Replica.FollowsTimeout = vmspec.TimersOf(f.vm.Spec).Urgent, f.follows
 	c.HostCPUs, _ = vmspec.HostCPUs(f.vm.Spec) // it has been checked
 	if c.Machine.Checkpoints = c.Machine.Checkpoints || f.checkpoints; c.Machine.Checkpoints {
@@ -277,4 +281,17 @@ func (f *replicaFlags) build() (assemble.VM, error) {
 	return f.vm.Build(img)
 }
 
-func openEtcd(path, vm string) (process.Arbiter, error) { return etcd.OpenArbiter(path, vm) }
+func (f *replicaFlags) openEtcd(path, vm string) (process.Arbiter, error) {
+	a, err := etcd.OpenArbiter(path, vm)
+	if err == nil && f.etcdKey != "" {
+		a.Via = etcd.As{Pair: etcd.KeyPair(f.etcdKey)}
+	}
+	return a, err
+}
+
+func (f *replicaFlags) enterSandbox(n confine.Needs) error {
+	if f.etcdKey != "" { // the daemon replaces the files
+		n.Read = append(n.Read, filepath.Dir(f.etcdKey))
+	}
+	return f.confine.enter(n)
+}

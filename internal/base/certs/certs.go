@@ -59,7 +59,9 @@ type CA struct {
 }
 
 // NewCA makes a CA; name is for people.
-func NewCA(name string) (*CA, error) {
+func NewCA(name string) (*CA, error) { return newCA(name) }
+
+func newCA(name string, units ...string) (*CA, error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
 		return nil, err
@@ -69,7 +71,7 @@ func NewCA(name string) (*CA, error) {
 		return nil, err
 	}
 	t.IsCA, t.BasicConstraintsValid = true, true // and its successors may come between: see Vouch
-	t.KeyUsage = x509.KeyUsageCertSign
+	t.KeyUsage, t.Subject.OrganizationalUnit = x509.KeyUsageCertSign, units
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("make the CA %q: %w", name, err)
@@ -138,7 +140,7 @@ func (ca *CA) sign(name string, key any, life time.Duration, hosts []string, add
 	return encode(certBlock, der), nil
 }
 
-// Sign issues a certificate for the key of a request, so that the key never leaves
+// Sign issues a host's certificate for the key of a request, so that the key never leaves
 // its host. Nothing else is taken from the request.
 func (ca *CA) Sign(request []byte, life time.Duration, name string, addrs ...net.IP) ([]byte, error) {
 	block, _ := pem.Decode(request)
@@ -152,7 +154,7 @@ func (ca *CA) Sign(request []byte, life time.Duration, name string, addrs ...net
 	if err != nil {
 		return nil, fmt.Errorf("the certificate request is damaged: %w", err)
 	}
-	return ca.sign(name, csr.PublicKey, life, []string{name}, addrs)
+	return ca.sign(name, csr.PublicKey, life, []string{name, HostName}, addrs)
 }
 
 // Request makes a key, and the request for its certificate.

@@ -174,6 +174,13 @@ func (c *Client) swap(ctx context.Context, s *registry.Snapshot, key string, v a
 func (c *Client) swapIf(ctx context.Context, s *registry.Snapshot, also []clientv3.Cmp, key string, v any, more ...clientv3.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	if holder, ok := v.(registry.SecretHolder); ok {
+		sealed, err := registry.ChangeSecrets(holder, s.Trust.Seal)
+		if err != nil {
+			return err
+		}
+		v, also = sealed, append(also, sameTrust(s))
+	}
 	op := clientv3.OpDelete(key)
 	if v != nil {
 		op = clientv3.OpPut(key, keepUnknown(s.Stored[key], v))
@@ -213,12 +220,16 @@ func (c *Client) SaveTrust(ctx context.Context, s *registry.Snapshot, t registry
 			more = append(more, clientv3.OpDelete(fencesKey+name))
 		}
 	}
-	return c.swap(ctx, s, root+"trust/ca", t, more...)
+	return c.swap(ctx, s, trustKey, t, more...)
 }
 
 // CreateVM makes a VM; it fails if there is one of that name.
 func (c *Client) CreateVM(ctx context.Context, s *registry.Snapshot, v client.VM, secrets registry.Secrets) error {
 	if err := s.Free(v.Name); err != nil {
+		return err
+	}
+	secrets, err := registry.ChangeSecrets(secrets, s.Trust.Seal) // if a rotation overtakes this, the VM's start replaces them
+	if err != nil {
 		return err
 	}
 	return c.swap(ctx, s, root+"vms/"+v.Name, v,

@@ -96,8 +96,7 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	}
 	c.ClientTLSInfo = transport.TLSInfo{CertFile: cfg.Cert, KeyFile: cfg.Key, TrustedCAFile: cfg.CA, ClientCertAuth: true}
 	c.PeerTLSInfo = c.ClientTLSInfo
-	// A host may be reached by another address than its connections come from. Who has a
-	// certificate of the CA is a host of the cluster, wherever it calls from.
+	// A host's connections may come from another address than the one at which it is reached.
 	c.PeerTLSInfo.SkipClientSANVerify = true
 	c.TickMs, c.ElectionMs = heartbeatMs, max(electionMs, uint(cfg.Election.Milliseconds()))
 	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, history
@@ -112,7 +111,7 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	c.ForceNewCluster = cfg.Alone
 	var guard removalGuard
 	c.GRPCAdditionalServerOptions = guard.options()
-	if err := markStarting(cfg.Dir); err != nil {
+	if err := errors.Join(markStarting(cfg.Dir), secure(c, cfg)); err != nil {
 		return nil, fmt.Errorf("start etcd: %w", err)
 	}
 	e, err := embed.StartEtcd(c)

@@ -151,7 +151,7 @@ func TestRemoveDead(t *testing.T) {
 
 // askToJoin takes only the first step of a join: it has a host admitted.
 func askToJoin(tok client.JoinToken, h *local.Settings, request []byte) error {
-	body, _ := json.Marshal(map[string]any{"secret": tok.Secret, "name": h.Name, "address": h.Address, "peer": h.PeerURL(), "request": request})
+	body, _ := json.Marshal(map[string]any{"secret": tok.Secret, "name": h.Name, "address": h.Address, "peer": h.PeerURL(), "request": request, "release": client.CurrentRelease})
 	caller := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	resp, err := caller.Post("https://"+tok.Join[0]+"/v1/join", "application/json", bytes.NewReader(body))
 	if err != nil {

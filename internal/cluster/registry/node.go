@@ -4,6 +4,8 @@ package registry
 
 import (
 	"time"
+
+	"tandem/internal/base/seal"
 )
 
 // Trust says by which CAs nodes know each other. The first one issues; others are those
@@ -13,6 +15,11 @@ type Trust struct {
 	CA      []byte    `json:"ca"`                // PEM, as all others
 	Vouched []byte    `json:"vouched,omitempty"` // the first, signed by the one before it, and so on
 	Since   time.Time `json:"since"`
+
+	// SealKey encrypts the secrets in the records. It is empty until the first rotation after an upgrade to release 0.9.
+	SealKey seal.PublicKey `json:"seal_key,omitempty"`
+	// NextSealKey was made with the first CA. It replaces SealKey when all servers that are up have its private key.
+	NextSealKey seal.PublicKey `json:"next_seal_key,omitempty"`
 }
 
 // Alive is what a node says of itself while it is heard.

@@ -2,8 +2,8 @@
 
 // Package archives keeps the history of a cluster's VMs in their archives, and makes VMs and files from it.
 //
-// The host of a VM's primary ships its history (package ship), and reports in its heartbeat how far that has come. Any host can
-// read an archive (package rewind). The keys and the credentials are in etcd.
+// The host of a VM's primary ships its history (package ship), and reports in its heartbeat how far that has come. Any server can
+// read an archive (package rewind). The keys and the credentials are in etcd, where only servers can read them.
 package archives
 
 import (
@@ -20,8 +20,10 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
@@ -43,8 +45,25 @@ func NewCatalog(rc *records.Records) *Catalog { return &Catalog{records: rc} }
 // answerTime is how long requests to a bucket are repeated while somebody waits for an answer.
 const answerTime = 30 * time.Second
 
+// unsealed returns a clone of the records in which the secrets of the archives are decrypted, as far as this machine can.
+func unsealed(rc *records.Records, s *registry.Snapshot) *registry.Snapshot {
+	if len(s.Archives) == 0 {
+		return s
+	}
+	s = s.Clone()
+	for name, r := range s.Archives {
+		s.Archives[name], _ = registry.ChangeSecrets(r, rc.OpenSecret) // open reports it
+	}
+	return s
+}
+
+var errSealed = api.Fail(http.StatusConflict, local.ErrSealed)
+
 // open returns the archive of a record, without looking at it. asOf may be zero.
 func open(r registry.Archive, asOf time.Time) (*archive.Archive, error) {
+	if slices.ContainsFunc([]string{r.Key, r.SecretKey, r.Proxy}, seal.IsSealed) {
+		return nil, errSealed
+	}
 	return archive.At(archive.Place{Address: r.Address, Credentials: archive.Credentials{ID: r.AccessKey, Secret: r.SecretKey},
 		Proxy: r.Proxy, CA: r.CA, UploadRate: r.UploadRate, DownloadRate: r.DownloadRate, AsOf: asOf}, r.Key)
 }
@@ -55,6 +74,7 @@ func (ct *Catalog) Add(ctx context.Context, q client.ArchiveRequest) (client.Arc
 	if err != nil {
 		return client.Archive{}, err
 	}
+	s = unsealed(ct.records, s)
 	r, name, err := prepare(archive.RetryFor(ctx, answerTime), s, q)
 	if err != nil {
 		return client.Archive{}, explainOpening(q, err)
@@ -228,6 +248,7 @@ func (ct *Catalog) List(ctx context.Context) ([]client.Archive, error) {
 	if err != nil {
 		return nil, err
 	}
+	s = unsealed(ct.records, s)
 	list := []client.Archive{}
 	for _, name := range slices.Sorted(maps.Keys(s.Archives)) {
 		list = append(list, describe(s, name))
@@ -240,7 +261,7 @@ func (ct *Catalog) load(ctx context.Context, name string) (*etcd.Client, *regist
 	if err != nil {
 		return nil, nil, registry.Archive{}, err
 	}
-	r, exists := s.Archives[name]
+	r, exists := unsealed(ct.records, s).Archives[name]
 	if !exists {
 		err = api.Failf(http.StatusNotFound, "there is no archive %.80q: tandem archive list shows the archives", name)
 	}
@@ -256,6 +277,8 @@ func (ct *Catalog) Confirm(ctx context.Context, name string, q client.ArchiveKey
 	switch key, err := archive.ParseKey([]byte(q.Key)); {
 	case err != nil:
 		return struct{}{}, api.Fail(http.StatusBadRequest, err)
+	case seal.IsSealed(r.Key):
+		return struct{}{}, errSealed
 	case key.Text() != r.Key:
 		return struct{}{}, api.Refuse("this is the key of another archive: repeat 'tandem archive add' to see that of %s again", name)
 	}
@@ -271,6 +294,9 @@ func (ct *Catalog) Remove(ctx context.Context, name string) (struct{}, error) {
 	}
 	if vms := describe(s, name).VMs; len(vms) > 0 {
 		return struct{}{}, api.Failf(http.StatusConflict, "%s still writes to %s: first run tandem set %s --archive none", strings.Join(vms, ", "), name, vms[0])
+	}
+	if !r.Confirmed && seal.IsSealed(r.Key) && ct.records.Settings().Witness { // it can't see whether there is a history
+		return struct{}{}, errSealed
 	}
 	if held, err := ct.VMs(ctx, name, nil); !r.Confirmed && err == nil && len(held) > 0 {
 		return struct{}{}, api.Failf(http.StatusConflict, "the cluster may have the only copy of the key of %s, and its history would be lost: "+

@@ -120,7 +120,7 @@ func (w *reading) open(ctx context.Context) error {
 	}
 	_, s, err := w.rw.Records.Load(ctx)
 	if err == nil {
-		w.source, err = sourceOf(ctx, s, w.Of, w.At)
+		w.source, err = sourceOf(ctx, unsealed(w.rw.Records, s), w.Of, w.At)
 	}
 	return err
 }

@@ -39,7 +39,7 @@ func awaitPresent(ctx context.Context, rc *records.Records, vm string) error {
 		if err != nil {
 			return err
 		}
-		return checkPresent(ctx, s, v, time.Now())
+		return checkPresent(ctx, unsealed(rc, s), v, time.Now())
 	})
 	if err == nil || ctx.Err() != nil {
 		return err

@@ -120,7 +120,7 @@ func (t *target) resume() {
 func (sh *Shipper) Keep(ctx context.Context, s *registry.Snapshot) {
 	sh.keeping.Lock()
 	defer sh.keeping.Unlock()
-	sh.keepTargets(ctx, s)
+	sh.keepTargets(ctx, unsealed(sh.records, s))
 	for vm, old := range sh.sessions {
 		if p, alive := sh.table.ReplicaOf(vm); !alive || p.Token != old.token {
 			old.retired.Store(true) // it takes the rest of the log first

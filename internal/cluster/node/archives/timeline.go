@@ -49,7 +49,7 @@ func (ct *Catalog) Timeline(ctx context.Context, vm string, query url.Values) (c
 		return client.Timeline{}, err
 	}
 	ctx = archive.RetryFor(ctx, answerTime)
-	src, err := sourceOf(ctx, s, vm, in)
+	src, err := sourceOf(ctx, unsealed(ct.records, s), vm, in)
 	if err != nil {
 		return client.Timeline{}, err
 	}

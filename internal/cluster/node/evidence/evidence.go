@@ -85,7 +85,7 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	ec.mu.Unlock()
 	for _, q := range questions {
 		ec.local.Go(func() {
-			outcome := ec.lan.Ask(ctx, q)
+			outcome := ec.ask(ctx, q)
 			ec.mu.Lock()
 			defer ec.mu.Unlock()
 			ec.prober.Note(q, outcome, time.Now())
@@ -98,6 +98,15 @@ func (ec *Collector) Collect(ctx context.Context, now time.Time) (changed bool) 
 	opened := ec.opened.Load()
 	ec.health.SetEvidence(health.Own{Evidence: ec.published, At: ec.at, Reflects: opened != nil && now.Sub(*opened) >= reflectTime, Heard: probe.HeardBy(copies, now)})
 	return changed
+}
+
+// ask decrypts the secret of a question, and puts the question.
+func (ec *Collector) ask(ctx context.Context, q probe.Question) probe.Outcome {
+	var err error
+	if q.Secret, err = ec.local.OpenSecret(q.Secret); err != nil {
+		return probe.Outcome{Impossible: true, Detail: err.Error()}
+	}
+	return ec.lan.Ask(ctx, q)
 }
 
 // Service returns this host's tests that show whether a VM's guest serves.

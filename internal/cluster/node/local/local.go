@@ -130,6 +130,8 @@ type Host struct {
 
 	Kicks controller.Signal // see Kick
 
+	keysMu sync.Mutex // is held while the keys of VMs or of secrets are written
+
 	changed atomic.Bool
 	overdue atomic.Int32                    // calls of OnDrive whose work has not ended in time
 	jobs    chan func(context.Context)      // for work
@@ -150,7 +152,7 @@ func (lh *Host) UseAccount() (err error) {
 // NewHost returns a Host and makes its folders.
 func NewHost(opt Options) (*Host, error) {
 	for _, dir := range []string{opt.State, filepath.Join(opt.State, "console"), filepath.Join(opt.State, SnapshotsDir), filepath.Join(opt.State, DisksDir), filepath.Join(opt.State, arbiterDir), filepath.Join(opt.State, guardDir),
-		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, NotesDir)} {
+		opt.Run, filepath.Join(opt.Run, "vms"), filepath.Join(opt.Run, NotesDir), filepath.Join(opt.Run, keysDir)} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("create the node's directories: %w; run as root, or choose other directories with --state and --run", err)
 		}

@@ -148,14 +148,18 @@ func (s *Settings) EtcdConfig(state string) etcd.Config {
 	return cfg
 }
 
-// Share writes down how replicas reach etcd. They have copies of the keys in a folder of
-// their own: a confined process can read no other, and finds there what is replaced.
+// Share writes down how replicas reach etcd, in a directory that they can read in their sandbox. They get a copy of the
+// key for an external etcd, but never the host's own: see RenewVMKeys.
 func (s *Settings) Share(state string) error {
 	cfg := s.EtcdConfig(state)
-	for _, f := range []struct {
+	copied := []struct {
 		path *string
 		name string
-	}{{&cfg.CA, "ca.pem"}, {&cfg.Cert, HostPair + ".pem"}, {&cfg.Key, HostPair + ".key"}} {
+	}{{&cfg.CA, "ca.pem"}, {&cfg.Cert, HostPair + ".pem"}, {&cfg.Key, HostPair + ".key"}}
+	if s.Embedded {
+		copied, cfg.Cert, cfg.Key = copied[:1], sharedKey(state).Cert(), sharedKey(state).Key()
+	}
+	for _, f := range copied {
 		if *f.path == "" {
 			continue
 		}

@@ -144,6 +144,9 @@ func (ad *Admitter) admission(ctx context.Context, q admissionRequest) (a admiss
 	if _, is := s.Node(q.Name); is {
 		return a, fmt.Errorf("there is a node %s already: choose another name, or run tandem cluster remove %s first", q.Name, q.Name)
 	}
+	if q.Release < client.Release09 && sealsSecrets(s.Trust) {
+		return a, fmt.Errorf("this cluster encrypts its secrets, which needs release %v or later: upgrade %s, and join again", client.Release09, q.Name)
+	}
 	if a, err = ad.keys.issue(s.Trust, q.Request, q.Name, q.Address, q.Witness); err != nil {
 		return a, err
 	}

@@ -22,6 +22,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/certs"
+	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
@@ -55,14 +56,14 @@ func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string,
 		if err := mb.checkAddress(ctx, s); err != nil {
 			return err
 		}
-		ca, err := certs.NewCA("tandem cluster " + s.Cluster)
+		ca, sealKey, err := mb.keys.newStrictCA("tandem cluster " + s.Cluster)
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(os.MkdirAll(mb.local.PKI(""), 0o700), etcd.WriteFile(mb.local.PKI(local.CAKeyFile), ca.Whole(), 0o600)); err != nil {
+		if err := etcd.WriteFile(mb.local.PKI(local.CAKeyFile), ca.Whole(), 0o600); err != nil {
 			return err
 		}
-		t := registry.Trust{Round: 1, CA: ca.CertPEM, Since: time.Now().UTC()}
+		t := registry.Trust{Round: 1, CA: ca.CertPEM, Since: time.Now().UTC(), SealKey: sealKey}
 		if err := mb.keys.renew(ctx, s, t, nil); err != nil {
 			return err
 		}
@@ -162,6 +163,8 @@ type admissionRequest struct {
 	Peer    string `json:"peer"`
 	Witness bool   `json:"witness"`
 	Request []byte `json:"request"` // for a certificate
+
+	Release client.Release `json:"release,omitempty"` // 0 before release 0.9
 }
 
 type admission struct {
@@ -177,6 +180,8 @@ type admission struct {
 	EtcdCert []byte `json:"etcd_cert,omitempty"`
 	EtcdKey  []byte `json:"etcd_key,omitempty"`
 	Error    string `json:"error,omitempty"`
+
+	SealKeys seal.Keys `json:"seal_keys,omitempty"` // not for a witness
 }
 
 // Join makes this host a member: it is admitted by one, its etcd member starts without
@@ -213,7 +218,7 @@ func (mb *Member) Join(ctx context.Context, r client.JoinRequest) error {
 		if err != nil {
 			return err
 		}
-		a, err := mb.ask(ctx, t, admissionRequest{t.Secret, s.Name, s.Address, s.PeerURL(), s.Witness, request})
+		a, err := mb.ask(ctx, t, admissionRequest{t.Secret, s.Name, s.Address, s.PeerURL(), s.Witness, request, client.CurrentRelease})
 		if err != nil {
 			return err
 		}

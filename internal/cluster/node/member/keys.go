@@ -67,6 +67,9 @@ func (ks *Keys) issue(t registry.Trust, request []byte, name, address string, wi
 	a.CA = t.CA
 	if !witness {
 		a.CAKey = ca.Whole()
+		if a.SealKeys, err = ks.local.SealKeys(); err != nil {
+			return a, err
+		}
 	}
 	a.Cert, err = ca.Sign(request, ks.local.CertificateLife, name, net.ParseIP(address))
 	a.Cert = append(a.Cert, t.Vouched...)
@@ -89,7 +92,7 @@ func (ks *Keys) certify(ctx context.Context, set *local.Settings, t registry.Tru
 	a, err := ks.issue(t, request, set.Name, set.Address, set.Witness)
 	if err != nil {
 		a, err = peers.AskAny(ctx, ks.peers, others, "POST", "certificate", Renewal{request}, func(a admission) bool {
-			of, _ := certs.Fingerprint(a.CA) // who was silent, too, has an old one
+			of, _ := certs.Fingerprint(a.CA) // a host that was offline too still has an old CA
 			want, _ := certs.Fingerprint(t.CA)
 			return of == want
 		})
@@ -111,7 +114,7 @@ func (ks *Keys) certify(ctx context.Context, set *local.Settings, t registry.Tru
 func (ks *Keys) shareWithReplicas(set *local.Settings) error {
 	ks.sharing.Lock()
 	defer ks.sharing.Unlock()
-	return set.Share(ks.local.State)
+	return errors.Join(ks.local.RenewVMKeys(set), set.Share(ks.local.State))
 }
 
 // Renewal is a host's request for a new certificate.
@@ -169,7 +172,10 @@ func (ks *Keys) save(s *local.Settings, a admission, key []byte) error {
 	if err := errors.Join(os.MkdirAll(ks.local.PKI(""), 0o700), local.SaveJSON(ks.local.PKI(local.KeptFile), pendingKeys{a, key})); err != nil {
 		return err
 	}
-	// While a certificate and its key are not of each other handshakes fail, and are tried again.
+	if err := ks.local.AddSealKeys(a.SealKeys); err != nil {
+		return err
+	}
+	// Handshakes fail between the writes of a key and its certificate, and are tried again.
 	files := []struct {
 		name string
 		data []byte

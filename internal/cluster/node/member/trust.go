@@ -26,8 +26,8 @@ import (
 // issues no certificate to it:
 //
 //  1. The Trust record gets the new CA, signed by the old one.
-//  2. Each host gets a certificate of the new CA. All hosts still trust the old one.
-//  3. Once all hosts that are up have theirs, the Trust record keeps only the new CA.
+//  2. Each host gets a certificate of the new CA. All hosts still trust the old one. Servers also get a new key for secrets.
+//  3. Once all hosts that are up have theirs, the secrets are sealed with that key, and the Trust record keeps only the new CA.
 //  4. The members of etcd restart one after another, and then trust only the new CA.
 //  5. Each VM gets a new CA for its channel.
 //
@@ -43,6 +43,9 @@ type Rotation struct {
 	table   *processes.Table
 
 	reenter chan struct{} // asks this host to disconnect from the cluster and connect again
+
+	upgraded time.Time // since when all machines are up and run release 0.9 or later
+	scrubs   int       // how often this daemon has restarted its member while that had plain secrets
 }
 
 // NewRotation connects a Rotation to the parts that it uses.
@@ -98,6 +101,10 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	if !set.Embedded { // its operator looks after its certificates
 		trusts = want
 	}
+	mustScrub := ro.mustScrub(t)
+	if mustScrub { // this host counts as behind, so it gets a turn to restart its member
+		trusts = ""
+	}
 	issuer, err := certs.Fingerprint(t.CA)
 	if err != nil {
 		return err
@@ -106,20 +113,26 @@ func (ro *Rotation) nextStep(ctx context.Context, c *etcd.Client, set *local.Set
 	show.Renew = is.Leaf.NotAfter.Add(-ro.local.CertificateLife / 3).Unix()
 	sameProgram := me.Program == ro.local.Program && me.Release == client.CurrentRelease
 	if me.Certificate != show || !sameProgram || !slices.Equal(me.Links, ro.local.LinkAddresses(set)) {
+		if err := ro.local.RenewVMKeys(set); err != nil { // after an upgrade, or a crash during a renewal
+			return err
+		}
 		return ro.recordOwnKey(ctx, c, set, show)
 	}
 	if cas, err := certs.Parse(t.CA); err != nil || len(cas) > 1 {
-		if len(ro.records.Behind(s, func(c client.Certificate) bool { return c.Issuer != issuer })) > 0 {
+		if set.Witness || len(ro.records.Behind(s, func(c client.Certificate) bool { return c.Issuer != issuer })) > 0 {
 			return nil
 		}
 		return ro.dropOldCAs(ctx, c, t)
 	}
 	switch behind := ro.records.Behind(s, func(c client.Certificate) bool { return c.Trusts != want }); {
 	case len(behind) == 0:
-		return ro.table.RenewCertificates(ctx, c, s)
+		return errors.Join(ro.table.RenewCertificates(ctx, c, s), ro.finishUpgrade(ctx, c, s))
 	case behind[0] == set.Name && ro.records.Calm(s):
 		select {
 		case ro.reenter <- struct{}{}:
+			if mustScrub {
+				ro.scrubs++
+			}
 		default:
 		}
 	}
@@ -164,8 +177,11 @@ func (ro *Rotation) dropOldCAs(ctx context.Context, c *etcd.Client, t registry.T
 	if err != nil {
 		return err
 	}
-	t.CA = certs.Encode(cas[0])
-	return c.SaveTrust(ctx, s, t)
+	if err := ro.reseal(ctx, c, s); err != nil {
+		return err
+	}
+	s.Trust.CA = certs.Encode(cas[0])
+	return c.SaveTrust(ctx, s, s.Trust)
 }
 
 // Rotate makes a new CA, which issues certificates to all hosts except those that are named.
@@ -181,8 +197,13 @@ func (ro *Rotation) Rotate(ctx context.Context, c *etcd.Client, s *registry.Snap
 		was.CA, was.Vouched = certs.Encode(cas[1:]...), certs.Encode(chain[min(len(chain), 1):]...)
 		old, err = ro.keys.authority(was)
 	}
-	t := registry.Trust{Round: was.Round + 1, Since: time.Now().UTC()}
-	next, err := certs.NewCA(fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round))
+	t := registry.Trust{Round: was.Round + 1, Since: time.Now().UTC(), SealKey: was.SealKey}
+	var next *certs.CA
+	if name := fmt.Sprintf("tandem cluster %s, CA %d", ro.records.Settings().Cluster, t.Round); sealsSecrets(was) || isUpgraded(s) {
+		next, t.NextSealKey, err = ro.keys.newStrictCA(name)
+	} else {
+		next, err = certs.NewCA(name)
+	}
 	if err != nil {
 		return err
 	}

@@ -388,7 +388,7 @@ func (ex *Executor) FollowOrders(ctx context.Context, c *etcd.Client, s *registr
 	for vm, p := range ex.table.procs {
 		ex.endStale(s, p)
 		if _, wanted := s.VM(vm); !wanted && !p.alive && time.Since(p.ended) > lastWords {
-			_ = p.forget()
+			_, _ = p.forget(), ex.local.RemoveVMKey(vm)
 			ex.table.mu.Lock()
 			delete(ex.table.procs, vm)
 			delete(ex.table.mismatches, vm)

@@ -353,10 +353,11 @@ func (p *process) run(tb *Table, spec client.Spec, kept *os.File, more []string)
 		tb.local.Log.Warn("cannot limit the replica's memory, so it runs without a limit", "vm", p.VM, "err", err)
 	}
 	defer group.Close()
-	cmd.SysProcAttr = tb.local.Account.Attributes(group, spec)
-	if err := errors.Join(tb.local.Account.Give(p.dir), tb.local.Account.GiveFile(tb.local.ConsoleFile(p.VM)), tb.local.MakeSnapshotDir(p.VM), tb.local.MakeDiskDirFor(p.VM, spec)); err != nil {
+	user, err := tb.equip(p, spec)
+	if err != nil {
 		return fmt.Errorf("start the %s: %w", p.Role, err)
 	}
+	cmd.SysProcAttr = user.Attributes(group, spec)
 	pid, err := tb.local.System.Start(cmd, tb.local.Kick)
 	if err != nil {
 		return fmt.Errorf("start the %s: %w", p.Role, err)

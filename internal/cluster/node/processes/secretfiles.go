@@ -57,7 +57,7 @@ func (tb *Table) RenewCertificates(ctx context.Context, c *etcd.Client, s *regis
 	tb.mu.Unlock()
 	var errs []error
 	for _, p := range list {
-		secrets, err := c.Secrets(ctx, p.VM)
+		secrets, err := tb.records.Secrets(ctx, c, p.VM, false)
 		if err == nil && secrets.Round < s.Trust.Round {
 			unready := func(b registry.Backup) bool { return b.Over == "" && !b.Ready }
 			switch {

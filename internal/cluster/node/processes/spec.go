@@ -31,6 +31,9 @@ func (tb *Table) replicaCommand(p *process, s client.Spec, more []string) (*exec
 		"--control", p.file("control.sock"), "--events", p.file("events.jsonl"), "--result", p.file("result.json"),
 		"--console", tb.local.ConsoleFile(p.VM), "--snapshots", tb.local.SnapshotsOf(p.VM), "--disk-dir", string(tb.local.DiskDir(p.VM)),
 		"--confine", cmp.Or(tb.local.Confine, "auto"), "--rehearse")
+	if tb.hasEmbeddedEtcd() {
+		cmd.Args = append(cmd.Args, "--etcd-key", string(tb.local.VMKey(p.VM)))
+	}
 	if !tb.local.NoTestFrames {
 		cmd.Args = append(cmd.Args, "--test-frames", tb.records.Self())
 	}

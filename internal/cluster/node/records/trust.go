@@ -50,15 +50,34 @@ func (rc *Records) Calm(s *registry.Snapshot) bool {
 // an old certificate can read them.
 func (rc *Records) Secrets(ctx context.Context, c *etcd.Client, vm string, primary bool) (registry.Secrets, error) {
 	s := rc.Newest()
-	if !primary || !rc.Settled(s) {
-		return c.Secrets(ctx, vm)
+	stored, err := c.Secrets(ctx, vm)
+	if err == nil && primary && rc.Settled(s) && stored.Round < s.Trust.Round {
+		stored, err = renewSecrets(ctx, c, vm, s.Trust)
 	}
-	next, err := NewSecrets(vm, s.Trust.Round)
+	if err != nil {
+		return stored, err
+	}
+	opened, err := registry.ChangeSecrets(stored, rc.OpenSecret)
+	if err != nil && primary { // a VM without a backup is better than none
+		rc.local.Log.Warn("the VM's certificates can't be read, so no backup can join it", "vm", vm, "err", err)
+		return NewSecrets(vm, 0)
+	}
+	return opened, err
+}
+
+func renewSecrets(ctx context.Context, c *etcd.Client, vm string, t registry.Trust) (registry.Secrets, error) {
+	next, err := NewSecrets(vm, t.Round)
+	if err == nil {
+		next, err = registry.ChangeSecrets(next, t.Seal)
+	}
 	if err != nil {
 		return next, err
 	}
 	return c.RenewSecrets(ctx, vm, next)
 }
+
+// OpenSecret decrypts a secret of the records, which only a server can do.
+func (rc *Records) OpenSecret(text string) (string, error) { return rc.local.OpenSecret(text) }
 
 // Settled reports whether all hosts that are up trust only the newest CA.
 func (rc *Records) Settled(s *registry.Snapshot) bool {

@@ -42,7 +42,7 @@ func (ed *Editor) SetSecret(ctx context.Context, vm string, q client.SecretReque
 		return none, api.Fail(http.StatusBadRequest, fmt.Errorf("give the secret as one line of 1 to %d bytes", longestSecret))
 	}
 	return none, ed.editSecrets(ctx, vm, "set the secret "+q.Name, func(_ client.Spec, all map[string]registry.CheckSecret) error {
-		if all[q.Name].Value != q.Value {
+		if old, err := ed.records.OpenSecret(all[q.Name].Value); err != nil || old != q.Value {
 			all[q.Name] = registry.CheckSecret{Value: q.Value, ID: rand.Text()}
 		}
 		if len(all) > maxSecrets {

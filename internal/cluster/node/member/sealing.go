@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package member
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/base/certs"
+	"tandem/internal/base/seal"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/registry"
+)
+
+// Each CA comes with a key for the secrets in the records, which servers get together with their certificates.
+//
+// A cluster of release 0.8 or earlier has no such key, and its VMs have held their hosts' keys. One rotation after the
+// upgrade ends both.
+
+// newStrictCA makes a CA and a key for secrets. It stores the latter.
+func (ks *Keys) newStrictCA(name string) (*certs.CA, seal.PublicKey, error) {
+	keys := seal.Keys{}
+	public, err := keys.Generate()
+	if err == nil {
+		err = errors.Join(os.MkdirAll(ks.local.PKI(""), 0o700), ks.local.AddSealKeys(keys))
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	ca, err := certs.NewStrictCA(name)
+	return ca, public, err
+}
+
+func sealsSecrets(t registry.Trust) bool { return t.SealKey != "" || t.NextSealKey != "" }
+
+func isUpgraded(s *registry.Snapshot) bool {
+	oldest, _ := s.OldestRelease()
+	return oldest >= client.Release09
+}
+
+// reseal makes the new key the one that seals, and encrypts all secrets with it.
+func (ro *Rotation) reseal(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
+	t := &s.Trust
+	if !sealsSecrets(*t) {
+		return nil
+	}
+	if t.NextSealKey != "" {
+		t.SealKey, t.NextSealKey = t.NextSealKey, ""
+		if err := c.SaveTrust(ctx, s, *t); err != nil {
+			return err
+		}
+	}
+	if err := c.Reseal(ctx, s, ro.local.OpenSecret); err != nil {
+		return err
+	}
+	if wasPlain := !certs.AllStrict(t.CA); wasPlain && ro.records.Settings().Embedded { // others may need the history of an external etcd
+		return c.ForgetHistory(ctx)
+	}
+	return nil
+}
+
+// upgradeGrace keeps the restarts of etcd out of the upgrade itself, and leaves time to go back to the older release.
+const upgradeGrace = 10 * time.Minute
+
+// finishUpgrade starts the first rotation after an upgrade.
+func (ro *Rotation) finishUpgrade(ctx context.Context, c *etcd.Client, s *registry.Snapshot) error {
+	up := ro.records.Behind(s, func(client.Certificate) bool { return true })
+	if sealsSecrets(s.Trust) || !isUpgraded(s) || len(up) < len(s.Nodes) || ro.records.Settings().Witness {
+		ro.upgraded = time.Time{}
+		return nil
+	}
+	if ro.upgraded = cmp.Or(ro.upgraded, time.Now()); time.Since(ro.upgraded) < upgradeGrace {
+		return nil
+	}
+	ro.upgraded = time.Time{}
+	return ro.Rotate(ctx, c, s.Clone())
+}
+
+// maxScrubs ends the restarts of a member that can't rewrite its files. It tries again at its next start.
+const maxScrubs = 3
+
+// mustScrub reports whether this host's member has to restart, to remove plain secrets from its files.
+func (ro *Rotation) mustScrub(t registry.Trust) bool {
+	return ro.scrubs < maxScrubs && etcd.HasPlainSecrets(filepath.Join(ro.local.State, local.EtcdDir)) && certs.AllStrict(t.CA)
+}
