@@ -7,10 +7,15 @@ import (
 	"os"
 	"runtime"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/cli"
+	"tandem/internal/host/confine"
 )
 
 // A guest runs on the main thread, where operators can find it to measure or pin it.
 func init() { runtime.LockOSThread() }
 
-func main() { os.Exit(cli.Main(os.Args[1:])) }
+func main() {
+	sandbox.Init(confine.Child)
+	os.Exit(cli.Main(os.Args[1:]))
+}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -146,16 +147,17 @@ func (k *imageCheck) run(c *cobra.Command, name string) (r checkedImage, err err
 	if k.screenshot != "" && !m.HasScreen() {
 		return r, usageError{errors.New("--screenshot: this image boots without firmware, and so has no screen: leave out the flag, or give --firmware")}
 	}
-	boot := trial.New(m, disks)
-	boot.ExpectCards(func(macs []string) []bool { return importer.ConfiguredCards(img, macs) })
 	file := cmp.Or(k.screenshot, filepath.Base(img.Dir)+"-check.png")
 	needs := e.Needs()
+	needs.Read = slices.Concat(needs.Read, []string{img.Disk}, img.MoreDisks)
 	if m.HasScreen() {
 		needs.Write = append(needs.Write, filepath.Dir(file))
 	}
 	if err := cmp.Or(e.use(m, memory), k.confine.enter(needs)); err != nil {
 		return r, err
 	}
+	boot := trial.New(m, disks)
+	boot.ExpectCards(func(macs []string) []bool { return importer.ConfiguredCards(img, macs) })
 	fmt.Fprintf(c.ErrOrStderr(), "booting a throwaway copy of %s\n", name)
 	if r.Report, err = boot.Run(c.Context(), k.limit); err != nil {
 		return r, err

@@ -159,6 +159,7 @@ func rewinderCommand() *cobra.Command {
 			}
 			needs := e.Needs()
 			needs.Also(waker.Needs())
+			needs.Isolated = true
 			if err := sandbox.enter(needs); err != nil {
 				return err
 			}

@@ -4,6 +4,7 @@ package assemble
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"tandem/client"
+	"tandem/internal/base/sandbox"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/process"
@@ -163,14 +165,20 @@ func (v *Settings) loader(img *image.Image) *process.Loader {
 	m := img.Manifest
 	m.Words = words
 	return &process.Loader{Read: func(disk io.ReaderAt, size int64) (*process.Start, error) {
-		e, err := importer.Starts(&m, disk, size)
-		if err != nil {
-			return nil, err
-		}
-		return &process.Start{Name: importer.Linux(e.Kernel) + ", chosen by " + e.From, Kernel: e.Kernel, Initrd: e.Initrd,
-			Append: strings.TrimSpace(e.CommandLine() + " " + words)}, nil
+		s, err := findStart.Run(context.Background(), m, io.NewSectionReader(disk, 0, size))
+		s.Append = strings.TrimSpace(s.Append + " " + words)
+		return &s, err
 	}}
 }
+
+// findStart reads the file system and the boot loader's configuration on a guest's disk.
+var findStart = sandbox.Define("boot-loader", func(m image.Manifest, disks []*io.SectionReader) (process.Start, error) {
+	e, err := importer.Starts(&m, disks[0], disks[0].Size())
+	if err != nil {
+		return process.Start{}, err
+	}
+	return process.Start{Name: importer.Linux(e.Kernel) + ", chosen by " + e.From, Kernel: e.Kernel, Initrd: e.Initrd, Append: e.CommandLine()}, nil
+})
 
 // switchOn has the machine of an image start what its disk chooses now.
 func (o *VM) switchOn(img *image.Image) {

@@ -3,8 +3,10 @@
 package assemble
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -21,7 +23,6 @@ import (
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/image"
-	"tandem/internal/image/importer"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
@@ -148,11 +149,11 @@ func (v *Settings) loaderOf(p process.VM) *process.Loader {
 	defer disk.Close()
 	for _, fixed := range []bool{true, false} {
 		m := image.Manifest{Loader: "its disk", Mended: fixed, Append: p.Machine.Append}
-		e, err := importer.Starts(&m, disk, int64(p.Machine.Devices[i].Capacity))
+		start, err := findStart.Run(context.Background(), m, io.NewSectionReader(disk, 0, int64(p.Machine.Devices[i].Capacity)))
 		if err != nil {
 			return nil
 		}
-		if words, ours := strings.CutPrefix(p.Machine.Append+" ", e.CommandLine()+" "); ours {
+		if words, ours := strings.CutPrefix(p.Machine.Append+" ", start.Append+" "); ours {
 			m.Words = strings.TrimSpace(words)
 			return v.loader(&image.Image{Manifest: m})
 		}

@@ -47,6 +47,22 @@ var freeCalls = slices.Concat(
 	archCalls,
 )
 
+// attributeCalls change a file that Landlock would not let a process write.
+var attributeCalls = []uintptr{unix.SYS_FCHMOD, unix.SYS_FCHMODAT, unix.SYS_UTIMENSAT, unix.SYS_FSETXATTR}
+
+// programCalls start a program that is written in C, and its threads.
+var programCalls = []uintptr{unix.SYS_EXECVE, unix.SYS_CLONE3, unix.SYS_SET_TID_ADDRESS, unix.SYS_RSEQ, unix.SYS_MREMAP,
+	unix.SYS_SIGNALFD4, unix.SYS_MEMBARRIER, unix.SYS_RT_SIGSUSPEND, unix.SYS_RT_SIGTIMEDWAIT, unix.SYS_PREADV2, unix.SYS_PWRITEV2}
+
+// allowedCalls are those that a process may make with any arguments.
+func allowedCalls(n Needs) []uintptr {
+	calls := slices.DeleteFunc(slices.Clone(freeCalls), func(call uintptr) bool { return n.Isolated && slices.Contains(attributeCalls, call) })
+	if len(n.Execute) > 0 {
+		calls = append(calls, programCalls...)
+	}
+	return calls
+}
+
 const (
 	namespaces = unix.CLONE_NEWNS | unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNET |
 		unix.CLONE_NEWIPC | unix.CLONE_NEWUTS | unix.CLONE_NEWCGROUP
@@ -101,6 +117,10 @@ func ruledCalls(n Needs, self uint32) []rule {
 	if n.Links {
 		rules = append(rules, rule{unix.SYS_SOCKET, []check{is(0, unix.AF_NETLINK), is(2, unix.NETLINK_ROUTE)}})
 	}
+	if len(n.Execute) > 0 {
+		rules = append(rules, rule{unix.SYS_PRLIMIT64, []check{is(0, 0)}})
+	}
+	rules = slices.DeleteFunc(rules, func(r rule) bool { return n.Isolated && r.call == unix.SYS_SOCKET })
 	slices.SortStableFunc(rules, func(a, b rule) int { return int(a.call) - int(b.call) })
 	return rules
 }

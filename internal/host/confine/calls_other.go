@@ -9,4 +9,6 @@ const auditArch = 0
 
 var freeCalls []uintptr
 
+func allowedCalls(Needs) []uintptr { return freeCalls }
+
 func ruledCalls(Needs, uint32) []rule { return nil }

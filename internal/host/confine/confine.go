@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package confine takes from a process what it will not need again, for good. A
-// replica does so when its files, sockets, taps and memory are open: who breaks out of
-// its guest then finds himself in a process that can do little else than be a replica.
+// Package confine permanently takes from a process the rights that it will not need again. A replica
+// calls it once its devices are open, so an attacker who breaks out of the guest gains little.
 //
 //	no_new_privs    no program gives it rights that it has not
 //	landlock        no file but those that Needs names
@@ -27,6 +26,8 @@ import (
 	"net/netip"
 
 	"golang.org/x/sys/unix"
+
+	"tandem/internal/base/sandbox"
 )
 
 // Needs are what a process opens once it is confined. Folders stand for all in them.
@@ -40,6 +41,11 @@ type Needs struct {
 	Names   bool     // host names: resolving them reads /etc
 	Ring    int      // an io_uring that polls only (host/ring); 0 for none
 	Perf    bool     // translated code where perf looks for it: see codemem.NewAnonymous
+
+	// Isolated forbids new sockets, and changes to the modes and times of files, which Landlock does not cover.
+	Isolated bool
+	// Execute lists the program that is about to replace this process, and the directories of its libraries.
+	Execute []string
 }
 
 // Host adds what the dial of a host needs: a name is resolved, and the zone of an IPv6
@@ -113,6 +119,16 @@ func Missing() error {
 	return errors.Join(errs...)
 }
 
+// Child confines a child of package sandbox, as far as the kernel allows. tandem doctor reports what the kernel lacks.
+func Child(p sandbox.Paths) error {
+	complete := Missing() == nil
+	err := Process(Needs{Read: p.Read, Write: p.Write, Execute: p.Execute, Isolated: true})
+	if !complete || errors.As(err, new(*KeptError)) {
+		return nil
+	}
+	return err
+}
+
 // Process confines this process, for good, as far as the kernel can; the error says
 // what it could not. It stops all threads for some milliseconds.
 func Process(n Needs) error {
@@ -121,6 +137,7 @@ func Process(n Needs) error {
 			return fmt.Errorf("confine: %w", &fs.PathError{Op: "check the directory", Path: path, Err: err})
 		}
 	}
+	sandbox.Inside()
 	var errs []error
 	for _, p := range parts {
 		err := p.check()

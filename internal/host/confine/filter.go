@@ -107,5 +107,5 @@ func checkSeccomp() error {
 
 // filterCalls leaves a process the system calls of a replica.
 func filterCalls(n Needs) error {
-	return seccompInstall(compile(auditArch, freeCalls, ruledCalls(n, uint32(os.Getpid()))))
+	return seccompInstall(compile(auditArch, allowedCalls(n), ruledCalls(n, uint32(os.Getpid()))))
 }

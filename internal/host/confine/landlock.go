@@ -11,18 +11,18 @@ import (
 )
 
 // Rights to files, as landlock has them (Documentation/userspace-api/landlock.rst).
-// Nothing may be executed.
 const (
 	readFile = unix.LANDLOCK_ACCESS_FS_READ_FILE
 	readDir  = unix.LANDLOCK_ACCESS_FS_READ_DIR
 	change   = unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_TRUNCATE
+	execute  = unix.LANDLOCK_ACCESS_FS_EXECUTE
 	makes    = unix.LANDLOCK_ACCESS_FS_MAKE_REG | unix.LANDLOCK_ACCESS_FS_REMOVE_FILE
 
 	read   = readFile | readDir
 	write  = read | change | makes
 	device = readFile | unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_IOCTL_DEV
 	// ofFiles are those that a rule for a single file may have.
-	ofFiles = readFile | change | device
+	ofFiles = readFile | change | device | execute
 )
 
 // handled are the rights that a kernel knows, by its version of landlock: all that is
@@ -64,6 +64,11 @@ func restrictFiles(n Needs) error {
 	defer unix.Close(rules)
 	for _, path := range n.reads() {
 		if err := grant(rules, path, read&rights); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	for _, path := range n.Execute {
+		if err := grant(rules, path, read|execute); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

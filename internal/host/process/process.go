@@ -121,6 +121,9 @@ func (d *Copy) Primary(ctx context.Context, epoch event.Epoch, force bool) (code
 		return 0, err
 	}
 	defer site.Close(devices)
+	if err := c.Confine(c.needs()); err != nil { // before the guest's disk or snapshot is parsed
+		return 0, err
+	}
 	m, err := c.begin()
 	if err != nil {
 		return 0, err
@@ -158,6 +161,9 @@ func (d *Copy) Backup(ctx context.Context) (code int, err error) {
 	defer l.Close()
 	c.connect(l)
 	r, err := replica.NewBackup(c.Replica, c.world)
+	if err == nil {
+		err = c.Confine(c.needs())
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -477,6 +483,10 @@ func (c *running) needs() confine.Needs {
 	n.Also(c.site.Needs())
 	n.Also(c.waker.Needs())
 	n.Address(c.Dial)
+	n.Address(c.Listen)
+	if c.Resume != "" {
+		n.Read = append(n.Read, filepath.Dir(c.Resume))
+	}
 	for _, path := range []string{c.Control, c.Result} {
 		if path != "" {
 			n.Write = append(n.Write, filepath.Dir(path))
@@ -487,9 +497,6 @@ func (c *running) needs() confine.Needs {
 
 // run turns the replica until it ends.
 func (c *running) run(ctx context.Context, r *replica.Replica) (code int, err error) {
-	if err := c.Confine(c.needs()); err != nil {
-		return 0, err
-	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
 	defer stop()
 	if c.Rehearse && c.control != nil {

@@ -40,9 +40,12 @@ type Loader struct {
 // Start is what a disk starts.
 type Start struct {
 	Name           string // for people
-	Kernel, Initrd []byte
+	Kernel, Initrd []byte `json:"-"`
 	Append         string
 }
+
+// Files implements sandbox.WithFiles.
+func (s *Start) Files() []*[]byte { return []*[]byte{&s.Kernel, &s.Initrd} }
 
 // Bounds of what a disk is read for: a guest may have made it to keep its host busy.
 const (

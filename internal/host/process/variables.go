@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/host"
 	"tandem/internal/host/site"
 	"tandem/internal/image/boot"
@@ -64,10 +65,17 @@ func (v *VM) addBootEntry(content []byte, disks site.DiskDir) {
 		return
 	}
 	defer func() { _ = disk.close() }()
-	if vendor, program, _ := boot.UnlistedEFILoader(disk, int64(disk.size)); program != "" {
-		_ = store.AddBootEntry(vendor, program)
+	if found, err := findEFILoader.Run(ctx, struct{}{}, io.NewSectionReader(disk, 0, int64(disk.size))); err == nil && found.Program != "" {
+		_ = store.AddBootEntry(found.Vendor, found.Program)
 	}
 }
+
+type efiLoader struct{ Vendor, Program string }
+
+var findEFILoader = sandbox.Define("efi-loader", func(_ struct{}, disks []*io.SectionReader) (l efiLoader, _ error) {
+	l.Vendor, l.Program, _ = boot.UnlistedEFILoader(disks[0], disks[0].Size())
+	return l, nil
+})
 
 // VariableFile is the VariableStore of a VM without a backup. The file holds the plain flash, as QEMU's
 // does. It stays open and is overwritten in place, so that the process needs no access to its directory.

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/image"
 	"tandem/internal/image/debian"
 	"tandem/internal/image/qcow2"
@@ -88,7 +89,8 @@ func (in *importing) plain(ctx context.Context, s *source, overlay bool) (disk, 
 	if err != nil {
 		return nil, err
 	}
-	top, err := (&staging{importing: in, dir: dir}).stack(ctx, s, other.format, 0)
+	staged := &staging{importing: in, dir: dir}
+	top, err := staged.stack(ctx, s, other.format, 0)
 	switch {
 	case err != nil:
 		return nil, err
@@ -97,7 +99,7 @@ func (in *importing) plain(ctx context.Context, s *source, overlay bool) (disk, 
 	case !converts():
 		return nil, other
 	}
-	return in.convert(ctx, top, other.kind, dir)
+	return in.convert(ctx, top, other.kind, staged)
 }
 
 var errNoBase = errors.New("it is described as the changes to another disk, but its file names no base: export the machine without snapshots or linked clones")
@@ -122,11 +124,10 @@ func converts() bool {
 }
 
 // convert makes a raw disk of the files in a directory.
-func (in *importing) convert(ctx context.Context, top *layer, kind, dir string) (disk, error) {
+func (in *importing) convert(ctx context.Context, top *layer, kind string, staged *staging) (disk, error) {
 	in.Archive.Progress.Note("converting with qemu-img: it is " + kind)
 	name, _ := json.Marshal(top) // it has only strings
-	c := exec.CommandContext(ctx, "qemu-img", "convert", "-O", "raw", "json:"+string(name), "disk")
-	c.Dir = dir
+	c := sandbox.Program{Args: []string{"qemu-img", "convert", "-O", "raw", "json:" + string(name), "disk"}, Dir: staged.dir, Read: staged.linked}.Command(ctx)
 	if out, err := c.CombinedOutput(); err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -134,7 +135,7 @@ func (in *importing) convert(ctx context.Context, top *layer, kind, dir string) 
 		lines := strings.Split(strings.TrimSpace(strings.ReplaceAll(string(out), "json:"+string(name), "the disk")), "\n")
 		return nil, fmt.Errorf("it is %s that qemu-img can't read (%s): check that it is complete, or fetch or export it again", kind, lines[len(lines)-1])
 	}
-	raw, err := in.openFile(filepath.Join(dir, "disk"))
+	raw, err := in.openFile(filepath.Join(staged.dir, "disk"))
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"tandem/internal/image"
 	"tandem/internal/image/boot"
@@ -18,7 +17,7 @@ import (
 
 // hardware decides what the image records. Flags come first, then the machine's description, and then the
 // network configuration on its disks. It adds what is lost to def.Omitted.
-func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image.Hardware {
+func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk, knownZone bool) image.Hardware {
 	given := o.Hardware
 	h := image.Hardware{CPUs: cmp.Or(given.CPUs, def.CPUs), Memory: cmp.Or(given.Memory, (def.Memory+4095)&^4095),
 		Firmware: cmp.Or(o.Firmware, def.Firmware), UUID: cmp.Or(given.UUID, def.UUID), BootDisk: given.BootDisk, MixedBuses: def.MixedBuses,
@@ -35,7 +34,7 @@ func (o *ImportOptions) hardware(def *vmdef.Machine, disks []importedDisk) image
 		omit("the serial number %.100q, because a VM's has at most %d characters of ASCII", h.Serial, machine.MaxSerial)
 		h.Serial = ""
 	}
-	if _, err := time.LoadLocation(h.TimeZone); err != nil {
+	if !knownZone {
 		omit("the hardware clock's time zone %q, which this host does not know: install tzdata, and give --rtc", h.TimeZone)
 		h.TimeZone = ""
 	}

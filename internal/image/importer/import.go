@@ -51,7 +51,7 @@ type ImportOptions struct {
 	Size     int64  // of the disk, if it shall grow
 	Append   string // more words for the kernel
 	Fix      bool   // supply what an amd64 machine lacks under tandem, as far as possible
-	Seed     Seed   // for cloud-init; empty for none
+	Seed     Seed   `json:"-"` // for cloud-init; empty for none
 
 	Bus, Model image.Model // of all disks and of all network cards; empty to choose them by the guest's drivers
 
@@ -60,7 +60,7 @@ type ImportOptions struct {
 	Disks    []string       // further disks after a bare one; for a description, all its disks
 	Hardware image.Hardware // what is not zero replaces what the description says
 
-	Archive debian.Options // where firmware comes from, and Progress
+	Archive debian.Options `json:"-"` // where firmware comes from, and Progress
 }
 
 // disk is a disk to import.
@@ -95,18 +95,10 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 		return nil, fmt.Errorf("disk size %s: the disk already has %s; choose a larger size that is a multiple of 512 bytes", image.Bytes(o.Size), image.Bytes(d.Size()))
 	}
 	m := &image.Manifest{Kind: image.KindImport, Source: filepath.Base(o.File), DiskSize: max(o.Size, d.Size())}
-	m.Hardware = o.hardware(&in.def, in.disks)
-	m.Omitted = in.def.Omitted
 	return o.Archive.Install(m, func(tmp string) error {
-		if err := o.chooseBoot(ctx, tmp, d, &in.def, m); err != nil {
-			return fmt.Errorf("disk %s: %w", o.File, err)
+		if err := in.examine(ctx, tmp, m); err != nil {
+			return err
 		}
-		if o.Archive.Arch != image.AMD64 {
-			if err := o.dropPCHardware(m); err != nil {
-				return err
-			}
-		}
-		report(m, o.Archive.Progress, in.disks)
 		for i, more := range in.disks[1:] {
 			if err := copyDisk(ctx, filepath.Join(tmp, image.DiskFile(i+1)), more.disk, more.Size(), o.Archive.Progress); err != nil {
 				return fmt.Errorf("disk %s: %w", more.name, err)
@@ -216,8 +208,8 @@ func copyDisk(ctx context.Context, name string, d disk, size int64, p image.Prog
 	return part.Sectors512(f, size)
 }
 
-// chooseBoot puts what starts the disk beside it.
-func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, def *vmdef.Machine, m *image.Manifest) error {
+// chooseBoot finds out what starts the disk.
+func (o *ImportOptions) chooseBoot(files *bootFiles, d disk, def *vmdef.Machine, m *image.Manifest) error {
 	how := cmp.Or(o.Boot, BootAuto)
 	if !slices.Contains(Boots, how) {
 		return fmt.Errorf("unknown boot method %q: choose auto, kernel, uefi or bios", how)
@@ -226,7 +218,7 @@ func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, def 
 	if onlyPC := o.Firmware != "" || how == BootBIOS; found == nil || how == BootUEFI || onlyPC {
 		owner := cmp.Or(ownerOf(d), asForeign(err))
 		if pc := examinePC(d, m.Hardware.Firmware); onlyPC || pc.isPC(owner) {
-			return o.bootPC(ctx, tmp, pc, def, m)
+			return o.bootPC(files, pc, def, m)
 		}
 		if owner != nil && owner.machine != riscv {
 			return owner
@@ -235,17 +227,16 @@ func (o *ImportOptions) chooseBoot(ctx context.Context, tmp string, d disk, def 
 	switch {
 	case how == BootUEFI, how == BootAuto && found == nil && bootable(d):
 		m.Source += ", by U-Boot"
-		return o.firmware(ctx, tmp)
+		files.UBoot = true
+		return nil
 	case err != nil:
 		return err
 	}
 	m.KernelVersion = found.version
 	m.Append = strings.TrimSpace(found.append + " " + o.Append)
 	m.Source = strings.TrimSpace(fmt.Sprintf("%s, Linux %s", m.Source, found.version))
-	if err := fileio.WriteFile(filepath.Join(tmp, "kernel"), found.kernel); err != nil || found.initrd == nil {
-		return err
-	}
-	return fileio.WriteFile(filepath.Join(tmp, "initrd"), found.initrd)
+	files.Kernel, files.Initrd = found.kernel, found.initrd
+	return nil
 }
 
 // Starts finds out what an amd64 machine's own boot loader starts now. Where the disk had none

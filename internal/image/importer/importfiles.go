@@ -81,7 +81,7 @@ func (in *importing) open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", in.File, err)
 	}
-	in.bootDiskFirst()
+	in.bootDiskFirst(ctx)
 	return nil
 }
 
@@ -263,12 +263,12 @@ func (in *importing) unpack(ctx context.Context, r io.Reader, limit int64) (*os.
 
 // bootDiskFirst moves the disk that boots to the front, where tandem looks for it. If the description does not
 // say which one that is, it is the first with a boot loader, a kernel or a partition for firmware.
-func (in *importing) bootDiskFirst() {
+func (in *importing) bootDiskFirst(ctx context.Context) {
 	i := slices.IndexFunc(in.def.Disks, func(d vmdef.Disk) bool { return d.Boot })
 	if i < 0 && len(in.disks) > 1 {
 		i = slices.IndexFunc(in.disks, func(d importedDisk) bool {
-			kernel, _ := inspect(d, image.RISCV64)
-			return examinePC(d, "").err == nil || kernel != nil || bootable(d)
+			boots, _ := canBoot.Run(ctx, struct{}{}, io.NewSectionReader(d, 0, d.Size())) // examine reports a sandbox that fails
+			return boots
 		})
 	}
 	if i > 0 {

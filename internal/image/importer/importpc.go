@@ -115,7 +115,7 @@ func (p *pcDisk) doubt() string {
 }
 
 // bootPC chooses how an x86-64 disk starts, and says why.
-func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, def *vmdef.Machine, m *image.Manifest) error {
+func (o *ImportOptions) bootPC(files *bootFiles, p *pcDisk, def *vmdef.Machine, m *image.Manifest) error {
 	o.Archive.Arch = image.AMD64
 	how, note := cmp.Or(Boot(o.Firmware), o.Boot, BootAuto), o.Archive.Progress.Note
 	mayChoose := how == BootAuto && p.firmware != ""
@@ -138,7 +138,8 @@ func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, def *
 	}
 	o.chooseDevices(p, def, &m.Hardware)
 	if o.Firmware == "" {
-		return o.bootDirectly(tmp, p.entry, m)
+		o.bootDirectly(files, p.entry, m)
+		return nil
 	}
 	if o.Append != "" {
 		return errors.New("it boots through firmware, so its own boot loader chooses the kernel's command line: leave out --append")
@@ -147,8 +148,8 @@ func (o *ImportOptions) bootPC(ctx context.Context, tmp string, p *pcDisk, def *
 	if o.Fix {
 		note("--fix has no effect on a machine that boots through firmware")
 	}
-	m.Hardware.Firmware = o.Firmware
-	return o.pcFirmware(ctx, tmp, m)
+	m.Hardware.Firmware, files.Firmware = o.Firmware, o.Firmware
+	return nil
 }
 
 // needsDirectBoot reports whether the user has asked for something that firmware can't give.
@@ -188,7 +189,7 @@ func (o *ImportOptions) noteLacks(lacks []Lack) {
 }
 
 // bootDirectly takes over what a boot loader chose.
-func (o *ImportOptions) bootDirectly(tmp string, e *boot.Entry, m *image.Manifest) error {
+func (o *ImportOptions) bootDirectly(files *bootFiles, e *boot.Entry, m *image.Manifest) {
 	e.Disk = diskName(m.Hardware, 0, "")
 	f := (&fitting{Entry: e, hardware: m.Hardware, disks: 1 + len(m.Hardware.MoreDisks)}).check()
 	if o.Fix {
@@ -199,10 +200,7 @@ func (o *ImportOptions) bootDirectly(tmp string, e *boot.Entry, m *image.Manifes
 	m.Loader, m.KernelVersion = e.From, image.BzImageVersion(e.Kernel)
 	m.Append, m.Words = strings.TrimSpace(e.CommandLine()+" "+o.Append), o.Append
 	m.Source = strings.TrimSpace(fmt.Sprintf("%s, Linux %s", m.Source, m.KernelVersion))
-	if err := fileio.WriteFile(filepath.Join(tmp, "kernel"), e.Kernel); err != nil || e.Initrd == nil {
-		return err
-	}
-	return fileio.WriteFile(filepath.Join(tmp, "initrd"), e.Initrd)
+	files.Kernel, files.Initrd = e.Kernel, e.Initrd
 }
 
 // pcFirmware makes an imported disk boot through x86-64 firmware, which becomes a file of the image.

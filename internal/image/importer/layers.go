@@ -54,8 +54,9 @@ const plainCopy = "make a plain copy on the old host: qemu-img convert -O raw FI
 // staging fills the directory for qemu-img.
 type staging struct {
 	*importing
-	dir   string
-	files int
+	dir    string
+	files  int
+	linked []string // the files outside the directory
 }
 
 // stack prepares a file and its bases. An empty format is found out from the file's first bytes.
@@ -111,6 +112,7 @@ func (t *staging) newName() string {
 func (t *staging) link(s *source) (string, error) {
 	name := t.newName()
 	target, err := filepath.Abs(s.Name())
+	t.linked = append(t.linked, target)
 	return name, cmp.Or(err, os.Symlink(target, filepath.Join(t.dir, name)))
 }
 

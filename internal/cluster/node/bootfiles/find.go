@@ -24,9 +24,7 @@ import (
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/image"
-	"tandem/internal/machine"
 	"tandem/internal/machine/core"
-	"tandem/internal/machine/loader"
 )
 
 // Before a VM is made, every host is asked what it has under the names in the VM's spec.
@@ -212,7 +210,10 @@ func (bf *Finder) findFile(path string, keep bool) (found, error) {
 	if err != nil {
 		return found{}, err
 	}
-	arch, _, _ := loader.Linux(machine.MaxRAM, b, nil)
+	arch, err := findArch.Run(context.Background(), bootFiles{Kernel: b})
+	if err != nil {
+		return found{}, err
+	}
 	f := found{Sum: fmt.Sprintf("%x", sha256.Sum256(b)), Arch: arch.String()}
 	if keep {
 		err = bf.cache.cacheFile(f.Sum, func(put func(io.Reader) error) error { return put(bytes.NewReader(b)) })
@@ -236,25 +237,14 @@ func (bf *Finder) CheckBootFits(spec client.Spec) (checked bool, err error) {
 	firmware, err1 := readBootFile(spec.Firmware)
 	kernel, err2 := readBootFile(spec.Kernel)
 	initrd, err3 := readBootFile(spec.Initrd)
-	load := func(ram uint64) (err error) {
-		if firmware != nil {
-			_, err = loader.Firmware(ram, firmware, kernel, initrd)
-		} else {
-			_, _, err = loader.Linux(ram, kernel, initrd)
-		}
-		return err
-	}
 	if errors.Join(err1, err2, err3) != nil {
 		return false, nil
 	}
-	tooSmall := load(uint64(spec.Memory))
-	switch {
-	case tooSmall == nil:
-		return true, nil
-	case load(machine.MaxRAM) != nil:
-		return false, nil
+	tooSmall, err := tryLoading.Run(context.Background(), bootFiles{firmware, kernel, initrd, uint64(spec.Memory)})
+	if err != nil || tooSmall == "" {
+		return err == nil, nil
 	}
-	return true, api.Refuse("the VM could not boot: %w", tooSmall)
+	return true, api.Refuse("the VM could not boot: %s", tooSmall)
 }
 
 // readBootFile reads a kernel, an initrd or firmware. No path is no file.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/sandbox"
 	"tandem/internal/host"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
@@ -36,7 +37,7 @@ func Of(ctx context.Context, v client.VM, slot int, copyOf func(disk string) str
 	case v.Spec.Image != "" && slot == 0, strings.Contains(v.Spec.Append, root):
 		return client.UsedAsRoot
 	case site.IsReplicated(disk):
-		return ofFile(copyOf(disk), slot)
+		return ofFile(ctx, copyOf(disk), slot)
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTime)
 	defer cancel()
@@ -45,22 +46,31 @@ func Of(ctx context.Context, v client.VM, slot int, copyOf func(disk string) str
 		return client.Unused // nor does the guest reach it
 	}
 	defer d.Close()
-	if mounted(snapshot.Bytes{Source: d}, int64(d.Size()), slot == 0) {
-		return client.Mounted
-	}
-	return client.Unused
+	return examine(ctx, snapshot.Bytes{Source: d}, int64(d.Size()), slot)
 }
 
-func ofFile(path string, slot int) client.Use {
+func ofFile(ctx context.Context, path string, slot int) client.Use {
 	file, err := host.OpenPlain(path)
 	if err != nil {
 		return client.UseUnknown
 	}
 	defer file.Close()
-	switch info, err := file.Stat(); {
+	info, err := file.Stat()
+	if err != nil {
+		return client.UseUnknown
+	}
+	return examine(ctx, file, info.Size(), slot)
+}
+
+var findMounted = sandbox.Define("mounted", func(first bool, disks []*io.SectionReader) (bool, error) {
+	return mounted(disks[0], disks[0].Size(), first), nil
+})
+
+func examine(ctx context.Context, disk io.ReaderAt, size int64, slot int) client.Use {
+	switch found, err := findMounted.Run(ctx, slot == 0, io.NewSectionReader(disk, 0, size)); {
 	case err != nil:
 		return client.UseUnknown
-	case mounted(file, info.Size(), slot == 0):
+	case found:
 		return client.Mounted
 	}
 	return client.Unused
