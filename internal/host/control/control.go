@@ -222,7 +222,7 @@ type Server struct {
 // recent says so; run serves the connection until it ends.
 type Join func(recent bool) (run func(io.ReadWriteCloser), err error)
 
-// Listen opens the socket at path; wake makes the replica's loop turn. Without join
+// Listen opens the socket at path for this process's user and for root; wake makes the replica's loop turn. Without join
 // there is no console.
 func Listen(path string, wake func(), join Join) (*Server, error) {
 	os.Remove(path)
@@ -230,7 +230,7 @@ func Listen(path string, wake func(), join Join) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{ln: ln, wake: wake, join: join, kill: killSelf, done: make(chan struct{})}
+	s := &Server{ln: ownListener{ln}, wake: wake, join: join, kill: killSelf, done: make(chan struct{})}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", s.getStatus)
 	mux.HandleFunc("GET /console", s.getConsole)

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/core/world"
@@ -75,7 +76,16 @@ func (d DiskDir) Install(file, address string) error {
 	if err := os.Rename(file, d.Resolve(address)); err != nil {
 		return err
 	}
-	return d.sync()
+	return errors.Join(d.adopt(d.Resolve(address)), d.sync())
+}
+
+// adopt gives a file to the owner of the directory, which is the VM's user.
+func (d DiskDir) adopt(file string) error {
+	var dir syscall.Stat_t
+	if err := syscall.Stat(string(d), &dir); err != nil || os.Geteuid() != 0 {
+		return err
+	}
+	return os.Lchown(file, int(dir.Uid), -1)
 }
 
 // Remove deletes the copy of a disk, if there is one.

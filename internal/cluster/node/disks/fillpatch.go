@@ -89,7 +89,7 @@ func (p *fillAttempt) patchDisks(ctx context.Context, blocks []history.Extent, s
 func (sg *Storage) changeCopy(vm, address string, change func(world.Disk, <-chan struct{}) error) error {
 	woken, wake := wakeChannel()
 	var d filedisk.Tracked
-	err := sg.local.Account.WithItsRights(func() (err error) {
+	err := sg.local.DiskOwner(vm).WithItsRights(func() (err error) {
 		d, err = filedisk.OpenTracked(sg.local.DiskDir(vm).Resolve(address), wake)
 		return err
 	})

@@ -23,9 +23,11 @@ import (
 	"tandem/internal/host/kvm"
 )
 
-// Account is the user that replicas run as, nil for the daemon's own. What it must reach:
+// Account is a user that replicas run as, or nil for the daemon's own. Host.Account is the shared one of --user, from
+// which each VM's own is derived (AccountFor). A replica can reach these files:
 //
 //	RUN 0711 · RUN/vms 0711 · RUN/vms/VM          its own
+//	RUN/keys 0711 · RUN/keys/VM/etcd.key          its own
 //	STATE 0711 · STATE/arbiter 0750               its group's, to read
 //	STATE/guard 0770                              its group's
 //	STATE/console 0711 · STATE/console/VM.log     its own
@@ -77,7 +79,7 @@ func findAccount(name string, must bool) (*Account, error) {
 	return a, nil
 }
 
-// folders gives the account its way.
+// folders lets the account into the daemon's directories.
 func (a *Account) folders(state, run string) error {
 	if a == nil {
 		return nil
@@ -134,12 +136,12 @@ func (a *Account) Give(dir string) error {
 	})
 }
 
-// GiveOne makes one file or directory the account's. It follows no link.
+// GiveOne gives a file to the VM whose directory it is in, and otherwise to the account. It follows no link.
 func (a *Account) GiveOne(path string) error {
 	if a == nil {
 		return nil
 	}
-	return os.Lchown(path, int(a.Uid), int(a.Gid))
+	return os.Lchown(path, int(a.OwnerOf(filepath.Dir(path)).Uid), int(a.Gid))
 }
 
 // GiveFile makes a file, unless it is there, that the account may write.

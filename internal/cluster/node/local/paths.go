@@ -73,7 +73,7 @@ func (lh *Host) MakeDiskDirFor(vm string, spec client.Spec) error {
 func (lh *Host) makeEmptyDiskDir(vm string) error {
 	dir := string(lh.DiskDir(vm))
 	if err := os.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) {
-		return lh.Account.GiveOne(dir)
+		return lh.DiskOwner(vm).GiveOne(dir)
 	} else if err != nil {
 		return err
 	}

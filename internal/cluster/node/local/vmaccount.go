@@ -3,13 +3,71 @@
 package local
 
 import (
+	"errors"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
 	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"tandem/internal/base/sandbox"
 )
 
-// OwnerOf returns the account that owns one of a VM's directories. It returns a if the directory is missing or belongs to root.
-func (a *Account) OwnerOf(dir string) *Account {
-	st, err := os.Stat(dir)
+// AccountFor returns the account of a VM's replica: a user ID of its own, with the groups of the shared account. The ID
+// is recorded only as the owner of the VM's directories.
+func (lh *Host) AccountFor(vm string) *Account {
+	if last := lh.Account.OwnerOf(lh.SnapshotsOf(vm)); last == nil || sandbox.IsPrivateID(last.Uid) {
+		return last
+	}
+	return lh.PrivateAccount()
+}
+
+// PrivateAccount returns an account whose user ID no VM has. In a container without such IDs it returns the shared one.
+func (lh *Host) PrivateAccount() *Account {
+	vms, _ := os.ReadDir(filepath.Join(lh.State, SnapshotsDir))
+	for {
+		uid, ok := sandbox.PrivateID()
+		if lh.Account == nil || !ok {
+			return lh.Account
+		}
+		if !slices.ContainsFunc(vms, func(vm os.DirEntry) bool { return lh.Account.OwnerOf(lh.SnapshotsOf(vm.Name())).Uid == uid }) {
+			return lh.Account.withID(uid)
+		}
+	}
+}
+
+// Take makes the account the owner of a VM's directory and of the files in it, except root's. It follows no link.
+func (a *Account) Take(path string) error {
+	if a == nil {
+		return nil
+	}
+	dir, err := os.OpenRoot(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := dir.Chown(".", int(a.Uid), int(a.Gid)); err != nil { // first, so that the former owner can add nothing
+		return err
+	}
+	files, err := fs.ReadDir(dir.FS(), ".")
+	for _, file := range files {
+		if st, gone := dir.Lstat(file.Name()); gone == nil && ownerID(st) != 0 && ownerID(st) != a.Uid {
+			err = errors.Join(err, dir.Lchown(file.Name(), int(a.Uid), int(a.Gid)))
+		}
+	}
+	return err
+}
+
+// CanUse reports whether the account has some access to a file, such as unix.R_OK.
+func (a *Account) CanUse(path string, access uint32) bool {
+	return a.WithItsRights(func() error { return unix.Faccessat(unix.AT_FDCWD, path, access, unix.AT_EACCESS) }) == nil
+}
+
+// OwnerOf returns the account that owns a VM's file or directory. It returns a if that is missing or belongs to root.
+func (a *Account) OwnerOf(path string) *Account {
+	st, err := os.Stat(path)
 	if a == nil || err != nil || ownerID(st) == 0 {
 		return a
 	}

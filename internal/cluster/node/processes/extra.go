@@ -13,20 +13,21 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
 	"tandem/internal/host/rewind"
 )
 
-// startExtra starts a process that executes a guest beside its VM, with the user and the limits of a replica. The caller removes
+// startExtra starts a process that executes a guest beside its VM, with the limits of a replica. The caller removes
 // the limits of the name once it has ended.
-func (tb *Table) startExtra(cmd *exec.Cmd, name string, memory int64, engine string) error {
+func (tb *Table) startExtra(cmd *exec.Cmd, user *local.Account, name string, memory int64, engine string) error {
 	group, err := tb.limits.open(name, memory)
 	if err != nil {
 		tb.local.Log.Warn("cannot limit the memory of a process, so it runs without a limit", "name", name, "err", err)
 	}
 	defer group.Close()
-	cmd.SysProcAttr = tb.local.Account.Attributes(group, client.Spec{Engine: engine})
+	cmd.SysProcAttr = user.Attributes(group, client.Spec{Engine: engine})
 	if err := cmd.Start(); err != nil {
 		tb.limits.remove(name)
 		return err
@@ -52,7 +53,7 @@ func (tb *Table) RunReplay(ctx context.Context, cmd *exec.Cmd, t rewind.Task) (e
 	}
 	cmd.Args = []string{tb.local.Executable, "replica", "rewinder", "--task", t.JSON(), "--confine", cmp.Or(tb.local.Confine, "auto")}
 	name := fmt.Sprintf("replay-%08x", rand.Uint32())
-	if err := tb.startExtra(cmd, name, memory+checkpointMemory, engine); err != nil { // that also has room for the largest file
+	if err := tb.startExtra(cmd, tb.local.PrivateAccount(), name, memory+checkpointMemory, engine); err != nil { // that also has room for the largest file
 		return err
 	}
 	defer tb.limits.remove(name)

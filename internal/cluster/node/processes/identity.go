@@ -4,16 +4,27 @@ package processes
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
 
 	"tandem/client"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/specs"
+	"tandem/internal/host/nbd"
+	"tandem/internal/host/site"
+	"tandem/internal/services/netswitch"
 )
 
 // equip gives a replica that is about to start its files and its key, and returns the user that it runs as.
 func (tb *Table) equip(p *process, spec client.Spec) (*local.Account, error) {
 	lh := tb.local
-	user := lh.Account
+	user := tb.accountFor(p.VM, spec)
 	err := errors.Join(user.Give(p.dir), user.GiveFile(lh.ConsoleFile(p.VM)), lh.MakeSnapshotDir(p.VM), lh.MakeDiskDirFor(p.VM, spec))
+	if err == nil && user != nil {
+		err = errors.Join(user.Take(lh.SnapshotsOf(p.VM)), tb.giveDisks(user, p.VM, spec))
+	}
 	if err == nil && tb.hasEmbeddedEtcd() {
 		err = lh.IssueVMKey(p.VM, user)
 	}
@@ -23,4 +34,57 @@ func (tb *Table) equip(p *process, spec client.Spec) (*local.Account, error) {
 func (tb *Table) hasEmbeddedEtcd() bool {
 	set := tb.records.Settings()
 	return set != nil && set.Embedded
+}
+
+func (tb *Table) giveDisks(user *local.Account, vm string, spec client.Spec) error {
+	err := tb.local.OnDrive(func() error { return user.Take(string(tb.local.DiskDir(vm))) })
+	if errors.Is(err, local.ErrDriveHangs) && len(specs.ReplicatedDisks(spec)) == 0 {
+		return nil
+	}
+	return err
+}
+
+// accountFor returns a VM's own account, unless the VM needs a file that the operator has given only to the shared one.
+func (tb *Table) accountFor(vm string, spec client.Spec) *local.Account {
+	shared, own := tb.local.Account, tb.local.AccountFor(vm)
+	if own == shared {
+		return shared
+	}
+	for path, access := range operatorsFiles(tb.localSpec(spec)) {
+		if !own.CanUse(path, access) && shared.CanUse(path, access) {
+			tb.local.Log.Warn("the VM does not get its own user ID, because only the shared user can use a file: give that user's group access to it", "vm", vm, "file", path)
+			return shared
+		}
+	}
+	return own
+}
+
+// operatorsFiles returns the files of this host that a spec names, each with the access that a replica needs.
+func operatorsFiles(s client.Spec) map[string]uint32 {
+	files := map[string]uint32{s.Kernel: unix.R_OK, s.Initrd: unix.R_OK, s.Firmware: unix.R_OK}
+	dirs := []string{s.Image}
+	for _, d := range s.Disks {
+		if device, ok := site.Device(d.Address()); ok {
+			files[device] = unix.R_OK | unix.W_OK
+		} else if nbd.IsURL(d.Address()) {
+			certificates, socket, _ := nbd.Opens(d.Address())
+			dirs, files[socket] = append(dirs, certificates), unix.W_OK
+		}
+	}
+	for _, card := range specs.CardsOf(client.VM{Spec: s}) {
+		if at, ok := card.Switch(); ok {
+			certificates, network, address := netswitch.Opens(at)
+			if dirs = append(dirs, certificates); network == "unix" {
+				files[address] = unix.W_OK
+			}
+		}
+	}
+	for _, dir := range dirs {
+		entries, _ := os.ReadDir(dir) // the replica reports a missing one
+		for _, e := range entries {
+			files[filepath.Join(dir, e.Name())] = unix.R_OK
+		}
+	}
+	delete(files, "")
+	return files
 }

@@ -15,6 +15,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/node/local"
 	"tandem/internal/core/ft"
 	"tandem/internal/core/replica"
 	"tandem/internal/host"
@@ -56,7 +57,7 @@ func (tb *Table) RecordingHere(_ context.Context, name string, query url.Values)
 	cmd := exec.Command(program, "replica", "recorder", "--name", p.VM, "--owner", owner, "--dial", p.Address, "--tls", p.file("tls"),
 		"--primary-control", p.file("control.sock"), "--ring", ring.String(), "--confine", cmp.Or(tb.local.Confine, "auto"))
 	cmd.Args[0] = tb.local.Executable
-	conn, err := tb.startRecorder(cmd, owner, memory)
+	conn, err := tb.startRecorder(cmd, tb.local.Account.OwnerOf(tb.local.Folder(p.VM)), owner, memory)
 	if err != nil {
 		return nil, fmt.Errorf("start the recorder of %s: %w", p.VM, err)
 	}
@@ -78,7 +79,7 @@ func (tb *Table) roomForRecorder(p Replica) (memory int64, err error) {
 }
 
 // startRecorder runs a recorder, and returns the other end of its standard input.
-func (tb *Table) startRecorder(cmd *exec.Cmd, owner string, memory int64) (net.Conn, error) {
+func (tb *Table) startRecorder(cmd *exec.Cmd, user *local.Account, owner string, memory int64) (net.Conn, error) {
 	ours, theirs, err := host.SocketPair()
 	if err != nil {
 		return nil, err
@@ -91,7 +92,7 @@ func (tb *Table) startRecorder(cmd *exec.Cmd, owner string, memory int64) (net.C
 	}
 	said := &firstBytes{}
 	cmd.Stdin, cmd.Stderr = theirs, said
-	if err := tb.startExtra(cmd, owner, memory, ""); err != nil {
+	if err := tb.startExtra(cmd, user, owner, memory, ""); err != nil {
 		conn.Close()
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func (tb *Table) RenewCertificates(ctx context.Context, c *etcd.Client, s *regis
 			err = identify(p, secrets)
 		}
 		if err == nil {
-			err = p.saveSecrets(secrets, tb.local.Account)
+			err = p.saveSecrets(secrets, tb.local.Account.OwnerOf(p.dir))
 		}
 		if err == nil {
 			tb.mu.Lock()

@@ -178,7 +178,7 @@ func (tf *Transfer) ClearStaging() {
 func (tf *Transfer) installSnapshot(in *snapshot.Import, staging, vm string) error {
 	files, err := os.ReadDir(staging)
 	for _, f := range files { // The directory stays ours, so that no replica can put links into it.
-		err = errors.Join(err, tf.local.Account.Give(filepath.Join(staging, f.Name())))
+		err = errors.Join(err, tf.local.Account.OwnerOf(tf.local.SnapshotsOf(vm)).Give(filepath.Join(staging, f.Name())))
 	}
 	if len(in.Header.Definition) > 0 {
 		err = errors.Join(err, tf.catalog.saveDefinition(snapshotID{vm, in.Header.Snapshot}, in.Header.Definition))
