@@ -193,6 +193,9 @@ type Backup struct {
 	Verifications map[string]VerifyScheduleRequest `json:"verifications,omitempty"` // by VM, where they differ from the default
 
 	Outages map[string][][]byte `json:"outages,omitempty"` // by VM: its record of outages, as parts of JSON that are compressed with gzip
+
+	SecretItems []SecretItem `json:"secret_items,omitempty"` // what the cluster had, even if Secrets is empty
+	Secrets     string       `json:"secrets,omitempty"`      // BackupSecrets in JSON, encrypted with the operator's key
 }
 
 // RestoreRequest makes one thing of a Backup again.

@@ -22,9 +22,10 @@ import (
 )
 
 func clusterBackup() *cobra.Command {
+	var keyFile string
 	c := asking("backup FILE", "Save the definitions of the cluster's VMs to a file", 1, 1, "a file, or - for standard output",
 		func(ctx context.Context, c *cobra.Command, a *asks, list []string) error {
-			b, err := a.client().Backup(ctx)
+			b, err := takeBackup(ctx, a.client(), list[0], keyFile, c.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -45,23 +46,28 @@ func clusterBackup() *cobra.Command {
 			})
 		})
 	c.Long = "The file contains each VM's definition, placement rules, FT setting, schedules and record of\n" +
-		"outages, and the hashes of the API tokens. It contains no disks, snapshots or keys. 'tandem cluster\n" +
-		"recover --from FILE' recreates the VMs in another cluster, with the disks that they had."
+		"outages, and the hashes of the API tokens. It contains no disks or snapshots. 'tandem cluster\n" +
+		"recover --from FILE' recreates the VMs in another cluster, with the disks that they had.\n\n" +
+		"With --key-file it also contains the archives, the notification targets and the secrets of checks,\n" +
+		"encrypted with that key. Keep a copy of the key outside the cluster."
+	c.Flags().StringVar(&keyFile, "key-file", "", "include the secrets, encrypted with the key in this file, which is created if it does not exist")
 	return c
 }
 
 // restored is what came of one thing of a backup.
 type restored struct {
-	Kind  string `json:"kind"` // vm, outages, schedule, verification or token
+	Kind  string `json:"kind"` // vm, outages, schedule, verification, token, or a client.SecretKind
 	Name  string `json:"name"`
 	Kept  bool   `json:"kept,omitempty"` // it was there already
 	Error string `json:"error,omitempty"`
+
+	Missing string `json:"missing,omitempty"` // how to add what the backup can't bring back
 }
 
 // recovery holds the flags with which a cluster backup is restored.
 type recovery struct {
-	from         string
-	start, force bool
+	from, keyFile string
+	start, force  bool
 }
 
 func (r *recovery) addFlags(flags *pflag.FlagSet) {
@@ -77,7 +83,7 @@ func clusterRecover() *cobra.Command {
 			if r.from == "" {
 				return usageError{errors.New("give the file of tandem cluster backup with --from")}
 			}
-			return restore(ctx, c.OutOrStdout(), a, r.from, r.start, r.force)
+			return restore(ctx, c.OutOrStdout(), a, r)
 		})
 	c.Long = "Recreates the VMs of a cluster whose hosts were lost. Run it in a new cluster that can\n" +
 		"reach the old disks; hosts join that cluster in the usual way. A VM that already exists only gets\n" +
@@ -85,10 +91,12 @@ func clusterRecover() *cobra.Command {
 		"A store notices within 10 seconds that a host is lost. With --force the store disconnects the old\n" +
 		"cluster's VMs immediately: a VM that is still running loses its disks, as in a power cut."
 	r.addFlags(c.Flags())
+	c.Flags().StringVar(&r.keyFile, "key-file", "", "key that the backup was made with, to restore its secrets too")
 	return c
 }
 
-func restore(ctx context.Context, w io.Writer, a *asks, path string, start, force bool) error {
+func restore(ctx context.Context, w io.Writer, a *asks, how recovery) error {
+	path := how.from
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("--from %s: %w; give a file that tandem cluster backup wrote", path, host.Why(err))
@@ -102,7 +110,11 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 	case b.Version == 0:
 		return fmt.Errorf("--from %s: this is not a cluster backup; tandem cluster backup writes one", path)
 	}
-	daemon, list, failed := a.client(), []restored{}, 0
+	secrets, err := openSecrets(b, how.keyFile)
+	if err != nil {
+		return err
+	}
+	daemon, list := a.client(), []restored{}
 	there, err := daemon.VMs(ctx)
 	if err != nil {
 		return err
@@ -111,7 +123,6 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 		r := restored{Kind: kind, Name: name}
 		if err != nil {
 			r.Error = err.Error()
-			failed++
 		}
 		list = append(list, r)
 	}
@@ -121,7 +132,7 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 			restoreBeside(ctx, daemon, b, there[at], note)
 			continue
 		}
-		q := client.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: start, Force: force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name], Variables: b.Variables[v.Name]}
+		q := client.RestoreRequest{Cluster: b.Cluster, Epoch: b.Epochs[v.Name], Start: how.start, Force: how.force, VM: &v, Template: slices.Contains(b.Templates, v.Name), Copies: b.Copies[v.Name], Variables: b.Variables[v.Name]}
 		if r, has := b.Schedules[v.Name]; has {
 			q.Schedule = &r
 		}
@@ -133,11 +144,19 @@ func restore(ctx context.Context, w io.Writer, a *asks, path string, start, forc
 	for _, t := range b.Tokens {
 		note("token", t.Name, daemon.Restore(ctx, client.RestoreRequest{Cluster: b.Cluster, Token: &t}))
 	}
-	err = a.print(w, list, func(w io.Writer) {
+	return printRestored(w, a, append(list, restoreSecrets(ctx, daemon, b, secrets)...))
+}
+
+// printRestored fails if anything in the list has.
+func printRestored(w io.Writer, a *asks, list []restored) error {
+	failed := len(slices.DeleteFunc(slices.Clone(list), func(r restored) bool { return r.Error == "" }))
+	err := a.print(w, list, func(w io.Writer) {
 		for _, r := range list {
 			outcome := "restored"
 			if r.Kept {
 				outcome = "already exists, and was not changed"
+			} else if r.Missing != "" {
+				outcome = "is still missing: " + r.Missing
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\n", r.Kind, r.Name, cmp.Or(r.Error, outcome))
 		}

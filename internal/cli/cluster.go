@@ -210,7 +210,7 @@ func clusterRestore() *cobra.Command {
 			case (r.from == "") == (len(list) == 0):
 				return usageError{errors.New("give the name of a node; tandem cluster recover --from FILE restores a cluster backup")}
 			case r.from != "":
-				return restore(ctx, c.OutOrStdout(), a, r.from, r.start, r.force)
+				return restore(ctx, c.OutOrStdout(), a, r)
 			case r.start, r.force:
 				return usageError{errors.New("--start and --force apply only to a cluster backup: use tandem cluster recover --from FILE")}
 			}

@@ -53,9 +53,22 @@ func (ks Keys) Generate() (PublicKey, error) {
 	if err != nil {
 		return "", err
 	}
+	raw, err := private.Bytes()
+	if err != nil {
+		return "", err
+	}
+	return ks.Add(raw)
+}
+
+// Add adds a private key.
+func (ks Keys) Add(raw []byte) (PublicKey, error) {
+	private, err := kem.NewPrivateKey(raw)
+	if err != nil {
+		return "", err
+	}
 	public := PublicKey(encoding.EncodeToString(private.PublicKey().Bytes()))
-	ks[public], err = private.Bytes()
-	return public, err
+	ks[public] = raw
+	return public, nil
 }
 
 // The errors of Open.

@@ -344,6 +344,8 @@ paths:
       tags: [cluster]
       summary: Export the definitions of the cluster's VMs and API tokens
       x-role: admin
+      parameters:
+        - {name: seal_to, in: query, schema: {type: string}, description: "include the secrets, encrypted with HPKE to this X25519 public key, which is in Base64 for URLs without padding"}
       responses:
         "200": {description: The backup, content: {application/json: {schema: {$ref: "#/components/schemas/Backup"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -1244,7 +1246,7 @@ paths:
       summary: List the names of the secrets for a VM's checks
       x-role: view
       responses:
-        "200": {description: The names. No route returns the values., content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        "200": {description: The names. Only an encrypted cluster backup has the values., content: {application/json: {schema: {type: array, items: {type: string}}}}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       tags: [vms]
@@ -2191,6 +2193,8 @@ components:
         disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
         uefi_variables: {type: object, additionalProperties: {type: string, format: byte}, description: "by VM: the flash with its UEFI variables, compressed with gzip"}
         outages: {type: object, additionalProperties: {type: array, items: {type: string, format: byte}}, description: "by VM: the parts of its record of outages"}
+        secret_items: {type: array, items: {type: object}, description: "the kind and name of each archive, notification target and secret of a check"}
+        secrets: {type: string, description: "those items with their secrets, encrypted to `seal_to`"}
     OutagesRequest:
       type: object
       required: [part]

@@ -37,7 +37,7 @@ func (n *Node) routes() []api.Route {
 		{Pattern: "POST /v1/cluster/leave", Role: client.Admin, Do: api.Plain(n.leave)},
 		{Pattern: "POST /v1/cluster/shutdown", Role: client.Operate, Inside: never, Do: api.WithBody(n.power.ShutDown)},
 		{Pattern: "POST /v1/cluster/start", Role: client.Operate, Inside: never, Do: api.Plain(n.power.Start)},
-		{Pattern: "GET /v1/cluster/backup", Role: client.Admin, Exports: true, Do: api.Plain(n.backUp)},
+		{Pattern: "GET /v1/cluster/backup", Role: client.Admin, Exports: true, Do: api.WithQuery(n.backUp)},
 		{Pattern: "POST /v1/cluster/restore", Role: client.Admin, Do: api.WithBody(n.creator.Restore)},
 		{Pattern: "GET /v1/certificates", Role: client.View, Do: api.Plain(n.rotation.Certificates)},
 		{Pattern: "POST /v1/certificates/rotate", Role: client.Admin, Do: retrying(api.Plain(n.rotation.StartRotation))},

@@ -7,8 +7,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 
 	"tandem/client"
+	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/node/member"
 	"tandem/internal/cluster/node/relay"
@@ -26,8 +28,8 @@ func ofSnapshot[R any](do func(ctx context.Context, vm, snapshot string) (R, err
 }
 
 // backUp adds the records of outages to the definitions of the VMs.
-func (n *Node) backUp(ctx context.Context) (client.Backup, error) {
-	b, err := n.creator.Backup(ctx)
+func (n *Node) backUp(ctx context.Context, query url.Values) (client.Backup, error) {
+	b, err := n.creator.Backup(ctx, seal.PublicKey(query.Get("seal_to")))
 	if err == nil {
 		b.Outages, err = n.outages.BackUp(ctx, b.VMs)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"tandem/client"
+	"tandem/internal/base/seal"
 	"tandem/internal/cluster/api"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/access"
@@ -28,9 +29,9 @@ import (
 // reserves a disk for the VM of the old cluster, so a restore frees it. The store refuses that while the old VM is still
 // running.
 
-// Backup returns the definitions of all VMs and tokens.
-func (cr *Creator) Backup(ctx context.Context) (client.Backup, error) {
-	_, s, err := cr.records.Load(ctx)
+// Backup returns the definitions of all VMs and tokens. With a key, it includes the secrets.
+func (cr *Creator) Backup(ctx context.Context, key seal.PublicKey) (client.Backup, error) {
+	c, s, err := cr.records.Load(ctx)
 	if err != nil {
 		return client.Backup{}, err
 	}
@@ -56,6 +57,9 @@ func (cr *Creator) Backup(ctx context.Context) (client.Backup, error) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Tokens)) {
 		b.Tokens = append(b.Tokens, s.Tokens[id])
+	}
+	if err := cr.backUpSecrets(ctx, c, s, &b, key); err != nil {
+		return client.Backup{}, err
 	}
 	b.Variables, err = cr.backUpVariables(ctx, b.VMs)
 	return b, err

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"errors"
+	"net/url"
+)
+
+// BackupSecrets is the encrypted part of a Backup: the requests that bring back all that has a secret.
+type BackupSecrets struct {
+	Archives []ArchiveRequest `json:"archives,omitempty"`
+	Targets  []NotifyTarget   `json:"targets,omitempty"`
+	Checks   []VMSecret       `json:"checks,omitempty"`
+}
+
+// VMSecret is a secret of a VM's checks.
+type VMSecret struct {
+	VM string `json:"vm"`
+	SecretRequest
+}
+
+// SecretItem names something that has a secret.
+type SecretItem struct {
+	Kind SecretKind `json:"kind"`
+	Name string     `json:"name"` // VM/NAME for the secret of a check
+}
+
+// SecretKind says what a SecretItem is.
+type SecretKind string
+
+// The kinds of SecretItem.
+const (
+	SecretOfArchive SecretKind = "archive"
+	SecretOfTarget  SecretKind = "target"
+	SecretOfCheck   SecretKind = "secret"
+)
+
+// CheckItem names a secret of a VM's checks.
+func CheckItem(vm, secret string) SecretItem { return SecretItem{SecretOfCheck, vm + "/" + secret} }
+
+// Items lists the contents.
+func (s BackupSecrets) Items() (items []SecretItem) {
+	for _, a := range s.Archives {
+		items = append(items, SecretItem{SecretOfArchive, a.Name})
+	}
+	for _, t := range s.Targets {
+		items = append(items, SecretItem{SecretOfTarget, t.Name})
+	}
+	for _, c := range s.Checks {
+		items = append(items, CheckItem(c.VM, c.Name))
+	}
+	return items
+}
+
+// BackupWithSecrets is like Backup, and includes the secrets, encrypted to a public key.
+func (c *Client) BackupWithSecrets(ctx context.Context, publicKey string) (b Backup, err error) {
+	if err = c.call(ctx, "GET", "/cluster/backup?seal_to="+url.QueryEscape(publicKey), nil, &b); err == nil && b.Secrets == "" {
+		err = errors.New("this daemon can't back up secrets: upgrade it to release 0.9 or later")
+	}
+	return b, err
+}
