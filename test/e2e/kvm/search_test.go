@@ -107,7 +107,7 @@ func TestKVMArchive(t *testing.T) {
 	primary := l.Protected("tiny").Primary.Node
 	protected := time.Now()
 	l.Until("the log from before the backup's start is uploaded", 5*time.Minute, func() bool { // a new base may overtake it
-		list := l.Timeline("w", "tiny").Stretches
+		list := l.Timeline("a", "tiny").Stretches
 		return len(list) == 1 && list[0].Until.After(protected)
 	})
 	l.Crash(primary)
