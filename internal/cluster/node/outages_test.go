@@ -75,7 +75,7 @@ func TestRecordOfOutagesIsKept(t *testing.T) {
 
 		year := url.Values{"days": {"366"}}
 		before := d.report(year)
-		backup, err := d.backUp(ctx)
+		backup, err := d.backUp(ctx, nil)
 		d.must(err)
 		d.must(d.other.ForgetVM(ctx, d.load(), "db"))
 		if parts, err := d.other.AllDays(ctx, "db"); err != nil || len(parts) > 0 {
