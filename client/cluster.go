@@ -170,6 +170,8 @@ type Info struct {
 	Tasks  []Task      `json:"tasks,omitempty"`  // that have not ended
 
 	Conditions Conditions `json:"conditions"` // of the cluster, without those of VMs; null from an older daemon
+	// TwoServers says that the cluster has a tie-breaker and no witness, so its VMs are paired at best.
+	TwoServers bool `json:"two_servers,omitempty"`
 }
 
 // BackupVersion is of the file. New fields are optional.

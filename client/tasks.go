@@ -54,6 +54,7 @@ const (
 	TaskDiskCopy      TaskKind = "disk-copy"
 	TaskDiskVerify    TaskKind = "disk-verify" // VerifyRun
 	TaskEvacuate      TaskKind = "evacuate"
+	TaskFenceTest     TaskKind = "fence-test"
 	TaskRewind        TaskKind = "rewind"         // ArchiveJob
 	TaskArchiveVerify TaskKind = "archive-verify" // ArchiveJob
 	TaskArchiveFetch  TaskKind = "archive-fetch"

@@ -109,6 +109,10 @@ type VMInfo struct {
 	FailoverWorks Answer `json:"failover_works,omitzero"`
 	// FailoverSeconds is how long a failover after a power cut would take now; 0 until that has been measured.
 	FailoverSeconds float64 `json:"failover_seconds,omitempty"`
+	// Survives says in one sentence which failures of a server the VM would survive now.
+	Survives string `json:"survives,omitempty"`
+	// Paired says that it is protected, or lacks only the witness that its cluster of two does not have.
+	Paired bool `json:"paired,omitempty"`
 
 	Health       []Component   `json:"health,omitempty"`        // what it depends on
 	SinglePoints []SinglePoint `json:"single_points,omitempty"` // machines whose loss would stop it
@@ -224,3 +228,6 @@ func (c *Client) Clone(ctx context.Context, name string, q CloneRequest) error {
 func (c *Client) SetTemplate(ctx context.Context, name string, template bool) error {
 	return c.call(ctx, "PUT", "/vms/"+url.PathEscape(name)+"/template", TemplateRequest{template}, nil)
 }
+
+// IsPaired is Paired, also for the answer of an older daemon.
+func (v VMInfo) IsPaired() bool { return v.Paired || v.Protected }

@@ -16,6 +16,7 @@ const (
 	UntilFilled    Until = "filled" // its disks are complete
 	UntilRunning   Until = "running"
 	UntilProtected Until = "protected" // by all the backups that it should have
+	UntilPaired    Until = "paired"    // see VMInfo.Paired
 	UntilOff       Until = "off"
 	UntilGone      Until = "gone"
 )

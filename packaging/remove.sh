@@ -9,4 +9,5 @@ esac
 if [ -d /run/systemd/system ]; then
 	systemctl kill tandem-node || true # all its processes, copies too
 	systemctl disable --now tandem-node tandem-witness tandem-store tandem-switch || true
+	systemctl stop 'tandem-witness@*' || true
 fi

@@ -315,6 +315,9 @@ func (j vmJob) waitReady(ctx context.Context) error {
 	case !j.is("power"):
 		return nil
 	case j.is("ft"):
+		if i, err := j.client.Info(ctx); err == nil && i.TwoServers {
+			return j.wait(ctx, client.UntilPaired, j.waitTimeout)
+		}
 		return j.wait(ctx, client.UntilProtected, j.waitTimeout)
 	}
 	return j.wait(ctx, client.UntilRunning, j.waitTimeout)

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"tandem/client"
+	"tandem/internal/cluster/condition"
 )
 
 // describeAnswers prints whether the guest answers and whether a failover would work.
@@ -21,7 +22,10 @@ func describeAnswers(w io.Writer, v client.VMInfo, now time.Time) {
 		return
 	}
 	fmt.Fprintf(w, "answers\t%s\nfailover\t%s\n", answerLine(v.GuestAnswers, now), answerLine(v.FailoverWorks, now))
-	if v.FailoverSeconds > 0 {
+	if v.Survives != "" {
+		fmt.Fprintf(w, "survives\t%s\n", v.Survives)
+	}
+	if v.FailoverSeconds > 0 && !v.Conditions.Has(condition.NoWitness, condition.NoArbiter) {
 		fmt.Fprintf(w, "pause\tabout %.0f ms if a server lost power now\n", 1000*v.FailoverSeconds)
 	}
 	for _, b := range v.Backups() {

@@ -106,7 +106,7 @@ func clusterCommand() *cobra.Command {
 	group(c)
 	c.AddCommand(clusterInit(), clusterJoin(), tokenCommand(), certificatesCommand(), clusterEvacuate(),
 		clusterRecover(), clusterBackup(), clusterRestore(), clusterEvents(),
-		clusterDead(), clusterRemove(), clusterLeave(), clusterRebalance(), clusterShutdown(), clusterStart(), clusterPrepareReboot(),
+		clusterSet(), clusterDead(), clusterRemove(), clusterLeave(), clusterRebalance(), clusterShutdown(), clusterStart(), clusterPrepareReboot(),
 		asking("confirm", "Accept an etcd database that was wiped or restored from a backup", 0, 0, "no arguments",
 			func(ctx context.Context, _ *cobra.Command, a *asks, _ []string) error {
 				return a.client().Confirm(ctx)

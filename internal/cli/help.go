@@ -119,7 +119,7 @@ var groups = []struct {
 	{"Start, stop, move and protect VMs:", []string{"start", "shutdown", "stop", "reset", "migrate", "ft"}},
 	{"Work in a guest:", []string{"console", "ssh", "screen", "screenshot", "send-keys", "record"}},
 	{"Keep and restore data:", []string{"snapshot", "archive", "rewind"}},
-	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "support-bundle"}},
+	{"Hosts:", []string{"cluster", "nodes", "node", "witness", "fence", "support-bundle"}},
 	{"Shared storage and network:", []string{"store", "switch"}},
 }
 

@@ -66,7 +66,7 @@ func placedVMs(vms []client.VMInfo, hosts []client.NodeInfo) (list []cluster.Pla
 		p := cluster.Placed{VM: v.Name, CPUs: max(v.Spec.CPUs, 1), Primary: v.Primary.Node}
 		for _, h := range hosts {
 			switch {
-			case !v.Protected || h.State != client.Up || h.Cordoned || h.Evacuation != "":
+			case !v.IsPaired() || h.State != client.Up || h.Cordoned || h.Evacuation != "":
 			case slices.ContainsFunc(v.Backups(), func(b *client.CopyInfo) bool { return b.Node == h.Name }):
 				p.Targets = slices.Insert(p.Targets, 0, h.Name)
 			case h.Left >= v.Spec.Memory:

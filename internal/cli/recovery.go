@@ -51,7 +51,7 @@ func clusterDead() *cobra.Command {
 		"A VM with replicated disks that was not waiting on that server needs the other server back, or\n" +
 		"tandem start --from-stale, because the other server may have written to it for longer."
 	c.Example = "  tandem cluster dead b\n  tandem cluster dead b w --yes"
-	c.Flags().BoolVar(&yes, "yes", false, "let this host continue alone if etcd has no quorum")
+	c.Flags().BoolVar(&yes, "yes", false, "let this host continue alone if etcd has no quorum, or the lost server holds the tie-breaker")
 	c.Flags().BoolVar(&yes, "force", false, "the same as --yes")
 	return c
 }

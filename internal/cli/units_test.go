@@ -22,7 +22,7 @@ func TestUnitsThatServe(t *testing.T) {
 // units gives up (systemd.unit(5): five starts in ten seconds, unless it is told otherwise).
 func TestUnitsGoOnTrying(t *testing.T) {
 	units, err := filepath.Glob("../../packaging/*.service")
-	if err != nil || len(units) != 4 {
+	if err != nil || len(units) != 5 {
 		t.Fatalf("units %v, %v", units, err)
 	}
 	for _, path := range units {

@@ -253,6 +253,7 @@ type Instance struct {
 
 	Arbiter    bool // a claim can be made
 	Endangered bool // but none once the host of either copy is lost
+	Reserved   bool // the next epoch belongs to the primary, until its host gives that up or is proven dead
 	Fence      bool // all its disks and networks can shut out an older epoch
 
 	// A VM with replicated disks starts only on the hosts in Disks, whose copies are current, even

@@ -24,7 +24,9 @@ func (p *planner) decide(v *vm) (level, bool) {
 		return 0, false
 	case in.Next.State == Starting && v.held[2]:
 		return p.hold(v, InProgress, "")
-	case !off && !up && p.contested(v):
+	case in.Reserved && !up && !p.reachable(in.Owner):
+		return p.hold(v, NoProof, in.Owner)
+	case !up && (in.Reserved || !off && p.contested(v)):
 		return p.hold(v, Deciding, "")
 	case up && in.Owner != in.Primary.Host && p.reachable(in.Owner):
 		return p.hold(v, Deciding, in.Owner)

@@ -45,7 +45,7 @@ groups:
           summary: "The guest of {{ $labels.vm }} has crashed in the last hour"
           description: "Its kernel panicked or its watchdog expired. See tandem events {{ $labels.vm }} and the console log."
       - alert: TandemNotProtected
-        expr: max by (vm) (tandem_protected) == 0 and on (vm) max by (vm) (tandem_protection_wanted) == 1
+        expr: max by (vm) (tandem_protected) == 0 and on (vm) max by (vm) (tandem_protection_wanted) == 1 unless on (vm) tandem_condition{kind="no-witness"}
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -53,7 +53,7 @@ groups:
           summary: "{{ $labels.vm }} is not protected"
           description: "The VM would not survive the loss of a host, or has lost its disk or network. tandem ft status {{ $labels.vm }} says why."
       - alert: TandemCannotFailOver
-        expr: min by (vm) (tandem_failover_works) == 0 and on (vm) tandem_protected
+        expr: min by (vm) (tandem_failover_works) == 0 and on (vm) tandem_protected unless on (vm) (tandem_condition{kind="no-witness"} unless on (vm) tandem_condition{severity!="info"})
         for: 3m
         labels: {severity: warning}
         annotations:

@@ -78,8 +78,8 @@ func (d *daemon) WatchLinks(paths.Host, *slog.Logger, func(string)) system.LinkW
 	return &linkWatch{daemon: d, heard: map[string]time.Time{}}
 }
 
-func (w *linkWatch) SetPeers(peers map[string]paths.Host) { w.peers = peers }
-func (w *linkWatch) Run(context.Context)                  {}
+func (w *linkWatch) SetPeers(peers map[string]paths.Host, _ ...string) { w.peers = peers }
+func (w *linkWatch) Run(context.Context)                               {}
 
 func (w *linkWatch) States() (list []paths.State) {
 	w.mu.Lock()

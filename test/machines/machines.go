@@ -73,6 +73,8 @@ type Machine struct {
 	Name, Address string
 	Witness       bool
 	Off           bool
+	DeadBMC       bool       // its fence device does not answer
+	Fenced        int        // how often that has switched it off
 	Replicas      []*Replica // that run
 	Stalled       time.Time  // until when they stand still
 

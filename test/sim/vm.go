@@ -48,8 +48,11 @@ func (w *World) VM(size uint64, disk, net event.DeviceID) *VM {
 type Arbiter struct {
 	Down   bool // nobody reaches it
 	Forget int  // one answer in so many is lost, after the claim was entered
-	record world.Record
-	w      *World
+	// Reserved keeps the next epoch for the owner, who needs no answer for it. Behind is then the last record that others know.
+	Reserved bool
+	Behind   world.Record
+	record   world.Record
+	w        *World
 }
 
 var errUnreachable = errors.New("the arbiter does not answer")
@@ -67,6 +70,8 @@ func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64, backups ...
 	switch {
 	case a.Down:
 		return false, world.Record{}, errUnreachable
+	case a.Reserved && epoch > a.Behind.Epoch:
+		return false, world.Record{}, errors.New("the epoch is reserved")
 	case epoch == 0 || owner == "":
 		return false, world.Record{}, errors.New("a claim needs an epoch and an owner")
 	case epoch > a.record.Epoch+1:
@@ -163,7 +168,11 @@ func (s *Site) Claim(epoch event.Epoch, backups ...string) world.Pending[world.V
 	gen := s.mark(epoch)
 	s.v.w.After(way(), func() {
 		o.err = errUnreachable
-		if !s.Cut {
+		if a := &s.v.Arbiter; a.Reserved && a.Behind.Owner == s.p.Name && a.Behind.Epoch+1 == epoch {
+			a.record = world.NewRecord(epoch, s.p.Name, gen, backups)
+			o.v.Won, o.v.Record, o.err = true, a.record, nil
+			s.v.w.Mark("a primary used the tie-breaker")
+		} else if !s.Cut {
 			o.v.Won, o.v.Record, o.err = s.v.Arbiter.Claim(epoch, s.p.Name, gen, backups...)
 		}
 		s.claimed = s.claimed && (o.v.Won || o.err != nil)

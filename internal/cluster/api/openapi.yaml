@@ -153,6 +153,87 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Done"}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/options:
+    get:
+      tags: [cluster]
+      summary: The settings of the cluster
+      x-role: view
+      responses:
+        "200":
+          description: The settings
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterOptions"}}}
+        default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [cluster]
+      summary: Change the settings of the cluster that are given
+      x-role: admin
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ClusterOptions"}}}
+      responses:
+        "200":
+          description: The new settings
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterOptions"}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/fence-devices:
+    get:
+      tags: [cluster]
+      summary: List the fence devices, without their secrets
+      x-role: admin
+      responses:
+        "200":
+          description: The devices
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    host: {type: string}
+                    agent: {type: string}
+                    options: {type: object, additionalProperties: {type: string}}
+                    tested: {type: string, format: date-time}
+                    trouble: {type: string, description: why it would not be used now}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/fence-devices/{name}:
+    parameters:
+      - {name: name, in: path, required: true, description: the server that the device switches, schema: {type: string}}
+    put:
+      tags: [cluster]
+      summary: Add or replace the fence device of a server
+      x-role: admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                agent: {type: string, description: such as fence_ipmilan}
+                options: {type: object, additionalProperties: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [cluster]
+      summary: Remove the fence device of a server
+      x-role: admin
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/fence-devices/{name}/test:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      tags: [cluster]
+      summary: Switch the other server off and on, after it was evacuated
+      x-role: admin
+      responses:
+        "200":
+          description: The task
+          content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/continue:
     post:
       tags: [cluster]
@@ -515,7 +596,7 @@ paths:
       description: After the timeout the answer is 409 with the code not-yet. It is 409 with filling-failed if the VM's disks could not be filled.
       x-role: view
       parameters:
-        - {name: for, in: query, required: true, schema: {type: string, enum: [filled, running, protected, "off", gone]}}
+        - {name: for, in: query, required: true, schema: {type: string, enum: [filled, running, protected, paired, "off", gone]}}
         - {name: timeout, in: query, schema: {type: string, default: 30s}, description: at most 10m}
       responses:
         "200": {description: "The VM, or an empty object if it is gone", content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/VM"}, {type: object}]}}}}
@@ -1411,7 +1492,7 @@ components:
       required: [id, kind, text, host, role, began, state]
       properties:
         id: {type: string}
-        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, rewind, archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added"}
+        kind: {type: string, description: "create, clone, restore, move, snapshot, snapshot-copy, disk-move, disk-copy, disk-verify, evacuate, fence-test, rewind, archive-verify, archive-fetch, put-back, snapshot-export, file-copy, cluster-shutdown or cluster-start; more may be added"}
         vm: {type: string}
         of: {type: string, description: the VM that it is made from}
         text: {type: string, description: "what was asked for, for people"}
@@ -1439,10 +1520,16 @@ components:
         cluster: {type: string}
         tasks: {type: array, items: {$ref: "#/components/schemas/Task"}, description: those that have not ended}
         trouble: {type: string, description: why the daemon cannot read the cluster's state}
+        two_servers: {type: boolean, description: "the cluster has a tie-breaker and no witness, so its VMs are paired at best"}
         etcd_voters: {type: integer, description: 0 for an external etcd}
         etcd_voters_heard: {type: integer, description: 0 for an external etcd}
         conditions: {type: [array, "null"], items: {$ref: "#/components/schemas/Condition"}, description: "those that are about no single VM, the worst first"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: "the health of the nodes, stores and switches"}
+    ClusterOptions:
+      type: object
+      properties:
+        tie_breaker: {type: boolean, description: the primaries of two servers may continue alone while there is no witness}
+        metered_witness: {type: boolean, description: "the witness gets less traffic, and elections take longer"}
     InitRequest:
       type: object
       required: [name, address]
@@ -1587,6 +1674,8 @@ components:
         guest_answers: {$ref: "#/components/schemas/Answer"}
         failover_seconds: {type: number, description: "how long a failover after a power cut would take now; absent until that has been measured"}
         failover_works: {$ref: "#/components/schemas/Answer"}
+        survives: {type: string, description: which failures of a server the VM would survive now}
+        paired: {type: boolean, description: "it is protected, or lacks only the witness that its cluster of two does not have"}
         health: {type: array, items: {$ref: "#/components/schemas/Component"}, description: what the VM depends on}
         single_points: {type: array, items: {$ref: "#/components/schemas/SinglePoint"}, description: machines whose loss would stop the VM}
         disk_copies: {type: array, items: {$ref: "#/components/schemas/DiskCopy"}, description: each host's copies of the VM's replicated disks}

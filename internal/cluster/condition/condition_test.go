@@ -45,7 +45,7 @@ func isBetter(a, b client.VMInfo) bool {
 		return slices.Index(verdicts, a.Verdict) < slices.Index(verdicts, b.Verdict)
 	}
 	place := func(i client.VMInfo) int { // of its status, among those that are ever milder
-		return slices.Index([]Status{StatusProtected, StatusStarting, StatusUnproven, StatusServiceDown, StatusNeedsBackup}, Status(i.Status))
+		return slices.Index([]Status{StatusProtected, StatusNoWitness, StatusStarting, StatusUnproven, StatusServiceDown, StatusNeedsBackup}, Status(i.Status))
 	}
 	milder := place(a) >= 0 && (place(b) < 0 || place(a) < place(b))
 	return milder || a.Protected && !b.Protected || a.Conditions.Level() < b.Conditions.Level() ||
@@ -97,7 +97,7 @@ func TestTable(t *testing.T) {
 func TestStanding(t *testing.T) {
 	eachPair(func(a, b client.ConditionKind) {
 		left := List("db", Standing([]Finding{{Kind: a}, {Kind: b}}))
-		stopped := slices.Contains([]client.ConditionKind{Off, PoweredOff, NotRunning, WaitsForEtcd}, a)
+		stopped := slices.Contains([]client.ConditionKind{Off, PoweredOff, NotRunning, WaitsForEtcd, WaitsForProof}, a)
 		asked := Of(b).Affects == Guest && b != GuestCrashed && b != WaitsForEtcd || b == CheckWarning
 		if want := asked && (stopped || a == GuestCrashed && Of(b).Is(Transient)); left.Has(b) == want {
 			t.Errorf("%s supersedes %s: %v, want %v", a, b, !want, want)

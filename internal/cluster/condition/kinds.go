@@ -28,6 +28,7 @@ const (
 	// Its protection.
 	FTOff     client.ConditionKind = "ft-off"
 	NoArbiter client.ConditionKind = "no-arbiter"
+	NoWitness client.ConditionKind = "no-witness"
 	NoBackup  client.ConditionKind = "no-backup"
 
 	// Its guest, as clients see it.
@@ -52,11 +53,12 @@ const (
 	BackupTested   client.ConditionKind = "backup-tested"
 
 	// What can't be tested.
-	WaitsForEtcd client.ConditionKind = "waits-for-etcd"
-	NoAddress    client.ConditionKind = "no-address"
-	Unchecked    client.ConditionKind = "unchecked"
-	NoNetwork    client.ConditionKind = "no-network"
-	Unrehearsed  client.ConditionKind = "unrehearsed"
+	WaitsForEtcd  client.ConditionKind = "waits-for-etcd"
+	WaitsForProof client.ConditionKind = "waits-for-proof"
+	NoAddress     client.ConditionKind = "no-address"
+	Unchecked     client.ConditionKind = "unchecked"
+	NoNetwork     client.ConditionKind = "no-network"
+	Unrehearsed   client.ConditionKind = "unrehearsed"
 
 	// What leaves a VM protected.
 	CheckWarning   client.ConditionKind = "check-warning"
@@ -99,6 +101,7 @@ const (
 	CertificateExpiring client.ConditionKind = "certificate-expiring"
 	TokenExpiring       client.ConditionKind = "token-expiring"
 	TargetFailing       client.ConditionKind = "target-failing"
+	FenceFailing        client.ConditionKind = "fence-failing"
 	MaintenanceEntering client.ConditionKind = "maintenance-entering"
 	Maintenance         client.ConditionKind = "maintenance"
 	UpgradeUnfinished   client.ConditionKind = "upgrade-unfinished"
@@ -122,6 +125,9 @@ var Table = []Meaning{
 	{Kind: PoweredOff, Severity: warning, Status: StatusNotRunning, Affects: Guest | Failover, Message: notify.PoweredOff, Supersedes: Probed,
 		Means:  "A guest with fault tolerance or a check has powered off, and nobody asked the cluster for that.",
 		Remedy: "Run tandem start {vm}, or tandem stop {vm} if it should stay off."},
+	{Kind: WaitsForProof, Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Outside, Message: notify.Down, Supersedes: Probed,
+		Means:  "The primary's server is silent and holds the tie-breaker. It may have continued alone, so no other copy may.",
+		Remedy: "Bring {host} back. If that is impossible, make sure that it is off, and run tandem cluster dead {host} --yes."},
 	{Kind: NotRunning, Severity: critical, Status: StatusNotRunning, Affects: Guest | Failover, Traits: Obvious, Message: notify.Down, Supersedes: Probed,
 		Means:  "The VM should run, but no copy does.",
 		Remedy: "See why with tandem events {vm}."},
@@ -208,6 +214,8 @@ var Table = []Meaning{
 	{Kind: BackupTested, Severity: warning, Affects: Failover, Doubt: client.DoubtPending, Traits: Transient,
 		Means:  "The result of a backup's rehearsal has just changed.",
 		Remedy: "Wait."},
+	{Kind: NoWitness, Severity: info, Affects: Failover,
+		Means: "The cluster has two servers and no witness, so the VM's best status is \"not protected: no witness\". Its primary holds the tie-breaker."},
 	{Kind: WaitsForEtcd, Severity: warning, Affects: Guest, Doubt: client.DoubtPending, Traits: Outside, Message: notify.Down, Supersedes: Probed,
 		Means:  "The copy on this host has lost the other copy, and may not continue without etcd.",
 		Remedy: "Bring back a majority of the cluster's machines."},
@@ -327,6 +335,9 @@ var Table = []Meaning{
 	{Kind: TargetFailing, Severity: warning, Traits: OfCluster, Message: notify.TargetFailing,
 		Means:  "A target of notifications has refused every attempt for 30 seconds. This ends when it takes a message, or a heartbeat.",
 		Remedy: "Repair the target, or correct it with tandem notify add. Then run tandem notify test {subject}."},
+	{Kind: FenceFailing, Severity: warning, Traits: OfCluster, Message: notify.ClusterAttention,
+		Means:  "A server's fence device fails its rehearsal or was never tested, so it is not used.",
+		Remedy: "Repair the device or correct it with tandem fence set, and test a new one with tandem fence test {subject}."},
 	{Kind: MaintenanceEntering, Severity: info, Traits: OfCluster,
 		Means:  "A host is being evacuated, and is still needed.",
 		Remedy: "Leave it on, or cancel the evacuation with tandem cluster restore {subject}."},

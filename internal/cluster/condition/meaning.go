@@ -44,6 +44,7 @@ const (
 	StatusServiceDown Status = "not protected: service down"
 	StatusUnproven    Status = "not protected: unproven"
 	StatusStarting    Status = "not protected: starting"
+	StatusNoWitness   Status = "not protected: no witness" // the best one in a cluster of two
 )
 
 // Question is a set of the two questions about a VM.

@@ -49,6 +49,8 @@ var runbooks = []Runbook{
 	{kinds{PrimaryStarved}, []string{"top  # on that server: what uses its CPUs and its memory"}, "operations.md#servers-that-are-half-dead"},
 	{kinds{FailoverSlow}, []string{"tandem ft status VM  # which machine is slow", seeDoctor}, "fast-failover.md#see-how-long-it-would-take"},
 	{kinds{NoArbiter}, []string{seeNodes}, "operations.md#failures-with-two-servers-and-a-witness"},
+	{kinds{WaitsForProof}, []string{seeNodes, "tandem cluster dead HOST  # only if it is really off: read the guide first"}, "two-servers.md#when-a-server-fails"},
+	{kinds{FenceFailing}, []string{"tandem fence list  # why the device is not used"}, "two-servers.md#add-fence-devices"},
 	{kinds{WitnessDown}, []string{seeNodes, "systemctl status tandem-witness  # on the witness, if it is on"}, "operations.md#the-witness-is-down"},
 	{kinds{NoBackup, FewBackups}, []string{seeNodes, seeEvents, "tandem ft status VM --wait 10m  # after the repair: wait until it is protected"},
 		"operations.md#a-server-is-down"},

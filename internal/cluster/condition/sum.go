@@ -23,6 +23,9 @@ type Takeover struct {
 // Sum sets a VM's status, answers and detail from its conditions.
 func Sum(i *client.VMInfo, p Proofs) {
 	status := StatusOf(i.Conditions)
+	if i.Paired = status == StatusProtected; i.Paired && i.Conditions.Has(NoWitness) {
+		status = StatusNoWitness
+	}
 	i.Status = string(status)
 	i.Protected = status == StatusProtected
 	i.GuestAnswers = Answer(Guest, i.Conditions, p.Guest)

@@ -52,9 +52,10 @@ type Arbiter struct {
 
 	path, vm string // of the Config, which a node rewrites as members come and go
 	id       string
+	ties     TieDir
 	patience time.Duration        // with one question to all members
 	known    atomic.Pointer[held] // what was read or claimed last, for the claim that follows
-	notes    sync.WaitGroup       // that are being written to our disk
+	notes    sync.WaitGroup       // that are being written to our disk, and claims that are under way
 
 	mu      sync.Mutex
 	members map[string]*Client // by endpoint
@@ -72,7 +73,7 @@ func OpenArbiter(path, vm string) (*Arbiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Arbiter{Via: Real{}, path: path, vm: vm, id: cfg.Cluster, patience: claimPatience, members: map[string]*Client{}}, nil
+	return &Arbiter{Via: Real{}, path: path, vm: vm, id: cfg.Cluster, ties: cfg.Ties, patience: claimPatience, members: map[string]*Client{}}, nil
 }
 
 // ID tells clusters apart: both sides of a pair must see the same.
@@ -86,6 +87,9 @@ func (a *Arbiter) Needs() confine.Needs {
 		return n
 	}
 	n.Read = append(n.Read, cfg.CA, cfg.Cert, cfg.Key)
+	if cfg.Ties != "" {
+		n.Read = append(n.Read, string(cfg.Ties))
+	}
 	if cfg.Guard != "" {
 		n.Write = []string{filepath.Dir(cfg.Guard)}
 	}
@@ -131,11 +135,7 @@ func (a *Arbiter) Claim(epoch event.Epoch, owner string, gen uint64, backups ...
 	if k := a.known.Swap(nil); k != nil { // if it is wrong, it is so once
 		known = *k
 	}
-	v, err := a.ask(func(ctx context.Context, c *Client) (v verdict, err error) {
-		v.won, v.cur, err = c.tryClaim(ctx, a.vm, registry.Claim{Epoch: uint64(epoch), Owner: owner, Disk: gen, Node: c.cfg.Node, Backups: strings.Join(backups, " ")}, known)
-		v.guard = c.guard
-		return v, err
-	})
+	v, err := a.decide(registry.Claim{Epoch: uint64(epoch), Owner: owner, Disk: gen, Backups: strings.Join(backups, " ")}, known)
 	if err == nil && v.won {
 		a.known.Store(&v.cur) // so that the next claim of a primary needs no read either
 		// From here on an etcd that doesn't know of this claim is one that forgot. Nobody waits
@@ -177,12 +177,16 @@ type answer struct {
 // ask puts a question to all members and returns the first answer. A connection that
 // failed is not used again, and who is asked is read anew each time.
 func (a *Arbiter) ask(question func(context.Context, *Client) (verdict, error)) (verdict, error) {
+	return a.askUntil(context.Background(), question)
+}
+
+func (a *Arbiter) askUntil(ctx context.Context, question func(context.Context, *Client) (verdict, error)) (verdict, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err := a.connect(); err != nil {
 		return verdict{}, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), a.patience)
+	ctx, cancel := context.WithTimeout(ctx, a.patience)
 	defer cancel()
 	failed := map[string]error{}
 	defer a.drop(failed)
@@ -313,20 +317,23 @@ func decodeClaim(b []byte) (c registry.Claim, err error) {
 	if err = json.Unmarshal(b, &c); err != nil || c.Epoch == 0 || !token.MatchString(c.Owner) {
 		return registry.Claim{}, fmt.Errorf("the record is damaged (%.60q): stop both copies of the VM, then restore it", b)
 	}
-	return c, nil
+	return fromStored(c), nil
 }
 
 // tryClaim claims once. An error leaves the question open: the transaction may have
 // been entered. Asked again, the record says who won. If the record was known, and is of
 // the epoch before, it is not read again: the transaction compares it.
 func (c *Client) tryClaim(ctx context.Context, vm string, want registry.Claim, known held) (won bool, cur held, err error) {
-	if cur = known; cur.revision == 0 || cur.Epoch+1 != want.Epoch {
+	if cur = known; cur.revision == 0 || cur.Reserved || cur.Epoch+1 != want.Epoch {
 		if cur, err = c.claim(ctx, vm); err != nil {
 			return false, cur, err
 		}
 	}
 	if cur.Epoch+1 < want.Epoch {
 		return false, cur, fmt.Errorf("etcd: the newest record is for epoch %d: epoch %d was never claimed here", cur.Epoch, want.Epoch-1)
+	}
+	if cur.Epoch < want.Epoch && cur.Reserved {
+		return false, cur, ErrReserved
 	}
 	if cur.Epoch < want.Epoch {
 		key := claimKey(vm)
@@ -344,6 +351,9 @@ func (c *Client) tryClaim(ctx context.Context, vm string, want registry.Claim, k
 		default:
 			if cur, err = decodeHeld(vm, ranged(resp, 0).Kvs); err != nil {
 				return false, cur, err
+			}
+			if cur.Epoch+1 == want.Epoch { // a reservation was made or ended
+				return c.tryClaim(ctx, vm, want, cur)
 			}
 			if cur.Epoch < want.Epoch { // what was known is not what is there
 				return false, cur, fmt.Errorf("etcd: the record of epoch %d has changed", cur.Epoch)

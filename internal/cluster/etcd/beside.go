@@ -91,3 +91,13 @@ func saveBeside[T any](ctx context.Context, c *Client, s *registry.Snapshot, all
 	}
 	return nil
 }
+
+// SaveOptions changes the settings of the cluster.
+func (c *Client) SaveOptions(ctx context.Context, s *registry.Snapshot, o client.ClusterOptions) error {
+	return c.swap(ctx, s, root+"options/all", o)
+}
+
+// SaveFenceDevice changes the fence device of a server; nil: it has none.
+func (c *Client) SaveFenceDevice(ctx context.Context, s *registry.Snapshot, host string, d *registry.FenceDevice) error {
+	return saveBeside(ctx, c, s, s.FenceDevices, "fence-devices/", host, d)
+}

@@ -82,6 +82,7 @@ type Config struct {
 	Cluster   string   `json:"cluster"` // registry.Identity.ID
 	Node      string   `json:"node"`    // who claims
 	Guard     string   `json:"guard"`   // file on the node's own disk
+	Ties      TieDir   `json:"ties,omitempty"`
 }
 
 // LoadConfig reads a Config that a node has written.

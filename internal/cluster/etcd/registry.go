@@ -21,7 +21,7 @@ import (
 
 // prefixes are those of a Snapshot's records.
 var prefixes = []string{"nodes/", "alive/", "vms/", "claims/", "states/", "copies/", "api-tokens/", "trust/", "fillings/", "schedules/", "templates/", "storage/",
-	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/"}
+	"discards/", "verifications/", "forks/", "power/", "archives/", "archive-checks/", "tasks/", "proofs/", "conditions/", "check-secrets/", "progress/", "options/", "fence-devices/"}
 
 // Load is like Current, but the caller may change any part of the result.
 func (c *Client) Load(ctx context.Context) (*registry.Snapshot, error) {
@@ -70,7 +70,7 @@ func isUnder(key string, prefixes []string) bool {
 func decode(kvs map[string]*mvccpb.KeyValue, revision int64) (*registry.Snapshot, error) {
 	s := &registry.Snapshot{Revision: revision, Alive: map[string]registry.Alive{}, Claims: map[string]registry.Claim{},
 		States: map[string]registry.State{}, Copies: map[string]map[string]registry.Copy{}, Tokens: map[string]client.APIToken{}, Mods: map[string]int64{}, Stored: map[string][]byte{},
-		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{},
+		Storage: map[string]registry.Storage{}, Discards: map[string]registry.Discard{}, Archives: map[string]registry.Archive{}, FenceDevices: map[string]registry.FenceDevice{},
 		Beside: registry.Beside{Fillings: map[string]registry.Filling{}, Schedules: map[string]registry.Schedule{}, Templates: map[string]registry.Template{},
 			Verifications: map[string]registry.Verification{}, Forks: map[string]registry.Forks{}, ArchiveChecks: map[string]registry.ArchiveCheck{}, Proofs: map[string]registry.Proof{},
 			CheckSecrets: map[string]registry.CheckSecrets{}}}
@@ -102,7 +102,13 @@ func take(s *registry.Snapshot, kv *mvccpb.KeyValue) error {
 	case kind == "vms":
 		return appendTo(&s.VMs, kv.Value)
 	case kind == "claims":
-		return decodeInto(s.Claims, name, kv.Value)
+		err := decodeInto(s.Claims, name, kv.Value)
+		s.Claims[name] = fromStored(s.Claims[name])
+		return err
+	case kind == "fence-devices":
+		return decodeInto(s.FenceDevices, name, kv.Value)
+	case kind == "options":
+		return json.Unmarshal(kv.Value, &s.Options)
 	case kind == "states":
 		return decodeInto(s.States, name, kv.Value)
 	case kind == "api-tokens":
@@ -215,7 +221,7 @@ func (c *Client) SaveDeadNode(ctx context.Context, s *registry.Snapshot, n clien
 func (c *Client) SaveTrust(ctx context.Context, s *registry.Snapshot, t registry.Trust, out ...string) error {
 	var more []clientv3.Op
 	for _, name := range out {
-		more = append(more, clientv3.OpDelete(root+"nodes/"+name), clientv3.OpDelete(inventoriesKey+name))
+		more = append(more, clientv3.OpDelete(root+"nodes/"+name), clientv3.OpDelete(inventoriesKey+name), clientv3.OpDelete(root+"fence-devices/"+name))
 		if name != c.cfg.Node { // this transaction may change its own fence
 			more = append(more, clientv3.OpDelete(fencesKey+name))
 		}

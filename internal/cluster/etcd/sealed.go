@@ -22,6 +22,7 @@ const trustKey = root + "trust/ca"
 var secretHolders = map[string]func([]byte) (registry.SecretHolder, error){
 	"secrets/":       decodeHolder[registry.Secrets],
 	"check-secrets/": decodeHolder[registry.CheckSecrets],
+	"fence-devices/": decodeHolder[registry.FenceDevice],
 	"archives/":      decodeHolder[registry.Archive],
 }
 

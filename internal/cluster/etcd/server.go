@@ -27,6 +27,7 @@ import (
 const (
 	heartbeatMs  = 50
 	electionMs   = 500
+	meteredMs    = 250 // replaces heartbeatMs for a witness on a metered link
 	startTimeout = 60 * time.Second
 	quota        = 1 << 30 // bytes
 	history      = "10m"   // of old revisions, which are in memory too; nobody reads them
@@ -57,6 +58,7 @@ type ServerConfig struct {
 	Log           string // file for its diagnostics; empty: standard error, errors only
 
 	Election time.Duration  // how long it waits for a leader or for votes, if that is longer than electionMs
+	Metered  bool           // it sends fewer heartbeats, and so takes longer to miss a leader
 	Sparing  bool           // it writes as little as it can, for a witness's memory card
 	Alone    bool           // remove all other members, without asking them
 	Started  func(Embedded) // if not nil, gets the member before Serve waits for a quorum
@@ -99,6 +101,9 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 	// A host's connections may come from another address than the one at which it is reached.
 	c.PeerTLSInfo.SkipClientSANVerify = true
 	c.TickMs, c.ElectionMs = heartbeatMs, max(electionMs, uint(cfg.Election.Milliseconds()))
+	if cfg.Metered {
+		c.TickMs, c.ElectionMs = meteredMs, max(c.ElectionMs, 5*meteredMs) // etcd allows no smaller ratio
+	}
 	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, history
 	c.QuotaBackendBytes, c.UnsafeNoFsync = cmp.Or(cfg.Quota, quota), cfg.NoSync
 	c.EnableGRPCGateway = false

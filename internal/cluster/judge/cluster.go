@@ -40,7 +40,7 @@ func ComponentRule(components []client.Component) (list []condition.Finding) {
 
 // clusterConditions lists the conditions that are about no single VM.
 func (y Survey) clusterConditions(v *View, voters []string) client.Conditions {
-	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.lossRule(), y.expiryRules(), y.targetRule(), y.upgradeRule())
+	found := slices.Concat(ComponentRule(v.Components), y.spaceRule(v), y.lossRule(), y.expiryRules(), y.targetRule(), y.fenceRule(), y.upgradeRule())
 	for _, h := range y.nodes {
 		host := client.Subject(client.KindHost, h.Name)
 		switch state, needs := y.Maintenance(h, voters); state {

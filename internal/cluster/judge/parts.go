@@ -182,7 +182,7 @@ func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoi
 			add("the storage behind "+device, "disk "+strconv.Itoa(slot))
 		}
 	}
-	if i.FT && len(y.nodes) < registry.ArbiterVoters { // a third node gets its vote in a moment
+	if i.FT && len(y.nodes) < registry.ArbiterVoters && (y.snapshot == nil || !y.snapshot.IsPair()) { // a third node gets its vote in a moment
 		for _, voter := range f.voters {
 			add(voter, "a vote that etcd needs for its quorum")
 		}
@@ -192,7 +192,7 @@ func (y Survey) singlePoints(i *client.VMInfo, f Facts) (list []client.SinglePoi
 
 // affectedBy reports whether a component's outage costs the VM its protection or its service now.
 func affectedBy(i *client.VMInfo, subject string) bool {
-	return i.Power && !i.Protected && isDown(i, subject)
+	return i.Power && !i.IsPaired() && isDown(i, subject)
 }
 
 // isDown reports whether one of a VM's components is down.

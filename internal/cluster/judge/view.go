@@ -75,7 +75,7 @@ func (y Survey) tested(i *client.VMInfo, proof registry.Proof) (list []client.Co
 	for _, h := range y.nodes {
 		o := t.host(h.Name)
 		for _, in := range t.segments {
-			if c := t.tap(o, in.Card); o.rehearses || i.FT && !i.Protected && !h.Witness {
+			if c := t.tap(o, in.Card); o.rehearses || i.FT && !i.IsPaired() && !h.Witness {
 				add(c.Kind, c.Name, o.rehearses && c.State == client.Up)
 			}
 		}

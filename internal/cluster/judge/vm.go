@@ -71,7 +71,7 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	i.Address = t.shownAddress(i.Address)
 
 	found := slices.Concat(copyRules(i, f), primaryRules(i, f), dataRules(i, f), archiveRules(i.Archive), t.conflictRule(), partRule(i),
-		waitingRule(f), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health), t.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f))
+		waitingRule(f), y.tieRules(i, f), t.guestRules(), t.warningRules(), t.lanRules(), t.blockedRule(i.Health), t.hindranceRules(f), guestSpaceRule(i, f), alarmRule(i, f))
 	proofs := condition.Proofs{Guest: t.guestProof()}
 	for _, b := range i.Backups() {
 		if b.State == cluster.Protected.String() {
@@ -89,6 +89,7 @@ func (y Survey) Describe(i *client.VMInfo, f Facts) {
 	f.noted.Apply(i.Conditions, y.now)
 	muteAccepted(i.Conditions, f.proof)
 	condition.Sum(i, proofs)
+	i.Survives = y.survives(i, f)
 	i.Health = append(i.Health, guestComponents(i)...)
 	t.addEvidence(i)
 }

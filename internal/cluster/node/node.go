@@ -58,6 +58,7 @@ import (
 	"tandem/internal/cluster/node/bootfiles"
 	"tandem/internal/cluster/node/disks"
 	"tandem/internal/cluster/node/evidence"
+	"tandem/internal/cluster/node/fencing"
 	"tandem/internal/cluster/node/hardware"
 	"tandem/internal/cluster/node/health"
 	"tandem/internal/cluster/node/hosts"
@@ -76,6 +77,7 @@ import (
 	"tandem/internal/cluster/node/snapshots"
 	"tandem/internal/cluster/node/status"
 	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/node/ties"
 	"tandem/internal/cluster/node/vms"
 )
 
@@ -113,6 +115,8 @@ type Node struct {
 	shipper   *archives.Shipper
 	rewinder  *archives.Rewinder
 	hosts     *hosts.Hosts
+	ties      *ties.Keeper
+	fencer    *fencing.Fencer
 	gate      *access.Gate
 	trail     *auditing.Keeper
 	notifier  *notifications.Notifier
@@ -143,6 +147,8 @@ func New(opt local.Options) (*Node, error) {
 	n.cache.Tasks = n.tasks
 	n.finder = bootfiles.NewFinder(lh, rc, ps, n.cache)
 	n.table = processes.NewTable(lh, rc, n.cache, n.health)
+	n.ties = ties.NewKeeper(lh, rc, ps, n.table)
+	n.table.PrepareHandover = n.ties.PrepareHandover
 	n.evidence = evidence.NewCollector(lh, rc, n.health, n.table)
 	n.executor = processes.NewExecutor(lh, rc, n.cache, n.health, n.table)
 	n.planner = planner.NewPlanner(lh, rc)
@@ -177,6 +183,7 @@ func New(opt local.Options) (*Node, error) {
 	n.rewinder = archives.NewRewinder(archives.Parts{Local: lh, Records: rc, Table: n.table, Snapshots: n.catalog, Tasks: n.tasks, Scheduler: n.scheduler,
 		Filler: n.filler, Verifier: n.verifier, Creator: n.creator, Relay: n.relay})
 	n.hosts = hosts.NewHosts(rc, ps, n.rotation, n.catalog, n.tasks)
+	n.fencer = &fencing.Fencer{Devices: fencing.NewDevices(lh, rc, ps, n.tasks), Ties: n.ties, Table: n.table, Health: n.health, Member: n.member}
 	n.gate = access.NewGate(lh, rc, ps)
 	n.trail = auditing.NewKeeper(lh, rc, ps)
 	n.notifier = notifications.NewNotifier(lh, rc, n.health, n.reporter)
@@ -207,6 +214,9 @@ func (n *Node) Run(ctx context.Context) error {
 	n.records.SetSettings(set)
 	if !n.local.Witness {
 		if err := n.local.UseAccount(); err != nil {
+			return err
+		}
+		if err := n.ties.Load(); err != nil {
 			return err
 		}
 		n.storage.RemoveUnfinished()

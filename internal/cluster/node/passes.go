@@ -43,7 +43,7 @@ func (cs *controllers) report(ctx context.Context, c *etcd.Client) error {
 		return nil
 	}
 	alive := cs.executor.Alive()
-	alive.CanArchive, alive.Archived = true, cs.shipper.Reports()
+	alive.CanArchive, alive.Archived, alive.Fence = true, cs.shipper.Reports(), cs.fencer.Devices.Found()
 	tried, before := cs.announcer.State(c)
 	cs.announcer.Announce(ctx, c, alive)
 	_, failed := cs.announcer.State(c)

@@ -19,6 +19,8 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"GET availability":                           api.Answer(api.Plain(n.outages.Unstored)),
 		"GET audit":                                  api.Answer(api.Plain(n.trail.Sizes)),
 		"POST audit":                                 api.Answer(api.WithBody(n.trail.Receive)),
+		"POST promise":                               api.Answer(api.Plain(n.ties.Promise)),
+		"DELETE promise/{name}":                      api.Answer(api.Named(n.fencer.Waive)),
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),

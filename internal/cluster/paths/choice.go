@@ -20,6 +20,8 @@ const (
 	probation = 200
 	// slowEvery is the distance between the probes of a peer that has only one network.
 	slowEvery = 10
+	// meteredEvery replaces slowEvery on a metered link, for as long as that answers.
+	meteredEvery = 400
 )
 
 // Why a link is down.

@@ -57,9 +57,11 @@ type Watch struct {
 type peer struct {
 	Host // as many networks as both hosts have
 	choice
-	takes  [2]int // the largest probe that it can take on each network; 0 if it has not said
-	meters [2]lossMeter
-	routed bool // its route over the second network has been added
+	takes   [2]int // the largest probe that it can take on each network; 0 if it has not said
+	meters  [2]lossMeter
+	metered bool
+	rested  uint64 // the last round in which a metered peer was left out
+	routed  bool   // its route over the second network has been added
 }
 
 // New makes the watch of a host. It does nothing until Run is called.
@@ -69,8 +71,8 @@ func New(self Host, log *slog.Logger) *Watch {
 	return w
 }
 
-// SetPeers replaces the other hosts, which are given by name.
-func (w *Watch) SetPeers(hosts map[string]Host) {
+// SetPeers replaces the other hosts, which are given by name. Those behind a metered link get fewer probes.
+func (w *Watch) SetPeers(hosts map[string]Host, metered ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	peers := map[string]*peer{}
@@ -81,6 +83,9 @@ func (w *Watch) SetPeers(hosts map[string]Host) {
 		} else if len(h) > 0 {
 			peers[name] = &peer{Host: h, choice: choice{began: w.round, using: w.routed(h)}}
 		}
+	}
+	for name, p := range peers {
+		p.metered = len(p.Host) == 1 && slices.Contains(metered, name)
 	}
 	w.peers = peers
 }
@@ -93,11 +98,12 @@ func (w *Watch) States() (list []State) {
 	for name, p := range w.peers {
 		for network := range p.Host {
 			l := p.links[network]
-			s := State{name, network, l.trouble(w.round), p.meters[network].verdict}
+			excused := link{max(l.small, p.rested), max(l.large, p.rested)}
+			s := State{name, network, excused.trouble(w.round), p.meters[network].verdict}
 			if w.troubles[network] != nil {
 				s.Trouble = w.troubles[network]
 			}
-			if l.large > 0 || len(p.Host) > 1 && w.round-p.began >= silentRounds {
+			if l.small > 0 || len(p.Host) > 1 && w.round-p.began >= silentRounds {
 				list = append(list, s)
 			}
 		}
@@ -174,6 +180,10 @@ func (w *Watch) probe() (moved bool) {
 		if len(p.Host) == 1 && w.round%slowEvery != 0 {
 			continue
 		}
+		if last := p.links[First].large; p.metered && last > 0 && w.round < last+meteredEvery {
+			p.rested = w.round
+			continue
+		}
 		for network, to := range p.Host {
 			s := w.sockets[network]
 			if s == nil {
@@ -236,6 +246,9 @@ func (w *Watch) receive(b []byte, from netip.AddrPort, network int) bool {
 
 // step is the number of rounds between two probes of a peer.
 func (p *peer) step() uint64 {
+	if p.metered {
+		return meteredEvery
+	}
 	if len(p.Host) == 1 {
 		return slowEvery
 	}

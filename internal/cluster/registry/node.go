@@ -42,6 +42,7 @@ type Alive struct {
 	CanArchive bool                `json:"can_archive,omitempty"`
 	Archived   map[string]Archived `json:"archived,omitempty"` // by VM, of its primaries
 
+	Fence  FenceRehearsal    `json:"fence,omitzero"`
 	Health *Report           `json:"health,omitempty"` // older daemons report none
 	Lacks  map[string]string `json:"lacks,omitempty"`  // by VM: why it can't run a copy, such as a missing boot file or bridge
 }

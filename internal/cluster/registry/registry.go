@@ -46,16 +46,18 @@ type Snapshot struct {
 	Copies   map[string]map[string]Copy // by VM and node
 	Tokens   map[string]client.APIToken
 	Trust    Trust
+	Options  client.ClusterOptions
 	Beside
-	Storage  map[string]Storage        // by node
-	Discards map[string]Discard        // by the address of a disk
-	Archives map[string]Archive        // by name
-	Tasks    []Task                    // that have not ended
-	Shutdown *Shutdown                 // of all guests, for a power cut
-	Noted    condition.Memory          // since when conditions last, and which are muted
-	Failing  map[string]notify.Failure // by name: the targets of notifications that take no messages
-	Mods     map[string]int64          // by key: the revision in which each record was written, so that none is changed unseen
-	Stored   map[string][]byte         // by key: each record's JSON, which may have fields of a later release
+	Storage      map[string]Storage        // by node
+	Discards     map[string]Discard        // by the address of a disk
+	Archives     map[string]Archive        // by name
+	FenceDevices map[string]FenceDevice    // by server
+	Tasks        []Task                    // that have not ended
+	Shutdown     *Shutdown                 // of all guests, for a power cut
+	Noted        condition.Memory          // since when conditions last, and which are muted
+	Failing      map[string]notify.Failure // by name: the targets of notifications that take no messages
+	Mods         map[string]int64          // by key: the revision in which each record was written, so that none is changed unseen
+	Stored       map[string][]byte         // by key: each record's JSON, which may have fields of a later release
 }
 
 // Clone returns a Snapshot in which records can be replaced, added and removed. What is inside a record stays shared.
@@ -66,6 +68,7 @@ func (s *Snapshot) Clone() *Snapshot {
 	c.Storage, c.Discards, c.Archives, c.Mods, c.Stored = maps.Clone(s.Storage), maps.Clone(s.Discards), maps.Clone(s.Archives), maps.Clone(s.Mods), maps.Clone(s.Stored)
 	c.Beside = Beside{maps.Clone(s.Fillings), maps.Clone(s.Schedules), maps.Clone(s.Templates), maps.Clone(s.Verifications),
 		maps.Clone(s.Forks), maps.Clone(s.ArchiveChecks), maps.Clone(s.Proofs), maps.Clone(s.CheckSecrets)}
+	c.FenceDevices = maps.Clone(s.FenceDevices)
 	for vm, copies := range s.Copies {
 		c.Copies[vm] = maps.Clone(copies)
 	}

@@ -26,6 +26,9 @@ type Claim struct {
 	Node  string `json:"node"`
 	// Backups are the tokens of the backups that the claim kept, separated by spaces.
 	Backups string `json:"backups,omitempty"`
+	// Reserved is the tie-breaker: the next epoch belongs to the same owner, which may have entered it without telling etcd.
+	// No copy can claim that epoch here. Package node/ties has the rules.
+	Reserved bool `json:"reserved,omitempty"`
 }
 
 // State is what the executors of actions did about a VM.
@@ -103,6 +106,7 @@ type Copy struct {
 	GuestFrozen bool              `json:"guest_frozen,omitempty"` // its agent has not confirmed a thaw in time
 
 	SeveralBackups bool `json:"several_backups,omitempty"` // its release supports more than one backup
+	Ties           bool `json:"ties,omitempty"`            // its release knows Claim.Reserved
 	Regrouping     bool `json:"regrouping,omitempty"`      // as a primary, it is dropping a backup or waits for one to reconnect
 
 	// Bytes of the disks that a primary has resynchronized for a new backup, and that are left.

@@ -149,6 +149,9 @@ func TestTaskCasesAreComplete(t *testing.T) {
 		if tasks.IsAttended(kind) || kind == client.TaskClusterStart {
 			continue // these only show work, and have nothing to continue or to undo
 		}
+		if kind == client.TaskFenceTest {
+			continue // it needs a fence device, so package twoservers interrupts it
+		}
 		if !slices.ContainsFunc(taskCases, func(c taskCase) bool { return c.kind == kind }) {
 			t.Errorf("add a command that begins a task of the kind %s to taskCases", kind)
 		}

@@ -21,7 +21,10 @@ func (c *cluster) bootHost(v *vm) *host {
 	if err != nil {
 		return nil
 	}
-	in := planner.Instance{VM: v.Name, Epoch: record.Epoch, Arbiter: true, Fence: true, Replicated: true}
+	in, known := planner.Instance{VM: v.Name, Epoch: record.Epoch, Arbiter: true, Fence: true, Replicated: true}, record
+	if in.Reserved = v.Arbiter.Reserved; in.Reserved {
+		in.Owner, known = v.holder.name, v.Arbiter.Behind
+	}
 	var hosts []planner.Host
 	for _, h := range c.hosts {
 		p := planner.Host{Name: h.name, CPUs: 1, Memory: 1 << 30, Free: 1 << 30, Versions: []planner.Version{machine.Version}, State: planner.Down}
@@ -29,7 +32,7 @@ func (c *cluster) bootHost(v *vm) *host {
 			p.State = planner.Up
 		}
 		hosts = append(hosts, p)
-		if v.own[h.id].Mark.Has(world.DiskClaim{Epoch: record.Epoch, Owner: record.Owner}) {
+		if v.own[h.id].Mark.Has(world.DiskClaim{Epoch: known.Epoch, Owner: known.Owner}) {
 			in.Disks = append(in.Disks, h.name)
 		}
 	}

@@ -42,7 +42,8 @@ type vm struct {
 	own     []*sim.Storage // by host, if each has a disk of its own
 
 	stream            stream
-	handovers, losses int // takeovers that were planned, and those that were not
+	holder            *host // of its reservation
+	handovers, losses int   // takeovers that were planned, and those that were not
 }
 
 // copyOf is one copy of a VM in its process.
@@ -176,7 +177,7 @@ func (c *cluster) outside(k *copyOf) replica.World {
 
 // boot starts a VM from its disk.
 func (c *cluster) boot(v *vm, h *host) {
-	if v.Arbiter.Down || v.Storage.Down { // it would wait for them
+	if v.Arbiter.Down || v.Arbiter.Reserved || v.Storage.Down { // it would wait for them
 		return
 	}
 	if v.own != nil {
@@ -234,6 +235,9 @@ func (c *cluster) backup(of *copyOf, h *host) {
 // care is the cluster service of a VM: it looks now and then.
 func (c *cluster) care(v *vm) {
 	c.bury(v)
+	if c.ties {
+		c.breakTies(v)
+	}
 	if c.plan.managed {
 		c.checkDisks(v)
 	}

@@ -51,6 +51,7 @@ type Options struct {
 	Guest   machine.Config // machinetest.Service
 	Long    bool           // a cluster that is watched for hours, among few faults
 	Several bool           // VMs have several backups
+	Ties    bool           // primaries reserve their next epoch; see ties.go
 	Bridged bool           // and further cards; see bridged.go
 	// Trace is told what happens, as it does.
 	Trace func(line string)
@@ -86,6 +87,7 @@ type cluster struct {
 	away   [][]bool // from host, to host
 	only   struct{ streams, beats [][]bool }
 	calm   bool
+	ties   bool
 	jumped world.Time // sum of all jumps of clocks
 	free   [][]byte   // memory of copies that are gone
 	names  int
@@ -109,6 +111,9 @@ func Run(seed uint64, o Options) *Result {
 	}
 	if o.Bridged { // other clients would take most of the time
 		c.plan.bridged, c.plan.vms, c.plan.clients, c.plan.think = true, 1, 1, max(c.plan.think, 64*ms)
+	}
+	if c.ties = o.Ties; c.ties {
+		c.plan.storms = true // a single fault may then keep a VM waiting
 	}
 	c.build()
 	for round := 0; round < c.plan.rounds && len(c.broken()) == 0; round++ {

@@ -55,6 +55,20 @@ func TestCheckpoints(t *testing.T) {
 	runSeeds(t, usualSeeds/8, true, true)
 }
 
+// The same while primaries hold the tie-breaker, and so enter epochs that the arbiter does not know of.
+func TestTies(t *testing.T) {
+	guest, used := machinetest.Service(t, 2), 0
+	for seed := range uint64(*seeds / 4) {
+		r := vopr.Run(*first+seed, vopr.Options{Guest: guest, Ties: true})
+		if used += r.Marks.Count("a primary used the tie-breaker"); len(r.Broken) > 0 {
+			t.Fatalf("seed %d: %v\n%s", r.Seed, r.Broken, strings.Join(r.Story[max(0, len(r.Story)-*storyLines):], "\n"))
+		}
+	}
+	if used == 0 {
+		t.Error("no primary has used the tie-breaker")
+	}
+}
+
 // A planned move loses and doubles no frame, on any card and in any VLAN, with one backup or several, and with both engines.
 func TestBridged(t *testing.T) {
 	defer func(was bool) { *bridged = was }(*bridged)

@@ -4,7 +4,7 @@
 
 - name: Replace the copies of each protected VM, once all daemons run the same program
   ansible.builtin.include_tasks: handover.yml
-  loop: "{{ tandem_vms.stdout | from_json | selectattr('protected') | map(attribute='name') | product([1, 2, 3]) | map('first') }}"
+  loop: "{{ tandem_vms.stdout | from_json | selectattr('ft') | map(attribute='name') | product([1, 2, 3]) | map('first') }}"
   loop_control: {loop_var: tandem_vm_name}
   when: tandem_nodes.stdout | from_json | map(attribute='program') | unique | length == 1
 

@@ -10,7 +10,7 @@
       ansible.builtin.command:
         argv: [tandem, migrate, "{{ tandem_vm_name }}", --to, "{{ (older_backups + backups)[0].node }}"]
       register: tandem_handover
-      when: vm.protected and (vm.primary.program != program or older_backups | length > 0)
+      when: vm.paired | default(vm.protected) and (vm.primary.program != program or older_backups | length > 0)
 
     - ansible.builtin.include_tasks: protected.yml
       when: tandem_handover is changed

@@ -12,7 +12,7 @@
   ansible.builtin.command: tandem list --format json
   register: tandem_vms
   until: >-
-    tandem_vms.rc == 0 and tandem_vms.stdout | from_json | selectattr('ft') | selectattr('power') | rejectattr('protected')
+    tandem_vms.rc == 0 and tandem_vms.stdout | from_json | selectattr('ft') | selectattr('power') | rejectattr('protected') | rejectattr('paired', 'defined')
     | map(attribute='primary.state', default='') | reject('eq', 'powered off') | length == 0
   retries: "{{ tandem_retries }}"
   delay: 2

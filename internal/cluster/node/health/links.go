@@ -3,8 +3,10 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -17,6 +19,7 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
+	"tandem/internal/cluster/registry"
 )
 
 // NewLinkChecks returns the pass that has the other hosts probed, from the moment this one is in a cluster.
@@ -42,20 +45,22 @@ func (hm *Monitor) NewLinkChecks() func(context.Context) {
 		}
 		if v := hm.View.Load(); v != nil && !maps.EqualFunc(peers, linkPeers(name, v.Nodes), slices.Equal) {
 			peers = linkPeers(name, v.Nodes)
-			watch.SetPeers(peers)
 			if err := local.SaveJSON(path, peers); err != nil {
 				hm.local.Log.Warn("could not save the addresses of the other hosts", "err", err)
 			}
 		}
-		lossy := map[string]bool{}
+		watch.SetPeers(peers, meteredPeers(name, hm.records.Newest())...)
+		lossy, narrow := map[string]bool{}, map[string]bool{}
 		for _, s := range watch.States() {
 			link := judge.LinkName(name, s.Peer, s.Network)
 			hm.note(client.Subject(client.KindLink, link), TroubleOf(s.Trouble, s.Trouble != nil), time.Now())
+			narrow[s.Peer] = errors.Is(s.Trouble, paths.ErrMTU) || narrow[s.Peer] && s.Trouble != nil
 			if s.Loss != paths.Unmeasured {
 				lossy[link] = s.Loss == paths.Lossy
 			}
 		}
 		hm.lossy.Store(&lossy)
+		hm.narrow.Store(&narrow)
 	}
 }
 
@@ -79,3 +84,17 @@ func linkPeers(self string, nodes []client.Node) map[string]paths.Host {
 	}
 	return peers
 }
+
+// meteredPeers lists the machines that this one reaches over the metered link of a witness.
+func meteredPeers(self string, s *registry.Snapshot) (names []string) {
+	me, _ := s.Node(self)
+	for _, h := range s.Nodes {
+		if s.Options.MeteredWitness && (h.Witness || me.Witness) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+// Narrow returns which machines get only the small packets of this one.
+func (hm *Monitor) Narrow() map[string]bool { return *cmp.Or(hm.narrow.Load(), new(map[string]bool)) }

@@ -21,6 +21,7 @@ import (
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/system"
+	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
@@ -43,7 +44,8 @@ type Monitor struct {
 	read atomic.Pointer[time.Time]     // when it last could
 	own  atomic.Pointer[Own]
 
-	lossy atomic.Pointer[map[string]bool] // see registry.Report
+	lossy  atomic.Pointer[map[string]bool] // see registry.Report
+	narrow atomic.Pointer[map[string]bool]
 }
 
 // NewMonitor connects a Monitor to the parts that it uses.
@@ -75,6 +77,9 @@ func (hm *Monitor) Hear(members []etcd.Member, answered, stuck map[uint64]bool, 
 			trouble = stuckMember
 		} else if answered[m.ID] {
 			trouble = ""
+		}
+		if trouble != "" && hm.Narrow()[m.Name] {
+			trouble = "on the link to it, " + paths.ErrMTU.Error()
 		}
 		if m.Name != "" {
 			hm.note(client.Subject(client.KindMember, m.Name), trouble, at)
@@ -294,5 +299,5 @@ func (hm *Monitor) GuestIsUp(vm string) bool {
 func (hm *Monitor) IsWhole() bool {
 	v := hm.View.Load()
 	return v != nil && !slices.ContainsFunc(v.Components, client.Component.Failed) &&
-		!slices.ContainsFunc(v.VMs, func(i client.VMInfo) bool { return i.Power && i.FT && !i.Protected && !i.Off() })
+		!slices.ContainsFunc(v.VMs, func(i client.VMInfo) bool { return i.Power && i.FT && !i.IsPaired() && !i.Off() })
 }

@@ -28,6 +28,7 @@ const (
 	EtcdFile     = arbiterDir + "/etcd.json" // etcd.Config, for replicas
 	guardDir     = "guard"                   // replicas write here too
 	GuardFile    = guardDir + "/etcd.guard"
+	TiesDir      = "ties" // etcd.TieDir
 	EtcdDir      = "etcd"
 	etcdLog      = "etcd.log"
 	PKIDir       = "pki"
@@ -141,7 +142,7 @@ func (s *Settings) Learn(urls []string) bool {
 func (s *Settings) EtcdConfig(state string) etcd.Config {
 	pki := filepath.Join(state, PKIDir)
 	cfg := etcd.Config{Endpoints: s.EtcdURLs(), Cluster: s.Cluster, Node: s.Name, Guard: filepath.Join(state, GuardFile),
-		CA: s.CA, Cert: s.Cert, Key: s.Key}
+		CA: s.CA, Cert: s.Cert, Key: s.Key, Ties: etcd.TieDir(filepath.Join(state, TiesDir))}
 	if s.Embedded {
 		cfg.CA, cfg.Cert, cfg.Key = filepath.Join(pki, "ca.pem"), filepath.Join(pki, HostPair+".pem"), filepath.Join(pki, HostPair+".key")
 	}

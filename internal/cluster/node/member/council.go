@@ -85,7 +85,7 @@ func stranger(seats []seat, s *registry.Snapshot) seat {
 }
 
 // size is how many of n members shall vote. Of two only one: the loss of either would silence both, and
-// so would a host that is lost while it joins.
+// so would a host that is lost while it joins. pairCouncil makes an exception.
 func size(n int) int {
 	switch {
 	case n >= manyVoters:
@@ -135,6 +135,7 @@ const (
 	hasNoCopy = iota
 	hasBackup // its loss makes a primary claim
 	hasPrimary
+	isMetered    // as the leader it would take part in every request
 	hasSlowDrive // as the leader it would miss its heartbeats during each flush
 )
 
@@ -156,6 +157,9 @@ func weights(s *registry.Snapshot) map[string]int {
 		}
 	}
 	for _, h := range s.Nodes {
+		if h.Witness && s.Options.MeteredWitness {
+			w[h.Name] = isMetered
+		}
 		if h.FlushSeconds > slowFlush {
 			w[h.Name] = hasSlowDrive
 		}
@@ -175,7 +179,15 @@ func (mb *Member) preside(ctx context.Context, c *etcd.Client, b *bench, seats [
 		mb.local.Log.Info("removing an etcd member that belongs to no host", "member", left.Name, "address", left.Peer, "err", err)
 		return
 	}
-	switch promote, remove := council(seats); {
+	promote, remove := council(seats)
+	if promote.ID == 0 && remove.ID == 0 {
+		var resign seat
+		if promote, resign = pairCouncil(seats, mb.records.Newest()); resign.ID != 0 {
+			mb.takeVote(ctx, c, server, seats, resign)
+			return
+		}
+	}
+	switch {
 	case promote.ID != 0:
 		if c.TryPromote(ctx, promote.ID) == nil {
 			mb.local.Log.Info("promoted a spare etcd member to a voter", "member", promote.Name)

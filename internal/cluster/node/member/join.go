@@ -77,6 +77,9 @@ func (mb *Member) Init(ctx context.Context, r client.InitRequest) (token string,
 		if err == nil {
 			err = mb.records.Client().SaveTrust(ctx, first, t)
 		}
+		if err == nil {
+			err = mb.records.Client().SaveOptions(ctx, first, client.ClusterOptions{TieBreaker: s.Embedded})
+		}
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -122,7 +124,7 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 	list := s.members()
 	if c, _, err := mb.records.Load(ctx); list == nil || c != nil && !records.Silent(err) {
 		s.confirmed = nil
-		return client.Continued{Quorum: true}, nil
+		return client.Continued{Quorum: true}, mb.checkOverruling(q)
 	}
 	if mb.local.Witness {
 		return client.Continued{}, api.Refuse("etcd has no quorum, and a witness cannot continue alone: run this command on the last server")
@@ -139,15 +141,15 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 	verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, list, off))
 	if verdict == cluster.AloneNeedless {
 		s.confirmed = nil
-		return client.Continued{Quorum: true}, nil
+		return client.Continued{Quorum: true}, mb.checkOverruling(q)
 	}
 	if err := aloneRefusal(verdict, names); err != nil {
 		s.confirmed = nil
 		return client.Continued{}, err
 	}
-	if running := mb.health.StillRunning(off); len(running) > 0 {
+	if err := cmp.Or(mb.checkSilentOnLAN(off), mb.checkOverruling(q)); err != nil {
 		s.confirmed = nil
-		return client.Continued{}, api.Refuse("%s is not off, because it answers on the LAN: repair the network between the machines, or switch it off", running[0])
+		return client.Continued{}, err
 	}
 	if !q.AcceptRisk {
 		return client.Continued{}, api.Failf(http.StatusConflict, "etcd has no quorum, and %s can continue alone only if every machine that it cannot reach is really off. "+
@@ -157,10 +159,7 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 		return client.Continued{Unconfirmed: names}, nil
 	}
 	s.confirmed = nil
-	if err := mb.local.OnDrive(mb.doubtIdleDisks); err != nil {
-		return client.Continued{}, api.Refuse("this host can't continue alone, because it can't mark the disks that may be old: %v", err)
-	}
-	if err := s.restartAlone(off); err != nil {
+	if err := mb.becomeOnlyVoter(off); err != nil {
 		return client.Continued{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, local.FindTime)
@@ -174,6 +173,53 @@ func (mb *Member) ContinueAlone(ctx context.Context, q client.ContinueRequest) (
 		return nil
 	})
 	return answer, nil
+}
+
+func (mb *Member) checkSilentOnLAN(off []string) error {
+	if running := mb.health.StillRunning(off); len(running) > 0 {
+		return api.Refuse("%s is not off, because it answers on the LAN: repair the network between the machines, or switch it off", running[0])
+	}
+	return nil
+}
+
+// checkOverruling tells an operator what it risks to take the tie-breaker from a server.
+func (mb *Member) checkOverruling(q client.ContinueRequest) error {
+	s := mb.records.Newest()
+	vms := s.ReservedBy(q.Off...)
+	if len(vms) == 0 {
+		return nil
+	}
+	if err := mb.checkSilentOnLAN(q.Off); err != nil || q.AcceptRisk {
+		return err
+	}
+	return api.Failf(http.StatusConflict, "%s holds the tie-breaker for %s. If it was only cut off at first, it has continued alone, and the writes since then are lost. "+
+		"If it is still on, VMs run twice. Check that it is really off, then add --yes", s.Claims[vms[0]].Node, strings.Join(vms, ", "))
+}
+
+func (mb *Member) becomeOnlyVoter(off []string) error {
+	if err := mb.local.OnDrive(mb.doubtIdleDisks); err != nil {
+		return api.Refuse("this host can't continue alone, because it can't mark the disks that may be old: %v", err)
+	}
+	return mb.survivor.restartAlone(off)
+}
+
+// ContinueWithout is ContinueAlone for one of two servers that has fenced the other. A silent witness needs no proof, because it runs no VMs.
+func (mb *Member) ContinueWithout(ctx context.Context, fenced string) error {
+	mb.survivor.asking.Lock()
+	defer mb.survivor.asking.Unlock()
+	off := []string{fenced}
+	switch verdict, names := cluster.MayContinue(mb.records.Self(), mb.hearMembers(ctx, mb.survivor.members(), off)); verdict {
+	case cluster.AloneAllowed, cluster.AloneUnconfirmed:
+		return mb.becomeOnlyVoter(off)
+	case cluster.AloneNeedless:
+		c, err := mb.records.Connected()
+		if err != nil {
+			return err
+		}
+		return recordDead(ctx, c, off)
+	default:
+		return aloneRefusal(verdict, names)
+	}
 }
 
 // doubtIdleDisks makes this host's copies stale unless a replica is using them. This host may have been away
@@ -255,7 +301,7 @@ func aloneRefusal(verdict cluster.Alone, names []string) error {
 // serveAlone starts this host's member as the only voter.
 func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *aloneOrder) (server etcd.Embedded, err error) {
 	defer func() { order.done <- err }()
-	mb.local.Log.Warn("continuing alone, because an operator has confirmed that the other machines are off", "off", order.off)
+	mb.local.Log.Warn("continuing alone, because other machines are confirmed to be off", "off", order.off)
 	if urls := set.EtcdURLs(); !slices.Contains(urls, set.ClientURL()) { // it lost power just after it had got its vote
 		set.Learn(append(urls, set.ClientURL()))
 		if err := set.Save(mb.local.State); err != nil {
@@ -263,7 +309,7 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 		}
 	}
 	cfg := set.ServerConfig(mb.local.State)
-	cfg.Alone, cfg.Started = true, mb.survivor.started
+	cfg.Alone, cfg.Metered, cfg.Started = true, mb.isMetered(), mb.survivor.started
 	if server, err = mb.local.System.Etcd().Serve(ctx, cfg); err != nil {
 		return nil, err
 	}
@@ -286,6 +332,10 @@ func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, off []st
 	if err := local.RetryWhile(ctx, records.Silent, func() error { return confirmRecords(ctx, c) }); err != nil {
 		return err
 	}
+	return recordDead(ctx, c, off)
+}
+
+func recordDead(ctx context.Context, c *etcd.Client, off []string) error {
 	return local.RetryWhile(ctx, func(error) bool { return true }, func() error {
 		s, err := c.Load(ctx)
 		if err != nil {

@@ -57,6 +57,7 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 		readded = readded || again
 		cfg := set.ServerConfig(mb.local.State)
 		cfg.Started, cfg.Election = mb.survivor.started, time.Duration(mb.election.Load())
+		cfg.Metered = mb.isMetered()
 		server, err = mb.local.System.Etcd().Serve(ctx, cfg)
 		passes := errors.Is(err, etcd.ErrOut) || errors.Is(err, etcd.ErrRoster) && time.Now().Before(end)
 		if !passes || ctx.Err() != nil {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"tandem/client"
 	"tandem/internal/cluster/controller"
@@ -39,6 +40,7 @@ type Member struct {
 	end      context.CancelFunc
 	survivor survivor
 	election atomic.Int64 // see waitsLonger
+	metered  atomic.Bool  // with which the member was started
 	session  atomic.Pointer[session]
 
 	mu       sync.Mutex
@@ -100,7 +102,7 @@ func (mb *Member) Supervise() (left bool, err error) {
 		}
 	default:
 	}
-	if server != nil && !becoming && mb.waitsLonger(server) {
+	if server != nil && !becoming && (mb.waitsLonger(server) || mb.changesPace(time.Now())) {
 		mb.Disconnect()
 		return true, nil
 	}

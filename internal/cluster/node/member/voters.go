@@ -52,6 +52,9 @@ func (mb *Member) checkMembers(ctx context.Context, s *session) {
 	server := mb.embedded()
 	now := records.Count(members, heard, s.prober.whyNoWrites(ctx, c, h.Full(), server != nil && server.Leads()))
 	now.Answers = records.Count(members, h.Answered(), nil).Present
+	now.Narrow = mb.health.Narrow()
+	snap := mb.records.Newest()
+	now.TwoSuffice = snap.IsPair() || snap.BreaksTies() && len(now.Up) == 2
 	now.Stuck = records.Count(members, h.Stuck(), nil).Present
 	if ctx.Err() == nil {
 		now.MayBeAlone = mb.noteDoubts(&s.doubts, members, heard)

@@ -91,7 +91,10 @@ func (pl *Planner) observe(s *registry.Snapshot, now time.Time, under map[string
 		y.ObserveFitness(v, &in)
 		judge.ObserveCopies(s.Copies[v.Name], &in)
 		d.VMs = append(d.VMs, vm)
-		in.Arbiter, in.Endangered = votes.Enough(), votes.Endangered(in)
+		in.Arbiter, in.Reserved = votes.Enough(), s.Claims[v.Name].Reserved
+		if in.Endangered = in.Reserved || votes.Endangered(in); s.IsPair() {
+			in.Endangered = !in.Reserved // the judge says what two servers can't survive even then
+		}
 		in.Fence = in.Fence && votes.Fences(in)
 		if x, is := under[v.Name]; is && x.Until.After(now) && in.Primary.State != cluster.Dead && in.Primary.State != cluster.PoweredOff {
 			in.Doing = x.Kind

@@ -27,6 +27,7 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 	if m.records.Settings() == nil {
 		return outcomes, nil
 	}
+	defer m.awaitLossOfVote()
 	before := m.primariesHere()
 	m.record(ctx, m.noteReboot)
 	for end := time.Now().Add(moves); time.Now().Before(end) && m.canEmptyFurther(ctx); {
@@ -52,6 +53,16 @@ func (m *Manager) PrepareReboot(ctx context.Context, q client.ShutdownRequest) (
 	}
 }
 
+// awaitLossOfVote waits until the other server of a cluster of two has a quorum by itself.
+func (m *Manager) awaitLossOfVote() {
+	const limit = 20 * time.Second
+	for end := time.Now().Add(limit); time.Now().Before(end) && m.hasEtcd(); time.Sleep(local.Tick) {
+		if s, self := m.records.Newest(), m.records.Self(); !s.IsPair() || !s.StandsAside(self) || !m.records.Votes().Up[self] {
+			return
+		}
+	}
+}
+
 // release hands VMs to a backup whose host stays up, and shuts the others down.
 func (m *Manager) release(ctx context.Context, s *registry.Snapshot, primaries []processes.Replica, timeout time.Duration) (outcomes []client.VMOutcome) {
 	var stuck []string
@@ -60,7 +71,7 @@ func (m *Manager) release(ctx context.Context, s *registry.Snapshot, primaries [
 		case p.Status.State != control.Protected || !has:
 			stuck = append(stuck, p.VM)
 			m.record(ctx, startAgain(p.VM)) // first, so that it holds if the host goes down early
-		case m.hasEtcd() && p.Client.SwitchTo(heir.Token) == nil:
+		case m.hasEtcd() && m.table.PrepareHandover(p.VM) == nil && p.Client.SwitchTo(heir.Token) == nil:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.Moved})
 		default:
 			outcomes = append(outcomes, client.VMOutcome{VM: p.VM, Outcome: client.FailsOver})

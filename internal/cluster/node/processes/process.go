@@ -54,6 +54,8 @@ type process struct {
 	SeveralBackups bool `json:"several_backups,omitempty"`
 	// Rehearses says that it was started with --rehearse.
 	Rehearses bool `json:"rehearses,omitempty"`
+	// Ties says that its release knows registry.Claim.Reserved.
+	Ties bool `json:"ties,omitempty"`
 	// Timeout is the one that it was started with. Daemons whose copies could not change it did not set it.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	// Watched says that a daemon which notes requests to shut down has seen it run.
@@ -267,7 +269,7 @@ func (p *process) copyRecord() registry.Copy {
 	c.Token, c.Role, c.Epoch, c.Address, c.PID, c.Alive = p.Token, p.Role, p.Epoch, p.Address, p.PID, p.alive
 	c.SeveralBackups, c.Regrouping = p.SeveralBackups, regrouping(p.status)
 	c.Resynced, c.ResyncLeft, c.Rehearses = p.resynced, p.resyncLeft, p.Rehearses
-	c.LinkLimits, c.Survived = p.status.LinkLimits(), p.survived
+	c.LinkLimits, c.Survived, c.Ties = p.status.LinkLimits(), p.survived, p.Ties
 	c.Timeout = cmp.Or(p.status.Timers.Timeout, p.Timeout)
 	c.CPU, c.Agent = string(p.supply), p.status.Agent
 	if ip, err := netip.ParseAddr(p.status.GuestAddress); err == nil && ip.Is4() {
@@ -283,7 +285,7 @@ func (p *process) copyRecord() registry.Copy {
 // start starts a replica. The registry knows of it before it runs.
 func (tb *Table) start(ctx context.Context, c *etcd.Client, vm client.VM, p *process, more ...string) error {
 	p.VM, p.dir, p.Began, p.alive = vm.Name, tb.local.Folder(vm.Name), time.Now(), true
-	p.Watched = true
+	p.Watched, p.Ties = true, true
 	p.notes = filepath.Join(tb.local.Run, local.NotesDir, vm.Name)
 	secrets, err := tb.records.Secrets(ctx, c, vm.Name, p.Role == observe.RolePrimary)
 	if err != nil {

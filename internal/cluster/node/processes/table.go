@@ -29,6 +29,9 @@ import (
 
 // Table holds the replicas on this host.
 type Table struct {
+	// PrepareHandover lets the backup of a VM claim it. It is set before the daemon runs.
+	PrepareHandover func(vm string) error
+
 	local   *local.Host
 	records *records.Records
 	cache   *bootfiles.Cache
@@ -46,7 +49,8 @@ type Table struct {
 
 // NewTable connects a Table to the parts that it uses.
 func NewTable(lh *local.Host, rc *records.Records, cache *bootfiles.Cache, hm *health.Monitor) *Table {
-	return &Table{local: lh, records: rc, cache: cache, health: hm, procs: map[string]*process{}, mismatches: map[string]int{}}
+	return &Table{PrepareHandover: func(string) error { return nil },
+		local: lh, records: rc, cache: cache, health: hm, procs: map[string]*process{}, mismatches: map[string]int{}}
 }
 
 // TakeOver finds the control groups, and the replicas that an earlier daemon has left.

@@ -23,6 +23,8 @@ var DaemonEvents = []EventKind{
 	{"process", "The process of a copy has started or ended."},
 	{"moved", "A live migration or the move of a backup has ended."},
 	{"disks", "The VM's disks were filled, restored or copied to another host."},
+	{KindTieBreaker, "A primary has gained, used or lost the right to continue alone."},
+	{KindFenced, "A server is off, as its fence device has confirmed."},
 	{KindSetAside, "A copy of a disk may have writes that the VM lacks, so it was kept under another name."},
 	{"archive", "The rehearsal of a restore has ended."},
 	{KindRepaired, "A tap device or a route had been changed, and the daemon has put it back."},

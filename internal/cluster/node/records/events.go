@@ -46,6 +46,12 @@ const KindRestarted = "restarted"
 // KindSetAside is the kind of the event about a copy of a disk that may be newer than the VM's.
 const KindSetAside = "set-aside"
 
+// KindTieBreaker is the kind of the events about a primary's right to continue alone.
+const KindTieBreaker = "tie-breaker"
+
+// KindFenced is the kind of the events about a server that was switched off through its fence device.
+const KindFenced = "fenced"
+
 // KindRepaired is the kind of the event about something on a host that the daemon has put back.
 const KindRepaired = "repaired"
 

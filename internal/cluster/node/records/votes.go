@@ -24,14 +24,16 @@ type Votes struct {
 	Present  map[string]bool // members that are heard, spares too
 	Answers  map[string]bool // members that answer, even if they have no leader
 	Stuck    map[string]bool // members that answer, but store nothing new
+	Narrow   map[string]bool // members whose link loses large packets
 	Refuses  error           // why etcd takes no writes, though it answers
 
+	TwoSuffice bool     // the cluster has a tie-breaker, so a backup is useful without a third vote
 	MayBeAlone []string // silent hosts that may have been told to continue without this one
 }
 
-// Enough reports whether etcd can take a claim now, and has enough voters to survive the loss of a host.
+// Enough reports whether etcd can take a claim now, and has enough voters for VMs to get backups.
 func (v Votes) Enough() bool {
-	return v.Refuses == nil && (v.External || len(v.Up) >= registry.ArbiterVoters)
+	return v.Refuses == nil && (v.External || v.TwoSuffice || len(v.Up) >= registry.ArbiterVoters)
 }
 
 // Survives reports whether a majority of voters would still answer without any one of some hosts. With three voters of which
@@ -68,12 +70,15 @@ func (v Votes) String() string {
 		text += ", not " + strings.Join(silent, " and ")
 	}
 	switch at := slices.IndexFunc(silent, func(name string) bool { return v.Stuck[name] }); {
+	case slices.ContainsFunc(silent, func(name string) bool { return v.Narrow[name] }):
+		text += ": large packets are lost on the way, so check the MTU of the link"
 	case at >= 0:
 		text += ": the member on " + silent[at] + " stores nothing new, so check the drive that holds its state directory"
 	case len(silent) > 1:
 		text += ": bring them back"
 	case len(silent) > 0:
 		text += ": bring that host back, or replace it"
+
 	case len(v.Up) < registry.ArbiterVoters:
 		text += ": add a host or a witness"
 	}
@@ -120,6 +125,10 @@ func (v Votes) Explain(err error) error {
 	case len(v.silent()) == 0:
 		return fmt.Errorf("%w: its members are electing a leader, or one has only just been lost: try again in a few seconds, "+
 			"and check the load and the drives of the machines if this lasts", etcd.ErrSilent)
+	}
+	if v.TwoSuffice {
+		return fmt.Errorf("%w: %s; meanwhile only primaries that hold the tie-breaker continue alone; if that server stays off, run 'tandem cluster dead %s' here",
+			etcd.ErrSilent, v, strings.Join(v.silent(), " "))
 	}
 	return fmt.Errorf("%w: %s; meanwhile a copy on this host that loses its peer answers nobody", etcd.ErrSilent, v)
 }
@@ -196,6 +205,9 @@ func (rc *Records) TooFewVoters() string {
 func (rc *Records) ArbiterProblem() string {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
+	if rc.votes.TwoSuffice && len(rc.votes.silent()) == 0 {
+		return "only the servers have votes in etcd"
+	}
 	return rc.votes.String()
 }
 

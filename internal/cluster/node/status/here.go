@@ -14,6 +14,7 @@ import (
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/node/processes"
 	"tandem/internal/cluster/observe"
+	"tandem/internal/cluster/registry"
 	"tandem/internal/host/control"
 )
 
@@ -60,7 +61,7 @@ func (rp *Reporter) infoHere(p processes.Replica) client.VMInfo {
 	}
 	waiting := ""
 	if waitsForClaim(p.Status) {
-		c.State, waiting = strings.ToLower(p.Status.State), rp.waitingDetail()
+		c.State, waiting = strings.ToLower(p.Status.State), rp.waitingDetail(s.Claims[p.VM])
 	}
 	rp.health.DescribeHere(&i, processes.ReportOf(p.Status), waiting)
 	return i
@@ -81,9 +82,15 @@ func waitsForClaim(status control.Status) bool {
 }
 
 // waitingDetail describes a VM that waits for a claim, and the remedy.
-func (rp *Reporter) waitingDetail() string {
+func (rp *Reporter) waitingDetail(cl registry.Claim) string {
 	text := "it answers nobody, because it has lost its other copy, and is waiting for etcd's permission to continue. " +
 		"This host cannot tell whether the other copy is serving"
+	switch {
+	case cl.Reserved && cl.Node == rp.records.Self():
+		text += ". If this host still holds the tie-breaker, it continues by itself within half a minute"
+	case cl.Reserved:
+		text += ", and " + cl.Node + " holds the tie-breaker, so it has continued alone if it was only cut off"
+	}
 	var lost []string
 	for _, m := range rp.members() {
 		if m.Name != "" && m.Name != rp.records.Self() && !rp.records.Votes().Answers[m.Name] {

@@ -55,7 +55,7 @@ func (rp *Reporter) DaemonInfo() client.Info {
 	if rp.records.Settings() != nil {
 		i.Name, i.Cluster = rp.records.Self(), rp.records.Settings().Cluster
 		i.Voters, i.Heard = rp.records.Votes().Count()
-		i.Health = rp.health.Components()
+		i.Health, i.TwoServers = rp.health.Components(), rp.records.Newest().IsPair()
 		i.Tasks = rp.records.Newest().RunningTasks()
 		_, outside := rp.records.Connected()
 		if err := cmp.Or(rp.records.Trouble(), outside, rp.records.Votes().Trouble()); err != nil {

@@ -25,7 +25,7 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 		}
 		v, _ := s.VM(vm)
 		i := rp.info(s, judge.SurveyOf(s, time.Now()), v, d, o)
-		if i.Protected {
+		if i.Paired {
 			return nil
 		}
 		if i.Status != cluster.IsStarting.String() || time.Now().After(end) || ctx.Err() != nil {

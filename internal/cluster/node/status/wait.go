@@ -22,6 +22,7 @@ var goals = map[client.Until]func(client.VMInfo) bool{
 		return v.Power && v.Primary != nil && v.Primary.State == cluster.Running.String()
 	},
 	client.UntilProtected: func(v client.VMInfo) bool { return v.Power && v.Protected && v.BackupsReady >= v.BackupsWanted },
+	client.UntilPaired:    func(v client.VMInfo) bool { return v.Power && v.Paired && v.BackupsReady >= v.BackupsWanted },
 	client.UntilOff:       client.VMInfo.Off,
 	client.UntilGone:      func(client.VMInfo) bool { return false },
 }
@@ -30,7 +31,7 @@ var goals = map[client.Until]func(client.VMInfo) bool{
 func (rp *Reporter) Await(ctx context.Context, name string, query url.Values) (any, error) {
 	until := client.Until(query.Get("for"))
 	if goals[until] == nil {
-		return nil, api.Refuse("for=%.40s: choose filled, running, protected, off or gone", until)
+		return nil, api.Refuse("for=%.40s: choose filled, running, protected, paired, off or gone", until)
 	}
 	limit, err := api.WaitTime(query)
 	if err != nil {

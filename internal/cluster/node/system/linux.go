@@ -22,6 +22,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster/deliver"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fence"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/registry"
@@ -151,4 +152,9 @@ func (Linux) Locks() string {
 	first, _ := os.ReadFile("/proc/locks")
 	second, _ := os.ReadFile("/proc/locks")
 	return string(first) + string(second)
+}
+
+// Fence implements Network.
+func (Linux) Fence(ctx context.Context, d client.FenceDevice, a fence.Action) (bool, error) {
+	return fence.Run(ctx, d, a)
 }

@@ -15,6 +15,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fence"
 	"tandem/internal/cluster/notify"
 	"tandem/internal/cluster/paths"
 	"tandem/internal/cluster/probe"
@@ -41,6 +42,8 @@ type Network interface {
 	// TryPort returns why a replica could not listen at an address, for TCP or for UDP.
 	TryPort(address string) error
 	Deliver(context.Context, client.NotifyTarget, notify.Message) error
+	// Fence is fence.Run.
+	Fence(context.Context, client.FenceDevice, fence.Action) (off bool, _ error)
 }
 
 // Devices are a machine's network interfaces.
@@ -54,7 +57,7 @@ type Devices interface {
 
 // LinkWatch is a paths.Watch.
 type LinkWatch interface {
-	SetPeers(map[string]paths.Host)
+	SetPeers(hosts map[string]paths.Host, metered ...string)
 	States() []paths.State
 	Run(context.Context)
 }

@@ -171,7 +171,7 @@ export function vmActions(v, clone) {
     v.ft ? button("do-ft", "Disable FT", "operate", () => unprotect(v), { class: "hurts" })
          : button("do-ft", "Enable FT", "operate", () => change(v, { ft: true }, `FT is enabled for ${v.name}`)),
     running && button("do-move", "Migrate …", "operate", () => move(v)),
-    v.protected && button("do-fail", "Test failover", "operate", () => fail(v), { class: "hurts" }),
+    (v.protected || v.paired) && button("do-fail", "Test failover", "operate", () => fail(v), { class: "hurts" }),
     v.spec.disks?.length > 0 && copies, off && mark,
     button("do-delete", "Delete …", "admin", () => remove(v), destroys(v)),
   ];

@@ -60,5 +60,6 @@ function served(v, host) {
 export const evidence = (v) => hasAnswers(v) && Object.entries(questions).map(([question, label]) =>
   h("section", { class: "card answer", id: question }, h("header", {}, h("h2", {}, label), h("span", {}, verdict(v, question))),
     h("p", { class: "muted" }, answerOf(v, question).detail, v[question].accepted && " (accepted)"),
+    question === "failover_works" && v.survives && h("p", { class: "muted small" }, `Survives: ${v.survives}.`),
     question === "failover_works" && [v.backup, ...(v.more_backups || [])].filter(Boolean).map((b) => served(v, b.node)),
     h("ol", { class: "evidence" }, (v[question].evidence || []).map((o, at) => observation(v, question, o, at)))));

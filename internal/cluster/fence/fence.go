@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package fence runs the standard fence agents, which switch the power of a server through its BMC or its socket.
+// An agent reads lines of NAME=VALUE, so no password shows in the list of processes.
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+	"unicode"
+
+	"tandem/client"
+)
+
+// Action is what an agent is asked for.
+type Action string
+
+// The actions.
+const (
+	Status Action = "status"
+	Off    Action = "off"
+	On     Action = "on"
+)
+
+const (
+	maxValue  = 1024    // bytes of an option
+	maxOutput = 8 << 10 // bytes that are kept of an agent's output
+	exitOff   = 2       // the exit code of Status for a server that is off, and also that for a wrong option
+)
+
+var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
+
+// The options that an agent may get. It runs as root, and others name a program or a file to write, or let a silent device count as off.
+var (
+	secretOptions = []string{"password", "hexadecimal_kg", "community", "snmp_priv_passwd"}
+	plainOptions  = []string{"auth", "cipher", "identity_file", "inet4_only", "inet6_only", "ip", "ipport", "lanplus", "login_timeout", "plug", "power_timeout", "power_wait",
+		"privlvl", "redfish_uri", "shell_timeout", "snmp_auth_prot", "snmp_priv_prot", "snmp_sec_level", "snmp_version", "ssh", "ssl", "ssl_insecure",
+		"ssl_secure", "switch", "systems_uri", "target", "username"}
+	// Some agents put these values into a command line without quotes.
+	plainValue = regexp.MustCompile(`^[\w/\[:][\w./:@,%+\[\]-]*$`)
+)
+
+// Check says why a device can't be used.
+func Check(d client.FenceDevice) error {
+	if !agentName.MatchString(d.Agent) {
+		return fmt.Errorf("%.60q is not the name of a fence agent: give one such as fence_ipmilan or fence_redfish, without a directory", d.Agent)
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.Options)) {
+		switch value, secret := d.Options[name], slices.Contains(secretOptions, name); {
+		case !secret && !slices.Contains(plainOptions, name):
+			return fmt.Errorf("the option %.40q is not allowed: choose from %s", name, strings.Join(slices.Concat(plainOptions, secretOptions), ", "))
+		case len(value) > maxValue || strings.ContainsFunc(value, unicode.IsControl):
+			return fmt.Errorf("the option %s is not valid: give one line of at most %d bytes", name, maxValue)
+		case !secret && !plainValue.MatchString(value):
+			return fmt.Errorf("the option %s is not valid: give one word, without quotes or a leading hyphen", name)
+		}
+	}
+	return nil
+}
+
+// Public returns a device without its secrets.
+func Public(d client.FenceDevice) client.FenceDevice {
+	d.Options = maps.Collect(maps.All(d.Options))
+	maps.DeleteFunc(d.Options, func(name, _ string) bool { return slices.Contains(secretOptions, name) })
+	return d
+}
+
+// Run runs a device's agent. Only Status reports off, and only if the device has said so. When ctx ends, so do all the agent's processes.
+func Run(ctx context.Context, d client.FenceDevice, action Action) (off bool, _ error) {
+	if err := Check(d); err != nil {
+		return false, err
+	}
+	input := "action=" + string(action) + "\n"
+	for name, value := range d.Options {
+		input += name + `="` + value + "\"\n" // an agent removes one pair of quotes, and the spaces outside it
+	}
+	var stdout, stderr tail
+	cmd := exec.CommandContext(ctx, d.Agent)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
+	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}, time.Second
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	switch err := cmd.Run(); {
+	case err == nil:
+		return false, nil
+	case errors.Is(err, exec.ErrNotFound):
+		return false, fmt.Errorf("%s is not installed: install the package fence-agents on both servers", d.Agent)
+	case ctx.Err() != nil:
+		return false, fmt.Errorf("%s got no answer in time: check the device's address, network and power", d.Agent)
+	case action == Status && cmd.ProcessState.ExitCode() == exitOff && stdout.lastLine(client.FenceDevice{}) == "Status: OFF":
+		return true, nil
+	default:
+		return false, fmt.Errorf("%s has failed (%.200s): check the device's address, user and password", d.Agent, cmp.Or(stderr.lastLine(d), err.Error()))
+	}
+}
+
+// tail keeps the end of what is written to it.
+type tail []byte
+
+func (t *tail) Write(b []byte) (int, error) {
+	*t = append(*t, b...)
+	*t = (*t)[max(0, len(*t)-maxOutput):]
+	return len(b), nil
+}
+
+// logPrefix is the time and the level with which an agent begins a message.
+var logPrefix = regexp.MustCompile(`^[\d :,-]+ [A-Z]+: `)
+
+// lastLine leaves out the secrets of a device, and the advice to read the agent's usage.
+func (t tail) lastLine(d client.FenceDevice) (last string) {
+	for line := range strings.Lines(string(t)) {
+		if !strings.Contains(line, "'-h' for usage") {
+			last = cmp.Or(strings.TrimSpace(line), last)
+		}
+	}
+	for _, name := range secretOptions {
+		if secret := strings.TrimSpace(d.Options[name]); secret != "" {
+			last = strings.ReplaceAll(last, secret, "…")
+		}
+	}
+	return strings.Join(strings.FieldsFunc(logPrefix.ReplaceAllString(last, ""), unicode.IsControl), " ")
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fencing
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/fence"
+	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
+)
+
+// Devices stores the fence devices, runs them, and rehearses that of the other server.
+type Devices struct {
+	local   *local.Host
+	records *records.Records
+	peers   *peers.Peers
+	tasks   *tasks.Runner
+
+	found     atomic.Pointer[registry.FenceRehearsal]
+	rehearsed time.Time // only Rehearse uses it
+}
+
+const (
+	agentTime     = 20 * time.Second // bounds one run of an agent
+	rehearseEvery = time.Minute
+)
+
+// NewDevices connects a Devices to the parts that it uses.
+func NewDevices(lh *local.Host, rc *records.Records, ps *peers.Peers, rn *tasks.Runner) *Devices {
+	ds := &Devices{local: lh, records: rc, peers: ps, tasks: rn}
+	rn.Register(client.TaskFenceTest, tasks.Kind{Role: client.Admin, New: func() tasks.Work { return &trial{devices: ds} }})
+	return ds
+}
+
+// List describes the devices.
+func (ds *Devices) List(ctx context.Context) ([]client.FenceInfo, error) {
+	_, s, err := ds.records.Load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []client.FenceInfo{}
+	for _, h := range s.Nodes {
+		if d, exists := s.FenceDevices[h.Name]; exists {
+			trouble, _ := s.FenceTrouble(h.Name)
+			list = append(list, client.FenceInfo{Host: h.Name, FenceDevice: d.Public, Tested: d.Tested, Trouble: trouble})
+		}
+	}
+	return list, nil
+}
+
+// Set stores the device of a server. It stays tested if only its secrets change.
+func (ds *Devices) Set(ctx context.Context, host string, d client.FenceDevice) (struct{}, error) {
+	if err := fence.Check(d); err != nil {
+		return struct{}{}, api.Refuse("%v", err)
+	}
+	c, s, err := ds.records.Load(ctx)
+	if err != nil {
+		return struct{}{}, err
+	}
+	partner, err := partnerOf(s, host)
+	if err != nil {
+		return struct{}{}, err
+	}
+	whole, _ := json.Marshal(d) // strings always have an encoding
+	record := registry.FenceDevice{ID: rand.Text(), Sealed: string(whole), Public: fence.Public(d)}
+	if reflect.DeepEqual(record.Public, s.FenceDevices[partner].Public) {
+		return struct{}{}, api.Refuse("that is the device of %s: give the address or the plug of %s", partner, host)
+	}
+	if was := s.FenceDevices[host]; reflect.DeepEqual(record.Public, was.Public) {
+		record.Tested = was.Tested
+	}
+
+	return struct{}{}, c.SaveFenceDevice(ctx, s, host, &record)
+}
+
+// partnerOf names the server that would fence a host.
+func partnerOf(s *registry.Snapshot, host string) (string, error) {
+	switch h, member := s.Node(host); {
+	case !member:
+		return "", api.NotFound("node", host)
+	case h.Witness:
+		return "", api.Refuse("%s is a witness, which is never fenced: name a server", host)
+	case !s.BreaksTies():
+		return "", api.Refuse("fence devices need exactly two servers and a tie-breaker: see tandem nodes, and run tandem cluster set --tie-breaker")
+	}
+	partner, _ := s.Partner(host)
+	return partner.Name, nil
+}
+
+// Delete removes the device of a server.
+func (ds *Devices) Delete(ctx context.Context, host string) (struct{}, error) {
+	c, s, err := ds.records.Load(ctx)
+	if err != nil {
+		return struct{}{}, err
+	}
+	if _, exists := s.FenceDevices[host]; !exists {
+		return struct{}{}, api.NotFound("fence device for", host)
+	}
+	return struct{}{}, c.SaveFenceDevice(ctx, s, host, nil)
+}
+
+// run needs no quorum.
+func (ds *Devices) run(ctx context.Context, record registry.FenceDevice, action fence.Action) (off bool, _ error) {
+	d, err := record.Open(ds.local.OpenSecret)
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, agentTime)
+	defer cancel()
+	return ds.local.System.Fence(ctx, d, action)
+}
+
+var errWrongServer = errors.New("it says off while the server runs, so it controls another machine: correct it with tandem fence set")
+
+// Rehearse asks the other server's device for its status, while that server is up.
+func (ds *Devices) Rehearse(ctx context.Context, s *registry.Snapshot) {
+	partner, _ := s.Partner(ds.records.Self())
+	d, exists := s.FenceDevices[partner.Name]
+	if _, up := s.Alive[partner.Name]; !exists || !up || ds.Found().ID == d.ID && time.Since(ds.rehearsed) < rehearseEvery {
+		return
+	}
+	off, err := ds.run(ctx, d, fence.Status)
+	if off {
+		err = errWrongServer
+	}
+	found := registry.FenceRehearsal{ID: d.ID}
+	if err != nil {
+		if !ds.answers(ctx, partner) {
+			return // it has lost power meanwhile
+		}
+		found.Trouble = err.Error()
+	}
+	ds.rehearsed = time.Now()
+	ds.found.Store(&found)
+}
+
+func (ds *Devices) answers(ctx context.Context, h client.Node) bool {
+	return ds.peers.AskPeer(ctx, h, peers.PeerTime, "GET", "clock", nil, nil) == nil
+}
+
+// Found returns the outcome of the last rehearsal.
+func (ds *Devices) Found() registry.FenceRehearsal {
+	return *cmp.Or(ds.found.Load(), &registry.FenceRehearsal{})
+}
+
+// armed returns the other server and its device, if that is tested and has passed its last rehearsal.
+func (ds *Devices) armed(s *registry.Snapshot) (client.Node, registry.FenceDevice, bool) {
+	partner, _ := s.Partner(ds.records.Self())
+	d := s.FenceDevices[partner.Name]
+	return partner, d, !d.Tested.IsZero() && ds.Found() == registry.FenceRehearsal{ID: d.ID}
+}

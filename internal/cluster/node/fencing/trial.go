@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fencing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/fence"
+	"tandem/internal/cluster/node/tasks"
+	"tandem/internal/cluster/registry"
+)
+
+// trial is the work of the task which proves that a device controls its server: the server must fall silent when the
+// device is switched off, and return when it is switched on.
+type trial struct {
+	devices *Devices
+	Host    string `json:"host"`
+	ID      string `json:"id"`   // of the device
+	Boot    string `json:"boot"` // of the daemon that has begun the work
+}
+
+const (
+	silenceTime = 20 * time.Second // within which the lease of a server without power ends
+	bootTime    = 15 * time.Minute
+)
+
+// Test begins a trial.
+func (ds *Devices) Test(ctx context.Context, host string) (client.Task, error) {
+	ds.records.AwaitFor(ctx, silenceTime, func(s *registry.Snapshot) bool { // an evacuation may have only just ended
+		h, _ := s.Node(host)
+		return h.Evacuation == "" || host == ds.records.Self() || ds.isDispensable(s, h) && ds.answers(ctx, h)
+	})
+	c, s, err := ds.records.Load(ctx)
+	if err != nil {
+		return client.Task{}, err
+	}
+	partner, err := partnerOf(s, host)
+	h, _ := s.Node(host)
+	d, exists := s.FenceDevices[host]
+	_, busy := s.FindTask(func(t registry.Task) bool { return t.Kind == client.TaskFenceTest })
+	switch {
+	case err != nil:
+		return client.Task{}, err
+	case !exists:
+		return client.Task{}, api.Refuse("%s has no fence device: add one with tandem fence set", host)
+	case partner != ds.records.Self():
+		return client.Task{}, api.Refuse("only %s would fence %s: run this command there", partner, host)
+	case busy:
+		return client.Task{}, api.Refuse("a fence device is being tested already: tandem task list shows that task")
+	case !ds.isDispensable(s, h):
+		return client.Task{}, api.Refuse("the test cuts the power of %s, which is still needed: run 'tandem cluster evacuate %[1]s --force', and wait until tandem status calls it safe to switch off", host)
+	case !ds.answers(ctx, h):
+		return client.Task{}, api.Refuse("%s does not answer, so the test would prove nothing: switch it on first", host)
+	}
+	if off, err := ds.run(ctx, d, fence.Status); off || err != nil {
+		return client.Task{}, api.Refuse("the fence device of %s: %v", host, cmp.Or(err, errWrongServer))
+	}
+	return ds.tasks.Begin(ctx, tasks.Request{Kind: client.TaskFenceTest, Text: "test the fence device of " + host, Work: &trial{ds, host, d.ID, ds.local.Boot},
+		Accept: func(ctx context.Context, _ *tasks.Run) error { // a device that fails this test must not count as tested
+			d.Tested = time.Time{}
+			return c.SaveFenceDevice(ctx, s, host, &d)
+		}})
+}
+
+func (ds *Devices) isDispensable(s *registry.Snapshot, h client.Node) bool {
+	return h.Evacuation != "" && !s.HasCopies(h.Name) && ds.records.Votes().Survives(h.Name)
+}
+
+func (w *trial) Phases() []tasks.Phase {
+	return []tasks.Phase{{Name: "off", Doing: "switching " + w.Host + " off", Do: w.switchOff}, {Name: "on", Doing: "switching " + w.Host + " on, and waiting for its boot", Do: w.switchOn}}
+}
+
+func (w *trial) device(s *registry.Snapshot) (registry.FenceDevice, error) {
+	if d := s.FenceDevices[w.Host]; d.ID == w.ID {
+		return d, nil
+	}
+	return registry.FenceDevice{}, fmt.Errorf("the fence device was changed during the test: check that %s is on, and test again", w.Host)
+}
+
+func (w *trial) isUp(s *registry.Snapshot) bool {
+	_, up := s.Alive[w.Host]
+	return up
+}
+
+func (w *trial) switchOff(ctx context.Context, _ *tasks.Run) error {
+	ds := w.devices
+	s := ds.records.Newest()
+	d, err := w.device(s)
+	if err != nil {
+		return err
+	}
+	if h, _ := s.Node(w.Host); h.Evacuation == "" {
+		return tasks.Cancelled(w.Host + " was put back into service")
+	}
+	if w.Boot != ds.local.Boot { // repeating it could switch this server off at every boot
+		return fmt.Errorf("%s has restarted during the test, so the device may control that server instead: check it with tandem fence list", ds.records.Self())
+	}
+	if _, err := ds.run(ctx, d, fence.Off); err != nil {
+		return err
+	}
+	if off, err := ds.run(ctx, d, fence.Status); !off {
+		return cmp.Or(err, errors.New("the device does not confirm that the server is off: check that its user may switch the power"))
+	}
+	if h, _ := s.Node(w.Host); ds.answers(ctx, h) || !ds.records.AwaitFor(ctx, silenceTime, func(s *registry.Snapshot) bool { return !w.isUp(s) }) {
+		return fmt.Errorf("the fence device of %s: %w", w.Host, cmp.Or(ctx.Err(), errWrongServer))
+	}
+	return nil
+}
+
+func (w *trial) switchOn(ctx context.Context, _ *tasks.Run) error {
+	if err := w.restorePower(ctx); err != nil {
+		return err
+	}
+	if !w.devices.records.AwaitFor(ctx, bootTime, w.isUp) {
+		return cmp.Or(ctx.Err(), fmt.Errorf("%s has not come back within %v: look at its console", w.Host, bootTime))
+	}
+	return w.devices.records.Retry(ctx, func(c *etcd.Client, s *registry.Snapshot) error {
+		d, err := w.device(s)
+		if err != nil {
+			return err
+		}
+		d.Tested = time.Now().UTC()
+		return c.SaveFenceDevice(ctx, s, w.Host, &d)
+	})
+}
+
+func (w *trial) restorePower(ctx context.Context) error {
+	d, err := w.device(w.devices.records.Newest())
+	if err == nil {
+		_, err = w.devices.run(ctx, d, fence.On)
+	}
+	return err
+}
+
+// Undo switches on whatever the device controls.
+func (w *trial) Undo(ctx context.Context, r *tasks.Run) error {
+	if err := w.restorePower(ctx); err != nil {
+		r.Warn("%s may still be off: %v", w.Host, err)
+	}
+	return ctx.Err()
+}

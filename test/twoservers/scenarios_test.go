@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package twoservers
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"tandem/internal/base/tier"
+)
+
+func playAll(t *testing.T, scenarios map[string]string) {
+	for name, steps := range scenarios {
+		t.Run(name, func(t *testing.T) { simulate(t, func(w *world) { w.play(steps) }) })
+	}
+}
+
+// While the witness is away, each primary survives the other server, and each backup needs one command.
+func TestWitnessAway(t *testing.T) {
+	const away = "witness; vms; says a [protected]; 10s; off w; 15s; "
+	playAll(t, map[string]string{
+		"a server fails":             away + "says b the loss of b by itself; off b; 20s; serving a -; paused x 2s; dead b w; 5s; serving a a; on b; 30s; on w; paired; boots 0",
+		"without the tie-breaker":    "tie-breaker off; " + away + "off b; 20s; serving - -; on w; 10s; serving a a",
+		"the witness returns":        away + "on w; 10s; says a [protected]; off a; 5s; serving b b; boots 0",
+		"the witness returns late":   away + "off a; 5s; on w; 50s; serving - b; says b waits-for-proof; refused dead-unsure a: holds the tie-breaker; dead a; 5s; serving b b; boots 0",
+		"a release gets no answer":   away + "on w; cut-at-release a; 30s; serving b b; connect a; paired",
+		"the witness joins one side": away + "cut a; 5s; on w; 50s; serving a b; connect a; paired; boots 0",
+		"a stale disk does not boot": away + "off b; 5s; off a; on b; on w; 50s; dead a; 40s; serving - b; on a; paired",
+	})
+}
+
+// Two servers without a witness have backups, moves and maintenance, and can gain and lose a witness.
+func TestClusterOfTwo(t *testing.T) {
+	playAll(t, map[string]string{
+		"a server fails":             "vms; says a [not protected: no witness]; 40s; told false; off a; 50s; serving - b; paused y 2s; told true; says b tandem cluster dead a --yes; dead a; 5s; serving b b; on a; paired; boots 0",
+		"the server returns instead": "vms; off a; 20s; on a; 20s; serving b b; paired; boots 0",
+		"the cable is cut":           "vms; cut a; 40s; serving a b; paused x 2s; paused y 2s; connect a; paired; serving a b; boots 0",
+		"the processes crash":        "vms; crash a; 5s; serving b b; paused x 2s; paired; boots 0",
+		"the daemon restarts":        "vms; kill a; off b; 3s; on a; 10s; serving a -; kill a; crash a; on a; on b; paired",
+		"a crash after a cut":        "vms; cut a; 5s; off a; connect a; on a; paired; boots 1",
+		"a move passes it on":        "vms; move x b; 10s; paired; serving b b; paused x 1s; off a; 5s; serving b b; boots 0",
+		"maintenance":                "vms; evacuate a; 30s; serving b b; off a; 20s; restore a; on a; paired; reboot b; off b; 10s; tie-breaker on; serving a a; on b; paired; paused x 1s; boots 0",
+		"a blackout":                 "vms; off a; off b; on a; 60s; serving - -; on b; paired; boots 2",
+		"a witness comes and goes":   "vms; witness; 15s; says a [protected]; off w; 5s; remove w; 60s; paired; says a no-witness; paused x 200ms; paused y 200ms; off b; 5s; serving a -",
+		"a metered witness":          "witness; vms; 10s; leader witness; metered; 50s; leader server; says a [protected]; paused x 200ms; off a; 5s; serving b b",
+		// This is the control for the check of lost writes.
+		"an operator overrules too late": "vms; cut a; 10s; off a; may-lose; dead a; 5s; lost 1; connect a; on a; paired; says b disk-set-aside",
+	})
+}
+
+// A server continues by itself only with a timely proof that the other is off, and one of the two always stays on.
+func TestFencing(t *testing.T) {
+	const armed = "devices; vms; "
+	playAll(t, map[string]string{
+		"a server switches off":          armed + "says a if its fence device still has power; off a; 15s; serving b b; on a; paired; boots 0",
+		"the cable is cut":               armed + "cut a; 40s; serving a a; fenced 0 1; on b; 60s; fenced 0 1; serving a a; connect a; paired; boots 0",
+		"only the second can fence":      armed + "bmc-down b; cut a; 40s; serving b b; fenced 1 0; boots 0",
+		"a server has no power":          armed + "unplug b; 40s; serving a -; paused x 28s; dead b; 5s; serving a a; boots 0",
+		"the proof comes too late":       armed + "bmc-down a; bmc-down b; cut a; 30s; serving a b; off a; 40s; serving - b",
+		"a daemon is stopped":            armed + "kill b; 40s; on b; 10s; crash b; 5s; serving a a; paused x 2s; paused y 2s; fenced 0 0",
+		"a daemon forgets no promise":    armed + "bmc-down b; cut a; kill a; on a; 40s; serving b b",
+		"the witness is away":            "witness; " + armed + "off w; 15s; cut b; 30s; serving a a; fenced 0 1; on w; connect b; on b; paired; boots 0",
+		"a device fails":                 armed + "bmc-down b; 90s; warns fence-failing; cut b; 40s; serving b b",
+		"the wrong machine":              "witness; device b w; refused device a w: the device of b; refused test b: still needed; evacuate b; refused test b: controls another machine; 15s; warns never switched",
+		"the device controls the tester": "device b a; evacuate b; begin-test b; 10s; on a; 40s; fenced 1 0; warns never switched",
+		"the test is interrupted":        "device b b; evacuate b; begin-test b; 4s; kill a; on a; 80s; test b",
+	})
+}
+
+// No order of faults gives two primaries, loses a write or lets both servers be fenced. After the repair, both VMs have backups again.
+func TestRandomFaults(t *testing.T) {
+	for seed := range uint64(tier.Rounds(4)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			simulate(t, func(w *world) { w.storm(seed) })
+		})
+	}
+}
+
+func (w *world) storm(seed uint64) {
+	random, late := rand.New(rand.NewPCG(seed, 0)), rand.New(rand.NewPCG(seed, 1))
+	pick := func(words string) string { list := strings.Fields(words); return list[random.IntN(len(list))] }
+	w.play([]string{"vms", "witness; vms; off w", "devices; vms", "witness; devices; vms; off w"}[seed%4])
+	w.Etcd.SetLate(func() time.Duration { return time.Duration(late.IntN(2)*late.IntN(8000)) * time.Millisecond })
+	a, b := w.machine("a"), w.machine("b")
+	for range 3 {
+		for range 6 {
+			m, fenced := w.Machines[random.IntN(len(w.Machines))], [2]int{a.Fenced, b.Fenced}
+			step := pick("off unplug on on cut cut connect kill crash drops move") + " " + m.Name
+			if strings.HasPrefix(step, "move") {
+				step = "try move " + pick("x y") + " " + pick("a b")
+			}
+			w.play(step + "; " + pick("0s 100ms 700ms 2s 7s 8s 15s 30s"))
+			if a.Fenced > fenced[0] && b.Fenced > fenced[1] {
+				w.Failf("the servers have fenced each other")
+			}
+		}
+		for range 2 { // an order to a fence device may be under way
+			for _, m := range w.Machines {
+				w.play("connect " + m.Name + "; on " + m.Name + "; 3s")
+			}
+		}
+		w.awaitPairs()
+	}
+}

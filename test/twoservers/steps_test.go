@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package twoservers
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"tandem/client"
+	"tandem/internal/cluster/etcd"
+	"tandem/internal/cluster/observe"
+)
+
+func other(server string) string { return map[string]string{"a": "b", "b": "a"}[server] }
+
+// play runs steps that are separated by semicolons. Each is a time to wait, a fault, a command or an expectation.
+func (w *world) play(steps string) {
+	for step := range strings.SplitSeq(steps, ";") {
+		if w.over.Load() {
+			return
+		}
+		w.Logf("== %s", step)
+		verb, rest, _ := strings.Cut(strings.TrimSpace(step), " ")
+		if d, err := time.ParseDuration(verb); err == nil {
+			w.Sleep(d)
+		} else if !w.strike(verb, rest) && !w.expect(verb, rest) {
+			w.must(w.command(verb, rest))
+		}
+	}
+}
+
+func (w *world) strike(verb, name string) (known bool) {
+	switch verb {
+	case "off", "unplug":
+		w.machine(name).DeadBMC = verb == "unplug"
+		w.machine(name).PowerOff()
+	case "on":
+		w.machine(name).DeadBMC = false
+		w.machine(name).PowerOn()
+	case "bmc-down":
+		w.machine(name).DeadBMC = true
+	case "cut", "connect":
+		w.machine(name).Cut(verb == "cut")
+	case "kill":
+		w.machine(name).KillDaemon()
+	case "crash": // of all copies there
+		for m := w.machine(name); len(m.Replicas) > 0; {
+			m.Replicas[0].Kill()
+		}
+	case "cut-at-release":
+		w.awaitUnansweredRelease()
+		w.machine(name).Cut(true)
+	case "drops":
+		w.Etcd.Drops.Store(4)
+	default:
+		return false
+	}
+	return true
+}
+
+// awaitUnansweredRelease returns when etcd has stored the release of x, and its sender does not know that yet.
+func (w *world) awaitUnansweredRelease() {
+	const moment = 50 * time.Millisecond
+	w.Etcd.SetLate(func() time.Duration { return moment })
+	w.Etcd.Drops.Store(1000)
+	defer w.Etcd.Drops.Store(0)
+	w.must(w.machine("b").Read(func(ctx context.Context, c *etcd.Client) error {
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(moment) {
+			if s, err := c.Load(ctx); err == nil && !s.Claims["x"].Reserved {
+				return nil
+			}
+		}
+		return errors.New("x keeps its reservation")
+	}))
+}
+
+// command is typed on the other server than the one that it names, or else on a.
+func (w *world) command(verb, rest string) error {
+	args := strings.Fields(rest + " -")
+	host := args[0]
+	switch verb {
+	case "vms":
+		w.createVMs()
+		return nil
+	case "witness":
+		return w.Add("w", true)
+	case "devices":
+		w.play("device a a; device b b; evacuate b; test b; restore b; evacuate a; test a; restore a; 12s")
+		w.machine("a").Fenced, w.machine("b").Fenced = 0, 0
+		return nil
+	case "reboot":
+		host = other(host)
+	}
+	return w.machine(cmp.Or(other(host), "a")).Ask(func(ctx context.Context, api *client.Client) (err error) {
+		switch verb {
+		case "dead", "dead-unsure":
+			var answer client.Continued
+			if answer, err = api.Continue(ctx, client.ContinueRequest{Off: strings.Fields(rest), AcceptRisk: verb == "dead"}); err == nil && answer.Quorum {
+				err = api.ChangeNode(ctx, host, client.NodeChange{Dead: new(true)})
+			}
+		case "evacuate":
+			err = api.ChangeNode(ctx, host, client.NodeChange{Evacuation: new(observe.ForceEvacuate)})
+		case "restore":
+			err = api.ChangeNode(ctx, host, client.NodeChange{Evacuation: new("")})
+		case "reboot":
+			_, err = api.PrepareReboot(ctx, client.ShutdownRequest{})
+		case "move":
+			err = api.Move(ctx, args[0], client.MoveRequest{Role: observe.RolePrimary, To: args[1]})
+		case "tie-breaker":
+			err = api.ChangeOptions(ctx, client.OptionsChange{TieBreaker: new(rest == "on")})
+		case "metered":
+			err = api.ChangeOptions(ctx, client.OptionsChange{MeteredWitness: new(true)})
+		case "remove":
+			err = api.RemoveNode(ctx, host)
+		case "device":
+			err = api.SetFenceDevice(ctx, host, client.FenceDevice{Agent: "fence_apc", Options: map[string]string{"plug": args[1], "password": "secret"}})
+		case "begin-test":
+			err = api.TestFenceDevice(ctx, host)
+		case "test":
+			err = testDevice(ctx, api, host)
+		default:
+			panic("there is no step " + verb)
+		}
+		return err
+	})
+}
+
+func testDevice(ctx context.Context, api *client.Client, host string) error {
+	id := client.NewTaskID()
+	if err := api.TestFenceDevice(client.WithTaskID(ctx, id), host); err != nil {
+		return err
+	}
+	for ; ctx.Err() == nil; time.Sleep(time.Second) {
+		if t, err := api.Task(ctx, id); err == nil && t.Over() {
+			return t.Err()
+		}
+	}
+	return ctx.Err()
+}
+
+func (w *world) expect(verb, rest string) (known bool) {
+	first, text, _ := strings.Cut(rest, " ")
+	x, y, got := w.clients["x"], w.clients["y"], ""
+	switch verb {
+	case "paired":
+		w.awaitPairs()
+	case "may-lose":
+		w.mayLose = true
+	case "lost":
+		got = fmt.Sprint(w.lost)
+	case "serving": // the hosts of x and y
+		got = cmp.Or(x.host, "-") + " " + cmp.Or(y.host, "-")
+	case "boots":
+		got = fmt.Sprint(x.boots + y.boots)
+	case "fenced": // how often a and b were
+		got = fmt.Sprint(w.machine("a").Fenced, w.machine("b").Fenced)
+	case "leader":
+		got = map[bool]string{true: "witness", false: "server"}[w.Etcd.Leader() == "w"]
+	case "told":
+		got = fmt.Sprint(len(w.messages) > 0, w.messages)
+	case "paused": // a VM, for less than some time
+		if limit, _ := time.ParseDuration(text); w.clients[first].gap < limit {
+			got = rest
+		}
+		got, w.clients[first].gap = fmt.Sprint(got, w.clients[first].gap), 0
+	case "says": // a host, about x
+		i := w.info(first, "x")
+		got, rest = fmt.Sprintf("[%s] %s; survives %s; %v", i.Status, i.Detail, i.Survives, i.Conditions), text
+	case "warns": // a, about the cluster
+		w.must(w.machine("a").Ask(func(ctx context.Context, api *client.Client) error {
+			i, err := api.Info(ctx)
+			got = fmt.Sprint(i.Conditions)
+			return err
+		}))
+	case "refused": // a command, and after a colon some words of the answer
+		text, rest, _ = strings.Cut(text, ": ")
+		got = fmt.Sprint(w.command(first, text))
+	case "try":
+		w.Logf("%v", w.command(first, text))
+		return true
+	default:
+		return false
+	}
+	if !strings.Contains(got, rest) {
+		w.Failf("%s: got %q, want %q", verb, got, rest)
+	}
+	return true
+}
