@@ -11,7 +11,7 @@ var ofTies = []mutant{
 	{"ties: a daemon forgets that a reservation was used", "internal/cluster/node/ties/ties.go",
 		"etcd.ValidName(e.Name())", "false", "./test/twoservers", "TestClusterOfTwo", ""},
 	{"ties: a reservation can be used while its release is on the way", "internal/cluster/node/ties/agree.go",
-		"k.dropHold(vm, cl); err", "ctx.Err(); err", "./test/twoservers", "TestWitnessAway", ""},
+		"k.dropHold(vm, cl); err", "ctx.Err(); err", "./internal/cluster/node/ties", "TestUnansweredWrites", ""},
 	{"ties: an idle disk is trusted after its primary was overruled", "internal/cluster/node/ties/agree.go",
 		"!k.table.HasReplica(v.Name)", "false", "./test/twoservers", "TestWitnessAway", ""},
 	{"ties: a primary breaks its promise", "internal/cluster/node/ties/promise.go",

@@ -26,7 +26,6 @@ func TestWitnessAway(t *testing.T) {
 		"without the tie-breaker":    "tie-breaker off; " + away + "off b; 20s; serving - -; on w; 10s; serving a a",
 		"the witness returns":        away + "on w; 10s; says a [protected]; off a; 5s; serving b b; boots 0",
 		"the witness returns late":   away + "off a; 5s; on w; 50s; serving - b; says b waits-for-proof; refused dead-unsure a: holds the tie-breaker; dead a; 5s; serving b b; boots 0",
-		"a release gets no answer":   away + "on w; cut-at-release a; 30s; serving b b; connect a; paired",
 		"the witness joins one side": away + "cut a; 5s; on w; 50s; serving a b; connect a; paired; boots 0",
 		"a stale disk does not boot": away + "off b; 5s; off a; on b; on w; 50s; dead a; 40s; serving - b; on a; paired",
 	})

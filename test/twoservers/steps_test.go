@@ -5,13 +5,11 @@ package twoservers
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"tandem/client"
-	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/observe"
 )
 
@@ -51,31 +49,12 @@ func (w *world) strike(verb, name string) (known bool) {
 		for m := w.machine(name); len(m.Replicas) > 0; {
 			m.Replicas[0].Kill()
 		}
-	case "cut-at-release":
-		w.awaitUnansweredRelease()
-		w.machine(name).Cut(true)
 	case "drops":
 		w.Etcd.Drops.Store(4)
 	default:
 		return false
 	}
 	return true
-}
-
-// awaitUnansweredRelease returns when etcd has stored the release of x, and its sender does not know that yet.
-func (w *world) awaitUnansweredRelease() {
-	const moment = 50 * time.Millisecond
-	w.Etcd.SetLate(func() time.Duration { return moment })
-	w.Etcd.Drops.Store(1000)
-	defer w.Etcd.Drops.Store(0)
-	w.must(w.machine("b").Read(func(ctx context.Context, c *etcd.Client) error {
-		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(moment) {
-			if s, err := c.Load(ctx); err == nil && !s.Claims["x"].Reserved {
-				return nil
-			}
-		}
-		return errors.New("x keeps its reservation")
-	}))
 }
 
 // command is typed on the other server than the one that it names, or else on a.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -150,7 +151,8 @@ type hearing struct {
 }
 
 const (
-	hearTime = time.Second
+	hearTime    = time.Second
+	meteredTime = 3500 * time.Millisecond // less than stuckTime
 	// deafTime is the silence after which a member counts as down. One that is only
 	// busy, or whose packet was lost, is heard again before.
 	deafTime = 2 * time.Second
@@ -170,8 +172,8 @@ func (h *Hearing) Close() {
 }
 
 // Ask asks all members of a list at once, and returns who of them takes part. A learner
-// does, too.
-func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
+// does, too. Members behind a metered link are asked less often while they answer.
+func (h *Hearing) Ask(ctx context.Context, list []Member, metered ...string) map[uint64]bool {
 	ctx, cancel := context.WithTimeout(ctx, hearTime)
 	defer cancel()
 	listed := map[uint64]bool{}
@@ -183,7 +185,9 @@ func (h *Hearing) Ask(ctx context.Context, list []Member) map[uint64]bool {
 			at = &hearing{}
 			h.members[m.ID] = at
 		}
-		asked.Go(func() { at.ask(ctx, h.of, m) })
+		if !slices.Contains(metered, m.Name) || !at.up || time.Since(at.last) > meteredTime {
+			asked.Go(func() { at.ask(ctx, h.of, m) })
+		}
 	}
 	asked.Wait()
 	up := map[uint64]bool{}

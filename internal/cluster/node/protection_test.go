@@ -28,8 +28,8 @@ var sparedRoutes = []string{
 }
 
 // harmlessRoutes change something, but write to no disk that exists, and delete none.
-var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|` +
-	`cluster/(init|join|token|confirm|shutdown|start|restore)|` +
+var harmlessRoutes = regexp.MustCompile(`^\w+ /v1/(session|tokens|fence-devices|mutes|notifications|certificates|archives|tasks|here/prepare-reboot|` +
+	`cluster/(init|join|options|token|confirm|shutdown|start|restore)|` +
 	`vms/{name}/(move|resize|memory|detach|link|cdrom|verify-schedule|snapshots$|archive/|pin|template|secrets|accept|outages|test-failover|shutdown))|` +
 	`^DELETE /v1/vms/{name}/(disk-move|verify|schedule)$`)
 

@@ -21,7 +21,7 @@ const (
 	// slowEvery is the distance between the probes of a peer that has only one network.
 	slowEvery = 10
 	// meteredEvery replaces slowEvery on a metered link, for as long as that answers.
-	meteredEvery = 400
+	meteredEvery = 1200
 )
 
 // Why a link is down.

@@ -115,3 +115,14 @@ func (s *Snapshot) OldestRelease() (oldest client.Release, machines []string) {
 	}
 	return oldest, machines
 }
+
+// MeteredPeers lists the machines that one machine reaches over the metered link of a witness.
+func (s *Snapshot) MeteredPeers(machine string) (names []string) {
+	self, _ := s.Node(machine)
+	for _, h := range s.Nodes {
+		if s.Options.MeteredWitness && h.Name != machine && (h.Witness || self.Witness) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}

@@ -183,7 +183,7 @@ func (s *sender) next() []byte {
 // Spare buffers are few, and not of the largest packets.
 const (
 	maxSpares = 8
-	maxSpare  = 1 << 20
+	maxSpare  = 2 << 20 // a piece of a disk has 1 MiB and its headers
 )
 
 func (s *sender) took(n int) {

@@ -19,7 +19,6 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/node/system"
 	"tandem/internal/cluster/paths"
-	"tandem/internal/cluster/registry"
 )
 
 // NewLinkChecks returns the pass that has the other hosts probed, from the moment this one is in a cluster.
@@ -49,7 +48,7 @@ func (hm *Monitor) NewLinkChecks() func(context.Context) {
 				hm.local.Log.Warn("could not save the addresses of the other hosts", "err", err)
 			}
 		}
-		watch.SetPeers(peers, meteredPeers(name, hm.records.Newest())...)
+		watch.SetPeers(peers, hm.records.Newest().MeteredPeers(name)...)
 		lossy, narrow := map[string]bool{}, map[string]bool{}
 		for _, s := range watch.States() {
 			link := judge.LinkName(name, s.Peer, s.Network)
@@ -83,17 +82,6 @@ func linkPeers(self string, nodes []client.Node) map[string]paths.Host {
 		}
 	}
 	return peers
-}
-
-// meteredPeers lists the machines that this one reaches over the metered link of a witness.
-func meteredPeers(self string, s *registry.Snapshot) (names []string) {
-	me, _ := s.Node(self)
-	for _, h := range s.Nodes {
-		if s.Options.MeteredWitness && (h.Witness || me.Witness) {
-			names = append(names, h.Name)
-		}
-	}
-	return names
 }
 
 // Narrow returns which machines get only the small packets of this one.

@@ -43,7 +43,8 @@ func (mb *Member) checkMembers(ctx context.Context, s *session) {
 		}
 	}
 	c, h, members, asked := s.client, s.hearing, s.members, time.Now()
-	heard := h.Ask(ctx, members)
+	snap := mb.records.Newest()
+	heard := h.Ask(ctx, members, snap.MeteredPeers(s.set.Name)...)
 	s.whole = len(members) > 0 && !slices.ContainsFunc(members, func(m etcd.Member) bool { return !heard[m.ID] || !h.Answered()[m.ID] })
 	if ctx.Err() == nil {
 		mb.health.Hear(members, h.Answered(), h.Stuck(), asked)
@@ -53,7 +54,7 @@ func (mb *Member) checkMembers(ctx context.Context, s *session) {
 	now := records.Count(members, heard, s.prober.whyNoWrites(ctx, c, h.Full(), server != nil && server.Leads()))
 	now.Answers = records.Count(members, h.Answered(), nil).Present
 	now.Narrow = mb.health.Narrow()
-	snap := mb.records.Newest()
+
 	now.TwoSuffice = snap.IsPair() || snap.BreaksTies() && len(now.Up) == 2
 	now.Stuck = records.Count(members, h.Stuck(), nil).Present
 	if ctx.Err() == nil {
