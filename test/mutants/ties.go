@@ -12,6 +12,8 @@ var ofTies = []mutant{
 		"etcd.ValidName(e.Name())", "false", "./test/twoservers", "TestClusterOfTwo", ""},
 	{"ties: a reservation can be used while its release is on the way", "internal/cluster/node/ties/agree.go",
 		"k.dropHold(vm, cl); err", "ctx.Err(); err", "./internal/cluster/node/ties", "TestUnansweredWrites", ""},
+	{"ties: a backup takes over although its primary was seen to outlive it", "internal/cluster/node/ties/agree.go",
+		"runs && k.isLeftBehind(p)", "runs && false", "./test/twoservers", "TestClusterOfTwo", ""},
 	{"ties: an idle disk is trusted after its primary was overruled", "internal/cluster/node/ties/agree.go",
 		"!k.table.HasReplica(v.Name)", "false", "./test/twoservers", "TestWitnessAway", ""},
 	{"ties: a primary breaks its promise", "internal/cluster/node/ties/promise.go",

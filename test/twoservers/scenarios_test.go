@@ -34,17 +34,19 @@ func TestWitnessAway(t *testing.T) {
 // Two servers without a witness have backups, moves and maintenance, and can gain and lose a witness.
 func TestClusterOfTwo(t *testing.T) {
 	playAll(t, map[string]string{
-		"a server fails":             "vms; says a [not protected: no witness]; 40s; told false; off a; 50s; serving - b; paused y 2s; told true; says b tandem cluster dead a --yes; dead a; 5s; serving b b; on a; paired; boots 0",
-		"the server returns instead": "vms; off a; 20s; on a; 20s; serving b b; paired; boots 0",
-		"the cable is cut":           "vms; cut a; 40s; serving a b; paused x 2s; paused y 2s; connect a; paired; serving a b; boots 0",
-		"the processes crash":        "vms; crash a; 5s; serving b b; paused x 2s; paired; boots 0",
-		"the daemon restarts":        "vms; kill a; off b; 3s; on a; 10s; serving a -; kill a; crash a; on a; on b; paired",
-		"a crash after a cut":        "vms; cut a; 5s; off a; connect a; on a; paired; boots 1",
-		"a move passes it on":        "vms; move x b; 10s; paired; serving b b; paused x 1s; off a; 5s; serving b b; boots 0",
-		"maintenance":                "vms; evacuate a; 30s; serving b b; off a; 20s; restore a; on a; paired; reboot b; off b; 10s; tie-breaker on; serving a a; on b; paired; paused x 1s; boots 0",
-		"a blackout":                 "vms; off a; off b; on a; 60s; serving - -; on b; paired; boots 2",
-		"a witness comes and goes":   "vms; witness; 15s; says a [protected]; off w; 5s; remove w; 60s; paired; says a no-witness; paused x 200ms; paused y 200ms; off b; 5s; serving a -",
-		"a metered witness":          "witness; vms; 10s; leader witness; metered; 50s; leader server; says a [protected]; paused x 200ms; off a; 5s; serving b b",
+		"a server fails":                  "vms; says a [not protected: no witness]; 40s; told false; off a; 50s; serving - b; paused y 2s; told true; says b tandem cluster dead a --yes; dead a; 5s; serving b b; on a; paired; boots 0",
+		"the server returns instead":      "vms; off a; 20s; on a; 20s; serving b b; paired; boots 0",
+		"the cable is cut":                "vms; cut a; 40s; serving a b; paused x 2s; paused y 2s; connect a; paired; serving a b; boots 0",
+		"the processes crash":             "vms; crash a; 5s; serving b b; paused x 2s; paired; boots 0",
+		"the daemon restarts":             "vms; kill a; off b; 3s; on a; 10s; serving a -; kill a; crash a; on a; on b; paired",
+		"a crash after a cut":             "vms; cut a; 5s; off a; connect a; on a; paired; boots 1",
+		"a move passes it on":             "vms; move x b; 10s; paired; serving b b; paused x 1s; off a; 5s; serving b b; boots 0",
+		"maintenance":                     "vms; evacuate a; 30s; serving b b; off a; 20s; restore a; on a; paired; reboot b; off b; 10s; tie-breaker on; serving a a; on b; paired; paused x 1s; boots 0",
+		"the survivor reboots":            "vms; off a; 10s; off b; on b; 10s; dead a; 10s; serving - -; says b --from-stale b; on a; paired",
+		"a blackout":                      "vms; off a; off b; on a; 60s; serving - -; on b; paired; boots 2",
+		"a witness comes and goes":        "vms; witness; 15s; says a [protected]; off w; 5s; remove w; 60s; paired; says a no-witness; paused x 200ms; paused y 200ms; off b; 5s; serving a -",
+		"a metered witness":               "witness; vms; 10s; leader witness; metered; 50s; leader server; says a [protected]; paused x 200ms; off a; 5s; serving b b",
+		"a backup is seen to fall behind": "vms; lan on; cut a; 20s; off a; kill b; on b; 10s; dead a; 40s; serving - b; says b --from-stale; lan off; connect a; on a; paired",
 		// This is the control for the check of lost writes.
 		"an operator overrules too late": "vms; cut a; 10s; off a; may-lose; dead a; 5s; lost 1; connect a; on a; paired; says b disk-set-aside",
 	})
@@ -59,6 +61,7 @@ func TestFencing(t *testing.T) {
 		"only the second can fence":      armed + "bmc-down b; cut a; 40s; serving b b; fenced 1 0; boots 0",
 		"a server has no power":          armed + "unplug b; 40s; serving a -; paused x 28s; dead b; 5s; serving a a; boots 0",
 		"the proof comes too late":       armed + "bmc-down a; bmc-down b; cut a; 30s; serving a b; off a; 40s; serving - b",
+		"both stay on the LAN":           armed + "lan on; cut a; 30s; serving a b; fenced 0 0",
 		"a daemon is stopped":            armed + "kill b; 40s; on b; 10s; crash b; 5s; serving a a; paused x 2s; paused y 2s; fenced 0 0",
 		"a daemon forgets no promise":    armed + "bmc-down b; cut a; kill a; on a; 40s; serving b b",
 		"the witness is away":            "witness; " + armed + "off w; 15s; cut b; 30s; serving a a; fenced 0 1; on w; connect b; on b; paired; boots 0",

@@ -49,6 +49,8 @@ func (w *world) strike(verb, name string) (known bool) {
 		for m := w.machine(name); len(m.Replicas) > 0; {
 			m.Replicas[0].Kill()
 		}
+	case "lan":
+		w.lan = name == "on"
 	case "drops":
 		w.Etcd.Drops.Store(4)
 	default:

@@ -30,6 +30,7 @@ type world struct {
 	t        *testing.T
 	clients  map[string]*writer // by VM
 	messages []string
+	lan      bool // the servers hear each other on a LAN that no cut affects
 	mayLose  bool // an operator has overruled a tie-breaker that was used
 	lost     int  // how often a VM has served without some acknowledged write
 	over     atomic.Bool
@@ -69,11 +70,17 @@ func (w *world) write(c *writer, r *machines.Replica) {
 	c.acked, c.host, c.answered = r.Guest.Writes, r.Machine.Name, time.Now()
 }
 
-func (w *world) Boot(r *machines.Replica)                            { w.clients[r.VM].boots++ }
-func (w *world) Describe(*machines.Replica, *control.Status)         {}
+func (w *world) Boot(r *machines.Replica) { w.clients[r.VM].boots++ }
+
 func (w *world) Ordered(*machines.Replica, control.Command)          {}
 func (w *world) Ask(*machines.Machine, probe.Question) probe.Outcome { return probe.Outcome{} }
 func (w *world) HearsLAN(*machines.Machine) bool                     { return true }
+
+func (w *world) Describe(r *machines.Replica, s *control.Status) {
+	if partner := w.machine(other(r.Machine.Name)); w.lan && partner.Runs() {
+		s.Rehearsal.Taps = []control.TapTests{{Responders: map[string]float64{partner.Name: 0}}}
+	}
+}
 
 func (w *world) Deliver(_ *machines.Machine, m notify.Message) error {
 	w.messages = append(w.messages, m.Title)

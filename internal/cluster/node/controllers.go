@@ -72,6 +72,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "replicas", Wakes: on(&n.local.Kicks), Every: tick, Vital: true, Pass: cs.keepReplicas},
 		{Name: "reservations", Wakes: on(changed, &cs.polled), Every: second, Pass: cs.connected(n.ties.Agree)},
 		{Name: "tie-breaker", Wakes: on(&n.local.Kicks), Every: second, Pass: n.ties.Use},
+		{Name: "waiting backups", Every: second, Pass: n.ties.NewLookout(n.health.StillRunning)},
 		{Name: "promises", Every: second, Pass: observing(n.fencer.Ask)},
 		{Name: "fencing", Every: second, Pass: observing(n.fencer.Fence)},
 		{Name: "fence device", Wakes: judged, Every: rarely, Pass: cs.viewing(reading(n.fencer.Devices.Rehearse))},

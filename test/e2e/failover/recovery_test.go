@@ -132,6 +132,7 @@ func (c *faultLab) addSmallVM(what, machine string) {
 // leaveLast takes the witness and then the other server away from a machine.
 func (c *faultLab) leaveLast(what, machine string) {
 	other := lab.Elsewhere(machine, lab.ThreeMachines[:2])
+	c.Ask(machine, "cluster", "set", "--tie-breaker=false") // or a primary might not wait
 	c.halt("w")
 	c.awaitStatus(what, machine, "witness w is down")
 	c.halt(other)
@@ -141,6 +142,7 @@ func (c *faultLab) leaveLast(what, machine string) {
 	})
 	c.Ask(machine, "cluster", "dead", other, "w", "--yes")
 	c.served(what)
+	c.AskUntilAccepted(machine, "cluster", "set", "--tie-breaker")
 	c.StartDaemon(other)
 	c.StartDaemon("w")
 }

@@ -58,7 +58,7 @@ func nextForkStep(s *registry.Snapshot, v client.VM, host string, runs bool) for
 	switch ours := slices.Contains(current, host); {
 	case !s.MayBeNewer(v, host), ours && wentOn:
 		return noteChecked
-	case ours, runs, len(current) == 0:
+	case ours, runs, len(current) == 0, !wentOn && len(observe.UpHosts(s, current)) == 0:
 		return waitForNow
 	}
 	return setAside

@@ -168,6 +168,10 @@ func isOff(s *registry.Snapshot, host string) bool {
 // overrule ends the reservation of a server that is off. As on the last server, only a copy that waits continues by itself.
 func (k *Keeper) overrule(ctx context.Context, c *etcd.Client, s *registry.Snapshot, v client.VM) error {
 	cl := s.Claims[v.Name]
+	if p, runs := k.table.ReplicaOf(v.Name); runs && k.isLeftBehind(p) {
+		k.records.Complain(ctx, c, v.Name, "the backup is ended, because "+cl.Node+" was still running after they had lost each other, and may have acknowledged later writes")
+		return k.table.Kill(p) // the next pass goes on
+	}
 	cl.Reserved = false
 	if len(specs.ReplicatedDisks(v.Spec)) > 0 {
 		if slices.ContainsFunc(observe.CurrentHosts(s, v), func(h string) bool { return h != k.records.Self() && !isOff(s, h) }) {
