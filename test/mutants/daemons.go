@@ -23,3 +23,23 @@ var ofDaemons = []mutant{
 	{"timers: the lease stays long while the timeout is shortened", "internal/core/ft/timers.go",
 		`Timers{min(was.Timeout, next.Timeout),`, `Timers{max(was.Timeout, next.Timeout),`, "./internal/core/ft", "TestLeaseWhileTimersChange", ""},
 }
+
+// ofControllers are the bugs in how a daemon sees the records, and in when it acts on them.
+var ofControllers = []mutant{
+	{"view: the watch is trusted", "internal/cluster/etcd/view.go",
+		`!restored && v.revision >= revision`, `!restored`, "./internal/cluster/etcd", "TestViewWithoutWatch", ""},
+	{"view: a restored etcd counts as an old answer", "internal/cluster/etcd/view.go",
+		`v.replace(kvs, revision, restored)`, `v.replace(kvs, revision, false)`, "./internal/cluster/etcd", "TestViewAfterRestore", ""},
+	{"view: it is never read again as a whole", "internal/cluster/etcd/view.go",
+		`began.Sub(v.loaded) >= reloadEvery`, `v.loaded.IsZero()`, "./internal/cluster/etcd", "TestViewHeals", ""},
+	{"view: a change leaves the decoded records as they were", "internal/cluster/etcd/view.go",
+		`v.changed, v.decoded = revision, nil`, `v.changed = revision`, "./internal/cluster/etcd", "TestViewFollows", ""},
+	{"controller: a failed pass waits for its whole period", "internal/cluster/controller/controller.go",
+		`sleep = min(sleep, time.Second)`, ``, "./internal/cluster/controller", "TestFailingPass", ""},
+	{"controller: a signal during a pass is lost", "internal/cluster/controller/signal.go",
+		`make(chan struct{}, 1)`, `make(chan struct{})`, "./internal/cluster/controller", "TestHangingPass", ""},
+	{"controller: one holds up the others", "internal/cluster/controller/controller.go",
+		`wg.Go(func() { c.run(ctx, log) })`, `c.run(ctx, log)`, "./internal/cluster/controller", "TestHangingPass", ""},
+	{"controller: a pass that has ended counts as hanging", "internal/cluster/controller/controller.go",
+		`c.began.Store(nil)`, ``, "./internal/cluster/controller", "TestHangingPass", ""},
+}

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// ofArchives are the bugs that lose history, or that believe a damaged one.
+var ofArchives = []mutant{
+	{"archive: pruning relies on a damaged base", "internal/services/archive/retain.go",
+		`!b.Postdated() && k.intact(b)`, `!b.Postdated()`, "./internal/services/archive", "TestPruningAroundDamage|TestRandomPruning", ""},
+	{"archive: pruning trusts a partial listing", "internal/services/archive/prune.go",
+		`h = h.proven()`, ``, "./internal/services/archive", "TestPruningNeedsWholeListing", ""},
+	{"archive: pruning deletes the packs of an unfinished base", "internal/services/archive/retain.go",
+		`k.horizon = min(k.horizon, working)`, ``, "./internal/services/archive", "TestRandomPruning", ""},
+	{"archive: a dry run deletes", "internal/services/archive/prune.go",
+		`err == nil && !p.DryRun`, `err == nil`, "./internal/services/archive", "TestPruningThatDeletesNothing", ""},
+	{"archive: the log continues across a gap", "internal/services/archive/segment.go",
+		`c.Gap = s.After > c.Last;`, `c.Gap = false;`, "./internal/services/archive", "TestTimelineShowsGaps|TestDamage", ""},
+	{"archive: a base may state any size of a block", "internal/services/archive/base.go",
+		`img.BlockSize != blockSizeOf(name) || `, ``, "./internal/services/archive", "FuzzSealedObjects", ""},
+	{"archive: a short node is read", "internal/services/archive/image.go",
+		`if len(b) != fanout*refSize {`, `if false {`, "./internal/services/archive", "FuzzNodes", ""},
+}
