@@ -18,44 +18,47 @@ type flushPolicy struct {
 	pause        uint64 // the steps between the last flush that was due and the next one, at least
 	notBefore    uint64 // the steps at which that pause ends
 
-	ended int // the programs that have ended since the last check
-	churn int // the checks in a row that found many such programs, and little new code
+	ended      int // the programs that have ended since the last check
+	steadiness int // from 0 to fullySteady
 }
 
 const (
 	flushCheckSteps = 1 << 29 // the steps between two checks: about half a second
-	calmInsts       = 1 << 14 // a guest is settled if fewer instructions were translated between two checks
+	calmInsts       = 1 << 14 // a guest has little new code if fewer instructions were translated between two checks
 	minFlushInsts   = 1 << 17 // the fewest stale instructions that make a flush worthwhile
 
-	// A boot, a script or an upgrade runs one program after the other. Those use much of the kernel, and are mostly over before
-	// a flush has paid. So they count as a steady workload only if they go on, as those of a forking server do.
+	// A flush takes seconds to pay, so one program that computes for a moment must not cause it. A boot, a script or an upgrade runs
+	// one program after the other, and uses much of the kernel. That must go on for longer still, as in a forking server.
 	fewPrograms = 4
-	steadyChurn = 16
+	quietWeight = 4 // of a check by which few programs have ended; others weigh 1
+	fullySteady = 16
 
 	firstFlushPause = 16 * flushCheckSteps
 	maxFlushPause   = 2048 * flushCheckSteps
 )
 
-// noteChurn begins a check.
-func (r *flushPolicy) noteChurn(insts uint64) {
-	if r.churn++; r.ended <= fewPrograms || insts-r.insts >= calmInsts {
-		r.churn = 0
+// noteSteadiness begins a check. New code does not undo all earlier checks, because a guest's own JIT keeps making some.
+func (r *flushPolicy) noteSteadiness(insts uint64) {
+	switch {
+	case insts-r.insts >= calmInsts:
+		r.steadiness /= 2
+	case r.ended > fewPrograms:
+		r.steadiness++
+	default:
+		r.steadiness += quietWeight
 	}
-	r.ended = 0
+	r.steadiness, r.ended = min(r.steadiness, fullySteady), 0
 }
 
 // isCalm reports whether few instructions were translated since the last check, by a workload that is likely to last.
-func (r *flushPolicy) isCalm(insts uint64) bool {
-	return insts-r.insts < calmInsts && (r.churn == 0 || r.churn >= steadyChurn)
-}
+func (r *flushPolicy) isCalm() bool { return r.steadiness == fullySteady }
 
 // due makes a check, and reports whether to flush now. It takes the total steps and translated instructions so
 // far.
 func (r *flushPolicy) due(steps, insts uint64) bool {
-	calm := r.isCalm(insts)
 	r.steps, r.insts = steps, insts
 	switch {
-	case !calm:
+	case !r.isCalm():
 		return false
 	case r.threshold == 0: // the hot code is translated again by now; allow as much again before the next flush
 		r.threshold = insts + (insts - r.atLastFlush) + minFlushInsts
@@ -78,8 +81,8 @@ func (e *engine) followWorkload() {
 	if stats.Steps-r.steps < flushCheckSteps {
 		return
 	}
-	r.noteChurn(stats.Insts)
-	e.considerTrials(r.isCalm(stats.Insts), stats.Steps-r.steps)
+	r.noteSteadiness(stats.Insts)
+	e.considerTrials(r.isCalm(), stats.Steps-r.steps)
 	if r.due(stats.Steps, stats.Insts) && !e.settled.retranslate {
 		e.flushCode()
 	}

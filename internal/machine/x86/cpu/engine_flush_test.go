@@ -11,12 +11,15 @@ func TestFlushPolicy(t *testing.T) {
 	steps, insts, times := uint64(0), uint64(0), 0
 	second := func(translated uint64) {
 		steps, insts = steps+flushCheckSteps, insts+translated
-		if r.due(steps, insts) {
+		if r.noteSteadiness(insts); r.due(steps, insts) {
 			times++
 			r.begin(insts)
 		}
 	}
 	second(booted)
+	for range 3 { // one of the boot's programs computes
+		second(trickle)
+	}
 	if times != 0 {
 		t.Fatal("emptied while the guest boots")
 	}
@@ -50,7 +53,7 @@ func TestFlushesOfPeriodicJobBecomeRare(t *testing.T) {
 		if insts, missing = insts+missing, 0; check%period == 0 && !jobIsCached {
 			insts, jobIsCached = insts+job, true
 		}
-		if r.due(check*flushCheckSteps, insts) {
+		if r.noteSteadiness(insts); r.due(check*flushCheckSteps, insts) {
 			r.begin(insts)
 			flushes, missing, jobIsCached = append(flushes, check), hot, false
 		}
@@ -58,5 +61,19 @@ func TestFlushesOfPeriodicJobBecomeRare(t *testing.T) {
 	const longest = maxFlushPause / flushCheckSteps
 	if n := len(flushes); n < 2 || n > 8+checks/longest || flushes[n-1]-flushes[n-2] > longest+period {
 		t.Errorf("%d flushes in %d checks, the first at %v", n, checks, flushes[:min(n, 20)])
+	}
+}
+
+// A guest that brings new code now and then settles between those moments.
+func TestSettlesBetweenNewCode(t *testing.T) {
+	var r flushPolicy
+	for _, translated := range []uint64{0, 0, 0, calmInsts, 0, 0, 0} {
+		r.noteSteadiness(translated)
+	}
+	if !r.isCalm() {
+		t.Error("it has not settled")
+	}
+	if r.noteSteadiness(calmInsts); r.isCalm() {
+		t.Error("it is calm while it brings new code")
 	}
 }

@@ -91,7 +91,7 @@ func (e *engine) handleKernelFault(c *CPU, host uint64, stores bool) {
 	k.busy += kernelFaultCost
 	cost := int64(kernelFaultCost)
 	if k.busy > kernelMaxBusy {
-		e.endsEarly(c)
+		e.finishSteps(c) // a backup must finish its run, and in traces each further access would fault
 	} else if weight := e.mapFaulted(c, host, stores); cp != nil && k.countFault(cp.pfn, off, weight, e.traceSteps()) {
 		e.exclude(cp, off)
 		cost += kernelExcludeCost

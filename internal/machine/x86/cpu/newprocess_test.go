@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"tandem/internal/machine/core"
 	"tandem/internal/machine/x86/isa"
 )
 
@@ -146,7 +147,7 @@ func TestOnlyIndirectTargets(t *testing.T) {
 
 // A guest in which many programs end settles only when that has gone on for a while. A health check does not delay it.
 func TestShortProgramsSettleLate(t *testing.T) {
-	for programs, want := range map[int]int{2: 1, 50: steadyChurn} {
+	for programs, want := range map[int]int{2: fullySteady / quietWeight, 50: fullySteady} {
 		g := newPair(t, 4<<20, nil).b
 		e, checks := &g.sys.engine, 0
 		for ; !e.settled.retranslate && checks < 100; checks++ {
@@ -205,4 +206,27 @@ func TestBootUnsettles(t *testing.T) {
 	if p.run(1000); !e.kernel.on || !e.pins.on {
 		t.Errorf("settled again: mapped %v, pinned %v", e.kernel.on, e.pins.on)
 	}
+}
+
+// A run that has used up its time for mapping, and may not end early, does not lose the mapped kernel by faulting on.
+func TestLongRunKeepsMappedKernel(t *testing.T) {
+	p := newMappedKernel(t, 0, nil)
+	k := &p.b.sys.engine.kernel
+	k.mmu = slowMMU{k.mmu, k}
+	p.runKernelLoop(incrementAtRBX, upperData+2*page, 1000)
+	k.pages.Clear()
+	if p.run(500_000); k.busy <= kernelMaxBusy || !k.on {
+		t.Errorf("after a run with costs of %d, the kernel is mapped: %v", k.busy, k.on)
+	}
+}
+
+// slowMMU uses up a run's time with one mapping.
+type slowMMU struct {
+	core.MMU
+	kernel *kernelMMU
+}
+
+func (m slowMMU) Map(at, n uintptr, off uint64, stores bool) bool {
+	m.kernel.busy += kernelMaxBusy
+	return m.MMU.Map(at, n, off, stores)
 }
