@@ -22,7 +22,7 @@ import (
 //	compares the blocks that either survey found (resync.go)     adds the pairing once all is durable
 //
 // If the copies share an earlier pairing, a survey finds the changed blocks. Otherwise it finds
-// all blocks that hold data, because two holes are equal.
+// all blocks that hold data, because two holes are equal. If the backup has only holes, those blocks are sent without a comparison.
 
 // offer is what a primary says about one of its tracked disks.
 type offer struct {
@@ -80,7 +80,7 @@ func (r *resyncer) agree(c *resync) {
 		r.giveUpBackup(fmt.Sprintf("the disk in slot %d can't be scanned for changed blocks: %v", c.slot, err))
 	default:
 		scope.SetRegions(a.theirs)
-		c.scope, c.agreeing = scope, nil
+		c.scope, c.agreeing, c.blank = scope, nil, !a.paired && allZero(a.theirs)
 		what := "all of its data"
 		if a.paired {
 			what = "the changed regions"

@@ -102,14 +102,16 @@ type resync struct {
 	blocks   uint64
 	agreeing *agreement     // until the scope is known
 	scope    changes.Bitmap // blocks to be compared
+	blank    bool           // the backup's disk had no data when the scope was agreed
 	next     uint64         // in scope
 	marked   changes.Bitmap // blocks to be sent
 	read     uint64         // blocks, to be compared or sent
 	cursor   uint64         // in marked
 	reads    []resyncRead
 	arrived  []event.DiskDone
-	asked    int // pieces
-	onWay    int // blocks
+	asked    int    // pieces
+	onWay    int    // blocks
+	packet   []byte // the buffer for sending a block
 	frozen   bool
 	sent     uint64 // bytes
 	began    ft.Time
@@ -122,7 +124,8 @@ type resync struct {
 // resyncRead is a piece being read, to be compared or sent.
 type resyncRead struct {
 	event.DiskRequest
-	compare bool
+	compare  bool
+	ontoHole bool // the backup has zeros there, so only other blocks are sent
 }
 
 // newResyncs returns the copying of all disks that each copy has for itself.
@@ -256,15 +259,15 @@ func (r *resyncer) readPieces(c *resync) {
 			first, n := takePiece(&c.scope, &c.next)
 			// A tracked disk lists whole regions where it is unsure. A shorter run was written for
 			// certain, so comparing it would only read it twice.
-			compare := r.tracked[c.slot].disk == nil || n == min(diskPiece, c.blocks)
+			compare := r.tracked[c.slot].disk == nil || !c.blank && n == min(diskPiece, c.blocks)
 			if compare {
 				c.asked++
 			}
-			r.readPiece(c, first, n, compare)
+			r.readPiece(c, first, n, resyncRead{compare: compare, ontoHole: c.blank})
 		case c.marked.Count() > 0:
 			first, n := takePiece(&c.marked, &c.cursor)
 			c.credit += int(n)
-			r.readPiece(c, first, n, false)
+			r.readPiece(c, first, n, resyncRead{})
 		default:
 			return
 		}
@@ -291,11 +294,12 @@ func (c *resync) reading() (n int) {
 	return n
 }
 
-func (r *resyncer) readPiece(c *resync, first, n uint64, compare bool) {
+func (r *resyncer) readPiece(c *resync, first, n uint64, x resyncRead) {
 	c.read += n
 	off := first * diskBlock
-	r.submitRead(c, resyncRead{event.DiskRequest{Device: c.slot, Op: event.DiskRead,
-		Offset: off, Length: min(n*diskBlock, c.size-off), Mode: event.ReplicatedDisk}, compare})
+	x.DiskRequest = event.DiskRequest{Device: c.slot, Op: event.DiskRead,
+		Offset: off, Length: min(n*diskBlock, c.size-off), Mode: event.ReplicatedDisk}
+	r.submitRead(c, x)
 }
 
 func (r *resyncer) submitRead(c *resync, x resyncRead) {
@@ -331,23 +335,25 @@ func (r *resyncer) sendPiece(c *resync, done event.DiskDone) {
 			}
 			r.cloneLine().Send(b)
 		default:
-			r.sendBlocks(c, x.Offset/diskBlock, done.Data)
+			r.sendBlocks(c, x.Offset/diskBlock, done.Data, x.ontoHole)
 		}
 		return
 	}
 }
 
-func (r *resyncer) sendBlocks(c *resync, block uint64, piece []byte) {
+func (r *resyncer) sendBlocks(c *resync, block uint64, piece []byte, ontoHole bool) {
 	for ; len(piece) > 0; block++ {
 		data := piece[:min(diskBlock, len(piece))]
 		piece = piece[len(data):]
-		b := resyncHead(resyncBlock, c.slot, block)
+		b := append(c.packet[:0], resyncHead(resyncBlock, c.slot, block)...)
 		if !allZero(data) {
 			b = append(b, data...)
 			c.sent += uint64(len(data))
 			r.stats.ResyncBytes += uint64(len(data))
+		} else if ontoHole {
+			continue
 		}
-		c.onWay++
+		c.onWay, c.packet = c.onWay+1, b
 		r.cloneLine().Send(b)
 		r.resyncing.diskSent(len(b))
 	}

@@ -277,3 +277,25 @@ func TestReturningHostIsRolledBack(t *testing.T) {
 		}
 	}, managed)
 }
+
+// For a blank disk, the primary reads its data only once. A disk with other data also gets the primary's zeros.
+func TestResyncOfNewDisk(t *testing.T) {
+	for _, blank := range []bool{true, false} {
+		eachSeed(t, managedDisks(t), func(p *pair) {
+			const from = 1 << 20 // the guest writes below this
+			ours, theirs := p.a.site.Own.Bytes, p.b.site.Own.Bytes
+			p.w.Chance().Fill(ours[from:])
+			if clear(theirs); !blank {
+				clear(ours[from:][:changes.BlockSize])
+				theirs[from] = 1
+			}
+			p.await("a protected VM", 10*sim.Second, func() bool { return p.a.state() == ft.Protected })
+			if !bytes.Equal(ours[from:], theirs[from:]) {
+				p.t.Error("the disks differ")
+			}
+			if s := p.a.Stats(); blank && s.ResyncDone >= s.ResyncBytes+changes.RegionSize {
+				p.t.Errorf("%d KiB were read to send %d", s.ResyncDone>>10, s.ResyncBytes>>10)
+			}
+		}, managed)
+	}
+}
