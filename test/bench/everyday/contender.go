@@ -30,15 +30,15 @@ func (c *contender) build(ctx context.Context) (err error) {
 		err = runAloud(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.key())
 	}
 	if err == nil {
-		c.server, err = c.image(ctx, "server", "redis-server,postgresql,nginx-light,python3")
+		c.server, err = c.image(ctx, "server", "--packages", "redis-server,postgresql,nginx-light,python3")
 	}
 	if err == nil && c.has(containers) {
-		c.docker, err = c.image(ctx, "docker", "docker.io,docker-cli,docker-compose,apparmor")
+		c.docker, err = c.stackImage(ctx)
 	}
 	return err
 }
 
-func (c *contender) image(ctx context.Context, name, packages string) (*image.Image, error) {
+func (c *contender) image(ctx context.Context, name string, flags ...string) (*image.Image, error) {
 	dir, err := filepath.Abs(filepath.Join(c.images, c.name+"-"+name))
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (c *contender) image(ctx context.Context, name, packages string) (*image.Im
 	if img, err := image.Open(dir); err == nil && !c.rebuild {
 		return img, nil
 	}
-	if err := runAloud(ctx, c.program, "image", "build", dir, "--server", "--replace", "--packages", packages, "--ssh-key", c.key()+".pub"); err != nil {
+	if err := runAloud(ctx, c.program, append([]string{"image", "build", dir, "--server", "--replace", "--ssh-key", c.key() + ".pub"}, flags...)...); err != nil {
 		return nil, err
 	}
 	return image.Open(dir)
@@ -63,7 +63,13 @@ func runAloud(ctx context.Context, program string, args ...string) error {
 
 // measure goes through the rows once, with new copies of the disks.
 func (c *contender) measure(ctx context.Context, note recorder) error {
-	err := c.withVM(ctx, c.server, func(v *vm) error {
+	if c.has(containers) {
+		err := c.withVM(ctx, c.docker, func(v *vm) error { return measureStack(ctx, v, note) })
+		if err != nil || len(c.groups) == 1 {
+			return err
+		}
+	}
+	return c.withVM(ctx, c.server, func(v *vm) error {
 		err := v.awaitBoot(ctx, "first boot", note)
 		for _, group := range []string{short, login, kernel, reboot} {
 			if err == nil && c.has(group) {
@@ -71,15 +77,6 @@ func (c *contender) measure(ctx context.Context, note recorder) error {
 			}
 		}
 		return err
-	})
-	if err != nil || !c.has(containers) {
-		return err
-	}
-	return c.withVM(ctx, c.docker, func(v *vm) error {
-		if err := v.awaitBoot(ctx, "first boot with Docker", note); err != nil {
-			return err
-		}
-		return measureGroup(ctx, v.shell, containers, note)
 	})
 }
 
@@ -93,7 +90,7 @@ func measureIn(ctx context.Context, v *vm, group string, note recorder) error {
 				return err
 			}
 		}
-		note("a login with ssh", time.Since(began)/logins)
+		note.time("a login with ssh", time.Since(began)/logins)
 		return nil
 	case reboot:
 		_, _ = v.run(ctx, "reboot") // the connection may end before its answer

@@ -20,6 +20,9 @@ import (
 // Set is the value of --set that chooses this benchmark.
 const Set = "everyday"
 
+// imagesDir is in the user's cache directory.
+const imagesDir = "tandem/bench/" + Set
+
 type options struct {
 	groups    []string
 	protected bool
@@ -28,6 +31,15 @@ type options struct {
 }
 
 func (o *options) has(group string) bool { return slices.Contains(o.groups, group) }
+
+// contenders returns one for each program. other may be empty.
+func (o *options) contenders(tandem, other string) []*contender {
+	all := []*contender{{options: o, name: "tandem", program: tandem}}
+	if other != "" {
+		all = append(all, &contender{options: o, name: "other", program: other})
+	}
+	return all
+}
 
 // Run measures the chosen rows and prints the medians.
 func Run(ctx context.Context, args []string, out io.Writer) error {
@@ -44,7 +56,7 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringSliceVar(&o.groups, "only", groups, "the groups of rows to measure beside the first boot")
 	f.BoolVar(&o.protected, "protected", false, "run a primary and a backup with replicated disks, instead of tandem run")
 	f.BoolVar(&o.rebuild, "rebuild", false, "build the images again; give this when a program is another release than last time")
-	f.StringVar(&o.images, "images", filepath.Join(cache, "tandem", "bench", Set), "the directory that keeps the images")
+	f.StringVar(&o.images, "images", filepath.Join(cache, imagesDir), "the directory that keeps the images")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -53,10 +65,7 @@ func Run(ctx context.Context, args []string, out io.Writer) error {
 			return fmt.Errorf("--only %s: choose from %v", group, groups)
 		}
 	}
-	all := []*contender{{options: &o, name: "tandem", program: *tandem}}
-	if *other != "" {
-		all = append(all, &contender{options: &o, name: "other", program: *other})
-	}
+	all := o.contenders(*tandem, *other)
 	for _, c := range all {
 		if err := c.build(ctx); err != nil {
 			return err

@@ -16,9 +16,9 @@ func TestTable(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	all.column("other")("docker run", 12*time.Millisecond)
+	all.column("other").time("docker run", 12*time.Millisecond)
 	var out strings.Builder
-	if err := all.print(&out); err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "docker load 1.0 - - docker run 3.0 12.0 0.25") {
+	if err := all.print(&out); err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "docker load, in ms 1.0 - - docker run, in ms 3.0 12.0 0.25") {
 		t.Errorf("%v:\n%s", err, &out)
 	}
 	if measureGroup(t.Context(), shell{"echo", "1000"}, containers, all.column("other")) == nil {

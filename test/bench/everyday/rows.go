@@ -82,10 +82,10 @@ func measureGroup(ctx context.Context, sh shell, group string, note recorder) er
 		}
 		took = took * time.Microsecond / time.Duration(r.times)
 		logs += math.Log(float64(took))
-		note(cmp.Or(r.name, r.command), took)
+		note.time(cmp.Or(r.name, r.command), took)
 	}
 	if group == short {
-		note("their geometric mean", time.Duration(math.Exp(logs/float64(len(rows[group])))))
+		note.time("their geometric mean", time.Duration(math.Exp(logs/float64(len(rows[group])))))
 	}
 	return nil
 }

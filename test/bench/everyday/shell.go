@@ -16,7 +16,7 @@ const patience = 10 * time.Minute
 // shell is a command that runs its input with the guest's bash, as root.
 type shell []string
 
-// overSSH logs in to a guest at a port of this host.
+// overSSH logs in to a guest at an address, which may have a port.
 func overSSH(address, key string) shell {
 	return shell{"ssh", "-F", "none", "-i", key, "-o", "BatchMode=yes", "-o", "IdentitiesOnly=yes", "-o", "StrictHostKeyChecking=no",
 		"-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=error", "ssh://root@" + address, "bash"}

@@ -11,40 +11,42 @@ import (
 	"time"
 )
 
-// table collects the times of all rounds. Rows and columns are in the order of their first times.
+// table collects the figures of all rounds. Rows and columns are in the order of their first figures.
 type table struct {
 	rows, columns []string
-	times         map[cell][]time.Duration
+	figures       map[cell][]float64
 }
 
 type cell struct{ row, column string }
 
-// recorder takes the times of one column.
-type recorder func(row string, took time.Duration)
+// recorder takes the figures of one column. The name of a row ends with its unit.
+type recorder func(row string, figure float64)
+
+func (note recorder) time(row string, took time.Duration) { note(row+", in ms", took.Seconds()*1000) }
 
 func (t *table) column(name string) recorder {
-	if t.times == nil {
-		t.times = map[cell][]time.Duration{}
+	if t.figures == nil {
+		t.figures = map[cell][]float64{}
 	}
 	if !slices.Contains(t.columns, name) {
 		t.columns = append(t.columns, name)
 	}
-	return func(row string, took time.Duration) {
-		fmt.Fprintf(os.Stderr, "%s: %s: %v\n", name, row, took.Round(10*time.Microsecond))
+	return func(row string, figure float64) {
+		fmt.Fprintf(os.Stderr, "%s: %s: %.1f\n", name, row, figure)
 		if !slices.Contains(t.rows, row) {
 			t.rows = append(t.rows, row)
 		}
-		t.times[cell{row, name}] = append(t.times[cell{row, name}], took)
+		t.figures[cell{row, name}] = append(t.figures[cell{row, name}], figure)
 	}
 }
 
-// median is in milliseconds, and 0 for an empty cell.
+// median is 0 for an empty cell.
 func (t *table) median(row, column string) float64 {
-	times := slices.Sorted(slices.Values(t.times[cell{row, column}]))
-	if len(times) == 0 {
+	figures := slices.Sorted(slices.Values(t.figures[cell{row, column}]))
+	if len(figures) == 0 {
 		return 0
 	}
-	return (times[len(times)/2] + times[(len(times)-1)/2]).Seconds() * 1000 / 2
+	return (figures[len(figures)/2] + figures[(len(figures)-1)/2]) / 2
 }
 
 // print follows each column but the first with the first one's ratio to it.
@@ -53,7 +55,7 @@ func (t *table) print(out io.Writer) error {
 		return nil
 	}
 	w, first := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), t.columns[0]
-	fmt.Fprintf(w, "milliseconds\t%s", first)
+	fmt.Fprintf(w, "\t%s", first)
 	for _, column := range t.columns[1:] {
 		fmt.Fprintf(w, "\t%s\t%s / %s", column, first, column)
 	}

@@ -17,6 +17,9 @@ import (
 
 const memory = "1G"
 
+// unitsScript waits for the end of a boot, and prints "running" if no unit has failed.
+const unitsScript = "systemctl is-system-running --wait || systemctl --failed"
+
 // vm is a running guest.
 type vm struct {
 	shell
@@ -82,10 +85,10 @@ func (v *vm) awaitBoot(ctx context.Context, name string, note recorder) error {
 	if err != nil || v.process.Ended() {
 		return fmt.Errorf("the %s has not reached a prompt: %s", name, text[max(len(text)-1000, 0):])
 	}
-	note(name+", to the prompt", time.Since(v.began))
+	note.time(name+", to the prompt", time.Since(v.began))
 	var state string
 	err = child.Until(ctx, patience, "a login with ssh", func() bool {
-		state, _ = v.run(ctx, "systemctl is-system-running --wait || systemctl --failed") // the server may not listen yet
+		state, _ = v.run(ctx, unitsScript) // the server may not listen yet
 		return state != "" || v.process.Ended()
 	})
 	if err != nil {
@@ -94,6 +97,6 @@ func (v *vm) awaitBoot(ctx context.Context, name string, note recorder) error {
 	if state != "running\n" {
 		return fmt.Errorf("after the %s, systemd's state is %q", name, state)
 	}
-	note(name+", until all units run", time.Since(v.began))
+	note.time(name+", until all units run", time.Since(v.began))
 	return nil
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 )
 
+const defaultConnections = 20
+
 // A client is a load generator that is built into the benchmark. Unlike the others, it supports --same-rate.
 type client struct {
 	port string
@@ -114,4 +116,18 @@ func readPage(in *bufio.Reader) error {
 	}
 	_, err = io.Copy(io.Discard, response.Body)
 	return err
+}
+
+// Request runs the built-in client of a row against any host, with as many connections as this set has by default.
+// It connects on the calling thread, and returns how many requests were answered.
+func Request(ctx context.Context, row, host string, length time.Duration) (int, error) {
+	for _, s := range servers {
+		for _, l := range s.loads {
+			if l.name == row && l.builtIn != nil {
+				r, err := l.builtIn.run(ctx, target{host: host, connections: defaultConnections}, length)
+				return r.requests, err
+			}
+		}
+	}
+	return 0, fmt.Errorf("the row %s has no built-in client", row)
 }

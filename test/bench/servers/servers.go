@@ -85,7 +85,7 @@ func parse(args []string) (*options, error) {
 	f.IntVar(&o.rounds, "rounds", 3, "how often each engine runs each load; the tables show medians")
 	f.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
 	f.IntVar(&o.warmUp, "warm-up", 10, "seconds of each load before its first round; Java repeats this until it has served enough requests")
-	f.IntVar(&o.connections, "connections", 20, "connections of the rows redis-set, nginx, mqtt and java, and outstanding requests of bind and etcd-put")
+	f.IntVar(&o.connections, "connections", defaultConnections, "connections of the rows redis-set, nginx, mqtt and java, and outstanding requests of bind and etcd-put")
 	f.BoolVar(&o.apart, "apart", false, "compare CPU times as if backups were on other hosts: they only acknowledge the log, and all guests work at once on the first CPU")
 	f.BoolVar(&o.sameRate, "same-rate", false, "with --apart, send the same requests to all guests at the same time; this measures only redis-set, nginx and mqtt")
 	f.StringVar(&o.format, "format", "text", "text, markdown or json")
