@@ -58,7 +58,7 @@ bench-ft netbench:
 	@$(MAKE) --no-print-directory bench BENCH='--set $(if $(filter netbench,$@),network $(NETBENCH),paper $(FT))'
 endif
 
-evidence: tools hooked ## all long trials, for several hours, and their table in RELIABILITY.md; it resumes, and ONLY=regexp picks some
+evidence: tools hooked ## all long trials, for several hours, and their table in trials.md; it resumes, and ONLY=regexp picks some
 	$(GO) run ./test/evidence -only '$(value ONLY)'
 
 # gotestsum prints a line for each package, and keeps the results for the list of skipped tests.
@@ -211,7 +211,7 @@ bin/debian-network.tar: | tools
 	$(MMDEBSTRAP) --variant=minbase --include=systemd-sysv,dbus,udev,iproute2,ifupdown,bridge-utils,netplan.io,network-manager,nftables,iptables \
 		trixie $@.part.tar $(MIRROR) && mv $@.part.tar $@
 
-bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86 mtools iperf3 iputils-ping iproute2
+bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-system-misc qemu-system-x86 mtools iperf3 iputils-ping iproute2 busybox-static openssh-client
 bench: tools build ## benchmarks; flags in BENCH, such as "--set servers", "--set paper" or "--set network"
 	$(GO) run ./test/bench --tandem $(CURDIR)/$(BIN) $(BENCH)
 

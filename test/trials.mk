@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The long trials and measurements. "make trial" lists them, and "make trial T=name" runs one.
 #
-# "make evidence" runs a trial once for each line above its target that has this form, and makes a row in RELIABILITY.md of it:
+# "make evidence" runs a trial once for each line above its target that has this form, and makes a row in docs/reference/trials.md of it:
 #
 #	#> LANE [root] [memory=GIB] [disk=GIB] [program=EITHER,OR] [VARIABLE=VALUE ...]: what it breaks
 #
@@ -31,7 +31,7 @@ chaos: build ## kill a replica at N random moments of a load
 # faults; otherwise for seconds, among many. The garbage collector may take its time.
 SEED ?= 0
 SEEDS ?= $(if $(filter command line,$(origin SEED)),1,1000)
-#> computing: [simulated clusters](#simulation), with constant faults
+#> computing: [simulated clusters](RELIABILITY.md#simulation), with constant faults
 #> computing LONG=1 HOURS=300: the same for hours, with occasional faults
 #> computing SEVERAL=1 SEEDS=200: the same with several backups, planned moves and double faults
 #> computing CHECKPOINTS=1 SEEDS=200: the same with checkpoints, as on KVM
@@ -40,7 +40,7 @@ sim: ## whole clusters among faults: SEED=n, SEEDS=n, HOURS=h, LONG=1; SEVERAL=1
 		$(if $(HOURS),-hours $(HOURS),-seeds $(SEEDS)) $(if $(filter 1,$(SEEDS)),-trace)
 
 sequences: SEEDS = $(if $(filter command line,$(origin SEED)),1,200)
-#> waiting root SEEDS=6: hosts and free space, during [random commands](#commands-that-handle-data)
+#> waiting root SEEDS=6: hosts and free space, during [random commands](RELIABILITY.md#commands-that-handle-data)
 sequences: hooked ## random commands on real clusters while hosts go down and disks fill: SEED=n, SEEDS=n, STEPS=n; as root
 	$(E2E:trial=long)/commands -run TestSequences \
 		-args -seed $(SEED) -seeds $(SEEDS) -steps $(or $(STEPS),40) -at-once 6
@@ -59,13 +59,13 @@ fuzz: ## each fuzz target of the tree for FUZZTIME; FUZZ=words picks some
 		echo "$$dir $$target"; n=$$((n + 1)); $(FUZZ_ONE) || { test -z "$$(git status --porcelain $$dir/testdata)" && $(FUZZ_ONE); } || failed="$$failed $$target"; done; \
 		test -z "$$failed" || { echo "These targets failed:$$failed." | $(FOUND); exit 1; }; echo "None of $$n targets failed." | $(FOUND); }
 
-#> computing: tandem's own code, with [planted bugs](#planted-bugs)
+#> computing: tandem's own code, with [planted bugs](RELIABILITY.md#planted-bugs)
 mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=words picks some
 	$(GO) run ./test/mutants -run '$(MUTANT)'
 
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
-#> computing: [the protocol's rules](#model-checking), in all interleavings
+#> computing: [the protocol's rules](RELIABILITY.md#model-checking), in all interleavings
 model: tools ## check the models of the protocol, of the relay and of kept memory
 	@mkdir -p bin/model && cd bin/model && \
 	model=golive; pan() { spin -a $$1 $(CURDIR)/internal/core/*/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
@@ -97,7 +97,7 @@ chaos-cluster: build ## lose a host of three, N times, under a client's load; as
 chaos-cluster-moves: build ## move a copy in a cluster N times under load, and kill any copy during each move; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestChaosClusterMoves
 
-#> waiting root N=9: the power of [two servers and a witness](#two-servers-and-a-witness)
+#> waiting root N=9: the power of [two servers and a witness](RELIABILITY.md#two-servers-and-a-witness)
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
 
@@ -146,7 +146,7 @@ generation: build ## Linux reseeds its random numbers at a resume and not at a f
 spare: build ## a cluster of four hosts loses one for good; as root
 	$(E2E)/cluster -run 'TestSpare$$'
 
-#> alone root memory=20: [a large guest](#real-sizes) that rewrites its memory and disk
+#> alone root memory=20: [a large guest](RELIABILITY.md#real-sizes) that rewrites its memory and disk
 busy-guest: build ## a guest of 8 GiB rewrites its memory and disk, gets a backup over 1 Gbit/s, and fails over; as root
 	$(E2E)/failover -run TestSizeBusyGuest
 
@@ -161,7 +161,7 @@ many-vms: build ## 30 VMs on two servers, one of which loses power; as root
 idle-daemon: build ## the CPU time of the daemons of an idle cluster; as root
 	$(E2E)/failover -run TestSizeIdleDaemon
 
-#> alone root N=10: the primary's process [in a cluster](#hosts-of-a-cluster)
+#> alone root N=10: the primary's process [in a cluster](RELIABILITY.md#hosts-of-a-cluster)
 failovers: build ## kill the primary's process in a cluster N times, and time what follows; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -run TestFailovers
 
@@ -220,7 +220,7 @@ bin/appliance: | tools
 
 # SEED=n repeats the moments of the kills, TANDEM_KEEP=DIR keeps all files of a failure.
 SEEDED = TANDEM_ROUNDS=$(N) $(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) $(E2E)
-#> waiting N=12: primaries [under PostgreSQL](#databases-and-files-under-kills)
+#> waiting N=12: primaries [under PostgreSQL](RELIABILITY.md#databases-and-files-under-kills)
 chaos-postgres: build ## kill the primary N times under PostgreSQL: no acknowledged commit is lost
 	$(SEEDED)/failover -run TestChaosPostgres
 
@@ -239,20 +239,20 @@ chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mi
 # The plot and the table are SOAK.svg and SOAK.md, anew after each failure.
 SOAK ?= bin/soak
 soak: HOURS ?= 2
-#> waiting root HOURS=0.2: [a guest with a mixed load](#soak-test), once a minute
+#> waiting root HOURS=0.2: [a guest with a mixed load](RELIABILITY.md#soak-test), once a minute
 soak: build ## a protected Debian under a mixed load, with a failure a minute, for HOURS; as root
 	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E)/failover -run TestSoak
 
 MINUTES ?= 10
-#> waiting root MINUTES=1: [either copy, for moments](#no-needless-failovers)
+#> waiting root MINUTES=1: [either copy, for moments](RELIABILITY.md#no-needless-failovers)
 suspicion: build ## stop replicas for up to 200 ms again and again on busy cores, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestBusyPair/suspicion
 
-#> waiting root: [a backup's supply of CPU time](#a-slow-backup)
+#> waiting root: [a backup's supply of CPU time](RELIABILITY.md#a-slow-backup)
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	$(E2E)/failover -run TestBusyPair/slow
 
-#> computing SAMPLE=200 SEEDS=400: the machines and the LAN of [a simulated cluster](#the-status-against-the-truth), and an operator's commands
+#> computing SAMPLE=200 SEEDS=400: the machines and the LAN of [a simulated cluster](RELIABILITY.md#the-status-against-the-truth), and an operator's commands
 truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SEEDS random ones; SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run 'TestRules$(if $(SCENARIO),,|TestSeeds)' ./test/truth -args -sample $(or $(SAMPLE),20) -seeds $(or $(SEEDS),40) -scenario '$(SCENARIO)'
 
@@ -261,7 +261,7 @@ truth-real: tools build ## a sample of those scenarios on real daemons, or the o
 	TANDEM_SCENARIO='$(SCENARIO)' $(E2E)/failover -parallel 3 -run TestTruth
 
 half-dead: N = 10
-#> waiting root N=2: [one part of a machine](#servers-that-are-half-dead) at a time, and then random pairs
+#> waiting root N=2: [one part of a machine](RELIABILITY.md#servers-that-are-half-dead) at a time, and then random pairs
 half-dead: build ## each fault of a half-dead server on each machine, then N random pairs of them; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/failover -parallel 1 -run 'TestHalfDead|TestRecoveries|TestTwoNetworks'
 
@@ -278,14 +278,14 @@ calls: tools build ## calls, Modbus polls and datagrams through moves, kills and
 false-alarms: tools build ## count the false alarms of --failover-time 50ms with a busy guest, for MINUTES; as root
 	TANDEM_DURATION=$(MINUTES)m $(E2E)/failover -run TestFalseAlarms
 
-#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](#the-record-of-outages)
+#> waiting root N=2: a service, servers and the whole site, beside [an outside client's log](RELIABILITY.md#the-record-of-outages)
 report: build ## N rounds of faults in a random order: the record of outages must agree with an outside client; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestReportAgainstClient
 
 alarms: build ## a guest's reboot gives no message, but a loop of them and a store that fills up do; as root
 	$(E2E)/cluster -run TestAlarmOf
 
-# Without hardware virtualization these run in a test bed, and BED chooses which: see docs/internals/kvm-tests.md.
+# Without hardware virtualization these run in a test bed, and BED chooses which: see docs/internals/lab.md.
 KVM_TEST = TANDEM_ROUNDS=$(or $(1),1) TANDEM_TEST_BED=$(2) $(E2E)/kvm -run
 BED ?= $(TANDEM_TEST_BED)
 bench-kvm-pause: BED = icount
@@ -318,11 +318,15 @@ kvm-beds: tools build ## Debian 12 and 13 boot with BIOS and UEFI and lose their
 		test -z "$$failed" || { echo "These runs failed:$$failed." | $(FOUND); exit 1; }
 
 divergence: TOOLS = busybox-static stress-ng openssl seabios grub-common grub-pc-bin xorriso
-#> computing: [the JITs' slices and caches](#the-engines), under Linux and Xen
+#> computing: [the JITs' slices and caches](RELIABILITY.md#the-engines), under Linux and Xen
 divergence: tools build ## Linux, Xen and KVM's unit tests in random slices, against the interpreter: SEED=n, SEEDS=n, GUEST=regexp, RECORDING=file, KVM_UNIT_TESTS=dir
 	TANDEM_KEEP=$(CURDIR)/bin/divergence TANDEM_ROUNDS=$(if $(filter command line,$(origin SEEDS)),$(SEEDS),1) \
 		$(if $(filter command line,$(origin SEED)),TANDEM_SEED=$(SEED)) TANDEM_RECORDING=$(abspath $(RECORDING)) KVM_UNIT_TESTS=$(abspath $(KVM_UNIT_TESTS)) \
 		$(E2E)/guest -run 'TestDivergence/($(GUEST))'
+
+bench-cluster: TOOLS = iproute2 e2fsprogs openssh-client
+bench-cluster: tools build ## the tutorial's guest in a cluster: boots, short programs, Redis and nginx; OTHER=program measures a second tandem; as root
+	TANDEM_OTHER=$(abspath $(OTHER)) $(E2E:./test/e2e=./test/bench/everyday) -run TestMeasureCluster
 
 bench-classes: ## each class of x86 instructions in both translators, against the host
 	$(GO) test -run '^$$' -bench Classes -benchtime 50ms ./internal/machine/x86/cpu
@@ -335,7 +339,7 @@ lan: build ## after a failover, a switch finds keepalived, a container and a VLA
 admin: N = 200
 admin: TOOLS = mmdebstrap systemd-container iproute2
 admin: ARCHES = $(shell $(GO) env GOARCH)
-#> waiting root N=12: hosts with systemd, by [routine work](#routine-work-on-hosts)
+#> waiting root N=12: hosts with systemd, by [routine work](RELIABILITY.md#routine-work-on-hosts)
 admin: tools packages bin/debian-network.tar ## N random chores of an administrator on machines with systemd: SEED=n; as root
 	TANDEM_PACKAGES=$(CURDIR)/$(DIST) TANDEM_DEBIAN_NETWORK=$(CURDIR)/bin/debian-network.tar $(SEEDED)/admin -run 'TestAdministration$$'
 

@@ -17,7 +17,7 @@ jobs:
       artifact: evidence
       files: |
         bin/evidence
-        docs/reference/RELIABILITY.md
+        docs/reference/trials.md
   installation:
     strategy:
       fail-fast: false

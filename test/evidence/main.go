@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Evidence runs all long trials, and writes their results into the table of RELIABILITY.md:
+// Evidence runs all long trials, and writes their results into the table of trials.md:
 //
 //	make evidence [ONLY=REGEXP]
 //
@@ -43,7 +43,7 @@ func run(only string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	b := &book{trials: trials, dir: "bin/evidence", page: "docs/reference/RELIABILITY.md"}
+	b := &book{trials: trials, dir: "bin/evidence", page: "docs/reference/trials.md"}
 	if err := errors.Join(os.MkdirAll(b.dir, 0o755), b.writeTable()); err != nil {
 		return err
 	}

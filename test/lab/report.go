@@ -12,7 +12,7 @@ import (
 	"tandem/test/result"
 )
 
-// Report logs a finding, which "make evidence" puts into the table of RELIABILITY.md.
+// Report logs a finding, which "make evidence" puts into the table of trials.md.
 func Report(t *testing.T, format string, args ...any) {
 	t.Helper()
 	finding := fmt.Sprintf(format, args...)
