@@ -7,7 +7,7 @@ export GOFLAGS := -trimpath -vet=off $(filter-out -trimpath -vet=off,$(shell $(G
 BIN = bin/tandem
 
 .PHONY: build hooked install demo picture reference examples help test test-all test-data test-share shares test-waiting test-computing quick check vet lint audit unit unit-plain unit-concurrent race arm64 e2e
-.PHONY: trial evidence bench packages release reproducible provider provider-install provider-check tools
+.PHONY: trial evidence bench licences packages release reproducible provider provider-install provider-check tools
 
 # What the program says of its source. A source without git has no commit or date.
 VERSION ?= $(shell sed -n 's/^var version = "\(.*\)"/\1/p' internal/cli/version.go)
@@ -114,7 +114,7 @@ test-waiting:
 	MAKEFLAGS= $(MAKE) $(if $(SHORT),unit-concurrent,race) e2e
 
 test-computing:
-	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) lint provider-check
+	MAKEFLAGS= nice $(MAKE) vet unit-plain $(if $(SHORT),,arm64) lint provider-check licences
 	@$(if $(SHORT),$(call NOT_DONE,make race and make arm64. The first is part of make test-data and both are part of make test-all))
 
 CORE = . ./internal/cluster/api ./internal/cluster ./internal/core/ft ./internal/cluster/registry ./internal/core/replay ./internal/cluster/vmspec ./internal/core/world/... $(filter ./internal/cluster/node/%,$(PACKAGES))
@@ -215,6 +215,19 @@ bench: TOOLS = gcc libc6-dev gcc-riscv64-linux-gnu libc6-dev-riscv64-cross qemu-
 bench: tools build ## benchmarks; flags in BENCH, such as "--set servers", "--set paper" or "--set network"
 	$(GO) run ./test/bench --tandem $(CURDIR)/$(BIN) $(BENCH)
 
+export GO_LICENSES = $(HOME)/.cache/tandem/tools/go-licenses-v2.0.1/go-licenses
+$(GO_LICENSES):
+	GOBIN=$(dir $@) $(GO) install github.com/google/go-licenses/v2@v2.0.1
+CYCLONEDX = $(HOME)/.cache/tandem/tools/cyclonedx-gomod-v1.10.0/cyclonedx-gomod
+$(CYCLONEDX):
+	GOBIN=$(dir $@) $(GO) install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
+SBOM = $(CYCLONEDX) bin -json -std -noserial -notimestamp -version v$(VERSION)
+PERMISSIVE = Apache-2.0,BSD-2-Clause,BSD-3-Clause,ISC,MIT
+NOTICES = packaging/licences.sh cmd/tandem $(PERMISSIVE)
+PROVIDER_NOTICES = packaging/licences.sh provider $(PERMISSIVE),MPL-2.0
+licences: $(GO_LICENSES) ## refuse a dependency whose licence the packages can't have
+	$(NOTICES) >/dev/null && $(PROVIDER_NOTICES) >/dev/null
+
 # A program like this needs no C library, so a package is for any distribution.
 NFPM = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.0
 ARCHES ?= amd64 arm64 riscv64
@@ -223,18 +236,22 @@ DIST ?= dist
 PACKAGE_VERSION ?= $(subst -dev,~git$(shell echo $(DATE) | tr -cd 0-9).$(shell echo $(COMMIT) | cut -c-12),$(VERSION))
 # OpenTofu and Terraform look for the provider in this directory, below a directory of plugins.
 PROVIDER_DIR = tandem.internal/tandem/tandem/$(firstword $(subst -, ,$(VERSION)))
-packages: build ## tandem and tandem-automation as .deb and .rpm, for each of ARCHES, in DIST: the same source gives the same bytes
-	rm -rf $(DIST) && mkdir -p $(DIST)/man $(DIST)/completion && cp -r ansible $(DIST)
+packages: build $(GO_LICENSES) $(CYCLONEDX) ## tandem and tandem-automation as .deb and .rpm, for each of ARCHES, in DIST: the same source gives the same bytes
+	rm -rf $(DIST) && mkdir -p $(DIST)/man $(DIST)/completion && cp -r ansible $(DIST) && cp LICENSE $(DIST)/ansible
 	for a in $(ARCHES); do \
-		GOARCH=$$a $(GO) build -trimpath -buildvcs=false -ldflags '-s -w -buildid= $(LDFLAGS)' -o $(DIST)/$$a/tandem ./cmd/tandem || exit 1; \
-		GOARCH=$$a $(GO) -C provider build -trimpath -buildvcs=false -ldflags '-s -w -buildid=' \
-			-o $(abspath $(DIST))/$$a/plugins/$(PROVIDER_DIR)/linux_$$a/$(notdir $(PROVIDER)) . || exit 1; \
+		export GOARCH=$$a; plugin=$(abspath $(DIST))/$$a/plugins/$(PROVIDER_DIR)/linux_$$a; \
+		$(GO) build -trimpath -buildvcs=false -ldflags '-s -w -buildid= $(LDFLAGS)' -o $(DIST)/$$a/tandem ./cmd/tandem || exit 1; \
+		$(GO) -C provider build -trimpath -buildvcs=false -ldflags '-s -w -buildid=' -o $$plugin/$(notdir $(PROVIDER)) . || exit 1; \
+		$(NOTICES) >$(DIST)/$$a/NOTICES && $(SBOM) $(DIST)/$$a/tandem >$(DIST)/$$a/sbom.cdx.json || exit 1; \
+		$(PROVIDER_NOTICES) >$$plugin/NOTICES && $(SBOM) $$plugin/$(notdir $(PROVIDER)) >$$plugin/sbom.cdx.json && cp LICENSE $$plugin || exit 1; \
 	done
 	chmod -R u=rwX,go=rX $(DIST) && find $(DIST)/ansible $(DIST)/*/plugins -exec touch -d $(DATE) {} +
 	$(BIN) man $(DIST)/man && gzip -n9 $(DIST)/man/*.1
 	for s in bash:tandem.bash zsh:_tandem fish:tandem.fish; do \
 		$(BIN) completion $${s%%:*} >$(DIST)/completion/$${s#*:} || exit 1; \
 	done
+	printf 'tandem (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md in the package tandem.\n\n -- %s  %s\n' '$(PACKAGE_VERSION)' \
+		"$$(sed -n 's/^maintainer: //p' packaging/nfpm.yaml)" "$$(date -uRd $(DATE))" | gzip -n9 >$(DIST)/changelog.gz
 	GOBIN=$(CURDIR)/bin $(GO) install $(NFPM)
 	for a in $(ARCHES); do for config in nfpm.yaml nfpm-automation.yaml; do \
 		sed 's|@ARCH@|'$$a'|g; s|@VERSION@|$(PACKAGE_VERSION)|; s|@DIST@|$(DIST)|' packaging/$$config >$(DIST)/$$a/$$config; \

@@ -23,6 +23,9 @@ contents:
   - {src: "@DIST@/ansible/roles/tandem", dst: /usr/share/ansible/roles/tandem, type: tree}
   - {src: "ansible/*.yml", dst: /usr/share/tandem-automation/, file_info: {mode: 0644}}
   - {src: "@DIST@/@ARCH@/plugins/tandem.internal", dst: /usr/share/terraform/plugins/tandem.internal, type: tree}
-  - {src: LICENSE, dst: /usr/share/doc/tandem-automation/copyright, file_info: {mode: 0644}}
+  - {src: LICENSE, dst: /usr/share/doc/tandem-automation/copyright, file_info: {mode: 0644}, packager: rpm}
+  - {src: packaging/copyright, dst: /usr/share/doc/tandem-automation/copyright, file_info: {mode: 0644}, packager: deb}
+  - {src: "@DIST@/changelog.gz", dst: /usr/share/doc/tandem-automation/changelog.gz, file_info: {mode: 0644}, packager: deb}
+  - {src: packaging/tandem-automation.lintian, dst: /usr/share/lintian/overrides/tandem-automation, file_info: {mode: 0644}, packager: deb}
   - {src: docs/guide/automation.md, dst: /usr/share/doc/tandem-automation/automation.md, file_info: {mode: 0644}}
   - {src: docs/reference/automation.md, dst: /usr/share/doc/tandem-automation/automation-reference.md, file_info: {mode: 0644}}

@@ -37,7 +37,12 @@ contents:
   - {dst: /var/lib/tandem-store, type: dir, file_info: {mode: 0700}}
   - {src: packaging/monitoring/tandem.rules.yml, dst: /usr/share/tandem/tandem.rules.yml, file_info: {mode: 0644}}
   - {src: packaging/monitoring/tandem.grafana.json, dst: /usr/share/tandem/tandem.grafana.json, file_info: {mode: 0644}}
-  - {src: LICENSE, dst: /usr/share/doc/tandem/copyright, file_info: {mode: 0644}}
+  - {src: LICENSE, dst: /usr/share/doc/tandem/copyright, file_info: {mode: 0644}, packager: rpm}
+  - {src: packaging/copyright, dst: /usr/share/doc/tandem/copyright, file_info: {mode: 0644}, packager: deb}
+  - {src: "@DIST@/changelog.gz", dst: /usr/share/doc/tandem/changelog.gz, file_info: {mode: 0644}, packager: deb}
+  - {src: packaging/tandem.lintian, dst: /usr/share/lintian/overrides/tandem, file_info: {mode: 0644}, packager: deb}
+  - {src: "@DIST@/@ARCH@/NOTICES", dst: /usr/share/doc/tandem/NOTICES, file_info: {mode: 0644}}
+  - {src: "@DIST@/@ARCH@/sbom.cdx.json", dst: /usr/share/doc/tandem/sbom.cdx.json, file_info: {mode: 0644}}
   - {src: README.md, dst: /usr/share/doc/tandem/README.md, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/tandem/CHANGELOG.md, file_info: {mode: 0644}}
   - {src: "docs/*.md", dst: /usr/share/doc/tandem/docs/, file_info: {mode: 0644}}

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Before the package goes for good (not before an upgrade, which stops nothing): who
 # would look after VMs' copies here? Protected VMs go on elsewhere. Data stay.
+set -e
 case "$1" in
 remove | 0) ;;
 *) exit 0 ;;
