@@ -9,7 +9,7 @@ var ofArchives = []mutant{
 	{"archive: pruning trusts a partial listing", "internal/services/archive/prune.go",
 		`h = h.proven()`, ``, "./internal/services/archive", "TestPruningNeedsWholeListing", ""},
 	{"archive: pruning deletes the packs of an unfinished base", "internal/services/archive/retain.go",
-		`k.horizon = min(k.horizon, working)`, ``, "./internal/services/archive", "TestRandomPruning", ""},
+		`k.horizon = min(k.horizon, working)`, ``, "./internal/services/archive", "TestPruningSparesUnfinishedBase", ""},
 	{"archive: a dry run deletes", "internal/services/archive/prune.go",
 		`err == nil && !p.DryRun`, `err == nil`, "./internal/services/archive", "TestPruningThatDeletesNothing", ""},
 	{"archive: the log continues across a gap", "internal/services/archive/segment.go",

@@ -29,7 +29,7 @@ var ofControllers = []mutant{
 	{"view: the watch is trusted", "internal/cluster/etcd/view.go",
 		`!restored && v.revision >= revision`, `!restored`, "./internal/cluster/etcd", "TestViewWithoutWatch", ""},
 	{"view: a restored etcd counts as an old answer", "internal/cluster/etcd/view.go",
-		`v.replace(kvs, revision, restored)`, `v.replace(kvs, revision, false)`, "./internal/cluster/etcd", "TestViewAfterRestore", ""},
+		`v.replace(kvs, revision, restored)`, `v.replace(kvs, revision, false)`, "./internal/cluster/etcd", "TestViewGoesBack", ""},
 	{"view: it is never read again as a whole", "internal/cluster/etcd/view.go",
 		`began.Sub(v.loaded) >= reloadEvery`, `v.loaded.IsZero()`, "./internal/cluster/etcd", "TestViewHeals", ""},
 	{"view: a change leaves the decoded records as they were", "internal/cluster/etcd/view.go",

@@ -224,3 +224,17 @@ func TestUnreadableEntry(t *testing.T) {
 		t.Errorf("pruning went on: %v", err)
 	}
 }
+
+// A base that takes longer than the retention keeps its packs, as long as its run uploads a log.
+func TestPruningSparesUnfinishedBase(t *testing.T) {
+	w := newWorld(t, 0)
+	g := w.newGuest(1)
+	g.takeBase()
+	g.now += hour
+	w.must(g.work())
+	g.now += day
+	g.log()
+	_, err := w.prune(usual)
+	w.must(err)
+	w.must(w.restore(g.takeBase()))
+}
