@@ -5,14 +5,17 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/url"
+	"slices"
 )
 
 // BackupSecrets is the encrypted part of a Backup: the requests that bring back all that has a secret.
 type BackupSecrets struct {
-	Archives []ArchiveRequest `json:"archives,omitempty"`
-	Targets  []NotifyTarget   `json:"targets,omitempty"`
-	Checks   []VMSecret       `json:"checks,omitempty"`
+	Archives     []ArchiveRequest       `json:"archives,omitempty"`
+	Targets      []NotifyTarget         `json:"targets,omitempty"`
+	Checks       []VMSecret             `json:"checks,omitempty"`
+	FenceDevices map[string]FenceDevice `json:"fence_devices,omitempty"` // by server
 }
 
 // VMSecret is a secret of a VM's checks.
@@ -35,6 +38,7 @@ const (
 	SecretOfArchive SecretKind = "archive"
 	SecretOfTarget  SecretKind = "target"
 	SecretOfCheck   SecretKind = "secret"
+	SecretOfFence   SecretKind = "fence-device"
 )
 
 // CheckItem names a secret of a VM's checks.
@@ -50,6 +54,9 @@ func (s BackupSecrets) Items() (items []SecretItem) {
 	}
 	for _, c := range s.Checks {
 		items = append(items, CheckItem(c.VM, c.Name))
+	}
+	for _, host := range slices.Sorted(maps.Keys(s.FenceDevices)) {
+		items = append(items, SecretItem{SecretOfFence, host})
 	}
 	return items
 }

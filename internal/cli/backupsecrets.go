@@ -22,7 +22,7 @@ func takeBackup(ctx context.Context, daemon *client.Client, file, keyFile string
 	if keyFile == "" {
 		b, err := daemon.Backup(ctx)
 		if len(b.SecretItems) > 0 {
-			fmt.Fprintln(notes, "This backup leaves out archives, notification targets and the secrets of checks: add --key-file to include them.")
+			fmt.Fprintln(notes, "This backup leaves out archives, fence devices, notification targets and the secrets of checks: add --key-file to include them.")
 		}
 		return b, err
 	}
@@ -68,6 +68,9 @@ func restoreSecrets(ctx context.Context, daemon *client.Client, b client.Backup,
 	}
 	for _, s := range all.Checks {
 		adders[client.CheckItem(s.VM, s.Name)] = func() error { return daemon.SetSecret(ctx, s.VM, s.SecretRequest) }
+	}
+	for host, d := range all.FenceDevices {
+		adders[client.SecretItem{Kind: client.SecretOfFence, Name: host}] = func() error { return daemon.SetFenceDevice(ctx, host, d) }
 	}
 	for _, item := range neededSecrets(b) {
 		r := restored{Kind: string(item.Kind), Name: item.Name}
@@ -122,6 +125,9 @@ func findSecret(ctx context.Context, daemon *client.Client, item client.SecretIt
 	case client.SecretOfTarget:
 		list, err := daemon.NotificationTargets(ctx)
 		return slices.ContainsFunc(list, func(t client.NotificationTarget) bool { return t.Name == item.Name }), "tandem notify add", err
+	case client.SecretOfFence:
+		list, err := daemon.FenceDevices(ctx)
+		return slices.ContainsFunc(list, func(d client.FenceInfo) bool { return d.Host == item.Name }), "tandem fence set " + item.Name, err
 	case client.SecretOfCheck:
 		vm, name, _ := strings.Cut(item.Name, "/")
 		list, err := daemon.Secrets(ctx, vm)

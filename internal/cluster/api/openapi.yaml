@@ -2282,7 +2282,7 @@ components:
         disk_copies: {type: object, additionalProperties: {type: integer}, description: "by VM: how many hosts had its replicated disks"}
         uefi_variables: {type: object, additionalProperties: {type: string, format: byte}, description: "by VM: the flash with its UEFI variables, compressed with gzip"}
         outages: {type: object, additionalProperties: {type: array, items: {type: string, format: byte}}, description: "by VM: the parts of its record of outages"}
-        secret_items: {type: array, items: {type: object}, description: "the kind and name of each archive, notification target and secret of a check"}
+        secret_items: {type: array, items: {type: object}, description: "the kind and name of each archive, fence device, notification target and secret of a check"}
         secrets: {type: string, description: "those items with their secrets, encrypted to `seal_to`"}
     OutagesRequest:
       type: object

@@ -13,6 +13,7 @@ import (
 
 	"tandem/client"
 	"tandem/internal/base/seal"
+	"tandem/internal/base/tier"
 	"tandem/test/lab"
 )
 
@@ -43,12 +44,31 @@ func TestBackupOfSecrets(t *testing.T) {
 	if said := l.Ask("b", "cluster", "recover", "--from", file, "--key-file", key); strings.Count(said, "restored") != 3 {
 		t.Errorf("with the key:\n%s", said)
 	}
-	secretsOf := func(host string) string {
-		keys := seal.Keys{}
-		b := lab.Must(client.NewClient(l.Path(host, "run")).BackupWithSecrets(t.Context(), string(lab.Must(keys.Generate()))))
-		return lab.Must(keys.Open(b.Secrets))
-	}
-	if was, is := secretsOf("a"), secretsOf("b"); was != is || !strings.Contains(is, checkPassword) {
+	if was, is := secretsOf(l, "a"), secretsOf(l, "b"); was != is || !strings.Contains(is, checkPassword) {
 		t.Errorf("the first cluster has %s, and the second %s", was, is)
 	}
+}
+
+// A backup brings back a fence device with its password.
+func TestBackupOfFenceDevice(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c, _ := newPair(t)
+	daemon, file, key := client.NewClient(c.Path("a", "run")), c.Path("backup"), c.Path("key")
+	c.AskUntilAccepted("a", "fence", "set", "b", "fence_absent", "plug=2", "password="+checkPassword)
+	c.Ask("a", "cluster", "backup", file, "--key-file", key)
+	c.Must(daemon.DeleteFenceDevice(t.Context(), "b"))
+	if said := c.Ask("a", "cluster", "recover", "--from", file); !strings.Contains(said, "tandem fence set b") {
+		t.Errorf("without the key:\n%s", said)
+	}
+	c.Ask("a", "cluster", "recover", "--from", file, "--key-file", key)
+	if is := secretsOf(c.Lab, "a"); !strings.Contains(is, checkPassword) {
+		t.Errorf("the cluster has %s", is)
+	}
+}
+
+func secretsOf(l *lab.Lab, host string) string {
+	keys := seal.Keys{}
+	b := lab.Must(client.NewClient(l.Path(host, "run")).BackupWithSecrets(l.T.Context(), string(lab.Must(keys.Generate()))))
+	return lab.Must(keys.Open(b.Secrets))
 }

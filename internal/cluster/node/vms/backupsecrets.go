@@ -29,7 +29,13 @@ func (cr *Creator) backUpSecrets(ctx context.Context, c *etcd.Client, s *registr
 		unreadable = cmp.Or(unreadable, err)
 		return secret
 	}
-	all := client.BackupSecrets{Targets: ledger.AllTargets()}
+	all := client.BackupSecrets{Targets: ledger.AllTargets(), FenceDevices: map[string]client.FenceDevice{}}
+	for _, h := range s.Nodes {
+		if d, exists := s.FenceDevices[h.Name]; exists {
+			all.FenceDevices[h.Name], err = d.Open(cr.records.OpenSecret)
+			unreadable = cmp.Or(unreadable, err)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.Archives)) {
 		a := s.Archives[name]
 		all.Archives = append(all.Archives, client.ArchiveRequest{Name: name, Address: a.Address, AppendOnly: a.AppendOnly, CA: &a.CA,
