@@ -115,11 +115,16 @@ func (s site) copies() []int {
 	return pids
 }
 
+// warmRequests is a count, because the engine settles after a number of steps, however long those take.
+const warmRequests = 150_000
+
 // measureLoad warms a server up, and then notes its rate and each copy's CPU time three times.
 func (s site) measureLoad(row, state string) {
 	name, length := row+", "+state, tier.Duration(10*time.Second)
 	pids, epoch := s.copies(), s.VM(lab.Witness, vmName).Epoch
-	s.request(row, 2*length)
+	for served := 0; served < warmRequests; {
+		served += s.request(row, time.Second)
+	}
 	for range 3 {
 		var before []time.Duration
 		for _, pid := range pids {
