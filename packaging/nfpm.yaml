@@ -28,6 +28,7 @@ contents:
   - {src: "@DIST@/completion/_tandem", dst: /usr/share/zsh/site-functions/_tandem, file_info: {mode: 0644}, packager: rpm}
   - {src: "@DIST@/completion/tandem.fish", dst: /usr/share/fish/vendor_completions.d/tandem.fish, file_info: {mode: 0644}}
   - {src: packaging/tandem-node.service, dst: /usr/lib/systemd/system/tandem-node.service, file_info: {mode: 0644}}
+  - {src: "packaging/tandem-witness@.service", dst: "/usr/lib/systemd/system/tandem-witness@.service", file_info: {mode: 0644}}
   - {src: packaging/tandem-witness.service, dst: /usr/lib/systemd/system/tandem-witness.service, file_info: {mode: 0644}}
   - {src: packaging/tandem-store.service, dst: /usr/lib/systemd/system/tandem-store.service, file_info: {mode: 0644}}
   - {src: packaging/tandem-switch.service, dst: /usr/lib/systemd/system/tandem-switch.service, file_info: {mode: 0644}}

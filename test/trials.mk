@@ -66,9 +66,9 @@ mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=wo
 # Each property of the model holds; without any one of the rules one does not.
 model: TOOLS = spin gcc libc6-dev
 #> computing: [the protocol's rules](RELIABILITY.md#model-checking), in all interleavings
-model: tools ## check the models of the protocol, of the relay and of kept memory
+model: tools ## check the models of the protocol, of the relay, of kept memory and of the tie-breaker
 	@mkdir -p bin/model && cd bin/model && \
-	model=golive; pan() { spin -a $$1 $(CURDIR)/internal/core/*/$$model.pml >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
+	model=golive; pan() { spin -a $$1 $$(find $(CURDIR)/internal -name $$model.pml) >/dev/null 2>&1; gcc -O1 $$2 -o pan pan.c && ./pan -m300000 $$3 >out; grep -o 'errors: [0-9]*' out; }; \
 	rules=0; says() { printf '%-36s %s\n' "$$1" "$$2"; test "$$2" = "errors: $$3" || exit 1; rules=$$((rules + $$3)); }; \
 	says 'safety' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
 	for p in goes_on takes_over; do says $$p "$$(pan '' -DNFAIR=3 "-a -f -N $$p")" 0; done; \
@@ -87,6 +87,10 @@ model: tools ## check the models of the protocol, of the relay and of kept memor
 	model=reuse; says 'kept memory' "$$(pan '' '-DSAFETY -DNOCLAIM')" 0; \
 	for r in TAG ZERO FIRST WAIT TRACK; do \
 		says "without the rule NO_$$r" "$$(pan "-DNO_$$r" '-DSAFETY -DNOCLAIM')" 1; done; \
+	model=ties; says 'the tie-breaker' "$$(pan '' -DSAFETY)" 0; \
+	for r in ANSWER REWRITE WAIT USED KEEP DROP DAEMON STORED TURN PROOF DEADLINE FLUSH; do \
+		says "without the rule $$r" "$$(pan -DWITHOUT=$$r -DSAFETY)" 1; done; \
+	test "$$(pan -DREACH=proven -DSAFETY)" = 'errors: 1' || { echo 'ties.pml never proves a server to be off'; exit 1; }; \
 	echo "All properties hold, and they fail without any one of $$rules rules." | $(FOUND)
 
 #> waiting root N=12: the hosts of a cluster
@@ -100,6 +104,20 @@ chaos-cluster-moves: build ## move a copy in a cluster N times under load, and k
 #> waiting root N=9: the power of [two servers and a witness](RELIABILITY.md#two-servers-and-a-witness)
 chaos-power: build ## cut the power of two servers and a witness in turn, N times, under a client's load; as root
 	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestPowerLoss
+
+#> waiting root N=6: [two servers without a witness](../guide/two-servers.md), each with a primary
+two-servers: build ## cut the power of two servers without a witness N times, then do their chores; as root
+	TANDEM_ROUNDS=$(N) $(E2E)/cluster -run TestTwoServers
+
+fence: TOOLS = fence-agents ipmitool openipmi iproute2
+#> waiting root: two servers with simulated BMCs, which go off, hang or lose their cable
+fence: tools build ## failovers through the real fence_ipmilan and OpenIPMI's simulator; as root
+	$(E2E)/cluster -run TestFenceAgents
+
+remote-witness: TOOLS = wireguard-go wireguard-tools nftables iproute2
+#> waiting root: the tunnel to a witness, and then a server
+remote-witness: tools build ## a site behind NAT reaches its witness through WireGuard: its traffic, lost packets and a failover; as root
+	$(E2E)/cluster -run TestRemoteWitness
 
 #> waiting root N=3: the power of all machines under PostgreSQL, with the backup 20 ms away
 chaos-power-postgres: build ## cut the power of all machines N times under PostgreSQL, with the backup 20 ms away; as root
