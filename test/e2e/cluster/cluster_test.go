@@ -257,9 +257,12 @@ func TestWitness(t *testing.T) {
 	l.StartDaemon("n1")
 	l.StartDaemon("n2")
 	token := l.Found(lab.Network, "n1", "n2")
+	l.Ask("n1", "cluster", "set", "--tie-breaker=false")
 	l.Ask("n1", "create", "vm", "--image", img, "--memory", "256M", "--engine", "jit", "--ft", "--start", "--host", "n1",
 		"--disk", "nbd://10.99.0.1:10809/vm", "--timeout", "1s")
 	l.Until("no arbiter", time.Minute, func() bool { return l.VM("n2", "vm").Status == "not protected: no arbiter" })
+	l.Ask("n1", "cluster", "set", "--tie-breaker")
+	l.Until("a backup without a witness", 3*time.Minute, func() bool { return l.VM("n2", "vm").Status == "not protected: no witness" })
 	l.Start("w", "witness", "--state", l.Path("w", "state"), "--run", l.Path("w", "run"), "--token", token, "--name", "w", "--address", "10.99.0.13")
 	l.Until("protected", time.Minute, func() bool { return l.VM("n2", "vm").Protected })
 	// n1 falls silent: no connection is refused, nothing is answered.
