@@ -97,7 +97,7 @@ func (c *readersCluster) typed(s step) string {
 	}
 	c.archiveKey = cmp.Or(archiveKeyLine.FindString(string(out)), c.archiveKey)
 	if len(out) == 0 { // it has only a summary
-		return diag.String()
+		return strings.ReplaceAll(diag.String(), "replaying the log\n", "") // that progress shows only if the replay takes a while
 	}
 	return strings.Join(warningLine.FindAllString(diag.String(), -1), "") + trailingSpace.ReplaceAllString(string(out), "")
 }
