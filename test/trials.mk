@@ -257,8 +257,8 @@ chaos-fio: build ## kill the primary N times under fio with verify=crc32c: no mi
 # The plot and the table are SOAK.svg and SOAK.md, anew after each failure.
 SOAK ?= bin/soak
 soak: HOURS ?= 2
-#> waiting root HOURS=0.2: [a guest with a mixed load](RELIABILITY.md#soak-test), once a minute
-soak: build ## a protected Debian under a mixed load, with a failure a minute, for HOURS; as root
+#> waiting root HOURS=2: [the tutorial's guest with an archive](RELIABILITY.md#soak-test), once a minute
+soak: build ## the tutorial's guest with an archive and a mixed load, with a failure a minute, for HOURS; as root
 	TANDEM_DURATION=$(HOURS)h TANDEM_SOAK=$(abspath $(SOAK)) $(E2E)/failover -run TestSoak
 
 MINUTES ?= 10

@@ -18,20 +18,21 @@ import (
 	"tandem/client"
 	"tandem/internal/base/tier"
 	"tandem/internal/host/control"
+	"tandem/internal/image"
 	"tandem/test/lab"
 )
 
-// soakMemory is the guest's, in MiB.
-const soakMemory = 256
+// durableRedis is the tutorial's command for Redis.
+const durableRedis = "redis-cli config set bind 0.0.0.0 protected-mode no appendonly yes appendfsync always"
 
 // mixedLoad goes on in the guest until it is off: it compresses, writes a large file and
 // small ones, reads them again from the disk, and rests. What it found is in the database.
-const mixedLoad = `files() { (cd $1; busybox find . -type f -exec sha256sum {} + | busybox sort | sha256sum); }; ` +
+const mixedLoad = `files() { (cd $1; find . -type f -exec sha256sum {} + | sort | sha256sum); }; ` +
 	`mkdir /run/soak && (cd /var/tmp; while :; do rm -rf soak; mkdir soak; ` +
-	`busybox tar -c /usr/sbin | busybox gzip | tee soak/big | sha256sum >soak/sum; cp -r /etc soak; ` +
+	`tar -c /usr/sbin | gzip | tee soak/big | sha256sum >soak/sum; cp -r /etc soak; ` +
 	`sync; echo 3 >/proc/sys/vm/drop_caches; ` +
-	`sha256sum <soak/big | busybox cmp - soak/sum && [ "$(files /etc)" = "$(files soak/etc)" ] && redis-cli incr passes || redis-cli incr wrong; ` +
-	`sleep 15; done) >/dev/null 2>&1 & echo soak=$((40+2))`
+	`sha256sum <soak/big | cmp - soak/sum && [ "$(files /etc)" = "$(files soak/etc)" ] && redis-cli incr passes || redis-cli incr wrong; ` +
+	`sleep 45; done) >/dev/null 2>&1 & echo soak=$((40+2))`
 
 // soakRest makes the clients' load moderate: some 20 writes a second, and every minute or
 // so nothing at all for a while.
@@ -78,7 +79,7 @@ func (s *hostKiller) suspend(host string) bool {
 	return true
 }
 
-// A cluster of three hosts with a protected Debian under a mixed load has a failure a
+// The tutorial's guest, in the tutorial's cluster with an archive and under a mixed load, has a failure a
 // minute, for TANDEM_DURATION. No acknowledged write is lost, no file is damaged, an epoch has
 // one primary, and the pair is protected again each time. What the processes used over
 // time is written as a plot and a table, with what has grown, beside TANDEM_SOAK.
@@ -89,20 +90,8 @@ func TestSoak(t *testing.T) {
 	if out == "" {
 		out = filepath.Join(t.TempDir(), "soak")
 	}
-	img := lab.Guest(t)
-	hosts := []string{"n1", "n2", "n3"}
-	l, _ := lab.NewCluster(t, img, hosts...)
-	l.Ask("n1", "create", "web", "--image", img, "--memory", fmt.Sprint(soakMemory, "M"), "--ft", "--start",
-		"--disk", "nbd://10.99.0.1:10809/web", "--network", "switch:10.99.0.1:7077")
-	s := &hostKiller{Lab: l, hosts: hosts, clients: map[string]*client.Client{}, gaps: map[string]lab.Spread{},
-		owners: &owners{l, hosts, map[uint64]string{}}, w: lab.StartRestful(l.Database(), soakRest)}
-	for _, h := range hosts {
-		s.clients[h] = client.NewClient(l.Path(h, "run"))
-	}
-	console := l.Console("n1", "web")
-	console.Ask(mixedLoad, "soak=42")
-	_ = console.Cmd.Process.Kill()
-	s.await("protected", "n1", lab.BootTime, func(v client.VMInfo) bool { return v.Protected })
+	s := startSoak(t)
+	l := s.Lab
 
 	rec := &record{begin: time.Now()}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -122,6 +111,7 @@ func TestSoak(t *testing.T) {
 	if err != nil {
 		l.Fatalf("%v", err)
 	}
+	s.checkArchive(acked)
 	passes, err := s.w.C.Swap("passes", "0")
 	if err != nil || passes == "" {
 		l.Fatalf("the load on files was never done: %q, %v", passes, err)
@@ -129,13 +119,48 @@ func TestSoak(t *testing.T) {
 	if wrong, err := s.w.C.Swap("wrong", "0"); err != nil || wrong != "" {
 		l.Fatalf("%s passes of the load on files found damage, %v", wrong, err)
 	}
-	lab.Report(t, "%d failures in %.0f minutes lost none of %d acknowledged writes, %s passes over files found no damage, and each of %d epochs had one primary.",
+	lab.Report(t, "%d failures in %.0f minutes lost none of %d acknowledged writes, %s passes over files found no damage, and each of %d epochs had one primary. A VM from the archive had the last write.",
 		len(rec.marks), length.Minutes(), acked, passes, len(s.owners.of))
+}
+
+// startSoak returns when the VM is protected and archived, and its loads have begun.
+func startSoak(t *testing.T) *hostKiller {
+	lab.Binary(t)
+	img := lab.Must(lab.CachedImage(image.AMD64, "tutorial-amd64", "redis-server", "--server"))
+	l := lab.NewTwoServers(t, lab.LANNetwork)
+	l.AddArchive(l.Path("vault"))
+	l.Create("web", img, "--memory", "512M", "--disk", "replicated", "--archive", "offsite", "--timeout", "1s")
+	l.Protected("web")
+	console := l.Console("a", "web")
+	l.Until("the guest's prompt", lab.BootTime, func() bool { return l.ConsolesHave("web", ":~# ") })
+	console.Succeeds("systemctl is-system-running --wait && " + durableRedis)
+	console.Ask(mixedLoad, "soak=42")
+	_ = console.Cmd.Process.Kill()
+	l.Archived("a", "web", time.Now())
+	s := &hostKiller{Lab: l, hosts: l.Members, clients: map[string]*client.Client{},
+		owners: &owners{l, l.Members, map[uint64]string{}}, w: lab.StartRestful(l.Durable(), soakRest)}
+	for _, h := range s.hosts {
+		s.clients[h] = client.NewClient(l.Path(h, "run"))
+	}
+	return s
+}
+
+// checkArchive makes a VM from the end of the history, which must have the last of so many writes.
+func (s *hostKiller) checkArchive(writes int) {
+	now, last := time.Now(), writes-1
+	s.Archived("a", "web", now)
+	s.T.Log(s.Ask("a", "archive", "history", "web"))
+	s.Ask("a", "rewind", "web", "--to", lab.TimeArgument(now), "--as", "past")
+	if got := s.Count("a", "past", fmt.Sprintf("redis-cli get w%d | tr -d v", last%lab.WriterKeys)); got != last {
+		s.Fatalf("the archive has write %d instead of %d", got, last)
+	}
 }
 
 // disturb disturbs the pair, and waits until it is protected again.
 func (s *hostKiller) disturb(rec *record, u disturbance) {
-	before := s.await("protected", s.hosts[0], lab.BootTime, func(v client.VMInfo) bool { return v.Protected })
+	before := s.await("protected", s.hosts[0], lab.BootTime, func(v client.VMInfo) bool {
+		return v.Protected && copyStatus(s.Lab, v.Primary.Node, "web").State == control.Protected // the cluster's word may be a moment old
+	})
 	begin := time.Now()
 	rec.mark(u.name)
 	next := u.do(s, before)
