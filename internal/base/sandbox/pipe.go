@@ -79,37 +79,50 @@ func (p *pipe) receive(pointers ...any) {
 		if text := p.readBytes(maxJSON); p.err == nil {
 			p.err = json.Unmarshal(text, v)
 		}
+		left := uint64(maxFiles)
 		for _, file := range filesOf(v) {
-			*file = p.readBytes(maxFile)
+			*file = p.readBytes(left)
+			left -= uint64(len(*file))
 		}
 	}
 }
 
 // request asks for a range of a disk. The answer is its bytes, and the text of an error if some are missing.
-type request struct{ Disk, Offset, Length int64 }
+// A request to write is about a target instead. Its bytes follow it, and the answer is the text of an error or empty.
+type request struct {
+	Disk, Offset, Length int64
+	Write                bool
+}
 
 const noDisk = -1
 
-// serveReads answers the child's requests until it has finished.
-func (p *pipe) serveReads(disks []*io.SectionReader) {
+// serve answers the child's requests until it has finished.
+func (p *pipe) serve(disks []*io.SectionReader, targets []Target) {
 	b := make([]byte, maxRead)
 	for {
 		var q request
-		if p.read(&q); p.err != nil || q.Disk == noDisk {
+		switch p.read(&q); {
+		case p.err != nil || q.Disk == noDisk:
 			return
-		}
-		if uint64(q.Disk) >= uint64(len(disks)) || uint64(q.Length) > maxRead {
+		case uint64(q.Length) > maxRead:
 			p.err = errLimit
-			return
-		}
-		n, err := disks[q.Disk].ReadAt(b[:q.Length], q.Offset)
-		if p.writeBytes(b[:n]); int64(n) < q.Length {
-			p.writeBytes([]byte(textOf(err)))
+		case q.Write && uint64(q.Disk) < uint64(len(targets)):
+			if _, p.err = io.ReadFull(p.in, b[:q.Length]); p.err == nil {
+				_, err := targets[q.Disk].WriteAt(b[:q.Length], q.Offset)
+				p.writeBytes([]byte(textOf(err)))
+			}
+		case !q.Write && uint64(q.Disk) < uint64(len(disks)):
+			n, err := disks[q.Disk].ReadAt(b[:q.Length], q.Offset)
+			if p.writeBytes(b[:n]); int64(n) < q.Length {
+				p.writeBytes([]byte(textOf(err)))
+			}
+		default:
+			p.err = errLimit
 		}
 	}
 }
 
-// remoteDisk is a disk that the child reads through its parent.
+// remoteDisk is a disk that the child reads through its parent, or a target that it writes in that way.
 type remoteDisk struct {
 	*pipe
 	number int64
@@ -120,7 +133,7 @@ func (d remoteDisk) ReadAt(b []byte, at int64) (n int, _ error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for part := range slices.Chunk(b, maxRead) {
-		d.write(request{d.number, at + int64(n), int64(len(part))})
+		d.write(request{d.number, at + int64(n), int64(len(part)), false})
 		got := copy(part, d.readBytes(maxRead))
 		if n += got; got < len(part) {
 			why := d.readBytes(maxJSON)
@@ -128,4 +141,19 @@ func (d remoteDisk) ReadAt(b []byte, at int64) (n int, _ error) {
 		}
 	}
 	return n, d.err
+}
+
+// WriteAt implements io.WriterAt.
+func (d remoteDisk) WriteAt(b []byte, at int64) (n int, _ error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for part := range slices.Chunk(b, maxRead) {
+		d.write(request{d.number, at + int64(n), int64(len(part)), true})
+		d.write(part)
+		if why := d.readBytes(maxJSON); why != nil || d.err != nil {
+			return n, cmp.Or(d.err, errors.New(string(why)))
+		}
+		n += len(part)
+	}
+	return n, nil
 }

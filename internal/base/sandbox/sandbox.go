@@ -6,7 +6,7 @@
 // disk, and the parent does not trust what it says:
 //
 //	parent → child   the sizes of the disks, and the job's input
-//	child → parent   a request for a range, which the parent answers; any number of times
+//	child → parent   a request to read or write a range, which the parent answers; any number of times
 //	child → parent   a request for the disk -1, the text of the job's error, and its output
 package sandbox
 
@@ -28,10 +28,10 @@ const childCommand = "sandboxed"
 
 // Limits of a child.
 const (
-	maxTime = 10 * time.Minute
-	maxRead = 1 << 20 // bytes of one request
-	maxJSON = 4 << 20
-	maxFile = 1 << 30
+	maxTime  = 10 * time.Minute // of a Job
+	maxRead  = 1 << 20          // bytes of one request
+	maxJSON  = 32 << 20
+	maxFiles = 2 << 30 // bytes of all files of an input or an output
 )
 
 var (
@@ -82,12 +82,16 @@ func Define[In, Out any](name string, parse func(in In, disks []*io.SectionReade
 }
 
 // Run does the job in a child, unless this process is confined itself.
-func (j Job[In, Out]) Run(ctx context.Context, in In, disks ...*io.SectionReader) (out Out, _ error) {
+func (j Job[In, Out]) Run(ctx context.Context, in In, disks ...*io.SectionReader) (Out, error) {
 	if !enabled.Load() {
 		return j.parse(in, disks)
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxTime)
 	defer cancel()
+	return j.inChild(ctx, in, disks, nil)
+}
+
+func (j Job[In, Out]) inChild(ctx context.Context, in In, disks []*io.SectionReader, targets []Target) (out Out, _ error) {
 	cmd := child(ctx, j.name)
 	to, noInput := cmd.StdinPipe()
 	from, noOutput := cmd.StdoutPipe()
@@ -100,7 +104,7 @@ func (j Job[In, Out]) Run(ctx context.Context, in In, disks ...*io.SectionReader
 	}
 	p, failure := &pipe{in: from, out: to}, ""
 	p.send(&sizes, &in)
-	p.serveReads(disks)
+	p.serve(disks, targets)
 	p.receive(&failure, &out)
 	_ = cmd.Process.Kill() // it may have ended
 	ended := cmd.Wait()

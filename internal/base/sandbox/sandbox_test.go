@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -78,6 +79,32 @@ func TestProgram(t *testing.T) {
 		out, err := sandbox.Program{Args: []string{"cat", file}, Dir: t.TempDir(), Read: []string{given}}.Command(t.Context()).CombinedOutput()
 		if (string(out) == "text") != want {
 			t.Errorf("%s: %q, %v", file, out, err)
+		}
+	}
+}
+
+var shift = sandbox.DefineCopy("shift", func(by int64, from *io.SectionReader, to []io.WriterAt) error {
+	b, err := io.ReadAll(from)
+	if err == nil {
+		_, err = to[0].WriteAt(b, by)
+	}
+	return err
+})
+
+// A copy writes inside its target, and is refused outside.
+func TestCopy(t *testing.T) {
+	data := bytes.Repeat([]byte("abc"), 1<<20)
+	size := int64(len(data))
+	for by, allowed := range map[int64]bool{1: true, 2: false, -1: false, math.MaxInt64: false} {
+		f, err := os.Create(publicFile(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		err = shift.Run(t.Context(), by, io.NewSectionReader(bytes.NewReader(data), 0, size), sandbox.Target{File: f, Size: size + 1})
+		got, _ := io.ReadAll(f)
+		if (err == nil) != allowed || len(got) > len(data)+1 || allowed && !bytes.Equal(got[by:], data) {
+			t.Errorf("at %d it has made a file of %d bytes: %v", by, len(got), err)
 		}
 	}
 }

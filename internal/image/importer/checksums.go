@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"strings"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/image/internal/fileio"
 	"tandem/internal/image/vmdef"
 )
@@ -31,19 +32,32 @@ var (
 		"SHA2-256": sha256.New, "SHA2-512": sha512.New} // as OpenSSL 3 writes them
 )
 
-func (in *importing) readChecksums(r io.Reader) error {
+func (in *importing) readChecksums(ctx context.Context, r io.Reader) error {
 	text, err := fileio.ReadAll(r, vmdef.MaxSize)
 	if err != nil {
 		return fmt.Errorf("its manifest (.mf): %w: export the machine again", err)
 	}
+	lines, err := parseChecksums.Run(ctx, text)
 	in.checksums = checksums{}
-	for _, m := range checksumLine.FindAllStringSubmatch(string(text), maxMembers) {
-		sum, base := checksum{strings.ToUpper(m[1]), strings.ToLower(m[3])}, baseName(m[2])
-		in.checksums[slashed(m[2])] = sum
+	for _, l := range lines {
+		sum, base := checksum{l.Algorithm, l.Digest}, baseName(string(l.Name))
+		in.checksums[slashed(string(l.Name))] = sum
 		in.checksums[base] = cmp.Or(in.checksums[base], sum)
 	}
-	return nil
+	return err
 }
+
+type manifestLine struct {
+	Name              []byte // need not be UTF-8
+	Algorithm, Digest string
+}
+
+var parseChecksums = sandbox.Define("checksums", func(text []byte, _ []*io.SectionReader) (lines []manifestLine, _ error) {
+	for _, m := range checksumLine.FindAllStringSubmatch(string(text), maxMembers) {
+		lines = append(lines, manifestLine{[]byte(m[2]), strings.ToUpper(m[1]), strings.ToLower(m[3])})
+	}
+	return lines, nil
+})
 
 // verify compares a disk's file with the manifest, if there is one.
 func (in *importing) verify(ctx context.Context, name string, f io.ReaderAt) error {

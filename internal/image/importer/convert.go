@@ -70,34 +70,39 @@ func otherDisk(head []byte) *formatError {
 
 // plain opens a disk of any format that is known. What we don't read ourselves qemu-img makes into a raw disk. With
 // overlay, the file must name a base.
-func (in *importing) plain(ctx context.Context, s *source, overlay bool) (disk, error) {
+func (in *importing) plain(ctx context.Context, s *source, overlay bool) (none storedDisk, _ error) {
 	if err := checkIsDisk(s.path, readSome(s, 0, 512)); err != nil {
-		return nil, err
+		return none, err
 	}
-	d, err := openDisk(s.File)
-	var other *formatError
+	id, err := identify(ctx, s.File)
+	other := &formatError{id.Name, id.Format, s.Name()}
 	switch {
-	case errors.Is(err, qcow2.ErrBacking):
-		other = &formatError{"a qcow2 disk with a backing file", "qcow2", s.Name()}
-	case errors.As(err, &other) && other.format != "":
-	case err == nil && overlay:
-		return nil, errNoBase
-	default:
-		return d, err
+	case err != nil:
+		return none, err
+	case id.Kind == backupFile:
+		return none, errBackup
+	case id.Kind == tarFile:
+		return none, errOVA
+	case id.Kind != foreignFile && overlay:
+		return none, errNoBase
+	case id.Kind != foreignFile:
+		return storedDisk{file: newRawDisk(s.File, id.Stored), isQcow2: id.Kind == qcow2File, size: id.Size}, nil
+	case id.Format == "":
+		return none, other
 	}
 	dir, err := in.temporary()
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	staged := &staging{importing: in, dir: dir}
 	top, err := staged.stack(ctx, s, other.format, 0)
 	switch {
 	case err != nil:
-		return nil, err
+		return none, err
 	case overlay && top.Base == nil:
-		return nil, errNoBase
+		return none, errNoBase
 	case !converts():
-		return nil, other
+		return none, other
 	}
 	return in.convert(ctx, top, other.kind, staged)
 }
@@ -124,20 +129,20 @@ func converts() bool {
 }
 
 // convert makes a raw disk of the files in a directory.
-func (in *importing) convert(ctx context.Context, top *layer, kind string, staged *staging) (disk, error) {
+func (in *importing) convert(ctx context.Context, top *layer, kind string, staged *staging) (none storedDisk, _ error) {
 	in.Archive.Progress.Note("converting with qemu-img: it is " + kind)
 	name, _ := json.Marshal(top) // it has only strings
 	c := sandbox.Program{Args: []string{"qemu-img", "convert", "-O", "raw", "json:" + string(name), "disk"}, Dir: staged.dir, Read: staged.linked}.Command(ctx)
 	if out, err := c.CombinedOutput(); err != nil {
 		if ctx.Err() != nil {
-			return nil, ctx.Err()
+			return none, ctx.Err()
 		}
 		lines := strings.Split(strings.TrimSpace(strings.ReplaceAll(string(out), "json:"+string(name), "the disk")), "\n")
-		return nil, fmt.Errorf("it is %s that qemu-img can't read (%s): check that it is complete, or fetch or export it again", kind, lines[len(lines)-1])
+		return none, fmt.Errorf("it is %s that qemu-img can't read (%s): check that it is complete, or fetch or export it again", kind, lines[len(lines)-1])
 	}
 	raw, err := in.openFile(filepath.Join(staged.dir, "disk"))
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	return openRaw(raw)
 }

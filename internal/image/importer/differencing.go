@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"strings"
 
@@ -20,11 +21,11 @@ import (
 
 // lineage says how a disk's file is related to others. What its format does not record is empty.
 type lineage struct {
-	id       string // of this disk
-	baseID   string
-	baseName string // the path of the base on the old host
-	// differencing says that the file holds only changes, and that qemu-img can't add the base to them.
-	differencing bool
+	ID       string // of this disk
+	BaseID   string
+	BaseName string // the path of the base on the old host
+	// Differencing says that the file holds only changes, and that qemu-img can't add the base to them.
+	Differencing bool
 }
 
 // mergeAdvice says how a machine's differencing disks become one disk with its newest data.
@@ -35,7 +36,7 @@ var errDifferencing = errors.New("it holds only the changes since a snapshot, an
 var vmdkUUID = regexp.MustCompile(`(?im)^\s*ddb\.uuid\.(image|parent)\s*=\s*"([0-9a-f-]+)"`)
 
 // lineageOf reads the lineage of a file with the given header.
-func lineageOf(s *source, format string, h header) (l lineage) {
+func lineageOf(s *io.SectionReader, format string, h header) (l lineage) {
 	switch format {
 	case "vpc":
 		return vhdLineage(s)
@@ -46,40 +47,40 @@ func lineageOf(s *source, format string, h header) (l lineage) {
 	}
 	for _, m := range vmdkUUID.FindAllSubmatch(h.text, -1) {
 		if id := string(m[2]); strings.EqualFold(string(m[1]), "image") {
-			l.id = id
+			l.ID = id
 		} else if strings.Trim(id, "0-") != "" {
-			l.baseID = id
+			l.BaseID = id
 		}
 	}
-	l.baseName, l.differencing = h.decode(h.base), l.baseID != "" && h.base == ""
+	l.BaseName, l.Differencing = h.decode(h.base), l.BaseID != "" && h.base == ""
 	return l
 }
 
 // vhdLineage also reads a VHD of fixed size, which has only a footer.
-func vhdLineage(s *source) (l lineage) {
+func vhdLineage(s *io.SectionReader) (l lineage) {
 	const size, atHeader, atType, atID, atBaseID, atBaseName, differencing = 512, 16, 60, 68, 40, 64, 4
 	footer := readPadded(s, 0, size)
-	if st, err := s.Stat(); err == nil && !bytes.HasPrefix(footer, []byte(vhdMagic)) {
-		footer = readPadded(s, st.Size()-size, size)
+	if !bytes.HasPrefix(footer, []byte(vhdMagic)) {
+		footer = readPadded(s, s.Size()-size, size)
 	}
 	if !bytes.HasPrefix(footer, []byte(vhdMagic)) {
 		return l
 	}
-	l.id = idOf(footer[atID:])
-	if l.differencing = binary.BigEndian.Uint32(footer[atType:]) == differencing; l.differencing {
+	l.ID = idOf(footer[atID:])
+	if l.Differencing = binary.BigEndian.Uint32(footer[atType:]) == differencing; l.Differencing {
 		h := readPadded(s, int64(binary.BigEndian.Uint64(footer[atHeader:])), atBaseName+size)
-		l.baseID, l.baseName = idOf(h[atBaseID:]), fromUTF16(h[atBaseName:], unicode.BigEndian)
+		l.BaseID, l.BaseName = idOf(h[atBaseID:]), fromUTF16(h[atBaseName:], unicode.BigEndian)
 	}
 	return l
 }
 
 const vhdMagic = "conectix"
 
-func vdiLineage(s *source) lineage {
+func vdiLineage(s *io.SectionReader) lineage {
 	const atID, atBaseID = 0x188, 0x1a8
 	h := readPadded(s, 0, 512)
 	base := idOf(h[atBaseID:])
-	return lineage{id: idOf(h[atID:]), baseID: base, differencing: base != ""}
+	return lineage{ID: idOf(h[atID:]), BaseID: base, Differencing: base != ""}
 }
 
 // The GUIDs of a VHDX's metadata region and of the item in it that locates the base, as they are stored.
@@ -88,7 +89,7 @@ const (
 	vhdxLocator  = "\x2d\x5f\xd3\xa8\x0b\xb3\x4d\x45\xab\xf7\xd3\xd8\x48\x34\xab\x0c"
 )
 
-func vhdxLineage(s *source) (l lineage) {
+func vhdxLineage(s *io.SectionReader) (l lineage) {
 	const atRegions, tableSize, atCount, atPairs, pairSize = 192 << 10, 64 << 10, 18, 20, 12
 	le := binary.LittleEndian
 	region := vhdxEntry(readPadded(s, atRegions, tableSize)[16:], vhdxMetadata)
@@ -106,10 +107,10 @@ func vhdxLineage(s *source) (l lineage) {
 	}
 	for i := range min(int(le.Uint16(locator[atCount:])), 16) {
 		if pair := locator[atPairs+i*pairSize:]; strings.HasSuffix(text(le.Uint32(pair), le.Uint16(pair[8:])), "_path") {
-			l.baseName = text(le.Uint32(pair[4:]), le.Uint16(pair[10:]))
+			l.BaseName = text(le.Uint32(pair[4:]), le.Uint16(pair[10:]))
 		}
 	}
-	l.differencing = true
+	l.Differencing = true
 	return l
 }
 
@@ -138,4 +139,4 @@ func fromUTF16(b []byte, order unicode.Endianness) string {
 }
 
 // readPadded returns n bytes from an offset, with zeros where the file has none.
-func readPadded(s *source, at int64, n int) []byte { return readSome(s, at, n)[:n] }
+func readPadded(s *io.SectionReader, at int64, n int) []byte { return readSome(s, at, n)[:n] }

@@ -24,6 +24,7 @@ type examination struct {
 	Machine   vmdef.Machine
 	Manifest  image.Manifest
 	Names     []string // of the disks
+	IsQcow2   []bool   // for each disk
 	KnownZone bool     // this host knows the machine's time zone
 }
 
@@ -55,7 +56,11 @@ func (n notebook) Note(text string) { *n.notes = append(*n.notes, text) }
 
 var examineDisks = sandbox.Define("import", func(e examination, devices []*io.SectionReader) (f findings, _ error) {
 	var disks []importedDisk
-	for i, d := range devices {
+	for i, content := range devices {
+		d, err := guestView(content, e.IsQcow2[i])
+		if err != nil {
+			return f, err
+		}
 		disks = append(disks, importedDisk{d, e.Names[i]})
 	}
 	o, m := &e.Options, &e.Manifest
@@ -75,19 +80,24 @@ var examineDisks = sandbox.Define("import", func(e examination, devices []*io.Se
 	return f, nil
 })
 
-var canBoot = sandbox.Define("bootable", func(_ struct{}, disks []*io.SectionReader) (bool, error) {
-	kernel, _ := inspect(disks[0], image.RISCV64)
-	return examinePC(disks[0], "").err == nil || kernel != nil || bootable(disks[0]), nil
+var canBoot = sandbox.Define("bootable", func(isQcow2 bool, disks []*io.SectionReader) (bool, error) {
+	d, err := guestView(disks[0], isQcow2)
+	if err != nil {
+		return false, err
+	}
+	kernel, _ := inspect(d, image.RISCV64)
+	return examinePC(d, "").err == nil || kernel != nil || bootable(d), nil
 })
 
 // examine completes the manifest, and puts what starts the machine into a directory.
 func (in *importing) examine(ctx context.Context, dir string, m *image.Manifest) error {
 	_, err := time.LoadLocation(in.def.TimeZone)
 	e := examination{Options: *in.ImportOptions, MACs: in.Hardware.MACs, Machine: in.def, Manifest: *m, KnownZone: err == nil}
+	var contents []*io.SectionReader
 	for _, d := range in.disks {
-		e.Names = append(e.Names, d.name)
+		e.Names, e.IsQcow2, contents = append(e.Names, d.name), append(e.IsQcow2, d.isQcow2), append(contents, d.content())
 	}
-	f, err := examineDisks.Run(ctx, e, devices(in.disks)...)
+	f, err := examineDisks.Run(ctx, e, contents...)
 	for _, text := range f.Notes {
 		in.Archive.Progress.Note(text)
 	}

@@ -4,7 +4,6 @@
 package importer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -16,7 +15,6 @@ import (
 	"slices"
 	"strings"
 
-	"tandem/internal/base/unpack"
 	"tandem/internal/image"
 	"tandem/internal/image/boot"
 	"tandem/internal/image/deb"
@@ -24,7 +22,6 @@ import (
 	"tandem/internal/image/internal/fileio"
 	"tandem/internal/image/part"
 	"tandem/internal/image/qcow2"
-	"tandem/internal/image/vma"
 	"tandem/internal/image/vmdef"
 )
 
@@ -87,20 +84,20 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 	if err := in.open(ctx); err != nil {
 		return nil, err
 	}
-	d := in.disks[0].disk
+	d := in.disks[0]
 	if o.Size > qcow2.MaxSize {
 		return nil, fmt.Errorf("disk size %s: choose at most %s", image.Bytes(o.Size), image.Bytes(qcow2.MaxSize))
 	}
-	if o.Size != 0 && (o.Size < d.Size() || o.Size%512 != 0) {
-		return nil, fmt.Errorf("disk size %s: the disk already has %s; choose a larger size that is a multiple of 512 bytes", image.Bytes(o.Size), image.Bytes(d.Size()))
+	if o.Size != 0 && (o.Size < d.size || o.Size%512 != 0) {
+		return nil, fmt.Errorf("disk size %s: the disk already has %s; choose a larger size that is a multiple of 512 bytes", image.Bytes(o.Size), image.Bytes(d.size))
 	}
-	m := &image.Manifest{Kind: image.KindImport, Source: filepath.Base(o.File), DiskSize: max(o.Size, d.Size())}
+	m := &image.Manifest{Kind: image.KindImport, Source: filepath.Base(o.File), DiskSize: max(o.Size, d.size)}
 	return o.Archive.Install(m, func(tmp string) error {
 		if err := in.examine(ctx, tmp, m); err != nil {
 			return err
 		}
 		for i, more := range in.disks[1:] {
-			if err := copyDisk(ctx, filepath.Join(tmp, image.DiskFile(i+1)), more.disk, more.Size(), o.Archive.Progress); err != nil {
+			if err := copyDisk(ctx, filepath.Join(tmp, image.DiskFile(i+1)), more, more.size, o.Archive.Progress); err != nil {
 				return fmt.Errorf("disk %s: %w", more.name, err)
 			}
 		}
@@ -111,101 +108,6 @@ func Import(ctx context.Context, o ImportOptions) (*image.Image, error) {
 		}
 		return copyDisk(ctx, filepath.Join(tmp, image.DiskName), d, m.DiskSize, o.Archive.Progress)
 	})
-}
-
-// openDisk tells qcow2 from raw.
-func openDisk(f *os.File) (disk, error) {
-	st, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if st.IsDir() {
-		return nil, errors.New("this is a directory: give a raw disk or qcow2 file")
-	}
-	size, err := f.Seek(0, io.SeekEnd) // also of block devices
-	if err != nil {
-		return nil, fmt.Errorf("%w: give a raw disk or qcow2 file", fileio.Why(err))
-	}
-	head := make([]byte, 512)
-	n, err := f.ReadAt(head, 0)
-	if err != nil && err != io.EOF {
-		return nil, fileio.Why(err)
-	}
-	head = head[:n]
-	if vma.Is(whole(f)) {
-		return nil, errBackup
-	}
-	switch format := unpack.Detect(head); format {
-	case unpack.Gzip, unpack.XZ, unpack.Zstd, unpack.Bzip2, unpack.LZ4, unpack.LZO:
-		return nil, fmt.Errorf("it is compressed with %s: unpack it first, with %s", format, format.Command())
-	case unpack.Zip, unpack.SevenZip, unpack.RAR:
-		return nil, fmt.Errorf("it is a %s archive: unpack it first, with %s", format, format.Command())
-	default: // no disk is distributed in the other formats
-	}
-	if other := otherDisk(head); other != nil {
-		other.file = f.Name()
-		return nil, other
-	}
-	if len(head) > 262 && string(head[257:262]) == "ustar" {
-		return nil, errOVA
-	}
-	size = withoutFooter(f, size)
-	if bytes.HasPrefix(head, []byte(qcow2.Magic)) {
-		return qcow2.Open(f, size)
-	}
-	return newRawDisk(f, size), checkDiskSize(size)
-}
-
-// withoutFooter is the size of a disk without what makes it a VHD of fixed size: a last
-// sector of its own.
-func withoutFooter(r io.ReaderAt, size int64) int64 {
-	b := make([]byte, 8)
-	if _, err := r.ReadAt(b, max(0, size-512)); size > 512 && err == nil && string(b) == "conectix" {
-		return size - 512
-	}
-	return size
-}
-
-// copyDisk writes what is not zero, and so leaves the holes.
-func copyDisk(ctx context.Context, name string, d disk, size int64, p image.Progress) (err error) {
-	f, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	t := p.Start("disk", d.Size())
-	defer t.Done()
-	const page = 64 << 10
-	b, zeros := make([]byte, 1<<20), make([]byte, page)
-	for at := int64(0); at < d.Size(); at += int64(len(b)) {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		next, err := skipHole(d, at)
-		if err != nil {
-			return err
-		}
-		t.Add(next - at)
-		at = next
-		part := b[:min(int64(len(b)), d.Size()-at)]
-		if _, err := d.ReadAt(part, at); err != nil && err != io.EOF {
-			return err
-		}
-		for i := 0; i < len(part); i += page {
-			piece := part[i:min(len(part), i+page)]
-			if bytes.Equal(piece, zeros[:len(piece)]) {
-				continue
-			}
-			if _, err := f.WriteAt(piece, at+int64(i)); err != nil {
-				return fmt.Errorf("%w: free some space, or choose another directory", err)
-			}
-		}
-		t.Add(int64(len(part)))
-	}
-	if err := f.Truncate(size); err != nil {
-		return fmt.Errorf("%w: choose a directory on a file system that holds files of %s", err, image.Bytes(size))
-	}
-	return part.Sectors512(f, size)
 }
 
 // chooseBoot finds out what starts the disk.

@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"bufio"
 	"cmp"
 	"compress/gzip"
 	"context"
@@ -16,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/image"
 	"tandem/internal/image/internal/fileio"
 	"tandem/internal/image/qcow2"
@@ -25,7 +27,7 @@ import (
 // What is imported is a bare disk, a machine's description with its disks beside it, a Proxmox backup, or an OVA: a tar
 // archive of a description and disks. A member of an archive is unpacked only under a name of our own.
 
-// importedDisk is a disk to import, with its name for people.
+// importedDisk is a disk that the sandbox examines, with its name for people.
 type importedDisk struct {
 	disk
 	name string
@@ -43,7 +45,7 @@ func devices(disks []importedDisk) (list []*io.SectionReader) {
 type importing struct {
 	*ImportOptions
 	def   vmdef.Machine // empty for a bare disk
-	disks []importedDisk
+	disks []storedDisk
 	undo  []func()
 
 	checksums checksums         // nil without a manifest
@@ -62,15 +64,14 @@ func (in *importing) open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("disk %s: %w: give a raw disk or qcow2 file, or a machine's description", in.File, fileio.Why(err))
 	}
-	head := make([]byte, 64<<10)
-	n, _ := f.ReadAt(head, 0) // openDisk reports what is wrong with the file
-	switch _, err = openDisk(f); {
-	case errors.Is(err, errBackup):
+	id, _ := identify(ctx, f) // openGiven reports what is wrong with the file
+	switch {
+	case id.Kind == backupFile:
 		err = in.openBackup(ctx, f)
-	case errors.Is(err, errOVA):
+	case id.Kind == tarFile:
 		err = in.openOVA(ctx, f)
-	case vmdef.Is(head[:n]):
-		if err = cmp.Or(in.readDescription(whole(f)), in.readChecksumsBeside(ctx)); err == nil {
+	case id.Describes:
+		if err = cmp.Or(in.readDescription(ctx, whole(f)), in.readChecksumsBeside(ctx)); err == nil {
 			err = in.openDescribed(ctx, directory{name: filepath.Dir(in.File)})
 		}
 	case in.Machine != "":
@@ -96,21 +97,30 @@ func (in *importing) openFile(name string) (*os.File, error) {
 	return f, err
 }
 
-func (in *importing) readDescription(r io.Reader) error {
+func (in *importing) readDescription(ctx context.Context, r io.Reader) error {
 	b, err := io.ReadAll(io.LimitReader(r, vmdef.MaxSize+1))
 	if err != nil {
 		return fileio.Why(err)
 	}
-	def, err := vmdef.Parse(b, in.Machine)
+	in.def, err = parseDescription.Run(ctx, description{b, in.Machine})
+	return err
+}
+
+type description struct {
+	Text   []byte
+	Choice string
+}
+
+var parseDescription = sandbox.Define("description", func(d description, _ []*io.SectionReader) (none vmdef.Machine, _ error) {
+	def, err := vmdef.Parse(d.Text, d.Choice)
 	if errors.As(err, new(*vmdef.ChoiceError)) {
-		return fmt.Errorf("%w: choose one with --vm", err)
+		return none, fmt.Errorf("%w: choose one with --vm", err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: correct the description, or import the machine's disks without it", err)
+		return none, fmt.Errorf("%w: correct the description, or import the machine's disks without it", err)
 	}
-	in.def = *def
-	return nil
-}
+	return *def, nil
+})
 
 // readChecksumsBeside reads the manifest of an OVF file that is not in an archive.
 func (in *importing) readChecksumsBeside(ctx context.Context) error {
@@ -123,7 +133,7 @@ func (in *importing) readChecksumsBeside(ctx context.Context) error {
 	if s == nil {
 		return err
 	}
-	return in.readChecksums(s)
+	return in.readChecksums(ctx, s)
 }
 
 func checkDiskCount(n int) error {
@@ -170,11 +180,12 @@ func (in *importing) addGiven(ctx context.Context, name string) error {
 	}
 	in.oldNames[dir.identify(base)] = full
 	s := &source{f, dir, base, full}
-	if err := in.checkNeighbours(s, false); err != nil {
+	if err := in.checkNeighbours(ctx, s, false); err != nil {
 		return err
 	}
 	d, err := in.plain(ctx, s, false)
-	in.disks = append(in.disks, importedDisk{d, base})
+	d.name = base
+	in.disks = append(in.disks, d)
 	return err
 }
 
@@ -196,7 +207,7 @@ func (in *importing) openDescribed(ctx context.Context, c container) error {
 
 func (in *importing) addDescribed(ctx context.Context, c container, d vmdef.Disk) error {
 	if d.Name == "" {
-		in.disks = append(in.disks, importedDisk{blankDisk(d.Size), "a blank disk"})
+		in.disks = append(in.disks, storedRaw(blankDisk(d.Size), "a blank disk"))
 		return checkDiskSize(d.Size)
 	}
 	ambiguous := slices.ContainsFunc(in.def.Disks, func(e vmdef.Disk) bool { return e.Name != d.Name && baseName(e.Name) == baseName(d.Name) })
@@ -209,7 +220,7 @@ func (in *importing) addDescribed(ctx context.Context, c container, d vmdef.Disk
 		err = c.lacks(baseName(d.Name))
 	}
 	if err == nil {
-		err = in.checkNeighbours(s, true)
+		err = in.checkNeighbours(ctx, s, true)
 	}
 	if err == nil && d.Gzip {
 		s.File, err = in.gunzip(ctx, s.File, d.Size)
@@ -217,48 +228,58 @@ func (in *importing) addDescribed(ctx context.Context, c container, d vmdef.Disk
 	if err != nil {
 		return err
 	}
-	found := importedDisk{name: fmt.Sprintf("%.200q", s.path)}
+	var found storedDisk
 	if d.Raw && !d.Overlay && path.Ext(s.path) != ".qcow2" {
-		found.disk, err = openRaw(s.File)
+		found, err = openRaw(s.File)
 	} else {
-		found.disk, err = in.plain(ctx, s, d.Overlay)
+		found, err = in.plain(ctx, s, d.Overlay)
 	}
+	found.name = fmt.Sprintf("%.200q", s.path)
 	in.disks = append(in.disks, found)
 	return err
 }
 
 // gunzip unpacks a disk's file, which may be a little larger than the disk's capacity.
 func (in *importing) gunzip(ctx context.Context, f *os.File, capacity int64) (*os.File, error) {
-	z, err := gzip.NewReader(f)
+	from, err := contentOf(f)
 	if err != nil {
-		return nil, fmt.Errorf("it is described as compressed, but gzip can't read it (%w): export the machine again", err)
+		return nil, err
+	}
+	to, err := in.temporaryFile()
+	if err != nil {
+		return nil, err
 	}
 	capacity = min(cmp.Or(capacity, qcow2.MaxSize), qcow2.MaxSize)
-	return in.unpack(ctx, z, capacity+capacity/8+16<<20)
+	limit := capacity + capacity/8 + 16<<20
+	return to, gunzipFile.Run(ctx, limit, from, sandbox.Target{File: to, Size: limit + 1})
 }
 
-// unpack writes at most limit bytes to a temporary file that has a directory to itself.
-func (in *importing) unpack(ctx context.Context, r io.Reader, limit int64) (*os.File, error) {
+var gunzipFile = sandbox.DefineCopy("gunzip", func(limit int64, from *io.SectionReader, to []io.WriterAt) error {
+	z, err := gzip.NewReader(bufio.NewReaderSize(from, 1<<20))
+	if err != nil {
+		return fmt.Errorf("it is described as compressed, but gzip can't read it (%w): export the machine again", err)
+	}
+	switch _, err := io.CopyN(io.NewOffsetWriter(to[0], 0), z, limit+1); err {
+	case io.EOF:
+		return nil
+	case nil:
+		return errors.New("it unpacks to more than the disk's capacity: export the machine again")
+	default:
+		return fmt.Errorf("unpack it: %w", err)
+	}
+})
+
+// temporaryFile makes a file that has a directory to itself.
+func (in *importing) temporaryFile() (*os.File, error) {
 	dir, err := in.temporary()
 	if err != nil {
 		return nil, err
 	}
-	name := filepath.Join(dir, "unpacked")
-	err = fileio.WriteTo(name, func(w io.Writer) error {
-		for size := int64(0); size <= limit; {
-			n, err := io.CopyN(w, r, 4<<20)
-			if size += n; err == io.EOF && size <= limit {
-				return nil
-			} else if err := cmp.Or(ctx.Err(), err); err != nil && err != io.EOF {
-				return fmt.Errorf("unpack it: %w", fileio.Why(err))
-			}
-		}
-		return errors.New("it unpacks to more than the disk's capacity: export the machine again")
-	})
-	if err != nil {
-		return nil, err
+	f, err := os.Create(filepath.Join(dir, "unpacked"))
+	if err == nil {
+		in.undo = append(in.undo, func() { f.Close() })
 	}
-	return in.openFile(name)
+	return f, err
 }
 
 // bootDiskFirst moves the disk that boots to the front, where tandem looks for it. If the description does not
@@ -266,8 +287,8 @@ func (in *importing) unpack(ctx context.Context, r io.Reader, limit int64) (*os.
 func (in *importing) bootDiskFirst(ctx context.Context) {
 	i := slices.IndexFunc(in.def.Disks, func(d vmdef.Disk) bool { return d.Boot })
 	if i < 0 && len(in.disks) > 1 {
-		i = slices.IndexFunc(in.disks, func(d importedDisk) bool {
-			boots, _ := canBoot.Run(ctx, struct{}{}, io.NewSectionReader(d, 0, d.Size())) // examine reports a sandbox that fails
+		i = slices.IndexFunc(in.disks, func(d storedDisk) bool {
+			boots, _ := canBoot.Run(ctx, d.isQcow2, d.content()) // examine reports a sandbox that fails
 			return boots
 		})
 	}

@@ -3,22 +3,14 @@
 package importer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
-	"strings"
-
-	"tandem/internal/image/qcow2"
-	"tandem/internal/image/vmdef"
 )
 
 // A disk may consist of several files: an overlay has a base, and a VMDK descriptor has extents. qemu-img would follow
@@ -61,43 +53,43 @@ type staging struct {
 
 // stack prepares a file and its bases. An empty format is found out from the file's first bytes.
 func (t *staging) stack(ctx context.Context, s *source, format string, depth int) (*layer, error) {
-	head := readSome(s, 0, maxDescriptor)
-	l := &layer{Format: cmp.Or(format, formatOf(head))}
-	h, err := readHeader(s, l.Format, head)
+	content, err := contentOf(s.File)
 	if err != nil {
 		return nil, err
 	}
-	if lineageOf(s, l.Format, h).differencing {
-		return nil, errDifferencing
+	h, err := readReferences.Run(ctx, format, content)
+	if err != nil {
+		return nil, err
 	}
-	if h.descriptor != nil {
+	l := &layer{Format: h.Format}
+	if h.Descriptor != nil {
 		l.File.Name, err = t.copyDescriptor(ctx, s, h)
 	} else {
 		l.File.Name, err = t.link(s)
 	}
-	if err != nil || h.base == "" {
+	if err != nil || h.Base.Decoded == "" {
 		return l, err
 	}
 	if depth == maxLayers {
 		return nil, fmt.Errorf("it has more than %d overlays on top of each other: %s", maxLayers, plainCopy)
 	}
-	oldName := slashed(h.decode(h.base))
+	oldName := slashed(h.Base.Decoded)
 	if !path.IsAbs(oldName) {
 		oldName = path.Join(path.Dir(s.oldName), oldName)
 	}
-	base, err := t.need(ctx, s, h, h.base, oldName)
+	base, err := t.need(ctx, s, h.Base, oldName)
 	if err != nil {
 		return nil, err
 	}
 	t.Archive.Progress.Note(fmt.Sprintf("%.200q is an overlay on %.200q", s.path, base.path))
-	l.Base, err = t.stack(ctx, base, h.baseFormat, depth+1)
+	l.Base, err = t.stack(ctx, base, h.BaseFormat, depth+1)
 	return l, err
 }
 
 // need opens a file that another refers to.
-func (t *staging) need(ctx context.Context, s *source, h header, name, oldName string) (*source, error) {
-	dir, decoded := path.Dir(s.path), h.decode(name)
-	found, err := t.find(ctx, s.container, append(places(dir, decoded, true), places(dir, name, true)...), oldName)
+func (t *staging) need(ctx context.Context, s *source, name oldPath, oldName string) (*source, error) {
+	dir, decoded := path.Dir(s.path), name.Decoded
+	found, err := t.find(ctx, s.container, append(places(dir, decoded, true), places(dir, string(name.Stored), true)...), oldName)
 	if found == nil && err == nil {
 		err = fmt.Errorf("it needs %.200q, which is not in the same directory: copy that file there, or %s", decoded, plainCopy)
 	}
@@ -117,24 +109,27 @@ func (t *staging) link(s *source) (string, error) {
 }
 
 // copyDescriptor writes a VMDK descriptor in which links take the place of the extents.
-func (t *staging) copyDescriptor(ctx context.Context, s *source, h header) (name string, err error) {
-	text := vmdkExtent.ReplaceAllFunc(h.descriptor, func(line []byte) []byte {
-		m, link := vmdkExtent.FindSubmatch(line), ""
-		if err == nil {
-			link, err = t.linkExtent(ctx, s, h, string(m[2]))
+func (t *staging) copyDescriptor(ctx context.Context, s *source, h references) (string, error) {
+	var text []byte
+	for _, piece := range h.Descriptor {
+		if text = append(text, piece.Text...); piece.Extent != nil {
+			link, err := t.linkExtent(ctx, s, *piece.Extent)
+			if err != nil {
+				return "", err
+			}
+			text = append(text, link...)
 		}
-		return slices.Concat(m[1], []byte(link))
-	})
-	name = t.newName()
-	return name, cmp.Or(err, os.WriteFile(filepath.Join(t.dir, name), text, 0o600))
+	}
+	name := t.newName()
+	return name, os.WriteFile(filepath.Join(t.dir, name), text, 0o600)
 }
 
-func (t *staging) linkExtent(ctx context.Context, s *source, h header, name string) (string, error) {
+func (t *staging) linkExtent(ctx context.Context, s *source, name oldPath) (string, error) {
 	if t.files > maxExtents {
 		return "", fmt.Errorf("it consists of more than %d files: %s", maxExtents, plainCopy)
 	}
 	// Descriptors share bases, but never extents.
-	extent, err := t.need(ctx, s, h, name, fmt.Sprintf("%s of %s", h.decode(name), s.oldName))
+	extent, err := t.need(ctx, s, name, fmt.Sprintf("%s of %s", name.Decoded, s.oldName))
 	if err != nil {
 		return "", err
 	}
@@ -143,63 +138,4 @@ func (t *staging) linkExtent(ctx context.Context, s *source, h header, name stri
 		return "", fmt.Errorf("its extent %.200q refers to further files: %s", extent.path, plainCopy)
 	}
 	return t.link(extent)
-}
-
-// header is what a disk's file says about other files.
-type header struct {
-	base, baseFormat string
-	descriptor       []byte // of a VMDK whose data is in other files
-	text             []byte // that declares the encoding of the names
-}
-
-func (h header) decode(name string) string { return string(vmdef.Decode([]byte(name), h.text)) }
-
-func readHeader(s *source, format string, head []byte) (header, error) {
-	switch format {
-	case "qcow2":
-		name, baseFormat, err := qcow2.Backing(head)
-		return header{base: name, baseFormat: baseFormat}, err
-	case "vmdk":
-		return readVMDK(s, head)
-	case "raw", "vpc", "vhdx", "vdi", "parallels":
-	default:
-		return header{}, fmt.Errorf("it needs a disk in the format %.20q: %s", format, plainCopy)
-	}
-	return header{}, nil
-}
-
-func readVMDK(s *source, head []byte) (h header, err error) {
-	const atDescriptor = 28
-	switch h.text = head; {
-	case bytes.HasPrefix(head, []byte("KDMV")) && len(head) >= atDescriptor+8:
-		h.text = readSome(s, int64(binary.LittleEndian.Uint64(head[atDescriptor:])<<9), maxDescriptor)
-	case bytes.HasPrefix(head, []byte("COWD")):
-		h.text = readSome(s, 512, maxDescriptor)
-	}
-	h.text, _, _ = bytes.Cut(h.text, []byte{0})
-	if vmdkKey.Match(h.text) {
-		return h, errors.New("it is encrypted, and only VMware can read it: decrypt the machine there, and copy it again")
-	}
-	if onlyDescribes(head) || !bytes.HasPrefix(head, []byte("KDMV")) && !bytes.HasPrefix(head, []byte("COWD")) {
-		if h.descriptor = h.text; !strings.HasPrefix(string(h.text), "#") { // qemu-img must not take the copy for anything else
-			h.descriptor = append([]byte("#\n"), h.text...)
-		}
-	}
-	if m := vmdkParent.FindSubmatch(h.text); m != nil {
-		h.base, h.baseFormat = string(m[1]), "vmdk"
-	}
-	return h, nil
-}
-
-// onlyDescribes reports whether a file is a sparse VMDK without a capacity, whose data is where its descriptor says.
-func onlyDescribes(head []byte) bool {
-	const atCapacity = 12
-	return bytes.HasPrefix(head, []byte("KDMV")) && len(head) >= atCapacity+8 && binary.LittleEndian.Uint64(head[atCapacity:]) == 0
-}
-
-// readSome returns as many bytes from an offset as a file has, up to a limit.
-func readSome(s *source, at int64, limit int) []byte {
-	b := make([]byte, limit)
-	n, _ := s.ReadAt(b, at) // whoever reads the disk reports errors
-	return b[:n]
 }

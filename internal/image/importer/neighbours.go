@@ -4,14 +4,18 @@ package importer
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+
+	"tandem/internal/base/sandbox"
 )
 
 // After a snapshot, the file with the familiar name holds the disk as it was then, and the guest writes to an overlay.
@@ -34,55 +38,87 @@ var (
 type neighbour struct {
 	path string
 	lineage
-	extents []string // the file names of a VMDK descriptor's data
+	Extents []string // the file names of a VMDK descriptor's data
 }
 
 // neighbours are those of one directory.
 type neighbours []*neighbour
 
 // neighboursOf reads the headers of the files around one in a directory. It returns the file's own too.
-func neighboursOf(s *source) (own *neighbour, all neighbours) {
-	own = readNeighbour(s)
-	dir, ok := s.container.(directory)
-	if !ok {
-		return own, nil
+func neighboursOf(ctx context.Context, s *source) (own *neighbour, all neighbours, _ error) {
+	content, err := contentOf(s.File)
+	if err != nil {
+		return nil, nil, err
 	}
-	for _, sub := range []string{path.Dir(s.path), path.Join(path.Dir(s.path), snapshotsDir)} {
-		entries, _ := fs.ReadDir(os.DirFS(dir.name), sub) // a directory that can't be listed shows no overlay
-		for _, e := range entries[:min(len(entries), maxNeighbours)] {
-			if name := path.Join(sub, e.Name()); name != s.path {
-				all = all.with(dir, name)
+	paths, files := []string{s.path}, []*io.SectionReader{content}
+	if dir, ok := s.container.(directory); ok {
+		for _, name := range dir.around(s.path) {
+			full := dir.identify(name)
+			if st, err := os.Stat(full); err == nil && st.Mode().IsRegular() {
+				paths, files = append(paths, name), append(files, io.NewSectionReader(closedFile(full), 0, st.Size()))
 			}
 		}
 	}
+	found, err := readNeighbours.Run(ctx, struct{}{}, files...)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, name := range paths {
+		n := found[i]
+		if n.path = name; i == 0 {
+			own = &n
+		} else if n.belongsToOthers() {
+			all = append(all, &n)
+		}
+	}
 	for _, n := range all {
-		if n.baseName == "" && n.baseID == "" && all.descriptorOf(n) == nil {
+		if n.BaseName == "" && n.BaseID == "" && all.descriptorOf(n) == nil {
 			n.guessBase()
 		}
 	}
-	return own, all
+	return own, all, nil
 }
 
-// with adds a file if it is a regular one that belongs to others.
-func (all neighbours) with(dir directory, name string) neighbours {
-	full := dir.identify(name)
-	if st, err := os.Stat(full); err != nil || !st.Mode().IsRegular() {
-		return all
+// around lists the other files in a file's directory, and those in its subdirectory for snapshots.
+func (d directory) around(file string) (names []string) {
+	for _, sub := range []string{path.Dir(file), path.Join(path.Dir(file), snapshotsDir)} {
+		entries, _ := fs.ReadDir(os.DirFS(d.name), sub) // a directory that can't be listed shows no overlay
+		for _, e := range entries[:min(len(entries), maxNeighbours)] {
+			if name := path.Join(sub, e.Name()); name != file {
+				names = append(names, name)
+			}
+		}
 	}
-	f, err := os.Open(full)
+	return names
+}
+
+// closedFile is the path of a file that is opened for each read, because a directory may have too many to keep open.
+type closedFile string
+
+func (name closedFile) ReadAt(b []byte, at int64) (int, error) {
+	f, err := os.Open(string(name))
 	if err != nil {
-		return all
+		return 0, err
 	}
 	defer f.Close()
-	n := readNeighbour(&source{File: f, path: name})
-	if n.baseName+n.baseID == "" && n.extents == nil && !vmwareDelta.MatchString(name) && !hyperVCheckpoint.MatchString(name) {
-		return all
-	}
-	return append(all, n)
+	return f.ReadAt(b, at)
 }
 
-func readNeighbour(s *source) *neighbour {
-	n, format := &neighbour{path: s.path}, formatOf(readSome(s, 0, 512))
+func (n *neighbour) belongsToOthers() bool {
+	return n.BaseName+n.BaseID != "" || n.Extents != nil || vmwareDelta.MatchString(n.path) || hyperVCheckpoint.MatchString(n.path)
+}
+
+// readNeighbours answers by the index of each file, and without the paths.
+var readNeighbours = sandbox.Define("neighbours", func(_ struct{}, files []*io.SectionReader) (map[int]neighbour, error) {
+	found := map[int]neighbour{}
+	for i, f := range files {
+		found[i] = readNeighbour(f)
+	}
+	return found, nil
+})
+
+func readNeighbour(s *io.SectionReader) (n neighbour) {
+	format := formatOf(readSome(s, 0, 512))
 	var h header
 	switch format {
 	case "qcow2", "vmdk":
@@ -92,7 +128,7 @@ func readNeighbour(s *source) *neighbour {
 	}
 	n.lineage = lineageOf(s, format, h)
 	for _, m := range vmdkExtent.FindAllSubmatch(h.descriptor, maxExtents) {
-		n.extents = append(n.extents, baseName(h.decode(string(m[2]))))
+		n.Extents = append(n.Extents, baseName(h.decode(string(m[2]))))
 	}
 	return n
 }
@@ -100,9 +136,9 @@ func readNeighbour(s *source) *neighbour {
 // guessBase takes the base from the file's name, if that is a snapshot's.
 func (n *neighbour) guessBase() {
 	if m := vmwareDelta.FindStringSubmatch(n.name()); m != nil {
-		n.baseName, n.differencing = m[1]+".vmdk", true
+		n.BaseName, n.Differencing = m[1]+".vmdk", true
 	} else if m := hyperVCheckpoint.FindStringSubmatch(n.name()); m != nil {
-		n.baseName, n.differencing = m[1]+"."+m[2], true
+		n.BaseName, n.Differencing = m[1]+"."+m[2], true
 	}
 }
 
@@ -110,7 +146,7 @@ func (n *neighbour) name() string { return path.Base(n.path) }
 
 // descriptorOf returns the VMDK descriptor that has a file as an extent, or nil.
 func (all neighbours) descriptorOf(extent *neighbour) *neighbour {
-	if i := slices.IndexFunc(all, func(n *neighbour) bool { return slices.Contains(n.extents, extent.name()) }); i >= 0 {
+	if i := slices.IndexFunc(all, func(n *neighbour) bool { return slices.Contains(n.Extents, extent.name()) }); i >= 0 {
 		return all[i]
 	}
 	return nil
@@ -118,10 +154,10 @@ func (all neighbours) descriptorOf(extent *neighbour) *neighbour {
 
 // liesOn reports whether a file is an overlay on another.
 func (n *neighbour) liesOn(base *neighbour) bool {
-	if n.baseID != "" && base.id != "" {
-		return n.baseID == base.id
+	if n.BaseID != "" && base.ID != "" {
+		return n.BaseID == base.ID
 	}
-	return n.baseName != "" && strings.EqualFold(baseName(n.baseName), base.name())
+	return n.BaseName != "" && strings.EqualFold(baseName(n.BaseName), base.name())
 }
 
 // isSnapshotOf tells an overlay that continues its base's machine from a linked clone, which is another machine.
@@ -129,7 +165,7 @@ func (n *neighbour) liesOn(base *neighbour) bool {
 func (n *neighbour) isSnapshotOf(base *neighbour) bool {
 	stem := strings.TrimSuffix(base.name(), path.Ext(base.name()))
 	rest, named := strings.CutPrefix(n.name(), stem)
-	return n.differencing || named && strings.IndexAny(rest, ".-_@") == 0 || vmwareSnapshot.MatchString(n.name()) || path.Base(path.Dir(n.path)) == snapshotsDir
+	return n.Differencing || named && strings.IndexAny(rest, ".-_@") == 0 || vmwareSnapshot.MatchString(n.name()) || path.Base(path.Dir(n.path)) == snapshotsDir
 }
 
 // newest returns the ends of the chains of overlays that begin with the given ones.
@@ -167,21 +203,24 @@ func (all neighbours) String() string {
 
 // checkNeighbours refuses a file that is only a part of a disk, and a disk that the user has named while a snapshot
 // of it has newer data. Other overlays on the disk are listed. A description is trusted to name the current file.
-func (in *importing) checkNeighbours(s *source, described bool) error {
-	own, all := neighboursOf(s)
+func (in *importing) checkNeighbours(ctx context.Context, s *source, described bool) error {
+	own, all, err := neighboursOf(ctx, s)
+	if err != nil {
+		return err
+	}
 	descriptor := all.descriptorOf(own)
 	switch {
-	case descriptor != nil && (descriptor.baseName != "" || len(descriptor.extents) > 1):
+	case descriptor != nil && (descriptor.BaseName != "" || len(descriptor.Extents) > 1):
 		return fmt.Errorf("it is only a part of a VMware disk: import %s instead", all.newest(neighbours{descriptor}))
-	case descriptor == nil && own.baseName == "" && vmwareDelta.MatchString(own.name()):
+	case descriptor == nil && own.BaseName == "" && vmwareDelta.MatchString(own.name()):
 		return errExtent
 	}
 	base := cmp.Or(descriptor, own)
 	overlays := all.where(func(n *neighbour) bool { return n.liesOn(base) || n.liesOn(own) })
 	snapshots := all.newest(overlays.where(func(n *neighbour) bool { return n.isSnapshotOf(base) }))
-	if len(snapshots) > 0 && !described && !in.IgnoreOverlays && !own.differencing {
+	if len(snapshots) > 0 && !described && !in.IgnoreOverlays && !own.Differencing {
 		advice := "import that file instead"
-		if slices.ContainsFunc(snapshots, func(n *neighbour) bool { return n.differencing }) {
+		if slices.ContainsFunc(snapshots, func(n *neighbour) bool { return n.Differencing }) {
 			advice = mergeAdvice
 		} else if len(snapshots) > 1 {
 			advice = "import the machine's description, or the one of these that it names"

@@ -15,7 +15,7 @@ import (
 	"strconv"
 	"strings"
 
-	"tandem/internal/image/internal/fileio"
+	"tandem/internal/base/sandbox"
 	"tandem/internal/image/vmdef"
 )
 
@@ -25,16 +25,16 @@ const maxMembers = 1000
 // openOVA reads an archive's descriptor, and unpacks its disks. If the archive has no
 // descriptor that lists disks, its machine has all files that are named like disks.
 func (in *importing) openOVA(ctx context.Context, f *os.File) error {
-	members, names, err := tarMembers(f)
+	members, names, err := tarMembers(ctx, f)
 	if err != nil {
 		return err
 	}
 	for _, file := range []struct {
 		ext  string
-		read func(io.Reader) error
+		read func(context.Context, io.Reader) error
 	}{{".ovf", in.readDescription}, {".mf", in.readChecksums}} {
 		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(path.Ext(n), file.ext) }); i >= 0 {
-			if err := file.read(members[names[i]]); err != nil {
+			if err := file.read(ctx, members[names[i]]); err != nil {
 				return fmt.Errorf("%.200q: %w", names[i], err)
 			}
 		}
@@ -65,7 +65,11 @@ func (a archive) identify(name string) string {
 }
 
 func (a archive) open(ctx context.Context, name string) (*os.File, error) {
-	return a.in.unpack(ctx, whole(a.members[name]), a.members[name].Size())
+	f, err := a.in.temporaryFile()
+	if err != nil {
+		return nil, err
+	}
+	return f, cmp.Or(copyData(ctx, f, a.members[name]), f.Truncate(a.members[name].Size()))
 }
 
 func (archive) lacks(string) error {
@@ -73,29 +77,43 @@ func (archive) lacks(string) error {
 }
 
 // tarMembers returns the regular files of an archive, by their paths and by their file names, and lists the paths.
-func tarMembers(f *os.File) (members map[string]*io.SectionReader, names []string, err error) {
-	st, err := f.Stat()
+func tarMembers(ctx context.Context, f *os.File) (members map[string]*io.SectionReader, names []string, _ error) {
+	all, err := contentOf(f)
 	if err != nil {
-		return nil, nil, fileio.Why(err)
+		return members, names, err
 	}
-	all := io.NewSectionReader(f, 0, st.Size())
+	list, err := listTar.Run(ctx, struct{}{}, all)
 	members = map[string]*io.SectionReader{}
+	for _, m := range list {
+		name := string(m.Path)
+		members[name], names = io.NewSectionReader(f, m.Offset, min(m.Size, all.Size())), append(names, name)
+		members[path.Base(name)] = cmp.Or(members[path.Base(name)], members[name])
+	}
+	return members, names, err
+}
+
+type tarMember struct {
+	Path         []byte // need not be UTF-8
+	Offset, Size int64
+}
+
+var listTar = sandbox.Define("tar", func(_ struct{}, files []*io.SectionReader) (list []tarMember, _ error) {
+	all := files[0]
 	for t, count := tar.NewReader(all), 0; count <= maxMembers; count++ {
 		h, err := t.Next()
 		if err == io.EOF {
-			return members, names, nil
+			return list, nil
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("it is a damaged tar archive (%w): fetch it again", err)
+			return nil, fmt.Errorf("it is a damaged tar archive (%w): fetch it again", err)
 		}
 		if h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"]+h.PAXRecords["GNU.sparse.size"] != "" {
-			return nil, nil, errors.New("it is a tar archive with sparse files, which an OVA may not have: unpack it with tar -xf, and import the description or the disk in it")
+			return nil, errors.New("it is a tar archive with sparse files, which an OVA may not have: unpack it with tar -xf, and import the description or the disk in it")
 		}
 		if name := path.Clean(h.Name); h.Typeflag == tar.TypeReg && !strings.HasPrefix(path.Base(name), "._") { // macOS adds those
 			at, _ := all.Seek(0, io.SeekCurrent)
-			members[name], names = io.NewSectionReader(f, at, h.Size), append(names, name)
-			members[path.Base(name)] = cmp.Or(members[path.Base(name)], members[name])
+			list = append(list, tarMember{[]byte(name), at, h.Size})
 		}
 	}
-	return nil, nil, fmt.Errorf("it is a tar archive with more than %d files, and so no OVA: unpack it with tar -xf, and import the disk in it", maxMembers)
-}
+	return nil, fmt.Errorf("it is a tar archive with more than %d files, and so no OVA: unpack it with tar -xf, and import the disk in it", maxMembers)
+})

@@ -37,9 +37,9 @@ type rawDisk struct {
 func newRawDisk(f *os.File, size int64) rawDisk { return rawDisk{io.NewSectionReader(f, 0, size), f} }
 
 // openRaw takes a file for a raw disk whatever its first bytes are, because its guest may have written any format's header.
-func openRaw(f *os.File) (disk, error) {
+func openRaw(f *os.File) (storedDisk, error) {
 	size, err := f.Seek(0, io.SeekEnd)
-	return newRawDisk(f, size), cmp.Or(err, checkDiskSize(size))
+	return storedRaw(newRawDisk(f, size), ""), cmp.Or(err, checkDiskSize(size))
 }
 
 func (d rawDisk) NextData(off int64) (int64, error) {
