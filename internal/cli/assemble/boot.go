@@ -4,6 +4,7 @@ package assemble
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,8 +16,10 @@ import (
 	"tandem/internal/base/sandbox"
 	"tandem/internal/cluster/vmspec"
 	"tandem/internal/host"
+	"tandem/internal/host/bootload"
 	"tandem/internal/host/process"
 	"tandem/internal/image"
+	"tandem/internal/image/boot"
 	"tandem/internal/image/importer"
 	"tandem/internal/machine"
 	"tandem/internal/machine/core"
@@ -100,24 +103,29 @@ func (v *Settings) boot(out *VM, img *image.Image) error {
 			return err
 		}
 	}
-	initrd = v.useUnified(out, img, kernel, initrd)
-	var err error
-	name := v.Spec.Kernel
-	switch ram := out.Config.RAM; {
-	case v.ELF != "":
-		name = v.ELF
-		out.Program, err = loader.ELF(ram, elf)
-		out.Config.Boot = out.Program.Boot
-	case v.Spec.Firmware != "":
-		out.Config.Boot, err = loader.Firmware(ram, firmware, kernel, initrd)
-		if next := (loader.NextError{}); !errors.As(err, &next) {
-			name = v.Spec.Firmware
+	if v.ELF != "" {
+		var err error
+		if out.Program, err = loader.ELF(out.Config.RAM, elf); err != nil {
+			return fmt.Errorf("%s: %w", v.ELF, err)
 		}
-	default:
-		out.Config.Arch, out.Config.Boot, err = loader.Linux(ram, kernel, initrd)
+		out.Config.Boot = out.Program.Boot
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+	// A built-in initrd replaces an image's, which was made for another kernel, but not --initrd.
+	loaded, err := bootload.Load(context.Background(), bootload.Request{Firmware: firmware, Kernel: kernel, Initrd: initrd,
+		RAM: out.Config.RAM, PreferBuiltIn: img != nil && v.Spec.Initrd == img.Initrd})
+	switch {
+	case loaded.KernelFailed:
+		return fmt.Errorf("%s: %w", v.Spec.Kernel, err)
+	case err != nil:
+		return fmt.Errorf("%s: %w", cmp.Or(v.Spec.Firmware, v.Spec.Kernel), err)
+	case loaded.Args != "": // they come first, so that an image's arguments and --append override them
+		entry := boot.Entry{Args: loaded.Args}
+		out.Config.Append = strings.TrimSpace(entry.CommandLine() + " " + out.Config.Append)
+	}
+	out.Config.Arch, out.Config.Boot = loaded.Arch, loaded.Boot
+	for i, s := range loaded.Boot.Segments {
+		out.Config.Boot.Segments[i].Data = v.Files.Keep(s.Data)
 	}
 	return nil
 }
@@ -141,8 +149,8 @@ func GuestArch(s *client.Spec) string {
 	arch := core.RISCV64.String()
 	if s.Kernel != "" {
 		if kernel, err := ReadFile("kernel", s.Kernel, nil); err == nil {
-			a, _, _ := loader.Linux(machine.MaxRAM, kernel, nil)
-			arch = a.String()
+			loaded, _ := bootload.Load(context.Background(), bootload.Request{Kernel: kernel, RAM: machine.MaxRAM})
+			arch = loaded.Arch.String()
 		}
 	} else if s.Image != "" {
 		if img, err := OpenImage(s.Image); err == nil {

@@ -16,12 +16,13 @@ import (
 	"tandem/internal/core/replica"
 	"tandem/internal/core/world"
 	"tandem/internal/host"
+	"tandem/internal/host/bootload"
 	"tandem/internal/host/nbd"
 	"tandem/internal/host/site"
 	"tandem/internal/host/snapshot"
 	"tandem/internal/machine"
+	"tandem/internal/machine/core"
 	"tandem/internal/machine/event"
-	"tandem/internal/machine/loader"
 	"tandem/internal/services/filedisk"
 )
 
@@ -83,11 +84,14 @@ func (l *Loader) read(slot site.Slot, address string) (*Start, error) {
 
 // into has a machine start it.
 func (s *Start) into(cfg *machine.Config) error {
-	boot, err := loader.PC(cfg.RAM, s.Kernel, s.Initrd)
+	loaded, err := bootload.Load(context.Background(), bootload.Request{Kernel: s.Kernel, Initrd: s.Initrd, RAM: cfg.RAM})
+	if err == nil && loaded.Arch != core.AMD64 {
+		err = errors.New("it is not a kernel for amd64: install one in the guest")
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.Name, err)
 	}
-	cfg.Boot, cfg.Append = boot, s.Append
+	cfg.Boot, cfg.Append = loaded.Boot, s.Append
 	return nil
 }
 

@@ -53,9 +53,8 @@ func (v *VM) LoadVariables(store VariableStore, disks site.DiskDir) error {
 // addBootEntry lets a disk boot whose installer wrote its boot entry into the variables of another machine. If that
 // fails, the firmware still has its menu and reports what it can't boot, so errors are ignored.
 func (v *VM) addBootEntry(content []byte, disks site.DiskDir) {
-	store, err := efivars.Open(content)
 	i := slices.IndexFunc(v.Machine.Devices, func(d machine.Device) bool { return d.Kind == machine.DiskDevice && d.Capacity > 0 })
-	if err != nil || i < 0 || store.BootsAFile() {
+	if i < 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), readTime)
@@ -65,16 +64,22 @@ func (v *VM) addBootEntry(content []byte, disks site.DiskDir) {
 		return
 	}
 	defer func() { _ = disk.close() }()
-	if found, err := findEFILoader.Run(ctx, struct{}{}, io.NewSectionReader(disk, 0, int64(disk.size))); err == nil && found.Program != "" {
-		_ = store.AddBootEntry(found.Vendor, found.Program)
+	if changed, err := addEFILoader.Run(ctx, content, io.NewSectionReader(disk, 0, int64(disk.size))); err == nil {
+		copy(content, changed)
 	}
 }
 
-type efiLoader struct{ Vendor, Program string }
-
-var findEFILoader = sandbox.Define("efi-loader", func(_ struct{}, disks []*io.SectionReader) (l efiLoader, _ error) {
-	l.Vendor, l.Program, _ = boot.UnlistedEFILoader(disks[0], disks[0].Size())
-	return l, nil
+// addEFILoader returns the variables with a new boot entry, or nil if they need none. The guest has written them, like its disk.
+var addEFILoader = sandbox.Define("efi-loader", func(content []byte, disks []*io.SectionReader) ([]byte, error) {
+	store, err := efivars.Open(content)
+	if err != nil || store.BootsAFile() {
+		return nil, err
+	}
+	vendor, program, _ := boot.UnlistedEFILoader(disks[0], disks[0].Size())
+	if program == "" {
+		return nil, nil
+	}
+	return content, store.AddBootEntry(vendor, program)
 })
 
 // VariableFile is the VariableStore of a VM without a backup. The file holds the plain flash, as QEMU's

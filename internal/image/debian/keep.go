@@ -3,12 +3,15 @@
 package debian
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/image"
 	"tandem/internal/image/ext4"
 )
@@ -95,6 +98,11 @@ func mounted(disk string, size int64) bool {
 		return true
 	}
 	defer f.Close()
-	fs, err := ext4.OpenReader(f, size)
-	return err != nil || fs.Mounted
+	was, err := wasMounted.Run(context.Background(), struct{}{}, io.NewSectionReader(f, 0, size))
+	return err != nil || was
 }
+
+var wasMounted = sandbox.Define("was-mounted", func(_ struct{}, disks []*io.SectionReader) (bool, error) {
+	fs, err := ext4.OpenReader(disks[0], disks[0].Size())
+	return err == nil && fs.Mounted, err
+})

@@ -23,7 +23,9 @@ import (
 	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 	"tandem/internal/cluster/vmspec"
+	"tandem/internal/host/bootload"
 	"tandem/internal/image"
+	"tandem/internal/machine"
 	"tandem/internal/machine/core"
 )
 
@@ -210,11 +212,11 @@ func (bf *Finder) findFile(path string, keep bool) (found, error) {
 	if err != nil {
 		return found{}, err
 	}
-	arch, err := findArch.Run(context.Background(), bootFiles{Kernel: b})
-	if err != nil {
+	loaded, err := bootload.Load(context.Background(), bootload.Request{Kernel: b, RAM: machine.MaxRAM})
+	if err != nil && !loaded.KernelFailed { // a kernel that firmware starts need not be Linux
 		return found{}, err
 	}
-	f := found{Sum: fmt.Sprintf("%x", sha256.Sum256(b)), Arch: arch.String()}
+	f := found{Sum: fmt.Sprintf("%x", sha256.Sum256(b)), Arch: loaded.Arch.String()}
 	if keep {
 		err = bf.cache.cacheFile(f.Sum, func(put func(io.Reader) error) error { return put(bytes.NewReader(b)) })
 	}
@@ -240,9 +242,14 @@ func (bf *Finder) CheckBootFits(spec client.Spec) (checked bool, err error) {
 	if errors.Join(err1, err2, err3) != nil {
 		return false, nil
 	}
-	tooSmall, err := tryLoading.Run(context.Background(), bootFiles{firmware, kernel, initrd, uint64(spec.Memory)})
-	if err != nil || tooSmall == "" {
-		return err == nil, nil
+	files := bootload.Request{Firmware: firmware, Kernel: kernel, Initrd: initrd, RAM: uint64(spec.Memory)}
+	_, tooSmall := bootload.Load(context.Background(), files)
+	if tooSmall == nil {
+		return true, nil
+	}
+	files.RAM = machine.MaxRAM
+	if _, err := bootload.Load(context.Background(), files); err != nil { // no size would help
+		return false, nil
 	}
 	return true, api.Refuse("the VM could not boot: %s", tooSmall)
 }
