@@ -49,15 +49,10 @@ sequences: hooked ## random commands on real clusters while hosts go down and di
 tasks: hooked ## kills, power cuts and cancellations at every phase of every kind of task: CASES=regexp; as root
 	$(E2E)/commands -run 'TestTasksTrial/$(CASES)'
 
-# Finds the targets by itself. A failing input is in testdata/fuzz: keep it there as a test.
-# Go's fuzzer sometimes takes the end of its time for a failure, so a target that fails without such an input runs once more.
 FUZZTIME ?= 10s
-FUZZ_ONE = $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s $$dir
-#> computing FUZZTIME=3s: every decoder, device and file format
+#> computing FUZZTIME=2m: every decoder, device and file format
 fuzz: ## each fuzz target of the tree for FUZZTIME; FUZZ=words picks some
-	@grep -rno --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*$(if $(FUZZ),.*$(FUZZ))' . | sed 's|/[^/]*_test.go:[0-9]*:func | |' | sort -u | { n=0; failed=; while read dir target; do \
-		echo "$$dir $$target"; n=$$((n + 1)); $(FUZZ_ONE) || { test -z "$$(git status --porcelain $$dir/testdata)" && $(FUZZ_ONE); } || failed="$$failed $$target"; done; \
-		test -z "$$failed" || { echo "These targets failed:$$failed." | $(FOUND); exit 1; }; echo "None of $$n targets failed." | $(FOUND); }
+	GO=$(GO) test/fuzz.sh $(FUZZTIME) '$(FUZZ)'
 
 #> computing: tandem's own code, with [planted bugs](RELIABILITY.md#planted-bugs)
 mutants: ## plant known bugs, one at a time: the tests must find each; MUTANT=words picks some
