@@ -107,11 +107,11 @@ func TestSoak(t *testing.T) {
 		rec.save(t, out)
 		s.calm(rec.begin.Add(time.Duration(n+1) * time.Minute))
 	}
+	cancel()
 	acked, err := s.w.End()
 	if err != nil {
 		l.Fatalf("%v", err)
 	}
-	s.checkArchive(acked)
 	passes, err := s.w.C.Swap("passes", "0")
 	if err != nil || passes == "" {
 		l.Fatalf("the load on files was never done: %q, %v", passes, err)
@@ -119,8 +119,9 @@ func TestSoak(t *testing.T) {
 	if wrong, err := s.w.C.Swap("wrong", "0"); err != nil || wrong != "" {
 		l.Fatalf("%s passes of the load on files found damage, %v", wrong, err)
 	}
-	lab.Report(t, "%d failures in %.0f minutes lost none of %d acknowledged writes, %s passes over files found no damage, and each of %d epochs had one primary. A VM from the archive had the last write.",
+	lab.Report(t, "%d failures in %.0f minutes lost none of %d acknowledged writes, %s passes over files found no damage, and each of %d epochs had one primary.",
 		len(rec.marks), length.Minutes(), acked, passes, len(s.owners.of))
+	s.checkArchive(acked)
 }
 
 // startSoak returns when the VM is protected and archived, and its loads have begun.
@@ -147,6 +148,7 @@ func startSoak(t *testing.T) *hostKiller {
 
 // checkArchive makes a VM from the end of the history, which must have the last of so many writes.
 func (s *hostKiller) checkArchive(writes int) {
+	time.Sleep(2 * time.Second) // a rewind is exact to the second
 	now, last := time.Now(), writes-1
 	s.Archived("a", "web", now)
 	s.T.Log(s.Ask("a", "archive", "history", "web"))
@@ -154,6 +156,7 @@ func (s *hostKiller) checkArchive(writes int) {
 	if got := s.Count("a", "past", fmt.Sprintf("redis-cli get w%d | tr -d v", last%lab.WriterKeys)); got != last {
 		s.Fatalf("the archive has write %d instead of %d", got, last)
 	}
+	lab.Report(s.T, "A VM from the archive had the last write.")
 }
 
 // disturb disturbs the pair, and waits until it is protected again.
