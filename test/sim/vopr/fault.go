@@ -158,14 +158,7 @@ var faults = []fault{
 	}},
 	{"host loses power", false, true, func(c *cluster) { c.powerOff(c.anyHost()) }},
 	{"pause", false, false, func(c *cluster) {
-		c.victim(func(k *copyOf) {
-			k.p.Pause()
-			c.w.After(c.upTo(3*c.plan.timeout), func() {
-				if !k.p.Gone() {
-					k.p.Resume()
-				}
-			})
-		})
+		c.victim(func(k *copyOf) { c.pause(k, c.upTo(3*c.plan.timeout)) })
 	}},
 	{"freeze in a turn", false, false, func(c *cluster) {
 		c.victim(func(k *copyOf) { k.p.Freeze(c.chance().IntN(60), c.upTo(3*c.plan.timeout)) })
@@ -231,6 +224,9 @@ var faults = []fault{
 		}
 	}},
 	{"operator", false, false, func(c *cluster) { c.operate() }},
+	{"pause with a held output", false, false, (*cluster).pauseHolder},
+	{"kill during a disk request", false, false, (*cluster).killDuringRequest},
+	{"kill before an acknowledgement", false, false, (*cluster).killBeforeAck},
 	{"blackout", true, false, func(c *cluster) {
 		c.say("blackout")
 		for _, h := range c.hosts {

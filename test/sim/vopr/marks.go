@@ -54,6 +54,7 @@ var Sometimes = []string{
 	"a frame is lost", "a frame is late", "a frame comes twice", "a frame is spoilt",
 	"a disk stalls", "a disk operation fails", "a write is torn", "a write that was not flushed is lost",
 	"a fence fails", "the arbiter forgets to answer",
+	markHeldPause, markPendingKill, markLateKill,
 	// what the protocol does then
 	"a backup was activated", "a backup went live", "a primary won the claim", "a primary lost the claim",
 	"a backup lost the claim", "a backup halted before it could go on", "a clone was broken off",
