@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// ofControls are the controls of the tests which require that nothing happens. With each bug, the wrong reset, the wrong
+// fencing or the forbidden request does happen.
+var ofControls = []mutant{
+	{"control: a guest is reset while it recovers", "internal/cluster/judge/restart.go",
+		"if grace.Hindered || starting && t.now.Sub(grace.Since) < vmspec.StartTimeout(t.vm.Spec) {", "if starting = false; grace.Hindered {", "./test/truth", "TestAutomaticActions", ""},
+	{"control: a guest is reset while its disk is away", "internal/cluster/judge/restart.go",
+		"Hindered: t.isHindered(i.Conditions)", "Hindered: false", "./test/truth", "TestAutomaticActions", ""},
+	{"control: a guest is reset during planned work", "internal/cluster/judge/restart.go",
+		" || t.snapshot.Noted.Silences(condition.CheckFailing, t.vm.Name, c.name, t.now)", "", "./test/truth", "TestAutomaticActions", ""},
+	{"control: a guest is reset because its agent hangs", "internal/cluster/judge/restart.go",
+		" && t.isSilent(list)", "", "./test/truth", "TestAutomaticActions", ""},
+	{"control: a guest is started during planned work", "internal/cluster/judge/restart.go",
+		"!y.snapshot.Noted.SilencesVM(i.Name, y.now)", "true", "./test/truth", "TestAutomaticActions", ""},
+	{"control: a server is fenced although it serves on the LAN", "internal/cluster/node/fencing/fencing.go",
+		" && len(f.Health.StillRunning([]string{partner})) == 0", "", "./test/twoservers", "TestFencing", ""},
+	{"control: a server is fenced because its daemon is stopped", "internal/cluster/node/fencing/fencing.go",
+		"if !silent || time.Since(asked) >= proofTime {\n\t\treturn asked, false", "if !silent || time.Since(asked) >= proofTime {\n\t\treturn asked, !asked.IsZero()", "./test/twoservers", "TestFencing", ""},
+	{"control: a VM reaches another VM's claim", "internal/cluster/etcd/authorize.go",
+		" && (vm == AnyVM || name == string(vm))", "", "./internal/cluster/etcd", "TestVMRights", ""},
+	{"control: a VM reads a range of records", "internal/cluster/etcd/authorize.go",
+		"len(rangeEnd) == 0 && ", "", "./internal/cluster/etcd", "TestVMRights", ""},
+	{"control: a parser opens files", "internal/base/sandbox/sandbox.go",
+		"err := enter(Paths{});", "err := enter(Paths{Read: []string{`/`}});", "./internal/base/sandbox", "TestJob", ""},
+	{"control: a parser writes beyond its disk", "internal/base/sandbox/copy.go",
+		" || at > t.Size-int64(len(b))", "", "./internal/base/sandbox", "TestCopy", ""},
+}
+
+// ofMoments are bugs that show only in moments for which the simulator has to aim. Each also has a direct test.
+var ofMoments = []mutant{
+	{"moment: an output leaves on a stale ack after a pause", "internal/core/ft/follower.go",
+		"!f.p.leaving && now < f.lease:", "!f.p.leaving:", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
+	{"moment: a disk's answer is lost as a backup goes live", "internal/core/replica/backup.go",
+		"	if r.gone() { // what", "	if r.gone() && r.done != nil { // what", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
+	{"moment: a backup forgets one output too many", "internal/core/replica/backup.go",
+		"r.held[n].ID <= in.Last {", "r.held[n].ID <= in.Last+1 {", "./test/sim/vopr", "TestSeeds", "-seeds 300"},
+}
