@@ -7,6 +7,7 @@ package everyday
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -39,7 +40,10 @@ func TestMeasureCluster(t *testing.T) {
 	}
 }
 
-const vmName = "db"
+const (
+	vmName    = "db"
+	protected = "protected"
+)
 
 // site is a cluster with one VM.
 type site struct {
@@ -80,8 +84,8 @@ func (s site) measureServers() {
 	_, err := s.guest.run(s.T.Context(), `set -e; redis-cli config set bind 0.0.0.0 protected-mode no; cp /var/www/html/index{.*,}.html
 		echo 'keepalive_requests 1000000000;' >/etc/nginx/conf.d/bench.conf; systemctl restart nginx`)
 	s.Must(err)
-	s.measureLoad("redis-set", "protected")
-	s.measureLoad("nginx", "protected")
+	s.measureLoad("redis-set", protected)
+	s.measureLoad("nginx", protected)
 	for i, pid := range s.copies() {
 		guest, beside, err := lab.PSS(pid)
 		s.Must(err)
@@ -119,27 +123,53 @@ func (s site) copies() []int {
 const warmRequests = 150_000
 
 // measureLoad warms a server up, and then notes its rate and each copy's CPU time three times.
+// A protected VM is also measured as a bare pair, in turns.
 func (s site) measureLoad(row, state string) {
-	name, length := row+", "+state, tier.Duration(10*time.Second)
+	name := row + ", " + state
 	pids, epoch := s.copies(), s.VM(lab.Witness, vmName).Epoch
 	for served := 0; served < warmRequests; {
 		served += s.request(row, time.Second)
 	}
 	for range 3 {
-		var before []time.Duration
-		for _, pid := range pids {
-			before = append(before, lab.CPUTime(pid))
-		}
-		began := time.Now()
-		requests := float64(s.request(row, length))
-		s.note(name+", in requests a second", requests/time.Since(began).Seconds())
-		for i, pid := range pids {
-			s.note(name+", the "+roles[i]+"'s CPU, in µs a request", float64((lab.CPUTime(pid)-before[i]).Microseconds())/requests)
+		s.measureRun(row, name, pids)
+		if state == protected {
+			s.withoutDaemons(func() { s.measureRun(row, row+", as a bare pair", pids) })
 		}
 	}
 	if s.VM(lab.Witness, vmName).Epoch != epoch {
 		s.T.Errorf("%s: a copy was given up, so these figures do not count: try again on a quiet host", name)
 	}
+}
+
+func (s site) measureRun(row, name string, pids []int) {
+	var before []time.Duration
+	for _, pid := range pids {
+		before = append(before, lab.CPUTime(pid))
+	}
+	began := time.Now()
+	requests := float64(s.request(row, tier.Duration(10*time.Second)))
+	s.note(name+", in requests a second", requests/time.Since(began).Seconds())
+	for i, pid := range pids {
+		s.note(name+", the "+roles[i]+"'s CPU, in µs a request", float64((lab.CPUTime(pid)-before[i]).Microseconds())/requests)
+	}
+}
+
+// withoutDaemons stops all daemons, and so etcd, for a while. That leaves the same two copies on the same bridges and disks.
+func (s site) withoutDaemons(measure func()) {
+	var pids []int
+	for _, host := range s.Members {
+		pids = append(pids, s.Daemon(host))
+	}
+	signal := func(sig syscall.Signal) {
+		for _, pid := range pids {
+			s.Must(syscall.Kill(pid, sig))
+		}
+	}
+	signal(syscall.SIGSTOP)
+	measure()
+	signal(syscall.SIGCONT)
+	time.Sleep(3 * time.Second) // for an election and new leases
+	s.Protected(vmName)
 }
 
 func (s site) request(row string, length time.Duration) (requests int) {
