@@ -5,6 +5,7 @@
 package admin
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"tandem/internal/base/sandbox"
 	"tandem/internal/base/tier"
 	"tandem/test/lab"
 )
@@ -134,8 +136,10 @@ func TestAnsibleUpgrade(t *testing.T) {
 		{host: "a", line: "tandem create db --image db --disk replicated --ft --start --network tap:db0,bridge=br0"},
 		{host: "a", line: "tandem ft status db --wait 5m"},
 	})
+	c.must("a", "echo "+checkPassword+" | tandem secret set db redis")
 	before := c.copies()
 
+	c.Until("the last release has stored the password on the witness", time.Minute, c.witnessHasPassword)
 	c.play("upgrade.yml", packages, "--limit a")
 	token := strings.TrimSpace(c.must("a", "tandem cluster token create --role admin --vm 'plant-*'"))
 	const ask = `curl -s --cacert ca.pem -H "Authorization: Bearer $TOKEN" -w %{http_code} -o /dev/null https://$HOST:7380/v1/vms/db`
@@ -159,9 +163,31 @@ func TestAnsibleUpgrade(t *testing.T) {
 		t.Errorf("the copies are %v, and were %v", now, before)
 	}
 	c.changesNothing("upgrade.yml", packages)
+	c.checkIsolation()
 	writes, err := client.End()
 	if err != nil {
 		c.Fatalf("%v", err)
 	}
 	lab.Report(t, "Through a rolling upgrade from the last release, a client kept its connection, and lost none of %d acknowledged writes.", writes)
+}
+
+const checkPassword = "correct-horse-4711-battery"
+
+func (c controller) witnessHasPassword() bool {
+	return strings.Contains(c.must("c", "grep -Rqs "+checkPassword+" /var/lib/tandem* && echo found || true"), "found")
+}
+
+// checkIsolation checks that an upgraded cluster has what a new one has: a user ID for each VM, and no plain secret on the witness.
+func (c controller) checkIsolation() {
+	for _, pid := range c.copies() {
+		status := lab.Must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))
+		_, ids, _ := strings.Cut(string(status), "\nUid:")
+		var uid uint32
+		if lab.Must(fmt.Sscan(ids, &uid)); !sandbox.IsPrivateID(uid) {
+			c.T.Errorf("a copy runs as the user %d", uid)
+		}
+	}
+	c.must("a", "tandem cluster certificates rotate") // which would come by itself after ten minutes
+	c.Until("the password has left the witness", 3*time.Minute, func() bool { return !c.witnessHasPassword() })
+	c.must("a", "tandem ft status db --wait 5m; tandem ft test-failover db --yes")
 }

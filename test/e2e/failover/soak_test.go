@@ -148,7 +148,7 @@ func startSoak(t *testing.T) *hostKiller {
 
 // checkArchive makes a VM from the end of the history, which must have the last of so many writes.
 func (s *hostKiller) checkArchive(writes int) {
-	time.Sleep(2 * time.Second) // a rewind is exact to the second
+	time.Sleep(2 * time.Second) // a rewind is exact only to a tenth of a second
 	now, last := time.Now(), writes-1
 	s.Archived("a", "web", now)
 	s.T.Log(s.Ask("a", "archive", "history", "web"))
