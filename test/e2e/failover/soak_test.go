@@ -49,8 +49,9 @@ type disturbance struct {
 	do   func(s *hostKiller, v client.VMInfo) bool
 }
 
-// stopped is long enough to be taken for dead.
-const stopped = 5 * time.Second
+// stopped is long enough to be taken for dead, even after false alarms have raised the timeout to 2.4 s. A process whose
+// host still answers gets four timeouts.
+const stopped = 12 * time.Second
 
 var upsets = []disturbance{
 	{"kill -9 of the primary", func(s *hostKiller, v client.VMInfo) bool {
