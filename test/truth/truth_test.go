@@ -173,9 +173,11 @@ func TestAutomaticActions(t *testing.T) {
 		"told: start; poweroff":                      {0, 1},
 		"told: start; work poweroff":                 {0, 0},
 	} {
-		if r := simulate(t, "automatic "+text, nil); [2]int{r.Resets, r.Starts} != want {
-			t.Errorf("%s: %d resets and %d starts, want %v", text, r.Resets, r.Starts, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			if r := simulate(t, "automatic "+text, nil); [2]int{r.Resets, r.Starts} != want {
+				t.Errorf("%d resets and %d starts, want %v", r.Resets, r.Starts, want)
+			}
+		})
 	}
 }
 
