@@ -135,7 +135,10 @@ func (d *Device) State(c *state.Coder) {
 	d.left.state(c)
 	state.U64(c, &d.lastID)
 	d.pending.state(c)
-	if c.Loading() && (d.pending.length > maxPiece || d.reading() && (d.pending.length == 0 || d.pending.length > d.left.length)) {
+	// If the guest's buffers are invalid, receive subtracts its piece from a read that Scatter has just abandoned. Recordings
+	// and snapshots have that state, so it must stay as it is, and must load.
+	abandoned := d.pending.length == 0 && d.left.offset <= maxPiece && d.left.length == -d.left.offset
+	if c.Loading() && !abandoned && (d.pending.length > maxPiece || d.reading() && (d.pending.length == 0 || d.pending.length > d.left.length)) {
 		c.Fail("CD-ROM drive in slot %d: a request of %d bytes for a read of %d bytes", d.slot, d.pending.length, d.left.length)
 	}
 }
