@@ -213,14 +213,14 @@ func (bf *Finder) findFile(path string, keep bool) (found, error) {
 		return found{}, err
 	}
 	loaded, err := bootload.Load(context.Background(), bootload.Request{Kernel: b, RAM: machine.MaxRAM})
-	if err != nil && !loaded.KernelFailed { // a kernel that firmware starts need not be Linux
+	if err != nil && !loaded.KernelFailed { // the file may also be firmware or an initrd
 		return found{}, err
 	}
 	f := found{Sum: fmt.Sprintf("%x", sha256.Sum256(b)), Arch: loaded.Arch.String()}
-	if keep {
-		err = bf.cache.cacheFile(f.Sum, func(put func(io.Reader) error) error { return put(bytes.NewReader(b)) })
+	if !keep {
+		return f, nil
 	}
-	return f, err
+	return f, bf.cache.cacheFile(f.Sum, func(put func(io.Reader) error) error { return put(bytes.NewReader(b)) })
 }
 
 // CheckBootFits refuses memory that the VM's kernel and initrd do not fit into. checked is false
