@@ -142,13 +142,16 @@ func (l *Lab) Live(host, vm string) time.Time {
 func (l *Lab) Last(host, vm, what string, is func(control.Record) bool) time.Time {
 	l.T.Helper()
 	var r control.Record
-	b, _ := os.ReadFile(l.Path(host, "run", "vms", vm, "events.jsonl"))
-	for line := range bytes.Lines(b) {
-		var next control.Record
-		if json.Unmarshal(line, &next) == nil && is(next) {
-			r = next
+	Eventually(time.Minute, 50*time.Millisecond, func() bool { // the cluster knows of a claim before the copy has gone live
+		b, _ := os.ReadFile(l.Path(host, "run", "vms", vm, "events.jsonl"))
+		for line := range bytes.Lines(b) {
+			var next control.Record
+			if json.Unmarshal(line, &next) == nil && is(next) {
+				r = next
+			}
 		}
-	}
+		return !r.Time.IsZero()
+	})
 	if r.Time.IsZero() {
 		l.Fatalf("the copy of %s on %s never told of %s", vm, host, what)
 	}
