@@ -25,6 +25,7 @@ func TestWitnessAway(t *testing.T) {
 		"a server fails":             away + "says b the loss of b by itself; off b; 20s; serving a -; paused x 2s; dead b w; 5s; serving a a; on b; 30s; on w; paired; boots 0",
 		"without the tie-breaker":    "tie-breaker off; " + away + "off b; 20s; serving - -; on w; 10s; serving a a",
 		"the witness returns":        away + "on w; 10s; says a [protected]; off a; 5s; serving b b; boots 0",
+		"a failover is tested":       away + "refused test-failover x: no arbiter; on w; test-failover x; 5s; serving b b; boots 0",
 		"the witness returns late":   away + "off a; 5s; on w; 50s; serving - b; says b waits-for-proof; refused dead-unsure a: holds the tie-breaker; dead a; 5s; serving b b; boots 0",
 		"the witness joins one side": away + "cut a; 5s; on w; 50s; serving a b; connect a; paired; boots 0",
 		"a stale disk does not boot": away + "off b; 5s; off a; on b; on w; 50s; dead a; 40s; serving - b; on a; paired",

@@ -91,6 +91,8 @@ func (w *world) command(verb, rest string) error {
 			_, err = api.PrepareReboot(ctx, client.ShutdownRequest{})
 		case "move":
 			err = api.Move(ctx, args[0], client.MoveRequest{Role: observe.RolePrimary, To: args[1]})
+		case "test-failover":
+			err = api.Command(ctx, rest, verb)
 		case "tie-breaker":
 			err = api.ChangeOptions(ctx, client.OptionsChange{TieBreaker: new(rest == "on")})
 		case "metered":

@@ -10,6 +10,7 @@ import (
 	"tandem/client"
 	"tandem/internal/cluster"
 	"tandem/internal/cluster/api"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/cluster/judge"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/observe"
@@ -17,6 +18,7 @@ import (
 )
 
 // CheckTestFailover refuses to kill the primary of a VM that is not protected. It waits a moment for one that is about to be.
+// That includes a missing voter: each host asks the voters at its own times, so another may have reported its return already.
 func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot, vm string) error {
 	for end := time.Now().Add(local.FindTime); ; {
 		d, o, err := rp.planner.Plan(s, time.Now(), nil)
@@ -28,7 +30,8 @@ func (rp *Reporter) CheckTestFailover(ctx context.Context, s *registry.Snapshot,
 		if i.Paired {
 			return nil
 		}
-		if i.Status != cluster.IsStarting.String() || time.Now().After(end) || ctx.Err() != nil {
+		mayPass := i.Status == cluster.IsStarting.String() || i.Conditions.Has(condition.NoArbiter)
+		if !mayPass || time.Now().After(end) || ctx.Err() != nil {
 			return api.Refuse("%s is %s: a failover can be tested only while the VM is protected", vm, client.Joined(i.Status, i.Detail))
 		}
 		rp.records.AwaitChange(ctx, s)
