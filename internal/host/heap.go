@@ -5,23 +5,38 @@ package host
 import (
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// How much the heap may grow until it is collected, in percent of what is in use, and the
-// time between two collections at which that changes.
+// headroom is how much the heap may grow until it is collected: by a percentage of what is in use, up to a number of bytes.
+// Most of a large heap is TLBs, which make no garbage, so it needs no more room than a small one.
+type headroom struct{ percent, bytes uint64 }
+
+var (
+	leanHeap = headroom{50, 16 << 20}
+	fastHeap = headroom{200, 96 << 20}
+)
+
+// leastPercent keeps the cost of collections in proportion for a very large heap.
+const leastPercent = 10
+
+// percentOf returns the collector's setting for a heap with so many bytes in use.
+func (h headroom) percentOf(live uint64) int {
+	return int(min(h.percent, max(100*h.bytes/max(live, 1), leastPercent)))
+}
+
+// The times between two collections at which the headroom changes.
 const (
-	leanHeap = 50
-	fastHeap = 200
-	often    = 250 * time.Millisecond
-	seldom   = time.Second
+	often  = 250 * time.Millisecond
+	seldom = time.Second
 )
 
 // LeanHeap keeps the memory of the emulator small beside the guest's: a garbage
-// collection each time that the heap has grown by half, for a heap that hardly
+// collection each time that the heap has grown a little, for a heap that hardly
 // grows once the guest runs. While a fast network or disk fills it again and again it may
 // grow more: a collection stops the guest, for milliseconds where threads wait for a
 // processor.
@@ -38,6 +53,7 @@ var growth heapGrowth
 
 type heapGrowth struct {
 	mu       sync.Mutex
+	room     headroom
 	percent  int // 0 until LeanHeap
 	restarts int // counts the calls of restart, so that follow can ignore an interval that began before one
 }
@@ -62,13 +78,18 @@ func (g *heapGrowth) follow() {
 			g.set(fastHeap)
 		case since > seldom:
 			g.set(leanHeap)
+		default:
+			g.set(g.room)
 		}
 		g.follow()
 	}, g.restarts)
 }
 
-func (g *heapGrowth) set(percent int) {
-	if percent != g.percent { // a change stops all goroutines
+func (g *heapGrowth) set(room headroom) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	g.room = room
+	if percent := room.percentOf(live[0].Value.Uint64()); percent != g.percent { // a change stops all goroutines
 		g.percent = percent
 		debug.SetGCPercent(percent)
 	}

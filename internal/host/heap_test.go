@@ -60,8 +60,17 @@ func TestReturnMemoryMakesHeapLean(t *testing.T) {
 	growth.follow()
 	growth.mu.Unlock()
 	ReturnMemory()
-	if percent := debug.SetGCPercent(100); percent != leanHeap {
-		t.Errorf("the heap may grow by %d %%, want %d %%", percent, leanHeap)
+	if percent := debug.SetGCPercent(100); percent > int(leanHeap.percent) {
+		t.Errorf("the heap may grow by %d %%, want at most %d %%", percent, leanHeap.percent)
+	}
+}
+
+// The room for garbage does not grow with the TLBs of a guest that has many processes.
+func TestHeadroom(t *testing.T) {
+	for mib, want := range map[uint64][2]int{0: {50, 200}, 32: {50, 200}, 128: {12, 75}, 4096: {10, 10}} {
+		if got := [2]int{leanHeap.percentOf(mib << 20), fastHeap.percentOf(mib << 20)}; got != want {
+			t.Errorf("a heap of %d MiB may grow by %v %%, want %v", mib, got, want)
+		}
 	}
 }
 
