@@ -155,6 +155,15 @@ func (d *daemon) withReplica(pid int, f func(*Replica)) {
 	})
 }
 
+func (d *daemon) FindReplica(token string) (pid int) {
+	d.locked(func() {
+		if at := slices.IndexFunc(d.machine.Replicas, func(r *Replica) bool { return r.Token == token }); at >= 0 {
+			pid = d.machine.Replicas[at].pid
+		}
+	})
+	return pid
+}
+
 func (d *daemon) StartTime(pid int) (ticks uint64, exists bool) {
 	d.withReplica(pid, func(*Replica) { ticks, exists = 1, true })
 	return ticks, exists

@@ -3,10 +3,9 @@
 package processes
 
 import (
-	"net"
+	"errors"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -113,13 +112,29 @@ func TestStartTime(t *testing.T) {
 	if _, ok := (system.Linux{}).StartTime(0); ok {
 		t.Error("process 0")
 	}
-	ln, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))
-	if err != nil {
-		t.Fatal(err)
+}
+
+// A replica is found by its token before it listens anywhere. A later process with the same arguments is not taken for it.
+func TestFindReplica(t *testing.T) {
+	token := NewToken()
+	var pids []int
+	for range 2 {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo; read line", "replica", "--owner", token)
+		_, noInput := cmd.StdinPipe()
+		out, noOutput := cmd.StdoutPipe()
+		if err := errors.Join(noInput, noOutput, cmd.Start()); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = cmd.Wait() })
+		if _, err := out.Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		pids = append(pids, cmd.Process.Pid)
 	}
-	defer ln.Close()
-	if pid := peerOf(ln.Addr().String()); pid != os.Getpid() {
-		t.Errorf("the socket belongs to %d", pid)
+	for token, want := range map[string]int{token: pids[0], token[:8]: 0} {
+		if got := (system.Linux{}).FindReplica(token); got != want {
+			t.Errorf("%s leads to process %d, want %d", token, got, want)
+		}
 	}
 }
 

@@ -22,8 +22,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"tandem/client"
 	"tandem/internal/cluster/cpushare"
 	"tandem/internal/cluster/etcd"
@@ -116,7 +114,7 @@ func (tb *Table) adopt() {
 		}
 		p.client = control.NewClientVia(tb.local.System.DialContext, p.file("control.sock"))
 		if p.PID == 0 { // the daemon ended between its start and the note of it
-			p.PID = peerOf(p.file("control.sock"))
+			p.PID = tb.local.System.FindReplica(p.Token)
 			p.Start, _ = tb.local.System.StartTime(p.PID)
 		}
 		b, _ = os.ReadFile(p.note(offsetFile))
@@ -133,26 +131,6 @@ func (tb *Table) adopt() {
 		}
 		tb.local.Log.Info("adopted a replica", "vm", p.VM, "role", p.Role, "pid", p.PID)
 	}
-}
-
-// peerOf is the process that listens at a Unix socket, 0 if none does.
-func peerOf(path string) int {
-	c, err := net.DialTimeout("unix", path, time.Second)
-	if err != nil {
-		return 0
-	}
-	defer c.Close()
-	raw, err := c.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return 0
-	}
-	pid := 0
-	_ = raw.Control(func(fd uintptr) {
-		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			pid = int(cred.Pid)
-		}
-	})
-	return pid
 }
 
 func (tb *Table) exists(p *process) bool {

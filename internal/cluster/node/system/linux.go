@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"os"
 	"os/exec"
@@ -118,6 +119,23 @@ func (Linux) StartTime(pid int) (uint64, bool) {
 	}
 	t, err := strconv.ParseUint(f[19], 10, 64)
 	return t, err == nil
+}
+
+// FindReplica takes the oldest such process, because a replica's heir has the same arguments, and any user can copy them.
+func (l Linux) FindReplica(token string) (found int) {
+	entries, _ := os.ReadDir("/proc")
+	oldest := uint64(math.MaxUint64)
+	for _, e := range entries {
+		pid, _ := strconv.Atoi(e.Name())
+		args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		if !bytes.Contains(args, []byte("\x00--owner\x00"+token+"\x00")) {
+			continue
+		}
+		if start, exists := l.StartTime(pid); exists && (start < oldest || start == oldest && pid < found) {
+			found, oldest = pid, start
+		}
+	}
+	return found
 }
 
 func (Linux) Prioritize(pid int, urgent bool) error { return host.PrioritizeReplica(pid, urgent) }
