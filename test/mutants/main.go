@@ -140,7 +140,7 @@ func (m mutant) test() (verdict, error) {
 		return broken, err
 	}
 	test := filepath.Join(dir, "test")
-	if out, err := generous.execute(".", "go", "test", "-vet=off", "-c", "-o", test, "-overlay", overlay, m.pkg); err != nil {
+	if out, err := generous.execute(".", "go", "test", "-vet=off", "-ldflags=-s", "-c", "-o", test, "-overlay", overlay, m.pkg); err != nil {
 		return broken, fmt.Errorf("%s%w", out, err) // it must not be caught by the compiler
 	}
 	out, err := generous.execute(m.pkg, test, append([]string{"-test.v=test2json", "-test.failfast", "-test.run", m.run}, strings.Fields(m.args)...)...)

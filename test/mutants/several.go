@@ -20,6 +20,8 @@ var ofSeveral = []mutant{
 		" || !slices.Contains(w.Backups, b.cfg.Name) {", " {", "./internal/core/ft", "TestScenarios", ""},
 	{"several: a backup waits for a dead winner for ever", "internal/core/ft/rejoin.go",
 		"b.life.silence >= b.hung(b.cfg.Timeout)+b.cfg.LagStop", "b.life.silence >= Never", "./internal/core/ft", "TestAnyTwoOfThree", ""},
+	{"several: the winner waits for a backup as long as its heartbeats come", "internal/core/ft/follower.go",
+		"f.life.down >= rejoinTimes", "f.life.silence >= rejoinTimes", "./internal/core/ft", "TestRejoinWithoutHandshake", ""},
 	{"several: a backup keeps entries that the winner lacks", "internal/core/ft/rejoin.go",
 		"keep := min(b.complete, m.To)", "keep := b.complete", "./internal/core/ft", "TestScenarios", ""},
 	{"several: a backup follows the winner of another log", "internal/core/ft/rejoin.go",

@@ -438,6 +438,8 @@ func (f *Follower) deadline() Time {
 	switch {
 	case !f.paired():
 		return Never
+	case f.state == Rejoining: // each heartbeat advances life.last
+		return f.life.last + min(f.cfg.BeatEvery, rejoinTimes*f.cfg.Timeout-f.life.down)
 	case !f.met: // so that the detector runs
 		return f.life.last + f.cfg.BeatEvery
 	}
@@ -466,7 +468,7 @@ func (f *Follower) judge(now Time) {
 	case why != "":
 	case f.progress.silence >= f.cfg.Stall:
 		why = "it is alive, but has stopped executing the log"
-	case f.state == Rejoining && f.life.silence >= rejoinTimes*f.cfg.Timeout:
+	case f.state == Rejoining && f.life.down >= rejoinTimes*f.cfg.Timeout: // its heartbeats release no output
 		why = "it has not connected to the new primary"
 	case !f.met && f.life.silence >= f.cfg.Stall:
 		why = "it connected, but never completed the handshake"

@@ -245,7 +245,7 @@ func (p *Primary) inherit(now Time, former string, members []Member, rest []even
 		f := p.add(now, Peer{Member: m, Groups: true}, uint64(p.owned))
 		f.takeover = &Takeover{Epoch: f.epoch, Session: f.session, Primary: p.cfg.Name, Former: former, From: from, To: p.seq}
 		f.begun, f.ready, f.holding, f.opened, f.told.ever = true, true, true, true, true
-		f.log = start
+		f.log, f.life.broken = start, true
 		f.log.sent = p.log.last // it may have got them from the former primary; resume finds out
 		f.become(Rejoining, "it was a backup of the former primary too")
 	}

@@ -4,6 +4,7 @@ package ft
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,6 +106,25 @@ func TestAnyTwoOfThree(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A backup's handshake with the new primary is lost, while its heartbeats arrive. It must not hold the outputs back for long.
+func TestRejoinWithoutHandshake(t *testing.T) {
+	w, copies := trio(t)
+	w.crash(copies[0])
+	lost := false
+	w.advance(2*Second, func() {
+		w.redial()
+		w.wires = slices.DeleteFunc(w.wires, func(p packet) bool {
+			drop := p.channel != 0 && p.from != nil && p.to.p != nil && !p.to.dead
+			lost = lost || drop
+			return drop
+		})
+	})
+	before := w.most()
+	if w.advance(100*Millisecond, nil); !lost || w.most() == before || len(w.broken) > 0 {
+		t.Errorf("lost %v, outputs %d to %d; %v", lost, before, w.most(), w.broken)
 	}
 }
 
