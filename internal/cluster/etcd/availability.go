@@ -5,6 +5,7 @@ package etcd
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -81,8 +82,11 @@ type vmDay struct {
 	availability.Day
 }
 
-// PaintDays adds days to the records of outages of some VMs, with as few writes as it can. It returns ErrChanged if another host
-// has written one of those days meanwhile, or if a VM is gone. It may be repeated.
+// paintTries is how often a write is tried. All servers see the same changes, and so they store them at the same time.
+const paintTries = 4
+
+// PaintDays adds days to the records of outages of some VMs, with as few writes as it can. It returns ErrChanged if other hosts
+// keep writing one of those days, or if a VM is gone. It may be repeated.
 func (c *Client) PaintDays(ctx context.Context, byVM map[string][]availability.Day) error {
 	var all []vmDay
 	for _, vm := range slices.Sorted(maps.Keys(byVM)) {
@@ -91,7 +95,11 @@ func (c *Client) PaintDays(ctx context.Context, byVM map[string][]availability.D
 		}
 	}
 	for days := range slices.Chunk(all, daysPerRequest) {
-		if err := c.paintDays(ctx, days); err != nil {
+		err := ErrChanged
+		for try := 0; try < paintTries && errors.Is(err, ErrChanged); try++ {
+			err = c.paintDays(ctx, days)
+		}
+		if err != nil {
 			return err
 		}
 	}

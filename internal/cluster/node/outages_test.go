@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"tandem/client"
 	"tandem/internal/cluster/availability"
 	"tandem/internal/cluster/controller"
@@ -92,6 +94,29 @@ func TestRecordOfOutagesIsKept(t *testing.T) {
 		part := backup.Outages["db"][0]
 		if _, err := d.outages.Restore(ctx, "db", client.OutagesRequest{Part: part[:len(part)-9]}); err == nil || !strings.Contains(err.Error(), "use another backup") {
 			t.Errorf("a part that is cut off: %v", err)
+		}
+	})
+}
+
+// Two servers that store the same day at the same moment both succeed.
+func TestAccountsAreStoredAtOnce(t *testing.T) {
+	simulate(t, 0, func(*controller.Controller) {}, func(d simulated) {
+		d.create("db", false)
+		const rounds = 40
+		now := availability.MillisOf(time.Now())
+		for round := range uint64(rounds) {
+			var servers errgroup.Group
+			for server := range uint64(2) {
+				account := availability.Account{Pauses: []availability.Pause{{At: now, Epoch: 2*round + server}}}
+				servers.Go(func() error {
+					return d.other.PaintDays(d.Context(), map[string][]availability.Day{"db": account.Days()})
+				})
+			}
+			d.must(servers.Wait())
+		}
+		day, _, err := d.other.Days(d.Context(), "db", now, now)
+		if d.must(err); len(day.Pauses) != 2*rounds {
+			d.Errorf("the record has %d pauses", len(day.Pauses))
 		}
 	})
 }

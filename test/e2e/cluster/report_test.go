@@ -199,6 +199,7 @@ func TestReportAgainstClient(t *testing.T) {
 	if len(pauses) > 0 {
 		t.Errorf("the record lacks a pause: %s", pauses[0])
 	}
+	time.Sleep(20 * time.Second) // with the rest above, each server has had the 30 s in which it stores a change
 	l.PowerOff("a")
 	l.AwaitDown("a")
 	agree := func(when string, hosts ...string) {
