@@ -181,6 +181,9 @@ func (k *Keeper) overrule(ctx context.Context, c *etcd.Client, s *registry.Snaps
 			if err := errors.Join(local.CheckDriveMounted(k.local.State), k.local.OnDrive(k.local.DiskDir(v.Name).Doubt)); err != nil {
 				return err
 			}
+			if slices.Contains(observe.CurrentHosts(s, v), k.records.Self()) {
+				return nil // the planner would start the VM from these disks until this server has reported them again
+			}
 		}
 		if err := c.AddFork(ctx, s, v, []registry.Claim{cl}); err != nil {
 			return err
