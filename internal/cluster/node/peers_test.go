@@ -31,7 +31,9 @@ import (
 func fakeCopy(t *testing.T, n *Node, status control.Status) (resets func() int) {
 	t.Helper()
 	dir, notes := n.local.Folder("web"), filepath.Join(n.local.Run, local.NotesDir, "web")
-	if err := errors.Join(os.Mkdir(dir, 0o700), os.Mkdir(notes, 0o700), local.SaveJSON(filepath.Join(notes, "process.json"), map[string]string{"vm": "web", "token": "P"})); err != nil {
+	start, _ := n.local.System.StartTime(os.Getpid())
+	process := map[string]any{"vm": "web", "token": "P", "pid": os.Getpid(), "start": start}
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.Mkdir(notes, 0o700), local.SaveJSON(filepath.Join(notes, "process.json"), process)); err != nil {
 		t.Fatal(err)
 	}
 	ln, err := net.Listen("unix", filepath.Join(dir, "control.sock"))
