@@ -17,3 +17,26 @@ func (c *cluster) breakTies(v *vm) {
 		a.Reserved = false
 	}
 }
+
+// loseLoneHolder switches off a primary's host after it has used the tie-breaker, and before it has told the arbiter.
+// The former backup's disk then looks current, but is stale.
+func (c *cluster) loseLoneHolder() {
+	v := c.anyVM()
+	if !c.w.RunUntil(aimTime, func() bool { return v.protected() && v.Arbiter.Reserved }) {
+		return
+	}
+	c.calm, v.holder.noArbiter = false, true
+	c.changed(v.holder)
+	for _, k := range v.copies {
+		if k.host != v.holder && !k.p.Gone() {
+			k.p.Kill()
+		}
+	}
+	c.w.RunUntil(aimTime, func() bool { // but not until a new backup overwrites that disk
+		record, _ := v.Arbiter.Read()
+		return record != v.Arbiter.Behind
+	})
+	c.powerOff(v.holder)
+	v.holder.noArbiter = false
+	c.w.Run(aimTime)
+}

@@ -120,6 +120,10 @@ func Run(seed uint64, o Options) *Result {
 		c.say("round %d", round)
 		c.storm()
 		c.rest()
+		if c.ties && c.plan.managed {
+			c.loseLoneHolder()
+			c.rest()
+		}
 		for n := 0; o.Bridged && n < 3 && len(c.broken()) == 0; n++ {
 			c.moveUnderFrames(c.anyVM())
 		}
