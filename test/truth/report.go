@@ -36,6 +36,9 @@ type diary struct {
 
 // keepDiary has the client write once a second.
 func (s *simulation) keepDiary() {
+	if s.live != nil && (s.live != s.owner || !s.guestIsUp() || !s.live.Machine.Runs()) {
+		s.misaddressed = 0
+	}
 	if s.live != nil && s.live != s.owner && time.Since(s.guest.booted) > machines.Tick {
 		s.takeovers++
 	}
@@ -66,14 +69,15 @@ func (s *simulation) keepDiary() {
 	s.began, s.seconds = cmp.Or(s.began, time.Now()), append(s.seconds, now)
 }
 
-// addressIsHidden is called once a second. The hosts need up to a minute to find a fault of the guest's address, and a mute says that it is intended.
+// addressIsHidden is called once a second. The hosts need up to a minute to find a fault of the guest's address,
+// and they start again after a boot, a move or a daemon's restart. A mute says that it is intended.
 func (s *simulation) addressIsHidden() bool {
 	if !s.lan.moved && !s.lan.duplicated {
 		s.misaddressed = 0
 		return false
 	}
 	s.misaddressed++
-	return s.misaddressed < 60 || s.hasMuted()
+	return s.misaddressed < 60 || s.everMuted
 }
 
 // isSteady reports whether the client's experience is the same all around a second.
@@ -84,14 +88,16 @@ func (d *diary) isSteady(at int) bool {
 // checkReport checks rule 7.
 func (s *simulation) checkReport(r client.Availability) {
 	var least, most client.Seconds
+	most.Protected = max(0, s.began.Sub(r.From).Seconds()) // a blind spot lets the record begin before the diary
+	most.Off = most.Protected
 	for at, truth := range s.seconds {
 		now := s.began.Add(time.Duration(at) * time.Second)
 		if !s.isSteady(at) || truth.state == client.StateUnobserved {
 			most.Off, most.Protected = most.Off+1, most.Protected+1
 			continue
 		}
-		var listed client.ServiceState
-		if i := slices.IndexFunc(r.Outages, func(o client.Outage) bool { return !now.Before(o.From) && now.Before(o.To) }); i >= 0 {
+		var listed client.ServiceState // a stretch of less than a second is not listed
+		if i := slices.IndexFunc(r.Outages, func(o client.Outage) bool { return now.After(o.From.Add(-time.Second)) && now.Before(o.To) }); i >= 0 {
 			listed = r.Outages[i].State
 		}
 		if down := truth.state == client.StateDown; down && listed == "" && now.After(r.From) || !down && listed == client.StateDown {

@@ -55,6 +55,7 @@ type referee struct {
 	moves      int          // of tandem's own, in this step, since it was started or told to move
 	newFaults  int          // in this step; each may call for a move
 	warned     bool         // of an answer that stays unknown
+	everMuted  bool         // a mute outlasts the times in which its condition is absent
 	hadAddress bool         // the guest has been seen at the client's address for a whole step
 	tried      [2]bool      // the guest has been seen to be cut off on the server
 	filtered   [2]bool      // it has run there while a filter hid it from the other server
@@ -92,6 +93,7 @@ func when(is bool, b BlindSpot) BlindSpot {
 
 // watch follows the truth at every tick.
 func (s *simulation) watch() {
+	s.everMuted = s.everMuted || isNewSecond() && s.hasMuted()
 	s.keepDiary()
 	if s.primary != none && (s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest) {
 		s.filtered[s.primary] = true
@@ -121,6 +123,9 @@ func (s *simulation) hidden(host int) (excuse BlindSpot) {
 	}
 	if host == s.primary && l.deaf && !s.isUp(1-host) && *p != (port{}) {
 		*p, excuse = port{}, NoThirdParty
+	}
+	if host == s.primary && l.deaf && p.large && !l.ports[1-host].passes() && !l.ports[2].passes() {
+		p.large, excuse = false, NoThirdParty
 	}
 	return when(l.serves(host), excuse)
 }
@@ -169,7 +174,8 @@ func (s *simulation) checkRules() {
 func (s *simulation) checkConditions() {
 	list, l := s.info.Conditions, s.lan
 	s.require(!s.poweredOff || !s.isUp(indexOf(s.owner.Machine)) || list.Has(condition.PoweredOff), "rule 5: the guest has powered off, and no condition says so", "")
-	if s.primary != none && l.told && (l.deadService || l.hungService || l.hungGuest) {
+	starting := list.Has(condition.GuestStarting) && time.Since(s.guest.booted) < StepTime // after a power cut, it may boot late in the step
+	if s.primary != none && !starting && l.told && (l.deadService || l.hungService || l.hungGuest) {
 		s.require(list.Has(condition.CheckFailing, condition.CheckSilent, condition.CheckImpossible), "rule 5: the service does not work, and no check says so", "")
 	}
 	if s.site.Told && s.guestIsUp() && s.isUp(s.primary) {
@@ -225,6 +231,6 @@ func (s *simulation) checkMessage(m notify.Message) {
 	}
 	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
 	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
-	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.hasMuted()
+	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.hasMuted() && !s.everMuted
 	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
 }

@@ -77,6 +77,8 @@ func TestRareFaults(t *testing.T) {
 		"own-host":   "tag=guest witness=outside told: vlan@a start; failover",
 		"barred":     ": start; mac@b move",
 		"own-tags":   "tag=guest witness=outside deaf: start; vlan@a",
+		"unproven":   "tag=guest witness=outside two-networks told: vlan@a start; failover; return; repair",
+		"elsewhere":  "tag=card witness=inside two-networks told evpn: start; address loss-in@a;; repair",
 		"duplicate":  ": start; duplicate",
 		"unknown":    "port: start; service; stop start",
 		"repaired":   "tag=card dhcp deaf told evpn: address start; vlan@b; repair",

@@ -74,7 +74,9 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
 	case own.Local && own.Result == Failed && i.Conditions.Has(condition.GuestSilent): // a switch may answer other servers in the guest's name
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, why
-	case own.Result == Passing && i.Conditions.Unmuted().Has(condition.DuplicateAddress, condition.AddressChanged): // its clients may not find it
+	case own.Result == Passing && now-own.Resumed > s.Patience && i.Conditions.Has(condition.GuestSilent): // it answers, but not at its service address
+		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
+	case own.Result == Passing && i.Conditions.Unmuted().Has(condition.DuplicateAddress, condition.AddressChanged, condition.PathUnproven): // its clients may not reach it
 		s.State = client.StateUnobserved
 	case own.Result == Passing && !own.Partial:
 		s.State, s.Weight, s.Protected, s.Cause = client.StateServed, Seen, i.Protected, byTests
