@@ -97,13 +97,14 @@ func (c *readersCluster) typed(s step) string {
 	}
 	c.archiveKey = cmp.Or(archiveKeyLine.FindString(string(out)), c.archiveKey)
 	if len(out) == 0 { // it has only a summary
-		return strings.ReplaceAll(diag.String(), "replaying the log\n", "") // that progress shows only if the replay takes a while
+		return progressLine.ReplaceAllString(diag.String(), "")
 	}
 	return strings.Join(warningLine.FindAllString(diag.String(), -1), "") + trailingSpace.ReplaceAllString(string(out), "")
 }
 
 var (
 	trailingSpace  = regexp.MustCompile(`(?m) +$`)
+	progressLine   = regexp.MustCompile(`(?m)^[a-z]+ing [^:\n]*\n`) // a phase shows only if it takes a while
 	warningLine    = regexp.MustCompile(`.*warning: .*\n`)
 	archiveKeyLine = regexp.MustCompile(`TANDEM-KEY-\S+`)
 )
