@@ -99,7 +99,7 @@ func (s *simulation) Deliver(from *machines.Machine, m notify.Message) error {
 	}
 	s.Logf("%s: message: %s\n%s", from.Name, m.Title, m.Text)
 	s.Messages = append(s.Messages, m)
-	s.checkMessage(m)
+	s.checkMessage(m, indexOf(from))
 	s.checkMachinesIn(m, indexOf(from))
 	return nil
 }

@@ -221,7 +221,7 @@ func (s *simulation) checkMove(from, to int) {
 }
 
 // checkMessage is called with each message. Its news may be as old as the time for which it was collected.
-func (s *simulation) checkMessage(m notify.Message) {
+func (s *simulation) checkMessage(m notify.Message, sender int) {
 	isDown := func(i notify.Item) bool { return i.Kind == notify.Down && i.Withdrawn == "" }
 	isOfVM := func(i notify.Item) bool { return i.Subject == vmName }
 	lately := func(t time.Time) bool { return time.Since(t) <= notify.Settle }
@@ -230,7 +230,8 @@ func (s *simulation) checkMessage(m notify.Message) {
 		hidden, undecidable = s.hidden(s.primary), s.undecidable()
 	}
 	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
-	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
+	isolated := sender != s.primary && s.has(Split, names[sender]) // its copy waits for a claim, so it says that the VM may be down
+	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved) || isolated, "rule 1: the client is served, and a message says that the VM is down", undecidable)
 	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.hasMuted() && !s.everMuted
 	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
 }
