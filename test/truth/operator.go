@@ -24,6 +24,7 @@ type operator struct {
 	wanted    bool // the VM should run
 	moveAsked time.Time
 	evacuated [2]bool
+	muting    bool // the cluster has a mute, which outlasts short absences of its condition
 	info      client.VMInfo
 	ledger    notify.Ledger
 }
@@ -91,11 +92,15 @@ func (s *simulation) ask(do requests) error {
 func (s *simulation) look() bool {
 	var info client.VMInfo
 	var ledger notify.Ledger
+	var mutes []client.Mute
 	err := s.ask(func(ctx context.Context, api *client.Client) (err error) {
-		info, err = api.VM(ctx, vmName)
+		if info, err = api.VM(ctx, vmName); err == nil {
+			mutes, err = api.Mutes(ctx)
+		}
 		return err
 	})
 	if err == nil {
+		s.muting = len(mutes) > 0
 		err = s.console().Read(func(ctx context.Context, c *etcd.Client) error {
 			return c.EditLedger(ctx, func(l *notify.Ledger) error { ledger = *l; return nil })
 		})
@@ -167,6 +172,7 @@ func (s *simulation) change(q client.VMChange) error {
 }
 
 func (s *simulation) mute(id string, d time.Duration) {
+	s.muting = true
 	_ = s.ask(func(ctx context.Context, api *client.Client) error {
 		_, err := api.Mute(ctx, id, client.MuteRequest{Reason: "planned work", Seconds: int64(d.Seconds())})
 		return err

@@ -77,7 +77,7 @@ func (s *simulation) addressIsHidden() bool {
 		return false
 	}
 	s.misaddressed++
-	return s.misaddressed < 60 || s.everMuted
+	return s.misaddressed < 60 || s.muting
 }
 
 // isSteady reports whether the client's experience is the same all around a second.

@@ -55,7 +55,6 @@ type referee struct {
 	moves      int          // of tandem's own, in this step, since it was started or told to move
 	newFaults  int          // in this step; each may call for a move
 	warned     bool         // of an answer that stays unknown
-	everMuted  bool         // a mute outlasts the times in which its condition is absent
 	hadAddress bool         // the guest has been seen at the client's address for a whole step
 	tried      [2]bool      // the guest has been seen to be cut off on the server
 	filtered   [2]bool      // it has run there while a filter hid it from the other server
@@ -93,7 +92,6 @@ func when(is bool, b BlindSpot) BlindSpot {
 
 // watch follows the truth at every tick.
 func (s *simulation) watch() {
-	s.everMuted = s.everMuted || isNewSecond() && s.hasMuted()
 	s.keepDiary()
 	if s.primary != none && (s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest) {
 		s.filtered[s.primary] = true
@@ -230,8 +228,9 @@ func (s *simulation) checkMessage(m notify.Message, sender int) {
 		hidden, undecidable = s.hidden(s.primary), s.undecidable()
 	}
 	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
-	isolated := sender != s.primary && s.has(Split, names[sender]) // its copy waits for a claim, so it says that the VM may be down
-	s.require(!slices.ContainsFunc(m.New, isDown) || lately(s.unserved) || isolated, "rule 1: the client is served, and a message says that the VM is down", undecidable)
-	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.hasMuted() && !s.everMuted
+	isolated := sender != s.primary && s.has(Split, names[sender]) // its copy waits for a claim, so it may warn that it does not know
+	saysDown := func(i notify.Item) bool { return isDown(i) && (!isolated || i.GuestAnswers != string(client.Unknown)) }
+	s.require(!slices.ContainsFunc(m.New, saysDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
+	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.muting
 	s.require(!allClear && !slices.ContainsFunc(m.Resolved, isDown) || lately(s.served), "rule 4: an outage is declared over", hidden)
 }
