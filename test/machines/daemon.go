@@ -155,7 +155,7 @@ func (d *daemon) withReplica(pid int, f func(*Replica)) {
 	})
 }
 
-func (d *daemon) FindReplica(token string) (pid int) {
+func (d *daemon) FindReplica(token, _ string) (pid int) {
 	d.locked(func() {
 		if at := slices.IndexFunc(d.machine.Replicas, func(r *Replica) bool { return r.Token == token }); at >= 0 {
 			pid = d.machine.Replicas[at].pid

@@ -114,9 +114,9 @@ func TestStartTime(t *testing.T) {
 	}
 }
 
-// A replica is found by its token before it listens anywhere. A later process with the same arguments is not taken for it.
+// A replica is found by its token before it listens anywhere. A later process with the same arguments is not taken for it, nor is another user's.
 func TestFindReplica(t *testing.T) {
-	token := NewToken()
+	token, dir := NewToken(), t.TempDir()
 	var pids []int
 	for range 2 {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo; read line", "replica", "--owner", token)
@@ -132,9 +132,15 @@ func TestFindReplica(t *testing.T) {
 		pids = append(pids, cmd.Process.Pid)
 	}
 	for token, want := range map[string]int{token: pids[0], token[:8]: 0} {
-		if got := (system.Linux{}).FindReplica(token); got != want {
+		if got := (system.Linux{}).FindReplica(token, dir); got != want {
 			t.Errorf("%s leads to process %d, want %d", token, got, want)
 		}
+	}
+	if os.Chown(dir, os.Getuid()+1, -1) != nil {
+		dir = "/" // which is root's
+	}
+	if got := (system.Linux{}).FindReplica(token, dir); got != 0 {
+		t.Errorf("process %d is taken for the replica of another user", got)
 	}
 }
 

@@ -114,7 +114,7 @@ func (tb *Table) adopt() {
 		}
 		p.client = control.NewClientVia(tb.local.System.DialContext, p.file("control.sock"))
 		if p.PID == 0 { // the daemon ended between its start and the note of it
-			p.PID = tb.local.System.FindReplica(p.Token)
+			p.PID = tb.local.System.FindReplica(p.Token, p.dir)
 			p.Start, _ = tb.local.System.StartTime(p.PID)
 		}
 		b, _ = os.ReadFile(p.note(offsetFile))

@@ -121,14 +121,18 @@ func (Linux) StartTime(pid int) (uint64, bool) {
 	return t, err == nil
 }
 
-// FindReplica takes the oldest such process, because a replica's heir has the same arguments, and any user can copy them.
-func (l Linux) FindReplica(token string) (found int) {
+// FindReplica takes the oldest such process, because a replica's heir has the same arguments. Other users can copy those too.
+func (l Linux) FindReplica(token, dir string) (found int) {
+	var st syscall.Stat_t
+	if syscall.Lstat(dir, &st) != nil {
+		return 0
+	}
 	entries, _ := os.ReadDir("/proc")
 	oldest := uint64(math.MaxUint64)
 	for _, e := range entries {
 		pid, _ := strconv.Atoi(e.Name())
 		args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-		if !bytes.Contains(args, []byte("\x00--owner\x00"+token+"\x00")) {
+		if !bytes.Contains(args, []byte("\x00--owner\x00"+token+"\x00")) || !runsAs(pid, st.Uid) {
 			continue
 		}
 		if start, exists := l.StartTime(pid); exists && (start < oldest || start == oldest && pid < found) {
@@ -136,6 +140,12 @@ func (l Linux) FindReplica(token string) (found int) {
 		}
 	}
 	return found
+}
+
+// runsAs compares the real user ID. The owner of /proc/PID would not do, because it is root for a confined process.
+func runsAs(pid int, uid uint32) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	return bytes.Contains(status, fmt.Appendf(nil, "\nUid:\t%d\t", uid))
 }
 
 func (Linux) Prioritize(pid int, urgent bool) error { return host.PrioritizeReplica(pid, urgent) }

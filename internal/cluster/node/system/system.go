@@ -74,8 +74,8 @@ type Processes interface {
 	Start(cmd *exec.Cmd, ended func()) (pid int, err error)
 	// StartTime tells processes with the same ID apart.
 	StartTime(pid int) (ticks uint64, exists bool)
-	// FindReplica returns the process that was started with a token, or 0.
-	FindReplica(token string) (pid int)
+	// FindReplica returns the process that was started with a token, as the user who owns dir. It returns 0 if there is none.
+	FindReplica(token, dir string) (pid int)
 	Kill(pid int) error
 	// Locks lists the locks that processes hold on files, as /proc/locks does.
 	Locks() string
