@@ -16,6 +16,8 @@ var ofTies = []mutant{
 		"runs && k.isLeftBehind(p)", "runs && false", "./test/twoservers", "TestClusterOfTwo", ""},
 	{"ties: an idle disk is trusted after its primary was overruled", "internal/cluster/node/ties/agree.go",
 		"!k.table.HasReplica(v.Name)", "false", "./test/twoservers", "TestWitnessAway", ""},
+	{"ties: a reservation ends before the records doubt the idle disks", "internal/cluster/node/ties/agree.go",
+		"slices.Contains(observe.CurrentHosts(s, v), k.records.Self())", "false", "./internal/cluster/node/ties", "TestOverruleWaitsForReport", ""},
 	{"ties: a primary breaks its promise", "internal/cluster/node/ties/promise.go",
 		"time.Now().After(h.boundUntil)", "true", "./test/twoservers", "TestFencing", ""},
 	{"ties: a new daemon forgets a promise", "internal/cluster/node/ties/ties.go",
