@@ -57,7 +57,11 @@ const leastPatience = 10 * Second
 func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 	s := Sighting{Tests: own, Told: Millis(i.Told) * Second}
 	s.Patience = max(s.Patience, leastPatience)
+	unplugged := i.Conditions.Has(condition.CardUnplugged) && i.Conditions.Has(condition.GuestSilent) // no address is tested then
 	switch off := i.Conditions.Has(condition.Off); {
+	case !current && unplugged && own.Local: // only an order through this server could have brought the link up
+		s.State, s.Cause, s.Alone = client.StateDown, client.Cause(condition.GuestSilent), true
+		return s
 	case !current:
 		return s.alone()
 	case off:
@@ -70,7 +74,7 @@ func Sight(i *client.VMInfo, current bool, own Tests, now Millis) Sighting {
 	switch {
 	case i.Conditions.Has(condition.CutOff):
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, client.Cause(condition.CutOff)
-	case i.Conditions.Has(condition.CardUnplugged) && i.Conditions.Has(condition.GuestSilent): // no address is tested then
+	case unplugged:
 		s.State, s.Weight, s.Cause = client.StateDown, Seen, why
 	case own.Local && own.Result == Failed && i.Conditions.Has(condition.GuestSilent): // a switch may answer other servers in the guest's name
 		s.State, s.Weight, s.Cause = client.StateDown, Certain, why
