@@ -207,7 +207,10 @@ func (c *Client) Found(ctx context.Context) error {
 // Confirm accepts an etcd that was wiped or restored from a backup: what it says
 // counts from now on, for every node. The operator has made sure that what it
 // forgot does no harm.
-func (c *Client) Confirm(ctx context.Context) error {
+func (c *Client) Confirm(ctx context.Context) error { return c.ConfirmAbove(ctx, registry.Identity{}) }
+
+// ConfirmAbove is Confirm for an etcd that must also supersede another one.
+func (c *Client) ConfirmAbove(ctx context.Context, other registry.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	got, err := c.c.Get(ctx, identityKey)
@@ -226,7 +229,10 @@ func (c *Client) Confirm(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	id.Generation = max(id.Generation, floor.Generation) + 1
+	id.Generation = max(id.Generation, floor.Generation, other.Generation) + 1
+	if now := time.Now().UTC(); now.After(id.Confirmed) { // this host's clock may be behind
+		id.Confirmed = now
+	}
 	resp, err := c.c.Txn(ctx).If(guard).Then(clientv3.OpPut(identityKey, encode(id))).Commit()
 	switch {
 	case err != nil:

@@ -46,6 +46,7 @@ func (n *Node) newControllers() *controllers {
 		{Name: "view", Wakes: on(changed), Every: second, Vital: true, Pass: cs.connected(cs.confirmView)},
 		{Name: "times", Wakes: on(changed), Every: second, Pass: cs.connected(presence.NewFollower(n.local, n.records, n.peers).Keep)},
 		{Name: "voters", Wakes: on(&n.member.Connected), Every: second, Pass: observing(n.member.CheckVoters)},
+		{Name: "rival", Wakes: on(changed), Every: 5 * second, Pass: observing(n.member.FindRival)},
 		{Name: "guard", Every: second, Pass: cs.connected(n.member.SaveProgress)},
 		{Name: "certificates", Wakes: on(changed), Every: 2 * second, Pass: n.member.KeepCertificates},
 		{Name: "links", Every: tick, Pass: observing(n.health.NewLinkChecks())},

@@ -32,6 +32,7 @@ type Identity struct {
 	ID         string    `json:"id"`
 	Generation uint64    `json:"generation"`
 	Made       time.Time `json:"made"`
+	Confirmed  time.Time `json:"confirmed,omitzero"` // when this generation began; release 0.8 did not note that
 }
 
 // Snapshot is all of a cluster at one revision. Its lists are in the order of names.

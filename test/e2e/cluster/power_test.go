@@ -162,3 +162,37 @@ func TestPowerCut(t *testing.T) {
 	c.Login(stale, "rescue")
 	holds(c, c.Durable(), newer)
 }
+
+// Each server continues alone in turn. The first one rejoins when it returns, and keeps the writes that only it has aside.
+func TestBothContinueAlone(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := lab.NewTwoServers(t, lab.LANNetwork)
+	c.Create("db", lab.Guest(t), "--disk", "replicated")
+	c.Login("a", "db")
+	first := c.Protected("db").Primary.Node
+	second := lab.OtherServer(first)
+	c.PowerOff(second, lab.Witness)
+	c.AskUntilAccepted(first, "cluster", "dead", second, lab.Witness, "--yes")
+	lab.Must(c.Durable().Ask("SET only here"))
+
+	c.PowerOff(first)
+	c.PowerOn(second)
+	c.Until("the second server continues alone", 2*time.Minute, func() bool {
+		_, _, _ = c.Try(second, "cluster", "dead", first, lab.Witness, "--yes") // its member may not have started yet
+		return strings.Contains(c.VM(second, "db").Detail, "--from-stale "+second)
+	})
+	c.AskUntilAccepted(second, "start", "db", "--from-stale", second, "--yes")
+	c.Login(second, "db")
+
+	c.PowerOn(first)
+	c.PowerOn(lab.Witness)
+	c.ProtectedOn(second, "db")
+	if primary := c.ProtectedOn(first, "db"); primary != second {
+		c.Fatalf("the VM runs on %s, which has continued first", primary)
+	}
+	c.SameDisks("db")
+	if !slices.ContainsFunc(c.Disks(second), func(f client.ReplicatedFile) bool { return f.State == client.DiskSetAside && f.Host == first }) {
+		c.Fatalf("%s has set no disk aside: %+v", first, c.Disks(second))
+	}
+}

@@ -156,6 +156,11 @@ func (m *member) runs() bool           { return m != nil && m.ended == nil && m.
 func (m *member) hears(o *member) bool { return m.runs() && o.runs() && m.s.reaches(m.host, o.host) }
 func (m *member) follows() bool        { return m.hears(m.group.leader) }
 
+// asks reports whether a member's messages get to another. It sends them only to the addresses in its own roster.
+func (m *member) asks(o *member) bool {
+	return m.hears(o) && slices.ContainsFunc(m.has.roster, func(e etcd.Member) bool { return e.Peer == o.cfg.Peer })
+}
+
 func (m *member) votes() bool {
 	at := m.group.index(m.id)
 	return at >= 0 && !m.group.roster[at].Learner
@@ -178,7 +183,7 @@ func (m *member) hasQuorum() bool {
 // settle draws the consequences of any change. s.mu is held.
 func (s *Server) settle() {
 	for _, m := range s.members {
-		if slices.ContainsFunc(s.members, func(o *member) bool { return m.hears(o) && o.follows() && slices.Contains(o.group.removed, m.id) }) {
+		if slices.ContainsFunc(s.members, func(o *member) bool { return m.asks(o) && o.follows() && slices.Contains(o.group.removed, m.id) }) {
 			m.ended = etcd.ErrOut
 		}
 	}

@@ -108,6 +108,13 @@ func (s *Settings) ClientURL() string { return "https://" + s.at(0) }
 func (s *Settings) PeerURL() string   { return "https://" + s.at(1) }
 func (s *Settings) JoinAddr() string  { return s.at(2) }
 
+// EtcdURLOf returns the ClientURL of a server, which its record has only by way of its JoinAddr.
+func EtcdURLOf(server client.Node) (url string, known bool) {
+	host, port, _ := net.SplitHostPort(server.Join) // without one, the port is no number
+	p, err := strconv.Atoi(port)
+	return (&Settings{Address: host, Port: p - 2}).ClientURL(), err == nil
+}
+
 // Peers are where other daemons serve each other, by etcd's addresses: all know no more
 // before etcd answers.
 func (s *Settings) Peers() (list []string) {

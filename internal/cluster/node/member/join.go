@@ -137,8 +137,12 @@ func (mb *Member) becomeMember(s *local.Settings, f func() error) error {
 
 // register enters this node in the registry.
 func (mb *Member) register(ctx context.Context) error {
+	c, err := mb.records.Connected()
+	if err != nil {
+		return err
+	}
 	for {
-		s, err := mb.records.Client().Load(ctx)
+		s, err := c.Load(ctx)
 		if err != nil {
 			return err
 		}
@@ -146,13 +150,13 @@ func (mb *Member) register(ctx context.Context) error {
 		if is, err := mb.peers.Identity(); err == nil {
 			rec.Certificate.Key = certs.KeyID(is.Leaf) // the rest follows: see tend
 		}
-		if mb.server != nil {
-			rec.Member = mb.server.ID()
+		if server := mb.embedded(); server != nil {
+			rec.Member = server.ID()
 		}
 		if was, is := s.Node(rec.Name); is {
 			was.Member, rec = rec.Member, was
 		}
-		if err = mb.records.Client().SaveNode(ctx, s, rec); !errors.Is(err, etcd.ErrChanged) {
+		if err = c.SaveNode(ctx, s, rec); !errors.Is(err, etcd.ErrChanged) {
 			return err
 		}
 	}

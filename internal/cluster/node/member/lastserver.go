@@ -65,13 +65,17 @@ func (s *survivor) started(member etcd.Embedded) {
 	}
 }
 
-func (s *survivor) members() []etcd.Member {
+func (s *survivor) latest() etcd.Embedded {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.member == nil {
-		return nil
+	return s.member
+}
+
+func (s *survivor) members() []etcd.Member {
+	if member := s.latest(); member != nil {
+		return member.Members()
 	}
-	return s.member.Members()
+	return nil
 }
 
 // take returns the order for the next start, or nil.

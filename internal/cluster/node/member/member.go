@@ -73,7 +73,13 @@ func (mb *Member) startMember(ctx context.Context, set *local.Settings) (server 
 // ensureMember replaces this host's member of etcd if it was removed or has lost its log. If no other host answers, the member
 // stays as it is.
 func (mb *Member) ensureMember(ctx context.Context, set *local.Settings) (readded bool, err error) {
-	learnAddresses(set, mb.survivor.members())
+	if url := mb.rival.Swap(nil); url == nil {
+		learnAddresses(set, mb.survivor.members())
+	} else if set.Learn([]string{*url}) {
+		if err := set.Save(mb.local.State); err != nil {
+			return false, err
+		}
+	}
 	c, err := mb.others(set)
 	if c == nil {
 		return false, err

@@ -42,6 +42,7 @@ type Member struct {
 	election atomic.Int64 // see waitsLonger
 	metered  atomic.Bool  // with which the member was started
 	session  atomic.Pointer[session]
+	rival    atomic.Pointer[string] // the URL of the etcd that the next start joins; see FindRival
 
 	mu       sync.Mutex
 	server   etcd.Embedded
@@ -180,7 +181,16 @@ func (mb *Member) connect(ctx context.Context, set *local.Settings) error {
 		mb.admitter.ServeJoins(watch)
 	}
 	if readded { // it has a new ID
-		return local.RetryWhile(ctx, records.Silent, func() error { return mb.register(ctx) })
+		return mb.registerAgain(watch)
+	}
+	return nil
+}
+
+// registerAgain keeps trying for as long as a connection lasts. A host that has asked two rival servers takes one for a rollback, until the other gives way.
+func (mb *Member) registerAgain(connection context.Context) error {
+	passes := func(err error) bool { return records.Silent(err) || errors.Is(err, etcd.ErrForgot) }
+	if err := local.RetryWhile(connection, passes, func() error { return mb.register(connection) }); connection.Err() == nil {
+		return err
 	}
 	return nil
 }

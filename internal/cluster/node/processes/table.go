@@ -4,6 +4,7 @@
 package processes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -129,12 +130,12 @@ func (tb *Table) CountMismatches() map[string]int {
 	return counts
 }
 
-// LivePrimaries lists the copies on this host that serve clients.
+// LivePrimaries lists the copies on this host that serve clients, or are starting in order to.
 func (tb *Table) LivePrimaries() (list []*process) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	for _, p := range tb.procs {
-		if p.alive && p.status.Role == observe.RolePrimary && p.status.State != "" {
+		if p.alive && cmp.Or(p.status.Role, p.Role) == observe.RolePrimary {
 			list = append(list, p)
 		}
 	}
