@@ -26,4 +26,8 @@ var ofStatus = []mutant{
 		`ended[at].Repeats = why.Withdrawn, `, `ended[at].Repeats = "", `, "./test/truth", "TestStopEndsNoOutage", ""},
 	{"status: a failure from before a repair counts against the other host", "internal/cluster/probe/guest.go",
 		`if passing > s.passing && s.missed > 0 {`, `if false {`, "./test/truth", "TestRareFaults/repaired", ""},
+	{"truth: two servers that have continued alone never meet", "internal/cluster/node/member/rival.go",
+		"!theirs.Identity.Confirmed.After(ours.Confirmed)", "true", "./test/truth", "TestBothContinueAlone/both-return", ""},
+	{"truth: without a quorum, a guest with no link counts as served", "internal/cluster/availability/sighting.go",
+		"!current && unplugged && own.Local", "false", "./test/truth", "TestFeaturesMeet/no-link", ""},
 }

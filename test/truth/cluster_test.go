@@ -19,6 +19,7 @@ func TestFeaturesMeet(t *testing.T) {
 		"absent":       "told: start; stop; off@b start; poweroff; start return",
 		"dead-network": "told firewall: start; network; repair",
 		"link-down":    "told automatic: start; agent link-down; repair advice",
+		"no-link":      "told firewall: start; link-down; off@w halt@b; return link-up",
 		"stop-early":   "told: start twice@b twice@w full",
 		"rollback":     "told: start; rollback",
 		"no-quorum":    "told: start; off@w halt@b daemon@a",
@@ -35,6 +36,22 @@ func TestLastServer(t *testing.T) {
 	tier.Long(t)
 	for _, before := range []string{"cable@b off@b off@a off@w", "off@a off@b off@w", "off@a stop start stop start; off@b off@w", "stop off@w off@a off@b"} {
 		simulate(t, "told: start; "+before+" on@a dead@a; repair return advice", nil)
+	}
+}
+
+// If each server has continued alone in turn, they become one cluster again, in whichever order they return. No write is lost.
+func TestBothContinueAlone(t *testing.T) {
+	tier.Long(t)
+	const inTurn = "told: start; off@w off@b dead@a; "
+	for name, steps := range map[string]string{
+		"earlier-returns": "off@a on@b dead@b",
+		"later-returns":   "off@a on@b dead@b off@b on@a",
+		"both-return":     "off@a on@b dead@b power-cut",
+		"boots-first":     "off@a on@b dead@b split@a on@a repair",
+		"with-witness":    "on@w; off@w off@a on@b dead@b",
+		"late-witness":    "on@w; off@w off@a on@b dead@b on@a",
+	} {
+		t.Run(name, func(t *testing.T) { simulate(t, inTurn+steps+"; return advice", nil) })
 	}
 }
 

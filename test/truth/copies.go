@@ -51,7 +51,7 @@ func (s *simulation) Boot(r *machines.Replica) {
 	s.require(s.live == nil || !s.live.Serves(), "rule 6: a VM that serves is started again", "")
 	s.require(r.Guest.Writes >= s.writes, "rule 8: the VM boots without writes that were acknowledged", "")
 	if s.poweredOff {
-		s.require(s.site.Automatic, "rule 6: a guest that has powered off is started", "")
+		s.require(s.site.Automatic || !s.isUp(indexOf(s.owner.Machine)), "rule 6: a guest that has powered off is started", "")
 		s.Starts, s.restarted = s.Starts+1, time.Now()
 	}
 	s.guest, s.moves, s.poweredOff = guest{booted: time.Now()}, 0, false
@@ -82,7 +82,7 @@ func (s *simulation) Ordered(r *machines.Replica, command control.Command) {
 	case control.CmdSwitch, control.CmdYield:
 		s.checkMove(indexOf(r.Machine), indexOf(r.Peer.Machine))
 	case control.CmdPowerOff, machines.Signal:
-		s.require(!r.Serves() || !s.wanted, "rule 6: a daemon ends a copy that serves", "")
+		s.require(!r.Serves() || !s.wanted || s.alone == [2]bool{true, true}, "rule 6: a daemon ends a copy that serves", "")
 	}
 }
 

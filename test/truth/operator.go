@@ -24,7 +24,9 @@ type operator struct {
 	wanted    bool // the VM should run
 	moveAsked time.Time
 	evacuated [2]bool
-	muting    bool // the cluster has a mute, which outlasts short absences of its condition
+	alone     [2]bool // the server has continued without the others, and has not met them since
+	forgot    bool    // a server has continued with records that lack something, or both have, so that one gives its own up
+	muting    bool    // the cluster has a mute, which outlasts short absences of its condition
 	info      client.VMInfo
 	ledger    notify.Ledger
 }
@@ -201,7 +203,7 @@ func (s *simulation) evacuate(server int, on bool) {
 // declareDead runs tandem cluster dead on a server, if the other machines really are off.
 func (s *simulation) declareDead(last int) {
 	if s.Machines[1-last].Off && s.Machines[2].Off {
-		_ = s.ask(func(ctx context.Context, api *client.Client) error {
+		err := s.ask(func(ctx context.Context, api *client.Client) error {
 			q := client.ContinueRequest{Off: []string{names[1-last], witness}, AcceptRisk: true}
 			answer, err := api.Continue(ctx, q)
 			if answer.Quorum { // its daemon may have only just started
@@ -210,6 +212,10 @@ func (s *simulation) declareDead(last int) {
 			}
 			return err
 		})
+		if err == nil && s.look() {
+			s.forgot = s.forgot || s.alone[1-last] || s.wanted != s.info.Power
+			s.alone[last], s.wanted = true, s.info.Power
+		}
 	}
 }
 

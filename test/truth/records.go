@@ -33,7 +33,7 @@ func (s *simulation) checkEnd() {
 		return
 	}
 	s.Logf("%s", availability.Text(report, 100))
-	if s.Report = report.VMs[0]; !s.began.IsZero() {
+	if s.Report = report.VMs[0]; !s.began.IsZero() && !s.forgot {
 		s.checkReport(s.Report)
 	}
 }

@@ -92,6 +92,9 @@ func when(is bool, b BlindSpot) BlindSpot {
 
 // watch follows the truth at every tick.
 func (s *simulation) watch() {
+	if s.hasBackup() {
+		s.alone = [2]bool{}
+	}
 	s.keepDiary()
 	if s.primary != none && (s.lan.ports[s.primary].fromGuest || s.lan.deaf && s.lan.ports[1-s.primary].toGuest) {
 		s.filtered[s.primary] = true
@@ -146,7 +149,8 @@ func (s *simulation) checkRules() {
 	s.checkConditions()
 	if s.primary == none {
 		s.require(s.info.GuestAnswers.Verdict != client.Yes && !s.info.Protected, "rule 1: no copy serves, and the status says that one does", "")
-		s.require(!s.wanted || s.poweredOff || s.mayWait(), "rule 3: the VM does not run", "")
+		needsCommand := s.forgot && s.info.Conditions.Has(condition.DisksAway) // rule 8 checks that it helps
+		s.require(!s.wanted || s.poweredOff || s.mayWait() || needsCommand, "rule 3: the VM does not run", "")
 		return
 	}
 	st, other := s.state(), 1-s.primary
@@ -200,6 +204,9 @@ func (s *simulation) isTold(c client.Condition) bool {
 	if unguarded := len(s.ledger.Guarded) == 0; (unguarded || s.evacuated != [2]bool{}) && m.Message == notify.Unprotected {
 		return true
 	}
+	if _, down := s.ledger.Told(notify.Down, vmName); down && c.Kind == condition.DiskUnreachable && s.evacuated != [2]bool{} {
+		return true // the outage of an evacuated server is planned, and the VM's own message names that server
+	}
 	tells := func(i notify.Item) bool {
 		return slices.Contains(i.Conditions, c.ID) || i.Subject == c.Component || i.Subject == c.Cause || i.Kind == notify.SetAside && m.Message == i.Kind || i.Doubt != "" && i.Doubt == m.Doubt
 	}
@@ -228,7 +235,8 @@ func (s *simulation) checkMessage(m notify.Message, sender int) {
 		hidden, undecidable = s.hidden(s.primary), s.undecidable()
 	}
 	s.warned = s.warned || slices.ContainsFunc(m.New, func(i notify.Item) bool { return i.Kind == notify.Unknown })
-	isolated := sender != s.primary && s.has(Split, names[sender]) // its copy waits for a claim, so it may warn that it does not know
+	// A server that does not reach the primary's has a copy that waits for a claim, so it may warn that it does not know.
+	isolated := s.primary != none && !s.Machines[sender].Reaches(s.Machines[s.primary])
 	saysDown := func(i notify.Item) bool { return isDown(i) && (!isolated || i.GuestAnswers != string(client.Unknown)) }
 	s.require(!slices.ContainsFunc(m.New, saysDown) || lately(s.unserved), "rule 1: the client is served, and a message says that the VM is down", undecidable)
 	allClear := m.Status == notify.AllClear && s.wanted && (slices.ContainsFunc(m.Resolved, isOfVM) || time.Since(s.guest.booted) > bootTime) && !s.muting
