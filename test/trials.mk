@@ -265,7 +265,7 @@ suspicion: build ## stop replicas for up to 200 ms again and again on busy cores
 slow-backup: build ## slow a backup by a control group: the lag, the CPU share and a client's waits; as root
 	$(E2E)/failover -run TestBusyPair/slow
 
-#> computing SAMPLE=200 SEEDS=400: the machines and the LAN of [a simulated cluster](RELIABILITY.md#the-status-against-the-truth), and an operator's commands
+#> computing SAMPLE=50 SEEDS=100: the machines and the LAN of [a simulated cluster](RELIABILITY.md#the-status-against-the-truth), and an operator's commands
 truth: ## real daemons on simulated machines: SAMPLE scenarios of the LAN and SEEDS random ones; SCENARIO='text' traces one
 	GOGC=800 $(GO) test -count=1 -timeout 0 -v -run 'TestRules$(if $(SCENARIO),,|TestSeeds)' ./test/truth -args -sample $(or $(SAMPLE),20) -seeds $(or $(SEEDS),40) -scenario '$(SCENARIO)'
 
