@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -68,6 +69,8 @@ type ServerConfig struct {
 type Server struct {
 	cfg ServerConfig
 	e   *embed.Etcd
+
+	failure atomic.Pointer[error] // of a listener; etcd tells it only once, and Failed has several callers
 }
 
 // Begun reports that the member of a folder has taken part: what it needs for its first start
@@ -127,7 +130,7 @@ func Serve(ctx context.Context, cfg ServerConfig) (*Server, error) {
 		return nil, fmt.Errorf("start etcd at %s: %w", cfg.Client, err)
 	}
 	guard.member.Store(e.Server)
-	s := &Server{cfg, e}
+	s := &Server{cfg: cfg, e: e}
 	if cfg.Started != nil {
 		cfg.Started(s)
 	}
@@ -177,8 +180,12 @@ func logger(path string) *zap.Logger {
 // Failed says why the member does not run any more, and nil while it does. It is ErrOut if
 // the member has ended by itself, as one does that learns that the others have taken it out.
 func (s *Server) Failed() error {
+	if err := s.failure.Load(); err != nil {
+		return s.why(*err)
+	}
 	select {
 	case err := <-s.e.Err():
+		s.failure.Store(&err)
 		return s.why(err)
 	case <-s.e.Server.StoppingNotify():
 		return s.why(nil)
