@@ -117,3 +117,11 @@ func TestResume(t *testing.T) {
 	commit()
 	expectRuns("good\nbad\n")
 }
+
+// A choice that matches no trial must not look like a run that has passed.
+func TestNothingChosen(t *testing.T) {
+	r := &runner{book: &book{trials: []trial{{command: "good"}}}, chosen: regexp.MustCompile("T=good"), out: io.Discard}
+	if err := r.runAll(t.Context()); err == nil || !strings.Contains(err.Error(), "no trial matches") {
+		t.Errorf("the error is %v", err)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -31,6 +32,9 @@ type runner struct {
 
 // runAll runs the trials that need the whole machine, and then the other lanes side by side.
 func (r *runner) runAll(ctx context.Context) error {
+	if !slices.ContainsFunc(r.book.trials, r.chooses) {
+		return fmt.Errorf("no trial matches %q: ONLY is matched against what follows T= in %s", r.chosen, r.book.page)
+	}
 	source, err := currentSource()
 	if err != nil {
 		return err
@@ -48,10 +52,12 @@ func (r *runner) runAll(ctx context.Context) error {
 	return errors.Join(errs[:]...)
 }
 
+func (r *runner) chooses(t trial) bool { return r.chosen.MatchString(t.command) }
+
 func (r *runner) runLane(ctx context.Context, l lane, s source) (failures error) {
 	for _, t := range r.book.trials {
 		last := r.book.read(t)
-		if t.lane != l || !r.chosen.MatchString(t.command) || last.Verdict == passed && last.Code == s.Code {
+		if t.lane != l || !r.chooses(t) || last.Verdict == passed && last.Code == s.Code {
 			continue
 		}
 		if last.Verdict == failed { // a rare fault may not come again
