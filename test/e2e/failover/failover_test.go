@@ -42,6 +42,8 @@ func TestFailovers(t *testing.T) {
 		killed := time.Now()
 		_ = syscall.Kill(l.PID(v.Primary.Node, "web"), syscall.SIGKILL)
 		time.Sleep(300 * time.Millisecond) // nobody looks meanwhile: that takes processors
+		answers := w.Answers()
+		l.Until("the client has an answer", time.Minute, func() bool { return w.Answers() > answers })
 		gaps = append(gaps, w.Gap())
 		l.Until("the backup goes on", time.Minute, func() bool { return l.VM(v.Backup.Node, "web").Epoch > v.Epoch })
 		detected = append(detected, l.Last(v.Backup.Node, "web", "a loss", func(e control.Record) bool { return e.To == "Draining" }).Sub(killed))
