@@ -17,7 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"tandem/client"
 	"tandem/internal/base/tier"
+	"tandem/internal/cluster/condition"
 	"tandem/internal/image"
 	"tandem/test/lab"
 	"tandem/test/result"
@@ -33,6 +35,7 @@ type callSite struct {
 	*lab.Lab
 	image  string
 	modbus net.Conn // one connection lasts through all faults
+	raised int      // how often false alarms have raised the timeout
 }
 
 func newCallSite(t *testing.T) *callSite {
@@ -52,6 +55,21 @@ func (s *callSite) startVM(failoverTime string) *lab.Console {
 	con.TypeLine(startCallServices)
 	s.connectModbus()
 	return con
+}
+
+// keepFailoverTime undoes the longer timeout that false alarms give a VM, so that a call measures the setting that it names.
+func (s *callSite) keepFailoverTime(failoverTime string) {
+	s.Until("the VM has its own timeout", lab.Patience, func() bool {
+		if !slices.ContainsFunc(s.VM("a", "db").Conditions, func(c client.Condition) bool { return c.Kind == condition.FalseAlarms }) {
+			return true
+		}
+		s.raised++
+		for _, value := range []string{"1s", failoverTime} { // another setting starts a new count
+			s.Ask("a", "set", "db", "--failover-time", value)
+			time.Sleep(2 * time.Second)
+		}
+		return false
+	})
 }
 
 func (s *callSite) connectModbus() {
@@ -154,6 +172,7 @@ func TestCall(t *testing.T) {
 				for range tier.Rounds(5) {
 					s.Protected("db")
 					s.call(&cold, func() {})
+					s.keepFailoverTime(failoverTime)
 					primary, off := s.Protected("db").Primary.Node, ""
 					if s.call(&f, func() { off = fault.do(s.Lab, primary) }); off != "" {
 						s.ClearAway(off)
@@ -166,6 +185,8 @@ func TestCall(t *testing.T) {
 				}
 			}
 			s.report("%s, the first call after a fault: %v.", name, cold)
+			s.report("%s: false alarms raised the timeout %d times, and the trial set it back.", name, s.raised)
+			t.Log(s.Ask("a", "events", "db"))
 		})
 	}
 }
