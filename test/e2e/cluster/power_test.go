@@ -154,16 +154,22 @@ func TestPowerCut(t *testing.T) {
 		c.Fatalf("the server that returned does not follow: %+v", v)
 	}
 	c.SameDisks("db")
-	aside := slices.DeleteFunc(c.Disks(stale), func(f client.ReplicatedFile) bool { return f.State != client.DiskSetAside })
-	if len(aside) != 1 || aside[0].Host != current {
-		c.Fatalf("set aside: %+v, want the copy on %s", aside, current)
-	}
-	c.Ask(stale, "create", "rescue", "--image", lab.Guest(t), "--memory", "256M", "--disk", aside[0].Disk, "--network", "tap:rescue0,bridge=br0", "--start")
-	c.Login(stale, "rescue")
-	holds(c, c.Durable(), newer)
+	holds(c, rescue(c, stale, current), newer)
 }
 
-// Each server continues alone in turn. The first one rejoins when it returns, and keeps the writes that only it has aside.
+// rescue starts a VM from the only disk that is set aside, which must be on the given server, and connects to its database.
+func rescue(c *lab.Lab, asked, server string) *lab.Redis {
+	c.T.Helper()
+	aside := slices.DeleteFunc(c.Disks(asked), func(f client.ReplicatedFile) bool { return f.State != client.DiskSetAside })
+	if len(aside) != 1 || aside[0].Host != server {
+		c.Fatalf("set aside: %+v, want the copy on %s", aside, server)
+	}
+	c.Ask(asked, "create", "rescue", "--image", lab.Guest(c.T), "--memory", "256M", "--disk", aside[0].Disk, "--network", "tap:rescue0,bridge=br0", "--start")
+	c.Login(asked, "rescue")
+	return c.Durable()
+}
+
+// Each server continues alone in turn. The first one rejoins when it returns, and keeps the writes and the VMs that only it has.
 func TestBothContinueAlone(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -175,6 +181,7 @@ func TestBothContinueAlone(t *testing.T) {
 	c.PowerOff(second, lab.Witness)
 	c.AskUntilAccepted(first, "cluster", "dead", second, lab.Witness, "--yes")
 	lab.Must(c.Durable().Ask("SET only here"))
+	c.AskUntilAccepted(first, "create", "new", "--image", lab.Guest(t), "--memory", "256M")
 
 	c.PowerOff(first)
 	c.PowerOn(second)
@@ -192,7 +199,11 @@ func TestBothContinueAlone(t *testing.T) {
 		c.Fatalf("the VM runs on %s, which has continued first", primary)
 	}
 	c.SameDisks("db")
-	if !slices.ContainsFunc(c.Disks(second), func(f client.ReplicatedFile) bool { return f.State == client.DiskSetAside && f.Host == first }) {
-		c.Fatalf("%s has set no disk aside: %+v", first, c.Disks(second))
+	if got, err := rescue(c, second, first).Swap("only", "now"); got != "here" {
+		c.Fatalf("the write that only %s had reads as %q, %v", first, got, err)
+	}
+	c.AskUntilAccepted(first, "cluster", "recover", "--from", c.Path(first, "state", "before-rejoin.json"))
+	if v := c.VM(second, "new"); v.Name != "new" {
+		c.Fatalf("the VM that only %s had is lost: %+v", first, v)
 	}
 }

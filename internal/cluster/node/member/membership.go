@@ -24,7 +24,8 @@ import (
 
 // Member is this host's part in its cluster: it joins, runs the host's member of etcd, and connects to etcd.
 type Member struct {
-	Connected controller.Signal // there is a new connection to etcd
+	Connected controller.Signal                            // there is a new connection to etcd
+	Backup    func(context.Context) (client.Backup, error) // makes a cluster backup
 
 	local    *local.Host
 	records  *records.Records

@@ -4,8 +4,12 @@ package member
 
 import (
 	"context"
+	"encoding/json"
+	"path/filepath"
 	"slices"
+	"time"
 
+	"tandem/internal/base/atomicfile"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
 	"tandem/internal/cluster/registry"
@@ -27,6 +31,9 @@ func (mb *Member) FindRival(ctx context.Context) {
 		}
 		if url, known := local.EtcdURLOf(h); known && mb.giveWay(ctx, set, url, s.Identity) {
 			mb.local.Log.Warn("another server has continued alone more recently, so this host discards its state of the cluster and rejoins", "host", h.Name)
+			if err := mb.saveRecords(ctx); err != nil { // two copies of a VM would be worse than that loss
+				mb.local.Log.Warn("could not save a cluster backup before this host rejoins", "err", err)
+			}
 			mb.rival.Store(&url)
 			own.Interrupt()
 			return
@@ -35,6 +42,24 @@ func (mb *Member) FindRival(ctx context.Context) {
 	if !own.HasLeader() && mb.isLeftOut(ctx, set) { // it had joined the server that has given way
 		own.Interrupt()
 	}
+}
+
+// rejoinFile is the cluster backup that a server leaves in its state directory when it gives way.
+const rejoinFile = "before-rejoin.json"
+
+// saveRecords keeps what only this host has recorded, such as the VMs that were created while it was alone.
+func (mb *Member) saveRecords(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	b, err := mb.Backup(ctx)
+	if err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(b, "", "  ")
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(mb.local.State, rejoinFile), 0o600, text)
 }
 
 // giveWay reports whether the etcd at a URL does without this host, and was confirmed later than ours. It then has a higher
