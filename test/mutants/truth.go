@@ -28,6 +28,8 @@ var ofStatus = []mutant{
 		`if passing > s.passing && s.missed > 0 {`, `if false {`, "./test/truth", "TestRareFaults/repaired", ""},
 	{"truth: two servers that have continued alone never meet", "internal/cluster/node/member/rival.go",
 		"!theirs.Identity.Confirmed.After(ours.Confirmed)", "true", "./test/truth", "TestBothContinueAlone/both-return", ""},
+	{"truth: a server that has continued alone asks the old members when it starts", "internal/cluster/node/member/lastserver.go",
+		"set.Learn([]string{set.ClientURL()})", "", "./test/truth", "TestBothContinueAlone/later-was-brief", ""},
 	{"truth: without a quorum, a guest with no link counts as served", "internal/cluster/availability/sighting.go",
 		"!current && unplugged && own.Local", "false", "./test/truth", "TestFeaturesMeet/no-link", ""},
 }

@@ -3,6 +3,7 @@
 package truth
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,19 +40,25 @@ func TestLastServer(t *testing.T) {
 	}
 }
 
-// If each server has continued alone in turn, they become one cluster again, in whichever order they return. No write is lost.
+// If each server has continued alone in turn, they become one cluster again, in whichever order they return.
+// The one that has continued first gives way, and saves its records before that. No write is lost.
 func TestBothContinueAlone(t *testing.T) {
 	tier.Long(t)
-	const inTurn = "told: start; off@w off@b dead@a; "
 	for name, steps := range map[string]string{
-		"earlier-returns": "off@a on@b dead@b",
-		"later-returns":   "off@a on@b dead@b off@b on@a",
-		"both-return":     "off@a on@b dead@b power-cut",
-		"boots-first":     "off@a on@b dead@b split@a on@a repair",
-		"with-witness":    "on@w; off@w off@a on@b dead@b",
-		"late-witness":    "on@w; off@w off@a on@b dead@b on@a",
+		"earlier-returns":   "dead@a; off@a on@b dead@b",
+		"later-returns":     "dead@a; off@a on@b dead@b off@b on@a",
+		"both-return":       "dead@a; off@a on@b dead@b power-cut",
+		"boots-first":       "dead@a; off@a on@b dead@b split@a on@a repair",
+		"with-witness":      "dead@a; on@w; off@w off@a on@b dead@b",
+		"late-witness":      "dead@a; on@w; off@w off@a on@b dead@b on@a",
+		"earlier-was-brief": "dead-off@a on@b dead@b",
+		"later-was-brief":   "dead@a; off@a on@b dead-off@b on@a",
 	} {
-		t.Run(name, func(t *testing.T) { simulate(t, inTurn+steps+"; return advice", nil) })
+		t.Run(name, func(t *testing.T) {
+			if r := simulate(t, "told: start; off@w off@b "+steps+"; return advice", nil); !slices.Equal(r.GaveWay, []string{"a"}) {
+				t.Errorf("the servers %q have saved their records, want a", r.GaveWay)
+			}
+		})
 	}
 }
 

@@ -121,10 +121,6 @@ func (s *simulation) command(a Action) {
 		s.followAdvice()
 		return
 	}
-	if a.Kind == Dead {
-		s.declareDead(slices.Index(names, a.Machine))
-		return
-	}
 	if !s.look() {
 		return
 	}
@@ -201,7 +197,7 @@ func (s *simulation) evacuate(server int, on bool) {
 }
 
 // declareDead runs tandem cluster dead on a server, if the other machines really are off.
-func (s *simulation) declareDead(last int) {
+func (s *simulation) declareDead(last int, thenOff bool) {
 	if s.Machines[1-last].Off && s.Machines[2].Off {
 		err := s.ask(func(ctx context.Context, api *client.Client) error {
 			q := client.ContinueRequest{Off: []string{names[1-last], witness}, AcceptRisk: true}
@@ -215,6 +211,9 @@ func (s *simulation) declareDead(last int) {
 		if err == nil && s.look() {
 			s.forgot = s.forgot || s.alone[1-last] || s.wanted != s.info.Power
 			s.alone[last], s.wanted = true, s.info.Power
+		}
+		if thenOff {
+			s.Machines[last].PowerOff()
 		}
 	}
 }

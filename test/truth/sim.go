@@ -9,6 +9,7 @@ import (
 	"log"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -65,6 +66,7 @@ type Result struct {
 	Messages       []notify.Message
 	Report         client.Availability // at the end
 	Resets, Starts int                 // that the cluster has made by itself
+	GaveWay        []string            // the servers that have saved their records before they rejoined
 	Broken         error               // the rules that did not hold
 	Limits         []BlindSpot         // that have excused a rule
 }
@@ -89,6 +91,11 @@ func Simulate(t *testing.T, sc Scenario, trace io.Writer) Result {
 			s.step(actions)
 		}
 		s.checkEnd()
+		for _, m := range s.Machines[:2] {
+			if _, err := os.Stat(m.Path("state", "before-rejoin.json")); err == nil {
+				s.GaveWay = append(s.GaveWay, m.Name)
+			}
+		}
 		s.over = true
 	})
 	if s.Broken != nil {
@@ -140,6 +147,8 @@ func (s *simulation) setFaults(faults []Action) {
 
 func (s *simulation) do(a Action) {
 	switch {
+	case a.Kind == Dead, a.Kind == DeadThenOff:
+		s.declareDead(slices.Index(names, a.Machine), a.Kind == DeadThenOff)
 	case slices.Contains(commands, a.Kind), slices.Contains(hostCommands, a.Kind):
 		s.command(a)
 	case slices.Contains(machineEvents, a.Kind):

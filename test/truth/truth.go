@@ -127,6 +127,9 @@ const (
 	Restore  Kind = "restore"
 )
 
+// DeadThenOff is Dead, and the server loses power as soon as it has answered. Random does not have it.
+const DeadThenOff Kind = "dead-off"
+
 var (
 	places        = []Place{Inside, Outside, Routed}
 	taggings      = []Tagging{Untagged, ByCard, ByGuest}
@@ -206,7 +209,7 @@ func Parse(text string) (Scenario, error) {
 				known = slices.Concat(portFaults, machineFaults, machineEvents)
 			}
 			if machine != "" && machine != witness {
-				known = append(known, hostCommands...)
+				known = slices.Concat(known, hostCommands, []Kind{DeadThenOff})
 			}
 			if !slices.Contains(known, Kind(kind)) || machine != "" && !slices.Contains(names, machine) {
 				return s, fmt.Errorf("there is no action %q: see the type Kind", word)

@@ -306,12 +306,6 @@ func aloneRefusal(verdict cluster.Alone, names []string) error {
 func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *aloneOrder) (server etcd.Embedded, err error) {
 	defer func() { order.done <- err }()
 	mb.local.Log.Warn("continuing alone, because other machines are confirmed to be off", "off", order.off)
-	if urls := set.EtcdURLs(); !slices.Contains(urls, set.ClientURL()) { // it lost power just after it had got its vote
-		set.Learn(append(urls, set.ClientURL()))
-		if err := set.Save(mb.local.State); err != nil {
-			return nil, err
-		}
-	}
 	cfg := set.ServerConfig(mb.local.State)
 	cfg.Alone, cfg.Metered, cfg.Started = true, mb.isMetered(), mb.survivor.started
 	if server, err = mb.local.System.Etcd().Serve(ctx, cfg); err != nil {
@@ -324,8 +318,13 @@ func (mb *Member) serveAlone(ctx context.Context, set *local.Settings, order *al
 	return server, nil
 }
 
-// recordAlone begins a new generation, and records that servers are dead.
+// recordAlone begins a new generation, and records that servers are dead. It forgets the other members' addresses first.
+// Otherwise the next start would ask them, and discard this host's data without the checks of FindRival.
 func (mb *Member) recordAlone(ctx context.Context, set *local.Settings, off []string) error {
+	set.Learn([]string{set.ClientURL()})
+	if err := set.Save(mb.local.State); err != nil {
+		return err
+	}
 	c, err := mb.local.System.Etcd().Dial(set.EtcdConfig(mb.local.State))
 	if err != nil {
 		return err

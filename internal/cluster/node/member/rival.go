@@ -25,6 +25,9 @@ func (mb *Member) FindRival(ctx context.Context) {
 	if set == nil || own == nil || own.Failed() != nil {
 		return
 	}
+	if mb.local.Witness && own.HasLeader() { // its server goes first, because it needs a quorum to save its records
+		return
+	}
 	for _, h := range s.Nodes {
 		if h.Dead == "" || slices.ContainsFunc(own.Members(), func(m etcd.Member) bool { return m.Name == h.Name }) {
 			continue
