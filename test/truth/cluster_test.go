@@ -55,8 +55,9 @@ func TestBothContinueAlone(t *testing.T) {
 		"later-was-brief":   "dead@a; off@a on@b dead-off@b on@a",
 	} {
 		t.Run(name, func(t *testing.T) {
-			if r := simulate(t, "told: start; off@w off@b "+steps+"; return advice", nil); !slices.Equal(r.GaveWay, []string{"a"}) {
-				t.Errorf("the servers %q have saved their records, want a", r.GaveWay)
+			r := simulate(t, "told: start; off@w off@b "+steps+"; return advice", nil)
+			if !slices.Equal(r.GaveWay, []string{"a"}) || !slices.Equal(r.Voters, names) {
+				t.Errorf("the servers %q have saved their records, and %q vote; want a, and all machines", r.GaveWay, r.Voters)
 			}
 		})
 	}

@@ -4,6 +4,7 @@ package truth
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +37,24 @@ func (s *simulation) checkEnd() {
 	if s.Report = report.VMs[0]; !s.began.IsZero() && !s.forgot {
 		s.checkReport(s.Report)
 	}
+}
+
+// noteMembers adds to the result what has become of the members of etcd.
+func (s *simulation) noteMembers() {
+	for _, m := range s.Machines[:2] {
+		if _, err := os.Stat(m.Path("state", "before-rejoin.json")); err == nil {
+			s.GaveWay = append(s.GaveWay, m.Name)
+		}
+	}
+	_ = s.ask(func(ctx context.Context, api *client.Client) error { // without a quorum, nobody votes
+		hosts, err := api.Nodes(ctx)
+		for _, h := range hosts {
+			if h.Etcd == "voter" {
+				s.Voters = append(s.Voters, h.Name)
+			}
+		}
+		return err
+	})
 }
 
 // checkRecords checks rule 9 for the servers that are up.

@@ -9,7 +9,6 @@ import (
 	"log"
 	"math/rand/v2"
 	"net/netip"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -67,6 +66,7 @@ type Result struct {
 	Report         client.Availability // at the end
 	Resets, Starts int                 // that the cluster has made by itself
 	GaveWay        []string            // the servers that have saved their records before they rejoined
+	Voters         []string            // of etcd, at the end
 	Broken         error               // the rules that did not hold
 	Limits         []BlindSpot         // that have excused a rule
 }
@@ -91,11 +91,7 @@ func Simulate(t *testing.T, sc Scenario, trace io.Writer) Result {
 			s.step(actions)
 		}
 		s.checkEnd()
-		for _, m := range s.Machines[:2] {
-			if _, err := os.Stat(m.Path("state", "before-rejoin.json")); err == nil {
-				s.GaveWay = append(s.GaveWay, m.Name)
-			}
-		}
+		s.noteMembers()
 		s.over = true
 	})
 	if s.Broken != nil {

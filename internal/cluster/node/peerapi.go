@@ -22,6 +22,7 @@ func (n *Node) servePeers(mux *http.ServeMux) {
 		"POST promise":                               api.Answer(api.Plain(n.ties.Promise)),
 		"DELETE promise/{name}":                      api.Answer(api.Named(n.fencer.Waive)),
 		"GET trust":                                  api.Answer(api.Plain(n.keys.Trust)),
+		"GET members":                                api.Answer(func(*http.Request) (any, error) { return n.member.KnownMembers(), nil }),
 		"POST certificate":                           api.Answer(n.renewCertificate),
 		"POST vms/{name}/{command}":                  api.Answer(n.commandHere),
 		"POST vms/{name}/frames":                     api.Answer(api.NamedWithBody(n.table.TakeFrames)),

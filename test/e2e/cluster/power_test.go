@@ -5,6 +5,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -206,4 +207,42 @@ func TestBothContinueAlone(t *testing.T) {
 	if v := c.VM(second, "new"); v.Name != "new" {
 		c.Fatalf("the VM that only %s had is lost: %+v", first, v)
 	}
+}
+
+// The later word counts even if its server loses power at once. The witness follows its server, which has no vote in a cluster without VMs.
+func TestWitnessFollowsItsServer(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := lab.NewTwoServers(t, lab.LANNetwork)
+	awaitRoles := func(host string, want ...string) {
+		t.Helper()
+		c.Until(fmt.Sprint("the members of etcd are ", want), 2*time.Minute, func() bool {
+			var nodes []client.NodeInfo
+			out, _, _ := c.Try(host, "nodes", "--format", "json")
+			return json.Unmarshal([]byte(out), &nodes) == nil && slices.EqualFunc(nodes, want, func(n client.NodeInfo, role string) bool { return n.Etcd == role })
+		})
+	}
+	continueAlone := func(server string) {
+		t.Helper()
+		c.Until(server+" continues alone", 2*time.Minute, func() bool { // its member may not have started yet
+			out, _, _ := c.Try(server, "cluster", "dead", lab.OtherServer(server), lab.Witness, "--yes")
+			return strings.Contains(out, "continues alone")
+		})
+	}
+	awaitRoles("a", "voter", "voter", "voter")
+	c.PowerOff("b", lab.Witness)
+	continueAlone("a")
+	c.PowerOn(lab.Witness)
+	awaitRoles("a", "voter", "", "spare")
+	c.PowerOff("a", lab.Witness)
+	c.PowerOn("b")
+	continueAlone("b")
+	c.PowerOff("b")
+
+	c.PowerOn("a")
+	awaitRoles("a", "voter", "", "spare")
+	c.PowerOn("b")
+	awaitRoles("b", "spare", "voter", "")
+	c.PowerOn(lab.Witness)
+	awaitRoles("b", "voter", "voter", "voter")
 }

@@ -12,6 +12,8 @@ import (
 	"tandem/internal/base/atomicfile"
 	"tandem/internal/cluster/etcd"
 	"tandem/internal/cluster/node/local"
+	"tandem/internal/cluster/node/peers"
+	"tandem/internal/cluster/node/records"
 	"tandem/internal/cluster/registry"
 )
 
@@ -23,9 +25,6 @@ import (
 func (mb *Member) FindRival(ctx context.Context) {
 	set, own, s := mb.records.Settings(), mb.survivor.latest(), mb.records.Newest()
 	if set == nil || own == nil || own.Failed() != nil {
-		return
-	}
-	if mb.local.Witness && own.HasLeader() { // its server goes first, because it needs a quorum to save its records
 		return
 	}
 	for _, h := range s.Nodes {
@@ -42,7 +41,11 @@ func (mb *Member) FindRival(ctx context.Context) {
 			return
 		}
 	}
-	if !own.HasLeader() && mb.isLeftOut(ctx, set) { // it had joined the server that has given way
+	if mb.records.Trouble() == nil && hasPlace(mb.records.Members(), set) { // its leader would prove nothing: a spare never misses one
+		return
+	}
+	if url := mb.followServer(ctx, set); url != "" {
+		mb.rival.Store(&url)
 		own.Interrupt()
 	}
 }
@@ -68,16 +71,11 @@ func (mb *Member) saveRecords(ctx context.Context) error {
 // giveWay reports whether the etcd at a URL does without this host, and was confirmed later than ours. It then has a higher
 // generation too, or else the guards of our side would take it for a rollback.
 func (mb *Member) giveWay(ctx context.Context, set *local.Settings, url string, ours registry.Identity) bool {
-	cfg := set.EtcdConfig(mb.local.State)
-	cfg.Endpoints, cfg.Guard = []string{url}, ""
-	c, err := mb.local.System.Etcd().Dial(cfg)
-	if err != nil {
+	c := mb.dialWithoutUs(ctx, set, url)
+	if c == nil {
 		return false
 	}
 	defer c.Close()
-	if !lacks(ctx, c, set) {
-		return false
-	}
 	theirs, err := c.Load(ctx)
 	if err != nil || !theirs.Identity.Confirmed.After(ours.Confirmed) {
 		return false
@@ -85,18 +83,35 @@ func (mb *Member) giveWay(ctx context.Context, set *local.Settings, url string, 
 	return theirs.Identity.Generation > ours.Generation || c.ConfirmAbove(ctx, ours) == nil
 }
 
-// isLeftOut reports whether the other members have a quorum, and no place for this host.
-func (mb *Member) isLeftOut(ctx context.Context, set *local.Settings) bool {
-	c, _ := mb.others(set)
-	if c == nil {
-		return false
+// followServer returns the URL of an etcd without this host, to which one of its servers now belongs, or "". It asks the daemons,
+// because a server that has given way may be a spare, and a spare lists no members.
+func (mb *Member) followServer(ctx context.Context, set *local.Settings) string {
+	list, _ := peers.AskAny(ctx, mb.peers, set.Peers(), "GET", "members", nil, func(list []etcd.Member) bool { return len(list) > 0 && !hasPlace(list, set) })
+	for _, m := range records.Voters(list) {
+		if c := mb.dialWithoutUs(ctx, set, m.Client); c != nil {
+			c.Close()
+			return m.Client
+		}
 	}
-	defer c.Close()
-	return lacks(ctx, c, set)
+	return ""
 }
 
-// lacks reports whether an etcd answers, and has no member for a host.
-func lacks(ctx context.Context, c *etcd.Client, set *local.Settings) bool {
-	list, err := c.Members(ctx)
-	return err == nil && !slices.ContainsFunc(list, func(m etcd.Member) bool { return m.Name == set.Name || m.Peer == set.PeerURL() })
+// dialWithoutUs connects to the etcd at a URL. It returns nil unless that has a quorum, and no member for this host.
+func (mb *Member) dialWithoutUs(ctx context.Context, set *local.Settings, url string) *etcd.Client {
+	cfg := set.EtcdConfig(mb.local.State)
+	cfg.Endpoints, cfg.Guard = []string{url}, ""
+	c, err := mb.local.System.Etcd().Dial(cfg)
+	if err != nil {
+		return nil
+	}
+	if list, err := c.Members(ctx); err != nil || hasPlace(list, set) {
+		c.Close()
+		return nil
+	}
+	return c
+}
+
+// hasPlace reports whether a host is among some members.
+func hasPlace(list []etcd.Member, set *local.Settings) bool {
+	return slices.ContainsFunc(list, func(m etcd.Member) bool { return m.Name == set.Name || m.Peer == set.PeerURL() })
 }
