@@ -30,6 +30,8 @@ var ofStatus = []mutant{
 		"!theirs.Identity.Confirmed.After(ours.Confirmed)", "true", "./test/truth", "TestBothContinueAlone/both-return", ""},
 	{"truth: a server that has continued alone asks the old members when it starts", "internal/cluster/node/member/lastserver.go",
 		"set.Learn([]string{set.ClientURL()})", "", "./test/truth", "TestBothContinueAlone/later-was-brief", ""},
+	{"truth: a witness does not follow a server that has given way", "internal/cluster/node/member/rival.go",
+		`url := mb.followServer(ctx, set); url != ""`, `url := ""; url != ""`, "./test/truth", "TestBothContinueAlone/two-spares", ""},
 	{"truth: without a quorum, a guest with no link counts as served", "internal/cluster/availability/sighting.go",
 		"!current && unplugged && own.Local", "false", "./test/truth", "TestFeaturesMeet/no-link", ""},
 }

@@ -51,6 +51,7 @@ func TestBothContinueAlone(t *testing.T) {
 		"boots-first":       "dead@a; off@a on@b dead@b split@a on@a repair",
 		"with-witness":      "dead@a; on@w; off@w off@a on@b dead@b",
 		"late-witness":      "dead@a; on@w; off@w off@a on@b dead@b on@a",
+		"two-spares":        "dead@a; on@w; off@w off@a on@b dead@b no-ties on@a",
 		"earlier-was-brief": "dead-off@a on@b dead@b",
 		"later-was-brief":   "dead@a; off@a on@b dead-off@b on@a",
 	} {

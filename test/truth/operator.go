@@ -160,6 +160,10 @@ func (s *simulation) command(a Action) {
 		})
 	case Quicken, Slacken:
 		_ = s.change(client.VMChange{Settings: client.Changes{"failover_time": map[Kind][]byte{Quicken: []byte(`"50ms"`), Slacken: []byte(`"0"`)}[a.Kind]}})
+	case NoTieBreaker:
+		_ = s.ask(func(ctx context.Context, api *client.Client) error {
+			return api.ChangeOptions(ctx, client.OptionsChange{TieBreaker: new(false)})
+		})
 	case Evacuate, Restore:
 		s.evacuate(slices.Index(names, a.Machine), a.Kind == Evacuate)
 	}

@@ -145,7 +145,7 @@ func (s *simulation) do(a Action) {
 	switch {
 	case a.Kind == Dead, a.Kind == DeadThenOff:
 		s.declareDead(slices.Index(names, a.Machine), a.Kind == DeadThenOff)
-	case slices.Contains(commands, a.Kind), slices.Contains(hostCommands, a.Kind):
+	case slices.Contains(commands, a.Kind), slices.Contains(hostCommands, a.Kind), a.Kind == NoTieBreaker:
 		s.command(a)
 	case slices.Contains(machineEvents, a.Kind):
 		s.strike(s.Machines[slices.Index(names, a.Machine)], a.Kind)

@@ -127,8 +127,11 @@ const (
 	Restore  Kind = "restore"
 )
 
-// DeadThenOff is Dead, and the server loses power as soon as it has answered. Random does not have it.
-const DeadThenOff Kind = "dead-off"
+// Random does not have these commands.
+const (
+	DeadThenOff  Kind = "dead-off" // Dead, and the server loses power as soon as it has answered
+	NoTieBreaker Kind = "no-ties"
+)
 
 var (
 	places        = []Place{Inside, Outside, Routed}
@@ -204,7 +207,7 @@ func Parse(text string) (Scenario, error) {
 		var actions []Action
 		for word := range strings.FieldsSeq(step) {
 			kind, machine, _ := strings.Cut(word, "@")
-			known := slices.Concat(guestFaults, events, commands, temptations, []Kind{DeadNetwork, FullDisk})
+			known := slices.Concat(guestFaults, events, commands, temptations, []Kind{DeadNetwork, FullDisk, NoTieBreaker})
 			if machine != "" {
 				known = slices.Concat(portFaults, machineFaults, machineEvents)
 			}
