@@ -115,10 +115,13 @@ func (s *Stage) open(ctx context.Context) error {
 	if _, err := s.start("switch", net...); err != nil {
 		return err
 	}
-	for _, sock := range []string{"store.sock", "switch.sock"} {
-		err := child.Until(ctx, 30*time.Second, sock, func() bool { _, err := os.Stat(s.path(sock)); return err == nil })
-		if err != nil {
+	for _, p := range s.procs {
+		sock := p.Name + ".sock"
+		if err := child.Until(ctx, bootTime, sock, func() bool { _, err := os.Stat(s.path(sock)); return err == nil || p.Ended() }); err != nil {
 			return err
+		}
+		if p.Ended() {
+			return fmt.Errorf("the %s has ended while it started", p.Name)
 		}
 	}
 	return nil
